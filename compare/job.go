@@ -195,7 +195,7 @@ func (j *job) peers(ctx context.Context) ([]rescue.Peer, error) {
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, rescue.Peer{Node: n.Name, Conn: conn, Authors: n.Authors})
+		out = append(out, rescue.Peer{Node: n.Name, Conn: conn, Authors: n.Authors, Gate: n.Gate})
 	}
 	return out, nil
 }

@@ -17,6 +17,8 @@ type Node struct {
 	Connect func(ctx context.Context) (*pgconn.PgConn, error)
 	// Authors maps the names of the node's replication origins to nodes.
 	Authors map[string]string
+	// Gate admits repairs and saves what they replace; see rescue.Peer.
+	Gate rescue.Gate
 }
 
 // Spec is a table to compare.

@@ -12,6 +12,7 @@ import (
 
 	"healer/rescue/internal/db"
 	"healer/rescue/internal/decide"
+	"healer/rescue/internal/gate"
 	"healer/rescue/internal/touch"
 	"healer/topology"
 )
@@ -30,6 +31,8 @@ type Target struct {
 	Authors map[string]string
 	// Conflicts decides between a change of F and another node's write of the same row.
 	Conflicts decide.Resolution
+	// Gate saves the losing side of each conflict. Without one nothing is saved.
+	Gate gate.Gate
 }
 
 // Session is the right to apply F's transactions on T. It is one database session: when

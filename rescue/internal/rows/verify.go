@@ -11,6 +11,7 @@ import (
 
 	"healer/rescue/internal/db"
 	"healer/rescue/internal/decide"
+	"healer/rescue/internal/gate"
 	"healer/rescue/internal/touch"
 	"healer/topology"
 )
@@ -33,6 +34,9 @@ type Peer struct {
 	// Removing is called before rows of the node are removed or replaced to unblock apply workers, with
 	// their keys; with an error they stay. It may be nil.
 	Removing func(ctx context.Context, rows RowSet) error
+	// Gate admits repairs and saves what they replace; all peers have the same. Without one, every
+	// repair is admitted and nothing is saved.
+	Gate gate.Gate
 }
 
 // Policy bounds a verification. A zero field means the default.
