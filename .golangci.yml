@@ -328,6 +328,7 @@ linters:
             - "!**/compare/*.go"
             - "!**/internal/lab/localpg/*.go"
             - "!**/internal/lab/localpg/**/*.go"
+            - "!**/internal/history/*.go"
             - "!**/internal/steps/*.go"
             - "!**/internal/verification/*.go"
             - "!**/internal/lab/bench/**/*.go"

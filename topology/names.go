@@ -30,6 +30,11 @@ func CloneSlotName(database, from, to, origin string) string {
 	return slotName("healer_"+database+"_clone_"+from+"_"+to+"_"+origin, "_c")
 }
 
+// HistorySlotName is the name of the slot that keeps the recent part of a node's log.
+func HistorySlotName(database, node string) string {
+	return slotName("healer_"+database+"_history_"+node, "_h")
+}
+
 // MeshSlotName is the name of the slot by which from feeds to, where Healer itself
 // joins them, and of the subscription.
 func MeshSlotName(database, from, to string) string {

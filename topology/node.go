@@ -108,6 +108,9 @@ const (
 	SlotSeed SlotKind = "seed"
 	// SlotClone is the copy of a recovery slot that one recovery uses.
 	SlotClone SlotKind = "clone"
+	// SlotHistory trails the present, so that its node's log shows what was written lately. It is
+	// kept for no peer.
+	SlotHistory SlotKind = "history"
 	// SlotForeign is somebody else's: Healer never touches it.
 	SlotForeign SlotKind = "foreign"
 )

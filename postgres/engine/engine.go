@@ -50,6 +50,8 @@ type Engine struct {
 	mu sync.Mutex
 	// feeds has, by provider and slot, the subscriber: these slots are the mesh's.
 	feeds map[string]map[string]string
+	// subscribed has the publications or replication sets of each subscription that was observed.
+	subscribed map[Pair][]string
 	// confirmations has, by node and provider, the position that the node has confirmed.
 	confirmations map[[2]string]confirmation
 	// nodeDialects has the engine of each node; Observe fills it.
@@ -76,7 +78,7 @@ func New(o Options) *Engine {
 		feeds:         make(map[string]map[string]string),
 		confirmations: make(map[[2]string]confirmation), nodeDialects: make(map[string]nodeDialect),
 		forks: make(map[string]history), shared: make(map[string]topology.Shared), failures: make(map[string]map[uint32]int64), risen: make(map[failing]int64),
-		pooled: make(map[string]pooled),
+		pooled: make(map[string]pooled), subscribed: make(map[Pair][]string),
 	}
 	for provider, slots := range o.Feeds {
 		e.feeds[provider] = maps.Clone(slots)

@@ -25,6 +25,7 @@ func (e *Engine) feed(node string, subs []topology.Subscription) {
 			e.feeds[s.Provider] = make(map[string]string)
 		}
 		e.feeds[s.Provider][s.Slot] = node
+		e.subscribed[Pair{From: s.Provider, To: node}] = s.Publications
 	}
 }
 
@@ -65,6 +66,7 @@ func (e *Engine) slotNames(node string) map[string]topology.Slot {
 		return names
 	}
 	db := s.Database()
+	names[topology.HistorySlotName(db, node)] = topology.Slot{Kind: topology.SlotHistory}
 	for _, to := range e.names {
 		if to == node {
 			continue

@@ -43,6 +43,7 @@ func Run(t *testing.T, c Case) {
 		r.run("AdoptedSlot", adopts)
 		r.run("DecodesByOrigin", decodes)
 		r.run("ReadsOwnWrites", writes)
+		r.run("ReadsHistory", readsHistory)
 		r.run("LeavesDisabledSubscriptions", disabledByHand)
 		r.run("RecognisesAServer", fenceWithoutIdentity)
 	})

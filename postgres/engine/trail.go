@@ -1,0 +1,125 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// Trail is what a node keeps of its log.
+type Trail struct {
+	// Slots are all of the database. Readable are those of Healer's through a copy of which the log can be
+	// read, the one that reaches back furthest first.
+	Slots, Readable []topology.Slot
+	// Marked is what the history mark says, zero without one. Now is the present, which no slot has passed.
+	Marked, Now topology.Milestone
+	// KeepBytes is max_slot_wal_keep_size, negative if there is no limit.
+	KeepBytes int64
+	// Room is set if the history slot and a reader of it take no slot that a recovery may need.
+	Room bool
+}
+
+// The arguments are evaluated in their order, which makes a milestone of the last two.
+const trailSQL = `SELECT jsonb_build_object('slots', ` + postgres.SlotsJSON + `, 'marks', ` + postgres.MarksJSON + `,
+	'keep', pg_size_bytes(current_setting('max_slot_wal_keep_size')),
+	'free', current_setting('max_replication_slots')::int - ` + lastingSlots + `,
+	'flushed', pg_current_wal_flush_lsn(), 'at', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)`
+
+// lastingSlots counts the server's slots without the temporary ones, which come and go.
+const lastingSlots = `(SELECT count(*) FROM pg_replication_slots WHERE NOT temporary)`
+
+// Trail reads what the node keeps of its log. It fails on a standby.
+func (e *Engine) Trail(ctx context.Context, node string) (Trail, error) {
+	s, d, err := e.at(ctx, node)
+	if err != nil {
+		return Trail{}, err
+	}
+	var got struct {
+		Slots    []topology.Slot
+		Marks    []string
+		Flushed  topology.LSN
+		Keep, At int64
+		Free     int
+	}
+	if err := s.JSON(ctx, &got, trailSQL); err != nil {
+		return Trail{}, err
+	}
+	e.classify(node, got.Slots)
+	t := Trail{
+		Slots: got.Slots, Readable: readable(got.Slots, d.plugin()), KeepBytes: got.Keep,
+		Now: topology.Milestone{LSN: got.Flushed, At: moment(got.At)}, Room: got.Free >= slotsWithHistory(got.Slots, len(e.names)-1),
+	}
+	for _, name := range got.Marks {
+		if of, m, ok := mark.ParseHistory(s.Database(), name); ok && of == node {
+			t.Marked = m
+		}
+	}
+	return t, nil
+}
+
+func readable(slots []topology.Slot, plugin string) []topology.Slot {
+	out := slices.DeleteFunc(slices.Clone(slots), func(s topology.Slot) bool {
+		ours := s.Kind != topology.SlotMesh && s.Kind != topology.SlotForeign
+		return !ours || s.Plugin != plugin || s.WALStatus == lost || s.Restart == 0 || s.Confirmed == 0
+	})
+	slices.SortStableFunc(out, func(a, b topology.Slot) int { return cmp.Compare(a.Confirmed, b.Confirmed) })
+	return out
+}
+
+// logReaders is how many temporary slots are left free beside the history slot: one for a repair that reads
+// the log, and one for the continuous comparison.
+const logReaders = 2
+
+// slotsWithHistory is how many more slots than these a node needs for recoveries and for its history.
+func slotsWithHistory(slots []topology.Slot, peers int) int {
+	need := 2*peers + 1 + logReaders
+	for _, s := range slots {
+		if s.Kind != topology.SlotMesh && s.Kind != topology.SlotForeign {
+			need--
+		}
+	}
+	return need
+}
+
+// CreateHistory makes the node's history slot, unless it exists, as a copy of the newest of Healer's other slots.
+// Unlike a new slot, a copy does not wait for running transactions.
+func (e *Engine) CreateHistory(ctx context.Context, node string) error {
+	t, err := e.Trail(ctx, node)
+	if err != nil {
+		return err
+	}
+	if len(t.Readable) == 0 {
+		return fmt.Errorf("%s has no recovery slot to make the history slot from", node)
+	}
+	s, from := e.servers[node], t.Readable[len(t.Readable)-1]
+	return allowTaken(s.CopySlot(ctx, from.Name, topology.HistorySlotName(s.Database(), node), from.Plugin))
+}
+
+// MarkHistory replaces the node's history mark; a zero milestone removes it.
+func (e *Engine) MarkHistory(ctx context.Context, node string, m topology.Milestone) error {
+	s, err := e.server(node)
+	if err != nil {
+		return err
+	}
+	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
+		// Also that of another node, whose copy this server may be.
+		have, err := postgres.LockMarks(ctx, tx, mark.HistoriesOf(s.Database()))
+		if err != nil {
+			return err
+		}
+		for _, old := range have {
+			if err := postgres.DropMark(ctx, tx, old); err != nil {
+				return err
+			}
+		}
+		if m.LSN == 0 {
+			return nil
+		}
+		return postgres.CreateMark(ctx, tx, mark.History(s.Database(), node, m))
+	})
+}
