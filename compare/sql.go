@@ -55,7 +55,7 @@ func (r *relation) digest() string {
 }
 
 func digestOf(list string) string {
-	return "pg_catalog.sha256(pg_catalog.convert_to(ROW(" + list + ")::text, 'UTF8'))"
+	return "pg_catalog.sha256(pg_catalog.convert_to(ROW(" + list + ")::text, pg_catalog.pg_client_encoding()))"
 }
 
 // half is 8 bytes of a digest as a bigint, big-endian. The cast of PostgreSQL 18 does the same at
@@ -84,7 +84,8 @@ func (r *relation) where(conds ...string) string {
 func session(ctx context.Context, conn *pgconn.PgConn, timeout time.Duration, more ...string) error {
 	settings := append([]string{
 		"search_path = ''", "datestyle = 'ISO'", "intervalstyle = 'postgres'", "extra_float_digits = 3",
-		"bytea_output = 'hex'", "xmloption = 'content'", "lc_monetary = 'C'", "timezone = 'UTC'", "client_encoding = 'UTF8'",
+		"bytea_output = 'hex'", "xmloption = 'content'", "lc_monetary = 'C'", "timezone = 'UTC'",
+		"client_encoding = " + topology.ClientEncoding(conn.ParameterStatus("server_encoding")),
 		"default_transaction_isolation = 'read committed'", "default_transaction_read_only = on",
 		"application_name = 'healer verify'",
 		// Fail rather than miss rows that a policy hides.

@@ -85,10 +85,17 @@ func decodes(origin string, s, target survivor, slot string) *obstacle {
 	for _, t := range s.Schema.Younger[slot] {
 		younger[t] = true
 	}
+	absent := map[topology.TableName]bool{}
+	for _, t := range s.Schema.Receives {
+		absent[t.TableName] = t.Missing
+	}
 	var missing []string
 	for _, t := range target.Schema.Receives {
 		from, there := published[t.TableName]
 		switch {
+		case !there && absent[t.TableName]: // it was renamed or dropped on one of them
+			missing = append(missing, fmt.Sprintf("%s has no table %s", s.Name, t.TableName))
+			continue
 		case !there:
 			return &obstacle{
 				PublicationMissing, s.Name,
@@ -110,7 +117,7 @@ func decodes(origin string, s, target survivor, slot string) *obstacle {
 	}
 	return &obstacle{
 		SchemaMismatch, target.Name, strings.Join(missing, "; "),
-		"on " + target.Name + ": create what is missing as it is on " + s.Name + "; then Healer goes on by itself",
+		"if a migration is under way, finish it on both; otherwise on " + target.Name + ": create what is missing as it is on " + s.Name + "; then Healer goes on by itself",
 	}
 }
 

@@ -58,8 +58,12 @@ type Gap struct {
 	ClashWait time.Duration
 	// Books are checked against the stream: a transaction that S has but the stream does
 	// not show is a Fault MissingTransactions, before anything after it is applied. If it
-	// is nil, the stream is assumed to be complete.
+	// is nil, the stream is assumed to be complete, and its tables not to have been altered since.
 	Books *Books
+	// Migrated is set when an operator has confirmed that S and T have had the same migrations.
+	// Confirm is the statement that does so, for the hint of a Fault MigrationUnfinished.
+	Migrated bool
+	Confirm  string
 	// Repeats is set when S applies once more, after a crash, what it had applied last. LSNs of F
 	// that come again with newer commit timestamps were used twice all the same.
 	Repeats bool

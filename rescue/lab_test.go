@@ -69,15 +69,21 @@ func newLabWith(t *testing.T, opts localpg.Options, prepare func(*lab), seed ...
 	for _, n := range l.survivors()[1:] {
 		l.m.Link("n1", n).Cut()
 	}
-	rows, err := localpg.Rows(t.Context(), l.m.Node("n3"), func(r pgxRow) (topology.TableName, error) {
+	l.listTables()
+	l.floor = l.progress("n3")
+	return l
+}
+
+// listTables adds the tables that n3 has now.
+func (l *lab) listTables() {
+	l.Helper()
+	rows, err := localpg.Rows(l.Context(), l.m.Node("n3"), func(r pgxRow) (topology.TableName, error) {
 		var n topology.TableName
 		err := r.Scan(&n.Schema, &n.Name)
 		return n, err
 	}, `select schemaname::text, tablename::text from pg_publication_tables where pubname = $1`, localpg.Publication)
 	l.must(err)
-	l.tables = rows
-	l.floor = l.progress("n3")
-	return l
+	l.tables = append(l.tables, rows...)
 }
 
 // survivors are all nodes but n1.

@@ -74,6 +74,9 @@ func pass(ctx context.Context, s *Session, stream *Stream, gap Gap, report *Repo
 	if r.account, err = newAccount(ctx, s, gap, known.complete); err != nil {
 		return nil, err
 	}
+	if gap.Books != nil {
+		r.follower = &follower{source: wal.NewCatalog(stream, gap.Books.Conn), laggard: s, logged: map[uint32]*followed{}}
+	}
 	r.report = report
 	r.touched = touch.NewIn(gap.Spill)
 	r.known = known
@@ -145,8 +148,10 @@ type replay struct {
 	account  *account
 	counting bool
 
-	rels  map[uint32]*wal.Relation
-	bound map[uint32]*apply.Table
+	// follower is nil without Books. rels has the relations under the names that it has found.
+	follower *follower
+	rels     map[uint32]*wal.Relation
+	bound    map[uint32]*apply.Table
 	// last is the last origin LSN of F in the stream.
 	last topology.LSN
 	// newest is the latest commit timestamp among them.
@@ -195,7 +200,10 @@ func (r *replay) run(ctx context.Context, from source) error {
 	for {
 		m, err := from.Next(ctx)
 		if errors.Is(err, io.EOF) {
-			return r.target.Drain(ctx)
+			if err := r.target.Drain(ctx); err != nil || r.follower == nil {
+				return err
+			}
+			return r.follower.unfinished
 		}
 		if err == nil {
 			err = r.handle(ctx, m)
@@ -230,6 +238,14 @@ func (r *replay) handle(ctx context.Context, m wal.Message) error {
 	case r.counting && m.Kind != wal.MsgRelation:
 		return nil
 	}
+	if err := r.follow(ctx, m); err != nil {
+		return err
+	}
+	return r.dispatch(ctx, m)
+}
+
+// dispatch handles a message within a transaction.
+func (r *replay) dispatch(ctx context.Context, m wal.Message) error {
 	switch m.Kind {
 	case wal.MsgCommit:
 		if r.tx.apply {

@@ -16,11 +16,13 @@ type carrier struct {
 	unblocker *unblocker
 	// stream is the one that is read now.
 	stream *rescue.Stream
+	// stops counts, for each transaction of that stream, the messages that need a mark.
+	stops map[topology.LSN]int
 }
 
 // Take implements rescue.Mesh.
 func (c *carrier) Take(ctx context.Context, lsn topology.LSN, message map[string]string) error {
-	return c.r.applyMessage(ctx, c.plan, c.lane, lsn, message)
+	return c.r.applyMessage(ctx, c.plan, c.lane, lsn, message, c.stops)
 }
 
 // Settle implements rescue.Mesh.
@@ -43,6 +45,7 @@ func (c *carrier) Free(ctx context.Context, touched *rescue.Touched) {
 // Again implements rescue.Mesh.
 func (c *carrier) Again(ctx context.Context) (*rescue.Stream, error) {
 	_ = c.stream.Close(ctx)
+	clear(c.stops)
 	again, err := c.r.reopen(ctx, c.plan, c.lane)
 	if err == nil {
 		c.stream = again

@@ -42,8 +42,8 @@ func (r *Run) sieve(ctx context.Context, p planner.Plan, l *lane) (*rescue.Sieve
 
 // applyMessage does on the target what a logical message in the gap asks for, or stops the
 // recovery: nothing that the lost node sent is skipped. A mark says that a person has done it
-// instead.
-func (r *Run) applyMessage(ctx context.Context, p planner.Plan, l *lane, lsn topology.LSN, row map[string]string) error {
+// instead: one for each such message of a transaction, which stops counts.
+func (r *Run) applyMessage(ctx context.Context, p planner.Plan, l *lane, lsn topology.LSN, row map[string]string, stops map[topology.LSN]int) error {
 	c, err := r.Engine.Command(ctx, l.Target, p.Node, row)
 	if err != nil {
 		return err
@@ -54,7 +54,8 @@ func (r *Run) applyMessage(ctx context.Context, p planner.Plan, l *lane, lsn top
 	if c.Stop == "" {
 		return nil
 	}
-	done, mark, err := r.Engine.Done(ctx, l.Target, p.Node, lsn)
+	done, mark, err := r.Engine.DoneAfter(ctx, l.Target, p.Node, lsn, stops[lsn])
+	stops[lsn]++
 	if err != nil || done {
 		return err
 	}
@@ -79,6 +80,8 @@ const ddlLockTimeout = "SET LOCAL lock_timeout = '10s'"
 // mark of that in the same transaction. The replay then starts again, because it has read the old
 // definitions.
 func (r *Run) applyDDL(ctx context.Context, p planner.Plan, l *lane, c engine.Command, mark string) error {
+	// The apply session may have locked the table, for earlier changes of the same transaction.
+	l.broken(ctx)
 	sql := "BEGIN; " + ddlLockTimeout + "; " + c.Paste +
 		"; SELECT pg_catalog.pg_replication_origin_create(" + postgres.Literal(mark) + "); COMMIT"
 	if err := r.command(ctx, l.Target, sql); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"healer/executor"
@@ -132,8 +133,8 @@ func (r *Run) applySubscribe(ctx context.Context, p planner.Plan, s planner.Step
 		r.setCarrying(l.Target, false)
 	}
 	conflicts := l.addConflicts(report.Conflicts)
-	if f, ok := errors.AsType[*topology.Fault](err); ok && f.Code == rescue.MissingTransactions && r.Policy().Rows {
-		r.Log.Warn("the log lacks transactions: rows are carried instead", "source", l.Source, "target", l.Target, "error", err)
+	if f, ok := errors.AsType[*topology.Fault](err); ok && (f.Code == rescue.MissingTransactions || f.Code == rescue.MigrationUnclear) && r.Policy().Rows {
+		r.Log.Warn("the log cannot give the transactions: rows are carried instead", "source", l.Source, "target", l.Target, "error", err)
 		return r.applyRows(ctx, asRows(p, l.Target), s)
 	}
 	if err != nil {
@@ -147,7 +148,7 @@ func (r *Run) applySubscribe(ctx context.Context, p planner.Plan, s planner.Step
 	}
 	return executor.Result{
 		Evidence: fmt.Sprintf("%d of %d transactions of %s applied on %s, %d row changes (%d bytes), %d conflicts, progress %s -> %s, touched keys on %s",
-			report.Applied, report.Transactions, p.Node, l.Target, report.Rows, report.Bytes, conflicts.Total(), report.From, report.To, report.Keys),
+			report.Applied, report.Transactions, p.Node, l.Target, report.Rows, report.Bytes, conflicts.Total(), report.From, report.To, report.Keys) + leftOut(report),
 		Conflicts: conflicts,
 		Figures: map[string]int64{
 			executor.FigureMissing:      report.Transactions,
@@ -158,6 +159,20 @@ func (r *Run) applySubscribe(ctx context.Context, p planner.Plan, s planner.Step
 			executor.FigureConflicts:    conflicts.Total(),
 		},
 	}, nil
+}
+
+// leftOut says how many changes of which tables were not carried.
+func leftOut(report rescue.Report) string {
+	var counts []string
+	for _, t := range report.Tables {
+		if t.LeftOut > 0 {
+			counts = append(counts, fmt.Sprintf("%d of %s", t.LeftOut, t.Table))
+		}
+	}
+	if len(counts) == 0 {
+		return ""
+	}
+	return "; changes left out, because the table was dropped or they are not replicated there: " + strings.Join(counts, ", ")
 }
 
 // replay streams the clone and applies the gap.
@@ -192,16 +207,22 @@ func (r *Run) replay(ctx context.Context, p planner.Plan, l *lane, session *resc
 	if err != nil {
 		return rescue.Report{}, nil, err
 	}
+	// No message is at position 0: that mark stands for the migrations.
+	migrated, mark, err := r.Engine.DoneAfter(ctx, l.Target, p.Node, 0, 0)
+	if err != nil {
+		return rescue.Report{}, nil, err
+	}
 	stream, err := r.stream(ctx, p, l)
 	if err != nil {
 		return rescue.Report{}, nil, err
 	}
-	mesh := &carrier{r: r, plan: p, lane: l, stream: stream, unblocker: r.unblocker(p)}
+	mesh := &carrier{r: r, plan: p, lane: l, stream: stream, unblocker: r.unblocker(p), stops: map[topology.LSN]int{}}
 	report, touched, err := rescue.Replay(ctx, session, stream, rescue.Gap{
 		Origin: p.Node, Source: l.Source, SourceOrigin: sourceSub.Origin,
 		Sift: sift, Queue: queue, Mesh: mesh,
 		Floor: l.From, Watermark: l.To, Tables: tables, Authors: source.Authors(),
 		Books: books, Repeats: repeats,
+		Migrated: migrated, Confirm: "SELECT pg_replication_origin_create(" + postgres.Literal(mark) + ")",
 		Spill: rescue.Spill{Dir: r.SpillDir},
 	})
 	// Replay has reported the outcome already.

@@ -100,9 +100,16 @@ func asRows(p planner.Plan, target string) planner.Plan {
 	return p
 }
 
-// compareTables compares all tables of the survivors, and makes their rows equal. Laggards that get
-// transactions are left out, because those must come in order.
-func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *lane) (compare.Report, *rescue.Deletion, error) {
+// rowsScope is what is compared to carry a gap as rows.
+type rowsScope struct {
+	peers   []compare.Node
+	pairs   []engine.Pair
+	specs   []compare.Spec
+	deleted *rescue.Deletion
+}
+
+// scopeOfRows refuses a gap that rows cannot replace. It changes nothing, so a dry run calls it too.
+func (r *Run) scopeOfRows(ctx context.Context, p planner.Plan, l *lane) (rowsScope, error) {
 	var nodes []string
 	var peers []compare.Node
 	for _, name := range p.Survivors {
@@ -111,33 +118,41 @@ func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *lane) (compa
 		}
 		state, _, err := r.seen(p, name)
 		if err != nil {
-			return compare.Report{}, nil, err
+			return rowsScope{}, err
 		}
 		if err := noDeltaColumns(state); err != nil {
-			return compare.Report{}, nil, err
+			return rowsScope{}, err
 		}
 		server, err := r.server(name)
 		if err != nil {
-			return compare.Report{}, nil, err
+			return rowsScope{}, err
 		}
 		nodes = append(nodes, name)
 		peers = append(peers, compare.Node{Name: name, Connect: server.Session, Authors: state.Authors()})
 	}
 	pairs, err := r.subscribedPairs(p, nodes)
 	if err != nil {
-		return compare.Report{}, nil, err
+		return rowsScope{}, err
 	}
 	specs, err := tables.Of(ctx, r.Engine, pairs)
 	if err != nil {
-		return compare.Report{}, nil, err
+		return rowsScope{}, err
 	}
 	if err := r.covered(ctx, p, l, specs); err != nil {
-		return compare.Report{}, nil, err
+		return rowsScope{}, err
 	}
 	deleted, err := r.deletion(ctx, p, l)
+	return rowsScope{peers, pairs, specs, deleted}, err
+}
+
+// compareTables compares all tables of the survivors, and makes their rows equal. Laggards that get
+// transactions are left out, because those must come in order.
+func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *lane) (compare.Report, *rescue.Deletion, error) {
+	scope, err := r.scopeOfRows(ctx, p, l)
 	if err != nil {
 		return compare.Report{}, nil, err
 	}
+	peers, pairs, specs, deleted := scope.peers, scope.pairs, scope.specs, scope.deleted
 	var known []rescue.Deletion
 	if deleted != nil {
 		known = append(known, *deleted)

@@ -54,7 +54,7 @@ type Engine interface {
 	Queue(ctx context.Context, node string) (topology.TableName, error)
 	Repeats(ctx context.Context, node string) (bool, error)
 	Command(ctx context.Context, node, provider string, row map[string]string) (engine.Command, error)
-	Done(ctx context.Context, node, lost string, lsn topology.LSN) (done bool, mark string, err error)
+	DoneAfter(ctx context.Context, node, lost string, lsn topology.LSN, earlier int) (done bool, mark string, err error)
 	Conflicts(ctx context.Context, nodes ...string) (string, error)
 
 	Replicas(ctx context.Context, node, provider string) ([]engine.Replica, error)

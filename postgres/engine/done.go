@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"slices"
+	"strconv"
 
 	"healer/postgres"
 	"healer/postgres/mark"
@@ -12,11 +13,19 @@ import (
 // Done reports whether somebody has marked on the node that the request of a message in
 // the lost node's transaction was done there by hand, and returns the mark's name.
 func (e *Engine) Done(ctx context.Context, node, lost string, lsn topology.LSN) (done bool, name string, err error) {
+	return e.DoneAfter(ctx, node, lost, lsn, 0)
+}
+
+// DoneAfter is Done for a message that follows so many other such messages in its transaction.
+func (e *Engine) DoneAfter(ctx context.Context, node, lost string, lsn topology.LSN, earlier int) (done bool, name string, err error) {
 	s, err := e.server(node)
 	if err != nil {
 		return false, "", err
 	}
 	name = mark.Done(s.Database(), lost, lsn)
+	if earlier > 0 {
+		name += "." + strconv.Itoa(earlier)
+	}
 	var all []string
 	if err := s.JSON(ctx, &all, "SELECT "+postgres.MarksJSON); err != nil {
 		return false, name, err

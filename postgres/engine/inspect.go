@@ -56,6 +56,9 @@ func (e *Engine) Inspect(ctx context.Context, obs topology.Observation, origin s
 			v.publishes(obs, obs.Nodes[i], origin)
 		}
 	}
+	if err := e.clearYounger(ctx, obs, origin, views); err != nil {
+		return obs, err
+	}
 	return obs, e.findDiscarded(ctx, obs, origin)
 }
 
@@ -178,6 +181,11 @@ type tableView struct {
 	Published published `json:"published"`
 	// Slots has the age of each slot's catalog_xmin.
 	Slots map[string]int64 `json:"slots"`
+	// Publications has the age of each publication; Now is the transaction id from which ages count.
+	Publications map[string]int64 `json:"publications"`
+	Now          int64            `json:"now"`
+	// decoded has the entries of Published with which each slot is decoded.
+	decoded map[string]published
 	// plugged is set if the log is decoded with the replication sets themselves, which
 	// are then in Published.
 	plugged bool
@@ -191,6 +199,8 @@ const viewSQL = `SELECT jsonb_build_object(
 	'published', (%s),
 	'slots', (SELECT coalesce(jsonb_object_agg(slot_name, age(catalog_xmin)), '{}')
 		FROM pg_replication_slots WHERE database = current_database() AND catalog_xmin IS NOT NULL),
+	'publications', (SELECT jsonb_object_agg(pubname, CASE WHEN age(xmin) < 0 THEN 2147483647 ELSE age(xmin) END) FROM pg_publication),
+	'now', (SELECT x::text::bigint + age(x::xid) FROM pg_snapshot_xmax(pg_current_snapshot()) x),
 	'held', EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND granted AND objsubid = 1
 		AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
 		AND (classid::bigint << 32 | objid::bigint) = $3))
@@ -252,6 +262,7 @@ func readColumns(ctx context.Context, s *postgres.Server, names []topology.Table
 // node's log can be decoded, by the same rule as Publications.
 func (v *tableView) publishes(obs topology.Observation, n topology.NodeState, origin string) {
 	n.Schema.Publishes, n.Schema.Younger = map[string][]topology.Table{}, map[string][]topology.TableName{}
+	v.decoded = map[string]published{}
 	for _, peer := range obs.Nodes {
 		if peer.Schema == nil || peer.Name == n.Name {
 			continue
@@ -266,7 +277,7 @@ func (v *tableView) publishes(obs topology.Observation, n topology.NodeState, or
 		for _, slot := range n.Slots {
 			ours := slot.Kind == topology.SlotRecovery || (slot.Kind == topology.SlotClone && slot.Origin == origin)
 			if age, ok := v.Slots[slot.Name]; ok && ours && slot.To == peer.Name {
-				n.Schema.Younger[slot.Name] = lines.younger(age)
+				n.Schema.Younger[slot.Name], v.decoded[slot.Name] = lines.younger(age), lines
 			}
 		}
 	}

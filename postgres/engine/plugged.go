@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"healer/postgres"
 	"healer/topology"
@@ -178,11 +179,18 @@ func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]strin
 	if err != nil {
 		return nil, err
 	}
-	if out := missing(lines, need, anyShape); len(out) > 0 {
+	out, err := with(e, source, func(s *postgres.Server) ([]topology.Table, error) {
+		return readColumns(ctx, s, missing(lines, need, anyShape))
+	})
+	if err != nil {
+		return nil, err
+	}
+	// DDL in the gap may have renamed or dropped a table: the replay follows that.
+	if out = slices.DeleteFunc(out, func(t topology.Table) bool { return t.Missing }); len(out) > 0 {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "no_publication", Node: source,
 			Hint: "add the table to the same replication set on every node; what was written before that cannot be decoded",
-			Err:  fmt.Errorf("none of the sets %q of %s has table %v, which %s receives from %s", from.Publications, source, out[0], target, lost),
+			Err:  fmt.Errorf("none of the sets %q of %s has table %v, which %s receives from %s", from.Publications, source, out[0].TableName, target, lost),
 		}
 	}
 	return from.Publications, nil

@@ -114,7 +114,10 @@ func origin(s *postgres.Server, job int) string {
 
 // sameText adds the settings that make the text of all values the same on both servers,
 // and that make statements fail if a policy would hide rows.
-const sameText = `SET lc_monetary = 'C'; SET row_security = off; SET search_path = ''`
+func sameText(conn *pgconn.PgConn) string {
+	return `SET lc_monetary = 'C'; SET row_security = off; SET search_path = ''; SET client_encoding = ` +
+		topology.ClientEncoding(conn.ParameterStatus("server_encoding"))
+}
 
 // open opens the sessions of a job, and sets the snapshot and the origin.
 func open(ctx context.Context, o Options, job int) (_ *pair, err error) {
@@ -130,12 +133,12 @@ func open(ctx context.Context, o Options, job int) (_ *pair, err error) {
 	if p.to, err = o.To.Session(ctx); err != nil {
 		return nil, err
 	}
-	err = run(ctx, p.from, sameText+`; BEGIN TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY; SET TRANSACTION SNAPSHOT `+literal(o.Snapshot))
+	err = run(ctx, p.from, sameText(p.from)+`; BEGIN TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY; SET TRANSACTION SNAPSHOT `+literal(o.Snapshot))
 	if err != nil {
 		return nil, postgres.Wrap(o.From.Name(), err)
 	}
 	name := literal(origin(o.To, job))
-	err = run(ctx, p.to, sameText+`; SET session_replication_role = replica;
+	err = run(ctx, p.to, sameText(p.to)+`; SET session_replication_role = replica;
 		SELECT CASE WHEN pg_replication_origin_oid(`+name+`) IS NULL THEN pg_replication_origin_create(`+name+`) END;
 		SELECT pg_replication_origin_session_setup(`+name+`)`)
 	return p, postgres.Wrap(o.To.Name(), err)

@@ -35,10 +35,14 @@ type lab struct {
 
 func newLab(t *testing.T) *lab {
 	t.Helper()
-	l := &lab{t: t, file: filepath.Join(t.TempDir(), "cluster.yaml")}
-	l.mesh = pgtest.Mesh(t, localpg.Options{Schema: []string{
+	return newLabWith(t, localpg.Options{Schema: []string{
 		"CREATE TABLE kv (k bigint PRIMARY KEY, v text)", "CREATE TABLE log (v text)",
 	}})
+}
+
+func newLabWith(t *testing.T, opts localpg.Options) *lab {
+	t.Helper()
+	l := &lab{t: t, file: filepath.Join(t.TempDir(), "cluster.yaml"), mesh: pgtest.Mesh(t, opts)}
 	var b strings.Builder
 	b.WriteString("cluster: app\nnats: {url: \"nats://127.0.0.1:1\"}\nnodes:\n")
 	servers := map[string]*postgres.Server{}

@@ -164,6 +164,11 @@ func (m *mesh) prepare(ctx context.Context, o order) (*ran, error) {
 	if refusal == nil {
 		refusal = m.agentsSay(ctx, o.failed)
 	}
+	if refusal == nil && o.dryRun {
+		if refusal, err = m.rehearse(ctx, t, p, obs); err != nil {
+			return nil, err
+		}
+	}
 	return &ran{planned: planned{p, t.Lost, refusal}, DryRun: o.dryRun, t: t, obs: obs}, nil
 }
 

@@ -38,13 +38,9 @@ func (m *mesh) tools(ctx context.Context, o order, d *ran, guard *lookout) (*too
 	}
 	h := &tools{spill: spill}
 	h.bus, h.mute = reach.OpenBus(ctx, m.cfg, sourceName, o.failed)
-	servers := map[string]steps.Server{}
-	for name, s := range m.Servers {
-		servers[name] = s
-	}
 	lost := func() []string { return guard.lost(m.cfg.Names()) }
 	h.run = steps.New(steps.Options{
-		Engine: m.Engine, Servers: servers, Wrap: postgres.Wrap,
+		Engine: m.Engine, Servers: m.stepServers(), Wrap: postgres.Wrap,
 		// Only the source's keeper knows such a position.
 		SafePoint: func(string, string, topology.LSN) (topology.LSN, bool) { return 0, false },
 		Trigger: func() planner.Trigger {
@@ -61,6 +57,22 @@ func (m *mesh) tools(ctx context.Context, o order, d *ran, guard *lookout) (*too
 		Deadlines: steps.Deadlines(m.cfg.Recovery), Lost: lost,
 	}
 	return h, nil
+}
+
+func (m *mesh) stepServers() map[string]steps.Server {
+	servers := map[string]steps.Server{}
+	for name, s := range m.Servers {
+		servers[name] = s
+	}
+	return servers
+}
+
+// rehearse returns what the steps of a plan would refuse.
+func (m *mesh) rehearse(ctx context.Context, t planner.Trigger, p planner.Plan, obs topology.Observation) (*planner.Refusal, error) {
+	return steps.Rehearse(ctx, steps.Options{
+		Engine: m.Engine, Servers: m.stepServers(), Wrap: postgres.Wrap, Log: slog.New(slog.DiscardHandler),
+		Trigger: func() planner.Trigger { return t },
+	}, p, obs)
 }
 
 // noJournal keeps no journal here: the agents have it from the event stream.

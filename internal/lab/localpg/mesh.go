@@ -25,6 +25,7 @@ type Options struct {
 	Majors   []int    // for a mesh of several versions: the nodes use them in turn, and Major is ignored
 	Dir      string   // as in ServerOptions
 	Database string   // "app" when empty
+	Encoding string   // as in ServerOptions
 	Engine   string   // Native when empty
 	Schema   []string // SQL run on every node before anything is replicated
 	Tables   []string // what is published, as SQL names; empty: all
@@ -170,7 +171,7 @@ func (m *Mesh) build(ctx context.Context, hosts []*host) error {
 			return err
 		}
 		s, err := h.newServer(ctx, ServerOptions{
-			Name: name, Database: m.opts.Database, Durable: m.opts.Durable,
+			Name: name, Database: m.opts.Database, Encoding: m.opts.Encoding, Durable: m.opts.Durable,
 			Scram: m.opts.Scram, Conf: conf, Log: m.log,
 		}, m.work.path)
 		if err != nil {

@@ -25,6 +25,7 @@ type ServerOptions struct {
 	Major    int               // 16, 17 or 18; 0 is the newest installed
 	Dir      string            // where its directory is made; empty: a temporary place
 	Database string            // made at the first start and named by DSN; "postgres" when empty
+	Encoding string            // of its databases; UTF8 when empty
 	Durable  bool              // fsync and full page writes on, as in production
 	Scram    bool              // roles other than the superuser need a password
 	Conf     map[string]string // settings that override the defaults

@@ -20,6 +20,7 @@ func connect(ctx context.Context, dsn string) (*pgx.Conn, error) {
 		cfg.RuntimeParams[limit] = "0"
 	}
 	cfg.RuntimeParams["default_transaction_read_only"] = "off"
+	cfg.RuntimeParams["client_encoding"] = "UTF8"
 	return pgx.ConnectConfig(ctx, cfg)
 }
 
@@ -83,7 +84,11 @@ func (s *Server) CreateDatabase(ctx context.Context, name string) error {
 	var there bool
 	err = conn.QueryRow(ctx, `select exists (select from pg_database where datname = $1)`, name).Scan(&there)
 	if err == nil && !there {
-		_, err = conn.Exec(ctx, "create database "+pgx.Identifier{name}.Sanitize())
+		sql := "create database " + pgx.Identifier{name}.Sanitize()
+		if s.opts.Encoding != "" {
+			sql += " template template0 locale_provider libc locale 'C' encoding " + pgx.Identifier{s.opts.Encoding}.Sanitize()
+		}
+		_, err = conn.Exec(ctx, sql)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: create database %s: %w", s.Name(), name, err)

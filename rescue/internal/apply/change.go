@@ -147,6 +147,9 @@ func (c *Change) writes(i int) bool {
 func (c *Change) Build(r Rule) *Statement {
 	switch c.Kind {
 	case wal.MsgInsert:
+		if db.Temporal(c.Table.Key) {
+			return c.insertTemporal(r)
+		}
 		return c.insert(r)
 	case wal.MsgUpdate:
 		return c.update(r)

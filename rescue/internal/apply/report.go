@@ -44,8 +44,8 @@ type TableReport struct {
 	Deletes int64  `json:"deletes"`
 	// Truncates counts the TRUNCATEs, each of which deletes only rows that are not newer.
 	Truncates int64 `json:"truncates,omitempty"`
-	// LeftOut counts changes of the gap that T does not replicate from F. They are not
-	// among Rows.
+	// LeftOut counts changes of the gap that T does not replicate from F, or whose table
+	// was dropped on both S and T. They are not among Rows.
 	LeftOut int64 `json:"left_out,omitempty"`
 	// Conflicts counts by kind; kinds that did not occur are left out. Whether a row was
 	// missing or newer is determined by T's state at the end of the batch with the

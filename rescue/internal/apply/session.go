@@ -132,6 +132,15 @@ func (s *Session) Table(ctx context.Context, name topology.TableName) (*db.Table
 	return t, nil
 }
 
+// Renamed is db.Renamed on T.
+func (s *Session) Renamed(ctx context.Context, since int64) ([]topology.TableName, error) {
+	names, err := db.Renamed(ctx, s.conn, since)
+	if err != nil {
+		return nil, s.wrap(err)
+	}
+	return names, nil
+}
+
 // Forget drops the prepared statements: the next pass over the gap uses the same names.
 func (s *Session) Forget(ctx context.Context) error {
 	if err := s.conn.Exec(ctx, "DEALLOCATE ALL").Close(); err != nil {

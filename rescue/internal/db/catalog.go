@@ -25,6 +25,8 @@ type Table struct {
 	Keys []UniqueIndex
 	// Sequences are the sequences that the columns own, as SQL names.
 	Sequences []string
+	// Created is when the table was made, Named when it got its name or its owner; see AlteredAt.
+	Created, Named int64
 }
 
 // Column is a column of a table.
@@ -43,6 +45,8 @@ type Column struct {
 	// Sums is set for a column that adds the difference made by an UPDATE instead of
 	// taking its value: an option that Spock's patches add to PostgreSQL.
 	Sums bool
+	// Altered is when the column was last altered; see AlteredAt.
+	Altered int64
 }
 
 // UniqueIndex is a unique index on columns.
@@ -54,6 +58,8 @@ type UniqueIndex struct {
 // types may be outside pg_catalog.
 type KeyColumn struct {
 	Name, Typ, Equals string
+	// Temporal is set for the columns of a key WITHOUT OVERLAPS.
+	Temporal bool
 }
 
 // Column returns the column with that name, if there is one.
@@ -86,7 +92,8 @@ func (t *Table) Only() string {
 	return "ONLY " + t.SQL()
 }
 
-const columnsQuery = `
+func columnsQuery() string {
+	return `
 SELECT c.relkind = 'p', a.attname, pg_catalog.format_type(a.atttypid, -1),
        a.attgenerated <> '', a.attidentity = 'a',
        CASE c.relreplident
@@ -95,7 +102,10 @@ SELECT c.relkind = 'p', a.attname, pg_catalog.format_type(a.atttypid, -1),
            AND CASE c.relreplident WHEN 'd' THEN i.indisprimary ELSE i.indisreplident END)
        END,
        (SELECT n.nspname FROM pg_catalog.pg_namespace n WHERE n.oid = op.oprnamespace), op.oprname,
-       EXISTS (SELECT FROM pg_catalog.unnest(a.attoptions) AS o(option) WHERE pg_catalog.starts_with(o.option, 'delta_apply_function='))
+       EXISTS (SELECT FROM pg_catalog.unnest(a.attoptions) AS o(option) WHERE pg_catalog.starts_with(o.option, 'delta_apply_function=')),
+       ` + AlteredAt("a") + `,
+       (SELECT ` + AlteredAt("s") + ` FROM pg_catalog.pg_attribute s WHERE s.attrelid = c.oid AND s.attnum = -1),
+       (SELECT ` + AlteredAt("y") + ` FROM pg_catalog.pg_type y WHERE y.oid = c.reltype)
 FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
@@ -111,28 +121,30 @@ LEFT JOIN (pg_catalog.pg_opclass oc
     ELSE ty.oid END
 WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')
 ORDER BY a.attnum`
+}
 
 // UniquesQuery lists the columns of all unique indexes, keysQuery those of the indexes
 // that can identify rows, the primary key first. Left out are deferrable indexes, which
-// cannot arbitrate ON CONFLICT and do not stop an apply worker, indexes on expressions or
-// part of the table, and indexes without a btree equality (exclusion constraints over
-// ranges).
+// cannot arbitrate ON CONFLICT and do not stop an apply worker, and indexes on expressions or
+// part of the table. A key WITHOUT OVERLAPS has a GiST index, whose strategies have no fixed
+// numbers.
 const (
 	UniquesQuery = indexColumns + indexOrder
 	keysQuery    = indexColumns + " AND a.attnotnull AND (i.indisprimary OR i.indisreplident)" + indexOrder
 	indexOrder   = " ORDER BY i.indisprimary DESC, i.indexrelid, k.pos"
 	indexColumns = `
-SELECT i.indexrelid, a.attname, pg_catalog.format_type(a.atttypid, -1), opn.nspname, op.oprname
+SELECT i.indexrelid, a.attname, pg_catalog.format_type(a.atttypid, -1), opn.nspname, op.oprname, i.indisexclusion
 FROM pg_catalog.pg_index i
 JOIN pg_catalog.pg_class c ON c.oid = i.indrelid
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 CROSS JOIN LATERAL pg_catalog.generate_series(0, i.indnkeyatts - 1) AS k(pos)
 JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[k.pos]
 JOIN pg_catalog.pg_opclass oc ON oc.oid = i.indclass[k.pos]
-JOIN pg_catalog.pg_am am ON am.oid = oc.opcmethod AND am.amname = 'btree'
+JOIN pg_catalog.pg_am am ON am.oid = oc.opcmethod AND am.amname IN ('btree', 'gist')
 JOIN pg_catalog.pg_amop ao ON ao.amopfamily = oc.opcfamily AND ao.amoplefttype = oc.opcintype
-  AND ao.amoprighttype = oc.opcintype AND ao.amopstrategy = 3
+  AND ao.amoprighttype = oc.opcintype
 JOIN pg_catalog.pg_operator op ON op.oid = ao.amopopr
+  AND CASE am.amname WHEN 'btree' THEN ao.amopstrategy = 3 ELSE op.oprname = '=' END
 JOIN pg_catalog.pg_namespace opn ON opn.oid = op.oprnamespace
 WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')
   AND i.indisunique AND i.indisvalid AND i.indimmediate AND i.indpred IS NULL AND i.indexprs IS NULL`
@@ -140,7 +152,7 @@ WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')
 
 // ReadTable reads a table's definition; nil when there is no such table.
 func ReadTable(ctx context.Context, conn *pgconn.PgConn, name topology.TableName) (*Table, error) {
-	got, err := Query(ctx, conn, columnsQuery, []byte(name.Schema), []byte(name.Name))
+	got, err := Query(ctx, conn, columnsQuery(), []byte(name.Schema), []byte(name.Name))
 	if err != nil {
 		return nil, fmt.Errorf("read the columns of %s: %w", name, err)
 	}
@@ -151,6 +163,9 @@ func ReadTable(ctx context.Context, conn *pgconn.PgConn, name topology.TableName
 	for _, r := range got {
 		t.Partitioned, t.Identified = IsTrue(r[0]), IsTrue(r[5])
 		c := Column{Name: string(r[1]), Typ: string(r[2]), Generated: IsTrue(r[3]), Always: IsTrue(r[4]), Sums: IsTrue(r[8])}
+		if err := Numbers(r[9:], &c.Altered, &t.Created, &t.Named); err != nil {
+			return nil, fmt.Errorf("read the columns of %s: %w", name, err)
+		}
 		if r[7] != nil {
 			c.Equals = operator(r[6], r[7])
 		}
@@ -184,7 +199,7 @@ func ReadIndexes(ctx context.Context, conn *pgconn.PgConn, query string, name to
 		k := &out[len(out)-1]
 		k.Columns = append(k.Columns, KeyColumn{
 			Name: string(r[1]), Typ: string(r[2]),
-			Equals: operator(r[3], r[4]),
+			Equals: operator(r[3], r[4]), Temporal: IsTrue(r[5]),
 		})
 	}
 	return out, nil

@@ -51,3 +51,19 @@ func OneVersion(columns []KeyColumn, key touch.Key, xmin string, params [][]byte
 	conds = append(conds, "t.xmin = $"+strconv.Itoa(len(params)))
 	return strings.Join(conds, " AND "), params
 }
+
+// Temporal reports whether a key is one WITHOUT OVERLAPS.
+func Temporal(key []KeyColumn) bool { return len(key) > 0 && key[0].Temporal }
+
+// UnlessPresent ends an INSERT that does nothing if a row has the key. A temporal key cannot be named in
+// ON CONFLICT: there the constraint refuses the row.
+func UnlessPresent(key []KeyColumn) string {
+	if Temporal(key) {
+		return ""
+	}
+	names := make([]string, len(key))
+	for i, k := range key {
+		names[i] = QuoteIdent(k.Name)
+	}
+	return " ON CONFLICT (" + strings.Join(names, ", ") + ") DO NOTHING"
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/rescue/internal/touch"
+	"healer/topology"
 )
 
 // Setting is a session's configuration parameter.
@@ -30,7 +31,6 @@ func TextSettings() []Setting {
 		{"xmloption", "content"},
 		{"lc_monetary", "C"},
 		{"timezone", "UTC"},
-		{"client_encoding", "UTF8"},
 		{"statement_timeout", "0"},
 	}
 }
@@ -56,10 +56,11 @@ func WriterSettings() []Setting {
 	)
 }
 
-// Configure sets session parameters in one round trip. It uses the simple protocol, the
+// Configure sets the encoding and other session parameters in one round trip. It uses the simple protocol, the
 // only one that a walsender supports.
 func Configure(ctx context.Context, conn *pgconn.PgConn, settings []Setting) error {
 	var b strings.Builder
+	b.WriteString("SET client_encoding = " + topology.ClientEncoding(conn.ParameterStatus("server_encoding")) + ";")
 	for _, s := range settings {
 		b.WriteString("SET " + s.Name + " = " + QuoteLiteral(s.Value) + ";")
 	}

@@ -288,12 +288,8 @@ func (r *Replica) add(s *Suspect, values [][]byte) (string, [][]byte) {
 		names[i] = db.QuoteIdent(name)
 		places[i] = "$" + strconv.Itoa(i+1)
 	}
-	key := make([]string, len(r.Key))
-	for i, k := range r.Key {
-		key[i] = db.QuoteIdent(k.Name)
-	}
 	return "INSERT INTO " + r.Tab.SQL() + " AS t (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE VALUES (" +
-		strings.Join(places, ", ") + ") ON CONFLICT (" + strings.Join(key, ", ") + ") DO NOTHING", values
+		strings.Join(places, ", ") + ")" + db.UnlessPresent(r.Key), values
 }
 
 // hasKey reports whether a column belongs to the key and has exactly the key's value. An

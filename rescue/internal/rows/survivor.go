@@ -184,7 +184,7 @@ func (r *Replica) versionsQuery(columns []string) string {
 	return `SELECT k.i, t.xmin::text,
  (extract(epoch FROM ` + db.WrittenAt() + `) * 1000000 - 946684800000000)::bigint,
  ` + db.WrittenUnder() + `,
- encode(sha256(convert_to(ROW(` + strings.Join(quoted, ", ") + `)::text, 'UTF8')), 'hex')
+ encode(sha256(convert_to(ROW(` + strings.Join(quoted, ", ") + `)::text, pg_client_encoding())), 'hex')
 FROM ` + db.JoinKeys(r.Tab, r.Key)
 }
 

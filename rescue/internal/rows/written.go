@@ -194,21 +194,20 @@ func (w *Writes) bind(ctx context.Context, id uint32) (*writtenFrom, error) {
 	if rel == nil {
 		return nil, w.stream.Malformed(fmt.Errorf("a change of relation %d, which was not described", id))
 	}
-	from := &writtenFrom{name: rel.Table}
-	// The relation's id is the table's oid, which stays when the table is renamed.
-	got, err := db.Query(ctx, w.conn, `SELECT n.nspname, c.relname FROM pg_catalog.pg_class c
-		JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = $1::text::oid`, fmt.Append(nil, id))
+	now, err := wal.NewCatalog(w.stream, w.conn).Present(ctx, rel)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", w.node, err)
+		return nil, err
 	}
-	if len(got) > 0 {
-		from.name = topology.TableName{Schema: string(got[0][0]), Name: string(got[0][1])}
+	from := &writtenFrom{name: now.Rel.Table}
+	if now.Unclear != nil {
+		w.Unknown(from.name, "its columns were altered")
+	} else if !now.Dropped {
 		tab, err := db.ReadTable(ctx, w.conn, from.name)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", w.node, err)
 		}
 		if tab != nil {
-			b := &wal.Binding{Rel: rel, Tab: tab}
+			b := &wal.Binding{Rel: now.Rel, Tab: tab}
 			switch found := b.ChooseKey(); {
 			case found:
 				from.b = b

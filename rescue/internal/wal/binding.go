@@ -25,7 +25,7 @@ type Binding struct {
 	// row as sent, and T may have the same row several times.
 	Whole bool
 	// Columns has T's column for each column of the stream. Generated ones are included,
-	// but never written.
+	// but never written; a dropped one counts as generated.
 	Columns []db.Column
 	// touched has the table's keys in the set touchedIn; see note.
 	touched   *touch.Table
@@ -48,8 +48,11 @@ func Bind(node string, rel *Relation, tab *db.Table) (*Binding, error) {
 	b := &Binding{Rel: rel, Tab: tab}
 	for _, c := range rel.Columns {
 		col, ok := tab.Column(c.Name)
+		if c.Dropped {
+			col, ok = db.Column{Name: c.Name, Typ: "text", Generated: true}, true
+		}
 		if !ok {
-			return nil, stop("column_missing", "add the column as it is on the other nodes, then run the recovery again",
+			return nil, stop("column_missing", "finish the migration on all survivors, or add the column as it is on the others; then run the recovery again",
 				"has no column %q, but the gap has values for it", c.Name)
 		}
 		b.Columns = append(b.Columns, col)
@@ -117,12 +120,19 @@ func (b *Binding) Note(t *touch.Touched) *touch.Table {
 	tab := t.Table(b.Rel.Table, b.KeyColumns())
 	if tab.Sent == nil {
 		tab.Whole = b.Whole
-		for _, c := range b.Rel.Columns {
+	}
+	b.Rel.NoteColumns(tab)
+	b.touched, b.touchedIn = tab, t
+	return tab
+}
+
+// NoteColumns adds the relation's columns to those that are compared.
+func (r *Relation) NoteColumns(tab *touch.Table) {
+	for _, c := range r.Columns {
+		if !c.Dropped && !slices.Contains(tab.Sent, c.Name) {
 			tab.Sent = append(tab.Sent, c.Name)
 		}
 	}
-	b.touched, b.touchedIn = tab, t
-	return tab
 }
 
 // KeyColumns names the key's columns.

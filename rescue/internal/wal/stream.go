@@ -76,6 +76,12 @@ type Stream struct {
 	until, passed topology.LSN
 	// onPassed, if set, gets passed when it has grown and every message before it was read.
 	onPassed func(topology.LSN)
+	// horizon is the slot's catalog_xmin when the stream began: older transactions had ended before it.
+	horizon []byte
+	// xid, commit and time are from the BEGIN of the transaction that is being read.
+	xid    uint32
+	commit topology.LSN
+	time   int64
 }
 
 // chunk is a run of messages in one buffer; ends is where each stops.
@@ -108,15 +114,19 @@ func OpenStream(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions) (*
 	if err := db.Configure(ctx, conn, settings); err != nil {
 		return nil, fmt.Errorf("prepare the stream of %s: %w", opts.Node, err)
 	}
+	got, err := conn.Exec(ctx, "SELECT (SELECT catalog_xmin FROM pg_catalog.pg_replication_slots WHERE slot_name = "+db.QuoteLiteral(opts.Slot)+")").ReadAll()
+	if err != nil {
+		return nil, fmt.Errorf("read slot %s of %s: %w", opts.Slot, opts.Node, err)
+	}
 	// 0/0 means the position the slot has confirmed, which is the clone's start.
-	err := pglogrepl.StartReplication(ctx, conn, db.QuoteIdent(opts.Slot), pglogrepl.LSN(opts.from),
+	err = pglogrepl.StartReplication(ctx, conn, db.QuoteIdent(opts.Slot), pglogrepl.LSN(opts.from),
 		pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: opts.args(major(conn))})
 	if err != nil {
 		return nil, fmt.Errorf("stream slot %s of %s: %w", opts.Slot, opts.Node, err)
 	}
 	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	s := &Stream{
-		opts: opts, conn: conn, cancel: cancel, until: opts.Until,
+		opts: opts, conn: conn, cancel: cancel, until: opts.Until, horizon: got[0].Rows[0][0],
 		chunks: make(chan chunk, chunksAhead), spare: make(chan chunk, chunksAhead), done: make(chan struct{}),
 	}
 	go s.read(run)
@@ -204,6 +214,9 @@ func (s *Stream) Next(ctx context.Context) (Message, error) {
 	// end moves.
 	if m.Kind == MsgBegin && m.LSN >= s.until {
 		return Message{}, io.EOF
+	}
+	if m.Kind == MsgBegin {
+		s.xid, s.commit, s.time = m.XID, m.LSN, m.Time
 	}
 	s.cur.next++
 	m.Raw = raw

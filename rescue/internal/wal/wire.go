@@ -50,6 +50,20 @@ type RelColumn struct {
 	Name string
 	// Key is true for the columns of the replica identity.
 	Key bool
+	// Type is the OID of its type.
+	Type uint32
+	// Dropped is set by a Catalog for a column that no longer exists. Its Name then is none that a
+	// table has.
+	Dropped bool
+}
+
+// Names returns the names of the columns.
+func (r *Relation) Names() []string {
+	names := make([]string, len(r.Columns))
+	for i, c := range r.Columns {
+		names[i] = c.Name
+	}
+	return names
 }
 
 // MsgKind is the first byte of a message.
@@ -284,7 +298,7 @@ func (w *wire) relation() *Relation {
 	for range int(w.uint16("column count")) {
 		c := RelColumn{Key: w.byte("column flags")&1 != 0}
 		c.Name = w.string("column name")
-		w.uint32("column type")
+		c.Type = w.uint32("column type")
 		w.uint32("column type modifier")
 		if w.err != nil {
 			return nil

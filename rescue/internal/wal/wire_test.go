@@ -126,7 +126,7 @@ func fromLibrary(m pglogrepl.Message) Message {
 			Table: topology.TableName{Schema: m.Namespace, Name: m.RelationName},
 		}
 		for _, c := range m.Columns {
-			out.Rel.Columns = append(out.Rel.Columns, RelColumn{Name: c.Name, Key: c.Flags&1 != 0})
+			out.Rel.Columns = append(out.Rel.Columns, RelColumn{Name: c.Name, Type: c.DataType, Key: c.Flags&1 != 0})
 		}
 	case *pglogrepl.InsertMessage:
 		out.RelID, out.New = m.RelationID, row(m.Tuple)
