@@ -20,6 +20,7 @@ linters:
     - durationcheck
     - errcheck
     - errorlint
+    - exhaustruct
     - forbidigo
     - gochecknoglobals
     - gochecknoinits
@@ -56,6 +57,9 @@ linters:
         - fmt.Fprintf
         - fmt.Fprintln
         - fmt.Fprint
+    exhaustruct:
+      # Rows are written through these. Have a repairs.Repair make them: a literal would bypass the gate.
+      include: ['^healer/rescue(/internal/(rows|apply))?\.(Peer|Target)$', '^healer/compare\.Node$']
     forbidigo:
       analyze-types: true
       forbid:
@@ -256,6 +260,10 @@ linters:
             - github.com/jackc/pglogrepl
             - golang.org/x/sync
             - golang.org/x/sys/unix
+        permit:
+          list-mode: strict
+          files: ["${config-path}/internal/repairs/permit/*.go", "!$test"]
+          allow: [errors, fmt, slices, strings, healer/topology, healer/planner]
         chaos-history:
           list-mode: strict
           files: ["${config-path}/chaos/history/*.go", "!$test"]
@@ -330,6 +338,7 @@ linters:
             - "!**/internal/lab/localpg/**/*.go"
             - "!**/internal/history/*.go"
             - "!**/internal/steps/*.go"
+            - "!**/internal/repairs/*.go"
             - "!**/internal/verification/*.go"
             - "!**/internal/lab/bench/**/*.go"
             - "!**/chaos/workload/*.go"
@@ -355,7 +364,7 @@ linters:
             - {pkg: github.com/hashicorp/memberlist, desc: gossip is spoken in package detector/gossip}
         screen:
           list-mode: lax
-          files: [$all, "!$test", "!**/internal/command/cli/*.go", "!**/internal/command/demo/*.go", "!**/internal/command/demo/**/*.go", "!**/internal/command/verify/*.go", "!**/internal/command/nodes/*.go", "!**/internal/command/recovery/*.go", "!**/internal/command/tail/*.go", "!**/internal/command/doctor/*.go", "!**/internal/command/discover/*.go", "!**/internal/command/watch/*.go", "!**/internal/command/chaos/*.go", "!**/internal/command/uninstall/*.go", "!**/internal/command/draw/*.go", "!**/cmd/healer/*.go"]
+          files: [$all, "!$test", "!**/internal/command/cli/*.go", "!**/internal/command/demo/*.go", "!**/internal/command/demo/**/*.go", "!**/internal/command/verify/*.go", "!**/internal/command/repairs/*.go", "!**/internal/command/nodes/*.go", "!**/internal/command/recovery/*.go", "!**/internal/command/tail/*.go", "!**/internal/command/doctor/*.go", "!**/internal/command/discover/*.go", "!**/internal/command/watch/*.go", "!**/internal/command/chaos/*.go", "!**/internal/command/uninstall/*.go", "!**/internal/command/draw/*.go", "!**/cmd/healer/*.go"]
           deny:
             - {pkg: charm.land, desc: only commands and the demo draw}
             - {pkg: github.com/spf13, desc: only commands have flags}
@@ -374,6 +383,9 @@ linters:
   exclusions:
     generated: strict
     rules:
+      # The gate, what lies behind it, and what only touches clusters of its own.
+      - path: ^(internal/(repairs|lab|command/demo)|rescue|compare)/|_test\.go
+        linters: [exhaustruct]
       - path-except: ^planner/[a-z]+\.go$
         linters: [forbidigo]
         text: a decision reads no clock

@@ -120,6 +120,7 @@ type Config struct {
 	Slots     Slots
 	// Verification compares rows while nothing is lost.
 	Verification Verification
+	Repairs      Repairs
 	// Hooks are run by one of the agents when something happens.
 	Hooks []Hook
 }
@@ -403,8 +404,9 @@ func Defaults() Config {
 			SubscribeTimeout: 2 * time.Hour,
 			VerifyTimeout:    time.Hour,
 		},
-		Keeper: Keeper{Interval: 200 * time.Millisecond},
-		Slots:  Slots{WarnBytes: 1 << 30, ReleaseAfter: time.Hour},
+		Repairs: Repairs{HoldAbovePercent: 25, Keep: 30 * 24 * time.Hour, MaxBytes: 1 << 30},
+		Keeper:  Keeper{Interval: 200 * time.Millisecond},
+		Slots:   Slots{WarnBytes: 1 << 30, ReleaseAfter: time.Hour},
 	}
 }
 

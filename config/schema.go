@@ -53,6 +53,7 @@ func (r *reader) root(n ast.Node, c *Config, check DSNCheck) {
 				{name: "window", read: window(&c.Verification.Window)},
 			})
 		}},
+		{name: "repairs", read: repairs(&c.Repairs)},
 		{name: "hooks", read: func(v value) { c.Hooks = v.hooks() }},
 	})
 	r.crossCheck(c)

@@ -26,6 +26,10 @@ const (
 	Cancellation Kind = "cancellation"
 	// Acknowledgement lets a recovery be tried again at once.
 	Acknowledgement Kind = "acknowledgement"
+	// RepairHold is set by an agent: the repair of a table waits for a RepairApproval with the
+	// same subject, which is a Plan's with the ID of the hold.
+	RepairHold     Kind = "repair_hold"
+	RepairApproval Kind = "repair_approval"
 )
 
 // Plan is the subject of entries about a plan.

@@ -16,6 +16,7 @@ import (
 	"healer/internal/build"
 	"healer/internal/command/cli"
 	"healer/internal/command/nodes"
+	"healer/internal/repairs"
 )
 
 // agentCommand runs the agent of one node until it is told to stop.
@@ -59,8 +60,8 @@ majority when one is lost.`,
 		}
 		return agent.Run(cmd.Context(), agent.Options{
 			Config: c, Node: name, Witness: *witness, DataDir: *dir, Version: info.Version, Tracing: traces, Log: log,
-			Readmit: func(ctx context.Context, node string, providers map[string]string) (string, error) {
-				return nodes.Readmit(ctx, c, node, providers, filepath.Join(*dir, "replaced-rows.jsonl"))
+			Readmit: func(ctx context.Context, node string, providers map[string]string, repair *repairs.Repair) (string, error) {
+				return nodes.Readmit(ctx, c, node, providers, repair, filepath.Join(*dir, "replaced-rows.jsonl"))
 			},
 		})
 	}

@@ -22,6 +22,8 @@ RUN mkdir -p /out/etc/ssl/certs /out/etc/healer /out/tmp /out/var/lib/healer \
 
 FROM scratch
 COPY --from=build /out/ /
+# Where commands save the rows that they replace.
+ENV XDG_STATE_HOME=/var/lib/healer/state
 USER 65532:65532
 # Gossip (TCP and UDP), the API, and NATS for clients and between the agents, as the
 # cluster's file has them.

@@ -21,6 +21,7 @@ import (
 	"healer/internal/agent/tracing"
 	"healer/internal/engines"
 	"healer/internal/listen"
+	"healer/internal/repairs"
 	"healer/internal/steps"
 	"healer/internal/verification"
 	"healer/keeper"
@@ -54,7 +55,7 @@ type Options struct {
 
 // Readmitter takes a node back by making its rows and the others' equal, and returns what it did. The
 // providers are what the agent's engine knows of who reads from whom.
-type Readmitter func(ctx context.Context, node string, providers map[string]string) (string, error)
+type Readmitter func(ctx context.Context, node string, providers map[string]string, repair *repairs.Repair) (string, error)
 
 // Agent is one running agent.
 type Agent struct {
@@ -107,6 +108,7 @@ type Agent struct {
 	servers  map[string]*postgres.Server
 	sessions map[string]steps.Server
 	engine   *engine.Engine
+	repairs  *repairs.Gate
 	broker   *natsbus.Server
 	bus      *natsbus.Bus
 	journal  *executor.Journal
@@ -182,7 +184,7 @@ func open(ctx context.Context, o Options) (_ *Agent, err error) {
 		}
 	}()
 	for _, part := range []func(context.Context, Options) error{
-		a.openPlaces, a.openDir, a.openControl, a.openServers, a.openEvents, a.openHooks, a.openVerification, a.openDetector, a.openAPI, a.startLoops,
+		a.openPlaces, a.openDir, a.openControl, a.openServers, a.openRepairs, a.openEvents, a.openHooks, a.openVerification, a.openDetector, a.openAPI, a.startLoops,
 	} {
 		if err := part(ctx, o); err != nil {
 			return a, err
@@ -298,6 +300,7 @@ func (a *Agent) startLoops(ctx context.Context, _ Options) error {
 	}
 	a.loops.Go(func() { a.steer(ctx) })
 	a.loops.Go(func() { a.follow(ctx) })
+	a.loops.Go(func() { a.pruneRepairs(ctx) })
 	if a.verifier != nil {
 		a.loops.Go(func() { a.verifier.Run(ctx) })
 	}

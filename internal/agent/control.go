@@ -63,6 +63,11 @@ func (a *Agent) applyOrder(e control.Entry) {
 		a.active.cancel(control.PlanOf(e.Subject).Node)
 	case e.Kind == control.Acknowledgement:
 		a.rearmed.Store(true)
+	case e.Kind == control.RepairApproval && !e.Ended:
+		a.rearmed.Store(true)
+		a.retryRepairs()
+	case (e.Kind == control.Pause || e.Kind == control.Maintenance) && e.Ended:
+		a.retryRepairs()
 	}
 }
 
@@ -90,7 +95,11 @@ func (a *Agent) publishOrder(e control.Entry) {
 func (a *Agent) publishExpired(since time.Time) time.Time {
 	now := time.Now()
 	for _, e := range a.control.Entries() {
-		if e.Kind == control.Pause && !e.Ended && e.Until.After(since) && !e.Until.After(now) {
+		if e.Ended || !e.Until.After(since) || e.Until.After(now) {
+			continue
+		}
+		a.retryRepairs()
+		if e.Kind == control.Pause {
 			a.report(events.Fact{
 				Cluster: a.cfg.Cluster, Kind: events.ControlResumed, Node: e.Subject,
 				Detail: []string{e.At.Format(time.RFC3339Nano), "expired"},

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/repairs"
+	"healer/internal/repairs/permit"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -88,13 +90,14 @@ func (a *Agent) awaitPassed(ctx context.Context, sub topology.Subscription) {
 func (a *Agent) bring(ctx context.Context, w planner.World, m *missed) error {
 	ctx, cancel := context.WithTimeout(ctx, missedLimit)
 	defer cancel()
+	repair := a.repairs.Begin(repairs.Purpose{Work: permit.Unblock, Node: a.node})
 	for _, name := range []string{a.node, m.provider} {
 		conn, err := a.sessions[name].Session(ctx)
 		if err != nil {
 			return err
 		}
 		n, _ := w.Observation.Node(name)
-		m.peers = append(m.peers, rescue.Peer{Node: name, Conn: conn, Authors: n.Authors()})
+		m.peers = append(m.peers, repair.Peer(n, conn))
 	}
 	var err error
 	if m.lacked, err = a.engine.Clock(ctx, m.provider); err != nil {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/repairs"
+	"healer/internal/repairs/permit"
 	"healer/planner"
 	"healer/topology"
 )
@@ -20,7 +22,8 @@ func (a *Agent) readmit(ctx context.Context, p planner.Plan) {
 	defer end(nil)
 	go a.whileUnchanged(ctx, p.Node, end)
 	a.log.Warn("a node that lacks transactions which others have of it is taken back: all rows are compared", "node", p.Node)
-	said, err := a.readmitter(ctx, p.Node, a.engine.Providers())
+	repair := a.repairs.Begin(repairs.Purpose{Work: permit.Readmit, Node: p.Node, Recovery: p.ID})
+	said, err := a.readmitter(ctx, p.Node, a.engine.Providers(), repair)
 	if err == nil {
 		a.notes.Attempts.Succeeded(p.ID)
 		a.log.Warn("the node is taken back", "node", p.Node, "report", said)

@@ -9,6 +9,8 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/executor"
+	"healer/internal/repairs"
+	"healer/internal/repairs/permit"
 	"healer/internal/steps"
 	"healer/planner"
 	"healer/postgres"
@@ -108,6 +110,7 @@ func (a *Agent) act(ctx context.Context, w planner.World, d planner.Decision) {
 		return
 	}
 	a.endCancellations(d.Over)
+	a.endHolds(w, d)
 	for _, c := range d.Cases {
 		if ctx.Err() != nil || a.handle(ctx, w, c) {
 			a.passNow()
@@ -222,6 +225,7 @@ func (a *Agent) run(ctx context.Context, t planner.Trigger, p planner.Plan) {
 	log := a.log.With("recovery", p.ID)
 	r := steps.New(steps.Options{
 		Engine: a.engine, Servers: a.sessions, Wrap: postgres.Wrap, SafePoint: a.safePoint,
+		Repair: a.repairs.Begin(repairs.Purpose{Work: permit.Work(p.Kind), Node: p.Node, Recovery: p.ID}),
 		Trigger: func() planner.Trigger {
 			now := t
 			now.Lost = a.lost()

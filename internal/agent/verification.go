@@ -26,7 +26,7 @@ func (a *Agent) openVerification(context.Context, Options) error {
 		return nil
 	}
 	log := a.log.With("component", "verification")
-	mesh := verification.Mesh{Engine: a.engine, Servers: map[string]verification.Server{}, Last: a.comparable, Fresh: a.comparableNow}
+	mesh := verification.Mesh{Engine: a.engine, Repairs: a.repairs, Servers: map[string]verification.Server{}, Last: a.comparable, Fresh: a.comparableNow}
 	for name, s := range a.servers {
 		mesh.Servers[name] = s
 	}
@@ -37,6 +37,7 @@ func (a *Agent) openVerification(context.Context, Options) error {
 	a.ledger = verification.NewLedger(writes.Saved.Differing,
 		func(d verification.Difference) { a.reportDivergence(events.DivergenceFound, d) },
 		func(d verification.Difference) { a.reportDivergence(events.DivergenceRepaired, d) })
+	a.ledger.Clean = a.tableEqual
 	whole := verification.WholeOptions{
 		Cluster: a.cfg.Cluster, Mesh: mesh, Mine: a.acts.Load, Every: c.Every, Open: c.Window.Open, Look: 6 * c.Interval,
 		Repair: writes.Repair, Rechecked: c.Mode == config.VerifyContinuously,

@@ -256,7 +256,7 @@ func (r *Run) mesh(nodes []string, obs topology.Observation) (peers []compare.No
 		if err != nil {
 			return nil, nil, err
 		}
-		peers = append(peers, compare.Node{Name: name, Connect: server.Session, Authors: n.Authors()})
+		peers = append(peers, r.Repair.Node(n, server.Session))
 	}
 	if err := unknownAmong(nodes, obs); err != nil { // else a table might be compared without the node
 		return nil, nil, err

@@ -71,9 +71,7 @@ func (r *Run) acquire(ctx context.Context, p planner.Plan, l *lane) (*rescue.Ses
 	if err != nil {
 		return nil, err
 	}
-	session, err := rescue.NewSession(ctx, conn, rescue.Target{
-		Node: l.Target, Origin: p.Node, OriginName: sub.Origin, Authors: target.Authors(), Conflicts: resolution,
-	})
+	session, err := rescue.NewSession(ctx, conn, r.Repair.Target(target, p.Node, sub, resolution))
 	if err != nil {
 		_ = conn.Close(context.WithoutCancel(ctx))
 		return nil, l.lockFault(r.Wrap(l.Target, err))
@@ -95,9 +93,7 @@ func (r *Run) proven(ctx context.Context, p planner.Plan, node string) error {
 	if err != nil {
 		return err
 	}
-	session, err := rescue.NewSession(ctx, conn, rescue.Target{
-		Node: node, Origin: p.Node, OriginName: sub.Origin, Authors: state.Authors(),
-	})
+	session, err := rescue.NewSession(ctx, conn, r.Repair.Target(state, p.Node, sub, r.Conflicts))
 	if err != nil {
 		_ = conn.Close(context.WithoutCancel(ctx))
 		return r.Wrap(node, err)

@@ -128,7 +128,7 @@ func (r *Run) scopeOfRows(ctx context.Context, p planner.Plan, l *lane) (rowsSco
 			return rowsScope{}, err
 		}
 		nodes = append(nodes, name)
-		peers = append(peers, compare.Node{Name: name, Connect: server.Session, Authors: state.Authors()})
+		peers = append(peers, r.Repair.Node(state, server.Session))
 	}
 	pairs, err := r.subscribedPairs(p, nodes)
 	if err != nil {

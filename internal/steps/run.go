@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/executor"
+	"healer/internal/repairs"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -76,6 +78,8 @@ type Server interface {
 type Options struct {
 	Engine  Engine
 	Servers map[string]Server
+	// Repair admits what the run changes by its own decision, and saves what that replaces.
+	Repair *repairs.Repair
 	// Wrap classifies the errors of a server.
 	Wrap func(node string, err error) error
 	// SafePoint returns the newest position of source's log known to lie before the gap of a
@@ -153,14 +157,14 @@ func (r *Run) Handlers() map[planner.StepKind]executor.Handler {
 		planner.StepFence:     handler{r.checkFence, r.applyFence},
 		planner.StepClone:     handler{r.checkClone, r.applyClone},
 		planner.StepAdvance:   handler{r.checkAdvance, r.applyAdvance},
-		planner.StepSubscribe: handler{r.checkSubscribe, r.applySubscribe},
-		planner.StepRows:      handler{r.checkRows, r.applyRows},
-		planner.StepVerify:    handler{r.checkVerify, r.applyVerify},
+		planner.StepSubscribe: handler{r.checkSubscribe, r.noting(r.applySubscribe)},
+		planner.StepRows:      handler{r.checkRows, r.noting(r.applyRows)},
+		planner.StepVerify:    handler{r.checkVerify, r.noting(r.applyVerify)},
 		planner.StepRelease:   handler{r.checkRelease, r.applyRelease},
 		planner.StepCheck:     handler{r.checkIdentity, r.applyIdentity},
-		planner.StepUnfence:   handler{r.checkUnfence, r.applyUnfence},
-		planner.StepDrain:     handler{r.checkDrain, r.applyDrain},
-		planner.StepCompare:   handler{r.checkCompare, r.applyCompare},
+		planner.StepUnfence:   handler{r.checkUnfence, r.noting(r.applyUnfence)},
+		planner.StepDrain:     handler{r.checkDrain, r.noting(r.applyDrain)},
+		planner.StepCompare:   handler{r.checkCompare, r.noting(r.applyCompare)},
 	}
 }
 
@@ -257,7 +261,20 @@ func (r *Run) Close(ctx context.Context) error {
 // handler makes an executor.Handler from two functions.
 type handler struct {
 	check func(context.Context, planner.Plan, planner.Step) (bool, string, error)
-	apply func(context.Context, planner.Plan, planner.Step) (executor.Result, error)
+	apply applyFunc
+}
+
+type applyFunc func(context.Context, planner.Plan, planner.Step) (executor.Result, error)
+
+// noting adds to the evidence of a step where the versions are that the run has replaced so far.
+func (r *Run) noting(apply applyFunc) applyFunc {
+	return func(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
+		res, err := apply(ctx, p, s)
+		if saved := r.Repair.Saved(); saved != nil {
+			res.Evidence = strings.TrimPrefix(res.Evidence+"; "+saved.Note(), "; ")
+		}
+		return res, err
+	}
 }
 
 func (h handler) Check(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {

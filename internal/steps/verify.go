@@ -171,7 +171,7 @@ func (r *Run) sessions(ctx context.Context, nodes []string) (peers []rescue.Peer
 		if err != nil {
 			return peers, err
 		}
-		peers = append(peers, rescue.Peer{Node: node, Conn: conn, Authors: n.Authors()})
+		peers = append(peers, r.Repair.Peer(n, conn))
 	}
 	return peers, nil
 }

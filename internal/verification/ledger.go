@@ -46,6 +46,9 @@ const ManyDiffer = "many of its rows differ"
 // Ledger has the rows that differ, whichever agent has found them, and reports those that this one has
 // found, and those that it has found to be equal again. It is safe for concurrent use.
 type Ledger struct {
+	// Clean, if it is set before the first use, is called when no row of a table differs any more.
+	Clean func(topology.TableName)
+
 	found, equal func(Difference)
 
 	mu   sync.Mutex
@@ -131,7 +134,26 @@ func (l *Ledger) same(id string, read time.Time) {
 	if known {
 		d.Equal = read
 		l.equal(d)
+		l.noteClean(d.Table)
 	}
+}
+
+func (l *Ledger) noteClean(table topology.TableName) {
+	if l.Clean != nil && !l.has(table) {
+		l.Clean(table)
+	}
+}
+
+// has reports whether rows of the table differ.
+func (l *Ledger) has(table topology.TableName) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, d := range l.rows {
+		if d.Table == table {
+			return true
+		}
+	}
+	return l.more[table]
 }
 
 // whole notes the result for a whole table, whose reading began at that time: only these of its rows
@@ -152,6 +174,7 @@ func (l *Ledger) whole(table topology.TableName, began time.Time, differing map[
 			l.same(d.id(), began)
 		}
 	}
+	l.noteClean(table)
 }
 
 // keep forgets the rows of tables that are not replicated any more.

@@ -9,8 +9,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/compare"
+	"healer/internal/repairs"
+	"healer/internal/repairs/permit"
 	"healer/internal/tables"
 	"healer/postgres/engine"
+	"healer/rescue"
 	"healer/topology"
 )
 
@@ -34,6 +37,8 @@ type Server interface {
 type Mesh struct {
 	Engine  Engine
 	Servers map[string]Server
+	// Repairs admits repairs, and saves what they replace.
+	Repairs *repairs.Gate
 	// Last returns the last observation, and why the rows cannot be compared now, if so; Fresh does
 	// the same after reading the mesh anew.
 	Last  func() (obs topology.Observation, obstacle string)
@@ -46,7 +51,15 @@ func (m Mesh) store() store {
 	if m.instead != nil {
 		return m.instead
 	}
-	return servers(m.Servers)
+	return servers{m.Servers, m.Repairs.Begin(repairs.Purpose{Work: permit.Drift})}
+}
+
+// admit asks the gate before rows are read once more for a repair.
+func (m Mesh) admit(ctx context.Context, table compare.Spec) error {
+	if m.instead != nil {
+		return nil
+	}
+	return m.Repairs.Begin(repairs.Purpose{Work: permit.Drift}).Admit(ctx, rescue.Intent{Table: table.Name, Nodes: table.Nodes})
 }
 
 // replicated is what the nodes replicate.

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/compare"
+	"healer/internal/repairs/permit"
 	"healer/postgres"
 	"healer/rescue"
 	"healer/topology"
@@ -100,7 +101,7 @@ func within(ctx context.Context, wait func(context.Context) error) error {
 // addDiffering has the rows that differ compared again, now and then.
 func (v *Verifier) addDiffering() {
 	now := time.Now()
-	if now.Sub(v.again) < againAfter*v.o.Interval {
+	if !v.retry.Swap(false) && now.Sub(v.again) < againAfter*v.o.Interval {
 		return
 	}
 	v.again = now
@@ -326,7 +327,10 @@ func (v *Verifier) compare(ctx context.Context, obs topology.Observation, on ses
 	if !v.o.Repair {
 		return nil
 	}
-	return v.repair(ctx, on, spec.Nodes, set, rows, barrier)
+	if err := v.repair(ctx, on, spec.Nodes, set, rows, barrier); !permit.Withheld(err) {
+		return err
+	}
+	return nil // the ledger has the rows, so they come again
 }
 
 // repair makes those of the compared rows equal that differ.
@@ -339,6 +343,9 @@ func (v *Verifier) repair(ctx context.Context, on sessions, nodes []string, set 
 	}
 	if len(set.Keys) == 0 {
 		return nil
+	}
+	if err := v.o.Mesh.admit(ctx, v.replicated.specs[set.Table]); err != nil {
+		return err
 	}
 	set.Deleted = rescue.DeletedByAuthors(nodes)
 	began := time.Now()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/compare"
+	"healer/internal/repairs"
 	"healer/postgres"
 	"healer/rescue"
 	"healer/topology"
@@ -47,10 +48,14 @@ type sessions interface {
 }
 
 // servers is the store of real nodes.
-type servers map[string]Server
+type servers struct {
+	of map[string]Server
+	// repair is that of one round, or of one whole table.
+	repair *repairs.Repair
+}
 
 func (s servers) follow(ctx context.Context, n topology.NodeState, from topology.LSN, opts rescue.StreamOptions) (writes, topology.LSN, error) {
-	server := s[n.Name]
+	server := s.of[n.Name]
 	replication, err := server.Replication(ctx)
 	if err != nil {
 		return nil, 0, err
@@ -73,12 +78,12 @@ func (s servers) follow(ctx context.Context, n topology.NodeState, from topology
 func (s servers) join(ctx context.Context, nodes []topology.NodeState) (sessions, error) {
 	var all peers
 	for _, n := range nodes {
-		conn, err := s[n.Name].Session(ctx)
+		conn, err := s.of[n.Name].Session(ctx)
 		if err != nil {
 			all.close(ctx)
 			return nil, err
 		}
-		all = append(all, rescue.Peer{Node: n.Name, Conn: conn, Authors: n.Authors()})
+		all = append(all, s.repair.Peer(n, conn))
 	}
 	return all, nil
 }
@@ -103,7 +108,7 @@ func (p peers) close(ctx context.Context) {
 func (s servers) whole(ctx context.Context, nodes []topology.NodeState, table compare.Spec, opts compare.Options) (compare.Report, error) {
 	var on []compare.Node
 	for _, n := range nodes {
-		on = append(on, compare.Node{Name: n.Name, Connect: s[n.Name].Session, Authors: n.Authors()})
+		on = append(on, s.repair.Node(n, s.of[n.Name].Session))
 	}
 	polite, giveUp := context.WithCancelCause(ctx)
 	waited := s.watchWaiters(polite, table.Name, nodes, giveUp)
@@ -130,7 +135,7 @@ func (s servers) watchWaiters(ctx context.Context, table topology.TableName, nod
 	var watching sync.WaitGroup
 	for _, n := range nodes {
 		watching.Go(func() {
-			conn, err := s[n.Name].Session(ctx)
+			conn, err := s.of[n.Name].Session(ctx)
 			if err != nil {
 				return // the comparison will find out
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"healer/postgres"
@@ -97,6 +98,7 @@ type Verifier struct {
 	aside map[topology.TableName]time.Time
 	// again is when the rows that differ were last compared again.
 	again time.Time
+	retry atomic.Bool
 
 	mu    sync.Mutex
 	saved Saved
@@ -151,6 +153,9 @@ func (v *Verifier) Run(ctx context.Context) {
 		}
 	}
 }
+
+// Retry has the rows that differ repaired in the next round.
+func (v *Verifier) Retry() { v.retry.Store(v.o.Repair) }
 
 // State returns what has been compared so far.
 func (v *Verifier) State() State {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"healer/compare"
-	"healer/postgres"
+	"healer/internal/repairs/permit"
 	"healer/rescue"
 	"healer/topology"
 )
@@ -70,6 +70,7 @@ type Whole struct {
 	o WholeOptions
 	// tried is when each table was last tried; only Run uses it.
 	tried map[topology.TableName]time.Time
+	retry chan struct{}
 
 	// saving keeps an older state from replacing a newer one.
 	saving sync.Mutex
@@ -84,7 +85,7 @@ func NewWhole(o WholeOptions) *Whole {
 	if o.Look <= 0 {
 		o.Look = defaultLook
 	}
-	w := &Whole{o: o, state: o.Saved, tried: map[topology.TableName]time.Time{}, missing: true}
+	w := &Whole{o: o, state: o.Saved, tried: map[topology.TableName]time.Time{}, retry: make(chan struct{}, 1), missing: true}
 	if w.state.Compared == nil {
 		w.state.Compared = map[string]time.Time{}
 	}
@@ -94,7 +95,7 @@ func NewWhole(o WholeOptions) *Whole {
 // Run compares until ctx ends.
 func (w *Whole) Run(ctx context.Context) {
 	reported := ""
-	for postgres.Pause(ctx, w.o.Look) == nil {
+	for w.await(ctx) {
 		problem := ""
 		if err := w.pass(ctx); err != nil && ctx.Err() == nil {
 			problem = err.Error()
@@ -103,6 +104,27 @@ func (w *Whole) Run(ctx context.Context) {
 			w.o.Log.Warn("a whole table was not compared: tried again", "error", problem)
 		}
 		reported = problem
+	}
+}
+
+// await waits for the next pass; false if ctx has ended.
+func (w *Whole) await(ctx context.Context) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(w.o.Look):
+	case <-w.retry:
+		if w.o.Repair {
+			clear(w.tried)
+		}
+	}
+	return ctx.Err() == nil
+}
+
+// Retry has the tables that differ repaired now.
+func (w *Whole) Retry() {
+	select {
+	case w.retry <- struct{}{}:
+	default:
 	}
 }
 
@@ -245,8 +267,13 @@ func (w *Whole) compare(ctx context.Context, name topology.TableName) error {
 	w.o.Log.Info("a whole table was compared", "table", t.Table, "rows", report.Rows, "differing", t.Differing, "took", time.Since(began).Round(time.Millisecond))
 	more := w.settle(name, t, report.Differences, began)
 	if w.o.Repair && t.Differing > 0 {
-		if more, err = w.repair(ctx, obs, r, name); err != nil {
+		switch left, err := w.repair(ctx, obs, r, name); {
+		case err == nil:
+			more = left
+		case !permit.Withheld(err):
 			return fmt.Errorf("table %s: %w", t.Table, err)
+		case more: // the ledger brings back only the rows that it has
+			w.Owe(name, ManyDiffer)
 		}
 	}
 	w.change(func(all *Tables) {
@@ -258,6 +285,9 @@ func (w *Whole) compare(ctx context.Context, name topology.TableName) error {
 
 // repair makes the rows of a table equal, and notes those that are not.
 func (w *Whole) repair(ctx context.Context, obs topology.Observation, r replicated, name topology.TableName) (more bool, err error) {
+	if err := w.o.Mesh.admit(ctx, r.specs[name]); err != nil {
+		return true, err
+	}
 	began := time.Now()
 	report, err := w.o.Mesh.store().whole(ctx, obs.Nodes, r.specs[name], compare.Options{
 		Cluster: w.o.Cluster, Concurrency: 1, Purposeful: true, Repair: true, Deleted: rescue.DeletedByAuthors(r.specs[name].Nodes), Barrier: w.o.Mesh.barrier(r.pairs),

@@ -27,7 +27,7 @@ func (r *reunion) equalise(ctx context.Context, specs []compare.Spec, o compare.
 	}
 	var nodes []compare.Node
 	for _, n := range r.seen.Nodes {
-		nodes = append(nodes, compare.Node{Name: n.Name, Connect: r.Servers[n.Name].Session, Authors: n.Authors()})
+		nodes = append(nodes, r.repair.Node(n, r.Servers[n.Name].Session))
 	}
 	progress, end := verify.Watch(r.out)
 	o.Cluster, o.Repair, o.Copies, o.Purposeful = r.cfg.Cluster, true, true, true

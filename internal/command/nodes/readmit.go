@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"healer/config"
+	"healer/internal/repairs"
 	"healer/internal/steps"
 	"healer/planner"
 	"healer/topology"
@@ -119,9 +120,13 @@ func refused(r *planner.Refusal) error {
 // readmit writes the server's identity into the fences. Agents then take it back as usual. If its log
 // does not continue what the others have, it is taken back here, and the file with that name gets the versions
 // of rows that were written on both sides and do not stand.
-func (m *mesh) readmit(ctx context.Context, r *readmitted, replaced string) error {
+func (m *mesh) readmit(ctx context.Context, r *readmitted, repair *repairs.Repair, replaced string) error {
 	if r.reunion != nil {
+		r.reunion.repair = repair
 		err := r.reunion.run(ctx, replaced)
+		if r.Reunited.Saved = repair.Saved(); err != nil && r.Reunited.Saved != nil {
+			fmt.Fprintln(r.reunion.out, r.Reunited.Saved.Note())
+		}
 		r.Readmitted = err == nil
 		return err
 	}
@@ -165,7 +170,7 @@ func (r *readmitted) write(w io.Writer) error {
 // Readmit takes back a node whose log does not continue what the others have applied of it, like the
 // command with --yes, and returns what it has done. The providers are those that an agent's engine knows, replaced
 // is the file of --replaced-rows.
-func Readmit(ctx context.Context, c *config.Config, node string, providers map[string]string, replaced string) (string, error) {
+func Readmit(ctx context.Context, c *config.Config, node string, providers map[string]string, repair *repairs.Repair, replaced string) (string, error) {
 	m, err := open(ctx, c, providers)
 	if err != nil {
 		return "", err
@@ -178,7 +183,7 @@ func Readmit(ctx context.Context, c *config.Config, node string, providers map[s
 	if r.reunion == nil {
 		return "", &topology.Fault{Class: topology.Transient, Code: "not_parted", Node: node, Err: errors.New("nothing is wrong with it any more")}
 	}
-	if err := m.readmit(ctx, r, replaced); err != nil {
+	if err := m.readmit(ctx, r, repair, replaced); err != nil {
 		return "", err
 	}
 	var b strings.Builder

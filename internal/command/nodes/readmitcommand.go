@@ -9,6 +9,8 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
+	"healer/internal/repairs"
+	"healer/internal/repairs/permit"
 )
 
 func readmitCommand(check config.DSNCheck) *cobra.Command {
@@ -79,7 +81,7 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 			return err
 		}
 	}
-	if err := m.readmit(ctx, r, o.replaced); err != nil {
+	if err := m.readmit(ctx, r, m.Repairs.Begin(repairs.Purpose{Work: permit.Readmit, Node: node}), o.replaced); err != nil {
 		return err
 	}
 	return c.write(cmd.OutOrStdout(), r, r.write)

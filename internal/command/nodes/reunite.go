@@ -12,6 +12,7 @@ import (
 	"healer/compare"
 	"healer/events"
 	"healer/executor"
+	"healer/internal/repairs"
 	"healer/internal/steps"
 	"healer/internal/tables"
 	"healer/planner"
@@ -26,8 +27,9 @@ import (
 // and the others' are made equal, and all read on from there.
 type reunion struct {
 	*rebuild
-	done  *reunited
-	specs []compare.Spec
+	repair *repairs.Repair
+	done   *reunited
+	specs  []compare.Spec
 	// since is a time before which every committed row was the same on all nodes, once they were
 	// compared; parting says when they parted before.
 	since   time.Time
@@ -319,7 +321,7 @@ func (r *reunion) last(ctx context.Context) (err error) {
 	}
 	run := steps.New(steps.Options{
 		Engine: r.Engine, Servers: servers, Wrap: postgres.Wrap, Trigger: func() planner.Trigger { return planner.Trigger{} },
-		Conflicts: rescue.LastUpdateWins, Log: slog.New(slog.DiscardHandler),
+		Repair: r.repair, Conflicts: rescue.LastUpdateWins, Log: slog.New(slog.DiscardHandler),
 	})
 	defer func() { err = errors.Join(err, run.Close(context.WithoutCancel(ctx))) }()
 	applied, err := run.Joined(ctx, r.seen.Names(), r.pairs(r.seen.Names()))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"healer/compare"
+	"healer/topology"
 )
 
 // reunited is what `healer node readmit` has done with a node whose history is not that of the others.
@@ -31,6 +32,8 @@ type reunited struct {
 	Replaced  *replacedRows `json:"replaced_rows,omitempty"`
 	Sequences []sequenceSet `json:"sequences,omitempty"`
 	Notes     []string      `json:"notes,omitempty"`
+	// Saved says where the versions of rows are that were replaced.
+	Saved *topology.Repair `json:"saved,omitempty"`
 	// Verified is true if all rows are equal and changes pass over every link.
 	Verified bool   `json:"verified"`
 	Event    string `json:"event,omitempty"`
@@ -82,6 +85,9 @@ func (d *reunited) write(w io.Writer, node string) error {
 	}
 	if d.Replaced != nil && d.Replaced.Rows > 0 {
 		fmt.Fprintf(&b, "the other versions of %d rows are in %s\n", d.Replaced.Rows, d.Replaced.File)
+	}
+	if d.Saved != nil {
+		fmt.Fprintln(&b, d.Saved.Note())
 	}
 	for _, s := range d.Sequences {
 		fmt.Fprintf(&b, "sequence %s gives %d next\n", s.Sequence, s.Next)

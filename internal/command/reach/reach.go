@@ -9,6 +9,7 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/internal/engines"
+	"healer/internal/repairs"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -18,6 +19,8 @@ import (
 type Cluster struct {
 	Engine  *engine.Engine
 	Servers map[string]*postgres.Server
+	// Repairs is the gate of an operator's command.
+	Repairs *repairs.Gate
 }
 
 // Known is what is known of the cluster before it is read.
@@ -42,6 +45,7 @@ func Open(c *config.Config, known Known) (*Cluster, error) {
 	r.Engine = engines.New(c.Engine, engine.Options{
 		Cluster: c.Cluster, Servers: r.Servers, Feeds: known.Feeds, Providers: known.Providers, Log: slog.New(slog.DiscardHandler),
 	})
+	r.Repairs = repairs.ForCommand(c, r.Engine, r.Servers)
 	return r, nil
 }
 

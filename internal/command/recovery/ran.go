@@ -31,6 +31,8 @@ type outcome struct {
 	DurationMS int64          `json:"duration_ms"`
 	Steps      []stepped      `json:"steps"`
 	Error      string         `json:"error,omitempty"`
+	// Saved says where the versions of rows are that were replaced.
+	Saved *topology.Repair `json:"saved,omitempty"`
 	// Events says whether the events were published.
 	Events string `json:"events"`
 }
@@ -90,6 +92,9 @@ func (d *ran) table(w io.Writer) {
 			said = s.Error
 		}
 		row(w, s.Kind, s.Node, s.Target, s.State, time.Duration(s.DurationMS)*time.Millisecond, s.Attempts, said)
+	}
+	if o.Saved != nil {
+		fmt.Fprintln(w, o.Saved.Note())
 	}
 	fmt.Fprintf(w, "events: %s\n", o.Events)
 }

@@ -239,7 +239,7 @@ func (m *mesh) carryOut(ctx context.Context, o order, d *ran, say io.Writer) (er
 	if err != nil {
 		return err
 	}
-	d.Outcome.Events = told
+	d.Outcome.Events, d.Outcome.Saved = told, h.run.Repair.Saved()
 	return nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"healer/compare"
 	"healer/config"
 	"healer/internal/command/cli"
+	"healer/rescue"
 )
 
 // The exit codes; 64 is wrong usage, as everywhere.
@@ -199,7 +200,7 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 	}
 	if s.repair {
 		// A dry run is refused as well, because it shows what the repair would do.
-		if err := m.guard(ctx); err != nil {
+		if err := m.repair.Admit(ctx, rescue.Intent{}); err != nil {
 			return nil, err
 		}
 	}
@@ -211,7 +212,7 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 	o.Cluster, o.Repair = c.Cluster, s.repair && !s.dryRun
 	o.Contested = s.repair && s.Source == "" && s.stopsAtConflicts(c)
 	o.Purposeful = s.repair && s.Source == "" && len(patterns) == 0
-	o.Barrier, o.Guard, o.Repairing = m.barrier, m.guard, m.markUnsent
+	o.Barrier, o.Repairing = m.barrier, m.markUnsent
 	if !s.repair {
 		o.Barrier = m.patient()
 	}
@@ -237,6 +238,9 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 			err = gap.end(ctx, s.dryRun)
 		}
 		doc.Notes = append(doc.Notes, gap.notes(doc.Report)...)
+	}
+	if doc.Saved = m.repair.Saved(); doc.Saved != nil {
+		doc.Notes = append(doc.Notes, doc.Saved.Note())
 	}
 	if err != nil {
 		doc.Error = err.Error()

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"healer/compare"
+	"healer/topology"
 )
 
 // document is a report with additional information for readers.
@@ -17,6 +18,8 @@ type document struct {
 	compare.Report
 	// DryRun is true if the differences show what a repair would write.
 	DryRun bool `json:"dry_run"`
+	// Saved says where the versions of rows are that were replaced.
+	Saved *topology.Repair `json:"saved,omitempty"`
 	// Error is why the comparison was not completed.
 	Error string `json:"error,omitempty"`
 }

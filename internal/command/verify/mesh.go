@@ -11,6 +11,8 @@ import (
 	"healer/compare"
 	"healer/config"
 	"healer/internal/command/reach"
+	"healer/internal/repairs"
+	"healer/internal/repairs/permit"
 	"healer/internal/steps"
 	"healer/internal/tables"
 	"healer/postgres"
@@ -26,8 +28,8 @@ type mesh struct {
 	nodes []string
 	pairs []engine.Pair
 	seen  topology.Observation
-	// origin is the lost node whose rows are carried; else empty.
-	origin string
+	// repair admits what is written, and saves what it replaces.
+	repair *repairs.Repair
 	// barrierLimit is how long replication may take to catch up.
 	barrierLimit time.Duration
 	// late is why older changes may still be on their way to rows that were compared.
@@ -44,6 +46,7 @@ func open(ctx context.Context, c *config.Config, nodes []string, barrierLimit ti
 		return nil, err
 	}
 	m := &mesh{Cluster: r, nodes: nodes, barrierLimit: barrierLimit}
+	m.repair = r.Repairs.Begin(repairs.Purpose{Work: permit.Verify, Among: nodes})
 	if err := m.observe(ctx); err != nil {
 		m.Close()
 		return nil, err
@@ -191,7 +194,7 @@ func (m *mesh) peers() []compare.Node {
 	var out []compare.Node
 	for _, name := range m.nodes {
 		n, _ := m.seen.Node(name)
-		out = append(out, compare.Node{Name: name, Connect: m.Servers[name].Session, Authors: n.Authors()})
+		out = append(out, m.repair.Node(n, m.Servers[name].Session))
 	}
 	return out
 }
@@ -224,16 +227,6 @@ func (m *mesh) patient() rescue.Barrier {
 	}
 }
 
-// guard returns an error if nothing may be repaired now, from a fresh observation.
-func (m *mesh) guard(ctx context.Context) error {
-	o := m.Engine.ObserveAll(ctx)
-	for i := range o.Nodes {
-		// The gap marks of the node whose rows are carried are this command's own.
-		o.Nodes[i].Gaps = slices.DeleteFunc(o.Nodes[i].Gaps, func(g topology.GapMark) bool { return g.Origin == m.origin })
-	}
-	return mayRepair(o, m.nodes)
-}
-
 // markUnsent marks rows that are about to be repaired for each node that the compared ones are fenced off from:
 // it is not sent the repair, and compared when it is taken back.
 func (m *mesh) markUnsent(ctx context.Context, rows rescue.RowSet) error {
@@ -249,46 +242,6 @@ func (m *mesh) markUnsent(ctx context.Context, rows rescue.RowSet) error {
 	for _, lost := range away {
 		if err := steps.MarkUnsent(ctx, m.Engine, m.nodes, lost, rows); err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// mayRepair refuses while a recovery runs anywhere, because it compares and repairs rows itself,
-// and while some of the nodes are fenced off from one, because what they lack comes when it is taken back.
-func mayRepair(o topology.Observation, nodes []string) error {
-	var compared []topology.NodeState
-	for _, n := range o.Nodes {
-		involved := slices.Contains(nodes, n.Name)
-		if involved {
-			compared = append(compared, n)
-		}
-		if !n.Reachable {
-			if involved {
-				return &topology.Fault{Class: topology.Transient, Code: "node_unreachable", Node: n.Name, Err: reason(n.Problem)}
-			}
-			continue
-		}
-		for _, g := range n.Gaps {
-			return &topology.Fault{
-				Class: topology.Conflict, Code: "recovery_running", Node: n.Name, Hint: "wait until the recovery is verified: healer status",
-				Err: fmt.Errorf("nothing is repaired while the recovery of %s is under way", g.Origin),
-			}
-		}
-		for _, f := range n.Fences {
-			if involved && slices.Contains(nodes, f.Origin) {
-				return &topology.Fault{
-					Class: topology.Conflict, Code: "node_fenced", Node: n.Name,
-					Hint: "wait until " + f.Origin + " is taken back, or leave it out with --between",
-					Err:  fmt.Errorf("nothing is repaired while %s is fenced off", f.Origin),
-				}
-			}
-		}
-	}
-	if why := topology.WhyAhead(compared); why != "" {
-		return &topology.Fault{
-			Class: topology.Conflict, Code: "node_fenced", Hint: "wait until the node is taken back: healer status",
-			Err: errors.New("nothing is repaired while " + why),
 		}
 	}
 	return nil

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"healer/compare"
+	"healer/internal/repairs"
+	"healer/internal/repairs/permit"
 	"healer/postgres"
 	"healer/rescue"
 	"healer/topology"
@@ -17,6 +19,7 @@ import (
 // gapRows is a lost node's gap that no slot covers, to be carried as rows.
 type gapRows struct {
 	*mesh
+	origin string
 	// holder has everything that any survivor has of the node, up to upTo.
 	holder string
 	upTo   topology.LSN
@@ -36,7 +39,7 @@ type gapRows struct {
 // progress stands still.
 func (m *mesh) gapRows(ctx context.Context, origin string) (*gapRows, error) {
 	g := &gapRows{mesh: m, behind: map[string]topology.Subscription{}, held: map[string]*rescue.Session{}}
-	m.origin = origin
+	g.origin, m.repair = origin, m.Repairs.Begin(repairs.Purpose{Work: permit.Recovery, Node: origin})
 	for _, name := range m.nodes {
 		n, _ := m.seen.Node(name)
 		sub, ok := n.From(origin)
@@ -123,7 +126,8 @@ func (g *gapRows) hold(ctx context.Context, name string, sub topology.Subscripti
 	if err != nil {
 		return postgres.Wrap(name, err)
 	}
-	s, err := rescue.NewSession(ctx, conn, rescue.Target{Node: name, Origin: g.origin, OriginName: sub.Origin})
+	n, _ := g.seen.Node(name)
+	s, err := rescue.NewSession(ctx, conn, g.repair.Target(n, g.origin, sub, rescue.LastUpdateWins))
 	if err != nil {
 		return postgres.Wrap(name, err)
 	}

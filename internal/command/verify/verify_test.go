@@ -1,7 +1,6 @@
 package verify
 
 import (
-	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -60,35 +59,6 @@ func TestPatterns(t *testing.T) {
 	}
 	if got, err := pick(all, nil, exists); err != nil || len(got) != len(all) {
 		t.Errorf("without a pattern: %v, %v", got, err)
-	}
-}
-
-func TestMayRepair(t *testing.T) {
-	up := func(n string) topology.NodeState { return topology.NodeState{Name: n, Reachable: true} }
-	fenced := up("n1")
-	fenced.Fences = []topology.Fence{{Origin: "n3"}}
-	ahead := up("n2")
-	ahead.Subscriptions = []topology.Subscription{{Provider: "n3", Enabled: true}}
-	gap := up("n3")
-	gap.Gaps = []topology.GapMark{{Origin: "n9"}}
-	for what, c := range map[string]struct {
-		nodes []topology.NodeState
-		among []string
-		code  string
-	}{
-		"all live":                {[]topology.NodeState{up("n1"), up("n2"), up("n3")}, []string{"n1", "n2", "n3"}, ""},
-		"a fenced node among":     {[]topology.NodeState{fenced, up("n2"), up("n3")}, []string{"n1", "n2", "n3"}, "node_fenced"},
-		"the fence of another":    {[]topology.NodeState{fenced, up("n2"), {Name: "n3"}}, []string{"n1", "n2"}, ""},
-		"one reads from it":       {[]topology.NodeState{fenced, ahead, up("n3")}, []string{"n1", "n2"}, "node_fenced"},
-		"a recovery among":        {[]topology.NodeState{up("n1"), up("n2"), gap}, []string{"n1", "n3"}, "recovery_running"},
-		"a recovery of others":    {[]topology.NodeState{up("n1"), up("n2"), gap}, []string{"n1", "n2"}, "recovery_running"},
-		"one of them unreachable": {[]topology.NodeState{up("n1"), {Name: "n2"}}, []string{"n1", "n2"}, "node_unreachable"},
-	} {
-		err := mayRepair(topology.Observation{Nodes: c.nodes}, c.among)
-		var f *topology.Fault
-		if (c.code == "") != (err == nil) || (err != nil && (!errors.As(err, &f) || f.Code != c.code)) {
-			t.Errorf("%s: %v, want %q", what, err, c.code)
-		}
 	}
 }
 

@@ -4,6 +4,7 @@ package clitest
 import (
 	"errors"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"testing"
 
@@ -17,6 +18,7 @@ func Run(t *testing.T, p testscript.Params) {
 	setup := p.Setup
 	p.Setup = func(env *testscript.Env) error {
 		env.Setenv("GORACE", "atexit_sleep_ms=0")
+		env.Setenv("XDG_STATE_HOME", filepath.Join(env.WorkDir, "state"))
 		return setup(env)
 	}
 	testscript.Run(t, p)

@@ -1,0 +1,75 @@
+package permit
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/topology"
+)
+
+// unrest refuses while rows may differ only because transactions are still to come: from a recovery,
+// or from a node that is fenced off.
+func (r Request) unrest() *topology.Fault {
+	var compared []topology.NodeState
+	for _, n := range r.Mesh.Nodes {
+		if f := r.recovering(n); f != nil {
+			return f
+		}
+		if !slices.Contains(r.Among, n.Name) {
+			continue
+		}
+		if f := r.apart(n); f != nil {
+			return f
+		}
+		compared = append(compared, n)
+	}
+	if why := topology.WhyAhead(compared); why != "" {
+		return &topology.Fault{
+			Class: topology.Conflict, Code: "node_fenced", Hint: "wait until the node is taken back: healer status",
+			Err: errors.New("nothing is repaired while " + why),
+		}
+	}
+	return nil
+}
+
+// recovering refuses a node with a gap mark. Once all of the gap is carried, an operator may repair the
+// survivors: that is how rows are settled which the recovery could not decide.
+func (r Request) recovering(n topology.NodeState) *topology.Fault {
+	for _, g := range n.Gaps {
+		sub, reads := n.From(g.Origin)
+		hint := "wait until the recovery is verified: healer status"
+		if !r.Automatic && reads && sub.Progress >= g.To {
+			if !slices.Contains(r.Among, g.Origin) {
+				continue
+			}
+			hint += "; or leave " + g.Origin + " out with --between"
+		}
+		return &topology.Fault{
+			Class: topology.Conflict, Code: "recovery_running", Node: n.Name, Hint: hint,
+			Err: fmt.Errorf("nothing is repaired while the recovery of %s is under way", g.Origin),
+		}
+	}
+	return nil
+}
+
+// apart refuses a node that cannot be read, or is fenced off from another that is compared.
+func (r Request) apart(n topology.NodeState) *topology.Fault {
+	if !n.Reachable {
+		attempts := strings.Split(strings.TrimSpace(n.Problem), "\n")
+		return &topology.Fault{
+			Class: topology.Transient, Code: "node_unreachable", Node: n.Name, Err: errors.New(strings.TrimSpace(attempts[len(attempts)-1])),
+		}
+	}
+	for _, f := range n.Fences {
+		if slices.Contains(r.Among, f.Origin) {
+			return &topology.Fault{
+				Class: topology.Conflict, Code: "node_fenced", Node: n.Name,
+				Hint: "wait until " + f.Origin + " is taken back, or leave it out with --between",
+				Err:  fmt.Errorf("nothing is repaired while %s is fenced off", f.Origin),
+			}
+		}
+	}
+	return nil
+}
