@@ -11,20 +11,20 @@ type checker struct {
 // checkers returns all checkers, in the order of the report.
 func checkers() []checker {
 	return []checker{
-		{"missing", missing},
+		{"missing", whenDone(missing)},
 		{"lost_commit", lostCommit},
 		{"phantom", phantom},
 		{"twice", twice},
 		{"atomic", atomic},
 		{"sums", sums},
 		{"order", order},
-		{"equal", equal},
+		{"equal", whenDone(equal)},
 		{"last_update", lastUpdate},
-		{"progress", progress},
-		{"leaks", leaks},
+		{"progress", whenDone(progress)},
+		{"leaks", whenDone(leaks)},
 		{"verdicts", verdicts},
 		{"majority", majority},
-		{"healed", healed},
+		{"healed", whenDone(healed)},
 		{"event_schema", eventSchema},
 		{"event_unique", eventUnique},
 		{"event_order", eventOrder},
@@ -33,7 +33,7 @@ func checkers() []checker {
 		{"fence", fenced},
 		{"one_applier", oneApplier},
 		{"carried_once", carriedOnce},
-		{"drift", drift},
+		{"drift", whenDone(drift)},
 	}
 }
 

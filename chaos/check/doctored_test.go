@@ -73,6 +73,23 @@ func doctors() map[string]func(r *check.Run, words []string) {
 				}
 			}
 		},
+		"number": func(r *check.Run, w []string) { // key of item, number: on all servers
+			for _, s := range r.Servers {
+				rows := s.Tables["item"]
+				rows[slices.IndexFunc(rows, func(x history.Row) bool { return x.Key == w[0] })].Number = w[1]
+			}
+		},
+		"ends": func(r *check.Run, w []string) { // of each attempt: verified, or the code of its failure
+			var all []events.Event
+			for _, end := range w {
+				e := *event(r, "recovery.verified")
+				if end != "verified" {
+					e.Type, e.Data = "healer.v1.recovery.failed", fmt.Appendf(nil, `{"reason":%q}`, end)
+				}
+				all = append(all, e)
+			}
+			r.NeedsPerson = check.NeedsPerson(all)
+		},
 		"narrow": func(r *check.Run, w []string) { // transaction
 			t := transaction(r, w[0])
 			for i := range t.Operations {
@@ -108,6 +125,8 @@ func doctors() map[string]func(r *check.Run, words []string) {
 				x.Rewinds = w[1:]
 			case "skewed":
 				x.Skewed = w[1:]
+			case "rewritten":
+				x.Rewritten = w[1]
 			case "spares":
 				x.Spares = true
 			case "costs_majority":

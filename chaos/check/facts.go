@@ -96,6 +96,24 @@ func (f *facts) at(e events.Event) (time.Duration, bool) {
 	return at, at > -leeway
 }
 
+// promised reports whether a transaction was acknowledged by a node that still has its disk at the end.
+func (f *facts) promised(t history.Transaction) bool {
+	_, survives := f.journals[t.Node]
+	return survives && t.Outcome == history.Committed && (!f.rewound(t.Node) || f.readmitted(t.Node))
+}
+
+// counts reports whether the rows must show a transaction. The servers are asked only where its client
+// cannot know: the answer to COMMIT was lost, or the node that gave it.
+func (f *facts) counts(t history.Transaction) bool {
+	_, received := slices.BinarySearch(f.received, t.ID)
+	return f.promised(t) || received && t.Outcome != history.Failed
+}
+
+// rewritten reports whether the commit timestamps of a table's rows may be those of a migration.
+func (f *facts) rewritten(table string) bool {
+	return slices.ContainsFunc(f.Faults, func(x history.FaultRecord) bool { return x.Rewritten == table })
+}
+
 // excused reports whether the origin's transactions may be missing.
 func (f *facts) excused(origin string) bool { return f.stranded[origin] }
 

@@ -27,11 +27,16 @@ func (f *facts) tables() []string {
 			all[t] = true
 		}
 	}
+	for _, t := range f.Transactions {
+		for _, o := range t.Operations {
+			all[o.Table] = true
+		}
+	}
 	return slices.Sorted(maps.Keys(all))
 }
 
-// equal: every row is the same on all survivors, with its commit timestamp, and a row
-// deleted on one is deleted on all.
+// equal: every row is the same on all survivors, with its commit timestamp unless the table was
+// rewritten, and a row deleted on one is deleted on all.
 func equal(f *facts) (found []string) {
 	if len(f.Servers) == 0 {
 		return nil
@@ -51,6 +56,9 @@ func equal(f *facts) (found []string) {
 			for _, k := range slices.Sorted(maps.Keys(keys)) {
 				a, onA := want[k]
 				b, onB := got[k]
+				if f.rewritten(table) {
+					a.At, b.At = 0, 0
+				}
 				if f.excused(originOf(a.Transaction)) || f.excused(originOf(b.Transaction)) || same(a, onA, b, onB) || f.restamped(a, b) {
 					continue
 				}
@@ -81,16 +89,17 @@ func text(r history.Row, there bool) string {
 	return v
 }
 
-// write is the change of a row by a received transaction.
+// write is the change of a row by a transaction that counts.
 type write struct {
 	transaction history.Transaction
+	number      string
 	deletes     bool
 	wide        bool
 	ended       time.Duration
 }
 
-// model is the mesh according to last update wins: for each row those writes of received
-// transactions that may be the last.
+// model is the mesh according to last update wins: for each row those writes of the
+// clients that may be the last.
 type model struct {
 	writes map[string]map[string][]write
 	// truncated has the transactions that truncated a table.
@@ -99,14 +108,14 @@ type model struct {
 
 func (f *facts) model() model {
 	m := model{writes: map[string]map[string][]write{}, truncated: map[string][]write{}}
-	for _, id := range f.received {
-		t, known := f.byID[id]
-		if !known {
+	for _, t := range f.Transactions {
+		if !f.counts(t) {
 			continue
 		}
 		w := write{transaction: t, ended: f.ended(t)}
 		for _, o := range t.Operations {
 			w.deletes, w.wide = o.Kind == history.Delete || o.Kind == history.Truncate, o.Wide
+			w.number = o.Value
 			switch o.Kind {
 			case history.Truncate:
 				m.truncated[o.Table] = append(m.truncated[o.Table], w)
@@ -144,37 +153,51 @@ func last(all []write) []write {
 	return slices.DeleteFunc(all, func(w write) bool { return w.ended < latest })
 }
 
-// lastUpdate: every row is as its last write left it.
+// lastUpdate: every row is as its last write left it. While Healer waits for a person, one node
+// that has it so is enough: the right version can still be chosen.
 func lastUpdate(f *facts) (found []string) {
 	m := f.model()
 	for _, table := range f.tables() {
+		keys, rows := slices.Collect(maps.Keys(m.writes[table])), map[string]map[string]history.Row{}
 		for _, s := range f.Servers {
-			rows := byKey(s.Tables[table])
-			keys := map[string]bool{}
-			for k := range rows {
-				keys[k] = true
+			rows[s.Node] = byKey(s.Tables[table])
+			keys = slices.AppendSeq(keys, maps.Keys(rows[s.Node]))
+		}
+		slices.Sort(keys)
+		for _, k := range slices.Compact(keys) {
+			var wrong []string
+			for _, s := range f.Servers {
+				row, there := rows[s.Node][k]
+				if why := f.flaw(m, table, k, row, there); why != "" {
+					wrong = append(wrong, fmt.Sprintf("row %s of %s on %s is %s: %s", k, table, s.Node, text(row, there), why))
+				}
 			}
-			for k := range m.writes[table] {
-				keys[k] = true
-			}
-			for _, k := range slices.Sorted(maps.Keys(keys)) {
-				row, there := rows[k]
-				winners := m.winners(table, k)
-				if f.doubtful(m.writes[table][k]) {
-					continue
-				}
-				if !f.wins(winners, row, there) && !f.restored(winners, row, there) {
-					found = append(found, fmt.Sprintf("row %s of %s on %s is %s: want that of %s", k, table, s.Node, text(row, there), names(winners)))
-					continue
-				}
-				if wideners := m.wideners(table, k); row.Wide != "" && !wrote(wideners, row.Wide) {
-					found = append(found, fmt.Sprintf("row %s of %s on %s is %s: its large value is that of %s, want that of %s",
-						k, table, s.Node, text(row, there), row.Wide, names(wideners)))
-				}
+			if !f.waits() || len(wrong) == len(f.Servers) {
+				found = append(found, wrong...)
 			}
 		}
 	}
 	return found
+}
+
+// flaw returns how a version of a row differs from what the clients wrote; empty if it does not.
+func (f *facts) flaw(m model, table, key string, row history.Row, there bool) string {
+	if f.doubtful(m.writes[table][key]) {
+		return ""
+	}
+	winners := m.winners(table, key)
+	if !f.wins(winners, row, there) && !f.restored(winners, row, there) {
+		return "want that of " + names(winners)
+	}
+	for _, w := range winners {
+		if w.transaction.ID == row.Transaction && w.number != "" && row.Number != "" && w.number != row.Number {
+			return fmt.Sprintf("its number is %s, and %s wrote %s", row.Number, row.Transaction, w.number)
+		}
+	}
+	if wideners := m.wideners(table, key); row.Wide != "" && !wrote(wideners, row.Wide) {
+		return fmt.Sprintf("its large value is that of %s, want that of %s", row.Wide, names(wideners))
+	}
+	return ""
 }
 
 // wins reports whether one of the winners left the row like this.

@@ -16,6 +16,8 @@ type Run struct {
 	// Nodes are all nodes of the cluster, Lost those that were lost at the end.
 	Nodes []string `json:"nodes"`
 	Lost  []string `json:"lost,omitempty"`
+	// NeedsPerson has the codes of the failures with which Healer still waited for a decision at the end.
+	NeedsPerson []string `json:"needs_person,omitempty"`
 	// Engine is what replicated them; empty for PostgreSQL's own logical replication.
 	Engine string `json:"engine,omitempty"`
 

@@ -44,11 +44,7 @@ func (f *facts) name(id string) string {
 // lostCommit: a survivor has all that it has acknowledged.
 func lostCommit(f *facts) (found []string) {
 	for _, t := range f.Transactions {
-		journal, survives := f.journals[t.Node]
-		if !survives || t.Outcome != history.Committed || t.Entries == 0 || f.rewound(t.Node) && !f.readmitted(t.Node) {
-			continue
-		}
-		if _, ok := journal[t.ID]; !ok {
+		if _, ok := f.journals[t.Node][t.ID]; !ok && t.Entries > 0 && f.promised(t) {
 			found = append(found, fmt.Sprintf("transaction %s is not on %s itself", f.name(t.ID), t.Node))
 		}
 	}

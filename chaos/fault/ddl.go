@@ -22,28 +22,16 @@ func ddl(ctx context.Context, w World, _ Fault, a *Active) error {
 	if err != nil {
 		return err
 	}
-	add := func(ctx context.Context, n string) error {
-		return w.SQL(n).Exec(ctx, `set lock_timeout = '2s'; alter table `+table+` add column if not exists `+identifier(last)+` int`)
-	}
-	done := 0
-	for _, n := range w.Nodes() {
-		a.onHeal(func(ctx context.Context) error { return await(ctx, func() error { return add(ctx, n) }) })
-		if err := add(ctx, n); err == nil {
-			done++
-		}
-	}
-	if done == 0 {
-		return errors.New("no node accepted the column")
-	}
-	a.Proof = fmt.Sprintf("%d of %d nodes have the column %s of %s", done, len(w.Nodes()), last, table)
-	return nil
+	return roll(ctx, w, a, table+" got the column "+last, politely(`alter table `+table+` add column if not exists `+identifier(last)+` int`))
 }
 
 // anyNode queries the nodes one after the other until one answers.
 func anyNode(ctx context.Context, w World, sql string) (string, error) {
 	var errs []error
 	for _, n := range w.Nodes() {
-		got, err := w.SQL(n).Texts(ctx, sql)
+		limited, cancel := context.WithTimeout(ctx, nodeLimit)
+		got, err := w.SQL(n).Texts(limited, sql)
+		cancel()
 		if err == nil && len(got) == 1 {
 			return got[0], nil
 		}

@@ -27,7 +27,11 @@ type Fault struct {
 	Slot string `yaml:"slot,omitempty" json:"slot,omitempty"`
 	// Subscription names the subscription; empty means the mesh's own of Node from Peer.
 	Subscription string `yaml:"subscription,omitempty" json:"subscription,omitempty"`
-	// Delay is what a slow link adds each way.
+	// Table is the table of a chore: Account, or Item, which is the default.
+	Table string `yaml:"table,omitempty" json:"table,omitempty"`
+	// Hidden has a rewrite followed by other DDL.
+	Hidden bool `yaml:"hidden,omitempty" json:"hidden,omitempty"`
+	// Delay is what a slow link adds each way, or the pause of a chore between two nodes.
 	Delay time.Duration `yaml:"delay,omitempty" json:"delay,omitempty"`
 	// Rate is the bytes a second of a narrow link.
 	Rate int `yaml:"rate,omitempty" json:"rate,omitempty"`
@@ -118,6 +122,8 @@ func (f Fault) parameters() []parameter {
 	return []parameter{
 		text("node", f.Node), text("peer", f.Peer), text("link", string(f.Link)), text("way", string(f.Way)),
 		text("process", string(f.Process)), text("mode", f.Mode), text("slot", f.Slot), text("subscription", f.Subscription),
+		text("table", f.Table),
+		{"hidden", "true", f.Hidden},
 		{"delay", f.Delay.String(), f.Delay != 0},
 		{"rate", fmt.Sprint(f.Rate), f.Rate != 0},
 		{"times", fmt.Sprint(f.Times), f.Times != 0},
@@ -167,6 +173,9 @@ func (f Fault) checkValues() []error {
 			errs = append(errs, fmt.Errorf("%s %v: use %s", p.name, p.is, limit))
 		}
 	}
+	if f.Kind.Reshapes() && (f.Node == "") != (f.Peer == "") {
+		errs = append(errs, fmt.Errorf("node %q, peer %q: name both, or neither", f.Node, f.Peer))
+	}
 	if f.Peer != "" && f.Peer == f.Node && f.Link != SQL {
 		errs = append(errs, fmt.Errorf("peer %q: it is the node itself: name another node", f.Peer))
 	}
@@ -184,6 +193,8 @@ func choices(name string, nodes []string) []string {
 		return []string{string(Both), string(ToPeer), string(FromPeer)}
 	case "process":
 		return []string{string(Backend), string(Walsender), string(ApplyWorker)}
+	case "table":
+		return []string{Account, Item}
 	case "mode":
 		return []string{"fast", "immediate"}
 	}

@@ -158,7 +158,7 @@ func (m *connections) largest() int {
 	return best
 }
 
-// Strikes returns the servers and agents that a fault needs for itself: two faults of one
+// Strikes returns the servers, agents and tables that a fault needs for itself: two faults of one
 // of them cannot overlap, because the first to end would end both.
 func (f Fault) Strikes() []string {
 	server, agent := "server of "+f.Node, "agent of "+f.Node
@@ -170,6 +170,8 @@ func (f Fault) Strikes() []string {
 		return []string{server, "subscriptions of " + f.Node}
 	case DisableOnError, SubscriptionDrop:
 		return []string{"subscriptions of " + f.Node}
+	case TableRewrite, VacuumFull, VacuumFreeze, TableRename, ColumnRename, ColumnDrop:
+		return []string{"table " + f.table()}
 	case ReadOnlyDatabase, TimeLimits:
 		return []string{"settings of " + f.Node}
 	case AgentKill, AgentStop, AgentFreeze, ClockStep:

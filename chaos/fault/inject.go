@@ -20,6 +20,8 @@ type Active struct {
 	Node string
 	// Planted are the rows that it has changed silently: table and key.
 	Planted []string
+	// Rewritten is the table whose rows it has given new commit timestamps.
+	Rewritten string
 
 	undo []func(context.Context) error
 }

@@ -44,6 +44,14 @@ const (
 	DisableOnError      Kind = "disable_on_error"
 	SubscriptionDrop    Kind = "subscription_drop"
 	SilentWrite         Kind = "silent_write"
+	TableRewrite        Kind = "table_rewrite"
+	VacuumFull          Kind = "vacuum_full"
+	VacuumFreeze        Kind = "vacuum_freeze"
+	TableRename         Kind = "table_rename"
+	ColumnRename        Kind = "column_rename"
+	ColumnDrop          Kind = "column_drop"
+	BulkLoad            Kind = "bulk_load"
+	Purge               Kind = "purge"
 	Command             Kind = "command"
 )
 
@@ -99,12 +107,21 @@ func Kinds() []Entry {
 		{Kind: DisableOnError, Text: "the node's subscriptions are disabled by the first failure of their workers", Proof: "the catalog says so", Takes: with("peer"), Requires: node, inject: disableOnError},
 		{Kind: SubscriptionDrop, Text: "another program drops a subscription and leaves its slot; at the end it is made again and goes on where it was", Proof: "the catalog has no such subscription", Takes: with("peer"), Requires: with("peer"), inject: subscriptionDrop},
 		{Kind: SilentWrite, Text: "rows are changed in a transaction that the mesh does not send, because it has a replication origin of no node", Proof: "the transaction has committed", Needs: "`verify: true`", Takes: node, Requires: node, inject: silentWrite},
+		{Kind: TableRewrite, Text: "`ALTER COLUMN ... TYPE`; with `hidden`, later DDL covers its traces in the catalogs", Proof: "the nodes have accepted it", Needs: needsClients, Takes: []string{"table", "hidden", "delay"}, inject: asChore((*chore).rewrite)},
+		{Kind: VacuumFull, Text: "`VACUUM FULL`", Proof: "the nodes have accepted it", Needs: needsClients, Takes: []string{"table", "delay"}, inject: asChore((*chore).vacuumFull)},
+		{Kind: VacuumFreeze, Text: "`VACUUM FREEZE`", Proof: "the nodes have accepted it", Needs: needsClients, Takes: []string{"table", "delay"}, inject: asChore((*chore).vacuumFreeze)},
+		{Kind: TableRename, Text: "the table `item` is renamed", Proof: "the nodes have accepted it", Needs: needsClients, Takes: with("peer", "delay"), inject: asChore((*chore).renameTable)},
+		{Kind: ColumnRename, Text: "a column of `item` is renamed", Proof: "the nodes have accepted it", Needs: needsClients, Takes: with("peer", "delay"), inject: asChore((*chore).renameColumn)},
+		{Kind: ColumnDrop, Text: "a column of `item` is dropped", Proof: "the nodes have accepted it", Needs: needsClients, Takes: with("peer", "delay"), inject: asChore((*chore).dropColumn)},
+		{Kind: BulkLoad, Text: "one `COPY` adds 1,000 rows to `item`", Proof: "the transaction has committed", Needs: needsClients, Takes: node, Requires: node, inject: asChore((*chore).load)},
+		{Kind: Purge, Text: "one `DELETE` removes up to two thirds of `item`", Proof: "the transaction has committed", Needs: needsClients, Takes: node, Requires: node, inject: asChore((*chore).purge)},
 		{Kind: Command, Text: "a program of yours makes the fault, another ends it", Proof: "the program's exit code is 0", Staging: true, Takes: with("run", "undo", "lost"), Requires: []string{"run", "undo"}, inject: command},
 	}
 }
 
 const (
 	needsNetwork = "for links between agents root and /dev/net/tun"
+	needsClients = "clients"
 	needsDisk    = "root, which may mount a tmpfs"
 	needsClock   = "x86-64, and the right to trace the agent"
 )

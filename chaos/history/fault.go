@@ -30,6 +30,8 @@ type FaultRecord struct {
 	Rewinds []string `json:"rewinds,omitempty"`
 	// Planted are the rows that it has changed on one node alone: table and key.
 	Planted []string `json:"planted,omitempty"`
+	// Rewritten is the table whose rows it has given new commit timestamps.
+	Rewritten string `json:"rewritten,omitempty"`
 	// Skewed are the nodes whose agents had a wrong clock: the times of their events are
 	// ignored.
 	Skewed []string `json:"skewed,omitempty"`

@@ -39,6 +39,8 @@ type Entry struct {
 type Row struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
+	// Number is what the row has in place of the Value of the operation that wrote it.
+	Number string `json:"number,omitempty"`
 	// Transaction is the transaction that wrote it last.
 	Transaction string `json:"transaction,omitempty"`
 	// Wide is the transaction that wrote its large value, empty if it has none that is

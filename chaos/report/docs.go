@@ -50,6 +50,7 @@ func Markdown(all []Result) string {
 		violations += len(r.Violations)
 	}
 	fmt.Fprintf(&b, "%d runs with %d transactions of clients: **%d violations**.", len(runs), transactions, violations)
+	b.WriteString(persons(runs) + aged(runs))
 	if left := len(all) - len(runs); left > 0 {
 		fmt.Fprintf(&b, " %d more runs could not be judged.", left)
 	}
@@ -58,6 +59,34 @@ func Markdown(all []Result) string {
 		b.WriteString("\n" + broken(runs))
 	}
 	return b.String()
+}
+
+// persons says how often a decision was left to a person, and why.
+func persons(runs []Result) string {
+	needed, by := 0, map[string]int{}
+	for _, r := range runs {
+		needed += min(1, len(r.NeedsPerson))
+		for _, code := range r.NeedsPerson {
+			by[code]++
+		}
+	}
+	parts := []string{fmt.Sprintf(" A person was needed in **%d** of them", needed)}
+	for _, code := range slices.Sorted(maps.Keys(by)) {
+		parts = append(parts, fmt.Sprintf("for `%s` in %d", code, by[code]))
+	}
+	return strings.Join(parts, ", ") + "."
+}
+
+// aged says how many runs had old servers.
+func aged(runs []Result) string {
+	n := 0
+	for _, r := range runs {
+		n += min(1, r.Epoch)
+	}
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" In %d the servers were past their first 2^32 transaction ids.", n)
 }
 
 // loads describes the load of the machine.

@@ -24,9 +24,13 @@ type Result struct {
 	Majors []int `json:"pg_nodes,omitempty"`
 	// Engine is what replicated them; empty for PostgreSQL's own logical replication.
 	Engine string `json:"engine,omitempty"`
+	// Epoch is how many times the servers had used up 2^32 transaction ids.
+	Epoch int `json:"epoch,omitempty"`
 	// Faults are the kinds of the faults that were made.
 	Faults     []string          `json:"faults"`
 	Violations []check.Violation `json:"violations"`
+	// NeedsPerson has the codes of the failures with which Healer still waited for a decision at the end.
+	NeedsPerson []string `json:"needs_person,omitempty"`
 	// RTOMS is the longest time from a loss to its verified recovery, in milliseconds; 0
 	// if nothing was recovered.
 	RTOMS float64 `json:"rto_ms"`

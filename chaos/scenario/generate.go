@@ -39,18 +39,16 @@ func (d Drawing) Size(seed uint64) (nodes int, pg Majors) {
 
 // Draw draws the scenario of a seed.
 func (d Drawing) Draw(seed uint64) *Scenario {
-	s := &Scenario{Seed: seed, Length: 2 * time.Second, Engine: d.Engine}
+	s := &Scenario{Seed: seed, Length: 2 * time.Second, Engine: d.Engine, Epoch: d.Epoch(seed)}
 	s.Nodes, s.PG = d.Size(seed)
 	g := &draw{Drawing: d, dice: rand.New(rand.NewPCG(seed, 2)), nodes: NodeNames(s.Nodes)} //nolint:gosec // dice
 	p := g.plot()
 	p.make(g)
-	for range g.dice.IntN(3) {
-		g.noise()
+	if !g.complete {
+		g.surround(seed)
 	}
-	g.dice = rand.New(rand.NewPCG(seed, 3)) //nolint:gosec // separate dice, so that later draws do not change the rest
-	g.hosts()
 	if s.Verify = d.Verify; d.Verify {
-		g.dice = rand.New(rand.NewPCG(seed, 4)) //nolint:gosec // the same
+		g.dice = rand.New(rand.NewPCG(seed, 4)) //nolint:gosec // as in surround
 		for range 1 + g.dice.IntN(3) {
 			g.add(Event{At: g.between(0, 5*time.Second), Fault: fault.Fault{Kind: fault.SilentWrite, Node: g.node()}})
 		}
@@ -58,6 +56,17 @@ func (d Drawing) Draw(seed uint64) *Scenario {
 	sort.SliceStable(g.events, func(i, j int) bool { return g.events[i].At < g.events[j].At })
 	s.Name, s.About, s.Schedule, s.Workload = fmt.Sprintf("seed-%d", seed), p.about, g.events, g.workload
 	return s
+}
+
+// surround adds what does not belong to the plot.
+func (g *draw) surround(seed uint64) {
+	for range g.dice.IntN(3) {
+		g.noise()
+	}
+	g.dice = rand.New(rand.NewPCG(seed, 3)) //nolint:gosec // separate dice, so that later draws do not change the rest
+	g.hosts()
+	g.dice = rand.New(rand.NewPCG(seed, 5)) //nolint:gosec // the same
+	g.chores()
 }
 
 // draw is a scenario that is being drawn.
@@ -70,6 +79,8 @@ type draw struct {
 	workload Workload
 	// busy are the servers and agents that already have a fault.
 	busy []string
+	// complete: the plot bears no other faults.
+	complete bool
 }
 
 // plot is a story that the faults of a scenario form together.
@@ -94,6 +105,7 @@ func plots() []plot {
 		{"agents", "agents fail", 8, 3, (*draw).agents},
 		{"nats", "NATS fails while a node is lost", 5, 3, (*draw).nats},
 		{"servers", "servers restart, crash and fill up", 9, 3, (*draw).servers},
+		{"migration", "tables are migrated while a node lags behind another, which is then lost", 25, 3, (*draw).migration},
 	}
 }
 

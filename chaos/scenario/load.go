@@ -100,6 +100,9 @@ func (s *Scenario) checkLocal() []error {
 	if s.Verify && s.Engine != "" {
 		bad("verify", s.Verify, "leave it out: it needs PostgreSQL's own replication")
 	}
+	if s.Epoch < 0 || s.Epoch > maxEpoch {
+		bad("epoch", s.Epoch, fmt.Sprintf("use 0 to %d", maxEpoch))
+	}
 	if len(s.Proxies) > 0 {
 		bad("proxies", len(s.Proxies), "leave them out: every link of a local cluster leads through one")
 	}
@@ -114,7 +117,7 @@ func (s *Scenario) checkLocal() []error {
 			errs = append(errs, fmt.Errorf("schedule[%d].fault %s: %w", i, e.Kind, err))
 		}
 	}
-	return errs
+	return append(errs, s.checkChores()...)
 }
 
 // checkStaging checks what applies to a user's own cluster.
@@ -198,6 +201,9 @@ func (e Event) check(nodes []string) []error {
 	}
 	if e.For < 0 || e.For > maxLength {
 		errs = append(errs, fmt.Errorf("for %s: use 0s to 24h", e.For))
+	}
+	if e.Until != "" && (!known(e.Until) || e.For == 0) {
+		errs = append(errs, fmt.Errorf("until %q: use a kind of events of docs/events.md, and limit the wait with for", e.Until))
 	}
 	kind, step := strings.CutPrefix(e.After, "step ")
 	switch {

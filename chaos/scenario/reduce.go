@@ -11,7 +11,7 @@ import (
 func Reduce(ctx context.Context, s *Scenario, trials int, fails func(context.Context, *Scenario) bool) *Scenario {
 	best := s
 	try := func(c *Scenario) bool {
-		if trials <= 0 || ctx.Err() != nil || len(c.Schedule) == 0 {
+		if trials <= 0 || ctx.Err() != nil || len(c.Schedule) == 0 || len(c.checkChores()) > 0 {
 			return false
 		}
 		trials--

@@ -23,6 +23,8 @@ type Scenario struct {
 	// Engine is what replicates a local cluster, one of fault.Engines; empty is
 	// PostgreSQL's own logical replication.
 	Engine string `yaml:"engine,omitempty"`
+	// Epoch is how many times the servers of a local cluster have used up 2^32 transaction ids.
+	Epoch int `yaml:"epoch,omitempty"`
 	// Readmit lets the agents of a local cluster take back a node that lacks transactions which
 	// others have of it.
 	Readmit bool `yaml:"readmit,omitempty"`
@@ -59,6 +61,8 @@ type Event struct {
 	After string `yaml:"after,omitempty"`
 	// For is how long it is in force; 0 until the end of the run.
 	For time.Duration `yaml:"for,omitempty"`
+	// Until is an event that ends it before For is over.
+	Until string `yaml:"until,omitempty"`
 
 	fault.Fault `yaml:",inline"`
 }

@@ -70,39 +70,50 @@ func (r Reader) journal(ctx context.Context, conn *pgx.Conn, into *history.Serve
 // does not compress).
 const kept = 2500
 
-// tables reads every table with a primary key and a column tx. A value of column pad
-// begins with the transaction that wrote it. A short one shows nothing: it is sent with
-// every write of the row, also by a writer that had an old one.
+// table is how one table is read. Tables and columns may have been renamed, so First is taken from
+// the name of the primary key, and Number is the first integer column outside of it.
+type table struct{ First, Name, Key, Number string }
+
+// tables reads every table with a primary key and a column tx.
 func (r Reader) tables(ctx context.Context, conn *pgx.Conn, into *history.Server) error {
-	rows, err := conn.Query(ctx, `select c.relname::text, string_agg(format('t.%I::text', a.attname), $$ || '/' || $$ order by array_position(i.indkey::int2[], a.attnum))
+	rows, err := conn.Query(ctx, `select (select regexp_replace(relname, '_pkey$', '') from pg_class where oid = i.indexrelid), c.oid::regclass::text,
+			(select string_agg(format('t.%I::text', attname), $$ || '/' || $$ order by array_position(i.indkey::int2[], attnum))
+				from pg_attribute where attrelid = c.oid and attnum = any(i.indkey)),
+			coalesce((select format('t.%I', attname) from pg_attribute where attrelid = c.oid and attnum <> all(i.indkey)
+				and atttypid in ('integer'::regtype, 'bigint'::regtype) order by attnum limit 1), 'null')
 		from pg_class c join pg_index i on i.indrelid = c.oid and i.indisprimary
-		join pg_attribute a on a.attrelid = c.oid and a.attnum = any(i.indkey)
 		where c.relnamespace = $1::regnamespace and c.relkind = 'r'
-			and exists (select from pg_attribute tx where tx.attrelid = c.oid and tx.attname = 'tx' and not tx.attisdropped)
-		group by 1 order by 1`, r.Namespace)
+			and exists (select from pg_attribute tx where tx.attrelid = c.oid and tx.attname = 'tx' and not tx.attisdropped)`, r.Namespace)
 	if err != nil {
 		return err
 	}
-	keys := map[string]string{}
-	var table, key string
-	if _, err := pgx.ForEachRow(rows, []any{&table, &key}, func() error { keys[table] = key; return nil }); err != nil {
+	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[table])
+	if err != nil {
 		return err
 	}
-	for table, key := range keys {
-		rows, err := conn.Query(ctx, fmt.Sprintf(`select %[1]s, t::text, t.tx, case when length(to_jsonb(t) ->> 'pad') > %[3]d then split_part(to_jsonb(t) ->> 'pad', ' ', 1) else '' end, coalesce((extract(epoch from pg_xact_commit_timestamp(t.xmin)) * 1000000)::bigint, 0)
-			from %[2]s t order by (%[1]s) collate "C"`, key, pgx.Identifier{r.Namespace, table}.Sanitize(), kept))
-		if err != nil {
-			return err
-		}
-		if into.Tables[table], err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (history.Row, error) {
-			var x history.Row
-			err := row.Scan(&x.Key, &x.Value, &x.Transaction, &x.Wide, &x.At)
-			return x, err
-		}); err != nil {
-			return fmt.Errorf("%s: %w", table, err)
+	for _, t := range all {
+		if into.Tables[t.First], err = t.rows(ctx, conn); err != nil {
+			return fmt.Errorf("%s: %w", t.Name, err)
 		}
 	}
 	return nil
+}
+
+// rows reads the table. A value of column pad begins with the transaction that wrote it. A short one
+// shows nothing: it is sent with every write of the row, also by a writer that had an old one.
+func (t table) rows(ctx context.Context, conn *pgx.Conn) ([]history.Row, error) {
+	rows, err := conn.Query(ctx, fmt.Sprintf(`select %[1]s, t::text, coalesce(%[4]s::text, 'null'), t.tx,
+			case when length(to_jsonb(t) ->> 'pad') > %[3]d then split_part(to_jsonb(t) ->> 'pad', ' ', 1) else '' end,
+			coalesce((extract(epoch from pg_xact_commit_timestamp(t.xmin)) * 1000000)::bigint, 0)
+		from %[2]s t order by (%[1]s) collate "C"`, t.Key, t.Name, kept, t.Number))
+	if err != nil {
+		return nil, err
+	}
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (history.Row, error) {
+		var x history.Row
+		err := row.Scan(&x.Key, &x.Value, &x.Number, &x.Transaction, &x.Wide, &x.At)
+		return x, err
+	})
 }
 
 func (r Reader) sums(ctx context.Context, conn *pgx.Conn, into *history.Server) error {

@@ -87,7 +87,7 @@ func (r *run) run(ctx context.Context) (err error) {
 	if err := r.write(ctx); err != nil {
 		return err
 	}
-	r.line = newTimeline(r.lab, r.out.Run.Start, r.hub, r.log)
+	r.line = newTimeline(r.world(), r.out.Run.Start, r.hub, r.log)
 	defer func() { err = errors.Join(err, r.end(context.WithoutCancel(ctx))) }()
 	r.line.run(ctx, r.s.Schedule, r.lim.Vain)
 	if !pause(ctx, time.Until(r.out.Run.Start.Add(r.s.Length))) {
@@ -103,14 +103,30 @@ func (r *run) run(ctx context.Context) (err error) {
 	return r.judge(ctx)
 }
 
-// prepare waits for a healthy cluster and empties the tables.
+// world returns the cluster, with its clients if it has some.
+func (r *run) world() fault.World {
+	if r.work == nil {
+		return r.lab
+	}
+	return struct {
+		fault.World
+		fault.Application
+	}{r.lab, r.work}
+}
+
+// prepare takes back the migrations of the last run, waits for a healthy cluster and empties the tables.
 func (r *run) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.lim.Settle)
 	defer cancel()
+	mesh := r.lab.Mesh()
+	for _, n := range mesh.Names() {
+		if err := mesh.Exec(ctx, n, workload.Revert); err != nil {
+			return err
+		}
+	}
 	if err := chaoslab.Await(ctx, r.lab.Healthy); err != nil {
 		return err
 	}
-	mesh := r.lab.Mesh()
 	if err := mesh.Exec(ctx, mesh.Names()[0], "truncate "+strings.Join(workload.Tables(mesh.Names()...), ", ")); err != nil {
 		return err
 	}
@@ -219,7 +235,7 @@ func (r *run) settled(ctx context.Context) error {
 	if len(r.s.Expect.Lost) > 0 {
 		at = r.concluded
 	}
-	if err := chaoslab.Await(rest, at); err != nil {
+	if err := chaoslab.Await(rest, r.orPerson(at)); err != nil || len(r.out.Run.NeedsPerson) > 0 {
 		return err
 	}
 	// An agent's status may be healthy, or refused, before the event about it is
@@ -233,6 +249,24 @@ func (r *run) settled(ctx context.Context) error {
 	equal, cancel := context.WithTimeout(ctx, r.lim.Settle)
 	defer cancel()
 	return r.lab.Mesh().WaitCaughtUp(equal, r.survivors()...)
+}
+
+// secondThoughts is how long Healer has, with all nodes back, to decide what it had left to a person.
+const secondThoughts = 15 * time.Second
+
+// orPerson returns a condition that also holds when Healer keeps waiting for a person, and records that.
+func (r *run) orPerson(rests func(context.Context) error) func(context.Context) error {
+	since := time.Now()
+	return func(ctx context.Context) error {
+		err := rests(ctx)
+		needs := check.NeedsPerson(r.hub.all())
+		if err == nil || len(needs) == 0 {
+			since = time.Now()
+		} else if time.Since(since) > min(secondThoughts, r.lim.Settle/2) {
+			r.out.Run.NeedsPerson, err = needs, nil
+		}
+		return err
+	}
 }
 
 // compared waits until every row that was changed silently is equal again, on healthy nodes.

@@ -50,6 +50,8 @@ type Options struct {
 // Totals are the counts of a soak.
 type Totals struct {
 	Runs, Violated, Troubled int
+	// NeedPerson is how many runs ended with a decision left to a person.
+	NeedPerson int
 }
 
 // Soak makes the runs. Its error is one that ended it early.
@@ -71,6 +73,9 @@ func Soak(ctx context.Context, o Options) (Totals, error) {
 			return t, err
 		}
 		t.Runs++
+		if len(line.NeedsPerson) > 0 {
+			t.NeedPerson++
+		}
 		if len(line.Violations) > 0 {
 			t.Violated++
 		} else if line.Trouble != "" {
@@ -86,7 +91,7 @@ func Soak(ctx context.Context, o Options) (Totals, error) {
 	return t, nil
 }
 
-// order returns the seeds, grouped by size and version, because these share servers.
+// order returns the seeds, grouped by size, version and age, because these share servers.
 func order(o Options) []uint64 {
 	seeds := make([]uint64, o.Runs)
 	for i := range seeds {
@@ -95,7 +100,7 @@ func order(o Options) []uint64 {
 	slices.SortStableFunc(seeds, func(a, b uint64) int {
 		an, am := o.Drawing.Size(a)
 		bn, bm := o.Drawing.Size(b)
-		return cmp.Or(slices.Compare(am, bm), an-bn)
+		return cmp.Or(slices.Compare(am, bm), an-bn, o.Drawing.Epoch(a)-o.Drawing.Epoch(b))
 	})
 	return seeds
 }
@@ -137,7 +142,7 @@ func (k *labCache) close() {
 
 // get returns a lab for a scenario, the last one if it can be used again.
 func (k *labCache) get(ctx context.Context, s *scenario.Scenario) (*chaoslab.Lab, error) {
-	if k.lab != nil && k.like.Nodes == s.Nodes && k.like.Engine == s.Engine && k.like.Readmit == s.Readmit && k.like.Verify == s.Verify && slices.Equal(k.like.PG, s.PG) {
+	if k.lab != nil && k.like.Nodes == s.Nodes && k.like.Epoch == s.Epoch && k.like.Engine == s.Engine && k.like.Readmit == s.Readmit && k.like.Verify == s.Verify && slices.Equal(k.like.PG, s.PG) {
 		return k.lab, nil
 	}
 	err := k.start(ctx, s)
@@ -168,7 +173,7 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 	}
 	k.lab, err = chaoslab.Start(ctx, chaoslab.Options{
 		Nodes: s.Nodes, Majors: s.PG, Engine: s.Engine, Settings: settings(s), Program: k.o.Program, Dir: dir, Env: k.o.Env, Log: k.o.Log,
-		Schema: schema, Conf: workload.Settings(),
+		Epoch: s.Epoch, Schema: schema, Conf: workload.Settings(),
 	})
 	return err
 }
@@ -177,7 +182,7 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 // supports.
 func (k *labCache) draw(ctx context.Context, seed uint64) (*scenario.Scenario, error) {
 	d := k.o.Drawing
-	like := &scenario.Scenario{Engine: d.Engine, Verify: d.Verify}
+	like := &scenario.Scenario{Engine: d.Engine, Verify: d.Verify, Epoch: d.Epoch(seed)}
 	like.Nodes, like.PG = d.Size(seed)
 	l, err := k.get(ctx, like)
 	if err != nil {
@@ -193,7 +198,7 @@ func (k *labCache) play(ctx context.Context, s *scenario.Scenario) (report.Resul
 	if ctx.Err() != nil {
 		return line, context.Cause(ctx) // the result is due to the interruption
 	}
-	if err != nil || !line.Failed() {
+	if err != nil || !unsettled(line) {
 		return line, err
 	}
 	line.Kept = filepath.Join(k.o.Keep, s.Name)
@@ -204,12 +209,15 @@ func (k *labCache) play(ctx context.Context, s *scenario.Scenario) (report.Resul
 	return line, nil
 }
 
+// unsettled reports whether a run has left something to look into.
+func unsettled(line report.Result) bool { return line.Failed() || len(line.NeedsPerson) > 0 }
+
 // reduce searches for a shorter schedule that violates one of the same promises, and
 // stores it with the data of the failure.
 func (k *labCache) reduce(ctx context.Context, s *scenario.Scenario, failed report.Result) error {
 	r := reducer{runs: k.o.Trials, out: k.o.Out, play: func(ctx context.Context, c *scenario.Scenario) (report.Result, error) {
 		_, line, err := k.once(ctx, c)
-		if line.Failed() {
+		if unsettled(line) {
 			k.close()
 		}
 		return line, err
@@ -241,6 +249,7 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 		}
 		line := report.Result{
 			Seed: s.Seed, Name: s.Name, Engine: s.Engine, Nodes: s.Nodes, Faults: []string{}, Violations: []check.Violation{},
+			Epoch: s.Epoch, NeedsPerson: out.Run.NeedsPerson,
 			RTOMS: out.RTO, Healings: out.Healings, Transactions: len(out.Run.Transactions), TookMS: time.Since(begin).Milliseconds(), Load: chaoslab.Load(), Skipped: out.Skipped,
 		}
 		for _, n := range l.Mesh().Nodes() {
@@ -250,7 +259,7 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 			line.Majors = nil
 		}
 		for _, f := range out.Run.Faults {
-			if f.Kind != together {
+			if f.Kind != together && f.Note != "" { // one without a proof was not made
 				line.Faults = append(line.Faults, f.Kind)
 			}
 		}

@@ -100,7 +100,10 @@ func (t *timeline) one(ctx, waiting context.Context, e scenario.Event) {
 	if s == nil || e.For == 0 {
 		return
 	}
-	if pause(ctx, e.For) {
+	lasting, cancel := context.WithTimeout(ctx, e.For)
+	defer cancel()
+	t.hub.await(lasting, e.Until) // no event has the empty name
+	if ctx.Err() == nil {
 		t.end(ctx, s)
 	}
 }
@@ -117,7 +120,7 @@ func (t *timeline) inject(ctx context.Context, f fault.Fault) *struck {
 	s.made, err = fault.Inject(ctx, t.world, f)
 	t.mu.Lock()
 	s.fault.On = s.made.Node
-	s.record.Note, s.record.Planted = s.made.Proof, s.made.Planted
+	s.record.Note, s.record.Planted, s.record.Rewritten = s.made.Proof, s.made.Planted, s.made.Rewritten
 	t.mu.Unlock()
 	t.harm()
 	switch {

@@ -26,6 +26,9 @@ type board struct {
 	all  []*item
 	next map[string]int64
 	last map[string]history.Sample
+	// held: no row is given out, because the table is being migrated.
+	held  bool
+	names naming
 }
 
 // item is a row, or a key of a deleted one.
@@ -60,7 +63,7 @@ type claim struct {
 const fresh = time.Second
 
 func newBoard(nodes []string, rows int) *board {
-	b := &board{nodes: nodes, rows: rows, next: map[string]int64{}, last: map[string]history.Sample{}}
+	b := &board{nodes: nodes, rows: rows, next: map[string]int64{}, last: map[string]history.Sample{}, names: naming{"item", "v"}}
 	for i, n := range nodes {
 		b.next[n] = int64(i+1) * 1_000_000_000
 	}
@@ -106,13 +109,29 @@ func (b *board) fenced(now time.Duration) string {
 
 // mayWrite reports whether the node may write the row.
 func (b *board) mayWrite(node string, it *item) bool {
-	return !it.busy && !it.doubtful && !it.retired && (it.node == node || b.everywhere(it))
+	return !it.retired && b.free(node, it)
+}
+
+// free reports whether a write of the node would meet no other one.
+func (b *board) free(node string, it *item) bool {
+	return !it.busy && !it.doubtful && (it.node == node || b.everywhere(it))
+}
+
+// create adds a key that no row has had.
+func (b *board) create(node string) *item {
+	it := &item{key: b.next[node], node: node}
+	b.next[node]++
+	b.all = append(b.all, it)
+	return it
 }
 
 // take reserves up to n rows that a node may write now, or new ones.
 func (b *board) take(node string, n int, dice *rand.Rand) []claim {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.held {
+		return nil
+	}
 	var may []*item
 	live := 0
 	for _, it := range b.all {
@@ -132,10 +151,7 @@ func (b *board) take(node string, n int, dice *rand.Rand) []claim {
 			may = may[1:]
 			out = append(out, claim{item: it, op: choose(it, dice)})
 		} else if fresh {
-			it := &item{key: b.next[node], node: node}
-			b.next[node]++
-			b.all = append(b.all, it)
-			out = append(out, claim{item: it, op: history.Insert})
+			out = append(out, claim{item: b.create(node), op: history.Insert})
 		}
 	}
 	for _, c := range out {
@@ -164,7 +180,7 @@ func (b *board) collide(node string, now time.Duration, dice *rand.Rand) []claim
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	lost := b.fenced(now)
-	if lost == "" || lost == node {
+	if b.held || lost == "" || lost == node {
 		return nil
 	}
 	var may []*item

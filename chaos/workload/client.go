@@ -25,6 +25,8 @@ type client struct {
 	opts  *Options
 	board *board
 	dice  *rand.Rand
+	// orders go before its own choices.
+	orders chan order
 
 	conn *pgx.Conn
 	// backend identifies the session on the server.
@@ -42,7 +44,8 @@ type client struct {
 func newClient(n Node, index, number int, o *Options, b *board) *client {
 	return &client{
 		node: n, number: number, keyed: (uint64(index)+o.Seed)%2 == 0, opts: o, board: b, //nolint:gosec // a small number
-		dice: rand.New(rand.NewPCG(o.Seed, uint64(index)<<32|uint64(number))), //nolint:gosec // dice
+		orders: make(chan order),
+		dice:   rand.New(rand.NewPCG(o.Seed, uint64(index)<<32|uint64(number))), //nolint:gosec // dice
 	}
 }
 

@@ -2,7 +2,10 @@ package workload
 
 import (
 	"context"
+	"errors"
 	"fmt"
+
+	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
 )
@@ -41,16 +44,17 @@ func (c *client) transfer(ctx context.Context, t *transaction) error {
 		parts[0], parts[1] = parts[1], parts[0]
 	}
 	for _, p := range parts {
-		n, err := t.exec(ctx, `update `+Namespace+`.account set balance = balance + $3, tx = $4 where node = $1 and id = $2`,
-			t.Node, p.id, p.by, t.ID)
+		var balance string
+		err := t.conn.QueryRow(ctx, `update `+Namespace+`.account set balance = balance + $3, tx = $4 where node = $1 and id = $2
+			returning balance::text`, t.Node, p.id, p.by, t.ID).Scan(&balance)
 		key := fmt.Sprintf("%s/%d", t.Node, p.id)
-		if err == nil && n != 1 {
+		if errors.Is(err, pgx.ErrNoRows) {
 			err = absentError{"account " + key}
 		}
 		if err != nil {
 			return err
 		}
-		t.did(history.Update, "account", key, "")
+		t.did(history.Update, "account", key, balance)
 	}
 	return nil
 }

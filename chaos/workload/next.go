@@ -14,12 +14,10 @@ import (
 func (c *client) next(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.opts.OpLimit)
 	defer cancel()
-	kind := kindOpen
-	if c.opened {
-		kind = c.kind()
-	}
-	t := c.begin(kind)
-	do, claims := c.plan(t, kind)
+	o := c.order()
+	t := c.begin(o.kind)
+	defer o.answer(t)
+	do, claims := c.plan(t, o.kind)
 	var err error
 	t.Outcome, err = t.perform(ctx, do)
 	t.entered()
@@ -78,6 +76,12 @@ func (c *client) plan(t *transaction, kind string) (body, []claim) {
 			return both(c.change(claims), c.scraps(false)), claims
 		}
 		return c.change(claims), claims
+	case kindLoad:
+		claims := c.board.stock(c.node.Name, loadRows)
+		return c.load(claims), claims
+	case kindPurge:
+		claims := c.board.most(c.node.Name, c.dice)
+		return c.purge(claims), claims
 	case kindLarge:
 		t.Entries = c.opts.LargeRows
 		if c.keyed && c.sequence%2 == 0 {
@@ -129,39 +133,45 @@ func (c *client) claim(kind string) []claim {
 // change writes the reserved rows.
 func (c *client) change(claims []claim) body {
 	return func(ctx context.Context, t *transaction) error {
+		names := c.board.present()
 		for _, cl := range claims {
 			var n int
 			var err error
 			v := c.dice.IntN(1_000_000)
 			switch cl.op {
 			case history.Insert:
-				n, err = t.exec(ctx, `insert into `+Namespace+`.item values ($1, $2, $3, $4)`, cl.item.key, v, t.ID, c.pad(t.ID))
+				n, err = t.exec(ctx, names.in(`insert into {item} (id, {v}, tx, pad) values ($1, $2, $3, $4)`), cl.item.key, v, t.ID, c.pad(t.ID))
 			case history.Delete:
-				n, err = t.exec(ctx, `delete from `+Namespace+`.item where id = $1`, cl.item.key)
+				n, err = t.exec(ctx, names.in(`delete from {item} where id = $1`), cl.item.key)
 			default:
-				n, err = t.update(ctx, cl, v, c.pad(t.ID))
+				n, err = t.update(ctx, names, cl, v, c.pad(t.ID))
 			}
 			if err != nil {
 				return err
 			}
 			if n > 0 {
-				t.Operations = append(t.Operations, history.Operation{
-					Kind: cl.op, Table: "item", Key: strconv.FormatInt(cl.item.key, 10), Value: strconv.Itoa(v), Collides: cl.over,
-					Wide: cl.op == history.Insert || cl.op == history.Update && cl.over != "",
-				})
+				t.changed(cl, v)
 			}
 		}
 		return nil
 	}
 }
 
+// changed records that a reserved row was written.
+func (t *transaction) changed(cl claim, v int) {
+	t.Operations = append(t.Operations, history.Operation{
+		Kind: cl.op, Table: "item", Key: strconv.FormatInt(cl.item.key, 10), Value: strconv.Itoa(v), Collides: cl.over,
+		Wide: cl.op == history.Insert || cl.op == history.Update && cl.over != "",
+	})
+}
+
 // update does not set the wide column, which is then not sent, unless it replaces a lost
 // node's write: a node with another version of the row would keep its own value.
-func (t *transaction) update(ctx context.Context, cl claim, v int, pad string) (int, error) {
+func (t *transaction) update(ctx context.Context, names naming, cl claim, v int, pad string) (int, error) {
 	if cl.over != "" {
-		return t.exec(ctx, `update `+Namespace+`.item set v = $2, tx = $3, pad = $4 where id = $1`, cl.item.key, v, t.ID, pad)
+		return t.exec(ctx, names.in(`update {item} set {v} = $2, tx = $3, pad = $4 where id = $1`), cl.item.key, v, t.ID, pad)
 	}
-	return t.exec(ctx, `update `+Namespace+`.item set v = $2, tx = $3 where id = $1`, cl.item.key, v, t.ID)
+	return t.exec(ctx, names.in(`update {item} set {v} = $2, tx = $3 where id = $1`), cl.item.key, v, t.ID)
 }
 
 // pad returns a value that begins with the transaction's id, and is sometimes so wide

@@ -163,6 +163,9 @@ const (
 	kindTruncate = "truncate"
 	kindRead     = "read"
 	kindRollback = "rollback"
+	// These are made only when they are ordered.
+	kindLoad  = "load"
+	kindPurge = "purge"
 )
 
 // names returns the nodes' names.

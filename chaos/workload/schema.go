@@ -33,13 +33,30 @@ func Schema(nodes ...string) []string {
 		`create table if not exists ` + Namespace + `.account (
 			node text not null, id int not null, balance bigint not null, tx text not null, primary key (node, id))`,
 		`create table if not exists ` + Namespace + `.item (
-			id bigint primary key, v bigint not null, tx text not null, pad text)`,
+			id bigint primary key, ` + note + `, v bigint, tx text not null, pad text)`,
 	}
 	for _, n := range nodes {
 		all = append(all, fmt.Sprintf(`create table if not exists %s (id bigint primary key, tx text not null)`, scrap(n)))
 	}
 	return all
 }
+
+// note is a column of item that no client names, so that it can be dropped. It comes before others,
+// which then move. And v may be NULL, so that no constraint stops a recovery that leaves it out.
+const note = `note text default 'obsolete'`
+
+// Revert gives item its first names and its dropped column back. It has to be run on every node, while
+// no write of that table is on its way.
+const Revert = `do $$ declare
+	item regclass := (select indrelid from pg_index where indexrelid = '` + Namespace + `.item_pkey'::regclass);
+	v name := (select attname from pg_attribute where attrelid = item and starts_with(attname, 'v'));
+begin
+	if v <> 'v' then execute format('alter table %s rename %I to v', item, v); end if;
+	if to_regclass('` + Namespace + `.item') is null then execute format('alter table %s rename to item', item); end if;
+	if not exists (select from pg_attribute where attrelid = item and attname = 'note') then
+		alter table ` + Namespace + `.item add ` + note + `;
+	end if;
+end $$`
 
 // JournalKey adds a key to the journal. It is for an engine that itself may apply
 // transactions twice after a crash: without a key its nodes would differ.

@@ -30,11 +30,11 @@ func nodes(m *localpg.Mesh) []workload.Node {
 	return all
 }
 
-// TestHistory runs clients on a mesh of which one server is killed and comes back: no
-// checker finds a violation. Then single servers are modified, and the checkers find
-// that.
+// TestHistory runs clients on a mesh of which one server is killed and comes back, and whose
+// tables are migrated: no checker finds a violation. Then single servers are modified, and the
+// checkers find that.
 func TestHistory(t *testing.T) {
-	m := pgtest.Mesh(t, localpg.Options{Schema: workload.Schema("n1", "n2", "n3"), Conf: workload.Settings()})
+	m := pgtest.Mesh(t, localpg.Options{Epoch: 1, Schema: workload.Schema("n1", "n2", "n3"), Conf: workload.Settings()})
 	start := time.Now()
 	w, err := workload.Start(t.Context(), workload.Options{Nodes: nodes(m), Pace: 2 * time.Millisecond, Seed: 1, Start: start, LargeRows: 150, Rates: workload.Rates{
 		Change: 30, Collide: 8, Large: 5, Prepared: 8, Truncate: 5, Read: 8, Rollback: 8,
@@ -48,6 +48,8 @@ func TestHistory(t *testing.T) {
 		return w.Stop(ctx)
 	}
 	defer stop()
+	s := site{Workload: w, mesh: m}
+	s.everywhere(t, `txid_current() >> 32 = 1`)
 	written := func(node string, n int) func() error {
 		return func() error {
 			if got := w.Committed(node); got < n {
@@ -63,9 +65,11 @@ func TestHistory(t *testing.T) {
 		t.Fatal(err)
 	}
 	pgtest.Eventually(t, limit, "the others go on", written("n1", w.Committed("n1")+30))
+	s.lagging(t)
 	if err := m.Node("n2").Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	chores := s.chores(t)
 	for _, n := range m.Names() {
 		pgtest.Eventually(t, limit, "all write again", written(n, w.Committed(n)+50))
 	}
@@ -98,13 +102,15 @@ func TestHistory(t *testing.T) {
 		t.Fatal(err)
 	}
 	judged := run(t, m, start, r)
+	judged.Faults = chores
 	if len(judged.Servers[0].Tables["ledger"]) == 0 {
 		t.Error("nobody wrote into the table that has a key")
 	}
 	for _, v := range check.Check(judged) {
 		t.Errorf("%s: %s", v.Checker, v.Detail)
 	}
-	spoil(t, m, start, r)
+	s.revert(t, r)
+	spoil(t, m, start, r, chores)
 }
 
 // run returns the run for the checkers.
@@ -137,7 +143,7 @@ func run(t *testing.T, m *localpg.Mesh, start time.Time, r workload.Record) chec
 }
 
 // spoil changes single servers without replication, and checks that this is found.
-func spoil(t *testing.T, m *localpg.Mesh, start time.Time, r workload.Record) {
+func spoil(t *testing.T, m *localpg.Mesh, start time.Time, r workload.Record, chores []history.FaultRecord) {
 	t.Helper()
 	const unseen = `set session_replication_role = replica;
 		select pg_replication_origin_create('spoiler');
@@ -168,12 +174,17 @@ func spoil(t *testing.T, m *localpg.Mesh, start time.Time, r workload.Record) {
 		t.Fatal(err)
 	}
 	spoiled := run(t, m, start, r)
+	spoiled.Faults = chores
 	if left := spoiled.Servers[0].Left; len(left.Locks) != 1 || !strings.HasPrefix(left.Locks[0], "of the recovery of n2, held by ") {
 		t.Errorf("locks %q", left.Locks)
 	}
-	found := map[string]bool{}
+	found, number := map[string]bool{}, false
 	for _, v := range check.Check(spoiled) {
 		found[v.Checker] = true
+		number = number || strings.Contains(v.Detail, "its number is")
+	}
+	if !number {
+		t.Error("the changed balance was not compared with what its client wrote")
 	}
 	for name := range want {
 		if !found[name] {

@@ -248,7 +248,8 @@ func TestFaults(t *testing.T) {
 	}})
 	all = append(all, d.rough("n2")...)
 	for _, k := range fault.Kinds() {
-		if k.Kind != fault.Command && !slices.ContainsFunc(all, func(s struck) bool { return s.Kind == k.Kind }) {
+		// Chores need clients, and are made in the test of these.
+		if k.Kind != fault.Command && !k.Kind.Chore() && !slices.ContainsFunc(all, func(s struck) bool { return s.Kind == k.Kind }) {
 			t.Errorf("%s is never made", k.Kind)
 		}
 	}

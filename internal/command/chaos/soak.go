@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,15 +29,24 @@ import (
 
 // soakFlags are the flags of soak and replay.
 type soakFlags struct {
-	runs          int
-	seed          uint64
-	nodes, majors string
-	engine        string
-	plot, output  string
-	keep          string
-	trials        int
-	budget        time.Duration
-	verify, dry   bool
+	runs           int
+	seed           uint64
+	nodes, majors  string
+	engine         string
+	plot, output   string
+	keep, agent    string
+	trials         int
+	budget, settle time.Duration
+	verify, dry    bool
+}
+
+// shared adds the flags that both commands have.
+func (f *soakFlags) shared(cmd *cobra.Command) {
+	fl := cmd.Flags()
+	fl.StringVar(&f.keep, "keep", f.keep, "the `DIR`ectory for what failed")
+	fl.IntVar(&f.trials, "reduce", f.trials, "shorten a failing schedule in at most this many `RUNS`; 0: do not")
+	fl.StringVar(&f.agent, "agent", "", "the healer `PROGRAM` that the agents run, if not this one")
+	fl.DurationVar(&f.settle, "settle", soak.DefaultLimits().Settle, "the `TIME` in which the cluster must be healthy again")
 }
 
 func soakCommand() *cobra.Command {
@@ -45,9 +56,9 @@ func soakCommand() *cobra.Command {
 		Short: "Make random faults on a real cluster on this machine, run after run",
 		Long: strings.TrimSpace(`
 Start real PostgreSQL servers that replicate to each other both ways, with an agent for
-each, and repeat: clients write, random faults hit servers, agents and links, all faults are
-undone, and checkers compare what clients saw, what the servers have, and what Healer
-reported.
+each, and repeat: clients write, a DBA migrates their tables, random faults hit servers,
+agents and links, all faults are undone, and checkers compare what clients saw, what the
+servers have, and what Healer reported.
 
 A run that fails is kept in a directory below --keep: its scenario, a shorter one that still
 fails, logs, events and history. "healer chaos replay DIR/scenario.yaml" makes the same faults
@@ -71,8 +82,7 @@ interrupted.`),
 	fl.StringVar(&f.engine, "engine", f.engine, "what replicates the nodes: `native|spock`; spock: on the servers whose directory of programs "+localpg.EnvSpockBinDir+" names")
 	fl.StringVar(&f.plot, "plot", f.plot, "draw only this `PLOT`: "+strings.Join(scenario.Plots(), "|"))
 	fl.BoolVar(&f.verify, "verify", f.verify, "agents compare rows all the time, and find those that are changed silently")
-	fl.StringVar(&f.keep, "keep", f.keep, "the `DIR`ectory for what failed")
-	fl.IntVar(&f.trials, "reduce", f.trials, "shorten a failing schedule in at most this many `RUNS`; 0: do not")
+	f.shared(cmd)
 	fl.DurationVar(&f.budget, "for", f.budget, "begin no run after this `TIME`")
 	fl.BoolVar(&f.dry, "dry-run", f.dry, "show the scenarios that would be run, and start nothing")
 	fl.StringVarP(&f.output, "output", "o", f.output, "how to write the results: `table|json`; json: one line for each run, all else to standard error")
@@ -148,13 +158,29 @@ func showDraws(w io.Writer, d scenario.Drawing, f soakFlags) error {
 	return nil
 }
 
-// options are the options of a soak with this binary.
+// options are the options of a soak.
 func (f soakFlags) options(cmd *cobra.Command) (soak.Options, error) {
-	program, err := os.Executable()
+	limits := soak.DefaultLimits()
+	if limits.Settle = f.settle; f.settle <= 0 {
+		return soak.Options{}, cli.Usage(cmd, fmt.Errorf("--settle %s: use a length above zero", f.settle))
+	}
+	program, err := f.program()
 	return soak.Options{
 		Runs: f.runs, Seed: f.seed, Budget: f.budget, Program: program, Keep: f.keep, Trials: f.trials,
-		Limits: soak.DefaultLimits(), Out: cmd.ErrOrStderr(),
+		Limits: limits, Out: cmd.ErrOrStderr(),
 	}, err
+}
+
+// program returns the executable of the agents.
+func (f soakFlags) program() (string, error) {
+	if f.agent == "" {
+		return os.Executable()
+	}
+	path, err := exec.LookPath(f.agent)
+	if err != nil {
+		return "", fmt.Errorf("--agent %q: name a healer executable: %w", f.agent, err)
+	}
+	return filepath.Abs(path)
 }
 
 func (f soakFlags) run(cmd *cobra.Command, d scenario.Drawing) error {
@@ -167,6 +193,12 @@ func (f soakFlags) run(cmd *cobra.Command, d scenario.Drawing) error {
 	ctx, stop := untilSignal(cmd.Context())
 	defer stop()
 	t, err := soak.Soak(ctx, o)
+	if summary := cmd.OutOrStdout(); t.Runs > 0 {
+		if f.output == "json" {
+			summary = cmd.ErrOrStderr()
+		}
+		fmt.Fprintf(summary, "a person was needed in %d of %d runs\n", t.NeedPerson, t.Runs)
+	}
 	switch {
 	case ctx.Err() != nil:
 		return interrupted()
@@ -201,6 +233,8 @@ func writeResult(cmd *cobra.Command, output string, l report.Result) error {
 		said = fmt.Sprintf("%d VIOLATIONS", len(l.Violations))
 	case l.Trouble != "":
 		said = "not judged"
+	case len(l.NeedsPerson) > 0:
+		said = "no violation"
 	}
 	fmt.Fprintf(w, "%s: %s; %d nodes, PostgreSQL %s, %d transactions, RTO %.0f ms, took %s: %s\n", l.Name, said, l.Nodes, l.PostgreSQL(),
 		l.Transactions, l.RTOMS, (time.Duration(l.TookMS) * time.Millisecond).Round(100*time.Millisecond), strings.Join(l.Faults, " "))
@@ -213,6 +247,9 @@ func explain(w io.Writer, l report.Result) error {
 	}
 	if l.Trouble != "" {
 		fmt.Fprintf(w, "  not judged: %s\n", cli.Clean(l.Trouble))
+	}
+	if len(l.NeedsPerson) > 0 {
+		fmt.Fprintf(w, "  needs a person: %s\n", strings.Join(l.NeedsPerson, ", "))
 	}
 	if l.Kept != "" {
 		fmt.Fprintf(w, "  kept in %s\n", l.Kept)
@@ -243,8 +280,7 @@ Exit codes: as for healer chaos soak.`),
 	}
 	fl := cmd.Flags()
 	fl.IntVar(&times, "times", times, "how often to run it")
-	fl.StringVar(&f.keep, "keep", f.keep, "the `DIR`ectory for what failed")
-	fl.IntVar(&f.trials, "reduce", f.trials, "shorten a failing schedule in at most this many `RUNS`; 0: do not")
+	f.shared(cmd)
 	fl.BoolVar(&f.dry, "dry-run", f.dry, "check the file, and start nothing")
 	fl.StringVarP(&f.output, "output", "o", f.output, "how to write the result: `table|json`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -30,6 +30,8 @@ type Options struct {
 	// Engine is what replicates them: localpg.Native when empty. With Spock, Majors is
 	// ignored.
 	Engine string
+	// Epoch is as in localpg.ServerOptions.
+	Epoch int
 	// Program is the healer binary that the agents run.
 	Program string
 	// Dir is an existing directory for everything but the servers' data.
@@ -100,7 +102,7 @@ func (l *Lab) startServers(ctx context.Context) error {
 	for i := range names {
 		names[i] = fmt.Sprintf("n%d", i+1)
 	}
-	o := localpg.Options{Names: names, Majors: l.opts.Majors, Engine: l.opts.Engine, Schema: l.opts.Schema, Links: true, Loopback: true, Conf: l.opts.Conf, Log: l.opts.Log}
+	o := localpg.Options{Names: names, Majors: l.opts.Majors, Engine: l.opts.Engine, Epoch: l.opts.Epoch, Schema: l.opts.Schema, Links: true, Loopback: true, Conf: l.opts.Conf, Log: l.opts.Log}
 	if l.disks = mountDisks(l.opts.Dir, names); l.disks.why == nil {
 		o.Dir = l.disks.dir
 	}

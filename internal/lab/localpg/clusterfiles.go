@@ -91,6 +91,14 @@ func (s *Server) newCluster(data string) error {
 	return writeAccess(data, s.opts.Scram)
 }
 
+// setEpoch ages a server that has never run.
+func (s *Server) setEpoch(ctx context.Context) error {
+	if s.opts.Epoch == 0 {
+		return nil
+	}
+	return s.host.cache.runOn(ctx, s.DataDir(), s.host.inst.program("pg_resetwal"), fmt.Sprintf("--epoch=%d", s.opts.Epoch))
+}
+
 // ForkTimeline restarts the server so that it continues on a new timeline, like a standby
 // that was promoted.
 func (s *Server) ForkTimeline(ctx context.Context) error {

@@ -33,6 +33,7 @@ type Options struct {
 	Loopback bool     // with Links: subscriptions connect to localhost, as through a tunnel
 	Durable  bool     // as in ServerOptions
 	Scram    bool     // as in ServerOptions
+	Epoch    int      // as in ServerOptions
 	Conf     map[string]string
 	Log      *slog.Logger // nil discards
 }
@@ -172,7 +173,7 @@ func (m *Mesh) build(ctx context.Context, hosts []*host) error {
 		}
 		s, err := h.newServer(ctx, ServerOptions{
 			Name: name, Database: m.opts.Database, Encoding: m.opts.Encoding, Durable: m.opts.Durable,
-			Scram: m.opts.Scram, Conf: conf, Log: m.log,
+			Scram: m.opts.Scram, Epoch: m.opts.Epoch, Conf: conf, Log: m.log,
 		}, m.work.path)
 		if err != nil {
 			return err

@@ -28,6 +28,7 @@ type ServerOptions struct {
 	Encoding string            // of its databases; UTF8 when empty
 	Durable  bool              // fsync and full page writes on, as in production
 	Scram    bool              // roles other than the superuser need a password
+	Epoch    int               // how many times it seems to have used up 2^32 transaction ids
 	Conf     map[string]string // settings that override the defaults
 	Log      *slog.Logger      // nil discards
 }
@@ -142,6 +143,9 @@ func (s *Server) create(ctx context.Context) error {
 		return err
 	}
 	if err := s.newCluster(s.DataDir()); err != nil {
+		return err
+	}
+	if err := s.setEpoch(ctx); err != nil {
 		return err
 	}
 	s.conf = defaults(s.host.inst.Major, s.opts.Durable)

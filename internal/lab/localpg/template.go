@@ -45,19 +45,24 @@ func (c *cache) template(ctx context.Context, inst Installation) (string, error)
 		if err := c.acc.own(data); err != nil {
 			return err
 		}
-		cmd := exec.CommandContext(ctx, inst.program("initdb"), append(args, "-D", data)...)
-		cmd.Dir = data
-		cmd.Env = childEnv()
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: c.acc.credential(), Setpgid: true}
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("initdb: %w\n%s", err, bytes.TrimSpace(out))
-		}
-		return nil
+		return c.runOn(ctx, data, inst.program("initdb"), args...)
 	})
 	if err != nil {
 		return "", fmt.Errorf("make a template of PostgreSQL %s: %w", inst.Version, err)
 	}
 	return filepath.Join(dir, "data"), nil
+}
+
+// runOn runs a program of PostgreSQL on a data directory, as its owner.
+func (c *cache) runOn(ctx context.Context, data, program string, args ...string) error {
+	cmd := exec.CommandContext(ctx, program, append(args, "-D", data)...)
+	cmd.Dir = data
+	cmd.Env = childEnv()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: c.acc.credential(), Setpgid: true}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", filepath.Base(program), err, bytes.TrimSpace(out))
+	}
+	return nil
 }
 
 // childEnv returns the whole environment of our child processes: no PG* variable of the

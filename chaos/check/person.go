@@ -1,0 +1,41 @@
+package check
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"healer/events"
+)
+
+// NeedsPerson returns the codes of the failures that leave a decision to a person, unless a later
+// attempt for the same node has had another end.
+func NeedsPerson(all []events.Event) []string {
+	open := map[string]string{}
+	for _, e := range all {
+		switch e.Kind() {
+		case events.RecoveryVerified, events.RecoveryIncomplete, events.NodeRejoined:
+			delete(open, e.Subject)
+		case events.RecoveryFailed:
+			var f events.Failed
+			delete(open, e.Subject)
+			if json.Unmarshal(e.Data, &f) == nil && (f.Reason == "rows_undecided" || f.Reason == "repair_held") {
+				open[e.Subject] = f.Reason
+			}
+		}
+	}
+	return slices.Compact(slices.Sorted(maps.Values(open)))
+}
+
+// waits reports whether healing has stopped halfway, for a person.
+func (f *facts) waits() bool { return len(f.NeedsPerson) > 0 }
+
+// whenDone is for a promise that holds only when healing has come to its end.
+func whenDone(find func(*facts) []string) func(*facts) []string {
+	return func(f *facts) []string {
+		if f.waits() {
+			return nil
+		}
+		return find(f)
+	}
+}

@@ -1,0 +1,63 @@
+package fault
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// nodeLimit is how long one node may take over its part of a change, before the next has its turn.
+const nodeLimit = 2 * time.Second
+
+// roll runs statements on one node after the other, each in a transaction of its own, as a migration
+// tool does. A node that fails gets them when the fault is healed, so they must bear repeating.
+func roll(ctx context.Context, w World, a *Active, what string, statements ...string) error {
+	left := slices.Clone(w.Nodes())
+	rand.Shuffle(len(left), func(i, j int) { left[i], left[j] = left[j], left[i] })
+	round := func(ctx context.Context, delay time.Duration) error {
+		var errs []error
+		left = slices.DeleteFunc(left, func(n string) bool {
+			if len(errs) > 0 {
+				linger(ctx, delay)
+			}
+			err := execAll(ctx, w.SQL(n), statements)
+			errs = append(errs, err)
+			return err == nil
+		})
+		return errors.Join(errs...)
+	}
+	a.onHeal(func(ctx context.Context) error { return await(ctx, func() error { return round(ctx, 0) }) })
+	order := fmt.Sprint(left)
+	err := round(ctx, a.Fault.Delay)
+	if len(left) == len(w.Nodes()) {
+		return fmt.Errorf("%w: no node accepted it: %w", ErrMoot, err)
+	}
+	if a.Proof = what + " on " + order; len(left) > 0 {
+		a.Proof += fmt.Sprintf(", but on %v only later", left)
+	}
+	return nil
+}
+
+func execAll(ctx context.Context, db Database, statements []string) error {
+	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
+	defer cancel()
+	for _, sql := range statements {
+		if err := db.Exec(ctx, sql); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// politely makes a statement give up its place in the queue for a lock, where it holds up everybody.
+func politely(sql string) string { return `set lock_timeout = '1s'; ` + sql }
+
+func linger(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
