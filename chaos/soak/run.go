@@ -124,7 +124,7 @@ func (r *run) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := chaoslab.Await(ctx, r.lab.Healthy); err != nil {
+	if err := chaoslab.Await(ctx, r.telling(r.lab.Healthy)); err != nil {
 		return err
 	}
 	if err := mesh.Exec(ctx, mesh.Names()[0], "truncate "+strings.Join(workload.Tables(mesh.Names()...), ", ")); err != nil {
@@ -235,7 +235,7 @@ func (r *run) settled(ctx context.Context) error {
 	if len(r.s.Expect.Lost) > 0 {
 		at = r.concluded
 	}
-	if err := chaoslab.Await(rest, r.orPerson(at)); err != nil || len(r.out.Run.NeedsPerson) > 0 {
+	if err := chaoslab.Await(rest, r.orPerson(r.telling(at))); err != nil || len(r.out.Run.NeedsPerson) > 0 {
 		return err
 	}
 	// An agent's status may be healthy, or refused, before the event about it is
@@ -249,6 +249,20 @@ func (r *run) settled(ctx context.Context) error {
 	equal, cancel := context.WithTimeout(ctx, r.lim.Settle)
 	defer cancel()
 	return r.lab.Mesh().WaitCaughtUp(equal, r.survivors()...)
+}
+
+// telling returns a condition that says now and then why it does not hold yet.
+func (r *run) telling(cond func(context.Context) error) func(context.Context) error {
+	const every = 5 * time.Second
+	told := time.Now()
+	return func(ctx context.Context) error {
+		err := cond(ctx)
+		if err != nil && time.Since(told) > every {
+			told = time.Now()
+			r.log("waiting: %v", err)
+		}
+		return err
+	}
 }
 
 // secondThoughts is how long Healer has, with all nodes back, to decide what it had left to a person.
