@@ -19,9 +19,9 @@ const (
 	recoveryLimit = 25 * time.Second
 )
 
-// Epoch draws only the age of the servers for a seed.
+// Epoch draws only the age of the servers for a seed: 1 in a quarter of the runs, else 0.
 func (d Drawing) Epoch(seed uint64) int {
-	return rand.New(rand.NewPCG(seed, 6)).IntN(2) //nolint:gosec // dice
+	return rand.New(rand.NewPCG(seed, 6)).IntN(4) / 3 //nolint:gosec // dice
 }
 
 // chores adds a DBA's work at any time. Renames and drops wait until no node lags, so they come early.
