@@ -36,6 +36,8 @@ type SteerRequest struct {
 	Node string `json:"node,omitempty"`
 	// Recovery is the id of the recovery to approve, cancel or acknowledge.
 	Recovery string `json:"recovery,omitempty"`
+	// Repair is the id of a held repair to approve, instead of a recovery.
+	Repair string `json:"repair,omitempty"`
 	// Plan is the shape of the plan that is approved, as recovery.planned and the
 	// status have it; empty approves the plan as it is now.
 	Plan string `json:"plan,omitempty"`

@@ -55,6 +55,9 @@ func routes(o Options, metrics prometheus.Gatherer) []route {
 	if o.Recoveries != nil {
 		out = append(out, route{"GET /v1/recoveries", recoveries(o.Source, o.Recoveries)}, route{"GET /v1/recoveries/{id}", recoveries(o.Source, o.Recoveries)})
 	}
+	if o.Repairs != nil {
+		out = append(out, route{"GET /v1/repairs", repairs(o.Repairs)})
+	}
 	if o.Plans != nil {
 		out = append(out, route{"GET /v1/plan", plans(o.Source, o.Plans)})
 	}

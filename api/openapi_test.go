@@ -40,7 +40,7 @@ func enums() map[reflect.Type][]any {
 		reflect.TypeFor[api.State]():            {"healthy", "degraded", "critical", "unknown"},
 		reflect.TypeFor[topology.WorkerState](): {"none", "idle", "busy"},
 		reflect.TypeFor[topology.SlotKind]():    {"mesh", "recovery", "seed", "clone", "foreign"},
-		reflect.TypeFor[control.Kind]():         {"maintenance", "pause", "approval", "cancellation", "acknowledgement"},
+		reflect.TypeFor[control.Kind]():         {"maintenance", "pause", "approval", "cancellation", "acknowledgement", "repair_approval"},
 	}
 }
 
@@ -69,7 +69,7 @@ func components(t *testing.T) string {
 		return goschema.Object{"$ref": "#/components/schemas/" + t.Name()}
 	}}
 	for _, body := range []any{
-		api.Status{}, api.Runs{}, api.Plans{}, api.Access{}, api.Controlled{}, api.Problem{}, api.MaintenanceRequest{}, api.SteerRequest{},
+		api.Status{}, api.Runs{}, api.Plans{}, api.Repairs{}, api.Access{}, api.Controlled{}, api.Problem{}, api.MaintenanceRequest{}, api.SteerRequest{},
 	} {
 		w.Schema(reflect.TypeOf(body))
 	}
@@ -241,6 +241,7 @@ func full() api.Status {
 		Error: "e", Hint: "h",
 	}
 	s.Last = s.Current
+	s.HeldRepairs = []topology.HeldRepair{{ID: "hold-1", Node: "n3", Since: at, Why: "w", Remedy: "r"}}
 	s.Refusals = []api.Refusal{{Subject: "n3", Reason: "mode_advise", Node: "n1", Why: "w", Remedy: "r", Wait: true, Recovery: "r1", Plan: "p"}}
 	s.Gossip = api.Gossip{
 		Encrypted: true, Keys: 2, KeyProblem: "p", Refused: []api.GossipRefusal{{Reason: "wrong_key", Count: 2, Last: at, From: "h", Detail: "d"}},
@@ -269,6 +270,11 @@ func (past) Recoveries(context.Context) ([]api.Run, error) {
 			Remote: write, Local: &write, LSN: 5, Constraint: "c", Action: "added",
 		}},
 	}}, errors.New("a line is broken")
+}
+
+func (past) Repairs(context.Context, string) api.Repairs {
+	s := full()
+	return api.Repairs{Cluster: s.Cluster, Held: s.HeldRepairs, Problem: "p", Repairs: []topology.Repair{{ID: "1", At: s.At, Node: "n3", Recovery: "r1", Agent: "n1"}}}
 }
 
 func (past) Plans(_ context.Context, failed string) ([]api.Plan, error) {
@@ -308,6 +314,7 @@ func asks() []ask {
 		{route: "GET /v1/recoveries", code: 200},
 		{route: "GET /v1/recoveries/{id}", path: "/v1/recoveries/r1", code: 200},
 		{route: "GET /v1/recoveries/{id}", path: "/v1/recoveries/r2", code: 404},
+		{route: "GET /v1/repairs", code: 200},
 		{route: "GET /v1/plan", code: 200},
 		{route: "GET /v1/plan", path: "/v1/plan?failed=n9", code: 404},
 		{route: "GET /v1/events", path: "/v1/events?kinds=nonesuch.*", code: 400},
@@ -368,7 +375,7 @@ func (s *spec) send(t *testing.T, addr string, a ask) {
 func TestOpenAPI(t *testing.T) {
 	s := newSpec(t)
 	o := api.Options{
-		Source: &source{s: full()}, Recoveries: past{}, Plans: past{}, Events: &feed{err: errors.New("no server")},
+		Source: &source{s: full()}, Recoveries: past{}, Plans: past{}, Repairs: past{}, Events: &feed{err: errors.New("no server")},
 		Steering: &fakeSteering{unknown: "n9"}, Token: func() (string, error) { return "s3cret", nil },
 	}
 	var patterns []string

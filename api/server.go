@@ -36,6 +36,8 @@ type Options struct {
 	Events EventSource
 	// Recoveries feeds GET /v1/recoveries; nil leaves those paths out.
 	Recoveries RecoverySource
+	// Repairs feeds GET /v1/repairs; nil leaves that path out.
+	Repairs RepairSource
 	// Plans feeds GET /v1/plan; nil leaves that path out.
 	Plans PlanSource
 	// Steering takes operators' orders; nil leaves those paths out. Token is the

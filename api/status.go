@@ -79,6 +79,8 @@ type Status struct {
 	// Refusals are why lost or returned nodes are not healed now, at most one for each,
 	// whichever agent acts.
 	Refusals []Refusal `json:"refusals"`
+	// HeldRepairs wait for approval, whichever agent has held them.
+	HeldRepairs []topology.HeldRepair `json:"held_repairs,omitempty"`
 	// Last is the latest recovery that has ended; nil when none has.
 	Last *Recovery `json:"last,omitempty"`
 	// Verification is the comparison of rows while nothing is lost; nil when it is off.

@@ -81,6 +81,18 @@ channels:
       cluster: {$ref: '#/components/parameters/cluster'}
     messages:
       event: {$ref: '#/components/messages/divergence_repaired'}
+  repair_saved:
+    address: healer.v1.{cluster}.repair.saved
+    parameters:
+      cluster: {$ref: '#/components/parameters/cluster'}
+    messages:
+      event: {$ref: '#/components/messages/repair_saved'}
+  repair_held:
+    address: healer.v1.{cluster}.repair.held
+    parameters:
+      cluster: {$ref: '#/components/parameters/cluster'}
+    messages:
+      event: {$ref: '#/components/messages/repair_held'}
   node_maintenance:
     address: healer.v1.{cluster}.node.maintenance
     parameters:
@@ -234,6 +246,14 @@ operations:
     action: send
     summary: 'The row is equal again.'
     channel: {$ref: '#/channels/divergence_repaired'}
+  tell_repair_saved:
+    action: send
+    summary: 'An agent has begun to replace rows, and saves them for an undo.'
+    channel: {$ref: '#/channels/repair_saved'}
+  tell_repair_held:
+    action: send
+    summary: 'A repair waits for approval.'
+    channel: {$ref: '#/channels/repair_held'}
   tell_node_maintenance:
     action: send
     summary: 'An operator has begun or ended a maintenance.'
@@ -485,6 +505,36 @@ components:
               type: {const: healer.v1.divergence.repaired}
               severity: {const: info}
               data: {$ref: ../events/schema/divergence.repaired.json}
+    repair_saved:
+      name: healer.v1.repair.saved
+      title: repair.saved
+      contentType: application/cloudevents+json
+      headers: {$ref: '#/components/schemas/headers'}
+      correlationId: {$ref: '#/components/correlationIds/recovery'}
+      payload:
+        allOf:
+          - $ref: ../events/schema/event.json
+          - type: object
+            required: [data]
+            properties:
+              type: {const: healer.v1.repair.saved}
+              severity: {const: info}
+              data: {$ref: ../events/schema/repair.saved.json}
+    repair_held:
+      name: healer.v1.repair.held
+      title: repair.held
+      contentType: application/cloudevents+json
+      headers: {$ref: '#/components/schemas/headers'}
+      correlationId: {$ref: '#/components/correlationIds/recovery'}
+      payload:
+        allOf:
+          - $ref: ../events/schema/event.json
+          - type: object
+            required: [data]
+            properties:
+              type: {const: healer.v1.repair.held}
+              severity: {const: critical}
+              data: {$ref: ../events/schema/repair.held.json}
     node_maintenance:
       name: healer.v1.node.maintenance
       title: node.maintenance

@@ -151,6 +151,18 @@ paths:
           description: No run of that id is known.
           content:
             application/json: {schema: {$ref: '#/components/schemas/Runs'}}
+  /v1/repairs:
+    get:
+      tags: [reading]
+      operationId: repairs
+      summary: The repairs whose replaced rows this agent holds, without the rows
+      parameters:
+        - {name: id, in: query, description: 'One repair, instead of the latest 200.', schema: {type: string}}
+      responses:
+        '200':
+          description: The repairs.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Repairs'}}
   /v1/plan:
     get:
       tags: [reading]
@@ -459,6 +471,7 @@ components:
           - approval
           - cancellation
           - acknowledgement
+          - repair_approval
         reason:
           type: string
         subject:
@@ -572,6 +585,31 @@ components:
       - reason
       - count
       - last
+      type: object
+    HeldRepair:
+      description: HeldRepair is an automatic repair of one table that waits for an operator.
+      properties:
+        id:
+          description: "`id` is what `healer repairs approve` takes."
+          type: string
+        node:
+          description: "`node` is the lost or returned node whose plan waits; empty for continuous and scheduled repair."
+          type: string
+        remedy:
+          description: "`remedy` has the commands that show the rows and approve the repair."
+          type: string
+        since:
+          description: "`since` is when it began to wait."
+          format: date-time
+          type: string
+        why:
+          description: "`why` names the table and the reason."
+          type: string
+      required:
+      - id
+      - since
+      - why
+      - remedy
       type: object
     Hook:
       description: Hook has the results of a hook on the answering agent since its start. Each event is handled by one of the agents.
@@ -1084,6 +1122,79 @@ components:
       - remedy
       - wait
       type: object
+    Repair:
+      description: Repair says where the versions of rows are that one piece of work has overwritten, deleted or discarded. It has no keys and no values.
+      properties:
+        agent:
+          description: "`agent` is the node whose agent did it; empty for an operator's command."
+          type: string
+        at:
+          description: "`at` is when the first version was saved."
+          format: date-time
+          type: string
+        cluster:
+          description: "`cluster` is the one whose rows they are."
+          type: string
+        directory:
+          description: "`directory` is where they are on that host."
+          type: string
+        host:
+          description: "`host` holds the versions."
+          type: string
+        id:
+          description: "`id` is what `healer repairs show` and `healer repairs undo` take."
+          type: string
+        node:
+          description: "`node` is the lost or returned node that the work was about, if any."
+          type: string
+        recovery:
+          description: "`recovery` is the id of the plan, if there was one."
+          type: string
+        versions:
+          description: "`versions` is how many were saved so far."
+          type: integer
+        work:
+          description: "`work` is recovery, rejoin, readmit, unblock, drift, verify or undo."
+          type: string
+      required:
+      - id
+      - cluster
+      - at
+      - work
+      - host
+      - directory
+      - versions
+      type: object
+    Repairs:
+      description: Repairs is the body of GET /v1/repairs. The rows themselves are served by no route.
+      properties:
+        agent:
+          description: "`agent` is the node whose agent answers."
+          type: string
+        cluster:
+          type: string
+        data_dir:
+          description: "`data_dir` is that agent's data directory on its host."
+          type: string
+        held:
+          description: "`held` are the repairs of all agents that wait for approval."
+          items:
+            $ref: "#/components/schemas/HeldRepair"
+          type: array
+        problem:
+          description: "`problem` says what cannot be read; empty when all can."
+          type: string
+        repairs:
+          description: "`repairs` are those whose rows this agent holds, newest first."
+          items:
+            $ref: "#/components/schemas/Repair"
+          type: array
+      required:
+      - cluster
+      - agent
+      - data_dir
+      - repairs
+      type: object
     RowConflict:
       description: RowConflict is a write that came to a node and met another there.
       properties:
@@ -1408,6 +1519,11 @@ components:
           type: array
         gossip:
           $ref: "#/components/schemas/Gossip"
+        held_repairs:
+          description: "`held_repairs` wait for approval, whichever agent has held them."
+          items:
+            $ref: "#/components/schemas/HeldRepair"
+          type: array
         hooks:
           description: "`hooks` are the results of the hooks that this agent has run."
           items:
@@ -1511,6 +1627,9 @@ components:
           type: string
         recovery:
           description: "`recovery` is the id of the recovery to approve, cancel or acknowledge."
+          type: string
+        repair:
+          description: "`repair` is the id of a held repair to approve, instead of a recovery."
           type: string
       required: []
       type: object

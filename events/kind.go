@@ -47,6 +47,11 @@ const (
 	DivergenceFound    Kind = "divergence.found"
 	DivergenceRepaired Kind = "divergence.repaired"
 
+	// RepairSaved: an agent has begun to replace rows, and says where it saves them. RepairHeld: a
+	// repair waits for approval.
+	RepairSaved Kind = "repair.saved"
+	RepairHeld  Kind = "repair.held"
+
 	ControlPaused  Kind = "control.paused"
 	ControlResumed Kind = "control.resumed"
 
@@ -77,6 +82,7 @@ func severities() map[Kind]Severity {
 		RecoveryCancelled: Warning, RecoveryAcknowledged: Info,
 		SlotCreated: Info, SlotAtRisk: Warning, SlotReleased: Critical,
 		DivergenceFound: Critical, DivergenceRepaired: Info,
+		RepairSaved: Info, RepairHeld: Critical,
 		ControlPaused: Warning, ControlResumed: Info,
 		JournalEntry: Info,
 	}

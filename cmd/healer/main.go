@@ -18,6 +18,7 @@ import (
 	"healer/internal/command/doctor"
 	"healer/internal/command/nodes"
 	"healer/internal/command/recovery"
+	"healer/internal/command/repairs"
 	"healer/internal/command/tail"
 	"healer/internal/command/uninstall"
 	"healer/internal/command/verify"
@@ -51,7 +52,7 @@ func newApp() cli.App {
 			discover.Command(checkDSN, environ), agentCommand(info), watch.Command(checkDSN, environ), tail.Command(checkDSN, environ),
 			doctor.Command(checkDSN), verify.Command(checkDSN), uninstall.Command(checkDSN), recovery.SlotsCommand(checkDSN), demo.Command(), chaos.Command(checkDSN),
 		},
-		NodeCommands: nodes.Commands(checkDSN), RecoveryCommands: recovery.Commands(checkDSN),
+		NodeCommands: nodes.Commands(checkDSN), RecoveryCommands: recovery.Commands(checkDSN), RepairCommands: repairs.Commands(checkDSN),
 	}
 }
 

@@ -69,6 +69,12 @@ func catalog() []entry {
 		{events.NodeWatched, "An unwatched node has an agent again.", perLife + ", start of the missing agent", judged("up", "answered", "n1, n2 had an answer")},
 		{events.DivergenceFound, "With `verification.mode: continuous`: a row is not the same on all nodes.", "node, table, key, since", differing},
 		{events.DivergenceRepaired, "The row is equal again.", "node, table, key, since", differing},
+		{events.RepairSaved, "An agent has begun to replace rows, and saves them for an undo.", "node, repair", topology.Repair{
+			ID: "20260131-120000-k3x7qa", Cluster: "app", At: at, Work: "drift", Agent: "n1", Host: "db1", Directory: "/var/lib/healer/repairs", Versions: 2,
+		}},
+		{events.RepairHeld, "A repair waits for approval.", "node, hold, since", topology.HeldRepair{
+			ID: "hold-3fa94c01d2", Since: at, Why: "in mode advise the repair of public.account waits for approval", Remedy: "healer repairs approve hold-3fa94c01d2",
+		}},
 		{events.NodeMaintenance, "An operator has begun or ended a maintenance.", "node, time, operator", maintenance},
 		{
 			events.NodeDropped, "An operator has removed a lost node from the survivors.", "node, loss",

@@ -27,7 +27,7 @@ func (a *Agent) openAPI(ctx context.Context, _ Options) (err error) {
 		return err
 	}
 	a.api, err = api.New(api.Options{
-		Addr: a.places.api.Bind.String(), Source: a, Recoveries: a, Plans: a, Events: eventSource{a.bus},
+		Addr: a.places.api.Bind.String(), Source: a, Recoveries: a, Plans: a, Repairs: a, Events: eventSource{a.bus},
 		Steering: a, Token: a.token, TLS: over, Log: a.log.With("component", "api"),
 		Collectors: []prometheus.Collector{a.tally},
 	})

@@ -35,6 +35,9 @@ func (a *Agent) steer(ctx context.Context) {
 	defer tick.Stop()
 	checked := time.Now()
 	for {
+		if err := a.repairs.TakeApprovals(); err != nil {
+			a.log.Warn("cannot take an approval from the data directory", "error", err)
+		}
 		if changes := a.control.Changes(); len(changes) > 0 {
 			a.gossip.SendControl(changes)
 			for _, e := range changes {

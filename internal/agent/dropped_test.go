@@ -17,6 +17,7 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/nodes"
 	"healer/internal/command/recovery"
+	"healer/internal/command/repairs"
 	"healer/internal/command/uninstall"
 	"healer/internal/command/verify"
 	"healer/internal/lab/localpg"
@@ -39,6 +40,7 @@ func (c *cluster) command(args ...string) (int, string) {
 	return cli.App{
 		Stdin: strings.NewReader(""), Stdout: &said, Stderr: &said, Environ: os.Environ(), Build: build.Read("v1"), CheckDSN: check,
 		Commands: []*cobra.Command{verify.Command(check), uninstall.Command(check)}, NodeCommands: nodes.Commands(check), RecoveryCommands: recovery.Commands(check),
+		RepairCommands: repairs.Commands(check),
 	}.Run(c.t.Context(), append(args, "--config", path)), said.String()
 }
 

@@ -1,12 +1,19 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"healer/api"
+	"healer/control"
+	"healer/events"
 	"healer/internal/repairs"
+	"healer/internal/repairs/saved"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -26,10 +33,40 @@ func (a *Agent) openRepairs(context.Context, Options) error {
 
 func (a *Agent) reportSaved(r topology.Repair) {
 	a.log.Info("rows are saved before they are replaced", "repair", r.ID, "work", r.Work, "directory", r.Directory)
+	a.report(events.Fact{Cluster: a.cfg.Cluster, Kind: events.RepairSaved, Node: cmp.Or(r.Node, a.node), Detail: []string{r.ID}}, r)
 }
 
 func (a *Agent) reportHeld(h topology.HeldRepair) {
 	a.log.Warn("a repair is held", "why", h.Why, "remedy", h.Remedy)
+	a.report(events.Fact{Cluster: a.cfg.Cluster, Kind: events.RepairHeld, Node: cmp.Or(h.Node, a.node), Detail: []string{h.ID, h.Since.Format(time.RFC3339Nano)}}, h)
+}
+
+// listedRepairs is how many repairs an answer has.
+const listedRepairs = 200
+
+// Repairs implements api.RepairSource.
+func (a *Agent) Repairs(_ context.Context, id string) api.Repairs {
+	dir := a.repairs.Store().Dir
+	out := api.Repairs{Cluster: a.cfg.Cluster, Agent: a.node, DataDir: filepath.Dir(dir), Repairs: []topology.Repair{}, Held: a.repairs.Held()}
+	var one *saved.File
+	var err error
+	if id == "" {
+		out.Repairs, err = saved.List(dir, listedRepairs)
+	} else if one, err = saved.Open(dir, id); err == nil {
+		out.Repairs = append(out.Repairs, one.Repair)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		out.Problem = err.Error()
+	}
+	return out
+}
+
+func (a *Agent) approveRepair(r api.SteerRequest, now time.Time) (steered, error) {
+	if r.Recovery != "" {
+		return steered{}, steering("bad_request", "leave one of the two out", "`repair` and `recovery` do not go together")
+	}
+	e, err := a.repairs.Approval(r.Repair, now)
+	return steered{[]control.Entry{e}, repairs.Approved}, err
 }
 
 // pruneRepairs removes saved rows when their time is over, until ctx ends.

@@ -89,6 +89,9 @@ func (a *Agent) resume(r api.SteerRequest, now time.Time) (steered, error) {
 }
 
 func (a *Agent) approve(r api.SteerRequest, now time.Time) (steered, error) {
+	if r.Repair != "" {
+		return a.approveRepair(r, now)
+	}
 	if mode := a.policy().Mode; mode != planner.ModeAdvise {
 		return steered{}, steering("mode_"+string(mode), "approvals are for mode: advise", "in mode %s no plan waits for an approval", mode)
 	}

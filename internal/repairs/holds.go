@@ -83,11 +83,19 @@ func (g *Gate) Held() (out []topology.HeldRepair) {
 func (g *Gate) Approval(id string, now time.Time) (control.Entry, error) {
 	for _, h := range g.Held() {
 		if h.ID == id {
-			return control.Entry{Kind: control.RepairApproval, Subject: control.Plan{Node: h.Node, ID: id}.Subject(), Until: now.Add(approvalLimit).UTC()}, nil
+			return ApprovalOf(h, now), nil
 		}
 	}
 	return control.Entry{}, NotHeld(id)
 }
+
+// ApprovalOf is the order that lifts a hold.
+func ApprovalOf(h topology.HeldRepair, now time.Time) control.Entry {
+	return control.Entry{Kind: control.RepairApproval, Subject: control.Plan{Node: h.Node, ID: h.ID}.Subject(), At: now.UTC(), Until: now.Add(approvalLimit).UTC()}
+}
+
+// Approved is the answer to an approval.
+const Approved = "approved: the repair goes on, and saves what it replaces"
 
 // NotHeld is the error for the approval of something that does not wait.
 func NotHeld(id string) error {

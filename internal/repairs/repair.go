@@ -51,7 +51,7 @@ func (r *Repair) Automatic() bool { return r != nil && r.gate.agent != nil }
 // Admit implements rescue.Gate. With an Intent that replaces nothing, a caller can ask beforehand.
 func (r *Repair) Admit(ctx context.Context, what rescue.Intent) error {
 	req := permit.Request{
-		Work: r.purpose.Work, Automatic: r.Automatic(), Begun: r.begun.Load(), Among: r.purpose.Among,
+		Work: r.purpose.Work, Automatic: r.Automatic(), Begun: r.begun.Load(), Among: r.purpose.Among, Carries: r.purpose.Node,
 		Table: what.Table, Nodes: what.Nodes, Replaces: int64(what.Replaces), Percent: r.gate.cfg.Repairs.HoldAbovePercent,
 	}
 	if req.Work.AtRest() {

@@ -161,7 +161,7 @@ func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *lane) (compa
 	if err != nil {
 		return compare.Report{}, nil, err
 	}
-	report, err := compare.Run(ctx, peers, specs, compare.Options{
+	report, err := r.Compare(ctx, peers, specs, compare.Options{
 		Cluster: p.Cluster, Repair: true, Contested: resolution == rescue.Stop, Deleted: known,
 		Repairing: r.markUnsent(p),
 		Barrier:   func(ctx context.Context) error { return r.Engine.Barrier(ctx, pairs) },

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/compare"
 	"healer/executor"
 	"healer/internal/repairs"
 	"healer/planner"
@@ -80,6 +81,8 @@ type Options struct {
 	Servers map[string]Server
 	// Repair admits what the run changes by its own decision, and saves what that replaces.
 	Repair *repairs.Repair
+	// Compare carries a gap as rows; nil means compare.Run.
+	Compare Comparer
 	// Wrap classifies the errors of a server.
 	Wrap func(node string, err error) error
 	// SafePoint returns the newest position of source's log known to lie before the gap of a
@@ -142,6 +145,9 @@ type Run struct {
 
 // New makes the state of a run. Close it when the run has ended.
 func New(o Options) *Run {
+	if o.Compare == nil {
+		o.Compare = compare.Run
+	}
 	if o.Replays == nil {
 		o.Replays = func(topology.NodeState) bool { return false }
 	}

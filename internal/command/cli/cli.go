@@ -36,6 +36,8 @@ type App struct {
 	NodeCommands []*cobra.Command
 	// RecoveryCommands are additional commands of `healer recovery`.
 	RecoveryCommands []*cobra.Command
+	// RepairCommands are additional commands of `healer repairs`.
+	RepairCommands []*cobra.Command
 }
 
 // Exit is an error with its exit code. Err may be nil if standard output has said everything.
@@ -101,7 +103,7 @@ once, compares the rows, and takes the node back when it returns.`),
 	})
 	root.AddCommand(a.Commands...)
 	root.AddCommand(
-		a.statusCommand(), a.healthCommand(), a.pauseCommand(), a.resumeCommand(), a.recoveryCommand(), a.nodeCommand(),
+		a.statusCommand(), a.healthCommand(), a.pauseCommand(), a.resumeCommand(), a.recoveryCommand(), a.repairsCommand(), a.nodeCommand(),
 		a.configCommand(), a.gossipCommand(), a.grantsCommand(), a.versionCommand(), a.manCommand(),
 	)
 	documented(root)

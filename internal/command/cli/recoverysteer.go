@@ -19,7 +19,7 @@ func (a App) pauseCommand() *cobra.Command {
 		Long: strings.TrimSpace(`
 Pause the recoveries of one node or of all. Detection goes on, and a recovery that is
 under way finishes. It holds for all agents, until "healer resume" or for the time
-that --for gives.`),
+that --for gives. Rows that drift apart meanwhile are reported, and not repaired.`),
 		Args: NoArgs,
 	}
 	f := a.steerAnyOf(cmd)
@@ -124,6 +124,10 @@ func (a App) steer(cmd *cobra.Command, f steerFlags, verb api.Verb, r api.SteerR
 	if err != nil {
 		return err
 	}
+	return a.writeSteered(cmd, f, c)
+}
+
+func (a App) writeSteered(cmd *cobra.Command, f steerFlags, c api.Controlled) error {
 	if *f.out == asJSON {
 		return writeJSON(cmd.OutOrStdout(), c)
 	}

@@ -104,7 +104,7 @@ func (a App) steerAgents(cmd *cobra.Command, f steerFlags,
 			return got, nil
 		case !errors.As(err, &no):
 			fmt.Fprintf(&said, "\n  %s: %s", strings.TrimSpace(g.Node+" "+g.API), reason(err))
-		case no.Code == "token_unreadable": // another agent may accept the token
+		case no.Code == "token_unreadable", no.Code == notHere: // another agent may accept it
 			fmt.Fprintf(&said, "\n  %s: %v", strings.TrimSpace(g.Node+" "+g.API), no.Err)
 			hint = no.Hint
 		default:

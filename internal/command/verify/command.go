@@ -16,6 +16,9 @@ import (
 	"healer/compare"
 	"healer/config"
 	"healer/internal/command/cli"
+	"healer/internal/repairs"
+	"healer/internal/repairs/permit"
+	"healer/planner"
 	"healer/rescue"
 )
 
@@ -31,7 +34,7 @@ type settings struct {
 	repair, dryRun  bool
 	conflicts       string
 	output, report  string
-	quiet           bool
+	quiet, yes      bool
 	// origin is the lost node whose rows are carried; empty for a comparison only.
 	origin         string
 	barrierTimeout time.Duration
@@ -53,7 +56,8 @@ With --repair the last update wins, as in a recovery. A row that a node lacks is
 because nothing shows whether it was deleted: --dry-run lists such rows. --conflicts stop
 lists rows that several nodes have written, and leaves them alone; it is the default with
 recovery.conflicts: stop. With --source one node's rows replace all others, later ones too,
-and what it lacks is deleted.
+and what it lacks is deleted; on a terminal it shows that first, and asks. Every row that a
+repair replaces is saved: see "healer repairs".
 
 Exits 0 when everything was compared and is equal, or was made so, 1 when rows
 differ, 3 when something could not be compared.`),
@@ -70,6 +74,7 @@ differ, 3 when something could not be compared.`),
 	f.BoolVar(&s.dryRun, "dry-run", false, "with --repair: show what would be written, and write nothing")
 	f.StringVar(&s.conflicts, "conflicts", "", "with --repair: `last_update_wins|stop`; default as the file's recovery.conflicts")
 	f.StringVar(&s.Source, "source", "", "with --repair: make all others as this `NODE` is")
+	f.BoolVar(&s.yes, "yes", false, "with --source: do not ask on a terminal")
 	f.StringVarP(&s.output, "output", "o", s.output, "how to write the result: `table|json|html`")
 	f.StringVar(&s.report, "report", "", "write the result to `FILE` too: JSON or HTML if it ends in .json or .html")
 	f.BoolVarP(&s.quiet, "quiet", "q", false, "show no progress")
@@ -103,6 +108,9 @@ func (s *settings) run(cmd *cobra.Command, file string, check config.DSNCheck) e
 	nodes, patterns, err := s.check(c)
 	if err != nil {
 		return cli.Usage(cmd, err)
+	}
+	if err := s.confirmSource(cmd, c, nodes, patterns); err != nil {
+		return err
 	}
 	doc, err := s.compare(cmd, c, nodes, patterns)
 	if doc == nil {
@@ -192,9 +200,10 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 		return nil, err
 	}
 	defer m.Close()
-	var gap *gapRows
+	var gap planner.Plan
 	if s.origin != "" {
-		if gap, err = m.gapRows(ctx, s.origin); err != nil {
+		m.repair = m.Repairs.Begin(repairs.Purpose{Work: permit.Verify, Node: s.origin, Among: nodes})
+		if gap, err = m.planRows(c.Cluster, s.origin); err != nil {
 			return nil, err
 		}
 	}
@@ -221,24 +230,14 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 		defer end()
 		o.Progress = tell
 	}
-	if gap != nil {
-		defer gap.release(ctx)
-		if gap.deleted != nil {
-			o.Deleted = append(o.Deleted, *gap.deleted)
-		}
-		if err := gap.begin(ctx, s.dryRun); err != nil {
-			return nil, err
-		}
+	report := new(compare.Report)
+	if s.origin == "" {
+		*report, err = compare.Run(ctx, m.peers(), tables, o)
+	} else if report, err = m.carryRows(ctx, gap, tables, o); report == nil {
+		return nil, errOf(ctx, err)
 	}
-	doc := &document{DryRun: s.dryRun}
-	doc.Report, err = compare.Run(ctx, m.peers(), tables, o)
+	doc := &document{Report: *report, DryRun: s.dryRun}
 	doc.Notes = append(doc.Notes, m.notes()...)
-	if gap != nil {
-		if err == nil && doc.Result == compare.Equal {
-			err = gap.end(ctx, s.dryRun)
-		}
-		doc.Notes = append(doc.Notes, gap.notes(doc.Report)...)
-	}
 	if doc.Saved = m.repair.Saved(); doc.Saved != nil {
 		doc.Notes = append(doc.Notes, doc.Saved.Note())
 	}

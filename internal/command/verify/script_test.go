@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"healer/internal/build"
 	"healer/internal/command/cli"
 	"healer/internal/command/cli/clitest"
+	"healer/internal/command/repairs"
 	"healer/internal/command/verify"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
@@ -31,7 +33,7 @@ func TestMain(m *testing.M) {
 	testscript.Main(tests{m}, map[string]func(){"healer": func() { os.Exit(healer()) }})
 }
 
-// healer is the program with only this command.
+// healer is the program with only this command, and those that undo its repairs.
 func healer() int {
 	check := func(dsn string) (string, error) {
 		e, err := postgres.ParseEndpoint(dsn)
@@ -39,7 +41,7 @@ func healer() int {
 	}
 	return cli.App{
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ(),
-		Build: build.Read("v1"), CheckDSN: check, Commands: []*cobra.Command{verify.Command(check)},
+		Build: build.Read("v1"), CheckDSN: check, Commands: []*cobra.Command{verify.Command(check)}, RepairCommands: repairs.Commands(check),
 	}.Run(context.Background(), os.Args[1:])
 }
 
@@ -62,6 +64,7 @@ func schema() []string {
 //	sql NODE STATEMENT      run SQL
 //	hidden NODE STATEMENT   run SQL that the mesh does not replicate
 //	settle                  wait until all nodes have all
+//	repair NAME             set $NAME to the repair that the last command has named
 //	code N prog args...     want just that exit code
 //
 // and $DIR/cluster.yaml, the file of its mesh; dead.yaml has a node nobody serves, stop.yaml
@@ -88,7 +91,7 @@ func TestScript(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"code": clitest.Code, "sql": sql(""), "settle": settle,
+			"code": clitest.Code, "sql": sql(""), "settle": settle, "repair": repairID,
 			// Changes with an origin are not forwarded.
 			"hidden": sql(`set session_replication_role = replica;
 				do $$ begin if pg_replication_origin_oid('test') is null then perform pg_replication_origin_create('test'); end if; end $$;
@@ -131,4 +134,12 @@ func settle(ts *testscript.TestScript, _ bool, _ []string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	ts.Check(meshOf(ts).WaitCaughtUp(ctx))
+}
+
+func repairID(ts *testscript.TestScript, _ bool, args []string) {
+	named := regexp.MustCompile(`saved on host \S+: healer repairs show (\S+)`).FindStringSubmatch(ts.ReadFile("stdout"))
+	if named == nil {
+		ts.Fatalf("no repair is named")
+	}
+	ts.Setenv(args[0], named[1])
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/events"
+	"healer/topology"
 )
 
 // Duration is a duration in a readable form.
@@ -88,6 +89,8 @@ func describers() map[events.Kind]func(json.RawMessage) string {
 		events.SlotCreated: as(slotWords), events.SlotAtRisk: as(slotWords), events.SlotReleased: as(slotWords),
 
 		events.DivergenceFound:    as(func(d events.Divergence) string { return d.Table + "(" + d.Key + ") is not the same on all nodes" }),
+		events.RepairSaved:        as(topology.Repair.Note),
+		events.RepairHeld:         as(func(h topology.HeldRepair) string { return h.Why + ": " + h.Remedy }),
 		events.DivergenceRepaired: as(func(d events.Divergence) string { return d.Table + "(" + d.Key + ") is equal again" }),
 
 		events.NodeMaintenance: as(saidWords), events.RecoveryAcknowledged: as(saidWords),

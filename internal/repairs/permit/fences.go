@@ -38,6 +38,9 @@ func (r Request) unrest() *topology.Fault {
 // survivors: that is how rows are settled which the recovery could not decide.
 func (r Request) recovering(n topology.NodeState) *topology.Fault {
 	for _, g := range n.Gaps {
+		if g.Origin == r.Carries {
+			continue
+		}
 		sub, reads := n.From(g.Origin)
 		hint := "wait until the recovery is verified: healer status"
 		if !r.Automatic && reads && sub.Progress >= g.To {

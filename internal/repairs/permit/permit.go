@@ -62,6 +62,8 @@ type Request struct {
 	// Mesh is a fresh observation, and Among are the nodes that are compared, for work AtRest.
 	Mesh  topology.Observation
 	Among []string
+	// Carries is the lost node whose gap the work itself carries, if any.
+	Carries string
 
 	Table topology.TableName
 	// Nodes are written to.

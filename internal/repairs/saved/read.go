@@ -52,8 +52,9 @@ type File struct {
 	// Tables has the number of versions of each table.
 	Tables map[topology.TableName]int64
 
-	path string
-	size int64
+	path  string
+	size  int64
+	bytes map[topology.TableName]int64
 }
 
 // Open reads what a repair has, without its rows. The error is fs.ErrNotExist if there is no such
@@ -66,10 +67,11 @@ func Open(dir, id string) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &File{path: pathOf(dir, id), size: info.Size(), Tables: map[topology.TableName]int64{}}
+	f := &File{path: pathOf(dir, id), size: info.Size(), Tables: map[topology.TableName]int64{}, bytes: map[topology.TableName]int64{}}
 	var versions int64
 	f.Repair, err = f.walk(func(b batch, _ body) error {
 		f.Tables[b.table()] += b.Versions
+		f.bytes[b.table()] += b.Bytes
 		versions += b.Versions
 		return nil
 	})
