@@ -70,6 +70,11 @@ func Run(ctx context.Context, nodes []Node, tables []Spec, opts Options) (report
 		report.Tables = append(report.Tables, j.report)
 		report.Differences = append(report.Differences, j.rows...)
 	}
+	for _, n := range nodes {
+		if why := n.History.Problem(); why != nil {
+			report.Notes = append(report.Notes, fmt.Sprintf("the WAL of %s could not be read for evidence: %v", n.Name, why))
+		}
+	}
 	report.Seconds = time.Since(report.Started).Seconds()
 	report.conclude()
 	if err != nil && report.Result == Equal {

@@ -34,6 +34,8 @@ type job struct {
 	explained map[string]string
 	// deleted says which missing rows were deleted.
 	deleted []rescue.Deletion
+	// aside are rows whose repair a constraint has refused so far.
+	aside []rescue.Key
 
 	mu sync.Mutex
 	// counts is set once the rows on each node are counted; given is how many each got before that.
@@ -87,14 +89,14 @@ func (j *job) compare(ctx context.Context) error {
 			break
 		}
 	}
-	return j.unaltered(ctx)
+	return j.finish(ctx)
 }
 
 // known reports whether the table is already known to differ.
 func (j *job) known() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.report.Differing+j.report.Unsettled+j.report.Unexplored > 0
+	return j.report.Differing+j.report.Unsettled+j.report.Unexplored > 0 || len(j.aside) > 0
 }
 
 // unaltered returns an error if the table's columns were changed during the comparison.
@@ -151,6 +153,11 @@ func (j *job) found(d Difference) {
 	default:
 		j.report.Differing++
 	}
+	if d.Reason.Undecided() {
+		j.report.Undecided++
+	} else if d.Reason.Assumed() && d.Problem == "" {
+		j.report.Assumed++
+	}
 	j.restored(d)
 	j.progress(j.spec.Name.String(), 0, 1)
 	if len(j.rows) < j.opts.MaxDifferences {
@@ -159,15 +166,39 @@ func (j *job) found(d Difference) {
 	}
 }
 
-// compareRows compares rows, and repairs them if asked to.
+// compareRows compares rows, and repairs them if asked to. Those that a constraint refuses are put aside:
+// the row in their way may be in a later batch.
 func (j *job) compareRows(ctx context.Context, keys []rescue.Key) error {
-	rows, err := j.settleRows(ctx, rescue.RowSet{
-		Table: j.spec.Name, KeyColumns: j.rels[0].key, Keys: keys, Columns: j.rels[0].columns, Deleted: j.deleted,
-	})
+	rows, err := j.settleRows(ctx, j.rowSet(keys))
 	for _, r := range rows {
+		if _, refused := errors.AsType[*pgconn.PgError](r.Problem); refused && len(j.aside) < mostAside {
+			j.aside = append(j.aside, r.Key)
+			continue
+		}
 		j.found(j.difference(r))
 	}
 	return err
+}
+
+// mostAside limits how many rows that have exchanged unique values are repaired together.
+const mostAside = 200_000
+
+// finish repairs the rows that were put aside, all at once, and checks that the result counts.
+func (j *job) finish(ctx context.Context) error {
+	if len(j.aside) > 0 {
+		rows, err := j.settleRows(ctx, j.rowSet(union([][]rescue.Key{j.aside})))
+		for _, r := range rows {
+			j.found(j.difference(r))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return j.unaltered(ctx)
+}
+
+func (j *job) rowSet(keys []rescue.Key) rescue.RowSet {
+	return rescue.RowSet{Table: j.spec.Name, KeyColumns: j.rels[0].key, Keys: keys, Columns: j.rels[0].columns, Deleted: j.deleted}
 }
 
 func (j *job) settleRows(ctx context.Context, set rescue.RowSet) ([]rescue.Divergence, error) {
@@ -182,7 +213,7 @@ func (j *job) settleRows(ctx context.Context, set rescue.RowSet) ([]rescue.Diver
 	}
 	return rescue.CompareRows(ctx, peers, set, j.opts.Barrier, rescue.Policy{
 		Rounds: j.opts.Rounds, Batch: settleBatch, ReportOnly: !j.opts.Repair, Source: j.opts.Source, Contested: j.opts.Contested, Replaced: j.opts.Replaced,
-		Repairing: j.opts.Repairing,
+		Repairing: j.opts.Repairing, Strict: j.opts.Strict, Prefer: j.opts.Prefer,
 	})
 }
 
@@ -195,7 +226,7 @@ func (j *job) peers(ctx context.Context) ([]rescue.Peer, error) {
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, rescue.Peer{Node: n.Name, Conn: conn, Authors: n.Authors, Gate: n.Gate})
+		out = append(out, rescue.Peer{Node: n.Name, Conn: conn, Authors: n.Authors, Gate: n.Gate, History: n.History})
 	}
 	return out, nil
 }
@@ -203,10 +234,10 @@ func (j *job) peers(ctx context.Context) ([]rescue.Peer, error) {
 // difference converts the result for a row.
 func (j *job) difference(r rescue.Divergence) Difference {
 	d := Difference{
-		Table: j.spec.Name.String(), Key: r.Key, State: string(r.State), Winner: r.Winner, Losers: r.Losers,
+		Table: j.spec.Name.String(), Key: r.Key, State: string(r.State), Winner: r.Winner, Losers: r.Losers, Reason: r.Reason,
 	}
 	for _, v := range r.Versions {
-		out := Version{Node: v.Node, Digest: short(v.Digest), Author: v.Author, At: moment(v.At)}
+		out := Version{Node: v.Node, Digest: short(v.Digest), Author: v.Author, At: moment(v.At), Undated: v.Undated}
 		if v.Present {
 			out.Copies = 1
 		}

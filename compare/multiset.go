@@ -165,16 +165,16 @@ func (j *job) repairCopies(ctx context.Context, found *reading, ids []string) er
 	}
 	for some := range slices.Chunk(ids, settleBatch) {
 		set := rescue.RowSet{Table: j.spec.Name, KeyColumns: j.rels[0].columns, Whole: true, Deleted: j.deleted}
-		seen := map[string]bool{}
+		keys := map[string]rescue.Key{}
 		sql := func(r *relation, ch chunk) string { return r.wholeSQL(ch) }
 		var mu sync.Mutex
 		err := j.scan(ctx, sql, func(_ int, rows [][][]byte) error {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, row := range rows {
-				if id := string(row[0]); !seen[id] {
-					seen[id] = true
-					set.Keys = append(set.Keys, rescue.WholeKey(row[1:]))
+				if id := string(row[0]); keys[id] == nil {
+					keys[id] = rescue.WholeKey(row[1:])
+					set.Keys = append(set.Keys, keys[id])
 				}
 			}
 			return nil
@@ -182,16 +182,31 @@ func (j *job) repairCopies(ctx context.Context, found *reading, ids []string) er
 		if err != nil {
 			return err
 		}
-		if _, err := j.settleRows(ctx, set); err != nil {
+		if err := j.settleBag(ctx, set, found, some, keys); err != nil {
 			return err
 		}
-		after, err := j.reread(ctx, some)
-		if err != nil {
-			return err
-		}
-		for _, id := range some {
-			j.found(j.repairedCopies(found, after, id))
-		}
+	}
+	return nil
+}
+
+// settleBag repairs rows of a table without a key, and records the result. keys has the rows by their ids.
+func (j *job) settleBag(ctx context.Context, set rescue.RowSet, before *reading, ids []string, keys map[string]rescue.Key) error {
+	rows, err := j.settleRows(ctx, set)
+	if err != nil {
+		return err
+	}
+	reasons := map[string]rescue.Reason{}
+	for _, r := range rows {
+		reasons[r.Key.ID()] = r.Reason
+	}
+	after, err := j.reread(ctx, ids)
+	if err != nil {
+		return err
+	}
+	for _, id := range ids {
+		d := j.repairedCopies(before, after, id)
+		d.Reason = reasons[keys[id].ID()]
+		j.found(d)
 	}
 	return nil
 }

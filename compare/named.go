@@ -40,5 +40,5 @@ func (j *job) compareNamed(ctx context.Context, keys []rescue.Key) error {
 			j.counted(at, int64(len(batch)))
 		}
 	}
-	return j.unaltered(ctx)
+	return j.finish(ctx)
 }

@@ -19,6 +19,8 @@ type Node struct {
 	Authors map[string]string
 	// Gate admits repairs and saves what they replace; see rescue.Peer.
 	Gate rescue.Gate
+	// History is the node's log; see rescue.Peer.
+	History *rescue.History
 }
 
 // Spec is a table to compare.
@@ -68,6 +70,10 @@ type Options struct {
 	Repair    bool
 	Source    string
 	Contested bool
+	// Strict leaves rows undecided that only an assumption would decide. Prefer is a node whose version
+	// of these, and of all other undecided rows, stands.
+	Strict bool
+	Prefer string
 	// Copies repairs tables without a key too: all nodes get as many copies of a row as the one with
 	// the most. Nobody may write them meanwhile but by inserting rows.
 	Copies bool

@@ -2,7 +2,11 @@ package compare
 
 import (
 	"slices"
+	"strings"
 	"time"
+
+	"healer/rescue"
+	"healer/topology"
 )
 
 // Result is the result of the whole comparison.
@@ -32,6 +36,10 @@ type Report struct {
 	Repaired  int64 `json:"repaired"`
 	// Unsettled counts the rows that were written too often to be compared.
 	Unsettled int64 `json:"unsettled"`
+	// Undecided counts the differing rows of which nothing shows which version stands, Assumed those whose
+	// repair rests, or would rest, on an assumption.
+	Undecided int64 `json:"undecided,omitempty"`
+	Assumed   int64 `json:"assumed,omitempty"`
 	// Partial is true if there are differences that are not in the list, or may be.
 	Partial bool    `json:"partial"`
 	Tables  []Table `json:"tables"`
@@ -45,6 +53,7 @@ func (r Report) LastBy(author string) (written, deleted int) {
 	for _, d := range r.Differences {
 		i := slices.IndexFunc(d.Versions, func(v Version) bool { return v.Node == d.Winner })
 		switch {
+		case len(d.Losers) == 0:
 		case d.Winner == "":
 			deleted++
 		case i >= 0 && d.Versions[i].Author == author:
@@ -79,6 +88,8 @@ type Table struct {
 	Differing  int64 `json:"differing"`
 	Repaired   int64 `json:"repaired"`
 	Unsettled  int64 `json:"unsettled"`
+	Undecided  int64 `json:"undecided,omitempty"`
+	Assumed    int64 `json:"assumed,omitempty"`
 	// Listed is how many of its rows are in the list of differences.
 	Listed int64 `json:"listed"`
 	// Problem is why the table was not compared, or not completely.
@@ -100,6 +111,8 @@ type Difference struct {
 	// the row is deleted on the losers.
 	Winner string   `json:"winner,omitempty"`
 	Losers []string `json:"losers,omitempty"`
+	// Reason is why the winner stands. If the row is undecided there are no losers, and it says why.
+	Reason rescue.Reason `json:"reason,omitempty"`
 	// Problem is why a repair was refused.
 	Problem string `json:"problem,omitempty"`
 }
@@ -114,6 +127,8 @@ type Version struct {
 	// Author is the node that wrote it, At the time; empty if unknown.
 	Author string     `json:"author,omitempty"`
 	At     *time.Time `json:"at,omitempty"`
+	// Undated is true if these are not shown to be those of a write: it may have been earlier, and another node's.
+	Undated bool `json:"undated,omitempty"`
 }
 
 // conclude computes the totals.
@@ -129,6 +144,8 @@ func (r *Report) conclude() {
 		r.Differing += t.Differing
 		r.Repaired += t.Repaired
 		r.Unsettled += t.Unsettled
+		r.Undecided += t.Undecided
+		r.Assumed += t.Assumed
 		r.Partial = r.Partial || t.Partial()
 		wanting = wanting || t.Problem != "" || t.Unsettled > 0 || t.Unexplored > 0
 	}
@@ -145,4 +162,31 @@ func (r *Report) conclude() {
 // Partial reports whether there are, or may be, differences that are not listed.
 func (t *Table) Partial() bool {
 	return t.Unexplored > 0 || t.Listed < t.Differing+t.Unsettled
+}
+
+// RowVersions returns the versions in the form of package rescue.
+func (d Difference) RowVersions() (out []rescue.RowVersion) {
+	for _, v := range d.Versions {
+		version := rescue.RowVersion{Node: v.Node, Present: v.Copies > 0, Digest: v.Digest, Author: v.Author, Undated: v.Undated}
+		if v.At != nil {
+			version.At = *v.At
+		}
+		out = append(out, version)
+	}
+	return out
+}
+
+// undecidedShown is for how many rows UndecidedRows has the versions.
+const undecidedShown = 3
+
+// UndecidedRows is the fault for a report that has some. flags are those with which healer verify compares
+// the same nodes.
+func (r Report) UndecidedRows(flags string) *topology.Fault {
+	var examples []string
+	for _, d := range r.Differences {
+		if d.Reason.Undecided() && len(examples) < undecidedShown {
+			examples = append(examples, d.Table+"("+strings.Join(d.Key, ", ")+"): "+rescue.Describe(d.Reason, d.RowVersions()))
+		}
+	}
+	return rescue.Undecided(int(r.Undecided), examples, flags)
 }

@@ -111,6 +111,8 @@ const (
 	// FoundDeleted: the node has a row that was deleted, or too many copies.
 	FoundDeleted = rows.FoundDeleted
 	FoundClash   = rows.FoundClash
+	// FoundUndecided: nothing shows which version stands.
+	FoundUndecided = rows.FoundUndecided
 )
 
 // Deletion is knowledge that replaces a lost log, about rows that Holder lacks and others

@@ -28,7 +28,9 @@
 //   - wal reads a log as changes of rows;
 //   - apply applies changes on T;
 //   - touch records which rows were written;
-//   - decide says which version of a row wins;
+//   - evidence finds out when a row was really written or deleted;
+//   - decide says which version of a row stands, and why;
+//   - gate declares who admits a repair, and saves what it replaces;
 //   - rows compares rows and makes them equal;
 //   - unblock gets apply workers past rows that stop them;
 //   - db has what all of them ask a server.

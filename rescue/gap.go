@@ -40,7 +40,7 @@ type Gap struct {
 	// the others had committed (a Barrier), and returns S's flushed LSN after that. T may
 	// have skipped changes up to there because it lacked the rows of the gap, so the
 	// stream is read on to that LSN, for deletions and changed keys. If it is nil, the
-	// stream ends at its Until, and Verify has to infer the rest.
+	// stream ends at its Until, and Verify has to find the rest in the peers' History.
 	Settle func(ctx context.Context) (topology.LSN, error)
 	// Free is called repeatedly while Settle waits, with the touched keys. It may call
 	// the function Free when apply workers of survivors keep failing. If it is nil,

@@ -36,6 +36,9 @@ type lab struct {
 	removing []string
 	// format makes the streams' Format; nil is pgoutput.
 	format func() Format
+	// since is when the history slots were made; zero if the nodes' logs are not to be read.
+	since time.Time
+	gate  memoryGate
 }
 
 const recoverySlot = "spock_app_recovery_n2_n3"
@@ -66,6 +69,10 @@ func newLabWith(t *testing.T, opts localpg.Options, prepare func(*lab), seed ...
 	}
 	l.caughtUp()
 	l.exec("n2", `select pg_create_logical_replication_slot('`+recoverySlot+`', 'pgoutput')`)
+	for _, n := range l.survivors() {
+		l.exec(n, `select pg_create_logical_replication_slot('history', 'pgoutput')`)
+	}
+	l.since = time.Now()
 	for _, n := range l.survivors()[1:] {
 		l.m.Link("n1", n).Cut()
 	}
@@ -230,7 +237,10 @@ func (l *lab) target() Target { return l.targetOf("n3") }
 
 func (l *lab) targetOf(node string) Target {
 	l.Helper()
-	return Target{Node: node, Origin: "n1", OriginName: l.origin(node, "n1"), Authors: l.authors(node), Conflicts: l.conflicts}
+	return Target{
+		Node: node, Origin: "n1", OriginName: l.origin(node, "n1"), Authors: l.authors(node), Conflicts: l.conflicts,
+		Gate: &l.gate, History: l.history(node),
+	}
 }
 
 func (l *lab) stream(slot string) *Stream {
@@ -326,7 +336,7 @@ func (l *lab) peers() []Peer {
 	l.Helper()
 	var peers []Peer
 	for _, n := range slices.Backward(l.survivors()) {
-		peers = append(peers, Peer{Node: n, Conn: l.connect(n, ""), Authors: l.authors(n), Removing: l.announced})
+		peers = append(peers, Peer{Node: n, Conn: l.connect(n, ""), Authors: l.authors(n), Removing: l.announced, Gate: &l.gate, History: l.history(n)})
 	}
 	return peers
 }

@@ -1,11 +1,16 @@
 package rescue
 
 import (
+	"context"
+
+	"healer/rescue/internal/decide"
 	"healer/rescue/internal/evidence"
 	"healer/rescue/internal/gate"
+	"healer/rescue/internal/rows"
+	"healer/topology"
 )
 
-// What packages gate and evidence offer.
+// Evidence for repairs, the gate that they pass, and their undoing.
 
 // Gate is asked before rows are changed by Healer's own decision, and gets the versions that go.
 type Gate = gate.Gate
@@ -32,3 +37,44 @@ type Log = evidence.Log
 
 // OpenLog opens a node's log at a position, or as early as it can.
 type OpenLog = evidence.OpenLog
+
+// History has the last change of each row in a node's log, which it reads when it is first needed.
+type History = evidence.History
+
+// NewHistory returns the history of the log that open reads.
+func NewHistory(open OpenLog) *History { return evidence.NewHistory(open) }
+
+// Reason says why a version of a row stands, or why that is not known.
+type Reason = decide.Reason
+
+// RowsUndecided is the code of the fault for rows of which nothing shows which version stands.
+const RowsUndecided = rows.RowsUndecided
+
+// Undecided is the fault for so many undecided rows, with examples. flags are those with which healer verify
+// compares the same nodes.
+func Undecided(count int, examples []string, flags string) *topology.Fault {
+	return rows.Undecided(count, examples, flags)
+}
+
+// Describe says why a row is undecided, and what each node has of it.
+func Describe(why Reason, versions []RowVersion) string { return rows.Describe(why, versions) }
+
+// Undone is the result of an undo for one row.
+type Undone = rows.Undone
+
+// UndoState is what an undo did with a row, or would do.
+type UndoState = rows.UndoState
+
+// The states.
+const (
+	UndoRestored     = rows.UndoRestored
+	UndoAlready      = rows.UndoAlready
+	UndoWrittenSince = rows.UndoWrittenSince
+	UndoRefused      = rows.UndoRefused
+)
+
+// Undo writes saved versions of one table on all peers, unless their rows were written since. All versions
+// of a row have to come in one call, in the order in which they were saved.
+func Undo(ctx context.Context, peers []Peer, saved []Saved, dryRun bool) ([]Undone, error) {
+	return rows.Undo(ctx, peers, saved, dryRun)
+}

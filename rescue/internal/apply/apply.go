@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -21,8 +20,6 @@ const (
 	// memory that a transaction of any size needs.
 	batchOps   = 4000
 	batchBytes = 1 << 20
-	// flushBytes is how much is collected before it is sent to T.
-	flushBytes = 32 << 10
 )
 
 // applier sends transactions to T through a pipeline. There is one Sync, at the end of a
@@ -33,12 +30,11 @@ type applier struct {
 	report *Report
 	rule   Rule
 
-	begin, setup, commit *pgconn.StatementDescription
+	begin, setup, commit Statement
 
-	pipe *pgconn.Pipeline
-	ops  []op
-	// bytes have been sent since the last Sync, unflushed since the last flush.
-	bytes, unflushed int
+	// ops is the batch that is being collected, bytes its size.
+	ops   []op
+	bytes int
 	// open is set while a BEGIN, but not yet its COMMIT, has been sent.
 	open bool
 	lsn  topology.LSN
@@ -50,15 +46,14 @@ type applier struct {
 	missed []op
 	// pending are the conflicts of the transaction whose COMMIT is not answered yet.
 	pending topology.ConflictLog
-	// params and shape are reused.
-	params [][]byte
-	shape  []byte
-	count  int
+	// shape is reused.
+	shape []byte
+	count int
 	// clashes are the conflicts with other rows that have the same unique value.
 	clashes *Clashes
 }
 
-// op is a statement that was sent and is not answered yet.
+// op is a statement that is not answered yet.
 type op struct {
 	Kind  wal.MsgKind // msgBegin and msgCommit for the statements around a transaction
 	Table *Table
@@ -69,6 +64,12 @@ type op struct {
 	step truncateStep
 	// At is F's commit timestamp.
 	At int64
+
+	st     *Statement
+	params [][]byte
+	// over is the write that the change has won against; saved is set if it has lost, and was saved.
+	over  *touch.Stamp
+	saved bool
 }
 
 func newApplier(ctx context.Context, s *Session, report *Report, known *Clashes) (*applier, error) {
@@ -78,9 +79,9 @@ func newApplier(ctx context.Context, s *Session, report *Report, known *Clashes)
 		name string
 		sql  string
 	}{
-		{&a.begin, "healer_begin", "BEGIN"},
-		{&a.setup, "healer_setup", "SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)"},
-		{&a.commit, "healer_commit", "COMMIT"},
+		{&a.begin.desc, "healer_begin", "BEGIN"},
+		{&a.setup.desc, "healer_setup", "SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)"},
+		{&a.commit.desc, "healer_commit", "COMMIT"},
 	} {
 		desc, err := s.conn.Prepare(ctx, p.name, p.sql, nil)
 		if err != nil {
@@ -103,46 +104,40 @@ func (a *applier) change(ctx context.Context, c *Change, key touch.Key) error {
 	if err != nil {
 		return err
 	}
-	if a.pipe == nil {
-		a.pipe = a.s.conn.StartPipeline(ctx)
-	}
 	if !a.open {
 		a.open = true
-		a.send(op{Kind: wal.MsgBegin, lsn: a.lsn}, a.begin)
+		a.add(op{Kind: wal.MsgBegin, lsn: a.lsn, st: &a.begin})
 	}
-	a.fill(st, c)
-	a.send(a.op(c, key), st.desc, a.params...)
+	a.add(a.op(c, key, st))
+	if c.Kind == wal.MsgTruncate { // the next changes meet other rows
+		return a.drain(ctx)
+	}
 	return a.keepFlowing(ctx)
 }
 
-func (a *applier) op(c *Change, key touch.Key) op {
-	o := op{Kind: c.Kind, step: c.step, Table: c.Table, key: key, lsn: a.lsn, At: a.micros}
+// op copies from a change what its statement needs.
+func (a *applier) op(c *Change, key touch.Key, st *Statement) op {
+	o := op{Kind: c.Kind, step: c.step, Table: c.Table, key: key, lsn: a.lsn, At: a.micros, st: st}
 	if c.Moved {
 		o.To, _ = c.MovedTo()
 	}
-	return o
-}
-
-// fill sets the parameters of a change's statement.
-func (a *applier) fill(st *Statement, c *Change) {
-	a.params = a.params[:0]
-	for _, p := range st.Params {
+	o.params = make([][]byte, len(st.Params), len(st.Params)+2)
+	for i, p := range st.Params {
 		row := c.New
 		if p.Old {
 			row = c.Old
 		}
-		var v []byte // NULL
-		if d := row[p.At]; d.Kind == wal.DatumText {
-			v = d.Text
-			if v == nil {
-				v = []byte{}
-			}
+		if d := row[p.At]; d.Kind == wal.DatumText { // else NULL
+			o.params[i] = append([]byte{}, d.Text...)
 		}
-		a.params = append(a.params, v)
 	}
 	if st.stamped {
-		a.params = append(a.params, a.at)
+		o.params = append(o.params, a.at)
 	}
+	if st.guarded {
+		o.params = append(o.params, nil)
+	}
+	return o
 }
 
 // finish sends the COMMIT; the transaction is durable only after reach.
@@ -155,35 +150,23 @@ func (a *applier) finish(ctx context.Context) error {
 	if !a.open {
 		return nil
 	}
-	if a.pipe == nil {
-		a.pipe = a.s.conn.StartPipeline(ctx)
-	}
 	a.open = false
-	a.send(op{Kind: wal.MsgBegin, lsn: a.lsn}, a.setup, []byte(a.lsn.String()), a.at)
-	a.send(op{Kind: wal.MsgCommit, lsn: a.lsn}, a.commit)
+	a.add(op{Kind: wal.MsgBegin, lsn: a.lsn, st: &a.setup, params: [][]byte{[]byte(a.lsn.String()), a.at}})
+	a.add(op{Kind: wal.MsgCommit, lsn: a.lsn, st: &a.commit})
 	return a.keepFlowing(ctx)
 }
 
-func (a *applier) send(o op, desc *pgconn.StatementDescription, params ...[]byte) {
-	size := 64
-	for _, p := range params {
-		size += len(p) + 4
+func (a *applier) add(o op) {
+	a.bytes += 64
+	for _, p := range o.params {
+		a.bytes += len(p) + 4
 	}
-	a.bytes += size
-	a.unflushed += size
-	a.pipe.SendQueryStatement(desc, params, nil, nil)
 	a.ops = append(a.ops, o)
 }
 
 func (a *applier) keepFlowing(ctx context.Context) error {
 	if len(a.ops) >= batchOps || a.bytes >= batchBytes {
 		return a.drain(ctx)
-	}
-	if a.unflushed >= flushBytes {
-		a.unflushed = 0
-		if err := a.pipe.Flush(); err != nil {
-			return a.s.wrap(err)
-		}
 	}
 	return nil
 }
@@ -213,21 +196,26 @@ func (a *applier) prepare(ctx context.Context, c *Change) (*Statement, error) {
 	return st, nil
 }
 
-// drain ends the batch: it waits for all answers and counts them. It may be
+// drain ends the batch: it sends it, waits for all answers and counts them. It may be
 // called within a transaction, which stays open.
 func (a *applier) drain(ctx context.Context) error {
-	if a.pipe == nil {
+	ops := a.ops
+	if a.ops, a.bytes = a.ops[:0], 0; len(ops) == 0 {
 		return nil
 	}
-	pipe := a.pipe
-	a.pipe, a.bytes, a.unflushed = nil, 0, 0
+	if err := a.meet(ctx, ops); err != nil {
+		return a.fail(ctx, err)
+	}
+	pipe := a.s.conn.StartPipeline(ctx)
+	for _, o := range ops {
+		pipe.SendQueryStatement(o.st.desc, o.params, nil, nil)
+	}
 	err := pipe.Sync()
-	for i := 0; err == nil && i < len(a.ops); i++ {
-		if err = a.answer(pipe, a.ops[i]); err != nil {
-			err = a.explain(a.ops[i], err)
+	for i := 0; err == nil && i < len(ops); i++ {
+		if err = a.answer(pipe, ops[i]); err != nil {
+			err = a.explain(ops[i], err)
 		}
 	}
-	a.ops = a.ops[:0]
 	if cerr := pipe.Close(); err == nil && cerr != nil {
 		err = a.s.wrap(cerr)
 	}
@@ -269,11 +257,6 @@ func (a *applier) answer(pipe *pgconn.Pipeline, o op) error {
 	if !ok {
 		return fmt.Errorf("answer of unexpected type %T", res)
 	}
-	// replaced is the stamp of another node's row that the change has overwritten.
-	var replaced []byte
-	for rr.NextRow() {
-		replaced = bytes.Clone(rr.Values()[0])
-	}
 	tag, err := rr.Close()
 	if err != nil {
 		return err
@@ -288,7 +271,7 @@ func (a *applier) answer(pipe *pgconn.Pipeline, o op) error {
 		a.report.Applied++
 		a.reportPending()
 	default:
-		a.tally(o, tag.RowsAffected(), replaced)
+		a.tally(o, tag.RowsAffected())
 	}
 	return nil
 }

@@ -84,8 +84,9 @@ type Statement struct {
 	sql string
 	// Params are the values that it takes from the change.
 	Params []Param
-	// stamped is set when F's commit timestamp is the last parameter.
-	stamped bool
+	// After these come F's commit timestamp if stamped is set, and then, if guarded is set, the xmin of a
+	// row that may be overwritten in any case, or NULL.
+	stamped, guarded bool
 	// desc is nil until the statement is prepared in the session.
 	desc *pgconn.StatementDescription
 }
@@ -165,44 +166,21 @@ func (s *Statement) param(old bool, at int) string {
 	return "$" + strconv.Itoa(len(s.Params))
 }
 
-// over adds the condition under which the change may overwrite the existing row; empty
-// when there is none. F's commit timestamp becomes the statement's last parameter.
+// over adds the condition under which the change may overwrite the existing row.
 func (s *Statement) over(kind wal.MsgKind, r Rule) string {
-	n := len(s.Params) + 1
-	condition := r.over(kind, n)
-	s.stamped = strings.Contains(condition, "$"+strconv.Itoa(n)+"::")
-	return condition
+	n, plain := len(s.Params)+1, r.byLostNode()
+	if s.guarded, s.stamped = true, kind != wal.MsgInsert; s.stamped {
+		n, plain = n+1, r.later(n)
+	}
+	return r.orStop("(" + plain + " OR t.xmin = $" + strconv.Itoa(n) + "::xid)")
 }
 
-// conditions joins the conditions that are not empty, after a word if there are any.
+// conditions joins conditions after a word.
 func conditions(word, first string, more ...string) string {
-	if first != "" {
-		more = append([]string{first}, more...)
-	}
-	if len(more) == 0 {
-		return ""
-	}
-	return word + strings.Join(more, " AND ")
+	return word + strings.Join(append([]string{first}, more...), " AND ")
 }
 
-// replaced renders the stamp of the row that an INSERT has overwritten, as it was before
-// the statement, or NULL if there was none. A row that existed was locked (xmax <> 0),
-// and only then is its stamp looked up. Rows of a partitioned table do not show xmax, so
-// there it is always looked up.
-func (c *Change) replaced() string {
-	on := make([]string, len(c.Table.Key))
-	for i, k := range c.Table.Key {
-		on[i] = "o." + db.QuoteIdent(k.Name) + " " + k.Equals + " t." + db.QuoteIdent(k.Name)
-	}
-	look := "(SELECT " + db.StampOf("o") + " FROM " + c.Table.Tab.Only() + " AS o WHERE " + strings.Join(on, " AND ") + ")"
-	if c.Table.Tab.Partitioned {
-		return look
-	}
-	return "CASE WHEN t.xmax <> 0 THEN " + look + " END"
-}
-
-// insert overwrites an existing row if the rule allows it. It returns the stamp of the
-// row that was overwritten.
+// insert overwrites an existing row if the rule allows it.
 func (c *Change) insert(r Rule) *Statement {
 	s := &Statement{}
 	var names, values, sets, guards []string
@@ -238,10 +216,10 @@ func (c *Change) insert(r Rule) *Statement {
 	s.sql = "INSERT INTO " + c.Table.Tab.SQL() + " AS t (" + strings.Join(names, ", ") + ")" + overriding +
 		" VALUES (" + strings.Join(values, ", ") + ")"
 	if c.Table.Whole {
-		s.stamped = false // equal rows may exist several times
+		s.guarded = false // equal rows may exist several times
 		return s
 	}
-	s.sql += " ON CONFLICT (" + strings.Join(keys, ", ") + ") DO " + action + " RETURNING " + c.replaced()
+	s.sql += " ON CONFLICT (" + strings.Join(keys, ", ") + ") DO " + action
 	return s
 }
 
@@ -284,8 +262,7 @@ func (c *Change) delete(r Rule) *Statement {
 	return s
 }
 
-// guard adds the conditions to an UPDATE or DELETE. If the policy overwrites later rows
-// of others, the statement returns their stamp. If conflicts stop the replay, an UPDATE
+// guard adds the conditions to an UPDATE or DELETE. If conflicts stop the replay, an UPDATE
 // that finds no row fails.
 func (s *Statement) guard(sql string, c *Change, r Rule, guards []string) {
 	key := strings.Join(append(c.where(s), guards...), " AND ")
@@ -293,12 +270,7 @@ func (s *Statement) guard(sql string, c *Change, r Rule, guards []string) {
 	if !c.Table.Whole { // after another node's change it is a different row
 		s.sql += conditions(" AND ", s.over(c.Kind, r))
 	}
-	switch resolution := r.resolution.OrDefault(); {
-	case (resolution == decide.ApplyRemote || resolution == decide.FirstUpdateWins) && !c.Table.Whole:
-		s.stamped = true
-		s.sql = "WITH was AS MATERIALIZED (SELECT " + db.StampOf("t") + " AS stamp FROM " + c.Table.Tab.Only() + " AS t WHERE " + key +
-			" AND NOT " + r.later(len(s.Params)+1) + ") " + s.sql + " RETURNING (SELECT was.stamp FROM was)"
-	case resolution == decide.Stop && c.Kind == wal.MsgUpdate:
+	if r.resolution == decide.Stop && c.Kind == wal.MsgUpdate {
 		s.sql = "WITH done AS (" + s.sql + " RETURNING 1) SELECT CASE WHEN count(*) = 0 THEN (" +
 			db.QuoteLiteral(stopMark+absentMark+" ") + " || count(*)::text)::boolean END FROM done"
 	}

@@ -8,6 +8,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/rescue/internal/db"
+	"healer/rescue/internal/decide"
+	"healer/rescue/internal/gate"
 	"healer/rescue/internal/touch"
 	"healer/rescue/internal/wal"
 	"healer/topology"
@@ -50,7 +52,7 @@ func (c *Clash) Row() touch.Key {
 }
 
 func resolvable(o op, pg *pgconn.PgError, other *db.OtherRow) bool {
-	return pg.Code == db.UniqueViolation && other != nil && !other.Own && !o.Table.Whole && o.Kind != wal.MsgTruncate
+	return pg.Code == db.UniqueViolation && other != nil && !other.Own && !other.Undated && !o.Table.Whole && o.Kind != wal.MsgTruncate
 }
 
 // Resolvable reports whether a policy can decide between the two rows.
@@ -100,7 +102,11 @@ func (a *applier) applyAlone(ctx context.Context, c *Change, key touch.Key) erro
 		return err
 	}
 	exec := func(sql string) error { return a.s.conn.Exec(ctx, sql).Close() }
-	o := a.op(c, key)
+	ops := []op{a.op(c, key, st)}
+	if err := a.meet(ctx, ops); err != nil {
+		return a.fail(ctx, err)
+	}
+	o := ops[0]
 	if !a.open {
 		if err := exec("BEGIN"); err != nil {
 			return a.s.wrap(err)
@@ -111,17 +117,12 @@ func (a *applier) applyAlone(ctx context.Context, c *Change, key touch.Key) erro
 		if err := exec("SAVEPOINT healer_row"); err != nil {
 			return a.fail(ctx, a.explain(o, err))
 		}
-		a.fill(st, c)
-		result := a.s.conn.ExecStatement(ctx, st.desc, a.params, nil, nil).Read()
+		result := a.s.conn.ExecStatement(ctx, st.desc, o.params, nil, nil).Read()
 		if result.Err == nil {
 			if err := exec("RELEASE healer_row"); err != nil {
 				return a.fail(ctx, a.explain(o, err))
 			}
-			var replaced []byte
-			if len(result.Rows) > 0 {
-				replaced = result.Rows[0][0]
-			}
-			a.tally(o, result.CommandTag.RowsAffected(), replaced)
+			a.tally(o, result.CommandTag.RowsAffected())
 			return a.classify(ctx)
 		}
 		done, err := a.resolveClash(ctx, c, o, a.explain(o, result.Err))
@@ -145,7 +146,7 @@ func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) 
 	if rerr := a.s.conn.Exec(ctx, "ROLLBACK TO healer_row; RELEASE healer_row").Close(); rerr != nil {
 		return false, errors.Join(err, a.s.wrap(rerr))
 	}
-	other := db.Holder(ctx, a.s.conn, a.s.authors, o.Table.Key, refused.pg)
+	other := a.holder(ctx, o, refused.pg)
 	write := touch.Stamp{At: o.At, Author: a.s.Target.Origin}
 	if !resolvable(o, refused.pg, other) || !a.clashes.ready(o.Table, o.key, other) {
 		return false, err
@@ -158,7 +159,11 @@ func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) 
 	met.OtherKey, met.Constraint = other.Key, refused.pg.ConstraintName
 	if !a.rule.resolution.Wins(write, other.By) {
 		met.Action = topology.ActionKept
-		a.tally(o, 1, nil) // the change counts as handled, although nothing was written
+		if err := a.save(ctx, o.Table, []loser{{op: &o, key: o.key, fate: gate.Discarded, why: decide.UniqueValue}}); err != nil {
+			return false, a.s.wrap(err)
+		}
+		o.over = nil
+		a.tally(o, 1) // the change counts as handled, although nothing was written
 		a.pending.Add(met)
 		a.clashes.Rejected(c, o.key, other.ID, touch.LostClash{Write: write, To: other.By})
 		return true, nil
@@ -174,10 +179,29 @@ func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) 
 // remove deletes the blocking row, unless it has changed meanwhile: then the next attempt
 // reads it again.
 func (a *applier) remove(ctx context.Context, o op, other *db.OtherRow) error {
+	row := decide.Version{Present: true, Stamp: other.By}
+	if err := a.save(ctx, o.Table, []loser{{op: &o, key: other.ID, fate: gate.Deleted, why: decide.UniqueValue, row: row}}); err != nil {
+		return a.s.wrap(err)
+	}
 	where, params := db.OneVersion(o.Table.Key, other.ID, other.Xmin, nil)
 	got := a.s.conn.ExecParams(ctx, "DELETE FROM "+o.Table.Tab.Only()+" AS t WHERE "+where, params, nil, nil, nil).Read()
 	if got.Err != nil {
 		return a.explain(o, got.Err)
 	}
 	return nil
+}
+
+// holder returns the row because of which a change was refused, with the time of its last real write; nil if
+// there is none, or it cannot be read.
+func (a *applier) holder(ctx context.Context, o op, pg *pgconn.PgError) *db.OtherRow {
+	other := db.Holder(ctx, a.s.conn, a.s.authors, o.Table.Key, pg)
+	if other == nil || other.Own || o.Table.Whole {
+		return other
+	}
+	row, err := a.s.witness().DateOther(ctx, o.Table.Tab, o.Table.Key, other)
+	if err != nil {
+		return nil
+	}
+	other.By, other.Undated = row.Write(), !row.Comparable(o.At)
+	return other
 }

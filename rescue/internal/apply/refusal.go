@@ -34,7 +34,7 @@ func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
 	c := a.conflict(o, ConstraintViolated, nil, topology.ActionStopped)
 	c.Constraint = pg.ConstraintName
 	why := pg.Detail
-	other := db.Holder(ctx, a.s.conn, a.s.authors, o.Table.Key, pg)
+	other := a.holder(ctx, o, pg)
 	if other != nil {
 		c.OtherKey = other.Key
 		c.Local = &topology.RowWrite{Node: other.By.Author, At: other.By.Time()}

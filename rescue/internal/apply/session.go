@@ -12,6 +12,7 @@ import (
 
 	"healer/rescue/internal/db"
 	"healer/rescue/internal/decide"
+	"healer/rescue/internal/evidence"
 	"healer/rescue/internal/gate"
 	"healer/rescue/internal/touch"
 	"healer/topology"
@@ -33,6 +34,8 @@ type Target struct {
 	Conflicts decide.Resolution
 	// Gate saves the losing side of each conflict. Without one nothing is saved.
 	Gate gate.Gate
+	// History is T's log, which tells its writes from what a table rewrite has stored. It may be nil.
+	History *evidence.History
 }
 
 // Session is the right to apply F's transactions on T. It is one database session: when
@@ -151,11 +154,7 @@ func (s *Session) Forget(ctx context.Context) error {
 
 // Now returns the time of T's clock, in microseconds since 2000.
 func (s *Session) Now(ctx context.Context) (int64, error) {
-	got, err := db.Query(ctx, s.conn, `SELECT (extract(epoch FROM pg_catalog.now()) * 1000000 - 946684800000000)::bigint`)
-	if err != nil {
-		return 0, s.wrap(err)
-	}
-	micros, err := strconv.ParseInt(string(got[0][0]), 10, 64)
+	micros, err := db.Now(ctx, s.conn)
 	if err != nil {
 		return 0, s.wrap(err)
 	}

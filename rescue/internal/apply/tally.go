@@ -3,12 +3,13 @@ package apply
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/rescue/internal/db"
+	"healer/rescue/internal/decide"
+	"healer/rescue/internal/gate"
 	"healer/rescue/internal/touch"
 	"healer/rescue/internal/wal"
 	"healer/topology"
@@ -46,9 +47,8 @@ func missing(kind wal.MsgKind) topology.ConflictKind {
 	return map[wal.MsgKind]topology.ConflictKind{wal.MsgInsert: InsertExists, wal.MsgUpdate: UpdateMissing, wal.MsgDelete: DeleteMissing}[kind]
 }
 
-// tally counts a row change and the conflict that its answer shows: replaced is the stamp
-// of the row that was overwritten. A change that wrote nothing is added to missed.
-func (a *applier) tally(o op, written int64, replaced []byte) {
+// tally counts a row change and its conflict. A change that wrote nothing is added to missed.
+func (a *applier) tally(o op, written int64) {
 	t := a.report.Table(o.Table.Tab.Name.String())
 	if o.Kind == wal.MsgTruncate {
 		if o.step.counts() {
@@ -69,14 +69,9 @@ func (a *applier) tally(o op, written int64, replaced []byte) {
 		a.missed = append(a.missed, o)
 		return
 	}
-	if replaced == nil {
-		return
+	if o.over != nil {
+		a.pending.Add(a.conflict(o, newer(o.Kind), o.over, topology.ActionApplied))
 	}
-	was := db.ParseStamp(string(replaced), a.s.authors)
-	if was.At == touch.Unknown || was.Author == a.s.Target.Origin {
-		return // no conflict: an old row, one of this transaction, or F's own
-	}
-	a.pending.Add(a.conflict(o, newer(o.Kind), &was, topology.ActionApplied))
 }
 
 func (a *applier) conflict(o op, kind topology.ConflictKind, was *touch.Stamp, action string) topology.RowConflict {
@@ -102,21 +97,12 @@ func (a *applier) reportPending() {
 // classify determines, for the changes that wrote nothing, whether the row is missing or
 // another node's, by T's state at the end of the batch.
 func (a *applier) classify(ctx context.Context) error {
-	byTable := map[*Table][]op{}
-	for _, o := range a.missed {
-		byTable[o.Table] = append(byTable[o.Table], o)
+	found, err := a.keptRows(ctx)
+	if err != nil {
+		return a.s.wrap(err)
 	}
-	found := map[*Table][]*touch.Stamp{}
-	for b, ops := range byTable {
-		stamps, err := a.stamps(ctx, b, ops)
-		if err != nil {
-			return err
-		}
-		found[b] = stamps
-	}
-	for _, o := range a.missed {
-		was := found[o.Table][0]
-		found[o.Table] = found[o.Table][1:]
+	for i, o := range a.missed {
+		was := found[&a.missed[i]]
 		c := a.conflict(o, newer(o.Kind), was, topology.ActionKept)
 		if was == nil {
 			c.Kind = missing(o.Kind)
@@ -135,29 +121,29 @@ func (a *applier) classify(ctx context.Context) error {
 	return nil
 }
 
-// stamps reads the stamps of the changed rows; nil where there is no row.
-func (a *applier) stamps(ctx context.Context, b *Table, ops []op) ([]*touch.Stamp, error) {
-	out := make([]*touch.Stamp, len(ops))
-	if b.Whole {
-		return out, nil // a row equal to the old one would have been changed
-	}
-	keys := make([]touch.Key, len(ops))
-	for i, o := range ops {
-		keys[i] = o.key
-	}
-	got, err := db.Query(ctx, a.s.conn, "SELECT k.i, "+db.StampOf("t")+" FROM "+db.JoinKeys(b.Tab, b.Key), db.KeyArrays(keys)...)
-	if err != nil {
-		return nil, a.s.wrap(err)
-	}
-	for _, r := range got {
-		i, err := strconv.Atoi(string(r[0]))
+// keptRows reads the stamps of the rows that the missed changes have left as they were. If such a row was
+// written only after the conflicts of the batch were decided, the change is saved now.
+func (a *applier) keptRows(ctx context.Context) (map[*op]*touch.Stamp, error) {
+	found := map[*op]*touch.Stamp{}
+	for _, ops := range byTable(a.missed) { // without a key, a row equal to the old one would have been changed
+		rows, err := a.versions(ctx, ops[0].Table, ops)
 		if err != nil {
-			return nil, a.s.wrap(err)
+			return nil, err
 		}
-		was := db.ParseStamp(string(r[1]), a.s.authors)
-		out[i-1] = &was
+		var late []loser
+		for i, o := range ops {
+			if !rows[i].Present {
+				continue
+			}
+			if found[o] = &rows[i].Stamp; !o.saved && rows[i].Stamp.Author != a.s.Target.Origin {
+				late = append(late, loser{op: o, key: o.key, fate: gate.Discarded, why: decide.ByPolicy})
+			}
+		}
+		if err := a.save(ctx, ops[0].Table, late); err != nil {
+			return nil, err
+		}
 	}
-	return out, nil
+	return found, nil
 }
 
 // stopped parses the error with which a statement under Stop reports a conflict; was is

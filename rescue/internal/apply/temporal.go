@@ -24,13 +24,13 @@ func (c *Change) insertTemporal(r Rule) *Statement {
 		}
 	}
 	table, key := c.Table.Tab.Only()+" AS t", strings.Join(c.where(s), " AND ")
-	s.sql = "WITH was AS MATERIALIZED (SELECT " + db.StampOf("t") + " AS stamp FROM " + table + " WHERE " + key + "), " +
+	s.sql = "WITH was AS MATERIALIZED (SELECT FROM " + table + " WHERE " + key + "), " +
 		"added AS (INSERT INTO " + c.Table.Tab.SQL() + " (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE SELECT " +
 		strings.Join(values, ", ") + " WHERE NOT EXISTS (SELECT FROM was) RETURNING 1)"
 	if c.Table.Tab.Identified {
 		s.sql += ", replaced AS (UPDATE " + table + " SET " + strings.Join(sets, ", ") + " WHERE " + key +
-			conditions(" AND ", s.over(c.Kind, r), guards...) + " RETURNING 1) SELECT was.stamp FROM was, replaced UNION ALL"
+			conditions(" AND ", s.over(c.Kind, r), guards...) + " RETURNING 1) SELECT FROM replaced UNION ALL"
 	}
-	s.sql += " SELECT NULL FROM added"
+	s.sql += " SELECT FROM added"
 	return s
 }

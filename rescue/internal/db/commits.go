@@ -44,3 +44,12 @@ func Numbers(row [][]byte, into ...*int64) (err error) {
 	}
 	return nil
 }
+
+// Now returns the time of a server's clock, in microseconds since 2000.
+func Now(ctx context.Context, conn *pgconn.PgConn) (micros int64, err error) {
+	got, err := Query(ctx, conn, `SELECT (extract(epoch FROM pg_catalog.now()) * 1000000 - 946684800000000)::bigint`)
+	if err == nil {
+		err = Numbers(got[0], &micros)
+	}
+	return micros, err
+}

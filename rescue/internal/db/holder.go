@@ -19,8 +19,12 @@ type OtherRow struct {
 	ID   touch.Key
 	By   touch.Stamp
 	Xmin string
+	// Relation is the table or partition that stores it.
+	Relation uint32
 	// Own is set when the refused transaction itself wrote the row.
 	Own bool
+	// Undated is set when nothing shows whether it was written before or after the refused row.
+	Undated bool
 }
 
 // String describes the row for an operator.
@@ -58,19 +62,20 @@ func Holder(ctx context.Context, conn *pgconn.PgConn, authors map[uint32]string,
 		names[i] = "t." + QuoteIdent(k.Name)
 	}
 	// age() is at most 0 for rows that the current transaction wrote.
-	got, err := Query(ctx, conn, "SELECT "+StampOf("t")+", t.xmin, pg_catalog.age(t.xmin) <= 0, "+strings.Join(names, ", ")+
+	got, err := Query(ctx, conn, "SELECT "+StampOf("t")+", t.xmin, pg_catalog.age(t.xmin) <= 0, t.tableoid, "+strings.Join(names, ", ")+
 		" FROM "+QuoteIdent(pg.SchemaName)+"."+QuoteIdent(pg.TableName)+" AS t WHERE "+match+" AND ("+string(index[0][1])+") LIMIT 1",
 		[]byte(values))
-	if err != nil || len(got) == 0 {
+	var relation int64
+	if err != nil || len(got) == 0 || Numbers(got[0][3:], &relation) != nil {
 		return nil
 	}
 	found := make(touch.Key, len(key))
 	for i := range key {
-		found[i] = string(got[0][i+3])
+		found[i] = string(got[0][i+4])
 	}
 	return &OtherRow{
 		Key: NamedKey(key, found, false), ID: found, By: ParseStamp(string(got[0][0]), authors),
-		Xmin: string(got[0][1]), Own: IsTrue(got[0][2]),
+		Xmin: string(got[0][1]), Own: IsTrue(got[0][2]), Relation: uint32(relation), //nolint:gosec // an oid
 	}
 }
 

@@ -7,11 +7,18 @@ import (
 	"healer/rescue/internal/touch"
 )
 
+// StoredAt and StoredUnder are the commit timestamp and the origin of the transaction that stored the row t.
+// The row was written no later, but perhaps earlier: see package evidence.
+const (
+	StoredAt    = "pg_catalog.pg_xact_commit_timestamp(t.xmin)"
+	StoredUnder = "(pg_catalog.pg_xact_commit_timestamp_origin(t.xmin)).roident"
+)
+
 // StampOf renders an expression for the origin and the commit timestamp of a row as one
 // text: "<roident> <microseconds since 2000>", or an empty text if they are unknown.
 func StampOf(row string) string {
 	return `(SELECT pg_catalog.concat_ws(' ', w.roident, (extract(epoch FROM w.timestamp) * 1000000 - 946684800000000)::bigint)` +
-		` FROM pg_catalog.pg_xact_commit_timestamp_origin(` + WrittenBy(row) + `) AS w)`
+		` FROM pg_catalog.pg_xact_commit_timestamp_origin(` + row + `.xmin) AS w)`
 }
 
 // ParseStamp parses the result of StampOf; authors are those of the server that returned

@@ -36,8 +36,8 @@ func (r Resolution) YieldsToInsert(m BlockedInsert, lost string) (as touch.Stamp
 			return touch.Stamp{}, false
 		}
 		return r.BlocksApply(Situation{
-			Names: names, Versions: []Version{has, first}, Seen: make([]touch.Stamp, len(names)),
-			Touch: &touch.Row{Holders: []string{m.Provider}},
+			Names: names, Versions: []Version{has, first},
+			Touch: &touch.Row{Holders: []string{m.Provider}}, Watched: true,
 		}, m.Node, lost)
 	}
 	// The INSERT shows that the provider had no row at that time. So its own version,
@@ -55,14 +55,14 @@ func (r Resolution) YieldsToInsert(m BlockedInsert, lost string) (as touch.Stamp
 	case r == Stop:
 		return touch.Stamp{}, false
 	}
-	again := stands.Present && (stands.Stamp == has.Stamp || stands.Stamp.After(has.Stamp) && m.Had)
+	again := stands.Dated() && (stands.Stamp == has.Stamp || stands.Stamp.After(has.Stamp) && m.Had)
 	if !again || !slices.Contains(append(names, m.Others...), has.Stamp.Author) || stands.Stamp.Author == lost {
 		return touch.Stamp{}, false
 	}
 	for _, tombstone := range []*touch.Stamp{nil, &m.Insert} {
 		d := r.Decide(Situation{
-			Names: names, Versions: []Version{{}, stands}, Seen: make([]touch.Stamp, len(names)),
-			Touch: &touch.Row{Holders: []string{m.Provider}, Tombstone: tombstone},
+			Names: names, Versions: []Version{{}, stands},
+			Touch: &touch.Row{Holders: []string{m.Provider}, Tombstone: tombstone}, Watched: true,
 		})
 		if d.Winner < 0 {
 			return touch.Stamp{}, false
@@ -86,19 +86,21 @@ func (r Resolution) YieldsToUnique(s Situation, node, provider, lost string) (d 
 		return Verdict{}, false
 	}
 	has, theirs := s.Versions[at].Stamp, s.Versions[from]
-	if theirs.Present && !theirs.Stamp.After(has) {
+	if theirs.Present && !theirs.Write().After(has) {
 		return Verdict{}, false
 	}
-	s.Seen = slices.Clone(s.Seen)
-	s.Seen[from] = has
+	if !theirs.Present {
+		// The provider's log gives the value to another row, so the provider had deleted this one by
+		// then, and after it was written.
+		shown := *s.Touch
+		shown.Deleted(touch.Stamp{At: has.At + 1, Author: provider})
+		s.Touch = &shown
+	}
 	d = r.Decide(s)
 	if d.Winner >= 0 {
 		return d, r != Stop && d.By.Author != "" && d.By.Author != lost && d.By.After(has)
 	}
-	// The deletion came after the write, so it gets a later time: no log may suggest that
-	// the row still exists.
-	d.By = touch.Stamp{At: has.At + 1, Author: provider}
-	return d, r.sameWithout(s, at, d, d.By)
+	return d, !d.Reason.Undecided() && r.sameWithout(s, at, d, d.By)
 }
 
 // BlocksApply reports whether a survivor's row may block changes that it has still to
@@ -108,9 +110,8 @@ func (r Resolution) YieldsToUnique(s Situation, node, provider, lost string) (d 
 //
 // Nothing is lost: either a later version exists, not written by the lost node, or the
 // row is deleted everywhere. And the decision must be the same without this version,
-// whether or not a log shows that the survivor had it or deleted it. If the best version
-// is the lost node's, a survivor without the row would be taken to have deleted it, so
-// the row stays.
+// whether or not a log shows its removal. If the best version is the lost node's, no
+// survivor sends it again, so the row stays.
 func (r Resolution) BlocksApply(s Situation, node, lost string) (by touch.Stamp, yes bool) {
 	at := slices.Index(s.Names, node)
 	has := s.Versions[at]
@@ -118,11 +119,14 @@ func (r Resolution) BlocksApply(s Situation, node, lost string) (by touch.Stamp,
 		return touch.Stamp{}, false
 	}
 	d := r.Decide(s)
+	if d.Reason.Undecided() {
+		return touch.Stamp{}, false
+	}
 	if by = d.By; d.Winner >= 0 {
 		if d.By.Author == lost || !d.By.After(has.Stamp) {
 			return touch.Stamp{}, false
 		}
-		by = has.Stamp
+		by = has.Write()
 	}
 	if !r.sameWithout(s, at, d, by) {
 		return touch.Stamp{}, false
@@ -133,16 +137,10 @@ func (r Resolution) BlocksApply(s Situation, node, lost string) (by touch.Stamp,
 // sameWithout reports whether the decision remains the same after a survivor's version
 // was deleted by that write, whether or not that is known.
 func (r Resolution) sameWithout(s Situation, at int, d Verdict, by touch.Stamp) bool {
-	has := s.Versions[at].Stamp
-	s.Versions, s.Seen = slices.Clone(s.Versions), slices.Clone(s.Seen)
-	s.Versions[at] = Version{}
-	logged := *s.Touch
-	logged.Deleted(by)
-	for _, known := range []*touch.Row{s.Touch, &logged} {
-		for _, s.Seen[at] = range []touch.Stamp{{}, has} {
-			if s.Touch = known; !r.sameDecision(s, d) {
-				return false
-			}
+	s.Versions = slices.Clone(s.Versions)
+	for _, s.Versions[at] = range []Version{{}, {Absence: Logged, Stamp: by}} {
+		if !r.sameDecision(s, d) {
+			return false
 		}
 	}
 	return true
@@ -150,9 +148,9 @@ func (r Resolution) sameWithout(s Situation, at int, d Verdict, by touch.Stamp) 
 
 // sameDecision reports whether the decision in this situation is d.
 func (r Resolution) sameDecision(s Situation, d Verdict) bool {
-	if !slices.ContainsFunc(s.Versions, func(v Version) bool { return v.Present }) {
+	if !slices.ContainsFunc(s.Versions, present) {
 		return d.Winner < 0
 	}
 	now := r.Decide(s)
-	return (now.Winner < 0) == (d.Winner < 0) && (now.Winner < 0 || now.By == d.By)
+	return !now.Reason.Undecided() && (now.Winner < 0) == (d.Winner < 0) && (now.Winner < 0 || now.By == d.By)
 }

@@ -87,7 +87,7 @@ func TestYieldsToUnique(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := Situation{
-				Names: []string{"n2", "n3", "n4"}, Versions: []Version{c.theirs, c.has, c.others}, Seen: make([]touch.Stamp, 3),
+				Names: []string{"n2", "n3", "n4"}, Versions: []Version{c.theirs, c.has, c.others}, Watched: true,
 				Touch: &touch.Row{Holders: []string{"n2"}},
 			}
 			d, yes := LastUpdateWins.YieldsToUnique(s, "n3", "n2", "n1")
@@ -97,7 +97,7 @@ func TestYieldsToUnique(t *testing.T) {
 			if _, yes := Stop.YieldsToUnique(s, "n3", "n2", "n1"); yes && c.winner != "" {
 				t.Error("conflicts stop, and a row is repaired")
 			}
-			apart := Situation{Names: s.Names[1:], Versions: s.Versions[1:], Seen: s.Seen[1:], Touch: s.Touch}
+			apart := Situation{Names: s.Names[1:], Versions: s.Versions[1:], Touch: s.Touch}
 			if d, yes := LastUpdateWins.YieldsToUnique(apart, "n3", "n2", "n1"); yes {
 				t.Errorf("%+v, although what the provider has done reaches nobody", d)
 			}
@@ -111,7 +111,7 @@ func TestYieldsToUnique(t *testing.T) {
 func TestYieldsToUniqueLosesNothing(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		s := Situation{Names: []string{"n2", "n3", "n4"}, Seen: make([]touch.Stamp, 3), Touch: &touch.Row{Holders: []string{"n2"}}}
+		s := Situation{Names: []string{"n2", "n3", "n4"}, Watched: true, Touch: &touch.Row{Holders: []string{"n2"}}}
 		contents := map[touch.Stamp]string{}
 		for range s.Names {
 			by := at(rapid.Int64Range(8, 14).Draw(t, "at"), rapid.SampledFrom([]string{"n1", "n2", "n3", "n4", "n9"}).Draw(t, "author"))
@@ -144,8 +144,9 @@ func TestYieldsToUniqueLosesNothing(t *testing.T) {
 			t.Fatalf("the provider has %+v, and %+v goes", theirs, had)
 		}
 		after := s
-		after.Versions, after.Seen = slices.Clone(s.Versions), slices.Clone(s.Seen)
-		after.Seen[0] = had // the provider has had it
+		if after.Versions = slices.Clone(s.Versions); !s.Versions[0].Present {
+			after.Versions[0] = deleted(at(had.At+1, "n2")) // as the provider's log shows it
+		}
 		if d.Winner >= 0 {
 			if r == Stop || !d.By.After(had) || d.By.Author == lost || d.Winner == 1 {
 				t.Fatalf("%s: %+v for %+v", r, d, had)
@@ -166,8 +167,8 @@ func TestYieldsToUniqueLosesNothing(t *testing.T) {
 		shown := *s.Touch
 		shown.Tombstone = &d.By
 		for _, known := range []*touch.Row{s.Touch, &shown} {
-			for _, seen := range []touch.Stamp{{}, had} {
-				after.Seen[1], after.Touch = seen, known
+			for _, after.Versions[1] = range []Version{{}, deleted(d.By)} {
+				after.Touch = known
 				if now := r.Decide(after); now.Winner >= 0 {
 					t.Fatalf("%s: %+v; without it: %+v", r, d, now)
 				}
@@ -185,7 +186,7 @@ func TestBlocksApplyLosesNothing(t *testing.T) {
 			return at(rapid.Int64Range(8, 24).Draw(t, "at"), rapid.SampledFrom([]string{"n1", "n2", "n3", "n4"}).Draw(t, "author"))
 		})
 		s := Situation{
-			Names: []string{"n2", "n3", "n4"}, Seen: make([]touch.Stamp, 3),
+			Names: []string{"n2", "n3", "n4"}, Watched: true,
 			Touch: &touch.Row{Inserted: rapid.Bool().Draw(t, "inserted"), Holders: []string{"n2"}},
 			Lost:  map[string]touch.Span{"n1": {First: 10, Last: 20}},
 		}
@@ -212,8 +213,7 @@ func TestBlocksApplyLosesNothing(t *testing.T) {
 		}
 		before := r.Decide(s)
 		had := s.Versions[2]
-		for _, seen := range []touch.Stamp{{}, had.Stamp} { // in another comparison, and in the present one
-			s.Versions[2], s.Seen[2] = Version{}, seen
+		for _, s.Versions[2] = range []Version{{}, deleted(by)} { // without its log, and with it
 			if !s.Versions[0].Present && !s.Versions[1].Present {
 				return // gone
 			}

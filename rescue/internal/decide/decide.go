@@ -6,248 +6,199 @@ import (
 	"healer/rescue/internal/touch"
 )
 
-// Version is a row on one survivor.
-type Version struct {
-	Present bool
-	// Digest identifies the contents, xmin the version on its server.
-	Digest, Xmin string
-	Stamp        touch.Stamp
-}
-
-// known reports whether the row exists, with a known author and time.
-func (v Version) known() bool {
-	return v.Present && v.Stamp.At != touch.Unknown && v.Stamp.Author != ""
-}
-
-// Equal reports whether all survivors have the same row, or none has it.
-func Equal(versions []Version) bool {
-	for _, v := range versions[1:] {
-		if v.Present != versions[0].Present || v.Digest != versions[0].Digest {
-			return false
-		}
-	}
-	return true
-}
-
-// Verdict is the decision about a row that differs.
-type Verdict struct {
-	// Winner is the index of the version to write, -1 if the row has to be deleted.
-	Winner int
-	// By is the write that won: its author and time.
-	By touch.Stamp
-	// Losers are the indexes of the versions to replace, add or delete.
-	Losers []int
-}
-
 // Situation is all that a decision about one row depends on.
 type Situation struct {
-	// Versions are the row's versions on the survivors in names, seen the latest that
-	// each was ever read to have (no author: none).
+	// Versions are the row's versions on the nodes in Names.
 	Versions []Version
 	Names    []string
-	Seen     []touch.Stamp
-	Touch    *touch.Row
+	// Touch is what the sources' logs have shown of the row during a recovery. Watched is set if they
+	// were read from the beginning of the gap to a barrier, so that they have every deletion.
+	Touch   *touch.Row
+	Watched bool
 	// Lost are the lost nodes with the commit timestamps of their gaps.
 	Lost map[string]touch.Span
 	// Sources are the survivors that had the gap before the others.
 	Sources []string
+	// Partings say up to when nodes had the same rows.
+	Partings []Parting
+	// Strict leaves undecided what only an assumption would decide.
+	Strict bool
+	// Source is a node whose version stands in any case, Prefer one whose version stands where there is
+	// no evidence.
+	Source, Prefer string
 }
 
-// beaten is the rank of a write that has lost its unique value to another row.
-const beaten = -1
-
-// claim ranks a write. The higher rank wins; in the same rank the later write, or the
-// earlier one if first is set.
-type claim struct {
-	rank int
-	touch.Stamp
-	first bool
-}
-
-func (c claim) beats(o claim) bool {
-	if c.rank != o.rank {
-		return c.rank > o.rank
-	}
-	if c.first && c.At != o.At {
-		return o.After(c.Stamp)
-	}
-	return c.After(o.Stamp)
-}
-
-// claimOf returns the claim of a write with that rank.
-func (r Resolution) claimOf(rank int, s touch.Stamp) claim {
-	return claim{rank: rank, Stamp: s, first: r == FirstUpdateWins}
-}
-
-// Decide determines how a row that differs becomes equal. The result depends only on the
-// situation and not on the order of the survivors in it, so it is the same whichever node
-// decides.
+// Decide determines how a row that differs becomes equal. The result does not depend on the order of the
+// nodes, so it is the same whichever agent decides.
 //
-// One of the versions wins. A survivor without the row has either deleted it or never had
-// it. It has deleted it if
-//   - the source's WAL shows a deletion that beats the best version;
-//   - it was read earlier with this version of the row, or a later one;
-//   - the remaining version is the lost node's, written in the gap, and the survivor must
-//     have had it: either the gap inserted the row, or the survivor is a source whose WAL
-//     has the change. A deletion that the laggard received before it had the row leaves
-//     no other trace.
-//
-// A write that has lost its unique value to another row loses against all others, and is
-// deleted if there is no other.
-//
-// In doubt the row stays: no data is lost.
-func (r Resolution) Decide(s Situation) Verdict {
-	winner := -1
-	for i, v := range s.Versions {
-		if v.Present && (winner < 0 || r.beats(s, i, winner)) {
-			winner = i
-		}
-	}
-	best := s.Versions[winner]
-	if by, ok := r.deletedBy(s, r.claim(s, winner)); ok {
-		return Verdict{Winner: -1, By: by, Losers: where(s.Versions, func(v Version) bool { return v.Present })}
-	}
-	return Verdict{Winner: winner, By: best.Stamp, Losers: where(s.Versions, func(v Version) bool {
-		return !v.Present || v.Digest != best.Digest
-	})}
+// A write or a deletion wins only if its time is known, and every version that it replaces is either
+// known to be older, or has a known time and loses by the policy. That a node lacks the row is no
+// evidence of anything.
+func (r Resolution) Decide(s Situation) Verdict { return s.orChosen(r.weigh) }
+
+// Settled reports whether the nodes' logs could add nothing to the decision, and need not be read.
+func (r Resolution) Settled(s Situation) bool {
+	d := r.onEvidence(s)
+	return s.Source != "" || !d.Reason.Undecided() && (d.Winner < 0 || !slices.ContainsFunc(s.Versions, absent))
 }
 
-// beats compares two existing versions. If both come from the same write, the one whose
-// survivor has received more wins, and only then the contents decide.
-func (r Resolution) beats(s Situation, i, j int) bool {
-	a, b := r.claim(s, i), r.claim(s, j)
-	switch x, y := s.received(i), s.received(j); {
-	case a != b:
-		return a.beats(b)
-	case x != y:
-		return x > y
+// orChosen applies what the operator has said to a decision.
+func (s Situation) orChosen(weigh func(Situation) Verdict) Verdict {
+	if at := slices.Index(s.Names, s.Source); at >= 0 {
+		return s.chosen(at)
+	}
+	d := weigh(s)
+	switch at := slices.Index(s.Names, s.Prefer); {
+	case at >= 0 && (d.Reason.Undecided() || d.Reason.Assumed()):
+		return s.chosen(at)
+	case !s.Strict || !d.Reason.Assumed():
+		return d
+	case slices.ContainsFunc(s.Versions, absent):
+		return undecided(DeletionUnknown)
 	default:
-		return s.Versions[i].Digest > s.Versions[j].Digest
+		return undecided(TimeUnknown)
 	}
 }
 
-// received ranks a survivor by how much of the data in its version it must have received.
-//
-// An UPDATE is sent without the TOASTed values that it did not change
-// (src/backend/replication/pgoutput/pgoutput.c, LOGICALREP_COLUMN_UNCHANGED), and the
-// node that applies it keeps its own. On a laggard, which lacks the gap and skipped
-// changes of its rows, these values may be old: then one write, with one author and one
-// time, has different contents. The source has the gap and all that followed, as the lost
-// node does, so it ranks first. The author of the write is next: it has what it wrote,
-// but may have written it as a laggard.
-func (s Situation) received(i int) (rank int) {
-	if slices.Contains(s.Sources, s.Names[i]) {
-		rank = 2
+// chosen lets one node's version win, or the absence of the row there.
+func (s Situation) chosen(at int) Verdict {
+	if s.Versions[at].Present {
+		return s.stands(at, Chosen)
 	}
-	if s.Names[i] == s.Versions[i].Stamp.Author {
-		rank++
-	}
-	return rank
+	return s.goes(touch.Stamp{At: s.afterAll(), Author: s.Names[at]}, Chosen)
 }
 
-// claim returns the claim of a survivor's version. All versions of one write have the
-// same claim.
-func (r Resolution) claim(s Situation, i int) claim {
-	v := s.Versions[i].Stamp
-	if s.Touch.Beaten(v) {
-		return r.claimOf(beaten, v)
+// afterAll is a time just after the last known write among the versions.
+func (s Situation) afterAll() (at int64) {
+	for _, v := range s.Versions {
+		at = max(at, v.Write().At)
 	}
-	home := slices.Index(s.Names, v.Author)
-	return r.claimOf(r.rank(s, v, home >= 0 && s.Versions[home].Present && s.Versions[home].Stamp == v), v)
+	return at + 1
 }
 
-// rank ranks a write by its author. home is set if the version still exists on its
-// author's own node.
-//
-// Under ApplyRemote and FirstUpdateWins every survivor has overwritten its rows with F's
-// changes. So a survivor that still has its own version wrote it after it had F's change:
-// that is no conflict. Of other nodes' versions this is not known.
-func (r Resolution) rank(s Situation, by touch.Stamp, home bool) int {
-	gap, lost := s.Lost[by.Author]
-	remote := lost && by.At >= gap.First && by.At <= gap.Last
-	switch r.OrDefault() {
-	case ApplyRemote:
-		switch {
-		case remote:
-			return 1
-		case home:
-			return 2
-		}
-	case FirstUpdateWins:
-		switch {
-		case home && !remote:
-			return 2 // it was written over the first one
-		case by.At != touch.Unknown:
-			return 1
-		}
-	case KeepLocal:
-		if !remote && by.At != touch.Unknown {
-			return 1
-		}
+// weigh decides by the times of writes and deletions, and then by when the nodes parted.
+func (r Resolution) weigh(s Situation) Verdict {
+	d := r.onEvidence(s)
+	if d.Winner < 0 && !d.Reason.Undecided() {
+		return d
 	}
-	return 0
+	if gone, ok := s.deletedApart(); ok {
+		return gone
+	}
+	if d.Reason == TimeUnknown {
+		return s.writtenApart()
+	}
+	return d
 }
 
-// Prefers reports whether a write wins against that of another row with the same unique
-// value. The situation is that of the first row.
-func (r Resolution) Prefers(s Situation, write, other touch.Stamp) bool {
-	return r.claimOf(r.rank(s, write, false), write).beats(r.claimOf(r.rank(s, other, false), other))
+func (r Resolution) onEvidence(s Situation) Verdict {
+	// A write that has lost its unique value to another row loses against all others.
+	standing := where(s.Versions, func(v Version) bool { return v.Present && !s.Touch.Beaten(v.Write()) })
+	if len(standing) == 0 {
+		return s.goes(s.Touch.LostClash.To, UniqueValue)
+	}
+	best := standing[0]
+	for _, i := range standing[1:] {
+		if r.beats(s, i, best) {
+			best = i
+		}
+	}
+	winner := s.Versions[best]
+	deletion, deleted := r.deletion(s)
+	if deleted = deleted && (!winner.Dated() || deletion.beats(r.claim(s, best))); deleted {
+		winner = Version{Stamp: deletion.Stamp}
+	} else {
+		winner.Stamp = winner.Write()
+	}
+	rivals := slices.DeleteFunc(standing, func(i int) bool { return !winner.differs(s.Versions[i]) })
+	if slices.ContainsFunc(rivals, func(i int) bool { return !s.Versions[i].Comparable(winner.Stamp.At) }) {
+		return undecided(TimeUnknown)
+	}
+	if deleted {
+		return s.goes(deletion.Stamp, ByDeletion)
+	}
+	why := s.why(best, rivals)
+	if why.Undecided() {
+		return undecided(why)
+	}
+	return s.stands(best, why)
 }
 
-// BySource lets one node's version win, or the absence of the row there.
-func BySource(versions []Version, at int, source string) Verdict {
-	if from := versions[at]; from.Present {
-		return Verdict{Winner: at, By: from.Stamp, Losers: where(versions, func(v Version) bool {
-			return !v.Present || v.Digest != from.Digest
-		})}
+// deletion returns the strongest deletion that a log shows, if a node lacks the row.
+func (r Resolution) deletion(s Situation) (best claim, found bool) {
+	consider := func(by touch.Stamp) {
+		c := r.claimOf(r.rank(s, by, slices.Contains(s.Touch.Holders, by.Author)), by)
+		if !found || c.beats(best) {
+			best, found = c, true
+		}
 	}
-	by := touch.Stamp{At: touch.Unknown, Author: source}
-	for _, v := range versions {
-		by.At = max(by.At, v.Stamp.At)
+	for _, v := range s.Versions {
+		if !v.Present && s.Touch.Tombstone != nil {
+			consider(*s.Touch.Tombstone)
+		}
+		if v.Absence == Logged {
+			consider(v.Stamp)
+		}
 	}
-	return Verdict{Winner: -1, By: by, Losers: where(versions, func(v Version) bool { return v.Present })}
+	return best, found
 }
 
-// deletedBy reports whether the row was deleted, and by which write: by a survivor that
-// lacks it, or by the node that the source's WAL shows.
-func (r Resolution) deletedBy(s Situation, best claim) (touch.Stamp, bool) {
-	if best.rank == beaten {
-		return s.Touch.LostClash.To, true
+// why returns the weakest of the reasons for which the best version replaces the others.
+func (s Situation) why(best int, rivals []int) Reason {
+	var all []Reason
+	for _, i := range rivals {
+		all = append(all, s.replaces(best, i))
 	}
-	if !slices.ContainsFunc(s.Versions, func(v Version) bool { return !v.Present }) {
-		return touch.Stamp{}, false
+	for _, i := range where(s.Versions, absent) {
+		all = append(all, s.restores(best, i))
 	}
-	tombstone := s.Touch.Tombstone
-	if tombstone != nil {
-		home := slices.Contains(s.Touch.Holders, tombstone.Author)
-		if r.claimOf(r.rank(s, *tombstone, home), *tombstone).beats(best) {
-			return *tombstone, true
+	for _, why := range []Reason{SameWrite, DeletionUnknown, AssumedMissing, MoreComplete, ByPolicy, NotReceived} {
+		if slices.Contains(all, why) {
+			return why
 		}
 	}
-	gap, ok := s.Lost[best.Author]
-	// A version that lost its unique value never existed there. After an earlier deletion
-	// a survivor may lack the row without having deleted this version, unless it was read
-	// with it.
-	inGap := ok && tombstone == nil && s.Touch.LostClash == nil && best.At >= gap.First && best.At <= gap.Last
-	by, found := touch.Stamp{At: best.At}, false
-	for i, name := range s.Names {
-		if s.Versions[i].Present {
-			continue
-		}
-		had := s.Seen[i] != (touch.Stamp{}) && !best.After(s.Seen[i])
-		if (had || inGap && (s.Touch.Inserted || slices.Contains(s.Touch.Holders, name))) && name > by.Author {
-			by.Author, found = name, true
-		}
-	}
-	return by, found
+	return UniqueValue
 }
 
-func where(versions []Version, is func(Version) bool) []int {
-	var at []int
-	for i, v := range versions {
-		if is(v) {
-			at = append(at, i)
-		}
+// replaces says why the best version may replace another one.
+func (s Situation) replaces(best, i int) Reason {
+	switch a, b := s.Versions[best], s.Versions[i]; {
+	case a.Write() != b.Write():
+		return ByPolicy
+	case s.received(best) == s.received(i), a.Rewritten != b.Rewritten && !a.Partial && !b.Partial:
+		return SameWrite
+	default:
+		return MoreComplete
 	}
-	return at
+}
+
+// restores says why the best version may be put on a node that lacks the row.
+func (s Situation) restores(best, i int) Reason {
+	switch row, lack := s.Versions[best], s.Versions[i]; {
+	case lack.Absence == Unlogged:
+		return DeletionUnknown
+	case lack.Absence == Logged:
+		return ByPolicy
+	case row.Dated() && lack.logs(row.Stamp.At), slices.Contains(s.Touch.Taken, s.Names[i]), s.newSinceParting(row, lack):
+		return NotReceived
+	case s.had(i, row.Write()):
+		return DeletionUnknown
+	case s.Watched:
+		return NotReceived
+	default:
+		return AssumedMissing
+	}
+}
+
+// had reports whether a survivor must have had a write of a gap, and nothing explains why it lacks the
+// row now: either the gap inserted the row, or the survivor is a source whose log has the write.
+func (s Situation) had(i int, write touch.Stamp) bool {
+	return s.InGap(write) && s.Touch.Tombstone == nil && s.Touch.LostClash == nil &&
+		(s.Touch.Inserted || slices.Contains(s.Touch.Holders, s.Names[i]))
+}
+
+// InGap reports whether a write is one of a lost node's gap.
+func (s Situation) InGap(write touch.Stamp) bool {
+	gap, lost := s.Lost[write.Author]
+	return lost && write.At >= gap.First && write.At <= gap.Last
 }

@@ -25,135 +25,112 @@ func TestDecide(t *testing.T) {
 	tombstone := func(s touch.Stamp) *touch.Row { return &touch.Row{Tombstone: &s} }
 	for name, c := range map[string]struct {
 		versions []Version
-		seen     []touch.Stamp
 		touch    *touch.Row
 		want     Verdict
 	}{
 		"later timestamp wins": {
 			[]Version{row("a", at(11, "n1")), row("b", at(12, "n2")), row("a", at(11, "n1"))},
-			nil, &touch.Row{},
-			Verdict{1, at(12, "n2"), []int{0, 2}},
+			&touch.Row{},
+			Verdict{1, at(12, "n2"), []int{0, 2}, ByPolicy},
 		},
 		"greater author wins a tie": {
 			[]Version{row("a", at(12, "n3")), row("b", at(12, "n2")), row("b", at(12, "n2"))},
-			nil, &touch.Row{},
-			Verdict{0, at(12, "n3"), []int{1, 2}},
+			&touch.Row{},
+			Verdict{0, at(12, "n3"), []int{1, 2}, ByPolicy},
 		},
 		"for one write the source's row wins": {
 			[]Version{row("a", at(30, "n3")), row("b", at(30, "n3")), row("c", at(30, "n3"))},
-			nil, &touch.Row{Holders: []string{"n2"}},
-			Verdict{0, at(30, "n3"), []int{1, 2}},
+			&touch.Row{Holders: []string{"n2"}},
+			Verdict{0, at(30, "n3"), []int{1, 2}, MoreComplete},
 		},
 		"of two sources the author's row wins": {
 			[]Version{row("b", at(30, "n3")), row("a", at(30, "n3")), row("c", at(30, "n3"))},
-			nil, &touch.Row{Holders: []string{"n2", "n3"}},
-			Verdict{1, at(30, "n3"), []int{0, 2}},
+			&touch.Row{Holders: []string{"n2", "n3"}},
+			Verdict{1, at(30, "n3"), []int{0, 2}, MoreComplete},
 		},
 		"without a source the author's row wins": {
 			[]Version{row("c", at(30, "n3")), row("a", at(30, "n3")), row("b", at(30, "n3"))},
-			nil, &touch.Row{},
-			Verdict{1, at(30, "n3"), []int{0, 2}},
+			&touch.Row{},
+			Verdict{1, at(30, "n3"), []int{0, 2}, MoreComplete},
 		},
-		"without the author the contents decide": {
+		"without the author nothing decides": {
 			[]Version{row("b", at(30, "n9")), row("c", at(30, "n9")), row("a", at(30, "n9"))},
-			nil, &touch.Row{},
-			Verdict{1, at(30, "n9"), []int{0, 2}},
+			&touch.Row{},
+			undecided(SameWrite),
 		},
 		"a source with an older write still loses": {
 			[]Version{row("a", at(30, "n3")), row("b", at(31, "n3")), row("b", at(31, "n3"))},
-			nil, &touch.Row{Holders: []string{"n2"}},
-			Verdict{1, at(31, "n3"), []int{0}},
+			&touch.Row{Holders: []string{"n2"}},
+			Verdict{1, at(31, "n3"), []int{0}, ByPolicy},
 		},
-		"a known time wins against an unknown one": {
+		"an unknown time is not an old one": {
 			[]Version{row("a", at(touch.Unknown, "")), row("b", at(1, "n2")), row("b", at(1, "n2"))},
-			nil, &touch.Row{},
-			Verdict{1, at(1, "n2"), []int{0}},
+			&touch.Row{},
+			undecided(TimeUnknown),
 		},
 		"a later deletion wins": {
 			[]Version{gone, row("a", at(11, "n1")), gone},
-			nil, tombstone(at(12, "n2")),
-			Verdict{-1, at(12, "n2"), []int{1}},
+			tombstone(at(12, "n2")),
+			Verdict{-1, at(12, "n2"), []int{1}, ByDeletion},
 		},
 		"an earlier deletion loses": {
 			[]Version{gone, row("a", at(13, "n3")), gone},
-			nil, tombstone(at(12, "n1")),
-			Verdict{1, at(13, "n3"), []int{0, 2}},
+			tombstone(at(12, "n1")),
+			Verdict{1, at(13, "n3"), []int{0, 2}, NotReceived},
 		},
-		"a row of the gap that a survivor lacks was deleted there": {
+		"that a survivor lacks a row of the gap does not delete it": {
 			[]Version{row("a", at(11, "n1")), gone, row("a", at(11, "n1"))},
-			nil, &touch.Row{Inserted: true},
-			Verdict{-1, at(11, "n3"), []int{0, 2}},
+			&touch.Row{Inserted: true},
+			undecided(DeletionUnknown),
 		},
-		"a source that lacks the row has deleted it": {
+		"nor that a source lacks it": {
 			[]Version{gone, row("a", at(11, "n1")), row("a", at(11, "n1"))},
-			nil, &touch.Row{Holders: []string{"n2"}},
-			Verdict{-1, at(11, "n2"), []int{1, 2}},
+			&touch.Row{Holders: []string{"n2"}},
+			undecided(DeletionUnknown),
 		},
 		"an updated row that the laggard lacks stays": {
 			[]Version{row("a", at(11, "n1")), gone, row("a", at(11, "n1"))},
-			nil, &touch.Row{Holders: []string{"n2"}},
-			Verdict{0, at(11, "n1"), []int{1}},
+			&touch.Row{Holders: []string{"n2"}},
+			Verdict{0, at(11, "n1"), []int{1}, NotReceived},
 		},
 		"another node's row stays": {
 			[]Version{row("a", at(11, "n2")), gone, row("a", at(11, "n2"))},
-			nil, &touch.Row{Inserted: true},
-			Verdict{0, at(11, "n2"), []int{1}},
+			&touch.Row{Inserted: true},
+			Verdict{0, at(11, "n2"), []int{1}, NotReceived},
 		},
 		"a row of the lost node from outside the gap stays": {
 			[]Version{row("a", at(9, "n1")), gone, gone},
-			nil, &touch.Row{Inserted: true},
-			Verdict{0, at(9, "n1"), []int{1, 2}},
-		},
-		"a survivor read with this version has deleted it": {
-			[]Version{row("a", at(30, "n2")), gone, row("a", at(30, "n2"))},
-			[]touch.Stamp{at(30, "n2"), at(30, "n2"), at(30, "n2")},
-			&touch.Row{},
-			Verdict{-1, at(30, "n3"), []int{0, 2}},
-		},
-		"a survivor read with an older version lacks the newer one": {
-			[]Version{row("a", at(31, "n2")), gone, row("a", at(31, "n2"))},
-			[]touch.Stamp{at(31, "n2"), at(30, "n2"), at(31, "n2")},
-			&touch.Row{},
-			Verdict{0, at(31, "n2"), []int{1}},
-		},
-		"also when the log shows an earlier deletion": {
-			[]Version{row("a", at(30, "n2")), gone, row("a", at(30, "n2"))},
-			[]touch.Stamp{at(30, "n2"), at(30, "n2"), at(30, "n2")},
-			tombstone(at(12, "n1")),
-			Verdict{-1, at(30, "n3"), []int{0, 2}},
+			&touch.Row{Inserted: true},
+			Verdict{0, at(9, "n1"), []int{1, 2}, NotReceived},
 		},
 		"a row of the gap that a survivor lacks was not deleted there when an earlier deletion explains it": {
 			[]Version{row("a", at(15, "n1")), gone, row("a", at(15, "n1"))},
-			nil, &touch.Row{Inserted: true, Tombstone: &touch.Stamp{At: 12, Author: "n3"}},
-			Verdict{0, at(15, "n1"), []int{1}},
+			&touch.Row{Inserted: true, Tombstone: &touch.Stamp{At: 12, Author: "n3"}},
+			Verdict{0, at(15, "n1"), []int{1}, NotReceived},
 		},
 		"a row that lost its unique value is deleted": {
 			[]Version{row("a", at(11, "n1")), gone, row("a", at(11, "n1"))},
-			nil, &touch.Row{Inserted: true, LostClash: &touch.LostClash{Write: at(11, "n1"), To: at(12, "n3")}},
-			Verdict{-1, at(12, "n3"), []int{0, 2}},
+			&touch.Row{Inserted: true, LostClash: &touch.LostClash{Write: at(11, "n1"), To: at(12, "n3")}},
+			Verdict{-1, at(12, "n3"), []int{0, 2}, UniqueValue},
 		},
 		"an older version replaces it": {
 			[]Version{row("a", at(11, "n1")), row("b", at(5, "n2")), row("a", at(11, "n1"))},
-			nil, &touch.Row{LostClash: &touch.LostClash{Write: at(11, "n1"), To: at(12, "n3")}},
-			Verdict{1, at(5, "n2"), []int{0, 2}},
+			&touch.Row{LostClash: &touch.LostClash{Write: at(11, "n1"), To: at(12, "n3")}},
+			Verdict{1, at(5, "n2"), []int{0, 2}, UniqueValue},
 		},
 		"it is deleted if nobody has another version": {
 			[]Version{row("a", at(11, "n1")), row("a", at(11, "n1")), row("a", at(11, "n1"))},
-			nil, &touch.Row{LostClash: &touch.LostClash{Write: at(11, "n1"), To: at(12, "n3")}},
-			Verdict{-1, at(12, "n3"), []int{0, 1, 2}},
+			&touch.Row{LostClash: &touch.LostClash{Write: at(11, "n1"), To: at(12, "n3")}},
+			Verdict{-1, at(12, "n3"), []int{0, 1, 2}, UniqueValue},
 		},
 		"a later write of the row stays, though the first was left out": {
 			[]Version{row("b", at(13, "n1")), gone, row("b", at(13, "n1"))},
-			nil, &touch.Row{Inserted: true, LostClash: &touch.LostClash{To: at(12, "n3")}},
-			Verdict{0, at(13, "n1"), []int{1}},
+			&touch.Row{Inserted: true, LostClash: &touch.LostClash{To: at(12, "n3")}},
+			Verdict{0, at(13, "n1"), []int{1}, NotReceived},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			seen := c.seen
-			if seen == nil {
-				seen = make([]touch.Stamp, 3)
-			}
-			got := LastUpdateWins.Decide(Situation{Versions: c.versions, Names: names, Seen: seen, Touch: c.touch, Lost: lost, Sources: c.touch.Holders})
+			got := LastUpdateWins.Decide(Situation{Versions: c.versions, Names: names, Watched: true, Touch: c.touch, Lost: lost, Sources: c.touch.Holders})
 			if diff := cmp.Diff(c.want, got, cmp.AllowUnexported(Verdict{}, touch.Stamp{})); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
@@ -187,8 +164,8 @@ func TestDecideByPolicy(t *testing.T) {
 			row("old", at(9, "n1")), row("other", at(8, "n2")), nil,
 			map[Resolution]int{LastUpdateWins: 0, ApplyRemote: 0, KeepLocal: 0, FirstUpdateWins: 1},
 		},
-		"a row of unknown age loses": {
-			row("gap", at(11, "n1")), row("old", at(touch.Unknown, "")), nil,
+		"a row that is only known to be older loses": {
+			row("gap", at(11, "n1")), atLatest("old", 9), nil,
 			map[Resolution]int{LastUpdateWins: 0, ApplyRemote: 0, KeepLocal: 0, FirstUpdateWins: 0},
 		},
 		"the gap's deletion against a later row": {
@@ -219,7 +196,7 @@ func TestDecideByPolicy(t *testing.T) {
 		for policy, want := range c.want {
 			t.Run(string(policy)+"/"+name, func(t *testing.T) {
 				got := policy.Decide(Situation{
-					Versions: []Version{c.n2, c.n3}, Names: []string{"n2", "n3"}, Seen: make([]touch.Stamp, 2),
+					Versions: []Version{c.n2, c.n3}, Names: []string{"n2", "n3"}, Watched: true,
 					Touch: &touch.Row{Tombstone: c.tombstone, Holders: []string{"n2"}}, Sources: []string{"n2"},
 					Lost: map[string]touch.Span{"n1": {First: 10, Last: 20}},
 				})
@@ -243,7 +220,7 @@ func drawSituation(t *rapid.T) Situation {
 	})
 	n := rapid.IntRange(2, 4).Draw(t, "n")
 	s := Situation{
-		Versions: make([]Version, n), Names: names[:n], Seen: make([]touch.Stamp, n),
+		Versions: make([]Version, n), Names: names[:n], Watched: true,
 		Touch: &touch.Row{Inserted: rapid.Bool().Draw(t, "inserted")},
 		Lost:  map[string]touch.Span{"n1": {First: 2, Last: 4}},
 	}
@@ -253,9 +230,9 @@ func drawSituation(t *rapid.T) Situation {
 	for i, name := range s.Names {
 		if rapid.Bool().Draw(t, "present") {
 			s.Versions[i] = row(rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "digest"), drawStamp.Draw(t, "stamp"))
-			s.Seen[i] = s.Versions[i].Stamp
-		} else if rapid.Bool().Draw(t, "seen") {
-			s.Seen[i] = drawStamp.Draw(t, "seen")
+			s.Versions[i].Dating = rapid.SampledFrom([]Dating{Exact, Exact, AtLatest}).Draw(t, "dating")
+		} else if rapid.Bool().Draw(t, "logged") {
+			s.Versions[i] = deleted(drawStamp.Draw(t, "deletion"))
 		}
 		if rapid.Bool().Draw(t, "holds") {
 			s.Touch.Holders = append(s.Touch.Holders, name)
@@ -284,7 +261,7 @@ func carriedOut(s Situation, d Verdict) []Version {
 }
 
 // TestDecideMakesEqual: for all versions and policies, writing the verdict makes the
-// survivors equal. The result does not depend on the order of the survivors, so not on
+// survivors equal, unless the row is undecided. The result does not depend on the order of the survivors, so not on
 // which agent decides, and no other version beats the winner by the policy.
 func TestDecideMakesEqual(t *testing.T) {
 	policies := []Resolution{LastUpdateWins, ApplyRemote, KeepLocal, Stop, ""}
@@ -296,25 +273,24 @@ func TestDecideMakesEqual(t *testing.T) {
 		policy := rapid.SampledFrom(policies).Draw(t, "policy")
 		d := policy.Decide(s)
 		result := carriedOut(s, d)
-		if !Equal(result) {
+		if Equal(result) == d.Reason.Undecided() {
 			t.Fatalf("verdict %+v leaves %+v", d, result)
 		}
 		order := rapid.Permutation([]int{0, 1, 2, 3}[:len(s.Names)]).Draw(t, "order")
-		other := Situation{Touch: s.Touch, Lost: s.Lost, Sources: s.Sources}
+		other := Situation{Touch: s.Touch, Lost: s.Lost, Sources: s.Sources, Watched: true}
 		for _, i := range order {
 			other.Versions = append(other.Versions, s.Versions[i])
 			other.Names = append(other.Names, s.Names[i])
-			other.Seen = append(other.Seen, s.Seen[i])
 		}
 		d2 := policy.Decide(other)
-		if again := carriedOut(other, d2); again[0].Present != result[0].Present || again[0].Digest != result[0].Digest || d2.By != d.By {
+		if again := carriedOut(other, d2); again[0].differs(result[order[0]]) || d2.By != d.By || d2.Reason != d.Reason {
 			t.Fatalf("verdict %+v gives %+v, and %+v in the order %v gives %+v", d, result[0], d2, order, again[0])
 		}
 		for i, v := range s.Versions {
-			if d.Winner >= 0 && v.Present && policy.claim(s, i).beats(policy.claim(s, d.Winner)) {
+			if d.Winner >= 0 && v.Present && !s.Touch.Beaten(v.Write()) && policy.claim(s, i).beats(policy.claim(s, d.Winner)) {
 				t.Fatalf("%+v won over %+v", d, v)
 			}
-			if d.Winner >= 0 && v.Present && v.Stamp == d.By && s.received(i) > s.received(d.Winner) {
+			if d.Winner >= 0 && v.Dated() && v.Stamp == d.By && s.received(i) > s.received(d.Winner) {
 				t.Fatalf("%+v won over %+v, which has received more", d, v)
 			}
 		}
@@ -322,7 +298,7 @@ func TestDecideMakesEqual(t *testing.T) {
 			for _, v := range s.Versions {
 				// A write that lost a clash loses against all others, whenever it was
 				// written.
-				if v.Present && !s.Touch.Beaten(v.Stamp) && v.Stamp.After(d.By) {
+				if v.Dated() && !s.Touch.Beaten(v.Stamp) && v.Stamp.After(d.By) {
 					t.Fatalf("%+v won over the later %+v", d, v)
 				}
 			}

@@ -1,3 +1,4 @@
-// Package decide says which of a row's versions all survivors get, and whether a row may be removed because it blocks an apply
-// worker. It asks no server and reads no clock.
+// Package decide says which version of a row stands, and why: in a comparison, when a change of a gap
+// meets a row, and when a row blocks an apply worker. Where the evidence does not say, it says that. It
+// asks no server and reads no clock.
 package decide

@@ -5,6 +5,7 @@ package gate
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"healer/rescue/internal/touch"
@@ -65,4 +66,15 @@ type Saved struct {
 	// row is gone. By it an undo knows whether the row was written since.
 	Stands   string
 	Compared []string
+}
+
+// ValuesOf returns the values of some columns; NULL for one that was not saved.
+func (s Saved) ValuesOf(columns []string) [][]byte {
+	out := make([][]byte, len(columns))
+	for i, name := range columns {
+		if at := slices.Index(s.Columns, name); at >= 0 {
+			out[i] = s.Values[at]
+		}
+	}
+	return out
 }

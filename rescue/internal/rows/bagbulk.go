@@ -2,12 +2,9 @@ package rows
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/rescue/internal/db"
 	"healer/rescue/internal/decide"
@@ -19,7 +16,7 @@ const addedAtOnce = 1000
 
 // addition is a row of which a replica lacks copies.
 type addition struct {
-	*Suspect
+	*Ruling
 	have, more int
 	by         touch.Stamp
 }
@@ -29,20 +26,20 @@ type addition struct {
 //
 // A statement's rows get the time of the latest, because they are one transaction. A later time makes
 // no row look deleted.
-func (v *Verifier) addCopies(ctx context.Context, t *Compared, todo []*Suspect) (left []*Suspect, err error) {
+func (t *Compared) addCopies(ctx context.Context, todo []*Ruling) (left []*Ruling, err error) {
 	lacking := make([]map[string][]addition, len(t.On))
 	for _, s := range todo {
-		target, by := v.copiesWanted(s)
-		if slices.ContainsFunc(s.Versions, func(have decide.Version) bool { return copiesIn(have) > target }) {
+		target, by := s.copies(), s.author()
+		if slices.ContainsFunc(s.Versions, func(have decide.Version) bool { return have.Copies() > target }) {
 			left = append(left, s)
 			continue
 		}
 		for i, have := range s.Versions {
-			if copiesIn(have) < target {
+			if have.Copies() < target {
 				if lacking[i] == nil {
 					lacking[i] = map[string][]addition{}
 				}
-				lacking[i][by.Author] = append(lacking[i][by.Author], addition{s, copiesIn(have), target - copiesIn(have), by})
+				lacking[i][by.Author] = append(lacking[i][by.Author], addition{s, have.Copies(), target - have.Copies(), by})
 			}
 		}
 	}
@@ -50,10 +47,9 @@ func (v *Verifier) addCopies(ctx context.Context, t *Compared, todo []*Suspect) 
 		for _, rows := range authors {
 			for some := range slices.Chunk(rows, addedAtOnce) {
 				err := t.On[i].addRows(ctx, some)
-				var pg *pgconn.PgError
-				if errors.As(err, &pg) && db.RefusedBy(pg.Code) {
+				if isRefusal(err) {
 					for _, a := range some {
-						left = append(left, a.Suspect)
+						left = append(left, a.Ruling)
 					}
 				} else if err != nil {
 					return nil, err
@@ -73,13 +69,6 @@ func (r *Replica) addRows(ctx context.Context, all []addition) error {
 		}
 		return -1
 	}).by
-	author := by.Author
-	if author == "" {
-		author = r.Node
-	}
-	if err := r.UseOrigin(ctx, author); err != nil {
-		return err
-	}
 	keys, have, more := make([]touch.Key, len(all)), make([]string, len(all)), make([]string, len(all))
 	for i, a := range all {
 		keys[i], have[i], more[i] = a.Key, strconv.Itoa(a.have), strconv.Itoa(a.more)
@@ -88,7 +77,7 @@ func (r *Replica) addRows(ctx context.Context, all []addition) error {
 	if err := db.Configure(ctx, r.Conn, []db.Setting{db.Set("enable_hashjoin", "on")}); err != nil {
 		return r.Wrap(err)
 	}
-	if _, err := r.WriteAt(ctx, by, r.addRowsSQL(), append(wholeArrays(keys), db.TextArray(have), db.TextArray(more))); err != nil {
+	if _, err := r.writeAt(ctx, by, r.addRowsSQL(), append(wholeArrays(keys), db.TextArray(have), db.TextArray(more))); err != nil {
 		return err
 	}
 	if err := db.Configure(ctx, r.Conn, []db.Setting{db.Set("enable_hashjoin", "off")}); err != nil {

@@ -1,7 +1,6 @@
 package rows
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -13,8 +12,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/rescue/internal/db"
-	"healer/rescue/internal/decide"
-	"healer/rescue/internal/touch"
 )
 
 const (
@@ -25,174 +22,82 @@ const (
 	bulkRows = 200
 )
 
-// rowRepair is a row with the decision about it.
-type rowRepair struct {
-	*Suspect
-	decide.Verdict
-	// alone is set when the row has to be repaired in a transaction of its own.
-	alone bool
-}
-
-// edit is a statement that a repair needs on one replica.
-type edit struct {
-	*rowRepair
-	loser  int
-	by     touch.Stamp
-	sql    string
-	params [][]byte
-}
-
-// repairAll does the same as repair for many rows of one table. Rows written by one
-// transaction are repaired in one transaction, since they share its commit timestamp. The
-// transactions are sent without waiting for each other. If one is refused, each of its
-// rows is tried again on its own.
-func (v *Verifier) repairAll(ctx context.Context, t *Compared, todo []*Suspect) error {
-	if err := v.keep(ctx, t, todo); err != nil {
-		return err
-	}
-	if t.Whole && !v.contests {
-		var err error
-		if todo, err = v.addCopies(ctx, t, todo); err != nil {
-			return err
-		}
-	}
-	if t.Whole || len(todo) == 1 {
-		return v.oneByOne(ctx, todo)
-	}
-	byWinner := map[int][]*rowRepair{}
-	for _, s := range todo {
-		d := v.decide(s, s.Versions)
-		if s.ruling == nil {
-			s.ruling = &d
-		}
-		byWinner[d.Winner] = append(byWinner[d.Winner], &rowRepair{Suspect: s, Verdict: d})
-	}
-	// Deletions come first: such a row may block another one.
-	for winner := -1; winner < len(t.On); winner++ {
-		repairs := byWinner[winner]
-		if len(repairs) == 0 {
-			continue
-		}
-		if err := v.writeFrom(ctx, t, winner, repairs); err != nil {
-			return err
-		}
-		var alone []*Suspect
-		for _, m := range repairs {
-			if m.alone {
-				alone = append(alone, m.Suspect)
-			}
-		}
-		if err := v.oneByOne(ctx, alone); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (v *Verifier) oneByOne(ctx context.Context, todo []*Suspect) error {
-	for _, s := range todo {
-		if err := v.repair(ctx, s); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// writeFrom writes the rows of one replica to the others, or deletes them there if the
-// winner is -1.
-func (v *Verifier) writeFrom(ctx context.Context, t *Compared, winner int, repairs []*rowRepair) error {
-	edits := make([][]edit, len(t.On))
-	size := 0
-	flush := func() error {
-		for i, list := range edits {
-			if err := v.write(ctx, t.On[i], list); err != nil {
+// repairAll writes the rulings about rows of one table. Rows written by one transaction are repaired in
+// one transaction, since they share its commit timestamp. The transactions are sent without waiting for
+// each other. If one is refused, each of its rows is tried again on its own.
+func (v *Verifier) repairAll(ctx context.Context, t *Compared, all []*Ruling) error {
+	b := &bulk{Verifier: v, table: t, edits: make([][]edit, len(t.On)), refused: make([][]edit, len(t.On))}
+	// Deletions come first: such a row may block another one. Versions that no node has come last.
+	for winner := -1; winner <= len(t.On); winner++ {
+		won := slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return m.Winner != winner })
+		for some := range slices.Chunk(won, v.Policy.Batch) {
+			if err := b.collect(ctx, winner, some); err != nil {
 				return err
 			}
-			edits[i] = nil
-		}
-		size = 0
-		return nil
-	}
-	add := func(m *rowRepair, values [][]byte) error {
-		for _, i := range m.Losers {
-			e := edit{rowRepair: m, loser: i, by: t.author(m.Verdict)}
-			if e.sql, e.params = t.On[i].edit(m.Suspect, m.Versions[i], m.Verdict, values); e.sql != "" {
-				edits[i] = append(edits[i], e)
-			}
-		}
-		for _, val := range values {
-			size += len(val)
-		}
-		if size < bulkBytes {
-			return nil
-		}
-		return flush()
-	}
-	if winner < 0 {
-		for _, m := range repairs {
-			if err := add(m, nil); err != nil {
+			if err := b.flush(ctx); err != nil {
 				return err
 			}
 		}
-		return flush()
 	}
-	if err := t.On[winner].winners(ctx, t.Columns, winner, repairs, add); err != nil {
-		return err
-	}
-	return flush()
-}
-
-// winners reads the winning rows in full, unless they have changed since.
-func (r *Replica) winners(ctx context.Context, columns []string, at int, repairs []*rowRepair, yield func(*rowRepair, [][]byte) error) error {
-	quoted := make([]string, len(columns))
-	for i, c := range columns {
-		quoted[i] = "t." + db.QuoteIdent(c)
-	}
-	keys := make([]touch.Key, len(repairs))
-	for i, m := range repairs {
-		keys[i] = m.Key
-	}
-	res := r.Conn.ExecParams(ctx, "SELECT k.i, t.xmin, "+strings.Join(quoted, ", ")+" FROM "+db.JoinKeys(r.Tab, r.Key), db.KeyArrays(keys), nil, nil, nil)
-	for res.NextRow() {
-		row := res.Values()
-		i, err := strconv.Atoi(string(row[0]))
-		if err != nil {
-			return errors.Join(r.Wrap(err), closed(res))
+	for at, edits := range b.refused {
+		if err := v.retry(ctx, t.On[at], edits, all); err != nil {
+			return err
 		}
-		m := repairs[i-1]
-		if string(row[1]) != m.Versions[at].Xmin {
-			continue // it is being written: the next round compares it again
-		}
-		values := make([][]byte, len(columns))
-		for j, val := range row[2:] {
-			values[j] = bytes.Clone(val)
-		}
-		if err := yield(m, values); err != nil {
-			return errors.Join(err, closed(res))
-		}
-	}
-	if err := closed(res); err != nil {
-		return r.Wrap(err)
 	}
 	return nil
 }
 
-func closed(res *pgconn.ResultReader) error {
-	_, err := res.Close()
-	return err
+// bulk has, for each replica, the edits that are still to be sent, and those of refused transactions.
+type bulk struct {
+	*Verifier
+	table          *Compared
+	edits, refused [][]edit
+	bytes          int
 }
 
-// author returns the author and time under which a repair is written. If the author of
-// the row is unknown, it is the node that has the row.
-func (t *Compared) author(d decide.Verdict) touch.Stamp {
-	if d.By.Author == "" {
-		return touch.Stamp{At: d.By.At, Author: t.Names[max(d.Winner, 0)]}
+// collect makes the edits for rulings with the same winner.
+func (b *bulk) collect(ctx context.Context, winner int, all []*Ruling) error {
+	t := b.table
+	if winner >= 0 && winner < len(t.On) {
+		return t.On[winner].rows(ctx, t.Columns, winner, suspectsOf(all), func(i int, values [][]byte) error {
+			if b.add(all[i], values); b.bytes < bulkBytes {
+				return nil
+			}
+			return b.flush(ctx)
+		})
 	}
-	return d.By
+	for _, m := range all {
+		var values [][]byte
+		if m.given != nil {
+			values = m.given.ValuesOf(t.Columns)
+		}
+		b.add(m, values)
+	}
+	return nil
+}
+
+func (b *bulk) add(m *Ruling, values [][]byte) {
+	for _, at := range m.Losers {
+		if e := m.edit(at, values); e.sql != "" {
+			b.edits[at] = append(b.edits[at], e)
+		}
+	}
+	b.bytes += size(values)
+}
+
+func (b *bulk) flush(ctx context.Context) error {
+	for at, edits := range b.edits {
+		if err := b.write(ctx, b.table.On[at], edits); err != nil {
+			return err
+		}
+		b.edits[at] = nil
+	}
+	b.bytes = 0
+	return nil
 }
 
 // write applies the edits on one replica, each under the origin of its author.
-func (v *Verifier) write(ctx context.Context, r *Replica, edits []edit) error {
+func (b *bulk) write(ctx context.Context, r *Replica, edits []edit) error {
 	slices.SortStableFunc(edits, func(a, b edit) int {
 		return cmp.Or(strings.Compare(a.by.Author, b.by.Author), cmp.Compare(a.by.At, b.by.At))
 	})
@@ -201,10 +106,10 @@ func (v *Verifier) write(ctx context.Context, r *Replica, edits []edit) error {
 		if n < 0 {
 			n = len(edits)
 		}
-		if err := r.UseOrigin(ctx, edits[0].by.Author); err != nil {
+		if err := r.useOrigin(ctx, edits[0].by.Author); err != nil {
 			return err
 		}
-		if err := v.writeAs(ctx, r, edits[:n]); err != nil {
+		if err := b.writeAs(ctx, r, edits[:n]); err != nil {
 			return err
 		}
 		edits = edits[n:]
@@ -213,7 +118,7 @@ func (v *Verifier) write(ctx context.Context, r *Replica, edits []edit) error {
 }
 
 // writeAs applies the edits of one author, in a pipeline.
-func (v *Verifier) writeAs(ctx context.Context, r *Replica, edits []edit) error {
+func (b *bulk) writeAs(ctx context.Context, r *Replica, edits []edit) error {
 	statements, err := r.prepareAll(ctx, edits)
 	if err != nil {
 		return err
@@ -242,7 +147,7 @@ func (v *Verifier) writeAs(ctx context.Context, r *Replica, edits []edit) error 
 		}
 	}
 	for _, part := range parts {
-		if err := v.answers(pipe, part); err != nil {
+		if err := b.answers(pipe, part); err != nil {
 			return errors.Join(r.Wrap(fmt.Errorf("repair table %s: %w", r.Tab.Name, err)), pipe.Close())
 		}
 	}
@@ -253,14 +158,13 @@ func (v *Verifier) writeAs(ctx context.Context, r *Replica, edits []edit) error 
 }
 
 // answers reads the answers to one transaction.
-func (v *Verifier) answers(pipe *pgconn.Pipeline, part []edit) error {
+func (b *bulk) answers(pipe *pgconn.Pipeline, part []edit) error {
 	var refused error
 	var written []bool
 	for {
 		res, err := pipe.GetResults()
-		var pg *pgconn.PgError
 		switch {
-		case errors.As(err, &pg) && db.RefusedBy(pg.Code):
+		case isRefusal(err):
 			refused = err
 			continue
 		case err != nil:
@@ -271,7 +175,7 @@ func (v *Verifier) answers(pipe *pgconn.Pipeline, part []edit) error {
 			break // the Sync
 		}
 		tag, err := reader.Close()
-		if errors.As(err, &pg) && db.RefusedBy(pg.Code) {
+		if isRefusal(err) {
 			refused = err
 			continue
 		}
@@ -283,9 +187,9 @@ func (v *Verifier) answers(pipe *pgconn.Pipeline, part []edit) error {
 	for i, e := range part {
 		switch {
 		case refused != nil:
-			e.alone = true
+			b.refused[e.loser] = append(b.refused[e.loser], e)
 		case written[i+1]: // the first answer is to the statement that sets the position
-			v.conflicts.Add(e.conflict(e.loser, e.Verdict))
+			b.written(e)
 		}
 	}
 	return nil

@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/rescue/internal/db"
-	"healer/rescue/internal/decide"
 	"healer/rescue/internal/touch"
 	"healer/topology"
 )
@@ -17,31 +16,43 @@ import (
 // FoundClash means that the winning row has a unique value that another row of the node has.
 const FoundClash topology.ConflictKind = "row_unique"
 
-// contest handles a repair that a unique constraint of a survivor refuses. It compares
-// the claims of the two rows: the loser gets its next best version, or is deleted on all
-// survivors. Both rows are compared again. False means that the refusal is reported.
-func (v *Verifier) contest(s *Suspect, at int, d decide.Verdict, other *db.OtherRow, refused error) bool {
-	var pg *pgconn.PgError
-	if !v.contests || other == nil || d.Winner < 0 || s.Table.Whole || !errors.As(refused, &pg) || pg.Code != db.UniqueViolation {
-		return false
+// contest handles a repair that a constraint of a survivor refuses. If it is a unique one, and the times
+// of both rows are known, it compares their claims: the loser gets its next best version, or is deleted on
+// all survivors, and both rows are compared again. Otherwise the refusal is reported.
+func (v *Verifier) contest(ctx context.Context, f refusal) error {
+	pg, _ := errors.AsType[*pgconn.PgError](f.err)
+	if !v.contests || f.other == nil || f.Winner < 0 || pg.Code != db.UniqueViolation {
+		f.problem, f.blockedBy = f.err, f.other
+		return nil
 	}
-	rival := v.suspect(s.Table, other.ID)
-	if rival.Touch.Beaten(other.By) {
-		return true // it is about to be deleted
+	r := f.Table.On[f.loser]
+	other, err := r.witness().DateOther(ctx, r.Tab, r.Key, f.other)
+	if err != nil {
+		return err
 	}
-	met := s.conflict(at, d)
+	if f.By.At == touch.Unknown || !other.Comparable(f.By.At) {
+		f.problem, f.blockedBy = f.err, f.other
+		return nil
+	}
+	f.repairs = max(f.repairs-1, 0) // this attempt does not count: the decision changes
+	rival, by := v.suspect(f.Table, f.other.ID), other.Write()
+	if rival.Touch.Beaten(by) || f.Touch.Beaten(f.By) {
+		return nil // one of them is about to be deleted
+	}
+	met := f.conflict(f.loser)
 	met.Kind, met.Action = FoundClash, topology.ActionKept
-	met.OtherKey, met.Constraint = other.Key, pg.ConstraintName
-	met.Local = &topology.RowWrite{Node: other.By.Author, At: other.By.Time()}
-	if v.Policy.Conflicts.Prefers(v.Situation(s, s.Versions), d.By, other.By) {
+	met.OtherKey, met.Constraint = f.other.Key, pg.ConstraintName
+	met.Local = &topology.RowWrite{Node: by.Author, At: by.Time()}
+	if v.Policy.Conflicts.Prefers(v.Situation(f.Suspect), f.By, by) {
 		met.Action = topology.ActionDeleted
-		rival.Touch.NoteLostClash(touch.LostClash{Write: other.By, To: d.By})
+		rival.Touch.NoteLostClash(touch.LostClash{Write: by, To: f.By})
 	} else {
-		s.Touch.NoteLostClash(touch.LostClash{Write: d.By, To: other.By})
+		f.Touch.NoteLostClash(touch.LostClash{Write: f.By, To: by})
 	}
 	v.conflicts.Add(met)
+	rival.closed, rival.equal = false, false
 	v.added = append(v.added, rival)
-	return true
+	return nil
 }
 
 // suspect returns a row of the current round, or a new suspect for one that is not in it.
@@ -55,9 +66,9 @@ func (v *Verifier) suspect(t *Compared, key touch.Key) *Suspect {
 	return &Suspect{Table: t, Key: key, Touch: &touch.Row{}}
 }
 
-// Refusal returns why T refused a repair, and the conflicting row if there is one; nil if
+// refusal returns why T refused a repair, and the conflicting row if there is one; nil if
 // err is no refusal.
-func (r *Replica) Refusal(ctx context.Context, err error) (other *db.OtherRow, refused error) {
+func (r *Replica) refusal(ctx context.Context, err error) (other *db.OtherRow, refused error) {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) || !db.RefusedBy(pg.Code) {
 		return nil, nil //nolint:nilnil // no refusal is a valid result

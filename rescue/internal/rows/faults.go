@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"healer/rescue/internal/db"
+	"healer/rescue/internal/decide"
 	"healer/topology"
 )
 
@@ -54,4 +56,54 @@ func list(rows []*Suspect) string {
 		names = append(names[:namedKeys], "...")
 	}
 	return strings.Join(names, "; ")
+}
+
+// RowsUndecided is the code of the fault for rows of which nothing shows which version stands.
+const RowsUndecided = "rows_undecided"
+
+// undecidedShown is for how many rows that fault has the versions.
+const undecidedShown = 3
+
+func (s *Suspect) undecided() bool { return s.ruling.Reason.Undecided() }
+
+func (v *Verifier) undecided() error {
+	all := slices.DeleteFunc(slices.Clone(v.stuck), func(s *Suspect) bool { return !s.undecided() })
+	var said []string
+	for _, s := range all[:min(len(all), undecidedShown)] {
+		said = append(said, list([]*Suspect{s})+": "+Describe(s.ruling.Reason, s.found))
+	}
+	var nodes []string
+	for _, s := range v.Survivors {
+		if nodes = append(nodes, s.Node); s.history.Problem() != nil {
+			said = append(said, fmt.Sprintf("the WAL of %s could not be read: %v", s.Node, s.history.Problem()))
+		}
+	}
+	return Undecided(len(all), said, "--between "+strings.Join(nodes, ","))
+}
+
+// Undecided is the fault for so many undecided rows, with examples. flags are those with which healer verify
+// compares the same nodes.
+func Undecided(rows int, examples []string, flags string) *topology.Fault {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: RowsUndecided,
+		Err: fmt.Errorf("%d rows differ and were left alone, because nothing shows which version is right: %s", rows, strings.Join(examples, "; ")),
+		Hint: "choose the node whose versions of these rows are right, check the result with healer verify --repair " + flags +
+			" --prefer NODE --dry-run, then run that without --dry-run",
+	}
+}
+
+// Describe says why a row is undecided, and what each node has of it. Versions with the same letter are equal.
+func Describe(why decide.Reason, versions []RowVersion) string {
+	var digests, said []string
+	for _, v := range versions {
+		if !v.Present {
+			said = append(said, v.Node+" lacks it")
+			continue
+		}
+		if !slices.Contains(digests, v.Digest) {
+			digests = append(digests, v.Digest)
+		}
+		said = append(said, fmt.Sprintf("%s has version %c by %s", v.Node, 'A'+slices.Index(digests, v.Digest), db.Written(v.version().Write())))
+	}
+	return strings.Join(said, ", ") + " (" + string(why) + ")"
 }

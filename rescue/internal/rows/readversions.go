@@ -17,7 +17,7 @@ func (read ReadVersions) versions(ctx context.Context, _ []string, keys []touch.
 	got, err := read(ctx, keys)
 	for i, v := range got {
 		if v.Present {
-			found(i, decide.Version{Present: true, Digest: v.Digest, Stamp: touch.Stamp{At: touch.Micros(v.At), Author: v.Author}})
+			found(i, v.version())
 		}
 	}
 	return err
@@ -27,7 +27,8 @@ func (read ReadVersions) versions(ctx context.Context, _ []string, keys []touch.
 // repairs nothing.
 func CompareVersions(ctx context.Context, nodes map[string]ReadVersions, set RowSet, barrier Barrier, policy Policy) ([]Divergence, error) {
 	policy.ReportOnly = true
-	v := &Verifier{Touched: touch.New(), Policy: policy.complete(), barrier: barrier, deletions: set.Deleted}
+	v := &Verifier{Touched: touch.New(), Policy: policy.complete(), barrier: barrier}
+	v.parted(set.Deleted)
 	t := &Compared{Name: set.Table, Columns: set.Columns}
 	var key []db.KeyColumn
 	for _, c := range set.KeyColumns {
@@ -41,4 +42,13 @@ func CompareVersions(ctx context.Context, nodes map[string]ReadVersions, set Row
 		t.Names = append(t.Names, r.Node)
 	}
 	return v.divergences(ctx, t, set.Keys)
+}
+
+// version takes a caller's word for when a row was written.
+func (v RowVersion) version() decide.Version {
+	out := decide.Version{Present: v.Present, Digest: v.Digest, Stamp: touch.Stamp{At: touch.MicrosOrUnknown(v.At), Author: v.Author}}
+	if v.Undated {
+		out.Dating = decide.AtLatest
+	}
+	return out
 }

@@ -1,10 +1,8 @@
 package rows
 
 import (
-	"context"
 	"slices"
 
-	"healer/rescue/internal/decide"
 	"healer/rescue/internal/touch"
 	"healer/topology"
 )
@@ -28,54 +26,13 @@ type Keeper struct {
 	Keep func([]Replaced) error
 }
 
-// keep gives the policy's Keeper the versions that the repair of these rows is about to replace.
-func (v *Verifier) keep(ctx context.Context, t *Compared, todo []*Suspect) error {
-	k := v.Policy.Replaced
-	if k == nil || t.Whole {
-		return nil
+// wants reports whether the Keeper is to get the version of one of a ruling's losers.
+func (k *Keeper) wants(m *Ruling, at int) bool {
+	if m.Winner < 0 {
+		return false
 	}
-	lost := make([][]*rowRepair, len(t.On))
-	for _, s := range todo {
-		d := v.decide(s, s.Versions)
-		if d.Winner < 0 {
-			continue
-		}
-		var taken []string
-		for _, i := range d.Losers {
-			old := s.Versions[i]
-			if old.Present && !slices.Contains(taken, old.Digest) && k.Wants(s.reading(i, old), s.reading(d.Winner, s.Versions[d.Winner])) {
-				taken = append(taken, old.Digest)
-				lost[i] = append(lost[i], &rowRepair{Suspect: s, Verdict: d})
-			}
-		}
-	}
-	var out []Replaced
-	for i, rows := range lost {
-		if len(rows) == 0 {
-			continue
-		}
-		err := t.On[i].winners(ctx, t.Columns, i, rows, func(m *rowRepair, values [][]byte) error {
-			out = append(out, Replaced{
-				Table: t.Name, Key: m.Key, Lost: m.reading(i, m.Versions[i]), Kept: m.reading(m.Winner, m.Versions[m.Winner]),
-				Columns: t.Columns, Values: values,
-			})
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	if len(out) == 0 {
-		return nil
-	}
-	return k.Keep(out)
-}
-
-// reading describes the version of the row on one replica.
-func (s *Suspect) reading(at int, v decide.Version) RowVersion {
-	out := RowVersion{Node: s.Table.Names[at], Present: v.Present, Digest: v.Digest}
-	if v.Present {
-		out.Author, out.At = v.Stamp.Author, v.Stamp.Time()
-	}
-	return out
+	first := slices.IndexFunc(m.Losers, func(i int) bool {
+		return m.Versions[i].Digest == m.Versions[at].Digest && k.Wants(m.reading(i), m.reading(m.Winner))
+	})
+	return first >= 0 && m.Losers[first] == at
 }

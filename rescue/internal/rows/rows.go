@@ -27,7 +27,7 @@ type RowSet struct {
 	Whole bool
 	// Columns are those to compare; nil means all that every peer stores.
 	Columns []string
-	// Deleted says when a missing row counts as deleted. Otherwise the row is restored.
+	// Deleted says when a missing row counts as deleted although no log shows it.
 	Deleted []Deletion
 	// Wrote is what the log shows of the last write of each of Keys, in a set that Writes has made.
 	Wrote []Wrote
@@ -40,6 +40,9 @@ type RowSet struct {
 // nodes lack. If At is zero, it holds whenever the row was written, or at one of the Times,
 // which are sorted, if there are any. If Whoever is set, it holds whoever wrote the row, and
 // Holder is otherwise no better a source than the others.
+//
+// It is an assumption, which a strict policy does not act on, unless the logs of the nodes that
+// have the row reach back to At.
 type Deletion struct {
 	Holder, Author string
 	Of             string
@@ -96,6 +99,8 @@ type Divergence struct {
 	// server no longer knows them.
 	Author string
 	At     time.Time
+	// Reason is why the winner stands. If it is Undecided, there is no winner and there are no losers.
+	Reason decide.Reason
 	// Problem is why a repair was refused; nil if none was.
 	Problem error
 }
@@ -110,6 +115,8 @@ type RowVersion struct {
 	// longer knows them.
 	Author string
 	At     time.Time
+	// Undated is set if these are not shown to be those of a write: it may have been earlier, and another node's.
+	Undated bool
 }
 
 // CompareRows compares the rows on all peers as Verify does, and repairs them in the same
@@ -121,7 +128,8 @@ func CompareRows(ctx context.Context, peers []Peer, set RowSet, barrier Barrier,
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, v.Release(ctx)) }()
-	v.barrier, v.deletions = barrier, set.Deleted
+	v.barrier = barrier
+	v.parted(set.Deleted)
 	if policy.LockTimeout > 0 {
 		for _, s := range v.Survivors {
 			if err := db.Configure(ctx, s.Conn, []db.Setting{{Name: "lock_timeout", Value: strconv.FormatInt(policy.LockTimeout.Milliseconds(), 10)}}); err != nil {
@@ -155,42 +163,32 @@ func (v *Verifier) divergences(ctx context.Context, t *Compared, keys []touch.Ke
 	if err != nil {
 		return nil, err
 	}
-	// judgeAll does not modify the slice, so it still has all suspects.
-	left, err := v.judgeAll(ctx, suspects)
-	if err != nil {
+	if _, err := v.judgeAll(ctx, suspects); err != nil {
 		return nil, err
 	}
 	for _, s := range suspects {
-		if slices.Contains(left, s) || s.divergent {
-			out = append(out, v.divergence(s, slices.Contains(left, s)))
+		if !s.closed || s.divergent {
+			out = append(out, s.divergence())
 		}
 	}
 	return out, nil
 }
 
 // Decide returns what CompareRows does with a row of which the peers, sorted by name, have these versions: the node whose
-// version wins, empty if the row is deleted, and those on which it is repaired.
+// version wins, empty if the row is deleted, and those on which it is repaired: none if it is undecided.
 func Decide(versions []RowVersion, deleted []Deletion) (winner string, losers []string) {
-	s := &Suspect{Table: &Compared{}, Touch: &touch.Row{}, Seen: make([]touch.Stamp, len(versions))}
-	found := make([]decide.Version, len(versions))
-	for i, v := range versions {
-		s.Table.Names = append(s.Table.Names, v.Node)
-		found[i] = decide.Version{Present: v.Present, Digest: v.Digest, Stamp: touch.Stamp{At: touch.Unknown, Author: v.Author}}
-		if !v.At.IsZero() {
-			found[i].Stamp.At = touch.Micros(v.At)
-		}
+	s := &Suspect{Table: &Compared{}, Touch: &touch.Row{}, closed: true}
+	for _, v := range versions {
+		s.Table.Names, s.Dated = append(s.Table.Names, v.Node), append(s.Dated, v.version())
 	}
-	if decide.Equal(found) {
+	if decide.Equal(s.Dated) {
 		return "", nil
 	}
-	d := (&Verifier{Touched: touch.New(), deletions: deleted}).decide(s, found)
-	if d.Winner >= 0 {
-		winner = s.Table.Names[d.Winner]
-	}
-	for _, i := range d.Losers {
-		losers = append(losers, s.Table.Names[i])
-	}
-	return winner, losers
+	v := &Verifier{Touched: touch.New()}
+	v.parted(deleted)
+	s.ruling = v.decide(s)
+	d := s.divergence()
+	return d.Winner, d.Losers
 }
 
 // differing reads rows and returns those that are not equal.
@@ -217,33 +215,22 @@ func (v *Verifier) differing(ctx context.Context, t *Compared, keys []touch.Key)
 }
 
 // divergence describes a suspect after its comparison.
-func (v *Verifier) divergence(s *Suspect, unsettled bool) Divergence {
-	d := Divergence{Key: s.Key, State: RowDiffers, Problem: s.problem}
-	found := s.found
-	switch {
-	case unsettled:
-		d.State, found = RowUnsettled, s.Versions
-	case decide.Equal(s.Versions):
+func (s *Suspect) divergence() Divergence {
+	if !s.closed {
+		return Divergence{Key: s.Key, State: RowUnsettled, Problem: s.problem, Versions: s.readings()}
+	}
+	d := Divergence{
+		Key: s.Key, State: RowDiffers, Problem: s.problem, Versions: s.found,
+		Author: s.ruling.By.Author, At: s.ruling.By.Time(), Reason: s.ruling.Reason,
+	}
+	if s.equal {
 		d.State = RowRepaired
 	}
-	names := s.Table.Names
-	for i, ver := range found {
-		d.Versions = append(d.Versions, s.reading(i, ver))
+	if s.ruling.Winner >= 0 {
+		d.Winner = s.Table.Names[s.ruling.Winner]
 	}
-	if unsettled {
-		return d
+	for _, i := range s.ruling.Losers {
+		d.Losers = append(d.Losers, s.Table.Names[i])
 	}
-	verdict := s.ruling
-	if verdict == nil {
-		d := v.decide(s, found)
-		verdict = &d
-	}
-	if verdict.Winner >= 0 {
-		d.Winner = names[verdict.Winner]
-	}
-	for _, i := range verdict.Losers {
-		d.Losers = append(d.Losers, names[i])
-	}
-	d.Author, d.At = verdict.By.Author, verdict.By.Time()
 	return d
 }

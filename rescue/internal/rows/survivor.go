@@ -14,6 +14,7 @@ import (
 
 	"healer/rescue/internal/db"
 	"healer/rescue/internal/decide"
+	"healer/rescue/internal/evidence"
 	"healer/rescue/internal/touch"
 	"healer/topology"
 )
@@ -26,6 +27,7 @@ type Survivor struct {
 	authors map[uint32]string
 	tables  []topology.TableName
 	Apart   bool
+	history *evidence.History
 	// removing is the peer's Removing.
 	removing func(ctx context.Context, rows RowSet) error
 	// writingAs is the author under whose repair origin the session writes now.
@@ -35,7 +37,7 @@ type Survivor struct {
 }
 
 func openSurvivor(ctx context.Context, p Peer) (*Survivor, error) {
-	s := &Survivor{Node: p.Node, Conn: p.Conn, Names: p.Authors, tables: p.Tables, Apart: p.Apart, removing: p.Removing}
+	s := &Survivor{Node: p.Node, Conn: p.Conn, Names: p.Authors, tables: p.Tables, Apart: p.Apart, removing: p.Removing, history: p.History}
 	// Joins with a list of keys should use the index, whatever the statistics say.
 	settings := append(db.WriterSettings(), db.Set("enable_hashjoin", "off"), db.Set("enable_mergejoin", "off"))
 	if err := db.Configure(ctx, s.Conn, settings); err != nil {
@@ -53,6 +55,9 @@ func (v *Verifier) join(ctx context.Context, peers []Peer) error {
 			return err
 		}
 		v.Survivors = append(v.Survivors, s)
+		if p.Gate != nil {
+			v.gate = p.Gate
+		}
 	}
 	slices.SortFunc(v.Survivors, func(a, b *Survivor) int { return strings.Compare(a.Node, b.Node) })
 	return nil
@@ -140,74 +145,63 @@ func commonColumns(on []*Replica) []string {
 	return out
 }
 
-// Read reads the rows on all replicas at the same time.
-func (v *Verifier) Read(ctx context.Context, t *Compared, batch []*Suspect) error {
-	if len(batch) == 0 || len(t.On) == 0 {
-		return nil
-	}
-	keys := make([]touch.Key, len(batch))
-	for i, s := range batch {
-		keys[i] = s.Key
-		s.Versions = make([]decide.Version, len(t.On))
-		if s.Seen == nil {
-			s.Seen = make([]touch.Stamp, len(t.On))
+// Read reads the rows on all replicas. What was known of one that has changed no longer counts.
+func (v *Verifier) Read(ctx context.Context, t *Compared, all []*Suspect) error {
+	for batch := range slices.Chunk(all, v.Policy.Batch) {
+		now, err := t.read(ctx, keysOf(batch))
+		if err != nil {
+			return err
 		}
+		for i, s := range batch {
+			if !slices.Equal(s.Versions, now[i]) {
+				s.Versions, s.Dated, s.barriers = now[i], nil, 0
+			}
+		}
+	}
+	return nil
+}
+
+// read reads rows on all replicas at the same time.
+func (t *Compared) read(ctx context.Context, keys []touch.Key) ([][]decide.Version, error) {
+	out := make([][]decide.Version, len(keys))
+	for i := range out {
+		out[i] = make([]decide.Version, len(t.On))
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	for at, r := range t.On {
+		read := r.versions
+		switch {
+		case r.reads != nil:
+			read = r.reads.versions
+		case t.Whole:
+			read = r.copies
+		}
 		g.Go(func() error {
-			read := r.versions
-			switch {
-			case r.reads != nil:
-				read = r.reads.versions
-			case t.Whole:
-				read = r.copies
-			}
-			return read(ctx, t.Columns, keys, func(i int, found decide.Version) {
-				s := batch[i]
-				s.Versions[at] = found
-				if s.Seen[at] == (touch.Stamp{}) || found.Stamp.After(s.Seen[at]) {
-					s.Seen[at] = found.Stamp
-				}
-			})
+			return read(ctx, t.Columns, keys, func(i int, found decide.Version) { out[i][at] = found })
 		})
 	}
-	return g.Wait()
-}
-
-// versionsQuery selects the versions of the rows that exist.
-func (r *Replica) versionsQuery(columns []string) string {
-	quoted := make([]string, len(columns))
-	for i, c := range columns {
-		quoted[i] = "t." + db.QuoteIdent(c)
-	}
-	return `SELECT k.i, t.xmin::text,
- (extract(epoch FROM ` + db.WrittenAt() + `) * 1000000 - 946684800000000)::bigint,
- ` + db.WrittenUnder() + `,
- encode(sha256(convert_to(ROW(` + strings.Join(quoted, ", ") + `)::text, pg_client_encoding())), 'hex')
-FROM ` + db.JoinKeys(r.Tab, r.Key)
+	return out, g.Wait()
 }
 
 func (r *Replica) versions(ctx context.Context, columns []string, keys []touch.Key, found func(int, decide.Version)) error {
-	got, err := db.Query(ctx, r.Conn, r.versionsQuery(columns), db.KeyArrays(keys)...)
-	if err != nil {
+	sql := "SELECT " + evidence.VersionOf("t.xmin", db.DigestOf(db.ColumnList(columns))) + " FROM " + db.JoinKeys(r.Tab, r.Key)
+	if err := evidence.ReadVersions(ctx, r.Conn, r.authors, sql, db.KeyArrays(keys), found); err != nil {
 		return r.Wrap(fmt.Errorf("table %s: %w", r.Tab.Name, err))
 	}
-	for _, row := range got {
-		i, err := strconv.Atoi(string(row[0]))
-		if err != nil {
-			return r.Wrap(err)
+	return nil
+}
+
+// rows reads the contents of the versions that the replica, which has that index, was found with. It leaves
+// out those that have changed since: the next round compares them again.
+func (r *Replica) rows(ctx context.Context, columns []string, at int, all []*Suspect, yield func(i int, values [][]byte) error) error {
+	err := db.ReadRows(ctx, r.Conn, r.Tab, r.Key, keysOf(all), columns, func(i int, xmin string, values [][]byte) error {
+		if xmin != all[i].Versions[at].Xmin {
+			return nil
 		}
-		v := decide.Version{
-			Present: true, Xmin: string(row[1]), Digest: string(row[4]),
-			Stamp: touch.Stamp{At: touch.Unknown},
-		}
-		if row[2] != nil {
-			if v.Stamp, err = r.Stamp(row[2], row[3]); err != nil {
-				return r.Wrap(err)
-			}
-		}
-		found(i-1, v)
+		return yield(i, values)
+	})
+	if err != nil {
+		return r.Wrap(err)
 	}
 	return nil
 }
@@ -225,8 +219,8 @@ func (s *Survivor) Stamp(at, origin []byte) (touch.Stamp, error) {
 	return touch.Stamp{At: micros, Author: s.authors[uint32(id)]}, nil
 }
 
-// UseOrigin makes the session write under the repair origin of an author.
-func (s *Survivor) UseOrigin(ctx context.Context, author string) error {
+// useOrigin makes the session write under the repair origin of an author.
+func (s *Survivor) useOrigin(ctx context.Context, author string) error {
 	if s.writingAs == author {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 
 	"healer/rescue/internal/db"
 	"healer/rescue/internal/decide"
+	"healer/rescue/internal/evidence"
 	"healer/rescue/internal/gate"
 	"healer/rescue/internal/touch"
 	"healer/topology"
@@ -37,6 +38,8 @@ type Peer struct {
 	// Gate admits repairs and saves what they replace; all peers have the same. Without one, every
 	// repair is admitted and nothing is saved.
 	Gate gate.Gate
+	// History is the node's log. Without it more rows stay undecided.
+	History *evidence.History
 }
 
 // Policy bounds a verification. A zero field means the default.
@@ -56,6 +59,10 @@ type Policy struct {
 	// table, that is a Fault.
 	Contested bool
 	Source    string
+	// Strict leaves rows undecided that only an assumption would decide. Prefer is a node whose version
+	// of these, and of all other undecided rows, stands.
+	Strict bool
+	Prefer string
 	// ReportOnly repairs nothing: a confirmed difference is a Fault at once.
 	ReportOnly bool
 	// Replaced, if set, gets versions that are about to be replaced.
@@ -119,7 +126,8 @@ const maxSuspects = 20_000
 // the mesh does not forward, and only over the version that was compared, so that it never
 // replaces a concurrent write. Repaired rows are compared again.
 //
-// It fails with a permanent Fault "diverged", which names the keys that still differ, or
+// It fails with a permanent Fault "diverged", which names the keys that still differ, with
+// RowsUndecided if nothing shows which of their versions stands, or
 // with a transient Fault "unsettled" when rows are written faster than they can be
 // compared. The report is valid with an error too.
 func Verify(ctx context.Context, peers []Peer, touched []*touch.Touched, barrier Barrier, policy Policy) (report VerifyReport, err error) {
@@ -170,6 +178,8 @@ type Verifier struct {
 	judged, added []*Suspect
 	// deletions replace what logs that are lost would show.
 	deletions []Deletion
+	partings  []decide.Parting
+	gate      gate.Gate
 }
 
 // Compared is a table that is being compared.
@@ -200,17 +210,16 @@ type Suspect struct {
 	Table *Compared
 	Key   touch.Key
 	Touch *touch.Row
-	// Versions has the latest reading for each replica, seen the latest version ever read
-	// there.
-	Versions []decide.Version
-	Seen     []touch.Stamp
+	// Versions has the latest reading for each replica. Dated has the same with all that is known of their
+	// times; it is nil until they are examined.
+	Versions, Dated []decide.Version
 	// barriers is how many barriers in a row these versions have outlasted.
-	barriers  int
-	divergent bool
-	// found is the reading that showed the row to be divergent.
-	found []decide.Version
-	// ruling is the decision of the first repair attempt.
-	ruling  *decide.Verdict
+	barriers int
+	// closed is set when the row need not be compared again, equal if that is because it is.
+	divergent, closed, equal bool
+	// found is the reading that showed the row to be divergent, ruling the decision about that.
+	found   []RowVersion
+	ruling  decide.Verdict
 	repairs int
 	// problem is why a repair was refused.
 	problem error
@@ -261,28 +270,11 @@ func (v *Verifier) run(ctx context.Context) error {
 			Err:  fmt.Errorf("%d rows differ between the survivors: %s", len(v.stuck), list(v.stuck)),
 			Hint: "make the named rows equal by hand or choose another recovery.conflicts, then run the recovery again",
 		}
+	case slices.ContainsFunc(v.stuck, (*Suspect).undecided):
+		return v.undecided()
 	default:
 		return diverged(v.stuck)
 	}
-}
-
-// judgeAll compares the suspects again, each time after a barrier, until all are decided.
-// It returns those that did not settle within the allowed rounds.
-func (v *Verifier) judgeAll(ctx context.Context, suspects []*Suspect) ([]*Suspect, error) {
-	for round := 0; len(suspects) > 0 && round < v.Policy.Rounds; round++ {
-		// Unblocking apply workers needs the repair origins meanwhile.
-		if err := v.Release(ctx); err != nil {
-			return nil, err
-		}
-		if err := v.barrier(ctx); err != nil {
-			return nil, fmt.Errorf("barrier: %w", err)
-		}
-		var err error
-		if suspects, err = v.judge(ctx, suspects); err != nil {
-			return nil, err
-		}
-	}
-	return suspects, nil
 }
 
 // compare reads all touched rows of a table and returns those that differ.
@@ -323,119 +315,6 @@ func (v *Verifier) compare(ctx context.Context, t *Compared, touched *touch.Tabl
 	}
 	return found, flush()
 }
-
-// judge reads the suspects again after a barrier. It drops those that are equal now,
-// repairs confirmed differences, and returns the rows that have to be compared again.
-func (v *Verifier) judge(ctx context.Context, suspects []*Suspect) ([]*Suspect, error) {
-	before := make(map[*Suspect][]decide.Version, len(suspects))
-	byTable := map[*Compared][]*Suspect{}
-	for _, s := range suspects {
-		before[s] = s.Versions
-		byTable[s.Table] = append(byTable[s.Table], s)
-	}
-	v.judged = suspects
-	var again []*Suspect
-	for _, t := range v.tables {
-		for batch := range slices.Chunk(byTable[t], v.Policy.Batch) {
-			if err := v.Read(ctx, t, batch); err != nil {
-				return nil, err
-			}
-			var todo []*Suspect
-			for _, s := range batch {
-				keep, repair := v.settle(s, before[s])
-				if keep {
-					again = append(again, s)
-				}
-				if repair {
-					todo = append(todo, s)
-				}
-			}
-			if err := v.announce(ctx, t, todo); err != nil {
-				return nil, err
-			}
-			if err := v.repairAll(ctx, t, todo); err != nil {
-				return nil, err
-			}
-		}
-	}
-	// Rows that may have to be deleted come first.
-	again = append(v.added, slices.DeleteFunc(again, func(s *Suspect) bool { return slices.Contains(v.added, s) })...)
-	v.added = nil
-	return again, nil
-}
-
-// settle decides whether a suspect has to be compared again, and whether to repair it
-// before.
-func (v *Verifier) settle(s *Suspect, before []decide.Version) (again, repair bool) {
-	if decide.Equal(s.Versions) && !s.allLost() {
-		if s.divergent {
-			s.Table.report.Repaired++
-		}
-		return false, false
-	}
-	if s.barriers++; !slices.Equal(before, s.Versions) {
-		s.barriers = 0
-	}
-	if s.barriers < s.proof() {
-		return true, false // it is being written, or may be: compare it again
-	}
-	if v.leftToStream(s) {
-		return false, false
-	}
-	if !s.divergent {
-		s.divergent, s.found = true, s.Versions
-		s.Table.report.Differing++
-	}
-	if v.Policy.Contested && !s.Table.Whole && s.contested() {
-		s.problem = errContested
-	}
-	if v.Policy.ReportOnly || v.Policy.Conflicts == decide.Stop || s.refused() || s.repairs == v.Policy.Repairs {
-		v.stuck = append(v.stuck, s)
-		v.reportStuck(s)
-		return false, false
-	}
-	s.repairs++
-	return true, true
-}
-
-// proofMissing is how many barriers a missing row has to outlast. It may have been missing at first because its
-// INSERT was on its way, and then because it was deleted at once: that DELETE reaches the others by the next
-// barrier.
-const proofMissing = 2
-
-// proof is how many barriers the versions of a row have to outlast before they are a difference. A version that
-// exists is known again. Copies of a row without a key come and go like a missing row.
-func (s *Suspect) proof() int {
-	if s.Table.Whole || slices.ContainsFunc(s.Versions, func(v decide.Version) bool { return !v.Present }) {
-		return proofMissing
-	}
-	return 1
-}
-
-// leftToStream reports whether a survivor that is Apart wrote the row last, or may have
-// deleted it: then the others get that over its stream. A row that was removed there to unblock an apply worker
-// would not come back.
-func (v *Verifier) leftToStream(s *Suspect) bool {
-	if s.Table.Whole {
-		return false
-	}
-	for i, r := range s.Table.On {
-		switch has := s.Versions[i]; {
-		case !r.Apart:
-		case has.Present && has.Stamp.Author == r.Node,
-			!has.Present && !slices.Contains(s.Touch.Taken, r.Node) && v.decide(s, s.Versions).Winner >= 0:
-			return true
-		}
-	}
-	return false
-}
-
-// allLost reports whether all survivors have a version that has lost its unique value to
-// another row, so that it has to be deleted.
-func (s *Suspect) allLost() bool { return s.Versions[0].Present && s.Touch.Beaten(s.Versions[0].Stamp) }
-
-// refused reports whether a constraint of a survivor has refused the repair.
-func (s *Suspect) refused() bool { return s.problem != nil }
 
 // Release resets the origins of the survivors' sessions.
 func (v *Verifier) Release(ctx context.Context) error {

@@ -41,3 +41,11 @@ func Time(micros int64) time.Time { return time.UnixMicro(epoch + micros).UTC() 
 
 // Micros returns how many microseconds after 2000-01-01 a time is.
 func Micros(t time.Time) int64 { return t.UnixMicro() - epoch }
+
+// MicrosOrUnknown is Micros, and Unknown for the zero time.
+func MicrosOrUnknown(t time.Time) int64 {
+	if t.IsZero() {
+		return Unknown
+	}
+	return Micros(t)
+}

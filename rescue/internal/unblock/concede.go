@@ -1,6 +1,7 @@
 package unblock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,43 +53,37 @@ func Concede(ctx context.Context, peers []rows.Peer, laggard string, c Concessio
 	if err := v.Read(ctx, t, []*rows.Suspect{s}); err != nil {
 		return false, err
 	}
+	if still, err := v.Examine(ctx, t, []*rows.Suspect{s}); err != nil || len(still) == 0 {
+		return false, cmp.Or(err, c.unsettled(t))
+	}
 	for i, name := range t.Names {
-		if have := s.Versions[i]; name != laggard && have.Present && have.Stamp != c.Write {
+		if have := s.Dated[i]; name != laggard && have.Present && have.Write() != c.Write {
 			return false, nil
 		}
-	}
-	d, values, err := c.verdict(ctx, s, slices.Index(t.Names, laggard))
-	if err != nil {
-		return false, err
 	}
 	for i, name := range t.Names {
 		if name == laggard || !s.Versions[i].Present {
 			continue
 		}
-		if err := t.Removing(ctx, t.On[i], c.Key); err != nil {
-			return false, err
-		}
-		if ok, err := t.On[i].Write(ctx, s, s.Versions[i], d, values); err != nil || !ok {
-			return false, err
+		m := &rows.Ruling{Suspect: s, Verdict: c.verdict(s, slices.Index(t.Names, laggard))}
+		if err := v.Remove(ctx, t, i, []*rows.Ruling{m}); err != nil || m.Written == 0 {
+			return false, cmp.Or(err, m.Refused(), c.unsettled(t))
 		}
 	}
 	return true, nil
 }
 
-// verdict returns what replaces the row.
-func (c Concession) verdict(ctx context.Context, s *rows.Suspect, at int) (decide.Verdict, [][]byte, error) {
+// verdict returns what replaces the row; at is the laggard's index.
+func (c Concession) verdict(s *rows.Suspect, at int) decide.Verdict {
 	switch {
 	case c.Wins:
-		return decide.Verdict{Winner: -1, By: c.Write}, nil, nil
+		return decide.Verdict{Winner: -1, By: c.Write}
 	case !c.Update || at < 0 || !s.Versions[at].Present:
-		return decide.Verdict{Winner: -1, By: c.To}, nil, nil
+		return decide.Verdict{Winner: -1, By: c.To}
 	}
-	values, err := s.Table.On[at].Row(ctx, s.Table.Columns, s.Key, s.Versions[at].Xmin)
-	if err == nil && values == nil {
-		err = &topology.Fault{
-			Class: topology.Transient, Code: "unsettled", Node: s.Table.Names[at],
-			Err: errors.New("row " + c.String() + " is being written: " + strings.Join(s.Table.Names, ", ")),
-		}
-	}
-	return decide.Verdict{Winner: at, By: s.Versions[at].Stamp}, values, err
+	return decide.Verdict{Winner: at, By: s.Dated[at].Write()}
+}
+
+func (c Concession) unsettled(t *rows.Compared) error {
+	return topology.Faultf(topology.Transient, "unsettled", "row %s is being written: %s", c, strings.Join(t.Names, ", "))
 }

@@ -59,6 +59,12 @@ func free(ctx context.Context, v *rows.Verifier, t *rows.Compared, failing []str
 		if err := v.Read(ctx, t, batch); err != nil {
 			return err
 		}
+		batch, err := v.Examine(ctx, t, slices.DeleteFunc(batch, func(s *rows.Suspect) bool {
+			return decide.Equal(s.Versions) && s.Touch.LostClash == nil
+		}))
+		if err != nil {
+			return err
+		}
 		for at, name := range t.Names {
 			if !slices.Contains(failing, name) {
 				continue
@@ -78,23 +84,26 @@ func free(ctx context.Context, v *rows.Verifier, t *rows.Compared, failing []str
 // freeOn removes those of the rows that may block the workers of one survivor, and returns how many it has
 // tried: if the last write is interrupted, it is unknown whether it was done.
 func freeOn(ctx context.Context, v *rows.Verifier, t *rows.Compared, batch []*rows.Suspect, at int, lost string) (tried int, err error) {
-	var blocking []*rows.Suspect
-	var keys []touch.Key
-	var by []touch.Stamp
+	var blocking []*rows.Ruling
 	for _, s := range batch {
 		if as, yes := v.Policy.Conflicts.BlocksApply(evidence(v, s, at), t.Names[at], lost); yes {
-			blocking, keys, by = append(blocking, s), append(keys, s.Key), append(by, as)
+			blocking = append(blocking, &rows.Ruling{Suspect: s, Verdict: decide.Verdict{Winner: -1, By: as}})
 		}
 	}
-	if err := t.Removing(ctx, t.On[at], keys...); err != nil {
+	err = remove(ctx, v, t, at, blocking)
+	if len(blocking) == 0 || !blocking[0].Tried {
 		return 0, err
 	}
-	for i, s := range blocking {
-		if _, err := t.On[at].Write(ctx, s, s.Versions[at], decide.Verdict{Winner: -1, By: by[i]}, nil); err != nil {
-			return i + 1, err
-		}
+	return len(blocking), err
+}
+
+// remove removes or replaces rows on one survivor. If a constraint refuses some, the others still go.
+func remove(ctx context.Context, v *rows.Verifier, t *rows.Compared, at int, all []*rows.Ruling) error {
+	errs := []error{v.Remove(ctx, t, at, all)}
+	for _, m := range all {
+		errs = append(errs, m.Refused())
 	}
-	return len(blocking), nil
+	return errors.Join(errs...)
 }
 
 // evidence returns what is known of a row without trusting its version on one survivor.
@@ -102,12 +111,12 @@ func freeOn(ctx context.Context, v *rows.Verifier, t *rows.Compared, batch []*ro
 // lack their own gap. A survivor that is Apart does not count: nobody has received its
 // changes yet.
 func evidence(v *rows.Verifier, s *rows.Suspect, of int) decide.Situation {
-	all := v.Situation(s, s.Versions)
-	out := decide.Situation{Touch: all.Touch, Lost: all.Lost}
+	all := v.Situation(s)
+	out := decide.Situation{Touch: all.Touch, Lost: all.Lost, Watched: true}
 	for i, name := range all.Names {
 		counts := !s.Table.On[i].Apart && (all.Versions[i].Present || slices.Contains(s.Touch.Holders, name))
 		if i == of || counts {
-			out.Names, out.Versions, out.Seen = append(out.Names, name), append(out.Versions, all.Versions[i]), append(out.Seen, touch.Stamp{})
+			out.Names, out.Versions = append(out.Names, name), append(out.Versions, all.Versions[i])
 		}
 	}
 	return out

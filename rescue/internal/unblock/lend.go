@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"healer/rescue/internal/db"
@@ -34,9 +32,6 @@ func Lend(ctx context.Context, to rows.Peer, author string, lent []LentRow) (err
 		return err
 	}
 	s := v.Survivors[0]
-	if err := s.UseOrigin(ctx, author); err != nil {
-		return err
-	}
 	defer func() {
 		if released := s.Release(ctx); err == nil {
 			err = released
@@ -54,19 +49,17 @@ func Lend(ctx context.Context, to rows.Peer, author string, lent []LentRow) (err
 		if err != nil {
 			return err
 		}
-		var names, places []string
+		var names []string
 		var params [][]byte
 		for _, name := range demanded {
 			if value := row.Values[name]; value != nil {
 				params = append(params, []byte(*value))
-				names, places = append(names, db.QuoteIdent(name)), append(places, "$"+strconv.Itoa(len(params)))
+				names = append(names, name)
 			}
 		}
 		r := &rows.Replica{Survivor: s, Tab: tab}
 		by := touch.Stamp{At: touch.Micros(row.At) - 1, Author: author}
-		sql := "INSERT INTO " + tab.SQL() + " (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE VALUES (" +
-			strings.Join(places, ", ") + ") ON CONFLICT DO NOTHING"
-		if _, err := r.WriteAt(ctx, by, sql, params); err != nil {
+		if err := v.Lend(ctx, r, by, names, params); err != nil {
 			return err
 		}
 	}

@@ -134,42 +134,19 @@ func (u *unblocking) removeRows(ctx context.Context, x *blockedTable, keys []tou
 	if err != nil {
 		return err
 	}
-	r := x.On[x.at]
-	var off []*rows.Suspect
-	var rulings []decide.Verdict
-	keys = nil
+	var off []*rows.Ruling
 	for _, s := range found {
-		if d, yes := rule(x, s, had[s.Versions[x.at].Stamp]); yes {
-			off, rulings, keys = append(off, s), append(rulings, d), append(keys, s.Key)
+		if d, yes := rule(x, s, had[s.Dated[x.at].Write()]); yes {
+			off = append(off, &rows.Ruling{Suspect: s, Verdict: d})
 		}
 	}
-	if err := x.Removing(ctx, r, keys...); err != nil {
-		return err
-	}
-	var refusals []error
-	for i, s := range off {
-		d := rulings[i]
-		var values [][]byte
-		if d.Winner >= 0 {
-			values, err = x.On[d.Winner].Row(ctx, x.Columns, s.Key, s.Versions[d.Winner].Xmin)
-			if err != nil {
-				return err
-			}
-			if values == nil {
-				continue // it is being written: the next attempt reads it again
-			}
-		}
-		u.removed.AddTo(x.in.b.Note(u.removed), []byte(s.Key.Encode()), "")
-		_, err := r.Write(ctx, s, s.Versions[x.at], d, values)
-		if _, refused := r.Refusal(ctx, err); refused != nil {
-			refusals = append(refusals, refused) // the other rows may still be removed
-			continue
-		}
-		if err != nil {
-			return err
+	err = remove(ctx, u.Verifier, x.Compared, x.at, off)
+	for _, m := range off {
+		if m.Tried {
+			u.removed.AddTo(x.in.b.Note(u.removed), []byte(m.Key.Encode()), "")
 		}
 	}
-	return errors.Join(refusals...)
+	return err
 }
 
 // readBlocking reads those of the rows that the blocked survivor has, and which of the
@@ -182,9 +159,9 @@ func (u *unblocking) readBlocking(ctx context.Context, x *blockedTable, keys []t
 	if err := u.Read(ctx, x.Compared, found); err != nil {
 		return nil, nil, err
 	}
-	found = slices.DeleteFunc(found, func(s *rows.Suspect) bool { return !s.Versions[x.at].Present })
-	if len(found) == 0 {
-		return nil, nil, nil
+	found, err = u.Examine(ctx, x.Compared, slices.DeleteFunc(found, func(s *rows.Suspect) bool { return !s.Versions[x.at].Present }))
+	if err != nil || len(found) == 0 {
+		return nil, nil, err
 	}
 	if waits, err := u.blocked.Waits(ctx); err != nil || !waits {
 		return nil, nil, err
@@ -197,13 +174,13 @@ func (u *unblocking) readBlocking(ctx context.Context, x *blockedTable, keys []t
 func (u *unblocking) ruleOnKey(x *blockedTable, s *rows.Suspect, had bool) (decide.Verdict, bool) {
 	m := decide.BlockedInsert{
 		Node: u.blocked.Node, Provider: u.blocked.Provider, Insert: x.by,
-		Local: s.Versions[x.at], Remote: s.Versions[x.from], Had: had,
+		Local: s.Dated[x.at], Remote: s.Dated[x.from], Had: had,
 	}
 	for i, name := range x.Names {
 		if i != x.at && i != x.from {
 			m.Others = append(m.Others, name)
 		}
-		m.Contested = m.Contested || s.Versions[i].Present && s.Versions[i].Stamp.Author == u.lost && s.Versions[i].Stamp.After(x.by)
+		m.Contested = m.Contested || s.Dated[i].Present && s.Dated[i].Stamp.Author == u.lost && s.Dated[i].Stamp.After(x.by)
 	}
 	as, yes := u.Policy.Conflicts.YieldsToInsert(m, u.lost)
 	return decide.Verdict{Winner: -1, By: as}, yes
@@ -267,7 +244,7 @@ func holders(ctx context.Context, r *rows.Replica, in *incomingTable, takes []un
 func (u *unblocking) had(ctx context.Context, all []*rows.Suspect, at int) (map[touch.Stamp]bool, error) {
 	var times []string
 	for _, s := range all {
-		if v := s.Versions[at]; v.Stamp.At != touch.Unknown {
+		if v := s.Dated[at]; v.Dated() {
 			times = append(times, db.Timestamp(v.Stamp.At))
 		}
 	}

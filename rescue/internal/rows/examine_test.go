@@ -13,9 +13,10 @@ import (
 func TestDeletedByAll(t *testing.T) {
 	t.Parallel()
 	const noon = int64(12 * time.Hour / time.Microsecond)
-	v := &Verifier{Touched: touch.New(), deletions: []Deletion{{
+	v := &Verifier{Touched: touch.New()}
+	v.parted([]Deletion{{
 		Holder: "n1", Author: "n1", Of: "n2", All: []string{"n1", "n3"}, At: touch.Time(0).Add(12 * time.Hour),
-	}, {Holder: "n3", Author: "n3", Of: "n3"}, {Holder: "n1", Author: "n1", Of: "n2", All: []string{"n1", "n3"}, Times: []time.Time{touch.Time(0).Add(13 * time.Hour)}}}}
+	}, {Holder: "n3", Author: "n3", Of: "n3"}, {Holder: "n1", Author: "n1", Of: "n2", All: []string{"n1", "n3"}, Times: []time.Time{touch.Time(0).Add(13 * time.Hour)}}})
 	of := func(at int64, author string) decide.Version {
 		return decide.Version{Present: true, Digest: "a", Stamp: touch.Stamp{At: at, Author: author}}
 	}
@@ -31,8 +32,8 @@ func TestDeletedByAll(t *testing.T) {
 		"one has it":                      {[]decide.Version{gone, of(noon-1, "n2"), of(noon-1, "n2")}, 1},
 		"another node has written it":     {[]decide.Version{gone, of(noon-1, "n3"), of(noon-1, "n3")}, 2},
 	} {
-		s := &Suspect{Table: &Compared{Names: []string{"n1", "n2", "n3"}}, Touch: &touch.Row{}, Seen: make([]touch.Stamp, 3)}
-		if got := v.decide(s, c.versions); got.Winner != c.winner {
+		s := &Suspect{Table: &Compared{Names: []string{"n1", "n2", "n3"}}, Touch: &touch.Row{}, Dated: c.versions}
+		if got := v.decide(s); got.Winner != c.winner {
 			t.Errorf("%s: %+v, want winner %d", name, got, c.winner)
 		}
 	}

@@ -1,0 +1,198 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/rescue/internal/db"
+	"healer/rescue/internal/decide"
+	"healer/rescue/internal/evidence"
+	"healer/rescue/internal/gate"
+	"healer/rescue/internal/touch"
+	"healer/rescue/internal/wal"
+)
+
+// By itself a statement changes only a row with which there is no conflict. So before a batch is sent, the
+// rows that it will meet are read, each conflict is decided, and its losing side is saved. A change that
+// wins then names the one version that it may overwrite.
+
+// meet decides the conflicts of changes that are about to be sent.
+func (a *applier) meet(ctx context.Context, ops []op) error {
+	for _, some := range byTable(ops) {
+		err := a.meetIn(ctx, some[0].Table, some)
+		if _, refused := errors.AsType[*pgconn.PgError](err); refused {
+			if !a.s.conn.IsClosed() && a.s.conn.TxStatus() == 'I' {
+				continue // the change fails in the same way, after the transactions before it
+			}
+			return a.explain(*some[0], err)
+		}
+		if err != nil {
+			return a.s.wrap(err)
+		}
+	}
+	return nil
+}
+
+// byTable groups the changes of rows that have a key.
+func byTable(ops []op) (out [][]*op) {
+	at := map[*Table]int{}
+	for i := range ops {
+		o := &ops[i]
+		if o.Table == nil || o.Table.Whole || o.Kind == wal.MsgTruncate {
+			continue
+		}
+		if _, ok := at[o.Table]; !ok {
+			at[o.Table], out = len(out), append(out, nil)
+		}
+		out[at[o.Table]] = append(out[at[o.Table]], o)
+	}
+	return out
+}
+
+func (a *applier) meetIn(ctx context.Context, b *Table, ops []*op) error {
+	rows, err := a.rowsMet(ctx, b, ops)
+	if err != nil {
+		return err
+	}
+	var losers []loser
+	permits := map[*op]string{}
+	taken := map[string]bool{} // rows that are F's by then, or gone
+	for i, o := range ops {
+		if !rows[i].Present || taken[o.key.ID()] {
+			continue
+		}
+		meeting, why := a.meets(o, rows[i])
+		switch meeting {
+		case decide.Yields:
+			losers = append(losers, loser{op: o, key: o.key, fate: gate.Discarded, why: why})
+			continue
+		case decide.Overwrites:
+			losers = append(losers, loser{op: o, key: o.key, fate: gate.Overwritten, why: why, row: rows[i]})
+			o.over = new(rows[i].Write())
+		case decide.Stops:
+			continue
+		case decide.Follows:
+		}
+		permits[o], taken[o.key.ID()] = rows[i].Xmin, true
+	}
+	if err := a.save(ctx, b, losers); err != nil {
+		return err
+	}
+	for o, xmin := range permits {
+		if o.st.guarded {
+			o.params[len(o.params)-1] = []byte(xmin)
+		}
+	}
+	return nil
+}
+
+func (a *applier) meets(o *op, row decide.Version) (decide.Meeting, decide.Reason) {
+	return a.rule.resolution.Meets(o.Kind == wal.MsgInsert, touch.Stamp{At: o.At, Author: a.s.Target.Origin}, row)
+}
+
+// rowsMet reads the rows of the changes, and dates those whose commit timestamps suggest a conflict.
+func (a *applier) rowsMet(ctx context.Context, b *Table, ops []*op) ([]decide.Version, error) {
+	rows, err := a.versions(ctx, b, ops)
+	if err != nil {
+		return nil, err
+	}
+	var keys []touch.Key
+	var doubted []*decide.Version
+	for i, o := range ops {
+		if meeting, _ := a.meets(o, rows[i]); rows[i].Present && meeting != decide.Follows && rows[i].Stamp.At != touch.Unknown {
+			keys, doubted = append(keys, o.key), append(doubted, &rows[i])
+		}
+	}
+	return rows, a.s.witness().Date(ctx, b.Tab, b.Key, keys, doubted)
+}
+
+// versions reads the rows of the changes with their bare commit timestamps.
+func (a *applier) versions(ctx context.Context, b *Table, ops []*op) ([]decide.Version, error) {
+	rows, keys := make([]decide.Version, len(ops)), make([]touch.Key, len(ops))
+	for i, o := range ops {
+		keys[i] = o.key
+	}
+	sql := "SELECT " + evidence.VersionOf("t.xmin", "NULL") + " FROM " + db.JoinKeys(b.Tab, b.Key)
+	return rows, evidence.ReadVersions(ctx, a.s.conn, a.s.authors, sql, db.KeyArrays(keys), func(i int, v decide.Version) { rows[i] = v })
+}
+
+func (s *Session) witness() evidence.Node {
+	return evidence.Node{Name: s.Target.Node, Conn: s.conn, Authors: s.Target.Authors, History: s.Target.History}
+}
+
+// loser is the losing side of a change's conflict: the change itself if it is discarded, else the row.
+type loser struct {
+	op   *op
+	key  touch.Key
+	fate gate.Fate
+	why  decide.Reason
+	row  decide.Version
+}
+
+// savedAtOnce limits the rows of T that are in memory to be saved.
+const savedAtOnce = 1000
+
+// save makes a durable copy of each loser. A DELETE that is discarded has no version to save.
+func (a *applier) save(ctx context.Context, b *Table, all []loser) error {
+	if a.s.Target.Gate == nil {
+		return nil
+	}
+	all = slices.DeleteFunc(all, func(l loser) bool { return l.fate == gate.Discarded && l.op.Kind == wal.MsgDelete })
+	for some := range slices.Chunk(all, savedAtOnce) {
+		keys, local := make([]touch.Key, len(some)), make([]gate.Saved, len(some))
+		for i, l := range some {
+			keys[i] = l.key
+		}
+		columns := b.Tab.Stored()
+		if err := db.ReadRows(ctx, a.s.conn, b.Tab, b.Key, keys, columns, func(i int, _ string, values [][]byte) error {
+			local[i] = gate.Saved{Columns: columns, Values: values}
+			return nil
+		}); err != nil {
+			return err
+		}
+		var saved []gate.Saved
+		for i, l := range some {
+			if l.op.saved = l.op.saved || l.fate == gate.Discarded; l.fate == gate.Discarded || local[i].Values != nil {
+				saved = append(saved, a.version(l, local[i]))
+			}
+		}
+		if err := a.s.Target.Gate.Save(ctx, saved); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// version describes a loser; local has the contents of T's row, if there is one.
+func (a *applier) version(l loser, local gate.Saved) gate.Saved {
+	sent, by := l.op.sent(), l.row.Write()
+	out, stands := local, sent
+	switch {
+	case l.fate == gate.Discarded:
+		out, stands, by = sent, local, touch.Stamp{At: l.op.At, Author: a.s.Target.Origin}
+	case l.fate == gate.Deleted || l.op.Kind == wal.MsgDelete || l.op.To != nil:
+		l.fate, stands, sent.Columns = gate.Deleted, gate.Saved{}, slices.DeleteFunc(l.op.Table.Rel.Names(), func(c string) bool {
+			return !slices.Contains(local.Columns, c)
+		})
+	}
+	b := l.op.Table
+	out.Table, out.KeyColumns, out.Key, out.Node, out.Compared = b.Tab.Name, b.KeyColumns(), l.key, a.s.Target.Node, sent.Columns
+	out.Fate, out.Reason, out.Author, out.At = l.fate, string(l.why), by.Author, by.Time()
+	if stands.Values != nil {
+		out.Stands = db.Digest(stands.ValuesOf(out.Compared))
+	}
+	return out
+}
+
+// sent returns the columns and values of the new row.
+func (o *op) sent() (out gate.Saved) {
+	for i, p := range o.st.Params {
+		if name := o.Table.Columns[p.At].Name; !p.Old && !slices.Contains(out.Columns, name) {
+			out.Columns, out.Values = append(out.Columns, name), append(out.Values, o.params[i])
+		}
+	}
+	return out
+}

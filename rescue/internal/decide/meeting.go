@@ -1,0 +1,39 @@
+package decide
+
+import "healer/rescue/internal/touch"
+
+// Meeting is what becomes of a change of a gap that finds a row on the laggard.
+type Meeting uint8
+
+const (
+	// Follows is no conflict: the change was made on top of the row.
+	Follows Meeting = iota
+	// Overwrites is a conflict that the change wins, Yields one that the row wins.
+	Overwrites
+	Yields
+	// Stops is a conflict under the policy Stop.
+	Stops
+)
+
+// Meets decides between a change of a gap and the laggard's row.
+//
+// Only a write that is shown to be one holds a change back. Over a row of an unknown time the change is
+// applied, as PostgreSQL itself would have done. If that row was later after all, it has reached the source,
+// and the comparison brings it back. A row without any commit timestamp is the usual one in a table that is
+// seldom written, and no conflict for an UPDATE or DELETE.
+func (r Resolution) Meets(insert bool, change touch.Stamp, row Version) (Meeting, Reason) {
+	timeless := row.Stamp.At == touch.Unknown && row.Dating == Exact
+	older := timeless || row.before(change.At) || row.Dated() && change.After(row.Stamp)
+	switch {
+	case row.Write().Author == change.Author, !insert && older:
+		return Follows, ""
+	case r == Stop && !timeless:
+		return Stops, ByPolicy
+	case !row.Comparable(change.At):
+		return Overwrites, TimeUnknown
+	case r.Wins(change, row.Write()), r == FirstUpdateWins && !insert:
+		return Overwrites, ByPolicy
+	default:
+		return Yields, ByPolicy
+	}
+}

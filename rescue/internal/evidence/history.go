@@ -1,0 +1,216 @@
+package evidence
+
+import (
+	"context"
+	"fmt"
+	"hash/maphash"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/rescue/internal/db"
+	"healer/rescue/internal/decide"
+	"healer/rescue/internal/touch"
+	"healer/topology"
+)
+
+// Node is a server that is asked for evidence.
+type Node struct {
+	Name string
+	// Conn is an idle session with db.TextSettings; Authors maps the names of origins to nodes.
+	Conn    *pgconn.PgConn
+	Authors map[string]string
+	// History is nil if the node's log is not to be read.
+	History *History
+}
+
+// mostRows limits the rows that a History remembers, at some 40 bytes each.
+const mostRows = 4 << 20
+
+// History has the last change of each row in a node's log. The log is read when the first question is
+// asked, and after that only what was added to it. It holds no connection in between, and is safe for
+// concurrent use.
+type History struct {
+	open  OpenLog
+	seed  maphash.Seed
+	limit int
+
+	mu sync.Mutex
+	// until is the position up to which the log was read, 0 if it was not; problem is why not.
+	until   topology.LSN
+	problem error
+	since   func(topology.TableName) time.Time
+	tables  map[uint32]*tableHistory
+	rows    int
+	authors []string
+}
+
+// tableHistory has the changes of one table, by the hash of the key.
+type tableHistory struct {
+	// key names the key's columns, sorted.
+	key  []string
+	last map[uint64]change
+	// truncated is the last TRUNCATE, which is older than everything in last.
+	truncated *change
+	// gaps is set if changes were not recorded: then it means nothing that a row has none.
+	gaps bool
+}
+
+// change is a write or a deletion; its author is an index into History.authors.
+type change struct {
+	at               int64
+	author           int32
+	deleted, partial bool
+}
+
+// NewHistory returns the history of the log that open reads.
+func NewHistory(open OpenLog) *History {
+	return &History{open: open, seed: maphash.MakeSeed(), limit: mostRows}
+}
+
+// Problem is why the log could not be read the last time; nil if it could.
+func (h *History) Problem() error {
+	if h == nil {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.problem
+}
+
+// Consult adds what the node's log shows to versions that were vouched for; keys are those of their rows.
+// A log that cannot be read adds nothing, and is no error: see Problem.
+func (n Node) Consult(ctx context.Context, tab *db.Table, columns []db.KeyColumn, keys []touch.Key, versions []*decide.Version) error {
+	h := n.History
+	if h == nil || len(keys) == 0 {
+		return nil
+	}
+	var id int64
+	got, err := db.Query(ctx, n.Conn, `SELECT $1::regclass::oid`, []byte(tab.SQL()))
+	if err == nil {
+		err = db.Numbers(got[0], &id)
+	}
+	if err != nil {
+		return fmt.Errorf("look for table %s in the log of %s: %w", tab.Name, n.Name, err)
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.problem = h.readOn(ctx, n); h.problem != nil {
+		h.until = 0
+		return ctx.Err()
+	}
+	t, since := h.table(uint32(id)), int64(0) //nolint:gosec // an oid
+	if at := h.since(tab.Name); !at.IsZero() {
+		since = touch.Micros(at)
+	}
+	hash := newKeyHash(h.seed, columns)
+	legible := t.key == nil || slices.Equal(t.key, hash.names)
+	for i, v := range versions {
+		c, found := t.last[hash.of(keys[i])]
+		switch {
+		case !legible:
+		case found:
+			h.changed(v, c, since)
+		case t.gaps:
+		case t.truncated != nil:
+			h.changed(v, *t.truncated, since)
+		default:
+			unchanged(v, since)
+		}
+	}
+	return nil
+}
+
+// changed adds the last change of a row to its version.
+func (h *History) changed(v *decide.Version, c change, since int64) {
+	by := touch.Stamp{At: c.at, Author: h.authors[c.author]}
+	switch {
+	case !v.Present && c.deleted:
+		v.Absence, v.Stamp = decide.Logged, by
+	case !v.Present:
+		v.Absence = decide.Unlogged
+	case c.deleted:
+		return // it has come back in a way that the log does not show
+	case !v.Dated():
+		v.Rewritten, v.Partial = v.Stamp.At != by.At, c.partial
+		v.Dating, v.Stamp = decide.Exact, by
+	}
+	v.LogSince = since
+}
+
+// unchanged notes that the log has no change of a row.
+func unchanged(v *decide.Version, since int64) {
+	v.LogSince = since
+	if since != 0 && v.Present && !v.Dated() && (v.Stamp.At == touch.Unknown || v.Stamp.At > since) {
+		v.Dating, v.Stamp = decide.AtLatest, touch.Stamp{At: since}
+	}
+}
+
+func (h *History) table(id uint32) *tableHistory {
+	if h.tables[id] == nil {
+		h.tables[id] = &tableHistory{last: map[uint64]change{}}
+	}
+	return h.tables[id]
+}
+
+// note records the last change of a row. Beyond the limit it forgets the table with the most rows.
+func (h *History) note(t *tableHistory, row uint64, c change) {
+	before := len(t.last)
+	t.last[row] = c
+	if h.rows += len(t.last) - before; h.rows <= h.limit {
+		return
+	}
+	for _, other := range h.tables {
+		if len(other.last) > len(t.last) {
+			t = other
+		}
+	}
+	h.restart(t, nil)
+}
+
+// restart forgets the changes of a table: they are void after a TRUNCATE, and otherwise lost.
+func (h *History) restart(t *tableHistory, truncated *change) {
+	h.rows -= len(t.last)
+	t.last, t.truncated, t.gaps = map[uint64]change{}, truncated, truncated == nil
+}
+
+// keyHash hashes the keys of a table, whatever the order of their columns.
+type keyHash struct {
+	seed    maphash.Seed
+	columns []db.KeyColumn
+	// names are sorted; order has the place of each in a key.
+	names []string
+	order []int
+}
+
+func newKeyHash(seed maphash.Seed, columns []db.KeyColumn) keyHash {
+	names := db.KeyNames(columns)
+	sorted := slices.Sorted(slices.Values(names))
+	return keyHash{seed: seed, columns: columns, names: sorted, order: touch.Permutation(sorted, names)}
+}
+
+func (k keyHash) of(key touch.Key) uint64 {
+	var h maphash.Hash
+	h.SetSeed(k.seed)
+	for _, i := range k.order {
+		_, _ = h.WriteString(spelling(k.columns[i].Typ, key[i])) // it never fails
+		_ = h.WriteByte(0)
+	}
+	return h.Sum64()
+}
+
+// spelling returns one text for the values that a type takes for equal.
+func spelling(typ, value string) string {
+	switch {
+	case typ == "numeric" && strings.Contains(value, "."):
+		return strings.TrimSuffix(strings.TrimRight(value, "0"), ".")
+	case typ == "bpchar":
+		return strings.TrimRight(value, " ")
+	case strings.HasSuffix(typ, ".citext"):
+		return strings.ToLower(value)
+	}
+	return value
+}

@@ -1,0 +1,120 @@
+package rows
+
+import (
+	"context"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"healer/rescue/internal/decide"
+	"healer/rescue/internal/evidence"
+	"healer/rescue/internal/touch"
+)
+
+// Examine finds out when the versions of rows that were just read were written, and when missing rows were
+// deleted: no decision may use a bare commit timestamp. It returns the rows that have not changed meanwhile.
+func (v *Verifier) Examine(ctx context.Context, t *Compared, all []*Suspect) ([]*Suspect, error) {
+	return v.examine(ctx, t, all, func(*Suspect) bool { return false })
+}
+
+// examine is Examine, but reads no log for rows of which the catalogs have told enough.
+func (v *Verifier) examine(ctx context.Context, t *Compared, all []*Suspect, enough func(*Suspect) bool) ([]*Suspect, error) {
+	err := t.vouch(ctx, all)
+	open := slices.DeleteFunc(slices.Clone(all), enough)
+	if err != nil || len(open) == 0 || !slices.ContainsFunc(t.On, func(r *Replica) bool { return r.history != nil }) {
+		return all, err
+	}
+	keys := keysOf(open)
+	err = t.ask(ctx, open, func(ctx context.Context, r *Replica, versions []*decide.Version) error {
+		undated := slices.ContainsFunc(versions, func(v *decide.Version) bool { return !v.Dated() })
+		if len(v.deletions) == 0 && (t.Whole || !undated) {
+			return nil
+		}
+		return r.witness().Consult(ctx, r.Tab, r.Key, keys, versions)
+	})
+	if err != nil || t.Whole {
+		return all, err
+	}
+	// The logs were read after the rows, and may tell of later versions.
+	if err := v.Read(ctx, t, open); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.Dated == nil }), nil
+}
+
+// vouch dates the versions as far as the catalogs vouch for their commit timestamps.
+func (t *Compared) vouch(ctx context.Context, all []*Suspect) error {
+	for _, s := range all {
+		s.Dated = slices.Clone(s.Versions)
+	}
+	return t.ask(ctx, all, func(ctx context.Context, r *Replica, versions []*decide.Version) error {
+		return r.witness().Vouch(ctx, versions)
+	})
+}
+
+// ask lets each server add what it knows to its versions of the rows, all at the same time.
+func (t *Compared) ask(ctx context.Context, all []*Suspect, add func(context.Context, *Replica, []*decide.Version) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	for at, r := range t.On {
+		if r.reads != nil {
+			continue
+		}
+		versions := make([]*decide.Version, len(all))
+		for i, s := range all {
+			versions[i] = &s.Dated[at]
+		}
+		g.Go(func() error { return add(ctx, r, versions) })
+	}
+	err := g.Wait()
+	for _, s := range all {
+		decide.Confirm(s.Dated)
+	}
+	return err
+}
+
+func (s *Survivor) witness() evidence.Node {
+	return evidence.Node{Name: s.Node, Conn: s.Conn, Authors: s.Names, History: s.history}
+}
+
+func keysOf(all []*Suspect) []touch.Key {
+	keys := make([]touch.Key, len(all))
+	for i, s := range all {
+		keys[i] = s.Key
+	}
+	return keys
+}
+
+// Situation is what is known of a row that was examined.
+func (v *Verifier) Situation(s *Suspect) decide.Situation {
+	out := decide.Situation{
+		Versions: s.Dated, Names: s.Table.Names, Touch: s.Touch, Watched: v.contests, Lost: v.Touched.Origins,
+		Sources: slices.Clip(s.Touch.Holders), Partings: v.partings,
+		Strict: v.Policy.Strict, Source: v.Policy.Source, Prefer: v.Policy.Prefer,
+	}
+	for _, d := range v.deletions {
+		if d.Of == "" && !d.Whoever {
+			out.Sources = append(out.Sources, d.Holder)
+		}
+	}
+	return out
+}
+
+// parted takes what the caller knows in place of logs.
+func (v *Verifier) parted(all []Deletion) {
+	v.deletions = all
+	for _, d := range all {
+		p := decide.Parting{Holder: d.Holder, Author: d.Author, At: touch.MicrosOrUnknown(d.At), Of: d.Of, All: d.All}
+		for _, at := range d.Times {
+			p.Times = append(p.Times, touch.Micros(at))
+		}
+		v.partings = append(v.partings, p)
+	}
+}
+
+// decide says which of the versions of an examined row stands.
+func (v *Verifier) decide(s *Suspect) decide.Verdict {
+	if s.Table.Whole {
+		return decide.Count(v.Situation(s))
+	}
+	return v.Policy.Conflicts.Decide(v.Situation(s))
+}
