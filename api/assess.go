@@ -85,11 +85,11 @@ func assessRows(s Status) (critical, degraded []string) {
 		if v.More {
 			more = "more than "
 		}
-		critical = append(critical, fmt.Sprintf("rows that are not the same on all nodes: %s%d, such as %s(%s): healer verify --repair",
+		critical = append(critical, fmt.Sprintf("rows that are not the same on all nodes: %s%d, such as %s(%s): healer verify --repair --dry-run",
 			more, v.Differing, v.Rows[0].Table, v.Rows[0].Key))
 	}
 	if v.Differing == 0 && v.More {
-		critical = append(critical, "rows are not the same on all nodes: healer verify --repair")
+		critical = append(critical, "rows are not the same on all nodes: healer verify --repair --dry-run")
 	}
 	switch {
 	case v.Until.IsZero() && v.Obstacle != "":
@@ -235,7 +235,7 @@ func assessSlots(s Status) (critical, degraded []string) {
 	for _, sl := range s.Slots {
 		switch {
 		case sl.WALStatus == "lost" && sl.Kind == topology.SlotMesh:
-			critical = append(critical, fmt.Sprintf("%[1]s: slot %[2]s has lost its WAL: %[3]s gets nothing more of %[1]s until you run healer node readmit %[3]s", sl.Node, sl.Name, sl.For))
+			critical = append(critical, fmt.Sprintf("%[1]s: slot %[2]s has lost its WAL: %[3]s gets nothing more of %[1]s until you take it back: healer node readmit %[3]s --dry-run", sl.Node, sl.Name, sl.For))
 		case sl.WALStatus == "lost":
 			critical = append(critical, fmt.Sprintf("%s: slot %s has lost its WAL: %s cannot be healed from here", sl.Node, sl.Name, sl.For))
 		case sl.WALStatus == "unreserved":

@@ -40,7 +40,7 @@ func compareWith(p Plan, f topology.NodeState, t Trigger, read []topology.NodeSt
 			"the rows of the gap of %s are to be compared with %s, and another recovery comes first: %s", strings.Join(pending, ", "), f.Name, open).wait(true)
 	}
 	if origin, found := unsubscribed(f, pending, with); found {
-		return p, refuse(ComparisonWaits, f.Name, "once "+origin+" is back, make the subscription: healer doctor has the statement. Or take it out of the cluster: healer node drop "+origin,
+		return p, refuse(ComparisonWaits, f.Name, "once "+origin+" is back, make the subscription: healer doctor has the statement. Or take it out of the cluster: healer node drop "+origin+" --dry-run",
 			"the rows of the gap of %s are to be compared with %s, which does not subscribe to %s: it has not received what that has deleted", strings.Join(pending, ", "), f.Name, origin).wait(true)
 	}
 	for _, n := range with {

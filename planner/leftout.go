@@ -87,5 +87,5 @@ func (p Plan) equalise(node string, obs topology.Observation) string {
 			source = " --source " + n.Name
 		}
 	}
-	return fmt.Sprintf("healer verify --repair --between %s%s gives %s the rows that it lacks; --dry-run shows them", strings.Join(all, ","), source, node)
+	return fmt.Sprintf("healer verify --repair --dry-run --between %s%s shows the rows that %s lacks, and repairs them without --dry-run", strings.Join(all, ","), source, node)
 }

@@ -66,7 +66,7 @@ func (t Trigger) unseen(obs topology.Observation, pol Policy) *Refusal {
 		return nil
 	}
 	return refuse(NeverSeen, t.Node,
-		"start "+t.Node+": nothing else is needed; or, if it is gone for good: healer recovery run --failed "+t.Node+", then: healer node drop "+t.Node,
+		"start "+t.Node+": nothing else is needed; or, if it is gone for good: healer recovery run --failed "+t.Node+", then: healer node drop "+t.Node+" --dry-run",
 		"%s has been down since before any agent ran, so no agent knows which server it was: the others are not fenced off from it automatically, and keep what they have of it until it is back",
 		t.Node).wait(true)
 }

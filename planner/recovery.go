@@ -80,7 +80,7 @@ func makeRecovery(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan
 // transactions: progress moves only after all of them, so the mark does not show that.
 func uncompared(p Plan, markOnly []survivor) (out []Uncompared) {
 	for _, s := range markOnly {
-		u := Uncompared{Node: s.Name, Remedy: "healer verify compares the tables of the nodes that are left; healer verify --repair makes them equal"}
+		u := Uncompared{Node: s.Name, Remedy: "healer verify compares the tables of the nodes that are left; healer verify --repair --dry-run shows what would make them equal"}
 		switch {
 		case s.sub.Progress <= s.mark.From:
 			u.Why = fmt.Sprintf("%s was to get (%s, %s] of %s from a node that is lost too, and no other has any of it. No transaction was carried; "+

@@ -85,7 +85,7 @@ func barred(f topology.NodeState, read []topology.NodeState) *Refusal {
 			return refuse(RebuildUnfinished, f.Name, rebuild(f),
 				"%s is being rebuilt, and not complete yet", f.Name).wait(true)
 		case bar.Reason == topology.BarReadmit:
-			return refuse(ReadmitUnfinished, f.Name, "healer node readmit "+f.Name,
+			return refuse(ReadmitUnfinished, f.Name, "healer node readmit "+f.Name+" --dry-run",
 				"%s is being taken back, and its rows are not yet equal to the others'", f.Name).wait(true)
 		case f.Identity.SystemID == bar.Identity.SystemID:
 			return refuse(Reason(bar.Reason), f.Name, Reunite(f),

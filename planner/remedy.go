@@ -6,20 +6,20 @@ import "healer/topology"
 // PostgreSQL's own replication: only there can Healer fill a node.
 func rebuild(n topology.NodeState) string {
 	if n.Engine != "" {
-		return "healer node drop " + n.Name + ", and make the node anew with " + n.Engine
+		return "healer node drop " + n.Name + " --dry-run, and make the node anew with " + n.Engine
 	}
-	return "healer node rebuild " + n.Name
+	return "healer node rebuild " + n.Name + " --dry-run"
 }
 
 // readmit is the remedy where nothing proves which server it is, but an operator may know.
 func readmit(n topology.NodeState) string {
-	return "healer node readmit " + n.Name + " (shows the evidence, and takes it back if you say that it is the same server); or " + rebuild(n)
+	return "healer node readmit " + n.Name + " --dry-run (shows the evidence; you decide whether it is the same server); or " + rebuild(n)
 }
 
 // Reunite is the remedy where the node's log does not continue what the others have applied of it. Only
 // this, a rebuild or a drop removes the mark that bars it.
 func Reunite(n topology.NodeState) string {
-	return "healer node readmit " + n.Name + " (its rows and the others' are made equal); or " + replace(n)
+	return "healer node readmit " + n.Name + " --dry-run (its rows and the others' would be made equal); or " + replace(n)
 }
 
 // replace is the remedy where a node's rows are not worth keeping.
@@ -27,10 +27,10 @@ func replace(n topology.NodeState) string {
 	if n.Engine != "" {
 		return "stop its server for good, and: " + rebuild(n)
 	}
-	return rebuild(n) + " --wipe (a survivor's rows take the place of its own); or stop its server for good, and: healer node drop " + n.Name
+	return rebuild(n) + " --wipe (a survivor's rows would take the place of its own); or stop its server for good, and: healer node drop " + n.Name + " --dry-run"
 }
 
 // byRows is the remedy where the log is gone and the rows are still there.
 func byRows(origin string, target topology.NodeState) string {
-	return "healer recovery run --failed " + origin + " --rows carries its rows in place of its transactions; or " + rebuild(target)
+	return "healer recovery run --failed " + origin + " --rows --dry-run shows how its rows can be carried in place of its transactions; or " + rebuild(target)
 }

@@ -153,7 +153,7 @@ func (a *account) explain(ctx context.Context, g Gap, left []committed, why stri
 	oldest := slices.MinFunc(left, func(x, y committed) int { return int(x.at - y.at) })
 	return &topology.Fault{
 		Class: topology.Permanent, Code: MissingTransactions, Node: g.Source,
-		Hint: "healer recovery run --failed " + g.Origin + " --rows carries the rows in place of the transactions",
+		Hint: "healer recovery run --failed " + g.Origin + " --rows --dry-run shows how the rows can be carried in place of the transactions",
 		Err: fmt.Errorf("%s has %d transactions of %s that %s lacks and that its log does not show, the first of %s: %s",
 			g.Source, len(left), g.Origin, a.session.Target.Node, touch.Time(oldest.at).Format(time.RFC3339Nano), why),
 	}

@@ -216,7 +216,7 @@ func (r *replay) obstacle(m migration, doubt string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: MigrationUnclear, Node: r.gap.Source,
 		Err:  fmt.Errorf("table %s was altered while %s lacked changes of it: %w", m.now.Rel.Table, r.node, m.unclear()),
-		Hint: "finish the migration on all survivors; then healer recovery run --failed " + r.gap.Origin + " --rows carries the rows in place of the transactions",
+		Hint: "finish the migration on all survivors; then healer recovery run --failed " + r.gap.Origin + " --rows --dry-run shows how the rows can be carried in place of the transactions",
 	}
 }
 

@@ -73,7 +73,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Rows of {{ $labels.table }} are not the same on all nodes"
-          description: "`healer status` names some, `healer verify --repair` makes them equal."
+          description: "`healer status` names some, `healer verify --repair --dry-run` shows what would make them equal."
       - alert: HealerSlotAtRisk
         expr: max by (cluster, node, for, kind) (healer_slot_at_risk) == 1
         for: 5m

@@ -65,7 +65,7 @@ func (a *Agent) absence(w planner.World) keeper.Absence {
 // giveUp drops a slot of this node and reports it.
 func (a *Agent) giveUp(ctx context.Context, own topology.NodeState, r keeper.Release) error {
 	drop, remedy := a.engine.DropSlot, "nothing now: a new one is made when "+r.Slot.To+" is back. Its own slot of the mesh still holds back WAL: "+
-		"slots.release_mesh_slots in the cluster file, or healer node drop "+r.Slot.To+", gives that back"
+		"slots.release_mesh_slots in the cluster file gives that back, and so does dropping the node: healer node drop "+r.Slot.To+" --dry-run"
 	if r.Slot.Kind == topology.SlotMesh {
 		drop, remedy = a.engine.DropMeshSlot, planner.Reunite(topology.NodeState{Name: r.Slot.To, Engine: own.Engine})
 	}

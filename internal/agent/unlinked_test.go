@@ -43,7 +43,7 @@ func (c *cluster) follow(remedy, conninfo string) {
 	c.t.Helper()
 	for part := range strings.SplitSeq(remedy, "; ") {
 		if _, args, ok := strings.Cut(part, "healer "); ok {
-			args, _, _ = strings.Cut(args, " gives ")
+			args, _, _ = strings.Cut(strings.Replace(args, " --dry-run", "", 1), " shows ")
 			if code, said := c.command(strings.Fields(args)...); code != 0 {
 				c.t.Fatalf("healer %s ended with %d:\n%s", args, code, said)
 			}

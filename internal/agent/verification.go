@@ -120,7 +120,7 @@ func (a *Agent) reportDivergence(kind events.Kind, d verification.Difference) {
 		data.Versions = append(data.Versions, events.RowVersion{Node: v.Node, Missing: !v.Present, Author: v.Author, At: v.At})
 	}
 	if kind == events.DivergenceFound {
-		a.log.Warn("a row is not the same on all nodes", "table", data.Table, "key", data.Key, "likely_cause", cmp.Or(d.Cause, "unknown"), "remedy", "healer verify --repair")
+		a.log.Warn("a row is not the same on all nodes", "table", data.Table, "key", data.Key, "likely_cause", cmp.Or(d.Cause, "unknown"), "remedy", "healer verify --repair --dry-run")
 	}
 	a.report(events.Fact{
 		Cluster: a.cfg.Cluster, Kind: kind, Node: a.node, Detail: []string{data.Table, d.Key.ID(), d.Since.Format(time.RFC3339Nano)},

@@ -65,7 +65,11 @@ func Unknown(n topology.NodeState, without ...string) (out []topology.Finding) {
 // name.
 func subscribe(n, peer topology.NodeState, obs topology.Observation) string {
 	name := n.Name + "_from_" + peer.Name
-	compare := "then, for what " + n.Name + " has missed: healer verify --repair --source " + peer.Name
+	compare := "then, for what " + n.Name + " has missed: healer verify --repair --dry-run"
+	// A source deletes everywhere what it lacks, and a node that nobody reads from may be new and empty.
+	if slices.ContainsFunc(obs.Nodes, func(o topology.NodeState) bool { _, reads := o.From(peer.Name); return reads }) {
+		compare += " --source " + peer.Name
+	}
 	if n.Engine != "" {
 		return ByHand(n, name) + "; " + compare
 	}

@@ -223,7 +223,7 @@ func (r *Run) covered(ctx context.Context, p planner.Plan, l *lane, specs []comp
 		return nil
 	}
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "rows_uncovered", Node: l.Target, Hint: "healer node rebuild " + l.Target,
+		Class: topology.Permanent, Code: "rows_uncovered", Node: l.Target, Hint: "healer node rebuild " + l.Target + " --dry-run",
 		Err: fmt.Errorf("%s receives from %s what it does not exchange whole with %s: which rows of %s the gap changed no comparison can show",
 			l.Target, p.Node, l.Source, strings.Join(uncovered, ", ")),
 	}
@@ -259,7 +259,7 @@ func (r *Run) deletion(ctx context.Context, p planner.Plan, l *lane) (*rescue.De
 		return nil, err
 	}
 	if !known {
-		return nil, rescue.Unstamped(l.Source, p.Node, since, "healer node rebuild "+l.Target)
+		return nil, rescue.Unstamped(l.Source, p.Node, since, "healer node rebuild "+l.Target+" --dry-run")
 	}
 	return &rescue.Deletion{Holder: l.Source, Author: p.Node, At: since.Add(time.Microsecond)}, nil
 }
@@ -282,7 +282,7 @@ func notEqual(p planner.Plan, l *lane, report compare.Report) error {
 	bad, class := differing(report)
 	return &topology.Fault{
 		Class: class, Code: "rows_differ", Node: l.Target,
-		Hint: "healer verify --repair --dry-run --origin " + p.Node + " shows them; make them equal on both, then it goes on; or healer node rebuild " + l.Target,
+		Hint: "healer verify --repair --dry-run --origin " + p.Node + " shows them; make them equal on both, then it goes on; or healer node rebuild " + l.Target + " --dry-run",
 		Err:  fmt.Errorf("the rows of %s and %s could not all be made equal, so nothing of %s counts as carried: %s", l.Source, l.Target, p.Node, bad),
 	}
 }

@@ -150,7 +150,7 @@ func skippedFinding(c catalog, n topology.NodeState, s Subscription) topology.Fi
 	return topology.Finding{
 		Code:   "transaction_skipped",
 		Detail: fmt.Sprintf("subscription %q has skipped a transaction, or is about to (ALTER SUBSCRIPTION ... SKIP): what it wrote is missing here, and counts as applied", s.Name),
-		Remedy: "healer verify --repair brings it back; then, as a superuser: " + forget,
+		Remedy: "healer verify --repair --dry-run shows it, and brings it back without --dry-run; then, as a superuser: " + forget,
 	}
 }
 

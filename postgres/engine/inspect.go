@@ -84,7 +84,7 @@ func (e *Engine) findDiscarded(ctx context.Context, obs topology.Observation, or
 			n.Findings = append(slices.Clone(n.Findings), topology.Finding{
 				Code: "transactions_discarded", Blocking: true,
 				Detail: fmt.Sprintf("subscription %q has discarded a transaction of %s committed at %s: it has less than its progress says", sub.Name, origin, at),
-				Remedy: "on " + n.Name + ": " + t.resolve(sub.Name) + "healer verify --repair once " + origin + " is back, because the survivors lack the discarded transactions",
+				Remedy: "on " + n.Name + ": " + t.resolve(sub.Name) + "healer verify --repair --dry-run once " + origin + " is back, because the survivors lack the discarded transactions",
 			})
 		}
 		return err

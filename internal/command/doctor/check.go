@@ -188,7 +188,7 @@ func problems(n topology.NodeState, found []topology.Finding, s severity) (out [
 // rebuild is the remedy for a node that has lost changes for good.
 func rebuild(n topology.NodeState) string {
 	if n.Engine == "" {
-		return "healer node rebuild " + n.Name
+		return "healer node rebuild " + n.Name + " --dry-run"
 	}
 	return "fill " + n.Name + " anew from another node: " + links.ByHand(n, "...")
 }

@@ -100,7 +100,7 @@ func (m *mesh) planDrop(ctx context.Context, o dropOptions) (*dropped, error) {
 func (m *mesh) isLost(node string) error {
 	if n, _ := m.seen.Node(node); n.Reachable {
 		return &topology.Fault{
-			Code: "node_alive", Node: node, Hint: "stop the server for good first; to empty and fill it again: healer node rebuild " + node,
+			Code: "node_alive", Node: node, Hint: "stop the server for good first; to empty and fill it again: healer node rebuild " + node + " --dry-run",
 			Err: fmt.Errorf("%s answers: a live node is not dropped", node),
 		}
 	}

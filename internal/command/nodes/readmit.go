@@ -160,7 +160,7 @@ func (r *readmitted) write(w io.Writer) error {
 	case r.Needless:
 		fmt.Fprintf(&b, "this proves that it is the same server: agents take %s back by themselves\n", r.Node)
 	default:
-		fmt.Fprintf(&b, "the risk: if it is another server, or an older state of this one, %s silently skip what it commits up to %s of its log, and its rows stay different; when in doubt: healer node rebuild %s\n",
+		fmt.Fprintf(&b, "the risk: if it is another server, or an older state of this one, %s silently skip what it commits up to %s of its log, and its rows stay different; when in doubt: healer node rebuild %s --dry-run\n",
 			strings.Join(r.FencedOff, " and "), r.Applied, r.Node)
 	}
 	_, err := io.WriteString(w, b.String())

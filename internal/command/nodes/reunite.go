@@ -89,7 +89,7 @@ func (r *reunion) whole() error {
 		return nil
 	}
 	return &topology.Fault{
-		Class: topology.Permanent, Code: topology.BarRebuild, Node: r.o.node, Hint: "run healer node rebuild " + r.o.node + " again",
+		Class: topology.Permanent, Code: topology.BarRebuild, Node: r.o.node, Hint: "rebuild it again: healer node rebuild " + r.o.node + " --dry-run",
 		Err: errors.New("its rebuild was not finished, so its tables are not complete"),
 	}
 }

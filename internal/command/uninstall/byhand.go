@@ -15,7 +15,7 @@ const (
 )
 
 // compare is the advice about rows that may differ, while the program is still installed.
-const compare = "healer verify --repair compares all nodes, without agents"
+const compare = "healer verify --repair --dry-run compares all nodes, without agents"
 
 // obstacle is why something cannot be removed. With --force a person has to decide about what is
 // left; an obstacle that leaves nothing cannot be forced.

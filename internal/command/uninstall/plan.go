@@ -224,11 +224,11 @@ func (m *mesh) open() (no []obstacle) {
 // takesBack returns why a node must not be read from again; nil if it may.
 func (m *mesh) takesBack(ctx context.Context, node string) *topology.Fault {
 	if _, known := m.cfg.Node(node); !known {
-		return refuse("node_unknown", node, "put "+node+" back into the file, or drop it: healer node drop "+node,
+		return refuse("node_unknown", node, "put "+node+" back into the file, or drop it: healer node drop "+node+" --dry-run",
 			"nodes are fenced off from %s, which is not in the file", node)
 	}
 	if f, _ := m.seen.Node(node); !f.Reachable {
-		return refuse("node_unreachable", node, "start it and let the agents take it back, or give it up: healer node drop "+node,
+		return refuse("node_unreachable", node, "start it and let the agents take it back, or give it up: healer node drop "+node+" --dry-run",
 			"the others are fenced off from %s, which does not answer (%s)", node, f.Problem)
 	}
 	t := planner.Trigger{Kind: planner.Rejoin, Node: node, Incarnation: "uninstall"}
@@ -254,7 +254,7 @@ func (m *mesh) pendingComparisons() (no []obstacle) {
 		for _, o := range n.Owed {
 			why := fmt.Sprintf("rows of %s are still to be compared with %s", o.Origin, o.Node)
 			no = append(no, obstacle{
-				Fault: refuse("comparison_owed", n.Name, "start the agents and let them compare, or `healer verify --repair`", "%s: %s", n.Name, why),
+				Fault: refuse("comparison_owed", n.Name, "start the agents and let them compare, or `healer verify --repair --dry-run`", "%s: %s", n.Name, why),
 				left:  []thing{{Node: n.Name, Kind: kindRows, Name: "of " + o.Origin, Why: why, ByHand: compare}},
 			})
 		}
