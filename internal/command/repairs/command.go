@@ -24,7 +24,7 @@ import (
 
 // Commands are the additional commands of `healer repairs`.
 func Commands(check config.DSNCheck) []*cobra.Command {
-	return []*cobra.Command{listCommand(check), showCommand(check)}
+	return []*cobra.Command{listCommand(check), showCommand(check), undoCommand(check)}
 }
 
 // flags are common to all commands here.

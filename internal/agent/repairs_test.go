@@ -1,0 +1,82 @@
+package agent_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"healer/config"
+	"healer/events"
+	"healer/internal/lab/localpg"
+	"healer/topology"
+)
+
+// In mode advise a repair waits for approval, and once more because it is large. The agents have no token:
+// it is approved and undone on their host, with the cluster's file alone.
+func TestHeldRepairIsApprovedAndUndone(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, localpg.Options{}, nil)
+	c.cfg.Mode, c.cfg.API.TokenFile = config.ModeAdvise, ""
+	c.cfg.Verification = config.Verification{Mode: config.VerifyContinuously, Repair: config.RepairRows, Interval: time.Second, MaxRowsPerSecond: 5000}
+	c.startAll()
+	var announced atomic.Pointer[topology.Repair]
+	c.eachEvent("n2", func(e events.Event) {
+		if strings.Contains(string(e.Data), "precious") {
+			t.Errorf("an event has a value: %s", e.Data)
+		}
+		if r := new(topology.Repair); e.Kind() == events.RepairSaved && json.Unmarshal(e.Data, r) == nil {
+			announced.CompareAndSwap(nil, r)
+		}
+	})
+	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i, 'precious' FROM generate_series(1, 120) i`)
+	c.caughtUp()
+	c.exec("n3", `DO $$ BEGIN PERFORM pg_replication_origin_create('stranger'); PERFORM pg_replication_origin_session_setup('stranger');
+		UPDATE account SET note = 'drifted'; PERFORM pg_replication_origin_session_reset(); END $$`)
+	has := func(node string, want int64) error {
+		if got := value[int64](c, node, `SELECT count(*) FROM account WHERE note = 'precious'`); got != want {
+			return fmt.Errorf("%s has %d of the first versions, want %d", node, got, want)
+		}
+		return nil
+	}
+	for _, why := range []string{"in mode advise", "more than 25%"} {
+		id := c.heldFor(why)
+		c.must(has("n1", 120))
+		c.says("healer repairs approve "+id, "repairs", "list")
+		c.says("approved", "repairs", "approve", id)
+	}
+	c.eventually("the rows are repaired, and the approvals are over", func() error {
+		if s, err := c.status("n2"); err != nil || len(s.Control)+len(s.HeldRepairs) > 0 || announced.Load() == nil {
+			return fmt.Errorf("%v, %v, %v: %w", s.Control, s.HeldRepairs, announced.Load(), err)
+		}
+		return has("n1", 0)
+	})
+	c.says("note=precious", "repairs", "show", announced.Load().ID)
+	c.says("120 restored", "repairs", "undo", announced.Load().ID)
+	c.must(has("n1", 120), has("n2", 120), has("n3", 120))
+}
+
+// heldFor returns the ID of the hold that all agents show.
+func (c *cluster) heldFor(why string) (id string) {
+	c.t.Helper()
+	c.eventually("a repair is held: "+why, func() error {
+		for _, agent := range c.mesh.Names() {
+			s, err := c.status(agent)
+			if err != nil || len(s.HeldRepairs) != 1 || !strings.Contains(strings.Join(s.Reasons, " "), why) {
+				return fmt.Errorf("%s says %v: %w", agent, s.Reasons, err)
+			}
+			id = s.HeldRepairs[0].ID
+		}
+		return nil
+	})
+	return id
+}
+
+func (c *cluster) says(want string, args ...string) {
+	c.t.Helper()
+	if code, said := c.command(args...); code != 0 || !strings.Contains(said, want) {
+		c.t.Fatalf("%v ended with %d, and should say %q:\n%s", args, code, want, said)
+	}
+}

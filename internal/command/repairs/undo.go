@@ -1,0 +1,148 @@
+package repairs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"healer/config"
+	"healer/internal/command/cli"
+	"healer/internal/command/verify"
+	"healer/internal/repairs/saved"
+	"healer/rescue"
+	"healer/topology"
+)
+
+func undoCommand(check config.DSNCheck) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "undo ID --config FILE", Short: "Put back the rows that a repair has replaced", Args: cli.OneRepair,
+		Example: "  healer repairs undo 20260131-120000-k3x7qa --config healer.yaml --dry-run",
+		Long: strings.TrimSpace(`
+Write the versions that a repair has saved on all nodes. Rows that were written since the
+repair are skipped and listed; rows that it only added stay. Running it again does no harm,
+and what it replaces is saved under a new ID. Run it on the host that holds the repair.
+
+A node that the others are fenced off from gets the rows when it is taken back.
+
+Exits 0 when every row was restored or was written since, 1 when a row or a table could
+not be restored, 64 on wrong usage.`),
+	}
+	f := flagsOf(cmd, check)
+	table := cmd.Flags().String("table", "", "only this `TABLE`")
+	dryRun := cmd.Flags().Bool("dry-run", false, "show what would be restored, and write nothing")
+	limit := cmd.Flags().Duration("barrier-timeout", time.Minute, "wait this long for replication to catch up")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *limit <= 0 {
+			return cli.Usage(cmd, errors.New("--barrier-timeout must be positive"))
+		}
+		c, err := f.choose(cmd, args[0], *table)
+		if err != nil {
+			return err
+		}
+		r, err := verify.OpenRestorer(cmd.Context(), c.cfg, *limit)
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		u, err := c.undo(cmd.Context(), r, *dryRun)
+		return errors.Join(f.write(cmd.OutOrStdout(), u), err)
+	}
+	return cmd
+}
+
+// undone is the result of `healer repairs undo`.
+type undone struct {
+	ID     string   `json:"id"`
+	DryRun bool     `json:"dry_run"`
+	Nodes  []string `json:"nodes"`
+	// Away are fenced off, and get the rows when they are taken back.
+	Away   []string      `json:"away,omitempty"`
+	Tables []undoneTable `json:"tables"`
+	// Saved says where the versions are that the undo has replaced.
+	Saved *topology.Repair `json:"saved,omitempty"`
+}
+
+type undoneTable struct {
+	Table    string `json:"table"`
+	Restored int    `json:"restored"`
+	Already  int    `json:"already_restored"`
+	// Skipped are the rows that were written since, or that the table refuses.
+	Skipped []skipped `json:"skipped"`
+	Error   string    `json:"error,omitempty"`
+	refused int
+}
+
+type skipped struct {
+	KeyColumns []string         `json:"key_columns"`
+	Key        []saved.Text     `json:"key"`
+	State      rescue.UndoState `json:"state"`
+	Problem    string           `json:"problem,omitempty"`
+}
+
+// undo restores table by table: one that fails does not hold up the others.
+func (c chosen) undo(ctx context.Context, r *verify.Restorer, dryRun bool) (u undone, err error) {
+	u = undone{ID: c.file.ID, DryRun: dryRun, Nodes: r.Nodes, Away: r.Away}
+	for _, name := range c.tables {
+		t := undoneTable{Table: name.String(), Skipped: []skipped{}}
+		failed := c.file.ByRow(name, func(versions []rescue.Saved) error {
+			rows, err := r.Restore(ctx, versions, dryRun)
+			t.count(rows)
+			return err
+		})
+		if failed == nil && t.refused > 0 {
+			failed = fmt.Errorf("%d rows could not be restored: remove the cause, and run it again", t.refused)
+		}
+		if failed != nil {
+			t.Error, err = failed.Error(), errors.Join(err, fmt.Errorf("table %s: %w", name, failed))
+		}
+		if u.Tables = append(u.Tables, t); ctx.Err() != nil {
+			break
+		}
+	}
+	u.Saved = r.Saved()
+	return u, cmp.Or(err, ctx.Err())
+}
+
+func (t *undoneTable) count(rows []rescue.Undone) {
+	for _, row := range rows {
+		switch row.State {
+		case rescue.UndoRestored:
+			t.Restored++
+		case rescue.UndoAlready:
+			t.Already++
+		default:
+			s := skipped{KeyColumns: row.Saved.KeyColumns, Key: saved.VersionOf(row.Saved).Key, State: row.State}
+			if row.State == rescue.UndoRefused {
+				s.Problem = fmt.Sprint(row.Problem)
+				t.refused++
+			}
+			t.Skipped = append(t.Skipped, s)
+		}
+	}
+}
+
+func (u undone) table(w io.Writer) {
+	did := "restored"
+	if u.DryRun {
+		did = "would be restored"
+		fmt.Fprintln(w, "dry run, nothing was changed")
+	}
+	for _, t := range u.Tables {
+		fmt.Fprintf(w, "%s: %d %s, %d already restored, %d skipped\n", printable(t.Table), t.Restored, did, t.Already, len(t.Skipped))
+		for _, s := range t.Skipped {
+			fmt.Fprintf(w, "  %s\t%s\n", keyText(s.KeyColumns, s.Key), printable(cmp.Or(s.Problem, "written since")))
+		}
+	}
+	for _, node := range u.Away {
+		fmt.Fprintln(w, node, "is fenced off, and gets the rows when it is taken back")
+	}
+	if u.Saved != nil {
+		fmt.Fprintln(w, u.Saved.Note())
+	}
+}

@@ -1,0 +1,129 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"healer/compare"
+	"healer/config"
+	"healer/internal/command/reach"
+	"healer/internal/repairs"
+	"healer/internal/repairs/permit"
+	"healer/postgres"
+	"healer/rescue"
+	"healer/topology"
+)
+
+// Restorer writes saved versions of rows on live nodes, with the precautions of a repair.
+type Restorer struct {
+	// Nodes are written to. Away are fenced off, and are compared when they are taken back.
+	Nodes, Away []string
+
+	mesh  *mesh
+	specs []compare.Spec
+}
+
+// OpenRestorer refuses unless every node can be read or is fenced off. Close it.
+func OpenRestorer(ctx context.Context, c *config.Config, barrierLimit time.Duration) (*Restorer, error) {
+	cluster, err := reach.Open(c, reach.Known{})
+	if err != nil {
+		return nil, err
+	}
+	r := &Restorer{mesh: &mesh{Cluster: cluster, barrierLimit: barrierLimit}}
+	if err := r.prepare(ctx); err != nil {
+		r.Close()
+		return nil, err
+	}
+	return r, nil
+}
+
+func (r *Restorer) prepare(ctx context.Context) (err error) {
+	m := r.mesh
+	all := m.Engine.ObserveAll(ctx).Nodes
+	for _, n := range all {
+		switch {
+		case slices.ContainsFunc(all, func(o topology.NodeState) bool { _, fenced := o.FenceOf(n.Name); return fenced }):
+			r.Away = append(r.Away, n.Name)
+		case n.Reachable:
+			r.Nodes = append(r.Nodes, n.Name)
+		default:
+			return &topology.Fault{
+				Class: topology.Transient, Code: "node_unreachable", Node: n.Name, Err: reason(n.Problem),
+				Hint: "start it, or wait for its recovery: else it would never get the rows",
+			}
+		}
+	}
+	if len(r.Nodes) < 2 {
+		return &topology.Fault{Code: "node_fenced", Hint: "wait until another is taken back: healer status", Err: errors.New("fewer than two nodes take part")}
+	}
+	m.nodes, m.repair = r.Nodes, m.Repairs.Begin(repairs.Purpose{Work: permit.Undo, Among: r.Nodes})
+	if err := m.observe(ctx); err != nil {
+		return err
+	}
+	if err := m.repair.Admit(ctx, rescue.Intent{}); err != nil {
+		return err
+	}
+	r.specs, err = m.tables(ctx, nil)
+	return err
+}
+
+// Close ends all connections.
+func (r *Restorer) Close() { r.mesh.Close() }
+
+// Saved says where the versions are that were replaced; nil if there are none.
+func (r *Restorer) Saved() *topology.Repair { return r.mesh.repair.Saved() }
+
+// Restore is rescue.Undo on the nodes that replicate the table, once they have each other's writes.
+func (r *Restorer) Restore(ctx context.Context, versions []rescue.Saved, dryRun bool) ([]rescue.Undone, error) {
+	m := r.mesh
+	peers, err := r.peers(ctx, versions[0].Table)
+	defer func() {
+		for _, p := range peers {
+			_ = p.Conn.Close(context.WithoutCancel(ctx)) // the socket is closed whatever the error
+		}
+	}()
+	if err != nil {
+		return nil, err
+	}
+	if !dryRun {
+		if err := m.markUnsent(ctx, rowsOf(versions)); err != nil {
+			return nil, err
+		}
+	}
+	if err := m.barrier(ctx); err != nil {
+		return nil, err
+	}
+	return rescue.Undo(ctx, peers, versions, dryRun)
+}
+
+// peers opens a session to each node of a table. With an error it returns those that are open.
+func (r *Restorer) peers(ctx context.Context, table topology.TableName) (peers []rescue.Peer, err error) {
+	nodes := r.Nodes // a partition may be replicated under the name of its parent
+	if i := slices.IndexFunc(r.specs, func(s compare.Spec) bool { return s.Name == table }); i >= 0 {
+		if why := r.specs[i].Problem; why != "" {
+			return nil, errors.New(why)
+		}
+		nodes = r.specs[i].Nodes
+	}
+	for _, name := range nodes {
+		conn, err := r.mesh.Servers[name].Session(ctx)
+		if err != nil {
+			return peers, postgres.Wrap(name, err)
+		}
+		n, _ := r.mesh.seen.Node(name)
+		peers = append(peers, r.mesh.repair.Peer(n, conn))
+	}
+	return peers, nil
+}
+
+func rowsOf(versions []rescue.Saved) rescue.RowSet {
+	set := rescue.RowSet{Table: versions[0].Table, KeyColumns: versions[0].KeyColumns}
+	for _, v := range versions {
+		set.Whole = set.Whole || v.Copies > 0 || !slices.Equal(v.KeyColumns, set.KeyColumns)
+		set.Keys = append(set.Keys, v.Key)
+	}
+	set.Keys = slices.CompactFunc(set.Keys, slices.Equal)
+	return set
+}
