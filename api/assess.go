@@ -80,6 +80,10 @@ func assessRows(s Status) (critical, degraded []string) {
 	if v == nil {
 		return nil, nil
 	}
+	if i := slices.IndexFunc(v.Rows, func(r DifferingRow) bool { return r.Undecided != "" }); i >= 0 {
+		critical = append(critical, fmt.Sprintf("undecided: nothing shows which version of %s(%s) is right (%s); choose a node: "+
+			"healer verify --repair --prefer NODE --dry-run", v.Rows[i].Table, v.Rows[i].Key, v.Rows[i].Undecided))
+	}
 	if v.Differing > 0 {
 		more := ""
 		if v.More {

@@ -332,6 +332,8 @@ type DifferingRow struct {
 	MissingOn []string `json:"missing_on,omitempty"`
 	// Cause is the likely cause, as in the event divergence.found; empty if nothing shows one.
 	Cause string `json:"cause,omitempty"`
+	// Undecided is why the agents do not repair it, as in that event.
+	Undecided string `json:"undecided,omitempty"`
 }
 
 // LeftTable is a table that is not compared.

@@ -447,6 +447,9 @@ components:
           type: string
         table:
           type: string
+        undecided:
+          description: "`undecided` is why the agents do not repair it, as in that event."
+          type: string
       required:
       - table
       - key

@@ -306,6 +306,9 @@ type Divergence struct {
 	// node's; conflict, if nodes applied concurrent writes in different orders; update_missing, if an UPDATE
 	// reached nodes that lacked the row. Empty if nothing shows one.
 	Cause string `json:"cause,omitempty"`
+	// Undecided is set if the agents repair rows, but nothing shows which version of this one is right:
+	// time_unknown, deletion_unknown or same_write. An operator settles it with healer verify --repair --prefer NODE --dry-run.
+	Undecided string `json:"undecided,omitempty"`
 }
 
 // RowVersion is a row on one node.

@@ -70,7 +70,8 @@ func conflictCases() []conflictCase {
 		{"del newer", "n3", time.Second, DeleteNewer, by(kept, applied, kept, applied), by("T", "", "T", "")},
 		{"del tie lost", "n0", 0, DeleteNewer, by("", "", "", ""), by("", "", "", "")},
 		{"del tie won", "n3", 0, DeleteNewer, by(kept, applied, kept, applied), by("T", "", "T", "")},
-		{"upd gone", "", 0, UpdateMissing, by(skipped, skipped, skipped, skipped), by("F", "F", "F", "F")},
+		{"upd earlier gone", "", -time.Second, UpdateMissing, by(skipped, skipped, skipped, skipped), by("F", "F", "", "")},
+		{"upd later gone", "", time.Second, UpdateMissing, by(skipped, skipped, skipped, skipped), by("", "F", "", "F")},
 		{"del gone", "", 0, DeleteMissing, by(skipped, skipped, skipped, skipped), by("", "", "", "")},
 	}
 }
@@ -99,7 +100,7 @@ func (l *lab) plantAll(cases []conflictCase, at time.Time) {
 	for _, c := range cases {
 		switch {
 		case strings.HasSuffix(c.row, "gone"):
-			l.plant("n3", "n3", at, `delete from t where id = '`+c.row+`'`)
+			l.plant("n3", "n3", at.Add(c.after), `delete from t where id = '`+c.row+`'`)
 		case strings.HasPrefix(c.row, "ins"):
 			l.plant("n3", c.author, at.Add(c.after), `insert into t values ('`+c.row+`', 'T')`)
 		default:

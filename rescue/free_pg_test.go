@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"time"
 
 	"healer/rescue/internal/db"
 	"healer/topology"
@@ -143,7 +142,7 @@ func TestRowsOfAFencedPeer(t *testing.T) {
 	l.must(err)
 
 	l.exec("n3", `delete from t where id = 5`)
-	l.plant("n3", "n1", time.Now(), `delete from t where id = 6`)
+	l.plant("n3", "n1", l.committedAt("n3", "6"), `delete from t where id = 6`)
 	taken := Taken("n3", RowSet{Table: topology.TableName{Schema: "public", Name: "t"}, KeyColumns: []string{"id"}, Keys: []Key{{"6"}}})
 
 	peers := l.peers()

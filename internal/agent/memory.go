@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 
 	"healer/detector"
@@ -185,16 +184,8 @@ func (m *memory) learnFailures(now map[string]map[uint32]int64) {
 	m.dirty = true
 }
 
-// replays reports whether a node has crashed since it was last marked for a comparison, and may get
-// transactions again. It gets none from a provider that it is fenced off from.
-func (m *memory) replays(n topology.NodeState) bool {
-	return slices.ContainsFunc(n.Subscriptions, func(sub topology.Subscription) bool {
-		_, fenced := n.FenceOf(sub.Provider)
-		return sub.Provider != "" && !fenced && m.crashed(n.Name, sub)
-	})
-}
-
-// crashed reports the same for what one subscription may have applied again.
+// crashed reports whether a node has crashed since it was last marked for a comparison, so that the
+// subscription may have applied transactions again.
 func (m *memory) crashed(node string, sub topology.Subscription) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -233,7 +233,7 @@ func (a *Agent) run(ctx context.Context, t planner.Trigger, p planner.Plan) {
 			return now
 		},
 		Policy: func() planner.Policy { return a.orders().Begun(p) }, DrainLimit: a.cfg.Recovery.DrainTimeout, SpillDir: a.spill,
-		Conflicts: rescue.Resolution(a.cfg.Recovery.Conflicts), DDL: a.cfg.Recovery.DDL == config.ApplyDDL, Replays: a.memory.replays,
+		Conflicts: rescue.Resolution(a.cfg.Recovery.Conflicts), DDL: a.cfg.Recovery.DDL == config.ApplyDDL,
 		Earlier: a.left.take(p), Log: log,
 	})
 	defer func() {

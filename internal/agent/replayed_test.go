@@ -8,8 +8,7 @@ import (
 	"healer/topology"
 )
 
-// A crash counts until the node was marked for it, also after a restart of the agent. What a node is
-// fenced off from sends nothing again.
+// A crash counts until the node was marked for it, also after a restart of the agent.
 func TestReplays(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "memory.json")
@@ -23,21 +22,16 @@ func TestReplays(t *testing.T) {
 	}
 	m := open()
 	n := topology.NodeState{Name: "n1", Subscriptions: []topology.Subscription{{Name: "a", Provider: "n2"}, {Name: "b", Provider: "n3", Replayed: 5}, {Name: "c", Replayed: 7}}}
-	if !m.replays(n) {
+	if !m.crashed("n1", n.Subscriptions[1]) {
 		t.Error("a crash is not seen")
-	}
-	fenced := n
-	fenced.Fences = []topology.Fence{{Origin: "n3"}}
-	if m.replays(fenced) {
-		t.Error("what n3 cannot send counts")
 	}
 	m.learnCrash("n1", n.Subscriptions[1])
 	m.save()
-	if m = open(); m.replays(n) {
+	if m = open(); m.crashed("n1", n.Subscriptions[1]) {
 		t.Error("a crash that was dealt with counts after a restart")
 	}
 	n.Subscriptions[1].Replayed = 6
-	if !m.replays(n) {
+	if !m.crashed("n1", n.Subscriptions[1]) {
 		t.Error("the next crash is not seen")
 	}
 }

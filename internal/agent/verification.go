@@ -113,7 +113,7 @@ const keyShown = 256
 
 func (a *Agent) reportDivergence(kind events.Kind, d verification.Difference) {
 	data := events.Divergence{
-		Table: d.Table.String(), Schema: d.Table.Schema, Name: d.Table.Name, Key: keyText(d.Row), Since: d.Since, Equal: d.Equal, Cause: d.Cause,
+		Table: d.Table.String(), Schema: d.Table.Schema, Name: d.Table.Name, Key: keyText(d.Row), Since: d.Since, Equal: d.Equal, Cause: d.Cause, Undecided: d.Undecided,
 		KeyColumns: slices.Clone(d.Columns), KeyValues: slices.Clone(d.Key), Versions: []events.RowVersion{},
 	}
 	for _, v := range d.Versions {
@@ -159,7 +159,7 @@ func (a *Agent) followDivergence(e events.Event) {
 		a.ledger.Unlearn(row, d.Equal)
 		return
 	}
-	found := verification.Difference{Row: row, Since: d.Since, Cause: d.Cause}
+	found := verification.Difference{Row: row, Since: d.Since, Cause: d.Cause, Undecided: d.Undecided}
 	for _, v := range d.Versions {
 		found.Versions = append(found.Versions, rescue.RowVersion{Node: v.Node, Present: !v.Missing, Author: v.Author, At: v.At})
 	}
@@ -195,7 +195,7 @@ func (a *Agent) verificationOf() *api.Verification {
 		if len(out.Rows) == listed {
 			continue
 		}
-		row := api.DifferingRow{Table: d.Table.String(), Key: keyText(d.Row), Since: d.Since, Cause: d.Cause}
+		row := api.DifferingRow{Table: d.Table.String(), Key: keyText(d.Row), Since: d.Since, Cause: d.Cause, Undecided: d.Undecided}
 		for _, v := range d.Versions {
 			if !v.Present {
 				row.MissingOn = append(row.MissingOn, v.Node)

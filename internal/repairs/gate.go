@@ -22,6 +22,8 @@ type Gate struct {
 	store   *saved.Store
 	// agent is nil in a command.
 	agent *Agent
+	// histories are those of continuous and scheduled repair.
+	histories histories
 
 	// mu makes a decision and its count one step.
 	mu      sync.Mutex

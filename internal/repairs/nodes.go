@@ -12,17 +12,17 @@ import (
 
 // Peer is a node whose rows are compared and repaired over conn.
 func (r *Repair) Peer(n topology.NodeState, conn *pgconn.PgConn) rescue.Peer {
-	return rescue.Peer{Node: n.Name, Conn: conn, Authors: n.Authors(), Gate: r.asGate()}
+	return rescue.Peer{Node: n.Name, Conn: conn, Authors: n.Authors(), Gate: r.asGate(), History: r.history(n)}
 }
 
 // Node is a node whose tables are compared and repaired.
 func (r *Repair) Node(n topology.NodeState, connect func(context.Context) (*pgconn.PgConn, error)) compare.Node {
-	return compare.Node{Name: n.Name, Connect: connect, Authors: n.Authors(), Gate: r.asGate()}
+	return compare.Node{Name: n.Name, Connect: connect, Authors: n.Authors(), Gate: r.asGate(), History: r.history(n)}
 }
 
 // Target is a node that gets the gap of a lost one, from which it reads with sub.
 func (r *Repair) Target(n topology.NodeState, lost string, sub topology.Subscription, conflicts rescue.Resolution) rescue.Target {
-	return rescue.Target{Node: n.Name, Origin: lost, OriginName: sub.Origin, Authors: n.Authors(), Conflicts: conflicts, Gate: r.asGate()}
+	return rescue.Target{Node: n.Name, Origin: lost, OriginName: sub.Origin, Authors: n.Authors(), Conflicts: conflicts, Gate: r.asGate(), History: r.history(n)}
 }
 
 // asGate is nil for a nil Repair, with which other packages test their own parts.

@@ -28,6 +28,7 @@ type Repair struct {
 	file      *saved.Writer
 	begun     atomic.Bool
 	announced sync.Once
+	histories histories
 }
 
 // Begin returns a Repair, which costs nothing until it writes and needs no end. Without a gate it is nil.

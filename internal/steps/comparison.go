@@ -127,9 +127,7 @@ func (r *Run) checkCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 }
 
 // applyCompare compares the rows that the marks ask for on the nodes that take part. When they are equal
-// it removes the marks for any of them. It considers what each of them may have deleted, not only the node:
-// else the comparison would restore rows that another had deleted. If it is killed, the marks
-// remain and it is repeated.
+// it removes the marks for any of them. If it is killed, the marks remain and it is repeated.
 func (r *Run) applyCompare(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 	nodes := append([]string{p.Node}, p.Survivors...)
 	obs, err := r.lookForProviders(ctx, p, nodes)
@@ -145,36 +143,6 @@ func (r *Run) applyCompare(ctx context.Context, p planner.Plan, s planner.Step) 
 		return executor.Result{}, err
 	}
 	specs, all := owed(nodes, obs, replicated)
-	pending := pendingComparisons(nodes, obs)
-	deleted, unknown, err := r.deletedByNode(ctx, pending, obs)
-	if err != nil {
-		return executor.Result{}, err
-	}
-	home, err := r.deletedByOrigin(ctx, pending, nodes, obs)
-	if err != nil {
-		return executor.Result{}, err
-	}
-	deleted = append(deleted, home...)
-	suspects, origins := []string{p.Node}, append(slices.Clone(nodes), absent(pending, nodes)...)
-	repeats, err := r.Engine.Repeats(ctx, p.Node)
-	if err != nil {
-		return executor.Result{}, err
-	}
-	if repeats { // it may have restored rows of any node that the others have deleted
-		suspects, origins = r.replaying(p.Node, nodes, pending, obs), obs.Names()
-	}
-	others := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(suspects, n) })
-	var witnesses []string
-	if repeats {
-		witnesses = others
-	}
-	for _, of := range origins {
-		all, err := r.deletedByAll(ctx, suspects, of, others, obs)
-		if err != nil {
-			return executor.Result{}, err
-		}
-		deleted = append(deleted, all...)
-	}
 	resolution, err := r.resolution(ctx, p)
 	if err != nil {
 		return executor.Result{}, err
@@ -182,9 +150,9 @@ func (r *Run) applyCompare(ctx context.Context, p planner.Plan, s planner.Step) 
 	var report compare.Report
 	for again := true; again; {
 		report, err = compare.Run(ctx, peers, specs, compare.Options{
-			Cluster: p.Cluster, Repair: true, Purposeful: true, Contested: resolution == rescue.Stop, Deleted: deleted,
+			Cluster: p.Cluster, Repair: true, Purposeful: true, Contested: resolution == rescue.Stop, Strict: true,
 			Barrier: r.unblockingBarrier(p, nodes, pairs),
-			Guard:   func(ctx context.Context) error { return r.checkCompared(ctx, nodes, witnesses) },
+			Guard:   func(ctx context.Context) error { return r.checkCompared(ctx, nodes) },
 		})
 		if err != nil {
 			return executor.Result{}, r.Wrap(p.Node, err)
@@ -198,7 +166,7 @@ func (r *Run) applyCompare(ctx context.Context, p planner.Plan, s planner.Step) 
 	}
 	res := executor.Result{
 		Evidence: fmt.Sprintf("%s: %d rows compared on %s, %d differed, %d repaired",
-			compared(specs, all), report.Rows, strings.Join(nodes, ", "), report.Differing, report.Repaired) + unknown,
+			compared(specs, all), report.Rows, strings.Join(nodes, ", "), report.Differing, report.Repaired),
 		Figures: map[string]int64{executor.FigureCompared: report.Rows, executor.FigureRepaired: report.Repaired},
 	}
 	if report.Result != compare.Equal {
@@ -229,20 +197,6 @@ func compared(specs []compare.Spec, all bool) string {
 		}
 	}
 	return strings.Join(names, ", ")
-}
-
-// pendingComparisons are the nodes that are to be compared because of a gap, and its origin, each
-// once.
-func pendingComparisons(nodes []string, obs topology.Observation) (out []topology.Owed) {
-	for _, n := range obs.Nodes {
-		for _, o := range n.Owed {
-			o = topology.Owed{Node: o.Node, Origin: o.Origin}
-			if slices.Contains(nodes, o.Node) && !slices.Contains(out, o) {
-				out = append(out, o)
-			}
-		}
-	}
-	return out
 }
 
 // mesh returns the nodes to compare, and the pairs of which one reads from the other.
@@ -304,17 +258,13 @@ func (r *Run) lookForProviders(ctx context.Context, p planner.Plan, nodes []stri
 	return obs, ctx.Err()
 }
 
-// checkCompared fails if the rows of the nodes cannot be compared any more. Witnesses are those whose rows show
-// what was deleted, unless they have crashed since.
-func (r *Run) checkCompared(ctx context.Context, nodes, witnesses []string) error {
+// checkCompared fails if the rows of the nodes cannot be compared any more.
+func (r *Run) checkCompared(ctx context.Context, nodes []string) error {
 	var now []topology.NodeState
 	for _, name := range nodes {
 		n, err := r.observe(ctx, name)
 		if err != nil {
 			return err
-		}
-		if slices.Contains(witnesses, name) && r.Replays(n) {
-			return topology.Faultf(topology.Transient, "crashed", "%s has crashed while rows were compared: what it lacks may not be deleted", name)
 		}
 		now = append(now, n)
 	}
@@ -327,6 +277,9 @@ func (r *Run) checkCompared(ctx context.Context, nodes, witnesses []string) erro
 // unequalRows is the error if a comparison with a returned node could not make all rows equal: the
 // marks stay.
 func unequalRows(p planner.Plan, report compare.Report) error {
+	if report.Undecided > 0 {
+		return report.UndecidedRows("--between " + strings.Join(report.Nodes, ","))
+	}
 	bad, class := differing(report)
 	return &topology.Fault{
 		Class: class, Code: "rows_differ", Node: p.Node,

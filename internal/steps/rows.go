@@ -162,7 +162,7 @@ func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *lane) (compa
 		return compare.Report{}, nil, err
 	}
 	report, err := r.Compare(ctx, peers, specs, compare.Options{
-		Cluster: p.Cluster, Repair: true, Contested: resolution == rescue.Stop, Deleted: known,
+		Cluster: p.Cluster, Repair: true, Contested: resolution == rescue.Stop, Deleted: known, Strict: r.Repair.Automatic(),
 		Repairing: r.markUnsent(p),
 		Barrier:   func(ctx context.Context) error { return r.Engine.Barrier(ctx, pairs) },
 	})
@@ -271,7 +271,10 @@ func rowsEvidence(p planner.Plan, l *lane, report compare.Report, deleted *rescu
 		"states in between, and the order and the bounds of its transactions, are lost",
 		l.Source, l.Target, from, l.To, report.Rows, report.Differing, report.Repaired, p.Node, written, gone)
 	if deleted == nil {
-		said += "; when the gap began is not known any more: rows that " + l.Source + " lacks were put back, although " + p.Node + " may have deleted them"
+		said += "; when the gap began is not known any more"
+	}
+	if report.Assumed > 0 {
+		said += fmt.Sprintf("; %d rows were repaired on an assumption, because no WAL shows what happened to them", report.Assumed)
 	}
 	return said
 }
@@ -279,6 +282,9 @@ func rowsEvidence(p planner.Plan, l *lane, report compare.Report, deleted *rescu
 // notEqual is the error if a comparison could not make all rows equal: nothing counts as carried,
 // and the fence and the mark stay.
 func notEqual(p planner.Plan, l *lane, report compare.Report) error {
+	if report.Undecided > 0 {
+		return report.UndecidedRows("--origin " + p.Node)
+	}
 	bad, class := differing(report)
 	return &topology.Fault{
 		Class: class, Code: "rows_differ", Node: l.Target,

@@ -62,7 +62,6 @@ type Engine interface {
 
 	Replicas(ctx context.Context, node, provider string) ([]engine.Replica, error)
 	LastCommit(ctx context.Context, node string, sub topology.Subscription) (time.Time, error)
-	Clock(ctx context.Context, node string) (time.Time, error)
 	Stamped(ctx context.Context, node string, sub topology.Subscription, since time.Time) (bool, error)
 }
 
@@ -95,9 +94,6 @@ type Options struct {
 	// DrainLimit bounds the wait for an apply worker to finish what it has
 	// received.
 	DrainLimit time.Duration
-	// Replays reports whether a node may have applied transactions again after a crash, and has no
-	// mark for that yet; nil if none may.
-	Replays func(topology.NodeState) bool
 	// Conflicts is how conflicts are resolved where the engine itself does nothing about them.
 	Conflicts rescue.Resolution
 	// DDL allows a run to repeat on a laggard the replicated DDL of the gap.
@@ -147,9 +143,6 @@ type Run struct {
 func New(o Options) *Run {
 	if o.Compare == nil {
 		o.Compare = compare.Run
-	}
-	if o.Replays == nil {
-		o.Replays = func(topology.NodeState) bool { return false }
 	}
 	return &Run{
 		Options: o, lanes: map[string]*lane{}, removed: slices.Clone(o.Earlier),

@@ -6,9 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"healer/config"
 	"healer/executor"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/repairs"
+	"healer/internal/repairs/permit"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -22,6 +25,7 @@ type lab struct {
 	mesh    *localpg.Mesh
 	engine  *engine.Engine
 	servers map[string]Server
+	repairs *repairs.Gate
 	must    func(error)
 	exec    func(node, sql string)
 }
@@ -51,6 +55,14 @@ func newLab(ctx context.Context, t *testing.T) lab {
 	}
 	l.engine = native.New(engine.Options{Cluster: "app", Servers: all, Log: slog.New(slog.DiscardHandler)})
 	t.Cleanup(l.engine.Close)
+	for _, n := range l.mesh.Names() {
+		l.must(l.engine.CreateHistory(ctx, n))
+		trail, err := l.engine.Trail(ctx, n)
+		l.must(err)
+		l.must(l.engine.MarkHistory(ctx, n, trail.Now))
+	}
+	l.repairs = repairs.ForCommand(&config.Config{Cluster: "app", Repairs: config.Repairs{Keep: time.Hour, MaxBytes: 1 << 20}}, l.engine, all)
+	l.repairs.Store().Dir = t.TempDir()
 	return l
 }
 
@@ -141,6 +153,7 @@ func (l lab) run(lost ...string) *Run {
 		Engine: l.engine, Servers: l.servers, Wrap: func(_ string, err error) error { return err },
 		Trigger: func() planner.Trigger { return planner.Trigger{Lost: lost} },
 		Log:     slog.New(slog.DiscardHandler),
+		Repair:  l.repairs.Begin(repairs.Purpose{Work: permit.Recovery}),
 	})
 }
 

@@ -45,3 +45,12 @@ func overtaken(v rescue.RowVersion, versions []rescue.RowVersion) bool {
 		return o.Present && o.Author == v.Node && o.At.After(v.At)
 	})
 }
+
+// undecided is the reason for which a row is not repaired, if there is no evidence. Agents that do not repair
+// do not look for any.
+func undecided(repairs bool, why rescue.Reason) string {
+	if !repairs || !why.Undecided() {
+		return ""
+	}
+	return string(why)
+}

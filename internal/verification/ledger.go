@@ -29,6 +29,8 @@ type Difference struct {
 	Since time.Time `json:"since"`
 	// Cause is the likely cause, if something shows one.
 	Cause string `json:"cause,omitempty"`
+	// Undecided is why agents that repair rows leave this one to an operator.
+	Undecided string `json:"undecided,omitempty"`
 	// Versions are the row on each node then; they are not kept over a restart.
 	Versions []rescue.RowVersion `json:"-"`
 	// Equal is when the row was equal again: it was read after that.
@@ -102,14 +104,14 @@ func (l *Ledger) Unlearn(r Row, at time.Time) {
 }
 
 // differs notes that a row was found to differ. It returns false if there is no room for it.
-func (l *Ledger) differs(row Row, versions []rescue.RowVersion, how rescue.Wrote) bool {
+func (l *Ledger) differs(row Row, versions []rescue.RowVersion, how rescue.Wrote, undecided string) bool {
 	l.mu.Lock()
 	now := time.Now().UTC()
 	d, known := l.rows[row.id()]
 	if !known {
 		d = Difference{Row: row, Since: now, Versions: versions, Cause: cause(how, versions)}
 	}
-	d.seen = now
+	d.seen, d.Undecided = now, undecided
 	full := !known && len(l.rows) >= mostDiffering
 	if full {
 		l.more[row.Table] = true

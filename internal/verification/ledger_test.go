@@ -29,8 +29,8 @@ func TestLedger(t *testing.T) {
 	}
 	earlier := time.Now().Add(-time.Minute)
 	l := NewLedger([]Difference{{Row: row("t", 1), Since: earlier}}, note("found "), note("equal "))
-	l.differs(row("t", 1), nil, rescue.Wrote{})
-	l.differs(row("t", 2), nil, rescue.Wrote{})
+	l.differs(row("t", 1), nil, rescue.Wrote{}, "")
+	l.differs(row("t", 2), nil, rescue.Wrote{}, "")
 	expect("found t2")
 	l.same(row("t", 1).id(), earlier) // an older reading
 	expect()
@@ -54,9 +54,9 @@ func TestEqualBeforeItDiffered(t *testing.T) {
 	var one, other *Ledger
 	one = NewLedger(nil, func(Difference) {}, func(d Difference) { other.Unlearn(d.Row, d.Equal) })
 	other = NewLedger(nil, func(d Difference) { one.Learn(d) }, func(Difference) {})
-	other.differs(row("t", 1), nil, rescue.Wrote{})
+	other.differs(row("t", 1), nil, rescue.Wrote{}, "")
 	read := time.Now()
-	other.differs(row("t", 1), nil, rescue.Wrote{})
+	other.differs(row("t", 1), nil, rescue.Wrote{}, "")
 	one.same(row("t", 1).id(), read)
 	if rows, _ := other.Rows(); len(rows) != 1 {
 		t.Error("a later difference was forgotten")
@@ -73,7 +73,7 @@ func TestLedgerOverflows(t *testing.T) {
 	quiet := func(Difference) {}
 	l := NewLedger(nil, quiet, quiet)
 	for i := range mostDiffering + 5 {
-		if room := l.differs(row("t", i), nil, rescue.Wrote{}); room != (i < mostDiffering) {
+		if room := l.differs(row("t", i), nil, rescue.Wrote{}, ""); room != (i < mostDiffering) {
 			t.Fatalf("row %d: room %v", i, room)
 		}
 	}

@@ -314,7 +314,7 @@ func (v *Verifier) compare(ctx context.Context, obs topology.Observation, on ses
 	}
 	set.Columns = spec.Columns
 	began := time.Now()
-	rows, err := on.compare(ctx, spec.Nodes, set, barrier, rescue.Policy{ReportOnly: true, Rounds: rounds, LockTimeout: lockLimit})
+	rows, err := on.compare(ctx, spec.Nodes, set, barrier, rescue.Policy{ReportOnly: true, Strict: true, Rounds: rounds, LockTimeout: lockLimit})
 	if err != nil {
 		return err
 	}
@@ -337,7 +337,7 @@ func (v *Verifier) compare(ctx context.Context, obs topology.Observation, on ses
 func (v *Verifier) repair(ctx context.Context, on sessions, nodes []string, set rescue.RowSet, found []rescue.Divergence, barrier rescue.Barrier) error {
 	set.Keys, set.Wrote = nil, nil
 	for _, d := range found {
-		if d.State == rescue.RowDiffers {
+		if d.State == rescue.RowDiffers && !d.Reason.Undecided() {
 			set.Keys = append(set.Keys, d.Key)
 		}
 	}
@@ -347,9 +347,8 @@ func (v *Verifier) repair(ctx context.Context, on sessions, nodes []string, set 
 	if err := v.o.Mesh.admit(ctx, v.replicated.specs[set.Table]); err != nil {
 		return err
 	}
-	set.Deleted = rescue.DeletedByAuthors(nodes)
 	began := time.Now()
-	rows, err := on.compare(ctx, nodes, set, barrier, rescue.Policy{Rounds: rounds, LockTimeout: lockLimit})
+	rows, err := on.compare(ctx, nodes, set, barrier, rescue.Policy{Strict: true, Rounds: rounds, LockTimeout: lockLimit})
 	if err != nil {
 		return err
 	}
@@ -405,7 +404,7 @@ func (v *Verifier) settle(set rescue.RowSet, found []rescue.Divergence, began ti
 		switch {
 		case !differs:
 			v.o.Ledger.same(row.id(), began)
-		case d.State != rescue.RowUnsettled && !v.o.Ledger.differs(row, d.Versions, how):
+		case d.State != rescue.RowUnsettled && !v.o.Ledger.differs(row, d.Versions, how, undecided(v.o.Repair, d.Reason)):
 			v.o.Owe(set.Table, ManyDiffer)
 		}
 	}

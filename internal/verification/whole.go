@@ -250,7 +250,7 @@ func (w *Whole) compare(ctx context.Context, name topology.TableName) error {
 		return err
 	}
 	report, err := w.o.Mesh.store().whole(ctx, obs.Nodes, r.specs[name], compare.Options{
-		Cluster: w.o.Cluster, Concurrency: 1, Pause: gentle, Purposeful: true, Barrier: w.o.Mesh.barrier(r.pairs),
+		Cluster: w.o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Purposeful: true, Barrier: w.o.Mesh.barrier(r.pairs),
 	})
 	if err != nil {
 		return err
@@ -290,7 +290,7 @@ func (w *Whole) repair(ctx context.Context, obs topology.Observation, r replicat
 	}
 	began := time.Now()
 	report, err := w.o.Mesh.store().whole(ctx, obs.Nodes, r.specs[name], compare.Options{
-		Cluster: w.o.Cluster, Concurrency: 1, Purposeful: true, Repair: true, Deleted: rescue.DeletedByAuthors(r.specs[name].Nodes), Barrier: w.o.Mesh.barrier(r.pairs),
+		Cluster: w.o.Cluster, Concurrency: 1, Purposeful: true, Repair: true, Strict: true, Barrier: w.o.Mesh.barrier(r.pairs),
 		Guard: func(ctx context.Context) error { return w.o.Mesh.confirm(ctx, name) },
 	})
 	if err != nil {
@@ -316,15 +316,7 @@ func (w *Whole) settle(name topology.TableName, t compare.Table, found []compare
 		if d.State == string(rescue.RowUnsettled) {
 			continue
 		}
-		var versions []rescue.RowVersion
-		for _, v := range d.Versions {
-			version := rescue.RowVersion{Node: v.Node, Present: v.Copies > 0, Digest: v.Digest, Author: v.Author}
-			if v.At != nil {
-				version.At = *v.At
-			}
-			versions = append(versions, version)
-		}
-		more = !w.o.Ledger.differs(row, versions, rescue.Wrote{}) || more
+		more = !w.o.Ledger.differs(row, d.RowVersions(), rescue.Wrote{}, undecided(w.o.Repair, d.Reason)) || more
 	}
 	w.o.Ledger.whole(name, began, differing, more)
 	return more

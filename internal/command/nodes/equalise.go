@@ -32,6 +32,7 @@ func (r *reunion) equalise(ctx context.Context, specs []compare.Spec, o compare.
 	progress, end := verify.Watch(r.out)
 	o.Cluster, o.Repair, o.Copies, o.Purposeful = r.cfg.Cluster, true, true, true
 	o.Progress, o.MaxDifferences, o.Rounds, o.Barrier = progress, listedRows, rounds, barrier
+	o.Strict, o.Prefer = r.repair.Automatic(), r.prefer
 	o.Replaced = &rescue.Keeper{Wants: r.clash, Keep: r.done.Replaced.keep}
 	report, err := compare.Run(ctx, nodes, specs, o)
 	end()
@@ -59,6 +60,11 @@ const listedRows = 10_000
 
 // judge returns an error unless the rows are equal.
 func (r *reunion) judge(report compare.Report, joined bool) error {
+	if report.Undecided > 0 {
+		fault := report.UndecidedRows("")
+		fault.Node, fault.Hint = r.o.node, "choose the node whose versions of these rows are right: healer node readmit "+r.o.node+" --prefer NODE --dry-run"
+		return fault
+	}
 	fault := &topology.Fault{Class: topology.Permanent, Code: "diverged", Node: r.o.node, Hint: "make them equal by hand on all nodes, and run the command again"}
 	for _, d := range report.Differences {
 		if d.State == string(rescue.RowDiffers) {
@@ -83,6 +89,9 @@ func (r *reunion) judge(report compare.Report, joined bool) error {
 // count adds what was repaired to the result.
 func (r *reunion) count(report compare.Report) {
 	for _, t := range report.Tables {
+		if t.Assumed > 0 {
+			r.note("%d rows of %s were repaired on an assumption, because no WAL shows what happened to them", t.Assumed, t.Table)
+		}
 		if t.Partial() {
 			r.note("of %s only the first %d differing rows are counted", t.Table, t.Listed)
 		}

@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -41,20 +42,21 @@ Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 	dryRun := cmd.Flags().Bool("dry-run", false, "show the evidence and what would be done, and change nothing")
 	catchUp := cmd.Flags().Duration("catch-up-limit", time.Hour, "how long replication may take to catch up")
 	replaced := cmd.Flags().String("replaced-rows", "replaced-rows.jsonl", "the `FILE` for versions of rows that were written on both sides and do not stand")
+	prefer := cmd.Flags().String("prefer", "", "where nothing shows which version of a row is right, take that of this `NODE`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *catchUp < time.Second {
 			return cli.Usage(cmd, errors.New("--catch-up-limit must be 1s at least"))
 		}
-		return c.readmit(cmd, args[0], readmitOptions{dryRun: *dryRun, yes: *yes, catchUp: *catchUp, replaced: *replaced})
+		return c.readmit(cmd, args[0], readmitOptions{dryRun: *dryRun, yes: *yes, catchUp: *catchUp, replaced: *replaced, prefer: *prefer})
 	}
 	return cmd
 }
 
 // readmitOptions are the flags.
 type readmitOptions struct {
-	dryRun, yes bool
-	catchUp     time.Duration
-	replaced    string
+	dryRun, yes      bool
+	catchUp          time.Duration
+	replaced, prefer string
 }
 
 func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) error {
@@ -64,6 +66,9 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 		return err
 	}
 	defer m.Close()
+	if _, known := m.cfg.Node(o.prefer); !known && o.prefer != "" {
+		return cli.Usage(cmd, fmt.Errorf("--prefer %s: the file has no such node, but %s", o.prefer, strings.Join(m.cfg.Names(), ", ")))
+	}
 	r, err := m.planReadmit(ctx, node, o.catchUp)
 	if err != nil {
 		return err
@@ -74,7 +79,7 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 	}
 	warning := "Nobody checks that afterwards."
 	if r.reunion != nil {
-		r.reunion.out, warning = cmd.ErrOrStderr(), "This cannot be taken back."
+		r.reunion.out, r.reunion.prefer, warning = cmd.ErrOrStderr(), o.prefer, "This cannot be taken back."
 	}
 	if !o.yes {
 		if err := cli.Confirm(cmd, node, warning, r.write); err != nil {

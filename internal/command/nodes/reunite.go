@@ -36,6 +36,8 @@ type reunion struct {
 	parting engine.Parting
 	// written is nil if the logs cannot be read: then all tables are compared again.
 	written *written
+	// prefer is the node whose rows stand where there is no evidence; it may be empty.
+	prefer string
 }
 
 // planReunion checks everything that can be checked before anything is changed.

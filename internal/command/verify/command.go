@@ -52,12 +52,14 @@ Compare whole tables of live nodes while they are being written. The servers has
 blocks of rows; only where the hashes differ are rows looked at, and only what still
 differs when replication has caught up is reported. It needs no agent.
 
-With --repair the last update wins, as in a recovery. A row that a node lacks is put back,
-because nothing shows whether it was deleted: --dry-run lists such rows. --conflicts stop
-lists rows that several nodes have written, and leaves them alone; it is the default with
-recovery.conflicts: stop. With --source one node's rows replace all others, later ones too,
-and what it lacks is deleted; on a terminal it shows that first, and asks. Every row that a
-repair replaces is saved: see "healer repairs".
+With --repair the last update or deletion wins, as far as the WAL that agents keep and the
+commit timestamps show which that is. A row that a node lacks for no known reason is put back,
+and counted as assumed. Other rows without evidence are undecided, and stay as they are.
+--prefer names the node whose version of both kinds stands. --conflicts stop lists rows that
+several nodes have written, and leaves them alone; it is the default with recovery.conflicts:
+stop. With --source one node's rows replace all others, later ones too, and what it lacks is
+deleted; on a terminal it shows that first, and asks. Every row that a repair replaces is
+saved: see "healer repairs".
 
 Exits 0 when everything was compared and is equal, or was made so, 1 when rows
 differ, 3 when something could not be compared.`),
@@ -75,6 +77,7 @@ differ, 3 when something could not be compared.`),
 	f.StringVar(&s.conflicts, "conflicts", "", "with --repair: `last_update_wins|stop`; default as the file's recovery.conflicts")
 	f.StringVar(&s.Source, "source", "", "with --repair: make all others as this `NODE` is")
 	f.BoolVar(&s.yes, "yes", false, "with --source: do not ask on a terminal")
+	f.StringVar(&s.Prefer, "prefer", "", "with --repair: where nothing shows which version of a row is right, take that of this `NODE`")
 	f.StringVarP(&s.output, "output", "o", s.output, "how to write the result: `table|json|html`")
 	f.StringVar(&s.report, "report", "", "write the result to `FILE` too: JSON or HTML if it ends in .json or .html")
 	f.BoolVarP(&s.quiet, "quiet", "q", false, "show no progress")
@@ -179,7 +182,20 @@ func (s *settings) check(c *config.Config) (nodes []string, patterns []pattern, 
 	case s.Pause < 0 || s.BlockTimeout < time.Millisecond || s.barrierTimeout <= 0:
 		return nil, nil, errors.New("--pause, --block-timeout and --barrier-timeout must be positive")
 	}
-	return nodes, patterns, nil
+	return nodes, patterns, s.checkPrefer(nodes)
+}
+
+func (s *settings) checkPrefer(nodes []string) error {
+	switch {
+	case s.Prefer == "":
+	case !s.repair:
+		return errors.New("--prefer goes with --repair: a comparison alone writes nothing")
+	case s.Source != "":
+		return errors.New("--source settles every row: leave --prefer out")
+	case !slices.Contains(nodes, s.Prefer):
+		return fmt.Errorf("--prefer %s is not compared: name one of %s", s.Prefer, strings.Join(nodes, ", "))
+	}
+	return nil
 }
 
 // stopsAtConflicts reports whether rows are left alone that several nodes have written. The other

@@ -88,6 +88,7 @@ func (d document) Loud() []string {
 		}
 		out = append(out, line)
 	}
+	out = append(out, d.withoutEvidence()...)
 	if d.Unsettled > 0 {
 		out = append(out, "UNSETTLED: "+count(d.Unsettled, "row was", "rows were")+" written faster than it could be compared; run it again")
 	}
@@ -98,6 +99,21 @@ func (d document) Loud() []string {
 	}
 	if len(d.Tables) == 0 && d.Error == "" {
 		out = append(out, "NOT COMPARED: nothing is replicated between the nodes")
+	}
+	return out
+}
+
+// withoutEvidence are the warnings about rows for which a repair has none.
+func (d document) withoutEvidence() (out []string) {
+	if !d.Repair && !d.DryRun {
+		return nil
+	}
+	if d.Assumed > 0 {
+		out = append(out, "ASSUMED: the repair of "+count(d.Assumed, "row rests", "rows rests")+" on an assumption, because no WAL shows what happened")
+	}
+	if d.Undecided > 0 {
+		out = append(out, "UNDECIDED: nothing shows which version is right of "+count(d.Undecided, "row", "rows")+
+			"; to take those of one node, run this again with --prefer NODE --dry-run, then without --dry-run")
 	}
 	return out
 }
@@ -149,6 +165,9 @@ func (d document) On(x compare.Difference, node string) string {
 			return count(v.Copies, "copy", "copies")
 		}
 		text := letters[v.Digest]
+		if v.Undated {
+			return text + ", time unknown"
+		}
 		if v.Author != "" {
 			text += " by " + v.Author
 		}
@@ -167,6 +186,9 @@ func (d document) Outcome(x compare.Difference) string {
 	if x.Winner == "" {
 		deed = "delete on " + to
 	}
+	if x.Reason.Assumed() {
+		deed += " (assumed)"
+	}
 	switch {
 	case x.Problem != "":
 		return "not repaired: " + x.Problem
@@ -174,6 +196,8 @@ func (d document) Outcome(x compare.Difference) string {
 		return "unsettled"
 	case x.State == "repaired":
 		return "repaired: " + deed
+	case x.Reason.Undecided():
+		return "differs, undecided: " + string(x.Reason)
 	case len(x.Losers) == 0:
 		return "no repair without a key"
 	case d.DryRun:

@@ -38,8 +38,15 @@ func (r Resolution) Decide(s Situation) Verdict { return s.orChosen(r.weigh) }
 
 // Settled reports whether the nodes' logs could add nothing to the decision, and need not be read.
 func (r Resolution) Settled(s Situation) bool {
-	d := r.onEvidence(s)
-	return s.Source != "" || !d.Reason.Undecided() && (d.Winner < 0 || !slices.ContainsFunc(s.Versions, absent))
+	undated := slices.ContainsFunc(s.Versions, func(v Version) bool { return v.Present && !v.Dated() })
+	switch d := r.onEvidence(s); {
+	case s.Source != "":
+		return true
+	case d.Reason.Undecided(), undated && r.OrDefault() != LastUpdateWins: // an older write may win
+		return false
+	default:
+		return d.Winner < 0 || !slices.ContainsFunc(s.Versions, absent)
+	}
 }
 
 // orChosen applies what the operator has said to a decision.

@@ -31,9 +31,21 @@ func (r Resolution) Meets(insert bool, change touch.Stamp, row Version) (Meeting
 		return Stops, ByPolicy
 	case !row.Comparable(change.At):
 		return Overwrites, TimeUnknown
-	case r.Wins(change, row.Write()), r == FirstUpdateWins && !insert:
+	case r.overwrites(insert, change, row):
 		return Overwrites, ByPolicy
 	default:
 		return Yields, ByPolicy
+	}
+}
+
+// overwrites applies the policy to a conflict. A row that is only known to be older yields.
+func (r Resolution) overwrites(insert bool, change touch.Stamp, row Version) bool {
+	switch {
+	case !row.Dated(), r == ApplyRemote, r == FirstUpdateWins && !insert:
+		return true
+	case r == KeepLocal:
+		return false
+	default:
+		return r.claimOf(0, change).beats(r.claimOf(0, row.Stamp))
 	}
 }

@@ -137,7 +137,8 @@ func (s *Suspect) leftToStream(d decide.Verdict) bool {
 	for i, r := range s.Table.On {
 		switch has := s.Dated[i]; {
 		case !r.Apart:
-		case has.Present && has.Stamp.Author == r.Node, !has.Present && !slices.Contains(s.Touch.Taken, r.Node) && !deleted:
+		case has.Present && has.Stamp.Author == r.Node,
+			!has.Present && !slices.Contains(s.Touch.Taken, r.Node) && (!deleted || d.By.Author == r.Node):
 			return true
 		}
 	}

@@ -60,7 +60,8 @@ func free(ctx context.Context, v *rows.Verifier, t *rows.Compared, failing []str
 			return err
 		}
 		batch, err := v.Examine(ctx, t, slices.DeleteFunc(batch, func(s *rows.Suspect) bool {
-			return decide.Equal(s.Versions) && s.Touch.LostClash == nil
+			// A row that was inserted again blocks also if it has the same contents.
+			return s.Touch.LostClash == nil && !slices.ContainsFunc(s.Versions, func(v decide.Version) bool { return v.Stamp != s.Versions[0].Stamp })
 		}))
 		if err != nil {
 			return err
