@@ -143,7 +143,7 @@ func (r Resolution) deletion(s Situation) (best claim, found bool) {
 		if !v.Present && s.Touch.Tombstone != nil {
 			consider(*s.Touch.Tombstone)
 		}
-		if v.Absence == Logged {
+		if v.Absence == Logged && !s.Touch.Beaten(v.Stamp) { // a change of the key that has lost deletes nothing
 			consider(v.Stamp)
 		}
 	}
