@@ -213,6 +213,22 @@ linters:
             - github.com/jackc/pglogrepl
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgproto3
+        rescue-gate:
+          list-mode: strict
+          files: ["${config-path}/rescue/internal/gate/*.go", "!$test"]
+          allow: [$gostd, healer/topology, healer/rescue/internal/touch$]
+        rescue-evidence:
+          list-mode: strict
+          files: ["${config-path}/rescue/internal/evidence/*.go", "!$test"]
+          allow:
+            - $gostd
+            - healer/topology
+            - healer/rescue/internal/touch$
+            - healer/rescue/internal/decide$
+            - healer/rescue/internal/db$
+            - healer/rescue/internal/wal$
+            - github.com/jackc/pgx/v5/pgconn
+        # Only these two write rows, and so only they know the gate and ask for evidence.
         rescue-apply-rows:
           list-mode: strict
           files: ["${config-path}/rescue/internal/apply/*.go", "${config-path}/rescue/internal/rows/*.go", "!$test"]
@@ -223,6 +239,8 @@ linters:
             - healer/rescue/internal/decide$
             - healer/rescue/internal/db$
             - healer/rescue/internal/wal$
+            - healer/rescue/internal/evidence$
+            - healer/rescue/internal/gate$
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgproto3
             - golang.org/x/sync

@@ -156,6 +156,8 @@ func TestEvidenceBetweenLiveNodes(t *testing.T) {
 	l.everywhere("t", "(2,0) (3,2)")
 
 	l.unsent("n3", `truncate t`)
+	l.decides("deletion_unknown", strict, "t", "2")
+	l.plant("n3", "n1", time.Now(), `truncate t`)
 	l.unsent("n2", `update t set v = 5 where id = 3`)
 	l.decides("logged_deletion conflict_policy", strict, "t", "2", "3")
 	l.everywhere("t", "(3,5)")

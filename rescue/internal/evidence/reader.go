@@ -72,8 +72,12 @@ func (r *reader) take(ctx context.Context, m wal.Message) error {
 		}
 		return err
 	case wal.MsgTruncate:
+		by := &change{at: r.tx.at, author: r.tx.author, deleted: true}
+		if r.authors[by.author] == "" {
+			by = nil // whoever empties a table on one node alone means to fill it again, not to empty all
+		}
 		for _, id := range m.RelIDs {
-			r.restart(r.table(id), &change{at: r.tx.at, author: r.tx.author, deleted: true})
+			r.restart(r.table(id), by)
 		}
 	case wal.MsgCommit, wal.MsgType, wal.MsgMessage:
 	}
