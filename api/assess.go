@@ -238,6 +238,7 @@ func assessProgress(s Status) (critical, degraded []string) {
 func assessSlots(s Status) (critical, degraded []string) {
 	for _, sl := range s.Slots {
 		switch {
+		case sl.Kind == topology.SlotHistory && !sl.AtRisk: // no recovery needs it, and its agent replaces a lost one
 		case sl.WALStatus == "lost" && sl.Kind == topology.SlotMesh:
 			critical = append(critical, fmt.Sprintf("%[1]s: slot %[2]s has lost its WAL: %[3]s gets nothing more of %[1]s until you take it back: healer node readmit %[3]s --dry-run", sl.Node, sl.Name, sl.For))
 		case sl.WALStatus == "lost":

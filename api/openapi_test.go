@@ -39,7 +39,7 @@ func enums() map[reflect.Type][]any {
 	return map[reflect.Type][]any{
 		reflect.TypeFor[api.State]():            {"healthy", "degraded", "critical", "unknown"},
 		reflect.TypeFor[topology.WorkerState](): {"none", "idle", "busy"},
-		reflect.TypeFor[topology.SlotKind]():    {"mesh", "recovery", "seed", "clone", "foreign"},
+		reflect.TypeFor[topology.SlotKind]():    {"mesh", "recovery", "seed", "clone", "history", "foreign"},
 		reflect.TypeFor[control.Kind]():         {"maintenance", "pause", "approval", "cancellation", "acknowledgement", "repair_approval"},
 	}
 }

@@ -118,6 +118,7 @@ type Config struct {
 	Recovery  Recovery
 	Keeper    Keeper
 	Slots     Slots
+	History   History
 	// Verification compares rows while nothing is lost.
 	Verification Verification
 	Repairs      Repairs
@@ -407,6 +408,7 @@ func Defaults() Config {
 		Repairs: Repairs{HoldAbovePercent: 25, Keep: 30 * 24 * time.Hour, MaxBytes: 1 << 30},
 		Keeper:  Keeper{Interval: 200 * time.Millisecond},
 		Slots:   Slots{WarnBytes: 1 << 30, ReleaseAfter: time.Hour},
+		History: History{Keep: time.Hour, MaxBytes: 256 << 20},
 	}
 }
 

@@ -43,6 +43,7 @@ func (r *reader) root(n ast.Node, c *Config, check DSNCheck) {
 				{name: "release_mesh_slots", read: yesNo(&c.Slots.ReleaseMeshSlots)},
 			})
 		}},
+		{name: "history", read: history(&c.History)},
 		{name: "verification", read: func(v value) {
 			v.mapping([]field{
 				{name: "mode", read: oneOf(&c.Verification.Mode, choice{word: string(VerifyOff)}, choice{word: string(VerifyContinuously)})},

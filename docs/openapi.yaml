@@ -1460,6 +1460,7 @@ components:
           - recovery
           - seed
           - clone
+          - history
           - foreign
         lag_bytes:
           description: "`lag_bytes` is how far `confirmed` is behind the end of `node`'s log: for a slot of the mesh, what `for` has not confirmed yet."

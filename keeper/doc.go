@@ -6,6 +6,8 @@
 // is kept for; so a copy of the slot decodes whatever that peer may lack. While a
 // node cannot be read, slots stay where they are: that costs disk space, never data.
 //
-// The decisions (History, Decide) are pure; Keeper runs them. It imports only
+// It also keeps the history slot, which trails the present by a Window.
+//
+// The decisions (History, Decide, Window) are pure; Keeper runs them. It imports only
 // topology; the caller supplies the Store.
 package keeper

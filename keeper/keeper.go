@@ -23,6 +23,7 @@ type Keeper struct {
 	onEvent  func(Event)
 	log      *slog.Logger
 	loops    []*slotLoop
+	trail    *trailLoop
 
 	stop context.CancelFunc
 	done sync.WaitGroup
@@ -70,6 +71,9 @@ func New(o Options) (*Keeper, error) {
 	for _, p := range slices.Sorted(slices.Values(o.Peers)) {
 		k.loops = append(k.loops, &slotLoop{k: k, peer: p, status: PeerStatus{Peer: p, Phase: Hold, Why: "not read yet"}})
 	}
+	if o.Trail != nil {
+		k.trail = &trailLoop{k: k, store: o.Trail, window: o.Window}
+	}
 	return k, nil
 }
 
@@ -80,6 +84,9 @@ func (k *Keeper) Start(ctx context.Context) {
 	k.done.Go(func() { k.loop(ctx, k.sample) })
 	for _, l := range k.loops {
 		k.done.Go(func() { k.loop(ctx, l.tick) })
+	}
+	if k.trail != nil {
+		k.done.Go(func() { k.loop(ctx, k.trail.tick) })
 	}
 }
 

@@ -101,6 +101,11 @@ func (l *slotLoop) act(ctx context.Context, a Action, slots []topology.Slot) err
 			return store.CreateSeed(ctx, l.peer)
 		})
 	case Promote:
+		// A node with its recovery slots counts as healthy, so its history begins first. A failure is logged, and
+		// must not keep the recovery slot from being made.
+		if _, kept := find(slots, topology.SlotHistory, ""); !kept && l.k.trail != nil {
+			_ = l.k.trail.check(ctx)
+		}
 		if err := bounded(ctx, limits.Create, "promote the slot", func(ctx context.Context) error {
 			return store.Promote(ctx, l.peer)
 		}); err != nil {

@@ -110,6 +110,9 @@ type Options struct {
 	Node  string
 	Peers []string
 	Store Store
+	// Trail keeps the history slot, Window behind the present; with nil that slot is left alone.
+	Trail  TrailStore
+	Window Window
 	// Interval is the pause between two ticks; default 200 ms. It is longer while the node
 	// writes nothing.
 	Interval time.Duration

@@ -174,7 +174,7 @@ func (r Reader) progress(ctx context.Context, conn *pgx.Conn, into *history.Serv
 // slots reads Healer's slots that are not the recovery slot of a configured peer.
 func (r Reader) slots(ctx context.Context, conn *pgx.Conn, into *history.Server) error {
 	database := conn.Config().Database
-	var kept []string
+	kept := []string{topology.HistorySlotName(database, into.Node)}
 	for _, n := range r.Nodes {
 		kept = append(kept, topology.RecoverySlotName(database, into.Node, n), topology.SeedSlotName(database, into.Node, n),
 			topology.MeshSlotName(database, into.Node, n))
@@ -193,6 +193,9 @@ func (r Reader) slots(ctx context.Context, conn *pgx.Conn, into *history.Server)
 func (r Reader) marks(ctx context.Context, conn *pgx.Conn, into *history.Server) error {
 	all, err := column(ctx, conn, `select roname::text from pg_replication_origin where starts_with(roname, 'healer:') order by 1`)
 	for _, name := range all {
+		if node, _, ok := mark.ParseHistory(conn.Config().Database, name); ok && node == into.Node {
+			continue
+		}
 		if f, ok := mark.ParseFence(conn.Config().Database, name); ok {
 			into.Left.Fences = append(into.Left.Fences, f.Fence.Origin)
 		} else if _, _, equal := mark.ParseEqual(conn.Config().Database, name); !equal && !strings.HasPrefix(name, mark.Repair("")) {

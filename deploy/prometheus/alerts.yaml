@@ -79,10 +79,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A {{ $labels.kind }} slot on {{ $labels.node }} holds back much WAL for {{ $labels.for }}"
+          summary: "A {{ $labels.kind }} slot on {{ $labels.node }} holds back much WAL{{ with $labels.for }} for {{ . }}{{ end }}"
           description: "See `slots.warn_bytes` and `slots.max_bytes` in docs/configuration.md."
       - alert: HealerSlotLost
-        expr: max by (cluster, node, for, kind) (healer_slot_wal_status{status=~"lost|unreserved"}) == 1
+        expr: max by (cluster, node, for, kind) (healer_slot_wal_status{status=~"lost|unreserved", kind!="history"}) == 1
         labels: {severity: critical}
         annotations:
           summary: "A {{ $labels.kind }} slot on {{ $labels.node }} loses its WAL for {{ $labels.for }}"

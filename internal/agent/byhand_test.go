@@ -59,7 +59,7 @@ func TestRecoveryByHandBesideAgents(t *testing.T) {
 	t.Log(out.String())
 	c.eventually("nothing but the fences is left", func() error {
 		for _, n := range []string{"n2", "n3"} {
-			if left := value[int64](c, n, `SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'healer%')
+			if left := value[int64](c, n, `SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'healer%' AND slot_name !~ '_history_')
 				+ (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%')
 				+ (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory')`); left != 0 {
 				return fmt.Errorf("%d clones, gap marks or locks on %s", left, n)

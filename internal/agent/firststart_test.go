@@ -38,7 +38,7 @@ func TestFirstStartWhileANodeIsDown(t *testing.T) {
 		return nil
 	})
 	for _, n := range []string{"n2", "n3"} {
-		if marks := value[int64](c, n, `SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:%'`); marks != 0 {
+		if marks := value[int64](c, n, `SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:%' AND roname !~ ':history:'`); marks != 0 {
 			t.Errorf("%s has %d marks", n, marks)
 		}
 	}

@@ -32,14 +32,14 @@ func TestSlotsOfALostNodeAreReleased(t *testing.T) {
 		}
 		return got
 	}
-	want := "of_somebody spock_app_recovery_n2_n3 sub_n3_from_n2"
+	want := "healer_app_history_n2_h of_somebody spock_app_recovery_n2_n3 sub_n3_from_n2"
 	c.eventually("n2 has given up the slots for n1 and no other", func() error {
 		if got := strings.Join(left("n2"), " "); got != want {
 			return fmt.Errorf("slots %s, want %s", got, want)
 		}
 		return nil
 	})
-	if got := left("n3"); len(got) != 4 {
+	if got := left("n3"); len(got) != 5 {
 		t.Errorf("n3, which holds back little, has slots %v", got)
 	}
 	c.mu.Lock()

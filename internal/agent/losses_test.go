@@ -116,7 +116,7 @@ func TestTwoNodesLostAtOnce(t *testing.T) {
 			if got := value[int64](c, n, `SELECT count(*) FROM entry`); got != 62 {
 				return fmt.Errorf("%s has %d of 62 entries", n, got)
 			}
-			if left := value[int64](c, n, `SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'healer%')
+			if left := value[int64](c, n, `SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'healer%' AND slot_name !~ '_history_')
 				+ (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%')`); left != 0 {
 				return fmt.Errorf("%d clones and gap marks on %s", left, n)
 			}

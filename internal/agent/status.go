@@ -19,7 +19,7 @@ func (a *Agent) Status(ctx context.Context) api.Status {
 	s := api.Status{
 		Cluster: a.cfg.Cluster, Agent: a.node, Mode: string(a.cfg.Mode), Version: a.version, At: at,
 		Control: a.control.Active(time.Now()), Current: current, Last: last, Refusals: refusals,
-		Slots: slotsOf(obs, a.cfg.Slots.WarnBytes), Progress: progressOf(obs, a.lags),
+		Slots: slotsOf(obs, a.cfg.Slots.WarnBytes, a.cfg.History.MaxBytes), Progress: progressOf(obs, a.lags),
 		Feeds: feedsOf(obs), HeldRepairs: a.repairs.Held(),
 	}
 	s.Control = slices.DeleteFunc(s.Control, func(e control.Entry) bool { return e.Kind == control.RepairHold }) // no operator's order
@@ -30,6 +30,7 @@ func (a *Agent) Status(ctx context.Context) api.Status {
 	for _, v := range verdicts {
 		state, _ := obs.Node(v.Node)
 		state.Findings = slices.Concat(state.Findings, replaced(w, v.Node), a.broken.findings(state, obs, w.Alive, w.Now))
+		state.Findings = slices.DeleteFunc(state.Findings, a.cfg.History.Waives)
 		n := nodeOf(v, state, slices.Contains(agents, v.Node))
 		n.Uncompared = uncompared(v.Node, obs)
 		n.Unsent, n.AgentVersion = unsent[v.Node], builds[v.Node]
@@ -137,7 +138,8 @@ func feedsOf(obs topology.Observation) []api.Feed {
 	return rows
 }
 
-func slotsOf(obs topology.Observation, warn int64) []api.Slot {
+// slotsOf lists the slots. A history slot is not at risk within its window.
+func slotsOf(obs topology.Observation, warn, window int64) []api.Slot {
 	rows := []api.Slot{}
 	for _, n := range obs.Nodes {
 		for _, s := range n.Slots {
@@ -146,8 +148,9 @@ func slotsOf(obs topology.Observation, warn int64) []api.Slot {
 			}
 			rows = append(rows, api.Slot{
 				Node: n.Name, For: s.To, Name: s.Name, Kind: s.Kind, Confirmed: s.Confirmed,
-				RetainedBytes: s.RetainedBytes, WALStatus: s.WALStatus, AtRisk: s.RetainedBytes >= warn,
-				Lag: uint64(max(n.Flushed, s.Confirmed) - s.Confirmed),
+				RetainedBytes: s.RetainedBytes, WALStatus: s.WALStatus,
+				AtRisk: s.RetainedBytes >= warn && (s.Kind != topology.SlotHistory || s.RetainedBytes > window),
+				Lag:    uint64(max(n.Flushed, s.Confirmed) - s.Confirmed),
 			})
 		}
 	}

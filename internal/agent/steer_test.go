@@ -122,7 +122,7 @@ func (c *cluster) leftovers(fences int64, survivors ...string) {
 	c.eventually("nothing of the recovery is left", func() error {
 		for _, n := range survivors {
 			left := value[string](c, n, `SELECT coalesce(string_agg(what, ', '), '') FROM (
-				SELECT 'slot ' || slot_name FROM pg_replication_slots WHERE slot_name LIKE 'healer%'
+				SELECT 'slot ' || slot_name FROM pg_replication_slots WHERE slot_name LIKE 'healer%' AND slot_name !~ '_history_'
 				UNION ALL SELECT 'mark ' || roname FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%'
 				UNION ALL SELECT 'lock' FROM pg_locks WHERE locktype = 'advisory') x (what)`)
 			got := value[int64](c, n, `SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:fence:%'`)

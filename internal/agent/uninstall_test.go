@@ -100,7 +100,7 @@ func TestUninstall(t *testing.T) {
 			t.Errorf("forced, it reads from a node that is not there: %+v", r)
 		}
 	}
-	if byHand != 2 || len(forced.Removed) != 7 { // four slots, a publication, two marks
+	if byHand != 2 || len(forced.Removed) != 11 { // six slots, a publication, four marks
 		t.Errorf("forced: %+v", forced)
 	}
 	if err := c.mesh.Heal(); err != nil {

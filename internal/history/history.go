@@ -20,7 +20,7 @@ import (
 // Engine is what is needed of an *engine.Engine.
 type Engine interface {
 	Flush(ctx context.Context, node string) (topology.LSN, error)
-	Trail(ctx context.Context, node string) (engine.Trail, error)
+	Trail(ctx context.Context, node string) (topology.Trail, error)
 	Coverage(ctx context.Context, node, slot string, from topology.LSN) (engine.Coverage, error)
 	Written(ctx context.Context, node string, publications []string) (engine.Format, error)
 }
@@ -77,7 +77,7 @@ type start struct {
 }
 
 // starts returns where to begin, the best first. The later ones are for publications that are younger.
-func starts(t engine.Trail, from topology.LSN) []start {
+func starts(t topology.Trail, from topology.LSN) []start {
 	if from > t.Now.LSN {
 		from = 0 // of a log that the node has lost
 	}
@@ -131,7 +131,7 @@ func (r reader) stayed(ctx context.Context, s start) error {
 	return err
 }
 
-func (r reader) stream(ctx context.Context, t engine.Trail, s start) (rescue.Log, error) {
+func (r reader) stream(ctx context.Context, t topology.Trail, s start) (rescue.Log, error) {
 	c, err := r.engine.Coverage(ctx, r.node, s.slot, s.at)
 	if err != nil {
 		return rescue.Log{}, err
@@ -158,7 +158,7 @@ func (r reader) stream(ctx context.Context, t engine.Trail, s start) (rescue.Log
 }
 
 // since returns Log.Since for a log that begins at from.
-func since(t engine.Trail, from topology.LSN, c engine.Coverage) func(topology.TableName) time.Time {
+func since(t topology.Trail, from topology.LSN, c engine.Coverage) func(topology.TableName) time.Time {
 	begins := t.Now.At
 	if from <= t.Marked.LSN {
 		begins = t.Marked.At

@@ -15,10 +15,11 @@ type catalog struct {
 	Slots         []topology.Slot `json:"slots"`
 	Marks         []string        `json:"marks"`
 	// Made has the transaction that created each mark.
-	Made        map[string]uint32 `json:"made"`
-	SlotsUsed   int               `json:"slots_used"`
-	SendersUsed int               `json:"senders_used"`
-	OriginsUsed int               `json:"origins_used"`
+	Made         map[string]uint32 `json:"made"`
+	SlotsUsed    int               `json:"slots_used"`
+	SlotsLasting int               `json:"slots_lasting"`
+	SendersUsed  int               `json:"senders_used"`
+	OriginsUsed  int               `json:"origins_used"`
 }
 
 // Subscription is a subscription in the catalogs of its node, with its workers.
@@ -132,6 +133,7 @@ func (t nodeDialect) catalogSQL() string {
 	'slots', ` + postgres.SlotsJSON + `,
 	'marks', ` + postgres.MarksJSON + `,
 	'made', ` + postgres.MadeJSON + `,
+	'slots_lasting', ` + lastingSlots + `,
 	'slots_used', (SELECT count(*) FROM pg_replication_slots),
 	'senders_used', (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'walsender'),
 	'origins_used', ` + origins + `)`

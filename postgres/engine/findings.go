@@ -23,7 +23,7 @@ func settingNames() []string {
 // findings returns the prerequisites that the server does not meet. Those that would make
 // a recovery impossible or wrong are Blocking.
 func findings(d Dialect, b base, c catalog, n topology.NodeState, peers int) []topology.Finding {
-	out := slices.Concat(settings(b), privileges(b), room(b, c, n, peers), subscriptionFindings(d, c, n))
+	out := slices.Concat(settings(b), privileges(b), room(b, c, n, peers), historyRoom(b, c, n, peers), subscriptionFindings(d, c, n))
 	if b.InRecovery {
 		out = append(out, topology.Finding{
 			Code: "in_recovery", Blocking: true, Detail: "the server is a standby",

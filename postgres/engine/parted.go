@@ -66,10 +66,11 @@ const lacksSQL = `WITH mine AS MATERIALIZED (
 // wroteSQL selects a node's first own commit that is not among the times, of those after the last
 // that is. Later is what has a greater id or a later time: a transaction may end long after others
 // that began after it, and a clock may be behind. What is committed at once may have its times in
-// another order, so the second before counts as well.
+// another order, so the second before counts as well. The transaction of the history mark has written no row.
 const wroteSQL = `WITH mine AS MATERIALIZED (
 		SELECT x, (extract(epoch FROM c.timestamp) * 1000000)::bigint AS at` + stamps + ` AND c.roident = 0
 		AND (extract(epoch FROM c.timestamp) * 1000000)::bigint >= $2
+		AND x % 4294967296 NOT IN (SELECT xmin::text::bigint FROM pg_replication_origin WHERE roname LIKE 'healer:history:%')
 	), sent AS MATERIALIZED (
 		SELECT DISTINCT t.at FROM unnest($1::bigint[]) AS t(at)
 	), last AS (

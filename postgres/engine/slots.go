@@ -133,7 +133,7 @@ func (e *Engine) CloneSlot(ctx context.Context, node, src, dst string) error {
 	return err
 }
 
-// AdvanceSlot moves a recovery slot, seed or clone forward to lsn and returns its
+// AdvanceSlot moves a recovery or history slot, seed or clone forward to lsn and returns its
 // position. It never moves a slot backwards, nor a slot of the mesh.
 func (e *Engine) AdvanceSlot(ctx context.Context, node, name string, lsn topology.LSN) (topology.LSN, error) {
 	s, err := e.server(node)
@@ -146,7 +146,7 @@ func (e *Engine) AdvanceSlot(ctx context.Context, node, name string, lsn topolog
 	return s.AdvanceSlot(ctx, name, lsn)
 }
 
-// DropSlot drops a recovery slot, seed or clone; a missing one is no error. A session of
+// DropSlot drops a recovery or history slot, seed or clone; a missing one is no error. A session of
 // Healer's that still streams a clone is ended. It refuses slots with other names
 // ("not_ours").
 func (e *Engine) DropSlot(ctx context.Context, node, name string) error {

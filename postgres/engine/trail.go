@@ -5,28 +5,16 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
 )
 
-// Trail is what a node keeps of its log.
-type Trail struct {
-	// Slots are all of the database. Readable are those of Healer's through a copy of which the log can be
-	// read, the one that reaches back furthest first.
-	Slots, Readable []topology.Slot
-	// Marked is what the history mark says, zero without one. Now is the present, which no slot has passed.
-	Marked, Now topology.Milestone
-	// KeepBytes is max_slot_wal_keep_size, negative if there is no limit.
-	KeepBytes int64
-	// Room is set if the history slot and a reader of it take no slot that a recovery may need.
-	Room bool
-}
-
 // The arguments are evaluated in their order, which makes a milestone of the last two.
 const trailSQL = `SELECT jsonb_build_object('slots', ` + postgres.SlotsJSON + `, 'marks', ` + postgres.MarksJSON + `,
-	'keep', pg_size_bytes(current_setting('max_slot_wal_keep_size')),
+	'started', ` + started + `, 'keep', pg_size_bytes(current_setting('max_slot_wal_keep_size')),
 	'free', current_setting('max_replication_slots')::int - ` + lastingSlots + `,
 	'flushed', pg_current_wal_flush_lsn(), 'at', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)`
 
@@ -34,24 +22,24 @@ const trailSQL = `SELECT jsonb_build_object('slots', ` + postgres.SlotsJSON + `,
 const lastingSlots = `(SELECT count(*) FROM pg_replication_slots WHERE NOT temporary)`
 
 // Trail reads what the node keeps of its log. It fails on a standby.
-func (e *Engine) Trail(ctx context.Context, node string) (Trail, error) {
+func (e *Engine) Trail(ctx context.Context, node string) (topology.Trail, error) {
 	s, d, err := e.at(ctx, node)
 	if err != nil {
-		return Trail{}, err
+		return topology.Trail{}, err
 	}
 	var got struct {
-		Slots    []topology.Slot
-		Marks    []string
-		Flushed  topology.LSN
-		Keep, At int64
-		Free     int
+		Slots             []topology.Slot
+		Marks             []string
+		Flushed           topology.LSN
+		Started, Keep, At int64
+		Free              int
 	}
 	if err := s.JSON(ctx, &got, trailSQL); err != nil {
-		return Trail{}, err
+		return topology.Trail{}, err
 	}
 	e.classify(node, got.Slots)
-	t := Trail{
-		Slots: got.Slots, Readable: readable(got.Slots, d.plugin()), KeepBytes: got.Keep,
+	t := topology.Trail{
+		Slots: got.Slots, Readable: readable(got.Slots, d.plugin()), KeepBytes: got.Keep, StartedAt: got.Started,
 		Now: topology.Milestone{LSN: got.Flushed, At: moment(got.At)}, Room: got.Free >= slotsWithHistory(got.Slots, len(e.names)-1),
 	}
 	for _, name := range got.Marks {
@@ -84,6 +72,28 @@ func slotsWithHistory(slots []topology.Slot, peers int) int {
 		}
 	}
 	return need
+}
+
+// historyRoom returns the findings of a server that cannot keep or read its history beside a recovery.
+func historyRoom(b base, c catalog, n topology.NodeState, peers int) (out []topology.Finding) {
+	want := func(setting string, need int, otherwise string) {
+		if limit, err := strconv.Atoi(b.Settings[setting]); err == nil && limit < need {
+			out = append(out, topology.Finding{
+				Code:   topology.FindingHistoryRoom,
+				Detail: fmt.Sprintf("%s is %d, so %s, and repairs may leave rows undecided", setting, limit, otherwise),
+				Remedy: fmt.Sprintf("ALTER SYSTEM SET %s = '%d' (a restart is needed to change it)", setting, need),
+			})
+		}
+	}
+	want("max_replication_slots", c.SlotsLasting+slotsWithHistory(n.Slots, peers), "no history slot is kept")
+	senders := c.SendersUsed + peers + 1
+	for _, s := range n.Slots {
+		if s.Kind == topology.SlotClone && s.Active {
+			senders--
+		}
+	}
+	want("max_wal_senders", senders, "the history may not be readable during a recovery")
+	return out
 }
 
 // CreateHistory makes the node's history slot, unless it exists, as a copy of the newest of Healer's other slots.

@@ -38,7 +38,7 @@ func TestFindingsOfSettings(t *testing.T) {
 	}
 	e := engineFor(t, dsns, nil)
 	n := observed(t, e, "n1")
-	want := []string{"wal_level", "track_commit_timestamp", "max_slot_wal_keep_size", "free_slots", "free_wal_senders", "free_origins"}
+	want := []string{"wal_level", "track_commit_timestamp", "max_slot_wal_keep_size", "free_slots", "free_wal_senders", "free_origins", "history_room", "history_room"}
 	if major >= 18 {
 		want = append(want, "idle_replication_slot_timeout")
 	}

@@ -82,7 +82,7 @@ export function drawSlots(s) {
     const all = [...s.slots].sort((a, b) => rank(b) - rank(a) || b.retained_bytes - a.retained_bytes || (a.node + a.name).localeCompare(b.node + b.name));
     if (all.length === 0) return el('p', { class: 'faint' }, 'There are no slots yet.');
     return table('Slots', ['slot', { text: 'holds back', num: true }, 'while open', { text: 'behind', num: true }, 'WAL'], all.map((x) => el('tr', { title: `${x.name}, confirmed up to ${x.confirmed}` },
-      el('th', { scope: 'row' }, `${x.node} for ${x.for} `, el('span', { class: 'kind' }, x.kind)),
+      el('th', { scope: 'row' }, x.for ? `${x.node} for ${x.for} ` : `${x.node} `, el('span', { class: 'kind' }, x.kind)),
       el('td', { class: 'num' + (x.at_risk ? ' gap' : '') }, bytes(x.retained_bytes)), el('td', {}, spark(history.get(x.node + ' ' + x.name) || [[0, x.retained_bytes]])),
       el('td', { class: 'num' }, bytes(x.lag_bytes)),
       el('td', {}, x.wal_status === 'reserved' ? 'kept' : tag(x.wal_status, x.wal_status === 'extended' ? 'plain' : 'bad')))));

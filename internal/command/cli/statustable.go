@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -180,7 +181,7 @@ func (p *page) slots(s api.Status) {
 		}
 		rows = append(rows, []cell{
 			{text: sl.Node},
-			{text: sl.For},
+			{text: cmp.Or(sl.For, "-")},
 			{text: string(sl.Kind)},
 			{text: sl.Confirmed.String()},
 			{bytes(uint64(max(sl.RetainedBytes, 0))), t},

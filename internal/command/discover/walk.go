@@ -232,7 +232,6 @@ func (w *walk) alone(start *node) error {
 
 // strangers notes slots whose reader is not in the file, and missing links.
 func (w *walk) strangers(nodes []*node) {
-	const ours = "spock_" // prefix of Healer's slots: topology.RecoverySlotName
 	for _, n := range nodes {
 		fed := map[string]bool{}
 		for _, other := range nodes {
@@ -247,11 +246,16 @@ func (w *walk) strangers(nodes []*node) {
 			}
 		}
 		for _, s := range n.Slots {
-			if !fed[s.Name] && !strings.HasPrefix(s.Name, ours) {
+			if !fed[s.Name] && !s.ours() {
 				w.note("slot %s on %s feeds no node of the file%s", s.Name, n.where(), s.reader())
 			}
 		}
 	}
+}
+
+// ours reports whether the name is like topology.RecoverySlotName or topology.HistorySlotName.
+func (s slot) ours() bool {
+	return strings.HasPrefix(s.Name, "spock_") || strings.HasPrefix(s.Name, "healer_") && strings.HasSuffix(s.Name, "_h")
 }
 
 func (s slot) reader() string {

@@ -104,9 +104,12 @@ func versions(_ reading, n topology.NodeState) []problem {
 }
 
 // prerequisites are the findings that agents report too.
-func prerequisites(_ reading, n topology.NodeState) []problem {
+func prerequisites(r reading, n topology.NodeState) []problem {
 	var out []problem
 	for _, f := range n.Findings {
+		if r.history.Waives(f) {
+			continue
+		}
 		s := warning
 		if f.Blocking {
 			s = blocking

@@ -28,6 +28,7 @@ type reading struct {
 	noWitness bool
 	// failsOver is true if the file says what to do when a node fails over to a standby.
 	failsOver bool
+	history   config.History
 	extras    map[string]extra
 	// members are all agents in the file; agents has the status of those that answer, by name.
 	members []config.Witness
@@ -98,6 +99,7 @@ func read(ctx context.Context, c *config.Config, r *reach.Cluster) reading {
 	out.members, out.agents = c.Members(), agentsOf(ctx, c)
 	out.noWitness = len(c.Nodes) == 2 && len(c.Witnesses) == 0
 	out.failsOver = c.Recovery.Readmit == config.ReadmitByAgents
+	out.history = c.History
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, n := range out.obs.Nodes {

@@ -140,7 +140,7 @@ func (m *mesh) find(ctx context.Context, d done, when time.Time) (done, error) {
 // ours refuses a slot that is not Healer's, and a recovery slot whose name was not repeated.
 func ours(node string, s topology.Slot, again, verb string) error {
 	switch s.Kind {
-	case topology.SlotClone, topology.SlotSeed:
+	case topology.SlotClone, topology.SlotSeed, topology.SlotHistory:
 		return nil
 	case topology.SlotRecovery:
 		if again == s.Name {

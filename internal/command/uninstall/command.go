@@ -38,8 +38,8 @@ func Command(check config.DSNCheck) *cobra.Command {
 		Use:   "uninstall --config FILE",
 		Short: "Remove what Healer has made on the servers",
 		Long: strings.TrimSpace(`
-Remove from every server what Healer has made there, and nothing else: its recovery
-slots and their clones, its publications, its marks and origins. Subscriptions that
+Remove from every server what Healer has made there, and nothing else: its recovery,
+clone and history slots, its publications, its marks and origins. Subscriptions that
 Healer disabled are enabled again, after the checks with which agents take a node back.
 Replication goes on. Slots and subscriptions that "healer node rebuild" made belong to the
 mesh and stay.

@@ -140,7 +140,7 @@ func (m *mesh) things(ctx context.Context, n topology.NodeState) (found, left []
 	}
 	for _, s := range n.Slots {
 		switch s.Kind {
-		case topology.SlotRecovery, topology.SlotSeed, topology.SlotClone:
+		case topology.SlotRecovery, topology.SlotSeed, topology.SlotClone, topology.SlotHistory:
 			found = append(found, thing{Node: n.Name, Kind: kindSlot, Name: s.Name})
 		case topology.SlotMesh:
 			if s.Name == topology.MeshSlotName(n.Database, n.Name, s.To) {

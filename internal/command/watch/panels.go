@@ -214,7 +214,7 @@ func (m *model) slotLines(width int) []string {
 			tone = c.Warn
 		}
 		retained := max(0, s.RetainedBytes)
-		lines = append(lines, draw.Fit(draw.Line(s.Node+" → "+s.For), names)+draw.Fit(draw.Line(string(s.Kind)), 10)+
+		lines = append(lines, draw.Fit(draw.Line(strings.TrimSuffix(s.Node+" → "+s.For, " → ")), names)+draw.Fit(draw.Line(string(s.Kind)), 10)+
 			draw.Paint(tone, fmt.Sprintf("%9s  %-11s", size(uint64(retained)), draw.Line(s.WALStatus)))+
 			draw.Paint(tone, strings.Repeat("━", int(int64(bar)*retained/most))))
 	}

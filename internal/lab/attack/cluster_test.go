@@ -218,7 +218,7 @@ func (c *cluster) count(node, sql string) error {
 }
 
 // leftovers counts what a finished recovery has removed, whether the node is back or not.
-const leftovers = `select (select count(*) from pg_replication_slots where slot_name like 'healer%')
+const leftovers = `select (select count(*) from pg_replication_slots where slot_name like 'healer%' and slot_name !~ '_history_')
 	+ (select count(*) from pg_replication_origin where roname like 'healer:gap:%')
 	+ (select count(*) from pg_locks where locktype = 'advisory')`
 

@@ -1,0 +1,143 @@
+package keeper
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"healer/topology"
+)
+
+// TrailStore is what the keeper needs, beside Store, to keep the history slot.
+type TrailStore interface {
+	// Trail reads the keeping node.
+	Trail(ctx context.Context) (topology.Trail, error)
+	// Troubled reports whether a node is lost, or its recovery or return unfinished. It asks no server.
+	Troubled() bool
+	// CreateHistory makes the slot from one of Trail.Readable; DropHistory drops it.
+	CreateHistory(ctx context.Context) error
+	DropHistory(ctx context.Context, slot string) error
+	// MarkHistory replaces the mark; a zero milestone removes it.
+	MarkHistory(ctx context.Context, m topology.Milestone) error
+}
+
+// trailLoop keeps the history slot.
+type trailLoop struct {
+	k      *Keeper
+	store  TrailStore
+	window Window
+
+	// mu is held during a check, which a slotLoop may ask for too.
+	mu       sync.Mutex
+	past     past
+	troubled bool
+	problem  string
+	// last is the last reading, checked its time: zero if it left something to do.
+	last    topology.Trail
+	checked time.Time
+}
+
+func (l *trailLoop) tick(ctx context.Context) error {
+	if !l.due() {
+		return nil
+	}
+	return l.check(ctx)
+}
+
+// due reports whether a check may find something to do. It goes by the samples, so an idle node is asked once a
+// minute.
+func (l *trailLoop) due() bool {
+	l.k.mu.Lock()
+	flushed, slots, unsampled := l.k.flushed, l.k.slots, l.k.problem != ""
+	l.k.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.troubled = l.troubled || l.store.Troubled()
+	since := time.Since(l.checked)
+	if unsampled {
+		return since >= l.k.limits.Backoff
+	}
+	same := slices.EqualFunc(slots, l.last.Slots, func(a, b topology.Slot) bool { return a.Name == b.Name && a.WALStatus == b.WALStatus })
+	if !same || since >= recheckEvery {
+		return true
+	}
+	slot, kept := find(l.last.Readable, topology.SlotHistory, "")
+	step := l.window.step(l.last)
+	ages := flushed > l.last.Now.LSN || flushed >= slot.Confirmed+step
+	return kept && (flushed >= l.last.Now.LSN+step/2 || ages && since >= l.window.Keep/perWindow)
+}
+
+// check reads the node, decides, and acts.
+func (l *trailLoop) check(ctx context.Context) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.checked = time.Time{}
+	t, err := within(ctx, l.k.limits.Read, l.store.Trail)
+	if err == nil {
+		l.past.note(l.window, t, l.troubled)
+		l.last, l.troubled = t, false
+		if a := l.window.decide(&l.past, t); a == (trailAction{mark: t.Marked}) {
+			l.checked = time.Now()
+		} else {
+			err = l.act(ctx, a, t)
+		}
+	}
+	if ctx.Err() == nil {
+		l.logChange(t, err)
+	}
+	return err
+}
+
+func (l *trailLoop) act(ctx context.Context, a trailAction, t topology.Trail) error {
+	ctx, cancel := context.WithTimeout(ctx, l.k.limits.Advance)
+	defer cancel()
+	slot, _ := find(t.Slots, topology.SlotHistory, "")
+	if a.drop {
+		if err := l.store.DropHistory(ctx, slot.Name); err != nil {
+			return fmt.Errorf("drop the slot: %w", err)
+		}
+		l.k.log.Info("history slot dropped", "node", l.k.node, "slot", slot.Name, "wal_status", slot.WALStatus)
+	}
+	if a.mark != t.Marked {
+		if err := l.store.MarkHistory(ctx, a.mark); err != nil {
+			return fmt.Errorf("replace the mark: %w", err)
+		}
+	}
+	if a.create {
+		if err := l.store.CreateHistory(ctx); err != nil {
+			return fmt.Errorf("make the slot: %w", err)
+		}
+		l.k.log.Info("history slot in place", "node", l.k.node)
+	}
+	if a.to == 0 {
+		return nil
+	}
+	// A move takes restart_lsn only to about where the slot was before, so it is the second that frees the WAL.
+	for _, to := range []topology.LSN{a.to - 1, a.to} {
+		if err := l.k.store.Advance(ctx, slot.Name, to); err != nil {
+			return fmt.Errorf("move the slot: %w", err)
+		}
+	}
+	return nil
+}
+
+// logChange logs when the slot ceases to be kept, and when it is kept again.
+func (l *trailLoop) logChange(t topology.Trail, err error) {
+	was := l.problem
+	l.problem = ""
+	switch {
+	case l.window.Keep <= 0:
+	case err != nil:
+		l.problem = err.Error()
+	case !t.Room:
+		l.problem = "max_replication_slots leaves no room for it: see healer doctor"
+	}
+	switch {
+	case was == "" && l.problem != "":
+		l.k.log.Warn("history slot is not kept: "+l.problem, "node", l.k.node)
+	case was != "" && l.problem == "":
+		l.k.log.Info("history slot is kept again", "node", l.k.node)
+	}
+}

@@ -1,0 +1,27 @@
+package topology
+
+import "time"
+
+// Milestone ties a server's log to its clock: whatever it commits after At lies after LSN.
+type Milestone struct {
+	LSN LSN
+	At  time.Time
+}
+
+// Trail is what a node keeps of its log.
+type Trail struct {
+	// Slots are all of the database. Readable are those of Healer's through a copy of which the log can be
+	// read, the one that reaches back furthest first.
+	Slots, Readable []Slot
+	// Marked is what the history mark says, zero without one. Now is the present, which no slot has passed.
+	Marked, Now Milestone
+	// StartedAt is that of the server's Identity.
+	StartedAt int64
+	// KeepBytes is max_slot_wal_keep_size, negative if there is no limit.
+	KeepBytes int64
+	// Room is set if the history slot and a reader of it take no slot that a recovery may need.
+	Room bool
+}
+
+// FindingHistoryRoom is the code of the finding that a server has too few slots or walsenders for its history.
+const FindingHistoryRoom = "history_room"
