@@ -104,8 +104,8 @@ func (a *Agent) endHolds(w planner.World, d planner.Decision) {
 }
 
 // tableEqual ends the holds and approvals of a table of which no row differs any more.
-func (a *Agent) tableEqual(table topology.TableName) {
-	if err := a.repairs.TableEqual(table); err != nil {
+func (a *Agent) tableEqual(table topology.TableName, whole bool) {
+	if err := a.repairs.TableEqual(table, whole); err != nil {
 		a.log.Warn("cannot end the hold of a repair", "table", table, "error", err)
 	}
 }

@@ -3,11 +3,13 @@ package agent_test
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"healer/api"
 	"healer/config"
 	"healer/events"
 	"healer/internal/lab/localpg"
@@ -78,5 +80,43 @@ func (c *cluster) says(want string, args ...string) {
 	c.t.Helper()
 	if code, said := c.command(args...); code != 0 || !strings.Contains(said, want) {
 		c.t.Fatalf("%v ended with %d, and should say %q:\n%s", args, code, want, said)
+	}
+}
+
+// A recovery that would overwrite a whole table waits, and its report names the saved rows. An undo among
+// the survivors still stands when the lost node is back.
+func TestHeldRecoveryIsUndoneWithoutTheLostNode(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, localpg.Options{}, nil)
+	c.startAll()
+	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 120) i`)
+	c.caughtUp()
+	c.mesh.Link("n1", "n3").Cut()
+	c.exec("n1", `UPDATE account SET note = 'gap'`)
+	c.caughtUp("n1", "n2")
+	c.exec("n3", `DO $$ BEGIN PERFORM pg_replication_origin_create('stranger'); PERFORM pg_replication_origin_session_setup('stranger');
+		UPDATE account SET note = 'later'; PERFORM pg_replication_origin_session_reset(); END $$`)
+	c.must(c.mesh.Kill(t.Context(), "n1"))
+	all := func(node, want string) {
+		t.Helper()
+		if got := value[string](c, node, `SELECT string_agg(DISTINCT note, ' ') FROM account`); got != want {
+			t.Fatalf("%s has %q, want %q", node, got, want)
+		}
+	}
+	hold := c.heldFor("more than 25%")
+	all("n2", "gap")
+	c.mustSteer("n3", api.Approve, api.SteerRequest{Repair: hold})
+	c.recovered("n2", "n1", "n2", "n3")
+	all("n2", "later")
+	_, report := c.command("recovery", "show", "last")
+	named := regexp.MustCompile(`healer repairs show ([\w-]+)`).FindAllStringSubmatch(report, -1)
+	if named == nil {
+		t.Fatalf("the report names no repair:\n%s", report)
+	}
+	c.says("n1 is fenced off", "repairs", "undo", named[len(named)-1][1])
+	c.must(c.mesh.Heal(), c.mesh.Node("n1").Start(t.Context()))
+	c.rejoined("n1")
+	for _, node := range c.mesh.Names() {
+		all(node, "gap")
 	}
 }

@@ -103,10 +103,16 @@ func NotHeld(id string) error {
 }
 
 // TableEqual ends the holds and approvals of the continuous and scheduled repair of a table: the next
-// difference is a new matter.
-func (g *Gate) TableEqual(table topology.TableName) error {
-	of := scope{table: table}
-	subjects := []string{of.subject(permit.Advised), of.subject(permit.Large)}
+// difference is a new matter. Unless the whole table was compared, it ends only this agent's, because
+// another may know of more rows.
+func (g *Gate) TableEqual(table topology.TableName, whole bool) error {
+	var subjects []string
+	for _, h := range []permit.Hold{permit.Advised, permit.Large} {
+		subject := scope{table: table}.subject(h)
+		if e, _ := g.agent.Control.Get(control.RepairHold, subject, time.Now()); whole || e.By == g.agent.Name {
+			subjects = append(subjects, subject)
+		}
+	}
 	return g.end(func(subject string) bool { return slices.Contains(subjects, subject) })
 }
 

@@ -48,8 +48,10 @@ const ManyDiffer = "many of its rows differ"
 // Ledger has the rows that differ, whichever agent has found them, and reports those that this one has
 // found, and those that it has found to be equal again. It is safe for concurrent use.
 type Ledger struct {
-	// Clean, if it is set before the first use, is called when no row of a table differs any more.
-	Clean func(topology.TableName)
+	// Clean, if it is set before the first use, is called when no row of a table is known to differ any
+	// more; whole is true if all were just compared.
+	Clean func(table topology.TableName, whole bool)
+	made  time.Time
 
 	found, equal func(Difference)
 
@@ -61,7 +63,7 @@ type Ledger struct {
 
 // NewLedger returns a Ledger with these rows, which an earlier process has reported.
 func NewLedger(known []Difference, found, equal func(Difference)) *Ledger {
-	l := &Ledger{found: found, equal: equal, rows: map[string]Difference{}, more: map[topology.TableName]bool{}}
+	l := &Ledger{made: time.Now(), found: found, equal: equal, rows: map[string]Difference{}, more: map[topology.TableName]bool{}}
 	for _, d := range known {
 		l.rows[d.id()] = d
 	}
@@ -97,9 +99,13 @@ func (l *Ledger) Learn(d Difference) bool {
 // Unlearn takes a row that another agent has found to be equal at that time.
 func (l *Ledger) Unlearn(r Row, at time.Time) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	if d, known := l.rows[r.id()]; known && d.seen.Before(at) {
+	d, known := l.rows[r.id()]
+	if known = known && d.seen.Before(at); known {
 		delete(l.rows, r.id())
+	}
+	l.mu.Unlock()
+	if known && at.After(l.made) { // at its start an agent hears all old events again
+		l.noteClean(r.Table, false)
 	}
 }
 
@@ -136,13 +142,13 @@ func (l *Ledger) same(id string, read time.Time) {
 	if known {
 		d.Equal = read
 		l.equal(d)
-		l.noteClean(d.Table)
+		l.noteClean(d.Table, false)
 	}
 }
 
-func (l *Ledger) noteClean(table topology.TableName) {
+func (l *Ledger) noteClean(table topology.TableName, whole bool) {
 	if l.Clean != nil && !l.has(table) {
-		l.Clean(table)
+		l.Clean(table, whole)
 	}
 }
 
@@ -176,7 +182,7 @@ func (l *Ledger) whole(table topology.TableName, began time.Time, differing map[
 			l.same(d.id(), began)
 		}
 	}
-	l.noteClean(table)
+	l.noteClean(table, true)
 }
 
 // keep forgets the rows of tables that are not replicated any more.

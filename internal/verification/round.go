@@ -330,7 +330,8 @@ func (v *Verifier) compare(ctx context.Context, obs topology.Observation, on ses
 	if err := v.repair(ctx, on, spec.Nodes, set, rows, barrier); !permit.Withheld(err) {
 		return err
 	}
-	return nil // the ledger has the rows, so they come again
+	v.o.Ledger.noteClean(set.Table, false) // another agent may just have repaired them
+	return nil                             // else the ledger has the rows, so they come again
 }
 
 // repair makes those of the compared rows equal that differ.

@@ -28,7 +28,7 @@ func TestWatchWaiters(t *testing.T) {
 		}
 	}
 	exec(`CREATE TABLE read (id int); CREATE TABLE other (id int)`)
-	on := servers{"n1": server}
+	on := servers{of: map[string]Server{"n1": server}}
 	ctx, giveUp := context.WithCancelCause(t.Context())
 	wait := on.watchWaiters(ctx, topology.TableName{Schema: "public", Name: "read"}, []topology.NodeState{{Name: "n1"}}, giveUp)
 	defer wait()

@@ -274,6 +274,8 @@ func (w *Whole) compare(ctx context.Context, name topology.TableName) error {
 			return fmt.Errorf("table %s: %w", t.Table, err)
 		case more: // the ledger brings back only the rows that it has
 			w.Owe(name, ManyDiffer)
+		default: // another agent may just have repaired them
+			w.o.Ledger.noteClean(name, false)
 		}
 	}
 	w.change(func(all *Tables) {
