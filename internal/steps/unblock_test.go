@@ -56,7 +56,7 @@ func newLab(ctx context.Context, t *testing.T) lab {
 	l.engine = native.New(engine.Options{Cluster: "app", Servers: all, Log: slog.New(slog.DiscardHandler)})
 	t.Cleanup(l.engine.Close)
 	for _, n := range l.mesh.Names() {
-		l.must(l.engine.CreateHistory(ctx, n))
+		l.exec(n, `select pg_create_logical_replication_slot(`+postgres.Literal(topology.HistorySlotName("app", n))+`, 'pgoutput')`)
 		trail, err := l.engine.Trail(ctx, n)
 		l.must(err)
 		l.must(l.engine.MarkHistory(ctx, n, trail.Now))
