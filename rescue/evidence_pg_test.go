@@ -174,6 +174,17 @@ func TestEvidenceBetweenLiveNodes(t *testing.T) {
 	l.decides("same_write", strict, "docs", "1", "2")
 	l.holds("n3", "(select id, cents from docs)", "(1,0) (2,3)")
 
+	// Each node fills a new table from its own copy of an old one: who does so last is not right therefore.
+	for _, n := range l.survivors() {
+		l.exec(n, `create table copied (id int primary key, v text)`)
+	}
+	for _, n := range l.survivors() {
+		l.unsent(n, `insert into copied values (1, '`+n+`')`)
+	}
+	l.exec("n2", `alter subscription sub_n2_from_n3 refresh publication with (copy_data = false)`)
+	l.exec("n3", `alter subscription sub_n3_from_n2 refresh publication with (copy_data = false)`)
+	l.decides("time_unknown", strict, "copied", "1")
+
 	l.since = time.Time{}
 	l.unsent("n2", `delete from t; insert into t values (4, 2)`)
 	l.decides("deletion_unknown deletion_unknown", strict, "t", "3", "4")

@@ -190,7 +190,7 @@ func (s Situation) restores(best, i int) Reason {
 		return NotReceived
 	case s.had(i, row.Write()):
 		return DeletionUnknown
-	case s.Watched:
+	case s.Watched && (row.Dated() || len(s.Touch.Holders) > 0):
 		return NotReceived
 	default:
 		return AssumedMissing

@@ -21,7 +21,8 @@ type Version struct {
 	LogSince int64
 	// Rewritten is set if the table was rewritten after the write, which may have converted values.
 	// Partial is set if the write left TOAST values as they were.
-	Rewritten, Partial bool
+	// Loaded is set if the node itself stored the row before it replicated the table.
+	Rewritten, Partial, Loaded bool
 }
 
 // Tuple names the table or partition that stores a version, and the transaction that stored it.

@@ -61,9 +61,9 @@ type tableHistory struct {
 
 // change is a write or a deletion; its author is an index into History.authors.
 type change struct {
-	at               int64
-	author           int32
-	deleted, partial bool
+	at                         int64
+	author                     int32
+	deleted, inserted, partial bool
 }
 
 // NewHistory returns the history of the log that open reads.
@@ -134,6 +134,8 @@ func (h *History) changed(v *decide.Version, c change, since int64) {
 		v.Absence = decide.Unlogged
 	case c.deleted:
 		return // it has come back in a way that the log does not show
+	case v.Loaded && c.inserted && by == v.Stamp:
+		// The log has this INSERT like any other, but it has copied a row of unknown age.
 	case !v.Dated():
 		v.Rewritten, v.Partial = v.Stamp.At != by.At, c.partial
 		v.Dating, v.Stamp = decide.Exact, by

@@ -105,6 +105,7 @@ func (r *reader) row(t *tableHistory, b *keyed, m wal.Message) {
 		r.note(t, b.hash.of(old), c)
 	}
 	if c.deleted = false; is {
+		c.inserted = m.Kind == wal.MsgInsert
 		c.partial = slices.ContainsFunc(m.New, func(d wal.Datum) bool { return d.Kind == wal.DatumUnchanged })
 		r.note(t, b.hash.of(key), c)
 	}

@@ -128,7 +128,7 @@ func (c catalogs) vouch(v *decide.Version) {
 			}
 			return
 		case local || f.kind == load:
-			v.Dating = decide.Unconfirmed
+			v.Dating, v.Loaded = decide.Unconfirmed, v.Loaded || local && f.kind != rewrite
 		}
 	}
 }

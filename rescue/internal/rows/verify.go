@@ -118,7 +118,7 @@ type Barrier func(ctx context.Context) error
 const maxSuspects = 20_000
 
 // Verify compares every touched row on all peers and repairs differences according to the
-// policy.
+// policy, which it takes as Strict.
 //
 // A difference may be caused by changes that are still on their way, so it counts only if
 // the same versions differ before and after a barrier, and if a row is missing also after
@@ -143,7 +143,7 @@ func Verify(ctx context.Context, peers []Peer, touched []*touch.Touched, barrier
 		return report, err
 	}
 	defer func() { err = errors.Join(err, v.Release(ctx)) }()
-	v.barrier, v.contests = barrier, true
+	v.barrier, v.contests, v.Policy.Strict = barrier, true, true
 	err = v.run(ctx)
 	for _, t := range v.tables {
 		report.add(t.report)
