@@ -16,7 +16,7 @@ const nodeLimit = 2 * time.Second
 // tool does. A node that fails gets them when the fault is healed, so they must bear repeating.
 func roll(ctx context.Context, w World, a *Active, what string, statements ...string) error {
 	left := slices.Clone(w.Nodes())
-	rand.Shuffle(len(left), func(i, j int) { left[i], left[j] = left[j], left[i] })
+	rand.Shuffle(len(left), func(i, j int) { left[i], left[j] = left[j], left[i] }) //nolint:gosec // dice
 	round := func(ctx context.Context, delay time.Duration) error {
 		var errs []error
 		left = slices.DeleteFunc(left, func(n string) bool {
