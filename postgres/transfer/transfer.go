@@ -137,11 +137,28 @@ func open(ctx context.Context, o Options, job int) (_ *pair, err error) {
 	if err != nil {
 		return nil, postgres.Wrap(o.From.Name(), err)
 	}
-	name := literal(origin(o.To, job))
-	err = run(ctx, p.to, sameText(p.to)+`; SET session_replication_role = replica;
+	return p, postgres.Wrap(o.To.Name(), writeAs(ctx, p.to, origin(o.To, job)))
+}
+
+// writeAs makes a session write like an apply worker, under an origin.
+func writeAs(ctx context.Context, conn *pgconn.PgConn, origin string) error {
+	name := literal(origin)
+	return run(ctx, conn, sameText(conn)+`; SET session_replication_role = replica;
 		SELECT CASE WHEN pg_replication_origin_oid(`+name+`) IS NULL THEN pg_replication_origin_create(`+name+`) END;
 		SELECT pg_replication_origin_session_setup(`+name+`)`)
-	return p, postgres.Wrap(o.To.Name(), err)
+}
+
+// Empty truncates tables, given by their SQL names, that are to be copied. It does so under the origin of
+// the copy, so that neither a trigger nor a reader of the log takes it for an application's change.
+func Empty(ctx context.Context, s *postgres.Server, tables []string) (err error) {
+	p := &pair{}
+	if p.to, err = s.Session(ctx); err != nil {
+		return err
+	}
+	if err = writeAs(ctx, p.to, origin(s, 0)); err == nil {
+		err = run(ctx, p.to, "SELECT pg_replication_origin_xact_setup('0/1', now()); TRUNCATE "+strings.Join(tables, ", "))
+	}
+	return errors.Join(postgres.Wrap(s.Name(), err), p.close(ctx, s, 0))
 }
 
 // close ends a job's sessions and drops its origin.

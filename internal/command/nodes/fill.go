@@ -72,14 +72,8 @@ func (r *rebuild) clear(ctx context.Context) error {
 	for _, t := range there {
 		list = append(list, ident(t))
 	}
-	// Unless --wipe was given, the tables are empty: see empty. This runs like an apply worker, so
-	// that no trigger treats it as a change by an application.
-	conn, err := r.Servers[n.Name].Session(ctx)
-	if err != nil {
-		return err
-	}
-	defer postgres.Hangup(conn)
-	return postgres.Wrap(n.Name, conn.Exec(ctx, "SET session_replication_role = replica; TRUNCATE "+strings.Join(list, ", ")).Close())
+	// Unless --wipe was given, the tables are empty: see empty.
+	return transfer.Empty(ctx, r.Servers[n.Name], list)
 }
 
 // makeSlots makes the slots of all survivors but the source, and waits until the source has applied
