@@ -29,13 +29,17 @@ type Parting struct {
 	LacksUnknown, WroteUnknown bool
 }
 
+// repairsOf begins a subquery for the origin under which an author's rows are repaired. They keep their times.
+const repairsOf = `(SELECT roident FROM pg_replication_origin WHERE roname = 'healer:repair:' || `
+
 // appliedAtSQL selects when the transactions were committed that a node has applied under an
-// origin, among its newest five million. It leaves out the times that recoveries invent, and
+// origin, or was given as rows of node $3, among its newest five million.
+// It leaves out the times that recoveries invent, and
 // the apply worker's own notes about tables (pg_subscription_rel). All are there if the origin is
 // younger than the oldest of these transactions.
 const appliedAtSQL = `SELECT jsonb_build_object('times', (
 		SELECT coalesce(jsonb_agg(DISTINCT (extract(epoch FROM c.timestamp) * 1000000)::bigint), '[]')` + stamps + `
-		AND c.roident IN ((SELECT roident FROM pg_replication_origin WHERE roname = $1), $2::bigint::oid) AND c.timestamp > '2010-01-01 00:00+00'
+		AND c.roident IN ((SELECT roident FROM pg_replication_origin WHERE roname = $1), $2::bigint::oid, ` + repairsOf + `$3)) AND c.timestamp > '2010-01-01 00:00+00'
 		AND x % 4294967296 NOT IN (SELECT xmin::text::bigint FROM pg_subscription_rel)
 	), 'all', coalesce((SELECT age(o.xmin) > 0 AND s.first <= s.next - age(o.xmin)
 		FROM ` + stamped + ` s, pg_replication_origin o WHERE o.roname = $1), false))`
@@ -59,7 +63,7 @@ func (a *applied) since(equal int64) {
 // without one. It returns the first that the node lacks, and the first that it has.
 const lacksSQL = `WITH mine AS MATERIALIZED (
 		SELECT DISTINCT (extract(epoch FROM c.timestamp) * 1000000)::bigint AS at` + stamps + `
-		AND c.roident IN (CASE WHEN $2 = '' THEN 0::oid ELSE (SELECT roident FROM pg_replication_origin WHERE roname = $2) END, $3::bigint::oid))
+		AND c.roident IN (CASE WHEN $2 = '' THEN 0::oid ELSE (SELECT roident FROM pg_replication_origin WHERE roname = $2) END, $3::bigint::oid, ` + repairsOf + `$4)))
 	SELECT jsonb_build_object('lacks', coalesce(min(t.at) FILTER (WHERE mine.at IS NULL), 0), 'has', coalesce(min(t.at) FILTER (WHERE mine.at IS NOT NULL), 0))
 	FROM unnest($1::bigint[]) AS t(at) LEFT JOIN mine ON mine.at = t.at`
 
@@ -127,7 +131,7 @@ func (e *Engine) Parted(ctx context.Context, obs topology.Observation, node stri
 	if err != nil {
 		return Parting{}, err
 	}
-	var lacks int64
+	var lacks, tail int64
 	known, sent := true, []int64{}
 	authors := map[string]bool{}
 	for _, n := range obs.Nodes {
@@ -136,8 +140,8 @@ func (e *Engine) Parted(ctx context.Context, obs topology.Observation, node stri
 				continue
 			}
 			authors[sub.Provider] = true
-			var got applied
-			if err := e.slow(ctx, n.Name, &got, appliedAtSQL, sub.Origin, writer(sub)); err != nil {
+			got, err := e.appliedAt(ctx, n.Name, sub, node)
+			if err != nil {
 				return Parting{}, err
 			}
 			got.since(equal)
@@ -154,9 +158,9 @@ func (e *Engine) Parted(ctx context.Context, obs topology.Observation, node stri
 				return Parting{}, err
 			}
 			// If nothing older is shared, what is missing may be older than what was read.
-			known = known && (first == 0 || has != 0 && has < first || got.All)
-			if first != 0 && (lacks == 0 || first < lacks) {
-				lacks = first
+			known = known && (got.All || has != 0 && has == earliest(has, first))
+			if lacks = earliest(lacks, first); sub.Provider == node {
+				tail = earliest(tail, first)
 			}
 		}
 	}
@@ -169,6 +173,10 @@ func (e *Engine) Parted(ctx context.Context, obs topology.Observation, node stri
 	}
 	if err := e.slow(ctx, node, &own, wroteSQL, sent, equal); err != nil {
 		return Parting{}, err
+	}
+	if own.Alone != 0 {
+		// What it committed before a transaction that others have was sent too, or wrote no replicated row.
+		own.Alone = max(own.Alone, tail)
 	}
 	p := Parting{Wrote: moment(own.Wrote), Alone: moment(own.Alone), LacksUnknown: !known, WroteUnknown: !known && !own.Shared}
 	if known {
@@ -183,11 +191,30 @@ func (e *Engine) Parted(ctx context.Context, obs topology.Observation, node stri
 	return p, nil
 }
 
+// appliedAt reads what a node has of a subscription's provider. If that is the returned node, it includes the
+// rows that an earlier readmission has brought: a backup may be older than that.
+func (e *Engine) appliedAt(ctx context.Context, node string, sub topology.Subscription, returned string) (got applied, err error) {
+	if sub.Provider != returned {
+		returned = ""
+	}
+	err = e.slow(ctx, node, &got, appliedAtSQL, sub.Origin, writer(sub), returned)
+	got.All = got.All || sub.Progress == 0
+	return got, err
+}
+
+// earliest returns the earlier of two times, of which 0 is none.
+func earliest(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
 // lacks returns the first of the times at which the node has no transaction of the subscription,
 // or no own one if it has no origin, and the first at which it has one.
 func (e *Engine) lacks(ctx context.Context, node string, of topology.Subscription, times []int64) (first, has int64, err error) {
 	var got struct{ Lacks, Has int64 }
-	err = e.slow(ctx, node, &got, lacksSQL, times, of.Origin, writer(of))
+	err = e.slow(ctx, node, &got, lacksSQL, times, of.Origin, writer(of), node)
 	return got.Lacks, got.Has, err
 }
 

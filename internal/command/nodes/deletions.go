@@ -13,7 +13,7 @@ import (
 // the node wrote them before it was apart, or did not write them. In doubt a row stays.
 func (r *reunion) deletedSinceParting() (own, others []rescue.Deletion) {
 	if !r.parting.LacksUnknown {
-		own = []rescue.Deletion{{Holder: r.o.node, Author: r.o.node, Whoever: true, At: r.before(r.parted())}}
+		own = []rescue.Deletion{{Holder: r.o.node, Author: r.o.node, Whoever: true, At: r.before(r.parted()), Forked: r.before(r.parting.Lacks)}}
 	}
 	by := r.peers[0]
 	if !r.parting.WroteUnknown {

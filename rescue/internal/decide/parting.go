@@ -15,6 +15,8 @@ type Parting struct {
 	// which are sorted, those that were written then.
 	At    int64
 	Times []int64
+	// Forked is when the nodes really parted, if At is earlier out of caution. Logs have to reach back to it.
+	Forked int64
 	// Of restricts it to rows that this node wrote last, All to rows that all these nodes have as Holder
 	// does.
 	Of  string
@@ -39,7 +41,7 @@ func (p Parting) explains(s Situation) (holder int, why Reason, ok bool) {
 		if !p.covers(s.Versions[i]) {
 			return 0, "", false
 		}
-		if !s.Versions[i].logs(p.At) {
+		if !s.Versions[i].logs(max(p.At, p.Forked)) {
 			why = AssumedChange
 		}
 	}
@@ -89,6 +91,6 @@ func (s Situation) writtenApart() Verdict {
 // newSinceParting reports whether a node lacks a row because that was written after the nodes had parted.
 func (s Situation) newSinceParting(row, lack Version) bool {
 	return slices.ContainsFunc(s.Partings, func(p Parting) bool {
-		return p.At != touch.Unknown && !row.before(p.At) && (row.Dated() || lack.logs(p.At))
+		return p.At != touch.Unknown && !row.before(p.At) && (row.Dated() || lack.logs(max(p.At, p.Forked)))
 	})
 }

@@ -103,7 +103,7 @@ func (v *Verifier) Situation(s *Suspect) decide.Situation {
 func (v *Verifier) parted(all []Deletion) {
 	v.deletions = all
 	for _, d := range all {
-		p := decide.Parting{Holder: d.Holder, Author: d.Author, At: touch.MicrosOrUnknown(d.At), Of: d.Of, All: d.All}
+		p := decide.Parting{Holder: d.Holder, Author: d.Author, At: touch.MicrosOrUnknown(d.At), Forked: touch.MicrosOrUnknown(d.Forked), Of: d.Of, All: d.All}
 		for _, at := range d.Times {
 			p.Times = append(p.Times, touch.Micros(at))
 		}

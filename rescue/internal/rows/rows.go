@@ -42,13 +42,13 @@ type RowSet struct {
 // Holder is otherwise no better a source than the others.
 //
 // It is an assumption, which a strict policy does not act on, unless the logs of the nodes that
-// have the row reach back to At.
+// have the row reach back to At or, if that is only a cautious choice, to Forked.
 type Deletion struct {
 	Holder, Author string
 	Of             string
 	Whoever        bool
 	All            []string
-	At             time.Time
+	At, Forked     time.Time
 	Times          []time.Time
 }
 
