@@ -25,6 +25,9 @@ type Node struct {
 	Authors map[string]string
 	// History is nil if the node's log is not to be read.
 	History *History
+	// Seen is since when the versions in question are known to be there; zero means only now. A log that
+	// was read later is not opened again.
+	Seen time.Time
 }
 
 // mostRows limits the rows that a History remembers, at some 40 bytes each.
@@ -39,7 +42,9 @@ type History struct {
 	limit int
 
 	mu sync.Mutex
-	// until is the position up to which the log was read, 0 if it was not; problem is why not.
+	// until is the position up to which the log was read when it was last opened, 0 if it was not; problem
+	// is why not.
+	opened  time.Time
 	until   topology.LSN
 	problem error
 	since   func(topology.TableName) time.Time
@@ -98,7 +103,11 @@ func (n Node) Consult(ctx context.Context, tab *db.Table, columns []db.KeyColumn
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.problem = h.readOn(ctx, n); h.problem != nil {
+	if n.Seen.IsZero() || !h.opened.After(n.Seen) || h.problem != nil {
+		h.opened = time.Now()
+		h.problem = h.readOn(ctx, n)
+	}
+	if h.problem != nil {
 		h.until = 0
 		return ctx.Err()
 	}

@@ -24,13 +24,15 @@ func (v *Verifier) examine(ctx context.Context, t *Compared, all []*Suspect, eno
 	if err != nil || len(open) == 0 || !slices.ContainsFunc(t.On, func(r *Replica) bool { return r.history != nil }) {
 		return all, err
 	}
-	keys := keysOf(open)
+	keys, newest := keysOf(open), slices.MaxFunc(open, func(a, b *Suspect) int { return a.seen.Compare(b.seen) })
 	err = t.ask(ctx, open, func(ctx context.Context, r *Replica, versions []*decide.Version) error {
 		undated := slices.ContainsFunc(versions, func(v *decide.Version) bool { return !v.Dated() })
 		if len(v.deletions) == 0 && (t.Whole || !undated) {
 			return nil
 		}
-		return r.witness().Consult(ctx, r.Tab, r.Key, keys, versions)
+		node := r.witness()
+		node.Seen = newest.seen
+		return node.Consult(ctx, r.Tab, r.Key, keys, versions)
 	})
 	if err != nil || t.Whole {
 		return all, err

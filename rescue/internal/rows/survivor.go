@@ -152,9 +152,10 @@ func (v *Verifier) Read(ctx context.Context, t *Compared, all []*Suspect) error 
 		if err != nil {
 			return err
 		}
+		seen := time.Now()
 		for i, s := range batch {
 			if !slices.Equal(s.Versions, now[i]) {
-				s.Versions, s.Dated, s.barriers = now[i], nil, 0
+				s.Versions, s.Dated, s.seen, s.barriers = now[i], nil, seen, 0
 			}
 		}
 	}

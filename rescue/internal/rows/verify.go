@@ -213,7 +213,8 @@ type Suspect struct {
 	// Versions has the latest reading for each replica. Dated has the same with all that is known of their
 	// times; it is nil until they are examined.
 	Versions, Dated []decide.Version
-	// barriers is how many barriers in a row these versions have outlasted.
+	// seen is when these versions were first read, barriers how many barriers they have outlasted since.
+	seen     time.Time
 	barriers int
 	// closed is set when the row need not be compared again, equal if that is because it is.
 	divergent, closed, equal bool

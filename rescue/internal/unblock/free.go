@@ -29,7 +29,8 @@ func Free(ctx context.Context, peers []rows.Peer, failing []string, touched *tou
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, v.Release(ctx)) }()
-	tried = map[string]int{}
+	// All tables are read first, so that each log is opened once.
+	var tables [][]*rows.Suspect
 	for _, name := range touched.Names() {
 		t, err := v.Open(ctx, name, touched.Tables[name].Columns)
 		if err != nil {
@@ -38,48 +39,52 @@ func Free(ctx context.Context, peers []rows.Peer, failing []string, touched *tou
 		if len(t.On) < 2 || t.Whole {
 			continue // nothing to compare with, or no key that could conflict
 		}
-		if err := free(ctx, v, t, failing, lost, tried); err != nil {
+		some, err := unlike(ctx, v, t)
+		if err != nil {
+			return nil, err
+		}
+		if len(some) > 0 {
+			tables = append(tables, some)
+		}
+	}
+	tried = map[string]int{}
+	for _, some := range tables {
+		if err := free(ctx, v, some, failing, lost, tried); err != nil {
 			return tried, err
 		}
 	}
 	return tried, nil
 }
 
-// free is Free for one table.
-func free(ctx context.Context, v *rows.Verifier, t *rows.Compared, failing []string, lost string, tried map[string]int) error {
-	var all []*rows.Suspect
-	err := v.Touched.Each(v.Touched.Tables[t.Name], func(id string, e *touch.Row) error {
+// unlike returns the touched rows of a table that the survivors do not have from the same write. A row that
+// was inserted again blocks also if it has the same contents.
+func unlike(ctx context.Context, v *rows.Verifier, t *rows.Compared) (all []*rows.Suspect, err error) {
+	err = v.Touched.Each(v.Touched.Tables[t.Name], func(id string, e *touch.Row) error {
 		all = append(all, &rows.Suspect{Table: t, Key: touch.DecodeKey(id), Touch: e})
 		return nil
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		err = v.Read(ctx, t, all)
 	}
-	for batch := range slices.Chunk(all, v.Policy.Batch) {
-		if err := v.Read(ctx, t, batch); err != nil {
-			return err
+	return slices.DeleteFunc(all, func(s *rows.Suspect) bool {
+		return s.Touch.LostClash == nil && !slices.ContainsFunc(s.Versions, func(v decide.Version) bool { return v.Stamp != s.Versions[0].Stamp })
+	}), err
+}
+
+// free is Free for rows of one table.
+func free(ctx context.Context, v *rows.Verifier, some []*rows.Suspect, failing []string, lost string, tried map[string]int) error {
+	t := some[0].Table
+	some, err := v.Examine(ctx, t, some)
+	for at, name := range t.Names {
+		if err != nil || !slices.Contains(failing, name) {
+			continue
 		}
-		batch, err := v.Examine(ctx, t, slices.DeleteFunc(batch, func(s *rows.Suspect) bool {
-			// A row that was inserted again blocks also if it has the same contents.
-			return s.Touch.LostClash == nil && !slices.ContainsFunc(s.Versions, func(v decide.Version) bool { return v.Stamp != s.Versions[0].Stamp })
-		}))
-		if err != nil {
-			return err
-		}
-		for at, name := range t.Names {
-			if !slices.Contains(failing, name) {
-				continue
-			}
-			n, err := freeOn(ctx, v, t, batch, at, lost)
-			if n > 0 {
-				tried[name] += n
-			}
-			if err != nil {
-				return err
-			}
+		var n int
+		if n, err = freeOn(ctx, v, t, some, at, lost); n > 0 {
+			tried[name] += n
 		}
 	}
-	return nil
+	return err
 }
 
 // freeOn removes those of the rows that may block the workers of one survivor, and returns how many it has
