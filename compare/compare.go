@@ -116,7 +116,7 @@ func (r *run) prepare(ctx context.Context, tables []Spec) ([]*job, error) {
 	r.readDefinitions(ctx, tables)
 	var jobs []*job
 	for _, spec := range tables {
-		j := &job{run: r, spec: spec, deleted: r.opts.Deleted, given: map[string]int64{}}
+		j := &job{run: r, spec: spec, deleted: r.opts.Deleted, given: map[string]int64{}, left: map[string]bool{}}
 		j.report = Table{Table: spec.Name.String(), Rows: map[string]int64{}, Problem: spec.Problem}
 		jobs = append(jobs, j)
 		if spec.Problem != "" {

@@ -36,6 +36,8 @@ type job struct {
 	deleted []rescue.Deletion
 	// aside are rows whose repair a constraint has refused so far.
 	aside []rescue.Key
+	// left are recent rows that still differ: the scan of the table finds them once more.
+	left map[string]bool
 
 	mu sync.Mutex
 	// counts is set once the rows on each node are counted; given is how many each got before that.
@@ -169,8 +171,12 @@ func (j *job) found(d Difference) {
 // compareRows compares rows, and repairs them if asked to. Those that a constraint refuses are put aside:
 // the row in their way may be in a later batch.
 func (j *job) compareRows(ctx context.Context, keys []rescue.Key) error {
+	keys = slices.DeleteFunc(slices.Clone(keys), func(k rescue.Key) bool { return j.left[k.ID()] })
 	rows, err := j.settleRows(ctx, j.rowSet(keys))
 	for _, r := range rows {
+		if r.State == rescue.RowDiffers && len(j.opts.Since) > 0 && !j.counts {
+			j.left[r.Key.ID()] = true
+		}
 		if _, refused := errors.AsType[*pgconn.PgError](r.Problem); refused && len(j.aside) < mostAside {
 			j.aside = append(j.aside, r.Key)
 			continue
@@ -186,7 +192,7 @@ const mostAside = 200_000
 // finish repairs the rows that were put aside, all at once, and checks that the result counts.
 func (j *job) finish(ctx context.Context) error {
 	if len(j.aside) > 0 {
-		rows, err := j.settleRows(ctx, j.rowSet(union([][]rescue.Key{j.aside})))
+		rows, err := j.settleRows(ctx, j.rowSet(j.aside))
 		for _, r := range rows {
 			j.found(j.difference(r))
 		}

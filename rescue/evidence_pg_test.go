@@ -164,7 +164,7 @@ func TestEvidenceBetweenLiveNodes(t *testing.T) {
 
 	l.unsent("n2", `update spelled set id = trim_scale(id), v = 2`)
 	l.unsent("n3", `delete from spelled where id = 8`)
-	l.decides("conflict_policy logged_deletion", strict, "spelled", "7.5", "8")
+	l.decides("conflict_policy logged_deletion", strict, "spelled", "7.5", "7.50", "8")
 	l.everywhere("spelled", "(7.5,2)")
 
 	// A migration that only one node has had is nothing to repair.

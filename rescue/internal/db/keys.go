@@ -3,6 +3,7 @@ package db
 import (
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"healer/rescue/internal/touch"
 )
@@ -66,4 +67,28 @@ func UnlessPresent(key []KeyColumn) string {
 		names[i] = QuoteIdent(k.Name)
 	}
 	return " ON CONFLICT (" + strings.Join(names, ", ") + ") DO NOTHING"
+}
+
+// Spelling returns one text for keys that their types take for equal, such as 7.5 and 7.50.
+func Spelling(columns []KeyColumn, key touch.Key) touch.Key {
+	out := make(touch.Key, len(key))
+	for i, value := range key {
+		switch typ := columns[i].Typ; {
+		case typ == "numeric" && strings.Contains(value, "."):
+			value = strings.TrimSuffix(strings.TrimRight(value, "0"), ".")
+		case typ == "bpchar":
+			value = strings.TrimRight(value, " ")
+		case strings.HasSuffix(typ, ".citext") && utf8.ValidString(value):
+			value = strings.Map(lowerASCII, value) // what other letters equal depends on the locale
+		}
+		out[i] = value
+	}
+	return out
+}
+
+func lowerASCII(r rune) rune {
+	if r >= 'A' && r <= 'Z' {
+		return r + 'a' - 'A'
+	}
+	return r
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -206,22 +205,10 @@ func newKeyHash(seed maphash.Seed, columns []db.KeyColumn) keyHash {
 func (k keyHash) of(key touch.Key) uint64 {
 	var h maphash.Hash
 	h.SetSeed(k.seed)
+	key = db.Spelling(k.columns, key)
 	for _, i := range k.order {
-		_, _ = h.WriteString(spelling(k.columns[i].Typ, key[i])) // it never fails
+		_, _ = h.WriteString(key[i]) // it never fails
 		_ = h.WriteByte(0)
 	}
 	return h.Sum64()
-}
-
-// spelling returns one text for the values that a type takes for equal.
-func spelling(typ, value string) string {
-	switch {
-	case typ == "numeric" && strings.Contains(value, "."):
-		return strings.TrimSuffix(strings.TrimRight(value, "0"), ".")
-	case typ == "bpchar":
-		return strings.TrimRight(value, " ")
-	case strings.HasSuffix(typ, ".citext"):
-		return strings.ToLower(value)
-	}
-	return value
 }

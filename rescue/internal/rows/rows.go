@@ -191,27 +191,23 @@ func Decide(versions []RowVersion, deleted []Deletion) (winner string, losers []
 	return d.Winner, d.Losers
 }
 
-// differing reads rows and returns those that are not equal.
+// differing reads rows and returns those that are not equal, each once: two keys may be spellings of
+// the same one.
 func (v *Verifier) differing(ctx context.Context, t *Compared, keys []touch.Key) ([]*Suspect, error) {
-	var found []*Suspect
-	for chunk := range slices.Chunk(keys, v.Policy.Batch) {
-		batch := make([]*Suspect, len(chunk))
-		for i, k := range chunk {
-			if len(k) != len(t.On[0].Key) {
-				return nil, fmt.Errorf("table %s: a key of %d values for %d columns", t.Name, len(k), len(t.On[0].Key))
-			}
-			batch[i] = &Suspect{Table: t, Key: k, Touch: &touch.Row{}}
+	var all []*Suspect
+	named := map[string]bool{}
+	for _, k := range keys {
+		if len(k) != len(t.On[0].Key) {
+			return nil, fmt.Errorf("table %s: a key of %d values for %d columns", t.Name, len(k), len(t.On[0].Key))
 		}
-		if err := v.Read(ctx, t, batch); err != nil {
-			return nil, err
-		}
-		for _, s := range batch {
-			if !decide.Equal(s.Versions) {
-				found = append(found, s)
-			}
+		if id := db.Spelling(t.On[0].Key, k).ID(); t.Whole || !named[id] {
+			named[id], all = true, append(all, &Suspect{Table: t, Key: k, Touch: &touch.Row{}})
 		}
 	}
-	return found, nil
+	if err := v.Read(ctx, t, all); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(all, func(s *Suspect) bool { return decide.Equal(s.Versions) }), nil
 }
 
 // divergence describes a suspect after its comparison.
