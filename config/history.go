@@ -23,7 +23,7 @@ func history(h *History) func(value) {
 	return func(v value) {
 		v.mapping([]field{
 			{name: "keep", read: duration(&h.Keep, 0, 30*24*time.Hour)},
-			{name: "max_bytes", read: size(&h.MaxBytes, 1<<20)},
+			{name: "max_bytes", read: size(&h.MaxBytes)},
 		})
 	}
 }

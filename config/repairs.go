@@ -18,7 +18,7 @@ func repairs(r *Repairs) func(value) {
 		v.mapping([]field{
 			{name: "hold_above_percent", read: count(&r.HoldAbovePercent, 1, 100)},
 			{name: "keep", read: duration(&r.Keep, time.Hour, 365*24*time.Hour)},
-			{name: "max_bytes", read: size(&r.MaxBytes, 1<<20)},
+			{name: "max_bytes", read: size(&r.MaxBytes)},
 		})
 	}
 }

@@ -170,8 +170,9 @@ func sizeUnits() []struct {
 	}{{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40}, {"B", 1}, {"", 1}}
 }
 
-// size reads a number of bytes, at least lo.
-func size(dst *int64, lo int64) func(value) {
+// size reads a number of bytes, at least a MiB.
+func size(dst *int64) func(value) {
+	const lo = 1 << 20
 	return func(v value) {
 		s, ok := v.word()
 		if !ok {

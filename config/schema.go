@@ -37,8 +37,8 @@ func (r *reader) root(n ast.Node, c *Config, check DSNCheck) {
 		}},
 		{name: "slots", read: func(v value) {
 			v.mapping([]field{
-				{name: "warn_bytes", read: size(&c.Slots.WarnBytes, 1<<20)},
-				{name: "max_bytes", read: size(&c.Slots.MaxBytes, 1<<20)},
+				{name: "warn_bytes", read: size(&c.Slots.WarnBytes)},
+				{name: "max_bytes", read: size(&c.Slots.MaxBytes)},
 				{name: "release_after", read: duration(&c.Slots.ReleaseAfter, 0, 365*24*time.Hour)},
 				{name: "release_mesh_slots", read: yesNo(&c.Slots.ReleaseMeshSlots)},
 			})

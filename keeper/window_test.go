@@ -10,8 +10,8 @@ import (
 func TestWindow(t *testing.T) {
 	t.Parallel()
 	const mib = 1 << 20
-	stone := func(at topology.LSN, minute time.Duration) topology.Milestone {
-		return topology.Milestone{LSN: at * mib, At: time.Unix(0, 0).Add(minute * time.Minute)}
+	stone := func(at topology.LSN, minute int64) topology.Milestone {
+		return topology.Milestone{LSN: at * mib, At: time.Unix(60*minute, 0)}
 	}
 	// The slot is at first, and the node was read at each of the three.
 	first, second, third := stone(1000, 0), stone(1020, 10), stone(1100, 30)

@@ -52,7 +52,7 @@ func dockerfile(t *testing.T) []instruction {
 		case "FROM":
 			fields := strings.Fields(rest)
 			stage = fields[len(fields)-1]
-		case "WORKDIR", "COPY", "ARG", "RUN", "USER", "EXPOSE", "VOLUME", "STOPSIGNAL", "ENTRYPOINT", "CMD", "HEALTHCHECK":
+		case "WORKDIR", "COPY", "ARG", "ENV", "RUN", "USER", "EXPOSE", "VOLUME", "STOPSIGNAL", "ENTRYPOINT", "CMD", "HEALTHCHECK":
 		default:
 			t.Errorf("%s: there is no instruction %s", line, word)
 		}

@@ -255,6 +255,7 @@ func (v *vault) every(file, node string) {
 		"recovery run --failed NODE --dry-run", "recovery watermark --failed NODE", "recovery history", "recovery history -o json",
 		"recovery show last", "recovery show last -o json", "recovery show last -o html", "recovery approve nonesuch", "recovery cancel nonesuch",
 		"recovery ack nonesuch", "slots list", "slots list -o json", "slots clone --help", "slots advance --help", "slots drop --help",
+		"repairs list", "repairs show 20260131-120000-k3x7qa", "repairs undo 20260131-120000-k3x7qa --dry-run", "repairs approve hold-3fa94c01d2",
 		"uninstall --dry-run", "uninstall --dry-run --force -o json", "config check",
 	} {
 		args := strings.Fields(strings.ReplaceAll(line, "NODE", node))
@@ -280,7 +281,7 @@ func (v *vault) every(file, node string) {
 func (v *vault) pages(ca, addr string) {
 	client, err := reach.Secure(reach.Files{CA: ca})
 	v.must(err)
-	for _, path := range []string{"/", "/metrics", "/v1/status", "/v1/recoveries", "/v1/plan", "/v1/plan?failed=n2", "/readyz?verbose", "/v1/control", "/openapi.yaml"} {
+	for _, path := range []string{"/", "/metrics", "/v1/status", "/v1/recoveries", "/v1/repairs", "/v1/plan", "/v1/plan?failed=n2", "/readyz?verbose", "/v1/control", "/openapi.yaml"} {
 		res, err := client.Get("http://" + addr + path)
 		v.must(err)
 		out := &page{}

@@ -8,8 +8,9 @@ type Meeting uint8
 const (
 	// Follows is no conflict: the change was made on top of the row.
 	Follows Meeting = iota
-	// Overwrites is a conflict that the change wins, Yields one that the row wins.
+	// Overwrites is a conflict that the change wins.
 	Overwrites
+	// Yields is one that the row wins.
 	Yields
 	// Stops is a conflict under the policy Stop.
 	Stops

@@ -34,7 +34,8 @@ func TestBlocksApply(t *testing.T) {
 		"inserted again by two":                  {[]decide.Version{has("b", wrote(12, "n2")), has("c", wrote(13, "n3")), gap}, touch.Row{}, gap.Stamp},
 		"another one's version, and a later one": {[]decide.Version{has("b", wrote(13, "n2")), has("b", wrote(13, "n2")), has("c", wrote(12, "n3"))}, touch.Row{}, wrote(12, "n3")},
 		"another one's version, and an earlier":  {[]decide.Version{has("b", wrote(12, "n2")), has("b", wrote(12, "n2")), has("c", wrote(13, "n3"))}, touch.Row{}, touch.Stamp{}},
-		"deleted by the source":                  {[]decide.Version{gone, gap, gap}, touch.Row{Inserted: true, Holders: []string{"n2"}}, wrote(11, "n2")},
+		"deleted by the source":                  {[]decide.Version{{Absence: decide.Logged, Stamp: deletion}, gap, gap}, touch.Row{Holders: []string{"n2"}}, deletion},
+		"missing there for no known reason":      {[]decide.Version{gone, gap, gap}, touch.Row{Inserted: true, Holders: []string{"n2"}}, touch.Stamp{}},
 		"a deletion in the log":                  {[]decide.Version{gap, gap, gap}, touch.Row{Tombstone: &deletion}, touch.Stamp{}},
 		"a deletion in the log, and it is gone":  {[]decide.Version{gone, gap, gap}, touch.Row{Holders: []string{"n2"}, Tombstone: &deletion}, wrote(12, "n3")},
 		"missing where the gap is missing":       {[]decide.Version{gap, gone, gap}, touch.Row{Inserted: true, Holders: []string{"n2"}}, touch.Stamp{}},
@@ -52,8 +53,7 @@ func TestBlocksApply(t *testing.T) {
 			for i, n := range names {
 				on[i] = &rows.Replica{Survivor: &rows.Survivor{Node: n}}
 			}
-			s := &rows.Suspect{Table: &rows.Compared{On: on, Names: names}, Touch: &c.touch, Versions: c.versions}
-			s.Seen = make([]touch.Stamp, 3)
+			s := &rows.Suspect{Table: &rows.Compared{On: on, Names: names}, Touch: &c.touch, Dated: c.versions}
 			by, got := decide.LastUpdateWins.BlocksApply(evidence(v, s, 2), "n4", "n1")
 			if by != c.by || got != (by != touch.Stamp{}) {
 				t.Errorf("%v by %v, want by %v", got, by, c.by)
