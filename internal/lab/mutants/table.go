@@ -67,7 +67,7 @@ func All() []Mutant {
 			{"internal/steps/verify.go", `report, err := r.compare(ctx, p, touched)`, `report, err := rescue.VerifyReport{}, error(nil)`},
 		}},
 		{Name: "oldest_wins", What: "of two versions of a row the older one wins", Plot: "late", edits: []edit{
-			{"rescue/internal/decide/decide.go", `return a.beats(b)`, `return b.beats(a)`},
+			{"rescue/internal/decide/claim.go", `return a.beats(b)`, `return b.beats(a)`},
 		}},
 		{Name: "leak_clone", What: "the clone of a recovery slot is not dropped", edits: []edit{
 			{"internal/steps/gap.go", `if err := r.Engine.DropSlot(ctx, s.Node, slot.Name); err != nil {`, `if err := error(nil); err != nil {`},
