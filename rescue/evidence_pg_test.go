@@ -26,7 +26,7 @@ func (l *lab) history(node string) *History {
 		log := Log{From: from, Until: l.flushed(node), Since: func(topology.TableName) time.Time { return l.since }}
 		log.Stream, err = OpenNext(ctx, conn, from, StreamOptions{Node: node, Slot: "history", Publications: []string{localpg.Publication}, Until: log.Until})
 		return log, err
-	})
+	}, func(ctx context.Context) (*pgconn.PgConn, error) { return pgconn.Connect(ctx, l.m.Node(node).DSN()) })
 }
 
 // everywhere fails the test unless all survivors have these rows.
@@ -88,6 +88,7 @@ func TestRewritesAreNoWrites(t *testing.T) {
 		"retyped": {`alter table retyped alter v type bigint`},
 		"hidden":  {`alter table hidden alter id type bigint`, `alter table hidden alter id set statistics 5`, `reindex table hidden`, `vacuum full hidden`},
 		"nested":  {`begin; savepoint s; alter table nested alter v type bigint; release s; grant select on nested to public; commit`},
+		"widened": {`alter table widened add x float default random()`, `alter table widened drop x`, `alter table widened alter v type bigint`},
 		"frozen":  {`vacuum (full, freeze) frozen`},
 	}
 	var schema, seed []string

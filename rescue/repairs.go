@@ -3,6 +3,8 @@ package rescue
 import (
 	"context"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"healer/rescue/internal/decide"
 	"healer/rescue/internal/evidence"
 	"healer/rescue/internal/gate"
@@ -41,8 +43,10 @@ type OpenLog = evidence.OpenLog
 // History has the last change of each row in a node's log, which it reads when it is first needed.
 type History = evidence.History
 
-// NewHistory returns the history of the log that open reads.
-func NewHistory(open OpenLog) *History { return evidence.NewHistory(open) }
+// NewHistory returns the history of the log that open reads; connect opens a session on the same node.
+func NewHistory(open OpenLog, connect func(context.Context) (*pgconn.PgConn, error)) *History {
+	return evidence.NewHistory(open, connect)
+}
 
 // Reason says why a version of a row stands, or why that is not known.
 type Reason = decide.Reason

@@ -47,7 +47,7 @@ func (r *Repair) history(n topology.NodeState) *rescue.History {
 	}
 	key := server{n.Name, n.Identity}
 	if all.of[key] == nil {
-		all.of[key] = rescue.NewHistory(history.Open(g.engine, g.servers[n.Name], n.Name))
+		all.of[key] = rescue.NewHistory(history.Open(g.engine, g.servers[n.Name], n.Name), g.servers[n.Name].Session)
 	}
 	return all.of[key]
 }

@@ -19,7 +19,7 @@ import (
 // Node is a server that is asked for evidence.
 type Node struct {
 	Name string
-	// Conn is an idle session with db.TextSettings; Authors maps the names of origins to nodes.
+	// Conn is a session with db.TextSettings, which is only read from; Authors maps the names of origins to nodes.
 	Conn    *pgconn.PgConn
 	Authors map[string]string
 	// History is nil if the node's log is not to be read.
@@ -36,9 +36,10 @@ const mostRows = 4 << 20
 // asked, and after that only what was added to it. It holds no connection in between, and is safe for
 // concurrent use.
 type History struct {
-	open  OpenLog
-	seed  maphash.Seed
-	limit int
+	open    OpenLog
+	connect func(context.Context) (*pgconn.PgConn, error)
+	seed    maphash.Seed
+	limit   int
 
 	mu sync.Mutex
 	// until is the position up to which the log was read when it was last opened, 0 if it was not; problem
@@ -70,9 +71,9 @@ type change struct {
 	deleted, inserted, partial bool
 }
 
-// NewHistory returns the history of the log that open reads.
-func NewHistory(open OpenLog) *History {
-	return &History{open: open, seed: maphash.MakeSeed(), limit: mostRows}
+// NewHistory returns the history of the log that open reads; connect opens a session on the same node.
+func NewHistory(open OpenLog, connect func(context.Context) (*pgconn.PgConn, error)) *History {
+	return &History{open: open, connect: connect, seed: maphash.MakeSeed(), limit: mostRows}
 }
 
 // Problem is why the log could not be read the last time; nil if it could.

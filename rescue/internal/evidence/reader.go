@@ -29,7 +29,15 @@ type keyed struct {
 }
 
 // readOn reads the log up to the present.
-func (h *History) readOn(ctx context.Context, n Node) error {
+func (h *History) readOn(ctx context.Context, n Node) (err error) {
+	// To identify columns may take a commit and a slot, and the caller's session may be applying a gap.
+	if n.Conn, err = h.connect(ctx); err != nil {
+		return err
+	}
+	defer func() { _ = n.Conn.Close(context.WithoutCancel(ctx)) }() // the socket is closed whatever the error
+	if err := db.Configure(ctx, n.Conn, append(db.TextSettings(), db.Set("jit", "off"))); err != nil {
+		return err
+	}
 	log, err := h.open(ctx, h.until)
 	if err != nil {
 		return err
