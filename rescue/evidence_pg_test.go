@@ -44,14 +44,14 @@ func (l *lab) holds(node, table, want string) {
 	}
 }
 
-// unsent runs SQL on one node alone.
+// unsent runs SQL on one node alone, as people do it: without a time for the origin, which the log then lacks.
 func (l *lab) unsent(node, sql string) {
 	l.Helper()
 	conn := l.connect(node, "")
 	for _, sql := range []string{
 		`select pg_replication_origin_create('by_hand') where pg_replication_origin_oid('by_hand') is null`,
 		`select pg_replication_origin_session_setup('by_hand')`,
-		`select pg_replication_origin_xact_setup('0/1', now()); ` + sql,
+		sql,
 		`select pg_replication_origin_session_reset()`,
 	} {
 		l.must(conn.Exec(l.Context(), sql).Close())

@@ -137,6 +137,8 @@ func (n Node) Consult(ctx context.Context, tab *db.Table, columns []db.KeyColumn
 func (h *History) changed(v *decide.Version, c change, since int64) {
 	by := touch.Stamp{At: c.at, Author: h.authors[c.author]}
 	switch {
+	case c.at == 0:
+		return
 	case !v.Present && c.deleted:
 		v.Absence, v.Stamp = decide.Logged, by
 	case !v.Present:

@@ -65,7 +65,9 @@ func (h *History) readOn(ctx context.Context, n Node) (err error) {
 func (r *reader) take(ctx context.Context, m wal.Message) error {
 	switch m.Kind {
 	case wal.MsgBegin:
-		r.tx = change{at: m.Time, author: r.author(r.node.Name)}
+		if r.tx = (change{at: m.Time, author: r.author(r.node.Name)}); m.Time == 0 {
+			return r.lookUpTime(ctx, m.XID)
+		}
 	case wal.MsgOrigin:
 		if m.Origin != "" {
 			r.tx.author = r.author(db.Author(r.node.Authors, m.Origin))
@@ -90,6 +92,16 @@ func (r *reader) take(ctx context.Context, m wal.Message) error {
 	case wal.MsgCommit, wal.MsgType, wal.MsgMessage:
 	}
 	return nil
+}
+
+// lookUpTime dates a transaction of a session that has set up an origin, but no time: the log has none then,
+// and the commit timestamp is the server's own. It stays 0 if that is gone.
+func (r *reader) lookUpTime(ctx context.Context, xid uint32) error {
+	got, err := db.Query(ctx, r.node.Conn, "SELECT "+db.StampOf("t")+" FROM (SELECT $1::xid AS xmin) t", fmt.Append(nil, xid))
+	if err == nil {
+		r.tx.at = max(db.ParseStamp(string(got[0][0]), nil).At, 0)
+	}
+	return err
 }
 
 func (r *reader) author(name string) int32 {
