@@ -159,13 +159,13 @@ func (r *replay) place(ctx context.Context, f *followed) error {
 
 // adopt uses the present names.
 func (r *replay) adopt(m migration) {
-	if !m.now.Dropped {
+	if m.now.Dropped {
+		r.bound[m.rel.ID] = nil
+	} else {
 		r.rels[m.rel.ID] = m.relation()
 		r.compareColumns(m.now.Rel)
-		return
 	}
-	r.bound[m.rel.ID] = nil
-	if m.old != nil && r.tx.inGap {
+	if (m.now.Dropped || m.now.Replaced) && m.old != nil && r.tx.inGap {
 		r.compareWhole(m.old)
 	}
 }
@@ -178,7 +178,7 @@ func (r *replay) compareColumns(rel *wal.Relation) {
 	}
 }
 
-// compareWhole has all rows of a table compared that took the place of a dropped one: each node may have
+// compareWhole has all rows of a table compared that took the place of another one: each node may have
 // filled it from its own copy, T without the gap.
 func (r *replay) compareWhole(tab *db.Table) {
 	rel := &wal.Relation{Table: tab.Name, Identity: wal.IdentityFull}

@@ -88,8 +88,10 @@ func TestReplayFollowsMigrations(t *testing.T) {
 		}
 		verified, err := l.verify(touched)
 		l.must(err)
-		if verified.Differing != 0 || !touched.Tables[topology.TableName{Schema: "public", Name: "t1"}].Sweep {
-			t.Errorf("rows differ, or the table that was created again is not compared: %+v", verified)
+		for _, name := range []string{"t1", "t5"} {
+			if tab := touched.Tables[topology.TableName{Schema: "public", Name: name}]; verified.Differing != 0 || tab == nil || !tab.Sweep {
+				t.Errorf("rows differ, or %s, which has taken the place of another table, is not compared: %+v", name, verified)
+			}
 		}
 	}
 }

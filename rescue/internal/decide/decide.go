@@ -188,7 +188,7 @@ func (s Situation) restores(best, i int) Reason {
 		return ByPolicy
 	case row.Dated() && lack.logs(row.Stamp.At), slices.Contains(s.Touch.Taken, s.Names[i]), s.newSinceParting(row, lack):
 		return NotReceived
-	case s.had(i, row.Write()):
+	case s.had(i, row.Write()), !row.Dated() && slices.Contains(s.Sources, s.Names[i]): // the gap may have deleted it
 		return DeletionUnknown
 	case s.Watched && (row.Dated() || len(s.Touch.Holders) > 0):
 		return NotReceived

@@ -146,3 +146,15 @@ func TestMeets(t *testing.T) {
 		}
 	}
 }
+
+// The laggard has copied its table, with a row that the lost node may have deleted.
+func TestNoRowOfUnknownAgeIsPutOnTheSource(t *testing.T) {
+	t.Parallel()
+	d := LastUpdateWins.Decide(Situation{
+		Names: []string{"n2", "n3"}, Versions: []Version{atLatest("old", 30), {}}, Touch: &touch.Row{},
+		Sources: []string{"n3"}, Partings: []Parting{{Holder: "n3", Author: "n1", At: 10}},
+	})
+	if d.Reason != DeletionUnknown {
+		t.Errorf("%+v", d)
+	}
+}
