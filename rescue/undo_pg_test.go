@@ -106,6 +106,11 @@ func TestRepairsCanBeUndone(t *testing.T) {
 	l.everywhere("t", "(1,a) (2,b) (3,) (4,since)")
 	l.wantSaved("n2 overwritten undo 1,b", "n2 overwritten undo 2,a", "n3 overwritten undo 1,b", "n3 overwritten undo 2,a")
 
+	// The application happens to make the rows as the repair had left them.
+	l.exec("n2", `delete from t where id = 3; update t set v = 'x' where id = 4`)
+	l.caughtUp("n2", "n3")
+	l.undoes("1 already_restored, 2 already_restored, 3 written_since, 4 written_since", saved, false)
+
 	bag := RowSet{Table: saved[0].Table, KeyColumns: []string{"id", "v"}, Whole: true, Keys: []Key{WholeKey([][]byte{[]byte("1"), nil})}}
 	bag.Table.Name = "bag"
 	_, err := CompareRows(l.Context(), l.peers(), bag, func(context.Context) error { return nil }, Policy{Source: "n2"})

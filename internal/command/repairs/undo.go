@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -90,11 +91,7 @@ func (c chosen) undo(ctx context.Context, r *verify.Restorer, dryRun bool) (u un
 	u = undone{ID: c.file.ID, DryRun: dryRun, Nodes: r.Nodes, Away: r.Away}
 	for _, name := range c.tables {
 		t := undoneTable{Table: name.String(), Skipped: []skipped{}}
-		failed := c.file.ByRow(name, func(versions []rescue.Saved) error {
-			rows, err := r.Restore(ctx, versions, dryRun)
-			t.count(rows)
-			return err
-		})
+		failed := c.undoTable(name, &t, func(versions []rescue.Saved) ([]rescue.Undone, error) { return r.Restore(ctx, versions, dryRun) })
 		if failed == nil && t.refused > 0 {
 			failed = fmt.Errorf("%d rows could not be restored: remove the cause, and run it again", t.refused)
 		}
@@ -107,6 +104,31 @@ func (c chosen) undo(ctx context.Context, r *verify.Restorer, dryRun bool) (u un
 	}
 	u.Saved = r.Saved()
 	return u, cmp.Or(err, ctx.Err())
+}
+
+// mostAside limits the versions of rows that have exchanged unique values and are restored together.
+const mostAside = 1_000_000
+
+// undoTable restores a table in batches. Rows that a constraint refuses are tried again at the end, all at
+// once: the row in their way may be in another batch.
+func (c chosen) undoTable(name topology.TableName, t *undoneTable, restore func([]rescue.Saved) ([]rescue.Undone, error)) error {
+	var aside []rescue.Saved
+	err := c.file.ByRow(name, func(versions []rescue.Saved) error {
+		rows, err := restore(versions)
+		again := map[string]bool{}
+		for _, row := range rows {
+			again[row.Saved.Key.ID()] = row.State == rescue.UndoRefused && len(aside) < mostAside
+		}
+		t.count(slices.DeleteFunc(rows, func(row rescue.Undone) bool { return again[row.Saved.Key.ID()] }))
+		aside = append(aside, slices.DeleteFunc(versions, func(s rescue.Saved) bool { return !again[s.Key.ID()] })...)
+		return err
+	})
+	if err != nil || len(aside) == 0 {
+		return err
+	}
+	rows, err := restore(aside)
+	t.count(rows)
+	return err
 }
 
 func (t *undoneTable) count(rows []rescue.Undone) {

@@ -39,22 +39,23 @@ func (b batch) table() topology.TableName {
 
 // Version is a rescue.Saved in JSON, without the names of its table and columns.
 type Version struct {
-	Key    []Text      `json:"key"`
-	Copies int         `json:"copies,omitempty"`
-	Node   string      `json:"node"`
-	Fate   rescue.Fate `json:"fate"`
-	Reason string      `json:"reason"`
-	Author string      `json:"author,omitempty"`
-	At     time.Time   `json:"at,omitzero"`
-	Values []*Text     `json:"values"`
-	Stands Text        `json:"stands,omitempty"`
+	Key     []Text      `json:"key"`
+	Copies  int         `json:"copies,omitempty"`
+	Node    string      `json:"node"`
+	Fate    rescue.Fate `json:"fate"`
+	Reason  string      `json:"reason"`
+	Author  string      `json:"author,omitempty"`
+	At      time.Time   `json:"at,omitzero"`
+	Values  []*Text     `json:"values"`
+	Stands  Text        `json:"stands,omitempty"`
+	SavedAt time.Time   `json:"saved_at"`
 }
 
 // VersionOf converts a version.
 func VersionOf(s rescue.Saved) Version {
 	v := Version{
 		Key: convert[Text](s.Key), Copies: s.Copies, Node: s.Node, Fate: s.Fate, Reason: s.Reason, Author: s.Author, At: s.At.UTC(),
-		Values: make([]*Text, len(s.Values)), Stands: Text(s.Stands),
+		Values: make([]*Text, len(s.Values)), Stands: Text(s.Stands), SavedAt: s.SavedAt.UTC(),
 	}
 	for i, value := range s.Values {
 		if value != nil {
@@ -67,7 +68,7 @@ func VersionOf(s rescue.Saved) Version {
 // saved reverses VersionOf; s has the names.
 func (v Version) saved(s rescue.Saved) rescue.Saved {
 	s.Key, s.Copies, s.Node, s.Fate, s.Reason = convert[string](v.Key), v.Copies, v.Node, v.Fate, v.Reason
-	s.Author, s.At, s.Stands = v.Author, v.At, string(v.Stands)
+	s.Author, s.At, s.Stands, s.SavedAt = v.Author, v.At, string(v.Stands), v.SavedAt
 	for _, value := range v.Values {
 		var b []byte
 		if value != nil {

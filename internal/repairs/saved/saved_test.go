@@ -22,7 +22,7 @@ func version(key string) rescue.Saved {
 	return rescue.Saved{
 		Table: table, KeyColumns: []string{"id"}, Key: rescue.Key{key}, Copies: 2, Node: "n1", Fate: rescue.Deleted, Reason: "why",
 		Author: "n2", At: time.UnixMicro(1234567), Columns: []string{"id", "\xff", "null", "empty"},
-		Values: [][]byte{[]byte(key), []byte("{\n\x00\xfe"), nil, {}}, Stands: "\x80", Compared: []string{"id"},
+		Values: [][]byte{[]byte(key), []byte("{\n\x00\xfe"), nil, {}}, Stands: "\x80", Compared: []string{"id"}, SavedAt: time.Unix(9, 0).UTC(),
 	}
 }
 

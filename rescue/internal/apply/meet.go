@@ -67,7 +67,7 @@ func (a *applier) meetIn(ctx context.Context, b *Table, ops []*op) error {
 		meeting, why := a.meets(o, rows[i])
 		switch meeting {
 		case decide.Yields:
-			losers = append(losers, loser{op: o, key: o.key, fate: gate.Discarded, why: why})
+			losers = append(losers, loser{op: o, key: o.key, fate: gate.Discarded, why: why, row: rows[i]})
 			continue
 		case decide.Overwrites:
 			losers = append(losers, loser{op: o, key: o.key, fate: gate.Overwritten, why: why, row: rows[i]})
@@ -153,10 +153,14 @@ func (a *applier) save(ctx context.Context, b *Table, all []loser) error {
 		}); err != nil {
 			return err
 		}
+		now, err := db.Now(ctx, a.s.conn)
+		if err != nil {
+			return err
+		}
 		var saved []gate.Saved
 		for i, l := range some {
 			if l.op.saved = l.op.saved || l.fate == gate.Discarded; l.fate == gate.Discarded || local[i].Values != nil {
-				saved = append(saved, a.version(l, local[i]))
+				saved = append(saved, a.version(l, local[i], now))
 			}
 		}
 		if err := a.s.Target.Gate.Save(ctx, saved); err != nil {
@@ -167,7 +171,7 @@ func (a *applier) save(ctx context.Context, b *Table, all []loser) error {
 }
 
 // version describes a loser; local has the contents of T's row, if there is one.
-func (a *applier) version(l loser, local gate.Saved) gate.Saved {
+func (a *applier) version(l loser, local gate.Saved, now int64) gate.Saved {
 	sent, by := l.op.sent(), l.row.Write()
 	out, stands := local, sent
 	switch {
@@ -181,6 +185,7 @@ func (a *applier) version(l loser, local gate.Saved) gate.Saved {
 	b := l.op.Table
 	out.Table, out.KeyColumns, out.Key, out.Node, out.Compared = b.Tab.Name, b.KeyColumns(), l.key, a.s.Target.Node, sent.Columns
 	out.Fate, out.Reason, out.Author, out.At = l.fate, string(l.why), by.Author, by.Time()
+	out.SavedAt = touch.Time(max(now, l.op.At, l.row.Write().At))
 	if stands.Values != nil {
 		out.Stands = db.Digest(stands.ValuesOf(out.Compared))
 	}

@@ -47,7 +47,7 @@ func Numbers(row [][]byte, into ...*int64) (err error) {
 
 // Now returns the time of a server's clock, in microseconds since 2000.
 func Now(ctx context.Context, conn *pgconn.PgConn) (micros int64, err error) {
-	got, err := Query(ctx, conn, `SELECT (extract(epoch FROM pg_catalog.now()) * 1000000 - 946684800000000)::bigint`)
+	got, err := Query(ctx, conn, `SELECT (extract(epoch FROM pg_catalog.clock_timestamp()) * 1000000 - 946684800000000)::bigint`)
 	if err == nil {
 		err = Numbers(got[0], &micros)
 	}

@@ -85,6 +85,11 @@ func (v Version) Write() touch.Stamp {
 // Comparable reports whether it is known which came first: this version, or a write at that time.
 func (v Version) Comparable(at int64) bool { return v.Dated() || v.before(at) }
 
+// ChangedAfter reports whether the row is known to have been written or deleted after that time.
+func (v Version) ChangedAfter(at int64) bool {
+	return (v.Dated() || v.Absence == Logged) && v.Stamp.At > at
+}
+
 // before reports whether the row was last written before that time. An unknown time is not an old one.
 func (v Version) before(at int64) bool { return v.Stamp.At != touch.Unknown && v.Stamp.At < at }
 

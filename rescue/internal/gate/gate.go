@@ -63,7 +63,8 @@ type Saved struct {
 	Columns []string
 	Values  [][]byte
 	// Stands is the digest of the columns Compared in the version that took its place; empty if the
-	// row is gone. By it an undo knows whether the row was written since.
+	// row is gone. By it, and by changes after SavedAt, an undo knows whether the row was written since.
+	SavedAt  time.Time
 	Stands   string
 	Compared []string
 }

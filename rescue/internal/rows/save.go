@@ -8,6 +8,7 @@ import (
 
 	"healer/rescue/internal/db"
 	"healer/rescue/internal/gate"
+	"healer/rescue/internal/touch"
 )
 
 // saving collects versions for the gate and the policy's Keeper, and hands them over in parts.
@@ -23,18 +24,22 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
 	if v.gate == nil && v.Policy.Replaced == nil {
 		return nil
 	}
+	now, err := db.Now(ctx, t.On[0].Conn)
+	if err != nil {
+		return t.On[0].Wrap(err)
+	}
 	s := &saving{Verifier: v}
 	for at, r := range t.On {
 		losing := slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return !m.takesFrom(at) })
 		if t.Whole {
 			for _, m := range losing {
-				s.saved = append(s.saved, m.version(at, db.KeyNames(r.Key), wholeValues(m.Key)))
+				s.saved = append(s.saved, m.version(at, now, db.KeyNames(r.Key), wholeValues(m.Key)))
 			}
 			continue
 		}
 		columns := r.Tab.Stored() // a deletion takes those too that are not compared
 		err := r.rows(ctx, columns, at, suspectsOf(losing), func(i int, values [][]byte) error {
-			return s.add(ctx, losing[i], at, losing[i].version(at, columns, values))
+			return s.add(ctx, losing[i], at, losing[i].version(at, now, columns, values))
 		})
 		if err != nil {
 			return err
@@ -44,11 +49,12 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
 }
 
 // version describes what a replica loses.
-func (m *Ruling) version(at int, columns []string, values [][]byte) gate.Saved {
+func (m *Ruling) version(at int, now int64, columns []string, values [][]byte) gate.Saved {
 	t, write := m.Table, m.Dated[at].Write()
 	out := gate.Saved{
 		Table: t.Name, KeyColumns: db.KeyNames(t.On[at].Key), Key: m.Key, Node: t.Names[at], Fate: gate.Deleted, Reason: string(m.Reason),
 		Author: write.Author, At: write.Time(), Columns: columns, Values: values, Compared: t.Columns,
+		SavedAt: touch.Time(max(now, m.By.At, write.At)), // another node's clock may be ahead
 	}
 	switch {
 	case t.Whole:

@@ -22,7 +22,7 @@ const (
 	UndoRestored UndoState = "restored"
 	// UndoAlready: they had it before.
 	UndoAlready UndoState = "already_restored"
-	// UndoWrittenSince: a node has something else than the repair had found or left, which stays.
+	// UndoWrittenSince: the row was written or deleted after the repair, and stays so.
 	UndoWrittenSince UndoState = "written_since"
 	// UndoRefused: the table does not take the version any more.
 	UndoRefused UndoState = "refused"
@@ -110,6 +110,9 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 	if err := v.Read(ctx, t, suspectsOf(rulings)); err != nil {
 		return err
 	}
+	if _, err := v.Examine(ctx, t, suspectsOf(rulings)); err != nil {
+		return err
+	}
 	now, err := db.Now(ctx, t.On[0].Conn)
 	if err != nil {
 		return t.On[0].Wrap(err)
@@ -122,9 +125,6 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 	}
 	if v.Policy.ReportOnly {
 		return nil
-	}
-	if err := t.vouch(ctx, suspectsOf(todo)); err != nil {
-		return err
 	}
 	if err := v.carryOut(ctx, t, todo, nil); err != nil {
 		return err
@@ -149,13 +149,15 @@ func (u *undoing) rule(m *Ruling, now int64) {
 	}
 	var losers []int
 	for at, has := range m.Versions {
-		if has.Digest != u.last().Stands && !slices.ContainsFunc(u.all, func(s gate.Saved) bool { return digest(s) == has.Digest }) {
+		if has.Digest == digest(u.Saved) {
+			continue
+		}
+		known := has.Digest == u.last().Stands || slices.ContainsFunc(u.all, func(s gate.Saved) bool { return digest(s) == has.Digest })
+		if !known || m.Dated == nil || m.Dated[at].ChangedAfter(touch.Micros(u.last().SavedAt)) {
 			u.State = UndoWrittenSince
 			return
 		}
-		if has.Digest != digest(u.Saved) {
-			losers = append(losers, at)
-		}
+		losers = append(losers, at)
 	}
 	m.Verdict = decide.Verdict{Winner: len(t.On), By: touch.Stamp{At: now, Author: t.Names[0]}, Losers: losers, Reason: decide.Undone}
 	if u.State = UndoRestored; len(losers) == 0 {
