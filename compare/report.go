@@ -1,6 +1,8 @@
 package compare
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -179,8 +181,8 @@ func (d Difference) RowVersions() (out []rescue.RowVersion) {
 // undecidedShown is for how many rows UndecidedRows has the versions.
 const undecidedShown = 3
 
-// UndecidedRows is the fault for a report that has some. flags are those with which healer verify compares
-// the same nodes.
+// UndecidedRows is the fault for a report that has some. flags are those with which healer verify settles
+// them; if empty, they name the report's nodes and the tables of these rows.
 func (r Report) UndecidedRows(flags string) *topology.Fault {
 	var examples []string
 	for _, d := range r.Differences {
@@ -188,5 +190,14 @@ func (r Report) UndecidedRows(flags string) *topology.Fault {
 			examples = append(examples, d.Table+"("+strings.Join(d.Key, ", ")+"): "+rescue.Describe(d.Reason, d.RowVersions()))
 		}
 	}
-	return rescue.Undecided(int(r.Undecided), examples, flags)
+	if r.Repaired > 0 {
+		examples = append(examples, fmt.Sprintf("%d other rows were repaired, %d of them on an assumption", r.Repaired, r.Assumed))
+	}
+	var tables []string
+	for _, t := range r.Tables {
+		if t.Undecided > 0 {
+			tables = append(tables, t.Table)
+		}
+	}
+	return rescue.Undecided(int(r.Undecided), examples, cmp.Or(flags, rescue.Scope(r.Nodes, tables)))
 }

@@ -133,7 +133,8 @@ func TestWithoutLogsRowsAreUndecided(t *testing.T) {
 	l.must(err)
 	l.wantSaved("n3 overwritten time_unknown 1,0", "n3 overwritten time_unknown 2,3")
 	_, err = l.verify(touched)
-	if f, ok := errors.AsType[*topology.Fault](err); !ok || f.Code != RowsUndecided || !strings.Contains(err.Error(), "public.t(id=2): n2 has version A") {
+	if f, ok := errors.AsType[*topology.Fault](err); !ok || f.Code != RowsUndecided || !strings.Contains(err.Error(), "public.t(id=2): n2 has version A") ||
+		!strings.Contains(f.Hint, "--between n2,n3 --tables public.t --prefer") {
 		t.Fatalf("got %v, want row 2 undecided", err)
 	}
 	l.holds("n2", "t", "(1,1) (2,3)")

@@ -60,6 +60,9 @@ func Undecided(count int, examples []string, flags string) *topology.Fault {
 	return rows.Undecided(count, examples, flags)
 }
 
+// Scope returns the flags that restrict healer verify to some nodes and tables.
+func Scope(nodes, tables []string) string { return rows.Scope(nodes, tables) }
+
 // Describe says why a row is undecided, and what each node has of it.
 func Describe(why Reason, versions []RowVersion) string { return rows.Describe(why, versions) }
 

@@ -278,7 +278,7 @@ func (r *Run) checkCompared(ctx context.Context, nodes []string) error {
 // marks stay.
 func unequalRows(p planner.Plan, report compare.Report) error {
 	if report.Undecided > 0 {
-		return report.UndecidedRows("--between " + strings.Join(report.Nodes, ","))
+		return report.UndecidedRows("")
 	}
 	bad, class := differing(report)
 	return &topology.Fault{

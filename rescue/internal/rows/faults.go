@@ -78,7 +78,21 @@ func (v *Verifier) undecided() error {
 			said = append(said, fmt.Sprintf("the WAL of %s could not be read: %v", s.Node, s.history.Problem()))
 		}
 	}
-	return Undecided(len(all), said, "--between "+strings.Join(nodes, ","))
+	var tables []string
+	for _, s := range all {
+		tables = append(tables, s.Table.Name.String())
+	}
+	return Undecided(len(all), said, Scope(nodes, tables))
+}
+
+// Scope returns the flags that restrict healer verify to some nodes and tables. A name that would need quotes
+// is left for the operator to fill in.
+func Scope(nodes, tables []string) string {
+	list := strings.Join(slices.Compact(slices.Sorted(slices.Values(tables))), ",")
+	if strings.Trim(list, "abcdefghijklmnopqrstuvwxyz0123456789_.,") != "" {
+		list = "TABLES"
+	}
+	return "--between " + strings.Join(nodes, ",") + " --tables " + list
 }
 
 // Undecided is the fault for so many undecided rows, with examples. flags are those with which healer verify
@@ -87,7 +101,7 @@ func Undecided(rows int, examples []string, flags string) *topology.Fault {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: RowsUndecided,
 		Err: fmt.Errorf("%d rows differ and were left alone, because nothing shows which version is right: %s", rows, strings.Join(examples, "; ")),
-		Hint: "choose the node whose versions of these rows are right, check the result with healer verify --repair " + flags +
+		Hint: "choose the node whose versions of these rows are right, check the result with healer verify --config FILE --repair " + flags +
 			" --prefer NODE --dry-run, then run that without --dry-run",
 	}
 }
