@@ -13,6 +13,7 @@ import (
 	"healer/rescue/internal/db"
 	"healer/rescue/internal/decide"
 	"healer/rescue/internal/touch"
+	"healer/rescue/internal/wal"
 	"healer/topology"
 )
 
@@ -42,8 +43,8 @@ type History struct {
 	limit   int
 
 	mu sync.Mutex
-	// until is the position up to which the log was read when it was last opened, 0 if it was not; problem
-	// is why not.
+	// until is the position up to which the log was read, 0 if it was not. problem is why it was not read
+	// to its end when it was last opened.
 	opened  time.Time
 	until   topology.LSN
 	problem error
@@ -55,6 +56,11 @@ type History struct {
 
 // tableHistory has the changes of one table, by the hash of the key.
 type tableHistory struct {
+	// logged is how the log has last described the table. Once that is identified, binding has its key, or
+	// is nil if it has none that the table still has.
+	logged     *wal.Relation
+	identified bool
+	binding    *keyed
 	// key names the key's columns, sorted.
 	key  []string
 	last map[uint64]change
@@ -108,7 +114,6 @@ func (n Node) Consult(ctx context.Context, tab *db.Table, columns []db.KeyColumn
 		h.problem = h.readOn(ctx, n)
 	}
 	if h.problem != nil {
-		h.until = 0
 		return ctx.Err()
 	}
 	t, since := h.table(uint32(id)), int64(0) //nolint:gosec // an oid
@@ -186,8 +191,10 @@ func (h *History) note(t *tableHistory, row uint64, c change) {
 
 // restart forgets the changes of a table: they are void after a TRUNCATE, and otherwise lost.
 func (h *History) restart(t *tableHistory, truncated *change) {
-	h.rows -= len(t.last)
-	t.last, t.truncated, t.gaps = map[uint64]change{}, truncated, truncated == nil
+	if h.rows -= len(t.last); len(t.last) > 0 {
+		t.last = map[uint64]change{}
+	}
+	t.truncated, t.gaps = truncated, truncated == nil
 }
 
 // keyHash hashes the keys of a table, whatever the order of their columns.

@@ -16,8 +16,6 @@ type reader struct {
 	*History
 	node    Node
 	catalog *wal.Catalog
-	rels    map[uint32]*wal.Relation
-	bound   map[uint32]*keyed
 	// tx has the time and the author of the transaction that is being read.
 	tx change
 }
@@ -44,13 +42,13 @@ func (h *History) readOn(ctx context.Context, n Node) (err error) {
 	}
 	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // all is read, or there is another error
 	if h.until == 0 || log.From != h.until {
-		h.since, h.tables, h.rows = log.Since, map[uint32]*tableHistory{}, 0
+		h.until, h.since, h.tables, h.rows = 0, log.Since, map[uint32]*tableHistory{}, 0
 	}
-	h.until = log.Until
-	r := &reader{History: h, node: n, catalog: wal.NewCatalog(log.Stream, n.Conn), rels: map[uint32]*wal.Relation{}, bound: map[uint32]*keyed{}}
+	r := &reader{History: h, node: n, catalog: wal.NewCatalog(log.Stream, n.Conn)}
 	for {
 		m, err := log.Stream.Next(ctx)
 		if errors.Is(err, io.EOF) {
+			h.until = log.Until // after an error the stretch is read again, with the same result
 			return nil
 		}
 		if err == nil {
@@ -73,14 +71,16 @@ func (r *reader) take(ctx context.Context, m wal.Message) error {
 			r.tx.author = r.author(db.Author(r.node.Authors, m.Origin))
 		}
 	case wal.MsgRelation:
-		r.rels[m.Rel.ID] = m.Rel
-		delete(r.bound, m.Rel.ID)
-	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
-		b, err := r.bind(ctx, m.RelID)
-		if b != nil {
-			r.row(r.table(m.RelID), b, m)
+		// A table is described anew after each TRUNCATE or ANALYZE, mostly as before.
+		if t := r.table(m.Rel.ID); t.logged == nil || !slices.Equal(t.logged.Columns, m.Rel.Columns) {
+			t.logged, t.identified = m.Rel, false
 		}
-		return err
+	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
+		t := r.table(m.RelID)
+		if err := r.identify(ctx, t); err != nil {
+			return err
+		}
+		r.row(t, m)
 	case wal.MsgTruncate:
 		by := &change{at: r.tx.at, author: r.tx.author, deleted: true}
 		if r.authors[by.author] == "" {
@@ -113,7 +113,12 @@ func (r *reader) author(name string) int32 {
 }
 
 // row records a change: the old key is gone, unless it is the new one too.
-func (r *reader) row(t *tableHistory, b *keyed, m wal.Message) {
+func (r *reader) row(t *tableHistory, m wal.Message) {
+	b := t.binding
+	if b == nil {
+		r.restart(t, nil)
+		return
+	}
 	old, was := b.KeyOf(m.Old)
 	key, is := b.KeyOf(m.New)
 	if m.Kind == wal.MsgDelete && !was || m.Kind != wal.MsgDelete && !is {
@@ -131,39 +136,26 @@ func (r *reader) row(t *tableHistory, b *keyed, m wal.Message) {
 	}
 }
 
-// bind returns the key of a relation; nil if it has none that the table still has.
-func (r *reader) bind(ctx context.Context, id uint32) (*keyed, error) {
-	b, known := r.bound[id]
-	if !known {
-		var err error
-		if b, err = r.identify(ctx, id); err != nil {
-			return nil, err
-		}
-		r.bound[id] = b
+// identify finds the key among the logged columns of a table.
+func (r *reader) identify(ctx context.Context, t *tableHistory) error {
+	if t.identified {
+		return nil
 	}
-	switch t := r.table(id); {
-	case b == nil && (!t.gaps || len(t.last) > 0):
+	if t.logged == nil {
+		return errors.New("a change of a table that was not described")
+	}
+	now, err := r.catalog.Present(ctx, t.logged)
+	b := &wal.Binding{Rel: now.Rel}
+	if err == nil && !now.Dropped && now.Unclear == nil {
+		b.Tab, err = db.ReadTable(ctx, r.node.Conn, now.Rel.Table)
+	}
+	if t.identified, t.binding = err == nil, nil; b.Tab == nil || !b.ChooseKey() {
+		return err
+	}
+	t.binding = &keyed{Binding: b, hash: newKeyHash(r.seed, b.Key)}
+	if t.key != nil && !slices.Equal(t.key, t.binding.hash.names) {
 		r.restart(t, nil)
-	case b != nil && !known:
-		if t.key != nil && !slices.Equal(t.key, b.hash.names) {
-			r.restart(t, nil)
-		}
-		t.key = b.hash.names
 	}
-	return b, nil
-}
-
-func (r *reader) identify(ctx context.Context, id uint32) (b *keyed, err error) {
-	if r.rels[id] == nil {
-		return nil, fmt.Errorf("a change of relation %d, which was not described", id)
-	}
-	now, err := r.catalog.Present(ctx, r.rels[id])
-	if err != nil || now.Dropped || now.Unclear != nil {
-		return nil, err
-	}
-	tab, err := db.ReadTable(ctx, r.node.Conn, now.Rel.Table)
-	if binding := (&wal.Binding{Rel: now.Rel, Tab: tab}); tab != nil && binding.ChooseKey() {
-		b = &keyed{Binding: binding, hash: newKeyHash(r.seed, binding.Key)}
-	}
-	return b, err
+	t.key = t.binding.hash.names
+	return nil
 }
