@@ -58,7 +58,7 @@ func conflictCases() []conflictCase {
 		return map[Resolution]string{LastUpdateWins: luw, ApplyRemote: remote, KeepLocal: local, FirstUpdateWins: first}
 	}
 	return []conflictCase{
-		{"ins older", "n3", -time.Millisecond, InsertExists, by(applied, applied, kept, kept), by("F", "F", "T", "T")},
+		{"ins older", "n3", -time.Second, InsertExists, by(applied, applied, kept, kept), by("F", "F", "T", "T")},
 		{"ins newer", "n3", time.Second, InsertExists, by(kept, applied, kept, applied), by("T", "F", "T", "F")},
 		{"ins tie lost", "n0", 0, InsertExists, by(applied, applied, kept, applied), by("F", "F", "T", "F")},
 		{"ins tie won", "n3", 0, InsertExists, by(kept, applied, kept, kept), by("T", "F", "T", "T")},

@@ -100,7 +100,8 @@ func (r Resolution) YieldsToUnique(s Situation, node, provider, lost string) (d 
 	if d.Winner >= 0 {
 		return d, r != Stop && d.By.Author != "" && d.By.Author != lost && d.By.After(has)
 	}
-	return d, !d.Reason.Undecided() && r.sameWithout(s, at, d, d.By)
+	later := slices.ContainsFunc(s.Versions, func(v Version) bool { return v.Write().After(has) })
+	return d, !later && !d.Reason.Undecided() && r.sameWithout(s, at, d, d.By)
 }
 
 // BlocksApply reports whether a survivor's row may block changes that it has still to

@@ -118,8 +118,8 @@ func (c catalogs) vouch(v *decide.Version) {
 	}
 	local := v.Stamp.Author == c.node || v.Stamp.Author == ""
 	for _, f := range c.floors[v.Tuple.Relation] {
-		// Ids are not given out in the order of the commits, so the time counts too.
-		switch below := c.age(int64(v.Tuple.XID)) >= c.age(f.xid) || local && v.Stamp.At <= f.at; {
+		// DDL that follows a rewrite may have got its id before it, so there the time counts too.
+		switch below := c.age(int64(v.Tuple.XID)) >= c.age(f.xid) || f.kind == rewrite && local && v.Stamp.At <= f.at; {
 		case !below:
 		case f.kind == rewrite && c.remoteDDL:
 			// The rewrite may have the same stamp on all nodes, and have arrived after later writes.
