@@ -46,6 +46,8 @@ func TestReasons(t *testing.T) {
 		"gone with its partition":                   {written, Version{Absence: Unlogged}, nil, -1, DeletionUnknown},
 		"older than the parting":                    {gone, row("old", at(5, "n2")), parted, -1, AssumedChange},
 		"and the log shows no change since":         {gone, loggedSince(8, row("old", at(5, "n2"))), parted, -1, OnlyChange},
+		"but the node never got it":                 {loggedSince(2, gone), row("old", at(5, "n2")), parted, 1, NotReceived},
+		"its author lost it to an older deletion":   {deleted(at(19, "n2")), written, []Parting{{Holder: "n1", Of: "n1", At: touch.Unknown}}, 1, ByPolicy},
 		"written since the parting":                 {gone, row("new", at(15, "n2")), parted, 1, NotReceived},
 		"no time is not older than the parting":     {gone, atLatest("new", touch.Unknown), parted, 1, AssumedMissing},
 		"only one may be written since the parting": {atLatest("new", 30), loggedSince(8, atLatest("old", 8)), parted, 0, OnlyChange},

@@ -38,7 +38,7 @@ func (p Parting) explains(s Situation) (holder int, why Reason, ok bool) {
 	}
 	why = OnlyChange
 	for _, i := range where(s.Versions, own.differs) {
-		if !p.covers(s.Versions[i]) {
+		if !p.covers(s.Versions[i]) || p.refuted(own, s.Versions[i]) {
 			return 0, "", false
 		}
 		if !s.Versions[i].logs(max(p.At, p.Forked)) {
@@ -59,6 +59,15 @@ func (p Parting) covers(v Version) bool {
 		_, among := slices.BinarySearch(p.Times, v.Stamp.At)
 		return among || len(p.Times) == 0
 	}
+}
+
+// refuted reports whether the holder's own log knows better why it lacks a row: it never got it or, where
+// the parting has no time, lost it by a deletion of which the time is known.
+func (p Parting) refuted(own, row Version) bool {
+	if own.Absence == Logged {
+		return p.At == touch.Unknown
+	}
+	return !own.Present && own.Absence == Unexplained && row.Dated() && own.logs(row.Stamp.At)
 }
 
 // deletedApart is the verdict for a row that a node has had and lacks.
