@@ -99,9 +99,15 @@ func TestSpockGoesOnBehindTheGap(t *testing.T) {
 }
 
 // newRepeating starts a mesh in which n2 receives again, once it has crashed, what it applies from now on.
+// The agents are stopped, but have run before: without a history, a deletion leaves no evidence.
 func newRepeating(t *testing.T) *cluster {
 	t.Helper()
 	c := newCluster(t, localpg.Options{Engine: localpg.Spock}, nil)
+	c.startAll()
+	for _, n := range c.mesh.Names() {
+		c.historyHolds(n, 0, 16)
+	}
+	c.stopAll()
 	c.exec("n1", "INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 3) i")
 	c.caughtUp("n1", "n2", "n3")
 	c.exec("n2", "CHECKPOINT")

@@ -177,9 +177,9 @@ func repairedRows(t *testing.T, engine string) {
 	})
 	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 300) i`)
 	c.caughtUp()
-	// What is written under a replication origin is not sent to the others.
+	// What is written under a replication origin is not sent to the others. The WAL has it all the same.
 	for node, sql := range map[string]string{
-		"n1": `DELETE FROM account WHERE id = 3`, // by its author
+		"n1": `DELETE FROM account WHERE id = 3`,
 		"n2": `UPDATE account SET note = 'drifted' WHERE id = 1`,
 		"n3": `DELETE FROM account WHERE id = 2`,
 	} {
@@ -197,7 +197,7 @@ func repairedRows(t *testing.T, engine string) {
 	})
 	c.rejoined("n1")
 	for _, n := range c.mesh.Names() {
-		if got := value[string](c, n, `SELECT string_agg(id || coalesce(note, ''), ' ' ORDER BY id) FROM account WHERE id < 5`); got != "1drifted 2 4" {
+		if got := value[string](c, n, `SELECT string_agg(id || coalesce(note, ''), ' ' ORDER BY id) FROM account WHERE id < 5`); got != "1drifted 4" {
 			t.Errorf("%s has %s", n, got)
 		}
 	}
