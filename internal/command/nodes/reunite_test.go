@@ -194,6 +194,8 @@ func TestReadmitRestoredKilled(t *testing.T) {
 	ctx, n1, backup := t.Context(), l.mesh.Node("n1"), filepath.Join(t.TempDir(), "backup")
 	l.fill()
 	l.must(n1.Stop(ctx, localpg.Fast), n1.SaveData(backup), n1.Start(ctx), l.mesh.WaitStreaming(ctx))
+	// No agent sees the restored log before it has grown, so it must not reach this far.
+	l.exec("n1", `SELECT pg_logical_emit_message(false, 'far', repeat('x', 8000000))`)
 	stop := l.writes("n1")
 	l.exec("n2", `DELETE FROM account WHERE id BETWEEN 1400 AND 1500`)
 	l.eventually("n1 has written", func() error {
