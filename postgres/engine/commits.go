@@ -1,0 +1,88 @@
+package engine
+
+import (
+	"context"
+	"encoding/binary"
+	"strings"
+
+	"healer/topology"
+)
+
+// Commit is a transaction of which a server has the commit timestamp. Author and time are the same on every node
+// that has applied it. One that changed no row when it was applied leaves no timestamp.
+type Commit struct {
+	XID uint64
+	// At is in microseconds since 1970.
+	At int64
+	// Author is the node that wrote it; empty for an origin that is no node's.
+	Author string
+	// Repair is set if Healer has only copied rows of that transaction, maybe not all.
+	Repair bool
+}
+
+// Commits are a server's newest transactions, in the order of their ids.
+type Commits struct {
+	List []Commit
+	// Next is the first id that was not looked at. Exhausted is set if no older timestamps can be read.
+	Next      uint64
+	Exhausted bool
+	// Whole has the providers whose subscription is younger than the list, or has not applied anything.
+	Whole map[string]bool
+}
+
+// commitsSQL packs the commits among the newest $1 transaction ids. It leaves out the times that recoveries invent,
+// and transactions that have only made a mark or an apply worker's note about a table.
+const commitsSQL = `SELECT s.next, s.first >= s.next - $1::bigint,
+	(SELECT string_agg(int8send(x) || timestamptz_send(c.timestamp) || oidsend(c.roident), '' ORDER BY x)
+		FROM generate_series(greatest(s.first, s.next - $1), s.next - 1) x, LATERAL pg_xact_commit_timestamp_origin((x % 4294967296)::text::xid) c
+		WHERE x % 4294967296 >= 3 AND c.timestamp > '2010-01-01 00:00+00' AND x % 4294967296 NOT IN (
+			SELECT xmin::text::bigint FROM pg_subscription_rel UNION SELECT xmin::text::bigint FROM pg_replication_origin WHERE roname LIKE 'healer:%')),
+	(SELECT coalesce(jsonb_agg(jsonb_build_object('id', o.roident::bigint, 'name', o.roname,
+		'young', age(o.xmin) > 0 AND greatest(s.first, s.next - $1) <= s.next - age(o.xmin) AND pg_xact_commit_timestamp(o.xmin) IS NOT NULL)), '[]')
+		FROM pg_replication_origin o)
+	FROM ` + stamped + ` s`
+
+const (
+	// packedCommit is the length of a commit in that query.
+	packedCommit = 20
+	// year2000 is where PostgreSQL's time begins, in microseconds since 1970.
+	year2000 = 946_684_800_000_000
+)
+
+// Commits reads the commit timestamps of so many of a node's newest transaction ids, five million at most.
+func (e *Engine) Commits(ctx context.Context, n topology.NodeState, newest int64) (Commits, error) {
+	s, err := e.server(n.Name)
+	if err != nil {
+		return Commits{}, err
+	}
+	out := Commits{Whole: map[string]bool{}}
+	var packed []byte
+	var origins []struct {
+		ID    uint32
+		Name  string
+		Young bool
+	}
+	if err := s.Slow(ctx, commitsSQL, []any{newest}, &out.Next, &out.Exhausted, &packed, &origins); err != nil {
+		return Commits{}, err
+	}
+	by, authors, young := map[uint32]Commit{0: {Author: n.Name}}, n.Authors(), map[string]bool{}
+	for _, o := range origins {
+		author, repair := strings.CutPrefix(o.Name, "healer:repair:")
+		if !repair {
+			author = authors[o.Name]
+		}
+		by[o.ID], young[o.Name] = Commit{Author: author, Repair: repair}, o.Young
+	}
+	for _, sub := range n.Subscriptions {
+		if out.Whole[sub.Provider] = young[sub.Origin] || sub.Progress == 0; sub.Writer != 0 {
+			by[sub.Writer] = Commit{Author: sub.Provider}
+		}
+	}
+	out.List = make([]Commit, 0, len(packed)/packedCommit)
+	for ; len(packed) >= packedCommit; packed = packed[packedCommit:] {
+		c := by[binary.BigEndian.Uint32(packed[16:])]
+		c.XID, c.At = binary.BigEndian.Uint64(packed), int64(binary.BigEndian.Uint64(packed[8:]))+year2000 //nolint:gosec // it was signed
+		out.List = append(out.List, c)
+	}
+	return out, nil
+}
