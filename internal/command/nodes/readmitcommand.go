@@ -43,20 +43,21 @@ Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 	catchUp := cmd.Flags().Duration("catch-up-limit", time.Hour, "how long replication may take to catch up")
 	replaced := cmd.Flags().String("replaced-rows", "replaced-rows.jsonl", "the `FILE` for versions of rows that were written on both sides and do not stand")
 	prefer := cmd.Flags().String("prefer", "", "where nothing shows which version of a row is right, take that of this `NODE`")
+	keep := cmd.Flags().String("keep", "", "where the two histories do not fit together, keep the rows of this `NODE`'s side")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *catchUp < time.Second {
 			return cli.Usage(cmd, errors.New("--catch-up-limit must be 1s at least"))
 		}
-		return c.readmit(cmd, args[0], readmitOptions{dryRun: *dryRun, yes: *yes, catchUp: *catchUp, replaced: *replaced, prefer: *prefer})
+		return c.readmit(cmd, args[0], readmitOptions{dryRun: *dryRun, yes: *yes, catchUp: *catchUp, replaced: *replaced, prefer: *prefer, keep: *keep})
 	}
 	return cmd
 }
 
 // readmitOptions are the flags.
 type readmitOptions struct {
-	dryRun, yes      bool
-	catchUp          time.Duration
-	replaced, prefer string
+	dryRun, yes            bool
+	catchUp                time.Duration
+	replaced, prefer, keep string
 }
 
 func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) error {
@@ -66,8 +67,10 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 		return err
 	}
 	defer m.Close()
-	if _, known := m.cfg.Node(o.prefer); !known && o.prefer != "" {
-		return cli.Usage(cmd, fmt.Errorf("--prefer %s: the file has no such node, but %s", o.prefer, strings.Join(m.cfg.Names(), ", ")))
+	for flag, name := range map[string]string{"prefer": o.prefer, "keep": o.keep} {
+		if _, known := m.cfg.Node(name); !known && name != "" {
+			return cli.Usage(cmd, fmt.Errorf("--%s %s: the file has no such node, but %s", flag, name, strings.Join(m.cfg.Names(), ", ")))
+		}
 	}
 	r, err := m.planReadmit(ctx, node, o.catchUp)
 	if err != nil {
@@ -79,7 +82,7 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 	}
 	warning := "Nobody checks that afterwards."
 	if r.reunion != nil {
-		r.reunion.out, r.reunion.prefer, warning = cmd.ErrOrStderr(), o.prefer, "This cannot be taken back."
+		r.reunion.out, r.reunion.prefer, r.reunion.keep, warning = cmd.ErrOrStderr(), o.prefer, o.keep, "This cannot be taken back."
 	}
 	if !o.yes {
 		if err := cli.Confirm(cmd, node, warning, r.write); err != nil {

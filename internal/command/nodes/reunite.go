@@ -12,6 +12,8 @@ import (
 	"healer/compare"
 	"healer/events"
 	"healer/executor"
+	"healer/internal/command/verify"
+	"healer/internal/merge"
 	"healer/internal/repairs"
 	"healer/internal/steps"
 	"healer/internal/tables"
@@ -30,21 +32,16 @@ type reunion struct {
 	repair *repairs.Repair
 	done   *reunited
 	specs  []compare.Spec
-	// since is a time before which every committed row was the same on all nodes, once they were
-	// compared; parting says when they parted before.
-	since   time.Time
-	parting engine.Parting
-	// written is nil if the logs cannot be read: then all tables are compared again.
-	written *written
-	// prefer is the node whose rows stand where there is no evidence; it may be empty.
-	prefer string
+	merge  *merge.Merge
+	// prefer and keep are the operator's choices.
+	prefer, keep string
 }
 
 // planReunion checks everything that can be checked before anything is changed.
 func (m *mesh) planReunion(ctx context.Context, node, why string, catchUp time.Duration) (*reunion, error) {
 	r := &reunion{
 		rebuild: newRebuild(m, rebuildOptions{node: node, catchUp: catchUp}),
-		done:    &reunited{Why: why, Repaired: map[string]change{}},
+		done:    &reunited{Why: why},
 	}
 	for _, check := range []func() error{
 		func() error { return m.readable(node) }, func() error { return m.majority("") },
@@ -179,16 +176,28 @@ func (r *reunion) pairs(among []string) (out []engine.Pair) {
 // run carries it out. If it is killed, the node stays barred, and the next run begins anew.
 func (r *reunion) run(ctx context.Context, replaced string) (err error) {
 	r.began = time.Now()
-	if r.done.Replaced, err = openReplacedRows(replaced); err != nil {
+	sends := map[string][]string{}
+	for _, n := range r.seen.Names() {
+		sends[n] = r.sends(n)
+	}
+	r.merge, err = merge.New(merge.Options{
+		Cluster: r.cfg.Cluster, Node: r.o.node, Engine: r.Engine, Servers: r.Servers, Repair: r.repair, Tables: r.specs, Sends: sends,
+		Prefer: r.prefer, Keep: r.keep, Replaced: replaced, Barrier: r.barrier, CatchUp: r.o.catchUp,
+		Watch: func() (func(compare.Progress), func()) { return verify.Watch(r.out) },
+	})
+	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, r.done.Replaced.close()) }()
+	defer func() {
+		r.done.Report = r.merge.Report()
+		r.done.Notes = append(r.done.Notes, r.done.Report.Notes...)
+		err = errors.Join(err, r.merge.Close(ctx))
+	}()
 	end, err := r.alone(ctx)
 	if err != nil {
 		return err
 	}
 	defer end()
-	defer r.unfollow(ctx)
 	if err := r.stillApart(ctx); err != nil {
 		return err
 	}
@@ -199,9 +208,9 @@ func (r *reunion) run(ctx context.Context, replaced string) (err error) {
 	}
 	return r.runStages(ctx, []stage{
 		{"fence", r.part},
-		{"compare", r.first},
+		{"survey", func(ctx context.Context) error { return r.merge.Survey(ctx, r.seen) }},
+		{"compare", r.merge.Apart},
 		{"sequences", r.setSequences},
-		{"again", r.again},
 		{"join", r.join},
 		{"verify", r.last},
 		{"drain", r.drain},
@@ -237,8 +246,7 @@ func (r *reunion) keptOut() bool {
 	})
 }
 
-// part keeps the node and the others from reading from each other, and finds out when their
-// histories parted.
+// part keeps the node and the others from reading from each other.
 func (r *reunion) part(ctx context.Context) error {
 	if err := r.fence(ctx); err != nil {
 		return err
@@ -246,66 +254,7 @@ func (r *reunion) part(ctx context.Context) error {
 	if err := r.stop(ctx); err != nil {
 		return err
 	}
-	if err := r.observe(ctx); err != nil {
-		return err
-	}
-	var err error
-	if r.since, err = r.committed(ctx); err != nil {
-		return err
-	}
-	// What one survivor has applied of another is looked for on the node.
-	if err := r.barrier(ctx, r.pairs(r.peers)); err != nil {
-		return err
-	}
-	if r.parting, err = r.Engine.Parted(ctx, r.seen, r.o.node); err != nil {
-		return err
-	}
-	r.done.Lacks, r.done.Wrote = known(r.parting.Lacks), known(r.parting.Wrote)
-	return nil
-}
-
-func known(t time.Time) *time.Time {
-	if t.IsZero() {
-		return nil
-	}
-	return &t
-}
-
-// first makes the rows equal while the node is apart.
-func (r *reunion) first(ctx context.Context) error {
-	var err error
-	if r.written, err = r.follow(ctx); err != nil {
-		if ctx.Err() != nil {
-			return err
-		}
-		r.say("%s: all tables will be read three times: %v", r.o.node, err)
-	}
-	since, err := r.committed(ctx)
-	if err != nil {
-		return err
-	}
-	own, others := r.deletedSinceParting()
-	err = r.equalise(ctx, r.specs, compare.Options{
-		Deleted: append(own, others...), DeletedOf: r.deletedIn, Since: r.changed(), Once: r.written != nil,
-	}, nil)
-	if err != nil {
-		return err
-	}
-	r.since = since
-	return nil
-}
-
-// again compares once more what was written during the first comparison, which may have taken long.
-func (r *reunion) again(ctx context.Context) error {
-	since, err := r.committed(ctx)
-	if err != nil {
-		return err
-	}
-	if err := r.equalise(ctx, r.sinceThen(ctx), compare.Options{Deleted: r.deletedSince()}, nil); err != nil {
-		return err
-	}
-	r.since = since
-	return nil
+	return r.observe(ctx)
 }
 
 // last compares what was written since the first comparison, while all nodes read from each other. A row may still be in the way of what a
@@ -336,10 +285,7 @@ func (r *reunion) last(ctx context.Context) (err error) {
 		return late(ctx, limited, applied(limited))
 	}
 	for again := true; again; {
-		if err := barrier(ctx); err != nil {
-			return err
-		}
-		if err := r.equalise(ctx, r.sinceThen(ctx), compare.Options{Deleted: r.deletedSince()}, barrier); err != nil {
+		if err := r.merge.Joined(ctx, r.seen, barrier); err != nil {
 			return err
 		}
 		if again, err = run.Removed(); err != nil {
@@ -377,4 +323,22 @@ func (r *reunion) letIn(ctx context.Context) error {
 	r.done.Sequences, r.done.Verified, r.done.Event = r.result.Sequences, err == nil, r.result.Event
 	r.done.Notes = r.result.Notes
 	return err
+}
+
+// sends are the publications through which others read from a node.
+func (r *reunion) sends(node string) (out []string) {
+	for _, n := range r.seen.Nodes {
+		if sub, reads := n.From(node); reads {
+			out = append(out, sub.Publications...)
+		}
+	}
+	if node == r.o.node {
+		for _, l := range r.back {
+			out = append(out, l.Publications...)
+		}
+	} else {
+		out = append(out, r.to[node].Publications...)
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
 }

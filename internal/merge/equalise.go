@@ -1,4 +1,4 @@
-package nodes
+package merge
 
 import (
 	"cmp"
@@ -9,46 +9,45 @@ import (
 	"time"
 
 	"healer/compare"
-	"healer/internal/command/verify"
 	"healer/rescue"
 	"healer/topology"
 )
 
 // equalise compares the tables on all nodes and repairs what differs. The barrier is nil while the node
 // is apart. Rows that are written all the time can only be compared later.
-func (r *reunion) equalise(ctx context.Context, specs []compare.Spec, o compare.Options, barrier rescue.Barrier) error {
+func (m *Merge) equalise(ctx context.Context, specs []compare.Spec, o compare.Options, barrier rescue.Barrier) error {
 	if len(specs) == 0 {
 		return nil
 	}
 	joined, rounds := barrier != nil, 0
 	if !joined {
-		pairs := r.pairs(r.peers)
-		barrier, rounds = func(ctx context.Context) error { return r.barrier(ctx, pairs) }, apartRounds
+		pairs := m.pairs(m.peers)
+		barrier, rounds = func(ctx context.Context) error { return m.Barrier(ctx, pairs) }, apartRounds
 	}
 	var nodes []compare.Node
-	for _, n := range r.seen.Nodes {
-		nodes = append(nodes, r.repair.Node(n, r.Servers[n.Name].Session))
+	for _, n := range m.seen.Nodes {
+		nodes = append(nodes, m.Repair.Node(n, m.Servers[n.Name].Session))
 	}
-	progress, end := verify.Watch(r.out)
-	o.Cluster, o.Repair, o.Copies, o.Purposeful = r.cfg.Cluster, true, true, true
+	progress, end := m.Watch()
+	o.Cluster, o.Repair, o.Copies, o.Purposeful = m.Cluster, true, true, true
 	o.Progress, o.MaxDifferences, o.Rounds, o.Barrier = progress, listedRows, rounds, barrier
-	o.Strict, o.Prefer = r.repair.Automatic(), r.prefer
-	o.Replaced = &rescue.Keeper{Wants: r.clash, Keep: r.done.Replaced.keep}
+	o.Strict, o.Prefer = m.Repair.Automatic(), m.Prefer
+	o.Replaced = &rescue.Keeper{Wants: m.clash, Keep: m.report.Replaced.keep}
 	report, err := compare.Run(ctx, nodes, specs, o)
 	end()
 	if err != nil {
 		return err
 	}
-	r.count(report)
+	m.count(report)
 	if o.DeletedOf != nil { // the first one reads all tables
-		r.done.RowsCompared = report.Rows
+		m.report.RowsCompared = report.Rows
 		for _, t := range report.Tables {
 			for _, n := range t.Notes {
-				r.note("table %s: %s", t.Table, n)
+				m.note("table %s: %s", t.Table, n)
 			}
 		}
 	}
-	return r.judge(report, joined)
+	return m.judge(report, joined)
 }
 
 // apartRounds is how often a row that is being written is read again while the node is apart: it has
@@ -59,13 +58,13 @@ const apartRounds = 4
 const listedRows = 10_000
 
 // judge returns an error unless the rows are equal.
-func (r *reunion) judge(report compare.Report, joined bool) error {
+func (m *Merge) judge(report compare.Report, joined bool) error {
 	if report.Undecided > 0 {
 		fault := report.UndecidedRows("")
-		fault.Node, fault.Hint = r.o.node, "choose the node whose versions of these rows are right: healer node readmit "+r.o.node+" --prefer NODE --dry-run"
+		fault.Node, fault.Hint = m.Node, "choose the node whose versions of these rows are right: healer node readmit "+m.Node+" --prefer NODE --dry-run"
 		return fault
 	}
-	fault := &topology.Fault{Class: topology.Permanent, Code: "diverged", Node: r.o.node, Hint: "make them equal by hand on all nodes, and run the command again"}
+	fault := &topology.Fault{Class: topology.Permanent, Code: "diverged", Node: m.Node, Hint: "make them equal by hand on all nodes, and run the command again"}
 	for _, d := range report.Differences {
 		if d.State == string(rescue.RowDiffers) {
 			fault.Err = fmt.Errorf("%d rows could not be made equal, the first is %s of %s: %s", report.Differing-report.Repaired, cmp.Or(d.Row, strings.Join(d.Key, ", ")), d.Table, d.Problem)
@@ -87,25 +86,25 @@ func (r *reunion) judge(report compare.Report, joined bool) error {
 }
 
 // count adds what was repaired to the result.
-func (r *reunion) count(report compare.Report) {
+func (m *Merge) count(report compare.Report) {
 	for _, t := range report.Tables {
 		if t.Assumed > 0 {
-			r.note("%d rows of %s were repaired on an assumption, because no WAL shows what happened to them", t.Assumed, t.Table)
+			m.note("%d rows of %s were repaired on an assumption, because no WAL shows what happened to them", t.Assumed, t.Table)
 		}
 		if t.Partial() {
-			r.note("of %s only the first %d differing rows are counted", t.Table, t.Listed)
+			m.note("of %s only the first %d differing rows are counted", t.Table, t.Listed)
 		}
 	}
 	for _, d := range report.Differences {
 		written := 0
 		for _, v := range d.Versions {
-			if v.Copies > 0 && v.At != nil && r.apart(v.Node, *v.At) {
-				written |= map[bool]int{true: 1, false: 2}[v.Node == r.o.node]
+			if v.Copies > 0 && v.At != nil && m.apart(v.Node, *v.At) {
+				written |= map[bool]int{true: 1, false: 2}[v.Node == m.Node]
 			}
 			if !slices.Contains(d.Losers, v.Node) {
 				continue
 			}
-			c := r.done.Repaired[v.Node]
+			c := m.report.Repaired[v.Node]
 			switch {
 			case d.Winner == "":
 				c.Deleted++
@@ -114,24 +113,24 @@ func (r *reunion) count(report compare.Report) {
 			default:
 				c.Replaced++
 			}
-			r.done.Repaired[v.Node] = c
+			m.report.Repaired[v.Node] = c
 		}
 		if written == 3 {
-			r.done.Conflicts = append(r.done.Conflicts, d)
+			m.report.Conflicts = append(m.report.Conflicts, d)
 		}
 	}
 }
 
 // apart reports whether a node's version was written after the histories had parted.
-func (r *reunion) apart(node string, at time.Time) bool {
-	since := r.parting.Lacks
-	if node == r.o.node {
-		since = r.parting.Wrote
+func (m *Merge) apart(node string, at time.Time) bool {
+	since := m.parting.Lacks
+	if node == m.Node {
+		since = m.parting.Wrote
 	}
 	return !since.IsZero() && !at.Before(since)
 }
 
 // clash reports whether two versions of a row were written on different sides.
-func (r *reunion) clash(a, b rescue.RowVersion) bool {
-	return (a.Node == r.o.node) != (b.Node == r.o.node) && r.apart(a.Node, a.At) && r.apart(b.Node, b.At)
+func (m *Merge) clash(a, b rescue.RowVersion) bool {
+	return (a.Node == m.Node) != (b.Node == m.Node) && m.apart(a.Node, a.At) && m.apart(b.Node, b.At)
 }

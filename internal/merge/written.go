@@ -1,4 +1,4 @@
-package nodes
+package merge
 
 import (
 	"context"
@@ -25,58 +25,40 @@ type written struct {
 const mostWritten = 500_000
 
 // follow begins to read the nodes' logs.
-func (r *reunion) follow(ctx context.Context) (_ *written, err error) {
+func (m *Merge) follow(ctx context.Context) (_ *written, err error) {
 	w := &written{logs: map[string]*rescue.Writes{}, partly: map[topology.TableName]bool{}}
 	defer func() {
 		if err != nil {
 			w.close(ctx)
 		}
 	}()
-	for _, s := range r.specs {
+	for _, s := range m.Tables {
 		w.partly[s.Name] = len(s.Filters) > 0
 	}
-	for _, n := range r.seen.Names() {
-		publications, all, err := r.Engine.Decoded(ctx, n, r.sends(n))
+	for _, n := range m.seen.Names() {
+		publications, all, err := m.Engine.Decoded(ctx, n, m.Sends[n])
 		if err != nil {
 			return nil, err
 		}
-		for _, s := range r.specs {
+		for _, s := range m.Tables {
 			i := slices.IndexFunc(all, func(t engine.Replica) bool { return t.TableName == s.Name })
 			if slices.Contains(s.Nodes, n) && (i < 0 || all[i].Filter != "" || len(all[i].Omits) > 0) {
 				w.partly[s.Name] = true
 			}
 		}
-		if w.logs[n], err = r.followOne(ctx, n, publications); err != nil {
+		if w.logs[n], err = m.followOne(ctx, n, publications); err != nil {
 			return nil, err
 		}
 	}
 	return w, nil
 }
 
-// sends are the publications through which others read from a node.
-func (r *reunion) sends(node string) (out []string) {
-	for _, n := range r.seen.Nodes {
-		if sub, reads := n.From(node); reads {
-			out = append(out, sub.Publications...)
-		}
-	}
-	if node == r.o.node {
-		for _, l := range r.back {
-			out = append(out, l.Publications...)
-		}
-	} else {
-		out = append(out, r.to[node].Publications...)
-	}
-	slices.Sort(out)
-	return slices.Compact(out)
-}
-
-func (r *reunion) followOne(ctx context.Context, node string, publications []string) (*rescue.Writes, error) {
-	replication, err := r.Servers[node].Replication(ctx)
+func (m *Merge) followOne(ctx context.Context, node string, publications []string) (*rescue.Writes, error) {
+	replication, err := m.Servers[node].Replication(ctx)
 	if err != nil {
 		return nil, err
 	}
-	sql, err := r.Servers[node].Session(ctx)
+	sql, err := m.Servers[node].Session(ctx)
 	if err != nil {
 		return nil, errors.Join(err, replication.Close(context.WithoutCancel(ctx)))
 	}
@@ -89,26 +71,26 @@ func (r *reunion) followOne(ctx context.Context, node string, publications []str
 }
 
 // sinceThen are the tables with what was written since the last comparison.
-func (r *reunion) sinceThen(ctx context.Context) []compare.Spec {
-	if r.written == nil {
-		return r.specs
+func (m *Merge) sinceThen(ctx context.Context) []compare.Spec {
+	if m.written == nil {
+		return m.Tables
 	}
-	limited, cancel := context.WithTimeout(ctx, r.o.catchUp)
+	limited, cancel := context.WithTimeout(ctx, m.CatchUp)
 	defer cancel()
-	specs, err := r.written.take(limited, r.Engine, r.specs)
+	specs, err := m.written.take(limited, m.Engine, m.Tables)
 	if err != nil {
-		r.say("%s: all tables are read again: %v", r.o.node, err)
-		r.unfollow(ctx)
-		return r.specs
+		m.note("%s: all tables are read again: %v", m.Node, err)
+		m.unfollow(ctx)
+		return m.Tables
 	}
 	return specs
 }
 
 // unfollow stops reading the logs.
-func (r *reunion) unfollow(ctx context.Context) {
-	if r.written != nil {
-		r.written.close(ctx)
-		r.written = nil
+func (m *Merge) unfollow(ctx context.Context) {
+	if m.written != nil {
+		m.written.close(ctx)
+		m.written = nil
 	}
 }
 
