@@ -164,7 +164,7 @@ linters:
         keeper:
           list-mode: strict
           files: ["${config-path}/keeper/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/internal/beat]
+          allow: [$gostd, healer/topology, healer/planner, healer/internal/beat]
         api:
           list-mode: strict
           files: ["${config-path}/api/*.go", "!$test"]

@@ -19,6 +19,8 @@ type Decision struct {
 	Over []string
 	// Cases are the nodes to plan for, losses first.
 	Cases []Case
+	// Chores come before them.
+	Chores Chores
 	// Notes are for the next pass.
 	Notes Notes
 }
@@ -53,6 +55,7 @@ type Refused struct {
 func Decide(w World) Decision {
 	w.Notes = w.Notes.after(w)
 	d := Decision{Acts: w.acts(), Admit: w.admissible(), Notes: w.Notes}
+	d.Chores = w.chores(d.Acts)
 	for _, node := range w.Orders.Cancelled {
 		if w.State(node) == StateUp && w.Readable() && !w.Fenced(node) && !w.Replaced(node) {
 			d.Over = append(d.Over, node)

@@ -31,6 +31,8 @@ func parseWorld(t *testing.T, d *datadriven.TestData) planner.World {
 			for _, n := range a.Vals {
 				states[n] = planner.State(a.Key)
 			}
+		case "maintenance":
+			w.Orders.Policy.Maintenance = a.Vals
 		case "mode":
 			w.Orders.Policy.Mode = planner.Mode(a.Vals[0])
 		case "paused":

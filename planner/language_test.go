@@ -54,6 +54,13 @@ func clauses() []clause {
 		{`unreachable`, func(_ *testing.T, n *topology.NodeState, _ []string) {
 			*n = topology.NodeState{Name: n.Name, Problem: "connection refused"}
 		}},
+		{`runs (\w+)`, func(_ *testing.T, n *topology.NodeState, m []string) { n.Engine = m[1] }},
+		{`it holds (\d+) MiB`, func(t *testing.T, n *topology.NodeState, m []string) {
+			n.Slots[len(n.Slots)-1].RetainedBytes = int64(number(t, m[1])) << 20
+		}},
+		{`crashed at (\S+)`, func(t *testing.T, n *topology.NodeState, m []string) {
+			n.Subscriptions[len(n.Subscriptions)-1].Replayed = lsn(t, m[1])
+		}},
 		{`standby`, func(_ *testing.T, n *topology.NodeState, _ []string) { n.InRecovery = true }},
 		{`lacks (\w+)`, func(_ *testing.T, n *topology.NodeState, m []string) {
 			n.Findings = append(n.Findings, topology.Finding{
@@ -304,6 +311,9 @@ func explainRefusal(r *planner.Refusal) string {
 func TestGoldens(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+			if d.Cmd == "chores" {
+				return explainChores(t, d)
+			}
 			if d.Cmd == "decide" {
 				return explainDecision(parseWorld(t, d))
 			}

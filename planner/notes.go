@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -25,6 +26,10 @@ type Notes struct {
 	// Lost are the nodes that were lost in the last pass.
 	Lost     []string
 	Attempts Attempts
+	// LostSince is when the passes first found each of Lost so.
+	LostSince map[string]time.Time
+	// Resumes are the attempts to enable subscriptions; see Resumption.
+	Resumes Attempts
 }
 
 // after adds what this pass has found.
@@ -33,6 +38,11 @@ func (n Notes) after(w World) Notes {
 	out := Notes{
 		Silent: map[string]time.Time{}, States: map[string]State{}, Back: maps.Clone(n.Back),
 		Fenced: map[string]map[string]topology.Fence{}, Sighted: maps.Clone(n.Sighted), Lost: lost, Attempts: maps.Clone(n.Attempts),
+		LostSince: map[string]time.Time{}, Resumes: Attempts{},
+	}
+	maps.Copy(out.Resumes, n.Resumes)
+	for _, node := range lost {
+		out.LostSince[node] = cmp.Or(n.LostSince[node], w.Now)
 	}
 	if out.Back == nil {
 		out.Back = map[string]time.Time{}

@@ -47,6 +47,10 @@ type World struct {
 	Orders Orders
 	// HoldDown is how long a node that is lost again right after its return has to wait.
 	HoldDown time.Duration
+	// Guard says when slots for a lost node are given up.
+	Guard GuardLimits
+	// Replayed has, by Crash.Key, the last crash that was dealt with, as in topology.Subscription.
+	Replayed map[string]topology.LSN
 	// Refused are the nodes with a current refusal.
 	Refused []string
 	// Seen has, by the plan's id, what was read because an earlier decision of this pass needed it.

@@ -76,8 +76,6 @@ type Agent struct {
 	broken broken
 	// notes are used by the reconcile loop only.
 	notes planner.Notes
-	// resumes limits how often a subscription is enabled again at the same position.
-	resumes planner.Attempts
 	// conclusions are those of all agents.
 	conclusions conclusions
 	// verifier compares what is written while nothing is lost, whole the tables; nil if that is off.
@@ -95,8 +93,6 @@ type Agent struct {
 	readmitter Readmitter
 	// before is the observation of the last pass.
 	before topology.Observation
-	// lostSince is when this agent's passes first found each lost node lost.
-	lostSince map[string]time.Time
 	// wake begins the next pass now, soon within activePause; passing is true during one.
 	wake, soon chan struct{}
 	passing    atomic.Bool
@@ -175,7 +171,7 @@ func open(ctx context.Context, o Options) (_ *Agent, err error) {
 	}
 	a := &Agent{
 		cfg: o.Config, node: o.Node, self: self, host: listen.System(), witness: o.Witness, version: o.Version, log: o.Log.With("agent", o.Node),
-		view: newView(), lags: newLags(), journals: newJournals(), left: leftRows{}, resumes: planner.Attempts{}, tally: api.NewTally(),
+		view: newView(), lags: newLags(), journals: newJournals(), left: leftRows{}, tally: api.NewTally(),
 		wake: make(chan struct{}, 1), soon: make(chan struct{}, 1), fatal: make(chan error, 1), readmitter: o.Readmit,
 	}
 	defer func() {

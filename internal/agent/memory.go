@@ -184,22 +184,21 @@ func (m *memory) learnFailures(now map[string]map[uint32]int64) {
 	m.dirty = true
 }
 
-// crashed reports whether a node has crashed since it was last marked for a comparison, so that the
-// subscription may have applied transactions again.
-func (m *memory) crashed(node string, sub topology.Subscription) bool {
+// crashes returns those that were dealt with; the map is not changed afterwards.
+func (m *memory) crashes() map[string]topology.LSN {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.state.Replayed[node+" "+sub.Name] != sub.Replayed
+	return m.state.Replayed
 }
 
-func (m *memory) learnCrash(node string, sub topology.Subscription) {
+func (m *memory) learnCrash(c planner.Crash) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := maps.Clone(m.state.Replayed)
 	if now == nil {
 		now = map[string]topology.LSN{}
 	}
-	now[node+" "+sub.Name] = sub.Replayed
+	now[c.Key()] = c.Subscription.Replayed
 	m.state.Replayed, m.dirty = now, true
 }
 

@@ -40,11 +40,9 @@ type missed struct {
 //
 // The provider must first have every change that the node may have applied. All rows are compared
 // afterwards, because this may be interrupted.
-func (a *Agent) resumeMissed(ctx context.Context, w planner.World, sub topology.Subscription) (done bool, err error) {
+func (a *Agent) resumeMissed(ctx context.Context, w planner.World, r planner.Resumption) (done bool, err error) {
+	sub := r.Subscription
 	resume := func() (bool, error) { return a.engine.Resume(ctx, a.node, sub.Name) }
-	if slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool { return !w.Alive(n.Name) || w.Fenced(n.Name) }) {
-		return resume() // the provider may lack a change of that node
-	}
 	m := &missed{node: a.node, provider: sub.Provider}
 	if m.rows, err = a.engine.Missed(ctx, a.node, sub.Name); err != nil || len(m.rows) == 0 {
 		return resume()
@@ -59,7 +57,7 @@ func (a *Agent) resumeMissed(ctx context.Context, w planner.World, sub topology.
 		return done, errors.Join(err, again)
 	}
 	a.log.Warn("rows that an apply worker does not find are put there", "node", a.node, "subscription", sub.Name, "rows", len(m.rows), "deleted", len(m.lent))
-	a.resumes.Failed(missedBy(sub), false, w.Now)
+	a.notes.Resumes.Failed(r.Brought(), false, w.Now)
 	if done, err = resume(); len(m.lent) == 0 {
 		return done, err
 	}
@@ -68,10 +66,6 @@ func (a *Agent) resumeMissed(ctx context.Context, w planner.World, sub topology.
 	}
 	return done, errors.Join(err, m.takeBack(removing))
 }
-
-// missedBy is the entry in resumes of a subscription that has just missed rows that were not late. The
-// next ones that it misses are probably not late either.
-func missedBy(sub topology.Subscription) string { return "rows missed by " + sub.Name }
 
 // awaitPassed returns when the subscription has passed the transaction at which it had stopped, or does
 // not do so in time.

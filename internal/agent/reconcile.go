@@ -98,9 +98,7 @@ func (a *Agent) act(ctx context.Context, w planner.World, d planner.Decision) {
 			a.log.Info("node is admitted: nobody is fenced off from it", "node", node)
 		}
 	}
-	a.guard(ctx, w)
-	a.resumeHalted(ctx, w)
-	a.compareReplayed(ctx, w, d.Acts)
+	a.doChores(ctx, w, d.Chores)
 	a.acts.Store(d.Acts)
 	a.view.keepRefusals(a.cfg.Cluster, d.Cases)
 	if !d.Acts {

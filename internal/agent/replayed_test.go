@@ -5,10 +5,11 @@ import (
 	"path/filepath"
 	"testing"
 
+	"healer/planner"
 	"healer/topology"
 )
 
-// A crash counts until the node was marked for it, also after a restart of the agent.
+// A crash that was dealt with is remembered after a restart of the agent.
 func TestReplays(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "memory.json")
@@ -21,17 +22,9 @@ func TestReplays(t *testing.T) {
 		return m
 	}
 	m := open()
-	n := topology.NodeState{Name: "n1", Subscriptions: []topology.Subscription{{Name: "a", Provider: "n2"}, {Name: "b", Provider: "n3", Replayed: 5}, {Name: "c", Replayed: 7}}}
-	if !m.crashed("n1", n.Subscriptions[1]) {
-		t.Error("a crash is not seen")
-	}
-	m.learnCrash("n1", n.Subscriptions[1])
+	m.learnCrash(planner.Crash{Node: "n1", Subscription: topology.Subscription{Name: "b", Replayed: 5}})
 	m.save()
-	if m = open(); m.crashed("n1", n.Subscriptions[1]) {
-		t.Error("a crash that was dealt with counts after a restart")
-	}
-	n.Subscriptions[1].Replayed = 6
-	if !m.crashed("n1", n.Subscriptions[1]) {
-		t.Error("the next crash is not seen")
+	if got := open().crashes(); got["n1 b"] != 5 {
+		t.Errorf("after a restart: %v", got)
 	}
 }

@@ -1,0 +1,71 @@
+package agent
+
+import (
+	"context"
+
+	"healer/events"
+	"healer/planner"
+	"healer/topology"
+)
+
+// doChores does what was decided beside plans. What fails is decided again at the next pass.
+func (a *Agent) doChores(ctx context.Context, w planner.World, c planner.Chores) {
+	own, _ := w.Observation.Node(a.node)
+	for _, r := range c.GiveUp {
+		if err := a.giveUp(ctx, own, r); err != nil {
+			a.log.Warn("cannot release a slot: tried again at the next pass", "slot", r.Slot.Name, "error", err)
+		}
+	}
+	for _, r := range c.Resume {
+		a.resumeHalted(ctx, w, r)
+	}
+	for _, crash := range c.Crashes {
+		a.noteCrash(ctx, crash)
+	}
+}
+
+// giveUp drops a slot of this node and reports it.
+func (a *Agent) giveUp(ctx context.Context, own topology.NodeState, r planner.SlotRelease) error {
+	drop, remedy := a.engine.DropSlot, "nothing now: a new one is made when "+r.Slot.To+" is back. Its own slot of the mesh still holds back WAL: "+
+		"slots.release_mesh_slots in the cluster file gives that back, and so does dropping the node: healer node drop "+r.Slot.To+" --dry-run"
+	if r.Slot.Kind == topology.SlotMesh {
+		drop, remedy = a.engine.DropMeshSlot, planner.Reunite(topology.NodeState{Name: r.Slot.To, Engine: own.Engine})
+	}
+	if err := drop(ctx, a.node, r.Slot.Name); err != nil {
+		return err
+	}
+	a.log.Error("slot released: "+r.Why, "slot", r.Slot.Name, "for", r.Slot.To, "remedy", remedy)
+	a.report(events.Fact{
+		Cluster: a.cfg.Cluster, Kind: events.SlotReleased, Node: a.node, Detail: []string{r.Slot.Name, r.Slot.Confirmed.String()},
+	}, events.Slot{Node: a.node, For: r.Slot.To, Slot: r.Slot, Why: r.Why, Remedy: remedy})
+	return nil
+}
+
+// resumeHalted enables a subscription of this node.
+func (a *Agent) resumeHalted(ctx context.Context, w planner.World, r planner.Resumption) {
+	a.notes.Resumes.Failed(r.Tried(), false, w.Now) // until it makes progress
+	var done bool
+	var err error
+	if r.Bring {
+		done, err = a.resumeMissed(ctx, w, r)
+	} else {
+		done, err = a.engine.Resume(ctx, a.node, r.Subscription.Name)
+	}
+	if err != nil || done {
+		a.log.Warn("a subscription that the extension had disabled at an error is enabled again",
+			"node", a.node, "subscription", r.Subscription.Name, "at", r.Subscription.Progress, "error", err)
+	}
+}
+
+// noteCrash remembers a crash once its comparison is marked.
+func (a *Agent) noteCrash(ctx context.Context, c planner.Crash) {
+	if provider := c.Subscription.Provider; c.Mark {
+		if err := a.engine.Owe(ctx, provider, c.Node, c.Node); err != nil {
+			a.log.Warn("cannot mark that rows are to be compared: tried again at the next pass", "node", c.Node, "on", provider, "error", err)
+			return
+		}
+		a.log.Warn("a server has crashed, and gets transactions again: all rows are compared", "node", c.Node, "from", provider)
+		a.passNow()
+	}
+	a.memory.learnCrash(c)
+}
