@@ -40,6 +40,10 @@ type Keeper struct {
 	problem string
 	// quiet is how many samples in a row have found nothing new in the log.
 	quiet int
+	// shared is when slots last became failover slots.
+	shared time.Time
+	// woken is closed, and replaced, by Wake.
+	woken chan struct{}
 }
 
 const (
@@ -58,7 +62,7 @@ func New(o Options) (*Keeper, error) {
 		return nil, errors.New("keeper: " + o.Node + " is not a peer of itself")
 	}
 	k := &Keeper{
-		node: o.Node, store: o.Store, onEvent: o.OnEvent, log: o.Log,
+		node: o.Node, store: o.Store, onEvent: o.OnEvent, log: o.Log, woken: make(chan struct{}),
 		interval: orDefault(o.Interval, 200*time.Millisecond), limits: o.Limits.withDefaults(),
 	}
 	if k.log == nil {
@@ -99,6 +103,15 @@ func (k *Keeper) Stop() {
 	k.done.Wait()
 }
 
+// Wake ends the long pauses after failures. It is for a server that has just come back: a promoted standby
+// keeps no log until it has a slot.
+func (k *Keeper) Wake() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	close(k.woken)
+	k.woken = make(chan struct{})
+}
+
 // Newest returns the newest position of the node's log known to lie before
 // every transaction of origin that a node with the given progress of it lacks,
 // and false when none is known.
@@ -114,14 +127,19 @@ func (k *Keeper) Newest(origin string, progress topology.LSN) (topology.LSN, boo
 func (k *Keeper) loop(ctx context.Context, tick func(context.Context) error) {
 	pause := k.interval
 	for {
+		k.mu.Lock()
+		woken := k.woken
+		k.mu.Unlock()
 		if err := tick(ctx); err == nil {
-			pause = k.pause()
+			pause, woken = k.pause(), nil
 		} else {
 			pause = min(2*pause, max(k.limits.Backoff, k.interval))
 		}
 		select {
 		case <-ctx.Done():
 			return
+		case <-woken:
+			pause = k.interval
 		case <-time.After(pause):
 		}
 	}

@@ -39,7 +39,7 @@ func (l *slotLoop) skip() bool {
 // recent reports whether a slot at that position need not be moved yet.
 func (l *slotLoop) recent(at topology.LSN) bool {
 	limits, flushed := l.k.limits, l.k.flushedNow()
-	return at >= flushed || int64(flushed-at) < limits.MoveBytes && time.Since(l.moved) < limits.MoveAfter //nolint:gosec // a distance
+	return at >= flushed || int64(flushed-at) < limits.MoveBytes && time.Since(l.moved) < l.k.moveAfter() //nolint:gosec // a distance
 }
 
 // tick reads the peer and the slots, decides, and acts. It reads the slots
@@ -110,6 +110,9 @@ func (l *slotLoop) act(ctx context.Context, a Action, slots []topology.Slot) err
 			return store.Promote(ctx, l.peer)
 		}); err != nil {
 			return err
+		}
+		if l.k.trail != nil {
+			_ = l.k.trail.check(ctx) // which makes it a failover slot
 		}
 		l.created(ctx, slots)
 		return nil

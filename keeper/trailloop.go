@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -16,14 +17,18 @@ type TrailStore interface {
 	Trail(ctx context.Context) (topology.Trail, error)
 	// Troubled reports whether a node is lost, or its recovery or return unfinished. It asks no server.
 	Troubled() bool
-	// CreateHistory makes the slot from one of Trail.Readable; DropHistory drops it.
+	// CreateHistory makes the slot; DropHistory drops it.
 	CreateHistory(ctx context.Context) error
 	DropHistory(ctx context.Context, slot string) error
 	// MarkHistory replaces the mark; a zero milestone removes it.
 	MarkHistory(ctx context.Context, m topology.Milestone) error
+	// SetFailover makes one of Trail.Unshared a failover slot.
+	SetFailover(ctx context.Context, slot string) error
+	// Standbys reads how far the standbys of a peer are.
+	Standbys(ctx context.Context, peer string) (topology.Standbys, error)
 }
 
-// trailLoop keeps the history slot.
+// trailLoop keeps the history slot, and lets standbys synchronize it and the recovery slots.
 type trailLoop struct {
 	k      *Keeper
 	store  TrailStore
@@ -76,12 +81,12 @@ func (l *trailLoop) check(ctx context.Context) error {
 	l.checked = time.Time{}
 	t, err := within(ctx, l.k.limits.Read, l.store.Trail)
 	if err == nil {
-		l.past.note(l.window, t, l.troubled)
+		l.past.note(l.window, t, l.troubled || l.store.Troubled())
 		l.last, l.troubled = t, false
-		if a := l.window.decide(&l.past, t); a == (trailAction{mark: t.Marked}) {
+		if a := l.window.decide(&l.past, t, l.unwanted(ctx, t)); a == (trailAction{mark: t.Marked}) && len(t.Unshared) == 0 {
 			l.checked = time.Now()
 		} else {
-			err = l.act(ctx, a, t)
+			err = errors.Join(l.share(ctx, t.Unshared), l.act(ctx, a, t))
 		}
 	}
 	if ctx.Err() == nil {
@@ -90,10 +95,20 @@ func (l *trailLoop) check(ctx context.Context) error {
 	return err
 }
 
+// unwanted returns the position before which the log is too old and on the standbys of all peers; 0 if that is not
+// worth a move.
+func (l *trailLoop) unwanted(ctx context.Context, t topology.Trail) topology.LSN {
+	slot, kept := find(t.Readable, topology.SlotHistory, "")
+	if expired := l.past.expired(l.window.Keep, t.Now.At); kept && expired >= slot.Confirmed+l.window.shortest(t) {
+		return l.onStandbys(ctx, t, expired)
+	}
+	return 0
+}
+
 func (l *trailLoop) act(ctx context.Context, a trailAction, t topology.Trail) error {
 	ctx, cancel := context.WithTimeout(ctx, l.k.limits.Advance)
 	defer cancel()
-	slot, _ := find(t.Slots, topology.SlotHistory, "")
+	slot, _ := historySlot(t)
 	if a.drop {
 		if err := l.store.DropHistory(ctx, slot.Name); err != nil {
 			return fmt.Errorf("drop the slot: %w", err)

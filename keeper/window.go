@@ -39,6 +39,15 @@ func (w Window) limit(t topology.Trail) topology.LSN {
 // step is the shortest move that is worth making.
 func (w Window) step(t topology.Trail) topology.LSN { return min(segmentBytes, w.limit(t)/8) }
 
+// shortest is step, except for an old failover slot. A standby takes a slot over only when it has passed the
+// position at which the standby first saw it, which on a quiet node would be never.
+func (w Window) shortest(t topology.Trail) topology.LSN {
+	if t.Limit != 0 && t.Now.At.Sub(t.Marked.At)/2 >= w.Keep {
+		return 1
+	}
+	return w.step(t)
+}
+
 // past is what the keeper remembers of the present life of its server.
 type past struct {
 	startedAt int64
@@ -46,12 +55,14 @@ type past struct {
 	calm time.Time
 	// milestones are in the order of the log.
 	milestones []topology.Milestone
+	// exchanges are by peer.
+	exchanges map[string]exchange
 }
 
 // note adds a reading; troubled says whether a node was in trouble since the last one.
 func (p *past) note(w Window, t topology.Trail, troubled bool) {
 	if p.startedAt != t.StartedAt {
-		*p = past{startedAt: t.StartedAt, calm: t.Now.At}
+		*p = past{startedAt: t.StartedAt, calm: t.Now.At, exchanges: map[string]exchange{}}
 	}
 	if troubled {
 		p.calm = t.Now.At
@@ -100,18 +111,31 @@ type trailAction struct {
 	to topology.LSN
 }
 
-// decide decides about the history slot. The mark never lies before where the slot is moved.
-func (w Window) decide(p *past, t topology.Trail) trailAction {
-	_, exists := find(t.Slots, topology.SlotHistory, "")
+// historySlot returns the history slot, even if it has lost its WAL.
+func historySlot(t topology.Trail) (topology.Slot, bool) {
+	return topology.NodeState{Slots: t.Slots}.Slot(topology.SlotHistory, "", "")
+}
+
+// decide decides about the history slot, which need not keep the log before unwanted. The mark never lies before
+// where the slot is moved.
+func (w Window) decide(p *past, t topology.Trail, unwanted topology.LSN) trailAction {
+	_, exists := historySlot(t)
 	slot, usable := find(t.Readable, topology.SlotHistory, "")
 	switch {
-	case w.Keep <= 0 || !t.Room || len(t.Readable) == 0:
+	case w.Keep <= 0 || !t.Room || len(t.Readable) == 0 && t.Marked.LSN == 0:
 		return trailAction{drop: exists}
+	case !usable && t.Marked.LSN != 0:
+		// A promoted or restored server has the mark without the slot, and must not wait for its recovery slots.
+		// The mark stays true: it dates only a slot that has not passed it.
+		return trailAction{drop: exists, mark: t.Marked, create: true}
 	case !usable:
 		return trailAction{drop: exists, mark: t.Now, create: true}
 	}
-	to := min(max(p.expired(w.Keep, t.Now.At), w.excess(slot, t)), slot.Confirmed+strideBytes, t.Now.LSN)
-	if to < slot.Confirmed+w.step(t) {
+	to := min(max(unwanted, w.excess(slot, t)), slot.Confirmed+strideBytes, t.Now.LSN)
+	if t.Limit != 0 {
+		to = min(to, t.Limit)
+	}
+	if to < slot.Confirmed+w.shortest(t) {
 		to = 0
 	}
 	return trailAction{mark: p.dating(max(to, slot.Confirmed), t), to: to}

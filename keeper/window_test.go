@@ -36,11 +36,17 @@ func TestWindow(t *testing.T) {
 		"a long transaction runs":  {now: stone(1100, 40), change: func(t *topology.Trail) { t.Slots[0].Restart, t.Slots[1].Restart = mib, mib }, want: stays},
 		"a long transaction ended": {now: stone(1100, 40), change: func(t *topology.Trail) { t.Slots[0].Restart = mib }, want: trailAction{mark: second, to: 1016 * mib}},
 		"moved by hand":            {now: stone(1100, 40), change: func(t *topology.Trail) { t.Slots[0].Confirmed = 1050 * mib }, want: trailAction{mark: third}},
-		"dropped":                  {now: third, change: func(t *topology.Trail) { t.Slots, t.Readable = t.Slots[1:], t.Slots[1:] }, want: trailAction{mark: third, create: true}},
-		"lost":                     {now: third, change: func(t *topology.Trail) { t.Readable = t.Slots[1:] }, want: trailAction{drop: true, mark: third, create: true}},
-		"nothing to copy":          {now: third, change: func(t *topology.Trail) { t.Slots, t.Readable = nil, nil }},
-		"no room":                  {now: third, change: func(t *topology.Trail) { t.Room = false }, want: trailAction{drop: true}},
-		"turned off":               {now: third, off: true, want: trailAction{drop: true}},
+		"dropped":                  {now: third, change: func(t *topology.Trail) { t.Slots, t.Readable = t.Slots[1:], t.Slots[1:] }, want: trailAction{mark: first, create: true}},
+		"lost":                     {now: third, change: func(t *topology.Trail) { t.Slots[0].WALStatus, t.Readable = walLost, t.Slots[1:] }, want: trailAction{drop: true, mark: first, create: true}},
+		"nothing to copy":          {now: third, change: func(t *topology.Trail) { t.Slots, t.Readable, t.Marked = nil, nil, topology.Milestone{} }},
+		"the first": {now: third, change: func(t *topology.Trail) {
+			t.Slots, t.Readable, t.Marked = t.Slots[1:], t.Slots[1:], topology.Milestone{}
+		}, want: trailAction{mark: third, create: true}},
+		"promoted without slots": {now: third, change: func(t *topology.Trail) { t.Slots, t.Readable = nil, nil }, want: trailAction{mark: first, create: true}},
+		"an old failover slot":   {now: stone(1100, 150), change: func(t *topology.Trail) { t.Slots[0].Confirmed, t.Marked, t.Limit = 1099*mib, third, 2000*mib }, want: trailAction{mark: third, to: third.LSN}},
+		"a standby is awaited":   {now: stone(9000, 40), change: func(t *topology.Trail) { t.Limit = 1018 * mib }, want: trailAction{mark: second, to: 1018 * mib}},
+		"no room":                {now: third, change: func(t *topology.Trail) { t.Room = false }, want: trailAction{drop: true}},
+		"turned off":             {now: third, off: true, want: trailAction{drop: true}},
 	} {
 		w := Window{Keep: time.Hour, MaxBytes: 256 * mib}
 		if c.off {
@@ -58,8 +64,28 @@ func TestWindow(t *testing.T) {
 			}
 			p.note(w, trail, now == c.troubled)
 		}
-		if got := w.decide(&p, trail); got != c.want {
+		if got := w.decide(&p, trail, p.expired(w.Keep, c.now.At)); got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func TestExchange(t *testing.T) {
+	t.Parallel()
+	var e exchange
+	for _, c := range []struct {
+		name                          string
+		confirmed, end, flushed, safe topology.LSN
+	}{
+		{"the standby lags", 1, 100, 90, 0},
+		{"and is still short of the first reading", 2, 200, 99, 0},
+		{"it has passed that, and lags as ever", 3, 300, 250, 1},
+		{"the peer has gone back", 4, 280, 260, 1},
+		{"its standby follows", 5, 290, 280, 4},
+		{"and has caught up", 6, 400, 400, 6},
+	} {
+		if e.note(c.confirmed, topology.Standbys{End: c.end, Flushed: c.flushed}); e.safe != c.safe {
+			t.Errorf("%s: safe before %d, want %d", c.name, e.safe, c.safe)
 		}
 	}
 }

@@ -80,10 +80,15 @@ func (s *Server) CopySlot(ctx context.Context, src, dst, plugin string) error {
 	return s.Slow(ctx, "SELECT pg_copy_logical_replication_slot($1, $2, false, $3)", []any{src, dst, plugin})
 }
 
+const advanceSQL = `SELECT (CASE WHEN target > confirmed_flush_lsn IS FALSE THEN confirmed_flush_lsn
+		ELSE (pg_replication_slot_advance($1, target)).end_lsn END)::text
+	FROM (SELECT) one LEFT JOIN pg_replication_slots s ON slot_name = $1::name,
+		least($2::pg_lsn, CASE WHEN ` + IsFailover + ` THEN ` + FailoverLimit + ` END) target`
+
 // AdvanceSlot moves a slot forward to lsn, or to the last flushed position before it, and
 // returns the slot's position. A slot that is already further stays there. The server
 // decodes all WAL in between, limited by ctx. The error has SQLSTATE 55006 (transient) if
-// a session is using the slot.
+// a session is using the slot. A failover slot goes no further than FailoverLimit.
 func (s *Server) AdvanceSlot(ctx context.Context, name string, lsn topology.LSN) (topology.LSN, error) {
 	slot, ok, err := s.Slot(ctx, name)
 	switch {
@@ -95,7 +100,7 @@ func (s *Server) AdvanceSlot(ctx context.Context, name string, lsn topology.LSN)
 		return slot.Confirmed, nil
 	}
 	var end string
-	err = s.Slow(ctx, "SELECT end_lsn::text FROM pg_replication_slot_advance($1, $2::pg_lsn)", []any{name, lsn.String()}, &end)
+	err = s.Slow(ctx, advanceSQL, []any{name, lsn.String()}, &end)
 	if err != nil {
 		return 0, err
 	}

@@ -21,6 +21,19 @@ type Trail struct {
 	KeepBytes int64
 	// Room is set if the history slot and a reader of it take no slot that a recovery may need.
 	Room bool
+	// Unshared are the recovery and history slots that the node's standbys could synchronize if they were
+	// failover slots.
+	Unshared []string
+	// Limit is how far the history slot can be moved without waiting for a standby; 0 if it is no failover slot.
+	Limit LSN
+	// Replayed is where the server ended its recovery, as at a promotion; 0 if it started without one.
+	Replayed LSN
+}
+
+// Standbys is how far the physical standbys of a node are.
+type Standbys struct {
+	// End is the node's own flushed position, Flushed that of the standby furthest behind: 0 if it has none.
+	End, Flushed LSN
 }
 
 // FindingHistoryRoom is the code of the finding that a server has too few slots or walsenders for its history.

@@ -316,7 +316,7 @@ func (a *Agent) startKeeper(ctx context.Context) (err error) {
 	a.keeper, err = keeper.New(keeper.Options{
 		Node: a.node, Peers: peers, Store: keeperStore{engine: a.engine, node: a.node, peers: peers, ends: a.memory.ends, last: new(seen), unverified: a.unverified, held: a.heldSlot()},
 		Interval: a.cfg.Keeper.Interval, Limits: keeper.Limits{WarnBytes: a.cfg.Slots.WarnBytes},
-		Trail: trailStore{a.engine, a.node, a.view}, Window: keeper.Window(a.cfg.History),
+		Trail: trailStore{a.engine, a.servers, a.node, a.view}, Window: keeper.Window(a.cfg.History),
 		OnEvent: a.slotEvent, Log: a.log.With("component", "keeper"),
 	})
 	if err != nil {

@@ -144,7 +144,7 @@ func TestFailoverIsNoLoss(t *testing.T) {
 	seen := c.kinds("n2")
 	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(80001, 80100) i`)
 	c.eventually("the standby has the slots", func() error {
-		got, err := localpg.Value[int64](ctx, standby, `SELECT count(*) FROM pg_replication_slots WHERE synced AND NOT temporary AND invalidation_reason IS NULL`)
+		got, err := localpg.Value[int64](ctx, standby, `SELECT count(*) FROM pg_replication_slots WHERE synced AND NOT temporary AND invalidation_reason IS NULL AND slot_name ~ '^sub_'`)
 		if err == nil && got != 2 {
 			err = errors.New("not yet")
 		}

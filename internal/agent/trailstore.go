@@ -4,24 +4,27 @@ import (
 	"context"
 	"slices"
 
+	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
 )
 
 // trailStore is the keeper's access to the history slot: a keeper.TrailStore.
 type trailStore struct {
-	engine *engine.Engine
-	node   string
-	view   *view
+	engine  *engine.Engine
+	servers map[string]*postgres.Server
+	node    string
+	view    *view
 }
 
 func (s trailStore) Trail(ctx context.Context) (topology.Trail, error) {
 	return s.engine.Trail(ctx, s.node)
 }
 
+// Troubled counts refusals too: during a pause a node may wait for its readmission without any fence.
 func (s trailStore) Troubled() bool {
-	return slices.ContainsFunc(s.view.observation().Nodes, func(n topology.NodeState) bool {
-		return !n.Reachable || len(n.Fences)+len(n.Gaps)+len(n.Owed)+len(n.Bars) > 0
+	return len(s.view.refused()) > 0 || slices.ContainsFunc(s.view.observation().Nodes, func(n topology.NodeState) bool {
+		return !n.Reachable || n.InRecovery || len(n.Fences)+len(n.Gaps)+len(n.Owed)+len(n.Bars) > 0
 	})
 }
 
@@ -35,4 +38,12 @@ func (s trailStore) DropHistory(ctx context.Context, slot string) error {
 
 func (s trailStore) MarkHistory(ctx context.Context, m topology.Milestone) error {
 	return s.engine.MarkHistory(ctx, s.node, m)
+}
+
+func (s trailStore) SetFailover(ctx context.Context, slot string) error {
+	return s.servers[s.node].SetFailover(ctx, slot)
+}
+
+func (s trailStore) Standbys(ctx context.Context, peer string) (topology.Standbys, error) {
+	return s.servers[peer].Standbys(ctx)
 }

@@ -39,6 +39,9 @@ func (a *Agent) watch(ctx context.Context) {
 		if was.Identity != v.Identity {
 			a.passNow() // a short restart may not change the state, but continue from an older state
 		}
+		if v.Node == a.node && a.keeper != nil && (was.Life != v.Life || was.Identity != v.Identity) {
+			a.keeper.Wake()
+		}
 		if was.Life != v.Life {
 			showStatus(a.log, "%s", statesLine(published))
 			a.passNow()

@@ -45,6 +45,6 @@ func (e *Engine) CountForeign(ctx context.Context, node, slot string, sub topolo
 		names += `"` + n + `"`
 	}
 	var count int64
-	err = s.Slow(ctx, countSQL, []any{slot, names, sub.Origin, int64(from)}, &count) //nolint:gosec // as PostgreSQL has it
+	err = s.Peek(ctx, &count, countSQL, slot, names, sub.Origin, int64(from)) //nolint:gosec // as PostgreSQL has it
 	return count, err
 }

@@ -207,6 +207,6 @@ func (t nodeDialect) countPlugged(ctx context.Context, s *postgres.Server, slot 
 		return 0, err
 	}
 	var count int64
-	err = s.Slow(ctx, t.plugged().Counting(), []any{slot, options, sub.Origin, from.String()}, &count)
+	err = s.Peek(ctx, &count, t.plugged().Counting(), slot, options, sub.Origin, from.String())
 	return count, err
 }

@@ -16,6 +16,11 @@ import (
 const trailSQL = `SELECT jsonb_build_object('slots', ` + postgres.SlotsJSON + `, 'marks', ` + postgres.MarksJSON + `,
 	'started', ` + started + `, 'keep', pg_size_bytes(current_setting('max_slot_wal_keep_size')),
 	'free', current_setting('max_replication_slots')::int - ` + lastingSlots + `,
+	'unshared', (SELECT jsonb_agg(slot_name) FROM pg_replication_slots s WHERE NOT ` + postgres.IsFailover + `
+		AND EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary)),
+	'limit', coalesce((SELECT coalesce(` + postgres.FailoverLimit + `, 'FFFFFFFF/FFFFFFFF')
+		FROM pg_replication_slots s WHERE slot_name = $1 AND ` + postgres.IsFailover + `), '0/0'),
+	'replayed', coalesce(pg_last_wal_replay_lsn(), '0/0'),
 	'flushed', pg_current_wal_flush_lsn(), 'at', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)`
 
 // lastingSlots counts the server's slots without the temporary ones, which come and go.
@@ -28,19 +33,25 @@ func (e *Engine) Trail(ctx context.Context, node string) (topology.Trail, error)
 		return topology.Trail{}, err
 	}
 	var got struct {
-		Slots             []topology.Slot
-		Marks             []string
-		Flushed           topology.LSN
-		Started, Keep, At int64
-		Free              int
+		Slots                    []topology.Slot
+		Marks, Unshared          []string
+		Flushed, Limit, Replayed topology.LSN
+		Started, Keep, At        int64
+		Free                     int
 	}
-	if err := s.JSON(ctx, &got, trailSQL); err != nil {
+	if err := s.JSON(ctx, &got, trailSQL, topology.HistorySlotName(s.Database(), node)); err != nil {
 		return topology.Trail{}, err
 	}
 	e.classify(node, got.Slots)
 	t := topology.Trail{
 		Slots: got.Slots, Readable: readable(got.Slots, d.plugin()), KeepBytes: got.Keep, StartedAt: got.Started,
 		Now: topology.Milestone{LSN: got.Flushed, At: moment(got.At)}, Room: got.Free >= slotsWithHistory(got.Slots, len(e.names)-1),
+		Limit: got.Limit, Replayed: got.Replayed,
+	}
+	for _, slot := range t.Readable {
+		if (slot.Kind == topology.SlotRecovery || slot.Kind == topology.SlotHistory) && slices.Contains(got.Unshared, slot.Name) {
+			t.Unshared = append(t.Unshared, slot.Name)
+		}
 	}
 	for _, name := range got.Marks {
 		if of, m, ok := mark.ParseHistory(s.Database(), name); ok && of == node {
@@ -96,18 +107,37 @@ func historyRoom(b base, c catalog, n topology.NodeState, peers int) (out []topo
 	return out
 }
 
-// CreateHistory makes the node's history slot, unless it exists, as a copy of the newest of Healer's other slots.
-// Unlike a new slot, a copy does not wait for running transactions.
+// CreateHistory makes the node's history slot, unless it exists. It copies another slot if it can: unlike a new
+// slot, a copy does not wait for running transactions.
 func (e *Engine) CreateHistory(ctx context.Context, node string) error {
+	s, d, err := e.at(ctx, node)
+	if err != nil {
+		return err
+	}
 	t, err := e.Trail(ctx, node)
 	if err != nil {
 		return err
 	}
-	if len(t.Readable) == 0 {
-		return fmt.Errorf("%s has no recovery slot to make the history slot from", node)
+	name := topology.HistorySlotName(s.Database(), node)
+	if from := historySource(t); from.Name != "" {
+		return allowTaken(s.CopySlot(ctx, from.Name, name, d.plugin()))
 	}
-	s, from := e.servers[node], t.Readable[len(t.Readable)-1]
-	return allowTaken(s.CopySlot(ctx, from.Name, topology.HistorySlotName(s.Database(), node), from.Plugin))
+	return allowTaken(s.CreateSlot(ctx, name, d.plugin()))
+}
+
+// historySource picks the newest slot that has all that was written since a promotion, or else the newest of
+// Healer's; zero if there is none. An older one may begin before the publications that decode it.
+func historySource(t topology.Trail) (from topology.Slot) {
+	for _, s := range t.Slots {
+		whole := s.Kind != topology.SlotForeign && s.WALStatus != lost && s.Restart != 0
+		if whole && s.Confirmed <= t.Replayed && s.Confirmed > from.Confirmed {
+			from = s
+		}
+	}
+	if from.Name == "" && len(t.Readable) > 0 {
+		return t.Readable[len(t.Readable)-1]
+	}
+	return from
 }
 
 // MarkHistory replaces the node's history mark; a zero milestone removes it.

@@ -1,0 +1,59 @@
+package postgres
+
+import (
+	"context"
+
+	"healer/topology"
+)
+
+// FailoverLimit is an expression for how far a failover slot can be moved or decoded now: beyond that the server
+// waits for the standbys in synchronized_standby_slots, without a time limit. It is NULL if there are none.
+const FailoverLimit = `(SELECT min(coalesce(p.restart_lsn, '0/1'))
+	FROM regexp_matches(lower(current_setting('synchronized_standby_slots', true)), '[a-z0-9_]+', 'g') named
+	LEFT JOIN pg_replication_slots p ON p.slot_name = named[1] AND p.slot_type = 'physical' AND p.wal_status <> 'lost')`
+
+// IsFailover is an expression for whether the slot s is a failover slot; NULL before PostgreSQL 17.
+const IsFailover = `(to_jsonb(s) ->> 'failover')::boolean`
+
+// SetFailover makes a logical slot one that standbys synchronize, from PostgreSQL 17 on. It keeps its position.
+// Copies of it are ordinary slots. The server waits while a session uses the slot.
+func (s *Server) SetFailover(ctx context.Context, slot string) error {
+	conn, err := s.Replication(ctx)
+	if err != nil {
+		return err
+	}
+	defer Hangup(conn)
+	_, err = conn.Exec(ctx, "ALTER_REPLICATION_SLOT "+Ident(slot)+" (FAILOVER true)").ReadAll()
+	return s.wrap(ctx, err)
+}
+
+// A standby shows by its slot, also while it is away, or by its walsender, which has no database.
+const standbysSQL = `SELECT jsonb_build_object('end', pg_current_wal_flush_lsn(), 'flushed', coalesce(least(
+	(SELECT min(restart_lsn) FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary AND wal_status <> 'lost'),
+	(SELECT min(r.flush_lsn) FROM pg_stat_replication r JOIN pg_stat_activity a USING (pid) WHERE a.datid IS NULL)), '0/0'))`
+
+// Standbys reads how far the server's physical standbys are.
+func (s *Server) Standbys(ctx context.Context) (topology.Standbys, error) {
+	var got topology.Standbys
+	err := s.JSON(ctx, &got, standbysSQL)
+	return got, err
+}
+
+// Peek runs a query that decodes the slot $1, and scans its only value. It reads a temporary copy, which neither
+// keeps the slot from being moved nor waits for standbys.
+func (s *Server) Peek(ctx context.Context, into any, sql, slot string, args ...any) error {
+	conn, err := s.source.Open(ctx, alone(nil))
+	if err != nil {
+		return s.wrap(ctx, err)
+	}
+	defer Hangup(conn.PgConn())
+	var copied string
+	err = conn.QueryRow(ctx, `SELECT slot_name FROM pg_copy_logical_replication_slot($1, 'healer_scan_' || pg_backend_pid() || '_s', true)`, slot).Scan(&copied)
+	if err == nil {
+		err = conn.QueryRow(ctx, sql, append([]any{copied}, args...)...).Scan(into) // an error drops the copy
+	}
+	if err == nil {
+		_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot($1)", copied)
+	}
+	return s.wrap(ctx, err)
+}
