@@ -109,7 +109,7 @@ func assessRows(s Status) (critical, degraded []string) {
 // fence is removed only when its recovery is complete.
 func takesPart(s Status, node string) bool {
 	for _, n := range s.Nodes {
-		if n.Name == node && (n.Life != LifeUp || !n.Reachable) {
+		if n.Name == node && (n.Life != LifeUp || !n.Reachable || n.Joining) {
 			return false
 		}
 		if !n.Reachable || slices.ContainsFunc(n.Subscriptions, func(sub Subscription) bool { return sub.Fenced && sub.Provider == node }) {
@@ -167,6 +167,8 @@ func nodeReasons(n Node) []string {
 		switch {
 		case sub.Fenced:
 			out = append(out, fmt.Sprintf("%s: fenced off from %s", n.Name, sub.Provider))
+		case !sub.Enabled && n.Joining && sub.Provider != "":
+			out = append(out, fmt.Sprintf("%s: does not read from %s until it is readmitted or rebuilt", n.Name, sub.Provider))
 		case !sub.Enabled:
 			out = append(out, fmt.Sprintf("%s: subscription %s is disabled, and not by healer", n.Name, sub.Name))
 		}

@@ -128,6 +128,8 @@ type Node struct {
 	// Uncompared are the nodes whose gaps were carried while this one was down: a
 	// comparison of their rows is pending.
 	Uncompared []string `json:"uncompared,omitempty"`
+	// Joining is true from the beginning of the node's readmission or rebuild until that is complete.
+	Joining bool `json:"joining,omitempty"`
 	// Subscriptions are the node's subscriptions to its peers.
 	Subscriptions []Subscription `json:"subscriptions"`
 }
@@ -244,7 +246,7 @@ const (
 // Recovery is one run of the recovery protocol, or of taking a node back.
 type Recovery struct {
 	ID string `json:"id"`
-	// Kind is recovery or rejoin.
+	// Kind is recovery, rejoin, readmit, rebuild or drop.
 	Kind string `json:"kind"`
 	// Node is the lost or returned node.
 	Node string `json:"node"`

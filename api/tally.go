@@ -99,7 +99,11 @@ func (t *Tally) Count(e events.Event) {
 	case events.NodeRejoined:
 		var d events.Rejoined
 		read(e, &d)
-		t.ended("rejoin", "done", "", d.DurationMS)
+		kind := "rejoin"
+		if d.Run == "readmit" {
+			kind = d.Run
+		}
+		t.ended(kind, "done", "", d.DurationMS)
 	case events.RecoveryFailed, events.RecoveryCancelled:
 		var d events.Failed
 		read(e, &d)

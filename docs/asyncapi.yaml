@@ -81,6 +81,12 @@ channels:
       cluster: {$ref: '#/components/parameters/cluster'}
     messages:
       event: {$ref: '#/components/messages/divergence_repaired'}
+  repair_superseded:
+    address: healer.v1.{cluster}.repair.superseded
+    parameters:
+      cluster: {$ref: '#/components/parameters/cluster'}
+    messages:
+      event: {$ref: '#/components/messages/repair_superseded'}
   repair_saved:
     address: healer.v1.{cluster}.repair.saved
     parameters:
@@ -246,6 +252,10 @@ operations:
     action: send
     summary: 'The row is equal again.'
     channel: {$ref: '#/channels/divergence_repaired'}
+  tell_repair_superseded:
+    action: send
+    summary: 'A readmission has kept only one version of rows that both sides had written.'
+    channel: {$ref: '#/channels/repair_superseded'}
   tell_repair_saved:
     action: send
     summary: 'An agent has begun to replace rows, and saves them for an undo.'
@@ -505,6 +515,21 @@ components:
               type: {const: healer.v1.divergence.repaired}
               severity: {const: info}
               data: {$ref: ../events/schema/divergence.repaired.json}
+    repair_superseded:
+      name: healer.v1.repair.superseded
+      title: repair.superseded
+      contentType: application/cloudevents+json
+      headers: {$ref: '#/components/schemas/headers'}
+      correlationId: {$ref: '#/components/correlationIds/recovery'}
+      payload:
+        allOf:
+          - $ref: ../events/schema/event.json
+          - type: object
+            required: [data]
+            properties:
+              type: {const: healer.v1.repair.superseded}
+              severity: {const: warning}
+              data: {$ref: ../events/schema/repair.superseded.json}
     repair_saved:
       name: healer.v1.repair.saved
       title: repair.saved

@@ -788,6 +788,9 @@ components:
         flapping:
           $ref: "#/components/schemas/Flapping"
           description: "`flapping` is set while the node fails again and again."
+        joining:
+          description: "`joining` is true from the beginning of the node's readmission or rebuild until that is complete."
+          type: boolean
         life:
           description: "`life` is one of the `life` constants, `reason` why, `since` when."
           type: string
@@ -855,7 +858,7 @@ components:
           description: "`id` is the recovery's id."
           type: string
         kind:
-          description: "`kind` is recovery or rejoin."
+          description: "`kind` is recovery, rejoin or readmit."
           type: string
         lanes:
           items:
@@ -1048,7 +1051,7 @@ components:
         id:
           type: string
         kind:
-          description: "`kind` is recovery or rejoin."
+          description: "`kind` is recovery, rejoin, readmit, rebuild or drop."
           type: string
         node:
           description: "`node` is the lost or returned node."
@@ -1283,7 +1286,7 @@ components:
           description: "`incarnation` is the node's when it was lost."
           type: string
         kind:
-          description: "`kind` is recovery or rejoin."
+          description: "`kind` is recovery, rejoin, readmit, rebuild or drop."
           type: string
         listed_conflicts:
           description: "`listed_conflicts` are the first 1,000 conflicts in the order in which they were met."

@@ -51,6 +51,8 @@ const (
 	// repair waits for approval.
 	RepairSaved Kind = "repair.saved"
 	RepairHeld  Kind = "repair.held"
+	// RepairSuperseded: a readmission has kept only one version of rows that both sides had written.
+	RepairSuperseded Kind = "repair.superseded"
 
 	ControlPaused  Kind = "control.paused"
 	ControlResumed Kind = "control.resumed"
@@ -82,7 +84,7 @@ func severities() map[Kind]Severity {
 		RecoveryCancelled: Warning, RecoveryAcknowledged: Info,
 		SlotCreated: Info, SlotAtRisk: Warning, SlotReleased: Critical,
 		DivergenceFound: Critical, DivergenceRepaired: Info,
-		RepairSaved: Info, RepairHeld: Critical,
+		RepairSaved: Info, RepairHeld: Critical, RepairSuperseded: Warning,
 		ControlPaused: Warning, ControlResumed: Info,
 		JournalEntry: Info,
 	}

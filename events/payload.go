@@ -11,7 +11,7 @@ import (
 
 // Planned is the data of recovery.planned.
 type Planned struct {
-	// Plan is "recovery" or "rejoin".
+	// Plan is "recovery", "rejoin", "readmit", "rebuild" or "drop".
 	Plan      string   `json:"plan"`
 	Node      string   `json:"node"`
 	Survivors []string `json:"survivors"`
@@ -131,7 +131,19 @@ type Rejoined struct {
 	Survivors  []string         `json:"survivors"`
 	DurationMS int64            `json:"duration_ms"`
 	PhasesMS   map[string]int64 `json:"phases_ms"`
-	Run        string           `json:"run"`
+	// Run is "readmit" or "rebuild" after these plans, else the id of the run.
+	Run string `json:"run"`
+}
+
+// Superseded is the data of repair.superseded.
+type Superseded struct {
+	// Node is the one that is readmitted.
+	Node string `json:"node"`
+	// Rows is how many rows have lost a version.
+	Rows int64 `json:"rows"`
+	// Report is text that says where these versions are saved, and names the first rows.
+	Report string `json:"report"`
+	Run    string `json:"run"`
 }
 
 // Dropped is the data of node.dropped.

@@ -129,6 +129,8 @@ func (r *run) announceEnd(o Outcome, cause error) {
 		r.announceEqual(o)
 	case Rejoined:
 		r.announceRejoined(o)
+	case Dropped:
+		r.announceDropped(o.Plan)
 	case Failed:
 		r.announceFailed(o)
 	case Cancelled:
@@ -165,14 +167,20 @@ func uncompared(p planner.Plan) (out []events.Uncompared) {
 // announceRejoined publishes node.rejoined if this run has removed a fence. If not, another
 // agent has taken the node back and publishes the event, maybe for another plan; or there
 // was only something left to drop or to compare.
+//
+// Only one run completes a readmission or a rebuild. Subscribers tell these from a rejoin by the field run.
 func (r *run) announceRejoined(o Outcome) {
-	if !slices.ContainsFunc(o.Steps, func(s StepOutcome) bool { return s.Step.Kind == planner.StepUnfence && s.State == StepDone }) {
-		return
-	}
-	r.publish(events.NodeRejoined, events.Rejoined{
+	data := events.Rejoined{
 		Node: o.Plan.Node, Survivors: o.Plan.Readers,
 		DurationMS: o.Duration.Milliseconds(), PhasesMS: phases(o.Steps), Run: r.id,
-	}, o.Plan.Readers...)
+	}
+	switch {
+	case joinsAnew(o.Plan):
+		data.Run = string(o.Plan.Kind)
+		r.publish(events.NodeRejoined, data, r.id)
+	case slices.ContainsFunc(o.Steps, func(s StepOutcome) bool { return s.Step.Kind == planner.StepUnfence && s.State == StepDone }):
+		r.publish(events.NodeRejoined, data, o.Plan.Readers...)
+	}
 }
 
 // announceFailed publishes recovery.failed; or recovery.refused when it was the

@@ -37,6 +37,7 @@ func (r *run) announced(next action) action {
 			log.Info("step ended", "evidence", out.Evidence)
 		}
 		r.announceStep(out)
+		r.announceSuperseded(out)
 		return out
 	}
 }

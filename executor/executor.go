@@ -124,6 +124,7 @@ func rechecked() map[planner.StepKind]bool {
 type Executor struct {
 	cfg     Config
 	recheck map[planner.StepKind]bool
+	oneTry  bool
 }
 
 // New checks the configuration, so that a missing handler shows here and not in
@@ -140,6 +141,11 @@ func New(cfg Config) (*Executor, error) {
 	}
 	maps.Copy(deadlines, cfg.Deadlines)
 	cfg.Deadlines = deadlines
+	return &Executor{cfg: cfg.complete(), recheck: rechecked()}, nil
+}
+
+// complete fills in what may be left out.
+func (cfg Config) complete() Config {
 	if cfg.Journal == nil {
 		cfg.Journal = noJournal{}
 	}
@@ -158,7 +164,7 @@ func New(cfg Config) (*Executor, error) {
 	if cfg.Failpoint == nil {
 		cfg.Failpoint = func(At, planner.Step) error { return nil }
 	}
-	return &Executor{cfg: cfg, recheck: rechecked()}, nil
+	return cfg
 }
 
 // noJournal is the journal of an executor that has none.

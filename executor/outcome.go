@@ -27,6 +27,8 @@ const (
 	Incomplete State = "incomplete"
 	// Rejoined: the returned node is part of the mesh again.
 	Rejoined State = "rejoined"
+	// Dropped: the survivors keep nothing for the node any more.
+	Dropped State = "dropped"
 	// Failed: something is left to do; Err says why.
 	Failed State = "failed"
 	// Yielded: another coordinator does a part of it, or another plan comes first;

@@ -271,10 +271,7 @@ func (r *run) swap() {
 
 // outcome summarizes the run.
 func (r *run) outcome(parent context.Context) Outcome {
-	o := Outcome{Run: r.id, Plan: r.plan, State: Verified, Steps: slices.Clone(r.past)}
-	if r.plan.Kind == planner.Rejoin {
-		o.State = Rejoined
-	}
+	o := Outcome{Run: r.id, Plan: r.plan, State: success(r.plan.Kind), Steps: slices.Clone(r.past)}
 	for _, s := range r.plan.Steps {
 		so, over := r.out[s.ID]
 		if !over {

@@ -158,10 +158,13 @@ func (r *run) lostOf(p planner.Plan, s planner.Step) *topology.Fault {
 	lost := r.cfg.Lost()
 	for _, n := range actsOn(p, s) {
 		if slices.Contains(lost, n) {
+			hint := "nothing to do: a new plan is made without it"
+			if joinsAnew(p) {
+				hint = "it begins anew once " + n + " is back"
+			}
 			return &topology.Fault{
-				Class: topology.Transient, Code: CodeNodeLost, Node: n,
-				Hint: "nothing to do: a new plan is made without it",
-				Err:  fmt.Errorf("%s was judged lost during step %s", n, s.Kind),
+				Class: topology.Transient, Code: CodeNodeLost, Node: n, Hint: hint,
+				Err: fmt.Errorf("%s was judged lost during step %s", n, s.Kind),
 			}
 		}
 	}
@@ -171,6 +174,9 @@ func (r *run) lostOf(p planner.Plan, s planner.Step) *topology.Fault {
 // actsOn lists the servers that a step needs. A release may be for a target that is
 // lost: then it needs only the server that has the clone.
 func actsOn(p planner.Plan, s planner.Step) []string {
+	if joinsAnew(p) {
+		return append([]string{p.Node}, p.Survivors...)
+	}
 	var out []string
 	if s.Node != "" {
 		out = append(out, s.Node)
@@ -192,7 +198,7 @@ func actsOn(p planner.Plan, s planner.Step) []string {
 func (r *run) retried(next attempt) action {
 	return func(parent context.Context, p planner.Plan, s planner.Step) StepOutcome {
 		out := StepOutcome{Step: s}
-		ctx, cancel := context.WithTimeout(parent, r.cfg.Deadlines[s.Kind])
+		ctx, cancel := r.bounded(parent, s.Kind)
 		defer cancel()
 		var last error
 		_, err := backoff.Retry(ctx, func() (struct{}, error) {
@@ -207,7 +213,7 @@ func (r *run) retried(next attempt) action {
 			if last == nil {
 				return struct{}{}, nil
 			}
-			if !retryable(last) {
+			if r.oneTry || !retryable(last) {
 				return struct{}{}, backoff.Permanent(last)
 			}
 			r.note(Entry{Event: EntryAttempt, Step: &s, Attempts: out.Attempts, Error: text(last)})
@@ -220,6 +226,14 @@ func (r *run) retried(next attempt) action {
 		out.State, out.Err = judge(parent, ctx, s, last)
 		return out
 	}
+}
+
+// bounded ends at the deadline of that kind of step, if it has one.
+func (r *run) bounded(ctx context.Context, k planner.StepKind) (context.Context, context.CancelFunc) {
+	if limit, has := r.cfg.Deadlines[k]; has {
+		return context.WithTimeout(ctx, limit)
+	}
+	return context.WithCancel(ctx)
 }
 
 // pause is the wait between two attempts: from about 100 ms to about 5 s, each

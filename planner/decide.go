@@ -41,8 +41,10 @@ type Case struct {
 	Bar []string
 	// Run is set when the plan is to be run now.
 	Run bool
-	// Readmit is set when the refused node is to be taken back now by making all rows equal.
-	Readmit bool
+	// Readmission is set if agents may take the refused node back by merging rows, Readmit when that plan is
+	// to be run now.
+	Readmission *Readmission
+	Readmit     bool
 }
 
 // Refused is a plan with the reason why it may not run.
@@ -102,6 +104,7 @@ func (w World) decide(t Trigger, acts bool) Case {
 		c.Trigger.Kind = Recovery
 		c.Plan, c.Refusal, c.Read = w.plan(c.Trigger, acts)
 	}
+	c.Readmission = w.readmission(c.Trigger, c.Refusal)
 	if c.Read != "" || !acts {
 		return c
 	}
@@ -110,17 +113,12 @@ func (w World) decide(t Trigger, acts bool) Case {
 		with.Why += ": " + left
 		c.Refusal = &with
 	}
-	c.Readmit = w.readmits(c)
+	if r := c.Readmission; r != nil {
+		c.Readmit = r.Refusal == nil && !r.Plan.Empty() && w.Notes.Attempts.Due(r.Plan.ID, w.Now)
+	}
 	c.Bar = toBar(c.Trigger, c.Plan, c.Refusal, w.Observation)
 	c.Run = c.Refusal == nil && !c.Plan.Empty() && w.Notes.Attempts.Due(c.Plan.ID, w.Now)
 	return c
-}
-
-// readmits reports whether a refused node is to be taken back now by making all rows equal.
-func (w World) readmits(c Case) bool {
-	pol := w.Orders.For(c.Trigger.Node, w.Observation)
-	return c.Trigger.Kind == Rejoin && c.Refusal.Parted() && pol.Readmit && pol.Mode == ModeAuto && !pol.Paused && !pol.Cancelled &&
-		!slices.Contains(pol.Maintenance, c.Trigger.Node) && w.Notes.Attempts.Due(c.Plan.ID, w.Now)
 }
 
 // plan plans for a trigger with what operators have approved. They approve a shape; a plan that has

@@ -41,6 +41,7 @@ func parseWorld(t *testing.T, d *datadriven.TestData) planner.World {
 			w.Orders.Cancelled = a.Vals
 		case "readmit":
 			w.Orders.Policy.Readmit = true
+		case "approved", "stopped": // see orderReadmission
 		case "reads":
 			reads = number(t, a.Vals[0])
 		default:
@@ -60,6 +61,20 @@ func parseWorld(t *testing.T, d *datadriven.TestData) planner.World {
 	}
 	for range reads {
 		w.Seen = answered(w)
+	}
+	return orderReadmission(w, d)
+}
+
+// orderReadmission approves the readmission that the world has, or lets it have stopped for a person.
+func orderReadmission(w planner.World, d *datadriven.TestData) planner.World {
+	for _, c := range planner.Decide(w).Cases {
+		switch r := c.Readmission; {
+		case r == nil:
+		case d.HasArg("approved"):
+			w.Orders.Approved[r.Plan.ID] = []string{r.Plan.Shape()}
+		case d.HasArg("stopped"):
+			w.Stopped = map[string]planner.Refusal{r.Plan.ID: {Reason: "rows_undecided"}}
+		}
 	}
 	return w
 }
@@ -116,8 +131,8 @@ func outcome(c planner.Case) string {
 	if c.Readmit {
 		out = append(out, "make all rows equal")
 	}
-	if c.Refusal != nil {
-		out = append(out, fmt.Sprintf("refused as %s: %s", c.Refusal.Reason, c.Refusal.Why))
+	if _, r := c.Shown(); r != nil {
+		out = append(out, fmt.Sprintf("refused as %s: %s", r.Reason, r.Why))
 	}
 	if c.Refusal == nil && !c.Plan.Empty() && c.Read == "" {
 		verb := "planned: "

@@ -64,6 +64,7 @@ func Explain(p Plan) string {
 		fmt.Fprintf(&b, "as things are, nothing can be carried once all are fenced off (%s): %s\n  remedy: %s\n",
 			p.Foreseen.Reason, p.Foreseen.Why, p.Foreseen.Remedy)
 	}
+	explainRemovals(&b, p)
 	b.WriteString("steps:\n")
 	number := map[string]int{}
 	for i, s := range p.Steps {
@@ -71,6 +72,18 @@ func Explain(p Plan) string {
 		fmt.Fprintf(&b, "%3d. %s%s\n       %s\n", i+1, s.title(), waits(s, number), s.Then)
 	}
 	return b.String()
+}
+
+func explainRemovals(b *strings.Builder, p Plan) {
+	if p.Unverified != "" {
+		fmt.Fprintf(b, "its recovery is NOT VERIFIED: %s\n", p.Unverified)
+	}
+	for _, o := range p.Removes {
+		fmt.Fprintf(b, "removes from %s: %s %s\n", o.Node, o.Kind, o.Name)
+	}
+	for _, o := range p.Idle {
+		fmt.Fprintf(b, "leaves on %s: slot %s, which nobody reads from\n", o.Node, o.Name)
+	}
 }
 
 // title is a step's kind and the servers it acts on.
@@ -106,6 +119,12 @@ func (p Plan) Summary() string {
 	switch {
 	case len(parts) > 0:
 		return strings.Join(parts, ", ")
+	case p.Kind == Readmit:
+		return fmt.Sprintf("the rows of %s and %s are merged, and all read from each other again", p.Node, strings.Join(p.Survivors, ", "))
+	case p.Kind == Rebuild:
+		return fmt.Sprintf("%s is filled from %s, and taken back", p.Node, p.Source)
+	case p.Kind == Drop:
+		return fmt.Sprintf("%s is removed from %s", p.Node, strings.Join(p.Survivors, ", "))
 	case p.compares():
 		return fmt.Sprintf("all rows of %s and %s are compared, and made equal", p.Node, strings.Join(p.Survivors, ", "))
 	case p.Kind == Rejoin:

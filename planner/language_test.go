@@ -61,6 +61,9 @@ func clauses() []clause {
 		{`crashed at (\S+)`, func(t *testing.T, n *topology.NodeState, m []string) {
 			n.Subscriptions[len(n.Subscriptions)-1].Replayed = lsn(t, m[1])
 		}},
+		{`idle slot (\w+)`, func(_ *testing.T, n *topology.NodeState, m []string) {
+			n.Slots = append(n.Slots, topology.Slot{Name: m[1], Kind: topology.SlotForeign})
+		}},
 		{`standby`, func(_ *testing.T, n *topology.NodeState, _ []string) { n.InRecovery = true }},
 		{`lacks (\w+)`, func(_ *testing.T, n *topology.NodeState, m []string) {
 			n.Findings = append(n.Findings, topology.Finding{
@@ -278,6 +281,18 @@ func parseTrigger(t *testing.T, d *datadriven.TestData) (planner.Trigger, planne
 			for i, n := range []*int{&pol.Witnesses, &pol.WitnessesAlive} {
 				*n = number(t, a.Vals[i])
 			}
+		case "force":
+			tr.Asked.Force = true
+		case "from":
+			tr.Asked.From = a.Vals[0]
+		case "slots":
+			tr.Asked.Slots = a.Vals
+		case "marks": // survivor, names
+			tr.Asked.Marks = map[string][]string{a.Vals[0]: a.Vals[1:]}
+		case "verdict": // agent, state
+			tr.Asked.Verdicts = map[string]planner.State{a.Vals[0]: planner.State(a.Vals[1])}
+		case "refused":
+			tr.Asked.Refused = &planner.Refusal{Reason: planner.Reason(a.Vals[0]), Why: "agents refuse it"}
 		case "rows":
 			pol.Rows = true
 		case "source":

@@ -25,12 +25,12 @@ func Make(t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 		Survivors: []string{}, Lanes: []Lane{}, Steps: []Step{},
 	}
 	makers := map[Kind]func(Plan, Trigger, topology.Observation, Policy) (Plan, *Refusal){
-		Recovery: makeRecovery, Rejoin: makeRejoin,
+		Recovery: makeRecovery, Rejoin: makeRejoin, Readmit: makeReadmit, Rebuild: makeRebuild, Drop: makeDrop,
 	}
 	maker, ok := makers[t.Kind]
 	if !ok {
-		return p, refuse(KindUnknown, t.Node, "ask for a recovery or a rejoin",
-			"%q is no kind of plan: want recovery or rejoin", t.Kind)
+		return p, refuse(KindUnknown, t.Node, "ask for one of these",
+			"%q is no kind of plan: want recovery, rejoin, readmit, rebuild or drop", t.Kind)
 	}
 	if _, ok := obs.Node(t.Node); !ok {
 		return p, refuse(NodeUnknown, t.Node, "healer config check shows the nodes",
@@ -100,7 +100,7 @@ func (p Plan) Shape() string {
 // to do.
 func (pol Policy) permit(p Plan) *Refusal {
 	what := fmt.Sprintf("the %s of %s", p.Kind, p.Node)
-	if p.compares() {
+	if p.Kind == Rejoin && p.compares() {
 		what = "the comparison of rows with " + p.Node
 	}
 	if p.Because != "" {
@@ -109,7 +109,7 @@ func (pol Policy) permit(p Plan) *Refusal {
 	switch {
 	case slices.Contains(pol.Maintenance, p.Node):
 		return refuse(Maintained, p.Node, "healer node maintenance "+p.Node+" --end", "%s is planned, but %s is in maintenance", what, p.Node).wait(true)
-	case pol.Cancelled && p.Kind == Recovery:
+	case pol.Cancelled && p.Kind != Rejoin:
 		return refuse(WasCancelled, "", "healer recovery ack "+p.ID, "%s is planned, but an operator has cancelled it", what).wait(true)
 	case pol.Paused:
 		return refuse(IsPaused, "", "healer resume", "%s is planned, but Healer is paused", what).wait(true)

@@ -14,6 +14,12 @@ const (
 	Recovery Kind = "recovery"
 	// Rejoin takes a returned node back.
 	Rejoin Kind = "rejoin"
+	// Readmit takes back a node with another history, by merging its rows and the others'.
+	Readmit Kind = "readmit"
+	// Rebuild fills a node from a survivor, and takes it back.
+	Rebuild Kind = "rebuild"
+	// Drop removes a lost node from the survivors for good.
+	Drop Kind = "drop"
 )
 
 // StepKind says what a step does.
@@ -52,6 +58,37 @@ const (
 	StepCompare StepKind = "compare"
 )
 
+// The further kinds of steps of a readmission, a rebuild and a drop. These plans also check, fence, unfence, compare,
+// verify, drain and release: Step.Then says what that means there.
+const (
+	// Bar: mark Node on all survivors as not to be taken back by a rejoin.
+	StepBar StepKind = "bar"
+	// Stop: disable Node's own subscriptions.
+	StepStop StepKind = "stop"
+	// Reserve and Sequences: set Node's sequences beyond the rows, before and after these are made equal.
+	StepReserve   StepKind = "reserve"
+	StepSequences StepKind = "sequences"
+	// Survey: find out what differs and whether a person has to choose, without writing a row.
+	StepSurvey StepKind = "survey"
+	// Join lets Node read from the survivors, Back lets them read from Node.
+	StepJoin StepKind = "join"
+	StepBack StepKind = "back"
+
+	// Clear: empty Node's tables, and drop the slots between it and the survivors.
+	StepClear StepKind = "clear"
+	// Schema: create the source's tables on Node.
+	StepSchema StepKind = "schema"
+	// Slots: make a slot for Node on each survivor but the source.
+	StepSlots StepKind = "slots"
+	// Copy: copy a snapshot of the source, and let Node read on from there.
+	StepCopy StepKind = "copy"
+	// CatchUp: wait until Node has applied what the survivors had committed.
+	StepCatchUp StepKind = "catch_up"
+
+	// Remove: drop what Node keeps for the dropped node.
+	StepRemove StepKind = "remove"
+)
+
 // Step is one action of a plan, as data; package executor runs it.
 type Step struct {
 	// ID is the same for the same step of the same plan, whichever agent makes it.
@@ -59,7 +96,7 @@ type Step struct {
 	Kind StepKind `json:"kind"`
 	// Node is the server acted on; in a lane, the source.
 	Node string `json:"node"`
-	// Target is the laggard, in a lane's steps; else empty.
+	// Target is the laggard, in a lane's steps; the provider, where a rebuild unfences; else empty.
 	Target string `json:"target,omitempty"`
 	// After lists the steps that must be done before this one.
 	After []string `json:"after,omitempty"`
@@ -96,7 +133,7 @@ type Plan struct {
 	Survivors []string `json:"survivors"`
 	// Readers are, for a rejoin, all nodes that read from Node once the plan is done, sorted.
 	Readers []string `json:"readers,omitempty"`
-	// Because is why a recovery is planned for a node that is alive; empty if it is lost.
+	// Because is why a recovery or a readmission is planned for a node that is alive; empty if it is lost.
 	Because string `json:"because,omitempty"`
 	// Fenced is true when every survivor was fenced off already, so that Watermark, Source and
 	// Lanes are final and not an estimate.
@@ -126,6 +163,17 @@ type Plan struct {
 	// survivors are fenced off all the same: the gap may close meanwhile, and what returns has to
 	// be checked.
 	Foreseen *Refusal `json:"foreseen,omitempty"`
+
+	// Resumed is true for a rebuild whose rows an earlier run has copied.
+	Resumed bool `json:"resumed,omitempty"`
+	// Removes is what a drop or a rebuild removes from the survivors. Idle are slots without a reader that it
+	// leaves, because nothing shows that they were the node's.
+	Removes []Object `json:"-"`
+	Idle    []Object `json:"-"`
+	// Unverified is, for a forced drop, what is missing of the node's recovery. Forfeits is what survivors then
+	// lack for good; the caller counts that in their logs.
+	Unverified string        `json:"unverified,omitempty"`
+	Forfeits   []events.Lost `json:"forfeits,omitempty"`
 }
 
 // Uncompared is a survivor whose gap mark is released without a comparison of its rows.

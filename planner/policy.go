@@ -33,6 +33,8 @@ type Trigger struct {
 	// Sighted has, by survivor, what was first read of Node after its return, while that survivor
 	// was fenced off from it. Empty where no agent remembers.
 	Sighted map[string]Sighting
+	// Asked is zero for a recovery and a rejoin.
+	Asked Request
 }
 
 // Sighting is how a returned node was first read while one fence was in place. It is void once that
@@ -96,7 +98,7 @@ type Policy struct {
 	Paused bool
 	// Maintenance are the nodes that an operator has put into maintenance.
 	Maintenance []string
-	// Cancelled stops every recovery, until an operator acknowledges it.
+	// Cancelled stops every recovery and readmission, until an operator acknowledges it.
 	Cancelled bool
 	// Approved are the ids of the plans that an operator has approved in ModeAdvise.
 	Approved []string

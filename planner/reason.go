@@ -65,6 +65,12 @@ const (
 	RebuildUnfinished  Reason = topology.BarRebuild
 	ReadmitUnfinished  Reason = topology.BarReadmit
 
+	// A readmission, a rebuild or a drop.
+	NotVerified  Reason = "not_verified"
+	NoSource     Reason = "no_source"
+	SlotUnknown  Reason = "slot_unknown"
+	ChoiceNeeded Reason = "choice_needed"
+
 	// The policy.
 	ModeObserves Reason = "mode_observe"
 	ModeAdvises  Reason = "mode_advise"

@@ -53,6 +53,9 @@ type World struct {
 	Replayed map[string]topology.LSN
 	// Refused are the nodes with a current refusal.
 	Refused []string
+	// Stopped has, by the plan's id, the faults at which readmissions have stopped for a person's choice. Running
+	// them again would only read all tables again.
+	Stopped map[string]Refusal
 	// Seen has, by the plan's id, what was read because an earlier decision of this pass needed it.
 	Seen map[string]Seen
 	// Notes are those of the pass before.

@@ -186,9 +186,14 @@ func (o Observation) Node(name string) (NodeState, bool) {
 // Rebuilding reports whether a mark says that the node's tables are being filled, or made
 // equal to the others'.
 func (o Observation) Rebuilding(node string) bool {
+	return o.Barred(node, BarRebuild) || o.Barred(node, BarReadmit)
+}
+
+// Barred reports whether any node bars this one for that reason.
+func (o Observation) Barred(node, reason string) bool {
 	return slices.ContainsFunc(o.Nodes, func(n NodeState) bool {
 		bar, ok := n.BarOf(node)
-		return ok && (bar.Reason == BarRebuild || bar.Reason == BarReadmit)
+		return ok && bar.Reason == reason
 	})
 }
 

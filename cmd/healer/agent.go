@@ -1,13 +1,11 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -15,8 +13,6 @@ import (
 	"healer/internal/agent/tracing"
 	"healer/internal/build"
 	"healer/internal/command/cli"
-	"healer/internal/command/nodes"
-	"healer/internal/repairs"
 )
 
 // agentCommand runs the agent of one node until it is told to stop.
@@ -60,9 +56,6 @@ majority when one is lost.`,
 		}
 		return agent.Run(cmd.Context(), agent.Options{
 			Config: c, Node: name, Witness: *witness, DataDir: *dir, Version: info.Version, Tracing: traces, Log: log,
-			Readmit: func(ctx context.Context, node string, providers map[string]string, repair *repairs.Repair) (string, error) {
-				return nodes.Readmit(ctx, c, node, providers, repair, filepath.Join(*dir, "replaced-rows.jsonl"))
-			},
 		})
 	}
 	return cmd

@@ -69,6 +69,9 @@ func catalog() []entry {
 		{events.NodeWatched, "An unwatched node has an agent again.", perLife + ", start of the missing agent", judged("up", "answered", "n1, n2 had an answer")},
 		{events.DivergenceFound, "With `verification.mode: continuous`: a row is not the same on all nodes.", "node, table, key, since", differing},
 		{events.DivergenceRepaired, "The row is equal again.", "node, table, key, since", differing},
+		{events.RepairSuperseded, "A readmission has kept only one version of rows that both sides had written.", "recovery, run, step", events.Superseded{
+			Node: "n3", Rows: 1, Report: "written on both sides: public.orders (4711), the version of n3 stands", Run: "01kc",
+		}},
 		{events.RepairSaved, "An agent has begun to replace rows, and saves them for an undo.", "node, repair", topology.Repair{
 			ID: "20260131-120000-k3x7qa", Cluster: "app", At: at, Work: "drift", Agent: "n1", Host: "db1", Directory: "/var/lib/healer/repairs", Versions: 2,
 		}},

@@ -49,13 +49,7 @@ type Options struct {
 	// Tracing is where the spans of recoveries go.
 	Tracing tracing.Settings
 	Log     *slog.Logger
-	// Readmit is nil if this agent leaves that to operators.
-	Readmit Readmitter
 }
-
-// Readmitter takes a node back by making its rows and the others' equal, and returns what it did. The
-// providers are what the agent's engine knows of who reads from whom.
-type Readmitter func(ctx context.Context, node string, providers map[string]string, repair *repairs.Repair) (string, error)
 
 // Agent is one running agent.
 type Agent struct {
@@ -88,9 +82,8 @@ type Agent struct {
 	// rearmed makes the next pass retry at once what has failed.
 	rearmed atomic.Bool
 	// active is the run under way.
-	active active
-	// readmitter is Options.Readmit.
-	readmitter Readmitter
+	active  active
+	stopped stoppedPlans
 	// before is the observation of the last pass.
 	before topology.Observation
 	// wake begins the next pass now, soon within activePause; passing is true during one.
@@ -172,7 +165,7 @@ func open(ctx context.Context, o Options) (_ *Agent, err error) {
 	a := &Agent{
 		cfg: o.Config, node: o.Node, self: self, host: listen.System(), witness: o.Witness, version: o.Version, log: o.Log.With("agent", o.Node),
 		view: newView(), lags: newLags(), journals: newJournals(), left: leftRows{}, tally: api.NewTally(),
-		wake: make(chan struct{}, 1), soon: make(chan struct{}, 1), fatal: make(chan error, 1), readmitter: o.Readmit,
+		wake: make(chan struct{}, 1), soon: make(chan struct{}, 1), fatal: make(chan error, 1),
 	}
 	defer func() {
 		if err != nil {

@@ -56,11 +56,11 @@ func (r *active) begin(ctx context.Context, p planner.Plan) (context.Context, fu
 	}
 }
 
-// cancel ends the recovery of a node if it runs here. It does not end a rejoin.
+// cancel ends the recovery or readmission of a node if it runs here. It does not end a rejoin.
 func (r *active) cancel(node string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.stop != nil && r.plan.Node == node && r.plan.Kind == planner.Recovery {
+	if r.stop != nil && r.plan.Node == node && r.plan.Kind != planner.Rejoin {
 		r.stop(executor.ErrCancelled)
 	}
 }

@@ -24,10 +24,8 @@ import (
 	"healer/internal/agent"
 	"healer/internal/agent/tracing"
 	"healer/internal/broker"
-	"healer/internal/command/nodes"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/repairs"
 )
 
 // waitLimit is the time limit of each wait. It is generous, because it only ends tests that hang.
@@ -158,9 +156,6 @@ func (c *cluster) start(node string) {
 	go func() {
 		a.done <- agent.Run(ctx, agent.Options{
 			Config: cfg, Node: node, Witness: witness, DataDir: dir, Version: cmp.Or(c.versions[node], "test"), Tracing: c.spans, Log: log,
-			Readmit: func(ctx context.Context, node string, providers map[string]string, repair *repairs.Repair) (string, error) {
-				return nodes.Readmit(ctx, cfg, node, providers, repair, filepath.Join(dir, "replaced-rows.jsonl"))
-			},
 		})
 	}()
 }

@@ -65,6 +65,7 @@ func (a *Agent) applyOrder(e control.Entry) {
 	case e.Kind == control.Cancellation && !e.Ended:
 		a.active.cancel(control.PlanOf(e.Subject).Node)
 	case e.Kind == control.Acknowledgement:
+		a.stopped.forget(control.PlanOf(e.Subject).Node)
 		a.rearmed.Store(true)
 	case e.Kind == control.RepairApproval && !e.Ended:
 		a.rearmed.Store(true)

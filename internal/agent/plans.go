@@ -16,6 +16,9 @@ func (a *Agent) Plans(_ context.Context, failed string) ([]api.Plan, error) {
 		out := []api.Plan{}
 		for _, t := range w.Triggers() {
 			out = append(out, planOf(w.Plan(t)))
+			if r := a.view.readmission(t.Node); r != nil {
+				out = append(out, planOf(r.Plan, r.Refusal))
+			}
 		}
 		return out, nil
 	}

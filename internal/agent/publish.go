@@ -129,6 +129,7 @@ func (a *Agent) follow(ctx context.Context) {
 		a.correct(e)
 		a.followDivergence(e)
 		a.otherRefusals(e)
+		a.stopped.follow(e)
 	})
 	if err != nil {
 		a.log.Warn("recoveries of other agents are not shown", "error", err)

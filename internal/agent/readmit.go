@@ -2,59 +2,107 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"maps"
+	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
-	"healer/internal/repairs"
-	"healer/internal/repairs/permit"
+	"healer/events"
+	"healer/executor"
+	"healer/internal/membership"
 	"healer/planner"
 	"healer/topology"
 )
 
-// errOtherNews ends a readmission because something else comes first.
-var errOtherNews = errors.New("another node was lost or found again, or an operator has given another order")
+const (
+	// readmitCatchUp limits each wait of a readmission for replication.
+	readmitCatchUp = time.Hour
+	// readmitLockWait is short, because the loop stands still meanwhile.
+	readmitLockWait = 100 * time.Millisecond
+)
 
-// readmit takes back a refused node by making its rows and the others' equal. That may take long, and
-// ends when a loss has to be healed first: the next attempt finds most rows equal.
-func (a *Agent) readmit(ctx context.Context, p planner.Plan) {
-	ctx, end := context.WithCancelCause(ctx)
-	defer end(nil)
-	go a.whileUnchanged(ctx, p.Node, end)
-	a.log.Warn("a node that lacks transactions which others have of it is taken back: all rows are compared", "node", p.Node)
-	repair := a.repairs.Begin(repairs.Purpose{Work: permit.Readmit, Node: p.Node, Recovery: p.ID})
-	said, err := a.readmitter(ctx, p.Node, a.engine.Providers(), repair)
+// errSuspended ends a readmission, which may take hours and can begin anew at any time.
+var errSuspended = errors.New("an operator has paused healing, or begun a maintenance")
+
+// readmit runs the plan that takes a refused node back by merging its rows and the others'.
+func (a *Agent) readmit(ctx context.Context, obs topology.Observation, r *planner.Readmission) {
+	p := r.Plan
+	run := membership.New(membership.Options{
+		Config: a.cfg, Engine: a.engine, Servers: a.servers, Repairs: a.repairs, Plan: p, Trigger: r.Trigger, Observation: obs,
+		CatchUp: readmitCatchUp, Merge: membership.MergeOptions{Replaced: filepath.Join(a.dir.path, "replaced-rows.jsonl")},
+	})
+	defer a.closeRun(ctx, p, run.Close)
+	exec, err := executor.NewOnce(a.executorConfig(run.Handlers()))
 	if err == nil {
-		a.notes.Attempts.Succeeded(p.ID)
-		a.log.Warn("the node is taken back", "node", p.Node, "report", said)
+		err = run.Lock(ctx, readmitLockWait)
+	}
+	if err != nil {
+		a.log.Info("the readmission does not begin here", "node", p.Node, "error", err)
+		a.notes.Attempts.Failed(p.ID, true, time.Now())
 		return
 	}
-	soon := context.Cause(ctx) != nil
-	a.notes.Attempts.Failed(p.ID, soon, time.Now())
-	hint := ""
-	var f *topology.Fault
-	if errors.As(err, &f) {
-		hint = f.Hint
+	allowed, end := executor.UntilLost(ctx, activePause, func() error { return a.stillAllowed(p.Node) })
+	defer end()
+	out := a.execute(allowed, exec, p)
+	if f, failed := errors.AsType[*topology.Fault](out.Err); failed {
+		a.stopped.failed(p.ID, p.Node, f.Code, f.Hint)
 	}
-	a.log.Warn("the node is not taken back yet", "node", p.Node, "error", errors.Join(err, context.Cause(ctx)), "hint", hint)
+	if out.State == executor.Rejoined {
+		a.log.Warn("the node is taken back", "node", p.Node, "report", run.Report().Merged.Text(p.Node))
+	}
+	out.Replan = false // not at once: each run may read all tables
+	a.concluded(p, out)
 }
 
-// whileUnchanged ends the work once the lost nodes are not the same as at its beginning, or an operator
-// stops what concerns the node.
-func (a *Agent) whileUnchanged(ctx context.Context, node string, end context.CancelCauseFunc) {
-	lost := a.lost()
-	tick := time.NewTicker(activePause)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			pol := a.orders().For(node, a.view.observation())
-			if !slices.Equal(lost, a.lost()) || pol.Paused || pol.Cancelled || slices.Contains(pol.Maintenance, node) {
-				end(errOtherNews)
-				return
-			}
+func (a *Agent) stillAllowed(node string) error {
+	if pol := a.orders().For(node, a.view.observation()); pol.Paused || slices.Contains(pol.Maintenance, node) {
+		return errSuspended
+	}
+	return nil
+}
+
+// stoppedPlans are the readmissions that wait for a person's choice, whichever agent ran them. An agent that has
+// missed the event finds out by one run of its own.
+type stoppedPlans struct {
+	mu     sync.Mutex
+	byPlan map[string]planner.Refusal
+}
+
+func (s *stoppedPlans) all() map[string]planner.Refusal {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.byPlan)
+}
+
+func (s *stoppedPlans) failed(plan, node, code, hint string) {
+	if !membership.NeedsChoice(code) {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byPlan == nil {
+		s.byPlan = map[string]planner.Refusal{}
+	}
+	s.byPlan[plan] = planner.Refusal{Reason: planner.Reason(code), Node: node, Remedy: hint}
+}
+
+func (s *stoppedPlans) forget(node string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.byPlan, func(_ string, r planner.Refusal) bool { return r.Node == node })
+}
+
+func (s *stoppedPlans) follow(e events.Event) {
+	switch e.Kind() {
+	case events.RecoveryFailed:
+		var d events.Failed
+		if json.Unmarshal(e.Data, &d) == nil && d.Plan == string(planner.Readmit) {
+			s.failed(e.Recovery, e.Subject, d.Reason, d.Hint)
 		}
+	case events.RecoveryAcknowledged, events.NodeRejoined:
+		s.forget(e.Subject)
 	}
 }

@@ -103,7 +103,8 @@ func (a *Agent) act(ctx context.Context, w planner.World, d planner.Decision) {
 	a.view.keepRefusals(a.cfg.Cluster, d.Cases)
 	if !d.Acts {
 		for _, c := range d.Cases { // every agent shows it, also without NATS
-			a.view.refuseQuietly(c.Plan, c.Refusal, w.Now)
+			p, refusal := c.Shown()
+			a.view.refuseQuietly(p, refusal, w.Now)
 		}
 		return
 	}
@@ -128,7 +129,7 @@ func (a *Agent) handle(ctx context.Context, w planner.World, c planner.Case) boo
 	if c.Unfinished != nil {
 		a.refuse(c.Unfinished.Plan, c.Unfinished.Refusal)
 	}
-	a.refuse(c.Plan, c.Refusal)
+	a.refuse(c.Shown())
 	if !a.bar(ctx, w, c) {
 		return false // the marks must exist before anybody is fenced off
 	}
@@ -139,7 +140,7 @@ func (a *Agent) handle(ctx context.Context, w planner.World, c planner.Case) boo
 	case c.Run:
 		a.run(ctx, c.Trigger, c.Plan)
 	case c.Readmit:
-		a.readmit(ctx, c.Plan)
+		a.readmit(ctx, w.Observation, c.Readmission)
 	}
 	return c.Run || c.Readmit
 }
@@ -234,22 +235,38 @@ func (a *Agent) run(ctx context.Context, t planner.Trigger, p planner.Plan) {
 		Conflicts: rescue.Resolution(a.cfg.Recovery.Conflicts), DDL: a.cfg.Recovery.DDL == config.ApplyDDL,
 		Earlier: a.left.take(p), Log: log,
 	})
-	defer func() {
-		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeLimit)
-		defer cancel()
-		if err := r.Close(closing); err != nil {
-			log.Debug("a session of the run did not end cleanly", "error", err)
-		}
-	}()
-	exec, err := executor.New(executor.Config{
-		Agent: a.node, Handlers: r.Handlers(), Replanner: r, Publisher: a.publisher(),
-		Journal: executor.Recorders{executor.Publishing{Local: a.journal, Publisher: a.bus, Cluster: a.cfg.Cluster}, a.tracer},
-		Logger:  a.log, Deadlines: steps.Deadlines(a.cfg.Recovery), Lost: a.lost, Failpoint: failpoint(),
-	})
+	defer a.closeRun(ctx, p, r.Close)
+	cfg := a.executorConfig(r.Handlers())
+	cfg.Replanner, cfg.Deadlines = r, steps.Deadlines(a.cfg.Recovery)
+	exec, err := executor.New(cfg)
 	if err != nil {
 		log.Error("cannot run the plan", "error", err)
 		return
 	}
+	out := a.execute(ctx, exec, p)
+	a.left.keep(p, out, r.Uncompared)
+	a.concluded(p, out)
+}
+
+func (a *Agent) closeRun(ctx context.Context, p planner.Plan, end func(context.Context) error) {
+	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeLimit)
+	defer cancel()
+	if err := end(closing); err != nil {
+		a.log.Debug("a session of the run did not end cleanly", "recovery", p.ID, "error", err)
+	}
+}
+
+// executorConfig gives a run this agent's events, journal and traces.
+func (a *Agent) executorConfig(handlers map[planner.StepKind]executor.Handler) executor.Config {
+	return executor.Config{
+		Agent: a.node, Handlers: handlers, Publisher: a.publisher(),
+		Journal: executor.Recorders{executor.Publishing{Local: a.journal, Publisher: a.bus, Cluster: a.cfg.Cluster}, a.tracer},
+		Logger:  a.log, Lost: a.lost, Failpoint: failpoint(),
+	}
+}
+
+// execute runs a plan so that the status shows it, and an operator can cancel it.
+func (a *Agent) execute(ctx context.Context, exec *executor.Executor, p planner.Plan) executor.Outcome {
 	a.view.running(&api.Recovery{
 		ID: p.ID, Kind: string(p.Kind), Node: p.Node, State: api.RecoveryRunning, Source: p.Source, Started: time.Now(),
 	})
@@ -261,9 +278,8 @@ func (a *Agent) run(ctx context.Context, t planner.Trigger, p planner.Plan) {
 	watching := a.watchLocks(ctx, p)
 	out := exec.Run(ctx, p)
 	watching()
-	a.left.keep(p, out, r.Uncompared)
 	a.view.running(nil)
-	a.concluded(p, out)
+	return out
 }
 
 // watchLocks reports which lock a run waits for, until the returned function is called.
@@ -272,7 +288,7 @@ func (a *Agent) watchLocks(ctx context.Context, p planner.Plan) (end func()) {
 	for _, n := range p.Survivors {
 		servers = append(servers, a.servers[n])
 	}
-	if p.Kind == planner.Rejoin {
+	if p.Kind != planner.Recovery {
 		servers = append(servers, a.servers[p.Node])
 	}
 	return steps.WatchLocks(ctx, servers, a.engine.Lacking, func(r *planner.Refusal) { a.refuse(p, r) })
@@ -303,7 +319,7 @@ func recoveryOf(p planner.Plan, out executor.Outcome) (api.Recovery, bool) {
 	states := map[executor.State]string{
 		executor.Verified: api.RecoveryVerified, executor.Rejoined: api.RecoveryVerified,
 		executor.Failed: api.RecoveryFailed, executor.Cancelled: api.RecoveryCancelled,
-		executor.Incomplete: api.RecoveryIncomplete,
+		executor.Incomplete: api.RecoveryIncomplete, executor.Dropped: api.RecoveryVerified,
 	}
 	state, ok := states[out.State]
 	if !ok {

@@ -32,7 +32,7 @@ func (a *Agent) Status(ctx context.Context) api.Status {
 		state.Findings = slices.Concat(state.Findings, replaced(w, v.Node), a.broken.findings(state, obs, w.Alive, w.Now))
 		state.Findings = slices.DeleteFunc(state.Findings, a.cfg.History.Waives)
 		n := nodeOf(v, state, slices.Contains(agents, v.Node))
-		n.Uncompared = uncompared(v.Node, obs)
+		n.Uncompared, n.Joining = uncompared(v.Node, obs), obs.Rebuilding(v.Node)
 		n.Unsent, n.AgentVersion = unsent[v.Node], builds[v.Node]
 		if end := a.memory.ends.of(v.Node); end.Flushed != 0 {
 			n.LogEnd = &end

@@ -119,6 +119,9 @@ func (a *Agent) cancel(r api.SteerRequest, _ time.Time) (steered, error) {
 		if past.State == api.RecoveryRunning {
 			answer = fmt.Sprintf("the run by the agent of %s stops", past.Agent)
 		}
+		if byCommand := a.known(past.Agent) != nil; byCommand && past.State == api.RecoveryInterrupted && past.Kind != string(planner.Recovery) {
+			answer = "the command stops if it still runs"
+		}
 		if past.State == api.RecoveryVerified {
 			return steered{}, steering("recovery_over", "see `healer recovery show "+r.Recovery+"`", "the %s of %s is over: it is verified", past.Kind, past.Node)
 		}
@@ -187,6 +190,9 @@ func (a *Agent) recoveryOfNode(node string) string {
 func (a *Agent) planned(id string) (planner.Plan, *planner.Refusal, bool) {
 	w := a.world(a.view.observation())
 	for _, t := range w.Triggers() {
+		if r := a.view.readmission(t.Node); r != nil && r.Plan.ID == id {
+			return r.Plan, r.Refusal, true
+		}
 		for _, kind := range []planner.Kind{t.Kind, planner.Recovery} {
 			t.Kind = kind
 			if t.PlanID(w.Observation.Cluster) == id {

@@ -26,6 +26,8 @@ type view struct {
 	refusals map[string]*currentRefusal
 	others   map[string]api.Refusal
 	asked    map[string]bool
+	// cases are those of the last pass.
+	cases []planner.Case
 }
 
 // currentRefusal is a current refusal.
@@ -84,12 +86,17 @@ func (v *view) running(r *api.Recovery) {
 func (v *view) ended(r api.Recovery) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if r.Kind == string(planner.Rejoin) && r.State == api.RecoveryVerified {
+	if r.State == api.RecoveryVerified && (r.Kind == string(planner.Rejoin) || r.Kind != string(planner.Recovery) && !v.unfinished(r.Node)) {
 		return // the nodes' states show it; the recovery before it is more important
 	}
 	if v.last == nil || !r.Started.Before(v.last.Started) {
 		v.last = &r
 	}
+}
+
+// unfinished reports whether the last recovery is a plan for that node which did not get to its end.
+func (v *view) unfinished(node string) bool {
+	return v.last != nil && v.last.Node == node && (v.last.State == api.RecoveryFailed || v.last.State == api.RecoveryCancelled)
 }
 
 // correct changes how the last recovery ended, if it is that one: no run of it shows that a node was
@@ -214,15 +221,32 @@ func (v *view) keepRefusals(cluster string, cases []planner.Case) {
 			delete(v.refusals, node)
 		}
 	}
+	v.cases = cases
 	clear(v.asked)
 	for _, c := range cases {
 		v.asked[c.Trigger.PlanID(cluster)] = true
 		if c.Unfinished != nil {
 			v.asked[c.Unfinished.Plan.ID] = true
 		}
+		if c.Readmission != nil {
+			v.asked[c.Readmission.Plan.ID] = true
+		}
 		// Before a node is taken back its recovery may have to be finished.
 		t := c.Trigger
 		t.Kind = planner.Recovery
 		v.asked[t.PlanID(cluster)] = true
 	}
+}
+
+// readmission is what the last pass has planned for a refused node; nil if nothing. One observation may not show
+// why the node is refused.
+func (v *view) readmission(node string) *planner.Readmission {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, c := range v.cases {
+		if c.Trigger.Node == node {
+			return c.Readmission
+		}
+	}
+	return nil
 }

@@ -38,7 +38,7 @@ export function drawRunning(state) {
   if (!c) return;
   const run = state.run && state.run.id === c.id ? state.run : { ...c, steps: [] };
   const plan = state.events.find((e) => e.recovery === c.id && e.type.endsWith('recovery.planned'));
-  show('running-title', [c.id, c.node], () => [c.kind === 'rejoin' ? 'Taking back ' : 'Healing the loss of ', el('strong', {}, c.node), ' ', tag('running', 'live')]);
+  show('running-title', [c.id, c.node], () => [c.kind !== 'recovery' ? 'Taking back ' : 'Healing the loss of ', el('strong', {}, c.node), ' ', tag('running', 'live')]);
   show('running-body', [c, run.steps, plan && plan.id, state.status.at], () => [
     el('p', { class: 'faint' }, `${c.step ? 'Now: ' + c.step + '. ' : ''}${lasting(millis(c.duration))} so far${figures(c) ? ', ' + figures(c) : ''}. Recovery ${c.id}, by the agent of ${run.agent || state.status.agent}.`),
     bars(run, (plan && plan.data && plan.data.steps) || [], true),

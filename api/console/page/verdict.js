@@ -21,8 +21,8 @@ function headline(s) {
   if (s.state === 'critical') return ['Action needed', 'Healer cannot go on by itself.'];
   if (waits.length) return ['A plan waits for you', approval(s)];
   if (s.paused) return ['Paused', lost.length ? `${lost.join(', ')} is lost and not healed until healing is resumed.` : 'Nothing is healed until healing is resumed.'];
-  if (s.current) return [s.current.kind === 'rejoin' ? `Taking ${s.current.node} back` : `Healing ${s.current.node}`, 'Nothing to do: it goes on by itself.'];
-  if (lost.length && s.last && s.last.state === 'verified' && lost.includes(s.last.node)) {
+  if (s.current) return [s.current.kind !== 'recovery' ? `Taking ${s.current.node} back` : `Healing ${s.current.node}`, 'Nothing to do: it goes on by itself.'];
+  if (lost.length && s.last && s.last.kind === 'recovery' && s.last.state === 'verified' && lost.includes(s.last.node)) {
     return [`Healed without ${lost.join(', ')}`, `The survivors are equal. ${lost.join(', ')} is taken back when it returns.`];
   }
   const unwatched = s.nodes.filter((n) => n.unwatched || (n.life === 'up' && !n.agent_alive)).map((n) => n.name);

@@ -42,7 +42,7 @@ func (ps *Plans) Take(e events.Event) {
 		var d events.Step
 		decode(e, &d)
 		p.ended(d)
-	case events.RecoveryVerified, events.RecoveryIncomplete, events.NodeRejoined, events.RecoveryFailed, events.RecoveryCancelled:
+	case events.RecoveryVerified, events.RecoveryIncomplete, events.NodeRejoined, events.NodeDropped, events.RecoveryFailed, events.RecoveryCancelled:
 		p.End = string(e.Kind()) + " " + Line(words.Of(e))
 	}
 }

@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
-	"healer/events"
 	"healer/internal/command/cli"
+	"healer/internal/membership"
 )
 
 // Commands are the commands of `healer node` that need no agent.
@@ -41,7 +42,7 @@ func (c *common) open(cmd *cobra.Command) (*mesh, error) {
 	if err != nil {
 		return nil, err
 	}
-	return open(cmd.Context(), cfg, nil)
+	return open(cmd.Context(), cfg)
 }
 
 // write writes a result as JSON, or with the given function.
@@ -120,12 +121,15 @@ func (c *common) drop(cmd *cobra.Command, o dropOptions, yes bool) error {
 		return err
 	}
 	defer m.Close()
-	d, err := m.planDrop(ctx, o)
+	t, p, err := m.planDrop(ctx, o)
 	if err != nil {
 		return err
 	}
-	d.Lines = linesOf(*c.file, o.node)
-	if o.dryRun || len(d.Removed) == 0 {
+	d := &dropped{
+		Node: o.node, DryRun: o.dryRun, Verified: p.Unverified == "", Why: p.Unverified, Lost: p.Forfeits, Unsent: p.Unsent,
+		Removed: p.Removes, Left: p.Idle, Lines: linesOf(*c.file, o.node),
+	}
+	if o.dryRun || p.Empty() {
 		return c.write(cmd.OutOrStdout(), d, d.write)
 	}
 	if !yes {
@@ -133,34 +137,12 @@ func (c *common) drop(cmd *cobra.Command, o dropOptions, yes bool) error {
 			return err
 		}
 	}
-	if err := m.carryOut(ctx, d); err != nil {
+	run := m.newRun(membership.Options{Trigger: t, Plan: p}, io.Discard)
+	d.Event, err = m.carryOut(ctx, run, io.Discard)
+	if err := errors.Join(err, run.Close(ctx)); err != nil {
 		return err
 	}
-	data := events.Dropped{Node: o.node, Forced: !d.Verified, Lost: d.Lost, Unsent: d.Unsent}
-	for _, n := range m.others(o.node) {
-		data.Survivors = append(data.Survivors, n.Name)
-	}
-	d.Event = "published"
-	if err := publish(ctx, m.cfg, m.fact(events.NodeDropped, o.node), data); err != nil {
-		d.Event = "not published: " + err.Error()
-	}
 	return c.write(cmd.OutOrStdout(), d, d.write)
-}
-
-// fact is an event about a node in its present life, according to the agents.
-func (m *mesh) fact(k events.Kind, node string) events.Fact {
-	f := events.Fact{Cluster: m.cfg.Cluster, Kind: k, Node: node}
-	n, _ := m.seen.Node(node)
-	for _, o := range m.others(node) {
-		if fence, ok := o.FenceOf(node); ok {
-			f.Detail = []string{fence.Mark}
-			break
-		}
-	}
-	if n.Reachable {
-		f.Detail = []string{fmt.Sprint(n.Identity.SystemID, n.Identity.StartedAt)}
-	}
-	return f
 }
 
 // linesOf returns the lines of the file that describe a node.

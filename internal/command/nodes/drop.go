@@ -2,38 +2,14 @@ package nodes
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
-	"time"
 
-	"healer/api"
 	"healer/events"
+	"healer/internal/membership"
+	"healer/planner"
 	"healer/topology"
 )
-
-// The kinds of removed objects, in the order of removal: first what retains WAL. The fence is
-// removed with its subscription, so a node with a remaining subscription is still fenced off.
-const (
-	kindSlot         = "slot"
-	kindSubscription = "subscription"
-	kindMark         = "mark"
-)
-
-// removeLimit is the time limit of one removal: the server may still hold a slot for a reader whose
-// connection is dead.
-const removeLimit = time.Minute
-
-// removal is one object of a dropped node on a survivor.
-type removal struct {
-	Node string `json:"node"`
-	Kind string `json:"kind"`
-	Name string `json:"name"`
-	// Mesh slots and subscriptions are removed by their names in the catalogs.
-	slot topology.Slot
-	id   uint32
-}
 
 // dropped is the result of `healer node drop`.
 type dropped struct {
@@ -46,9 +22,9 @@ type dropped struct {
 	Lost     []events.Lost `json:"lost,omitempty"`
 	// Unsent is what only the node has.
 	topology.Unsent
-	Removed []removal `json:"removed"`
+	Removed []planner.Object `json:"removed"`
 	// Left are idle slots on survivors that may have been the node's.
-	Left []removal `json:"left,omitempty"`
+	Left []planner.Object `json:"left,omitempty"`
 	// Lines are the lines of the file that describe the node.
 	Lines string `json:"lines"`
 	Event string `json:"event,omitempty"`
@@ -62,158 +38,24 @@ type dropOptions struct {
 	slots []string
 }
 
-// planDrop decides what to remove, or refuses.
-func (m *mesh) planDrop(ctx context.Context, o dropOptions) (*dropped, error) {
-	if err := m.known(o.node); err != nil {
-		return nil, err
+// planDrop makes the plan, with what is lost by it, or refuses.
+func (m *mesh) planDrop(ctx context.Context, o dropOptions) (t planner.Trigger, p planner.Plan, err error) {
+	t = m.trigger(planner.Drop, o.node, planner.Request{Force: o.force, Slots: o.slots})
+	if t.Asked.Marks, err = membership.Marks(ctx, m.Engine, m.seen, o.node); err != nil {
+		return t, p, err
 	}
-	if err := m.isLost(o.node); err != nil {
-		return nil, err
+	p, refusal, err := m.plan(ctx, t)
+	if refusal != nil {
+		if refusal.Reason == planner.NotVerified {
+			refusal.Why += spelled(membership.Forfeits(ctx, m.Engine, m.seen, o.node))
+		}
+		return t, p, membership.Refused(refusal)
 	}
-	if err := m.majority(o.node); err != nil {
-		return nil, err
+	if p.Unverified != "" {
+		p.Forfeits = membership.Forfeits(ctx, m.Engine, m.seen, o.node)
 	}
-	d := &dropped{Node: o.node, DryRun: o.dryRun, Verified: true, Unsent: m.unsent(o.node), Removed: []removal{}}
-	unread := m.readable(o.node)
-	if err := errors.Join(unread, m.healed(o.node)); err != nil {
-		if unread != nil {
-			err = unread
-		}
-		d.Verified, d.Why = false, err.Error()
-		d.Lost = m.losses(ctx, o.node)
-		if !o.force {
-			return d, &topology.Fault{
-				Code: "not_verified", Node: o.node,
-				Hint: "let the recovery end, or begin it: healer recovery run --failed " + o.node + "; or give up what is listed with --force",
-				Err:  fmt.Errorf("there is no verified recovery of %s: %w%s", o.node, err, spelled(d.Lost)),
-			}
-		}
-	}
-	var err error
-	if d.Removed, d.Left, err = m.removals(ctx, o.node, o.slots); err != nil {
-		return nil, err
-	}
-	return d, nil
-}
-
-// isLost refuses a node that is up, according to its server or any agent.
-func (m *mesh) isLost(node string) error {
-	if n, _ := m.seen.Node(node); n.Reachable {
-		return &topology.Fault{
-			Code: "node_alive", Node: node, Hint: "stop the server for good first; to empty and fill it again: healer node rebuild " + node + " --dry-run",
-			Err: fmt.Errorf("%s answers: a live node is not dropped", node),
-		}
-	}
-	for agent, s := range m.agents {
-		for _, n := range s.Nodes {
-			if n.Name == node && n.Life != api.LifeFailed && n.Life != api.LifeLeft && agent != node {
-				return &topology.Fault{
-					Class: topology.Transient, Code: "node_alive", Node: node, Hint: "wait until the agents agree: healer node list",
-					Err: fmt.Errorf("the agent of %s judges %s %s", agent, node, n.Life),
-				}
-			}
-		}
-	}
-	return nil
-}
-
-// removals lists the node's objects on the survivors.
-func (m *mesh) removals(ctx context.Context, node string, named []string) (gone, left []removal, err error) {
-	for _, n := range m.others(node) {
-		if !n.Reachable {
-			continue
-		}
-		for _, s := range n.Slots {
-			r := removal{Node: n.Name, Kind: kindSlot, Name: s.Name, slot: s}
-			switch {
-			case s.To == node, s.Kind == topology.SlotClone && s.Origin == node, slices.Contains(named, n.Name+"/"+s.Name):
-				if s.Kind == topology.SlotForeign {
-					r.slot.Kind = topology.SlotMesh
-				}
-				gone = append(gone, r)
-			case s.Kind == topology.SlotForeign && !s.Active:
-				left = append(left, r)
-			}
-		}
-		for _, s := range n.Subscriptions {
-			if s.Provider == node {
-				gone = append(gone, removal{Node: n.Name, Kind: kindSubscription, Name: s.Name, id: s.ID})
-			}
-		}
-		marks, err := m.Engine.MarksOf(ctx, n.Name, node)
-		if err != nil {
-			return nil, nil, err
-		}
-		for _, name := range marks {
-			gone = append(gone, removal{Node: n.Name, Kind: kindMark, Name: name})
-		}
-	}
-	for _, name := range named {
-		if !slices.ContainsFunc(gone, func(r removal) bool { return r.Kind == kindSlot && r.Node+"/"+r.Name == name }) {
-			return nil, nil, &topology.Fault{
-				Code: "slot_unknown", Hint: "name it as NODE/SLOT, such as n2/sub_n1_from_n2",
-				Err: fmt.Errorf("--slot %s: there is no such logical slot", name),
-			}
-		}
-	}
-	return gone, left, nil
-}
-
-// carryOut removes what a plan lists. What is gone already counts as removed, so a drop that was
-// killed can be run again.
-func (m *mesh) carryOut(ctx context.Context, d *dropped) error {
-	for _, r := range d.Removed {
-		if err := m.remove(ctx, d.Node, r); err != nil {
-			return fmt.Errorf("%s %s on %s: %w", r.Kind, r.Name, r.Node, err)
-		}
-	}
-	return nil
-}
-
-func (m *mesh) remove(ctx context.Context, node string, r removal) error {
-	ctx, cancel := context.WithTimeout(ctx, removeLimit)
-	defer cancel()
-	switch {
-	case r.Kind == kindSubscription:
-		return m.Engine.DropSubscription(ctx, r.Node, r.id)
-	case r.Kind == kindMark:
-		return m.Engine.ForgetMark(ctx, r.Node, node, r.Name)
-	case r.slot.Kind == topology.SlotMesh:
-		return m.Engine.DropMeshSlot(ctx, r.Node, r.Name)
-	default:
-		return m.Engine.DropSlot(ctx, r.Node, r.Name)
-	}
-}
-
-// losses is what each survivor lacks of the node and another one has.
-func (m *mesh) losses(ctx context.Context, node string) []events.Lost {
-	var w topology.LSN
-	var source topology.NodeState
-	for _, n := range m.others(node) {
-		if sub, ok := n.From(node); ok && sub.Progress > w {
-			w, source = sub.Progress, n
-		}
-	}
-	var out []events.Lost
-	for _, n := range m.others(node) {
-		sub, ok := n.From(node)
-		if !ok || sub.Progress >= w {
-			continue
-		}
-		from := sub.Progress
-		if g, ok := n.GapOf(node); ok && from == 0 {
-			from = g.From
-		}
-		lost := events.Lost{Node: n.Name, Bytes: int64(w - from), Transactions: -1}
-		if slot, ok := source.Slot(topology.SlotRecovery, n.Name, ""); ok {
-			have, _ := source.From(node)
-			if count, err := m.Engine.CountForeign(ctx, source.Name, slot.Name, have, from); err == nil {
-				lost.Transactions = count
-			}
-		}
-		out = append(out, lost)
-	}
-	return out
+	p.Unsent = m.unsent(o.node)
+	return t, p, err
 }
 
 // unsent is what only the node has, according to the agent that knows most of its log.

@@ -8,6 +8,7 @@ import (
 	"text/tabwriter"
 
 	"healer/api"
+	"healer/internal/membership"
 	"healer/topology"
 )
 
@@ -42,7 +43,7 @@ func (m *mesh) list() listing {
 			FencedOff: []string{}, Gaps: []string{},
 		}
 		if !n.Reachable {
-			l.Problem = lastLine(n.Problem).Error()
+			l.Problem = membership.LastLine(n.Problem).Error()
 		}
 		for agent, s := range m.agents {
 			if i := slices.IndexFunc(s.Nodes, func(a api.Node) bool { return a.Name == n.Name }); i >= 0 {

@@ -10,8 +10,8 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/repairs"
-	"healer/internal/repairs/permit"
+	"healer/internal/membership"
+	"healer/planner"
 )
 
 func readmitCommand(check config.DSNCheck) *cobra.Command {
@@ -31,7 +31,8 @@ Nothing proves that it is the server that the others were reading from (identity
 you may know it. The command shows the evidence and the risk, and asks for the name of
 the node. The agents then take it back as usual.
 
-It refuses another server, and a node whose recovery is not finished.
+With --force it merges the rows of a node that looks sound, or whose recovery is not verified.
+It always refuses another server, and a node of which a gap is being carried.
 
 Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 		Example: "  healer node readmit n3 --config healer.yaml --dry-run\n  healer node readmit n3 --config healer.yaml --yes",
@@ -44,20 +45,24 @@ Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 	replaced := cmd.Flags().String("replaced-rows", "replaced-rows.jsonl", "the `FILE` for versions of rows that were written on both sides and do not stand")
 	prefer := cmd.Flags().String("prefer", "", "where nothing shows which version of a row is right, take that of this `NODE`")
 	keep := cmd.Flags().String("keep", "", "where the two histories do not fit together, keep the rows of this `NODE`'s side")
+	force := cmd.Flags().Bool("force", false, "merge the rows although the node looks sound, or its recovery is not verified")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *catchUp < time.Second {
 			return cli.Usage(cmd, errors.New("--catch-up-limit must be 1s at least"))
 		}
-		return c.readmit(cmd, args[0], readmitOptions{dryRun: *dryRun, yes: *yes, catchUp: *catchUp, replaced: *replaced, prefer: *prefer, keep: *keep})
+		return c.readmit(cmd, args[0], readmitOptions{
+			dryRun: *dryRun, yes: *yes, force: *force, catchUp: *catchUp,
+			merge: membership.MergeOptions{Replaced: *replaced, Prefer: *prefer, Keep: *keep},
+		})
 	}
 	return cmd
 }
 
 // readmitOptions are the flags.
 type readmitOptions struct {
-	dryRun, yes            bool
-	catchUp                time.Duration
-	replaced, prefer, keep string
+	dryRun, yes, force bool
+	catchUp            time.Duration
+	merge              membership.MergeOptions
 }
 
 func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) error {
@@ -67,30 +72,70 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 		return err
 	}
 	defer m.Close()
-	for flag, name := range map[string]string{"prefer": o.prefer, "keep": o.keep} {
+	for flag, name := range map[string]string{"prefer": o.merge.Prefer, "keep": o.merge.Keep} {
 		if _, known := m.cfg.Node(name); !known && name != "" {
 			return cli.Usage(cmd, fmt.Errorf("--%s %s: the file has no such node, but %s", flag, name, strings.Join(m.cfg.Names(), ", ")))
 		}
 	}
-	r, err := m.planReadmit(ctx, node, o.catchUp)
+	t := m.trigger(planner.Readmit, node, planner.Request{Force: o.force})
+	p, refusal, err := m.plan(ctx, t)
 	if err != nil {
 		return err
 	}
-	r.DryRun = o.dryRun
-	if o.dryRun || r.reunion == nil && (len(r.FencedOff) == 0 || r.Needless && !o.yes) {
-		return c.write(cmd.OutOrStdout(), r, r.write)
+	r := &readmitted{Recognition: membership.Unexamined(m.seen, node), DryRun: o.dryRun, agents: len(m.agents) > 0}
+	switch {
+	case refusal != nil && (refusal.Reason != planner.IdentityUnknown || refusal.Wait):
+		return membership.Refused(refusal)
+	case p.Empty():
+		r.Needless = refusal == nil
+		err = m.confirmIdentity(cmd, r, o)
+	default:
+		run := m.newRun(membership.Options{Trigger: t, Plan: p, CatchUp: o.catchUp, Merge: o.merge}, cmd.ErrOrStderr())
+		err = errors.Join(m.reunite(cmd, run, r, o), run.Close(ctx))
 	}
-	warning := "Nobody checks that afterwards."
-	if r.reunion != nil {
-		r.reunion.out, r.reunion.prefer, r.reunion.keep, warning = cmd.ErrOrStderr(), o.prefer, o.keep, "This cannot be taken back."
-	}
-	if !o.yes {
-		if err := cli.Confirm(cmd, node, warning, r.write); err != nil {
-			return err
-		}
-	}
-	if err := m.readmit(ctx, r, m.Repairs.Begin(repairs.Purpose{Work: permit.Readmit, Node: node}), o.replaced); err != nil {
+	if err != nil {
 		return err
 	}
 	return c.write(cmd.OutOrStdout(), r, r.write)
+}
+
+// confirmIdentity lets the operator say that the node is the server that was lost, if no fence names one.
+func (m *mesh) confirmIdentity(cmd *cobra.Command, r *readmitted, o readmitOptions) error {
+	if err := r.Examine(cmd.Context(), m.cfg, m.Engine, m.seen); err != nil {
+		return err
+	}
+	if o.dryRun || len(r.FencedOff) == 0 || r.Needless && !o.yes {
+		return nil
+	}
+	if !o.yes {
+		if err := cli.Confirm(cmd, r.Node, "Nobody checks that afterwards.", r.write); err != nil {
+			return err
+		}
+	}
+	r.Readmitted = true
+	return r.Confirm(cmd.Context(), m.Engine)
+}
+
+// reunite rehearses or runs the plan that merges the rows.
+func (m *mesh) reunite(cmd *cobra.Command, run *membership.Run, r *readmitted, o readmitOptions) error {
+	ctx := cmd.Context()
+	err := run.Inspect(ctx)
+	if err == nil && o.dryRun {
+		err = run.Rehearse(ctx)
+	}
+	if r.Reunited = reunitedOf(run); err != nil || o.dryRun {
+		return err
+	}
+	if !o.yes {
+		if err := cli.Confirm(cmd, r.Node, "This cannot be taken back.", r.write); err != nil {
+			return err
+		}
+	}
+	event, err := m.carryOut(ctx, run, cmd.ErrOrStderr())
+	if r.Reunited = reunitedOf(run); err != nil {
+		fmt.Fprint(cmd.ErrOrStderr(), r.Reunited.findings(r.Node))
+		return err
+	}
+	r.Readmitted, r.Reunited.Verified, r.Reunited.Event = true, true, event
+	return nil
 }

@@ -1,8 +1,8 @@
 package nodes
 
 import (
+	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -10,7 +10,18 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
+	"healer/internal/membership"
+	"healer/planner"
 )
+
+// rebuildOptions are the flags.
+type rebuildOptions struct {
+	node    string
+	dryRun  bool
+	catchUp time.Duration
+	asked   planner.Request
+	fill    membership.FillOptions
+}
 
 func rebuildCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
@@ -34,17 +45,17 @@ each in the series that the node has given so far. Others are named.`),
 	o := rebuildOptions{}
 	f := cmd.Flags()
 	yes := f.Bool("yes", false, "do not ask for confirmation")
-	f.StringVar(&o.from, "from", "", "copy from this survivor; default: the first that reads from all others")
+	f.StringVar(&o.asked.From, "from", "", "copy from this survivor; default: the first that reads from all others")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show what would be done, and do nothing")
-	f.BoolVar(&o.wipe, "wipe", false, "empty the node's tables first: rows that it alone has are lost")
-	f.BoolVar(&o.force, "force", false, "go on although the node's recovery is not verified")
-	f.BoolVar(&o.prepared, "schema-prepared", false, "the tables and publications are there: run no pg_dump")
-	f.StringVar(&o.bin, "pg-bin", "", "look for pg_dump in this `DIR`; default PATH")
-	f.IntVar(&o.jobs, "jobs", 2, "how many tables to copy at once")
-	f.DurationVar(&o.pause, "pause-limit", 10*time.Second, "how long the source may apply nothing for the snapshot")
+	f.BoolVar(&o.fill.Wipe, "wipe", false, "empty the node's tables first: rows that it alone has are lost")
+	f.BoolVar(&o.asked.Force, "force", false, "go on although the node's recovery is not verified")
+	f.BoolVar(&o.fill.Prepared, "schema-prepared", false, "the tables and publications are there: run no pg_dump")
+	f.StringVar(&o.fill.Bin, "pg-bin", "", "look for pg_dump in this `DIR`; default PATH")
+	f.IntVar(&o.fill.Jobs, "jobs", 2, "how many tables to copy at once")
+	f.DurationVar(&o.fill.Pause, "pause-limit", 10*time.Second, "how long the source may apply nothing for the snapshot")
 	f.DurationVar(&o.catchUp, "catch-up-limit", time.Hour, "how long replication may take to catch up")
-	f.StringToStringVar(&o.connections, "connection", nil, "how the others connect to a node: `NODE=CONNINFO`; default as they do already, or the DSN of the file")
-	f.StringArrayVar(&o.slots, "slot", nil, "drop this slot of a survivor, which fed the node before: `NODE/SLOT`")
+	f.StringToStringVar(&o.fill.Connections, "connection", nil, "how the others connect to a node: `NODE=CONNINFO`; default as they do already, or the DSN of the file")
+	f.StringArrayVar(&o.asked.Slots, "slot", nil, "drop this slot of a survivor, which fed the node before: `NODE/SLOT`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o.node = args[0]
 		return c.rebuild(cmd, o, *yes)
@@ -52,8 +63,8 @@ each in the series that the node has given so far. Others are named.`),
 	return cmd
 }
 
-func (c *common) rebuild(cmd *cobra.Command, o rebuildOptions, yes bool) error {
-	if o.jobs < 1 || o.pause < time.Millisecond || o.catchUp < time.Second {
+func (c *common) rebuild(cmd *cobra.Command, o rebuildOptions, yes bool) (err error) {
+	if o.fill.Jobs < 1 || o.fill.Pause < time.Millisecond || o.catchUp < time.Second {
 		return cli.Usage(cmd, fmt.Errorf("--jobs must be 1 at least, --pause-limit 1ms, --catch-up-limit 1s"))
 	}
 	ctx := cmd.Context()
@@ -62,42 +73,33 @@ func (c *common) rebuild(cmd *cobra.Command, o rebuildOptions, yes bool) error {
 		return err
 	}
 	defer m.Close()
-	r, err := m.planRebuild(ctx, o)
+	t := m.trigger(planner.Rebuild, o.node, o.asked)
+	p, refusal, err := m.plan(ctx, t)
 	if err != nil {
 		return err
 	}
+	if refusal != nil {
+		return membership.Refused(refusal)
+	}
+	run := m.newRun(membership.Options{Trigger: t, Plan: p, CatchUp: o.catchUp, Fill: o.fill}, cmd.ErrOrStderr())
+	defer func() { err = errors.Join(err, run.Close(ctx)) }()
+	if err := run.Inspect(ctx); err != nil {
+		return err
+	}
+	r := rebuiltOf(run)
 	if o.dryRun {
-		return c.write(cmd.OutOrStdout(), r.result, r.result.write)
+		return c.write(cmd.OutOrStdout(), r, r.write)
 	}
 	if !yes {
-		if err := cli.Confirm(cmd, o.node, "This cannot be taken back.", r.result.write); err != nil {
+		if err := cli.Confirm(cmd, o.node, "This cannot be taken back.", r.write); err != nil {
 			return err
 		}
 	}
-	r.out = cmd.ErrOrStderr()
-	if err := r.run(ctx); err != nil {
+	event, err := m.carryOut(ctx, run, cmd.ErrOrStderr())
+	if err != nil {
 		return err
 	}
-	return c.write(cmd.OutOrStdout(), r.result, r.result.write)
-}
-
-// write shows what was done, or would be.
-func (r *rebuilt) write(w io.Writer) error {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s is filled from %s: %d tables\n", r.Node, r.Source, r.Tables)
-	for _, s := range r.Steps {
-		fmt.Fprintf(&b, "  %s\n", s)
-	}
-	for _, s := range r.Sequences {
-		fmt.Fprintf(&b, "sequence %s gives %d next\n", s.Sequence, s.Next)
-	}
-	for _, n := range r.Notes {
-		fmt.Fprintf(&b, "note: %s\n", n)
-	}
-	if r.Verified {
-		fmt.Fprintf(&b, "%d rows copied; %d rows compared, all equal; the source applied nothing for %d ms; event node.rejoined: %s\n",
-			r.RowsCopied, r.RowsCompared, r.PauseMS, r.Event)
-	}
-	_, err := io.WriteString(w, b.String())
-	return err
+	r = rebuiltOf(run)
+	r.Verified, r.Event = true, event
+	return c.write(cmd.OutOrStdout(), r, r.write)
 }

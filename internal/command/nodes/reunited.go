@@ -5,7 +5,9 @@ import (
 	"io"
 	"strings"
 
+	"healer/internal/membership"
 	"healer/internal/merge"
+	"healer/internal/sequences"
 	"healer/topology"
 )
 
@@ -16,13 +18,24 @@ type reunited struct {
 	// Steps are what is done.
 	Steps []string `json:"steps"`
 	merge.Report
-	Sequences []sequenceSet `json:"sequences,omitempty"`
-	Notes     []string      `json:"notes,omitempty"`
+	Sequences []sequences.Set `json:"sequences,omitempty"`
+	Notes     []string        `json:"notes,omitempty"`
 	// Saved says where the versions of rows are that were replaced.
 	Saved *topology.Repair `json:"saved,omitempty"`
 	// Verified is true if all rows are equal and changes pass over every link.
 	Verified bool   `json:"verified"`
 	Event    string `json:"event,omitempty"`
+}
+
+func reunitedOf(run *membership.Run) *reunited {
+	node, peers, r := run.Plan.Node, strings.Join(run.Plan.Survivors, " and "), run.Report()
+	return &reunited{Why: run.Plan.Because, Report: r.Merged, Sequences: r.Sequences, Notes: r.Notes, Saved: r.Saved, Steps: []string{
+		fmt.Sprintf("keep %s and %s from reading from each other, until all rows are equal", node, peers),
+		fmt.Sprintf("merge the rows: %s gets what it lacks, the others what %s has written since; of two versions the later stands", node, node),
+		fmt.Sprintf("set the sequences of %s beyond the rows", node),
+		fmt.Sprintf("make new slots, and let %s and %s read from each other from there", node, peers),
+		"compare once more what was written meanwhile, see that changes pass both ways, and take " + node + " back",
+	}}
 }
 
 // write shows what was done, or would be.
@@ -33,10 +46,18 @@ func (d *reunited) write(w io.Writer, node string) error {
 		for _, s := range d.Steps {
 			fmt.Fprintf(&b, "  %s\n", s)
 		}
-		b.WriteString(d.Text(node))
-		_, err := io.WriteString(w, b.String())
-		return err
 	}
+	b.WriteString(d.findings(node))
+	if d.Verified {
+		fmt.Fprintf(&b, "%s; %s is back; event node.rejoined: %s\n", d.Verdict(), node, d.Event)
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// findings is what was found and changed, also by a run that has stopped.
+func (d *reunited) findings(node string) string {
+	var b strings.Builder
 	b.WriteString(d.Text(node))
 	if d.Saved != nil {
 		fmt.Fprintln(&b, d.Saved.Note())
@@ -47,7 +68,5 @@ func (d *reunited) write(w io.Writer, node string) error {
 	for _, n := range d.Notes {
 		fmt.Fprintf(&b, "note: %s\n", n)
 	}
-	fmt.Fprintf(&b, "%s; %s is back; event node.rejoined: %s\n", d.Verdict(), node, d.Event)
-	_, err := io.WriteString(w, b.String())
-	return err
+	return b.String()
 }

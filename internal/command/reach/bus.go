@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"healer/config"
+	"healer/events"
 	"healer/events/natsbus"
 	"healer/internal/broker"
 	"healer/postgres"
@@ -31,6 +32,14 @@ func OpenBus(ctx context.Context, c *config.Config, name, without string) (*Bus,
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	return &Bus{Bus: bus, dir: dir}, nil
+}
+
+// Publish implements events.Publisher. A bus that could not be opened is nil, and drops the event.
+func (b *Bus) Publish(e events.Event) error {
+	if b == nil {
+		return nil
+	}
+	return b.Bus.Publish(e)
 }
 
 // publishLimit is how long to wait for the stream, dialLimit how long for a broker: the work is

@@ -27,8 +27,6 @@ type Cluster struct {
 type Known struct {
 	// Feeds has the subscriber of each slot by node.
 	Feeds map[string]map[string]string
-	// Providers is what an agent's engine knows of who reads from whom; see engine.Options.
-	Providers map[string]string
 }
 
 // Open makes the handles without connecting.
@@ -43,7 +41,7 @@ func Open(c *config.Config, known Known) (*Cluster, error) {
 		r.Servers[n.Name] = s
 	}
 	r.Engine = engines.New(c.Engine, engine.Options{
-		Cluster: c.Cluster, Servers: r.Servers, Feeds: known.Feeds, Providers: known.Providers, Log: slog.New(slog.DiscardHandler),
+		Cluster: c.Cluster, Servers: r.Servers, Feeds: known.Feeds, Log: slog.New(slog.DiscardHandler),
 	})
 	r.Repairs = repairs.ForCommand(c, r.Engine, r.Servers)
 	return r, nil

@@ -8,7 +8,6 @@ import (
 	"os"
 
 	"healer/config"
-	"healer/events"
 	"healer/executor"
 	"healer/internal/command/reach"
 	"healer/internal/repairs"
@@ -55,8 +54,8 @@ func (m *mesh) tools(ctx context.Context, o order, d *ran, guard *lookout) (*too
 		Conflicts: rescue.Resolution(m.cfg.Recovery.Conflicts), DDL: m.cfg.Recovery.DDL == config.ApplyDDL, Log: slog.New(slog.DiscardHandler),
 	})
 	h.config = executor.Config{
-		Agent: sourceName, Handlers: h.run.Handlers(), Replanner: h.run, Publisher: h,
-		Journal:   executor.Publishing{Local: noJournal{}, Publisher: h, Cluster: m.cfg.Cluster},
+		Agent: sourceName, Handlers: h.run.Handlers(), Replanner: h.run, Publisher: h.bus,
+		Journal:   executor.Publishing{Local: noJournal{}, Publisher: h.bus, Cluster: m.cfg.Cluster},
 		Deadlines: steps.Deadlines(m.cfg.Recovery), Lost: lost,
 	}
 	return h, nil
@@ -83,13 +82,6 @@ type noJournal struct{}
 
 func (noJournal) Record(...executor.Entry) error { return nil }
 
-// Publish implements events.Publisher. Nothing depends on it.
-func (h *tools) Publish(e events.Event) error {
-	if h.bus == nil {
-		return nil
-	}
-	return h.bus.Publish(e)
-}
 
 // end closes the run's sessions, and says whether its events were published.
 func (h *tools) end(ctx context.Context) string {

@@ -88,8 +88,11 @@ func describers() map[events.Kind]func(json.RawMessage) string {
 
 		events.SlotCreated: as(slotWords), events.SlotAtRisk: as(slotWords), events.SlotReleased: as(slotWords),
 
-		events.DivergenceFound:    as(func(d events.Divergence) string { return d.Table + "(" + d.Key + ") is not the same on all nodes" }),
-		events.RepairSaved:        as(topology.Repair.Note),
+		events.DivergenceFound: as(func(d events.Divergence) string { return d.Table + "(" + d.Key + ") is not the same on all nodes" }),
+		events.RepairSaved:     as(topology.Repair.Note),
+		events.RepairSuperseded: as(func(s events.Superseded) string {
+			return fmt.Sprintf("%d rows have lost a version: %s", s.Rows, s.Report)
+		}),
 		events.RepairHeld:         as(func(h topology.HeldRepair) string { return h.Why + ": " + h.Remedy }),
 		events.DivergenceRepaired: as(func(d events.Divergence) string { return d.Table + "(" + d.Key + ") is equal again" }),
 

@@ -1,4 +1,4 @@
-package nodes
+package membership
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 // alike refuses a rebuild if the survivors do not all send the same of every table. The copy has
 // what the source's publications send, with their filters and column lists. Rows that only another
 // survivor would have sent would be missing for good.
-func (r *rebuild) alike(ctx context.Context) error {
+func (r *Run) alike(ctx context.Context) error {
 	for _, p := range r.peers {
 		if p == r.source {
 			continue
@@ -27,7 +27,7 @@ func (r *rebuild) alike(ctx context.Context) error {
 				Class: topology.Permanent, Code: "published_otherwise", Node: p,
 				Hint: fmt.Sprintf("give publications %s of %s and %s the same tables, WHERE conditions and column lists (ALTER PUBLICATION ... SET TABLE), or fill these tables by hand and take them out of the publications meanwhile",
 					strings.Join(r.to[p].Publications, ", "), r.source, p),
-				Err: fmt.Errorf("a copy of %s does not have what %s would send to %s: %s", r.source, p, r.o.node, strings.Join(said, "; ")),
+				Err: fmt.Errorf("a copy of %s does not have what %s would send to %s: %s", r.source, p, r.node, strings.Join(said, "; ")),
 			}
 		}
 	}

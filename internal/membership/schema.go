@@ -1,4 +1,4 @@
-package nodes
+package membership
 
 import (
 	"bytes"
@@ -18,16 +18,16 @@ import (
 )
 
 // schema creates the source's schema on the node, unless the tables exist.
-func (r *rebuild) schema(ctx context.Context) error {
+func (r *Run) schema(ctx context.Context) error {
 	there, missing, err := r.present(ctx)
 	if err != nil {
 		return err
 	}
 	switch {
 	case len(missing) == 0:
-	case r.o.prepared || len(there) > 0:
+	case r.Fill.Prepared || len(there) > 0:
 		return &topology.Fault{
-			Code: "schema_missing", Node: r.o.node, Hint: "make the tables as they are on " + r.source + ", and run the command again",
+			Code: "schema_missing", Node: r.node, Hint: "make the tables as they are on " + r.source + ", and run the command again",
 			Err: errors.New("it has not " + names(missing)),
 		}
 	default:
@@ -36,7 +36,7 @@ func (r *rebuild) schema(ctx context.Context) error {
 		}
 	}
 	for _, p := range r.peers {
-		if _, err := r.Engine.Published(ctx, r.o.node, r.back[p].Publications); err != nil {
+		if _, err := r.Engine.Published(ctx, r.node, r.back[p].Publications); err != nil {
 			return err
 		}
 	}
@@ -44,13 +44,13 @@ func (r *rebuild) schema(ctx context.Context) error {
 }
 
 // dumpSchema runs pg_dump on the source, and its output on the node in one transaction.
-func (r *rebuild) dumpSchema(ctx context.Context) error {
+func (r *Run) dumpSchema(ctx context.Context) error {
 	n, _ := r.seen.Node(r.source)
-	program, err := findDump(ctx, r.o.bin, n.Version/10000)
+	program, err := findDump(ctx, r.Fill.Bin, n.Version/10000)
 	if err != nil {
 		return err
 	}
-	source, _ := r.cfg.Node(r.source)
+	source, _ := r.Config.Node(r.source)
 	dsn, err := conninfo.Parse(source.DSN)
 	if err != nil {
 		return fmt.Errorf("dsn of node %s: %w", r.source, err)
@@ -67,17 +67,17 @@ func (r *rebuild) dumpSchema(ctx context.Context) error {
 	if err := cmd.Run(); err != nil {
 		return &topology.Fault{
 			Code: "pg_dump", Node: r.source, Hint: "see that its role may read the schema, or make the tables by hand: --schema-prepared",
-			Err: fmt.Errorf("pg_dump: %w: %w", err, lastLine(said.String())),
+			Err: fmt.Errorf("pg_dump: %w: %w", err, LastLine(said.String())),
 		}
 	}
-	conn, err := r.Servers[r.o.node].Session(ctx)
+	conn, err := r.Servers[r.node].Session(ctx)
 	if err != nil {
 		return err
 	}
 	defer postgres.Hangup(conn)
 	// The node's agent may have made Healer's own publications already.
 	script := "DROP PUBLICATION IF EXISTS healer, healer_inserts;\n" + plainSQL(out.String())
-	return postgres.Wrap(r.o.node, conn.Exec(ctx, script).Close())
+	return postgres.Wrap(r.node, conn.Exec(ctx, script).Close())
 }
 
 // plainSQL removes psql's own commands: pg_dump writes \restrict and \unrestrict as a protection

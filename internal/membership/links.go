@@ -1,4 +1,4 @@
-package nodes
+package membership
 
 import (
 	"context"
@@ -14,13 +14,13 @@ import (
 
 // links decides how the node and its peers will read from each other: as they did if that is known,
 // else as others read from the same node.
-func (r *rebuild) links(ctx context.Context) error {
+func (r *Run) links(ctx context.Context) error {
 	var err error
 	for _, p := range r.peers {
-		if r.to[p], err = r.link(ctx, p, r.o.node); err != nil {
+		if r.to[p], err = r.link(ctx, p, r.node); err != nil {
 			return err
 		}
-		if r.back[p], err = r.link(ctx, r.o.node, p); err != nil {
+		if r.back[p], err = r.link(ctx, r.node, p); err != nil {
 			return err
 		}
 	}
@@ -36,7 +36,7 @@ func (r *rebuild) links(ctx context.Context) error {
 
 // link is how to will read from the provider from. Missing parts of its own subscription come from
 // other nodes' subscriptions to that provider, and from the file.
-func (r *rebuild) link(ctx context.Context, from, to string) (engine.Link, error) {
+func (r *Run) link(ctx context.Context, from, to string) (engine.Link, error) {
 	name := topology.MeshSlotName(r.Servers[from].Database(), from, to)
 	out := engine.Link{Name: name, Slot: name}
 	if own, ok, err := r.Engine.LinkOf(ctx, to, from); err != nil {
@@ -60,11 +60,11 @@ func (r *rebuild) link(ctx context.Context, from, to string) (engine.Link, error
 		}
 	}
 	if out.ConnInfo == "" {
-		n, _ := r.cfg.Node(from)
+		n, _ := r.Config.Node(from)
 		out.ConnInfo = n.DSN
-		r.result.Notes = append(r.result.Notes, fmt.Sprintf("%s will connect to %s as the file does; another way: --connection %s=CONNINFO", to, from, from))
+		r.note("%s will connect to %s as the file does; another way: --connection %s=CONNINFO", to, from, from)
 	}
-	if c := r.o.connections[from]; c != "" {
+	if c := r.Fill.Connections[from]; c != "" {
 		out.ConnInfo = c
 	}
 	if len(out.Publications) == 0 {
@@ -81,7 +81,7 @@ func (r *rebuild) link(ctx context.Context, from, to string) (engine.Link, error
 
 // rights checks the privileges before anything is copied. Without them the node could not be
 // joined, or no change could be applied.
-func (r *rebuild) rights(ctx context.Context) error {
+func (r *Run) rights(ctx context.Context) error {
 	tables := make([]topology.TableName, len(r.tables))
 	for i, t := range r.tables {
 		tables[i] = t.TableName
@@ -97,16 +97,16 @@ func (r *rebuild) rights(ctx context.Context) error {
 	var others []error
 	for _, p := range r.peers {
 		if own == nil {
-			own = may(engine.Pair{From: p, To: r.o.node}, r.to[p])
+			own = may(engine.Pair{From: p, To: r.node}, r.to[p])
 		}
-		others = append(others, may(engine.Pair{From: r.o.node, To: p}, r.back[p]))
+		others = append(others, may(engine.Pair{From: r.node, To: p}, r.back[p]))
 	}
 	return errors.Join(append(others, own)...)
 }
 
 // anyPublications are the publications in the survivors' subscriptions.
-func (r *rebuild) anyPublications() []string {
-	for _, n := range r.others(r.o.node) {
+func (r *Run) anyPublications() []string {
+	for _, n := range r.others() {
 		for _, s := range n.Subscriptions {
 			if s.Provider != "" && len(s.Publications) > 0 {
 				return s.Publications
@@ -120,9 +120,9 @@ const presentSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nsp
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p')`
 
 // present separates the tables that the node has from those that it lacks.
-func (r *rebuild) present(ctx context.Context) (there, missing []topology.TableName, err error) {
+func (r *Run) present(ctx context.Context) (there, missing []topology.TableName, err error) {
 	var all []topology.TableName
-	if err := r.Servers[r.o.node].JSON(ctx, &all, presentSQL); err != nil {
+	if err := r.Servers[r.node].JSON(ctx, &all, presentSQL); err != nil {
 		return nil, nil, err
 	}
 	for _, t := range r.tables {
@@ -136,8 +136,8 @@ func (r *rebuild) present(ctx context.Context) (there, missing []topology.TableN
 }
 
 // empty refuses a node with rows, unless --wipe was given or they are from an earlier run.
-func (r *rebuild) empty(ctx context.Context) error {
-	if r.o.wipe || r.barredByUs() {
+func (r *Run) empty(ctx context.Context) error {
+	if r.Fill.Wipe || r.seen.Barred(r.node, topology.BarRebuild) {
 		return nil
 	}
 	there, _, err := r.present(ctx)
@@ -146,12 +146,12 @@ func (r *rebuild) empty(ctx context.Context) error {
 	}
 	for _, t := range there {
 		var some bool
-		if err := r.Servers[r.o.node].JSON(ctx, &some, "SELECT to_jsonb(EXISTS (SELECT FROM "+ident(t)+"))"); err != nil {
+		if err := r.Servers[r.node].JSON(ctx, &some, "SELECT to_jsonb(EXISTS (SELECT FROM "+ident(t)+"))"); err != nil {
 			return err
 		}
 		if some {
 			return &topology.Fault{
-				Code: "not_empty", Node: r.o.node,
+				Code: "not_empty", Node: r.node,
 				Hint: "empty it, or let the command do so with --wipe: rows that it alone has are lost",
 				Err:  fmt.Errorf("table %s has rows", t),
 			}
@@ -170,4 +170,60 @@ func names(tables []topology.TableName) string {
 		out = append(out, t.String())
 	}
 	return strings.Join(out, ", ")
+}
+
+// keptLinks finds out which subscriptions can read on. The others are made anew, for which a connection string and more
+// privileges are needed. Those that read from the node are among them: agents remember by the subscription's oid how
+// far its log had been read, and would take what it writes from now on for an older state. An extension gives a new
+// subscription the same id, so nothing is remembered by that.
+func (r *Run) keptLinks(ctx context.Context) error {
+	r.kept = map[engine.Pair]bool{}
+	all := true
+	for _, p := range r.peers {
+		for _, l := range []struct {
+			engine.Pair
+			into map[string]engine.Link
+		}{{engine.Pair{From: p, To: r.node}, r.to}, {engine.Pair{From: r.node, To: p}, r.back}} {
+			may, err := r.Engine.MayContinue(ctx, l.To, l.From)
+			if err != nil {
+				return err
+			}
+			may = may && (l.To == r.node || r.target().Engine != "")
+			if r.kept[l.Pair], all = may, all && may; !may {
+				continue
+			}
+			if l.into[p], _, err = r.Engine.LinkOf(ctx, l.To, l.From); err != nil {
+				return err
+			}
+		}
+	}
+	if !all {
+		err := r.links(ctx)
+		var fault *topology.Fault
+		if errors.As(err, &fault) && fault.Code == engine.CodeUnsupported {
+			fault.Hint = "healer doctor names the subscription that is missing or still copies tables: correct that, and run the command again"
+		}
+		return err
+	}
+	var err error
+	r.tables, err = r.Engine.Replicas(ctx, r.node, r.source)
+	return err
+}
+
+// sends are the publications through which others read from a node.
+func (r *Run) sends(node string) (out []string) {
+	for _, n := range r.seen.Nodes {
+		if sub, reads := n.From(node); reads {
+			out = append(out, sub.Publications...)
+		}
+	}
+	if node == r.node {
+		for _, l := range r.back {
+			out = append(out, l.Publications...)
+		}
+	} else {
+		out = append(out, r.to[node].Publications...)
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
 }

@@ -1,0 +1,52 @@
+package nodes
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"healer/internal/membership"
+)
+
+// readmitted is the result of `healer node readmit`.
+type readmitted struct {
+	membership.Recognition
+	DryRun bool `json:"dry_run"`
+	// Readmitted is true once the fences name the server, or all rows are equal.
+	Readmitted bool `json:"readmitted"`
+	// Reunited says how the rows are made equal, if the node's log does not continue what the others
+	// have applied of it.
+	Reunited *reunited `json:"reunited,omitempty"`
+
+	// agents is true if an agent answers.
+	agents bool
+}
+
+// write shows the evidence, the risk, and what was done.
+func (r *readmitted) write(w io.Writer) error {
+	if r.Reunited != nil {
+		return r.Reunited.write(w, r.Node)
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s is the server with system identifier %d, on timeline %d\n", r.Node, r.Identity.SystemID, r.Identity.Timeline)
+	for _, s := range r.Evidence {
+		mark := map[bool]string{true: "yes", false: "?"}[s.Holds]
+		fmt.Fprintf(&b, "%-4s %s: %s\n", mark, s.Node, s.What)
+	}
+	switch {
+	case len(r.FencedOff) == 0:
+		fmt.Fprintf(&b, "there is nothing to confirm: no node is fenced off from %s as an unknown server\n", r.Node)
+		fmt.Fprintf(&b, "if it has lost transactions all the same, merge its rows with the others': healer node readmit %s --force --dry-run\n", r.Node)
+	case r.Readmitted && r.agents:
+		fmt.Fprintf(&b, "%s counts as the server that was lost: the agents take it back (healer status); healer verify compares its rows with the others'\n", r.Node)
+	case r.Readmitted:
+		fmt.Fprintf(&b, "%s counts as the server that was lost: agents take it back as soon as they run\n", r.Node)
+	case r.Needless:
+		fmt.Fprintf(&b, "this proves that it is the same server: agents take %s back by themselves\n", r.Node)
+	default:
+		fmt.Fprintf(&b, "the risk: if it is another server, or an older state of this one, %s silently skip what it commits up to %s of its log, and its rows stay different; when in doubt: healer node rebuild %s --dry-run\n",
+			strings.Join(r.FencedOff, " and "), r.Applied, r.Node)
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}

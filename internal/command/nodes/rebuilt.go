@@ -1,0 +1,82 @@
+package nodes
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"healer/internal/membership"
+	"healer/internal/sequences"
+	"healer/planner"
+)
+
+// rebuilt is the result of `healer node rebuild`.
+type rebuilt struct {
+	Node   string `json:"node"`
+	Source string `json:"source"`
+	Tables int    `json:"tables"`
+	// Resumed is true if the rows of an earlier run were complete.
+	Resumed bool     `json:"resumed"`
+	Steps   []string `json:"steps"`
+	Notes   []string `json:"notes,omitempty"`
+	// Verified is true if everything is done and all rows are equal.
+	Verified     bool  `json:"verified"`
+	RowsCopied   int64 `json:"rows_copied"`
+	RowsCompared int64 `json:"rows_compared"`
+	// PauseMS is how long the source applied no changes of its peers.
+	PauseMS int64 `json:"pause_ms"`
+	// Sequences are those that were set, with their next values.
+	Sequences []sequences.Set `json:"sequences,omitempty"`
+	Event     string          `json:"event,omitempty"`
+}
+
+func rebuiltOf(run *membership.Run) *rebuilt {
+	p, r := run.Plan, run.Report()
+	out := &rebuilt{
+		Node: p.Node, Source: p.Source, Tables: r.Tables, Resumed: p.Resumed, Steps: rebuildOutline(p, r.Tables),
+		RowsCopied: r.RowsCopied, RowsCompared: r.RowsCompared, PauseMS: r.PauseMS, Sequences: r.Sequences, Notes: slices.Clone(r.Notes),
+	}
+	for _, s := range p.Idle {
+		out.Notes = append(out.Notes, fmt.Sprintf("nobody reads from slot %s on %s; if it fed %s: --slot %s/%s", s.Name, s.Node, p.Node, s.Node, s.Name))
+	}
+	return out
+}
+
+// rebuildOutline sums the plan up for the person who confirms it.
+func rebuildOutline(p planner.Plan, count int) (lines []string) {
+	step := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	if p.Resumed {
+		step("the rows on %s are complete from an earlier run: go on from there", p.Node)
+	} else {
+		step("bar %s on %v, and drop what is left of its slots and subscriptions", p.Node, p.Survivors)
+		step("make the schema of %s on %s if it is not there", p.Source, p.Node)
+		step("make a slot for %s on every other survivor, and wait until %s has applied what came before", p.Node, p.Source)
+		step("stop applying changes on %s for a moment, to make its snapshot and slot, and copy %d tables", p.Source, count)
+		step("let %s read from %v, each from where the snapshot ends", p.Node, p.Survivors)
+	}
+	step("let %v read from %s", p.Survivors, p.Node)
+	step("compare all rows of all nodes, set the sequences of %s beyond them, and take it back", p.Node)
+	return lines
+}
+
+// write shows what was done, or would be.
+func (r *rebuilt) write(w io.Writer) error {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s is filled from %s: %d tables\n", r.Node, r.Source, r.Tables)
+	for _, s := range r.Steps {
+		fmt.Fprintf(&b, "  %s\n", s)
+	}
+	for _, s := range r.Sequences {
+		fmt.Fprintf(&b, "sequence %s gives %d next\n", s.Sequence, s.Next)
+	}
+	for _, n := range r.Notes {
+		fmt.Fprintf(&b, "note: %s\n", n)
+	}
+	if r.Verified {
+		fmt.Fprintf(&b, "%d rows copied; %d rows compared, all equal; the source applied nothing for %d ms; event node.rejoined: %s\n",
+			r.RowsCopied, r.RowsCompared, r.PauseMS, r.Event)
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}

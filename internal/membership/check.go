@@ -1,0 +1,101 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"healer/config"
+	"healer/planner"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// Lock keeps other readmissions and rebuilds of the node away until the run is closed. It comes before the
+// executor, so that an agent which finds another at work leaves no run in the history. It waits at most that long:
+// the server may need a moment to notice that a run was killed.
+func (r *Run) Lock(ctx context.Context, wait time.Duration) error {
+	if r.Plan.Kind == planner.Drop {
+		return nil // two drops do no harm
+	}
+	conn, err := r.Servers[r.node].Session(ctx)
+	if err != nil {
+		return err
+	}
+	const lock = `SET lock_timeout = %d; SELECT pg_advisory_lock(hashtextextended('healer takes this node back', 0))`
+	if err = conn.Exec(ctx, fmt.Sprintf(lock, wait.Milliseconds())).Close(); err == nil {
+		r.unlock = func() { postgres.Hangup(conn) }
+		return nil
+	}
+	postgres.Hangup(conn)
+	if !postgres.Is(err, "55P03") { // lock_not_available
+		return postgres.Wrap(r.node, err)
+	}
+	return &topology.Fault{
+		Class: topology.Conflict, Code: string(planner.RecoveryRunning), Node: r.node,
+		Hint: "wait until it ends, or find it in healer recovery history and stop it: healer recovery cancel ID",
+		Err:  errors.New("an agent or another command rebuilds or readmits it"),
+	}
+}
+
+// Allowed is the policy for a plan that is approved already, as by an operator's command.
+func Allowed(c *config.Config) planner.Policy {
+	return planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(c.Detection.Quorum)}
+}
+
+// Refused is a refusal as an error with a hint. If its cause may pass, a run yields and does not fail.
+func Refused(r *planner.Refusal) error {
+	class := topology.Permanent
+	if r.Wait {
+		class = topology.Conflict
+	}
+	return &topology.Fault{Class: class, Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: errors.New(r.Why)}
+}
+
+// check plans again, because the mesh may have changed during the wait for an operator or for the lock.
+func (r *Run) check(ctx context.Context) (err error) {
+	if r.seen, err = Observe(ctx, r.Engine); err != nil {
+		return err
+	}
+	t := r.Trigger
+	if t.Kind == planner.Readmit && !t.Asked.Force {
+		if r.keptOut(r.Observation) && !r.keptOut(r.seen) {
+			return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("it was taken back meanwhile")}
+		}
+		// That nothing is wrong any more proves nothing: its log may have grown past what the others have of it.
+		p, refusal := planner.Make(t, r.seen, Allowed(r.Config))
+		t.Asked.Force = refusal == nil && p.Empty()
+	}
+	p, refusal := planner.Make(t, r.seen, Allowed(r.Config))
+	if refusal != nil {
+		return Refused(refusal)
+	}
+	if p.Shape() != r.Plan.Shape() || p.Resumed != r.Plan.Resumed {
+		return &topology.Fault{Class: topology.Conflict, Code: "plan_changed", Node: r.node, Hint: "run the command again", Err: errors.New("the mesh has changed since the plan was made")}
+	}
+	r.Plan.Removes = p.Removes
+	if err := r.Inspect(ctx); err != nil || t.Kind != planner.Readmit {
+		return err
+	}
+	return r.beginMerge(ctx, false)
+}
+
+func (r *Run) keptOut(obs topology.Observation) bool {
+	return planner.World{Observation: obs}.Fenced(r.node)
+}
+
+// Inspect checks the preconditions that an observation does not show: connection strings, privileges,
+// publications and tables. It changes nothing.
+func (r *Run) Inspect(ctx context.Context) error {
+	checks := map[planner.Kind][]func(context.Context) error{
+		planner.Readmit: {r.keptLinks, r.rights, r.comparable},
+		planner.Rebuild: {r.links, r.rights, r.alike, r.empty},
+	}
+	for _, check := range checks[r.Plan.Kind] {
+		if err := check(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,27 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"healer/executor"
+	"healer/internal/sequences"
+)
+
+// setSequences sets the node's sequences beyond the values in the replicated tables.
+func (r *Run) setSequences(ctx context.Context) (executor.Result, error) {
+	job := sequences.Job{Node: r.node, Peers: r.peers, Servers: r.Servers}
+	for _, t := range r.tables {
+		job.Tables = append(job.Tables, t.TableName)
+	}
+	done, err := sequences.Advance(ctx, job)
+	for _, set := range done.Set {
+		earlier := func(s sequences.Set) bool { return s.Sequence == set.Sequence }
+		r.result.Sequences = append(slices.DeleteFunc(r.result.Sequences, earlier), set)
+	}
+	for _, note := range done.Notes {
+		r.note("%s", note)
+	}
+	return executor.Result{Evidence: strings.Join(done.Notes, "; "), Figures: map[string]int64{"sequences": int64(len(done.Set))}}, err
+}

@@ -1,0 +1,65 @@
+package planner
+
+import (
+	"maps"
+	"slices"
+
+	"healer/topology"
+)
+
+// makeDrop plans the removal of all that the survivors keep for a lost node. The plan is empty if nothing is left.
+func makeDrop(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Refusal) {
+	m := memberOf(t, obs)
+	healed := func() *Refusal { return m.healed("give up what is listed with --force") }
+	if refusal := firstRefusal(m.gone, m.majority, healed); refusal != nil {
+		return p, refusal
+	}
+	p.Survivors, p.Fenced, p.Unverified = m.peers(), true, m.unhealed()
+	for _, n := range m.others {
+		m.objectsOn(&p, n)
+	}
+	for _, name := range t.Asked.Slots {
+		if !slices.ContainsFunc(p.Removes, func(o Object) bool { return o.Kind == ObjectSlot && o.Node+"/"+o.Name == name }) {
+			return p, refuse(SlotUnknown, "", "name it as NODE/SLOT, such as n2/sub_n1_from_n2", "--slot %s: there is no such logical slot", name)
+		}
+	}
+	if len(p.Removes) > 0 {
+		p.then(StepCheck, "", "", "%s is still lost, and the plan still holds", p.Node)
+	}
+	for _, s := range p.Survivors {
+		if slices.ContainsFunc(p.Removes, func(o Object) bool { return o.Node == s }) {
+			p.then(StepRemove, s, "", "%s has no slot, subscription or mark for %s", s, p.Node)
+		}
+	}
+	return p, nil
+}
+
+// gone refuses a node that is up, according to its server or any agent.
+func (m member) gone() *Refusal {
+	if m.Reachable {
+		return refuse(NodeAlive, m.Name, "stop the server for good first; to empty and fill it again: healer node rebuild "+m.Name+" --dry-run",
+			"%s answers: a live node is not dropped", m.Name)
+	}
+	for _, agent := range slices.Sorted(maps.Keys(m.t.Asked.Verdicts)) {
+		if s := m.t.Asked.Verdicts[agent]; s != StateFailed && s != StateLeft && agent != m.Name {
+			return refuse(NodeAlive, m.Name, "wait until the agents agree: healer node list", "the agent of %s judges %s %s", agent, m.Name, s).wait(true)
+		}
+	}
+	return nil
+}
+
+// objectsOn adds a survivor's objects in the order of removal: first what retains WAL, and the marks last, so that
+// a remaining subscription is still fenced off.
+func (m member) objectsOn(p *Plan, n topology.NodeState) {
+	m.slotsOn(p, n, func(s topology.Slot) bool {
+		return s.To == m.Name || s.Kind == topology.SlotClone && s.Origin == m.Name
+	})
+	for _, s := range n.Subscriptions {
+		if s.Provider == m.Name {
+			p.Removes = append(p.Removes, Object{n.Name, ObjectSubscription, s.Name})
+		}
+	}
+	for _, name := range m.t.Asked.Marks[n.Name] {
+		p.Removes = append(p.Removes, Object{n.Name, ObjectMark, name})
+	}
+}

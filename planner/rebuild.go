@@ -1,0 +1,74 @@
+package planner
+
+import (
+	"slices"
+
+	"healer/topology"
+)
+
+// makeRebuild plans how a node is filled from a survivor and taken back.
+//
+// Invariants:
+//   - no survivor reads from the node before its tables are complete;
+//   - a barred node that reads from all others has complete tables. So it is stopped before it is barred.
+func makeRebuild(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Refusal) {
+	m := memberOf(t, obs)
+	refusal := firstRefusal(m.othersAnswer, m.fit("start an empty server at its DSN, with the database that this names"), m.majority, m.quiet, m.replaceable)
+	if refusal != nil {
+		return p, refusal
+	}
+	if p.Source, refusal = m.source(); refusal != nil {
+		return p, refusal
+	}
+	p.Survivors, p.Readers, p.Fenced, p.Resumed = m.peers(), m.peers(), true, m.filled()
+	p.check()
+	for _, n := range m.others {
+		m.slotsOn(&p, n, func(s topology.Slot) bool { return s.Kind == topology.SlotMesh && s.To == m.Name })
+		for _, f := range n.Fences {
+			if f.Origin != m.Name {
+				p.then(StepUnfence, n.Name, f.Origin, "%s reads from %s again, which an earlier run had paused", n.Name, f.Origin)
+			}
+		}
+	}
+	if p.Resumed {
+		p.Removes = nil
+		p.bar()
+	} else {
+		p.fill()
+	}
+	p.then(StepCatchUp, p.Node, "", "%s has applied what the survivors have committed since the snapshot", p.Node)
+	p.back()
+	p.then(StepVerify, p.Node, "", "all rows of %s equal those of %s", p.Node, p.Source)
+	p.sequences()
+	p.letIn()
+	return p, nil
+}
+
+// fill adds the steps up to complete tables.
+func (p *Plan) fill() {
+	p.stop()
+	p.bar()
+	p.fenceAll()
+	p.then(StepClear, p.Node, "", "the tables of %s are empty, and its old slots are gone", p.Node)
+	p.then(StepSchema, p.Node, "", "%s has the tables and publications of %s", p.Node, p.Source)
+	p.then(StepSlots, p.Node, "", "the other survivors keep for %s whatever %s has not applied", p.Node, p.Source)
+	p.then(StepCopy, p.Node, "", "%s has a snapshot of %s, and reads from all survivors from where that ends", p.Node, p.Source)
+}
+
+// replaceable refuses while the survivors have different transactions of the node: without the subscriptions
+// nobody would know who lacks what.
+func (m member) replaceable() *Refusal {
+	if m.obs.Barred(m.Name, topology.BarRebuild) {
+		return nil
+	}
+	return m.healed("give up what only some survivors have with --force", SoleSurvivor)
+}
+
+// filled reports whether an earlier run has copied all rows to this server.
+func (m member) filled() bool {
+	return m.obs.Barred(m.Name, topology.BarRebuild) && !slices.ContainsFunc(m.others, func(n topology.NodeState) bool {
+		bar, _ := n.BarOf(m.Name)
+		sub, _ := m.From(n.Name)
+		return !sub.Enabled || bar.Identity.SystemID != m.Identity.SystemID
+	})
+}
