@@ -146,7 +146,7 @@ func (j *job) byBucket(ctx context.Context, look func(group []int, n buckets) er
 func (j *job) settle(ctx context.Context, keys []rescue.Key) error {
 	for len(keys) > 0 && !j.enough() {
 		batch := settleBatch
-		if !j.opts.Repair {
+		if !j.opts.Repair && j.opts.Found == nil {
 			// Smaller batches, to stop as soon as there are enough.
 			batch = min(batch, j.opts.MaxDifferences)
 		}

@@ -51,7 +51,7 @@ func (r *run) readDefinitions(ctx context.Context, tables []Spec) {
 // glance compares small tables, many in one round trip, and marks those that are equal. It gives no reason for
 // what fails: the others are compared one by one.
 func (r *run) glance(ctx context.Context, jobs []*job) {
-	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return !j.fit() || !j.small() })
+	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return !j.fit() || !j.small() || j.equalMayChange() })
 	if len(jobs) < 2 || r.opts.Pause > 0 {
 		return
 	}
@@ -138,4 +138,9 @@ func (j *job) glanced(of func(node int) *sum) {
 		j.counted(at, s.rows)
 	}
 	j.report.Blocks, j.equal = 1, true
+}
+
+// equalMayChange reports whether the merge of a fork may have to change rows that are equal.
+func (j *job) equalMayChange() bool {
+	return j.spec.Fork != nil && (j.report.Method == Multiset || len(j.spec.Fork.Chosen) > 0)
 }

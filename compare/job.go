@@ -91,6 +91,9 @@ func (j *job) compare(ctx context.Context) error {
 			break
 		}
 	}
+	if err := j.addedOnBothSides(ctx); err != nil {
+		return err
+	}
 	return j.finish(ctx)
 }
 
@@ -139,7 +142,7 @@ func (j *job) counted(at int, rows int64) {
 func (j *job) enough() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return !j.opts.Repair && j.report.Differing >= int64(j.opts.MaxDifferences)
+	return !j.opts.Repair && j.opts.Found == nil && j.report.Differing >= int64(j.opts.MaxDifferences)
 }
 
 // found records a difference.
@@ -181,7 +184,7 @@ func (j *job) compareRows(ctx context.Context, keys []rescue.Key) error {
 			j.aside = append(j.aside, r.Key)
 			continue
 		}
-		j.found(j.difference(r))
+		j.found(DifferenceOf(j.spec.Name, r))
 	}
 	return err
 }
@@ -194,7 +197,7 @@ func (j *job) finish(ctx context.Context) error {
 	if len(j.aside) > 0 {
 		rows, err := j.settleRows(ctx, j.rowSet(j.aside))
 		for _, r := range rows {
-			j.found(j.difference(r))
+			j.found(DifferenceOf(j.spec.Name, r))
 		}
 		if err != nil {
 			return err
@@ -217,10 +220,17 @@ func (j *job) settleRows(ctx context.Context, set rescue.RowSet) ([]rescue.Diver
 	if err != nil {
 		return nil, err
 	}
-	return rescue.CompareRows(ctx, peers, set, j.opts.Barrier, rescue.Policy{
+	set.Fork = j.spec.Fork
+	rows, err := rescue.CompareRows(ctx, peers, set, j.opts.Barrier, rescue.Policy{
 		Rounds: j.opts.Rounds, Batch: settleBatch, ReportOnly: !j.opts.Repair, Source: j.opts.Source, Contested: j.opts.Contested, Replaced: j.opts.Replaced,
 		Repairing: j.opts.Repairing, Strict: j.opts.Strict, Prefer: j.opts.Prefer,
 	})
+	for _, r := range rows {
+		if j.opts.Found != nil {
+			j.opts.Found(set, r)
+		}
+	}
+	return rows, err
 }
 
 // peers are the table's nodes, with connections that are used for all tables.
@@ -237,10 +247,10 @@ func (j *job) peers(ctx context.Context) ([]rescue.Peer, error) {
 	return out, nil
 }
 
-// difference converts the result for a row.
-func (j *job) difference(r rescue.Divergence) Difference {
+// DifferenceOf converts the result for a row of a table.
+func DifferenceOf(table topology.TableName, r rescue.Divergence) Difference {
 	d := Difference{
-		Table: j.spec.Name.String(), Key: r.Key, State: string(r.State), Winner: r.Winner, Losers: r.Losers, Reason: r.Reason,
+		Table: table.String(), Key: r.Key, State: string(r.State), Winner: r.Winner, Losers: r.Losers, Reason: r.Reason,
 	}
 	for _, v := range r.Versions {
 		out := Version{Node: v.Node, Digest: short(v.Digest), Author: v.Author, At: moment(v.At), Undated: v.Undated}

@@ -157,7 +157,7 @@ func (j *job) settleCopies(ctx context.Context, before *reading) error {
 
 // repairCopies records the rows whose numbers differ, and makes them equal if asked to.
 func (j *job) repairCopies(ctx context.Context, found *reading, ids []string) error {
-	if !j.opts.Repair || !j.opts.Copies || len(ids) == 0 {
+	if !j.opts.Repair && j.spec.Fork == nil || !j.opts.Copies || len(ids) == 0 {
 		for _, id := range ids {
 			j.found(j.copies(found, id, rescue.RowDiffers))
 		}
@@ -195,9 +195,9 @@ func (j *job) settleBag(ctx context.Context, set rescue.RowSet, before *reading,
 	if err != nil {
 		return err
 	}
-	reasons := map[string]rescue.Reason{}
+	judged := map[string]rescue.Divergence{}
 	for _, r := range rows {
-		reasons[r.Key.ID()] = r.Reason
+		judged[r.Key.ID()] = r
 	}
 	after, err := j.reread(ctx, ids)
 	if err != nil {
@@ -205,7 +205,10 @@ func (j *job) settleBag(ctx context.Context, set rescue.RowSet, before *reading,
 	}
 	for _, id := range ids {
 		d := j.repairedCopies(before, after, id)
-		d.Reason = reasons[keys[id].ID()]
+		r := judged[keys[id].ID()]
+		if d.Reason = r.Reason; j.spec.Fork != nil && r.State != rescue.RowDiffers && after.differs(id) {
+			d.State = string(rescue.RowUnsettled) // more copies have come since
+		}
 		j.found(d)
 	}
 	return nil

@@ -42,6 +42,8 @@ type Spec struct {
 	// compared too if the table has another key or row filters.
 	KeyColumns []string
 	Keys       []rescue.Key
+	// Fork is set if the table has two histories that are to be merged.
+	Fork *rescue.Fork
 }
 
 // Options control a comparison. A zero field means the default.
@@ -95,6 +97,9 @@ type Options struct {
 	Repairing func(ctx context.Context, rows rescue.RowSet) error
 	// Replaced, if set, gets versions of rows that a repair is about to replace.
 	Replaced *rescue.Keeper
+	// Found, if set, gets every row that was judged and not equal, with the set that it was compared in; a row may come
+	// more than once. The search does not stop at MaxDifferences then.
+	Found func(rescue.RowSet, rescue.Divergence)
 	// Barrier returns when every node has applied what the others had committed.
 	Barrier rescue.Barrier
 	// Guard is called before rows are repaired; its error ends the comparison. Nil allows all

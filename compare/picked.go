@@ -1,8 +1,10 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -62,8 +64,7 @@ func union(lists [][]rescue.Key) (out []rescue.Key) {
 
 // recentSQL returns the keys of a chunk's rows that were written at a time or later.
 func (r *relation) recentSQL(c chunk, since time.Time) string {
-	at := since.UTC().Format("2006-01-02 15:04:05.999999+00")
-	conds := append(c.conds(), "pg_catalog.pg_xact_commit_timestamp(t.xmin) >= '"+at+"'::timestamptz")
+	conds := append(c.conds(), storedSince(since))
 	return "SELECT " + columnList(r.key, "::text") + " FROM " + r.from() + r.where(conds...)
 }
 
@@ -96,4 +97,58 @@ func (j *job) whichDeleted(ctx context.Context, differs bool) (err error) {
 		j.deleted, err = j.opts.DeletedOf(ctx, j.spec.Name, had)
 	}
 	return err
+}
+
+// addedOnBothSides judges the rows without a key that both sides of a fork have stored since: if each has added a
+// copy, their numbers are equal, but too low. Those that the fork has a choice for are judged with them.
+func (j *job) addedOnBothSides(ctx context.Context) error {
+	f := j.spec.Fork
+	if f == nil || j.report.Method != Multiset {
+		return nil
+	}
+	var mu sync.Mutex
+	recent := [2]map[string]bool{{}, {}}
+	side := func(at int) rescue.Side {
+		if j.nodes[at].Name == f.Node {
+			return rescue.Returned
+		}
+		return rescue.Survivors
+	}
+	err := j.scan(ctx, func(r *relation, ch chunk) string {
+		since := cmp.Or(f.Merged, [2]time.Time{f.Wrote, f.Lacks}[side(slices.Index(j.rels, r))])
+		return "SELECT " + columnList(r.columns, "") + " FROM " + r.from() + r.where(append(ch.conds(), storedSince(since))...)
+	}, func(at int, rows [][][]byte) error {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, row := range rows[:min(len(rows), mostRecent-len(recent[side(at)]))] {
+			recent[side(at)][rescue.WholeKey(row).ID()] = true
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	keys := slices.Clone(j.spec.Keys)
+	for id := range recent[rescue.Returned] {
+		if _, chosen := f.Chosen[id]; recent[rescue.Survivors][id] && !chosen {
+			keys = append(keys, rescue.KeyWithID(id))
+		}
+	}
+	for some := range slices.Chunk(keys, settleBatch) {
+		rows, err := j.settleRows(ctx, rescue.RowSet{Table: j.spec.Name, KeyColumns: j.rels[0].columns, Keys: some, Whole: true})
+		if err != nil {
+			return err
+		}
+		for _, r := range rows {
+			if r.State != rescue.RowUnsettled { // else the scan has said what is known of it
+				j.found(DifferenceOf(j.spec.Name, r))
+			}
+		}
+	}
+	return nil
+}
+
+// storedSince is the condition for rows with a commit timestamp from that time on.
+func storedSince(since time.Time) string {
+	return "pg_catalog.pg_xact_commit_timestamp(t.xmin) >= '" + since.UTC().Format("2006-01-02 15:04:05.999999+00") + "'::timestamptz"
 }

@@ -192,7 +192,7 @@ const shownRow = 160
 
 // wholeSQL returns the rows with the digests $1, each once: digest and columns.
 func (r *relation) wholeSQL(c chunk) string {
-	return "SELECT DISTINCT ON (h) * FROM (SELECT " + r.shortDigest() + " AS h, " + columnList(r.columns, "::text") +
+	return "SELECT DISTINCT ON (1) * FROM (SELECT " + r.shortDigest() + " AS \"healer digest\", " + columnList(r.columns, "") +
 		" FROM " + r.from() + r.where(append(c.conds(), r.shortDigest()+" = ANY ($1::text[])")...) + ") x"
 }
 

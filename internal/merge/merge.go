@@ -8,9 +8,12 @@ package merge
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/compare"
 	"healer/internal/repairs"
@@ -49,11 +52,32 @@ type Merge struct {
 	Options
 	seen    topology.Observation
 	peers   []string
+	barrier rescue.Barrier
 	report  Report
-	since   time.Time
-	parting engine.Parting
+
+	catalog *catalog
+	specs   map[topology.TableName]compare.Spec
+	keys    map[topology.TableName]tableKey
+	// receives has the tables that the node is subscribed to, behind those without a key of which some rows have been
+	// written too often to be merged.
+	receives, behind map[topology.TableName]bool
+
+	ledger *ledger
+	// What was committed before since has been surveyed, what before merged is on both sides.
+	since, merged time.Time
 	// written is nil if the logs cannot be followed: then all tables are compared again.
 	written *written
+
+	// rows are those that differ and are still to be written, and equal ones that are related to them. doubts
+	// describes undecided ones.
+	rows   map[rowID]*row
+	doubts map[rowID]string
+	// inserted are the rows whose INSERT the node lacks, left those that may differ on purpose.
+	inserted, left map[rowID]bool
+	transactions   transactions
+	// listed are the report's hazards. partialDone is how many of its partial transactions are written.
+	listed      map[hazard]bool
+	partialDone int
 }
 
 // New fails if the file for replaced rows could not be written. It asks no server.
@@ -61,7 +85,16 @@ func New(o Options) (m *Merge, err error) {
 	if o.Watch == nil {
 		o.Watch = func() (func(compare.Progress), func()) { return nil, func() {} }
 	}
-	m = &Merge{Options: o, report: Report{Repaired: map[string]Change{}}}
+	m = &Merge{
+		Options: o, report: Report{Repaired: map[string]Change{}, Assumed: map[string]int{}},
+		catalog: &catalog{node: o.Node, servers: o.Servers, conns: map[string]*pgconn.PgConn{}},
+		specs:   map[topology.TableName]compare.Spec{}, keys: map[topology.TableName]tableKey{}, behind: map[topology.TableName]bool{},
+		rows: map[rowID]*row{}, doubts: map[rowID]string{}, inserted: map[rowID]bool{}, left: map[rowID]bool{},
+		transactions: transactions{}, listed: map[hazard]bool{},
+	}
+	for _, s := range o.Tables {
+		m.specs[s.Name] = s
+	}
 	if !o.DryRun {
 		m.report.Replaced, err = openReplacedRows(o.Replaced)
 	}
@@ -74,6 +107,7 @@ func (m *Merge) Report() Report { return m.report }
 // Close ends the sessions.
 func (m *Merge) Close(ctx context.Context) error {
 	m.unfollow(ctx)
+	m.catalog.close()
 	if m.DryRun {
 		return nil
 	}
@@ -85,50 +119,120 @@ func (m *Merge) Close(ctx context.Context) error {
 // read after the sides stopped reading from each other.
 func (m *Merge) Survey(ctx context.Context, seen topology.Observation) (err error) {
 	m.seen, m.peers = seen, slices.DeleteFunc(seen.Names(), func(n string) bool { return n == m.Node })
+	pairs := m.pairs(m.peers)
+	m.barrier = func(ctx context.Context) error { return m.Barrier(ctx, pairs) }
+	if err := m.begin(ctx); err != nil {
+		return err
+	}
+	specs, err := m.sinceFork(ctx)
+	if err != nil {
+		return err
+	}
+	report, err := m.survey(ctx, specs)
+	if err != nil {
+		return err
+	}
+	m.report.RowsCompared = report.Rows
+	for _, t := range report.Tables {
+		for _, n := range t.Notes {
+			m.note("table %s: %s", t.Table, n)
+		}
+	}
+	err = m.check(ctx)
+	if f, ok := errors.AsType[*topology.Fault](err); ok && m.DryRun && (f.Code == IntegrityAtRisk || f.Code == rescue.RowsUndecided) {
+		m.note("it would stop as %s: %s", f.Code, f.Hint)
+		return nil
+	}
+	return err
+}
+
+// begin reads what all passes go by.
+func (m *Merge) begin(ctx context.Context) (err error) {
+	if m.unfollow(ctx); !m.DryRun {
+		if m.written, err = m.follow(ctx); err != nil {
+			m.note("all tables are read several times: %v", err)
+		}
+	}
 	if m.since, err = m.committed(ctx); err != nil {
 		return err
 	}
-	if err := m.Barrier(ctx, m.pairs(m.peers)); err != nil {
+	// What one survivor has applied of another is looked for on the node.
+	if err := m.barrier(ctx); err != nil {
 		return err
 	}
-	m.parting, err = m.Engine.Parted(ctx, seen, m.Node)
-	m.report.Lacks, m.report.Wrote = known(m.parting.Lacks), known(m.parting.Wrote)
-	return err
+	if err := m.catalog.read(ctx, m.Tables); err != nil {
+		return err
+	}
+	if err := m.subscribed(ctx); err != nil {
+		return err
+	}
+	return m.part(ctx)
 }
+
+// After a pass that took longer than quickPass, enough may have been written for another one, up to mostPasses.
+const quickPass, mostPasses = time.Second, 2
 
 // Apart makes the rows equal, and then those that were written meanwhile. It may fail like Survey.
 func (m *Merge) Apart(ctx context.Context) (err error) {
-	if m.written, err = m.follow(ctx); err != nil {
-		m.note("all tables are read three times: %v", err)
+	for range mostPasses {
+		began := time.Now()
+		if m.since, err = m.committed(ctx); err != nil {
+			return err
+		}
+		if err := m.pass(ctx, false); err != nil {
+			return err
+		}
+		if m.merged = m.since; time.Since(began) < quickPass {
+			break
+		}
 	}
-	since, err := m.committed(ctx)
-	if err != nil {
-		return err
-	}
-	own, others := m.deletedSinceParting()
-	err = m.equalise(ctx, m.Tables, compare.Options{
-		Deleted: append(own, others...), DeletedOf: m.deletedIn, Since: m.changed(), Once: m.written != nil,
-	}, nil)
-	if err != nil {
-		return err
-	}
-	m.since = since
-	if since, err = m.committed(ctx); err != nil {
-		return err
-	}
-	err = m.equalise(ctx, m.sinceThen(ctx), compare.Options{Deleted: m.deletedSince()}, nil)
-	m.since = since
-	return err
+	return nil
 }
 
 // Joined makes equal what was written since the last call of it or of Apart, while all nodes read from each other.
-// seen has the new subscriptions, and barrier waits for all of them.
+// seen has the new subscriptions, and barrier waits for all of them. It may fail like Survey.
 func (m *Merge) Joined(ctx context.Context, seen topology.Observation, barrier rescue.Barrier) error {
-	m.seen = seen
+	m.seen, m.barrier = seen, barrier
 	if err := barrier(ctx); err != nil {
 		return err
 	}
-	return m.equalise(ctx, m.sinceThen(ctx), compare.Options{Deleted: m.deletedSince()}, barrier)
+	return m.pass(ctx, true)
+}
+
+// pass surveys what was written since the last one, and writes all that is due if it fits together.
+func (m *Merge) pass(ctx context.Context, last bool) error {
+	if _, err := m.survey(ctx, m.sinceThen(ctx)); err != nil {
+		m.unfollow(ctx) // another attempt would not get these rows again
+		return err
+	}
+	if err := m.check(ctx); err != nil {
+		return err
+	}
+	m.partialDone, m.transactions = len(m.report.Partial), transactions{}
+	return m.write(ctx, last)
+}
+
+func (m *Merge) nodes() (out []compare.Node) {
+	for _, n := range m.seen.Nodes {
+		out = append(out, m.Repair.Node(n, m.Servers[n.Name].Session))
+	}
+	return out
+}
+
+func (m *Merge) sideOf(node string) rescue.Side {
+	if node == m.Node {
+		return rescue.Returned
+	}
+	return rescue.Survivors
+}
+
+// nodeOf returns a node of a side that has the table; empty for neither.
+func (m *Merge) nodeOf(side rescue.Side, table topology.TableName) string {
+	nodes := m.specs[table].Nodes
+	if i := slices.IndexFunc(nodes, func(n string) bool { return m.sideOf(n) == side }); i >= 0 {
+		return nodes[i]
+	}
+	return ""
 }
 
 // pairs are the nodes that read from one another.
@@ -168,8 +272,4 @@ func known(t time.Time) *time.Time {
 		return nil
 	}
 	return &t
-}
-
-func ident(t topology.TableName) string {
-	return postgres.Ident(t.Schema) + "." + postgres.Ident(t.Name)
 }

@@ -77,7 +77,7 @@ func (m *Merge) sinceThen(ctx context.Context) []compare.Spec {
 	}
 	limited, cancel := context.WithTimeout(ctx, m.CatchUp)
 	defer cancel()
-	specs, err := m.written.take(limited, m.Engine, m.Tables)
+	specs, err := m.written.take(limited, m.Engine, m.catalog, m.Tables)
 	if err != nil {
 		m.note("%s: all tables are read again: %v", m.Node, err)
 		m.unfollow(ctx)
@@ -106,8 +106,9 @@ func (w *written) close(ctx context.Context) {
 
 // take returns what was written on any node up to now, since the last call: rows by their keys, and whole
 // tables where these are not known. With an error, nothing is known.
-func (w *written) take(ctx context.Context, e *engine.Engine, specs []compare.Spec) ([]compare.Spec, error) {
-	rows, whole := map[string]*rowsOfTable{}, map[topology.TableName]bool{}
+func (w *written) take(ctx context.Context, e *engine.Engine, c *catalog, specs []compare.Spec) ([]compare.Spec, error) {
+	var rows rowsByTable
+	whole := maps.Clone(w.partly)
 	for _, node := range slices.Sorted(maps.Keys(w.logs)) {
 		log := w.logs[node]
 		end, err := e.Flush(ctx, node)
@@ -123,13 +124,11 @@ func (w *written) take(ctx context.Context, e *engine.Engine, specs []compare.Sp
 			if len(set.Keys) == 0 {
 				break
 			}
-			id := rescue.Key(append([]string{set.Table.Schema, set.Table.Name}, set.KeyColumns...)).ID()
-			if rows[id] == nil {
-				rows[id] = &rowsOfTable{table: set.Table, columns: set.KeyColumns, keys: map[string]rescue.Key{}}
+			keys, err := c.respell(ctx, set.Table, set.KeyColumns, set.Keys)
+			if err != nil {
+				return nil, err
 			}
-			for _, k := range set.Keys {
-				rows[id].keys[k.ID()] = k
-			}
+			rows.add(set.Table, set.KeyColumns, keys)
 		}
 		for table := range log.Whole() {
 			whole[table] = true
@@ -138,30 +137,5 @@ func (w *written) take(ctx context.Context, e *engine.Engine, specs []compare.Sp
 			whole[table] = true
 		}
 	}
-	return w.choose(specs, rows, whole), nil
-}
-
-// rowsOfTable are the written rows of a table, by a key with these columns.
-type rowsOfTable struct {
-	table   topology.TableName
-	columns []string
-	keys    map[string]rescue.Key
-}
-
-// choose restricts the comparison of the tables to the rows that were written.
-func (w *written) choose(specs []compare.Spec, rows map[string]*rowsOfTable, whole map[topology.TableName]bool) (out []compare.Spec) {
-	for _, s := range specs {
-		if w.partly[s.Name] || whole[s.Name] {
-			out = append(out, s)
-			continue
-		}
-		for _, id := range slices.Sorted(maps.Keys(rows)) {
-			if rows[id].table == s.Name {
-				some := s
-				some.KeyColumns, some.Keys = rows[id].columns, slices.Collect(maps.Values(rows[id].keys))
-				out = append(out, some)
-			}
-		}
-	}
-	return out
+	return rows.choose(specs, whole), nil
 }

@@ -26,8 +26,8 @@ type Commits struct {
 	// Next is the first id that was not looked at. Exhausted is set if no older timestamps can be read.
 	Next      uint64
 	Exhausted bool
-	// Whole has the providers whose subscription is younger than the list, or has not applied anything.
-	Whole map[string]bool
+	// Made has, by name, the transactions among these that have made replication origins and marks.
+	Made map[string]uint64
 }
 
 // commitsSQL packs the commits among the newest $1 transaction ids. It leaves out the times that recoveries invent,
@@ -38,7 +38,8 @@ const commitsSQL = `SELECT s.next, s.first >= s.next - $1::bigint,
 		WHERE x % 4294967296 >= 3 AND c.timestamp > '2010-01-01 00:00+00' AND x % 4294967296 NOT IN (
 			SELECT xmin::text::bigint FROM pg_subscription_rel UNION SELECT xmin::text::bigint FROM pg_replication_origin WHERE roname LIKE 'healer:%')),
 	(SELECT coalesce(jsonb_agg(jsonb_build_object('id', o.roident::bigint, 'name', o.roname,
-		'young', age(o.xmin) > 0 AND greatest(s.first, s.next - $1) <= s.next - age(o.xmin) AND pg_xact_commit_timestamp(o.xmin) IS NOT NULL)), '[]')
+		'made', CASE WHEN age(o.xmin) > 0 AND s.next - age(o.xmin) >= greatest(s.first, s.next - $1) AND pg_xact_commit_timestamp(o.xmin) IS NOT NULL
+			THEN s.next - (s.next - o.xmin::text::bigint) % 4294967296 END)), '[]')
 		FROM pg_replication_origin o)
 	FROM ` + stamped + ` s`
 
@@ -55,26 +56,26 @@ func (e *Engine) Commits(ctx context.Context, n topology.NodeState, newest int64
 	if err != nil {
 		return Commits{}, err
 	}
-	out := Commits{Whole: map[string]bool{}}
+	out := Commits{Made: map[string]uint64{}}
 	var packed []byte
 	var origins []struct {
-		ID    uint32
-		Name  string
-		Young bool
+		ID   uint32
+		Name string
+		Made uint64
 	}
 	if err := s.Slow(ctx, commitsSQL, []any{newest}, &out.Next, &out.Exhausted, &packed, &origins); err != nil {
 		return Commits{}, err
 	}
-	by, authors, young := map[uint32]Commit{0: {Author: n.Name}}, n.Authors(), map[string]bool{}
+	by, authors := map[uint32]Commit{0: {Author: n.Name}}, n.Authors()
 	for _, o := range origins {
 		author, repair := strings.CutPrefix(o.Name, "healer:repair:")
 		if !repair {
 			author = authors[o.Name]
 		}
-		by[o.ID], young[o.Name] = Commit{Author: author, Repair: repair}, o.Young
+		by[o.ID], out.Made[o.Name] = Commit{Author: author, Repair: repair}, o.Made
 	}
 	for _, sub := range n.Subscriptions {
-		if out.Whole[sub.Provider] = young[sub.Origin] || sub.Progress == 0; sub.Writer != 0 {
+		if sub.Writer != 0 {
 			by[sub.Writer] = Commit{Author: sub.Provider}
 		}
 	}

@@ -107,8 +107,8 @@ func (e *Engine) MarkEqual(ctx context.Context, node string, since time.Time) er
 	})
 }
 
-// equalSince returns the time of the node's mark, in microseconds; 0 if it has none.
-func (e *Engine) equalSince(ctx context.Context, n topology.NodeState) (last int64, err error) {
+// EqualSince returns the time of the node's mark, in microseconds; 0 if it has none.
+func (e *Engine) EqualSince(ctx context.Context, n topology.NodeState) (last int64, err error) {
 	marks, err := e.Marks(ctx, n.Name)
 	for _, m := range marks {
 		if of, since, ok := mark.ParseEqual(n.Database, m.Name); ok && of == n.Name {
@@ -125,9 +125,11 @@ func (e *Engine) equalSince(ctx context.Context, n topology.NodeState) (last int
 // are not replicated. So with two nodes it is unknown what the node lacks of the other.
 //
 // What was committed before the node was last taken back does not count: it got those changes as rows.
+//
+// Deprecated: times alone do not show which side has changed a row. Use Commits.
 func (e *Engine) Parted(ctx context.Context, obs topology.Observation, node string) (Parting, error) {
 	self, _ := obs.Node(node)
-	equal, err := e.equalSince(ctx, self)
+	equal, err := e.EqualSince(ctx, self)
 	if err != nil {
 		return Parting{}, err
 	}

@@ -20,6 +20,9 @@ func (v Version) Copies() int {
 func Count(s Situation) Verdict { return s.orChosen(count) }
 
 func count(s Situation) Verdict {
+	if s.Fork != nil {
+		return countForked(s)
+	}
 	byCopies := func(a, b Version) int { return a.Copies() - b.Copies() }
 	most, least := slices.MaxFunc(s.Versions, byCopies), slices.MinFunc(s.Versions, byCopies)
 	switch deletion := s.Touch.Tombstone; {

@@ -21,11 +21,17 @@ type Situation struct {
 	Sources []string
 	// Partings say up to when nodes had the same rows.
 	Partings []Parting
+	// Fork is set if the row has two histories. Lots then has, for a row without a key, each node's copies by the
+	// transactions that stored them.
+	Fork *Fork
+	Lots [][]Version
 	// Strict leaves undecided what only an assumption would decide.
 	Strict bool
 	// Source is a node whose version stands in any case, Prefer one whose version stands where there is
 	// no evidence.
 	Source, Prefer string
+	// Remove is set if an operator wants the row to go.
+	Remove bool
 }
 
 // Decide determines how a row that differs becomes equal. The result does not depend on the order of the
@@ -51,6 +57,9 @@ func (r Resolution) Settled(s Situation) bool {
 
 // orChosen applies what the operator has said to a decision.
 func (s Situation) orChosen(weigh func(Situation) Verdict) Verdict {
+	if s.Remove {
+		return s.goes(touch.Stamp{At: s.afterAll()}, Chosen)
+	}
 	if at := slices.Index(s.Names, s.Source); at >= 0 {
 		return s.chosen(at)
 	}
@@ -88,6 +97,9 @@ func (r Resolution) weigh(s Situation) Verdict {
 	d := r.onEvidence(s)
 	if d.Winner < 0 && !d.Reason.Undecided() {
 		return d
+	}
+	if s.Fork != nil && s.Fork.Merged.IsZero() {
+		return s.forked(d)
 	}
 	if gone, ok := s.deletedApart(); ok {
 		return gone

@@ -11,6 +11,8 @@ type Verdict struct {
 	// Losers are the indexes of the versions to replace, add or delete; none if it is undecided.
 	Losers []int
 	Reason Reason
+	// Tally is set where the copies of a row without a key were merged.
+	Tally *Tally
 }
 
 // Reason says why a version stands, or why that is not known.

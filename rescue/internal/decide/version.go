@@ -19,6 +19,10 @@ type Version struct {
 	Absence Absence
 	// LogSince is a time from which the node's log has every change of the table; 0 if none is known.
 	LogSince int64
+	// Inserted is the last INSERT of the key in that log or, with Moved, the UPDATE that gave it to the row; zero if
+	// the log has neither.
+	Inserted touch.Stamp
+	Moved    bool
 	// Rewritten is set if the table was rewritten after the write, which may have converted values.
 	// Partial is set if the write left TOAST values as they were.
 	// Loaded is set if the node itself stored the row before it replicated the table.

@@ -30,7 +30,7 @@ type Node struct {
 	Seen time.Time
 }
 
-// mostRows limits the rows that a History remembers, at some 40 bytes each.
+// mostRows limits the rows that a History remembers, at some 50 bytes each.
 const mostRows = 4 << 20
 
 // History has the last change of each row in a node's log. The log is read when the first question is
@@ -61,6 +61,7 @@ type tableHistory struct {
 	logged     *wal.Relation
 	identified bool
 	binding    *keyed
+	name       topology.TableName
 	// key names the key's columns, sorted.
 	key  []string
 	last map[uint64]change
@@ -70,11 +71,12 @@ type tableHistory struct {
 	gaps bool
 }
 
-// change is a write or a deletion; its author is an index into History.authors.
+// change is a write or a deletion, and born the time at which the row got its key, if that is in the log. Authors are
+// indexes into History.authors.
 type change struct {
-	at                         int64
-	author                     int32
-	deleted, inserted, partial bool
+	at, born                          int64
+	author, bornBy                    int16
+	deleted, inserted, partial, moved bool
 }
 
 // NewHistory returns the history of the log that open reads; connect opens a session on the same node.
@@ -93,6 +95,7 @@ func (h *History) Problem() error {
 }
 
 // Consult adds what the node's log shows to versions that were vouched for; keys are those of their rows.
+// Without columns, it only says how far the log of the table reaches.
 // A log that cannot be read adds nothing, and is no error: see Problem.
 func (n Node) Consult(ctx context.Context, tab *db.Table, columns []db.KeyColumn, keys []touch.Key, versions []*decide.Version) error {
 	h := n.History
@@ -111,7 +114,7 @@ func (n Node) Consult(ctx context.Context, tab *db.Table, columns []db.KeyColumn
 	defer h.mu.Unlock()
 	if n.Seen.IsZero() || !h.opened.After(n.Seen) || h.problem != nil {
 		h.opened = time.Now()
-		h.problem = h.readOn(ctx, n)
+		h.problem = h.readOn(ctx, n, nil)
 	}
 	if h.problem != nil {
 		return ctx.Err()
@@ -125,7 +128,11 @@ func (n Node) Consult(ctx context.Context, tab *db.Table, columns []db.KeyColumn
 	for i, v := range versions {
 		c, found := t.last[hash.of(keys[i])]
 		switch {
+		case columns == nil:
+			v.LogSince = since
 		case !legible:
+		case found && t.gaps && c.born == 0 && v.Present: // its INSERT may be among what was forgotten
+			h.changed(v, c, 0)
 		case found:
 			h.changed(v, c, since)
 		case t.gaps:
@@ -156,7 +163,9 @@ func (h *History) changed(v *decide.Version, c change, since int64) {
 		v.Rewritten, v.Partial = v.Stamp.At != by.At, c.partial
 		v.Dating, v.Stamp = decide.Exact, by
 	}
-	v.LogSince = since
+	if v.LogSince = since; v.Present && c.born != 0 && !v.Loaded {
+		v.Inserted, v.Moved = touch.Stamp{At: c.born, Author: h.authors[c.bornBy]}, c.moved
+	}
 }
 
 // unchanged notes that the log has no change of a row.
@@ -213,6 +222,9 @@ func newKeyHash(seed maphash.Seed, columns []db.KeyColumn) keyHash {
 }
 
 func (k keyHash) of(key touch.Key) uint64 {
+	if k.columns == nil {
+		return 0
+	}
 	var h maphash.Hash
 	h.SetSeed(k.seed)
 	key = db.Spelling(k.columns, key)

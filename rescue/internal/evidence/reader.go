@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"healer/rescue/internal/db"
+	"healer/rescue/internal/touch"
 	"healer/rescue/internal/wal"
 )
 
@@ -18,6 +19,9 @@ type reader struct {
 	catalog *wal.Catalog
 	// tx has the time and the author of the transaction that is being read.
 	tx change
+	// unsent is set if that was written under an origin of no subscription.
+	unsent bool
+	tail   *collector
 }
 
 // keyed is a relation of the log whose rows have a key.
@@ -27,7 +31,7 @@ type keyed struct {
 }
 
 // readOn reads the log up to the present.
-func (h *History) readOn(ctx context.Context, n Node) (err error) {
+func (h *History) readOn(ctx context.Context, n Node, tail *collector) (err error) {
 	// To identify columns may take a commit and a slot, and the caller's session may be applying a gap.
 	if n.Conn, err = h.connect(ctx); err != nil {
 		return err
@@ -44,7 +48,7 @@ func (h *History) readOn(ctx context.Context, n Node) (err error) {
 	if h.until == 0 || log.From != h.until {
 		h.until, h.since, h.tables, h.rows = 0, log.Since, map[uint32]*tableHistory{}, 0
 	}
-	r := &reader{History: h, node: n, catalog: wal.NewCatalog(log.Stream, n.Conn)}
+	r := &reader{History: h, node: n, tail: tail, catalog: wal.NewCatalog(log.Stream, n.Conn)}
 	for {
 		m, err := log.Stream.Next(ctx)
 		if errors.Is(err, io.EOF) {
@@ -63,12 +67,12 @@ func (h *History) readOn(ctx context.Context, n Node) (err error) {
 func (r *reader) take(ctx context.Context, m wal.Message) error {
 	switch m.Kind {
 	case wal.MsgBegin:
-		if r.tx = (change{at: m.Time, author: r.author(r.node.Name)}); m.Time == 0 {
+		if r.tx, r.unsent = (change{at: m.Time, author: r.author(r.node.Name)}), false; m.Time == 0 {
 			return r.lookUpTime(ctx, m.XID)
 		}
 	case wal.MsgOrigin:
 		if m.Origin != "" {
-			r.tx.author = r.author(db.Author(r.node.Authors, m.Origin))
+			r.tx.author, r.unsent = r.author(db.Author(r.node.Authors, m.Origin)), r.node.Authors[m.Origin] == ""
 		}
 	case wal.MsgRelation:
 		// A table is described anew after each TRUNCATE or ANALYZE, mostly as before.
@@ -82,14 +86,26 @@ func (r *reader) take(ctx context.Context, m wal.Message) error {
 		}
 		r.row(t, m)
 	case wal.MsgTruncate:
-		by := &change{at: r.tx.at, author: r.tx.author, deleted: true}
-		if r.authors[by.author] == "" {
-			by = nil // whoever empties a table on one node alone means to fill it again, not to empty all
-		}
-		for _, id := range m.RelIDs {
-			r.restart(r.table(id), by)
-		}
+		return r.truncate(ctx, m.RelIDs)
 	case wal.MsgCommit, wal.MsgType, wal.MsgMessage:
+	}
+	return nil
+}
+
+func (r *reader) truncate(ctx context.Context, tables []uint32) error {
+	by := &change{at: r.tx.at, author: r.tx.author, deleted: true}
+	if r.authors[by.author] == "" {
+		by = nil // whoever empties a table on one node alone means to fill it again, not to empty all
+	}
+	for _, id := range tables {
+		t := r.table(id)
+		if r.tail != nil {
+			if err := r.identify(ctx, t); err != nil {
+				return err
+			}
+		}
+		r.restart(t, by)
+		r.collect(t, nil, false)
 	}
 	return nil
 }
@@ -104,36 +120,44 @@ func (r *reader) lookUpTime(ctx context.Context, xid uint32) error {
 	return err
 }
 
-func (r *reader) author(name string) int32 {
+func (r *reader) author(name string) int16 {
 	i := slices.Index(r.authors, name)
 	if i < 0 {
 		i, r.authors = len(r.authors), append(r.authors, name)
 	}
-	return int32(i) //nolint:gosec // the nodes of a mesh
+	return int16(i) //nolint:gosec // the nodes of a mesh
 }
 
 // row records a change: the old key is gone, unless it is the new one too.
 func (r *reader) row(t *tableHistory, m wal.Message) {
+	var old, key touch.Key
 	b := t.binding
-	if b == nil {
-		r.restart(t, nil)
-		return
+	if b != nil {
+		old, _ = b.KeyOf(m.Old)
+		key, _ = b.KeyOf(m.New)
 	}
-	old, was := b.KeyOf(m.Old)
-	key, is := b.KeyOf(m.New)
-	if m.Kind == wal.MsgDelete && !was || m.Kind != wal.MsgDelete && !is {
+	if m.Kind == wal.MsgDelete && old == nil || m.Kind != wal.MsgDelete && key == nil {
 		r.restart(t, nil) // it may be any row
+		r.collect(t, nil, false)
 		return
 	}
 	c := r.tx
-	if c.deleted = true; was {
+	if c.deleted = old != nil && (key == nil || b.hash.of(old) != b.hash.of(key)); c.deleted {
 		r.note(t, b.hash.of(old), c)
+		r.collect(t, old, false)
 	}
-	if c.deleted = false; is {
-		c.inserted = m.Kind == wal.MsgInsert
-		c.partial = slices.ContainsFunc(m.New, func(d wal.Datum) bool { return d.Kind == wal.DatumUnchanged })
-		r.note(t, b.hash.of(key), c)
+	if key == nil {
+		return
 	}
+	id := b.hash.of(key)
+	c.deleted, c.moved, c.inserted = false, c.deleted, m.Kind == wal.MsgInsert
+	c.partial = slices.ContainsFunc(m.New, func(d wal.Datum) bool { return d.Kind == wal.DatumUnchanged })
+	if c.born, c.bornBy = c.at, c.author; !c.inserted && !c.moved {
+		before := t.last[id]
+		c.born, c.bornBy, c.moved = before.born, before.bornBy, before.moved
+	}
+	r.note(t, id, c)
+	r.collect(t, key, c.inserted)
 }
 
 // identify finds the key among the logged columns of a table.
@@ -145,8 +169,11 @@ func (r *reader) identify(ctx context.Context, t *tableHistory) error {
 		return errors.New("a change of a table that was not described")
 	}
 	now, err := r.catalog.Present(ctx, t.logged)
+	if err != nil {
+		return err
+	}
 	b := &wal.Binding{Rel: now.Rel}
-	if err == nil && !now.Dropped && now.Unclear == nil {
+	if t.name = now.Rel.Table; !now.Dropped && now.Unclear == nil {
 		b.Tab, err = db.ReadTable(ctx, r.node.Conn, now.Rel.Table)
 	}
 	if t.identified, t.binding = err == nil, nil; b.Tab == nil || !b.ChooseKey() {

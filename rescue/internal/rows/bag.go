@@ -35,29 +35,38 @@ func (r *Replica) wantedText(value func(i int) string) string {
 
 // copiesQuery counts the copies of each row, and selects the latest of them.
 func (r *Replica) copiesQuery() string {
+	return `SELECT DISTINCT ON (k.i) ` + evidence.VersionOf("string_agg(t.at, ' ') OVER w", "count(*) OVER w") + r.joinCopies() + `
+WINDOW w AS (PARTITION BY k.i)
+ORDER BY k.i, ` + db.StoredAt + ` DESC NULLS LAST`
+}
+
+// joinCopies renders a FROM clause with the wanted rows k and their copies t.
+func (r *Replica) joinCopies() string {
 	var args, names []string
 	for i := range r.Key {
 		args = append(args, "$"+strconv.Itoa(i+1)+"::text[]")
 		names = append(names, "k"+strconv.Itoa(i+1))
 	}
 	want := r.wantedText(func(i int) string { return "k." + names[i] })
-	return `SELECT DISTINCT ON (k.i) ` + evidence.VersionOf("string_agg(t.at, ' ') OVER w", "count(*) OVER w") + `
+	return `
 FROM (SELECT k.i, ` + want + ` AS r FROM unnest(` + strings.Join(args, ", ") + `) WITH ORDINALITY AS k(` +
 		strings.Join(names, ", ") + `, i) OFFSET 0) AS k
 JOIN (SELECT ` + r.rowText() + ` AS r, t.xmin, t.tableoid, t.tableoid || ':' || t.ctid || ':' || t.xmin AS at FROM ` + r.Tab.Only() + ` AS t OFFSET 0) AS t
- ON t.r OPERATOR(pg_catalog.=) k.r
-WINDOW w AS (PARTITION BY k.i)
-ORDER BY k.i, ` + db.StoredAt + ` DESC NULLS LAST`
+ ON t.r OPERATOR(pg_catalog.=) k.r`
 }
 
 // copies reads how many copies of each row the replica has. As the version of a row, xmin
 // identifies the set of its copies, and the digest is their number.
 func (r *Replica) copies(ctx context.Context, _ []string, keys []touch.Key, found func(int, decide.Version)) error {
+	return r.readCopies(ctx, r.copiesQuery(), keys, found)
+}
+
+func (r *Replica) readCopies(ctx context.Context, sql string, keys []touch.Key, found func(int, decide.Version)) error {
 	// No index helps this join; with hashing the table is read once.
 	if err := db.Configure(ctx, r.Conn, []db.Setting{db.Set("enable_hashjoin", "on")}); err != nil {
 		return r.Wrap(err)
 	}
-	if err := evidence.ReadVersions(ctx, r.Conn, r.authors, r.copiesQuery(), wholeArrays(keys), found); err != nil {
+	if err := evidence.ReadVersions(ctx, r.Conn, r.authors, sql, wholeArrays(keys), found); err != nil {
 		return r.Wrap(fmt.Errorf("table %s: %w", r.Tab.Name, err))
 	}
 	if err := db.Configure(ctx, r.Conn, []db.Setting{db.Set("enable_hashjoin", "off")}); err != nil {
@@ -70,20 +79,9 @@ func (r *Replica) copies(ctx context.Context, _ []string, keys []touch.Key, foun
 func wholeArrays(keys []touch.Key) [][]byte {
 	rows := make([][][]byte, len(keys))
 	for i, k := range keys {
-		rows[i] = wholeValues(k)
+		rows[i] = k.Values()
 	}
 	return columnArrays(rows)
-}
-
-// wholeValues returns the values of a row that serves as its own key; nil is NULL.
-func wholeValues(key touch.Key) [][]byte {
-	values := make([][]byte, len(key))
-	for i, v := range key {
-		if v != touch.NullValue {
-			values[i] = []byte(strings.TrimPrefix(v, touch.ValueMark))
-		}
-	}
-	return values
 }
 
 // repairBags gives all survivors the same number of copies of each row.
@@ -95,7 +93,7 @@ func (v *Verifier) repairBags(ctx context.Context, t *Compared, all []*Ruling) (
 	}
 	for _, m := range all {
 		for _, at := range m.Losers {
-			switch done, err := t.On[at].setCopies(ctx, m, m.Versions[at]); {
+			switch done, err := t.On[at].setCopies(ctx, m, at); {
 			case isRefusal(err):
 				m.problem = err
 			case err != nil:
@@ -109,12 +107,12 @@ func (v *Verifier) repairBags(ctx context.Context, t *Compared, all []*Ruling) (
 }
 
 // setCopies adds or removes copies of one row on a survivor, unless their number has
-// changed since the comparison.
-func (r *Replica) setCopies(ctx context.Context, m *Ruling, have decide.Version) (bool, error) {
-	target := m.copies()
+// changed since the comparison. The oldest go first.
+func (r *Replica) setCopies(ctx context.Context, m *Ruling, at int) (bool, error) {
+	have, target := m.Versions[at], m.copies()
 	place := func(i int) string { return "$" + strconv.Itoa(i+1) }
 	same := "t.r OPERATOR(pg_catalog.=) (SELECT " + r.wantedText(place) + ")"
-	source := "(SELECT " + r.rowText() + " AS r, t.tableoid, t.ctid FROM " + r.Tab.Only() + " AS t OFFSET 0) AS t WHERE " + same
+	source := "(SELECT " + r.rowText() + " AS r, t.tableoid, t.ctid, t.xmin FROM " + r.Tab.Only() + " AS t OFFSET 0) AS t WHERE " + same
 	still := "(SELECT count(*) FROM " + source + ") = " + strconv.Itoa(have.Copies())
 	n := strconv.Itoa(max(target-have.Copies(), have.Copies()-target))
 	var sql string
@@ -127,9 +125,9 @@ func (r *Replica) setCopies(ctx context.Context, m *Ruling, have decide.Version)
 			strings.Join(values, ", ") + " FROM generate_series(1, " + n + ") WHERE " + still
 	} else {
 		sql = "DELETE FROM " + r.Tab.Only() + " AS d WHERE (d.tableoid, d.ctid) IN (SELECT t.tableoid, t.ctid FROM " + source +
-			" LIMIT " + n + ") AND " + still
+			" ORDER BY " + db.StoredAt + " NULLS FIRST LIMIT " + n + ") AND " + still
 	}
-	return r.writeAt(ctx, m.author(), sql, wholeValues(m.Key))
+	return r.writeAt(ctx, m.authorOn(at), sql, m.Key.Values())
 }
 
 // wholeName names a row of a table without a key.

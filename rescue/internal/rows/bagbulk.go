@@ -29,13 +29,13 @@ type addition struct {
 func (t *Compared) addCopies(ctx context.Context, todo []*Ruling) (left []*Ruling, err error) {
 	lacking := make([]map[string][]addition, len(t.On))
 	for _, s := range todo {
-		target, by := s.copies(), s.author()
+		target := s.copies()
 		if slices.ContainsFunc(s.Versions, func(have decide.Version) bool { return have.Copies() > target }) {
 			left = append(left, s)
 			continue
 		}
 		for i, have := range s.Versions {
-			if have.Copies() < target {
+			if by := s.authorOn(i); have.Copies() < target {
 				if lacking[i] == nil {
 					lacking[i] = map[string][]addition{}
 				}

@@ -27,11 +27,13 @@ func (v *Verifier) examine(ctx context.Context, t *Compared, all []*Suspect, eno
 	keys, newest := keysOf(open), slices.MaxFunc(open, func(a, b *Suspect) int { return a.seen.Compare(b.seen) })
 	err = t.ask(ctx, open, func(ctx context.Context, r *Replica, versions []*decide.Version) error {
 		undated := slices.ContainsFunc(versions, func(v *decide.Version) bool { return !v.Dated() })
-		if len(v.deletions) == 0 && (t.Whole || !undated) {
+		if len(v.deletions) == 0 && t.fork == nil && (t.Whole || !undated) {
 			return nil
 		}
 		node := r.witness()
-		node.Seen = newest.seen
+		if node.Seen = newest.seen; t.Whole && t.fork != nil {
+			return node.Consult(ctx, r.Tab, nil, keys, versions)
+		}
 		return node.Consult(ctx, r.Tab, r.Key, keys, versions)
 	})
 	if err != nil || t.Whole {
@@ -90,8 +92,11 @@ func keysOf(all []*Suspect) []touch.Key {
 func (v *Verifier) Situation(s *Suspect) decide.Situation {
 	out := decide.Situation{
 		Versions: s.Dated, Names: s.Table.Names, Touch: s.Touch, Watched: v.contests, Lost: v.Touched.Origins,
-		Sources: slices.Clip(s.Touch.Holders), Partings: v.partings,
+		Sources: slices.Clip(s.Touch.Holders), Partings: v.partings, Fork: s.Table.fork, Lots: s.lots,
 		Strict: v.Policy.Strict, Source: v.Policy.Source, Prefer: v.Policy.Prefer,
+	}
+	if node, ok := s.chosen(); ok {
+		out.Source, out.Remove = node, node == ""
 	}
 	for _, d := range v.deletions {
 		if d.Of == "" && !d.Whoever {

@@ -49,15 +49,18 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 	var confirmed []*Suspect
 	for _, s := range suspects {
 		switch {
-		case decide.Equal(s.Versions) && (s.Touch.LostClash == nil || !s.Versions[0].Present):
+		case s.agreed():
 			s.closeEqual()
 		case s.barriers >= s.proof(): // else it is being written, or may be
 			confirmed = append(confirmed, s)
 		}
 	}
 	confirmed, err := v.examine(ctx, t, confirmed, func(s *Suspect) bool {
-		return !t.Whole && s.Touch.LostClash == nil && v.Policy.Conflicts.Settled(v.Situation(s))
+		return !t.Whole && t.fork == nil && s.Touch.LostClash == nil && v.Policy.Conflicts.Settled(v.Situation(s))
 	})
+	if err == nil && t.Whole && t.fork != nil && len(confirmed) > 0 {
+		confirmed, err = t.readLots(ctx, confirmed)
+	}
 	if err != nil {
 		return err
 	}
@@ -81,7 +84,7 @@ func (s *Suspect) closeEqual() {
 
 // settle reports whether a confirmed difference is to be repaired now. Otherwise it closes the case.
 func (v *Verifier) settle(s *Suspect, d decide.Verdict) (repair bool) {
-	if decide.Equal(s.Versions) && len(d.Losers) == 0 { // else all have a version that has lost its unique value
+	if decide.Equal(s.Versions) && len(d.Losers) == 0 { // else all have a version that has to go
 		s.closeEqual()
 		return false
 	}
@@ -89,7 +92,7 @@ func (v *Verifier) settle(s *Suspect, d decide.Verdict) (repair bool) {
 		return false
 	}
 	if !s.divergent || d.Reason.Undecided() {
-		s.found, s.ruling = s.readings(), d
+		s.found, s.ruling, s.changes = s.readings(), d, v.Situation(s).Changes(d)
 	}
 	if !s.divergent {
 		s.divergent = true

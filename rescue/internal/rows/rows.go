@@ -29,6 +29,8 @@ type RowSet struct {
 	Columns []string
 	// Deleted says when a missing row counts as deleted although no log shows it.
 	Deleted []Deletion
+	// Fork is set if the table has two histories that are to be merged.
+	Fork *decide.Fork
 	// Wrote is what the log shows of the last write of each of Keys, in a set that Writes has made.
 	Wrote []Wrote
 }
@@ -101,6 +103,8 @@ type Divergence struct {
 	At     time.Time
 	// Reason is why the winner stands. If it is Undecided, there is no winner and there are no losers.
 	Reason decide.Reason
+	// Changes is set if the RowSet has a Fork.
+	Changes decide.Changes
 	// Problem is why a repair was refused; nil if none was.
 	Problem error
 }
@@ -143,6 +147,9 @@ func CompareRows(ctx context.Context, peers []Peer, set RowSet, barrier Barrier,
 	t, err := v.Open(ctx, set.Table, set.KeyColumns)
 	if err != nil {
 		return nil, err
+	}
+	if set.Fork != nil && slices.Contains(t.Names, set.Fork.Node) {
+		t.fork = set.Fork
 	}
 	if set.Columns != nil {
 		t.Columns = slices.DeleteFunc(t.Columns, func(c string) bool { return !slices.Contains(set.Columns, c) })
@@ -207,7 +214,7 @@ func (v *Verifier) differing(ctx context.Context, t *Compared, keys []touch.Key)
 	if err := v.Read(ctx, t, all); err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(all, func(s *Suspect) bool { return decide.Equal(s.Versions) }), nil
+	return slices.DeleteFunc(all, (*Suspect).agreed), nil
 }
 
 // divergence describes a suspect after its comparison.
@@ -217,7 +224,7 @@ func (s *Suspect) divergence() Divergence {
 	}
 	d := Divergence{
 		Key: s.Key, State: RowDiffers, Problem: s.problem, Versions: s.found,
-		Author: s.ruling.By.Author, At: s.ruling.By.Time(), Reason: s.ruling.Reason,
+		Author: s.ruling.By.Author, At: s.ruling.By.Time(), Reason: s.ruling.Reason, Changes: s.changes,
 	}
 	if s.equal {
 		d.State = RowRepaired

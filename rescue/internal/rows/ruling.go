@@ -84,7 +84,7 @@ func (v *Verifier) intent(t *Compared, all []*Ruling) (what gate.Intent, fresh R
 		fresh.Keys = append(fresh.Keys, m.Key)
 		// That a laggard gets a row of the gap first and its later changes now is only catching up.
 		if slices.ContainsFunc(m.Losers, func(i int) bool {
-			return m.takesFrom(i) && (!gaps.InGap(m.Dated[i].Write()) || slices.Contains(m.Touch.Holders, t.Names[i]))
+			return m.takesFrom(i) && !m.catchesUp(i) && (!gaps.InGap(m.Dated[i].Write()) || slices.Contains(m.Touch.Holders, t.Names[i]))
 		}) {
 			what.Replaces++
 		}
@@ -102,6 +102,8 @@ func (m *Ruling) copies() int {
 	switch {
 	case m.given != nil:
 		return m.given.Copies
+	case m.Tally != nil:
+		return m.Tally.Copies
 	case m.Winner < 0:
 		return 0
 	}

@@ -33,7 +33,7 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
 		losing := slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return !m.takesFrom(at) })
 		if t.Whole {
 			for _, m := range losing {
-				s.saved = append(s.saved, m.version(at, now, db.KeyNames(r.Key), wholeValues(m.Key)))
+				s.saved = append(s.saved, m.version(at, now, db.KeyNames(r.Key), m.Key.Values()))
 			}
 			continue
 		}

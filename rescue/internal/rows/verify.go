@@ -194,6 +194,7 @@ type Compared struct {
 	On     []*Replica
 	Names  []string
 	report VerifyTable
+	fork   *decide.Fork
 }
 
 // Replica is a table on one survivor.
@@ -213,6 +214,8 @@ type Suspect struct {
 	// Versions has the latest reading for each replica. Dated has the same with all that is known of their
 	// times; it is nil until they are examined.
 	Versions, Dated []decide.Version
+	// lots has the copies on each replica by the transactions that stored them, where a fork needs that.
+	lots [][]decide.Version
 	// seen is when these versions were first read, barriers how many barriers they have outlasted since.
 	seen     time.Time
 	barriers int
@@ -221,6 +224,7 @@ type Suspect struct {
 	// found is the reading that showed the row to be divergent, ruling the decision about that.
 	found   []RowVersion
 	ruling  decide.Verdict
+	changes decide.Changes
 	repairs int
 	// problem is why a repair was refused.
 	problem error

@@ -3,6 +3,7 @@ package touch
 import (
 	"encoding/binary"
 	"slices"
+	"strings"
 )
 
 // Key is a row's key: the text of its values in the order of the key columns.
@@ -65,3 +66,14 @@ const (
 
 // WholeKey returns a row of a table without a key as a Key; NULL is nil.
 func WholeKey(values [][]byte) Key { return (&Table{Whole: true}).KeyOf(values) }
+
+// Values returns the values of a row that serves as its own key; nil is NULL.
+func (k Key) Values() [][]byte {
+	values := make([][]byte, len(k))
+	for i, v := range k {
+		if v != NullValue {
+			values[i] = []byte(strings.TrimPrefix(v, ValueMark))
+		}
+	}
+	return values
+}

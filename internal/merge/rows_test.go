@@ -18,12 +18,11 @@ func TestWrittenRowsOrWholeTables(t *testing.T) {
 	for _, n := range []string{"filtered", "quiet", "rows", "truncated"} {
 		specs = append(specs, compare.Spec{Name: name(n), Columns: []string{"id"}})
 	}
-	w := written{partly: map[topology.TableName]bool{name("filtered"): true, name("rows"): false}}
-	rows := map[string]*rowsOfTable{}
-	for _, n := range []string{"rows", "truncated", "elsewhere"} {
-		rows[n] = &rowsOfTable{table: name(n), columns: []string{"id"}, keys: map[string]rescue.Key{"a": {"1"}}}
+	var rows rowsByTable
+	for _, n := range []string{"rows", "truncated", "elsewhere", "rows"} {
+		rows.add(name(n), []string{"id"}, []rescue.Key{{"1"}})
 	}
-	got := w.choose(specs, rows, map[topology.TableName]bool{name("truncated"): true})
+	got := rows.choose(specs, map[topology.TableName]bool{name("filtered"): true, name("truncated"): true})
 	if diff := cmp.Diff([]compare.Spec{
 		{Name: name("filtered"), Columns: []string{"id"}},
 		{Name: name("rows"), Columns: []string{"id"}, KeyColumns: []string{"id"}, Keys: []rescue.Key{{"1"}}},

@@ -1,0 +1,202 @@
+package merge
+
+import (
+	"cmp"
+	"slices"
+
+	"healer/postgres/engine"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// records is what the servers remember of their recent transactions. From these it follows where the histories part.
+//
+// A transaction that the returned node lacks need not lie behind the fork: it leaves no timestamp if it found no row
+// to change. And one that it has need not lie before it: the node reads on after its promotion. So the search begins
+// at an anchor, a commit of the node that is known to precede the fork.
+type records struct {
+	node    string
+	seen    topology.Observation
+	commits map[string]engine.Commits
+	// history is the node's history mark.
+	history topology.Milestone
+	// equal and read are those of the ledger.
+	equal, read int64
+}
+
+// ledger sorts the records, and finds the times at which the histories part.
+func (r records) ledger() *ledger {
+	l := &ledger{node: r.node, equal: r.equal, read: r.read, received: map[string]times{}}
+	l.sent = r.applied(r.node, func(c engine.Commit) bool { return c.Author == r.node && !c.Repair })
+	shared := r.lastShared(l.sent)
+	anchor := shared
+	if marked := r.markedBefore(); marked.XID > anchor.XID {
+		anchor = marked
+	}
+	for _, author := range append(r.seen.Names(), "") {
+		t := times{floor: r.read}
+		// A repair since the fork is part of a merge that was interrupted, and may have copied half a transaction.
+		t.add(r.node, cmp.Or(author, r.node), r.commits[r.node].List, func(c engine.Commit) bool {
+			return (c.Author == author || author == "") && (!c.Repair || c.XID < anchor.XID)
+		})
+		l.received[author] = t
+	}
+	l.lacks = r.read
+	for _, author := range r.seen.Names() {
+		l.lacks = min(l.lacks, r.lacks(l, author, anchor))
+	}
+	l.wrote = r.wrote(l, shared)
+	return l
+}
+
+// witnesses are the survivors that have applied an author's transactions. The author itself has others too, which are
+// not replicated, and stands in only in a mesh of two.
+func (r records) witnesses(author string) (out []topology.NodeState) {
+	for _, n := range r.seen.Nodes {
+		if n.Name != r.node && (n.Name != author || len(r.seen.Nodes) == 2) {
+			out = append(out, n)
+		}
+	}
+	return out
+}
+
+// applied returns the wanted commits of an author's witnesses.
+func (r records) applied(author string, wanted func(engine.Commit) bool) times {
+	t := times{floor: r.read}
+	for _, n := range r.witnesses(author) {
+		t.add(n.Name, author, r.commits[n.Name].List, wanted)
+	}
+	return t
+}
+
+// lastShared returns the last own commit of the node that the others have, and that precedes the fork; zero if none is
+// known.
+func (r records) lastShared(sent times) (last engine.Commit) {
+	mine := r.commits[r.node].List
+	isOwn := func(c engine.Commit) bool { return c.Author == r.node && !c.Repair }
+	own := times{floor: r.read}
+	own.add(r.node, r.node, mine, isOwn)
+	tail := firstMissing(sent.after(max(own.floor, r.equal)), own)
+	if tail == never && r.mayHaveReadOn() {
+		return last
+	}
+	for _, c := range mine {
+		if isOwn(c) && c.At < tail && c.At > last.At && sent.has(c.At) {
+			last = c
+		}
+	}
+	return last
+}
+
+func firstMissing(all []int64, in times) int64 {
+	if i := slices.IndexFunc(all, func(at int64) bool { return !in.has(at) }); i >= 0 {
+		return all[i]
+	}
+	return never
+}
+
+func (r records) self() topology.NodeState {
+	n, _ := r.seen.Node(r.node)
+	return n
+}
+
+// forkLSN is where the node left the timeline that the others were reading; 0 if it never left one.
+func (r records) forkLSN() topology.LSN {
+	forks := r.self().Forks
+	for i, f := range forks {
+		if i == len(forks)-1 || slices.ContainsFunc(r.witnesses(r.node), func(n topology.NodeState) bool {
+			fence, fenced := n.FenceOf(r.node)
+			return fenced && fence.Identity.Timeline == f.Timeline
+		}) {
+			return f.SwitchLSN
+		}
+	}
+	return 0
+}
+
+// readers calls is for each survivor with its subscription to the node and the slot of that, which may be zero. It
+// reports whether that was true for one.
+func (r records) readers(is func(topology.Subscription, topology.Slot) bool) bool {
+	slots := r.self().Slots
+	return slices.ContainsFunc(r.witnesses(r.node), func(n topology.NodeState) bool {
+		sub, _ := n.From(r.node)
+		if i := slices.IndexFunc(slots, func(s topology.Slot) bool { return s.Name == sub.Slot }); i >= 0 {
+			return is(sub, slots[i])
+		}
+		return is(sub, topology.Slot{})
+	})
+}
+
+// mayHaveReadOn reports whether a survivor may have transactions that the node has committed since the fork.
+func (r records) mayHaveReadOn() bool {
+	return r.readers(func(sub topology.Subscription, slot topology.Slot) bool {
+		return slot.Name != "" && sub.Progress > r.forkLSN()
+	})
+}
+
+// markedBefore returns the commit of the node's history mark if the old primary has made it, and the others had read
+// that far; else zero. Its XID is 0 if it is older than the records.
+func (r records) markedBefore() engine.Commit {
+	m := r.history
+	if m.LSN == 0 || m.LSN >= r.forkLSN() || r.readers(func(sub topology.Subscription, slot topology.Slot) bool {
+		return max(sub.Progress, slot.Confirmed) < m.LSN
+	}) {
+		return engine.Commit{}
+	}
+	return engine.Commit{At: m.At.UnixMicro(), XID: r.commits[r.node].Made[mark.History(r.self().Database, r.node, m)]}
+}
+
+// lacks returns the time of the first transaction of an author that the node lacks because of the fork: never if it
+// has all, 0 if that is not known.
+func (r records) lacks(l *ledger, author string, anchor engine.Commit) int64 {
+	// The origin of a subscription that was made anew, as by an earlier readmission, is no longer anybody's.
+	theirs := r.applied(author, func(c engine.Commit) bool { return c.Author == author || c.Author == "" && author == r.node })
+	mine, safe := l.received[author], int64(0)
+	for _, c := range r.commits[r.node].List {
+		if c.XID <= anchor.XID && c.Author == author && !c.Repair && theirs.has(c.At) {
+			safe = max(safe, c.At)
+		}
+	}
+	first := firstMissing(theirs.after(max(safe, r.equal)), mine)
+	switch {
+	case theirs.floor <= safe, max(theirs.floor, mine.floor) <= r.equal:
+	case r.fromTheBeginning(author) && slices.ContainsFunc(l.received[""].after(theirs.floor), func(at int64) bool { return at < first }):
+	case len(theirs.at) == 0 && theirs.floor <= anchor.At && r.caughtUp(author):
+	default:
+		return 0
+	}
+	return first
+}
+
+// fromTheBeginning reports whether the records of a witness are older than its subscription to the author.
+func (r records) fromTheBeginning(author string) bool {
+	return slices.ContainsFunc(r.witnesses(author), func(n topology.NodeState) bool {
+		sub, reads := n.From(author)
+		if !reads && n.Name == author {
+			sub, _ = n.From(r.node)
+		}
+		return r.commits[n.Name].Made[sub.Origin] != 0
+	})
+}
+
+// caughtUp reports whether the node has the last transaction that others have of an author.
+func (r records) caughtUp(author string) bool {
+	own, _ := r.self().From(author)
+	if author == r.node {
+		own.Progress = r.forkLSN()
+	}
+	return !slices.ContainsFunc(r.witnesses(author), func(n topology.NodeState) bool {
+		sub, reads := n.From(author)
+		return !reads || sub.Progress > own.Progress
+	})
+}
+
+// wrote returns the time of the node's first own commit that the others may lack; 0 if that is not known.
+func (r records) wrote(l *ledger, shared engine.Commit) int64 {
+	own, since := l.received[r.node], max(shared.At, r.markedBefore().At, r.equal)
+	whole := slices.ContainsFunc(r.self().Subscriptions, func(s topology.Subscription) bool { return r.commits[r.node].Made[s.Origin] != 0 })
+	if own.floor > since && !whole {
+		return since
+	}
+	return min(firstMissing(own.after(since), l.sent), r.read)
+}

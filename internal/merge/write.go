@@ -1,0 +1,129 @@
+package merge
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"healer/compare"
+	"healer/rescue"
+	"healer/topology"
+)
+
+// write repairs the rows that the survey has found. Each is judged once more, as it may have been written since. Unless
+// this is the last time, rows that are written all the time are left for later.
+func (m *Merge) write(ctx context.Context, last bool) error {
+	specs := m.toWrite()
+	o := compare.Options{Repair: true, Replaced: &rescue.Keeper{Wants: m.clash, Keep: m.report.Replaced.keep}}
+	if !last {
+		o.Rounds = apartRounds
+	}
+	open := map[rowID]bool{}
+	o.Found = func(set rescue.RowSet, d rescue.Divergence) {
+		id := idOf(set.Table, d.Key)
+		if open[id] = d.State != rescue.RowRepaired; open[id] {
+			m.found(set, d)
+		} else {
+			m.count(set, d)
+		}
+	}
+	report, err := m.compare(ctx, specs, o)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(m.rows, func(id rowID, _ *row) bool { return !open[id] })
+	for i, t := range report.Tables {
+		if delete(m.behind, specs[i].Name); t.Method == compare.Multiset && t.Unsettled > 0 {
+			m.behind[specs[i].Name] = true
+		}
+	}
+	if err := m.undecided(); err != nil {
+		return err
+	}
+	return m.equal(report, last)
+}
+
+// toWrite names the rows that differ. Children come before their parents: if the merge is interrupted, the next one
+// still finds the parent that made an operator choose.
+func (m *Merge) toWrite() (out []compare.Spec) {
+	byTable := map[topology.TableName][]rowID{}
+	for id, r := range m.rows {
+		if !r.equal || r.stands == neither {
+			byTable[id.table] = append(byTable[id.table], id)
+		}
+	}
+	for _, s := range m.catalog.childrenFirst(m.Tables) {
+		if len(byTable[s.Name]) == 0 && !m.behind[s.Name] {
+			continue
+		}
+		key := m.keyOf(s.Name)
+		s.Fork, s.KeyColumns = m.fork(s.Name), key.columns
+		if s.Fork.Chosen = map[string]string{}; !key.whole {
+			s.Filters = nil // the survey has applied them
+		}
+		for _, id := range slices.SortedFunc(slices.Values(byTable[s.Name]), rowID.compare) {
+			r := m.rows[id]
+			if r.chosen {
+				s.Fork.Chosen[id.key] = m.nodeOf(r.stands, s.Name)
+			}
+			if r.chosen || !key.whole {
+				s.Keys = append(s.Keys, rescue.KeyWithID(id.key))
+			}
+		}
+		out = append(out, s)
+	}
+	return out
+}
+
+// equal returns an error unless the repairs have made the rows equal.
+func (m *Merge) equal(report compare.Report, last bool) error {
+	if left := report.Differing - report.Repaired; left > 0 {
+		err := fmt.Errorf("%d rows could not be made equal", left)
+		if i := slices.IndexFunc(report.Differences, func(d compare.Difference) bool { return d.State == string(rescue.RowDiffers) }); i >= 0 {
+			d := report.Differences[i]
+			err = fmt.Errorf("%w, the first is %s of %s: %s", err, cmp.Or(d.Row, strings.Join(d.Key, ", ")), d.Table, d.Problem)
+		}
+		return &topology.Fault{
+			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "make them equal by hand on all nodes, and run the command again",
+		}
+	}
+	if report.Result == compare.Equal || !last {
+		return nil
+	}
+	return &topology.Fault{
+		Class: topology.Transient, Code: "diverged", Node: m.Node, Hint: "run the command again while less is written",
+		Err: fmt.Errorf("%d rows are written faster than they can be compared", report.Unsettled),
+	}
+}
+
+// count adds a repaired row to the report.
+func (m *Merge) count(set rescue.RowSet, d rescue.Divergence) {
+	for _, v := range d.Versions {
+		if slices.Contains(d.Losers, v.Node) {
+			m.report.Repaired[v.Node] = m.report.Repaired[v.Node].with(v.Present, d.Winner != "")
+		}
+	}
+	if d.Reason.Assumed() {
+		m.report.Assumed[set.Table.String()]++
+	}
+	if r := m.rows[idOf(set.Table, d.Key)]; r != nil && r.chosen {
+		m.report.Chosen++
+	}
+	if set.Whole || !m.judged(d).contested() {
+		return
+	}
+	if m.report.Contested++; len(m.report.Conflicts) < mostListed {
+		m.report.Conflicts = append(m.report.Conflicts, compare.DifferenceOf(set.Table, d))
+	}
+}
+
+// clash reports whether two versions of a row were written on different sides, each without knowledge of the other.
+func (m *Merge) clash(a, b rescue.RowVersion) bool {
+	apart := func(v rescue.RowVersion) bool {
+		return v.At.After(m.merged) && !v.Undated && m.ledger.apart(m.sideOf(v.Node), v.Author, v.At)
+	}
+	return m.sideOf(a.Node) != m.sideOf(b.Node) && apart(a) && apart(b)
+}

@@ -1,0 +1,77 @@
+package evidence
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"healer/rescue/internal/touch"
+	"healer/topology"
+)
+
+// Tail has the rows that some transactions of a log have written or deleted.
+type Tail struct {
+	// Since returns the time from which the log has every change of a table; zero if there is none.
+	Since  func(topology.TableName) time.Time
+	Tables map[topology.TableName]*TailTable
+}
+
+// TailTable has the changes of one table.
+type TailTable struct {
+	KeyColumns []string
+	Changes    []TailChange
+	// Unnamed is set if other rows were changed too: the table has no key, was truncated, or had too many changes.
+	Unnamed bool
+}
+
+// TailChange is a write or a deletion, by the transaction with that author and commit timestamp.
+type TailChange struct {
+	Key      touch.Key
+	Author   string
+	At       time.Time
+	Inserted bool
+}
+
+// mostTail limits the changes in a Tail, at some 130 bytes each.
+const mostTail = 1 << 20
+
+// collector fills a Tail while a log is read. A nil one does nothing.
+type collector struct {
+	Tail
+	wanted  func(author string, at time.Time) bool
+	changes int
+}
+
+// Tail reads the node's log from its beginning, and returns the changes of the wanted transactions, and of all that
+// Healer or a session outside the mesh has made. authors maps the names of origins to nodes.
+func (h *History) Tail(ctx context.Context, node string, authors map[string]string, wanted func(author string, at time.Time) bool) (Tail, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c := &collector{Tail: Tail{Tables: map[topology.TableName]*TailTable{}}, wanted: wanted}
+	h.until, h.opened = 0, time.Now()
+	h.problem = h.readOn(ctx, Node{Name: node, Authors: authors}, c)
+	c.Since = h.since
+	return c.Tail, h.problem
+}
+
+// collect adds a change of the current transaction to the tail; without a key it may be one of any row.
+func (r *reader) collect(t *tableHistory, key touch.Key, inserted bool) {
+	c, author, at := r.tail, r.authors[r.tx.author], touch.Time(r.tx.at)
+	if c == nil || !r.unsent && !c.wanted(author, at) {
+		return
+	}
+	into := c.Tables[t.name]
+	if into == nil {
+		into = &TailTable{}
+		c.Tables[t.name] = into
+	}
+	if key != nil && into.KeyColumns == nil {
+		into.KeyColumns = t.binding.KeyColumns()
+	}
+	if key == nil || c.changes == mostTail || !slices.Equal(into.KeyColumns, t.binding.KeyColumns()) {
+		into.Unnamed = true
+		return
+	}
+	into.Changes = append(into.Changes, TailChange{Key: key, Author: author, At: at, Inserted: inserted})
+	c.changes++
+}
