@@ -20,6 +20,7 @@ func checkers() []checker {
 		{"order", order},
 		{"equal", whenDone(equal)},
 		{"last_update", lastUpdate},
+		{"parents", whenDone(parents)},
 		{"progress", whenDone(progress)},
 		{"leaks", whenDone(leaks)},
 		{"verdicts", verdicts},

@@ -90,6 +90,19 @@ func doctors() map[string]func(r *check.Run, words []string) {
 			}
 			r.NeedsPerson = check.NeedsPerson(all)
 		},
+		"bought": func(r *check.Run, w []string) { // purchase, the parent of each line: on all servers
+			t := transaction(r, "n2/0/12")
+			for i, key := range w {
+				table, row := "line", history.Row{Key: strconv.Itoa(i), Parent: key, Transaction: t.ID}
+				if i == 0 {
+					table, row.Key = "purchase", key
+				}
+				t.Operations = append(t.Operations, history.Operation{Kind: history.Insert, Table: table, Key: row.Key})
+				for _, s := range r.Servers {
+					s.Tables[table] = append(s.Tables[table], row)
+				}
+			}
+		},
 		"narrow": func(r *check.Run, w []string) { // transaction
 			t := transaction(r, w[0])
 			for i := range t.Operations {

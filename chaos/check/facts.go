@@ -1,7 +1,6 @@
 package check
 
 import (
-	"encoding/json"
 	"maps"
 	"slices"
 	"sort"
@@ -25,6 +24,8 @@ type facts struct {
 	// stranded are the origins for which survivors may remain behind: what their recovery
 	// needs was destroyed, and the recovery was refused.
 	stranded map[string]bool
+	// forks are by client.
+	forks map[string]fork
 }
 
 func gather(r Run) *facts {
@@ -55,6 +56,7 @@ func gather(r Run) *facts {
 			f.stranded[origin] = f.stranded[origin] || f.reported(events.RecoveryRefused, origin) && !f.readmitted(origin)
 		}
 	}
+	f.forks = f.findForks()
 	return f
 }
 
@@ -96,10 +98,11 @@ func (f *facts) at(e events.Event) (time.Duration, bool) {
 	return at, at > -leeway
 }
 
-// promised reports whether a transaction was acknowledged by a node that still has its disk at the end.
+// promised reports whether a transaction was acknowledged by a node that is there at the end, and was never
+// without a server that held it.
 func (f *facts) promised(t history.Transaction) bool {
 	_, survives := f.journals[t.Node]
-	return survives && t.Outcome == history.Committed && (!f.rewound(t.Node) || f.readmitted(t.Node))
+	return survives && t.Outcome == history.Committed && (!f.rewound(t.Node) || f.readmitted(t.Node) && !f.perished(t))
 }
 
 // counts reports whether the rows must show a transaction. The servers are asked only where its client
@@ -122,13 +125,10 @@ func (f *facts) rewound(node string) bool {
 	return slices.ContainsFunc(f.Faults, func(x history.FaultRecord) bool { return slices.Contains(x.Rewinds, node) })
 }
 
-// readmitted reports whether a node was taken back with another history than that of the others, so that
+// readmitted reports whether a node is back with another history than that of the others, so that
 // everybody must have both.
 func (f *facts) readmitted(node string) bool {
-	return slices.ContainsFunc(f.Events, func(e events.Event) bool {
-		var r events.Rejoined
-		return e.Kind() == events.NodeRejoined && e.Subject == node && json.Unmarshal(e.Data, &r) == nil && r.Run == "readmit"
-	})
+	return f.gone(node) > 0 && !f.lost(node)
 }
 
 // originOf returns the node in a transaction's id.

@@ -93,6 +93,8 @@ func text(r history.Row, there bool) string {
 type write struct {
 	transaction history.Transaction
 	number      string
+	family      string
+	inserts     bool
 	deletes     bool
 	wide        bool
 	ended       time.Duration
@@ -104,10 +106,12 @@ type model struct {
 	writes map[string]map[string][]write
 	// truncated has the transactions that truncated a table.
 	truncated map[string][]write
+	// families has the writes of each purchase and its lines.
+	families map[string][]write
 }
 
 func (f *facts) model() model {
-	m := model{writes: map[string]map[string][]write{}, truncated: map[string][]write{}}
+	m := model{writes: map[string]map[string][]write{}, truncated: map[string][]write{}, families: map[string][]write{}}
 	for _, t := range f.Transactions {
 		if !f.counts(t) {
 			continue
@@ -115,7 +119,10 @@ func (f *facts) model() model {
 		w := write{transaction: t, ended: f.ended(t)}
 		for _, o := range t.Operations {
 			w.deletes, w.wide = o.Kind == history.Delete || o.Kind == history.Truncate, o.Wide
-			w.number = o.Value
+			w.number, w.family, w.inserts = o.Value, o.Family, o.Kind == history.Insert
+			if o.Family != "" {
+				m.families[o.Family] = append(m.families[o.Family], w)
+			}
 			switch o.Kind {
 			case history.Truncate:
 				m.truncated[o.Table] = append(m.truncated[o.Table], w)
@@ -186,7 +193,7 @@ func (f *facts) flaw(m model, table, key string, row history.Row, there bool) st
 		return ""
 	}
 	winners := m.winners(table, key)
-	if !f.wins(winners, row, there) && !f.restored(winners, row, there) {
+	if !f.wins(winners, row, there) && !f.restored(winners, row, there) && !f.merged(m, table, key, row, there) {
 		return "want that of " + names(winners)
 	}
 	for _, w := range winners {
@@ -194,7 +201,8 @@ func (f *facts) flaw(m model, table, key string, row history.Row, there bool) st
 			return fmt.Sprintf("its number is %s, and %s wrote %s", row.Number, row.Transaction, w.number)
 		}
 	}
-	if wideners := m.wideners(table, key); row.Wide != "" && !wrote(wideners, row.Wide) {
+	// Of two histories one has the whole row, with the large value that it knew.
+	if wideners := m.wideners(table, key); row.Wide != "" && !wrote(wideners, row.Wide) && !f.contested(m.writes[table][key]) {
 		return fmt.Sprintf("its large value is that of %s, want that of %s", row.Wide, names(wideners))
 	}
 	return ""

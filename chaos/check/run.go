@@ -18,6 +18,9 @@ type Run struct {
 	Lost  []string `json:"lost,omitempty"`
 	// NeedsPerson has the codes of the failures with which Healer still waited for a decision at the end.
 	NeedsPerson []string `json:"needs_person,omitempty"`
+	// Decisions are those that the run has made as the operator, Saved the versions of rows that can be put back.
+	Decisions []history.Decision `json:"decisions,omitempty"`
+	Saved     []history.Saved    `json:"saved,omitempty"`
 	// Engine is what replicated them; empty for PostgreSQL's own logical replication.
 	Engine string `json:"engine,omitempty"`
 

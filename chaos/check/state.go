@@ -121,7 +121,7 @@ func (f *facts) passed(on, peer string) (found []string) {
 				s.At.Round(time.Millisecond), on, peer, slot, client, sequence, peer, peers[next].Seen[client], peers[next].At.Round(time.Millisecond)))
 		}
 		for client, sequence := range s.Seen {
-			if from := originOf(client); from != on && from != peer && !f.rewound(peer) {
+			if from := originOf(client); from != on && from != peer && !f.rewound(peer) && !f.rewound(on) && (!f.readmitted(from) || s.At < f.gone(from)) {
 				logged[client] = append(logged[client], seen{sequence, s.End})
 			}
 		}

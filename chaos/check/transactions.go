@@ -115,7 +115,7 @@ func sums(f *facts) (found []string) {
 	}
 	for _, t := range f.Transactions {
 		for _, o := range t.Operations {
-			if o.Kind == history.Read && t.Outcome == history.Committed {
+			if o.Kind == history.Read && t.Outcome == history.Committed && !f.anew(t) {
 				look(fmt.Sprintf("%s, read on %s at %s:", t.ID, t.Node, t.Ended.Round(time.Millisecond)), o.Key, o.Value)
 			}
 		}

@@ -31,7 +31,10 @@ type Fault struct {
 	Table string `yaml:"table,omitempty" json:"table,omitempty"`
 	// Hidden has a rewrite followed by other DDL.
 	Hidden bool `yaml:"hidden,omitempty" json:"hidden,omitempty"`
-	// Delay is what a slow link adds each way, or the pause of a chore between two nodes.
+	// Standby is the set-up of the standby that takes over.
+	Standby Standby `yaml:"standby,omitempty" json:"standby,omitempty"`
+	// Delay is what a slow link adds each way, the pause of a chore between two nodes, or how far a standby or
+	// a backup is behind.
 	Delay time.Duration `yaml:"delay,omitempty" json:"delay,omitempty"`
 	// Rate is the bytes a second of a narrow link.
 	Rate int `yaml:"rate,omitempty" json:"rate,omitempty"`
@@ -122,7 +125,7 @@ func (f Fault) parameters() []parameter {
 	return []parameter{
 		text("node", f.Node), text("peer", f.Peer), text("link", string(f.Link)), text("way", string(f.Way)),
 		text("process", string(f.Process)), text("mode", f.Mode), text("slot", f.Slot), text("subscription", f.Subscription),
-		text("table", f.Table),
+		text("table", f.Table), text("standby", string(f.Standby)),
 		{"hidden", "true", f.Hidden},
 		{"delay", f.Delay.String(), f.Delay != 0},
 		{"rate", fmt.Sprint(f.Rate), f.Rate != 0},
@@ -195,6 +198,8 @@ func choices(name string, nodes []string) []string {
 		return []string{string(Backend), string(Walsender), string(ApplyWorker)}
 	case "table":
 		return []string{Account, Item}
+	case "standby":
+		return []string{string(Plain), string(WithSlots), string(Synchronized)}
 	case "mode":
 		return []string{"fast", "immediate"}
 	}

@@ -70,7 +70,7 @@ func (h *Harm) add(f Struck, nodes []string) {
 			// The slots on a source cover what it has of every other node.
 			h.Destroys = nodes
 		}
-	case BackupRestore:
+	case BackupRestore, Failover:
 		h.Rewinds = append(h.Rewinds, f.Node)
 		h.Destroys = append(h.Destroys, f.Node)
 	case DiskFull:
@@ -101,7 +101,7 @@ func newMap(nodes []string) *connections {
 // strike adds the effect of one fault.
 func (m *connections) strike(f Struck) {
 	switch f.Kind {
-	case ServerKill, PostmasterKill, ServerStop, ServerFreeze, RecoveryCrash, RestartStorm, ProcessKill, BackupRestore, DiskFull:
+	case ServerKill, PostmasterKill, ServerStop, ServerFreeze, RecoveryCrash, RestartStorm, ProcessKill, BackupRestore, Failover, DiskFull:
 		m.serverDown[f.Node] = true
 	case NodeKill:
 		m.serverDown[f.Node], m.agentDown[f.Node] = true, true
@@ -164,7 +164,7 @@ func (f Fault) Strikes() []string {
 	server, agent := "server of "+f.Node, "agent of "+f.Node
 	switch f.Kind {
 	case ServerKill, PostmasterKill, ServerStop, ServerFreeze, RecoveryCrash, RestartStorm, ProcessKill, ProcessFreeze,
-		BackendsTerminate, DiskFull, SlotDrop, BackupRestore:
+		BackendsTerminate, DiskFull, SlotDrop, BackupRestore, Failover:
 		return []string{server}
 	case SubscriptionDisable:
 		return []string{server, "subscriptions of " + f.Node}

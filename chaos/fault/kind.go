@@ -39,6 +39,7 @@ const (
 	SubscriptionDisable Kind = "subscription_disable"
 	DDL                 Kind = "ddl"
 	BackupRestore       Kind = "backup_restore"
+	Failover            Kind = "failover"
 	ReadOnlyDatabase    Kind = "read_only_database"
 	TimeLimits          Kind = "time_limits"
 	DisableOnError      Kind = "disable_on_error"
@@ -101,7 +102,8 @@ func Kinds() []Entry {
 		{Kind: SlotDrop, Text: "another program drops a slot", Proof: "the slot was there, and is dropped", Takes: with("peer", "slot"), Requires: with("slot"), inject: slotDrop},
 		{Kind: SubscriptionDisable, Text: "another program disables a subscription, and enables it at the end", Proof: "the catalog says that it is disabled", Staging: true, Takes: with("peer", "subscription"), Requires: node, inject: subscriptionDisable},
 		{Kind: DDL, Text: "a column is added to a replicated table on every node that can be reached, on the others at the end", Proof: "the catalogs have the column", inject: ddl},
-		{Kind: BackupRestore, Text: "the node is lost, and comes back with the data that it had before its last transactions", Proof: "another node has applied what its data has not", Takes: node, Requires: node, inject: backupRestore},
+		{Kind: BackupRestore, Text: "the node is lost, and comes back with the data that it had before its last transactions", Proof: "another node has applied what its data has not", Takes: with("delay"), Requires: node, inject: backupRestore},
+		{Kind: Failover, Text: "the node's standby gets nothing more, the primary is killed after `delay`, and the standby is promoted at the end", Proof: "how much WAL the standby lacks", Takes: with("standby", "delay"), Requires: with("standby"), inject: failover},
 		{Kind: ReadOnlyDatabase, Text: "new sessions on the node's database may only read, unless they say otherwise", Proof: "the catalog has the setting", Staging: true, Takes: node, Requires: node, inject: setDatabase("default_transaction_read_only=on")},
 		{Kind: TimeLimits, Text: "new sessions on the node's database are ended when they idle, wait or work for seconds, unless they say otherwise", Proof: "the catalog has the settings", Staging: true, Takes: node, Requires: node, inject: setDatabase("idle_session_timeout=1s", "idle_in_transaction_session_timeout=1s", "lock_timeout=1s", "statement_timeout=2s", "transaction_timeout=2s")},
 		{Kind: DisableOnError, Text: "the node's subscriptions are disabled by the first failure of their workers", Proof: "the catalog says so", Takes: with("peer"), Requires: node, inject: disableOnError},

@@ -217,6 +217,9 @@ func backupRestore(ctx context.Context, w World, f Fault, a *Active) error {
 	if err != nil {
 		return err
 	}
+	if err := f.fallBehind(ctx); err != nil {
+		return err
+	}
 	var peer string
 	if err := await(ctx, func() (err error) { peer, err = f.applied(ctx, w, subs, began); return err }); err != nil {
 		return err

@@ -34,6 +34,8 @@ func (f Fault) On(engine string) error {
 		return Unable("spock.sub_drop drops the slot too, and the subscription could not go on where it was", "use link_cut with the link replication")
 	case TableRewrite, TableRename, ColumnRename, ColumnDrop:
 		return Unable("a mesh of Spock is migrated by replicating the DDL, not node by node", "leave it out")
+	case Failover:
+		return Unable("a local mesh of Spock has no standbys", "use backup_restore")
 	case DisableOnError:
 		return Unable("Spock has no such option of a subscription: spock.exception_behaviour is the whole server's", "leave it out")
 	default:

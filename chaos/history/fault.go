@@ -13,6 +13,8 @@ type FaultRecord struct {
 	From  time.Duration `json:"from"`
 	Until time.Duration `json:"until,omitempty"`
 	Note  string        `json:"note,omitempty"`
+	// Made is when its injection had ended.
+	Made time.Duration `json:"made,omitempty"`
 
 	// Lost are the nodes whose servers a majority of the agents could not reach because
 	// of it: a verdict of failed is right for these.

@@ -46,6 +46,8 @@ type Row struct {
 	// Wide is the transaction that wrote its large value, empty if it has none that is
 	// stored outside of the row.
 	Wide string `json:"wide,omitempty"`
+	// Parent is the key of the row under which its client has put it.
+	Parent string `json:"parent,omitempty"`
 	// At is its commit timestamp in microseconds since 1970; 0 if the server does not
 	// have it.
 	At int64 `json:"at,omitempty"`

@@ -29,6 +29,8 @@ type Transaction struct {
 	// Sequence is the number of the client's transaction, from 1 on; failed ones count
 	// too.
 	Sequence int64 `json:"sequence"`
+	// Found is the last of these numbers that the server had when the client connected.
+	Found int64 `json:"found,omitempty"`
 	// Began is before the first statement was sent, Ended after the last answer.
 	Began time.Duration `json:"began"`
 	Ended time.Duration `json:"ended"`
@@ -71,6 +73,8 @@ type Operation struct {
 	Table string        `json:"table"`
 	Key   string        `json:"key,omitempty"`
 	Value string        `json:"value,omitempty"`
+	// Family is the serial number of the row's parent, or its own if it is a parent.
+	Family string `json:"family,omitempty"`
 	// Count is the number of rows; 0 means one.
 	Count int `json:"count,omitempty"`
 	// Wide: it wrote the row's large value too, which other changes leave as it is.

@@ -65,8 +65,8 @@ func Markdown(all []Result) string {
 func persons(runs []Result) string {
 	needed, by := 0, map[string]int{}
 	for _, r := range runs {
-		needed += min(1, len(r.NeedsPerson))
-		for _, code := range r.NeedsPerson {
+		needed += min(1, len(r.Asked()))
+		for _, code := range r.Asked() {
 			by[code]++
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"healer/chaos/check"
+	"healer/chaos/history"
 )
 
 // Result is the result of one run, as a line of JSON.
@@ -31,6 +32,8 @@ type Result struct {
 	Violations []check.Violation `json:"violations"`
 	// NeedsPerson has the codes of the failures with which Healer still waited for a decision at the end.
 	NeedsPerson []string `json:"needs_person,omitempty"`
+	// Decisions are those that the run has made as the operator.
+	Decisions []history.Decision `json:"decisions,omitempty"`
 	// RTOMS is the longest time from a loss to its verified recovery, in milliseconds; 0
 	// if nothing was recovered.
 	RTOMS float64 `json:"rto_ms"`
@@ -52,6 +55,15 @@ type Result struct {
 
 // Failed reports whether the run found a bug of Healer or of the test itself.
 func (r Result) Failed() bool { return len(r.Violations) > 0 || r.Trouble != "" }
+
+// Asked returns the codes of the failures that needed a person, whether the run has answered them or not.
+func (r Result) Asked() []string {
+	codes := slices.Clone(r.NeedsPerson)
+	for _, d := range r.Decisions {
+		codes = append(codes, d.Code)
+	}
+	return codes
+}
 
 // PostgreSQL describes the versions of the nodes: "18", "16, 18, 17", or "15 with spock".
 func (r Result) PostgreSQL() string {

@@ -28,6 +28,8 @@ type Drawing struct {
 	Plot string
 	// Verify has rows changed silently, and the agents compare them all the time.
 	Verify bool
+	// Failovers draws failovers and restores, in place of the plots.
+	Failovers bool
 }
 
 // Size draws only the number of nodes and the versions for a seed.
@@ -42,10 +44,16 @@ func (d Drawing) Draw(seed uint64) *Scenario {
 	s := &Scenario{Seed: seed, Length: 2 * time.Second, Engine: d.Engine, Epoch: d.Epoch(seed)}
 	s.Nodes, s.PG = d.Size(seed)
 	g := &draw{Drawing: d, dice: rand.New(rand.NewPCG(seed, 2)), nodes: NodeNames(s.Nodes)} //nolint:gosec // dice
-	p := g.plot()
-	p.make(g)
-	if !g.complete {
-		g.surround(seed)
+	if d.Failovers {
+		s.Name = fmt.Sprintf("failover-%d", seed)
+		g.rewind(s)
+	} else {
+		p := g.plot()
+		s.Name, s.About = fmt.Sprintf("seed-%d", seed), p.about
+		p.make(g)
+		if !g.complete {
+			g.surround(seed)
+		}
 	}
 	if s.Verify = d.Verify; d.Verify {
 		g.dice = rand.New(rand.NewPCG(seed, 4)) //nolint:gosec // as in surround
@@ -54,7 +62,7 @@ func (d Drawing) Draw(seed uint64) *Scenario {
 		}
 	}
 	sort.SliceStable(g.events, func(i, j int) bool { return g.events[i].At < g.events[j].At })
-	s.Name, s.About, s.Schedule, s.Workload = fmt.Sprintf("seed-%d", seed), p.about, g.events, g.workload
+	s.Schedule, s.Workload = g.events, g.workload
 	return s
 }
 

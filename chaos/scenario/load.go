@@ -117,7 +117,7 @@ func (s *Scenario) checkLocal() []error {
 			errs = append(errs, fmt.Errorf("schedule[%d].fault %s: %w", i, e.Kind, err))
 		}
 	}
-	return append(errs, s.checkChores()...)
+	return slices.Concat(errs, s.checkChores(), s.checkFailovers())
 }
 
 // checkStaging checks what applies to a user's own cluster.

@@ -28,6 +28,10 @@ type Scenario struct {
 	// Readmit lets the agents of a local cluster take back a node that lacks transactions which
 	// others have of it.
 	Readmit bool `yaml:"readmit,omitempty"`
+	// FailoverGrace is their detection.failover_grace.
+	FailoverGrace time.Duration `yaml:"failover_grace,omitempty"`
+	// Afterwards is how long the clients go on writing when the schedule is over.
+	Afterwards time.Duration `yaml:"afterwards,omitempty"`
 	// Verify lets the agents of a local cluster compare rows all the time, and make equal what has
 	// drifted apart.
 	Verify bool `yaml:"verify,omitempty"`

@@ -47,7 +47,7 @@ func TestDraw(t *testing.T) {
 	d := Drawing{MinNodes: 3, MaxNodes: 5, Majors: []int{16, 18}}
 	kinds := map[fault.Kind]bool{}
 	for seed := range uint64(1000) {
-		d.Verify = seed%10 == 0
+		d.Verify, d.Failovers = seed%10 == 0, seed%10 == 1
 		s := d.Draw(seed)
 		src, err := s.Marshal()
 		if err != nil {
@@ -68,7 +68,7 @@ func TestDraw(t *testing.T) {
 		}
 	}
 	for _, k := range fault.Kinds() {
-		if !kinds[k.Kind] && k.Kind != fault.BackupRestore && k.Kind != fault.Command {
+		if !kinds[k.Kind] && k.Kind != fault.Command {
 			t.Errorf("%s is never drawn", k.Kind)
 		}
 	}
@@ -187,6 +187,8 @@ func TestMistakes(t *testing.T) {
 		{base + "  - {fault: vacuum_full, table: x}\n", `schedule[1].table "x": use one of account, item`},
 		{base + "  - {fault: vacuum_full}\nworkload: {none: true}\n", "it needs clients"},
 		{base + "  - {fault: ddl, until: node.failed}\n", "limit the wait with for"},
+		{base + "  - {fault: failover, node: n2, standby: slots}\npg: 16\n", "failover slots need PostgreSQL 17"},
+		{base + strings.Repeat("  - {fault: failover, node: n2, standby: plain}\n", 2), `schedule[2].node "n2": a node gets one standby`},
 		{base + "nodes: 9\n", "nodes 9: use 3 to 5"},
 		{base + "engine: slony\n", `engine "slony": use one of native, spock`},
 		{base + "engine: spock\npg: 18\n", "pg [18]: leave it out: a mesh of Spock"},

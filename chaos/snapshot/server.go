@@ -102,16 +102,17 @@ func (r Reader) tables(ctx context.Context, conn *pgx.Conn, into *history.Server
 // rows reads the table. A value of column pad begins with the transaction that wrote it. A short one
 // shows nothing: it is sent with every write of the row, also by a writer that had an old one.
 func (t table) rows(ctx context.Context, conn *pgx.Conn) ([]history.Row, error) {
-	rows, err := conn.Query(ctx, fmt.Sprintf(`select %[1]s, t::text, coalesce(%[4]s::text, 'null'), t.tx,
+	rows, err := conn.Query(ctx, fmt.Sprintf(`select concat_ws('@', %[1]s, to_jsonb(t) ->> 'born'), t::text, coalesce(%[4]s::text, 'null'), t.tx,
 			case when length(to_jsonb(t) ->> 'pad') > %[3]d then split_part(to_jsonb(t) ->> 'pad', ' ', 1) else '' end,
-			coalesce((extract(epoch from pg_xact_commit_timestamp(t.xmin)) * 1000000)::bigint, 0)
+			coalesce((extract(epoch from pg_xact_commit_timestamp(t.xmin)) * 1000000)::bigint, 0),
+			concat_ws('@', to_jsonb(t) ->> 'parent', to_jsonb(t) ->> 'parent_born')
 		from %[2]s t order by (%[1]s) collate "C"`, t.Key, t.Name, kept, t.Number))
 	if err != nil {
 		return nil, err
 	}
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (history.Row, error) {
 		var x history.Row
-		err := row.Scan(&x.Key, &x.Value, &x.Number, &x.Transaction, &x.Wide, &x.At)
+		err := row.Scan(&x.Key, &x.Value, &x.Number, &x.Transaction, &x.Wide, &x.At, &x.Parent)
 		return x, err
 	})
 }

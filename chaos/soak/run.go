@@ -90,7 +90,7 @@ func (r *run) run(ctx context.Context) (err error) {
 	r.line = newTimeline(r.world(), r.out.Run.Start, r.hub, r.log)
 	defer func() { err = errors.Join(err, r.end(context.WithoutCancel(ctx))) }()
 	r.line.run(ctx, r.s.Schedule, r.lim.Vain)
-	if !pause(ctx, time.Until(r.out.Run.Start.Add(r.s.Length))) {
+	if !pause(ctx, max(r.s.Afterwards, time.Until(r.out.Run.Start.Add(r.s.Length)))) {
 		return context.Cause(ctx)
 	}
 	if r.out.Skipped, _ = r.line.notMade(); len(r.out.Skipped) > 0 {
@@ -125,6 +125,9 @@ func (r *run) prepare(ctx context.Context) error {
 		}
 	}
 	if err := chaoslab.Await(ctx, r.telling(r.lab.Healthy)); err != nil {
+		return err
+	}
+	if err := r.lab.WaitStandbys(ctx); err != nil {
 		return err
 	}
 	if err := mesh.Exec(ctx, mesh.Names()[0], "truncate "+strings.Join(workload.Tables(mesh.Names()...), ", ")); err != nil {
@@ -235,7 +238,7 @@ func (r *run) settled(ctx context.Context) error {
 	if len(r.s.Expect.Lost) > 0 {
 		at = r.concluded
 	}
-	if err := chaoslab.Await(rest, r.orPerson(r.telling(at))); err != nil || len(r.out.Run.NeedsPerson) > 0 {
+	if err := chaoslab.Await(rest, r.orPerson(r.telling(r.operating(at)))); err != nil || len(r.out.Run.NeedsPerson) > 0 {
 		return err
 	}
 	// An agent's status may be healthy, or refused, before the event about it is
@@ -274,7 +277,7 @@ func (r *run) orPerson(rests func(context.Context) error) func(context.Context) 
 	return func(ctx context.Context) error {
 		err := rests(ctx)
 		needs := check.NeedsPerson(r.hub.all())
-		if err == nil || len(needs) == 0 {
+		if err == nil || len(needs) == 0 || len(r.out.Run.Decisions) > 0 {
 			since = time.Now()
 		} else if time.Since(since) > min(secondThoughts, r.lim.Settle/2) {
 			r.out.Run.NeedsPerson, err = needs, nil
@@ -331,8 +334,11 @@ func (r *run) concluded(context.Context) error {
 }
 
 // read reads servers and events: the events also when a server cannot be read.
-func (r *run) read(ctx context.Context) error {
-	return errors.Join(r.servers(ctx), r.events(ctx))
+func (r *run) read(ctx context.Context) (err error) {
+	if r.s.Rewinds() {
+		r.out.Run.Saved, err = r.lab.Saved()
+	}
+	return errors.Join(err, r.servers(ctx), r.events(ctx))
 }
 
 func (r *run) servers(ctx context.Context) error {

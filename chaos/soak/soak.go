@@ -50,7 +50,7 @@ type Options struct {
 // Totals are the counts of a soak.
 type Totals struct {
 	Runs, Violated, Troubled int
-	// NeedPerson is how many runs ended with a decision left to a person.
+	// NeedPerson is how many runs left a decision to a person.
 	NeedPerson int
 }
 
@@ -73,7 +73,7 @@ func Soak(ctx context.Context, o Options) (Totals, error) {
 			return t, err
 		}
 		t.Runs++
-		if len(line.NeedsPerson) > 0 {
+		if len(line.Asked()) > 0 {
 			t.NeedPerson++
 		}
 		if len(line.Violations) > 0 {
@@ -142,7 +142,7 @@ func (k *labCache) close() {
 
 // get returns a lab for a scenario, the last one if it can be used again.
 func (k *labCache) get(ctx context.Context, s *scenario.Scenario) (*chaoslab.Lab, error) {
-	if k.lab != nil && k.like.Nodes == s.Nodes && k.like.Epoch == s.Epoch && k.like.Engine == s.Engine && k.like.Readmit == s.Readmit && k.like.Verify == s.Verify && slices.Equal(k.like.PG, s.PG) {
+	if k.lab != nil && !needsOwnLab(s) && k.like.Nodes == s.Nodes && k.like.Epoch == s.Epoch && k.like.Engine == s.Engine && settings(&k.like) == settings(s) && k.like.FailoverGrace == s.FailoverGrace && slices.Equal(k.like.PG, s.PG) {
 		return k.lab, nil
 	}
 	err := k.start(ctx, s)
@@ -154,6 +154,9 @@ func (k *labCache) get(ctx context.Context, s *scenario.Scenario) (*chaoslab.Lab
 	}
 	return k.lab, err
 }
+
+// needsOwnLab reports whether a scenario needs what no run has used: standbys, sequences, the place for saved rows.
+func needsOwnLab(s *scenario.Scenario) bool { return s.Rewinds() || s.Workload.Rates.Shop() }
 
 // start replaces the last lab by a new one.
 func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
@@ -171,9 +174,12 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 	if s.Verify {
 		schema = append(schema, fault.DriftSchema()...)
 	}
+	if s.Workload.Rates.Shop() {
+		schema = append(schema, workload.ShopSchema()...)
+	}
 	k.lab, err = chaoslab.Start(ctx, chaoslab.Options{
 		Nodes: s.Nodes, Majors: s.PG, Engine: s.Engine, Settings: settings(s), Program: k.o.Program, Dir: dir, Env: k.o.Env, Log: k.o.Log,
-		Epoch: s.Epoch, Schema: schema, Conf: workload.Settings(),
+		Epoch: s.Epoch, Schema: schema, Conf: workload.Settings(), Standbys: s.Standbys(), FailoverGrace: s.FailoverGrace,
 	})
 	return err
 }
@@ -182,6 +188,9 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 // supports.
 func (k *labCache) draw(ctx context.Context, seed uint64) (*scenario.Scenario, error) {
 	d := k.o.Drawing
+	if d.Failovers {
+		return d.Draw(seed), nil // any machine can make these faults
+	}
 	like := &scenario.Scenario{Engine: d.Engine, Verify: d.Verify, Epoch: d.Epoch(seed)}
 	like.Nodes, like.PG = d.Size(seed)
 	l, err := k.get(ctx, like)
@@ -249,7 +258,7 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 		}
 		line := report.Result{
 			Seed: s.Seed, Name: s.Name, Engine: s.Engine, Nodes: s.Nodes, Faults: []string{}, Violations: []check.Violation{},
-			Epoch: s.Epoch, NeedsPerson: out.Run.NeedsPerson,
+			Epoch: s.Epoch, NeedsPerson: out.Run.NeedsPerson, Decisions: out.Run.Decisions,
 			RTOMS: out.RTO, Healings: out.Healings, Transactions: len(out.Run.Transactions), TookMS: time.Since(begin).Milliseconds(), Load: chaoslab.Load(), Skipped: out.Skipped,
 		}
 		for _, n := range l.Mesh().Nodes() {
@@ -296,6 +305,9 @@ func keep(dir string, s *scenario.Scenario, out Outcome, line report.Result, l *
 	errs = append(errs, writePage(filepath.Join(dir, "report.html"), s, out, line))
 	if l == nil {
 		return errors.Join(errs...)
+	}
+	if said := l.Operated(); said != nil {
+		errs = append(errs, os.WriteFile(filepath.Join(dir, "operator.log"), said, 0o600))
 	}
 	for _, n := range l.Names() {
 		errs = append(errs, copyFile(l.Mesh().Node(n).LogFile(), filepath.Join(dir, n+".server.log")),

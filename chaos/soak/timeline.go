@@ -119,7 +119,7 @@ func (t *timeline) inject(ctx context.Context, f fault.Fault) *struck {
 	var err error
 	s.made, err = fault.Inject(ctx, t.world, f)
 	t.mu.Lock()
-	s.fault.On = s.made.Node
+	s.fault.On, s.record.Made = s.made.Node, time.Since(t.start)
 	s.record.Note, s.record.Planted, s.record.Rewritten = s.made.Proof, s.made.Planted, s.made.Rewritten
 	t.mu.Unlock()
 	t.harm()

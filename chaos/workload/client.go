@@ -36,6 +36,8 @@ type client struct {
 	// opened is set when the node's accounts exist.
 	opened   bool
 	sequence int64
+	// found is as in history.Transaction.
+	found int64
 
 	mu  sync.Mutex
 	all []history.Transaction
@@ -79,7 +81,7 @@ func (c *client) connected(ctx context.Context) bool {
 	c.conn = conn
 	// A client that does not know its backend must not write, because it could not check
 	// later whether the session has ended.
-	if err := conn.QueryRow(ctx, backendSQL+` where pid = pg_backend_pid()`).Scan(&c.backend.pid, &c.backend.began); err != nil {
+	if err := conn.QueryRow(ctx, backendSQL+` where pid = pg_backend_pid()`).Scan(&c.backend.pid, &c.backend.began); err != nil || c.resume(ctx) != nil {
 		c.hangUp(ctx)
 		return false
 	}

@@ -79,7 +79,8 @@ func (c *client) isOpen(ctx context.Context) bool {
 
 // finish settles the last transaction if possible, and disconnects.
 func (c *client) finish(ctx context.Context) {
-	for c.doubt != nil && ctx.Err() == nil && c.connected(ctx) && !c.settled(ctx) {
+	// It connects in any case: a server that has just come back may have something to roll back.
+	for ctx.Err() == nil && c.connected(ctx) && !c.settled(ctx) {
 		pause(ctx, retryPause)
 	}
 	if d := c.doubt; d != nil && d.phases {
@@ -87,4 +88,20 @@ func (c *client) finish(ctx context.Context) {
 		c.record(d.transaction)
 	}
 	c.hangUp(ctx)
+}
+
+// resume finds out where a new connection's server stands: it may be a standby or a backup without the client's
+// last transactions. One of these may still be prepared there, and is rolled back, as a transaction manager does with
+// what it has forgotten.
+func (c *client) resume(ctx context.Context) error {
+	var prepared []string
+	err := c.conn.QueryRow(ctx, `select (select coalesce(max(sequence), 0) from `+Namespace+`.entries where node = $1 and client = $2),
+		array(select gid from pg_prepared_xacts where starts_with(gid, $3)) where not pg_is_in_recovery()`,
+		c.node.Name, c.number, gidPrefix+history.ClientID(c.node.Name, c.number)+"/").Scan(&c.found, &prepared)
+	for _, gid := range prepared {
+		if err == nil && (c.doubt == nil || c.doubt.gid() != gid) {
+			_, err = c.conn.Exec(ctx, "rollback prepared "+quote(gid))
+		}
+	}
+	return err
 }

@@ -39,7 +39,7 @@ func (c *client) begin(kind string) *transaction {
 	c.sequence++
 	return &transaction{conn: c.conn, keyed: c.keyed, Transaction: history.Transaction{
 		ID: history.TransactionID(c.node.Name, c.number, c.sequence), Node: c.node.Name, Client: c.number,
-		Sequence: c.sequence, Began: c.since(), Kind: kind, Entries: 2 + c.dice.IntN(2),
+		Sequence: c.sequence, Found: c.found, Began: c.since(), Kind: kind, Entries: 2 + c.dice.IntN(2),
 	}}
 }
 
@@ -82,6 +82,12 @@ func (c *client) plan(t *transaction, kind string) (body, []claim) {
 	case kindPurge:
 		claims := c.board.most(c.node.Name, c.dice)
 		return c.purge(claims), claims
+	case kindBuy:
+		return c.buy, nil
+	case kindAmend:
+		return c.amend, nil
+	case kindExpire:
+		return c.expire, nil
 	case kindLarge:
 		t.Entries = c.opts.LargeRows
 		if c.keyed && c.sequence%2 == 0 {

@@ -38,6 +38,11 @@ type Rates struct {
 	Read int `yaml:"read"`
 	// Rollback: changes that are rolled back, completely or in part.
 	Rollback int `yaml:"rollback"`
+	// Buy: a purchase is inserted with its lines, all with serial keys. Amend: a line is added to one. Expire:
+	// old ones are purged. These need the tables of ShopSchema, empty.
+	Buy    int `yaml:"buy,omitempty"`
+	Amend  int `yaml:"amend,omitempty"`
+	Expire int `yaml:"expire,omitempty"`
 }
 
 // Options say who writes, and how much. All fields except Nodes have defaults.
@@ -148,6 +153,9 @@ func (r Rates) table() []rate {
 		{kindTruncate, r.Truncate},
 		{kindRead, r.Read},
 		{kindRollback, r.Rollback},
+		{kindBuy, r.Buy},
+		{kindAmend, r.Amend},
+		{kindExpire, r.Expire},
 	}
 }
 
@@ -163,6 +171,9 @@ const (
 	kindTruncate = "truncate"
 	kindRead     = "read"
 	kindRollback = "rollback"
+	kindBuy      = "buy"
+	kindAmend    = "amend"
+	kindExpire   = "expire"
 	// These are made only when they are ordered.
 	kindLoad  = "load"
 	kindPurge = "purge"

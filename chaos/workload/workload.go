@@ -43,6 +43,11 @@ func Start(ctx context.Context, o Options) (*Workload, error) {
 		if err := ready(ctx, n, o); err != nil {
 			return nil, fmt.Errorf("workload: %w", err)
 		}
+		if o.Rates.Shop() {
+			if err := setup(ctx, n, ownSeries(i, len(o.Nodes))); err != nil {
+				return nil, fmt.Errorf("workload: the sequences of %s: %w", n.Name, err)
+			}
+		}
 		for j := range o.Clients {
 			w.clients = append(w.clients, newClient(n, i, j, &w.opts, w.board))
 		}

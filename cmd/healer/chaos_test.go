@@ -233,7 +233,7 @@ func (d *drill) write(node string) (stop func()) {
 // until it is healed. Those that a staging cluster can have are made by the command line
 // too, with an interrupt in the middle. A node that comes back from a backup is kept out.
 func TestFaults(t *testing.T) {
-	d := startDrill(t, chaoslab.Options{Majors: []int{pgtest.Major(t)}})
+	d := startDrill(t, chaoslab.Options{Majors: []int{pgtest.Major(t)}, Standbys: map[string]fault.Standby{"n3": fault.Plain}})
 	d.staging()
 	d.interrupted()
 	d.await("the cluster is healthy again", d.Healthy)
@@ -247,6 +247,8 @@ func TestFaults(t *testing.T) {
 		return not(d.answers("n1"))(ctx)
 	}})
 	all = append(all, d.rough("n2")...)
+	promoted := d.says("n3", `select left(pg_walfile_name(pg_current_wal_lsn()), 8)`, "00000002")
+	all = append(all, struck{fault.Fault{Kind: fault.Failover, Node: "n3", Standby: fault.Plain}, not(d.answers("n3")), promoted})
 	for _, k := range fault.Kinds() {
 		// Chores need clients, and are made in the test of these.
 		if k.Kind != fault.Command && !k.Kind.Chore() && !slices.ContainsFunc(all, func(s struck) bool { return s.Kind == k.Kind }) {

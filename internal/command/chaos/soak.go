@@ -38,6 +38,7 @@ type soakFlags struct {
 	trials         int
 	budget, settle time.Duration
 	verify, dry    bool
+	failovers      bool
 }
 
 // shared adds the flags that both commands have.
@@ -82,6 +83,7 @@ interrupted.`),
 	fl.StringVar(&f.engine, "engine", f.engine, "what replicates the nodes: `native|spock`; spock: on the servers whose directory of programs "+localpg.EnvSpockBinDir+" names")
 	fl.StringVar(&f.plot, "plot", f.plot, "draw only this `PLOT`: "+strings.Join(scenario.Plots(), "|"))
 	fl.BoolVar(&f.verify, "verify", f.verify, "agents compare rows all the time, and find those that are changed silently")
+	fl.BoolVar(&f.failovers, "failovers", f.failovers, "in each run a lagging standby is promoted or a backup restored, under clients with serial and foreign keys")
 	f.shared(cmd)
 	fl.DurationVar(&f.budget, "for", f.budget, "begin no run after this `TIME`")
 	fl.BoolVar(&f.dry, "dry-run", f.dry, "show the scenarios that would be run, and start nothing")
@@ -141,7 +143,10 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 	if f.verify && d.Engine != "" {
 		errs = append(errs, fmt.Errorf("--verify: leave it out with --engine %s: it needs PostgreSQL's own replication", f.engine))
 	}
-	d.Plot, d.Verify = f.plot, f.verify
+	if f.failovers && (f.verify || f.plot != "" || d.Engine != "") {
+		errs = append(errs, errors.New("--failovers: it has faults of its own, for PostgreSQL's own replication: leave out --plot, --verify and --engine"))
+	}
+	d.Plot, d.Verify, d.Failovers = f.plot, f.verify, f.failovers
 	return d, errors.Join(errs...)
 }
 
@@ -250,6 +255,9 @@ func explain(w io.Writer, l report.Result) error {
 	}
 	if len(l.NeedsPerson) > 0 {
 		fmt.Fprintf(w, "  needs a person: %s\n", strings.Join(l.NeedsPerson, ", "))
+	}
+	for _, d := range l.Decisions {
+		fmt.Fprintf(w, "  needed a person: %s of %s, decided for %s\n", d.Code, d.Node, d.For)
 	}
 	if l.Kept != "" {
 		fmt.Fprintf(w, "  kept in %s\n", l.Kept)

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"healer/chaos/fault"
@@ -32,6 +33,10 @@ type Options struct {
 	Engine string
 	// Epoch is as in localpg.ServerOptions.
 	Epoch int
+	// Standbys are the nodes that have one, with its set-up.
+	Standbys map[string]fault.Standby
+	// FailoverGrace is the agents' detection.failover_grace.
+	FailoverGrace time.Duration
 	// Program is the healer binary that the agents run.
 	Program string
 	// Dir is an existing directory for everything but the servers' data.
@@ -64,6 +69,8 @@ type Lab struct {
 	buses   map[string]*natsbus.Client
 	client  *http.Client
 	leases  []func()
+	// operated has what Operate has run and printed.
+	operated []byte
 
 	life context.Context
 	end  context.CancelFunc
@@ -89,7 +96,7 @@ func Start(ctx context.Context, o Options) (_ *Lab, err error) {
 			err = errors.Join(err, l.Close())
 		}
 	}()
-	for _, part := range []func(context.Context) error{l.startServers, l.startNetwork, l.startWires, l.startAgents, l.listen} {
+	for _, part := range []func(context.Context) error{l.startServers, l.startStandbys, l.startNetwork, l.startWires, l.startAgents, l.listen} {
 		if err := part(ctx); err != nil {
 			return nil, fmt.Errorf("lab: %w", err)
 		}
@@ -207,7 +214,7 @@ func (l *Lab) startAgents(context.Context) error {
 			addrs = append(addrs, a)
 		}
 		file := filepath.Join(l.opts.Dir, n+".yaml")
-		if err := os.WriteFile(file, []byte(localagent.ClusterFile(Cluster, addrs)+l.opts.Settings), 0o600); err != nil {
+		if err := os.WriteFile(file, []byte(l.file(addrs)), 0o600); err != nil {
 			return err
 		}
 		l.agents[n] = localagent.New(l.opts.Program, file, n, l.opts.Dir).With(l.opts.Env...)
@@ -239,7 +246,15 @@ func (l *Lab) File() string {
 		a.DSN = l.dsn(n)
 		addrs = append(addrs, a)
 	}
-	return localagent.ClusterFile(Cluster, addrs) + l.opts.Settings
+	return l.file(addrs)
+}
+
+func (l *Lab) file(addrs []localagent.Address) string {
+	file := localagent.ClusterFile(Cluster, addrs)
+	if grace := l.opts.FailoverGrace; grace > 0 {
+		file = strings.Replace(file, "detection: {", "detection: {failover_grace: "+grace.String()+", ", 1)
+	}
+	return file + l.opts.Settings
 }
 
 // API returns the address at which this process reaches a node's agent.
@@ -254,6 +269,11 @@ func (l *Lab) Close() error {
 		a.Kill()
 	}
 	var errs []error
+	for _, s := range l.servers {
+		if s.standby != nil {
+			errs = append(errs, s.standby.Close())
+		}
+	}
 	if l.mesh != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 		for _, n := range l.mesh.Names() {

@@ -21,7 +21,8 @@ import (
 // connections, as a real server's host does.
 type server struct {
 	*localpg.Server
-	lab *Lab
+	lab     *Lab
+	standby *localpg.Standby // nil if it has none
 
 	mu     sync.Mutex
 	reopen []func() error // ends the refusal of each proxy

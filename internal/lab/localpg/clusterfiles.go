@@ -76,9 +76,12 @@ func (s *Server) replaceData(build func(data string) error) error {
 	return os.Rename(aside, s.DataDir())
 }
 
-// newCluster makes a data directory with its own system identifier.
-func (s *Server) newCluster(data string) error {
-	if err := cloneCluster(s.host.template, data); err != nil {
+// newCluster makes an empty data directory.
+func (s *Server) newCluster(data string) error { return s.clusterLike(s.host.template, data) }
+
+// clusterLike copies a data directory, and gives the copy its own system identifier.
+func (s *Server) clusterLike(from, data string) error {
+	if err := cloneCluster(from, data); err != nil {
 		return err
 	}
 	id, err := newSystemID(time.Now())

@@ -28,6 +28,7 @@ type Options struct {
 	Encoding string   // as in ServerOptions
 	Engine   string   // Native when empty
 	Schema   []string // SQL run on every node before anything is replicated
+	Load     []string // SQL run before that, only once: the other nodes are copies of the first
 	Tables   []string // what is published, as SQL names; empty: all
 	Links    bool     // put a Proxy into every stream; see Link
 	Loopback bool     // with Links: subscriptions connect to localhost, as through a tunnel
@@ -181,6 +182,9 @@ func (m *Mesh) build(ctx context.Context, hosts []*host) error {
 		m.nodes = append(m.nodes, s)
 		m.names[name] = s
 	}
+	if err := m.load(ctx); err != nil {
+		return fmt.Errorf("load: %w", err)
+	}
 	if err := m.eachNode(ctx, func(ctx context.Context, s *Server) error { return s.Start(ctx) }); err != nil {
 		return err
 	}
@@ -197,6 +201,29 @@ func (m *Mesh) build(ctx context.Context, hosts []*host) error {
 		return m.wireExtension(ctx, e)
 	}
 	return m.wire(ctx)
+}
+
+// load fills the first node without writing WAL for its rows, and copies it.
+func (m *Mesh) load(ctx context.Context) error {
+	if len(m.opts.Load) == 0 {
+		return nil
+	}
+	first := m.nodes[0]
+	conf := maps.Clone(first.conf)
+	maps.Copy(first.conf, map[string]string{"wal_level": "minimal", "max_wal_senders": "0", "maintenance_work_mem": "1GB"})
+	if err := first.Start(ctx); err != nil {
+		return err
+	}
+	if err := errors.Join(first.execEach(ctx, m.opts.Load), first.Stop(ctx, Fast)); err != nil {
+		return err
+	}
+	first.conf = conf
+	for _, s := range m.nodes[1:] {
+		if err := s.replaceData(func(data string) error { return s.clusterLike(first.DataDir(), data) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // eachNode runs do on all nodes at the same time.

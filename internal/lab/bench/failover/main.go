@@ -9,16 +9,19 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"healer/api"
 	"healer/internal/lab/bench/bench"
 	"healer/internal/lab/localagent"
 	"healer/internal/lab/localpg"
+	"healer/postgres"
+	"healer/topology"
 )
 
 type options struct {
@@ -35,6 +38,8 @@ type result struct {
 	// Seconds has each run.
 	Seconds []float64 `json:"seconds"`
 }
+
+func (r result) median() float64 { return r.Seconds[len(r.Seconds)/2] }
 
 func main() { bench.Main(run) }
 
@@ -53,12 +58,13 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		if err != nil {
 			return fmt.Errorf("with %d rows: %w", rows, err)
 		}
+		fmt.Fprintf(out, "%d rows: %.2f s\n", rows, r.Seconds)
 		results.Cases = append(results.Cases, r)
 	}
 	var b strings.Builder
-	b.WriteString("| rows of the table | promotion to all rows equal, s |\n|---:|---:|\n")
+	b.WriteString("| rows of the table | promotion to all rows equal, s | ratio to the first |\n|---:|---:|---:|\n")
 	for _, c := range results.Cases {
-		fmt.Fprintf(&b, "| %d | %.1f |\n", c.Rows, c.Seconds[len(c.Seconds)/2])
+		fmt.Fprintf(&b, "| %d | %.1f | %.2f |\n", c.Rows, c.median(), c.median()/results.Cases[0].median())
 	}
 	fmt.Fprint(out, b.String())
 	if err := bench.WriteJSON(o.json, results); err != nil || !o.docs {
@@ -70,10 +76,10 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 func parse(args []string) (o options, err error) {
 	rows := ""
 	flags := flag.NewFlagSet("failover", flag.ContinueOnError)
-	flags.StringVar(&rows, "rows", "200000,2000000", "sizes of the table, with commas")
+	flags.StringVar(&rows, "rows", "200000,20000000", "sizes of the table, with commas")
 	flags.IntVar(&o.tail, "tail", 10_000, "how many rows the standby lacks, and how many it writes itself")
 	flags.IntVar(&o.runs, "runs", 3, "how often the standby is promoted; the median counts")
-	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version; 0: the newest there is")
+	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version, 17 or later; 0: the newest there is")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.json, "out", "bench/out/failover.json", "the file for the results")
 	flags.BoolVar(&o.docs, "docs", false, "rewrite the table in docs/performance.md")
@@ -103,9 +109,9 @@ func measure(ctx context.Context, o options, rows int) (r result, err error) {
 	r.Rows = rows
 	mesh, err := localpg.StartMesh(ctx, localpg.Options{
 		Major: o.major, Conf: map[string]string{"shared_buffers": "256MB", "max_wal_size": "8GB"},
-		Schema: []string{
-			"create table item (id bigint primary key, name text, amount int)",
-			fmt.Sprintf("insert into item select i, 'item ' || i, i %% 1000 from generate_series(1, %d) i", rows), "vacuum analyze item",
+		Load: []string{
+			fmt.Sprintf("create table item as select i::bigint as id, 'item ' || i as name, i %% 1000 as amount from (select generate_series(1, %d)) s(i)", rows),
+			"alter table item add primary key (id)", "vacuum analyze item",
 		},
 	})
 	if err != nil {
@@ -127,8 +133,8 @@ func measure(ctx context.Context, o options, rows int) (r result, err error) {
 		return r, err
 	}
 	c.addrs = addrs
-	for i := range o.runs {
-		took, err := c.promote(ctx, filepath.Join(c.dir, "standby-"+strconv.Itoa(i)))
+	for range o.runs {
+		took, err := c.promote(ctx)
 		if err != nil {
 			return r, err
 		}
@@ -138,29 +144,54 @@ func measure(ctx context.Context, o options, rows int) (r result, err error) {
 	return r, nil
 }
 
-// promote loses the first node, promotes a copy of it that lacks its last rows, and returns how long it
+// standby gives the first node a standby that has its slots, the history slot among them.
+func (c *cluster) standby(ctx context.Context) (*localpg.Standby, error) {
+	primary := c.mesh.Nodes()[0]
+	standby, err := c.mesh.StartStandby(ctx, primary.Name(), localpg.StandbyOptions{Slots: true})
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	// A standby cannot take over a slot that is older than itself, so the agent is made to begin a new one.
+	slot := topology.HistorySlotName(c.mesh.Database(), primary.Name())
+	_, err = primary.Exec(ctx, "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = $1", slot)
+	for made := false; err == nil && !made; {
+		made, err = localpg.Value[bool](ctx, primary, "select exists (select from pg_replication_slots where slot_name = $1 and failover)", slot)
+		err = errors.Join(err, postgres.Pause(ctx, 50*time.Millisecond))
+	}
+	if err == nil {
+		err = standby.WaitCaughtUp(ctx)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("wait for %s on the standby: %w", slot, err), standby.Close())
+	}
+	return standby, nil
+}
+
+// promote loses the first node, promotes a standby that lacks its last rows, and returns how long it
 // takes until the cluster is healthy.
-func (c *cluster) promote(ctx context.Context, dir string) (time.Duration, error) {
+func (c *cluster) promote(ctx context.Context) (_ time.Duration, err error) {
 	lost := c.mesh.Nodes()[0]
 	healthy := func(s api.Status) bool { return s.State == api.Healthy }
-	// The copy of a stopped server is what a standby has that gets nothing more.
-	if err := errors.Join(lost.Stop(ctx, localpg.Fast), lost.SaveData(dir), lost.Start(ctx)); err != nil {
+	standby, err := c.standby(ctx)
+	if err != nil {
 		return 0, err
 	}
-	if err := errors.Join(bench.Await(ctx, c.addrs, healthy), c.insert(ctx, lost, "tail"), c.mesh.WaitCaughtUp(ctx), c.mesh.Kill(ctx, lost.Name())); err != nil {
+	defer func() { err = errors.Join(err, standby.Close()) }()
+	unix.Sync() // else the kernel writes the copy to disk while the time is taken
+	if err := bench.Await(ctx, c.addrs, healthy); err != nil {
 		return 0, err
 	}
-	if err := bench.Await(ctx, c.addrs, func(s api.Status) bool { return s.State == api.Degraded }); err != nil {
+	standby.Link.Refuse()
+	if err := errors.Join(c.insert(ctx, lost, "tail"), c.mesh.WaitCaughtUp(ctx), lost.Kill(ctx)); err != nil {
 		return 0, err
 	}
-	if err := errors.Join(lost.LoadData(dir), lost.BeStandby(), lost.Start(ctx)); err != nil {
+	if err := errors.Join(bench.Await(ctx, c.addrs, func(s api.Status) bool { return s.State == api.Degraded }), standby.TakeOver(ctx)); err != nil {
 		return 0, err
 	}
 	begin := time.Now()
-	if _, err := lost.Exec(ctx, "select pg_promote()"); err != nil {
-		return 0, err
-	}
-	if err := errors.Join(c.insert(ctx, lost, "fork"), bench.Await(ctx, c.addrs, healthy)); err != nil {
+	if err := errors.Join(lost.Promote(ctx), c.insert(ctx, lost, "fork"), bench.Await(ctx, c.addrs, healthy), c.mesh.WaitCaughtUp(ctx)); err != nil {
 		return 0, err
 	}
 	took := time.Since(begin)

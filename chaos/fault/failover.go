@@ -1,0 +1,71 @@
+package fault
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// Standby is how the physical standby of a node is set up.
+type Standby string
+
+// The set-ups. All but Plain need PostgreSQL 17 or later.
+const (
+	// Plain has none of its primary's slots.
+	Plain Standby = "plain"
+	// WithSlots keeps the failover slots, and other nodes may get ahead of it.
+	WithSlots Standby = "slots"
+	// Synchronized keeps them too, and no other node gets what it lacks.
+	Synchronized Standby = "synchronized"
+)
+
+// Primary is a Server that may have a physical standby.
+type Primary interface {
+	// CutStandby lets the standby get nothing more, and returns its database; false if there is none.
+	CutStandby() (Database, bool)
+	// PromoteStandby puts the standby in the place of the server, which is down.
+	PromoteStandby(ctx context.Context) error
+}
+
+// failover lets the standby fall behind, and kills its primary. It is promoted when the fault is healed.
+func failover(ctx context.Context, w World, f Fault, a *Active) error {
+	s, err := w.Server(f.Node)
+	if err != nil {
+		return err
+	}
+	var standby Database
+	primary, ok := s.(Primary)
+	if ok {
+		standby, ok = primary.CutStandby()
+	}
+	if !ok {
+		return Unable(f.Node+" has no standby", "use backup_restore")
+	}
+	if err := f.fallBehind(ctx); err != nil {
+		return err
+	}
+	written, err := end(ctx, w.SQL(f.Node))
+	if err != nil {
+		return err
+	}
+	a.onHeal(primary.PromoteStandby)
+	if err := s.Kill(ctx); err != nil {
+		return err
+	}
+	lacks, err := standby.Texts(ctx, `select (`+quote(written)+`::pg_lsn - pg_last_wal_receive_lsn())::text`)
+	if err != nil {
+		return err
+	}
+	a.Proof = fmt.Sprintf("the primary is killed, and its standby lacks %s bytes of WAL", lacks[0])
+	return nil
+}
+
+// fallBehind lets the clients write for the fault's delay.
+func (f Fault) fallBehind(ctx context.Context) error {
+	select {
+	case <-time.After(f.Delay):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

@@ -1,0 +1,66 @@
+package soak
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"healer/chaos/check"
+	"healer/chaos/history"
+)
+
+// answers has the flag of `healer node readmit` that settles each failure.
+func answers() map[string]string {
+	return map[string]string{check.IntegrityAtRisk: "--keep", check.RowsUndecided: "--prefer"}
+}
+
+// operating returns a condition that, until it holds, does what an operator does when a readmission stops for a person.
+func (r *run) operating(rests func(context.Context) error) func(context.Context) error {
+	done := map[string]bool{}
+	return func(ctx context.Context) error {
+		err := rests(ctx)
+		if err == nil || !r.s.Readmit || !r.s.Rewinds() {
+			return err
+		}
+		for node, code := range check.Waiting(r.hub.all()) {
+			if answers()[code] == "" || done[node] {
+				continue
+			}
+			r.decide(node, code)
+			if err := r.readmit(ctx, node); err != nil {
+				return err
+			}
+			done[node] = true
+		}
+		return err
+	}
+}
+
+// decide records whose side stands: that of the node in every second run.
+func (r *run) decide(node, code string) {
+	d := history.Decision{Code: code, Node: node, For: node}
+	if r.s.Seed%2 == 0 {
+		d.For = slices.DeleteFunc(r.survivors(), func(n string) bool { return n == node })[0]
+	}
+	if !slices.Contains(r.out.Run.Decisions, d) {
+		r.out.Run.Decisions = append(r.out.Run.Decisions, d)
+		r.log("%s  %s: the operator readmits %s with %s %s", since(r.out.Run.Start), code, node, answers()[code], d.For)
+	}
+}
+
+// readmit runs the command with the decisions so far. If it asks for another one, the next attempt has that too.
+func (r *run) readmit(ctx context.Context, node string) error {
+	args := []string{"node", "readmit", node, "--yes"}
+	for _, d := range r.out.Run.Decisions {
+		if d.Node == node {
+			args = append(args, answers()[d.Code], d.For)
+		}
+	}
+	err := r.lab.Operate(ctx, args...)
+	for code, flag := range answers() {
+		if err != nil && strings.Contains(err.Error(), flag) {
+			r.decide(node, code)
+		}
+	}
+	return err
+}

@@ -1,0 +1,76 @@
+package chaoslab
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"healer/chaos/history"
+	"healer/internal/repairs"
+	"healer/internal/repairs/saved"
+	"healer/rescue"
+)
+
+// Operate runs a command of the agents' program on the cluster. Its error has what the command printed.
+func (l *Lab) Operate(ctx context.Context, args ...string) error {
+	file := filepath.Join(l.opts.Dir, "operator.yaml")
+	if err := os.WriteFile(file, []byte(l.File()), 0o600); err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, l.opts.Program, append(args, "--config", file)...)
+	cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+l.opts.Dir)
+	out, err := cmd.CombinedOutput()
+	l.operated = fmt.Appendf(l.operated, "%s\n%s\n", args, out)
+	if err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
+}
+
+// Operated returns the commands of Operate with what they printed.
+func (l *Lab) Operated() []byte { return l.operated }
+
+// Saved reads the versions of the clients' rows that the agents and the commands of Operate have saved.
+func (l *Lab) Saved() (all []history.Saved, err error) {
+	commands := filepath.Join(l.opts.Dir, "healer", Cluster, "repairs")
+	dirs := []string{commands}
+	for _, n := range l.Names() {
+		dirs = append(dirs, repairs.AgentDir(filepath.Join(l.opts.Dir, n)))
+	}
+	for _, dir := range dirs {
+		err := eachSaved(dir, func(s rescue.Saved) error {
+			v := s.ValuesOf([]string{"tx", "born"})
+			all = append(all, history.Saved{
+				Table: s.Table.Name, Key: history.RowKey(s.ValuesOf(s.KeyColumns), v[1]), Transaction: string(v[0]),
+				Node: s.Node, Reason: s.Reason, ByCommand: dir == commands,
+			})
+			return nil
+		})
+		if err != nil {
+			return nil, fmt.Errorf("the saved rows in %s: %w", dir, err)
+		}
+	}
+	return all, nil
+}
+
+func eachSaved(dir string, each func(rescue.Saved) error) error {
+	ids, err := saved.IDs(dir)
+	for _, id := range ids {
+		f, err := saved.Open(dir, id)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // its agent was killed before the first version
+		} else if err != nil {
+			return err
+		}
+		for table := range f.Tables {
+			if err := f.Each(table, each); err != nil {
+				return err
+			}
+		}
+	}
+	return err
+}
