@@ -17,6 +17,7 @@ import (
 	"healer/internal/command/discover"
 	"healer/internal/command/doctor"
 	"healer/internal/command/nodes"
+	"healer/internal/command/promoted"
 	"healer/internal/command/recovery"
 	"healer/internal/command/repairs"
 	"healer/internal/command/tail"
@@ -52,7 +53,8 @@ func newApp() cli.App {
 			discover.Command(checkDSN, environ), agentCommand(info), watch.Command(checkDSN, environ), tail.Command(checkDSN, environ),
 			doctor.Command(checkDSN), verify.Command(checkDSN), uninstall.Command(checkDSN), recovery.SlotsCommand(checkDSN), demo.Command(), chaos.Command(checkDSN),
 		},
-		NodeCommands: nodes.Commands(checkDSN), RecoveryCommands: recovery.Commands(checkDSN), RepairCommands: repairs.Commands(checkDSN),
+		NodeCommands:     append(nodes.Commands(checkDSN), promoted.Command(checkDSN)),
+		RecoveryCommands: recovery.Commands(checkDSN), RepairCommands: repairs.Commands(checkDSN),
 	}
 }
 

@@ -281,6 +281,8 @@ func (a *Agent) startLoops(ctx context.Context, _ Options) error {
 		a.loops.Wait()
 		return nil
 	})
+	promoted := newPromotions(a)
+	a.loops.Go(func() { promoted.run(ctx) })
 	a.loops.Go(func() { a.reconcile(ctx) })
 	a.loops.Go(func() { a.look(ctx) })
 	a.loops.Go(func() { a.watch(ctx) })

@@ -1,226 +1,29 @@
-// Package sequences sets a node's sequences beyond the values that are in use.
+// Package sequences sets a node's sequences beyond the values that are in use. Each stays in the node's own range
+// and residue class, and one that has given a value never goes back.
 package sequences
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"math/big"
+	"maps"
 	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"healer/postgres"
+	"healer/postgres/engine"
 	"healer/topology"
 )
 
-// sequenceMargin is how many steps a sequence is set beyond the column's values. The lost node may
-// have given out more values that nobody has received, and that are known outside the database.
-const sequenceMargin = 1000
-
-// sequence is a sequence on a node, with the column that owns it, if any.
-type sequence struct {
-	topology.TableName
-	Start     int64              `json:"start"`
-	Increment int64              `json:"increment"`
-	Min       int64              `json:"min"`
-	Max       int64              `json:"max"`
-	Owner     topology.TableName `json:"owner"`
-	Column    string             `json:"column"`
-}
-
-// Set is the next value of a sequence.
-type Set struct {
-	Sequence string `json:"sequence"`
-	Next     int64  `json:"next"`
-}
-
-// sequencesSQL lists the sequences of the database. Serial and identity columns own
-// theirs (pg_depend, deptype a and i).
-const sequencesSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object(
-		'schema', n.nspname, 'name', c.relname, 'start', s.seqstart, 'increment', s.seqincrement, 'min', s.seqmin, 'max', s.seqmax,
-		'owner', jsonb_build_object('schema', coalesce(tn.nspname, ''), 'name', coalesce(t.relname, '')),
-		'column', coalesce(a.attname, '')) ORDER BY n.nspname, c.relname), '[]')
-	FROM pg_sequence s JOIN pg_class c ON c.oid = s.seqrelid JOIN pg_namespace n ON n.oid = c.relnamespace
-	LEFT JOIN pg_depend d ON d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.refclassid = 'pg_class'::regclass
-		AND d.deptype IN ('a', 'i') AND d.refobjsubid > 0
-	LEFT JOIN pg_class t ON t.oid = d.refobjid LEFT JOIN pg_namespace tn ON tn.oid = t.relnamespace
-	LEFT JOIN pg_attribute a ON a.attrelid = t.oid AND a.attnum = d.refobjsubid
-	WHERE c.relpersistence <> 't'`
-
-// setSequences sets the sequences owned by columns of the copied tables beyond the values there.
-// Each stays in the series in which the node gives values for a shared column. The others are
-// noted.
-func (r *run) setSequences(ctx context.Context) error {
-	var all []sequence
-	if err := r.Servers[r.Node].JSON(ctx, &all, sequencesSQL); err != nil {
-		return err
-	}
-	owned := func(q sequence) bool {
-		return slices.Contains(r.Tables, q.Owner)
-	}
-	theirs := map[string][]sequence{}
-	for _, p := range r.Peers {
-		var has []sequence
-		if err := r.Servers[p].JSON(ctx, &has, sequencesSQL); err != nil {
-			return err
-		}
-		theirs[p] = has
-	}
-	for _, q := range all {
-		if !owned(q) {
-			r.note("sequence %s belongs to no column of a replicated table: set it as %s needs it", q.TableName, r.Node)
-			continue
-		}
-		own, err := r.ownSeries(ctx, q, theirs)
-		if err != nil {
-			return err
-		}
-		if err := r.setSequence(ctx, own); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (r *run) note(format string, args ...any) {
-	r.result.Notes = append(r.result.Notes, fmt.Sprintf(format, args...))
-}
-
-// setSequence sets one sequence, unless it is far enough already.
-func (r *run) setSequence(ctx context.Context, q sequence) error {
-	s, furthest := r.Servers[r.Node], "max"
-	if q.Increment < 0 {
-		furthest = "min"
-	}
-	var raw []byte
-	err := s.Slow(ctx, fmt.Sprintf(`SELECT jsonb_build_object('next', q.last_value::numeric + CASE WHEN q.is_called THEN %d ELSE 0 END,
-		'end', (SELECT %s(%s)::bigint FROM %s)) FROM %s q`, q.Increment, furthest, postgres.Ident(q.Column), ident(q.Owner), ident(q.TableName)), nil, &raw)
-	var at struct{ Next, End *big.Int }
-	if err == nil {
-		err = json.Unmarshal(raw, &at)
-	}
-	switch {
-	case ctx.Err() != nil:
-		return err
-	case err != nil:
-		r.note("sequence %s is not set (%v): set it beyond %s of %s", q.TableName, err, q.Column, q.Owner)
-		return nil
-	case at.End == nil:
-		return nil // the table is empty
-	}
-	next, ok := q.beyond(at.End)
-	if !ok {
-		r.note("sequence %s is used up: %s of %s is %s, and it ends at %d", q.TableName, q.Column, q.Owner, at.End, q.last())
-		return nil
-	}
-	if at.Next.Cmp(big.NewInt(next))*sign(q.Increment) < 0 {
-		if err := s.Exec(ctx, `SELECT setval($1::regclass, $2, false)`, ident(q.TableName), next); err != nil {
-			r.note("sequence %s is not set (%v): SELECT setval('%s', %d, false)", q.TableName, err, ident(q.TableName), next)
-			return ctx.Err()
-		}
-		r.result.Set = append(r.result.Set, Set{q.TableName.String(), next})
-	}
-	return nil
-}
-
-// last is the end of the sequence.
-func (q sequence) last() int64 {
-	if q.Increment < 0 {
-		return q.Min
-	}
-	return q.Max
-}
-
-// beyond is the first value of the sequence's own series that is at least the margin past end or,
-// if the series ends before that, the next one past end; false if there is none.
-func (q sequence) beyond(end *big.Int) (int64, bool) {
-	for _, margin := range []int64{sequenceMargin, 1} {
-		inc := big.NewInt(q.Increment)
-		// The number of steps from the start, rounded up.
-		steps := new(big.Int).Sub(end, big.NewInt(q.Start))
-		rest := new(big.Int)
-		steps.QuoRem(steps, inc, rest)
-		if rest.Sign()*sign(q.Increment) > 0 {
-			steps.Add(steps, big.NewInt(1))
-			margin--
-		}
-		steps.Add(steps, big.NewInt(margin))
-		if steps.Sign() < 0 {
-			steps.SetInt64(0)
-		}
-		next := steps.Mul(steps, inc)
-		next.Add(next, big.NewInt(q.Start))
-		if next.Cmp(big.NewInt(q.Min)) >= 0 && next.Cmp(big.NewInt(q.Max)) <= 0 {
-			return next.Int64(), true
-		}
-	}
-	return 0, false
-}
-
-func sign(n int64) int {
-	if n < 0 {
-		return -1
-	}
-	return 1
-}
-
-// ownSeries returns the sequence with a start in the node's own series: that of its next value. If
-// a survivor's sequence has the same series, because the schema was created anew, it is the series
-// of values in the column that no survivor gives.
-func (r *run) ownSeries(ctx context.Context, q sequence, theirs map[string][]sequence) (sequence, error) {
-	if q.step() == 1 {
-		return q, nil
-	}
-	next, ok := r.gives(ctx, r.Node, q)
-	if !ok {
-		return q, ctx.Err()
-	}
-	taken, clash := map[int64]bool{}, ""
-	for _, p := range r.Peers {
-		if !slices.ContainsFunc(theirs[p], func(o sequence) bool { return o.TableName == q.TableName && o.Increment == q.Increment }) {
-			continue
-		}
-		if at, ok := r.gives(ctx, p, q); ok {
-			taken[q.series(at)] = true
-			if q.series(at) == q.series(next) {
-				clash = p
-			}
-		}
-	}
-	if clash == "" {
-		q.Start = next
-		return q, nil
-	}
-	var given []int64
-	err := r.Servers[r.Node].Slow(ctx, fmt.Sprintf(`SELECT coalesce(jsonb_agg(DISTINCT mod(mod(%[1]s, %[2]d) + %[2]d, %[2]d)), '[]') FROM %[3]s`,
-		postgres.Ident(q.Column), q.step(), ident(q.Owner)), nil, &given)
-	if err != nil && ctx.Err() != nil {
-		return q, err
-	}
-	given = slices.DeleteFunc(given, func(s int64) bool { return taken[s] })
-	if len(given) != 1 {
-		r.note("sequence %s gives the same values on %s and %s, by steps of %d: on %s: ALTER SEQUENCE %s RESTART WITH ..., each in a series of its own",
-			q.TableName, r.Node, clash, q.Increment, r.Node, ident(q.TableName))
-		return q, nil
-	}
-	q.Start = next + given[0] - q.series(next)
-	return q, nil
-}
-
-// gives is the next value of the node's sequence; false if it cannot be read.
-func (r *run) gives(ctx context.Context, node string, q sequence) (int64, bool) {
-	var next int64
-	err := r.Servers[node].JSON(ctx, &next, fmt.Sprintf(`SELECT to_jsonb(last_value + CASE WHEN is_called THEN %d ELSE 0 END) FROM %s`, q.Increment, ident(q.TableName)))
-	if err != nil && ctx.Err() == nil {
-		r.note("whether sequence %s shares its column with others is not known: %v", q.TableName, err)
-	}
-	return next, err == nil
-}
-
-// step is the increment without its sign; series is the number of the interleaved series that has
-// the value.
-func (q sequence) step() int64 { return q.Increment * int64(sign(q.Increment)) }
-
-func (q sequence) series(value int64) int64 { return (value%q.step() + q.step()) % q.step() }
+const (
+	// atOnce is how many sequences are set side by side: half of a server's pool.
+	atOnce = 3
+	// peerWithin is how long Protect waits for a peer to answer at all.
+	peerWithin = 2 * time.Second
+)
 
 // Job names the node whose sequences are to be set.
 type Job struct {
@@ -229,26 +32,213 @@ type Job struct {
 	Servers map[string]*postgres.Server
 	// Tables are the replicated tables.
 	Tables []topology.TableName
+	// DryRun only says what would be set.
+	DryRun bool
+}
+
+// Set is the next value of a sequence.
+type Set struct {
+	Sequence string `json:"sequence"`
+	Next     int64  `json:"next"`
 }
 
 // Result is what was set, and what is left to the operator.
 type Result struct {
 	Set   []Set    `json:"sequences,omitempty"`
 	Notes []string `json:"notes,omitempty"`
+	// Failed are the sequences that could not be read or set, Unread the peers. Notes say why.
+	Failed []string `json:"failed,omitempty"`
+	Unread []string `json:"unread,omitempty"`
+}
+
+// Advance sets the node's sequences beyond the values in its own tables, once these are complete. It can be repeated.
+func Advance(ctx context.Context, job Job) (Result, error) { return (&run{Job: job}).all(ctx) }
+
+// Protect sets the sequences of a promoted or restored node beyond the values that it or any peer holds, so that it
+// does not give the numbers of its lost rows again. It goes on without peers that do not answer, and can be repeated.
+func Protect(ctx context.Context, job Job) (Result, error) {
+	return (&run{Job: job, protects: true}).all(ctx)
+}
+
+// JobOf returns the job for a node, with all other nodes and the tables that it receives.
+func JobOf(ctx context.Context, e *engine.Engine, servers map[string]*postgres.Server, node string) (Job, error) {
+	tables, err := e.Received(ctx, node)
+	return Job{Node: node, Servers: servers, Tables: tables, Peers: slices.DeleteFunc(e.Nodes(), func(p string) bool { return p == node })}, err
+}
+
+// Grants returns the statements that the server's role lacks to set the sequences of these tables.
+func Grants(ctx context.Context, s *postgres.Server, tables []topology.TableName) (out []string, _ error) {
+	all, err := readCatalog(ctx, s, tables)
+	for _, q := range all {
+		if len(q.Columns) > 0 && (!q.Readable || !q.Writable) {
+			out = append(out, q.grant())
+		}
+	}
+	slices.Sort(out)
+	return out, err
 }
 
 type run struct {
 	Job
-	result Result
+	protects bool
+	// catalogs are those of the nodes that could be read.
+	catalogs map[string]catalog
 }
 
-// Advance sets the node's sequences beyond the values in the tables. It can be repeated.
-func Advance(ctx context.Context, job Job) (Result, error) {
-	r := run{Job: job}
-	err := r.setSequences(ctx)
-	return r.result, err
+func (r *run) all(ctx context.Context) (Result, error) {
+	out, err := r.readCatalogs(ctx)
+	if err != nil {
+		return out, err
+	}
+	own := r.catalogs[r.Node]
+	each := make([]Result, len(own))
+	var g errgroup.Group
+	g.SetLimit(atOnce)
+	for i, name := range slices.SortedFunc(maps.Keys(own), topology.TableName.Compare) {
+		g.Go(func() error {
+			each[i] = r.one(ctx, own[name])
+			return ctx.Err()
+		})
+	}
+	err = g.Wait()
+	for _, e := range each {
+		out.Set, out.Notes, out.Failed = append(out.Set, e.Set...), append(out.Notes, e.Notes...), append(out.Failed, e.Failed...)
+	}
+	return out, err
 }
 
-func ident(t topology.TableName) string {
-	return postgres.Ident(t.Schema) + "." + postgres.Ident(t.Name)
+func (r *run) readCatalogs(ctx context.Context) (out Result, _ error) {
+	nodes := append([]string{r.Node}, r.Peers...)
+	got, errs := make([]catalog, len(nodes)), make([]error, len(nodes))
+	var wg sync.WaitGroup
+	for i, node := range nodes {
+		wg.Go(func() { got[i], errs[i] = r.readNode(ctx, node) })
+	}
+	wg.Wait()
+	r.catalogs = map[string]catalog{}
+	for i, node := range nodes {
+		switch {
+		case errs[i] == nil:
+			r.catalogs[node] = got[i]
+		case node == r.Node || !r.protects:
+			return out, errs[i]
+		default:
+			out.Unread = append(out.Unread, node)
+			out.Notes = append(out.Notes, fmt.Sprintf("numbers that only %s holds may be given again: %v", node, errs[i]))
+		}
+	}
+	return out, nil
+}
+
+func (r *run) readNode(ctx context.Context, node string) (catalog, error) {
+	if r.protects && node != r.Node {
+		soon, cancel := context.WithTimeout(ctx, peerWithin)
+		defer cancel()
+		if err := r.Servers[node].Exec(soon, "SELECT"); err != nil {
+			return nil, err
+		}
+	}
+	return readCatalog(ctx, r.Servers[node], r.Tables)
+}
+
+// one sets one sequence. What goes wrong with it does not stop the others.
+func (r *run) one(ctx context.Context, q *sequence) (out Result) {
+	t := task{node: r.Node, values: values{of: q}, own: q.series()}
+	switch {
+	case len(q.Columns) == 0:
+		t.note("belongs to no column of a replicated table: set it as %s needs it", r.Node)
+	case !slices.ContainsFunc(q.Columns, func(c column) bool { return c.Plain }):
+		t.note("is not set, because %s of %s does not hold its numbers as they are: set it as %s needs it", q.Columns[0].Name, q.Columns[0].Table, r.Node)
+	default:
+		next, err := r.target(ctx, &t)
+		if err == nil && next != q.Next {
+			if err = r.move(ctx, q, next); err == nil {
+				out.Set = []Set{{q.String(), next}}
+			}
+		}
+		if err != nil {
+			t.note("is not set: %v", err)
+			out.Failed = []string{q.String()}
+		}
+	}
+	out.Notes = t.notes
+	return out
+}
+
+// gather gives a task its peers and the columns to read.
+func (r *run) gather(t *task) error {
+	for _, node := range slices.Sorted(maps.Keys(r.catalogs)) {
+		q := r.catalogs[node][t.values.of.TableName]
+		if q == nil || len(q.Columns) == 0 {
+			continue
+		}
+		if !q.Readable || node == r.Node && !q.Writable {
+			return fmt.Errorf("role %s lacks a privilege: on %s: %s", q.Role, node, q.grant())
+		}
+		if node != r.Node && (q.Increment < 0) == (t.values.of.Increment < 0) {
+			t.peers = append(t.peers, peer{node, q.series()})
+		}
+	}
+	slices.SortStableFunc(t.peers, func(a, b peer) int { return cmp.Compare(a.next, b.next) })
+	for node := range r.catalogs {
+		for _, c := range t.values.of.Columns {
+			if c.Plain && (r.protects || node == r.Node) {
+				t.values.holders = append(t.values.holders, holder{r.Servers[node], c})
+			}
+		}
+	}
+	return nil
+}
+
+// target returns the value that the sequence has to give next.
+func (r *run) target(ctx context.Context, t *task) (int64, error) {
+	q := t.values.of
+	if err := r.gather(t); err != nil {
+		return 0, err
+	}
+	if !r.protects && !q.Called && q.Next == q.Start {
+		if ok, err := t.adopt(ctx); !ok || err != nil {
+			return q.Next, err
+		}
+	}
+	err := t.endAtRivals(ctx)
+	if err == nil && len(t.peers) < len(r.Peers) {
+		err = t.endAtFirstGap(ctx)
+	}
+	if err != nil {
+		return 0, err
+	}
+	end, found, err := t.values.end(ctx, span{t.own.first, t.own.last})
+	if !found {
+		return q.Next, err
+	}
+	next, ok := t.own.beyond(end)
+	if !ok {
+		return 0, fmt.Errorf("its range is used up: %d is in use, and it ends at %d on %s", q.turn(end), q.turn(t.own.last), r.Node)
+	}
+	return q.turn(next), nil
+}
+
+// moveSQL moves the sequence $1, with the increment $3, on to $2. Nothing locks out nextval, so setval would take
+// back what applications draw beyond $2 in the same moment. Where that is near, the values between are drawn instead.
+const moveSQL = `SELECT CASE WHEN steps > 100000 THEN setval($1::text::regclass, $2::bigint - $3::bigint)
+		ELSE (SELECT count(nextval($1::text::regclass)) FROM generate_series(1, steps)) END
+	FROM (SELECT div($2::bigint - %s, $3::bigint) AS steps FROM %s) q`
+
+func (r *run) move(ctx context.Context, q *sequence, next int64) error {
+	s, was := r.Servers[r.Node], q.series()
+	switch to := q.turn(next); {
+	case r.DryRun:
+		return nil
+	case to < was.next || was.class(to) != was.class(was.next): // adopted
+		return s.Exec(ctx, "SELECT setval($1::text::regclass, $2, false)", ident(q.TableName), next)
+	}
+	// Values that this session has cached would be drawn without moving the sequence.
+	return s.Tx(ctx, nil, func(tx postgres.Tx) error {
+		if _, err := tx.Exec(ctx, "DISCARD SEQUENCES"); err != nil {
+			return err
+		}
+		_, err := tx.Exec(ctx, fmt.Sprintf(moveSQL, q.nextSQL(), ident(q.TableName)), ident(q.TableName), next, q.Increment)
+		return err
+	})
 }

@@ -45,6 +45,26 @@ func (e *Engine) Replicas(ctx context.Context, node, provider string) ([]Replica
 	return out, nil
 }
 
+// Received returns the tables that the node receives through any subscription. It asks no other node.
+func (e *Engine) Received(ctx context.Context, node string) (out []topology.TableName, _ error) {
+	s, err := e.server(node)
+	if err != nil {
+		return nil, err
+	}
+	subs, err := e.subscriptions(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	for _, sub := range subs {
+		tables, err := e.tablesOf(ctx, s, sub.ID, false)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, without(tables, out)...)
+	}
+	return out, nil
+}
+
 // Unready returns the tables whose initial copy from the provider is not finished.
 func (e *Engine) Unready(ctx context.Context, node, provider string) ([]topology.TableName, error) {
 	s, sub, err := e.reading(ctx, node, provider)

@@ -1,0 +1,164 @@
+// Package promoted is `healer node promoted`, which a failover manager calls.
+package promoted
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"healer/config"
+	"healer/internal/command/cli"
+	"healer/internal/command/reach"
+	"healer/internal/sequences"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// pollEvery is short, because applications may write as soon as the server lets them.
+const pollEvery = 20 * time.Millisecond
+
+type options struct {
+	output string
+	wait   time.Duration
+	dryRun bool
+}
+
+// report is the JSON result.
+type report struct {
+	Node   string `json:"node"`
+	DryRun bool   `json:"dry_run,omitempty"`
+	sequences.Result
+}
+
+// Command returns `healer node promoted`.
+func Command(check config.DSNCheck) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "promoted NAME [ACTION ROLE SCOPE] --config FILE", Short: "Advance the sequences of a promoted or restored node",
+		Long: strings.TrimSpace(`
+Wait until the node accepts writes, and advance its sequences beyond the values that any node
+holds, so that it does not give out the numbers of its lost rows again. Each sequence stays in
+the node's own range. The command needs no agent, and can be repeated.
+
+Patroni adds ACTION, ROLE and SCOPE to a callback. With a ROLE other than primary or master
+nothing is done.
+
+Exits 1 if a sequence could not be set or a node could not be read.`),
+		Example: "  healer node promoted n1 --config healer.yaml --dry-run\n  healer node promoted n1 --config healer.yaml on_role_change primary n1",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 && len(args) != 4 {
+				return cli.Usage(cmd, fmt.Errorf("`%s` needs the NAME of one node, alone or before Patroni's ACTION, ROLE and SCOPE", cmd.CommandPath()))
+			}
+			return nil
+		},
+	}
+	var o options
+	file, f := cli.ConfigFlag(cmd), cmd.Flags()
+	f.StringVarP(&o.output, "output", "o", "table", "how to write the result: `table|json`")
+	f.DurationVar(&o.wait, "wait", 5*time.Minute, "how long to wait until the node accepts writes")
+	f.BoolVar(&o.dryRun, "dry-run", false, "show what would be set, and set nothing")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := cli.LoadConfig(cmd, *file, check)
+		if err != nil {
+			return err
+		}
+		if err := o.check(c, args[0]); err != nil {
+			return cli.Usage(cmd, err)
+		}
+		if len(args) == 4 && (args[1] == "on_stop" || args[2] != "primary" && args[2] != "master") {
+			return nil
+		}
+		return o.run(cmd.Context(), cmd.OutOrStdout(), c, args[0])
+	}
+	return cmd
+}
+
+func (o options) check(c *config.Config, node string) error {
+	switch {
+	case o.output != "table" && o.output != "json":
+		return fmt.Errorf("--output %q: use table or json", o.output)
+	case o.wait <= 0:
+		return fmt.Errorf("--wait %s: use a time above zero, such as 30s", o.wait)
+	case !slices.Contains(c.Names(), node):
+		return fmt.Errorf("node %q is not in the file: use one of %s", node, strings.Join(c.Names(), ", "))
+	}
+	return nil
+}
+
+func (o options) run(ctx context.Context, w io.Writer, c *config.Config, node string) error {
+	r, err := reach.Open(c, reach.Known{})
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	if err := o.writable(ctx, r.Servers[node]); err != nil {
+		return err
+	}
+	job, err := sequences.JobOf(ctx, r.Engine, r.Servers, node)
+	if err != nil {
+		return err
+	}
+	job.DryRun = o.dryRun
+	got, err := sequences.Protect(ctx, job)
+	if err == nil {
+		err = report{node, o.dryRun, got}.write(w, o.output)
+	}
+	if err == nil && len(got.Failed)+len(got.Unread) > 0 {
+		return &cli.Exit{Code: 1}
+	}
+	return err
+}
+
+// writable waits for the end of the promotion: Patroni calls back as soon as it has asked for one. It connects anew
+// each time, because a proxy may still lead to a standby.
+func (o options) writable(ctx context.Context, s *postgres.Server) error {
+	ctx, cancel := context.WithTimeout(ctx, o.wait)
+	defer cancel()
+	for why := ""; ; {
+		var standby bool
+		switch err := s.Slow(ctx, "SELECT pg_is_in_recovery()", nil, &standby); {
+		case standby:
+			why = "it is a standby"
+		case err == nil:
+			return nil
+		case why == "" || ctx.Err() == nil:
+			why = err.Error()
+		}
+		if postgres.Pause(ctx, pollEvery) != nil {
+			return &topology.Fault{
+				Code: "not_promoted", Node: s.Name(), Hint: "promote it, check that its dsn leads to the new primary, or raise --wait",
+				Err: fmt.Errorf("it accepts no writes after %s: %s", o.wait, why),
+			}
+		}
+	}
+}
+
+func (r report) write(w io.Writer, output string) error {
+	if output == "json" {
+		enc := json.NewEncoder(w)
+		enc.SetIndent("", "  ")
+		enc.SetEscapeHTML(false)
+		return enc.Encode(r)
+	}
+	var b strings.Builder
+	verb := "goes"
+	if r.DryRun {
+		verb = "would go"
+	}
+	for _, s := range r.Set {
+		fmt.Fprintf(&b, "sequence %s %s on at %d\n", cli.Clean(s.Sequence), verb, s.Next)
+	}
+	if len(r.Set) == 0 {
+		fmt.Fprintf(&b, "no sequence of %s is moved\n", r.Node)
+	}
+	for _, note := range r.Notes {
+		fmt.Fprintf(&b, "note: %s\n", cli.Clean(note))
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}

@@ -1,0 +1,148 @@
+package sequences
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+)
+
+// peer is the series that the same sequence has on another node.
+type peer struct {
+	node string
+	series
+}
+
+// task finds out which values are the node's own, for one sequence.
+type task struct {
+	node   string
+	values values
+	own    series
+	// peers are in the order of their next values.
+	peers []peer
+	notes []string
+}
+
+func (t *task) note(format string, args ...any) {
+	t.notes = append(t.notes, "sequence "+t.values.of.String()+" "+fmt.Sprintf(format, args...))
+}
+
+// rivals are the peers in the node's residue class.
+func (t *task) rivals() []peer {
+	return slices.DeleteFunc(slices.Clone(t.peers), func(p peer) bool { return !t.own.meets(p.series) })
+}
+
+// endAtRivals ends the series where the next node's range begins. If that was set by RESTART or setval, only a gap
+// in the values shows it. Without a gap both nodes draw from one range.
+func (t *task) endAtRivals(ctx context.Context) error {
+	for _, p := range t.rivals() {
+		if p.start > t.own.next && p.start <= p.next {
+			t.own.last = min(t.own.last, p.start-1)
+		}
+	}
+	for _, p := range t.rivals() {
+		if p.next <= t.own.next || p.next > t.own.last {
+			continue
+		}
+		found, err := t.endAtGap(ctx, p.next)
+		if err != nil {
+			return err
+		}
+		if found {
+			t.note("is taken to end at %d on %s, where the numbers of %s seem to begin: declare each node's range with ALTER SEQUENCE ... START",
+				t.values.of.turn(t.own.last), t.node, p.node)
+		}
+	}
+	return nil
+}
+
+// endAtGap ends the series with the widest gap before a value, and reports whether there is one.
+func (t *task) endAtGap(ctx context.Context, before int64) (bool, error) {
+	between := span{t.own.next, before}
+	used, err := t.values.used(ctx, between, parts)
+	if err != nil {
+		return false, err
+	}
+	gap, found := t.own.widestGap(between, used)
+	if found {
+		t.own.last = gap.to - 1
+	}
+	return found, nil
+}
+
+// endAtFirstGap is for when a peer cannot be read: whatever lies beyond a gap may be its range.
+func (t *task) endAtFirstGap(ctx context.Context) error {
+	for {
+		end, found, err := t.values.end(ctx, span{t.own.next, t.own.last})
+		if found {
+			found, err = t.endAtGap(ctx, end)
+		}
+		if !found {
+			return err
+		}
+	}
+}
+
+// adopt is for a sequence that was created anew from another node's schema, and so has that node's range or residue
+// class. It moves the series to the one with values that no peer gives. It returns false if the sequence is better
+// left alone: it then fails at once on duplicate keys, instead of making conflicts later.
+func (t *task) adopt(ctx context.Context) (bool, error) {
+	rivals := t.rivals()
+	twin := slices.IndexFunc(rivals, func(p peer) bool { return p.start == t.own.next })
+	ranged := slices.ContainsFunc(rivals, func(p peer) bool { return p.start != t.own.start })
+	switch {
+	case ranged && twin >= 0:
+		return t.adoptRange(ctx, rivals, rivals[twin].node)
+	case !ranged && len(rivals) > 0 && t.own.step > 1:
+		return true, t.adoptClass(ctx, rivals[0].node)
+	}
+	return true, nil
+}
+
+func (t *task) adoptRange(ctx context.Context, rivals []peer, twin string) (bool, error) {
+	var vacant []span
+	from := t.own.first
+	for _, p := range append(rivals, peer{series: series{start: math.MaxInt64}}) {
+		if from < p.start {
+			used, err := t.values.used(ctx, span{from, min(p.start-1, t.own.last)}, 1)
+			if err != nil {
+				return false, err
+			}
+			vacant = append(vacant, used[:min(1, len(used))]...)
+		}
+		// A peer that is written to has gone on since it was read.
+		from = max(from, add(p.next, min(distance(p.next, math.MaxInt64)/t.own.step, margin*marginsLeft)*t.own.step))
+	}
+	if len(vacant) != 1 {
+		t.note("has the range of %s, and is not set: on %s: ALTER SEQUENCE %s START ... RESTART ..., in a range of its own",
+			twin, t.node, ident(t.values.of.TableName))
+		return false, nil
+	}
+	t.own.next = vacant[0].from
+	t.note("has the START of %s, and goes on in the range that no other node has: on %s: ALTER SEQUENCE %s START %d",
+		twin, t.node, ident(t.values.of.TableName), t.values.of.turn(t.own.next))
+	return true, nil
+}
+
+func (t *task) adoptClass(ctx context.Context, twin string) error {
+	sample, err := t.values.sample(ctx)
+	if err != nil {
+		return err
+	}
+	vacant := map[uint64]int64{}
+	for _, v := range sample {
+		vacant[t.own.class(v)] = v
+	}
+	for _, p := range t.peers {
+		delete(vacant, t.own.class(p.next))
+	}
+	if len(vacant) != 1 {
+		t.note("gives the same values on %s and %s, by steps of %d: on %[1]s: ALTER SEQUENCE %[4]s RESTART WITH ..., each in a series of its own",
+			t.node, twin, t.values.of.Increment, ident(t.values.of.TableName))
+		return nil
+	}
+	for _, v := range vacant {
+		t.own.next = v
+	}
+	return nil
+}

@@ -1,0 +1,120 @@
+package sequences
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"healer/postgres"
+)
+
+const (
+	// parts is into how many parts a span is cut to find its gaps.
+	parts = 256
+	// sampled is how many values at each end of a column show which residue classes are in use.
+	sampled = 10_000
+)
+
+// values reads which values of a sequence are in use, in the terms of its series. With an index on the column no
+// query takes longer for a larger table.
+type values struct {
+	of      *sequence
+	holders []holder
+}
+
+// holder is a column on a server.
+type holder struct {
+	server *postgres.Server
+	column
+}
+
+// ask runs a query in which %[1]s is the column and %[2]s the table.
+func (h holder) ask(ctx context.Context, into any, format string, args ...any) error {
+	sql := fmt.Sprintf(format, "t."+postgres.Ident(h.Name), ident(h.Table)+" t")
+	if h.Indexed {
+		return h.server.JSON(ctx, into, sql, args...)
+	}
+	return h.server.Slow(ctx, sql, args, into)
+}
+
+// Both return the least and the greatest value in each part; $1 and $2 are where the parts begin and end.
+const (
+	probeSQL = `SELECT coalesce(jsonb_agg(ARRAY[a, z]::bigint[]), '[]') FROM unnest($1::bigint[], $2::bigint[]) p(lo, hi),
+		LATERAL (SELECT %[1]s AS a FROM %[2]s WHERE %[1]s BETWEEN p.lo AND p.hi ORDER BY 1 LIMIT 1) l,
+		LATERAL (SELECT %[1]s AS z FROM %[2]s WHERE %[1]s BETWEEN p.lo AND p.hi ORDER BY 1 DESC LIMIT 1) g`
+	scanSQL = `SELECT coalesce(jsonb_agg(ends), '[]') FROM (SELECT ARRAY[min(%[1]s), max(%[1]s)]::bigint[] AS ends FROM %[2]s
+		WHERE %[1]s BETWEEN ($1::bigint[])[1] AND ($2::bigint[])[cardinality($2::bigint[])] GROUP BY width_bucket(%[1]s::bigint, $1::bigint[])) p`
+)
+
+// used cuts a span into n parts, and returns from where to where each is in use, in order.
+func (v values) used(ctx context.Context, in span, n uint64) ([]span, error) {
+	if in.from > in.to {
+		return nil, nil
+	}
+	begins, ends := cut(v.of.turnSpan(in), n)
+	var out []span
+	for _, h := range v.holders {
+		sql := scanSQL
+		if h.Indexed {
+			sql = probeSQL
+		}
+		var got [][2]int64
+		if err := h.ask(ctx, &got, sql, begins, ends); err != nil {
+			return nil, err
+		}
+		for _, g := range got {
+			out = append(out, v.of.turnSpan(span{g[0], g[1]}))
+		}
+	}
+	return united(out), nil
+}
+
+// end returns the last value in use within a span; false if there is none.
+func (v values) end(ctx context.Context, in span) (int64, bool, error) {
+	used, err := v.used(ctx, in, 1)
+	if len(used) == 0 {
+		return 0, false, err
+	}
+	return used[len(used)-1].to, true, nil
+}
+
+// sample returns the first and the last values in use.
+func (v values) sample(ctx context.Context) (out []int64, _ error) {
+	const some = `SELECT %[1]s FROM %[2]s WHERE %[1]s BETWEEN $1::bigint AND $2::bigint ORDER BY 1`
+	for _, h := range v.holders {
+		var got []int64
+		err := h.ask(ctx, &got, `SELECT coalesce(jsonb_agg(v::bigint), '[]') FROM ((`+some+` LIMIT $3) UNION (`+some+` DESC LIMIT $3)) s(v)`,
+			v.of.Min, v.of.Max, sampled)
+		if err != nil {
+			return nil, err
+		}
+		for _, g := range got {
+			out = append(out, v.of.turn(g))
+		}
+	}
+	return out, nil
+}
+
+// cut returns where at most n equal parts of a span begin and end.
+func cut(s span, n uint64) (begins, ends []int64) {
+	width := distance(s.from, s.to) / n
+	for distance(s.from, s.to) > width {
+		begins, ends = append(begins, s.from), append(ends, add(s.from, width))
+		s.from = add(s.from, width+1)
+	}
+	return append(begins, s.from), append(ends, s.to)
+}
+
+// united sorts spans, and joins those that overlap.
+func united(spans []span) (out []span) {
+	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.from, b.from) })
+	for _, s := range spans {
+		if n := len(out); n > 0 && s.from <= out[n-1].to {
+			out[n-1].to = max(out[n-1].to, s.to)
+			continue
+		}
+		out = append(out, s)
+	}
+	return out
+}
