@@ -56,7 +56,7 @@ func (r *run) readmit(ctx context.Context, node string) error {
 			args = append(args, answers()[d.Code], d.For)
 		}
 	}
-	err := r.lab.Operate(ctx, args...)
+	err := r.lab.Operate(ctx, node, args...)
 	for code, flag := range answers() {
 		if err != nil && strings.Contains(err.Error(), flag) {
 			r.decide(node, code)

@@ -239,11 +239,13 @@ func (l *Lab) AgentOf(node string) *localagent.Agent { return l.agents[node] }
 
 // File returns a cluster file for programs outside of the agents' network. It has the
 // servers' own addresses, without proxies.
-func (l *Lab) File() string {
+func (l *Lab) File() string { return l.outsideFile(l.dsn) }
+
+func (l *Lab) outsideFile(dsn func(node string) string) string {
 	var addrs []localagent.Address
 	for _, n := range l.mesh.Names() {
 		a := l.outside[n]
-		a.DSN = l.dsn(n)
+		a.DSN = dsn(n)
 		addrs = append(addrs, a)
 	}
 	return l.file(addrs)

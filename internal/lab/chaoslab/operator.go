@@ -16,9 +16,17 @@ import (
 )
 
 // Operate runs a command of the agents' program on the cluster. Its error has what the command printed.
-func (l *Lab) Operate(ctx context.Context, args ...string) error {
+// It reaches the servers by the addresses in the subscriptions of a node: while these are disabled, nothing else
+// shows a command where they lead.
+func (l *Lab) Operate(ctx context.Context, node string, args ...string) error {
+	dsn := func(n string) string {
+		if n == node {
+			return l.dsn(n)
+		}
+		return l.mesh.StreamDSN(n, node)
+	}
 	file := filepath.Join(l.opts.Dir, "operator.yaml")
-	if err := os.WriteFile(file, []byte(l.File()), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(l.outsideFile(dsn)), 0o600); err != nil {
 		return err
 	}
 	cmd := exec.CommandContext(ctx, l.opts.Program, append(args, "--config", file)...)

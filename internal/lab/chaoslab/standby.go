@@ -19,10 +19,10 @@ func (l *Lab) startStandbys(ctx context.Context) (err error) {
 	return nil
 }
 
-// WaitStandbys waits until every standby could take over without a loss.
+// WaitStandbys waits until every standby could take over without a loss. Healer's own slots are Healer's matter.
 func (l *Lab) WaitStandbys(ctx context.Context) error {
 	for node := range l.opts.Standbys {
-		if err := l.servers[node].standby.WaitCaughtUp(ctx); err != nil {
+		if err := l.servers[node].standby.WaitCaughtUp(ctx, "^sub_"); err != nil {
 			return err
 		}
 	}

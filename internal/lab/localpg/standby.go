@@ -98,12 +98,12 @@ func (m *Mesh) useFailoverSlots(ctx context.Context, node string) error {
 }
 
 // WaitCaughtUp waits until the standby has all that its primary has written. If it keeps slots, each failover
-// slot would then survive a promotion.
-func (b *Standby) WaitCaughtUp(ctx context.Context) error {
+// slot whose name matches a regular expression would then survive a promotion.
+func (b *Standby) WaitCaughtUp(ctx context.Context, slots string) error {
 	lsn, err := Value[string](ctx, b.primary, `select pg_current_wal_flush_lsn()::text`)
 	for err == nil {
 		var lacks []string
-		if lacks, err = b.lacks(ctx, lsn); err == nil && len(lacks) == 0 {
+		if lacks, err = b.lacks(ctx, lsn, slots); err == nil && len(lacks) == 0 {
 			return nil
 		}
 		if err == nil && pause(ctx, 5*poll) != nil {
@@ -113,10 +113,10 @@ func (b *Standby) WaitCaughtUp(ctx context.Context) error {
 	return fmt.Errorf("%s: %w", b.Name(), err)
 }
 
-func (b *Standby) lacks(ctx context.Context, lsn string) ([]string, error) {
+func (b *Standby) lacks(ctx context.Context, lsn, like string) ([]string, error) {
 	// Slots move on only at a record of the running transactions, which a server writes every 15 seconds.
 	slots, err := Column[string](ctx, b.primary, `select slot_name::text from pg_replication_slots s, pg_log_standby_snapshot()
-		where (to_jsonb(s) ->> 'failover')::bool`)
+		where (to_jsonb(s) ->> 'failover')::bool and slot_name ~ $1`, like)
 	if err != nil {
 		return nil, err
 	}

@@ -76,7 +76,9 @@ func (m *Mesh) subscribe(ctx context.Context, to *Server) error {
 	return nil
 }
 
-// stream returns the connection string with which one node reads from the other.
+// StreamDSN returns the connection string with which one node reads from the other.
+func (m *Mesh) StreamDSN(from, to string) string { return m.stream(m.Node(from), m.Node(to)) }
+
 func (m *Mesh) stream(from, to *Server) string {
 	link, ok := m.links[pair{from.Name(), to.Name()}]
 	if !ok {

@@ -154,14 +154,17 @@ func (c *cluster) standby(ctx context.Context) (*localpg.Standby, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	// A standby cannot take over a slot that is older than itself, so the agent is made to begin a new one.
+	// That is a copy of another slot, so these must be there first.
 	slot := topology.HistorySlotName(c.mesh.Database(), primary.Name())
-	_, err = primary.Exec(ctx, "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = $1", slot)
+	if err = standby.WaitCaughtUp(ctx, "^sub_|_recovery_"); err == nil {
+		_, err = primary.Exec(ctx, "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = $1", slot)
+	}
 	for made := false; err == nil && !made; {
 		made, err = localpg.Value[bool](ctx, primary, "select exists (select from pg_replication_slots where slot_name = $1 and failover)", slot)
 		err = errors.Join(err, postgres.Pause(ctx, 50*time.Millisecond))
 	}
 	if err == nil {
-		err = standby.WaitCaughtUp(ctx)
+		err = standby.WaitCaughtUp(ctx, slot)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("wait for %s on the standby: %w", slot, err), standby.Close())
