@@ -7,6 +7,7 @@ import (
 
 	"healer/chaos/check"
 	"healer/chaos/history"
+	"healer/chaos/workload"
 )
 
 // answers has the flag of `healer node readmit` that settles each failure.
@@ -19,8 +20,12 @@ func (r *run) operating(rests func(context.Context) error) func(context.Context)
 	done := map[string]bool{}
 	return func(ctx context.Context) error {
 		err := rests(ctx)
-		if err == nil || !r.s.Readmit || !r.s.Rewinds() {
+		if !r.s.Readmit || !r.s.Rewinds() || len(r.s.Expect.Lost) > 0 {
 			return err
+		}
+		// After a quick failover a healthy status may still be that from before it.
+		if err == nil {
+			return r.alike(ctx, "count(*)::text", workload.Namespace+".entries")
 		}
 		for node, code := range check.Waiting(r.hub.all()) {
 			if answers()[code] == "" || done[node] {

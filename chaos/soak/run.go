@@ -301,22 +301,22 @@ func (r *run) compared(ctx context.Context) error {
 		if left := check.Unfound(check.Run{Start: r.out.Run.Start, Faults: r.line.faults(), Events: all}); len(left) > 0 {
 			return errors.New(left[0])
 		}
-		return errors.Join(r.lab.Healthy(ctx), r.alike(ctx))
+		return errors.Join(r.lab.Healthy(ctx), r.alike(ctx, `md5(string_agg(id || v, ',' order by id))`, fault.Drift))
 	})
 }
 
-// alike: every server has the same in the table with the silent changes.
-func (r *run) alike(ctx context.Context) error {
+// alike: every server has the same digest of a table.
+func (r *run) alike(ctx context.Context, digest, table string) error {
 	has := map[string]string{}
 	for _, n := range r.lab.Names() {
-		got, err := r.lab.SQL(n).Texts(ctx, `select md5(string_agg(id || v, ',' order by id)) from `+fault.Drift)
+		got, err := r.lab.SQL(n).Texts(ctx, `select `+digest+` from `+table)
 		if err != nil {
 			return err
 		}
 		has[got[0]] = n
 	}
 	if len(has) > 1 {
-		return fmt.Errorf("%s is not the same on %s", fault.Drift, strings.Join(slices.Sorted(maps.Values(has)), " and "))
+		return fmt.Errorf("%s is not the same on %s", table, strings.Join(slices.Sorted(maps.Values(has)), " and "))
 	}
 	return nil
 }
