@@ -159,7 +159,7 @@ func nodeReasons(n Node) []string {
 		switch {
 		case f.Blocking:
 			out = append(out, fmt.Sprintf("%s: not ready (%s): %s", n.Name, f.Code, f.Detail))
-		case f.Code == topology.FindingLinkMissing || f.Code == topology.FindingLinkUnknown: // a disabled one is reported below
+		case f.Code == topology.FindingLinkMissing || f.Code == topology.FindingLinkUnknown || f.Code == topology.FindingUnproven: // a disabled one is reported below
 			out = append(out, fmt.Sprintf("%s: %s (%s)", n.Name, f.Detail, f.Code))
 		}
 	}

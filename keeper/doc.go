@@ -9,5 +9,5 @@
 // It also keeps the history slot, which trails the present by a Window.
 //
 // The decisions (History, Decide, Window) are pure; Keeper runs them. It imports only
-// topology; the caller supplies the Store.
+// topology and planner; the caller supplies the Store.
 package keeper

@@ -14,10 +14,14 @@ type Chores struct {
 	Resume []Resumption
 	// Crashes are to be remembered as dealt with.
 	Crashes []Crash
+	// Checks are to be begun, unless they are under way. Each agent makes its own.
+	Checks []Check
+	// Proven are the nodes to mark as that.
+	Proven []string
 }
 
 func (w World) chores(acts bool) Chores {
-	return Chores{GiveUp: w.toGiveUp(), Resume: w.toResume(), Crashes: w.crashes(acts)}
+	return Chores{GiveUp: w.toGiveUp(), Resume: w.toResume(), Crashes: w.crashes(acts), Checks: w.checks(), Proven: w.proven()}
 }
 
 // mayMend reports whether agents may change something on the node without being asked.

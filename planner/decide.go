@@ -118,6 +118,7 @@ func (w World) decide(t Trigger, acts bool) Case {
 	}
 	c.Bar = toBar(c.Trigger, c.Plan, c.Refusal, w.Observation)
 	c.Run = c.Refusal == nil && !c.Plan.Empty() && w.Notes.Attempts.Due(c.Plan.ID, w.Now)
+	c.Run = c.Run && (c.Trigger.Kind != Rejoin || !w.unchecked(t.Node))
 	return c
 }
 

@@ -23,6 +23,7 @@ func parseWorld(t *testing.T, d *datadriven.TestData) planner.World {
 	}
 	states := map[string]planner.State{}
 	reads := 0
+	var checked []string
 	for _, a := range d.CmdArgs {
 		switch a.Key {
 		case "self":
@@ -42,6 +43,8 @@ func parseWorld(t *testing.T, d *datadriven.TestData) planner.World {
 		case "readmit":
 			w.Orders.Policy.Readmit = true
 		case "approved", "stopped": // see orderReadmission
+		case "checked": // node, then "sound", "lacking" or the nodes that were not asked
+			checked = a.Vals
 		case "reads":
 			reads = number(t, a.Vals[0])
 		default:
@@ -58,6 +61,9 @@ func parseWorld(t *testing.T, d *datadriven.TestData) planner.World {
 		if state != planner.StateFailed {
 			w.Agents = append(w.Agents, n.Name)
 		}
+	}
+	if checked != nil {
+		withProof(w, checked[0], checked[1:])
 	}
 	for range reads {
 		w.Seen = answered(w)
@@ -77,6 +83,20 @@ func orderReadmission(w planner.World, d *datadriven.TestData) planner.World {
 		}
 	}
 	return w
+}
+
+func withProof(w planner.World, node string, found []string) {
+	n, _ := w.Observation.Node(node)
+	m := w.Memory[node]
+	m.Proof = topology.Proof{Of: n.Identity, Promoted: n.Identity.Timeline > 1}
+	switch found[0] {
+	case "sound":
+	case "lacking":
+		m.Proof.Lacks = "lacks a transaction"
+	default:
+		m.Proof.Unasked = found
+	}
+	w.Memory[node] = m
 }
 
 // answered is what an agent has read when it decides again: here nothing new.
@@ -100,6 +120,17 @@ func explainDecision(w planner.World) string {
 	fmt.Fprintf(&b, "%s %s\n", w.Self, verb)
 	for _, node := range d.Admit {
 		fmt.Fprintf(&b, "admit %s\n", node)
+	}
+	for _, c := range d.Chores.Checks {
+		fmt.Fprintf(&b, "check %s, which was on timeline %d\n", c.Node, c.Timeline)
+	}
+	for _, node := range d.Chores.Proven {
+		fmt.Fprintf(&b, "mark %s as proven\n", node)
+	}
+	for _, node := range w.Observation.Names() {
+		if f, unproven := w.Doubt(node); unproven {
+			fmt.Fprintf(&b, "%s: %s\n", node, f.Detail)
+		}
 	}
 	for _, node := range d.Over {
 		fmt.Fprintf(&b, "the cancellation of %s is over\n", node)

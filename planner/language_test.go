@@ -64,6 +64,7 @@ func clauses() []clause {
 		{`idle slot (\w+)`, func(_ *testing.T, n *topology.NodeState, m []string) {
 			n.Slots = append(n.Slots, topology.Slot{Name: m[1], Kind: topology.SlotForeign})
 		}},
+		{`marked as proven`, func(_ *testing.T, n *topology.NodeState, _ []string) { n.Proven = n.Identity }},
 		{`standby`, func(_ *testing.T, n *topology.NodeState, _ []string) { n.InRecovery = true }},
 		{`lacks (\w+)`, func(_ *testing.T, n *topology.NodeState, m []string) {
 			n.Findings = append(n.Findings, topology.Finding{

@@ -57,6 +57,9 @@ func (m member) parted(pol Policy) (string, *Refusal) {
 	switch {
 	case r.Parted():
 		return r.Why, nil
+	case !asked.Force && r != nil && r.Reason == RecoveryUnfinished && !begun(m.obs, m.Name, true):
+		r.Remedy = "wait until agents have done that, or merge the rows now: healer node readmit " + m.Name + " --force --dry-run"
+		return "", r
 	case !asked.Force, r != nil && !slices.Contains([]Reason{IdentityUnknown, ComparisonWaits, RecoveryUnfinished}, r.Reason):
 		return "", r
 	case begun(m.obs, m.Name, false):

@@ -31,7 +31,7 @@ func HistoryDiverged(node string, obs topology.Observation, m topology.Memory) *
 	if r := Rewound(node, obs, m); r != nil {
 		return refuse(BehindWatermark, node, Reunite(f), "%s", r.Why)
 	}
-	return nil
+	return disproved(f, obs, m)
 }
 
 // forked refuses another server, and a timeline that lacks what was applied of the one before, or the
@@ -60,17 +60,26 @@ func forked(f topology.NodeState, obs topology.Observation, m topology.Memory) *
 				"%s is on timeline %d, which does not descend from timeline %d that %s was reading",
 				f.Name, f.Identity.Timeline, was.Timeline, r.Name)
 		}
-		if _, there := slotFor(f, r.sub, r.Name); !there { // before 17 a standby has no logical slots
-			return refuse(RejoinSlotMissing, f.Name, Reunite(f),
-				"%s was promoted without slot %q, which feeds subscription %s of %s: what it has written before the slot is made again would be skipped",
-				f.Name, r.sub.Slot, r.sub.Name, r.Name)
+		if refusal := promotedWithout(f, r); refusal != nil {
+			return refusal
 		}
 	}
 	return nil
 }
 
+// promotedWithout refuses a promoted server that lacks a reader's slot: before 17 a standby has no logical slots.
+func promotedWithout(f topology.NodeState, r survivor) *Refusal {
+	if _, there := slotFor(f, r.sub, r.Name); there {
+		return nil
+	}
+	return refuse(RejoinSlotMissing, f.Name, Reunite(f),
+		"%s was promoted without slot %q, which feeds subscription %s of %s: what it has written before the slot is made again would be skipped",
+		f.Name, r.sub.Slot, r.sub.Name, r.Name)
+}
+
 // Rewound returns the evidence that the node's log ends, or its present life began, before what
-// others have applied of it; nil if there is none. The log grows past that, so earlier evidence is
+// others have applied of it, or that it has failed its check on the same timeline; nil if there is none.
+// The log grows past that, so earlier evidence is
 // remembered. It holds for the same server while a node reads from it by the same subscription.
 func Rewound(node string, obs topology.Observation, m topology.Memory) *topology.Rewound {
 	f, _ := obs.Node(node)
@@ -78,7 +87,7 @@ func Rewound(node string, obs topology.Observation, m topology.Memory) *topology
 		return nil
 	}
 	all := readersOf(node, obs)
-	if r := m.Rewound; r != nil && r.Identity.SystemID == f.Identity.SystemID &&
+	if r := m.Rewound; r != nil && r.Identity.SystemID == f.Identity.SystemID && f.Proven != f.Identity &&
 		slices.ContainsFunc(all, func(s survivor) bool { id, ok := r.Readers[s.Name]; return ok && id == s.sub.ID }) {
 		return r
 	}
@@ -86,7 +95,11 @@ func Rewound(node string, obs topology.Observation, m topology.Memory) *topology
 	find := func(why *Refusal, s survivor) {
 		out.Why, out.Readers[s.Name] = why.Why, s.sub.ID
 	}
+	proof, _ := proofOf(f, m)
 	for _, s := range all {
+		if proof.Lacks != "" && !proof.Promoted {
+			find(refuse(BehindWatermark, node, "", "%s %s: it was restored from an older state", node, proof.Lacks), s)
+		}
 		if f.Flushed != 0 && s.sub.Progress > f.Flushed && !fencedFromAnother(f, s, m) {
 			find(refuse(BehindWatermark, node, "",
 				"the log of %s ends at %s, below %s up to which %s has applied it: it was restored from an older state",

@@ -166,7 +166,7 @@ func (w World) admissible() []string {
 	var out []string
 	for _, l := range w.Lives {
 		n, _ := w.Observation.Node(l.Node)
-		if l.State == StateReturning && n.Reachable && !w.Fenced(l.Node) && !w.Replaced(l.Node) {
+		if l.State == StateReturning && n.Reachable && !w.Fenced(l.Node) && !w.Replaced(l.Node) && !w.unchecked(l.Node) {
 			out = append(out, l.Node)
 		}
 	}

@@ -19,6 +19,8 @@ type NodeState struct {
 	Database string `json:"database"`
 
 	Identity Identity `json:"identity"`
+	// Proven is the last life of the server that is marked as lacking nothing; zero if none is.
+	Proven Identity `json:"proven,omitzero"`
 	// Forks is the server's timeline history, oldest first; empty on
 	// timeline 1.
 	Forks []Fork `json:"forks,omitempty"`
@@ -227,6 +229,8 @@ type Memory struct {
 	// Rewound is what showed that the node has lost what others have applied of it; nil
 	// when nothing did.
 	Rewound *Rewound `json:"rewound,omitempty"`
+	// Proof is the last check of the node. It is not stored: Identity stays the old one until a check is passed.
+	Proof Proof `json:"-"`
 }
 
 // Server is who the node was by all that is known; not known when nobody has read it. What

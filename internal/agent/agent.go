@@ -84,6 +84,8 @@ type Agent struct {
 	// active is the run under way.
 	active  active
 	stopped stoppedPlans
+	// proving has the nodes whose check is under way.
+	proving sync.Map
 	// before is the observation of the last pass.
 	before topology.Observation
 	// wake begins the next pass now, soon within activePause; passing is true during one.

@@ -1,9 +1,12 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"healer/events"
+	"healer/internal/lineage"
 	"healer/planner"
 	"healer/topology"
 )
@@ -21,6 +24,14 @@ func (a *Agent) doChores(ctx context.Context, w planner.World, c planner.Chores)
 	}
 	for _, crash := range c.Crashes {
 		a.noteCrash(ctx, crash)
+	}
+	for _, check := range c.Checks {
+		a.prove(ctx, check, w.Lost())
+	}
+	for _, node := range c.Proven {
+		if err := a.engine.MarkProven(ctx, node, w.Memory[node].Proof.Of); err != nil {
+			a.log.Warn("cannot mark a promoted node as checked: tried again at the next pass", "node", node, "error", err)
+		}
 	}
 }
 
@@ -68,4 +79,24 @@ func (a *Agent) noteCrash(ctx context.Context, c planner.Crash) {
 		a.passNow()
 	}
 	a.memory.learnCrash(c)
+}
+
+// prove begins a check, unless one of the node is under way. It may read logs, for which no recovery has to wait.
+func (a *Agent) prove(ctx context.Context, c planner.Check, lost []string) {
+	if _, busy := a.proving.LoadOrStore(c.Node, true); busy {
+		return
+	}
+	a.loops.Go(func() {
+		defer a.proving.Delete(c.Node)
+		began := time.Now()
+		proof, err := lineage.Mesh{Engine: a.engine, Servers: a.servers}.Prove(ctx, c, lost)
+		if err != nil {
+			a.log.Debug("a node could not be checked for lost transactions", "node", c.Node, "error", err)
+			return
+		}
+		a.log.Info("a node was checked for lost transactions", "node", c.Node, "timeline", c.Of.Timeline,
+			"found", cmp.Or(proof.Lacks, "none"), "not_asked", proof.Unasked, "took", time.Since(began))
+		a.memory.learnProof(c.Node, proof)
+		a.passNow()
+	})
 }

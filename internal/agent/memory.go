@@ -104,12 +104,20 @@ func (m *memory) learn(name string, now topology.Memory) {
 		now.Confirmed = merged
 		now.Applied = planner.MergeApplied(old.Applied, now.Applied)
 	}
-	now.Rewound = old.Rewound
+	now.Rewound, now.Proof = old.Rewound, old.Proof
 	if old.Identity == now.Identity && old.Flushed == now.Flushed && maps.Equal(old.Confirmed, now.Confirmed) && maps.Equal(old.Applied, now.Applied) {
 		return
 	}
 	m.state.Nodes[name] = now
 	m.dirty = true
+}
+
+func (m *memory) learnProof(name string, proof topology.Proof) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	known := m.state.Nodes[name]
+	known.Proof = proof
+	m.state.Nodes[name] = known
 }
 
 // updateRewound records for each node that was read the evidence that it continues from an older

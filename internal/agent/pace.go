@@ -51,7 +51,7 @@ func (p *pace) pause(w planner.World) time.Duration {
 // to do.
 func atRest(w planner.World) bool {
 	for _, n := range w.Observation.Nodes {
-		if !w.Alive(n.Name) || w.Fenced(n.Name) || w.ComparisonPending(n.Name) || w.Replaced(n.Name) {
+		if !w.Alive(n.Name) || w.Fenced(n.Name) || w.ComparisonPending(n.Name) || w.Replaced(n.Name) || w.Unproven(n.Name) {
 			return false
 		}
 	}

@@ -90,12 +90,12 @@ func orderData(e control.Entry) events.Said {
 }
 
 // learn remembers what a pass has read of nodes that are part of the mesh. It skips nodes that are
-// lost, returning, fenced off or replaced: they may be other servers under the same name.
+// lost, returning, fenced off, replaced or unproven: they may be other servers under the same name.
 func (a *Agent) learn(w planner.World) {
 	a.memory.updateRewound(w)
 	if w.Readable() {
 		for _, n := range w.Observation.Nodes {
-			if w.Alive(n.Name) && !w.Fenced(n.Name) && !w.Replaced(n.Name) {
+			if w.Alive(n.Name) && !w.Fenced(n.Name) && !w.Replaced(n.Name) && !w.Unproven(n.Name) {
 				known := engine.MemoryOf(n)
 				known.Applied = planner.AppliedOf(n.Name, a.before, w.Observation)
 				a.memory.learn(n.Name, known)

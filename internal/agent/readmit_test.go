@@ -165,7 +165,13 @@ func TestFailoverIsNoLoss(t *testing.T) {
 			t.Errorf("%s has other rows", n)
 		}
 	}
-	if got := seen(); got[events.NodeFailed] != 0 || got[events.NodeRefuted] == 0 {
+	c.eventually("n1 is marked as proven", func() error {
+		if !value[bool](c, "n1", `SELECT count(*) = 1 FROM pg_replication_origin WHERE roname LIKE 'healer:proven:%'`) {
+			return errors.New("not yet")
+		}
+		return nil
+	})
+	if got := seen(); got[events.NodeFailed] != 0 || got[events.RecoveryStarted] != 0 || got[events.NodeRefuted] == 0 {
 		t.Errorf("a node was judged lost, or not even suspected: %v", got)
 	}
 }

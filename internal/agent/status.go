@@ -60,14 +60,16 @@ func (a *Agent) Status(ctx context.Context) api.Status {
 	return s
 }
 
-// replaced is the finding that a node is not the one that the others were reading from. It does not
+// replaced is the finding that a node is not, or may not be, the one that the others were reading from. It does not
 // block: until the node is fenced off, it takes part in the recoveries of others.
 func replaced(w planner.World, node string) []topology.Finding {
-	r := planner.HistoryDiverged(node, w.Observation, w.Memory[node])
-	if r == nil {
-		return nil
+	if r := planner.HistoryDiverged(node, w.Observation, w.Memory[node]); r != nil {
+		return []topology.Finding{{Code: string(r.Reason), Detail: r.Why, Remedy: r.Remedy}}
 	}
-	return []topology.Finding{{Code: string(r.Reason), Detail: r.Why, Remedy: r.Remedy}}
+	if doubt, unproven := w.Doubt(node); unproven {
+		return []topology.Finding{doubt}
+	}
+	return nil
 }
 
 // uncompared are the nodes whose gaps were carried while this one was away.

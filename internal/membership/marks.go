@@ -64,6 +64,9 @@ func (r *Run) release(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := r.Engine.MarkProven(ctx, r.node, r.target().Identity); err != nil {
+		return err
+	}
 	// The rows have just been compared, so pending comparisons are done too.
 	for _, p := range r.others() {
 		for _, o := range p.OwedTo(r.node) {

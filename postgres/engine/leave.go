@@ -89,6 +89,9 @@ func about(database, name string) string {
 	if node, _, ok := mark.ParseEqual(database, name); ok {
 		return node
 	}
+	if node, _, ok := mark.ParseProven(database, name); ok {
+		return node
+	}
 	if node, _, ok := mark.ParseHistory(database, name); ok {
 		return node
 	}

@@ -126,4 +126,10 @@ func drops(r rig) {
 	if _, err := r.e.Progress(ctx, "n1", sub.Origin, false); err == nil {
 		r.Errorf("the origin %s is left", sub.Origin)
 	}
+	// A new node under the same name would seem to have lost what this one had sent.
+	r.crash("n1")
+	other, _ := n.From("n2")
+	if value[bool](r, "n1", "SELECT count(*) > 0 FROM pg_replication_origin_status WHERE external_id IS NULL AND local_id::bigint <> $1", int64(other.Writer)) {
+		r.Error("a crash has brought back the progress of n3")
+	}
 }

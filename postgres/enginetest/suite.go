@@ -30,8 +30,8 @@ func schema() []string {
 	return []string{"CREATE TABLE kv (k bigint PRIMARY KEY, v text)", pgtest.Audit}
 }
 
-// Run runs the tests for the engine, one after the other, on two meshes: one that they
-// leave as it was, and one that they break and repair.
+// Run runs the tests for the engine, one after the other, on three meshes: one that they
+// leave as it was, one on which a node goes back, and one that they break and repair.
 func Run(t *testing.T, c Case) {
 	t.Run("steady", func(t *testing.T) {
 		t.Parallel()
@@ -46,6 +46,15 @@ func Run(t *testing.T, c Case) {
 		r.run("ReadsHistory", readsHistory)
 		r.run("LeavesDisabledSubscriptions", disabledByHand)
 		r.run("RecognisesAServer", fenceWithoutIdentity)
+	})
+	t.Run("forked", func(t *testing.T) {
+		t.Parallel()
+		r := c.rig(t, pgtest.Mesh(t, localpg.Options{Engine: c.Mesh, Schema: schema()}))
+		r.run("KeepsHistory", keepsHistory)
+		r.run("LosesNothing", losesNothing)
+		r.run("LosesWhatItReceived", losesReceived)
+		r.run("LosesItsOwn", losesOwn)
+		r.run("ProgressBeginsAnew", beginsAnew)
 	})
 	t.Run("shaky", func(t *testing.T) {
 		t.Parallel()

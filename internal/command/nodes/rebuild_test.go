@@ -166,7 +166,7 @@ func (l *lab) whole(written map[string]int64) {
 		}
 	}
 	for _, n := range l.mesh.Names() {
-		if got := value[int64](l, n, `SELECT (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:%' AND roname NOT LIKE 'healer:equal:%')
+		if got := value[int64](l, n, `SELECT (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:%' AND roname !~ '^healer:(equal|proven):')
 			+ (SELECT count(*) FROM pg_subscription WHERE NOT subenabled)
 			+ (SELECT count(*) FROM pg_replication_slots WHERE NOT active AND slot_name NOT LIKE 'sub_n1_from%')`); got != 0 {
 			l.t.Errorf("%d marks, disabled subscriptions or idle slots are left on %s", got, n)

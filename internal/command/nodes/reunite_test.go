@@ -194,8 +194,6 @@ func TestReadmitRestoredKilled(t *testing.T) {
 	ctx, n1, backup := t.Context(), l.mesh.Node("n1"), filepath.Join(t.TempDir(), "backup")
 	l.fill()
 	l.must(n1.Stop(ctx, localpg.Fast), n1.SaveData(backup), n1.Start(ctx), l.mesh.WaitStreaming(ctx))
-	// No agent sees the restored log before it has grown, so it must not reach this far.
-	l.exec("n1", `SELECT pg_logical_emit_message(false, 'far', repeat('x', 8000000))`)
 	stop := l.writes("n1")
 	l.exec("n2", `DELETE FROM account WHERE id BETWEEN 1400 AND 1500`)
 	l.eventually("n1 has written", func() error {
@@ -209,6 +207,8 @@ func TestReadmitRestoredKilled(t *testing.T) {
 	l.lose()
 	l.must(n1.LoadData(backup), n1.Start(ctx))
 	l.exec("n1", `DELETE FROM account WHERE id = 400`)
+	// Its log outgrows what the others have of it before anybody looks.
+	l.exec("n1", `SELECT pg_logical_emit_message(true, 'far', repeat('x', 8000000))`)
 
 	writers := []func() int64{l.writes("n2"), l.writes("n3")}
 	for _, stage := range []string{"join", "verify"} {
@@ -243,8 +243,6 @@ func TestReadmitRestoredAgain(t *testing.T) {
 	save := func() string {
 		dir := filepath.Join(t.TempDir(), "backup")
 		l.must(n1.Stop(ctx, localpg.Fast), n1.SaveData(dir), n1.Start(ctx), l.mesh.WaitStreaming(ctx))
-		// No agent sees the restored log before it has grown, so it must not reach this far.
-		l.exec("n1", `SELECT pg_logical_emit_message(false, 'far', repeat('x', 8000000))`)
 		return dir
 	}
 	restored := func(from string, while ...string) (d reunitedDoc) {

@@ -1,0 +1,78 @@
+package engine
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// MarkProven marks on a node that this life of its server lacks nothing. It replaces an older mark.
+func (e *Engine) MarkProven(ctx context.Context, node string, id topology.Identity) error {
+	s, err := e.server(node)
+	if err != nil {
+		return err
+	}
+	name := mark.Proven(s.Database(), node, id)
+	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
+		have, err := postgres.LockMarks(ctx, tx, mark.ProvensOf(s.Database()))
+		if err != nil || slices.Contains(have, name) {
+			return err
+		}
+		for _, old := range have {
+			if err := postgres.DropMark(ctx, tx, old); err != nil {
+				return err
+			}
+		}
+		return postgres.CreateMark(ctx, tx, name)
+	})
+}
+
+// proven returns the life that the node's mark names; zero without one.
+func proven(database, node string, marks []string) topology.Identity {
+	for _, name := range marks {
+		if of, id, ok := mark.ParseProven(database, name); ok && of == node {
+			return id
+		}
+	}
+	return topology.Identity{}
+}
+
+// Both functions keep their values from the end of the recovery until the server stops.
+const replayedSQL = `SELECT to_jsonb(CASE WHEN pg_last_wal_replay_lsn() <= $1::pg_lsn
+	THEN greatest((extract(epoch FROM pg_last_xact_replay_timestamp()) * 1000000)::bigint, ` + started + `) ELSE 0 END)`
+
+// ForkedAt returns a time between the node's last commit before it left a timeline at that position, and its
+// first one after that; zero if the server was restarted since.
+func (e *Engine) ForkedAt(ctx context.Context, node string, fork topology.LSN) (time.Time, error) {
+	return with(e, node, func(s *postgres.Server) (time.Time, error) {
+		var micros int64
+		err := s.JSON(ctx, &micros, replayedSQL, fork.String())
+		return moment(micros), err
+	})
+}
+
+// HasRow reports whether the node has a row with these values, of which nil is NULL, and whether it was
+// written by transaction xid or an older one.
+func (e *Engine) HasRow(ctx context.Context, node string, table topology.TableName, key map[string]*string, xid uint64) (has, old bool, err error) {
+	s, err := e.server(node)
+	if err != nil {
+		return false, false, err
+	}
+	where := []string{"true"}
+	for column, value := range key {
+		if value == nil {
+			where = append(where, postgres.Ident(column)+" IS NULL")
+		} else {
+			where = append(where, postgres.Ident(column)+" = "+postgres.Literal(*value))
+		}
+	}
+	var got struct{ Has, Old bool }
+	err = s.JSON(ctx, &got, `SELECT jsonb_build_object('has', count(*) > 0, 'old', bool_or(age(xmin) >= age(($1::bigint % 4294967296)::text::xid)))
+		FROM `+postgres.Ident(table.Schema)+"."+postgres.Ident(table.Name)+" WHERE "+strings.Join(where, " AND "), xid)
+	return got.Has, got.Old, err
+}

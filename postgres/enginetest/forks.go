@@ -1,0 +1,151 @@
+package enginetest
+
+import (
+	"path/filepath"
+	"strings"
+
+	"healer/internal/lab/localpg"
+	"healer/internal/lineage"
+	"healer/planner"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// keepsHistory gives n1's peers the slots that agents would, and n1 a past.
+func keepsHistory(r rig) {
+	ctx := r.Context()
+	for _, n := range []string{"n2", "n3"} {
+		r.subscribed(n, "n1")
+		r.subscribed("n1", n)
+		r.ensure(n)
+		r.try(r.e.CreateSeed(ctx, n, "n1"))
+		r.try(r.e.CreateHistory(ctx, n))
+		trail, err := r.e.Trail(ctx, n)
+		r.try(err)
+		r.try(r.e.MarkHistory(ctx, n, trail.Now))
+	}
+	r.exec("n1", "INSERT INTO kv VALUES (1, 'n1'), (2, 'n1')")
+	r.caughtUp()
+}
+
+// wantLacks checks n1, which has last taken part on that timeline. An empty want stands for nothing.
+func (r rig) wantLacks(timeline uint32, want string, lost ...string) {
+	r.Helper()
+	m := lineage.Mesh{Engine: r.e, Servers: map[string]*postgres.Server{}}
+	for _, n := range r.mesh.Nodes() {
+		s, err := postgres.Open(n.Name(), n.DSN())
+		r.try(err)
+		r.Cleanup(s.Close)
+		m.Servers[n.Name()] = s
+	}
+	r.within("n1 is back", func() bool { return r.e.Observe(r.Context(), "n1").Reachable })
+	proof, err := m.Prove(r.Context(), planner.Check{Node: "n1", Of: r.observed("n1").Identity, Timeline: timeline}, lost)
+	r.try(err)
+	if (want == "") != (proof.Lacks == "") || !strings.HasPrefix(proof.Lacks, want) || len(proof.Unasked) != len(lost) {
+		r.Errorf("without %v: %+v, want %q", lost, proof, want)
+	}
+}
+
+// confirmed waits until n2 will send n1 nothing again of what it has written.
+func (r rig) confirmed() {
+	r.Helper()
+	end := value[string](r, "n2", "SELECT pg_current_wal_flush_lsn()::text")
+	r.within("n1 has confirmed "+end, func() bool {
+		return value[bool](r, "n2", "SELECT confirmed_flush_lsn >= $1::pg_lsn FROM pg_replication_slots WHERE slot_name = $2", end, r.mesh.Slot("n2", "n1"))
+	})
+}
+
+// loses takes n1 back to where it was before a statement of a node.
+func (r rig) loses(node, sql string) {
+	r.Helper()
+	ctx, n1, dir := r.Context(), r.mesh.Node("n1"), filepath.Join(r.TempDir(), "snapshot")
+	_, err := r.e.Flush(ctx, "n1") // what it has lost before is older than its last commit
+	r.try(err)
+	r.try(n1.Stop(ctx, localpg.Fast))
+	r.try(n1.SaveData(dir))
+	r.back("n1")
+	r.exec(node, sql)
+	if node == "n1" {
+		r.streaming()
+		r.caughtUp()
+	}
+	r.confirmed()
+	r.try(r.mesh.Kill(ctx, "n1"))
+	r.try(n1.LoadData(dir))
+	r.back("n1")
+}
+
+// losesNothing: neither a crash nor a promotion under load is a loss, although a DELETE that finds no row leaves no
+// commit timestamp.
+func losesNothing(r rig) {
+	ctx := r.Context()
+	r.exec("n1", `SELECT pg_replication_origin_create('unsent'); SELECT pg_replication_origin_session_setup('unsent');
+		BEGIN; DELETE FROM kv WHERE k = 2; COMMIT; SELECT pg_replication_origin_session_reset()`)
+	r.exec("n2", "DELETE FROM kv WHERE k = 2")
+	r.confirmed()
+	defer r.write("n2", 100_000)()
+	r.try(r.mesh.Kill(ctx, "n1"))
+	r.back("n1")
+	r.wantLacks(1, "")
+	r.wantLacks(1, "", "n3")
+	r.try(r.mesh.Node("n1").ForkTimeline(ctx))
+	r.exec("n1", "INSERT INTO kv VALUES (3, 'n1')")
+	r.wantLacks(1, "")
+	r.wantLacks(1, "", "n3")
+}
+
+// losesReceived: the hole is found although the apply worker has gone on behind it, also without a third node.
+func losesReceived(r rig) {
+	const want = "lacks what n2 wrote to public.kv"
+	for i, sql := range []string{"DELETE FROM kv WHERE k = 1", "INSERT INTO kv VALUES (4, 'n2')"} {
+		r.confirmed()
+		r.loses("n2", sql)
+		r.exec("n2", "INSERT INTO kv VALUES ($1, 'n2')", 10+i)
+		r.confirmed()
+		r.within("n3 has that too", func() bool { return value[bool](r, "n3", "SELECT count(*) = 1 FROM kv WHERE k = $1", 10+i) })
+		r.wantLacks(2, want)
+		r.wantLacks(2, want, "n3")
+	}
+}
+
+// losesOwn: a lost transaction is found although the log has grown over it.
+func losesOwn(r rig) {
+	const want = "lacks its own transaction"
+	r.loses("n1", "INSERT INTO kv VALUES (5, 'n1')")
+	r.exec("n1", "SELECT pg_logical_emit_message(true, 'test', repeat('x', 1000000))")
+	r.exec("n1", "CHECKPOINT")
+	if refusal := planner.HistoryDiverged("n1", r.e.ObserveAll(r.Context()), topology.Memory{}); refusal != nil {
+		r.Fatalf("positions show it already: %v", refusal)
+	}
+	r.wantLacks(2, want)
+	r.wantLacks(2, want, "n3")
+	r.wantLacks(1, "cannot be checked") // it was restarted since its promotion, and nobody says when that was
+}
+
+// beginsAnew: after a crash nothing comes back of what a node had applied of a provider's earlier log.
+func beginsAnew(r rig) {
+	ctx := r.Context()
+	r.exec("n3", "INSERT INTO kv VALUES (6, 'n3')")
+	r.within("n2 has it", func() bool { return value[bool](r, "n2", "SELECT count(*) = 1 FROM kv WHERE k = 6") })
+	_, err := r.e.Fence(ctx, "n2", r.subscribed("n2", "n3"), lostID())
+	r.try(err)
+	_, err = r.e.RenewSlot(ctx, "n3", "n2")
+	r.try(err)
+	sub := r.subscribed("n2", "n3")
+	r.try(r.mesh.Kill(ctx, "n3"))
+	const low = 0x100
+	r.try(r.e.Continue(ctx, "n2", sub, low))
+	r.crash("n2")
+	if got, err := r.e.Progress(ctx, "n2", sub.Origin, false); err != nil || got != low {
+		r.Errorf("progress is %s, %v; want 0/100", got, err)
+	}
+}
+
+// crash kills a node whose log is on disk, and starts it again.
+func (r rig) crash(node string) {
+	r.Helper()
+	_, err := r.e.Flush(r.Context(), node)
+	r.try(err)
+	r.try(r.mesh.Kill(r.Context(), node))
+	r.back(node)
+}
