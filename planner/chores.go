@@ -81,7 +81,8 @@ func (w World) crashes(acts bool) (out []Crash) {
 	for _, n := range w.Observation.Nodes {
 		for _, sub := range n.Subscriptions {
 			c := Crash{Node: n.Name, Subscription: sub, Mark: !owedWhole(w.Observation, n.Name)}
-			if w.Replayed[c.Key()] != sub.Replayed && w.Alive(n.Name) && w.Alive(sub.Provider) && (!c.Mark || acts && w.mayMend(n.Name)) {
+			fresh := sub.Replayed != 0 && sub.Replayed != w.Replayed[c.Key()]
+			if fresh && w.Alive(n.Name) && w.Alive(sub.Provider) && (!c.Mark || acts && w.mayMend(n.Name)) {
 				out = append(out, c)
 			}
 		}

@@ -42,16 +42,6 @@ func (v verdict) and(o verdict) verdict {
 
 func doubt(format string, args ...any) verdict { return verdict{doubt: fmt.Sprintf(format, args...)} }
 
-// Recall is the memory of a command about a node: it has not seen the server before, and checks it now.
-func (m Mesh) Recall(ctx context.Context, node string, obs topology.Observation) (topology.Memory, error) {
-	c, needed := planner.CheckOf(node, obs, topology.Memory{})
-	if !needed || planner.HistoryDiverged(node, obs, topology.Memory{}) != nil {
-		return topology.Memory{}, nil
-	}
-	proof, err := m.Prove(ctx, c, nil)
-	return topology.Memory{Proof: proof}, err
-}
-
 // Prove makes a check, without asking the nodes that are lost. It fails only if ctx or that life of the server ends.
 func (m Mesh) Prove(ctx context.Context, c planner.Check, lost []string) (topology.Proof, error) {
 	first := m.Engine.ObserveAll(ctx, lost...)

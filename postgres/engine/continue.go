@@ -83,7 +83,7 @@ func (e *Engine) RenewSlot(ctx context.Context, provider, node string) (topology
 		options.TwoPhase, options.Failover = set.TwoPhase == "e", set.Failover && there.version >= 170000
 	}
 	if d, must := t.Dialect.(Remade); must {
-		if err := s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error { return postgres.DDL(ctx, tx, d.Remake(sub.Name)) }); err != nil {
+		if err := s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error { return t.replace(ctx, tx, sub.Name, d.Remake(sub.Name)) }); err != nil {
 			return topology.Slot{}, err
 		}
 		// Until its slot is there, nothing but the name may show which one it is.

@@ -28,11 +28,27 @@ func dropSubscription(ctx context.Context, tx postgres.Tx, s *postgres.Server, t
 		return err
 	}
 	if now.exists {
-		if err := postgres.DDL(ctx, tx, t.Drop(now.name)); err != nil {
+		if err := t.replace(ctx, tx, now.name, t.Drop(now.name)); err != nil {
 			return err
 		}
 	}
 	return dropMarksOf(ctx, tx, s, id, marks)
+}
+
+// Forgetting is a Dialect in which progress would outlive its subscription.
+type Forgetting interface {
+	// Forget is a statement that removes it for good.
+	Forget(name string) string
+}
+
+// replace runs a statement that drops a subscription, or makes it anew: the provider may begin another log.
+func (t nodeDialect) replace(ctx context.Context, tx postgres.Tx, name, statement string) error {
+	if d, must := t.Dialect.(Forgetting); must {
+		if err := postgres.DDL(ctx, tx, d.Forget(name)); err != nil {
+			return err
+		}
+	}
+	return postgres.DDL(ctx, tx, statement)
 }
 
 // dropMarksOf drops those of the marks that fence the subscription off, and the one that it has skipped something.

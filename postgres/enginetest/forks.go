@@ -17,7 +17,8 @@ func keepsHistory(r rig) {
 	for _, n := range []string{"n2", "n3"} {
 		r.subscribed(n, "n1")
 		r.subscribed("n1", n)
-		r.ensure(n)
+		_, err := r.e.EnsurePublication(ctx, n)
+		r.try(err)
 		r.try(r.e.CreateSeed(ctx, n, "n1"))
 		r.try(r.e.CreateHistory(ctx, n))
 		trail, err := r.e.Trail(ctx, n)
@@ -122,22 +123,23 @@ func losesOwn(r rig) {
 	r.wantLacks(1, "cannot be checked") // it was restarted since its promotion, and nobody says when that was
 }
 
-// beginsAnew: after a crash nothing comes back of what a node had applied of a provider's earlier log.
+// beginsAnew: after a crash nothing comes back of what a node had applied of a provider's earlier, longer log.
 func beginsAnew(r rig) {
 	ctx := r.Context()
-	r.exec("n3", "INSERT INTO kv VALUES (6, 'n3')")
-	r.within("n2 has it", func() bool { return value[bool](r, "n2", "SELECT count(*) = 1 FROM kv WHERE k = 6") })
-	_, err := r.e.Fence(ctx, "n2", r.subscribed("n2", "n3"), lostID())
+	r.loses("n1", "SELECT pg_logical_emit_message(false, 'test', repeat('x', 4000000)); INSERT INTO kv VALUES (6, 'n1')")
+	_, err := r.e.Fence(ctx, "n2", r.subscribed("n2", "n1"), lostID())
 	r.try(err)
-	_, err = r.e.RenewSlot(ctx, "n3", "n2")
+	slot, err := r.e.RenewSlot(ctx, "n1", "n2")
 	r.try(err)
-	sub := r.subscribed("n2", "n3")
-	r.try(r.mesh.Kill(ctx, "n3"))
-	const low = 0x100
-	r.try(r.e.Continue(ctx, "n2", sub, low))
+	sub := r.subscribed("n2", "n1")
+	r.try(r.e.Continue(ctx, "n2", sub, slot.Confirmed))
+	r.exec("n1", "INSERT INTO kv VALUES (7, 'n1')")
+	r.within("n2 reads on", func() bool { return value[bool](r, "n2", "SELECT count(*) = 1 FROM kv WHERE k = 7") })
+	r.try(r.e.Disable(ctx, "n2", sub.ID))
 	r.crash("n2")
-	if got, err := r.e.Progress(ctx, "n2", sub.Origin, false); err != nil || got != low {
-		r.Errorf("progress is %s, %v; want 0/100", got, err)
+	got, err := r.e.Progress(ctx, "n2", sub.Origin, false)
+	if end := r.observed("n1").Flushed; err != nil || got <= slot.Confirmed || got > end {
+		r.Errorf("progress is %s, %v; want one in (%s, %s]", got, err, slot.Confirmed, end)
 	}
 }
 

@@ -22,12 +22,13 @@ func New(o engine.Options) *engine.Engine {
 }
 
 var (
-	_ engine.Linked    = Dialect{}
-	_ engine.Dated     = Dialect{}
-	_ engine.Resolved  = Dialect{}
-	_ engine.Repeating = Dialect{}
-	_ engine.Missing   = Dialect{}
-	_ engine.Remade    = Dialect{}
+	_ engine.Linked     = Dialect{}
+	_ engine.Dated      = Dialect{}
+	_ engine.Resolved   = Dialect{}
+	_ engine.Repeating  = Dialect{}
+	_ engine.Missing    = Dialect{}
+	_ engine.Forgetting = Dialect{}
+	_ engine.Remade     = Dialect{}
 )
 
 // Name implements engine.Dialect, and so do all methods.
@@ -244,6 +245,22 @@ func (Dialect) Enable(name string) string {
 // (spock_drop_subscription in src/spock_functions.c).
 func (Dialect) Drop(name string) string {
 	return "SELECT spock.sub_drop(" + postgres.Literal(name) + ", true)"
+}
+
+// Forget removes the progress of the provider's id; see the package's comment. Crash recovery only moves it
+// forward, so that of an earlier log would hide the real one. PostgreSQL drops progress only with an origin, and
+// logs that only if there is some: so the id is an origin for the length of this statement, and is advanced first.
+func (Dialect) Forget(name string) string {
+	return `DO $healer$ BEGIN
+	INSERT INTO pg_catalog.pg_replication_origin SELECT s.sub_origin, 'healer:forget' FROM spock.subscription s
+		WHERE s.sub_name = ` + postgres.Literal(name) + ` AND s.sub_origin::bigint BETWEEN 1 AND 65534
+		AND NOT EXISTS (SELECT FROM pg_replication_origin o WHERE o.roident = s.sub_origin)
+		AND NOT EXISTS (SELECT FROM spock.subscription o WHERE o.sub_origin = s.sub_origin AND o.sub_id <> s.sub_id);
+	IF FOUND THEN
+		PERFORM pg_replication_origin_advance('healer:forget', '0/0');
+		PERFORM pg_replication_origin_drop('healer:forget');
+	END IF;
+	END $healer$`
 }
 
 // Remake is needed because Spock orders what it applies by the times that it remembers of the provider. A

@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
+	"healer/internal/lineage"
 	"healer/internal/membership"
 	"healer/planner"
 )
@@ -78,7 +80,7 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 		}
 	}
 	t := m.trigger(planner.Readmit, node, planner.Request{Force: o.force})
-	p, refusal, err := m.plan(ctx, t)
+	p, refusal, err := m.planReadmit(ctx, &t)
 	if err != nil {
 		return err
 	}
@@ -138,4 +140,17 @@ func (m *mesh) reunite(cmd *cobra.Command, run *membership.Run, r *readmitted, o
 	}
 	r.Readmitted, r.Reunited.Verified, r.Reunited.Event = true, true, event
 	return nil
+}
+
+// planReadmit checks the node for lost transactions if nothing else calls for a merge, and adds that to the trigger.
+func (m *mesh) planReadmit(ctx context.Context, t *planner.Trigger) (planner.Plan, *planner.Refusal, error) {
+	p, refusal, err := m.plan(ctx, *t)
+	check, needed := planner.CheckOf(t.Node, m.seen, t.Memory)
+	if err != nil || !needed || !p.Empty() || refusal != nil && refusal.Reason != planner.IdentityUnknown {
+		return p, refusal, err
+	}
+	if t.Memory.Proof, err = (lineage.Mesh{Engine: m.Engine, Servers: m.Servers}).Prove(ctx, check, nil); err != nil {
+		return p, nil, err
+	}
+	return m.plan(ctx, *t)
 }
