@@ -153,9 +153,12 @@ func (l *look) missing(peer, author string) (times []int64, passed int) {
 }
 
 // remembers reports whether a peer's commits reach back to what may be lost of an author.
-func (l *look) remembers(peer, author string) bool {
-	c, since := l.commits[peer], l.since[author]
-	return c.Whole[author] || wroteBefore(c, peer, since) || wroteBefore(c, author, since)
+func (l *look) remembers(peer topology.NodeState, author string) bool {
+	c, since := l.commits[peer.Name], l.since[author]
+	if sub, reads := peer.From(author); reads && (sub.Progress == 0 || c.Made[sub.Origin] != 0) {
+		return true
+	}
+	return wroteBefore(c, peer.Name, since) || wroteBefore(c, author, since)
 }
 
 func wroteBefore(c engine.Commits, author string, at int64) bool {

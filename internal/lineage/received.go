@@ -42,7 +42,7 @@ func (l *look) received(ctx context.Context, p topology.NodeState) verdict {
 	slot, _ := slotOf(was, sub)
 	in := inflow{provider: p, sub: sub, confirmed: slot.Confirmed, suspect: map[int64]bool{}}
 	in.unmatched, _ = l.missing(p.Name, p.Name)
-	if len(in.unmatched) == 0 && l.remembers(p.Name, p.Name) {
+	if len(in.unmatched) == 0 && l.remembers(p, p.Name) {
 		return verdict{}
 	}
 	for _, q := range l.peers {
@@ -81,7 +81,7 @@ func (l *look) hear(q topology.NodeState, in *inflow) {
 	slot, _ := slotOf(in.provider, theirs)
 	in.seconded = true
 	in.witnessed = in.witnessed ||
-		max(slot.Confirmed, theirs.Progress) >= in.confirmed && l.remembers(q.Name, author) && l.equal[q.Name] < l.boundary
+		max(slot.Confirmed, theirs.Progress) >= in.confirmed && l.remembers(q, author) && l.equal[q.Name] < l.boundary
 }
 
 // covered reports whether nothing can be lost from before the beginning of the provider's log.
@@ -92,7 +92,7 @@ func (l *look) covered(in inflow, begins int64) bool {
 		}
 	}
 	return in.witnessed || begins <= l.boundary ||
-		l.remembers(in.provider.Name, in.provider.Name) && !slices.ContainsFunc(in.unmatched, func(at int64) bool { return at < begins })
+		l.remembers(in.provider, in.provider.Name) && !slices.ContainsFunc(in.unmatched, func(at int64) bool { return at < begins })
 }
 
 // consult judges the unmatched transactions by what the provider's log shows of them, from begins on.

@@ -21,7 +21,7 @@ func (l *look) sent(ctx context.Context, p topology.NodeState) verdict {
 	times, _ := l.missing(p.Name, l.Node)
 	times = slices.DeleteFunc(times, func(at int64) bool { return at >= l.horizon })
 	if len(times) == 0 {
-		if l.remembers(p.Name, l.Node) {
+		if l.remembers(p, l.Node) {
 			return verdict{}
 		}
 		return doubt("may lack transactions that %s has applied of it: the commit timestamps of %s do not reach back that far", p.Name, p.Name)
