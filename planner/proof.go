@@ -45,18 +45,18 @@ func CheckOf(node string, obs topology.Observation, m topology.Memory) (Check, b
 	return c, true
 }
 
-// proofOf returns the proof of the node's present life, unless it was taken back since.
-func proofOf(f topology.NodeState, m topology.Memory) (topology.Proof, bool) {
+// proofOf returns the proof of the node's present life; zero without one, or if it was taken back since.
+func proofOf(f topology.NodeState, m topology.Memory) topology.Proof {
 	if !f.Identity.Known() || m.Proof.Of != f.Identity || f.Proven == f.Identity {
-		return topology.Proof{}, false
+		return topology.Proof{}
 	}
-	return m.Proof, true
+	return m.Proof
 }
 
 // disproved refuses a promoted server that has failed its check, or lacks a slot from which somebody still
 // tries to read.
 func disproved(f topology.NodeState, obs topology.Observation, m topology.Memory) *Refusal {
-	proof, _ := proofOf(f, m)
+	proof := proofOf(f, m)
 	if !proof.Promoted {
 		return nil
 	}
@@ -129,7 +129,7 @@ func (w World) checks() (out []Check) {
 // too late for the evidence.
 func (w World) proven() (out []string) {
 	for _, f := range w.Observation.Nodes {
-		proof, _ := proofOf(f, w.Memory[f.Name])
+		proof := proofOf(f, w.Memory[f.Name])
 		pol := w.Orders.For(f.Name, w.Observation)
 		if proof.Promoted && len(proof.Unasked) == 0 && !w.Fenced(f.Name) && !w.Replaced(f.Name) && pol.Mode != ModeObserve && !pol.Paused {
 			out = append(out, f.Name)

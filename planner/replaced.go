@@ -95,7 +95,7 @@ func Rewound(node string, obs topology.Observation, m topology.Memory) *topology
 	find := func(why *Refusal, s survivor) {
 		out.Why, out.Readers[s.Name] = why.Why, s.sub.ID
 	}
-	proof, _ := proofOf(f, m)
+	proof := proofOf(f, m)
 	for _, s := range all {
 		if proof.Lacks != "" && !proof.Promoted {
 			find(refuse(BehindWatermark, node, "", "%s %s: it was restored from an older state", node, proof.Lacks), s)

@@ -132,13 +132,13 @@ func (l *look) run(ctx context.Context) (v verdict) {
 	return v
 }
 
-// slotOf finds the slot on a provider from which the subscription reads.
-func slotOf(provider topology.NodeState, sub topology.Subscription) (topology.Slot, bool) {
+// slotOf finds the slot on a provider from which the subscription reads; zero if it is gone.
+func slotOf(provider topology.NodeState, sub topology.Subscription) topology.Slot {
 	i := slices.IndexFunc(provider.Slots, func(s topology.Slot) bool { return s.Name == sub.Slot })
 	if i < 0 {
-		return topology.Slot{}, false
+		return topology.Slot{}
 	}
-	return provider.Slots[i], true
+	return provider.Slots[i]
 }
 
 // unlinked is the verdict about a node that is not known to read from another.

@@ -39,7 +39,7 @@ func (l *look) received(ctx context.Context, p topology.NodeState) verdict {
 		return unlinked(l.self, p.Name)
 	}
 	was, _ := l.first.Node(p.Name)
-	slot, _ := slotOf(was, sub)
+	slot := slotOf(was, sub)
 	in := inflow{provider: p, sub: sub, confirmed: slot.Confirmed, suspect: map[int64]bool{}}
 	in.unmatched, _ = l.missing(p.Name, p.Name)
 	if len(in.unmatched) == 0 && l.remembers(p, p.Name) {
@@ -78,7 +78,7 @@ func (l *look) hear(q topology.NodeState, in *inflow) {
 			in.suspect[at] = true
 		}
 	}
-	slot, _ := slotOf(in.provider, theirs)
+	slot := slotOf(in.provider, theirs)
 	in.seconded = true
 	in.witnessed = in.witnessed ||
 		max(slot.Confirmed, theirs.Progress) >= in.confirmed && l.remembers(q, author) && l.equal[q.Name] < l.boundary
