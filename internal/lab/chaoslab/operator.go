@@ -30,6 +30,7 @@ func (l *Lab) Operate(ctx context.Context, node string, args ...string) error {
 		return err
 	}
 	cmd := exec.CommandContext(ctx, l.opts.Program, append(args, "--config", file)...)
+	cmd.Dir = l.opts.Dir // for the files that a command leaves where it runs
 	cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+l.opts.Dir)
 	out, err := cmd.CombinedOutput()
 	l.operated = fmt.Appendf(l.operated, "%s\n%s\n", args, out)
