@@ -92,6 +92,9 @@ func (f *facts) merged(m model, table, key string, row history.Row, there bool) 
 		switch {
 		case f.overruled(m, w, byCommand):
 			return true
+		case there && f.deletedFormer(writes, w):
+			others := slices.DeleteFunc(slices.Clone(writes), func(x write) bool { return x.transaction.Node == w.transaction.Node && f.anew(x.transaction) })
+			return wrote(last(others), row.Transaction)
 		case there:
 			return f.spared(m, table, f.byID[row.Transaction]) && wrote(last(slices.Clone(writes)), row.Transaction)
 		default:
@@ -138,6 +141,19 @@ func (f *facts) deletedAnew(writes []write, w write) bool {
 		}
 	}
 	return false
+}
+
+// deletedFormer reports whether w has deleted an earlier row with the same key: the last one was inserted in the
+// time that its node has lost.
+func (f *facts) deletedFormer(writes []write, w write) bool {
+	inserts := slices.DeleteFunc(slices.Clone(writes), func(x write) bool { return !x.inserts })
+	if !w.deletes || !f.anew(w.transaction) || len(inserts) < 2 {
+		return false
+	}
+	node, again := w.transaction.Node, inserts[len(inserts)-1].transaction
+	return f.apart(node, again) && slices.ContainsFunc(f.Faults, func(x history.FaultRecord) bool {
+		return slices.Contains(x.Rewinds, node) && x.From < again.Ended && again.Began < x.Over(f.Length)
+	})
 }
 
 // givenTwice reports whether another row was inserted with the same serial number.

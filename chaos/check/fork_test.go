@@ -21,15 +21,16 @@ func forked(script string) check.Run {
 	r := check.Run{Nodes: []string{"n1", "n2"}}
 	tables, sequence := map[string][]history.Row{}, map[string]int64{}
 	var kept int64
+	var cut time.Duration
 	for i, statement := range strings.Split(script, ";") {
 		now := time.Duration(i+1) * time.Second
 		switch w := strings.Fields(statement); w[0] {
 		case "cut":
-			kept = sequence["n1"]
+			kept, cut = sequence["n1"], now
 		case "sent":
 			r.Samples = append(r.Samples, history.Sample{Node: "n2", Asked: now, At: now, Seen: map[string]int64{"n1/0": sequence["n1"]}})
 		case "promote":
-			r.Faults = []history.FaultRecord{{Kind: "failover", Made: now, Rewinds: []string{"n1"}}}
+			r.Faults = []history.FaultRecord{{Kind: "failover", From: cut, Made: now, Until: now, Rewinds: []string{"n1"}}}
 		case "has":
 			tables[w[1]] = append(tables[w[1]], history.Row{Key: w[2], Transaction: w[3]})
 		case "saved":
@@ -78,6 +79,8 @@ func TestForks(t *testing.T) {
 		"a decision takes what is not risky": {harmless + "; keep n2; saved c 1 n1/0/2", false},
 		"a deletion beats an update":         {updated, false},
 		"a deletion beats an update, saved":  {updated + "; saved p 1 n2/0/1", true},
+		"its predecessor is deleted":         {"n2 insert p 1; cut; n2 delete p 1; n2 insert p 1; promote; n1 delete p 1; has p 1 n2/0/3", true},
+		"inserted twice, deleted, revived":   {"n2 insert p 1; n2 delete p 1; n2 insert p 1; cut; promote; n1 delete p 1; has p 1 n2/0/3", false},
 		"a truncate spares the tail":         {emptied + "; has p 2 n1/0/2", true},
 		"a truncate is undone":               {emptied + "; has p 1 n1/0/1", false},
 	} {

@@ -41,10 +41,11 @@ func (r *run) operating(rests func(context.Context) error) func(context.Context)
 	}
 }
 
-// decide records whose side stands: that of the node in every second run.
+// decide records whose side stands: the node keeps its rows in every second run. It is never preferred,
+// because that would delete what it merely lacks.
 func (r *run) decide(node, code string) {
 	d := history.Decision{Code: code, Node: node, For: node}
-	if r.s.Seed%2 == 0 {
+	if r.s.Seed%2 == 0 || code == check.RowsUndecided {
 		d.For = slices.DeleteFunc(r.survivors(), func(n string) bool { return n == node })[0]
 	}
 	if !slices.Contains(r.out.Run.Decisions, d) {
