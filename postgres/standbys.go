@@ -2,9 +2,42 @@ package postgres
 
 import (
 	"context"
+	"strconv"
 
+	"healer/postgres/conninfo"
+	"healer/postgres/session"
 	"healer/topology"
 )
+
+// StandbySlotPrefix begins the name of the temporary slot that an agent holds on a standby.
+const StandbySlotPrefix = "healer_standby_"
+
+// OpenMembers returns a Server for each host of a DSN that has several, whether primary or standby; else none.
+func OpenMembers(name, dsn string) (members []*Server, _ error) {
+	p, err := conninfo.Parse(dsn)
+	if err == nil {
+		p, err = session.Resolve(p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	hosts, err := p.Hosts()
+	if len(hosts) < 2 {
+		return nil, err
+	}
+	for _, h := range hosts {
+		one := p.With("host", h.Name).With("hostaddr", h.Addr).With("port", strconv.Itoa(int(h.Port))).With("target_session_attrs", "any")
+		s, err := Open(name, one.String())
+		if err != nil {
+			for _, m := range members {
+				m.Close()
+			}
+			return nil, err
+		}
+		members = append(members, s)
+	}
+	return members, nil
+}
 
 // FailoverLimit is an expression for how far a failover slot can be moved or decoded now: beyond that the server
 // waits for the standbys in synchronized_standby_slots, without a time limit. It is NULL if there are none.

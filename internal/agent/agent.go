@@ -290,6 +290,7 @@ func (a *Agent) startLoops(ctx context.Context, _ Options) error {
 	a.loops.Go(func() { a.watch(ctx) })
 	if a.keeper != nil {
 		a.loops.Go(func() { a.keepPublications(ctx) })
+		a.followStandbys(ctx)
 	}
 	a.loops.Go(func() { a.steer(ctx) })
 	a.loops.Go(func() { a.follow(ctx) })

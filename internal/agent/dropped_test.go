@@ -15,7 +15,9 @@ import (
 	"healer/config"
 	"healer/internal/build"
 	"healer/internal/command/cli"
+	"healer/internal/command/doctor"
 	"healer/internal/command/nodes"
+	callback "healer/internal/command/promoted"
 	"healer/internal/command/recovery"
 	"healer/internal/command/repairs"
 	"healer/internal/command/uninstall"
@@ -39,7 +41,8 @@ func (c *cluster) command(args ...string) (int, string) {
 	var said bytes.Buffer
 	return cli.App{
 		Stdin: strings.NewReader(""), Stdout: &said, Stderr: &said, Environ: os.Environ(), Build: build.Read("v1"), CheckDSN: check,
-		Commands: []*cobra.Command{verify.Command(check), uninstall.Command(check)}, NodeCommands: nodes.Commands(check), RecoveryCommands: recovery.Commands(check),
+		Commands:     []*cobra.Command{verify.Command(check), uninstall.Command(check), doctor.Command(check)},
+		NodeCommands: append(nodes.Commands(check), callback.Command(check)), RecoveryCommands: recovery.Commands(check),
 		RepairCommands: repairs.Commands(check),
 	}.Run(c.t.Context(), append(args, "--config", path)), said.String()
 }

@@ -1,6 +1,7 @@
 package conninfo
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
@@ -126,7 +127,7 @@ func Local(host string) bool {
 	return err == nil && ip.IsLoopback()
 }
 
-// Host returns the first host of the string, or its address if it has no name.
+// Host returns the host of the string, or its address if it has no name. Several are separated by commas.
 func (p Params) Host() string {
 	if host := p.Get("host"); host != "" {
 		return host
@@ -138,22 +139,43 @@ func (p Params) Host() string {
 // subscription: the subscription's host and database with the operator's role. from is
 // the subscription's host, to which local addresses refer.
 func (p Params) Peer(sub Params, from string) Params {
-	out := p.Without("service", "servicefile", "host", "hostaddr", "port", "dbname")
-	host, addr := sub.Host(), sub.Get("hostaddr")
-	near := Local(host) || (addr != "" && Local(addr))
-	switch {
-	case sub.Get("service") != "" && host == "":
-		out = out.With("service", sub.Get("service"))
-	case near && !Local(from):
-		host, addr = from, ""
-	case host == addr:
-		addr = ""
+	out := p.Without("service", "servicefile", "host", "hostaddr", "port", "dbname", "target_session_attrs")
+	host, addr := sub.hostsFrom(from)
+	if sub.Get("service") != "" && sub.Host() == "" {
+		out, host = out.With("service", sub.Get("service")), ""
 	}
 	out = out.With("host", host).With("hostaddr", addr).With("port", sub.Get("port")).With("dbname", sub.Get("dbname"))
+	out = out.With("target_session_attrs", sub.Get("target_session_attrs")).ToPrimary()
 	if !slices.ContainsFunc(p, func(w Param) bool { return strings.HasPrefix(w.Key, "ssl") }) {
 		for _, k := range []string{"sslmode", "sslrootcert"} {
 			out = out.With(k, sub.Get(k))
 		}
 	}
 	return out
+}
+
+// hostsFrom returns host and hostaddr for other machines, of a string that is used on the host from.
+func (p Params) hostsFrom(from string) (host, hostaddr string) {
+	names, given := strings.Split(p.Host(), ","), list(p.Get("hostaddr"))
+	addrs := make([]string, len(names))
+	for i, name := range names {
+		switch addr := at(given, i); {
+		case !Local(from) && (addr != "" && Local(addr) || Local(cmp.Or(name, addr))):
+			names[i] = from
+		case name != addr:
+			addrs[i] = addr
+		}
+	}
+	if slices.Max(addrs) == "" {
+		addrs = nil
+	}
+	return strings.Join(names, ","), strings.Join(addrs, ",")
+}
+
+// ToPrimary returns p so that it leads to the primary, if it has several hosts.
+func (p Params) ToPrimary() Params {
+	if !strings.Contains(p.Host(), ",") || p.Get("target_session_attrs") == "primary" {
+		return p
+	}
+	return p.With("target_session_attrs", "read-write")
 }

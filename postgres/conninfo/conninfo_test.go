@@ -66,6 +66,9 @@ func TestPeer(t *testing.T) {
 		{given, "host=n2 hostaddr=127.0.0.1 port=6432 dbname=app", "n1", "host=n1 port=6432 dbname=app user=healer passfile=/p password=s3cret"},
 		{given + " sslmode=require", "host=n2 dbname=app sslmode=disable", "n1", "host=n2 dbname=app user=healer passfile=/p password=s3cret sslmode=require"},
 		{"service=mesh user=h", "host=n2 dbname=app", "n1", "host=n2 dbname=app user=h"},
+		{"user=h", "postgresql://a:1,[fd00::2]:2/app?target_session_attrs=primary", "n1", "host=a,fd00::2 port=1,2 dbname=app user=h target_session_attrs=primary"},
+		{"user=h", "host=localhost,b hostaddr=,10.0.0.2 dbname=app", "n1", "host=n1,b dbname=app user=h hostaddr=,10.0.0.2 target_session_attrs=read-write"},
+		{"host=a,b user=h target_session_attrs=read-write", "host=n2 dbname=app", "a", "host=n2 dbname=app user=h"},
 		{given, "service=other", "n1", "service=other user=healer passfile=/p password=s3cret"},
 	} {
 		g, err := Parse(c.given)

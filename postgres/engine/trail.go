@@ -107,6 +107,11 @@ func historyRoom(b base, c catalog, n topology.NodeState, peers int) (out []topo
 	return out
 }
 
+// heldSQL finds the slot that an agent has held on the server since it was a standby.
+const heldSQL = `SELECT to_jsonb(coalesce(min(slot_name::text), '')) FROM pg_replication_slots
+	WHERE temporary AND database = current_database() AND confirmed_flush_lsn IS NOT NULL AND wal_status <> 'lost'
+		AND slot_name ~ '^` + postgres.StandbySlotPrefix + `[0-9]+$'`
+
 // CreateHistory makes the node's history slot, unless it exists. It copies another slot if it can: unlike a new
 // slot, a copy does not wait for running transactions.
 func (e *Engine) CreateHistory(ctx context.Context, node string) error {
@@ -119,8 +124,12 @@ func (e *Engine) CreateHistory(ctx context.Context, node string) error {
 		return err
 	}
 	name := topology.HistorySlotName(s.Database(), node)
-	if from := historySource(t); from.Name != "" {
-		return allowTaken(s.CopySlot(ctx, from.Name, name, d.plugin()))
+	var held string
+	if err := s.JSON(ctx, &held, heldSQL); err != nil {
+		return err
+	}
+	if from := cmp.Or(held, historySource(t).Name); from != "" {
+		return allowTaken(s.CopySlot(ctx, from, name, d.plugin()))
 	}
 	return allowTaken(s.CreateSlot(ctx, name, d.plugin()))
 }

@@ -135,6 +135,11 @@ func (p *plan) advise(m mesh, secret bool) {
 			break
 		}
 	}
+	for i, n := range m.nodes {
+		if servers(n.dsn) > 1 {
+			add("%s has several servers, and its agent is put on the first: write a host that survives a failover, and set detection.failover_grace (docs/failover.md)", p.Nodes[i].Name)
+		}
+	}
 	if len(m.nodes) == 2 {
 		add("two nodes need a witness: without one Healer only advises (docs/detection.md#witnesses)")
 	}

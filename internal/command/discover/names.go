@@ -82,7 +82,7 @@ func only(all []string) string {
 
 // label is the first label of a host's name; "" for an address.
 func label(host string) string {
-	if conninfo.Local(host) || strings.ContainsAny(host, ":,") || !strings.ContainsAny(host, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ") {
+	if conninfo.Local(host) || strings.Contains(host, ":") || !strings.ContainsAny(host, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ") {
 		return ""
 	}
 	first, _, _ := strings.Cut(host, ".")

@@ -1,6 +1,7 @@
 package discover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,7 +62,7 @@ type walk struct {
 
 // find walks the mesh from the server at the given connection string.
 func (w *walk) find(ctx context.Context) (mesh, error) {
-	start, err := w.visit(ctx, w.given)
+	start, err := w.visit(ctx, w.given.ToPrimary())
 	if err != nil {
 		return mesh{}, prefixed("the server of --dsn", err)
 	}
@@ -83,7 +84,7 @@ func (w *walk) find(ctx context.Context) (mesh, error) {
 		return mesh{}, w.alone(start)
 	}
 	for _, n := range nodes {
-		if n != start {
+		if n != start || servers(n.usual()) > servers(n.dsn) {
 			n.dsn = n.usual()
 		}
 	}
@@ -283,25 +284,31 @@ func (n *node) met(dsn conninfo.Params) {
 	n.ways[at].count++
 }
 
-// usual is the address that most subscriptions have for the server; if all of these lead elsewhere
-// from here, the one at which it was found.
+// usual is the address with the most standbys, and then the one that most subscriptions have; if all of these
+// lead elsewhere from here, the one at which it was found.
 func (n *node) usual() conninfo.Params {
 	if len(n.ways) == 0 {
 		return n.dsn
 	}
 	best := ""
 	for at, w := range n.ways {
-		if best == "" || w.count > n.ways[best].count || (w.count == n.ways[best].count && at < best) {
+		if best == "" || cmp.Or(servers(w.dsn)-servers(n.ways[best].dsn), w.count-n.ways[best].count, strings.Compare(best, at)) > 0 {
 			best = at
 		}
 	}
 	return n.ways[best].dsn
 }
 
-// host is the host that the connection string leads to, also through a service file.
+// servers is how many hosts a connection string has.
+func servers(p conninfo.Params) int { return strings.Count(p.Host(), ",") + 1 }
+
+// first is the first of a list of hosts or ports.
+func first(list string) string { return strings.Split(list, ",")[0] }
+
+// host is the first host that the connection string leads to, also through a service file.
 func (n *node) host() string {
 	if h := n.dsn.Host(); h != "" || n.dsn.Get("service") == "" {
-		return h
+		return first(h)
 	}
 	at, err := postgres.ParseEndpoint(n.dsn.String())
 	if err != nil {
@@ -314,7 +321,9 @@ func (n *node) host() string {
 func (n *node) where() string { return address(n.dsn) }
 
 // order sorts servers by host and port, 5432 before 15432.
-func (n *node) order() string { return fmt.Sprintf("%s %6s %s", n.host(), port(n.dsn), n.Database) }
+func (n *node) order() string {
+	return fmt.Sprintf("%s %6s %s", n.host(), first(port(n.dsn)), n.Database)
+}
 
 func port(p conninfo.Params) string { return orElse(p.Get("port"), "5432") }
 
@@ -323,7 +332,11 @@ func address(p conninfo.Params) string {
 	if s := p.Get("service"); s != "" && p.Host() == "" {
 		return "service " + s
 	}
-	return net.JoinHostPort(orElse(p.Host(), "localhost"), port(p)) + "/" + p.Get("dbname")
+	hosts, ports := strings.Split(p.Host(), ","), strings.Split(port(p), ",")
+	for i, h := range hosts {
+		hosts[i] = net.JoinHostPort(orElse(h, "localhost"), orElse(ports[min(i, len(ports)-1)], "5432"))
+	}
+	return strings.Join(hosts, ",") + "/" + p.Get("dbname")
 }
 
 func orElse(s, other string) string {

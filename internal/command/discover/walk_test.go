@@ -259,3 +259,25 @@ func TestConnectionStringsOfOneHost(t *testing.T) {
 		}
 	}
 }
+
+// The file has all servers of a node, also if the walk begins at one of them, and one host for its agent.
+func TestSeveralHosts(t *testing.T) {
+	t.Parallel()
+	w := meshOf("a", "b", "c").change("b", func(s *server) { s.Subscriptions[0].ConnInfo = "postgresql://repl@a:5432,a2:5433/app" })
+	w["a,a2:5432,5433"] = w["a:5432"]
+	for _, start := range []string{"host=a", "host=c", "host=a,a2 port=5432,5433"} {
+		given, err := conninfo.Parse(start + " dbname=app user=healer")
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := (&walk{given: given, reader: w.read}).find(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		nodes := planOf("app", m, ports{gossip: 7946}, nil).Nodes
+		want := []string{"host=a,a2 port=5432,5433 dbname=app user=healer target_session_attrs=read-write", "a:5432,a2:5433/app", "a:7946", "host=b dbname=app user=healer"}
+		if diff := cmp.Diff(want, []string{nodes[0].DSN, nodes[0].Server, nodes[0].Gossip, nodes[1].DSN}); diff != "" {
+			t.Errorf("from %s:\n%s", start, diff)
+		}
+	}
+}

@@ -47,7 +47,7 @@ func check(r reading) []problem {
 	for _, n := range r.obs.Nodes {
 		var own []problem
 		for _, check := range []func(reading, topology.NodeState) []problem{
-			reachable, versions, prerequisites, rewound, linked, feedingSlots, extraChecks, mixed,
+			reachable, versions, prerequisites, rewound, linked, feedingSlots, extraChecks, standbys, mixed,
 		} {
 			own = append(own, check(r, n)...)
 		}
@@ -237,7 +237,7 @@ func extraChecks(r reading, n topology.NodeState) []problem {
 	var out []problem
 	if x.problem != "" {
 		out = append(out, problem{
-			Node: n.Name, Code: "not_asked", Severity: warning, Detail: "tables, Patroni and the clock are not known: " + x.problem,
+			Node: n.Name, Code: "not_asked", Severity: warning, Detail: "tables, standbys, Patroni and the clock are not known: " + x.problem,
 			Remedy: "healer doctor, again",
 		})
 	}

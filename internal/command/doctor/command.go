@@ -44,8 +44,8 @@ func Command(dsn config.DSNCheck) *cobra.Command {
 Read every server of the file with the role of its dsn, and report each missing prerequisite
 with the SQL, the setting or the command that fixes it: settings, privileges, free slots and
 walsenders, subscriptions between all nodes and their slots, keys of the replicated tables,
-problems between major versions, clocks, Patroni. It changes nothing and needs no agent; those
-that run are asked for their versions.
+problems between major versions, clocks, Patroni, and the standbys in a dsn with several hosts.
+It changes nothing and needs no agent; those that run are asked for their versions.
 
 Exits 0 when nothing blocks a recovery, 1 when something does or a server cannot be read.`),
 		Example: "  healer doctor --config healer.yaml\n  healer doctor --config healer.yaml -o json | jq '.problems[].remedy'",

@@ -44,6 +44,10 @@ type extra struct {
 	partial []partial
 	// patroni is true if Patroni manages the server, standby if it has a standby.
 	patroni, standby bool
+	// members are the primary and the other servers of a dsn with several hosts.
+	members []member
+	// sequenceGrants are what the role lacks to advance the sequences, if there is a standby.
+	sequenceGrants []string
 	// options may not work between major versions.
 	options options
 	// problem is why it could not be read.
@@ -108,6 +112,12 @@ func read(ctx context.Context, c *config.Config, r *reach.Cluster) reading {
 		}
 		wg.Go(func() {
 			x := ask(ctx, r.Servers[n.Name], n.Version)
+			if _, blocked := n.Blocked(); !blocked && x.problem == "" {
+				own, _ := c.Node(n.Name)
+				if err := x.askFailover(ctx, r, n.Name, own.DSN); err != nil {
+					x.problem = err.Error()
+				}
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			out.extras[n.Name] = x

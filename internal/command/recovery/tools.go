@@ -82,7 +82,6 @@ type noJournal struct{}
 
 func (noJournal) Record(...executor.Entry) error { return nil }
 
-
 // end closes the run's sessions, and says whether its events were published.
 func (h *tools) end(ctx context.Context) string {
 	err := h.mute
