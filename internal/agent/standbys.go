@@ -3,8 +3,8 @@ package agent
 import (
 	"context"
 
-	"healer/internal/standby"
 	"healer/postgres"
+	"healer/postgres/standby"
 	"healer/topology"
 )
 
