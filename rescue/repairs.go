@@ -32,6 +32,8 @@ const (
 	Deleted     = gate.Deleted
 	// Discarded is a change of a gap that lost a conflict, and was not applied.
 	Discarded = gate.Discarded
+	// Added is no version, but the lack of one.
+	Added = gate.Added
 )
 
 // Log is a stretch of a node's WAL that ends at the present.

@@ -3,6 +3,7 @@ package merge
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -48,7 +49,7 @@ func (m *Merge) check(ctx context.Context) error {
 		for _, h := range hazards {
 			again = m.settle(h) || again
 		}
-		if err := m.restoreChildren(ctx); err != nil {
+		if err := errors.Join(m.takeAlong(ctx, rescue.Returned), m.takeAlong(ctx, rescue.Survivors)); err != nil {
 			return err
 		}
 	}
@@ -78,19 +79,20 @@ func (m *Merge) settle(h hazard) (changed bool) {
 	return changed
 }
 
-// restoreChildren brings back the rows that were deleted with a parent which is kept.
-func (m *Merge) restoreChildren(ctx context.Context) error {
+// takeAlong makes the children of a chosen row part of the choice, where only one side has that row: those that were
+// deleted with a kept one come back, and an undo finds all.
+func (m *Merge) takeAlong(ctx context.Context, side rescue.Side) error {
 	keep := m.sideOf(m.Keep)
 	for again := true; again; {
 		again = false
-		parents := m.where(func(r *row) bool { return r.chosen && r.stands == keep && r.has[keep] && !r.has[keep.Other()] })
+		parents := m.where(func(r *row) bool { return r.chosen && r.has[side] && (r.Reused || !r.has[side.Other()]) })
 		for _, ref := range m.catalog.references {
-			pairs, err := m.children(ctx, ref, keep, parents[ref.Parent])
+			pairs, err := m.children(ctx, ref, side, parents[ref.Parent])
 			if err != nil {
 				return err
 			}
 			for _, p := range pairs {
-				if child := m.rows[p.found]; !child.remains() && !child.chosen {
+				if child := m.rows[p.found]; !child.chosen && !child.equal && (child.stands == keep || !child.remains()) {
 					child.stands, child.chosen, again = keep, true, true
 				}
 			}

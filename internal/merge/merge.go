@@ -149,8 +149,8 @@ func (m *Merge) Survey(ctx context.Context, seen topology.Observation) (err erro
 // begin reads what all passes go by.
 func (m *Merge) begin(ctx context.Context) (err error) {
 	if m.unfollow(ctx); !m.DryRun {
-		if m.written, err = m.follow(ctx); err != nil {
-			m.note("all tables are read several times: %v", err)
+		if err := m.tryToFollow(ctx); err != nil {
+			return err
 		}
 	}
 	if m.since, err = m.committed(ctx); err != nil {

@@ -46,36 +46,46 @@ func (m *Merge) write(ctx context.Context, last bool) error {
 	return m.equal(report, last)
 }
 
-// toWrite names the rows that differ. Children come before their parents: if the merge is interrupted, the next one
-// still finds the parent that made an operator choose.
+// toWrite names the rows that differ. What an operator's choice removes comes first, children before their parents, and
+// then the rest, parents first. So no row gets another parent even if the merge is interrupted.
 func (m *Merge) toWrite() (out []compare.Spec) {
-	byTable := map[topology.TableName][]rowID{}
-	for id, r := range m.rows {
-		if !r.equal || r.stands == neither {
-			byTable[id.table] = append(byTable[id.table], id)
+	goes := func(r *row) bool { return r.chosen && !r.remains() }
+	removed, rest := m.where(goes), m.where(func(r *row) bool { return !goes(r) && !r.equal })
+	tables := m.catalog.childrenFirst(m.Tables)
+	for _, s := range tables {
+		if ids := removed[s.Name]; len(ids) > 0 {
+			if m.keyOf(s.Name).whole { // it can only be compared as a whole
+				ids, rest[s.Name] = append(ids, rest[s.Name]...), nil
+			}
+			out = append(out, m.only(s, ids))
 		}
 	}
-	for _, s := range m.catalog.childrenFirst(m.Tables) {
-		if len(byTable[s.Name]) == 0 && !m.behind[s.Name] {
-			continue
+	for _, s := range slices.Backward(tables) {
+		if len(rest[s.Name]) > 0 || m.behind[s.Name] {
+			out = append(out, m.only(s, rest[s.Name]))
 		}
-		key := m.keyOf(s.Name)
-		s.Fork, s.KeyColumns = m.fork(s.Name), key.columns
-		if s.Fork.Chosen = map[string]string{}; !key.whole {
-			s.Filters = nil // the survey has applied them
-		}
-		for _, id := range slices.SortedFunc(slices.Values(byTable[s.Name]), rowID.compare) {
-			r := m.rows[id]
-			if r.chosen {
-				s.Fork.Chosen[id.key] = m.nodeOf(r.stands, s.Name)
-			}
-			if r.chosen || !key.whole {
-				s.Keys = append(s.Keys, rescue.KeyWithID(id.key))
-			}
-		}
-		out = append(out, s)
 	}
 	return out
+}
+
+// only restricts the comparison of a table to some rows, with the choices about them.
+func (m *Merge) only(s compare.Spec, ids []rowID) compare.Spec {
+	key := m.keyOf(s.Name)
+	s.Fork, s.KeyColumns = m.fork(s.Name), key.columns
+	if s.Fork.Chosen = map[string]string{}; !key.whole {
+		s.Filters = nil // the survey has applied them
+	}
+	slices.SortFunc(ids, rowID.compare)
+	for _, id := range ids {
+		r := m.rows[id]
+		if r.chosen {
+			s.Fork.Chosen[id.key] = m.nodeOf(r.stands, s.Name)
+		}
+		if r.chosen || !key.whole {
+			s.Keys = append(s.Keys, rescue.KeyWithID(id.key))
+		}
+	}
+	return s
 }
 
 // equal returns an error unless the repairs have made the rows equal.

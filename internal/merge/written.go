@@ -3,9 +3,11 @@ package merge
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"healer/compare"
 	"healer/postgres/engine"
@@ -23,6 +25,45 @@ type written struct {
 
 // mostWritten limits the rows of one node in memory. Tables with more are read again.
 const mostWritten = 500_000
+
+// slotPatience is how long a new slot waits for running transactions before it is asked what they are.
+const slotPatience = 10 * time.Second
+
+// tryToFollow goes without the logs if they cannot be read. It fails if prepared transactions keep slots from being
+// made, as these would hold up the subscriptions' too. A standby may have some whose end only the old primary saw.
+func (m *Merge) tryToFollow(ctx context.Context) (err error) {
+	for _, limit := range []time.Duration{slotPatience, m.CatchUp} {
+		limited, cancel := context.WithTimeout(ctx, limit)
+		m.written, err = m.follow(limited)
+		late := limited.Err() != nil
+		if cancel(); err == nil || !late {
+			break
+		}
+		if err := m.nothingPrepared(ctx); err != nil {
+			return err
+		}
+	}
+	if err != nil {
+		m.note("all tables are read several times: %v", err)
+	}
+	return nil
+}
+
+func (m *Merge) nothingPrepared(ctx context.Context) error {
+	for _, n := range m.seen.Names() {
+		var gids []string
+		if err := m.Servers[n].JSON(ctx, &gids, `SELECT to_jsonb(ARRAY(SELECT gid FROM pg_prepared_xacts WHERE prepared < now() - interval '5 s' ORDER BY prepared))`); err != nil {
+			return err
+		}
+		if len(gids) > 0 {
+			return &topology.Fault{
+				Class: topology.Permanent, Code: "prepared_open", Node: n, Hint: "end them with COMMIT PREPARED or ROLLBACK PREPARED (see pg_prepared_xacts), and run the command again",
+				Err: fmt.Errorf("no replication slot can be made while %d prepared transactions are open, the oldest is %q", len(gids), gids[0]),
+			}
+		}
+	}
+	return nil
+}
 
 // follow begins to read the nodes' logs.
 func (m *Merge) follow(ctx context.Context) (_ *written, err error) {

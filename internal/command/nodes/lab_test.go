@@ -241,5 +241,5 @@ func (l *lab) rows(node string) string {
 func (l *lab) left(node string) int64 {
 	return value[int64](l, node, `SELECT (SELECT count(*) FROM pg_subscription WHERE subname LIKE '%from_n1')
 		+ (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE '%n1_from%' OR slot_name LIKE '%\_n1')
-		+ (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:%')`)
+		+ (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:%' AND roname NOT LIKE 'healer:history:%')`)
 }

@@ -24,6 +24,7 @@ func readmitOf(t *testing.T, extension string) {
 	l := newLabOf(t, localpg.Options{Engine: extension, Schema: []string{schema}})
 	ctx, n1, late := t.Context(), l.mesh.Node("n1"), filepath.Join(t.TempDir(), "late")
 	l.fill()
+	l.keepHistory("n2", "n3")
 	// The rows of the others are older than what n1 and they have shared last.
 	l.exec("n1", `INSERT INTO account VALUES (70001, 'n1', 1)`)
 	l.must(l.mesh.WaitCaughtUp(ctx), n1.Stop(ctx, localpg.Fast), n1.SaveData(late), n1.Start(ctx))

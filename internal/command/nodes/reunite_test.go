@@ -1,7 +1,6 @@
 package nodes_test
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -133,6 +132,7 @@ func TestReadmitPromotedStandby(t *testing.T) {
 			l := newLab(t, major)
 			ctx := t.Context()
 			l.fill()
+			l.keepHistory(l.mesh.Names()...)
 			late := l.standby()
 
 			// The standby lacks this: n1's tail, and what others sent it meanwhile.
@@ -193,6 +193,7 @@ func TestReadmitRestoredKilled(t *testing.T) {
 	l := newLab(t, 18)
 	ctx, n1, backup := t.Context(), l.mesh.Node("n1"), filepath.Join(t.TempDir(), "backup")
 	l.fill()
+	l.keepHistory("n2", "n3")
 	l.must(n1.Stop(ctx, localpg.Fast), n1.SaveData(backup), n1.Start(ctx), l.mesh.WaitStreaming(ctx))
 	stop := l.writes("n1")
 	l.exec("n2", `DELETE FROM account WHERE id BETWEEN 1400 AND 1500`)
@@ -240,6 +241,7 @@ func TestReadmitRestoredAgain(t *testing.T) {
 	l := newLab(t, 18)
 	ctx, n1 := t.Context(), l.mesh.Node("n1")
 	l.fill()
+	l.keepHistory("n2", "n3")
 	save := func() string {
 		dir := filepath.Join(t.TempDir(), "backup")
 		l.must(n1.Stop(ctx, localpg.Fast), n1.SaveData(dir), n1.Start(ctx), l.mesh.WaitStreaming(ctx))
@@ -281,7 +283,7 @@ func TestReadmitRestoredAgain(t *testing.T) {
 	l.has("2 n1, 3 n1, 1001 n2, 1002 n2, 1003 n2, 2001 n3, 2002 n3, 80002 tail, 80003 fork, 80013 tail")
 }
 
-// A node whose tables were emptied for a rebuild does not delete the others' rows.
+// Without a history, nothing shows why a node lacks rows: the others keep them, and the operator chooses.
 func TestReadmitEmptied(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 17)
@@ -294,12 +296,13 @@ func TestReadmitEmptied(t *testing.T) {
 	l.promote(late)
 	l.exec("n1", `SET session_replication_role = replica; TRUNCATE account`)
 	before := l.rows("n2")
-	var d reunitedDoc
-	l.ok(&d, "readmit", "n1", "--yes")
-	notes, err := json.Marshal(d.Reunited.Notes)
-	l.must(err)
-	if l.rows("n2") != before || !strings.Contains(string(notes), "less than half of the rows of public.account") {
-		t.Errorf("rows were deleted: %+v", d)
+	old := value[int](l, "n2", `SELECT count(*) FROM account WHERE id <> 80001`)
+	if r := l.merged("--dry-run"); r.Undecided["public.account"] != old {
+		t.Errorf("undecided are %v, want %d accounts", r.Undecided, old)
+	}
+	l.fails("--prefer NODE", "readmit", "n1", "--yes")
+	if r := l.merged("--yes", "--prefer", "n2"); l.rows("n2") != before {
+		t.Errorf("rows were deleted: %+v", r)
 	}
 	l.equal()
 }

@@ -53,6 +53,7 @@ func (f *flags) dirs(c *config.Config) []string {
 
 // chosen is a repair on this host, with the tables that a command is about.
 type chosen struct {
+	reason string
 	cfg    *config.Config
 	file   *saved.File
 	tables []topology.TableName

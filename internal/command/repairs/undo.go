@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -36,6 +37,7 @@ not be restored, 64 on wrong usage.`),
 	}
 	f := flagsOf(cmd, check)
 	table := cmd.Flags().String("table", "", "only this `TABLE`")
+	reason := cmd.Flags().String("reason", "", "only the rows that were saved for this `REASON`, such as kept_side")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show what would be restored, and write nothing")
 	limit := cmd.Flags().Duration("barrier-timeout", time.Minute, "wait this long for replication to catch up")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -44,6 +46,9 @@ not be restored, 64 on wrong usage.`),
 		}
 		c, err := f.choose(cmd, args[0], *table)
 		if err != nil {
+			return err
+		}
+		if c, err = c.because(strings.ToLower(*reason)); err != nil {
 			return err
 		}
 		r, err := verify.OpenRestorer(cmd.Context(), c.cfg, *limit)
@@ -56,6 +61,35 @@ not be restored, 64 on wrong usage.`),
 	}
 	return cmd
 }
+
+// because narrows the choice to the versions that were saved for a reason, unless that is empty.
+func (c chosen) because(reason string) (chosen, error) {
+	if c.reason = reason; reason == "" {
+		return c, nil
+	}
+	reasons, all := map[string]bool{}, c.tables
+	c.tables = nil
+	for _, name := range all {
+		wanted := false
+		if err := c.file.ByRow(name, func(versions []rescue.Saved) error {
+			for _, s := range versions {
+				reasons[s.Reason], wanted = true, wanted || s.Reason == reason
+			}
+			return nil
+		}); err != nil {
+			return c, err
+		}
+		if wanted {
+			c.tables = append(c.tables, name)
+		}
+	}
+	if len(c.tables) == 0 {
+		return c, fmt.Errorf("--reason %s: no row was saved for that; the repair has %s", reason, strings.Join(slices.Sorted(maps.Keys(reasons)), ", "))
+	}
+	return c, nil
+}
+
+func (c chosen) otherReason(s rescue.Saved) bool { return c.reason != "" && s.Reason != c.reason }
 
 // undone is the result of `healer repairs undo`.
 type undone struct {
@@ -114,6 +148,9 @@ const mostAside = 1_000_000
 func (c chosen) undoTable(name topology.TableName, t *undoneTable, restore func([]rescue.Saved) ([]rescue.Undone, error)) error {
 	var aside []rescue.Saved
 	err := c.file.ByRow(name, func(versions []rescue.Saved) error {
+		if versions = slices.DeleteFunc(versions, c.otherReason); len(versions) == 0 {
+			return nil
+		}
 		rows, err := restore(versions)
 		again := map[string]bool{}
 		for _, row := range rows {

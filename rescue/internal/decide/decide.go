@@ -30,8 +30,8 @@ type Situation struct {
 	// Source is a node whose version stands in any case, Prefer one whose version stands where there is
 	// no evidence.
 	Source, Prefer string
-	// Remove is set if an operator wants the row to go.
-	Remove bool
+	// Kept is set if Source follows from the choice of a side of the fork. If that is empty, the row goes.
+	Kept bool
 }
 
 // Decide determines how a row that differs becomes equal. The result does not depend on the order of the
@@ -57,16 +57,18 @@ func (r Resolution) Settled(s Situation) bool {
 
 // orChosen applies what the operator has said to a decision.
 func (s Situation) orChosen(weigh func(Situation) Verdict) Verdict {
-	if s.Remove {
-		return s.goes(touch.Stamp{At: s.afterAll()}, Chosen)
-	}
-	if at := slices.Index(s.Names, s.Source); at >= 0 {
-		return s.chosen(at)
+	switch at := slices.Index(s.Names, s.Source); {
+	case at >= 0 && s.Kept:
+		return s.chosen(at, KeptSide)
+	case at >= 0:
+		return s.chosen(at, Chosen)
+	case s.Kept:
+		return s.goes(touch.Stamp{At: s.afterAll()}, KeptSide)
 	}
 	d := weigh(s)
 	switch at := slices.Index(s.Names, s.Prefer); {
 	case at >= 0 && (d.Reason.Undecided() || d.Reason.Assumed()):
-		return s.chosen(at)
+		return s.chosen(at, Chosen)
 	case !s.Strict || !d.Reason.Assumed():
 		return d
 	case slices.ContainsFunc(s.Versions, absent):
@@ -77,11 +79,11 @@ func (s Situation) orChosen(weigh func(Situation) Verdict) Verdict {
 }
 
 // chosen lets one node's version win, or the absence of the row there.
-func (s Situation) chosen(at int) Verdict {
+func (s Situation) chosen(at int, why Reason) Verdict {
 	if s.Versions[at].Present {
-		return s.stands(at, Chosen)
+		return s.stands(at, why)
 	}
-	return s.goes(touch.Stamp{At: s.afterAll(), Author: s.Names[at]}, Chosen)
+	return s.goes(touch.Stamp{At: s.afterAll(), Author: s.Names[at]}, why)
 }
 
 // afterAll is a time just after the last known write among the versions.

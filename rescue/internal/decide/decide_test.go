@@ -31,27 +31,27 @@ func TestDecide(t *testing.T) {
 		"later timestamp wins": {
 			[]Version{row("a", at(11, "n1")), row("b", at(12, "n2")), row("a", at(11, "n1"))},
 			&touch.Row{},
-			Verdict{1, at(12, "n2"), []int{0, 2}, ByPolicy},
+			Verdict{Winner: 1, By: at(12, "n2"), Losers: []int{0, 2}, Reason: ByPolicy},
 		},
 		"greater author wins a tie": {
 			[]Version{row("a", at(12, "n3")), row("b", at(12, "n2")), row("b", at(12, "n2"))},
 			&touch.Row{},
-			Verdict{0, at(12, "n3"), []int{1, 2}, ByPolicy},
+			Verdict{Winner: 0, By: at(12, "n3"), Losers: []int{1, 2}, Reason: ByPolicy},
 		},
 		"for one write the source's row wins": {
 			[]Version{row("a", at(30, "n3")), row("b", at(30, "n3")), row("c", at(30, "n3"))},
 			&touch.Row{Holders: []string{"n2"}},
-			Verdict{0, at(30, "n3"), []int{1, 2}, MoreComplete},
+			Verdict{Winner: 0, By: at(30, "n3"), Losers: []int{1, 2}, Reason: MoreComplete},
 		},
 		"of two sources the author's row wins": {
 			[]Version{row("b", at(30, "n3")), row("a", at(30, "n3")), row("c", at(30, "n3"))},
 			&touch.Row{Holders: []string{"n2", "n3"}},
-			Verdict{1, at(30, "n3"), []int{0, 2}, MoreComplete},
+			Verdict{Winner: 1, By: at(30, "n3"), Losers: []int{0, 2}, Reason: MoreComplete},
 		},
 		"without a source the author's row wins": {
 			[]Version{row("c", at(30, "n3")), row("a", at(30, "n3")), row("b", at(30, "n3"))},
 			&touch.Row{},
-			Verdict{1, at(30, "n3"), []int{0, 2}, MoreComplete},
+			Verdict{Winner: 1, By: at(30, "n3"), Losers: []int{0, 2}, Reason: MoreComplete},
 		},
 		"without the author nothing decides": {
 			[]Version{row("b", at(30, "n9")), row("c", at(30, "n9")), row("a", at(30, "n9"))},
@@ -61,7 +61,7 @@ func TestDecide(t *testing.T) {
 		"a source with an older write still loses": {
 			[]Version{row("a", at(30, "n3")), row("b", at(31, "n3")), row("b", at(31, "n3"))},
 			&touch.Row{Holders: []string{"n2"}},
-			Verdict{1, at(31, "n3"), []int{0}, ByPolicy},
+			Verdict{Winner: 1, By: at(31, "n3"), Losers: []int{0}, Reason: ByPolicy},
 		},
 		"an unknown time is not an old one": {
 			[]Version{row("a", at(touch.Unknown, "")), row("b", at(1, "n2")), row("b", at(1, "n2"))},
@@ -71,12 +71,12 @@ func TestDecide(t *testing.T) {
 		"a later deletion wins": {
 			[]Version{gone, row("a", at(11, "n1")), gone},
 			tombstone(at(12, "n2")),
-			Verdict{-1, at(12, "n2"), []int{1}, ByDeletion},
+			Verdict{Winner: -1, By: at(12, "n2"), Losers: []int{1}, Reason: ByDeletion},
 		},
 		"an earlier deletion loses": {
 			[]Version{gone, row("a", at(13, "n3")), gone},
 			tombstone(at(12, "n1")),
-			Verdict{1, at(13, "n3"), []int{0, 2}, NotReceived},
+			Verdict{Winner: 1, By: at(13, "n3"), Losers: []int{0, 2}, Reason: NotReceived},
 		},
 		"that a survivor lacks a row of the gap does not delete it": {
 			[]Version{row("a", at(11, "n1")), gone, row("a", at(11, "n1"))},
@@ -91,42 +91,42 @@ func TestDecide(t *testing.T) {
 		"an updated row that the laggard lacks stays": {
 			[]Version{row("a", at(11, "n1")), gone, row("a", at(11, "n1"))},
 			&touch.Row{Holders: []string{"n2"}},
-			Verdict{0, at(11, "n1"), []int{1}, NotReceived},
+			Verdict{Winner: 0, By: at(11, "n1"), Losers: []int{1}, Reason: NotReceived},
 		},
 		"another node's row stays": {
 			[]Version{row("a", at(11, "n2")), gone, row("a", at(11, "n2"))},
 			&touch.Row{Inserted: true},
-			Verdict{0, at(11, "n2"), []int{1}, NotReceived},
+			Verdict{Winner: 0, By: at(11, "n2"), Losers: []int{1}, Reason: NotReceived},
 		},
 		"a row of the lost node from outside the gap stays": {
 			[]Version{row("a", at(9, "n1")), gone, gone},
 			&touch.Row{Inserted: true},
-			Verdict{0, at(9, "n1"), []int{1, 2}, NotReceived},
+			Verdict{Winner: 0, By: at(9, "n1"), Losers: []int{1, 2}, Reason: NotReceived},
 		},
 		"a row of the gap that a survivor lacks was not deleted there when an earlier deletion explains it": {
 			[]Version{row("a", at(15, "n1")), gone, row("a", at(15, "n1"))},
 			&touch.Row{Inserted: true, Tombstone: &touch.Stamp{At: 12, Author: "n3"}},
-			Verdict{0, at(15, "n1"), []int{1}, NotReceived},
+			Verdict{Winner: 0, By: at(15, "n1"), Losers: []int{1}, Reason: NotReceived},
 		},
 		"a row that lost its unique value is deleted": {
 			[]Version{row("a", at(11, "n1")), gone, row("a", at(11, "n1"))},
 			&touch.Row{Inserted: true, LostClash: &touch.LostClash{Write: at(11, "n1"), To: at(12, "n3")}},
-			Verdict{-1, at(12, "n3"), []int{0, 2}, UniqueValue},
+			Verdict{Winner: -1, By: at(12, "n3"), Losers: []int{0, 2}, Reason: UniqueValue},
 		},
 		"an older version replaces it": {
 			[]Version{row("a", at(11, "n1")), row("b", at(5, "n2")), row("a", at(11, "n1"))},
 			&touch.Row{LostClash: &touch.LostClash{Write: at(11, "n1"), To: at(12, "n3")}},
-			Verdict{1, at(5, "n2"), []int{0, 2}, UniqueValue},
+			Verdict{Winner: 1, By: at(5, "n2"), Losers: []int{0, 2}, Reason: UniqueValue},
 		},
 		"it is deleted if nobody has another version": {
 			[]Version{row("a", at(11, "n1")), row("a", at(11, "n1")), row("a", at(11, "n1"))},
 			&touch.Row{LostClash: &touch.LostClash{Write: at(11, "n1"), To: at(12, "n3")}},
-			Verdict{-1, at(12, "n3"), []int{0, 1, 2}, UniqueValue},
+			Verdict{Winner: -1, By: at(12, "n3"), Losers: []int{0, 1, 2}, Reason: UniqueValue},
 		},
 		"a later write of the row stays, though the first was left out": {
 			[]Version{row("b", at(13, "n1")), gone, row("b", at(13, "n1"))},
 			&touch.Row{Inserted: true, LostClash: &touch.LostClash{To: at(12, "n3")}},
-			Verdict{0, at(13, "n1"), []int{1}, NotReceived},
+			Verdict{Winner: 0, By: at(13, "n1"), Losers: []int{1}, Reason: NotReceived},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

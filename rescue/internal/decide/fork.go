@@ -176,13 +176,16 @@ func (s Situation) Changes(d Verdict) (c Changes) {
 	changed := func(side Side, v Version) bool {
 		switch {
 		case !v.Present && v.Absence != Logged:
-			return d.Winner < 0 && d.Reason == OnlyChange
+			return side == Returned && f.deletedUnlogged(o, t) || d.Winner < 0 && d.Reason == OnlyChange
 		case v.Present && !v.Dated() && v.before(f.complete(Returned)):
 			return false
 		}
 		return !f.knew(side.Other(), v)
 	}
 	c.By = [2]bool{changed(Returned, o), changed(Survivors, t)}
+	if c.By[Returned] && !o.Present && d.Winner >= 0 && d.Reason != KeptSide {
+		c.By[Survivors] = true // their write may have arrived, but has found no row
+	}
 	if !c.By[Returned] || !o.Present || !t.Present {
 		return c
 	}
@@ -195,4 +198,9 @@ func (s Situation) Changes(d Verdict) (c Changes) {
 		c.Reused = c.By[Survivors] && f.Merged.IsZero() && !f.reaches(Survivors, t) && !f.reaches(Returned, o)
 	}
 	return c
+}
+
+// deletedUnlogged reports whether the returned node must have deleted the survivors' row before its log begins.
+func (f *Fork) deletedUnlogged(o, t Version) bool {
+	return f.Merged.IsZero() && f.reaches(Survivors, t) && !f.reaches(Returned, o) && !f.missed(Returned, t.Inserted) && !t.Moved
 }

@@ -37,6 +37,9 @@ const (
 	InTheWay Reason = "blocks_apply"
 	// Chosen: an operator has named the node.
 	Chosen Reason = "operator"
+	// KeptSide: two histories do not fit together in this row or one that it depends on, and an operator has
+	// chosen between them.
+	KeptSide Reason = "kept_side"
 	// Undone: an operator has asked for a saved version.
 	Undone Reason = "undo"
 )

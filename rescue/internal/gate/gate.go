@@ -42,6 +42,8 @@ const (
 	Deleted     Fate = "deleted"
 	// Discarded is a change of a gap that lost a conflict, and was not applied.
 	Discarded Fate = "discarded"
+	// Added is no version, but the lack of one: the node got the row, or so many Copies, by the choice of a side.
+	Added Fate = "added"
 )
 
 // Saved is a version of a row that gives way. Its texts need not be valid UTF-8.

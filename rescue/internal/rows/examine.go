@@ -96,7 +96,7 @@ func (v *Verifier) Situation(s *Suspect) decide.Situation {
 		Strict: v.Policy.Strict, Source: v.Policy.Source, Prefer: v.Policy.Prefer,
 	}
 	if node, ok := s.chosen(); ok {
-		out.Source, out.Remove = node, node == ""
+		out.Source, out.Kept = node, true
 	}
 	for _, d := range v.deletions {
 		if d.Of == "" && !d.Whoever {

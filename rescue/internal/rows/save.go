@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"healer/rescue/internal/db"
+	"healer/rescue/internal/decide"
 	"healer/rescue/internal/gate"
 	"healer/rescue/internal/touch"
 )
@@ -30,6 +31,11 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
 	}
 	s := &saving{Verifier: v}
 	for at, r := range t.On {
+		for _, m := range all {
+			if m.Reason == decide.KeptSide && slices.Contains(m.Losers, at) && !m.Versions[at].Present {
+				s.saved = append(s.saved, m.lack(at, now))
+			}
+		}
 		losing := slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return !m.takesFrom(at) })
 		if t.Whole {
 			for _, m := range losing {
@@ -65,6 +71,15 @@ func (m *Ruling) version(at int, now int64, columns []string, values [][]byte) g
 		out.Fate, out.Stands = gate.Overwritten, db.Digest(m.given.ValuesOf(t.Columns))
 	case m.Winner >= 0:
 		out.Fate, out.Stands = gate.Overwritten, m.Versions[m.Winner].Digest
+	}
+	return out
+}
+
+// lack records that a replica did not have the row, so that an undo can remove it.
+func (m *Ruling) lack(at int, now int64) gate.Saved {
+	out := m.version(at, now, nil, nil)
+	if out.Fate = gate.Added; m.Table.Whole {
+		out.Copies = m.copies()
 	}
 	return out
 }

@@ -139,6 +139,9 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 func (u *undoing) rule(m *Ruling, now int64) {
 	t := m.Table
 	digest := func(s gate.Saved) string {
+		if s.Fate == gate.Added {
+			return ""
+		}
 		if t.Whole {
 			return strconv.Itoa(s.Copies)
 		}
@@ -160,6 +163,9 @@ func (u *undoing) rule(m *Ruling, now int64) {
 		losers = append(losers, at)
 	}
 	m.Verdict = decide.Verdict{Winner: len(t.On), By: touch.Stamp{At: now, Author: t.Names[0]}, Losers: losers, Reason: decide.Undone}
+	if u.Saved.Fate == gate.Added {
+		m.Winner, m.given = -1, nil
+	}
 	if u.State = UndoRestored; len(losers) == 0 {
 		u.State = UndoAlready
 	}

@@ -1,0 +1,220 @@
+package nodes_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"healer/internal/command/cli"
+	"healer/internal/command/repairs"
+	"healer/internal/lab/localpg"
+	"healer/internal/merge"
+	"healer/topology"
+)
+
+// keepHistory gives nodes a history slot, as their agents would.
+func (l *lab) keepHistory(nodes ...string) {
+	l.t.Helper()
+	ctx, e := l.t.Context(), l.engine()
+	for _, n := range nodes {
+		slot := topology.HistorySlotName(value[string](l, n, `SELECT current_database()::text`), n)
+		plugin := "pgoutput"
+		if l.mesh.Engine() == localpg.Spock {
+			plugin = "spock_output"
+		}
+		if l.mesh.Engine() == localpg.Pglogical {
+			l.exec(n, `CREATE PUBLICATION healer FOR TABLE account`)
+		}
+		l.exec(n, `SELECT pg_create_logical_replication_slot($1, $2)`, slot, plugin)
+		trail, err := e.Trail(ctx, n)
+		l.must(err)
+		l.must(e.MarkHistory(ctx, n, trail.Now))
+	}
+}
+
+// fork runs SQL on n1, which the others get, and promotes a copy of n1 from before that.
+func (l *lab) fork(tail ...string) {
+	l.t.Helper()
+	ctx, n1, dir := l.t.Context(), l.mesh.Node("n1"), filepath.Join(l.t.TempDir(), "standby")
+	l.must(l.mesh.WaitCaughtUp(ctx), n1.Stop(ctx, localpg.Fast), n1.SaveData(dir), n1.Start(ctx))
+	l.reconnect()
+	for _, sql := range tail {
+		l.exec("n1", sql)
+	}
+	l.must(l.mesh.WaitCaughtUp(ctx))
+	l.lose()
+	l.promote(dir)
+}
+
+// merged runs a readmission that must succeed.
+func (l *lab) merged(args ...string) merge.Report {
+	l.t.Helper()
+	var d struct{ Reunited merge.Report }
+	l.ok(&d, append([]string{"readmit", "n1"}, args...)...)
+	return d.Reunited
+}
+
+// undo runs `healer repairs undo`, which must succeed.
+func (l *lab) undo(args ...string) {
+	l.t.Helper()
+	check := func(dsn string) (string, error) { return dsn, nil }
+	var out strings.Builder
+	app := cli.App{Stdout: &out, Stderr: &out, CheckDSN: check, RepairCommands: repairs.Commands(check)}
+	if code := app.Run(l.t.Context(), append([]string{"repairs", "undo", "--config", l.file}, args...)); code != 0 {
+		l.t.Fatalf("undo: exit code %d\n%s", code, &out)
+	}
+}
+
+func (l *lab) contents(node string, tables ...string) map[string]string {
+	l.t.Helper()
+	out := map[string]string{}
+	for _, t := range tables {
+		out[t] = value[string](l, node, `SELECT coalesce(string_agg(t::text, ' ' ORDER BY t::text COLLATE "C"), '') FROM `+t+` t`)
+	}
+	return out
+}
+
+// allHave checks the rows of tables on every node.
+func (l *lab) allHave(want map[string]string) {
+	l.t.Helper()
+	for _, n := range l.mesh.Names() {
+		for table, rows := range want {
+			if got := l.contents(n, table)[table]; got != rows {
+				l.t.Errorf("%s has in %s\n%s, want\n%s", n, table, got, rows)
+			}
+		}
+	}
+}
+
+const shop = `CREATE TABLE users (id int PRIMARY KEY, mail text); CREATE UNIQUE INDEX mails ON users (lower(mail)) WHERE id > 0;
+CREATE TABLE orders (id int PRIMARY KEY, buyer int REFERENCES users ON DELETE CASCADE) PARTITION BY RANGE (id);
+CREATE TABLE orders_all PARTITION OF orders DEFAULT;
+CREATE TABLE lines (id char(4) PRIMARY KEY, of int REFERENCES orders ON DELETE CASCADE);
+CREATE TABLE remarks (line char(4) REFERENCES lines); ALTER TABLE remarks REPLICA IDENTITY FULL;
+CREATE TABLE balance (id int PRIMARY KEY, v int)`
+
+// Histories that do not fit together stop the command before it writes, until the operator keeps a side. Dependent rows
+// go with their parents, and what fits is merged. An undo gives what the other choice would have.
+func TestReadmitKeepsIntegrity(t *testing.T) {
+	t.Parallel()
+	sides := map[string]map[string]string{
+		"n2": {
+			"users": "(1,ann) (2,bob) (3,cy) (4,Dan) (6,eve)", "orders": "(10,1) (11,3) (12,4) (3,3)",
+			"lines": `("l3  ",3) ("n2  ",10) ("t10 ",10)`, "remarks": `("t10 ")`, "balance": "(1,90) (2,150) (3,110)",
+		},
+		"n1": {
+			"users": "(1,ann) (2,bob) (5,dan) (6,eve)", "orders": "(10,2) (13,5)",
+			"lines": `("f10 ",10)`, "remarks": `("f10 ")`, "balance": "(1,90) (2,150) (3,110)",
+		},
+	}
+	for keep, want := range sides {
+		t.Run(keep, func(t *testing.T) {
+			t.Parallel()
+			l := newLabOf(t, localpg.Options{Major: 18, Schema: []string{shop}})
+			l.keepHistory("n2", "n3")
+			if keep == "n1" {
+				l.keepHistory("n1")
+			}
+			l.misfit()
+			tables := []string{"users", "orders", "lines", "remarks", "balance"}
+			before := []map[string]string{l.contents("n1", tables...), l.contents("n2", tables...)}
+
+			var hazards []string
+			for _, h := range l.merged("--dry-run").Hazards {
+				hazards = append(hazards, fmt.Sprint(h.Kind, ": ", h.Row, ", ", h.Other))
+			}
+			slices.Sort(hazards)
+			if diff := cmp.Diff([]string{
+				"duplicate: public.users (5), public.users (4)",
+				"orphan: public.orders_all (11), public.users (3)",
+				"other_parent: public.lines (n2), public.orders_all (10)",
+				"other_parent: public.lines (t10), public.orders_all (10)",
+			}, hazards); diff != "" {
+				t.Errorf("hazards (-want +got):\n%s", diff)
+			}
+			l.fails("--keep n2", "readmit", "n1", "--yes")
+			if diff := cmp.Diff(before, []map[string]string{l.contents("n1", tables...), l.contents("n2", tables...)}); diff != "" {
+				t.Fatalf("rows were written without a choice:\n%s", diff)
+			}
+
+			var d struct {
+				Reunited struct {
+					merge.Report
+					Saved topology.Repair
+				}
+			}
+			l.ok(&d, "readmit", "n1", "--yes", "--keep", keep)
+			r := d.Reunited
+			l.allHave(want)
+			if len(r.Partial) != 1 || r.Partial[0].Rows[0].String() != "public.balance (1)" || r.Partial[0].Kept != 1 {
+				t.Errorf("the half transfer is listed as %+v", r.Partial)
+			}
+			if both := keep == "n1"; both != (r.FromLogs == 4) {
+				t.Errorf("%d tables were compared by the logs", r.FromLogs)
+			}
+			if keep == "n1" {
+				l.undo(r.Saved.ID, "--reason", "kept_side")
+				l.allHave(sides["n2"])
+			}
+		})
+	}
+}
+
+// misfit makes two histories of the shop with every kind of hazard, and a transfer from the same account in each.
+func (l *lab) misfit() {
+	l.t.Helper()
+	l.exec("n1", `INSERT INTO users VALUES (1, 'ann'), (2, 'bob'), (3, 'cy'); INSERT INTO orders VALUES (3, 3); INSERT INTO lines VALUES ('l3', 3);
+		INSERT INTO balance VALUES (1, 100), (2, 100), (3, 100)`)
+	l.fork(`INSERT INTO orders VALUES (10, 1); INSERT INTO lines VALUES ('t10', 10); INSERT INTO remarks VALUES ('t10')`,
+		`INSERT INTO orders VALUES (11, 3)`, `INSERT INTO users VALUES (4, 'Dan'); INSERT INTO orders VALUES (12, 4)`,
+		`UPDATE balance SET v = v + CASE id WHEN 1 THEN -50 ELSE 50 END WHERE id IN (1, 2)`)
+	l.exec("n1", `INSERT INTO orders VALUES (10, 2); INSERT INTO lines VALUES ('f10', 10); INSERT INTO remarks VALUES ('f10')`)
+	l.exec("n1", `DELETE FROM users WHERE id = 3`)
+	l.exec("n1", `INSERT INTO users VALUES (5, 'dan'); INSERT INTO orders VALUES (13, 5)`)
+	l.exec("n1", `INSERT INTO users VALUES (6, 'eve')`)
+	l.exec("n1", `UPDATE balance SET v = v + CASE id WHEN 1 THEN -10 ELSE 10 END WHERE id IN (1, 3)`)
+	l.exec("n2", `INSERT INTO lines VALUES ('n2', 10)`)
+	l.eventually("n1 has a line of the other order 10", func() error {
+		if got := l.contents("n1", "lines")["lines"]; !strings.Contains(got, "n2") {
+			return fmt.Errorf("it has %s", got)
+		}
+		return nil
+	})
+}
+
+// With the survivors' history alone, what n1 has deleted stays deleted, and copies of rows without a key add up. A table
+// that is published without DELETE gets what replication would have brought, and is not called equal.
+func TestReadmitByTheSurvivorsHistory(t *testing.T) {
+	t.Parallel()
+	l := newLabOf(t, localpg.Options{Major: 17, Schema: []string{`CREATE TABLE jobs (id int PRIMARY KEY, v text); CREATE TABLE sessions (id int PRIMARY KEY);
+		CREATE TABLE bag (v char(2), ok bool); ALTER TABLE bag REPLICA IDENTITY FULL`}})
+	l.exec("n2", `INSERT INTO jobs SELECT generate_series(1, 5), 'old'; INSERT INTO sessions VALUES (1), (2);
+		INSERT INTO bag VALUES ('a', true), ('a', true), ('b', NULL), ('c', true)`)
+	l.must(l.mesh.WaitCaughtUp(t.Context()))
+	l.keepHistory("n2", "n3")
+	l.fork(`UPDATE jobs SET v = 'tail' WHERE id IN (1, 5); INSERT INTO jobs VALUES (6, 'tail')`,
+		`INSERT INTO bag VALUES ('d', true), ('a', true); DELETE FROM bag WHERE v = 'c'`)
+	l.exec("n1", `DELETE FROM jobs WHERE id < 5; TRUNCATE sessions; INSERT INTO bag VALUES ('d', true); DELETE FROM bag WHERE v = 'b'`)
+	r := l.merged("--yes")
+	l.allHave(map[string]string{"jobs": "(5,tail) (6,tail)", "sessions": "", "bag": `("a ",t) ("a ",t) ("a ",t) ("d ",t) ("d ",t)`})
+	if len(r.Assumed) > 0 || r.Contested != 1 {
+		t.Errorf("%+v", r)
+	}
+
+	for _, n := range l.mesh.Names() {
+		l.exec(n, `ALTER PUBLICATION mesh SET (publish = 'insert, update')`)
+	}
+	l.fork(`INSERT INTO jobs VALUES (7, 'tail')`)
+	l.exec("n1", `DELETE FROM jobs WHERE id = 5; INSERT INTO jobs VALUES (8, 'fork')`)
+	r = l.merged("--yes")
+	if got := l.contents("n1", "jobs")["jobs"] + "; " + l.contents("n2", "jobs")["jobs"]; got != "(6,tail) (7,tail) (8,fork); (5,tail) (6,tail) (7,tail) (8,fork)" {
+		t.Errorf("n1 and n2 have %s", got)
+	}
+	if r.Left["public.jobs"] != 1 || strings.Contains(r.Verdict(), "all equal") {
+		t.Errorf("%s: %+v", r.Verdict(), r)
+	}
+}
