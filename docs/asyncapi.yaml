@@ -230,7 +230,7 @@ operations:
     channel: {$ref: '#/channels/node_returned'}
   tell_node_rejoined:
     action: send
-    summary: 'A returned node is taken back.'
+    summary: 'A returned node is taken back, also by a readmission or a rebuild.'
     channel: {$ref: '#/channels/node_rejoined'}
   tell_node_flapping:
     action: send

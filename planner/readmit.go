@@ -141,7 +141,7 @@ func (w World) readmission(t Trigger, refused *Refusal) *Readmission {
 	r := &Readmission{Trigger: t}
 	r.Plan, r.Refusal = w.Plan(t)
 	if stop, stopped := w.Stopped[r.Plan.ID]; stopped && r.Refusal == nil {
-		r.Refusal = refuse(ChoiceNeeded, t.Node, stop.Remedy+"; or correct the rows, and: healer recovery ack --failed "+t.Node,
+		r.Refusal = refuse(ChoiceNeeded, t.Node, stop.Remedy+"; after a correction: healer recovery ack --failed "+t.Node,
 			"the readmit of %s has stopped until a person chooses which rows stand (%s): healer recovery show %s", t.Node, stop.Reason, r.Plan.ID)
 	}
 	return r

@@ -269,3 +269,6 @@ const (
 	FindingLinkDisabled = "subscription_disabled"
 	FindingLinkUnknown  = "provider_unknown"
 )
+
+// FindingSlotUnread is the code of the finding that a slot holds back WAL for nobody.
+const FindingSlotUnread = "slot_unread"

@@ -61,7 +61,7 @@ func catalog() []entry {
 		{events.NodeLeft, "The node was stopped as planned.", perLife, judged("left", "leaving", "its agent has said that it leaves")},
 		{events.NodeReturned, "A lost node answers again.", perLife, judged("returning", "answered", "n1, n2 had an answer; it failed before and waits to be admitted")},
 		{
-			events.NodeRejoined, "A returned node is taken back.", "recovery, survivors",
+			events.NodeRejoined, "A returned node is taken back, also by a readmission or a rebuild.", "recovery, survivors or run",
 			events.Rejoined{Node: "n3", Survivors: []string{"n1", "n2"}, DurationMS: 412, PhasesMS: map[string]int64{"check": 9, "drain": 350, "unfence": 31}, Run: "01kc"},
 		},
 		{events.NodeFlapping, "The node fails again and again: its hold-down grows.", perLife + ", hold-down", flapping},

@@ -8,6 +8,7 @@ import (
 	"healer/api"
 	"healer/control"
 	"healer/detector"
+	"healer/internal/links"
 	"healer/planner"
 	"healer/topology"
 )
@@ -29,7 +30,7 @@ func (a *Agent) Status(ctx context.Context) api.Status {
 	unsent := w.Unsent()
 	for _, v := range verdicts {
 		state, _ := obs.Node(v.Node)
-		state.Findings = slices.Concat(state.Findings, replaced(w, v.Node), a.broken.findings(state, obs, w.Alive, w.Now))
+		state.Findings = slices.Concat(state.Findings, replaced(w, v.Node), a.broken.findings(state, obs, w.Alive, w.Now), links.UnreadSlots(state, obs))
 		state.Findings = slices.DeleteFunc(state.Findings, a.cfg.History.Waives)
 		n := nodeOf(v, state, slices.Contains(agents, v.Node))
 		n.Uncompared, n.Joining = uncompared(v.Node, obs), obs.Rebuilding(v.Node)

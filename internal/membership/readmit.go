@@ -35,7 +35,7 @@ type merging struct {
 
 // NeedsChoice reports whether a readmission that has failed with this code would fail again until a person acts.
 func NeedsChoice(code string) bool {
-	return code == rescue.RowsUndecided || code == "integrity_at_risk"
+	return code == rescue.RowsUndecided || code == merge.IntegrityAtRisk
 }
 
 // comparable lists the tables to compare, while it is known who reads from whom.
@@ -99,7 +99,7 @@ func figures(m merge.Report) map[string]int64 {
 		repaired += c.Added + c.Replaced + c.Deleted
 	}
 	if m.Lossy() && repaired > 0 { // a survey only foresees conflicts
-		superseded = int64(max(1, len(m.Conflicts)))
+		superseded = int64(m.Contested + m.Chosen)
 	}
 	return map[string]int64{executor.FigureCompared: m.RowsCompared, executor.FigureRepaired: repaired, executor.FigureSuperseded: superseded}
 }

@@ -6,15 +6,14 @@ import (
 	"healer/topology"
 )
 
-// feed records which slots of which providers serve the node.
+// feed records which slots of which providers serve the node. It remembers a slot until the node reads from that
+// provider through another: an empty server in the node's place cannot tell which slots the old one has left.
 func (e *Engine) feed(node string, subs []topology.Subscription) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, slots := range e.feeds {
-		for slot, to := range slots {
-			if to == node {
-				delete(slots, slot)
-			}
+	for _, s := range subs {
+		if s.Slot != "" {
+			maps.DeleteFunc(e.feeds[s.Provider], func(_, to string) bool { return to == node })
 		}
 	}
 	for _, s := range subs {

@@ -47,7 +47,7 @@ func check(r reading) []problem {
 	for _, n := range r.obs.Nodes {
 		var own []problem
 		for _, check := range []func(reading, topology.NodeState) []problem{
-			reachable, versions, prerequisites, rewound, linked, feedingSlots, extraChecks, standbys, mixed,
+			reachable, versions, prerequisites, rewound, linked, feedingSlots, unreadSlots, extraChecks, standbys, mixed,
 		} {
 			own = append(own, check(r, n)...)
 		}
@@ -229,6 +229,10 @@ func feedingSlots(r reading, n topology.NodeState) []problem {
 		}
 	}
 	return out
+}
+
+func unreadSlots(r reading, n topology.NodeState) []problem {
+	return problems(n, links.UnreadSlots(n, r.obs), warning)
 }
 
 // extraChecks are the checks that only this command makes.

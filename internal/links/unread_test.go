@@ -1,0 +1,34 @@
+package links_test
+
+import (
+	"testing"
+
+	"healer/internal/links"
+	"healer/topology"
+)
+
+func TestUnreadSlots(t *testing.T) {
+	t.Parallel()
+	old := topology.Slot{Name: "old", Kind: topology.SlotForeign}
+	reads := func(provider string) topology.NodeState {
+		return topology.NodeState{Reachable: true, Subscriptions: []topology.Subscription{{Provider: "n1", Slot: "new"}, {Provider: provider, Slot: "old"}}}
+	}
+	for name, c := range map[string]struct {
+		slot topology.Slot
+		peer topology.NodeState
+		want int
+	}{
+		"the same name on another provider": {old, reads("n3"), 1},
+		"of a replaced server":              {topology.Slot{Kind: topology.SlotMesh}, reads("n3"), 1},
+		"of a disabled subscription":        {old, reads("n1"), 0},
+		"of an unknown provider":            {old, reads(""), 0},
+		"perhaps of a node that is down":    {old, topology.NodeState{}, 0},
+		"read from outside":                 {topology.Slot{Kind: topology.SlotForeign, Active: true}, reads("n3"), 0},
+		"a recovery slot":                   {topology.Slot{Kind: topology.SlotRecovery}, reads("n3"), 0},
+	} {
+		n := topology.NodeState{Name: "n1", Reachable: true, Slots: []topology.Slot{c.slot}}
+		if got := links.UnreadSlots(n, topology.Observation{Nodes: []topology.NodeState{n, c.peer}}); len(got) != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
