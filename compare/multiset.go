@@ -206,6 +206,9 @@ func (j *job) settleBag(ctx context.Context, set rescue.RowSet, before *reading,
 	for _, id := range ids {
 		d := j.repairedCopies(before, after, id)
 		r := judged[keys[id].ID()]
+		if r.Problem != nil {
+			d.Problem = r.Problem.Error()
+		}
 		if d.Reason = r.Reason; j.spec.Fork != nil && r.State != rescue.RowDiffers && after.differs(id) {
 			d.State = string(rescue.RowUnsettled) // more copies have come since
 		}

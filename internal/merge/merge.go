@@ -75,6 +75,8 @@ type Merge struct {
 	// inserted are the rows whose INSERT the node lacks, left those that may differ on purpose.
 	inserted, left map[rowID]bool
 	transactions   transactions
+	// misled are the survivors that have applied a change of the node to a row that it never had.
+	misled map[string]bool
 	// listed are the report's hazards. partialDone is how many of its partial transactions are written.
 	listed      map[hazard]bool
 	partialDone int
@@ -90,7 +92,7 @@ func New(o Options) (m *Merge, err error) {
 		catalog: &catalog{node: o.Node, servers: o.Servers, conns: map[string]*pgconn.PgConn{}},
 		specs:   map[topology.TableName]compare.Spec{}, keys: map[topology.TableName]tableKey{}, behind: map[topology.TableName]bool{},
 		rows: map[rowID]*row{}, doubts: map[rowID]string{}, inserted: map[rowID]bool{}, left: map[rowID]bool{},
-		transactions: transactions{}, listed: map[hazard]bool{},
+		transactions: transactions{}, misled: map[string]bool{}, listed: map[hazard]bool{},
 	}
 	for _, s := range o.Tables {
 		m.specs[s.Name] = s
@@ -174,6 +176,9 @@ const quickPass, mostPasses = time.Second, 2
 
 // Apart makes the rows equal, and then those that were written meanwhile. It may fail like Survey.
 func (m *Merge) Apart(ctx context.Context) (err error) {
+	if err := m.saveMisdirected(ctx); err != nil {
+		return err
+	}
 	for range mostPasses {
 		began := time.Now()
 		if m.since, err = m.committed(ctx); err != nil {

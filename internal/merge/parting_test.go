@@ -81,3 +81,19 @@ func TestHalfCopiedIsNotHad(t *testing.T) {
 		t.Errorf("had %t, known %t", had, known)
 	}
 }
+
+// n1's change of a key hits the wrong row only if n1 never had the survivors' INSERT of it.
+func TestMisdirectedChanges(t *testing.T) {
+	t.Parallel()
+	l := recorded(t, "b1 c2 a3 b7 a8 a9", "b1 c2 a3 a5 b6 b7 a9", false, true).ledger()
+	change := func(key, author string, at int64, inserted bool) rescue.TailChange {
+		return rescue.TailChange{Key: rescue.Key{key}, Author: author, At: moment(at), Inserted: inserted}
+	}
+	got := l.misdirected(&rescue.TailTable{Changes: []rescue.TailChange{
+		change("reused", "n1", 5, true), change("old", "n1", 5, false), change("reused", "n2", 6, false), change("received", "n2", 7, true),
+		change("reused", "n1", 9, false), change("old", "n1", 9, false), change("received", "n1", 9, false),
+	}})
+	if len(got) != 1 || got[0].Key[0] != "reused" || got[0].Author != "n2" {
+		t.Errorf("%+v", got)
+	}
+}

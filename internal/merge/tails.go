@@ -57,7 +57,7 @@ func (m *Merge) readTails(ctx context.Context) (map[string]rescue.Tail, error) {
 		side, l := m.sideOf(n.Name), m.ledger
 		g.Go(func() error {
 			// What the returned node has applied since the fork may have found no row there.
-			tail, err := n.History.Tail(ctx, n.Name, n.Authors, func(author string, at time.Time) bool {
+			tail, err := n.History.Tail(ctx, n.Name, n.Authors, false, func(author string, at time.Time) bool {
 				return l.apart(side, author, at) || side == rescue.Survivors && at.UnixMicro() >= l.lacks
 			})
 			mu.Lock()
@@ -90,6 +90,9 @@ func (m *Merge) sinceFork(ctx context.Context) ([]compare.Spec, error) {
 			}
 			if t == nil || len(t.Changes) == 0 {
 				continue
+			}
+			if n != m.Node && len(m.ledger.misdirected(t)) > 0 {
+				m.misled[n] = true
 			}
 			keys, err := m.noteTail(ctx, n, s.Name, t)
 			if err != nil {

@@ -101,7 +101,10 @@ func (r Resolution) weigh(s Situation) Verdict {
 		return d
 	}
 	if s.Fork != nil && s.Fork.Merged.IsZero() {
-		return s.forked(d)
+		if d = s.forked(d); d.Winner >= 0 {
+			d.By = s.Fork.writeOf(s.Versions[d.Winner])
+		}
+		return d
 	}
 	if gone, ok := s.deletedApart(); ok {
 		return gone

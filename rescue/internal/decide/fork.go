@@ -204,3 +204,12 @@ func (s Situation) Changes(d Verdict) (c Changes) {
 func (f *Fork) deletedUnlogged(o, t Version) bool {
 	return f.Merged.IsZero() && f.reaches(Survivors, t) && !f.reaches(Returned, o) && !f.missed(Returned, t.Inserted) && !t.Moved
 }
+
+// writeOf is the stamp under which a version is copied. One that the returned node has stored since the fork keeps its
+// timestamp even if nothing confirms that: without a time it would count as a row that both sides have had.
+func (f *Fork) writeOf(v Version) touch.Stamp {
+	if v.Dating == Unconfirmed && v.Stamp.Author == f.Node && f.missed(Survivors, v.Stamp) {
+		return v.Stamp
+	}
+	return v.Write()
+}

@@ -59,8 +59,8 @@ func countForked(s Situation) Verdict {
 	ours, theirs := o.all-o.own-min(o.given, t.own), t.all-t.own-min(t.given, o.own)
 	common, why := min(ours, theirs), OnlyChange
 	switch {
-	case ours == theirs:
-		why = NotReceived
+	case ours == theirs, ours > theirs && f.onlyInserted(Survivors, s.Versions[at[Survivors]]), theirs > ours && f.onlyInserted(Returned, s.Versions[at[Returned]]):
+		common, why = max(ours, theirs), NotReceived
 	case ours > theirs && o.doubtful, theirs > ours && t.doubtful:
 		common, why = max(ours, theirs), AssumedMissing
 	case !f.Merged.IsZero(), f.reaches(Survivors, s.Versions[at[Survivors]]):
@@ -74,6 +74,30 @@ func countForked(s Situation) Verdict {
 		copies = min(copies, max(o.all, t.all)) // an initial copy of the table has brought rows without their stamps
 	}
 	return s.tally(Tally{Copies: copies, From: [2]touch.Stamp{o.last, t.last}}, why)
+}
+
+// onlyInserted reports whether the log of a version's node shows that its side has removed no row since both were equal.
+func (f *Fork) onlyInserted(side Side, v Version) bool {
+	return v.InsertsOnly && (f.reaches(side, v) || v.logs(touch.MicrosOrUnknown(f.Merged)))
+}
+
+// ConfirmLots is Confirm for the copies of a row on each node.
+func ConfirmLots(lots [][]Version) {
+	nodes := map[touch.Stamp][]int{}
+	for at, all := range lots {
+		for _, lot := range all {
+			if lot.Dating != AtLatest && lot.Stamp.Author != "" && !slices.Contains(nodes[lot.Stamp], at) {
+				nodes[lot.Stamp] = append(nodes[lot.Stamp], at)
+			}
+		}
+	}
+	for _, all := range lots {
+		for i, lot := range all {
+			if lot.Dating == Unconfirmed && len(nodes[lot.Stamp]) > 1 {
+				all[i].Dating = Exact
+			}
+		}
+	}
 }
 
 // twins counts the copies that both sides have of a transaction which each seems to have missed.
@@ -100,7 +124,7 @@ func (s Situation) tally(t Tally, why Reason) Verdict {
 	}
 	for i, v := range s.Versions {
 		if t.Copies > 0 && v.Present && (d.Winner < 0 || v.Copies() == t.Copies) {
-			d.Winner, d.By = i, v.Write()
+			d.Winner, d.By = i, s.Fork.writeOf(v)
 		}
 	}
 	return d

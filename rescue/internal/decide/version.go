@@ -23,6 +23,8 @@ type Version struct {
 	// the log has neither.
 	Inserted touch.Stamp
 	Moved    bool
+	// InsertsOnly is set for a row without a key if that log has no other change of its table.
+	InsertsOnly bool
 	// Rewritten is set if the table was rewritten after the write, which may have converted values.
 	// Partial is set if the write left TOAST values as they were.
 	// Loaded is set if the node itself stored the row before it replicated the table.

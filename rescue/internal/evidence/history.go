@@ -69,6 +69,8 @@ type tableHistory struct {
 	truncated *change
 	// gaps is set if changes were not recorded: then it means nothing that a row has none.
 	gaps bool
+	// removed is set by every change but an INSERT.
+	removed bool
 }
 
 // change is a write or a deletion, and born the time at which the row got its key, if that is in the log. Authors are
@@ -129,7 +131,7 @@ func (n Node) Consult(ctx context.Context, tab *db.Table, columns []db.KeyColumn
 		c, found := t.last[hash.of(keys[i])]
 		switch {
 		case columns == nil:
-			v.LogSince = since
+			v.LogSince, v.InsertsOnly = since, !t.removed
 		case !legible:
 		case found && t.gaps && c.born == 0 && v.Present: // its INSERT may be among what was forgotten
 			h.changed(v, c, 0)

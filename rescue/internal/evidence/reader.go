@@ -99,13 +99,13 @@ func (r *reader) truncate(ctx context.Context, tables []uint32) error {
 	}
 	for _, id := range tables {
 		t := r.table(id)
-		if r.tail != nil {
+		if t.removed = true; r.tail != nil {
 			if err := r.identify(ctx, t); err != nil {
 				return err
 			}
 		}
 		r.restart(t, by)
-		r.collect(t, nil, false)
+		r.collect(t, nil, wal.Message{})
 	}
 	return nil
 }
@@ -132,19 +132,19 @@ func (r *reader) author(name string) int16 {
 func (r *reader) row(t *tableHistory, m wal.Message) {
 	var old, key touch.Key
 	b := t.binding
-	if b != nil {
+	if t.removed = t.removed || m.Kind != wal.MsgInsert; b != nil {
 		old, _ = b.KeyOf(m.Old)
 		key, _ = b.KeyOf(m.New)
 	}
 	if m.Kind == wal.MsgDelete && old == nil || m.Kind != wal.MsgDelete && key == nil {
 		r.restart(t, nil) // it may be any row
-		r.collect(t, nil, false)
+		r.collect(t, nil, wal.Message{})
 		return
 	}
 	c := r.tx
 	if c.deleted = old != nil && (key == nil || b.hash.of(old) != b.hash.of(key)); c.deleted {
 		r.note(t, b.hash.of(old), c)
-		r.collect(t, old, false)
+		r.collect(t, old, wal.Message{})
 	}
 	if key == nil {
 		return
@@ -157,7 +157,7 @@ func (r *reader) row(t *tableHistory, m wal.Message) {
 		c.born, c.bornBy, c.moved = before.born, before.bornBy, before.moved
 	}
 	r.note(t, id, c)
-	r.collect(t, key, c.inserted)
+	r.collect(t, key, m)
 }
 
 // identify finds the key among the logged columns of a table.

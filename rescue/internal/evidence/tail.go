@@ -1,11 +1,13 @@
 package evidence
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"time"
 
 	"healer/rescue/internal/touch"
+	"healer/rescue/internal/wal"
 	"healer/topology"
 )
 
@@ -30,6 +32,11 @@ type TailChange struct {
 	Author   string
 	At       time.Time
 	Inserted bool
+	// Unsent is set if Healer or a session outside the mesh has made it.
+	Unsent bool
+	// Columns name the Values that were written, if these were asked for. Unchanged TOAST values are left out.
+	Columns []string
+	Values  [][]byte
 }
 
 // mostTail limits the changes in a Tail, at some 130 bytes each.
@@ -39,15 +46,16 @@ const mostTail = 1 << 20
 type collector struct {
 	Tail
 	wanted  func(author string, at time.Time) bool
+	values  bool
 	changes int
 }
 
 // Tail reads the node's log from its beginning, and returns the changes of the wanted transactions, and of all that
 // Healer or a session outside the mesh has made. authors maps the names of origins to nodes.
-func (h *History) Tail(ctx context.Context, node string, authors map[string]string, wanted func(author string, at time.Time) bool) (Tail, error) {
+func (h *History) Tail(ctx context.Context, node string, authors map[string]string, values bool, wanted func(author string, at time.Time) bool) (Tail, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	c := &collector{Tail: Tail{Tables: map[topology.TableName]*TailTable{}}, wanted: wanted}
+	c := &collector{Tail: Tail{Tables: map[topology.TableName]*TailTable{}}, wanted: wanted, values: values}
 	h.until, h.opened = 0, time.Now()
 	h.problem = h.readOn(ctx, Node{Name: node, Authors: authors}, c)
 	c.Since = h.since
@@ -55,7 +63,7 @@ func (h *History) Tail(ctx context.Context, node string, authors map[string]stri
 }
 
 // collect adds a change of the current transaction to the tail; without a key it may be one of any row.
-func (r *reader) collect(t *tableHistory, key touch.Key, inserted bool) {
+func (r *reader) collect(t *tableHistory, key touch.Key, m wal.Message) {
 	c, author, at := r.tail, r.authors[r.tx.author], touch.Time(r.tx.at)
 	if c == nil || !r.unsent && !c.wanted(author, at) {
 		return
@@ -72,6 +80,12 @@ func (r *reader) collect(t *tableHistory, key touch.Key, inserted bool) {
 		into.Unnamed = true
 		return
 	}
-	into.Changes = append(into.Changes, TailChange{Key: key, Author: author, At: at, Inserted: inserted})
+	change := TailChange{Key: key, Author: author, At: at, Inserted: m.Kind == wal.MsgInsert, Unsent: r.unsent}
+	for i, d := range m.New {
+		if column := t.binding.Rel.Columns[i]; c.values && !column.Dropped && d.Kind != wal.DatumUnchanged {
+			change.Columns, change.Values = append(change.Columns, column.Name), append(change.Values, bytes.Clone(d.Text))
+		}
+	}
+	into.Changes = append(into.Changes, change)
 	c.changes++
 }

@@ -84,6 +84,9 @@ func (t *Compared) readLots(ctx context.Context, all []*Suspect) ([]*Suspect, er
 		})
 	}
 	err := g.Wait()
+	for _, s := range all {
+		decide.ConfirmLots(s.lots)
+	}
 	return slices.DeleteFunc(slices.Clone(all), (*Suspect).recounted), err
 }
 
