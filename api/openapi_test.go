@@ -234,6 +234,7 @@ func full() api.Status {
 	n.LogEnd = &topology.LogEnd{Identity: topology.Identity{SystemID: 1 << 63, Timeline: 1, StartedAt: 42}, Flushed: 0x500, At: at}
 	n.Unsent = topology.Unsent{UnsentBytes: new(int64(0)), UnsentAsOf: at}
 	s.Nodes[1].Unsent = topology.Unsent{UnsentUnknown: "u"}
+	s.Providers = map[string]string{"n2/1/sub@0": "n1"}
 	s.Feeds = []api.Feed{{Node: "n1", For: "n2", Name: "sub"}}
 	s.Current = &api.Recovery{
 		ID: "r1", Kind: "recovery", Node: "n3", State: api.RecoveryRunning, Step: "subscribe n1->n2", Source: "n1", Started: at,

@@ -74,6 +74,9 @@ type Status struct {
 	// Feeds are the slots that the nodes' subscriptions read from, also those for a
 	// node that is lost.
 	Feeds []Feed `json:"feeds"`
+	// Providers has the node that each subscription was seen to read from, which a disabled one cannot show. The
+	// keys are opaque.
+	Providers map[string]string `json:"providers,omitempty"`
 	// Current is the running recovery; nil when there is none.
 	Current *Recovery `json:"current,omitempty"`
 	// Refusals are why lost or returned nodes are not healed now, at most one for each,

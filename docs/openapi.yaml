@@ -1557,6 +1557,11 @@ components:
           items:
             $ref: "#/components/schemas/Progress"
           type: array
+        providers:
+          additionalProperties:
+            type: string
+          description: "`providers` has the node that each subscription was seen to read from, which a disabled one cannot show. The keys are opaque."
+          type: object
         reasons:
           items:
             type: string

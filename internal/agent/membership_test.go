@@ -98,6 +98,11 @@ func TestReadmissionIsSteered(t *testing.T) {
 		}
 	}
 
+	// The subscriptions of n1 are disabled and lead through proxies: only the agents know where.
+	if code, said := c.command("node", "readmit", "n1", "--dry-run", "--keep", "n2"); code != 0 || !strings.Contains(said, "public.account (80003)") {
+		t.Errorf("the command of the remedy: exit code %d\n%s", code, said)
+	}
+
 	c.exec("n1", `UPDATE account SET owner = 'once' WHERE id = 80003`)
 	c.mustSteer("n3", api.Ack, api.SteerRequest{Node: "n1"})
 	c.ran("readmit", api.RecoveryVerified, false)

@@ -21,7 +21,7 @@ func (a *Agent) Status(ctx context.Context) api.Status {
 		Cluster: a.cfg.Cluster, Agent: a.node, Mode: string(a.cfg.Mode), Version: a.version, At: at,
 		Control: a.control.Active(time.Now()), Current: current, Last: last, Refusals: refusals,
 		Slots: slotsOf(obs, a.cfg.Slots.WarnBytes, a.cfg.History.MaxBytes), Progress: progressOf(obs, a.lags),
-		Feeds: feedsOf(obs), HeldRepairs: a.repairs.Held(),
+		Feeds: feedsOf(obs), Providers: a.memory.providers(), HeldRepairs: a.repairs.Held(),
 	}
 	s.Control = slices.DeleteFunc(s.Control, func(e control.Entry) bool { return e.Kind == control.RepairHold }) // no operator's order
 	_, s.Paused = a.control.Get(control.Pause, "", time.Now())

@@ -21,7 +21,10 @@ import (
 )
 
 // MergeOptions are an operator's choices for a readmission; see merge.Options.
-type MergeOptions struct{ Prefer, Keep, Replaced string }
+type MergeOptions struct {
+	Prefer, Keep, Replaced string
+	FullScan               bool
+}
 
 // merging is the part of a run that only a readmission has.
 type merging struct {
@@ -52,7 +55,7 @@ func (r *Run) beginMerge(ctx context.Context, dryRun bool) error {
 	o := merge.Options{
 		Cluster: r.Config.Cluster, Node: r.node, Engine: r.Engine, Servers: r.Servers, Repair: r.repair,
 		Tables: r.specs, Sends: map[string][]string{}, Barrier: r.barrier, CatchUp: r.CatchUp,
-		Prefer: r.Merge.Prefer, Keep: r.Merge.Keep, Replaced: r.Merge.Replaced, DryRun: dryRun,
+		Prefer: r.Merge.Prefer, Keep: r.Merge.Keep, Replaced: r.Merge.Replaced, FullScan: r.Merge.FullScan, DryRun: dryRun,
 	}
 	for _, n := range r.seen.Names() {
 		o.Sends[n] = r.sends(n)

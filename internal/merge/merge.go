@@ -38,6 +38,8 @@ type Options struct {
 	Prefer, Keep string
 	// Replaced is the file for the losing versions of rows that both sides have written.
 	Replaced string
+	// FullScan compares whole tables even where the logs name the rows.
+	FullScan bool
 	// DryRun is set if nothing follows Survey. The sides may then still read from each other.
 	DryRun bool
 	// Barrier waits until changes have passed between pairs of the other nodes. CatchUp limits a wait for a log.

@@ -85,7 +85,7 @@ func (m *Merge) sinceFork(ctx context.Context) ([]compare.Spec, error) {
 	for _, s := range m.Tables {
 		for _, n := range s.Nodes {
 			t := tails[n].Tables[s.Name]
-			if !level || !m.reaches(n, tails[n], s.Name) || t != nil && t.Unnamed || !m.receives[s.Name] {
+			if m.FullScan || !level || !m.reaches(n, tails[n], s.Name) || t != nil && t.Unnamed || !m.receives[s.Name] {
 				whole[s.Name] = true
 			}
 			if t == nil || len(t.Changes) == 0 {

@@ -3,6 +3,7 @@ package nodes
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -38,7 +39,11 @@ func open(ctx context.Context, c *config.Config) (*mesh, error) {
 	limited, cancel := context.WithTimeout(ctx, agentAnswers)
 	defer cancel()
 	m := &mesh{cfg: c, agents: reach.Agents(limited, c)}
-	if m.Cluster, err = reach.Open(c, reach.Known{Feeds: m.feeds()}); err != nil {
+	known := reach.Known{Feeds: m.feeds(), Providers: map[string]string{}}
+	for _, s := range m.agents {
+		maps.Copy(known.Providers, s.Providers)
+	}
+	if m.Cluster, err = reach.Open(c, known); err != nil {
 		return nil, err
 	}
 	if m.seen, err = membership.Observe(ctx, m.Engine); err != nil {

@@ -24,10 +24,12 @@ Take back a node that has returned, and that agents refuse.
 
 A standby was promoted without the node's last transactions, the server was restored from
 a backup, or its slots are gone (timeline_forked, behind_watermark, rejoin_slot_missing,
-rejoin_slot_lost, slot_recreated): the command compares all rows while writes go on. The node
+rejoin_slot_lost, slot_recreated): the command merges the rows while writes go on. The node
 gets what it lacks, and the others what it has written since. Where both have written a row,
 the later write stands, and the other version of the row is kept in the file of
 --replaced-rows. Then all read from each other again. If it is killed, run it again.
+It stops before it writes if nothing shows which version of a row is right (see --prefer),
+or if the result would break a foreign key or a unique constraint (see --keep).
 
 Nothing proves that it is the server that the others were reading from (identity_unknown):
 you may know it. The command shows the evidence and the risk, and asks for the name of
@@ -54,7 +56,7 @@ Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 		}
 		return c.readmit(cmd, args[0], readmitOptions{
 			dryRun: *dryRun, yes: *yes, force: *force, catchUp: *catchUp,
-			merge: membership.MergeOptions{Replaced: *replaced, Prefer: *prefer, Keep: *keep},
+			merge: membership.MergeOptions{Replaced: *replaced, Prefer: *prefer, Keep: *keep, FullScan: *force},
 		})
 	}
 	return cmd
@@ -138,7 +140,8 @@ func (m *mesh) reunite(cmd *cobra.Command, run *membership.Run, r *readmitted, o
 		fmt.Fprint(cmd.ErrOrStderr(), r.Reunited.findings(r.Node))
 		return err
 	}
-	r.Readmitted, r.Reunited.Verified, r.Reunited.Event = true, true, event
+	r.Readmitted, r.Reunited.back = true, true
+	r.Reunited.Verified, r.Reunited.Event = len(r.Reunited.Left) == 0, event
 	return nil
 }
 

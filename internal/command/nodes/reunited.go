@@ -25,6 +25,8 @@ type reunited struct {
 	// Verified is true if all rows are equal and changes pass over every link.
 	Verified bool   `json:"verified"`
 	Event    string `json:"event,omitempty"`
+
+	back bool
 }
 
 func reunitedOf(run *membership.Run) *reunited {
@@ -42,13 +44,13 @@ func reunitedOf(run *membership.Run) *reunited {
 func (d *reunited) write(w io.Writer, node string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s\n", d.Why)
-	if !d.Verified {
+	if !d.back {
 		for _, s := range d.Steps {
 			fmt.Fprintf(&b, "  %s\n", s)
 		}
 	}
 	b.WriteString(d.findings(node))
-	if d.Verified {
+	if d.back {
 		fmt.Fprintf(&b, "%s; %s is back; event node.rejoined: %s\n", d.Verdict(), node, d.Event)
 	}
 	_, err := io.WriteString(w, b.String())

@@ -27,6 +27,8 @@ type Cluster struct {
 type Known struct {
 	// Feeds has the subscriber of each slot by node.
 	Feeds map[string]map[string]string
+	// Providers is engine.Options.Providers.
+	Providers map[string]string
 }
 
 // Open makes the handles without connecting.
@@ -41,7 +43,7 @@ func Open(c *config.Config, known Known) (*Cluster, error) {
 		r.Servers[n.Name] = s
 	}
 	r.Engine = engines.New(c.Engine, engine.Options{
-		Cluster: c.Cluster, Servers: r.Servers, Feeds: known.Feeds, Log: slog.New(slog.DiscardHandler),
+		Cluster: c.Cluster, Servers: r.Servers, Feeds: known.Feeds, Providers: known.Providers, Log: slog.New(slog.DiscardHandler),
 	})
 	r.Repairs = repairs.ForCommand(c, r.Engine, r.Servers)
 	return r, nil
