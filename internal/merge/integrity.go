@@ -79,22 +79,34 @@ func (m *Merge) settle(h hazard) (changed bool) {
 	return changed
 }
 
-// takeAlong makes the children of a chosen row part of the choice, where only one side has that row: those that were
-// deleted with a kept one come back, and an undo finds all.
+// takeAlong extends the choice along the foreign keys, as a side has them. What a cascade has deleted or changed then
+// comes back with its parent, and an undo finds all rows that belong together.
 func (m *Merge) takeAlong(ctx context.Context, side rescue.Side) error {
+	var ties []related
+	differing := m.where(func(r *row) bool { return r.has[side] && (!r.equal || r.chosen) })
+	for _, ref := range m.catalog.references {
+		moved, err := m.differIn(ctx, ref, differing[ref.Parent])
+		if err != nil {
+			return err
+		}
+		// Only a parent that the other side does not have under the same value ties its children to this side.
+		pairs, err := m.children(ctx, ref, side, slices.DeleteFunc(slices.Clone(differing[ref.Parent]), func(id rowID) bool {
+			return m.rows[id].has[side.Other()] && !m.rows[id].Reused && !moved[id]
+		}))
+		if err != nil {
+			return err
+		}
+		ties = append(ties, pairs...)
+	}
 	keep := m.sideOf(m.Keep)
 	for again := true; again; {
 		again = false
-		parents := m.where(func(r *row) bool { return r.chosen && r.has[side] && (r.Reused || !r.has[side.Other()]) })
-		for _, ref := range m.catalog.references {
-			pairs, err := m.children(ctx, ref, side, parents[ref.Parent])
-			if err != nil {
-				return err
-			}
-			for _, p := range pairs {
-				if child := m.rows[p.found]; !child.chosen && !child.equal && (child.stands == keep || !child.remains()) {
-					child.stands, child.chosen, again = keep, true, true
-				}
+		for _, t := range ties {
+			switch parent, child := m.rows[t.of], m.rows[t.found]; {
+			case parent.chosen && !child.chosen && !child.equal:
+				child.stands, child.chosen, again = keep, true, true
+			case child.chosen && !parent.chosen && !parent.keeps(side):
+				parent.stands, parent.chosen, again = keep, true, true
 			}
 		}
 	}
@@ -146,11 +158,9 @@ func (m *Merge) hazards(ctx context.Context) (all []hazard, err error) {
 // abandoned finds the children on a side that would stay, while the parents that they have there give way.
 func (m *Merge) abandoned(ctx context.Context, ref reference, side rescue.Side, parents []rowID) (out []hazard, err error) {
 	byKey := m.keyOf(ref.Parent).is(ref.Referenced)
-	moved := map[rowID]bool{}
-	if !byKey {
-		if moved, err = m.differIn(ctx, ref, parents); err != nil {
-			return nil, err
-		}
+	moved, err := m.differIn(ctx, ref, parents)
+	if err != nil {
+		return nil, err
 	}
 	gone := func(id rowID) bool { return !m.rows[id].remains() || moved[id] }
 	parents = slices.DeleteFunc(slices.Clone(parents), func(id rowID) bool { return !gone(id) && !m.rows[id].Reused })

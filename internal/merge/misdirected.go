@@ -59,6 +59,6 @@ func (m *Merge) saveMisdirected(ctx context.Context) error {
 	}
 	m.report.Contested += len(saved)
 	m.note("%d rows were deleted or overwritten before the fence, by changes of other rows to which %s had given the same keys; "+
-		"they are saved from the WAL: healer repairs undo ID --reason %s", len(saved), m.Node, reusedKey)
+		"they are saved from the WAL: healer repairs undo ID --dry-run --reason %s", len(saved), m.Node, reusedKey)
 	return m.Repair.Save(ctx, saved)
 }

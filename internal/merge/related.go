@@ -191,6 +191,9 @@ func (m *Merge) rivals(ctx context.Context, u unique, ids []rowID) ([]related, e
 // differIn returns the parents whose referenced columns are not the same on both sides.
 func (m *Merge) differIn(ctx context.Context, ref reference, parents []rowID) (map[rowID]bool, error) {
 	first, out := map[rowID][][]byte{}, map[rowID]bool{}
+	if m.keyOf(ref.Parent).is(ref.Referenced) {
+		return out, nil
+	}
 	for _, side := range []rescue.Side{rescue.Returned, rescue.Survivors} {
 		found, err := m.read(ctx, side, parents, tableKey{columns: ref.Referenced}.list("t"), "")
 		if err != nil {

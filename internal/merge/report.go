@@ -142,7 +142,7 @@ func (r Report) Text(node string) string {
 	each(&b, r.Left, "%s: %v rows differ and are left alone, because not all operations of the table are published")
 	first(&b, r.Hazards, len(r.Hazards), "rows do not fit together", Hazard.String)
 	if r.Chosen > 0 {
-		fmt.Fprintf(&b, "--keep has settled that by changing %d rows; to reverse it: healer repairs undo ID --reason kept_side\n", r.Chosen)
+		fmt.Fprintf(&b, "--keep has settled that by changing %d rows; to reverse it: healer repairs undo ID --dry-run --reason kept_side\n", r.Chosen)
 	}
 	first(&b, r.Conflicts, r.Contested, "rows were written on both sides", func(c compare.Difference) string {
 		kept := "the version of " + c.Winner

@@ -95,7 +95,8 @@ CREATE TABLE orders (id int PRIMARY KEY, buyer int REFERENCES users ON DELETE CA
 CREATE TABLE orders_all PARTITION OF orders DEFAULT;
 CREATE TABLE lines (id char(4) PRIMARY KEY, of int REFERENCES orders ON DELETE CASCADE);
 CREATE TABLE remarks (line char(4) REFERENCES lines); ALTER TABLE remarks REPLICA IDENTITY FULL;
-CREATE TABLE balance (id int PRIMARY KEY, v int)`
+CREATE TABLE balance (id int PRIMARY KEY, v int);
+CREATE TABLE tree (id int PRIMARY KEY, up int REFERENCES tree ON DELETE CASCADE, owner int REFERENCES users ON DELETE SET NULL)`
 
 // Histories that do not fit together stop the command before it writes, until the operator keeps a side. Dependent rows
 // go with their parents, and what fits is merged. An undo gives what the other choice would have.
@@ -105,10 +106,11 @@ func TestReadmitKeepsIntegrity(t *testing.T) {
 		"n2": {
 			"users": "(1,ann) (2,bob) (3,cy) (4,Dan) (6,eve)", "orders": "(10,1) (11,3) (12,4) (3,3)",
 			"lines": `("l3  ",3) ("n2  ",10) ("t10 ",10)`, "remarks": `("t10 ")`, "balance": "(1,90) (2,150) (3,110)",
+			"tree": "(1,,) (2,1,) (3,2,) (8,,) (9,,3)",
 		},
 		"n1": {
 			"users": "(1,ann) (2,bob) (5,dan) (6,eve)", "orders": "(10,2) (13,5)",
-			"lines": `("f10 ",10)`, "remarks": `("f10 ")`, "balance": "(1,90) (2,150) (3,110)",
+			"lines": `("f10 ",10)`, "remarks": `("f10 ")`, "balance": "(1,90) (2,150) (3,110)", "tree": "(8,,) (9,,)",
 		},
 	}
 	for keep, want := range sides {
@@ -120,7 +122,7 @@ func TestReadmitKeepsIntegrity(t *testing.T) {
 				l.keepHistory("n1")
 			}
 			l.misfit()
-			tables := []string{"users", "orders", "lines", "remarks", "balance"}
+			tables := []string{"users", "orders", "lines", "remarks", "balance", "tree"}
 			before := []map[string]string{l.contents("n1", tables...), l.contents("n2", tables...)}
 
 			var hazards []string
@@ -131,6 +133,7 @@ func TestReadmitKeepsIntegrity(t *testing.T) {
 			if diff := cmp.Diff([]string{
 				"duplicate: public.users (5), public.users (4)",
 				"orphan: public.orders_all (11), public.users (3)",
+				"orphan: public.tree (3), public.tree (2)",
 				"other_parent: public.lines (n2), public.orders_all (10)",
 				"other_parent: public.lines (t10), public.orders_all (10)",
 			}, hazards); diff != "" {
@@ -153,7 +156,7 @@ func TestReadmitKeepsIntegrity(t *testing.T) {
 			if len(r.Partial) != 1 || r.Partial[0].Rows[0].String() != "public.balance (1)" || r.Partial[0].Kept != 1 {
 				t.Errorf("the half transfer is listed as %+v", r.Partial)
 			}
-			if both := keep == "n1"; both != (r.FromLogs == 4) {
+			if both := keep == "n1"; both != (r.FromLogs == 5) {
 				t.Errorf("%d tables were compared by the logs", r.FromLogs)
 			}
 			if keep == "n1" {
@@ -168,11 +171,14 @@ func TestReadmitKeepsIntegrity(t *testing.T) {
 func (l *lab) misfit() {
 	l.t.Helper()
 	l.exec("n1", `INSERT INTO users VALUES (1, 'ann'), (2, 'bob'), (3, 'cy'); INSERT INTO orders VALUES (3, 3); INSERT INTO lines VALUES ('l3', 3);
-		INSERT INTO balance VALUES (1, 100), (2, 100), (3, 100)`)
+		INSERT INTO balance VALUES (1, 100), (2, 100), (3, 100); INSERT INTO tree VALUES (1, NULL, NULL), (2, 1, NULL), (9, NULL, 3)`)
 	l.fork(`INSERT INTO orders VALUES (10, 1); INSERT INTO lines VALUES ('t10', 10); INSERT INTO remarks VALUES ('t10')`,
 		`INSERT INTO orders VALUES (11, 3)`, `INSERT INTO users VALUES (4, 'Dan'); INSERT INTO orders VALUES (12, 4)`,
+		`INSERT INTO tree VALUES (3, 2)`, `INSERT INTO tree VALUES (8)`,
 		`UPDATE balance SET v = v + CASE id WHEN 1 THEN -50 ELSE 50 END WHERE id IN (1, 2)`)
 	l.exec("n1", `INSERT INTO orders VALUES (10, 2); INSERT INTO lines VALUES ('f10', 10); INSERT INTO remarks VALUES ('f10')`)
+	l.exec("n1", `DELETE FROM tree WHERE id = 1`)
+	l.exec("n1", `INSERT INTO tree VALUES (8); DELETE FROM tree WHERE id = 8`) // not the row of the tail
 	l.exec("n1", `DELETE FROM users WHERE id = 3`)
 	l.exec("n1", `INSERT INTO users VALUES (5, 'dan'); INSERT INTO orders VALUES (13, 5)`)
 	l.exec("n1", `INSERT INTO users VALUES (6, 'eve')`)

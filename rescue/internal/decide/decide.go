@@ -67,7 +67,7 @@ func (s Situation) orChosen(weigh func(Situation) Verdict) Verdict {
 	}
 	d := weigh(s)
 	switch at := slices.Index(s.Names, s.Prefer); {
-	case at >= 0 && (d.Reason.Undecided() || d.Reason.Assumed()):
+	case at >= 0 && (d.Reason.Undecided() || d.Reason.Assumed() && s.Fork == nil): // else one side would lose all its new rows
 		return s.chosen(at, Chosen)
 	case !s.Strict || !d.Reason.Assumed():
 		return d
@@ -97,13 +97,13 @@ func (s Situation) afterAll() (at int64) {
 // weigh decides by the times of writes and deletions, and then by when the nodes parted.
 func (r Resolution) weigh(s Situation) Verdict {
 	d := r.onEvidence(s)
-	if d.Winner < 0 && !d.Reason.Undecided() {
-		return d
-	}
 	if s.Fork != nil && s.Fork.Merged.IsZero() {
 		if d = s.forked(d); d.Winner >= 0 {
 			d.By = s.Fork.writeOf(s.Versions[d.Winner])
 		}
+		return d
+	}
+	if d.Winner < 0 && !d.Reason.Undecided() {
 		return d
 	}
 	if gone, ok := s.deletedApart(); ok {

@@ -110,6 +110,8 @@ func (s Situation) forked(d Verdict) Verdict {
 		return s.missingOnReturned(d, o, theirs)
 	case !t.Present && t.Absence == Unexplained && o.Present:
 		return s.missingOnSurvivors(d, own, theirs)
+	case f.numberedTwice(o, t):
+		return s.stands(theirs, NotReceived)
 	case d.Reason != TimeUnknown || !f.reaches(Survivors, t) || !f.knew(Returned, t) || f.knew(Survivors, o):
 		return d
 	case o.Present:
@@ -173,6 +175,9 @@ func (s Situation) Changes(d Verdict) (c Changes) {
 		return c
 	}
 	f, o, t := s.Fork, s.Versions[own], s.Versions[theirs]
+	if f.numberedTwice(o, t) {
+		return Changes{By: [2]bool{Survivors: true}}
+	}
 	changed := func(side Side, v Version) bool {
 		switch {
 		case !v.Present && v.Absence != Logged:
@@ -186,10 +191,11 @@ func (s Situation) Changes(d Verdict) (c Changes) {
 	if c.By[Returned] && !o.Present && d.Winner >= 0 && d.Reason != KeptSide {
 		c.By[Survivors] = true // their write may have arrived, but has found no row
 	}
-	if !c.By[Returned] || !o.Present || !t.Present {
-		return c
-	}
 	switch {
+	case !o.Present || !t.Present:
+	case f.missed(Survivors, o.Inserted) && t.before(o.Inserted.At), f.missed(Returned, t.Inserted) && o.before(t.Inserted.At):
+		c.Reused = true // one was inserted when the other was there already
+	case !c.By[Returned]:
 	case o.Inserted.At > 0:
 		c.Reused = f.missed(Survivors, o.Inserted) && (c.By[Survivors] || f.missed(Returned, t.Inserted))
 	case t.Inserted.At > 0:
@@ -212,4 +218,10 @@ func (f *Fork) writeOf(v Version) touch.Stamp {
 		return v.Stamp
 	}
 	return v.Write()
+}
+
+// numberedTwice reports whether the returned node has deleted a row of its own that only had the key of one from its lost
+// tail.
+func (f *Fork) numberedTwice(o, t Version) bool {
+	return o.Absence == Logged && t.Present && t.Inserted.Author == f.Node && f.missed(Returned, t.Inserted) && f.missed(Survivors, o.Inserted)
 }

@@ -191,3 +191,40 @@ func TestCopiesOfAFork(t *testing.T) {
 		}
 	}
 }
+
+// --prefer settles the undecided rows of a fork, and takes no new row from the other side.
+func TestPreferInAFork(t *testing.T) {
+	t.Parallel()
+	h := &histories{sides: [2]*branch{{had: map[int64]bool{1: true}}, {had: map[int64]bool{1: true, 20: true}}}}
+	for written, winner := range map[int64]int{1: -1, 20: 1} {
+		d := LastUpdateWins.Decide(Situation{
+			Names: []string{"n1", "n2"}, Versions: []Version{{}, row("a", at(written, "n2"))}, Touch: &touch.Row{},
+			Fork: &Fork{Node: "n1", Ledger: h}, Prefer: "n1",
+		})
+		if d.Winner != winner || d.Reason.Undecided() {
+			t.Errorf("a row of %d: %+v", written, d)
+		}
+	}
+}
+
+// A row that one side has deleted and inserted anew is another row than the one that the other side still has.
+func TestReinsertedIsAnotherRow(t *testing.T) {
+	t.Parallel()
+	h := &histories{sides: [2]*branch{{had: map[int64]bool{1: true, 30: true}}, {had: map[int64]bool{1: true, 20: true}}}}
+	born := func(written, inserted int64) Version {
+		v := row(strconv.FormatInt(written, 10), at(written, "n1"))
+		v.Inserted = at(inserted, "n1")
+		return v
+	}
+	for versions, want := range map[[2]Version]bool{
+		{born(30, 30), born(1, 1)}:   true,
+		{born(1, 1), born(20, 20)}:   true,
+		{born(30, 1), born(20, 1)}:   false,
+		{born(31, 30), born(30, 30)}: false, // copied by an earlier pass
+	} {
+		s := Situation{Names: []string{"n1", "n2"}, Versions: versions[:], Touch: &touch.Row{}, Fork: &Fork{Node: "n1", Ledger: h}}
+		if got := s.Changes(LastUpdateWins.Decide(s)); got.Reused != want {
+			t.Errorf("%+v: %+v", versions, got)
+		}
+	}
+}

@@ -165,7 +165,7 @@ func (h *History) changed(v *decide.Version, c change, since int64) {
 		v.Rewritten, v.Partial = v.Stamp.At != by.At, c.partial
 		v.Dating, v.Stamp = decide.Exact, by
 	}
-	if v.LogSince = since; v.Present && c.born != 0 && !v.Loaded {
+	if v.LogSince = since; (v.Present || c.deleted) && c.born != 0 && !v.Loaded {
 		v.Inserted, v.Moved = touch.Stamp{At: c.born, Author: h.authors[c.bornBy]}, c.moved
 	}
 }

@@ -143,6 +143,8 @@ func (r *reader) row(t *tableHistory, m wal.Message) {
 	}
 	c := r.tx
 	if c.deleted = old != nil && (key == nil || b.hash.of(old) != b.hash.of(key)); c.deleted {
+		before := t.last[b.hash.of(old)]
+		c.born, c.bornBy = before.born, before.bornBy
 		r.note(t, b.hash.of(old), c)
 		r.collect(t, old, wal.Message{})
 	}
