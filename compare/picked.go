@@ -115,8 +115,11 @@ func (j *job) addedOnBothSides(ctx context.Context) error {
 		return rescue.Survivors
 	}
 	err := j.scan(ctx, func(r *relation, ch chunk) string {
-		since := cmp.Or(f.Merged, [2]time.Time{f.Wrote, f.Lacks}[side(slices.Index(j.rels, r))])
-		return "SELECT " + columnList(r.columns, "") + " FROM " + r.from() + r.where(append(ch.conds(), storedSince(since))...)
+		conds := append(ch.conds(), storedSince(cmp.Or(f.Merged, f.Lacks)))
+		if side(slices.Index(j.rels, r)) == rescue.Returned {
+			conds = append(ch.conds(), storedSince(cmp.Or(f.Merged, f.Wrote)), "(pg_catalog.pg_xact_commit_timestamp_origin(t.xmin)).roident = 0")
+		}
+		return "SELECT " + columnList(r.columns, "") + " FROM " + r.from() + r.where(conds...)
 	}, func(at int, rows [][][]byte) error {
 		mu.Lock()
 		defer mu.Unlock()

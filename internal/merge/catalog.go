@@ -25,6 +25,8 @@ type catalog struct {
 	tables     map[topology.TableName]definition
 	uniques    []unique
 	references []reference
+	// parents are the tables that foreign keys refer to, constrained all whose rows depend on other rows.
+	parents, constrained map[topology.TableName]bool
 }
 
 // definition describes a table. Types has those of its stored columns.
@@ -113,11 +115,19 @@ func (c *catalog) read(ctx context.Context, specs []compare.Spec) error {
 	if err := json.Unmarshal(got[0][0], &tables); err != nil {
 		return err
 	}
+	if err := json.Unmarshal(got[0][1], &c.references); err != nil {
+		return err
+	}
 	c.tables, c.uniques = map[topology.TableName]definition{}, nil
+	c.parents, c.constrained = map[topology.TableName]bool{}, map[topology.TableName]bool{}
 	for _, t := range tables {
 		c.tables[t.Table], c.uniques = t, append(c.uniques, t.Uniques...)
+		c.constrained[t.Table] = len(t.Uniques) > 1 || len(t.Uniques) == 1 && !t.Uniques[0].Identifies
 	}
-	return json.Unmarshal(got[0][1], &c.references)
+	for _, ref := range c.references {
+		c.parents[ref.Parent], c.constrained[ref.Parent], c.constrained[ref.Child] = true, true, true
+	}
+	return nil
 }
 
 // query runs a statement whose parameters are one text[] for each column of some rows.

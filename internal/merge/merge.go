@@ -206,17 +206,30 @@ func (m *Merge) Joined(ctx context.Context, seen topology.Observation, barrier r
 	return m.pass(ctx, true)
 }
 
-// pass surveys what was written since the last one, and writes all that is due if it fits together.
-func (m *Merge) pass(ctx context.Context, last bool) error {
-	if _, err := m.survey(ctx, m.sinceThen(ctx)); err != nil {
-		m.unfollow(ctx) // another attempt would not get these rows again
+// pass surveys what was written since the last one, and writes all that is due if it fits together. Rows that depend on
+// no other row need no survey.
+func (m *Merge) pass(ctx context.Context, last bool) (err error) {
+	defer func() {
+		if err != nil {
+			m.unfollow(ctx) // another attempt would not get these rows again
+		}
+	}()
+	var checked, plain []compare.Spec
+	for _, s := range m.sinceThen(ctx) {
+		if m.catalog.constrained[s.Name] || len(s.Omits) > 0 {
+			checked = append(checked, s)
+		} else {
+			plain = append(plain, s)
+		}
+	}
+	if _, err := m.survey(ctx, checked); err != nil {
 		return err
 	}
 	if err := m.check(ctx); err != nil {
 		return err
 	}
 	m.partialDone, m.transactions = len(m.report.Partial), transactions{}
-	return m.write(ctx, last)
+	return m.write(ctx, plain, last)
 }
 
 func (m *Merge) nodes() (out []compare.Node) {

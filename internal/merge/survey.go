@@ -75,7 +75,7 @@ func (m *Merge) compare(ctx context.Context, specs []compare.Spec, o compare.Opt
 
 // fork is what is known about the two histories of a table.
 func (m *Merge) fork(table topology.TableName) *rescue.Fork {
-	f := &rescue.Fork{Node: m.Node, Ledger: m.ledger, Wrote: moment(m.ledger.wrote)}
+	f := &rescue.Fork{Node: m.Node, Ledger: m.ledger, Wrote: moment(m.ledger.wrote), Referenced: m.catalog.parents[table]}
 	if m.receives[table] {
 		f.Lacks = moment(m.ledger.lacks)
 	}

@@ -13,10 +13,14 @@ import (
 	"healer/topology"
 )
 
-// write repairs the rows that the survey has found. Each is judged once more, as it may have been written since. Unless
+// write repairs the rows that the survey has found, and more. Each is judged anew, as it may have been written since. Unless
 // this is the last time, rows that are written all the time are left for later.
-func (m *Merge) write(ctx context.Context, last bool) error {
-	specs := m.toWrite()
+func (m *Merge) write(ctx context.Context, more []compare.Spec, last bool) error {
+	whole := map[topology.TableName]bool{}
+	for _, s := range more {
+		whole[s.Name] = s.Keys == nil
+	}
+	specs := append(slices.DeleteFunc(m.toWrite(), func(s compare.Spec) bool { return whole[s.Name] }), more...)
 	o := compare.Options{Repair: true, Replaced: &rescue.Keeper{Wants: m.clash, Keep: m.report.Replaced.keep}}
 	if !last {
 		o.Rounds = apartRounds

@@ -130,7 +130,7 @@ func (l *lab) writes(node string) (stop func() int64) {
 			n++
 			select {
 			case <-ctx.Done():
-			case <-time.After(10 * time.Millisecond): // what compares and copies may have a slow machine
+			case <-time.After(time.Duration(10+n/50) * time.Millisecond): // ever slower, so that a crowded machine catches up
 			}
 		}
 	})

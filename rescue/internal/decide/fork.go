@@ -39,6 +39,8 @@ type Fork struct {
 	Lacks, Wrote time.Time
 	// Merged is a time before which all writes were seen to be on both sides; zero until then.
 	Merged time.Time
+	// Referenced is set if foreign keys refer to the table. Only then is a log read just to tell whether a key was reused.
+	Referenced bool
 	// Chosen has, by the ID of a key, the node whose version an operator has chosen; empty if the row is to go.
 	Chosen map[string]string
 }

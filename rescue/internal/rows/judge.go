@@ -56,7 +56,7 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 		}
 	}
 	confirmed, err := v.examine(ctx, t, confirmed, func(s *Suspect) bool {
-		return !t.Whole && t.fork == nil && s.Touch.LostClash == nil && v.Policy.Conflicts.Settled(v.Situation(s))
+		return !t.Whole && (t.fork == nil || !t.fork.Referenced) && s.Touch.LostClash == nil && v.Policy.Conflicts.Settled(v.Situation(s))
 	})
 	if err == nil && t.Whole && t.fork != nil && len(confirmed) > 0 {
 		confirmed, err = t.readLots(ctx, confirmed)
