@@ -168,7 +168,7 @@ func TestReadmitPromotedStandby(t *testing.T) {
 			}
 			l.ok(&d, "readmit", "n1", "--yes", "--replaced-rows", replaced)
 			if !d.Readmitted || !d.Reunited.Verified || d.Reunited.Event != "published" || d.Reunited.Lacks == "" || d.Reunited.Wrote == "" ||
-				len(d.Reunited.Conflicts) != 1 || d.Reunited.Conflicts[0].Key[0] != "80002" {
+				fmt.Sprint(d.Reunited.Conflicts) != "[{[2002]} {[80002]}]" {
 				t.Errorf("%+v", d)
 			}
 			l.kept(replaced, d.Reunited.Replaced.Rows)
