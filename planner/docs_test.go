@@ -42,7 +42,7 @@ func TestReasonsAreDocumented(t *testing.T) {
 		string(planner.NotAsked), string(planner.NotCompared), string(planner.Unaccounted),
 	})
 
-	codes := []string{rescue.MissingTransactions, rescue.MigrationUnclear, rescue.MigrationUnfinished, rescue.RowsUndecided, engine.CodeHalted} // constants
+	codes := []string{rescue.MissingTransactions, rescue.MigrationUnclear, rescue.MigrationUnfinished, rescue.RowsUndecided, engine.CodeHalted, "integrity_at_risk"} // constants
 	parts, err := filepath.Glob("../rescue/internal/*")
 	if err != nil || len(parts) == 0 {
 		t.Fatal(parts, err)
