@@ -30,28 +30,15 @@ func (c *connSet) conn(ctx context.Context, at int) (*pgconn.PgConn, error) {
 	if c.open(at) {
 		return c.conns[at], nil
 	}
-	conn, err := connect(ctx, c.nodes[at].Connect, c.timeout, c.settings...)
+	conn, err := c.nodes[at].Connect(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if err := session(ctx, conn, c.timeout, c.settings...); err != nil {
+		_ = conn.Close(context.WithoutCancel(ctx))
+		return nil, fmt.Errorf("%s: %w", c.nodes[at].Name, err)
 	}
 	c.conns[at] = conn
-	return conn, nil
-}
-
-// Connect opens a session that only reads, and in which values have the same text as in a comparison.
-func Connect(ctx context.Context, open func(context.Context) (*pgconn.PgConn, error)) (*pgconn.PgConn, error) {
-	return connect(ctx, open, time.Hour, "lock_timeout = '1min'", "enable_seqscan = on", "enable_bitmapscan = on")
-}
-
-func connect(ctx context.Context, open func(context.Context) (*pgconn.PgConn, error), timeout time.Duration, settings ...string) (*pgconn.PgConn, error) {
-	conn, err := open(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err := session(ctx, conn, timeout, settings...); err != nil {
-		_ = conn.Close(context.WithoutCancel(ctx))
-		return nil, fmt.Errorf("%s: %w", conn.Conn().RemoteAddr(), err)
-	}
 	return conn, nil
 }
 

@@ -7,9 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgtype"
-
 	"healer/compare"
 	"healer/postgres"
 	"healer/rescue"
@@ -20,8 +17,7 @@ import (
 // is asked for related rows.
 type catalog struct {
 	node       string
-	servers    map[string]*postgres.Server
-	conns      map[string]*pgconn.PgConn
+	lookups    compare.Lookups
 	tables     map[topology.TableName]definition
 	uniques    []unique
 	references []reference
@@ -132,32 +128,8 @@ func (c *catalog) read(ctx context.Context, specs []compare.Spec) error {
 
 // query runs a statement whose parameters are one text[] for each column of some rows.
 func (c *catalog) query(ctx context.Context, node, sql string, rows [][][]byte) ([][][]byte, error) {
-	if c.conns[node] == nil || c.conns[node].IsClosed() {
-		conn, err := compare.Connect(ctx, c.servers[node].Session)
-		if err != nil {
-			return nil, err
-		}
-		c.conns[node] = conn
-	}
-	params, types := make([][]byte, len(rows[0])), pgtype.NewMap()
-	for at := range params {
-		column := make([]pgtype.Text, len(rows))
-		for i, row := range rows {
-			column[i] = pgtype.Text{String: string(row[at]), Valid: row[at] != nil}
-		}
-		var err error
-		if params[at], err = types.Encode(pgtype.TextArrayOID, pgtype.BinaryFormatCode, column, nil); err != nil {
-			return nil, err
-		}
-	}
-	got := c.conns[node].ExecParams(ctx, sql, params, nil, []int16{pgtype.BinaryFormatCode}, nil).Read()
-	return got.Rows, postgres.Wrap(node, got.Err)
-}
-
-func (c *catalog) close() {
-	for _, conn := range c.conns {
-		postgres.Hangup(conn)
-	}
+	got, err := c.lookups.Query(ctx, node, sql, rows)
+	return got, postgres.Wrap(node, err)
 }
 
 // from renders a table without those that inherit from it, which are replicated by themselves.

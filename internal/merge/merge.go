@@ -13,8 +13,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"healer/compare"
 	"healer/internal/repairs"
 	"healer/postgres"
@@ -91,7 +89,7 @@ func New(o Options) (m *Merge, err error) {
 	}
 	m = &Merge{
 		Options: o, report: Report{Repaired: map[string]Change{}, Assumed: map[string]int{}},
-		catalog: &catalog{node: o.Node, servers: o.Servers, conns: map[string]*pgconn.PgConn{}},
+		catalog: &catalog{node: o.Node},
 		specs:   map[topology.TableName]compare.Spec{}, keys: map[topology.TableName]tableKey{}, behind: map[topology.TableName]bool{},
 		rows: map[rowID]*row{}, doubts: map[rowID]string{}, inserted: map[rowID]bool{}, left: map[rowID]bool{},
 		transactions: transactions{}, misled: map[string]bool{}, listed: map[hazard]bool{},
@@ -111,7 +109,7 @@ func (m *Merge) Report() Report { return m.report }
 // Close ends the sessions.
 func (m *Merge) Close(ctx context.Context) error {
 	m.unfollow(ctx)
-	m.catalog.close()
+	m.catalog.lookups.Close(ctx)
 	if m.DryRun {
 		return nil
 	}
@@ -164,6 +162,8 @@ func (m *Merge) begin(ctx context.Context) (err error) {
 	if err := m.barrier(ctx); err != nil {
 		return err
 	}
+	m.catalog.lookups.Close(ctx)
+	m.catalog.lookups = compare.NewLookups(m.nodes())
 	if err := m.catalog.read(ctx, m.Tables); err != nil {
 		return err
 	}

@@ -31,12 +31,15 @@ func (m *Merge) survey(ctx context.Context, specs []compare.Spec) (compare.Repor
 		}
 	}
 	report, err := m.compare(ctx, specs, compare.Options{Rounds: apartRounds, Found: m.found})
-	for i, t := range report.Tables {
-		if t.Method == compare.Multiset && t.Unsettled > 0 {
-			m.behind[specs[i].Name] = true
+	if err != nil {
+		return report, err
+	}
+	for i, s := range specs {
+		if t := report.Tables[i]; t.Method == compare.Multiset && t.Unsettled > 0 {
+			m.behind[s.Name] = true
 		}
 	}
-	return report, err
+	return report, nil
 }
 
 // forget drops what is known of a row, but not a choice: a later survey may no longer see the reason for it.

@@ -2,7 +2,7 @@ package decide
 
 import (
 	"slices"
-	"time"
+	"time" //nolint:depguard // callers give times in this type; no clock is read
 
 	"healer/rescue/internal/touch"
 )
