@@ -264,6 +264,7 @@ linters:
             - healer/topology
             - healer/rescue
             - github.com/jackc/pgx/v5/pgconn
+            - github.com/jackc/pgx/v5/pgtype
             - golang.org/x/sync
         postgres:
           list-mode: strict

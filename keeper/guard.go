@@ -11,11 +11,14 @@ type (
 	GuardLimits = planner.GuardLimits
 	// Absence is planner.Absence.
 	Absence = planner.Absence
-	// Release is planner.SlotRelease.
-	Release = planner.SlotRelease
+	// Release is a planner.SlotRelease.
+	Release planner.SlotRelease
 )
 
 // Releases is planner.SlotReleases.
-func Releases(l GuardLimits, a Absence, slots []topology.Slot, own func(name string) bool) []Release {
-	return planner.SlotReleases(l, a, slots, own)
+func Releases(l GuardLimits, a Absence, slots []topology.Slot, own func(name string) bool) (out []Release) {
+	for _, r := range planner.SlotReleases(l, a, slots, own) {
+		out = append(out, Release(r))
+	}
+	return out
 }
