@@ -33,7 +33,7 @@ func (l *lab) expectMissing(count string) {
 // advance moves the recovery slot to the end of n2's log, as somebody might do by hand.
 func (l *lab) advance() {
 	l.Helper()
-	l.exec("n2", `select pg_replication_slot_advance('`+recoverySlot+`', '`+l.flushed("n2").String()+`')`)
+	l.Exec("n2", `select pg_replication_slot_advance('`+recoverySlot+`', '`+l.flushed("n2").String()+`')`)
 }
 
 func TestSlotMovedOverTheGap(t *testing.T) {
@@ -42,17 +42,17 @@ func TestSlotMovedOverTheGap(t *testing.T) {
 	t.Run("over all of it", func(t *testing.T) {
 		t.Parallel()
 		l := newLab(t, []string{table}, `insert into t values (1, 0)`)
-		l.exec("n1", `insert into t select i, 0 from generate_series(2, 100) i`)
-		l.exec("n1", `update t set v = 1 where id = 5`)
+		l.Exec("n1", `insert into t select i, 0 from generate_series(2, 100) i`)
+		l.Exec("n1", `update t set v = 1 where id = 5`)
 		l.lose()
-		l.exec("n2", `insert into t values (1000, 0)`)
+		l.Exec("n2", `insert into t values (1000, 0)`)
 		l.advance()
 		l.expectMissing("2")
 	})
 	t.Run("over deletes alone", func(t *testing.T) {
 		t.Parallel()
 		l := newLab(t, []string{table}, `insert into t values (1, 0), (2, 0)`)
-		l.exec("n1", `delete from t where id = 1`)
+		l.Exec("n1", `delete from t where id = 1`)
 		l.lose()
 		l.advance()
 		l.expectMissing("1")
@@ -61,11 +61,11 @@ func TestSlotMovedOverTheGap(t *testing.T) {
 		t.Parallel()
 		l := newLab(t, []string{table}, `insert into t values (1, 0)`)
 		for range 3 {
-			l.exec("n1", `update t set v = v + 1`)
+			l.Exec("n1", `update t set v = v + 1`)
 		}
-		l.caughtUp("n1", "n2")
+		l.CaughtUp("n1", "n2")
 		l.advance()
-		l.exec("n1", `insert into t values (2, 0)`)
+		l.Exec("n1", `insert into t values (2, 0)`)
 		l.lose()
 		l.expectMissing("3")
 	})
@@ -82,16 +82,16 @@ func TestTransactionThatChangedNothing(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			l := newLab(t, []string{`create table t (id int primary key, v int)`}, `insert into t values (1, 0)`)
-			l.exec("n1", `update t set v = 1`)
+			l.Exec("n1", `update t set v = 1`)
 			l.lose()
 			at := l.progress("n2")
 			s, err := NewSession(t.Context(), l.connect("n2", ""), l.targetOf("n2"))
-			l.must(err)
-			l.must(s.Stand(t.Context(), at+8, time.Now()))
+			l.Must(err)
+			l.Must(s.Stand(t.Context(), at+8, time.Now()))
 			if c.carried {
-				l.must(s.Reach(t.Context(), at+8))
+				l.Must(s.Reach(t.Context(), at+8))
 			}
-			l.must(s.Close(t.Context()))
+			l.Must(s.Close(t.Context()))
 			l.until = l.flushed("n2")
 			if !c.carried {
 				_, _, err := l.replay()

@@ -16,7 +16,7 @@ import (
 // node has its own rows, every other pair of keys: PostgreSQL 16 to 18 do not resolve
 // concurrent writes of two nodes, so the only conflicts must be those with the gap.
 func (l *lab) writer(ctx context.Context, node string, class, keys int, seed uint64) error {
-	conn, err := l.m.Node(node).Connect(context.WithoutCancel(ctx))
+	conn, err := l.Mesh.Node(node).Connect(context.WithoutCancel(ctx))
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func TestHealingUnderConcurrentWrites(t *testing.T) {
 		fmt.Sprintf(`insert into t select i, 'seed' from generate_series(1, %d, 2) i`, keys))
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	l.exec("n1", fmt.Sprintf(`do $$ begin for i in 1..%d loop
+	l.Exec("n1", fmt.Sprintf(`do $$ begin for i in 1..%d loop
 		if i %% 2 = 0 then insert into t values (i, 'n1 new');
 		elsif i %% 5 = 0 then delete from t where id = i;
 		else update t set v = 'n1 update' where id = i; end if;
@@ -64,7 +64,7 @@ func TestHealingUnderConcurrentWrites(t *testing.T) {
 	}
 	l.lose()
 	_, touched, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	// The writers stop in the middle of the verification.
 	timer := time.AfterFunc(300*time.Millisecond, stop)
 	defer timer.Stop()
@@ -78,11 +78,11 @@ func TestHealingUnderConcurrentWrites(t *testing.T) {
 	})
 	stop()
 	wg.Wait()
-	l.must(<-errs)
-	l.must(<-errs)
-	l.caughtUp("n2", "n3")
+	l.Must(<-errs)
+	l.Must(<-errs)
+	l.CaughtUp("n2", "n3")
 	final, err := l.verify(touched)
-	l.must(err)
+	l.Must(err)
 	t.Logf("%+v then %+v", verified, final)
 	if final.Differing != 0 {
 		t.Errorf("a verification left %d rows to the next one", final.Differing)
@@ -94,7 +94,7 @@ func TestHealingUnderConcurrentWrites(t *testing.T) {
 func (l *lab) sameContent(table string) {
 	l.Helper()
 	sql := `select coalesce(string_agg(t::text, e'\n' order by t::text), '') from ` + table + ` t`
-	if diff := cmp.Diff(strings.Split(l.text("n2", sql), "\n"), strings.Split(l.text("n3", sql), "\n")); diff != "" {
+	if diff := cmp.Diff(strings.Split(l.Text("n2", sql), "\n"), strings.Split(l.Text("n3", sql), "\n")); diff != "" {
 		l.Errorf("table %s differs (-n2 +n3):\n%s", table, diff)
 	}
 }

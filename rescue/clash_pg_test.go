@@ -94,7 +94,7 @@ func (a clashTable) remoteWins(policy Resolution) bool {
 
 func (l *lab) rowsOf(node, table string) string {
 	l.Helper()
-	return l.text(node, `select coalesce(string_agg(concat_ws(' ', id, code, n), ', ' order by id), '') from `+table+` where id < 1000`)
+	return l.Text(node, `select coalesce(string_agg(concat_ws(' ', id, code, n), ', ' order by id), '') from `+table+` where id < 1000`)
 }
 
 // TestClashes has rows of the laggard, unknown to the other nodes, that conflict with the
@@ -108,14 +108,14 @@ func TestClashes(t *testing.T) {
 			l := newLab(t, schema, seed...)
 			l.conflicts = policy
 			for _, a := range all {
-				l.exec("n1", a.sql(`begin; `+a.gap+`; update $t set n = 1001 where id = 1000; commit`))
+				l.Exec("n1", a.sql(`begin; `+a.gap+`; update $t set n = 1001 where id = 1000; commit`))
 			}
 			l.lose()
 			at := map[string]time.Time{}
 			for _, a := range all {
 				var err error
-				at[a.table], err = localpg.Value[time.Time](t.Context(), l.m.Node("n2"), a.sql(`select pg_xact_commit_timestamp(xmin) from $t where id = 1000`))
-				l.must(err)
+				at[a.table], err = localpg.Value[time.Time](t.Context(), l.Mesh.Node("n2"), a.sql(`select pg_xact_commit_timestamp(xmin) from $t where id = 1000`))
+				l.Must(err)
 				l.plant("n3", "n3", at[a.table].Add(a.after), a.sql(a.other))
 			}
 			report, verified := l.heal()
@@ -181,19 +181,19 @@ func TestClashThatStopsTheMesh(t *testing.T) {
 				`insert into t values (5, 'seed', 5)`)
 			l.clashWait = 3 * time.Second
 			for _, n := range []string{"n1", "n2"} {
-				l.m.Link("n3", n).Cut()
+				l.Mesh.Link("n3", n).Cut()
 			}
 			gap := func() {
-				l.exec("n1", `insert into t values (1, 'a', 1)`)
-				l.exec("n1", `begin; update t set code = 'b' where id = 5; insert into t values (2, 'c', 2); commit`)
-				l.caughtUp("n1", "n2")
+				l.Exec("n1", `insert into t values (1, 'a', 1)`)
+				l.Exec("n1", `begin; update t set code = 'b' where id = 5; insert into t values (2, 'c', 2); commit`)
+				l.CaughtUp("n1", "n2")
 			}
-			laggard := func() { l.exec("n3", `insert into t values (8, 'a', 8), (9, 'b', 9); insert into other values (1)`) }
+			laggard := func() { l.Exec("n3", `insert into t values (8, 'a', 8), (9, 'b', 9); insert into other values (1)`) }
 			for _, write := range map[bool][]func(){true: {laggard, gap}, false: {gap, laggard}}[remote] {
 				write()
 			}
 			l.lose()
-			l.must(l.m.Link("n3", "n2").Heal())
+			l.Must(l.Mesh.Link("n3", "n2").Heal())
 			_, verified := l.heal()
 			t.Logf("%d passes; %+v", 1+l.again, verified)
 			if !slices.Contains(l.removing, "t[id] [1]") {
@@ -206,7 +206,7 @@ func TestClashThatStopsTheMesh(t *testing.T) {
 				}
 			}
 			l.same("t", "other")
-			l.caughtUp("n2", "n3")
+			l.CaughtUp("n2", "n3")
 		})
 	}
 }

@@ -21,7 +21,7 @@ import (
 func (l *lab) plant(node, author string, at time.Time, sql string) {
 	l.Helper()
 	name := db.RepairPrefix + author
-	l.exec(node, `set session_replication_role = replica;
+	l.Exec(node, `set session_replication_role = replica;
 		select pg_replication_origin_create('`+name+`') where pg_replication_origin_oid('`+name+`') is null;
 		select pg_replication_origin_session_setup('`+name+`');
 		begin; select pg_replication_origin_xact_setup('0/1', '`+at.Format(time.RFC3339Nano)+`'); `+sql+`; commit;
@@ -31,9 +31,9 @@ func (l *lab) plant(node, author string, at time.Time, sql string) {
 // committedAt is the commit timestamp that a server has of a row.
 func (l *lab) committedAt(node, id string) time.Time {
 	l.Helper()
-	at, err := localpg.Value[time.Time](l.Context(), l.m.Node(node),
+	at, err := localpg.Value[time.Time](l.Context(), l.Mesh.Node(node),
 		`select pg_xact_commit_timestamp(xmin) from t where id = '`+id+`'`)
-	l.must(err)
+	l.Must(err)
 	return at.UTC()
 }
 
@@ -125,7 +125,7 @@ func TestConflicts(t *testing.T) {
 				t.Parallel()
 				l := start(t, seed)
 				l.conflicts = policy
-				l.exec("n1", `begin; insert into t values ('marker', 'F'); `+gap+` commit`)
+				l.Exec("n1", `begin; insert into t values ('marker', 'F'); `+gap+` commit`)
 				l.lose()
 				at := l.committedAt("n2", "marker")
 				l.plantAll(cases, at)
@@ -133,7 +133,7 @@ func TestConflicts(t *testing.T) {
 				l.compareConflicts(report, cases, at)
 				for _, c := range cases {
 					for _, n := range []string{"n2", "n3"} {
-						if got := l.text(n, `select coalesce((select v from t where id = '`+c.row+`'), '')`); got != c.value[policy] {
+						if got := l.Text(n, `select coalesce((select v from t where id = '`+c.row+`'), '')`); got != c.value[policy] {
 							t.Errorf("%s: row %q is %q, want %q", n, c.row, got, c.value[policy])
 						}
 					}
@@ -158,18 +158,18 @@ func partitionedLab(t *testing.T, seed string) *lab {
 		`create table t0 partition of t for values with (modulus 2, remainder 0)`,
 		`create table t1 partition of t for values with (modulus 2, remainder 1)`,
 	})
-	for _, n := range l.m.Names() {
-		l.exec(n, `alter publication `+localpg.Publication+` set (publish_via_partition_root = true)`)
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, `alter publication `+localpg.Publication+` set (publish_via_partition_root = true)`)
 	}
 	for _, n := range l.survivors() {
-		for _, p := range l.m.Names() {
+		for _, p := range l.Mesh.Names() {
 			if n != p && (n != "n3" || p != "n1") { // that stream is interrupted
-				l.exec(n, `alter subscription `+localpg.SubscriptionName(n, p)+` refresh publication with (copy_data = false)`)
+				l.Exec(n, `alter subscription `+localpg.SubscriptionName(n, p)+` refresh publication with (copy_data = false)`)
 			}
 		}
 	}
 	l.tables = []topology.TableName{{Schema: "public", Name: "t"}}
-	for _, n := range l.m.Names() {
+	for _, n := range l.Mesh.Names() {
 		l.plant(n, "n1", time.Now().Add(-time.Hour), seed)
 	}
 	return l
@@ -246,7 +246,7 @@ func TestConflictStops(t *testing.T) {
 	l.conflicts = Stop
 	for i, c := range cases {
 		_, one := gapOf([]conflictCase{c})
-		l.exec("n1", fmt.Sprintf(`begin; insert into t values ('marker %d', 'F'); %s commit`, i, one))
+		l.Exec("n1", fmt.Sprintf(`begin; insert into t values ('marker %d', 'F'); %s commit`, i, one))
 	}
 	l.lose()
 	var at []time.Time
@@ -270,7 +270,7 @@ func TestConflictStops(t *testing.T) {
 			report.Conflicts.Rows[0].Key["id"] != c.row {
 			t.Errorf("%s: conflicts are %+v", c.row, report.Conflicts)
 		}
-		if got := l.text("n3", fmt.Sprintf(`select count(*)::text from t where id = 'marker %d'`, i)); got != "0" {
+		if got := l.Text("n3", fmt.Sprintf(`select count(*)::text from t where id = 'marker %d'`, i)); got != "0" {
 			t.Errorf("%s: the transaction that stopped is there", c.row)
 		}
 		if got := l.progress("n3"); i > 0 && got < before {
@@ -283,13 +283,13 @@ func TestConflictStops(t *testing.T) {
 		}
 	}
 	// A write by the source over the gap's row, which the laggard skipped.
-	l.exec("n2", `update t set v = 'later' where id = 'marker 0'`)
+	l.Exec("n2", `update t set v = 'later' where id = 'marker 0'`)
 	report, touched, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	if report.Conflicts.Total() != 0 {
 		t.Errorf("conflicts are left: %+v", report.Conflicts)
 	}
-	l.exec("n3", hidden+`update t set v = 'other' where id = 'marker 1'`)
+	l.Exec("n3", hidden+`update t set v = 'other' where id = 'marker 1'`)
 	verified, err := l.verify(touched)
 	var f *topology.Fault
 	if !errors.As(err, &f) || f.Code != "conflict_stopped" || !strings.Contains(err.Error(), "public.t(id=marker 1)") {
@@ -298,7 +298,7 @@ func TestConflictStops(t *testing.T) {
 	if verified.Repaired != 0 || verified.Conflicts.Total() != verified.Differing {
 		t.Errorf("verification: %+v", verified)
 	}
-	if got := l.text("n2", `select v from t where id = 'marker 1'`); got != "F" {
+	if got := l.Text("n2", `select v from t where id = 'marker 1'`); got != "F" {
 		t.Errorf("the row was repaired to %q", got)
 	}
 }
@@ -315,12 +315,12 @@ func TestManyConflicts(t *testing.T) {
 			l := newLab(t, []string{`create table t (id int primary key, v text)`},
 				fmt.Sprintf(`insert into t select i, 'seed' from generate_series(1, %d) i`, n))
 			l.conflicts = policy
-			l.exec("n1", fmt.Sprintf(`do $$ begin for i in 1..%d loop update t set v = 'F' where id = i; commit; end loop; end $$`, n))
+			l.Exec("n1", fmt.Sprintf(`do $$ begin for i in 1..%d loop update t set v = 'F' where id = i; commit; end loop; end $$`, n))
 			l.lose()
 			later := l.committedAt("n2", fmt.Sprint(n)).Add(time.Minute)
 			l.plant("n3", "n3", later, `update t set v = 'T' where id % 2 = 0`)
 			report, touched, err := l.replay()
-			l.must(err)
+			l.Must(err)
 			action := map[Resolution]string{LastUpdateWins: topology.ActionKept, ApplyRemote: topology.ActionApplied, KeepLocal: topology.ActionKept}[policy]
 			want := []topology.ConflictCount{{Table: "public.t", Kind: UpdateNewer, Action: action, Count: n / 2}}
 			if diff := cmp.Diff(want, report.Conflicts.Counts); diff != "" {
@@ -342,7 +342,7 @@ func TestManyConflicts(t *testing.T) {
 				}
 			}
 			verified, err := l.verify(touched)
-			l.must(err)
+			l.Must(err)
 			wantDiffering := int64(n / 2)
 			if policy == ApplyRemote {
 				wantDiffering = 0
@@ -364,26 +364,26 @@ func TestFailoverWritesAreKept(t *testing.T) {
 			t.Parallel()
 			l := newLabOf(t, 4, []string{`create table t (id text primary key, v text)`}, `insert into t values ('old', 'seed'), ('gone', 'seed')`)
 			l.conflicts = policy
-			l.exec("n1", `insert into t values ('new', 'F'), ('deleted', 'F')`)
-			l.exec("n1", `update t set v = 'F' where id in ('old', 'gone')`)
+			l.Exec("n1", `insert into t values ('new', 'F'), ('deleted', 'F')`)
+			l.Exec("n1", `update t set v = 'F' where id in ('old', 'gone')`)
 			l.lose()
 			// n3 and n4 lack the rows, and skip what n2 does to them.
-			l.exec("n2", `update t set v = 'after' where id = 'new'`)
-			l.exec("n2", `delete from t where id = 'deleted'`)
+			l.Exec("n2", `update t set v = 'after' where id = 'new'`)
+			l.Exec("n2", `delete from t where id = 'deleted'`)
 			// They have these rows, and apply n2's writes before F's older ones.
-			l.exec("n2", `update t set v = 'after' where id = 'old'`)
-			l.exec("n2", `delete from t where id = 'gone'`)
-			l.caughtUp("n2", "n3", "n4")
+			l.Exec("n2", `update t set v = 'after' where id = 'old'`)
+			l.Exec("n2", `delete from t where id = 'gone'`)
+			l.CaughtUp("n2", "n3", "n4")
 			var all []*Touched
 			for _, n := range []string{"n3", "n4"} {
 				_, touched, err := l.replayTo(n)
-				l.must(err)
+				l.Must(err)
 				all = append(all, touched)
 			}
 			_, err := l.verify(all...)
-			l.must(err)
+			l.Must(err)
 			for _, n := range l.survivors() {
-				if got := l.text(n, `select string_agg(id || '=' || v, ' ' order by id) from t`); got != "new=after old=after" {
+				if got := l.Text(n, `select string_agg(id || '=' || v, ' ' order by id) from t`); got != "new=after old=after" {
 					t.Errorf("%s has %q", n, got)
 				}
 			}

@@ -39,10 +39,10 @@ func TestConstraintNamesBothRows(t *testing.T) {
 	l := newLab(t, schema, seed...)
 	lsns := make([]topology.LSN, len(cases))
 	for i, c := range cases {
-		l.exec("n3", table(i, c.constraint))
-		l.exec("n1", table(i, `insert into $t values (100, 'before', 50)`))
-		l.exec("n1", table(i, fmt.Sprintf(`begin; insert into $t values (101, 'with', 51); insert into t values ('%d', ''); %s; commit`, i, c.gap)))
-		l.caughtUp("n1", "n2")
+		l.Exec("n3", table(i, c.constraint))
+		l.Exec("n1", table(i, `insert into $t values (100, 'before', 50)`))
+		l.Exec("n1", table(i, fmt.Sprintf(`begin; insert into $t values (101, 'with', 51); insert into t values ('%d', ''); %s; commit`, i, c.gap)))
+		l.CaughtUp("n1", "n2")
 		lsns[i] = l.progress("n2")
 	}
 	l.lose()
@@ -75,10 +75,10 @@ func TestConstraintNamesBothRows(t *testing.T) {
 		if diff := cmp.Diff(want, report.Conflicts.Rows); diff != "" {
 			t.Errorf("%s: conflicts (-want +got):\n%s", c.name, diff)
 		}
-		if got := l.text("n3", table(i, `select string_agg(id::text, ' ' order by id) from $t where id between 100 and 101`)); got != "100" {
+		if got := l.Text("n3", table(i, `select string_agg(id::text, ' ' order by id) from $t where id between 100 and 101`)); got != "100" {
 			t.Errorf("%s: committed on the laggard: %s, want what came before the transaction", c.name, got)
 		}
-		l.exec("n3", table(i, `alter table $t drop constraint if exists $t_x; drop index if exists $t_x`))
+		l.Exec("n3", table(i, `alter table $t drop constraint if exists $t_x; drop index if exists $t_x`))
 		l.plant("n3", "n3", at, table(i, `delete from $t where id = 9`))
 	}
 	if after, _ := l.heal(); after.Applied != 1 {
@@ -98,16 +98,16 @@ func TestUncheckedConstraints(t *testing.T) {
 		`create table parent (id int primary key); create table child (id int primary key, p int not null references parent)`,
 		`create table late (id int primary key, code text unique deferrable initially deferred)`,
 	}, `insert into parent values (1), (2); insert into child values (2, 2)`)
-	l.exec("n1", `insert into child values (1, 1)`)
-	l.exec("n1", `begin; delete from child where id = 2; delete from parent where id = 2; insert into late values (1, 'a'); commit`)
-	l.caughtUp("n1", "n2")
-	l.exec("n3", `delete from parent where id = 1; insert into child values (3, 2); insert into late values (9, 'a')`)
+	l.Exec("n1", `insert into child values (1, 1)`)
+	l.Exec("n1", `begin; delete from child where id = 2; delete from parent where id = 2; insert into late values (1, 'a'); commit`)
+	l.CaughtUp("n1", "n2")
+	l.Exec("n3", `delete from parent where id = 1; insert into child values (3, 2); insert into late values (9, 'a')`)
 	l.lose()
 	report, verified := l.heal()
 	t.Logf("%+v\n%+v", report, verified)
 	l.same("parent", "child", "late")
 	for _, n := range l.survivors() {
-		if got := l.text(n, `select (select count(*) from parent) || ' ' || (select string_agg(child::text, ' ' order by id) from child) ||
+		if got := l.Text(n, `select (select count(*) from parent) || ' ' || (select string_agg(child::text, ' ' order by id) from child) ||
 			' ' || (select string_agg(late::text, ' ' order by id) from late)`); got != "0 (1,1) (3,2) (1,a) (9,a)" {
 			t.Errorf("%s has %s", n, got)
 		}
@@ -122,15 +122,15 @@ func TestUncheckedConstraints(t *testing.T) {
 func TestRepairThatAConstraintRefuses(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, []string{`create table t (id int primary key, code text)`})
-	l.exec("n3", `alter table t add constraint t_code exclude using btree (code with =)`)
-	l.exec("n1", `insert into t values (1, 'gap')`)
-	l.caughtUp("n1", "n2")
-	l.exec("n2", `update t set code = 'taken' where id = 1`)
-	l.caughtUp("n2", "n3")
+	l.Exec("n3", `alter table t add constraint t_code exclude using btree (code with =)`)
+	l.Exec("n1", `insert into t values (1, 'gap')`)
+	l.CaughtUp("n1", "n2")
+	l.Exec("n2", `update t set code = 'taken' where id = 1`)
+	l.CaughtUp("n2", "n3")
 	l.lose()
 	l.plant("n3", "n3", time.Now().Add(-time.Minute), `insert into t values (2, 'taken')`)
 	_, touched, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	report, err := l.verify(touched)
 	wantDiverged(t, err, "public.t(id=1)")
 	if !strings.Contains(err.Error(), "It conflicts with row (id=2), written by n3 at ") {

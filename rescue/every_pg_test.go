@@ -183,7 +183,7 @@ func TestEveryChange(t *testing.T) {
 		Nodes: 3, Links: true, Schema: everySchema(major), Conf: map[string]string{"max_prepared_transactions": "5"},
 	}, nil, everySeed()...)
 	for _, typ := range []string{"ext.hstore", "ext.citext", `"Außen"."Farbe"`, `"Außen".paar`} {
-		if a, b := l.text("n2", `select '`+typ+`'::regtype::oid::text`), l.text("n3", `select '`+typ+`'::regtype::oid::text`); a == b {
+		if a, b := l.Text("n2", `select '`+typ+`'::regtype::oid::text`), l.Text("n3", `select '`+typ+`'::regtype::oid::text`); a == b {
 			t.Errorf("type %s has OID %s on both: the test does not cover different OIDs", typ, a)
 		}
 	}
@@ -197,14 +197,14 @@ func TestEveryChange(t *testing.T) {
 		`create trigger always before insert or update or delete on fired for each row execute function hear(); alter table fired enable always trigger always`,
 		`create trigger rep after insert or update or delete on fired for each row execute function hear(); alter table fired enable replica trigger rep`,
 	} {
-		l.exec("n3", sql)
+		l.Exec("n3", sql)
 	}
 	for _, sql := range everyGap(major) {
-		l.exec("n1", sql)
+		l.Exec("n1", sql)
 	}
 	l.lose()
 	report, touched, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	l.same(everyTables(major)...)
 	t.Logf("%+v, %d keys touched", report, touched.Len())
 	for _, tab := range report.Tables {
@@ -212,24 +212,24 @@ func TestEveryChange(t *testing.T) {
 			t.Errorf("table %s: conflicts %v without a conflicting write", tab.Table, tab.Conflicts)
 		}
 	}
-	if got, want := l.text("n3", `select string_agg(what, ', ' order by what) from heard`),
+	if got, want := l.Text("n3", `select string_agg(what, ', ' order by what) from heard`),
 		"always DELETE, always INSERT, always INSERT, always UPDATE, rep DELETE, rep INSERT, rep INSERT, rep UPDATE"; got != want {
 		t.Errorf("triggers fired: %s; want %s", got, want)
 	}
-	if got := l.text("n3", `select string_agg(distinct x || ' ' || (g = a * 10), ',') from reordered`); got != "7 true" {
+	if got := l.Text("n3", `select string_agg(distinct x || ' ' || (g = a * 10), ',') from reordered`); got != "7 true" {
 		t.Errorf("the laggard's own columns have %s", got)
 	}
-	if got := l.text("n3", `select count(*)::text from unlogged`); got != "0" {
+	if got := l.Text("n3", `select count(*)::text from unlogged`); got != "0" {
 		t.Errorf("%s rows of an unlogged table were replayed", got)
 	}
 	verified, err := l.verify(touched)
-	l.must(err)
+	l.Must(err)
 	t.Logf("%+v", verified)
 	if verified.Differing != 0 || verified.Rows == 0 {
 		t.Errorf("verification: %+v", verified)
 	}
 	again, _, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	if again.Applied != 0 || again.Transactions != report.Transactions {
 		t.Errorf("a second replay: %+v", again)
 	}

@@ -19,14 +19,14 @@ func (l *lab) history(node string) *History {
 		return nil
 	}
 	return NewHistory(func(ctx context.Context, from topology.LSN) (Log, error) {
-		conn, err := pgconn.Connect(ctx, l.m.Node(node).DSN()+" replication=database")
+		conn, err := pgconn.Connect(ctx, l.Mesh.Node(node).DSN()+" replication=database")
 		if err != nil {
 			return Log{}, err
 		}
 		log := Log{From: from, Until: l.flushed(node), Since: func(topology.TableName) time.Time { return l.since }}
 		log.Stream, err = OpenNext(ctx, conn, from, StreamOptions{Node: node, Slot: "history", Publications: []string{localpg.Publication}, Until: log.Until})
 		return log, err
-	}, func(ctx context.Context) (*pgconn.PgConn, error) { return pgconn.Connect(ctx, l.m.Node(node).DSN()) })
+	}, func(ctx context.Context) (*pgconn.PgConn, error) { return pgconn.Connect(ctx, l.Mesh.Node(node).DSN()) })
 }
 
 // everywhere fails the test unless all survivors have these rows.
@@ -39,7 +39,7 @@ func (l *lab) everywhere(table, want string) {
 
 func (l *lab) holds(node, table, want string) {
 	l.Helper()
-	if got := l.text(node, `select coalesce(string_agg(t::text, ' ' order by t.id), '') from `+table+` t`); got != want {
+	if got := l.Text(node, `select coalesce(string_agg(t::text, ' ' order by t.id), '') from `+table+` t`); got != want {
 		l.Errorf("%s of %s: %s, want %s", table, node, got, want)
 	}
 }
@@ -54,7 +54,7 @@ func (l *lab) unsent(node, sql string) {
 		sql,
 		`select pg_replication_origin_session_reset()`,
 	} {
-		l.must(conn.Exec(l.Context(), sql).Close())
+		l.Must(conn.Exec(l.Context(), sql).Close())
 	}
 }
 
@@ -65,7 +65,7 @@ func (l *lab) repairRows(policy Policy, table string, ids ...string) (string, er
 	for _, id := range ids {
 		set.Keys = append(set.Keys, Key{id})
 	}
-	found, err := CompareRows(l.Context(), l.peers(), set, func(ctx context.Context) error { return l.m.WaitCaughtUp(ctx, l.survivors()...) }, policy)
+	found, err := CompareRows(l.Context(), l.peers(), set, func(ctx context.Context) error { return l.Mesh.WaitCaughtUp(ctx, l.survivors()...) }, policy)
 	var reasons []string
 	for _, d := range found {
 		reasons, err = append(reasons, string(d.Reason)), errors.Join(err, d.Problem)
@@ -97,15 +97,15 @@ func TestRewritesAreNoWrites(t *testing.T) {
 	}
 	l := newLab(t, schema, seed...)
 	for table := range migrations {
-		l.exec("n1", `update `+table+` set v = 1; delete from `+table+` where id > 2`)
+		l.Exec("n1", `update `+table+` set v = 1; delete from `+table+` where id > 2`)
 	}
 	l.lose()
 	for table, statements := range migrations {
-		l.exec("n3", `update `+table+` set v = 3 where id in (2, 4)`)
-		l.caughtUp("n2", "n3")
+		l.Exec("n3", `update `+table+` set v = 3 where id in (2, 4)`)
+		l.CaughtUp("n2", "n3")
 		for _, sql := range statements {
-			l.exec("n2", sql)
-			l.exec("n3", sql)
+			l.Exec("n2", sql)
+			l.Exec("n3", sql)
 		}
 	}
 	report, verified := l.heal()
@@ -123,14 +123,14 @@ func TestWithoutLogsRowsAreUndecided(t *testing.T) {
 	l := newLab(t, []string{`create table t (id int primary key, v int)`}, `insert into t values (1, 0), (2, 0)`)
 	since := l.since
 	l.since = time.Time{}
-	l.exec("n1", `update t set v = 1`)
+	l.Exec("n1", `update t set v = 1`)
 	l.lose()
-	l.exec("n3", `update t set v = 3 where id = 2`)
-	l.caughtUp("n2", "n3")
-	l.exec("n2", `alter table t alter v type bigint`)
-	l.exec("n3", `alter table t alter v type bigint`)
+	l.Exec("n3", `update t set v = 3 where id = 2`)
+	l.CaughtUp("n2", "n3")
+	l.Exec("n2", `alter table t alter v type bigint`)
+	l.Exec("n3", `alter table t alter v type bigint`)
 	_, touched, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	l.wantSaved("n3 overwritten time_unknown 1,0", "n3 overwritten time_unknown 2,3")
 	_, err = l.verify(touched)
 	if f, ok := errors.AsType[*topology.Fault](err); !ok || f.Code != RowsUndecided || !strings.Contains(err.Error(), "public.t(id=2): n2 has version A") ||
@@ -141,7 +141,7 @@ func TestWithoutLogsRowsAreUndecided(t *testing.T) {
 	l.holds("n3", "t", "(1,1) (2,1)")
 	l.since = since
 	_, err = l.verify(touched)
-	l.must(err)
+	l.Must(err)
 	l.everywhere("t", "(1,1) (2,3)")
 }
 
@@ -170,21 +170,21 @@ func TestEvidenceBetweenLiveNodes(t *testing.T) {
 	l.everywhere("spelled", "(7.5,2)")
 
 	// A migration that only one node has had is nothing to repair.
-	l.exec("n2", `insert into docs values (1, '{"b":1,  "a":2}', 0), (2, '{}', 3)`)
-	l.caughtUp("n2", "n3")
-	l.exec("n2", `alter table docs alter doc type jsonb, alter cents type bigint using cents * 100`)
+	l.Exec("n2", `insert into docs values (1, '{"b":1,  "a":2}', 0), (2, '{}', 3)`)
+	l.CaughtUp("n2", "n3")
+	l.Exec("n2", `alter table docs alter doc type jsonb, alter cents type bigint using cents * 100`)
 	l.decides("same_write", strict, "docs", "1", "2")
 	l.holds("n3", "(select id, cents from docs)", "(1,0) (2,3)")
 
 	// Each node fills a new table from its own copy of an old one: who does so last is not right therefore.
 	for _, n := range l.survivors() {
-		l.exec(n, `create table copied (id int primary key, v text)`)
+		l.Exec(n, `create table copied (id int primary key, v text)`)
 	}
 	for _, n := range l.survivors() {
 		l.unsent(n, `insert into copied values (1, '`+n+`')`)
 	}
-	l.exec("n2", `alter subscription sub_n2_from_n3 refresh publication with (copy_data = false)`)
-	l.exec("n3", `alter subscription sub_n3_from_n2 refresh publication with (copy_data = false)`)
+	l.Exec("n2", `alter subscription sub_n2_from_n3 refresh publication with (copy_data = false)`)
+	l.Exec("n3", `alter subscription sub_n3_from_n2 refresh publication with (copy_data = false)`)
 	l.decides("time_unknown", strict, "copied", "1")
 
 	l.since = time.Time{}

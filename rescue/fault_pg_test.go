@@ -40,11 +40,11 @@ func TestReplayStopsAtWhatItCannotCarry(t *testing.T) {
 	}
 	l := newLab(t, schema)
 	for i, c := range cases {
-		l.exec("n3", table(i, c.laggard))
-		l.exec("n1", fmt.Sprintf(`insert into t values (%d, 1)`, i))
-		l.exec("n1", table(i, fmt.Sprintf(`insert into $t values (1, %d)`, c.value)))
+		l.Exec("n3", table(i, c.laggard))
+		l.Exec("n1", fmt.Sprintf(`insert into t values (%d, 1)`, i))
+		l.Exec("n1", table(i, fmt.Sprintf(`insert into $t values (1, %d)`, c.value)))
 	}
-	l.exec("n1", fmt.Sprintf(`insert into t values (%d, 1)`, len(cases)))
+	l.Exec("n1", fmt.Sprintf(`insert into t values (%d, 1)`, len(cases)))
 	l.lose()
 	at := l.floor
 	for i, c := range cases {
@@ -54,7 +54,7 @@ func TestReplayStopsAtWhatItCannotCarry(t *testing.T) {
 			if says := table(i, c.says); !strings.Contains(err.Error(), says) {
 				t.Errorf("%s: the fault does not say %s: %v", c.name, says, err)
 			}
-			if got := l.text("n3", `select max(id) || ' ' || count(*) from t`); got != fmt.Sprint(i, " ", i+1) {
+			if got := l.Text("n3", `select max(id) || ' ' || count(*) from t`); got != fmt.Sprint(i, " ", i+1) {
 				t.Errorf("%s: table t has up to %s rows, want those before the fault alone", c.name, got)
 			}
 		}
@@ -63,10 +63,10 @@ func TestReplayStopsAtWhatItCannotCarry(t *testing.T) {
 			t.Errorf("%s: progress %s is not between %s and %s", c.name, now, at, l.gap().Watermark)
 		}
 		at = now
-		l.exec("n3", table(i, c.right))
+		l.Exec("n3", table(i, c.right))
 	}
 	_, _, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	l.same("t")
 	for i := range cases {
 		l.same(table(i, "$t (id, code)"))
@@ -78,19 +78,19 @@ func TestReplayStopsAtWhatItCannotCarry(t *testing.T) {
 func TestReplayIntoAnotherColumnOrder(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, []string{`create table t (a int, b text, c numeric, primary key (a, b))`})
-	l.exec("n3", `alter table t drop column c; alter table t add column x int default 7,
+	l.Exec("n3", `alter table t drop column c; alter table t add column x int default 7,
 		add column g int generated always as (a * 10) stored, add column c numeric`)
-	l.exec("n1", `insert into t values (1, 'one', 1.5), (2, 'two', null)`)
-	l.exec("n1", `update t set c = 3 where a = 2`)
-	l.exec("n1", `update t set a = 5 where a = 1`)
+	l.Exec("n1", `insert into t values (1, 'one', 1.5), (2, 'two', null)`)
+	l.Exec("n1", `update t set c = 3 where a = 2`)
+	l.Exec("n1", `update t set a = 5 where a = 1`)
 	l.lose()
 	_, touched, err := l.replay()
-	l.must(err)
-	if got, want := l.text("n3", `select string_agg((a, b, c, x, g)::text, ' ' order by a) from t`), "(2,two,3,7,20) (5,one,1.5,7,50)"; got != want {
+	l.Must(err)
+	if got, want := l.Text("n3", `select string_agg((a, b, c, x, g)::text, ' ' order by a) from t`), "(2,two,3,7,20) (5,one,1.5,7,50)"; got != want {
 		t.Errorf("table t has %s, want %s", got, want)
 	}
 	verified, err := l.verify(touched)
-	l.must(err)
+	l.Must(err)
 	if verified.Differing != 0 || verified.Rows != 3 {
 		t.Errorf("verification: %+v", verified)
 	}

@@ -127,28 +127,28 @@ func TestSpockStreamCarriesTheSame(t *testing.T) {
 		`update f set n = 2 where v = 'b'; delete from f where ctid = (select min(ctid) from f where v = 'a')`,
 		`insert into log values ('x'), ('x'), (null)`, `truncate cut; insert into cut values (3)`,
 	} {
-		l.exec("n1", sql)
+		l.Exec("n1", sql)
 	}
-	l.caughtUp("n1", "n2")
-	l.exec("n2", `update kv set v = 'n2' where k = 103; delete from kv where k = 200`)
+	l.CaughtUp("n1", "n2")
+	l.Exec("n2", `update kv set v = 'n2' where k = 103; delete from kv where k = 200`)
 	l.lose()
 	var all []*Touched
 	for node, version := range map[string]int{"n3": 4, "n4": 5} {
 		l.format = func() Format { return newSpockFormat(l, version) }
 		report, touched, err := l.replayTo(node)
-		l.must(err)
+		l.Must(err)
 		if report.Transactions != 5 || report.Applied != 5 {
 			t.Errorf("%s in protocol %d: %d of %d transactions applied, want all 5", node, version, report.Applied, report.Transactions)
 		}
 		all = append(all, touched)
 	}
 	_, err := l.verify(all...)
-	l.must(err)
+	l.Must(err)
 	for _, table := range []string{"kv", "f", "log", "cut"} {
 		content := `select coalesce(string_agg(t::text, e'\n' order by t::text), '') from ` + table + ` t`
-		want := l.text("n2", content)
+		want := l.Text("n2", content)
 		for _, node := range []string{"n3", "n4"} {
-			if got := l.text(node, content); got != want || got == "" {
+			if got := l.Text(node, content); got != want || got == "" {
 				t.Errorf("table %s on %s:\n%s\nwant:\n%s", table, node, head(got), head(want))
 			}
 		}

@@ -15,22 +15,22 @@ import (
 func TestFreeRemovesBlockingRows(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, []string{`create table t (id int primary key, v text)`}, `insert into t values (0, 'old')`)
-	l.exec("n1", `insert into t values (1, 'n1'), (2, 'n1'), (3, 'n1'), (4, 'n1')`)
-	l.exec("n1", `update t set v = 'n1' where id = 0`)
+	l.Exec("n1", `insert into t values (1, 'n1'), (2, 'n1'), (3, 'n1'), (4, 'n1')`)
+	l.Exec("n1", `update t set v = 'n1' where id = 0`)
 	l.lose()
-	l.exec("n2", `delete from t where id in (1, 2)`)
-	l.caughtUp("n2", "n3")
+	l.Exec("n2", `delete from t where id in (1, 2)`)
+	l.CaughtUp("n2", "n3")
 	gap := l.gap()
 	settle := gap.Settle
 	gap.Settle = func(ctx context.Context) (topology.LSN, error) {
-		l.exec("n2", `insert into t values (1, 'n2')`)
-		l.exec("n2", `update t set v = 'n2' where id = 3`)
+		l.Exec("n2", `insert into t values (1, 'n2')`)
+		l.Exec("n2", `update t set v = 'n2' where id = 3`)
 		return settle(ctx)
 	}
 	freed := map[string]int{}
 	gap.Free = l.freeing(freed)
 	_, touched, err := l.replayGap("n3", gap)
-	l.must(err)
+	l.Must(err)
 	if n := freed["n3"]; n != 2 && n != 3 || len(freed) > 1 { // 3 is removed unless its UPDATE came first
 		t.Errorf("%v rows were removed, want those that n2 has deleted or inserted again", freed)
 	}
@@ -38,12 +38,12 @@ func TestFreeRemovesBlockingRows(t *testing.T) {
 		t.Errorf("%v were announced, want the %d that were removed", l.removing, freed["n3"])
 	}
 	_, err = l.verify(touched)
-	l.must(err)
+	l.Must(err)
 	const all = `select string_agg(id || v, ' ' order by id) from t`
-	if got, want := l.text("n3", all), "0n1 1n2 3n2 4n1"; got != want || l.text("n2", all) != want {
-		t.Errorf("n3 has %s, n2 %s, want %s", got, l.text("n2", all), want)
+	if got, want := l.Text("n3", all), "0n1 1n2 3n2 4n1"; got != want || l.Text("n2", all) != want {
+		t.Errorf("n3 has %s, n2 %s, want %s", got, l.Text("n2", all), want)
 	}
-	l.caughtUp("n2", "n3")
+	l.CaughtUp("n2", "n3")
 }
 
 // freeing returns a Gap.Free for all survivors, which counts in freed.
@@ -84,13 +84,13 @@ func (l *lab) freeing(freed map[string]int, more ...*Touched) func(context.Conte
 func TestFreeOtherLaggard(t *testing.T) {
 	t.Parallel()
 	l := newLabOf(t, 4, []string{`create table t (id int primary key, u int unique, v text)`}, `insert into t values (0, 0, 'old')`)
-	l.exec("n1", `insert into t select i, i, 'n1' from generate_series(1, 6) i`)
+	l.Exec("n1", `insert into t select i, i, 'n1' from generate_series(1, 6) i`)
 	l.lose()
-	l.exec("n2", `delete from t where id in (1, 2, 4)`)
-	l.exec("n2", `update t set u = -5 where id = 5`)
-	l.caughtUp("n2", "n3", "n4")
+	l.Exec("n2", `delete from t where id in (1, 2, 4)`)
+	l.Exec("n2", `update t set u = -5 where id = 5`)
+	l.CaughtUp("n2", "n3", "n4")
 	_, first, err := l.replayTo("n3")
-	l.must(err)
+	l.Must(err)
 
 	gap := l.gap()
 	settle := gap.Settle
@@ -99,26 +99,26 @@ func TestFreeOtherLaggard(t *testing.T) {
 			`insert into t values (1, 1, 'n2')`, `insert into t values (2, 2, 'n1')`,
 			`insert into t values (7, 4, 'n2')`, `insert into t values (8, 5, 'n2')`,
 		} {
-			l.exec("n2", sql)
+			l.Exec("n2", sql)
 		}
 		return settle(ctx)
 	}
 	freed := map[string]int{}
 	gap.Free = l.freeing(freed, first)
 	_, second, err := l.replayGap("n4", gap)
-	l.must(err)
+	l.Must(err)
 	if freed["n3"] < 4 || freed["n2"] > 0 {
 		t.Errorf("%v rows were removed, want 1, 2, 4 and 5 of n3, and none of n2", freed)
 	}
 	_, err = l.verify(first, second)
-	l.must(err)
+	l.Must(err)
 	const all = `select string_agg(id || '/' || u || v, ' ' order by id) from t`
 	for _, n := range l.survivors() {
-		if got, want := l.text(n, all), "0/0old 1/1n2 2/2n1 3/3n1 5/-5n1 6/6n1 7/4n2 8/5n2"; got != want {
+		if got, want := l.Text(n, all), "0/0old 1/1n2 2/2n1 3/3n1 5/-5n1 6/6n1 7/4n2 8/5n2"; got != want {
 			t.Errorf("%s has %s, want %s", n, got, want)
 		}
 	}
-	l.caughtUp("n2", "n3", "n4")
+	l.CaughtUp("n2", "n3", "n4")
 	l.same("t")
 }
 
@@ -129,19 +129,19 @@ func TestFreeOtherLaggard(t *testing.T) {
 func TestRowsOfAFencedPeer(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, []string{`create table t (id int primary key, v text)`}, `insert into t values (0, 'old')`)
-	l.exec("n1", `insert into t values (1, 'n1'), (2, 'n1'), (3, 'n1'), (4, 'n1'), (5, 'n1'), (6, 'n1')`)
+	l.Exec("n1", `insert into t values (1, 'n1'), (2, 'n1'), (3, 'n1'), (4, 'n1'), (5, 'n1'), (6, 'n1')`)
 	l.lose()
-	l.exec("n2", `delete from t where id in (2, 3)`)
-	l.exec("n2", `update t set v = 'n2' where id in (4, 5, 6)`)
-	l.caughtUp("n2", "n3")
-	l.exec("n2", `alter subscription sub_n2_from_n3 disable`)
-	l.exec("n3", `insert into t values (2, 'n3')`)
+	l.Exec("n2", `delete from t where id in (2, 3)`)
+	l.Exec("n2", `update t set v = 'n2' where id in (4, 5, 6)`)
+	l.CaughtUp("n2", "n3")
+	l.Exec("n2", `alter subscription sub_n2_from_n3 disable`)
+	l.Exec("n3", `insert into t values (2, 'n3')`)
 	gap := l.gap()
 	gap.Settle = func(context.Context) (topology.LSN, error) { return l.flushed("n2"), nil }
 	_, touched, err := l.replayGap("n3", gap)
-	l.must(err)
+	l.Must(err)
 
-	l.exec("n3", `delete from t where id = 5`)
+	l.Exec("n3", `delete from t where id = 5`)
 	l.plant("n3", "n1", l.committedAt("n3", "6"), `delete from t where id = 6`)
 	taken := Taken("n3", RowSet{Table: topology.TableName{Schema: "public", Name: "t"}, KeyColumns: []string{"id"}, Keys: []Key{{"6"}}})
 
@@ -149,18 +149,18 @@ func TestRowsOfAFencedPeer(t *testing.T) {
 	peers[0].Apart = true // n3
 	standing := func(context.Context) error { return nil }
 	report, err := Verify(l.Context(), peers, []*Touched{touched, taken}, standing, Policy{})
-	l.must(err)
+	l.Must(err)
 	if report.Differing != 3 || report.Repaired != 3 {
 		t.Errorf("%+v: want that 3, 4 and 6 are repaired, and nothing else", report)
 	}
 	const all = `select string_agg(id || v, ' ' order by id) from t`
-	if got, want := l.text("n3", all), "0old 1n1 2n3 4n2 6n2"; got != want {
+	if got, want := l.Text("n3", all), "0old 1n1 2n3 4n2 6n2"; got != want {
 		t.Errorf("n3 has %s, want %s", got, want)
 	}
-	if got, want := l.text("n2", all), "0old 1n1 4n2 5n2 6n2"; got != want {
+	if got, want := l.Text("n2", all), "0old 1n1 4n2 5n2 6n2"; got != want {
 		t.Errorf("n2 has %s, want %s until the stream brings the rest", got, want)
 	}
-	l.exec("n2", `alter subscription sub_n2_from_n3 enable`)
-	l.caughtUp("n2", "n3")
+	l.Exec("n2", `alter subscription sub_n2_from_n3 enable`)
+	l.CaughtUp("n2", "n3")
 	l.same("t")
 }

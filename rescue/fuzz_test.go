@@ -70,16 +70,16 @@ func join(messages [][]byte) []byte {
 // record stores the gap in the source's log for the fuzzer.
 func (l *lab) record() {
 	l.Helper()
-	raw, err := localpg.Column[[]byte](l.Context(), l.m.Node("n2"), `
+	raw, err := localpg.Column[[]byte](l.Context(), l.Mesh.Node("n2"), `
 		select data from pg_logical_slot_peek_binary_changes('`+recoverySlot+`', null, null,
 			'proto_version', '1', 'publication_names', 'mesh', 'origin', 'any')`)
-	l.must(err)
+	l.Must(err)
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
 	_, err = z.Write(join(raw))
-	l.must(err)
-	l.must(z.Close())
-	l.must(os.WriteFile(recorded, b.Bytes(), 0o600))
+	l.Must(err)
+	l.Must(z.Close())
+	l.Must(os.WriteFile(recorded, b.Bytes(), 0o600))
 }
 
 // played is a source that reads a stream of bytes with the real decoder.
@@ -219,7 +219,7 @@ func TestRecordedStreamIsCarriedWhole(t *testing.T) {
 			Nodes: 3, Links: true, Schema: everySchema(major), Conf: map[string]string{"max_prepared_transactions": "5"},
 		}, nil, everySeed()...)
 		for _, sql := range everyGap(major) {
-			l.exec("n1", sql)
+			l.Exec("n1", sql)
 		}
 		l.lose()
 		l.record()

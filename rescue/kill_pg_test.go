@@ -36,8 +36,8 @@ func (m limitedConn) Write(b []byte) (int, error) { m.count(); return m.Conn.Wri
 // connectLimited connects to a node; the connection is closed after life reads and
 // writes.
 func (l *lab) connectLimited(node, extra string, life int64) (*pgconn.PgConn, error) {
-	cfg, err := pgconn.ParseConfig(l.m.Node(node).DSN() + " " + extra)
-	l.must(err)
+	cfg, err := pgconn.ParseConfig(l.Mesh.Node(node).DSN() + " " + extra)
+	l.Must(err)
 	dial := cfg.DialFunc
 	left := new(atomic.Int64)
 	left.Store(life)
@@ -86,7 +86,7 @@ func TestReplayKilledFiftyTimesAppliesEachTransactionOnce(t *testing.T) {
 	const kills = 50
 	l := newLab(t, []string{`create table t (id int primary key, v int, pad text)`},
 		`insert into t select i, 0, '' from generate_series(1, 20) i`)
-	l.exec("n1", `do $$ begin for i in 1..12000 loop
+	l.Exec("n1", `do $$ begin for i in 1..12000 loop
 		insert into t values (100000 + i, i, repeat('x', 200));
 		update t set v = v + 1 where id = 1 + i % 20;
 		if i % 3 = 0 then delete from t where id = 100000 + i - 1; end if;
@@ -165,7 +165,7 @@ func TestReplayKilledFiftyTimesAppliesEachTransactionOnce(t *testing.T) {
 func TestReplayCrashOfTheLaggard(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, []string{`create table t (id int primary key, v int)`})
-	l.exec("n1", `do $$ begin for i in 1..20000 loop insert into t values (i, i); commit; end loop; end $$`)
+	l.Exec("n1", `do $$ begin for i in 1..20000 loop insert into t values (i, i); commit; end loop; end $$`)
 	l.lose()
 	slot := l.clone()
 	done := make(chan error, 1)
@@ -174,12 +174,12 @@ func TestReplayCrashOfTheLaggard(t *testing.T) {
 		done <- err
 	}()
 	l.eventually("the replay is under way", func() bool { return l.progress("n3") > l.floor })
-	l.must(l.m.Kill(t.Context(), "n3"))
+	l.Must(l.Mesh.Kill(t.Context(), "n3"))
 	if err := <-done; err == nil {
 		t.Log("the replay was done before the kill")
 	}
-	l.must(l.m.Node("n3").Start(t.Context()))
-	if rows, commits := l.text("n3", `select count(*)::text from t`), l.progress("n3"); rows == "20000" && commits < l.gap().Watermark {
+	l.Must(l.Mesh.Node("n3").Start(t.Context()))
+	if rows, commits := l.Text("n3", `select count(*)::text from t`), l.progress("n3"); rows == "20000" && commits < l.gap().Watermark {
 		t.Errorf("n3 has all rows at progress %s", commits)
 	}
 	l.eventually("the replay carries on", func() bool {
@@ -204,47 +204,47 @@ func TestReplayChecksProgressMovedByAnAbort(t *testing.T) {
 			t.Parallel()
 			l := newLab(t, []string{`create table t (id int primary key, v int)`})
 			for i := range 5 {
-				l.exec("n1", fmt.Sprintf(`insert into t values (%d, 0)`, i))
+				l.Exec("n1", fmt.Sprintf(`insert into t values (%d, 0)`, i))
 			}
 			l.lose()
 			slot := l.clone()
 			conn := l.connect("n3", "")
 			s, err := NewSession(t.Context(), conn, l.target())
-			l.must(err)
+			l.Must(err)
 			stream := l.stream(slot)
 			if c.earlier {
 				// What an earlier recovery left is F's newest transaction on T.
-				l.must(s.Reach(t.Context(), l.floor))
+				l.Must(s.Reach(t.Context(), l.floor))
 			}
 			var first wal.Message
 			var at int64
 			for first.Kind != wal.MsgOrigin {
 				first, err = stream.Next(t.Context())
-				l.must(err)
+				l.Must(err)
 				at = max(at, first.Time)
 			}
-			l.must(stream.Close(t.Context()))
+			l.Must(stream.Close(t.Context()))
 			sql := fmt.Sprintf(`begin; insert into public.t values (0, 0);
 				select pg_catalog.pg_replication_origin_xact_setup('%s', '%s')`, first.LSN, db.Timestamp(at))
 			if commit {
 				sql += "; commit; begin; insert into public.t values (99, 0)"
 			}
-			l.must(conn.Exec(t.Context(), sql).Close())
-			l.must(s.Close(t.Context()))
+			l.Must(conn.Exec(t.Context(), sql).Close())
+			l.Must(s.Close(t.Context()))
 			l.eventually("the server has noticed", func() bool { return l.progress("n3") == first.LSN })
 			if commit {
-				l.exec("n3", `delete from t where id = 0`) // a second replay would restore it
+				l.Exec("n3", `delete from t where id = 0`) // a second replay would restore it
 			}
 			report, err := Report{}, error(nil)
 			l.eventually("the origin is free", func() bool {
 				report, err = l.attempt(slot, 0, 0)
 				return topology.ClassOf(err) != topology.Conflict
 			})
-			l.must(err)
+			l.Must(err)
 			if want := int64(5); !commit && report.Applied != want || commit && report.Applied != want-1 {
 				t.Errorf("applied %d transactions", report.Applied)
 			}
-			l.caughtUp("n2", "n3")
+			l.CaughtUp("n2", "n3")
 			l.same("t")
 		})
 	}
@@ -258,10 +258,10 @@ func TestOneSessionPerOrigin(t *testing.T) {
 	wantFault(t, err, topology.Conflict, "lock_held") // the apply worker has the origin
 	l.lose()
 	s, err := NewSession(t.Context(), l.connect("n3", ""), l.target())
-	l.must(err)
+	l.Must(err)
 	_, err = NewSession(t.Context(), l.connect("n3", ""), l.target())
 	wantFault(t, err, topology.Conflict, "lock_held")
-	l.must(s.Close(t.Context()))
+	l.Must(s.Close(t.Context()))
 	l.eventually("the lock is free again", func() bool {
 		s, err := NewSession(t.Context(), l.connect("n3", ""), l.target())
 		if err != nil {
@@ -297,16 +297,16 @@ func TestReplayCommitsNothingElseUnderTheOrigin(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, []string{`create table t (id int primary key, v int)`})
 	for i := range 5 {
-		l.exec("n1", fmt.Sprintf(`insert into t values (%d, 0)`, i))
+		l.Exec("n1", fmt.Sprintf(`insert into t values (%d, 0)`, i))
 	}
 	l.lose()
-	before := l.text("n3", `select pg_current_xact_id()::text`)
+	before := l.Text("n3", `select pg_current_xact_id()::text`)
 	_, _, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	l.eventually("the session has ended", func() bool {
-		return l.text("n3", `select count(*)::text from pg_locks where locktype = 'advisory'`) == "0"
+		return l.Text("n3", `select count(*)::text from pg_locks where locktype = 'advisory'`) == "0"
 	})
-	got := l.text("n3", `select count(*)::text from (select (pg_xact_commit_timestamp_origin(id::text::xid)).roident as origin
+	got := l.Text("n3", `select count(*)::text from (select (pg_xact_commit_timestamp_origin(id::text::xid)).roident as origin
 		from generate_series(`+before+`, pg_snapshot_xmax(pg_current_snapshot())::text::bigint - 1) id) x
 		where x.origin = pg_replication_origin_oid('`+l.origin("n3", "n1")+`')`)
 	if got != "6" {

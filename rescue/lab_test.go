@@ -20,8 +20,8 @@ import (
 // lab is a mesh of three real servers in which n1 is lost, n2 is the source and
 // n3 the laggard.
 type lab struct {
-	*testing.T
-	m      *localpg.Mesh
+	pgtest.Lab
+
 	tables []topology.TableName
 	// floor is n3's progress before the gap, until is n2's flushed LSN at the fence.
 	floor, until topology.LSN
@@ -61,21 +61,21 @@ func newLabOf(t *testing.T, nodes int, schema []string, seed ...string) *lab {
 // anything is written.
 func newLabWith(t *testing.T, opts localpg.Options, prepare func(*lab), seed ...string) *lab {
 	t.Helper()
-	l := &lab{T: t, m: pgtest.Mesh(t, opts)}
+	l := &lab{Lab: pgtest.NewLab(t, opts)}
 	if prepare != nil {
 		prepare(l)
 	}
 	for _, sql := range seed {
-		l.exec("n1", sql)
+		l.Exec("n1", sql)
 	}
-	l.caughtUp()
-	l.exec("n2", `select pg_create_logical_replication_slot('`+recoverySlot+`', 'pgoutput')`)
+	l.CaughtUp()
+	l.Exec("n2", `select pg_create_logical_replication_slot('`+recoverySlot+`', 'pgoutput')`)
 	for _, n := range l.survivors() {
-		l.exec(n, `select pg_create_logical_replication_slot('history', 'pgoutput')`)
+		l.Exec(n, `select pg_create_logical_replication_slot('history', 'pgoutput')`)
 	}
 	l.since = time.Now()
 	for _, n := range l.survivors()[1:] {
-		l.m.Link("n1", n).Cut()
+		l.Mesh.Link("n1", n).Cut()
 	}
 	l.listTables()
 	l.floor = l.progress("n3")
@@ -85,49 +85,22 @@ func newLabWith(t *testing.T, opts localpg.Options, prepare func(*lab), seed ...
 // listTables adds the tables that n3 has now.
 func (l *lab) listTables() {
 	l.Helper()
-	rows, err := localpg.Rows(l.Context(), l.m.Node("n3"), func(r pgxRow) (topology.TableName, error) {
+	rows, err := localpg.Rows(l.Context(), l.Mesh.Node("n3"), func(r pgxRow) (topology.TableName, error) {
 		var n topology.TableName
 		err := r.Scan(&n.Schema, &n.Name)
 		return n, err
 	}, `select schemaname::text, tablename::text from pg_publication_tables where pubname = $1`, localpg.Publication)
-	l.must(err)
+	l.Must(err)
 	l.tables = append(l.tables, rows...)
 }
 
 // survivors are all nodes but n1.
-func (l *lab) survivors() []string { return l.m.Names()[1:] }
-
-func (l *lab) must(err error) {
-	l.Helper()
-	if err != nil {
-		l.Fatal(err)
-	}
-}
-
-func (l *lab) exec(node, sql string) {
-	l.Helper()
-	_, err := l.m.Node(node).Exec(l.Context(), sql)
-	l.must(err)
-}
-
-func (l *lab) caughtUp(nodes ...string) {
-	l.Helper()
-	ctx, cancel := context.WithTimeout(l.Context(), time.Minute)
-	defer cancel()
-	l.must(l.m.WaitCaughtUp(ctx, nodes...))
-}
-
-func (l *lab) text(node, sql string) string {
-	l.Helper()
-	v, err := localpg.Value[string](l.Context(), l.m.Node(node), sql)
-	l.must(err)
-	return v
-}
+func (l *lab) survivors() []string { return l.Mesh.Names()[1:] }
 
 func (l *lab) lsn(node, sql string) topology.LSN {
 	l.Helper()
-	v, err := topology.ParseLSN(l.text(node, sql))
-	l.must(err)
+	v, err := topology.ParseLSN(l.Text(node, sql))
+	l.Must(err)
 	return v
 }
 
@@ -140,7 +113,7 @@ func (l *lab) progress(node string) topology.LSN {
 // origin names the node's replication origin for a provider.
 func (l *lab) origin(node, provider string) string {
 	l.Helper()
-	return l.text(node, `select 'pg_' || oid from pg_subscription where subname = '`+
+	return l.Text(node, `select 'pg_' || oid from pg_subscription where subname = '`+
 		localpg.SubscriptionName(node, provider)+`'`)
 }
 
@@ -148,7 +121,7 @@ func (l *lab) origin(node, provider string) string {
 func (l *lab) authors(node string) map[string]string {
 	l.Helper()
 	out := map[string]string{}
-	for _, p := range l.m.Names() {
+	for _, p := range l.Mesh.Names() {
 		if p != node {
 			out[l.origin(node, p)] = p
 		}
@@ -160,12 +133,12 @@ func (l *lab) authors(node string) map[string]string {
 // from it.
 func (l *lab) lose() {
 	l.Helper()
-	l.caughtUp("n1", "n2")
-	l.must(l.m.Kill(l.Context(), "n1"))
+	l.CaughtUp("n1", "n2")
+	l.Must(l.Mesh.Kill(l.Context(), "n1"))
 	for _, n := range l.survivors() {
-		l.exec(n, `alter subscription `+localpg.SubscriptionName(n, "n1")+` disable`)
+		l.Exec(n, `alter subscription `+localpg.SubscriptionName(n, "n1")+` disable`)
 		l.eventually("the apply worker of "+n+" ends", func() bool {
-			return l.text(n, `select count(*)::text from pg_stat_subscription where pid is not null and subname = '`+
+			return l.Text(n, `select count(*)::text from pg_stat_subscription where pid is not null and subname = '`+
 				localpg.SubscriptionName(n, "n1")+`'`) == "0"
 		})
 	}
@@ -175,7 +148,7 @@ func (l *lab) lose() {
 // flushed makes all commits of the node durable and returns the flushed LSN.
 func (l *lab) flushed(node string) topology.LSN {
 	l.Helper()
-	l.exec(node, `set synchronous_commit = on; select pg_logical_emit_message(true, 'rescue', 'flush')`)
+	l.Exec(node, `set synchronous_commit = on; select pg_logical_emit_message(true, 'rescue', 'flush')`)
 	return l.lsn(node, `select pg_current_wal_flush_lsn()::text`)
 }
 
@@ -195,8 +168,8 @@ func (l *lab) eventually(what string, cond func() bool) {
 
 func (l *lab) connect(node, extra string) *pgconn.PgConn {
 	l.Helper()
-	conn, err := pgconn.Connect(l.Context(), l.m.Node(node).DSN()+" "+extra)
-	l.must(err)
+	conn, err := pgconn.Connect(l.Context(), l.Mesh.Node(node).DSN()+" "+extra)
+	l.Must(err)
 	l.Cleanup(func() { _ = conn.Close(context.WithoutCancel(l.Context())) })
 	return conn
 }
@@ -206,7 +179,7 @@ func (l *lab) clone() string {
 	l.Helper()
 	l.clones++
 	name := fmt.Sprintf("clone_%d_c", l.clones)
-	l.exec("n2", `select pg_copy_logical_replication_slot('`+recoverySlot+`', '`+name+`', false, 'pgoutput')`)
+	l.Exec("n2", `select pg_copy_logical_replication_slot('`+recoverySlot+`', '`+name+`', false, 'pgoutput')`)
 	return name
 }
 
@@ -217,7 +190,7 @@ func (l *lab) gap() Gap {
 		Floor: l.floor, Watermark: l.progress("n2"), Tables: l.tables, Authors: l.authors("n2"),
 		Books: &Books{Conn: l.booksConn(), Received: l.tables, Publications: []string{localpg.Publication}, Far: far()},
 		Settle: func(ctx context.Context) (topology.LSN, error) {
-			if err := l.m.WaitCaughtUp(ctx, l.survivors()...); err != nil {
+			if err := l.Mesh.WaitCaughtUp(ctx, l.survivors()...); err != nil {
 				return 0, err
 			}
 			return l.flushed("n2"), nil
@@ -252,7 +225,7 @@ func (l *lab) stream(slot string) *Stream {
 		opts.Format = l.format()
 	}
 	s, err := OpenStream(l.Context(), l.connect("n2", "replication=database"), opts)
-	l.must(err)
+	l.Must(err)
 	return s
 }
 
@@ -267,17 +240,17 @@ func (l *lab) replayTo(node string) (Report, *Touched, error) {
 func (l *lab) replayGap(node string, gap Gap) (Report, *Touched, error) {
 	l.Helper()
 	s, err := NewSession(l.Context(), l.connect(node, ""), l.targetOf(node))
-	l.must(err)
-	defer func() { l.must(s.Close(l.Context())) }()
+	l.Must(err)
+	defer func() { l.Must(s.Close(l.Context())) }()
 	slot := l.clone()
 	stream := l.stream(slot)
 	defer l.drop(slot)
-	defer func() { l.must(stream.Close(l.Context())) }()
+	defer func() { l.Must(stream.Close(l.Context())) }()
 	gap.ClashWait = l.clashWait
 	gap.Again = func(ctx context.Context) (*Stream, error) {
-		l.must(stream.Close(ctx))
+		l.Must(stream.Close(ctx))
 		l.eventually("the slot is free", func() bool {
-			return l.text("n2", `select active::text from pg_replication_slots where slot_name = '`+slot+`'`) == "false"
+			return l.Text("n2", `select active::text from pg_replication_slots where slot_name = '`+slot+`'`) == "false"
 		})
 		l.again++
 		l.until = l.flushed("n2")
@@ -292,7 +265,7 @@ func (l *lab) replayGap(node string, gap Gap) (Report, *Touched, error) {
 func (l *lab) drop(slot string) {
 	l.Helper()
 	l.eventually("slot "+slot+" is dropped", func() bool {
-		_, err := l.m.Node("n2").Exec(l.Context(), `select pg_drop_replication_slot('`+slot+`')`)
+		_, err := l.Mesh.Node("n2").Exec(l.Context(), `select pg_drop_replication_slot('`+slot+`')`)
 		return err == nil
 	})
 }
@@ -305,7 +278,7 @@ func (l *lab) dump(node, table string) string {
 	if at := strings.LastIndex(table, " ("); at > 0 {
 		table, row = table[:at], "row"+table[at+1:]
 	}
-	return l.text(node, `select coalesce(string_agg(`+row+`::text || ' ' || pg_xact_commit_timestamp(t.xmin)::text, e'\n' order by `+row+`::text), '')
+	return l.Text(node, `select coalesce(string_agg(`+row+`::text || ' ' || pg_xact_commit_timestamp(t.xmin)::text, e'\n' order by `+row+`::text), '')
 		from `+table+` t`)
 }
 
@@ -329,7 +302,7 @@ func head(s string) string {
 func (l *lab) verify(touched ...*Touched) (VerifyReport, error) {
 	l.Helper()
 	return Verify(l.Context(), l.peers(), touched, func(ctx context.Context) error {
-		return l.m.WaitCaughtUp(ctx, l.survivors()...)
+		return l.Mesh.WaitCaughtUp(ctx, l.survivors()...)
 	}, Policy{Conflicts: l.conflicts})
 }
 
@@ -357,16 +330,16 @@ func (l *lab) announced(_ context.Context, rows RowSet) error {
 func (l *lab) heal() (Report, VerifyReport) {
 	l.Helper()
 	report, touched, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	verified, err := l.verify(touched)
-	l.must(err)
+	l.Must(err)
 	return report, verified
 }
 
 // watch creates a slot on n3 that records everything n3 commits from now on.
 func (l *lab) watch() {
 	l.Helper()
-	l.exec("n3", `select pg_create_logical_replication_slot('watch', 'pgoutput')`)
+	l.Exec("n3", `select pg_create_logical_replication_slot('watch', 'pgoutput')`)
 }
 
 // watched decodes n3's commits since watch: of any origin, or with "none" those that the
@@ -374,14 +347,14 @@ func (l *lab) watch() {
 func (l *lab) watched(origin string) []wal.Message {
 	l.Helper()
 	l.flushed("n3")
-	raw, err := localpg.Column[[]byte](l.Context(), l.m.Node("n3"), `
+	raw, err := localpg.Column[[]byte](l.Context(), l.Mesh.Node("n3"), `
 		select data from pg_logical_slot_peek_binary_changes('watch', null, null,
 			'proto_version', '1', 'publication_names', 'mesh', 'origin', '`+origin+`')`)
-	l.must(err)
+	l.Must(err)
 	var out []wal.Message
 	for _, b := range raw {
 		m, err := new(wal.Decoder).Decode(b)
-		l.must(err)
+		l.Must(err)
 		out = append(out, m)
 	}
 	return out

@@ -32,16 +32,16 @@ func newMigrationLab(t *testing.T, tables int) *lab {
 // migrate runs SQL on nodes, once n2 has all of n1.
 func (l *lab) migrate(sql string, nodes ...string) {
 	l.Helper()
-	l.caughtUp("n1", "n2")
+	l.CaughtUp("n1", "n2")
 	for _, n := range nodes {
-		l.exec(n, sql)
+		l.Exec(n, sql)
 	}
 	l.listTables()
 }
 
 func (l *lab) wantRows(name, table, want string) {
 	l.Helper()
-	if got := l.text("n3", `select coalesce(string_agg(t::text, ' ' order by t::text), '') from `+table+` t`); got != want {
+	if got := l.Text("n3", `select coalesce(string_agg(t::text, ' ' order by t::text), '') from `+table+` t`); got != want {
 		l.Errorf("%s: n3 has %q, want %q", name, got, want)
 	}
 }
@@ -71,13 +71,13 @@ func TestReplayFollowsMigrations(t *testing.T) {
 	for i, c := range cases {
 		before, ddl, after = before+forTable(i, firstRows+";"), ddl+forTable(i, c.ddl+";"), after+forTable(i, c.after+";")
 	}
-	l.exec("n1", before)
+	l.Exec("n1", before)
 	l.migrate(ddl, "n1", "n2", "n3")
-	l.exec("n1", after)
+	l.Exec("n1", after)
 	l.lose()
 	for range 2 { // the second attempt only collects the keys
 		report, touched, err := l.replay()
-		l.must(err)
+		l.Must(err)
 		for i, c := range cases {
 			l.wantRows(c.name, forTable(i, c.table), c.want)
 		}
@@ -87,7 +87,7 @@ func TestReplayFollowsMigrations(t *testing.T) {
 			}
 		}
 		verified, err := l.verify(touched)
-		l.must(err)
+		l.Must(err)
 		for _, name := range []string{"t1", "t5"} {
 			if tab := touched.Tables[topology.TableName{Schema: "public", Name: name}]; verified.Differing != 0 || tab == nil || !tab.Sweep {
 				t.Errorf("rows differ, or %s, which has taken the place of another table, is not compared: %+v", name, verified)
@@ -114,14 +114,14 @@ func TestReplayWaitsForMigrations(t *testing.T) {
 	}
 	early, kept := len(cases), len(cases)+1
 	l := newMigrationLab(t, kept+1)
-	l.exec("n3", forTable(early, swapColumns)) // before the change, which leaves no evidence
+	l.Exec("n3", forTable(early, swapColumns)) // before the change, which leaves no evidence
 	for i := range kept + 1 {
-		l.exec("n1", forTable(i, firstRows))
+		l.Exec("n1", forTable(i, firstRows))
 	}
 	l.migrate(forTable(early, swapColumns)+forTable(kept, `; alter table $t drop a`), "n2")
 	l.lose()
 	for i, c := range cases {
-		l.exec(c.first, forTable(i, c.ddl))
+		l.Exec(c.first, forTable(i, c.ddl))
 	}
 	stops := func(i int, code string) {
 		t.Helper()
@@ -134,13 +134,13 @@ func TestReplayWaitsForMigrations(t *testing.T) {
 	}
 	for i, c := range cases {
 		stops(i, c.code)
-		l.exec(map[string]string{"n2": "n3", "n3": "n2"}[c.first], forTable(i, c.ddl))
+		l.Exec(map[string]string{"n2": "n3", "n3": "n2"}[c.first], forTable(i, c.ddl))
 	}
 	stops(early, MigrationUnfinished)
 	gap := l.gap()
 	gap.Migrated = true
 	_, _, err := l.replayGap("n3", gap)
-	l.must(err)
+	l.Must(err)
 	for i, c := range cases {
 		l.wantRows(c.ddl+" first on "+c.first, forTable(i, c.table), c.want)
 	}
@@ -153,13 +153,13 @@ func TestReplayOfTemporalKeys(t *testing.T) {
 	l := newLabWith(t, localpg.Options{Links: true, Major: 18, Schema: []string{
 		`create extension btree_gist; create table t (id int, valid int4range, v varchar(5), primary key (id, valid without overlaps))`,
 	}}, nil)
-	l.exec("n3", hidden+`insert into t values (3, '[1,5)', 'older'); commit; select pg_replication_origin_session_reset(); reset session_replication_role`)
-	l.exec("n1", `insert into t values (1, '[1,9)', 'a'), (2, '[1,5)', 'a'), (2, '[5,9)', 'a'), (3, '[1,5)', 'a')`)
-	l.exec("n1", `update t set valid = '[1,4)' where id = 1; insert into t values (1, '[4,9)', 'b')`)
-	l.exec("n1", `delete from t where valid = '[5,9)'; update t set v = 'c' where id = 2`)
+	l.Exec("n3", hidden+`insert into t values (3, '[1,5)', 'older'); commit; select pg_replication_origin_session_reset(); reset session_replication_role`)
+	l.Exec("n1", `insert into t values (1, '[1,9)', 'a'), (2, '[1,5)', 'a'), (2, '[5,9)', 'a'), (3, '[1,5)', 'a')`)
+	l.Exec("n1", `update t set valid = '[1,4)' where id = 1; insert into t values (1, '[4,9)', 'b')`)
+	l.Exec("n1", `delete from t where valid = '[5,9)'; update t set v = 'c' where id = 2`)
 	l.lose()
-	l.exec("n2", `update t set v = 'n2' where valid = '[4,9)'; update t set id = 4 where id = 2`)
-	l.caughtUp("n2", "n3")
+	l.Exec("n2", `update t set v = 'n2' where valid = '[4,9)'; update t set id = 4 where id = 2`)
+	l.CaughtUp("n2", "n3")
 	l.heal()
 	l.wantRows("healed", "t", `(1,"[1,4)",a) (1,"[4,9)",n2) (3,"[1,5)",a) (4,"[1,5)",c)`)
 }

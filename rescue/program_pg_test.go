@@ -53,11 +53,11 @@ const programSeed = `insert into t select i, i, 'seed' from generate_series(1, 8
 // transaction id on.
 func (l *lab) commitsOfOrigin(from string) int {
 	l.Helper()
-	n, err := strconv.Atoi(l.text("n3", `select count(*)::text from (
+	n, err := strconv.Atoi(l.Text("n3", `select count(*)::text from (
 		select (pg_xact_commit_timestamp_origin(id::text::xid)).roident as origin
 		from generate_series(`+from+`, pg_snapshot_xmax(pg_current_snapshot())::text::bigint - 1) id) x
 		where x.origin = pg_replication_origin_oid('`+l.origin("n3", "n1")+`')`))
-	l.must(err)
+	l.Must(err)
 	return n
 }
 
@@ -78,16 +78,16 @@ func TestProgramsFallBackToRows(t *testing.T) {
 			t.Parallel()
 			l := newLab(t, programSchema(), programSeed)
 			for _, sql := range programGap() {
-				l.exec("n1", sql)
+				l.Exec("n1", sql)
 			}
 			l.lose()
 			if obstacles {
 				l.plantObstacles()
 			}
 			l.watch()
-			before := l.text("n3", `select pg_current_xact_id()::text`)
+			before := l.Text("n3", `select pg_current_xact_id()::text`)
 			report, touched, err := l.replay()
-			l.must(err)
+			l.Must(err)
 			if int64(l.commitsOfOrigin(before)) != report.Applied+1 {
 				t.Errorf("%d commits under the origin of %d transactions and the one that moves the progress",
 					l.commitsOfOrigin(before), report.Applied)
@@ -117,7 +117,7 @@ func TestProgramsFallBackToRows(t *testing.T) {
 			}
 			l.inOrder(inLog)
 			_, err = l.verify(touched)
-			l.must(err)
+			l.Must(err)
 			if !obstacles {
 				l.same("t", `"Ünique x"`)
 			}
@@ -151,7 +151,7 @@ func TestLongInsertsGoInParts(t *testing.T) {
 		t.Run(fmt.Sprintf("obstacles=%d", obstacles), func(t *testing.T) {
 			t.Parallel()
 			l := newLab(t, programSchema())
-			l.exec("n1", `begin; insert into t select i, null, repeat('long ', 100) || i from generate_series(1, 8000) i;
+			l.Exec("n1", `begin; insert into t select i, null, repeat('long ', 100) || i from generate_series(1, 8000) i;
 				insert into "Ünique x" select i, 'e' || i, null, null from generate_series(1, 100) i; commit`)
 			l.lose()
 			if obstacles > 0 {
@@ -159,13 +159,13 @@ func TestLongInsertsGoInParts(t *testing.T) {
 			}
 			l.watch()
 			report, touched, err := l.replay()
-			l.must(err)
+			l.Must(err)
 			if report.Applied != 1 || report.Rows != 8100 || report.Conflicts.Total() != obstacles {
 				t.Errorf("%d transactions, %d rows, %d conflicts", report.Applied, report.Rows, report.Conflicts.Total())
 			}
 			l.inOrder(1)
 			_, err = l.verify(touched)
-			l.must(err)
+			l.Must(err)
 			l.sameContent("t")
 			l.sameContent(`"Ünique x"`)
 		})
@@ -178,11 +178,11 @@ func TestProgramsKilledAtEveryMessage(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, programSchema(), programSeed)
 	for _, sql := range programGap() {
-		l.exec("n1", sql)
+		l.Exec("n1", sql)
 	}
 	l.lose()
 	l.watch()
-	before := l.text("n3", `select pg_current_xact_id()::text`)
+	before := l.Text("n3", `select pg_current_xact_id()::text`)
 	slot := l.clone()
 	applied, done := int64(0), false
 	for life := int64(1); !done; {

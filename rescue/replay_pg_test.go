@@ -104,14 +104,14 @@ func TestReplayCarriesTheGapOver(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, mixedSchema(), mixedSeed()...)
 	for _, sql := range mixedGap() {
-		l.exec("n1", sql)
+		l.Exec("n1", sql)
 	}
 	l.lose()
 	if l.progress("n3") == l.progress("n2") {
 		t.Fatal("there is no gap to test")
 	}
 	report, touched, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	l.same(mixedTables()...)
 	if got, want := l.progress("n3"), l.progress("n2"); got != want || report.To != want {
 		t.Errorf("progress is %s, reported %s, want %s", got, report.To, want)
@@ -132,7 +132,7 @@ func TestReplayCarriesTheGapOver(t *testing.T) {
 
 	// A second replay of the same gap touches the same keys and changes nothing.
 	again, touchedAgain, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	if again.Applied != 0 || again.Rows != 0 || again.Bytes != 0 || again.Transactions != report.Transactions {
 		t.Errorf("the second replay did something: %+v", again)
 	}

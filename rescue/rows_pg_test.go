@@ -15,19 +15,19 @@ import (
 // without repairs must match what a repair then does.
 func TestCompareRows(t *testing.T) {
 	t.Parallel()
-	l := &lab{T: t, m: pgtest.Mesh(t, localpg.Options{Nodes: 2, Schema: []string{
+	l := &lab{Lab: pgtest.NewLab(t, localpg.Options{Nodes: 2, Schema: []string{
 		`create table t (id int primary key, v text, extra text)`,
 	}})}
-	l.exec("n1", `insert into t select i, 'seed' from generate_series(1, 6) i`)
-	l.caughtUp()
+	l.Exec("n1", `insert into t select i, 'seed' from generate_series(1, 6) i`)
+	l.CaughtUp()
 	// The mesh does not forward writes with an origin that belongs to no node.
-	l.exec("n1", hidden+`delete from t where id = 1; update t set extra = 'n1' where id = 3`)
-	l.exec("n2", hidden+`update t set v = 'n2' where id = 2; insert into t values (7, 'n2 alone')`)
+	l.Exec("n1", hidden+`delete from t where id = 1; update t set extra = 'n1' where id = 3`)
+	l.Exec("n2", hidden+`update t set v = 'n2' where id = 2; insert into t values (7, 'n2 alone')`)
 	var peers []Peer
 	for _, n := range []string{"n2", "n1"} {
 		peers = append(peers, Peer{Node: n, Conn: l.connect(n, ""), Authors: l.authors(n)})
 	}
-	barrier := func(ctx context.Context) error { return l.m.WaitCaughtUp(ctx) }
+	barrier := func(ctx context.Context) error { return l.Mesh.WaitCaughtUp(ctx) }
 	set := RowSet{
 		Table: topology.TableName{Schema: "public", Name: "t"}, KeyColumns: []string{"id"},
 		Keys: []Key{{"1"}, {"2"}, {"3"}, {"4"}, {"7"}, {"8"}}, Columns: []string{"id", "v"},
@@ -55,14 +55,14 @@ func TestCompareRows(t *testing.T) {
 	}
 	for range 2 { // a report changes nothing
 		got, err := CompareRows(t.Context(), peers, set, barrier, Policy{ReportOnly: true})
-		l.must(err)
+		l.Must(err)
 		if diff := cmp.Diff(want, brief(got)); diff != "" {
 			t.Fatalf("reported (-want +got):\n%s", diff)
 		}
 	}
 	set.Columns = nil
 	got, err := CompareRows(t.Context(), peers, set, barrier, Policy{})
-	l.must(err)
+	l.Must(err)
 	if diff := cmp.Diff([]string{
 		"1 repaired winner=n2 by n1 loser=n1 missing=n1",
 		"2 repaired winner=n2 by  loser=n1",

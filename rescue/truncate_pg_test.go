@@ -21,20 +21,20 @@ func TestTruncateKeepsNewerRows(t *testing.T) {
 	},
 		`insert into t (v) select 'seed' from generate_series(1, 10)`, `insert into child values (1, 1)`,
 		`insert into u (v) select 'seed' from generate_series(1, 10)`, `insert into log values ('seed')`)
-	l.exec("n3", `update t set v = 'n3 before' where id = 4; select setval('t_id_seq', 100); select setval('u_id_seq', 100)`)
-	l.caughtUp("n2", "n3")
-	l.exec("n1", `insert into t values (50, 'n1 before')`)
-	l.exec("n1", `truncate t, u restart identity cascade`)
-	l.exec("n1", `insert into t values (60, 'n1 after')`)
-	l.exec("n1", `begin; insert into log values ('before'); truncate log; insert into log values ('after'); commit`)
-	l.exec("n1", `insert into own values (1, 'n1'), (2, 'n1')`)
-	l.caughtUp("n1", "n2")
+	l.Exec("n3", `update t set v = 'n3 before' where id = 4; select setval('t_id_seq', 100); select setval('u_id_seq', 100)`)
+	l.CaughtUp("n2", "n3")
+	l.Exec("n1", `insert into t values (50, 'n1 before')`)
+	l.Exec("n1", `truncate t, u restart identity cascade`)
+	l.Exec("n1", `insert into t values (60, 'n1 after')`)
+	l.Exec("n1", `begin; insert into log values ('before'); truncate log; insert into log values ('after'); commit`)
+	l.Exec("n1", `insert into own values (1, 'n1'), (2, 'n1')`)
+	l.CaughtUp("n1", "n2")
 	// The laggard has not received it. The source has no row 3 to update.
-	l.exec("n3", `update t set v = 'n3 later' where id = 3; insert into t values (70, 'n3 later')`)
-	l.exec("n2", `insert into t values (80, 'n2 later')`)
+	l.Exec("n3", `update t set v = 'n3 later' where id = 3; insert into t values (70, 'n3 later')`)
+	l.Exec("n2", `insert into t values (80, 'n2 later')`)
 	// The laggard has no row to delete when it receives this.
-	l.exec("n2", `truncate own`)
-	l.exec("n2", `insert into own values (2, 'n2')`)
+	l.Exec("n2", `truncate own`)
+	l.Exec("n2", `insert into own values (2, 'n2')`)
 	l.lose()
 	report, verified := l.heal()
 	t.Logf("%+v\n%+v", report, verified)
@@ -42,12 +42,12 @@ func TestTruncateKeepsNewerRows(t *testing.T) {
 	for table, want := range map[string]string{
 		"t": "(3,n3 later) (60,n1 after) (70,n3 later) (80,n2 later)", "child": "", "u": "", "log": "(after)", "own": "(2,n2)",
 	} {
-		if got := l.text("n3", `select coalesce(string_agg(x::text, ' ' order by x::text), '') from `+table+` x`); strings.ReplaceAll(got, `"`, "") != want {
+		if got := l.Text("n3", `select coalesce(string_agg(x::text, ' ' order by x::text), '') from `+table+` x`); strings.ReplaceAll(got, `"`, "") != want {
 			t.Errorf("table %s has %s, want %s", table, got, want)
 		}
 	}
 	// A sequence restarts only if no remaining row could conflict with it.
-	if got := l.text("n3", `select nextval('t_id_seq') || ' ' || nextval('u_id_seq')`); got != "101 1" {
+	if got := l.Text("n3", `select nextval('t_id_seq') || ' ' || nextval('u_id_seq')`); got != "101 1" {
 		t.Errorf("sequences go on with %s, want 101 1", got)
 	}
 	for _, tab := range report.Tables {
@@ -66,8 +66,8 @@ func TestTruncateKeepsNewerRows(t *testing.T) {
 func TestTruncateWithoutIdentityStops(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, []string{`create table log (v text)`}, `insert into log values ('seed')`)
-	l.exec("n1", `truncate log`)
-	l.exec("n3", `insert into log values ('n3 later')`)
+	l.Exec("n1", `truncate log`)
+	l.Exec("n3", `insert into log values ('n3 later')`)
 	l.lose()
 	_, _, err := l.replay()
 	wantFault(t, err, topology.Permanent, "change_rejected")
@@ -75,11 +75,11 @@ func TestTruncateWithoutIdentityStops(t *testing.T) {
 		t.Errorf("the fault does not say why: %v", err)
 	}
 	// The operator removes the rows, and restores the newer ones later.
-	l.exec("n3", hidden+`create table kept as table log; truncate log`)
+	l.Exec("n3", hidden+`create table kept as table log; truncate log`)
 	_, touched, err := l.replay()
-	l.must(err)
-	l.exec("n3", `select pg_replication_origin_session_setup('test'); insert into log select * from kept where v <> 'seed'`)
+	l.Must(err)
+	l.Exec("n3", `select pg_replication_origin_session_setup('test'); insert into log select * from kept where v <> 'seed'`)
 	_, err = l.verify(touched)
-	l.must(err)
+	l.Must(err)
 	l.sameContent("log")
 }

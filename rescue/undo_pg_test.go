@@ -47,7 +47,7 @@ func (l *lab) wantSaved(want ...string) []Saved {
 func (l *lab) undoes(want string, saved []Saved, dryRun bool) {
 	l.Helper()
 	all, err := Undo(l.Context(), l.peers(), saved, dryRun)
-	l.must(err)
+	l.Must(err)
 	var got []string
 	for _, u := range all {
 		got = append(got, u.Saved.Key[0]+" "+string(u.State))
@@ -61,9 +61,9 @@ func TestReplaySavesTheLosingSide(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, []string{`create table t (id int primary key, v text)`}, `insert into t values (1, 'old'), (2, 'old')`)
 	l.unsent("n3", `insert into t values (3, 'early')`)
-	l.exec("n1", `update t set v = 'gap'; insert into t values (3, 'a "b" \ (c)')`)
+	l.Exec("n1", `update t set v = 'gap'; insert into t values (3, 'a "b" \ (c)')`)
 	l.lose()
-	l.exec("n3", `update t set v = '' where id = 2`)
+	l.Exec("n3", `update t set v = '' where id = 2`)
 
 	l.gate.full = errors.New("the disk is full")
 	if _, _, err := l.replay(); !errors.Is(err, l.gate.full) || l.progress("n3") != l.floor {
@@ -73,7 +73,7 @@ func TestReplaySavesTheLosingSide(t *testing.T) {
 
 	l.gate.full = nil
 	l.eventually("the first session has ended", func() bool {
-		return l.text("n3", `select count(*)::text from pg_locks where locktype = 'advisory'`) == "0"
+		return l.Text("n3", `select count(*)::text from pg_locks where locktype = 'advisory'`) == "0"
 	})
 	l.heal()
 	saved := l.wantSaved("n3 discarded conflict_policy 2,gap", "n3 overwritten conflict_policy 3,early")
@@ -96,8 +96,8 @@ func TestRepairsCanBeUndone(t *testing.T) {
 	}
 	l.decides("conflict_policy conflict_policy logged_deletion conflict_policy", Policy{}, "t", "1", "2", "3", "4")
 	saved := l.wantSaved("n3 deleted logged_deletion 3,", "n3 overwritten conflict_policy 1,a", "n3 overwritten conflict_policy 2,b", "n3 overwritten conflict_policy 4,d")
-	l.exec("n2", `update t set v = 'since' where id = 4`)
-	l.caughtUp("n2", "n3")
+	l.Exec("n2", `update t set v = 'since' where id = 4`)
+	l.CaughtUp("n2", "n3")
 
 	l.undoes("1 restored, 2 restored, 3 restored, 4 written_since", saved, true)
 	l.everywhere("t", "(1,b) (2,a) (4,since)")
@@ -107,14 +107,14 @@ func TestRepairsCanBeUndone(t *testing.T) {
 	l.wantSaved("n2 overwritten undo 1,b", "n2 overwritten undo 2,a", "n3 overwritten undo 1,b", "n3 overwritten undo 2,a")
 
 	// The application happens to make the rows as the repair had left them.
-	l.exec("n2", `delete from t where id = 3; update t set v = 'x' where id = 4`)
-	l.caughtUp("n2", "n3")
+	l.Exec("n2", `delete from t where id = 3; update t set v = 'x' where id = 4`)
+	l.CaughtUp("n2", "n3")
 	l.undoes("1 already_restored, 2 already_restored, 3 written_since, 4 written_since", saved, false)
 
 	bag := RowSet{Table: saved[0].Table, KeyColumns: []string{"id", "v"}, Whole: true, Keys: []Key{WholeKey([][]byte{[]byte("1"), nil})}}
 	bag.Table.Name = "bag"
 	_, err := CompareRows(l.Context(), l.peers(), bag, func(context.Context) error { return nil }, Policy{Source: "n2"})
-	l.must(err)
+	l.Must(err)
 	l.everywhere("bag", "")
 	l.undoes("=1 restored", l.wantSaved("n3 deleted operator 1,"), false)
 	l.everywhere("bag", "(1,) (1,)")

@@ -20,32 +20,32 @@ func TestVerifyRepairsWhatReplayAloneDiverges(t *testing.T) {
 		`insert into t select 'old' || i, 'seed' from generate_series(1, 9) i`)
 
 	// The gap, which n3 does not receive.
-	l.exec("n1", `insert into t select 'new' || i, 'n1' from generate_series(1, 9) i`)
-	l.exec("n3", hidden+`delete from t where id = 'old9'`)
-	l.exec("n1", `update t set v = 'n1' where id in ('old1', 'old2', 'old3', 'old9')`)
-	l.exec("n1", `delete from t where id in ('old4', 'old5', 'old6')`)
-	l.caughtUp("n1", "n2")
+	l.Exec("n1", `insert into t select 'new' || i, 'n1' from generate_series(1, 9) i`)
+	l.Exec("n3", hidden+`delete from t where id = 'old9'`)
+	l.Exec("n1", `update t set v = 'n1' where id in ('old1', 'old2', 'old3', 'old9')`)
+	l.Exec("n1", `delete from t where id in ('old4', 'old5', 'old6')`)
+	l.CaughtUp("n1", "n2")
 	// n3 lacks the row and skips n2's changes of it.
-	l.exec("n2", `update t set v = 'n2 later' where id = 'new1'`)
-	l.exec("n2", `delete from t where id = 'new2'`)
-	l.exec("n2", `update t set id = 'moved' where id = 'new3'`)
+	l.Exec("n2", `update t set v = 'n2 later' where id = 'new1'`)
+	l.Exec("n2", `delete from t where id = 'new2'`)
+	l.Exec("n2", `update t set id = 'moved' where id = 'new3'`)
 	// Rows that both have.
-	l.exec("n2", `update t set v = 'n2 later' where id = 'old1'`)
-	l.exec("n3", `update t set v = 'n3 later' where id = 'old2'`)
-	l.exec("n3", `delete from t where id = 'old3'`)
+	l.Exec("n2", `update t set v = 'n2 later' where id = 'old1'`)
+	l.Exec("n3", `update t set v = 'n3 later' where id = 'old2'`)
+	l.Exec("n3", `delete from t where id = 'old3'`)
 	// On n2 the row was deleted by n1, so it skips the later write of n3.
-	l.exec("n3", `update t set v = 'n3 later' where id = 'old4'`)
+	l.Exec("n3", `update t set v = 'n3 later' where id = 'old4'`)
 	l.lose()
 
 	// After the fence the survivors work on.
-	l.exec("n2", `delete from t where id = 'new5'`)
-	l.exec("n2", `update t set v = 'n2 after' where id = 'new6'`)
-	l.exec("n2", `update t set id = 'moved after' where id = 'new8'`)
+	l.Exec("n2", `delete from t where id = 'new5'`)
+	l.Exec("n2", `update t set v = 'n2 after' where id = 'new6'`)
+	l.Exec("n2", `update t set id = 'moved after' where id = 'new8'`)
 	l.watch()
 
 	report, verified := l.heal()
 	t.Logf("%+v\n%+v", report, verified)
-	l.caughtUp("n2", "n3")
+	l.CaughtUp("n2", "n3")
 	l.same("t")
 	for id, want := range map[string]string{
 		"new1": "n2 later", "new2": "", "new3": "", "moved": "n1", "old1": "n2 later", "old2": "n3 later", "old3": "",
@@ -54,7 +54,7 @@ func TestVerifyRepairsWhatReplayAloneDiverges(t *testing.T) {
 		"old9": "n1",
 	} {
 		for _, n := range []string{"n2", "n3"} {
-			if got := l.text(n, `select coalesce((select v from t where id = '`+id+`'), '')`); got != want {
+			if got := l.Text(n, `select coalesce((select v from t where id = '`+id+`'), '')`); got != want {
 				t.Errorf("%s: row %s is %q, want %q", n, id, got, want)
 			}
 		}
@@ -68,12 +68,12 @@ func TestVerifyRepairsWhatReplayAloneDiverges(t *testing.T) {
 
 	// Once more: everything is equal now.
 	second, touched, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	if second.Applied != 0 {
 		t.Errorf("a second replay applied %d transactions", second.Applied)
 	}
 	again, err := l.verify(touched)
-	l.must(err)
+	l.Must(err)
 	if again.Differing != 0 || again.Rows != verified.Rows {
 		t.Errorf("a second verification found %+v after %+v", again, verified)
 	}
@@ -86,25 +86,25 @@ func TestHealingOfTwoLaggards(t *testing.T) {
 	t.Parallel()
 	l := newLabOf(t, 4, []string{`create table t (id text primary key, v text)`},
 		`insert into t select 'old' || i, 'seed' from generate_series(1, 9) i`)
-	l.exec("n1", `insert into t select 'new' || i, 'n1' from generate_series(1, 9) i`)
-	l.exec("n1", `update t set v = 'n1' where id in ('old1', 'old2')`)
-	l.exec("n1", `delete from t where id in ('old3', 'old4')`)
-	l.caughtUp("n1", "n2")
-	l.exec("n2", `update t set v = 'n2' where id in ('new1', 'old1')`)
-	l.exec("n2", `delete from t where id = 'new2'`)
-	l.exec("n2", `update t set id = 'moved' where id = 'new3'`)
-	l.exec("n4", `update t set v = 'n4' where id in ('old2', 'old3')`)
-	l.caughtUp("n2", "n3", "n4")
+	l.Exec("n1", `insert into t select 'new' || i, 'n1' from generate_series(1, 9) i`)
+	l.Exec("n1", `update t set v = 'n1' where id in ('old1', 'old2')`)
+	l.Exec("n1", `delete from t where id in ('old3', 'old4')`)
+	l.CaughtUp("n1", "n2")
+	l.Exec("n2", `update t set v = 'n2' where id in ('new1', 'old1')`)
+	l.Exec("n2", `delete from t where id = 'new2'`)
+	l.Exec("n2", `update t set id = 'moved' where id = 'new3'`)
+	l.Exec("n4", `update t set v = 'n4' where id in ('old2', 'old3')`)
+	l.CaughtUp("n2", "n3", "n4")
 	l.lose()
-	l.exec("n2", `update t set id = 'moved after' where id = 'new4'`)
+	l.Exec("n2", `update t set id = 'moved after' where id = 'new4'`)
 	var all []*Touched
 	for _, n := range []string{"n3", "n4"} {
 		_, touched, err := l.replayTo(n)
-		l.must(err)
+		l.Must(err)
 		all = append(all, touched)
 	}
 	report, err := l.verify(all...)
-	l.must(err)
+	l.Must(err)
 	t.Logf("%+v", report)
 	want := l.dump("n2", "t")
 	for _, n := range []string{"n3", "n4"} {
@@ -116,7 +116,7 @@ func TestHealingOfTwoLaggards(t *testing.T) {
 		"new1": "n2", "new2": "", "new3": "", "moved": "n1", "new4": "", "moved after": "n1",
 		"old1": "n2", "old2": "n4", "old3": "n4", "old4": "", "new9": "n1",
 	} {
-		if got := l.text("n3", `select coalesce((select v from t where id = '`+id+`'), '')`); got != v {
+		if got := l.Text("n3", `select coalesce((select v from t where id = '`+id+`'), '')`); got != v {
 			t.Errorf("row %s is %q, want %q", id, got, v)
 		}
 	}
@@ -127,20 +127,20 @@ func TestHealingOfTwoLaggards(t *testing.T) {
 func TestVerifyNamesWhatStaysDifferent(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, []string{`create table t (id int primary key, v text)`})
-	l.exec("n3", `alter table t add constraint refuse check (v <> 'n2 later')`)
-	l.exec("n1", `insert into t select i, 'n1' from generate_series(1, 100) i`)
-	l.caughtUp("n1", "n2")
-	l.exec("n2", `update t set v = 'n2 later' where id = 7`)
-	l.exec("n2", `update t set v = 'fine' where id = 8`)
+	l.Exec("n3", `alter table t add constraint refuse check (v <> 'n2 later')`)
+	l.Exec("n1", `insert into t select i, 'n1' from generate_series(1, 100) i`)
+	l.CaughtUp("n1", "n2")
+	l.Exec("n2", `update t set v = 'n2 later' where id = 7`)
+	l.Exec("n2", `update t set v = 'fine' where id = 8`)
 	l.lose()
 	_, touched, err := l.replay()
-	l.must(err)
+	l.Must(err)
 
 	peers := []Peer{
 		{Node: "n2", Conn: l.connect("n2", ""), Authors: l.authors("n2")},
 		{Node: "n3", Conn: l.connect("n3", ""), Authors: l.authors("n3")},
 	}
-	barrier := func(ctx context.Context) error { return l.m.WaitCaughtUp(ctx, "n2", "n3") }
+	barrier := func(ctx context.Context) error { return l.Mesh.WaitCaughtUp(ctx, "n2", "n3") }
 	report, err := Verify(t.Context(), peers, []*Touched{touched}, barrier, Policy{ReportOnly: true})
 	wantDiverged(t, err, "public.t(id=7); public.t(id=8)")
 	if report.Differing != 2 || report.Repaired != 0 {
@@ -152,9 +152,9 @@ func TestVerifyNamesWhatStaysDifferent(t *testing.T) {
 		t.Errorf("report: %+v", report)
 	}
 	// With the obstacle gone, the same verification succeeds.
-	l.exec("n3", `alter table t drop constraint refuse`)
+	l.Exec("n3", `alter table t drop constraint refuse`)
 	report, err = Verify(t.Context(), peers, []*Touched{touched}, barrier, Policy{})
-	l.must(err)
+	l.Must(err)
 	if report.Differing != 1 || report.Repaired != 1 {
 		t.Errorf("report: %+v", report)
 	}
@@ -173,19 +173,19 @@ func wantDiverged(t *testing.T, err error, says string) {
 func TestVerifyGivesUpOnRowsThatNeverSettle(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, []string{`create table t (id int primary key, v int)`})
-	l.exec("n1", `insert into t values (1, 0)`)
+	l.Exec("n1", `insert into t values (1, 0)`)
 	l.lose()
 	_, touched, err := l.replay()
-	l.must(err)
+	l.Must(err)
 	peers := []Peer{
 		{Node: "n2", Conn: l.connect("n2", ""), Authors: l.authors("n2")},
 		{Node: "n3", Conn: l.connect("n3", ""), Authors: l.authors("n3")},
 	}
 	// The stream from n2 is interrupted, so that n3 never has the latest version.
-	l.m.Link("n2", "n3").Cut()
-	l.exec("n2", `update t set v = v + 1`)
+	l.Mesh.Link("n2", "n3").Cut()
+	l.Exec("n2", `update t set v = v + 1`)
 	_, err = Verify(t.Context(), peers, []*Touched{touched}, func(context.Context) error {
-		l.exec("n2", `update t set v = v + 1`)
+		l.Exec("n2", `update t set v = v + 1`)
 		return nil
 	}, Policy{Rounds: 4})
 	var f *topology.Fault

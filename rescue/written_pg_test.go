@@ -21,12 +21,12 @@ func TestWrites(t *testing.T) {
 		t.Helper()
 		w, _, err := OpenWrites(t.Context(), l.connect("n2", "replication=database"), l.connect("n2", ""), from,
 			StreamOptions{Node: "n2", Slot: recoverySlot, Publications: []string{localpg.Publication}}, limit, foreign)
-		l.must(err)
+		l.Must(err)
 		return w
 	}
 	read := func(w *Writes) (rows []string) {
 		t.Helper()
-		l.must(w.Await(t.Context(), l.flushed("n2")))
+		l.Must(w.Await(t.Context(), l.flushed("n2")))
 		w.Cut()
 		none := func(topology.TableName) bool { return false }
 		for set := w.Take(2, none); len(set.Keys) > 0; set = w.Take(2, none) {
@@ -38,11 +38,11 @@ func TestWrites(t *testing.T) {
 		return rows
 	}
 	w := open(0, 100)
-	l.exec("n1", `insert into t values ('theirs', '')`)
-	l.caughtUp("n1", "n2")
-	l.exec("n2", `begin; update t set v = 'n2' where id = 'seed'; update t set id = 'moved' where id = 'away'; delete from t where id = 'gone'; commit`)
-	l.exec("n2", `insert into pair values (1, 2, ''); update pair set v = 'again'; insert into bare values ('x')`)
-	l.exec("n2", `begin; insert into t values ('never', ''); rollback`)
+	l.Exec("n1", `insert into t values ('theirs', '')`)
+	l.CaughtUp("n1", "n2")
+	l.Exec("n2", `begin; update t set v = 'n2' where id = 'seed'; update t set id = 'moved' where id = 'away'; delete from t where id = 'gone'; commit`)
+	l.Exec("n2", `insert into pair values (1, 2, ''); update pair set v = 'again'; insert into bare values ('x')`)
+	l.Exec("n2", `begin; insert into t values ('never', ''); rollback`)
 	want := []string{"pair[b a] [2 1]", "t[id] [away]", "t[id] [gone]", "t[id] [moved]", "t[id] [seed]"}
 	if got := read(w); !slices.Equal(got, want) {
 		t.Errorf("written %q, want %q", got, want)
@@ -55,17 +55,17 @@ func TestWrites(t *testing.T) {
 	}
 	// Another reader continues where this one was.
 	at := l.flushed("n2")
-	l.exec("n2", `insert into t values ('later', '')`)
-	l.must(w.Close(t.Context()))
+	l.Exec("n2", `insert into t values ('later', '')`)
+	l.Must(w.Close(t.Context()))
 	w = open(at, 100)
 	if got, want := read(w), []string{"t[id] [later]"}; !slices.Equal(got, want) {
 		t.Errorf("after a restart %q, want %q", got, want)
 	}
-	l.must(w.Close(t.Context()))
+	l.Must(w.Close(t.Context()))
 
 	// What is too much, or not in the log, needs a comparison of the whole table.
 	w = open(at, 5)
-	l.exec("n2", `insert into pair values (3, 4, ''); insert into t select 'many' || i, '' from generate_series(1, 20) i; truncate bare`)
+	l.Exec("n2", `insert into pair values (3, 4, ''); insert into t select 'many' || i, '' from generate_series(1, 20) i; truncate bare`)
 	if got := read(w); len(got) > 5 || !slices.Contains(got, "pair[b a] [4 3]") {
 		t.Errorf("kept %q, want 5 rows at most, and the one of the small table", got)
 	}
@@ -74,25 +74,25 @@ func TestWrites(t *testing.T) {
 		t.Errorf("to be compared whole: %v, want t and bare", why)
 	}
 	// So do the rows that a table had before it got a key.
-	l.exec("n2", `insert into bare values ('a')`)
+	l.Exec("n2", `insert into bare values ('a')`)
 	read(w)
-	l.exec("n2", `alter table bare add primary key (v); insert into bare values ('b')`)
+	l.Exec("n2", `alter table bare add primary key (v); insert into bare values ('b')`)
 	if got := read(w); !slices.Equal(got, []string{"bare[v] [b]"}) || len(w.Whole()) != 1 || len(w.Keyless()) != 0 {
 		t.Errorf("written %q of a table that has got a key, want its new row, and that the table is to be compared whole", got)
 	}
 	// A renamed table is known by its new name.
-	l.exec("n2", `insert into pair values (5, 6, ''); alter table pair rename to couple`)
+	l.Exec("n2", `insert into pair values (5, 6, ''); alter table pair rename to couple`)
 	if got := read(w); !slices.Equal(got, []string{"couple[b a] [6 5]"}) && !slices.Equal(got, []string{"pair[b a] [6 5]"}) {
 		t.Errorf("written %q, want the row of the renamed table", got)
 	}
 	// A server that is shut down does not wait for the reader.
 	began := time.Now()
-	l.must(l.m.Node("n2").Stop(t.Context(), localpg.Fast))
+	l.Must(l.Mesh.Node("n2").Stop(t.Context(), localpg.Fast))
 	if took := time.Since(began); took > 10*time.Second {
 		t.Errorf("the server needed %s to stop", took)
 	}
 	if err := w.Await(t.Context(), 1<<40); err == nil || w.Err() == nil {
 		t.Error("the reader of a stopped server has no error")
 	}
-	l.must(w.Close(t.Context()))
+	l.Must(w.Close(t.Context()))
 }

@@ -16,24 +16,24 @@ func TestLossWhileAgentsLearnOfANewNode(t *testing.T) {
 	grown, old := c.cfg, *c.cfg
 	old.Nodes = old.Nodes[:3]
 	for _, n := range old.Names() {
-		c.exec(n, "DROP SUBSCRIPTION "+localpg.SubscriptionName(n, "n4"))
-		c.exec("n4", "DROP SUBSCRIPTION "+localpg.SubscriptionName("n4", n))
+		c.Exec(n, "DROP SUBSCRIPTION "+localpg.SubscriptionName(n, "n4"))
+		c.Exec("n4", "DROP SUBSCRIPTION "+localpg.SubscriptionName("n4", n))
 	}
 	c.cfg = &old
 	c.startAll()
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 1000) i`)
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 1000) i`)
 
 	c.cfg = grown
 	if _, said := c.command("doctor"); !strings.Contains(said, "healer node add n4") {
 		t.Errorf("doctor does not name the command:\n%s", said)
 	}
-	if code, said := c.command("node", "add", "n4", "--yes", "--connection", "n1="+c.mesh.StreamDSN("n1", "n4")); code != 0 {
+	if code, said := c.command("node", "add", "n4", "--yes", "--connection", "n1="+c.Mesh.StreamDSN("n1", "n4")); code != 0 {
 		t.Fatalf("exit code %d\n%s", code, said)
 	}
 	restart := func(node string) {
-		c.must(c.stop(node))
+		c.Must(c.stop(node))
 		c.start(node)
-		c.eventually(node+" reads all four nodes", func() error {
+		c.Eventually(node+" reads all four nodes", func() error {
 			if n, err := c.sees(node, "n4"); !n.Reachable {
 				return fmt.Errorf("%+v: %w", n, err)
 			}
@@ -42,22 +42,22 @@ func TestLossWhileAgentsLearnOfANewNode(t *testing.T) {
 	}
 	restart("n4")
 	restart("n1")
-	c.eventually("doctor names the agents with the old file", func() error {
+	c.Eventually("doctor names the agents with the old file", func() error {
 		if _, said := c.command("doctor"); strings.Count(said, "agent_file") != 2 {
 			return fmt.Errorf("it says:\n%s", said)
 		}
 		return nil
 	})
 
-	c.mesh.Link("n1", "n3").Cut()
-	c.mesh.Link("n1", "n4").Cut()
+	c.Mesh.Link("n1", "n3").Cut()
+	c.Mesh.Link("n1", "n4").Cut()
 	c.gap(20)
-	c.caughtUp("n1", "n2")
+	c.CaughtUp("n1", "n2")
 	committed := c.rows("n1")
-	c.must(c.mesh.Kill(t.Context(), "n1"))
-	c.must(c.stop("n1"))
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
+	c.Must(c.stop("n1"))
 	healed := func(node string) {
-		c.eventually(node+" has all that n1 had sent", func() error {
+		c.Eventually(node+" has all that n1 had sent", func() error {
 			if s, err := c.status("n2"); c.rows(node) != committed {
 				return fmt.Errorf("%v: %w", s.Reasons, err)
 			}
@@ -68,8 +68,8 @@ func TestLossWhileAgentsLearnOfANewNode(t *testing.T) {
 	restart("n2")
 	restart("n3")
 	healed("n4")
-	c.must(c.mesh.Heal())
-	c.must(c.mesh.Node("n1").Start(t.Context()))
+	c.Must(c.Mesh.Heal())
+	c.Must(c.Mesh.Node("n1").Start(t.Context()))
 	c.start("n1")
 	c.rejoined("n1")
 	c.equal("n1", "n2", "n3", "n4")

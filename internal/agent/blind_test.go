@@ -9,12 +9,13 @@ import (
 
 	"healer/config"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // because waits until the status of an agent gives a reason with these words.
 func (c *cluster) because(agent, words string) {
-	c.t.Helper()
-	c.eventually("the status says "+words, func() error {
+	c.Helper()
+	c.Eventually("the status says "+words, func() error {
 		s, err := c.status(agent)
 		if err == nil && !strings.Contains(strings.Join(s.Reasons, "\n"), words) {
 			err = fmt.Errorf("%s: %q", s.State, s.Reasons)
@@ -29,16 +30,16 @@ func TestUnrefreshedTablesAreNamedAndFilled(t *testing.T) {
 	t.Parallel()
 	c := leastPrivileged(t, 16)
 	c.startAll()
-	for _, n := range c.mesh.Names() {
+	for _, n := range c.Mesh.Names() {
 		c.script(n, `CREATE TABLE invoice (id int PRIMARY KEY); CREATE TABLE log (v text); ALTER TABLE invoice OWNER TO owner; ALTER TABLE log OWNER TO owner`)
 	}
 	c.script("n1", `INSERT INTO invoice VALUES (1), (2); INSERT INTO log VALUES ('a'), ('a')`)
-	c.exec("n2", `INSERT INTO invoice VALUES (3)`)
+	c.Exec("n2", `INSERT INTO invoice VALUES (3)`)
 	c.because("n3", "n2 misses what n1 writes to public.invoice, public.log")
 	c.answers("verify", 3, "public.invoice", "healer link refresh --dry-run")
 	c.answers("verify --tables public.invoice", 1, "id=3")
 	c.answers("link refresh --dry-run", 1, "sub_n2_from_n1 of n2 would be refreshed", "id=3")
-	if got := value[int64](c, "n3", `SELECT (SELECT count(*) FROM invoice) + count(*) FROM pg_subscription_rel WHERE srrelid = 'invoice'::regclass`); got != 0 {
+	if got := pgtest.Value[int64](c.Lab, "n3", `SELECT (SELECT count(*) FROM invoice) + count(*) FROM pg_subscription_rel WHERE srrelid = 'invoice'::regclass`); got != 0 {
 		t.Errorf("a dry run has left %d rows", got)
 	}
 	c.answers("link refresh", 1, "--keyless")
@@ -46,10 +47,10 @@ func TestUnrefreshedTablesAreNamedAndFilled(t *testing.T) {
 		t.Errorf("while rows are missing, doctor says:\n%s", said)
 	}
 	c.says("was refreshed", "link", "refresh", "--keyless")
-	c.exec("n3", `INSERT INTO invoice VALUES (4)`)
-	c.caughtUp()
-	for _, n := range c.mesh.Names() {
-		if got := value[string](c, n, `SELECT string_agg(id::text, '' ORDER BY id) || (SELECT string_agg(v, '') FROM log) FROM invoice`); got != "1234aa" {
+	c.Exec("n3", `INSERT INTO invoice VALUES (4)`)
+	c.CaughtUp()
+	for _, n := range c.Mesh.Names() {
+		if got := c.Text(n, `SELECT string_agg(id::text, '' ORDER BY id) || (SELECT string_agg(v, '') FROM log) FROM invoice`); got != "1234aa" {
 			t.Errorf("%s has %s", n, got)
 		}
 	}
@@ -63,17 +64,17 @@ func TestRewrittenTableIsCompared(t *testing.T) {
 	c := newCluster(t, localpg.Options{}, nil)
 	c.cfg.Verification = config.Verification{Mode: config.VerifyContinuously, Interval: 500 * time.Millisecond, MaxRowsPerSecond: 1000}
 	c.startAll()
-	c.exec("n1", `INSERT INTO account VALUES (1, 'n1', 1)`)
+	c.Exec("n1", `INSERT INTO account VALUES (1, 'n1', 1)`)
 	written := time.Now()
-	c.eventually("the row is compared", func() error {
+	c.Eventually("the row is compared", func() error {
 		s, err := c.status("n1")
 		if err == nil && s.Verification.Until.Before(written) {
 			err = errors.New("not yet")
 		}
 		return err
 	})
-	c.caughtUp()
-	c.exec("n1", `ALTER TABLE account ALTER amount TYPE bigint USING amount * 100`)
+	c.CaughtUp()
+	c.Exec("n1", `ALTER TABLE account ALTER amount TYPE bigint USING amount * 100`)
 	c.because("n1", "public.account(id=1)")
 }
 
@@ -82,22 +83,22 @@ func TestSpockDiscardsAreRepaired(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Engine: localpg.Spock, Conf: map[string]string{"spock.exception_behaviour": "transdiscard"}}, nil)
 	c.startAll()
-	for _, n := range c.mesh.Names() {
+	for _, n := range c.Mesh.Names() {
 		c.historyHolds(n, 0, 16)
 	}
-	c.exec("n2", `INSERT INTO entry VALUES ('n2', 1, '{}')`)
+	c.Exec("n2", `INSERT INTO entry VALUES ('n2', 1, '{}')`)
 	c.script("n3", `BEGIN; SELECT spock.repair_mode(true); INSERT INTO entry VALUES ('n3', 9, '{}'); COMMIT`)
 	c.lag(5)
 	c.script("n2", `UPDATE account SET note = 'n2' WHERE id = 10001; INSERT INTO entry VALUES ('n2', 2, '{}'); DELETE FROM entry WHERE (region, no) = ('n2', 1)`)
-	c.caughtUp("n2", "n3")
+	c.CaughtUp("n2", "n3")
 	has := func(node, want string) {
 		t.Helper()
-		if got := value[string](c, node, `SELECT string_agg(no::text, ' ' ORDER BY no) FROM entry WHERE region <> 'n1'`); got != want {
+		if got := c.Text(node, `SELECT string_agg(no::text, ' ' ORDER BY no) FROM entry WHERE region <> 'n1'`); got != want {
 			t.Fatalf("%s has the entries %s, want %s", node, got, want)
 		}
 	}
 	has("n3", "1 9")
-	c.must(c.mesh.Kill(t.Context(), "n1"))
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
 	c.recovered("n2", "n1", "n2", "n3")
 	has("n2", "2")
 	has("n3", "2 9")

@@ -13,21 +13,22 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/recovery"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
 )
 
 // file writes the cluster file for commands.
 func (c *cluster) file() string {
-	c.t.Helper()
+	c.Helper()
 	var b strings.Builder
 	fmt.Fprintf(&b, "cluster: %s\nnodes:\n", c.cfg.Cluster)
 	for _, n := range c.cfg.Nodes {
 		fmt.Fprintf(&b, "  - {name: %s, dsn: %q, gossip: %q, api: %q, nats: {client: %q, cluster: %q}}\n",
 			n.Name, n.DSN, n.Gossip, n.API, n.NATS.Client, n.NATS.Cluster)
 	}
-	path := filepath.Join(c.t.TempDir(), "healer.yaml")
+	path := filepath.Join(c.TempDir(), "healer.yaml")
 	if err := os.WriteFile(path, []byte(b.String()), 0o600); err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	return path
 }
@@ -41,7 +42,7 @@ func TestRecoveryByHandBesideAgents(t *testing.T) {
 	c.startAll()
 	c.lag(100)
 	ctx := context.Background()
-	if err := c.mesh.Kill(ctx, "n1"); err != nil {
+	if err := c.Mesh.Kill(ctx, "n1"); err != nil {
 		t.Fatal(err)
 	}
 	check := func(dsn string) (string, error) {
@@ -57,9 +58,9 @@ func TestRecoveryByHandBesideAgents(t *testing.T) {
 		t.Fatalf("exit code %d\n%s", code, out.String())
 	}
 	t.Log(out.String())
-	c.eventually("nothing but the fences is left", func() error {
+	c.Eventually("nothing but the fences is left", func() error {
 		for _, n := range []string{"n2", "n3"} {
-			if left := value[int64](c, n, `SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'healer%' AND slot_name !~ '_history_')
+			if left := pgtest.Value[int64](c.Lab, n, `SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'healer%' AND slot_name !~ '_history_')
 				+ (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%')
 				+ (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory')`); left != 0 {
 				return fmt.Errorf("%d clones, gap marks or locks on %s", left, n)
@@ -71,13 +72,13 @@ func TestRecoveryByHandBesideAgents(t *testing.T) {
 	if a, b := c.progress("n2", "n1"), c.progress("n3", "n1"); a != b {
 		t.Errorf("progress of n1 is %s on n2, %s on n3", a, b)
 	}
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(ctx); err != nil {
+	if err := c.Mesh.Node("n1").Start(ctx); err != nil {
 		t.Fatal(err)
 	}
 	c.rejoined("n1")
-	c.caughtUp()
+	c.CaughtUp()
 	c.equal("n1", "n2", "n3")
 }

@@ -28,8 +28,7 @@ import (
 	"healer/internal/lab/localpg/pgtest"
 )
 
-// waitLimit is the time limit of each wait. It is generous, because it only ends tests that hang.
-const waitLimit = 90 * time.Second
+const waitLimit = pgtest.Patience
 
 const schema = `CREATE TABLE account (
 	id bigint PRIMARY KEY, owner text NOT NULL, amount bigint NOT NULL DEFAULT 0, note text);
@@ -46,9 +45,9 @@ ALTER TABLE entry ENABLE REPLICA TRIGGER receive`
 
 // cluster is a mesh of real servers with an agent beside each, in this process.
 type cluster struct {
-	t    *testing.T
-	mesh *localpg.Mesh
-	cfg  *config.Config
+	pgtest.Lab
+
+	cfg *config.Config
 	// extended is true if an extension replicates: its origins have the names of slots.
 	extended bool
 	// cfgs are the cluster files of agents that do not have the common one.
@@ -95,12 +94,12 @@ func newCluster(t *testing.T, opts localpg.Options, dsn func(*localpg.Server) st
 	t.Helper()
 	opts.Links = true
 	opts.Schema = append([]string{schema}, opts.Schema...)
-	mesh := pgtest.Mesh(t, opts)
-	c := &cluster{t: t, mesh: mesh, extended: mesh.Engine() != localpg.Native, agents: map[string]*running{}, dirs: map[string]string{}}
+	lab := pgtest.NewLab(t, opts)
+	c := &cluster{Lab: lab, extended: lab.Mesh.Engine() != localpg.Native, agents: map[string]*running{}, dirs: map[string]string{}}
 	cfg := config.Defaults()
 	cfg.Cluster = "test"
 	cfg.Detection.FlapAfter = 1000 // servers that are killed on purpose must not be held down
-	for _, s := range c.mesh.Nodes() {
+	for _, s := range c.Mesh.Nodes() {
 		n := config.Node{
 			Name: s.Name(), DSN: s.DSN(), Gossip: pgtest.Addr(t), API: pgtest.Addr(t),
 			NATS: config.NodeNATS{Client: pgtest.Addr(t), Cluster: pgtest.Addr(t)},
@@ -139,7 +138,7 @@ func secretFile(t *testing.T, secret string) string {
 
 // start starts the agent of a node. Its data directory is kept when it stops.
 func (c *cluster) start(node string) {
-	c.t.Helper()
+	c.Helper()
 	c.listening.Do(c.listen)
 	ctx, cancel := context.WithCancel(context.Background())
 	_, witness := c.cfg.Witness(node)
@@ -164,23 +163,23 @@ func (c *cluster) start(node string) {
 func (c *cluster) listen() {
 	bus, err := natsbus.Dial(context.Background(), broker.Dial(c.cfg, "test"))
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
-	c.t.Cleanup(bus.Close)
+	c.Cleanup(bus.Close)
 	if _, err := bus.Subscribe(context.Background(), events.Filter{Kinds: ">", From: events.FromStart()}, func(e events.Event) {
-		eventstest.Check(c.t, e)
+		eventstest.Check(c.T, e)
 	}); err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 }
 
 // startAll starts every agent and waits until all recovery slots are in place.
 func (c *cluster) startAll() {
-	c.t.Helper()
+	c.Helper()
 	for _, n := range c.cfg.Nodes {
 		c.start(n.Name)
 	}
-	c.eventually("every node keeps a recovery slot for every peer", func() error {
+	c.Eventually("every node keeps a recovery slot for every peer", func() error {
 		for _, n := range c.cfg.Nodes {
 			s, err := c.status(n.Name)
 			if err != nil {
@@ -201,17 +200,17 @@ func (c *cluster) startAll() {
 // decodable waits until the recovery slots on nodes with a publication of Healer's have passed its
 // creation: older WAL cannot be decoded.
 func (c *cluster) decodable() {
-	c.t.Helper()
+	c.Helper()
 	for _, n := range c.cfg.Nodes {
-		c.eventually("the recovery slots of "+n.Name+" are beyond its publication", func() error {
-			left := value[int64](c, n.Name, `SELECT count(*) FROM pg_replication_slots s, pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid
+		c.Eventually("the recovery slots of "+n.Name+" are beyond its publication", func() error {
+			left := pgtest.Value[int64](c.Lab, n.Name, `SELECT count(*) FROM pg_replication_slots s, pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid
 				WHERE p.pubname LIKE 'healer%' AND s.slot_name LIKE '%\_recovery\_%' AND age(r.xmin) <= age(s.catalog_xmin)`)
 			if left == 0 {
 				return nil
 			}
 			// Before 16, PostgreSQL logs the running transactions only now and then.
-			if value[int64](c, n.Name, `SELECT current_setting('server_version_num')::bigint`) < 160000 {
-				c.exec(n.Name, "CHECKPOINT")
+			if pgtest.Value[int64](c.Lab, n.Name, `SELECT current_setting('server_version_num')::bigint`) < 160000 {
+				c.Exec(n.Name, "CHECKPOINT")
 			}
 			return fmt.Errorf("%d slots and tables are not", left)
 		})
@@ -229,8 +228,8 @@ func (c *cluster) stop(node string) error {
 	}
 	a.cancel()
 	err := <-a.done
-	if c.t.Failed() {
-		c.t.Logf("log of agent %s:\n%s", node, a.log)
+	if c.Failed() {
+		c.Logf("log of agent %s:\n%s", node, a.log)
 	}
 	return err
 }
@@ -238,7 +237,7 @@ func (c *cluster) stop(node string) error {
 func (c *cluster) stopAll() {
 	for name := range c.dirs {
 		if err := c.stop(name); err != nil {
-			c.t.Errorf("agent %s: %v", name, err)
+			c.Errorf("agent %s: %v", name, err)
 		}
 	}
 }
@@ -289,57 +288,34 @@ func newClusterWithProxy(t *testing.T) (c *cluster, proxy *localpg.Proxy) {
 	return c, proxy
 }
 
-// eventually waits until check returns no error.
-func (c *cluster) eventually(what string, check func() error) {
-	c.t.Helper()
-	pgtest.Eventually(c.t, waitLimit, what, check)
-}
-
-func (c *cluster) exec(node, sql string, args ...any) {
-	c.t.Helper()
-	if err := c.mesh.Exec(context.Background(), node, sql, args...); err != nil {
-		c.t.Fatalf("%s: %s: %v", node, sql, err)
-	}
-}
-
-// value runs a query for one value.
-func value[T any](c *cluster, node, sql string, args ...any) T {
-	c.t.Helper()
-	v, err := localpg.Value[T](context.Background(), c.mesh.Node(node), sql, args...)
-	if err != nil {
-		c.t.Fatalf("%s: %s: %v", node, sql, err)
-	}
-	return v
-}
-
 // progress is what node has applied of origin.
 func (c *cluster) progress(node, origin string) string {
 	if c.extended {
-		return value[string](c, node, `SELECT remote_lsn::text FROM pg_show_replication_origin_status() WHERE external_id = $1`, c.mesh.Slot(origin, node))
+		return c.Text(node, `SELECT remote_lsn::text FROM pg_show_replication_origin_status() WHERE external_id = $1`, c.Mesh.Slot(origin, node))
 	}
-	return value[string](c, node, `SELECT coalesce(s.remote_lsn, '0/0')::text FROM pg_subscription u
+	return c.Text(node, `SELECT coalesce(s.remote_lsn, '0/0')::text FROM pg_subscription u
 		LEFT JOIN pg_replication_origin_status s ON s.external_id = 'pg_' || u.oid WHERE u.subname = $1`,
 		localpg.SubscriptionName(node, origin))
 }
 
 // disabled are the disabled subscriptions of a node.
 func (c *cluster) disabled(node string) []string {
-	c.t.Helper()
-	names, err := c.mesh.Disabled(context.Background(), node)
+	c.Helper()
+	names, err := c.Mesh.Disabled(context.Background(), node)
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	return names
 }
 
 // reads reports whether node reads from another.
 func (c *cluster) reads(node, from string) bool {
-	c.t.Helper()
+	c.Helper()
 	return !slices.Contains(c.disabled(node), localpg.SubscriptionName(node, from))
 }
 
 // rows is a hash of all rows of all tables.
 func (c *cluster) rows(node string) string {
-	return value[string](c, node, `SELECT md5(coalesce((SELECT string_agg(a::text, E'\n' ORDER BY id) FROM account a), '')
+	return c.Text(node, `SELECT md5(coalesce((SELECT string_agg(a::text, E'\n' ORDER BY id) FROM account a), '')
 		|| coalesce((SELECT string_agg(e::text, E'\n' ORDER BY region, no) FROM entry e), ''))`)
 }

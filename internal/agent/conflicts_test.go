@@ -13,32 +13,33 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
 
 // clash has n3 write to a row that the gap, which it lacks, has written before. It returns the
 // times of the two writes.
 func (c *cluster) clash() (gap, later time.Time) {
-	c.t.Helper()
+	c.Helper()
 	c.lag(20)
 	const stamp = `SELECT pg_xact_commit_timestamp(xmin) FROM account WHERE id = 2`
-	gap = value[time.Time](c, "n2", stamp)
-	c.exec("n3", `UPDATE account SET note = 'n3' WHERE id = 2`)
-	later = value[time.Time](c, "n3", stamp)
-	c.caughtUp("n2", "n3")
+	gap = pgtest.Value[time.Time](c.Lab, "n2", stamp)
+	c.Exec("n3", `UPDATE account SET note = 'n3' WHERE id = 2`)
+	later = pgtest.Value[time.Time](c.Lab, "n3", stamp)
+	c.CaughtUp("n2", "n3")
 	return gap.UTC(), later.UTC()
 }
 
 // runs collects what all agents have about a recovery.
 func (c *cluster) runs(id string) []api.Run {
-	c.t.Helper()
+	c.Helper()
 	var all []api.Run
 	for _, n := range c.cfg.Nodes {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		got, err := api.FetchRecoveries(ctx, http.DefaultClient, n.API, id)
 		if err != nil || got.Problem != "" {
-			c.t.Fatalf("%s: %v %s", n.Name, err, got.Problem)
+			c.Fatalf("%s: %v %s", n.Name, err, got.Problem)
 		}
 		all = append(all, got.Runs...)
 	}
@@ -53,17 +54,17 @@ func TestConflictIsReported(t *testing.T) {
 	c.cfg.Recovery.Conflicts = config.KeepLocal
 	c.startAll()
 	gap, later := c.clash()
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	last := c.recovered("n2", "n1", "n2", "n3")
 	c.equal("n2", "n3")
-	if got := value[string](c, "n2", `SELECT note FROM account WHERE id = 2`); got != "n3" {
+	if got := c.Text("n2", `SELECT note FROM account WHERE id = 2`); got != "n3" {
 		t.Errorf("row 2 has %q, want what n3 wrote", got)
 	}
 	counts := []topology.ConflictCount{{Table: "public.account", Kind: "update_newer", Action: topology.ActionKept, Count: 1}}
-	for _, n := range c.mesh.Names() {
-		c.eventually(n+" counts the conflict", func() error {
+	for _, n := range c.Mesh.Names() {
+		c.Eventually(n+" counts the conflict", func() error {
 			s, err := c.status(n)
 			if err != nil || s.Last == nil || s.Last.ID != last.ID {
 				return fmt.Errorf("%w: last recovery %+v", err, s.Last)
@@ -79,7 +80,7 @@ func TestConflictIsReported(t *testing.T) {
 		Remote: topology.RowWrite{Node: "n1", At: gap}, Local: &topology.RowWrite{Node: "n3", At: later}, Action: topology.ActionKept,
 	}}
 	// Every agent reports the run, whichever ran it.
-	c.eventually("every agent reports the run", func() error {
+	c.Eventually("every agent reports the run", func() error {
 		for i, r := range c.runs(last.ID) {
 			if r.State != api.RecoveryVerified || len(r.Steps) == 0 || len(r.Listed) == 0 {
 				return fmt.Errorf("answer %d: %+v", i, r)
@@ -112,10 +113,10 @@ func TestConflictStopsTheRecovery(t *testing.T) {
 	c.cfg.Recovery.Conflicts = config.StopAtConflict
 	c.startAll()
 	c.clash()
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually("the recovery stops", func() error {
+	c.Eventually("the recovery stops", func() error {
 		s, err := c.status("n2")
 		if err != nil || s.Last == nil || s.Last.State != api.RecoveryFailed {
 			return fmt.Errorf("%w: last recovery %+v, current %+v", err, s.Last, s.Current)
@@ -131,24 +132,24 @@ func TestConflictStopsTheRecovery(t *testing.T) {
 		}
 		return nil
 	})
-	if got := value[string](c, "n3", `SELECT note FROM account WHERE id = 2`); got != "n3" {
+	if got := c.Text("n3", `SELECT note FROM account WHERE id = 2`); got != "n3" {
 		t.Errorf("row 2 has %q, want what n3 wrote", got)
 	}
-	if got := value[int64](c, "n3", `SELECT count(*) FROM entry`); got != 1 {
+	if got := pgtest.Value[int64](c.Lab, "n3", `SELECT count(*) FROM entry`); got != 1 {
 		t.Errorf("%d transactions are on n3: the second has the conflict", got)
 	}
-	for _, n := range c.mesh.Names() {
+	for _, n := range c.Mesh.Names() {
 		if err := c.stop(n); err != nil {
 			t.Fatal(err)
 		}
 	}
 	c.cfg.Recovery.Conflicts = config.LastUpdateWins
-	for _, n := range c.mesh.Names() {
+	for _, n := range c.Mesh.Names() {
 		c.start(n)
 	}
 	c.recovered("n2", "n1", "n2", "n3")
 	c.equal("n2", "n3")
-	if got := value[int64](c, "n3", `SELECT count(*) FROM entry`); got != 20 {
+	if got := pgtest.Value[int64](c.Lab, "n3", `SELECT count(*) FROM entry`); got != 20 {
 		t.Errorf("n3 has %d of 20 transactions", got)
 	}
 }

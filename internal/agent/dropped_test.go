@@ -28,14 +28,14 @@ import (
 // command runs healer with these arguments as the agents' role, and returns its exit code and
 // output.
 func (c *cluster) command(args ...string) (int, string) {
-	c.t.Helper()
+	c.Helper()
 	file := fmt.Sprintf("cluster: %s\nnats: {url: %q}\nnodes:\n", c.cfg.Cluster, strings.Join(c.cfg.NATSURLs(), ","))
 	for _, n := range c.cfg.Nodes {
 		file += fmt.Sprintf("  - {name: %s, dsn: %q, gossip: %q, api: %q}\n", n.Name, n.DSN, n.Gossip, n.API)
 	}
-	path := filepath.Join(c.t.TempDir(), "cluster.yaml")
+	path := filepath.Join(c.TempDir(), "cluster.yaml")
 	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	check := func(string) (string, error) { return "", nil }
 	var said bytes.Buffer
@@ -44,7 +44,7 @@ func (c *cluster) command(args ...string) (int, string) {
 		Commands:     []*cobra.Command{verify.Command(check), uninstall.Command(check), doctor.Command(check), recovery.LinkCommand(check, verify.RefreshCommand(check))},
 		NodeCommands: append(nodes.Commands(check), callback.Command(check)), RecoveryCommands: recovery.Commands(check),
 		RepairCommands: repairs.Commands(check),
-	}.Run(c.t.Context(), append(args, "--config", path)), said.String()
+	}.Run(c.Context(), append(args, "--config", path)), said.String()
 }
 
 // After its recovery a node is dropped and removed from the cluster file. Agents that start with
@@ -56,11 +56,11 @@ func TestAgentsWithoutADroppedNode(t *testing.T) {
 	c.startAll()
 	c.lag(20)
 	for _, n := range []string{"n2", "n4"} {
-		c.mesh.Link("n1", n).Cut()
+		c.Mesh.Link("n1", n).Cut()
 	}
-	c.exec("n1", `INSERT INTO account VALUES (60001, 'n1', 1, 'unsent')`)
+	c.Exec("n1", `INSERT INTO account VALUES (60001, 'n1', 1, 'unsent')`)
 	c.reported("n1", c.flushed("n1"), "n2", "n3", "n4")
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.stop("n1"); err != nil {
@@ -89,10 +89,10 @@ func TestAgentsWithoutADroppedNode(t *testing.T) {
 			t.Errorf("%s: %d nodes, refusals %+v, current %+v, %v", n, len(s.Nodes), s.Refusals, s.Current, err)
 		}
 	}
-	c.must(c.stop("n4"))
+	c.Must(c.stop("n4"))
 	c.cfgs = map[string]*config.Config{"n4": &old}
 	c.start("n4")
-	if err := c.mesh.Kill(context.Background(), "n2"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n2"); err != nil {
 		t.Fatal(err)
 	}
 	c.recovered("n3", "n2", "n3", "n4")

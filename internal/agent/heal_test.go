@@ -12,34 +12,35 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // lag makes n3 fall behind n1 while n2 does not, so that the loss of n1 leaves the survivors
 // different.
 func (c *cluster) lag(transactions int) {
-	c.t.Helper()
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 1000) i`)
-	if err := c.mesh.WaitCaughtUp(context.Background()); err != nil {
-		c.t.Fatal(err)
+	c.Helper()
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 1000) i`)
+	if err := c.Mesh.WaitCaughtUp(context.Background()); err != nil {
+		c.Fatal(err)
 	}
-	c.mesh.Link("n1", "n3").Cut()
+	c.Mesh.Link("n1", "n3").Cut()
 	c.gap(transactions)
-	c.caughtUp("n1", "n2")
+	c.CaughtUp("n1", "n2")
 }
 
 // gap writes transactions of every kind on n1.
 func (c *cluster) gap(transactions int) {
-	c.t.Helper()
+	c.Helper()
 	ctx := context.Background()
-	conn, err := c.mesh.Node("n1").Connect(ctx)
+	conn, err := c.Mesh.Node("n1").Connect(ctx)
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	defer conn.Close(ctx)
 	for i := range transactions {
 		tx, err := conn.Begin(ctx)
 		if err != nil {
-			c.t.Fatal(err)
+			c.Fatal(err)
 		}
 		for _, sql := range []string{
 			fmt.Sprintf(`INSERT INTO entry VALUES ('n1', %d, '{"i": %d}')`, i, i),
@@ -48,30 +49,21 @@ func (c *cluster) gap(transactions int) {
 			fmt.Sprintf(`DELETE FROM account WHERE id = %d AND %d %% 7 = 0`, (i*13)%1000+1, i),
 		} {
 			if _, err := tx.Exec(ctx, sql); err != nil {
-				c.t.Fatal(err)
+				c.Fatal(err)
 			}
 		}
 		if err := tx.Commit(ctx); err != nil {
-			c.t.Fatal(err)
+			c.Fatal(err)
 		}
-	}
-}
-
-func (c *cluster) caughtUp(names ...string) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
-	defer cancel()
-	if err := c.mesh.WaitCaughtUp(ctx, names...); err != nil {
-		c.t.Fatal(err)
 	}
 }
 
 // recovered waits until the survivors have the same transactions of the lost node, only the fences
 // of the recovery are left, and an agent reports it.
 func (c *cluster) recovered(agent, lost string, survivors ...string) api.Recovery {
-	c.t.Helper()
+	c.Helper()
 	var last api.Recovery
-	c.eventually("the survivors are healed", func() error {
+	c.Eventually("the survivors are healed", func() error {
 		s, err := c.status(agent)
 		if err != nil {
 			return err
@@ -87,12 +79,12 @@ func (c *cluster) recovered(agent, lost string, survivors ...string) api.Recover
 	})
 	for _, n := range survivors {
 		if a, b := c.progress(n, lost), c.progress(survivors[0], lost); a != b {
-			c.t.Errorf("progress of %s is %s on %s, %s on %s", lost, a, n, b, survivors[0])
+			c.Errorf("progress of %s is %s on %s, %s on %s", lost, a, n, b, survivors[0])
 		}
 	}
-	c.eventually("nothing but the fences is left", func() error {
+	c.Eventually("nothing but the fences is left", func() error {
 		for _, n := range survivors {
-			if left := value[int64](c, n, `SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'healer%' AND slot_name !~ '_history_')
+			if left := pgtest.Value[int64](c.Lab, n, `SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'healer%' AND slot_name !~ '_history_')
 				+ (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%')
 				+ (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory')`); left != 0 {
 				return fmt.Errorf("%d clones, gap marks or locks on %s", left, n)
@@ -104,18 +96,18 @@ func (c *cluster) recovered(agent, lost string, survivors ...string) api.Recover
 }
 
 func (c *cluster) equal(nodes ...string) {
-	c.t.Helper()
+	c.Helper()
 	for _, n := range nodes[1:] {
 		if c.rows(n) != c.rows(nodes[0]) {
-			c.t.Errorf("rows of %s and %s differ", n, nodes[0])
+			c.Errorf("rows of %s and %s differ", n, nodes[0])
 		}
 	}
 }
 
 // rejoined waits until nobody is fenced off from the node and all agents report it as up.
 func (c *cluster) rejoined(node string) {
-	c.t.Helper()
-	c.eventually(node+" is taken back", func() error {
+	c.Helper()
+	c.Eventually(node+" is taken back", func() error {
 		for _, n := range c.cfg.Nodes {
 			s, err := c.status(n.Name)
 			if err != nil {
@@ -128,15 +120,15 @@ func (c *cluster) rejoined(node string) {
 		return nil
 	})
 	for _, n := range c.cfg.Nodes {
-		if left := int64(len(c.disabled(n.Name))) + value[int64](c, n.Name, `SELECT count(*) FROM pg_replication_origin WHERE roname ~ '^healer:(fence|gap)'`); left != 0 {
-			c.t.Errorf("%d disabled subscriptions or marks are left on %s", left, n.Name)
+		if left := int64(len(c.disabled(n.Name))) + pgtest.Value[int64](c.Lab, n.Name, `SELECT count(*) FROM pg_replication_origin WHERE roname ~ '^healer:(fence|gap)'`); left != 0 {
+			c.Errorf("%d disabled subscriptions or marks are left on %s", left, n.Name)
 		}
 	}
 }
 
 // received counts the row changes that reached node from others.
 func (c *cluster) received(node string) int64 {
-	return value[int64](c, node, `SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM received`)
+	return pgtest.Value[int64](c.Lab, node, `SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM received`)
 }
 
 // The main case, end to end: a node is killed, healed and taken back.
@@ -156,13 +148,13 @@ func TestKilledNodeHealsItself(t *testing.T) {
 	c.startAll()
 	c.lag(500)
 	// One transaction that only n1 has until it is back.
-	c.mesh.Link("n1", "n2").Cut()
+	c.Mesh.Link("n1", "n2").Cut()
 	begin := c.flushed("n1")
-	c.exec("n1", `INSERT INTO account VALUES (60001, 'n1', 1, 'unsent')`)
+	c.Exec("n1", `INSERT INTO account VALUES (60001, 'n1', 1, 'unsent')`)
 	unsent := c.flushed("n1") - begin
 	c.reported("n1", begin+unsent, "n2", "n3")
 	before := c.received("n2")
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	last := c.recovered("n3", "n1", "n2", "n3")
@@ -171,7 +163,7 @@ func TestKilledNodeHealsItself(t *testing.T) {
 	}
 	c.onlyThere("n1", last, unsent, "n2", "n3")
 	c.equal("n2", "n3")
-	c.eventually("the recovery is traced", func() error {
+	c.Eventually("the recovery is traced", func() error {
 		if !spans.has(last.ID, `"verify n`) {
 			return fmt.Errorf("no trace %s with a step of verification", events.TraceID(last.ID))
 		}
@@ -181,8 +173,8 @@ func TestKilledNodeHealsItself(t *testing.T) {
 		`healer_replayed_transactions_total 500`, `healer_node_failures_total{node="n1"} 1`,
 		`healer_step_seconds_count{result="done",step="subscribe"} 1`)
 	// An agent that learns of the loss from the majority has not suspected it before.
-	c.counted(c.mesh.Names(), `healer_detection_seconds_count{node="n1"} 1`)
-	c.eventually("one agent has run the hook", func() error {
+	c.counted(c.Mesh.Names(), `healer_detection_seconds_count{node="n1"} 1`)
+	c.Eventually("one agent has run the hook", func() error {
 		files, err := filepath.Glob(ran + "/n1.*.1")
 		if err != nil || len(files) != 1 {
 			return fmt.Errorf("%v, %w", files, err)
@@ -192,26 +184,26 @@ func TestKilledNodeHealsItself(t *testing.T) {
 
 	// What n3 was given must not be replicated to n2, which has it. A write on n3 itself shows that
 	// replication works and is counted.
-	c.exec("n3", `INSERT INTO account VALUES (50002, 'n3', 1, 'counted')`)
-	c.caughtUp("n2", "n3")
+	c.Exec("n3", `INSERT INTO account VALUES (50002, 'n3', 1, 'counted')`)
+	c.CaughtUp("n2", "n3")
 	if got := c.received("n2"); got != before+1 {
 		t.Errorf("n2 received %d row changes since the loss: want the one of n3's own", got-before)
 	}
 
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(context.Background()); err != nil {
+	if err := c.Mesh.Node("n1").Start(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	c.rejoined("n1")
 	c.nothingOnlyThere("n1", "n2", "n3")
-	c.exec("n1", `INSERT INTO account VALUES (50001, 'n1', 1, 'after')`)
-	c.exec("n3", `INSERT INTO account VALUES (50003, 'n3', 1, 'after')`)
-	c.caughtUp()
+	c.Exec("n1", `INSERT INTO account VALUES (50001, 'n1', 1, 'after')`)
+	c.Exec("n3", `INSERT INTO account VALUES (50003, 'n3', 1, 'after')`)
+	c.CaughtUp()
 	c.equal("n1", "n2", "n3")
-	for _, n := range c.mesh.Names() {
-		if got := value[int64](c, n, `SELECT count(*) FROM account WHERE note = 'unsent'`); got != 1 {
+	for _, n := range c.Mesh.Names() {
+		if got := pgtest.Value[int64](c.Lab, n, `SELECT count(*) FROM account WHERE note = 'unsent'`); got != 1 {
 			t.Errorf("%s has the unsent transaction %d times", n, got)
 		}
 	}
@@ -235,9 +227,9 @@ func TestFalseVerdictHarmsNothing(t *testing.T) {
 	}
 	c.rejoined("n1")
 	written := stop()
-	c.caughtUp()
+	c.CaughtUp()
 	c.equal("n1", "n2", "n3")
-	if got := value[int64](c, "n3", `SELECT count(*) FROM entry WHERE region = 'n1'`); got != written {
+	if got := pgtest.Value[int64](c.Lab, "n3", `SELECT count(*) FROM entry WHERE region = 'n1'`); got != written {
 		t.Errorf("n3 has %d of %d transactions of n1", got, written)
 	}
 }
@@ -250,7 +242,7 @@ func TestVanishedHostIsHealed(t *testing.T) {
 	c.startAll()
 	c.lag(100)
 	// From now on n1 drops every packet.
-	c.mesh.Isolate("n1")
+	c.Mesh.Isolate("n1")
 	proxy.Cut()
 	last := c.recovered("n3", "n1", "n2", "n3")
 	if last.Transactions != 100 {
@@ -260,30 +252,30 @@ func TestVanishedHostIsHealed(t *testing.T) {
 	if err := proxy.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
 	c.rejoined("n1")
-	c.caughtUp()
+	c.CaughtUp()
 	c.equal("n1", "n2", "n3")
 }
 
 // write commits transactions on a node until the returned function is called, which returns their
 // number.
 func (c *cluster) write(node string) (stop func() int64) {
-	c.t.Helper()
+	c.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan int64, 1)
-	conn, err := c.mesh.Node(node).Connect(ctx)
+	conn, err := c.Mesh.Node(node).Connect(ctx)
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	go func() {
 		defer conn.Close(context.Background())
 		var n int64
 		for ctx.Err() == nil {
 			if _, err := conn.Exec(context.Background(), `INSERT INTO entry VALUES ($1, $2, '{}')`, node, n); err != nil {
-				c.t.Errorf("write on %s: %v", node, err)
+				c.Errorf("write on %s: %v", node, err)
 				break
 			}
 			n++
@@ -305,24 +297,24 @@ func TestKeeperHoldsTheGap(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.startAll()
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 1000) i`)
-	c.caughtUp()
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 1000) i`)
+	c.CaughtUp()
 	slot := func(to string) (at int64) {
-		return value[int64](c, "n2", `SELECT (confirmed_flush_lsn - '0/0'::pg_lsn)::bigint FROM pg_replication_slots WHERE slot_name = $1`,
+		return pgtest.Value[int64](c.Lab, "n2", `SELECT (confirmed_flush_lsn - '0/0'::pg_lsn)::bigint FROM pg_replication_slots WHERE slot_name = $1`,
 			"spock_app_recovery_n2_"+to)
 	}
 	now := func() int64 {
-		return value[int64](c, "n2", `SELECT (pg_current_wal_flush_lsn() - '0/0'::pg_lsn)::bigint`)
+		return pgtest.Value[int64](c.Lab, "n2", `SELECT (pg_current_wal_flush_lsn() - '0/0'::pg_lsn)::bigint`)
 	}
-	c.mesh.Link("n1", "n3").Cut()
+	c.Mesh.Link("n1", "n3").Cut()
 	start := now()
 	c.gap(50)
-	c.caughtUp("n1", "n2")
+	c.CaughtUp("n1", "n2")
 	end := now()
 	// The slot for n1, which lacks nothing, passes the gap: so the keeper could have moved the
 	// other one as well.
-	c.eventually("the slot for n1 passes the gap", func() error {
-		c.exec("n2", `SELECT pg_logical_emit_message(true, 'test', '')`)
+	c.Eventually("the slot for n1 passes the gap", func() error {
+		c.Exec("n2", `SELECT pg_logical_emit_message(true, 'test', '')`)
 		if at := slot("n3"); at > start {
 			return fmt.Errorf("the slot for n3 is at %d, the gap begins behind %d", at, start)
 		}
@@ -334,10 +326,10 @@ func TestKeeperHoldsTheGap(t *testing.T) {
 	if at := slot("n3"); at > start {
 		t.Fatalf("the slot for n3 has moved to %d, the gap begins behind %d", at, start)
 	}
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually("the slot for n3 moves on", func() error {
+	c.Eventually("the slot for n3 moves on", func() error {
 		if at := slot("n3"); at <= end {
 			return fmt.Errorf("still at %d", at)
 		}

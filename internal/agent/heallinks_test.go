@@ -18,11 +18,11 @@ func TestAgentsSettleADuplicate(t *testing.T) {
 	c.cfg.Links.Heal = config.HealLinks
 	c.startAll()
 	c.mustSteer("n1", api.Pause, api.SteerRequest{})
-	c.mesh.Link("n1", "n2").Cut()
-	c.mesh.Link("n1", "n3").Cut()
-	c.exec("n1", `WITH a AS (INSERT INTO account VALUES (1, 'n1', 1)) INSERT INTO card VALUES (1, 1)`)
-	c.exec("n2", `INSERT INTO account VALUES (1, 'n2', 2)`)
-	c.must(c.mesh.Heal())
+	c.Mesh.Link("n1", "n2").Cut()
+	c.Mesh.Link("n1", "n3").Cut()
+	c.Exec("n1", `WITH a AS (INSERT INTO account VALUES (1, 'n1', 1)) INSERT INTO card VALUES (1, 1)`)
+	c.Exec("n2", `INSERT INTO account VALUES (1, 'n2', 2)`)
+	c.Must(c.Mesh.Heal())
 	c.refused("paused", "n1", "n3")
 
 	c.mustSteer("n1", api.Resume, api.SteerRequest{})
@@ -31,15 +31,15 @@ func TestAgentsSettleADuplicate(t *testing.T) {
 		t.Errorf("the question is %+v", asked)
 	}
 
-	c.exec("n1", `DELETE FROM card`)
-	c.eventually("link.healed", func() error {
+	c.Exec("n1", `DELETE FROM card`)
+	c.Eventually("link.healed", func() error {
 		_, err := c.past("n1", events.LinkHealed)
 		return err
 	})
-	c.caughtUp("n1", "n2", "n3")
+	c.CaughtUp("n1", "n2", "n3")
 	c.rejoined("n1")
 	c.equal("n1", "n2", "n3")
-	if got := value[string](c, "n1", `SELECT a::text FROM account a`); !strings.Contains(got, "n2") {
+	if got := c.Text("n1", `SELECT a::text FROM account a`); !strings.Contains(got, "n2") {
 		t.Errorf("n1 has %s", got)
 	}
 	c.ran("link", api.RecoveryVerified, false)

@@ -21,20 +21,20 @@ func TestLostNodeThatOthersReachByLocalhost(t *testing.T) {
 		"n2": {"n3.invalid", "127.0.0.1", "n3"},
 	} {
 		name := localpg.SubscriptionName(reader, "n1")
-		port := pgtest.Astray(t, c.mesh.Link("n1", reader).Addr(), c.mesh.Node(by.other).Addr())
-		info, err := conninfo.Parse(value[string](c, reader, `SELECT subconninfo FROM pg_subscription WHERE subname = $1`, name))
+		port := pgtest.Astray(t, c.Mesh.Link("n1", reader).Addr(), c.Mesh.Node(by.other).Addr())
+		info, err := conninfo.Parse(c.Text(reader, `SELECT subconninfo FROM pg_subscription WHERE subname = $1`, name))
 		if err != nil {
 			t.Fatal(err)
 		}
 		info = info.With("host", by.host).With("hostaddr", by.hostaddr).With("port", strconv.Itoa(port))
-		c.exec(reader, fmt.Sprintf(`ALTER SUBSCRIPTION %s CONNECTION '%s'`, name, info))
+		c.Exec(reader, fmt.Sprintf(`ALTER SUBSCRIPTION %s CONNECTION '%s'`, name, info))
 	}
-	if err := c.mesh.WaitStreaming(t.Context()); err != nil {
+	if err := c.Mesh.WaitStreaming(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	c.startAll()
 	c.lag(20)
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	last := c.recovered("n2", "n1", "n2", "n3")

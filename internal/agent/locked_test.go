@@ -23,7 +23,7 @@ func TestLockedTableOnTheSourceDelays(t *testing.T) {
 	c.lag(20)
 	c.behind("n2", "n1", map[string]bool{"n2": false, "n3": true})
 	ctx := context.Background()
-	blocker, err := c.mesh.Node("n2").Connect(ctx)
+	blocker, err := c.Mesh.Node("n2").Connect(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +31,7 @@ func TestLockedTableOnTheSourceDelays(t *testing.T) {
 	if _, err := blocker.Exec(ctx, `BEGIN; ALTER TABLE entry ADD COLUMN more text`, pgx.QueryExecModeSimpleProtocol); err != nil {
 		t.Fatal(err)
 	}
-	other, err := c.mesh.Node("n3").Connect(ctx)
+	other, err := c.Mesh.Node("n3").Connect(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,13 +39,13 @@ func TestLockedTableOnTheSourceDelays(t *testing.T) {
 	if _, err := other.Exec(ctx, `BEGIN; INSERT INTO account VALUES (10000, 'n3')`, pgx.QueryExecModeSimpleProtocol); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Kill(ctx, "n1"); err != nil {
+	if err := c.Mesh.Kill(ctx, "n1"); err != nil {
 		t.Fatal(err)
 	}
 	named := func(on, table string, holder *pgx.Conn) {
 		t.Helper()
 		pid := fmt.Sprint(holder.PgConn().PID())
-		c.eventually("every agent says whom the recovery waits for on "+on, func() error {
+		c.Eventually("every agent says whom the recovery waits for on "+on, func() error {
 			for _, agent := range []string{"n1", "n2", "n3"} {
 				s, err := c.status(agent)
 				if err != nil {
@@ -77,7 +77,7 @@ func TestLockedTableOnTheSourceDelays(t *testing.T) {
 	}
 	c.recovered("n2", "n1", "n2", "n3")
 	c.equal("n2", "n3")
-	c.eventually("nobody shows it any more", func() error {
+	c.Eventually("nobody shows it any more", func() error {
 		for _, agent := range []string{"n1", "n2", "n3"} {
 			s, err := c.status(agent)
 			if err != nil {

@@ -10,12 +10,13 @@ import (
 
 	"healer/api"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // refusedFor waits until all agents show a refusal about the node for that reason, with a remedy.
 func (c *cluster) refusedFor(node, reason string) {
-	c.t.Helper()
-	c.eventually(fmt.Sprintf("%s is refused: %s", node, reason), func() error {
+	c.Helper()
+	c.Eventually(fmt.Sprintf("%s is refused: %s", node, reason), func() error {
 		for _, n := range c.cfg.Nodes {
 			s, err := c.status(n.Name)
 			if err != nil {
@@ -39,25 +40,25 @@ func TestSlotMadeAgainIsFound(t *testing.T) {
 	c := newCluster(t, localpg.Options{}, nil)
 	c.startAll()
 	c.lag(20)
-	c.mesh.Link("n1", "n2").Cut()
-	c.exec("n1", `INSERT INTO account VALUES (60001, 'n1', 1, 'unsent')`)
+	c.Mesh.Link("n1", "n2").Cut()
+	c.Exec("n1", `INSERT INTO account VALUES (60001, 'n1', 1, 'unsent')`)
 	ctx := context.Background()
-	if err := c.mesh.Kill(ctx, "n1"); err != nil {
+	if err := c.Mesh.Kill(ctx, "n1"); err != nil {
 		t.Fatal(err)
 	}
 	c.recovered("n3", "n1", "n2", "n3")
 	slot := localpg.SubscriptionName("n2", "n1")
-	if err := os.RemoveAll(filepath.Join(c.mesh.Node("n1").DataDir(), "pg_replslot", slot)); err != nil {
+	if err := os.RemoveAll(filepath.Join(c.Mesh.Node("n1").DataDir(), "pg_replslot", slot)); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(ctx); err != nil {
+	if err := c.Mesh.Node("n1").Start(ctx); err != nil {
 		t.Fatal(err)
 	}
 	c.refusedFor("n1", "rejoin_slot_missing")
-	c.exec("n1", `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, slot)
+	c.Exec("n1", `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, slot)
 	c.refusedFor("n1", "slot_recreated")
 	for _, n := range []string{"n2", "n3"} {
 		if c.reads(n, "n1") {
@@ -76,47 +77,47 @@ func TestTwoNodesLostAtOnce(t *testing.T) {
 	c.startAll()
 	ctx := context.Background()
 	for from, to := range map[string]string{"n1": "n5", "n2": "n4"} {
-		c.mesh.Link(from, to).Cut()
+		c.Mesh.Link(from, to).Cut()
 	}
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', 1 FROM generate_series(1, 4) i`)
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', 1 FROM generate_series(1, 4) i`)
 	for i := range 30 {
-		c.exec("n1", `INSERT INTO entry VALUES ('n1', $1, '{}')`, i)
-		c.exec("n2", `INSERT INTO entry VALUES ('n2', $1, '{}')`, i)
+		c.Exec("n1", `INSERT INTO entry VALUES ('n1', $1, '{}')`, i)
+		c.Exec("n2", `INSERT INTO entry VALUES ('n2', $1, '{}')`, i)
 	}
-	c.caughtUp("n1", "n2", "n3")
+	c.CaughtUp("n1", "n2", "n3")
 	has := func(node, author string, want int64) {
-		c.t.Helper()
-		c.eventually(node+" has what "+author+" sent", func() error {
-			if got := value[int64](c, node, `SELECT count(*) FROM entry WHERE region = $1`, author); got != want {
+		c.Helper()
+		c.Eventually(node+" has what "+author+" sent", func() error {
+			if got := pgtest.Value[int64](c.Lab, node, `SELECT count(*) FROM entry WHERE region = $1`, author); got != want {
 				return fmt.Errorf("%d of %d", got, want)
 			}
 			return nil
 		})
 	}
 	has("n4", "n1", 30)
-	c.mesh.Link("n2", "n3").Cut()
-	c.exec("n2", `DELETE FROM account WHERE id = 1`)
-	c.exec("n2", `WITH gone AS (DELETE FROM account WHERE id = 2) INSERT INTO entry VALUES ('n2', 30, '{}')`)
+	c.Mesh.Link("n2", "n3").Cut()
+	c.Exec("n2", `DELETE FROM account WHERE id = 1`)
+	c.Exec("n2", `WITH gone AS (DELETE FROM account WHERE id = 2) INSERT INTO entry VALUES ('n2', 30, '{}')`)
 	accounts := "3 4"
-	if c.mesh.Engine() == localpg.Spock {
-		c.exec("n2", `CHECKPOINT`) // else Spock repeats what n1 sent, and n2 has its deleted rows again
+	if c.Mesh.Engine() == localpg.Spock {
+		c.Exec("n2", `CHECKPOINT`) // else Spock repeats what n1 sent, and n2 has its deleted rows again
 	} else { // Spock's workers stop at an UPDATE of a row that they lack
-		c.exec("n2", `UPDATE account SET note = 'n2' WHERE id = 3`)
+		c.Exec("n2", `UPDATE account SET note = 'n2' WHERE id = 3`)
 		accounts = "3n2 4"
 	}
-	c.exec("n2", `INSERT INTO entry VALUES ('n2', 31, '{}')`)
+	c.Exec("n2", `INSERT INTO entry VALUES ('n2', 31, '{}')`)
 	has("n5", "n2", 32)
 	for _, lost := range []string{"n1", "n2"} {
-		if err := c.mesh.Kill(ctx, lost); err != nil {
+		if err := c.Mesh.Kill(ctx, lost); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c.eventually("both are healed", func() error {
+	c.Eventually("both are healed", func() error {
 		for _, n := range []string{"n3", "n4", "n5"} {
-			if got := value[int64](c, n, `SELECT count(*) FROM entry`); got != 62 {
+			if got := pgtest.Value[int64](c.Lab, n, `SELECT count(*) FROM entry`); got != 62 {
 				return fmt.Errorf("%s has %d of 62 entries", n, got)
 			}
-			if left := value[int64](c, n, `SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'healer%' AND slot_name !~ '_history_')
+			if left := pgtest.Value[int64](c.Lab, n, `SELECT (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'healer%' AND slot_name !~ '_history_')
 				+ (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%')`); left != 0 {
 				return fmt.Errorf("%d clones and gap marks on %s", left, n)
 			}
@@ -131,23 +132,23 @@ func TestTwoNodesLostAtOnce(t *testing.T) {
 		return nil
 	})
 	c.equal("n3", "n4", "n5")
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
 	for _, lost := range []string{"n1", "n2"} {
-		if err := c.mesh.Node(lost).Start(ctx); err != nil {
+		if err := c.Mesh.Node(lost).Start(ctx); err != nil {
 			t.Fatal(err)
 		}
 	}
 	c.rejoined("n1")
-	c.caughtUp()
-	for _, n := range c.mesh.Names() {
-		if left := value[int64](c, n, `SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:owed:%'`); left != 0 {
+	c.CaughtUp()
+	for _, n := range c.Mesh.Names() {
+		if left := pgtest.Value[int64](c.Lab, n, `SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:owed:%'`); left != 0 {
 			t.Errorf("all agents are healthy, but %d comparisons are pending on %s", left, n)
 		}
 	}
 	c.equal("n1", "n2", "n3", "n4", "n5")
-	if got := value[string](c, "n5", `SELECT string_agg(id || coalesce(note, ''), ' ' ORDER BY id) FROM account`); got != accounts {
+	if got := c.Text("n5", `SELECT string_agg(id || coalesce(note, ''), ' ' ORDER BY id) FROM account`); got != accounts {
 		t.Errorf("the accounts are %s, want %s: n2 had deleted the first two", got, accounts)
 	}
 }

@@ -27,7 +27,7 @@ func TestMaintenanceSuspendsVerdicts(t *testing.T) {
 	if answer.Agent != "n2" || answer.Entry.By != "ops" {
 		t.Errorf("answer %+v", answer)
 	}
-	c.eventually("all agents hold it", func() error { return c.everywhere(1) })
+	c.Eventually("all agents hold it", func() error { return c.everywhere(1) })
 	if err := c.stop("n3"); err != nil {
 		t.Fatal(err)
 	}
@@ -35,13 +35,13 @@ func TestMaintenanceSuspendsVerdicts(t *testing.T) {
 		t.Errorf("a stopped agent has kept %q, %v", b, err)
 	}
 	c.start("n3")
-	c.eventually("n3 is back and holds it", func() error { return c.everywhere(1) })
+	c.Eventually("n3 is back and holds it", func() error { return c.everywhere(1) })
 
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually("every agent would judge n1 and does not", func() error {
-		for _, agent := range c.mesh.Names() {
+	c.Eventually("every agent would judge n1 and does not", func() error {
+		for _, agent := range c.Mesh.Names() {
 			n, err := c.sees(agent, "n1")
 			if err != nil {
 				return err
@@ -63,10 +63,10 @@ func TestMaintenanceSuspendsVerdicts(t *testing.T) {
 	if last := c.recovered("n3", "n1", "n2", "n3"); last.Transactions != 20 {
 		t.Errorf("carried %d transactions, want 20", last.Transactions)
 	}
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(context.Background()); err != nil {
+	if err := c.Mesh.Node("n1").Start(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	c.rejoined("n1")
@@ -81,17 +81,17 @@ func TestMaintenanceSuspendsVerdicts(t *testing.T) {
 
 // maintain sends the request to an agent.
 func (c *cluster) maintain(agent string, r api.MaintenanceRequest) api.Controlled {
-	c.t.Helper()
+	c.Helper()
 	got, err := api.PostMaintenance(context.Background(), http.DefaultClient, c.api(agent), apiToken, r)
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	return got
 }
 
 // everywhere is an error unless every agent has so many orders.
 func (c *cluster) everywhere(count int) error {
-	for _, agent := range c.mesh.Names() {
+	for _, agent := range c.Mesh.Names() {
 		s, err := c.status(agent)
 		if err != nil {
 			return err

@@ -19,14 +19,14 @@ func TestManyTables(t *testing.T) {
 	)}}, nil)
 	c.startAll()
 	c.lag(50)
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	c.recovered("n3", "n1", "n2", "n3")
 	c.equal("n2", "n3")
 	for _, n := range []string{"n2", "n3"} {
 		// Some catalogs have a dozen rows for each table.
-		if rows, statement := pgtest.Busiest(t, c.mesh.Node(n)); rows > 100*tables {
+		if rows, statement := pgtest.Busiest(t, c.Mesh.Node(n)); rows > 100*tables {
 			t.Errorf("with %d tables, a step of this plan reads %.0f rows on %s: %s", tables, rows, n, statement)
 		}
 	}

@@ -12,13 +12,14 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // ran waits until n3 knows a run of that kind and state, by a command or by an agent.
 func (c *cluster) ran(kind, state string, byCommand bool) (found api.Run) {
-	c.t.Helper()
-	c.eventually("the history has a "+kind+" that is "+state, func() error {
-		all, err := api.FetchRecoveries(c.t.Context(), http.DefaultClient, c.api("n3"), "")
+	c.Helper()
+	c.Eventually("the history has a "+kind+" that is "+state, func() error {
+		all, err := api.FetchRecoveries(c.Context(), http.DefaultClient, c.api("n3"), "")
 		for _, found = range all.Runs {
 			if found.Kind == kind && found.State == state && (found.Agent == "healer-node") == byCommand {
 				return nil
@@ -31,8 +32,8 @@ func (c *cluster) ran(kind, state string, byCommand bool) (found api.Run) {
 
 // shows waits until the status of n3 has these words, and returns it.
 func (c *cluster) shows(words string) (text string) {
-	c.t.Helper()
-	c.eventually("the status says "+words, func() error {
+	c.Helper()
+	c.Eventually("the status says "+words, func() error {
 		s, err := c.status("n3")
 		if text = fmt.Sprintf("%+v", s); !strings.Contains(text, words) {
 			return fmt.Errorf("%v: %w", s.Reasons, err)
@@ -47,24 +48,24 @@ func TestReadmissionIsSteered(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.cfg.Mode, c.cfg.Recovery.Readmit = config.ModeAdvise, config.ReadmitByAgents
-	for _, n := range c.mesh.Names() {
-		c.exec(n, `CREATE UNIQUE INDEX ON account (owner)`)
+	for _, n := range c.Mesh.Names() {
+		c.Exec(n, `CREATE UNIQUE INDEX ON account (owner)`)
 	}
 	c.startAll()
 	kinds := c.kinds("n2")
-	c.exec("n1", `INSERT INTO account VALUES (80001, 'before', 1)`)
-	c.caughtUp()
+	c.Exec("n1", `INSERT INTO account VALUES (80001, 'before', 1)`)
+	c.CaughtUp()
 	readmit := []string{"node", "readmit", "n1", "--yes", "--replaced-rows", t.TempDir() + "/replaced"}
 	if code, said := c.command(readmit...); code != 0 || !strings.Contains(said, "healer node readmit n1 --force") {
 		t.Fatalf("a sound node: exit code %d\n%s", code, said)
 	}
 
 	// No slot can be made on n2 during this transaction, so no run gets to its end.
-	open, err := c.mesh.Node("n2").Connect(t.Context())
-	c.must(err)
+	open, err := c.Mesh.Node("n2").Connect(t.Context())
+	c.Must(err)
 	defer open.Close(context.Background())
 	_, err = open.Exec(t.Context(), `BEGIN; SELECT pg_current_xact_id()`)
-	c.must(err)
+	c.Must(err)
 
 	ended := make(chan string, 1)
 	go func() { ended <- fmt.Sprint(c.command(append(readmit, "--force")...)) }()
@@ -86,13 +87,13 @@ func TestReadmissionIsSteered(t *testing.T) {
 	c.ran("readmit", api.RecoveryCancelled, false)
 	c.refused("cancelled", "n3")
 
-	c.must(open.Close(t.Context()))
-	c.exec("n2", `UPDATE account SET owner = 'earlier' WHERE id = 80001`)
-	c.exec("n1", `UPDATE account SET owner = 'later' WHERE id = 80001`)
-	c.exec("n2", `INSERT INTO account VALUES (80002, 'twice', 1)`)
-	c.exec("n1", `INSERT INTO account VALUES (80003, 'twice', 1)`)
+	c.Must(open.Close(t.Context()))
+	c.Exec("n2", `UPDATE account SET owner = 'earlier' WHERE id = 80001`)
+	c.Exec("n1", `UPDATE account SET owner = 'later' WHERE id = 80001`)
+	c.Exec("n2", `INSERT INTO account VALUES (80002, 'twice', 1)`)
+	c.Exec("n1", `INSERT INTO account VALUES (80003, 'twice', 1)`)
 	c.mustSteer("n3", api.Ack, api.SteerRequest{Recovery: plan.Recovery})
-	for _, n := range c.mesh.Names() {
+	for _, n := range c.Mesh.Names() {
 		if r := c.refused("choice_needed", n); r.Wait || !strings.Contains(r.Remedy, "--keep") {
 			t.Errorf("%s does not ask for the choice: %+v", n, r)
 		}
@@ -103,12 +104,12 @@ func TestReadmissionIsSteered(t *testing.T) {
 		t.Errorf("the command of the remedy: exit code %d\n%s", code, said)
 	}
 
-	c.exec("n1", `UPDATE account SET owner = 'once' WHERE id = 80003`)
+	c.Exec("n1", `UPDATE account SET owner = 'once' WHERE id = 80003`)
 	c.mustSteer("n3", api.Ack, api.SteerRequest{Node: "n1"})
 	c.ran("readmit", api.RecoveryVerified, false)
 	c.rejoined("n1")
 	c.equal("n1", "n2", "n3")
-	c.eventually("the events tell of it, and of no recovery", func() error {
+	c.Eventually("the events tell of it, and of no recovery", func() error {
 		got := kinds()
 		if !slices.Equal([]int{got[events.NodeRejoined], got[events.RepairSuperseded], got[events.RecoveryCancelled], got[events.RecoveryVerified]}, []int{1, 1, 2, 0}) {
 			return fmt.Errorf("%v", got)
@@ -125,14 +126,14 @@ func TestRebuildDropsOldSlots(t *testing.T) {
 	c.startAll()
 	old := localpg.SubscriptionName("n1", "n2")
 	for _, sql := range []string{"ALTER SUBSCRIPTION %s DISABLE", "ALTER SUBSCRIPTION %s SET (slot_name = NONE)", "DROP SUBSCRIPTION %s"} {
-		c.exec("n1", fmt.Sprintf(sql, old))
+		c.Exec("n1", fmt.Sprintf(sql, old))
 	}
-	c.exec("n2", `SELECT pg_create_logical_replication_slot('of_somebody', 'pgoutput')`)
+	c.Exec("n2", `SELECT pg_create_logical_replication_slot('of_somebody', 'pgoutput')`)
 	c.shows("link_missing") // that takes seconds, so all agents have seen it
 	if code, said := c.command("node", "rebuild", "n1", "--yes", "--force", "--wipe"); code != 0 {
 		t.Fatalf("exit code %d\n%s", code, said)
 	}
-	if value[bool](c, "n2", `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1)`, old) {
+	if pgtest.Value[bool](c.Lab, "n2", `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1)`, old) {
 		t.Errorf("slot %s is left", old)
 	}
 	c.shows(`slot "of_somebody" has no reader`)

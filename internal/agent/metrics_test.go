@@ -11,8 +11,8 @@ import (
 
 // counted waits until one of the agents exposes all of these lines.
 func (c *cluster) counted(agents []string, lines ...string) {
-	c.t.Helper()
-	c.eventually("an agent has counted what it did", func() error {
+	c.Helper()
+	c.Eventually("an agent has counted what it did", func() error {
 		said := ""
 		for _, n := range agents {
 			page, err := c.metrics(n)
@@ -36,8 +36,8 @@ func (c *cluster) counted(agents []string, lines ...string) {
 
 // behind waits until an agent reports for each of these nodes whether it is behind the origin.
 func (c *cluster) behind(agent, origin string, is map[string]bool) {
-	c.t.Helper()
-	c.eventually("an agent knows who is behind "+origin, func() error {
+	c.Helper()
+	c.Eventually("an agent knows who is behind "+origin, func() error {
 		page, err := c.metrics(agent)
 		if err != nil {
 			return err

@@ -49,7 +49,7 @@ func TestMixedMajorsHealWhicheverIsLost(t *testing.T) {
 
 // losesEach loses each of three nodes; other swaps source and laggard.
 func (c *cluster) losesEach(other bool) {
-	c.t.Helper()
+	c.Helper()
 	for i, way := range [][3]string{{"n1", "n2", "n3"}, {"n2", "n3", "n1"}, {"n3", "n1", "n2"}} {
 		if other {
 			way[1], way[2] = way[2], way[1]
@@ -60,48 +60,48 @@ func (c *cluster) losesEach(other bool) {
 
 // losesAndTakesBack loses a node that the source has received more of than the laggard.
 func (c *cluster) losesAndTakesBack(round int, lost, source, laggard string) {
-	c.t.Helper()
+	c.Helper()
 	ctx := context.Background()
 	must := func(err error) {
-		c.t.Helper()
+		c.Helper()
 		if err != nil {
-			c.t.Fatalf("%s lost, %s behind %s: %v", lost, laggard, source, err)
+			c.Fatalf("%s lost, %s behind %s: %v", lost, laggard, source, err)
 		}
 	}
-	c.mesh.Link(lost, laggard).Cut()
-	c.exec(lost, fmt.Sprintf(anythingGap, fmt.Sprint(lost, " ", round), 10*round))
+	c.Mesh.Link(lost, laggard).Cut()
+	c.Exec(lost, fmt.Sprintf(anythingGap, fmt.Sprint(lost, " ", round), 10*round))
 	for i := range 20 {
-		c.exec(lost, `INSERT INTO entry VALUES ($1, $2, '{"a": 1}')`, lost, 100*round+i)
+		c.Exec(lost, `INSERT INTO entry VALUES ($1, $2, '{"a": 1}')`, lost, 100*round+i)
 	}
-	c.caughtUp(lost, source)
-	must(c.mesh.Kill(ctx, lost))
+	c.CaughtUp(lost, source)
+	must(c.Mesh.Kill(ctx, lost))
 	last := c.recovered(source, lost, source, laggard)
 	if last.Source != source || last.Transactions < 20 {
-		c.t.Errorf("%s lost: carried %d transactions from %s: want them from %s", lost, last.Transactions, last.Source, source)
+		c.Errorf("%s lost: carried %d transactions from %s: want them from %s", lost, last.Transactions, last.Source, source)
 	}
 	c.alike(source, laggard)
-	c.exec(source, `INSERT INTO entry VALUES ($1, $2, '{}')`, source, 100*round+50)
-	must(c.mesh.Heal())
-	must(c.mesh.Node(lost).Start(ctx))
+	c.Exec(source, `INSERT INTO entry VALUES ($1, $2, '{}')`, source, 100*round+50)
+	must(c.Mesh.Heal())
+	must(c.Mesh.Node(lost).Start(ctx))
 	c.rejoined(lost)
-	c.exec(lost, `INSERT INTO entry VALUES ($1, $2, '{}')`, lost, 100*round+60)
-	c.caughtUp()
-	c.alike(c.mesh.Names()...)
+	c.Exec(lost, `INSERT INTO entry VALUES ($1, $2, '{}')`, lost, 100*round+60)
+	c.CaughtUp()
+	c.alike(c.Mesh.Names()...)
 	if code, said := c.command("verify"); code != 0 {
-		c.t.Errorf("after the return of %s verify ends with %d:\n%s", lost, code, said)
+		c.Errorf("after the return of %s verify ends with %d:\n%s", lost, code, said)
 	}
 }
 
 // alike checks that all tables have the same rows on all nodes.
 func (c *cluster) alike(nodes ...string) {
-	c.t.Helper()
+	c.Helper()
 	c.equal(nodes...)
 	for _, table := range []string{"anything", "parts", "big", "emptied"} {
 		sql := `SELECT coalesce(string_agg(t::text, E'\n' ORDER BY t::text COLLATE "C"), '') FROM ` + table + ` t`
-		want := value[string](c, nodes[0], sql)
+		want := c.Text(nodes[0], sql)
 		for _, n := range nodes[1:] {
-			if got := value[string](c, n, sql); got != want || !strings.Contains(got, "(") {
-				c.t.Errorf("table %s: %s has\n%.2000s\n%s has\n%.2000s", table, n, got, nodes[0], want)
+			if got := c.Text(n, sql); got != want || !strings.Contains(got, "(") {
+				c.Errorf("table %s: %s has\n%.2000s\n%s has\n%.2000s", table, n, got, nodes[0], want)
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"healer/api"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // If the laggard lacks a column or table, the recovery stops and names it. Once the operator has
@@ -23,26 +24,26 @@ func TestRecoveryGoesOnOnceFixed(t *testing.T) {
 			c := newCluster(t, localpg.Options{}, nil)
 			c.startAll()
 			c.lag(50)
-			c.exec("n3", tc.breaks)
-			if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+			c.Exec("n3", tc.breaks)
+			if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 				t.Fatal(err)
 			}
-			c.eventually("the recovery stops and says why", func() error {
+			c.Eventually("the recovery stops and says why", func() error {
 				last := c.last("n2", "n3")
 				if last.State != api.RecoveryFailed || !strings.Contains(last.Error, tc.says) || last.Hint == "" {
 					return fmt.Errorf("last recovery %+v", last)
 				}
 				return nil
 			})
-			c.exec("n3", tc.fixes)
-			c.eventually("the recovery is finished", func() error {
+			c.Exec("n3", tc.fixes)
+			c.Eventually("the recovery is finished", func() error {
 				if last := c.last("n2", "n3"); last.State != api.RecoveryVerified {
 					return fmt.Errorf("last recovery %+v", last)
 				}
 				return nil
 			})
 			c.equal("n2", "n3")
-			if got := value[int64](c, "n3", `SELECT count(*) FROM entry`); got != 50 {
+			if got := pgtest.Value[int64](c.Lab, "n3", `SELECT count(*) FROM entry`); got != 50 {
 				t.Errorf("the laggard has %d of 50 entries", got)
 			}
 		})
@@ -68,28 +69,28 @@ func TestPreparedTransactionStopsTheRecovery(t *testing.T) {
 	c.startAll()
 	c.lag(20)
 	// The apply worker's name for a prepared transaction.
-	gid := "pg_gid_" + value[string](c, "n2", `SELECT oid::text FROM pg_subscription WHERE subname = $1`, localpg.SubscriptionName("n2", "n1")) + "_4711"
-	c.exec("n2", `BEGIN; INSERT INTO entry VALUES ('n1', 90001, '{}'); PREPARE TRANSACTION '`+gid+`'`)
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	gid := "pg_gid_" + c.Text("n2", `SELECT oid::text FROM pg_subscription WHERE subname = $1`, localpg.SubscriptionName("n2", "n1")) + "_4711"
+	c.Exec("n2", `BEGIN; INSERT INTO entry VALUES ('n1', 90001, '{}'); PREPARE TRANSACTION '`+gid+`'`)
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually("the recovery names the transaction", func() error {
+	c.Eventually("the recovery names the transaction", func() error {
 		last := c.last("n2", "n3")
 		if last.State != api.RecoveryFailed || !strings.Contains(last.Error, `"4711"`) || !strings.Contains(last.Hint, "on n2: COMMIT PREPARED '"+gid+"'") {
 			return fmt.Errorf("last recovery %+v", last)
 		}
 		return nil
 	})
-	c.exec("n2", `COMMIT PREPARED '`+gid+`'`)
-	c.eventually("the recovery is finished", func() error {
+	c.Exec("n2", `COMMIT PREPARED '`+gid+`'`)
+	c.Eventually("the recovery is finished", func() error {
 		if last := c.last("n2", "n3"); last.State != api.RecoveryVerified {
 			return fmt.Errorf("last recovery %+v", last)
 		}
 		return nil
 	})
-	c.caughtUp("n2", "n3")
+	c.CaughtUp("n2", "n3")
 	c.equal("n2", "n3")
-	if got := value[int64](c, "n3", `SELECT count(*) FROM entry`); got != 21 {
+	if got := pgtest.Value[int64](c.Lab, "n3", `SELECT count(*) FROM entry`); got != 21 {
 		t.Errorf("the laggard has %d of 21 entries", got)
 	}
 }

@@ -34,7 +34,7 @@ func TestHealingWithoutNATS(t *testing.T) {
 	if err := first.Shutdown(context.Background()); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	c.recovered("n2", "n1", "n2", "n3")
@@ -62,8 +62,8 @@ func TestHealingWithoutNATS(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually("every agent's outbox is empty", func() error {
-		for _, n := range c.mesh.Names() {
+	c.Eventually("every agent's outbox is empty", func() error {
+		for _, n := range c.Mesh.Names() {
 			if s, err := c.status(n); err != nil || s.NATS.OutboxDepth > 0 {
 				return fmt.Errorf("%s: %+v, %w", n, s.NATS, err)
 			}

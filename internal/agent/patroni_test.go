@@ -55,11 +55,11 @@ func patroniFailsOver(t *testing.T, o localpg.Options) {
 	for _, n := range []string{"n2", "n3"} {
 		sub := localpg.SubscriptionName(n, "n1")
 		if o.Engine == localpg.Pglogical {
-			c.exec(n, `SELECT pglogical.alter_node_add_interface('n1', 'leader', $1)`, p.DSN("app"))
-			c.exec(n, `SELECT pglogical.alter_subscription_interface($1, 'leader')`, sub)
+			c.Exec(n, `SELECT pglogical.alter_node_add_interface('n1', 'leader', $1)`, p.DSN("app"))
+			c.Exec(n, `SELECT pglogical.alter_subscription_interface($1, 'leader')`, sub)
 			continue
 		}
-		c.exec(n, fmt.Sprintf("ALTER SUBSCRIPTION %s CONNECTION '%s'", sub, p.DSN("app")))
+		c.Exec(n, fmt.Sprintf("ALTER SUBSCRIPTION %s CONNECTION '%s'", sub, p.DSN("app")))
 	}
 	c.startAll()
 	leader := func() *pgx.Conn {
@@ -79,13 +79,13 @@ func patroniFailsOver(t *testing.T, o localpg.Options) {
 	}
 
 	write("n1", 80001)
-	c.caughtUp()
+	c.CaughtUp()
 	stop := c.write("n2")
-	c.must(p.Starve())
+	c.Must(p.Starve())
 	write("tail", 80201)
 	for _, n := range []string{"n2", "n3"} {
-		c.eventually(n+" has what the replica lacks", func() error {
-			if got := value[int64](c, n, `SELECT count(*) FROM account WHERE owner = 'tail'`); got != 100 {
+		c.Eventually(n+" has what the replica lacks", func() error {
+			if got := pgtest.Value[int64](c.Lab, n, `SELECT count(*) FROM account WHERE owner = 'tail'`); got != 100 {
 				return fmt.Errorf("%d rows", got)
 			}
 			return nil
@@ -93,7 +93,7 @@ func patroniFailsOver(t *testing.T, o localpg.Options) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
-	c.must(p.FailOver(ctx))
+	c.Must(p.FailOver(ctx))
 	write("fork", 80401)
 	written := stop()
 
@@ -102,17 +102,17 @@ func patroniFailsOver(t *testing.T, o localpg.Options) {
 	healed := func(want string) {
 		t.Helper()
 		conn := leader()
-		c.eventually("all nodes have both histories", func() error {
+		c.Eventually("all nodes have both histories", func() error {
 			var got string
 			if err := conn.QueryRow(t.Context(), rows).Scan(&got); err != nil || got != want {
 				return fmt.Errorf("n1 has %s, want %s: %w", got, want, err)
 			}
 			for _, n := range []string{"n2", "n3"} {
-				if got := value[string](c, n, rows); got != want {
+				if got := c.Text(n, rows); got != want {
 					return fmt.Errorf("%s has %s, want %s", n, got, want)
 				}
 			}
-			for _, n := range c.mesh.Names() {
+			for _, n := range c.Mesh.Names() {
 				if s, err := c.status(n); err != nil || s.State != "healthy" {
 					return fmt.Errorf("%s sees %s %v: %w", n, s.State, s.Reasons, err)
 				}
@@ -127,9 +127,9 @@ func patroniFailsOver(t *testing.T, o localpg.Options) {
 
 	ctx, cancel = context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
-	c.must(p.Return(ctx))
+	c.Must(p.Return(ctx))
 	write("back", 80601)
-	c.must(p.FailOver(ctx))
+	c.Must(p.FailOver(ctx))
 	write("last", 80801)
 	healed(fmt.Sprintf("back 100, fork 100, last 100, n1 100, of n2 %d, tail 100", written))
 }

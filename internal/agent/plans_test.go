@@ -55,26 +55,26 @@ func (c *cluster) past(agent string, kind events.Kind) (events.Event, error) {
 // foreseen asks for the plan for n1, which is lost and paused and of which n3 lacks something, and
 // for the plan if n2 were lost too.
 func (c *cluster) foreseen() {
-	c.t.Helper()
+	c.Helper()
 	var now, then api.Plans
 	if err := errors.Join(c.page("n3", "/v1/plan", &now), c.page("n3", "/v1/plan?failed=n2", &then)); err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	if len(now.Plans) != 1 || now.Plans[0].Refusal == nil || now.Plans[0].Refusal.Reason != "paused" {
-		c.t.Fatalf("plans %+v", now.Plans)
+		c.Fatalf("plans %+v", now.Plans)
 	}
 	p := now.Plans[0]
 	if p.Node != "n1" || p.Source != "n2" || len(p.Lanes) != 1 || p.Lanes[0].Target != "n3" || p.Lanes[0].From >= p.Lanes[0].To || len(p.Steps) == 0 {
-		c.t.Errorf("plan %+v", p)
+		c.Errorf("plan %+v", p)
 	}
 	if len(then.Plans) != 1 || then.Plans[0].Node != "n2" || slices.Contains(then.Plans[0].Survivors, "n2") {
-		c.t.Errorf("plans %+v", then.Plans)
+		c.Errorf("plans %+v", then.Plans)
 	}
 	var no api.Problem
 	if err := c.page("n3", "/v1/plan?failed=n9", &no); err != nil || no.Code != "node_unknown" {
-		c.t.Errorf("n9: %+v, %v", no, err)
+		c.Errorf("n9: %+v, %v", no, err)
 	}
 	if e, err := c.past("n3", events.NodeFailed); err != nil || e.Subject != "n1" {
-		c.t.Errorf("the stream has %+v of %s, %v", e.Kind(), e.Subject, err)
+		c.Errorf("the stream has %+v of %s, %v", e.Kind(), e.Subject, err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/grants"
 )
 
@@ -20,20 +21,20 @@ func leastPrivileged(t *testing.T, major int) *cluster {
 		`CREATE ROLE owner LOGIN; CREATE ROLE repl LOGIN REPLICATION PASSWORD 'r'; GRANT CREATE ON DATABASE app TO owner; GRANT USAGE ON SCHEMA public TO owner; GRANT USAGE ON SEQUENCE received TO owner;
 		 ALTER TABLE account OWNER TO owner; ALTER TABLE entry OWNER TO owner`,
 	}}, func(s *localpg.Server) string { return s.DSN() + ` user='the "healer"' password=h` })
-	for _, n := range c.mesh.Names() {
-		for _, p := range c.mesh.Names() {
+	for _, n := range c.Mesh.Names() {
+		for _, p := range c.Mesh.Names() {
 			if p != n {
 				sub := localpg.SubscriptionName(n, p)
-				conn := value[string](c, n, `SELECT subconninfo FROM pg_subscription WHERE subname = $1`, sub)
-				c.exec(n, `ALTER SUBSCRIPTION `+sub+` CONNECTION '`+strings.ReplaceAll(conn, "'", "''")+` user=repl password=r'`)
-				c.exec(n, `ALTER SUBSCRIPTION `+sub+` OWNER TO owner`)
+				conn := c.Text(n, `SELECT subconninfo FROM pg_subscription WHERE subname = $1`, sub)
+				c.Exec(n, `ALTER SUBSCRIPTION `+sub+` CONNECTION '`+strings.ReplaceAll(conn, "'", "''")+` user=repl password=r'`)
+				c.Exec(n, `ALTER SUBSCRIPTION `+sub+` OWNER TO owner`)
 			}
 		}
 		for range 2 { // it may be run again
 			c.script(n, grants.Script(role))
 		}
-		c.exec(n, `ALTER ROLE "the ""healer""" PASSWORD 'h'`)
-		if got := value[int64](c, n, `SELECT (SELECT count(*) FROM pg_roles WHERE rolsuper AND rolname = 'the "healer"') + (SELECT count(*)
+		c.Exec(n, `ALTER ROLE "the ""healer""" PASSWORD 'h'`)
+		if got := pgtest.Value[int64](c.Lab, n, `SELECT (SELECT count(*) FROM pg_roles WHERE rolsuper AND rolname = 'the "healer"') + (SELECT count(*)
 			FROM pg_auth_members m JOIN pg_roles r ON r.oid = m.roleid JOIN pg_roles h ON h.oid = m.member
 			WHERE h.rolname = 'the "healer"' AND (r.rolsuper OR (m.set_option AND r.rolname = 'owner')))`); got != 0 {
 			t.Errorf("%s: the role has more than it was to get", n)
@@ -51,8 +52,8 @@ func TestLeastPrivilegedRoleHeals(t *testing.T) {
 	c.startAll()
 	c.lag(200)
 	// The laggard skips what the source changes, so it has to be repaired.
-	c.exec("n2", `UPDATE account SET note = 'n2' WHERE id = 10001`)
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	c.Exec("n2", `UPDATE account SET note = 'n2' WHERE id = 10001`)
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	last := c.recovered("n3", "n1", "n2", "n3")
@@ -60,10 +61,10 @@ func TestLeastPrivilegedRoleHeals(t *testing.T) {
 		t.Errorf("carried %d transactions from %s: want 200 from n2", last.Transactions, last.Source)
 	}
 	c.equal("n2", "n3")
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(context.Background()); err != nil {
+	if err := c.Mesh.Node("n1").Start(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	c.rejoined("n1")
@@ -81,13 +82,13 @@ func TestLeastPrivilegedRoleHeals(t *testing.T) {
 
 // script runs several statements as the superuser.
 func (c *cluster) script(node, sql string) {
-	c.t.Helper()
-	conn, err := pgx.Connect(context.Background(), c.mesh.Node(node).DSN())
+	c.Helper()
+	conn, err := pgx.Connect(context.Background(), c.Mesh.Node(node).DSN())
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	defer conn.Close(context.Background()) //nolint:errcheck // nothing is left to do on it
 	if err := conn.PgConn().Exec(context.Background(), sql).Close(); err != nil {
-		c.t.Fatalf("%s: %v\n%s", node, err, sql)
+		c.Fatalf("%s: %v\n%s", node, err, sql)
 	}
 }

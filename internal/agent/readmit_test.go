@@ -15,43 +15,36 @@ import (
 
 // withStandby gives n1 a standby, which may keep copies of the slots that others read from. It stays up.
 func (c *cluster) withStandby(slots bool) *localpg.Server {
-	c.t.Helper()
-	ctx, n1, dir := c.t.Context(), c.mesh.Node("n1"), filepath.Join(c.t.TempDir(), "base")
-	c.must(n1.Stop(ctx, localpg.Fast), n1.SaveData(dir), n1.Start(ctx), c.mesh.WaitStreaming(ctx))
+	c.Helper()
+	ctx, n1, dir := c.Context(), c.Mesh.Node("n1"), filepath.Join(c.TempDir(), "base")
+	c.Must(n1.Stop(ctx, localpg.Fast), n1.SaveData(dir), n1.Start(ctx), c.Mesh.WaitStreaming(ctx))
 	copied, err := filepath.Glob(filepath.Join(dir, "pg_replslot", "*")) // pg_basebackup leaves them out
-	c.must(err)
+	c.Must(err)
 	for _, slot := range copied {
-		c.must(os.RemoveAll(slot))
+		c.Must(os.RemoveAll(slot))
 	}
-	s := pgtest.Server(c.t, localpg.ServerOptions{Name: "standby", Major: n1.Major()})
-	c.must(s.Stop(ctx, localpg.Fast), s.LoadData(dir), s.BeStandby())
+	s := pgtest.Server(c.T, localpg.ServerOptions{Name: "standby", Major: n1.Major()})
+	c.Must(s.Stop(ctx, localpg.Fast), s.LoadData(dir), s.BeStandby())
 	if slots {
-		c.exec("n1", `SELECT pg_create_physical_replication_slot('standby')`)
+		c.Exec("n1", `SELECT pg_create_physical_replication_slot('standby')`)
 		s.SetConf("primary_slot_name", "standby")
 		s.SetConf("hot_standby_feedback", "on")
 		s.SetConf("sync_replication_slots", "on")
 		// What the standby lacks, no other node gets.
 		n1.SetConf("synchronized_standby_slots", "standby")
-		c.must(n1.Reload())
+		c.Must(n1.Reload())
 	}
 	s.SetConf("primary_conninfo", n1.DSNFor("app"))
-	c.must(s.Start(ctx))
+	c.Must(s.Start(ctx))
 	return s
-}
-
-func (c *cluster) must(errs ...error) {
-	c.t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		c.t.Fatal(err)
-	}
 }
 
 // replayed waits until the standby has all that n1 has.
 func (c *cluster) replayed(standby *localpg.Server) {
-	c.t.Helper()
-	at := value[string](c, "n1", `SELECT pg_current_wal_flush_lsn()::text`)
-	c.eventually("the standby has replayed this", func() error {
-		got, err := localpg.Value[bool](c.t.Context(), standby, `SELECT pg_last_wal_replay_lsn() >= $1::pg_lsn`, at)
+	c.Helper()
+	at := c.Text("n1", `SELECT pg_current_wal_flush_lsn()::text`)
+	c.Eventually("the standby has replayed this", func() error {
+		got, err := localpg.Value[bool](c.Context(), standby, `SELECT pg_last_wal_replay_lsn() >= $1::pg_lsn`, at)
 		if err == nil && !got {
 			err = errors.New("not yet")
 		}
@@ -61,22 +54,22 @@ func (c *cluster) replayed(standby *localpg.Server) {
 
 // failover promotes saved data of the standby in n1's place.
 func (c *cluster) failover(dir string) {
-	c.t.Helper()
-	n1 := c.mesh.Node("n1")
-	c.must(n1.LoadData(dir), n1.BeStandby(), n1.Start(c.t.Context()))
-	c.exec("n1", `SELECT pg_promote()`)
+	c.Helper()
+	n1 := c.Mesh.Node("n1")
+	c.Must(n1.LoadData(dir), n1.BeStandby(), n1.Start(c.Context()))
+	c.Exec("n1", `SELECT pg_promote()`)
 }
 
 // fork has the others receive more of n1 than the saved data of its standby has, loses n1 and promotes the standby,
 // which writes on.
 func (c *cluster) fork(late string) {
-	c.t.Helper()
-	c.exec("n1", `INSERT INTO account SELECT i, 'tail', i FROM generate_series(80201, 80300) i`)
-	c.caughtUp()
-	c.must(c.mesh.Kill(c.t.Context(), "n1"))
+	c.Helper()
+	c.Exec("n1", `INSERT INTO account SELECT i, 'tail', i FROM generate_series(80201, 80300) i`)
+	c.CaughtUp()
+	c.Must(c.Mesh.Kill(c.Context(), "n1"))
 	c.recovered("n2", "n1", "n2", "n3")
 	c.failover(late)
-	c.exec("n1", `INSERT INTO account SELECT i, 'fork', i FROM generate_series(80401, 80500) i`)
+	c.Exec("n1", `INSERT INTO account SELECT i, 'fork', i FROM generate_series(80401, 80500) i`)
 }
 
 // A promoted standby lacks n1's last transactions, while all nodes are written to. Agents that may, take
@@ -87,17 +80,17 @@ func TestPromotedStandbyIsTakenBack(t *testing.T) {
 		t.Run(fmt.Sprint(major), func(t *testing.T) {
 			t.Parallel()
 			c := leastPrivileged(t, major)
-			for _, n := range c.mesh.Names() {
-				c.exec(n, `GRANT pg_create_subscription TO "the ""healer"""; GRANT owner TO "the ""healer""" WITH SET TRUE`)
+			for _, n := range c.Mesh.Names() {
+				c.Exec(n, `GRANT pg_create_subscription TO "the ""healer"""; GRANT owner TO "the ""healer""" WITH SET TRUE`)
 			}
 			c.cfg.Recovery.Readmit = config.ReadmitByAgents
 			ctx, late, standby := t.Context(), filepath.Join(t.TempDir(), "late"), c.withStandby(false)
 			c.startAll()
 
 			stop := c.write("n2")
-			c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(80001, 80100) i`)
+			c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(80001, 80100) i`)
 			c.replayed(standby)
-			c.must(standby.Stop(ctx, localpg.Fast), standby.SaveData(late))
+			c.Must(standby.Stop(ctx, localpg.Fast), standby.SaveData(late))
 			c.fork(late)
 
 			c.rejoined("n1")
@@ -108,18 +101,18 @@ func TestPromotedStandbyIsTakenBack(t *testing.T) {
 
 // bothHistories checks that all nodes have what n1 wrote before and after its failover, and what n2 wrote.
 func (c *cluster) bothHistories(written int64) {
-	c.t.Helper()
-	c.caughtUp()
-	for _, n := range c.mesh.Names() {
-		if got := value[string](c, n, `SELECT string_agg(owner || ' ' || n, ', ' ORDER BY owner)
+	c.Helper()
+	c.CaughtUp()
+	for _, n := range c.Mesh.Names() {
+		if got := c.Text(n, `SELECT string_agg(owner || ' ' || n, ', ' ORDER BY owner)
 			FROM (SELECT owner, count(*) AS n FROM account WHERE id BETWEEN 80000 AND 80500 GROUP BY 1) x`); got != "fork 100, n1 100, tail 100" {
-			c.t.Errorf("%s has %s", n, got)
+			c.Errorf("%s has %s", n, got)
 		}
-		if got := value[int64](c, n, `SELECT count(*) FROM entry WHERE region = 'n2'`); got != written {
-			c.t.Errorf("%s has %d of %d transactions of n2", n, got, written)
+		if got := pgtest.Value[int64](c.Lab, n, `SELECT count(*) FROM entry WHERE region = 'n2'`); got != written {
+			c.Errorf("%s has %d of %d transactions of n2", n, got, written)
 		}
 		if c.rows(n) != c.rows("n1") {
-			c.t.Errorf("%s and n1 differ", n)
+			c.Errorf("%s and n1 differ", n)
 		}
 	}
 }
@@ -134,16 +127,16 @@ func TestFailoverIsNoLoss(t *testing.T) {
 	for _, n := range []string{"n2", "n3"} {
 		sub := localpg.SubscriptionName(n, "n1")
 		for _, sql := range []string{"DISABLE", "SET (failover = true)", "ENABLE"} {
-			c.eventually(n+" keeps its slot on the standby", func() error {
-				return c.mesh.Exec(ctx, n, "ALTER SUBSCRIPTION "+sub+" "+sql)
+			c.Eventually(n+" keeps its slot on the standby", func() error {
+				return c.Mesh.Exec(ctx, n, "ALTER SUBSCRIPTION "+sub+" "+sql)
 			})
 		}
 	}
 	standby := c.withStandby(true)
 	c.startAll()
 	seen := c.kinds("n2")
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(80001, 80100) i`)
-	c.eventually("the standby has the slots", func() error {
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(80001, 80100) i`)
+	c.Eventually("the standby has the slots", func() error {
 		got, err := localpg.Value[int64](ctx, standby, `SELECT count(*) FROM pg_replication_slots WHERE synced AND NOT temporary AND invalidation_reason IS NULL AND slot_name ~ '^sub_'`)
 		if err == nil && got != 2 {
 			err = errors.New("not yet")
@@ -151,22 +144,22 @@ func TestFailoverIsNoLoss(t *testing.T) {
 		return err
 	})
 	c.replayed(standby)
-	c.must(c.mesh.Kill(ctx, "n1"), standby.Stop(ctx, localpg.Fast), standby.SaveData(last))
+	c.Must(c.Mesh.Kill(ctx, "n1"), standby.Stop(ctx, localpg.Fast), standby.SaveData(last))
 	c.failover(last)
-	c.mesh.Node("n1").SetConf("synchronized_standby_slots", "")
-	c.must(c.mesh.Node("n1").Reload())
-	for _, n := range c.mesh.Names() {
-		c.exec(n, `INSERT INTO account VALUES (90000 + right($1, 1)::int, $1, 1)`, n)
+	c.Mesh.Node("n1").SetConf("synchronized_standby_slots", "")
+	c.Must(c.Mesh.Node("n1").Reload())
+	for _, n := range c.Mesh.Names() {
+		c.Exec(n, `INSERT INTO account VALUES (90000 + right($1, 1)::int, $1, 1)`, n)
 	}
 	c.rejoined("n1")
-	c.caughtUp()
-	for _, n := range c.mesh.Names() {
-		if c.rows(n) != c.rows("n1") || value[int64](c, n, `SELECT count(*) FROM account WHERE id > 80000`) != 103 {
+	c.CaughtUp()
+	for _, n := range c.Mesh.Names() {
+		if c.rows(n) != c.rows("n1") || pgtest.Value[int64](c.Lab, n, `SELECT count(*) FROM account WHERE id > 80000`) != 103 {
 			t.Errorf("%s has other rows", n)
 		}
 	}
-	c.eventually("n1 is marked as proven", func() error {
-		if !value[bool](c, "n1", `SELECT count(*) = 1 FROM pg_replication_origin WHERE roname LIKE 'healer:proven:%'`) {
+	c.Eventually("n1 is marked as proven", func() error {
+		if !pgtest.Value[bool](c.Lab, "n1", `SELECT count(*) = 1 FROM pg_replication_origin WHERE roname LIKE 'healer:proven:%'`) {
 			return errors.New("not yet")
 		}
 		return nil

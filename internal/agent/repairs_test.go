@@ -13,6 +13,7 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
 
@@ -33,23 +34,23 @@ func TestHeldRepairIsApprovedAndUndone(t *testing.T) {
 			announced.CompareAndSwap(nil, r)
 		}
 	})
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i, 'precious' FROM generate_series(1, 120) i`)
-	c.caughtUp()
-	c.exec("n3", `DO $$ BEGIN PERFORM pg_replication_origin_create('stranger'); PERFORM pg_replication_origin_session_setup('stranger');
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i, 'precious' FROM generate_series(1, 120) i`)
+	c.CaughtUp()
+	c.Exec("n3", `DO $$ BEGIN PERFORM pg_replication_origin_create('stranger'); PERFORM pg_replication_origin_session_setup('stranger');
 		UPDATE account SET note = 'drifted'; PERFORM pg_replication_origin_session_reset(); END $$`)
 	has := func(node string, want int64) error {
-		if got := value[int64](c, node, `SELECT count(*) FROM account WHERE note = 'precious'`); got != want {
+		if got := pgtest.Value[int64](c.Lab, node, `SELECT count(*) FROM account WHERE note = 'precious'`); got != want {
 			return fmt.Errorf("%s has %d of the first versions, want %d", node, got, want)
 		}
 		return nil
 	}
 	for _, why := range []string{"in mode advise", "more than 25%"} {
 		id := c.heldFor(why)
-		c.must(has("n1", 120))
+		c.Must(has("n1", 120))
 		c.says("healer repairs approve "+id, "repairs", "list")
 		c.says("approved", "repairs", "approve", id)
 	}
-	c.eventually("the rows are repaired, and the approvals are over", func() error {
+	c.Eventually("the rows are repaired, and the approvals are over", func() error {
 		if s, err := c.status("n2"); err != nil || len(s.Control)+len(s.HeldRepairs) > 0 || announced.Load() == nil {
 			return fmt.Errorf("%v, %v, %v: %w", s.Control, s.HeldRepairs, announced.Load(), err)
 		}
@@ -57,14 +58,14 @@ func TestHeldRepairIsApprovedAndUndone(t *testing.T) {
 	})
 	c.says("note=precious", "repairs", "show", announced.Load().ID)
 	c.says("120 restored", "repairs", "undo", announced.Load().ID)
-	c.must(has("n1", 120), has("n2", 120), has("n3", 120))
+	c.Must(has("n1", 120), has("n2", 120), has("n3", 120))
 }
 
 // heldFor returns the ID of the hold that all agents show.
 func (c *cluster) heldFor(why string) (id string) {
-	c.t.Helper()
-	c.eventually("a repair is held: "+why, func() error {
-		for _, agent := range c.mesh.Names() {
+	c.Helper()
+	c.Eventually("a repair is held: "+why, func() error {
+		for _, agent := range c.Mesh.Names() {
 			s, err := c.status(agent)
 			if err != nil || len(s.HeldRepairs) != 1 || !strings.Contains(strings.Join(s.Reasons, " "), why) {
 				return fmt.Errorf("%s says %v: %w", agent, s.Reasons, err)
@@ -77,9 +78,9 @@ func (c *cluster) heldFor(why string) (id string) {
 }
 
 func (c *cluster) says(want string, args ...string) {
-	c.t.Helper()
+	c.Helper()
 	if code, said := c.command(args...); code != 0 || !strings.Contains(said, want) {
-		c.t.Fatalf("%v ended with %d, and should say %q:\n%s", args, code, want, said)
+		c.Fatalf("%v ended with %d, and should say %q:\n%s", args, code, want, said)
 	}
 }
 
@@ -89,17 +90,17 @@ func TestHeldRecoveryIsUndoneWithoutTheLostNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.startAll()
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 120) i`)
-	c.caughtUp()
-	c.mesh.Link("n1", "n3").Cut()
-	c.exec("n1", `UPDATE account SET note = 'gap'`)
-	c.caughtUp("n1", "n2")
-	c.exec("n3", `DO $$ BEGIN PERFORM pg_replication_origin_create('stranger'); PERFORM pg_replication_origin_session_setup('stranger');
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 120) i`)
+	c.CaughtUp()
+	c.Mesh.Link("n1", "n3").Cut()
+	c.Exec("n1", `UPDATE account SET note = 'gap'`)
+	c.CaughtUp("n1", "n2")
+	c.Exec("n3", `DO $$ BEGIN PERFORM pg_replication_origin_create('stranger'); PERFORM pg_replication_origin_session_setup('stranger');
 		UPDATE account SET note = 'later'; PERFORM pg_replication_origin_session_reset(); END $$`)
-	c.must(c.mesh.Kill(t.Context(), "n1"))
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
 	all := func(node, want string) {
 		t.Helper()
-		if got := value[string](c, node, `SELECT string_agg(DISTINCT note, ' ') FROM account`); got != want {
+		if got := c.Text(node, `SELECT string_agg(DISTINCT note, ' ') FROM account`); got != want {
 			t.Fatalf("%s has %q, want %q", node, got, want)
 		}
 	}
@@ -114,9 +115,9 @@ func TestHeldRecoveryIsUndoneWithoutTheLostNode(t *testing.T) {
 		t.Fatalf("the report names no repair:\n%s", report)
 	}
 	c.says("n1 is fenced off", "repairs", "undo", named[len(named)-1][1])
-	c.must(c.mesh.Heal(), c.mesh.Node("n1").Start(t.Context()))
+	c.Must(c.Mesh.Heal(), c.Mesh.Node("n1").Start(t.Context()))
 	c.rejoined("n1")
-	for _, node := range c.mesh.Names() {
+	for _, node := range c.Mesh.Names() {
 		all(node, "gap")
 	}
 }

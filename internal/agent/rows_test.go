@@ -22,10 +22,10 @@ func TestRowsInPlaceOfTransactions(t *testing.T) {
 	c.lag(50)
 	ctx := context.Background()
 	slot := topology.RecoverySlotName("app", "n2", "n3")
-	c.eventually("the recovery slot is gone", func() error { // the keeper may be using it
-		return c.mesh.Exec(ctx, "n2", `SELECT pg_drop_replication_slot($1)`, slot)
+	c.Eventually("the recovery slot is gone", func() error { // the keeper may be using it
+		return c.Mesh.Exec(ctx, "n2", `SELECT pg_drop_replication_slot($1)`, slot)
 	})
-	if err := c.mesh.Kill(ctx, "n1"); err != nil {
+	if err := c.Mesh.Kill(ctx, "n1"); err != nil {
 		t.Fatal(err)
 	}
 	last := c.recovered("n2", "n1", "n2", "n3")
@@ -46,14 +46,14 @@ func TestRowsInPlaceOfTransactions(t *testing.T) {
 		t.Errorf("the report has %q", said)
 	}
 
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(ctx); err != nil {
+	if err := c.Mesh.Node("n1").Start(ctx); err != nil {
 		t.Fatal(err)
 	}
 	c.rejoined("n1")
-	c.exec("n1", `INSERT INTO entry VALUES ('n1', 99999, '{}')`)
-	c.caughtUp()
+	c.Exec("n1", `INSERT INTO entry VALUES ('n1', 99999, '{}')`)
+	c.CaughtUp()
 	c.equal("n1", "n2", "n3")
 }

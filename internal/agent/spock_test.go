@@ -11,6 +11,7 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
 
@@ -20,30 +21,30 @@ import (
 func TestSpockHealsAndTakesBack(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Engine: localpg.Spock}, nil)
-	kept := value[string](c, "n2", "SELECT lsn::text FROM pg_create_logical_replication_slot('spk_recovery_app', 'spock_output')")
+	kept := c.Text("n2", "SELECT lsn::text FROM pg_create_logical_replication_slot('spk_recovery_app', 'spock_output')")
 	c.startAll()
 	c.lag(40)
-	c.exec("n1", "TRUNCATE entry")
-	c.exec("n1", "INSERT INTO entry VALUES ('n1', 1000, '{}')")
-	c.caughtUp("n1", "n2")
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	c.Exec("n1", "TRUNCATE entry")
+	c.Exec("n1", "INSERT INTO entry VALUES ('n1', 1000, '{}')")
+	c.CaughtUp("n1", "n2")
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	last := c.recovered("n2", "n1", "n2", "n3")
 	t.Logf("%+v", last)
 	c.equal("n2", "n3")
-	c.exec("n2", "INSERT INTO entry VALUES ('n2', 1, '{}')")
-	c.exec("n3", "INSERT INTO entry VALUES ('n3', 1, '{}')")
-	if err := c.mesh.Heal(); err != nil {
+	c.Exec("n2", "INSERT INTO entry VALUES ('n2', 1, '{}')")
+	c.Exec("n3", "INSERT INTO entry VALUES ('n3', 1, '{}')")
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(context.Background()); err != nil {
+	if err := c.Mesh.Node("n1").Start(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	c.rejoined("n1")
-	c.caughtUp("n1", "n2", "n3")
+	c.CaughtUp("n1", "n2", "n3")
 	c.equal("n1", "n2", "n3")
-	if got := value[string](c, "n2", "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = 'spk_recovery_app'"); got != kept {
+	if got := c.Text("n2", "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = 'spk_recovery_app'"); got != kept {
 		t.Errorf("Spock's own slot was at %s, and is at %s", kept, got)
 	}
 }
@@ -69,32 +70,32 @@ func TestSpockGoesOnBehindTheGap(t *testing.T) {
 	c := newCluster(t, localpg.Options{Engine: localpg.Spock}, nil)
 	c.startAll()
 	c.lag(40)
-	c.exec("n2", "UPDATE account SET note = 'n2' WHERE id = 10001")
-	c.exec("n2", "UPDATE account SET amount = amount + 1 WHERE id BETWEEN 10002 AND 10010")
-	c.eventually("Spock disables the subscription of n3", func() error {
+	c.Exec("n2", "UPDATE account SET note = 'n2' WHERE id = 10001")
+	c.Exec("n2", "UPDATE account SET amount = amount + 1 WHERE id BETWEEN 10002 AND 10010")
+	c.Eventually("Spock disables the subscription of n3", func() error {
 		if c.reads("n3", "n2") {
 			return errors.New("it is enabled")
 		}
 		return nil
 	})
-	c.exec("n2", "INSERT INTO entry VALUES ('n2', 1, '{}')")
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	c.Exec("n2", "INSERT INTO entry VALUES ('n2', 1, '{}')")
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	c.recovered("n2", "n1", "n2", "n3")
-	c.caughtUp("n2", "n3")
+	c.CaughtUp("n2", "n3")
 	c.equal("n2", "n3")
 	if !c.reads("n3", "n2") {
 		t.Error("n3 does not read from n2")
 	}
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(context.Background()); err != nil {
+	if err := c.Mesh.Node("n1").Start(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	c.rejoined("n1")
-	c.caughtUp("n1", "n2", "n3")
+	c.CaughtUp("n1", "n2", "n3")
 	c.equal("n1", "n2", "n3")
 }
 
@@ -104,27 +105,27 @@ func newRepeating(t *testing.T) *cluster {
 	t.Helper()
 	c := newCluster(t, localpg.Options{Engine: localpg.Spock}, nil)
 	c.startAll()
-	for _, n := range c.mesh.Names() {
+	for _, n := range c.Mesh.Names() {
 		c.historyHolds(n, 0, 16)
 	}
 	c.stopAll()
-	c.exec("n1", "INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 3) i")
-	c.caughtUp("n1", "n2", "n3")
-	c.exec("n2", "CHECKPOINT")
+	c.Exec("n1", "INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 3) i")
+	c.CaughtUp("n1", "n2", "n3")
+	c.Exec("n2", "CHECKPOINT")
 	return c
 }
 
 // crashWithN2 kills a node and n2, and starts them again, n2 first.
 func (c *cluster) crashWithN2(node string) {
-	c.t.Helper()
+	c.Helper()
 	for _, n := range []string{node, "n2"} {
-		if err := c.mesh.Kill(c.t.Context(), n); err != nil {
-			c.t.Fatal(err)
+		if err := c.Mesh.Kill(c.Context(), n); err != nil {
+			c.Fatal(err)
 		}
 	}
 	for _, n := range []string{"n2", node} {
-		if err := c.mesh.Node(n).Start(c.t.Context()); err != nil {
-			c.t.Fatal(err)
+		if err := c.Mesh.Node(n).Start(c.Context()); err != nil {
+			c.Fatal(err)
 		}
 	}
 }
@@ -134,22 +135,22 @@ func (c *cluster) crashWithN2(node string) {
 func TestSpockGoesOnBehindWhatItRepeats(t *testing.T) {
 	t.Parallel()
 	c := newRepeating(t)
-	c.exec("n1", "WITH also AS (UPDATE account SET note = 'n1' WHERE id = 2) UPDATE account SET note = 'n1' WHERE id = 1")
-	c.exec("n1", "INSERT INTO account VALUES (4, 'n1', 4), (5, 'n1', 5)")
-	c.caughtUp("n1", "n2", "n3")
-	c.exec("n2", "DELETE FROM account WHERE id IN (1, 5)")
-	c.caughtUp("n1", "n2", "n3")
+	c.Exec("n1", "WITH also AS (UPDATE account SET note = 'n1' WHERE id = 2) UPDATE account SET note = 'n1' WHERE id = 1")
+	c.Exec("n1", "INSERT INTO account VALUES (4, 'n1', 4), (5, 'n1', 5)")
+	c.CaughtUp("n1", "n2", "n3")
+	c.Exec("n2", "DELETE FROM account WHERE id IN (1, 5)")
+	c.CaughtUp("n1", "n2", "n3")
 	c.crashWithN2("n1")
-	c.eventually("Spock disables the subscription of n2", func() error {
+	c.Eventually("Spock disables the subscription of n2", func() error {
 		if c.reads("n2", "n1") {
 			return errors.New("it is enabled")
 		}
 		return nil
 	})
 	c.startAll()
-	c.caughtUp("n1", "n2", "n3")
+	c.CaughtUp("n1", "n2", "n3")
 	c.equal("n1", "n2", "n3")
-	if got := value[string](c, "n2", "SELECT string_agg(id || coalesce(note, ''), ' ' ORDER BY id) FROM account"); got != "2n1 3 4" {
+	if got := c.Text("n2", "SELECT string_agg(id || coalesce(note, ''), ' ' ORDER BY id) FROM account"); got != "2n1 3 4" {
 		t.Errorf("n2 has the accounts %s, want 2n1 3 4", got)
 	}
 }
@@ -159,28 +160,28 @@ func TestSpockGoesOnBehindWhatItRepeats(t *testing.T) {
 func TestSpockGoesOnBehindARepeatedDeletion(t *testing.T) {
 	t.Parallel()
 	c := newRepeating(t)
-	c.exec("n3", "DELETE FROM account WHERE id = 1")
-	c.caughtUp("n1", "n2", "n3")
-	c.exec("n1", "INSERT INTO account VALUES (1, 'n1', 10, 'anew')")
-	c.caughtUp("n1", "n2", "n3")
+	c.Exec("n3", "DELETE FROM account WHERE id = 1")
+	c.CaughtUp("n1", "n2", "n3")
+	c.Exec("n1", "INSERT INTO account VALUES (1, 'n1', 10, 'anew')")
+	c.CaughtUp("n1", "n2", "n3")
 	c.crashWithN2("n3")
-	c.caughtUp("n2", "n3")
-	removed := value[bool](c, "n2", "SELECT split_part(extversion, '.', 1)::int < 6 FROM pg_extension WHERE extname = 'spock'")
-	if got := value[bool](c, "n2", "SELECT count(*) = 0 FROM account WHERE id = 1"); got != removed {
+	c.CaughtUp("n2", "n3")
+	removed := pgtest.Value[bool](c.Lab, "n2", "SELECT split_part(extversion, '.', 1)::int < 6 FROM pg_extension WHERE extname = 'spock'")
+	if got := pgtest.Value[bool](c.Lab, "n2", "SELECT count(*) = 0 FROM account WHERE id = 1"); got != removed {
 		t.Errorf("the repeated DELETE has removed the newer row: %t, want %t", got, removed)
 	}
-	c.exec("n1", "UPDATE account SET amount = 11 WHERE id = 1")
-	c.exec("n1", "INSERT INTO entry VALUES ('n1', 1, '{}')")
-	c.eventually("n2 has the UPDATE, or Spock disables its subscription", func() error {
-		if removed == c.reads("n2", "n1") || !removed && value[int64](c, "n2", "SELECT amount FROM account WHERE id = 1") != 11 {
+	c.Exec("n1", "UPDATE account SET amount = 11 WHERE id = 1")
+	c.Exec("n1", "INSERT INTO entry VALUES ('n1', 1, '{}')")
+	c.Eventually("n2 has the UPDATE, or Spock disables its subscription", func() error {
+		if removed == c.reads("n2", "n1") || !removed && pgtest.Value[int64](c.Lab, "n2", "SELECT amount FROM account WHERE id = 1") != 11 {
 			return errors.New("neither")
 		}
 		return nil
 	})
 	c.startAll()
-	c.caughtUp("n1", "n2", "n3")
+	c.CaughtUp("n1", "n2", "n3")
 	c.equal("n1", "n2", "n3")
-	if got := value[string](c, "n2", "SELECT string_agg(id || ' ' || amount, ', ' ORDER BY id) FROM account"); got != "1 11, 2 2, 3 3" {
+	if got := c.Text("n2", "SELECT string_agg(id || ' ' || amount, ', ' ORDER BY id) FROM account"); got != "1 11, 2 2, 3 3" {
 		t.Errorf("n2 has the accounts %s, want 1 11, 2 2, 3 3", got)
 	}
 }
@@ -191,23 +192,23 @@ func TestSpockGoesOnBehindADeletedRow(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Engine: localpg.Spock}, nil)
 	c.startAll()
-	c.exec("n1", "INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 3) i")
-	c.caughtUp("n1", "n2", "n3")
-	c.mesh.Link("n1", "n2").Cut()
-	c.exec("n1", "WITH also AS (UPDATE account SET note = 'n1' WHERE id = 2) UPDATE account SET note = 'n1' WHERE id = 1")
-	c.caughtUp("n1", "n3")
-	c.exec("n3", "DELETE FROM account WHERE id = 1")
-	c.caughtUp("n2", "n3")
-	if err := c.mesh.Heal(); err != nil {
+	c.Exec("n1", "INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 3) i")
+	c.CaughtUp("n1", "n2", "n3")
+	c.Mesh.Link("n1", "n2").Cut()
+	c.Exec("n1", "WITH also AS (UPDATE account SET note = 'n1' WHERE id = 2) UPDATE account SET note = 'n1' WHERE id = 1")
+	c.CaughtUp("n1", "n3")
+	c.Exec("n3", "DELETE FROM account WHERE id = 1")
+	c.CaughtUp("n2", "n3")
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	c.exec("n1", "INSERT INTO entry VALUES ('n1', 1, '{}')")
-	c.eventually("n2 goes on, and nothing is left to be compared", func() error {
+	c.Exec("n1", "INSERT INTO entry VALUES ('n1', 1, '{}')")
+	c.Eventually("n2 goes on, and nothing is left to be compared", func() error {
 		s, err := c.status("n2")
 		switch {
 		case err != nil:
 			return err
-		case value[int64](c, "n2", "SELECT count(*) FROM entry") != 1:
+		case pgtest.Value[int64](c.Lab, "n2", "SELECT count(*) FROM entry") != 1:
 			return errors.New("n2 lacks what came later")
 		case s.State != api.Healthy:
 			return fmt.Errorf("%s: %v", s.State, s.Reasons)
@@ -215,7 +216,7 @@ func TestSpockGoesOnBehindADeletedRow(t *testing.T) {
 		return nil
 	})
 	c.equal("n1", "n2", "n3")
-	if got := value[string](c, "n2", "SELECT string_agg(id || coalesce(note, ''), ' ' ORDER BY id) FROM account"); got != "2n1 3" {
+	if got := c.Text("n2", "SELECT string_agg(id || coalesce(note, ''), ' ' ORDER BY id) FROM account"); got != "2n1 3" {
 		t.Errorf("n2 has the accounts %s, want 2n1 3", got)
 	}
 }
@@ -230,27 +231,27 @@ func TestSpockCarriesWhatIsAddedUp(t *testing.T) {
 			ALTER rate SET (log_old_value = true, delta_apply_function = spock.delta_apply)`,
 	}}, nil)
 	c.startAll()
-	c.exec("n1", "INSERT INTO balance SELECT i, 1000, 0.5, 'first' FROM generate_series(1, 4) i")
+	c.Exec("n1", "INSERT INTO balance SELECT i, 1000, 0.5, 'first' FROM generate_series(1, 4) i")
 	c.lag(20)
 	add := func(node string, id, amount int) {
-		c.exec(node, "UPDATE balance SET amount = amount + $2, rate = rate - 0.25, note = $3 WHERE id = $1", id, amount, node)
+		c.Exec(node, "UPDATE balance SET amount = amount + $2, rate = rate - 0.25, note = $3 WHERE id = $1", id, amount, node)
 	}
 	add("n3", 1, 1) // n1 writes the row later
-	c.caughtUp("n2", "n3")
+	c.CaughtUp("n2", "n3")
 	add("n1", 1, 10)
 	add("n1", 2, 10)
 	add("n1", 2, 20)
 	add("n1", 3, 10)
-	c.caughtUp("n1", "n2")
+	c.CaughtUp("n1", "n2")
 	add("n3", 3, 1) // n1 wrote the row earlier
 	add("n2", 3, 100)
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	c.recovered("n2", "n1", "n2", "n3")
 	const balance = "SELECT string_agg(amount || ' ' || rate, ', ' ORDER BY id) FROM balance"
 	for _, n := range []string{"n2", "n3"} {
-		if got, want := value[string](c, n, balance), "1011 0.00, 1030 0.00, 1111 -0.25, 1000 0.5"; got != want {
+		if got, want := c.Text(n, balance), "1011 0.00, 1030 0.00, 1111 -0.25, 1000 0.5"; got != want {
 			t.Errorf("%s has %s, want %s", n, got, want)
 		}
 	}
@@ -263,7 +264,7 @@ func TestSpockCarriesAcrossDDL(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Engine: localpg.Spock}, nil)
 	c.altered()
-	c.eventually("the recovery stops at the DDL", func() error {
+	c.Eventually("the recovery stops at the DDL", func() error {
 		last := c.last("n2", "n3")
 		remedy, ok := strings.CutPrefix(last.Hint, "on n3: ")
 		if !ok || !strings.Contains(last.Error, "ADD COLUMN extra") || last.Transactions != 21 {
@@ -287,14 +288,14 @@ func TestSpockAppliesDDL(t *testing.T) {
 
 // altered makes a gap of n1 on n3, in which n1 alters a table with replicated DDL, and kills n1.
 func (c *cluster) altered() {
-	c.t.Helper()
-	for _, n := range c.mesh.Names() {
+	c.Helper()
+	for _, n := range c.Mesh.Names() {
 		for _, s := range []string{"spock.enable_ddl_replication", "spock.include_ddl_repset"} {
-			c.exec(n, "ALTER SYSTEM SET "+s+" = on")
+			c.Exec(n, "ALTER SYSTEM SET "+s+" = on")
 		}
-		c.exec(n, "SELECT pg_reload_conf()")
-		c.eventually("the servers have read their configuration", func() error {
-			if got := value[string](c, n, "SELECT current_setting('spock.include_ddl_repset')"); got != "on" {
+		c.Exec(n, "SELECT pg_reload_conf()")
+		c.Eventually("the servers have read their configuration", func() error {
+			if got := c.Text(n, "SELECT current_setting('spock.include_ddl_repset')"); got != "on" {
 				return errors.New(n + " has it " + got)
 			}
 			return nil
@@ -302,23 +303,23 @@ func (c *cluster) altered() {
 	}
 	c.startAll()
 	c.lag(20)
-	c.exec("n1", "UPDATE account SET note = 'before' WHERE id = 500")
-	c.exec("n1", "ALTER TABLE account ADD COLUMN extra text")
-	c.exec("n1", "UPDATE account SET extra = 'after' WHERE id = 501")
-	c.caughtUp("n1", "n2")
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
-		c.t.Fatal(err)
+	c.Exec("n1", "UPDATE account SET note = 'before' WHERE id = 500")
+	c.Exec("n1", "ALTER TABLE account ADD COLUMN extra text")
+	c.Exec("n1", "UPDATE account SET extra = 'after' WHERE id = 501")
+	c.CaughtUp("n1", "n2")
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
+		c.Fatal(err)
 	}
 }
 
 // hasAltered checks that the recovery ends, with what n1 wrote before and after it altered the
 // table.
 func (c *cluster) hasAltered() {
-	c.t.Helper()
+	c.Helper()
 	c.recovered("n2", "n1", "n2", "n3")
 	c.equal("n2", "n3")
-	if got := value[string](c, "n3", "SELECT string_agg(concat(note, extra), ' ' ORDER BY id) FROM account WHERE id IN (500, 501)"); got != "before after" {
-		c.t.Errorf("n3 has %s", got)
+	if got := c.Text("n3", "SELECT string_agg(concat(note, extra), ' ' ORDER BY id) FROM account WHERE id IN (500, 501)"); got != "before after" {
+		c.Errorf("n3 has %s", got)
 	}
 }
 
@@ -327,32 +328,32 @@ func (c *cluster) hasAltered() {
 func TestSpockOfFive(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Engine: localpg.Spock, Nodes: 5, Database: "Shop-1", Schema: []string{"CREATE SEQUENCE ticket"}}, nil)
-	for _, n := range c.mesh.Names() {
-		c.exec(n, "SELECT spock.repset_add_seq('default', 'ticket')")
+	for _, n := range c.Mesh.Names() {
+		c.Exec(n, "SELECT spock.repset_add_seq('default', 'ticket')")
 	}
-	c.exec("n2", "SELECT pg_create_logical_replication_slot($1, 'spock_output')", topology.RecoverySlotName("Shop-1", "n2", "n3"))
+	c.Exec("n2", "SELECT pg_create_logical_replication_slot($1, 'spock_output')", topology.RecoverySlotName("Shop-1", "n2", "n3"))
 	c.startAll()
 	c.lag(40)
-	c.mesh.Link("n1", "n4").Cut()
-	c.exec("n1", "INSERT INTO account VALUES (60001, 'n1', 1, 'late')")
-	c.exec("n1", "SELECT setval('ticket', 5000)")
-	c.exec("n1", "SELECT spock.sync_seq('ticket')")
-	c.caughtUp("n1", "n2", "n5")
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	c.Mesh.Link("n1", "n4").Cut()
+	c.Exec("n1", "INSERT INTO account VALUES (60001, 'n1', 1, 'late')")
+	c.Exec("n1", "SELECT setval('ticket', 5000)")
+	c.Exec("n1", "SELECT spock.sync_seq('ticket')")
+	c.CaughtUp("n1", "n2", "n5")
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	c.recovered("n2", "n1", "n2", "n3", "n4", "n5")
 	c.equal("n2", "n3", "n4", "n5")
-	if last := value[int64](c, "n3", "SELECT last_value FROM ticket"); last < 5000 {
+	if last := pgtest.Value[int64](c.Lab, "n3", "SELECT last_value FROM ticket"); last < 5000 {
 		t.Errorf("the sequence is at %d", last)
 	}
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(context.Background()); err != nil {
+	if err := c.Mesh.Node("n1").Start(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	c.rejoined("n1")
-	c.caughtUp(c.mesh.Names()...)
-	c.equal(c.mesh.Names()...)
+	c.CaughtUp(c.Mesh.Names()...)
+	c.equal(c.Mesh.Names()...)
 }

@@ -18,6 +18,7 @@ import (
 	"healer/events"
 	"healer/events/natsbus"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
 
@@ -30,19 +31,19 @@ func (c *cluster) steer(node string, verb api.Verb, r api.SteerRequest) (api.Con
 }
 
 func (c *cluster) mustSteer(node string, verb api.Verb, r api.SteerRequest) api.Controlled {
-	c.t.Helper()
+	c.Helper()
 	got, err := c.steer(node, verb, r)
 	if err != nil {
-		c.t.Fatalf("%s %+v: %v", verb, r, err)
+		c.Fatalf("%s %+v: %v", verb, r, err)
 	}
 	return got
 }
 
 // refused waits until one of the agents shows a refusal for that reason.
 func (c *cluster) refused(reason string, nodes ...string) api.Refusal {
-	c.t.Helper()
+	c.Helper()
 	var found api.Refusal
-	c.eventually("it is refused: "+reason, func() error {
+	c.Eventually("it is refused: "+reason, func() error {
 		var seen []api.Refusal
 		for _, n := range nodes {
 			s, err := c.status(n)
@@ -63,7 +64,7 @@ func (c *cluster) refused(reason string, nodes ...string) api.Refusal {
 
 // kinds counts all events by kind, each event once.
 func (c *cluster) kinds(node string) func() map[events.Kind]int {
-	c.t.Helper()
+	c.Helper()
 	var mu sync.Mutex
 	all := map[events.Kind]int{}
 	c.eachEvent(node, func(e events.Event) {
@@ -80,36 +81,36 @@ func (c *cluster) kinds(node string) func() map[events.Kind]int {
 
 // eachEvent calls do for every event of the cluster, from the first one on.
 func (c *cluster) eachEvent(node string, do func(events.Event)) {
-	c.t.Helper()
+	c.Helper()
 	n, _ := c.cfg.Node(node)
 	bus, err := natsbus.Dial(context.Background(), natsbus.DialOptions{Cluster: c.cfg.Cluster, URLs: []string{"nats://" + n.NATS.Client}})
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
-	c.t.Cleanup(bus.Close)
+	c.Cleanup(bus.Close)
 	if _, err := bus.Subscribe(context.Background(), events.Filter{From: events.FromStart()}, do); err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 }
 
 // block locks a node's tables, so that a replay waits there, until the returned function is called.
 func (c *cluster) block(node string) (free func()) {
-	c.t.Helper()
-	conn, err := c.mesh.Node(node).Connect(context.Background())
+	c.Helper()
+	conn, err := c.Mesh.Node(node).Connect(context.Background())
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	if _, err := conn.Exec(context.Background(), `BEGIN; LOCK TABLE entry, account IN EXCLUSIVE MODE`, pgx.QueryExecModeSimpleProtocol); err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	return func() { _ = conn.Close(context.Background()) }
 }
 
 // blocked waits until a replay waits there.
 func (c *cluster) blocked(node string) {
-	c.t.Helper()
-	c.eventually("the replay waits on "+node, func() error {
-		if n := value[int64](c, node, `SELECT count(*) FROM pg_locks w JOIN pg_locks a USING (pid) WHERE NOT w.granted AND a.locktype = 'advisory'`); n == 0 {
+	c.Helper()
+	c.Eventually("the replay waits on "+node, func() error {
+		if n := pgtest.Value[int64](c.Lab, node, `SELECT count(*) FROM pg_locks w JOIN pg_locks a USING (pid) WHERE NOT w.granted AND a.locktype = 'advisory'`); n == 0 {
 			return errors.New("nobody who holds the lane's lock waits")
 		}
 		return nil
@@ -118,14 +119,14 @@ func (c *cluster) blocked(node string) {
 
 // leftovers waits until only so many fences of a recovery are left on the survivors.
 func (c *cluster) leftovers(fences int64, survivors ...string) {
-	c.t.Helper()
-	c.eventually("nothing of the recovery is left", func() error {
+	c.Helper()
+	c.Eventually("nothing of the recovery is left", func() error {
 		for _, n := range survivors {
-			left := value[string](c, n, `SELECT coalesce(string_agg(what, ', '), '') FROM (
+			left := c.Text(n, `SELECT coalesce(string_agg(what, ', '), '') FROM (
 				SELECT 'slot ' || slot_name FROM pg_replication_slots WHERE slot_name LIKE 'healer%' AND slot_name !~ '_history_'
 				UNION ALL SELECT 'mark ' || roname FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%'
 				UNION ALL SELECT 'lock' FROM pg_locks WHERE locktype = 'advisory') x (what)`)
-			got := value[int64](c, n, `SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:fence:%'`)
+			got := pgtest.Value[int64](c.Lab, n, `SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:fence:%'`)
 			disabled := int64(len(c.disabled(n)))
 			if left != "" || got != fences || disabled != fences {
 				return fmt.Errorf("%s: left %q, %d fences, %d disabled subscriptions", n, left, got, disabled)
@@ -154,7 +155,7 @@ func TestOperatorsPauseCancelAndAcknowledge(t *testing.T) {
 		t.Errorf("a dry run left %+v, %v", s.Control, err)
 	}
 	c.mustSteer("n3", api.Pause, api.SteerRequest{Node: "n1", By: "ops", Reason: "move"})
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	if r := c.refused("paused", "n2"); r.Subject != "n1" {
@@ -172,7 +173,7 @@ func TestOperatorsPauseCancelAndAcknowledge(t *testing.T) {
 	c.mustSteer("n2", api.Resume, api.SteerRequest{Node: "n1", By: "ops"})
 	c.blocked("n3")
 	var id string
-	c.eventually("the run is shown", func() error {
+	c.Eventually("the run is shown", func() error {
 		s, err := c.status("n2")
 		if err != nil || s.Current == nil {
 			return fmt.Errorf("current %+v, %w", s.Current, err)
@@ -186,7 +187,7 @@ func TestOperatorsPauseCancelAndAcknowledge(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	c.leftovers(1, "n2", "n3")
-	c.eventually("every agent reports the cancelled run", func() error {
+	c.Eventually("every agent reports the cancelled run", func() error {
 		for _, r := range c.runs(id) {
 			if r.State != api.RecoveryCancelled {
 				return fmt.Errorf("run %+v", r)
@@ -201,14 +202,14 @@ func TestOperatorsPauseCancelAndAcknowledge(t *testing.T) {
 	c.mustSteer("n3", api.Ack, api.SteerRequest{Node: "n1", By: "ops"})
 	c.recovered("n2", "n1", "n2", "n3")
 	c.equal("n2", "n3")
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(context.Background()); err != nil {
+	if err := c.Mesh.Node("n1").Start(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	c.rejoined("n1")
-	c.eventually("each word is an event, once", func() error {
+	c.Eventually("each word is an event, once", func() error {
 		got := kinds()
 		for _, k := range []events.Kind{events.ControlPaused, events.ControlResumed, events.RecoveryCancelled, events.RecoveryAcknowledged} {
 			if got[k] != 1 {
@@ -232,11 +233,11 @@ func TestCancelledRecoveryOfALivingNode(t *testing.T) {
 	proxy.Refuse()
 	c.blocked("n3")
 	// It was up all the time, and can be reached again in the middle of its recovery.
-	if err := errors.Join(proxy.Heal(), c.mesh.Heal()); err != nil {
+	if err := errors.Join(proxy.Heal(), c.Mesh.Heal()); err != nil {
 		t.Fatal(err)
 	}
 	var id string
-	c.eventually("the node is seen alive, and its recovery is under way", func() error {
+	c.Eventually("the node is seen alive, and its recovery is under way", func() error {
 		s, err := c.status("n2")
 		if err != nil || s.Current == nil || s.Nodes[0].Life == api.LifeFailed {
 			return fmt.Errorf("current %+v, %+v, %w", s.Current, s.Nodes, err)
@@ -248,9 +249,9 @@ func TestCancelledRecoveryOfALivingNode(t *testing.T) {
 	free()
 	c.rejoined("n1")
 	c.leftovers(0, "n1", "n2", "n3")
-	c.caughtUp()
+	c.CaughtUp()
 	c.equal("n1", "n2", "n3")
-	c.eventually("the cancellation is over with it", func() error {
+	c.Eventually("the cancellation is over with it", func() error {
 		s, err := c.status("n3")
 		if err == nil && len(s.Control) > 0 {
 			err = fmt.Errorf("still holds: %+v", s.Control)
@@ -267,7 +268,7 @@ func TestAdvisedPlanIsApproved(t *testing.T) {
 	c.startAll()
 	kinds := c.kinds("n2")
 	c.lag(50)
-	if err := c.mesh.Kill(context.Background(), "n1"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	r := c.refused("mode_advise", "n2")
@@ -288,14 +289,14 @@ func TestAdvisedPlanIsApproved(t *testing.T) {
 	}
 	c.recovered("n2", "n1", "n2", "n3")
 	c.equal("n2", "n3")
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(context.Background()); err != nil {
+	if err := c.Mesh.Node("n1").Start(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	approved := func(plan string) {
-		c.eventually("approved: "+plan, func() error {
+		c.Eventually("approved: "+plan, func() error {
 			back := c.refused("mode_advise", "n1", "n2")
 			got, err := c.steer("n2", api.Approve, api.SteerRequest{Recovery: back.Recovery})
 			if err == nil && !strings.Contains(got.Said, plan) {
@@ -305,7 +306,7 @@ func TestAdvisedPlanIsApproved(t *testing.T) {
 		})
 	}
 	approved("read from n1 again")
-	if c.mesh.Engine() == localpg.Spock { // which may have applied transactions of others twice
+	if c.Mesh.Engine() == localpg.Spock { // which may have applied transactions of others twice
 		approved("all rows of n1 and n2, n3 are compared")
 	}
 	c.rejoined("n1")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // uninstalled is the output of `healer uninstall -o json`.
@@ -24,38 +25,38 @@ type uninstalled struct {
 
 // uninstall must succeed.
 func (c *cluster) uninstall(args ...string) uninstalled {
-	c.t.Helper()
+	c.Helper()
 	code, said := c.command(append([]string{"uninstall", "-o", "json"}, args...)...)
 	var out uninstalled
 	if err := json.Unmarshal([]byte(said), &out); code != 0 || err != nil {
-		c.t.Fatalf("uninstall %v ended with %d, %v:\n%s", args, code, err, said)
+		c.Fatalf("uninstall %v ended with %d, %v:\n%s", args, code, err, said)
 	}
 	return out
 }
 
 // uninstallFails must fail with these words and change nothing.
 func (c *cluster) uninstallFails(words string, args ...string) {
-	c.t.Helper()
+	c.Helper()
 	before := c.ours()
 	code, said := c.command(append([]string{"uninstall", "--yes"}, args...)...)
 	if code != 1 || !strings.Contains(said, words) || !strings.Contains(said, "hint: ") {
-		c.t.Errorf("uninstall ended with %d, want 1 and %q:\n%s", code, words, said)
+		c.Errorf("uninstall ended with %d, want 1 and %q:\n%s", code, words, said)
 	}
 	if after := c.ours(); after != before {
-		c.t.Errorf("a refused uninstall has changed something:\n%s\n%s", before, after)
+		c.Errorf("a refused uninstall has changed something:\n%s\n%s", before, after)
 	}
 }
 
 // ours are Healer's objects on the nodes that answer, as SQL shows them, and the disabled
 // subscriptions.
 func (c *cluster) ours() string {
-	c.t.Helper()
+	c.Helper()
 	var all []string
-	for _, s := range c.mesh.Nodes() {
+	for _, s := range c.Mesh.Nodes() {
 		if !s.Running() {
 			continue
 		}
-		all = append(all, s.Name()+": "+value[string](c, s.Name(), `SELECT concat_ws(' ',
+		all = append(all, s.Name()+": "+c.Text(s.Name(), `SELECT concat_ws(' ',
 			(SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots WHERE slot_name LIKE 'spock%' OR slot_name LIKE 'healer%'),
 			(SELECT string_agg(pubname, ' ' ORDER BY pubname) FROM pg_publication WHERE pubname LIKE 'healer%'),
 			(SELECT string_agg(roname, ' ' ORDER BY roname) FROM pg_replication_origin WHERE roname LIKE 'healer:%'),
@@ -70,19 +71,19 @@ func TestUninstall(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Tables: []string{"account", "entry"}}, nil)
 	// Then Healer needs its own publication there.
-	c.exec("n2", `ALTER PUBLICATION `+value[string](c, "n2", `SELECT pubname::text FROM pg_publication`)+` DROP TABLE entry`)
+	c.Exec("n2", `ALTER PUBLICATION `+c.Text("n2", `SELECT pubname::text FROM pg_publication`)+` DROP TABLE entry`)
 	c.startAll()
-	c.exec("n2", `SELECT pg_create_logical_replication_slot('of_somebody', 'pgoutput')`)
-	c.exec("n2", `CREATE PUBLICATION healers_own_idea FOR TABLE account`)
-	c.exec("n3", `SELECT pg_replication_origin_create('of_somebody')`)
+	c.Exec("n2", `SELECT pg_create_logical_replication_slot('of_somebody', 'pgoutput')`)
+	c.Exec("n2", `CREATE PUBLICATION healers_own_idea FOR TABLE account`)
+	c.Exec("n3", `SELECT pg_replication_origin_create('of_somebody')`)
 	c.uninstallFails("agents run: n1, n2, n3")
 
 	c.lag(20)
-	if err := c.mesh.Kill(t.Context(), "n1"); err != nil {
+	if err := c.Mesh.Kill(t.Context(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	c.recovered("n3", "n1", "n2", "n3")
-	for _, n := range c.mesh.Names() {
+	for _, n := range c.Mesh.Names() {
 		if err := c.stop(n); err != nil {
 			t.Error(err)
 		}
@@ -105,18 +106,18 @@ func TestUninstall(t *testing.T) {
 	if byHand != 2 || len(forced.Removed)-backlogs != 11 { // six slots, a publication, four marks
 		t.Errorf("forced: %+v", forced)
 	}
-	if err := c.mesh.Heal(); err != nil {
+	if err := c.Mesh.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.mesh.Node("n1").Start(context.Background()); err != nil {
+	if err := c.Mesh.Node("n1").Start(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	// It came back as it was, but a mark says otherwise.
-	system := value[string](c, "n1", `SELECT system_identifier::text FROM pg_control_system()`)
+	system := c.Text("n1", `SELECT system_identifier::text FROM pg_control_system()`)
 	bar := "healer:bar:app:n1:behind_watermark:" + system + ":1"
-	c.exec("n3", `SELECT pg_replication_origin_create($1)`, bar)
+	c.Exec("n3", `SELECT pg_replication_origin_create($1)`, bar)
 	c.uninstallFails("behind_watermark")
-	c.exec("n3", `SELECT pg_replication_origin_drop($1)`, bar)
+	c.Exec("n3", `SELECT pg_replication_origin_drop($1)`, bar)
 
 	before := c.ours()
 	if !strings.Contains(before, " healer healers_own_idea ") {
@@ -133,16 +134,16 @@ func TestUninstall(t *testing.T) {
 	if left := c.ours(); left != "n1: \nn2: healers_own_idea\nn3: " {
 		t.Errorf("of Healer's is left:\n%s", left)
 	}
-	if got := value[int64](c, "n2", `SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'of_somebody'`) +
-		value[int64](c, "n3", `SELECT count(*) FROM pg_replication_origin WHERE roname = 'of_somebody'`); got != 2 {
+	if got := pgtest.Value[int64](c.Lab, "n2", `SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'of_somebody'`) +
+		pgtest.Value[int64](c.Lab, "n3", `SELECT count(*) FROM pg_replication_origin WHERE roname = 'of_somebody'`); got != 2 {
 		t.Error("another publication is gone")
 	}
 	// The mesh replicates without Healer, in all directions.
-	for i, n := range c.mesh.Names() {
-		c.exec(n, `INSERT INTO account VALUES ($1, 'after', 1)`, 90001+i)
+	for i, n := range c.Mesh.Names() {
+		c.Exec(n, `INSERT INTO account VALUES ($1, 'after', 1)`, 90001+i)
 	}
-	c.eventually("all have what each has written", func() error {
-		for _, n := range c.mesh.Names() {
+	c.Eventually("all have what each has written", func() error {
+		for _, n := range c.Mesh.Names() {
 			if c.rows(n) != c.rows("n1") {
 				return fmt.Errorf("%s and n1 differ", n)
 			}

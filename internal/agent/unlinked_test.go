@@ -19,8 +19,8 @@ import (
 // unlinked waits until the agents report that a node has no subscription to another, and returns
 // the remedy.
 func (c *cluster) unlinked(node string, agents ...string) (remedy string) {
-	c.t.Helper()
-	c.eventually(node+" is shown without its subscription", func() error {
+	c.Helper()
+	c.Eventually(node+" is shown without its subscription", func() error {
 		for _, a := range agents {
 			s, err := c.status(a)
 			if err != nil {
@@ -40,17 +40,17 @@ func (c *cluster) unlinked(node string, agents ...string) (remedy string) {
 
 // follow carries out a remedy literally: SQL on servers, and a healer command.
 func (c *cluster) follow(remedy, conninfo string) {
-	c.t.Helper()
+	c.Helper()
 	for part := range strings.SplitSeq(remedy, "; ") {
 		if _, args, ok := strings.Cut(part, "healer "); ok {
 			args, _, _ = strings.Cut(strings.Replace(args, " --dry-run", "", 1), " shows ")
 			if code, said := c.command(strings.Fields(args)...); code != 0 {
-				c.t.Fatalf("healer %s ended with %d:\n%s", args, code, said)
+				c.Fatalf("healer %s ended with %d:\n%s", args, code, said)
 			}
 			continue
 		}
 		if on := regexp.MustCompile(`^on (\w+)[^:]*: (.*)$`).FindStringSubmatch(part); on != nil {
-			c.exec(on[1], strings.Replace(on[2], "'...'", postgres.Literal(conninfo), 1))
+			c.Exec(on[1], strings.Replace(on[2], "'...'", postgres.Literal(conninfo), 1))
 		}
 	}
 }
@@ -63,22 +63,22 @@ func TestDroppedSubscriptionIsNotForgotten(t *testing.T) {
 	c := newCluster(t, localpg.Options{}, nil)
 	c.startAll()
 	all := c.kinds("n2")
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 1000) i`)
-	c.caughtUp()
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 1000) i`)
+	c.CaughtUp()
 	sub := localpg.SubscriptionName("n3", "n1")
 	for _, sql := range []string{"ALTER SUBSCRIPTION %s DISABLE", "ALTER SUBSCRIPTION %s SET (slot_name = NONE)", "DROP SUBSCRIPTION %s"} {
-		c.exec("n3", fmt.Sprintf(sql, sub))
+		c.Exec("n3", fmt.Sprintf(sql, sub))
 	}
 	c.unlinked("n3", "n1", "n2", "n3")
 
 	c.gap(20)
-	c.caughtUp("n1", "n2")
+	c.CaughtUp("n1", "n2")
 	ctx := context.Background()
-	if err := c.mesh.Kill(ctx, "n1"); err != nil {
+	if err := c.Mesh.Kill(ctx, "n1"); err != nil {
 		t.Fatal(err)
 	}
 	var last api.Recovery
-	c.eventually("the recovery has left out n3", func() error {
+	c.Eventually("the recovery has left out n3", func() error {
 		s, err := c.status("n3")
 		if err != nil || s.Last == nil || s.Last.State != api.RecoveryIncomplete || s.State == api.Healthy {
 			return fmt.Errorf("%s, last %+v, %w", s.State, s.Last, err)
@@ -98,26 +98,26 @@ func TestDroppedSubscriptionIsNotForgotten(t *testing.T) {
 		t.Errorf("events %v", k)
 	}
 
-	if err := c.mesh.Node("n1").Start(ctx); err != nil {
+	if err := c.Mesh.Node("n1").Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually("n1 is taken back", func() error {
+	c.Eventually("n1 is taken back", func() error {
 		if n, err := c.sees("n2", "n1"); err != nil || n.Life != api.LifeUp {
 			return fmt.Errorf("%+v, %w", n, err)
 		}
 		return nil
 	})
-	c.exec("n1", `INSERT INTO account VALUES (70001, 'n1', 1, 'missed by n3')`)
-	c.follow(c.unlinked("n3", "n2", "n3"), value[string](c, "n2", `SELECT subconninfo FROM pg_subscription WHERE subname = $1`, localpg.SubscriptionName("n2", "n1")))
-	c.eventually("the cluster is healthy", func() error {
+	c.Exec("n1", `INSERT INTO account VALUES (70001, 'n1', 1, 'missed by n3')`)
+	c.follow(c.unlinked("n3", "n2", "n3"), c.Text("n2", `SELECT subconninfo FROM pg_subscription WHERE subname = $1`, localpg.SubscriptionName("n2", "n1")))
+	c.Eventually("the cluster is healthy", func() error {
 		if s, err := c.status("n2"); err != nil || s.State != api.Healthy {
 			return fmt.Errorf("%s: %v, %w", s.State, s.Reasons, err)
 		}
 		return nil
 	})
-	c.exec("n1", `INSERT INTO account VALUES (70002, 'n1', 1, 'as ever')`)
-	c.caughtUp("n1", "n2")
-	c.eventually("n3 reads from n1", func() error {
+	c.Exec("n1", `INSERT INTO account VALUES (70002, 'n1', 1, 'as ever')`)
+	c.CaughtUp("n1", "n2")
+	c.Eventually("n3 reads from n1", func() error {
 		if c.rows("n3") != c.rows("n1") {
 			return errors.New("rows of n1 and n3 differ")
 		}

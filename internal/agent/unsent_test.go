@@ -31,17 +31,17 @@ func TestEndOfTheLogIsReported(t *testing.T) {
 	})
 	own := *c.cfg // n1's own agent needs no proxy
 	own.Nodes = slices.Clone(own.Nodes)
-	own.Nodes[0].DSN = c.mesh.Node("n1").DSN()
+	own.Nodes[0].DSN = c.Mesh.Node("n1").DSN()
 	c.cfgs = map[string]*config.Config{"n1": &own}
 	c.startAll()
 	proxy.Refuse()
-	c.eventually("n2 cannot read n1", func() error {
+	c.Eventually("n2 cannot read n1", func() error {
 		if n, err := c.sees("n2", "n1"); err != nil || n.Reachable {
 			return fmt.Errorf("it can: %+v, %w", n, err)
 		}
 		return nil
 	})
-	c.exec("n1", `INSERT INTO account VALUES (1, 'n1', 1)`)
+	c.Exec("n1", `INSERT INTO account VALUES (1, 'n1', 1)`)
 	c.reported("n1", c.flushed("n1"), "n2")
 	if n, err := c.sees("n2", "n1"); err != nil || n.Reachable {
 		t.Errorf("n2 could read n1 itself: %+v, %v", n, err)
@@ -50,18 +50,18 @@ func TestEndOfTheLogIsReported(t *testing.T) {
 
 // flushed is how far a node has flushed its log.
 func (c *cluster) flushed(node string) topology.LSN {
-	c.t.Helper()
-	at, err := topology.ParseLSN(value[string](c, node, `SELECT pg_current_wal_flush_lsn()::text`))
+	c.Helper()
+	at, err := topology.ParseLSN(c.Text(node, `SELECT pg_current_wal_flush_lsn()::text`))
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	return at
 }
 
 // reported waits until the agents know that the node has written its log up to at.
 func (c *cluster) reported(node string, at topology.LSN, agents ...string) {
-	c.t.Helper()
-	c.eventually(fmt.Sprintf("all know that %s has written up to %s", node, at), func() error {
+	c.Helper()
+	c.Eventually(fmt.Sprintf("all know that %s has written up to %s", node, at), func() error {
 		for _, agent := range agents {
 			n, err := c.sees(agent, node)
 			if err != nil {
@@ -78,16 +78,16 @@ func (c *cluster) reported(node string, at topology.LSN, agents ...string) {
 // identity is the present identity of a node's server.
 func identity(c *cluster, node string) topology.Identity {
 	return topology.Identity{
-		SystemID:  value[uint64](c, node, `SELECT system_identifier FROM pg_control_system()`),
-		Timeline:  value[uint32](c, node, `SELECT timeline_id FROM pg_control_checkpoint()`),
-		StartedAt: value[int64](c, node, `SELECT (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint`),
+		SystemID:  pgtest.Value[uint64](c.Lab, node, `SELECT system_identifier FROM pg_control_system()`),
+		Timeline:  pgtest.Value[uint32](c.Lab, node, `SELECT timeline_id FROM pg_control_checkpoint()`),
+		StartedAt: pgtest.Value[int64](c.Lab, node, `SELECT (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint`),
 	}
 }
 
 // onlyThere checks how much only a lost node has, according to the agents: in the recovery, its
 // journal, a plan and the status. It must be at least so much.
 func (c *cluster) onlyThere(node string, last api.Recovery, least topology.LSN, agents ...string) {
-	c.t.Helper()
+	c.Helper()
 	enough := func(u topology.Unsent) error {
 		if u.UnsentBytes == nil || *u.UnsentBytes < int64(least) || u.UnsentAsOf.IsZero() { //nolint:gosec // a distance
 			return fmt.Errorf("%s: want at least %d bytes", u.UnsentText(node), least)
@@ -95,14 +95,14 @@ func (c *cluster) onlyThere(node string, last api.Recovery, least topology.LSN, 
 		return nil
 	}
 	if err := enough(last.Unsent); err != nil {
-		c.t.Errorf("the recovery says %v", err)
+		c.Errorf("the recovery says %v", err)
 	}
 	var plan topology.Unsent // by the command, with the agents' memory
 	if code, said := c.command("recovery", "plan", "--failed", node, "-o", "json"); code != 0 || json.Unmarshal([]byte(said), &plan) != nil || enough(plan) != nil {
-		c.t.Errorf("a plan made by hand ends with %d and says\n%s", code, said)
+		c.Errorf("a plan made by hand ends with %d and says\n%s", code, said)
 	}
 	for _, agent := range agents {
-		c.eventually(agent+" says what is only on "+node, func() error {
+		c.Eventually(agent+" says what is only on "+node, func() error {
 			ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 			defer cancel()
 			runs, err := api.FetchRecoveries(ctx, http.DefaultClient, c.api(agent), last.ID)
@@ -129,35 +129,35 @@ func (c *cluster) onlyThere(node string, last api.Recovery, least topology.LSN, 
 
 // nothingOnlyThere checks that no agent reports anything that only this node has.
 func (c *cluster) nothingOnlyThere(node string, agents ...string) {
-	c.t.Helper()
+	c.Helper()
 	for _, agent := range agents {
 		n, err := c.sees(agent, node)
 		if err != nil || n.Unsent != (topology.Unsent{}) {
-			c.t.Errorf("%s still says: %s, %v", agent, n.UnsentText(node), err)
+			c.Errorf("%s still says: %s, %v", agent, n.UnsentText(node), err)
 		}
 		if got, ok := c.metric(agent, `healer_lost_unsent_bytes{node="`+node+`"}`); ok {
-			c.t.Errorf("%s still measures %v", agent, got)
+			c.Errorf("%s still measures %v", agent, got)
 		}
 	}
 }
 
 // metric is the value of one series of an agent.
 func (c *cluster) metric(agent, series string) (float64, bool) {
-	c.t.Helper()
+	c.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.api(agent)+"/metrics", http.NoBody)
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	defer func() { _ = res.Body.Close() }()
 	body, err := io.ReadAll(res.Body)
 	if err != nil {
-		c.t.Fatal(err)
+		c.Fatal(err)
 	}
 	for line := range strings.Lines(string(body)) {
 		if text, ok := strings.CutPrefix(line, series+" "); ok {

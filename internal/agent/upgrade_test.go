@@ -7,13 +7,14 @@ import (
 
 	"healer/api"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // keeps waits until a node has two recovery slots and its history slot, and they meet a condition.
 func (c *cluster) keeps(node, condition string) {
-	c.t.Helper()
-	c.eventually("the slots of "+node+" are "+condition, func() error {
-		if n := value[int64](c, node, `SELECT count(*) FROM pg_replication_slots WHERE slot_name ~ '_recovery_n._n.$|_history_' AND `+condition); n != 3 {
+	c.Helper()
+	c.Eventually("the slots of "+node+" are "+condition, func() error {
+		if n := pgtest.Value[int64](c.Lab, node, `SELECT count(*) FROM pg_replication_slots WHERE slot_name ~ '_recovery_n._n.$|_history_' AND `+condition); n != 3 {
 			return fmt.Errorf("%d are", n)
 		}
 		return nil
@@ -22,14 +23,14 @@ func (c *cluster) keeps(node, condition string) {
 
 // upgrade takes a node through pg_upgrade in a maintenance, and leaves it stopped. n3 is written to meanwhile.
 func (c *cluster) upgrade(node string) {
-	c.t.Helper()
+	c.Helper()
 	c.maintain("n3", api.MaintenanceRequest{Node: node, For: api.Duration(time.Hour)})
 	c.keeps(node, "temporary")
-	c.exec(node, `INSERT INTO entry VALUES ($1, -1)`, node)
-	c.caughtUp()
-	c.must(c.mesh.Node(node).Stop(c.t.Context(), localpg.Fast))
-	c.exec("n3", `INSERT INTO entry VALUES ($1, -2)`, node)
-	c.must(c.mesh.Node(node).Upgrade(c.t.Context(), 18))
+	c.Exec(node, `INSERT INTO entry VALUES ($1, -1)`, node)
+	c.CaughtUp()
+	c.Must(c.Mesh.Node(node).Stop(c.Context(), localpg.Fast))
+	c.Exec("n3", `INSERT INTO entry VALUES ($1, -2)`, node)
+	c.Must(c.Mesh.Node(node).Upgrade(c.Context(), 18))
 }
 
 // Nodes go through pg_upgrade and are taken back as they are, also one whose maintenance has ended too early. A
@@ -41,8 +42,8 @@ func TestRollingUpgrade(t *testing.T) {
 	end := func(node string) { c.maintain("n3", api.MaintenanceRequest{Node: node, End: true}) }
 
 	c.upgrade("n1")
-	c.must(c.mesh.Node("n1").Start(t.Context()))
-	c.exec("n1", `INSERT INTO entry VALUES ('n1', -3)`)
+	c.Must(c.Mesh.Node("n1").Start(t.Context()))
+	c.Exec("n1", `INSERT INTO entry VALUES ('n1', -3)`)
 	end("n1")
 	c.ran("rejoin", api.RecoveryVerified, false)
 	c.rejoined("n1")
@@ -50,14 +51,14 @@ func TestRollingUpgrade(t *testing.T) {
 	c.upgrade("n2")
 	end("n2")
 	c.recovered("n3", "n2", "n1", "n3")
-	c.must(c.mesh.Node("n2").Start(t.Context()))
-	c.exec("n2", `INSERT INTO entry VALUES ('n2', -3)`)
+	c.Must(c.Mesh.Node("n2").Start(t.Context()))
+	c.Exec("n2", `INSERT INTO entry VALUES ('n2', -3)`)
 	c.refused("identity_changed", "n3")
 	c.maintain("n3", api.MaintenanceRequest{Node: "n2", For: api.Duration(time.Second)})
 	c.rejoined("n2")
-	c.caughtUp()
-	for _, n := range c.mesh.Names() {
-		if got := value[int64](c, n, `SELECT count(*) FROM entry`); got != 6 {
+	c.CaughtUp()
+	for _, n := range c.Mesh.Names() {
+		if got := pgtest.Value[int64](c.Lab, n, `SELECT count(*) FROM entry`); got != 6 {
 			t.Errorf("%s has %d of 6 rows", n, got)
 		}
 	}
@@ -65,15 +66,15 @@ func TestRollingUpgrade(t *testing.T) {
 	c.maintain("n3", api.MaintenanceRequest{Node: "n2", For: api.Duration(time.Hour)})
 	c.keeps("n2", "temporary")
 	c.lag(20)
-	c.must(c.mesh.Kill(t.Context(), "n1"))
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
 	if last := c.recovered("n3", "n1", "n2", "n3"); last.Transactions != 20 {
 		t.Errorf("%d transactions were carried from a node in maintenance, want 20", last.Transactions)
 	}
 	c.keeps("n2", fmt.Sprintf("temporary AND (slot_name !~ '_n3$' OR confirmed_flush_lsn >= '%s')", c.flushed("n2")))
 	end("n2")
 	c.keeps("n2", "NOT temporary") // that for the lost n1 could not have been made anew
-	c.must(c.mesh.Heal())
-	c.must(c.mesh.Node("n1").Start(t.Context()))
+	c.Must(c.Mesh.Heal())
+	c.Must(c.Mesh.Node("n1").Start(t.Context()))
 	c.rejoined("n1")
 	c.equal("n1", "n2", "n3")
 }

@@ -31,8 +31,8 @@ func driftingRows(t *testing.T, engine string) {
 	compared := func(differing int) {
 		t.Helper()
 		since := time.Now()
-		c.eventually(fmt.Sprintf("all writes are compared, and %d rows differ", differing), func() (err error) {
-			for _, n := range c.mesh.Names() {
+		c.Eventually(fmt.Sprintf("all writes are compared, and %d rows differ", differing), func() (err error) {
+			for _, n := range c.Mesh.Names() {
 				s, failed := c.status(n)
 				if failed != nil {
 					return failed
@@ -45,18 +45,18 @@ func driftingRows(t *testing.T, engine string) {
 			return err
 		})
 	}
-	for _, n := range c.mesh.Names() {
-		c.exec(n, `INSERT INTO account SELECT hashtext($1) % 1000 * 1000 + i, $1, i FROM generate_series(1, 300) i`, n)
-		c.exec(n, `UPDATE account SET amount = amount + 1 WHERE owner = $1`, n)
-		c.exec(n, `INSERT INTO loose VALUES ($1)`, n)
+	for _, n := range c.Mesh.Names() {
+		c.Exec(n, `INSERT INTO account SELECT hashtext($1) % 1000 * 1000 + i, $1, i FROM generate_series(1, 300) i`, n)
+		c.Exec(n, `UPDATE account SET amount = amount + 1 WHERE owner = $1`, n)
+		c.Exec(n, `INSERT INTO loose VALUES ($1)`, n)
 	}
 	compared(0)
 
 	// What is written under a replication origin is not sent to the others.
 	silently := func(node, sql string) {
 		t.Helper()
-		c.exec(node, `SELECT pg_replication_origin_create('stranger') WHERE NOT EXISTS (SELECT FROM pg_replication_origin WHERE roname = 'stranger')`)
-		c.exec(node, `SELECT pg_replication_origin_session_setup('stranger'); BEGIN; `+sql+`; COMMIT; SELECT pg_replication_origin_session_reset()`)
+		c.Exec(node, `SELECT pg_replication_origin_create('stranger') WHERE NOT EXISTS (SELECT FROM pg_replication_origin WHERE roname = 'stranger')`)
+		c.Exec(node, `SELECT pg_replication_origin_session_setup('stranger'); BEGIN; `+sql+`; COMMIT; SELECT pg_replication_origin_session_reset()`)
 	}
 	const row = `(SELECT min(id) FROM account WHERE owner = 'n1')`
 	silently("n2", `UPDATE account SET note = 'drifted' WHERE id = `+row)
@@ -84,7 +84,7 @@ func driftingRows(t *testing.T, engine string) {
 
 	// After a TRUNCATE the whole table is compared: not all of its rows are in the log.
 	silently("n2", `TRUNCATE entry`)
-	c.eventually("the truncated table was compared", func() error {
+	c.Eventually("the truncated table was compared", func() error {
 		s, err := c.status("n2")
 		if v := s.Verification; err != nil || len(v.Owed) > 0 || strings.Count(c.said("n2"), "a whole table was compared") == 0 {
 			return errors.Join(err, fmt.Errorf("%+v", v))
@@ -96,20 +96,20 @@ func driftingRows(t *testing.T, engine string) {
 	silently("n3", `INSERT INTO account SELECT 1 + min(id), 'n1', 3 FROM account WHERE owner = 'n1'`)
 	compared(0)
 
-	if c.mesh.Engine() == localpg.Spock {
+	if c.Mesh.Engine() == localpg.Spock {
 		return // the last update wins on both nodes
 	}
 	// Each of two nodes gets the other's write of a row after its own.
 	both := func(on bool) {
 		for _, to := range []string{"n1", "n2"} {
-			if err := c.mesh.Follow(t.Context(), to, map[string]string{"n1": "n2", "n2": "n1"}[to], on); err != nil {
+			if err := c.Mesh.Follow(t.Context(), to, map[string]string{"n1": "n2", "n2": "n1"}[to], on); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	both(false)
 	for _, n := range []string{"n1", "n2"} {
-		c.exec(n, `UPDATE account SET note = $1 WHERE id = (SELECT max(id) FROM account WHERE owner = 'n3')`, n)
+		c.Exec(n, `UPDATE account SET note = $1 WHERE id = (SELECT max(id) FROM account WHERE owner = 'n3')`, n)
 	}
 	both(true)
 	compared(1)
@@ -127,17 +127,17 @@ func TestWholeTablesAreCompared(t *testing.T) {
 func wholeTables(t *testing.T, engine string) {
 	c := newCluster(t, localpg.Options{Engine: engine}, nil)
 	c.cfg.Verification.Every, c.cfg.Verification.Interval = 2*time.Second, 200*time.Millisecond
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 2000) i`)
-	c.caughtUp("n1", "n2", "n3")
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 2000) i`)
+	c.CaughtUp("n1", "n2", "n3")
 	const silently = `DO $$ BEGIN PERFORM pg_replication_origin_create('stranger'); PERFORM pg_replication_origin_session_setup('stranger');
 		DELETE FROM account WHERE id = 17; PERFORM pg_replication_origin_session_reset(); END $$`
-	c.exec("n3", silently)
-	for _, n := range c.mesh.Names() {
+	c.Exec("n3", silently)
+	for _, n := range c.Mesh.Names() {
 		c.start(n)
 	}
 	shown := func(what string, state api.State, differing int) {
 		t.Helper()
-		c.eventually(what, func() error {
+		c.Eventually(what, func() error {
 			s, err := c.status("n2")
 			if err != nil || s.State != state || s.Verification.Differing != differing {
 				return errors.Join(err, fmt.Errorf("%s %v: %+v", s.State, s.Reasons, s.Verification))
@@ -146,7 +146,7 @@ func wholeTables(t *testing.T, engine string) {
 		})
 	}
 	shown("the missing row is found", api.Critical, 1)
-	c.exec("n1", `DELETE FROM account WHERE id = 17`)
+	c.Exec("n1", `DELETE FROM account WHERE id = 17`)
 	shown("it is gone everywhere", api.Healthy, 0)
 }
 
@@ -175,18 +175,18 @@ func repairedRows(t *testing.T, engine string) {
 		}
 		last[d.Key] = e.Kind()
 	})
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 300) i`)
-	c.caughtUp()
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 300) i`)
+	c.CaughtUp()
 	// What is written under a replication origin is not sent to the others. The WAL has it all the same.
 	for node, sql := range map[string]string{
 		"n1": `DELETE FROM account WHERE id = 3`,
 		"n2": `UPDATE account SET note = 'drifted' WHERE id = 1`,
 		"n3": `DELETE FROM account WHERE id = 2`,
 	} {
-		c.exec(node, `DO $$ BEGIN PERFORM pg_replication_origin_create('stranger'); PERFORM pg_replication_origin_session_setup('stranger');
+		c.Exec(node, `DO $$ BEGIN PERFORM pg_replication_origin_create('stranger'); PERFORM pg_replication_origin_session_setup('stranger');
 			`+sql+`; PERFORM pg_replication_origin_session_reset(); END $$`)
 	}
-	c.eventually("three rows were found, and are equal again", func() error {
+	c.Eventually("three rows were found, and are equal again", func() error {
 		mu.Lock()
 		defer mu.Unlock()
 		repaired := events.DivergenceRepaired
@@ -196,8 +196,8 @@ func repairedRows(t *testing.T, engine string) {
 		return nil
 	})
 	c.rejoined("n1")
-	for _, n := range c.mesh.Names() {
-		if got := value[string](c, n, `SELECT string_agg(id || coalesce(note, ''), ' ' ORDER BY id) FROM account WHERE id < 5`); got != "1drifted 4" {
+	for _, n := range c.Mesh.Names() {
+		if got := c.Text(n, `SELECT string_agg(id || coalesce(note, ''), ' ' ORDER BY id) FROM account WHERE id < 5`); got != "1drifted 4" {
 			t.Errorf("%s has %s", n, got)
 		}
 	}

@@ -25,11 +25,11 @@ func TestTwoNodesAndAWitness(t *testing.T) {
 	c.cfg.Detection.Fixed.SilentAfter = true
 	c.start("w1")
 	c.startAll()
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 100) i`)
-	c.exec("n2", `INSERT INTO account SELECT i, 'n2', i FROM generate_series(101, 200) i`)
-	c.caughtUp()
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 100) i`)
+	c.Exec("n2", `INSERT INTO account SELECT i, 'n2', i FROM generate_series(101, 200) i`)
+	c.CaughtUp()
 
-	c.eventually("n1 has the round trips of all members", func() error {
+	c.Eventually("n1 has the round trips of all members", func() error {
 		s, err := c.status("n1")
 		var got []string
 		for _, r := range s.RoundTrips {
@@ -47,7 +47,7 @@ func TestTwoNodesAndAWitness(t *testing.T) {
 	if err := c.stop("n2"); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually("n2 is unwatched", func() error {
+	c.Eventually("n2 is unwatched", func() error {
 		for _, agent := range []string{"n1", "w1"} {
 			if n, err := c.sees(agent, "n2"); err != nil || !n.Unwatched || n.Life != api.LifeUp {
 				return fmt.Errorf("%s sees %+v, %w", agent, n, err)
@@ -55,16 +55,16 @@ func TestTwoNodesAndAWitness(t *testing.T) {
 		}
 		return nil
 	})
-	if err := c.mesh.Kill(context.Background(), "n2"); err != nil {
+	if err := c.Mesh.Kill(context.Background(), "n2"); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually("n1 is fenced off from n2", func() error {
+	c.Eventually("n1 is fenced off from n2", func() error {
 		for _, agent := range []string{"n1", "w1"} {
 			if n, err := c.sees(agent, "n2"); err != nil || n.Life != api.LifeFailed {
 				return fmt.Errorf("%s sees %s: %s, %w", agent, n.Life, n.Reason, err)
 			}
 		}
-		marks := value[int64](c, "n1", `SELECT count(*) FROM pg_subscription WHERE NOT subenabled
+		marks := pgtest.Value[int64](c.Lab, "n1", `SELECT count(*) FROM pg_subscription WHERE NOT subenabled
 			AND EXISTS (SELECT FROM pg_replication_origin WHERE roname LIKE 'healer:fence:%')`)
 		if marks != 1 {
 			return fmt.Errorf("%d fenced subscriptions", marks)
@@ -74,15 +74,15 @@ func TestTwoNodesAndAWitness(t *testing.T) {
 	if strings.Contains(c.said("w1"), "level=ERROR") {
 		t.Errorf("the witness: %s", c.said("w1"))
 	}
-	c.exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(201, 300) i`)
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(201, 300) i`)
 
-	if err := c.mesh.Node("n2").Start(context.Background()); err != nil {
+	if err := c.Mesh.Node("n2").Start(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	c.versions = map[string]string{"n2": "newer"}
 	c.start("n2")
 	c.rejoined("n2")
-	c.eventually("all know that n2 runs another version", func() error {
+	c.Eventually("all know that n2 runs another version", func() error {
 		for _, agent := range []string{"n1", "n2", "w1"} {
 			s, err := c.status(agent)
 			if got := s.MixedVersions(); err != nil || got != "the agents run several versions: n2 newer; n1, w1 test" {
@@ -91,10 +91,10 @@ func TestTwoNodesAndAWitness(t *testing.T) {
 		}
 		return nil
 	})
-	c.exec("n2", `INSERT INTO account VALUES (301, 'n2', 1)`)
-	c.caughtUp()
+	c.Exec("n2", `INSERT INTO account VALUES (301, 'n2', 1)`)
+	c.CaughtUp()
 	c.equal("n1", "n2")
-	if got := value[int64](c, "n2", `SELECT count(*) FROM account`); got != 301 {
+	if got := pgtest.Value[int64](c.Lab, "n2", `SELECT count(*) FROM account`); got != 301 {
 		t.Errorf("%d rows, want 301", got)
 	}
 }
@@ -104,12 +104,12 @@ func TestTwoNodesAloneAreAdvised(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Nodes: 2}, nil)
 	c.startAll()
-	c.exec("n2", `INSERT INTO account VALUES (1, 'n2', 1)`)
-	c.caughtUp()
-	if err := c.mesh.Kill(context.Background(), "n2"); err != nil {
+	c.Exec("n2", `INSERT INTO account VALUES (1, 'n2', 1)`)
+	c.CaughtUp()
+	if err := c.Mesh.Kill(context.Background(), "n2"); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually("the plan is shown, and why it is not run", func() error {
+	c.Eventually("the plan is shown, and why it is not run", func() error {
 		s, err := c.status("n1")
 		if err != nil {
 			return err
@@ -120,10 +120,10 @@ func TestTwoNodesAloneAreAdvised(t *testing.T) {
 		}
 		return nil
 	})
-	if !value[bool](c, "n1", `SELECT bool_and(subenabled) FROM pg_subscription`) {
+	if !pgtest.Value[bool](c.Lab, "n1", `SELECT bool_and(subenabled) FROM pg_subscription`) {
 		t.Error("n1 was fenced off")
 	}
-	if err := c.mesh.Node("n2").Start(context.Background()); err != nil {
+	if err := c.Mesh.Node("n2").Start(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	c.rejoined("n2")

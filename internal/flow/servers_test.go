@@ -46,22 +46,22 @@ func testLinks(t *testing.T, name string, d dialect) {
 		{"password", rig.password},
 		{"lost slot", rig.lostSlot},
 	} {
-		if !t.Run(c.name, func(t *testing.T) { r.t = t; c.test(r) }) {
+		if !t.Run(c.name, func(t *testing.T) { r.T = t; c.test(r) }) {
 			return
 		}
 	}
 }
 
 type rig struct {
-	t       *testing.T
-	mesh    *localpg.Mesh
+	pgtest.Lab
+
 	dialect dialect
 	monitor *flow.Monitor
 	sub     string
 }
 
 func start(t *testing.T, name string, d dialect) rig {
-	mesh := pgtest.Mesh(t, localpg.Options{
+	lab := pgtest.NewLab(t, localpg.Options{
 		Nodes: 2, Engine: name, Links: true, Scram: true,
 		Conf: map[string]string{"wal_sender_timeout": "60s", "wal_receiver_timeout": "60s", "logical_decoding_work_mem": "64kB"},
 		Schema: []string{
@@ -71,12 +71,12 @@ func start(t *testing.T, name string, d dialect) rig {
 			`ALTER TABLE t ENABLE REPLICA TRIGGER slowly`,
 		},
 	})
-	r := rig{t: t, mesh: mesh, dialect: d, sub: localpg.SubscriptionName("n2", "n1")}
+	r := rig{Lab: lab, dialect: d, sub: localpg.SubscriptionName("n2", "n1")}
 	servers := map[string]*postgres.Server{}
-	for _, n := range mesh.Nodes() {
+	for _, n := range r.Mesh.Nodes() {
 		r.exec(n.Name(), grants.Script("healer"), `ALTER ROLE healer PASSWORD 'healer'`)
 		s, err := postgres.Open(n.Name(), n.DSN()+" user=healer password=healer")
-		r.try(err)
+		r.Must(err)
 		t.Cleanup(s.Close)
 		servers[n.Name()] = s
 	}
@@ -88,28 +88,23 @@ func start(t *testing.T, name string, d dialect) rig {
 }
 
 func (r rig) want(ok bool, got any) {
-	r.t.Helper()
+	r.Helper()
 	if !ok {
-		r.t.Fatalf("got %+v", got)
+		r.Fatalf("got %+v", got)
 	}
 }
 
-func (r rig) try(err error) {
-	r.t.Helper()
-	r.want(err == nil, err)
-}
-
 func (r rig) exec(node string, statements ...string) {
-	r.t.Helper()
+	r.Helper()
 	for _, sql := range statements {
-		r.try(r.mesh.Exec(r.t.Context(), node, sql))
+		r.Exec(node, sql)
 	}
 }
 
 func (r rig) number(node, sql string) int {
-	r.t.Helper()
-	n, err := localpg.Value[int](r.t.Context(), r.mesh.Node(node), sql)
-	r.try(err)
+	r.Helper()
+	n, err := localpg.Value[int](r.Context(), r.Mesh.Node(node), sql)
+	r.Must(err)
 	return n
 }
 
@@ -121,8 +116,8 @@ func (r rig) delivered(table string) bool {
 
 // until looks at the link again and again.
 func (r rig) until(what string, done func(topology.Flow, []flow.Change) bool) topology.Flow {
-	r.t.Helper()
-	ctx := r.t.Context()
+	r.Helper()
+	ctx := r.Context()
 	for began := time.Now(); ; {
 		w := planner.World{Observation: r.monitor.Mesh.ObserveAll(ctx), Now: time.Now()}
 		changes := r.monitor.Look(ctx, w)
@@ -131,22 +126,22 @@ func (r rig) until(what string, done func(topology.Flow, []flow.Change) bool) to
 			return f
 		}
 		if time.Since(began) > 90*time.Second {
-			r.t.Fatalf("the link is never %s: %+v", what, f)
+			r.Fatalf("the link is never %s: %+v", what, f)
 		}
-		r.try(postgres.Pause(ctx, 200*time.Millisecond))
+		r.Must(postgres.Pause(ctx, 200*time.Millisecond))
 	}
 }
 
 func (r rig) stops(state topology.FlowState, kind topology.CauseKind) topology.Cause {
-	r.t.Helper()
+	r.Helper()
 	r.monitor.Patience = time.Second
 	f := r.until(string(kind), func(f topology.Flow, _ []flow.Change) bool { return f.State == state && f.Cause.Kind == kind })
-	r.t.Logf("%s; %s", f.Problem(), f.Cause.Remedy)
+	r.Logf("%s; %s", f.Problem(), f.Cause.Remedy)
 	return f.Cause
 }
 
 func (r rig) restored() {
-	r.t.Helper()
+	r.Helper()
 	told := false
 	r.until("restored", func(f topology.Flow, changes []flow.Change) bool {
 		for _, c := range changes {
@@ -158,7 +153,7 @@ func (r rig) restored() {
 
 // paste runs the SQL of a remedy, as psql would.
 func (r rig) paste(remedy string) {
-	r.t.Helper()
+	r.Helper()
 	_, sql, found := strings.Cut(remedy, "on n2: ")
 	r.want(found, remedy)
 	r.exec("n2", strings.Split(sql, "; ")...)
@@ -168,7 +163,7 @@ func (r rig) paste(remedy string) {
 // at first, then the network. Meanwhile the way back has only WAL that is not to be sent.
 func (r rig) noStall() {
 	r.monitor.Patience = 5 * time.Second
-	r.mesh.Link("n1", "n2").Narrow(100_000)
+	r.Mesh.Link("n1", "n2").Narrow(100_000)
 	r.exec("n1", `INSERT INTO t (v) SELECT CASE WHEN i <= 350 THEN 'slow' ELSE repeat('x', 1000) END FROM generate_series(1, 1750) i`)
 	lagged := false
 	r.until("through", func(f topology.Flow, changes []flow.Change) bool {
@@ -177,18 +172,18 @@ func (r rig) noStall() {
 		return r.delivered("t")
 	})
 	r.want(lagged, "a link that never lagged")
-	r.try(r.mesh.Link("n1", "n2").Heal())
+	r.Must(r.Mesh.Link("n1", "n2").Heal())
 	r.until("at rest", func(f topology.Flow, _ []flow.Change) bool {
 		return f.State == topology.FlowFlowing && !r.monitor.Watchful()
 	})
 }
 
 func (r rig) lock() {
-	holder, err := r.mesh.Node("n2").Connect(r.t.Context())
-	r.try(err)
-	defer holder.Close(r.t.Context())
-	_, err = holder.Exec(r.t.Context(), `BEGIN; LOCK t IN SHARE MODE`)
-	r.try(err)
+	holder, err := r.Mesh.Node("n2").Connect(r.Context())
+	r.Must(err)
+	defer holder.Close(r.Context())
+	_, err = holder.Exec(r.Context(), `BEGIN; LOCK t IN SHARE MODE`)
+	r.Must(err)
 	r.write()
 	c := r.stops(topology.FlowStalled, topology.CauseLock)
 	r.want(c.Table == "public.t", c)
@@ -198,26 +193,26 @@ func (r rig) lock() {
 }
 
 func (r rig) hungSender() {
-	n1, pid := r.mesh.Node("n1"), r.number("n1", `SELECT active_pid FROM pg_replication_slots`)
-	r.try(n1.Signal(pid, syscall.SIGSTOP))
+	n1, pid := r.Mesh.Node("n1"), r.number("n1", `SELECT active_pid FROM pg_replication_slots`)
+	r.Must(n1.Signal(pid, syscall.SIGSTOP))
 	r.write()
 	c := r.stops(topology.FlowStalled, topology.CauseSenderHung)
 	r.want(c.PID == pid, c)
-	r.try(n1.Signal(pid, syscall.SIGCONT))
+	r.Must(n1.Signal(pid, syscall.SIGCONT))
 	r.restored()
 }
 
 func (r rig) cutRoute() {
-	r.mesh.Link("n1", "n2").Cut()
+	r.Mesh.Link("n1", "n2").Cut()
 	r.write()
 	r.stops(topology.FlowStalled, topology.CauseNoRoute)
 	if r.dialect.Name() != pglogical.Name { // which may take minutes to connect again
-		r.mesh.Link("n1", "n2").Refuse()
+		r.Mesh.Link("n1", "n2").Refuse()
 		r.until("refused", func(f topology.Flow, _ []flow.Change) bool {
 			return f.State == topology.FlowFailing && f.Cause.Detail == "n2 cannot connect to n1"
 		})
 	}
-	r.try(r.mesh.Link("n1", "n2").Heal())
+	r.Must(r.Mesh.Link("n1", "n2").Heal())
 	r.restored()
 }
 
@@ -252,7 +247,7 @@ func (r rig) missingTable() {
 
 func (r rig) password() {
 	r.exec("n1", `CREATE ROLE repl LOGIN SUPERUSER PASSWORD 'second'`)
-	r.exec("n2", r.dialect.Redirect(r.sub, r.mesh.Node("n1").DSN()+" user=repl password=first"))
+	r.exec("n2", r.dialect.Redirect(r.sub, r.Mesh.Node("n1").DSN()+" user=repl password=first"))
 	c := r.stops(topology.FlowFailing, topology.CauseLogin)
 	r.want(!strings.Contains(c.Detail+c.Remedy, "first"), c)
 	r.write()
@@ -267,8 +262,8 @@ func (r rig) lostSlot() {
 	})
 	r.exec("n1", `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots`)
 	r.exec("n2", r.dialect.Enable(r.sub))
-	_, flows, err := flow.Survey(r.t.Context(), flow.Options{Mesh: r.monitor.Mesh})
-	r.try(err)
+	_, flows, err := flow.Survey(r.Context(), flow.Options{Mesh: r.monitor.Mesh})
+	r.Must(err)
 	f, _ := flows.Of("n1", "n2")
 	r.want(f.Cause.Kind == topology.CauseSlotLost, f)
 }

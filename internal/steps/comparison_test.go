@@ -17,18 +17,18 @@ func TestTakenBackWithItsGapOpen(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l := newLab(ctx, t)
-	l.exec("n1", `insert into t values (4, 'old')`)
-	l.must(l.mesh.WaitCaughtUp(ctx, "n1", "n2"))
-	l.must(l.mesh.WaitCaughtUp(ctx, "n1", "n3"))
-	l.exec("n1", `alter subscription sub_n1_from_n2 disable`)
-	l.exec("n2", `insert into t values (1, 'n2'), (2, 'n2'), (3, 'n2')`)
-	l.exec("n2", `update t set v = 'n2' where id = 4`)
-	l.must(l.mesh.WaitCaughtUp(ctx, "n2", "n3"))
-	l.exec("n3", `delete from t where id in (1, 3)`)
-	l.exec("n3", `insert into t values (1, 'n3')`)
-	l.exec("n3", `update t set v = 'n3' where id in (2, 4)`)
-	l.must(l.mesh.WaitCaughtUp(ctx, "n3", "n1"))
-	l.must(l.mesh.WaitCaughtUp(ctx, "n3", "n2"))
+	l.Exec("n1", `insert into t values (4, 'old')`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n1", "n2"))
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n1", "n3"))
+	l.Exec("n1", `alter subscription sub_n1_from_n2 disable`)
+	l.Exec("n2", `insert into t values (1, 'n2'), (2, 'n2'), (3, 'n2')`)
+	l.Exec("n2", `update t set v = 'n2' where id = 4`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n2", "n3"))
+	l.Exec("n3", `delete from t where id in (1, 3)`)
+	l.Exec("n3", `insert into t values (1, 'n3')`)
+	l.Exec("n3", `update t set v = 'n3' where id in (2, 4)`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n3", "n1"))
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n3", "n2"))
 
 	r := l.run()
 	p := planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n2", Survivors: []string{"n1", "n3"}, Readers: []string{"n1", "n3"}}
@@ -45,11 +45,11 @@ func TestTakenBackWithItsGapOpen(t *testing.T) {
 	counted(topology.Observation{})
 	for _, name := range p.Survivors {
 		n, _ := r.obs.Node(name)
-		l.must(r.markOwnComparison(ctx, p, n))
+		l.Must(r.markOwnComparison(ctx, p, n))
 	}
-	l.exec("n1", `alter subscription sub_n1_from_n2 enable`)
+	l.Exec("n1", `alter subscription sub_n1_from_n2 enable`)
 	for _, name := range p.Survivors {
-		l.must(r.drain(ctx, p, name))
+		l.Must(r.drain(ctx, p, name))
 	}
 	var pending []topology.Owed
 	for _, n := range l.engine.ObserveAll(ctx).Nodes {
@@ -59,10 +59,10 @@ func TestTakenBackWithItsGapOpen(t *testing.T) {
 		t.Errorf("%+v are pending, want n2's own, on n1", pending)
 	}
 	_, err := r.applyCompare(ctx, p, planner.Step{})
-	l.must(err)
+	l.Must(err)
 	for _, n := range []string{"n1", "n2", "n3"} {
-		got, err := localpg.Value[string](ctx, l.mesh.Node(n), `select string_agg(id || v, ' ' order by id) from t`)
-		l.must(err)
+		got, err := localpg.Value[string](ctx, l.Mesh.Node(n), `select string_agg(id || v, ' ' order by id) from t`)
+		l.Must(err)
 		if want := "1n3 2n3 4n3"; got != want {
 			t.Errorf("%s has %s, want %s", n, got, want)
 		}
@@ -70,7 +70,7 @@ func TestTakenBackWithItsGapOpen(t *testing.T) {
 			t.Errorf("%s is left with %+v", n, left)
 		}
 	}
-	l.must(r.Close(ctx))
+	l.Must(r.Close(ctx))
 }
 
 // While it is not known who reads from whom, a table could be compared without one of its nodes, and count as equal.

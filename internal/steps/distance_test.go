@@ -41,17 +41,17 @@ func TestRoundTripsDoNotGrow(t *testing.T) {
 			defer cancel()
 			trips := new(localpg.Trips)
 			l := newFarLab(ctx, t, far, trips)
-			l.exec("n1", `insert into t select i, 'old' from generate_series(1, 500) i`)
-			l.must(l.mesh.WaitCaughtUp(ctx))
-			l.mesh.Link("n1", "n3").Refuse()
-			l.exec("n1", inEach(manyTables, `insert into many_%1$s values (1, 'n1')`))
-			l.exec("n1", inEach(500, `update t set v = 'n1' where id = %1$s; insert into parted select %1$s * 20 + i from generate_series(1, 20) i;
+			l.Exec("n1", `insert into t select i, 'old' from generate_series(1, 500) i`)
+			l.Must(l.Mesh.WaitCaughtUp(ctx))
+			l.Mesh.Link("n1", "n3").Refuse()
+			l.Exec("n1", inEach(manyTables, `insert into many_%1$s values (1, 'n1')`))
+			l.Exec("n1", inEach(500, `update t set v = 'n1' where id = %1$s; insert into parted select %1$s * 20 + i from generate_series(1, 20) i;
 				insert into log values (%1$s)`))
 			l.arrives(ctx, "n1", "n2")
-			l.exec("n3", `update t set v = 'n3' where id % 2 = 0`)
+			l.Exec("n3", `update t set v = 'n3' where id % 2 = 0`)
 			l.arrives(ctx, "n3", "n2")
 			known := engine.MemoryOf(l.engine.Observe(ctx, "n1"))
-			l.must(l.mesh.Kill(ctx, "n1"))
+			l.Must(l.Mesh.Kill(ctx, "n1"))
 
 			before := trips.Sequential()
 			l.recover(ctx, t, known, trips)
@@ -59,9 +59,9 @@ func TestRoundTripsDoNotGrow(t *testing.T) {
 				t.Errorf("%d sequential round trips, want at most %d", got, mostTrips)
 			}
 			for _, n := range []string{"n2", "n3"} {
-				got, err := localpg.Value[string](ctx, l.mesh.Node(n), fmt.Sprintf(`select concat_ws(' ', (select count(*) from many_1), (select count(*) from many_%d),
+				got, err := localpg.Value[string](ctx, l.Mesh.Node(n), fmt.Sprintf(`select concat_ws(' ', (select count(*) from many_1), (select count(*) from many_%d),
 					(select count(*) from parted), (select count(*) from log), count(*) filter (where v = 'n1'), count(*) filter (where v = 'n3')) from t`, manyTables))
-				if l.must(err); got != "1 1 10000 500 250 250" {
+				if l.Must(err); got != "1 1 10000 500 250 250" {
 					t.Errorf("%s has these numbers of rows: %s", n, got)
 				}
 			}
@@ -92,7 +92,7 @@ func newFarLab(ctx context.Context, t *testing.T, far string, trips *localpg.Tri
 		}
 		return nil
 	})
-	l.must(errors.Join(l.engine.CreateSeed(ctx, "n2", "n3"), l.engine.Promote(ctx, "n2", "n3")))
+	l.Must(errors.Join(l.engine.CreateSeed(ctx, "n2", "n3"), l.engine.Promote(ctx, "n2", "n3")))
 	return l
 }
 
@@ -109,7 +109,7 @@ func (l lab) recover(ctx context.Context, t *testing.T, known topology.Memory, t
 	o.SafePoint = func(string, string, topology.LSN) (topology.LSN, bool) { return 0, false }
 	o.Conflicts, o.DrainLimit = rescue.LastUpdateWins, time.Second
 	r := New(o)
-	defer func() { l.must(r.Close(ctx)) }()
+	defer func() { l.Must(r.Close(ctx)) }()
 	defer postgres.KeepReady(ctx, l.pools, p.Servers())()
 	start := trips.Sequential()
 	exec, err := executor.New(executor.Config{
@@ -119,7 +119,7 @@ func (l lab) recover(ctx context.Context, t *testing.T, known topology.Memory, t
 			return nil
 		},
 	})
-	l.must(err)
+	l.Must(err)
 	if out := exec.Run(ctx, p); out.State != executor.Verified {
 		t.Fatal(out.State, out.Err)
 	}

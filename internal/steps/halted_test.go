@@ -20,22 +20,22 @@ func TestWaitEnablesUnblockedSubscription(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l := newLab(ctx, t)
-	l.exec("n3", `alter subscription sub_n3_from_n2 set (disable_on_error = true)`)
+	l.Exec("n3", `alter subscription sub_n3_from_n2 set (disable_on_error = true)`)
 	l.engine.ObserveAll(ctx) // it is enabled
 	l.deleteBeforeInsert(ctx, `alter subscription sub_n3_from_n2 disable`)
-	l.exec("n3", `alter subscription sub_n3_from_n2 enable`)
+	l.Exec("n3", `alter subscription sub_n3_from_n2 enable`)
 
 	p := planner.Plan{Cluster: "app", Node: "n1", Survivors: []string{"n2", "n3"}}
 	r := l.run("n1")
 	r.obs = l.engine.ObserveAll(ctx, "n1")
 	removed := 0
-	l.must(r.barrier(p, nil, &removed)(ctx))
-	got, err := localpg.Value[string](ctx, l.mesh.Node("n3"), `select string_agg(id || v, ' ' order by id) from t`)
-	l.must(err)
+	l.Must(r.barrier(p, nil, &removed)(ctx))
+	got, err := localpg.Value[string](ctx, l.Mesh.Node("n3"), `select string_agg(id || v, ' ' order by id) from t`)
+	l.Must(err)
 	if want := "1n2 2n1"; got != want || removed != 1 {
 		t.Errorf("n3 has %s, want %s; %d rows were removed, want 1", got, want, removed)
 	}
-	l.must(r.Close(ctx))
+	l.Must(r.Close(ctx))
 }
 
 // If Healer cannot remove the cause, the wait ends soon with an error that names the subscription,
@@ -45,15 +45,15 @@ func TestWaitNamesHaltedSubscription(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l := newLab(ctx, t)
-	l.exec("n3", `alter subscription sub_n3_from_n2 set (disable_on_error = true)`)
+	l.Exec("n3", `alter subscription sub_n3_from_n2 set (disable_on_error = true)`)
 	r := l.run()
 	r.obs = l.engine.ObserveAll(ctx)
-	l.exec("n3", `alter table t add check (id < 10)`)
-	l.exec("n2", `insert into t values (10, 'n2')`)
+	l.Exec("n3", `alter table t add check (id < 10)`)
+	l.Exec("n2", `insert into t values (10, 'n2')`)
 	enabled := func() bool {
 		t.Helper()
-		on, err := localpg.Value[bool](ctx, l.mesh.Node("n3"), `select subenabled from pg_subscription where subname = 'sub_n3_from_n2'`)
-		l.must(err)
+		on, err := localpg.Value[bool](ctx, l.Mesh.Node("n3"), `select subenabled from pg_subscription where subname = 'sub_n3_from_n2'`)
+		l.Must(err)
 		return on
 	}
 	pgtest.Eventually(t, time.Minute, "PostgreSQL disables it", func() error {
@@ -69,17 +69,17 @@ func TestWaitNamesHaltedSubscription(t *testing.T) {
 		t.Fatalf("%v, enabled %v: want that sub_n3_from_n2 is named, and stays disabled", err, enabled())
 	}
 	// The remedy works.
-	l.exec("n3", `alter table t drop constraint t_id_check`)
-	l.exec("n3", `alter subscription sub_n3_from_n2 enable`)
-	l.must(wait())
+	l.Exec("n3", `alter table t drop constraint t_id_check`)
+	l.Exec("n3", `alter subscription sub_n3_from_n2 enable`)
+	l.Must(wait())
 
 	l.engine.ObserveAll(ctx)
-	l.exec("n3", `alter subscription sub_n3_from_n2 disable`)
-	l.exec("n2", `insert into t values (11, 'n2')`)
+	l.Exec("n3", `alter subscription sub_n3_from_n2 disable`)
+	l.Exec("n2", `insert into t values (11, 'n2')`)
 	if err := wait(); !errors.As(err, &fault) || fault.Code != "subscription_disabled" || enabled() {
 		t.Errorf("%v, enabled %v: want that an operator has disabled it", err, enabled())
 	}
-	l.must(r.Close(ctx))
+	l.Must(r.Close(ctx))
 }
 
 // Spock's workers fail at missing rows, for which nothing is removed. While the node is getting its

@@ -27,15 +27,15 @@ func rowsOfT(ids ...string) mark.Rows {
 
 // silently runs SQL on one node that no other hears of, as if another node had written it.
 func (l lab) silently(node, sql string) {
-	l.exec(node, `select pg_replication_origin_create('stranger')`)
-	l.exec(node, fmt.Sprintf(`select pg_replication_origin_session_setup('stranger'); %s; select pg_replication_origin_session_reset()`, sql))
-	l.exec(node, `select pg_replication_origin_drop('stranger')`)
+	l.Exec(node, `select pg_replication_origin_create('stranger')`)
+	l.Exec(node, fmt.Sprintf(`select pg_replication_origin_session_setup('stranger'); %s; select pg_replication_origin_session_reset()`, sql))
+	l.Exec(node, `select pg_replication_origin_drop('stranger')`)
 }
 
 // nothingOwed checks that no mark is left.
 func (l lab) nothingOwed(ctx context.Context, t *testing.T) {
 	t.Helper()
-	for _, n := range l.mesh.Names() {
+	for _, n := range l.Mesh.Names() {
 		if left := l.engine.Observe(ctx, n).Owed; len(left) > 0 {
 			t.Errorf("%s is left with %+v", n, left)
 		}
@@ -49,37 +49,37 @@ func TestOnlyOwedRowsAreCompared(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l := newLab(ctx, t)
-	l.exec("n1", `insert into t select i, 'old' from generate_series(1, 1000) i`)
-	l.must(l.mesh.WaitCaughtUp(ctx, "n1", "n2"))
-	l.must(l.mesh.WaitCaughtUp(ctx, "n1", "n3"))
+	l.Exec("n1", `insert into t select i, 'old' from generate_series(1, 1000) i`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n1", "n2"))
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n1", "n3"))
 	l.silently("n1", `update t set v = 'new' where id in (1, 2, 3)`)
 	compared := func(want int64) {
 		t.Helper()
 		r := l.run()
 		res, err := r.applyCompare(ctx, planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n3", Survivors: []string{"n1", "n2"}}, planner.Step{})
-		l.must(err)
+		l.Must(err)
 		if got := res.Figures[executor.FigureCompared]; got != want {
 			t.Errorf("%s: want %d rows", res.Evidence, want)
 		}
-		l.must(r.Close(ctx))
+		l.Must(r.Close(ctx))
 		l.nothingOwed(ctx, t)
 	}
 	equal := func(want string) {
 		t.Helper()
-		for _, n := range l.mesh.Names() {
-			got, err := localpg.Value[string](ctx, l.mesh.Node(n), `select string_agg(id::text, ' ' order by id) from t where v = 'new'`)
-			if l.must(err); n != "n1" && got != want {
+		for _, n := range l.Mesh.Names() {
+			got, err := localpg.Value[string](ctx, l.Mesh.Node(n), `select string_agg(id::text, ' ' order by id) from t where v = 'new'`)
+			if l.Must(err); n != "n1" && got != want {
 				t.Errorf("%s has %q, want %q", n, got, want)
 			}
 		}
 	}
-	l.must(l.engine.OweRows(ctx, "n1", "n3", "n3", rowsOfT("1", "5")))
-	l.must(l.engine.OweRows(ctx, "n1", "n3", "n3", rowsOfT("1", "5")))
-	l.must(l.engine.OweRows(ctx, "n2", "n3", "n3", rowsOfT("2", "5", "2000")))
+	l.Must(l.engine.OweRows(ctx, "n1", "n3", "n3", rowsOfT("1", "5")))
+	l.Must(l.engine.OweRows(ctx, "n1", "n3", "n3", rowsOfT("1", "5")))
+	l.Must(l.engine.OweRows(ctx, "n2", "n3", "n3", rowsOfT("2", "5", "2000")))
 	compared(4)
 	equal("1 2")
-	l.must(l.engine.OweRows(ctx, "n1", "n3", "n3", rowsOfT("1")))
-	l.must(l.engine.Owe(ctx, "n1", "n3", "n2"))
+	l.Must(l.engine.OweRows(ctx, "n1", "n3", "n3", rowsOfT("1")))
+	l.Must(l.engine.Owe(ctx, "n1", "n3", "n2"))
 	compared(1000)
 	equal("1 2 3")
 }
@@ -95,8 +95,8 @@ func TestTooManyOwedRows(t *testing.T) {
 	for i := range 3000 {
 		many.Keys = append(many.Keys, []string{fmt.Sprintf("%x", uint64(i)*0x9e3779b97f4a7c15)})
 	}
-	l.must(l.engine.OweRows(ctx, "n1", "n3", "n2", many))
-	l.must(l.engine.OweRows(ctx, "n1", "n3", "n2", rowsOfT("1")))
+	l.Must(l.engine.OweRows(ctx, "n1", "n3", "n2", many))
+	l.Must(l.engine.OweRows(ctx, "n1", "n3", "n2", rowsOfT("1")))
 	if got := marks(); len(got) != 1 {
 		t.Fatalf("%d marks, want one for the table", len(got))
 	}
@@ -107,7 +107,7 @@ func TestTooManyOwedRows(t *testing.T) {
 		if i > 200 {
 			t.Fatal("200 tables have a mark each")
 		}
-		l.must(l.engine.OweRows(ctx, "n1", "n3", "n2", mark.Rows{Table: topology.TableName{Schema: "public", Name: fmt.Sprint("t", i)}}))
+		l.Must(l.engine.OweRows(ctx, "n1", "n3", "n2", mark.Rows{Table: topology.TableName{Schema: "public", Name: fmt.Sprint("t", i)}}))
 	}
 }
 

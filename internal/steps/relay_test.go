@@ -19,7 +19,6 @@ import (
 // relayLab plays the agent of n2, which relays n1 to n3. The table log has no key, so it shows what comes twice.
 type relayLab struct {
 	lab
-	t      *testing.T
 	ctx    context.Context //nolint:containedctx // the test's
 	logged int64
 }
@@ -29,41 +28,41 @@ var n1ToN3 = planner.Direction{Provider: "n1", Subscriber: "n3"}
 func newRelayLab(t *testing.T) *relayLab {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	l := &relayLab{lab: newLabWith(ctx, t, localpg.Options{Links: true, Schema: []string{`create table log (n int)`}}), t: t, ctx: ctx}
+	l := &relayLab{lab: newLabWith(ctx, t, localpg.Options{Links: true, Schema: []string{`create table log (n int)`}}), ctx: ctx}
 	pgtest.Eventually(t, time.Minute, "all providers are known", func() error {
 		if !l.engine.ObserveAll(ctx).ProvidersKnown() {
 			return errors.New("not yet")
 		}
 		return nil
 	})
-	l.must(errors.Join(l.engine.CreateSeed(ctx, "n2", "n3"), l.engine.Promote(ctx, "n2", "n3")))
+	l.Must(errors.Join(l.engine.CreateSeed(ctx, "n2", "n3"), l.engine.Promote(ctx, "n2", "n3")))
 	return l
 }
 
 // write commits a transaction on n1, and waits until n2 has it.
 func (l *relayLab) write() {
 	l.logged++
-	l.exec("n1", fmt.Sprintf(`insert into log values (%d)`, l.logged))
+	l.Exec("n1", fmt.Sprintf(`insert into log values (%d)`, l.logged))
 	l.arrives(l.ctx, "n1", "n2")
 }
 
 func (l *relayLab) count(node, from string) int64 {
-	n, err := localpg.Value[int64](l.ctx, l.mesh.Node(node), `select count(*) from `+from)
-	l.must(err)
+	n, err := localpg.Value[int64](l.ctx, l.Mesh.Node(node), `select count(*) from `+from)
+	l.Must(err)
 	return n
 }
 
 func (l *relayLab) hasEachOnce() {
-	l.t.Helper()
+	l.Helper()
 	if all, distinct := l.count("n3", "log"), l.count("n3", "(select distinct n from log) d"); all != l.logged || distinct != all {
-		l.t.Fatalf("n3 has %d rows, %d of them distinct: want %d", all, distinct, l.logged)
+		l.Fatalf("n3 has %d rows, %d of them distinct: want %d", all, distinct, l.logged)
 	}
 }
 
 // round runs the round that is due, with or without a try of the subscription. It dies after the step of that kind.
 func (l *relayLab) round(try bool, dies planner.StepKind) (res Relayed) {
-	l.t.Helper()
-	pgtest.Eventually(l.t, time.Minute, "the sessions of the last round have ended", func() error {
+	l.Helper()
+	pgtest.Eventually(l.T, time.Minute, "the sessions of the last round have ended", func() error {
 		if l.count("n3", "pg_locks where locktype = 'advisory'") > 0 {
 			return errors.New("locks are held")
 		}
@@ -74,7 +73,7 @@ func (l *relayLab) round(try bool, dies planner.StepKind) (res Relayed) {
 		Orders: planner.Orders{Policy: planner.Policy{Mode: planner.ModeAuto, HealLinks: true}},
 		Flows:  topology.Flows{{Provider: "n1", Subscriber: "n3", State: topology.FlowFailing, Cause: topology.Cause{Kind: topology.CauseNoRoute}}},
 	}
-	for _, n := range l.mesh.Names() {
+	for _, n := range l.Mesh.Names() {
 		w.Lives = append(w.Lives, planner.Life{Node: n, State: planner.StateUp})
 	}
 	notes := planner.RelayNotes{}
@@ -83,7 +82,7 @@ func (l *relayLab) round(try bool, dies planner.StepKind) (res Relayed) {
 	}
 	d, err := PlanRelay(l.ctx, l.engine, w, planner.RelayRequest{Notes: notes})
 	if err != nil || len(d.Plan.Relays) != 1 {
-		l.t.Fatalf("no round: %v, %v", d.Refused, err)
+		l.Fatalf("no round: %v, %v", d.Refused, err)
 	}
 	round := NewRound(l.options(), l.engine, d.Plan, w.Observation)
 	out := round.Execute(l.ctx, executor.Config{Agent: "n2", Failpoint: func(at executor.At, s planner.Step) error {
@@ -92,12 +91,12 @@ func (l *relayLab) round(try bool, dies planner.StepKind) (res Relayed) {
 		}
 		return nil
 	}})
-	l.must(round.Close(l.ctx))
+	l.Must(round.Close(l.ctx))
 	for _, s := range out.Steps {
-		l.t.Log(s.Step.Kind, s.State, s.Duration, s.Evidence, s.Err)
+		l.Log(s.Step.Kind, s.State, s.Duration, s.Evidence, s.Err)
 	}
 	if dies != "" && fmt.Sprint(out.Err) != "killed" {
-		l.t.Fatalf("the round did not get to step %s: %v", dies, out.Err)
+		l.Fatalf("the round did not get to step %s: %v", dies, out.Err)
 	}
 	return round.Result(n1ToN3, out)
 }
@@ -110,27 +109,27 @@ func (l *relayLab) options(lost ...string) Options {
 
 // handedOver runs rounds until the subscription works, and checks that nothing is left of the relay.
 func (l *relayLab) handedOver() {
-	l.t.Helper()
+	l.Helper()
 	for res := (Relayed{}); !res.Ended; { // on a busy machine a worker may start too late
 		if res = l.round(true, ""); !res.Done {
-			l.t.Fatalf("%+v", res.Failure)
+			l.Fatalf("%+v", res.Failure)
 		}
 	}
 	l.write()
 	l.arrives(l.ctx, "n1", "n3")
 	l.hasEachOnce()
-	for _, n := range l.mesh.Names() {
+	for _, n := range l.Mesh.Names() {
 		if left := l.count(n, "pg_replication_origin where roname ~ '^healer:(link|gap)'") + l.count(n, "pg_replication_slots where slot_name ~ 'clone'"); left > 0 {
-			l.t.Errorf("%d marks and clones are left on %s", left, n)
+			l.Errorf("%d marks and clones are left on %s", left, n)
 		}
 	}
 }
 
 // dropSlot takes away n3's slot on n1.
 func (l *relayLab) dropSlot() {
-	l.mesh.Link("n1", "n3").Refuse()
-	l.must(l.engine.DropMeshSlot(l.ctx, "n1", l.mesh.Slot("n1", "n3")))
-	l.must(l.mesh.Heal())
+	l.Mesh.Link("n1", "n3").Refuse()
+	l.Must(l.engine.DropMeshSlot(l.ctx, "n1", l.Mesh.Slot("n1", "n3")))
+	l.Must(l.Mesh.Heal())
 }
 
 // abortNext leaves n3 as a session does that is killed right before it commits n1's newest transaction.
@@ -140,11 +139,11 @@ func (l *relayLab) abortNext() {
 	ahead, _ := obs.Nodes[1].From("n1")
 	sub, _ := obs.Nodes[2].From("n1")
 	conn, err := l.servers["n3"].Session(l.ctx)
-	l.must(err)
+	l.Must(err)
 	defer conn.Close(l.ctx)
-	l.must(conn.Exec(l.ctx, fmt.Sprintf(`select pg_replication_origin_session_setup('%s'); begin; insert into public.log values (0);
+	l.Must(conn.Exec(l.ctx, fmt.Sprintf(`select pg_replication_origin_session_setup('%s'); begin; insert into public.log values (0);
 		select pg_replication_origin_xact_setup('%s', now()); rollback; select pg_replication_origin_session_reset()`, sub.Origin, ahead.Progress)).Close())
-	l.exec("n3", fmt.Sprintf(`select pg_replication_origin_advance('%s', '%s')`, sub.Origin, ahead.Progress))
+	l.Exec("n3", fmt.Sprintf(`select pg_replication_origin_advance('%s', '%s')`, sub.Origin, ahead.Progress))
 }
 
 // The stages share one mesh, and each leaves it replicating.
@@ -157,11 +156,11 @@ func TestRelay(t *testing.T) {
 }
 
 func (l *relayLab) survivesKills() {
-	l.mesh.Link("n1", "n3").Refuse()
-	l.exec("n1", `insert into t select i, 'n1' from generate_series(1, 3) i`)
+	l.Mesh.Link("n1", "n3").Refuse()
+	l.Exec("n1", `insert into t select i, 'n1' from generate_series(1, 3) i`)
 	l.write()
 	// n3 skips these, because it lacks the rows.
-	l.exec("n2", `with d as (delete from t where id = 2) update t set v = 'n2' where id = 1`)
+	l.Exec("n2", `with d as (delete from t where id = 2) update t set v = 'n2' where id = 1`)
 	l.arrives(l.ctx, "n2", "n3")
 	for _, dies := range []planner.StepKind{planner.StepFence, planner.StepClone, planner.StepSubscribe, planner.StepConfirm, planner.StepVerify} {
 		l.round(false, dies)
@@ -170,10 +169,10 @@ func (l *relayLab) survivesKills() {
 	l.round(false, "")
 	l.abortNext()
 	if res := l.round(true, ""); !res.Done || res.Ended {
-		l.t.Fatalf("without a route: %+v", res)
+		l.Fatalf("without a route: %+v", res)
 	}
 	l.hasEachOnce()
-	l.have(l.ctx, l.t, "n3", "1n2 3n1")
+	l.have(l.ctx, l.T, "n3", "1n2 3n1")
 
 	// A barrier passes only if rounds move the slot on n1, which also frees its WAL.
 	passed := make(chan error, 1)
@@ -182,44 +181,44 @@ func (l *relayLab) survivesKills() {
 		l.write()
 		l.round(false, "")
 	}
-	l.must(<-passed)
+	l.Must(<-passed)
 
-	l.must(l.mesh.Heal())
+	l.Must(l.Mesh.Heal())
 	l.write()
 	l.round(true, planner.StepHandOver)
 	l.write()
 	l.handedOver()
-	l.nothingOwed(l.ctx, l.t)
+	l.nothingOwed(l.ctx, l.T)
 }
 
 // Transactions that change nothing on n3 must not seem to be missing there once the clone has passed them.
 func (l *relayLab) goesOnAfterLostConflicts() {
-	l.exec("n1", `insert into t values (9, 'n1')`)
-	l.must(l.mesh.WaitCaughtUp(l.ctx))
-	l.mesh.Link("n1", "n3").Refuse()
+	l.Exec("n1", `insert into t values (9, 'n1')`)
+	l.Must(l.Mesh.WaitCaughtUp(l.ctx))
+	l.Mesh.Link("n1", "n3").Refuse()
 	for _, sql := range []string{`update t set v = 'both' where id = 9`, `delete from t where id = 9`} {
-		l.exec("n1", sql)
+		l.Exec("n1", sql)
 		l.arrives(l.ctx, "n1", "n2")
-		l.exec("n3", sql)
+		l.Exec("n3", sql)
 		l.round(false, "")
 		end, err := l.engine.Flush(l.ctx, "n2")
-		l.must(err)
+		l.Must(err)
 		_, err = l.engine.AdvanceSlot(l.ctx, "n2", topology.CloneSlotName("app", "n2", "n3", "n1"), end)
-		l.must(err)
+		l.Must(err)
 		l.write()
 		if res := l.round(false, ""); !res.Done {
-			l.t.Fatalf("after %s: %+v", sql, res.Failure)
+			l.Fatalf("after %s: %+v", sql, res.Failure)
 		}
 	}
-	l.must(l.mesh.Heal())
+	l.Must(l.Mesh.Heal())
 	l.handedOver()
 }
 
 func (l *relayLab) renewsSlot() {
 	l.dropSlot()
 	for _, dies := range []planner.StepKind{planner.StepSlots, planner.StepSubscribe, planner.StepConfirm} {
-		if l.count("n1", "pg_replication_slots where slot_name = '"+l.mesh.Slot("n1", "n3")+"'") > 0 {
-			l.t.Fatal("the subscription has a slot before its gap is carried")
+		if l.count("n1", "pg_replication_slots where slot_name = '"+l.Mesh.Slot("n1", "n3")+"'") > 0 {
+			l.Fatal("the subscription has a slot before its gap is carried")
 		}
 		l.write()
 		l.round(false, dies)
@@ -230,37 +229,37 @@ func (l *relayLab) renewsSlot() {
 
 // n2's log lacks a table that n3 gets from n1. A relay would move n3's progress past its changes.
 func (l *relayLab) refusesPartialSource() {
-	for _, n := range l.mesh.Names() {
-		l.exec(n, `create table late (id int primary key)`)
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, `create table late (id int primary key)`)
 	}
 	refresh := func(to, from string) {
-		l.exec(to, `alter subscription `+localpg.SubscriptionName(to, from)+` refresh publication with (copy_data = false)`)
+		l.Exec(to, `alter subscription `+localpg.SubscriptionName(to, from)+` refresh publication with (copy_data = false)`)
 	}
 	refresh("n3", "n1")
 	if res := l.round(false, ""); res.Marked || res.Failure == nil || !strings.Contains(res.Failure.Why, "n2 does not receive table public.late") {
-		l.t.Fatalf("%+v", res)
+		l.Fatalf("%+v", res)
 	}
 	refresh("n2", "n1")
 }
 
 // The subscription gets the link back, unless it would skip a transaction.
 func (l *relayLab) losesThirdNode() {
-	l.mesh.Link("n1", "n3").Refuse()
+	l.Mesh.Link("n1", "n3").Refuse()
 	l.write()
 	l.round(false, "")
 	l.abortNext()
-	l.must(l.mesh.Kill(l.ctx, "n2"))
+	l.Must(l.Mesh.Kill(l.ctx, "n2"))
 	if res := l.round(false, ""); res.Ended || res.Failure == nil || !strings.Contains(res.Failure.Remedy, "start n2") {
-		l.t.Fatalf("after an aborted transaction: %+v", res)
+		l.Fatalf("after an aborted transaction: %+v", res)
 	}
-	l.must(l.mesh.Node("n2").Start(l.ctx))
+	l.Must(l.Mesh.Node("n2").Start(l.ctx))
 	l.write()
 	l.round(false, planner.StepSubscribe)
-	l.must(l.mesh.Kill(l.ctx, "n2"))
+	l.Must(l.Mesh.Kill(l.ctx, "n2"))
 	if res := l.round(false, ""); !res.Ended || len(l.engine.Observe(l.ctx, "n3").OwedTo("n1")) == 0 {
-		l.t.Fatalf("%+v: want that it has ended, and its rows are still to be compared", res)
+		l.Fatalf("%+v: want that it has ended, and its rows are still to be compared", res)
 	}
-	l.must(errors.Join(l.mesh.Heal(), l.mesh.Node("n2").Start(l.ctx)))
+	l.Must(errors.Join(l.Mesh.Heal(), l.Mesh.Node("n2").Start(l.ctx)))
 	l.write()
 	l.arrives(l.ctx, "n1", "n3")
 	l.hasEachOnce()
@@ -268,14 +267,14 @@ func (l *relayLab) losesThirdNode() {
 
 // The recovery carries the rest, and compares the rows that the relay had not.
 func (l *relayLab) losesProvider() {
-	l.mesh.Link("n1", "n3").Refuse()
-	l.exec("n1", `insert into t values (4, 'n1')`)
+	l.Mesh.Link("n1", "n3").Refuse()
+	l.Exec("n1", `insert into t values (4, 'n1')`)
 	l.write()
-	l.exec("n2", `update t set v = 'n2' where id = 4`)
+	l.Exec("n2", `update t set v = 'n2' where id = 4`)
 	l.arrives(l.ctx, "n2", "n3")
 	l.round(false, planner.StepSubscribe)
 	l.write()
-	l.must(l.mesh.Kill(l.ctx, "n1"))
+	l.Must(l.Mesh.Kill(l.ctx, "n1"))
 
 	o := l.options("n1")
 	o.Trigger = func() planner.Trigger {
@@ -285,15 +284,15 @@ func (l *relayLab) losesProvider() {
 	r := New(o)
 	defer r.Close(l.ctx)
 	p, refusal, err := r.Replan(l.ctx, planner.Plan{})
-	l.must(err)
+	l.Must(err)
 	exec, err := executor.New(executor.Config{Agent: "n2", Handlers: r.Handlers(), Replanner: r, Publisher: unpublished{}})
-	l.must(err)
+	l.Must(err)
 	if out := exec.Run(l.ctx, p); out.State != executor.Verified {
-		l.t.Fatalf("%s: %v, %v", out.State, out.Err, refusal)
+		l.Fatalf("%s: %v, %v", out.State, out.Err, refusal)
 	}
 	l.hasEachOnce()
-	l.have(l.ctx, l.t, "n3", "1n2 3n1 4n2")
+	l.have(l.ctx, l.T, "n3", "1n2 3n1 4n2")
 	if left := l.count("n3", "pg_replication_origin where roname ~ '^healer:(link|gap)'"); left > 0 {
-		l.t.Errorf("%d marks are left", left)
+		l.Errorf("%d marks are left", left)
 	}
 }

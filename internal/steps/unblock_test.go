@@ -22,13 +22,12 @@ import (
 
 // lab is a mesh of three nodes with one table.
 type lab struct {
-	mesh    *localpg.Mesh
+	pgtest.Lab
+
 	engine  *engine.Engine
 	servers map[string]Server
 	pools   map[string]*postgres.Server
 	repairs *repairs.Gate
-	must    func(error)
-	exec    func(node, sql string)
 }
 
 func newLab(ctx context.Context, t *testing.T) lab { return newLabWith(ctx, t, localpg.Options{}) }
@@ -40,36 +39,22 @@ func newLabWith(ctx context.Context, t *testing.T, o localpg.Options) lab {
 // newLabAt reaches each server by that connection string.
 func newLabAt(ctx context.Context, t *testing.T, o localpg.Options, dsn func(*localpg.Server) string) lab {
 	o.Nodes, o.Schema = 3, append(o.Schema, `create table t (id int primary key, v text)`)
-	l := lab{
-		mesh:    pgtest.Mesh(t, o),
-		servers: map[string]Server{},
-		must: func(err error) {
-			t.Helper()
-			if err != nil {
-				t.Fatal(err)
-			}
-		},
-	}
-	l.exec = func(node, sql string) {
-		t.Helper()
-		_, err := l.mesh.Node(node).Exec(ctx, sql)
-		l.must(err)
-	}
+	l := lab{Lab: pgtest.NewLab(t, o), servers: map[string]Server{}}
 	all := map[string]*postgres.Server{}
-	for _, n := range l.mesh.Names() {
-		s, err := postgres.Open(n, dsn(l.mesh.Node(n)))
-		l.must(err)
+	for _, n := range l.Mesh.Names() {
+		s, err := postgres.Open(n, dsn(l.Mesh.Node(n)))
+		l.Must(err)
 		t.Cleanup(s.Close)
 		l.servers[n], all[n] = s, s
 	}
 	l.pools = all
 	l.engine = native.New(engine.Options{Cluster: "app", Servers: all, Log: slog.New(slog.DiscardHandler)})
 	t.Cleanup(l.engine.Close)
-	for _, n := range l.mesh.Names() {
-		l.exec(n, `select pg_create_logical_replication_slot(`+postgres.Literal(topology.HistorySlotName("app", n))+`, 'pgoutput')`)
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, `select pg_create_logical_replication_slot(`+postgres.Literal(topology.HistorySlotName("app", n))+`, 'pgoutput')`)
 		trail, err := l.engine.Trail(ctx, n)
-		l.must(err)
-		l.must(l.engine.MarkHistory(ctx, n, trail.Now))
+		l.Must(err)
+		l.Must(l.engine.MarkHistory(ctx, n, trail.Now))
 	}
 	l.repairs = repairs.ForCommand(&config.Config{Cluster: "app", Repairs: config.Repairs{Keep: time.Hour, MaxBytes: 1 << 20}}, l.engine, all)
 	l.repairs.Store().Dir = t.TempDir()
@@ -79,17 +64,17 @@ func newLabAt(ctx context.Context, t *testing.T, o localpg.Options, dsn func(*lo
 // deleteBeforeInsert has n3 receive the deletion of a row before the row itself, and n2 write the
 // row again. In between n3 runs some SQL.
 func (l lab) deleteBeforeInsert(ctx context.Context, between ...string) {
-	l.exec("n3", `alter subscription sub_n3_from_n1 disable`)
-	l.exec("n1", `insert into t values (1, 'n1'), (2, 'n1')`)
-	l.must(l.mesh.WaitCaughtUp(ctx, "n1", "n2"))
-	l.exec("n2", `delete from t where id = 1`)
-	l.must(l.mesh.WaitCaughtUp(ctx, "n2", "n3"))
+	l.Exec("n3", `alter subscription sub_n3_from_n1 disable`)
+	l.Exec("n1", `insert into t values (1, 'n1'), (2, 'n1')`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n1", "n2"))
+	l.Exec("n2", `delete from t where id = 1`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n2", "n3"))
 	for _, sql := range between {
-		l.exec("n3", sql)
+		l.Exec("n3", sql)
 	}
-	l.exec("n3", `alter subscription sub_n3_from_n1 enable`)
-	l.must(l.mesh.WaitCaughtUp(ctx, "n1", "n3"))
-	l.exec("n2", `insert into t values (1, 'n2')`)
+	l.Exec("n3", `alter subscription sub_n3_from_n1 enable`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n1", "n3"))
+	l.Exec("n2", `insert into t values (1, 'n2')`)
 }
 
 // A row that no gap is known to have touched blocks n3. The wait finds it through the failing
@@ -99,7 +84,7 @@ func TestWaitReadsWhatAWorkerFailsAt(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l := newLab(ctx, t)
-	m, e, must := l.mesh, l.engine, l.must
+	m, e, must := l.Mesh, l.engine, l.Must
 
 	l.deleteBeforeInsert(ctx)
 
@@ -171,8 +156,8 @@ func (l lab) run(lost ...string) *Run {
 // after that. The other was given to n3 by a comparison already.
 func (l lab) blocked(ctx context.Context, t *testing.T) *Run {
 	l.deleteBeforeInsert(ctx, `alter subscription sub_n3_from_n2 disable`)
-	l.exec("n2", `insert into t values (3, 'first')`)
-	l.exec("n2", `update t set v = 'n2' where id = 3`)
+	l.Exec("n2", `insert into t values (3, 'first')`)
+	l.Exec("n2", `update t set v = 'n2' where id = 3`)
 
 	r := l.run()
 	r.obs = l.engine.ObserveAll(ctx)
@@ -182,16 +167,16 @@ func (l lab) blocked(ctx context.Context, t *testing.T) *Run {
 	}
 	counted(topology.Observation{})
 	peers, err := r.sessions(ctx, []string{"n2", "n3"})
-	l.must(err)
+	l.Must(err)
 	defer closeAll(ctx, peers)
 	ahead, err := rescue.CompareRows(ctx, peers, rescue.RowSet{
 		Table: topology.TableName{Schema: "public", Name: "t"}, KeyColumns: []string{"id"}, Keys: []rescue.Key{{"3"}},
 	}, func(context.Context) error { return nil }, rescue.Policy{})
-	l.must(err)
+	l.Must(err)
 	if len(ahead) != 1 || ahead[0].State != rescue.RowRepaired {
 		t.Fatalf("%+v: want that n3 is given row 3", ahead)
 	}
-	l.exec("n3", `alter subscription sub_n3_from_n2 enable`)
+	l.Exec("n3", `alter subscription sub_n3_from_n2 enable`)
 	return r
 }
 
@@ -199,8 +184,8 @@ func (l lab) blocked(ctx context.Context, t *testing.T) *Run {
 func (l lab) unblocked(ctx context.Context, t *testing.T) {
 	t.Helper()
 	for _, n := range []string{"n2", "n3"} {
-		got, err := localpg.Value[string](ctx, l.mesh.Node(n), `select string_agg(id || v, ' ' order by id) from t`)
-		l.must(err)
+		got, err := localpg.Value[string](ctx, l.Mesh.Node(n), `select string_agg(id || v, ' ' order by id) from t`)
+		l.Must(err)
 		if want := "1n2 2n1 3n2"; got != want {
 			t.Errorf("%s has %s, want %s", n, got, want)
 		}
@@ -216,18 +201,18 @@ func TestDrainUnblocksWorkers(t *testing.T) {
 	l := newLab(ctx, t)
 	r := l.blocked(ctx, t)
 	p := planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n2", Survivors: []string{"n1", "n3"}, Readers: []string{"n1", "n3"}}
-	l.must(r.drain(ctx, p, "n3"))
+	l.Must(r.drain(ctx, p, "n3"))
 	l.unblocked(ctx, t)
-	l.must(r.Close(ctx))
+	l.Must(r.Close(ctx))
 
 	r = l.run()
 	res, err := r.applyCompare(ctx, p, planner.Step{})
-	l.must(err)
+	l.Must(err)
 	if got := res.Figures[executor.FigureCompared]; got != 2 {
 		t.Errorf("%s: want the two rows that were removed", res.Evidence)
 	}
 	l.nothingOwed(ctx, t)
-	l.must(r.Close(ctx))
+	l.Must(r.Close(ctx))
 }
 
 // The node was back before anybody was fenced off from it: there is no drain, and the pending
@@ -238,18 +223,18 @@ func TestComparisonUnblocksWorkers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l := newLab(ctx, t)
-	l.must(l.blocked(ctx, t).Close(ctx))
-	l.must(l.engine.OweRows(ctx, "n3", "n2", "n2", rowsOfT("7")))
+	l.Must(l.blocked(ctx, t).Close(ctx))
+	l.Must(l.engine.OweRows(ctx, "n3", "n2", "n2", rowsOfT("7")))
 	r := l.run()
 	others := []string{"n1", "n3"}
 	res, err := r.applyCompare(ctx, planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n2", Survivors: others, Readers: others}, planner.Step{})
-	l.must(err)
+	l.Must(err)
 	if got := res.Figures[executor.FigureCompared]; got != 3 {
 		t.Errorf("%s: want the row that was named, and the two that were removed", res.Evidence)
 	}
 	l.unblocked(ctx, t)
 	l.nothingOwed(ctx, t)
-	l.must(r.Close(ctx))
+	l.Must(r.Close(ctx))
 }
 
 // unseen is an engine that cannot tell which node n3 reads from until a row was removed for its worker.
@@ -274,14 +259,14 @@ func TestComparisonUnblocksUnknownLinks(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l := newLab(ctx, t)
-	l.must(l.blocked(ctx, t).Close(ctx))
-	l.must(l.engine.OweRows(ctx, "n3", "n2", "n2", rowsOfT("7")))
+	l.Must(l.blocked(ctx, t).Close(ctx))
+	l.Must(l.engine.OweRows(ctx, "n3", "n2", "n2", rowsOfT("7")))
 	r := l.run()
 	r.Engine = &unseen{Engine: r.Engine, run: r}
 	others := []string{"n1", "n3"}
 	_, err := r.applyCompare(ctx, planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n2", Survivors: others, Readers: others}, planner.Step{})
-	l.must(err)
+	l.Must(err)
 	l.unblocked(ctx, t)
 	l.nothingOwed(ctx, t)
-	l.must(r.Close(ctx))
+	l.Must(r.Close(ctx))
 }

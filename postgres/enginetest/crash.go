@@ -3,6 +3,7 @@ package enginetest
 import (
 	"context"
 
+	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
 
@@ -12,20 +13,20 @@ func crashedFence(r rig) {
 	ctx := r.Context()
 	sub := r.subscribed("n1", "n3")
 	fence, err := r.e.Fence(ctx, "n1", sub, lostID())
-	r.try(err)
+	r.Must(err)
 	_, err = r.e.MarkGap(ctx, "n1", "n3", 5, 9)
-	r.try(err)
-	r.try(r.mesh.Kill(ctx, "n1"))
+	r.Must(err)
+	r.Must(r.Mesh.Kill(ctx, "n1"))
 	r.back("n1")
 	r.wantFenced("n1", "n3", fence)
 	if gap, ok := r.observed("n1").GapOf("n3"); !ok || gap.From != 5 || gap.To != 9 {
 		r.Errorf("gap %+v %v", gap, ok)
 	}
-	r.try(r.e.UnmarkGap(ctx, "n1", "n3", 9))
-	r.try(r.e.Unfence(ctx, "n1", fence))
+	r.Must(r.e.UnmarkGap(ctx, "n1", "n3", 9))
+	r.Must(r.e.Unfence(ctx, "n1", fence))
 	r.wantOpen()
 	r.streaming()
-	r.caughtUp()
+	r.CaughtUp()
 }
 
 // written are rows that a node wrote one by one, the first with the key base. ends has
@@ -40,8 +41,8 @@ func (r rig) write(node string, base int) (stop func() written) {
 	r.Helper()
 	ctx, cancel := context.WithCancel(r.Context())
 	done := make(chan written, 1)
-	conn, err := r.mesh.Node(node).Connect(ctx)
-	r.try(err)
+	conn, err := r.Mesh.Node(node).Connect(ctx)
+	r.Must(err)
 	go func() {
 		defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 		w := written{base: base}
@@ -75,16 +76,16 @@ func crashedProgress(r rig) {
 	sub := r.subscribed("n2", "n3")
 	stop := r.write("n3", base)
 	r.within("n2 applies what n3 writes", func() bool {
-		return value[int](r, "n2", "SELECT count(*)::int FROM kv WHERE k >= $1 AND k < 1000000", base) > 50
+		return pgtest.Value[int](r.Lab, "n2", "SELECT count(*)::int FROM kv WHERE k >= $1 AND k < 1000000", base) > 50
 	})
-	r.try(r.mesh.Kill(ctx, "n2"))
+	r.Must(r.Mesh.Kill(ctx, "n2"))
 	w := stop()
-	r.try(r.mesh.Kill(ctx, "n3"))
+	r.Must(r.Mesh.Kill(ctx, "n3"))
 	r.back("n2")
-	has := value[int](r, "n2", "SELECT count(*)::int FROM kv WHERE k >= $1 AND k < 1000000", base)
-	last := value[int](r, "n2", "SELECT coalesce(max(k), 0)::int FROM kv WHERE k >= $1 AND k < 1000000", base)
+	has := pgtest.Value[int](r.Lab, "n2", "SELECT count(*)::int FROM kv WHERE k >= $1 AND k < 1000000", base)
+	last := pgtest.Value[int](r.Lab, "n2", "SELECT coalesce(max(k), 0)::int FROM kv WHERE k >= $1 AND k < 1000000", base)
 	progress, err := r.e.Progress(ctx, "n2", sub.Origin, true)
-	r.try(err)
+	r.Must(err)
 	if has == 0 || last != base+has-1 || has > len(w.ends)+1 {
 		r.Fatalf("n2 has %d of %d rows, the last is %d", has, len(w.ends), last-base)
 	}
@@ -97,8 +98,8 @@ func crashedProgress(r rig) {
 	}
 	r.back("n3")
 	r.streaming()
-	r.caughtUp()
-	if a, b := value[int](r, "n2", "SELECT count(*)::int FROM kv"), value[int](r, "n3", "SELECT count(*)::int FROM kv"); a != b {
+	r.CaughtUp()
+	if a, b := pgtest.Value[int](r.Lab, "n2", "SELECT count(*)::int FROM kv"), pgtest.Value[int](r.Lab, "n3", "SELECT count(*)::int FROM kv"); a != b {
 		r.Errorf("n2 has %d rows, n3 %d", a, b)
 	}
 }
@@ -107,20 +108,20 @@ func crashedProgress(r rig) {
 func drops(r rig) {
 	ctx := r.Context()
 	sub := r.subscribed("n1", "n3")
-	r.try(r.mesh.Kill(ctx, "n3"))
+	r.Must(r.Mesh.Kill(ctx, "n3"))
 	_, err := r.e.Fence(ctx, "n1", sub, lostID())
-	r.try(err)
+	r.Must(err)
 	if marks, err := r.e.MarksOf(ctx, "n1", "n3"); err != nil || len(marks) != 1 {
 		r.Errorf("marks %v: %v", marks, err)
 	}
 	for range 2 {
-		r.try(r.e.DropSubscription(ctx, "n1", sub.ID))
+		r.Must(r.e.DropSubscription(ctx, "n1", sub.ID))
 	}
 	n := r.observed("n1")
 	if sub, ok := n.From("n3"); ok || len(n.Fences) > 0 {
 		r.Errorf("left: %+v, %+v", sub, n.Fences)
 	}
-	if value[bool](r, "n1", r.Knows, "n3") {
+	if pgtest.Value[bool](r.Lab, "n1", r.of.Knows, "n3") {
 		r.Error("n1 still has entries of n3")
 	}
 	if _, err := r.e.Progress(ctx, "n1", sub.Origin, false); err == nil {
@@ -129,7 +130,7 @@ func drops(r rig) {
 	// A new node under the same name would seem to have lost what this one had sent.
 	r.crash("n1")
 	other, _ := n.From("n2")
-	if value[bool](r, "n1", "SELECT count(*) > 0 FROM pg_replication_origin_status WHERE external_id IS NULL AND local_id::bigint <> $1", int64(other.Writer)) {
+	if pgtest.Value[bool](r.Lab, "n1", "SELECT count(*) > 0 FROM pg_replication_origin_status WHERE external_id IS NULL AND local_id::bigint <> $1", int64(other.Writer)) {
 		r.Error("a crash has brought back the progress of n3")
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -16,15 +17,15 @@ import (
 // discovers: the catalogs alone show nodes, subscriptions with their origins and slots,
 // and tables.
 func discovers(r rig) {
-	r.exec("n1", "INSERT INTO kv VALUES (1, 'a')")
-	r.caughtUp()
+	r.Exec("n1", "INSERT INTO kv VALUES (1, 'a')")
+	r.CaughtUp()
 	o := r.e.ObserveAll(r.Context())
-	if diff := cmp.Diff(r.mesh.Names(), o.Names()); diff != "" || o.Cluster != "test" {
+	if diff := cmp.Diff(r.Mesh.Names(), o.Names()); diff != "" || o.Cluster != "test" {
 		r.Fatal(diff)
 	}
 	ids := make(map[uint64]string)
 	for _, n := range o.Nodes {
-		if !n.Reachable || n.Version/10000 != r.mesh.Node(n.Name).Major() || n.InRecovery || n.Flushed == 0 {
+		if !n.Reachable || n.Version/10000 != r.Mesh.Node(n.Name).Major() || n.InRecovery || n.Flushed == 0 {
 			r.Fatalf("%s: %+v", n.Name, n)
 		}
 		if other, twice := ids[n.Identity.SystemID]; twice || !n.Identity.Known() || n.Identity.StartedAt == 0 || n.Identity.Timeline != 1 {
@@ -54,11 +55,11 @@ func (r rig) knows(n topology.NodeState, peer string) {
 	r.Helper()
 	sub, ok := n.From(peer)
 	if !ok || sub.Name != localpg.SubscriptionName(n.Name, peer) || !sub.Enabled || sub.ID == 0 || sub.Origin == "" ||
-		sub.Slot != r.mesh.Slot(peer, n.Name) || sub.Worker == topology.WorkerNone || len(sub.Publications) == 0 {
+		sub.Slot != r.Mesh.Slot(peer, n.Name) || sub.Worker == topology.WorkerNone || len(sub.Publications) == 0 {
 		r.Errorf("%s from %s: %+v, %v", n.Name, peer, sub, ok)
 	}
 	slot, ok := n.Slot(topology.SlotMesh, peer, "")
-	if !ok || slot.Name != r.mesh.Slot(n.Name, peer) || slot.Confirmed == 0 {
+	if !ok || slot.Name != r.Mesh.Slot(n.Name, peer) || slot.Confirmed == 0 {
 		r.Errorf("%s: slot for %s: %+v, %v", n.Name, peer, slot, ok)
 	}
 	if m := engine.MemoryOf(n); m.Identity != n.Identity || m.Flushed != n.Flushed || m.Confirmed[peer] != slot.Confirmed {
@@ -77,20 +78,20 @@ func (r rig) knows(n topology.NodeState, peer string) {
 // authors: the author of each row is known, and the progress for each provider.
 func authors(r rig) {
 	ctx := r.Context()
-	for i, from := range r.mesh.Names() {
-		r.exec(from, "INSERT INTO kv VALUES ($1, $2)", 100+i, from)
+	for i, from := range r.Mesh.Names() {
+		r.Exec(from, "INSERT INTO kv VALUES ($1, $2)", 100+i, from)
 	}
-	r.exec("n1", "SELECT pg_replication_origin_create('healer:repair:n9')")
-	r.caughtUp()
+	r.Exec("n1", "SELECT pg_replication_origin_create('healer:repair:n9')")
+	r.CaughtUp()
 	authors, err := r.e.OriginMap(ctx, "n1")
-	r.try(err)
+	r.Must(err)
 	type row struct {
 		V      string
 		Origin uint32
 	}
-	rows, err := localpg.Rows(ctx, r.mesh.Node("n1"), pgx.RowToStructByPos[row],
+	rows, err := localpg.Rows(ctx, r.Mesh.Node("n1"), pgx.RowToStructByPos[row],
 		"SELECT v, (pg_xact_commit_timestamp_origin(xmin)).roident FROM kv WHERE k BETWEEN 100 AND 110")
-	r.try(err)
+	r.Must(err)
 	if len(rows) != 3 {
 		r.Fatalf("%d rows", len(rows))
 	}
@@ -111,9 +112,9 @@ func authors(r rig) {
 	if fmt.Sprint(slices.Compact(all)) != "[n2 n3 n9]" {
 		r.Errorf("authors %v", all)
 	}
-	r.exec("n1", "SELECT pg_replication_origin_drop('healer:repair:n9')")
+	r.Exec("n1", "SELECT pg_replication_origin_drop('healer:repair:n9')")
 	name, err := r.e.SourceOrigin(ctx, "n1", "n2")
-	r.try(err)
+	r.Must(err)
 	if lsn, err := r.e.Progress(ctx, "n1", name, true); err != nil || lsn == 0 {
 		r.Errorf("progress of %s: %v %v", name, lsn, err)
 	}
@@ -133,7 +134,7 @@ func barrier(r rig) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		conn, err := r.mesh.Node("n1").Connect(load)
+		conn, err := r.Mesh.Node("n1").Connect(load)
 		if err != nil {
 			return
 		}
@@ -144,9 +145,9 @@ func barrier(r rig) {
 	}()
 	defer func() { stop(); <-done }()
 	for i := range 3 {
-		r.exec("n1", "INSERT INTO kv VALUES ($1, 'before')", 200+i)
-		r.try(r.e.Barrier(ctx, []engine.Pair{{From: "n1", To: "n2"}, {From: "n2", To: "n1"}}))
-		if n := value[int](r, "n2", "SELECT count(*)::int FROM kv WHERE k = $1", 200+i); n != 1 {
+		r.Exec("n1", "INSERT INTO kv VALUES ($1, 'before')", 200+i)
+		r.Must(r.e.Barrier(ctx, []engine.Pair{{From: "n1", To: "n2"}, {From: "n2", To: "n1"}}))
+		if n := pgtest.Value[int](r.Lab, "n2", "SELECT count(*)::int FROM kv WHERE k = $1", 200+i); n != 1 {
 			r.Fatalf("row %d was not there after the barrier", i)
 		}
 	}

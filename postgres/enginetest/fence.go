@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -51,18 +52,18 @@ func (r rig) made(node, lost string) uint32 {
 func disabledByHand(r rig) {
 	ctx := r.Context()
 	sub := r.subscribed("n1", "n3")
-	r.exec("n1", r.Disable(sub.Name))
+	r.Exec("n1", r.of.Disable(sub.Name))
 	fence, err := r.e.Fence(ctx, "n1", sub, lostID())
 	if err != nil || fence.Mark != "" || fence.Origin != "n3" {
 		r.Fatalf("fence %+v %v", fence, err)
 	}
-	r.try(r.e.Unfence(ctx, "n1", fence))
+	r.Must(r.e.Unfence(ctx, "n1", fence))
 	n := r.observed("n1")
 	if sub, _ := n.From("n3"); sub.Enabled || len(n.Fences) > 0 {
 		r.Errorf("subscription %+v, fences %+v", sub, n.Fences)
 	}
 	r.wantFault(r.e.Barrier(ctx, []engine.Pair{{From: "n3", To: "n1"}}), topology.Permanent, "subscription_disabled")
-	r.try(r.e.Enable(ctx, "n1", sub.ID))
+	r.Must(r.e.Enable(ctx, "n1", sub.ID))
 	r.wantOpen()
 }
 
@@ -70,16 +71,16 @@ func disabledByHand(r rig) {
 func hanging(r rig) {
 	ctx := r.Context()
 	sub := r.subscribed("n1", "n3")
-	r.try(r.mesh.Node("n3").Freeze(ctx))
+	r.Must(r.Mesh.Node("n3").Freeze(ctx))
 	state, err := r.e.Drain(ctx, "n1", sub, time.Minute)
 	if err != nil || state != topology.WorkerIdle {
 		r.Fatalf("drained: %v %v", state, err)
 	}
 	fence, err := r.e.Fence(ctx, "n1", sub, lostID())
-	r.try(err)
+	r.Must(err)
 	r.wantFenced("n1", "n3", fence)
-	r.mesh.Node("n3").Thaw()
-	r.try(r.e.Unfence(ctx, "n1", fence))
+	r.Mesh.Node("n3").Thaw()
+	r.Must(r.e.Unfence(ctx, "n1", fence))
 	r.wantOpen()
 }
 
@@ -88,7 +89,7 @@ func hanging(r rig) {
 func dead(r rig) {
 	ctx := r.Context()
 	sub := r.subscribed("n1", "n3")
-	r.try(r.mesh.Kill(ctx, "n3"))
+	r.Must(r.Mesh.Kill(ctx, "n3"))
 	var fences [4]topology.Fence
 	var wg sync.WaitGroup
 	for i, agent := range []*engine.Engine{r.e, r.other, r.e, r.other} {
@@ -112,14 +113,14 @@ func dead(r rig) {
 	if err != nil || !cmp.Equal(again, want) {
 		r.Errorf("again %+v %v", again, err)
 	}
-	if !value[bool](r, "n1", r.Knows, "n3") {
+	if !pgtest.Value[bool](r.Lab, "n1", r.of.Knows, "n3") {
 		r.Error("n1 has no entries of n3 any more: its progress is lost")
 	}
 	first := r.made("n1", "n3")
 	r.back("n3")
-	r.exec("n3", "INSERT INTO kv VALUES (500, 'late')")
+	r.Exec("n3", "INSERT INTO kv VALUES (500, 'late')")
 	for range 2 {
-		r.try(r.other.Unfence(ctx, "n1", want))
+		r.Must(r.other.Unfence(ctx, "n1", want))
 	}
 	r.wantOpen()
 	// A new fence has the same name, but can be distinguished.
@@ -127,11 +128,11 @@ func dead(r rig) {
 	if now := r.made("n1", "n3"); err != nil || anew.Mark != want.Mark || now == first || now == 0 {
 		r.Errorf("fenced off again by %+v, made by %d, the first by %d: %v", anew, now, first, err)
 	}
-	r.try(r.other.Unfence(ctx, "n1", anew))
+	r.Must(r.other.Unfence(ctx, "n1", anew))
 	r.wantOpen()
 	r.streaming()
 	r.within("replication resumes", func() bool {
-		return value[int](r, "n1", "SELECT count(*)::int FROM kv WHERE k = 500") == 1
+		return pgtest.Value[int](r.Lab, "n1", "SELECT count(*)::int FROM kv WHERE k = 500") == 1
 	})
-	r.caughtUp()
+	r.CaughtUp()
 }

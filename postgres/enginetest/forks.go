@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/lineage"
 	"healer/planner"
 	"healer/postgres"
@@ -18,30 +19,30 @@ func keepsHistory(r rig) {
 		r.subscribed(n, "n1")
 		r.subscribed("n1", n)
 		_, err := r.e.EnsurePublication(ctx, n)
-		r.try(err)
-		r.try(r.e.CreateSeed(ctx, n, "n1"))
-		r.try(r.e.CreateHistory(ctx, n))
+		r.Must(err)
+		r.Must(r.e.CreateSeed(ctx, n, "n1"))
+		r.Must(r.e.CreateHistory(ctx, n))
 		trail, err := r.e.Trail(ctx, n)
-		r.try(err)
-		r.try(r.e.MarkHistory(ctx, n, trail.Now))
+		r.Must(err)
+		r.Must(r.e.MarkHistory(ctx, n, trail.Now))
 	}
-	r.exec("n1", "INSERT INTO kv VALUES (1, 'n1'), (2, 'n1')")
-	r.caughtUp()
+	r.Exec("n1", "INSERT INTO kv VALUES (1, 'n1'), (2, 'n1')")
+	r.CaughtUp()
 }
 
 // wantLacks checks n1, which has last taken part on that timeline. An empty want stands for nothing.
 func (r rig) wantLacks(timeline uint32, want string, lost ...string) {
 	r.Helper()
 	m := lineage.Mesh{Engine: r.e, Servers: map[string]*postgres.Server{}}
-	for _, n := range r.mesh.Nodes() {
+	for _, n := range r.Mesh.Nodes() {
 		s, err := postgres.Open(n.Name(), n.DSN())
-		r.try(err)
+		r.Must(err)
 		r.Cleanup(s.Close)
 		m.Servers[n.Name()] = s
 	}
 	r.within("n1 is back", func() bool { return r.e.Observe(r.Context(), "n1").Reachable })
 	proof, err := m.Prove(r.Context(), planner.Check{Node: "n1", Of: r.observed("n1").Identity, Timeline: timeline}, lost)
-	r.try(err)
+	r.Must(err)
 	if (want == "") != (proof.Lacks == "") || !strings.HasPrefix(proof.Lacks, want) || len(proof.Unasked) != len(lost) {
 		r.Errorf("without %v: %+v, want %q", lost, proof, want)
 	}
@@ -50,29 +51,29 @@ func (r rig) wantLacks(timeline uint32, want string, lost ...string) {
 // confirmed waits until n2 will send n1 nothing again of what it has written.
 func (r rig) confirmed() {
 	r.Helper()
-	end := value[string](r, "n2", "SELECT pg_current_wal_flush_lsn()::text")
+	end := r.Text("n2", "SELECT pg_current_wal_flush_lsn()::text")
 	r.within("n1 has confirmed "+end, func() bool {
-		return value[bool](r, "n2", "SELECT confirmed_flush_lsn >= $1::pg_lsn FROM pg_replication_slots WHERE slot_name = $2", end, r.mesh.Slot("n2", "n1"))
+		return pgtest.Value[bool](r.Lab, "n2", "SELECT confirmed_flush_lsn >= $1::pg_lsn FROM pg_replication_slots WHERE slot_name = $2", end, r.Mesh.Slot("n2", "n1"))
 	})
 }
 
 // loses takes n1 back to where it was before a statement of a node.
 func (r rig) loses(node, sql string) {
 	r.Helper()
-	ctx, n1, dir := r.Context(), r.mesh.Node("n1"), filepath.Join(r.TempDir(), "snapshot")
+	ctx, n1, dir := r.Context(), r.Mesh.Node("n1"), filepath.Join(r.TempDir(), "snapshot")
 	_, err := r.e.Flush(ctx, "n1") // what it has lost before is older than its last commit
-	r.try(err)
-	r.try(n1.Stop(ctx, localpg.Fast))
-	r.try(n1.SaveData(dir))
+	r.Must(err)
+	r.Must(n1.Stop(ctx, localpg.Fast))
+	r.Must(n1.SaveData(dir))
 	r.back("n1")
-	r.exec(node, sql)
+	r.Exec(node, sql)
 	if node == "n1" {
 		r.streaming()
-		r.caughtUp()
+		r.CaughtUp()
 	}
 	r.confirmed()
-	r.try(r.mesh.Kill(ctx, "n1"))
-	r.try(n1.LoadData(dir))
+	r.Must(r.Mesh.Kill(ctx, "n1"))
+	r.Must(n1.LoadData(dir))
 	r.back("n1")
 }
 
@@ -80,17 +81,17 @@ func (r rig) loses(node, sql string) {
 // commit timestamp.
 func losesNothing(r rig) {
 	ctx := r.Context()
-	r.exec("n1", `SELECT pg_replication_origin_create('unsent'); SELECT pg_replication_origin_session_setup('unsent');
+	r.Exec("n1", `SELECT pg_replication_origin_create('unsent'); SELECT pg_replication_origin_session_setup('unsent');
 		BEGIN; DELETE FROM kv WHERE k = 2; COMMIT; SELECT pg_replication_origin_session_reset()`)
-	r.exec("n2", "DELETE FROM kv WHERE k = 2")
+	r.Exec("n2", "DELETE FROM kv WHERE k = 2")
 	r.confirmed()
 	defer r.write("n2", 100_000)()
-	r.try(r.mesh.Kill(ctx, "n1"))
+	r.Must(r.Mesh.Kill(ctx, "n1"))
 	r.back("n1")
 	r.wantLacks(1, "")
 	r.wantLacks(1, "", "n3")
-	r.try(r.mesh.Node("n1").ForkTimeline(ctx))
-	r.exec("n1", "INSERT INTO kv VALUES (3, 'n1')")
+	r.Must(r.Mesh.Node("n1").ForkTimeline(ctx))
+	r.Exec("n1", "INSERT INTO kv VALUES (3, 'n1')")
 	r.wantLacks(1, "")
 	r.wantLacks(1, "", "n3")
 }
@@ -101,9 +102,9 @@ func losesReceived(r rig) {
 	for i, sql := range []string{"DELETE FROM kv WHERE k = 1", "INSERT INTO kv VALUES (4, 'n2')"} {
 		r.confirmed()
 		r.loses("n2", sql)
-		r.exec("n2", "INSERT INTO kv VALUES ($1, 'n2')", 10+i)
+		r.Exec("n2", "INSERT INTO kv VALUES ($1, 'n2')", 10+i)
 		r.confirmed()
-		r.within("n3 has that too", func() bool { return value[bool](r, "n3", "SELECT count(*) = 1 FROM kv WHERE k = $1", 10+i) })
+		r.within("n3 has that too", func() bool { return pgtest.Value[bool](r.Lab, "n3", "SELECT count(*) = 1 FROM kv WHERE k = $1", 10+i) })
 		r.wantLacks(2, want)
 		r.wantLacks(2, want, "n3")
 	}
@@ -113,8 +114,8 @@ func losesReceived(r rig) {
 func losesOwn(r rig) {
 	const want = "lacks its own transaction"
 	r.loses("n1", "INSERT INTO kv VALUES (5, 'n1')")
-	r.exec("n1", "SELECT pg_logical_emit_message(true, 'test', repeat('x', 1000000))")
-	r.exec("n1", "CHECKPOINT")
+	r.Exec("n1", "SELECT pg_logical_emit_message(true, 'test', repeat('x', 1000000))")
+	r.Exec("n1", "CHECKPOINT")
 	if refusal := planner.HistoryDiverged("n1", r.e.ObserveAll(r.Context()), topology.Memory{}); refusal != nil {
 		r.Fatalf("positions show it already: %v", refusal)
 	}
@@ -128,14 +129,14 @@ func beginsAnew(r rig) {
 	ctx := r.Context()
 	r.loses("n1", "SELECT pg_logical_emit_message(false, 'test', repeat('x', 4000000)); INSERT INTO kv VALUES (6, 'n1')")
 	_, err := r.e.Fence(ctx, "n2", r.subscribed("n2", "n1"), lostID())
-	r.try(err)
+	r.Must(err)
 	slot, err := r.e.RenewSlot(ctx, "n1", "n2")
-	r.try(err)
+	r.Must(err)
 	sub := r.subscribed("n2", "n1")
-	r.try(r.e.Continue(ctx, "n2", sub, slot.Confirmed))
-	r.exec("n1", "INSERT INTO kv VALUES (7, 'n1')")
-	r.within("n2 reads on", func() bool { return value[bool](r, "n2", "SELECT count(*) = 1 FROM kv WHERE k = 7") })
-	r.try(r.e.Disable(ctx, "n2", sub.ID))
+	r.Must(r.e.Continue(ctx, "n2", sub, slot.Confirmed))
+	r.Exec("n1", "INSERT INTO kv VALUES (7, 'n1')")
+	r.within("n2 reads on", func() bool { return pgtest.Value[bool](r.Lab, "n2", "SELECT count(*) = 1 FROM kv WHERE k = 7") })
+	r.Must(r.e.Disable(ctx, "n2", sub.ID))
 	r.crash("n2")
 	got, err := r.e.Progress(ctx, "n2", sub.Origin, false)
 	if end := r.observed("n1").Flushed; err != nil || got <= slot.Confirmed || got > end {
@@ -147,7 +148,7 @@ func beginsAnew(r rig) {
 func (r rig) crash(node string) {
 	r.Helper()
 	_, err := r.e.Flush(r.Context(), node)
-	r.try(err)
-	r.try(r.mesh.Kill(r.Context(), node))
+	r.Must(err)
+	r.Must(r.Mesh.Kill(r.Context(), node))
 	r.back(node)
 }

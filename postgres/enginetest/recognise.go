@@ -8,16 +8,16 @@ import (
 // identified by the last transaction that the survivor has of it, or by an operator.
 func fenceWithoutIdentity(r rig) {
 	ctx := r.Context()
-	r.exec("n3", "INSERT INTO kv VALUES (700, 'shared')")
-	r.caughtUp()
+	r.Exec("n3", "INSERT INTO kv VALUES (700, 'shared')")
+	r.CaughtUp()
 	sub := r.subscribed("n1", "n3")
 	fence, err := r.e.Fence(ctx, "n1", sub, topology.Identity{})
-	r.try(err)
-	r.exec("n3", "INSERT INTO kv VALUES (701, 'later')")
+	r.Must(err)
+	r.Exec("n3", "INSERT INTO kv VALUES (701, 'later')")
 	shared := func() topology.Shared {
 		r.Helper()
 		obs, err := r.e.Recognise(ctx, r.e.ObserveAll(ctx), "n3")
-		r.try(err)
+		r.Must(err)
 		n, _ := obs.Node("n1")
 		f, _ := n.FenceOf("n3")
 		return f.Shared
@@ -26,7 +26,7 @@ func fenceWithoutIdentity(r rig) {
 		r.Errorf("for the lost server n1 reports %q", got)
 	}
 	// The last transaction that n1 has applied comes from another server.
-	r.exec("n1", `SELECT pg_replication_origin_session_setup('`+sub.Origin+`');
+	r.Exec("n1", `SELECT pg_replication_origin_session_setup('`+sub.Origin+`');
 		BEGIN;
 		SELECT pg_replication_origin_xact_setup(pg_lsn(r.remote_lsn) + 1, clock_timestamp()) FROM pg_replication_origin_status r WHERE external_id = '`+sub.Origin+`';
 		INSERT INTO kv VALUES (702, 'of another');
@@ -38,13 +38,13 @@ func fenceWithoutIdentity(r rig) {
 
 	id := r.observed("n3").Identity
 	for range 2 {
-		r.try(r.other.Name(ctx, "n1", fence, id))
+		r.Must(r.other.Name(ctx, "n1", fence, id))
 	}
 	named, _ := r.observed("n1").FenceOf("n3")
 	if id.StartedAt = 0; named.Identity != id || named.Mark == fence.Mark {
 		r.Errorf("fence %+v, want one of %+v", named, id)
 	}
-	r.try(r.e.Unfence(ctx, "n1", named))
+	r.Must(r.e.Unfence(ctx, "n1", named))
 	r.wantOpen()
-	r.caughtUp()
+	r.CaughtUp()
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -16,15 +17,15 @@ import (
 
 // rig is a mesh with two engines, as two agents have them.
 type rig struct {
-	*testing.T
-	Case
-	mesh     *localpg.Mesh
+	pgtest.Lab
+
+	of       Case
 	e, other *engine.Engine
 }
 
 func (c Case) rig(t *testing.T, mesh *localpg.Mesh) rig {
 	t.Helper()
-	r := rig{T: t, Case: c, mesh: mesh}
+	r := rig{Lab: pgtest.Lab{T: t, Mesh: mesh}, of: c}
 	r.e, r.other = r.engine(), r.engine()
 	return r
 }
@@ -32,7 +33,7 @@ func (c Case) rig(t *testing.T, mesh *localpg.Mesh) rig {
 func (r rig) engine() *engine.Engine {
 	r.Helper()
 	servers := make(map[string]*postgres.Server)
-	for _, n := range r.mesh.Nodes() {
+	for _, n := range r.Mesh.Nodes() {
 		s, err := postgres.Open(n.Name(), n.DSN())
 		if err != nil {
 			r.Fatal(err)
@@ -40,14 +41,14 @@ func (r rig) engine() *engine.Engine {
 		r.Cleanup(s.Close)
 		servers[n.Name()] = s
 	}
-	e := r.New(engine.Options{Cluster: "test", Servers: servers, Log: slog.New(slog.DiscardHandler)})
+	e := r.of.New(engine.Options{Cluster: "test", Servers: servers, Log: slog.New(slog.DiscardHandler)})
 	r.Cleanup(e.Close)
 	return e
 }
 
 // run runs one test; later ones may depend on its result.
 func (r rig) run(name string, test func(rig)) {
-	ok := r.T.Run(name, func(t *testing.T) {
+	ok := r.Run(name, func(t *testing.T) {
 		r := r
 		r.T = t
 		test(r)
@@ -55,29 +56,6 @@ func (r rig) run(name string, test func(rig)) {
 	if !ok {
 		r.FailNow()
 	}
-}
-
-func (r rig) try(err error) {
-	r.Helper()
-	if err != nil {
-		r.Fatal(err)
-	}
-}
-
-func (r rig) exec(node, sql string, args ...any) {
-	r.Helper()
-	if _, err := r.mesh.Node(node).Exec(r.Context(), sql, args...); err != nil {
-		r.Fatalf("%s: %s: %v", node, sql, err)
-	}
-}
-
-func value[T any](r rig, node, sql string, args ...any) T {
-	r.Helper()
-	v, err := localpg.Value[T](r.Context(), r.mesh.Node(node), sql, args...)
-	if err != nil {
-		r.Fatalf("%s: %s: %v", node, sql, err)
-	}
-	return v
 }
 
 // within waits for a condition; the limit only detects a hang.
@@ -121,23 +99,18 @@ func (r rig) wantFault(err error, class topology.Class, code string) {
 	}
 }
 
-func (r rig) caughtUp() {
-	r.Helper()
-	r.try(r.mesh.WaitCaughtUp(r.Context()))
-}
-
 // back starts a node again, waits until the engine can read it, and makes the others
 // connect.
 func (r rig) back(node string) {
 	r.Helper()
-	r.try(r.mesh.Node(node).Start(r.Context()))
+	r.Must(r.Mesh.Node(node).Start(r.Context()))
 	r.within(node+" is back", func() bool { return r.e.Observe(r.Context(), node).Reachable })
-	for _, peer := range r.mesh.Nodes() {
-		if peer.Name() == node || !peer.Running() || r.Nudge == nil {
+	for _, peer := range r.Mesh.Nodes() {
+		if peer.Name() == node || !peer.Running() || r.of.Nudge == nil {
 			continue
 		}
 		if sub, _ := r.observed(peer.Name()).From(node); sub.Enabled {
-			r.exec(peer.Name(), r.Nudge(sub.Name))
+			r.Exec(peer.Name(), r.of.Nudge(sub.Name))
 		}
 	}
 }
@@ -147,18 +120,18 @@ func (r rig) streaming() {
 	r.Helper()
 	for try := 0; ; try++ {
 		ctx, cancel := context.WithTimeout(r.Context(), 15*time.Second)
-		err := r.mesh.WaitStreaming(ctx)
+		err := r.Mesh.WaitStreaming(ctx)
 		cancel()
 		if err == nil {
 			return
 		}
-		if try == 5 || r.Nudge == nil {
+		if try == 5 || r.of.Nudge == nil {
 			r.Fatal(err)
 		}
-		for _, n := range r.mesh.Nodes() {
+		for _, n := range r.Mesh.Nodes() {
 			for _, sub := range r.observed(n.Name()).Subscriptions {
 				if sub.Enabled {
-					r.exec(n.Name(), r.Nudge(sub.Name))
+					r.Exec(n.Name(), r.of.Nudge(sub.Name))
 				}
 			}
 		}
@@ -175,7 +148,7 @@ const (
 func (r rig) slot(name string) (topology.Slot, bool) {
 	r.Helper()
 	slots, err := r.e.Slots(r.Context(), "n1")
-	r.try(err)
+	r.Must(err)
 	for _, s := range slots {
 		if s.Name == name {
 			return s, true

@@ -8,31 +8,32 @@ import (
 	"testing"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // unlink leaves n1 as a single server without a publication, alone in the file. n2 gets an empty database, and n3
 // keeps its tables.
 func (l *lab) unlink() {
-	l.t.Helper()
-	for _, n := range l.mesh.Names() {
-		for _, p := range l.mesh.Names() {
+	l.Helper()
+	for _, n := range l.Mesh.Names() {
+		for _, p := range l.Mesh.Names() {
 			if p != n {
-				l.exec(n, "DROP SUBSCRIPTION "+localpg.SubscriptionName(n, p))
+				l.Exec(n, "DROP SUBSCRIPTION "+localpg.SubscriptionName(n, p))
 			}
 		}
 	}
-	for _, n := range l.mesh.Names() {
-		l.exec(n, "DROP PUBLICATION mesh")
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, "DROP PUBLICATION mesh")
 	}
-	l.exec("n2", `DROP SCHEMA public, "Odd" CASCADE; CREATE SCHEMA public`)
+	l.Exec("n2", `DROP SCHEMA public, "Odd" CASCADE; CREATE SCHEMA public`)
 	first, _, _ := strings.Cut(l.text(), "  - name: n2")
-	l.must(os.WriteFile(l.file, []byte(first+"mode: auto # stays\n"), 0o600))
+	l.Must(os.WriteFile(l.file, []byte(first+"mode: auto # stays\n"), 0o600))
 }
 
 func (l *lab) text() string {
-	l.t.Helper()
+	l.Helper()
 	text, err := os.ReadFile(l.file)
-	l.must(err)
+	l.Must(err)
 	return string(text)
 }
 
@@ -44,24 +45,24 @@ func TestAddGrowsASingleServer(t *testing.T) {
 	l.fill()
 	l.unlink()
 	programs, err := localpg.Find(17)
-	l.must(err)
+	l.Must(err)
 	add := func(name, server string, more ...string) []string {
-		return append([]string{"add", name, "--yes", "--pg-bin", programs.BinDir, "--dsn", fmt.Sprint("host=127.0.0.1 port=", l.mesh.Node(server).Port())}, more...)
+		return append([]string{"add", name, "--yes", "--pg-bin", programs.BinDir, "--dsn", fmt.Sprint("host=127.0.0.1 port=", l.Mesh.Node(server).Port())}, more...)
 	}
 	alone := l.text()
-	l.fails("leads to the database of n1", add("n2", "n1", "--dsn", fmt.Sprint("host=same hostaddr=127.0.0.1 port=", l.mesh.Node("n1").Port()))...)
+	l.fails("leads to the database of n1", add("n2", "n1", "--dsn", fmt.Sprint("host=same hostaddr=127.0.0.1 port=", l.Mesh.Node("n1").Port()))...)
 	l.fails("no node has that name", add("n2", "n2", "--connection", "n9=host=127.0.0.1")...)
-	l.fails("is the address of n1", add("n2", "n2", "--connection", "n2="+l.mesh.Node("n1").DSN())...)
+	l.fails("is the address of n1", add("n2", "n2", "--connection", "n2="+l.Mesh.Node("n1").DSN())...)
 	l.fails("choose another name", add("n1", "n2")...)
 	l.fails("without a key: public.loose", add("n2", "n2")...)
-	l.exec("n1", `ALTER TABLE loose REPLICA IDENTITY FULL; ALTER TABLE ticket ALTER id SET INCREMENT 1 RESTART 200`)
+	l.Exec("n1", `ALTER TABLE loose REPLICA IDENTITY FULL; ALTER TABLE ticket ALTER id SET INCREMENT 1 RESTART 200`)
 	l.fails("table Odd.Name has rows", add("n3", "n3")...)
-	l.exec("n2", `CREATE TABLE other AS SELECT 1`)
+	l.Exec("n2", `CREATE TABLE other AS SELECT 1`)
 	l.fails("table public.other has rows", add("n2", "n2")...)
-	l.exec("n2", `DROP TABLE other`)
+	l.Exec("n2", `DROP TABLE other`)
 	for _, workers := range []string{"0", "4"} {
-		l.mesh.Node("n2").SetConf("max_logical_replication_workers", workers)
-		l.must(l.mesh.Node("n2").Restart(t.Context(), localpg.Fast))
+		l.Mesh.Node("n2").SetConf("max_logical_replication_workers", workers)
+		l.Must(l.Mesh.Node("n2").Restart(t.Context(), localpg.Fast))
 		if workers == "0" {
 			l.fails("ALTER SYSTEM SET max_logical_replication_workers = 1;", add("n2", "n2")...)
 		}
@@ -71,12 +72,12 @@ func TestAddGrowsASingleServer(t *testing.T) {
 	if advice == nil {
 		t.Fatalf("no advice about the sequence: %s", say)
 	}
-	l.exec("n1", advice[1])
+	l.Exec("n1", advice[1])
 	_, out, say := l.run(t.Context(), "", add("n2", "n2", "--dry-run")...)
 	if strings.Count(out, "CREATE SUBSCRIPTION") != 2 || strings.Count(out, "CREATE PUBLICATION") != 2 || strings.Contains(out, "hush") {
 		t.Errorf("dry run:\n%s%s", out, say)
 	}
-	if l.text() != alone || value[bool](l, "n1", `SELECT EXISTS (SELECT FROM pg_publication) OR EXISTS (SELECT FROM pg_replication_origin)`) {
+	if l.text() != alone || pgtest.Value[bool](l.Lab, "n1", `SELECT EXISTS (SELECT FROM pg_publication) OR EXISTS (SELECT FROM pg_replication_origin)`) {
 		t.Fatal("a refusal or the dry run has changed something")
 	}
 
@@ -90,49 +91,49 @@ func TestAddGrowsASingleServer(t *testing.T) {
 	l.ok(&d, add("n2", "n2")...)
 	l.refine()
 	stop2 := l.writes("n2")
-	l.exec("n3", `TRUNCATE account, entry, loose, ticket, "Odd"."Name"`)
+	l.Exec("n3", `TRUNCATE account, entry, loose, ticket, "Odd"."Name"`)
 	l.killAt("public.loose", add("n3", "n3")...)
 	l.ok(&d, "add", "n3", "--yes")
-	for _, n := range l.mesh.Names() {
-		l.exec(n, `INSERT INTO ticket (what) SELECT 'new' FROM generate_series(1, 1500)`) // a number twice would stop a link
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, `INSERT INTO ticket (what) SELECT 'new' FROM generate_series(1, 1500)`) // a number twice would stop a link
 	}
 	l.whole(map[string]int64{"n1": stop1(), "n2": stop2()})
 	const published = `SELECT string_agg(p::text, ' ' ORDER BY tablename) FROM pg_publication_tables p`
-	if got, want := value[string](l, "n3", published), value[string](l, "n1", published); got != want {
+	if got, want := l.Text("n3", published), l.Text("n1", published); got != want {
 		t.Errorf("n3 publishes\n%s\nn1\n%s", got, want)
 	}
 	for _, n := range []string{"n1", "n3"} {
-		if !value[bool](l, n, `SELECT bool_and(failover) FROM pg_replication_slots`) {
+		if !pgtest.Value[bool](l.Lab, n, `SELECT bool_and(failover) FROM pg_replication_slots`) {
 			t.Errorf("a standby of %s would lack a slot", n)
 		}
 	}
 	if l.ok(&d, add("n3", "n3")...); !d.Already || strings.Count(l.text(), "name:") != 3 || !strings.HasSuffix(l.text(), "# stays\n") {
 		t.Errorf("once more: %+v, with the file\n%s", d, l.text())
 	}
-	l.exec("n3", "DROP SUBSCRIPTION healer_app_mesh_n1_n3_m")
+	l.Exec("n3", "DROP SUBSCRIPTION healer_app_mesh_n1_n3_m")
 	l.fails("n3 is no new node", "add", "n3", "--yes")
 }
 
 // giveUp kills the command and drops the unfinished n2, which must leave nothing that holds back WAL.
 func (l *lab) giveUp(add []string) {
-	l.t.Helper()
+	l.Helper()
 	l.killAt("catch_up", add...)
-	l.must(l.mesh.Kill(l.t.Context(), "n2"))
+	l.Must(l.Mesh.Kill(l.Context(), "n2"))
 	l.ok(new(droppedDoc), "drop", "n2", "--force", "--yes")
-	if left := value[int64](l, "n1", `SELECT (SELECT count(*) FROM pg_replication_slots) + (SELECT count(*) FROM pg_replication_origin)`); left > 0 {
-		l.t.Errorf("%d slots and marks are left", left)
+	if left := pgtest.Value[int64](l.Lab, "n1", `SELECT (SELECT count(*) FROM pg_replication_slots) + (SELECT count(*) FROM pg_replication_origin)`); left > 0 {
+		l.Errorf("%d slots and marks are left", left)
 	}
-	l.must(l.mesh.Node("n2").Reinit(), l.mesh.Node("n2").Start(l.t.Context()))
+	l.Must(l.Mesh.Node("n2").Reinit(), l.Mesh.Node("n2").Start(l.Context()))
 }
 
 // refine gives the mesh of n1 and n2 options that a new node has to get too.
 func (l *lab) refine() {
-	l.t.Helper()
+	l.Helper()
 	for _, n := range []string{"n1", "n2"} {
-		l.exec(n, `ALTER PUBLICATION mesh DROP TABLE ticket; ALTER PUBLICATION mesh ADD TABLE ticket (id, what) WHERE (id > 0)`)
+		l.Exec(n, `ALTER PUBLICATION mesh DROP TABLE ticket; ALTER PUBLICATION mesh ADD TABLE ticket (id, what) WHERE (id > 0)`)
 	}
 	const alter = "ALTER SUBSCRIPTION healer_app_mesh_n1_n2_m "
-	l.exec("n2", alter+"DISABLE")
-	l.eventually("the slot is free to be altered", func() error { return l.mesh.Exec(l.t.Context(), "n2", alter+"SET (failover = true)") })
-	l.exec("n2", alter+"ENABLE")
+	l.Exec("n2", alter+"DISABLE")
+	l.Eventually("the slot is free to be altered", func() error { return l.Mesh.Exec(l.Context(), "n2", alter+"SET (failover = true)") })
+	l.Exec("n2", alter+"ENABLE")
 }

@@ -7,6 +7,7 @@ import (
 
 	"healer/events"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // The part of drop's JSON that these tests read.
@@ -28,11 +29,11 @@ func TestDrop(t *testing.T) {
 
 	// Healer's slots for n1, and one of another program that must stay.
 	for _, n := range []string{"n2", "n3"} {
-		l.exec(n, `SELECT pg_create_logical_replication_slot('spock_app_recovery_`+n+`_n1', 'pgoutput')`)
-		l.exec(n, `SELECT pg_replication_origin_create('healer:repair:n1'), pg_replication_origin_create('healer:bar:app:n1:behind_watermark:1:1'),
+		l.Exec(n, `SELECT pg_create_logical_replication_slot('spock_app_recovery_`+n+`_n1', 'pgoutput')`)
+		l.Exec(n, `SELECT pg_replication_origin_create('healer:repair:n1'), pg_replication_origin_create('healer:bar:app:n1:behind_watermark:1:1'),
 			pg_replication_origin_create('healer:owed:app:n1:n2')`)
 	}
-	l.exec("n2", `SELECT pg_create_logical_replication_slot('of_somebody', 'pgoutput')`)
+	l.Exec("n2", `SELECT pg_create_logical_replication_slot('of_somebody', 'pgoutput')`)
 	l.lose()
 
 	var dry droppedDoc
@@ -52,7 +53,7 @@ func TestDrop(t *testing.T) {
 	l.fails("no such logical slot", "drop", "n1", "--yes", "--slot", "n2/nothing")
 
 	// A killed run has done a part of it.
-	l.exec("n3", `ALTER SUBSCRIPTION sub_n3_from_n1 SET (slot_name = NONE); DROP SUBSCRIPTION sub_n3_from_n1`)
+	l.Exec("n3", `ALTER SUBSCRIPTION sub_n3_from_n1 SET (slot_name = NONE); DROP SUBSCRIPTION sub_n3_from_n1`)
 	if code, _, say := l.run(t.Context(), "n1\n", drop...); code != 0 {
 		t.Fatalf("exit code %d\n%s", code, say)
 	}
@@ -61,19 +62,19 @@ func TestDrop(t *testing.T) {
 			t.Errorf("%d things of n1 are left on %s", got, n)
 		}
 	}
-	if got := value[int64](l, "n2", `SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'of_somebody'`); got != 1 {
+	if got := pgtest.Value[int64](l.Lab, "n2", `SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'of_somebody'`); got != 1 {
 		t.Error("another program's slot is gone")
 	}
 	e := l.event(events.NodeDropped)
 	var d events.Dropped
-	l.must(json.Unmarshal(e.Data, &d))
+	l.Must(json.Unmarshal(e.Data, &d))
 	// No agent runs that knows the end of n1's log.
 	if d.Forced || len(d.Survivors) != 2 || d.UnsentBytes != nil || !strings.Contains(d.UnsentUnknown, "no agent that answers") {
 		t.Errorf("event %+v", d)
 	}
 	// The survivors still replicate to each other.
-	l.exec("n2", `INSERT INTO account VALUES (9001, 'n2', 1)`)
-	l.must(l.mesh.WaitCaughtUp(t.Context(), "n2", "n3"))
+	l.Exec("n2", `INSERT INTO account VALUES (9001, 'n2', 1)`)
+	l.Must(l.Mesh.WaitCaughtUp(t.Context(), "n2", "n3"))
 	if l.rows("n2") != l.rows("n3") {
 		t.Error("the survivors differ")
 	}
@@ -89,14 +90,14 @@ func TestDropUnverified(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 18)
 	l.fill()
-	l.exec("n2", `CREATE PUBLICATION healer FOR TABLE account`)
-	l.exec("n2", `SELECT pg_create_logical_replication_slot('spock_app_recovery_n2_n3', 'pgoutput')`)
-	l.exec("n3", `ALTER SUBSCRIPTION sub_n3_from_n1 DISABLE`)
+	l.Exec("n2", `CREATE PUBLICATION healer FOR TABLE account`)
+	l.Exec("n2", `SELECT pg_create_logical_replication_slot('spock_app_recovery_n2_n3', 'pgoutput')`)
+	l.Exec("n3", `ALTER SUBSCRIPTION sub_n3_from_n1 DISABLE`)
 	for range 3 {
-		l.exec("n1", `INSERT INTO account SELECT coalesce(max(id), 0) + 1, 'n1', 1 FROM account`)
+		l.Exec("n1", `INSERT INTO account SELECT coalesce(max(id), 0) + 1, 'n1', 1 FROM account`)
 	}
-	l.must(l.mesh.WaitCaughtUp(t.Context(), "n1", "n2"))
-	l.exec("n3", `ALTER SUBSCRIPTION sub_n3_from_n1 SET (slot_name = NONE)`) // it must not catch up
+	l.Must(l.Mesh.WaitCaughtUp(t.Context(), "n1", "n2"))
+	l.Exec("n3", `ALTER SUBSCRIPTION sub_n3_from_n1 SET (slot_name = NONE)`) // it must not catch up
 	l.lose()
 	l.fails("n3 lacks", "drop", "n1", "--yes")
 	if l.left("n2") == 0 {
@@ -111,6 +112,6 @@ func TestDropUnverified(t *testing.T) {
 		t.Errorf("event %s", got.Data)
 	}
 	// One of three nodes is no majority.
-	l.must(l.mesh.Kill(t.Context(), "n3"))
+	l.Must(l.Mesh.Kill(t.Context(), "n3"))
 	l.fails("needs the majority", "drop", "n1", "--yes", "--force")
 }

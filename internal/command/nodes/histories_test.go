@@ -18,41 +18,41 @@ import (
 
 // keepHistory gives nodes a history slot, as their agents would.
 func (l *lab) keepHistory(nodes ...string) {
-	l.t.Helper()
-	ctx, e := l.t.Context(), l.engine()
+	l.Helper()
+	ctx, e := l.Context(), l.engine()
 	for _, n := range nodes {
-		slot := topology.HistorySlotName(value[string](l, n, `SELECT current_database()::text`), n)
+		slot := topology.HistorySlotName(l.Text(n, `SELECT current_database()::text`), n)
 		plugin := "pgoutput"
-		if l.mesh.Engine() == localpg.Spock {
+		if l.Mesh.Engine() == localpg.Spock {
 			plugin = "spock_output"
 		}
-		if l.mesh.Engine() == localpg.Pglogical {
-			l.exec(n, `CREATE PUBLICATION healer FOR TABLE account`)
+		if l.Mesh.Engine() == localpg.Pglogical {
+			l.Exec(n, `CREATE PUBLICATION healer FOR TABLE account`)
 		}
-		l.exec(n, `SELECT pg_create_logical_replication_slot($1, $2)`, slot, plugin)
+		l.Exec(n, `SELECT pg_create_logical_replication_slot($1, $2)`, slot, plugin)
 		trail, err := e.Trail(ctx, n)
-		l.must(err)
-		l.must(e.MarkHistory(ctx, n, trail.Now))
+		l.Must(err)
+		l.Must(e.MarkHistory(ctx, n, trail.Now))
 	}
 }
 
 // fork runs SQL on n1, which the others get, and promotes a copy of n1 from before that.
 func (l *lab) fork(tail ...string) {
-	l.t.Helper()
-	ctx, n1, dir := l.t.Context(), l.mesh.Node("n1"), filepath.Join(l.t.TempDir(), "standby")
-	l.must(l.mesh.WaitCaughtUp(ctx), n1.Stop(ctx, localpg.Fast), n1.SaveData(dir), n1.Start(ctx))
+	l.Helper()
+	ctx, n1, dir := l.Context(), l.Mesh.Node("n1"), filepath.Join(l.TempDir(), "standby")
+	l.Must(l.Mesh.WaitCaughtUp(ctx), n1.Stop(ctx, localpg.Fast), n1.SaveData(dir), n1.Start(ctx))
 	l.reconnect()
 	for _, sql := range tail {
-		l.exec("n1", sql)
+		l.Exec("n1", sql)
 	}
-	l.must(l.mesh.WaitCaughtUp(ctx))
+	l.Must(l.Mesh.WaitCaughtUp(ctx))
 	l.lose()
 	l.promote(dir)
 }
 
 // merged runs a readmission that must succeed.
 func (l *lab) merged(args ...string) merge.Report {
-	l.t.Helper()
+	l.Helper()
 	var d struct{ Reunited merge.Report }
 	l.ok(&d, append([]string{"readmit", "n1"}, args...)...)
 	return d.Reunited
@@ -60,31 +60,31 @@ func (l *lab) merged(args ...string) merge.Report {
 
 // undo runs `healer repairs undo`, which must succeed.
 func (l *lab) undo(args ...string) {
-	l.t.Helper()
+	l.Helper()
 	check := func(dsn string) (string, error) { return dsn, nil }
 	var out strings.Builder
 	app := cli.App{Stdout: &out, Stderr: &out, CheckDSN: check, RepairCommands: repairs.Commands(check)}
-	if code := app.Run(l.t.Context(), append([]string{"repairs", "undo", "--config", l.file}, args...)); code != 0 {
-		l.t.Fatalf("undo: exit code %d\n%s", code, &out)
+	if code := app.Run(l.Context(), append([]string{"repairs", "undo", "--config", l.file}, args...)); code != 0 {
+		l.Fatalf("undo: exit code %d\n%s", code, &out)
 	}
 }
 
 func (l *lab) contents(node string, tables ...string) map[string]string {
-	l.t.Helper()
+	l.Helper()
 	out := map[string]string{}
 	for _, t := range tables {
-		out[t] = value[string](l, node, `SELECT coalesce(string_agg(t::text, ' ' ORDER BY t::text COLLATE "C"), '') FROM `+t+` t`)
+		out[t] = l.Text(node, `SELECT coalesce(string_agg(t::text, ' ' ORDER BY t::text COLLATE "C"), '') FROM `+t+` t`)
 	}
 	return out
 }
 
 // allHave checks the rows of tables on every node.
 func (l *lab) allHave(want map[string]string) {
-	l.t.Helper()
-	for _, n := range l.mesh.Names() {
+	l.Helper()
+	for _, n := range l.Mesh.Names() {
 		for table, rows := range want {
 			if got := l.contents(n, table)[table]; got != rows {
-				l.t.Errorf("%s has in %s\n%s, want\n%s", n, table, got, rows)
+				l.Errorf("%s has in %s\n%s, want\n%s", n, table, got, rows)
 			}
 		}
 	}
@@ -169,22 +169,22 @@ func TestReadmitKeepsIntegrity(t *testing.T) {
 
 // misfit makes two histories of the shop with every kind of hazard, and a transfer from the same account in each.
 func (l *lab) misfit() {
-	l.t.Helper()
-	l.exec("n1", `INSERT INTO users VALUES (1, 'ann'), (2, 'bob'), (3, 'cy'); INSERT INTO orders VALUES (3, 3); INSERT INTO lines VALUES ('l3', 3);
+	l.Helper()
+	l.Exec("n1", `INSERT INTO users VALUES (1, 'ann'), (2, 'bob'), (3, 'cy'); INSERT INTO orders VALUES (3, 3); INSERT INTO lines VALUES ('l3', 3);
 		INSERT INTO balance VALUES (1, 100), (2, 100), (3, 100); INSERT INTO tree VALUES (1, NULL, NULL), (2, 1, NULL), (9, NULL, 3)`)
 	l.fork(`INSERT INTO orders VALUES (10, 1); INSERT INTO lines VALUES ('t10', 10); INSERT INTO remarks VALUES ('t10')`,
 		`INSERT INTO orders VALUES (11, 3)`, `INSERT INTO users VALUES (4, 'Dan'); INSERT INTO orders VALUES (12, 4)`,
 		`INSERT INTO tree VALUES (3, 2)`, `INSERT INTO tree VALUES (8)`,
 		`UPDATE balance SET v = v + CASE id WHEN 1 THEN -50 ELSE 50 END WHERE id IN (1, 2)`)
-	l.exec("n1", `INSERT INTO orders VALUES (10, 2); INSERT INTO lines VALUES ('f10', 10); INSERT INTO remarks VALUES ('f10')`)
-	l.exec("n1", `DELETE FROM tree WHERE id = 1`)
-	l.exec("n1", `INSERT INTO tree VALUES (8); DELETE FROM tree WHERE id = 8`) // not the row of the tail
-	l.exec("n1", `DELETE FROM users WHERE id = 3`)
-	l.exec("n1", `INSERT INTO users VALUES (5, 'dan'); INSERT INTO orders VALUES (13, 5)`)
-	l.exec("n1", `INSERT INTO users VALUES (6, 'eve')`)
-	l.exec("n1", `UPDATE balance SET v = v + CASE id WHEN 1 THEN -10 ELSE 10 END WHERE id IN (1, 3)`)
-	l.exec("n2", `INSERT INTO lines VALUES ('n2', 10)`)
-	l.eventually("n1 has a line of the other order 10", func() error {
+	l.Exec("n1", `INSERT INTO orders VALUES (10, 2); INSERT INTO lines VALUES ('f10', 10); INSERT INTO remarks VALUES ('f10')`)
+	l.Exec("n1", `DELETE FROM tree WHERE id = 1`)
+	l.Exec("n1", `INSERT INTO tree VALUES (8); DELETE FROM tree WHERE id = 8`) // not the row of the tail
+	l.Exec("n1", `DELETE FROM users WHERE id = 3`)
+	l.Exec("n1", `INSERT INTO users VALUES (5, 'dan'); INSERT INTO orders VALUES (13, 5)`)
+	l.Exec("n1", `INSERT INTO users VALUES (6, 'eve')`)
+	l.Exec("n1", `UPDATE balance SET v = v + CASE id WHEN 1 THEN -10 ELSE 10 END WHERE id IN (1, 3)`)
+	l.Exec("n2", `INSERT INTO lines VALUES ('n2', 10)`)
+	l.Eventually("n1 has a line of the other order 10", func() error {
 		if got := l.contents("n1", "lines")["lines"]; !strings.Contains(got, "n2") {
 			return fmt.Errorf("it has %s", got)
 		}
@@ -198,24 +198,24 @@ func TestReadmitByTheSurvivorsHistory(t *testing.T) {
 	t.Parallel()
 	l := newLabOf(t, localpg.Options{Major: 17, Schema: []string{`CREATE TABLE jobs (id int PRIMARY KEY, v text); CREATE TABLE sessions (id int PRIMARY KEY);
 		CREATE TABLE bag (v char(2), ok bool); ALTER TABLE bag REPLICA IDENTITY FULL`}})
-	l.exec("n2", `INSERT INTO jobs SELECT generate_series(1, 5), 'old'; INSERT INTO sessions VALUES (1), (2);
+	l.Exec("n2", `INSERT INTO jobs SELECT generate_series(1, 5), 'old'; INSERT INTO sessions VALUES (1), (2);
 		INSERT INTO bag VALUES ('a', true), ('a', true), ('b', NULL), ('c', true)`)
-	l.must(l.mesh.WaitCaughtUp(t.Context()))
+	l.Must(l.Mesh.WaitCaughtUp(t.Context()))
 	l.keepHistory("n2", "n3")
 	l.fork(`UPDATE jobs SET v = 'tail' WHERE id IN (1, 5); INSERT INTO jobs VALUES (6, 'tail')`,
 		`INSERT INTO bag VALUES ('d', true), ('a', true); DELETE FROM bag WHERE v = 'c'`)
-	l.exec("n1", `DELETE FROM jobs WHERE id < 5; TRUNCATE sessions; INSERT INTO bag VALUES ('d', true); DELETE FROM bag WHERE v = 'b'`)
+	l.Exec("n1", `DELETE FROM jobs WHERE id < 5; TRUNCATE sessions; INSERT INTO bag VALUES ('d', true); DELETE FROM bag WHERE v = 'b'`)
 	r := l.merged("--yes")
 	l.allHave(map[string]string{"jobs": "(5,tail) (6,tail)", "sessions": "", "bag": `("a ",t) ("a ",t) ("a ",t) ("d ",t) ("d ",t)`})
 	if len(r.Assumed) > 0 || r.Contested != 1 {
 		t.Errorf("%+v", r)
 	}
 
-	for _, n := range l.mesh.Names() {
-		l.exec(n, `ALTER PUBLICATION mesh SET (publish = 'insert, update')`)
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, `ALTER PUBLICATION mesh SET (publish = 'insert, update')`)
 	}
 	l.fork(`INSERT INTO jobs VALUES (7, 'tail')`)
-	l.exec("n1", `DELETE FROM jobs WHERE id = 5; INSERT INTO jobs VALUES (8, 'fork')`)
+	l.Exec("n1", `DELETE FROM jobs WHERE id = 5; INSERT INTO jobs VALUES (8, 'fork')`)
 	r = l.merged("--yes")
 	if got := l.contents("n1", "jobs")["jobs"] + "; " + l.contents("n2", "jobs")["jobs"]; got != "(6,tail) (7,tail) (8,fork); (5,tail) (6,tail) (7,tail) (8,fork)" {
 		t.Errorf("n1 and n2 have %s", got)
@@ -231,18 +231,18 @@ func TestReadmitRevertsMisdirectedChanges(t *testing.T) {
 	t.Parallel()
 	l := newLabOf(t, localpg.Options{Major: 18, Schema: []string{shop}})
 	l.keepHistory("n2", "n3")
-	l.exec("n1", `INSERT INTO users VALUES (1, 'ann')`)
+	l.Exec("n1", `INSERT INTO users VALUES (1, 'ann')`)
 	const filler = `SELECT pg_logical_emit_message(true, 'filler', repeat('x', %d))`
 	l.fork(fmt.Sprintf(filler, 1<<20), `INSERT INTO users VALUES (2, 'bob'); INSERT INTO orders VALUES (10, 2); INSERT INTO balance VALUES (1, 1), (2, 2)`)
-	l.exec("n1", `INSERT INTO users VALUES (2, 'cy'); INSERT INTO balance VALUES (1, 10), (2, 20)`)
+	l.Exec("n1", `INSERT INTO users VALUES (2, 'cy'); INSERT INTO balance VALUES (1, 10), (2, 20)`)
 	l.keepHistory("n1")
-	l.exec("n1", fmt.Sprintf(filler, 2<<20))
-	l.exec("n1", `UPDATE users SET mail = 'cyril' WHERE id = 2; DELETE FROM balance WHERE id = 1; UPDATE balance SET v = 21`)
+	l.Exec("n1", fmt.Sprintf(filler, 2<<20))
+	l.Exec("n1", `UPDATE users SET mail = 'cyril' WHERE id = 2; DELETE FROM balance WHERE id = 1; UPDATE balance SET v = 21`)
 	follow := func(on bool) {
-		l.must(l.mesh.Follow(t.Context(), "n2", "n1", on), l.mesh.Follow(t.Context(), "n3", "n1", on))
+		l.Must(l.Mesh.Follow(t.Context(), "n2", "n1", on), l.Mesh.Follow(t.Context(), "n3", "n1", on))
 	}
 	follow(true)
-	l.must(l.mesh.WaitCaughtUp(t.Context()))
+	l.Must(l.Mesh.WaitCaughtUp(t.Context()))
 	follow(false)
 	l.allHave(map[string]string{"users": "(1,ann) (2,cyril)", "balance": "(2,21)"})
 
@@ -257,19 +257,19 @@ func TestReadmitAfterAWraparound(t *testing.T) {
 	t.Parallel()
 	l := newLabOf(t, localpg.Options{Major: 18, Epoch: 1, Schema: []string{`CREATE TABLE jobs (id int PRIMARY KEY, v text);
 		CREATE TABLE bag (v text); ALTER TABLE bag REPLICA IDENTITY FULL`}})
-	l.exec("n1", `INSERT INTO jobs VALUES (1, 'old')`)
-	l.must(l.mesh.WaitCaughtUp(t.Context()))
+	l.Exec("n1", `INSERT INTO jobs VALUES (1, 'old')`)
+	l.Must(l.Mesh.WaitCaughtUp(t.Context()))
 	l.keepHistory("n2", "n3")
-	l.exec("n1", `TRUNCATE bag; INSERT INTO jobs VALUES (2, 'young')`)
+	l.Exec("n1", `TRUNCATE bag; INSERT INTO jobs VALUES (2, 'young')`)
 	l.fork(`UPDATE jobs SET v = 'tail'; INSERT INTO bag VALUES ('tail')`, `INSERT INTO bag VALUES ('later')`)
-	l.exec("n1", `UPDATE jobs SET v = 'fork'; INSERT INTO bag VALUES ('fork')`)
+	l.Exec("n1", `UPDATE jobs SET v = 'fork'; INSERT INTO bag VALUES ('fork')`)
 	if r := l.merged("--dry-run"); len(r.Assumed) > 0 || !cmp.Equal(r.Undecided, map[string]int{"public.jobs": 1}) {
 		t.Errorf("undecided are %v, assumed %v", r.Undecided, r.Assumed)
 	}
 	l.merged("--yes", "--prefer", "n1")
 	l.allHave(map[string]string{"jobs": "(1,fork) (2,fork)", "bag": "(fork) (later) (tail)"})
 	const written = `SELECT pg_xact_commit_timestamp(xmin)::text FROM jobs WHERE id = 1`
-	if got, want := value[string](l, "n2", written), value[string](l, "n1", written); got != want {
+	if got, want := l.Text("n2", written), l.Text("n1", written); got != want {
 		t.Errorf("the preferred row has the time %s, want %s", got, want)
 	}
 }

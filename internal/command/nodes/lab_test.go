@@ -14,7 +14,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"healer/config"
 	"healer/events"
@@ -30,8 +29,7 @@ import (
 	"healer/postgres/engine"
 )
 
-// waitLimit is the time limit of each wait; it only ends tests that hang.
-const waitLimit = 90 * time.Second
+const waitLimit = pgtest.Patience
 
 const schema = `CREATE TABLE account (id bigint PRIMARY KEY, owner text NOT NULL, amount bigint NOT NULL DEFAULT 0,
 	twice bigint GENERATED ALWAYS AS (amount * 2) STORED);
@@ -46,8 +44,8 @@ CREATE TABLE "Odd"."Name" ("The Key" text PRIMARY KEY, "order" int[])`
 
 // lab is a mesh of real servers without agents, and a stream of events.
 type lab struct {
-	t    *testing.T
-	mesh *localpg.Mesh
+	pgtest.Lab
+
 	file string
 	bus  *natsbus.Client
 
@@ -68,21 +66,21 @@ func newLabOf(t *testing.T, o localpg.Options) *lab {
 // newLabAs uses a role in the file, with these additions to the DSNs.
 func newLabAs(t *testing.T, o localpg.Options, role string) *lab {
 	t.Helper()
-	l := &lab{t: t, mesh: pgtest.Mesh(t, o)}
+	l := &lab{Lab: pgtest.NewLab(t, o)}
 	broker, err := natsbus.StartServer(t.Context(), natsbus.ServerOptions{
 		Node: "solo", Cluster: "app", Client: freeAddr(t), Route: freeAddr(t), StoreDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
 	})
-	l.must(err)
-	t.Cleanup(func() { l.must(broker.Shutdown(context.Background())) })
+	l.Must(err)
+	t.Cleanup(func() { l.Must(broker.Shutdown(context.Background())) })
 	var b strings.Builder
 	fmt.Fprintf(&b, "cluster: app\nnats: {url: %q}\nnodes:\n", broker.URL())
-	for i, s := range l.mesh.Nodes() { // no agent listens there
+	for i, s := range l.Mesh.Nodes() { // no agent listens there
 		fmt.Fprintf(&b, "  - name: %s\n    dsn: %q\n    gossip: 127.0.0.1:%d\n    api: 127.0.0.1:%d\n", s.Name(), s.DSN()+role, 10+i, 30+i)
 	}
 	l.file = filepath.Join(t.TempDir(), "healer.yaml")
-	l.must(os.WriteFile(l.file, []byte(b.String()), 0o600))
+	l.Must(os.WriteFile(l.file, []byte(b.String()), 0o600))
 	l.bus, err = natsbus.Dial(t.Context(), natsbus.DialOptions{Cluster: "app", Name: "test", InProcess: broker})
-	l.must(err)
+	l.Must(err)
 	t.Cleanup(func() { l.bus.Close() })
 	stop, err := l.bus.Subscribe(t.Context(), events.Filter{}, func(e events.Event) {
 		l.mu.Lock()
@@ -90,7 +88,7 @@ func newLabAs(t *testing.T, o localpg.Options, role string) *lab {
 		eventstest.Check(t, e)
 		l.told = append(l.told, e)
 	})
-	l.must(err)
+	l.Must(err)
 	t.Cleanup(stop)
 	return l
 }
@@ -105,13 +103,6 @@ func freeAddr(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-func (l *lab) must(errs ...error) {
-	l.t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		l.t.Fatal(err)
-	}
-}
-
 // run runs `healer node ARGS --config FILE`.
 func (l *lab) run(ctx context.Context, stdin string, args ...string) (code int, stdout, stderr string) {
 	check := func(dsn string) (string, error) {
@@ -119,7 +110,7 @@ func (l *lab) run(ctx context.Context, stdin string, args ...string) (code int, 
 		return e.String(), err
 	}
 	if args[0] == "readmit" && !slices.Contains(args, "--replaced-rows") {
-		args = append(args, "--replaced-rows", filepath.Join(l.t.TempDir(), "replaced"))
+		args = append(args, "--replaced-rows", filepath.Join(l.TempDir(), "replaced"))
 	}
 	var out, say bytes.Buffer
 	code = cli.App{
@@ -131,79 +122,62 @@ func (l *lab) run(ctx context.Context, stdin string, args ...string) (code int, 
 
 // ok runs a command that must succeed, and reads its JSON.
 func (l *lab) ok(into any, args ...string) {
-	l.t.Helper()
-	code, out, say := l.run(l.t.Context(), "", append(args, "-o", "json")...)
+	l.Helper()
+	code, out, say := l.run(l.Context(), "", append(args, "-o", "json")...)
 	if code != 0 {
-		l.t.Fatalf("healer node %v: exit code %d\n%s%s", args, code, out, say)
+		l.Fatalf("healer node %v: exit code %d\n%s%s", args, code, out, say)
 	}
-	l.must(json.Unmarshal([]byte(out), into))
+	l.Must(json.Unmarshal([]byte(out), into))
 }
 
 // fails runs a command that must fail with these words.
 func (l *lab) fails(words string, args ...string) {
-	l.t.Helper()
-	code, out, say := l.run(l.t.Context(), "", args...)
+	l.Helper()
+	code, out, say := l.run(l.Context(), "", args...)
 	if code != 1 || !strings.Contains(say, words) {
-		l.t.Errorf("healer node %v: exit code %d, want 1 and %q\n%s%s", args, code, words, out, say)
+		l.Errorf("healer node %v: exit code %d, want 1 and %q\n%s%s", args, code, words, out, say)
 	}
 }
 
 // engine is the test's own engine.
 func (l *lab) engine() *engine.Engine {
-	l.t.Helper()
+	l.Helper()
 	servers := map[string]*postgres.Server{}
-	for _, n := range l.mesh.Nodes() {
+	for _, n := range l.Mesh.Nodes() {
 		s, err := postgres.Open(n.Name(), n.DSN())
-		l.must(err)
-		l.t.Cleanup(s.Close)
+		l.Must(err)
+		l.Cleanup(s.Close)
 		servers[n.Name()] = s
 	}
 	e := engines.New(config.EngineAuto, engine.Options{Cluster: "app", Servers: servers, Log: slog.New(slog.DiscardHandler)})
-	l.t.Cleanup(e.Close)
+	l.Cleanup(e.Close)
 	return e
 }
 
 // lose kills n1 and fences the survivors off from it, as agents do.
 func (l *lab) lose() {
-	l.t.Helper()
-	ctx := l.t.Context()
+	l.Helper()
+	ctx := l.Context()
 	e := l.engine()
 	obs := e.ObserveAll(ctx)
 	n1, _ := obs.Node("n1")
-	l.must(l.mesh.Kill(ctx, "n1"))
+	l.Must(l.Mesh.Kill(ctx, "n1"))
 	for _, n := range []string{"n2", "n3"} {
 		state, _ := obs.Node(n)
 		sub, ok := state.From("n1")
 		if !ok {
-			l.t.Fatalf("%s reads from an unknown provider", n)
+			l.Fatalf("%s reads from an unknown provider", n)
 		}
 		_, err := e.Fence(ctx, n, sub, n1.Identity)
-		l.must(err)
+		l.Must(err)
 	}
-}
-
-func (l *lab) exec(node, sql string, args ...any) {
-	l.t.Helper()
-	l.must(l.mesh.Exec(l.t.Context(), node, sql, args...))
-}
-
-func value[T any](l *lab, node, sql string, args ...any) T {
-	l.t.Helper()
-	v, err := localpg.Value[T](l.t.Context(), l.mesh.Node(node), sql, args...)
-	l.must(err)
-	return v
-}
-
-func (l *lab) eventually(what string, check func() error) {
-	l.t.Helper()
-	pgtest.Eventually(l.t, waitLimit, what, check)
 }
 
 // event waits for an event of that kind about n1.
 func (l *lab) event(k events.Kind) events.Event {
-	l.t.Helper()
+	l.Helper()
 	var found events.Event
-	l.eventually("event "+string(k), func() error {
+	l.Eventually("event "+string(k), func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for _, e := range l.told {
@@ -219,19 +193,19 @@ func (l *lab) event(k events.Kind) events.Event {
 
 // fill writes a few rows on every node.
 func (l *lab) fill() {
-	l.t.Helper()
-	for i, n := range l.mesh.Names() {
-		l.exec(n, fmt.Sprintf(`INSERT INTO account SELECT i, '%s', i FROM generate_series(%d, %d) i`, n, i*1000+1, i*1000+500))
-		l.exec(n, fmt.Sprintf(`ALTER TABLE ticket ALTER id SET START %d RESTART; INSERT INTO ticket (what) SELECT '%s' FROM generate_series(1, 50)`, (i+1)%3+1, n))
-		l.exec(n, fmt.Sprintf(`INSERT INTO entry SELECT '%s', i, repeat('x', 100) FROM generate_series(1, 200) i`, n))
-		l.exec(n, fmt.Sprintf(`INSERT INTO "Odd"."Name" VALUES ('%s', '{1,2}'), ('tab	and \ and "quote" %s', NULL)`, n, n))
+	l.Helper()
+	for i, n := range l.Mesh.Names() {
+		l.Exec(n, fmt.Sprintf(`INSERT INTO account SELECT i, '%s', i FROM generate_series(%d, %d) i`, n, i*1000+1, i*1000+500))
+		l.Exec(n, fmt.Sprintf(`ALTER TABLE ticket ALTER id SET START %d RESTART; INSERT INTO ticket (what) SELECT '%s' FROM generate_series(1, 50)`, (i+1)%3+1, n))
+		l.Exec(n, fmt.Sprintf(`INSERT INTO entry SELECT '%s', i, repeat('x', 100) FROM generate_series(1, 200) i`, n))
+		l.Exec(n, fmt.Sprintf(`INSERT INTO "Odd"."Name" VALUES ('%s', '{1,2}'), ('tab	and \ and "quote" %s', NULL)`, n, n))
 	}
-	l.must(l.mesh.WaitCaughtUp(l.t.Context()))
+	l.CaughtUp()
 }
 
 // rows is a hash of all rows.
 func (l *lab) rows(node string) string {
-	return value[string](l, node, `SELECT md5(coalesce((SELECT string_agg(a::text, E'\n' ORDER BY id) FROM account a), '')
+	return l.Text(node, `SELECT md5(coalesce((SELECT string_agg(a::text, E'\n' ORDER BY id) FROM account a), '')
 		|| coalesce((SELECT string_agg(e::text, E'\n' ORDER BY region, no) FROM entry e), '')
 		|| coalesce((SELECT string_agg(x::text, E'\n' ORDER BY writer, no) FROM loose x), '')
 		|| coalesce((SELECT string_agg(o::text, E'\n' ORDER BY "The Key") FROM "Odd"."Name" o), ''))`)
@@ -239,7 +213,7 @@ func (l *lab) rows(node string) string {
 
 // left counts a node's objects for n1, and all marks.
 func (l *lab) left(node string) int64 {
-	return value[int64](l, node, `SELECT (SELECT count(*) FROM pg_subscription WHERE subname LIKE '%from_n1')
+	return pgtest.Value[int64](l.Lab, node, `SELECT (SELECT count(*) FROM pg_subscription WHERE subname LIKE '%from_n1')
 		+ (SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE '%n1_from%' OR slot_name LIKE '%\_n1')
 		+ (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:%' AND roname NOT LIKE 'healer:history:%')`)
 }

@@ -8,6 +8,7 @@ import (
 
 	"healer/events"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // The role that `healer grants` makes takes back a promoted standby once it may make subscriptions on the other
@@ -18,20 +19,20 @@ func TestReadmitByTheDocumentedRole(t *testing.T) {
 		t.Run(fmt.Sprint(major), func(t *testing.T) {
 			t.Parallel()
 			l := newLabOfRole(t, major)
-			ctx, n1, late := t.Context(), l.mesh.Node("n1"), filepath.Join(t.TempDir(), "late")
+			ctx, n1, late := t.Context(), l.Mesh.Node("n1"), filepath.Join(t.TempDir(), "late")
 			l.steady()
 			if major == 18 { // earlier ones cannot alter two_phase
 				l.optioned()
 			}
 			before := l.subscriptions()
-			l.must(n1.Stop(ctx, localpg.Fast), n1.SaveData(late), n1.Start(ctx), l.mesh.WaitStreaming(ctx))
-			l.exec("n1", `INSERT INTO note VALUES (1, 'tail'), (2, 'tail')`)
-			l.exec("n1", `INSERT INTO bill (what) VALUES ('tail')`)
-			l.must(l.mesh.WaitCaughtUp(ctx))
+			l.Must(n1.Stop(ctx, localpg.Fast), n1.SaveData(late), n1.Start(ctx), l.Mesh.WaitStreaming(ctx))
+			l.Exec("n1", `INSERT INTO note VALUES (1, 'tail'), (2, 'tail')`)
+			l.Exec("n1", `INSERT INTO bill (what) VALUES ('tail')`)
+			l.Must(l.Mesh.WaitCaughtUp(ctx))
 			l.lose()
 			l.promote(late)
-			l.exec("n1", `INSERT INTO note VALUES (2, 'fork'), (3, 'fork')`)
-			l.exec("n1", `INSERT INTO bill (what) VALUES ('fork')`)
+			l.Exec("n1", `INSERT INTO note VALUES (2, 'fork'), (3, 'fork')`)
+			l.Exec("n1", `INSERT INTO bill (what) VALUES ('fork')`)
 
 			l.mayJoin()
 			var d reunitedDoc
@@ -42,7 +43,7 @@ func TestReadmitByTheDocumentedRole(t *testing.T) {
 			l.event(events.NodeRejoined)
 			l.notes("1 tail, 2 fork, 3 fork, 11 after, 12 after, 13 after; 34")
 			const options = `SELECT coalesce(bool_and(two_phase AND failover), false) FROM pg_replication_slots WHERE slot_name LIKE 'sub%'`
-			if major == 18 && !(value[bool](l, "n1", options) && value[bool](l, "n2", options)) {
+			if major == 18 && !(pgtest.Value[bool](l.Lab, "n1", options) && pgtest.Value[bool](l.Lab, "n2", options)) {
 				t.Error("the new slots lack options of their subscriptions")
 			}
 			if after := l.subscriptions(); after != before {
@@ -54,20 +55,20 @@ func TestReadmitByTheDocumentedRole(t *testing.T) {
 
 // mayJoin has the command say which privileges it lacks on the other nodes, and grants them.
 func (l *lab) mayJoin() {
-	l.t.Helper()
+	l.Helper()
 	const more = `GRANT pg_create_subscription TO "healer"; GRANT "app" TO "healer" WITH SET TRUE`
 	l.fails(`on n2: `+more, "readmit", "n1", "--yes")
-	l.exec("n2", more)
-	l.exec("n3", more)
+	l.Exec("n2", more)
+	l.Exec("n3", more)
 }
 
 // steady keeps the subscriptions enabled when a server stops.
 func (l *lab) steady() {
-	l.t.Helper()
-	for _, n := range l.mesh.Names() {
-		for _, p := range l.mesh.Names() {
+	l.Helper()
+	for _, n := range l.Mesh.Names() {
+		for _, p := range l.Mesh.Names() {
 			if p != n {
-				l.exec(n, `ALTER SUBSCRIPTION `+localpg.SubscriptionName(n, p)+` SET (disable_on_error = false)`)
+				l.Exec(n, `ALTER SUBSCRIPTION `+localpg.SubscriptionName(n, p)+` SET (disable_on_error = false)`)
 			}
 		}
 	}
@@ -75,40 +76,40 @@ func (l *lab) steady() {
 
 // optioned gives the subscriptions options that their slots have too.
 func (l *lab) optioned() {
-	l.t.Helper()
-	for _, n := range l.mesh.Names() {
-		for _, p := range l.mesh.Names() {
+	l.Helper()
+	for _, n := range l.Mesh.Names() {
+		for _, p := range l.Mesh.Names() {
 			if p == n {
 				continue
 			}
 			sub := localpg.SubscriptionName(n, p)
-			l.exec(n, `ALTER SUBSCRIPTION `+sub+` DISABLE`)
-			l.eventually(sub+" has stopped", func() error {
-				return l.mesh.Exec(l.t.Context(), n, `ALTER SUBSCRIPTION `+sub+` SET (two_phase = true, failover = true)`)
+			l.Exec(n, `ALTER SUBSCRIPTION `+sub+` DISABLE`)
+			l.Eventually(sub+" has stopped", func() error {
+				return l.Mesh.Exec(l.Context(), n, `ALTER SUBSCRIPTION `+sub+` SET (two_phase = true, failover = true)`)
 			})
-			l.exec(n, `ALTER SUBSCRIPTION `+sub+` ENABLE`)
+			l.Exec(n, `ALTER SUBSCRIPTION `+sub+` ENABLE`)
 		}
 	}
-	l.must(l.mesh.WaitStreaming(l.t.Context()))
+	l.Must(l.Mesh.WaitStreaming(l.Context()))
 }
 
 // subscriptions are those of n1 and n2 with their options, and those of n1 with their oids.
 func (l *lab) subscriptions() string {
-	l.t.Helper()
+	l.Helper()
 	const oids = `SELECT string_agg(oid::text, ' ' ORDER BY oid) FROM pg_subscription`
-	return value[string](l, "n1", subscriptionsSQL) + value[string](l, "n1", oids) + "\n" + value[string](l, "n2", subscriptionsSQL)
+	return l.Text("n1", subscriptionsSQL) + l.Text("n1", oids) + "\n" + l.Text("n2", subscriptionsSQL)
 }
 
 // notes has all nodes write, and checks what they have then.
 func (l *lab) notes(want string) {
-	l.t.Helper()
-	for _, n := range l.mesh.Names() {
-		l.exec(n, `INSERT INTO note VALUES (1`+n[1:]+`, 'after')`)
-		l.exec(n, `INSERT INTO bill (what) VALUES ('after')`)
+	l.Helper()
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, `INSERT INTO note VALUES (1`+n[1:]+`, 'after')`)
+		l.Exec(n, `INSERT INTO bill (what) VALUES ('after')`)
 	}
-	for _, n := range l.mesh.Names() {
-		l.eventually(n+" has all rows", func() error {
-			got := value[string](l, n, `SELECT (SELECT string_agg(id || ' ' || what, ', ' ORDER BY id) FROM note) || '; ' || (SELECT count(*) FROM bill)`)
+	for _, n := range l.Mesh.Names() {
+		l.Eventually(n+" has all rows", func() error {
+			got := l.Text(n, `SELECT (SELECT string_agg(id || ' ' || what, ', ' ORDER BY id) FROM note) || '; ' || (SELECT count(*) FROM bill)`)
 			if got != want {
 				return errors.New(got)
 			}
@@ -121,16 +122,16 @@ func (l *lab) notes(want string) {
 func TestReadmitMakesAMissingSubscription(t *testing.T) {
 	t.Parallel()
 	l := newLabOfRole(t, 18)
-	ctx, n1, late, sub := t.Context(), l.mesh.Node("n1"), filepath.Join(t.TempDir(), "late"), localpg.SubscriptionName("n2", "n1")
+	ctx, n1, late, sub := t.Context(), l.Mesh.Node("n1"), filepath.Join(t.TempDir(), "late"), localpg.SubscriptionName("n2", "n1")
 	l.steady()
-	l.must(n1.Stop(ctx, localpg.Fast), n1.SaveData(late), n1.Start(ctx), l.mesh.WaitStreaming(ctx))
-	l.exec("n1", `INSERT INTO note VALUES (1, 'tail')`)
-	l.must(l.mesh.WaitCaughtUp(ctx))
+	l.Must(n1.Stop(ctx, localpg.Fast), n1.SaveData(late), n1.Start(ctx), l.Mesh.WaitStreaming(ctx))
+	l.Exec("n1", `INSERT INTO note VALUES (1, 'tail')`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx))
 	l.lose()
-	l.exec("n2", `ALTER SUBSCRIPTION `+sub+` SET (slot_name = NONE)`)
-	l.exec("n2", `DROP SUBSCRIPTION `+sub)
+	l.Exec("n2", `ALTER SUBSCRIPTION `+sub+` SET (slot_name = NONE)`)
+	l.Exec("n2", `DROP SUBSCRIPTION `+sub)
 	l.promote(late)
-	l.exec("n1", `INSERT INTO note VALUES (2, 'fork')`)
+	l.Exec("n1", `INSERT INTO note VALUES (2, 'fork')`)
 
 	l.mayJoin()
 	var d reunitedDoc

@@ -65,55 +65,55 @@ func filtered(rows string) string {
 
 // filter makes all nodes send only some of the tickets, and gives n2 and n3 tickets of their own.
 func (l *lab) filter() {
-	l.t.Helper()
-	for _, n := range l.mesh.Names() {
-		l.exec(n, filtered("id < 1000"))
+	l.Helper()
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, filtered("id < 1000"))
 	}
-	l.exec("n2", `INSERT INTO ticket VALUES (5000, 'n2 alone')`)
-	l.exec("n3", `INSERT INTO ticket VALUES (5000, 'n3 alone'), (6000, 'n3 alone')`)
-	l.must(l.mesh.WaitCaughtUp(l.t.Context()))
+	l.Exec("n2", `INSERT INTO ticket VALUES (5000, 'n2 alone')`)
+	l.Exec("n3", `INSERT INTO ticket VALUES (5000, 'n3 alone'), (6000, 'n3 alone')`)
+	l.CaughtUp()
 }
 
 // tickets checks that n1 has the tickets that are sent. It gives new ones numbers of its own
 // series, which its new schema does not show. A sequence without a table is reported.
 func (l *lab) tickets(d rebuiltDoc) {
-	l.t.Helper()
-	if got := value[string](l, "n1", `SELECT count(*) || ' ' || max(id) FROM ticket`); got != "150 150" {
-		l.t.Errorf("n1 has other tickets than are sent: %s", got)
+	l.Helper()
+	if got := l.Text("n1", `SELECT count(*) || ' ' || max(id) FROM ticket`); got != "150 150" {
+		l.Errorf("n1 has other tickets than are sent: %s", got)
 	}
 	if len(d.Sequences) != 1 || d.Sequences[0].Sequence != "public.ticket_id_seq" || d.Sequences[0].Next != 3149 {
-		l.t.Errorf("sequences set: %+v", d.Sequences)
+		l.Errorf("sequences set: %+v", d.Sequences)
 	}
 	if len(d.Notes) == 0 || !strings.Contains(strings.Join(d.Notes, "\n"), "sequence public.apart belongs to no column") {
-		l.t.Errorf("notes: %q", d.Notes)
+		l.Errorf("notes: %q", d.Notes)
 	}
-	l.exec("n1", `INSERT INTO ticket (what) VALUES ('new')`)
-	if got := value[int64](l, "n1", `SELECT id FROM ticket WHERE what = 'new'`); got != 3149 {
-		l.t.Errorf("n1 gives ticket %d", got)
+	l.Exec("n1", `INSERT INTO ticket (what) VALUES ('new')`)
+	if got := pgtest.Value[int64](l.Lab, "n1", `SELECT id FROM ticket WHERE what = 'new'`); got != 3149 {
+		l.Errorf("n1 gives ticket %d", got)
 	}
 }
 
 // replace starts an empty server with another identity in n1's place.
 func (l *lab) replace(major int, prepare bool) {
-	l.t.Helper()
-	ctx := l.t.Context()
-	other := pgtest.Server(l.t, localpg.ServerOptions{Name: "other", Major: major})
-	dir := filepath.Join(l.t.TempDir(), "other")
-	l.must(other.Stop(ctx, localpg.Fast), other.SaveData(dir))
-	l.must(l.mesh.Node("n1").LoadData(dir), l.mesh.Node("n1").Start(ctx))
+	l.Helper()
+	ctx := l.Context()
+	other := pgtest.Server(l.T, localpg.ServerOptions{Name: "other", Major: major})
+	dir := filepath.Join(l.TempDir(), "other")
+	l.Must(other.Stop(ctx, localpg.Fast), other.SaveData(dir))
+	l.Must(l.Mesh.Node("n1").LoadData(dir), l.Mesh.Node("n1").Start(ctx))
 	if prepare {
-		l.exec("n1", schema)
-		l.exec("n1", "CREATE PUBLICATION mesh FOR ALL TABLES")
+		l.Exec("n1", schema)
+		l.Exec("n1", "CREATE PUBLICATION mesh FOR ALL TABLES")
 	}
 }
 
 // writes commits transactions over several tables on a node, until the returned function is called,
 // which returns their number.
 func (l *lab) writes(node string) (stop func() int64) {
-	l.t.Helper()
+	l.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	conn, err := l.mesh.Node(node).Connect(ctx)
-	l.must(err)
+	conn, err := l.Mesh.Node(node).Connect(ctx)
+	l.Must(err)
 	var n int64
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -124,7 +124,7 @@ func (l *lab) writes(node string) (stop func() int64) {
 				UPDATE account SET amount = amount + 1 WHERE owner = '%[1]s' AND id %% 500 = %[2]d %% 500;
 				DELETE FROM entry WHERE region = '%[1]s' AND no = %[2]d - 40 AND no %% 3 = 0; COMMIT`, node, 10_000+n))
 			if err != nil {
-				l.t.Errorf("write on %s: %v", node, err)
+				l.Errorf("write on %s: %v", node, err)
 				return
 			}
 			n++
@@ -144,14 +144,14 @@ func (l *lab) writes(node string) (stop func() int64) {
 // whole waits until all nodes have the same rows, with every write once, and each node's writes
 // reach all others.
 func (l *lab) whole(written map[string]int64) {
-	l.t.Helper()
-	for _, n := range l.mesh.Names() {
-		l.exec(n, `INSERT INTO "Odd"."Name" VALUES ('after on `+n+`', '{}')`)
+	l.Helper()
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, `INSERT INTO "Odd"."Name" VALUES ('after on `+n+`', '{}')`)
 	}
-	l.eventually("all nodes hold the same", func() error {
+	l.Eventually("all nodes hold the same", func() error {
 		first := l.rows("n1")
-		for _, n := range l.mesh.Names() {
-			if got := value[int64](l, n, `SELECT count(*) FROM "Odd"."Name" WHERE "The Key" LIKE 'after on %'`); got != 3 {
+		for _, n := range l.Mesh.Names() {
+			if got := pgtest.Value[int64](l.Lab, n, `SELECT count(*) FROM "Odd"."Name" WHERE "The Key" LIKE 'after on %'`); got != 3 {
 				return fmt.Errorf("%s has %d of the 3 last rows", n, got)
 			}
 			if l.rows(n) != first {
@@ -161,15 +161,15 @@ func (l *lab) whole(written map[string]int64) {
 		return nil
 	})
 	for writer, want := range written {
-		if got := value[int64](l, "n1", `SELECT count(*) FROM loose WHERE writer = $1`, writer); got != want {
-			l.t.Errorf("n1 has %d rows of %s in a table without a key, of %d written", got, writer, want)
+		if got := pgtest.Value[int64](l.Lab, "n1", `SELECT count(*) FROM loose WHERE writer = $1`, writer); got != want {
+			l.Errorf("n1 has %d rows of %s in a table without a key, of %d written", got, writer, want)
 		}
 	}
-	for _, n := range l.mesh.Names() {
-		if got := value[int64](l, n, `SELECT (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:%' AND roname !~ '^healer:(equal|proven):')
+	for _, n := range l.Mesh.Names() {
+		if got := pgtest.Value[int64](l.Lab, n, `SELECT (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:%' AND roname !~ '^healer:(equal|proven):')
 			+ (SELECT count(*) FROM pg_subscription WHERE NOT subenabled)
 			+ (SELECT count(*) FROM pg_replication_slots WHERE NOT active AND slot_name NOT LIKE 'sub_n1_from%')`); got != 0 {
-			l.t.Errorf("%d marks, disabled subscriptions or idle slots are left on %s", got, n)
+			l.Errorf("%d marks, disabled subscriptions or idle slots are left on %s", got, n)
 		}
 	}
 }
@@ -188,16 +188,16 @@ func TestRebuild(t *testing.T) {
 			l.fails("failed to connect", "rebuild", "n1", "--yes")
 			l.replace(major, true)
 			if major == 17 {
-				l.exec("n1", filtered("id < 1000"))
-				l.exec("n3", filtered("id < 2000"))
+				l.Exec("n1", filtered("id < 1000"))
+				l.Exec("n3", filtered("id < 2000"))
 				l.fails("public.ticket: n3 sends rows WHERE (id < 2000), n2 sends rows WHERE (id < 1000)", "rebuild", "n1", "--schema-prepared", "--yes", "--from", from)
-				l.exec("n3", filtered("id < 1000"))
+				l.Exec("n3", filtered("id < 1000"))
 			}
 			written := map[string]func() int64{"n2": l.writes("n2"), "n3": l.writes("n3")}
 
 			var d rebuiltDoc
 			l.ok(&d, "rebuild", "n1", "--schema-prepared", "--dry-run", "--from", from)
-			if d.Verified || len(d.Steps) != 7 || value[int64](l, "n1", `SELECT count(*) FROM account`) != 0 {
+			if d.Verified || len(d.Steps) != 7 || pgtest.Value[int64](l.Lab, "n1", `SELECT count(*) FROM account`) != 0 {
 				t.Errorf("dry run: %+v", d)
 			}
 			l.ok(&d, "rebuild", "n1", "--schema-prepared", "--yes", "--from", from)
@@ -225,11 +225,11 @@ func TestRebuildRefused(t *testing.T) {
 	// Marks that nothing else removes.
 	e := l.engine()
 	for _, n := range []string{"n2", "n3"} {
-		l.must(e.Bar(t.Context(), n, "n1", "behind_watermark", topology.Identity{SystemID: 1}), e.Owe(t.Context(), n, "n1", "n2"))
+		l.Must(e.Bar(t.Context(), n, "n1", "behind_watermark", topology.Identity{SystemID: 1}), e.Owe(t.Context(), n, "n1", "n2"))
 	}
 	none := t.TempDir()
 	l.fails("there is no pg_dump", "rebuild", "n1", "--yes", "--pg-bin", none)
-	l.must(os.WriteFile(filepath.Join(none, "pg_dump"), []byte("#!/bin/sh\necho 'pg_dump (PostgreSQL) 15.9'\n"), 0o755))
+	l.Must(os.WriteFile(filepath.Join(none, "pg_dump"), []byte("#!/bin/sh\necho 'pg_dump (PostgreSQL) 15.9'\n"), 0o755))
 	l.fails("of version 15 and cannot dump PostgreSQL 18", "rebuild", "n1", "--yes", "--pg-bin", none)
 	l.fails("it has not Odd.Name, public.account", "rebuild", "n1", "--yes", "--schema-prepared")
 
@@ -237,7 +237,7 @@ func TestRebuildRefused(t *testing.T) {
 	dump := "#!/bin/sh\nif [ \"$1\" = --version ]; then echo 'pg_dump (PostgreSQL) 18.0'; exit; fi\n" +
 		"case \"$*\" in *--schema-only*--no-subscriptions*) ;; *) echo \"called with $*\" >&2; exit 1;; esac\ncat <<'END'\n" +
 		"\\restrict abc\nSET search_path = public;\n" + schema + ";\nCREATE PUBLICATION mesh FOR ALL TABLES;\n\\unrestrict abc\nEND\n"
-	l.must(os.WriteFile(filepath.Join(none, "pg_dump"), []byte(dump), 0o755))
+	l.Must(os.WriteFile(filepath.Join(none, "pg_dump"), []byte(dump), 0o755))
 	var d rebuiltDoc
 	l.ok(&d, "rebuild", "n1", "--yes", "--pg-bin", none)
 	l.whole(nil)
@@ -250,7 +250,7 @@ func TestRebuildKilled(t *testing.T) {
 	l.fill()
 	l.lose()
 	l.replace(18, true)
-	l.exec("n2", `INSERT INTO account SELECT i, 'n2', i FROM generate_series(100000, 160000) i`)
+	l.Exec("n2", `INSERT INTO account SELECT i, 'n2', i FROM generate_series(100000, 160000) i`)
 	stop := l.writes("n3")
 	for _, at := range []string{"fence", "clear", "slots", "copy", "public.loose", "catch_up", "back", "verify"} {
 		l.killAt(at, "rebuild", "n1", "--schema-prepared", "--yes")
@@ -265,23 +265,23 @@ func TestRebuildKilled(t *testing.T) {
 
 // killAt runs `healer node ARGS` as a separate process, and kills it once it prints the word.
 func (l *lab) killAt(word string, args ...string) {
-	l.t.Helper()
-	cmd := exec.CommandContext(l.t.Context(), os.Args[0], append([]string{"node", "--config", l.file}, args...)...)
+	l.Helper()
+	cmd := exec.CommandContext(l.Context(), os.Args[0], append([]string{"node", "--config", l.file}, args...)...)
 	cmd.Env = append(os.Environ(), childEnv+"=1")
 	said, err := cmd.StderrPipe()
-	l.must(err, cmd.Start())
+	l.Must(err, cmd.Start())
 	var all strings.Builder
 	killed := false
 	for lines := bufio.NewScanner(said); lines.Scan(); {
 		all.WriteString(lines.Text() + "\n")
 		if strings.Contains(lines.Text(), word) {
-			l.must(cmd.Process.Kill())
+			l.Must(cmd.Process.Kill())
 			killed = true
 			break
 		}
 	}
 	var exit *exec.ExitError
 	if err := cmd.Wait(); !killed || !errors.As(err, &exit) {
-		l.t.Fatalf("to be killed at %q, it ended with %v:\n%s", word, err, &all)
+		l.Fatalf("to be killed at %q, it ended with %v:\n%s", word, err, &all)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"healer/events"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/grants"
 )
 
@@ -24,23 +25,23 @@ const subscriptionsSQL = `SELECT string_agg(concat_ws(' ', subname, subslotname,
 func newLabOfRole(t *testing.T, major int) *lab {
 	t.Helper()
 	l := newLabAs(t, localpg.Options{Major: major, Scram: true, Schema: []string{appOwned}}, " user=healer password=h")
-	for i, n := range l.mesh.Names() {
-		for _, p := range l.mesh.Names() {
+	for i, n := range l.Mesh.Names() {
+		for _, p := range l.Mesh.Names() {
 			if p == n {
 				continue
 			}
 			sub := localpg.SubscriptionName(n, p)
-			conn := value[string](l, n, `SELECT subconninfo FROM pg_subscription WHERE subname = $1`, sub)
-			l.exec(n, `ALTER SUBSCRIPTION `+sub+` CONNECTION '`+strings.ReplaceAll(conn, "'", "''")+` user=repl password=r'`)
-			l.exec(n, `ALTER SUBSCRIPTION `+sub+` SET (binary = true, disable_on_error = true, synchronous_commit = 'local')`)
-			l.exec(n, `ALTER SUBSCRIPTION `+sub+` OWNER TO app`)
+			conn := l.Text(n, `SELECT subconninfo FROM pg_subscription WHERE subname = $1`, sub)
+			l.Exec(n, `ALTER SUBSCRIPTION `+sub+` CONNECTION '`+strings.ReplaceAll(conn, "'", "''")+` user=repl password=r'`)
+			l.Exec(n, `ALTER SUBSCRIPTION `+sub+` SET (binary = true, disable_on_error = true, synchronous_commit = 'local')`)
+			l.Exec(n, `ALTER SUBSCRIPTION `+sub+` OWNER TO app`)
 		}
-		l.exec(n, grants.Script("healer"))
-		l.exec(n, `ALTER ROLE healer PASSWORD 'h'`)
-		l.exec(n, `ALTER SEQUENCE bill_id_seq RESTART WITH `+string(rune('1'+i)))
-		l.exec(n, `INSERT INTO bill (what) SELECT 'x' FROM generate_series(1, 10)`)
+		l.Exec(n, grants.Script("healer"))
+		l.Exec(n, `ALTER ROLE healer PASSWORD 'h'`)
+		l.Exec(n, `ALTER SEQUENCE bill_id_seq RESTART WITH `+string(rune('1'+i)))
+		l.Exec(n, `INSERT INTO bill (what) SELECT 'x' FROM generate_series(1, 10)`)
 	}
-	l.must(l.mesh.WaitCaughtUp(t.Context()))
+	l.Must(l.Mesh.WaitCaughtUp(t.Context()))
 	return l
 }
 
@@ -51,34 +52,34 @@ func newLabOfRole(t *testing.T, major int) *lab {
 func TestRebuildByTheDocumentedRole(t *testing.T) {
 	t.Parallel()
 	l := newLabOfRole(t, 18)
-	before := value[string](l, "n1", subscriptionsSQL) + value[string](l, "n2", subscriptionsSQL)
+	before := l.Text("n1", subscriptionsSQL) + l.Text("n2", subscriptionsSQL)
 	l.lose()
-	l.must(l.mesh.Node("n1").Start(t.Context()))
+	l.Must(l.Mesh.Node("n1").Start(t.Context()))
 
 	l.fails(`on n2: GRANT pg_create_subscription TO "healer"; GRANT "app" TO "healer" WITH SET TRUE`, "rebuild", "n1", "--wipe", "--yes")
-	if got := value[int64](l, "n1", `SELECT count(*) FROM bill`); got != 30 {
+	if got := pgtest.Value[int64](l.Lab, "n1", `SELECT count(*) FROM bill`); got != 30 {
 		t.Errorf("%d rows are left after a refusal", got)
 	}
-	for _, n := range l.mesh.Names() {
-		l.exec(n, `GRANT pg_create_subscription TO healer; GRANT app TO healer WITH SET TRUE`)
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, `GRANT pg_create_subscription TO healer; GRANT app TO healer WITH SET TRUE`)
 	}
 	var d rebuiltDoc
 	l.ok(&d, "rebuild", "n1", "--wipe", "--yes")
 	l.event(events.NodeRejoined)
-	for _, n := range l.mesh.Names() {
-		l.exec(n, `INSERT INTO note VALUES (`+n[1:]+`, 'after')`)
-		l.exec(n, `INSERT INTO bill (what) VALUES ('after')`)
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, `INSERT INTO note VALUES (`+n[1:]+`, 'after')`)
+		l.Exec(n, `INSERT INTO bill (what) VALUES ('after')`)
 	}
-	l.must(l.mesh.WaitCaughtUp(t.Context()))
-	for _, n := range l.mesh.Names() {
-		if got := value[int64](l, n, `SELECT (SELECT count(*) FROM note) * 100 + (SELECT count(*) FROM bill)`); got != 333 {
+	l.Must(l.Mesh.WaitCaughtUp(t.Context()))
+	for _, n := range l.Mesh.Names() {
+		if got := pgtest.Value[int64](l.Lab, n, `SELECT (SELECT count(*) FROM note) * 100 + (SELECT count(*) FROM bill)`); got != 333 {
 			t.Errorf("%s has %d notes and bills, want 333", n, got)
 		}
 	}
-	if got := value[int64](l, "n1", `SELECT max(id) % 4 FROM bill WHERE id > 1000`); got != 1 {
+	if got := pgtest.Value[int64](l.Lab, "n1", `SELECT max(id) % 4 FROM bill WHERE id > 1000`); got != 1 {
 		t.Errorf("n1 gives numbers of series %d", got)
 	}
-	if after := value[string](l, "n1", subscriptionsSQL) + value[string](l, "n2", subscriptionsSQL); after != before {
+	if after := l.Text("n1", subscriptionsSQL) + l.Text("n2", subscriptionsSQL); after != before {
 		t.Errorf("subscriptions were\n%s\nand are\n%s", before, after)
 	}
 }
@@ -89,7 +90,7 @@ func TestRebuildWhereNothingCouldBeApplied(t *testing.T) {
 	t.Parallel()
 	l := newLabAs(t, localpg.Options{Schema: []string{appOwned}}, "")
 	l.lose()
-	l.must(l.mesh.Node("n1").Start(t.Context()))
-	l.exec("n3", `CREATE ROLE nobody LOGIN; GRANT CREATE ON DATABASE app TO nobody; ALTER SUBSCRIPTION `+localpg.SubscriptionName("n3", "n1")+` OWNER TO nobody`)
+	l.Must(l.Mesh.Node("n1").Start(t.Context()))
+	l.Exec("n3", `CREATE ROLE nobody LOGIN; GRANT CREATE ON DATABASE app TO nobody; ALTER SUBSCRIPTION `+localpg.SubscriptionName("n3", "n1")+` OWNER TO nobody`)
 	l.fails(`on n3: GRANT "app" TO "nobody" WITH SET TRUE`, "rebuild", "n1", "--wipe", "--yes")
 }

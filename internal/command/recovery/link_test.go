@@ -26,31 +26,24 @@ func newLinkLab(t *testing.T) *lab {
 		"CREATE TABLE orders (k int PRIMARY KEY, v text UNIQUE)", "CREATE TABLE lines (k int PRIMARY KEY, v int REFERENCES orders ON UPDATE CASCADE)",
 	}})
 	for _, s := range grants.Statements("healer") {
-		l.everywhere(s.SQL)
+		l.Everywhere(s.SQL)
 	}
 	file, err := os.ReadFile(l.file)
-	l.try(err)
+	l.Must(err)
 	limited := regexp.MustCompile(`user=\w+`).ReplaceAll(file, []byte("user=healer"))
 	if string(limited) == string(file) {
 		t.Fatalf("no user in\n%s", file)
 	}
-	l.try(os.WriteFile(l.file, limited, 0o600))
+	l.Must(os.WriteFile(l.file, limited, 0o600))
 	return l
 }
 
-func (l *lab) everywhere(sql string) {
-	l.t.Helper()
-	for _, n := range l.mesh.Names() {
-		l.try(l.mesh.Exec(l.t.Context(), n, sql))
-	}
-}
-
 func (l *lab) subscriptions(alter string) {
-	l.t.Helper()
-	for _, to := range l.mesh.Names() {
-		for _, from := range l.mesh.Names() {
+	l.Helper()
+	for _, to := range l.Mesh.Names() {
+		for _, from := range l.Mesh.Names() {
 			if from != to {
-				l.try(l.mesh.Exec(l.t.Context(), to, "ALTER SUBSCRIPTION "+localpg.SubscriptionName(to, from)+" "+alter))
+				l.Exec(to, "ALTER SUBSCRIPTION "+localpg.SubscriptionName(to, from)+" "+alter)
 			}
 		}
 	}
@@ -58,17 +51,17 @@ func (l *lab) subscriptions(alter string) {
 
 // commit runs transactions, each given as "node: SQL", in order.
 func (l *lab) commit(all ...string) {
-	l.t.Helper()
+	l.Helper()
 	for _, one := range all {
 		node, sql, _ := strings.Cut(one, ": ")
-		l.try(l.mesh.Exec(l.t.Context(), node, sql))
+		l.Exec(node, sql)
 	}
 }
 
 // concurrently commits them while no node receives anything.
 func (l *lab) concurrently(all ...string) {
-	l.t.Helper()
-	l.try(l.mesh.WaitCaughtUp(l.t.Context()))
+	l.Helper()
+	l.CaughtUp()
 	l.subscriptions("DISABLE")
 	l.soonEverywhere("SELECT count(pid)::text FROM pg_stat_subscription", "0")
 	l.commit(all...)
@@ -76,10 +69,10 @@ func (l *lab) concurrently(all ...string) {
 }
 
 func (l *lab) soonEverywhere(sql, want string) {
-	l.t.Helper()
-	pgtest.Eventually(l.t, time.Minute, sql, func() error {
-		for _, n := range l.mesh.Names() {
-			if got := l.value(n, sql); got != want {
+	l.Helper()
+	pgtest.Eventually(l.T, time.Minute, sql, func() error {
+		for _, n := range l.Mesh.Names() {
+			if got := l.Text(n, sql); got != want {
 				return fmt.Errorf("%s has %q, want %q", n, got, want)
 			}
 		}
@@ -89,18 +82,18 @@ func (l *lab) soonEverywhere(sql, want string) {
 
 // healed checks that all links deliver, that no mark is left, and the rows of tables; then it empties these.
 func (l *lab) healed(tables map[string]string) {
-	l.t.Helper()
+	l.Helper()
 	l.soonEverywhere("SELECT coalesce(string_agg(roname, ' '), '') FROM pg_replication_origin WHERE roname ~ '^healer:(link|owed)'", "")
-	l.try(l.mesh.WaitCaughtUp(l.t.Context()))
+	l.CaughtUp()
 	for table, want := range tables {
-		for _, n := range l.mesh.Names() {
-			if got := l.value(n, "SELECT coalesce(string_agg(k || '=' || v, ' ' ORDER BY k), '') FROM "+table); got != want {
-				l.t.Errorf("%s on %s:\n got %s\nwant %s", table, n, got, want)
+		for _, n := range l.Mesh.Names() {
+			if got := l.Text(n, "SELECT coalesce(string_agg(k || '=' || v, ' ' ORDER BY k), '') FROM "+table); got != want {
+				l.Errorf("%s on %s:\n got %s\nwant %s", table, n, got, want)
 			}
 		}
 	}
 	l.commit("n1: TRUNCATE kv, log, users, parted, orders, lines")
-	l.try(l.mesh.WaitCaughtUp(l.t.Context()))
+	l.CaughtUp()
 }
 
 func TestLinkHeal(t *testing.T) {
@@ -119,7 +112,7 @@ func TestLinkHeal(t *testing.T) {
 		{"killed", killedWhileSettling},
 		{"partitions and disable_on_error", haltedPartitions},
 	} {
-		if !t.Run(c.name, func(t *testing.T) { c.run(&lab{t: t, mesh: shared.mesh, file: shared.file}) }) {
+		if !t.Run(c.name, func(t *testing.T) { c.run(&lab{Lab: shared.For(t), file: shared.file}) }) {
 			return // its links may still be stopped
 		}
 	}
@@ -137,13 +130,13 @@ func duplicateKeys(l *lab) {
 		"n2: INSERT INTO kv VALUES (6, 'n2')", "n3: INSERT INTO kv VALUES (6, 'n3')", "n1: INSERT INTO kv VALUES (6, 'n1')",
 	)
 	l.healer(0, "link heal --dry-run", "n1 -> n2 (duplicate_key): n2 already has a row of public.kv with (k)=(1)")
-	if got := l.value("n1", "SELECT v FROM kv WHERE k = 1"); got != "loser" {
-		l.t.Errorf("a dry run has written %q", got)
+	if got := l.Text("n1", "SELECT v FROM kv WHERE k = 1"); got != "loser" {
+		l.Errorf("a dry run has written %q", got)
 	}
 	out := l.healer(0, "link heal --yes", "healed")
 	id := regexp.MustCompile(`repairs show (\S+)`).FindStringSubmatch(out)
 	if id == nil {
-		l.t.Fatalf("nothing was saved:\n%s", out)
+		l.Fatalf("nothing was saved:\n%s", out)
 	}
 	l.soonEverywhere("SELECT string_agg(k || '=' || v || coalesce(left(big, 1), ''), ' ' ORDER BY k) FROM kv", "1=n2 2=updated1 3=n2 4=n1 5=n2 6=n1 50=moved")
 	l.healer(0, "repairs undo "+id[1])
@@ -167,14 +160,14 @@ func duplicateValues(l *lab) {
 func referencedKey(l *lab) {
 	l.concurrently("n1: INSERT INTO orders VALUES (1, 'n1')", "n1: INSERT INTO lines VALUES (1, 1)", "n2: INSERT INTO orders VALUES (1, 'n2')")
 	l.healer(1, "link heal --yes", "public.orders with (k)=(1)", "rows of public.lines on n1 reference", "--keep n1")
-	if got := l.value("n1", "SELECT v FROM orders") + l.value("n2", "SELECT v FROM orders"); got != "n1n2" {
-		l.t.Errorf("the orders are %q before anybody has chosen", got)
+	if got := l.Text("n1", "SELECT v FROM orders") + l.Text("n2", "SELECT v FROM orders"); got != "n1n2" {
+		l.Errorf("the orders are %q before anybody has chosen", got)
 	}
 	// A rejoin of n1 would hold this lock while it waits for the link.
-	rejoin, err := l.mesh.Node("n2").Connect(l.t.Context())
-	l.try(err)
-	defer rejoin.Close(l.t.Context())
-	l.try(rescue.KeepOut(l.t.Context(), rejoin.PgConn(), "n2", "n1"))
+	rejoin, err := l.Mesh.Node("n2").Connect(l.Context())
+	l.Must(err)
+	defer rejoin.Close(l.Context())
+	l.Must(rescue.KeepOut(l.Context(), rejoin.PgConn(), "n2", "n1"))
 	l.healer(0, "link heal --yes --keep n1")
 	l.healed(map[string]string{"orders": "1=n1", "lines": "1=1"})
 }
@@ -192,40 +185,40 @@ func duplicateBurst(l *lab) {
 		return node + ": DO $$BEGIN FOR i IN 1..1000 LOOP " + insert + "; COMMIT; END LOOP; END$$"
 	}
 	l.concurrently(each("n1", "INSERT INTO kv VALUES (i, 'n1')"), each("n2", "INSERT INTO kv VALUES (i, 'n2')"))
-	l.t.Log(l.healer(0, "link heal --yes"))
+	l.Log(l.healer(0, "link heal --yes"))
 	l.healed(map[string]string{"(SELECT count(*) k, v FROM kv GROUP BY v) t": "1000=n2"})
 }
 
 // killedWhileSettling ends the applying session in every other COMMIT. That is the worst moment: PostgreSQL has
 // moved the progress, but aborts the transaction.
 func killedWhileSettling(l *lab) {
-	l.everywhere(`CREATE SEQUENCE commits;
+	l.Everywhere(`CREATE SEQUENCE commits;
 		CREATE FUNCTION die() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
 			IF session_user = 'healer' AND nextval('public.commits') % 2 = 1 THEN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(10); END IF;
 			RETURN NULL;
 		END$$;
 		CREATE CONSTRAINT TRIGGER die AFTER INSERT ON log INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION die();
 		ALTER TABLE log ENABLE REPLICA TRIGGER die`)
-	defer l.everywhere("DROP TRIGGER die ON log")
+	defer l.Everywhere("DROP TRIGGER die ON log")
 	l.concurrently(
 		"n2: INSERT INTO kv VALUES (1, 'n2'), (2, 'n2'); INSERT INTO users VALUES (2, 'a')",
 		"n1: INSERT INTO kv VALUES (1, 'n1'), (2, 'n1'); INSERT INTO users VALUES (1, 'a'); INSERT INTO log VALUES (1, 'once')",
 		"n1: DELETE FROM kv WHERE k = 2; UPDATE users SET v = 'b'; INSERT INTO log VALUES (2, 'once')",
 	)
-	pgtest.Eventually(l.t, 2*time.Minute, "the links are healed", func() error {
+	pgtest.Eventually(l.T, 2*time.Minute, "the links are healed", func() error {
 		if code, out := l.run("", "link heal --yes"); code != 0 { // a dying session may still have its lock
 			return fmt.Errorf("exit code %d: %s", code, out)
 		}
 		return nil
 	})
-	if got := l.value("n2", "SELECT last_value::text FROM commits"); got != "4" {
-		l.t.Errorf("%s commits were tried on n2, want two for each transaction", got)
+	if got := l.Text("n2", "SELECT last_value::text FROM commits"); got != "4" {
+		l.Errorf("%s commits were tried on n2, want two for each transaction", got)
 	}
 	l.healed(map[string]string{"kv": "1=n1 2=n2", "users": "1=b 2=a", "log": "1=once 2=once"})
 }
 
 func haltedPartitions(l *lab) {
-	l.everywhere("ALTER PUBLICATION " + l.value("n1", "SELECT subpublications[1] FROM pg_subscription LIMIT 1") + " SET (publish_via_partition_root)")
+	l.Everywhere("ALTER PUBLICATION " + l.Text("n1", "SELECT subpublications[1] FROM pg_subscription LIMIT 1") + " SET (publish_via_partition_root)")
 	l.subscriptions("REFRESH PUBLICATION WITH (copy_data = false)")
 	l.subscriptions("SET (disable_on_error)")
 	l.concurrently("n1: INSERT INTO parted VALUES (1, 'a'), (3, 'n1')", "n2: INSERT INTO parted VALUES (2, 'a'), (3, 'n2')")

@@ -13,42 +13,42 @@ const recoverN1 = "recovery run --failed n1 --yes"
 
 // script runs SQL in a new session on each of the nodes.
 func (l *lab) script(sql string, nodes ...string) {
-	l.t.Helper()
+	l.Helper()
 	for _, n := range nodes {
-		conn, err := l.mesh.Node(n).Connect(l.t.Context())
-		l.try(err)
-		l.try(conn.PgConn().Exec(l.t.Context(), sql).Close())
-		l.try(conn.Close(l.t.Context()))
+		conn, err := l.Mesh.Node(n).Connect(l.Context())
+		l.Must(err)
+		l.Must(conn.PgConn().Exec(l.Context(), sql).Close())
+		l.Must(conn.Close(l.Context()))
 	}
 }
 
 // lose runs transactions on n1 that only n2 receives, and kills n1.
 func (l *lab) lose(transactions ...string) {
-	l.t.Helper()
-	l.try(l.mesh.Follow(l.t.Context(), "n3", "n1", false))
+	l.Helper()
+	l.Must(l.Mesh.Follow(l.Context(), "n3", "n1", false))
 	for _, sql := range transactions {
 		l.script(sql, "n1")
 	}
-	l.try(l.mesh.WaitCaughtUp(l.t.Context(), "n1", "n2"))
-	l.try(l.mesh.Kill(l.t.Context(), "n1"))
-	l.try(l.mesh.Follow(l.t.Context(), "n3", "n1", true))
+	l.CaughtUp("n1", "n2")
+	l.Must(l.Mesh.Kill(l.Context(), "n1"))
+	l.Must(l.Mesh.Follow(l.Context(), "n3", "n1", true))
 }
 
 func (l *lab) wantRows(table, want string) {
-	l.t.Helper()
+	l.Helper()
 	for _, n := range []string{"n2", "n3"} {
-		if got := l.value(n, `SELECT coalesce(string_agg(t::text, ' ' ORDER BY t::text), '') FROM `+table+` t`); got != want {
-			l.t.Errorf("%s has %q in %s, want %q", n, got, table, want)
+		if got := l.Text(n, `SELECT coalesce(string_agg(t::text, ' ' ORDER BY t::text), '') FROM `+table+` t`); got != want {
+			l.Errorf("%s has %q in %s, want %q", n, got, table, want)
 		}
 	}
 }
 
 // paste runs on n3 what the pattern finds in a remedy.
 func (l *lab) paste(pattern, said string) {
-	l.t.Helper()
+	l.Helper()
 	found := regexp.MustCompile(pattern).FindStringSubmatch(said)
 	if found == nil {
-		l.t.Fatalf("no remedy in\n%s", said)
+		l.Fatalf("no remedy in\n%s", said)
 	}
 	l.script(found[1], "n3")
 }
@@ -110,7 +110,7 @@ func TestEncodings(t *testing.T) {
 			l := newLabWith(t, localpg.Options{Encoding: c.encoding, Schema: []string{`CREATE TABLE "表" (k text PRIMARY KEY, v text, a text[])`}})
 			l.lose(`INSERT INTO "表" SELECT x, x, ARRAY[x] FROM convert_from('\xa4a2', getdatabaseencoding()) x`)
 			l.script(`UPDATE "表" SET v = v || v`, "n2")
-			l.try(l.mesh.WaitCaughtUp(l.t.Context(), "n2", "n3"))
+			l.CaughtUp("n2", "n3")
 			if slot := topology.RecoverySlotName("app", "n2", "n3"); c.flags != "" {
 				l.healer(0, "slots drop --node n2 --slot "+slot+" --yes "+slot)
 			}
@@ -128,7 +128,7 @@ func TestSpockMigrations(t *testing.T) {
 		`CREATE TABLE kv (k int PRIMARY KEY, a text, b text, c text); CREATE TABLE gone (k int PRIMARY KEY)`,
 	}})
 	l.script(`INSERT INTO kv SELECT generate_series(1, 5)`, "n1")
-	l.try(l.mesh.WaitCaughtUp(t.Context()))
+	l.Must(l.Mesh.WaitCaughtUp(t.Context()))
 	l.script(`CREATE TABLE late (k int PRIMARY KEY); SELECT spock.repset_add_table('default', 'late')`, "n1", "n2", "n3")
 	const ddl = `SET spock.enable_ddl_replication = on; `
 	l.lose(`UPDATE kv SET a = 'a', b = 'b', c = 'c' WHERE k = 1; INSERT INTO gone VALUES (1)`,
@@ -142,8 +142,8 @@ func TestSpockMigrations(t *testing.T) {
 		l.paste(`on n3: (SET .*); and run`, l.healer(1, recoverN1))
 	}
 	file, err := os.ReadFile(l.file)
-	l.try(err)
-	l.try(os.WriteFile(l.file, append(file, "recovery: {ddl: apply}\n"...), 0o600))
+	l.Must(err)
+	l.Must(os.WriteFile(l.file, append(file, "recovery: {ddl: apply}\n"...), 0o600))
 	l.healer(0, recoverN1, ": verified after", " 0 repaired")
 	l.wantRows("kw", "(1,a,b,) (2,a,,) (3,x,,) (40,,y,) (5,,,d)")
 }

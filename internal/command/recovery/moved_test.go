@@ -13,17 +13,17 @@ func TestRunMovedSlots(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	ctx := t.Context()
-	for _, n := range l.mesh.Names() {
-		l.try(l.mesh.Exec(ctx, n, `ALTER TABLE log ADD PRIMARY KEY (v)`))
+	for _, n := range l.Mesh.Names() {
+		l.Exec(n, `ALTER TABLE log ADD PRIMARY KEY (v)`)
 	}
 	l.engine().ObserveAll(ctx)
 	l.gap()
 	slot, clone := topology.RecoverySlotName("app", "n2", "n3"), topology.CloneSlotName("app", "n2", "n3", "n1")
-	end := l.value("n2", `SELECT pg_current_wal_flush_lsn()::text`)
+	end := l.Text("n2", `SELECT pg_current_wal_flush_lsn()::text`)
 	l.healer(0, "slots clone --node n2 --for n3 --failed n1", "copied to "+clone)
 	l.healer(0, "slots advance --node n2 --slot "+clone+" --to-lsn "+end, "moved from")
 	l.healer(0, "slots clone --node n2 --for n3 --failed n1", "copied to "+clone)
-	if got := l.value("n2", `SELECT count(DISTINCT confirmed_flush_lsn)::text FROM pg_replication_slots WHERE slot_name IN ('`+slot+`', '`+clone+`')`); got != "1" {
+	if got := l.Text("n2", `SELECT count(DISTINCT confirmed_flush_lsn)::text FROM pg_replication_slots WHERE slot_name IN ('`+slot+`', '`+clone+`')`); got != "1" {
 		t.Error("the clone that was moved was kept")
 	}
 	l.healer(0, "slots advance --node n2 --slot "+slot+" --yes "+slot+" --to-lsn "+end, "moved from")
@@ -34,7 +34,7 @@ func TestRunMovedSlots(t *testing.T) {
 	if got := l.progress("n3"); got != old {
 		t.Errorf("n3 counts as having n1 up to %s, although it has it to %s", got, old)
 	}
-	if got := l.value("n3", `SELECT count(*)::text FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%'`); got != "1" {
+	if got := l.Text("n3", `SELECT count(*)::text FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%'`); got != "1" {
 		t.Errorf("%s gap marks on n3, want one until it is healed", got)
 	}
 	l.healer(0, "recovery run --failed n1 --yes --rows", ": verified after", "ROWS, NOT TRANSACTIONS, from n2 to n3")

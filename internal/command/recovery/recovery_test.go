@@ -29,8 +29,8 @@ import (
 
 // lab is a mesh with recovery slots, and its cluster file.
 type lab struct {
-	t    *testing.T
-	mesh *localpg.Mesh
+	pgtest.Lab
+
 	file string
 }
 
@@ -43,49 +43,42 @@ func newLab(t *testing.T) *lab {
 
 func newLabWith(t *testing.T, opts localpg.Options) *lab {
 	t.Helper()
-	l := &lab{t: t, file: filepath.Join(t.TempDir(), "cluster.yaml"), mesh: pgtest.Mesh(t, opts)}
+	l := &lab{Lab: pgtest.NewLab(t, opts), file: filepath.Join(t.TempDir(), "cluster.yaml")}
 	var b strings.Builder
 	b.WriteString("cluster: app\nnats: {url: \"nats://127.0.0.1:1\"}\nnodes:\n")
 	servers := map[string]*postgres.Server{}
-	for i, s := range l.mesh.Nodes() {
+	for i, s := range l.Mesh.Nodes() {
 		fmt.Fprintf(&b, "  - name: %s\n    dsn: %q\n    gossip: 127.0.0.1:%d\n    api: 127.0.0.1:%d\n", s.Name(), s.DSN(), i+1, i+101)
 		server, err := postgres.Open(s.Name(), s.DSN())
-		l.try(err)
+		l.Must(err)
 		defer server.Close()
 		servers[s.Name()] = server
 	}
-	l.try(os.WriteFile(l.file, []byte(b.String()), 0o600))
+	l.Must(os.WriteFile(l.file, []byte(b.String()), 0o600))
 	e := engines.New(config.EngineAuto, engine.Options{Cluster: "app", Servers: servers, Log: slog.New(slog.DiscardHandler)})
 	defer e.Close()
 	e.ObserveAll(t.Context()) // the engine learns the providers
-	for _, node := range l.mesh.Names() {
-		for _, peer := range l.mesh.Names() {
+	for _, node := range l.Mesh.Names() {
+		for _, peer := range l.Mesh.Names() {
 			if node != peer {
-				l.try(e.CreateSeed(t.Context(), node, peer))
-				l.try(e.Promote(t.Context(), node, peer))
+				l.Must(e.CreateSeed(t.Context(), node, peer))
+				l.Must(e.Promote(t.Context(), node, peer))
 			}
 		}
 	}
 	return l
 }
 
-func (l *lab) try(err error) {
-	l.t.Helper()
-	if err != nil {
-		l.t.Fatal(err)
-	}
-}
-
 // healer runs a command, and checks its exit code and that its output has these words.
 func (l *lab) healer(code int, args string, want ...string) string {
-	l.t.Helper()
+	l.Helper()
 	got, out := l.run("no\n", args)
 	if got != code {
-		l.t.Errorf("healer %s: exit code %d, want %d:\n%s", args, got, code, out)
+		l.Errorf("healer %s: exit code %d, want %d:\n%s", args, got, code, out)
 	}
 	for _, w := range want {
 		if !strings.Contains(out, w) {
-			l.t.Errorf("healer %s: no %q in\n%s", args, w, out)
+			l.Errorf("healer %s: no %q in\n%s", args, w, out)
 		}
 	}
 	return out
@@ -104,23 +97,16 @@ func (l *lab) run(typed, args string) (code int, said string) {
 		Commands: []*cobra.Command{recovery.SlotsCommand(check), recovery.LinkCommand(check)}, RecoveryCommands: recovery.Commands(check),
 		RepairCommands: repairs.Commands(check),
 	}
-	code = app.Run(l.t.Context(), append(strings.Fields(args), "--config", l.file))
+	code = app.Run(l.Context(), append(strings.Fields(args), "--config", l.file))
 	return code, out.String()
-}
-
-func (l *lab) value(node, sql string) string {
-	l.t.Helper()
-	v, err := localpg.Value[string](l.t.Context(), l.mesh.Node(node), sql)
-	l.try(err)
-	return v
 }
 
 func TestByHand(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	ctx := t.Context()
-	l.try(l.mesh.Exec(ctx, "n1", "INSERT INTO kv VALUES (1, 'both')"))
-	l.try(l.mesh.WaitCaughtUp(ctx))
+	l.Exec("n1", "INSERT INTO kv VALUES (1, 'both')")
+	l.Must(l.Mesh.WaitCaughtUp(ctx))
 
 	// All nodes are equal.
 	l.healer(0, "recovery plan --failed n1", "n1 answers", "survivors: n2, n3", "1. fence n2")
@@ -128,20 +114,20 @@ func TestByHand(t *testing.T) {
 	l.healer(0, "recovery watermark --failed n1", "may still grow", "n2    ", "n3    ")
 
 	// n3 falls behind: now the loss of n1 would need a recovery.
-	busy, err := l.mesh.Node("n3").Connect(ctx)
-	l.try(err)
+	busy, err := l.Mesh.Node("n3").Connect(ctx)
+	l.Must(err)
 	defer func() { _ = busy.Close(context.WithoutCancel(ctx)) }()
 	_, err = busy.Exec(ctx, "BEGIN; INSERT INTO kv VALUES (2, 'in the way')") // holds up only the link from n1
-	l.try(err)
-	l.try(l.mesh.Exec(ctx, "n1", "INSERT INTO kv VALUES (2, 'n2 only')"))
-	l.try(l.mesh.WaitCaughtUp(ctx, "n1", "n2"))
+	l.Must(err)
+	l.Exec("n1", "INSERT INTO kv VALUES (2, 'n2 only')")
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n1", "n2"))
 	l.healer(0, "recovery plan --failed n1", "source: n2", "gap: n3 gets", "subscribe n2 -> n3")
 	var plan struct {
 		Source string
 		Lanes  []struct{ Target, Slot, Clone string }
 		Lost   []string
 	}
-	l.try(json.Unmarshal([]byte(l.healer(0, "recovery plan --failed n1 -o json")), &plan))
+	l.Must(json.Unmarshal([]byte(l.healer(0, "recovery plan --failed n1 -o json")), &plan))
 	if plan.Source != "n2" || len(plan.Lanes) != 1 || plan.Lanes[0].Target != "n3" || fmt.Sprint(plan.Lost) != "[n1]" {
 		t.Errorf("plan %+v", plan)
 	}
@@ -153,11 +139,11 @@ func TestByHand(t *testing.T) {
 			Committed time.Time
 		}
 	}
-	l.try(json.Unmarshal([]byte(l.healer(0, "recovery watermark --failed n1 -o json")), &marks))
+	l.Must(json.Unmarshal([]byte(l.healer(0, "recovery watermark --failed n1 -o json")), &marks))
 	if marks.Min >= marks.Max || len(marks.Nodes) != 2 || marks.Nodes[0].Node != "n2" || !marks.Nodes[0].Source || marks.Nodes[1].Source {
 		t.Errorf("watermarks %+v", marks)
 	}
-	if want := l.value("n1", "SELECT (extract(epoch FROM pg_xact_commit_timestamp(xmin)) * 1000000)::bigint::text FROM kv WHERE k = 2"); fmt.Sprint(marks.Nodes[0].Committed.UnixMicro()) != want {
+	if want := l.Text("n1", "SELECT (extract(epoch FROM pg_xact_commit_timestamp(xmin)) * 1000000)::bigint::text FROM kv WHERE k = 2"); fmt.Sprint(marks.Nodes[0].Committed.UnixMicro()) != want {
 		t.Errorf("watermarks %+v: want the commit time %s", marks, want)
 	}
 
@@ -171,28 +157,28 @@ func TestByHand(t *testing.T) {
 	l.healer(0, "slots clone --node n2 --for n3 --failed n1 --dry-run", "would have", clone)
 	l.healer(0, "slots clone --node n2 --for n3 --failed n1", clone)
 	l.healer(0, "slots list", clone, slot, "recovery", "clone", "mesh")
-	l.try(l.mesh.Exec(ctx, "n2", "INSERT INTO kv VALUES (3, 'n2 itself')"))
-	at := l.value("n2", "SELECT to_char(pg_xact_commit_timestamp(xmin) AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"') FROM kv WHERE k = 3")
+	l.Exec("n2", "INSERT INTO kv VALUES (3, 'n2 itself')")
+	at := l.Text("n2", "SELECT to_char(pg_xact_commit_timestamp(xmin) AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"') FROM kv WHERE k = 3")
 	advance := "slots advance --node n2 --slot " + clone
 	said := l.healer(0, advance+" --dry-run --to-time "+at, "the first transaction of")
 	if again := l.healer(0, advance+" --to-time "+at, "moved from"); strings.TrimPrefix(said, "would have: ") != again {
 		t.Errorf("dry run and run differ:\n%s%s", said, again)
 	}
 	// It still has the transaction, but not the one before. (Spock's plugin has other options.)
-	if l.mesh.Engine() != localpg.Native {
+	if l.Mesh.Engine() != localpg.Native {
 		t.Log("what is behind the clone is not read")
-	} else if got := l.value("n2", `SELECT string_agg(convert_from(substring(data FROM position('n2 ' in data)), 'UTF8'), ',')
+	} else if got := l.Text("n2", `SELECT string_agg(convert_from(substring(data FROM position('n2 ' in data)), 'UTF8'), ',')
 		FROM pg_logical_slot_peek_binary_changes('`+clone+`', NULL, NULL, 'proto_version', '1', 'publication_names', 'mesh', 'origin', 'any')
 		WHERE get_byte(data, 0) = ascii('I')`); got != "n2 itself" {
 		t.Errorf("behind the clone is %q", got)
 	}
 	l.healer(1, advance+" --to-time "+time.Now().Add(time.Hour).UTC().Format(time.RFC3339), "no transaction behind slot", "name an earlier time")
-	l.healer(0, advance+" --to-lsn "+l.value("n2", "SELECT pg_current_wal_flush_lsn()::text"), "moved from")
+	l.healer(0, advance+" --to-lsn "+l.Text("n2", "SELECT pg_current_wal_flush_lsn()::text"), "moved from")
 	l.healer(0, "slots drop --node n2 --slot "+clone, "dropped")
 	l.healer(1, "slots drop --node n2 --slot "+clone, "there is no logical slot")
 
 	// A slot that is not Healer's, and a missing one.
-	theirs := l.mesh.Slot("n2", "n1")
+	theirs := l.Mesh.Slot("n2", "n1")
 	l.healer(1, "slots advance --node n2 --to-lsn 0/1 --slot "+theirs+" --yes "+theirs, "is not one of Healer's")
 	l.healer(1, "slots drop --node n2 --slot "+theirs, "is not one of Healer's", "--yes "+theirs)
 	l.healer(64, "slots drop --node n9 --slot x", "--node n9: the file has no such node, but n1, n2, n3")

@@ -22,33 +22,33 @@ const leftovers = `SELECT concat_ws(' ',
 
 // gap kills n1 while n3 lacks new, changed and deleted rows that n2 has.
 func (l *lab) gap() {
-	l.t.Helper()
-	ctx := l.t.Context()
-	l.try(l.mesh.Exec(ctx, "n1", `INSERT INTO kv SELECT i, 'both' FROM generate_series(1, 50) i; INSERT INTO log VALUES ('both')`))
-	l.try(l.mesh.WaitCaughtUp(ctx))
-	l.try(l.mesh.Follow(ctx, "n3", "n1", false))
+	l.Helper()
+	ctx := l.Context()
+	l.Exec("n1", `INSERT INTO kv SELECT i, 'both' FROM generate_series(1, 50) i; INSERT INTO log VALUES ('both')`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx))
+	l.Must(l.Mesh.Follow(ctx, "n3", "n1", false))
 	for i := range 40 {
-		l.try(l.mesh.Exec(ctx, "n1", fmt.Sprintf(`INSERT INTO kv VALUES (%d, 'gap'); INSERT INTO log VALUES ('gap %d')`, 100+i, i)))
+		l.Exec("n1", fmt.Sprintf(`INSERT INTO kv VALUES (%d, 'gap'); INSERT INTO log VALUES ('gap %d')`, 100+i, i))
 	}
-	l.try(l.mesh.Exec(ctx, "n1", `UPDATE kv SET v = 'changed' WHERE k <= 10; DELETE FROM kv WHERE k BETWEEN 11 AND 20`))
-	l.try(l.mesh.WaitCaughtUp(ctx, "n1", "n2"))
-	l.try(l.mesh.Kill(ctx, "n1"))
-	l.try(l.mesh.Follow(ctx, "n3", "n1", true)) // n1 does not answer any more
+	l.Exec("n1", `UPDATE kv SET v = 'changed' WHERE k <= 10; DELETE FROM kv WHERE k BETWEEN 11 AND 20`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n1", "n2"))
+	l.Must(l.Mesh.Kill(ctx, "n1"))
+	l.Must(l.Mesh.Follow(ctx, "n3", "n1", true)) // n1 does not answer any more
 }
 
 // equal checks that the survivors are equal, and nothing of a recovery is left.
 func (l *lab) equal() {
-	l.t.Helper()
-	if l.value("n2", all) != l.value("n3", all) {
-		l.t.Error("the survivors differ")
+	l.Helper()
+	if l.Text("n2", all) != l.Text("n3", all) {
+		l.Error("the survivors differ")
 	}
 	for _, n := range []string{"n2", "n3"} {
-		if left := l.value(n, leftovers); left != "" {
-			l.t.Errorf("left on %s: %s", n, left)
+		if left := l.Text(n, leftovers); left != "" {
+			l.Errorf("left on %s: %s", n, left)
 		}
 	}
-	if got := l.value("n3", `SELECT count(*)::text FROM log WHERE v LIKE 'gap%'`); got != "40" {
-		l.t.Errorf("n3 has %s rows of the gap, want 40, each once", got)
+	if got := l.Text("n3", `SELECT count(*)::text FROM log WHERE v LIKE 'gap%'`); got != "40" {
+		l.Errorf("n3 has %s rows of the gap, want 40, each once", got)
 	}
 }
 
@@ -65,17 +65,17 @@ func TestRunByHand(t *testing.T) {
 	l.healer(0, "recovery run --failed n1 --dry-run", "source: n2", "subscribe n2 -> n3")
 	l.healer(1, "recovery run --failed n1 --source n3 --yes", "source_behind", "hint: name one that holds all of it as the source: n2")
 	l.healer(1, "recovery run --failed n1", "stay fenced off from n1", `"no" is not the name n1: nothing was done`)
-	if got := l.value("n2", fences); got != "0" {
+	if got := l.Text("n2", fences); got != "0" {
 		t.Fatalf("%s fences, although nothing was to be done", got)
 	}
 
 	// Another recovery seems to run, because its lock is held.
-	rival, err := l.mesh.Node("n3").Connect(ctx)
-	l.try(err)
+	rival, err := l.Mesh.Node("n3").Connect(ctx)
+	l.Must(err)
 	_, err = rival.Exec(ctx, "SELECT pg_advisory_lock($1)", topology.RecoveryLock("n1"))
-	l.try(err)
+	l.Must(err)
 	l.healer(1, "recovery run --failed n1 --yes", "recovery_running")
-	l.try(rival.Close(context.WithoutCancel(ctx)))
+	l.Must(rival.Close(context.WithoutCancel(ctx)))
 
 	if code, said := l.run("n1\n", "recovery run --failed n1 --source n2 --target n3"); code != 0 || !strings.Contains(said, ": verified after") {
 		t.Fatalf("exit code %d\n%s", code, said)
@@ -91,13 +91,13 @@ func TestRunForOneThatHasNothing(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	ctx := t.Context()
-	l.try(l.mesh.Follow(ctx, "n3", "n1", false))
+	l.Must(l.Mesh.Follow(ctx, "n3", "n1", false))
 	for i := range 40 {
-		l.try(l.mesh.Exec(ctx, "n1", fmt.Sprintf(`INSERT INTO kv VALUES (%d, 'gap'); INSERT INTO log VALUES ('gap %d')`, i, i)))
+		l.Exec("n1", fmt.Sprintf(`INSERT INTO kv VALUES (%d, 'gap'); INSERT INTO log VALUES ('gap %d')`, i, i))
 	}
-	l.try(l.mesh.WaitCaughtUp(ctx, "n1", "n2"))
-	l.try(l.mesh.Kill(ctx, "n1"))
-	l.try(l.mesh.Follow(ctx, "n3", "n1", true))
+	l.Must(l.Mesh.WaitCaughtUp(ctx, "n1", "n2"))
+	l.Must(l.Mesh.Kill(ctx, "n1"))
+	l.Must(l.Mesh.Follow(ctx, "n3", "n1", true))
 	l.healer(0, "recovery run --failed n1 --yes", ": verified after")
 	l.equal()
 }

@@ -29,8 +29,8 @@ import (
 
 // rig is a mesh with a table, and the command for it.
 type rig struct {
-	*testing.T
-	*localpg.Mesh
+	pgtest.Lab
+
 	engine *engine.Engine
 	file   string
 }
@@ -43,43 +43,24 @@ type notes struct {
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	r := &rig{T: t, Mesh: pgtest.Mesh(t, localpg.Options{Links: true, Schema: []string{
+	r := &rig{Lab: pgtest.NewLab(t, localpg.Options{Links: true, Schema: []string{
 		`CREATE TABLE account (id bigint PRIMARY KEY, owner text, amount bigint)`,
 	}})}
 	servers := map[string]*postgres.Server{}
 	var file strings.Builder
 	file.WriteString("cluster: app\nnats: {url: \"nats://127.0.0.1:1\"}\nnodes:\n")
-	for i, n := range r.Nodes() {
+	for i, n := range r.Mesh.Nodes() {
 		s, err := postgres.Open(n.Name(), n.DSN())
-		r.must(err)
+		r.Must(err)
 		t.Cleanup(s.Close)
 		servers[n.Name()] = s
 		fmt.Fprintf(&file, "  - {name: %s, dsn: %q, gossip: \"127.0.0.1:%d\", api: \"127.0.0.1:%d\"}\n", n.Name(), n.DSN(), i+1, i+11)
 	}
 	r.file = filepath.Join(t.TempDir(), "healer.yaml")
-	r.must(os.WriteFile(r.file, []byte(file.String()), 0o600))
+	r.Must(os.WriteFile(r.file, []byte(file.String()), 0o600))
 	r.engine = native.New(engine.Options{Cluster: "app", Servers: servers, Log: slog.New(slog.DiscardHandler)})
 	t.Cleanup(r.engine.Close)
 	return r
-}
-
-func (r *rig) must(err error) {
-	r.Helper()
-	if err != nil {
-		r.Fatal(err)
-	}
-}
-
-func (r *rig) exec(node, sql string) {
-	r.Helper()
-	r.must(r.Exec(r.Context(), node, sql))
-}
-
-func (r *rig) value(node, sql string) string {
-	r.Helper()
-	v, err := localpg.Value[string](r.Context(), r.Node(node), sql)
-	r.must(err)
-	return v
 }
 
 // run runs healer verify.
@@ -96,7 +77,7 @@ func (r *rig) run(args ...string) (code int, doc notes, said string) {
 func (r *rig) lose(before topology.Observation) {
 	r.Helper()
 	n1, _ := before.Node("n1")
-	r.must(r.Kill(r.Context(), "n1"))
+	r.Must(r.Mesh.Kill(r.Context(), "n1"))
 	for _, n := range []string{"n2", "n3"} {
 		state, _ := before.Node(n)
 		sub, ok := state.From("n1")
@@ -104,7 +85,7 @@ func (r *rig) lose(before topology.Observation) {
 			r.Fatalf("%s reads from an unknown provider", n)
 		}
 		_, err := r.engine.Fence(r.Context(), n, sub, n1.Identity)
-		r.must(err)
+		r.Must(err)
 	}
 }
 
@@ -116,23 +97,23 @@ func TestRowsOfALostNode(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	r := newRig(t)
-	r.exec("n1", `INSERT INTO account SELECT i, 'n1', 0 FROM generate_series(1, 100) i`)
-	r.must(r.WaitCaughtUp(ctx))
+	r.Exec("n1", `INSERT INTO account SELECT i, 'n1', 0 FROM generate_series(1, 100) i`)
+	r.Must(r.Mesh.WaitCaughtUp(ctx))
 	if code, _, said := r.run("--repair", "--origin", "n1"); code != 3 || !strings.Contains(said, "not fenced off") {
 		t.Fatalf("without a fence: exit code %d\n%s", code, said)
 	}
 	obs := r.engine.ObserveAll(ctx)
-	r.Link("n1", "n3").Cut()
-	r.exec("n1", `INSERT INTO account SELECT i, 'n1', 1 FROM generate_series(1001, 1050) i`)
-	r.exec("n1", `UPDATE account SET amount = 1 WHERE id <= 10`)
-	r.exec("n1", `DELETE FROM account WHERE id BETWEEN 11 AND 20`)
-	r.must(r.WaitCaughtUp(ctx, "n1", "n2"))
+	r.Mesh.Link("n1", "n3").Cut()
+	r.Exec("n1", `INSERT INTO account SELECT i, 'n1', 1 FROM generate_series(1001, 1050) i`)
+	r.Exec("n1", `UPDATE account SET amount = 1 WHERE id <= 10`)
+	r.Exec("n1", `DELETE FROM account WHERE id BETWEEN 11 AND 20`)
+	r.Must(r.Mesh.WaitCaughtUp(ctx, "n1", "n2"))
 	// A later change of a row that n1 has deleted and n3 has not: it stays.
-	r.exec("n3", `UPDATE account SET amount = 3 WHERE id = 15`)
-	r.exec("n3", `INSERT INTO account VALUES (5000, 'n3', 3)`)
+	r.Exec("n3", `UPDATE account SET amount = 3 WHERE id = 15`)
+	r.Exec("n3", `INSERT INTO account VALUES (5000, 'n3', 3)`)
 
 	r.lose(obs)
-	if code, doc, said := r.run("--repair", "--dry-run", "--origin", "n1"); code != 1 || r.value("n2", accounts) == r.value("n3", accounts) {
+	if code, doc, said := r.run("--repair", "--dry-run", "--origin", "n1"); code != 1 || r.Text("n2", accounts) == r.Text("n3", accounts) {
 		t.Fatalf("dry run: exit code %d, %+v\n%s", code, doc, said)
 	}
 	code, doc, said := r.run("--repair", "--origin", "n1")
@@ -140,14 +121,14 @@ func TestRowsOfALostNode(t *testing.T) {
 	if code != 0 || !strings.Contains(notes, "ROWS, NOT TRANSACTIONS: n3 got from n2") || !strings.Contains(notes, "and 9 that it deleted") {
 		t.Fatalf("exit code %d\n%s\n%s", code, notes, said)
 	}
-	if r.value("n2", accounts) != r.value("n3", accounts) {
+	if r.Text("n2", accounts) != r.Text("n3", accounts) {
 		t.Error("the survivors differ")
 	}
-	if got := r.value("n3", `SELECT string_agg(id::text, ',' ORDER BY id) FROM account WHERE id BETWEEN 11 AND 20`); got != "15" {
+	if got := r.Text("n3", `SELECT string_agg(id::text, ',' ORDER BY id) FROM account WHERE id BETWEEN 11 AND 20`); got != "15" {
 		t.Errorf("of the deleted rows n3 has %s: want 15, which it wrote later", got)
 	}
 	const left = `SELECT (SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%')::text`
-	if r.value("n3", left) != "0" {
+	if r.Text("n3", left) != "0" {
 		t.Error("a gap mark is left")
 	}
 	// n1 gets neither the row that it has deleted, nor what is repaired while it is away.
@@ -163,7 +144,7 @@ func TestRowsOfALostNode(t *testing.T) {
 		}
 	}
 	owed("15")
-	r.exec("n3", `DO $$ BEGIN PERFORM pg_replication_origin_create('stranger'); PERFORM pg_replication_origin_session_setup('stranger');
+	r.Exec("n3", `DO $$ BEGIN PERFORM pg_replication_origin_create('stranger'); PERFORM pg_replication_origin_session_setup('stranger');
 		UPDATE account SET amount = 7 WHERE id = 70; PERFORM pg_replication_origin_session_reset(); END $$`)
 	if code, _, said := r.run("--repair", "--between", "n2,n3"); code != 0 {
 		t.Errorf("exit code %d\n%s", code, said)
@@ -173,18 +154,18 @@ func TestRowsOfALostNode(t *testing.T) {
 		t.Errorf("again: %v", doc.Notes)
 	}
 
-	r.must(r.Heal())
-	r.must(r.Node("n1").Start(ctx))
+	r.Must(r.Mesh.Heal())
+	r.Must(r.Mesh.Node("n1").Start(ctx))
 	for _, n := range []string{"n2", "n3"} {
 		for _, f := range r.engine.Observe(ctx, n).Fences {
-			r.must(r.engine.Unfence(ctx, n, f))
+			r.Must(r.engine.Unfence(ctx, n, f))
 		}
 	}
-	r.exec("n1", `INSERT INTO account VALUES (6000, 'n1', 6)`)
+	r.Exec("n1", `INSERT INTO account VALUES (6000, 'n1', 6)`)
 	within, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	r.must(r.WaitCaughtUp(within))
-	if a, b, c := r.value("n1", accounts), r.value("n2", accounts), r.value("n3", accounts); b != c || r.value("n3", `SELECT amount::text FROM account WHERE id = 6000`) != "6" {
+	r.Must(r.Mesh.WaitCaughtUp(within))
+	if a, b, c := r.Text("n1", accounts), r.Text("n2", accounts), r.Text("n3", accounts); b != c || r.Text("n3", `SELECT amount::text FROM account WHERE id = 6000`) != "6" {
 		t.Errorf("n1 %s, n2 %s, n3 %s", a, b, c)
 	}
 }
@@ -197,30 +178,30 @@ func TestRowsWithoutTimestampsAreNotRepaired(t *testing.T) {
 	r := newRig(t)
 	track := func(value string) {
 		t.Helper()
-		r.exec("n2", "ALTER SYSTEM SET track_commit_timestamp = "+value)
-		r.must(r.Node("n2").Restart(ctx, localpg.Fast))
+		r.Exec("n2", "ALTER SYSTEM SET track_commit_timestamp = "+value)
+		r.Must(r.Mesh.Node("n2").Restart(ctx, localpg.Fast))
 	}
-	r.exec("n1", `INSERT INTO account SELECT i, 'n1', 0 FROM generate_series(1, 100) i`)
-	r.must(r.WaitCaughtUp(ctx))
+	r.Exec("n1", `INSERT INTO account SELECT i, 'n1', 0 FROM generate_series(1, 100) i`)
+	r.Must(r.Mesh.WaitCaughtUp(ctx))
 	obs := r.engine.ObserveAll(ctx)
-	r.Link("n1", "n3").Cut()
+	r.Mesh.Link("n1", "n3").Cut()
 	track("off")
-	r.exec("n1", `UPDATE account SET amount = 1 WHERE id <= 10`)
-	r.must(r.WaitCaughtUp(ctx, "n1", "n2"))
+	r.Exec("n1", `UPDATE account SET amount = 1 WHERE id <= 10`)
+	r.Must(r.Mesh.WaitCaughtUp(ctx, "n1", "n2"))
 	track("on")
 	r.lose(obs)
 	code, doc, said := r.run("--repair", "--dry-run", "--origin", "n1")
 	if got := strings.Join(doc.Notes, "\n"); code != 1 || !strings.Contains(got, "n2 has 10 without a commit timestamp") || !strings.Contains(got, "NOT TO BE REPAIRED") {
 		t.Fatalf("dry run: exit code %d, %s\n%s", code, got, said)
 	}
-	before := r.value("n2", accounts)
+	before := r.Text("n2", accounts)
 	if code, _, said = r.run("--repair", "--origin", "n1"); code == 0 || !strings.Contains(said, "no commit timestamps") || !strings.Contains(said, "healer node rebuild n3") {
 		t.Fatalf("exit code %d\n%s", code, said)
 	}
-	if r.value("n2", accounts) != before {
+	if r.Text("n2", accounts) != before {
 		t.Error("the holder's rows are lost")
 	}
-	if got := r.value("n3", `SELECT count(*)::text FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%'`); got != "0" {
+	if got := r.Text("n3", `SELECT count(*)::text FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%'`); got != "0" {
 		t.Error("a gap is marked, and nothing was begun")
 	}
 }

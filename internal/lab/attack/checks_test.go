@@ -50,13 +50,13 @@ func (l *lab) messages(node, slot, origin string) []pglogrepl.Message {
 	l.flushed(node)
 	rows, err := l.conn(node).Query(l.Context(), `select data from pg_logical_slot_get_binary_changes('`+slot+`', null, null,
 		'proto_version', '1', 'publication_names', '`+localpg.Publication+`', 'origin', '`+origin+`')`)
-	l.must(err)
+	l.Must(err)
 	raw, err := pgx.CollectRows(rows, pgx.RowTo[[]byte])
-	l.must(err)
+	l.Must(err)
 	out := make([]pglogrepl.Message, len(raw))
 	for i, b := range raw {
 		out[i], err = pglogrepl.Parse(b)
-		l.must(err)
+		l.Must(err)
 	}
 	return out
 }

@@ -74,20 +74,20 @@ func newCluster(t *testing.T, nodes int, settings ...string) *cluster {
 		apis:      map[string]string{}, dirs: map[string]string{}, agents: map[string]*process{},
 	}
 	c.exec(lost, seed)
-	c.caughtUp()
-	for _, n := range c.m.Names() {
+	c.CaughtUp()
+	for _, n := range c.Mesh.Names() {
 		c.exec(n, `select pg_create_logical_replication_slot('`+allSlot+`', 'pgoutput')`)
 	}
 	c.exec(laggard, `select pg_create_logical_replication_slot('`+ownSlot+`', 'pgoutput')`)
 	var b strings.Builder
 	// The tests kill nodes over and over: none of them shall count as flapping.
 	b.WriteString("cluster: attack\ndetection: {flap_after: 1000}\n" + strings.Join(settings, "\n") + "\nnodes:\n")
-	for _, n := range c.m.Names() {
+	for _, n := range c.Mesh.Names() {
 		c.apis[n], c.dirs[n] = pgtest.Addr(t), t.TempDir()
 		fmt.Fprintf(&b, "  - name: %s\n    dsn: %q\n    gossip: %q\n    api: %q\n    nats: {client: %q, cluster: %q}\n",
-			n, c.m.Node(n).DSN(), pgtest.Addr(t), c.apis[n], pgtest.Addr(t), pgtest.Addr(t))
+			n, c.Mesh.Node(n).DSN(), pgtest.Addr(t), c.apis[n], pgtest.Addr(t), pgtest.Addr(t))
 	}
-	c.must(os.WriteFile(c.file, []byte(b.String()), 0o600))
+	c.Must(os.WriteFile(c.file, []byte(b.String()), 0o600))
 	t.Cleanup(func() {
 		for n := range c.agents {
 			c.kill(n)
@@ -98,7 +98,7 @@ func newCluster(t *testing.T, nodes int, settings ...string) *cluster {
 			}
 		}
 	})
-	for _, n := range c.m.Names() {
+	for _, n := range c.Mesh.Names() {
 		c.start(n)
 	}
 	return c
@@ -127,7 +127,7 @@ func (c *cluster) tail(node string, lines int) string {
 func (c *cluster) start(node string) {
 	c.Helper()
 	log, err := os.OpenFile(c.logFile(node), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	c.must(err)
+	c.Must(err)
 	cmd := exec.Command(program(), "agent", "--config", c.file, "--node", node, "--data-dir", filepath.Join(c.dirs[node], "data")) //nolint:noctx // it is killed by hand
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = append(os.Environ(), "HEALER_FAILPOINT="+c.failpoint)
@@ -146,7 +146,7 @@ func (c *cluster) start(node string) {
 			p.done <- err
 		}
 	}()
-	c.must(<-started)
+	c.Must(<-started)
 	p.pid = cmd.Process.Pid
 	c.agents[node] = p
 }
@@ -184,7 +184,7 @@ func (c *cluster) await(what string, check func() error) {
 func (c *cluster) healthy() {
 	c.Helper()
 	c.await("every agent sees a healthy cluster", func() error {
-		for _, n := range c.m.Names() {
+		for _, n := range c.Mesh.Names() {
 			ctx, cancel := context.WithTimeout(c.Context(), 2*time.Second)
 			s, err := api.FetchStatus(ctx, http.DefaultClient, c.apis[n])
 			cancel()
@@ -200,7 +200,7 @@ func (c *cluster) healthy() {
 					recovery++
 				}
 			}
-			if nodes := len(c.m.Names()); recovery != nodes*(nodes-1) {
+			if nodes := len(c.Mesh.Names()); recovery != nodes*(nodes-1) {
 				return fmt.Errorf("%s sees %d recovery slots", n, recovery)
 			}
 		}
@@ -210,7 +210,7 @@ func (c *cluster) healthy() {
 
 // count runs a query that may fail while servers are down.
 func (c *cluster) count(node, sql string) error {
-	n, err := localpg.Value[int64](c.Context(), c.m.Node(node), sql)
+	n, err := localpg.Value[int64](c.Context(), c.Mesh.Node(node), sql)
 	if err == nil && n != 0 {
 		err = fmt.Errorf("%d on %s: %s", n, node, sql)
 	}
@@ -224,7 +224,7 @@ const leftovers = `select (select count(*) from pg_replication_slots where slot_
 
 // survivors returns all nodes but the lost one.
 func (c *cluster) survivors() []string {
-	return slices.DeleteFunc(slices.Clone(c.m.Names()), func(n string) bool { return n == lost })
+	return slices.DeleteFunc(slices.Clone(c.Mesh.Names()), func(n string) bool { return n == lost })
 }
 
 // recovered waits until the survivors are fenced off at the same watermark, and nothing
@@ -238,7 +238,7 @@ func (c *cluster) recovered() {
 			if err != nil {
 				return err
 			}
-			if at[n], err = localpg.Value[string](c.Context(), c.m.Node(n), `select remote_lsn::text from pg_replication_origin_status
+			if at[n], err = localpg.Value[string](c.Context(), c.Mesh.Node(n), `select remote_lsn::text from pg_replication_origin_status
 				where external_id = (select 'pg_' || oid from pg_subscription where subname = '`+localpg.SubscriptionName(n, lost)+`')`); err != nil {
 				return err
 			}
@@ -260,21 +260,21 @@ func (c *cluster) strikes(dice *rand.Rand, returning bool) {
 		switch dice.IntN(5) {
 		case 0:
 			c.Logf("kill the server of %s", node)
-			c.must(c.m.Kill(c.Context(), node))
+			c.Must(c.Mesh.Kill(c.Context(), node))
 			<-time.After(time.Duration(dice.IntN(800)) * time.Millisecond)
-			c.must(c.m.Node(node).Start(c.Context()))
+			c.Must(c.Mesh.Node(node).Start(c.Context()))
 		case 1:
 			c.Logf("cut off the apply session on %s", laggard)
-			_, _ = localpg.Column[bool](c.Context(), c.m.Node(laggard), `select pg_terminate_backend(pid) from pg_locks where locktype = 'advisory'`)
+			_, _ = localpg.Column[bool](c.Context(), c.Mesh.Node(laggard), `select pg_terminate_backend(pid) from pg_locks where locktype = 'advisory'`)
 		default:
 			c.Logf("kill the agent of %s", node)
 			c.kill(node)
 			<-time.After(time.Duration(dice.IntN(400)) * time.Millisecond)
 			c.start(node)
 		}
-		if returning && dice.IntN(2) == 0 && !c.m.Node(lost).Running() {
+		if returning && dice.IntN(2) == 0 && !c.Mesh.Node(lost).Running() {
 			c.Logf("%s returns", lost)
-			c.must(c.m.Node(lost).Start(c.Context()))
+			c.Must(c.Mesh.Node(lost).Start(c.Context()))
 		}
 	}
 }
@@ -300,22 +300,22 @@ func TestAgentsKilled(t *testing.T) {
 func (c *cluster) round(dice *rand.Rand, returning bool) {
 	c.healthy()
 	g := gap{Floor: c.progress(laggard, false), SourceOrigin: c.origin(source, lost)}
-	c.m.Link(lost, laggard).Cut()
+	c.Mesh.Link(lost, laggard).Cut()
 	for range 40 {
 		*c.gaps++
 		for _, tx := range mixed(*c.gaps) {
 			c.exec(lost, tx)
 		}
 	}
-	c.caughtUp(lost, source)
+	c.CaughtUp(lost, source)
 	g.Watermark = c.progress(source, false)
 	c.lose()
 	c.strikes(dice, returning)
 	if !returning {
 		c.recovered()
 	}
-	if !c.m.Node(lost).Running() {
-		c.must(c.m.Node(lost).Start(c.Context()))
+	if !c.Mesh.Node(lost).Running() {
+		c.Must(c.Mesh.Node(lost).Start(c.Context()))
 	}
 	c.healthy()
 	c.whole(g)
@@ -339,11 +339,11 @@ func TestDoubtfulProgressIsNotTrusted(t *testing.T) {
 	c := newCluster(t, 3)
 	c.healthy()
 	g := gap{Floor: c.progress(laggard, false), SourceOrigin: c.origin(source, lost)}
-	c.m.Link(lost, laggard).Cut()
+	c.Mesh.Link(lost, laggard).Cut()
 	c.exec(lost, mixed(1)[0])
-	c.caughtUp(lost, source)
+	c.CaughtUp(lost, source)
 	g.Watermark = c.progress(source, false)
-	for _, n := range c.m.Names() {
+	for _, n := range c.Mesh.Names() {
 		c.kill(n)
 	}
 	c.lose()
@@ -357,11 +357,11 @@ func TestDoubtfulProgressIsNotTrusted(t *testing.T) {
 		return c.zero(laggard, `select count(*) from pg_stat_subscription where pid is not null and subname = '`+localpg.SubscriptionName(laggard, lost)+`'`)
 	})
 	c.exec(laggard, fmt.Sprintf(`select pg_replication_origin_create('healer:gap:app:n1:%X:%X')`, uint64(g.Floor), uint64(g.Watermark)))
-	conn, err := c.m.Node(laggard).Connect(t.Context())
-	c.must(err)
-	c.must(conn.PgConn().Exec(t.Context(), fmt.Sprintf(`select pg_replication_origin_session_setup('%s'); begin;
+	conn, err := c.Mesh.Node(laggard).Connect(t.Context())
+	c.Must(err)
+	c.Must(conn.PgConn().Exec(t.Context(), fmt.Sprintf(`select pg_replication_origin_session_setup('%s'); begin;
 		update t set v = v + 1 where id = 1; select pg_replication_origin_xact_setup('%s', now())`, c.origin(laggard, lost), g.Watermark)).Close())
-	c.must(conn.Close(t.Context()))
+	c.Must(conn.Close(t.Context()))
 	c.eventually("the abort has moved the progress", func() error {
 		if at := c.progress(laggard, false); at != g.Watermark {
 			return fmt.Errorf("it is %s, not %s", at, g.Watermark)
@@ -369,9 +369,9 @@ func TestDoubtfulProgressIsNotTrusted(t *testing.T) {
 		return nil
 	})
 
-	c.must(c.m.Kill(c.Context(), source))
-	c.must(c.m.Node(lost).Start(c.Context()))
-	for _, n := range c.m.Names() {
+	c.Must(c.Mesh.Kill(c.Context(), source))
+	c.Must(c.Mesh.Node(lost).Start(c.Context()))
+	for _, n := range c.Mesh.Names() {
 		c.start(n)
 	}
 	c.await("the refusal is reported", func() error {
@@ -386,20 +386,20 @@ func TestDoubtfulProgressIsNotTrusted(t *testing.T) {
 		}
 		return nil
 	})
-	c.must(c.count(laggard, `select 1 - count(*) from pg_subscription where not subenabled and subname = '`+localpg.SubscriptionName(laggard, lost)+`'`))
+	c.Must(c.count(laggard, `select 1 - count(*) from pg_subscription where not subenabled and subname = '`+localpg.SubscriptionName(laggard, lost)+`'`))
 
-	c.must(c.m.Node(source).Start(c.Context()))
+	c.Must(c.Mesh.Node(source).Start(c.Context()))
 	c.healthy()
-	c.caughtUp()
+	c.CaughtUp()
 	c.compare(g)
 }
 
 // lose kills the node to be lost, and drops what was on its way to the laggard.
 func (c *cluster) lose() {
 	c.Helper()
-	c.must(c.m.Kill(c.Context(), lost))
-	c.m.Link(lost, laggard).Sever()
-	c.must(c.m.Heal())
+	c.Must(c.Mesh.Kill(c.Context(), lost))
+	c.Mesh.Link(lost, laggard).Sever()
+	c.Must(c.Mesh.Heal())
 }
 
 // compare compares the servers after a round.

@@ -25,7 +25,7 @@ func TestFrozenAgent(t *testing.T) {
 	if os.Getenv("HEALER_ATTACK_FULL") != "" {
 		pauses = append(pauses, 10*time.Second, 30*time.Second)
 	}
-	names := c.m.Names()
+	names := c.Mesh.Names()
 	for i, pause := range pauses {
 		c.freeze(names[i%len(names)], pause, func() {})
 		c.healthy()
@@ -34,8 +34,8 @@ func TestFrozenAgent(t *testing.T) {
 
 	frozen, restarted := names[0], names[2]
 	c.freeze(frozen, 5*time.Second, func() {
-		c.must(c.m.Node(restarted).KillPostmaster(t.Context()))
-		c.must(c.m.Node(restarted).Start(t.Context()))
+		c.Must(c.Mesh.Node(restarted).KillPostmaster(t.Context()))
+		c.Must(c.Mesh.Node(restarted).Start(t.Context()))
 		c.await("the others have met its new life", func() error {
 			for _, n := range names[1:] {
 				if err := c.lives(n, restarted); err != nil {
@@ -53,11 +53,11 @@ func TestFrozenAgent(t *testing.T) {
 func (c *cluster) freeze(node string, pause time.Duration, meanwhile func()) {
 	c.Helper()
 	pid := c.agents[node].pid
-	c.must(syscall.Kill(pid, syscall.SIGSTOP))
+	c.Must(syscall.Kill(pid, syscall.SIGSTOP))
 	over := time.After(pause)
 	meanwhile()
 	<-over
-	c.must(syscall.Kill(pid, syscall.SIGCONT))
+	c.Must(syscall.Kill(pid, syscall.SIGCONT))
 	c.await(node+" answers again", func() error {
 		_, err := api.FetchStatus(c.Context(), http.DefaultClient, c.apis[node])
 		return err
@@ -98,7 +98,7 @@ func (c *cluster) noFailure(agents ...string) {
 	failed := regexp.MustCompile(`msg=verdict .*life=failed`)
 	for _, n := range agents {
 		log, err := os.ReadFile(c.logFile(n))
-		c.must(err)
+		c.Must(err)
 		for line := range strings.Lines(string(log)) {
 			if failed.MatchString(line) {
 				c.Errorf("%s: %s", n, strings.TrimSpace(line))

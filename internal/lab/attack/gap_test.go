@@ -42,23 +42,23 @@ func (l *lab) open(transactions ...string) gap {
 	for _, tx := range transactions {
 		l.exec(lost, tx)
 	}
-	l.caughtUp(lost, source)
+	l.CaughtUp(lost, source)
 	return l.gapAfter(floor)
 }
 
 // gapAfter returns the gap that begins after floor.
 func (l *lab) gapAfter(floor topology.LSN) gap {
 	l.Helper()
-	tables, err := localpg.Rows(l.Context(), l.m.Node(laggard), pgx.RowToStructByPos[topology.TableName],
+	tables, err := localpg.Rows(l.Context(), l.Mesh.Node(laggard), pgx.RowToStructByPos[topology.TableName],
 		`select schemaname::text, tablename::text from pg_publication_tables where pubname = $1`, localpg.Publication)
-	l.must(err)
+	l.Must(err)
 	g := gap{
 		Floor: floor, Watermark: l.progress(source, false), Tables: tables,
 		SourceOrigin: l.origin(source, lost), SourceAuthors: l.authors(source),
 		Target:    rescue.Target{Node: laggard, Origin: lost, OriginName: l.origin(laggard, lost), Authors: l.authors(laggard)},
 		Clone:     fmt.Sprintf("attack_%d_c", *l.gaps),
 		Until:     l.flushed(source),
-		TargetDSN: l.m.Node(laggard).DSN(), SourceDSN: l.m.Node(source).DSN(),
+		TargetDSN: l.Mesh.Node(laggard).DSN(), SourceDSN: l.Mesh.Node(source).DSN(),
 	}
 	l.exec(source, `select pg_copy_logical_replication_slot('`+recoverySlot+`', '`+g.Clone+`', false, 'pgoutput')`)
 	return g
@@ -156,8 +156,8 @@ func (l *lab) retryable(err error) {
 func (l *lab) resume(g gap) *rescue.Touched {
 	l.Helper()
 	for _, n := range []string{source, laggard} {
-		if !l.m.Node(n).Running() {
-			l.must(l.m.Node(n).Start(l.Context()))
+		if !l.Mesh.Node(n).Running() {
+			l.Must(l.Mesh.Node(n).Start(l.Context()))
 		}
 	}
 	var touched *rescue.Touched

@@ -16,7 +16,7 @@ type history map[string][]transaction
 func (l *lab) ends() map[string]topology.LSN {
 	l.Helper()
 	at := map[string]topology.LSN{}
-	for _, n := range l.m.Names() {
+	for _, n := range l.Mesh.Names() {
 		at[n] = l.flushed(n)
 	}
 	return at
@@ -60,7 +60,7 @@ func (l *lab) history(node string, since map[string]topology.LSN) history {
 // and their commit timestamps are equal.
 func (l *lab) everywhere(since map[string]topology.LSN, tables ...string) {
 	l.Helper()
-	names := l.m.Names()
+	names := l.Mesh.Names()
 	truth, histories := history{}, map[string]history{}
 	for _, n := range names {
 		histories[n] = l.history(n, since)

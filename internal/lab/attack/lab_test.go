@@ -31,8 +31,8 @@ const (
 // lab is a mesh in which n3 is fenced off from n1 and misses gap after gap, so that
 // hundreds of gaps can be tested without a new server.
 type lab struct {
-	*testing.T
-	m     *localpg.Mesh
+	pgtest.Lab
+
 	conns map[string]*pgx.Conn
 	gaps  *int
 }
@@ -44,7 +44,7 @@ func newLab(t *testing.T, opts localpg.Options, seed ...string) *lab {
 	for _, sql := range seed {
 		l.exec(lost, sql)
 	}
-	l.caughtUp()
+	l.CaughtUp()
 	l.exec(source, `select pg_create_logical_replication_slot('`+recoverySlot+`', 'pgoutput')`)
 	for _, n := range []string{source, laggard} {
 		l.exec(n, `select pg_create_logical_replication_slot('`+allSlot+`', 'pgoutput')`)
@@ -61,7 +61,7 @@ func newLab(t *testing.T, opts localpg.Options, seed ...string) *lab {
 // bareLab only starts the mesh.
 func bareLab(t *testing.T, opts localpg.Options) *lab {
 	t.Helper()
-	l := &lab{T: t, m: pgtest.Mesh(t, opts), conns: map[string]*pgx.Conn{}, gaps: new(int)}
+	l := &lab{Lab: pgtest.NewLab(t, opts), conns: map[string]*pgx.Conn{}, gaps: new(int)}
 	t.Cleanup(func() {
 		for _, c := range l.conns {
 			_ = c.Close(context.Background())
@@ -72,7 +72,7 @@ func bareLab(t *testing.T, opts localpg.Options) *lab {
 
 // sub runs a part of the test.
 func (l *lab) sub(name string, part func(l *lab)) {
-	l.Run(name, func(t *testing.T) { part(&lab{T: t, m: l.m, conns: l.conns, gaps: l.gaps}) })
+	l.Run(name, func(t *testing.T) { part(&lab{Lab: l.For(t), conns: l.conns, gaps: l.gaps}) })
 }
 
 // next makes the next gap.
@@ -87,17 +87,10 @@ func (l *lab) conn(node string) *pgx.Conn {
 	if c := l.conns[node]; c != nil && c.Ping(l.Context()) == nil {
 		return c
 	}
-	c, err := l.m.Node(node).Connect(l.Context())
-	l.must(err)
+	c, err := l.Mesh.Node(node).Connect(l.Context())
+	l.Must(err)
 	l.conns[node] = c
 	return c
-}
-
-func (l *lab) must(err error) {
-	l.Helper()
-	if err != nil {
-		l.Fatal(err)
-	}
 }
 
 // exec runs statements as one transaction.
@@ -120,7 +113,7 @@ func (l *lab) text(node, sql string) string {
 func (l *lab) lsn(node, sql string) topology.LSN {
 	l.Helper()
 	v, err := topology.ParseLSN(l.text(node, sql))
-	l.must(err)
+	l.Must(err)
 	return v
 }
 
@@ -147,13 +140,6 @@ func (l *lab) eventually(what string, check func() error) {
 	}
 }
 
-func (l *lab) caughtUp(nodes ...string) {
-	l.Helper()
-	ctx, cancel := context.WithTimeout(l.Context(), patience)
-	defer cancel()
-	l.must(l.m.WaitCaughtUp(ctx, nodes...))
-}
-
 // origin returns the name of a node's replication origin for a provider.
 func (l *lab) origin(node, provider string) string {
 	l.Helper()
@@ -163,7 +149,7 @@ func (l *lab) origin(node, provider string) string {
 func (l *lab) authors(node string) map[string]string {
 	l.Helper()
 	out := map[string]string{}
-	for _, p := range l.m.Names() {
+	for _, p := range l.Mesh.Names() {
 		if p != node {
 			out[l.origin(node, p)] = p
 		}
@@ -190,7 +176,7 @@ func (l *lab) terminate(node string) Strike {
 	return func(w *Wire) error {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
-		conn, err := l.m.Node(node).Connect(ctx)
+		conn, err := l.Mesh.Node(node).Connect(ctx)
 		if err != nil {
 			return err
 		}
@@ -220,7 +206,7 @@ func backendOf(ctx context.Context, conn *pgx.Conn, w *Wire) (pid int32, err err
 
 // crash kills a server; resume starts it again.
 func (l *lab) crash(node string) Strike {
-	return func(*Wire) error { return l.m.Kill(context.Background(), node) }
+	return func(*Wire) error { return l.Mesh.Kill(context.Background(), node) }
 }
 
 // crashSaved closes the connection, makes a checkpoint on the laggard, and kills it.
@@ -230,8 +216,8 @@ func (l *lab) crashSaved(w *Wire) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	if _, err := l.m.Node(laggard).Exec(ctx, `checkpoint`); err != nil {
+	if _, err := l.Mesh.Node(laggard).Exec(ctx, `checkpoint`); err != nil {
 		return err
 	}
-	return l.m.Kill(ctx, laggard)
+	return l.Mesh.Kill(ctx, laggard)
 }

@@ -114,7 +114,7 @@ func (r *loss) rest(without string) []string {
 // struck runs a round in which the disturbance happens at that instant.
 func (c *cluster) struck(dice *rand.Rand, b disturbance, at string) {
 	c.healthy()
-	names := c.m.Names()
+	names := c.Mesh.Names()
 	dice.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	if b.ahead == 0 {
 		b.ahead = 2
@@ -124,18 +124,18 @@ func (c *cluster) struck(dice *rand.Rand, b disturbance, at string) {
 		since: c.ends(), least: map[string]topology.LSN{},
 	}
 	c.diverge(r)
-	c.must(os.WriteFile(c.failpoint, []byte(at), 0o600))
-	c.must(c.m.Kill(c.Context(), r.first))
+	c.Must(os.WriteFile(c.failpoint, []byte(at), 0o600))
+	c.Must(c.Mesh.Kill(c.Context(), r.first))
 	c.Logf("%s is lost, %v have all, %v have not", r.first, r.ahead, r.behind)
 	c.resetLinks(r.first)
 	c.await("the step is reached", func() error { _, err := os.Stat(c.hitFile()); return err })
 	if b.victim == nil {
-		c.must(c.m.Node(r.first).Start(c.Context()))
-		c.must(os.Remove(c.hitFile()))
+		c.Must(c.Mesh.Node(r.first).Start(c.Context()))
+		c.Must(os.Remove(c.hitFile()))
 	} else {
 		c.second(r, b, strings.HasPrefix(at, "hold"))
 	}
-	for _, n := range c.m.Names() {
+	for _, n := range c.Mesh.Names() {
 		c.revive(n)
 	}
 	c.healthy()
@@ -149,7 +149,7 @@ func (c *cluster) struck(dice *rand.Rand, b disturbance, at string) {
 // about to be fenced off from it.
 func (c *cluster) refuted(dice *rand.Rand, at string) {
 	c.healthy()
-	names := c.m.Names()
+	names := c.Mesh.Names()
 	dice.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	r := &loss{dice: dice, first: names[0], ahead: names[1:3], behind: names[3:], since: c.ends(), least: map[string]topology.LSN{}}
 	c.diverge(r)
@@ -167,21 +167,21 @@ func (c *cluster) refuted(dice *rand.Rand, at string) {
 	stepReached := func() {
 		c.await("the step is reached", func() error { _, err := os.Stat(c.hitFile()); return err })
 	}
-	c.must(os.WriteFile(c.failpoint, []byte(at), 0o600))
-	c.must(c.m.Kill(c.Context(), r.first))
+	c.Must(os.WriteFile(c.failpoint, []byte(at), 0o600))
+	c.Must(c.Mesh.Kill(c.Context(), r.first))
 	c.Logf("%s is lost, %v have all, %v have not; %s will be judged lost", r.first, r.ahead, r.behind, victim)
 	c.resetLinks(r.first)
 	stepReached()
 	c.divergeOnce(victim, r.rest(victim), r)
-	c.must(c.m.Node(victim).Freeze(c.Context()))
+	c.Must(c.Mesh.Node(victim).Freeze(c.Context()))
 	judged(true)
-	c.must(os.WriteFile(c.failpoint, []byte("hold before_apply fence"), 0o600))
-	c.must(os.Remove(c.hitFile()))
+	c.Must(os.WriteFile(c.failpoint, []byte("hold before_apply fence"), 0o600))
+	c.Must(os.Remove(c.hitFile()))
 	stepReached()
-	c.m.Node(victim).Thaw()
+	c.Mesh.Node(victim).Thaw()
 	c.resetLinks(victim)
 	judged(false)
-	c.must(os.Remove(c.hitFile()))
+	c.Must(os.Remove(c.hitFile()))
 	c.revive(r.first)
 	c.healthy()
 	c.nothingLeft()
@@ -196,13 +196,13 @@ func (c *cluster) second(r *loss, b disturbance, held bool) {
 	if held && !b.back {
 		c.divergeOnce(victim, rest, r)
 	}
-	c.must(c.m.Kill(c.Context(), victim))
+	c.Must(c.Mesh.Kill(c.Context(), victim))
 	agent := r.dice.IntN(2) == 0
 	if agent {
 		c.kill(victim)
 	}
 	c.resetLinks(victim)
-	c.must(os.Remove(c.hitFile()))
+	c.Must(os.Remove(c.hitFile()))
 	patient := b.alone && (!b.back || r.dice.IntN(2) == 0)
 	c.Logf("%s is lost, its agent too: %t; the others settle first: %t", victim, agent, patient)
 	if patient {
@@ -227,13 +227,13 @@ func (c *cluster) diverge(r *loss) {
 		}
 	}
 	for _, n := range r.behind {
-		c.m.Link(r.first, n).Cut()
+		c.Mesh.Link(r.first, n).Cut()
 		write(8)
 	}
-	c.caughtUp(slices.Concat(r.ahead, []string{r.first})...)
+	c.CaughtUp(slices.Concat(r.ahead, []string{r.first})...)
 	r.least[r.first] = c.applied(r.ahead[0], r.first)
 	for _, n := range r.ahead {
-		c.m.Link(r.first, n).Cut()
+		c.Mesh.Link(r.first, n).Cut()
 		c.flushed(n) // a killed server keeps only what it has flushed
 	}
 	write(1)
@@ -244,12 +244,12 @@ func (c *cluster) divergeOnce(victim string, rest []string, r *loss) {
 	c.Helper()
 	lacks := r.pick(rest)
 	has := r.pick(slices.DeleteFunc(slices.Clone(rest), func(n string) bool { return n == lacks }))
-	c.m.Link(victim, lacks).Cut()
+	c.Mesh.Link(victim, lacks).Cut()
 	*c.gaps++
 	for _, tx := range mixedWithRow(*c.gaps, 2) {
 		c.exec(victim, tx)
 	}
-	c.caughtUp(victim, has)
+	c.CaughtUp(victim, has)
 	r.least[victim] = c.applied(has, victim)
 	c.Logf("%s has something of %s that %s has not", has, victim, lacks)
 }
@@ -257,10 +257,10 @@ func (c *cluster) divergeOnce(victim string, rest []string, r *loss) {
 // resetLinks drops what is on its way from a dead node, and ends the faults of its links.
 func (c *cluster) resetLinks(dead string) {
 	c.Helper()
-	for _, n := range c.m.Names() {
+	for _, n := range c.Mesh.Names() {
 		if n != dead {
-			c.m.Link(dead, n).Sever()
-			c.must(c.m.Link(dead, n).Heal())
+			c.Mesh.Link(dead, n).Sever()
+			c.Must(c.Mesh.Link(dead, n).Heal())
 		}
 	}
 }
@@ -271,8 +271,8 @@ func (c *cluster) hitFile() string { return c.failpoint + ".hit" }
 // revive starts a node's server and agent if they are down.
 func (c *cluster) revive(node string) {
 	c.Helper()
-	if !c.m.Node(node).Running() {
-		c.must(c.m.Node(node).Start(c.Context()))
+	if !c.Mesh.Node(node).Running() {
+		c.Must(c.Mesh.Node(node).Start(c.Context()))
 	}
 	if _, runs := c.agents[node]; !runs {
 		c.start(node)
@@ -283,7 +283,7 @@ func (c *cluster) revive(node string) {
 func (c *cluster) applied(node, author string) topology.LSN {
 	c.Helper()
 	at, err := topology.ParseLSN(c.text(node, fmt.Sprintf(`select pg_replication_origin_progress('%s', false)::text`, c.origin(node, author))))
-	c.must(err)
+	c.Must(err)
 	return at
 }
 
@@ -300,13 +300,13 @@ func (c *cluster) settled(nodes []string, least map[string]topology.LSN, lost ..
 				abs((select count(*) from pg_replication_origin where roname like 'healer:fence:%%') - %[1]d)
 				+ abs((select count(*) from pg_subscription where not subenabled) - %[1]d)`, len(lost))))
 			for _, f := range lost {
-				v, err := localpg.Value[string](c.Context(), c.m.Node(n), `select coalesce(pg_replication_origin_progress('pg_' || oid, false), '0/0')::text
+				v, err := localpg.Value[string](c.Context(), c.Mesh.Node(n), `select coalesce(pg_replication_origin_progress('pg_' || oid, false), '0/0')::text
 					from pg_subscription where not subenabled and subname = '`+localpg.SubscriptionName(n, f)+`'`)
 				if err != nil {
 					return err
 				}
 				lsn, err := topology.ParseLSN(v)
-				c.must(err)
+				c.Must(err)
 				if lsn < least[f] {
 					errs = append(errs, fmt.Errorf("%s has applied %s of %s, want %s", n, lsn, f, least[f]))
 				}
@@ -326,11 +326,11 @@ func (c *cluster) nothingLeft() {
 	c.Helper()
 	c.await("nothing is left anywhere", func() error {
 		var errs []error
-		for _, n := range c.m.Names() {
+		for _, n := range c.Mesh.Names() {
 			errs = append(errs, c.count(n, leftovers), c.count(n, `select (select count(*) from pg_subscription where not subenabled)
 				+ (select count(*) from pg_replication_origin where roname like 'healer:fence:%')`))
 		}
 		return errors.Join(errs...)
 	})
-	c.caughtUp()
+	c.CaughtUp()
 }

@@ -71,7 +71,7 @@ func killSelf(*Wire) error { return syscall.Kill(os.Getpid(), syscall.SIGKILL) }
 func (l *lab) process(o order) bool {
 	l.Helper()
 	text, err := json.Marshal(o)
-	l.must(err)
+	l.Must(err)
 	ctx, cancel := l.bounded()
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0])

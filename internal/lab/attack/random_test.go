@@ -88,7 +88,7 @@ func (l *lab) writer(ctx context.Context, node string, class int, dice *rand.Ran
 		}
 		if conn == nil || conn.IsClosed() {
 			var err error
-			if conn, err = l.m.Node(node).Connect(context.WithoutCancel(ctx)); err != nil {
+			if conn, err = l.Mesh.Node(node).Connect(context.WithoutCancel(ctx)); err != nil {
 				continue // it was killed and will be restarted
 			}
 		}
@@ -118,8 +118,8 @@ func TestLargeGaps(t *testing.T) {
 				// All but the smallest transactions are streamed before their commit.
 				"logical_decoding_work_mem": "64kB",
 			}}, fmt.Sprintf(`insert into t select i, 'seed', '' from generate_series(1, %d) i`, keys))
-			for _, n := range l.m.Names() {
-				for _, p := range l.m.Names() {
+			for _, n := range l.Mesh.Names() {
+				for _, p := range l.Mesh.Names() {
 					if p != n {
 						l.exec(n, `alter subscription `+localpg.SubscriptionName(n, p)+` set (streaming = parallel)`)
 					}
@@ -149,13 +149,13 @@ func (l *lab) largeGap(dice *rand.Rand, script []string) {
 	script[len(script)/2] += "; select pg_switch_wal()"
 	g := l.open(script...)
 	g.Settle = func(ctx context.Context) (topology.LSN, error) {
-		if err := l.m.WaitCaughtUp(ctx, source, laggard); err != nil {
+		if err := l.Mesh.WaitCaughtUp(ctx, source, laggard); err != nil {
 			return 0, err
 		}
-		if _, err := l.m.Node(source).Exec(ctx, `set synchronous_commit = on; select pg_logical_emit_message(true, 'attack', 'settle')`); err != nil {
+		if _, err := l.Mesh.Node(source).Exec(ctx, `set synchronous_commit = on; select pg_logical_emit_message(true, 'attack', 'settle')`); err != nil {
 			return 0, err
 		}
-		s, err := localpg.Value[string](ctx, l.m.Node(source), `select pg_current_wal_flush_lsn()::text`)
+		s, err := localpg.Value[string](ctx, l.Mesh.Node(source), `select pg_current_wal_flush_lsn()::text`)
 		if err != nil {
 			return 0, err
 		}
@@ -189,11 +189,11 @@ func (l *lab) largeGap(dice *rand.Rand, script []string) {
 	})
 	end()
 	for range 2 {
-		l.must(<-errs)
+		l.Must(<-errs)
 	}
-	l.caughtUp(source, laggard)
+	l.CaughtUp(source, laggard)
 	report, err := l.verify(touched)
-	l.must(err)
+	l.Must(err)
 	if report.Differing != 0 {
 		l.Errorf("a verification left %d rows to the next one", report.Differing)
 	}
@@ -218,8 +218,8 @@ func (l *lab) randomStrike(dice *rand.Rand, g gap) bool {
 	}
 	w := l.strike(g, session, stream)
 	for _, n := range []string{source, laggard} {
-		if !l.m.Node(n).Running() {
-			l.must(l.m.Node(n).Start(l.Context()))
+		if !l.Mesh.Node(n).Running() {
+			l.Must(l.Mesh.Node(n).Start(l.Context()))
 		}
 	}
 	return w.session.Struck() || w.stream.Struck()
@@ -232,13 +232,13 @@ func (l *lab) verify(touched *rescue.Touched) (rescue.VerifyReport, error) {
 	defer cancel()
 	var peers []rescue.Peer
 	for _, n := range []string{source, laggard} {
-		conn, err := pgconn.Connect(ctx, l.m.Node(n).DSN())
-		l.must(err)
+		conn, err := pgconn.Connect(ctx, l.Mesh.Node(n).DSN())
+		l.Must(err)
 		defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 		peers = append(peers, rescue.Peer{Node: n, Conn: conn, Authors: l.authors(n)})
 	}
 	return rescue.Verify(ctx, peers, []*rescue.Touched{touched}, func(ctx context.Context) error {
-		return l.m.WaitCaughtUp(ctx, source, laggard)
+		return l.Mesh.WaitCaughtUp(ctx, source, laggard)
 	}, rescue.Policy{})
 }
 

@@ -35,7 +35,7 @@ func (c *cluster) killedInRows(moment string) {
 		// gap.
 		slot := topology.RecoverySlotName("app", n, laggard)
 		c.await("the recovery slot is gone", func() error {
-			_, err := localpg.Value[string](c.Context(), c.m.Node(n), `select pg_drop_replication_slot('`+slot+`')::text`)
+			_, err := localpg.Value[string](c.Context(), c.Mesh.Node(n), `select pg_drop_replication_slot('`+slot+`')::text`)
 			return err
 		})
 	}

@@ -43,14 +43,14 @@ func (c *cluster) killedAt(moment string) {
 func (c *cluster) fallBehind() gap {
 	c.Helper()
 	g := gap{Floor: c.progress(laggard, false), SourceOrigin: c.origin(source, lost)}
-	c.m.Link(lost, laggard).Cut()
+	c.Mesh.Link(lost, laggard).Cut()
 	for range 20 {
 		*c.gaps++
 		for _, tx := range mixed(*c.gaps) {
 			c.exec(lost, tx)
 		}
 	}
-	c.caughtUp(lost, source)
+	c.CaughtUp(lost, source)
 	g.Watermark = c.progress(source, false)
 	return g
 }
@@ -59,14 +59,14 @@ func (c *cluster) fallBehind() gap {
 // and both come back.
 func (c *cluster) dieAt(moment string) {
 	c.Helper()
-	c.must(os.WriteFile(c.failpoint, []byte(moment), 0o600))
+	c.Must(os.WriteFile(c.failpoint, []byte(moment), 0o600))
 	c.lose()
 	dead, at := c.killedAgent()
 	c.recovered()
 	c.Logf("the agent of %s died; another one began its first step %s later; healed after %s",
 		dead, c.firstStep(dead, at), time.Since(at).Round(time.Millisecond))
 	c.start(dead)
-	c.must(c.m.Node(lost).Start(c.Context()))
+	c.Must(c.Mesh.Node(lost).Start(c.Context()))
 	c.healthy()
 }
 
@@ -96,16 +96,16 @@ func (c *cluster) firstStep(dead string, at time.Time) string {
 	var after []time.Duration
 	for n := range c.dirs {
 		log, err := os.ReadFile(c.logFile(n))
-		c.must(err)
+		c.Must(err)
 		for line := range strings.Lines(string(log)) {
 			m := ended.FindStringSubmatch(line)
 			if n == dead || m == nil {
 				continue
 			}
 			end, err := time.Parse(time.RFC3339Nano, m[1])
-			c.must(err)
+			c.Must(err)
 			took, err := time.ParseDuration(m[2])
-			c.must(err)
+			c.Must(err)
 			if d := end.Add(-took).Sub(at); d > 0 {
 				after = append(after, d)
 			}
