@@ -241,6 +241,7 @@ linters:
             - healer/rescue/internal/wal$
             - healer/rescue/internal/evidence$
             - healer/rescue/internal/gate$
+            - healer/internal/parallel
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgproto3
             - golang.org/x/sync
@@ -278,6 +279,7 @@ linters:
             - $gostd
             - healer/topology
             - healer/rescue
+            - healer/internal/parallel
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgtype
             - golang.org/x/sync
@@ -289,6 +291,7 @@ linters:
             - healer/topology
             - healer/postgres
             - healer/detector
+            - healer/internal/parallel
             - healer/internal/typo$
             - github.com/jackc/pgx/v5
             - github.com/jackc/pglogrepl

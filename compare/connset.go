@@ -1,12 +1,10 @@
 package compare
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -70,18 +68,6 @@ func (c *connSet) script(ctx context.Context, at int, statements ...string) ([][
 		return nil, fmt.Errorf("%s: %w", c.nodes[at].Name, err)
 	}
 	return got[len(got)-1].Rows, nil
-}
-
-// sideBySide calls do with 0 to n-1 at the same time, and returns the first error in that order. A failure does not
-// interrupt the others, because that would close their connections.
-func sideBySide(n int, do func(i int) error) error {
-	errs := make([]error, n)
-	var all sync.WaitGroup
-	for i := range n {
-		all.Go(func() { errs[i] = do(i) })
-	}
-	all.Wait()
-	return cmp.Or(errs...)
 }
 
 // statement is SQL that is sent together with others.

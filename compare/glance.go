@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"healer/internal/parallel"
 	"healer/topology"
 )
 
@@ -26,7 +27,7 @@ func (r *run) readDefinitions(ctx context.Context, tables []Spec) {
 		names[i] = t.Name
 	}
 	r.defined = make([]map[topology.TableName]*definition, len(r.nodes))
-	_ = sideBySide(len(r.nodes), func(at int) error {
+	_ = parallel.Each(r.nodes, func(at int, _ Node) error {
 		got, err := r.rowConns.askAll(ctx, at, defining(names, ""))
 		if err == nil {
 			r.defined[at], err = definitions(slices.Concat(got...))
@@ -46,7 +47,7 @@ func (r *run) glance(ctx context.Context, jobs []*job) {
 		some := together(jobs)
 		jobs = jobs[len(some):]
 		found := make([][]*sum, len(r.nodes))
-		if sideBySide(len(r.nodes), func(at int) (err error) {
+		if parallel.Each(r.nodes, func(at int, _ Node) (err error) {
 			found[at], err = sumSmall(ctx, r.rowConns, at, some)
 			return err
 		}) != nil {

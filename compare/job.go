@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/parallel"
 	"healer/rescue"
 	"healer/topology"
 )
@@ -106,8 +107,7 @@ func (j *job) known() bool {
 
 // unaltered returns an error if the table's columns were changed during the comparison.
 func (j *job) unaltered(ctx context.Context) error {
-	return sideBySide(len(j.nodes), func(i int) error {
-		n := j.nodes[i]
+	return parallel.Each(j.nodes, func(i int, n Node) error {
 		conn, err := j.rowConns.conn(ctx, j.index[i])
 		if err != nil {
 			return err

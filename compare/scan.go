@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"healer/internal/parallel"
 )
 
 // scan reads the table in the order of storage on all nodes in parallel, and calls take with the
@@ -73,18 +75,18 @@ func share(ctx context.Context, readers []*connSet, node int, lock string) error
 		first = append(first, "SELECT pg_catalog.pg_export_snapshot()")
 	}
 	var exported [][][]byte
-	if err := sideBySide(len(readers), func(i int) (err error) {
+	if err := parallel.Each(readers, func(i int, c *connSet) (err error) {
 		if i == 0 {
-			exported, err = readers[0].script(ctx, node, first...)
+			exported, err = c.script(ctx, node, first...)
 		} else {
-			_, err = readers[i].conn(ctx, node)
+			_, err = c.conn(ctx, node)
 		}
 		return err
 	}); err != nil {
 		return err
 	}
-	return sideBySide(len(readers)-1, func(i int) error {
-		_, err := readers[i+1].script(ctx, node, begin, "SET TRANSACTION SNAPSHOT '"+string(exported[0][0])+"'")
+	return parallel.Each(readers[1:], func(_ int, c *connSet) error {
+		_, err := c.script(ctx, node, begin, "SET TRANSACTION SNAPSHOT '"+string(exported[0][0])+"'")
 		return err
 	})
 }
@@ -94,8 +96,7 @@ func share(ctx context.Context, readers []*connSet, node int, lock string) error
 func release(ctx context.Context, readers []*connSet, node int) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	_ = sideBySide(len(readers), func(i int) error {
-		c := readers[i]
+	_ = parallel.Each(readers, func(_ int, c *connSet) error {
 		if !c.open(node) {
 			return nil
 		}

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 
+	"healer/internal/parallel"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -32,12 +32,10 @@ func ReadUnreceived(ctx context.Context, e *engine.Engine, nodes []topology.Node
 			}
 		}
 	}
-	errs := make([]error, len(all))
-	var asking sync.WaitGroup
-	for i, u := range all {
-		asking.Go(func() { all[i].Tables, errs[i] = e.Unreceived(ctx, u.To, u.From) })
-	}
-	asking.Wait()
+	errs := parallel.Errors(all, func(i int, u Unreceived) (err error) {
+		all[i].Tables, err = e.Unreceived(ctx, u.To, u.From)
+		return err
+	})
 	var out []Unreceived
 	for _, u := range all {
 		if len(u.Tables) > 0 {

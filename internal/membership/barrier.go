@@ -6,17 +6,25 @@ import (
 	"maps"
 	"slices"
 
+	"healer/internal/barrier"
 	"healer/internal/steps"
 	"healer/planner"
 	"healer/postgres/engine"
+	"healer/rescue"
 	"healer/topology"
 )
 
 // barrier is the engine's barrier with a time limit. It also ends if an apply worker keeps failing.
 func (r *Run) barrier(ctx context.Context, pairs []engine.Pair) error {
-	limited, cancel := context.WithTimeout(ctx, r.CatchUp)
-	defer cancel()
-	watched, stop := context.WithCancelCause(limited)
+	return r.limited(barrier.Of(r.awaitWorkers, pairs))(ctx)
+}
+
+func (r *Run) limited(wait rescue.Barrier) rescue.Barrier {
+	return barrier.ByFlag("--catch-up-limit", r.CatchUp, wait)
+}
+
+func (r *Run) awaitWorkers(ctx context.Context, pairs []engine.Pair) error {
+	watched, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var servers []steps.Waiter
 	for _, n := range slices.Sorted(maps.Keys(r.Servers)) {
@@ -32,21 +40,10 @@ func (r *Run) barrier(ctx context.Context, pairs []engine.Pair) error {
 	})
 	err := r.Engine.Barrier(watched, pairs)
 	end()
-	if cause := context.Cause(watched); err != nil && limited.Err() == nil && cause != nil {
+	if cause := context.Cause(watched); err != nil && ctx.Err() == nil && cause != nil {
 		return cause
 	}
-	return late(ctx, limited, err)
-}
-
-// late names the remedy if a wait was too long.
-func late(ctx, limited context.Context, err error) error {
-	if err == nil || limited.Err() == nil || ctx.Err() != nil {
-		return err
-	}
-	return &topology.Fault{
-		Class: topology.Transient, Code: "replication_late", Err: err,
-		Hint: "see what holds up the replication, and run the command again, or allow it more time with --catch-up-limit",
-	}
+	return err
 }
 
 // catchUp waits until the node has applied what all others had committed.

@@ -147,13 +147,8 @@ func (r *Run) mergeJoined(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	barrier := func(ctx context.Context) error {
-		limited, cancel := context.WithTimeout(ctx, r.CatchUp)
-		defer cancel()
-		return late(ctx, limited, applied(limited))
-	}
 	for again := true; again; {
-		if err := r.merge.Joined(ctx, r.seen, barrier); err != nil {
+		if err := r.merge.Joined(ctx, r.seen, r.limited(applied)); err != nil {
 			return err
 		}
 		if again, err = run.Removed(); err != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"healer/compare"
+	"healer/internal/barrier"
 	"healer/internal/repairs"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -127,8 +128,7 @@ func (m *Merge) Close(ctx context.Context) error {
 // read after the sides stopped reading from each other.
 func (m *Merge) Survey(ctx context.Context, seen topology.Observation) (err error) {
 	m.seen, m.peers = seen, slices.DeleteFunc(seen.Names(), func(n string) bool { return n == m.Node })
-	pairs := m.pairs(m.peers)
-	m.barrier = func(ctx context.Context) error { return m.Barrier(ctx, pairs) }
+	m.barrier = barrier.Of(m.Barrier, m.pairs(m.peers))
 	if err := m.begin(ctx); err != nil {
 		return err
 	}
@@ -206,10 +206,10 @@ func (m *Merge) Apart(ctx context.Context) (err error) {
 }
 
 // Joined makes equal what was written since the last call of it or of Apart, while all nodes read from each other.
-// seen has the new subscriptions, and barrier waits for all of them. It may fail like Survey.
-func (m *Merge) Joined(ctx context.Context, seen topology.Observation, barrier rescue.Barrier) error {
-	m.seen, m.barrier = seen, barrier
-	if err := barrier(ctx); err != nil {
+// seen has the new subscriptions, and applied waits for all of them. It may fail like Survey.
+func (m *Merge) Joined(ctx context.Context, seen topology.Observation, applied rescue.Barrier) error {
+	m.seen, m.barrier = seen, applied
+	if err := applied(ctx); err != nil {
 		return err
 	}
 	return m.pass(ctx, true)

@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/parallel"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -110,12 +110,11 @@ func (r *run) all(ctx context.Context) (Result, error) {
 
 func (r *run) readCatalogs(ctx context.Context) (out Result, _ error) {
 	nodes := append([]string{r.Node}, r.Peers...)
-	got, errs := make([]catalog, len(nodes)), make([]error, len(nodes))
-	var wg sync.WaitGroup
-	for i, node := range nodes {
-		wg.Go(func() { got[i], errs[i] = r.readNode(ctx, node) })
-	}
-	wg.Wait()
+	got := make([]catalog, len(nodes))
+	errs := parallel.Errors(nodes, func(i int, node string) (err error) {
+		got[i], err = r.readNode(ctx, node)
+		return err
+	})
 	r.catalogs = map[string]catalog{}
 	for i, node := range nodes {
 		switch {

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"healer/compare"
+	"healer/internal/barrier"
 	"healer/planner"
 	"healer/postgres/mark"
 	"healer/rescue"
@@ -68,13 +69,9 @@ func (r *Run) withBacklogs(ctx context.Context, specs, replicated []compare.Spec
 const backlogLimit = time.Minute
 
 func awaitBacklogs(ctx context.Context, applied rescue.Barrier) error {
-	limited, cancel := context.WithTimeout(ctx, backlogLimit)
-	defer cancel()
-	err := applied(limited)
-	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+	return barrier.Within(backlogLimit, applied, func(err error) error {
 		return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows are compared when the backlogs are applied: %v", err)
-	}
-	return err
+	})(ctx)
 }
 
 func rowsOfTail(table topology.TableName, t *rescue.TailTable) mark.Rows {

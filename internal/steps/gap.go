@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"healer/executor"
+	"healer/internal/parallel"
 	"healer/planner"
 	"healer/rescue"
 	"healer/topology"
@@ -50,7 +51,7 @@ func (r *Run) applyClone(ctx context.Context, p planner.Plan, s planner.Step) (e
 	if err := r.proven(ctx, p, l.Source); err != nil {
 		return executor.Result{}, err
 	}
-	if err := together(func() error { _, err := r.acquire(ctx, p, l); return err }, func() error { return r.prepared(ctx, p, l) }); err != nil {
+	if err := parallel.All(func() error { _, err := r.acquire(ctx, p, l); return err }, func() error { return r.prepared(ctx, p, l) }); err != nil {
 		return executor.Result{}, err
 	}
 	gap, err := r.Engine.MarkGap(ctx, l.Target, p.Node, l.From, l.To)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/parallel"
 	"healer/planner"
 	"healer/topology"
 )
@@ -15,7 +16,7 @@ import (
 // find nothing. If only the target has it, it has locked rows that the gap writes.
 func (r *Run) prepared(ctx context.Context, p planner.Plan, l *lane) error {
 	var held [2]preparedOn
-	err := each([]string{l.Source, l.Target}, func(i int, node string) error {
+	err := parallel.Each([]string{l.Source, l.Target}, func(i int, node string) error {
 		_, sub, err := r.seen(p, node)
 		if err != nil {
 			return err

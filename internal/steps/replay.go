@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"healer/internal/parallel"
 	"healer/planner"
 	"healer/postgres"
 	"healer/rescue"
@@ -43,7 +44,7 @@ func (r *Run) gapOf(ctx context.Context, p planner.Plan, l *lane) (rescue.Gap, e
 	gap.SourceOrigin, gap.Authors = sub.Origin, source.Authors()
 	var tables map[string][]topology.TableName
 	var confirms string
-	err = together(
+	err = parallel.All(
 		func() (err error) { tables, err = r.tables(ctx, r.withoutLost(p), l.Target); return err },
 		func() (err error) { gap.Sift, err = r.sieve(ctx, p, l); return err },
 		func() (err error) { books.Received, err = r.Engine.Tables(ctx, l.Source, sub); return err },

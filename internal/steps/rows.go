@@ -10,6 +10,7 @@ import (
 
 	"healer/compare"
 	"healer/executor"
+	"healer/internal/barrier"
 	"healer/internal/tables"
 	"healer/planner"
 	"healer/postgres/engine"
@@ -164,7 +165,7 @@ func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *lane) (compa
 	report, err := r.Compare(ctx, peers, specs, compare.Options{
 		Cluster: p.Cluster, Repair: true, Contested: resolution == rescue.Stop, Deleted: known, Strict: r.Repair.Automatic(),
 		Repairing: r.markUnsent(p),
-		Barrier:   func(ctx context.Context) error { return r.Engine.Barrier(ctx, pairs) },
+		Barrier:   barrier.Of(r.Engine.Barrier, pairs),
 	})
 	return report, deleted, r.Wrap(l.Target, err)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"healer/executor"
+	"healer/internal/parallel"
 	"healer/planner"
 	"healer/postgres/engine"
 	"healer/rescue"
@@ -77,7 +78,7 @@ func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (
 // atWatermark checks each survivor's progress on disk: laggards have their gap, and the others have
 // not moved since the fences.
 func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
-	return each(p.Survivors, func(_ int, node string) error {
+	return parallel.Each(p.Survivors, func(_ int, node string) error {
 		_, sub, err := r.seen(p, node)
 		if err != nil {
 			return err
@@ -132,7 +133,7 @@ func (r *Run) compareOnce(ctx context.Context, p planner.Plan, touched []*rescue
 // peers opens a connection to each survivor. On an error it returns those that are open already.
 func (r *Run) peers(ctx context.Context, p planner.Plan) (peers []rescue.Peer, err error) {
 	var tables map[string][]topology.TableName
-	err = together(
+	err = parallel.All(
 		func() (err error) { peers, err = r.sessions(ctx, p.Survivors); return err },
 		func() (err error) { tables, err = r.tables(ctx, p); return err })
 	if err != nil {
@@ -165,7 +166,7 @@ func (r *Run) takeFrom(node string, then func(context.Context, rescue.RowSet) er
 // sessions opens one to each observed node, for all tables. On an error it returns those that are open.
 func (r *Run) sessions(ctx context.Context, nodes []string) ([]rescue.Peer, error) {
 	peers := make([]rescue.Peer, len(nodes))
-	err := each(nodes, func(i int, node string) error {
+	err := parallel.Each(nodes, func(i int, node string) error {
 		n, err := r.observed(node)
 		if err != nil {
 			return err

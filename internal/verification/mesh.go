@@ -137,10 +137,6 @@ func (d *directions) missing(s compare.Spec) (out []string) {
 	return out
 }
 
-func (m Mesh) barrier(pairs []engine.Pair) func(context.Context) error {
-	return func(ctx context.Context) error { return m.Engine.Barrier(ctx, pairs) }
-}
-
 // confirm returns an error unless rows of the tables that were found to differ could have been equal: if a node
 // was fenced off while they were compared, or copies a table for the first time.
 func (m Mesh) confirm(ctx context.Context, names ...topology.TableName) error {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"healer/compare"
+	"healer/internal/barrier"
 	"healer/internal/repairs/permit"
 	"healer/rescue"
 	"healer/topology"
@@ -285,7 +286,7 @@ func (w *Whole) compare(ctx context.Context, name topology.TableName) error {
 		return err
 	}
 	report, err := w.o.Mesh.store().whole(ctx, obs.Nodes, r.specs[name], compare.Options{
-		Cluster: w.o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Purposeful: true, Barrier: w.o.Mesh.barrier(r.pairs),
+		Cluster: w.o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Purposeful: true, Barrier: barrier.Of(w.o.Mesh.Engine.Barrier, r.pairs),
 	})
 	if err != nil {
 		return err
@@ -327,7 +328,7 @@ func (w *Whole) repair(ctx context.Context, obs topology.Observation, r replicat
 	}
 	began := time.Now()
 	report, err := w.o.Mesh.store().whole(ctx, obs.Nodes, r.specs[name], compare.Options{
-		Cluster: w.o.Cluster, Concurrency: 1, Purposeful: true, Repair: true, Strict: true, Barrier: w.o.Mesh.barrier(r.pairs),
+		Cluster: w.o.Cluster, Concurrency: 1, Purposeful: true, Repair: true, Strict: true, Barrier: barrier.Of(w.o.Mesh.Engine.Barrier, r.pairs),
 		Guard: func(ctx context.Context) error { return w.o.Mesh.confirm(ctx, name) },
 	})
 	if err != nil {

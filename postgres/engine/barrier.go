@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/parallel"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -58,22 +58,19 @@ type passage struct {
 // open reads the pairs' subscriptions side by side, and leaves out the fenced ones. Its error is that of the
 // first pair that has one.
 func (e *Engine) open(ctx context.Context, pairs []Pair) ([]passage, error) {
-	all, passes, errs := make([]passage, len(pairs)), make([]bool, len(pairs)), make([]error, len(pairs))
-	var reading sync.WaitGroup
-	for i, p := range pairs {
-		reading.Go(func() {
-			all[i].Pair = p
-			all[i].sub, passes[i], errs[i] = e.passable(ctx, p)
-		})
-	}
-	reading.Wait()
+	all, passes := make([]passage, len(pairs)), make([]bool, len(pairs))
+	err := parallel.Each(pairs, func(i int, p Pair) (err error) {
+		all[i].Pair = p
+		all[i].sub, passes[i], err = e.passable(ctx, p)
+		return err
+	})
 	var open []passage
 	for i := range all {
 		if passes[i] {
 			open = append(open, all[i])
 		}
 	}
-	return open, cmp.Or(errs...)
+	return open, err
 }
 
 // passable reads the pair's subscription; false when it is fenced. One that Healer has taken over

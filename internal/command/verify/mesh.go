@@ -12,6 +12,7 @@ import (
 
 	"healer/compare"
 	"healer/config"
+	"healer/internal/barrier"
 	"healer/internal/command/reach"
 	"healer/internal/links"
 	"healer/internal/repairs"
@@ -200,16 +201,7 @@ func (m *mesh) peers() []compare.Node {
 
 // barrier waits until the nodes have applied what the others had committed.
 func (m *mesh) barrier(ctx context.Context) error {
-	limited, cancel := context.WithTimeout(ctx, m.barrierLimit)
-	defer cancel()
-	err := m.Engine.Barrier(limited, m.pairs)
-	if err != nil && limited.Err() != nil && ctx.Err() == nil {
-		return &topology.Fault{
-			Class: topology.Transient, Code: "replication_late", Err: err,
-			Hint: "see what holds up the replication with healer status, or allow it more time with --barrier-timeout",
-		}
-	}
-	return err
+	return barrier.ByFlag("--barrier-timeout", m.barrierLimit, barrier.Of(m.Engine.Barrier, m.pairs))(ctx)
 }
 
 // patient is the barrier of a comparison that repairs nothing. If replication is held up from the beginning, rows can

@@ -1,18 +1,17 @@
 package rows
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/parallel"
 	"healer/rescue/internal/db"
 	"healer/rescue/internal/evidence"
 	"healer/rescue/internal/touch"
@@ -61,16 +60,16 @@ func openSurvivor(ctx context.Context, p Peer) (*Survivor, error) {
 // join opens the survivors, sorted by name, because decisions must not depend on the
 // caller's order.
 func (v *Verifier) join(ctx context.Context, peers []Peer) error {
-	opened, errs := make([]*Survivor, len(peers)), make([]error, len(peers))
-	var opening sync.WaitGroup
-	for i, p := range peers {
-		opening.Go(func() { opened[i], errs[i] = openSurvivor(ctx, p) })
+	for _, p := range peers {
 		if p.Gate != nil {
 			v.gate = p.Gate
 		}
 	}
-	opening.Wait()
-	if err := cmp.Or(errs...); err != nil {
+	opened := make([]*Survivor, len(peers))
+	if err := parallel.Each(peers, func(i int, p Peer) (err error) {
+		opened[i], err = openSurvivor(ctx, p)
+		return err
+	}); err != nil {
 		return err
 	}
 	v.Survivors = slices.SortedFunc(slices.Values(opened), func(a, b *Survivor) int { return strings.Compare(a.Node, b.Node) })
@@ -114,21 +113,16 @@ func (v *Verifier) define(ctx context.Context, names []topology.TableName) ([][]
 	for i := range out {
 		out[i] = make([]*db.Table, len(v.Survivors))
 	}
-	errs := make([]error, len(v.Survivors))
-	var reading sync.WaitGroup
-	for at, s := range v.Survivors {
-		reading.Go(func() {
-			tables, err := db.ReadTables(ctx, s.Conn, names)
-			if err != nil {
-				errs[at] = s.Wrap(err)
-			}
-			for i, tab := range tables {
-				out[i][at] = tab
-			}
-		})
-	}
-	reading.Wait()
-	return out, cmp.Or(errs...)
+	return out, parallel.Each(v.Survivors, func(at int, s *Survivor) error {
+		tables, err := db.ReadTables(ctx, s.Conn, names)
+		if err != nil {
+			return s.Wrap(err)
+		}
+		for i, tab := range tables {
+			out[i][at] = tab
+		}
+		return nil
+	})
 }
 
 // open is Open with the table's definition on each survivor.
