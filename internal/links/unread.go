@@ -3,6 +3,7 @@ package links
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"healer/postgres"
 	"healer/topology"
@@ -23,7 +24,12 @@ func UnreadSlots(n topology.NodeState, obs topology.Observation) (out []topology
 			}
 		}
 	}
+	// A node that was just added has its subscriptions and recovery slots before every agent's file has it.
+	stranger := slices.ContainsFunc(n.Subscriptions, func(sub topology.Subscription) bool { return sub.Provider == "" })
 	for _, s := range n.Slots {
+		if stranger && strings.HasPrefix(s.Name, "spock_") && strings.Contains(s.Name, "_recovery_") {
+			continue
+		}
 		if s.Active || s.Kind != topology.SlotMesh && s.Kind != topology.SlotForeign || slices.Contains(used, s.Name) {
 			continue
 		}

@@ -32,3 +32,15 @@ func TestUnreadSlots(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoverySlotForANodeThatTheFileLacks(t *testing.T) {
+	t.Parallel()
+	n := topology.NodeState{Name: "n1", Reachable: true, Slots: []topology.Slot{{Name: topology.RecoverySlotName("app", "n1", "n4"), Kind: topology.SlotForeign}}}
+	if got := links.UnreadSlots(n, topology.Observation{}); len(got) != 1 {
+		t.Errorf("n4 was dropped, but the findings are %v", got)
+	}
+	n.Subscriptions = []topology.Subscription{{Name: "from_n4"}}
+	if got := links.UnreadSlots(n, topology.Observation{}); len(got) != 0 {
+		t.Errorf("n4 was added, but the findings are %v", got)
+	}
+}
