@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -39,28 +38,22 @@ in your staging cluster.`),
 
 // faultsCommand shows the table of faults.
 func faultsCommand() *cobra.Command {
-	output := "table"
+	var output string
 	cmd := &cobra.Command{
 		Use: "faults", Short: "List the faults that can be made, with their parameters", Args: cli.NoArgs,
 		Example: "  healer chaos faults\n  healer chaos faults -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			switch output {
-			case "json":
-				return writeJSON(cmd.OutOrStdout(), fault.Kinds())
-			case "table":
-				return writeFaults(cmd.OutOrStdout())
-			}
-			return badOutput(cmd, output)
+			return cli.Show(cmd.OutOrStdout(), output, fault.Kinds(), writeFaults)
 		},
 	}
-	outputFlag(cmd, &output)
+	cli.OutputFlag(cmd, &output)
 	return cmd
 }
 
 // writeFaults writes a line for each fault. Parameters that may be left out are in brackets.
-func writeFaults(w io.Writer) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "FAULT\tWORKS\tPARAMETERS\tEFFECT")
+func writeFaults(w io.Writer) {
+	var t cli.Table
+	t.Row("FAULT", "WORKS", "PARAMETERS", "EFFECT")
 	for _, k := range fault.Kinds() {
 		where := "local"
 		if k.Staging {
@@ -72,17 +65,9 @@ func writeFaults(w io.Writer) error {
 				params[i] = "[" + p + "]"
 			}
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", k.Kind, where, strings.Join(params, " "), k.Text)
+		t.Row(k.Kind, where, strings.Join(params, " "), k.Text)
 	}
-	return t.Flush()
-}
-
-func outputFlag(cmd *cobra.Command, output *string) {
-	cmd.Flags().StringVarP(output, "output", "o", *output, "how to write the result: `table|json`")
-}
-
-func badOutput(cmd *cobra.Command, output string) error {
-	return cli.Usage(cmd, fmt.Errorf("--output %q: use table or json", output))
+	fmt.Fprint(w, &t)
 }
 
 // violated is the error after runs with a violation.

@@ -31,7 +31,7 @@ type runFlags struct {
 }
 
 func runCommand(check config.DSNCheck) *cobra.Command {
-	f := runFlags{output: "table", settle: 5 * time.Minute}
+	f := runFlags{settle: 5 * time.Minute}
 	cmd := &cobra.Command{
 		Use:   "run FILE --confirm CLUSTER",
 		Short: "Make the faults of a scenario in your staging cluster",
@@ -60,7 +60,7 @@ scenario was not met; 64 wrong usage; 130 interrupted, and every fault undone.`)
 	fl.StringVar(&f.confirm, "confirm", "", "the name of the `CLUSTER`, as its file has it")
 	fl.DurationVar(&f.settle, "settle", f.settle, "how long to wait at the end for a healthy cluster and the expected events; 0s: not at all")
 	fl.BoolVar(&f.dry, "dry-run", false, "show what would be done, and do nothing")
-	outputFlag(cmd, &f.output)
+	cli.OutputFlag(cmd, &f.output)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c, err := cli.LoadConfig(cmd, f.config, check)
 		if err != nil {
@@ -74,8 +74,6 @@ scenario was not met; 64 wrong usage; 130 interrupted, and every fault undone.`)
 		switch {
 		case err != nil:
 			return fmt.Errorf("%s: %w", args[0], err)
-		case f.output != "table" && f.output != "json":
-			return badOutput(cmd, f.output)
 		case f.dry:
 			return plan(cmd, c, s)
 		case f.confirm != c.Cluster:
@@ -224,7 +222,7 @@ func (f runFlags) healthy(ctx context.Context, c *config.Config) (float64, error
 func (f runFlags) write(cmd *cobra.Command, r summary) error {
 	w := cmd.OutOrStdout()
 	if f.output == "json" {
-		return writeJSON(w, r)
+		return cli.WriteJSON(w, r)
 	}
 	fmt.Fprintf(w, "scenario %s in cluster %s: %d faults were made and undone\n", r.Scenario, r.Cluster, len(r.Faults))
 	for _, x := range r.Faults {

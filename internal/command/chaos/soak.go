@@ -52,7 +52,7 @@ func (f *soakFlags) shared(cmd *cobra.Command) {
 }
 
 func soakCommand() *cobra.Command {
-	f := soakFlags{runs: 10, seed: 1, nodes: "3..5", majors: "newest", engine: fault.Native, output: "table", keep: "healer-chaos", trials: 12}
+	f := soakFlags{runs: 10, seed: 1, nodes: "3..5", majors: "newest", engine: fault.Native, keep: "healer-chaos", trials: 12}
 	cmd := &cobra.Command{
 		Use:   "soak",
 		Short: "Make random faults on a real cluster on this machine, run after run",
@@ -89,14 +89,11 @@ interrupted.`),
 	f.shared(cmd)
 	fl.DurationVar(&f.budget, "for", f.budget, "begin no run after this `TIME`")
 	fl.BoolVar(&f.dry, "dry-run", f.dry, "show the scenarios that would be run, and start nothing")
-	fl.StringVarP(&f.output, "output", "o", f.output, "how to write the results: `table|json`; json: one line for each run, all else to standard error")
+	cli.OutputFlag(cmd, &f.output).Usage += "; json: one line for each run, all else to standard error"
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		d, err := f.drawing()
 		if err != nil {
 			return cli.Usage(cmd, err)
-		}
-		if f.output != "table" && f.output != "json" {
-			return badOutput(cmd, f.output)
 		}
 		if f.dry {
 			return showDraws(cmd.OutOrStdout(), d, f)
@@ -270,15 +267,8 @@ func explain(w io.Writer, l report.Result) error {
 	return nil
 }
 
-func writeJSON(w io.Writer, v any) error {
-	enc := json.NewEncoder(w)
-	enc.SetIndent("", "  ")
-	enc.SetEscapeHTML(false)
-	return enc.Encode(v)
-}
-
 func replayCommand() *cobra.Command {
-	f := soakFlags{output: "table", keep: "healer-chaos"}
+	f := soakFlags{keep: "healer-chaos"}
 	times := 1
 	cmd := &cobra.Command{
 		Use:   "replay FILE",
@@ -295,11 +285,8 @@ Exit codes: as for healer chaos soak.`),
 	fl.IntVar(&times, "times", times, "how often to run it")
 	f.shared(cmd)
 	fl.BoolVar(&f.dry, "dry-run", f.dry, "check the file, and start nothing")
-	fl.StringVarP(&f.output, "output", "o", f.output, "how to write the result: `table|json`")
+	cli.OutputFlag(cmd, &f.output)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if f.output != "table" && f.output != "json" {
-			return badOutput(cmd, f.output)
-		}
 		s, err := scenario.Load(args[0])
 		if err != nil {
 			return err

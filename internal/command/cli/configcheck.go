@@ -44,14 +44,14 @@ func (a App) configCheckCommand() *cobra.Command {
 		var bad *config.Error
 		switch w := cmd.OutOrStdout(); {
 		case errors.As(err, &bad) && *out == asJSON:
-			if err := writeJSON(w, checked{File: *file, Problems: bad.Problems}); err != nil {
+			if err := WriteJSON(w, checked{File: *file, Problems: bad.Problems}); err != nil {
 				return err
 			}
 			return &Exit{Code: exitError}
 		case err != nil:
 			return err
 		case *out == asJSON:
-			return writeJSON(w, checked{File: *file, OK: true, Cluster: c.Cluster, Nodes: c.Names(), Problems: []config.Problem{}})
+			return WriteJSON(w, checked{File: *file, OK: true, Cluster: c.Cluster, Nodes: c.Names(), Problems: []config.Problem{}})
 		default:
 			return summarise(w, *file, c)
 		}

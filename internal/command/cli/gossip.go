@@ -33,7 +33,7 @@ first key of a file is the one that its agent sends with, all of them are accept
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		key := gossip.NewKey()
 		if *out == asJSON {
-			return writeJSON(cmd.OutOrStdout(), struct {
+			return WriteJSON(cmd.OutOrStdout(), struct {
 				Key string `json:"key"`
 			}{key})
 		}

@@ -48,7 +48,7 @@ With --role it needs no cluster's file. docs/privileges.md says what each grant 
 		case !grants.Valid(*role):
 			return Usage(cmd, fmt.Errorf("--role %q: no role can have that name", *role))
 		case *out == "json":
-			return writeJSON(cmd.OutOrStdout(), granted{c.Cluster, c.Names(), *role, grants.Statements(*role)})
+			return WriteJSON(cmd.OutOrStdout(), granted{c.Cluster, c.Names(), *role, grants.Statements(*role)})
 		case *out != "text":
 			return Usage(cmd, errors.New("--output "+quote(*out)+": use text or json"))
 		}

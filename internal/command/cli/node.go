@@ -64,7 +64,7 @@ on it end when its server stops, and are made anew afterwards.`),
 		case err != nil:
 			return err
 		case *f.out == asJSON:
-			return writeJSON(cmd.OutOrStdout(), got)
+			return WriteJSON(cmd.OutOrStdout(), got)
 		}
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), maintained(got))
 		return err

@@ -54,7 +54,7 @@ func (j *journals) add(r api.Run, agent string) {
 // recoveryFlags are the flags for the agents to ask and for the output.
 type recoveryFlags struct {
 	file, node, addr *string
-	out              *format
+	out              *string
 	limit            *time.Duration
 }
 
@@ -138,7 +138,7 @@ func (a App) recoveries(cmd *cobra.Command, f recoveryFlags, id string, table fu
 			hint: "see `healer recovery history`",
 		}
 	case *f.out == asJSON:
-		return writeJSON(cmd.OutOrStdout(), j)
+		return WriteJSON(cmd.OutOrStdout(), j)
 	case *f.out == asHTML:
 		return j.html(cmd.OutOrStdout())
 	default:

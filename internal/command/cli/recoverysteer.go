@@ -132,7 +132,7 @@ func (a App) steer(cmd *cobra.Command, f steerFlags, verb api.Verb, r api.SteerR
 
 func (a App) writeSteered(cmd *cobra.Command, f steerFlags, c api.Controlled) error {
 	if *f.out == asJSON {
-		return writeJSON(cmd.OutOrStdout(), c)
+		return WriteJSON(cmd.OutOrStdout(), c)
 	}
 	p := &page{styles: styles()}
 	if c.DryRun {

@@ -44,7 +44,7 @@ The command connects nowhere.`),
 		case err != nil:
 			return err
 		case *out == asJSON:
-			return writeJSON(w, struct {
+			return WriteJSON(w, struct {
 				Written bool `json:"written"`
 				*hostfiles.Plan
 			}{!*dry, p})

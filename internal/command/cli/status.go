@@ -139,10 +139,10 @@ func first(agents []answer) (shown *api.Status) {
 }
 
 // showStatus writes the report and returns the state as an exit code.
-func (a App) showStatus(cmd *cobra.Command, r report, out format) error {
+func (a App) showStatus(cmd *cobra.Command, r report, out string) error {
 	w := cmd.OutOrStdout()
 	if out == asJSON {
-		if err := writeJSON(w, r); err != nil {
+		if err := WriteJSON(w, r); err != nil {
 			return err
 		}
 	}

@@ -20,7 +20,7 @@ import (
 type steerFlags struct {
 	file, agent, addr, by, reason *string
 	dry                           *bool
-	out                           *format
+	out                           *string
 	limit                         *time.Duration
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"io"
 	"strings"
 	"unicode"
@@ -78,25 +79,48 @@ func (p *page) table(head []string, rows [][]cell) {
 	for _, h := range head {
 		heading = append(heading, cell{text: h, tone: faint})
 	}
-	all := append([][]cell{heading}, rows...)
-	widths := make([]int, len(head))
-	for _, row := range all {
+	p.b.WriteString("\n" + aligned(append([][]cell{heading}, rows...), p.paint))
+}
+
+// aligned returns rows in columns of the necessary width.
+func aligned(rows [][]cell, paint func(cell) string) string {
+	var widths []int
+	for _, row := range rows {
+		widths = append(widths, make([]int, max(0, len(row)-len(widths)))...)
 		for i, c := range row {
-			widths[i] = max(widths[i], utf8.RuneCountInString(Clean(c.text)))
+			widths[i] = max(widths[i], utf8.RuneCountInString(c.text))
 		}
 	}
-	p.b.WriteByte('\n')
-	for _, row := range all {
+	var b strings.Builder
+	for _, row := range rows {
 		gap := ""
 		for i, c := range row {
 			if c.text != "" {
-				p.b.WriteString(gap + p.paint(c))
+				b.WriteString(gap + paint(c))
 				gap = ""
 			}
-			gap += strings.Repeat(" ", widths[i]-utf8.RuneCountInString(Clean(c.text))+2)
+			gap += strings.Repeat(" ", widths[i]-utf8.RuneCountInString(c.text)+2)
 		}
-		p.b.WriteByte('\n')
+		b.WriteByte('\n')
 	}
+	return b.String()
+}
+
+// Table is rows without colours, usually beginning with a heading. The zero value is empty.
+type Table struct{ rows [][]cell }
+
+// Row adds a row; its cells are written as by fmt.Sprint.
+func (t *Table) Row(cells ...any) {
+	row := make([]cell, len(cells))
+	for i, c := range cells {
+		row[i].text = fmt.Sprint(c)
+	}
+	t.rows = append(t.rows, row)
+}
+
+// String returns the rows in columns, without control characters in the cells.
+func (t *Table) String() string {
+	return aligned(t.rows, func(c cell) string { return Clean(c.text) })
 }
 
 // write sends the page to w.

@@ -11,7 +11,7 @@ func (a App) versionCommand() *cobra.Command {
 	out := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *out == asJSON {
-			return writeJSON(cmd.OutOrStdout(), a.Build)
+			return WriteJSON(cmd.OutOrStdout(), a.Build)
 		}
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), "healer "+a.Build.String())
 		return err

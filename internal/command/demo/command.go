@@ -2,7 +2,6 @@ package demo
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"strings"
 
@@ -22,7 +21,7 @@ const (
 // Command is `healer demo`.
 func Command() *cobra.Command {
 	o := Defaults()
-	output := "table"
+	var output string
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Kill a node of a real cluster on this machine and watch it heal",
@@ -44,11 +43,8 @@ all nodes.`),
 	f.StringVar(&o.Kill, "kill", o.Kill, "the `NODE` to kill")
 	f.IntVar(&o.Rows, "rows", o.Rows, "how many rows the gap has at least")
 	f.StringVar(&o.Dir, "dir", o.Dir, "make the demo's directory in `DIR`")
-	f.StringVarP(&output, "output", "o", output, "how to write the result: `table|json`; with json everything else goes to standard error")
+	cli.OutputFlag(cmd, &output).Usage += "; with json everything else goes to standard error"
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if output != "table" && output != "json" {
-			return &cli.Exit{Code: exitUsage, Err: fmt.Errorf("--output %q: use table or json", output)}
-		}
 		o.JSON = output == "json"
 		if err := o.check(); err != nil {
 			return &cli.Exit{Code: exitUsage, Err: err}

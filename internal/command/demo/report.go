@@ -1,9 +1,7 @@
 package demo
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -65,14 +63,6 @@ func newReport(o Options) Report {
 		DetectedAfterMS: -1, VerifiedAfterMS: -1, RejoinedAfterMS: -1,
 		Written: map[string]int64{}, WritesDuringRecovery: map[string]int64{}, Events: map[events.Kind]int{},
 	}
-}
-
-// writeJSON writes the report as one object.
-func (r Report) writeJSON(w io.Writer) error {
-	enc := json.NewEncoder(w)
-	enc.SetIndent("", "  ")
-	enc.SetEscapeHTML(false)
-	return enc.Encode(r)
 }
 
 // lines is the report as text.

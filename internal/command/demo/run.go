@@ -12,6 +12,7 @@ import (
 
 	"healer/events"
 	"healer/events/natsbus"
+	"healer/internal/command/cli"
 	"healer/internal/command/demo/show"
 	"healer/internal/command/demo/workload"
 	"healer/internal/lab/localagent"
@@ -142,7 +143,7 @@ func (r *run) conclude(err error) {
 func (r *run) finish(ctx context.Context, io IO, failed error) error {
 	err := r.view.Close()
 	if r.opts.JSON {
-		err = errors.Join(err, r.report.writeJSON(io.Out))
+		err = errors.Join(err, cli.WriteJSON(io.Out, r.report))
 	}
 	if !r.opts.Keep || r.mesh == nil || ctx.Err() != nil {
 		if failed != nil && !errors.Is(failed, ErrInterrupted) {

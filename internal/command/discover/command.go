@@ -1,7 +1,6 @@
 package discover
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -9,7 +8,6 @@ import (
 	"os"
 	"regexp"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -60,7 +58,7 @@ The file begins with what you have to check. An existing file is overwritten onl
 	f.BoolVar(&s.secure, "secure", false, "also make keys, tokens, certificates and a directory for each host, as healer secure does")
 	f.BoolVar(&s.force, "force", false, "overwrite the file")
 	f.BoolVar(&s.dry, "dry-run", false, "show the file and write nothing")
-	f.StringVarP(&s.output, "output", "o", "table", "how to write the result: `table|json`")
+	cli.OutputFlag(cmd, &s.output)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		given, err := s.check(environ)
 		if err != nil {
@@ -79,9 +77,6 @@ func (s *settings) check(environ []string) (conninfo.Params, error) {
 	given, err := conninfo.Parse(s.dsn)
 	if err != nil {
 		return nil, fmt.Errorf("--dsn cannot be read: %w", err)
-	}
-	if s.output != "table" && s.output != "json" {
-		return nil, fmt.Errorf("--output %q: use table or json", s.output)
 	}
 	if s.cluster != "" && clusterName(s.cluster) != s.cluster {
 		return nil, fmt.Errorf("--cluster %q: use at most 32 of [a-z0-9-], beginning with a letter or a digit, such as app", s.cluster)
@@ -148,10 +143,7 @@ func (s *settings) save(p *plan, text []byte, check config.DSNCheck) (err error)
 
 func (s *settings) show(w io.Writer, p plan, text string) error {
 	if s.output == "json" {
-		enc := json.NewEncoder(w)
-		enc.SetIndent("", "  ")
-		enc.SetEscapeHTML(false)
-		return enc.Encode(struct {
+		return cli.WriteJSON(w, struct {
 			File    string `json:"file"`
 			Written bool   `json:"written"`
 			plan
@@ -168,14 +160,12 @@ func (p plan) table(w io.Writer, file string) error {
 	var b strings.Builder
 	nodes := map[bool]string{false: "nodes", true: "node"}[len(p.Nodes) == 1]
 	fmt.Fprintf(&b, "%s: cluster %s, %d %s, engine %s\n\n", file, p.Cluster, len(p.Nodes), nodes, p.Engine)
-	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "NODE\tSERVER\tPOSTGRES\tREADS FROM\tAPI")
+	var t cli.Table
+	t.Row("NODE", "SERVER", "POSTGRES", "READS FROM", "API")
 	for _, n := range p.Nodes {
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", n.Name, cli.Clean(n.Server), release(n.Version), strings.Join(n.Reads, ", "), n.API)
+		t.Row(n.Name, n.Server, release(n.Version), strings.Join(n.Reads, ", "), n.API)
 	}
-	if err := t.Flush(); err != nil {
-		return err
-	}
+	b.WriteString(t.String())
 	b.WriteString("\nlook at:\n")
 	for _, n := range p.Notes {
 		b.WriteString("  - " + cli.Clean(n) + "\n")

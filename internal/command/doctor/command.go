@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
@@ -41,7 +40,7 @@ type node struct {
 
 // Command returns `healer doctor`.
 func Command(dsn config.DSNCheck) *cobra.Command {
-	output := "table"
+	var output string
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check what Healer needs on every server, and show how to fix it",
@@ -59,14 +58,11 @@ Exits 0 when nothing blocks a recovery, 1 when something does or a server cannot
 		Args:    cli.NoArgs,
 	}
 	file := cli.ConfigFlag(cmd)
-	cmd.Flags().StringVarP(&output, "output", "o", output, "how to write the result: `table|json`")
+	cli.OutputFlag(cmd, &output)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := cli.LoadConfig(cmd, *file, dsn)
 		if err != nil {
 			return err
-		}
-		if output != "table" && output != "json" {
-			return cli.Usage(cmd, fmt.Errorf("--output %q: use table or json", output))
 		}
 		r, err := reach.Open(c, reach.Known{})
 		if err != nil {
@@ -109,10 +105,7 @@ func reportOf(cluster string, r reading) report {
 
 func (r report) write(w io.Writer, output string) error {
 	if output == "json" {
-		enc := json.NewEncoder(w)
-		enc.SetIndent("", "  ")
-		enc.SetEscapeHTML(false)
-		return enc.Encode(r)
+		return cli.WriteJSON(w, r)
 	}
 	_, err := io.WriteString(w, r.text())
 	return err

@@ -1,7 +1,6 @@
 package nodes
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -28,16 +27,13 @@ type common struct {
 }
 
 func commonFlags(cmd *cobra.Command, check config.DSNCheck) *common {
-	c := &common{file: cli.ConfigFlag(cmd), check: check, output: "table"}
-	cmd.Flags().StringVarP(&c.output, "output", "o", c.output, "how to write the result: `table|json`")
+	c := &common{file: cli.ConfigFlag(cmd), check: check}
+	cli.OutputFlag(cmd, &c.output)
 	return c
 }
 
 // load checks the flags, and reads the file.
 func (c *common) load(cmd *cobra.Command) (*config.Config, error) {
-	if c.output != "table" && c.output != "json" {
-		return nil, cli.Usage(cmd, fmt.Errorf("--output %q: use table or json", c.output))
-	}
 	return cli.LoadConfig(cmd, *c.file, c.check)
 }
 
@@ -55,10 +51,7 @@ func (c *common) write(w io.Writer, v any, table func(io.Writer) error) error {
 	if c.output != "json" {
 		return table(w)
 	}
-	enc := json.NewEncoder(w)
-	enc.SetIndent("", "  ")
-	enc.SetEscapeHTML(false)
-	return enc.Encode(v)
+	return cli.WriteJSON(w, v)
 }
 
 // oneNode checks that there is one argument.

@@ -5,9 +5,9 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"healer/api"
+	"healer/internal/command/cli"
 	"healer/internal/membership"
 	"healer/topology"
 )
@@ -82,16 +82,17 @@ func (l listed) life() string {
 }
 
 func (l listing) write(w io.Writer) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "NODE\tLIFE\tSERVER\tSYSTEM ID\tTIMELINE\tFENCED OFF ON\tBARRED")
+	var t cli.Table
+	t.Row("NODE", "LIFE", "SERVER", "SYSTEM ID", "TIMELINE", "FENCED OFF ON", "BARRED")
 	for _, n := range l.Nodes {
 		server, id, timeline := "unreachable", "-", "-"
 		if n.Reachable {
 			server, id, timeline = fmt.Sprintf("PostgreSQL %d.%d", n.Version/10000, n.Version%10000), fmt.Sprint(n.Identity.SystemID), fmt.Sprint(n.Identity.Timeline)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, n.life(), server, id, timeline, dash(strings.Join(n.FencedOff, ",")), dash(n.Barred))
+		t.Row(n.Name, n.life(), server, id, timeline, dash(strings.Join(n.FencedOff, ",")), dash(n.Barred))
 	}
-	return t.Flush()
+	_, err := io.WriteString(w, t.String())
+	return err
 }
 
 func dash(s string) string {

@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,8 +78,8 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 	}
 	defer m.Close()
 	for flag, name := range map[string]string{"prefer": o.merge.Prefer, "keep": o.merge.Keep} {
-		if _, known := m.cfg.Node(name); !known && name != "" {
-			return cli.Usage(cmd, fmt.Errorf("--%s %s: the file has no such node, but %s", flag, name, strings.Join(m.cfg.Names(), ", ")))
+		if _, known := m.cfg.Node(name); !known && (name != "" || flag == "keep" && cmd.Flags().Changed(flag)) {
+			return cli.Usage(cmd, fmt.Errorf("--%s %s: the file has no such node, but %s", flag, cmp.Or(name, `""`), strings.Join(m.cfg.Names(), ", ")))
 		}
 	}
 	t := m.trigger(planner.Readmit, node, planner.Request{Force: o.force})

@@ -3,7 +3,6 @@ package promoted
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -59,7 +58,7 @@ Exits 1 if a sequence could not be set or a node could not be read.`),
 	}
 	var o options
 	file, f := cli.ConfigFlag(cmd), cmd.Flags()
-	f.StringVarP(&o.output, "output", "o", "table", "how to write the result: `table|json`")
+	cli.OutputFlag(cmd, &o.output)
 	f.DurationVar(&o.wait, "wait", 5*time.Minute, "how long to wait until the node accepts writes")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show what would be set, and set nothing")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -80,8 +79,6 @@ Exits 1 if a sequence could not be set or a node could not be read.`),
 
 func (o options) check(c *config.Config, node string) error {
 	switch {
-	case o.output != "table" && o.output != "json":
-		return fmt.Errorf("--output %q: use table or json", o.output)
 	case o.wait <= 0:
 		return fmt.Errorf("--wait %s: use a time above zero, such as 30s", o.wait)
 	case !slices.Contains(c.Names(), node):
@@ -140,10 +137,7 @@ func (o options) writable(ctx context.Context, s *postgres.Server) error {
 
 func (r report) write(w io.Writer, output string) error {
 	if output == "json" {
-		enc := json.NewEncoder(w)
-		enc.SetIndent("", "  ")
-		enc.SetEscapeHTML(false)
-		return enc.Encode(r)
+		return cli.WriteJSON(w, r)
 	}
 	var b strings.Builder
 	verb := "goes"

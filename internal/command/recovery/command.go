@@ -1,12 +1,6 @@
 package recovery
 
 import (
-	"encoding/json"
-	"fmt"
-	"io"
-	"strings"
-	"text/tabwriter"
-
 	"github.com/spf13/cobra"
 
 	"healer/config"
@@ -27,7 +21,7 @@ type flags struct {
 
 func flagsOf(cmd *cobra.Command, check config.DSNCheck) *flags {
 	f := &flags{file: cli.ConfigFlag(cmd), check: check}
-	cmd.Flags().StringVarP(&f.output, "output", "o", "table", "how to write the result: `table|json`")
+	cli.OutputFlag(cmd, &f.output)
 	return f
 }
 
@@ -36,9 +30,6 @@ func (f *flags) run(cmd *cobra.Command, check func(*mesh) error, fn func(*mesh) 
 	c, err := cli.LoadConfig(cmd, *f.file, f.check)
 	if err != nil {
 		return err
-	}
-	if f.output != "table" && f.output != "json" {
-		return cli.Usage(cmd, fmt.Errorf("--output %q: use table or json", f.output))
 	}
 	m, err := open(c)
 	if err != nil {
@@ -49,27 +40,6 @@ func (f *flags) run(cmd *cobra.Command, check func(*mesh) error, fn func(*mesh) 
 		return cli.Usage(cmd, err)
 	}
 	return fn(m)
-}
-
-// show writes the result as JSON, or as the table that fn writes.
-func (f *flags) show(w io.Writer, v any, fn func(io.Writer)) error {
-	if f.output == "json" {
-		enc := json.NewEncoder(w)
-		enc.SetIndent("", "  ")
-		enc.SetEscapeHTML(false)
-		return enc.Encode(v)
-	}
-	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	fn(t)
-	return t.Flush()
-}
-
-func row(w io.Writer, cells ...any) {
-	texts := make([]string, len(cells))
-	for i, c := range cells {
-		texts[i] = fmt.Sprint(c)
-	}
-	fmt.Fprintln(w, strings.TrimRight(strings.Join(texts, "\t"), "\t"))
 }
 
 func yes(b bool) string {

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +19,7 @@ import (
 	"healer/internal/flow"
 	"healer/internal/steps"
 	"healer/planner"
+	"healer/postgres"
 	"healer/topology"
 )
 
@@ -58,6 +60,7 @@ Of two rows with the same key or unique value the later one stays, and the other
 healer repairs undo. If other rows reference the one that would go, the command stops and
 names it. Then correct the rows, or say with --keep whose rows stay.
 
+If an agent is at work on the same links, the command waits for its turn for up to two minutes.
 If the command is killed, an agent or the next run of it goes on.
 
 Exits 0 when the links are healed or none is stopped, and 1 when one stays stopped.`),
@@ -71,25 +74,54 @@ Exits 0 when the links are healed or none is stopped, and 1 when one stays stopp
 	fs.BoolVar(&o.dryRun, "dry-run", false, "show the plans, and do nothing")
 	fs.BoolVar(&o.yes, "yes", false, "do not ask for the name of the cluster")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.run(cmd, o.check, func(m *mesh) error { return m.healLinks(cmd, f, o) })
+		known := func(m *mesh) error {
+			if !fs.Changed("keep") {
+				return nil
+			}
+			return m.known("keep", o.keep)
+		}
+		return f.run(cmd, known, func(m *mesh) error { return m.healLinks(cmd, f, o) })
 	}
 	return cmd
 }
 
-func (o *linkOrder) check(m *mesh) error {
-	if o.keep == "" {
-		return nil
-	}
-	return m.known("keep", o.keep)
-}
+// otherRunWithin is how long the command waits for its turn. Agents try again and again while a link waits for a choice.
+const otherRunWithin = 2 * time.Minute
 
-// healLinks plans, asks for confirmation, and runs the plans one after the other.
+// healLinks plans, asks for confirmation, and runs the plans. After one has given way to another session, it plans
+// again: that session may have healed the links, or failed to.
 func (m *mesh) healLinks(cmd *cobra.Command, f *flags, o linkOrder) error {
 	ctx := cmd.Context()
-	all, err := m.planLinks(ctx, o)
-	if err != nil {
-		return err
+	var done []*ran
+	var giveUp time.Time
+	for {
+		all, err := m.planLinks(ctx, o)
+		if err != nil {
+			return err
+		}
+		if err := m.runLinks(cmd, o, all); err != nil {
+			return err
+		}
+		at := slices.IndexFunc(all.Plans, (*ran).yielded)
+		if at >= 0 && giveUp.IsZero() {
+			giveUp, o.yes = time.Now().Add(otherRunWithin), true
+			why, _ := topology.Explained(all.Plans[at].err)
+			fmt.Fprintln(cmd.ErrOrStderr(), "waiting:", cli.Clean(why))
+		}
+		if at >= 0 && time.Now().Before(giveUp) && postgres.Pause(ctx, look) == nil {
+			done = append(done, slices.DeleteFunc(all.Plans, func(d *ran) bool { return d.Outcome == nil || d.verdict(ctx) != nil })...)
+			continue
+		}
+		all.Plans = slices.Insert(all.Plans, 0, done...)
+		if err := cli.Show(cmd.OutOrStdout(), f.output, all, all.table); err != nil {
+			return err
+		}
+		return all.verdict(ctx)
 	}
+}
+
+// runLinks asks for confirmation, and runs the plans that are due one after the other.
+func (m *mesh) runLinks(cmd *cobra.Command, o linkOrder, all *linksHealed) error {
 	due := slices.DeleteFunc(slices.Clone(all.Plans), func(d *ran) bool { return o.dryRun || d.Refusal != nil || d.Empty() })
 	if len(due) > 0 && !o.yes {
 		means := "This changes rows in cluster " + m.cfg.Cluster + "."
@@ -98,16 +130,13 @@ func (m *mesh) healLinks(cmd *cobra.Command, f *flags, o linkOrder) error {
 		}
 	}
 	for _, d := range due {
-		left, err := m.healLink(ctx, o.order, d, cmd.ErrOrStderr())
+		left, err := m.healLink(cmd.Context(), o.order, d, cmd.ErrOrStderr())
 		if err != nil {
 			return err
 		}
 		all.Left = append(all.Left, left...)
 	}
-	if err := f.show(cmd.OutOrStdout(), all, all.table); err != nil {
-		return err
-	}
-	return all.verdict(ctx)
+	return nil
 }
 
 // planLinks finds the stopped links, and plans for them.

@@ -12,6 +12,7 @@ import (
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/grants"
 	"healer/rescue"
+	"healer/topology"
 )
 
 // newLinkLab is a mesh on which commands have only the role of `healer grants`.
@@ -168,7 +169,19 @@ func referencedKey(l *lab) {
 	l.Must(err)
 	defer rejoin.Close(l.Context())
 	l.Must(rescue.KeepOut(l.Context(), rejoin.PgConn(), "n2", "n1"))
-	l.healer(0, "link heal --yes --keep n1")
+	l.healer(64, "link heal --yes --keep=", "--keep is missing")
+	// An agent's attempt has the lock, and ends when the command has been refused it once.
+	agent, err := l.Mesh.Node("n1").Connect(l.Context())
+	l.Must(err)
+	defer agent.Close(l.Context())
+	_, err = agent.Exec(l.Context(), "SELECT pg_advisory_lock($1)", topology.RecoveryLock("duplicate keys"))
+	l.Must(err)
+	l.hear = func(said string) {
+		if strings.Contains(said, "waiting:") {
+			_ = agent.Close(l.Context())
+		}
+	}
+	l.healer(0, "link heal --yes --keep n1", "waiting: n1: another session is settling duplicates", "healed")
 	l.healed(map[string]string{"orders": "1=n1", "lines": "1=1"})
 }
 
@@ -205,12 +218,7 @@ func killedWhileSettling(l *lab) {
 		"n1: INSERT INTO kv VALUES (1, 'n1'), (2, 'n1'); INSERT INTO users VALUES (1, 'a'); INSERT INTO log VALUES (1, 'once')",
 		"n1: DELETE FROM kv WHERE k = 2; UPDATE users SET v = 'b'; INSERT INTO log VALUES (2, 'once')",
 	)
-	pgtest.Eventually(l.T, 2*time.Minute, "the links are healed", func() error {
-		if code, out := l.run("", "link heal --yes"); code != 0 { // a dying session may still have its lock
-			return fmt.Errorf("exit code %d: %s", code, out)
-		}
-		return nil
-	})
+	l.healer(0, "link heal --yes")
 	if got := l.Text("n2", "SELECT last_value::text FROM commits"); got != "4" {
 		l.Errorf("%s commits were tried on n2, want two for each transaction", got)
 	}

@@ -54,7 +54,7 @@ nothing to do and 2 when there is something.`),
 			if err != nil {
 				return err
 			}
-			if err := f.show(cmd.OutOrStdout(), planned{p, t.Lost, refusal}, func(w io.Writer) {
+			if err := cli.Show(cmd.OutOrStdout(), f.output, planned{p, t.Lost, refusal}, func(w io.Writer) {
 				if refusal == nil || !p.Empty() {
 					explain(w, p, t, obs)
 				}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/command/cli"
 	"healer/planner"
 	"healer/topology"
 )
@@ -73,6 +74,9 @@ func (d *ran) take(out executor.Outcome) {
 	d.again = out.State == executor.Yielded || (out.State == executor.Failed && out.Replan)
 }
 
+// yielded reports whether the run has given way to another session.
+func (d *ran) yielded() bool { return d.Outcome != nil && d.Outcome.State == executor.Yielded }
+
 // explain shows the plan.
 func (d *ran) explain(w io.Writer) { explain(w, d.Plan, d.t, d.obs) }
 
@@ -85,7 +89,8 @@ func (d *ran) table(w io.Writer) {
 	}
 	o := d.Outcome
 	fmt.Fprintf(w, "\nrun %s: %s after %s\n", o.Run, o.State, (time.Duration(o.DurationMS) * time.Millisecond))
-	row(w, "STEP", "ON", "TARGET", "STATE", "TOOK", "TRIES", "EVIDENCE")
+	var t cli.Table
+	t.Row("STEP", "ON", "TARGET", "STATE", "TOOK", "TRIES", "EVIDENCE")
 	hint := "" // the command ends with it
 	if d.err != nil {
 		_, hint = topology.Explained(d.err)
@@ -95,8 +100,9 @@ func (d *ran) table(w io.Writer) {
 		if s.Error != "" {
 			said = topology.WithoutHint(s.Error, hint)
 		}
-		row(w, s.Kind, s.Node, s.Target, s.State, time.Duration(s.DurationMS)*time.Millisecond, s.Attempts, said)
+		t.Row(s.Kind, s.Node, s.Target, s.State, time.Duration(s.DurationMS)*time.Millisecond, s.Attempts, said)
 	}
+	fmt.Fprint(w, &t)
 	if o.Saved != nil {
 		fmt.Fprintln(w, o.Saved.Note())
 	}

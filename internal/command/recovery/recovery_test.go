@@ -32,6 +32,8 @@ type lab struct {
 	pgtest.Lab
 
 	file string
+	// hear is told what a command writes, while it runs; it may be nil.
+	hear func(string)
 }
 
 func newLab(t *testing.T) *lab {
@@ -84,13 +86,26 @@ func (l *lab) healer(code int, args string, want ...string) string {
 	return out
 }
 
+// listener keeps what is written, and passes it on.
+type listener struct {
+	said bytes.Buffer
+	hear func(string)
+}
+
+func (w *listener) Write(p []byte) (int, error) {
+	if w.hear != nil {
+		w.hear(string(p))
+	}
+	return w.said.Write(p)
+}
+
 // run runs a command with this input.
 func (l *lab) run(typed, args string) (code int, said string) {
 	check := func(dsn string) (string, error) {
 		e, err := postgres.ParseEndpoint(dsn)
 		return e.String(), err
 	}
-	var out bytes.Buffer
+	out := listener{hear: l.hear}
 	app := cli.App{
 		Stdin: strings.NewReader(typed), Stdout: &out, Stderr: &out, Environ: []string{"NO_COLOR=1"},
 		Build: build.Read("v1"), CheckDSN: check,
@@ -98,7 +113,7 @@ func (l *lab) run(typed, args string) (code int, said string) {
 		RepairCommands: repairs.Commands(check),
 	}
 	code = app.Run(l.Context(), append(strings.Fields(args), "--config", l.file))
-	return code, out.String()
+	return code, out.said.String()
 }
 
 func TestByHand(t *testing.T) {

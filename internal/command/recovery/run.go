@@ -137,7 +137,7 @@ func (m *mesh) recover(cmd *cobra.Command, f *flags, o order) error {
 		if d.again && o.wait && postgres.Pause(ctx, look) == nil {
 			continue
 		}
-		if err := f.show(cmd.OutOrStdout(), d, d.table); err != nil {
+		if err := cli.Show(cmd.OutOrStdout(), f.output, d, d.table); err != nil {
 			return err
 		}
 		return d.verdict(ctx)

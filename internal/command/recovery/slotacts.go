@@ -50,7 +50,7 @@ uses it, and drops it. One that is there is kept, unless it was moved forward.`)
 					return err
 				}
 			}
-			return f.show(cmd.OutOrStdout(), d, d.table)
+			return cli.Show(cmd.OutOrStdout(), f.output, d, d.table)
 		})
 	}
 	return cmd
@@ -114,7 +114,7 @@ agents move as far as is safe, is moved only when its name is repeated with --ye
 				}
 			}
 			d.Did = fmt.Sprintf("moved from %s to %s", d.From, max(d.From, d.To))
-			return f.show(cmd.OutOrStdout(), d, d.table)
+			return cli.Show(cmd.OutOrStdout(), f.output, d, d.table)
 		})
 	}
 	return cmd
@@ -198,7 +198,7 @@ loses what it holds. The agents make a new recovery slot where one is missing.`)
 					return err
 				}
 			}
-			return f.show(cmd.OutOrStdout(), d, d.table)
+			return cli.Show(cmd.OutOrStdout(), f.output, d, d.table)
 		})
 	}
 	return cmd

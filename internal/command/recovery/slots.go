@@ -77,7 +77,7 @@ are positions in the log of the slot's own node.`),
 			slices.SortFunc(l.Slots, func(a, b held) int {
 				return cmp.Or(strings.Compare(a.Node, b.Node), strings.Compare(string(a.Kind), string(b.Kind)), strings.Compare(a.Name, b.Name))
 			})
-			if err := f.show(cmd.OutOrStdout(), l, l.table); err != nil {
+			if err := cli.Show(cmd.OutOrStdout(), f.output, l, l.table); err != nil {
 				return err
 			}
 			for name, problem := range l.Silent {
@@ -93,11 +93,13 @@ are positions in the log of the slot's own node.`),
 }
 
 func (l slotList) table(w io.Writer) {
-	row(w, "NODE", "SLOT", "KIND", "FOR", "OF", "ACTIVE", "CONFIRMED", "RESTART", "RETAINED", "WAL")
+	var t cli.Table
+	t.Row("NODE", "SLOT", "KIND", "FOR", "OF", "ACTIVE", "CONFIRMED", "RESTART", "RETAINED", "WAL")
 	for _, s := range l.Slots {
-		row(w, s.Node, s.Name, s.Kind, orDash(s.To), orDash(s.Origin), yes(s.Active), s.Confirmed, s.Restart,
+		t.Row(s.Node, s.Name, s.Kind, orDash(s.To), orDash(s.Origin), yes(s.Active), s.Confirmed, s.Restart,
 			fmt.Sprintf("%d B", s.RetainedBytes), orDash(s.WALStatus))
 	}
+	fmt.Fprint(w, &t)
 }
 
 func orDash(s string) string {

@@ -67,7 +67,7 @@ node its progress may still grow.`),
 				}
 			}
 			m.addCommitTimes(cmd.Context(), w, obs)
-			return f.show(cmd.OutOrStdout(), w, w.table)
+			return cli.Show(cmd.OutOrStdout(), f.output, w, w.table)
 		})
 	}
 	return cmd
@@ -124,12 +124,14 @@ func (w watermarks) table(out io.Writer) {
 	if len(w.Silent) > 0 {
 		fmt.Fprintf(out, "not answering, what they have is not known: %s\n", strings.Join(w.Silent, ", "))
 	}
-	row(out, "NODE", "PROGRESS", "BEHIND", "SOURCE", "FENCED", "COMMITTED")
+	var t cli.Table
+	t.Row("NODE", "PROGRESS", "BEHIND", "SOURCE", "FENCED", "COMMITTED")
 	for _, r := range w.Nodes {
 		at := "unknown"
 		if !r.Committed.IsZero() {
 			at = r.Committed.Format(time.RFC3339Nano)
 		}
-		row(out, r.Node, r.Progress, fmt.Sprintf("%d B", r.Behind), yes(r.Source), yes(r.Fenced), at)
+		t.Row(r.Node, r.Progress, fmt.Sprintf("%d B", r.Behind), yes(r.Source), yes(r.Fenced), at)
 	}
+	fmt.Fprint(out, &t)
 }

@@ -3,14 +3,12 @@
 package repairs
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"unicode"
 	"unicode/utf8"
 
@@ -36,31 +34,19 @@ type flags struct {
 
 func flagsOf(cmd *cobra.Command, check config.DSNCheck) *flags {
 	f := &flags{file: cli.ConfigFlag(cmd), check: check}
-	cmd.Flags().StringVarP(&f.output, "output", "o", "table", "how to write the result: `table|json`")
+	cli.OutputFlag(cmd, &f.output)
 	cmd.Flags().StringVar(&f.dataDir, "data-dir", "/var/lib/healer", "the data `DIR`ectory of an agent on this host that does not run")
 	return f
 }
 
 func (f *flags) load(cmd *cobra.Command) (*config.Config, error) {
-	if f.output != "table" && f.output != "json" {
-		return nil, cli.Usage(cmd, fmt.Errorf("--output %q: use table or json", f.output))
-	}
 	return cli.LoadConfig(cmd, *f.file, f.check)
 }
 
 // result is what a command writes, as JSON or as a table.
 type result interface{ table(w io.Writer) }
 
-func (f *flags) write(w io.Writer, r result) error {
-	if f.output == "json" {
-		enc := json.NewEncoder(w)
-		enc.SetIndent("", "  ")
-		return enc.Encode(r)
-	}
-	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	r.table(t)
-	return t.Flush()
-}
+func (f *flags) write(w io.Writer, r result) error { return cli.Show(w, f.output, r, r.table) }
 
 // tablesOf are the tables of a repair; only the named one, with or without its schema, if there is a name.
 func tablesOf(f *saved.File, name string) ([]topology.TableName, error) {

@@ -71,13 +71,15 @@ func (f *flags) list(ctx context.Context, c *config.Config) listed {
 }
 
 func (l listed) table(w io.Writer) {
+	var t cli.Table
+	t.Row("ID", "AT", "WORK", "BY", "HOST", "VERSIONS")
+	for _, r := range l.Repairs {
+		t.Row(r.ID, r.At.Format(time.RFC3339), work(r), by(r), r.Host, r.Versions)
+	}
 	if len(l.Repairs) == 0 {
 		fmt.Fprintln(w, "no saved rows were found")
 	} else {
-		fmt.Fprintln(w, "ID\tAT\tWORK\tBY\tHOST\tVERSIONS")
-	}
-	for _, r := range l.Repairs {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\n", r.ID, r.At.Format(time.RFC3339), work(r), by(r), r.Host, r.Versions)
+		fmt.Fprint(w, &t)
 	}
 	for _, h := range l.Held {
 		fmt.Fprintf(w, "\nheld since %s: %s\n  %s\n", h.Since.Format(time.RFC3339), h.Why, h.Remedy)

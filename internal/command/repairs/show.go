@@ -80,10 +80,12 @@ func (c chosen) show(limit uint) (s shown, err error) {
 func (s shown) table(w io.Writer) {
 	fmt.Fprintf(w, "repair %s: %s, by %s at %s\n", s.ID, work(s.Repair), by(s.Repair), s.At.Format(time.RFC3339))
 	for _, t := range s.Tables {
-		fmt.Fprintf(w, "\n%s\nKEY\tNODE\tFATE\tREASON\tSAVED VERSION\n", printable(t.Table))
+		var rows cli.Table
+		rows.Row("KEY", "NODE", "FATE", "REASON", "SAVED VERSION")
 		for _, r := range t.Rows {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", keyText(r.KeyColumns, r.Key), r.Node, r.Fate, r.Reason, pairs(r.Columns, r.Values))
+			rows.Row(keyText(r.KeyColumns, r.Key), r.Node, r.Fate, r.Reason, pairs(r.Columns, r.Values))
 		}
+		fmt.Fprintf(w, "\n%s\n%s", printable(t.Table), &rows)
 		if more := t.Versions - int64(len(t.Rows)); more > 0 {
 			fmt.Fprintf(w, "and %d more: --limit 0 shows all\n", more)
 		}

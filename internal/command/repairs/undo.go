@@ -190,13 +190,15 @@ func (u undone) table(w io.Writer) {
 	did := "restored"
 	if u.DryRun {
 		did = "would be restored"
-		fmt.Fprintln(w, "dry run, nothing was changed")
+		fmt.Fprintln(w, "dry run, nothing was changed; a constraint may still refuse a row")
 	}
 	for _, t := range u.Tables {
 		fmt.Fprintf(w, "%s: %d %s, %d already restored, %d skipped\n", printable(t.Table), t.Restored, did, t.Already, len(t.Skipped))
+		var rows cli.Table
 		for _, s := range t.Skipped {
-			fmt.Fprintf(w, "  %s\t%s\n", keyText(s.KeyColumns, s.Key), printable(cmp.Or(s.Problem, "written since")))
+			rows.Row("  "+keyText(s.KeyColumns, s.Key), printable(cmp.Or(s.Problem, "written since")))
 		}
+		fmt.Fprint(w, &rows)
 	}
 	for _, node := range u.Away {
 		fmt.Fprintln(w, node, "is fenced off, and gets the rows when it is taken back")

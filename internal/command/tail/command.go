@@ -64,7 +64,7 @@ shown only when --kind asks for them. The kinds:
 	f.IntVar(&s.limit, "limit", 0, "end after `N` events; 0 has no limit")
 	f.BoolVarP(&s.follow, "follow", "f", true, "wait for new events")
 	f.DurationVar(&s.timeout, "timeout", 10*time.Second, "wait this long for a NATS server at the start")
-	f.StringVarP(&s.output, "output", "o", "table", "how to write events: `table|json`")
+	cli.OutputFlag(cmd, &s.output)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := cli.LoadConfig(cmd, *file, check)
 		if err != nil {
@@ -97,9 +97,6 @@ func kindList() string {
 func (s *settings) check(c *config.Config, now time.Time) (events.Filter, error) {
 	// A finite output must be in order.
 	f := events.Filter{Kinds: s.kind, InOrder: !s.follow}
-	if s.output != "table" && s.output != "json" {
-		return f, fmt.Errorf("--output %q: use table or json", s.output)
-	}
 	if s.timeout <= 0 {
 		return f, fmt.Errorf("--timeout %s: use a length above zero, such as 10s", s.timeout)
 	}

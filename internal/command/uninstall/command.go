@@ -2,7 +2,6 @@ package uninstall
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -34,7 +33,7 @@ type flags struct {
 
 // Command is `healer uninstall`.
 func Command(check config.DSNCheck) *cobra.Command {
-	f := flags{output: "table"}
+	var f flags
 	cmd := &cobra.Command{
 		Use:   "uninstall",
 		Short: "Remove what Healer has made on the servers",
@@ -61,14 +60,11 @@ or failed, 64 on wrong usage.`),
 	}
 	file := cli.ConfigFlag(cmd)
 	fs := cmd.Flags()
-	fs.StringVarP(&f.output, "output", "o", f.output, "how to write the result: `table|json`")
+	cli.OutputFlag(cmd, &f.output)
 	fs.BoolVar(&f.force, "force", false, "go on although agents run, nodes do not answer, or something is left to do by hand")
 	fs.BoolVar(&f.dryRun, "dry-run", false, "show what would be removed, and change nothing")
 	fs.BoolVar(&f.yes, "yes", false, "do not ask for the name of the cluster")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if f.output != "table" && f.output != "json" {
-			return cli.Usage(cmd, fmt.Errorf("--output %q: use table or json", f.output))
-		}
 		c, err := cli.LoadConfig(cmd, *file, check)
 		if err != nil {
 			return err
@@ -172,10 +168,7 @@ func (f flags) write(out io.Writer, w *work) error {
 	if f.output != "json" {
 		return w.write(out)
 	}
-	enc := json.NewEncoder(out)
-	enc.SetIndent("", "  ")
-	enc.SetEscapeHTML(false)
-	return enc.Encode(w)
+	return cli.WriteJSON(out, w)
 }
 
 func (w *work) write(out io.Writer) error {

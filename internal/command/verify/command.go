@@ -45,7 +45,7 @@ type settings struct {
 
 // Command is `healer verify`.
 func Command(check config.DSNCheck) *cobra.Command {
-	s := settings{output: string(asTable), barrierTimeout: time.Minute}
+	s := settings{barrierTimeout: time.Minute}
 	cmd := &cobra.Command{
 		Use:   "verify",
 		Short: "Compare whole tables of live nodes, and repair what differs",
@@ -80,7 +80,7 @@ differ, 3 when something could not be compared.`),
 	f.StringVar(&s.Source, "source", "", "with --repair: make all others as this `NODE` is")
 	f.BoolVar(&s.yes, "yes", false, "with --source: do not ask on a terminal")
 	f.StringVar(&s.Prefer, "prefer", "", "with --repair: where nothing shows which version of a row is right, take that of this `NODE`")
-	f.StringVarP(&s.output, "output", "o", s.output, "how to write the result: `table|json|html`")
+	cli.OutputFlag(cmd, &s.output, string(asHTML))
 	f.StringVar(&s.report, "report", "", "write the result to `FILE` too: JSON or HTML if it ends in .json or .html")
 	f.BoolVarP(&s.quiet, "quiet", "q", false, "show no progress")
 	f.IntVar(&s.MaxDifferences, "max-differences", 1000, "list at most this many rows of a table; without --repair, look for no more")
@@ -177,8 +177,6 @@ func (s *settings) check(c *config.Config) (nodes []string, patterns []pattern, 
 		return nil, nil, fmt.Errorf("--source %s is not compared: name one of %s", s.Source, strings.Join(nodes, ", "))
 	case s.conflicts != "" && s.conflicts != string(config.LastUpdateWins) && s.conflicts != string(config.StopAtConflict):
 		return nil, nil, fmt.Errorf("--conflicts %q: use %s or %s; between live nodes none is the remote one", s.conflicts, config.LastUpdateWins, config.StopAtConflict)
-	case s.output != string(asTable) && s.output != string(asJSON) && s.output != string(asHTML):
-		return nil, nil, fmt.Errorf("--output %q: use table, json or html", s.output)
 	case s.MaxDifferences < 1 || s.Concurrency < 1 || s.BlockRows < 2:
 		return nil, nil, errors.New("--max-differences and --concurrency must be 1 at least, --block-rows 2")
 	case s.Pause < 0 || s.BlockTimeout < time.Millisecond || s.barrierTimeout <= 0:

@@ -1,15 +1,14 @@
 package verify
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"unicode"
 
 	"healer/compare"
+	"healer/internal/command/cli"
 	"healer/topology"
 )
 
@@ -36,10 +35,7 @@ const (
 func (d document) write(w io.Writer, f form) error {
 	switch f {
 	case asJSON:
-		enc := json.NewEncoder(w)
-		enc.SetIndent("", "  ")
-		enc.SetEscapeHTML(false)
-		return enc.Encode(d)
+		return cli.WriteJSON(w, d)
 	case asHTML:
 		return d.html(w)
 	}
@@ -206,29 +202,37 @@ func (d document) Outcome(x compare.Difference) string {
 	return x.State
 }
 
+// differences has a row for each, and a column for each node.
+func (d document) differences() *cli.Table {
+	var t cli.Table
+	head := []any{"TABLE", "ROW"}
+	for _, n := range d.Nodes {
+		head = append(head, strings.ToUpper(n))
+	}
+	t.Row(head...)
+	for _, x := range d.Differences {
+		row := []any{clean(x.Table), clean(d.KeyText(x))}
+		for _, n := range d.Nodes {
+			row = append(row, clean(d.On(x, n)))
+		}
+		t.Row(append(row, clean(d.Outcome(x)))...)
+	}
+	return &t
+}
+
 func (d document) table(w io.Writer) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s: %s\n", d.Cluster, strings.Join(d.Nodes, ", "), d.Speed())
-	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	if len(d.Tables) > 0 {
-		fmt.Fprintf(tw, "\nTABLE\tMETHOD\tROWS\tDIFFER\tREPAIRED\tUNSETTLED\t\n")
+		var tables cli.Table
+		tables.Row("TABLE", "METHOD", "ROWS", "DIFFER", "REPAIRED", "UNSETTLED")
 		for _, t := range d.Tables {
-			fmt.Fprintf(tw, "%s\t%s\t%s\t%d\t%d\t%d\t%s\n", clean(t.Table), t.Method, rowsText(t, d.Nodes),
-				t.Differing, t.Repaired, t.Unsettled, clean(strings.Join(t.Notes, "; ")))
+			tables.Row(clean(t.Table), t.Method, rowsText(t, d.Nodes), t.Differing, t.Repaired, t.Unsettled, clean(strings.Join(t.Notes, "; ")))
 		}
+		b.WriteString("\n" + tables.String())
 	}
 	if len(d.Differences) > 0 {
-		fmt.Fprintf(tw, "\nTABLE\tROW\t%s\t\n", strings.ToUpper(strings.Join(d.Nodes, "\t")))
-		for _, x := range d.Differences {
-			fmt.Fprintf(tw, "%s\t%s\t", clean(x.Table), clean(d.KeyText(x)))
-			for _, n := range d.Nodes {
-				fmt.Fprintf(tw, "%s\t", clean(d.On(x, n)))
-			}
-			fmt.Fprintf(tw, "%s\n", clean(d.Outcome(x)))
-		}
-	}
-	if err := tw.Flush(); err != nil {
-		return err
+		b.WriteString("\n" + d.differences().String())
 	}
 	b.WriteByte('\n')
 	for _, n := range d.Notes {

@@ -35,7 +35,7 @@ could not be refreshed or compared.`),
 	f.BoolVar(&s.dryRun, "dry-run", false, "show the subscriptions and the rows, and change nothing")
 	f.StringVar(&s.Prefer, "prefer", "", "where nothing shows which version of a row is right, take that of this `NODE`")
 	f.BoolVar(&s.Copies, "keyless", false, "fill tables without a key too; only if their rows are never updated or deleted")
-	f.StringVarP(&s.output, "output", "o", string(asTable), "how to write the result: `table|json|html`")
+	cli.OutputFlag(cmd, &s.output, string(asHTML))
 	f.BoolVarP(&s.quiet, "quiet", "q", false, "show no progress")
 	f.DurationVar(&s.barrierTimeout, "barrier-timeout", time.Minute, "wait this long for replication to catch up")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return coded(s.run(cmd, *file, check)) }

@@ -57,8 +57,7 @@ func openParty(ctx context.Context, peer rows.Peer) (*party, error) {
 	}
 	if !db.IsTrue(got[0][0]) {
 		return nil, &topology.Fault{
-			Class: topology.Conflict, Code: "lock_held", Node: p.Name, Hint: "agents try again by themselves; a command has to be run again",
-			Err: errors.New("another session is settling duplicates"),
+			Class: topology.Conflict, Code: "lock_held", Node: p.Name, Err: errors.New("another session is settling duplicates"),
 		}
 	}
 	p.authors, err = db.ReadAuthors(ctx, p.Conn, p.Name, p.Authors)
