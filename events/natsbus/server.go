@@ -27,6 +27,9 @@ const (
 	maxMemory = 64 << 20
 	// maxClients bounds the connections: far more than agents and operators need.
 	maxClients = 512
+	// reportEvery is which of the failed attempts to reach a lost server are logged. Each of four routes
+	// is tried once a second.
+	reportEvery = 600
 )
 
 // ServerOptions describes the NATS server that an agent embeds.
@@ -108,7 +111,9 @@ func (o ServerOptions) start(ctx context.Context, auth *authenticator) (*instanc
 	}
 	s := &instance{ns: ns, started: make(chan struct{}), broken: make(chan struct{})}
 	broke := sync.OnceFunc(func() { close(s.broken) })
-	log := newServerLog(o.Log, func(format string, v []any) {
+	id := ns.ID()
+	noticed := func(format string, v []any) { auth.crossing.watch(id, format, v) }
+	log := newServerLog(o.Log, noticed, func(format string, v []any) {
 		auth.countError(format, v)
 		if givesUp(format) { // not its values, which may come from clients
 			broke()
@@ -187,7 +192,7 @@ func (o ServerOptions) serverOptions(auth *authenticator) (*server.Options, erro
 		MaxConn: maxClients, JetStream: true, StoreDir: o.StoreDir, SyncAlways: true,
 		JetStreamMaxStore: cmp.Or(o.MaxStore, defaultMaxStore), JetStreamMaxMemory: maxMemory,
 		// The agent owns the signals and the log.
-		NoSigs: true, NoLog: true, DisableJetStreamBanner: true,
+		NoSigs: true, NoLog: true, DisableJetStreamBanner: true, ReconnectErrorReports: reportEvery,
 	}
 	token, err := auth.configure(opts)
 	if err != nil {

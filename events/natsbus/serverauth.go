@@ -56,6 +56,8 @@ type authenticator struct {
 	reader *server.Permissions
 	// own is the token of the agent's own connection, which uses no socket.
 	own string
+	// crossing puts incoming routes in order.
+	crossing crossing
 
 	mu      sync.Mutex
 	refused map[string]uint64
@@ -86,6 +88,7 @@ func readerPermissions(cluster string, shared []string) *server.Permissions {
 // configure adds the authentication to a server's options. It returns the password by
 // which the server logs in to the others; empty when there is none.
 func (a *authenticator) configure(o *server.Options) (password string, err error) {
+	o.CustomRouterAuthentication = routeAuth{a}
 	if a.TLS != nil {
 		o.TLS, o.TLSConfig, o.TLSTimeout = true, a.TLS.Server(tls.RequestClientCert), handshakeTimeout
 		o.Cluster.TLSConfig, o.Cluster.TLSTimeout = a.TLS.Peer(), handshakeTimeout
@@ -102,7 +105,6 @@ func (a *authenticator) configure(o *server.Options) (password string, err error
 			return "", err
 		}
 	}
-	o.CustomRouterAuthentication = routeAuth{a}
 	return secretfile.ReadWord(a.TokenFile)
 }
 
@@ -147,7 +149,8 @@ type routeAuth struct{ *authenticator }
 
 // Check implements server.Authentication.
 func (a routeAuth) Check(c server.ClientAuthentication) bool {
-	if matches(a.TokenFile, c.GetOpts().Password) {
+	if a.TokenFile == "" || matches(a.TokenFile, c.GetOpts().Password) {
+		a.crossing.admit(c.GetOpts().Name)
 		return true
 	}
 	a.countRefusal(refusedLogin)

@@ -12,12 +12,12 @@ type serverLog struct {
 	// fatal has the first line that the server meant to end the process
 	// with. The process is the agent's, so it must not.
 	fatal chan string
-	// onError gets NATS' errors, whether they are logged or not.
-	onError func(format string, v []any)
+	// onNotice and onError get these lines, whether they are logged or not.
+	onNotice, onError func(format string, v []any)
 }
 
-func newServerLog(log *slog.Logger, onError func(string, []any)) *serverLog {
-	return &serverLog{log: orDiscard(log).With("component", "nats-server"), fatal: make(chan string, 1), onError: onError}
+func newServerLog(log *slog.Logger, onNotice, onError func(string, []any)) *serverLog {
+	return &serverLog{log: orDiscard(log).With("component", "nats-server"), fatal: make(chan string, 1), onNotice: onNotice, onError: onError}
 }
 
 func orDiscard(log *slog.Logger) *slog.Logger {
@@ -35,7 +35,10 @@ func (l *serverLog) line(level slog.Level, format string, v []any) {
 
 // Noticef gets dozens of lines at each start. In the agent's log they are debug
 // messages.
-func (l *serverLog) Noticef(format string, v ...any) { l.line(slog.LevelDebug, format, v) }
+func (l *serverLog) Noticef(format string, v ...any) {
+	l.onNotice(format, v)
+	l.line(slog.LevelDebug, format, v)
+}
 
 // Warnf is a warning to the agent, too.
 func (l *serverLog) Warnf(format string, v ...any) { l.line(slog.LevelWarn, format, v) }
