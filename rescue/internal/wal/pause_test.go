@@ -32,3 +32,39 @@ func TestNoPauseAfterEachRecord(t *testing.T) {
 		}
 	})
 }
+
+// An applier that is slow but never stops must not get the stream ended by wal_sender_timeout.
+func TestStatusUpdatesWhileTheApplierIsSlow(t *testing.T) {
+	t.Parallel()
+	config, err := pgconn.ParseConfig("host=127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		conn, err := pgconn.Construct(&pgconn.HijackedConn{Conn: client, Config: config})
+		if err != nil {
+			t.Fatal(err)
+		}
+		longest := make(chan time.Duration)
+		go func() {
+			var silence time.Duration
+			for last, err := time.Now(), error(nil); err == nil; last = time.Now() {
+				_, err = server.Read(make([]byte, 100))
+				silence = max(silence, time.Since(last))
+			}
+			longest <- silence
+		}()
+		r := &reader{stream: &Stream{conn: conn, chunks: make(chan chunk)}, lastStatus: time.Now()}
+		for range 100 {
+			time.AfterFunc(keepaliveAfter/2, func() { <-r.stream.chunks })
+			if err := r.handOver(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_ = client.Close()
+		if got := <-longest; got > 2*keepaliveAfter {
+			t.Errorf("the server has heard nothing for %s", got)
+		}
+	})
+}

@@ -44,7 +44,7 @@ func (s *Stream) Narrow() {
 // read moves messages from the connection to the channel until the stream ends.
 func (s *Stream) read(ctx context.Context) {
 	defer close(s.done)
-	r := &reader{stream: s, lastMessage: time.Now()}
+	r := &reader{stream: s, lastMessage: time.Now(), lastStatus: time.Now()}
 	err := r.run(ctx)
 	r.out.err = err
 	select {
@@ -62,6 +62,8 @@ type reader struct {
 	// come since; deadline is the read deadline that is set.
 	lastMessage, deadline time.Time
 	gotMessage            bool
+	// lastStatus is when the server was last sent a status update.
+	lastStatus time.Time
 	// taken is how many bytes were read without a pause.
 	taken int
 }
@@ -233,8 +235,14 @@ func (r *reader) add(ctx context.Context, data []byte) error {
 }
 
 // handOver waits for the applier, and meanwhile sends the server status updates: T may
-// keep the applier waiting for longer than wal_sender_timeout.
+// keep the applier waiting for longer than wal_sender_timeout. It also does so if no single wait is
+// long, because the server's request for one may be queued behind minutes of changes.
 func (r *reader) handOver(ctx context.Context) error {
+	if time.Since(r.lastStatus) > keepaliveAfter {
+		if err := r.status(false); err != nil {
+			return err
+		}
+	}
 	select {
 	case r.stream.chunks <- r.out:
 		r.renew()
@@ -293,6 +301,7 @@ func (r *reader) status(replyRequested bool) error {
 	} else {
 		buf = append(buf, 0)
 	}
+	r.lastStatus = time.Now()
 	front := r.stream.conn.Frontend()
 	front.Send(&pgproto3.CopyData{Data: buf})
 	if err := front.Flush(); err != nil {
