@@ -58,6 +58,7 @@ func Run(ctx context.Context, nodes []Node, tables []Spec, opts Options) (report
 		// Rows may be equal only until something arrives that is on its way.
 		if err = r.barrier(ctx); err == nil {
 			r.glance(ctx, jobs)
+			r.sift(ctx, jobs)
 		}
 	}
 	for _, j := range jobs {

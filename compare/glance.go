@@ -26,14 +26,20 @@ func (r *run) readDefinitions(ctx context.Context, tables []Spec) {
 	for i, t := range tables {
 		names[i] = t.Name
 	}
-	r.defined = make([]map[topology.TableName]*definition, len(r.nodes))
+	r.defined = r.definitionsOf(ctx, names)
+}
+
+// definitionsOf returns the definitions on each node, as far as they can be read.
+func (r *run) definitionsOf(ctx context.Context, names []topology.TableName) []map[topology.TableName]*definition {
+	out := make([]map[topology.TableName]*definition, len(r.nodes))
 	_ = parallel.Each(r.nodes, func(at int, _ Node) error {
 		got, err := r.rowConns.askAll(ctx, at, defining(names, ""))
 		if err == nil {
-			r.defined[at], err = definitions(slices.Concat(got...))
+			out[at], err = definitions(slices.Concat(got...))
 		}
 		return err
 	})
+	return out
 }
 
 // glance compares small tables, many in one round trip, and marks those that are equal. It gives no reason for

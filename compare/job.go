@@ -29,6 +29,9 @@ type job struct {
 	leave bool
 	// equal is set once the table is known to be equal.
 	equal bool
+	// sifted is set once the named rows have been read; unequal are those that were not equal then.
+	sifted  bool
+	unequal []rescue.Key
 	// pass counts how often the table was read before. explained has the rows that differed in the
 	// last pass and then proved equal, with each node's digest.
 	pass      int

@@ -35,6 +35,9 @@ const forkBatch = 50_000
 
 // compareNamed compares some rows.
 func (j *job) compareNamed(ctx context.Context, keys []rescue.Key) error {
+	if j.sifted {
+		keys = j.unequal
+	}
 	size := settleBatch
 	if j.spec.Fork != nil {
 		size = forkBatch

@@ -69,6 +69,12 @@ func CompareSets(ctx context.Context, peers []Peer, sets []RowSet, barrier Barri
 	return rows.CompareSets(ctx, peers, sets, barrier, policy)
 }
 
+// Unequal reads the rows of such sets once, and returns for each set the keys of those that are not equal now. It
+// judges nothing, and needs no barrier.
+func Unequal(ctx context.Context, peers []Peer, sets []RowSet, policy Policy) ([][]Key, error) {
+	return rows.Unequal(ctx, peers, sets, policy)
+}
+
 // ReadVersions reads rows on one node: a version for each of the keys.
 type ReadVersions = rows.ReadVersions
 

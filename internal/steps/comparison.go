@@ -10,6 +10,7 @@ import (
 
 	"healer/compare"
 	"healer/executor"
+	"healer/internal/parallel"
 	"healer/internal/tables"
 	"healer/planner"
 	"healer/postgres"
@@ -267,13 +268,12 @@ func (r *Run) lookForProviders(ctx context.Context, p planner.Plan, nodes []stri
 
 // checkCompared fails if the rows of the nodes cannot be compared any more.
 func (r *Run) checkCompared(ctx context.Context, nodes []string) error {
-	var now []topology.NodeState
-	for _, name := range nodes {
-		n, err := r.observe(ctx, name)
-		if err != nil {
-			return err
-		}
-		now = append(now, n)
+	now := make([]topology.NodeState, len(nodes))
+	if err := parallel.Each(nodes, func(i int, name string) (err error) {
+		now[i], err = r.observe(ctx, name)
+		return err
+	}); err != nil {
+		return err
 	}
 	if why := topology.WhyAhead(now); why != "" {
 		return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "%s", why)

@@ -139,14 +139,43 @@ func CompareRows(ctx context.Context, peers []Peer, set RowSet, barrier Barrier,
 // CompareSets is CompareRows for rows of several tables, of which most are expected to be equal. They share round trips
 // and barriers, and an error concerns them all. No two sets may have the same table, and none Deleted or a Fork.
 func CompareSets(ctx context.Context, peers []Peer, sets []RowSet, barrier Barrier, policy Policy) ([][]Divergence, error) {
+	if err := fitTogether(sets); err != nil {
+		return nil, err
+	}
+	return compareSets(ctx, peers, sets, barrier, policy, true)
+}
+
+// Unequal reads the rows of such sets once, and returns for each set the keys of those that are not equal now. It
+// judges nothing, and needs no barrier.
+func Unequal(ctx context.Context, peers []Peer, sets []RowSet, policy Policy) (_ [][]touch.Key, err error) {
+	if err := fitTogether(sets); err != nil {
+		return nil, err
+	}
+	v, err := Join(ctx, peers, touch.New(), policy)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, v.Release(ctx)) }()
+	if err := v.openSets(ctx, sets); err != nil {
+		return nil, err
+	}
+	suspects, err := v.unequal(ctx, sets, true)
+	out, index := make([][]touch.Key, len(sets)), v.positions()
+	for _, s := range suspects {
+		out[index[s.Table]] = append(out[index[s.Table]], s.Key)
+	}
+	return out, err
+}
+
+func fitTogether(sets []RowSet) error {
 	seen := map[topology.TableName]bool{}
 	for _, set := range sets {
 		if seen[set.Table] || len(set.Deleted) > 0 || set.Fork != nil {
-			return nil, fmt.Errorf("these rows of table %s cannot be compared together with others", set.Table)
+			return fmt.Errorf("these rows of table %s cannot be compared together with others", set.Table)
 		}
 		seen[set.Table] = true
 	}
-	return compareSets(ctx, peers, sets, barrier, policy, true)
+	return nil
 }
 
 func compareSets(ctx context.Context, peers []Peer, sets []RowSet, barrier Barrier, policy Policy, mostlyEqual bool) (_ [][]Divergence, err error) {
@@ -156,8 +185,43 @@ func compareSets(ctx context.Context, peers []Peer, sets []RowSet, barrier Barri
 	}
 	defer func() { err = errors.Join(err, v.Release(ctx)) }()
 	v.barrier = barrier
-	if err := v.limitLocks(ctx); err != nil {
+	if err := v.openSets(ctx, sets); err != nil {
 		return nil, err
+	}
+	return v.divergences(ctx, sets, mostlyEqual)
+}
+
+// divergences compares the rows of a set for each of the verifier's tables, and returns those that were not equal.
+func (v *Verifier) divergences(ctx context.Context, sets []RowSet, mostlyEqual bool) ([][]Divergence, error) {
+	suspects, err := v.unequal(ctx, sets, mostlyEqual)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := v.judgeAll(ctx, suspects); err != nil {
+		return nil, err
+	}
+	out, index := make([][]Divergence, len(sets)), v.positions()
+	for _, s := range suspects {
+		if i := index[s.Table]; !s.closed || s.divergent {
+			out[i] = append(out[i], s.divergence())
+		}
+	}
+	return out, nil
+}
+
+// positions has the position of each table among the sets.
+func (v *Verifier) positions() map[*Compared]int {
+	index := map[*Compared]int{}
+	for i, t := range v.tables {
+		index[t] = i
+	}
+	return index
+}
+
+// openSets opens the table of each set.
+func (v *Verifier) openSets(ctx context.Context, sets []RowSet) error {
+	if err := v.limitLocks(ctx); err != nil {
+		return err
 	}
 	for some := range slices.Chunk(sets, tablesAtOnce) {
 		names := make([]topology.TableName, len(some))
@@ -166,17 +230,17 @@ func compareSets(ctx context.Context, peers []Peer, sets []RowSet, barrier Barri
 		}
 		defined, err := v.define(ctx, names)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for i, set := range some {
 			t, err := v.openSet(set, defined[i])
 			if err != nil {
-				return nil, err
+				return err
 			}
 			v.tables = append(v.tables, t)
 		}
 	}
-	return v.divergences(ctx, sets, mostlyEqual)
+	return nil
 }
 
 // limitLocks gives the sessions the policy's LockTimeout.
@@ -222,17 +286,14 @@ func (v *Verifier) openSet(set RowSet, defined []*db.Table) (*Compared, error) {
 	return t, nil
 }
 
-// divergences compares the rows of a set for each of the verifier's tables, and returns those that were not equal.
-func (v *Verifier) divergences(ctx context.Context, sets []RowSet, mostlyEqual bool) (_ [][]Divergence, err error) {
-	var suspects []*Suspect
-	index := map[*Compared]int{}
+// unequal reads the rows of the sets, and returns those that need a decision.
+func (v *Verifier) unequal(ctx context.Context, sets []RowSet, mostlyEqual bool) (suspects []*Suspect, err error) {
 	for i, set := range sets {
-		t := v.tables[i]
-		named, err := t.named(set.Keys)
+		named, err := v.tables[i].named(set.Keys)
 		if err != nil {
 			return nil, err
 		}
-		suspects, index[t] = append(suspects, named...), i
+		suspects = append(suspects, named...)
 	}
 	if mostlyEqual {
 		if suspects, err = v.doubtful(ctx, suspects); err != nil {
@@ -242,17 +303,7 @@ func (v *Verifier) divergences(ctx context.Context, sets []RowSet, mostlyEqual b
 	if err := v.Read(ctx, suspects); err != nil {
 		return nil, err
 	}
-	suspects = slices.DeleteFunc(suspects, (*Suspect).agreed)
-	if _, err := v.judgeAll(ctx, suspects); err != nil {
-		return nil, err
-	}
-	out := make([][]Divergence, len(sets))
-	for _, s := range suspects {
-		if i := index[s.Table]; !s.closed || s.divergent {
-			out[i] = append(out[i], s.divergence())
-		}
-	}
-	return out, nil
+	return slices.DeleteFunc(suspects, (*Suspect).agreed), nil
 }
 
 // Decide returns what CompareRows does with a row of which the peers, sorted by name, have these versions: the node whose
