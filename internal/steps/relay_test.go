@@ -21,6 +21,8 @@ type relayLab struct {
 	lab
 	ctx    context.Context //nolint:containedctx // the test's
 	logged int64
+	// planned is called between the plan of a round and its run; it may be nil.
+	planned func()
 }
 
 var n1ToN3 = planner.Direction{Provider: "n1", Subscriber: "n3"}
@@ -83,6 +85,9 @@ func (l *relayLab) round(try bool, dies planner.StepKind) (res Relayed) {
 	d, err := PlanRelay(l.ctx, l.engine, w, planner.RelayRequest{Notes: notes})
 	if err != nil || len(d.Plan.Relays) != 1 {
 		l.Fatalf("no round: %v, %v", d.Refused, err)
+	}
+	if l.planned != nil {
+		l.planned()
 	}
 	round := NewRound(l.options(), l.engine, d.Plan, w.Observation)
 	out := round.Execute(l.ctx, executor.Config{Agent: "n2", Failpoint: func(at executor.At, s planner.Step) error {
@@ -150,8 +155,20 @@ func (l *relayLab) abortNext() {
 func TestRelay(t *testing.T) {
 	t.Parallel()
 	l := newRelayLab(t)
-	for _, stage := range []func(){l.survivesKills, l.goesOnAfterLostConflicts, l.renewsSlot, l.refusesPartialSource, l.losesThirdNode, l.losesProvider} {
+	for _, stage := range []func(){l.leavesAWorkingLink, l.survivesKills, l.goesOnAfterLostConflicts, l.renewsSlot, l.refusesPartialSource, l.losesThirdNode, l.losesProvider} {
 		stage()
+	}
+}
+
+// The route comes back while the relay is planned.
+func (l *relayLab) leavesAWorkingLink() {
+	l.planned = func() {
+		l.write()
+		l.arrives(l.ctx, "n1", "n3")
+	}
+	res := l.round(false, "")
+	if l.planned = nil; res.Marked || res.Failure != nil || l.count("n3", "pg_subscription where not subenabled") > 0 {
+		l.Fatalf("a link that delivers was taken over: %+v", res)
 	}
 }
 

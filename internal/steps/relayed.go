@@ -83,7 +83,7 @@ func (l *relayed) fence(ctx context.Context) (res executor.Result, err error) {
 		return res, err
 	}
 	switch begins := l.Begin != ""; {
-	case begins == l.sub.Relayed(), !begins && l.sub.Takeover.Via != l.Source:
+	case begins == l.sub.Relayed(), !begins && l.sub.Takeover.Via != l.Source, l.routeIsBack():
 		return res, changed(l.Provider, l.Target)
 	case !begins:
 		l.From, l.lane.From = l.sub.Takeover.From, l.sub.Takeover.From
@@ -104,6 +104,13 @@ func (l *relayed) fence(ctx context.Context) (res executor.Result, err error) {
 		err = l.stop(ctx)
 	}
 	return saying("subscription %s is disabled, and marked as relayed from %s on", l.sub.Name, l.From), err
+}
+
+// routeIsBack reports whether a link that was to be relayed for lack of a route has delivered since that was planned.
+func (l *relayed) routeIsBack() bool {
+	n, _ := l.round.run.obs.Node(l.Target)
+	planned, _ := n.From(l.Provider)
+	return l.Begin == topology.CauseNoRoute && l.sub.Progress > planned.Progress
 }
 
 // servable refuses a third node that does not get everything, and the renewal of a slot that is there after all.
