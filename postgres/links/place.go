@@ -17,29 +17,43 @@ type Place struct {
 	Database string
 }
 
-// placeOf returns where a connection string leads, as libpq on the subscriber's host
-// reads it; false if it has several hosts or names a service there. libpq connects to
-// hostaddr, whatever host says.
-func placeOf(dsn string) (Place, bool) {
+// placesOf returns where a connection string leads, as libpq on the subscriber's host
+// reads it: a place for each of its hosts, and none if it names a service there. libpq
+// connects to hostaddr, whatever host says.
+func placesOf(dsn string) (out []Place) {
 	info, err := conninfo.ParseStored(dsn)
 	if err != nil || dsn == "" || info.Get("service") != "" {
-		return Place{}, false
+		return nil
 	}
-	hosts, err := info.Hosts()
-	if err != nil || len(hosts) != 1 {
-		return Place{}, false
+	hosts, _ := info.Hosts() // an invalid list has none
+	for _, h := range hosts {
+		out = append(out, Place{cmp.Or(h.Addr, h.Name), strconv.Itoa(int(h.Port)), info.Database()})
 	}
-	return Place{cmp.Or(hosts[0].Addr, hosts[0].Name), strconv.Itoa(int(hosts[0].Port)), info.Database()}, true
+	return out
 }
 
 // leads returns the only other node that the connection string of a subscription on n can
 // mean. sure is set if it has the same address as the node's DSN, and not a name whose
-// meaning depends on the host.
+// meaning depends on the host. Several hosts are a node with its standbys, if one of them
+// surely is that node and none is another.
 func leads(dsn string, n Node, nodes []Node) (name string, sure bool) {
-	to, ok := placeOf(dsn)
-	if !ok {
-		return "", false
+	places := placesOf(dsn)
+	if len(places) == 1 {
+		return places[0].leads(n, nodes)
 	}
+	for _, to := range places {
+		switch found, certain := to.leads(n, nodes); {
+		case to == n.Place, found != "" && name != "" && found != name, (found != "") != certain:
+			return "", false
+		case found != "":
+			name = found
+		}
+	}
+	return name, name != ""
+}
+
+// leads is the function of that name for one host.
+func (to Place) leads(n Node, nodes []Node) (name string, sure bool) {
 	find := func(same func(host string) bool) []string {
 		var found []string
 		for _, o := range nodes {
@@ -82,10 +96,11 @@ func sameHost(a, b string) bool {
 // everywhere reports whether a subscription's connection string leads to the same server
 // from every host: it has an address, or there is only one host.
 func everywhere(dsn string, from Place) bool {
-	to, ok := placeOf(dsn)
-	if !ok {
+	places := placesOf(dsn)
+	if len(places) != 1 {
 		return false
 	}
+	to := places[0]
 	if conninfo.Local(to.Host) {
 		return conninfo.Local(from.Host)
 	}
