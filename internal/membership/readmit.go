@@ -12,6 +12,7 @@ import (
 	"healer/internal/merge"
 	"healer/internal/repairs"
 	"healer/internal/repairs/permit"
+	"healer/internal/repairs/saved"
 	"healer/internal/steps"
 	"healer/internal/tables"
 	"healer/planner"
@@ -68,8 +69,27 @@ func (r *Run) beginMerge(ctx context.Context, dryRun bool) error {
 		return err
 	}
 	r.merge = m
+	r.noteEarlierChoices(ctx)
 	r.lasting, r.endMerge = context.WithCancel(context.WithoutCancel(ctx))
 	return nil
+}
+
+// noteEarlierChoices names the repairs in which interrupted runs have kept a side. To reverse only the part of this run
+// would bring back parents without their children.
+func (r *Run) noteEarlierChoices(ctx context.Context) {
+	if !r.seen.Barred(r.node, topology.BarReadmit) {
+		return
+	}
+	merged, _ := r.Engine.EqualSince(ctx, r.target()) // without it, those of earlier readmissions are named too
+	ids, err := saved.Having(r.Repairs.Store().Dir, merge.KeptSide, func(s topology.Repair) bool {
+		return s.Work == string(permit.Readmit) && s.Node == r.node && s.At.UnixMicro() > merged
+	})
+	if err != nil {
+		r.note("the rows that interrupted runs have saved cannot be read: %v", err)
+	}
+	for _, id := range ids {
+		r.note("an interrupted run has changed rows by --keep too; to reverse the choice, also run: healer repairs undo %s --dry-run --reason %s", id, merge.KeptSide)
+	}
 }
 
 // Rehearse surveys the rows for a dry run of a readmission, after Inspect. Report has what it finds.

@@ -46,6 +46,41 @@ func List(dir string, most int) ([]topology.Repair, error) {
 	return out, err
 }
 
+// Having returns the IDs of the wanted repairs in a directory that have saved a row for that reason, newest first. With
+// an error it has those that can be read.
+func Having(dir, reason string, wanted func(topology.Repair) bool) (out []string, err error) {
+	ids, err := IDs(dir)
+	for _, id := range slices.Backward(ids) {
+		f, failed := Open(dir, id)
+		if failed == nil && wanted(f.Repair) {
+			failed = f.find(reason)
+		}
+		if errors.Is(failed, errFound) {
+			out = append(out, id)
+		} else if !errors.Is(failed, fs.ErrNotExist) {
+			err = errors.Join(err, failed)
+		}
+	}
+	return out, err
+}
+
+var errFound = errors.New("a row was saved for that reason")
+
+// find returns errFound at the first row with that reason.
+func (f *File) find(reason string) error {
+	for table := range f.Tables {
+		if err := f.Each(table, func(s rescue.Saved) error {
+			if s.Reason == reason {
+				return errFound
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // File is a repair as it was when it was opened. It holds no file open.
 type File struct {
 	topology.Repair

@@ -160,3 +160,24 @@ func TestVersionsOfARowComeTogether(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestHaving(t *testing.T) {
+	t.Parallel()
+	s := newStore(t)
+	repair := func(node string, reasons ...string) string {
+		w := s.Writer(topology.Repair{Node: node})
+		for _, reason := range reasons {
+			v := version("1")
+			v.Reason = reason
+			must(t, w.Save([]rescue.Saved{v}))
+		}
+		return w.Saved().ID
+	}
+	want := []string{repair("n1", "other", "sought")}
+	repair("n1", "other")
+	repair("n2", "sought")
+	got, err := Having(s.Dir, "sought", func(r topology.Repair) bool { return r.Node == "n1" })
+	if diff := cmp.Diff(want, got); err != nil || diff != "" {
+		t.Errorf("%v\n%s", err, diff)
+	}
+}
