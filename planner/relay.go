@@ -126,6 +126,15 @@ func linksOf(obs topology.Observation) (out []ends) {
 	return out
 }
 
+// RouteIsBack reports whether a round would begin to relay a link that has a route again. Its tables take a while to
+// read, and the verdict about a link comes after the observation.
+func (w World) RouteIsBack(p Plan) bool {
+	return slices.ContainsFunc(p.Relays, func(l RelayedLink) bool {
+		flow, _ := w.Flows.Of(l.Provider, l.Target)
+		return l.Begin == topology.CauseNoRoute && !flow.State.Stopped()
+	})
+}
+
 // MayRelay is false while a link is the business of a recovery, a rejoin or a readmission.
 func (w World) MayRelay(d Direction) bool {
 	doubtful := func(node string) bool {

@@ -124,3 +124,23 @@ func TestAgentsAtTheEndsOfARelay(t *testing.T) {
 		t.Error("the agent of n2 does not act")
 	}
 }
+
+func TestRouteIsBack(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		begin topology.CauseKind
+		state topology.FlowState
+		want  bool
+	}{
+		{topology.CauseNoRoute, topology.FlowFlowing, true},
+		{topology.CauseNoRoute, topology.FlowFailing, false},
+		{topology.CauseSlotLost, topology.FlowFlowing, false}, // a lost slot is relayed before the link is known to have stopped
+		{"", topology.FlowFlowing, false},
+	} {
+		w := planner.World{Flows: topology.Flows{{Provider: "n1", Subscriber: "n3", State: c.state}}}
+		p := planner.Plan{Relays: []planner.RelayedLink{{Provider: "n1", Lane: planner.Lane{Target: "n3"}, Begin: c.begin}}}
+		if got := w.RouteIsBack(p); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}

@@ -61,7 +61,7 @@ func (a *Agent) relay(ctx context.Context) {
 			a.log.Warn("cannot plan", "kind", planner.Relay, "error", err)
 		}
 		a.refuseRelays(d.Refused, w.Now)
-		if !d.Plan.Empty() {
+		if !d.Plan.Empty() && !a.world(a.view.observation()).RouteIsBack(d.Plan) {
 			a.runRound(ctx, w, d.Plan)
 			a.passSoon()
 		}

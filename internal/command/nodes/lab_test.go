@@ -29,8 +29,6 @@ import (
 	"healer/postgres/engine"
 )
 
-const waitLimit = pgtest.Patience
-
 const schema = `CREATE TABLE account (id bigint PRIMARY KEY, owner text NOT NULL, amount bigint NOT NULL DEFAULT 0,
 	twice bigint GENERATED ALWAYS AS (amount * 2) STORED);
 CREATE TABLE entry (region text, no bigint, body text, PRIMARY KEY (region, no)) PARTITION BY LIST (region);
