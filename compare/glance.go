@@ -106,8 +106,7 @@ func sumSmall(ctx context.Context, conns *connSet, node int, jobs []*job) ([]*su
 	sums := make([]*sum, len(jobs))
 	for n, rows := range got[:len(which)] {
 		j := jobs[which[n]]
-		d, there := now[j.spec.Name]
-		if len(rows) == 0 || !there || !slices.Equal(d.Columns, j.rels[slices.Index(j.index, node)].def.Columns) {
+		if len(rows) == 0 || j.rels[slices.Index(j.index, node)].altered(now[j.spec.Name]) {
 			continue
 		}
 		s, err := parseSum(rows[0][1], rows[0][2], rows[0][3])

@@ -108,6 +108,11 @@ func (j *job) known() bool {
 	return j.report.Differing+j.report.Unsettled+j.report.Unexplored > 0 || len(j.aside) > 0
 }
 
+// altered reports whether a definition that was read again has other columns, or could not be read.
+func (r *relation) altered(now *definition) bool {
+	return now == nil || !slices.Equal(now.Columns, r.def.Columns)
+}
+
 // unaltered returns an error if the table's columns were changed during the comparison.
 func (j *job) unaltered(ctx context.Context) error {
 	return parallel.Each(j.nodes, func(i int, n Node) error {
@@ -119,7 +124,7 @@ func (j *job) unaltered(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.Name, err)
 		}
-		if !slices.Equal(now.Columns, j.rels[i].def.Columns) {
+		if j.rels[i].altered(now) {
 			return &topology.Fault{
 				Class: topology.Transient, Code: "table_altered", Node: n.Name,
 				Err: errors.New("its columns were altered while it was compared: compare it again"),

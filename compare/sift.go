@@ -92,7 +92,7 @@ func (r *run) unalteredOf(ctx context.Context, all []portion) func(*job) bool {
 	now := r.definitionsOf(ctx, names)
 	return func(j *job) bool {
 		for at, node := range j.index {
-			if d := now[node][j.spec.Name]; d == nil || !slices.Equal(d.Columns, j.rels[at].def.Columns) {
+			if j.rels[at].altered(now[node][j.spec.Name]) {
 				return false
 			}
 		}

@@ -10,6 +10,9 @@ import (
 // the others.
 type Fork = decide.Fork
 
+// KeptSide is the reason with which the rows are saved that the choice of a side has changed.
+const KeptSide = decide.KeptSide
+
 // Side is one of the two histories.
 type Side = decide.Side
 

@@ -81,14 +81,14 @@ func (r *Run) noteEarlierChoices(ctx context.Context) {
 		return
 	}
 	merged, _ := r.Engine.EqualSince(ctx, r.target()) // without it, those of earlier readmissions are named too
-	ids, err := saved.Having(r.Repairs.Store().Dir, merge.KeptSide, func(s topology.Repair) bool {
+	ids, err := saved.Having(r.Repairs.Store().Dir, string(rescue.KeptSide), func(s topology.Repair) bool {
 		return s.Work == string(permit.Readmit) && s.Node == r.node && s.At.UnixMicro() > merged
 	})
 	if err != nil {
 		r.note("the rows that interrupted runs have saved cannot be read: %v", err)
 	}
 	for _, id := range ids {
-		r.note("an interrupted run has changed rows by --keep too; to reverse the choice, also run: healer repairs undo %s --dry-run --reason %s", id, merge.KeptSide)
+		r.note("an interrupted run has changed rows by --keep too; to reverse the choice, also run: healer repairs undo %s --dry-run --reason %s", id, rescue.KeptSide)
 	}
 }
 

@@ -8,13 +8,11 @@ import (
 	"time"
 
 	"healer/compare"
+	"healer/rescue"
 )
 
 // A list has at most so many entries in a Report, in its text, and in the message of a fault.
 const mostListed, mostShown, inFaults = 10_000, 20, 3
-
-// KeptSide is the reason with which the rows are saved that the choice of a side has changed.
-const KeptSide = "kept_side"
 
 // Report is what a merge has found and done.
 type Report struct {
@@ -147,7 +145,7 @@ func (r Report) Text(node string) string {
 	each(&b, r.Left, "%s: %v rows differ and are left alone, because not all operations of the table are published")
 	first(&b, r.Hazards, len(r.Hazards), "rows do not fit together", Hazard.String)
 	if r.Chosen > 0 {
-		fmt.Fprintf(&b, "--keep has settled that by changing %d rows; to reverse it: healer repairs undo %s --dry-run --reason %s\n", r.Chosen, r.repair, KeptSide)
+		fmt.Fprintf(&b, "--keep has settled that by changing %d rows; to reverse it: healer repairs undo %s --dry-run --reason %s\n", r.Chosen, r.repair, rescue.KeptSide)
 	}
 	first(&b, r.Conflicts, r.Contested, "rows were written on both sides", func(c compare.Difference) string {
 		kept := "the version of " + c.Winner

@@ -42,17 +42,17 @@ func leads(dsn string, n Node, nodes []Node) (name string, sure bool) {
 		return places[0].leads(n, nodes)
 	}
 	for _, to := range places {
-		switch found, certain := to.leads(n, nodes); {
-		case to == n.Place, found != "" && name != "" && found != name, (found != "") != certain:
+		found, certain := to.leads(n, nodes)
+		unclear := (found != "") != certain // only a guess, or several nodes have that address
+		if to == n.Place || unclear || found != "" && name != "" && found != name {
 			return "", false
-		case found != "":
-			name = found
 		}
+		name = cmp.Or(name, found)
 	}
 	return name, name != ""
 }
 
-// leads is the function of that name for one host.
+// leads returns the only other node that this place can mean on n, and whether that is sure.
 func (to Place) leads(n Node, nodes []Node) (name string, sure bool) {
 	find := func(same func(host string) bool) []string {
 		var found []string

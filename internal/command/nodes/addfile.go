@@ -26,7 +26,7 @@ type grownFile struct {
 
 // withNode reads the cluster's file, and adds the node unless it is there.
 func (c *common) withNode(cmd *cobra.Command, name, given string) (f grownFile, err error) {
-	if f.cfg, err = c.load(cmd); err != nil {
+	if f.cfg, err = cli.LoadConfig(cmd, *c.file, c.check); err != nil {
 		return f, err
 	}
 	old, known := f.cfg.Node(name)

@@ -32,14 +32,9 @@ func commonFlags(cmd *cobra.Command, check config.DSNCheck) *common {
 	return c
 }
 
-// load checks the flags, and reads the file.
-func (c *common) load(cmd *cobra.Command) (*config.Config, error) {
-	return cli.LoadConfig(cmd, *c.file, c.check)
-}
-
 // open opens the cluster of the file.
 func (c *common) open(cmd *cobra.Command) (*mesh, error) {
-	cfg, err := c.load(cmd)
+	cfg, err := cli.LoadConfig(cmd, *c.file, c.check)
 	if err != nil {
 		return nil, err
 	}

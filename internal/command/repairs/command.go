@@ -39,10 +39,6 @@ func flagsOf(cmd *cobra.Command, check config.DSNCheck) *flags {
 	return f
 }
 
-func (f *flags) load(cmd *cobra.Command) (*config.Config, error) {
-	return cli.LoadConfig(cmd, *f.file, f.check)
-}
-
 // result is what a command writes, as JSON or as a table.
 type result interface{ table(w io.Writer) }
 

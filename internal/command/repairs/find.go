@@ -60,7 +60,7 @@ type chosen struct {
 }
 
 func (f *flags) choose(cmd *cobra.Command, id, table string) (c chosen, err error) {
-	if c.cfg, err = f.load(cmd); err != nil {
+	if c.cfg, err = cli.LoadConfig(cmd, *f.file, f.check); err != nil {
 		return c, err
 	}
 	if c.file, err = f.find(cmd.Context(), c.cfg, id); err != nil {

@@ -28,7 +28,7 @@ can read, and the latest 200 of each agent elsewhere. Repairs that wait for appr
 	}
 	f := flagsOf(cmd, check)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c, err := f.load(cmd)
+		c, err := cli.LoadConfig(cmd, *f.file, f.check)
 		if err != nil {
 			return err
 		}
