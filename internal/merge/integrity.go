@@ -59,24 +59,17 @@ func (m *Merge) check(ctx context.Context) error {
 // settle lets the kept side's rows stand in a hazard, and reports whether that changes anything.
 func (m *Merge) settle(h hazard) (changed bool) {
 	keep, first, other := m.sideOf(m.Keep), m.rows[h.row], m.rows[h.other]
-	choose := func(r *row, side rescue.Side) {
-		if r.stands != neither {
-			changed = changed || r.stands != side || !r.chosen
-			r.stands, r.chosen = side, true
-		}
-	}
-	choose(other, keep)
+	changed = other.choose(keep)
 	switch {
 	case h.kind == duplicate:
-		choose(first, keep)
+		return first.choose(keep) || changed
 	case other.keeps(h.side) && other.remains():
-		// The child has its parent back.
+		return changed // the child has its parent back
 	case first.equal || h.side == keep:
-		choose(first, neither) // the kept side has received a child of the parent that goes
+		return first.choose(neither) || changed // the kept side has a child of the parent that goes
 	default:
-		choose(first, keep)
+		return first.choose(keep) || changed
 	}
-	return changed
 }
 
 // takeAlong extends the choice along the foreign keys, as a side has them. What a cascade has deleted or changed then
@@ -105,7 +98,7 @@ func (m *Merge) takeAlong(ctx context.Context, side rescue.Side) error {
 			switch parent, child := m.rows[t.of], m.rows[t.found]; {
 			case parent.chosen && !child.chosen && !child.equal:
 				child.stands, child.chosen, again = keep, true, true
-			case child.chosen && !parent.chosen && !parent.keeps(side):
+			case child.chosen && !parent.chosen && !parent.keeps(side) && !parent.overwritten:
 				parent.stands, parent.chosen, again = keep, true, true
 			}
 		}
@@ -126,6 +119,7 @@ func (m *Merge) where(is func(*row) bool) map[topology.TableName][]rowID {
 
 // hazards looks at the rows that are related to the differing ones.
 func (m *Merge) hazards(ctx context.Context) (all []hazard, err error) {
+	m.addOverwritten()
 	if len(m.where(func(r *row) bool { return r.stands != rescue.Survivors || r.Reused })) == 0 {
 		return nil, nil // all get the survivors' rows
 	}
@@ -172,7 +166,7 @@ func (m *Merge) abandoned(ctx context.Context, ref reference, side rescue.Side, 
 		}
 		switch {
 		case !child.keeps(side):
-		case child.equal && h.kind == otherParent && side == rescue.Returned: // it came from the survivors, and means theirs
+		case child.equal && h.kind == otherParent && m.births.on(side.Other(), p.found): // it means the other side's parent
 		case child.equal && h.kind == orphan && !byKey && m.rows[p.of].stands != neither: // another row has the value there
 		default:
 			out = append(out, h)
@@ -186,7 +180,7 @@ func (m *Merge) list(hazards []hazard) {
 		if !m.listed[h] && len(m.listed) < mostListed {
 			m.listed[h] = true
 			m.report.Hazards = append(m.report.Hazards, Hazard{
-				Kind: h.kind, Constraint: h.constraint, Node: m.nodeOf(h.side, h.row.table), Row: m.name(h.row), Other: m.name(h.other),
+				Kind: h.kind, Constraint: h.constraint, Node: m.holder(h.row, h.side), Row: m.name(h.row), Other: m.name(h.other),
 			})
 		}
 	}

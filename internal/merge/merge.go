@@ -73,9 +73,10 @@ type Merge struct {
 	// describes undecided ones.
 	rows   map[rowID]*row
 	doubts map[rowID]string
-	// inserted are the rows whose INSERT the node lacks, left those that may differ on purpose.
-	inserted, left map[rowID]bool
-	transactions   transactions
+	// left are the rows that may differ on purpose.
+	left         map[rowID]bool
+	births       births
+	transactions transactions
 	// misled are the survivors that have applied a change of the node to a row that it never had.
 	misled map[string]bool
 	// listed are the report's hazards. partialDone is how many of its partial transactions are written.
@@ -92,7 +93,7 @@ func New(o Options) (m *Merge, err error) {
 		Options: o, report: Report{Repaired: map[string]Change{}, Assumed: map[string]int{}},
 		catalog: &catalog{node: o.Node},
 		specs:   map[topology.TableName]compare.Spec{}, keys: map[topology.TableName]tableKey{}, behind: map[topology.TableName]bool{},
-		rows: map[rowID]*row{}, doubts: map[rowID]string{}, inserted: map[rowID]bool{}, left: map[rowID]bool{},
+		rows: map[rowID]*row{}, doubts: map[rowID]string{}, births: newBirths(), left: map[rowID]bool{},
 		transactions: transactions{}, misled: map[string]bool{}, listed: map[hazard]bool{},
 	}
 	for _, s := range o.Tables {
@@ -262,6 +263,14 @@ func (m *Merge) nodeOf(side rescue.Side, table topology.TableName) string {
 		return nodes[i]
 	}
 	return ""
+}
+
+// holder returns a node that has a side's version of a row, or lacks the row as that side does; empty for neither.
+func (m *Merge) holder(id rowID, side rescue.Side) string {
+	if r := m.rows[id]; side == rescue.Survivors && r.survivor != "" {
+		return r.survivor
+	}
+	return m.nodeOf(side, id.table)
 }
 
 // pairs are the nodes that read from one another.

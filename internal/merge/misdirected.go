@@ -104,6 +104,9 @@ func (m *Merge) revertMisdirected(ctx context.Context) error {
 				delete(lost, r.Saved.Key.ID())
 			}
 		}
+		if err := m.noteOverwritten(ctx, s.Name, lost); err != nil {
+			return err
+		}
 		if err := m.saveLost(ctx, s.Name, slices.Collect(maps.Values(lost))); err != nil {
 			return err
 		}
@@ -160,6 +163,23 @@ func (m *Merge) revert(ctx context.Context, nodes []compare.Node, versions []res
 		peers = append(peers, m.Repair.Peer(state, conn))
 	}
 	return rescue.Revert(ctx, peers, versions)
+}
+
+// noteOverwritten remembers the parents among the rows that could not be put back.
+func (m *Merge) noteOverwritten(ctx context.Context, table topology.TableName, lost map[string]rescue.Saved) error {
+	if !m.catalog.parents[table] {
+		return nil
+	}
+	var keys []rescue.Key
+	var columns []string
+	for _, row := range lost {
+		keys, columns = append(keys, row.Key), row.KeyColumns
+	}
+	keys, err := m.catalog.respell(ctx, table, columns, keys)
+	for _, k := range keys {
+		m.births.overwritten[idOf(table, k)] = true
+	}
+	return err
 }
 
 func (m *Merge) saveLost(ctx context.Context, table topology.TableName, rows []rescue.Saved) error {

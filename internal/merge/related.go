@@ -143,8 +143,8 @@ func (m *Merge) lookUp(ctx context.Context, node, columns, from string, asked []
 	return out, nil
 }
 
-// read selects columns from rows t of one table on a side; rest continues the FROM clause.
-func (m *Merge) read(ctx context.Context, side rescue.Side, ids []rowID, columns, rest string) ([]answer, error) {
+// read selects columns from rows t of one table on a node; rest continues the FROM clause.
+func (m *Merge) read(ctx context.Context, node string, ids []rowID, columns, rest string) ([]answer, error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
@@ -153,7 +153,23 @@ func (m *Merge) read(ctx context.Context, side rescue.Side, ids []rowID, columns
 	for i, id := range ids {
 		asked[i] = answer{id, key.values(rescue.KeyWithID(id.key))}
 	}
-	return m.lookUp(ctx, m.nodeOf(side, table), columns, m.named(table)+rest, asked)
+	return m.lookUp(ctx, node, columns, m.named(table)+rest, asked)
+}
+
+// onSide asks every node of a side that has both tables: a survivor that has read on from the returned node may lack the
+// end of the lost tail, which another one has.
+func (m *Merge) onSide(side rescue.Side, a, b topology.TableName, ask func(node string) ([]answer, error)) (all []answer, err error) {
+	for _, n := range m.specs[a].Nodes {
+		if m.sideOf(n) != side || !slices.Contains(m.specs[b].Nodes, n) {
+			continue
+		}
+		found, err := ask(n)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
 }
 
 // related is a row that was found for another one. Both are among the merge's rows.
@@ -161,7 +177,9 @@ type related struct{ of, found rowID }
 
 // children returns the rows on a side that reference the parents.
 func (m *Merge) children(ctx context.Context, ref reference, side rescue.Side, parents []rowID) ([]related, error) {
-	found, err := m.read(ctx, side, parents, m.keyOf(ref.Child).list("c"), " JOIN "+m.catalog.from(ref.Child)+" c ON "+ref.On)
+	found, err := m.onSide(side, ref.Parent, ref.Child, func(node string) ([]answer, error) {
+		return m.read(ctx, node, parents, m.keyOf(ref.Child).list("c"), " JOIN "+m.catalog.from(ref.Child)+" c ON "+ref.On)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -178,10 +196,13 @@ func (m *Merge) rivals(ctx context.Context, u unique, ids []rowID) ([]related, e
 	for _, p := range u.Parts {
 		parts = append(parts, p.SQL)
 	}
-	found, err := m.read(ctx, rescue.Returned, ids, strings.Join(parts, ", "), " WHERE "+u.Predicate)
-	if err == nil {
-		found, err = m.lookUp(ctx, m.nodeOf(rescue.Survivors, u.Table), key.list("t"), m.matching(u), found)
+	values, err := m.read(ctx, m.Node, ids, strings.Join(parts, ", "), " WHERE "+u.Predicate)
+	if err != nil {
+		return nil, err
 	}
+	found, err := m.onSide(rescue.Survivors, u.Table, u.Table, func(node string) ([]answer, error) {
+		return m.lookUp(ctx, node, key.list("t"), m.matching(u), values)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +216,7 @@ func (m *Merge) differIn(ctx context.Context, ref reference, parents []rowID) (m
 		return out, nil
 	}
 	for _, side := range []rescue.Side{rescue.Returned, rescue.Survivors} {
-		found, err := m.read(ctx, side, parents, tableKey{columns: ref.Referenced}.list("t"), "")
+		found, err := m.read(ctx, m.nodeOf(side, ref.Parent), parents, tableKey{columns: ref.Referenced}.list("t"), "")
 		if err != nil {
 			return nil, err
 		}
@@ -209,11 +230,14 @@ func (m *Merge) differIn(ctx context.Context, ref reference, parents []rowID) (m
 // relate takes answers for keys of a table, and judges those rows that the survey has not found: they are equal, or
 // were written since.
 func (m *Merge) relate(ctx context.Context, table topology.TableName, found []answer) (out []related, err error) {
-	key, spec := m.keyOf(table), m.specs[table]
+	key, spec, known := m.keyOf(table), m.specs[table], map[related]bool{}
 	for _, a := range found {
 		k := key.of(a.values)
-		id := idOf(table, k)
-		if out = append(out, related{a.of, id}); m.rows[id] == nil {
+		pair := related{a.of, idOf(table, k)}
+		if known[pair] {
+			continue
+		}
+		if known[pair], out = true, append(out, pair); m.rows[pair.found] == nil {
 			spec.KeyColumns, spec.Keys = key.columns, append(spec.Keys, k)
 		}
 	}

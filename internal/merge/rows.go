@@ -37,6 +37,20 @@ type row struct {
 	stands rescue.Side
 	chosen bool
 	reason rescue.Reason
+	// survivor has the survivors' version, or lacks the row like their side; empty if any of them will do.
+	survivor string
+	// overwritten is set if no survivor has their side's version any more, so that it cannot be chosen.
+	overwritten bool
+}
+
+// choose lets a side's version stand, and reports whether that changes anything.
+func (r *row) choose(side rescue.Side) (changed bool) {
+	if r.stands == neither || r.overwritten {
+		return false
+	}
+	changed = r.stands != side || !r.chosen
+	r.stands, r.chosen = side, true
+	return changed
 }
 
 // remains reports whether the row exists after the merge.

@@ -102,7 +102,8 @@ func (m *Merge) deletedSinceMerged() []rescue.Deletion {
 
 // found notes the verdict about a row.
 func (m *Merge) found(set rescue.RowSet, d rescue.Divergence) {
-	id, r := idOf(set.Table, d.Key), m.judged(d)
+	id := idOf(set.Table, d.Key)
+	r := m.judged(id, d)
 	m.keys[set.Table] = tableKey{columns: set.KeyColumns, whole: set.Whole}
 	if old := m.rows[id]; old != nil && old.chosen {
 		r.stands, r.chosen, r.Reused = old.stands, true, old.Reused
@@ -111,36 +112,34 @@ func (m *Merge) found(set rescue.RowSet, d rescue.Divergence) {
 		m.left[id] = true
 		return
 	}
-	if d.State == rescue.RowUnsettled && m.merged.IsZero() {
-		r.Reused = m.inserted[id] && r.has[rescue.Returned] && r.has[rescue.Survivors]
-	}
 	if m.rows[id] = r; d.Reason.Undecided() && len(m.doubts) < mostListed {
 		m.doubts[id] = rescue.Describe(d.Reason, d.Versions)
 	}
+	both := sidesOf(m.Node, d.Versions)
 	for _, v := range d.Versions {
-		if side := m.sideOf(v.Node); v.Present && !v.Undated && r.By[side] && !set.Whole {
+		if side := both.of(v.Node); v.Present && !v.Undated && r.By[side] && !set.Whole {
 			m.transactions.wrote(side, v.Author, v.At, id)
 		}
 	}
 }
 
 // judged converts a verdict. A row that is written too often to get one will end up with its latest version.
-func (m *Merge) judged(d rescue.Divergence) *row {
-	r := &row{Changes: d.Changes, reason: d.Reason}
-	var latest rescue.RowVersion
-	for _, v := range d.Versions {
-		if !v.Present {
-			continue
+func (m *Merge) judged(id rowID, d rescue.Divergence) *row {
+	both := sidesOf(m.Node, d.Versions)
+	r := &row{Changes: d.Changes, reason: d.Reason, has: [2]bool{both.own.Present, both.theirs.Present}, survivor: both.theirs.Node}
+	if m.merged.IsZero() && r.has == [2]bool{true, true} {
+		if d.State == rescue.RowUnsettled {
+			r.Reused = m.births.missed[id]
 		}
-		if r.has[m.sideOf(v.Node)] = true; !v.At.Before(latest.At) {
-			latest = v
+		if m.bornTwice(id, both) {
+			r.Changes = rescue.Changes{By: [2]bool{true, true}, Reused: true}
 		}
 	}
 	switch {
 	case len(d.Losers) == 0:
-		r.stands = m.sideOf(latest.Node)
+		r.stands = both.latest()
 	case d.Winner != "":
-		r.stands = m.sideOf(d.Winner)
+		r.stands = both.of(d.Winner)
 	case !r.has[rescue.Returned]:
 		r.stands = rescue.Returned
 	case !r.has[rescue.Survivors]:

@@ -85,8 +85,12 @@ func (m *Merge) sinceFork(ctx context.Context) ([]compare.Spec, error) {
 	for _, s := range m.Tables {
 		for _, n := range s.Nodes {
 			t := tails[n].Tables[s.Name]
-			if m.FullScan || !level || !m.reaches(n, tails[n], s.Name) || t != nil && t.Unnamed || !m.receives[s.Name] {
+			named := m.reaches(n, tails[n], s.Name) && (t == nil || !t.Unnamed)
+			if m.FullScan || !level || !named || !m.receives[s.Name] {
 				whole[s.Name] = true
+			}
+			if !named && n != m.Node {
+				m.births.unknown[s.Name] = true
 			}
 			if t == nil || len(t.Changes) == 0 {
 				continue
@@ -118,11 +122,17 @@ func (m *Merge) noteTail(ctx context.Context, node string, table topology.TableN
 		return nil, err
 	}
 	for i, c := range t.Changes {
-		if side, id := m.sideOf(node), idOf(table, keys[i]); m.ledger.apart(side, c.Author, c.At) {
+		side, id := m.sideOf(node), idOf(table, keys[i])
+		apart := m.ledger.apart(side, c.Author, c.At)
+		if apart {
 			m.transactions.wrote(side, c.Author, c.At, id)
-			if c.Inserted && side == rescue.Survivors {
-				m.inserted[id] = true
-			}
+		}
+		switch {
+		case !c.Inserted || side == rescue.Returned:
+		case apart:
+			m.births.missed[id] = true
+		case c.Author == m.Node && !c.Unsent:
+			m.births.readOn[id] = true
 		}
 	}
 	return keys, nil

@@ -83,7 +83,7 @@ func (m *Merge) only(s compare.Spec, ids []rowID) compare.Spec {
 	for _, id := range ids {
 		r := m.rows[id]
 		if r.chosen {
-			s.Fork.Chosen[id.key] = m.nodeOf(r.stands, s.Name)
+			s.Fork.Chosen[id.key] = m.holder(id, r.stands)
 		}
 		if r.chosen || !key.whole {
 			s.Keys = append(s.Keys, rescue.KeyWithID(id.key))
@@ -126,7 +126,7 @@ func (m *Merge) count(set rescue.RowSet, d rescue.Divergence) {
 	if r := m.rows[idOf(set.Table, d.Key)]; r != nil && r.chosen {
 		m.report.Chosen++
 	}
-	if set.Whole || !m.judged(d).contested() {
+	if set.Whole || !m.judged(idOf(set.Table, d.Key), d).contested() {
 		return
 	}
 	if m.report.Contested++; len(m.report.Conflicts) < mostListed {

@@ -39,13 +39,22 @@ func (l *lab) keepHistory(nodes ...string) {
 // fork runs SQL on n1, which the others get, and promotes a copy of n1 from before that.
 func (l *lab) fork(tail ...string) {
 	l.Helper()
+	l.forkPast("", tail...)
+}
+
+// forkPast is fork with a survivor that does not get the tail.
+func (l *lab) forkPast(lagging string, tail ...string) {
+	l.Helper()
 	ctx, n1, dir := l.Context(), l.Mesh.Node("n1"), filepath.Join(l.TempDir(), "standby")
 	l.Must(l.Mesh.WaitCaughtUp(ctx), n1.Stop(ctx, localpg.Fast), n1.SaveData(dir), n1.Start(ctx))
 	l.reconnect()
+	if lagging != "" {
+		l.fence(l.engine().ObserveAll(ctx), lagging)
+	}
 	for _, sql := range tail {
 		l.Exec("n1", sql)
 	}
-	l.Must(l.Mesh.WaitCaughtUp(ctx))
+	l.Must(l.Mesh.WaitCaughtUp(ctx, slices.DeleteFunc(l.Mesh.Names(), func(n string) bool { return n == lagging })...))
 	l.lose()
 	l.promote(dir)
 }
@@ -225,6 +234,9 @@ func TestReadmitByTheSurvivorsHistory(t *testing.T) {
 	}
 }
 
+// filler moves the end of the WAL, and so decides which transactions a survivor skips when it reads on after a promotion.
+const filler = `SELECT pg_logical_emit_message(true, 'filler', repeat('x', %d))`
+
 // With failover slots the others read on until they are fenced off, and PostgreSQL applies n1's changes of new rows to
 // those of the tail with the same keys. The merge takes these from the WAL.
 func TestReadmitRevertsMisdirectedChanges(t *testing.T) {
@@ -232,7 +244,6 @@ func TestReadmitRevertsMisdirectedChanges(t *testing.T) {
 	l := newLabOf(t, localpg.Options{Major: 18, Schema: []string{shop}})
 	l.keepHistory("n2", "n3")
 	l.Exec("n1", `INSERT INTO users VALUES (1, 'ann')`)
-	const filler = `SELECT pg_logical_emit_message(true, 'filler', repeat('x', %d))`
 	l.fork(fmt.Sprintf(filler, 1<<20), `INSERT INTO users VALUES (2, 'bob'); INSERT INTO orders VALUES (10, 2); INSERT INTO balance VALUES (1, 1), (2, 2)`)
 	l.Exec("n1", `INSERT INTO users VALUES (2, 'cy'); INSERT INTO balance VALUES (1, 10), (2, 20)`)
 	l.keepHistory("n1")
@@ -249,6 +260,68 @@ func TestReadmitRevertsMisdirectedChanges(t *testing.T) {
 	l.fails("public.orders_all (10) on n2 would get another parent", "readmit", "n1", "--yes")
 	l.merged("--yes", "--keep", "n2")
 	l.allHave(map[string]string{"users": "(1,ann) (2,bob)", "orders": "(10,2)", "balance": "(1,1) (2,21)"})
+}
+
+// A survivor that lagged at the promotion lacks the lost tail, and gets the new rows with the same keys instead. Each
+// order keeps its own lines, whichever survivor that is, and whether or not the other one's order is overwritten.
+func TestReadmitWhenOneSurvivorHasReadOn(t *testing.T) {
+	t.Parallel()
+	sides := map[bool]map[string]string{
+		false: {"orders": "(10,1)", "lines": "(both,10,tea) (tail,10,tea)"},
+		true:  {"orders": "(10,2)", "lines": "(both,10,jam) (fork,10,jam) (late,10,jam)"},
+	}
+	for name, c := range map[string]struct {
+		lagged, other, keep string
+		// hit lets the other survivor read on too, and apply an UPDATE of the new order to its own.
+		hit, history bool
+	}{
+		"the first lagged":  {lagged: "n2", other: "n3", keep: "n2", history: true},
+		"without a history": {lagged: "n3", other: "n2", keep: "n1"},
+		"overwritten":       {lagged: "n3", other: "n2", keep: "n3", hit: true, history: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, l := t.Context(), newLabOf(t, localpg.Options{Major: 18, Schema: []string{shop, `ALTER TABLE lines ADD item text`}})
+			l.Exec("n1", `INSERT INTO users VALUES (1, 'ann'), (2, 'bob')`)
+			if c.history {
+				l.keepHistory("n1", "n2", "n3")
+			}
+			l.forkPast(c.lagged, fmt.Sprintf(filler, 1<<20), `INSERT INTO orders VALUES (10, 1); INSERT INTO lines VALUES ('both', 10, 'tea'), ('tail', 10, 'tea')`)
+			l.Exec("n1", `INSERT INTO orders VALUES (10, 2); INSERT INTO lines VALUES ('both', 10, 'jam'), ('fork', 10, 'jam')`)
+			l.Exec("n1", fmt.Sprintf(filler, 2<<20))
+			l.Exec("n1", `INSERT INTO lines VALUES ('late', 10, 'jam'); UPDATE orders SET buyer = 2`)
+			readers, force := []string{c.lagged}, "--force"
+			if c.hit {
+				readers, force = append(readers, c.other), "--force=false"
+			}
+			for _, n := range readers {
+				l.Must(l.Mesh.Follow(ctx, n, "n1", true), l.Mesh.WaitCaughtUp(ctx, "n1", n), l.Mesh.Follow(ctx, n, "n1", false))
+			}
+
+			l.fails("public.lines (tail) on "+c.other+" would get another parent", "readmit", "n1", "--yes", force)
+			l.merged("--yes", force, "--keep", c.keep)
+			l.allHave(sides[c.keep == "n1"])
+		})
+	}
+}
+
+// An order that was overwritten, and cannot be put back because another node has changed it, takes its lines along.
+func TestReadmitAfterAParentWasOverwritten(t *testing.T) {
+	t.Parallel()
+	ctx, l := t.Context(), newLabOf(t, localpg.Options{Major: 18, Schema: []string{shop}})
+	l.keepHistory("n1", "n2", "n3")
+	l.Exec("n1", `INSERT INTO users VALUES (1, 'ann'), (2, 'bob')`)
+	l.fork(fmt.Sprintf(filler, 1<<20), `INSERT INTO orders VALUES (10, 1); INSERT INTO lines VALUES ('tail', 10)`)
+	l.Exec("n1", `INSERT INTO orders VALUES (10, 2); INSERT INTO lines VALUES ('fork', 10)`)
+	l.Exec("n1", fmt.Sprintf(filler, 2<<20))
+	l.Exec("n1", `INSERT INTO lines VALUES ('late', 10); UPDATE orders SET buyer = 2`)
+	l.Must(l.Mesh.Follow(ctx, "n2", "n1", true), l.Mesh.Follow(ctx, "n3", "n1", true), l.Mesh.WaitCaughtUp(ctx))
+	l.Exec("n2", `UPDATE orders SET buyer = 2`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx), l.Mesh.Follow(ctx, "n2", "n1", false), l.Mesh.Follow(ctx, "n3", "n1", false))
+
+	l.fails("public.lines (tail) on n2 would get another parent", "readmit", "n1", "--yes")
+	l.merged("--yes", "--keep", "n2")
+	l.allHave(map[string]string{"orders": "(10,2)", "lines": `(fork,10) (late,10)`})
 }
 
 // After a wraparound nothing on n1 vouches for the times of its rows. The others' history shows which are too young

@@ -27,6 +27,7 @@ import (
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
 	"healer/postgres/engine"
+	"healer/topology"
 )
 
 const schema = `CREATE TABLE account (id bigint PRIMARY KEY, owner text NOT NULL, amount bigint NOT NULL DEFAULT 0,
@@ -155,18 +156,22 @@ func (l *lab) engine() *engine.Engine {
 // lose kills n1 and fences the survivors off from it, as agents do.
 func (l *lab) lose() {
 	l.Helper()
-	ctx := l.Context()
-	e := l.engine()
-	obs := e.ObserveAll(ctx)
+	obs := l.engine().ObserveAll(l.Context())
+	l.Must(l.Mesh.Kill(l.Context(), "n1"))
+	l.fence(obs, "n2", "n3")
+}
+
+// fence stops survivors from reading n1.
+func (l *lab) fence(obs topology.Observation, survivors ...string) {
+	l.Helper()
 	n1, _ := obs.Node("n1")
-	l.Must(l.Mesh.Kill(ctx, "n1"))
-	for _, n := range []string{"n2", "n3"} {
+	for _, n := range survivors {
 		state, _ := obs.Node(n)
 		sub, ok := state.From("n1")
 		if !ok {
 			l.Fatalf("%s reads from an unknown provider", n)
 		}
-		_, err := e.Fence(ctx, n, sub, n1.Identity)
+		_, err := l.engine().Fence(l.Context(), n, sub, n1.Identity)
 		l.Must(err)
 	}
 }

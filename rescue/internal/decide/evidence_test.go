@@ -139,6 +139,8 @@ func TestMeets(t *testing.T) {
 		"update of a later row":            {false, row("a", at(11, "n2")), [5]Meeting{Yields, Overwrites, Yields, Overwrites, Stops}},
 		"update of a rewritten row":        {false, atLatest("a", 11), [5]Meeting{Overwrites, Overwrites, Overwrites, Overwrites, Stops}},
 		"insert over an earlier row":       {true, row("a", at(9, "n2")), [5]Meeting{Overwrites, Overwrites, Yields, Yields, Stops}},
+		"insert of a key a second time":    {true, row("a", at(9, "n1")), [5]Meeting{Overwrites, Overwrites, Yields, Yields, Stops}},
+		"insert that a repair has brought": {true, row("a", at(10, "n1")), [5]Meeting{}},
 		"insert over a later row":          {true, row("a", at(11, "n2")), [5]Meeting{Yields, Overwrites, Yields, Overwrites, Stops}},
 	} {
 		for i, policy := range policies {

@@ -25,8 +25,10 @@ const (
 func (r Resolution) Meets(insert bool, change touch.Stamp, row Version) (Meeting, Reason) {
 	timeless := row.Stamp.At == touch.Unknown && row.Dating == Exact
 	older := timeless || row.before(change.At) || row.Dated() && change.After(row.Stamp)
+	// A promoted standby may give out a key a second time, so an INSERT does not follow from its author's earlier row.
+	again := insert && row.Dated() && row.Stamp.At < change.At
 	switch {
-	case row.Write().Author == change.Author, !insert && older:
+	case row.Write().Author == change.Author && !again, !insert && older:
 		return Follows, ""
 	case r == Stop && !timeless:
 		return Stops, ByPolicy
