@@ -3,6 +3,7 @@ package flow
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"healer/postgres/engine"
@@ -25,16 +26,19 @@ const (
 func (m *Monitor) diagnose(ctx context.Context, obs topology.Observation, l link, t *track, now time.Time) {
 	s := t.still
 	overdue := s.overdue(now, m.Patience)
+	ctx, cancel := context.WithTimeout(ctx, diagnoseLimit)
+	defer cancel()
+	if !overdue && s.suspected == "" && s.overdue(now, m.Patience/2) { // so that it is confirmed by the time it is due
+		s.suspect(m.cause(ctx, obs, l, t, now).Kind, now)
+	}
 	if now.Before(s.next) && (t.stopped() || !overdue) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, diagnoseLimit)
-	defer cancel()
 	switch {
 	case t.slotLost() && s.pulses > 1:
 		s.cause = slotCause(l, t.sighting)
 	case overdue:
-		if !s.adopt(m.cause(ctx, obs, l, t, now)) {
+		if !s.adopt(m.cause(ctx, obs, l, t, now), now, m.Patience) {
 			s.next = now.Add(m.Patience / 2)
 			return
 		}
@@ -48,15 +52,24 @@ func (m *Monitor) diagnose(ctx context.Context, obs topology.Observation, l link
 	s.next = now.Add(min(max(now.Sub(s.since)/4, minRecheck), maxRecheck))
 }
 
-// adopt takes a cause, but one that is found by elimination replaces another only when it is found
-// twice: after a fix the worker takes some seconds to start again.
-func (s *standstill) adopt(c topology.Cause) bool {
-	vague := c.Kind == topology.CauseNoRoute || c.Kind == topology.CauseApplyError || c.Kind == topology.CauseUnknown
-	s.doubted = vague && !s.doubted && s.cause.Kind != "" && s.cause.Kind != c.Kind
-	if !s.doubted {
-		s.cause = c
+// adopt takes a cause. One that is found by elimination has to last longer than a worker takes to start again: just
+// after a lock is released or a password corrected, a link looks as if it had no route.
+func (s *standstill) adopt(c topology.Cause, now time.Time, patience time.Duration) bool {
+	s.suspect(c.Kind, now)
+	byElimination := slices.Contains([]topology.CauseKind{
+		topology.CauseNoRoute, topology.CauseWorkerHung, topology.CauseApplyError, topology.CauseUnknown,
+	}, c.Kind)
+	if byElimination && c.Kind != s.cause.Kind && now.Sub(s.suspectedAt) < patience*2/5 {
+		return false
 	}
-	return !s.doubted
+	s.cause = c
+	return true
+}
+
+func (s *standstill) suspect(kind topology.CauseKind, now time.Time) {
+	if kind != s.suspected {
+		s.suspected, s.suspectedAt = kind, now
+	}
 }
 
 func (m *Monitor) blocker(ctx context.Context, obs topology.Observation, f topology.Flow) (topology.Cause, bool) {

@@ -159,6 +159,16 @@ func TestStandstills(t *testing.T) {
 				s.deliver()
 			}
 		}, []string{"16 failing login_refused", "23 restored"}},
+		{"a fix just before the link is overdue leaves no cause", func(s *scene, at int) {
+			s.disconnect()
+			if s.refused = at < 15; at >= 20 {
+				s.deliver()
+			}
+		}, nil},
+		{"a route that is lost after such a fix is named", func(s *scene, at int) {
+			s.disconnect()
+			s.refused = at < 15
+		}, []string{"22 failing no_route"}},
 	} {
 		told := new(scene).play(t, 1, func(s *scene, at int) { s.flushed = 200; c.step(s, at) })
 		if !slices.Equal(told, c.want) {

@@ -80,8 +80,9 @@ type standstill struct {
 	// cause is set once the link counts as stopped; next is when to look for it again.
 	cause topology.Cause
 	next  time.Time
-	// doubted is set if the last search has not confirmed the cause.
-	doubted bool
+	// suspected is what the searches for a cause have found since suspectedAt.
+	suspected   topology.CauseKind
+	suspectedAt time.Time
 }
 
 // observe takes a sighting.
@@ -149,7 +150,8 @@ func (t *track) feel(b beat, now time.Time) {
 	s.lasting = inARow(s.lasting, !works && b.applier.PID != 0 && b.applier.PID == was.applier.PID)
 	s.idle++
 	if s.retries < maxRetries && works {
-		s.worked, s.idle, s.cause, s.next, t.proved = now, 0, topology.Cause{}, time.Time{}, true
+		s.worked, s.idle, t.proved = now, 0, true
+		s.cause, s.suspected, s.next = topology.Cause{}, "", time.Time{}
 	}
 }
 
