@@ -30,11 +30,22 @@ func (w World) upgraded() (out []string) {
 		if !announced || pol.Mode == ModeObserve || pol.Paused {
 			continue
 		}
-		if r := HistoryDiverged(f.Name, w.Observation, m); r != nil && r.Reason == IdentityChanged && continues(f, w.Observation, m) {
+		r := HistoryDiverged(f.Name, w.Observation, m)
+		if r != nil && r.Reason == IdentityChanged && continues(f, w.Observation, m) || r == nil && fencedLate(f, w.Observation) {
 			out = append(out, f.Name)
 		}
 	}
 	return out
+}
+
+// fencedLate reports whether a recovery has put up a fence against the old server while the new one was being accepted.
+// A system identifier begins with the time of initdb, so that of a successor is the greater one.
+func fencedLate(f topology.NodeState, obs topology.Observation) bool {
+	return keepsSlots(f) && slices.ContainsFunc(readersOf(f.Name, obs), func(r survivor) bool {
+		fence, _ := r.FenceOf(f.Name)
+		_, barred := r.BarOf(f.Name)
+		return !barred && fence.Identity.Known() && fence.Identity.SystemID < f.Identity.SystemID && succeeds(f, fence.Identity)
+	})
 }
 
 // continues reports whether a server looks as pg_upgrade leaves it: it has its subscriptions, and the slot of every

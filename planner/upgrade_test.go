@@ -51,3 +51,17 @@ func TestOnlyAnAnnouncedUpgradeIsAccepted(t *testing.T) {
 		}
 	}
 }
+
+// The agent that accepts the new server and the one that fences off the old one need not have seen each other's marks.
+func TestAFenceAgainstTheOldServerIsRenamedAfterwards(t *testing.T) {
+	t.Parallel()
+	for against, want := range map[uint64]int{1: 1, 9: 0, 12: 0} {
+		w := upgradedWorld()
+		n1, n2 := &w.Observation.Nodes[0], &w.Observation.Nodes[1]
+		n1.Proven, n2.Subscriptions[0].Enabled = n1.Identity, false
+		n2.Fences = []topology.Fence{{Origin: "n1", Identity: topology.Identity{SystemID: against, Timeline: 1}}}
+		if got := planner.Decide(w).Chores.Upgraded; len(got) != want {
+			t.Errorf("a fence against server %d: %v are accepted", against, got)
+		}
+	}
+}
