@@ -45,9 +45,11 @@ func beyond(ctx context.Context, t *testing.T, url, path string) {
 	st, err := js.Stream(ctx, events.Stream("app"))
 	must(err)
 	window := st.CachedInfo().Config
-	window.Duplicates = 100 * time.Millisecond // the minimum of NATS
-	st, err = js.UpdateStream(ctx, window)
-	must(err)
+	// NATS sets its timer before it stores a new window, so after the first change that may still go by the old one.
+	for _, window.Duplicates = range []time.Duration{101 * time.Millisecond, 100 * time.Millisecond} { // its minimum
+		st, err = js.UpdateStream(ctx, window)
+		must(err)
+	}
 
 	// stage has published the loss of n1; publish it again until the stream stores it twice.
 	first, err := st.GetMsg(ctx, 1)
