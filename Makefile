@@ -98,7 +98,7 @@ test-unit: ## Run the tests that need no server, and install nothing: PKG=./plan
 	go test -short -vet=off -p 4 $(ARGS) $$(go list $(PKG) | grep -vE '^$(SERVERS_ONLY)$$')
 
 .PHONY: test
-test: postgres ## Run the tests: PKG=./planner/... for some, ARGS="-run X -v" for more
+test: postgres ## Run the tests, without their exhaustive variants: PKG=./planner/... for some, ARGS="-run X -v" for more
 	@race= cc=$$(go env CC)
 	if [[ $$(go env CGO_ENABLED) == 1 ]] && command -v "$${cc%% *}" >/dev/null; then
 		race=-race
@@ -116,6 +116,11 @@ test: postgres ## Run the tests: PKG=./planner/... for some, ARGS="-run X -v" fo
 	run $(TEST_JOBS) "$$(sed -E '\#^$(CROWDED)$$#d' <<< "$$all" | xargs)" || failed=1
 	run 1 "$$(sed -nE '\#^$(CROWDED)$$#p' <<< "$$all" | xargs)" || failed=1
 	exit $$failed
+
+# A test that calls pgtest.Exhaustive runs only if -run chooses it.
+.PHONY: test-all
+test-all: ## Run the exhaustive variants too, which takes twice as long
+	$(MAKE) test ARGS='-run=. $(ARGS)'
 
 # The console's page in a real browser. ARGS="-args -shots DIR" keeps pictures of it.
 .PHONY: test-console

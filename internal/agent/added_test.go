@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // Agents learn of a new node by a restart, one after the other. n1 is lost when only its own agent has the new file,
 // and while the new node lags behind it: the others heal the nodes that they know, and the new one after their restart.
 func TestLossWhileAgentsLearnOfANewNode(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Nodes: 4}, nil)
 	grown, old := c.cfg, *c.cfg

@@ -27,6 +27,7 @@ func (c *cluster) because(agent, words string) {
 // Tables that no subscription was refreshed for are named until their rows are equal, also after a refresh that could
 // not finish.
 func TestUnrefreshedTablesAreNamedAndFilled(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := leastPrivileged(t, 16)
 	c.startAll()

@@ -37,6 +37,7 @@ func (c *cluster) file() string {
 // and every transaction is applied once. The agents remember what the command cannot read from the
 // lost node.
 func TestRecoveryByHandBesideAgents(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.startAll()

@@ -49,6 +49,7 @@ func (c *cluster) runs(id string) []api.Run {
 // A conflict is resolved as the cluster file says, and every agent reports it: the one that ran the
 // recovery in full, the others in short.
 func TestConflictIsReported(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.cfg.Recovery.Conflicts = config.KeepLocal

@@ -23,6 +23,7 @@ import (
 	"healer/internal/command/uninstall"
 	"healer/internal/command/verify"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // command runs healer with these arguments as the agents' role, and returns its exit code and
@@ -51,6 +52,7 @@ func (c *cluster) command(args ...string) (int, string) {
 // that file, on their old directories, know three nodes, are healthy, and heal the loss of one of
 // them, also while one agent has the old file.
 func TestAgentsWithoutADroppedNode(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Nodes: 4}, nil)
 	c.startAll()

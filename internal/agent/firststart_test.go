@@ -13,6 +13,7 @@ import (
 // Agents run for the first time while n1 is down. Nobody is fenced off from a node that no agent
 // has seen, and replication continues when n1 is back.
 func TestFirstStartWhileANodeIsDown(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	ctx := context.Background()

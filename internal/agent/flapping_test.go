@@ -14,6 +14,7 @@ import (
 // A server that fails repeatedly is healed each time. From the second time on it is taken back only
 // after it has answered for the hold-down, and failures meanwhile start no recovery.
 func TestFlappingServerIsHeldDown(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.cfg.Detection.FlapAfter, c.cfg.Detection.HoldDown = 2, 3*time.Second

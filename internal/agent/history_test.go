@@ -29,6 +29,7 @@ func (c *cluster) historyHolds(node string, least, most float64) {
 }
 
 func TestHistorySlot(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.cfg.History.MaxBytes = 8 << 20

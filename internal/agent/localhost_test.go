@@ -14,6 +14,7 @@ import (
 // TestLostNodeThatOthersReachByLocalhost: the connection strings to n1 lead to another node from
 // any other host. Once n1 is lost, n3 gets what it lacks.
 func TestLostNodeThatOthersReachByLocalhost(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	for reader, by := range map[string]struct{ host, hostaddr, other string }{

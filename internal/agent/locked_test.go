@@ -11,12 +11,14 @@ import (
 
 	"healer/api"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // A session has uncommitted DDL on the source when a node is lost, and another one a row on the
 // laggard that is in the gap. The survivors are fenced off. The recovery names the session that it
 // waits for, before and while it carries anything, and continues once that has ended.
 func TestLockedTableOnTheSourceDelays(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.startAll()

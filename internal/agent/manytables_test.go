@@ -12,6 +12,7 @@ import (
 // TestManyTables: what a recovery reads from the catalogs grows with the number of tables, and no faster. In a
 // database with thousands of tables it would never end else.
 func TestManyTables(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	const tables = 800
 	c := newCluster(t, localpg.Options{Conf: pgtest.Explained(), Schema: []string{fmt.Sprintf(

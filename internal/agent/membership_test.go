@@ -45,6 +45,7 @@ func (c *cluster) shows(words string) (text string) {
 
 // A readmission is steered like a recovery, whether a command or an agent runs it.
 func TestReadmissionIsSteered(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.cfg.Mode, c.cfg.Recovery.Readmit = config.ModeAdvise, config.ReadmitByAgents

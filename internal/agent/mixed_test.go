@@ -38,6 +38,7 @@ const anythingGap = `INSERT INTO anything SELECT '%[1]s ' || i, (0.1 * i)::real,
 // A mesh with three major versions heals the loss of any node, and takes it back. `make
 // test-majors` tests the other combinations of source and laggard.
 func TestMixedMajorsHealWhicheverIsLost(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{
 		Majors: []int{16, 17, 18}, Schema: []string{anything},

@@ -14,6 +14,7 @@ import (
 // If the laggard lacks a column or table, the recovery stops and names it. Once the operator has
 // added it, the agents finish by themselves.
 func TestRecoveryGoesOnOnceFixed(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	for name, tc := range map[string]struct{ breaks, says, fixes string }{
 		"column": {`ALTER TABLE account DROP COLUMN note`, `table public.account on n3 has no column note`, `ALTER TABLE account ADD COLUMN note text`},

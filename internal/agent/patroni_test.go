@@ -16,6 +16,7 @@ import (
 // behind; Patroni promotes the replica, and the agents give all nodes both histories. Then the old leader
 // comes back, and takes over in the same way.
 func TestPatroniFailsOver(t *testing.T) {
+	pgtest.Exhaustive(t)
 	pgtest.Needs(t, "Patroni", localpg.PatroniInstalled())
 	t.Parallel()
 	for _, engine := range []string{localpg.Native, localpg.Pglogical} {

@@ -94,6 +94,7 @@ func (c *cluster) stopped(command string, agents ...string) (mark string) {
 
 // Rows that drift apart are found on pglogical as on PostgreSQL's own replication.
 func TestPglogicalComparesRows(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	for name, compares := range map[string]func(*testing.T, string){"found": driftingRows, "repaired": repairedRows, "whole": wholeTables} {
 		t.Run(name, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 // recovery restores it on the laggard. The lost node gets it as well once it is taken back, and nothing but
 // this row is compared for that.
 func TestRepairedRowsReachTheLostNode(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Links: true}, nil)
 	c.startAll()
@@ -52,6 +53,7 @@ func TestRepairedRowsReachTheLostNode(t *testing.T) {
 // A node that returns applies one backlog before the other, and the others apply what it had not sent over later
 // writes. That is settled whether it was fenced off or only stopped, and no other row is looked at.
 func TestBacklogsOutOfOrderAreSettled(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	ctx := t.Context()
 	c := leastPrivileged(t, 0)

@@ -20,6 +20,7 @@ import (
 // A node that returns as another server, or without something that the mesh needs, is refused with
 // a reason and stays fenced off. Each case is a real server in n1's place.
 func TestReturnIsRefusedByName(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	all := []returned{replaced, promoted, slotLost, slotDropped, restored, rebuilt}
 	for major, cases := range map[int][]returned{18: all, 17: {restored, reunited("behind_watermark")}, 16: {promoted, reunited("timeline_forked")}} {

@@ -46,6 +46,7 @@ func (c *cluster) found(agents ...string) {
 // Nobody was fenced off from it. The agents find it by what the survivors had applied, fence it off
 // once they may, and refuse it. What only one survivor had received from it, the other gets.
 func TestNodeRewoundUnseenIsFencedOff(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	ctx, n1, backup := t.Context(), c.Mesh.Node("n1"), filepath.Join(t.TempDir(), "backup")

@@ -86,6 +86,7 @@ func TestPromotionKeepsSlotsAndNumbers(t *testing.T) {
 
 // Slots become failover slots, and nothing waits for a standby that is away. A peer keeps its history for it.
 func TestStandbyIsAway(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	ctx, standby := t.Context(), c.withStandby(true)

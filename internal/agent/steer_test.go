@@ -225,6 +225,7 @@ func TestOperatorsPauseCancelAndAcknowledge(t *testing.T) {
 
 // A recovery of a node that is alive is cancelled: the survivors read from it again.
 func TestCancelledRecoveryOfALivingNode(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c, proxy := newClusterWithProxy(t)
 	c.startAll()

@@ -12,6 +12,7 @@ import (
 	"healer/api"
 	"healer/events"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -59,6 +60,7 @@ func (c *cluster) follow(remedy, conninfo string) {
 // lost, its recovery is not verified while n3 lacks rows. The remedies of the agents make the rows
 // equal, and then the cluster healthy.
 func TestDroppedSubscriptionIsNotForgotten(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.startAll()

@@ -36,6 +36,7 @@ func (c *cluster) upgrade(node string) {
 // Nodes go through pg_upgrade and are taken back as they are, also one whose maintenance has ended too early. A
 // maintenance costs no protection while its server runs.
 func TestRollingUpgrade(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Major: 17}, nil)
 	c.startAll()

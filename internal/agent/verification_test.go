@@ -14,11 +14,13 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // Rows that drift apart while nothing is lost are found soon after they were written, reported by
 // all agents, and no longer once they are equal.
 func TestDriftingRowsAreFound(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	driftingRows(t, "")
 }
@@ -120,6 +122,7 @@ func driftingRows(t *testing.T, engine string) {
 
 // Rows that differed before any agent ran are found when the tables are compared whole.
 func TestWholeTablesAreCompared(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	wholeTables(t, "")
 }

@@ -282,6 +282,7 @@ func (c *cluster) strikes(dice *rand.Rand, returning bool) {
 // TestAgentsKilled kills coordinating agents, and the servers they work on, at random
 // moments of several recoveries of one cluster.
 func TestAgentsKilled(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, 3)
 	dice := random(t)

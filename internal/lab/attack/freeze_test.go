@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"healer/api"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // TestFrozenAgent stops agents with SIGSTOP and resumes them: no agent may judge a node
@@ -18,6 +19,7 @@ import (
 // server is restarted: the agent wakes up with stale results about it, and must not fail
 // a healthy node.
 func TestFrozenAgent(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.healthy()

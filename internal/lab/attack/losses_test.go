@@ -12,6 +12,7 @@ import (
 
 	"healer/api"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/planner"
 	"healer/topology"
 )
@@ -64,6 +65,7 @@ func steps() []planner.StepKind {
 // exactly once everywhere, and nothing is left over. HEALER_ATTACK_FULL=1 tests all
 // steps; otherwise each run picks one for each disturbance.
 func TestNodesLostInEveryStep(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, 5)
 	dice := random(t)
@@ -76,6 +78,7 @@ func TestNodesLostInEveryStep(t *testing.T) {
 // TestNodesLostWithoutMajority leaves one of three nodes, or two of four: they wait for
 // another one, and converge with it.
 func TestNodesLostWithoutMajority(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, nodes(t, 3))
 	dice := random(t)

@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
 
 // TestProcessKilled kills the process that applies a gap, at messages of either of its
 // connections; then this process continues.
 func TestProcessKilled(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, localpg.Options{Schema: []string{small}}, seed)
 	dice := random(t)

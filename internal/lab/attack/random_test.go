@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/rescue"
 	"healer/topology"
 )
@@ -110,6 +111,7 @@ func (l *lab) writer(ctx context.Context, node string, class int, dice *rand.Ran
 // does. Each gap has a mesh of its own, because the applications make the lost node,
 // which keeps running, differ.
 func TestLargeGaps(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	dice := random(t)
 	for round := range rounds(t, 2) {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
 
@@ -15,6 +16,7 @@ import (
 // equal, nothing is forwarded, and nothing is left over. HEALER_ATTACK_FULL=1 tests all
 // moments; otherwise each run picks another one.
 func TestCoordinatorKilledInRows(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, nodes(t, 3), "recovery: {fallback: rows}")
 	all := []string{"before_apply rows", "after_apply rows"}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // envFull makes the tests exhaustive that otherwise take a sample; envSeed repeats a
@@ -105,6 +106,7 @@ func number(t *testing.T, env string, ordinary int) int {
 // that is slow, or messages hardly differ, each run picks some of them;
 // HEALER_ATTACK_FULL=1 tests all.
 func TestWalk(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, localpg.Options{Schema: []string{small}}, seed)
 	dice := random(t)
