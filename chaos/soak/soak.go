@@ -357,7 +357,8 @@ func settings(s *scenario.Scenario) (lines string) {
 	if s.Verify {
 		lines += "verification: {mode: continuous, interval: 1s, repair: last_update_wins}\n"
 	}
-	if s.HealLinks {
+	// After a failover the survivors may differ, and stop at a duplicate. A readmission waits for their links.
+	if s.HealLinks || s.Readmit && s.Engine == "" {
 		lines += "links: {heal: auto}\n"
 	}
 	return lines

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"healer/api"
 	"healer/config"
 	"healer/events"
 	"healer/internal/lab/localpg"
@@ -166,5 +167,37 @@ func TestFailoverIsNoLoss(t *testing.T) {
 	})
 	if got := seen(); got[events.NodeFailed] != 0 || got[events.RecoveryStarted] != 0 || got[events.NodeRefuted] == 0 {
 		t.Errorf("a node was judged lost, or not even suspected: %v", got)
+	}
+}
+
+// A readmission waits for the links between the survivors, so these are healed although the node is not back yet.
+func TestReadmissionBehindADuplicate(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := newCluster(t, localpg.Options{}, nil)
+	c.cfg.Recovery.Readmit, c.cfg.Links.Heal = config.ReadmitByAgents, config.HealLinks
+	ctx, late, standby := t.Context(), filepath.Join(t.TempDir(), "late"), c.withStandby(false)
+	c.startAll()
+	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(80001, 80100) i`)
+	c.replayed(standby)
+	c.Must(standby.Stop(ctx, localpg.Fast), standby.SaveData(late))
+	c.Exec("n1", `INSERT INTO account SELECT i, 'tail', i FROM generate_series(80201, 80300) i`)
+	c.CaughtUp()
+	c.Must(c.Mesh.Kill(ctx, "n1"))
+	c.recovered("n2", "n1", "n2", "n3")
+
+	c.mustSteer("n2", api.Pause, api.SteerRequest{})
+	c.Mesh.Link("n2", "n3").Cut()
+	c.Exec("n2", `INSERT INTO account VALUES (1, 'earlier', 1)`)
+	c.Exec("n3", `INSERT INTO account VALUES (1, 'later', 2)`)
+	c.Must(c.Mesh.Heal())
+	c.failover(late)
+	c.Exec("n1", `INSERT INTO account SELECT i, 'fork', i FROM generate_series(80401, 80500) i`)
+	c.mustSteer("n2", api.Resume, api.SteerRequest{})
+
+	c.rejoined("n1")
+	c.bothHistories(0)
+	if got := c.Text("n1", `SELECT owner FROM account WHERE id = 1`); got != "later" {
+		t.Errorf("the %s row stands", got)
 	}
 }
