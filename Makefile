@@ -109,7 +109,7 @@ test: postgres ## Run the tests, without their exhaustive variants: PKG=./planne
 		echo "make test: no C compiler ($$cc): the tests run without the race detector" >&2
 	fi
 	run() { # JOBS PACKAGES
-		[[ -z $$2 ]] || $(call gotest,$$2) $$race -p $$1 $(ARGS)
+		[[ -z $$2 ]] || $(call gotest,$$2) $$race -vet=off -p $$1 $(ARGS) # make lint vets
 	}
 	all=$$(go list $(PKG))
 	failed=0

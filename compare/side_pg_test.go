@@ -9,6 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
+
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // shape is a kind of table: how each node creates it, its key, and values of its columns as SQL
@@ -90,6 +92,7 @@ func shapes() map[string]shape {
 // TestSideBySide compares random tables with random changes. The report must agree with a plain
 // SELECT on both sides.
 func TestSideBySide(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	all := shapes()
 	names := slices.Sorted(maps.Keys(all))

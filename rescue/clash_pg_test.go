@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
 
@@ -100,6 +101,7 @@ func (l *lab) rowsOf(node, table string) string {
 // TestClashes has rows of the laggard, unknown to the other nodes, that conflict with the
 // gap's.
 func TestClashes(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	for _, policy := range []Resolution{LastUpdateWins, ApplyRemote, KeepLocal} {
 		t.Run(string(policy), func(t *testing.T) {
@@ -173,6 +175,7 @@ func TestClashes(t *testing.T) {
 // TestClashThatStopsTheMesh has such a row written by an application of the laggard: the
 // source receives it, and its worker is blocked.
 func TestClashThatStopsTheMesh(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	for name, remote := range map[string]bool{"the gap's rows are newer": true, "the laggard's rows are newer": false} {
 		t.Run(name, func(t *testing.T) {

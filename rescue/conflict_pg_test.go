@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/rescue/internal/db"
 	"healer/rescue/internal/touch"
 	"healer/topology"
@@ -307,6 +308,7 @@ func TestConflictStops(t *testing.T) {
 // row. All are counted once, the first thousand are listed in order, and programs list
 // the same as row-by-row changes.
 func TestManyConflicts(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	const n = 3000
 	for _, policy := range []Resolution{LastUpdateWins, ApplyRemote, KeepLocal} {

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/rescue/internal/db"
 	"healer/rescue/internal/wal"
 	"healer/topology"
@@ -82,6 +83,7 @@ func (l *lab) attempt(slot string, sessionLife, streamLife int64) (Report, error
 // TestReplayKilledFiftyTimesAppliesEachTransactionOnce ends the apply session, the stream
 // or the backend at fifty random points of one gap.
 func TestReplayKilledFiftyTimesAppliesEachTransactionOnce(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	const kills = 50
 	l := newLab(t, []string{`create table t (id int primary key, v int, pad text)`},

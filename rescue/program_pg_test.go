@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/lab/localpg/pgtest"
 	"healer/rescue/internal/wal"
 	"healer/topology"
 )
@@ -146,6 +147,7 @@ func (l *lab) inOrder(want int64) {
 // TestLongInsertsGoInParts replays a transaction of many rows of two tables in parts by
 // COPY, with and without a conflicting row.
 func TestLongInsertsGoInParts(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	for _, obstacles := range []int64{0, 1} {
 		t.Run(fmt.Sprintf("obstacles=%d", obstacles), func(t *testing.T) {
@@ -175,6 +177,7 @@ func TestLongInsertsGoInParts(t *testing.T) {
 // TestProgramsKilledAtEveryMessage ends the apply session at each read and write of a gap
 // that programs apply, and lets the next attempt continue.
 func TestProgramsKilledAtEveryMessage(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, programSchema(), programSeed)
 	for _, sql := range programGap() {

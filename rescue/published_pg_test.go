@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
 
@@ -112,6 +113,7 @@ func TestPartitionsThroughTheirRoot(t *testing.T) {
 // TestHugeValues replays values of 10 MB, more than any buffer on the way holds. A later
 // change does not send one of them.
 func TestHugeValues(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, []string{`create table huge (id int primary key, n int, t text, b bytea)`})
 	// A worker that is receiving a value would take long to stop.

@@ -233,6 +233,7 @@ func (d *drill) write(node string) (stop func()) {
 // until it is healed. Those that a staging cluster can have are made by the command line
 // too, with an interrupt in the middle. A node that comes back from a backup is kept out.
 func TestFaults(t *testing.T) {
+	pgtest.Exhaustive(t)
 	d := startDrill(t, chaoslab.Options{Majors: []int{pgtest.Major(t)}, Standbys: map[string]fault.Standby{"n3": fault.Plain}})
 	d.staging()
 	d.interrupted()

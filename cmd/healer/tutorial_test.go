@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // blocks joins the page's code blocks of one language.
@@ -31,6 +32,7 @@ func isolated(ctx context.Context, args ...string) *exec.Cmd {
 
 // The tutorial's commands run as they are written, and print what it shows. Only ssh, scp and systemctl are stand-ins.
 func TestTutorial(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	must := func(err error) {
 		t.Helper()

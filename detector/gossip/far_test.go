@@ -10,6 +10,7 @@ import (
 
 	"healer/detector"
 	"healer/detector/gossip/sim"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // apart puts each node in a region of its own, with 30 ms of jitter each way and that share of packets lost.
@@ -51,6 +52,7 @@ func (c *cluster) alarms() func() map[string]int {
 
 // Between regions nothing raises an alarm, from the start on, and the agents never lose each other.
 func TestFarClusterIsQuiet(t *testing.T) {
+	pgtest.Exhaustive(t)
 	for roundTrip, length := range map[time.Duration]time.Duration{300 * time.Millisecond: 5 * time.Minute, 600 * time.Millisecond: 2 * time.Minute} {
 		t.Run(fmt.Sprint(roundTrip), func(t *testing.T) {
 			t.Parallel()
@@ -85,6 +87,7 @@ func TestFarClusterIsQuiet(t *testing.T) {
 // The agent beside a server refutes every wrong accusation. Without it the far ones decide alone, also
 // while they open new sessions: the limits of a local network are then too short.
 func TestFarServerWithoutItsAgent(t *testing.T) {
+	pgtest.Exhaustive(t)
 	for name, fixed := range map[string]bool{"fitted": false, "fixed": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

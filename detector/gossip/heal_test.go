@@ -17,6 +17,7 @@ import (
 	"healer/detector"
 	"healer/detector/gossip"
 	"healer/detector/gossip/sim"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // healWithin is how soon after the end of a partition all agents agree.
@@ -42,6 +43,7 @@ func split(seed uint64, names []string) map[string]int {
 // Whatever the split, however long it lasted, and whether links were cut in both
 // directions or in one: soon after its end all members know each other.
 func TestMembershipHeals(t *testing.T) {
+	pgtest.Exhaustive(t)
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -65,6 +65,7 @@ func (c *cluster) last(agents ...string) (last api.Recovery) {
 // If only the source has a prepared transaction of the lost node, as with two_phase, the recovery
 // stops until it is committed or rolled back.
 func TestPreparedTransactionStopsTheRecovery(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Conf: map[string]string{"max_prepared_transactions": "2"}}, nil)
 	c.startAll()

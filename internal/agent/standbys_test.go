@@ -56,6 +56,7 @@ func (c *cluster) answers(line string, code int, words ...string) {
 // PostgreSQL 16 synchronizes no slots. Still the promoted standby has its log from before the promotion, and does
 // not give the numbers of the lost rows again.
 func TestPromotionKeepsSlotsAndNumbers(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Major: 16, Schema: []string{`CREATE TABLE ticket (id serial PRIMARY KEY)`}}, nil)
 	ctx, standby := t.Context(), c.withStandby(false)

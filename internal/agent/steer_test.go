@@ -263,6 +263,7 @@ func TestCancelledRecoveryOfALivingNode(t *testing.T) {
 
 // In mode advise a plan waits for its approval.
 func TestAdvisedPlanIsApproved(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.cfg.Mode = config.ModeAdvise

@@ -102,6 +102,7 @@ func TestTwoNodesAndAWitness(t *testing.T) {
 
 // Two nodes without a witness are not healed by themselves, and the status says why.
 func TestTwoNodesAloneAreAdvised(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Nodes: 2}, nil)
 	c.startAll()

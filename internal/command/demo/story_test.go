@@ -18,6 +18,7 @@ import (
 
 // TestDemo runs the whole demo with real agents and a small gap.
 func TestDemo(t *testing.T) {
+	pgtest.Exhaustive(t)
 	pgtest.NeedsServers(t)
 	program := filepath.Join(t.TempDir(), "healer")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "healer/cmd/healer").CombinedOutput(); err != nil {

@@ -11,6 +11,7 @@ import (
 // Drop works for a mesh of pglogical or Spock. Rebuild is refused, because their initial copy
 // cannot be left to Healer.
 func TestDropOfPglogical(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	dropOf(t, localpg.Pglogical, "pgl")
 }

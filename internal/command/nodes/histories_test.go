@@ -12,6 +12,7 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/repairs"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/merge"
 	"healer/topology"
 )
@@ -49,7 +50,8 @@ func (l *lab) forkPast(lagging string, tail ...string) {
 	l.Must(l.Mesh.WaitCaughtUp(ctx), n1.Stop(ctx, localpg.Fast), n1.SaveData(dir), n1.Start(ctx))
 	l.reconnect()
 	if lagging != "" {
-		l.fence(l.engine().ObserveAll(ctx), lagging)
+		e := l.engine()
+		l.fence(e, e.ObserveAll(ctx), lagging)
 	}
 	for _, sql := range tail {
 		l.Exec("n1", sql)
@@ -240,6 +242,7 @@ const filler = `SELECT pg_logical_emit_message(true, 'filler', repeat('x', %d))`
 // With failover slots the others read on until they are fenced off, and PostgreSQL applies n1's changes of new rows to
 // those of the tail with the same keys. The merge takes these from the WAL.
 func TestReadmitRevertsMisdirectedChanges(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLabOf(t, localpg.Options{Major: 18, Schema: []string{shop}})
 	l.keepHistory("n2", "n3")
@@ -265,6 +268,7 @@ func TestReadmitRevertsMisdirectedChanges(t *testing.T) {
 // A survivor that lagged at the promotion lacks the lost tail, and gets the new rows with the same keys instead. Each
 // order keeps its own lines, whichever survivor that is, and whether or not the other one's order is overwritten.
 func TestReadmitWhenOneSurvivorHasReadOn(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	sides := map[bool]map[string]string{
 		false: {"orders": "(10,1)", "lines": "(both,10,tea) (tail,10,tea)"},
@@ -307,6 +311,7 @@ func TestReadmitWhenOneSurvivorHasReadOn(t *testing.T) {
 
 // An order that was overwritten, and cannot be put back because another node has changed it, takes its lines along.
 func TestReadmitAfterAParentWasOverwritten(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	ctx, l := t.Context(), newLabOf(t, localpg.Options{Major: 18, Schema: []string{shop}})
 	l.keepHistory("n1", "n2", "n3")
@@ -327,6 +332,7 @@ func TestReadmitAfterAParentWasOverwritten(t *testing.T) {
 // After a wraparound nothing on n1 vouches for the times of its rows. The others' history shows which are too young
 // for that doubt; about an old one that both sides have changed, a person decides.
 func TestReadmitAfterAWraparound(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLabOf(t, localpg.Options{Major: 18, Epoch: 1, Schema: []string{`CREATE TABLE jobs (id int PRIMARY KEY, v text);
 		CREATE TABLE bag (v text); ALTER TABLE bag REPLICA IDENTITY FULL`}})

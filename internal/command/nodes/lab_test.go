@@ -156,13 +156,14 @@ func (l *lab) engine() *engine.Engine {
 // lose kills n1 and fences the survivors off from it, as agents do.
 func (l *lab) lose() {
 	l.Helper()
-	obs := l.engine().ObserveAll(l.Context())
+	e := l.engine()
+	obs := e.ObserveAll(l.Context())
 	l.Must(l.Mesh.Kill(l.Context(), "n1"))
-	l.fence(obs, "n2", "n3")
+	l.fence(e, obs, "n2", "n3")
 }
 
-// fence stops survivors from reading n1.
-func (l *lab) fence(obs topology.Observation, survivors ...string) {
+// fence stops survivors from reading n1. Only the engine that has seen a subscription enabled knows who has disabled it.
+func (l *lab) fence(e *engine.Engine, obs topology.Observation, survivors ...string) {
 	l.Helper()
 	n1, _ := obs.Node("n1")
 	for _, n := range survivors {
@@ -171,7 +172,7 @@ func (l *lab) fence(obs topology.Observation, survivors ...string) {
 		if !ok {
 			l.Fatalf("%s reads from an unknown provider", n)
 		}
-		_, err := l.engine().Fence(l.Context(), n, sub, n1.Identity)
+		_, err := e.Fence(l.Context(), n, sub, n1.Identity)
 		l.Must(err)
 	}
 }

@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // A promoted standby of a mesh of pglogical is taken back too: both histories are everywhere in the end.
 func TestReadmitPglogical(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	readmitOf(t, localpg.Pglogical)
 }

@@ -14,6 +14,7 @@ import (
 // The role that `healer grants` makes takes back a promoted standby once it may make subscriptions on the other
 // nodes, which the command says. On n1 it needs no more: its own subscriptions stay, and get new slots.
 func TestReadmitByTheDocumentedRole(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	for _, major := range []int{16, 18} {
 		t.Run(fmt.Sprint(major), func(t *testing.T) {
@@ -120,6 +121,7 @@ func (l *lab) notes(want string) {
 
 // A subscription that is missing is made.
 func TestReadmitMakesAMissingSubscription(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLabOfRole(t, 18)
 	ctx, n1, late, sub := t.Context(), l.Mesh.Node("n1"), filepath.Join(t.TempDir(), "late"), localpg.SubscriptionName("n2", "n1")

@@ -214,6 +214,7 @@ func TestRebuild(t *testing.T) {
 
 // A refused rebuild names the remedy, and changes nothing.
 func TestRebuildRefused(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, 18)
 	l.fill()
@@ -245,6 +246,7 @@ func TestRebuildRefused(t *testing.T) {
 
 // Killed in every stage and run again, a rebuild ends as if it had not been killed.
 func TestRebuildKilled(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, 18)
 	l.fill()

@@ -50,6 +50,7 @@ func newLabOfRole(t *testing.T, major int) *lab {
 // subscriptions. Each node continues its own series of numbers, although no sequence shows by its
 // start which one that is.
 func TestRebuildByTheDocumentedRole(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLabOfRole(t, 18)
 	before := l.Text("n1", subscriptionsSQL) + l.Text("n2", subscriptionsSQL)

@@ -125,6 +125,7 @@ func (l *lab) kept(file string, rows int) {
 // A standby of n1 is promoted that lacks n1's last transactions, and others' that n1 had confirmed. All
 // write on, and every row of both histories is on every node in the end.
 func TestReadmitPromotedStandby(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	for _, major := range []int{16, 18} {
 		t.Run(fmt.Sprint(major), func(t *testing.T) {
@@ -189,6 +190,7 @@ func TestReadmitPromotedStandby(t *testing.T) {
 // While a restored node and the others are written to, the command is killed in every stage and run
 // again.
 func TestReadmitRestoredKilled(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, 18)
 	ctx, n1, backup := t.Context(), l.Mesh.Node("n1"), filepath.Join(t.TempDir(), "backup")
@@ -237,6 +239,7 @@ func TestReadmitRestoredKilled(t *testing.T) {
 // lacks, so what it deletes after the second time stays deleted. A backup from before the first time knows
 // nothing of that.
 func TestReadmitRestoredAgain(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, 18)
 	ctx, n1 := t.Context(), l.Mesh.Node("n1")
@@ -285,6 +288,7 @@ func TestReadmitRestoredAgain(t *testing.T) {
 
 // Without a history, nothing shows why a node lacks rows: the others keep them, and the operator chooses.
 func TestReadmitEmptied(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, 17)
 	ctx := t.Context()

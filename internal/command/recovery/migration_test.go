@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
 
@@ -103,6 +104,7 @@ func TestDryRunRefusesRows(t *testing.T) {
 
 // Keys and values keep their bytes when they are replayed, and when whole tables are compared and repaired.
 func TestEncodings(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	for _, c := range []struct{ encoding, flags string }{{"SQL_ASCII", ""}, {"SQL_ASCII", " --rows"}, {"EUC_JP", ""}} {
 		t.Run(c.encoding+c.flags, func(t *testing.T) {

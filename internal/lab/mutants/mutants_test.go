@@ -4,11 +4,14 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"healer/internal/lab/localpg/pgtest"
 )
 
 // TestFit checks that every mutant fits the present code, and that the result compiles.
 // Two that change the same place are not built together.
 func TestFit(t *testing.T) {
+	pgtest.Exhaustive(t)
 	root, err := filepath.Abs("../../..")
 	if err != nil {
 		t.Fatal(err)
