@@ -157,19 +157,29 @@ func (c *cluster) standby(ctx context.Context) (*localpg.Standby, error) {
 	// That is a copy of another slot, so these must be there first.
 	slot := topology.HistorySlotName(c.mesh.Database(), primary.Name())
 	if err = standby.WaitCaughtUp(ctx, "^sub_|_recovery_"); err == nil {
-		_, err = primary.Exec(ctx, "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = $1", slot)
-	}
-	for made := false; err == nil && !made; {
-		made, err = localpg.Value[bool](ctx, primary, "select exists (select from pg_replication_slots where slot_name = $1 and failover)", slot)
-		err = errors.Join(err, postgres.Pause(ctx, 50*time.Millisecond))
-	}
-	if err == nil {
-		err = standby.WaitCaughtUp(ctx, slot)
+		for err = renew(ctx, primary, standby, slot); err != nil && ctx.Err() == nil; {
+			err = renew(ctx, primary, standby, slot) // the slot that was copied may have been too old itself
+		}
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("wait for %s on the standby: %w", slot, err), standby.Close())
 	}
 	return standby, nil
+}
+
+// renew has the agent make a slot again, and waits a while for the standby to take it over.
+func renew(ctx context.Context, primary *localpg.Server, standby *localpg.Standby, slot string) error {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	_, err := primary.Exec(ctx, "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = $1", slot)
+	for made := false; err == nil && !made; {
+		made, err = localpg.Value[bool](ctx, primary, "select exists (select from pg_replication_slots where slot_name = $1 and failover)", slot)
+		err = errors.Join(err, postgres.Pause(ctx, 50*time.Millisecond))
+	}
+	if err != nil {
+		return errors.Join(err, postgres.Pause(ctx, time.Second))
+	}
+	return standby.WaitCaughtUp(ctx, slot)
 }
 
 // promote loses the first node, promotes a standby that lacks its last rows, and returns how long it
