@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
 
@@ -22,6 +23,7 @@ import (
 // agents, in fake time. Every row that stays different is found, and no other is reported.
 // HEALER_VERIFY_DAYS=100 runs as many days, from HEALER_VERIFY_SEED on.
 func TestDaysWithoutAFalseAlarm(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	number := func(name string, otherwise uint64) uint64 {
 		n, err := strconv.ParseUint(cmp.Or(os.Getenv(name), fmt.Sprint(otherwise)), 10, 64)

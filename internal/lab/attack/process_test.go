@@ -58,6 +58,7 @@ func TestProcessKilled(t *testing.T) {
 // TestTwoAtOnce lets two coordinators apply the same gap at the same time, and interrupts
 // some of them: no transaction may be applied twice.
 func TestTwoAtOnce(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, localpg.Options{Schema: []string{small}}, seed)
 	dice := random(t)
