@@ -187,12 +187,12 @@ linters:
             - github.com/jackc/pgx/v5/pgconn
         rescue-touch:
           list-mode: strict
-          files: ["${config-path}/rescue/internal/touch/*.go", "!$test"]
+          files: ["${config-path}/internal/data/keyset/*.go", "!$test"]
           allow: [$gostd, healer/topology]
         rescue-decide:
           list-mode: strict
-          files: ["${config-path}/rescue/internal/decide/*.go", "!$test"]
-          allow: [$gostd, healer/rescue/internal/touch$]
+          files: ["${config-path}/internal/data/conflict/*.go", "!$test"]
+          allow: [$gostd, healer/internal/data/keyset$]
           deny:
             - {pkg: context, desc: a decision has nobody to wait for}
             - {pkg: os, desc: a decision does no I/O}
@@ -200,77 +200,77 @@ linters:
             - {pkg: time, desc: a decision reads no clock}
         rescue-db:
           list-mode: strict
-          files: ["${config-path}/rescue/internal/db/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/rescue/internal/touch$, github.com/jackc/pgx/v5/pgconn]
+          files: ["${config-path}/internal/data/db/*.go", "!$test"]
+          allow: [$gostd, healer/topology, healer/internal/data/keyset$, github.com/jackc/pgx/v5/pgconn]
         rescue-wal:
           list-mode: strict
-          files: ["${config-path}/rescue/internal/wal/*.go", "!$test"]
+          files: ["${config-path}/internal/data/wal/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
-            - healer/rescue/internal/touch$
-            - healer/rescue/internal/db$
+            - healer/internal/data/keyset$
+            - healer/internal/data/db$
             - github.com/jackc/pglogrepl
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgproto3
         rescue-gate:
           list-mode: strict
-          files: ["${config-path}/rescue/internal/gate/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/rescue/internal/touch$]
+          files: ["${config-path}/internal/data/gate/*.go", "!$test"]
+          allow: [$gostd, healer/topology, healer/internal/data/keyset$]
         rescue-evidence:
           list-mode: strict
-          files: ["${config-path}/rescue/internal/evidence/*.go", "!$test"]
+          files: ["${config-path}/internal/data/evidence/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
-            - healer/rescue/internal/touch$
-            - healer/rescue/internal/decide$
-            - healer/rescue/internal/db$
-            - healer/rescue/internal/wal$
+            - healer/internal/data/keyset$
+            - healer/internal/data/conflict$
+            - healer/internal/data/db$
+            - healer/internal/data/wal$
             - github.com/jackc/pgx/v5/pgconn
         # Only these two write rows, and so only they know the gate and ask for evidence.
         rescue-apply-rows:
           list-mode: strict
-          files: ["${config-path}/rescue/internal/apply/*.go", "${config-path}/rescue/internal/rows/*.go", "!$test"]
+          files: ["${config-path}/internal/data/apply/*.go", "${config-path}/internal/data/rowsync/bykey/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
-            - healer/rescue/internal/touch$
-            - healer/rescue/internal/decide$
-            - healer/rescue/internal/db$
-            - healer/rescue/internal/wal$
-            - healer/rescue/internal/evidence$
-            - healer/rescue/internal/gate$
+            - healer/internal/data/keyset$
+            - healer/internal/data/conflict$
+            - healer/internal/data/db$
+            - healer/internal/data/wal$
+            - healer/internal/data/evidence$
+            - healer/internal/data/gate$
             - healer/internal/parallel
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgproto3
             - golang.org/x/sync
         rescue-unblock:
           list-mode: strict
-          files: ["${config-path}/rescue/internal/unblock/*.go", "!$test"]
+          files: ["${config-path}/internal/data/unblock/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
-            - healer/rescue/internal/touch$
-            - healer/rescue/internal/decide$
-            - healer/rescue/internal/db$
-            - healer/rescue/internal/wal$
-            - healer/rescue/internal/rows$
+            - healer/internal/data/keyset$
+            - healer/internal/data/conflict$
+            - healer/internal/data/db$
+            - healer/internal/data/wal$
+            - healer/internal/data/rowsync/bykey$
             - github.com/jackc/pgx/v5/pgconn
         rescue-duplicate:
           list-mode: strict
-          files: ["${config-path}/rescue/internal/duplicate/*.go", "!$test"]
+          files: ["${config-path}/internal/data/duplicate/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
-            - healer/rescue/internal/touch$
-            - healer/rescue/internal/decide$
-            - healer/rescue/internal/db$
-            - healer/rescue/internal/wal$
-            - healer/rescue/internal/rows$
-            - healer/rescue/internal/apply$
-            - healer/rescue/internal/evidence$
-            - healer/rescue/internal/gate$
+            - healer/internal/data/keyset$
+            - healer/internal/data/conflict$
+            - healer/internal/data/db$
+            - healer/internal/data/wal$
+            - healer/internal/data/rowsync/bykey$
+            - healer/internal/data/apply$
+            - healer/internal/data/evidence$
+            - healer/internal/data/gate$
             - github.com/jackc/pgx/v5/pgconn
         compare:
           list-mode: strict
@@ -299,7 +299,7 @@ linters:
             - golang.org/x/sys/unix
         permit:
           list-mode: strict
-          files: ["${config-path}/internal/repairs/permit/*.go", "!$test"]
+          files: ["${config-path}/internal/data/repairs/permit/*.go", "!$test"]
           allow: [errors, fmt, slices, strings, healer/topology, healer/planner]
         chaos-history:
           list-mode: strict
@@ -372,10 +372,10 @@ linters:
             - "!**/compare/*.go"
             - "!**/internal/lab/localpg/*.go"
             - "!**/internal/lab/localpg/**/*.go"
-            - "!**/internal/history/*.go"
-            - "!**/internal/steps/*.go"
-            - "!**/internal/repairs/*.go"
-            - "!**/internal/verification/*.go"
+            - "!**/internal/data/history/*.go"
+            - "!**/internal/workflow/steps/*.go"
+            - "!**/internal/data/repairs/*.go"
+            - "!**/internal/data/verification/*.go"
             - "!**/internal/lab/bench/**/*.go"
             - "!**/chaos/workload/*.go"
             - "!**/chaos/snapshot/*.go"

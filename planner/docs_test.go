@@ -8,9 +8,10 @@ import (
 	"strings"
 	"testing"
 
+	"healer/internal/data/replay"
+	"healer/internal/data/rowsync/bykey"
 	"healer/planner"
 	"healer/postgres/engine"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -42,12 +43,12 @@ func TestReasonsAreDocumented(t *testing.T) {
 		string(planner.NotAsked), string(planner.NotCompared), string(planner.Unaccounted),
 	})
 
-	codes := []string{rescue.MissingTransactions, rescue.MigrationUnclear, rescue.MigrationUnfinished, rescue.RowsUndecided, engine.CodeHalted, "integrity_at_risk"} // constants
-	parts, err := filepath.Glob("../rescue/internal/*")
+	codes := []string{replay.MissingTransactions, replay.MigrationUnclear, replay.MigrationUnfinished, bykey.RowsUndecided, engine.CodeHalted, "integrity_at_risk"} // constants
+	parts, err := filepath.Glob("../internal/data/replay/internal/*")
 	if err != nil || len(parts) == 0 {
 		t.Fatal(parts, err)
 	}
-	for _, dir := range append(parts, "../rescue", "../internal/steps", "../postgres") {
+	for _, dir := range append(parts, "../internal/data/replay", "../internal/workflow/steps", "../postgres") {
 		files, err := os.ReadDir(dir)
 		if err != nil {
 			t.Fatal(err)

@@ -22,21 +22,6 @@
 // laggard's change, and the row stays on the laggard alone, under a key that the gap has
 // not touched. PostgreSQL itself leaves the same difference when no node is lost.
 //
-// The package itself reads the gap from the log and checks that the log is complete. The
-// packages below it do the rest, and many names here stand for theirs:
-//
-//   - wal reads a log as changes of rows;
-//   - apply applies changes on T;
-//   - touch records which rows were written;
-//   - evidence finds out when a row was really written or deleted;
-//   - decide says which version of a row stands, and why;
-//   - gate declares who admits a repair, and saves what it replaces;
-//   - rows compares rows and makes them equal;
-//   - unblock gets apply workers past rows that stop them;
-//   - duplicate finds and decides rows of live nodes that have one key or unique value;
-//   - db has what all of them ask a server.
-//
-// All get open connections and plain values. They import the PostgreSQL wire protocol
-// (pgconn, pglogrepl) and topology, and must never import packages that decide or wire:
-// planner, executor, postgres, internal.
+// The package has the names that programs outside this module use. Each forwards to a package below
+// internal/data, which Healer itself imports instead.
 package rescue

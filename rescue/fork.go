@@ -1,32 +1,32 @@
 package rescue
 
 import (
-	"healer/rescue/internal/decide"
-	"healer/rescue/internal/evidence"
-	"healer/rescue/internal/touch"
+	"healer/internal/data/conflict"
+	"healer/internal/data/evidence"
+	"healer/internal/data/keyset"
 )
 
 // Fork is what is known about a table with two histories: that of a node which was promoted or restored, and that of
 // the others.
-type Fork = decide.Fork
+type Fork = conflict.Fork
 
 // KeptSide is the reason with which the rows are saved that the choice of a side has changed.
-const KeptSide = decide.KeptSide
+const KeptSide = conflict.KeptSide
 
 // Side is one of the two histories.
-type Side = decide.Side
+type Side = conflict.Side
 
 // The sides.
 const (
-	Returned  = decide.Returned
-	Survivors = decide.Survivors
+	Returned  = conflict.Returned
+	Survivors = conflict.Survivors
 )
 
 // Ledger knows which transactions each side has had.
-type Ledger = decide.Ledger
+type Ledger = conflict.Ledger
 
 // Changes says what has become of a row since a fork.
-type Changes = decide.Changes
+type Changes = conflict.Changes
 
 // Tail has the rows that some transactions of a log have written or deleted.
 type Tail = evidence.Tail
@@ -38,4 +38,4 @@ type TailTable = evidence.TailTable
 type TailChange = evidence.TailChange
 
 // KeyWithID is the reverse of Key.ID.
-func KeyWithID(id string) Key { return touch.DecodeKey(id) }
+func KeyWithID(id string) Key { return keyset.DecodeKey(id) }

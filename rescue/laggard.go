@@ -5,8 +5,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/rescue/internal/apply"
-	"healer/rescue/internal/touch"
+	"healer/internal/data/apply"
+	"healer/internal/data/keyset"
 )
 
 // What package apply offers, and the keys of what it has written.
@@ -63,22 +63,22 @@ const (
 )
 
 // Key is a row's key: the text of its values in the order of the key columns.
-type Key = touch.Key
+type Key = keyset.Key
 
 // WholeKey returns a row of a table without a key as a Key; NULL is nil.
 func WholeKey(values [][]byte) Key {
-	return touch.WholeKey(values)
+	return keyset.WholeKey(values)
 }
 
 // Touched is the set of the rows that gaps have written, with the deletions of those rows
 // that the sources' WAL has shown.
-type Touched = touch.Touched
+type Touched = keyset.Touched
 
 // Spill says where touched keys are stored when they need too much memory.
-type Spill = touch.Spill
+type Spill = keyset.Spill
 
 // RemoveSpilled removes the files of spilled keys that a killed agent has left in its
 // directory.
 func RemoveSpilled(dir string) error {
-	return touch.RemoveSpilled(dir)
+	return keyset.RemoveSpilled(dir)
 }

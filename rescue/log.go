@@ -5,8 +5,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/rescue/internal/rows"
-	"healer/rescue/internal/wal"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/wal"
 	"healer/topology"
 )
 
@@ -34,20 +34,20 @@ func OpenNext(ctx context.Context, conn *pgconn.PgConn, from topology.LSN, opts 
 
 // Writes reads from a node's log which rows its own transactions write, as they are
 // committed.
-type Writes = rows.Writes
+type Writes = bykey.Writes
 
 // Wrote is what a node's log shows of its last write of a row.
-type Wrote = rows.Wrote
+type Wrote = bykey.Wrote
 
 // Pending has the keys of rows that were written and not compared yet.
-type Pending = rows.Pending
+type Pending = bykey.Pending
 
 // NewPending returns one that keeps at most limit rows.
-func NewPending(limit int) *Pending { return rows.NewPending(limit) }
+func NewPending(limit int) *Pending { return bykey.NewPending(limit) }
 
 // OpenWrites reads what the node writes after a position of its log.
 func OpenWrites(
 	ctx context.Context, replication, sql *pgconn.PgConn, from topology.LSN, opts StreamOptions, limit int, foreign func(origin string) bool,
 ) (_ *Writes, begins topology.LSN, err error) {
-	return rows.OpenWrites(ctx, replication, sql, from, opts, limit, foreign)
+	return bykey.OpenWrites(ctx, replication, sql, from, opts, limit, foreign)
 }

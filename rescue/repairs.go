@@ -5,10 +5,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/rescue/internal/decide"
-	"healer/rescue/internal/evidence"
-	"healer/rescue/internal/gate"
-	"healer/rescue/internal/rows"
+	"healer/internal/data/conflict"
+	"healer/internal/data/evidence"
+	"healer/internal/data/gate"
+	"healer/internal/data/rowsync/bykey"
 	"healer/topology"
 )
 
@@ -51,44 +51,44 @@ func NewHistory(open OpenLog, connect func(context.Context) (*pgconn.PgConn, err
 }
 
 // Reason says why a version of a row stands, or why that is not known.
-type Reason = decide.Reason
+type Reason = conflict.Reason
 
 // RowsUndecided is the code of the fault for rows of which nothing shows which version stands.
-const RowsUndecided = rows.RowsUndecided
+const RowsUndecided = bykey.RowsUndecided
 
 // Undecided is the fault for so many undecided rows, with examples. flags are those with which healer verify
 // compares the same nodes.
 func Undecided(count int, examples []string, flags string) *topology.Fault {
-	return rows.Undecided(count, examples, flags)
+	return bykey.Undecided(count, examples, flags)
 }
 
 // Scope returns the flags that restrict healer verify to some nodes and tables.
-func Scope(nodes, tables []string) string { return rows.Scope(nodes, tables) }
+func Scope(nodes, tables []string) string { return bykey.Scope(nodes, tables) }
 
 // Describe says why a row is undecided, and what each node has of it.
-func Describe(why Reason, versions []RowVersion) string { return rows.Describe(why, versions) }
+func Describe(why Reason, versions []RowVersion) string { return bykey.Describe(why, versions) }
 
 // Undone is the result of an undo for one row.
-type Undone = rows.Undone
+type Undone = bykey.Undone
 
 // UndoState is what an undo did with a row, or would do.
-type UndoState = rows.UndoState
+type UndoState = bykey.UndoState
 
 // The states.
 const (
-	UndoRestored     = rows.UndoRestored
-	UndoAlready      = rows.UndoAlready
-	UndoWrittenSince = rows.UndoWrittenSince
-	UndoRefused      = rows.UndoRefused
+	UndoRestored     = bykey.UndoRestored
+	UndoAlready      = bykey.UndoAlready
+	UndoWrittenSince = bykey.UndoWrittenSince
+	UndoRefused      = bykey.UndoRefused
 )
 
 // Undo writes saved versions of one table on all peers, unless their rows were written since. All versions
 // of a row have to come in one call, in the order in which they were saved.
 func Undo(ctx context.Context, peers []Peer, saved []Saved, dryRun bool) ([]Undone, error) {
-	return rows.Undo(ctx, peers, saved, dryRun)
+	return bykey.Undo(ctx, peers, saved, dryRun)
 }
 
 // Revert is Undo for changes that should never have been applied: the versions keep their authors and times.
 func Revert(ctx context.Context, peers []Peer, saved []Saved) ([]Undone, error) {
-	return rows.Revert(ctx, peers, saved)
+	return bykey.Revert(ctx, peers, saved)
 }

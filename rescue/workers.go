@@ -3,8 +3,7 @@ package rescue
 import (
 	"context"
 
-	"healer/rescue/internal/touch"
-	"healer/rescue/internal/unblock"
+	"healer/internal/data/unblock"
 )
 
 // What package unblock offers.
@@ -26,9 +25,7 @@ func Free(ctx context.Context, peers []Peer, failing []string, touched *Touched,
 
 // Taken returns rows as removed from a survivor to unblock an apply worker, for Verify.
 func Taken(node string, rows RowSet) *Touched {
-	t := touch.New()
-	t.Take(node, rows.Table, rows.KeyColumns, rows.Keys)
-	return t
+	return unblock.Taken(node, rows)
 }
 
 // Meanwhile calls wait, and look repeatedly until wait returns.

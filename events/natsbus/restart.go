@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/disk"
+	"healer/internal/agent/disk"
 )
 
 // restartPause is the time between two attempts to bring JetStream back.

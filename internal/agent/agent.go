@@ -19,17 +19,17 @@ import (
 	"healer/executor"
 	"healer/internal/agent/hooks"
 	"healer/internal/agent/tracing"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repairs"
+	"healer/internal/data/verification"
 	"healer/internal/engines"
 	"healer/internal/flow"
 	"healer/internal/listen"
-	"healer/internal/repairs"
-	"healer/internal/steps"
-	"healer/internal/verification"
+	"healer/internal/workflow/steps"
 	"healer/keeper"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -230,7 +230,7 @@ func (a *Agent) openDir(ctx context.Context, o Options) (err error) {
 	if a.spill, err = a.dir.sub("spill"); err != nil {
 		return err
 	}
-	if err := rescue.RemoveSpilled(a.spill); err != nil {
+	if err := keyset.RemoveSpilled(a.spill); err != nil {
 		return dirFault("data_dir", "make the data directory writable for this user", err)
 	}
 	journal, err := a.dir.sub("journal")

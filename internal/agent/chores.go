@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"healer/events"
-	"healer/internal/lineage"
+	"healer/internal/data/lineage"
 	"healer/planner"
 	"healer/topology"
 )

@@ -7,7 +7,7 @@ import (
 	"healer/control"
 	"healer/events"
 	"healer/internal/flow"
-	"healer/internal/steps"
+	"healer/internal/workflow/steps"
 	"healer/postgres"
 )
 

@@ -4,18 +4,18 @@ import (
 	"errors"
 
 	"healer/executor"
+	"healer/internal/data/keyset"
 	"healer/planner"
-	"healer/rescue"
 	"healer/topology"
 )
 
 // leftRows are the rows, by lost node, that runs of its recovery have removed to unblock apply
 // workers and have not compared. The next run finds the keys of the gap in the log again, but not
 // these. They are few, and comparing one again does no harm.
-type leftRows map[string][]*rescue.Touched
+type leftRows map[string][]*keyset.Touched
 
 // take returns the rows that earlier runs have left.
-func (l leftRows) take(p planner.Plan) []*rescue.Touched {
+func (l leftRows) take(p planner.Plan) []*keyset.Touched {
 	if p.Kind != planner.Recovery {
 		return nil
 	}
@@ -26,7 +26,7 @@ func (l leftRows) take(p planner.Plan) []*rescue.Touched {
 
 // keep stores the rows that a run has left, unless it has failed because of them: their table may
 // be gone or have another key.
-func (l leftRows) keep(p planner.Plan, out executor.Outcome, left func() []*rescue.Touched) {
+func (l leftRows) keep(p planner.Plan, out executor.Outcome, left func() []*keyset.Touched) {
 	f, failed := errors.AsType[*topology.Fault](out.Err)
 	if p.Kind != planner.Recovery || failed && (f.Code == "table_missing" || f.Code == "key_differs") {
 		return

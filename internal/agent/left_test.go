@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"healer/executor"
+	"healer/internal/data/keyset"
 	"healer/planner"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -33,7 +33,7 @@ func TestRowsThatAreLeftAreForTheNextRun(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			l := leftRows{}
-			l.keep(planner.Plan{Kind: c.kind, Node: "n1"}, c.out, func() []*rescue.Touched { return make([]*rescue.Touched, c.left) })
+			l.keep(planner.Plan{Kind: c.kind, Node: "n1"}, c.out, func() []*keyset.Touched { return make([]*keyset.Touched, c.left) })
 			if got := l.take(planner.Plan{Kind: planner.Recovery, Node: "n2"}); len(got) > 0 {
 				t.Errorf("the recovery of another node gets %d", len(got))
 			}

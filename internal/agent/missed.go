@@ -7,12 +7,14 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/repairs"
-	"healer/internal/repairs/permit"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/unblock"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -26,7 +28,7 @@ const appliedPoll = 10 * time.Millisecond
 type missed struct {
 	node, provider string
 	rows           []engine.MissedRow
-	peers          []rescue.Peer
+	peers          []bykey.Peer
 	// lacked is a time at which the provider lacked the rows that were lent, although it had every
 	// change that was committed before.
 	lacked time.Time
@@ -112,19 +114,19 @@ func (a *Agent) bring(ctx context.Context, w planner.World, m *missed) error {
 	if err := m.copy(ctx); err != nil {
 		return err
 	}
-	lent := make([]rescue.LentRow, len(m.lent))
+	lent := make([]unblock.LentRow, len(m.lent))
 	for i, row := range m.lent {
-		lent[i] = rescue.LentRow{Table: row.TableName, Values: row.Values, At: time.UnixMicro(row.At)}
+		lent[i] = unblock.LentRow{Table: row.TableName, Values: row.Values, At: time.UnixMicro(row.At)}
 	}
-	return rescue.Lend(ctx, m.peers[0], m.provider, lent)
+	return unblock.Lend(ctx, m.peers[0], m.provider, lent)
 }
 
 // copy puts the rows on the node that the provider has. lent are those that both lack. A row that has
 // reached the node meanwhile may be deleted on the provider, and must not come back there.
 func (m *missed) copy(ctx context.Context) error {
 	for _, row := range m.rows {
-		set := rescue.RowSet{Table: row.TableName, KeyColumns: row.Columns, Keys: []rescue.Key{row.Key}}
-		differing, err := rescue.CompareRows(ctx, m.peers, set, noBarrier, rescue.Policy{ReportOnly: true})
+		set := bykey.RowSet{Table: row.TableName, KeyColumns: row.Columns, Keys: []keyset.Key{row.Key}}
+		differing, err := bykey.CompareRows(ctx, m.peers, set, noBarrier, bykey.Policy{ReportOnly: true})
 		if err != nil {
 			return err
 		}
@@ -135,8 +137,8 @@ func (m *missed) copy(ctx context.Context) error {
 			}) {
 				m.lent = append(m.lent, row)
 			}
-		case slices.ContainsFunc(differing[0].Versions, func(v rescue.RowVersion) bool { return v.Node == m.node && !v.Present }):
-			if _, err := rescue.CompareRows(ctx, m.peers, set, noBarrier, rescue.Policy{}); err != nil {
+		case slices.ContainsFunc(differing[0].Versions, func(v bykey.RowVersion) bool { return v.Node == m.node && !v.Present }):
+			if _, err := bykey.CompareRows(ctx, m.peers, set, noBarrier, bykey.Policy{}); err != nil {
 				return err
 			}
 		}
@@ -150,10 +152,10 @@ func noBarrier(context.Context) error { return nil }
 // takeBack removes the lent rows, unless the provider has them by now.
 func (m *missed) takeBack(ctx context.Context) error {
 	for _, row := range m.lent {
-		if _, err := rescue.CompareRows(ctx, m.peers, rescue.RowSet{
-			Table: row.TableName, KeyColumns: row.Columns, Keys: []rescue.Key{row.Key},
-			Deleted: []rescue.Deletion{{Holder: m.provider, Author: m.provider, At: m.lacked}},
-		}, noBarrier, rescue.Policy{}); err != nil {
+		if _, err := bykey.CompareRows(ctx, m.peers, bykey.RowSet{
+			Table: row.TableName, KeyColumns: row.Columns, Keys: []keyset.Key{row.Key},
+			Deleted: []bykey.Deletion{{Holder: m.provider, Author: m.provider, At: m.lacked}},
+		}, noBarrier, bykey.Policy{}); err != nil {
 			return fmt.Errorf("a row of %s that was put on %s for an apply worker may still be there: %w", row.TableName, m.node, err)
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"healer/internal/sequences"
+	"healer/internal/data/sequences"
 	"healer/planner"
 	"healer/topology"
 )

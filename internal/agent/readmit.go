@@ -12,7 +12,7 @@ import (
 
 	"healer/events"
 	"healer/executor"
-	"healer/internal/membership"
+	"healer/internal/workflow/membership"
 	"healer/planner"
 	"healer/topology"
 )

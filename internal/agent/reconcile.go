@@ -8,12 +8,13 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/executor"
-	"healer/internal/repairs"
-	"healer/internal/repairs/permit"
-	"healer/internal/steps"
+	"healer/internal/data/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/workflow/steps"
 	"healer/planner"
 	"healer/postgres"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -237,7 +238,7 @@ func (a *Agent) run(ctx context.Context, t planner.Trigger, p planner.Plan) {
 }
 
 // prepareRun makes the steps of a plan and their executor. The caller closes the run, also after an error.
-func (a *Agent) prepareRun(t planner.Trigger, p planner.Plan, earlier []*rescue.Touched) (*steps.Run, *executor.Executor, error) {
+func (a *Agent) prepareRun(t planner.Trigger, p planner.Plan, earlier []*keyset.Touched) (*steps.Run, *executor.Executor, error) {
 	r := steps.New(steps.Options{
 		Engine: a.engine, Servers: a.sessions, Wrap: postgres.Wrap, SafePoint: a.safePoint,
 		Repair: a.repairs.Begin(repairs.Purpose{Work: permit.Work(p.Kind), Node: p.Node, Recovery: p.ID}),
@@ -250,7 +251,7 @@ func (a *Agent) prepareRun(t planner.Trigger, p planner.Plan, earlier []*rescue.
 			return now
 		},
 		Policy: func() planner.Policy { return a.orders().Begun(p) }, DrainLimit: a.cfg.Recovery.DrainTimeout, SpillDir: a.spill,
-		Conflicts: rescue.Resolution(a.cfg.Recovery.Conflicts), DDL: a.cfg.Recovery.DDL == config.ApplyDDL,
+		Conflicts: conflict.Resolution(a.cfg.Recovery.Conflicts), DDL: a.cfg.Recovery.DDL == config.ApplyDDL,
 		Earlier: earlier, Log: a.log.With("recovery", p.ID),
 	})
 	cfg := a.executorConfig(r.Handlers())

@@ -12,12 +12,12 @@ import (
 	"healer/api"
 	"healer/events"
 	"healer/executor"
-	"healer/internal/repairs"
-	"healer/internal/repairs/permit"
-	"healer/internal/steps"
+	"healer/internal/data/conflict"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/workflow/steps"
 	"healer/planner"
 	"healer/postgres"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -72,7 +72,7 @@ func (a *Agent) runRound(ctx context.Context, w planner.World, p planner.Plan) {
 	round := steps.NewRound(steps.Options{
 		Servers: a.sessions, Wrap: postgres.Wrap, SafePoint: a.safePoint, SpillDir: a.spill, Log: a.log,
 		Repair:    a.repairs.Begin(repairs.Purpose{Work: permit.Link, Node: p.Node}),
-		Conflicts: rescue.Resolution(a.cfg.Recovery.Conflicts),
+		Conflicts: conflict.Resolution(a.cfg.Recovery.Conflicts),
 	}, a.engine, p, w.Observation)
 	defer a.closeRun(ctx, p, round.Close)
 	undisturbed, end := executor.UntilLost(ctx, roundPoll, func() error { return a.disturbed(w, p) })

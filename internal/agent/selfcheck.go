@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"healer/internal/disk"
+	"healer/internal/agent/disk"
 	"healer/postgres"
 	"healer/topology"
 )

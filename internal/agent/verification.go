@@ -13,8 +13,8 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/events"
-	"healer/internal/verification"
-	"healer/rescue"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/verification"
 	"healer/topology"
 )
 
@@ -161,7 +161,7 @@ func (a *Agent) followDivergence(e events.Event) {
 	}
 	found := verification.Difference{Row: row, Since: d.Since, Cause: d.Cause, Undecided: d.Undecided}
 	for _, v := range d.Versions {
-		found.Versions = append(found.Versions, rescue.RowVersion{Node: v.Node, Present: !v.Missing, Author: v.Author, At: v.At})
+		found.Versions = append(found.Versions, bykey.RowVersion{Node: v.Node, Present: !v.Missing, Author: v.Author, At: v.At})
 	}
 	if !a.ledger.Learn(found) {
 		a.whole.Owe(row.Table, verification.ManyDiffer)

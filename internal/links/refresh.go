@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/compare"
+	"healer/internal/data/rowsync"
 	"healer/internal/tables"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -23,25 +23,25 @@ type Refresh struct {
 }
 
 // Run does so. Without o.Repair it only compares.
-func (r Refresh) Run(ctx context.Context, nodes []compare.Node, o compare.Options) (compare.Report, error) {
+func (r Refresh) Run(ctx context.Context, nodes []rowsync.Node, o rowsync.Options) (rowsync.Report, error) {
 	specs, err := r.tables(ctx)
 	if err != nil {
-		return compare.Report{}, err
+		return rowsync.Report{}, err
 	}
 	if !o.Repair {
-		return compare.Run(ctx, nodes, specs, o)
+		return rowsync.Scan(ctx, nodes, specs, o)
 	}
 	// A link that is stopped would keep the rows from being compared afterwards.
 	if err := o.Barrier(ctx); err != nil {
-		return compare.Report{}, err
+		return rowsync.Report{}, err
 	}
 	for _, u := range r.Missed {
 		if err := r.Engine.Refresh(ctx, u.To, u.From); err != nil {
-			return compare.Report{}, fmt.Errorf("refresh subscription %s, which needs every table that %s publishes: %w", u.Subscription, u.From, err)
+			return rowsync.Report{}, fmt.Errorf("refresh subscription %s, which needs every table that %s publishes: %w", u.Subscription, u.From, err)
 		}
 	}
-	report, err := compare.Run(ctx, nodes, specs, o)
-	if err != nil || report.Result != compare.Equal {
+	report, err := rowsync.Scan(ctx, nodes, specs, o)
+	if err != nil || report.Result != rowsync.Equal {
 		return report, err
 	}
 	for _, p := range r.Pairs {
@@ -51,7 +51,7 @@ func (r Refresh) Run(ctx context.Context, nodes []compare.Node, o compare.Option
 }
 
 // tables are the missed ones, as they will be replicated.
-func (r Refresh) tables(ctx context.Context) ([]compare.Spec, error) {
+func (r Refresh) tables(ctx context.Context) ([]rowsync.Spec, error) {
 	missed := map[topology.TableName]bool{}
 	for _, u := range r.Missed {
 		if f := u.Finding(); u.Extension != "" {
@@ -69,7 +69,7 @@ func (r Refresh) tables(ctx context.Context) ([]compare.Spec, error) {
 	for i := range all {
 		all[i].Problem = copying[all[i].Name]
 	}
-	return slices.DeleteFunc(all, func(s compare.Spec) bool { return !missed[s.Name] }), err
+	return slices.DeleteFunc(all, func(s rowsync.Spec) bool { return !missed[s.Name] }), err
 }
 
 // Replicas implements tables.Engine for the time after the refresh.

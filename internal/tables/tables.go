@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"healer/compare"
+	"healer/internal/data/rowsync"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -24,7 +24,7 @@ type Engine interface {
 }
 
 // Of returns the tables that the pairs of nodes replicate.
-func Of(ctx context.Context, e Engine, pairs []engine.Pair) ([]compare.Spec, error) {
+func Of(ctx context.Context, e Engine, pairs []engine.Pair) ([]rowsync.Spec, error) {
 	parts := make([][]replica, len(pairs))
 	g, ctx := errgroup.WithContext(ctx)
 	for i, p := range pairs {
@@ -70,13 +70,13 @@ func Copying(ctx context.Context, e interface {
 
 // specs returns what to compare: each table once, on the nodes that send or receive it, with the
 // columns and rows that are replicated in every direction. The others may differ.
-func specs(all []replica) []compare.Spec {
-	byName := map[topology.TableName]*compare.Spec{}
+func specs(all []replica) []rowsync.Spec {
+	byName := map[topology.TableName]*rowsync.Spec{}
 	var names []topology.TableName
 	for _, r := range all {
 		s := byName[r.TableName]
 		if s == nil {
-			s = &compare.Spec{Name: r.TableName}
+			s = &rowsync.Spec{Name: r.TableName}
 			byName[r.TableName] = s
 			names = append(names, r.TableName)
 		}
@@ -101,11 +101,11 @@ func specs(all []replica) []compare.Spec {
 			s.Filters = append(s.Filters, r.Filter)
 		}
 	}
-	out := make([]compare.Spec, len(names))
+	out := make([]rowsync.Spec, len(names))
 	for i, n := range names {
 		slices.Sort(byName[n].Nodes)
 		out[i] = *byName[n]
 	}
-	slices.SortFunc(out, func(a, b compare.Spec) int { return strings.Compare(a.Name.String(), b.Name.String()) })
+	slices.SortFunc(out, func(a, b rowsync.Spec) int { return strings.Compare(a.Name.String(), b.Name.String()) })
 	return out
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"healer/compare"
+	"healer/internal/data/rowsync"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -23,7 +23,7 @@ func TestSpecs(t *testing.T) {
 		part("n3", "n1", "b", nil, "x > 1"),
 		part("n3", "n2", "a", nil, ""),
 	})
-	if diff := cmp.Diff([]compare.Spec{
+	if diff := cmp.Diff([]rowsync.Spec{
 		{Name: name("a"), Nodes: []string{"n2", "n3"}},
 		{Name: name("b"), Nodes: []string{"n1", "n2", "n3"}, Columns: []string{"b", "c"}, Filters: []string{"x > 1", "x > 2"}},
 	}, got); diff != "" {

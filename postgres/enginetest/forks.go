@@ -4,9 +4,9 @@ import (
 	"path/filepath"
 	"strings"
 
+	"healer/internal/data/lineage"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/lineage"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"

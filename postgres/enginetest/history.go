@@ -5,9 +5,9 @@ import (
 	"io"
 	"strings"
 
-	"healer/internal/history"
+	"healer/internal/data/evidence"
+	"healer/internal/data/history"
 	"healer/postgres"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -34,7 +34,7 @@ func readsHistory(r rig) {
 
 	kv := topology.TableName{Schema: "public", Name: "kv"}
 	var until topology.LSN
-	for _, open := range []rescue.OpenLog{open, history.Open(r.engine(), server, "n2")} {
+	for _, open := range []evidence.OpenLog{open, history.Open(r.engine(), server, "n2")} {
 		log, changes := r.logged(open, 0)
 		if changes != "ID" || !log.Since(kv).Equal(trail.Now.At) || !log.Since(topology.TableName{Name: "other"}).IsZero() {
 			r.Errorf("changes %q since %v, want ID since %v", changes, log.Since(kv), trail.Now.At)
@@ -50,7 +50,7 @@ func readsHistory(r rig) {
 }
 
 // logged reads a log, and returns a letter for each change.
-func (r rig) logged(open rescue.OpenLog, from topology.LSN) (log rescue.Log, changes string) {
+func (r rig) logged(open evidence.OpenLog, from topology.LSN) (log evidence.Log, changes string) {
 	r.Helper()
 	log, err := open(r.Context(), from)
 	r.Must(err)

@@ -3,9 +3,10 @@ package enginetest
 import (
 	"slices"
 
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/wal"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -36,7 +37,7 @@ func writes(r rig) {
 	sql, err := server.Session(ctx)
 	r.Must(err)
 	authors := r.observed("n2").Authors()
-	log, _, err := rescue.OpenWrites(ctx, replication, sql, 0, rescue.StreamOptions{Node: "n2", Slot: slot, Publications: sent, Format: format}, 100,
+	log, _, err := bykey.OpenWrites(ctx, replication, sql, 0, wal.StreamOptions{Node: "n2", Slot: slot, Publications: sent, Format: format}, 100,
 		func(origin string) bool { return authors[origin] != "" })
 	r.Must(err)
 	r.Exec("n3", "INSERT INTO kv VALUES (500, 'n3'), (502, 'n3')")

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/api"
-	"healer/internal/repairs"
+	"healer/internal/data/repairs"
 	"healer/topology"
 )
 

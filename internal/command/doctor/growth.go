@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"healer/internal/command/reach"
-	"healer/internal/sequences"
+	"healer/internal/data/sequences"
 	"healer/topology"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"healer/internal/command/reach"
-	"healer/internal/sequences"
+	"healer/internal/data/sequences"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -11,7 +11,7 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/links"
-	"healer/internal/membership"
+	"healer/internal/workflow/membership"
 	"healer/planner"
 	"healer/postgres/engine"
 )

@@ -11,7 +11,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/membership"
+	"healer/internal/workflow/membership"
 )
 
 // Commands are the commands of `healer node` that need no agent.

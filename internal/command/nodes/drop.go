@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"healer/events"
-	"healer/internal/membership"
+	"healer/internal/workflow/membership"
 	"healer/planner"
 	"healer/topology"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"healer/internal/membership"
+	"healer/internal/workflow/membership"
 	"healer/planner"
 )
 

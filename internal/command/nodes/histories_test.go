@@ -11,9 +11,9 @@ import (
 
 	"healer/internal/command/cli"
 	"healer/internal/command/repairs"
+	"healer/internal/data/merge"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/merge"
 	"healer/topology"
 )
 

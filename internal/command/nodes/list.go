@@ -8,7 +8,7 @@ import (
 
 	"healer/api"
 	"healer/internal/command/cli"
-	"healer/internal/membership"
+	"healer/internal/workflow/membership"
 	"healer/topology"
 )
 

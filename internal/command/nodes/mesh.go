@@ -11,8 +11,8 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/internal/command/reach"
-	"healer/internal/membership"
-	"healer/internal/steps"
+	"healer/internal/workflow/membership"
+	"healer/internal/workflow/steps"
 	"healer/planner"
 	"healer/topology"
 )

@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"healer/compare"
 	"healer/executor"
 	"healer/internal/command/meter"
 	"healer/internal/command/verify"
+	"healer/internal/data/rowsync"
 	"healer/planner"
 	"healer/topology"
 )
@@ -31,7 +31,7 @@ func (p *progress) Record(entries ...executor.Entry) error {
 	return nil
 }
 
-func (p *progress) Comparing() (report func(compare.Progress), end func()) {
+func (p *progress) Comparing() (report func(rowsync.Progress), end func()) {
 	return verify.Watch(p.out)
 }
 

@@ -12,8 +12,8 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/lineage"
-	"healer/internal/membership"
+	"healer/internal/data/lineage"
+	"healer/internal/workflow/membership"
 	"healer/planner"
 )
 

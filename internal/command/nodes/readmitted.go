@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"healer/internal/membership"
+	"healer/internal/workflow/membership"
 )
 
 // readmitted is the result of `healer node readmit`.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/membership"
-	"healer/internal/sequences"
+	"healer/internal/data/sequences"
+	"healer/internal/workflow/membership"
 	"healer/planner"
 )
 

@@ -5,9 +5,9 @@ import (
 	"io"
 	"strings"
 
-	"healer/internal/membership"
-	"healer/internal/merge"
-	"healer/internal/sequences"
+	"healer/internal/data/merge"
+	"healer/internal/data/sequences"
+	"healer/internal/workflow/membership"
 	"healer/topology"
 )
 

@@ -9,7 +9,7 @@ import (
 	"healer/control"
 	"healer/executor"
 	"healer/internal/command/reach"
-	"healer/internal/membership"
+	"healer/internal/workflow/membership"
 	"healer/planner"
 	"healer/postgres"
 )

@@ -14,7 +14,7 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
-	"healer/internal/sequences"
+	"healer/internal/data/sequences"
 	"healer/postgres"
 	"healer/topology"
 )

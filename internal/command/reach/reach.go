@@ -10,8 +10,8 @@ import (
 
 	"healer/api"
 	"healer/config"
+	"healer/internal/data/repairs"
 	"healer/internal/engines"
-	"healer/internal/repairs"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

@@ -17,7 +17,7 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
 	"healer/internal/flow"
-	"healer/internal/steps"
+	"healer/internal/workflow/steps"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"

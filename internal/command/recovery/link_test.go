@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"healer/internal/data/apply"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/grants"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -169,7 +169,7 @@ func referencedKey(l *lab) {
 	rejoin, err := l.Mesh.Node("n2").Connect(l.Context())
 	l.Must(err)
 	defer rejoin.Close(l.Context())
-	l.Must(rescue.KeepOut(l.Context(), rejoin.PgConn(), "n2", "n1"))
+	l.Must(apply.KeepOut(l.Context(), rejoin.PgConn(), "n2", "n1"))
 	l.healer(64, "link heal --yes --keep=", "--keep is missing")
 	// An agent's attempt has the lock, and ends when the command has been refused it once.
 	agent, err := l.Mesh.Node("n1").Connect(l.Context())

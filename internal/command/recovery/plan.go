@@ -9,7 +9,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/steps"
+	"healer/internal/workflow/steps"
 	"healer/planner"
 	"healer/topology"
 )

@@ -10,12 +10,12 @@ import (
 	"slices"
 
 	"healer/executor"
-	"healer/internal/repairs"
-	"healer/internal/repairs/permit"
-	"healer/internal/steps"
+	"healer/internal/data/conflict"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/workflow/steps"
 	"healer/planner"
 	"healer/postgres"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -55,7 +55,7 @@ func (m *mesh) healLink(ctx context.Context, o order, d *ran, say io.Writer) (le
 	round := steps.NewRound(steps.Options{
 		Servers: m.stepServers(), Wrap: postgres.Wrap, Repair: repair, SpillDir: spill, Log: slog.New(slog.DiscardHandler),
 		SafePoint: func(string, string, topology.LSN) (topology.LSN, bool) { return 0, false },
-		Conflicts: rescue.Resolution(m.cfg.Recovery.Conflicts),
+		Conflicts: conflict.Resolution(m.cfg.Recovery.Conflicts),
 	}, m.Engine, d.Plan, d.obs)
 	out := round.Execute(ctx, executor.Config{Agent: sourceName, Deadlines: steps.Deadlines(m.cfg.Recovery)})
 	d.take(out)

@@ -19,7 +19,7 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/meter"
 	"healer/internal/command/reach"
-	"healer/internal/steps"
+	"healer/internal/workflow/steps"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"

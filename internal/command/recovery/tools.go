@@ -10,12 +10,13 @@ import (
 	"healer/config"
 	"healer/executor"
 	"healer/internal/command/reach"
-	"healer/internal/repairs"
-	"healer/internal/repairs/permit"
-	"healer/internal/steps"
+	"healer/internal/data/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/workflow/steps"
 	"healer/planner"
 	"healer/postgres"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -51,7 +52,7 @@ func (m *mesh) tools(ctx context.Context, o order, d *ran, guard *lookout) (*too
 			return now
 		},
 		Policy: func() planner.Policy { return m.policy(o) }, DrainLimit: m.cfg.Recovery.DrainTimeout, SpillDir: spill,
-		Conflicts: rescue.Resolution(m.cfg.Recovery.Conflicts), DDL: m.cfg.Recovery.DDL == config.ApplyDDL, Log: slog.New(slog.DiscardHandler),
+		Conflicts: conflict.Resolution(m.cfg.Recovery.Conflicts), DDL: m.cfg.Recovery.DDL == config.ApplyDDL, Log: slog.New(slog.DiscardHandler),
 	})
 	h.config = executor.Config{
 		Agent: sourceName, Handlers: h.run.Handlers(), Replanner: h.run, Publisher: h.bus,
@@ -85,7 +86,7 @@ func (noJournal) Record(...executor.Entry) error { return nil }
 // end closes the run's sessions, and says whether its events were published.
 func (h *tools) end(ctx context.Context) string {
 	err := h.mute
-	closing := errors.Join(h.run.Close(context.WithoutCancel(ctx)), rescue.RemoveSpilled(h.spill), os.RemoveAll(h.spill))
+	closing := errors.Join(h.run.Close(context.WithoutCancel(ctx)), keyset.RemoveSpilled(h.spill), os.RemoveAll(h.spill))
 	if h.bus != nil {
 		err = h.bus.Finish(ctx)
 	}

@@ -16,7 +16,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/repairs/saved"
+	"healer/internal/data/repairs/saved"
 	"healer/topology"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/repairs"
-	"healer/internal/repairs/saved"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/saved"
 	"healer/topology"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/repairs/saved"
-	"healer/rescue"
+	"healer/internal/data/gate"
+	"healer/internal/data/repairs/saved"
 	"healer/topology"
 )
 
@@ -64,7 +64,7 @@ func (c chosen) show(limit uint) (s shown, err error) {
 	s.Repair = c.file.Repair
 	for _, name := range c.tables {
 		t := shownTable{Table: name.String(), Versions: c.file.Tables[name]}
-		failed := c.file.Each(name, func(v rescue.Saved) error {
+		failed := c.file.Each(name, func(v gate.Saved) error {
 			if t.Rows = append(t.Rows, shownRow{v.KeyColumns, v.Columns, saved.VersionOf(v)}); uint(len(t.Rows)) == limit {
 				return errEnough
 			}

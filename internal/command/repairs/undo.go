@@ -16,8 +16,9 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/command/verify"
-	"healer/internal/repairs/saved"
-	"healer/rescue"
+	"healer/internal/data/gate"
+	"healer/internal/data/repairs/saved"
+	"healer/internal/data/rowsync/bykey"
 	"healer/topology"
 )
 
@@ -71,7 +72,7 @@ func (c chosen) because(reason string) (chosen, error) {
 	c.tables = nil
 	for _, name := range all {
 		wanted := false
-		if err := c.file.ByRow(name, func(versions []rescue.Saved) error {
+		if err := c.file.ByRow(name, func(versions []gate.Saved) error {
 			for _, s := range versions {
 				reasons[s.Reason], wanted = true, wanted || s.Reason == reason
 			}
@@ -89,7 +90,7 @@ func (c chosen) because(reason string) (chosen, error) {
 	return c, nil
 }
 
-func (c chosen) otherReason(s rescue.Saved) bool { return c.reason != "" && s.Reason != c.reason }
+func (c chosen) otherReason(s gate.Saved) bool { return c.reason != "" && s.Reason != c.reason }
 
 // undone is the result of `healer repairs undo`.
 type undone struct {
@@ -114,10 +115,10 @@ type undoneTable struct {
 }
 
 type skipped struct {
-	KeyColumns []string         `json:"key_columns"`
-	Key        []saved.Text     `json:"key"`
-	State      rescue.UndoState `json:"state"`
-	Problem    string           `json:"problem,omitempty"`
+	KeyColumns []string        `json:"key_columns"`
+	Key        []saved.Text    `json:"key"`
+	State      bykey.UndoState `json:"state"`
+	Problem    string          `json:"problem,omitempty"`
 }
 
 // undo restores table by table: one that fails does not hold up the others.
@@ -125,7 +126,7 @@ func (c chosen) undo(ctx context.Context, r *verify.Restorer, dryRun bool) (u un
 	u = undone{ID: c.file.ID, DryRun: dryRun, Nodes: r.Nodes, Away: r.Away}
 	for _, name := range c.tables {
 		t := undoneTable{Table: name.String(), Skipped: []skipped{}}
-		failed := c.undoTable(name, &t, func(versions []rescue.Saved) ([]rescue.Undone, error) { return r.Restore(ctx, versions, dryRun) })
+		failed := c.undoTable(name, &t, func(versions []gate.Saved) ([]bykey.Undone, error) { return r.Restore(ctx, versions, dryRun) })
 		if failed == nil && t.refused > 0 {
 			failed = fmt.Errorf("%d rows could not be restored: remove the cause, and run it again", t.refused)
 		}
@@ -145,19 +146,19 @@ const mostAside = 1_000_000
 
 // undoTable restores a table in batches. Rows that a constraint refuses are tried again at the end, all at
 // once: the row in their way may be in another batch.
-func (c chosen) undoTable(name topology.TableName, t *undoneTable, restore func([]rescue.Saved) ([]rescue.Undone, error)) error {
-	var aside []rescue.Saved
-	err := c.file.ByRow(name, func(versions []rescue.Saved) error {
+func (c chosen) undoTable(name topology.TableName, t *undoneTable, restore func([]gate.Saved) ([]bykey.Undone, error)) error {
+	var aside []gate.Saved
+	err := c.file.ByRow(name, func(versions []gate.Saved) error {
 		if versions = slices.DeleteFunc(versions, c.otherReason); len(versions) == 0 {
 			return nil
 		}
 		rows, err := restore(versions)
 		again := map[string]bool{}
 		for _, row := range rows {
-			again[row.Saved.Key.ID()] = row.State == rescue.UndoRefused && len(aside) < mostAside
+			again[row.Saved.Key.ID()] = row.State == bykey.UndoRefused && len(aside) < mostAside
 		}
-		t.count(slices.DeleteFunc(rows, func(row rescue.Undone) bool { return again[row.Saved.Key.ID()] }))
-		aside = append(aside, slices.DeleteFunc(versions, func(s rescue.Saved) bool { return !again[s.Key.ID()] })...)
+		t.count(slices.DeleteFunc(rows, func(row bykey.Undone) bool { return again[row.Saved.Key.ID()] }))
+		aside = append(aside, slices.DeleteFunc(versions, func(s gate.Saved) bool { return !again[s.Key.ID()] })...)
 		return err
 	})
 	if err != nil || len(aside) == 0 {
@@ -168,16 +169,16 @@ func (c chosen) undoTable(name topology.TableName, t *undoneTable, restore func(
 	return err
 }
 
-func (t *undoneTable) count(rows []rescue.Undone) {
+func (t *undoneTable) count(rows []bykey.Undone) {
 	for _, row := range rows {
 		switch row.State {
-		case rescue.UndoRestored:
+		case bykey.UndoRestored:
 			t.Restored++
-		case rescue.UndoAlready:
+		case bykey.UndoAlready:
 			t.Already++
 		default:
 			s := skipped{KeyColumns: row.Saved.KeyColumns, Key: saved.VersionOf(row.Saved).Key, State: row.State}
-			if row.State == rescue.UndoRefused {
+			if row.State == bykey.UndoRefused {
 				s.Problem = fmt.Sprint(row.Problem)
 				t.refused++
 			}

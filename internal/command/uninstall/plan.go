@@ -8,7 +8,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/reach"
-	"healer/internal/steps"
+	"healer/internal/workflow/steps"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"

@@ -13,13 +13,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"healer/compare"
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/repairs"
-	"healer/internal/repairs/permit"
+	"healer/internal/data/gate"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/data/rowsync"
 	"healer/planner"
-	"healer/rescue"
 )
 
 // The exit codes; 64 is wrong usage, as everywhere.
@@ -40,7 +40,7 @@ type settings struct {
 	// origin is the lost node whose rows are carried; empty for a comparison only.
 	origin         string
 	barrierTimeout time.Duration
-	compare.Options
+	rowsync.Options
 }
 
 // Command is `healer verify`.
@@ -125,9 +125,9 @@ func (s *settings) run(cmd *cobra.Command, file string, check config.DSNCheck) e
 		return errors.Join(err, werr)
 	}
 	switch {
-	case doc.Result == compare.Differ:
+	case doc.Result == rowsync.Differ:
 		return &cli.Exit{Code: exitDiffer, Err: err}
-	case err == nil && doc.Result == compare.Incomplete:
+	case err == nil && doc.Result == rowsync.Incomplete:
 		return &cli.Exit{Code: exitUnknown}
 	}
 	return err
@@ -225,7 +225,7 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 	}
 	if s.repair {
 		// A dry run is refused as well, because it shows what the repair would do.
-		if err := m.repair.Admit(ctx, rescue.Intent{}); err != nil {
+		if err := m.repair.Admit(ctx, gate.Intent{}); err != nil {
 			return nil, err
 		}
 	}
@@ -249,9 +249,9 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 	if err != nil {
 		return nil, err
 	}
-	report := new(compare.Report)
+	report := new(rowsync.Report)
 	if s.origin == "" {
-		*report, err = compare.Run(ctx, m.peers(), tables, o)
+		*report, err = rowsync.Scan(ctx, m.peers(), tables, o)
 	} else if report, err = m.carryRows(ctx, gap, tables, o); report == nil {
 		return nil, errOf(ctx, err)
 	}
@@ -259,7 +259,7 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 }
 
 // document adds to a report what is known of the mesh, and the error at which it broke off.
-func (s *settings) document(m *mesh, report compare.Report, err error) *document {
+func (s *settings) document(m *mesh, report rowsync.Report, err error) *document {
 	doc := &document{Report: report, DryRun: s.dryRun}
 	doc.Notes = append(doc.Notes, m.notes()...)
 	if doc.Saved = m.repair.Saved(); doc.Saved != nil {

@@ -8,9 +8,9 @@ import (
 	"github.com/charmbracelet/x/term"
 	"github.com/spf13/cobra"
 
-	"healer/compare"
 	"healer/config"
 	"healer/internal/command/cli"
+	"healer/internal/data/rowsync"
 )
 
 // confirmSource shows a person what --source would do, and asks. Scripts are not asked.
@@ -21,7 +21,7 @@ func (s *settings) confirmSource(cmd *cobra.Command, c *config.Config, nodes []s
 	preview := *s
 	preview.dryRun = true
 	doc, err := preview.compare(cmd, c, nodes, patterns)
-	if err != nil || doc.Result == compare.Equal {
+	if err != nil || doc.Result == rowsync.Equal {
 		return err
 	}
 	return cli.Confirm(cmd, s.Source, "All nodes will be made as "+s.Source+" is.", func(w io.Writer) error {

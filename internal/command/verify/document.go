@@ -7,14 +7,14 @@ import (
 	"strings"
 	"unicode"
 
-	"healer/compare"
 	"healer/internal/command/cli"
+	"healer/internal/data/rowsync"
 	"healer/topology"
 )
 
 // document is a report with additional information for readers.
 type document struct {
-	compare.Report
+	rowsync.Report
 	// DryRun is true if the differences show what a repair would write.
 	DryRun bool `json:"dry_run"`
 	// Saved says where the versions of rows are that were replaced.
@@ -45,12 +45,12 @@ func (d document) write(w io.Writer, f form) error {
 // Verdict is the result in a sentence.
 func (d document) Verdict() string {
 	switch d.Result {
-	case compare.Equal:
+	case rowsync.Equal:
 		if d.Repaired > 0 {
 			return "EQUAL after " + count(d.Repaired, "row was", "rows were") + " repaired"
 		}
 		return "EQUAL"
-	case compare.Differ:
+	case rowsync.Differ:
 		return "DIFFERENT in " + d.atLeast() + count(d.Differing-d.Repaired, "row", "rows")
 	}
 	return "NOT FULLY COMPARED"
@@ -124,7 +124,7 @@ func (d document) Speed() string {
 }
 
 // KeyText is a row's key as name=value, or the row itself.
-func (d document) KeyText(x compare.Difference) string {
+func (d document) KeyText(x rowsync.Difference) string {
 	if x.Key == nil {
 		return x.Row
 	}
@@ -145,7 +145,7 @@ func (d document) KeyText(x compare.Difference) string {
 }
 
 // On is the row on one node.
-func (d document) On(x compare.Difference, node string) string {
+func (d document) On(x rowsync.Difference, node string) string {
 	letters := map[string]string{}
 	for _, v := range x.Versions {
 		if _, ok := letters[v.Digest]; !ok && v.Copies > 0 {
@@ -176,7 +176,7 @@ func (d document) On(x compare.Difference, node string) string {
 }
 
 // Outcome is what was done, or would be done, about a difference.
-func (d document) Outcome(x compare.Difference) string {
+func (d document) Outcome(x rowsync.Difference) string {
 	to := strings.Join(x.Losers, ", ")
 	deed := "row of " + x.Winner + " to " + to
 	if x.Winner == "" {
@@ -247,7 +247,7 @@ func (d document) table(w io.Writer) error {
 }
 
 // rowsText is the number of rows, for each node if they differ.
-func rowsText(t compare.Table, nodes []string) string {
+func rowsText(t rowsync.Table, nodes []string) string {
 	var parts []string
 	same := true
 	for _, n := range nodes {

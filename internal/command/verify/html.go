@@ -7,13 +7,13 @@ import (
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
-	"healer/compare"
+	"healer/internal/data/rowsync"
 	"healer/internal/htmldoc"
 )
 
 // html writes a self-contained page.
 func (d document) html(w io.Writer) error {
-	class := map[compare.Result]string{compare.Equal: "good", compare.Differ: "bad"}[d.Result]
+	class := map[rowsync.Result]string{rowsync.Equal: "good", rowsync.Differ: "bad"}[d.Result]
 	if class == "" {
 		class = "warn"
 	}
@@ -41,7 +41,7 @@ func (d document) tablesHTML() g.Node {
 			htmldoc.Headings("Table", "Method", "Key"), htmldoc.Number("Rows"), htmldoc.Number("Blocks"), htmldoc.Number("Differ"),
 			htmldoc.Number("Repaired"), htmldoc.Number("Unsettled"), htmldoc.Headings("Notes"),
 		},
-		g.Map(d.Tables, func(t compare.Table) g.Node {
+		g.Map(d.Tables, func(t rowsync.Table) g.Node {
 			differ := "n"
 			if t.Differing > 0 {
 				differ = "n bad"
@@ -57,7 +57,7 @@ func (d document) differencesHTML() g.Node {
 		htmldoc.Dim(g.Text("Letters tell contents apart: two nodes with the same letter have the same row.")),
 		htmldoc.Table(
 			g.Group{htmldoc.Headings("Table", "Row"), htmldoc.Headings(d.Nodes...), htmldoc.Headings("Outcome")},
-			g.Map(d.Differences, func(x compare.Difference) g.Node {
+			g.Map(d.Differences, func(x rowsync.Difference) g.Node {
 				return h.Tr(htmldoc.Code(x.Table), htmldoc.Code(d.KeyText(x)),
 					g.Map(d.Nodes, func(n string) g.Node { return htmldoc.Cell(d.On(x, n)) }), htmldoc.Cell(d.Outcome(x)))
 			})),

@@ -10,18 +10,18 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"healer/compare"
 	"healer/config"
 	"healer/internal/barrier"
 	"healer/internal/command/reach"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/data/rowsync"
+	"healer/internal/data/rowsync/bykey"
 	"healer/internal/links"
-	"healer/internal/repairs"
-	"healer/internal/repairs/permit"
-	"healer/internal/steps"
 	"healer/internal/tables"
+	"healer/internal/workflow/steps"
 	"healer/postgres"
 	"healer/postgres/engine"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -148,9 +148,9 @@ func (m *mesh) known() bool {
 }
 
 // tables are those to compare. With onlyReceived, those that a link misses are no problem.
-func (m *mesh) tables(ctx context.Context, patterns []pattern, onlyReceived bool) ([]compare.Spec, error) {
+func (m *mesh) tables(ctx context.Context, patterns []pattern, onlyReceived bool) ([]rowsync.Spec, error) {
 	var (
-		all             []compare.Spec
+		all             []rowsync.Spec
 		missed          []links.Unreceived
 		absent, copying map[topology.TableName]string
 	)
@@ -171,7 +171,7 @@ func (m *mesh) tables(ctx context.Context, patterns []pattern, onlyReceived bool
 			specOf(&all, name).Problem = why
 		}
 	}
-	slices.SortFunc(all, func(a, b compare.Spec) int { return strings.Compare(a.Name.String(), b.Name.String()) })
+	slices.SortFunc(all, func(a, b rowsync.Spec) int { return strings.Compare(a.Name.String(), b.Name.String()) })
 	return pick(all, patterns, func(name topology.TableName) (bool, error) { return m.exists(ctx, name) })
 }
 
@@ -190,8 +190,8 @@ func (m *mesh) exists(ctx context.Context, name topology.TableName) (bool, error
 }
 
 // peers are the nodes in the form of package compare.
-func (m *mesh) peers() []compare.Node {
-	var out []compare.Node
+func (m *mesh) peers() []rowsync.Node {
+	var out []rowsync.Node
 	for _, name := range m.nodes {
 		n, _ := m.seen.Node(name)
 		out = append(out, m.repair.Node(n, m.Servers[name].Session))
@@ -206,7 +206,7 @@ func (m *mesh) barrier(ctx context.Context) error {
 
 // patient is the barrier of a comparison that repairs nothing. If replication is held up from the beginning, rows can
 // still be found equal, with a note; only a difference cannot be told from what is late.
-func (m *mesh) patient() rescue.Barrier {
+func (m *mesh) patient() bykey.Barrier {
 	begun := false
 	return func(ctx context.Context) error {
 		err := m.barrier(ctx)
@@ -220,7 +220,7 @@ func (m *mesh) patient() rescue.Barrier {
 
 // markUnsent marks rows that are about to be repaired for each node that the compared ones are fenced off from:
 // it is not sent the repair, and compared when it is taken back.
-func (m *mesh) markUnsent(ctx context.Context, rows rescue.RowSet) error {
+func (m *mesh) markUnsent(ctx context.Context, rows bykey.RowSet) error {
 	var away []string
 	for _, name := range m.nodes {
 		n, _ := m.seen.Node(name)

@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"strings"
 
-	"healer/compare"
-	"healer/internal/steps"
+	"healer/internal/data/rowsync"
+	"healer/internal/workflow/steps"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -48,7 +48,7 @@ func (m *mesh) planRows(cluster, origin string) (planner.Plan, error) {
 
 // carryRows has the steps of a recovery carry the rows, with the command's options for the comparison.
 // The report is nil if nothing was compared.
-func (m *mesh) carryRows(ctx context.Context, p planner.Plan, tables []compare.Spec, o compare.Options) (*compare.Report, error) {
+func (m *mesh) carryRows(ctx context.Context, p planner.Plan, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
 	c := &carrier{options: o}
 	with := m.stepOptions(p, c.compare)
 	refusal, err := steps.Rehearse(ctx, with, p, m.seen)
@@ -86,12 +86,12 @@ func (m *mesh) stepOptions(p planner.Plan, run steps.Comparer) steps.Options {
 }
 
 // refuseRows returns the refusal as an error. A dry run lists the rows nevertheless.
-func (m *mesh) refuseRows(ctx context.Context, p planner.Plan, r *planner.Refusal, tables []compare.Spec, o compare.Options) (*compare.Report, error) {
+func (m *mesh) refuseRows(ctx context.Context, p planner.Plan, r *planner.Refusal, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
 	refused := &topology.Fault{Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: errors.New(r.Why)}
 	if o.Repair {
 		return nil, refused
 	}
-	report, err := compare.Run(ctx, m.peers(), tables, o)
+	report, err := rowsync.Scan(ctx, m.peers(), tables, o)
 	report.Notes = append(append(report.Notes, carried(p, report, false)...), "NOT TO BE REPAIRED LIKE THIS: "+refused.Error())
 	return &report, errors.Join(refused, err)
 }
@@ -99,16 +99,16 @@ func (m *mesh) refuseRows(ctx context.Context, p planner.Plan, r *planner.Refusa
 // carrier makes the comparisons for the steps, one for each laggard. The first repairs all nodes, so its
 // report is kept, unless a later one fails.
 type carrier struct {
-	options compare.Options
-	report  *compare.Report
+	options rowsync.Options
+	report  *rowsync.Report
 	unequal bool
 }
 
-func (c *carrier) compare(ctx context.Context, nodes []compare.Node, specs []compare.Spec, step compare.Options) (compare.Report, error) {
+func (c *carrier) compare(ctx context.Context, nodes []rowsync.Node, specs []rowsync.Spec, step rowsync.Options) (rowsync.Report, error) {
 	o := c.options
 	o.Repair, o.Purposeful, o.Deleted, o.Contested = step.Repair, step.Purposeful, step.Deleted, o.Contested || step.Contested
-	report, err := compare.Run(ctx, nodes, specs, o)
-	c.unequal = err == nil && report.Result != compare.Equal
+	report, err := rowsync.Scan(ctx, nodes, specs, o)
+	c.unequal = err == nil && report.Result != rowsync.Equal
 	if c.report == nil || c.unequal || err != nil {
 		c.report = &report
 	}
@@ -116,7 +116,7 @@ func (c *carrier) compare(ctx context.Context, nodes []compare.Node, specs []com
 }
 
 // carried describes what was carried and what was not.
-func carried(p planner.Plan, report compare.Report, done bool) []string {
+func carried(p planner.Plan, report rowsync.Report, done bool) []string {
 	if len(p.Lanes) == 0 {
 		return []string{"no survivor lacks anything of " + p.Node + " that another has"}
 	}

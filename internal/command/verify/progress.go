@@ -6,21 +6,21 @@ import (
 	"sync"
 	"time"
 
-	"healer/compare"
 	"healer/internal/command/meter"
+	"healer/internal/data/rowsync"
 )
 
 // Watch shows the progress of a long comparison on out. Pass it to report, and call end when the
 // comparison is done.
-func Watch(out io.Writer) (report func(compare.Progress), end func()) {
+func Watch(out io.Writer) (report func(rowsync.Progress), end func()) {
 	var mu sync.Mutex
-	var last compare.Progress
+	var last rowsync.Progress
 	m := meter.Start(out, func(took time.Duration, bar bool) string {
 		mu.Lock()
 		defer mu.Unlock()
 		return clean(progressLine(last, took, bar))
 	})
-	return func(p compare.Progress) {
+	return func(p rowsync.Progress) {
 		mu.Lock()
 		defer mu.Unlock()
 		last = p
@@ -29,7 +29,7 @@ func Watch(out io.Writer) (report func(compare.Progress), end func()) {
 
 // progressLine is one line of progress. The total is an estimate, so the line never shows all of it
 // as done.
-func progressLine(p compare.Progress, took time.Duration, bar bool) string {
+func progressLine(p rowsync.Progress, took time.Duration, bar bool) string {
 	speed := float64(p.Rows) / max(took.Seconds(), 0.001)
 	line := fmt.Sprintf("%s  %s rows, %s/s", meter.Part(float64(p.Rows), float64(p.Total), bar), number(p.Rows), number(int64(speed)))
 	line += meter.Left(float64(p.Rows), float64(p.Total), took)

@@ -8,15 +8,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"healer/compare"
 	"healer/config"
 	"healer/internal/command/cli"
+	"healer/internal/data/rowsync"
 	"healer/internal/links"
 )
 
 // RefreshCommand is `healer link refresh`.
 func RefreshCommand(check config.DSNCheck) *cobra.Command {
-	s := settings{repair: true, refresh: true, Options: compare.Options{MaxDifferences: 1000, BlockRows: 16384, Concurrency: 2, BlockTimeout: time.Minute}}
+	s := settings{repair: true, refresh: true, Options: rowsync.Options{MaxDifferences: 1000, BlockRows: 16384, Concurrency: 2, BlockTimeout: time.Minute}}
 	cmd := &cobra.Command{
 		Use:   "refresh --config FILE",
 		Short: "Subscribe to new tables, and bring over the rows that were missed",
@@ -43,7 +43,7 @@ could not be refreshed or compared.`),
 }
 
 // refreshLinks runs the refresh. The document is nil if there is nothing more to print.
-func (s *settings) refreshLinks(cmd *cobra.Command, m *mesh, o compare.Options) (*document, error) {
+func (s *settings) refreshLinks(cmd *cobra.Command, m *mesh, o rowsync.Options) (*document, error) {
 	ctx := cmd.Context()
 	missed, err := m.unreceived(ctx)
 	if err != nil {
@@ -63,7 +63,7 @@ func (s *settings) refreshLinks(cmd *cobra.Command, m *mesh, o compare.Options) 
 	for _, u := range missed {
 		report.Notes = append(report.Notes, fmt.Sprintf("subscription %s of %s %s refreshed for %s", u.Subscription, u.To, did, u.Names()))
 	}
-	if !s.Copies && slices.ContainsFunc(report.Tables, func(t compare.Table) bool { return t.Method == compare.Multiset && t.Differing > 0 }) {
+	if !s.Copies && slices.ContainsFunc(report.Tables, func(t rowsync.Table) bool { return t.Method == rowsync.Multiset && t.Differing > 0 }) {
 		report.Notes = append(report.Notes, "if rows are only ever inserted into the tables without a key, add --keyless to fill them")
 	}
 	if report.Undecided > 0 {
@@ -78,8 +78,8 @@ func (s *settings) nothingToRefresh(cmd *cobra.Command, m *mesh, cluster string)
 		fmt.Fprintln(cmd.OutOrStdout(), nothing)
 		return nil
 	}
-	return s.document(m, compare.Report{
-		Cluster: cluster, Nodes: m.nodes, Result: compare.Equal, Started: time.Now().UTC(),
-		Tables: []compare.Table{}, Differences: []compare.Difference{}, Notes: []string{nothing},
+	return s.document(m, rowsync.Report{
+		Cluster: cluster, Nodes: m.nodes, Result: rowsync.Equal, Started: time.Now().UTC(),
+		Tables: []rowsync.Table{}, Differences: []rowsync.Difference{}, Notes: []string{nothing},
 	}, nil)
 }

@@ -6,13 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"healer/compare"
 	"healer/config"
 	"healer/internal/command/reach"
-	"healer/internal/repairs"
-	"healer/internal/repairs/permit"
+	"healer/internal/data/gate"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/data/rowsync"
+	"healer/internal/data/rowsync/bykey"
 	"healer/postgres"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -22,7 +23,7 @@ type Restorer struct {
 	Nodes, Away []string
 
 	mesh  *mesh
-	specs []compare.Spec
+	specs []rowsync.Spec
 }
 
 // OpenRestorer refuses unless every node can be read or is fenced off. Close it.
@@ -62,7 +63,7 @@ func (r *Restorer) prepare(ctx context.Context) (err error) {
 	if err := m.observe(ctx); err != nil {
 		return err
 	}
-	if err := m.repair.Admit(ctx, rescue.Intent{}); err != nil {
+	if err := m.repair.Admit(ctx, gate.Intent{}); err != nil {
 		return err
 	}
 	r.specs, err = m.tables(ctx, nil, true)
@@ -76,7 +77,7 @@ func (r *Restorer) Close() { r.mesh.Close() }
 func (r *Restorer) Saved() *topology.Repair { return r.mesh.repair.Saved() }
 
 // Restore is rescue.Undo on the nodes that replicate the table, once they have each other's writes.
-func (r *Restorer) Restore(ctx context.Context, versions []rescue.Saved, dryRun bool) ([]rescue.Undone, error) {
+func (r *Restorer) Restore(ctx context.Context, versions []gate.Saved, dryRun bool) ([]bykey.Undone, error) {
 	m := r.mesh
 	peers, err := r.peers(ctx, versions[0].Table)
 	defer func() {
@@ -95,13 +96,13 @@ func (r *Restorer) Restore(ctx context.Context, versions []rescue.Saved, dryRun 
 	if err := m.barrier(ctx); err != nil {
 		return nil, err
 	}
-	return rescue.Undo(ctx, peers, versions, dryRun)
+	return bykey.Undo(ctx, peers, versions, dryRun)
 }
 
 // peers opens a session to each node of a table. With an error it returns those that are open.
-func (r *Restorer) peers(ctx context.Context, table topology.TableName) (peers []rescue.Peer, err error) {
+func (r *Restorer) peers(ctx context.Context, table topology.TableName) (peers []bykey.Peer, err error) {
 	nodes := r.Nodes // a partition may be replicated under the name of its parent
-	if i := slices.IndexFunc(r.specs, func(s compare.Spec) bool { return s.Name == table }); i >= 0 {
+	if i := slices.IndexFunc(r.specs, func(s rowsync.Spec) bool { return s.Name == table }); i >= 0 {
 		if why := r.specs[i].Problem; why != "" {
 			return nil, errors.New(why)
 		}
@@ -118,8 +119,8 @@ func (r *Restorer) peers(ctx context.Context, table topology.TableName) (peers [
 	return peers, nil
 }
 
-func rowsOf(versions []rescue.Saved) rescue.RowSet {
-	set := rescue.RowSet{Table: versions[0].Table, KeyColumns: versions[0].KeyColumns}
+func rowsOf(versions []gate.Saved) bykey.RowSet {
+	set := bykey.RowSet{Table: versions[0].Table, KeyColumns: versions[0].KeyColumns}
 	for _, v := range versions {
 		set.Whole = set.Whole || v.Copies > 0 || !slices.Equal(v.KeyColumns, set.KeyColumns)
 		set.Keys = append(set.Keys, v.Key)

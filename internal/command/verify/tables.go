@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/compare"
+	"healer/internal/data/rowsync"
 	"healer/topology"
 )
 
@@ -90,13 +90,13 @@ func (p pattern) matches(n topology.TableName) bool {
 
 // pick returns the replicated tables that match a pattern. exists reports whether a table exists
 // that is not replicated: if it is named, it is compared completely.
-func pick(all []compare.Spec, patterns []pattern, exists func(topology.TableName) (bool, error)) ([]compare.Spec, error) {
+func pick(all []rowsync.Spec, patterns []pattern, exists func(topology.TableName) (bool, error)) ([]rowsync.Spec, error) {
 	if len(patterns) == 0 {
 		return all, nil
 	}
-	var out []compare.Spec
-	add := func(s compare.Spec) {
-		if !slices.ContainsFunc(out, func(o compare.Spec) bool { return o.Name == s.Name }) {
+	var out []rowsync.Spec
+	add := func(s rowsync.Spec) {
+		if !slices.ContainsFunc(out, func(o rowsync.Spec) bool { return o.Name == s.Name }) {
 			out = append(out, s)
 		}
 	}
@@ -127,7 +127,7 @@ func pick(all []compare.Spec, patterns []pattern, exists func(topology.TableName
 			fault.Err = fmt.Errorf("there is no table %s on the nodes", p.text)
 			return nil, fault
 		}
-		add(compare.Spec{Name: name})
+		add(rowsync.Spec{Name: name})
 	}
 	return out, nil
 }

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"healer/compare"
+	"healer/internal/data/rowsync"
 	"healer/internal/links"
 	"healer/topology"
 )
@@ -20,7 +20,7 @@ func (m *mesh) unreceived(ctx context.Context) ([]links.Unreceived, error) {
 
 // withUnreceived adds these tables as problems: their rows may be equal, but will not stay so. One that is named in full
 // is compared nevertheless, on both ends of the link too.
-func withUnreceived(all []compare.Spec, missed []links.Unreceived, patterns []pattern) []compare.Spec {
+func withUnreceived(all []rowsync.Spec, missed []links.Unreceived, patterns []pattern) []rowsync.Spec {
 	for _, link := range missed {
 		for _, name := range link.Tables {
 			s, one := specOf(&all, name), link
@@ -58,10 +58,10 @@ func (m *mesh) absent(ctx context.Context) (map[topology.TableName]string, error
 }
 
 // specOf finds a table in the list, or adds it.
-func specOf(all *[]compare.Spec, name topology.TableName) *compare.Spec {
-	i := slices.IndexFunc(*all, func(s compare.Spec) bool { return s.Name == name })
+func specOf(all *[]rowsync.Spec, name topology.TableName) *rowsync.Spec {
+	i := slices.IndexFunc(*all, func(s rowsync.Spec) bool { return s.Name == name })
 	if i < 0 {
-		i, *all = len(*all), append(*all, compare.Spec{Name: name})
+		i, *all = len(*all), append(*all, rowsync.Spec{Name: name})
 	}
 	return &(*all)[i]
 }

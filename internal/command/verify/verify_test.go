@@ -7,14 +7,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"healer/compare"
+	"healer/internal/data/rowsync"
 	"healer/topology"
 )
 
 func name(n string) topology.TableName { return topology.TableName{Schema: "public", Name: n} }
 
 func TestPatterns(t *testing.T) {
-	all := []compare.Spec{
+	all := []rowsync.Spec{
 		{Name: name("orders")},
 		{Name: name("order_lines")},
 		{Name: name("T.x")},
@@ -42,7 +42,7 @@ func TestPatterns(t *testing.T) {
 		`public."with ""quotes"""`:       `there is no table public."with ""quotes""" on the nodes`,
 	} {
 		ps, err := parsePatterns(text)
-		var got []compare.Spec
+		var got []rowsync.Spec
 		if err == nil {
 			got, err = pick(all, ps, exists)
 		}
@@ -64,14 +64,14 @@ func TestPatterns(t *testing.T) {
 
 func TestProgressLine(t *testing.T) {
 	for want, c := range map[string]struct {
-		p    compare.Progress
+		p    rowsync.Progress
 		took time.Duration
 		bar  bool
 	}{
-		"[############............] 50%  500 rows, 100/s, 5s left, 3 differ  public.t": {compare.Progress{Table: "public.t", Rows: 500, Total: 1000, Differing: 3}, 5 * time.Second, true},
-		" 0%  0 rows, 0/s":                            {compare.Progress{}, 0, false},
-		"99%  2,000 rows, 1,000/s  a.b":               {compare.Progress{Table: "a.b", Rows: 2000, Total: 2000}, 2 * time.Second, false},
-		"[........................]  0%  0 rows, 0/s": {compare.Progress{Total: 10}, time.Second, true},
+		"[############............] 50%  500 rows, 100/s, 5s left, 3 differ  public.t": {rowsync.Progress{Table: "public.t", Rows: 500, Total: 1000, Differing: 3}, 5 * time.Second, true},
+		" 0%  0 rows, 0/s":                            {rowsync.Progress{}, 0, false},
+		"99%  2,000 rows, 1,000/s  a.b":               {rowsync.Progress{Table: "a.b", Rows: 2000, Total: 2000}, 2 * time.Second, false},
+		"[........................]  0%  0 rows, 0/s": {rowsync.Progress{Total: 10}, time.Second, true},
 	} {
 		if got := progressLine(c.p, c.took, c.bar); got != want {
 			t.Errorf("got  %q\nwant %q", got, want)
@@ -81,9 +81,9 @@ func TestProgressLine(t *testing.T) {
 
 // TestWords has the warnings, and numbers in a readable form.
 func TestWords(t *testing.T) {
-	d := document{Report: compare.Report{
-		Nodes: []string{"n1", "n2"}, Result: compare.Differ, Differing: 1204, Unsettled: 1, Partial: true,
-		Tables: []compare.Table{{Table: "public.t", Key: []string{"a", "b"}, Listed: 2, Unexplored: 1}, {Table: "x.y", Problem: "no"}},
+	d := document{Report: rowsync.Report{
+		Nodes: []string{"n1", "n2"}, Result: rowsync.Differ, Differing: 1204, Unsettled: 1, Partial: true,
+		Tables: []rowsync.Table{{Table: "public.t", Key: []string{"a", "b"}, Listed: 2, Unexplored: 1}, {Table: "x.y", Problem: "no"}},
 	}, Error: "lost"}
 	if got, want := d.Verdict(), "DIFFERENT in at least 1,204 rows"; got != want {
 		t.Errorf("verdict %q, want %q", got, want)
@@ -96,10 +96,10 @@ func TestWords(t *testing.T) {
 	}, d.Loud()); diff != "" {
 		t.Error(diff)
 	}
-	x := compare.Difference{Table: "public.t", Key: []string{"1", "<b>"}, State: "differs", Losers: []string{"n2"}, Versions: []compare.Version{
+	x := rowsync.Difference{Table: "public.t", Key: []string{"1", "<b>"}, State: "differs", Losers: []string{"n2"}, Versions: []rowsync.Version{
 		{Node: "n1"}, {Node: "n2", Copies: 1, Digest: "d"},
 	}}
-	d.DryRun, d.Differences = true, []compare.Difference{x}
+	d.DryRun, d.Differences = true, []rowsync.Difference{x}
 	if got := d.KeyText(x) + "|" + d.On(x, "n1") + "|" + d.On(x, "n2") + "|" + d.On(x, "n3") + "|" + d.Outcome(x); got != "a=1, b=<b>|missing|A|-|would write: delete on n2" {
 		t.Error(got)
 	}

@@ -11,8 +11,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/apply"
+	"healer/internal/data/keyset"
+	"healer/internal/data/replay"
+	"healer/internal/data/wal"
 	"healer/internal/lab/localpg"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -23,7 +26,7 @@ type gap struct {
 	Tables           []topology.TableName
 	SourceOrigin     string
 	SourceAuthors    map[string]string
-	Target           rescue.Target
+	Target           apply.Target
 	// Settle is that of rescue.Gap.
 	Settle func(context.Context) (topology.LSN, error) `json:"-"`
 
@@ -55,7 +58,7 @@ func (l *lab) gapAfter(floor topology.LSN) gap {
 	g := gap{
 		Floor: floor, Watermark: l.progress(source, false), Tables: tables,
 		SourceOrigin: l.origin(source, lost), SourceAuthors: l.authors(source),
-		Target:    rescue.Target{Node: laggard, Origin: lost, OriginName: l.origin(laggard, lost), Authors: l.authors(laggard)},
+		Target:    apply.Target{Node: laggard, Origin: lost, OriginName: l.origin(laggard, lost), Authors: l.authors(laggard)},
 		Clone:     fmt.Sprintf("attack_%d_c", *l.gaps),
 		Until:     l.flushed(source),
 		TargetDSN: l.Mesh.Node(laggard).DSN(), SourceDSN: l.Mesh.Node(source).DSN(),
@@ -64,8 +67,8 @@ func (l *lab) gapAfter(floor topology.LSN) gap {
 	return g
 }
 
-func (g gap) rescue() rescue.Gap {
-	return rescue.Gap{
+func (g gap) rescue() replay.Gap {
+	return replay.Gap{
 		Origin: lost, Source: source, SourceOrigin: g.SourceOrigin, Floor: g.Floor, Watermark: g.Watermark,
 		Tables: g.Tables, Authors: g.SourceAuthors, Settle: g.Settle,
 	}
@@ -95,7 +98,7 @@ func dial(ctx context.Context, dsn string, plan Plan) (conn *pgconn.PgConn, w *W
 }
 
 // carry makes one attempt to apply the gap.
-func carry(ctx context.Context, g gap, session, stream Plan) (wires, *rescue.Touched, error) {
+func carry(ctx context.Context, g gap, session, stream Plan) (wires, *keyset.Touched, error) {
 	var w wires
 	conn, sw, err := dial(ctx, g.TargetDSN, session)
 	w.session = sw
@@ -103,7 +106,7 @@ func carry(ctx context.Context, g gap, session, stream Plan) (wires, *rescue.Tou
 		return w, nil, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	s, err := rescue.NewSession(ctx, conn, g.Target)
+	s, err := apply.NewSession(ctx, conn, g.Target)
 	if err != nil {
 		return w, nil, err
 	}
@@ -113,14 +116,14 @@ func carry(ctx context.Context, g gap, session, stream Plan) (wires, *rescue.Tou
 		return w, nil, err
 	}
 	defer func() { _ = repl.Close(context.WithoutCancel(ctx)) }()
-	st, err := rescue.OpenStream(ctx, repl, rescue.StreamOptions{
+	st, err := wal.OpenStream(ctx, repl, wal.StreamOptions{
 		Node: source, Slot: g.Clone, Publications: []string{localpg.Publication}, Until: g.Until,
 	})
 	if err != nil {
 		return w, nil, err
 	}
 	defer func() { _ = st.Close(context.WithoutCancel(ctx)) }()
-	_, touched, err := rescue.Replay(ctx, s, st, g.rescue())
+	_, touched, err := replay.Replay(ctx, s, st, g.rescue())
 	return w, touched, err
 }
 
@@ -153,14 +156,14 @@ func (l *lab) retryable(err error) {
 }
 
 // resume applies the gap without an interruption.
-func (l *lab) resume(g gap) *rescue.Touched {
+func (l *lab) resume(g gap) *keyset.Touched {
 	l.Helper()
 	for _, n := range []string{source, laggard} {
 		if !l.Mesh.Node(n).Running() {
 			l.Must(l.Mesh.Node(n).Start(l.Context()))
 		}
 	}
-	var touched *rescue.Touched
+	var touched *keyset.Touched
 	l.eventually("an undisturbed attempt carries the gap over", func() error {
 		ctx, cancel := l.bounded()
 		defer cancel()

@@ -15,9 +15,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/keyset"
+	"healer/internal/data/rowsync/bykey"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -228,20 +229,20 @@ func (l *lab) randomStrike(dice *rand.Rand, g gap) bool {
 }
 
 // verify compares and repairs the survivors.
-func (l *lab) verify(touched *rescue.Touched) (rescue.VerifyReport, error) {
+func (l *lab) verify(touched *keyset.Touched) (bykey.VerifyReport, error) {
 	l.Helper()
 	ctx, cancel := l.bounded()
 	defer cancel()
-	var peers []rescue.Peer
+	var peers []bykey.Peer
 	for _, n := range []string{source, laggard} {
 		conn, err := pgconn.Connect(ctx, l.Mesh.Node(n).DSN())
 		l.Must(err)
 		defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-		peers = append(peers, rescue.Peer{Node: n, Conn: conn, Authors: l.authors(n)})
+		peers = append(peers, bykey.Peer{Node: n, Conn: conn, Authors: l.authors(n)})
 	}
-	return rescue.Verify(ctx, peers, []*rescue.Touched{touched}, func(ctx context.Context) error {
+	return bykey.Verify(ctx, peers, []*keyset.Touched{touched}, func(ctx context.Context) error {
 		return l.Mesh.WaitCaughtUp(ctx, source, laggard)
-	}, rescue.Policy{})
+	}, bykey.Policy{})
 }
 
 // afterLarge checks what must hold although others wrote at the same time: the same

@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 
 	"healer/chaos/history"
-	"healer/internal/repairs"
-	"healer/internal/repairs/saved"
-	"healer/rescue"
+	"healer/internal/data/gate"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/saved"
 )
 
 // Operate runs a command of the agents' program on the cluster. Its error has what the command printed.
@@ -51,7 +51,7 @@ func (l *Lab) Saved() (all []history.Saved, err error) {
 		dirs = append(dirs, repairs.AgentDir(filepath.Join(l.opts.Dir, n)))
 	}
 	for _, dir := range dirs {
-		err := eachSaved(dir, func(s rescue.Saved) error {
+		err := eachSaved(dir, func(s gate.Saved) error {
 			v := s.ValuesOf([]string{"tx", "born"})
 			all = append(all, history.Saved{
 				Table: s.Table.Name, Key: history.RowKey(s.ValuesOf(s.KeyColumns), v[1]), Transaction: string(v[0]),
@@ -66,7 +66,7 @@ func (l *Lab) Saved() (all []history.Saved, err error) {
 	return all, nil
 }
 
-func eachSaved(dir string, each func(rescue.Saved) error) error {
+func eachSaved(dir string, each func(gate.Saved) error) error {
 	ids, err := saved.IDs(dir)
 	for _, id := range ids {
 		f, err := saved.Open(dir, id)

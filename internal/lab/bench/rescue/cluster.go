@@ -9,9 +9,12 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/apply"
+	"healer/internal/data/keyset"
+	"healer/internal/data/replay"
+	"healer/internal/data/wal"
 	"healer/internal/lab/bench/bench"
 	"healer/internal/lab/localpg"
-	"healer/rescue"
 	"healer/topology"
 )
 
@@ -216,11 +219,11 @@ func (c *cluster) reset(ctx context.Context) error {
 
 // heal replays the gap with rescue, from opening its two connections until the whole gap
 // is durable on the laggard.
-func (c *cluster) heal(ctx context.Context, spill string) (time.Duration, rescue.Report, error) {
+func (c *cluster) heal(ctx context.Context, spill string) (time.Duration, apply.Report, error) {
 	c.made++
 	clone := fmt.Sprintf("clone_%d_c", c.made)
 	if err := exec(ctx, c.source, `select pg_copy_logical_replication_slot('`+recovery+`', '`+clone+`', false, 'pgoutput')`); err != nil {
-		return 0, rescue.Report{}, err
+		return 0, apply.Report{}, err
 	}
 	begin := time.Now()
 	report, err := c.replay(ctx, clone, spill)
@@ -230,12 +233,12 @@ func (c *cluster) heal(ctx context.Context, spill string) (time.Duration, rescue
 	}))
 }
 
-func (c *cluster) replay(ctx context.Context, clone, spill string) (report rescue.Report, err error) {
+func (c *cluster) replay(ctx context.Context, clone, spill string) (report apply.Report, err error) {
 	conn, err := pgconn.Connect(ctx, c.laggard.DSN())
 	if err != nil {
 		return report, err
 	}
-	session, err := rescue.NewSession(ctx, conn, rescue.Target{
+	session, err := apply.NewSession(ctx, conn, apply.Target{
 		Node: "laggard", Origin: "lost", OriginName: c.origin, Authors: map[string]string{c.origin: "lost"},
 	})
 	if err != nil {
@@ -246,7 +249,7 @@ func (c *cluster) replay(ctx context.Context, clone, spill string) (report rescu
 	if err != nil {
 		return report, err
 	}
-	stream, err := rescue.OpenStream(ctx, repl, rescue.StreamOptions{
+	stream, err := wal.OpenStream(ctx, repl, wal.StreamOptions{
 		Node: "source", Slot: clone, Publications: []string{publication}, Until: c.until,
 	})
 	if err != nil {
@@ -257,11 +260,11 @@ func (c *cluster) replay(ctx context.Context, clone, spill string) (report rescu
 	defer func() {
 		c.cpu = usage{Source: bench.CPU(int(repl.PID())), Agent: ownCPU() - before, Laggard: bench.CPU(int(conn.PID()))}
 	}()
-	report, touched, err := rescue.Replay(ctx, session, stream, rescue.Gap{
+	report, touched, err := replay.Replay(ctx, session, stream, replay.Gap{
 		Origin: "lost", Source: "source", SourceOrigin: c.sourceOrigin, Floor: c.floor, Watermark: c.watermark,
 		Tables:  []topology.TableName{{Schema: "public", Name: "t"}, {Schema: "public", Name: "begun"}},
 		Authors: map[string]string{c.sourceOrigin: "lost"},
-		Spill:   rescue.Spill{Dir: spill},
+		Spill:   keyset.Spill{Dir: spill},
 	})
 	return report, errors.Join(err, touched.Close())
 }

@@ -1,0 +1,136 @@
+package apply
+
+import (
+	"context"
+
+	"healer/internal/data/conflict"
+	"healer/internal/data/db"
+	"healer/internal/data/keyset"
+	"healer/internal/data/wal"
+)
+
+// Referee decides duplicates in place of the Resolution if F is alive. F may have changed or deleted its row
+// since, and meets T's row in the other direction. So the change alone does not show what should stand.
+type Referee interface {
+	// Keys rules on INSERTs of keys that T has.
+	Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) ([]Ruling, error)
+	// Unique rules on a change, committed at that time, that gives the row with that key a unique value of another row of T.
+	Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *db.OtherRow) (Ruling, error)
+	// SetAside records that T's row with this key is not the one that F means by it, and Aside reports that.
+	SetAside(b *wal.Binding, key keyset.Key)
+	Aside(b *wal.Binding, key keyset.Key) bool
+	// Contest records a row that may now differ between the nodes. deleted is nil unless F has deleted it.
+	Contest(b *wal.Binding, key keyset.Key, deleted *keyset.Stamp)
+}
+
+// Ruling is a Referee's decision.
+type Ruling struct {
+	// Wins is set if F's row takes the place of T's. Otherwise the change is left out.
+	Wins bool
+	Why  conflict.Reason
+	// Stop ends the replay before the change's transaction.
+	Stop error
+}
+
+// rulings asks the Referee, if there is one, about the changes that meet a duplicate.
+func (a *applier) rulings(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) (map[*op]Ruling, error) {
+	var asked []*op
+	var keys []keyset.Key
+	for i, o := range ops {
+		if a.clashes.Referee != nil && o.Kind == wal.MsgInsert && rows[i].Present {
+			asked, keys = append(asked, o), append(keys, o.key)
+		}
+	}
+	if len(asked) == 0 {
+		return nil, nil
+	}
+	all, err := a.clashes.Referee.Keys(ctx, b.Binding, keys)
+	out := make(map[*op]Ruling, len(all))
+	for i, r := range all {
+		out[asked[i]] = r
+	}
+	return out, err
+}
+
+// ruled is meets, unless the Referee has a say. The later changes of a row that has lost are left out with
+// it: they must not hit the winner.
+func (a *applier) ruled(o *op, row conflict.Version, rulings map[*op]Ruling) (conflict.Meeting, conflict.Reason, error) {
+	ref := a.clashes.Referee
+	r, asked := rulings[o]
+	switch {
+	case r.Stop != nil:
+		return conflict.Stops, r.Why, r.Stop
+	case r.Wins:
+		return conflict.Overwrites, r.Why, nil
+	case asked:
+		ref.SetAside(o.Table.Binding, o.key)
+		o.leftOut = true
+		return conflict.Yields, r.Why, nil
+	case ref != nil && row.Stamp.Author != a.s.Target.Origin && ref.Aside(o.Table.Binding, o.key):
+		if o.leftOut = true; o.Kind == wal.MsgDelete || o.To != nil {
+			return conflict.Yields, conflict.Withdrawn, nil
+		}
+		return conflict.Yields, conflict.ByPolicy, nil
+	}
+	meeting, why := a.meets(o, row)
+	return meeting, why, nil
+}
+
+// statement returns what is sent for a change. One that is left out changes no row.
+func (a *applier) statement(o op) (*Statement, [][]byte) {
+	if o.leftOut {
+		return &a.nothing, nil
+	}
+	return o.st, o.params
+}
+
+// clashWon decides whether F's row takes the place of another with its unique value. If that cannot be
+// decided now, the error is the refusal.
+func (a *applier) clashWon(ctx context.Context, refused *refusedError, other *db.OtherRow) (bool, error) {
+	o, ref := refused.o, a.clashes.Referee
+	if ref == nil && resolvable(o, refused.pg, other) && a.clashes.ready(o.Table, o.key, other) {
+		return a.rule.resolution.Wins(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}, other.By), nil
+	}
+	c := Clash{Op: o, pg: refused.pg, Other: other}
+	if ref == nil || !c.Duplicate() {
+		return false, refused
+	}
+	r, err := ref.Unique(ctx, o.Table.Binding, c.Row(), o.At, other)
+	if err != nil {
+		return false, err
+	}
+	if r.Stop != nil {
+		return false, r.Stop
+	}
+	if r.Wins {
+		ref.Contest(o.Table.Binding, other.ID, &keyset.Stamp{At: o.At, Author: a.s.Target.Origin})
+	} else {
+		ref.Contest(o.Table.Binding, other.ID, nil)
+	}
+	if o.To != nil && !r.Wins {
+		ref.SetAside(o.Table.Binding, o.To)
+	}
+	a.contest(o)
+	return r.Wins, nil
+}
+
+// Duplicate reports whether the clash is between two rows that a Referee can find by their keys.
+func (c *Clash) Duplicate() bool {
+	return c.pg.Code == db.UniqueViolation && c.Other != nil && !c.Op.Table.Whole && c.Op.Kind != wal.MsgTruncate
+}
+
+// contest tells the Referee, if there is one, of a change that has met a conflict.
+func (a *applier) contest(o op) {
+	ref := a.clashes.Referee
+	if ref == nil {
+		return
+	}
+	var deleted *keyset.Stamp
+	if o.Kind == wal.MsgDelete || o.To != nil {
+		deleted = &keyset.Stamp{At: o.At, Author: a.s.Target.Origin}
+	}
+	ref.Contest(o.Table.Binding, o.key, deleted)
+	if o.To != nil {
+		ref.Contest(o.Table.Binding, o.To, nil)
+	}
+}

@@ -1,0 +1,37 @@
+package conflict
+
+import (
+	"testing"
+
+	"healer/internal/data/keyset"
+)
+
+func TestDuel(t *testing.T) {
+	t.Parallel()
+	row := func(author string, at int64, d Dating) Version {
+		return Version{Present: true, Stamp: keyset.Stamp{At: at, Author: author}, Dating: d}
+	}
+	early, late := row("n2", 1, Exact), row("n1", 2, Exact)
+	for name, c := range map[string]struct {
+		policy        Resolution
+		winner, loser Rival
+		ask           Question
+	}{
+		"later":                {"", Rival{Version: late}, Rival{Version: early}, ""},
+		"no side is local":     {KeepLocal, Rival{Version: late}, Rival{Version: early}, ""},
+		"same time":            {"", Rival{Version: early}, Rival{Version: row("n1", 1, Exact)}, ""},
+		"rewritten before":     {"", Rival{Version: late}, Rival{Version: row("n2", 1, AtLatest)}, ""},
+		"rewritten after":      {"", Rival{Version: late}, Rival{Version: row("n2", 3, AtLatest)}, AskTime},
+		"stop":                 {Stop, Rival{Version: late}, Rival{Version: early}, AskPolicy},
+		"winner is referenced": {"", Rival{Version: late, Referrer: "c"}, Rival{Version: early}, ""},
+		"loser is referenced":  {"", Rival{Version: late}, Rival{Version: early, Referrer: "c"}, AskReferenced},
+		"chosen":               {Stop, Rival{Version: early, Kept: true}, Rival{Version: late, Referrer: "c"}, ""},
+		"chosen with orphans":  {"", Rival{Version: early, Kept: true}, Rival{Version: late, Referrer: "c", Vanishes: true}, AskReferenced},
+	} {
+		wins, _, ask := c.policy.Duel(c.winner, c.loser)
+		loses, _, askBack := c.policy.Duel(c.loser, c.winner)
+		if ask != c.ask || askBack != c.ask || c.ask == "" && (!wins || loses) {
+			t.Errorf("%s: %t %q, and the other way round %t %q", name, wins, ask, loses, askBack)
+		}
+	}
+}

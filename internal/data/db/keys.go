@@ -1,0 +1,94 @@
+package db
+
+import (
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"healer/internal/data/keyset"
+)
+
+// JoinKeys renders a FROM clause that joins a table t to a set of keys k, which has one
+// text[] parameter for each key column; k.i numbers the keys from 1. Values are cast one
+// by one, so that columns of any type, also arrays, can be keys.
+func JoinKeys(t *Table, key []KeyColumn) string {
+	var args, names, on []string
+	for i, c := range key {
+		n := strconv.Itoa(i + 1)
+		args = append(args, "$"+n+"::text[]")
+		names = append(names, "k"+n)
+		on = append(on, "t."+QuoteIdent(c.Name)+" "+c.Equals+" k.k"+n+"::"+c.Typ)
+	}
+	// Not qualified with pg_catalog: only then does PostgreSQL accept several arrays.
+	return "unnest(" + strings.Join(args, ", ") + ") WITH ORDINALITY AS k(" +
+		strings.Join(names, ", ") + ", i) JOIN " + t.Only() + " AS t ON " + strings.Join(on, " AND ")
+}
+
+// KeyArrays are the parameters of JoinKeys.
+func KeyArrays(keys []keyset.Key) [][]byte {
+	if len(keys) == 0 {
+		return nil
+	}
+	out := make([][]byte, len(keys[0]))
+	column := make([]string, len(keys))
+	for c := range out {
+		for i, k := range keys {
+			column[i] = k[c]
+		}
+		out[c] = TextArray(column)
+	}
+	return out
+}
+
+// OneVersion renders the condition for one version of one row t; its parameters are
+// appended to params.
+func OneVersion(columns []KeyColumn, key keyset.Key, xmin string, params [][]byte) (string, [][]byte) {
+	conds := make([]string, 0, len(key)+1)
+	for i, k := range columns {
+		params = append(params, []byte(key[i]))
+		conds = append(conds, "t."+QuoteIdent(k.Name)+" "+k.Equals+" $"+strconv.Itoa(len(params)))
+	}
+	params = append(params, []byte(xmin))
+	conds = append(conds, "t.xmin = $"+strconv.Itoa(len(params)))
+	return strings.Join(conds, " AND "), params
+}
+
+// Temporal reports whether a key is one WITHOUT OVERLAPS.
+func Temporal(key []KeyColumn) bool { return len(key) > 0 && key[0].Temporal }
+
+// UnlessPresent ends an INSERT that does nothing if a row has the key. A temporal key cannot be named in
+// ON CONFLICT: there the constraint refuses the row.
+func UnlessPresent(key []KeyColumn) string {
+	if Temporal(key) {
+		return ""
+	}
+	names := make([]string, len(key))
+	for i, k := range key {
+		names[i] = QuoteIdent(k.Name)
+	}
+	return " ON CONFLICT (" + strings.Join(names, ", ") + ") DO NOTHING"
+}
+
+// Spelling returns one text for keys that their types take for equal, such as 7.5 and 7.50.
+func Spelling(columns []KeyColumn, key keyset.Key) keyset.Key {
+	out := make(keyset.Key, len(key))
+	for i, value := range key {
+		switch typ := columns[i].Typ; {
+		case typ == "numeric" && strings.Contains(value, "."):
+			value = strings.TrimSuffix(strings.TrimRight(value, "0"), ".")
+		case typ == "bpchar":
+			value = strings.TrimRight(value, " ")
+		case strings.HasSuffix(typ, ".citext") && utf8.ValidString(value):
+			value = strings.Map(lowerASCII, value) // what other letters equal depends on the locale
+		}
+		out[i] = value
+	}
+	return out
+}
+
+func lowerASCII(r rune) rune {
+	if r >= 'A' && r <= 'Z' {
+		return r + 'a' - 'A'
+	}
+	return r
+}

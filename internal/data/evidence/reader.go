@@ -1,0 +1,203 @@
+package evidence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+
+	"healer/internal/data/db"
+	"healer/internal/data/keyset"
+	"healer/internal/data/wal"
+)
+
+// reader adds one stretch of a log to a History.
+type reader struct {
+	*History
+	node    Node
+	catalog *wal.Catalog
+	// tx has the time and the author of the transaction that is being read.
+	tx change
+	// unsent is set if that was written under an origin of no subscription.
+	unsent bool
+	tail   *collector
+}
+
+// keyed is a relation of the log whose rows have a key.
+type keyed struct {
+	*wal.Binding
+	hash keyHash
+}
+
+// readOn reads the log up to the present.
+func (h *History) readOn(ctx context.Context, n Node, tail *collector) (err error) {
+	// To identify columns may take a commit and a slot, and the caller's session may be applying a gap.
+	if n.Conn, err = h.connect(ctx); err != nil {
+		return err
+	}
+	defer func() { _ = n.Conn.Close(context.WithoutCancel(ctx)) }() // the socket is closed whatever the error
+	if err := db.Configure(ctx, n.Conn, append(db.TextSettings(), db.Set("jit", "off"))); err != nil {
+		return err
+	}
+	log, err := h.open(ctx, h.until)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // all is read, or there is another error
+	if h.until == 0 || log.From != h.until {
+		h.until, h.since, h.tables, h.rows = 0, log.Since, map[uint32]*tableHistory{}, 0
+	}
+	r := &reader{History: h, node: n, tail: tail, catalog: wal.NewCatalog(log.Stream, n.Conn)}
+	for {
+		m, err := log.Stream.Next(ctx)
+		if errors.Is(err, io.EOF) {
+			h.until = log.Until // after an error the stretch is read again, with the same result
+			return nil
+		}
+		if err == nil {
+			err = r.take(ctx, m)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (r *reader) take(ctx context.Context, m wal.Message) error {
+	switch m.Kind {
+	case wal.MsgBegin:
+		if r.tx, r.unsent = (change{at: m.Time, author: r.author(r.node.Name)}), false; m.Time == 0 {
+			return r.lookUpTime(ctx, m.XID)
+		}
+	case wal.MsgOrigin:
+		if m.Origin != "" {
+			r.tx.author, r.unsent = r.author(db.Author(r.node.Authors, m.Origin)), r.node.Authors[m.Origin] == ""
+		}
+	case wal.MsgRelation:
+		// A table is described anew after each TRUNCATE or ANALYZE, mostly as before.
+		if t := r.table(m.Rel.ID); t.logged == nil || !slices.Equal(t.logged.Columns, m.Rel.Columns) {
+			t.logged, t.identified = m.Rel, false
+		}
+	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
+		t := r.table(m.RelID)
+		if err := r.identify(ctx, t); err != nil {
+			return err
+		}
+		r.row(t, m)
+	case wal.MsgTruncate:
+		return r.truncate(ctx, m.RelIDs)
+	case wal.MsgCommit, wal.MsgType, wal.MsgMessage:
+	}
+	return nil
+}
+
+func (r *reader) truncate(ctx context.Context, tables []uint32) error {
+	by := &change{at: r.tx.at, author: r.tx.author, deleted: true}
+	if r.authors[by.author] == "" {
+		by = nil // whoever empties a table on one node alone means to fill it again, not to empty all
+	}
+	for _, id := range tables {
+		t := r.table(id)
+		if r.removal(t); r.tail != nil {
+			if err := r.identify(ctx, t); err != nil {
+				return err
+			}
+		}
+		r.restart(t, by)
+		r.collect(t, nil, wal.Message{})
+	}
+	return nil
+}
+
+// removal notes a change that is no INSERT. A repair bears the time of an earlier write, so it may have been at any time.
+func (r *reader) removal(t *tableHistory) {
+	if t.removed = max(t.removed, r.tx.at); r.unsent || r.tx.at == 0 {
+		t.removed = math.MaxInt64 - 1
+	}
+}
+
+// lookUpTime dates a transaction of a session that has set up an origin, but no time: the log has none then,
+// and the commit timestamp is the server's own. It stays 0 if that is gone.
+func (r *reader) lookUpTime(ctx context.Context, xid uint32) error {
+	got, err := db.Query(ctx, r.node.Conn, "SELECT "+db.StampOf("t")+" FROM (SELECT $1::xid AS xmin) t", fmt.Append(nil, xid))
+	if err == nil {
+		r.tx.at = max(db.ParseStamp(string(got[0][0]), nil).At, 0)
+	}
+	return err
+}
+
+func (r *reader) author(name string) int16 {
+	i := slices.Index(r.authors, name)
+	if i < 0 {
+		i, r.authors = len(r.authors), append(r.authors, name)
+	}
+	return int16(i) //nolint:gosec // the nodes of a mesh
+}
+
+// row records a change: the old key is gone, unless it is the new one too.
+func (r *reader) row(t *tableHistory, m wal.Message) {
+	var old, key keyset.Key
+	b := t.binding
+	if m.Kind != wal.MsgInsert {
+		r.removal(t)
+	}
+	if b != nil {
+		old, _ = b.KeyOf(m.Old)
+		key, _ = b.KeyOf(m.New)
+	}
+	if m.Kind == wal.MsgDelete && old == nil || m.Kind != wal.MsgDelete && key == nil {
+		r.restart(t, nil) // it may be any row
+		r.collect(t, nil, wal.Message{})
+		return
+	}
+	c := r.tx
+	if c.deleted = old != nil && (key == nil || b.hash.of(old) != b.hash.of(key)); c.deleted {
+		before := t.last[b.hash.of(old)]
+		c.born, c.bornBy, c.reborn = before.born, before.bornBy, before.reborn
+		r.note(t, b.hash.of(old), c)
+		r.collect(t, old, wal.Message{})
+	}
+	if key == nil {
+		return
+	}
+	id := b.hash.of(key)
+	c.deleted, c.moved, c.inserted = false, c.deleted, m.Kind == wal.MsgInsert
+	c.partial = slices.ContainsFunc(m.New, func(d wal.Datum) bool { return d.Kind == wal.DatumUnchanged })
+	before, used := t.last[id]
+	if c.born, c.bornBy, c.reborn = c.at, c.author, used || t.truncated != nil; !c.inserted && !c.moved {
+		c.born, c.bornBy, c.moved, c.reborn = before.born, before.bornBy, before.moved, before.reborn
+	} else if before.born == c.at { // the same row is put back
+		c.reborn = before.reborn
+	}
+	r.note(t, id, c)
+	r.collect(t, key, m)
+}
+
+// identify finds the key among the logged columns of a table.
+func (r *reader) identify(ctx context.Context, t *tableHistory) error {
+	if t.identified {
+		return nil
+	}
+	if t.logged == nil {
+		return errors.New("a change of a table that was not described")
+	}
+	now, err := r.catalog.Present(ctx, t.logged)
+	if err != nil {
+		return err
+	}
+	b := &wal.Binding{Rel: now.Rel}
+	if t.name = now.Rel.Table; !now.Dropped && now.Unclear == nil {
+		b.Tab, err = db.ReadTable(ctx, r.node.Conn, now.Rel.Table)
+	}
+	if t.identified, t.binding = err == nil, nil; b.Tab == nil || !b.ChooseKey() {
+		return err
+	}
+	t.binding = &keyed{Binding: b, hash: newKeyHash(r.seed, b.Key)}
+	if t.key != nil && !slices.Equal(t.key, t.binding.hash.names) {
+		r.restart(t, nil)
+	}
+	t.key = t.binding.hash.names
+	return nil
+}

@@ -1,0 +1,83 @@
+// Package gate is what stands between a decision about a row and the write: the permission to
+// repair, and a durable copy of the version that goes. It has only types; the caller of package
+// rescue implements them.
+package gate
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"healer/internal/data/keyset"
+	"healer/topology"
+)
+
+// Gate is asked before rows are changed by Healer's own decision. If either function fails, the
+// rows stay as they are. It must be safe for concurrent use.
+type Gate interface {
+	// Admit returns an error if the rows may not be repaired now.
+	Admit(ctx context.Context, what Intent) error
+	// Save returns when the versions are on disk. A version may be saved more than once, and then
+	// stay after all, because somebody else has changed the row first.
+	Save(ctx context.Context, versions []Saved) error
+}
+
+// Intent is a repair of some rows of one table that is about to begin.
+type Intent struct {
+	Table topology.TableName
+	// Nodes are those that it writes to.
+	Nodes []string
+	// Rows is how many rows it writes. Replaces is how many of them it overwrites or deletes, without
+	// those that an earlier Intent has counted, and without versions that the replay of a gap has only
+	// just written.
+	Rows, Replaces int
+}
+
+// Fate is what becomes of a saved version.
+type Fate string
+
+// The fates.
+const (
+	Overwritten Fate = "overwritten"
+	Deleted     Fate = "deleted"
+	// Discarded is a change of a gap that lost a conflict, and was not applied.
+	Discarded Fate = "discarded"
+	// Added is no version, but the lack of one: the node got the row, or so many Copies, by the choice of a side.
+	Added Fate = "added"
+)
+
+// Saved is a version of a row that gives way. Its texts need not be valid UTF-8.
+type Saved struct {
+	Table      topology.TableName
+	KeyColumns []string
+	Key        keyset.Key
+	// Copies is 0 in a table with a key. Otherwise Key is the whole row, and the node had it so often.
+	Copies int
+	// Node had the version, or was to get it.
+	Node   string
+	Fate   Fate
+	Reason string
+	// Author wrote the version, At is when; empty and zero if that is not known.
+	Author string
+	At     time.Time
+	// Columns name the Values, of which nil is NULL. A discarded UPDATE lacks the TOAST values that it
+	// left alone.
+	Columns []string
+	Values  [][]byte
+	// Stands is the digest of the columns Compared in the version that took its place; empty if the
+	// row is gone. By it, and by changes after SavedAt, an undo knows whether the row was written since.
+	SavedAt  time.Time
+	Stands   string
+	Compared []string
+}
+
+// ValuesOf returns the values of some columns; NULL for one that was not saved.
+func (s Saved) ValuesOf(columns []string) [][]byte {
+	out := make([][]byte, len(columns))
+	for i, name := range columns {
+		if at := slices.Index(s.Columns, name); at >= 0 {
+			out[i] = s.Values[at]
+		}
+	}
+	return out
+}

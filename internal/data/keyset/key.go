@@ -1,0 +1,79 @@
+package keyset
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+)
+
+// Key is a row's key: the text of its values in the order of the key columns.
+type Key []string
+
+// Encode returns a comparable form of a key; different keys have different encodings.
+func (k Key) Encode() string {
+	n := 0
+	for _, v := range k {
+		n += len(v) + binary.MaxVarintLen32
+	}
+	b := make([]byte, 0, n)
+	for _, v := range k {
+		b = AppendKeyValue(b, v)
+	}
+	return string(b)
+}
+
+// AppendKeyValue appends a value to the encoding of a key.
+func AppendKeyValue[T string | []byte](b []byte, v T) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
+}
+
+// DecodeKey reverses encode.
+func DecodeKey(s string) Key {
+	var k Key
+	for b := []byte(s); len(b) > 0; {
+		n, w := binary.Uvarint(b)
+		b = b[w:]
+		k = append(k, string(b[:n]))
+		b = b[n:]
+	}
+	return k
+}
+
+// ID returns a comparable form of the key: different keys have different ids.
+func (k Key) ID() string { return k.Encode() }
+
+// Permutation returns the index in have of each element of want, nil if they are not the
+// same set.
+func Permutation(want, have []string) []int {
+	if len(want) != len(have) {
+		return nil
+	}
+	order := make([]int, len(want))
+	for i, w := range want {
+		if order[i] = slices.Index(have, w); order[i] < 0 {
+			return nil
+		}
+	}
+	return order
+}
+
+// In a whole row used as a key, NULL must differ from the empty string: every other value
+// begins with a mark.
+const (
+	NullValue = ""
+	ValueMark = "="
+)
+
+// WholeKey returns a row of a table without a key as a Key; NULL is nil.
+func WholeKey(values [][]byte) Key { return (&Table{Whole: true}).KeyOf(values) }
+
+// Values returns the values of a row that serves as its own key; nil is NULL.
+func (k Key) Values() [][]byte {
+	values := make([][]byte, len(k))
+	for i, v := range k {
+		if v != NullValue {
+			values[i] = []byte(strings.TrimPrefix(v, ValueMark))
+		}
+	}
+	return values
+}

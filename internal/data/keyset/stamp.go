@@ -1,0 +1,51 @@
+package keyset
+
+import (
+	"math"
+	"time"
+)
+
+// Stamp identifies a write of a row by commit timestamp and author, which also order the
+// writes.
+type Stamp struct {
+	// At is in microseconds since 2000-01-01 UTC; Unknown is before all others.
+	At     int64
+	Author string
+}
+
+// After orders writes as last update wins does.
+func (s Stamp) After(o Stamp) bool {
+	if s.At != o.At {
+		return s.At > o.At
+	}
+	return s.Author > o.Author
+}
+
+// Unknown is the time of a row whose commit timestamp the server no longer has. It is
+// before all known ones.
+const Unknown = math.MinInt64
+
+// Time is the commit timestamp, zero when it is not known.
+func (s Stamp) Time() time.Time {
+	if s.At == Unknown {
+		return time.Time{}
+	}
+	return Time(s.At)
+}
+
+// epoch is the zero of PostgreSQL's timestamps, 2000-01-01, in microseconds.
+const epoch = 946_684_800_000_000
+
+// Time returns the time that is so many microseconds after 2000-01-01.
+func Time(micros int64) time.Time { return time.UnixMicro(epoch + micros).UTC() }
+
+// Micros returns how many microseconds after 2000-01-01 a time is.
+func Micros(t time.Time) int64 { return t.UnixMicro() - epoch }
+
+// MicrosOrUnknown is Micros, and Unknown for the zero time.
+func MicrosOrUnknown(t time.Time) int64 {
+	if t.IsZero() {
+		return Unknown
+	}
+	return Micros(t)
+}

@@ -1,0 +1,352 @@
+package keyset
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"healer/topology"
+)
+
+// Row is what is known of one key of the gap.
+type Row struct {
+	// Inserted is set when the gap inserted the row. Then every survivor has had it, and
+	// one without it has deleted it.
+	Inserted bool
+	// Holders are the sources whose WAL has the change: they have had the row.
+	Holders []string
+	// Taken are the survivors from which the row was removed to unblock an apply worker: that they
+	// lack it does not mean that they have deleted it.
+	Taken []string
+	// Tombstone is the last known DELETE of the row; nil if there is none.
+	Tombstone *Stamp
+	// wrote is the gap's last write of the row, zero if it has only deleted the row.
+	wrote Stamp
+	// LostClash is the gap's last write that a laggard left out because of a unique
+	// constraint; nil if there is none.
+	LostClash *LostClash
+	// uncertain is set when the key may have been spilled or may never have been touched:
+	// this record counts only if there is an earlier one. before is such a record, from
+	// before the key was touched again.
+	uncertain bool
+	before    *Row
+}
+
+// LostClash is a write that lost to another row with the same unique value.
+type LostClash struct {
+	// Write is the write that lost, zero if the gap has written the row again since; to
+	// is the write that it lost to.
+	Write, To Stamp
+}
+
+// Table has the touched keys of one table.
+type Table struct {
+	// Columns are the key columns, in the order of each Key.
+	Columns []string
+	keys    map[string]*Row
+	// spilled names the files with further keys, empty if there are none; records is the
+	// number of their records.
+	spilled string
+	records int
+	// log has the newest touches, and logged is their number; see touchlog.go.
+	log    []byte
+	logged int
+	// Sent are the columns that the source sends; others may differ between the nodes.
+	Sent []string
+	// Whole is set when the key is the whole row, in a table without a key; see
+	// binding.whole.
+	Whole bool
+	// Truncation is the last known TRUNCATE. It deleted rows that are not newer and
+	// missing somewhere. sweep is set when the gap truncated the table, so that all its
+	// rows are touched.
+	Truncation *Stamp
+	Sweep      bool
+}
+
+// Touched is the set of the rows that gaps have written, with the deletions of those rows
+// that the sources' WAL has shown. It is not safe for concurrent use.
+type Touched struct {
+	// Origins are the lost nodes whose gaps are covered, each with the commit timestamps
+	// of its first and last transaction.
+	Origins map[string]Span
+	Tables  map[topology.TableName]*Table
+	// spill is nil when everything stays in memory; err is the first error.
+	spill *spill
+	Err   error
+	// sole has, by source, the list with only that holder, which touches share.
+	sole map[string][]string
+	// slab has allocated touches that are not used yet.
+	slab []Row
+}
+
+// Span is a closed range of commit timestamps.
+type Span struct{ First, Last int64 }
+
+// New returns an empty set in memory.
+func New() *Touched { return NewIn(Spill{}) }
+
+// NewIn returns an empty set that is stored as o says.
+func NewIn(o Spill) *Touched {
+	return &Touched{
+		Origins: map[string]Span{}, Tables: map[topology.TableName]*Table{},
+		spill: newSpill(o), sole: map[string][]string{},
+	}
+}
+
+// Len returns the number of keys. After keys were spilled it is an upper bound: a key
+// that was touched again counts twice.
+func (t *Touched) Len() int {
+	t.settle()
+	n := 0
+	for _, tab := range t.Tables {
+		n += len(tab.keys) + tab.records
+	}
+	return n
+}
+
+// Take records that rows are removed from a survivor to unblock an apply worker.
+func (t *Touched) Take(node string, name topology.TableName, columns []string, keys []Key) {
+	for _, k := range keys {
+		t.Add(name, columns, k, "").follow(&Row{Taken: []string{node}})
+	}
+}
+
+// Committed records a transaction of a gap.
+func (t *Touched) Committed(origin string, at int64) {
+	s, ok := t.Origins[origin]
+	if !ok {
+		s = Span{First: at, Last: at}
+	}
+	t.Origins[origin] = Span{First: min(s.First, at), Last: max(s.Last, at)}
+}
+
+// Add records that the gap wrote a row, and returns its touch.
+func (t *Touched) Add(name topology.TableName, columns []string, key Key, source string) *Row {
+	t.settle()
+	return t.AddTo(t.Table(name, columns), []byte(key.Encode()), source)
+}
+
+// AddTo is add for a known table and an encoded key.
+func (t *Touched) AddTo(tab *Table, id []byte, source string) *Row {
+	e := tab.keys[string(id)]
+	if e == nil {
+		id := string(id)
+		t.room(id)
+		e = t.fresh()
+		e.Holders = t.soleHolder(source)
+		tab.keys[id] = e
+		return e
+	}
+	if e.uncertain {
+		e = &Row{before: e}
+		tab.keys[string(id)] = e
+	}
+	e.hold(source)
+	return e
+}
+
+// fresh returns a new touch. They are allocated in groups, which is cheaper.
+func (t *Touched) fresh() *Row {
+	if len(t.slab) == 0 {
+		t.slab = make([]Row, 64)
+	}
+	e := &t.slab[0]
+	t.slab = t.slab[1:]
+	return e
+}
+
+func (t *Touched) soleHolder(source string) []string {
+	if source == "" {
+		return nil
+	}
+	if t.sole[source] == nil {
+		t.sole[source] = []string{source}
+	}
+	return t.sole[source]
+}
+
+// Table returns a table's entry, and creates it if there is none.
+func (t *Touched) Table(name topology.TableName, columns []string) *Table {
+	tab := t.Tables[name]
+	if tab == nil {
+		tab = &Table{Columns: columns, keys: map[string]*Row{}}
+		t.Tables[name] = tab
+	}
+	return tab
+}
+
+// Truncated records a TRUNCATE of a table; the latest counts.
+func (t *Table) Truncated(by Stamp) {
+	if t.Truncation == nil || by.After(*t.Truncation) {
+		t.Truncation = &by
+	}
+}
+
+// Find returns the touch of a key, nil if the gap has not written it. If that is unknown
+// because keys were spilled, it returns an uncertain touch, which counts only if the gap
+// has.
+func (t *Touched) Find(name topology.TableName, key Key) *Row {
+	tab := t.Tables[name]
+	if tab == nil {
+		return nil
+	}
+	t.settle()
+	id := key.Encode()
+	e := tab.keys[id]
+	if e == nil && tab.spilled != "" {
+		t.room(id)
+		e = &Row{uncertain: true}
+		tab.keys[id] = e
+	}
+	return e
+}
+
+// written records a later write of the gap, which cancels an earlier deletion or lost
+// clash.
+func (e *Row) written(by Stamp) {
+	if e.LostClash != nil {
+		e.LostClash = &LostClash{To: e.LostClash.To}
+	}
+	if e.Tombstone != nil && !e.Tombstone.After(by) {
+		e.Tombstone = nil
+	}
+	if by.After(e.wrote) || e.wrote == (Stamp{}) {
+		e.wrote = by
+	}
+}
+
+// NoteLostClash records that a write was left out because of another row. If it was a
+// deletion, the row was not deleted.
+func (e *Row) NoteLostClash(d LostClash) {
+	e.LostClash = &d
+	if e.Tombstone != nil && *e.Tombstone == d.Write {
+		e.Tombstone = nil
+	}
+}
+
+// Beaten reports whether this is the write that lost.
+func (e *Row) Beaten(write Stamp) bool { return e.LostClash != nil && e.LostClash.Write == write }
+
+// Deleted records a deletion; the latest counts.
+func (e *Row) Deleted(by Stamp) {
+	if e.Tombstone == nil || by.After(*e.Tombstone) {
+		e.Tombstone = &by
+	}
+}
+
+// Merge combines the keys of several replays.
+func Merge(all []*Touched) (*Touched, error) {
+	all = slices.DeleteFunc(slices.Clone(all), func(t *Touched) bool { return t == nil })
+	if len(all) == 1 {
+		return all[0], nil
+	}
+	out := New()
+	for _, t := range all {
+		if t.spill != nil {
+			out = NewIn(Spill{Dir: t.spill.base, Bytes: t.spill.limit})
+			break
+		}
+	}
+	for _, t := range all {
+		for origin, s := range t.Origins {
+			out.Committed(origin, s.First)
+			out.Committed(origin, s.Last)
+		}
+		for name, tab := range t.Tables {
+			if err := out.mergeTable(name, t, tab); err != nil {
+				return nil, errors.Join(err, out.Close())
+			}
+		}
+	}
+	return out, nil
+}
+
+func (t *Touched) mergeTable(name topology.TableName, of *Touched, from *Table) error {
+	order := make([]int, len(from.Columns))
+	for i := range order {
+		order[i] = i
+	}
+	if have := t.Tables[name]; have != nil {
+		if order = Permutation(have.Columns, from.Columns); order == nil {
+			return &topology.Fault{
+				Class: topology.Permanent, Code: "key_differs",
+				Err: fmt.Errorf("table %s has the key %q on one survivor and %q on another",
+					name, have.Columns, from.Columns),
+				Hint: "give the table the same primary key on every node",
+			}
+		}
+	}
+	columns := from.Columns
+	if have := t.Tables[name]; have != nil {
+		columns = have.Columns
+	}
+	into := t.Table(name, columns)
+	into.Whole, into.Sweep = into.Whole || from.Whole, into.Sweep || from.Sweep
+	if into.Sent == nil {
+		into.Sent = from.Sent
+	}
+	if from.Truncation != nil {
+		into.Truncated(*from.Truncation)
+	}
+	err := of.Each(from, func(id string, e *Row) error {
+		into := t.Add(name, columns, reorder(DecodeKey(id), order), "")
+		// A deletion that one source has shown is not cancelled by another's writes: all
+		// of them count.
+		into.follow(&Row{Inserted: e.Inserted, Holders: e.Holders, Taken: e.Taken, Tombstone: e.Tombstone, LostClash: e.LostClash})
+		return t.Err
+	})
+	if err != nil {
+		return fmt.Errorf("touched keys of %s: %w", name, err)
+	}
+	return nil
+}
+
+func reorder(k Key, order []int) Key {
+	out := make(Key, len(order))
+	for i, j := range order {
+		out[i] = k[j]
+	}
+	return out
+}
+
+// Names returns the touched tables in order.
+func (t *Touched) Names() []topology.TableName {
+	return slices.SortedFunc(maps.Keys(t.Tables), func(a, b topology.TableName) int {
+		switch {
+		case a == b:
+			return 0
+		case a.String() < b.String():
+			return -1
+		default:
+			return 1
+		}
+	})
+}
+
+// KeyOf returns the key for a row's key columns as a server returns them.
+func (t *Table) KeyOf(values [][]byte) Key {
+	key := make(Key, len(values))
+	for i, v := range values {
+		switch {
+		case !t.Whole:
+			key[i] = string(v)
+		case v == nil:
+			key[i] = NullValue
+		default:
+			key[i] = ValueMark + string(v)
+		}
+	}
+	return key
+}
+
+// GapBegan returns the commit timestamp of the lost node's first transaction in any of the gaps.
+func GapBegan(lost string, gaps []*Touched) (first time.Time, known bool) {
+	for _, t := range gaps {
+		if span, has := t.Origins[lost]; has && (!known || Time(span.First).Before(first)) {
+			first, known = Time(span.First), true
+		}
+	}
+	return first, known
+}

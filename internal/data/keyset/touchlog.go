@@ -1,0 +1,120 @@
+package keyset
+
+import "encoding/binary"
+
+// Most keys are touched once and not read before the comparison. So a replay appends them
+// to a log, in the format of the spilled files. From there they are moved to the files,
+// or, if they are few or a key is looked up, to the map of their table.
+
+// logPart is the fraction of the memory that the logs may use: in a map a key takes
+// several times as much.
+const logPart = 4
+
+// Note records what a change of the gap did to a row: whether it inserted the row, and
+// when it wrote or deleted it.
+func (t *Touched) Note(tab *Table, id []byte, source string, inserted, deleted bool, by Stamp) {
+	s := t.spill
+	if s == nil || t.Err != nil {
+		t.noteIn(tab, id, source, inserted, deleted, by)
+		return
+	}
+	flags := byte(flagWrote)
+	if deleted {
+		flags = flagTombstone
+	}
+	if inserted {
+		flags |= flagInserted
+	}
+	before := len(tab.log)
+	b := binary.AppendUvarint(append(tab.log, flags), uint64(len(id)))
+	b = append(b, id...)
+	b = binary.AppendUvarint(append(b, 1), s.number(source))
+	tab.log = s.stamp(b, by)
+	tab.logged++
+	if s.logged += len(tab.log) - before; s.logged > s.limit/logPart {
+		t.Err = t.flush()
+	}
+}
+
+// noteIn does the same in the map.
+func (t *Touched) noteIn(tab *Table, id []byte, source string, inserted, deleted bool, by Stamp) {
+	e := t.AddTo(tab, id, source)
+	e.Inserted = e.Inserted || inserted
+	if deleted {
+		e.Deleted(by)
+	} else {
+		e.written(by)
+	}
+}
+
+// settle empties the logs, so that all keys are in the maps and the files.
+func (t *Touched) settle() {
+	if t.spill == nil || t.spill.logged == 0 || t.Err != nil {
+		return
+	}
+	records := 0
+	for _, tab := range t.Tables {
+		records += tab.logged
+	}
+	if t.spill.used+t.spill.logged+records*touchBytes > t.spill.limit {
+		t.Err = t.flush()
+		return
+	}
+	for _, tab := range t.Tables {
+		log := tab.log
+		tab.log, tab.logged = nil, 0
+		if t.Err = t.replayLog(tab, log); t.Err != nil {
+			return
+		}
+	}
+	t.spill.logged = 0
+}
+
+// replayLog applies the records of a table's log to its map.
+func (t *Touched) replayLog(tab *Table, log []byte) error {
+	return eachLogged(log, func(l logged) error {
+		source, err := t.spill.name(l.source)
+		if err != nil {
+			return err
+		}
+		author, err := t.spill.name(l.author)
+		if err != nil {
+			return err
+		}
+		t.noteIn(tab, l.id, source, l.flags&flagInserted != 0, l.flags&flagTombstone != 0, Stamp{At: l.at, Author: author})
+		return t.Err
+	})
+}
+
+// logged is a record of a log.
+type logged struct {
+	record, id     []byte
+	flags          byte
+	source, author uint64
+	at             int64
+}
+
+// eachLogged calls yield with each record of a log.
+func eachLogged(log []byte, yield func(logged) error) error {
+	for b := log; len(b) > 0; {
+		l := logged{record: b, flags: b[0]}
+		number := func() uint64 {
+			n, w := binary.Uvarint(b)
+			b = b[w:]
+			return n
+		}
+		b = b[1:]
+		n := number()
+		l.id, b = b[:n], b[n:]
+		number() // one holder
+		l.source = number()
+		at, w := binary.Varint(b)
+		b = b[w:]
+		l.at, l.author = at, number()
+		l.record = l.record[:len(l.record)-len(b)]
+		if err := yield(l); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,184 @@
+package replay
+
+import (
+	"context"
+	"errors"
+
+	"healer/internal/data/apply"
+	"healer/internal/data/duplicate"
+	"healer/internal/data/keyset"
+	"healer/internal/data/wal"
+	"healer/topology"
+)
+
+// A replay can also stand in for an apply worker that has stopped at a duplicate. Then F is alive and is
+// its own source: the gap is the transactions without an origin in F's log.
+
+// ownLog is a pass over a backlog. It filters the stream for a replay, which applies the changes.
+type ownLog struct {
+	*replay
+	backlog *duplicate.Backlog
+	session *apply.Session
+	calls   *apply.Calls
+	// end is that of the last transaction that was read.
+	end topology.LSN
+}
+
+// ReplayBacklog applies a backlog on T, up to the end of a stream of F's log that open begins at a
+// position. Of the gap it uses Origin, Tables and Authors. Errors and the report are those of Replay; the
+// rows that may differ afterwards are in the backlog's Settlement.
+func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Backlog, gap Gap, open func(context.Context, topology.LSN) (*wal.Stream, error)) (apply.Report, error) {
+	report, clashes := apply.Report{From: s.Progress()}, apply.NewClashes()
+	gap.Source, clashes.Referee = gap.Origin, backlog
+	err := errAgain
+	for errors.Is(err, errAgain) {
+		var stream *wal.Stream
+		if stream, err = open(ctx, backlog.Read); err != nil {
+			break
+		}
+		l := &ownLog{backlog: backlog, session: s}
+		err = l.pass(ctx, stream, gap, &report, clashes)
+		_ = stream.Close(context.WithoutCancel(ctx)) // it was only read
+	}
+	if report.To = s.Progress(); err == nil && report.Applied > 0 {
+		err = s.Reach(ctx, report.To)
+	}
+	return report, err
+}
+
+func (l *ownLog) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *apply.Report, clashes *apply.Clashes) (err error) {
+	if err := l.session.Forget(ctx); err != nil {
+		return err
+	}
+	l.calls = apply.New(l.session, report, clashes)
+	l.session.Expect(gap.Tables)
+	l.replay = newReplay(gap, l.session.Target.Node, l.session.Progress(), l.calls, l.calls.Table)
+	l.report = report
+	err = l.read(ctx, stream, l.take)
+	if err == nil {
+		l.backlog.Read = max(l.backlog.Read, l.end, l.session.Progress())
+	} else if l.session.Progress() > l.applied {
+		l.backlog.Read = l.session.Progress()
+	}
+	c, clashed := errors.AsType[*apply.Clash](err)
+	if clashed && c.Duplicate() && !clashes.Tables[c.Op.Table.Tab.Name] {
+		clashes.Tables[c.Op.Table.Tab.Name] = true
+		return errAgain
+	}
+	return err
+}
+
+func (l *ownLog) take(ctx context.Context, m wal.Message) error {
+	switch m.Kind {
+	case wal.MsgBegin: // the progress is where a commit record ends, and the next one may begin
+		l.tx = transaction{lsn: m.LSN, time: m.Time, inGap: true, apply: m.LSN >= l.applied, certain: true}
+	case wal.MsgOrigin:
+		l.tx.origin, l.tx.inGap, l.tx.apply = m.Origin, false, false
+	case wal.MsgRelation:
+		return l.dispatch(ctx, m)
+	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
+		if l.tx.inGap {
+			return l.own(ctx, m)
+		}
+		return l.foreign(ctx, m)
+	case wal.MsgTruncate:
+		return l.emptied(ctx, m)
+	case wal.MsgCommit:
+		return l.commit(ctx, m.LSN)
+	}
+	return nil
+}
+
+// own applies a change of F, unless an earlier run has.
+func (l *ownLog) own(ctx context.Context, m wal.Message) error {
+	b, err := l.subscribed(ctx, m.RelID)
+	if err != nil || b == nil {
+		return err
+	}
+	c, _, err := l.change(b, m)
+	if err == nil {
+		err = l.enter(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if l.backlog.Own(c, l.stamp(), !l.tx.apply); !l.tx.apply {
+		return nil
+	}
+	return l.calls.Change(ctx, c)
+}
+
+// subscribed is binding. Like an apply worker it ignores a table that the subscription does not know, but
+// stops at one that T lacks.
+func (l *ownLog) subscribed(ctx context.Context, id uint32) (*apply.Table, error) {
+	b, err := l.binding(ctx, id)
+	if err != nil || b != nil {
+		return b, err
+	}
+	tab, err := l.catalog(ctx, l.rels[id].Table)
+	if err == nil && tab == nil {
+		_, err = wal.Bind(l.node, l.rels[id], tab)
+	}
+	return nil, err
+}
+
+// foreign watches what F has received.
+func (l *ownLog) foreign(ctx context.Context, m wal.Message) error {
+	if rel := l.rels[m.RelID]; rel == nil || !l.backlog.Inserted(rel.Table) {
+		return nil
+	}
+	b, err := l.binding(ctx, m.RelID)
+	if err != nil || b == nil {
+		return err
+	}
+	c, _, err := l.change(b, m)
+	if err != nil || !l.backlog.Follows(c) {
+		return err
+	}
+	if err := l.calls.Drain(ctx); err != nil { // F's earlier changes of the row are decided first
+		return err
+	}
+	l.backlog.Foreign(c, l.stamp())
+	return nil
+}
+
+// emptied applies a TRUNCATE of F. It spares later rows, so the tables have to be compared.
+func (l *ownLog) emptied(ctx context.Context, m wal.Message) error {
+	if !l.tx.inGap {
+		return nil
+	}
+	for _, id := range m.RelIDs {
+		if rel := l.rels[id]; rel != nil && l.tables[rel.Table] {
+			l.backlog.ContestTable(rel.Table)
+		}
+	}
+	return l.truncate(ctx, m)
+}
+
+// commit ends a transaction. The last one of an earlier run may have been aborted after it had moved the
+// progress; then the progress is put back.
+func (l *ownLog) commit(ctx context.Context, end topology.LSN) error {
+	switch l.end = end; {
+	case !l.tx.touched:
+		return nil
+	case l.tx.apply:
+		l.calls.EndAt(end)
+		return l.calls.Finish(ctx)
+	case end == l.applied:
+		has, err := l.session.Committed(ctx, l.tx.time, l.same)
+		if err == nil && !has {
+			if err = l.session.Rewind(ctx, l.backlog.Read); err == nil {
+				err = errAgain
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	l.backlog.Read = end
+	return nil
+}
+
+func (l *ownLog) stamp() keyset.Stamp {
+	return keyset.Stamp{At: l.tx.time, Author: l.gap.author(l.tx.origin)}
+}

@@ -1,0 +1,404 @@
+package replay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"healer/internal/data/apply"
+	"healer/internal/data/db"
+	"healer/internal/data/keyset"
+	"healer/internal/data/wal"
+	"healer/topology"
+)
+
+// source returns the messages of a stream, each valid until the next call, and io.EOF at
+// its end.
+type source interface {
+	Next(ctx context.Context) (wal.Message, error)
+	// Extend moves the end of the stream, only forward.
+	Extend(until topology.LSN)
+}
+
+// target applies changes; apply.Calls is the real implementation.
+type target interface {
+	// Start begins a transaction; same is its number among consecutive ones with the same
+	// time.
+	Start(lsn topology.LSN, micros int64, same int)
+	Change(ctx context.Context, c *apply.Change) error
+	Finish(ctx context.Context) error
+	Drain(ctx context.Context) error
+}
+
+// Replay applies the gap on T. It reads the stream to its end, applies, in F's order, the
+// transactions of the gap that T's progress does not cover yet, and moves T's progress
+// durably to the watermark. Touched has the keys of the whole gap, including those that
+// an earlier attempt applied.
+//
+// After an error T has the first part of the gap, up to its progress: a new session and a
+// new stream of the same clone continue from there. A permanent Fault means that they
+// would fail in the same way until its remedy is applied. The report covers only this
+// attempt, and is valid with an error too.
+func Replay(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap) (apply.Report, *keyset.Touched, error) {
+	gap = gap.complete()
+	report := apply.Report{From: s.Progress(), To: s.Progress()}
+	known := &memory{Clashes: apply.NewClashes(), outcomes: map[moment]*outcome{}}
+	for {
+		touched, err := pass(ctx, s, stream, gap, &report, known)
+		report.To = s.Progress()
+		if !errors.Is(err, errAgain) {
+			return report, touched, err
+		}
+		if stream, err = gap.Again(ctx); err != nil {
+			return report, nil, err
+		}
+		if err := s.Forget(ctx); err != nil {
+			return report, nil, err
+		}
+		report.Anew()
+	}
+}
+
+// errAgain ends a pass over the gap that needs another one.
+var errAgain = errors.New("the gap is read again")
+
+// pass reads the gap once.
+func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, report *apply.Report, known *memory) (_ *keyset.Touched, err error) {
+	to := apply.New(s, report, known.Clashes)
+	s.Expect(gap.Tables)
+	r := newReplay(gap, s.Target.Node, s.Progress(), to, to.Table)
+	r.committed = s.Committed
+	if r.account, err = newAccount(ctx, s, gap, known.complete); err != nil {
+		return nil, err
+	}
+	if gap.Books != nil {
+		r.follower = &follower{source: wal.NewCatalog(stream, gap.Books.Conn), laggard: s, logged: map[uint32]*followed{}}
+		if gap.Books.Far {
+			r.follower.source.Expect(gap.Tables)
+		}
+	}
+	r.report = report
+	r.touched = keyset.NewIn(gap.Spill)
+	r.known = known
+	known.Removed, known.Rejected = r.displaced, r.rejected
+	r.progress = s.Progress
+	err = r.run(ctx, stream)
+	report.Bytes += r.volume.reached(s.Progress())
+	if err == nil {
+		err = r.closeAccount(ctx, known)
+	}
+	if err == nil {
+		err = s.Reach(ctx, gap.Watermark)
+	}
+	if err == nil && gap.Settle != nil {
+		err = r.settle(ctx, stream)
+	}
+	report.Keys = r.touched.Mode()
+	if err == nil {
+		return r.touched, nil
+	}
+	var c *apply.Clash
+	if errors.As(err, &c) {
+		again, cerr := r.clashed(ctx, s, c)
+		switch {
+		case again:
+			err = errAgain
+		case cerr != nil:
+			err = cerr
+		default:
+			err = c.Fault
+		}
+	}
+	return nil, errors.Join(err, r.touched.Close())
+}
+
+// closeAccount checks at the end of the log that nothing is missing. If the gap was only
+// counted so far, it is read again.
+func (r *replay) closeAccount(ctx context.Context, known *memory) error {
+	again, err := r.account.close(ctx, r.gap, r.last)
+	if err != nil || !again {
+		return err
+	}
+	if r.gap.Again == nil {
+		return fmt.Errorf("the log of %s was read to count the transactions of %s, and cannot be read again", r.gap.Source, r.gap.Origin)
+	}
+	known.complete = true
+	return errAgain
+}
+
+// replay filters the stream. It does no I/O of its own.
+type replay struct {
+	gap     Gap
+	node    string
+	applied topology.LSN // T's progress when the replay began
+	tables  map[topology.TableName]bool
+	target  target
+	catalog func(context.Context, topology.TableName) (*db.Table, error)
+	// committed reports whether T really has a transaction.
+	committed func(ctx context.Context, micros int64, n int) (bool, error)
+	// progress returns T's progress according to its answers; volume counts the bytes
+	// sent to it.
+	progress func() topology.LSN
+	volume   volume
+	report   *apply.Report
+	touched  *keyset.Touched
+	known    *memory
+	// account is nil without Books. counting is set while the gap is read only to count
+	// its transactions, and nothing is applied.
+	account  *account
+	counting bool
+
+	// follower is nil without Books. rels has the relations under the names that it has found.
+	follower *follower
+	rels     map[uint32]*wal.Relation
+	bound    map[uint32]*apply.Table
+	// latest has the last binding of each of T's tables.
+	latest map[topology.TableName]*apply.Table
+	// last is the last origin LSN of F in the stream.
+	last topology.LSN
+	// newest is the latest commit timestamp among them.
+	newest int64
+	// same counts consecutive transactions of the gap that change T's tables and have the
+	// commit timestamp lastTime.
+	same     int
+	lastTime int64
+	tx       transaction
+	row      apply.Change
+	// oldID and newID are the encoded keys of the row, before and after.
+	oldID, newID []byte
+}
+
+// transaction is the one that is being read.
+type transaction struct {
+	lsn topology.LSN
+	// xid is its id on S.
+	xid    uint32
+	time   int64
+	origin string
+	// inGap is set for a transaction of the gap, apply if it is also after T's progress.
+	inGap, apply bool
+	// certain is set if apply needs no check against T's commits.
+	certain bool
+	// touched is set by the first change of one of T's tables; changes counts them.
+	touched bool
+	changes int
+	bytes   int64
+}
+
+func newReplay(gap Gap, node string, progress topology.LSN, to target,
+	catalog func(context.Context, topology.TableName) (*db.Table, error),
+) *replay {
+	r := &replay{
+		gap: gap, node: node, applied: progress, target: to, catalog: catalog,
+		tables: map[topology.TableName]bool{}, report: &apply.Report{}, touched: keyset.New(),
+		progress: func() topology.LSN { return progress },
+		rels:     map[uint32]*wal.Relation{}, bound: map[uint32]*apply.Table{}, latest: map[topology.TableName]*apply.Table{},
+	}
+	for _, t := range gap.Tables {
+		r.tables[t] = true
+	}
+	return r
+}
+
+func (r *replay) run(ctx context.Context, from source) error { return r.read(ctx, from, r.handle) }
+
+// read passes each message to handle, and waits until the complete transactions are applied.
+func (r *replay) read(ctx context.Context, from source, handle func(context.Context, wal.Message) error) error {
+	for {
+		m, err := from.Next(ctx)
+		if errors.Is(err, io.EOF) {
+			if err := r.target.Drain(ctx); err != nil || r.follower == nil {
+				return err
+			}
+			return r.follower.unfinished
+		}
+		if err == nil {
+			err = handle(ctx, m)
+		}
+		if err != nil {
+			// Complete transactions before the error are still applied; an incomplete one
+			// is aborted with the session.
+			return errors.Join(err, r.target.Drain(ctx))
+		}
+	}
+}
+
+// settle reads on to the point up to which T may have skipped changes because it lacked
+// the gap.
+func (r *replay) settle(ctx context.Context, from source) error {
+	until, err := r.awaitSettled(ctx)
+	if err != nil {
+		return fmt.Errorf("settle %s: %w", r.node, err)
+	}
+	from.Extend(until)
+	return r.run(ctx, from)
+}
+
+func (r *replay) handle(ctx context.Context, m wal.Message) error {
+	switch {
+	case m.Kind == wal.MsgBegin:
+		r.tx = transaction{time: m.Time, xid: m.XID}
+		r.account.saw(m.XID)
+		return nil
+	case m.Kind == wal.MsgOrigin:
+		return r.origin(ctx, m)
+	case r.counting && m.Kind != wal.MsgRelation:
+		return nil
+	}
+	if err := r.follow(ctx, m); err != nil {
+		return err
+	}
+	return r.dispatch(ctx, m)
+}
+
+// dispatch handles a message within a transaction.
+func (r *replay) dispatch(ctx context.Context, m wal.Message) error {
+	switch m.Kind {
+	case wal.MsgCommit:
+		if r.tx.apply {
+			return r.finish(ctx)
+		}
+	case wal.MsgRelation:
+		r.rels[m.Rel.ID] = m.Rel
+		delete(r.bound, m.Rel.ID)
+	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
+		if rel := r.rels[m.RelID]; rel != nil && r.gap.Queue.Name != "" && rel.Table == r.gap.Queue {
+			return r.queued(ctx, rel, m)
+		}
+		if r.tx.inGap {
+			return r.carry(ctx, m)
+		}
+		return r.watch(ctx, m)
+	case wal.MsgTruncate:
+		return r.truncate(ctx, m)
+	}
+	return nil
+}
+
+// origin decides whether the transaction is applied. The server sends it right after
+// BEGIN.
+func (r *replay) origin(ctx context.Context, m wal.Message) error {
+	r.tx.origin, r.tx.lsn = m.Origin, m.LSN
+	if m.Origin != r.gap.SourceOrigin {
+		return nil
+	}
+	if m.LSN <= r.last && r.gap.Repeats && r.tx.time <= r.newest {
+		return nil // it was read before, and carried then
+	}
+	if m.LSN <= r.last {
+		return &topology.Fault{
+			Class: topology.Permanent, Code: "origin_regressed", Node: r.gap.Source,
+			Err: fmt.Errorf("after transaction %s of %s its log has %s: LSNs of the origin were used twice",
+				r.last, r.gap.Origin, m.LSN),
+			Hint: "compare the survivors by hand and rebuild the node that is behind",
+		}
+	}
+	r.last, r.newest = m.LSN, max(r.newest, r.tx.time)
+	r.tx.inGap = r.gap.has(m.Origin, m.LSN)
+	r.tx.apply = r.tx.inGap && m.LSN > r.applied
+	if r.account == nil || m.LSN > r.gap.Watermark {
+		return nil
+	}
+	if r.tx.inGap && r.account.first == 0 {
+		// The query for T runs in the session that applies.
+		if err := r.target.Drain(ctx); err != nil {
+			return err
+		}
+	}
+	all, err := r.account.admits(ctx, r.gap, r.tx.xid, m.LSN)
+	r.counting = !all
+	return err
+}
+
+// binding returns how a relation is applied, nil when T does not replicate it.
+func (r *replay) binding(ctx context.Context, id uint32) (*apply.Table, error) {
+	if b, ok := r.bound[id]; ok {
+		return b, nil
+	}
+	rel, ok := r.rels[id]
+	if !ok {
+		return nil, r.malformed("a change of a table that was not described")
+	}
+	if !r.tables[rel.Table] {
+		r.bound[id] = nil
+		return nil, nil //nolint:nilnil // T does not replicate the table
+	}
+	b, err := r.bind(ctx, rel)
+	if err != nil {
+		return nil, err
+	}
+	r.bound[id], r.latest[rel.Table] = b, b
+	return b, nil
+}
+
+// bind binds a relation to T's table. The log often describes one again although nothing has changed, for
+// example for each of its partitions.
+func (r *replay) bind(ctx context.Context, rel *wal.Relation) (*apply.Table, error) {
+	if before := r.latest[rel.Table]; before != nil {
+		if before.Rel.SameAs(rel) {
+			return before, nil
+		}
+		// Conflicts are decided by binding, so a batch must not have a row under two.
+		if err := r.target.Drain(ctx); err != nil {
+			return nil, err
+		}
+	}
+	tab, err := r.catalog(ctx, rel.Table)
+	if err != nil {
+		return nil, err
+	}
+	b, err := wal.Bind(r.node, rel, tab)
+	if err != nil {
+		return nil, err
+	}
+	return apply.NewTable(b), nil
+}
+
+// enter registers the transaction at its first change.
+func (r *replay) enter(ctx context.Context) error {
+	if r.tx.touched {
+		return nil
+	}
+	r.tx.touched = true
+	r.report.Transactions++
+	r.touched.Committed(r.gap.Origin, r.tx.time)
+	return r.begin(ctx)
+}
+
+// begin starts a transaction. If an earlier attempt ended at this one, it first checks
+// whether T has really committed it.
+func (r *replay) begin(ctx context.Context) error {
+	if r.same++; r.tx.time != r.lastTime {
+		r.same, r.lastTime = 1, r.tx.time
+	}
+	if r.tx.lsn == r.applied && !r.tx.certain {
+		has, err := r.committed(ctx, r.tx.time, r.same)
+		if err != nil {
+			return err
+		}
+		r.tx.apply = !has
+	}
+	if r.tx.apply {
+		r.target.Start(r.tx.lsn, r.tx.time, r.same)
+	} else if r.tx.lsn <= r.report.From {
+		r.report.Earlier++
+	}
+	return nil
+}
+
+func (r *replay) stop(code string, b *apply.Table, hint, format string, args ...any) error {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: code, Node: r.node, Hint: hint,
+		Err: fmt.Errorf("transaction %s of %s, table %s: %w",
+			r.tx.lsn, r.gap.Origin, b.Rel.Table, fmt.Errorf(format, args...)),
+	}
+}
+
+func (r *replay) malformed(format string, args ...any) error {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "stream_malformed", Node: r.gap.Source,
+		Err:  fmt.Errorf(format, args...),
+		Hint: "the source sends a version of pgoutput that Healer does not support: check its version",
+	}
+}

@@ -1,0 +1,111 @@
+package bykey
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/conflict"
+	"healer/internal/data/db"
+	"healer/internal/data/keyset"
+)
+
+// edit is a statement that a repair needs on one replica; values are the winner's, of the compared columns.
+type edit struct {
+	*Ruling
+	loser          int
+	by             keyset.Stamp
+	sql            string
+	params, values [][]byte
+}
+
+// edit renders the statement that replaces a replica's version with the winner's; it is empty
+// if no column can be written.
+func (m *Ruling) edit(at int, values [][]byte) edit {
+	e := edit{Ruling: m, loser: at, by: m.author(), values: values}
+	switch r, old := m.Table.On[at], m.Versions[at]; {
+	case m.Winner < 0:
+		e.sql, e.params = r.delete(m.Key, old)
+	case old.Present:
+		e.sql, e.params = r.replace(m.Suspect, old, values)
+	case m.given != nil: // with the columns too that are not compared
+		columns := slices.DeleteFunc(r.Tab.Stored(), func(c string) bool { return !slices.Contains(m.given.Columns, c) })
+		e.sql, e.params = r.add(columns), m.given.ValuesOf(columns)
+	default:
+		e.sql, e.params = r.add(m.Table.Columns), values
+	}
+	return e
+}
+
+// author returns the author and time under which a repair is written. If the author of
+// the row is unknown, it is the node that has the row.
+func (m *Ruling) author() keyset.Stamp {
+	if m.By.Author == "" {
+		return keyset.Stamp{At: m.By.At, Author: m.Table.Names[max(m.Winner, 0)]}
+	}
+	return m.By
+}
+
+// stamped begins a batch whose transaction has the time of a write. An origin's transaction needs a
+// position, but nobody uses this one.
+func stamped(by keyset.Stamp) *pgconn.Batch {
+	batch := &pgconn.Batch{}
+	batch.ExecParams(`SELECT pg_catalog.pg_replication_origin_xact_setup('0/1', $1)`,
+		[][]byte{[]byte(db.Timestamp(max(by.At, 1)))}, nil, nil, nil)
+	return batch
+}
+
+// writeAt runs one statement in a transaction with the author and time of the write that won. It reports
+// whether that changed a row.
+func (r *Replica) writeAt(ctx context.Context, by keyset.Stamp, sql string, params [][]byte) (bool, error) {
+	if err := r.useOrigin(ctx, by.Author); err != nil {
+		return false, err
+	}
+	batch := stamped(by) // one Sync makes both statements one transaction
+	batch.ExecParams(sql, params, nil, nil, nil)
+	got, err := r.Conn.ExecBatch(ctx, batch).ReadAll()
+	if err != nil {
+		return false, r.Wrap(fmt.Errorf("repair table %s: %w", r.Tab.Name, err))
+	}
+	return got[len(got)-1].CommandTag.RowsAffected() > 0, nil
+}
+
+func (r *Replica) delete(key keyset.Key, old conflict.Version) (string, [][]byte) {
+	where, params := db.OneVersion(r.Key, key, old.Xmin, nil)
+	return "DELETE FROM " + r.Tab.Only() + " AS t WHERE " + where, params
+}
+
+// replace overwrites the replica's version of the row. That includes the key: an equal value may have
+// another text, such as 1.00 and 1.
+func (r *Replica) replace(s *Suspect, old conflict.Version, values [][]byte) (string, [][]byte) {
+	var sets []string
+	var params [][]byte
+	for i, name := range s.Table.Columns {
+		if c, _ := r.Tab.Column(name); c.Always {
+			continue
+		}
+		params = append(params, values[i])
+		sets = append(sets, db.QuoteIdent(name)+" = $"+strconv.Itoa(len(params)))
+	}
+	if len(sets) == 0 {
+		return "", nil
+	}
+	where, params := db.OneVersion(r.Key, s.Key, old.Xmin, params)
+	return "UPDATE " + r.Tab.Only() + " AS t SET " + strings.Join(sets, ", ") + " WHERE " + where, params
+}
+
+// add inserts the row on a replica that lacks it, unless it has one by now.
+func (r *Replica) add(columns []string) string { return r.insert(columns) + db.UnlessPresent(r.Key) }
+
+func (r *Replica) insert(columns []string) string {
+	names, places := make([]string, len(columns)), make([]string, len(columns))
+	for i, name := range columns {
+		names[i], places[i] = db.QuoteIdent(name), "$"+strconv.Itoa(i+1)
+	}
+	return "INSERT INTO " + r.Tab.SQL() + " AS t (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE VALUES (" +
+		strings.Join(places, ", ") + ")"
+}

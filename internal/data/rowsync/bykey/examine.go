@@ -1,0 +1,130 @@
+package bykey
+
+import (
+	"context"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"healer/internal/data/conflict"
+	"healer/internal/data/evidence"
+	"healer/internal/data/keyset"
+)
+
+// Examine finds out when the versions of rows that were just read were written, and when missing rows were
+// deleted: no decision may use a bare commit timestamp. It returns the rows that have not changed meanwhile.
+func (v *Verifier) Examine(ctx context.Context, t *Compared, all []*Suspect) ([]*Suspect, error) {
+	return v.examine(ctx, t, all, func(*Suspect) bool { return false })
+}
+
+// examine is Examine, but reads no log for rows of which the catalogs have told enough.
+func (v *Verifier) examine(ctx context.Context, t *Compared, all []*Suspect, enough func(*Suspect) bool) ([]*Suspect, error) {
+	err := t.vouch(ctx, all)
+	open := slices.DeleteFunc(slices.Clone(all), enough)
+	if err != nil || len(open) == 0 || !slices.ContainsFunc(t.On, func(r *Replica) bool { return r.history != nil }) {
+		return all, err
+	}
+	keys, newest := keysOf(open), slices.MaxFunc(open, func(a, b *Suspect) int { return a.seen.Compare(b.seen) })
+	err = t.ask(ctx, open, func(ctx context.Context, r *Replica, versions []*conflict.Version) error {
+		undated := slices.ContainsFunc(versions, func(v *conflict.Version) bool { return !v.Dated() })
+		if len(v.deletions) == 0 && t.fork == nil && (t.Whole || !undated) {
+			return nil
+		}
+		node := r.witness()
+		if node.Seen = newest.seen; t.Whole && t.fork != nil {
+			return node.Consult(ctx, r.Tab, nil, keys, versions)
+		}
+		return node.Consult(ctx, r.Tab, r.Key, keys, versions)
+	})
+	if err != nil || t.Whole {
+		return all, err
+	}
+	// The logs were read after the rows, and may tell of later versions.
+	if err := v.Read(ctx, open); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.Dated == nil }), nil
+}
+
+// vouch dates the versions as far as the catalogs vouch for their commit timestamps.
+func (t *Compared) vouch(ctx context.Context, all []*Suspect) error {
+	for _, s := range all {
+		s.Dated = slices.Clone(s.Versions)
+	}
+	return t.ask(ctx, all, func(ctx context.Context, r *Replica, versions []*conflict.Version) error {
+		return r.witness().Vouch(ctx, versions)
+	})
+}
+
+// ask lets each server add what it knows to its versions of the rows, all at the same time.
+func (t *Compared) ask(ctx context.Context, all []*Suspect, add func(context.Context, *Replica, []*conflict.Version) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	for at, r := range t.On {
+		if r.reads != nil {
+			continue
+		}
+		versions := make([]*conflict.Version, len(all))
+		for i, s := range all {
+			versions[i] = &s.Dated[at]
+		}
+		g.Go(func() error { return add(ctx, r, versions) })
+	}
+	err := g.Wait()
+	for _, s := range all {
+		if conflict.Confirm(s.Dated); t.fork != nil {
+			t.fork.Confirm(t.Names, s.Dated)
+		}
+	}
+	return err
+}
+
+func (s *Survivor) witness() evidence.Node {
+	return evidence.Node{Name: s.Node, Conn: s.Conn, Authors: s.Names, History: s.history}
+}
+
+func keysOf(all []*Suspect) []keyset.Key {
+	keys := make([]keyset.Key, len(all))
+	for i, s := range all {
+		keys[i] = s.Key
+	}
+	return keys
+}
+
+// Situation is what is known of a row that was examined.
+func (v *Verifier) Situation(s *Suspect) conflict.Situation {
+	out := conflict.Situation{
+		Versions: s.Dated, Names: s.Table.Names, Touch: s.Touch, Watched: v.contests, Lost: v.Touched.Origins,
+		Sources: slices.Clip(s.Touch.Holders), Partings: v.partings, Fork: s.Table.fork, Lots: s.lots,
+		Strict: v.Policy.Strict, Source: v.Policy.Source, Prefer: v.Policy.Prefer,
+		Duplicate: v.Policy.Duplicate != nil && v.Policy.Duplicate(s.Table.Name, s.Key),
+	}
+	if node, ok := s.chosen(); ok {
+		out.Source, out.Kept = node, true
+	}
+	for _, d := range v.deletions {
+		if d.Of == "" && !d.Whoever {
+			out.Sources = append(out.Sources, d.Holder)
+		}
+	}
+	return out
+}
+
+// parted takes what the caller knows in place of logs.
+func (v *Verifier) parted(all []Deletion) {
+	v.deletions = all
+	for _, d := range all {
+		p := conflict.Parting{Holder: d.Holder, Author: d.Author, At: keyset.MicrosOrUnknown(d.At), Forked: keyset.MicrosOrUnknown(d.Forked), Of: d.Of, All: d.All}
+		for _, at := range d.Times {
+			p.Times = append(p.Times, keyset.Micros(at))
+		}
+		v.partings = append(v.partings, p)
+	}
+}
+
+// decide says which of the versions of an examined row stands.
+func (v *Verifier) decide(s *Suspect) conflict.Verdict {
+	if s.Table.Whole {
+		return conflict.Count(v.Situation(s))
+	}
+	return v.Policy.Conflicts.Decide(v.Situation(s))
+}

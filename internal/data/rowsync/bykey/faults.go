@@ -1,0 +1,123 @@
+package bykey
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/internal/data/conflict"
+	"healer/internal/data/db"
+	"healer/topology"
+)
+
+// namedKeys is how many keys a Fault names.
+const namedKeys = 20
+
+func diverged(stuck []*Suspect) error {
+	err := fmt.Errorf("%d rows differ between the survivors: %s", len(stuck), list(stuck))
+	for _, s := range stuck {
+		if s.problem != nil {
+			err = fmt.Errorf("%w; a repair failed: %w", err, s.problem)
+			break
+		}
+	}
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "diverged", Err: err,
+		Hint: "make the named rows equal by hand, then run the recovery again",
+	}
+}
+
+func unsettled(suspects []*Suspect) error {
+	return &topology.Fault{
+		Class: topology.Transient, Code: "unsettled",
+		Err: fmt.Errorf("%d rows are written faster than they can be compared: %s",
+			len(suspects), list(suspects)),
+	}
+}
+
+func list(rows []*Suspect) string {
+	rows = slices.Clone(rows)
+	name := func(s *Suspect) string {
+		if s.Table.Whole {
+			return s.Table.Name.String() + s.wholeName()
+		}
+		parts := make([]string, len(s.Key))
+		for i, v := range s.Key {
+			parts[i] = s.Table.On[0].Key[i].Name + "=" + v
+		}
+		return s.Table.Name.String() + "(" + strings.Join(parts, ", ") + ")"
+	}
+	names := make([]string, len(rows))
+	for i, s := range rows {
+		names[i] = name(s)
+	}
+	slices.Sort(names)
+	if len(names) > namedKeys {
+		names = append(names[:namedKeys], "...")
+	}
+	return strings.Join(names, "; ")
+}
+
+// RowsUndecided is the code of the fault for rows of which nothing shows which version stands.
+const RowsUndecided = "rows_undecided"
+
+// undecidedShown is for how many rows that fault has the versions.
+const undecidedShown = 3
+
+func (s *Suspect) undecided() bool { return s.ruling.Reason.Undecided() }
+
+func (v *Verifier) undecided() error {
+	all := slices.DeleteFunc(slices.Clone(v.stuck), func(s *Suspect) bool { return !s.undecided() })
+	var said []string
+	for _, s := range all[:min(len(all), undecidedShown)] {
+		said = append(said, list([]*Suspect{s})+": "+Describe(s.ruling.Reason, s.found))
+	}
+	var nodes []string
+	for _, s := range v.Survivors {
+		if nodes = append(nodes, s.Node); s.history.Problem() != nil {
+			said = append(said, fmt.Sprintf("the WAL of %s could not be read: %v", s.Node, s.history.Problem()))
+		}
+	}
+	var tables []string
+	for _, s := range all {
+		tables = append(tables, s.Table.Name.String())
+	}
+	return Undecided(len(all), said, Scope(nodes, tables))
+}
+
+// Scope returns the flags that restrict healer verify to some nodes and tables. A name that would need quotes
+// is left for the operator to fill in.
+func Scope(nodes, tables []string) string {
+	list := strings.Join(slices.Compact(slices.Sorted(slices.Values(tables))), ",")
+	if strings.Trim(list, "abcdefghijklmnopqrstuvwxyz0123456789_.,") != "" {
+		list = "TABLES"
+	}
+	return "--between " + strings.Join(nodes, ",") + " --tables " + list
+}
+
+// Undecided is the fault for so many undecided rows, with examples. flags are those with which healer verify
+// compares the same nodes.
+func Undecided(rows int, examples []string, flags string) *topology.Fault {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: RowsUndecided,
+		Err: fmt.Errorf("%d rows differ and were left alone, because nothing shows which version is right: %s", rows, strings.Join(examples, "; ")),
+		Hint: "choose the node whose versions of these rows are right, check the result with healer verify --config FILE --repair " + flags +
+			" --prefer NODE --dry-run, then run that without --dry-run",
+	}
+}
+
+// Describe says why a row is undecided, and what each node has of it. Versions with the same letter are equal.
+func Describe(why conflict.Reason, versions []RowVersion) string {
+	var digests, said []string
+	for _, v := range versions {
+		if !v.Present {
+			said = append(said, v.Node+" lacks it")
+			continue
+		}
+		if !slices.Contains(digests, v.Digest) {
+			digests = append(digests, v.Digest)
+		}
+		said = append(said, fmt.Sprintf("%s has version %c by %s", v.Node, 'A'+slices.Index(digests, v.Digest), db.Written(v.version().Write())))
+	}
+	return strings.Join(said, ", ") + " (" + string(why) + ")"
+}

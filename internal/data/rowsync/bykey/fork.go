@@ -1,0 +1,104 @@
+package bykey
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"healer/internal/data/conflict"
+	"healer/internal/data/evidence"
+	"healer/internal/data/keyset"
+)
+
+// What is different when the rows of two histories are merged.
+
+// agreed reports whether a row that was just read needs no decision. Equal versions may need one: an operator
+// wants the row to go, or each side has added a copy of a row without a key.
+func (s *Suspect) agreed() bool {
+	if equal := conflict.Equal(s.Versions); !equal || !s.Versions[0].Present {
+		return equal
+	}
+	node, chosen := s.chosen()
+	if chosen {
+		return node != ""
+	}
+	return s.Touch.LostClash == nil && (s.Table.fork == nil || !s.Table.Whole || s.repairs > 0)
+}
+
+// chosen returns the node whose version of the row an operator has chosen; empty if the row is to go.
+func (s *Suspect) chosen() (node string, ok bool) {
+	if f := s.Table.fork; f != nil && len(f.Chosen) > 0 {
+		node, ok = f.Chosen[s.Key.ID()]
+	}
+	return node, ok
+}
+
+// catchesUp reports whether a replica only gets what replication would have brought it without the fork. That a
+// survivor loses a row never counts as such: somebody may have emptied the returned node to fill it anew.
+func (m *Ruling) catchesUp(at int) bool {
+	f := m.Table.fork
+	if f == nil {
+		return false
+	}
+	return m.Reason == conflict.ByPolicy || m.Table.Names[at] == f.Node && (m.Reason == conflict.ByDeletion || m.Reason == conflict.OnlyChange)
+}
+
+// authorOn is the stamp under which copies are added to a replica.
+func (m *Ruling) authorOn(at int) keyset.Stamp {
+	if m.Tally == nil {
+		return m.author()
+	}
+	from := conflict.Returned
+	if m.Table.Names[at] == m.Table.fork.Node {
+		from = conflict.Survivors
+	}
+	if by := m.Tally.From[from]; by.Author != "" {
+		return by
+	}
+	return m.author()
+}
+
+// readLots finds out which transactions have stored the copies of rows without a key. It returns the rows whose
+// numbers have not changed since they were read.
+func (t *Compared) readLots(ctx context.Context, all []*Suspect) ([]*Suspect, error) {
+	for _, s := range all {
+		s.lots = make([][]conflict.Version, len(t.On))
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	for at, r := range t.On {
+		g.Go(func() error {
+			sql := "SELECT " + evidence.VersionOf("t.xmin", "count(*)") + r.joinCopies() + " GROUP BY k.i, t.tableoid, t.xmin"
+			err := r.ask(ctx, r.copies(sql, keysOf(all), func(i int, lot conflict.Version) { all[i].lots[at] = append(all[i].lots[at], lot) }))
+			if err != nil {
+				return fmt.Errorf("date the copies of rows: %w", err)
+			}
+			var lots []*conflict.Version
+			for _, s := range all {
+				for i := range s.lots[at] {
+					lots = append(lots, &s.lots[at][i])
+				}
+			}
+			return r.witness().Vouch(ctx, lots)
+		})
+	}
+	err := g.Wait()
+	for _, s := range all {
+		conflict.ConfirmLots(s.lots)
+	}
+	return slices.DeleteFunc(slices.Clone(all), (*Suspect).recounted), err
+}
+
+func (s *Suspect) recounted() bool {
+	for at, lots := range s.lots {
+		copies := 0
+		for _, lot := range lots {
+			copies += lot.Copies()
+		}
+		if copies != s.Versions[at].Copies() {
+			return true
+		}
+	}
+	return false
+}

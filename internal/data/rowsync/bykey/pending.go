@@ -1,0 +1,216 @@
+package bykey
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"healer/internal/data/keyset"
+	"healer/topology"
+)
+
+// Pending has the keys of rows that were written and not compared yet, each once, until they are cut off and
+// taken. It is safe for concurrent use.
+type Pending struct {
+	limit int
+
+	mu sync.Mutex
+	// tables has what was written since the last Cut, due what was written before.
+	tables, due writtenTables
+	// kept is how many rows both have, those that are in both counted twice.
+	kept int
+	// whole are tables that were written, and of which the rows are not known; keyless those without
+	// a key, of which they never are.
+	whole   map[topology.TableName]string
+	keyless map[topology.TableName]bool
+}
+
+// NewPending returns one that keeps at most limit rows.
+func NewPending(limit int) *Pending {
+	return &Pending{
+		limit: limit, tables: writtenTables{}, due: writtenTables{},
+		whole: map[topology.TableName]string{}, keyless: map[topology.TableName]bool{},
+	}
+}
+
+// writtenTables has the written rows by table.
+type writtenTables map[topology.TableName]*writtenTable
+
+func (t writtenTables) rows() (n int) {
+	for _, table := range t {
+		n += len(table.keys)
+	}
+	return n
+}
+
+// writtenTable has the keys of the written rows of one table, and what the log shows of their last writes.
+type writtenTable struct {
+	columns []string
+	keys    map[string]Wrote
+}
+
+// Wrote is what a node's log shows of its last write of a row.
+type Wrote struct {
+	// Updated is set if it was an UPDATE, Unsent if it was made under a replication origin of no other
+	// node: the mesh does not send it.
+	Updated, Unsent bool
+}
+
+// Unknown notes that a table was written, and why it is not known which rows.
+func (p *Pending) Unknown(table topology.TableName, why string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.whole[table] = why
+}
+
+// hasKey notes whether a written table has a key.
+func (p *Pending) hasKey(table topology.TableName, yes bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case !yes:
+		p.keyless[table] = true
+	case p.keyless[table]:
+		delete(p.keyless, table)
+		p.whole[table] = "it had no key before"
+	}
+}
+
+// Note notes that a row was written.
+func (p *Pending) Note(name topology.TableName, columns []string, key keyset.Key, how Wrote) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.addTo(p.tables, name, columns, key, how)
+	if p.kept > p.limit {
+		p.forget(p.tables, p.tables.largest(), "too many of its rows were written at once")
+	}
+}
+
+func (p *Pending) addTo(to writtenTables, name topology.TableName, columns []string, key keyset.Key, how Wrote) {
+	t := to[name]
+	if t != nil && !slices.Equal(t.columns, columns) {
+		p.forget(to, name, "its key was altered")
+		t = nil
+	}
+	if t == nil {
+		t = &writtenTable{columns: columns, keys: map[string]Wrote{}}
+		to[name] = t
+	}
+	id := key.Encode()
+	_, has := t.keys[id]
+	if !has {
+		p.kept++
+	}
+	if !has || how != (Wrote{}) {
+		t.keys[id] = how
+	}
+}
+
+// forget drops the rows of a table: only a comparison of the whole table makes up for that.
+func (p *Pending) forget(of writtenTables, name topology.TableName, why string) {
+	p.kept -= len(of[name].keys)
+	delete(of, name)
+	p.whole[name] = why
+}
+
+func (t writtenTables) largest() (name topology.TableName) {
+	most := -1
+	for n, table := range t {
+		if len(table.keys) > most {
+			name, most = n, len(table.keys)
+		}
+	}
+	return name
+}
+
+// Cut makes the rows due that were written since the last call.
+func (p *Pending) Cut() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for name, t := range p.tables {
+		if old := p.due[name]; old == nil || !slices.Equal(old.columns, t.columns) {
+			if old != nil {
+				p.whole[name] = "its key was altered"
+			}
+			p.due[name] = t
+			continue
+		}
+		maps.Copy(p.due[name].keys, t.keys)
+	}
+	p.tables = writtenTables{}
+	p.kept = p.due.rows()
+}
+
+// Due is how many rows were cut off and not taken.
+func (p *Pending) Due() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.due.rows()
+}
+
+// Len is how many rows are kept altogether.
+func (p *Pending) Len() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.kept
+}
+
+// Whole returns the tables that were written since the last call and of which the rows are not known,
+// with the reason.
+func (p *Pending) Whole() map[topology.TableName]string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	out := p.whole
+	p.whole = map[topology.TableName]string{}
+	return out
+}
+
+// Keyless returns the tables that were written and have no key.
+func (p *Pending) Keyless() []topology.TableName {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.SortedFunc(maps.Keys(p.keyless), topology.TableName.Compare)
+}
+
+// Take returns some of the due rows of one table, and forgets them; none if there are none but of the
+// tables that are to be left aside.
+func (p *Pending) Take(most int, aside func(topology.TableName) bool) (set RowSet) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	names := slices.DeleteFunc(slices.SortedFunc(maps.Keys(p.due), topology.TableName.Compare), aside)
+	if len(names) == 0 {
+		return RowSet{}
+	}
+	name := names[0]
+	t := p.due[name]
+	set = RowSet{Table: name, KeyColumns: t.columns}
+	for id, how := range t.keys {
+		if len(set.Keys) == most {
+			break
+		}
+		set.Keys, set.Wrote = append(set.Keys, keyset.DecodeKey(id)), append(set.Wrote, how)
+		delete(t.keys, id)
+	}
+	p.kept -= len(set.Keys)
+	if len(t.keys) == 0 {
+		delete(p.due, name)
+	}
+	return set
+}
+
+// Add makes rows due again, or for the first time.
+func (p *Pending) Add(set RowSet) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t := p.due[set.Table]; t != nil && !slices.Equal(t.columns, set.KeyColumns) {
+		p.whole[set.Table] = "its key was altered"
+		return
+	}
+	for i, key := range set.Keys {
+		var how Wrote
+		if i < len(set.Wrote) {
+			how = set.Wrote[i]
+		}
+		p.addTo(p.due, set.Table, set.KeyColumns, key, how)
+	}
+}

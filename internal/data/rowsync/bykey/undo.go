@@ -1,0 +1,213 @@
+package bykey
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"healer/internal/data/conflict"
+	"healer/internal/data/db"
+	"healer/internal/data/gate"
+	"healer/internal/data/keyset"
+)
+
+// UndoState is what an undo did with a row, or would do.
+type UndoState string
+
+// The states.
+const (
+	// UndoRestored: all nodes have the saved version now.
+	UndoRestored UndoState = "restored"
+	// UndoAlready: they had it before.
+	UndoAlready UndoState = "already_restored"
+	// UndoWrittenSince: the row was written or deleted after the repair, and stays so.
+	UndoWrittenSince UndoState = "written_since"
+	// UndoRefused: the table does not take the version any more.
+	UndoRefused UndoState = "refused"
+)
+
+// Undone is the result of an undo for one row; Problem is why it was refused.
+type Undone struct {
+	Saved   gate.Saved
+	State   UndoState
+	Problem error
+}
+
+// undoing is a row with all its saved versions.
+type undoing struct {
+	Undone
+	all []gate.Saved
+	// by is the stamp to write it with; zero for the present.
+	by keyset.Stamp
+}
+
+// Undo writes saved versions of one table on all peers, with the present time, so that no later comparison
+// takes them for old ones. Of several versions of a row, which have to come in one call and in the order in
+// which they were saved, it takes the last that a node really had. It is a repair like any other: what it
+// replaces is saved.
+func Undo(ctx context.Context, peers []Peer, saved []gate.Saved, dryRun bool) ([]Undone, error) {
+	return restore(ctx, peers, byRow(saved), dryRun)
+}
+
+// Revert is Undo for changes that should never have been applied: the versions keep their authors and times.
+func Revert(ctx context.Context, peers []Peer, saved []gate.Saved) ([]Undone, error) {
+	all := byRow(saved)
+	for _, u := range all {
+		u.by = keyset.Stamp{At: keyset.Micros(u.Saved.At), Author: u.Saved.Author}
+	}
+	return restore(ctx, peers, all, false)
+}
+
+func restore(ctx context.Context, peers []Peer, rest []*undoing, dryRun bool) (out []Undone, err error) {
+	v, err := Join(ctx, peers, keyset.New(), Policy{ReportOnly: dryRun})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, v.Release(ctx)) }()
+	for len(rest) > 0 {
+		// Rows are compared by their digests, so those with the same columns go together.
+		first := rest[0].last()
+		other := func(u *undoing) bool {
+			return !slices.Equal(u.last().Compared, first.Compared) || !slices.Equal(u.last().KeyColumns, first.KeyColumns)
+		}
+		some := slices.DeleteFunc(slices.Clone(rest), other)
+		if err := v.undo(ctx, first, some); err != nil {
+			return out, err
+		}
+		for _, u := range some {
+			out = append(out, u.Undone)
+		}
+		rest = slices.DeleteFunc(rest, func(u *undoing) bool { return !other(u) })
+	}
+	return out, nil
+}
+
+// byRow groups versions by their rows, and chooses one for each.
+func byRow(saved []gate.Saved) (out []*undoing) {
+	rows := map[string]*undoing{}
+	for _, s := range withoutWithdrawn(saved) {
+		u := rows[s.Key.ID()]
+		if u == nil {
+			u = &undoing{Undone: Undone{Saved: s}}
+			rows[s.Key.ID()], out = u, append(out, u)
+		}
+		u.all = append(u.all, s)
+		if had, chosen := s.Fate != gate.Discarded, u.Saved.Fate != gate.Discarded; had && !chosen || had == chosen && !s.At.Before(u.Saved.At) {
+			u.Saved = s
+		}
+	}
+	return out
+}
+
+// withoutWithdrawn leaves out the versions of a row that its own client has removed: no repair has lost these.
+func withoutWithdrawn(saved []gate.Saved) []gate.Saved {
+	withdrawn := map[[2]string]time.Time{}
+	for _, s := range saved {
+		if row := [2]string{s.Key.ID(), s.Author}; s.Reason == string(conflict.Withdrawn) && s.At.After(withdrawn[row]) {
+			withdrawn[row] = s.At
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(saved), func(s gate.Saved) bool {
+		at, gone := withdrawn[[2]string{s.Key.ID(), s.Author}]
+		return gone && !s.At.After(at)
+	})
+}
+
+// last is the version that was saved last: it tells how the repair has left the row.
+func (u *undoing) last() gate.Saved { return u.all[len(u.all)-1] }
+
+// undo restores rows that were saved with the same key and columns as like.
+func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) error {
+	v.Touched.Tables[like.Table] = &keyset.Table{Whole: like.Copies > 0}
+	t, err := v.Open(ctx, like.Table, like.KeyColumns)
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(like.Compared, func(c string) bool { return !slices.Contains(t.Columns, c) }); i >= 0 {
+		for _, u := range rows {
+			u.State, u.Problem = UndoRefused, fmt.Errorf("not all nodes have column %q any more, so nothing shows whether the row was written since", like.Compared[i])
+		}
+		return nil
+	}
+	t.Columns = like.Compared
+	rulings := make([]*Ruling, len(rows))
+	for i, u := range rows {
+		rulings[i] = &Ruling{Suspect: &Suspect{Table: t, Key: u.Saved.Key, Touch: &keyset.Row{}}, given: &u.Saved}
+	}
+	if err := v.Read(ctx, suspectsOf(rulings)); err != nil {
+		return err
+	}
+	if _, err := v.Examine(ctx, t, suspectsOf(rulings)); err != nil {
+		return err
+	}
+	now, err := db.Now(ctx, t.On[0].Conn)
+	if err != nil {
+		return t.On[0].Wrap(err)
+	}
+	var todo []*Ruling
+	for i, u := range rows {
+		if u.rule(rulings[i], now); u.State == UndoRestored {
+			todo = append(todo, rulings[i])
+		}
+	}
+	if v.Policy.ReportOnly {
+		return nil
+	}
+	if err := v.carryOut(ctx, t, todo, nil); err != nil {
+		return err
+	}
+	for i, u := range rows {
+		u.conclude(rulings[i])
+	}
+	return nil
+}
+
+// rule finds out which nodes are to get the saved version.
+func (u *undoing) rule(m *Ruling, now int64) {
+	t := m.Table
+	digest := func(s gate.Saved) string {
+		if s.Fate == gate.Added {
+			return ""
+		}
+		if t.Whole {
+			return strconv.Itoa(s.Copies)
+		}
+		return db.Digest(s.ValuesOf(t.Columns))
+	}
+	if slices.ContainsFunc(t.Columns, func(c string) bool { return !slices.Contains(u.Saved.Columns, c) }) {
+		u.Saved = u.last() // the other one is only a part of a row
+	}
+	var losers []int
+	for at, has := range m.Versions {
+		if has.Digest == digest(u.Saved) {
+			continue
+		}
+		known := has.Digest == u.last().Stands || slices.ContainsFunc(u.all, func(s gate.Saved) bool { return digest(s) == has.Digest })
+		if !known || m.Dated == nil || m.Dated[at].ChangedAfter(keyset.Micros(u.last().SavedAt)) {
+			u.State = UndoWrittenSince
+			return
+		}
+		losers = append(losers, at)
+	}
+	m.Verdict = conflict.Verdict{Winner: len(t.On), By: cmp.Or(u.by, keyset.Stamp{At: now, Author: t.Names[0]}), Losers: losers, Reason: conflict.Undone}
+	if u.Saved.Fate == gate.Added {
+		m.Winner, m.given = -1, nil
+	}
+	if u.State = UndoRestored; len(losers) == 0 {
+		u.State = UndoAlready
+	}
+}
+
+// conclude corrects the state if not everything was written.
+func (u *undoing) conclude(m *Ruling) {
+	switch {
+	case m.problem != nil:
+		u.State, u.Problem = UndoRefused, m.problem
+	case m.Written < len(m.Losers):
+		u.State = UndoWrittenSince
+	}
+}

@@ -1,0 +1,350 @@
+package bykey
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/conflict"
+	"healer/internal/data/db"
+	"healer/internal/data/evidence"
+	"healer/internal/data/gate"
+	"healer/internal/data/keyset"
+	"healer/topology"
+)
+
+// Peer is a survivor to compare.
+type Peer struct {
+	Node string
+	// Conn is an open connection to the survivor's database. Verify changes its settings,
+	// and nobody else may use it meanwhile; the caller closes it.
+	Conn *pgconn.PgConn
+	// Authors maps the names of the node's replication origins to nodes.
+	Authors map[string]string
+	// Tables are the tables that the node replicates; nil means every touched one.
+	Tables []topology.TableName
+	// Apart is set for a survivor that is back but still fenced off. The others will
+	// receive over its stream, in order, what it has written or deleted meanwhile. Verify
+	// does not repair that: a row that exists before its INSERT arrives would stop an
+	// apply worker.
+	Apart bool
+	// Removing is called before rows of the node are removed or replaced to unblock apply workers, with
+	// their keys; with an error they stay. It may be nil.
+	Removing func(ctx context.Context, rows RowSet) error
+	// Gate admits repairs and saves what they replace; all peers have the same. Without one, every
+	// repair is admitted and nothing is saved.
+	Gate gate.Gate
+	// History is the node's log. Without it more rows stay undecided.
+	History *evidence.History
+	// Far is set if a round trip to the node takes longer than reading a batch of rows.
+	Far bool
+}
+
+// Policy bounds a verification. A zero field means the default.
+type Policy struct {
+	// Rounds is how often a row that is being written is read again before it is reported
+	// as unsettled: 20 by default, at least 2.
+	Rounds int
+	// Repairs is how often one row may be repaired: 3 by default.
+	Repairs int
+	// Batch is the number of rows that one statement reads: 500 by default.
+	Batch int
+	// Conflicts decides which version of a differing row the survivors get. Under Stop
+	// nothing is repaired.
+	Conflicts conflict.Resolution
+	// Contested leaves rows unrepaired whose versions were written by different nodes.
+	// Source is a node whose rows win in any case, whatever Conflicts says; if it lacks a
+	// table, that is a Fault.
+	Contested bool
+	Source    string
+	// Strict leaves rows undecided that only an assumption would decide. Prefer is a node whose version
+	// of these, and of all other undecided rows, stands.
+	Strict bool
+	Prefer string
+	// Duplicate reports whether live nodes have inserted different rows with that key. It may be nil.
+	Duplicate func(topology.TableName, keyset.Key) bool
+	// ReportOnly repairs nothing: a confirmed difference is a Fault at once.
+	ReportOnly bool
+	// Replaced, if set, gets versions that are about to be replaced.
+	Replaced *Keeper
+	// LockTimeout bounds each wait for a lock; 0 waits as long as it takes.
+	LockTimeout time.Duration
+	// Repairing is called before rows are written for the first time, with their keys; its error ends
+	// the verification. It may be nil.
+	Repairing func(ctx context.Context, rows RowSet) error
+}
+
+func (p Policy) complete() Policy {
+	for _, d := range []struct {
+		field *int
+		value int
+	}{{&p.Rounds, 20}, {&p.Repairs, 3}, {&p.Batch, 500}} {
+		if *d.field <= 0 {
+			*d.field = d.value
+		}
+	}
+	p.Rounds = max(p.Rounds, proofMissing)
+	return p
+}
+
+// VerifyReport is what a verification found.
+type VerifyReport struct {
+	// Rows is the number of touched keys that were compared, Differing how many differed
+	// after a barrier too, Repaired how many were made equal.
+	Rows      int64 `json:"rows"`
+	Differing int64 `json:"differing"`
+	Repaired  int64 `json:"repaired"`
+	// Tables has the tables that were compared, sorted by name.
+	Tables []VerifyTable `json:"tables,omitempty"`
+	// Conflicts has an entry for each row on each survivor that was repaired or stays
+	// different.
+	Conflicts topology.ConflictLog `json:"conflicts"`
+}
+
+// VerifyTable is the report of one table.
+type VerifyTable struct {
+	Table     string `json:"table"`
+	Rows      int64  `json:"rows"`
+	Differing int64  `json:"differing"`
+	Repaired  int64  `json:"repaired"`
+}
+
+// Barrier returns when every survivor has applied what every other survivor had
+// committed when it was called.
+type Barrier func(ctx context.Context) error
+
+// maxSuspects limits how many differing rows are in memory before they are compared
+// again.
+const maxSuspects = 20_000
+
+// Verify compares every touched row on all peers and repairs differences according to the
+// policy, which it takes as Strict.
+//
+// A difference may be caused by changes that are still on their way, so it counts only if
+// the same versions differ before and after a barrier, and if a row is missing also after
+// a second one. A repair is written with the winner's commit timestamp, under an origin that
+// the mesh does not forward, and only over the version that was compared, so that it never
+// replaces a concurrent write. Repaired rows are compared again.
+//
+// It fails with a permanent Fault "diverged", which names the keys that still differ, with
+// RowsUndecided if nothing shows which of their versions stands, or
+// with a transient Fault "unsettled" when rows are written faster than they can be
+// compared. The report is valid with an error too.
+func Verify(ctx context.Context, peers []Peer, touched []*keyset.Touched, barrier Barrier, policy Policy) (report VerifyReport, err error) {
+	all, err := keyset.Merge(touched)
+	if err != nil {
+		return report, err
+	}
+	if !slices.Contains(touched, all) {
+		defer func() { err = errors.Join(err, all.Close()) }()
+	}
+	v, err := Join(ctx, peers, all, policy)
+	if err != nil {
+		return report, err
+	}
+	defer func() { err = errors.Join(err, v.Release(ctx)) }()
+	v.barrier, v.contests, v.Policy.Strict = barrier, true, true
+	err = v.run(ctx)
+	for _, t := range v.tables {
+		report.add(t.report)
+	}
+	report.Conflicts = v.conflicts
+	return report, err
+}
+
+func (r *VerifyReport) add(t VerifyTable) {
+	r.Rows += t.Rows
+	r.Differing += t.Differing
+	r.Repaired += t.Repaired
+	r.Tables = append(r.Tables, t)
+}
+
+// Verifier compares rows on survivors.
+type Verifier struct {
+	Survivors []*Survivor
+	Touched   *keyset.Touched
+	barrier   Barrier
+	Policy    Policy
+	tables    []*Compared
+	// unsettled are the rows that were written too often to be compared.
+	unsettled []*Suspect
+	// stuck are the rows that remain different.
+	stuck     []*Suspect
+	conflicts topology.ConflictLog
+	// contests allows a repair to delete one of two rows with the same unique value.
+	// judged are the rows of the current round, added those that the next one has to
+	// compare as well.
+	contests      bool
+	judged, added []*Suspect
+	// deletions replace what logs that are lost would show.
+	deletions []Deletion
+	partings  []conflict.Parting
+	gate      gate.Gate
+}
+
+// Compared is a table that is being compared.
+type Compared struct {
+	Name    topology.TableName
+	Columns []string
+	// Whole is set for a table without a key, whose rows are compared by their number;
+	// see bag.go.
+	Whole bool
+	// On has the table's definition on each survivor that replicates it; names are those
+	// survivors.
+	On     []*Replica
+	Names  []string
+	report VerifyTable
+	fork   *conflict.Fork
+}
+
+// Replica is a table on one survivor.
+type Replica struct {
+	*Survivor
+	Tab *db.Table
+	Key []db.KeyColumn
+	// reads is set if the rows are not read by SQL.
+	reads ReadVersions
+}
+
+// Suspect is a row that may differ between the survivors.
+type Suspect struct {
+	Table *Compared
+	Key   keyset.Key
+	Touch *keyset.Row
+	// Versions has the latest reading for each replica. Dated has the same with all that is known of their
+	// times; it is nil until they are examined.
+	Versions, Dated []conflict.Version
+	// lots has the copies on each replica by the transactions that stored them, where a fork needs that.
+	lots [][]conflict.Version
+	// seen is when these versions were first read, barriers how many barriers they have outlasted since.
+	seen     time.Time
+	barriers int
+	// closed is set when the row need not be compared again, equal if that is because it is.
+	divergent, closed, equal bool
+	// found is the reading that showed the row to be divergent, ruling the decision about that.
+	found   []RowVersion
+	ruling  conflict.Verdict
+	changes conflict.Changes
+	repairs int
+	// problem is why a repair was refused.
+	problem error
+	// blockedBy is the row whose unique value prevents the repair, if there is one.
+	blockedBy *db.OtherRow
+}
+
+// Join opens the survivors. Its caller must also call release.
+func Join(ctx context.Context, peers []Peer, touched *keyset.Touched, policy Policy) (*Verifier, error) {
+	v := &Verifier{Touched: touched, Policy: policy.complete()}
+	return v, v.join(ctx, peers)
+}
+
+func (v *Verifier) run(ctx context.Context) error {
+	first := &firstReading{Verifier: v}
+	for names := range slices.Chunk(v.Touched.Names(), tablesAtOnce) {
+		if err := first.addTables(ctx, names); err != nil {
+			return err
+		}
+	}
+	if err := first.flush(ctx); err != nil {
+		return err
+	}
+	suspects, err := v.judgeAll(ctx, first.differing)
+	suspects = append(suspects, v.unsettled...)
+	switch {
+	case err != nil:
+		return err
+	case len(suspects) > 0:
+		return unsettled(suspects)
+	case len(v.stuck) == 0:
+		return nil
+	case v.Policy.Conflicts == conflict.Stop:
+		return &topology.Fault{
+			Class: topology.Permanent, Code: "conflict_stopped",
+			Err:  fmt.Errorf("%d rows differ between the survivors: %s", len(v.stuck), list(v.stuck)),
+			Hint: "make the named rows equal by hand or choose another recovery.conflicts, then run the recovery again",
+		}
+	case slices.ContainsFunc(v.stuck, (*Suspect).undecided):
+		return v.undecided()
+	default:
+		return diverged(v.stuck)
+	}
+}
+
+// firstReading reads all touched rows, those of small tables together, and keeps the ones that differ.
+type firstReading struct {
+	*Verifier
+	unread, differing []*Suspect
+}
+
+func (f *firstReading) addTables(ctx context.Context, names []topology.TableName) error {
+	defined, err := f.define(ctx, names)
+	if err != nil {
+		return err
+	}
+	for i, name := range names {
+		t, err := f.open(name, f.Touched.Tables[name].Columns, defined[i])
+		if err == nil && len(t.On) >= 2 { // else there is nothing to compare with
+			err = f.add(ctx, t, f.Touched.Tables[name])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *firstReading) add(ctx context.Context, t *Compared, touched *keyset.Table) error {
+	f.tables = append(f.tables, t)
+	if touched.Sweep {
+		if err := f.sweep(ctx, t, touched); err != nil {
+			return err
+		}
+	}
+	atOnce := f.rowsAtOnce()
+	return f.Touched.Each(touched, func(id string, e *keyset.Row) error {
+		if touched.Truncation != nil {
+			e.Deleted(*touched.Truncation)
+		}
+		if f.unread = append(f.unread, &Suspect{Table: t, Key: keyset.DecodeKey(id), Touch: e}); len(f.unread) < atOnce {
+			return nil
+		}
+		return f.flush(ctx)
+	})
+}
+
+func (f *firstReading) flush(ctx context.Context) error {
+	doubtful, err := f.doubtful(ctx, f.unread)
+	if err == nil {
+		err = f.Read(ctx, doubtful)
+	}
+	if err != nil {
+		return err
+	}
+	for _, s := range f.unread {
+		s.Table.report.Rows++
+	}
+	for _, s := range doubtful {
+		if !conflict.Equal(s.Versions) {
+			f.differing = append(f.differing, s)
+		}
+	}
+	if f.unread = f.unread[:0]; len(f.differing) < maxSuspects {
+		return nil
+	}
+	left, err := f.judgeAll(ctx, f.differing)
+	f.unsettled, f.differing = append(f.unsettled, left...), nil
+	return err
+}
+
+// Release resets the origins of the survivors' sessions.
+func (v *Verifier) Release(ctx context.Context) error {
+	errs := make([]error, 0, len(v.Survivors))
+	for _, s := range v.Survivors {
+		errs = append(errs, s.Release(ctx))
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,220 @@
+package rowsync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/topology"
+)
+
+// run is a comparison.
+type run struct {
+	opts     Options
+	nodes    []Node
+	rowConns *connSet
+	// readers read a table in parallel.
+	readers []*connSet
+	// defined has the tables' definitions on each node, as far as they could be read.
+	defined []map[topology.TableName]*definition
+
+	reporting sync.Mutex
+	now       Progress
+}
+
+// Scan compares the tables on two nodes or more. If it returns an error, the comparison was not
+// completed, and the report has what was found until then. An error that concerns only one table is
+// that table's Problem in the report.
+func Scan(ctx context.Context, nodes []Node, tables []Spec, opts Options) (report Report, err error) {
+	if len(nodes) < 2 {
+		return report, topology.Faultf(topology.Permanent, "one_node", "%d nodes: there is nothing to compare with", len(nodes))
+	}
+	nodes = slices.Clone(nodes)
+	slices.SortFunc(nodes, func(a, b Node) int { return strings.Compare(a.Name, b.Name) })
+	r := &run{opts: opts.complete(), nodes: nodes}
+	r.rowConns = newConnSet(nodes, r.opts.BlockTimeout)
+	for range r.opts.Concurrency {
+		r.readers = append(r.readers, newConnSet(nodes, r.opts.BlockTimeout, withoutIndexes()...))
+	}
+	defer func() {
+		for _, c := range append(r.readers, r.rowConns) {
+			c.close(ctx)
+		}
+	}()
+	report = Report{
+		Cluster: opts.Cluster, Repair: opts.Repair, Started: time.Now().UTC(), Tables: []Table{}, Differences: []Difference{},
+	}
+	for _, n := range nodes {
+		report.Nodes = append(report.Nodes, n.Name)
+	}
+	jobs, err := r.prepare(ctx, tables)
+	if err == nil && slices.ContainsFunc(jobs, (*job).fit) {
+		// Rows may be equal only until something arrives that is on its way.
+		if err = r.barrier(ctx); err == nil {
+			r.glance(ctx, jobs)
+			r.sift(ctx, jobs)
+		}
+	}
+	for _, j := range jobs {
+		if err == nil && j.fit() && !j.equal {
+			err = j.problem(j.compare(ctx))
+		}
+		if err != nil && j.fit() && !j.equal {
+			j.report.Problem = "the comparison broke off before its end"
+		}
+		report.Tables = append(report.Tables, j.report)
+		report.Differences = append(report.Differences, j.rows...)
+	}
+	for _, n := range nodes {
+		if why := n.History.Problem(); why != nil {
+			report.Notes = append(report.Notes, fmt.Sprintf("the WAL of %s could not be read for evidence: %v", n.Name, why))
+		}
+	}
+	report.Seconds = time.Since(report.Started).Seconds()
+	report.conclude()
+	if err != nil && report.Result == Equal {
+		report.Result = Incomplete
+	}
+	return report, err
+}
+
+// withoutIndexes are settings for reading whole tables: an index may lack a row.
+func withoutIndexes() []string {
+	return []string{"enable_indexscan = off", "enable_indexonlyscan = off"}
+}
+
+// fit reports whether the table can be compared.
+func (j *job) fit() bool { return j.report.Problem == "" && !j.leave }
+
+func (r *run) barrier(ctx context.Context) error {
+	if err := r.opts.Barrier(ctx); err != nil {
+		return fmt.Errorf("barrier: %w", err)
+	}
+	return nil
+}
+
+// problem puts an error that concerns only this table into the report.
+func (j *job) problem(err error) error {
+	if err == nil || !ofTable(err) {
+		return err
+	}
+	j.report.Problem = err.Error()
+	var pg *pgconn.PgError
+	if errors.As(err, &pg) && pg.Code == "57014" {
+		j.report.Problem = fmt.Sprintf("a block took longer than %s: allow it more time, or make blocks smaller", j.opts.BlockTimeout)
+	}
+	return nil
+}
+
+// prepare reads the definitions of the tables on all nodes.
+func (r *run) prepare(ctx context.Context, tables []Spec) ([]*job, error) {
+	r.readDefinitions(ctx, tables)
+	var jobs []*job
+	for _, spec := range tables {
+		j := &job{run: r, spec: spec, deleted: r.opts.Deleted, given: map[string]int64{}, left: map[string]bool{}}
+		j.report = Table{Table: spec.Name.String(), Rows: map[string]int64{}, Problem: spec.Problem}
+		jobs = append(jobs, j)
+		if spec.Problem != "" {
+			continue
+		}
+		if err := j.problem(j.define(ctx)); err != nil {
+			return jobs, err
+		}
+		if j.leaveAlone(); j.leave {
+			continue
+		}
+		rows, _ := j.estimate()
+		r.now.Total += rows
+	}
+	return jobs, nil
+}
+
+// leaveAlone decides whether to compare a table of which some operation is not replicated. Without a
+// key there may be none but INSERT: then nobody has chosen that.
+func (j *job) leaveAlone() {
+	if len(j.spec.Omits) == 0 || j.report.Problem != "" || j.report.Method == Multiset {
+		return
+	}
+	note := strings.Join(j.spec.Omits, ", ") + " is not replicated: its rows may differ on purpose"
+	if j.leave = j.opts.Purposeful; j.leave {
+		note += ", so it is left alone"
+	}
+	j.report.Notes = append(j.report.Notes, note)
+}
+
+// define reads the table's definition on its nodes, and chooses how to compare it.
+func (j *job) define(ctx context.Context) error {
+	var defs []*definition
+	for at, n := range j.run.nodes {
+		if j.spec.Nodes != nil && !slices.Contains(j.spec.Nodes, n.Name) {
+			continue
+		}
+		d := j.defined[at][j.spec.Name]
+		if d == nil {
+			conn, err := j.rowConns.conn(ctx, at)
+			if err != nil {
+				return err
+			}
+			if d, err = define(ctx, conn, j.spec.Name); err != nil {
+				return fmt.Errorf("%s: %w", n.Name, err)
+			}
+		}
+		j.nodes, j.index = append(j.nodes, n), append(j.index, at)
+		defs = append(defs, d)
+	}
+	if len(defs) < 2 {
+		j.report.Problem = "only one of the nodes has it"
+		return nil
+	}
+	key := sharedKey(defs)
+	method, why := choose(key)
+	columns, odd := sharedColumns(defs, j.spec.Columns)
+	for _, k := range key {
+		if !slices.Contains(columns, k) {
+			columns = append(columns, k) // a key that is not published, or is generated
+		}
+	}
+	j.report.Method, j.report.Key = method, key
+	if why != "" {
+		if j.opts.Repair && !j.opts.Copies {
+			why += ", and not repaired"
+		}
+		j.report.Notes = append(j.report.Notes, why)
+	}
+	if len(odd) > 0 {
+		j.report.Notes = append(j.report.Notes, "not on all nodes, so left out: column "+strings.Join(odd, ", "))
+	}
+	if len(j.spec.Filters) > 0 {
+		j.report.Notes = append(j.report.Notes, "only the rows that are replicated: "+strings.Join(j.spec.Filters, " AND "))
+	}
+	if len(columns) == 0 {
+		j.report.Problem = "the nodes share no column of it"
+	}
+	hashed := hashable(defs, columns)
+	if j.opts.Exact {
+		hashed = nil
+	}
+	for _, d := range defs {
+		j.rels = append(j.rels, &relation{
+			name: j.spec.Name, def: d, columns: columns, hashed: hashed, key: key, filter: strings.Join(j.spec.Filters, ") AND ("),
+		})
+	}
+	return nil
+}
+
+// progress adds to the progress, and reports it.
+func (r *run) progress(table string, rows, differing int64) {
+	r.reporting.Lock()
+	defer r.reporting.Unlock()
+	r.now.Table = table
+	r.now.Rows += rows
+	r.now.Differing += differing
+	r.now.Total = max(r.now.Total, r.now.Rows)
+	r.opts.Progress(r.now)
+}

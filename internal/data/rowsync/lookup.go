@@ -1,0 +1,50 @@
+package rowsync
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// Lookups has a session on each node that only reads, and in which values have the same text as in a comparison.
+type Lookups struct{ conns *connSet }
+
+// NewLookups connects to a node when that is first asked.
+func NewLookups(nodes []Node) Lookups {
+	return Lookups{newConnSet(nodes, time.Hour, "lock_timeout = '1min'", "enable_seqscan = on", "enable_bitmapscan = on")}
+}
+
+// Query runs a statement whose parameters are one text[] for each column of some rows, of which there must be one at
+// least. NULL is nil, also in the result.
+func (l Lookups) Query(ctx context.Context, node, sql string, rows [][][]byte) ([][][]byte, error) {
+	at := slices.IndexFunc(l.conns.nodes, func(n Node) bool { return n.Name == node })
+	if at < 0 {
+		return nil, fmt.Errorf("node %q is not among those compared", node)
+	}
+	conn, err := l.conns.conn(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	params, types := make([][]byte, len(rows[0])), pgtype.NewMap()
+	for c := range params {
+		column := make([]pgtype.Text, len(rows))
+		for i, row := range rows {
+			column[i] = pgtype.Text{String: string(row[c]), Valid: row[c] != nil}
+		}
+		if params[c], err = types.Encode(pgtype.TextArrayOID, pgtype.BinaryFormatCode, column, nil); err != nil {
+			return nil, err
+		}
+	}
+	got := conn.ExecParams(ctx, sql, params, nil, []int16{pgtype.BinaryFormatCode}, nil).Read()
+	return got.Rows, got.Err
+}
+
+// Close ends the sessions. The zero value has none.
+func (l Lookups) Close(ctx context.Context) {
+	if l.conns != nil {
+		l.conns.close(ctx)
+	}
+}

@@ -1,0 +1,161 @@
+package sequences_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"healer/internal/data/sequences"
+	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
+	"healer/postgres"
+	"healer/topology"
+)
+
+const plain = `CREATE TABLE t (id bigint PRIMARY KEY DEFAULT nextval('s'))`
+
+// A scene has the sequence s and the table t. n1 has given 10 values of 5000, the peers 5000 each.
+type scene struct {
+	// options are those of s, with # for the node's number; own replace them on n1, which then has given none.
+	options, own string
+	table        string
+	// rows are the values in use, in terms of the node's number n and of i from 0 to 4999.
+	rows string
+	// away is a peer that does not answer.
+	away string
+	want int64
+	note string
+}
+
+func scenes() map[string]scene {
+	const ranges, classes = "n * 1000000 + i", "n + 3 * i"
+	return map[string]scene{
+		"shared":            {rows: "1 + i", want: 6000},
+		"cached":            {options: "CACHE 7", rows: "1 + i", want: 6000},
+		"far":               {rows: "1 + i * 100", want: 500901},
+		"ahead":             {own: "START 9000", rows: "1 + i", want: 9000},
+		"classes":           {options: "START # INCREMENT 3", rows: classes, want: 17998},
+		"ranges":            {options: "START #000000", rows: ranges, want: 1005999},
+		"bounded":           {options: "MINVALUE #000000 MAXVALUE #009999", rows: ranges, want: 1005000},
+		"used_up":           {options: "MINVALUE #000000 MAXVALUE #004999", rows: ranges, want: 1000010, note: "used up"},
+		"descending":        {options: "START -#000000 INCREMENT -1", rows: "-(" + ranges + ")", want: -1005999},
+		"restarted":         {options: "; ALTER SEQUENCE s RESTART #000000", rows: ranges, want: 1005999, note: "to end at 1999999"},
+		"neighbour_away":    {options: "START #000000", rows: ranges, away: "n2", want: 1005999, note: "only n2 holds"},
+		"copied_class":      {options: "START # INCREMENT 3", own: "START 2 INCREMENT 3", rows: classes, want: 17998},
+		"copied_range":      {options: "START #000000", own: "START 2000000", rows: ranges, want: 1005999, note: "START 1000000"},
+		"copied_with_limit": {options: "MINVALUE #000000", own: "MINVALUE 2000000", rows: ranges, want: 2000000, note: "has the range of n2"},
+		"no_index": {
+			options: "; ALTER SEQUENCE s RESTART #000000", rows: ranges, want: 1005999, note: "to end at 1999999",
+			table: `CREATE TABLE t ("i%d" numeric DEFAULT nextval('s'))`,
+		},
+		"owned":  {table: `CREATE TABLE t (id int PRIMARY KEY); ALTER SEQUENCE s OWNED BY t.id`, rows: "1 + i", want: 6000},
+		"domain": {table: `CREATE DOMAIN d int DEFAULT nextval('s'); CREATE TABLE t (id d PRIMARY KEY)`, rows: "1 + i", want: 6000},
+		"partition": {
+			table: `CREATE TABLE r (id int PRIMARY KEY DEFAULT nextval('s')::int) PARTITION BY RANGE (id); CREATE TABLE t PARTITION OF r DEFAULT`,
+			rows:  "1 + i", want: 6000,
+		},
+		"computed": {table: `CREATE TABLE t (id int DEFAULT nextval('s') * 10)`, rows: "1 + i", want: 11, note: "as they are"},
+	}
+}
+
+// sql sets the scene on a node. A rebuilt n1 has all rows, a promoted one none.
+func (c scene) sql(schema string, n int) string {
+	options, given, table := strings.ReplaceAll(c.options, "#", fmt.Sprint(n)), 5000, c.table
+	if table == "" {
+		table = plain
+	}
+	if n == 1 {
+		given = 10
+		if c.own != "" {
+			options, given = c.own, 0
+		}
+	}
+	return fmt.Sprintf(`CREATE SCHEMA %s; SET LOCAL search_path = %[1]s; CREATE SEQUENCE s %s; %s;
+		SELECT count(nextval('s')) FROM generate_series(1, %d);
+		INSERT INTO t SELECT DISTINCT %s FROM generate_series(1, 3) n, generate_series(0, 4999) i WHERE %t`,
+		schema, options, table, given, c.rows, n > 1 || c.own != "")
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestSequences(t *testing.T) {
+	t.Parallel()
+	ctx, server := t.Context(), pgtest.Server(t, localpg.ServerOptions{})
+	nodes := []string{"n1", "n2", "n3"}
+	for _, n := range nodes {
+		must(t, server.CreateDatabase(ctx, n))
+	}
+	open := func(t *testing.T, schema, dsn string) sequences.Job {
+		t.Helper()
+		job := sequences.Job{Node: "n1", Peers: nodes[1:], Servers: map[string]*postgres.Server{}, Tables: []topology.TableName{{Schema: schema, Name: "t"}}}
+		for _, n := range nodes {
+			s, err := postgres.Open(n, server.DSNFor(n)+dsn)
+			must(t, err)
+			t.Cleanup(s.Close)
+			job.Servers[n] = s
+		}
+		return job
+	}
+	for name, c := range scenes() {
+		t.Run(name, func(t *testing.T) {
+			job := open(t, name, "")
+			for i, n := range nodes {
+				must(t, job.Servers[n].Exec(ctx, c.sql(name, i+1), postgres.Simple))
+			}
+			c.check(t, name, job)
+		})
+	}
+	for name, p := range patterns() {
+		t.Run("new_"+name, func(t *testing.T) { p.check(t, "new_"+name, open(t, "new_"+name, "")) })
+	}
+	t.Run("privileges", func(t *testing.T) {
+		admin, job := open(t, "denied", ""), open(t, "denied", " user=weak")
+		must(t, admin.Servers["n1"].Exec(ctx, "CREATE ROLE weak LOGIN IN ROLE pg_read_all_data"))
+		for i, n := range nodes {
+			must(t, admin.Servers[n].Exec(ctx, scenes()["shared"].sql("denied", i+1), postgres.Simple))
+		}
+		got, err := sequences.Protect(ctx, job)
+		must(t, err)
+		grants, err := sequences.Grants(ctx, job.Servers["n1"], job.Tables)
+		must(t, err)
+		if len(got.Failed) != 1 || len(grants) != 1 || !strings.Contains(strings.Join(got.Notes, "\n"), "on n1: "+grants[0]) {
+			t.Fatalf("%+v, and the role needs %q", got, grants)
+		}
+		must(t, admin.Servers["n1"].Exec(ctx, grants[0], postgres.Simple))
+		scenes()["shared"].check(t, "denied", job)
+	})
+}
+
+func (c scene) check(t *testing.T, schema string, job sequences.Job) {
+	t.Helper()
+	set := sequences.Protect
+	if c.own != "" {
+		set = sequences.Advance
+	}
+	if c.away != "" {
+		job.Servers[c.away].Close()
+	}
+	dry := job
+	dry.DryRun = true
+	foreseen, err := set(t.Context(), dry)
+	must(t, err)
+	got, err := set(t.Context(), job)
+	must(t, err)
+	again, err := set(t.Context(), job)
+	must(t, err)
+	if !slices.Equal(foreseen.Set, got.Set) || len(again.Set) > 0 {
+		t.Errorf("a dry run has %v, the run %v, a second one %v", foreseen.Set, got.Set, again.Set)
+	}
+	notes := strings.Join(slices.DeleteFunc(got.Notes, func(n string) bool { return strings.Contains(n, "belongs to no column") }), "\n")
+	var next int64
+	must(t, job.Servers["n1"].Slow(t.Context(), "SELECT nextval('"+schema+".s')", nil, &next))
+	if next != c.want || !strings.Contains(notes, c.note) || c.note == "" && notes != "" {
+		t.Errorf("n1 gives %d, want %d; notes %q, want %q", next, c.want, notes, c.note)
+	}
+}

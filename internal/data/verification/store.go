@@ -1,0 +1,183 @@
+package verification
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sync/errgroup"
+
+	"healer/internal/data/repairs"
+	"healer/internal/data/rowsync"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/wal"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// store is how logs and rows of the nodes are read. Everything else in this package only decides.
+type store interface {
+	// follow reads what a node writes, from a position of its log on, or from begins if that is gone.
+	follow(ctx context.Context, n topology.NodeState, from topology.LSN, opts wal.StreamOptions) (_ writes, begins topology.LSN, err error)
+	// join opens a session to each of the nodes.
+	join(ctx context.Context, nodes []topology.NodeState) (sessions, error)
+	// whole compares a whole table. It gives up if somebody waits for a lock on the table.
+	whole(ctx context.Context, nodes []topology.NodeState, table rowsync.Spec, opts rowsync.Options) (rowsync.Report, error)
+}
+
+// writes is what a node has written. *rescue.Writes satisfies it.
+type writes interface {
+	Await(ctx context.Context, until topology.LSN) error
+	Err() error
+	Close(ctx context.Context) error
+
+	Cut()
+	Add(set bykey.RowSet)
+	Take(most int, aside func(topology.TableName) bool) bykey.RowSet
+	Due() int
+	Len() int
+	Whole() map[topology.TableName]string
+	Keyless() []topology.TableName
+}
+
+// sessions are open sessions to some nodes.
+type sessions interface {
+	// compare compares the rows of each set on the nodes that its table's specification names.
+	compare(ctx context.Context, specs specs, sets []bykey.RowSet, barrier bykey.Barrier, policy bykey.Policy) ([][]bykey.Divergence, error)
+	broken() bool
+	close(ctx context.Context)
+}
+
+// servers is the store of real nodes.
+type servers struct {
+	of map[string]Server
+	// repair is that of one round, or of one whole table.
+	repair *repairs.Repair
+}
+
+func (s servers) follow(ctx context.Context, n topology.NodeState, from topology.LSN, opts wal.StreamOptions) (writes, topology.LSN, error) {
+	server := s.of[n.Name]
+	replication, err := server.Replication(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	sql, err := server.Session(ctx)
+	if err != nil {
+		_ = replication.Close(context.WithoutCancel(ctx))
+		return nil, 0, err
+	}
+	authors := n.Authors()
+	w, begins, err := bykey.OpenWrites(ctx, replication, sql, from, opts, mostPending, func(origin string) bool { return authors[origin] != "" })
+	if err != nil {
+		_ = replication.Close(context.WithoutCancel(ctx))
+		_ = sql.Close(context.WithoutCancel(ctx))
+		return nil, 0, err
+	}
+	return w, begins, nil
+}
+
+func (s servers) join(ctx context.Context, nodes []topology.NodeState) (sessions, error) {
+	conns := make([]*pgconn.PgConn, len(nodes))
+	var opening errgroup.Group
+	for i, n := range nodes {
+		opening.Go(func() (err error) {
+			conns[i], err = s.of[n.Name].Session(ctx)
+			return err
+		})
+	}
+	err := opening.Wait()
+	var all peers
+	for i, conn := range conns {
+		if conn != nil {
+			all = append(all, s.repair.Peer(nodes[i], conn))
+		}
+	}
+	if err != nil {
+		all.close(ctx)
+		return nil, err
+	}
+	return all, nil
+}
+
+type peers []bykey.Peer
+
+func (p peers) compare(ctx context.Context, specs specs, sets []bykey.RowSet, barrier bykey.Barrier, policy bykey.Policy) ([][]bykey.Divergence, error) {
+	var some []bykey.Peer
+	for _, peer := range p {
+		for _, set := range sets {
+			if slices.Contains(specs[set.Table].Nodes, peer.Node) {
+				peer.Tables = append(peer.Tables, set.Table)
+			}
+		}
+		if peer.Tables != nil {
+			some = append(some, peer)
+		}
+	}
+	return bykey.CompareSets(ctx, some, sets, barrier, policy)
+}
+
+func (p peers) broken() bool {
+	return slices.ContainsFunc(p, func(p bykey.Peer) bool { return p.Conn.IsClosed() })
+}
+
+func (p peers) close(ctx context.Context) {
+	for _, p := range p {
+		_ = p.Conn.Close(context.WithoutCancel(ctx))
+	}
+}
+
+func (s servers) whole(ctx context.Context, nodes []topology.NodeState, table rowsync.Spec, opts rowsync.Options) (rowsync.Report, error) {
+	var on []rowsync.Node
+	for _, n := range nodes {
+		on = append(on, s.repair.Node(n, s.of[n.Name].Session))
+	}
+	polite, giveUp := context.WithCancelCause(ctx)
+	waited := s.watchWaiters(polite, table.Name, nodes, giveUp)
+	report, err := rowsync.Scan(polite, on, []rowsync.Spec{table}, opts)
+	cause := context.Cause(polite)
+	giveUp(nil)
+	waited()
+	if err != nil {
+		return report, errors.Join(cause, err)
+	}
+	return report, nil
+}
+
+// errWaited is why a comparison of a whole table is broken off.
+var errWaited = errors.New("somebody waits for a lock on the table, which the comparison holds: it is compared later")
+
+// waitersEvery is how often it is checked whether somebody waits.
+const waitersEvery = time.Second
+
+// watchWaiters calls giveUp if a session waits for a lock on the table, because a comparison holds a weak one
+// all the time: a TRUNCATE would hold up everything behind it. The returned function waits for the end of
+// the watch, which is that of ctx.
+func (s servers) watchWaiters(ctx context.Context, table topology.TableName, nodes []topology.NodeState, giveUp context.CancelCauseFunc) (wait func()) {
+	var watching sync.WaitGroup
+	for _, n := range nodes {
+		watching.Go(func() {
+			conn, err := s.of[n.Name].Session(ctx)
+			if err != nil {
+				return // the comparison will find out
+			}
+			defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+			for postgres.Pause(ctx, waitersEvery) == nil {
+				got := conn.ExecParams(ctx, `SELECT 1 FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_class c ON c.oid = l.relation
+					JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+					WHERE NOT l.granted AND l.database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database())
+					AND n.nspname = $1 AND c.relname = $2 LIMIT 1`, [][]byte{[]byte(table.Schema), []byte(table.Name)}, nil, nil, nil).Read()
+				if got.Err != nil {
+					return
+				}
+				if len(got.Rows) > 0 {
+					giveUp(errWaited)
+					return
+				}
+			}
+		})
+	}
+	return watching.Wait
+}

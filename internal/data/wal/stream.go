@@ -1,0 +1,272 @@
+package wal
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/db"
+	"healer/topology"
+)
+
+const (
+	// keepaliveAfter is how long a source may be silent before the reader requests a
+	// keepalive.
+	keepaliveAfter = time.Second
+	// silenceTimeout is how long a source may leave such requests unanswered.
+	silenceTimeout = 30 * time.Second
+	// chunkBytes and chunkMessages limit what the reader hands over at once, chunksAhead
+	// how far it reads ahead of the applier.
+	chunkBytes    = 256 << 10
+	chunkMessages = 4096
+	chunksAhead   = 4
+)
+
+// StreamOptions says what to stream.
+type StreamOptions struct {
+	// Node is S, for messages.
+	Node string
+	// Slot is the clone's name. Its position is never confirmed, so the same clone can be
+	// streamed again from its start.
+	Slot string
+	// Publications are S's, covering the tables T subscribes to from F.
+	Publications []string
+	// Until is the LSN of S up to which the gap may lie: S's flushed LSN once
+	// the survivors were fenced.
+	Until topology.LSN
+	// Format translates the stream of the clone's output plugin; nil means pgoutput.
+	Format Format
+	// confirms is set for a slot that need not keep the log once it was received.
+	confirms bool
+	// from is where the stream begins; 0 is the position that the slot has confirmed.
+	from topology.LSN
+}
+
+// Format translates the stream of another output plugin to pgoutput, for one stream.
+type Format interface {
+	// Options are the options of START_REPLICATION, instead of Publications.
+	Options() []string
+	// Translate calls emit with the pgoutput messages that are equivalent to a message of
+	// the stream. Each is valid only during the call.
+	Translate(message []byte, emit func(pgoutput []byte) error) error
+}
+
+// Stream is S's WAL from the clone's position, decoded. A goroutine of its own reads it,
+// and answers the server while the applier waits for T; Close waits for that goroutine.
+type Stream struct {
+	opts   StreamOptions
+	conn   *pgconn.PgConn
+	cancel context.CancelFunc
+	chunks chan chunk
+	// spare returns chunks that were read, to be filled again.
+	spare chan chunk
+	done  chan struct{}
+
+	cur chunk
+	dec Decoder
+	// until is where the stream ends for its consumer; passed is the position that the
+	// server has reported.
+	until, passed topology.LSN
+	// onPassed, if set, gets passed when it has grown and every message before it was read.
+	onPassed func(topology.LSN)
+	// horizon is the slot's catalog_xmin when the stream began: older transactions had ended before it.
+	horizon []byte
+	// xid, commit and time are from the BEGIN of the transaction that is being read.
+	xid    uint32
+	commit topology.LSN
+	time   int64
+}
+
+// chunk is a run of messages in one buffer; ends is where each stops.
+type chunk struct {
+	data []byte
+	ends []int
+	next int
+	// passed is the server's position after the messages; 0 if it has not reported one.
+	passed topology.LSN
+	// err ends the stream after the messages.
+	err error
+}
+
+// message returns the next message's bytes.
+func (c *chunk) message() []byte {
+	start := 0
+	if c.next > 0 {
+		start = c.ends[c.next-1]
+	}
+	return c.data[start:c.ends[c.next]]
+}
+
+// OpenStream starts streaming the clone on a connection opened with
+// replication=database. From then on the connection belongs to the stream, and
+// Close closes it.
+func OpenStream(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions) (*Stream, error) {
+	// The output functions run in the walsender, with its settings.
+	settings := append(db.TextSettings(),
+		db.Set("logical_decoding_work_mem", "256MB"))
+	got, err := conn.Exec(ctx, db.Configuring(conn, settings).SQL+
+		"; SELECT (SELECT catalog_xmin FROM pg_catalog.pg_replication_slots WHERE slot_name = "+db.QuoteLiteral(opts.Slot)+")").ReadAll()
+	if err != nil {
+		return nil, fmt.Errorf("prepare the stream of slot %s of %s: %w", opts.Slot, opts.Node, err)
+	}
+	// 0/0 means the position the slot has confirmed, which is the clone's start.
+	err = pglogrepl.StartReplication(ctx, conn, db.QuoteIdent(opts.Slot), pglogrepl.LSN(opts.from),
+		pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: opts.args(major(conn))})
+	if err != nil {
+		return nil, fmt.Errorf("stream slot %s of %s: %w", opts.Slot, opts.Node, err)
+	}
+	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	s := &Stream{
+		opts: opts, conn: conn, cancel: cancel, until: opts.Until, horizon: got[1].Rows[0][0],
+		chunks: make(chan chunk, chunksAhead), spare: make(chan chunk, chunksAhead), done: make(chan struct{}),
+	}
+	go s.read(run)
+	return s, nil
+}
+
+// args are the options for the output plugin of a server of that major version.
+func (o StreamOptions) args(major int) []string {
+	if o.Format != nil {
+		return o.Format.Options()
+	}
+	args := []string{
+		"proto_version '1'",
+		// Not quoteLiteral: the replication grammar knows no E'' strings.
+		"publication_names '" + strings.ReplaceAll(quoteIdents(o.Publications), "'", "''") + "'",
+	}
+	if major >= 16 { // earlier versions have no such option and always send all origins
+		args = append(args, "origin 'any'")
+	}
+	return args
+}
+
+// Malformed is the error of a stream that cannot be read.
+func (s *Stream) Malformed(err error) error {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "stream_malformed", Node: s.opts.Node, Err: err,
+		Hint: "the source's output plugin uses a protocol that this version does not support: check its version",
+	}
+}
+
+// major returns the server's major version, as reported when the session began.
+func major(conn *pgconn.PgConn) int {
+	version := conn.ParameterStatus("server_version") // 15.18 (Debian ...), 19beta1
+	end := strings.IndexFunc(version+".", func(r rune) bool { return r < '0' || r > '9' })
+	n, err := strconv.Atoi(version[:end])
+	if err != nil {
+		return 0
+	}
+	return n
+}
+
+// Slot is the name of the slot that is read: for OpenNext that of its copy.
+func (s *Stream) Slot() string { return s.opts.Slot }
+
+// Close ends the stream and its connection and waits for the reader.
+func (s *Stream) Close(ctx context.Context) error {
+	s.cancel()
+	<-s.done
+	if err := s.conn.Close(ctx); err != nil {
+		return fmt.Errorf("close the stream of %s: %w", s.opts.Node, err)
+	}
+	return nil
+}
+
+// Next returns the next message, valid until the following call, and io.EOF
+// when every transaction committed before the end has been returned.
+func (s *Stream) Next(ctx context.Context) (Message, error) {
+	for s.cur.next == len(s.cur.ends) {
+		if s.cur.err != nil {
+			return Message{}, s.cur.err
+		}
+		if s.cur.passed > s.passed {
+			s.passed = s.cur.passed
+			if s.onPassed != nil {
+				s.onPassed(s.passed)
+			}
+		}
+		s.recycle()
+		if s.passed >= s.until {
+			return Message{}, io.EOF
+		}
+		select {
+		case s.cur = <-s.chunks:
+		case <-ctx.Done():
+			return Message{}, ctx.Err()
+		}
+	}
+	raw := s.cur.message()
+	m, err := s.dec.Decode(raw)
+	if err != nil {
+		return Message{}, s.Malformed(err)
+	}
+	// A transaction whose commit record is at or after the end is not wanted, nor any
+	// later one: they come in commit order. The message stays in the chunk, in case the
+	// end moves.
+	if m.Kind == MsgBegin && m.LSN >= s.until {
+		return Message{}, io.EOF
+	}
+	if m.Kind == MsgBegin {
+		s.xid, s.commit, s.time = m.XID, m.LSN, m.Time
+	}
+	s.cur.next++
+	m.Raw = raw
+	return m, nil
+}
+
+// recycle lets the reader fill the chunk again.
+func (s *Stream) recycle() {
+	select {
+	case s.spare <- s.cur:
+	default:
+	}
+	s.cur = chunk{}
+}
+
+// Extend moves the end of the stream, only forward; next then continues.
+func (s *Stream) Extend(until topology.LSN) { s.until = max(s.until, until) }
+
+// quoteIdents renders names as publication_names wants them.
+func quoteIdents(names []string) string {
+	quoted := make([]string, len(names))
+	for i, n := range names {
+		quoted[i] = db.QuoteIdent(n)
+	}
+	return strings.Join(quoted, ",")
+}
+
+// OpenNext streams what comes next, after from, for the reader of a slot that has
+// stopped. It does not use the slot itself, but a temporary copy that ends with the
+// session. The connection is one for OpenStream, and opts.Slot is the reader's slot; without
+// one the stream begins now.
+func OpenNext(ctx context.Context, conn *pgconn.PgConn, from topology.LSN, opts StreamOptions) (*Stream, error) {
+	name := "healer_next_" + strconv.FormatUint(uint64(conn.PID()), 10)
+	sql := "SELECT pg_catalog.pg_copy_logical_replication_slot(" + db.QuoteLiteral(opts.Slot) + ", " + db.QuoteLiteral(name) + ", true)"
+	if opts.Slot == "" {
+		sql = "SELECT pg_catalog.pg_create_logical_replication_slot(" + db.QuoteLiteral(name) + ", 'pgoutput', true)"
+	}
+	if err := conn.Exec(ctx, sql).Close(); err != nil {
+		return nil, fmt.Errorf("copy slot %s of %s: %w", opts.Slot, opts.Node, err)
+	}
+	opts.Slot, opts.from = name, from
+	return OpenStream(ctx, conn, opts)
+}
+
+// Follow is OpenNext without an end. The server need not keep the log once it was received.
+// passed gets each position of the log up to which everything was read.
+func Follow(ctx context.Context, conn *pgconn.PgConn, from topology.LSN, opts StreamOptions, passed func(topology.LSN)) (*Stream, error) {
+	opts.Until, opts.confirms = math.MaxUint64, true
+	s, err := OpenNext(ctx, conn, from, opts)
+	if err != nil {
+		return nil, err
+	}
+	s.onPassed = passed
+	return s, nil
+}

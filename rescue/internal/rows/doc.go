@@ -1,2 +1,0 @@
-// Package rows compares rows on all survivors, and makes those equal that differ.
-package rows
