@@ -11,6 +11,7 @@ import (
 
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -45,7 +46,7 @@ type applier struct {
 	count int
 	// clashes are the conflicts with other rows that have the same unique value.
 	clashes *Clashes
-	indexes db.Indexes
+	indexes schema.Indexes
 }
 
 // op is a statement that is not answered yet.
@@ -71,7 +72,7 @@ type op struct {
 
 func newApplier(s *Session, report *Report, known *Clashes) *applier {
 	a := &applier{
-		s: s, report: report, clashes: known, indexes: db.Indexes{}, sizes: sizesFor(s.Target.Far),
+		s: s, report: report, clashes: known, indexes: schema.Indexes{}, sizes: sizesFor(s.Target.Far),
 		rule:    Rule{resolution: s.Target.Conflicts, LostOrigins: s.lostOrigins, TieWinners: s.tieWinners},
 		begin:   Statement{sql: "BEGIN"},
 		setup:   Statement{sql: "SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)"},

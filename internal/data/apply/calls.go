@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -63,7 +63,7 @@ func New(s *Session, report *Report, known *Clashes) *Calls {
 
 // Table is Session.Table during a pass. The catalog is read in the session that applies, so that has to
 // finish first.
-func (c *Calls) Table(ctx context.Context, name topology.TableName) (*db.Table, error) {
+func (c *Calls) Table(ctx context.Context, name topology.TableName) (*schema.Table, error) {
 	if !c.s.knows(name) {
 		if err := c.Drain(ctx); err != nil {
 			return nil, err

@@ -10,6 +10,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 )
 
@@ -132,7 +133,7 @@ func (c *Change) Shape(buf []byte) []byte {
 // src/spock_apply_heap.c). Where the existing row is later and stays, the comparison
 // replaces it with the source's row, which has both changes.
 func (c *Change) adds(i int) bool {
-	return c.Kind == wal.MsgUpdate && c.Table.Columns[i].Sums && i < len(c.Old) && c.Old[i].Kind == wal.DatumText &&
+	return c.Kind == wal.MsgUpdate && c.Table.Columns[i].DeltaApply && i < len(c.Old) && c.Old[i].Kind == wal.DatumText &&
 		c.writes(i) && c.New[i].Kind == wal.DatumText
 }
 
@@ -146,7 +147,7 @@ func (c *Change) writes(i int) bool {
 func (c *Change) Build(r Rule) *Statement {
 	switch c.Kind {
 	case wal.MsgInsert:
-		if db.Temporal(c.Table.Key) {
+		if schema.Temporal(c.Table.Key) {
 			return c.insertTemporal(r)
 		}
 		return c.insert(r)
@@ -187,28 +188,28 @@ func (c *Change) insert(r Rule) *Statement {
 		if !c.writes(i) {
 			continue
 		}
-		q := db.QuoteIdent(col.Name)
+		q := schema.QuoteIdent(col.Name)
 		names = append(names, q)
 		values = append(values, s.param(false, i))
 		switch {
-		case !col.Always:
+		case !col.GeneratedAlways:
 			sets = append(sets, q+" = EXCLUDED."+q)
 		case !c.Table.IsKey(i):
 			guards = append(guards, identityGuard(col.Name, "EXCLUDED."+q))
 		}
-		if col.Always {
+		if col.GeneratedAlways {
 			overriding = " OVERRIDING SYSTEM VALUE"
 		}
 	}
 	keys := make([]string, len(c.Table.Key))
 	for i, k := range c.Table.Key {
-		keys[i] = db.QuoteIdent(k.Name)
+		keys[i] = schema.QuoteIdent(k.Name)
 	}
 	// If an identity column is the only column, an existing row is the same row.
 	action := "NOTHING"
 	// Without a replica identity PostgreSQL refuses to update a row if updates are
 	// published. The row stays, and Verify compares it.
-	if len(sets) > 0 && c.Table.Tab.Identified {
+	if len(sets) > 0 && c.Table.Tab.HasReplicaIdentity {
 		action = "UPDATE SET " + strings.Join(sets, ", ") + conditions(" WHERE ", s.over(c.Kind, r), guards...)
 	}
 	s.sql = "INSERT INTO " + c.Table.Tab.SQL() + " AS t (" + strings.Join(names, ", ") + ")" + overriding +
@@ -227,19 +228,19 @@ func (c *Change) update(r Rule) *Statement {
 	s := &Statement{}
 	var sets, guards []string
 	for i, col := range c.Table.Columns {
-		if !c.writes(i) || (!c.Table.Whole && c.Table.IsKey(i) && (!c.Moved || col.Always)) {
+		if !c.writes(i) || (!c.Table.Whole && c.Table.IsKey(i) && (!c.Moved || col.GeneratedAlways)) {
 			continue
 		}
-		if col.Always {
+		if col.GeneratedAlways {
 			guards = append(guards, identityGuard(col.Name, s.param(false, i)))
 			continue
 		}
 		value := s.param(false, i)
 		if c.adds(i) {
-			value = "t." + db.QuoteIdent(col.Name) + " OPERATOR(pg_catalog.+) (" + value + "::" + col.Typ +
-				" OPERATOR(pg_catalog.-) " + s.param(true, i) + "::" + col.Typ + ")"
+			value = "t." + schema.QuoteIdent(col.Name) + " OPERATOR(pg_catalog.+) (" + value + "::" + col.Type +
+				" OPERATOR(pg_catalog.-) " + s.param(true, i) + "::" + col.Type + ")"
 		}
-		sets = append(sets, db.QuoteIdent(col.Name)+" = "+value)
+		sets = append(sets, schema.QuoteIdent(col.Name)+" = "+value)
 	}
 	if len(sets) == 0 {
 		// No column can be set, but the row still gets F's commit timestamp, which later
@@ -248,7 +249,7 @@ func (c *Change) update(r Rule) *Statement {
 		if !ok {
 			return s
 		}
-		sets = append(sets, db.QuoteIdent(name)+" = t."+db.QuoteIdent(name))
+		sets = append(sets, schema.QuoteIdent(name)+" = t."+schema.QuoteIdent(name))
 	}
 	s.guard("UPDATE "+c.Table.Tab.Only()+" AS t SET "+strings.Join(sets, ", "), c, r, guards)
 	return s
@@ -283,7 +284,7 @@ func (c *Change) where(s *Statement) []string {
 	old := c.Kind == wal.MsgDelete || c.Moved
 	out := make([]string, 0, len(c.Table.Key)+1)
 	for i, k := range c.Table.Key {
-		out = append(out, "t."+db.QuoteIdent(k.Name)+" "+k.Equals+" "+s.param(old, c.Table.KeyAt[i])+"::"+k.Typ)
+		out = append(out, "t."+schema.QuoteIdent(k.Name)+" "+k.EqualityOperator+" "+s.param(old, c.Table.KeyAt[i])+"::"+k.Type)
 	}
 	return out
 }
@@ -291,7 +292,7 @@ func (c *Change) where(s *Statement) []string {
 // identityGuard makes the statement fail, by a cast that is invalid, if F changed a
 // GENERATED ALWAYS identity column: no UPDATE can do the same.
 func identityGuard(name, value string) string {
-	col := "t." + db.QuoteIdent(name)
+	col := "t." + schema.QuoteIdent(name)
 	return "CASE WHEN " + col + " IS NOT DISTINCT FROM " + value +
 		" THEN true ELSE (" + db.QuoteLiteral("identity column "+name+" was changed from ") +
 		" || " + col + "::text)::boolean END"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -21,20 +21,20 @@ func TestSQL(t *testing.T) {
 	datadriven.RunTest(t, "testdata/sql", func(t *testing.T, d *datadriven.TestData) string {
 		switch d.Cmd {
 		case "table":
-			tab := &db.Table{Identified: true, Name: topology.TableName{Schema: "public", Name: d.CmdArgs[0].Key}}
+			tab := &schema.Table{HasReplicaIdentity: true, Name: topology.TableName{Schema: "public", Name: d.CmdArgs[0].Key}}
 			tab.Partitioned = d.HasArg("partitioned")
 			rel := &wal.Relation{Table: tab.Name}
-			key := db.UniqueIndex{}
+			key := schema.UniqueIndex{}
 			for line := range strings.Lines(d.Input) {
 				f := strings.Fields(line)
 				has := func(flag string) bool { return strings.Contains(strings.Join(f[1:], " "), flag) }
-				tab.Columns = append(tab.Columns, db.Column{Name: f[0], Typ: "text", Generated: has("generated"), Always: has("always"), Sums: has("sums")})
+				tab.Columns = append(tab.Columns, schema.Column{Name: f[0], Type: "text", Generated: has("generated"), GeneratedAlways: has("always"), DeltaApply: has("sums")})
 				rel.Columns = append(rel.Columns, wal.RelColumn{Name: f[0], Key: has("key")})
 				if has("key") {
-					key.Columns = append(key.Columns, db.KeyColumn{Name: f[0], Typ: "text", Equals: `OPERATOR("pg_catalog".=)`})
+					key.Columns = append(key.Columns, schema.KeyColumn{Name: f[0], Type: "text", EqualityOperator: `OPERATOR("pg_catalog".=)`})
 				}
 			}
-			tab.Keys = []db.UniqueIndex{key}
+			tab.Keys = []schema.UniqueIndex{key}
 			found, err := wal.Bind("n3", rel, tab)
 			if err != nil {
 				return err.Error()

@@ -11,6 +11,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -35,7 +36,7 @@ const maxClashes = 64
 type Clash struct {
 	Op       op
 	pg       *pgconn.PgError
-	Other    *db.OtherRow
+	Other    *schema.OtherRow
 	Fault    error
 	Conflict topology.RowConflict
 }
@@ -51,7 +52,7 @@ func (c *Clash) Row() keyset.Key {
 	return c.Op.key
 }
 
-func resolvable(o op, pg *pgconn.PgError, other *db.OtherRow) bool {
+func resolvable(o op, pg *pgconn.PgError, other *schema.OtherRow) bool {
 	return pg.Code == db.UniqueViolation && other != nil && !other.Own && !other.Undated && !o.Table.Whole && o.Kind != wal.MsgTruncate
 }
 
@@ -93,7 +94,7 @@ func NewClashes() *Clashes {
 // in reports whether a table has clashes.
 func (c *Clashes) in(b *Table) bool { return len(c.Tables) > 0 && c.Tables[b.Tab.Name] }
 
-func (c *Clashes) ready(b *Table, key keyset.Key, other *db.OtherRow) bool {
+func (c *Clashes) ready(b *Table, key keyset.Key, other *schema.OtherRow) bool {
 	return c.Settled[clashID(b, key, other.ID)] || (c.Until != 0 && other.By.At <= c.Until)
 }
 
@@ -185,12 +186,12 @@ func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) 
 
 // remove deletes the blocking row, unless it has changed meanwhile: then the next attempt
 // reads it again.
-func (a *applier) remove(ctx context.Context, o op, other *db.OtherRow) error {
+func (a *applier) remove(ctx context.Context, o op, other *schema.OtherRow) error {
 	row := conflict.Version{Present: true, Stamp: other.By}
 	if err := a.save(ctx, o.Table, []loser{{op: &o, key: other.ID, fate: gate.Deleted, why: conflict.UniqueValue, row: row}}); err != nil {
 		return a.s.wrap(err)
 	}
-	where, params := db.OneVersion(o.Table.Key, other.ID, other.Xmin, nil)
+	where, params := schema.OneVersion(o.Table.Key, other.ID, other.Xmin, nil)
 	got := a.s.conn.ExecParams(ctx, "DELETE FROM "+o.Table.Tab.Only()+" AS t WHERE "+where, params, nil, nil, nil).Read()
 	if got.Err != nil {
 		return a.explain(o, got.Err)
@@ -200,7 +201,7 @@ func (a *applier) remove(ctx context.Context, o op, other *db.OtherRow) error {
 
 // holder returns the row because of which a change was refused, with the time of its last real write; nil if
 // there is none, or it cannot be read.
-func (a *applier) holder(ctx context.Context, o op, pg *pgconn.PgError) *db.OtherRow {
+func (a *applier) holder(ctx context.Context, o op, pg *pgconn.PgError) *schema.OtherRow {
 	other := a.indexes.Holder(ctx, a.s.conn, a.s.authors, o.Table.Key, pg)
 	if other == nil || other.Own || o.Table.Whole || a.clashes.Referee != nil { // a Referee dates the rows that it has to
 		return other

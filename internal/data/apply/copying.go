@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"healer/internal/data/db"
+	"healer/internal/data/schema"
 )
 
 // Long runs of inserted rows are written by COPY, which costs T two thirds of the
@@ -123,7 +124,7 @@ func appendCopyValue(out, text []byte) (row, rest []byte) {
 func (s *shape) copySQL() string {
 	names := make([]string, len(s.params))
 	for i, p := range s.params {
-		names[i] = db.QuoteIdent(s.b.Columns[p.At].Name)
+		names[i] = schema.QuoteIdent(s.b.Columns[p.At].Name)
 	}
 	return "COPY " + s.b.Tab.SQL() + " (" + strings.Join(names, ", ") + ") FROM STDIN"
 }

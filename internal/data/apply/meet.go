@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/evidence"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -149,7 +150,7 @@ func (a *applier) versions(ctx context.Context, groups [][]*op) []met {
 			keys[i] = o.key
 		}
 		b := ops[0].Table
-		statements[g] = db.Statement{SQL: "SELECT " + evidence.VersionOf("t.xmin", "NULL") + " FROM " + db.JoinKeys(b.Tab, b.Key), Params: db.KeyArrays(keys)}
+		statements[g] = db.Statement{SQL: "SELECT " + evidence.VersionOf("t.xmin", "NULL") + " FROM " + schema.JoinKeys(b.Tab, b.Key), Params: schema.KeyArrays(keys)}
 	}
 	out := make([]met, len(groups))
 	for g, got := range db.Ask(ctx, a.s.conn, statements...) {
@@ -212,7 +213,7 @@ func (a *applier) contents(ctx context.Context, b *Table, losers []loser) (local
 		keys[i] = l.key
 	}
 	got, err := db.AskAll(ctx, a.s.conn,
-		db.Statement{SQL: "SELECT k.i, " + db.ColumnList(columns) + " FROM " + db.JoinKeys(b.Tab, b.Key), Params: db.KeyArrays(keys)},
+		db.Statement{SQL: "SELECT k.i, " + schema.ColumnList(columns) + " FROM " + schema.JoinKeys(b.Tab, b.Key), Params: schema.KeyArrays(keys)},
 		db.Statement{SQL: db.NowQuery})
 	if err != nil {
 		return nil, 0, err
@@ -246,7 +247,7 @@ func (a *applier) version(l loser, local gate.Saved, now int64) gate.Saved {
 	out.Fate, out.Reason, out.Author, out.At = l.fate, string(l.why), by.Author, by.Time()
 	out.SavedAt = keyset.Time(max(now, l.op.At, l.row.Write().At))
 	if stands.Values != nil {
-		out.Stands = db.Digest(stands.ValuesOf(out.Compared))
+		out.Stands = schema.Digest(stands.ValuesOf(out.Compared))
 	}
 	return out
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 )
 
@@ -102,7 +103,7 @@ func (p *program) code(s *shape, f form) int {
 // canRun reports whether a change is simple enough for a program. The answer is the same
 // for all changes of a shape.
 func (c *Change) canRun() bool {
-	if c.Raw == nil || c.Moved || c.Table.Whole || c.Table.Tab.Partitioned || len(c.Table.Key) == 0 || db.Temporal(c.Table.Key) {
+	if c.Raw == nil || c.Moved || c.Table.Whole || c.Table.Tab.Partitioned || len(c.Table.Key) == 0 || schema.Temporal(c.Table.Key) {
 		return false
 	}
 	switch c.Kind {
@@ -115,7 +116,7 @@ func (c *Change) canRun() bool {
 	set := false
 	for i, col := range c.Table.Columns {
 		if c.writes(i) && !c.Table.IsKey(i) {
-			if col.Always || c.adds(i) {
+			if col.GeneratedAlways || c.adds(i) {
 				return false
 			}
 			set = true
@@ -154,10 +155,10 @@ func (c *Change) programSQL(r Rule, from string, value func(old bool, i int, typ
 		if c.Kind == wal.MsgDelete || !c.writes(i) || (c.Kind == wal.MsgUpdate && c.Table.IsKey(i)) {
 			continue
 		}
-		v := value(false, i, col.Typ)
-		names, values = append(names, db.QuoteIdent(col.Name)), append(values, v)
-		sets = append(sets, db.QuoteIdent(col.Name)+" = "+v)
-		if col.Always {
+		v := value(false, i, col.Type)
+		names, values = append(names, schema.QuoteIdent(col.Name)), append(values, v)
+		sets = append(sets, schema.QuoteIdent(col.Name)+" = "+v)
+		if col.GeneratedAlways {
 			overriding = " OVERRIDING SYSTEM VALUE"
 		}
 	}
@@ -170,7 +171,7 @@ func (c *Change) programSQL(r Rule, from string, value func(old bool, i int, typ
 	}
 	where := make([]string, 0, len(c.Table.Key)+1)
 	for i, k := range c.Table.Key {
-		where = append(where, "t."+db.QuoteIdent(k.Name)+" "+k.Equals+" "+value(c.Kind == wal.MsgDelete, c.Table.KeyAt[i], k.Typ))
+		where = append(where, "t."+schema.QuoteIdent(k.Name)+" "+k.EqualityOperator+" "+value(c.Kind == wal.MsgDelete, c.Table.KeyAt[i], k.Type))
 	}
 	where = append(where, strings.ReplaceAll(r.later(1), "$1::", "healer_at::"))
 	if c.Kind == wal.MsgDelete {

@@ -6,6 +6,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 )
 
@@ -15,7 +16,7 @@ type Referee interface {
 	// Keys rules on INSERTs of keys that T has.
 	Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) ([]Ruling, error)
 	// Unique rules on a change, committed at that time, that gives the row with that key a unique value of another row of T.
-	Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *db.OtherRow) (Ruling, error)
+	Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *schema.OtherRow) (Ruling, error)
 	// SetAside records that T's row with this key is not the one that F means by it, and Aside reports that.
 	SetAside(b *wal.Binding, key keyset.Key)
 	Aside(b *wal.Binding, key keyset.Key) bool
@@ -86,7 +87,7 @@ func (a *applier) statement(o op) (*Statement, [][]byte) {
 
 // clashWon decides whether F's row takes the place of another with its unique value. If that cannot be
 // decided now, the error is the refusal.
-func (a *applier) clashWon(ctx context.Context, refused *refusedError, other *db.OtherRow) (bool, error) {
+func (a *applier) clashWon(ctx context.Context, refused *refusedError, other *schema.OtherRow) (bool, error) {
 	o, ref := refused.o, a.clashes.Referee
 	if ref == nil && resolvable(o, refused.pg, other) && a.clashes.ready(o.Table, o.key, other) {
 		return a.rule.resolution.Wins(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}, other.By), nil

@@ -15,6 +15,7 @@ import (
 	"healer/internal/data/evidence"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
@@ -61,8 +62,8 @@ type Session struct {
 	// authors maps the ids of all of T's origins to nodes.
 	authors map[uint32]string
 	// tables are those that were used, ahead others that were read with them.
-	tables map[topology.TableName]*db.Table
-	ahead  db.Ahead[*db.Table]
+	tables map[topology.TableName]*schema.Table
+	ahead  schema.Ahead[*schema.Table]
 }
 
 // NewSession takes the recovery lock of the origin and the origin itself in the session
@@ -71,7 +72,7 @@ type Session struct {
 // code "lock_held" when another session has the lock or the origin, and "origin_missing"
 // when T has no such origin.
 func NewSession(ctx context.Context, conn *pgconn.PgConn, target Target) (*Session, error) {
-	s := &Session{Target: target, conn: conn, tables: map[topology.TableName]*db.Table{}}
+	s := &Session{Target: target, conn: conn, tables: map[topology.TableName]*schema.Table{}}
 	if err := s.acquire(ctx); err != nil {
 		// Closing the connection releases what was acquired so far.
 		return nil, errors.Join(err, conn.Close(context.WithoutCancel(ctx)))
@@ -155,12 +156,12 @@ func (s *Session) Expect(tables []topology.TableName) {
 }
 
 // Table reads a table of T, once.
-func (s *Session) Table(ctx context.Context, name topology.TableName) (*db.Table, error) {
+func (s *Session) Table(ctx context.Context, name topology.TableName) (*schema.Table, error) {
 	if s.knows(name) {
 		return s.tables[name], nil
 	}
-	t, err := s.ahead.Read(ctx, name, func(ctx context.Context, names []topology.TableName) ([]*db.Table, error) {
-		return db.ReadTables(ctx, s.conn, names)
+	t, err := s.ahead.Read(ctx, name, func(ctx context.Context, names []topology.TableName) ([]*schema.Table, error) {
+		return schema.ReadTables(ctx, s.conn, names)
 	})
 	if err != nil {
 		return nil, s.wrap(err)
@@ -181,9 +182,9 @@ func (s *Session) knows(name topology.TableName) bool {
 	return read
 }
 
-// Renamed is db.Renamed on T.
+// Renamed is schema.Renamed on T.
 func (s *Session) Renamed(ctx context.Context, since int64) ([]topology.TableName, error) {
-	names, err := db.Renamed(ctx, s.conn, since)
+	names, err := schema.Renamed(ctx, s.conn, since)
 	if err != nil {
 		return nil, s.wrap(err)
 	}

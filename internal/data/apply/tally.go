@@ -11,6 +11,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -79,7 +80,7 @@ func (a *applier) tally(o op, written int64) {
 
 func (a *applier) conflict(o op, kind topology.ConflictKind, was *keyset.Stamp, action string) topology.RowConflict {
 	c := topology.RowConflict{
-		Kind: kind, Table: o.Table.Tab.Name.String(), Key: db.NamedKey(o.Table.Key, o.key, o.Table.Whole), Node: a.s.Target.Node,
+		Kind: kind, Table: o.Table.Tab.Name.String(), Key: schema.NamedKey(o.Table.Key, o.key, o.Table.Whole), Node: a.s.Target.Node,
 		Remote: topology.RowWrite{Node: a.s.Target.Origin, At: keyset.Time(o.At)}, LSN: o.lsn, Action: action,
 	}
 	if was != nil {

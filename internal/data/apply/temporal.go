@@ -3,7 +3,7 @@ package apply
 import (
 	"strings"
 
-	"healer/internal/data/db"
+	"healer/internal/data/schema"
 )
 
 // insertTemporal is insert for a key WITHOUT OVERLAPS, which ON CONFLICT DO UPDATE does not support. Only
@@ -15,9 +15,9 @@ func (c *Change) insertTemporal(r Rule) *Statement {
 		if !c.writes(i) {
 			continue
 		}
-		name, value := db.QuoteIdent(col.Name), s.param(false, i)+"::"+col.Typ
+		name, value := schema.QuoteIdent(col.Name), s.param(false, i)+"::"+col.Type
 		names, values = append(names, name), append(values, value)
-		if col.Always {
+		if col.GeneratedAlways {
 			guards = append(guards, identityGuard(col.Name, value))
 		} else {
 			sets = append(sets, name+" = "+value)
@@ -27,7 +27,7 @@ func (c *Change) insertTemporal(r Rule) *Statement {
 	s.sql = "WITH was AS MATERIALIZED (SELECT FROM " + table + " WHERE " + key + "), " +
 		"added AS (INSERT INTO " + c.Table.Tab.SQL() + " (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE SELECT " +
 		strings.Join(values, ", ") + " WHERE NOT EXISTS (SELECT FROM was) RETURNING 1)"
-	if c.Table.Tab.Identified {
+	if c.Table.Tab.HasReplicaIdentity {
 		s.sql += ", replaced AS (UPDATE " + table + " SET " + strings.Join(sets, ", ") + " WHERE " + key +
 			conditions(" AND ", s.over(c.Kind, r), guards...) + " RETURNING 1) SELECT FROM replaced UNION ALL"
 	}

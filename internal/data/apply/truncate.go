@@ -35,7 +35,7 @@ const (
 // Truncate returns the statements that a TRUNCATE of the table needs, in order.
 func (b *Table) Truncate(restart bool) []Change {
 	steps := []truncateStep{truncateDelete}
-	if !b.Tab.Identified {
+	if !b.Tab.HasReplicaIdentity {
 		steps = []truncateStep{truncateLock, truncateGuard, truncateAll}
 	}
 	if restart && len(b.Tab.Sequences) > 0 {

@@ -3,7 +3,7 @@ package apply
 import (
 	"strings"
 
-	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 )
 
@@ -21,13 +21,13 @@ func (c *Change) wholeRow(s *Statement) string {
 	mine, theirs := make([]string, len(c.Table.Key)), make([]string, len(c.Table.Key))
 	for i, k := range c.Table.Key {
 		at := c.Table.KeyAt[i]
-		col, p := "m."+db.QuoteIdent(k.Name), s.param(true, at)+"::"+k.Typ
+		col, p := "m."+schema.QuoteIdent(k.Name), s.param(true, at)+"::"+k.Type
 		mine[i], theirs[i] = col, p
 		switch {
 		case c.Old[at].Kind == wal.DatumNull:
 			conds = append(conds, col+" IS NULL")
-		case k.Equals != "":
-			conds = append(conds, col+" "+k.Equals+" "+p)
+		case k.EqualityOperator != "":
+			conds = append(conds, col+" "+k.EqualityOperator+" "+p)
 		}
 	}
 	conds = append(conds, "ROW("+strings.Join(mine, ", ")+")::text = (SELECT ROW("+strings.Join(theirs, ", ")+")::text)")

@@ -56,3 +56,6 @@ func Now(ctx context.Context, conn *pgconn.PgConn) (micros int64, err error) {
 	}
 	return micros, err
 }
+
+// IsTrue reads a boolean.
+func IsTrue(b []byte) bool { return string(b) == "t" }

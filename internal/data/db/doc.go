@@ -1,3 +1,2 @@
-// Package db has the questions that everything in package rescue asks a server: how a table is defined, which row has a
-// key, who wrote it and when. It also renders names and values for SQL.
+// Package db runs statements in a session whose values have one text form, and reads who wrote a row and when.
 package db

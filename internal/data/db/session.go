@@ -80,9 +80,6 @@ func Query(ctx context.Context, conn *pgconn.PgConn, sql string, params ...[]byt
 	return res.Rows, res.Err
 }
 
-// QuoteIdent quotes an identifier.
-func QuoteIdent(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`) + `"` }
-
 // QuoteLiteral quotes a string constant; a backslash needs the E form whatever
 // standard_conforming_strings says.
 func QuoteLiteral(s string) string {

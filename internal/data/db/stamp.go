@@ -50,31 +50,3 @@ func Written(s keyset.Stamp) string {
 	}
 	return who + " at " + Timestamp(s.At)
 }
-
-// NamedKey returns a key's values by column. If the key is a whole row, NULLs are left
-// out.
-func NamedKey(columns []KeyColumn, key keyset.Key, whole bool) map[string]string {
-	out := make(map[string]string, len(key))
-	left := keyText
-	for i, v := range key {
-		if whole && v == keyset.NullValue {
-			continue
-		}
-		if whole {
-			v = strings.TrimPrefix(v, keyset.ValueMark)
-		}
-		if left -= len(columns[i].Name); left <= 0 {
-			break
-		}
-		if len(v) > left {
-			v = strings.ToValidUTF8(v[:left], "") + "..."
-		}
-		left -= len(v)
-		out[columns[i].Name] = v
-	}
-	return out
-}
-
-// keyText is how many bytes of a key a report shows: a thousand conflicts should fit into
-// a line of the journal, and some of them into an event.
-const keyText = 256

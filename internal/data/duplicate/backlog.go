@@ -4,8 +4,8 @@ import (
 	"hash/maphash"
 
 	"healer/internal/data/apply"
-	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -37,7 +37,7 @@ func (s *Settlement) Backlog(provider, node string, from topology.LSN) *Backlog 
 }
 
 func (l *Backlog) hash(b *wal.Binding, key keyset.Key) uint64 {
-	return maphash.Comparable(l.seed, [...]string{b.Rel.Table.Schema, b.Rel.Table.Name, db.Spelling(b.Key, key).Encode()})
+	return maphash.Comparable(l.seed, [...]string{b.Rel.Table.Schema, b.Rel.Table.Name, schema.Spelling(b.Key, key).Encode()})
 }
 
 // SetAside implements apply.Referee.

@@ -15,6 +15,7 @@ import (
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -30,9 +31,9 @@ type party struct {
 // partyTable is a table on one node.
 type partyTable struct {
 	on         *party
-	tab        *db.Table
-	key        []db.KeyColumn
-	references []db.Reference
+	tab        *schema.Table
+	key        []schema.KeyColumn
+	references []schema.Reference
 }
 
 // configureReader prepares a session that looks for duplicates. It must not wait for a lock for ever: DDL
@@ -75,8 +76,8 @@ func (p *party) wrap(err error) error {
 func (p *party) table(ctx context.Context, b *wal.Binding) (t *partyTable, err error) {
 	if t = p.tables[b.Rel.Table]; t == nil {
 		t = &partyTable{on: p}
-		if t.tab, err = db.ReadTable(ctx, p.Conn, b.Rel.Table); err == nil && t.tab != nil {
-			t.references, err = db.ReadReferences(ctx, p.Conn, t.tab)
+		if t.tab, err = schema.ReadTable(ctx, p.Conn, b.Rel.Table); err == nil && t.tab != nil {
+			t.references, err = schema.ReadReferences(ctx, p.Conn, t.tab)
 		}
 		if err != nil {
 			return nil, p.wrap(err)
@@ -93,8 +94,8 @@ func (p *party) table(ctx context.Context, b *wal.Binding) (t *partyTable, err e
 // their stamps count only after date.
 func (t *partyTable) rivals(ctx context.Context, columns []string, keys []keyset.Key) ([]conflict.Rival, error) {
 	out := make([]conflict.Rival, len(keys))
-	sql := "SELECT " + evidence.VersionOf("t.xmin", db.DigestOf(db.ColumnList(columns))) + " FROM " + db.JoinKeys(t.tab, t.key)
-	err := evidence.ReadVersions(ctx, t.on.Conn, t.on.authors, sql, db.KeyArrays(keys), func(i int, v conflict.Version) { out[i].Version = v })
+	sql := "SELECT " + evidence.VersionOf("t.xmin", schema.DigestOf(schema.ColumnList(columns))) + " FROM " + schema.JoinKeys(t.tab, t.key)
+	err := evidence.ReadVersions(ctx, t.on.Conn, t.on.authors, sql, schema.KeyArrays(keys), func(i int, v conflict.Version) { out[i].Version = v })
 	for _, ref := range t.references {
 		if err == nil {
 			err = ref.Referenced(ctx, t.on.Conn, t.tab, t.key, keys, func(i int) { out[i].Referrer = ref.From + " on " + t.on.Name })

@@ -11,6 +11,7 @@ import (
 	"healer/internal/data/apply"
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -57,7 +58,7 @@ const generatedSQL = `SELECT string_agg(format(', %s AS %I', pg_get_expr(d.adbin
 FROM pg_attribute a JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum WHERE a.attrelid = $1::regclass AND a.attgenerated <> ''`
 
 func newProbe(ctx context.Context, node string, conn *pgconn.PgConn, rel *wal.Relation) (*probe, error) {
-	tab, err := db.ReadTable(ctx, conn, rel.Table)
+	tab, err := schema.ReadTable(ctx, conn, rel.Table)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +72,7 @@ func newProbe(ctx context.Context, node string, conn *pgconn.PgConn, rel *wal.Re
 	}
 	var key []string
 	for _, name := range p.b.KeyColumns() {
-		key = append(key, db.QuoteIdent(name))
+		key = append(key, schema.QuoteIdent(name))
 	}
 	got, err := db.Query(ctx, conn, probedIndexesSQL, []byte(tab.SQL()))
 	for _, r := range got {
@@ -92,12 +93,12 @@ func (p *probe) incoming() string {
 		arrays, names = append(arrays, fmt.Sprintf("$%d::text[]", i+1)), append(names, fmt.Sprintf("c%d", i))
 	}
 	for _, c := range p.b.Tab.Columns {
-		value := "(NULL::" + p.b.Tab.SQL() + ")." + db.QuoteIdent(c.Name) // a domain may refuse a cast of NULL
+		value := "(NULL::" + p.b.Tab.SQL() + ")." + schema.QuoteIdent(c.Name) // a domain may refuse a cast of NULL
 		if at := slices.Index(sent, c.Name); at >= 0 {
-			value = "u." + names[at] + "::" + c.Typ
+			value = "u." + names[at] + "::" + c.Type
 		}
 		if !c.Generated {
-			values = append(values, value+" AS "+db.QuoteIdent(c.Name))
+			values = append(values, value+" AS "+schema.QuoteIdent(c.Name))
 		}
 	}
 	return "SELECT u.healer_i, " + strings.Join(values, ", ") + " FROM unnest(" + strings.Join(arrays, ", ") +
@@ -108,7 +109,7 @@ func (p *probe) id(key keyset.Key) string {
 	if p.b.Whole {
 		return ""
 	}
-	return db.Spelling(p.b.Key, key).Encode()
+	return schema.Spelling(p.b.Key, key).Encode()
 }
 
 // add collects a change.

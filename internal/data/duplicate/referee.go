@@ -10,9 +10,9 @@ import (
 
 	"healer/internal/data/apply"
 	"healer/internal/data/conflict"
-	"healer/internal/data/db"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -110,7 +110,7 @@ func (l *Backlog) rival(r conflict.Rival, on func(node string) (conflict.Rival, 
 type collision struct {
 	b     *wal.Binding
 	on    sides
-	value *db.UniqueValue
+	value *schema.UniqueValue
 	keys  []keyset.Key
 	// change is the write that has met the subscriber's row.
 	change keyset.Stamp
@@ -151,7 +151,7 @@ func (c collision) date(ctx context.Context, node string, row int) error {
 }
 
 // Unique implements apply.Referee.
-func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *db.OtherRow) (r apply.Ruling, err error) {
+func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *schema.OtherRow) (r apply.Ruling, err error) {
 	c := collision{b: b, value: other.Value, change: keyset.Stamp{At: at, Author: l.provider}, keys: []keyset.Key{key, other.ID}}
 	if c.on, err = l.sides(ctx, b); err != nil {
 		return r, err

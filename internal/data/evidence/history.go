@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -101,7 +102,7 @@ func (h *History) Problem() error {
 // Consult adds what the node's log shows to versions that were vouched for; keys are those of their rows.
 // Without columns, it only says how far the log of the table reaches.
 // A log that cannot be read adds nothing, and is no error: see Problem.
-func (n Node) Consult(ctx context.Context, tab *db.Table, columns []db.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
+func (n Node) Consult(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
 	h := n.History
 	if h == nil || len(keys) == 0 {
 		return nil
@@ -215,14 +216,14 @@ func (h *History) restart(t *tableHistory, truncated *change) {
 // keyHash hashes the keys of a table, whatever the order of their columns.
 type keyHash struct {
 	seed    maphash.Seed
-	columns []db.KeyColumn
+	columns []schema.KeyColumn
 	// names are sorted; order has the place of each in a key.
 	names []string
 	order []int
 }
 
-func newKeyHash(seed maphash.Seed, columns []db.KeyColumn) keyHash {
-	names := db.KeyNames(columns)
+func newKeyHash(seed maphash.Seed, columns []schema.KeyColumn) keyHash {
+	names := schema.KeyNames(columns)
 	sorted := slices.Sorted(slices.Values(names))
 	return keyHash{seed: seed, columns: columns, names: sorted, order: keyset.Permutation(sorted, names)}
 }
@@ -233,7 +234,7 @@ func (k keyHash) of(key keyset.Key) uint64 {
 	}
 	var h maphash.Hash
 	h.SetSeed(k.seed)
-	key = db.Spelling(k.columns, key)
+	key = schema.Spelling(k.columns, key)
 	for _, i := range k.order {
 		_, _ = h.WriteString(key[i]) // it never fails
 		_ = h.WriteByte(0)

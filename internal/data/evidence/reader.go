@@ -10,6 +10,7 @@ import (
 
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 )
 
@@ -189,7 +190,7 @@ func (r *reader) identify(ctx context.Context, t *tableHistory) error {
 	}
 	b := &wal.Binding{Rel: now.Rel}
 	if t.name = now.Rel.Table; !now.Dropped && now.Unclear == nil {
-		b.Tab, err = db.ReadTable(ctx, r.node.Conn, now.Rel.Table)
+		b.Tab, err = schema.ReadTable(ctx, r.node.Conn, now.Rel.Table)
 	}
 	if t.identified, t.binding = err == nil, nil; b.Tab == nil || !b.ChooseKey() {
 		return err

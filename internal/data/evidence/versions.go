@@ -9,6 +9,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 // VersionOf renders what ReadVersions needs of the row t with the key k, given expressions for the Xmin and
@@ -43,7 +44,7 @@ func ParseVersions(got db.Rows, authors map[uint32]string, found func(int, confl
 }
 
 // Date is Vouch, and Consult if that leaves a version without its time.
-func (n Node) Date(ctx context.Context, tab *db.Table, columns []db.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
+func (n Node) Date(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
 	if err := n.Vouch(ctx, versions); err != nil {
 		return err
 	}
@@ -56,7 +57,7 @@ func (n Node) Date(ctx context.Context, tab *db.Table, columns []db.KeyColumn, k
 }
 
 // DateOther is Date for a row that has a unique value which another one needs.
-func (n Node) DateOther(ctx context.Context, tab *db.Table, columns []db.KeyColumn, row *db.OtherRow) (conflict.Version, error) {
+func (n Node) DateOther(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, row *schema.OtherRow) (conflict.Version, error) {
 	xid, err := strconv.ParseUint(row.Xmin, 10, 32)
 	if err != nil {
 		return conflict.Version{}, err

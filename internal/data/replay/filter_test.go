@@ -13,8 +13,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"healer/internal/data/apply"
-	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -155,8 +155,8 @@ func TestReplayFilters(t *testing.T) {
 				Tables: []topology.TableName{table1}, Authors: map[string]string{"F": "n1", "G": "n3"},
 				Repeats: c.repeats,
 			}
-			r := newReplay(gap, "n3", 150, s, func(_ context.Context, name topology.TableName) (*db.Table, error) {
-				return &db.Table{Name: name, Columns: []db.Column{{Name: "k"}}, Keys: []db.UniqueIndex{{Columns: []db.KeyColumn{{Name: "k"}}}}}, nil
+			r := newReplay(gap, "n3", 150, s, func(_ context.Context, name topology.TableName) (*schema.Table, error) {
+				return &schema.Table{Name: name, Columns: []schema.Column{{Name: "k"}}, Keys: []schema.UniqueIndex{{Columns: []schema.KeyColumn{{Name: "k"}}}}}, nil
 			})
 			r.committed = func(context.Context, int64, int) (bool, error) { return c.committed, nil }
 			err := r.run(t.Context(), s)

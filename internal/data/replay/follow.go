@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"healer/internal/data/apply"
-	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -176,7 +176,7 @@ func (r *replay) compareColumns(rel *wal.Relation) {
 
 // compareWhole has all rows of a table compared that took the place of another one: each node may have
 // filled it from its own copy, T without the gap.
-func (r *replay) compareWhole(tab *db.Table) {
+func (r *replay) compareWhole(tab *schema.Table) {
 	rel := &wal.Relation{Table: tab.Name, Identity: wal.IdentityFull}
 	for _, c := range tab.Columns {
 		rel.Columns = append(rel.Columns, wal.RelColumn{Name: c.Name, Key: true})
@@ -203,7 +203,7 @@ func (r *replay) migration(ctx context.Context, f *followed) (m migration, err e
 	if err != nil || len(here) < 2 || !slices.Contains(here, m.tab.Name) {
 		return m, err
 	}
-	there, err := db.ByCreation(ctx, r.gap.Books.Conn)
+	there, err := schema.ByCreation(ctx, r.gap.Books.Conn)
 	m.swapped, _ = crossed(m.tab.Name, here, there)
 	return m, err
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"healer/internal/data/apply"
-	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
@@ -188,7 +188,7 @@ func play(ctx context.Context, messages [][]byte) (*replay, *builder, error) {
 		}
 	}
 	to := &builder{}
-	r := newReplay(gap, "n3", 0, to, func(_ context.Context, name topology.TableName) (*db.Table, error) {
+	r := newReplay(gap, "n3", 0, to, func(_ context.Context, name topology.TableName) (*schema.Table, error) {
 		return tableOf(name, known[name]), nil
 	})
 	r.committed = func(context.Context, int64, int) (bool, error) { return false, nil }
@@ -196,17 +196,17 @@ func play(ctx context.Context, messages [][]byte) (*replay, *builder, error) {
 }
 
 // tableOf returns a table with the columns and the key of a relation.
-func tableOf(name topology.TableName, rel *wal.Relation) *db.Table {
-	tab := &db.Table{Name: name, Identified: true}
-	var key []db.KeyColumn
+func tableOf(name topology.TableName, rel *wal.Relation) *schema.Table {
+	tab := &schema.Table{Name: name, HasReplicaIdentity: true}
+	var key []schema.KeyColumn
 	for _, c := range rel.Columns {
-		tab.Columns = append(tab.Columns, db.Column{Name: c.Name, Typ: "text", Equals: "="})
+		tab.Columns = append(tab.Columns, schema.Column{Name: c.Name, Type: "text", EqualityOperator: "="})
 		if c.Key && rel.Identity != wal.IdentityFull {
-			key = append(key, db.KeyColumn{Name: c.Name, Typ: "text", Equals: "="})
+			key = append(key, schema.KeyColumn{Name: c.Name, Type: "text", EqualityOperator: "="})
 		}
 	}
 	if key != nil {
-		tab.Keys = []db.UniqueIndex{{Columns: key}}
+		tab.Keys = []schema.UniqueIndex{{Columns: key}}
 	}
 	return tab
 }

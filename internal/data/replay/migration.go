@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -15,7 +15,7 @@ type migration struct {
 	*followed
 	source, node string
 	// old is T's table with the logged name, tab that with the present one; nil if there is none.
-	old, tab *db.Table
+	old, tab *schema.Table
 	// swapped is a table that seems to have exchanged names with tab on T alone.
 	swapped topology.TableName
 	// at is the commit timestamp of the change.

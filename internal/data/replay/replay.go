@@ -7,8 +7,8 @@ import (
 	"io"
 
 	"healer/internal/data/apply"
-	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -134,7 +134,7 @@ type replay struct {
 	applied topology.LSN // T's progress when the replay began
 	tables  map[topology.TableName]bool
 	target  target
-	catalog func(context.Context, topology.TableName) (*db.Table, error)
+	catalog func(context.Context, topology.TableName) (*schema.Table, error)
 	// committed reports whether T really has a transaction.
 	committed func(ctx context.Context, micros int64, n int) (bool, error)
 	// progress returns T's progress according to its answers; volume counts the bytes
@@ -187,7 +187,7 @@ type transaction struct {
 }
 
 func newReplay(gap Gap, node string, progress topology.LSN, to target,
-	catalog func(context.Context, topology.TableName) (*db.Table, error),
+	catalog func(context.Context, topology.TableName) (*schema.Table, error),
 ) *replay {
 	r := &replay{
 		gap: gap, node: node, applied: progress, target: to, catalog: catalog,

@@ -10,6 +10,7 @@ import (
 
 	"healer/internal/data/apply"
 	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -85,9 +86,9 @@ func (s *Sieve) passes(ctx context.Context, c *apply.Change) (bool, error) {
 func (s *Sieve) statement(ctx context.Context, c *apply.Change, filter string) (*pgconn.StatementDescription, error) {
 	columns := make([]string, len(c.Table.Columns))
 	for i, col := range c.Table.Columns {
-		columns[i] = "$" + strconv.Itoa(i+1) + "::" + col.Typ + " AS " + db.QuoteIdent(col.Name)
+		columns[i] = "$" + strconv.Itoa(i+1) + "::" + col.Type + " AS " + schema.QuoteIdent(col.Name)
 	}
-	sql := "SELECT coalesce((" + filter + "), false) FROM (SELECT " + strings.Join(columns, ", ") + ") AS " + db.QuoteIdent(c.Table.Rel.Table.Name)
+	sql := "SELECT coalesce((" + filter + "), false) FROM (SELECT " + strings.Join(columns, ", ") + ") AS " + schema.QuoteIdent(c.Table.Rel.Table.Name)
 	if desc, ok := s.built[sql]; ok {
 		return desc, nil
 	}

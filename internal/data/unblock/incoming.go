@@ -7,9 +7,9 @@ import (
 	"io"
 	"slices"
 
-	"healer/internal/data/db"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 )
 
@@ -42,7 +42,7 @@ type incomingTable struct {
 // otherUnique is a unique index that is not the key; at has the position of each of its
 // columns in a tuple of the stream.
 type otherUnique struct {
-	columns []db.KeyColumn
+	columns []schema.KeyColumn
 	at      []int
 }
 
@@ -195,7 +195,7 @@ func (in *incomingReader) bind(ctx context.Context, id uint32) (*receiverTable, 
 	if rel == nil {
 		return nil, in.stream.Malformed(fmt.Errorf("a change of relation %d, which was not described", id))
 	}
-	tab, err := db.ReadTable(ctx, in.to.Conn, rel.Table)
+	tab, err := schema.ReadTable(ctx, in.to.Conn, rel.Table)
 	if err != nil {
 		return nil, in.to.Wrap(err)
 	}
@@ -203,7 +203,7 @@ func (in *incomingReader) bind(ctx context.Context, id uint32) (*receiverTable, 
 	if err != nil || b.Whole {
 		return nil, nil //nolint:nilerr,nilnil // then the worker does not fail because of a row
 	}
-	indexes, err := db.ReadUniques(ctx, in.to.Conn, rel.Table)
+	indexes, err := schema.ReadUniques(ctx, in.to.Conn, rel.Table)
 	if err != nil {
 		return nil, in.to.Wrap(err)
 	}
@@ -213,7 +213,7 @@ func (in *incomingReader) bind(ctx context.Context, id uint32) (*receiverTable, 
 
 // otherUniques returns the indexes that are not on the key and whose columns are all
 // sent.
-func otherUniques(b *wal.Binding, indexes []db.UniqueIndex) (out []otherUnique) {
+func otherUniques(b *wal.Binding, indexes []schema.UniqueIndex) (out []otherUnique) {
 	for _, x := range indexes {
 		names := make([]string, len(x.Columns))
 		for i, c := range x.Columns {

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 )
 
@@ -13,7 +13,7 @@ import (
 // nor changes after it was changed in the same transaction.
 func TestIncomingCollides(t *testing.T) {
 	t.Parallel()
-	b := &wal.Binding{Key: []db.KeyColumn{{Name: "id"}}, KeyAt: []int{0}, Updates: true}
+	b := &wal.Binding{Key: []schema.KeyColumn{{Name: "id"}}, KeyAt: []int{0}, Updates: true}
 	text := func(values ...string) wal.Tuple {
 		var out wal.Tuple
 		for _, v := range values {

@@ -9,6 +9,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
@@ -38,7 +39,7 @@ func Lend(ctx context.Context, to bykey.Peer, author string, lent []LentRow) (er
 		}
 	}()
 	for _, row := range lent {
-		tab, err := db.ReadTable(ctx, s.Conn, row.Table)
+		tab, err := schema.ReadTable(ctx, s.Conn, row.Table)
 		if err != nil {
 			return s.Wrap(err)
 		}
@@ -68,7 +69,7 @@ func Lend(ctx context.Context, to bykey.Peer, author string, lent []LentRow) (er
 
 // demandedColumns are the columns of the table's keys, and others that may not be NULL and have no
 // default.
-func demandedColumns(ctx context.Context, s *bykey.Survivor, tab *db.Table) ([]string, error) {
+func demandedColumns(ctx context.Context, s *bykey.Survivor, tab *schema.Table) ([]string, error) {
 	got, err := db.Query(ctx, s.Conn, `SELECT a.attname FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
 		JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 		WHERE n.nspname = $1 AND c.relname = $2 AND a.attnum > 0 AND NOT a.attisdropped AND a.attnotnull AND NOT a.atthasdef AND a.attgenerated = ''`,

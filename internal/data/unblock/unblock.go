@@ -12,6 +12,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 )
 
@@ -204,7 +205,7 @@ func (u *unblocking) ruleOnUnique(x *blockedTable, s *bykey.Suspect, had bool) (
 func holders(ctx context.Context, r *bykey.Replica, in *incomingTable, takes []uniqueChange) (out []keyset.Key, err error) {
 	names := make([]string, len(r.Key))
 	for i, k := range r.Key {
-		names[i] = "t." + db.QuoteIdent(k.Name)
+		names[i] = "t." + schema.QuoteIdent(k.Name)
 	}
 	seen := map[string]bool{}
 	for at, index := range in.uniques {
@@ -216,7 +217,7 @@ func holders(ctx context.Context, r *bykey.Replica, in *incomingTable, takes []u
 		for i, t := range getting {
 			values[i] = t.values[at]
 		}
-		got, err := db.Query(ctx, r.Conn, "SELECT k.i, "+strings.Join(names, ", ")+" FROM "+db.JoinKeys(r.Tab, index.columns), db.KeyArrays(values)...)
+		got, err := db.Query(ctx, r.Conn, "SELECT k.i, "+strings.Join(names, ", ")+" FROM "+schema.JoinKeys(r.Tab, index.columns), schema.KeyArrays(values)...)
 		if err != nil {
 			return nil, r.Wrap(fmt.Errorf("table %s: %w", r.Tab.Name, err))
 		}

@@ -5,18 +5,18 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
 // Binding connects a table in S's stream with the same table on T.
 type Binding struct {
 	Rel *Relation
-	Tab *db.Table
+	Tab *schema.Table
 	// Key is the index of T that identifies a row; KeyAt has the position of
 	// each of its columns in a tuple of the stream.
-	Key   []db.KeyColumn
+	Key   []schema.KeyColumn
 	KeyAt []int
 	// Updates is set when old rows include the key, so that UPDATE and DELETE can find
 	// their row.
@@ -26,7 +26,7 @@ type Binding struct {
 	Whole bool
 	// Columns has T's column for each column of the stream. Generated ones are included,
 	// but never written; a dropped one counts as generated.
-	Columns []db.Column
+	Columns []schema.Column
 	// touched has the table's keys in the set touchedIn; see note.
 	touched   *keyset.Table
 	touchedIn *keyset.Touched
@@ -34,7 +34,7 @@ type Binding struct {
 
 // Bind finds T's table for a relation, or returns a Fault that says why it cannot be
 // used.
-func Bind(node string, rel *Relation, tab *db.Table) (*Binding, error) {
+func Bind(node string, rel *Relation, tab *schema.Table) (*Binding, error) {
 	stop := func(code, hint, format string, args ...any) error {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: code, Node: node, Hint: hint,
@@ -49,7 +49,7 @@ func Bind(node string, rel *Relation, tab *db.Table) (*Binding, error) {
 	for _, c := range rel.Columns {
 		col, ok := tab.Column(c.Name)
 		if c.Dropped {
-			col, ok = db.Column{Name: c.Name, Typ: "text", Generated: true}, true
+			col, ok = schema.Column{Name: c.Name, Type: "text", Generated: true}, true
 		}
 		if !ok {
 			return nil, stop("column_missing", "finish the migration on all survivors, or add the column as it is on the others; then run the recovery again",
@@ -90,7 +90,7 @@ func (b *Binding) chooseRow() bool {
 	b.Whole, b.Updates = true, b.Rel.Identity == IdentityFull
 	for i, c := range b.Columns {
 		if !c.Generated {
-			b.Key = append(b.Key, db.KeyColumn{Name: c.Name, Typ: c.Typ, Equals: c.Equals})
+			b.Key = append(b.Key, schema.KeyColumn{Name: c.Name, Type: c.Type, EqualityOperator: c.EqualityOperator})
 			b.KeyAt = append(b.KeyAt, i)
 		}
 	}
@@ -99,7 +99,7 @@ func (b *Binding) chooseRow() bool {
 
 // Positions returns where a tuple of the stream has the columns of a key; nil if it lacks
 // one, or, with identity, if old rows lack one.
-func (b *Binding) Positions(key []db.KeyColumn, identity bool) []int {
+func (b *Binding) Positions(key []schema.KeyColumn, identity bool) []int {
 	at := make([]int, len(key))
 	for i, k := range key {
 		at[i] = slices.IndexFunc(b.Rel.Columns, func(c RelColumn) bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
@@ -21,7 +22,7 @@ type Catalog struct {
 	// commits has the positions in the log of the alterations that were looked up.
 	commits map[Alteration]topology.LSN
 	// ahead has the result of presentSQL for the tables that have certain names.
-	ahead db.Ahead[db.Rows]
+	ahead schema.Ahead[db.Rows]
 }
 
 // NewCatalog takes a stream, and a session on its node with db.TextSettings. Only the goroutine that
@@ -140,8 +141,8 @@ func presentSQL() string {
 	a.attgenerated <> '' OR EXISTS (SELECT FROM pg_publication_rel r WHERE r.prrelid = c.oid AND a.attnum <> ALL (r.prattrs::int2[]) OFFSET 0),
 	age($4::xid) >= 0 AND age(a.xmin) > age($4::xid),
 	a.xmin = (SELECT s.xmin FROM pg_attribute s WHERE s.attrelid = c.oid AND s.attnum = -1),
-	coalesce(a.atttypid, 0), coalesce(a.xmin, '0'), ` + db.AlteredAt("a") + `, ` + db.AlteredUnder("a") + `,
-	y.xmin, ` + db.AlteredAt("y") + `, ` + db.AlteredUnder("y") + `
+	coalesce(a.atttypid, 0), coalesce(a.xmin, '0'), ` + schema.AlteredAt("a") + `, ` + schema.AlteredUnder("a") + `,
+	y.xmin, ` + schema.AlteredAt("y") + `, ` + schema.AlteredUnder("y") + `
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_type y ON y.oid = c.reltype
 LEFT JOIN pg_attribute a ON a.attrelid = c.oid AND c.oid = coalesce($3::oid, c.oid) AND a.attnum > 0
 WHERE c.relkind IN ('r', 'p') AND c.oid = ANY (ARRAY[$3::oid,
@@ -151,7 +152,7 @@ ORDER BY a.attnum`
 
 // read runs presentSQL for each of the names; id may be nil.
 func (c *Catalog) read(ctx context.Context, names []topology.TableName, id []byte) ([]db.Rows, error) {
-	got, err := db.AskTables(ctx, c.conn, names, db.ForTables(presentSQL(), names, id, c.stream.horizon))
+	got, err := schema.AskTables(ctx, c.conn, names, schema.ForTables(presentSQL(), names, id, c.stream.horizon))
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
@@ -117,7 +118,7 @@ func OpenStream(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions) (*
 		return nil, fmt.Errorf("prepare the stream of slot %s of %s: %w", opts.Slot, opts.Node, err)
 	}
 	// 0/0 means the position the slot has confirmed, which is the clone's start.
-	err = pglogrepl.StartReplication(ctx, conn, db.QuoteIdent(opts.Slot), pglogrepl.LSN(opts.from),
+	err = pglogrepl.StartReplication(ctx, conn, schema.QuoteIdent(opts.Slot), pglogrepl.LSN(opts.from),
 		pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: opts.args(major(conn))})
 	if err != nil {
 		return nil, fmt.Errorf("stream slot %s of %s: %w", opts.Slot, opts.Node, err)
@@ -237,7 +238,7 @@ func (s *Stream) Extend(until topology.LSN) { s.until = max(s.until, until) }
 func quoteIdents(names []string) string {
 	quoted := make([]string, len(names))
 	for i, n := range names {
-		quoted[i] = db.QuoteIdent(n)
+		quoted[i] = schema.QuoteIdent(n)
 	}
 	return strings.Join(quoted, ",")
 }

@@ -9,6 +9,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/evidence"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 // Tables without a key are compared as bags (multisets): every survivor must have the
@@ -18,7 +19,7 @@ import (
 func (r *Replica) rowText() string {
 	cols := make([]string, len(r.Key))
 	for i, k := range r.Key {
-		cols[i] = "t." + db.QuoteIdent(k.Name)
+		cols[i] = "t." + schema.QuoteIdent(k.Name)
 	}
 	return "ROW(" + strings.Join(cols, ", ") + ")::text"
 }
@@ -27,7 +28,7 @@ func (r *Replica) rowText() string {
 func (r *Replica) wantedText(value func(i int) string) string {
 	vals := make([]string, len(r.Key))
 	for i, k := range r.Key {
-		vals[i] = value(i) + "::" + k.Typ
+		vals[i] = value(i) + "::" + k.Type
 	}
 	return "ROW(" + strings.Join(vals, ", ") + ")::text"
 }
@@ -106,7 +107,7 @@ func (r *Replica) setCopies(ctx context.Context, m *Ruling, at int) (bool, error
 	if target > have.Copies() {
 		names, values := make([]string, len(r.Key)), make([]string, len(r.Key))
 		for i, k := range r.Key {
-			names[i], values[i] = db.QuoteIdent(k.Name), place(i)+"::"+k.Typ
+			names[i], values[i] = schema.QuoteIdent(k.Name), place(i)+"::"+k.Type
 		}
 		sql = "INSERT INTO " + r.Tab.SQL() + " (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE SELECT " +
 			strings.Join(values, ", ") + " FROM generate_series(1, " + n + ") WHERE " + still

@@ -9,6 +9,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 // addedAtOnce is how many rows of a table without a key one statement adds: each reads the table.
@@ -92,8 +93,8 @@ func (r *Replica) addRowsSQL() string {
 	var names, args, columns, values []string
 	for i, k := range r.Key {
 		n := strconv.Itoa(i + 1)
-		names, args = append(names, db.QuoteIdent(k.Name)), append(args, "$"+n+"::text[]")
-		columns, values = append(columns, "k"+n), append(values, "k.k"+n+"::"+k.Typ)
+		names, args = append(names, schema.QuoteIdent(k.Name)), append(args, "$"+n+"::text[]")
+		columns, values = append(columns, "k"+n), append(values, "k.k"+n+"::"+k.Type)
 	}
 	for i, name := range []string{"have", "more"} {
 		args, columns = append(args, "$"+strconv.Itoa(len(r.Key)+i+1)+"::int[]"), append(columns, name)

@@ -10,6 +10,7 @@ import (
 
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
@@ -68,13 +69,13 @@ func (v *Verifier) suspect(t *Compared, key keyset.Key) *Suspect {
 
 // refusal returns why T refused a repair, and the conflicting row if there is one; nil if
 // err is no refusal.
-func (r *Replica) refusal(ctx context.Context, err error) (other *db.OtherRow, refused error) {
+func (r *Replica) refusal(ctx context.Context, err error) (other *schema.OtherRow, refused error) {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) || !db.RefusedBy(pg.Code) {
 		return nil, nil //nolint:nilnil // no refusal is a valid result
 	}
 	err = fmt.Errorf("%w: %s", err, pg.Detail)
-	other = db.Holder(ctx, r.Conn, r.authors, r.Key, pg)
+	other = schema.Holder(ctx, r.Conn, r.authors, r.Key, pg)
 	if other != nil {
 		err = fmt.Errorf("%w It conflicts with %s", err, other)
 	}

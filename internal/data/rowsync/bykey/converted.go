@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
+	"healer/internal/data/schema"
 )
 
 // closeConverted closes the cases of rows that differ only because a column has another type on some
@@ -72,9 +73,9 @@ func (r *Replica) conversion(columns []string) string {
 	for i, name := range columns {
 		c, _ := r.Tab.Column(name)
 		n := strconv.Itoa(i + 1)
-		args, names, values = append(args, "$"+n+"::text[]"), append(names, "c"+n), append(values, "c"+n+"::"+c.Typ)
+		args, names, values = append(args, "$"+n+"::text[]"), append(names, "c"+n), append(values, "c"+n+"::"+c.Type)
 	}
-	return "SELECT " + db.DigestOf(strings.Join(values, ", ")) + " FROM unnest(" + strings.Join(args, ", ") + ") WITH ORDINALITY AS k(" +
+	return "SELECT " + schema.DigestOf(strings.Join(values, ", ")) + " FROM unnest(" + strings.Join(args, ", ") + ") WITH ORDINALITY AS k(" +
 		strings.Join(names, ", ") + ", i) ORDER BY i"
 }
 

@@ -12,6 +12,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 // edit is a statement that a repair needs on one replica; values are the winner's, of the compared columns.
@@ -75,7 +76,7 @@ func (r *Replica) writeAt(ctx context.Context, by keyset.Stamp, sql string, para
 }
 
 func (r *Replica) delete(key keyset.Key, old conflict.Version) (string, [][]byte) {
-	where, params := db.OneVersion(r.Key, key, old.Xmin, nil)
+	where, params := schema.OneVersion(r.Key, key, old.Xmin, nil)
 	return "DELETE FROM " + r.Tab.Only() + " AS t WHERE " + where, params
 }
 
@@ -85,26 +86,28 @@ func (r *Replica) replace(s *Suspect, old conflict.Version, values [][]byte) (st
 	var sets []string
 	var params [][]byte
 	for i, name := range s.Table.Columns {
-		if c, _ := r.Tab.Column(name); c.Always {
+		if c, _ := r.Tab.Column(name); c.GeneratedAlways {
 			continue
 		}
 		params = append(params, values[i])
-		sets = append(sets, db.QuoteIdent(name)+" = $"+strconv.Itoa(len(params)))
+		sets = append(sets, schema.QuoteIdent(name)+" = $"+strconv.Itoa(len(params)))
 	}
 	if len(sets) == 0 {
 		return "", nil
 	}
-	where, params := db.OneVersion(r.Key, s.Key, old.Xmin, params)
+	where, params := schema.OneVersion(r.Key, s.Key, old.Xmin, params)
 	return "UPDATE " + r.Tab.Only() + " AS t SET " + strings.Join(sets, ", ") + " WHERE " + where, params
 }
 
 // add inserts the row on a replica that lacks it, unless it has one by now.
-func (r *Replica) add(columns []string) string { return r.insert(columns) + db.UnlessPresent(r.Key) }
+func (r *Replica) add(columns []string) string {
+	return r.insert(columns) + schema.UnlessPresent(r.Key)
+}
 
 func (r *Replica) insert(columns []string) string {
 	names, places := make([]string, len(columns)), make([]string, len(columns))
 	for i, name := range columns {
-		names[i], places[i] = db.QuoteIdent(name), "$"+strconv.Itoa(i+1)
+		names[i], places[i] = schema.QuoteIdent(name), "$"+strconv.Itoa(i+1)
 	}
 	return "INSERT INTO " + r.Tab.SQL() + " AS t (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE VALUES (" +
 		strings.Join(places, ", ") + ")"

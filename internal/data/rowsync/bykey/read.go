@@ -12,6 +12,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/evidence"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 const (
@@ -124,10 +125,10 @@ func (r reading) sum() query {
 	return q
 }
 
-func (r reading) digest() string { return db.DigestOf(db.ColumnList(r.table.Columns)) }
+func (r reading) digest() string { return schema.DigestOf(schema.ColumnList(r.table.Columns)) }
 
 func (r reading) fromKeys(selects string) db.Statement {
-	return db.Statement{SQL: "SELECT " + selects + " FROM " + db.JoinKeys(r.Tab, r.Key), Params: db.KeyArrays(r.keys)}
+	return db.Statement{SQL: "SELECT " + selects + " FROM " + schema.JoinKeys(r.Tab, r.Key), Params: schema.KeyArrays(r.keys)}
 }
 
 // read runs a query for each of the parts on each of its replicas, in one round trip to all at the same time.
@@ -152,7 +153,7 @@ func read(ctx context.Context, parts []*part, ask func(reading) query) error {
 // query reads from a table, and take gets its result.
 type query struct {
 	db.Statement
-	table *db.Table
+	table *schema.Table
 	// hashes is set for a join that no index helps: with hashing the table is read once.
 	hashes bool
 	take   func(db.Rows) error

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"healer/internal/data/conflict"
-	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 // ReadVersions reads rows on one node: a version for each of the keys.
@@ -30,9 +30,9 @@ func CompareVersions(ctx context.Context, nodes map[string]ReadVersions, set Row
 	v := &Verifier{Touched: keyset.New(), Policy: policy.complete(), barrier: barrier}
 	v.parted(set.Deleted)
 	t := &Compared{Name: set.Table, Columns: set.Columns}
-	var key []db.KeyColumn
+	var key []schema.KeyColumn
 	for _, c := range set.KeyColumns {
-		key = append(key, db.KeyColumn{Name: c})
+		key = append(key, schema.KeyColumn{Name: c})
 	}
 	for name, read := range nodes {
 		t.On = append(t.On, &Replica{Survivor: &Survivor{Node: name}, Key: key, reads: read})

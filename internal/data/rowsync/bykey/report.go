@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/conflict"
-	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
@@ -28,7 +28,7 @@ const (
 func (m *Ruling) conflict(i int) topology.RowConflict {
 	s, d, old := m.Suspect, m.Verdict, m.Dated[i]
 	c := topology.RowConflict{
-		Kind: FoundDiffering, Table: s.Table.Name.String(), Key: db.NamedKey(s.Table.On[i].Key, s.Key, s.Table.Whole), Node: s.Table.Names[i],
+		Kind: FoundDiffering, Table: s.Table.Name.String(), Key: schema.NamedKey(s.Table.On[i].Key, s.Key, s.Table.Whole), Node: s.Table.Names[i],
 		Remote: topology.RowWrite{Node: d.By.Author, At: d.By.Time()}, Action: topology.ActionApplied,
 	}
 	if old.Present {

@@ -14,6 +14,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
@@ -262,7 +263,7 @@ func (v *Verifier) limitLocks(ctx context.Context) error {
 }
 
 // openSet is open for the table of a set.
-func (v *Verifier) openSet(set RowSet, defined []*db.Table) (*Compared, error) {
+func (v *Verifier) openSet(set RowSet, defined []*schema.Table) (*Compared, error) {
 	v.parted(set.Deleted)
 	if set.Whole {
 		v.Touched.Tables[set.Table] = &keyset.Table{Columns: set.KeyColumns, Whole: true}
@@ -331,7 +332,7 @@ func (t *Compared) named(keys []keyset.Key) ([]*Suspect, error) {
 		if len(k) != len(t.On[0].Key) {
 			return nil, fmt.Errorf("table %s: a key of %d values for %d columns", t.Name, len(k), len(t.On[0].Key))
 		}
-		if id := db.Spelling(t.On[0].Key, k).ID(); t.Whole || !named[id] {
+		if id := schema.Spelling(t.On[0].Key, k).ID(); t.Whole || !named[id] {
 			named[id], all = true, append(all, &Suspect{Table: t, Key: k, Touch: &keyset.Row{}})
 		}
 	}

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"healer/internal/data/conflict"
-	"healer/internal/data/db"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 // Ruling is an examined row with the decision about it.
@@ -70,7 +70,7 @@ func (v *Verifier) admit(ctx context.Context, what gate.Intent) error {
 // intent describes a repair for the gate. fresh are the rows that are repaired for the first time.
 func (v *Verifier) intent(t *Compared, all []*Ruling) (what gate.Intent, fresh RowSet) {
 	what = gate.Intent{Table: t.Name, Rows: len(all)}
-	fresh = RowSet{Table: t.Name, Whole: t.Whole, KeyColumns: db.KeyNames(t.On[0].Key)}
+	fresh = RowSet{Table: t.Name, Whole: t.Whole, KeyColumns: schema.KeyNames(t.On[0].Key)}
 	gaps := conflict.Situation{Lost: v.Touched.Origins}
 	for _, m := range all {
 		for _, i := range m.Losers {

@@ -10,6 +10,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 // saving collects versions for the gate and the policy's Keeper, and hands them over in parts.
@@ -39,7 +40,7 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
 		losing := slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return !m.takesFrom(at) })
 		if t.Whole {
 			for _, m := range losing {
-				s.saved = append(s.saved, m.version(at, now, db.KeyNames(r.Key), m.Key.Values()))
+				s.saved = append(s.saved, m.version(at, now, schema.KeyNames(r.Key), m.Key.Values()))
 			}
 			continue
 		}
@@ -58,7 +59,7 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
 func (m *Ruling) version(at int, now int64, columns []string, values [][]byte) gate.Saved {
 	t, write := m.Table, m.Dated[at].Write()
 	out := gate.Saved{
-		Table: t.Name, KeyColumns: db.KeyNames(t.On[at].Key), Key: m.Key, Node: t.Names[at], Fate: gate.Deleted, Reason: string(m.Reason),
+		Table: t.Name, KeyColumns: schema.KeyNames(t.On[at].Key), Key: m.Key, Node: t.Names[at], Fate: gate.Deleted, Reason: string(m.Reason),
 		Author: write.Author, At: write.Time(), Columns: columns, Values: values, Compared: t.Columns,
 		SavedAt: keyset.Time(max(now, m.By.At, write.At)), // another node's clock may be ahead
 	}
@@ -68,7 +69,7 @@ func (m *Ruling) version(at int, now int64, columns []string, values [][]byte) g
 			out.Stands = strconv.Itoa(m.copies())
 		}
 	case m.given != nil:
-		out.Fate, out.Stands = gate.Overwritten, db.Digest(m.given.ValuesOf(t.Columns))
+		out.Fate, out.Stands = gate.Overwritten, schema.Digest(m.given.ValuesOf(t.Columns))
 	case m.Winner >= 0:
 		out.Fate, out.Stands = gate.Overwritten, m.Versions[m.Winner].Digest
 	}

@@ -14,6 +14,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/evidence"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/parallel"
 	"healer/topology"
 )
@@ -108,13 +109,13 @@ func (v *Verifier) Open(ctx context.Context, name topology.TableName, columns []
 }
 
 // define reads the definitions of tables on all survivors at the same time. The result is by table, then by survivor.
-func (v *Verifier) define(ctx context.Context, names []topology.TableName) ([][]*db.Table, error) {
-	out := make([][]*db.Table, len(names))
+func (v *Verifier) define(ctx context.Context, names []topology.TableName) ([][]*schema.Table, error) {
+	out := make([][]*schema.Table, len(names))
 	for i := range out {
-		out[i] = make([]*db.Table, len(v.Survivors))
+		out[i] = make([]*schema.Table, len(v.Survivors))
 	}
 	return out, parallel.Each(v.Survivors, func(at int, s *Survivor) error {
-		tables, err := db.ReadTables(ctx, s.Conn, names)
+		tables, err := schema.ReadTables(ctx, s.Conn, names)
 		if err != nil {
 			return s.Wrap(err)
 		}
@@ -126,7 +127,7 @@ func (v *Verifier) define(ctx context.Context, names []topology.TableName) ([][]
 }
 
 // open is Open with the table's definition on each survivor.
-func (v *Verifier) open(name topology.TableName, columns []string, defined []*db.Table) (*Compared, error) {
+func (v *Verifier) open(name topology.TableName, columns []string, defined []*schema.Table) (*Compared, error) {
 	t := &Compared{Name: name, report: VerifyTable{Table: name.String()}}
 	touched := v.Touched.Tables[name]
 	t.Whole = touched != nil && touched.Whole
@@ -185,7 +186,7 @@ func commonColumns(on []*Replica) []string {
 // rows reads the contents of the versions that the replica, which has that index, was found with. It leaves
 // out those that have changed since: the next round compares them again.
 func (r *Replica) rows(ctx context.Context, columns []string, at int, all []*Suspect, yield func(i int, values [][]byte) error) error {
-	err := db.ReadRows(ctx, r.Conn, r.Tab, r.Key, keysOf(all), columns, func(i int, xmin string, values [][]byte) error {
+	err := schema.ReadRows(ctx, r.Conn, r.Tab, r.Key, keysOf(all), columns, func(i int, xmin string, values [][]byte) error {
 		if xmin != all[i].Versions[at].Xmin {
 			return nil
 		}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
-	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 // A table that the gap has truncated is compared as a whole.
@@ -14,7 +14,7 @@ import (
 func (r *Replica) sweepQuery() string {
 	cols := make([]string, len(r.Key))
 	for i, k := range r.Key {
-		cols[i] = "t." + db.QuoteIdent(k.Name)
+		cols[i] = "t." + schema.QuoteIdent(k.Name)
 	}
 	return "SELECT " + strings.Join(cols, ", ") + " FROM " + r.Tab.Only() + " AS t"
 }

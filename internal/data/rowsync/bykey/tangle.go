@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
+	"healer/internal/data/schema"
 )
 
 // Rows that have exchanged unique values cannot be repaired one after the other: each is in the way of
@@ -19,7 +20,7 @@ import (
 type refusal struct {
 	edit
 	err   error
-	other *db.OtherRow
+	other *schema.OtherRow
 }
 
 // retry deals with edits of a replica whose transaction a constraint has refused, because of them or of
@@ -101,7 +102,7 @@ func (v *Verifier) exchange(ctx context.Context, r *Replica, all []refusal) (err
 	for _, f := range all {
 		if old := f.Versions[f.loser]; old.Present {
 			sql, params := r.delete(f.Key, old)
-			batch.ExecParams(sql+" RETURNING "+db.ColumnList(columns), params, nil, nil, nil)
+			batch.ExecParams(sql+" RETURNING "+schema.ColumnList(columns), params, nil, nil, nil)
 		}
 	}
 	deleted, err := r.Conn.ExecBatch(ctx, batch).ReadAll()

@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 // UndoState is what an undo did with a row, or would do.
@@ -176,7 +177,7 @@ func (u *undoing) rule(m *Ruling, now int64) {
 		if t.Whole {
 			return strconv.Itoa(s.Copies)
 		}
-		return db.Digest(s.ValuesOf(t.Columns))
+		return schema.Digest(s.ValuesOf(t.Columns))
 	}
 	if slices.ContainsFunc(t.Columns, func(c string) bool { return !slices.Contains(u.Saved.Columns, c) }) {
 		u.Saved = u.last() // the other one is only a part of a row

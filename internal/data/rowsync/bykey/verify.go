@@ -10,10 +10,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/conflict"
-	"healer/internal/data/db"
 	"healer/internal/data/evidence"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
@@ -204,8 +204,8 @@ type Compared struct {
 // Replica is a table on one survivor.
 type Replica struct {
 	*Survivor
-	Tab *db.Table
-	Key []db.KeyColumn
+	Tab *schema.Table
+	Key []schema.KeyColumn
 	// reads is set if the rows are not read by SQL.
 	reads ReadVersions
 }
@@ -233,7 +233,7 @@ type Suspect struct {
 	// problem is why a repair was refused.
 	problem error
 	// blockedBy is the row whose unique value prevents the repair, if there is one.
-	blockedBy *db.OtherRow
+	blockedBy *schema.OtherRow
 }
 
 // Join opens the survivors. Its caller must also call release.

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -261,7 +262,7 @@ func (w *Writes) bind(ctx context.Context, id uint32) (*writtenFrom, error) {
 	if now.Unclear != nil {
 		w.Unknown(from.name, "its columns were altered")
 	} else if !now.Dropped {
-		tab, err := db.ReadTable(ctx, w.conn, from.name)
+		tab, err := schema.ReadTable(ctx, w.conn, from.name)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", w.node, err)
 		}

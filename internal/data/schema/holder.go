@@ -1,4 +1,4 @@
-package db
+package schema
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/db"
 	"healer/internal/data/keyset"
 )
 
@@ -37,7 +38,7 @@ func (r *OtherRow) String() string {
 	for _, name := range slices.Sorted(maps.Keys(r.Key)) {
 		parts = append(parts, name+"="+r.Key[name])
 	}
-	return "row (" + strings.Join(parts, ", ") + "), written by " + Written(r.By)
+	return "row (" + strings.Join(parts, ", ") + "), written by " + db.Written(r.By)
 }
 
 // Holder returns the row that already has the unique value, or the one that conflicts by
@@ -80,14 +81,14 @@ func (x Indexes) violated(ctx context.Context, conn *pgconn.PgConn, pg *pgconn.P
 	}
 	name := [2]string{pg.SchemaName, pg.ConstraintName}
 	if x[name] == nil {
-		x[name], err = Query(ctx, conn, indexQuery, []byte(pg.SchemaName), []byte(pg.ConstraintName))
+		x[name], err = db.Query(ctx, conn, indexQuery, []byte(pg.SchemaName), []byte(pg.ConstraintName))
 	}
 	index := x[name]
 	if err != nil || len(index) == 0 {
 		return nil, err
 	}
 	v := &UniqueValue{
-		Text: text, table: QuoteIdent(pg.SchemaName) + "." + QuoteIdent(pg.TableName), predicate: string(index[0][1]), nullsCollide: IsTrue(index[0][3]),
+		Text: text, table: QuoteIdent(pg.SchemaName) + "." + QuoteIdent(pg.TableName), predicate: string(index[0][1]), nullsCollide: db.IsTrue(index[0][3]),
 	}
 	for _, r := range index {
 		v.Columns, v.equals = append(v.Columns, string(r[0])), append(v.equals, string(r[2]))
@@ -132,13 +133,13 @@ func (v *UniqueValue) Holder(ctx context.Context, conn *pgconn.PgConn, authors m
 		names[i] = "t." + QuoteIdent(k.Name)
 	}
 	// age() is at most 0 for rows that the current transaction wrote.
-	got, err := Query(ctx, conn, "SELECT "+StampOf("t")+", t.xmin, pg_catalog.age(t.xmin) <= 0, t.tableoid, "+strings.Join(names, ", ")+
+	got, err := db.Query(ctx, conn, "SELECT "+db.StampOf("t")+", t.xmin, pg_catalog.age(t.xmin) <= 0, t.tableoid, "+strings.Join(names, ", ")+
 		" FROM "+v.table+" AS t WHERE "+match+" AND ("+v.predicate+") LIMIT 1", params...)
 	if err != nil || len(got) == 0 {
 		return nil, err
 	}
 	var relation int64
-	if err := Numbers(got[0][3:], &relation); err != nil {
+	if err := db.Numbers(got[0][3:], &relation); err != nil {
 		return nil, err
 	}
 	found := make(keyset.Key, len(key))
@@ -146,8 +147,8 @@ func (v *UniqueValue) Holder(ctx context.Context, conn *pgconn.PgConn, authors m
 		found[i] = string(got[0][i+4])
 	}
 	return &OtherRow{
-		Key: NamedKey(key, found, false), ID: found, Value: v, By: ParseStamp(string(got[0][0]), authors),
-		Xmin: string(got[0][1]), Own: IsTrue(got[0][2]), Relation: uint32(relation), //nolint:gosec // an oid
+		Key: NamedKey(key, found, false), ID: found, Value: v, By: db.ParseStamp(string(got[0][0]), authors),
+		Xmin: string(got[0][1]), Own: db.IsTrue(got[0][2]), Relation: uint32(relation), //nolint:gosec // an oid
 	}, nil
 }
 
@@ -171,8 +172,8 @@ ORDER BY k.pos`
 func existingValues(pg *pgconn.PgError) (string, bool) {
 	_, values, ok := strings.Cut(pg.Detail, ")=(")
 	switch pg.Code {
-	case UniqueViolation:
-	case exclusionViolation:
+	case db.UniqueViolation:
+	case db.ExclusionViolation:
 		at := strings.LastIndex(values, ")=(")
 		if at < 0 {
 			return "", false
@@ -187,13 +188,3 @@ func existingValues(pg *pgconn.PgError) (string, bool) {
 	}
 	return values[:end], true
 }
-
-// The codes of violations for which there is another row.
-const (
-	UniqueViolation    = "23505"
-	exclusionViolation = "23P01"
-)
-
-// RefusedBy reports whether an error means that the survivor's table refuses a repair: by
-// a constraint, or because it has no replica identity, which an update needs.
-func RefusedBy(code string) bool { return strings.HasPrefix(code, "23") || code == "55000" }

@@ -1,4 +1,4 @@
-package db
+package schema
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/db"
 	"healer/internal/data/keyset"
 	"healer/topology"
 )
@@ -16,10 +17,10 @@ type Table struct {
 	Name topology.TableName
 	// Partitioned is set for a partitioned table, whose rows are in its partitions.
 	Partitioned bool
-	// Identified is set when the table has a replica identity. Without one, PostgreSQL
+	// HasReplicaIdentity is set when the table has a replica identity. Without one, PostgreSQL
 	// refuses to delete its rows if deletions are published.
-	Identified bool
-	Columns    []Column
+	HasReplicaIdentity bool
+	Columns            []Column
 	// Keys are the unique indexes that can identify a row: first the primary key, then
 	// the replica identity index if it is a different one.
 	Keys []UniqueIndex
@@ -45,19 +46,19 @@ type Bulk struct {
 // Column is a column of a table.
 type Column struct {
 	Name string
-	// Typ is the type's SQL name, qualified, without a modifier.
-	Typ string
+	// Type is the type's SQL name, qualified, without a modifier.
+	Type string
 	// Generated columns are computed by the server and never written.
 	Generated bool
-	// Always marks GENERATED ALWAYS AS IDENTITY: an INSERT can set it only with
+	// GeneratedAlways marks GENERATED ALWAYS AS IDENTITY: an INSERT can set it only with
 	// OVERRIDING SYSTEM VALUE, an UPDATE never.
-	Always bool
-	// Equals is the btree equality operator of a plain type, empty where there is none.
+	GeneratedAlways bool
+	// EqualityOperator is the btree equality operator of a plain type, empty where there is none.
 	// Equal texts are equal by it, but not the other way round.
-	Equals string
-	// Sums is set for a column that adds the difference made by an UPDATE instead of
+	EqualityOperator string
+	// DeltaApply is set for a column that adds the difference made by an UPDATE instead of
 	// taking its value: an option that Spock's patches add to PostgreSQL.
-	Sums bool
+	DeltaApply bool
 	// Altered is when the column was last altered; see AlteredAt.
 	Altered int64
 }
@@ -70,7 +71,7 @@ type UniqueIndex struct {
 // KeyColumn is a column of a key with the equality operator of its index, which for user
 // types may be outside pg_catalog.
 type KeyColumn struct {
-	Name, Typ, Equals string
+	Name, Type, EqualityOperator string
 	// Temporal is set for the columns of a key WITHOUT OVERLAPS.
 	Temporal bool
 }
@@ -86,7 +87,7 @@ func (t *Table) Column(name string) (Column, bool) {
 
 // Writable returns the name of a column that an UPDATE may set.
 func (t *Table) Writable() (string, bool) {
-	i := slices.IndexFunc(t.Columns, func(c Column) bool { return !c.Generated && !c.Always })
+	i := slices.IndexFunc(t.Columns, func(c Column) bool { return !c.Generated && !c.GeneratedAlways })
 	if i < 0 {
 		return "", false
 	}
@@ -94,7 +95,7 @@ func (t *Table) Writable() (string, bool) {
 }
 
 // SQL is the table as a target of INSERT.
-func (t *Table) SQL() string { return QuoteIdent(t.Name.Schema) + "." + QuoteIdent(t.Name.Name) }
+func (t *Table) SQL() string { return QuoteTable(t.Name) }
 
 // Only is the table as a target of UPDATE, DELETE and SELECT: without the tables that
 // inherit from it, as in logical replication.
@@ -205,16 +206,16 @@ func ReadTables(ctx context.Context, conn *pgconn.PgConn, names []topology.Table
 	return out, nil
 }
 
-func parseTable(name topology.TableName, columns, keys, sequences, bulk Rows) (*Table, error) {
+func parseTable(name topology.TableName, columns, keys, sequences, bulk db.Rows) (*Table, error) {
 	t := &Table{Name: name, Keys: parseIndexes(keys)}
 	for _, r := range columns {
-		t.Partitioned, t.Identified = IsTrue(r[0]), IsTrue(r[5])
-		c := Column{Name: string(r[1]), Typ: string(r[2]), Generated: IsTrue(r[3]), Always: IsTrue(r[4]), Sums: IsTrue(r[8])}
-		if err := Numbers(r[9:], &c.Altered, &t.Created, &t.Named); err != nil {
+		t.Partitioned, t.HasReplicaIdentity = db.IsTrue(r[0]), db.IsTrue(r[5])
+		c := Column{Name: string(r[1]), Type: string(r[2]), Generated: db.IsTrue(r[3]), GeneratedAlways: db.IsTrue(r[4]), DeltaApply: db.IsTrue(r[8])}
+		if err := db.Numbers(r[9:], &c.Altered, &t.Created, &t.Named); err != nil {
 			return nil, err
 		}
 		if r[7] != nil {
-			c.Equals = operator(r[6], r[7])
+			c.EqualityOperator = operator(r[6], r[7])
 		}
 		t.Columns = append(t.Columns, c)
 	}
@@ -222,7 +223,7 @@ func parseTable(name topology.TableName, columns, keys, sequences, bulk Rows) (*
 		t.Sequences = append(t.Sequences, string(r[0]))
 	}
 	for _, r := range bulk {
-		t.Bulk = Bulk{Possible: IsTrue(r[0]), AnyOrder: IsTrue(r[1]), Copy: IsTrue(r[2])}
+		t.Bulk = Bulk{Possible: db.IsTrue(r[0]), AnyOrder: db.IsTrue(r[1]), Copy: db.IsTrue(r[2])}
 	}
 	return t, nil
 }
@@ -237,7 +238,7 @@ func ReadUniques(ctx context.Context, conn *pgconn.PgConn, name topology.TableNa
 	return parseIndexes(got[0][0]), nil
 }
 
-func parseIndexes(rows Rows) (out []UniqueIndex) {
+func parseIndexes(rows db.Rows) (out []UniqueIndex) {
 	last := ""
 	for _, r := range rows {
 		if id := string(r[0]); id != last {
@@ -246,8 +247,8 @@ func parseIndexes(rows Rows) (out []UniqueIndex) {
 		}
 		k := &out[len(out)-1]
 		k.Columns = append(k.Columns, KeyColumn{
-			Name: string(r[1]), Typ: string(r[2]),
-			Equals: operator(r[3], r[4]), Temporal: IsTrue(r[5]),
+			Name: string(r[1]), Type: string(r[2]),
+			EqualityOperator: operator(r[3], r[4]), Temporal: db.IsTrue(r[5]),
 		})
 	}
 	return out
@@ -257,9 +258,6 @@ func parseIndexes(rows Rows) (out []UniqueIndex) {
 func operator(schema, name []byte) string {
 	return "OPERATOR(" + QuoteIdent(string(schema)) + "." + string(name) + ")"
 }
-
-// IsTrue reads a boolean.
-func IsTrue(b []byte) bool { return string(b) == "t" }
 
 // sequencesQuery selects the sequences that columns of a table own.
 const sequencesQuery = `
@@ -298,7 +296,7 @@ func (t *Table) RowOf(columns []string) []KeyColumn {
 		if !ok || c.Generated {
 			return nil
 		}
-		key = append(key, KeyColumn{Name: c.Name, Typ: c.Typ, Equals: c.Equals})
+		key = append(key, KeyColumn{Name: c.Name, Type: c.Type, EqualityOperator: c.EqualityOperator})
 	}
 	return key
 }

@@ -1,10 +1,11 @@
-package db
+package schema
 
 import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
+	"healer/internal/data/db"
 	"healer/internal/data/keyset"
 )
 
@@ -17,7 +18,7 @@ func JoinKeys(t *Table, key []KeyColumn) string {
 		n := strconv.Itoa(i + 1)
 		args = append(args, "$"+n+"::text[]")
 		names = append(names, "k"+n)
-		on = append(on, "t."+QuoteIdent(c.Name)+" "+c.Equals+" k.k"+n+"::"+c.Typ)
+		on = append(on, "t."+QuoteIdent(c.Name)+" "+c.EqualityOperator+" k.k"+n+"::"+c.Type)
 	}
 	// Not qualified with pg_catalog: only then does PostgreSQL accept several arrays.
 	return "unnest(" + strings.Join(args, ", ") + ") WITH ORDINALITY AS k(" +
@@ -35,7 +36,7 @@ func KeyArrays(keys []keyset.Key) [][]byte {
 		for i, k := range keys {
 			column[i] = k[c]
 		}
-		out[c] = TextArray(column)
+		out[c] = db.TextArray(column)
 	}
 	return out
 }
@@ -46,7 +47,7 @@ func OneVersion(columns []KeyColumn, key keyset.Key, xmin string, params [][]byt
 	conds := make([]string, 0, len(key)+1)
 	for i, k := range columns {
 		params = append(params, []byte(key[i]))
-		conds = append(conds, "t."+QuoteIdent(k.Name)+" "+k.Equals+" $"+strconv.Itoa(len(params)))
+		conds = append(conds, "t."+QuoteIdent(k.Name)+" "+k.EqualityOperator+" $"+strconv.Itoa(len(params)))
 	}
 	params = append(params, []byte(xmin))
 	conds = append(conds, "t.xmin = $"+strconv.Itoa(len(params)))
@@ -73,7 +74,7 @@ func UnlessPresent(key []KeyColumn) string {
 func Spelling(columns []KeyColumn, key keyset.Key) keyset.Key {
 	out := make(keyset.Key, len(key))
 	for i, value := range key {
-		switch typ := columns[i].Typ; {
+		switch typ := columns[i].Type; {
 		case typ == "numeric" && strings.Contains(value, "."):
 			value = strings.TrimSuffix(strings.TrimRight(value, "0"), ".")
 		case typ == "bpchar":
@@ -92,3 +93,31 @@ func lowerASCII(r rune) rune {
 	}
 	return r
 }
+
+// NamedKey returns a key's values by column. If the key is a whole row, NULLs are left
+// out.
+func NamedKey(columns []KeyColumn, key keyset.Key, keyless bool) map[string]string {
+	out := make(map[string]string, len(key))
+	left := keyText
+	for i, v := range key {
+		if keyless && v == keyset.NullValue {
+			continue
+		}
+		if keyless {
+			v = strings.TrimPrefix(v, keyset.ValueMark)
+		}
+		if left -= len(columns[i].Name); left <= 0 {
+			break
+		}
+		if len(v) > left {
+			v = strings.ToValidUTF8(v[:left], "") + "..."
+		}
+		left -= len(v)
+		out[columns[i].Name] = v
+	}
+	return out
+}
+
+// keyText is how many bytes of a key a report shows: a thousand conflicts should fit into
+// a line of the journal, and some of them into an event.
+const keyText = 256

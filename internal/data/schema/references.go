@@ -1,4 +1,4 @@
-package db
+package schema
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/db"
 	"healer/internal/data/keyset"
 )
 
@@ -32,7 +33,7 @@ GROUP BY f.oid, f.conrelid ORDER BY 1`
 
 // ReadReferences reads the foreign keys that point at a table, in a session with TextSettings.
 func ReadReferences(ctx context.Context, conn *pgconn.PgConn, t *Table) (out []Reference, err error) {
-	got, err := Query(ctx, conn, referencesQuery, []byte(t.SQL()))
+	got, err := db.Query(ctx, conn, referencesQuery, []byte(t.SQL()))
 	if err != nil {
 		return nil, fmt.Errorf("read the foreign keys to %s: %w", t.Name, err)
 	}
@@ -44,14 +45,14 @@ func ReadReferences(ctx context.Context, conn *pgconn.PgConn, t *Table) (out []R
 
 // Referenced calls found with the index of each key whose row another row references.
 func (r Reference) Referenced(ctx context.Context, conn *pgconn.PgConn, t *Table, key []KeyColumn, keys []keyset.Key, found func(int)) error {
-	got, err := Query(ctx, conn, "SELECT k.i FROM "+JoinKeys(t, key)+" WHERE EXISTS (SELECT FROM "+r.From+" AS c WHERE "+r.match+
+	got, err := db.Query(ctx, conn, "SELECT k.i FROM "+JoinKeys(t, key)+" WHERE EXISTS (SELECT FROM "+r.From+" AS c WHERE "+r.match+
 		" AND (c.tableoid, c.ctid) <> (t.tableoid, t.ctid))", KeyArrays(keys)...)
 	if err != nil {
 		return fmt.Errorf("look for rows of %s that reference %s: %w", r.From, t.Name, err)
 	}
 	for _, row := range got {
 		var i int64
-		if err := Numbers(row, &i); err != nil {
+		if err := db.Numbers(row, &i); err != nil {
 			return err
 		}
 		found(int(i - 1))

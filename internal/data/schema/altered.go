@@ -1,10 +1,11 @@
-package db
+package schema
 
 import (
 	"context"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/db"
 	"healer/topology"
 )
 
@@ -27,7 +28,7 @@ func ifStamped(number string) string {
 // and later than they were created.
 func Renamed(ctx context.Context, conn *pgconn.PgConn, since int64) ([]topology.TableName, error) {
 	return tablesWhere(ctx, conn, `EXISTS (SELECT FROM pg_type y JOIN pg_attribute s ON s.attrelid = y.typrelid AND s.attnum = -1
-WHERE y.oid = c.reltype AND y.xmin <> s.xmin AND pg_xact_commit_timestamp(y.xmin) > $1::timestamptz)`, []byte(Timestamp(since)))
+WHERE y.oid = c.reltype AND y.xmin <> s.xmin AND pg_xact_commit_timestamp(y.xmin) > $1::timestamptz)`, []byte(db.Timestamp(since)))
 }
 
 // ByCreation lists all tables in the order of their creation.
@@ -36,7 +37,7 @@ func ByCreation(ctx context.Context, conn *pgconn.PgConn) ([]topology.TableName,
 }
 
 func tablesWhere(ctx context.Context, conn *pgconn.PgConn, condition string, params ...[]byte) ([]topology.TableName, error) {
-	got, err := Query(ctx, conn, `SELECT n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+	got, err := db.Query(ctx, conn, `SELECT n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE c.relkind IN ('r', 'p') AND `+condition+` ORDER BY c.oid`, params...)
 	names := make([]topology.TableName, len(got))
 	for i, r := range got {
