@@ -23,7 +23,7 @@ import (
 	"healer/internal/data/repairs"
 	"healer/internal/data/verification"
 	"healer/internal/engines"
-	"healer/internal/flow"
+	"healer/internal/health/flow"
 	"healer/internal/listen"
 	"healer/internal/workflow/steps"
 	"healer/keeper"

@@ -6,7 +6,7 @@ import (
 
 	"healer/control"
 	"healer/events"
-	"healer/internal/flow"
+	"healer/internal/health/flow"
 	"healer/internal/workflow/steps"
 	"healer/postgres"
 )

@@ -16,7 +16,7 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
-	"healer/internal/flow"
+	"healer/internal/health/flow"
 	"healer/internal/workflow/steps"
 	"healer/planner"
 	"healer/postgres"

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"healer/internal/flow"
+	"healer/internal/health/flow"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/planner"
