@@ -6,6 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"healer/internal/data/schema"
 )
 
 // JSON runs a query that returns one row of one JSON value and decodes it. A
@@ -115,7 +117,7 @@ func (s *Server) Slow(ctx context.Context, sql string, args []any, dest ...any) 
 }
 
 // Ident quotes an SQL identifier.
-func Ident(name string) string { return pgx.Identifier{name}.Sanitize() }
+func Ident(name string) string { return schema.QuoteIdent(name) }
 
 // Simple is, as the first argument of Tx.Exec, what allows several statements
 // in one string.

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -247,10 +248,7 @@ const columnsSQL = columnsOf + ` unnest($1::text[], $2::text[]) ` + columnsJoin
 
 const columnsOf = `SELECT coalesce(jsonb_agg(jsonb_build_object(
 		'schema', t.schema, 'name', t.name, 'missing', c.oid IS NULL,
-		'columns', coalesce((SELECT jsonb_agg(jsonb_build_object('name', a.attname,
-				'type', format_type(a.atttypid, a.atttypmod), 'category', y.typcategory) ORDER BY a.attnum)
-			FROM pg_attribute a JOIN pg_type y ON y.oid = a.atttypid
-			WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped), '[]')
+		'columns', ` + schema.ColumnsJSON + `)
 	) ORDER BY t.schema, t.name), '[]')
 	FROM`
 

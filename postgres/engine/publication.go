@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -189,11 +190,7 @@ const PublishedSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object(
 				AND NOT a.attisdropped AND a.attgenerated = '' AND NOT a.attname = ANY (t.attnames))
 			THEN to_jsonb(t.attnames) END,
 		'identity', ` + IdentitySQL + `,
-		'typed', coalesce((
-			SELECT jsonb_agg(jsonb_build_object('name', a.attname,
-				'type', format_type(a.atttypid, a.atttypmod), 'category', y.typcategory) ORDER BY a.attnum)
-			FROM pg_attribute a JOIN pg_type y ON y.oid = a.atttypid
-			WHERE a.attrelid = c.oid AND a.attname = ANY (t.attnames) AND a.attgenerated = ''), '[]'),
+		'typed', ` + schema.ColumnsJSON + ` AND a.attname = ANY (t.attnames) AND a.attgenerated = ''),
 		'age', ` + publishedAgeSQL + `,
 		'insert', p.pubinsert, 'update', p.pubupdate, 'delete', p.pubdelete, 'truncate', p.pubtruncate
 	) ORDER BY t.schemaname, t.tablename, t.pubname), '[]')

@@ -3,6 +3,8 @@ package grants
 import (
 	"slices"
 	"strings"
+
+	"healer/internal/data/schema"
 )
 
 // Statement is one statement and its purpose.
@@ -47,7 +49,7 @@ const RDSReplication = "rds_replication"
 // can do all that Healer does. They adapt to the database themselves. They have to be run
 // again when a table or a subscription gets a new owner.
 func Statements(role string) []Statement {
-	r, l := ident(role), literal(role)
+	r, l := schema.QuoteIdent(role), literal(role)
 	return []Statement{
 		{"The role, without a password: give it one, or another way to log in, for pg_hba.conf", do(
 			"IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = " + l + ") THEN CREATE ROLE " + r + "; END IF;")},
@@ -146,8 +148,6 @@ func Valid(role string) bool {
 }
 
 func do(body string) string { return "DO $healer$ BEGIN " + body + " END $healer$" }
-
-func ident(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`) + `"` }
 
 func literal(s string) string {
 	q := "'" + strings.ReplaceAll(s, "'", "''") + "'"

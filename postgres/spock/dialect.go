@@ -3,6 +3,7 @@ package spock
 import (
 	"fmt"
 
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/postgres/spock/wire"
@@ -165,12 +166,7 @@ func (Dialect) Sends() string {
 		'schema', n.nspname, 'name', c.relname, 'publication', '',
 		'filter', coalesce(s.filter, ''), 'columns', to_jsonb(s.columns),
 		'identity', ` + engine.IdentitySQL + `,
-		'typed', coalesce((
-			SELECT jsonb_agg(jsonb_build_object('name', a.attname,
-				'type', format_type(a.atttypid, a.atttypmod), 'category', y.typcategory) ORDER BY a.attnum)
-			FROM pg_attribute a JOIN pg_type y ON y.oid = a.atttypid
-			WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = ''
-			AND (s.columns IS NULL OR a.attname = ANY (s.columns))), '[]'),
+		'typed', ` + schema.ColumnsJSON + ` AND a.attgenerated = '' AND (s.columns IS NULL OR a.attname = ANY (s.columns))),
 		'age', s.age, 'insert', s.ins, 'update', s.upd, 'delete', s.del, 'truncate', s.tru
 	) ORDER BY n.nspname, c.relname), '[]')
 	FROM (

@@ -14,6 +14,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -133,7 +135,7 @@ func open(ctx context.Context, o Options, job int) (_ *pair, err error) {
 	if p.to, err = o.To.Session(ctx); err != nil {
 		return nil, err
 	}
-	err = run(ctx, p.from, sameText(p.from)+`; BEGIN TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY; SET TRANSACTION SNAPSHOT `+literal(o.Snapshot))
+	err = run(ctx, p.from, sameText(p.from)+`; BEGIN TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY; SET TRANSACTION SNAPSHOT `+db.QuoteLiteral(o.Snapshot))
 	if err != nil {
 		return nil, postgres.Wrap(o.From.Name(), err)
 	}
@@ -142,7 +144,7 @@ func open(ctx context.Context, o Options, job int) (_ *pair, err error) {
 
 // writeAs makes a session write like an apply worker, under an origin.
 func writeAs(ctx context.Context, conn *pgconn.PgConn, origin string) error {
-	name := literal(origin)
+	name := db.QuoteLiteral(origin)
 	return run(ctx, conn, sameText(conn)+`; SET session_replication_role = replica;
 		SELECT CASE WHEN pg_replication_origin_oid(`+name+`) IS NULL THEN pg_replication_origin_create(`+name+`) END;
 		SELECT pg_replication_origin_session_setup(`+name+`)`)
@@ -195,29 +197,29 @@ func dropOrigin(ctx context.Context, s *postgres.Server, name string) error {
 
 // copy copies one table in one transaction.
 func (p *pair) copy(ctx context.Context, t Table, moved func(int64)) (int64, error) {
-	columns, partitioned, err := stored(ctx, p.from, t.TableName)
+	tables, err := schema.Read(ctx, p.from, []topology.TableName{t.TableName})
+	if err == nil && tables[0] == nil {
+		err = errors.New("there is no such table")
+	}
 	if err != nil {
 		return 0, postgres.Wrap(p.name[0], err)
 	}
-	if t.Columns != nil {
-		columns = t.Columns
+	source, columns := tables[0], t.Columns
+	if columns == nil {
+		columns = source.Stored()
 	}
 	quoted := make([]string, len(columns))
 	for i, c := range columns {
-		quoted[i] = postgres.Ident(c)
+		quoted[i] = schema.QuoteIdent(c)
 	}
-	list, name := strings.Join(quoted, ", "), postgres.Ident(t.Schema)+"."+postgres.Ident(t.Name)
-	only, where := "ONLY ", "" // tables that inherit from it are copied themselves
-	if partitioned {
-		only = ""
-	}
+	list, where := strings.Join(quoted, ", "), ""
 	if t.Filter != "" {
 		where = " WHERE " + t.Filter
 	}
 	if err := run(ctx, p.to, "BEGIN; SELECT pg_replication_origin_xact_setup('0/1', '2000-01-01 00:00:01+00')"); err != nil {
 		return 0, postgres.Wrap(p.name[1], err)
 	}
-	n, err := p.pipe(ctx, "COPY (SELECT "+list+" FROM "+only+name+where+") TO STDOUT", "COPY "+name+" ("+list+") FROM STDIN", moved)
+	n, err := p.pipe(ctx, "COPY (SELECT "+list+" FROM "+source.Only()+where+") TO STDOUT", "COPY "+source.SQL()+" ("+list+") FROM STDIN", moved)
 	if err != nil {
 		return 0, err
 	}
@@ -244,22 +246,6 @@ func (p *pair) pipe(ctx context.Context, out, in string, moved func(int64)) (int
 	return rows, err
 }
 
-// stored returns the columns of a table that are stored and not generated, and whether
-// the table is partitioned.
-func stored(ctx context.Context, conn *pgconn.PgConn, t topology.TableName) (names []string, partitioned bool, err error) {
-	res := conn.ExecParams(ctx, `SELECT a.attname, c.relkind = 'p' FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid
-		JOIN pg_namespace n ON n.oid = c.relnamespace
-		WHERE n.nspname = $1 AND c.relname = $2 AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = ''
-		ORDER BY a.attnum`, [][]byte{[]byte(t.Schema), []byte(t.Name)}, nil, nil, nil).Read()
-	for _, row := range res.Rows {
-		names, partitioned = append(names, string(row[0])), string(row[1]) == "t"
-	}
-	return names, partitioned, res.Err
-}
-
 func run(ctx context.Context, conn *pgconn.PgConn, sql string) error {
 	return conn.Exec(ctx, sql).Close()
 }
-
-// literal quotes a string constant without backslashes.
-func literal(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }

@@ -5,9 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync"
 	"healer/postgres"
 	"healer/topology"
@@ -139,38 +137,6 @@ func (c *catalog) from(t topology.TableName) string {
 		return name
 	}
 	return "ONLY " + name
-}
-
-// respell turns keys as a log has them into the text by which a comparison names the same rows. The two differ for
-// the types that have a cast of their own to text.
-func (c *catalog) respell(ctx context.Context, table topology.TableName, columns []string, keys []keyset.Key) (out []keyset.Key, err error) {
-	casts, needed := make([]string, len(columns)), false
-	for i, name := range columns {
-		switch typ := c.tables[table].Types[name]; typ {
-		case "", "smallint", "integer", "bigint", "uuid", "text", "character varying":
-			casts[i] = given(i)
-		default:
-			casts[i], needed = given(i)+"::"+typ+"::text", true
-		}
-	}
-	if !needed {
-		return keys, nil
-	}
-	key := tableKey{columns: columns}
-	for some := range slices.Chunk(keys, lookupBatch) {
-		rows := make([][][]byte, len(some))
-		for i, k := range some {
-			rows[i] = key.values(k)
-		}
-		got, err := c.query(ctx, c.node, "SELECT "+strings.Join(casts, ", ")+" FROM "+givenRows(len(columns))+" ORDER BY "+ordinal, rows)
-		if err != nil {
-			return nil, fmt.Errorf("keys of table %s: %w", table, err)
-		}
-		for _, values := range got {
-			out = append(out, key.of(values))
-		}
-	}
-	return out, nil
 }
 
 // childrenFirst orders tables so that each comes before those that it references, as far as there is no circle.

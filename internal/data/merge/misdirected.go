@@ -10,7 +10,6 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/evidence"
 	"healer/internal/data/gate"
-	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
 	"healer/postgres"
@@ -108,8 +107,10 @@ func (m *Merge) revertMisdirected(ctx context.Context) error {
 				delete(lost, r.Saved.Key.ID())
 			}
 		}
-		if err := m.noteOverwritten(ctx, s.Name, lost); err != nil {
-			return err
+		if m.catalog.parents[s.Name] {
+			for id := range lost {
+				m.births.overwritten[rowID{s.Name, id}] = true
+			}
 		}
 		if err := m.saveLost(ctx, s.Name, slices.Collect(maps.Values(lost))); err != nil {
 			return err
@@ -167,23 +168,6 @@ func (m *Merge) revert(ctx context.Context, nodes []rowsync.Node, versions []gat
 		peers = append(peers, m.Repair.Peer(state, conn))
 	}
 	return bykey.Revert(ctx, peers, versions)
-}
-
-// noteOverwritten remembers the parents among the rows that could not be put back.
-func (m *Merge) noteOverwritten(ctx context.Context, table topology.TableName, lost map[string]gate.Saved) error {
-	if !m.catalog.parents[table] {
-		return nil
-	}
-	var keys []keyset.Key
-	var columns []string
-	for _, row := range lost {
-		keys, columns = append(keys, row.Key), row.KeyColumns
-	}
-	keys, err := m.catalog.respell(ctx, table, columns, keys)
-	for _, k := range keys {
-		m.births.overwritten[idOf(table, k)] = true
-	}
-	return err
 }
 
 func (m *Merge) saveLost(ctx context.Context, table topology.TableName, rows []gate.Saved) error {

@@ -46,9 +46,7 @@ func (k tableKey) is(columns []string) bool {
 func (k tableKey) list(alias string) string {
 	out := make([]string, len(k.columns))
 	for i, c := range k.columns {
-		if out[i] = alias + "." + postgres.Ident(c); !k.whole {
-			out[i] += "::text"
-		}
+		out[i] = alias + "." + postgres.Ident(c)
 	}
 	return strings.Join(out, ", ")
 }

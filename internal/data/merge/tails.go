@@ -100,11 +100,7 @@ func (m *Merge) sinceFork(ctx context.Context) ([]rowsync.Spec, error) {
 			if n != m.Node && len(m.ledger.misdirected(t)) > 0 {
 				m.misled[n] = true
 			}
-			keys, err := m.noteTail(ctx, n, s.Name, t)
-			if err != nil {
-				return nil, err
-			}
-			rows.add(s.Name, t.KeyColumns, keys)
+			rows.add(s.Name, t.KeyColumns, m.noteTail(n, s.Name, t))
 		}
 		if !whole[s.Name] {
 			m.report.FromLogs++
@@ -114,17 +110,11 @@ func (m *Merge) sinceFork(ctx context.Context) ([]rowsync.Spec, error) {
 }
 
 // noteTail remembers which transactions have changed which rows, and returns their keys.
-func (m *Merge) noteTail(ctx context.Context, node string, table topology.TableName, t *evidence.TailTable) ([]keyset.Key, error) {
+func (m *Merge) noteTail(node string, table topology.TableName, t *evidence.TailTable) []keyset.Key {
 	keys := make([]keyset.Key, len(t.Changes))
 	for i, c := range t.Changes {
 		keys[i] = c.Key
-	}
-	keys, err := m.catalog.respell(ctx, table, t.KeyColumns, keys)
-	if err != nil {
-		return nil, err
-	}
-	for i, c := range t.Changes {
-		side, id := m.sideOf(node), idOf(table, keys[i])
+		side, id := m.sideOf(node), idOf(table, c.Key)
 		apart := m.ledger.apart(side, c.Author, c.At)
 		if apart {
 			m.transactions.wrote(side, c.Author, c.At, id)
@@ -137,7 +127,7 @@ func (m *Merge) noteTail(ctx context.Context, node string, table topology.TableN
 			m.births.readOn[id] = true
 		}
 	}
-	return keys, nil
+	return keys
 }
 
 // reaches reports whether a node's log has every change of a table that the other side lacks.

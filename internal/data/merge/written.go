@@ -119,7 +119,7 @@ func (m *Merge) sinceThen(ctx context.Context) []rowsync.Spec {
 	}
 	limited, cancel := context.WithTimeout(ctx, m.CatchUp)
 	defer cancel()
-	specs, err := m.written.take(limited, m.Engine, m.catalog, m.Tables)
+	specs, err := m.written.take(limited, m.Engine, m.Tables)
 	if err != nil {
 		m.note("%s: all tables are read again: %v", m.Node, err)
 		m.unfollow(ctx)
@@ -148,7 +148,7 @@ func (w *written) close(ctx context.Context) {
 
 // take returns what was written on any node up to now, since the last call: rows by their keys, and whole
 // tables where these are not known. With an error, nothing is known.
-func (w *written) take(ctx context.Context, e *engine.Engine, c *catalog, specs []rowsync.Spec) ([]rowsync.Spec, error) {
+func (w *written) take(ctx context.Context, e *engine.Engine, specs []rowsync.Spec) ([]rowsync.Spec, error) {
 	var rows rowsByTable
 	whole := maps.Clone(w.partly)
 	for _, node := range slices.Sorted(maps.Keys(w.logs)) {
@@ -166,11 +166,7 @@ func (w *written) take(ctx context.Context, e *engine.Engine, c *catalog, specs 
 			if len(set.Keys) == 0 {
 				break
 			}
-			keys, err := c.respell(ctx, set.Table, set.KeyColumns, set.Keys)
-			if err != nil {
-				return nil, err
-			}
-			rows.add(set.Table, set.KeyColumns, keys)
+			rows.add(set.Table, set.KeyColumns, set.Keys)
 		}
 		for table := range log.Whole() {
 			whole[table] = true

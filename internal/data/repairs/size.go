@@ -6,9 +6,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"healer/internal/data/repairs/permit"
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -70,7 +69,7 @@ func countRows(ctx context.Context, server *postgres.Server, table topology.Tabl
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	// DDL may be queued behind the repair's own locks, and this session behind the DDL.
 	results, err := conn.Exec(ctx, fmt.Sprintf("SET lock_timeout = '5s'; SELECT pg_catalog.count(*) FROM (SELECT FROM %s LIMIT %d) t",
-		pgx.Identifier{table.Schema, table.Name}.Sanitize(), limit)).ReadAll()
+		schema.QuoteTable(table), limit)).ReadAll()
 	if err != nil {
 		return 0, err
 	}

@@ -202,7 +202,7 @@ func (j *job) define(ctx context.Context) error {
 	}
 	for _, d := range defs {
 		j.rels = append(j.rels, &relation{
-			name: j.spec.Name, def: d, columns: columns, hashed: hashed, key: key, filter: strings.Join(j.spec.Filters, ") AND ("),
+			def: d, columns: columns, hashed: hashed, key: key, filter: strings.Join(j.spec.Filters, ") AND ("),
 		})
 	}
 	return nil

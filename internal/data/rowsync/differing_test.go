@@ -8,6 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
+
+	"healer/internal/data/schema"
 )
 
 // TestSumsSeeWhatXORHides: two copies of one row on one node, two of another on the other. By XOR
@@ -82,10 +84,10 @@ func TestSuspects(t *testing.T) {
 // TestChunksCoverAllPages whatever the estimates say.
 func TestChunksCoverAllPages(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		d := &definition{
+		d := &definition{Table: &schema.Table{Size: schema.Size{
 			Pages: rapid.Int64Range(0, 500).Draw(t, "pages"),
-			Rows:  rapid.Float64Range(0, 1e6).Draw(t, "rows"),
-		}
+			Rows:  rapid.Int64Range(0, 1e6).Draw(t, "rows"),
+		}}}
 		at := int64(0)
 		all := d.chunks(rapid.Int64Range(1, 10_000).Draw(t, "chunk"))
 		for i, c := range all {
@@ -98,7 +100,14 @@ func TestChunksCoverAllPages(t *testing.T) {
 }
 
 func TestSharedKey(t *testing.T) {
-	def := func(keys ...[]string) *definition { return &definition{Keys: keys} }
+	def := func(keys ...[]string) *definition {
+		table := &schema.Table{Columns: []schema.Column{{Name: "a", NotNull: true}, {Name: "b", NotNull: true}, {Name: "null"}}}
+		for _, k := range keys {
+			table.Keys = append(table.Keys, schema.UniqueIndex{Columns: table.RowOf(k)})
+		}
+		return &definition{Table: table}
+	}
+	null := []string{"a", "null"}
 	a, b, ab, ba := []string{"a"}, []string{"b"}, []string{"a", "b"}, []string{"b", "a"}
 	for name, c := range map[string]struct {
 		defs []*definition
@@ -108,6 +117,7 @@ func TestSharedKey(t *testing.T) {
 		"columns turned round": {[]*definition{def(ab), def(ba)}, ab},
 		"the second is shared": {[]*definition{def(a, b), def(b)}, b},
 		"none is shared":       {[]*definition{def(a), def(ab)}, nil},
+		"a key may be NULL":    {[]*definition{def(null), def(null)}, nil},
 		"no key":               {[]*definition{def(), def(a)}, nil},
 	} {
 		if got := sharedKey(c.defs); !slices.Equal(got, c.want) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"healer/internal/data/db"
+	"healer/internal/data/schema"
 	"healer/internal/parallel"
 	"healer/topology"
 )
@@ -15,8 +17,8 @@ const (
 	togetherBytes = 256 * glanceBytes
 	// glanceSettings are withoutIndexes for one transaction, in which a locked table does not hold up the others
 	// for long.
-	glanceSettings = briefLocks + `, pg_catalog.set_config('enable_indexscan', 'off', true), pg_catalog.set_config('enable_indexonlyscan', 'off', true)`
-	briefLocks     = `SELECT pg_catalog.set_config('lock_timeout', '1s', true)`
+	glanceSettings = `SELECT pg_catalog.set_config('lock_timeout', '1s', true),
+		pg_catalog.set_config('enable_indexscan', 'off', true), pg_catalog.set_config('enable_indexonlyscan', 'off', true)`
 )
 
 // readDefinitions reads the definitions of all tables on all nodes. What it cannot read is left to job.define,
@@ -26,20 +28,14 @@ func (r *run) readDefinitions(ctx context.Context, tables []Spec) {
 	for i, t := range tables {
 		names[i] = t.Name
 	}
-	r.defined = r.definitionsOf(ctx, names)
-}
-
-// definitionsOf returns the definitions on each node, as far as they can be read.
-func (r *run) definitionsOf(ctx context.Context, names []topology.TableName) []map[topology.TableName]*definition {
-	out := make([]map[topology.TableName]*definition, len(r.nodes))
+	r.defined = make([]map[topology.TableName]*definition, len(r.nodes))
 	_ = parallel.Each(r.nodes, func(at int, _ Node) error {
-		got, err := r.rowConns.askAll(ctx, at, defining(names, ""))
+		conn, err := r.rowConns.conn(ctx, at)
 		if err == nil {
-			out[at], err = definitions(slices.Concat(got...))
+			r.defined[at], err = defineAll(ctx, conn, names)
 		}
 		return err
 	})
-	return out
 }
 
 // glance compares small tables, many in one round trip, and marks those that are equal. It gives no reason for
@@ -80,7 +76,7 @@ func together(jobs []*job) []*job {
 // small reports whether a table can be compared together with others.
 func (j *job) small() bool {
 	return j.spec.Keys == nil && len(j.opts.Since) == 0 &&
-		!slices.ContainsFunc(j.rels, func(r *relation) bool { return r.def.Bytes > glanceBytes })
+		!slices.ContainsFunc(j.rels, func(r *relation) bool { return r.def.Size.Bytes > glanceBytes })
 }
 
 // sumSmall returns the sum of each table on one node; nil if the node has it not, if that failed, or if the
@@ -95,18 +91,26 @@ func sumSmall(ctx context.Context, conns *connSet, node int, jobs []*job) ([]*su
 			which, names = append(which, i), append(names, j.spec.Name)
 		}
 	}
-	got, err := conns.askAll(ctx, node, append(statements, defining(names, briefLocks)...))
+	again := schema.NewRequest(names)
+	for _, s := range again.Statements() {
+		statements = append(statements, statement{sql: s.SQL, params: s.Params})
+	}
+	got, err := conns.askAll(ctx, node, statements)
 	if err != nil {
 		return nil, err
 	}
-	now, err := definitions(slices.Concat(got[len(which):]...))
+	var answers []db.Answer
+	for _, rows := range got[len(which):] {
+		answers = append(answers, db.Answer{Rows: rows}) // after a failure, the tables are missing
+	}
+	now, err := again.Tables(answers)
 	if err != nil {
 		return nil, err
 	}
 	sums := make([]*sum, len(jobs))
 	for n, rows := range got[:len(which)] {
 		j := jobs[which[n]]
-		if len(rows) == 0 || j.rels[slices.Index(j.index, node)].altered(now[j.spec.Name]) {
+		if len(rows) == 0 || j.rels[slices.Index(j.index, node)].def.altered(now[n]) {
 			continue
 		}
 		s, err := parseSum(rows[0][1], rows[0][2], rows[0][3])

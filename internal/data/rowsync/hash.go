@@ -2,9 +2,10 @@ package rowsync
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
+
+	"healer/internal/data/schema"
 )
 
 // hasher has, for each column, a use of PostgreSQL's hash functions with which two values have the
@@ -38,15 +39,15 @@ func hashable(defs []*definition, columns []string) hasher {
 	for _, name := range columns {
 		typ, null := "", false
 		for i, d := range defs {
-			c := d.column(name)
+			c, _ := d.Column(name)
 			if i == 0 {
-				typ = c.Type
-			} else if c.Type != typ {
+				typ = c.BuiltinType
+			} else if c.BuiltinType != typ {
 				typ = ""
 			}
 			null = null || !c.NotNull
 		}
-		h := hashingOf("t."+quoteIdent(name), typ, null)
+		h := hashingOf("t."+schema.QuoteIdent(name), typ, null)
 		if h.function != hashBytes || oldest >= 180000 {
 			h.record = ""
 		} else {
@@ -166,13 +167,4 @@ func (h hasher) of(columns []string, seed int) string {
 		out = "pg_catalog." + s.function + "(" + s.value + ", " + out + ")"
 	}
 	return out
-}
-
-// column is a column by its name.
-func (d *definition) column(name string) column {
-	i := slices.IndexFunc(d.Columns, func(c column) bool { return c.Name == name })
-	if i < 0 {
-		return column{}
-	}
-	return d.Columns[i]
 }

@@ -13,6 +13,7 @@ import (
 
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/schema"
 	"healer/internal/parallel"
 	"healer/topology"
 )
@@ -58,7 +59,7 @@ const settleBatch = 4000
 // estimate returns the most rows and bytes that the table has on any node.
 func (j *job) estimate() (rows, bytes int64) {
 	for _, r := range j.rels {
-		rows, bytes = max(rows, int64(r.def.Rows)), max(bytes, r.def.Bytes)
+		rows, bytes = max(rows, r.def.Size.Rows), max(bytes, r.def.Size.Bytes)
 	}
 	return rows, bytes
 }
@@ -109,11 +110,6 @@ func (j *job) known() bool {
 	return j.report.Differing+j.report.Unsettled+j.report.Unexplored > 0 || len(j.aside) > 0
 }
 
-// altered reports whether a definition that was read again has other columns, or could not be read.
-func (r *relation) altered(now *definition) bool {
-	return now == nil || !slices.Equal(now.Columns, r.def.Columns)
-}
-
 // unaltered returns an error if the table's columns were changed during the comparison.
 func (j *job) unaltered(ctx context.Context) error {
 	return parallel.Each(j.nodes, func(i int, n Node) error {
@@ -121,11 +117,14 @@ func (j *job) unaltered(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		now, err := define(ctx, conn, j.spec.Name)
+		now, err := schema.Read(ctx, conn, []topology.TableName{j.spec.Name})
+		if err == nil && now[0] == nil {
+			err = errNoTable
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.Name, err)
 		}
-		if j.rels[i].altered(now) {
+		if j.rels[i].def.altered(now[0]) {
 			return &topology.Fault{
 				Class: topology.Transient, Code: "table_altered", Node: n.Name,
 				Err: errors.New("its columns were altered while it was compared: compare it again"),

@@ -17,7 +17,7 @@ const (
 // sharedKey returns the columns of a key that every node has, the first node's primary key if
 // possible; nil if there is none.
 func sharedKey(defs []*definition) []string {
-	for _, k := range defs[0].Keys {
+	for _, k := range defs[0].keys() {
 		if !slices.ContainsFunc(defs, func(d *definition) bool { return !d.has(k) }) {
 			return k
 		}

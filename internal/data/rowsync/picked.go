@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/schema"
 )
 
 // mostRecent limits how many rows of a table are compared because they were written lately. The others
@@ -68,7 +69,7 @@ func union(lists [][]keyset.Key) (out []keyset.Key) {
 // recentSQL returns the keys of a chunk's rows that were written at a time or later.
 func (r *relation) recentSQL(c chunk, since time.Time) string {
 	conds := append(c.conds(), storedSince(since))
-	return "SELECT " + columnList(r.key, "::text") + " FROM " + r.from() + r.where(conds...)
+	return "SELECT " + schema.ColumnList(r.key) + " FROM " + r.from() + r.where(conds...)
 }
 
 // restored counts, for each node, the rows that it was given before the table was read.
@@ -122,7 +123,7 @@ func (j *job) addedOnBothSides(ctx context.Context) error {
 		if side(slices.Index(j.rels, r)) == conflict.Returned {
 			conds = append(ch.conds(), storedSince(cmp.Or(f.Merged, f.Wrote)), "(pg_catalog.pg_xact_commit_timestamp_origin(t.xmin)).roident = 0")
 		}
-		return "SELECT " + columnList(r.columns, "") + " FROM " + r.from() + r.where(conds...)
+		return "SELECT " + schema.ColumnList(r.columns) + " FROM " + r.from() + r.where(conds...)
 	}, func(at int, rows [][][]byte) error {
 		mu.Lock()
 		defer mu.Unlock()

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"healer/internal/data/schema"
 	"healer/internal/lab/localpg/pgtest"
 )
 
@@ -109,7 +110,7 @@ func TestSideBySide(t *testing.T) {
 }
 
 func (p *pair) check(rt *rapid.T, s shape) {
-	from := quoteIdent(s.name)
+	from := schema.QuoteIdent(s.name)
 	// Several statements in one string are one transaction.
 	seed := []string{"truncate " + from}
 	ids := rapid.SliceOfNDistinct(rapid.IntRange(1, 200), 0, 120, rapid.ID).Draw(rt, "rows")
@@ -156,7 +157,7 @@ func (p *pair) check(rt *rapid.T, s shape) {
 func (p *pair) plain(s shape) (want []string, rows map[string]int64) {
 	key := s.key
 	columns := p.lines("n1", `select string_agg(quote_ident(attname), ', ' order by attname) from pg_attribute
-		where attrelid = '`+strings.ReplaceAll(quoteIdent(s.name), "'", "''")+`'::regclass and attnum > 0 and attgenerated = ''`)[0][0]
+		where attrelid = '`+strings.ReplaceAll(schema.QuoteIdent(s.name), "'", "''")+`'::regclass and attnum > 0 and attgenerated = ''`)[0][0]
 	if key == "" {
 		key = columns
 	}
@@ -166,7 +167,7 @@ func (p *pair) plain(s shape) (want []string, rows map[string]int64) {
 	ids := map[string]bool{}
 	for _, n := range []string{"n1", "n2"} {
 		have[n] = map[string][]string{}
-		for _, line := range p.lines(n, `select `+key+`, row(`+columns+`)::text from `+quoteIdent(s.name)+` order by 1`) {
+		for _, line := range p.lines(n, `select `+key+`, row(`+columns+`)::text from `+schema.QuoteIdent(s.name)+` order by 1`) {
 			id := fmt.Sprint(line[:width])
 			if s.key == "" {
 				id = line[len(line)-1]

@@ -6,6 +6,8 @@ import (
 
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/schema"
+	"healer/internal/parallel"
 	"healer/topology"
 )
 
@@ -90,10 +92,22 @@ func (r *run) unalteredOf(ctx context.Context, all []portion) func(*job) bool {
 	for i, p := range all {
 		names[i] = p.spec.Name
 	}
-	now := r.definitionsOf(ctx, names)
+	now := make([]map[topology.TableName]*schema.Table, len(r.nodes))
+	_ = parallel.Each(r.nodes, func(at int, _ Node) error { // what cannot be read counts as altered
+		conn, err := r.rowConns.conn(ctx, at)
+		if err != nil {
+			return err
+		}
+		tables, err := schema.Read(ctx, conn, names)
+		now[at] = map[topology.TableName]*schema.Table{}
+		for i, t := range tables {
+			now[at][names[i]] = t
+		}
+		return err
+	})
 	return func(j *job) bool {
 		for at, node := range j.index {
-			if j.rels[at].altered(now[node][j.spec.Name]) {
+			if j.rels[at].def.altered(now[node][j.spec.Name]) {
 				return false
 			}
 		}

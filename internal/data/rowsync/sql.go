@@ -8,12 +8,12 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
 // relation is a table on one node. Its methods return SQL, in which the table's alias is t.
 type relation struct {
-	name    topology.TableName
 	def     *definition
 	columns []string
 	key     []string
@@ -22,36 +22,19 @@ type relation struct {
 	hashed hasher
 }
 
-func quoteIdent(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`) + `"` }
-
 // from names the table itself, without tables that inherit from it: those are compared on their
 // own.
-func (r *relation) from() string {
-	name := quoteIdent(r.name.Schema) + "." + quoteIdent(r.name.Name) + " AS t"
-	if r.def.Partitioned {
-		return name
-	}
-	return "ONLY " + name
-}
+func (r *relation) from() string { return r.def.Only() + " AS t" }
 
 // lock prevents only that the table is rewritten.
 func (r *relation) lock() string {
-	return "LOCK TABLE " + strings.TrimSuffix(r.from(), " AS t") + " IN ACCESS SHARE MODE"
-}
-
-// columnList returns columns of t, each with a suffix.
-func columnList(names []string, suffix string) string {
-	out := make([]string, len(names))
-	for i, n := range names {
-		out[i] = "t." + quoteIdent(n) + suffix
-	}
-	return strings.Join(out, ", ")
+	return "LOCK TABLE " + r.def.Only() + " IN ACCESS SHARE MODE"
 }
 
 // digest is the SHA-256 of the row's text. Columns of different types have the same digest if their
 // values have the same text, as in logical replication.
 func (r *relation) digest() string {
-	return digestOf(columnList(r.columns, ""))
+	return digestOf(schema.ColumnList(r.columns))
 }
 
 func digestOf(list string) string {
@@ -121,12 +104,12 @@ type chunk struct {
 // chunks divides a table into ranges of about so many rows.
 func (d *definition) chunks(rows int64) []chunk {
 	perPage := 20.0
-	if d.Pages > 0 && d.Rows > 0 {
-		perPage = d.Rows / float64(d.Pages)
+	if d.Size.Pages > 0 && d.Size.Rows > 0 {
+		perPage = float64(d.Size.Rows) / float64(d.Size.Pages)
 	}
 	step := max(int64(float64(rows)/perPage), 1)
 	var out []chunk
-	for at := int64(0); at+step < d.Pages; at += step {
+	for at := int64(0); at+step < d.Size.Pages; at += step {
 		out = append(out, chunk{first: at, behind: at + step})
 	}
 	at := int64(len(out)) * step
@@ -152,7 +135,7 @@ func (n buckets) of(r *relation) string {
 	if by == nil {
 		by = r.columns
 	}
-	h := r.half(digestOf(columnList(by, "")), 25)
+	h := r.half(digestOf(schema.ColumnList(by)), 25)
 	if r.hashed != nil {
 		h = r.hashed.of(by, bucketSeed)
 	}
@@ -184,7 +167,7 @@ func (r *relation) bucketsSQL(c chunk, n buckets, conds ...string) string {
 func (r *relation) membersSQL(c chunk, n buckets) string {
 	conds := append(c.conds(), n.in(r))
 	return "SELECT " + r.shortDigest() + ", " +
-		columnList(r.key, "::text") + " FROM " + r.from() + r.where(conds...)
+		schema.ColumnList(r.key) + " FROM " + r.from() + r.where(conds...)
 }
 
 // shownRow is how many characters of a row without a key are shown.
@@ -192,7 +175,7 @@ const shownRow = 160
 
 // wholeSQL returns the rows with the digests $1, each once: digest and columns.
 func (r *relation) wholeSQL(c chunk) string {
-	return "SELECT DISTINCT ON (1) * FROM (SELECT " + r.shortDigest() + " AS \"healer digest\", " + columnList(r.columns, "") +
+	return "SELECT DISTINCT ON (1) * FROM (SELECT " + r.shortDigest() + " AS \"healer digest\", " + schema.ColumnList(r.columns) +
 		" FROM " + r.from() + r.where(append(c.conds(), r.shortDigest()+" = ANY ($1::text[])")...) + ") x"
 }
 
@@ -210,6 +193,6 @@ func (r *relation) copiesSQL(c chunk, n buckets) string {
 		which = n.in(r)
 	}
 	return "SELECT h, pg_catalog.count(*), pg_catalog.sum(v), pg_catalog.min(s) FROM (SELECT " + short + " AS h, t.xmin::text::bigint AS v, " +
-		fmt.Sprintf("pg_catalog.left(ROW(%s)::text, %d) AS s", columnList(r.columns, ""), shownRow) +
+		fmt.Sprintf("pg_catalog.left(ROW(%s)::text, %d) AS s", schema.ColumnList(r.columns), shownRow) +
 		" FROM " + r.from() + r.where(append(c.conds(), which)...) + ") x GROUP BY h"
 }

@@ -33,7 +33,8 @@ func KeyNames(key []KeyColumn) []string {
 	return names
 }
 
-// ColumnList renders columns of the row t.
+// ColumnList renders columns of the row t. They are not cast: a key is what the output functions of its types print, as
+// in the WAL, and the cast to text of boolean, inet or char(n) gives something else.
 func ColumnList(columns []string) string {
 	quoted := make([]string, len(columns))
 	for i, c := range columns {

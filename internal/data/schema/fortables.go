@@ -33,14 +33,21 @@ func AskTables(ctx context.Context, conn *pgconn.PgConn, names []topology.TableN
 	}
 	out := make([][]db.Rows, len(got))
 	for s, rows := range got {
-		out[s] = make([]db.Rows, len(names))
-		for _, r := range rows {
-			i, err := strconv.Atoi(string(r[0]))
-			if err != nil {
-				return nil, err
-			}
-			out[s][i-1] = append(out[s][i-1], r[1:])
+		if out[s], err = byTable(rows, len(names)); err != nil {
+			return nil, err
 		}
+	}
+	return out, nil
+}
+
+func byTable(rows db.Rows, tables int) ([]db.Rows, error) {
+	out := make([]db.Rows, tables)
+	for _, r := range rows {
+		i, err := strconv.Atoi(string(r[0]))
+		if err != nil {
+			return nil, err
+		}
+		out[i-1] = append(out[i-1], r[1:])
 	}
 	return out, nil
 }

@@ -1,13 +1,13 @@
 package schema
 
 import (
-	"strings"
+	"github.com/jackc/pgx/v5"
 
 	"healer/topology"
 )
 
 // QuoteIdent quotes an identifier.
-func QuoteIdent(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`) + `"` }
+func QuoteIdent(s string) string { return pgx.Identifier{s}.Sanitize() }
 
 // QuoteTable quotes a table's qualified name.
 func QuoteTable(name topology.TableName) string {
