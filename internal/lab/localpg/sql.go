@@ -84,7 +84,8 @@ func (s *Server) CreateDatabase(ctx context.Context, name string) error {
 	var there bool
 	err = conn.QueryRow(ctx, `select exists (select from pg_database where datname = $1)`, name).Scan(&there)
 	if err == nil && !there {
-		sql := "create database " + pgx.Identifier{name}.Sanitize()
+		// The default strategy passes each page of the template through shared buffers and the WAL.
+		sql := "create database " + pgx.Identifier{name}.Sanitize() + " strategy file_copy"
 		if s.opts.Encoding != "" {
 			sql += " template template0 locale_provider libc locale 'C' encoding " + pgx.Identifier{s.opts.Encoding}.Sanitize()
 		}

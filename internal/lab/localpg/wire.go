@@ -117,8 +117,8 @@ func (m *Mesh) WaitCaughtUp(ctx context.Context, names ...string) error {
 	return m.eachStream(ctx, names, func(ctx context.Context, from *Server, slots []string) error {
 		// A synchronous commit flushes all earlier WAL too, that of asynchronous commits
 		// included; logical decoding only reads flushed WAL.
-		if _, err := from.Exec(ctx, `set synchronous_commit = on; select pg_logical_emit_message(true, 'localpg', 'barrier')`); err != nil {
-			return err
+		if _, err := Value[string](ctx, from, `select set_config('synchronous_commit', 'on', true) || pg_logical_emit_message(true, 'localpg', 'barrier')`); err != nil {
+			return fmt.Errorf("%s: %w", from.Name(), err)
 		}
 		lsn, err := Value[string](ctx, from, `select pg_current_wal_flush_lsn()::text`)
 		if err != nil {
@@ -157,11 +157,11 @@ func (m *Mesh) eachStream(ctx context.Context, names []string, do func(ctx conte
 
 // waitSlots repeats the query on from until it returns no slot.
 func waitSlots(ctx context.Context, from *Server, slots []string, what, sql string, args ...any) error {
-	conn, err := from.Connect(ctx)
+	conn, giveBack, err := borrow(ctx, from)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	defer giveBack()
 	var behind []string
 	for {
 		var now []string
