@@ -31,7 +31,11 @@ func Allot(ctx context.Context, job Job) (out Allotment, _ error) {
 			s, ok = f.nextRange()
 		}
 		if !ok {
-			out.Crowded = append(out.Crowded, Collision{f.String(), [2]string{f.peers[0].node, r.Node}, f.interleave(len(f.peers) + 1)})
+			sql, err := f.interleave(ctx, r.Servers[f.peers[0].node], len(f.peers)+1)
+			if err != nil {
+				return out, err
+			}
+			out.Crowded = append(out.Crowded, Collision{f.String(), [2]string{f.peers[0].node, r.Node}, sql})
 			continue
 		}
 		all := f.turnSpan(span{s.first, s.last})
@@ -73,12 +77,12 @@ func (f family) nextRange() (series, bool) {
 	before, top := all[len(all)-2], all[len(all)-1]
 	s, width, limit := top.series, distance(before.start, top.start), f.limit()
 	if top.last == before.last {
-		limit = top.last
+		limit = min(limit, top.last)
 	}
-	if !top.meets(before.series) || !top.apart(before.series) || distance(top.start, limit) <= width {
+	if !top.meets(before.series) || !top.apart(before.series) || top.start >= limit || distance(top.start, limit) <= width {
 		return s, false
 	}
-	s.start, s.last = add(top.start, width), add(top.last, min(width, distance(top.last, limit)))
+	s.start, s.last = add(top.start, width), add(top.last, min(width, distance(min(top.last, limit), limit)))
 	if top.first != before.first {
 		s.first = s.start
 	}

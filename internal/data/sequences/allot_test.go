@@ -20,6 +20,7 @@ func patterns() map[string]pattern {
 	return map[string]pattern{
 		"serial":      {"", true, true},
 		"small":       {"AS smallint", true, true},
+		"outlier":     {"AS int", true, true},
 		"down":        {"INCREMENT -1", true, true},
 		"no_step":     {"START #", true, true},
 		"no_start":    {"INCREMENT 50", true, true},
@@ -50,6 +51,11 @@ func (p pattern) check(t *testing.T, schema string, job sequences.Job) {
 		exec(node, fmt.Sprintf("CREATE SCHEMA %s; SET LOCAL search_path = %[1]s; CREATE SEQUENCE s %s; %s", schema, strings.ReplaceAll(p.options, "#", like), plain))
 	}
 	insert("n2", 3000)
+	if strings.HasSuffix(schema, "outlier") {
+		for node := range job.Servers {
+			exec(node, "INSERT INTO "+schema+".t VALUES (2147483647)")
+		}
+	}
 	old := job
 	old.Node, old.Peers = "n2", []string{"n3"}
 	found, err := sequences.Collisions(ctx, old)

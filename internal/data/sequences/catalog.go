@@ -17,6 +17,7 @@ type sequence struct {
 	Start, Increment, Min, Max int64
 	// Bytes is the size of its data type.
 	Bytes int
+	Cycle bool
 	// Readable and Writable are the privileges of Role.
 	Readable, Writable bool
 	Role               string
@@ -38,9 +39,12 @@ type column struct {
 	Family []topology.TableName
 	// Plain is set if the column holds the sequence's numbers as they are.
 	Plain, Indexed bool
+	// Max is the greatest number that its type holds, as far as a sequence can count.
+	Max int64
 }
 
-// Serial and identity columns own their sequence. The default of a column or of a domain depends on it.
+// Serial and identity columns own their sequence. The default of a column or of a domain depends on it. The digits
+// of a numeric are its precision less its scale: see make_numeric_typmod in src/backend/utils/adt/numeric.c.
 const catalogSQL = `WITH uses AS (
 		SELECT objid AS seq, refobjid AS rel, refobjsubid AS att FROM pg_depend JOIN pg_sequence ON seqrelid = objid
 		WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass AND deptype IN ('a', 'i') AND refobjsubid > 0
@@ -53,19 +57,23 @@ const catalogSQL = `WITH uses AS (
 			bool_and(coalesce(nullif(y.typbasetype, 0), y.oid) = ANY ('{int2,int4,int8,numeric}'::regtype[])
 				AND coalesce(coalesce(pg_get_expr(f.adbin, 0), y.typdefault) ~ '^[(]?nextval[(]''([^'']|'''')*''::regclass[)]([)]::[^ ]+)?$', true)) AS plain,
 			bool_or(EXISTS (SELECT FROM pg_index i WHERE indrelid = rel AND indkey[0] = att AND indisvalid AND indpred IS NULL
-				AND pg_index_column_has_property(indexrelid, 1, 'orderable'))) AS indexed
+				AND pg_index_column_has_property(indexrelid, 1, 'orderable'))) AS indexed,
+			min(CASE coalesce(nullif(y.typbasetype, 0), y.oid)::regtype WHEN 'int2'::regtype THEN 32767 WHEN 'int4'::regtype THEN 2147483647
+				ELSE coalesce(10::numeric ^ CASE WHEN digits BETWEEN 1 AND 18 THEN digits END - 1, 9223372036854775807) END::bigint) AS max
 		FROM uses JOIN pg_attribute a ON a.attrelid = rel AND a.attnum = att AND a.attgenerated = '' JOIN pg_type y ON y.oid = a.atttypid
-		LEFT JOIN pg_attrdef f ON f.adrelid = rel AND f.adnum = att GROUP BY 1, 2, 3
+		LEFT JOIN pg_attrdef f ON f.adrelid = rel AND f.adnum = att,
+		LATERAL (SELECT (m >> 16) - ((m & 2047 # 1024) - 1024) FROM nullif(greatest(a.atttypmod, y.typtypmod) - 4, -5) m) p(digits)
+		GROUP BY 1, 2, 3
 	), names AS NOT MATERIALIZED (
 		SELECT c.oid, c.relnamespace, jsonb_build_object('schema', n.nspname, 'name', c.relname) AS name
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relpersistence <> 't'
 	), columns AS MATERIALIZED (
-		SELECT seq, jsonb_agg(jsonb_build_object('table', t.name, 'name', attname, 'plain', plain, 'indexed', indexed, 'family',
+		SELECT seq, jsonb_agg(jsonb_build_object('table', t.name, 'name', attname, 'plain', plain, 'indexed', indexed, 'max', max, 'family',
 			(WITH RECURSIVE tree AS (SELECT root AS rel UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = rel)
 				SELECT jsonb_agg((SELECT name FROM names WHERE oid = rel)) FROM tree)) ORDER BY t.name, attname) AS list
 		FROM roots JOIN names t ON t.oid = root GROUP BY seq)
 	SELECT coalesce(jsonb_agg(q.name || jsonb_build_object('start', seqstart, 'increment', seqincrement, 'min', seqmin, 'max', seqmax,
-		'bytes', (SELECT typlen FROM pg_type WHERE oid = seqtypid),
+		'cycle', seqcycle, 'bytes', (SELECT typlen FROM pg_type WHERE oid = seqtypid),
 		'readable', has_schema_privilege(q.relnamespace, 'USAGE') AND has_sequence_privilege(seqrelid, 'SELECT'),
 		'writable', has_sequence_privilege(seqrelid, 'UPDATE'), 'role', current_user, 'columns', list)), '[]')
 	FROM pg_sequence JOIN names q ON q.oid = seqrelid LEFT JOIN columns ON seq = seqrelid`
@@ -137,8 +145,23 @@ func (q *sequence) series() series {
 	}
 }
 
-// limit is where its data type ends, in the terms of its series.
-func (q *sequence) limit() int64 { return math.MaxInt64 >> (64 - 8*q.Bytes) }
+// limit is where its data type or that of one of its columns ends, in the terms of its series.
+func (q *sequence) limit() int64 {
+	limit := int64(math.MaxInt64 >> (64 - 8*q.Bytes))
+	for _, c := range q.Columns {
+		if c.Plain && c.Max < limit {
+			limit = max(q.turn(c.Max), q.turn(-c.Max))
+		}
+	}
+	return limit
+}
+
+// usable is the part of its series that its columns can hold.
+func (q *sequence) usable() series {
+	s := q.series()
+	s.last = min(s.last, q.limit())
+	return s
+}
 
 // plain reports whether a replicated column holds its numbers as they are.
 func (q *sequence) plain() bool {

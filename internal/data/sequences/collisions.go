@@ -44,9 +44,14 @@ func Collisions(ctx context.Context, job Job) (out []Collision, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		if found {
-			out = append(out, Collision{f.String(), nodes, f.interleave(len(f.peers))})
+		if !found {
+			continue
 		}
+		sql, err := f.interleave(ctx, r.Servers[r.Node], len(f.peers))
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, Collision{f.String(), nodes, sql})
 	}
 	return out, nil
 }
@@ -74,21 +79,26 @@ func (r *run) families(nodes []string) (out []family) {
 	return out
 }
 
-// collision returns two nodes that draw from one range and residue class. Ranges that were set by position alone
-// show as a gap in the values; a table without an index is not read for that.
-func (f family) collision(ctx context.Context, s *postgres.Server) (nodes [2]string, found bool, _ error) {
+// indexed are the family's values on a server, as far as they can be read without scanning a table.
+func (f family) indexed(s *postgres.Server) values {
 	inUse := values{of: f.sequence}
 	for _, c := range f.Columns {
 		if c.Plain && c.Indexed {
 			inUse.holders = append(inUse.holders, holder{s, c})
 		}
 	}
+	return inUse
+}
+
+// collision returns two nodes that draw from one range and residue class. Ranges that were set by position alone
+// show as a gap in the values.
+func (f family) collision(ctx context.Context, s *postgres.Server) (nodes [2]string, found bool, _ error) {
 	for i, a := range f.peers {
 		for _, b := range f.peers[i+1:] {
 			if a.apart(b.series) {
 				continue
 			}
-			t := task{values: inUse, own: series{next: min(a.next, b.next), step: a.step}}
+			t := task{values: f.indexed(s), own: series{next: min(a.next, b.next), step: a.step}}
 			if gap, err := t.endAtGap(ctx, max(a.next, b.next)); !gap {
 				return [2]string{a.node, b.node}, err == nil, err
 			}
@@ -108,25 +118,30 @@ func (f family) furthest() int64 {
 
 // interleave returns the statements that give each node a residue class, with room for so many nodes and more. They
 // may be run at any later time: they read where to go on, while ALTER SEQUENCE keeps nextval waiting.
-func (f family) interleave(nodes int) map[string]string {
+func (f family) interleave(ctx context.Context, s *postgres.Server, nodes int) (map[string]string, error) {
 	step, ahead := int64(10), int64(1)
 	for step < int64(nodes) {
 		step *= 10
 	}
-	if distance(f.furthest(), f.series().last)/uint64(step) >= margin*marginsLeft {
-		ahead = margin // the other nodes go on meanwhile
-	}
-	of, end, bound := "greatest", "max", " NO MAXVALUE"
+	of, end, within, bound := "greatest", "max", "<=", " NO MAXVALUE"
+	t := task{values: f.indexed(s), own: series{first: f.furthest(), next: f.furthest(), last: f.limit(), step: uint64(step)}}
 	if f.Increment < 0 {
-		step, of, end, bound = -step, "least", "min", " NO MINVALUE"
+		step, of, end, within, bound = -step, "least", "min", ">=", " NO MINVALUE"
 	}
 	if !slices.ContainsFunc(f.peers, func(p peer) bool { return p.last != f.peers[0].last }) {
-		bound = "" // it is the application's limit, not the end of a node's range
+		bound, t.own.last = "", f.usable().last // it is the application's limit, not the end of a node's range
+	}
+	last, found, err := t.endBeforeOutliers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !t.own.short(t.own.next) && (!found || !t.own.short(last)) {
+		ahead = margin // the other nodes go on meanwhile
 	}
 	used := fmt.Sprint("last_value, ", f.turn(f.furthest()))
 	for _, c := range f.Columns {
 		if c.Plain {
-			used += fmt.Sprintf(", (SELECT %s(%s)::bigint FROM %s)", end, postgres.Ident(c.Name), ident(c.Table))
+			used += fmt.Sprintf(", (SELECT %s(%s)::bigint FROM %s WHERE %[2]s %[4]s %[5]d)", end, postgres.Ident(c.Name), ident(c.Table), within, f.turn(t.own.last))
 		}
 	}
 	name, out := ident(f.TableName), map[string]string{}
@@ -134,5 +149,5 @@ func (f family) interleave(nodes int) map[string]string {
 		out[p.node] = fmt.Sprintf("BEGIN; ALTER SEQUENCE %[1]s INCREMENT %[2]d%[3]s; SELECT setval(%[4]s, (%[5]s(%[6]s) / %[2]d + %[7]d) * %[2]d + %[8]d) FROM %[1]s; COMMIT;",
 			name, step, bound, postgres.Literal(name), of, used, ahead, i+1)
 	}
-	return out
+	return out, nil
 }

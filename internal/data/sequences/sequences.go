@@ -1,6 +1,6 @@
 // Package sequences sets a node's sequences beyond the values that are in use. Each stays in the node's own range
-// and residue class, and one that has given a value never goes back. It also finds sequences that give the same
-// numbers on two nodes, and numbers for a new node.
+// and residue class, is not exhausted by that, and goes back only if it cycles or has given no value. It also finds
+// sequences that give the same numbers on two nodes, and numbers for a new node.
 package sequences
 
 import (
@@ -143,7 +143,7 @@ func (r *run) readNode(ctx context.Context, node string) (catalog, error) {
 
 // one sets one sequence. What goes wrong with it does not stop the others.
 func (r *run) one(ctx context.Context, q *sequence) (out Result) {
-	t := task{node: r.Node, values: values{of: q}, own: q.series()}
+	t := task{node: r.Node, values: values{of: q}, own: q.usable()}
 	switch {
 	case len(q.Columns) == 0:
 		t.note("belongs to no column of a replicated table: set it as %s needs it", r.Node)
@@ -208,15 +208,8 @@ func (r *run) target(ctx context.Context, t *task) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	end, found, err := t.values.end(ctx, span{t.own.first, t.own.last})
-	if !found {
-		return q.Next, err
-	}
-	next, ok := t.own.beyond(end)
-	if !ok {
-		return 0, fmt.Errorf("its range is used up: %d is in use, and it ends at %d on %s", q.turn(end), q.turn(t.own.last), r.Node)
-	}
-	return q.turn(next), nil
+	next, err := t.nextFree(ctx)
+	return q.turn(next), err
 }
 
 // moveSQL moves the sequence $1, with the increment $3, on to $2. Nothing locks out nextval, so setval would take
@@ -230,7 +223,7 @@ func (r *run) move(ctx context.Context, q *sequence, next int64) error {
 	switch to := q.turn(next); {
 	case r.DryRun:
 		return nil
-	case to < was.next || was.class(to) != was.class(was.next): // adopted
+	case to < was.next || was.class(to) != was.class(was.next): // adopted, or in its next cycle
 		return s.Exec(ctx, "SELECT setval($1::text::regclass, $2, false)", ident(q.TableName), next)
 	}
 	// Values that this session has cached would be drawn without moving the sequence.

@@ -55,9 +55,29 @@ func scenes() map[string]scene {
 			table: `CREATE TABLE r (id int PRIMARY KEY DEFAULT nextval('s')::int) PARTITION BY RANGE (id); CREATE TABLE t PARTITION OF r DEFAULT`,
 			rows:  "1 + i", want: 6000,
 		},
-		"computed": {table: `CREATE TABLE t (id int DEFAULT nextval('s') * 10)`, rows: "1 + i", want: 11, note: "as they are"},
+		"outlier":            {options: "AS int", rows: outliers("2147483000"), want: 6000, note: "stays before 2147483000"},
+		"outlier_at_the_end": {options: "AS int START # INCREMENT 3", rows: "CASE WHEN i = 0 THEN 2147483647 ELSE " + classes + " END", want: 17998, note: "stays before 2147483647"},
+		"outliers":           {options: "AS int", rows: outliers("1500000000, 2000000000, 2147483647"), want: 6000, note: "stays before 1500000000"},
+		"outlier_passed":     {options: "AS int", rows: outliers("1000000"), want: 1001000},
+		"outlier_descending": {options: "AS int INCREMENT -1", rows: "-" + outliers("2147483648"), want: -6000, note: "stays before -2147483648"},
+		"outlier_rebuilt":    {options: "AS int", own: "AS int", rows: outliers("2147483647"), want: 6000, note: "stays before 2147483647"},
+		"outlier_in_range":   {options: "MINVALUE #000000 MAXVALUE #999999", rows: "CASE WHEN i = 0 THEN n * 1000000 + 999999 ELSE " + ranges + " END", want: 1005999, note: "stays before 1999999"},
+		"block_at_the_end":   {options: "AS int", rows: "CASE WHEN i < 2000 THEN 2147483647 - i ELSE 1 + i END", want: 6000, note: "stays before 2147481648"},
+		"narrow_column":      {table: `CREATE TABLE t (id int PRIMARY KEY DEFAULT nextval('s'))`, rows: outliers("2147483000"), want: 6000, note: "stays before 2147483000"},
+		"narrow_numeric":     {table: `CREATE TABLE t (id numeric(8, 2) PRIMARY KEY DEFAULT nextval('s'))`, rows: outliers("999999"), want: 6000, note: "stays before 999999"},
+		"old_rows_purged":    {options: "AS int START # INCREMENT 3", own: "AS int INCREMENT 3", rows: "1500000000 + " + classes, want: 1500017998},
+		"nearly_used_up":     {table: `CREATE TABLE t (id int PRIMARY KEY DEFAULT nextval('s'))`, options: "AS int", own: "AS int START 1 RESTART 2147478000", rows: "2147478001 + i", want: 2147483001, note: "647 numbers left: on every node: ALTER TABLE"},
+		"column_used_up":     {own: "START 1 RESTART 27000", table: `CREATE TABLE t (id smallint PRIMARY KEY DEFAULT nextval('s'))`, rows: "27768 + i", want: 27000, note: `ALTER "id" TYPE bigint`},
+		"peer_used_up":       {options: "START # INCREMENT 3 MAXVALUE 15000", rows: "CASE WHEN n = 1 THEN 1 + 3 * least(i, 99) ELSE " + classes + " END", want: 301},
+		"cycle":              {options: "MAXVALUE 99999 CYCLE", rows: "CASE WHEN i < 4000 THEN 1 + i ELSE 95000 + i END", want: 5000},
+		"cycle_wraps":        {options: "MAXVALUE 9999 CYCLE", own: "MAXVALUE 9999 CYCLE RESTART 9000", rows: "CASE WHEN i < 100 THEN 1 + i ELSE 5000 + i END", want: 101},
+		"cycle_full":         {options: "MAXVALUE 5000 CYCLE", rows: "1 + i", want: 11},
+		"computed":           {table: `CREATE TABLE t (id int DEFAULT nextval('s') * 10)`, rows: "1 + i", want: 11, note: "as they are"},
 	}
 }
+
+// outliers are the rows 1 to 5000, of which the first few have these values instead.
+func outliers(values string) string { return "coalesce((ARRAY[" + values + "])[i + 1], 1 + i)" }
 
 // sql sets the scene on a node. A rebuilt n1 has all rows, a promoted one none.
 func (c scene) sql(schema string, n int) string {

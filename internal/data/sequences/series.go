@@ -40,6 +40,12 @@ func (s series) apart(o series) bool {
 	return distance(s.next, o.next)%common != 0 || s.last < o.next || ranged
 }
 
+// left is how many steps the series has after a value.
+func (s series) left(after int64) uint64 { return distance(min(after, s.last), s.last) / s.step }
+
+// short reports whether too little is left after a value to spend a margin.
+func (s series) short(after int64) bool { return s.left(after) < margin*marginsLeft }
+
 // beyond returns the value of the series that is the margin past end, or just past it if the series is short, but
 // never one before next; false if the series ends too soon.
 func (s series) beyond(end int64) (int64, bool) {
@@ -48,7 +54,7 @@ func (s series) beyond(end int64) (int64, bool) {
 	}
 	ahead := s.step - (s.class(end)+s.step-s.class(s.next))%s.step
 	room := distance(end, s.last)
-	if room/s.step >= margin*marginsLeft {
+	if !s.short(end) {
 		ahead += (margin - 1) * s.step
 	}
 	if ahead > room {

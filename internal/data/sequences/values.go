@@ -79,6 +79,41 @@ func (v values) end(ctx context.Context, in span) (int64, bool, error) {
 	return used[len(used)-1].to, true, nil
 }
 
+// endOfClass is end for the values that a series gives. No index helps to pass over the others.
+func (v values) endOfClass(ctx context.Context, s series) (end int64, found bool, _ error) {
+	in, order := v.of.turnSpan(span{s.first, s.last}), "DESC"
+	if v.of.Increment < 0 {
+		order = "ASC"
+	}
+	for _, h := range v.holders {
+		var got []int64
+		h.Indexed = false
+		err := h.ask(ctx, &got, `SELECT coalesce(jsonb_agg(v::bigint), '[]') FROM (SELECT %[1]s FROM %[2]s WHERE %[1]s BETWEEN $1::bigint AND $2::bigint
+			AND mod(%[1]s::numeric - $3::bigint, $4::bigint) = 0 ORDER BY 1 `+order+` LIMIT 1) s(v)`, in.from, in.to, v.of.turn(s.next), v.of.Increment)
+		if err != nil {
+			return 0, false, err
+		}
+		if len(got) > 0 && (!found || v.of.turn(got[0]) > end) {
+			end, found = v.of.turn(got[0]), true
+		}
+	}
+	return end, found, nil
+}
+
+// exceed reports whether a column has more than so many different values within a span.
+func (v values) exceed(ctx context.Context, in span, n int) (bool, error) {
+	in = v.of.turnSpan(in)
+	for _, h := range v.holders {
+		var more bool
+		err := h.ask(ctx, &more, `SELECT to_jsonb(EXISTS (SELECT DISTINCT %[1]s FROM %[2]s WHERE %[1]s BETWEEN $1::bigint AND $2::bigint ORDER BY 1 OFFSET $3))`,
+			in.from, in.to, n)
+		if err != nil || more {
+			return more, err
+		}
+	}
+	return false, nil
+}
+
 // sample returns the first and the last values in use.
 func (v values) sample(ctx context.Context) (out []int64, _ error) {
 	const some = `SELECT %[1]s FROM %[2]s WHERE %[1]s BETWEEN $1::bigint AND $2::bigint ORDER BY 1`

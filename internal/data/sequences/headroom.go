@@ -1,0 +1,117 @@
+package sequences
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"healer/postgres"
+)
+
+// fewOutliers is how many values beyond a wide gap count as given by hand. More are taken to be the sequence's own,
+// after the older rows were deleted.
+const fewOutliers = 1000
+
+// nextFree returns the value that the series is to give next. It is an error if none is left.
+func (t *task) nextFree(ctx context.Context) (int64, error) {
+	q, whole := t.values.of, t.own
+	cycles := q.Cycle && t.own.last == q.series().last
+	next, ok, err := t.beyondUsed(ctx)
+	if err == nil && !ok && cycles {
+		t.own.next = t.own.first // as nextval does
+		if next, ok, err = t.beyondUsed(ctx); !ok {
+			next, ok = whole.next, true
+		}
+	}
+	switch {
+	case err != nil, cycles:
+		return next, err
+	case !ok:
+		return 0, fmt.Errorf("its range, which ends at %d on %s, is used up: %s", q.turn(whole.last), t.node, t.widen(whole))
+	case t.own.last < whole.last:
+		t.note("stays before %d on %s: the values from there on seem given by hand, and passing them would leave few numbers. "+
+			"If the sequence gave them, set it beyond them with setval, and give it room: %s", q.turn(t.own.last+1), t.node, t.widen(whole))
+	case whole.nearlyUsedUp(next):
+		t.note("is nearly used up on %s, with %d numbers left: %s", t.node, whole.left(next)+1, t.widen(whole))
+	}
+	return next, nil
+}
+
+// nearlyUsedUp reports whether less than a tenth of the series is left at a value.
+func (s series) nearlyUsedUp(at int64) bool { return s.left(at) < s.left(s.start)/10 }
+
+// beyondUsed returns the first value after those in use that are no outliers; false if the series ends before.
+func (t *task) beyondUsed(ctx context.Context) (int64, bool, error) {
+	end, found, err := t.endBeforeOutliers(ctx)
+	if found && t.own.step > 1 && t.own.short(end) && t.own.nearlyUsedUp(end) {
+		// A peer may have used up its own residue class. This one need not follow it.
+		end, found, err = t.values.endOfClass(ctx, t.own)
+	}
+	if !found {
+		return t.own.next, t.own.next <= t.own.last, err
+	}
+	next, ok := t.own.beyond(end)
+	return next, ok && next <= t.own.last, nil
+}
+
+// endBeforeOutliers ends the series before values that are not to be passed, and returns the last one in use before
+// them; false if there is none. Such values lie beyond a gap that has more numbers than are left after them.
+func (t *task) endBeforeOutliers(ctx context.Context) (int64, bool, error) {
+	for {
+		end, found, err := t.values.end(ctx, span{t.own.first, t.own.last})
+		if !found || end <= t.own.next || distance(t.own.next, end) <= distance(end, t.own.last) {
+			return end, found, err
+		}
+		ahead := span{t.own.next, end}
+		used, err := t.values.used(ctx, ahead, parts)
+		if err != nil {
+			return 0, false, err
+		}
+		gap, _ := t.own.widestGap(ahead, used)
+		if free := distance(gap.from, gap.to) / t.own.step; free < 2 || free <= t.own.left(end) {
+			return end, true, nil
+		}
+		if own, err := t.gave(ctx, span{gap.to, end}); err != nil || own {
+			return end, err == nil, err
+		}
+		t.own.last = gap.to - 1
+	}
+}
+
+// gave reports whether the values beyond a wide gap are taken to be those that the sequence has given last. In a
+// sequence that cycles they are those of its previous cycle.
+func (t *task) gave(ctx context.Context, beyond span) (bool, error) {
+	switch {
+	case t.values.of.Cycle:
+		return false, nil
+	case slices.ContainsFunc(t.peers, func(p peer) bool { return p.next > beyond.from && p.next <= t.own.last }):
+		return true, nil
+	case t.own.short(beyond.to) && !t.own.short(t.own.next):
+		return false, nil // whoever gave them: to pass them would end all inserts soon
+	}
+	return t.values.exceed(ctx, beyond, fewOutliers)
+}
+
+// widen says how a series gets more numbers.
+func (t *task) widen(s series) string {
+	q := t.values.of
+	switch {
+	case s.last < q.usable().last:
+		return fmt.Sprintf("on %s: ALTER SEQUENCE %s START ... RESTART, in a range that no other node has", t.node, ident(q.TableName))
+	case s.last < q.limit() || q.limit() == math.MaxInt64:
+		bound := "MAXVALUE"
+		if q.Increment < 0 {
+			bound = "MINVALUE"
+		}
+		return fmt.Sprintf("on %s: ALTER SEQUENCE %s %s ..., short of the other nodes' ranges", t.node, ident(q.TableName), bound)
+	}
+	var sql []string
+	for _, c := range q.Columns {
+		if c.Plain && c.Max < math.MaxInt64 {
+			sql = append(sql, fmt.Sprintf("ALTER TABLE %s ALTER %s TYPE bigint;", ident(c.Table), postgres.Ident(c.Name)))
+		}
+	}
+	return "on every node: " + strings.Join(append(sql, "ALTER SEQUENCE "+ident(q.TableName)+" AS bigint"), " ")
+}
