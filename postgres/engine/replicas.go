@@ -23,26 +23,32 @@ type Replica struct {
 // columns and filters: several publications of one table send everything that any of them
 // sends.
 func (e *Engine) Replicas(ctx context.Context, node, provider string) ([]Replica, error) {
+	ready, _, err := e.Subscribed(ctx, node, provider)
+	return ready, err
+}
+
+// Subscribed returns Replicas and Unready from one reading, so that a table whose initial copy ends meanwhile is in
+// one of them.
+func (e *Engine) Subscribed(ctx context.Context, node, provider string) (ready []Replica, copying []topology.TableName, err error) {
 	s, sub, err := e.reading(ctx, node, provider)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	tables, err := e.tablesOf(ctx, s, sub.ID)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	lines, err := e.sends(ctx, provider, sub.Publications)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var out []Replica
 	sent := lines.byTable()
 	for _, name := range tables.Ready {
 		if r, ok := sent[name].replica(name); ok {
-			out = append(out, r)
+			ready = append(ready, r)
 		}
 	}
-	return out, nil
+	return ready, tables.Unready, nil
 }
 
 // Received returns the tables that the node receives through any subscription. It asks no other node.

@@ -12,6 +12,7 @@ import (
 	"healer/config"
 	"healer/internal/data/repairs"
 	"healer/internal/engines"
+	"healer/internal/mesh"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -19,7 +20,9 @@ import (
 
 // Cluster has the servers of a cluster file by name, and the engine.
 type Cluster struct {
+	Config  *config.Config
 	Engine  *engine.Engine
+	Mesh    *mesh.Mesh
 	Servers map[string]*postgres.Server
 	// Repairs is the gate of an operator's command.
 	Repairs *repairs.Gate
@@ -35,7 +38,7 @@ type Known struct {
 
 // Open makes the handles without connecting.
 func Open(c *config.Config, known Known) (*Cluster, error) {
-	r := &Cluster{Servers: map[string]*postgres.Server{}}
+	r := &Cluster{Config: c, Servers: map[string]*postgres.Server{}}
 	for _, n := range c.Nodes {
 		s, err := postgres.Open(n.Name, n.DSN)
 		if err != nil {
@@ -47,6 +50,7 @@ func Open(c *config.Config, known Known) (*Cluster, error) {
 	r.Engine = engines.New(c.Engine, engine.Options{
 		Cluster: c.Cluster, Servers: r.Servers, Feeds: known.Feeds, Providers: known.Providers, Log: slog.New(slog.DiscardHandler),
 	})
+	r.Mesh = mesh.New(r.Engine, r.Servers)
 	r.Repairs = repairs.ForCommand(c, r.Engine, r.Servers)
 	return r, nil
 }
@@ -68,17 +72,15 @@ const knownWithin = 5 * time.Second
 // Observe reads all nodes until the provider of every subscription is known, at most knownWithin.
 // learn may add what no server can tell; it may be nil.
 func (r *Cluster) Observe(ctx context.Context, learn func(context.Context, topology.Observation)) topology.Observation {
-	limited, cancel := context.WithTimeout(ctx, knownWithin)
-	defer cancel()
-	for {
+	return mesh.AwaitProviders(ctx, knownWithin, func(ctx context.Context) topology.Observation {
 		obs := r.Engine.ObserveAll(ctx)
 		if learn != nil && !obs.ProvidersKnown() {
+			limited, cancel := context.WithTimeout(ctx, knownWithin)
+			defer cancel()
 			learn(limited, obs)
 		}
-		if obs.ProvidersKnown() || postgres.Pause(limited, 100*time.Millisecond) != nil {
-			return obs
-		}
-	}
+		return obs
+	}, topology.Observation.ProvidersKnown)
 }
 
 // CanAsk returns an error if no agent can be asked because the files of TLS or the token cannot be

@@ -31,26 +31,20 @@ type run struct {
 // Scan compares the tables on two nodes or more. If it returns an error, the comparison was not
 // completed, and the report has what was found until then. An error that concerns only one table is
 // that table's Problem in the report.
-func Scan(ctx context.Context, nodes []Node, tables []Spec, opts Options) (report Report, err error) {
+func Scan(ctx context.Context, nodes []Node, tables []Spec, opts Options) (Report, error) {
+	report, _, err := scanTables(ctx, nodes, tables, opts)
+	return report, err
+}
+
+// scanTables is Scan, and also returns the job of each table in the report.
+func scanTables(ctx context.Context, nodes []Node, tables []Spec, opts Options) (Report, []*job, error) {
 	if len(nodes) < 2 {
-		return report, topology.Faultf(topology.Permanent, "one_node", "%d nodes: there is nothing to compare with", len(nodes))
+		return Report{}, nil, topology.Faultf(topology.Permanent, "one_node", "%d nodes: there is nothing to compare with", len(nodes))
 	}
-	nodes = slices.Clone(nodes)
-	slices.SortFunc(nodes, func(a, b Node) int { return strings.Compare(a.Name, b.Name) })
-	r := &run{opts: opts.complete(), nodes: nodes}
-	r.rowConns = newConnSet(nodes, r.opts.BlockTimeout)
-	for range r.opts.Concurrency {
-		r.readers = append(r.readers, newConnSet(nodes, r.opts.BlockTimeout, withoutIndexes()...))
-	}
-	defer func() {
-		for _, c := range append(r.readers, r.rowConns) {
-			c.close(ctx)
-		}
-	}()
-	report = Report{
-		Cluster: opts.Cluster, Repair: opts.Repair, Started: time.Now().UTC(), Tables: []Table{}, Differences: []Difference{},
-	}
-	for _, n := range nodes {
+	r := newRun(nodes, opts)
+	defer r.close(ctx)
+	report := newReport(opts, nil, time.Now())
+	for _, n := range r.nodes {
 		report.Nodes = append(report.Nodes, n.Name)
 	}
 	jobs, err := r.prepare(ctx, tables)
@@ -71,17 +65,30 @@ func Scan(ctx context.Context, nodes []Node, tables []Spec, opts Options) (repor
 		report.Tables = append(report.Tables, j.report)
 		report.Differences = append(report.Differences, j.rows...)
 	}
-	for _, n := range nodes {
+	for _, n := range r.nodes {
 		if why := n.History.Problem(); why != nil {
 			report.Notes = append(report.Notes, fmt.Sprintf("the WAL of %s could not be read for evidence: %v", n.Name, why))
 		}
 	}
-	report.Seconds = time.Since(report.Started).Seconds()
-	report.conclude()
-	if err != nil && report.Result == Equal {
-		report.Result = Incomplete
+	report.end(err)
+	return report, jobs, err
+}
+
+// newRun does not connect yet. Close it.
+func newRun(nodes []Node, opts Options) *run {
+	nodes = slices.SortedFunc(slices.Values(nodes), func(a, b Node) int { return strings.Compare(a.Name, b.Name) })
+	r := &run{opts: opts.complete(), nodes: nodes}
+	r.rowConns = newConnSet(nodes, r.opts.BlockTimeout)
+	for range r.opts.Concurrency {
+		r.readers = append(r.readers, newConnSet(nodes, r.opts.BlockTimeout, withoutIndexes()...))
 	}
-	return report, err
+	return r
+}
+
+func (r *run) close(ctx context.Context) {
+	for _, c := range append(r.readers, r.rowConns) {
+		c.close(ctx)
+	}
 }
 
 // withoutIndexes are settings for reading whole tables: an index may lack a row.

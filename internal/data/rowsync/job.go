@@ -158,20 +158,7 @@ func (j *job) enough() bool {
 func (j *job) found(d Difference) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	switch bykey.RowState(d.State) {
-	case bykey.RowUnsettled:
-		j.report.Unsettled++
-	case bykey.RowRepaired:
-		j.report.Repaired++
-		j.report.Differing++
-	default:
-		j.report.Differing++
-	}
-	if d.Reason.Undecided() {
-		j.report.Undecided++
-	} else if d.Reason.Assumed() && d.Problem == "" {
-		j.report.Assumed++
-	}
+	j.report.count(d)
 	j.restored(d)
 	j.progress(j.spec.Name.String(), 0, 1)
 	if len(j.rows) < j.opts.MaxDifferences {
@@ -291,7 +278,7 @@ func ofTable(err error) bool {
 	}
 	var fault *topology.Fault
 	if errors.As(err, &fault) {
-		return slices.Contains([]string{"key_differs", "table_missing", "source_unknown", "table_altered", "index_corrupt"}, fault.Code)
+		return slices.Contains([]string{"key_differs", "table_missing", "source_unknown", "table_altered", "index_corrupt", CodeCopying}, fault.Code)
 	}
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) {

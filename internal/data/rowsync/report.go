@@ -12,15 +12,15 @@ import (
 	"healer/topology"
 )
 
-// Result is the result of the whole comparison.
-type Result string
+// Outcome is the result of the whole comparison in one word.
+type Outcome string
 
 // The results. If a difference was found, the result is Differ even if something else was not
 // compared.
 const (
-	Equal      Result = "equal"
-	Differ     Result = "differ"
-	Incomplete Result = "incomplete"
+	Equal      Outcome = "equal"
+	Differ     Outcome = "differ"
+	Incomplete Outcome = "incomplete"
 )
 
 // Report is what a comparison has found.
@@ -29,7 +29,7 @@ type Report struct {
 	Nodes   []string `json:"nodes"`
 	// Repair is true if differences were to be repaired.
 	Repair  bool      `json:"repair"`
-	Result  Result    `json:"result"`
+	Result  Outcome   `json:"result"`
 	Started time.Time `json:"started"`
 	Seconds float64   `json:"seconds"`
 	// Rows is how many rows were compared: for each table, those of the node with the most.
@@ -132,6 +132,44 @@ type Version struct {
 	At     *time.Time `json:"at,omitempty"`
 	// Undated is true if these are not shown to be those of a write: it may have been earlier, and another node's.
 	Undated bool `json:"undated,omitempty"`
+}
+
+func newReport(o Options, nodes []string, began time.Time) Report {
+	return Report{Cluster: o.Cluster, Nodes: nodes, Repair: o.Repair, Started: began.UTC(), Tables: []Table{}, Differences: []Difference{}}
+}
+
+// count adds a row that was not equal to the table's figures.
+func (t *Table) count(d Difference) {
+	switch bykey.RowState(d.State) {
+	case bykey.RowUnsettled:
+		t.Unsettled++
+	case bykey.RowRepaired:
+		t.Repaired++
+		t.Differing++
+	default:
+		t.Differing++
+	}
+	if d.Reason.Undecided() {
+		t.Undecided++
+	} else if d.Reason.Assumed() && d.Problem == "" {
+		t.Assumed++
+	}
+}
+
+// list adds a row to the differences, unless the table has the most there.
+func (r *Report) list(t *Table, d Difference, most int) {
+	if t.Listed < int64(most) {
+		r.Differences = append(r.Differences, d)
+		t.Listed++
+	}
+}
+
+// end completes the report of a comparison that has ended with err.
+func (r *Report) end(err error) {
+	r.Seconds = time.Since(r.Started).Seconds()
+	if r.conclude(); err != nil && r.Result == Equal {
+		r.Result = Incomplete
+	}
 }
 
 // conclude computes the totals.

@@ -134,26 +134,47 @@ const maxSuspects = 20_000
 // RowsUndecided if nothing shows which of their versions stands, or
 // with a transient Fault "unsettled" when rows are written faster than they can be
 // compared. The report is valid with an error too.
-func Verify(ctx context.Context, peers []Peer, touched []*keyset.Touched, barrier Barrier, policy Policy) (report VerifyReport, err error) {
+func Verify(ctx context.Context, peers []Peer, touched []*keyset.Touched, barrier Barrier, policy Policy) (VerifyReport, error) {
+	found, err := VerifyTouched(ctx, peers, touched, barrier, policy)
+	return found.VerifyReport, errors.Join(found.Fault, err)
+}
+
+// Verified is what VerifyTouched found.
+type Verified struct {
+	VerifyReport
+	// Left has the rows that still differ or did not settle, by the name of their table in the report. Fault names
+	// them; it is nil if there are none.
+	Left  map[string][]Divergence
+	Fault error
+}
+
+// VerifyTouched is Verify, but fails only if it breaks off.
+func VerifyTouched(ctx context.Context, peers []Peer, touched []*keyset.Touched, barrier Barrier, policy Policy) (found Verified, err error) {
 	all, err := keyset.Merge(touched)
 	if err != nil {
-		return report, err
+		return found, err
 	}
 	if !slices.Contains(touched, all) {
 		defer func() { err = errors.Join(err, all.Close()) }()
 	}
 	v, err := Join(ctx, peers, all, policy)
 	if err != nil {
-		return report, err
+		return found, err
 	}
 	defer func() { err = errors.Join(err, v.Release(ctx)) }()
 	v.barrier, v.contests, v.Policy.Strict = barrier, true, true
-	err = v.run(ctx)
-	for _, t := range v.tables {
-		report.add(t.report)
+	if err = v.run(ctx); err == nil {
+		found.Fault = v.fault()
 	}
-	report.Conflicts = v.conflicts
-	return report, err
+	for _, t := range v.tables {
+		found.add(t.report)
+	}
+	found.Conflicts, found.Left = v.conflicts, map[string][]Divergence{}
+	for _, s := range slices.Concat(v.stuck, v.unsettled) {
+		table := s.Table.report.Table
+		found.Left[table] = append(found.Left[table], s.divergence())
+	}
+	return found, err
 }
 
 func (r *VerifyReport) add(t VerifyTable) {
@@ -252,13 +273,16 @@ func (v *Verifier) run(ctx context.Context) error {
 	if err := first.flush(ctx); err != nil {
 		return err
 	}
-	suspects, err := v.judgeAll(ctx, first.differing)
-	suspects = append(suspects, v.unsettled...)
+	left, err := v.judgeAll(ctx, first.differing)
+	v.unsettled = append(left, v.unsettled...)
+	return err
+}
+
+// fault names the rows that a run has not found equal or made so; nil if there are none.
+func (v *Verifier) fault() error {
 	switch {
-	case err != nil:
-		return err
-	case len(suspects) > 0:
-		return unsettled(suspects)
+	case len(v.unsettled) > 0:
+		return unsettled(v.unsettled)
 	case len(v.stuck) == 0:
 		return nil
 	case v.Policy.Conflicts == conflict.Stop:

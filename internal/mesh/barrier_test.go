@@ -1,4 +1,4 @@
-package barrier_test
+package mesh_test
 
 import (
 	"context"
@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"healer/internal/barrier"
+	"healer/internal/mesh"
 	"healer/topology"
 )
 
@@ -19,9 +19,9 @@ func TestOnlyTheLimitMakesAWaitLate(t *testing.T) {
 		err  error
 		late bool
 	}{
-		"limit":     {barrier.ByFlag("--wait", time.Millisecond, hangs)(t.Context()), true},
-		"cancelled": {barrier.ByFlag("--wait", time.Millisecond, hangs)(ended), false},
-		"failed":    {barrier.ByFlag("--wait", time.Hour, func(context.Context) error { return errors.New("disabled") })(t.Context()), false},
+		"limit":     {mesh.ByFlag("--wait", time.Millisecond, hangs)(t.Context()), true},
+		"cancelled": {mesh.ByFlag("--wait", time.Millisecond, hangs)(ended), false},
+		"failed":    {mesh.ByFlag("--wait", time.Hour, func(context.Context) error { return errors.New("disabled") })(t.Context()), false},
 	} {
 		fault, late := errors.AsType[*topology.Fault](c.err)
 		if c.err == nil || late != c.late || late && fault.Code != "replication_late" {

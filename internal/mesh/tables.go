@@ -1,0 +1,154 @@
+package mesh
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"healer/internal/parallel"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// Table is a table that the links of a group replicate.
+type Table struct {
+	Name topology.TableName
+	// Nodes send or receive it, sorted.
+	Nodes []string
+	// Columns are those that every link replicates; nil means all. Filters are the links' row filters, Omits the
+	// operations that one of them does not replicate.
+	Columns, Filters, Omits []string
+	// Links are those that replicate it.
+	Links []engine.Pair
+	// Copying says which node has not finished its initial copy of the table; empty if all have. Until then its rows
+	// differ, and a row that is written there by anybody else makes the copy fail with a duplicate key.
+	Copying string
+}
+
+// Partial reports whether the table's rows may differ on purpose.
+func (t Table) Partial() bool { return t.Columns != nil || len(t.Filters)+len(t.Omits) > 0 }
+
+// Missing returns the directions between its nodes in which the table is not replicated.
+func (t Table) Missing() (out []engine.Pair) {
+	for _, from := range t.Nodes {
+		for _, to := range t.Nodes {
+			if link := (engine.Pair{From: from, To: to}); from != to && !slices.Contains(t.Links, link) {
+				out = append(out, link)
+			}
+		}
+	}
+	return out
+}
+
+// add narrows the table to what this link replicates too.
+func (t *Table) add(link engine.Pair, r engine.Replica) {
+	t.Links = append(t.Links, link)
+	t.Nodes = union(t.Nodes, link.From, link.To)
+	slices.Sort(t.Nodes)
+	t.Omits = union(t.Omits, r.Omits...)
+	if r.Filter != "" {
+		t.Filters = union(t.Filters, r.Filter)
+	}
+	switch {
+	case r.Columns == nil:
+	case t.Columns == nil:
+		t.Columns = slices.Clone(r.Columns)
+	default:
+		t.Columns = slices.DeleteFunc(t.Columns, func(c string) bool { return !slices.Contains(r.Columns, c) })
+	}
+}
+
+func union(set []string, more ...string) []string {
+	for _, s := range more {
+		if !slices.Contains(set, s) {
+			set = append(set, s)
+		}
+	}
+	return set
+}
+
+// Tables reads which tables the links replicate, sorted by name. It includes those that are still being copied.
+func (g *Group) Tables(ctx context.Context) ([]Table, error) {
+	return g.TablesBy(ctx, g.mesh.engine.Subscribed)
+}
+
+// TablesBy is Tables with another reading of each subscription, such as what it will be after a refresh.
+func (g *Group) TablesBy(ctx context.Context, subscribed func(ctx context.Context, node, provider string) ([]engine.Replica, []topology.TableName, error)) ([]Table, error) {
+	began := time.Now()
+	ready, copying := make([][]engine.Replica, len(g.Links)), make([][]topology.TableName, len(g.Links))
+	if err := parallel.Each(g.Links, func(i int, link engine.Pair) (err error) {
+		ready[i], copying[i], err = subscribed(ctx, link.To, link.From)
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	byName := map[topology.TableName]Table{}
+	for i, link := range g.Links {
+		for _, r := range ready[i] {
+			t := byName[r.TableName]
+			t.Name = r.TableName
+			t.add(link, r)
+			byName[t.Name] = t
+		}
+		if g.fenced(link) {
+			continue // its copy stands still until a plan that must not wait for it has ended
+		}
+		for _, name := range copying[i] {
+			t := byName[name]
+			t.Name, t.Copying = name, "the first copy from "+link.From+" to "+link.To+" is not finished: see the log of "+link.To
+			byName[name] = t
+		}
+	}
+	all := slices.SortedFunc(maps.Values(byName), func(a, b Table) int { return strings.Compare(a.Name.String(), b.Name.String()) })
+	g.listed.remember(all, began)
+	return all, nil
+}
+
+func (g *Group) fenced(link engine.Pair) bool {
+	to, _ := g.Seen.Node(link.To)
+	_, fenced := to.FenceOf(link.From)
+	return fenced
+}
+
+// Copying returns the Copying of a table. It reads the tables unless that was done a moment ago.
+func (g *Group) Copying(ctx context.Context, table topology.TableName) (string, error) {
+	if why, fresh := g.listed.recall(table); fresh {
+		return why, nil
+	}
+	if _, err := g.Tables(ctx); err != nil {
+		return "", err
+	}
+	why, _ := g.listed.recall(table)
+	return why, nil
+}
+
+// A list of tables is reused for listedFor, and at least listedPause times as long as it took to read, which is
+// seconds with ten thousand tables.
+const listedFor, listedPause = 10 * time.Second, 50
+
+// listing is what the last list of a group's tables said of copies.
+type listing struct {
+	mu      sync.Mutex
+	copying map[topology.TableName]string
+	until   time.Time
+}
+
+func (l *listing) remember(all []Table, began time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.copying, l.until = map[topology.TableName]string{}, time.Now().Add(max(listedFor, listedPause*time.Since(began)))
+	for _, t := range all {
+		if t.Copying != "" {
+			l.copying[t.Name] = t.Copying
+		}
+	}
+}
+
+func (l *listing) recall(table topology.TableName) (why string, fresh bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.copying[table], time.Now().Before(l.until)
+}
