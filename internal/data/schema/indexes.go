@@ -21,6 +21,8 @@ type UniqueIndex struct {
 // types may be outside pg_catalog.
 type KeyColumn struct {
 	Name, Type, EqualityOperator string
+	// OperandType is the type that the index compares: for a domain its base type. It is empty without an index.
+	OperandType string
 	// Expression is set instead of Name where an index has one. It names columns without their table.
 	Expression string
 	// Temporal is set for the columns of a key WITHOUT OVERLAPS.
@@ -43,13 +45,14 @@ SELECT (SELECT relname FROM pg_catalog.pg_class WHERE oid = i.indexrelid),
        CASE WHEN i.indpred IS NOT NULL THEN pg_catalog.pg_get_expr(i.indpred, i.indrelid) END,
        ` + identifies + `, i.indnullsnotdistinct,
        a.attname, pg_catalog.format_type(coalesce(a.atttypid, x.atttypid), -1), op.nspname, op.oprname,
-       CASE WHEN a.attname IS NULL THEN pg_catalog.pg_get_indexdef(i.indexrelid, x.attnum, false) END, i.indisexclusion
+       CASE WHEN a.attname IS NULL THEN pg_catalog.pg_get_indexdef(i.indexrelid, x.attnum, false) END, i.indisexclusion,
+       pg_catalog.format_type(op.opcintype, -1)
 FROM pg_catalog.pg_index i
 JOIN pg_catalog.pg_class c ON c.oid = i.indrelid
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 JOIN pg_catalog.pg_attribute x ON x.attrelid = i.indexrelid AND x.attnum BETWEEN 1 AND i.indnkeyatts
 LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[x.attnum - 1]
-CROSS JOIN LATERAL (SELECT (SELECT nspname FROM pg_catalog.pg_namespace WHERE oid = o.oprnamespace), o.oprname
+CROSS JOIN LATERAL (SELECT (SELECT nspname FROM pg_catalog.pg_namespace WHERE oid = o.oprnamespace), o.oprname, oc.opcintype
   FROM pg_catalog.pg_opclass oc
   JOIN pg_catalog.pg_amop ao ON ao.amopfamily = oc.opcfamily AND ao.amoplefttype = oc.opcintype AND ao.amoprighttype = oc.opcintype
   JOIN pg_catalog.pg_operator o ON o.oid = ao.amopopr
@@ -68,6 +71,7 @@ func parseIndexes(rows db.Rows) (out []UniqueIndex) {
 		u := &out[len(out)-1]
 		u.Columns = append(u.Columns, KeyColumn{
 			Name: string(r[4]), Type: string(r[5]), EqualityOperator: operator(r[6], r[7]), Expression: string(r[8]), Temporal: db.IsTrue(r[9]),
+			OperandType: string(r[10]),
 		})
 	}
 	return out

@@ -3,7 +3,6 @@ package schema
 import (
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
@@ -68,30 +67,6 @@ func UnlessPresent(key []KeyColumn) string {
 		names[i] = QuoteIdent(k.Name)
 	}
 	return " ON CONFLICT (" + strings.Join(names, ", ") + ") DO NOTHING"
-}
-
-// Spelling returns one text for keys that their types take for equal, such as 7.5 and 7.50.
-func Spelling(columns []KeyColumn, key keyset.Key) keyset.Key {
-	out := make(keyset.Key, len(key))
-	for i, value := range key {
-		switch typ := columns[i].Type; {
-		case typ == "numeric" && strings.Contains(value, "."):
-			value = strings.TrimSuffix(strings.TrimRight(value, "0"), ".")
-		case typ == "bpchar":
-			value = strings.TrimRight(value, " ")
-		case strings.HasSuffix(typ, ".citext") && utf8.ValidString(value):
-			value = strings.Map(lowerASCII, value) // what other letters equal depends on the locale
-		}
-		out[i] = value
-	}
-	return out
-}
-
-func lowerASCII(r rune) rune {
-	if r >= 'A' && r <= 'Z' {
-		return r + 'a' - 'A'
-	}
-	return r
 }
 
 // NamedKey returns a key's values by column. If the key is a whole row, NULLs are left

@@ -10,6 +10,7 @@ import (
 
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
@@ -22,6 +23,10 @@ type Row struct {
 }
 
 func (r Row) id() string { return r.Table.String() + " " + r.Key.ID() }
+
+// likeness is the same for all keys that may name one row, such as the one that an earlier version has stored. A row is
+// not called equal while one of its likeness differs.
+func (r Row) likeness() string { return r.Table.String() + " " + schema.AnySpelling(r.Key).ID() }
 
 // Difference is a row that is not the same on all nodes.
 type Difference struct {
@@ -166,7 +171,7 @@ func (l *Ledger) has(table topology.TableName) bool {
 }
 
 // whole notes the result for a whole table, whose reading began at that time: only these of its rows
-// differ, and others if more is set.
+// differ, given by their likeness, and others if more is set.
 func (l *Ledger) whole(table topology.TableName, began time.Time, differing map[string]bool, more bool) {
 	l.mu.Lock()
 	delete(l.more, table)
@@ -179,7 +184,7 @@ func (l *Ledger) whole(table topology.TableName, began time.Time, differing map[
 	}
 	rows, _ := l.Rows()
 	for _, d := range rows {
-		if d.Table == table && !differing[d.id()] {
+		if d.Table == table && !differing[d.likeness()] {
 			l.same(d.id(), began)
 		}
 	}

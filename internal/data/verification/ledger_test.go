@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"healer/internal/data/keyset"
+	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
 	"healer/topology"
 )
@@ -91,5 +92,22 @@ func TestLedgerOverflows(t *testing.T) {
 	l.whole(table, began, map[string]bool{row("t", 0).id(): true}, false)
 	if rows, more := l.Rows(); len(rows) != 1 || more {
 		t.Errorf("%d rows, more %v, want the one that still differs", len(rows), more)
+	}
+}
+
+// Earlier versions have stored keys as they are cast to text. A scan that finds the row under its present key must not
+// report the stored one as repaired.
+func TestStoredKeyOfEarlierVersion(t *testing.T) {
+	table, columns := topology.TableName{Schema: "public", Name: "t"}, []string{"on", "host", "code"}
+	stored := Difference{Row: Row{Table: table, Columns: columns, Key: keyset.Key{"true", "10.0.0.1/32", "a"}}}
+	equal := 0
+	w := NewWhole(WholeOptions{Ledger: NewLedger([]Difference{stored}, func(Difference) {}, func(Difference) { equal++ })})
+	w.settle(table, rowsync.Table{Key: columns, Differing: 1, Listed: 1}, []rowsync.Difference{{Key: keyset.Key{"t", "10.0.0.1", "a  "}}}, time.Now())
+	if equal != 0 {
+		t.Fatal("a row that still differs was reported as repaired")
+	}
+	w.settle(table, rowsync.Table{Key: columns}, nil, time.Now())
+	if rows, _ := w.o.Ledger.Rows(); equal != 2 || len(rows) != 0 {
+		t.Errorf("after the repair, %d keys were reported as equal and %d are left; want both and none", equal, len(rows))
 	}
 }

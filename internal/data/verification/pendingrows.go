@@ -254,9 +254,9 @@ func (v *Verifier) leave(table topology.TableName, why string) {
 // settle notes which of the compared rows differ, and which are equal.
 func (v *Verifier) settle(set bykey.RowSet, found []bykey.Divergence, began time.Time) {
 	v.leave(set.Table, "")
-	differing := map[string]bykey.Divergence{}
+	differing, alike := map[string]bykey.Divergence{}, map[string]bool{}
 	for _, d := range found {
-		differing[d.Key.ID()] = d
+		differing[d.Key.ID()], alike[Row{Table: set.Table, Key: d.Key}.likeness()] = d, true
 	}
 	for i, key := range set.Keys {
 		var how bykey.Wrote
@@ -266,6 +266,7 @@ func (v *Verifier) settle(set bykey.RowSet, found []bykey.Divergence, began time
 		row := Row{Table: set.Table, Columns: set.KeyColumns, Key: key}
 		d, differs := differing[key.ID()]
 		switch {
+		case !differs && len(alike) > 0 && alike[row.likeness()]: // a row is compared under only one of its keys
 		case !differs:
 			v.o.Ledger.same(row.id(), began)
 		case d.State != bykey.RowUnsettled && !v.o.Ledger.differs(row, d.Versions, how, undecided(v.o.Repair, d.Reason)):

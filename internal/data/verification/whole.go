@@ -351,7 +351,7 @@ func (w *Whole) settle(name topology.TableName, t rowsync.Table, found []rowsync
 		if d.Key == nil {
 			row.Columns, row.Key = nil, keyset.Key{d.Row}
 		}
-		differing[row.id()] = true
+		differing[row.likeness()] = true
 		if d.State == string(bykey.RowUnsettled) {
 			continue
 		}
