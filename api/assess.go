@@ -168,7 +168,7 @@ func nodeReasons(n Node) []string {
 			out = append(out, fmt.Sprintf("%s: not ready (%s): %s", n.Name, f.Code, f.Detail))
 		case f.Code == topology.FindingUnreceived:
 			out = append(out, fmt.Sprintf("%s (%s)", f.Detail, f.Code))
-		case f.Code == topology.FindingLinkMissing || f.Code == topology.FindingLinkUnknown || f.Code == topology.FindingUnproven: // a disabled one is reported below
+		case degrades(f.Code):
 			out = append(out, fmt.Sprintf("%s: %s (%s)", n.Name, f.Detail, f.Code))
 		}
 	}
@@ -186,6 +186,12 @@ func nodeReasons(n Node) []string {
 		}
 	}
 	return out
+}
+
+// degrades reports whether a cluster is not healthy with such a finding of a node, although the node is ready.
+// A disabled subscription is a reason by itself.
+func degrades(code string) bool {
+	return slices.Contains([]string{topology.FindingLinkMissing, topology.FindingLinkUnknown, topology.FindingUnproven, "clock", "collation_version"}, code)
 }
 
 // conditionReasons are the conditions that the detector found, without those that are

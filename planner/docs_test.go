@@ -2,7 +2,6 @@ package planner_test
 
 import (
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -44,11 +43,11 @@ func TestReasonsAreDocumented(t *testing.T) {
 	})
 
 	codes := []string{replay.MissingTransactions, replay.MigrationUnclear, replay.MigrationUnfinished, bykey.RowsUndecided, engine.CodeHalted, "integrity_at_risk"} // constants
-	parts, err := filepath.Glob("../internal/data/replay/internal/*")
-	if err != nil || len(parts) == 0 {
-		t.Fatal(parts, err)
+	dirs := []string{"../internal/workflow/steps", "../postgres"}
+	for _, part := range strings.Fields("apply conflict db duplicate evidence gate keyset replay rowsync/bykey schema unblock wal") {
+		dirs = append(dirs, "../internal/data/"+part)
 	}
-	for _, dir := range append(parts, "../internal/data/replay", "../internal/workflow/steps", "../postgres") {
+	for _, dir := range dirs {
 		files, err := os.ReadDir(dir)
 		if err != nil {
 			t.Fatal(err)

@@ -81,22 +81,13 @@ func survivors(t Trigger, nodes []topology.NodeState) ([]survivor, *Refusal) {
 	return out, nil
 }
 
-// oldest is the first version with subscriptions that do not forward what they receive (origin =
-// none). For other engines, a finding says if a server is too old.
-const oldest = 160000
-
 // versioned refuses a mesh with a server whose subscriptions cannot be read: it would seem to have
 // none.
 func versioned(n topology.NodeState) *Refusal {
-	if f, ok := n.Unread(); ok && n.Engine != "" {
+	if f, ok := n.Unread(); ok {
 		return refuse(VersionUnfit, n.Name, f.Remedy, "%s: %s", n.Name, f.Detail)
 	}
-	if n.Version == 0 || n.Version >= oldest || n.Engine != "" {
-		return nil
-	}
-	return refuse(VersionUnfit, n.Name, "upgrade "+n.Name+" to PostgreSQL 16 or newer",
-		"%s runs PostgreSQL %d: a mesh of native logical replication needs 16 or newer on every node",
-		n.Name, n.Version/10000)
+	return nil
 }
 
 // rebuilding reports whether a mark says that the node's tables are being filled: they are not

@@ -36,6 +36,8 @@ type NodeState struct {
 	// its recovery (xlog.c, StartupXLOG). So nothing of the log of its earlier lives is
 	// behind any checkpoint of this one.
 	Checkpoint LSN `json:"checkpoint,omitempty"`
+	// Clock is zero if it was not read.
+	Clock ClockReading `json:"-"`
 
 	Subscriptions []Subscription `json:"subscriptions"`
 	Slots         []Slot         `json:"slots"`

@@ -24,6 +24,7 @@ import (
 	"healer/internal/data/verification"
 	"healer/internal/engines"
 	"healer/internal/health/flow"
+	"healer/internal/health/survey"
 	"healer/internal/listen"
 	"healer/internal/workflow/steps"
 	"healer/keeper"
@@ -68,7 +69,7 @@ type Agent struct {
 	memory *memory
 	view   *view
 	lags   *lags
-	broken broken
+	facts  *facts
 	relays relays
 	flows  *flow.Monitor
 	// notes are used by the reconcile loop only.
@@ -91,7 +92,6 @@ type Agent struct {
 	linkPlans *linkPlans
 	// proving has the nodes whose check is under way, marking the backlogs that are being marked.
 	proving, marking sync.Map
-	unreceived       unreceived
 	// before is the observation of the last pass.
 	before topology.Observation
 	// wake begins the next pass now, soon within activePause; passing is true during one.
@@ -279,6 +279,7 @@ func (a *Agent) openServers(context.Context, Options) error {
 		Failures: a.memory.failures(), Log: a.log,
 	})
 	a.onClose("engine", func(context.Context) error { a.engine.Close(); return nil })
+	a.facts = &facts{survey: survey.Survey{Config: a.cfg, Engine: a.engine, Servers: a.servers}, log: a.log}
 	return nil
 }
 
@@ -301,6 +302,9 @@ func (a *Agent) startLoops(ctx context.Context, _ Options) error {
 	a.loops.Go(func() { a.watch(ctx) })
 	a.loops.Go(func() { a.watchFlows(ctx) })
 	a.loops.Go(func() { a.keepPublications(ctx) })
+	for _, node := range a.cfg.Names() {
+		a.loops.Go(func() { a.facts.watchCollations(ctx, a.view, node) })
+	}
 	if a.keeper != nil {
 		a.loops.Go(func() { a.keepUpgradable(ctx) })
 		a.followStandbys(ctx)

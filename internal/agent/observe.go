@@ -24,7 +24,7 @@ func (a *Agent) observe(ctx context.Context) (obs topology.Observation) {
 	if ctx.Err() == nil {
 		now := time.Now()
 		a.lags.record(obs, now)
-		a.broken.record(obs, now)
+		a.facts.record(obs, now)
 		a.view.observed(obs, now)
 	}
 	if own, ok := obs.Node(a.node); ok {

@@ -62,7 +62,7 @@ func (a *Agent) keepPublications(ctx context.Context) {
 			continue
 		}
 		due := last.due(a.memory.ends.positions(obs), changes)
-		if a.readUnreceived(ctx, obs, due); !due || a.keeper == nil {
+		if a.facts.readUnreceived(ctx, obs, due); !due || a.keeper == nil {
 			continue
 		}
 		begun := time.Now()

@@ -8,8 +8,7 @@ import (
 	"healer/api"
 	"healer/control"
 	"healer/detector"
-	"healer/internal/links"
-	"healer/planner"
+	"healer/internal/health"
 	"healer/topology"
 )
 
@@ -28,12 +27,10 @@ func (a *Agent) Status(ctx context.Context) api.Status {
 	agents, verdicts, builds := a.detector.Agents(), a.detector.Verdicts(), a.gossip.Builds()
 	w := a.world(obs)
 	s.Links, s.Refusals = w.Flows.WithRelayed(obs), append(s.Refusals, a.relays.refused()...)
-	unsent := w.Unsent()
+	unsent, findings := w.Unsent(), health.ByNode(a.facts.of(w))
 	for _, v := range verdicts {
 		state, _ := obs.Node(v.Node)
-		state.Findings = slices.Concat(state.Findings, replaced(w, v.Node), a.broken.findings(state, obs, w.Alive, w.Now), links.UnreadSlots(state, obs))
-		state.Findings = append(state.Findings, a.unreceived.findings(v.Node)...)
-		state.Findings = slices.DeleteFunc(state.Findings, a.cfg.History.Waives)
+		state.Findings = findings[v.Node]
 		n := nodeOf(v, state, slices.Contains(agents, v.Node))
 		n.Uncompared, n.Joining = uncompared(v.Node, obs), obs.Rebuilding(v.Node)
 		n.Unsent, n.AgentVersion = unsent[v.Node], builds[v.Node]
@@ -75,18 +72,6 @@ func roundTripsOf(paths []detector.Path) (out []api.RoundTrip) {
 		})
 	}
 	return out
-}
-
-// replaced is the finding that a node is not, or may not be, the one that the others were reading from. It does not
-// block: until the node is fenced off, it takes part in the recoveries of others.
-func replaced(w planner.World, node string) []topology.Finding {
-	if r := planner.HistoryDiverged(node, w.Observation, w.Memory[node]); r != nil {
-		return []topology.Finding{{Code: string(r.Reason), Detail: r.Why, Remedy: r.Remedy}}
-	}
-	if doubt, unproven := w.Doubt(node); unproven {
-		return []topology.Finding{doubt}
-	}
-	return nil
 }
 
 // uncompared are the nodes whose gaps were carried while this one was away.

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"slices"
+	"time"
 
 	"healer/postgres"
 	needed "healer/postgres/grants"
@@ -35,10 +36,17 @@ type base struct {
 	Functions map[string]bool `json:"functions"`
 	// LacksRDS is set if the server has grants.RDSReplication, and the role is no member of it.
 	LacksRDS bool `json:"lacks_rds"`
+	// Now is the server's time in microseconds, at some moment between sent and received.
+	Now            int64 `json:"now"`
+	sent, received time.Time
 }
 
 func (b base) identity() topology.Identity {
 	return topology.Identity{SystemID: b.SystemID, Timeline: b.Timeline, StartedAt: b.StartedAt}
+}
+
+func (b base) clock() topology.ClockReading {
+	return topology.ClockReading{Time: moment(b.Now), Sent: b.sent, Received: b.received}
 }
 
 // Grants are the privileges that determine which catalogs a query can use.
@@ -64,6 +72,7 @@ const baseSQL = `SELECT jsonb_build_object(
 	'version', current_setting('server_version_num')::int,
 	'system_id', (SELECT system_identifier::text FROM pg_control_system()),
 	'started_at', ` + started + `,
+	'now', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint,
 	'database', current_database(),
 	'in_recovery', pg_is_in_recovery(),
 	'timeline', CASE WHEN pg_is_in_recovery()
@@ -90,8 +99,9 @@ const baseSQL = `SELECT jsonb_build_object(
 
 // readBase reads the base, and more queries after it in the same round trip.
 func readBase(ctx context.Context, s *postgres.Server, more ...postgres.Query) (base, error) {
-	var b base
+	b := base{sent: time.Now()}
 	err := s.Batch(ctx, append([]postgres.Query{{SQL: baseSQL, Args: []any{settingNames(), needed.FunctionNames()}, Into: &b}}, more...)...)
+	b.received = time.Now()
 	if err != nil || b.Replicates {
 		return b, err
 	}

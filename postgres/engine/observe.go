@@ -135,7 +135,7 @@ func (e *Engine) observe(ctx context.Context, node string) (topology.NodeState, 
 	}
 	n := topology.NodeState{
 		Name: node, Database: s.Database(), Reachable: true, Identity: b.identity(), Version: b.Version,
-		InRecovery: b.InRecovery, Flushed: b.Flushed, Checkpoint: b.Checkpoint,
+		InRecovery: b.InRecovery, Flushed: b.Flushed, Checkpoint: b.Checkpoint, Clock: b.clock(),
 	}
 	pooled, err := e.pooler(ctx, s, b.StartedAt)
 	if err != nil {

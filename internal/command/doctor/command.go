@@ -1,8 +1,11 @@
 package doctor
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,15 +15,20 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
+	"healer/internal/health"
+	"healer/internal/health/survey"
 )
+
+// agentsWithin is the time limit for the agents' answers; none has to run.
+const agentsWithin = 2 * time.Second
 
 // report is the JSON result.
 type report struct {
-	Cluster  string    `json:"cluster"`
-	Nodes    []node    `json:"nodes"`
-	Problems []problem `json:"problems"`
-	Blocking int       `json:"blocking"`
-	Warnings int       `json:"warnings"`
+	Cluster  string           `json:"cluster"`
+	Nodes    []node           `json:"nodes"`
+	Problems []health.Finding `json:"problems"`
+	Blocking int              `json:"blocking"`
+	Warnings int              `json:"warnings"`
 }
 
 type node struct {
@@ -48,7 +56,8 @@ func Command(dsn config.DSNCheck) *cobra.Command {
 Read every server of the file with the role of its dsn, and report each missing prerequisite
 with the SQL, the setting or the command that fixes it: settings, privileges, free slots and
 walsenders, subscriptions between all nodes and their slots, keys of the replicated tables,
-problems between major versions, clocks, Patroni, and the standbys in a dsn with several hosts.
+problems between major versions, clocks, collation versions, Patroni, and the standbys in a dsn
+with several hosts.
 It also warns about unprotected endpoints, and certificates that expire within 30 days.
 It shows the round trip to each server. It changes nothing and needs no agent; those that run
 are asked for their versions and round trips.
@@ -81,23 +90,45 @@ Exits 0 when nothing blocks a recovery, 1 when something does or a server cannot
 	return cmd
 }
 
-func reportOf(cluster string, r reading) report {
-	rep := report{Cluster: cluster, Nodes: []node{}, Problems: check(r)}
-	for _, n := range r.obs.Nodes {
-		out := node{Name: n.Name, Reachable: n.Reachable, Version: n.Version, RoundTrips: r.roundTrips(n.Name)}
-		if c := r.extras[n.Name].clock; c.known {
-			ms := func(d time.Duration) *float64 { f := float64(d.Microseconds()) / 1000; return &f }
-			out.ClockMS, out.ClockGiveMS, out.RoundTripMS = ms(c.offset), ms(c.give), ms(2*c.give)
+// read asks the servers and the agents.
+func read(ctx context.Context, c *config.Config, r *reach.Cluster) health.Facts {
+	f := survey.Survey{Config: c, Engine: r.Engine, Servers: r.Servers}.Read(ctx, r.Observe(ctx, nil))
+	ctx, cancel := context.WithTimeout(ctx, agentsWithin)
+	defer cancel()
+	f.Agents, f.Refused = reach.Ask(ctx, c)
+	return f
+}
+
+// roundTrips returns what each agent that answers has itself measured to a node's server.
+func roundTrips(f health.Facts, node string) (out []api.RoundTrip) {
+	for _, name := range slices.Sorted(maps.Keys(f.Agents)) {
+		for _, trip := range f.Agents[name].RoundTrips {
+			if trip.Agent == name && trip.Node == node {
+				out = append(out, trip)
+			}
+		}
+	}
+	return out
+}
+
+func reportOf(cluster string, f health.Facts) report {
+	rep := report{Cluster: cluster, Nodes: []node{}, Problems: health.Examine(f)}
+	for _, n := range f.Observation.Nodes {
+		out := node{Name: n.Name, Reachable: n.Reachable, Version: n.Version, RoundTrips: roundTrips(f, n.Name)}
+		if c, known := f.Clocks[n.Name]; known {
+			ms := func(d time.Duration) *float64 { return new(float64(d.Microseconds()) / 1000) }
+			trip := c.Received.Sub(c.Sent)
+			out.ClockMS, out.ClockGiveMS, out.RoundTripMS = ms(c.Time.Sub(c.Sent.Add(trip/2))), ms(trip/2), ms(trip)
 		}
 		rep.Nodes = append(rep.Nodes, out)
 	}
 	for _, p := range rep.Problems {
 		switch p.Severity {
-		case blocking:
+		case health.Blocking:
 			rep.Blocking++
-		case warning:
+		case health.Warning:
 			rep.Warnings++
-		case info:
+		case health.Info:
 		}
 	}
 	return rep
@@ -119,7 +150,7 @@ func (r report) text() string {
 		fmt.Fprintf(&b, "%s  %s\n", cli.Clean(n.Name), n.what())
 		for _, p := range r.Problems {
 			if p.Node == n.Name {
-				p.text(&b)
+				writeFinding(&b, p)
 				said++
 			}
 		}
@@ -129,7 +160,7 @@ func (r report) text() string {
 	}
 	for _, p := range r.Problems {
 		if p.Node == "" {
-			p.text(&b)
+			writeFinding(&b, p)
 		}
 	}
 	heading := "\nround trips\n"
@@ -166,7 +197,7 @@ func (n node) distances() string {
 	return strings.Join(from, ", ")
 }
 
-func (p problem) text(b *strings.Builder) {
+func writeFinding(b *strings.Builder, p health.Finding) {
 	fmt.Fprintf(b, "  %-8s  %s: %s\n", p.Severity, p.Code, cli.Clean(p.Detail))
 	for line := range strings.SplitSeq(p.Remedy, "\n") {
 		fmt.Fprintf(b, "            %s\n", cli.Clean(line))

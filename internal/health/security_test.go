@@ -1,4 +1,4 @@
-package doctor
+package health
 
 import (
 	"crypto/tls"
@@ -10,6 +10,7 @@ import (
 
 	"healer/api"
 	"healer/config"
+	"healer/planner"
 )
 
 func TestOpenEndpoints(t *testing.T) {
@@ -33,7 +34,7 @@ func TestOpenEndpoints(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := endpoints(cfg)
+		got := openEndpoints(Facts{Config: *cfg})
 		if len(got) != len(c.want) {
 			t.Fatalf("%d entries: want %d", len(got), len(c.want))
 		}
@@ -50,10 +51,10 @@ func TestCertificatesThatExpire(t *testing.T) {
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	in := func(days int) api.Certificate { return api.Certificate{NotAfter: now.AddDate(0, 0, days)} }
 	expired := x509.CertificateInvalidError{Reason: x509.Expired, Cert: &x509.Certificate{NotAfter: in(-1).NotAfter}}
-	got := certificates(reading{
-		at: now, members: []config.Witness{{Name: "a"}, {Name: "b"}, {Name: "c"}},
-		agents:  map[string]api.Status{"a": {Certificates: []api.Certificate{in(31), {}}}, "b": {Certificates: []api.Certificate{in(90), in(29)}}},
-		refused: map[string]error{"c": &tls.CertificateVerificationError{Err: expired}},
+	got := certificates(Facts{
+		World: planner.World{Now: now}, Config: config.Config{Witnesses: []config.Witness{{Name: "a"}, {Name: "b"}, {Name: "c"}}},
+		Agents:  map[string]api.Status{"a": {Certificates: []api.Certificate{in(31), {}}}, "b": {Certificates: []api.Certificate{in(90), in(29)}}},
+		Refused: map[string]error{"c": &tls.CertificateVerificationError{Err: expired}},
 	})
 	if len(got) != 2 {
 		t.Fatalf("%d entries: want %d", len(got), 2)

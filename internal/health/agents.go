@@ -1,4 +1,4 @@
-package doctor
+package health
 
 import (
 	"cmp"
@@ -11,36 +11,35 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/internal/listen"
-	"healer/topology"
 )
 
 // agents are the problems between agents: one whose gossip the others do not receive, and addresses
 // that mean another host on each machine. The former is unknown if no agent answers.
-func agents(r reading) []problem {
-	var out []problem
-	add := func(name string, p problem) { out = append(out, r.ofAgent(name, p)) }
-	for _, m := range local(r.members) {
-		add(m.Name, problem{
-			Code: "address_local", Severity: warning,
+func agents(f Facts) []Finding {
+	var out []Finding
+	add := func(name string, p Finding) { out = append(out, f.ofAgent(name, p)) }
+	for _, m := range local(f.Config.Members()) {
+		add(m.Name, Finding{
+			Code: "address_local", Severity: Warning,
 			Detail: fmt.Sprintf("the agent's address is %s, where each host reaches only itself", m.Gossip),
 			Remedy: "write an address or a name by which other hosts reach this one",
 		})
 	}
-	for _, m := range r.members {
-		if err := r.refused[m.Name]; err != nil {
-			add(m.Name, problem{
-				Code: "agent_access", Severity: warning, Detail: "the agent runs, but cannot be asked: " + err.Error(),
+	for _, m := range f.Config.Members() {
+		if err := f.Refused[m.Name]; err != nil {
+			add(m.Name, Finding{
+				Code: "agent_access", Severity: Warning, Detail: "the agent runs, but cannot be asked: " + err.Error(),
 				Remedy: "give this host and the agent's the same tokens and CA, and the agent a valid certificate: docs/security.md",
 			})
 			continue
 		}
-		for _, f := range r.agents[m.Name].AgentFindings {
-			add(m.Name, problem{Code: f.Code, Severity: warning, Detail: f.Detail, Remedy: f.Remedy})
+		for _, own := range f.Agents[m.Name].AgentFindings {
+			add(m.Name, Finding{Code: own.Code, Severity: Warning, Detail: own.Detail, Remedy: own.Remedy})
 		}
 		var missing []string
 		why := ""
-		for _, name := range slices.Sorted(maps.Keys(r.agents)) {
-			if heard, problem := receives(r.agents[name], m.Name); !heard && name != m.Name {
+		for _, name := range slices.Sorted(maps.Keys(f.Agents)) {
+			if heard, problem := receives(f.Agents[name], m.Name); !heard && name != m.Name {
 				missing, why = append(missing, name), cmp.Or(why, problem)
 			}
 		}
@@ -50,16 +49,16 @@ func agents(r reading) []problem {
 		if why != "" {
 			why = " (" + why + ")"
 		}
-		if _, answers := r.agents[m.Name]; answers {
-			add(m.Name, problem{
-				Code: "agent_unheard", Severity: blocking,
+		if _, answers := f.Agents[m.Name]; answers {
+			add(m.Name, Finding{
+				Code: "agent_unheard", Severity: Blocking,
 				Detail: fmt.Sprintf("the agent runs, and %s cannot receive its gossip%s: a loss may go unnoticed", strings.Join(missing, " and "), why),
 				Remedy: fmt.Sprintf("let TCP and UDP through to %s; the agent's log says where it listens: `listen` at %s in the file changes that", m.Gossip, m.Name),
 			})
 			continue
 		}
-		add(m.Name, problem{
-			Code: "agent_silent", Severity: warning,
+		add(m.Name, Finding{
+			Code: "agent_silent", Severity: Warning,
 			Detail: fmt.Sprintf("no agent answers at %s, and %s cannot receive its gossip%s", m.API, strings.Join(missing, " and "), why),
 			Remedy: "start it: systemctl start healer-agent; if it runs, its log says where it listens",
 		})
@@ -67,21 +66,9 @@ func agents(r reading) []problem {
 	return out
 }
 
-// roundTrips returns what each agent that answers has itself measured to a node's server.
-func (r reading) roundTrips(node string) (out []api.RoundTrip) {
-	for _, name := range slices.Sorted(maps.Keys(r.agents)) {
-		for _, trip := range r.agents[name].RoundTrips {
-			if trip.Agent == name && trip.Node == node {
-				out = append(out, trip)
-			}
-		}
-	}
-	return out
-}
-
-// ofAgent makes p a problem of the agent of a node, or of a witness.
-func (r reading) ofAgent(name string, p problem) problem {
-	if _, node := r.obs.Node(name); node {
+// ofAgent makes p a finding of the agent of a node, or of a witness.
+func (f Facts) ofAgent(name string, p Finding) Finding {
+	if _, node := f.Observation.Node(name); node {
 		p.Node = name
 	} else {
 		p.Detail = "witness " + name + ": " + p.Detail
@@ -121,12 +108,31 @@ func local(members []config.Witness) []config.Witness {
 	return slices.DeleteFunc(slices.Clone(members), elsewhere)
 }
 
-// stopped returns a link if an agent has found that it delivers nothing. One reading cannot show that.
-func (r reading) stopped(provider, subscriber string) (topology.Flow, bool) {
-	for _, name := range slices.Sorted(maps.Keys(r.agents)) {
-		if f, ok := r.agents[name].Links.Stopped().Of(provider, subscriber); ok {
-			return f, true
+// agentFiles reports agents that run with other nodes than this file has: they read theirs only when they start.
+func agentFiles(f Facts) (out []Finding) {
+	for _, agent := range slices.Sorted(maps.Keys(f.Agents)) {
+		var known []string
+		for _, n := range f.Agents[agent].Nodes {
+			known = append(known, n.Name)
+		}
+		if slices.Sort(known); len(known) > 0 && !slices.Equal(known, f.Observation.Names()) {
+			out = append(out, Finding{
+				Code: "agent_file", Severity: Warning, Remedy: "copy the current file to its host, then: systemctl restart healer-agent",
+				Detail: fmt.Sprintf("the agent of %s watches %s, but this file has %s", agent, strings.Join(known, ", "), strings.Join(f.Observation.Names(), ", ")),
+			})
 		}
 	}
-	return topology.Flow{}, false
+	return out
+}
+
+func agentVersions(f Facts) []Finding {
+	runs := map[string]string{}
+	for name, s := range f.Agents {
+		runs[name] = s.Version
+	}
+	mixed := api.MixedVersions(runs)
+	if mixed == "" {
+		return nil
+	}
+	return []Finding{{Code: "mixed_versions", Severity: Info, Detail: mixed, Remedy: "upgrade the others too, one after the other: docs/install.md#upgrade"}}
 }

@@ -1,4 +1,4 @@
-package doctor
+package health
 
 import (
 	"crypto/x509"
@@ -14,13 +14,14 @@ import (
 	"healer/internal/listen"
 )
 
-// endpoints are the agents' endpoints that other hosts can reach, and that the file leaves unprotected.
-func endpoints(c *config.Config) []problem {
+// openEndpoints are the agents' endpoints that other hosts can reach, and that the file leaves unprotected.
+func openEndpoints(f Facts) []Finding {
+	c := &f.Config
 	gossip := exposed(c, func(m config.Witness) []string { return []string{m.Gossip} })
 	api := exposed(c, func(m config.Witness) []string { return []string{m.API} })
 	nats := exposed(c, func(m config.Witness) []string { return []string{m.NATS.Client, m.NATS.Cluster} })
 	plainNATS := c.EmbeddedNATS() && c.NATS.TLS.CertFile == ""
-	var out []problem
+	var out []Finding
 	for _, e := range []struct {
 		at        string
 		open      bool
@@ -33,8 +34,8 @@ func endpoints(c *config.Config) []problem {
 		{nats, plainNATS && c.NATS.TokenFile != "", "tokens reach NATS (%s) unencrypted", "nats.tls"},
 	} {
 		if e.open && e.at != "" {
-			out = append(out, problem{
-				Code: "endpoint_open", Severity: warning, Detail: fmt.Sprintf(e.risk, e.at),
+			out = append(out, Finding{
+				Code: "endpoint_open", Severity: Warning, Detail: fmt.Sprintf(e.risk, e.at),
 				Remedy: "run `healer secure`, or set " + e.key + ": docs/security.md",
 			})
 		}
@@ -61,27 +62,27 @@ func exposed(c *config.Config, addresses func(config.Witness) []string) string {
 }
 
 // certificates are those that are due for renewal: the ones that agents report, and the ones for which
-// this command has refused an agent's answer.
-func certificates(r reading) []problem {
-	var out []problem
-	for _, m := range r.members {
+// a command has refused an agent's answer.
+func certificates(f Facts) []Finding {
+	var out []Finding
+	for _, m := range f.Config.Members() {
 		var ends []time.Time
-		for _, c := range r.agents[m.Name].Certificates {
+		for _, c := range f.Agents[m.Name].Certificates {
 			ends = append(ends, c.NotAfter)
 		}
-		if bad, ok := errors.AsType[x509.CertificateInvalidError](r.refused[m.Name]); ok {
+		if bad, ok := errors.AsType[x509.CertificateInvalidError](f.Refused[m.Name]); ok {
 			ends = append(ends, bad.Cert.NotAfter)
 		}
-		ends = slices.DeleteFunc(ends, func(t time.Time) bool { return t.IsZero() || t.Sub(r.at) > hostfiles.RenewWithin })
+		ends = slices.DeleteFunc(ends, func(t time.Time) bool { return t.IsZero() || t.Sub(f.Now) > hostfiles.RenewWithin })
 		if len(ends) == 0 {
 			continue
 		}
 		end, verb := slices.MinFunc(ends, time.Time.Compare), "expires"
-		if end.Before(r.at) {
+		if end.Before(f.Now) {
 			verb = "expired"
 		}
-		out = append(out, r.ofAgent(m.Name, problem{
-			Code: "certificate_expires", Severity: warning,
+		out = append(out, f.ofAgent(m.Name, Finding{
+			Code: "certificate_expires", Severity: Warning,
 			Detail: fmt.Sprintf("the agent's certificate %s on %s", verb, end.UTC().Format(time.DateOnly)),
 			Remedy: "renew it with `healer secure --renew` or your own CA, and copy it to the host: docs/security.md#renew-certificates",
 		}))

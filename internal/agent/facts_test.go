@@ -4,6 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"healer/config"
+	"healer/internal/health"
+	"healer/internal/health/survey"
+	"healer/planner"
 	"healer/topology"
 )
 
@@ -17,32 +21,34 @@ func TestMissingLinksAreReportedAfterAWhile(t *testing.T) {
 	broke := topology.Observation{Nodes: []topology.NodeState{{Name: "n1", Reachable: true}, whole.Nodes[1]}}
 	away := topology.Observation{Nodes: []topology.NodeState{{Name: "n1"}, whole.Nodes[1]}}
 	at := time.Unix(1000, 0)
-	all := func(string) bool { return true }
-	var b broken
+	const up, failed = planner.StateUp, planner.StateFailed
+	f := facts{survey: survey.Survey{Config: &config.Config{}}}
 	for i, step := range []struct {
 		after time.Duration
 		obs   topology.Observation
-		alive func(string) bool
+		n2    planner.State
 		want  int
 	}{
-		{0, whole, all, 0},
-		{time.Second, broke, all, 0},
-		{patience, broke, all, 1},
-		{0, broke, func(n string) bool { return n != "n2" }, 0},
-		{time.Second, whole, all, 0},
-		{time.Second, broke, all, 0},
-		{patience, broke, all, 1},
-		{time.Second, away, all, 0},
-		{time.Second, broke, all, 0}, // it was just started
-		{patience, broke, all, 1},
+		{0, whole, up, 0},
+		{time.Second, broke, up, 0},
+		{patience, broke, up, 1},
+		{0, broke, failed, 0},
+		{time.Second, whole, up, 0},
+		{time.Second, broke, up, 0},
+		{patience, broke, up, 1},
+		{time.Second, away, up, 0},
+		{time.Second, broke, up, 0}, // it was just started
+		{patience, broke, up, 1},
 	} {
 		at = at.Add(step.after)
-		b.record(step.obs, at)
-		got := b.findings(step.obs.Nodes[0], step.obs, step.alive, at)
+		f.record(step.obs, at)
+		lives := []planner.Life{{Node: "n1", State: up}, {Node: "n2", State: step.n2}}
+		found := health.ByNode(f.of(planner.World{Observation: step.obs, Lives: lives, Now: at}))
+		got := found["n1"]
 		if len(got) != step.want || (step.want > 0 && got[0].Code != topology.FindingLinkMissing) {
 			t.Errorf("step %d: %+v", i, got)
 		}
-		if other := b.findings(step.obs.Nodes[1], step.obs, step.alive, at); len(other) > 0 {
+		if other := found["n2"]; len(other) > 0 {
 			t.Errorf("step %d: n2: %+v", i, other)
 		}
 	}

@@ -1,4 +1,4 @@
-package doctor
+package health
 
 import (
 	"fmt"
@@ -9,18 +9,19 @@ import (
 	"healer/topology"
 )
 
-// options are objects that may not work between servers of different major versions.
-type options struct {
+// Features are objects that may not work between servers of different major versions.
+type Features struct {
 	// Failover and Binary are subscriptions with those options, Generated publications that send
 	// stored generated columns.
 	Failover  []string `json:"failover"`
 	Binary    []string `json:"binary"`
 	Generated []string `json:"generated"`
 	// Columns are published columns whose type has more values in later versions.
-	Columns []column `json:"columns"`
+	Columns []Column `json:"columns"`
 }
 
-type column struct {
+// Column is a published column; its table and its name are quoted.
+type Column struct {
 	Table string `json:"table"`
 	Name  string `json:"name"`
 	Type  string `json:"type"`
@@ -41,36 +42,12 @@ func grownTypes() map[string]grown {
 	}
 }
 
-// optionsSQL is an SQL expression for options. It names only columns that the version has, because
-// a role without superuser may not read whole rows of pg_subscription.
-func optionsSQL(version int) string {
-	failover := "false"
-	if version >= 170000 {
-		failover = "s.subfailover"
-	}
-	names := func(what, from string) string {
-		return `(SELECT coalesce(json_agg(` + what + ` ORDER BY ` + what + `), '[]') FROM ` + from + `)`
-	}
-	ours := ` AND s.subdbid = (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database())`
-	return `json_build_object(
- 'failover', ` + names("s.subname", "pg_catalog.pg_subscription s WHERE "+failover+ours) + `,
- 'binary', ` + names("s.subname", "pg_catalog.pg_subscription s WHERE s.subbinary"+ours) + `,
- 'generated', ` + names("p.pubname", "pg_catalog.pg_publication p WHERE p.pubname NOT IN ('healer', 'healer_inserts') AND to_jsonb(p) ->> 'pubgencols' = 's'") + `,
- 'columns', (SELECT coalesce(json_agg(c ORDER BY c."table", c.name), '[]') FROM (
-  SELECT DISTINCT format('%I.%I', n.nspname, c.relname) AS "table", format('%I', a.attname) AS name, a.atttypid::regtype::text AS type
-  FROM pg_catalog.pg_publication p
-  CROSS JOIN LATERAL pg_catalog.pg_get_publication_tables(p.pubname::text) t
-  JOIN pg_catalog.pg_class c ON c.oid = t.relid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-  JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
-  WHERE a.atttypid IN ('interval'::regtype, 'jsonpath'::regtype)) c))`
-}
-
-// mixed reports what cannot work between this server and other major versions. Extensions have none
+// mixedMajors reports what cannot work between this server and other major versions. Extensions have none
 // of these options.
-func mixed(r reading, n topology.NodeState) []problem {
+func mixedMajors(f Facts, n topology.NodeState) []Finding {
 	major := n.Version / 10000
 	newest, oldest := major, major
-	for _, peer := range r.obs.Nodes {
+	for _, peer := range f.Observation.Nodes {
 		if peer.Reachable && peer.Engine == "" {
 			newest, oldest = max(newest, peer.Version/10000), min(oldest, peer.Version/10000)
 		}
@@ -78,24 +55,24 @@ func mixed(r reading, n topology.NodeState) []problem {
 	if !n.Reachable || n.Engine != "" || newest == oldest {
 		return nil
 	}
-	x := r.extras[n.Name].options
-	var out []problem
+	x := f.Servers[n.Name].Features
+	var out []Finding
 	for _, sub := range n.Subscriptions {
-		provider, ok := r.obs.Node(sub.Provider)
+		provider, ok := f.Observation.Node(sub.Provider)
 		if !ok || !provider.Reachable {
 			continue
 		}
 		theirs, name := provider.Version/10000, postgres.Ident(sub.Name)
 		if slices.Contains(x.Failover, sub.Name) && theirs < 17 {
-			out = append(out, problem{
-				Node: n.Name, Code: "mixed_failover", Severity: warning,
+			out = append(out, Finding{
+				Node: n.Name, Code: "mixed_failover", Severity: Warning,
 				Detail: fmt.Sprintf("subscription %q has failover = true, which PostgreSQL %d of %s does not know: the slot is not on its standbys", sub.Name, theirs, provider.Name),
 				Remedy: "upgrade " + provider.Name + " to PostgreSQL 17 or later",
 			})
 		}
 		if slices.Contains(x.Binary, sub.Name) && theirs != major {
-			out = append(out, problem{
-				Node: n.Name, Code: "mixed_binary", Severity: warning,
+			out = append(out, Finding{
+				Node: n.Name, Code: "mixed_binary", Severity: Warning,
 				Detail: fmt.Sprintf("subscription %q asks PostgreSQL %d of %s for binary values, whose form is only the same within one major", sub.Name, theirs, provider.Name),
 				Remedy: "ALTER SUBSCRIPTION " + name + " SET (binary = false)",
 			})
@@ -103,8 +80,8 @@ func mixed(r reading, n topology.NodeState) []problem {
 	}
 	for _, pub := range x.Generated {
 		if oldest < 18 {
-			out = append(out, problem{
-				Node: n.Name, Code: "mixed_generated", Severity: warning,
+			out = append(out, Finding{
+				Node: n.Name, Code: "mixed_generated", Severity: Warning,
 				Detail: fmt.Sprintf("publication %q sends generated columns, which PostgreSQL %d does not: a column that is generated there stops its apply workers, and from its log the values are missing", pub, oldest),
 				Remedy: "ALTER PUBLICATION " + postgres.Ident(pub) + " SET (publish_generated_columns = none), and let each node generate them",
 			})
@@ -114,8 +91,8 @@ func mixed(r reading, n topology.NodeState) []problem {
 }
 
 // unread are the columns into which newer servers may write values that this one cannot read.
-func unread(n topology.NodeState, columns []column, major, newest int) []problem {
-	var out []problem
+func unread(n topology.NodeState, columns []Column, major, newest int) []Finding {
+	var out []Finding
 	for name, typ := range grownTypes() {
 		if major >= typ.since || newest < typ.since {
 			continue
@@ -130,13 +107,13 @@ func unread(n topology.NodeState, columns []column, major, newest int) []problem
 		if len(where) == 0 {
 			continue
 		}
-		out = append(out, problem{
-			Node: n.Name, Code: "mixed_values", Severity: info,
+		out = append(out, Finding{
+			Node: n.Name, Code: "mixed_values", Severity: Info,
 			Detail: fmt.Sprintf("PostgreSQL %d does not read what later ones may write into %s (type %s: %s): such a row stops its apply workers, and a recovery",
 				major, strings.Join(where, ", "), name, typ.values),
 			Remedy: strings.Join(remedies, "; ") + "; or upgrade " + n.Name,
 		})
 	}
-	slices.SortFunc(out, func(a, b problem) int { return strings.Compare(a.Detail, b.Detail) })
+	slices.SortFunc(out, func(a, b Finding) int { return strings.Compare(a.Detail, b.Detail) })
 	return out
 }

@@ -1,0 +1,99 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"healer/topology"
+)
+
+// Check judges one aspect of a cluster. It does no I/O and reads no clock.
+type Check func(Facts) []Finding
+
+// audience says who is shown the findings of a check.
+type audience int
+
+const (
+	status audience = 1 << iota
+	doctor
+)
+
+type entry struct {
+	check   Check
+	shownBy audience
+}
+
+// table lists all checks. The status leaves out those whose facts only a survey reads, and those
+// that it has fields of its own for, such as whether a node is reachable.
+func table() []entry {
+	return []entry{
+		{eachNode(reachable), doctor},
+		{eachNode(untestedVersion), doctor},
+		{eachNode(prerequisites), status | doctor},
+		{eachNode(rewound), status | doctor},
+		{eachNode(unproven), status},
+		{eachNode(subscriptions), status | doctor},
+		{eachNode(foreignSubscriptions), doctor},
+		{eachNode(applyWorkers), doctor},
+		{eachNode(feedingSlots), doctor},
+		{eachNode(unreadSlots), status | doctor},
+		{eachNode(unreceivedTables), status | doctor},
+		{eachNode(collationVersions), status | doctor},
+		{clockSkew(time.Second), status},
+		{clockSkew(100 * time.Millisecond), doctor},
+		{eachNode(unsurveyed), doctor},
+		{eachNode(replicaIdentities), doctor},
+		{eachNode(partialPublications), doctor},
+		{eachNode(failover), doctor},
+		{eachNode(standbys), doctor},
+		{eachNode(mixedMajors), doctor},
+		{agents, doctor},
+		{agentFiles, doctor},
+		{agentVersions, doctor},
+		{certificates, doctor},
+		{openEndpoints, doctor},
+		{sharedSequences, doctor},
+		{unfinishedSurvey, doctor},
+		{clusterSize, doctor},
+	}
+}
+
+// Examine returns what healer doctor reports: for each node the most severe first, then what concerns
+// the whole cluster.
+func Examine(f Facts) []Finding {
+	out, names := run(f, doctor), append(f.Observation.Names(), "")
+	slices.SortStableFunc(out, func(a, b Finding) int {
+		return cmp.Or(slices.Index(names, a.Node)-slices.Index(names, b.Node), a.Severity.rank()-b.Severity.rank())
+	})
+	return out
+}
+
+// ByNode returns the findings of each node, as the status shows them.
+func ByNode(f Facts) map[string][]topology.Finding {
+	out := map[string][]topology.Finding{}
+	for _, x := range run(f, status) {
+		out[x.Node] = append(out[x.Node], topology.Finding{Code: x.Code, Detail: x.Detail, Remedy: x.Remedy, Blocking: x.unready})
+	}
+	return out
+}
+
+func run(f Facts, a audience) []Finding {
+	out := []Finding{}
+	for _, e := range table() {
+		if e.shownBy&a != 0 {
+			out = append(out, e.check(f)...)
+		}
+	}
+	return out
+}
+
+// eachNode makes a Check of a function that judges one node.
+func eachNode(check func(Facts, topology.NodeState) []Finding) Check {
+	return func(f Facts) (out []Finding) {
+		for _, n := range f.Observation.Nodes {
+			out = append(out, check(f, n)...)
+		}
+		return out
+	}
+}

@@ -1,0 +1,49 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"healer/postgres"
+	"healer/topology"
+)
+
+// CollationMismatch is a collation of which the operating system provides another version than the catalog
+// has recorded. Indexes that were built in the old order may miss rows and admit duplicates.
+type CollationMismatch struct {
+	// Name is qualified and quoted; empty for the database's default collation.
+	Name     string `json:"name"`
+	Recorded string `json:"recorded"`
+	// Actual is empty if the provider reports no version.
+	Actual string `json:"actual"`
+	// Indexes are all that use it, qualified and quoted; those of the default collation are not listed.
+	Indexes []string `json:"indexes"`
+}
+
+// indexesNamed is how many indexes a remedy names. For more it rebuilds all of the database.
+const indexesNamed = 5
+
+func collationVersions(f Facts, n topology.NodeState) (out []Finding) {
+	if !n.Reachable {
+		return nil
+	}
+	database := postgres.Ident(n.Database)
+	for _, c := range f.Collations[n.Name] {
+		what, refresh := "collation "+c.Name, "ALTER COLLATION "+c.Name+" REFRESH VERSION"
+		if c.Name == "" {
+			what, refresh = "the default collation of database "+database, "ALTER DATABASE "+database+" REFRESH COLLATION VERSION"
+		}
+		reindex := "REINDEX DATABASE " + database
+		if 0 < len(c.Indexes) && len(c.Indexes) <= indexesNamed {
+			reindex = "REINDEX INDEX " + strings.Join(c.Indexes, "; REINDEX INDEX ")
+		}
+		out = append(out, Finding{
+			Node: n.Name, Code: "collation_version", Severity: Warning,
+			Detail: fmt.Sprintf("%s has a version mismatch (recorded %s, now %s): indexes may miss rows, so that replicated updates and deletes are skipped",
+				what, c.Recorded, cmp.Or(c.Actual, "none")),
+			Remedy: fmt.Sprintf("on %s: %s; when that has succeeded: %s; then: healer verify --repair --dry-run", n.Name, reindex, refresh),
+		})
+	}
+	return out
+}

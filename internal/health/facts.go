@@ -1,0 +1,55 @@
+package health
+
+import (
+	"healer/api"
+	"healer/config"
+	"healer/internal/data/sequences"
+	"healer/internal/links"
+	"healer/planner"
+)
+
+// Facts are what is known of a cluster. What was not read is zero, and leads to no finding.
+type Facts struct {
+	// World is the planner's input. A command has only its Observation and Now.
+	planner.World
+	Config config.Config
+	// Clocks has a reading of each server's clock, by node.
+	Clocks Clocks
+	// Collations has the version mismatches, by node.
+	Collations map[string][]CollationMismatch
+	// Unreceived are the tables whose changes do not pass a link.
+	Unreceived []links.Unreceived
+	// Tolerated are the links whose subscription may be missing or disabled for now.
+	Tolerated map[planner.Direction]bool
+
+	// The rest is read for healer doctor only.
+
+	// Servers has the survey of each reachable node.
+	Servers map[string]Server
+	// Agents has the status of each agent that answers, Refused why one that runs cannot be asked.
+	Agents  map[string]api.Status
+	Refused map[string]error
+	// SharedSequences give the same numbers on two nodes.
+	SharedSequences []sequences.Collision
+	// UnreceivedErr and SequencesErr are why Unreceived and SharedSequences may be incomplete.
+	UnreceivedErr, SequencesErr error
+}
+
+// Server is what a survey reads from one node.
+type Server struct {
+	// Keyless are the published tables without a replica identity.
+	Keyless []KeylessTable `json:"keyless"`
+	// Partial are the publications that leave out kinds of changes.
+	Partial []PartialPublication `json:"partial"`
+	// Patroni is true if Patroni manages the server, Standby if a standby streams from it.
+	Patroni bool `json:"patroni"`
+	Standby bool `json:"standby"`
+	// Features may not work between major versions.
+	Features Features `json:"features"`
+	// Hosts are the primary and then the other servers of a dsn with several hosts.
+	Hosts []Host `json:"-"`
+	// SequenceGrants are what the role lacks to advance the sequences, if there is a standby.
+	SequenceGrants []string `json:"-"`
+	// Err is why the survey of the node is incomplete.
+	Err error `json:"-"`
+}

@@ -1,0 +1,138 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"healer/internal/links"
+	"healer/planner"
+	"healer/topology"
+)
+
+// subscriptions checks that the node reads from every other.
+func subscriptions(f Facts, n topology.NodeState) (out []Finding) {
+	var unknown []string
+	for _, peer := range f.Observation.Nodes {
+		wrong, is := links.Check(n, peer, f.Observation)
+		known := func(x topology.Finding) bool { return x.Code == wrong.Code && x.Remedy == wrong.Remedy }
+		switch {
+		case !is || f.Tolerated[planner.Direction{Provider: peer.Name, Subscriber: n.Name}]:
+		case wrong.Code == topology.FindingLinkUnknown:
+			unknown = append(unknown, peer.Name)
+		case wrong.Code == topology.FindingLinkMissing:
+			out = append(out, ofNode(n, Blocking, wrong)...)
+		case !slices.ContainsFunc(n.Findings, known): // the engine's finding also says who has disabled it
+			out = append(out, ofNode(n, Warning, wrong)...)
+		}
+	}
+	if len(unknown) > 0 {
+		out = append(out, ofNode(n, Blocking, links.Unknown(n, unknown...)...)...)
+	}
+	return out
+}
+
+// foreignSubscriptions reports subscriptions with an unknown provider that no node of the cluster can be.
+func foreignSubscriptions(f Facts, n topology.NodeState) []Finding {
+	if slices.ContainsFunc(subscriptions(f, n), func(x Finding) bool { return x.Code == topology.FindingLinkUnknown }) {
+		return nil
+	}
+	return ofNode(n, Warning, links.Unknown(n)...)
+}
+
+// applyWorkers checks that the node's subscriptions apply changes.
+func applyWorkers(f Facts, n topology.NodeState) (out []Finding) {
+	for _, peer := range f.Observation.Nodes {
+		sub, reads := n.From(peer.Name)
+		_, fenced := n.FenceOf(peer.Name)
+		flow, stopped := f.stopped(peer.Name, n.Name)
+		switch {
+		case !reads:
+		case fenced:
+			out = append(out, Finding{
+				Node: n.Name, Code: "fenced", Severity: Info,
+				Detail: fmt.Sprintf("%s is fenced off from %s until that is taken back", n.Name, peer.Name),
+				Remedy: "healer status says what it waits for",
+			})
+		case !sub.Enabled: // the check of subscriptions reports it
+		case stopped:
+			out = append(out, Finding{Node: n.Name, Code: "link_stopped", Severity: Blocking, Detail: flow.Problem(), Remedy: flow.Cause.Remedy})
+		case sub.Worker == topology.WorkerNone:
+			out = append(out, Finding{
+				Node: n.Name, Code: "no_worker", Severity: Warning,
+				Detail: fmt.Sprintf("subscription %q has no apply worker just now", sub.Name),
+				Remedy: "the log of " + n.Name + " says why: at which table or column it fails, or that no worker is free, and only then raise " + workers(n),
+			})
+		}
+	}
+	return out
+}
+
+// stopped returns a link if an agent has found that it delivers nothing. One observation cannot show that.
+func (f Facts) stopped(provider, subscriber string) (topology.Flow, bool) {
+	for _, name := range slices.Sorted(maps.Keys(f.Agents)) {
+		if flow, ok := f.Agents[name].Links.Stopped().Of(provider, subscriber); ok {
+			return flow, true
+		}
+	}
+	return topology.Flow{}, false
+}
+
+// workers is the setting that limits the number of apply workers.
+func workers(n topology.NodeState) string {
+	if n.Engine == "" {
+		return "max_logical_replication_workers"
+	}
+	return "max_worker_processes"
+}
+
+// feedingSlots: the slot of each subscription exists and has its WAL.
+func feedingSlots(f Facts, n topology.NodeState) []Finding {
+	var out []Finding
+	for _, sub := range n.Subscriptions {
+		provider, ok := f.Observation.Node(sub.Provider)
+		if _, unread := provider.Unread(); unread || !ok || !provider.Reachable || sub.Slot == "" {
+			continue
+		}
+		i := slices.IndexFunc(provider.Slots, func(s topology.Slot) bool { return s.Name == sub.Slot })
+		switch {
+		case i < 0:
+			out = append(out, Finding{
+				Node: n.Name, Code: "slot_missing", Severity: Blocking,
+				Detail: fmt.Sprintf("slot %q on %s, which feeds subscription %q, is gone: what it held back is not sent any more", sub.Slot, provider.Name, sub.Name),
+				Remedy: newSlot(n, provider),
+			})
+		case provider.Slots[i].WALStatus == "lost":
+			out = append(out, Finding{
+				Node: n.Name, Code: "slot_lost", Severity: Blocking,
+				Detail: fmt.Sprintf("slot %q on %s, which feeds subscription %q, has lost its WAL", sub.Slot, provider.Name, sub.Name),
+				Remedy: newSlot(n, provider),
+			})
+		}
+	}
+	return out
+}
+
+// newSlot is the remedy for a subscription without a usable slot.
+func newSlot(n, provider topology.NodeState) string {
+	switch {
+	case len(provider.Subscriptions) == 0: // an empty server has taken its place
+		return rebuild(provider)
+	case n.Engine != "":
+		return rebuild(n)
+	default:
+		return "healer link heal --dry-run"
+	}
+}
+
+// rebuild is the remedy for a node that has lost changes for good.
+func rebuild(n topology.NodeState) string {
+	if n.Engine == "" {
+		return "healer node rebuild " + n.Name + " --dry-run"
+	}
+	return "fill " + n.Name + " anew from another node: " + links.ByHand(n, "...")
+}
+
+func unreadSlots(f Facts, n topology.NodeState) []Finding {
+	return ofNode(n, Warning, links.UnreadSlots(n, f.Observation)...)
+}

@@ -1,0 +1,108 @@
+package health
+
+import (
+	"fmt"
+
+	"healer/planner"
+	"healer/topology"
+)
+
+// The oldest and newest major versions that are tested with PostgreSQL's own replication.
+const oldestTested, newestTested = 16, 18
+
+func reachable(_ Facts, n topology.NodeState) []Finding {
+	if n.Reachable {
+		return nil
+	}
+	return []Finding{{
+		Node: n.Name, Code: "unreachable", Severity: Blocking, Detail: "the server cannot be read: " + n.Problem,
+		Remedy: "start it, or correct its dsn in the file",
+	}}
+}
+
+// untestedVersion warns of a server that is too new. One that is too old fails the prerequisites of its engine.
+func untestedVersion(_ Facts, n topology.NodeState) []Finding {
+	major := n.Version / 10000
+	if major <= newestTested {
+		return nil
+	}
+	return []Finding{{
+		Node: n.Name, Code: "version", Severity: Warning, Detail: fmt.Sprintf("PostgreSQL %d is newer than what Healer is tested with", major),
+		Remedy: fmt.Sprintf("use PostgreSQL %d to %d, or a newer Healer", oldestTested, newestTested),
+	}}
+}
+
+// prerequisites are the findings of the engine. The planner refuses a node with a blocking one.
+func prerequisites(f Facts, n topology.NodeState) (out []Finding) {
+	for _, found := range n.Findings {
+		switch {
+		case f.Config.History.Waives(found):
+		case found.Blocking:
+			out = append(out, ofNode(n, Blocking, found)...)
+		default:
+			out = append(out, ofNode(n, Warning, found)...)
+		}
+	}
+	return out
+}
+
+// rewound is the planner's refusal of a node that has lost transactions which others have applied. The node
+// stays ready: until it is fenced off, it takes part in the recoveries of others.
+func rewound(f Facts, n topology.NodeState) []Finding {
+	r := planner.HistoryDiverged(n.Name, f.Observation, f.Memory[n.Name])
+	if r == nil {
+		return nil
+	}
+	return []Finding{{Node: n.Name, Code: string(r.Reason), Severity: Blocking, Detail: r.Why, Remedy: r.Remedy}}
+}
+
+// unproven reports a promoted node that may turn out to be rewound.
+func unproven(f Facts, n topology.NodeState) []Finding {
+	if doubt, is := f.Doubt(n.Name); is && rewound(f, n) == nil {
+		return ofNode(n, Warning, doubt)
+	}
+	return nil
+}
+
+// clusterSize reports a cluster that is too small to heal itself.
+func clusterSize(f Facts) []Finding {
+	switch {
+	case len(f.Config.Nodes) == 1:
+		return []Finding{{Code: "single_node", Severity: Info, Detail: "one server is no mesh yet", Remedy: "healer node add NAME --dsn DSN --dry-run"}}
+	case len(f.Config.Nodes) == 2 && len(f.Config.Witnesses) == 0:
+		return []Finding{{
+			Code: "no_witness", Severity: Warning,
+			Detail: "two nodes without a witness: after the loss of one the other has no majority, and Healer only advises",
+			Remedy: "run `healer agent --witness` on a third machine and name it under witnesses",
+		}}
+	}
+	return nil
+}
+
+// unsurveyed reports a node of which not all facts could be read.
+func unsurveyed(f Facts, n topology.NodeState) []Finding {
+	err := f.Servers[n.Name].Err
+	if err == nil {
+		return nil
+	}
+	return []Finding{{
+		Node: n.Name, Code: "not_asked", Severity: Warning, Detail: "tables, collations, standbys, Patroni and the clock may not be known: " + err.Error(),
+		Remedy: "healer doctor, again",
+	}}
+}
+
+// unfinishedSurvey reports the facts about the whole cluster that could not be read.
+func unfinishedSurvey(f Facts) (out []Finding) {
+	if f.SequencesErr != nil {
+		out = append(out, Finding{
+			Code: "not_asked", Severity: Warning, Detail: "the sequences were not compared: " + f.SequencesErr.Error(), Remedy: "healer doctor, again",
+		})
+	}
+	if f.UnreceivedErr != nil {
+		out = append(out, Finding{
+			Code: topology.FindingUnreceived, Severity: Info, Detail: "it is unknown whether all subscriptions receive all tables: " + f.UnreceivedErr.Error(),
+			Remedy: "run healer doctor again when that is dealt with",
+		})
+	}
+	return out
+}

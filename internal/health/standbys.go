@@ -1,0 +1,207 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"healer/config"
+	"healer/internal/engines"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// Host is one of the servers in a node's dsn.
+type Host struct {
+	// Problem is why it could not be read.
+	Address, Problem string
+	// System is its system identifier, Started the start of its postmaster.
+	System, Started string
+	Standby         bool
+	// Settings lacks those that the version does not have, or the role may not read.
+	Settings map[string]string
+	// NoDatabase is set if primary_conninfo is known to name none.
+	NoDatabase bool
+	Slots      []HostSlot
+}
+
+// HostSlot is a logical slot of a Host.
+type HostSlot struct {
+	Name                   string
+	Failover, Synced, Lost bool
+}
+
+// capacities must be as high on a standby as on its primary. PostgreSQL itself sees to that for max_wal_senders
+// and max_worker_processes.
+func capacities() []string {
+	return []string{"max_replication_slots", "max_active_replication_origins", "max_logical_replication_workers"}
+}
+
+// HostSettings names the settings that a Host has to be read with.
+func HostSettings() []string {
+	return append(capacities(), "wal_level", "track_commit_timestamp", "shared_preload_libraries", "max_slot_wal_keep_size",
+		"idle_replication_slot_timeout", "sync_replication_slots", "hot_standby_feedback", "primary_slot_name", "synchronized_standby_slots")
+}
+
+// failover checks that the file and Patroni are prepared for a promotion.
+func failover(f Facts, n topology.NodeState) (out []Finding) {
+	x := f.Servers[n.Name]
+	if x.Standby && f.Config.Recovery.Readmit != config.ReadmitByAgents {
+		out = append(out, Finding{
+			Node: n.Name, Code: "standby", Severity: Info,
+			Detail: "it has a standby: if that is promoted without the last transactions, the others stay fenced off from the node until an operator takes it back",
+			Remedy: "recovery: {readmit: auto}, and detection: {failover_grace: 30s} for the time of a failover: docs/failover.md",
+		})
+	}
+	if x.Patroni {
+		out = append(out, Finding{
+			Node: n.Name, Code: "patroni", Severity: Warning,
+			Detail: "Patroni manages the server, and drops replication slots that it does not know",
+			Remedy: "patronictl edit-config: ignore_slots: [" + ignored(n) + "]",
+		})
+	}
+	return out
+}
+
+// ignored are the entries for a node in Patroni's ignore_slots.
+func ignored(n topology.NodeState) string {
+	plugins := engines.Plugins(n.Engine)
+	out := make([]string, len(plugins))
+	for i, p := range plugins {
+		out[i] = fmt.Sprintf("{type: logical, database: %s, plugin: %s}", n.Database, p)
+	}
+	return strings.Join(out, ", ")
+}
+
+// standbys: each of them could take the primary's place. None of this blocks a recovery today.
+func standbys(f Facts, n topology.NodeState) (out []Finding) {
+	x := f.Servers[n.Name]
+	if len(x.SequenceGrants) > 0 {
+		out = append(out, Finding{
+			Node: n.Name, Code: "sequence_grant", Severity: Warning, Remedy: "on every node: " + strings.Join(x.SequenceGrants, "; "),
+			Detail: "Healer's role may not advance all sequences after a promotion, so numbers could be given twice",
+		})
+	}
+	for i := 1; i < len(x.Hosts); i++ {
+		c := standbyCheck{Host: x.Hosts[i], primary: x.Hosts[0], node: n}
+		switch {
+		case c.Problem != "":
+			c.add(Warning, "standby_unreachable", "cannot be read: "+c.Problem, "start it with hot_standby = on and let Healer's role in, or remove it from the dsn")
+		case c.System != c.primary.System:
+			c.add(Warning, "standby_foreign", "is no copy of the node's primary", "remove it from the dsn")
+		case !c.Standby:
+			c.add(Warning, "second_primary", "is a primary too: clients and subscriptions may reach either", "stop the old primary, and make it a standby with pg_rewind")
+		default:
+			c.settings()
+			c.synchronization()
+			c.leftSlots()
+		}
+		out = append(out, c.found...)
+	}
+	return out
+}
+
+// standbyCheck collects the problems of one standby.
+type standbyCheck struct {
+	Host
+	primary Host
+	node    topology.NodeState
+	found   []Finding
+}
+
+func (c *standbyCheck) add(s Severity, code, detail, remedy string) {
+	c.found = append(c.found, Finding{Node: c.node.Name, Code: code, Severity: s, Detail: "server " + c.Address + " " + detail, Remedy: remedy})
+}
+
+// The ways to make a setting count.
+const reload, restart = "reload", "restart"
+
+func (c *standbyCheck) want(name, value, then, why string) {
+	if got, has := c.Settings[name]; has && got != value {
+		c.add(Warning, "standby_setting", fmt.Sprintf("has %s = '%s': %s", name, got, why),
+			fmt.Sprintf("on %s: ALTER SYSTEM SET %s = '%s', and %s it", c.Address, name, value, then))
+	}
+}
+
+func (c *standbyCheck) settings() {
+	c.want("wal_level", "logical", restart, "once it is promoted, no node can read from it")
+	c.want("track_commit_timestamp", "on", restart, "its promotion discards all commit timestamps, which decide conflicts")
+	for _, name := range capacities() {
+		has, _ := strconv.Atoi(c.Settings[name])
+		if need, _ := strconv.Atoi(c.primary.Settings[name]); has < need {
+			c.want(name, c.primary.Settings[name], restart, "that is less than the primary has")
+		}
+	}
+	for _, s := range [][2]string{{"max_slot_wal_keep_size", "-1"}, {"idle_replication_slot_timeout", "0"}} {
+		if c.primary.Settings[s[0]] == s[1] {
+			c.want(s[0], s[1], reload, "unlike the primary, it may invalidate a slot that is needed")
+		}
+	}
+	if loaded, has := c.Settings["shared_preload_libraries"]; has && !strings.Contains(loaded, c.node.Engine) {
+		c.add(Warning, "standby_setting", "does not load "+c.node.Engine, "on "+c.Address+": add it to shared_preload_libraries, and restart it")
+	}
+}
+
+// synchronization: from PostgreSQL 17 on the standby can have the slots that the other nodes read from.
+func (c *standbyCheck) synchronization() {
+	const lacks = "it does not get the slots that the other nodes read from, so every failover needs a readmission"
+	own := c.Settings["primary_slot_name"]
+	if _, can := c.Settings["sync_replication_slots"]; !can || c.node.Engine != "" {
+		return
+	}
+	before := len(c.found)
+	c.want("sync_replication_slots", "on", reload, lacks)
+	c.want("hot_standby_feedback", "on", reload, lacks)
+	if own == "" {
+		c.add(Warning, "standby_setting", "has no primary_slot_name: "+lacks, "make a physical slot on the primary, and name it in primary_slot_name on "+c.Address)
+	}
+	if c.NoDatabase {
+		c.add(Warning, "standby_setting", "has no dbname in primary_conninfo: "+lacks, "on "+c.Address+": add dbname="+c.node.Database+" to it")
+	}
+	if len(c.found) == before {
+		c.missingSlots()
+	}
+	if c.awaits(own) {
+		c.add(Warning, "standby_setting", fmt.Sprintf("has its own slot %q in synchronized_standby_slots: once it is promoted, it sends nothing to the other nodes", own),
+			"on "+c.Address+": remove the name from that setting")
+	}
+	if own != "" && !c.primary.awaits(own) {
+		c.add(Info, "standby_not_awaited", "may lack transactions that other nodes have received",
+			fmt.Sprintf("on the primary: add %s to synchronized_standby_slots, if replication may stop while that standby is away", own))
+	}
+}
+
+func (h Host) awaits(slot string) bool {
+	return slices.Contains(strings.FieldsFunc(h.Settings["synchronized_standby_slots"], func(r rune) bool { return strings.ContainsRune(`, "`, r) }), slot)
+}
+
+func (h Host) slot(name string) (HostSlot, bool) {
+	if i := slices.IndexFunc(h.Slots, func(s HostSlot) bool { return s.Name == name }); i >= 0 {
+		return h.Slots[i], true
+	}
+	return HostSlot{}, false
+}
+
+func (c *standbyCheck) missingSlots() {
+	for _, s := range c.node.Slots {
+		if here, has := c.slot(s.Name); s.Kind != topology.SlotMesh || has && !here.Lost {
+			continue
+		}
+		remedy := "wait until the primary has been written to; the log of " + c.Address + " says what the slot waits for"
+		if there, _ := c.primary.slot(s.Name); !there.Failover {
+			remedy = fmt.Sprintf("on %s: disable its subscription to %s, SET (failover = true), and enable it: docs/failover.md", s.To, c.node.Name)
+		}
+		c.add(Warning, "standby_slot_missing", fmt.Sprintf("lacks slot %q, from which %s reads", s.Name, s.To), remedy)
+	}
+}
+
+// leftSlots: a former primary still has Healer's slots, unless it was rewound.
+func (c *standbyCheck) leftSlots() {
+	for _, s := range c.node.Slots {
+		if here, has := c.slot(s.Name); has && !here.Synced && (s.Kind == topology.SlotRecovery || s.Kind == topology.SlotHistory) {
+			c.add(Warning, "standby_slot_left", fmt.Sprintf("has slot %q from its time as primary: it holds back WAL, and stops the synchronization of slots", s.Name),
+				"on "+c.Address+": SELECT pg_drop_replication_slot("+postgres.Literal(s.Name)+")")
+		}
+	}
+}

@@ -1,0 +1,126 @@
+// Package survey reads the facts about a cluster's health that an observation does not have. It changes nothing.
+package survey
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"healer/config"
+	"healer/internal/data/sequences"
+	"healer/internal/health"
+	"healer/internal/links"
+	"healer/internal/parallel"
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+const (
+	// clockReadings is how often a clock is read: the fastest answer is the most precise.
+	clockReadings = 5
+	// readLimit is the time limit for each part of a survey.
+	readLimit = 10 * time.Second
+)
+
+// Survey reads the servers of a cluster.
+type Survey struct {
+	Config  *config.Config
+	Engine  *engine.Engine
+	Servers map[string]*postgres.Server
+}
+
+// Read returns all facts but those of the agents. It reads the nodes in parallel.
+func (s Survey) Read(ctx context.Context, obs topology.Observation) health.Facts {
+	f := health.Facts{
+		World: planner.World{Observation: obs, Now: time.Now()}, Config: *s.Config,
+		Servers: map[string]health.Server{}, Clocks: health.Clocks{}, Collations: map[string][]health.CollationMismatch{},
+	}
+	nodes := slices.DeleteFunc(slices.Clone(obs.Nodes), func(n topology.NodeState) bool { return !n.Reachable })
+	read := make([]node, len(nodes))
+	errs := parallel.Errors(nodes, func(i int, n topology.NodeState) error { return s.readNode(ctx, n, &read[i]) })
+	for i, n := range nodes {
+		read[i].Err = errs[i]
+		f.Servers[n.Name], f.Collations[n.Name] = read[i].Server, read[i].collations
+		if !read[i].clock.Time.IsZero() {
+			f.Clocks[n.Name] = read[i].clock
+		}
+	}
+	f.Unreceived, f.UnreceivedErr = links.ReadUnreceived(ctx, s.Engine, obs.Nodes)
+	f.SharedSequences, f.SequencesErr = s.sharedSequences(ctx, obs)
+	return f
+}
+
+// node is what is read from one node.
+type node struct {
+	health.Server
+	clock      topology.ClockReading
+	collations []health.CollationMismatch
+}
+
+// readNode leaves in into what it has read before an error.
+func (s Survey) readNode(ctx context.Context, n topology.NodeState, into *node) (err error) {
+	limited, cancel := context.WithTimeout(ctx, readLimit)
+	defer cancel()
+	if err = s.Servers[n.Name].JSON(limited, &into.Server, serverSQL(n.Version)); err != nil {
+		return err
+	}
+	if into.clock, err = readClock(limited, s.Servers[n.Name]); err != nil {
+		return err
+	}
+	if into.collations, err = s.Collations(ctx, n); err != nil {
+		return err
+	}
+	if _, blocked := n.Blocked(); blocked {
+		return nil
+	}
+	return s.readFailover(ctx, n.Name, &into.Server)
+}
+
+// readClock is more precise than an observation, whose statements take a while.
+func readClock(ctx context.Context, s *postgres.Server) (best topology.ClockReading, _ error) {
+	for i := range clockReadings {
+		sent := time.Now()
+		now, err := s.Clock(ctx)
+		if err != nil {
+			return best, err
+		}
+		if received := time.Now(); i == 0 || received.Sub(sent) < best.Received.Sub(best.Sent) {
+			best = topology.ClockReading{Time: now, Sent: sent, Received: received}
+		}
+	}
+	return best, nil
+}
+
+// readFailover reads what a promotion depends on.
+func (s Survey) readFailover(ctx context.Context, name string, into *health.Server) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, readLimit)
+	defer cancel()
+	own, _ := s.Config.Node(name)
+	if into.Hosts, err = readHosts(ctx, s.Servers[name], own.DSN); err != nil || !into.Standby && len(into.Hosts) == 0 {
+		return err
+	}
+	tables, err := s.Engine.Received(ctx, name)
+	if err == nil {
+		into.SequenceGrants, err = sequences.Grants(ctx, s.Servers[name], tables)
+	}
+	return err
+}
+
+// sharedSequences reads nothing unless all nodes can be read, because the remedy has to name every node.
+func (s Survey) sharedSequences(ctx context.Context, obs topology.Observation) ([]sequences.Collision, error) {
+	if slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
+		_, blocked := n.Blocked()
+		return blocked || !n.Reachable || obs.Rebuilding(n.Name)
+	}) {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, readLimit)
+	defer cancel()
+	job, err := sequences.JobOf(ctx, s.Engine, s.Servers, obs.Nodes[0].Name)
+	if err != nil {
+		return nil, err
+	}
+	return sequences.Collisions(ctx, job)
+}

@@ -1,0 +1,72 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/internal/data/sequences"
+	"healer/internal/links"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// KeylessTable is a published table whose replica identity, default or nothing, identifies no row.
+type KeylessTable struct {
+	Table    string `json:"table"`
+	Identity string `json:"identity"`
+}
+
+// PartialPublication leaves out kinds of changes, which are named as in its option publish.
+type PartialPublication struct {
+	Publication string `json:"publication"`
+	LeavesOut   string `json:"leaves_out"`
+}
+
+// unreceivedTables checks that every table passes every link to the node.
+func unreceivedTables(f Facts, n topology.NodeState) []Finding {
+	return ofNode(n, Warning, links.FindingsOf(n.Name, f.Unreceived)...)
+}
+
+func replicaIdentities(f Facts, n topology.NodeState) (out []Finding) {
+	for _, k := range f.Servers[n.Name].Keyless {
+		out = append(out, Finding{
+			Node: n.Name, Code: "no_key", Severity: Warning,
+			Detail: fmt.Sprintf("table %s is published without a key (replica identity %s): PostgreSQL refuses its UPDATEs and DELETEs", k.Table, k.Identity),
+			Remedy: "ALTER TABLE " + k.Table + " ADD PRIMARY KEY (...), or ALTER TABLE " + k.Table + " REPLICA IDENTITY FULL",
+		})
+	}
+	return out
+}
+
+func partialPublications(f Facts, n topology.NodeState) (out []Finding) {
+	for _, pub := range f.Servers[n.Name].Partial {
+		if !subscribed(f, n.Name, pub.Publication) {
+			continue
+		}
+		out = append(out, Finding{
+			Node: n.Name, Code: "published_in_part", Severity: Warning,
+			Detail: fmt.Sprintf("publication %s leaves out %s: nodes differ by that, and a comparison after a recovery takes it for a divergence, and removes or puts back rows", pub.Publication, pub.LeavesOut),
+			Remedy: "ALTER PUBLICATION " + postgres.Ident(pub.Publication) + " SET (publish = 'insert, update, delete, truncate')",
+		})
+	}
+	return out
+}
+
+// subscribed reports whether another node subscribes to the publication.
+func subscribed(f Facts, node, publication string) bool {
+	return slices.ContainsFunc(f.Observation.Nodes, func(n topology.NodeState) bool {
+		sub, ok := n.From(node)
+		return ok && slices.Contains(sub.Publications, publication)
+	})
+}
+
+func sharedSequences(f Facts) (out []Finding) {
+	for _, c := range f.SharedSequences {
+		out = append(out, Finding{
+			Code: "sequence_shared", Severity: Warning, Remedy: strings.Join(sequences.Remedy(c), "\n"),
+			Detail: fmt.Sprintf("sequence %s gives the same numbers on %s and %s: if both insert, their rows collide", c.Sequence, c.Nodes[0], c.Nodes[1]),
+		})
+	}
+	return out
+}
