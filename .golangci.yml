@@ -450,7 +450,7 @@ linters:
         text: version is a global variable
       # Servers for tests and the demo: another user must reach their files.
       # wiretest writes a protocol for tests.
-      - path: (internal/(lab/(localpg|localagent|localnet|chaoslab)|command/demo)|postgres/spock/wire/wiretest)/
+      - path: (internal/(lab/(localpg|localcluster|localnet|chaoslab)|command/demo)|postgres/spock/wire/wiretest)/
         linters: [gosec]
         text: G(115|122|301|302|306|404)
 

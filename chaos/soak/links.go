@@ -21,7 +21,7 @@ func (r *run) askAgents(ctx context.Context) (stop func()) {
 		asking.Go(func() {
 			for pause(ctx, time.Second) {
 				asked := time.Since(start)
-				if s, err := r.lab.Status(ctx, node); err == nil && s.State == api.Healthy {
+				if s, err := r.lab.Cluster().Status(ctx, node); err == nil && s.State == api.Healthy {
 					answers[i] = append(answers[i], history.Healthy{Agent: node, Asked: asked, At: time.Since(start)})
 				}
 			}

@@ -17,6 +17,7 @@ import (
 	"healer/chaos/workload"
 	"healer/events"
 	"healer/internal/lab/chaoslab"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
 
@@ -133,7 +134,7 @@ func (r *run) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := chaoslab.Await(ctx, r.telling(r.lab.Healthy)); err != nil {
+	if err := localcluster.Await(ctx, r.telling(r.lab.Healthy)); err != nil {
 		return err
 	}
 	if err := r.lab.WaitStandbys(ctx); err != nil {
@@ -248,7 +249,7 @@ func (r *run) settled(ctx context.Context) error {
 	if len(r.s.Expect.Lost) > 0 {
 		at = r.concluded
 	}
-	if err := chaoslab.Await(rest, r.orPerson(r.telling(r.operating(at)))); err != nil || len(r.out.Run.NeedsPerson) > 0 {
+	if err := localcluster.Await(rest, r.orPerson(r.telling(r.operating(at)))); err != nil || len(r.out.Run.NeedsPerson) > 0 {
 		return err
 	}
 	// An agent's status may be healthy, or refused, before the event about it is
@@ -303,7 +304,7 @@ func (r *run) compared(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.lim.Settle)
 	defer cancel()
-	return chaoslab.Await(ctx, func(ctx context.Context) error {
+	return localcluster.Await(ctx, func(ctx context.Context) error {
 		all, err := r.lab.Past(ctx)
 		if err != nil {
 			return err
@@ -381,7 +382,7 @@ func (r *run) events(ctx context.Context) error {
 	defer cancel()
 	var stream []events.Event
 	read := false
-	err := chaoslab.Await(ctx, func(ctx context.Context) error {
+	err := localcluster.Await(ctx, func(ctx context.Context) error {
 		all, err := r.lab.Past(ctx)
 		if err != nil {
 			return err

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"healer/events"
-	"healer/internal/lab/chaoslab"
+	"healer/internal/lab/localcluster"
 )
 
 // TestOrPerson: only a decision that stays open ends the wait for a healthy cluster early.
@@ -30,7 +30,7 @@ func TestOrPerson(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.hub.add(e)
-			err = chaoslab.Await(t.Context(), r.orPerson(func(context.Context) error {
+			err = localcluster.Await(t.Context(), r.orPerson(func(context.Context) error {
 				if time.Since(begin) < c.healthy {
 					return errors.New("critical")
 				}

@@ -311,7 +311,7 @@ func keep(dir string, s *scenario.Scenario, out Outcome, line report.Result, l *
 	}
 	for _, n := range l.Names() {
 		errs = append(errs, copyFile(l.Mesh().Node(n).LogFile(), filepath.Join(dir, n+".server.log")),
-			copyFile(l.AgentOf(n).Log(), filepath.Join(dir, n+".agent.log")))
+			copyFile(l.Cluster().Agent(n).Log(), filepath.Join(dir, n+".agent.log")))
 	}
 	return errors.Join(errs...)
 }

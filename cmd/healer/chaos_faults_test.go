@@ -97,7 +97,7 @@ func (d *drill) gentle() []struck {
 		{fault.Fault{Kind: fault.SlotDrop, Node: "n3", Peer: "n1", Slot: "recovery"}, d.answers("n3"), d.says("n3", recovery, "1")},
 		{fault.Fault{Kind: fault.BackendsTerminate, Node: "n3"}, d.ended, d.answers("n3")},
 		{fault.Fault{Kind: fault.NATSLeaderLoss}, not(d.all(d.agent)), d.all(d.agent)},
-		{fault.Fault{Kind: fault.AgentFreeze, Node: "n3"}, stopped(d.AgentOf("n3").PID), d.agent("n3")},
+		{fault.Fault{Kind: fault.AgentFreeze, Node: "n3"}, stopped(d.Cluster().Agent("n3").PID), d.agent("n3")},
 		{fault.Fault{Kind: fault.AgentStop, Node: "n3"}, not(d.agent("n3")), d.agent("n3")},
 		{fault.Fault{Kind: fault.AgentKill, Node: "n3"}, not(d.agent("n3")), d.agent("n3")},
 	}

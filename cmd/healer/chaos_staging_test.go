@@ -52,11 +52,9 @@ func (d *drill) perform(doors []string, schedule string, more ...string) *perfor
 	}
 	text += "schedule:" + strings.ReplaceAll(schedule, "SUB", p.sub)
 	dir := d.TempDir()
-	file, script := filepath.Join(dir, "cluster.yaml"), filepath.Join(dir, "drill.yaml")
-	for path, text := range map[string]string{file: d.File(), script: text} {
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			d.Fatal(err)
-		}
+	file, script := d.Cluster().Path(), filepath.Join(dir, "drill.yaml")
+	if err := os.WriteFile(script, []byte(text), 0o600); err != nil {
+		d.Fatal(err)
 	}
 	p.Cmd = exec.CommandContext(ctx, "healer", append([]string{"chaos", "run", script, "--config", file, "--confirm", chaoslab.Cluster}, more...)...)
 	p.Stdout, p.Stderr, p.Dir = &p.out, &p.errs, dir

@@ -16,6 +16,7 @@ import (
 	"healer/chaos/fault"
 	"healer/events"
 	"healer/internal/lab/chaoslab"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg/pgtest"
 )
 
@@ -52,7 +53,7 @@ func startDrill(t *testing.T, o chaoslab.Options) *drill {
 	t.Cleanup(func() {
 		if t.Failed() {
 			for _, n := range l.Names() {
-				t.Logf("log of the agent of %s:\n%s", n, l.AgentOf(n).Tail(40))
+				t.Logf("log of the agent of %s:\n%s", n, l.Cluster().Agent(n).Tail(40))
 			}
 		}
 		if err := l.Close(); err != nil {
@@ -68,7 +69,7 @@ func (d *drill) await(what string, cond func(context.Context) error) {
 	d.Helper()
 	ctx, cancel := context.WithTimeout(d.Context(), 90*time.Second)
 	defer cancel()
-	if err := chaoslab.Await(ctx, cond); err != nil {
+	if err := localcluster.Await(ctx, cond); err != nil {
 		d.Fatalf("it never comes to this: %s: %v", what, err)
 	}
 }
@@ -118,7 +119,7 @@ func (d *drill) agent(node string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 		defer cancel()
-		_, err := d.Status(ctx, node)
+		_, err := d.Cluster().Status(ctx, node)
 		return err
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"healer/internal/broker"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
-	"healer/internal/lab/chaoslab"
+	"healer/internal/lab/localcluster"
 )
 
 // runFlags are the flags of `healer chaos run`.
@@ -201,7 +201,7 @@ func (f runFlags) healthy(ctx context.Context, c *config.Config) (float64, error
 	begin := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, f.settle)
 	defer cancel()
-	err := chaoslab.Await(ctx, func(ctx context.Context) error {
+	err := localcluster.Await(ctx, func(ctx context.Context) error {
 		ask, cancel := context.WithTimeout(ctx, 2*time.Second)
 		seen := reach.Agents(ask, c)
 		cancel()

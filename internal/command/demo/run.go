@@ -15,7 +15,7 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/demo/show"
 	"healer/internal/command/demo/workload"
-	"healer/internal/lab/localagent"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
 
@@ -35,10 +35,7 @@ type run struct {
 	view  show.Presenter
 
 	dir     string
-	file    string
-	addrs   map[string]localagent.Address
-	mesh    *localpg.Mesh
-	agents  map[string]*localagent.Agent
+	cluster *localcluster.Cluster
 	work    *workload.Workload
 	watch   *watcher
 	events  *natsbus.Client
@@ -66,8 +63,7 @@ func Run(ctx context.Context, o Options, io IO) (Report, error) {
 	defer stopSignals()
 
 	r := &run{
-		opts: o, begin: time.Now(), report: newReport(o), watch: newWatcher(),
-		agents: map[string]*localagent.Agent{}, addrs: map[string]localagent.Address{}, lives: map[string]show.Life{},
+		opts: o, begin: time.Now(), report: newReport(o), watch: newWatcher(), lives: map[string]show.Life{},
 	}
 	r.view = r.presenter(io, func() { cancel(ErrInterrupted) })
 	defer r.end()
@@ -145,9 +141,9 @@ func (r *run) finish(ctx context.Context, io IO, failed error) error {
 	if r.opts.JSON {
 		err = errors.Join(err, cli.WriteJSON(io.Out, r.report))
 	}
-	if !r.opts.Keep || r.mesh == nil || ctx.Err() != nil {
-		if failed != nil && !errors.Is(failed, ErrInterrupted) {
-			r.showLogs(io)
+	if !r.opts.Keep || r.cluster == nil || ctx.Err() != nil {
+		if failed != nil && !errors.Is(failed, ErrInterrupted) && r.cluster != nil {
+			fmt.Fprintln(io.Err, r.cluster.Tails(15)) // the logs are about to be removed
 		}
 		return err
 	}
@@ -162,15 +158,6 @@ func (r *run) finish(ctx context.Context, io IO, failed error) error {
 	return err
 }
 
-// showLogs shows the agents' logs after a failure, because they are about to be removed.
-func (r *run) showLogs(io IO) {
-	for _, n := range r.opts.names() {
-		if a := r.agents[n]; a != nil {
-			fmt.Fprintf(io.Err, "--- the end of the log of %s's agent ---\n%s\n", n, a.Tail(15))
-		}
-	}
-}
-
 // howToReach shows how to connect to the cluster that was kept.
 func (r *run) howToReach() []string {
 	program, err := r.program()
@@ -179,10 +166,10 @@ func (r *run) howToReach() []string {
 	}
 	lines := []string{"", "the cluster runs on; Ctrl-C ends it and removes " + r.dir}
 	for _, n := range r.opts.names() {
-		a := r.addrs[n]
-		lines = append(lines, fmt.Sprintf("  %s  psql %q   http://%s/   log %s", n, a.DSN, a.API, r.agents[n].Log()))
+		a := r.cluster.Addr(n)
+		lines = append(lines, fmt.Sprintf("  %s  psql %q   http://%s/   log %s", n, a.DSN, a.API, r.cluster.Agent(n).Log()))
 	}
-	return append(lines, "  "+program+" status --config "+r.file)
+	return append(lines, "  "+program+" status --config "+r.cluster.Path())
 }
 
 // onEnd registers a function that stops something.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"healer/events"
@@ -72,10 +71,7 @@ func (r *run) kill(ctx context.Context) (string, error) {
 	r.work.ResetPauses()
 	r.atKill = r.work.Stats()
 	r.killed = time.Now()
-	var both sync.WaitGroup
-	both.Go(r.agents[node].Kill)
-	err := r.mesh.Kill(ctx, node)
-	both.Wait()
+	err := r.cluster.KillNode(ctx, node)
 	r.view.Show(show.Killed{At: show.Stamp(r.killed.Sub(r.begin)), Node: node})
 	r.life(node, func(l *show.Life) { l.Server, l.Agent = false, false })
 	return "killed " + node, err
@@ -126,15 +122,12 @@ func (r *run) measureWrites() {
 
 func (r *run) restart(ctx context.Context) (string, error) {
 	node := r.opts.Kill
-	if err := r.mesh.Heal(); err != nil {
+	if err := r.cluster.Mesh.Heal(); err != nil {
 		return "", err
 	}
 	r.view.Show(show.Cut{At: r.now(), From: node, To: r.opts.laggard(), Whole: true})
 	r.killed = time.Now() // the return is measured from here
-	if err := r.mesh.Node(node).Start(ctx); err != nil {
-		return "", err
-	}
-	if err := r.agents[node].Start(); err != nil {
+	if err := r.cluster.StartNode(ctx, node); err != nil {
 		return "", err
 	}
 	r.life(node, func(l *show.Life) { l.Agent = true })
@@ -153,7 +146,7 @@ func (r *run) awaitRejoined(ctx context.Context) (string, error) {
 
 func (r *run) settle(ctx context.Context) (string, error) {
 	r.work.Stop()
-	if err := r.mesh.WaitCaughtUp(ctx); err != nil {
+	if err := r.cluster.Mesh.WaitCaughtUp(ctx); err != nil {
 		return "", err
 	}
 	var rows int64
@@ -165,7 +158,7 @@ func (r *run) settle(ctx context.Context) (string, error) {
 
 func (r *run) compare(ctx context.Context) (string, error) {
 	nodes := make([]compare.Node, 0, r.opts.Nodes)
-	for _, s := range r.mesh.Nodes() {
+	for _, s := range r.cluster.Mesh.Nodes() {
 		nodes = append(nodes, compare.Node{Name: s.Name(), On: s})
 	}
 	res, err := compare.Tables(ctx, nodes)
@@ -186,7 +179,7 @@ func (r *run) compare(ctx context.Context) (string, error) {
 // makeGap cuts a link, writes the gap, and waits until every survivor but one has received it.
 func (r *run) makeGap(ctx context.Context) (string, error) {
 	node, late := r.opts.Kill, r.opts.laggard()
-	r.mesh.Link(node, late).Cut()
+	r.cluster.Mesh.Link(node, late).Cut()
 	r.view.Show(show.Cut{At: r.now(), From: node, To: late})
 	var err error
 	onEvent := int64(0)
@@ -221,7 +214,7 @@ func (r *run) makeGap(ctx context.Context) (string, error) {
 // position is the end of the node's log after another transaction, so that the progress of its
 // peers gets past it.
 func (r *run) position(ctx context.Context, node string) (topology.LSN, error) {
-	text, err := localpg.Value[string](ctx, r.mesh.Node(node), `select pg_current_wal_insert_lsn()::text`)
+	text, err := localpg.Value[string](ctx, r.cluster.Mesh.Node(node), `select pg_current_wal_insert_lsn()::text`)
 	if err != nil {
 		return 0, err
 	}
@@ -233,7 +226,7 @@ func (r *run) position(ctx context.Context, node string) (topology.LSN, error) {
 
 // hasApplied is an error unless the node has applied everything of origin up to at.
 func (r *run) hasApplied(ctx context.Context, node, origin string, at topology.LSN) error {
-	text, err := localpg.Value[string](ctx, r.mesh.Node(node), `
+	text, err := localpg.Value[string](ctx, r.cluster.Mesh.Node(node), `
 		select coalesce(max(o.remote_lsn), '0/0')::text from pg_subscription s
 		join pg_replication_origin_status o on o.external_id = 'pg_' || s.oid
 		where s.subname = $1`, localpg.SubscriptionName(node, origin))

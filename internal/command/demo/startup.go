@@ -5,19 +5,16 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"time"
 
-	"healer/api"
 	"healer/events"
 	"healer/events/natsbus"
 	"healer/internal/command/demo/show"
 	"healer/internal/command/demo/workload"
-	"healer/internal/lab/localagent"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
-	"healer/topology"
 )
 
 func (r *run) startServers(ctx context.Context) (string, error) {
@@ -33,10 +30,14 @@ func (r *run) startServers(ctx context.Context) (string, error) {
 	if r.opts.Dir != "" {
 		opts.Dir = filepath.Join(r.dir, "servers")
 	}
-	if r.mesh, err = localpg.StartMesh(ctx, opts); err != nil {
+	agents, err := r.agentOptions()
+	if err != nil {
 		return "", err
 	}
-	r.onEnd(func() { _ = r.mesh.Close() })
+	if r.cluster, err = localcluster.Start(ctx, opts, agents); err != nil {
+		return "", err
+	}
+	r.onEnd(func() { _ = r.cluster.Close() })
 	r.startPolling(ctx)
 	return fmt.Sprintf("PostgreSQL %s on %d nodes", inst.Version, r.opts.Nodes), nil
 }
@@ -45,48 +46,32 @@ func (r *run) startServers(ctx context.Context) (string, error) {
 func (r *run) startPolling(ctx context.Context) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	p := &poller{
-		mesh: r.mesh, show: r.view.Show, now: r.now,
+		mesh: r.cluster.Mesh, show: r.view.Show, now: r.now,
 		alive: func(node string, server bool) { r.life(node, func(l *show.Life) { l.Server = server }) },
 	}
 	p.start(ctx)
 	r.onEnd(func() { cancel(); p.done.Wait() })
 }
 
-func (r *run) startAgents(ctx context.Context) (string, error) {
-	addrs, err := localagent.Addresses(ctx, r.opts.names(), func(n string) string { return r.mesh.Node(n).DSN() })
-	if err != nil {
-		return "", err
-	}
-	for _, a := range addrs {
-		r.addrs[a.Node] = a
-	}
-	r.file = filepath.Join(r.dir, "cluster.yaml")
-	// A token, so that users can try commands that need one.
+// agentOptions gives the agents a token, so that users can try commands that need one.
+func (r *run) agentOptions() (localcluster.Options, error) {
 	token := filepath.Join(r.dir, "api.token")
-	if err := os.WriteFile(token, []byte(rand.Text()+"\n"), 0o600); err != nil {
-		return "", err
-	}
-	file := localagent.ClusterFile(clusterName, addrs) + fmt.Sprintf("api: {token_file: %q}\n", token)
-	if err := os.WriteFile(r.file, []byte(file), 0o600); err != nil {
-		return "", err
-	}
 	program, err := r.program()
-	if err != nil {
+	return localcluster.Options{Name: clusterName, Program: program, Dir: r.dir, Settings: fmt.Sprintf("api: {token_file: %q}", token)},
+		errors.Join(err, os.WriteFile(token, []byte(rand.Text()+"\n"), 0o600))
+}
+
+func (r *run) startAgents(ctx context.Context) (string, error) {
+	if err := r.cluster.StartAgents(); err != nil {
 		return "", err
 	}
 	for _, n := range r.opts.names() {
-		a := localagent.New(program, r.file, n, r.dir)
-		r.agents[n] = a
-		r.onEnd(a.Kill)
-		if err := a.Start(); err != nil {
-			return "", err
-		}
 		r.life(n, func(l *show.Life) { l.Agent = true })
 	}
 	if err := r.subscribe(ctx); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%d agents run, file %s", r.opts.Nodes, r.file), nil
+	return fmt.Sprintf("%d agents run, file %s", r.opts.Nodes, r.cluster.Path()), nil
 }
 
 // subscribe receives the events through the survivors' NATS servers, because that of the other node
@@ -94,7 +79,7 @@ func (r *run) startAgents(ctx context.Context) (string, error) {
 func (r *run) subscribe(ctx context.Context) error {
 	var urls []string
 	for _, n := range append(r.opts.survivors(), r.opts.Kill) {
-		urls = append(urls, "nats://"+r.addrs[n].NATS)
+		urls = append(urls, "nats://"+r.cluster.Addr(n).NATS)
 	}
 	// The client is used until the end of the run, not only in this step.
 	client, err := natsbus.Dial(context.WithoutCancel(ctx), natsbus.DialOptions{Cluster: clusterName, Name: "healer demo", URLs: urls})
@@ -122,7 +107,7 @@ func (r *run) subscribe(ctx context.Context) error {
 // agentsEnded is an error if an agent has ended that should run.
 func (r *run) agentsEnded() error {
 	for _, n := range r.opts.names() {
-		if err := r.agents[n].Ended(); err != nil {
+		if err := r.cluster.Agent(n).Ended(); err != nil {
 			return final{err}
 		}
 	}
@@ -132,55 +117,24 @@ func (r *run) agentsEnded() error {
 // awaitReady waits until each agent reports the cluster as healthy, and each node has a recovery
 // slot for each other.
 func (r *run) awaitReady(ctx context.Context) (string, error) {
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	for _, n := range r.opts.names() {
-		err := poll(ctx, func(ctx context.Context) error {
-			if err := r.agentsEnded(); err != nil {
-				return err
-			}
-			return errors.Join(r.healthy(ctx, client, n), r.slotsKept(ctx, n))
-		})
-		if err != nil {
-			return "", err
+	err := poll(ctx, func(ctx context.Context) error {
+		if err := r.agentsEnded(); err != nil {
+			return err
 		}
+		return r.cluster.Healthy(ctx)
+	})
+	if err != nil {
+		return "", err
+	}
+	for _, n := range r.opts.names() {
 		r.life(n, func(l *show.Life) { l.Verdict = "alive" })
 	}
 	return "every agent calls the cluster healthy", nil
 }
 
-func (r *run) healthy(ctx context.Context, client *http.Client, node string) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	s, err := api.FetchStatus(ctx, client, r.addrs[node].API)
-	if err != nil {
-		return fmt.Errorf("the agent of %s: %w", node, err)
-	}
-	if s.State != api.Healthy {
-		return fmt.Errorf("the agent of %s calls the cluster %s: %v", node, s.State, s.Reasons)
-	}
-	return nil
-}
-
-func (r *run) slotsKept(ctx context.Context, node string) error {
-	slots, err := localpg.Column[string](ctx, r.mesh.Node(node), `select slot_name::text from pg_replication_slots`)
-	if err != nil {
-		return err
-	}
-	have := map[string]bool{}
-	for _, s := range slots {
-		have[s] = true
-	}
-	for _, peer := range r.opts.names() {
-		if name := topology.RecoverySlotName(r.mesh.Database(), node, peer); peer != node && !have[name] {
-			return fmt.Errorf("%s keeps no recovery slot for %s yet", node, peer)
-		}
-	}
-	return nil
-}
-
 func (r *run) startWorkload(ctx context.Context) (string, error) {
 	nodes := make([]workload.Node, 0, r.opts.Nodes)
-	for _, s := range r.mesh.Nodes() {
+	for _, s := range r.cluster.Mesh.Nodes() {
 		nodes = append(nodes, workload.Node{Name: s.Name(), On: s})
 	}
 	r.work = workload.New(workload.Options{Nodes: nodes, Seed: uint64(r.begin.UnixNano())})

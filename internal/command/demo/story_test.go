@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -21,8 +20,8 @@ func TestDemo(t *testing.T) {
 	pgtest.Exhaustive(t)
 	pgtest.NeedsServers(t)
 	program := filepath.Join(t.TempDir(), "healer")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "healer/cmd/healer").CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
+	if err := pgtest.Build(program); err != nil {
+		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()

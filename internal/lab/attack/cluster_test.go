@@ -1,46 +1,34 @@
 package attack
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"healer/api"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/topology"
 )
 
 // cluster is a mesh with an agent process for each server.
 type cluster struct {
 	*lab
-	file string
-	// failpoint is the file that says where the next agent shall die.
-	failpoint  string
-	apis, dirs map[string]string
-	agents     map[string]*process
-}
 
-// process is a running agent.
-type process struct {
-	pid  int
-	done chan error
-	// ended is the time of its end; it may be read after done.
-	ended time.Time
+	nodes *localcluster.Cluster
+	// failpoint is the file that says where the next agent shall die.
+	failpoint string
+	// started has the agents that were started, and not killed by the test.
+	started map[string]bool
 }
 
 // programs is the directory of the agents' program.
@@ -53,11 +41,7 @@ var build = sync.OnceValue(func() (err error) {
 	if programs, err = os.MkdirTemp("", "attack-"); err != nil {
 		return err
 	}
-	//nolint:noctx // it outlives the test that is the first to need it
-	if out, err := exec.Command("go", "build", "-tags", "failpoints", "-o", program(), "healer/cmd/healer").CombinedOutput(); err != nil {
-		return fmt.Errorf("build: %w\n%s", err, out)
-	}
-	return nil
+	return pgtest.Build(program(), "failpoints")
 })
 
 // newCluster starts that many servers and their agents; settings are further lines of the
@@ -69,9 +53,8 @@ func newCluster(t *testing.T, nodes int, settings ...string) *cluster {
 	}
 	c := &cluster{
 		lab:       bareLab(t, localpg.Options{Nodes: nodes, Schema: []string{small}, Links: true}),
-		file:      filepath.Join(t.TempDir(), "cluster.yaml"),
 		failpoint: filepath.Join(t.TempDir(), "failpoint"),
-		apis:      map[string]string{}, dirs: map[string]string{}, agents: map[string]*process{},
+		started:   map[string]bool{},
 	}
 	c.exec(lost, seed)
 	c.CaughtUp()
@@ -79,23 +62,12 @@ func newCluster(t *testing.T, nodes int, settings ...string) *cluster {
 		c.exec(n, `select pg_create_logical_replication_slot('`+allSlot+`', 'pgoutput')`)
 	}
 	c.exec(laggard, `select pg_create_logical_replication_slot('`+ownSlot+`', 'pgoutput')`)
-	var b strings.Builder
-	// The tests kill nodes over and over: none of them shall count as flapping.
-	b.WriteString("cluster: attack\ndetection: {flap_after: 1000}\n" + strings.Join(settings, "\n") + "\nnodes:\n")
-	for _, n := range c.Mesh.Names() {
-		c.apis[n], c.dirs[n] = pgtest.Addr(t), t.TempDir()
-		fmt.Fprintf(&b, "  - name: %s\n    dsn: %q\n    gossip: %q\n    api: %q\n    nats: {client: %q, cluster: %q}\n",
-			n, c.Mesh.Node(n).DSN(), pgtest.Addr(t), c.apis[n], pgtest.Addr(t), pgtest.Addr(t))
-	}
-	c.Must(os.WriteFile(c.file, []byte(b.String()), 0o600))
+	c.nodes = pgtest.Cluster(t, c.Mesh, localcluster.Options{
+		Program: program(), Settings: strings.Join(settings, "\n"), Env: []string{"HEALER_FAILPOINT=" + c.failpoint},
+	})
 	t.Cleanup(func() {
-		for n := range c.agents {
+		for n := range c.started {
 			c.kill(n)
-		}
-		for n := range c.dirs {
-			if t.Failed() {
-				t.Logf("log of agent %s:\n%s", n, c.tail(n, 80))
-			}
 		}
 	})
 	for _, n := range c.Mesh.Names() {
@@ -104,108 +76,34 @@ func newCluster(t *testing.T, nodes int, settings ...string) *cluster {
 	return c
 }
 
-func (c *cluster) logFile(node string) string { return filepath.Join(c.dirs[node], "log") }
-
-// tail returns the end of an agent's log without the lines of its NATS server, or the
-// panic of an agent that crashed.
-func (c *cluster) tail(node string, lines int) string {
-	log, _ := os.ReadFile(c.logFile(node))
-	own := slices.DeleteFunc(strings.Split(string(log), "\n"), func(line string) bool {
-		return strings.Contains(line, "component=nats-server")
-	})
-	crash := slices.IndexFunc(own, func(line string) bool {
-		return strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") || strings.HasPrefix(line, "runtime: ")
-	})
-	if crash >= 0 {
-		return strings.Join(own[crash:min(len(own), crash+lines)], "\n")
-	}
-	return strings.Join(own[max(0, len(own)-lines):], "\n")
-}
-
-// start starts an agent. The kernel kills it when the thread that forked it ends, so the
-// thread is kept as long as the agent runs.
+// start starts an agent.
 func (c *cluster) start(node string) {
 	c.Helper()
-	log, err := os.OpenFile(c.logFile(node), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	c.Must(err)
-	cmd := exec.Command(program(), "agent", "--config", c.file, "--node", node, "--data-dir", filepath.Join(c.dirs[node], "data")) //nolint:noctx // it is killed by hand
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.Env = append(os.Environ(), "HEALER_FAILPOINT="+c.failpoint)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	started := make(chan error)
-	p := &process{done: make(chan error, 1)}
-	go func() {
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		defer func() { _ = log.Close() }()
-		err := cmd.Start()
-		started <- err
-		if err == nil {
-			err = cmd.Wait()
-			p.ended = time.Now()
-			p.done <- err
-		}
-	}()
-	c.Must(<-started)
-	p.pid = cmd.Process.Pid
-	c.agents[node] = p
+	c.Must(c.nodes.Agent(node).Start())
+	c.started[node] = true
 }
 
 // kill ends an agent with SIGKILL.
 func (c *cluster) kill(node string) {
 	c.Helper()
-	p := c.agents[node]
-	delete(c.agents, node)
-	select {
-	case err := <-p.done: // another process may have its PID by now
-		c.Errorf("agent %s had ended by itself: %v", node, err)
-	default:
-		_ = syscall.Kill(p.pid, syscall.SIGKILL)
-		<-p.done //nolint:errcheck // it only reports the kill
+	delete(c.started, node)
+	if err := c.nodes.Agent(node).Ended(); err != nil {
+		c.Error(err)
 	}
+	c.nodes.Agent(node).Kill()
 }
 
 // await waits longer than eventually does: a recovery that failed is tried again only
 // after a pause.
 func (c *cluster) await(what string, check func() error) {
 	c.Helper()
-	begin := time.Now()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for err := check(); err != nil; err = check() {
-		if time.Since(begin) > 2*patience {
-			c.Fatalf("timed out waiting until %s: %v", what, err)
-		}
-		<-tick.C
-	}
+	pgtest.Eventually(c, 2*patience, what, check)
 }
 
 // healthy waits until every agent reports a healthy cluster.
 func (c *cluster) healthy() {
 	c.Helper()
-	c.await("every agent sees a healthy cluster", func() error {
-		for _, n := range c.Mesh.Names() {
-			ctx, cancel := context.WithTimeout(c.Context(), 2*time.Second)
-			s, err := api.FetchStatus(ctx, http.DefaultClient, c.apis[n])
-			cancel()
-			if err != nil {
-				return err
-			}
-			if s.State != api.Healthy {
-				return fmt.Errorf("%s is %s: %v %+v", n, s.State, s.Reasons, s.Refusals)
-			}
-			recovery := 0
-			for _, slot := range s.Slots {
-				if slot.Kind == topology.SlotRecovery {
-					recovery++
-				}
-			}
-			if nodes := len(c.Mesh.Names()); recovery != nodes*(nodes-1) {
-				return fmt.Errorf("%s sees %d recovery slots", n, recovery)
-			}
-		}
-		return nil
-	})
+	c.await("every agent sees a healthy cluster", func() error { return c.nodes.Healthy(c.Context()) })
 }
 
 // count runs a query that may fail while servers are down.
@@ -376,9 +274,7 @@ func TestDoubtfulProgressIsNotTrusted(t *testing.T) {
 		c.start(n)
 	}
 	c.await("the refusal is reported", func() error {
-		ctx, cancel := context.WithTimeout(c.Context(), 2*time.Second)
-		defer cancel()
-		s, err := api.FetchStatus(ctx, http.DefaultClient, c.apis[laggard])
+		s, err := c.nodes.Status(c.Context(), laggard)
 		if err != nil {
 			return err
 		}

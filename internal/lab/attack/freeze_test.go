@@ -2,11 +2,9 @@ package attack
 
 import (
 	"fmt"
-	"net/http"
 	"os"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -54,21 +52,20 @@ func TestFrozenAgent(t *testing.T) {
 // freeze stops an agent for a while, and runs meanwhile in that time.
 func (c *cluster) freeze(node string, pause time.Duration, meanwhile func()) {
 	c.Helper()
-	pid := c.agents[node].pid
-	c.Must(syscall.Kill(pid, syscall.SIGSTOP))
+	c.Must(c.nodes.Agent(node).Freeze(c.Context()))
 	over := time.After(pause)
 	meanwhile()
 	<-over
-	c.Must(syscall.Kill(pid, syscall.SIGCONT))
+	c.nodes.Agent(node).Thaw()
 	c.await(node+" answers again", func() error {
-		_, err := api.FetchStatus(c.Context(), http.DefaultClient, c.apis[node])
+		_, err := c.nodes.Status(c.Context(), node)
 		return err
 	})
 }
 
 // life returns the state of the node according to an agent.
 func (c *cluster) life(agent, node string) (string, error) {
-	s, err := api.FetchStatus(c.Context(), http.DefaultClient, c.apis[agent])
+	s, err := c.nodes.Status(c.Context(), agent)
 	if err != nil {
 		return "", err
 	}
@@ -82,7 +79,7 @@ func (c *cluster) life(agent, node string) (string, error) {
 
 // lives returns an error unless the node is alive according to the agent.
 func (c *cluster) lives(agent, node string) error {
-	s, err := api.FetchStatus(c.Context(), http.DefaultClient, c.apis[agent])
+	s, err := c.nodes.Status(c.Context(), agent)
 	if err != nil {
 		return err
 	}
@@ -99,7 +96,7 @@ func (c *cluster) noFailure(agents ...string) {
 	c.Helper()
 	failed := regexp.MustCompile(`msg=verdict .*life=failed`)
 	for _, n := range agents {
-		log, err := os.ReadFile(c.logFile(n))
+		log, err := os.ReadFile(c.nodes.Agent(n).Log())
 		c.Must(err)
 		for line := range strings.Lines(string(log)) {
 			if failed.MatchString(line) {

@@ -277,7 +277,7 @@ func (c *cluster) revive(node string) {
 	if !c.Mesh.Node(node).Running() {
 		c.Must(c.Mesh.Node(node).Start(c.Context()))
 	}
-	if _, runs := c.agents[node]; !runs {
+	if !c.started[node] {
 		c.start(node)
 	}
 }

@@ -74,13 +74,10 @@ func (c *cluster) dieAt(moment string) {
 func (c *cluster) killedAgent() (node string, at time.Time) {
 	c.Helper()
 	c.await("an agent dies", func() error {
-		for n, p := range c.agents {
-			select {
-			case err := <-p.done:
-				p.done <- err
-				node, at = n, p.ended
+		for n := range c.started {
+			if a := c.nodes.Agent(n); !a.Running() {
+				node, at = n, a.EndedAt()
 				return nil
-			default:
 			}
 		}
 		return errors.New("all agents live")
@@ -94,8 +91,8 @@ func (c *cluster) firstStep(dead string, at time.Time) string {
 	c.Helper()
 	ended := regexp.MustCompile(`^time=(\S+) .*msg="step ended" .*took=(\S+) `)
 	var after []time.Duration
-	for n := range c.dirs {
-		log, err := os.ReadFile(c.logFile(n))
+	for _, n := range c.Mesh.Names() {
+		log, err := os.ReadFile(c.nodes.Agent(n).Log())
 		c.Must(err)
 		for line := range strings.Lines(string(log)) {
 			m := ended.FindStringSubmatch(line)

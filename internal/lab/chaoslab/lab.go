@@ -6,14 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"healer/chaos/fault"
 	"healer/events/natsbus"
-	"healer/internal/lab/localagent"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localnet"
 	"healer/internal/lab/localpg"
 )
@@ -57,20 +54,17 @@ type Options struct {
 // Lab is a running cluster.
 type Lab struct {
 	opts    Options
+	cluster *localcluster.Cluster
 	mesh    *localpg.Mesh
 	net     *localnet.Network // nil: the agents are on this machine's loopback
 	noNet   error             // why it could not be made
 	disks   *disks
-	addrs   map[string]localagent.Address // as the agents reach them
-	outside map[string]localagent.Address // as this process reaches them
-	agents  map[string]*localagent.Agent
 	servers map[string]*server
 	sql     map[pair]*wire // the sessions of an agent on a server
 	repl    map[pair]*wire // the changes of a node on their way to another
 	rules   *rules
 	buses   map[string]*natsbus.Client
 	client  *http.Client
-	leases  []func()
 	// operated has what Operate has run and printed.
 	operated []byte
 
@@ -87,8 +81,7 @@ func Start(ctx context.Context, o Options) (_ *Lab, err error) {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	l := &Lab{
-		opts: o, addrs: map[string]localagent.Address{}, outside: map[string]localagent.Address{},
-		agents: map[string]*localagent.Agent{}, servers: map[string]*server{},
+		opts: o, servers: map[string]*server{},
 		sql: map[pair]*wire{}, repl: map[pair]*wire{}, rules: newRules(), buses: map[string]*natsbus.Client{},
 		client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
 	}
@@ -116,45 +109,57 @@ func (l *Lab) startServers(ctx context.Context) error {
 		o.Dir = l.disks.dir
 	}
 	var err error
-	if l.mesh, err = localpg.StartMesh(ctx, o); err != nil {
+	l.cluster, err = localcluster.Start(ctx, o, localcluster.Options{
+		Name: Cluster, Program: l.opts.Program, Dir: l.opts.Dir, FailoverGrace: l.opts.FailoverGrace, Settings: l.opts.Settings,
+		Env: l.opts.Env, View: l.view, Enter: l.enter,
+	})
+	if err != nil {
 		return err
 	}
+	l.mesh = l.cluster.Mesh
 	for _, s := range l.mesh.Nodes() {
 		l.servers[s.Name()] = &server{Server: s, lab: l}
 	}
 	return nil
 }
 
-// startNetwork makes a network for the agents where that is allowed.
-func (l *Lab) startNetwork(ctx context.Context) error {
-	names := l.mesh.Names()
-	if l.net, l.noNet = localnet.New(names); l.noNet != nil {
-		addrs, err := localagent.Addresses(ctx, names, l.dsn)
-		for _, a := range addrs {
-			l.addrs[a.Node], l.outside[a.Node] = a, a
-		}
-		return err
+// startNetwork makes a network for the agents where that is allowed, and lets this process reach
+// their API and NATS servers.
+func (l *Lab) startNetwork(context.Context) error {
+	if l.net, l.noNet = localnet.New(l.Names()); l.noNet != nil {
+		return nil //nolint:nilerr // the lab does without the faults that need it
 	}
 	l.net.Rule(l.rules.fate)
-	for _, n := range names {
-		host := l.net.Host(n)
-		at := func(port int) string { return fmt.Sprintf("%s:%d", host.Addr(), port) }
-		in := localagent.Address{Node: n, Gossip: at(gossipPort), API: at(apiPort), NATS: at(natsPort), Route: at(routePort)}
-		out := in
-		for _, port := range []struct{ from, to *string }{{&out.API, &in.API}, {&out.NATS, &in.NATS}} {
-			addr, release, err := localpg.LeaseAddr(ctx)
-			if err != nil {
-				return err
-			}
-			l.leases = append(l.leases, release)
-			if err := host.Expose(l.life, addr, *port.to); err != nil { //nolint:contextcheck // it lives as long as the lab
-				return err
-			}
-			*port.from = addr
+	for _, outside := range l.cluster.File().Nodes {
+		host, inside := l.net.Host(outside.Node), l.inside(outside)
+		if err := errors.Join(host.Expose(l.life, outside.API, inside.API), host.Expose(l.life, outside.NATS, inside.NATS)); err != nil {
+			return err
 		}
-		l.addrs[n], l.outside[n] = in, out
 	}
 	return nil
+}
+
+// inside returns the addresses of a node's agent on the agents' network.
+func (l *Lab) inside(a localcluster.Address) localcluster.Address {
+	if l.net != nil {
+		at := func(port int) string { return fmt.Sprintf("%s:%d", l.net.Host(a.Node).Addr(), port) }
+		a.Gossip, a.API, a.NATS, a.Route = at(gossipPort), at(apiPort), at(natsPort), at(routePort)
+	}
+	return a
+}
+
+// view returns how an agent reaches a node: each has its own proxy to each server.
+func (l *Lab) view(agent string, a localcluster.Address) localcluster.Address {
+	a.DSN = fmt.Sprintf("host=127.0.0.1 port=%d dbname=%s user=postgres sslmode=disable", l.sql[pair{agent, a.Node}].proxy.Port(), l.mesh.Database())
+	return l.inside(a)
+}
+
+// enter moves the calling thread to an agent's host.
+func (l *Lab) enter(agent string) error {
+	if l.net == nil {
+		return nil
+	}
+	return l.net.Host(agent).Enter()
 }
 
 // The ports of each agent on its own host.
@@ -164,8 +169,6 @@ const (
 	natsPort   = 4222
 	routePort  = 6222
 )
-
-func (l *Lab) dsn(node string) string { return l.mesh.Node(node).DSN() }
 
 // startWires puts a proxy between each agent and each server.
 func (l *Lab) startWires(context.Context) error {
@@ -206,29 +209,7 @@ func (l *Lab) redirect(addr, reader string) error {
 	return nil
 }
 
-// startAgents writes a file for each agent: they differ in where the servers are.
-func (l *Lab) startAgents(context.Context) error {
-	for _, n := range l.mesh.Names() {
-		var addrs []localagent.Address
-		for _, s := range l.mesh.Names() {
-			a := l.addrs[s]
-			a.DSN = fmt.Sprintf("host=127.0.0.1 port=%d dbname=%s user=postgres sslmode=disable", l.sql[pair{n, s}].proxy.Port(), l.mesh.Database())
-			addrs = append(addrs, a)
-		}
-		file := filepath.Join(l.opts.Dir, n+".yaml")
-		if err := os.WriteFile(file, []byte(l.file(addrs)), 0o600); err != nil {
-			return err
-		}
-		l.agents[n] = localagent.New(l.opts.Program, file, n, l.opts.Dir).With(l.opts.Env...)
-		if l.net != nil {
-			l.agents[n].In(l.net.Host(n).Enter)
-		}
-		if err := l.agents[n].Start(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (l *Lab) startAgents(context.Context) error { return l.cluster.StartAgents() }
 
 // Names returns the nodes' names.
 func (l *Lab) Names() []string { return l.mesh.Names() }
@@ -236,41 +217,16 @@ func (l *Lab) Names() []string { return l.mesh.Names() }
 // Mesh returns the servers.
 func (l *Lab) Mesh() *localpg.Mesh { return l.mesh }
 
-// AgentOf returns a node's agent.
-func (l *Lab) AgentOf(node string) *localagent.Agent { return l.agents[node] }
-
-// File returns a cluster file for programs outside of the agents' network. It has the
-// servers' own addresses, without proxies.
-func (l *Lab) File() string { return l.outsideFile(l.dsn) }
-
-func (l *Lab) outsideFile(dsn func(node string) string) string {
-	var addrs []localagent.Address
-	for _, n := range l.mesh.Names() {
-		a := l.outside[n]
-		a.DSN = dsn(n)
-		addrs = append(addrs, a)
-	}
-	return l.file(addrs)
-}
-
-func (l *Lab) file(addrs []localagent.Address) string {
-	file := localagent.ClusterFile(Cluster, addrs)
-	if grace := l.opts.FailoverGrace; grace > 0 {
-		file = strings.Replace(file, "detection: {", "detection: {failover_grace: "+grace.String()+", ", 1)
-	}
-	return file + l.opts.Settings
-}
-
-// API returns the address at which this process reaches a node's agent.
-func (l *Lab) API(node string) string { return l.outside[node].API }
+// Cluster returns the servers with their agents. Its file has the servers' own addresses, without proxies.
+func (l *Lab) Cluster() *localcluster.Cluster { return l.cluster }
 
 // Close ends everything that was started.
 func (l *Lab) Close() error {
 	for _, b := range l.buses {
 		b.Close()
 	}
-	for _, a := range l.agents {
-		a.Kill()
+	if l.cluster != nil {
+		l.cluster.KillAgents()
 	}
 	var errs []error
 	for _, s := range l.servers {
@@ -288,8 +244,8 @@ func (l *Lab) Close() error {
 	if l.disks != nil {
 		errs = append(errs, l.disks.unmount())
 	}
-	if l.mesh != nil {
-		errs = append(errs, l.mesh.Close())
+	if l.cluster != nil {
+		errs = append(errs, l.cluster.Close())
 	}
 	for _, w := range l.sql {
 		w.proxy.Close()
@@ -297,9 +253,6 @@ func (l *Lab) Close() error {
 	l.end()
 	if l.net != nil {
 		l.net.Close()
-	}
-	for _, release := range l.leases {
-		release()
 	}
 	return errors.Join(errs...)
 }

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"healer/api"
 	"healer/events"
 	"healer/events/natsbus"
+	"healer/internal/lab/localcluster"
 )
 
 // listen connects to every agent's NATS server: when one is killed, events still arrive
@@ -17,7 +17,7 @@ import (
 func (l *Lab) listen(ctx context.Context) error {
 	for _, n := range l.Names() {
 		bus, err := natsbus.Dial(l.life, natsbus.DialOptions{ //nolint:contextcheck // it lives as long as the lab
-			Cluster: Cluster, Name: "healer chaos", URLs: []string{"nats://" + l.outside[n].NATS}, Fixed: true,
+			Cluster: Cluster, Name: "healer chaos", URLs: []string{"nats://" + l.cluster.Addr(n).NATS}, Fixed: true,
 		})
 		if err != nil {
 			return err
@@ -76,60 +76,16 @@ func (l *Lab) Past(ctx context.Context) ([]events.Event, error) {
 	return nil, fmt.Errorf("the stream of events cannot be read: %w", errors.Join(errs...))
 }
 
-// statusLimit limits one request to an agent.
-const statusLimit = 2 * time.Second
-
-// Status returns the status from a node's agent.
-func (l *Lab) Status(ctx context.Context, node string) (api.Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, statusLimit)
-	defer cancel()
-	return api.FetchStatus(ctx, l.client, l.API(node))
-}
-
 // Healthy returns nil when every agent runs, reports a healthy cluster with a recovery
 // slot on each node for each other one, and has no unpublished events.
 func (l *Lab) Healthy(ctx context.Context) error {
-	n := len(l.Names())
-	for _, node := range l.Names() {
-		if err := l.agents[node].Ended(); err != nil {
-			return err
-		}
-		s, err := l.Status(ctx, node)
-		switch {
-		case err != nil:
-			return fmt.Errorf("the agent of %s: %w", node, err)
-		case s.State != api.Healthy:
-			return fmt.Errorf("the agent of %s reports the cluster as %s: %v %v", node, s.State, s.Reasons, s.Refusals)
-		case !s.NATS.StreamReady || s.NATS.OutboxDepth > 0:
-			return fmt.Errorf("the agent of %s has %d unpublished events", node, s.NATS.OutboxDepth)
-		case !l.buses[node].Connected():
+	if err := l.cluster.Reports(ctx, localcluster.In(api.Healthy), l.cluster.Protected, localcluster.Published); err != nil {
+		return err
+	}
+	for node, bus := range l.buses {
+		if !bus.Connected() {
 			return fmt.Errorf("the NATS server of %s does not answer", node)
-		}
-		if kept := s.RecoverySlots(); kept != n*(n-1) {
-			return fmt.Errorf("the agent of %s sees %d recovery slots of %d", node, kept, n*(n-1))
 		}
 	}
 	return nil
-}
-
-// Await repeats cond until it returns nil. When ctx ends first, it returns cond's last
-// error.
-func Await(ctx context.Context, cond func(context.Context) error) error {
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	var last error
-	for {
-		err := cond(ctx)
-		if err == nil {
-			return nil
-		}
-		if ctx.Err() == nil { // otherwise the error is only the timeout
-			last = err
-		}
-		select {
-		case <-ctx.Done():
-			return errors.Join(last, context.Cause(ctx))
-		case <-tick.C:
-		}
-	}
 }

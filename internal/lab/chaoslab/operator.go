@@ -13,20 +13,21 @@ import (
 	"healer/internal/data/gate"
 	"healer/internal/data/repairs"
 	"healer/internal/data/repairs/saved"
+	"healer/internal/lab/localcluster"
 )
 
 // Operate runs a command of the agents' program on the cluster. Its error has what the command printed.
 // It reaches the servers by the addresses in the subscriptions of a node: while these are disabled, nothing else
 // shows a command where they lead.
 func (l *Lab) Operate(ctx context.Context, node string, args ...string) error {
-	dsn := func(n string) string {
-		if n == node {
-			return l.dsn(n)
+	seen := l.cluster.File().With(func(a localcluster.Address) localcluster.Address {
+		if a.Node != node {
+			a.DSN = l.mesh.StreamDSN(a.Node, node)
 		}
-		return l.mesh.StreamDSN(n, node)
-	}
+		return a
+	})
 	file := filepath.Join(l.opts.Dir, "operator.yaml")
-	if err := os.WriteFile(file, []byte(l.outsideFile(dsn)), 0o600); err != nil {
+	if err := seen.Write(file); err != nil {
 		return err
 	}
 	cmd := exec.CommandContext(ctx, l.opts.Program, append(args, "--config", file)...)

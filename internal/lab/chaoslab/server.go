@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/fault"
-	"healer/internal/lab/localagent"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
 
@@ -141,7 +141,7 @@ func (d database) Texts(ctx context.Context, sql string) ([]string, error) {
 
 // agent is an agent whose clock can be made wrong.
 type agent struct {
-	*localagent.Agent
+	*localcluster.Agent
 	lab  *Lab
 	node string
 }

@@ -23,7 +23,7 @@ func (l *Lab) Server(node string) (fault.Server, error) { return l.servers[node]
 
 // Agent implements fault.World.
 func (l *Lab) Agent(node string) (fault.Agent, error) {
-	return agent{l.agents[node], l, node}, nil
+	return agent{l.cluster.Agent(node), l, node}, nil
 }
 
 // Wires implements fault.World.
@@ -112,7 +112,7 @@ func (l *Lab) StreamLeader(ctx context.Context) (string, error) {
 		}
 		leader, err := b.Leader(ctx)
 		if err == nil {
-			if _, known := l.agents[leader]; known {
+			if l.cluster.Agent(leader) != nil {
 				return leader, nil
 			}
 			err = fmt.Errorf("the stream's leader is %q, which is no node", leader)
@@ -124,7 +124,7 @@ func (l *Lab) StreamLeader(ctx context.Context) (string, error) {
 
 // get requests a page from a node's agent; the caller closes the body.
 func (l *Lab) get(ctx context.Context, node, path string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+l.API(node)+path, http.NoBody)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+l.cluster.Addr(node).API+path, http.NoBody)
 	if err != nil {
 		return nil, err
 	}

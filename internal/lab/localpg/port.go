@@ -62,13 +62,16 @@ func (c *cache) leasePort(ctx context.Context) (*portLease, error) {
 	return nil, fmt.Errorf("%w between %d and %d", errNoPort, firstPort, lastPort)
 }
 
+// portFree also tries UDP, which gossip uses.
 func portFree(ctx context.Context, port int) bool {
 	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "tcp", net.JoinHostPort(loopback, strconv.Itoa(port)))
-	if err != nil {
+	addr := net.JoinHostPort(loopback, strconv.Itoa(port))
+	l, err := lc.Listen(ctx, "tcp", addr)
+	if err != nil || l.Close() != nil {
 		return false
 	}
-	return l.Close() == nil
+	p, err := lc.ListenPacket(ctx, "udp", addr)
+	return err == nil && p.Close() == nil
 }
 
 // LeaseAddr returns an address on this machine that nobody else who uses this package

@@ -2,18 +2,20 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
-	"strings"
 
-	"healer/internal/lab/localagent"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localnet"
+	"healer/internal/lab/localpg"
 )
 
 // agents are the agents of one cluster, as processes.
 type agents struct {
 	*watch
+	cluster *localcluster.Cluster
+	// procs run the cluster's agents, because their verdicts are timed as they are logged.
 	procs map[string]*process
 }
 
@@ -21,22 +23,26 @@ type agents struct {
 // slots and recover nothing, so nothing else works while a verdict is timed.
 const tuning = "mode: observe\n"
 
-// newAgents describes the agents; file is what they read.
-func newAgents(o options, name, dir, file string, nodes []string, hosts map[string]*localnet.Host) (*agents, error) {
-	dir = filepath.Join(dir, name)
-	if err := os.MkdirAll(dir, 0o750); err != nil {
+// newAgents describes the agents of one of several clusters on the same servers. On the hosts of a
+// virtual network, the cluster's number gives it ports of its own.
+func newAgents(ctx context.Context, o options, number int, mesh *localpg.Mesh, hosts map[string]*localnet.Host) (*agents, error) {
+	name := fmt.Sprintf("bench-%d", number+1)
+	c, err := localcluster.On(ctx, mesh, localcluster.Options{Name: name, Settings: tuning})
+	if err != nil {
 		return nil, err
 	}
-	path := filepath.Join(dir, "cluster.yaml")
-	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
-		return nil, err
+	if len(hosts) > 0 {
+		onHost := func(a localcluster.Address) localcluster.Address { return hostAddress(a.Node, hosts[a.Node], number) }
+		if err := c.File().With(onHost).Write(c.Path()); err != nil {
+			return nil, errors.Join(err, c.Close())
+		}
 	}
-	a := &agents{watch: newWatch(name, nodes), procs: map[string]*process{}}
-	for _, n := range nodes {
+	a := &agents{watch: newWatch(name, mesh.Names()), cluster: c, procs: map[string]*process{}}
+	for _, n := range mesh.Names() {
 		a.procs[n] = &process{
 			program: o.healer, host: hosts[n], lines: func(line []byte) { a.line(n, line) },
 			args: []string{
-				"agent", "--config", path, "--node", n, "--data-dir", filepath.Join(dir, n), "--log-format", "json",
+				"agent", "--config", c.Path(), "--node", n, "--data-dir", filepath.Join(c.Dir(), n), "--log-format", "json",
 			},
 		}
 	}
@@ -69,37 +75,11 @@ func (a *agents) settled(ctx context.Context) error {
 	return err
 }
 
-// localFiles returns the files of several clusters of agents on this machine's loopback.
-// All ports are found together, before any agent uses one.
-func localFiles(ctx context.Context, names, nodes []string, dsn func(string) string) ([]string, error) {
-	if len(names) == 0 {
-		return nil, nil
+// hostAddress returns the addresses of a node on its host.
+func hostAddress(node string, host *localnet.Host, cluster int) localcluster.Address {
+	at := func(i int) string { return fmt.Sprintf("%s:%d", host.Addr(), 7000+10*cluster+i) }
+	return localcluster.Address{
+		Node: node, Gossip: at(0), API: at(1), NATS: at(2), Route: at(3),
+		DSN: fmt.Sprintf("host=%s port=%d dbname=app user=postgres sslmode=disable", host.Addr(), serverPort),
 	}
-	var all []string
-	for range names {
-		all = append(all, nodes...)
-	}
-	addrs, err := localagent.Addresses(ctx, all, dsn)
-	if err != nil {
-		return nil, err
-	}
-	var files []string
-	for i, name := range names {
-		files = append(files, localagent.ClusterFile(name, addrs[i*len(nodes):(i+1)*len(nodes)])+tuning)
-	}
-	return files, nil
-}
-
-// hostFile returns a cluster's file for agents on hosts of a virtual network. Several
-// clusters share the hosts; each has its own ports.
-func hostFile(name string, nodes []string, hosts map[string]*localnet.Host, cluster int) string {
-	var addrs []localagent.Address
-	for _, n := range nodes {
-		at := func(i int) string { return fmt.Sprintf("%s:%d", hosts[n].Addr(), 7000+10*cluster+i) }
-		addrs = append(addrs, localagent.Address{
-			Node: n, Gossip: at(0), API: at(1), NATS: at(2), Route: at(3),
-			DSN: fmt.Sprintf("host=%s port=%d dbname=app user=postgres sslmode=disable", hosts[n].Addr(), serverPort),
-		})
-	}
-	return strings.TrimSpace(localagent.ClusterFile(name, addrs)) + "\n" + tuning
 }

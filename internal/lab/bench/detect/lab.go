@@ -87,21 +87,8 @@ func newLab(ctx context.Context, o options, clusters, groups int, virtual bool) 
 }
 
 func (l *lab) startAgents(ctx context.Context, clusters int, hosts map[string]*localnet.Host) error {
-	var names, files []string
 	for i := range clusters {
-		names = append(names, fmt.Sprintf("bench-%d", i+1))
-		if l.net != nil {
-			files = append(files, hostFile(names[i], l.nodes, hosts, i))
-		}
-	}
-	if l.net == nil {
-		var err error
-		if files, err = localFiles(ctx, names, l.nodes, func(n string) string { return l.mesh.Node(n).DSN() }); err != nil {
-			return err
-		}
-	}
-	for i, name := range names {
-		a, err := newAgents(l.o, name, l.dir, files[i], l.nodes, hosts)
+		a, err := newAgents(ctx, l.o, i, l.mesh, hosts)
 		if err != nil {
 			return err
 		}
@@ -170,8 +157,10 @@ func (l *lab) tally(r *result, victim string, since time.Time) {
 }
 
 func (l *lab) close() error {
+	var err error
 	for _, a := range l.clusters {
 		a.killAll()
+		err = errors.Join(err, a.cluster.Close())
 	}
 	if l.members != nil {
 		l.members.killAll()
@@ -180,9 +169,8 @@ func (l *lab) close() error {
 	if l.net != nil {
 		l.net.Close()
 	}
-	var err error
 	if l.mesh != nil {
-		err = l.mesh.Close()
+		err = errors.Join(err, l.mesh.Close())
 	}
 	return errors.Join(err, os.RemoveAll(filepath.Clean(l.dir)))
 }

@@ -2,11 +2,10 @@ package main
 
 import (
 	"context"
-	"net"
-	"strconv"
+	"net/netip"
 
-	"healer/internal/lab/localagent"
 	"healer/internal/lab/localnet"
+	"healer/internal/lab/localpg"
 )
 
 // place is the address of a plain member.
@@ -39,25 +38,20 @@ func memberPlaces(ctx context.Context, nodes []string, hosts map[string]*localne
 	return out, nil
 }
 
-// freePlaces finds ports like those for agents, which need four each.
+// freePlaces finds ports that are free now. Each is held until all are found, so that none is found twice.
 func freePlaces(ctx context.Context, count int) ([]place, error) {
-	addrs, err := localagent.Addresses(ctx, make([]string, (count+3)/4), func(string) string { return "" })
-	if err != nil {
-		return nil, err
-	}
 	var out []place
-	for _, a := range addrs {
-		for _, at := range []string{a.Gossip, a.API, a.NATS, a.Route} {
-			h, p, err := net.SplitHostPort(at)
-			if err != nil {
-				return nil, err
-			}
-			port, err := strconv.Atoi(p)
-			if err != nil {
-				return nil, err
-			}
-			out = append(out, place{h, port})
+	for range count {
+		addr, release, err := localpg.LeaseAddr(ctx)
+		if err != nil {
+			return nil, err
 		}
+		defer release()
+		at, err := netip.ParseAddrPort(addr)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, place{at.Addr().String(), int(at.Port())})
 	}
 	return out, nil
 }

@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,7 +17,7 @@ import (
 
 	"healer/api"
 	"healer/internal/lab/bench/bench"
-	"healer/internal/lab/localagent"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 	"healer/topology"
@@ -98,41 +97,29 @@ func parse(args []string) (o options, err error) {
 
 // cluster is a mesh with agents that may take a node back by themselves.
 type cluster struct {
-	mesh  *localpg.Mesh
-	addrs []localagent.Address
-	dir   string
+	*localcluster.Cluster
+
 	// next is the id of the next row.
 	next, tail int
 }
 
 func measure(ctx context.Context, o options, rows int) (r result, err error) {
 	r.Rows = rows
-	mesh, err := localpg.StartMesh(ctx, localpg.Options{
+	started, err := localcluster.Start(ctx, localpg.Options{
 		Major: o.major, Conf: map[string]string{"shared_buffers": "256MB", "max_wal_size": "8GB"},
 		Load: []string{
 			fmt.Sprintf("create table item as select i::bigint as id, 'item ' || i as name, i %% 1000 as amount from (select generate_series(1, %d)) s(i)", rows),
 			"alter table item add primary key (id)", "vacuum analyze item",
 		},
-	})
+	}, localcluster.Options{Program: o.program, Settings: "recovery: {readmit: auto}", Enter: bench.AsService})
 	if err != nil {
 		return r, err
 	}
-	defer func() { err = errors.Join(err, mesh.Close()) }()
-	c := &cluster{mesh: mesh, next: rows + 1, tail: o.tail}
-	if c.dir, err = os.MkdirTemp("", "healer-failover-"); err != nil {
+	c := &cluster{Cluster: started, next: rows + 1, tail: o.tail}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	if err := bench.StartAgents(ctx, c.Cluster); err != nil {
 		return r, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(c.dir)) }()
-	agents, addrs, err := bench.StartAgents(ctx, o.program, c.dir, "recovery: {readmit: auto}\n", mesh, func(api.Status) bool { return true })
-	defer func() {
-		for _, a := range agents {
-			a.Stop()
-		}
-	}()
-	if err != nil {
-		return r, err
-	}
-	c.addrs = addrs
 	for range o.runs {
 		took, err := c.promote(ctx)
 		if err != nil {
@@ -146,8 +133,8 @@ func measure(ctx context.Context, o options, rows int) (r result, err error) {
 
 // standby gives the first node a standby that has its slots, the history slot among them.
 func (c *cluster) standby(ctx context.Context) (*localpg.Standby, error) {
-	primary := c.mesh.Nodes()[0]
-	standby, err := c.mesh.StartStandby(ctx, primary.Name(), localpg.StandbyOptions{Slots: true})
+	primary := c.Mesh.Nodes()[0]
+	standby, err := c.Mesh.StartStandby(ctx, primary.Name(), localpg.StandbyOptions{Slots: true})
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +142,7 @@ func (c *cluster) standby(ctx context.Context) (*localpg.Standby, error) {
 	defer cancel()
 	// A standby cannot take over a slot that is older than itself, so the agent is made to begin a new one.
 	// That is a copy of another slot, so these must be there first.
-	slot := topology.HistorySlotName(c.mesh.Database(), primary.Name())
+	slot := topology.HistorySlotName(c.Mesh.Database(), primary.Name())
 	if err = standby.WaitCaughtUp(ctx, "^sub_|_recovery_"); err == nil {
 		for err = renew(ctx, primary, standby, slot); err != nil && ctx.Err() == nil; {
 			err = renew(ctx, primary, standby, slot) // the slot that was copied may have been too old itself
@@ -185,30 +172,30 @@ func renew(ctx context.Context, primary *localpg.Server, standby *localpg.Standb
 // promote loses the first node, promotes a standby that lacks its last rows, and returns how long it
 // takes until the cluster is healthy.
 func (c *cluster) promote(ctx context.Context) (_ time.Duration, err error) {
-	lost := c.mesh.Nodes()[0]
-	healthy := func(s api.Status) bool { return s.State == api.Healthy }
+	lost := c.Mesh.Nodes()[0]
+	healthy := localcluster.In(api.Healthy)
 	standby, err := c.standby(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, standby.Close()) }()
 	unix.Sync() // else the kernel writes the copy to disk while the time is taken
-	if err := bench.Await(ctx, c.addrs, healthy); err != nil {
+	if err := bench.Await(ctx, c.Cluster, healthy); err != nil {
 		return 0, err
 	}
 	standby.Link.Refuse()
-	if err := errors.Join(c.insert(ctx, lost, "tail"), c.mesh.WaitCaughtUp(ctx), lost.Kill(ctx)); err != nil {
+	if err := errors.Join(c.insert(ctx, lost, "tail"), c.Mesh.WaitCaughtUp(ctx), lost.Kill(ctx)); err != nil {
 		return 0, err
 	}
-	if err := errors.Join(bench.Await(ctx, c.addrs, func(s api.Status) bool { return s.State == api.Degraded }), standby.TakeOver(ctx)); err != nil {
+	if err := errors.Join(bench.Await(ctx, c.Cluster, localcluster.In(api.Degraded)), standby.TakeOver(ctx)); err != nil {
 		return 0, err
 	}
 	begin := time.Now()
-	if err := errors.Join(lost.Promote(ctx), c.insert(ctx, lost, "fork"), bench.Await(ctx, c.addrs, healthy), c.mesh.WaitCaughtUp(ctx)); err != nil {
+	if err := errors.Join(lost.Promote(ctx), c.insert(ctx, lost, "fork"), bench.Await(ctx, c.Cluster, healthy), c.Mesh.WaitCaughtUp(ctx)); err != nil {
 		return 0, err
 	}
 	took := time.Since(begin)
-	for _, s := range c.mesh.Nodes() {
+	for _, s := range c.Mesh.Nodes() {
 		n, err := localpg.Value[int](ctx, s, "select count(*)::int from item")
 		if err != nil {
 			return 0, err

@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,7 +14,7 @@ import (
 	"healer/api"
 	"healer/events"
 	"healer/events/natsbus"
-	"healer/internal/lab/localagent"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 )
@@ -55,48 +52,38 @@ func (o options) written() []string {
 
 // cluster is a mesh of servers with an agent process for each.
 type cluster struct {
+	*localcluster.Cluster
+
 	opts options
 	out  io.Writer
-	dir  string
-	mesh *localpg.Mesh
 	// far has the proxy by which each server is reached from other regions; none without a distance.
-	far    map[string]*localpg.Proxy
-	addrs  map[string]localagent.Address
-	agents map[string]*localagent.Agent
-	buses  []*natsbus.Client
-	seen   *receivedEvents
-	client *http.Client
+	far   map[string]*localpg.Proxy
+	buses []*natsbus.Client
+	seen  *receivedEvents
 }
 
 func newCluster(ctx context.Context, o options, out io.Writer) (_ *cluster, err error) {
-	c := &cluster{
-		opts: o, out: out, dir: o.keep, addrs: map[string]localagent.Address{}, agents: map[string]*localagent.Agent{},
-		seen: newReceivedEvents(), client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
+	c := &cluster{opts: o, out: out, seen: newReceivedEvents()}
+	view := func(agent string, a localcluster.Address) localcluster.Address {
+		a.DSN = c.dsn(agent, a.Node)
+		return a
+	}
+	fmt.Fprintf(out, "starting %d servers and agents\n", o.nodes)
+	c.Cluster, err = localcluster.Start(ctx,
+		localpg.Options{Nodes: o.nodes, Major: o.major, Links: true, Durable: o.durable, Schema: schema(o)},
+		localcluster.Options{Name: clusterName, Program: o.program, Dir: o.keep, View: view})
+	if err != nil {
+		return nil, err
 	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.close())
 		}
 	}()
-	if o.keep == "" {
-		c.dir, err = os.MkdirTemp("", "healer-bench-")
-	} else {
-		err = os.MkdirAll(o.keep, 0o750)
-	}
-	if err != nil {
-		return nil, err
-	}
-	fmt.Fprintf(out, "starting %d servers and agents\n", o.nodes)
-	c.mesh, err = localpg.StartMesh(ctx, localpg.Options{
-		Nodes: o.nodes, Major: o.major, Links: true, Durable: o.durable, Schema: schema(o),
-	})
-	if err != nil {
-		return nil, err
-	}
 	if err := c.spread(); err != nil {
 		return nil, err
 	}
-	if err := c.startAgents(ctx); err != nil {
+	if err := c.StartAgents(); err != nil {
 		return nil, err
 	}
 	if err := c.subscribe(ctx); err != nil {
@@ -105,44 +92,18 @@ func newCluster(ctx context.Context, o options, out io.Writer) (_ *cluster, err 
 	return c, c.healthy(ctx)
 }
 
-func (c *cluster) startAgents(ctx context.Context) error {
-	program, err := filepath.Abs(c.opts.program)
-	if err != nil {
-		return err
-	}
-	addrs, err := localagent.Addresses(ctx, c.mesh.Names(), func(string) string { return "" })
-	if err != nil {
-		return err
-	}
-	for _, a := range addrs {
-		c.addrs[a.Node] = a
-		for i, other := range addrs {
-			addrs[i].DSN = c.dsn(a.Node, other.Node)
-		}
-		file := filepath.Join(c.dir, a.Node+".yaml")
-		if err := os.WriteFile(file, []byte(localagent.ClusterFile(clusterName, addrs)), 0o600); err != nil {
-			return err
-		}
-		c.agents[a.Node] = localagent.New(program, file, a.Node, c.dir)
-		if err := c.agents[a.Node].Start(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // subscribe listens through every agent's NATS server: when one is killed, events still
 // arrive from the others.
 func (c *cluster) subscribe(ctx context.Context) error {
-	for _, n := range c.mesh.Names() {
+	for _, n := range c.Mesh.Names() {
 		bus, err := natsbus.Dial(ctx, natsbus.DialOptions{
-			Cluster: clusterName, Name: "healer bench", URLs: []string{"nats://" + c.addrs[n].NATS},
+			Cluster: clusterName, Name: "healer bench", URLs: []string{"nats://" + c.Addr(n).NATS},
 		})
 		if err != nil {
 			return err
 		}
 		c.buses = append(c.buses, bus)
-		if err := c.await(ctx, func(context.Context) error {
+		if err := localcluster.AwaitWithin(ctx, c.opts.limit, func(context.Context) error {
 			if !bus.Connected() {
 				return fmt.Errorf("the NATS server of %s does not answer", n)
 			}
@@ -159,32 +120,14 @@ func (c *cluster) subscribe(ctx context.Context) error {
 
 // close ends everything. It removes the logs unless an option keeps them.
 func (c *cluster) close() error {
-	var errs []error
 	for _, b := range c.buses {
 		b.Close()
 	}
-	for _, a := range c.agents {
-		a.Kill()
-	}
+	err := c.Close()
 	for _, p := range c.far {
 		p.Close()
 	}
-	if c.mesh != nil {
-		errs = append(errs, c.mesh.Close())
-	}
-	if c.opts.keep == "" && c.dir != "" {
-		errs = append(errs, os.RemoveAll(c.dir))
-	}
-	return errors.Join(errs...)
-}
-
-// tails returns the end of each agent's log, for the message of a failure.
-func (c *cluster) tails() string {
-	var b strings.Builder
-	for _, n := range c.mesh.Names() {
-		fmt.Fprintf(&b, "\n--- agent of %s ---\n%s", n, c.agents[n].Tail(20))
-	}
-	return b.String()
+	return err
 }
 
 // kill simulates the loss of a host: server and agent get SIGKILL. It returns the time of
@@ -201,8 +144,7 @@ func (c *cluster) kill(ctx context.Context, node string) (time.Time, error) {
 			p.Refuse()
 		})
 	}
-	both.Go(c.agents[node].Kill)
-	err := c.mesh.Kill(ctx, node)
+	err := c.KillNode(ctx, node)
 	both.Wait()
 	return at, err
 }
@@ -220,69 +162,26 @@ func (c *cluster) restore(ctx context.Context, node string) error {
 		}
 		p.Delay(c.opts.rtt / 2)
 	}
-	if !c.mesh.Node(node).Running() {
-		if err := c.mesh.Node(node).Start(ctx); err != nil {
-			return err
-		}
-	}
-	if !c.agents[node].Running() {
-		if err := c.agents[node].Start(); err != nil {
-			return err
-		}
+	if err := c.StartNode(ctx, node); err != nil {
+		return err
 	}
 	if err := c.healthy(ctx); err != nil {
 		return err
 	}
-	return c.mesh.WaitCaughtUp(ctx)
+	return c.Mesh.WaitCaughtUp(ctx)
 }
 
 // healthy waits until every agent reports a healthy cluster, with a recovery slot on each
 // node for each other, and every listener is connected.
 func (c *cluster) healthy(ctx context.Context) error {
-	want := c.opts.nodes * (c.opts.nodes - 1)
-	return c.await(ctx, func(ctx context.Context) error {
-		for i, n := range c.mesh.Names() {
-			if err := c.agents[n].Ended(); err != nil {
-				return err
-			}
-			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-			s, err := api.FetchStatus(ctx, c.client, c.addrs[n].API)
-			cancel()
-			switch {
-			case err != nil:
-				return fmt.Errorf("the agent of %s: %w", n, err)
-			case s.State != api.Healthy:
-				return fmt.Errorf("the agent of %s reports the cluster as %s: %v", n, s.State, s.Reasons)
-			case !s.NATS.StreamReady || s.NATS.OutboxDepth > 0:
-				return fmt.Errorf("the agent of %s has unpublished events", n)
-			case !c.buses[i].Connected():
-				return fmt.Errorf("the listener at %s is not connected", n)
-			}
-			if kept := s.RecoverySlots(); kept != want {
-				return fmt.Errorf("the agent of %s sees %d recovery slots of %d", n, kept, want)
+	return localcluster.AwaitWithin(ctx, c.opts.limit, func(ctx context.Context) error {
+		for i, n := range c.Mesh.Names() {
+			if !c.buses[i].Connected() {
+				return errors.Join(fmt.Errorf("the listener at %s is not connected", n), c.Agent(n).Ended())
 			}
 		}
-		return nil
+		return c.Reports(ctx, localcluster.In(api.Healthy), c.Protected, localcluster.Published)
 	})
-}
-
-// await repeats cond until it returns nil, or the limit has passed.
-func (c *cluster) await(ctx context.Context, cond func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, c.opts.limit)
-	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := cond(ctx)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("not within %s: %w", c.opts.limit, err)
-		case <-tick.C:
-		}
-	}
 }
 
 // receivedEvents holds the events that arrived, with the time of their first arrival.

@@ -129,7 +129,7 @@ func measure(ctx context.Context, c *cluster, o options, out io.Writer) ([]round
 		left := time.Since(begin) / time.Duration(n+1) * time.Duration(o.runs-n-1)
 		fmt.Fprintf(out, "%3d of %d, without %s: %s; %s left\n", n+1, o.runs, r.lost, said, left.Round(time.Second))
 		if err := c.restore(ctx, r.lost); err != nil {
-			return rounds, fmt.Errorf("%s did not rejoin after run %d: %w%s", r.lost, n+1, err, c.tails())
+			return rounds, fmt.Errorf("%s did not rejoin after run %d: %w%s", r.lost, n+1, err, c.Tails(20))
 		}
 	}
 	return rounds, nil

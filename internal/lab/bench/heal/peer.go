@@ -88,15 +88,13 @@ func race(ctx context.Context, o options, out io.Writer) (r contest, err error) 
 // describes: compare the survivors, then make the others equal to the one that has all
 // rows.
 func (c *cluster) byACE(ctx context.Context, n int) (time.Duration, error) {
-	for _, a := range c.agents {
-		a.Kill()
-	}
-	names := c.mesh.Names()
+	c.KillAgents()
+	names := c.Mesh.Names()
 	lost, source, laggard := names[0], names[1], names[2]
 	if err := c.gap(ctx, n, lost, laggard, c.opts.rows/rowsPerTransaction); err != nil {
 		return 0, err
 	}
-	dir, err := os.MkdirTemp(c.dir, "ace-")
+	dir, err := os.MkdirTemp(c.Dir(), "ace-")
 	if err != nil {
 		return 0, err
 	}
@@ -106,7 +104,7 @@ func (c *cluster) byACE(ctx context.Context, n int) (time.Duration, error) {
 		return 0, err
 	}
 	begin := time.Now()
-	if err := c.mesh.Kill(ctx, lost); err != nil {
+	if err := c.Mesh.Kill(ctx, lost); err != nil {
 		return 0, err
 	}
 	for _, table := range c.opts.written() {
@@ -129,7 +127,7 @@ func (c *cluster) repaired(ctx context.Context, n int, source, laggard string) e
 	var got [2]string
 	for i, node := range []string{source, laggard} {
 		var err error
-		if got[i], err = localpg.Value[string](ctx, c.mesh.Node(node), digest); err != nil {
+		if got[i], err = localpg.Value[string](ctx, c.Mesh.Node(node), digest); err != nil {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ func (c *cluster) spread() error {
 		return nil
 	}
 	c.far = map[string]*localpg.Proxy{}
-	for _, s := range c.mesh.Nodes() {
+	for _, s := range c.Mesh.Nodes() {
 		p, err := localpg.StartProxy(s.Addr())
 		if err != nil {
 			return err
@@ -26,7 +26,7 @@ func (c *cluster) spread() error {
 
 // dsn is how a program in the region of one node reaches a server.
 func (c *cluster) dsn(from, to string) string {
-	dsn := c.mesh.Node(to).DSN()
+	dsn := c.Mesh.Node(to).DSN()
 	if p := c.far[to]; p != nil && from != to {
 		return fmt.Sprintf("%s port=%d", dsn, p.Port()) // the last value counts
 	}
@@ -35,11 +35,11 @@ func (c *cluster) dsn(from, to string) string {
 
 // heal ends the faults of all links, and leaves their distance.
 func (c *cluster) heal() error {
-	err := c.mesh.Heal()
-	for _, from := range c.mesh.Names() {
-		for _, to := range c.mesh.Names() {
+	err := c.Mesh.Heal()
+	for _, from := range c.Mesh.Names() {
+		for _, to := range c.Mesh.Names() {
 			if from != to {
-				c.mesh.Link(from, to).Delay(c.opts.rtt / 2)
+				c.Mesh.Link(from, to).Delay(c.opts.rtt / 2)
 			}
 		}
 	}

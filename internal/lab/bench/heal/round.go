@@ -56,7 +56,7 @@ func (r round) String() string {
 func (c *cluster) round(ctx context.Context, n int) (round, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.limit)
 	defer cancel()
-	names := c.mesh.Names()
+	names := c.Mesh.Names()
 	r := round{lost: names[n%len(names)], phases: map[string]time.Duration{}}
 	if c.opts.kill != "" {
 		r.lost = c.opts.kill
@@ -78,7 +78,7 @@ func (c *cluster) round(ctx context.Context, n int) (round, error) {
 		return r, err
 	}
 	// The laggard's connection ends with the killed server.
-	c.mesh.Link(r.lost, laggard).Sever()
+	c.Mesh.Link(r.lost, laggard).Sever()
 	if err := c.heal(); err != nil {
 		return r, err
 	}
@@ -98,7 +98,7 @@ func (c *cluster) round(ctx context.Context, n int) (round, error) {
 // gap lets the lost node write transactions that the laggard does not get and the other
 // survivors do.
 func (c *cluster) gap(ctx context.Context, n int, lost, laggard string, transactions int) error {
-	c.mesh.Link(lost, laggard).Cut()
+	c.Mesh.Link(lost, laggard).Cut()
 	first := int64(n) * perRun
 	sql := fmt.Sprintf(`do $$ declare tables text[] := '{%[4]s}'; tab text; begin
 		perform set_config('synchronous_commit', 'off', false); -- making the gap is not measured
@@ -109,19 +109,19 @@ func (c *cluster) gap(ctx context.Context, n int, lost, laggard string, transact
 			commit;
 		end loop;
 	end $$`, transactions, first, n, strings.Join(c.opts.written(), ","))
-	if _, err := c.mesh.Node(lost).Exec(ctx, sql); err != nil {
+	if _, err := c.Mesh.Node(lost).Exec(ctx, sql); err != nil {
 		return err
 	}
 	var have []string
-	for _, s := range c.mesh.Names() {
+	for _, s := range c.Mesh.Names() {
 		if s != laggard {
 			have = append(have, s)
 		}
 	}
-	if err := c.mesh.WaitCaughtUp(ctx, have...); err != nil {
+	if err := c.Mesh.WaitCaughtUp(ctx, have...); err != nil {
 		return err
 	}
-	got, err := localpg.Value[int64](ctx, c.mesh.Node(laggard), `select count(*) from `+c.rowsOf(n))
+	got, err := localpg.Value[int64](ctx, c.Mesh.Node(laggard), `select count(*) from `+c.rowsOf(n))
 	if err == nil && got != 0 {
 		err = fmt.Errorf("%s has %d rows that it should lack", laggard, got)
 	}
@@ -170,7 +170,7 @@ func (c *cluster) equal(ctx context.Context, n int, survivors []string) error {
 	var errs []error
 	var want string
 	for i, s := range survivors {
-		got, err := localpg.Value[string](ctx, c.mesh.Node(s), digest)
+		got, err := localpg.Value[string](ctx, c.Mesh.Node(s), digest)
 		switch {
 		case err != nil:
 			errs = append(errs, err)

@@ -3,13 +3,11 @@ package main
 import (
 	"context"
 	"errors"
-	"os"
 	"strings"
 	"time"
 
-	"healer/api"
 	"healer/internal/lab/bench/bench"
-	"healer/internal/lab/localagent"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 )
@@ -25,35 +23,24 @@ func defaults() map[string]string {
 
 // measure measures a cluster without agents, and then with them.
 func measure(ctx context.Context, o options, nodes int) (_ result, err error) {
-	mesh, err := localpg.StartMesh(ctx, localpg.Options{
+	c, err := localcluster.Start(ctx, localpg.Options{
 		Nodes: nodes, Major: o.major, Schema: []string{"create table item (id bigint primary key, pad text)"}, Conf: defaults(),
-	})
+	}, localcluster.Options{Program: o.program, Enter: bench.AsService})
 	if err != nil {
 		return result{}, err
 	}
-	defer func() { err = errors.Join(err, mesh.Close()) }()
-	dir, err := os.MkdirTemp("", "healer-idle-")
+	defer func() { err = errors.Join(err, c.Close()) }()
+	alone, err := span(ctx, o.length, c.Mesh, nil)
 	if err != nil {
 		return result{}, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	alone, err := span(ctx, o.length, mesh, nil)
-	if err != nil {
-		return result{}, err
-	}
-	agents, _, err := bench.StartAgents(ctx, o.program, dir, "", mesh, func(api.Status) bool { return true })
-	defer func() {
-		for _, a := range agents {
-			a.Kill()
-		}
-	}()
-	if err != nil {
+	if err := bench.StartAgents(ctx, c); err != nil {
 		return result{}, err
 	}
 	if err := postgres.Pause(ctx, o.rest); err != nil {
 		return result{}, err
 	}
-	with, err := span(ctx, o.length, mesh, agents)
+	with, err := span(ctx, o.length, c.Mesh, c.Agents())
 	if err != nil {
 		return result{}, err
 	}
@@ -71,7 +58,7 @@ type reading struct {
 }
 
 // span returns how much happened per second during that time.
-func span(ctx context.Context, length time.Duration, mesh *localpg.Mesh, agents []*localagent.Agent) (reading, error) {
+func span(ctx context.Context, length time.Duration, mesh *localpg.Mesh, agents []*localcluster.Agent) (reading, error) {
 	before, err := read(ctx, mesh, agents)
 	if err != nil {
 		return reading{}, err
@@ -95,7 +82,7 @@ const countsSQL = `select xact_commit + xact_rollback,
 	(select count(*) from pg_stat_activity where application_name like 'healer%'), pg_current_wal_insert_lsn() - '0/0'::pg_lsn
 	from pg_stat_database where datname = current_database()`
 
-func read(ctx context.Context, mesh *localpg.Mesh, agents []*localagent.Agent) (r reading, err error) {
+func read(ctx context.Context, mesh *localpg.Mesh, agents []*localcluster.Agent) (r reading, err error) {
 	for _, a := range agents {
 		r.agents += bench.CPU(a.PID())
 	}

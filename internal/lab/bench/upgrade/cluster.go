@@ -2,17 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"os"
-	"strings"
-	"time"
 
-	"healer/api"
-	"healer/internal/lab/chaoslab"
-	"healer/internal/lab/localagent"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
 
@@ -21,50 +14,17 @@ const rows = 500
 
 // cluster is a mesh of servers with an agent process for each.
 type cluster struct {
-	opts   options
-	out    io.Writer
-	dir    string
-	file   string
-	mesh   *localpg.Mesh
-	addrs  map[string]localagent.Address
-	agents map[string]*localagent.Agent
-	runs   map[string]string // the program of each
-	client *http.Client
+	*localcluster.Cluster
+
+	opts options
+	out  io.Writer
 }
 
-func newCluster(ctx context.Context, o options, out io.Writer) (_ *cluster, err error) {
-	c := &cluster{
-		opts: o, out: out, dir: o.keep, addrs: map[string]localagent.Address{}, agents: map[string]*localagent.Agent{},
-		runs: map[string]string{}, client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, c.close())
-		}
-	}()
-	if c.dir == "" {
-		c.dir, err = os.MkdirTemp("", "healer-upgrade-")
-	} else {
-		err = os.MkdirAll(c.dir, 0o750)
-	}
-	if err != nil {
-		return nil, err
-	}
-	c.mesh, err = localpg.StartMesh(ctx, localpg.Options{Links: true, Schema: []string{
+func newCluster(ctx context.Context, o options, out io.Writer) (*cluster, error) {
+	c, err := localcluster.Start(ctx, localpg.Options{Links: true, Schema: []string{
 		`create table item (id bigint primary key, round int not null, n int not null)`,
-	}})
-	if err != nil {
-		return nil, err
-	}
-	file, addrs, err := localagent.WriteCluster(ctx, c.dir, "upgrade", c.mesh.Names(), func(n string) string { return c.mesh.Node(n).DSN() })
-	if err != nil {
-		return nil, err
-	}
-	for _, a := range addrs {
-		c.addrs[a.Node] = a
-	}
-	c.file = file
-	return c, nil
+	}}, localcluster.Options{Name: "upgrade", Dir: o.keep})
+	return &cluster{Cluster: c, opts: o, out: out}, err
 }
 
 // set restarts the node's agent with that program, in the same directory.
@@ -73,91 +33,62 @@ func (c *cluster) set(node string, isNew bool) error {
 	if isNew {
 		program = c.opts.new
 	}
-	if c.runs[node] == program {
+	a := c.Agent(node)
+	if a.Program == program {
 		return nil
 	}
-	if a := c.agents[node]; a != nil {
-		a.Stop()
-	}
-	c.runs[node], c.agents[node] = program, localagent.New(program, c.file, node, c.dir)
-	return c.agents[node].Start()
-}
-
-// close ends everything. It removes the files unless an option keeps them.
-func (c *cluster) close() error {
-	var errs []error
-	for _, a := range c.agents {
-		a.Kill()
-	}
-	if c.mesh != nil {
-		errs = append(errs, c.mesh.Close())
-	}
-	if c.opts.keep == "" && c.dir != "" {
-		errs = append(errs, os.RemoveAll(c.dir))
-	}
-	return errors.Join(errs...)
-}
-
-// tails returns the end of each agent's log, for the message of a failure.
-func (c *cluster) tails() string {
-	var b strings.Builder
-	for _, n := range c.mesh.Names() {
-		fmt.Fprintf(&b, "\n--- agent of %s ---\n%s", n, c.agents[n].Tail(20))
-	}
-	return b.String()
+	a.Stop()
+	a.Program = program
+	return a.Start()
 }
 
 // loss makes a gap, kills a node with its agent, waits until the survivors have the same
 // rows, and starts the node again.
 func (c *cluster) loss(ctx context.Context, n int, lost string) error {
-	if err := c.healthy(ctx); err != nil {
+	if err := c.await(ctx, c.Healthy); err != nil {
 		return err
 	}
 	var survivors []string
-	for _, s := range c.mesh.Names() {
+	for _, s := range c.Mesh.Names() {
 		if s != lost {
 			survivors = append(survivors, s)
 		}
 	}
 	laggard := survivors[n%len(survivors)]
-	c.mesh.Link(lost, laggard).Cut()
+	c.Mesh.Link(lost, laggard).Cut()
 	write := fmt.Sprintf(`insert into item select %d + i, %d, i from generate_series(1, %d) i`, n*10*rows, n, rows)
-	if _, err := c.mesh.Node(lost).Exec(ctx, write); err != nil {
+	if _, err := c.Mesh.Node(lost).Exec(ctx, write); err != nil {
 		return err
 	}
-	if err := c.mesh.WaitCaughtUp(ctx, lost, survivors[(n+1)%len(survivors)]); err != nil {
+	if err := c.Mesh.WaitCaughtUp(ctx, lost, survivors[(n+1)%len(survivors)]); err != nil {
 		return err
 	}
 	if err := c.has(ctx, n, 0, laggard); err != nil {
 		return fmt.Errorf("there is no gap: %w", err)
 	}
-	c.agents[lost].Kill()
-	if err := c.mesh.Kill(ctx, lost); err != nil {
+	if err := c.KillNode(ctx, lost); err != nil {
 		return err
 	}
-	c.mesh.Link(lost, laggard).Sever()
-	if err := c.mesh.Heal(); err != nil {
+	c.Mesh.Link(lost, laggard).Sever()
+	if err := c.Mesh.Heal(); err != nil {
 		return err
 	}
 	if err := c.await(ctx, func(ctx context.Context) error { return c.has(ctx, n, rows, survivors...) }); err != nil {
 		return err
 	}
-	if err := c.mesh.Node(lost).Start(ctx); err != nil {
+	if err := c.StartNode(ctx, lost); err != nil {
 		return err
 	}
-	if err := c.agents[lost].Start(); err != nil {
+	if err := c.await(ctx, c.Healthy); err != nil {
 		return err
 	}
-	if err := c.healthy(ctx); err != nil {
-		return err
-	}
-	return c.has(ctx, n, rows, c.mesh.Names()...)
+	return c.has(ctx, n, rows, c.Mesh.Names()...)
 }
 
 // has reports whether the nodes have so many rows of a round.
 func (c *cluster) has(ctx context.Context, round, want int, nodes ...string) error {
 	for _, node := range nodes {
-		got, err := localpg.Value[int](ctx, c.mesh.Node(node), `select count(*) from item where round = $1`, round)
+		got, err := localpg.Value[int](ctx, c.Mesh.Node(node), `select count(*) from item where round = $1`, round)
 		if err != nil {
 			return err
 		}
@@ -168,56 +99,16 @@ func (c *cluster) has(ctx context.Context, round, want int, nodes ...string) err
 	return nil
 }
 
-// healthy waits until every agent reports a healthy cluster, with a recovery slot on each
-// node for each other.
-func (c *cluster) healthy(ctx context.Context) error {
-	return c.await(ctx, func(ctx context.Context) error {
-		for _, n := range c.mesh.Names() {
-			if err := c.agents[n].Ended(); err != nil {
-				return err
-			}
-			s, err := c.status(ctx, n)
-			if err != nil {
-				return err
-			}
-			if s.State != api.Healthy {
-				return fmt.Errorf("the agent of %s reports the cluster as %s: %v", n, s.State, s.Reasons)
-			}
-			want := len(c.addrs) * (len(c.addrs) - 1)
-			if kept := s.RecoverySlots(); kept != want {
-				return fmt.Errorf("the agent of %s sees %d recovery slots of %d", n, kept, want)
-			}
-		}
-		return nil
-	})
-}
-
-func (c *cluster) status(ctx context.Context, node string) (api.Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	s, err := api.FetchStatus(ctx, c.client, c.addrs[node].API)
-	if err != nil {
-		err = fmt.Errorf("the agent of %s: %w", node, err)
-	}
-	return s, err
-}
-
 // mixed returns what the agents report about their versions, as far as they support that.
 func (c *cluster) mixed(ctx context.Context) string {
-	for _, n := range c.mesh.Names() {
-		if s, err := c.status(ctx, n); err == nil && s.MixedVersions() != "" {
+	for _, n := range c.Mesh.Names() {
+		if s, err := c.Status(ctx, n); err == nil && s.MixedVersions() != "" {
 			return s.MixedVersions()
 		}
 	}
 	return "one version"
 }
 
-// await repeats cond until it returns nil, or the limit has passed.
 func (c *cluster) await(ctx context.Context, cond func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, c.opts.limit)
-	defer cancel()
-	if err := chaoslab.Await(ctx, cond); err != nil {
-		return fmt.Errorf("not within %s: %w", c.opts.limit, err)
-	}
-	return nil
+	return localcluster.AwaitWithin(ctx, c.opts.limit, cond)
 }

@@ -50,9 +50,9 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	err = c.upgrade(ctx)
 	if err != nil {
-		err = fmt.Errorf("%w%s", err, c.tails())
+		err = fmt.Errorf("%w%s", err, c.Tails(20))
 	}
-	return errors.Join(err, c.close())
+	return errors.Join(err, c.Close())
 }
 
 // step is one state of the cluster: which agents run the new program, and which node is
@@ -80,7 +80,7 @@ func steps() []step {
 func (c *cluster) upgrade(ctx context.Context) error {
 	for n, s := range steps() {
 		var names []string
-		for _, node := range c.mesh.Names() {
+		for _, node := range c.Mesh.Names() {
 			is := slices.Contains(s.new, node)
 			if err := c.set(node, is); err != nil {
 				return err

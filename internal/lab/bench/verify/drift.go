@@ -3,9 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -13,7 +12,7 @@ import (
 
 	"healer/api"
 	"healer/internal/lab/bench/bench"
-	"healer/internal/lab/localagent"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 )
@@ -45,11 +44,6 @@ func drift(ctx context.Context, o options, rows int) (r result, err error) {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, mesh.Close()) }()
-	dir, err := os.MkdirTemp("", "healer-drift-")
-	if err != nil {
-		return r, err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 
 	run, stop := context.WithCancel(ctx)
 	writers, run := errgroup.WithContext(run)
@@ -62,35 +56,49 @@ func drift(ctx context.Context, o options, rows int) (r result, err error) {
 		stop()
 		err = errors.Join(err, writers.Wait())
 	}()
-	if r.Without, _, err = session(run, o, mesh, filepath.Join(dir, "without"), ""); err != nil {
+	if r.Without, _, err = session(run, o, mesh, ""); err != nil {
 		return r, err
 	}
-	r.With, r.FoundAfter, err = session(run, o, mesh, filepath.Join(dir, "with"), "verification: {mode: continuous}\n")
+	r.With, r.FoundAfter, err = session(run, o, mesh, "verification: {mode: continuous}\n")
 	return r, err
 }
 
 // session runs agents for a while, and returns what they cost. If they compare, it also returns how long a row
 // that drifts apart takes to be reported.
-func session(ctx context.Context, o options, mesh *localpg.Mesh, dir, more string) (c cost, after float64, err error) {
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return c, 0, err
+func session(ctx context.Context, o options, mesh *localpg.Mesh, settings string) (spends cost, after float64, err error) {
+	c, err := localcluster.On(ctx, mesh, localcluster.Options{Program: o.program, Settings: settings, Enter: bench.AsService})
+	if err != nil {
+		return cost{}, 0, err
 	}
-	agents, addrs, err := bench.StartAgents(ctx, o.program, dir, more, mesh, func(s api.Status) bool {
-		return more == "" || !s.Verification.Until.IsZero()
-	})
 	defer func() {
-		for _, a := range agents {
+		for _, a := range c.Agents() {
 			a.Stop()
 		}
+		err = errors.Join(err, c.Close())
 	}()
-	if err != nil {
-		return c, 0, err
+	if err := bench.StartAgents(ctx, c); err != nil {
+		return cost{}, 0, err
 	}
-	if c, err = spent(ctx, mesh, agents, o.span); err != nil || more == "" {
-		return c, 0, err
+	if settings == "" {
+		spends, err = spent(ctx, mesh, c.Agents(), o.span)
+		return spends, 0, err
 	}
-	after, err = found(ctx, mesh, addrs)
-	return c, after, err
+	if err := bench.Await(ctx, c, comparing); err != nil {
+		return cost{}, 0, err
+	}
+	if spends, err = spent(ctx, mesh, c.Agents(), o.span); err != nil {
+		return cost{}, 0, err
+	}
+	after, err = found(ctx, c)
+	return spends, after, err
+}
+
+// comparing is the condition that the continuous comparison has made its first round.
+func comparing(s api.Status) error {
+	if s.Verification.Until.IsZero() {
+		return errors.New("nothing is compared yet")
+	}
+	return nil
 }
 
 // write updates rows of a node's own until ctx ends: nodes that write the same row would differ. As with
@@ -130,7 +138,7 @@ type reading struct {
 
 // read leaves out writers, replication and the servers' own processes: they cost many times as much as the
 // comparison, and vary by more than it costs.
-func read(ctx context.Context, mesh *localpg.Mesh, agents []*localagent.Agent) (r reading, err error) {
+func read(ctx context.Context, mesh *localpg.Mesh, agents []*localcluster.Agent) (r reading, err error) {
 	for _, s := range mesh.Nodes() {
 		others, err := localpg.Column[int](ctx, s, `select pid from pg_stat_activity where application_name not like 'healer%' order by 1`)
 		if err != nil {
@@ -151,7 +159,7 @@ func read(ctx context.Context, mesh *localpg.Mesh, agents []*localagent.Agent) (
 }
 
 // spent measures what Healer costs each node.
-func spent(ctx context.Context, mesh *localpg.Mesh, agents []*localagent.Agent, span time.Duration) (cost, error) {
+func spent(ctx context.Context, mesh *localpg.Mesh, agents []*localcluster.Agent, span time.Duration) (cost, error) {
 	before, err := read(ctx, mesh, agents)
 	if err != nil {
 		return cost{}, err
@@ -175,14 +183,19 @@ func spent(ctx context.Context, mesh *localpg.Mesh, agents []*localagent.Agent, 
 
 // found adds a row, which no writer overwrites, under an origin of its own, so that it stays on that node, and
 // returns how long it takes until every agent reports it.
-func found(ctx context.Context, mesh *localpg.Mesh, addrs []localagent.Address) (float64, error) {
-	_, err := mesh.Node("n2").Exec(ctx, `do $$ begin
+func found(ctx context.Context, c *localcluster.Cluster) (float64, error) {
+	_, err := c.Mesh.Node("n2").Exec(ctx, `do $$ begin
 		perform pg_replication_origin_create('bench'); perform pg_replication_origin_session_setup('bench');
 		insert into item values (0, 'drifted', 0, now(), ''); end $$`)
 	if err != nil {
 		return 0, err
 	}
 	begin := time.Now()
-	err = bench.Await(ctx, addrs, func(s api.Status) bool { return s.Verification.Differing == 1 })
+	err = bench.Await(ctx, c, func(s api.Status) error {
+		if n := s.Verification.Differing; n != 1 {
+			return fmt.Errorf("%d rows differ", n)
+		}
+		return nil
+	})
 	return seconds(time.Since(begin)), err
 }

@@ -5,13 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"syscall"
 	"time"
 
 	"healer/internal/lab/bench/ace"
-	"healer/internal/lab/localagent"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
 
@@ -37,23 +36,17 @@ type contest struct {
 }
 
 func measure(ctx context.Context, o options, rows, reps int, cases []int) (out []result, err error) {
-	mesh, err := localpg.StartMesh(ctx, localpg.Options{Nodes: 2, Major: o.major, Schema: fill(rows), Conf: map[string]string{"shared_buffers": "512MB", "max_wal_size": "8GB"}})
+	cluster, err := localcluster.Start(ctx, localpg.Options{
+		Nodes: 2, Major: o.major, Schema: fill(rows), Conf: map[string]string{"shared_buffers": "512MB", "max_wal_size": "8GB"},
+	}, localcluster.Options{})
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, mesh.Close()) }()
-	dir, err := os.MkdirTemp("", "healer-verify-")
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	c := contest{o: o, mesh: mesh}
-	dsn := func(n string) string { return mesh.Node(n).DSN() }
-	if c.file, _, err = localagent.WriteCluster(ctx, dir, "verify", mesh.Names(), dsn); err != nil {
-		return nil, err
-	}
+	defer func() { err = errors.Join(err, cluster.Close()) }()
+	c := contest{o: o, mesh: cluster.Mesh, file: cluster.Path()}
+	dsn := func(n string) string { return cluster.Addr(n).DSN }
 	if o.ace != "" {
-		if c.ace, err = ace.New(ctx, o.ace, dir, mesh.Names(), dsn); err != nil {
+		if c.ace, err = ace.New(ctx, o.ace, cluster.Dir(), c.mesh.Names(), dsn); err != nil {
 			return nil, err
 		}
 	}

@@ -1,4 +1,4 @@
-package localagent
+package localcluster
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -17,41 +18,24 @@ import (
 
 // Agent is the agent process of one node, which can be killed and started again.
 type Agent struct {
-	node, program string
-	args          []string
-	log           string
-	env           []string
-	enter         func() error // prepares the thread that starts the agent; may be nil
+	// Program is the healer binary that the next Start runs.
+	Program string
 
-	mu   sync.Mutex
-	pid  int
-	done chan struct{} // nil before the first start; closed when it has ended
-	err  error
-}
+	node  string
+	file  string // its configuration
+	dir   string // has its log and its data directory
+	env   []string
+	enter func(node string) error // prepares the thread that starts it; may be nil
 
-// New describes the agent of a node: program is the healer binary, file the
-// cluster's file, dir the directory for its data and its log.
-func New(program, file, node, dir string) *Agent {
-	return &Agent{
-		node: node, program: program, log: filepath.Join(dir, node+".log"),
-		args: []string{"agent", "--config", file, "--node", node, "--data-dir", filepath.Join(dir, node)},
-	}
-}
-
-// In makes the agent inherit what enter does to the calling thread, such as moving it to another network.
-func (a *Agent) In(enter func() error) *Agent {
-	a.enter = enter
-	return a
-}
-
-// With adds variables to the agent's environment.
-func (a *Agent) With(env ...string) *Agent {
-	a.env = env
-	return a
+	mu    sync.Mutex
+	pid   int
+	done  chan struct{} // nil before the first start; closed when it has ended
+	err   error
+	ended time.Time
 }
 
 // Log returns the path of the agent's log.
-func (a *Agent) Log() string { return a.log }
+func (a *Agent) Log() string { return filepath.Join(a.dir, a.node+".log") }
 
 // Start starts the process in a group of its own, so that Ctrl-C at a terminal reaches
 // only the caller, which then ends the agents.
@@ -69,13 +53,11 @@ func (a *Agent) Start() error {
 			return fmt.Errorf("the agent of %s runs already", a.node)
 		}
 	}
-	if err := os.MkdirAll(filepath.Dir(a.log), 0o755); err != nil {
-		return err
-	}
-	log, err := os.OpenFile(a.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	log, err := os.OpenFile(a.Log(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
+	args := []string{"agent", "--config", a.file, "--node", a.node, "--data-dir", filepath.Join(a.dir, a.node)}
 	started, done := make(chan error), make(chan struct{})
 	go func() {
 		runtime.LockOSThread()
@@ -83,11 +65,11 @@ func (a *Agent) Start() error {
 		defer func() { _ = log.Close() }()
 		if a.enter == nil {
 			defer runtime.UnlockOSThread()
-		} else if err := a.enter(); err != nil { // the thread ends with the goroutine
+		} else if err := a.enter(a.node); err != nil { // the thread ends with the goroutine
 			started <- err
 			return
 		}
-		cmd := exec.Command(a.program, a.args...) //nolint:noctx // it outlives every context but the run's
+		cmd := exec.Command(a.Program, args...) //nolint:noctx // it outlives every context but the run's
 		cmd.Stdout, cmd.Stderr = log, log
 		cmd.Env = append(os.Environ(), a.env...)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
@@ -99,7 +81,7 @@ func (a *Agent) Start() error {
 		started <- nil
 		err := cmd.Wait()
 		a.mu.Lock()
-		a.err = err
+		a.err, a.ended = err, time.Now()
 		a.mu.Unlock()
 	}()
 	if err := <-started; err != nil {
@@ -133,6 +115,13 @@ func (a *Agent) Ended() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return fmt.Errorf("the agent of %s has ended (%w); its log ends with:\n%s", a.node, a.err, a.Tail(10))
+}
+
+// EndedAt returns when the process last ended.
+func (a *Agent) EndedAt() time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.ended
 }
 
 // Kill ends the process as a crash does, if it runs.
@@ -193,12 +182,21 @@ func (a *Agent) PID() int {
 	return pid
 }
 
-// Tail returns the last lines of the log.
+// Tail returns the last lines of the log without those of the embedded NATS server, or the first
+// lines of a crash.
 func (a *Agent) Tail(lines int) string {
-	b, err := os.ReadFile(a.log)
+	b, err := os.ReadFile(a.Log())
 	if err != nil {
 		return err.Error()
 	}
-	all := strings.Split(strings.TrimRight(string(b), "\n"), "\n")
-	return strings.Join(all[max(0, len(all)-lines):], "\n")
+	own := slices.DeleteFunc(strings.Split(strings.TrimRight(string(b), "\n"), "\n"), func(line string) bool {
+		return strings.Contains(line, "component=nats-server")
+	})
+	crash := slices.IndexFunc(own, func(line string) bool {
+		return strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") || strings.HasPrefix(line, "runtime: ")
+	})
+	if crash >= 0 {
+		return strings.Join(own[crash:min(len(own), crash+lines)], "\n")
+	}
+	return strings.Join(own[max(0, len(own)-lines):], "\n")
 }

@@ -1,0 +1,49 @@
+package pgtest
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localpg"
+)
+
+// Cluster gives a mesh its configuration file and its agents, which end with the test and are not
+// started yet. A failed test shows their logs.
+func Cluster(tb testing.TB, mesh *localpg.Mesh, o localcluster.Options) *localcluster.Cluster {
+	tb.Helper()
+	c, err := localcluster.On(tb.Context(), mesh, o)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() {
+		if tb.Failed() && o.Program != "" {
+			tb.Log(c.Tails(2 * tailLines))
+		}
+		if err := c.Close(); err != nil {
+			tb.Errorf("close: %v", err)
+		}
+	})
+	return c
+}
+
+// Unattended is the cluster for a test of commands: nobody answers for its agents or for NATS.
+func Unattended(tb testing.TB, mesh *localpg.Mesh) *localcluster.Cluster {
+	tb.Helper()
+	return Cluster(tb, mesh, localcluster.Options{Broker: "nats://" + Addr(tb)})
+}
+
+// Build builds the healer program with these build tags. Like `make build` it does without cgo, so
+// it finds the packages in the build cache.
+func Build(path string, tags ...string) error {
+	cmd := exec.CommandContext(context.Background(), "go", "build", "-ldflags", "-w", "-tags", strings.Join(tags, ","), "-o", path, "healer/cmd/healer")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("build: %w\n%s", err, out)
+	}
+	return nil
+}
