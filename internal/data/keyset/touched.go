@@ -101,10 +101,13 @@ func (t *Touched) Len() int {
 	t.settle()
 	n := 0
 	for _, tab := range t.Tables {
-		n += len(tab.keys) + tab.records
+		n += tab.Len()
 	}
 	return n
 }
+
+// Len is an upper bound of the number of the table's keys.
+func (t *Table) Len() int { return len(t.keys) + t.records + t.logged }
 
 // Take records that rows are removed from a survivor to unblock an apply worker.
 func (t *Touched) Take(node string, name topology.TableName, columns []string, keys []Key) {

@@ -15,14 +15,14 @@ import (
 const listed = 100_000
 
 // bucketSums reads the rows that meet the conditions, and returns the sums of n buckets for each
-// node.
-func (j *job) bucketSums(ctx context.Context, n buckets, conds func(*relation) []string, params ...[]byte) ([][]sum, error) {
+// node. seen, if set, gets the number of rows that each statement has read.
+func (j *job) bucketSums(ctx context.Context, n buckets, seen func(at int, rows int64), conds func(*relation) []string, params ...[]byte) ([][]sum, error) {
 	all := make([][]sum, len(j.rels))
 	for i := range all {
 		all[i] = make([]sum, n)
 	}
 	err := j.scan(ctx, func(r *relation, ch chunk) string { return r.bucketsSQL(ch, n, conds(r)...) }, func(at int, rows [][][]byte) error {
-		var seen int64
+		var read int64
 		for _, row := range rows {
 			b, err := strconv.Atoi(string(row[0]))
 			if err != nil {
@@ -33,15 +33,18 @@ func (j *job) bucketSums(ctx context.Context, n buckets, conds func(*relation) [
 				return err
 			}
 			all[at][b] = all[at][b].add(s)
-			seen += s.rows
+			read += s.rows
 		}
-		if n == 1 {
-			j.counted(at, seen)
+		if seen != nil {
+			seen(at, read)
 		}
 		return nil
 	}, params...)
 	return all, err
 }
+
+// allRows is no condition.
+func allRows(*relation) []string { return nil }
 
 // differingBuckets returns the buckets that differ, in groups small enough to be listed. First the
 // whole table is one bucket: that takes the servers a third less time, and most tables are equal even
@@ -49,15 +52,14 @@ func (j *job) bucketSums(ctx context.Context, n buckets, conds func(*relation) [
 // rows are they divided; then none may be left, because the differing rows were still being
 // replicated.
 func (j *job) differingBuckets(ctx context.Context) (groups [][]int, n buckets, alike bool, err error) {
-	all := func(*relation) []string { return nil }
 	if j.pass == 0 {
-		sums, err := j.bucketSums(ctx, 1, all)
+		sums, err := j.bucketSums(ctx, 1, j.counted, allRows)
 		if err != nil || len(suspects(sums, listed)) == 0 {
 			return nil, 1, err == nil, err
 		}
 	}
 	n = min(j.layout.buckets, wideBuckets)
-	sums, err := j.bucketSums(ctx, n, all)
+	sums, err := j.bucketSums(ctx, n, nil, allRows)
 	if err != nil {
 		return nil, n, false, err
 	}
@@ -67,7 +69,7 @@ func (j *job) differingBuckets(ctx context.Context) (groups [][]int, n buckets, 
 	}
 	wide := n
 	n = j.layout.buckets
-	sums, err = j.bucketSums(ctx, n, func(r *relation) []string { return []string{wide.in(r)} }, intArray(slices.Concat(groups...)))
+	sums, err = j.bucketSums(ctx, n, nil, func(r *relation) []string { return []string{wide.in(r)} }, intArray(slices.Concat(groups...)))
 	return suspects(sums, listed), n, false, err
 }
 
@@ -76,16 +78,7 @@ func (j *job) inBuckets(ctx context.Context) (alike bool, err error) {
 	before := j.explained
 	j.explained = map[string]string{}
 	return j.byBucket(ctx, func(group []int, n buckets) error {
-		found := newListing(len(j.rels))
-		sql := func(r *relation, ch chunk) string { return r.membersSQL(ch, n) }
-		err := j.scan(ctx, sql, func(at int, rows [][][]byte) error {
-			for _, row := range rows {
-				if key := keyOf(row[1:]); !found.add(at, string(row[0]), key) {
-					return j.corrupt(key, "is there twice on "+j.nodes[at].Name)
-				}
-			}
-			return nil
-		}, intArray(group))
+		found, err := j.list(ctx, group, n)
 		if err != nil {
 			return err
 		}
@@ -103,6 +96,20 @@ func (j *job) inBuckets(ctx context.Context) (alike bool, err error) {
 		}
 		return nil
 	})
+}
+
+// list reads key and digest of the rows in some of n buckets.
+func (j *job) list(ctx context.Context, group []int, n buckets) (*listing, error) {
+	found := newListing(len(j.rels))
+	sql := func(r *relation, ch chunk) string { return r.membersSQL(ch, n) }
+	return found, j.scan(ctx, sql, func(at int, rows [][][]byte) error {
+		for _, row := range rows {
+			if key := keyOf(row[1:]); !found.add(at, string(row[0]), key) {
+				return j.corrupt(key, "is there twice on "+j.nodes[at].Name)
+			}
+		}
+		return nil
+	}, intArray(group))
 }
 
 // corrupt is the error for a key that does not lead to its row.

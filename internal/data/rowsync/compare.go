@@ -24,6 +24,10 @@ type run struct {
 	// defined has the tables' definitions on each node, as far as they could be read.
 	defined []map[topology.TableName]*definition
 
+	// leastDense is from how many named rows on their table may be hashed. If it is 0 none is, because the keys may
+	// be spelled in any way.
+	leastDense int
+
 	reporting sync.Mutex
 	now       Progress
 }
@@ -32,18 +36,17 @@ type run struct {
 // completed, and the report has what was found until then. An error that concerns only one table is
 // that table's Problem in the report.
 func Scan(ctx context.Context, nodes []Node, tables []Spec, opts Options) (Report, error) {
-	report, _, err := scanTables(ctx, nodes, tables, opts)
+	report, _, err := newRun(nodes, opts).scanTables(ctx, tables)
 	return report, err
 }
 
-// scanTables is Scan, and also returns the job of each table in the report.
-func scanTables(ctx context.Context, nodes []Node, tables []Spec, opts Options) (Report, []*job, error) {
-	if len(nodes) < 2 {
-		return Report{}, nil, topology.Faultf(topology.Permanent, "one_node", "%d nodes: there is nothing to compare with", len(nodes))
+// scanTables is Scan, and also returns the job of each table in the report. It closes the run.
+func (r *run) scanTables(ctx context.Context, tables []Spec) (Report, []*job, error) {
+	if len(r.nodes) < 2 {
+		return Report{}, nil, topology.Faultf(topology.Permanent, "one_node", "%d nodes: there is nothing to compare with", len(r.nodes))
 	}
-	r := newRun(nodes, opts)
 	defer r.close(ctx)
-	report := newReport(opts, nil, time.Now())
+	report := newReport(r.opts, nil, time.Now())
 	for _, n := range r.nodes {
 		report.Nodes = append(report.Nodes, n.Name)
 	}
@@ -52,6 +55,7 @@ func scanTables(ctx context.Context, nodes []Node, tables []Spec, opts Options) 
 		// Rows may be equal only until something arrives that is on its way.
 		if err = r.barrier(ctx); err == nil {
 			r.glance(ctx, jobs)
+			thinOut(ctx, jobs)
 			r.sift(ctx, jobs)
 		}
 	}
@@ -78,6 +82,7 @@ func scanTables(ctx context.Context, nodes []Node, tables []Spec, opts Options) 
 func newRun(nodes []Node, opts Options) *run {
 	nodes = slices.SortedFunc(slices.Values(nodes), func(a, b Node) int { return strings.Compare(a.Name, b.Name) })
 	r := &run{opts: opts.complete(), nodes: nodes}
+	r.defined = make([]map[topology.TableName]*definition, len(nodes))
 	r.rowConns = newConnSet(nodes, r.opts.BlockTimeout)
 	for range r.opts.Concurrency {
 		r.readers = append(r.readers, newConnSet(nodes, r.opts.BlockTimeout, withoutIndexes()...))

@@ -28,7 +28,6 @@ func (r *run) readDefinitions(ctx context.Context, tables []Spec) {
 	for i, t := range tables {
 		names[i] = t.Name
 	}
-	r.defined = make([]map[topology.TableName]*definition, len(r.nodes))
 	_ = parallel.Each(r.nodes, func(at int, _ Node) error {
 		conn, err := r.rowConns.conn(ctx, at)
 		if err == nil {

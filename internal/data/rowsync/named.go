@@ -7,19 +7,18 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// named returns the only rows to compare, if the keys in the specification identify rows and a row
-// filter does not make some of them differ on purpose.
+// namesRows reports whether the keys in the specification identify rows, and no row filter makes some of them differ
+// on purpose.
+func (j *job) namesRows() bool {
+	return j.spec.Keys != nil && len(j.spec.Filters) == 0 && j.report.Method == Buckets && keyset.Permutation(j.report.Key, j.spec.KeyColumns) != nil
+}
+
+// named returns the only rows to compare, if the specification names them.
 func (j *job) named() (keys []keyset.Key, ok bool) {
-	key := j.report.Key
-	if j.spec.Keys == nil || len(key) != len(j.spec.KeyColumns) || len(j.spec.Filters) > 0 || j.report.Method != Buckets {
+	if !j.namesRows() {
 		return nil, false
 	}
-	order := make([]int, len(key))
-	for i, column := range key {
-		if order[i] = slices.Index(j.spec.KeyColumns, column); order[i] < 0 {
-			return nil, false
-		}
-	}
+	order := keyset.Permutation(j.report.Key, j.spec.KeyColumns)
 	for _, k := range j.spec.Keys {
 		ordered := make(keyset.Key, len(order))
 		for i, at := range order {

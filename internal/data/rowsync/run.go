@@ -20,6 +20,8 @@ import (
 type Permit interface {
 	Node(n topology.NodeState, connect func(context.Context) (*pgconn.PgConn, error)) Node
 	Peer(n topology.NodeState, conn *pgconn.PgConn) bykey.Peer
+	// Far reports whether a round trip to the node takes long.
+	Far(node string) bool
 }
 
 // Mode says whether rows are repaired, and how. Unless Options.Repair is set they are only reported.
@@ -115,7 +117,7 @@ func Tables(specs ...Spec) Scope { return someTables(specs) }
 type someTables []Spec
 
 func (specs someTables) compare(ctx context.Context, g *mesh.Group, m Mode) (Result, error) {
-	report, jobs, err := scanTables(ctx, nodesOf(g, m.Permit), specs, m.Options)
+	report, jobs, err := runOf(g, m).scanTables(ctx, specs)
 	res := resultOf(report)
 	for i, j := range jobs {
 		switch t := report.Tables[i]; {
@@ -132,13 +134,15 @@ func (specs someTables) compare(ctx context.Context, g *mesh.Group, m Mode) (Res
 	return res, err
 }
 
-// nodesOf returns the group's nodes for comparisons that open their own sessions.
-func nodesOf(g *mesh.Group, permit Permit) []Node {
+// runOf returns a comparison of the group's nodes that opens its own sessions.
+func runOf(g *mesh.Group, m Mode) *run {
 	nodes := make([]Node, len(g.Nodes))
 	for i, n := range g.Nodes {
-		nodes[i] = permit.Node(n, func(ctx context.Context) (*pgconn.PgConn, error) { return g.Session(ctx, n.Name) })
+		nodes[i] = m.Permit.Node(n, func(ctx context.Context) (*pgconn.PgConn, error) { return g.Session(ctx, n.Name) })
 	}
-	return nodes
+	r := newRun(nodes, m.Options)
+	r.leastDense = leastDenseOn(g.Names(), m.Permit)
+	return r
 }
 
 // peersOf returns the group's nodes with a session each. The caller calls release, also after an error.

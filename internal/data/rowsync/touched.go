@@ -3,6 +3,7 @@ package rowsync
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"healer/internal/data/keyset"
@@ -30,6 +31,9 @@ type touchedRows struct {
 
 func (s touchedRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Result, error) {
 	began := time.Now()
+	s.keys = slices.DeleteFunc(slices.Clone(s.keys), func(k *keyset.Touched) bool { return k == nil })
+	hashed, stop := s.hashing(ctx, g, m)
+	defer stop()
 	var (
 		peers   []bykey.Peer
 		release func()
@@ -46,10 +50,52 @@ func (s touchedRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Result
 	for i, p := range peers {
 		peers[i].Tables, peers[i].Apart = tables[p.Node], slices.Contains(s.apart, p.Node)
 	}
-	found, err := bykey.VerifyTouched(ctx, peers, s.keys, m.Barrier, m.policy())
+	found, err := bykey.VerifyTouched(ctx, peers, s.keys, m.Barrier, m.policy(), hashed)
 	res := resultOf(touchedReport(newReport(m.Options, g.Names(), began), found, m.complete().MaxDifferences, err))
 	res.Skipped, res.Conflicts, res.fault = skipped, found.Conflicts, found.Fault
 	return res, err
+}
+
+// hashing returns the sieve that hashes the tables in which the keys are dense. Their sizes are read while the
+// sessions for the lookups are opened, so a few keys of a large table wait for no further round trip.
+func (s touchedRows) hashing(ctx context.Context, g *mesh.Group, m Mode) (_ bykey.Sieve, stop func()) {
+	m.Options = Options{BlockTimeout: m.LockTimeout}
+	r := runOf(g, m)
+	var sizing sync.WaitGroup
+	if large := s.largeTables(r.leastDense); len(large) > 0 {
+		sizing.Go(func() { r.readDefinitions(ctx, large) })
+	}
+	sieve := func(ctx context.Context, t *bykey.Compared, touched *keyset.Table) func(keyset.Key) bool {
+		if touched.Len() < r.leastDense {
+			return nil
+		}
+		sizing.Wait()
+		j := &job{run: r, spec: Spec{Name: t.Name, Nodes: t.Names, Columns: t.Columns}}
+		if j.define(ctx) != nil || !j.fit() {
+			return nil
+		}
+		if touched.Whole {
+			return j.mayDiffer(ctx, nil, touched.Len())
+		}
+		return j.mayDiffer(ctx, touched.Columns, touched.Len())
+	}
+	return sieve, func() { sizing.Wait(); r.close(ctx) }
+}
+
+// largeTables returns those with at least so many keys.
+func (s touchedRows) largeTables(least int) (large []Spec) {
+	counts := map[topology.TableName]int{}
+	for _, keys := range s.keys {
+		for name, t := range keys.Tables {
+			counts[name] += t.Len()
+		}
+	}
+	for name, n := range counts {
+		if n >= least {
+			large = append(large, Spec{Name: name})
+		}
+	}
+	return large
 }
 
 // tables returns those to compare on each node, and the touched ones that are not compared.
@@ -65,7 +111,7 @@ func (s touchedRows) tables(ctx context.Context, g *mesh.Group) (on map[string][
 	}
 	for _, t := range all {
 		switch {
-		case !slices.ContainsFunc(s.keys, func(k *keyset.Touched) bool { return k != nil && k.Tables[t.Name] != nil }):
+		case !slices.ContainsFunc(s.keys, func(k *keyset.Touched) bool { return k.Tables[t.Name] != nil }):
 		case t.Copying != "":
 			skipped = append(skipped, Skipped{Table: t.Name, Kind: SkippedCopying, Why: t.Copying})
 		case t.Partial():

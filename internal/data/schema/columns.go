@@ -21,7 +21,8 @@ SELECT c.relkind = 'p', a.attname, pg_catalog.format_type(a.atttypid, -1),
        (SELECT b.typname FROM pg_catalog.pg_type b WHERE b.oid = coalesce(nullif(ty.typbasetype, 0), ty.oid)
          AND b.typnamespace = 'pg_catalog'::regnamespace AND b.typtype = 'b'),
        a.attnotnull AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint nn
-         WHERE nn.conrelid = c.oid AND nn.contype = 'n' AND NOT nn.convalidated AND a.attnum = ANY (nn.conkey) OFFSET 0)
+         WHERE nn.conrelid = c.oid AND nn.contype = 'n' AND NOT nn.convalidated AND a.attnum = ANY (nn.conkey) OFFSET 0),
+       (SELECT NOT co.collisdeterministic FROM pg_catalog.pg_collation co WHERE co.oid = a.attcollation)
 FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
@@ -45,6 +46,7 @@ func (t *Table) parseColumns(rows db.Rows) error {
 		c := Column{
 			Name: string(r[1]), Type: string(r[2]), Generated: db.IsTrue(r[3]), GeneratedAlways: db.IsTrue(r[4]),
 			EqualityOperator: operator(r[6], r[7]), DeltaApply: db.IsTrue(r[8]), BuiltinType: string(r[12]), NotNull: db.IsTrue(r[13]),
+			Nondeterministic: db.IsTrue(r[14]),
 		}
 		if err := db.Numbers(r[9:], &c.Altered, &t.Created, &t.Named); err != nil {
 			return err

@@ -58,6 +58,8 @@ type Column struct {
 	BuiltinType string
 	// NotNull columns have no NULL: a constraint that is NOT VALID does not count.
 	NotNull bool
+	// Nondeterministic is set if the collation takes some different texts for equal.
+	Nondeterministic bool
 	// Generated columns are computed by the server and never written.
 	Generated bool
 	// GeneratedAlways marks GENERATED ALWAYS AS IDENTITY: an INSERT can set it only with

@@ -135,7 +135,7 @@ const maxSuspects = 20_000
 // with a transient Fault "unsettled" when rows are written faster than they can be
 // compared. The report is valid with an error too.
 func Verify(ctx context.Context, peers []Peer, touched []*keyset.Touched, barrier Barrier, policy Policy) (VerifyReport, error) {
-	found, err := VerifyTouched(ctx, peers, touched, barrier, policy)
+	found, err := VerifyTouched(ctx, peers, touched, barrier, policy, nil)
 	return found.VerifyReport, errors.Join(found.Fault, err)
 }
 
@@ -148,8 +148,12 @@ type Verified struct {
 	Fault error
 }
 
-// VerifyTouched is Verify, but fails only if it breaks off.
-func VerifyTouched(ctx context.Context, peers []Peer, touched []*keyset.Touched, barrier Barrier, policy Policy) (found Verified, err error) {
+// Sieve returns a test that every touched key of a table passes whose row is not the same on all its peers now. Only
+// these are looked up; all, if it returns nil.
+type Sieve func(ctx context.Context, t *Compared, touched *keyset.Table) func(keyset.Key) bool
+
+// VerifyTouched is Verify, but fails only if it breaks off. The sieve may be nil.
+func VerifyTouched(ctx context.Context, peers []Peer, touched []*keyset.Touched, barrier Barrier, policy Policy, sieve Sieve) (found Verified, err error) {
 	all, err := keyset.Merge(touched)
 	if err != nil {
 		return found, err
@@ -163,7 +167,7 @@ func VerifyTouched(ctx context.Context, peers []Peer, touched []*keyset.Touched,
 	}
 	defer func() { err = errors.Join(err, v.Release(ctx)) }()
 	v.barrier, v.contests, v.Policy.Strict = barrier, true, true
-	if err = v.run(ctx); err == nil {
+	if err = v.run(ctx, sieve); err == nil {
 		found.Fault = v.fault()
 	}
 	for _, t := range v.tables {
@@ -263,8 +267,8 @@ func Join(ctx context.Context, peers []Peer, touched *keyset.Touched, policy Pol
 	return v, v.join(ctx, peers)
 }
 
-func (v *Verifier) run(ctx context.Context) error {
-	first := &firstReading{Verifier: v}
+func (v *Verifier) run(ctx context.Context, sieve Sieve) error {
+	first := &firstReading{Verifier: v, sieve: sieve}
 	for names := range slices.Chunk(v.Touched.Names(), tablesAtOnce) {
 		if err := first.addTables(ctx, names); err != nil {
 			return err
@@ -301,6 +305,7 @@ func (v *Verifier) fault() error {
 // firstReading reads all touched rows, those of small tables together, and keeps the ones that differ.
 type firstReading struct {
 	*Verifier
+	sieve             Sieve
 	unread, differing []*Suspect
 }
 
@@ -328,12 +333,21 @@ func (f *firstReading) add(ctx context.Context, t *Compared, touched *keyset.Tab
 			return err
 		}
 	}
+	var mayDiffer func(keyset.Key) bool
+	if f.sieve != nil {
+		mayDiffer = f.sieve(ctx, t, touched)
+	}
 	atOnce := f.rowsAtOnce()
 	return f.Touched.Each(touched, func(id string, e *keyset.Row) error {
+		key := keyset.DecodeKey(id)
+		if mayDiffer != nil && !mayDiffer(key) {
+			t.report.Rows++
+			return nil
+		}
 		if touched.Truncation != nil {
 			e.Deleted(*touched.Truncation)
 		}
-		if f.unread = append(f.unread, &Suspect{Table: t, Key: keyset.DecodeKey(id), Touch: e}); len(f.unread) < atOnce {
+		if f.unread = append(f.unread, &Suspect{Table: t, Key: key, Touch: e}); len(f.unread) < atOnce {
 			return nil
 		}
 		return f.flush(ctx)
