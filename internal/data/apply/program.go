@@ -103,7 +103,7 @@ func (p *program) code(s *shape, f form) int {
 // canRun reports whether a change is simple enough for a program. The answer is the same
 // for all changes of a shape.
 func (c *Change) canRun() bool {
-	if c.Raw == nil || c.Moved || c.Table.Whole || c.Table.Tab.Partitioned || len(c.Table.Key) == 0 || schema.Temporal(c.Table.Key) {
+	if c.Raw == nil || c.Moved || c.Table.Whole || len(c.Table.Key) == 0 || schema.Temporal(c.Table.Key) {
 		return false
 	}
 	switch c.Kind {

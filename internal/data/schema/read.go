@@ -143,21 +143,26 @@ func ReadUniques(ctx context.Context, conn *pgconn.PgConn, name topology.TableNa
 	return parseIndexes(got[0][0]), nil
 }
 
-// bulkQuery selects the fields of Bulk.
+// bulkQuery selects the fields of Bulk. The triggers and indexes of a table's partitions count as its own; their
+// rules and policies do not apply to rows that are routed to them. pg_partition_tree would lock every partition.
 const bulkQuery = `
-SELECT c.relkind = 'r'
- AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger g
-  WHERE g.tgrelid = c.oid AND g.tgenabled IN ('A', 'R') OFFSET 0)
+SELECT NOT tree.triggers
  AND NOT EXISTS (SELECT FROM pg_catalog.pg_rewrite r
   WHERE r.ev_class = c.oid AND r.ev_enabled IN ('A', 'R') OFFSET 0)
  AND NOT EXISTS (SELECT FROM pg_catalog.pg_attribute a
   JOIN pg_catalog.pg_cast k ON k.casttarget = a.atttypid
   WHERE a.attrelid = c.oid AND k.castsource = 'pg_catalog.text'::pg_catalog.regtype
    AND k.castmethod = 'f' AND k.oid >= 16384 OFFSET 0),
- (SELECT count(*) <= 1 FROM pg_catalog.pg_index i
-  WHERE i.indrelid = c.oid AND (i.indisunique OR i.indisexclusion)),
- NOT c.relrowsecurity
-FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+ tree.one_key, NOT c.relrowsecurity
+FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace, LATERAL (
+ WITH RECURSIVE member(oid) AS (SELECT c.oid UNION ALL
+  SELECT h.inhrelid FROM member m, LATERAL (SELECT inhrelid FROM pg_catalog.pg_inherits WHERE inhparent = m.oid OFFSET 0) h
+  WHERE c.relkind = 'p')
+ SELECT pg_catalog.bool_or(EXISTS (SELECT FROM pg_catalog.pg_trigger g
+   WHERE g.tgrelid = m.oid AND g.tgenabled IN ('A', 'R') OFFSET 0)) AS triggers,
+  pg_catalog.bool_and((SELECT count(*) <= 1 FROM pg_catalog.pg_index i
+   WHERE i.indrelid = m.oid AND (i.indisunique OR i.indisexclusion))) AS one_key
+ FROM member m) tree
 WHERE n.nspname = w.schema AND c.relname = w.name`
 
 // sequencesQuery selects the sequences that columns of a table own.
