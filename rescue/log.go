@@ -45,9 +45,26 @@ type Pending = bykey.Pending
 // NewPending returns one that keeps at most limit rows.
 func NewPending(limit int) *Pending { return bykey.NewPending(limit) }
 
-// OpenWrites reads what the node writes after a position of its log.
+// OpenWrites reads what the node writes after a position of its log. To release WAL, it replaces the replication
+// connection from time to time by one with the same configuration.
 func OpenWrites(
 	ctx context.Context, replication, sql *pgconn.PgConn, from topology.LSN, opts StreamOptions, limit int, foreign func(origin string) bool,
 ) (_ *Writes, begins topology.LSN, err error) {
-	return bykey.OpenWrites(ctx, replication, sql, from, opts, limit, foreign)
+	return bykey.OpenWrites(ctx, andOthersLike(replication), sql, from, opts, limit, foreign)
+}
+
+// andOthersLike returns the connection first, and then new ones with its configuration.
+func andOthersLike(first *pgconn.PgConn) wal.Connect {
+	var config *pgconn.Config
+	return func(ctx context.Context) (*pgconn.PgConn, error) {
+		if config != nil {
+			return pgconn.ConnectConfig(ctx, config)
+		}
+		parts, err := first.Hijack() // nothing else gives the configuration
+		if err != nil {
+			return nil, err
+		}
+		config = parts.Config
+		return pgconn.Construct(parts)
+	}
 }

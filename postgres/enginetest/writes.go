@@ -32,12 +32,10 @@ func writes(r rig) {
 	server, err := postgres.Open("n2", r.Mesh.Node("n2").DSN())
 	r.Must(err)
 	defer server.Close()
-	replication, err := server.Replication(ctx)
-	r.Must(err)
 	sql, err := server.Session(ctx)
 	r.Must(err)
 	authors := r.observed("n2").Authors()
-	log, _, err := bykey.OpenWrites(ctx, replication, sql, 0, wal.StreamOptions{Node: "n2", Slot: slot, Publications: sent, Format: format}, 100,
+	log, _, err := bykey.OpenWrites(ctx, server.Replication, sql, 0, wal.StreamOptions{Node: "n2", Slot: slot, Publications: sent, Format: format}, 100,
 		func(origin string) bool { return authors[origin] != "" })
 	r.Must(err)
 	r.Exec("n3", "INSERT INTO kv VALUES (500, 'n3'), (502, 'n3')")

@@ -3,7 +3,6 @@ package duplicate
 import (
 	"context"
 	"errors"
-	"io"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -36,11 +35,8 @@ type search struct {
 	node   string
 	conn   *pgconn.PgConn
 	tables []topology.TableName
-	rels   map[uint32]*wal.Relation
 	probes map[uint32]*probe
 
-	lsn                          topology.LSN
-	foreign                      bool
 	transactions, changes, bytes int
 	found                        *Duplicate
 }
@@ -48,63 +44,65 @@ type search struct {
 // Find returns the first duplicate among the provider's own transactions in next; nil if there is
 // none. conn is a session on the subscriber, tables are those of its subscription. It writes nothing.
 func Find(ctx context.Context, node string, conn *pgconn.PgConn, tables []topology.TableName, next *wal.Stream) (*Duplicate, error) {
-	s := &search{node: node, conn: conn, tables: tables, rels: map[uint32]*wal.Relation{}, probes: map[uint32]*probe{}}
+	s := &search{node: node, conn: conn, tables: tables, probes: map[uint32]*probe{}}
 	err := configureReader(ctx, conn)
-	for err == nil && s.found == nil && s.transactions < searchedTransactions {
-		var m wal.Message
-		if m, err = next.Next(ctx); err == nil {
-			err = s.take(ctx, m)
-		}
+	if err == nil {
+		err = s.read(ctx, next)
 	}
-	if _, unfit := errors.AsType[*topology.Fault](err); unfit || err == nil || errors.Is(err, io.EOF) {
+	if _, unfit := errors.AsType[*topology.Fault](err); unfit || err == nil {
 		err = s.lookUp(ctx) // a table that does not fit stops the worker, unless a duplicate comes first
 	}
 	return s.found, err
 }
 
-func (s *search) take(ctx context.Context, m wal.Message) error {
-	switch {
-	case m.Kind == wal.MsgBegin:
-		s.lsn, s.foreign = m.LSN, false
-	case m.Kind == wal.MsgOrigin:
-		s.foreign = true
-	case m.Kind == wal.MsgRelation:
-		s.rels[m.Rel.ID] = m.Rel
-	case s.foreign:
-	case m.Kind == wal.MsgCommit:
-		if s.transactions++; s.transactions == 1 {
-			return s.lookUp(ctx)
+// read reads until a duplicate is found, or enough was searched.
+func (s *search) read(ctx context.Context, next *wal.Stream) error {
+	for c, err := range wal.NewReader(next).Changes(ctx) {
+		if err == nil && c.Tx.Origin == "" {
+			err = s.take(ctx, c)
 		}
-	case m.Kind == wal.MsgTruncate: // no row of the subscriber is in the way after that
-		err := s.lookUp(ctx)
-		for _, id := range m.RelIDs {
-			s.probes[id] = nil
+		if err != nil || s.found != nil || s.transactions == searchedTransactions {
+			return err
 		}
-		return err
-	case m.Kind == wal.MsgInsert, m.Kind == wal.MsgUpdate, m.Kind == wal.MsgDelete:
-		return s.change(ctx, m)
 	}
 	return nil
 }
 
-func (s *search) change(ctx context.Context, m wal.Message) error {
-	p, err := s.probe(ctx, m.RelID)
+func (s *search) take(ctx context.Context, c *wal.Change) error {
+	switch c.Kind {
+	case wal.MsgCommit:
+		if s.transactions++; s.transactions == 1 {
+			return s.lookUp(ctx)
+		}
+	case wal.MsgTruncate: // no row of the subscriber is in the way after that
+		err := s.lookUp(ctx)
+		for _, rel := range c.Truncated {
+			s.probes[rel.ID] = nil
+		}
+		return err
+	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
+		return s.change(ctx, c)
+	}
+	return nil
+}
+
+func (s *search) change(ctx context.Context, c *wal.Change) error {
+	p, err := s.probe(ctx, c.Rel)
 	if err != nil || p == nil {
 		return err
 	}
 	s.changes++
-	p.add(m, s.changes, s.lsn)
-	if s.bytes += len(m.Raw); s.bytes >= probedBytes {
+	p.add(c, s.changes)
+	if s.bytes += len(c.Raw); s.bytes >= probedBytes {
 		return s.lookUp(ctx)
 	}
 	return nil
 }
 
 // probe returns that of a relation as it is described now; nil if its rows cannot collide.
-func (s *search) probe(ctx context.Context, id uint32) (*probe, error) {
-	rel := s.rels[id]
-	old, known := s.probes[id]
-	if rel == nil || known && (old == nil || old.b.Rel == rel) {
+func (s *search) probe(ctx context.Context, rel *wal.Relation) (*probe, error) {
+	old, known := s.probes[rel.ID]
+	if known && (old == nil || old.b.Rel == rel) {
 		return old, nil
 	}
 	if err := s.lookUp(ctx); err != nil {
@@ -112,10 +110,10 @@ func (s *search) probe(ctx context.Context, id uint32) (*probe, error) {
 	}
 	p, err := newProbe(ctx, s.node, s.conn, rel)
 	if err != nil || !slices.Contains(s.tables, rel.Table) {
-		s.probes[id] = nil
+		s.probes[rel.ID] = nil
 		return nil, err
 	}
-	if s.probes[id] = p; old != nil {
+	if s.probes[rel.ID] = p; old != nil {
 		p.changed = old.changed
 	}
 	return p, nil

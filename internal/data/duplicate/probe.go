@@ -13,7 +13,6 @@ import (
 	"healer/internal/data/keyset"
 	"healer/internal/data/schema"
 	"healer/internal/data/wal"
-	"healer/topology"
 )
 
 // probe looks up incoming rows in the unique indexes of one table of the subscriber. The server computes
@@ -113,21 +112,21 @@ func (p *probe) id(key keyset.Key) string {
 }
 
 // add collects a change.
-func (p *probe) add(m wal.Message, change int, lsn topology.LSN) {
-	if m.Kind != wal.MsgInsert {
-		key, ok := p.b.KeyOf(m.Old)
+func (p *probe) add(c *wal.Change, change int) {
+	if c.Kind != wal.MsgInsert {
+		key, ok := p.b.KeyOf(c.Old)
 		if !ok {
-			key, _ = p.b.KeyOf(m.New)
+			key, _ = p.b.KeyOf(c.New)
 		}
 		if id := p.id(key); p.changed[id] == 0 {
 			p.changed[id] = change
 		}
 	}
-	if len(m.New) != len(p.columns) || len(p.indexes) == 0 {
+	if c.New == nil || len(p.indexes) == 0 {
 		return
 	}
-	p.rows = append(p.rows, Duplicate{Table: p.b.Rel.Table, LSN: lsn, change: change})
-	for i, d := range m.New {
+	p.rows = append(p.rows, Duplicate{Table: p.b.Rel.Table, LSN: c.Tx.CommitLSN, change: change})
+	for i, d := range c.New {
 		p.columns[i] = apply.AppendElement(append(p.columns[i], ','), d)
 	}
 }

@@ -53,7 +53,7 @@ type tableRow struct {
 const taken = -1
 
 // sift implements collector.sift. What the mesh does not send is in no backlog.
-func (o overlap) sift(r *reader, t *tableHistory, key keyset.Key, m wal.Message) (keyset.Key, bool) {
+func (o overlap) sift(r *reader, t *tableHistory, key keyset.Key, m *wal.Change) (keyset.Key, bool) {
 	if r.unsent || t.binding == nil {
 		return nil, false
 	}

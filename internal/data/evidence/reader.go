@@ -2,15 +2,12 @@ package evidence
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"math"
 	"slices"
 
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
-	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 )
 
@@ -51,63 +48,69 @@ func (h *History) readOn(ctx context.Context, n Node, tail *collector) (err erro
 		h.until, h.since, h.tables, h.rows = 0, log.Since, map[uint32]*tableHistory{}, 0
 	}
 	r := &reader{History: h, node: n, tail: tail, catalog: wal.NewCatalog(log.Stream, n.Conn)}
-	for {
-		m, err := log.Stream.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			h.until = log.Until // after an error the stretch is read again, with the same result
-			return nil
-		}
+	for c, err := range wal.NewReader(log.Stream).Changes(ctx) {
 		if err == nil {
-			err = r.take(ctx, m)
+			err = r.take(ctx, c)
 		}
 		if err != nil {
 			return err
 		}
 	}
+	h.until = log.Until // after an error the stretch is read again, with the same result
+	return nil
 }
 
-func (r *reader) take(ctx context.Context, m wal.Message) error {
+func (r *reader) take(ctx context.Context, m *wal.Change) error {
 	switch m.Kind {
 	case wal.MsgBegin:
-		if r.tx, r.unsent = (change{at: m.Time, author: r.author(r.node.Name)}), false; m.Time == 0 {
-			return r.lookUpTime(ctx, m.XID)
-		}
-	case wal.MsgOrigin:
-		if m.Origin != "" {
-			r.tx.author, r.unsent = r.author(db.Author(r.node.Authors, m.Origin)), r.node.Authors[m.Origin] == ""
-		}
-	case wal.MsgRelation:
-		// A table is described anew after each TRUNCATE or ANALYZE, mostly as before.
-		if t := r.table(m.Rel.ID); t.logged == nil || !slices.Equal(t.logged.Columns, m.Rel.Columns) {
-			t.logged, t.identified = m.Rel, false
-		}
+		return r.begin(ctx, m.Tx)
 	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
-		t := r.table(m.RelID)
+		t := r.described(m.Rel)
 		if err := r.identify(ctx, t); err != nil {
 			return err
 		}
 		r.row(t, m)
 	case wal.MsgTruncate:
-		return r.truncate(ctx, m.RelIDs)
-	case wal.MsgCommit, wal.MsgType, wal.MsgMessage:
+		return r.truncate(ctx, m.Truncated)
 	}
 	return nil
 }
 
-func (r *reader) truncate(ctx context.Context, tables []uint32) error {
+// begin notes the time and the author of a transaction.
+func (r *reader) begin(ctx context.Context, tx wal.Transaction) error {
+	r.tx, r.unsent = change{at: tx.Time, author: r.author(r.node.Name)}, false
+	if tx.Origin != "" {
+		r.tx.author, r.unsent = r.author(db.Author(r.node.Authors, tx.Origin)), r.node.Authors[tx.Origin] == ""
+	}
+	if tx.Time == 0 {
+		return r.lookUpTime(ctx, tx.XID)
+	}
+	return nil
+}
+
+// described returns the history of a relation. A table is described anew after each TRUNCATE or ANALYZE, mostly as before.
+func (r *reader) described(rel *wal.Relation) *tableHistory {
+	t := r.table(rel.ID)
+	if t.logged != rel {
+		t.logged, t.identified = rel, t.identified && slices.Equal(t.logged.Columns, rel.Columns)
+	}
+	return t
+}
+
+func (r *reader) truncate(ctx context.Context, tables []*wal.Relation) error {
 	by := &change{at: r.tx.at, author: r.tx.author, deleted: true}
 	if r.authors[by.author] == "" {
 		by = nil // whoever empties a table on one node alone means to fill it again, not to empty all
 	}
-	for _, id := range tables {
-		t := r.table(id)
+	for _, rel := range tables {
+		t := r.described(rel)
 		if r.removal(t); r.tail != nil {
 			if err := r.identify(ctx, t); err != nil {
 				return err
 			}
 		}
 		r.restart(t, by)
-		r.collect(t, nil, wal.Message{})
+		r.collect(t, nil, &wal.Change{})
 	}
 	return nil
 }
@@ -138,7 +141,7 @@ func (r *reader) author(name string) int16 {
 }
 
 // row records a change: the old key is gone, unless it is the new one too.
-func (r *reader) row(t *tableHistory, m wal.Message) {
+func (r *reader) row(t *tableHistory, m *wal.Change) {
 	var old, key keyset.Key
 	b := t.binding
 	if m.Kind != wal.MsgInsert {
@@ -150,7 +153,7 @@ func (r *reader) row(t *tableHistory, m wal.Message) {
 	}
 	if m.Kind == wal.MsgDelete && old == nil || m.Kind != wal.MsgDelete && key == nil {
 		r.restart(t, nil) // it may be any row
-		r.collect(t, nil, wal.Message{})
+		r.collect(t, nil, &wal.Change{})
 		return
 	}
 	c := r.tx
@@ -158,7 +161,7 @@ func (r *reader) row(t *tableHistory, m wal.Message) {
 		before := t.last[b.hash.of(old)]
 		c.born, c.bornBy, c.reborn = before.born, before.bornBy, before.reborn
 		r.note(t, b.hash.of(old), c)
-		r.collect(t, old, wal.Message{})
+		r.collect(t, old, &wal.Change{})
 	}
 	if key == nil {
 		return
@@ -181,19 +184,12 @@ func (r *reader) identify(ctx context.Context, t *tableHistory) error {
 	if t.identified {
 		return nil
 	}
-	if t.logged == nil {
-		return errors.New("a change of a table that was not described")
-	}
-	now, err := r.catalog.Present(ctx, t.logged)
+	now, b, err := r.catalog.Bind(ctx, t.logged)
 	if err != nil {
 		return err
 	}
-	b := &wal.Binding{Rel: now.Rel}
-	if t.name = now.Rel.Table; !now.Dropped && now.Unclear == nil {
-		b.Tab, err = schema.ReadTable(ctx, r.node.Conn, now.Rel.Table)
-	}
-	if t.identified, t.binding = err == nil, nil; b.Tab == nil || !b.ChooseKey() {
-		return err
+	if t.name, t.identified, t.binding = now.Rel.Table, true, nil; b == nil || b.Key == nil {
+		return nil
 	}
 	t.binding = &keyed{Binding: b, hash: newKeyHash(r.seed, b.Key)}
 	if t.key != nil && !slices.Equal(t.key, t.binding.hash.names) {

@@ -49,7 +49,7 @@ type collector struct {
 	values  bool
 	changes int
 	// sift, if set, says which of the wanted changes are collected, and under which key.
-	sift func(r *reader, t *tableHistory, key keyset.Key, m wal.Message) (keyset.Key, bool)
+	sift func(r *reader, t *tableHistory, key keyset.Key, m *wal.Change) (keyset.Key, bool)
 }
 
 // Tail reads the node's log from its beginning, and returns the changes of the wanted transactions, and of all that
@@ -65,7 +65,7 @@ func (h *History) Tail(ctx context.Context, node string, authors map[string]stri
 }
 
 // collect adds a change of the current transaction to the tail; without a key it may be one of any row.
-func (r *reader) collect(t *tableHistory, key keyset.Key, m wal.Message) {
+func (r *reader) collect(t *tableHistory, key keyset.Key, m *wal.Change) {
 	c, author, at := r.tail, r.authors[r.tx.author], keyset.Time(r.tx.at)
 	if c == nil || !r.unsent && !c.wanted(author, at) {
 		return

@@ -96,18 +96,14 @@ func (m *Merge) follow(ctx context.Context) (_ *written, err error) {
 }
 
 func (m *Merge) followOne(ctx context.Context, node string, publications []string) (*bykey.Writes, error) {
-	replication, err := m.Servers[node].Replication(ctx)
+	sql, err := m.Servers[node].Session(ctx)
 	if err != nil {
 		return nil, err
 	}
-	sql, err := m.Servers[node].Session(ctx)
-	if err != nil {
-		return nil, errors.Join(err, replication.Close(context.WithoutCancel(ctx)))
-	}
 	// What a node applies of others counts too: a trigger may have written more.
-	w, _, err := bykey.OpenWrites(ctx, replication, sql, 0, wal.StreamOptions{Node: node, Publications: publications}, mostWritten, nil)
+	w, _, err := bykey.OpenWrites(ctx, m.Servers[node].Replication, sql, 0, wal.StreamOptions{Node: node, Publications: publications}, mostWritten, nil)
 	if err != nil {
-		return nil, errors.Join(err, replication.Close(context.WithoutCancel(ctx)), sql.Close(context.WithoutCancel(ctx)))
+		return nil, errors.Join(err, sql.Close(context.WithoutCancel(ctx)))
 	}
 	return w, nil
 }

@@ -54,7 +54,7 @@ func (l *ownLog) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *
 	l.session.Expect(gap.Tables)
 	l.replay = newReplay(gap, l.session.Target.Node, l.session.Progress(), l.calls, l.calls.Table)
 	l.report = report
-	err = l.read(ctx, stream, l.take)
+	err = l.read(ctx, wal.NewReader(stream), l.take)
 	if err == nil {
 		l.backlog.Read = max(l.backlog.Read, l.end, l.session.Progress())
 	} else if l.session.Progress() > l.applied {
@@ -68,14 +68,14 @@ func (l *ownLog) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *
 	return err
 }
 
-func (l *ownLog) take(ctx context.Context, m wal.Message) error {
+func (l *ownLog) take(ctx context.Context, m *wal.Change) error {
 	switch m.Kind {
 	case wal.MsgBegin: // the progress is where a commit record ends, and the next one may begin
-		l.tx = transaction{lsn: m.LSN, time: m.Time, inGap: true, apply: m.LSN >= l.applied, certain: true}
-	case wal.MsgOrigin:
-		l.tx.origin, l.tx.inGap, l.tx.apply = m.Origin, false, false
-	case wal.MsgRelation:
-		return l.dispatch(ctx, m)
+		own := m.Tx.Origin == ""
+		l.tx = transaction{
+			lsn: m.Tx.CommitLSN, time: m.Tx.Time, origin: m.Tx.Origin,
+			inGap: own, apply: own && m.Tx.CommitLSN >= l.applied, certain: true,
+		}
 	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
 		if l.tx.inGap {
 			return l.own(ctx, m)
@@ -84,14 +84,14 @@ func (l *ownLog) take(ctx context.Context, m wal.Message) error {
 	case wal.MsgTruncate:
 		return l.emptied(ctx, m)
 	case wal.MsgCommit:
-		return l.commit(ctx, m.LSN)
+		return l.commit(ctx, m.Tx.EndLSN)
 	}
 	return nil
 }
 
 // own applies a change of F, unless an earlier run has.
-func (l *ownLog) own(ctx context.Context, m wal.Message) error {
-	b, err := l.subscribed(ctx, m.RelID)
+func (l *ownLog) own(ctx context.Context, m *wal.Change) error {
+	b, err := l.subscribed(ctx, m.Rel)
 	if err != nil || b == nil {
 		return err
 	}
@@ -110,24 +110,24 @@ func (l *ownLog) own(ctx context.Context, m wal.Message) error {
 
 // subscribed is binding. Like an apply worker it ignores a table that the subscription does not know, but
 // stops at one that T lacks.
-func (l *ownLog) subscribed(ctx context.Context, id uint32) (*apply.Table, error) {
-	b, err := l.binding(ctx, id)
+func (l *ownLog) subscribed(ctx context.Context, rel *wal.Relation) (*apply.Table, error) {
+	b, err := l.binding(ctx, l.relation(rel))
 	if err != nil || b != nil {
 		return b, err
 	}
-	tab, err := l.catalog(ctx, l.rels[id].Table)
+	tab, err := l.catalog(ctx, rel.Table)
 	if err == nil && tab == nil {
-		_, err = wal.Bind(l.node, l.rels[id], tab)
+		_, err = wal.Bind(l.node, rel, tab)
 	}
 	return nil, err
 }
 
 // foreign watches what F has received.
-func (l *ownLog) foreign(ctx context.Context, m wal.Message) error {
-	if rel := l.rels[m.RelID]; rel == nil || !l.backlog.Inserted(rel.Table) {
+func (l *ownLog) foreign(ctx context.Context, m *wal.Change) error {
+	if !l.backlog.Inserted(m.Rel.Table) {
 		return nil
 	}
-	b, err := l.binding(ctx, m.RelID)
+	b, err := l.binding(ctx, l.relation(m.Rel))
 	if err != nil || b == nil {
 		return err
 	}
@@ -143,12 +143,12 @@ func (l *ownLog) foreign(ctx context.Context, m wal.Message) error {
 }
 
 // emptied applies a TRUNCATE of F. It spares later rows, so the tables have to be compared.
-func (l *ownLog) emptied(ctx context.Context, m wal.Message) error {
+func (l *ownLog) emptied(ctx context.Context, m *wal.Change) error {
 	if !l.tx.inGap {
 		return nil
 	}
-	for _, id := range m.RelIDs {
-		if rel := l.rels[id]; rel != nil && l.tables[rel.Table] {
+	for _, rel := range m.Truncated {
+		if l.tables[rel.Table] {
 			l.backlog.ContestTable(rel.Table)
 		}
 	}

@@ -33,7 +33,7 @@ func (s *script) Next(context.Context) (wal.Message, error) {
 	s.messages = s.messages[1:]
 	return m, nil
 }
-func (s *script) Extend(topology.LSN) {}
+func (s *script) Malformed(err error) error { return err }
 
 func (s *script) Start(lsn topology.LSN, micros int64, _ int) {
 	s.applied = append(s.applied, fmt.Sprintf("begin %d at %d", lsn, micros))
@@ -159,7 +159,7 @@ func TestReplayFilters(t *testing.T) {
 				return &schema.Table{Name: name, Columns: []schema.Column{{Name: "k"}}, Keys: []schema.UniqueIndex{{Columns: []schema.KeyColumn{{Name: "k"}}}}}, nil
 			})
 			r.committed = func(context.Context, int64, int) (bool, error) { return c.committed, nil }
-			err := r.run(t.Context(), s)
+			err := r.run(t.Context(), wal.NewReader(s))
 			if c.fails != "" {
 				if err == nil || !strings.Contains(err.Error(), c.fails) {
 					t.Fatalf("error is %v, want %q", err, c.fails)

@@ -23,21 +23,10 @@ const (
 type follower struct {
 	source  *wal.Catalog
 	laggard *apply.Session
-	logged  map[uint32]*followed
 	// unfinished is returned at the end of the log, unless DDL in the gap has stopped the pass before.
 	unfinished error
 	// incomplete is returned instead of committing a transaction of which a change was passed over.
 	incomplete error
-}
-
-// followed is a relation as it was logged, and what became of it.
-type followed struct {
-	rel *wal.Relation
-	now *wal.Present
-	// placed is the use for which it has its entry in replay.rels.
-	placed use
-	// aside is set if its changes are passed over in this pass.
-	aside bool
 }
 
 // use is what a replay does with a change.
@@ -59,39 +48,13 @@ func (tx *transaction) use() use {
 	return watched
 }
 
-func (f *followed) migrated() bool {
+func (f *relation) migrated() bool {
 	return f.now.Dropped || f.now.Unclear != nil || len(f.now.By) > 0
 }
 
-// follow gives the relations of a message the names under which T has them.
-func (r *replay) follow(ctx context.Context, m wal.Message) error {
-	if r.follower == nil {
-		return nil
-	}
-	switch m.Kind {
-	case wal.MsgCommit:
-		return r.follower.incomplete
-	case wal.MsgRelation:
-		if m.Rel.Table != r.gap.Queue {
-			r.follower.logged[m.Rel.ID] = &followed{rel: m.Rel}
-		}
-	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
-		if r.tx.inGap || len(r.touched.Tables) > 0 {
-			return r.followTable(ctx, m.RelID)
-		}
-	case wal.MsgTruncate:
-		for _, id := range m.RelIDs {
-			if err := r.followTable(ctx, id); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (r *replay) followTable(ctx context.Context, id uint32) error {
-	f := r.follower.logged[id]
-	if f == nil {
+// follow gives a relation the names under which T has it.
+func (r *replay) follow(ctx context.Context, f *relation) error {
+	if r.follower == nil || f.rel.Table == r.gap.Queue {
 		return nil
 	}
 	if f.now == nil {
@@ -113,15 +76,15 @@ func (r *replay) followTable(ctx context.Context, id uint32) error {
 }
 
 // place decides where the changes of a relation go.
-func (r *replay) place(ctx context.Context, f *followed) error {
+func (r *replay) place(ctx context.Context, f *relation) error {
 	use := r.tx.use()
 	if f.placed >= use {
 		return nil
 	}
 	f.placed, f.aside = use, false
-	r.rels[f.rel.ID] = f.now.Rel
-	if f.migrated() || r.bound[f.rel.ID] == nil {
-		delete(r.bound, f.rel.ID)
+	f.named = f.now.Rel
+	if f.migrated() || f.table == nil {
+		f.table, f.bound = nil, false
 	}
 	if !r.tables[f.rel.Table] && !r.tables[f.now.Rel.Table] {
 		return nil
@@ -137,13 +100,14 @@ func (r *replay) place(ctx context.Context, f *followed) error {
 	doubt := m.doubt()
 	switch queued := r.gap.Queue.Name != ""; {
 	case queued && use == applied && m.awaitsDDL(r.account.originIDs):
-		r.rels[f.rel.ID], r.follower.unfinished = f.rel, r.unfinished(f, "it was altered on "+r.gap.Source)
+		f.named, r.follower.unfinished = f.rel, r.unfinished(f, "it was altered on "+r.gap.Source)
 	case doubt == "" && m.unclear() == nil:
 		r.adopt(m)
 	case use == watched && r.touched.Tables[f.now.Rel.Table] == nil:
-		r.bound[f.rel.ID] = nil
+		f.ignore()
 	case queued: // T may be between two steps of a migration in the gap
-		r.bound[f.rel.ID], f.aside, r.follower.unfinished = nil, true, r.obstacle(m, doubt)
+		f.ignore()
+		f.aside, r.follower.unfinished = true, r.obstacle(m, doubt)
 		if use == applied {
 			r.follower.incomplete = r.follower.unfinished
 		}
@@ -156,9 +120,9 @@ func (r *replay) place(ctx context.Context, f *followed) error {
 // adopt uses the present names.
 func (r *replay) adopt(m migration) {
 	if m.now.Dropped {
-		r.bound[m.rel.ID] = nil
+		m.ignore()
 	} else {
-		r.rels[m.rel.ID] = m.relation()
+		m.named = m.forTarget()
 		r.compareColumns(m.now.Rel)
 	}
 	if (m.now.Dropped || m.now.Replaced) && m.old != nil && r.tx.inGap {
@@ -187,8 +151,8 @@ func (r *replay) compareWhole(tab *schema.Table) {
 }
 
 // migration reads T's side of a relation.
-func (r *replay) migration(ctx context.Context, f *followed) (m migration, err error) {
-	m = migration{followed: f, source: r.gap.Source, node: r.node, at: r.tx.time, confirmed: r.gap.Migrated || !r.tx.inGap}
+func (r *replay) migration(ctx context.Context, f *relation) (m migration, err error) {
+	m = migration{relation: f, source: r.gap.Source, node: r.node, at: r.tx.time, confirmed: r.gap.Migrated || !r.tx.inGap}
 	if m.old, err = r.catalog(ctx, f.rel.Table); err != nil {
 		return m, err
 	}
@@ -211,7 +175,7 @@ func (r *replay) migration(ctx context.Context, f *followed) (m migration, err e
 // obstacle is the fault for a relation that cannot be placed.
 func (r *replay) obstacle(m migration, doubt string) error {
 	if doubt != "" {
-		return r.unfinished(m.followed, doubt)
+		return r.unfinished(m.relation, doubt)
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: MigrationUnclear, Node: r.gap.Source,
@@ -220,7 +184,7 @@ func (r *replay) obstacle(m migration, doubt string) error {
 	}
 }
 
-func (r *replay) unfinished(f *followed, why string) error {
+func (r *replay) unfinished(f *relation, why string) error {
 	hint := "finish the migration on " + r.node + " and " + r.gap.Source + ", then the recovery goes on"
 	if r.gap.Confirm != "" && !r.gap.Migrated {
 		hint += "; if both have had all of it, say so on " + r.node + ": " + r.gap.Confirm

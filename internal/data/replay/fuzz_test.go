@@ -96,7 +96,7 @@ func (p *played) Next(context.Context) (wal.Message, error) {
 	p.messages = p.messages[1:]
 	return p.dec.Decode(b)
 }
-func (p *played) Extend(topology.LSN) {}
+func (p *played) Malformed(err error) error { return err }
 
 // builder is a target that builds each change's statement and parameters, as the applier
 // does.
@@ -192,7 +192,7 @@ func play(ctx context.Context, messages [][]byte) (*replay, *builder, error) {
 		return tableOf(name, known[name]), nil
 	})
 	r.committed = func(context.Context, int64, int) (bool, error) { return false, nil }
-	return r, to, r.run(ctx, &played{messages: messages})
+	return r, to, r.run(ctx, wal.NewReader(&played{messages: messages}))
 }
 
 // tableOf returns a table with the columns and the key of a relation.

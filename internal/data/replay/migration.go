@@ -12,7 +12,7 @@ import (
 // migration compares what became of a relation on S with T's tables. Between nodes only names connect
 // tables and columns. So where a name has passed to another table or column on S, it must have on T too.
 type migration struct {
-	*followed
+	*relation
 	source, node string
 	// old is T's table with the logged name, tab that with the present one; nil if there is none.
 	old, tab *schema.Table
@@ -111,9 +111,9 @@ func (m migration) awaitsDDL(lost []uint32) bool {
 	return err == nil && (later || m.lacks() != "")
 }
 
-// relation has the names for T. A column that only S has dropped so far still gets its values: it may be
+// forTarget has the names for T. A column that only S has dropped so far still gets its values: it may be
 // NOT NULL.
-func (m migration) relation() *wal.Relation {
+func (m migration) forTarget() *wal.Relation {
 	rel := *m.now.Rel
 	rel.Columns = slices.Clone(rel.Columns)
 	for i, was := range m.rel.Columns {

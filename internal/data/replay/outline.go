@@ -2,10 +2,9 @@ package replay
 
 import (
 	"context"
-	"errors"
-	"io"
 	"time"
 
+	"healer/internal/data/keyset"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -26,59 +25,43 @@ type Outline struct {
 // Outlines reads a stream up to a position. It calls visit with each change of the wanted transactions,
 // until that returns false.
 func Outlines(ctx context.Context, s *wal.Stream, until topology.LSN, wanted func(at time.Time) bool, visit func(Outline) bool) error {
-	epoch := time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
-	rels := map[uint32]*wal.Relation{}
-	var tx Outline
-	for want := false; ; {
-		m, err := s.Next(ctx)
+	want := false
+	for c, err := range wal.NewReader(s).Changes(ctx) {
 		switch {
-		case errors.Is(err, io.EOF):
-			return nil
 		case err != nil:
 			return err
-		case m.Kind == wal.MsgBegin && m.LSN >= until:
+		case c.Tx.CommitLSN >= until:
 			return nil
-		case m.Kind == wal.MsgBegin:
-			tx = Outline{At: epoch.Add(time.Duration(m.Time) * time.Microsecond)}
-			want = wanted(tx.At)
-		case m.Kind == wal.MsgOrigin:
-			tx.Origin = m.Origin
-		case m.Kind == wal.MsgRelation:
-			rels[m.Rel.ID] = m.Rel
-		case want && !tx.changes(m, rels, visit):
+		case c.Kind == wal.MsgBegin:
+			want = wanted(keyset.Time(c.Tx.Time))
+		case want && !outline(c, visit):
 			return nil
 		}
 	}
+	return nil
 }
 
-// changes visits those of a message of the transaction, and reports whether to go on.
-func (o Outline) changes(m wal.Message, rels map[uint32]*wal.Relation, visit func(Outline) bool) bool {
-	o.Seeks = m.Kind == wal.MsgUpdate || m.Kind == wal.MsgDelete
-	ids, keyed := m.RelIDs, o.Seeks || m.Kind == wal.MsgInsert
-	if keyed {
-		ids = []uint32{m.RelID}
+// outline visits each table of a change, and reports whether to go on.
+func outline(c *wal.Change, visit func(Outline) bool) bool {
+	o := Outline{At: keyset.Time(c.Tx.Time), Origin: c.Tx.Origin, Seeks: c.Kind == wal.MsgUpdate || c.Kind == wal.MsgDelete}
+	if c.Rel != nil {
+		o.Table, o.Key = c.Rel.Table, oldKey(c)
+		return visit(o)
 	}
-	for _, id := range ids {
-		rel, described := rels[id]
-		if !described {
-			continue
-		}
-		if o.Table = rel.Table; keyed {
-			o.Key = oldKey(rel, m)
-		}
-		if !visit(o) {
+	for _, rel := range c.Truncated {
+		if o.Table = rel.Table; !visit(o) {
 			return false
 		}
 	}
 	return true
 }
 
-func oldKey(rel *wal.Relation, m wal.Message) map[string]*string {
-	row, key := m.Old, map[string]*string{}
+func oldKey(change *wal.Change) map[string]*string {
+	row, key := change.Old, map[string]*string{}
 	if row == nil {
-		row = m.New
+		row = change.New
 	}
-	for i, c := range rel.Columns {
+	for i, c := range change.Rel.Columns {
 		switch {
 		case !c.Key || i >= len(row):
 		case row[i].Kind == wal.DatumNull:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 
 	"healer/internal/data/apply"
 	"healer/internal/data/keyset"
@@ -12,14 +11,6 @@ import (
 	"healer/internal/data/wal"
 	"healer/topology"
 )
-
-// source returns the messages of a stream, each valid until the next call, and io.EOF at
-// its end.
-type source interface {
-	Next(ctx context.Context) (wal.Message, error)
-	// Extend moves the end of the stream, only forward.
-	Extend(until topology.LSN)
-}
 
 // target applies changes; apply.Calls is the real implementation.
 type target interface {
@@ -73,7 +64,7 @@ func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, re
 		return nil, err
 	}
 	if gap.Books != nil {
-		r.follower = &follower{source: wal.NewCatalog(stream, gap.Books.Conn), laggard: s, logged: map[uint32]*followed{}}
+		r.follower = &follower{source: wal.NewCatalog(stream, gap.Books.Conn), laggard: s}
 		if gap.Books.Far {
 			r.follower.source.Expect(gap.Tables)
 		}
@@ -83,7 +74,8 @@ func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, re
 	r.known = known
 	known.Removed, known.Rejected = r.displaced, r.rejected
 	r.progress = s.Progress
-	err = r.run(ctx, stream)
+	changes := wal.NewReader(stream)
+	err = r.run(ctx, changes)
 	report.Bytes += r.volume.reached(s.Progress())
 	if err == nil {
 		err = r.closeAccount(ctx, known)
@@ -92,7 +84,7 @@ func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, re
 		err = s.Reach(ctx, gap.Watermark)
 	}
 	if err == nil && gap.Settle != nil {
-		err = r.settle(ctx, stream)
+		err = r.settle(ctx, stream, changes)
 	}
 	report.Keys = r.touched.Mode()
 	if err == nil {
@@ -149,10 +141,9 @@ type replay struct {
 	account  *account
 	counting bool
 
-	// follower is nil without Books. rels has the relations under the names that it has found.
-	follower *follower
-	rels     map[uint32]*wal.Relation
-	bound    map[uint32]*apply.Table
+	// follower is nil without Books.
+	follower  *follower
+	relations wal.PerRelation[relation]
 	// latest has the last binding of each of T's tables.
 	latest map[topology.TableName]*apply.Table
 	// last is the last origin LSN of F in the stream.
@@ -169,11 +160,36 @@ type replay struct {
 	oldID, newID []byte
 }
 
+// relation is a table as the log has last described it, and where its changes go.
+type relation struct {
+	// rel is as it was logged; named has the names under which T has it.
+	rel, named *wal.Relation
+	// table is T's, once bound is set; nil if T does not replicate it.
+	table *apply.Table
+	bound bool
+
+	// now is what became of it on S; see follow.go.
+	now *wal.Present
+	// placed is the use for which it was named.
+	placed use
+	// aside is set if its changes are passed over in this pass.
+	aside bool
+}
+
+// ignore keeps the relation's changes from T.
+func (f *relation) ignore() { f.table, f.bound = nil, true }
+
+func (r *replay) relation(logged *wal.Relation) *relation {
+	f, known := r.relations.Of(logged)
+	if !known {
+		f.rel, f.named = logged, logged
+	}
+	return f
+}
+
 // transaction is the one that is being read.
 type transaction struct {
-	lsn topology.LSN
-	// xid is its id on S.
-	xid    uint32
+	lsn    topology.LSN
 	time   int64
 	origin string
 	// inGap is set for a transaction of the gap, apply if it is also after T's progress.
@@ -193,7 +209,7 @@ func newReplay(gap Gap, node string, progress topology.LSN, to target,
 		gap: gap, node: node, applied: progress, target: to, catalog: catalog,
 		tables: map[topology.TableName]bool{}, report: &apply.Report{}, touched: keyset.New(),
 		progress: func() topology.LSN { return progress },
-		rels:     map[uint32]*wal.Relation{}, bound: map[uint32]*apply.Table{}, latest: map[topology.TableName]*apply.Table{},
+		latest:   map[topology.TableName]*apply.Table{},
 	}
 	for _, t := range gap.Tables {
 		r.tables[t] = true
@@ -201,20 +217,13 @@ func newReplay(gap Gap, node string, progress topology.LSN, to target,
 	return r
 }
 
-func (r *replay) run(ctx context.Context, from source) error { return r.read(ctx, from, r.handle) }
+func (r *replay) run(ctx context.Context, from *wal.Reader) error { return r.read(ctx, from, r.handle) }
 
-// read passes each message to handle, and waits until the complete transactions are applied.
-func (r *replay) read(ctx context.Context, from source, handle func(context.Context, wal.Message) error) error {
-	for {
-		m, err := from.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			if err := r.target.Drain(ctx); err != nil || r.follower == nil {
-				return err
-			}
-			return r.follower.unfinished
-		}
+// read passes each change to handle, and waits until the complete transactions are applied.
+func (r *replay) read(ctx context.Context, from *wal.Reader, handle func(context.Context, *wal.Change) error) error {
+	for c, err := range from.Changes(ctx) {
 		if err == nil {
-			err = handle(ctx, m)
+			err = handle(ctx, c)
 		}
 		if err != nil {
 			// Complete transactions before the error are still applied; an incomplete one
@@ -222,82 +231,81 @@ func (r *replay) read(ctx context.Context, from source, handle func(context.Cont
 			return errors.Join(err, r.target.Drain(ctx))
 		}
 	}
+	if err := r.target.Drain(ctx); err != nil || r.follower == nil {
+		return err
+	}
+	return r.follower.unfinished
 }
 
 // settle reads on to the point up to which T may have skipped changes because it lacked
 // the gap.
-func (r *replay) settle(ctx context.Context, from source) error {
+func (r *replay) settle(ctx context.Context, stream *wal.Stream, from *wal.Reader) error {
 	until, err := r.awaitSettled(ctx)
 	if err != nil {
 		return fmt.Errorf("settle %s: %w", r.node, err)
 	}
-	from.Extend(until)
+	stream.Extend(until)
 	return r.run(ctx, from)
 }
 
-func (r *replay) handle(ctx context.Context, m wal.Message) error {
+func (r *replay) handle(ctx context.Context, m *wal.Change) error {
 	switch {
 	case m.Kind == wal.MsgBegin:
-		r.tx = transaction{time: m.Time, xid: m.XID}
-		r.account.saw(m.XID)
+		return r.classify(ctx, m.Tx)
+	case r.counting:
 		return nil
-	case m.Kind == wal.MsgOrigin:
-		return r.origin(ctx, m)
-	case r.counting && m.Kind != wal.MsgRelation:
-		return nil
-	}
-	if err := r.follow(ctx, m); err != nil {
-		return err
-	}
-	return r.dispatch(ctx, m)
-}
-
-// dispatch handles a message within a transaction.
-func (r *replay) dispatch(ctx context.Context, m wal.Message) error {
-	switch m.Kind {
-	case wal.MsgCommit:
-		if r.tx.apply {
-			return r.finish(ctx)
-		}
-	case wal.MsgRelation:
-		r.rels[m.Rel.ID] = m.Rel
-		delete(r.bound, m.Rel.ID)
-	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
-		if rel := r.rels[m.RelID]; rel != nil && r.gap.Queue.Name != "" && rel.Table == r.gap.Queue {
-			return r.queued(ctx, rel, m)
-		}
-		if r.tx.inGap {
-			return r.carry(ctx, m)
-		}
-		return r.watch(ctx, m)
-	case wal.MsgTruncate:
+	case m.Kind == wal.MsgCommit:
+		return r.commit(ctx)
+	case m.Kind == wal.MsgTruncate:
 		return r.truncate(ctx, m)
 	}
-	return nil
+	f := r.relation(m.Rel)
+	if r.tx.inGap || len(r.touched.Tables) > 0 {
+		if err := r.follow(ctx, f); err != nil {
+			return err
+		}
+	}
+	switch {
+	case r.gap.Queue.Name != "" && f.named.Table == r.gap.Queue:
+		return r.queued(ctx, f.named, m)
+	case r.tx.inGap:
+		return r.carry(ctx, f, m)
+	}
+	return r.watch(ctx, f, m)
 }
 
-// origin decides whether the transaction is applied. The server sends it right after
-// BEGIN.
-func (r *replay) origin(ctx context.Context, m wal.Message) error {
-	r.tx.origin, r.tx.lsn = m.Origin, m.LSN
-	if m.Origin != r.gap.SourceOrigin {
+func (r *replay) commit(ctx context.Context) error {
+	if r.follower != nil && r.follower.incomplete != nil {
+		return r.follower.incomplete
+	}
+	if !r.tx.apply {
 		return nil
 	}
-	if m.LSN <= r.last && r.gap.Repeats && r.tx.time <= r.newest {
+	return r.finish(ctx)
+}
+
+// classify decides whether a transaction is in the gap, and whether it is applied.
+func (r *replay) classify(ctx context.Context, tx wal.Transaction) error {
+	r.tx = transaction{lsn: tx.OriginLSN, time: tx.Time, origin: tx.Origin}
+	r.account.saw(tx.XID)
+	if tx.Origin == "" || tx.Origin != r.gap.SourceOrigin {
+		return nil
+	}
+	if tx.OriginLSN <= r.last && r.gap.Repeats && r.tx.time <= r.newest {
 		return nil // it was read before, and carried then
 	}
-	if m.LSN <= r.last {
+	if tx.OriginLSN <= r.last {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "origin_regressed", Node: r.gap.Source,
 			Err: fmt.Errorf("after transaction %s of %s its log has %s: LSNs of the origin were used twice",
-				r.last, r.gap.Origin, m.LSN),
+				r.last, r.gap.Origin, tx.OriginLSN),
 			Hint: "compare the survivors by hand and rebuild the node that is behind",
 		}
 	}
-	r.last, r.newest = m.LSN, max(r.newest, r.tx.time)
-	r.tx.inGap = r.gap.has(m.Origin, m.LSN)
-	r.tx.apply = r.tx.inGap && m.LSN > r.applied
-	if r.account == nil || m.LSN > r.gap.Watermark {
+	r.last, r.newest = tx.OriginLSN, max(r.newest, r.tx.time)
+	r.tx.inGap = r.gap.has(tx.Origin, tx.OriginLSN)
+	r.tx.apply = r.tx.inGap && tx.OriginLSN > r.applied
+	if r.account == nil || tx.OriginLSN > r.gap.Watermark {
 		return nil
 	}
 	if r.tx.inGap && r.account.first == 0 {
@@ -306,30 +314,22 @@ func (r *replay) origin(ctx context.Context, m wal.Message) error {
 			return err
 		}
 	}
-	all, err := r.account.admits(ctx, r.gap, r.tx.xid, m.LSN)
+	all, err := r.account.admits(ctx, r.gap, tx.XID, tx.OriginLSN)
 	r.counting = !all
 	return err
 }
 
 // binding returns how a relation is applied, nil when T does not replicate it.
-func (r *replay) binding(ctx context.Context, id uint32) (*apply.Table, error) {
-	if b, ok := r.bound[id]; ok {
-		return b, nil
+func (r *replay) binding(ctx context.Context, f *relation) (*apply.Table, error) {
+	if !f.bound && r.tables[f.named.Table] {
+		b, err := r.bind(ctx, f.named)
+		if err != nil {
+			return nil, err
+		}
+		f.table, r.latest[f.named.Table] = b, b
 	}
-	rel, ok := r.rels[id]
-	if !ok {
-		return nil, r.malformed("a change of a table that was not described")
-	}
-	if !r.tables[rel.Table] {
-		r.bound[id] = nil
-		return nil, nil //nolint:nilnil // T does not replicate the table
-	}
-	b, err := r.bind(ctx, rel)
-	if err != nil {
-		return nil, err
-	}
-	r.bound[id], r.latest[rel.Table] = b, b
-	return b, nil
+	f.bound = true
+	return f.table, nil
 }
 
 // bind binds a relation to T's table. The log often describes one again although nothing has changed, for

@@ -11,13 +11,13 @@ import (
 
 // carry handles a change of the gap: it records the keys, and applies the change unless T
 // has it already.
-func (r *replay) carry(ctx context.Context, m wal.Message) error {
-	b, err := r.binding(ctx, m.RelID)
+func (r *replay) carry(ctx context.Context, f *relation, m *wal.Change) error {
+	b, err := r.binding(ctx, f)
 	if err != nil {
 		return err
 	}
 	if b == nil {
-		r.leftOut(m.RelID)
+		r.leftOut(f)
 		return nil
 	}
 	c, id, err := r.change(b, m)
@@ -27,7 +27,7 @@ func (r *replay) carry(ctx context.Context, m wal.Message) error {
 	if pass, err := r.gap.Sift.passes(ctx, c); err != nil {
 		return err
 	} else if !pass {
-		r.leftOut(m.RelID)
+		r.leftOut(f)
 		return nil
 	}
 	if err := r.enter(ctx); err != nil {
@@ -63,12 +63,9 @@ func (r *replay) touch(c *apply.Change, id []byte) {
 }
 
 // queued passes on an engine's message in the gap that T has not received.
-func (r *replay) queued(ctx context.Context, rel *wal.Relation, m wal.Message) error {
+func (r *replay) queued(ctx context.Context, rel *wal.Relation, m *wal.Change) error {
 	if m.Kind != wal.MsgInsert || !r.tx.apply || r.gap.Take == nil {
 		return nil
-	}
-	if len(m.New) != len(rel.Columns) {
-		return r.malformed("a row of table %s has another number of columns than the table", rel.Table)
 	}
 	row := map[string]string{}
 	for i, c := range rel.Columns {
@@ -83,18 +80,15 @@ func (r *replay) queued(ctx context.Context, rel *wal.Relation, m wal.Message) e
 }
 
 // leftOut counts a change of the gap to a table that T does not replicate from F.
-func (r *replay) leftOut(id uint32) {
-	if rel := r.rels[id]; rel != nil && r.tx.inGap {
-		r.report.Table(rel.Table.String()).LeftOut++
+func (r *replay) leftOut(f *relation) {
+	if r.tx.inGap {
+		r.report.Table(f.named.Table.String()).LeftOut++
 	}
 }
 
 // change decodes a change of a row. The returned key is the encoded one from before the
 // change, valid until the next call.
-func (r *replay) change(b *apply.Table, m wal.Message) (*apply.Change, []byte, error) {
-	if (m.New != nil && len(m.New) != len(b.Columns)) || (m.Old != nil && len(m.Old) != len(b.Columns)) {
-		return nil, nil, r.malformed("a row of table %s has another number of columns than the table", b.Rel.Table)
-	}
+func (r *replay) change(b *apply.Table, m *wal.Change) (*apply.Change, []byte, error) {
 	c := &r.row
 	*c = apply.Change{Kind: m.Kind, Table: b, Old: m.Old, New: m.New, Raw: m.Raw}
 	if m.Kind != wal.MsgInsert && !b.Updates {
@@ -142,12 +136,12 @@ func (r *replay) identityKey(c *apply.Change) error {
 // recorded, so that Verify can distinguish a deleted row from a lost one. If it changes
 // the row's key, the new key is recorded as well: T may have skipped the change because
 // it lacked the row.
-func (r *replay) watch(ctx context.Context, m wal.Message) error {
-	rel := r.rels[m.RelID]
-	if m.Kind == wal.MsgInsert || m.OldKind == 0 || rel == nil || r.touched.Tables[rel.Table] == nil {
+func (r *replay) watch(ctx context.Context, f *relation, m *wal.Change) error {
+	rel := f.named
+	if m.Kind == wal.MsgInsert || m.OldKind == 0 || r.touched.Tables[rel.Table] == nil {
 		return nil
 	}
-	b, err := r.binding(ctx, m.RelID)
+	b, err := r.binding(ctx, f)
 	if b == nil || err != nil {
 		return err
 	}
@@ -171,15 +165,21 @@ func (r *replay) watch(ctx context.Context, m wal.Message) error {
 
 // truncate applies a TRUNCATE of the gap to T's tables. Of any other TRUNCATE it records
 // that it may have deleted rows of the gap.
-func (r *replay) truncate(ctx context.Context, m wal.Message) error {
+func (r *replay) truncate(ctx context.Context, m *wal.Change) error {
 	by := keyset.Stamp{At: r.tx.time, Author: r.gap.author(r.tx.origin)}
-	for _, id := range m.RelIDs {
-		b, err := r.binding(ctx, id)
+	for _, rel := range m.Truncated {
+		if err := r.follow(ctx, r.relation(rel)); err != nil {
+			return err
+		}
+	}
+	for _, rel := range m.Truncated {
+		f := r.relation(rel)
+		b, err := r.binding(ctx, f)
 		if err != nil {
 			return err
 		}
 		if b == nil {
-			r.leftOut(id)
+			r.leftOut(f)
 			continue
 		}
 		if !r.tx.inGap {
@@ -196,7 +196,7 @@ func (r *replay) truncate(ctx context.Context, m wal.Message) error {
 		if !r.tx.apply {
 			continue
 		}
-		for _, r.row = range b.Truncate(m.Restart) {
+		for _, r.row = range b.Truncate(m.RestartIdentity) {
 			if err := r.target.Change(ctx, &r.row); err != nil {
 				return err
 			}

@@ -1,10 +1,13 @@
 package replay
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/data/wal"
@@ -19,9 +22,10 @@ func TestWrites(t *testing.T) {
 		`create table t (id text primary key, v text)`, `create table pair (a int, b int, v text, primary key (b, a))`, `create table bare (v text)`,
 	}, `insert into t values ('seed', ''), ('away', ''), ('gone', '')`)
 	foreign := func(origin string) bool { return l.authors("n2")[origin] != "" }
+	replication := func(context.Context) (*pgconn.PgConn, error) { return l.connect("n2", "replication=database"), nil }
 	open := func(from topology.LSN, limit int) *bykey.Writes {
 		t.Helper()
-		w, _, err := bykey.OpenWrites(t.Context(), l.connect("n2", "replication=database"), l.connect("n2", ""), from,
+		w, _, err := bykey.OpenWrites(t.Context(), replication, l.connect("n2", ""), from,
 			wal.StreamOptions{Node: "n2", Slot: recoverySlot, Publications: []string{localpg.Publication}}, limit, foreign)
 		l.Must(err)
 		return w

@@ -2,9 +2,6 @@ package unblock
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
 	"slices"
 
 	"healer/internal/data/keyset"
@@ -59,9 +56,8 @@ type uniqueChange struct {
 type incomingReader struct {
 	stream *wal.Stream
 	// to is the survivor that has to receive it.
-	to    *bykey.Survivor
-	rels  map[uint32]*wal.Relation
-	bound map[uint32]*receiverTable
+	to     *bykey.Survivor
+	tables wal.PerRelation[*receiverTable]
 }
 
 // receiverTable is a table of the receiver.
@@ -74,43 +70,30 @@ type receiverTable struct {
 // there is none. Only the first can have failed, and the provider does not send what it
 // has only applied.
 func (in *incomingReader) next(ctx context.Context) (*incoming, error) {
-	in.rels, in.bound = map[uint32]*wal.Relation{}, map[uint32]*receiverTable{}
 	var tx *incoming
-	changes, foreign := 0, false
-	for {
-		m, err := in.stream.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			return nil, nil //nolint:nilnil // no transaction is a valid result
+	for c, err := range wal.NewReader(in.stream).Changes(ctx) {
+		switch {
+		case err != nil:
+			return nil, err
+		case c.Tx.Origin != "", c.Kind == wal.MsgBegin, c.Kind == wal.MsgCommit && tx == nil:
+			continue
+		case c.Kind == wal.MsgCommit:
+			return tx, nil
+		case tx == nil:
+			tx = &incoming{at: c.Tx.Time}
 		}
+		if c.Kind == wal.MsgTruncate {
+			continue
+		}
+		r, err := in.bind(ctx, c.Rel)
 		if err != nil {
 			return nil, err
 		}
-		switch m.Kind {
-		case wal.MsgBegin:
-			tx, changes, foreign = &incoming{at: m.Time}, 0, false
-		case wal.MsgOrigin:
-			foreign = m.Origin != ""
-		case wal.MsgRelation:
-			in.rels[m.Rel.ID] = m.Rel
-			delete(in.bound, m.Rel.ID)
-		case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete, wal.MsgTruncate:
-			if changes++; foreign || tx == nil || m.Kind == wal.MsgTruncate {
-				continue
-			}
-			r, err := in.bind(ctx, m.RelID)
-			if err != nil {
-				return nil, err
-			}
-			if r != nil {
-				tx.table(r).change(m)
-			}
-		case wal.MsgCommit:
-			if changes > 0 && !foreign {
-				return tx, nil
-			}
-		case wal.MsgType, wal.MsgMessage:
+		if r != nil {
+			tx.table(r).change(c)
 		}
 	}
+	return nil, nil //nolint:nilnil // no transaction is a valid result
 }
 
 // table is the transaction's entry for a table.
@@ -124,17 +107,17 @@ func (tx *incoming) table(r *receiverTable) *incomingTable {
 }
 
 // change records one change of the transaction.
-func (t *incomingTable) change(m wal.Message) {
+func (t *incomingTable) change(c *wal.Change) {
 	t.changes++
-	key, comes := t.b.KeyOf(m.New)
-	old, was := t.b.KeyOf(m.Old)
-	moved := m.Kind == wal.MsgUpdate && was && comes && old.Encode() != key.Encode()
+	key, comes := t.b.KeyOf(c.New)
+	old, was := t.b.KeyOf(c.Old)
+	moved := c.Kind == wal.MsgUpdate && was && comes && old.Encode() != key.Encode()
 	if comes {
 		_, known := t.touched[key.Encode()]
-		if (m.Kind == wal.MsgInsert || moved) && !known && len(t.created) < maxIncoming {
+		if (c.Kind == wal.MsgInsert || moved) && !known && len(t.created) < maxIncoming {
 			t.created = append(t.created, key)
 		}
-		if values := t.valuesOf(m.New); values != nil && len(t.uniqueChanges) < maxIncoming {
+		if values := t.valuesOf(c.New); values != nil && len(t.uniqueChanges) < maxIncoming {
 			t.uniqueChanges = append(t.uniqueChanges, uniqueChange{key: key, change: t.changes, values: values})
 		}
 		t.touch(key)
@@ -186,14 +169,10 @@ func (t *incomingTable) collides(of uniqueChange, key keyset.Key) bool {
 }
 
 // bind finds the receiver's table; nil when it has none whose rows can be found by a key.
-func (in *incomingReader) bind(ctx context.Context, id uint32) (*receiverTable, error) {
-	if r, known := in.bound[id]; known {
-		return r, nil
-	}
-	in.bound[id] = nil
-	rel := in.rels[id]
-	if rel == nil {
-		return nil, in.stream.Malformed(fmt.Errorf("a change of relation %d, which was not described", id))
+func (in *incomingReader) bind(ctx context.Context, rel *wal.Relation) (*receiverTable, error) {
+	bound, known := in.tables.Of(rel)
+	if known {
+		return *bound, nil
 	}
 	tab, err := schema.ReadTable(ctx, in.to.Conn, rel.Table)
 	if err != nil {
@@ -207,8 +186,8 @@ func (in *incomingReader) bind(ctx context.Context, id uint32) (*receiverTable, 
 	if err != nil {
 		return nil, in.to.Wrap(err)
 	}
-	in.bound[id] = &receiverTable{b: b, uniques: otherUniques(b, indexes)}
-	return in.bound[id], nil
+	*bound = &receiverTable{b: b, uniques: otherUniques(b, indexes)}
+	return *bound, nil
 }
 
 // otherUniques returns the indexes that are not on the key and whose columns are all

@@ -29,14 +29,14 @@ func TestIncomingCollides(t *testing.T) {
 		b: b, touched: map[string]int{},
 		uniques: []otherUnique{{at: []int{1}}, {at: []int{2, 3}}},
 	}
-	for _, m := range []wal.Message{
+	for _, m := range []wal.Change{
 		{Kind: wal.MsgUpdate, New: text("1", "7", "a", "b")},
 		{Kind: wal.MsgDelete, Old: text("2")},
 		{Kind: wal.MsgInsert, New: text("3", "", "c", "d")},
 		{Kind: wal.MsgUpdate, Old: text("4"), New: text("5", "8", "", "e")},
 		{Kind: wal.MsgInsert, New: text("6", "", "", "f")},
 	} {
-		in.change(m)
+		in.change(&m)
 	}
 	var takes []string
 	for _, k := range in.uniqueChanges {

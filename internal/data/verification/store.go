@@ -60,19 +60,13 @@ type servers struct {
 
 func (s servers) follow(ctx context.Context, n topology.NodeState, from topology.LSN, opts wal.StreamOptions) (writes, topology.LSN, error) {
 	server := s.of[n.Name]
-	replication, err := server.Replication(ctx)
-	if err != nil {
-		return nil, 0, err
-	}
 	sql, err := server.Session(ctx)
 	if err != nil {
-		_ = replication.Close(context.WithoutCancel(ctx))
 		return nil, 0, err
 	}
 	authors := n.Authors()
-	w, begins, err := bykey.OpenWrites(ctx, replication, sql, from, opts, mostPending, func(origin string) bool { return authors[origin] != "" })
+	w, begins, err := bykey.OpenWrites(ctx, server.Replication, sql, from, opts, mostPending, func(origin string) bool { return authors[origin] != "" })
 	if err != nil {
-		_ = replication.Close(context.WithoutCancel(ctx))
 		_ = sql.Close(context.WithoutCancel(ctx))
 		return nil, 0, err
 	}

@@ -70,6 +70,25 @@ func (c *Catalog) Present(ctx context.Context, logged *Relation) (Present, error
 	return p, nil
 }
 
+// Bind is Present, with the table of the same node under its present name. The binding is nil if the table is gone or its
+// columns are unclear, and has no Key if none of the table's keys is among the logged columns.
+func (c *Catalog) Bind(ctx context.Context, logged *Relation) (Present, *Binding, error) {
+	now, err := c.Present(ctx, logged)
+	if err != nil || now.Dropped || now.Unclear != nil {
+		return now, nil, err
+	}
+	tab, err := schema.ReadTable(ctx, c.conn, now.Rel.Table)
+	if err != nil {
+		return now, nil, fmt.Errorf("%s: %w", c.stream.opts.Node, err)
+	}
+	if tab == nil {
+		return now, nil, nil
+	}
+	b := &Binding{Rel: now.Rel, Tab: tab}
+	b.ChooseKey()
+	return now, b, nil
+}
+
 // unaltered is Present from what was read ahead, if that shows the table as it was logged. It may be older than
 // the change, so it proves nothing else.
 func (c *Catalog) unaltered(ctx context.Context, logged *Relation) (p Present, ok bool, err error) {

@@ -16,8 +16,8 @@ import (
 
 // order finds out which attributes were altered before the transaction that is being read, and which after it.
 func (c *Catalog) order(ctx context.Context, attrs []attribute) error {
-	if c.stream.opts.confirms {
-		return nil // the slot no longer has that part of the log
+	if c.stream.follows != nil {
+		return nil // to decode all that the slot keeps would hold up the stream
 	}
 	var wanted []Alteration
 	for _, a := range attrs {

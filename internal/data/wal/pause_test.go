@@ -25,7 +25,7 @@ func TestNoPauseAfterEachRecord(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r, began := &reader{stream: &Stream{conn: conn}, taken: 100}, time.Now()
+			r, began := &receiver{from: &walsender{conn: conn}, taken: 100}, time.Now()
 			if err := r.beforeRead(t.Context()); err != nil || time.Since(began) != want {
 				t.Errorf("%T: a pause of %s, want %s; %v", socket, time.Since(began), want, err)
 			}
@@ -55,9 +55,9 @@ func TestStatusUpdatesWhileTheApplierIsSlow(t *testing.T) {
 			}
 			longest <- silence
 		}()
-		r := &reader{stream: &Stream{conn: conn, chunks: make(chan chunk)}, lastStatus: time.Now()}
+		r := &receiver{from: &walsender{conn: conn, chunks: make(chan chunk)}, lastStatus: time.Now()}
 		for range 100 {
-			time.AfterFunc(keepaliveAfter/2, func() { <-r.stream.chunks })
+			time.AfterFunc(keepaliveAfter/2, func() { <-r.from.chunks })
 			if err := r.handOver(t.Context()); err != nil {
 				t.Fatal(err)
 			}

@@ -2,310 +2,172 @@ package wal
 
 import (
 	"context"
-	"crypto/tls"
-	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
-	"net"
-	"time"
+	"iter"
 
-	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgproto3"
-
-	"healer/internal/data/keyset"
 	"healer/topology"
 )
 
-const (
-	// minRead is how many bytes are worth a read, and readPause how long the reader waits
-	// for that many.
-	minRead   = 128 << 10
-	readPause = 3 * time.Millisecond
-	// checkEvery is how many messages are read between two checks of the clock.
-	checkEvery = 256
-)
-
-// narrowBytes is how much a narrow stream has on its way.
-const narrowBytes = 32 << 10
-
-// Narrow makes the connection accept little while the stream is not read. Messages then gather in the server's socket,
-// instead of crossing the network in a packet each. It limits the rate to narrowBytes in a round trip.
-func (s *Stream) Narrow() {
-	conn := s.conn.Conn()
-	if secured, ok := conn.(*tls.Conn); ok {
-		conn = secured.NetConn()
-	}
-	if tcp, ok := conn.(*net.TCPConn); ok {
-		_ = tcp.SetReadBuffer(narrowBytes) // it only saves time
-	}
+// Source is what a Reader needs of a *Stream.
+type Source interface {
+	Next(ctx context.Context) (Message, error)
+	Malformed(err error) error
 }
 
-// read moves messages from the connection to the channel until the stream ends.
-func (s *Stream) read(ctx context.Context) {
-	defer close(s.done)
-	r := &reader{stream: s, lastMessage: time.Now(), lastStatus: time.Now()}
-	err := r.run(ctx)
-	r.out.err = err
-	select {
-	case s.chunks <- r.out:
-	case <-ctx.Done():
-	}
+// Transaction is a committed transaction in a node's WAL.
+type Transaction struct {
+	XID uint32
+	// CommitLSN is where its commit record begins. EndLSN is where that ends, and is known only at MsgCommit.
+	CommitLSN, EndLSN topology.LSN
+	// Time is its commit timestamp, in microseconds since 2000-01-01 UTC.
+	Time int64
+	// Origin is the replication origin under which it was applied, and OriginLSN its position there. Origin is empty
+	// for a transaction of the node's own, and if the origin was dropped.
+	Origin    string
+	OriginLSN topology.LSN
 }
 
-// reader is the state of the reading goroutine.
-type reader struct {
-	stream   *Stream
-	out      chunk
-	received topology.LSN
-	// lastMessage is about when the last message came, gotMessage is set when another has
-	// come since; deadline is the read deadline that is set.
-	lastMessage, deadline time.Time
-	gotMessage            bool
-	// lastStatus is when the server was last sent a status update.
-	lastStatus time.Time
-	// taken is how many bytes were read without a pause.
-	taken int
+// Change is an INSERT, UPDATE or DELETE of a row, a TRUNCATE, or the BEGIN or COMMIT around them.
+type Change struct {
+	Kind MsgKind
+	Tx   Transaction
+	// Rel is the table of a row as it was logged; a Catalog tells what it is called now. The pointer stays the same
+	// until the WAL describes the table again.
+	Rel *Relation
+	// Old is the key ('K') or the whole old row ('O') as OldKind says; nil when the key did not change. Both rows have a
+	// value for each column of Rel.
+	Old, New Tuple
+	OldKind  byte
+	// Raw is the message, from which the change can be decoded again.
+	Raw []byte
+	// Truncated are the tables of a TRUNCATE. RestartIdentity is set if it resets the sequences that columns own.
+	Truncated       []*Relation
+	RestartIdentity bool
 }
 
-// run reads until the stream is closed or broken.
-func (r *reader) run(ctx context.Context) error {
-	conn := r.stream.conn
-	// Reading with a context costs a goroutine for each message; a deadline that is moved
-	// to now when the context ends costs nothing.
-	stop := context.AfterFunc(ctx, func() { _ = conn.Conn().SetReadDeadline(time.Now()) })
-	defer stop()
-	for n := 0; ; n++ {
-		if conn.Frontend().ReadBufferLen() == 0 {
-			if err := r.beforeRead(ctx); err != nil {
-				return err
+// Reader turns the messages of a stream into changes that know their transaction and their table.
+type Reader struct {
+	from      Source
+	relations map[uint32]*Relation
+	change    Change
+	// message is the last one that was read. held is set if it was read only to see that it names no origin.
+	message Message
+	held    bool
+}
+
+// NewReader reads a stream from its beginning.
+func NewReader(from Source) *Reader {
+	return &Reader{from: from, relations: map[uint32]*Relation{}}
+}
+
+// Changes yields the changes in the order of their commits, up to the end of the stream or an error. Each is valid until
+// the next, and a row allocates nothing. A further call continues where the last one has stopped.
+func (r *Reader) Changes(ctx context.Context) iter.Seq2[*Change, error] {
+	return func(yield func(*Change, error) bool) {
+		for {
+			err := r.next(ctx)
+			if err != nil && err != io.EOF { //nolint:errorlint // a wrapped one is a broken connection
+				yield(nil, err)
+			}
+			if err != nil || !yield(&r.change, nil) {
+				return
 			}
 		}
-		if n%checkEvery == 0 {
-			r.noteMessage()
-			r.extendDeadline()
-		}
-		msg, err := conn.ReceiveMessage(context.Background())
-		if err != nil {
-			if ctx.Err() == nil && pgconn.Timeout(err) {
-				if err := r.requestKeepalive(); err != nil {
-					return err
-				}
-				continue
-			}
-			return fmt.Errorf("stream of %s: %w", r.stream.opts.Node, err)
-		}
-		r.gotMessage = true
-		if err := r.handle(ctx, msg); err != nil {
-			return err
-		}
 	}
 }
 
-// beforeRead is called when the read buffer is empty. It hands the applier what there is.
-// The source writes message by message, and reading each one as it comes would be the
-// main cost, so after a small read the reader waits for more. Not so with TLS: there a read
-// returns one record, which is one message, however many have arrived.
-func (r *reader) beforeRead(ctx context.Context) error {
-	if len(r.out.ends) > 0 && len(r.stream.chunks) == 0 {
-		if err := r.handOver(ctx); err != nil {
-			return err
-		}
-	}
-	if _, secured := r.stream.conn.Conn().(*tls.Conn); !secured && r.taken < minRead && r.taken > 0 {
-		pause := time.NewTimer(readPause)
-		defer pause.Stop()
-		select {
-		case <-pause.C:
-		case <-ctx.Done():
-		}
-	}
-	r.taken = 0
-	r.noteMessage()
-	r.extendDeadline()
-	return ctx.Err()
-}
-
-// noteMessage updates lastMessage if a message has come.
-func (r *reader) noteMessage() {
-	if r.gotMessage {
-		r.lastMessage, r.gotMessage = time.Now(), false
-	}
-}
-
-// extendDeadline sets the read deadline to one and a half times keepaliveAfter from now,
-// unless it is still further away than keepaliveAfter: so it is not set for each message.
-func (r *reader) extendDeadline() {
-	now := time.Now()
-	if r.deadline.Sub(now) > keepaliveAfter {
-		return
-	}
-	r.deadline = now.Add(keepaliveAfter + keepaliveAfter/2)
-	_ = r.stream.conn.Conn().SetReadDeadline(r.deadline)
-}
-
-// requestKeepalive requests a keepalive from a server that has been silent, and fails
-// when it has been silent for too long.
-func (r *reader) requestKeepalive() error {
-	r.noteMessage()
-	if silent := time.Since(r.lastMessage); silent > silenceTimeout {
-		return &topology.Fault{
-			Class: topology.Transient, Code: "source_silent", Node: r.stream.opts.Node,
-			Err: fmt.Errorf("no message on the stream for %s", silent.Round(time.Second)),
-		}
-	}
-	r.deadline = time.Time{}
-	r.extendDeadline()
-	return r.status(true)
-}
-
-// handle takes one message of the replication protocol.
-func (r *reader) handle(ctx context.Context, msg pgproto3.BackendMessage) error {
-	switch msg := msg.(type) {
-	case *pgproto3.CopyData:
-		if err := r.copyData(ctx, msg.Data); err != nil {
-			return fmt.Errorf("stream of %s: %w", r.stream.opts.Node, err)
-		}
-		return nil
-	case *pgproto3.ErrorResponse:
-		return fmt.Errorf("stream of %s: %w", r.stream.opts.Node, pgconn.ErrorResponseToPgError(msg))
-	case *pgproto3.CopyDone:
-		return fmt.Errorf("stream of %s: %w", r.stream.opts.Node, io.ErrUnexpectedEOF)
-	default: // notices, parameter changes
-		return nil
-	}
-}
-
-func (r *reader) copyData(ctx context.Context, b []byte) error {
-	if len(b) == 0 {
-		return nil
-	}
-	switch b[0] {
-	case pglogrepl.PrimaryKeepaliveMessageByteID:
-		k, err := pglogrepl.ParsePrimaryKeepaliveMessage(b[1:])
-		if err != nil {
-			return err
-		}
-		// The server's position is what it has decoded and sent.
-		r.received = max(r.received, topology.LSN(k.ServerWALEnd))
-		r.out.passed = topology.LSN(k.ServerWALEnd)
-		if k.ReplyRequested {
-			if err := r.status(false); err != nil {
-				return err
-			}
-		}
-		return r.handOver(ctx)
-	case pglogrepl.XLogDataByteID:
-		x, err := pglogrepl.ParseXLogData(b[1:])
-		if err != nil {
-			return err
-		}
-		r.taken += len(b)
-		r.received = max(r.received, topology.LSN(x.WALStart))
-		return r.take(ctx, x.WALData)
-	}
-	return nil
-}
-
-// take adds a message of the stream, translated to pgoutput.
-func (r *reader) take(ctx context.Context, data []byte) error {
-	format := r.stream.opts.Format
-	if format == nil {
-		return r.add(ctx, data)
-	}
-	var adding error
-	err := format.Translate(data, func(b []byte) error {
-		adding = r.add(ctx, b)
-		return adding
-	})
-	if err != nil && adding == nil {
-		return r.stream.Malformed(err)
-	}
-	return err
-}
-
-// add copies a message into the chunk and hands it over when it is full.
-func (r *reader) add(ctx context.Context, data []byte) error {
-	r.out.data = append(r.out.data, data...)
-	r.out.ends = append(r.out.ends, len(r.out.data))
-	if len(r.out.data) < chunkBytes && len(r.out.ends) < chunkMessages {
-		return nil
-	}
-	return r.handOver(ctx)
-}
-
-// handOver waits for the applier, and meanwhile sends the server status updates: T may
-// keep the applier waiting for longer than wal_sender_timeout. It also does so if no single wait is
-// long, because the server's request for one may be queued behind minutes of changes.
-func (r *reader) handOver(ctx context.Context) error {
-	if time.Since(r.lastStatus) > keepaliveAfter {
-		if err := r.status(false); err != nil {
-			return err
-		}
-	}
-	select {
-	case r.stream.chunks <- r.out:
-		r.renew()
-		return nil
-	default:
-	}
-	tick := time.NewTimer(keepaliveAfter)
-	defer tick.Stop()
+// next reads up to the next change.
+func (r *Reader) next(ctx context.Context) (err error) {
+	m, c := &r.message, &r.change
 	for {
-		select {
-		case r.stream.chunks <- r.out:
-			r.renew()
+		if r.held {
+			r.held = false
+		} else if *m, err = r.from.Next(ctx); err != nil {
+			return err
+		}
+		*c = Change{Kind: m.Kind, Tx: c.Tx, Old: m.Old, New: m.New, OldKind: m.OldKind, Raw: m.Raw}
+		switch m.Kind {
+		case MsgBegin:
+			return r.begin(ctx)
+		case MsgInsert, MsgUpdate, MsgDelete:
+			return r.row()
+		case MsgTruncate:
+			return r.truncate()
+		case MsgCommit:
+			c.Tx.EndLSN = m.LSN
 			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-			if err := r.status(false); err != nil {
-				return err
-			}
-			r.lastMessage = time.Now()
-			tick.Reset(keepaliveAfter)
+		case MsgRelation:
+			r.relations[m.Rel.ID] = m.Rel
+		case MsgOrigin:
+			return r.from.Malformed(errors.New("an origin that does not follow the beginning of a transaction"))
+		case MsgType, MsgMessage:
 		}
 	}
 }
 
-// renew begins another chunk. It reuses the memory of a chunk that was read, unless a
-// large value has made that one too big.
-func (r *reader) renew() {
-	r.out = chunk{}
-	select {
-	case old := <-r.stream.spare:
-		if cap(old.data) <= 2*chunkBytes {
-			r.out = chunk{data: old.data[:0], ends: old.ends[:0]}
-		}
-	default:
+// begin reads one message ahead, because the server sends the origin after BEGIN.
+func (r *Reader) begin(ctx context.Context) (err error) {
+	m, c := &r.message, &r.change
+	c.Tx, c.Raw = Transaction{XID: m.XID, CommitLSN: m.LSN, Time: m.Time}, nil
+	if *m, err = r.from.Next(ctx); err != nil {
+		return err
 	}
-}
-
-// status sends a standby status update that confirms nothing, unless the slot need not keep the log: a
-// server that is shut down waits until its log is confirmed, if any of it ever was. It is built here
-// because pglogrepl replaces a flush position of 0 by the write position, which
-// would move the slot.
-func (r *reader) status(replyRequested bool) error {
-	buf := make([]byte, 0, 34)
-	buf = append(buf, pglogrepl.StandbyStatusUpdateByteID)
-	buf = binary.BigEndian.AppendUint64(buf, uint64(r.received)) // written
-	confirmed := uint64(0)
-	if r.stream.opts.confirms {
-		confirmed = uint64(r.received)
-	}
-	buf = binary.BigEndian.AppendUint64(buf, confirmed)                         // flushed
-	buf = binary.BigEndian.AppendUint64(buf, confirmed)                         // applied
-	buf = binary.BigEndian.AppendUint64(buf, uint64(keyset.Micros(time.Now()))) //nolint:gosec // it is past 2000
-	if replyRequested {
-		buf = append(buf, 1)
-	} else {
-		buf = append(buf, 0)
-	}
-	r.lastStatus = time.Now()
-	front := r.stream.conn.Frontend()
-	front.Send(&pgproto3.CopyData{Data: buf})
-	if err := front.Flush(); err != nil {
-		return fmt.Errorf("stream of %s: %w", r.stream.opts.Node, err)
+	if r.held = m.Kind != MsgOrigin; !r.held {
+		c.Tx.Origin, c.Tx.OriginLSN = m.Origin, m.LSN
 	}
 	return nil
+}
+
+func (r *Reader) row() (err error) {
+	c := &r.change
+	if c.Rel, err = r.relation(r.message.RelID); err != nil {
+		return err
+	}
+	if n := len(c.Rel.Columns); c.New != nil && len(c.New) != n || c.Old != nil && len(c.Old) != n {
+		return r.from.Malformed(fmt.Errorf("a row of table %s has another number of columns than the table", c.Rel.Table))
+	}
+	return nil
+}
+
+func (r *Reader) truncate() error {
+	r.change.RestartIdentity = r.message.Restart
+	for _, id := range r.message.RelIDs {
+		rel, err := r.relation(id)
+		if err != nil {
+			return err
+		}
+		r.change.Truncated = append(r.change.Truncated, rel)
+	}
+	return nil
+}
+
+func (r *Reader) relation(id uint32) (*Relation, error) {
+	if rel := r.relations[id]; rel != nil {
+		return rel, nil
+	}
+	return nil, r.from.Malformed(fmt.Errorf("a change of relation %d, which was not described", id))
+}
+
+// PerRelation keeps what the user of a Reader has found out about each table, until the WAL describes that table
+// again. The zero value is empty.
+type PerRelation[T any] struct{ entries map[uint32]*described[T] }
+
+type described[T any] struct {
+	rel   *Relation
+	value T
+}
+
+// Of returns the value for a relation of a Change. If it is not known, it is the zero value, for the caller to fill in.
+func (p *PerRelation[T]) Of(rel *Relation) (value *T, known bool) {
+	if e := p.entries[rel.ID]; e != nil && e.rel == rel {
+		return &e.value, true
+	}
+	if p.entries == nil {
+		p.entries = map[uint32]*described[T]{}
+	}
+	e := &described[T]{rel: rel}
+	p.entries[rel.ID] = e
+	return &e.value, false
 }

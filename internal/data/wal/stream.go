@@ -1,10 +1,11 @@
 package wal
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -21,7 +22,7 @@ const (
 	// keepaliveAfter is how long a source may be silent before the reader requests a
 	// keepalive.
 	keepaliveAfter = time.Second
-	// silenceTimeout is how long a source may leave such requests unanswered.
+	// silenceTimeout is how long either end of a stream waits for the other; see senderTimeoutSQL.
 	silenceTimeout = 30 * time.Second
 	// chunkBytes and chunkMessages limit what the reader hands over at once, chunksAhead
 	// how far it reads ahead of the applier.
@@ -44,15 +45,16 @@ type StreamOptions struct {
 	Until topology.LSN
 	// Format translates the stream of the clone's output plugin; nil means pgoutput.
 	Format Format
-	// confirms is set for a slot that need not keep the log once it was received.
-	confirms bool
 	// from is where the stream begins; 0 is the position that the slot has confirmed.
 	from topology.LSN
+	// silence replaces silenceTimeout, in tests.
+	silence time.Duration
 }
 
-// Format translates the stream of another output plugin to pgoutput, for one stream.
+// Format translates the stream of another output plugin to pgoutput, for one stream at a time.
 type Format interface {
-	// Options are the options of START_REPLICATION, instead of Publications.
+	// Options are the options of START_REPLICATION, instead of Publications. It is called each time that streaming
+	// starts, and the messages that follow are those of a new walsender.
 	Options() []string
 	// Translate calls emit with the pgoutput messages that are equivalent to a message of
 	// the stream. Each is valid only during the call.
@@ -62,6 +64,23 @@ type Format interface {
 // Stream is S's WAL from the clone's position, decoded. A goroutine of its own reads it,
 // and answers the server while the applier waits for T; Close waits for that goroutine.
 type Stream struct {
+	*walsender
+	// follows is nil for a stream that has an end; see Follow.
+	follows *following
+
+	cur chunk
+	dec Decoder
+	// until is where the stream ends for its consumer; passed is the position that the
+	// server has reported.
+	until, passed topology.LSN
+	// xid, commit and time are from the BEGIN of the transaction that is being read.
+	xid    uint32
+	commit topology.LSN
+	time   int64
+}
+
+// walsender is a connection on which a slot is streamed.
+type walsender struct {
 	opts   StreamOptions
 	conn   *pgconn.PgConn
 	cancel context.CancelFunc
@@ -70,19 +89,10 @@ type Stream struct {
 	spare chan chunk
 	done  chan struct{}
 
-	cur chunk
-	dec Decoder
-	// until is where the stream ends for its consumer; passed is the position that the
-	// server has reported.
-	until, passed topology.LSN
-	// onPassed, if set, gets passed when it has grown and every message before it was read.
-	onPassed func(topology.LSN)
-	// horizon is the slot's catalog_xmin when the stream began: older transactions had ended before it.
+	// horizon is the slot's catalog_xmin when streaming began: older transactions had ended before it.
 	horizon []byte
-	// xid, commit and time are from the BEGIN of the transaction that is being read.
-	xid    uint32
-	commit topology.LSN
-	time   int64
+	// restart and confirmed are the slot's restart_lsn and confirmed_flush_lsn then.
+	restart, confirmed topology.LSN
 }
 
 // chunk is a run of messages in one buffer; ends is where each stops.
@@ -109,27 +119,58 @@ func (c *chunk) message() []byte {
 // replication=database. From then on the connection belongs to the stream, and
 // Close closes it.
 func OpenStream(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions) (*Stream, error) {
-	// The output functions run in the walsender, with its settings.
-	settings := append(db.TextSettings(),
-		db.Set("logical_decoding_work_mem", "256MB"))
-	got, err := conn.Exec(ctx, db.Configuring(conn, settings).SQL+
-		"; SELECT (SELECT catalog_xmin FROM pg_catalog.pg_replication_slots WHERE slot_name = "+db.QuoteLiteral(opts.Slot)+")").ReadAll()
+	w, err := startReplication(ctx, conn, opts)
 	if err != nil {
+		return nil, err
+	}
+	return &Stream{walsender: w, until: opts.Until}, nil
+}
+
+// senderTimeoutSQL limits the session's wal_sender_timeout to so many milliseconds. A walsender that works through a
+// large transaction of which it sends nothing looks at our requests only after half of that time
+// (WalSndUpdateProgress in walsender.c), so with a long one it would seem dead. With 0 it does answer, but a shutdown
+// would wait for ever for a Healer that is frozen.
+const senderTimeoutSQL = `SELECT pg_catalog.set_config(name, least(nullif(setting::int, 0), %d)::text, false)
+FROM pg_catalog.pg_settings WHERE name = 'wal_sender_timeout'`
+
+// startReplication is the only place where Healer starts streaming, as receiver.status is the only one where it
+// reports a position.
+func startReplication(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions) (*walsender, error) {
+	opts.silence = cmp.Or(opts.silence, silenceTimeout)
+	w := &walsender{
+		opts: opts, conn: conn,
+		chunks: make(chan chunk, chunksAhead), spare: make(chan chunk, chunksAhead), done: make(chan struct{}),
+	}
+	if err := w.prepare(ctx); err != nil {
 		return nil, fmt.Errorf("prepare the stream of slot %s of %s: %w", opts.Slot, opts.Node, err)
 	}
 	// 0/0 means the position the slot has confirmed, which is the clone's start.
-	err = pglogrepl.StartReplication(ctx, conn, schema.QuoteIdent(opts.Slot), pglogrepl.LSN(opts.from),
+	err := pglogrepl.StartReplication(ctx, conn, schema.QuoteIdent(opts.Slot), pglogrepl.LSN(opts.from),
 		pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: opts.args(major(conn))})
 	if err != nil {
 		return nil, fmt.Errorf("stream slot %s of %s: %w", opts.Slot, opts.Node, err)
 	}
 	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	s := &Stream{
-		opts: opts, conn: conn, cancel: cancel, until: opts.Until, horizon: got[1].Rows[0][0],
-		chunks: make(chan chunk, chunksAhead), spare: make(chan chunk, chunksAhead), done: make(chan struct{}),
+	w.cancel = cancel
+	go w.receive(run)
+	return w, nil
+}
+
+// prepare configures the session and reads the slot's state, in one round trip.
+func (w *walsender) prepare(ctx context.Context) error {
+	// The output functions run in the walsender, with its settings.
+	settings := append(db.TextSettings(), db.Set("logical_decoding_work_mem", "256MB"))
+	got, err := w.conn.Exec(ctx, db.Configuring(w.conn, settings).SQL+"; "+fmt.Sprintf(senderTimeoutSQL, w.opts.silence.Milliseconds())+
+		`; SELECT catalog_xmin, coalesce(restart_lsn, '0/0'), coalesce(confirmed_flush_lsn, '0/0')
+FROM pg_catalog.pg_replication_slots WHERE slot_name = `+db.QuoteLiteral(w.opts.Slot)).ReadAll()
+	if err != nil || len(got[2].Rows) == 0 { // START_REPLICATION says that the slot is missing
+		return err
 	}
-	go s.read(run)
-	return s, nil
+	slot := got[2].Rows[0]
+	restart, badRestart := topology.ParseLSN(string(slot[1]))
+	confirmed, badConfirmed := topology.ParseLSN(string(slot[2]))
+	w.horizon, w.restart, w.confirmed = slot[0], restart, confirmed
+	return errors.Join(badRestart, badConfirmed)
 }
 
 // args are the options for the output plugin of a server of that major version.
@@ -149,9 +190,11 @@ func (o StreamOptions) args(major int) []string {
 }
 
 // Malformed is the error of a stream that cannot be read.
-func (s *Stream) Malformed(err error) error {
+func (s *Stream) Malformed(err error) error { return malformed(s.opts.Node, err) }
+
+func malformed(node string, err error) error {
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "stream_malformed", Node: s.opts.Node, Err: err,
+		Class: topology.Permanent, Code: "stream_malformed", Node: node, Err: err,
 		Hint: "the source's output plugin uses a protocol that this version does not support: check its version",
 	}
 }
@@ -183,14 +226,25 @@ func (s *Stream) Close(ctx context.Context) error {
 // Next returns the next message, valid until the following call, and io.EOF
 // when every transaction committed before the end has been returned.
 func (s *Stream) Next(ctx context.Context) (Message, error) {
+	m, err := s.next(ctx)
+	for s.follows != nil && err == io.EOF { //nolint:errorlint // a wrapped one is a broken connection
+		if err = s.renew(ctx); err != nil {
+			s.cur = chunk{err: err}
+		}
+		m, err = s.next(ctx)
+	}
+	return m, err
+}
+
+func (s *Stream) next(ctx context.Context) (Message, error) {
 	for s.cur.next == len(s.cur.ends) {
 		if s.cur.err != nil {
 			return Message{}, s.cur.err
 		}
 		if s.cur.passed > s.passed {
 			s.passed = s.cur.passed
-			if s.onPassed != nil {
-				s.onPassed(s.passed)
+			if s.follows != nil {
+				s.follows.passed(s.passed)
 			}
 		}
 		s.recycle()
@@ -247,27 +301,23 @@ func quoteIdents(names []string) string {
 // stopped. It does not use the slot itself, but a temporary copy that ends with the
 // session. The connection is one for OpenStream, and opts.Slot is the reader's slot; without
 // one the stream begins now.
-func OpenNext(ctx context.Context, conn *pgconn.PgConn, from topology.LSN, opts StreamOptions) (*Stream, error) {
+func OpenNext(ctx context.Context, conn *pgconn.PgConn, from topology.LSN, opts StreamOptions) (_ *Stream, err error) {
+	if opts.Slot, err = temporarySlot(ctx, conn, opts); err != nil {
+		return nil, err
+	}
+	opts.from = from
+	return OpenStream(ctx, conn, opts)
+}
+
+// temporarySlot gives the session a copy of opts.Slot, or a new slot if that is empty, and returns its name.
+func temporarySlot(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions) (string, error) {
 	name := "healer_next_" + strconv.FormatUint(uint64(conn.PID()), 10)
 	sql := "SELECT pg_catalog.pg_copy_logical_replication_slot(" + db.QuoteLiteral(opts.Slot) + ", " + db.QuoteLiteral(name) + ", true)"
 	if opts.Slot == "" {
 		sql = "SELECT pg_catalog.pg_create_logical_replication_slot(" + db.QuoteLiteral(name) + ", 'pgoutput', true)"
 	}
 	if err := conn.Exec(ctx, sql).Close(); err != nil {
-		return nil, fmt.Errorf("copy slot %s of %s: %w", opts.Slot, opts.Node, err)
+		return "", fmt.Errorf("copy slot %s of %s: %w", opts.Slot, opts.Node, err)
 	}
-	opts.Slot, opts.from = name, from
-	return OpenStream(ctx, conn, opts)
-}
-
-// Follow is OpenNext without an end. The server need not keep the log once it was received.
-// passed gets each position of the log up to which everything was read.
-func Follow(ctx context.Context, conn *pgconn.PgConn, from topology.LSN, opts StreamOptions, passed func(topology.LSN)) (*Stream, error) {
-	opts.Until, opts.confirms = math.MaxUint64, true
-	s, err := OpenNext(ctx, conn, from, opts)
-	if err != nil {
-		return nil, err
-	}
-	s.onPassed = passed
-	return s, nil
+	return name, nil
 }

@@ -20,7 +20,7 @@ func All() []Mutant {
 			{"internal/data/replay/gap.go", `lsn > g.Floor && lsn <= g.Watermark`, `lsn > g.Floor && lsn < g.Watermark`},
 		}},
 		{Name: "apply_twice", What: "a recovery that is resumed applies the whole gap again", Plot: "healer", edits: []edit{
-			{"internal/data/replay/replay.go", `r.tx.apply = r.tx.inGap && m.LSN > r.applied`, `r.tx.apply = r.tx.inGap`},
+			{"internal/data/replay/replay.go", `r.tx.apply = r.tx.inGap && tx.OriginLSN > r.applied`, `r.tx.apply = r.tx.inGap`},
 		}},
 		{Name: "ignore_fence", What: "a recovery fences nobody off", edits: []edit{
 			{

@@ -74,6 +74,17 @@ func TestStreams(t *testing.T) {
 	})
 }
 
+// A stream that is followed for long moves to a new walsender, which begins with a startup message again.
+func TestTranslatorStartsAgain(t *testing.T) {
+	tr := wire.NewTranslator(wire.Source{})
+	for range 2 {
+		tr.Options()
+		if err := tr.Translate(parse(t, `"S" 01 "database_encoding" 00 "UTF8" 00`)[0], nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func render(m wire.Message) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%c", m.Kind)

@@ -67,8 +67,12 @@ func NewTranslator(s Source) *Translator {
 	return &Translator{source: s, tables: map[uint32]*described{}}
 }
 
-// Options are the options of START_REPLICATION for the stream; see Options.
-func (t *Translator) Options() []string { return Options(t.source.Version, t.source.Sets) }
+// Options are the options of START_REPLICATION for the stream; see Options. What is translated next is the
+// beginning of the stream that they start.
+func (t *Translator) Options() []string {
+	*t = *NewTranslator(t.source)
+	return Options(t.source.Version, t.source.Sets)
+}
 
 // Translate calls emit with the equivalent pgoutput messages: up to four, each valid only
 // during the call. Values that are not text, and databases that are not in UTF-8, are

@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
-	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -31,12 +30,9 @@ type Writes struct {
 	cancel  context.CancelFunc
 	done    chan struct{}
 
-	// Only the reading goroutine uses these. theirs is set while a transaction of another node is read,
-	// unsent while one is that was written under an origin of nobody.
-	rels   map[uint32]*wal.Relation
-	bound  map[uint32]*writtenFrom
-	theirs bool
-	unsent bool
+	// Only the reading goroutine uses these.
+	catalog *wal.Catalog
+	tables  wal.PerRelation[writtenFrom]
 	// backlog is where the log ended after the last rest.
 	backlog topology.LSN
 
@@ -66,34 +62,24 @@ type writtenFrom struct {
 }
 
 // OpenWrites reads what the node writes after a position of its log. It uses a temporary copy of the
-// slot in opts, and so begins where that slot is if it is further on: the position is returned. Both
-// connections belong to the Writes: one for OpenStream, and one for SQL. At most limit rows are kept. Without
+// slot in opts, and so begins where that slot is if it is further on: the position is returned. Unless there is
+// an error, the session sql belongs to the Writes. At most limit rows are kept. Without
 // foreign, it keeps what the node applies of others and what Healer repairs, too.
 func OpenWrites(
-	ctx context.Context, replication, sql *pgconn.PgConn, from topology.LSN, opts wal.StreamOptions, limit int, foreign func(origin string) bool,
+	ctx context.Context, replication wal.Connect, sql *pgconn.PgConn, from topology.LSN, opts wal.StreamOptions, limit int, foreign func(origin string) bool,
 ) (_ *Writes, begins topology.LSN, err error) {
 	if err := db.Configure(ctx, sql, db.TextSettings()); err != nil {
 		return nil, 0, err
 	}
 	w := &Writes{
 		Pending: NewPending(limit), node: opts.Node, conn: sql, foreign: foreign, done: make(chan struct{}),
-		rels: map[uint32]*wal.Relation{}, bound: map[uint32]*writtenFrom{},
 		moved: make(chan struct{}), hurry: make(chan struct{}, 1),
 	}
-	if w.stream, err = wal.Follow(ctx, replication, from, opts, w.pass); err != nil {
+	if w.stream, begins, err = wal.Follow(ctx, replication, from, opts, w.pass); err != nil {
 		return nil, 0, err
 	}
-	// The copy's position was that of the slot, until something was confirmed.
-	got, err := db.Query(ctx, sql, `SELECT confirmed_flush_lsn FROM pg_catalog.pg_replication_slots WHERE slot_name = $1`, []byte(w.stream.Slot()))
-	if err == nil && len(got) == 1 {
-		begins, err = topology.ParseLSN(string(got[0][0]))
-	}
-	if err != nil {
-		return nil, 0, errors.Join(fmt.Errorf("the position of slot %s: %w", opts.Slot, err), w.stream.Close(ctx))
-	}
-	begins = max(begins, from)
 	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	w.cancel = cancel
+	w.catalog, w.cancel = wal.NewCatalog(w.stream, sql), cancel
 	go w.read(run)
 	return w, begins, nil
 }
@@ -108,12 +94,11 @@ func (w *Writes) Close(ctx context.Context) error {
 // read reads until ctx ends or the stream breaks.
 func (w *Writes) read(ctx context.Context) {
 	defer close(w.done)
-	for {
-		m, err := w.stream.Next(ctx)
+	for c, err := range wal.NewReader(w.stream).Changes(ctx) {
 		if err == nil {
-			err = w.take(ctx, m)
+			err = w.take(ctx, c)
 		}
-		if err == nil && m.Kind == wal.MsgCommit && m.LSN > w.backlog {
+		if err == nil && c.Kind == wal.MsgCommit && c.Tx.EndLSN > w.backlog {
 			err = w.rest(ctx)
 		}
 		if err != nil {
@@ -204,79 +189,56 @@ func (w *Writes) Err() error {
 	return w.err
 }
 
-func (w *Writes) take(ctx context.Context, m wal.Message) error {
-	switch m.Kind {
-	case wal.MsgBegin:
-		w.theirs, w.unsent = false, false
-	case wal.MsgOrigin:
-		w.theirs = w.foreign != nil && (w.foreign(m.Origin) || strings.HasPrefix(m.Origin, db.RepairPrefix))
-		w.unsent = w.foreign != nil && !w.theirs && m.Origin != ""
-	case wal.MsgRelation:
-		w.rels[m.Rel.ID] = m.Rel
-		delete(w.bound, m.Rel.ID)
-	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
-		if w.theirs {
-			return nil
-		}
-		from, err := w.bind(ctx, m.RelID)
-		if err != nil || from.b == nil {
-			return err
-		}
-		for _, row := range []wal.Tuple{m.Old, m.New} {
-			if key, whole := from.b.KeyOf(row); whole {
-				w.Note(from.name, from.b.KeyColumns(), key, Wrote{Updated: m.Kind == wal.MsgUpdate, Unsent: w.unsent})
-			}
-		}
-	case wal.MsgTruncate:
-		if w.theirs {
-			return nil
-		}
-		for _, id := range m.RelIDs { // the log does not say which rows are gone
-			from, err := w.bind(ctx, id)
+func (w *Writes) take(ctx context.Context, c *wal.Change) error {
+	origin := c.Tx.Origin
+	applied := w.foreign != nil && origin != ""
+	switch {
+	case c.Kind == wal.MsgCommit:
+		w.pass(c.Tx.EndLSN) // transactions come in the order of their commits
+	case c.Kind == wal.MsgBegin, applied && (w.foreign(origin) || strings.HasPrefix(origin, db.RepairPrefix)):
+	case c.Kind == wal.MsgTruncate:
+		for _, rel := range c.Truncated { // the log does not say which rows are gone
+			from, err := w.bind(ctx, rel)
 			if err != nil {
 				return err
 			}
 			w.Unknown(from.name, "it was truncated")
 		}
-	case wal.MsgCommit:
-		w.pass(m.LSN) // transactions come in the order of their commits
-	case wal.MsgType, wal.MsgMessage:
+	default:
+		from, err := w.bind(ctx, c.Rel)
+		if err != nil || from.b == nil {
+			return err
+		}
+		for _, row := range []wal.Tuple{c.Old, c.New} {
+			if key, whole := from.b.KeyOf(row); whole {
+				w.Note(from.name, from.b.KeyColumns(), key, Wrote{Updated: c.Kind == wal.MsgUpdate, Unsent: applied})
+			}
+		}
 	}
 	return nil
 }
 
 // bind finds the table of a relation, and its key.
-func (w *Writes) bind(ctx context.Context, id uint32) (*writtenFrom, error) {
-	if from, known := w.bound[id]; known {
+func (w *Writes) bind(ctx context.Context, rel *wal.Relation) (*writtenFrom, error) {
+	from, known := w.tables.Of(rel)
+	if known {
 		return from, nil
 	}
-	rel := w.rels[id]
-	if rel == nil {
-		return nil, w.stream.Malformed(fmt.Errorf("a change of relation %d, which was not described", id))
-	}
-	now, err := wal.NewCatalog(w.stream, w.conn).Present(ctx, rel)
+	now, b, err := w.catalog.Bind(ctx, rel)
 	if err != nil {
 		return nil, err
 	}
-	from := &writtenFrom{name: now.Rel.Table}
-	if now.Unclear != nil {
+	if from.name = now.Rel.Table; now.Unclear != nil {
 		w.Unknown(from.name, "its columns were altered")
-	} else if !now.Dropped {
-		tab, err := schema.ReadTable(ctx, w.conn, from.name)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", w.node, err)
-		}
-		if tab != nil {
-			b := &wal.Binding{Rel: now.Rel, Tab: tab}
-			switch found := b.ChooseKey(); {
-			case found:
-				from.b = b
-			case len(tab.Keys) > 0: // the log is older than the key
-				w.Unknown(from.name, "its key was altered")
-			}
-			w.hasKey(from.name, len(tab.Keys) > 0)
-		}
 	}
-	w.bound[id] = from
+	if b == nil {
+		return from, nil
+	}
+	if b.Key != nil {
+		from.b = b
+	} else if len(b.Tab.Keys) > 0 { // the log is older than the key
+		w.Unknown(from.name, "its key was altered")
+	}
+	w.hasKey(from.name, len(b.Tab.Keys) > 0)
 	return from, nil
 }

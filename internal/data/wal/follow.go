@@ -1,0 +1,84 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/db"
+	"healer/topology"
+)
+
+// A stream never confirms a position (see receiver.status), so its slot keeps all WAL. A slot cannot be advanced while it
+// is streamed, and a walsender streams logically only once. So a stream without an end moves to a new connection from
+// time to time, with a copy of its slot that is advanced first.
+
+// renewBytes is after how much WAL it does so.
+const renewBytes = 128 << 20
+
+// Connect opens a connection with replication=database.
+type Connect func(context.Context) (*pgconn.PgConn, error)
+
+// following is the state of a stream without an end.
+type following struct {
+	connect Connect
+	passed  func(topology.LSN)
+	// every is renewBytes, except in tests.
+	every topology.LSN
+}
+
+// Follow is OpenNext without an end, and releases the WAL that it has read. It returns where the stream begins: at from,
+// or where the slot is if that is further on. passed gets each position up to which every message was returned.
+func Follow(ctx context.Context, connect Connect, from topology.LSN, opts StreamOptions, passed func(topology.LSN)) (*Stream, topology.LSN, error) {
+	return follow(ctx, &following{connect: connect, passed: passed, every: renewBytes}, from, opts)
+}
+
+func follow(ctx context.Context, f *following, from topology.LSN, opts StreamOptions) (*Stream, topology.LSN, error) {
+	conn, err := f.connect(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	s, err := OpenNext(ctx, conn, from, opts)
+	if err != nil {
+		return nil, 0, errors.Join(err, conn.Close(context.WithoutCancel(ctx)))
+	}
+	begins := max(from, s.confirmed)
+	s.follows, s.until = f, begins+f.every
+	return s, begins, nil
+}
+
+// renew continues a stream that has reached its end for now. That is always between two transactions.
+func (s *Stream) renew(ctx context.Context) error {
+	at := max(s.until, s.passed)
+	conn, err := s.follows.connect(ctx)
+	if err != nil {
+		return fmt.Errorf("renew the stream of %s: %w", s.opts.Node, err)
+	}
+	next, err := s.moveTo(ctx, conn, at)
+	if err != nil {
+		return errors.Join(err, conn.Close(context.WithoutCancel(ctx)))
+	}
+	// A walsender decodes everything from restart_lsn again, which a long transaction holds back. Reading at least as
+	// much before the next renewal keeps the total cost linear.
+	s.walsender, s.cur, s.until = next, chunk{}, at+max(s.follows.every, at-next.restart)
+	return nil
+}
+
+// moveTo ends the stream's connection, and streams on conn from a position.
+func (s *Stream) moveTo(ctx context.Context, conn *pgconn.PgConn, at topology.LSN) (_ *walsender, err error) {
+	opts := s.opts
+	if opts.Slot, err = temporarySlot(ctx, conn, opts); err != nil {
+		return nil, err
+	}
+	_ = s.Close(ctx) // the socket is closed whatever the error, and the old slot ends with it
+	// One call moves restart_lsn only to the first candidate after the position that was confirmed before
+	// (LogicalIncreaseRestartDecodingForSlot in logical.c).
+	advance := "SELECT pg_catalog.pg_replication_slot_advance(" + db.QuoteLiteral(opts.Slot) + ", '" + at.String() + "');"
+	if err := conn.Exec(ctx, advance+advance).Close(); err != nil {
+		return nil, fmt.Errorf("advance slot %s of %s: %w", opts.Slot, opts.Node, err)
+	}
+	opts.from = at
+	return startReplication(ctx, conn, opts)
+}

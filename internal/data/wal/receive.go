@@ -1,0 +1,313 @@
+package wal
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"healer/internal/data/keyset"
+	"healer/topology"
+)
+
+const (
+	// minRead is how many bytes are worth a read, and readPause how long the reader waits
+	// for that many.
+	minRead   = 128 << 10
+	readPause = 3 * time.Millisecond
+	// checkEvery is how many messages are read between two checks of the clock.
+	checkEvery = 256
+)
+
+// narrowBytes is how much a narrow stream has on its way.
+const narrowBytes = 32 << 10
+
+// Narrow makes the connection accept little while the stream is not read. Messages then gather in the server's socket,
+// instead of crossing the network in a packet each. It limits the rate to narrowBytes in a round trip.
+func (s *Stream) Narrow() {
+	conn := s.conn.Conn()
+	if secured, ok := conn.(*tls.Conn); ok {
+		conn = secured.NetConn()
+	}
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		_ = tcp.SetReadBuffer(narrowBytes) // it only saves time
+	}
+}
+
+// receive moves messages from the connection to the channel until the stream ends.
+func (w *walsender) receive(ctx context.Context) {
+	defer close(w.done)
+	r := &receiver{from: w, lastMessage: time.Now(), lastStatus: time.Now()}
+	err := r.run(ctx)
+	r.out.err = err
+	select {
+	case w.chunks <- r.out:
+	case <-ctx.Done():
+	}
+}
+
+// receiver is the state of the reading goroutine.
+type receiver struct {
+	from     *walsender
+	out      chunk
+	received topology.LSN
+	// lastMessage is about when the last message came, gotMessage is set when another has
+	// come since; deadline is the read deadline that is set.
+	lastMessage, deadline time.Time
+	gotMessage            bool
+	// lastStatus is when the server was last sent a status update.
+	lastStatus time.Time
+	// taken is how many bytes were read without a pause.
+	taken int
+	// buffered is how much of a message had come when a read last timed out: a large one may take long.
+	buffered int
+}
+
+// run reads until the stream is closed or broken.
+func (r *receiver) run(ctx context.Context) error {
+	conn := r.from.conn
+	// Reading with a context costs a goroutine for each message; a deadline that is moved
+	// to now when the context ends costs nothing.
+	stop := context.AfterFunc(ctx, func() { _ = conn.Conn().SetReadDeadline(time.Now()) })
+	defer stop()
+	for n := 0; ; n++ {
+		if conn.Frontend().ReadBufferLen() == 0 {
+			if err := r.beforeRead(ctx); err != nil {
+				return err
+			}
+		}
+		if n%checkEvery == 0 {
+			r.noteMessage()
+			r.extendDeadline()
+		}
+		msg, err := conn.ReceiveMessage(context.Background())
+		if err != nil {
+			if ctx.Err() == nil && pgconn.Timeout(err) {
+				if err := r.requestKeepalive(); err != nil {
+					return err
+				}
+				continue
+			}
+			return fmt.Errorf("stream of %s: %w", r.from.opts.Node, err)
+		}
+		r.gotMessage = true
+		if err := r.handle(ctx, msg); err != nil {
+			return err
+		}
+	}
+}
+
+// beforeRead is called when the read buffer is empty. It hands the applier what there is.
+// The source writes message by message, and reading each one as it comes would be the
+// main cost, so after a small read the reader waits for more. Not so with TLS: there a read
+// returns one record, which is one message, however many have arrived.
+func (r *receiver) beforeRead(ctx context.Context) error {
+	if len(r.out.ends) > 0 && len(r.from.chunks) == 0 {
+		if err := r.handOver(ctx); err != nil {
+			return err
+		}
+	}
+	if _, secured := r.from.conn.Conn().(*tls.Conn); !secured && r.taken < minRead && r.taken > 0 {
+		pause := time.NewTimer(readPause)
+		defer pause.Stop()
+		select {
+		case <-pause.C:
+		case <-ctx.Done():
+		}
+	}
+	r.taken = 0
+	r.noteMessage()
+	r.extendDeadline()
+	return ctx.Err()
+}
+
+// noteMessage updates lastMessage if a message has come.
+func (r *receiver) noteMessage() {
+	if r.gotMessage {
+		r.lastMessage, r.gotMessage = time.Now(), false
+	}
+}
+
+// extendDeadline sets the read deadline to one and a half times keepaliveAfter from now,
+// unless it is still further away than keepaliveAfter: so it is not set for each message.
+func (r *receiver) extendDeadline() {
+	now := time.Now()
+	if r.deadline.Sub(now) > keepaliveAfter {
+		return
+	}
+	r.deadline = now.Add(keepaliveAfter + keepaliveAfter/2)
+	_ = r.from.conn.Conn().SetReadDeadline(r.deadline)
+}
+
+// requestKeepalive requests a keepalive from a server that has been silent, and fails
+// when it has been silent for too long.
+func (r *receiver) requestKeepalive() error {
+	buffered := r.from.conn.Frontend().ReadBufferLen()
+	r.gotMessage, r.buffered = r.gotMessage || buffered > r.buffered, buffered
+	r.noteMessage()
+	if silent := time.Since(r.lastMessage); silent > r.from.opts.silence {
+		return &topology.Fault{
+			Class: topology.Transient, Code: "source_silent", Node: r.from.opts.Node,
+			Err: fmt.Errorf("no message on the stream for %s", silent.Round(time.Second)),
+		}
+	}
+	r.deadline = time.Time{}
+	r.extendDeadline()
+	return r.status(true)
+}
+
+// handle takes one message of the replication protocol.
+func (r *receiver) handle(ctx context.Context, msg pgproto3.BackendMessage) error {
+	switch msg := msg.(type) {
+	case *pgproto3.CopyData:
+		if err := r.copyData(ctx, msg.Data); err != nil {
+			return fmt.Errorf("stream of %s: %w", r.from.opts.Node, err)
+		}
+		return nil
+	case *pgproto3.ErrorResponse:
+		return fmt.Errorf("stream of %s: %w", r.from.opts.Node, pgconn.ErrorResponseToPgError(msg))
+	case *pgproto3.CopyDone:
+		return fmt.Errorf("stream of %s: %w", r.from.opts.Node, io.ErrUnexpectedEOF)
+	default: // notices, parameter changes
+		return nil
+	}
+}
+
+func (r *receiver) copyData(ctx context.Context, b []byte) error {
+	if len(b) == 0 {
+		return nil
+	}
+	switch b[0] {
+	case pglogrepl.PrimaryKeepaliveMessageByteID:
+		k, err := pglogrepl.ParsePrimaryKeepaliveMessage(b[1:])
+		if err != nil {
+			return err
+		}
+		// The server's position is what it has decoded and sent.
+		r.received = max(r.received, topology.LSN(k.ServerWALEnd))
+		r.out.passed = topology.LSN(k.ServerWALEnd)
+		if k.ReplyRequested {
+			if err := r.status(false); err != nil {
+				return err
+			}
+		}
+		return r.handOver(ctx)
+	case pglogrepl.XLogDataByteID:
+		x, err := pglogrepl.ParseXLogData(b[1:])
+		if err != nil {
+			return err
+		}
+		r.taken += len(b)
+		r.received = max(r.received, topology.LSN(x.WALStart))
+		return r.take(ctx, x.WALData)
+	}
+	return nil
+}
+
+// take adds a message of the stream, translated to pgoutput.
+func (r *receiver) take(ctx context.Context, data []byte) error {
+	format := r.from.opts.Format
+	if format == nil {
+		return r.add(ctx, data)
+	}
+	var adding error
+	err := format.Translate(data, func(b []byte) error {
+		adding = r.add(ctx, b)
+		return adding
+	})
+	if err != nil && adding == nil {
+		return malformed(r.from.opts.Node, err)
+	}
+	return err
+}
+
+// add copies a message into the chunk and hands it over when it is full.
+func (r *receiver) add(ctx context.Context, data []byte) error {
+	r.out.data = append(r.out.data, data...)
+	r.out.ends = append(r.out.ends, len(r.out.data))
+	if len(r.out.data) < chunkBytes && len(r.out.ends) < chunkMessages {
+		return nil
+	}
+	return r.handOver(ctx)
+}
+
+// handOver waits for the applier, and meanwhile sends the server status updates: T may
+// keep the applier waiting for longer than wal_sender_timeout. It also does so if no single wait is
+// long, because the server's request for one may be queued behind minutes of changes.
+func (r *receiver) handOver(ctx context.Context) error {
+	if time.Since(r.lastStatus) > keepaliveAfter {
+		if err := r.status(false); err != nil {
+			return err
+		}
+	}
+	select {
+	case r.from.chunks <- r.out:
+		r.renew()
+		return nil
+	default:
+	}
+	tick := time.NewTimer(keepaliveAfter)
+	defer tick.Stop()
+	for {
+		select {
+		case r.from.chunks <- r.out:
+			r.renew()
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-tick.C:
+			if err := r.status(false); err != nil {
+				return err
+			}
+			r.lastMessage = time.Now()
+			tick.Reset(keepaliveAfter)
+		}
+	}
+}
+
+// renew begins another chunk. It reuses the memory of a chunk that was read, unless a
+// large value has made that one too big.
+func (r *receiver) renew() {
+	r.out = chunk{}
+	select {
+	case old := <-r.from.spare:
+		if cap(old.data) <= 2*chunkBytes {
+			r.out = chunk{data: old.data[:0], ends: old.ends[:0]}
+		}
+	default:
+	}
+}
+
+// status sends a standby status update. Its flush position is always invalid: a walsender that has reported one is a
+// candidate for synchronous_standby_names = '*' (SyncRepGetCandidateStandbys in syncrep.c), and would then confirm
+// commits that no other server has, or hold them up. So a stream never moves its slot. A server that is shut down
+// waits for the write position instead (WalSndDone in walsender.c).
+//
+// The message is built here because pglogrepl replaces a flush position of 0 by the write position.
+func (r *receiver) status(replyRequested bool) error {
+	buf := make([]byte, 0, 34)
+	buf = append(buf, pglogrepl.StandbyStatusUpdateByteID)
+	buf = binary.BigEndian.AppendUint64(buf, uint64(r.received))                // written
+	buf = binary.BigEndian.AppendUint64(buf, 0)                                 // flushed
+	buf = binary.BigEndian.AppendUint64(buf, 0)                                 // applied
+	buf = binary.BigEndian.AppendUint64(buf, uint64(keyset.Micros(time.Now()))) //nolint:gosec // it is past 2000
+	if replyRequested {
+		buf = append(buf, 1)
+	} else {
+		buf = append(buf, 0)
+	}
+	r.lastStatus = time.Now()
+	front := r.from.conn.Frontend()
+	front.Send(&pgproto3.CopyData{Data: buf})
+	if err := front.Flush(); err != nil {
+		return fmt.Errorf("stream of %s: %w", r.from.opts.Node, err)
+	}
+	return nil
+}
