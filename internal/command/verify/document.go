@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"healer/internal/command/cli"
+	"healer/internal/data/conflict"
 	"healer/internal/data/rowsync"
 	"healer/topology"
 )
@@ -107,11 +108,25 @@ func (d document) withoutEvidence() (out []string) {
 	if d.Assumed > 0 {
 		out = append(out, "ASSUMED: the repair of "+count(d.Assumed, "row rests", "rows rests")+" on an assumption, because no WAL shows what happened")
 	}
-	if d.Undecided > 0 {
+	shared := sharedNumbers(d.Report)
+	if shared > 0 {
+		out = append(out, "SHARED SEQUENCE: different rows have got the same number, and --prefer does not replace them; "+conflict.Renumber)
+	}
+	if d.Undecided > shared {
 		out = append(out, "UNDECIDED: nothing shows which version is right of "+count(d.Undecided, "row", "rows")+
 			"; to take those of one node, run this again with --prefer NODE --dry-run, then without --dry-run")
 	}
 	return out
+}
+
+// sharedNumbers counts the listed differences that are different rows with one number of a sequence.
+func sharedNumbers(r rowsync.Report) (n int64) {
+	for _, x := range r.Differences {
+		if x.Reason == conflict.SharedSequence {
+			n++
+		}
+	}
+	return n
 }
 
 // Speed describes the speed of the comparison.

@@ -66,7 +66,7 @@ func (s *settings) refreshLinks(cmd *cobra.Command, m *mesh, o rowsync.Options) 
 	if !s.Copies && slices.ContainsFunc(report.Tables, func(t rowsync.Table) bool { return t.Method == rowsync.Multiset && t.Differing > 0 }) {
 		report.Notes = append(report.Notes, "if rows are only ever inserted into the tables without a key, add --keyless to fill them")
 	}
-	if report.Undecided > 0 {
+	if report.Undecided > sharedNumbers(report) {
 		report.Notes = append(report.Notes, "to settle the undecided rows: healer link refresh --prefer NODE --dry-run")
 	}
 	return s.document(m, report, err), errOf(ctx, err)

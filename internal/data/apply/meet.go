@@ -78,6 +78,9 @@ func (a *applier) meetIn(ctx context.Context, b *Table, ops []*op, rows []confli
 	if err := a.date(ctx, b, ops, rows); err != nil {
 		return err
 	}
+	if err := a.refuseSharedNumbers(ctx, b, ops, rows); err != nil {
+		return err
+	}
 	rulings, err := a.rulings(ctx, b, ops, rows)
 	if err != nil {
 		return err

@@ -12,21 +12,29 @@ type claim struct {
 	rank int
 	keyset.Stamp
 	first bool
+	// as is the write by whose time it is ranked: itself or, by so many places behind, one that has followed it.
+	as     keyset.Stamp
+	behind int
 }
 
 func (c claim) beats(o claim) bool {
-	if c.rank != o.rank {
+	switch {
+	case c.rank != o.rank:
 		return c.rank > o.rank
+	case c.first && c.as.At != o.as.At:
+		return o.as.After(c.as)
+	case c.as != o.as:
+		return c.as.After(o.as)
+	case c.behind != o.behind:
+		return c.behind < o.behind
+	default:
+		return c.After(o.Stamp)
 	}
-	if c.first && c.At != o.At {
-		return o.After(c.Stamp)
-	}
-	return c.After(o.Stamp)
 }
 
 // claimOf returns the claim of a write with that rank.
 func (r Resolution) claimOf(rank int, s keyset.Stamp) claim {
-	return claim{rank: rank, Stamp: s, first: r == FirstUpdateWins}
+	return claim{rank: rank, Stamp: s, as: s, first: r == FirstUpdateWins}
 }
 
 // beats compares two existing versions. If both come from the same write, the one whose
@@ -67,7 +75,7 @@ func (s Situation) received(i int) (rank int) {
 func (r Resolution) claim(s Situation, i int) claim {
 	v := s.Versions[i].Write()
 	home := slices.Index(s.Names, v.Author)
-	return r.claimOf(r.rank(s, v, home >= 0 && s.Versions[home].Write() == v), v)
+	return r.inOrder(s, r.claimOf(r.rank(s, v, home >= 0 && s.Versions[home].Write() == v), v))
 }
 
 // rank ranks a write by its author. home is set if the version still exists on its

@@ -41,10 +41,11 @@ type Situation struct {
 //
 // A write or a deletion wins only if its time is known, and every version that it replaces is either
 // known to be older, or has a known time and loses by the policy. That a node lacks the row is no
-// evidence of anything.
+// evidence of anything. A write that is proved to have followed another is the later one, whatever their
+// times are. Different rows with one number of a sequence are undecided, also if a node is preferred.
 func (r Resolution) Decide(s Situation) Verdict { return s.orChosen(r.weigh) }
 
-// Settled reports whether the nodes' logs could add nothing to the decision, and need not be read.
+// Settled reports whether the decision needs no time of a write or deletion from the nodes' logs. See also Disputed.
 func (r Resolution) Settled(s Situation) bool {
 	undated := slices.ContainsFunc(s.Versions, func(v Version) bool { return v.Present && !v.Dated() })
 	switch d := r.onEvidence(s); {
@@ -66,6 +67,9 @@ func (s Situation) orChosen(weigh func(Situation) Verdict) Verdict {
 		return s.chosen(at, Chosen)
 	case s.Kept:
 		return s.goes(keyset.Stamp{At: s.afterAll()}, KeptSide)
+	}
+	if _, shared := s.SharedNumber(); shared && !s.Duplicate { // link healing has asked about its duplicates
+		return undecided(SharedSequence)
 	}
 	d := weigh(s)
 	switch at := slices.Index(s.Names, s.Prefer); {
@@ -153,7 +157,7 @@ func (r Resolution) deletion(s Situation) (best claim, found bool) {
 		if at := slices.Index(s.Names, by.Author); s.Duplicate && at >= 0 && s.Versions[at].Present {
 			return // that node has deleted one of the two rows, and got the other afterwards
 		}
-		c := r.claimOf(r.rank(s, by, slices.Contains(s.Touch.Holders, by.Author)), by)
+		c := r.inOrder(s, r.claimOf(r.rank(s, by, slices.Contains(s.Touch.Holders, by.Author)), by))
 		if !found || c.beats(best) {
 			best, found = c, true
 		}

@@ -9,6 +9,8 @@ type Rival struct {
 	Referrer string
 	// Vanishes is set if no row has its key once it has lost.
 	Vanishes bool
+	// Shared is set if the two have got their key from a sequence.
+	Shared SharedNumber
 }
 
 // Question is why a person has to choose between two rows.
@@ -17,6 +19,7 @@ type Question string
 // The questions.
 const (
 	AskPolicy     Question = "policy"
+	AskSequence   Question = "sequence"
 	AskTime       Question = "time"
 	AskReferenced Question = "referenced"
 )
@@ -28,6 +31,8 @@ func (r Resolution) Duel(a, b Rival) (aWins bool, why Reason, ask Question) {
 	switch why = ByPolicy; {
 	case a.Kept != b.Kept:
 		aWins, why = a.Kept, Chosen
+	case a.Shared.Sequence != "" || b.Shared.Sequence != "":
+		return false, why, AskSequence
 	case r == Stop:
 		return false, why, AskPolicy
 	case a.later(b.Version):

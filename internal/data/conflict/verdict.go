@@ -63,10 +63,14 @@ const (
 	// SameWrite: the same write has left different values, as a migration does that only some nodes
 	// have had.
 	SameWrite Reason = "same_write"
+	// SharedSequence: they are different rows, which have got one number from a sequence; see SharedNumber.
+	SharedSequence Reason = "shared_sequence"
 )
 
 // Undecided reports whether no version is known to stand.
-func (r Reason) Undecided() bool { return r == TimeUnknown || r == DeletionUnknown || r == SameWrite }
+func (r Reason) Undecided() bool {
+	return r == TimeUnknown || r == DeletionUnknown || r == SameWrite || r == SharedSequence
+}
 
 // Assumed reports whether a version stands only by an assumption.
 func (r Reason) Assumed() bool { return r == AssumedMissing || r == AssumedChange }

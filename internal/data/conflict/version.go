@@ -31,6 +31,12 @@ type Version struct {
 	// Partial is set if the write left TOAST values as they were.
 	// Loaded is set if the node itself stored the row before it replicated the table.
 	Rewritten, Partial, Loaded bool
+	// Log is what the node's log shows of the order of the row's writes; nil if it shows nothing.
+	Log *RowLog
+	// Sequence names the sequence of a key column if, on this node, it has passed the row's number. InSeries is set if the
+	// number is also in its present residue class.
+	Sequence string
+	InSeries bool
 }
 
 // Tuple names the table or partition that stores a version, and the transaction that stored it.

@@ -65,6 +65,9 @@ func (l *Backlog) Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) (
 			return nil, err
 		}
 	}
+	if err := on.findSharedNumbers(ctx, keys, found); err != nil {
+		return nil, err
+	}
 	out := make([]apply.Ruling, len(keys))
 	for i, key := range keys {
 		row := map[string]conflict.Rival{}
@@ -217,10 +220,12 @@ func (l *Backlog) duel(in, here conflict.Rival, what func() string) apply.Ruling
 	if wins {
 		loser, home = here, l.node
 	}
-	var because string
+	because, hint := "", "give one of the rows another value, or delete it, on the node that wrote it"
 	switch ask {
 	case conflict.AskPolicy:
 		because = "recovery.conflicts is stop"
+	case conflict.AskSequence:
+		because, hint = cmp.Or(in.Shared, here.Shared).Error(), conflict.RenumberOn(l.provider)
 	case conflict.AskTime:
 		because = "nothing shows which is the later one"
 	case conflict.AskReferenced:
@@ -228,7 +233,6 @@ func (l *Backlog) duel(in, here conflict.Rival, what func() string) apply.Ruling
 	default:
 		return apply.Ruling{Wins: wins, Why: why}
 	}
-	hint := "give one of the rows another value, or delete it, on the node that wrote it"
 	if why != conflict.Chosen {
 		hint += "; or choose whose rows stay: healer link heal --keep " + home + " --dry-run"
 	}

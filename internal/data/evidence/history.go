@@ -52,6 +52,7 @@ type History struct {
 	since   func(topology.TableName) time.Time
 	tables  map[uint32]*tableHistory
 	rows    int
+	orders  int
 	authors []string
 }
 
@@ -66,6 +67,8 @@ type tableHistory struct {
 	// key names the key's columns, sorted.
 	key  []string
 	last map[uint64]change
+	// orders has an entry for those of the rows in last that need one.
+	orders map[uint64]*rowOrder
 	// truncated is the last TRUNCATE, which is older than everything in last.
 	truncated *change
 	// gaps is set if changes were not recorded: then it means nothing that a row has none.
@@ -82,6 +85,8 @@ type change struct {
 	deleted, inserted, partial, moved bool
 	// reborn is set if another row had the key before.
 	reborn bool
+	// unsent is as in a write. original is set if a client has inserted the row, and the log knows of no other with its key.
+	unsent, original bool
 }
 
 // NewHistory returns the history of the log that open reads; connect opens a session on the same node.
@@ -131,7 +136,11 @@ func (n Node) Consult(ctx context.Context, tab *schema.Table, columns []schema.K
 	hash := newKeyHash(h.seed, columns)
 	legible := t.key == nil || slices.Equal(t.key, hash.names)
 	for i, v := range versions {
-		c, found := t.last[hash.of(keys[i])]
+		row := hash.of(keys[i])
+		c, found := t.last[row]
+		if columns != nil && legible {
+			v.Log = t.orders[row].log(h.authors)
+		}
 		switch {
 		case columns == nil:
 			if v.LogSince = since; since != 0 {
@@ -210,6 +219,7 @@ func (h *History) restart(t *tableHistory, truncated *change) {
 	if h.rows -= len(t.last); len(t.last) > 0 {
 		t.last = map[uint64]change{}
 	}
+	h.orders, t.orders = h.orders-len(t.orders), nil
 	t.truncated, t.gaps = truncated, truncated == nil
 }
 

@@ -45,8 +45,9 @@ func (h *History) readOn(ctx context.Context, n Node, tail *collector) (err erro
 	}
 	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // all is read, or there is another error
 	if h.until == 0 || log.From != h.until {
-		h.until, h.since, h.tables, h.rows = 0, log.Since, map[uint32]*tableHistory{}, 0
+		h.since, h.tables, h.rows, h.orders = log.Since, map[uint32]*tableHistory{}, 0, 0
 	}
+	h.until = 0 // after an error all is read anew: a change that came twice would seem to follow later ones
 	r := &reader{History: h, node: n, tail: tail, catalog: wal.NewCatalog(log.Stream, n.Conn)}
 	for c, err := range wal.NewReader(log.Stream).Changes(ctx) {
 		if err == nil {
@@ -56,7 +57,7 @@ func (h *History) readOn(ctx context.Context, n Node, tail *collector) (err erro
 			return err
 		}
 	}
-	h.until = log.Until // after an error the stretch is read again, with the same result
+	h.until = log.Until
 	return nil
 }
 
@@ -160,7 +161,7 @@ func (r *reader) row(t *tableHistory, m *wal.Change) {
 	if c.deleted = old != nil && (key == nil || b.hash.of(old) != b.hash.of(key)); c.deleted {
 		before := t.last[b.hash.of(old)]
 		c.born, c.bornBy, c.reborn = before.born, before.bornBy, before.reborn
-		r.note(t, b.hash.of(old), c)
+		r.record(t, b.hash.of(old), c)
 		r.collect(t, old, &wal.Change{})
 	}
 	if key == nil {
@@ -175,7 +176,7 @@ func (r *reader) row(t *tableHistory, m *wal.Change) {
 	} else if before.born == c.at { // the same row is put back
 		c.reborn = before.reborn
 	}
-	r.note(t, id, c)
+	r.record(t, id, c)
 	r.collect(t, key, m)
 }
 

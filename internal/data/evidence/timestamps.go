@@ -9,6 +9,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 // What can store a row without being a write of it. The catalogs do not name these transactions, but each
@@ -57,20 +58,27 @@ type catalogs struct {
 	// those that have one, so they were committed before first; 0 if that is not known.
 	next, first int64
 	remoteDDL   bool
+	sequences   []sequence
 }
 
-// Vouch sets the Dating of versions whose stamps were read from their commit timestamps.
-func (n Node) Vouch(ctx context.Context, versions []*conflict.Version) error {
-	versions = slices.DeleteFunc(slices.Clone(versions), func(v *conflict.Version) bool { return !v.Present })
-	if len(versions) == 0 {
+// Vouch sets the Dating of versions whose stamps were read from their commit timestamps, and the Sequence that has
+// numbered them. columns and keys are those of their rows; nil in a table without a key.
+func (n Node) Vouch(ctx context.Context, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
+	present := slices.DeleteFunc(slices.Clone(versions), func(v *conflict.Version) bool { return !v.Present })
+	if len(present) == 0 {
 		return nil
 	}
-	c, err := n.readCatalogs(ctx, versions)
+	c, err := n.readCatalogs(ctx, present)
 	if err != nil {
 		return fmt.Errorf("check the commit timestamps of %s: %w", n.Name, err)
 	}
-	for _, v := range versions {
-		c.vouch(v)
+	for i, v := range versions {
+		if !v.Present {
+			continue
+		}
+		if c.vouch(v); columns != nil {
+			number(c.sequences, columns, keys[i], v)
+		}
 	}
 	return nil
 }
@@ -83,9 +91,14 @@ func (n Node) readCatalogs(ctx context.Context, versions []*conflict.Version) (c
 		relations, timeless = append(relations, v.Tuple.Relation), timeless || v.Stamp.At == keyset.Unknown
 	}
 	slices.Sort(relations)
+	tables := [][]byte{[]byte("{" + db.OidList(slices.Compact(relations)) + "}")}
 	got, err := db.AskAll(ctx, n.Conn,
-		db.Statement{SQL: floorsSQL, Params: [][]byte{[]byte("{" + db.OidList(slices.Compact(relations)) + "}")}},
-		db.Statement{SQL: serverSQL, Params: [][]byte{fmt.Append(nil, timeless)}})
+		db.Statement{SQL: floorsSQL, Params: tables},
+		db.Statement{SQL: serverSQL, Params: [][]byte{fmt.Append(nil, timeless)}},
+		db.Statement{SQL: sequencesSQL, Params: tables})
+	if err == nil {
+		c.sequences, err = parseSequences(got[2])
+	}
 	if err != nil {
 		return c, err
 	}

@@ -45,7 +45,7 @@ func ParseVersions(got db.Rows, authors map[uint32]string, found func(int, confl
 
 // Date is Vouch, and Consult if that leaves a version without its time.
 func (n Node) Date(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
-	if err := n.Vouch(ctx, versions); err != nil {
+	if err := n.Vouch(ctx, columns, keys, versions); err != nil {
 		return err
 	}
 	for _, v := range versions {

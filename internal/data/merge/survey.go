@@ -116,6 +116,9 @@ func (m *Merge) found(set bykey.RowSet, d bykey.Divergence) {
 	}
 	if m.rows[id] = r; d.Reason.Undecided() && len(m.doubts) < mostListed {
 		m.doubts[id] = bykey.Describe(d.Reason, d.Versions)
+		if d.Reason == conflict.SharedSequence && d.Problem != nil {
+			m.doubts[id] += ", because " + d.Problem.Error()
+		}
 	}
 	both := sidesOf(m.Node, d.Versions)
 	for _, v := range d.Versions {
@@ -199,6 +202,9 @@ func (m *Merge) undecided() error {
 	}
 	fault := bykey.Undecided(len(ids), examples, "")
 	fault.Node, fault.Hint = m.Node, "choose the node whose versions of these rows are right: healer node readmit "+m.Node+" --prefer NODE --dry-run"
+	if slices.ContainsFunc(ids, func(id rowID) bool { return m.rows[id].reason == conflict.SharedSequence }) {
+		bykey.HintAtRenumbering(fault)
+	}
 	return fault
 }
 

@@ -238,5 +238,11 @@ func (r Report) UndecidedRows(flags string) *topology.Fault {
 			tables = append(tables, t.Table)
 		}
 	}
-	return bykey.Undecided(int(r.Undecided), examples, cmp.Or(flags, bykey.Scope(r.Nodes, tables)))
+	fault := bykey.Undecided(int(r.Undecided), examples, cmp.Or(flags, bykey.Scope(r.Nodes, tables)))
+	if i := slices.IndexFunc(r.Differences, func(d Difference) bool { return d.Reason == conflict.SharedSequence }); i >= 0 {
+		d := r.Differences[i]
+		fault.Err = fmt.Errorf("%w; %s(%s): %s", fault.Err, d.Table, strings.Join(d.Key, ", "), d.Problem)
+		bykey.HintAtRenumbering(fault)
+	}
+	return fault
 }

@@ -19,28 +19,30 @@ func (v *Verifier) Examine(ctx context.Context, t *Compared, all []*Suspect) ([]
 
 // examine is Examine, but reads no log for rows of which the catalogs have told enough.
 func (v *Verifier) examine(ctx context.Context, t *Compared, all []*Suspect, enough func(*Suspect) bool) ([]*Suspect, error) {
-	err := t.vouch(ctx, all)
-	open := slices.DeleteFunc(slices.Clone(all), enough)
-	if err != nil || len(open) == 0 || !slices.ContainsFunc(t.On, func(r *Replica) bool { return r.history != nil }) {
+	if err := t.vouch(ctx, all); err != nil || !slices.ContainsFunc(t.On, func(r *Replica) bool { return r.history != nil }) {
 		return all, err
 	}
-	keys, newest := keysOf(open), slices.MaxFunc(open, func(a, b *Suspect) int { return a.seen.Compare(b.seen) })
-	err = t.ask(ctx, open, func(ctx context.Context, r *Replica, versions []*conflict.Version) error {
-		undated := slices.ContainsFunc(versions, func(v *conflict.Version) bool { return !v.Dated() })
-		if len(v.deletions) == 0 && t.fork == nil && (t.Whole || !undated) {
-			return nil
-		}
-		node := r.witness()
-		if node.Seen = newest.seen; t.Whole && t.fork != nil {
-			return node.Consult(ctx, r.Tab, nil, keys, versions)
-		}
-		return node.Consult(ctx, r.Tab, r.Key, keys, versions)
-	})
+	everywhere := len(v.deletions) > 0 || t.fork != nil
+	open := slices.DeleteFunc(slices.Clone(all), enough)
+	err := t.consult(ctx, open, func(v *conflict.Version) bool { return everywhere || !t.Whole && !v.Dated() })
 	if err != nil || t.Whole {
 		return all, err
 	}
+	consulted := map[*Suspect]bool{}
+	for _, s := range open {
+		consulted[s] = true
+	}
+	var disputed []*Suspect
+	for _, s := range all {
+		if (!consulted[s] || !everywhere) && v.Policy.Conflicts.Disputed(v.Situation(s)) {
+			disputed, consulted[s] = append(disputed, s), true
+		}
+	}
+	if err := t.consult(ctx, disputed, func(*conflict.Version) bool { return true }); err != nil {
+		return nil, err
+	}
 	// The logs were read after the rows, and may tell of later versions.
-	if err := v.Read(ctx, open); err != nil {
+	if err := v.Read(ctx, slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return !consulted[s] })); err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.Dated == nil }), nil
@@ -51,8 +53,30 @@ func (t *Compared) vouch(ctx context.Context, all []*Suspect) error {
 	for _, s := range all {
 		s.Dated = slices.Clone(s.Versions)
 	}
+	keys := keysOf(all)
 	return t.ask(ctx, all, func(ctx context.Context, r *Replica, versions []*conflict.Version) error {
-		return r.witness().Vouch(ctx, versions)
+		if t.Whole {
+			return r.witness().Vouch(ctx, nil, nil, versions)
+		}
+		return r.witness().Vouch(ctx, r.Key, keys, versions)
+	})
+}
+
+// consult adds what the logs show of the rows, on each node that has a version which needs that.
+func (t *Compared) consult(ctx context.Context, rows []*Suspect, needs func(*conflict.Version) bool) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	keys, newest := keysOf(rows), slices.MaxFunc(rows, func(a, b *Suspect) int { return a.seen.Compare(b.seen) })
+	return t.ask(ctx, rows, func(ctx context.Context, r *Replica, versions []*conflict.Version) error {
+		if !slices.ContainsFunc(versions, needs) {
+			return nil
+		}
+		node := r.witness()
+		if node.Seen = newest.seen; t.Whole && t.fork != nil {
+			return node.Consult(ctx, r.Tab, nil, keys, versions)
+		}
+		return node.Consult(ctx, r.Tab, r.Key, keys, versions)
 	})
 }
 

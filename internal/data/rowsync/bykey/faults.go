@@ -82,7 +82,17 @@ func (v *Verifier) undecided() error {
 	for _, s := range all {
 		tables = append(tables, s.Table.Name.String())
 	}
-	return Undecided(len(all), said, Scope(nodes, tables))
+	fault := Undecided(len(all), said, Scope(nodes, tables))
+	if i := slices.IndexFunc(all, func(s *Suspect) bool { return s.ruling.Reason == conflict.SharedSequence }); i >= 0 {
+		fault.Err = fmt.Errorf("%w; %s: %w", fault.Err, list(all[i:i+1]), all[i].problem)
+		HintAtRenumbering(fault)
+	}
+	return fault
+}
+
+// HintAtRenumbering adds the remedy for conflict.SharedSequence to the fault for undecided rows.
+func HintAtRenumbering(fault *topology.Fault) {
+	fault.Hint = "rows with a shared number are different rows; " + conflict.Renumber + ". For any others, " + fault.Hint
 }
 
 // Scope returns the flags that restrict healer verify to some nodes and tables. A name that would need quotes

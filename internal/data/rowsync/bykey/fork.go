@@ -80,7 +80,7 @@ func (t *Compared) readLots(ctx context.Context, all []*Suspect) ([]*Suspect, er
 					lots = append(lots, &s.lots[at][i])
 				}
 			}
-			return r.witness().Vouch(ctx, lots)
+			return r.witness().Vouch(ctx, nil, nil, lots)
 		})
 	}
 	err := g.Wait()

@@ -112,7 +112,10 @@ func (v *Verifier) settle(s *Suspect, d conflict.Verdict) (repair bool) {
 		s.divergent = true
 		s.Table.report.Differing++
 	}
-	if v.Policy.Contested && !s.Table.Whole && d.Reason != conflict.Chosen && s.contested() {
+	switch {
+	case d.Reason == conflict.SharedSequence:
+		s.problem, _ = v.Situation(s).SharedNumber()
+	case v.Policy.Contested && !s.Table.Whole && d.Reason != conflict.Chosen && s.contested():
 		s.problem = errContested
 	}
 	stays := v.Policy.ReportOnly || v.Policy.Conflicts == conflict.Stop || d.Reason.Undecided()
