@@ -43,7 +43,10 @@ func TestReasonsAreDocumented(t *testing.T) {
 	})
 
 	codes := []string{replay.MissingTransactions, replay.MigrationUnclear, replay.MigrationUnfinished, bykey.RowsUndecided, engine.CodeHalted, "integrity_at_risk"} // constants
-	dirs := []string{"../internal/workflow/steps", "../postgres"}
+	dirs := []string{"../postgres"}
+	for _, part := range strings.Fields("gap link recovery rejoin relay step wait") {
+		dirs = append(dirs, "../internal/workflow/"+part)
+	}
 	for _, part := range strings.Fields("apply conflict db duplicate evidence gate keyset replay rowsync/bykey schema unblock wal") {
 		dirs = append(dirs, "../internal/data/"+part)
 	}

@@ -26,7 +26,6 @@ import (
 	"healer/internal/health/flow"
 	"healer/internal/health/survey"
 	"healer/internal/listen"
-	"healer/internal/workflow/steps"
 	"healer/keeper"
 	"healer/planner"
 	"healer/postgres"
@@ -103,7 +102,6 @@ type Agent struct {
 	fatal chan error
 
 	servers  map[string]*postgres.Server
-	sessions map[string]steps.Server
 	engine   *engine.Engine
 	repairs  *repairs.Gate
 	broker   *natsbus.Server
@@ -170,7 +168,7 @@ func (a *Agent) supervised(ctx context.Context) (end func()) {
 
 // open opens every part. If one cannot be opened, it closes the others again.
 func open(ctx context.Context, o Options) (_ *Agent, err error) {
-	self, err := member(o)
+	self, err := ownEntry(o)
 	if err != nil {
 		return nil, err
 	}
@@ -260,7 +258,6 @@ func (a *Agent) recall() {
 
 func (a *Agent) openServers(context.Context, Options) error {
 	a.servers = map[string]*postgres.Server{}
-	a.sessions = map[string]steps.Server{}
 	a.onClose("connections", func(context.Context) error {
 		for _, s := range a.servers {
 			s.Close()
@@ -272,7 +269,7 @@ func (a *Agent) openServers(context.Context, Options) error {
 		if err != nil {
 			return err
 		}
-		a.servers[n.Name], a.sessions[n.Name] = s, s
+		a.servers[n.Name] = s
 	}
 	a.engine = engines.New(a.cfg.Engine, engine.Options{
 		Cluster: a.cfg.Cluster, Servers: a.servers, Providers: a.memory.providers(), Feeds: a.memory.feeds(),

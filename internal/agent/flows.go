@@ -7,12 +7,12 @@ import (
 	"healer/control"
 	"healer/events"
 	"healer/internal/health/flow"
-	"healer/internal/workflow/steps"
+	"healer/internal/workflow/link"
 	"healer/postgres"
 )
 
 func (a *Agent) openFlows(context.Context, Options) error {
-	a.flows = flow.New(flow.Options{Mesh: a.engine, Blocker: steps.Blocker(a.engine, a.servers, a.log)})
+	a.flows = flow.New(flow.Options{Mesh: a.engine, Blocker: link.Blocker(a.engine, a.servers, a.log)})
 	return nil
 }
 

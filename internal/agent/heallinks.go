@@ -12,8 +12,8 @@ import (
 	"healer/api"
 	"healer/events"
 	"healer/executor"
+	"healer/internal/workflow"
 	"healer/planner"
-	"healer/postgres"
 	"healer/topology"
 )
 
@@ -45,22 +45,11 @@ func (a *Agent) healLinks(ctx context.Context, w planner.World, d planner.Decisi
 		}
 		if c.Run && ctx.Err() == nil && a.linkPlans.begin(c.Plan, w.Now) {
 			a.loops.Go(func() {
-				a.linkPlans.ended(c.Plan, a.runLink(ctx, c))
+				a.linkPlans.ended(c.Plan, workflow.Run(ctx, a.env(), a.job(c.Trigger, c.Plan, w.Observation)).Outcome)
 				a.passNow()
 			})
 		}
 	}
-}
-
-func (a *Agent) runLink(ctx context.Context, c planner.Case) executor.Outcome {
-	r, exec, err := a.prepareRun(c.Trigger, c.Plan, nil)
-	defer a.closeRun(ctx, c.Plan, r.Close)
-	if err != nil {
-		a.log.Error("cannot run the plan", "recovery", c.Plan.ID, "error", err)
-		return executor.Outcome{State: executor.Failed, Err: err}
-	}
-	defer postgres.KeepReady(ctx, a.servers, c.Plan.Servers())()
-	return exec.Run(ctx, c.Plan)
 }
 
 // forgetLinkAfter is how long the failures of a plan are remembered once it is not asked for. After each

@@ -3,8 +3,8 @@ package agent
 import (
 	"errors"
 
-	"healer/executor"
 	"healer/internal/data/keyset"
+	"healer/internal/workflow"
 	"healer/planner"
 	"healer/topology"
 )
@@ -26,12 +26,12 @@ func (l leftRows) take(p planner.Plan) []*keyset.Touched {
 
 // keep stores the rows that a run has left, unless it has failed because of them: their table may
 // be gone or have another key.
-func (l leftRows) keep(p planner.Plan, out executor.Outcome, left func() []*keyset.Touched) {
+func (l leftRows) keep(p planner.Plan, out workflow.Outcome) {
 	f, failed := errors.AsType[*topology.Fault](out.Err)
 	if p.Kind != planner.Recovery || failed && (f.Code == "table_missing" || f.Code == "key_differs") {
 		return
 	}
-	if rows := left(); len(rows) > 0 {
-		l[p.Node] = rows
+	if len(out.Uncompared) > 0 {
+		l[p.Node] = out.Uncompared
 	}
 }

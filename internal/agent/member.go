@@ -13,8 +13,8 @@ import (
 	"healer/topology"
 )
 
-// member returns this agent's entry in the cluster file: a node or a witness.
-func member(o Options) (config.Witness, error) {
+// ownEntry returns this agent's entry in the cluster file: a node or a witness.
+func ownEntry(o Options) (config.Witness, error) {
 	n, isNode := o.Config.Node(o.Node)
 	w, isWitness := o.Config.Witness(o.Node)
 	switch {

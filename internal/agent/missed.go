@@ -88,7 +88,7 @@ func (a *Agent) bring(ctx context.Context, w planner.World, m *missed) error {
 	defer cancel()
 	repair := a.repairs.Begin(repairs.Purpose{Work: permit.Unblock, Node: a.node})
 	for _, name := range []string{a.node, m.provider} {
-		conn, err := a.sessions[name].Session(ctx)
+		conn, err := a.servers[name].Session(ctx)
 		if err != nil {
 			return err
 		}

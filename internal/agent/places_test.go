@@ -27,7 +27,7 @@ func TestPlaces(t *testing.T) {
 	names := map[string]string{"db1": "127.0.1.1", "db2": "10.0.0.2"}
 	var log bytes.Buffer
 	open := func(name string) places {
-		self, err := member(Options{Config: cfg, Node: name, Witness: name == "w1"})
+		self, err := ownEntry(Options{Config: cfg, Node: name, Witness: name == "w1"})
 		if err != nil {
 			t.Fatal(err)
 		}

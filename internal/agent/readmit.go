@@ -12,7 +12,7 @@ import (
 
 	"healer/events"
 	"healer/executor"
-	"healer/internal/workflow/membership"
+	"healer/internal/workflow/member"
 	"healer/planner"
 	"healer/topology"
 )
@@ -30,31 +30,24 @@ var errSuspended = errors.New("an operator has paused healing, or begun a mainte
 // readmit runs the plan that takes a refused node back by merging its rows and the others'.
 func (a *Agent) readmit(ctx context.Context, obs topology.Observation, r *planner.Readmission) {
 	p := r.Plan
-	run := membership.New(membership.Options{
-		Config: a.cfg, Engine: a.engine, Servers: a.servers, Repairs: a.repairs, Plan: p, Trigger: r.Trigger, Observation: obs,
-		CatchUp: readmitCatchUp, Merge: membership.MergeOptions{Replaced: filepath.Join(a.dir.path, "replaced-rows.jsonl")},
-	})
-	defer a.closeRun(ctx, p, run.Close)
-	exec, err := executor.NewOnce(a.executorConfig(run.Handlers()))
-	if err == nil {
-		err = run.Lock(ctx, readmitLockWait)
-	}
-	if err != nil {
-		a.log.Info("the readmission does not begin here", "node", p.Node, "error", err)
-		a.notes.Attempts.Failed(p.ID, true, time.Now())
-		return
+	job := a.job(r.Trigger, p, obs)
+	job.Member = member.Choices{
+		CatchUp: readmitCatchUp, LockWait: readmitLockWait, Merge: member.MergeOptions{Replaced: filepath.Join(a.dir.path, "replaced-rows.jsonl")},
 	}
 	allowed, end := executor.UntilLost(ctx, activePause, func() error { return a.stillAllowed(p.Node) })
 	defer end()
-	out := a.execute(allowed, exec, p)
+	out := a.execute(allowed, job)
+	if out.State == executor.Yielded {
+		a.log.Info("the readmission does not go on here", "node", p.Node, "error", out.Err)
+	}
 	if f, failed := errors.AsType[*topology.Fault](out.Err); failed {
 		a.stopped.failed(p.ID, p.Node, f.Code, f.Hint)
 	}
 	if out.State == executor.Rejoined {
-		a.log.Warn("the node is taken back", "node", p.Node, "report", run.Report().Merged.Text(p.Node))
+		a.log.Warn("the node is taken back", "node", p.Node, "report", out.Member.Merged.Text(p.Node))
 	}
 	out.Replan = false // not at once: each run may read all tables
-	a.concluded(p, out)
+	a.concluded(p, out.Outcome)
 }
 
 func (a *Agent) stillAllowed(node string) error {
@@ -78,7 +71,7 @@ func (s *stoppedPlans) all() map[string]planner.Refusal {
 }
 
 func (s *stoppedPlans) failed(plan, node, code, hint string) {
-	if !membership.NeedsChoice(code) {
+	if !member.NeedsChoice(code) {
 		return
 	}
 	s.mu.Lock()

@@ -6,20 +6,11 @@ import (
 	"time"
 
 	"healer/api"
-	"healer/config"
 	"healer/executor"
-	"healer/internal/data/conflict"
-	"healer/internal/data/keyset"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
-	"healer/internal/workflow/steps"
+	"healer/internal/workflow"
 	"healer/planner"
-	"healer/postgres"
 	"healer/topology"
 )
-
-// closeLimit is the time limit for closing a run's sessions.
-const closeLimit = 5 * time.Second
 
 // releaseLimit bounds the removal of what a cancelled recovery has left: a session that is not
 // Healer's may hold it.
@@ -80,7 +71,7 @@ func (a *Agent) decide(ctx context.Context, w *planner.World) planner.Decision {
 		if !begun {
 			seen.Observation = w.Observation
 		}
-		seen, err := steps.Read(ctx, a.engine, seen, t.Node, d.Cases[i].Read)
+		seen, err := workflow.Read(ctx, a.engine, seen, t.Node, d.Cases[i].Read)
 		if err != nil {
 			a.log.Warn("cannot plan", "kind", t.Kind, "node", t.Node, "error", err)
 			unread[id] = true
@@ -139,7 +130,7 @@ func (a *Agent) handle(ctx context.Context, w planner.World, c planner.Case) boo
 	}
 	switch {
 	case c.Run:
-		a.run(ctx, c.Trigger, c.Plan)
+		a.run(ctx, w.Observation, c)
 	case c.Readmit:
 		a.readmit(ctx, w.Observation, c.Readmission)
 	}
@@ -224,61 +215,32 @@ func (a *Agent) publishRefusal(p planner.Plan, r *planner.Refusal) {
 	a.publish(e, err)
 }
 
-// run carries out a plan.
-func (a *Agent) run(ctx context.Context, t planner.Trigger, p planner.Plan) {
-	r, exec, err := a.prepareRun(t, p, a.left.take(p))
-	defer a.closeRun(ctx, p, r.Close)
-	if err != nil {
-		a.log.Error("cannot run the plan", "recovery", p.ID, "error", err)
-		return
-	}
-	out := a.execute(ctx, exec, p)
-	a.left.keep(p, out, r.Uncompared)
-	a.concluded(p, out)
+// run carries out the plan for a lost or returned node.
+func (a *Agent) run(ctx context.Context, obs topology.Observation, c planner.Case) {
+	job := a.job(c.Trigger, c.Plan, obs)
+	job.Next, job.Earlier = a.next, a.left.take(c.Plan)
+	out := a.execute(ctx, job)
+	a.left.keep(c.Plan, out)
+	a.concluded(c.Plan, out.Outcome)
 }
 
-// prepareRun makes the steps of a plan and their executor. The caller closes the run, also after an error.
-func (a *Agent) prepareRun(t planner.Trigger, p planner.Plan, earlier []*keyset.Touched) (*steps.Run, *executor.Executor, error) {
-	r := steps.New(steps.Options{
-		Engine: a.engine, Servers: a.sessions, Wrap: postgres.Wrap, SafePoint: a.safePoint,
-		Repair: a.repairs.Begin(repairs.Purpose{Work: permit.Work(p.Kind), Node: p.Node, Recovery: p.ID}),
-		Trigger: func() planner.Trigger {
-			now := t
-			now.Lost = a.lost()
-			if p.Kind != planner.Link { // only the reconcile loop may read its notes
-				now.Next = a.next()
-			}
-			return now
-		},
-		Policy: func() planner.Policy { return a.orders().Begun(p) }, DrainLimit: a.cfg.Recovery.DrainTimeout, SpillDir: a.spill,
-		Conflicts: conflict.Resolution(a.cfg.Recovery.Conflicts), DDL: a.cfg.Recovery.DDL == config.ApplyDDL,
-		Earlier: earlier, Log: a.log.With("recovery", p.ID),
-	})
-	cfg := a.executorConfig(r.Handlers())
-	cfg.Replanner, cfg.Deadlines = r, steps.Deadlines(a.cfg.Recovery)
-	exec, err := executor.New(cfg)
-	return r, exec, err
+// job is a plan that has begun: new orders apply to the next run.
+func (a *Agent) job(t planner.Trigger, p planner.Plan, obs topology.Observation) workflow.Job {
+	return workflow.Job{Plan: p, Trigger: t, Observation: obs, Policy: func() planner.Policy { return a.orders().Begun(p) }}
 }
 
-func (a *Agent) closeRun(ctx context.Context, p planner.Plan, end func(context.Context) error) {
-	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeLimit)
-	defer cancel()
-	if err := end(closing); err != nil {
-		a.log.Debug("a session of the run did not end cleanly", "recovery", p.ID, "error", err)
-	}
-}
-
-// executorConfig gives a run this agent's events, journal and traces.
-func (a *Agent) executorConfig(handlers map[planner.StepKind]executor.Handler) executor.Config {
-	return executor.Config{
-		Agent: a.node, Handlers: handlers, Publisher: a.publisher(),
+// env gives a run this agent's servers, events, journal and traces.
+func (a *Agent) env() workflow.Env {
+	return workflow.Env{
+		Config: a.cfg, Engine: a.engine, Servers: a.servers, Repairs: a.repairs, Name: a.node, Publisher: a.publisher(),
 		Journal: executor.Recorders{executor.Publishing{Local: a.journal, Publisher: a.bus, Cluster: a.cfg.Cluster}, a.tracer},
-		Logger:  a.log, Lost: a.lost, Failpoint: failpoint(),
+		Log:     a.log, Lost: a.lost, SpillDir: a.spill, SafePoint: a.safePoint, Failpoint: failpoint(),
 	}
 }
 
 // execute runs a plan so that the status shows it, and an operator can cancel it.
-func (a *Agent) execute(ctx context.Context, exec *executor.Executor, p planner.Plan) executor.Outcome {
+func (a *Agent) execute(ctx context.Context, job workflow.Job) workflow.Outcome {
+	p := job.Plan
 	a.view.running(&api.Recovery{
 		ID: p.ID, Kind: string(p.Kind), Node: p.Node, State: api.RecoveryRunning, Source: p.Source, Started: time.Now(),
 	})
@@ -287,21 +249,10 @@ func (a *Agent) execute(ctx context.Context, exec *executor.Executor, p planner.
 	if a.cancelled(p.Node) { // cancelled just before the run was registered
 		a.active.cancel(p.Node)
 	}
-	defer postgres.KeepReady(ctx, a.servers, p.Servers())()
-	watching := a.watchLocks(ctx, p)
-	out := exec.Run(ctx, p)
-	watching()
+	job.Blocked = func(r *planner.Refusal) { a.refuse(p, r) }
+	out := workflow.Run(ctx, a.env(), job)
 	a.view.running(nil)
 	return out
-}
-
-// watchLocks reports which lock a run waits for, until the returned function is called.
-func (a *Agent) watchLocks(ctx context.Context, p planner.Plan) (end func()) {
-	var servers []steps.Waiter
-	for _, node := range p.Servers() {
-		servers = append(servers, a.servers[node])
-	}
-	return steps.WatchLocks(ctx, servers, a.engine.Lacking, func(r *planner.Refusal) { a.refuse(p, r) })
 }
 
 // concluded records how a run ended, and when to try again.

@@ -12,12 +12,9 @@ import (
 	"healer/api"
 	"healer/events"
 	"healer/executor"
-	"healer/internal/data/conflict"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
-	"healer/internal/workflow/steps"
+	"healer/internal/workflow"
+	"healer/internal/workflow/relay"
 	"healer/planner"
-	"healer/postgres"
 	"healer/topology"
 )
 
@@ -55,7 +52,7 @@ func (a *Agent) relay(ctx context.Context) {
 		}
 		w := a.world(a.view.observation())
 		reading, cancel := context.WithTimeout(ctx, inspectLimit)
-		d, err := steps.PlanRelay(reading, a.engine, w, planner.RelayRequest{Notes: a.relays.notes})
+		d, err := workflow.PlanRelay(reading, a.engine, w, planner.RelayRequest{Notes: a.relays.notes})
 		cancel()
 		if err != nil && ctx.Err() == nil {
 			a.log.Warn("cannot plan", "kind", planner.Relay, "error", err)
@@ -69,15 +66,9 @@ func (a *Agent) relay(ctx context.Context) {
 }
 
 func (a *Agent) runRound(ctx context.Context, w planner.World, p planner.Plan) {
-	round := steps.NewRound(steps.Options{
-		Servers: a.sessions, Wrap: postgres.Wrap, SafePoint: a.safePoint, SpillDir: a.spill, Log: a.log,
-		Repair:    a.repairs.Begin(repairs.Purpose{Work: permit.Link, Node: p.Node}),
-		Conflicts: conflict.Resolution(a.cfg.Recovery.Conflicts),
-	}, a.engine, p, w.Observation)
-	defer a.closeRun(ctx, p, round.Close)
 	undisturbed, end := executor.UntilLost(ctx, roundPoll, func() error { return a.disturbed(w, p) })
 	defer end()
-	out := round.Execute(undisturbed, executor.Config{Agent: a.node, Deadlines: steps.Deadlines(a.cfg.Recovery)})
+	out := workflow.Run(undisturbed, a.env(), workflow.Job{Plan: p, Observation: w.Observation})
 	for _, s := range out.Steps {
 		log := a.log.Debug
 		if s.State == executor.StepFailed || s.Conflicts != nil || len(p.Relays) == 0 {
@@ -87,7 +78,7 @@ func (a *Agent) runRound(ctx context.Context, w planner.World, p planner.Plan) {
 			"state", s.State, "took", s.Duration, "evidence", s.Evidence, "error", s.Err)
 	}
 	for i, l := range p.Relays {
-		a.concludeRound(l, p.Links[i], round.Result(l.Direction(), out), out)
+		a.concludeRound(l, p.Links[i], out.Relayed[l.Direction()], out.Outcome)
 	}
 }
 
@@ -103,7 +94,7 @@ func (a *Agent) disturbed(planned planner.World, p planner.Plan) error {
 }
 
 // concludeRound notes how a round went for a link, and publishes the beginning and the end of its relay.
-func (a *Agent) concludeRound(l planner.RelayedLink, flow topology.Flow, res steps.Relayed, out executor.Outcome) {
+func (a *Agent) concludeRound(l planner.RelayedLink, flow topology.Flow, res relay.Result, out executor.Outcome) {
 	d := l.Direction()
 	if res.Done || res.Failure != nil {
 		a.relays.notes.Ran(l, res.Ended, res.Failure, time.Now())

@@ -1,7 +1,6 @@
 package nodes
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -11,7 +10,7 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/links"
-	"healer/internal/workflow/membership"
+	"healer/internal/workflow/member"
 	"healer/planner"
 	"healer/postgres/engine"
 )
@@ -59,21 +58,19 @@ and restart the others. Only then let applications write to the new node.`),
 	return cmd
 }
 
-func (m *mesh) add(cmd *cobra.Command, o *fillOptions, file grownFile) (_ *added, err error) {
+func (m *mesh) add(cmd *cobra.Command, o *fillOptions, file grownFile) (*added, error) {
 	for _, n := range m.others(o.node) {
 		if n.Engine != "" {
 			return nil, engine.Unsupported(n.Engine, "get a new node from Healer", links.ByHand(n, o.node)+"; then write it into the cluster's file")
 		}
 	}
-	ctx := cmd.Context()
-	run, err := m.fillRun(cmd, planner.Add, o)
+	job, found, err := m.planFill(cmd, planner.Add, o)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, run.Close(ctx)) }()
-	a := &added{rebuilt: &rebuilt{Node: o.node}, Already: run.Plan.Empty(), Entry: file.entry, secured: m.cfg.Secrets != ""}
+	a := &added{rebuilt: &rebuilt{Node: o.node}, Already: job.Plan.Empty(), Entry: file.entry, secured: m.cfg.Secrets != ""}
 	if !a.Already {
-		a.rebuilt, a.SQL = rebuiltOf(run), run.Statements()
+		a.rebuilt, a.SQL = rebuiltOf(job.Plan, found), found.Statements
 	}
 	if o.dryRun {
 		return a, nil
@@ -87,7 +84,7 @@ func (m *mesh) add(cmd *cobra.Command, o *fillOptions, file grownFile) (_ *added
 	if err := file.save(); err != nil || a.Already {
 		return a, err
 	}
-	a.rebuilt, err = m.fill(cmd, run)
+	a.rebuilt, err = m.fill(cmd, job)
 	return a, err
 }
 
@@ -97,8 +94,8 @@ type added struct {
 	// Already is true if the server was a node before.
 	Already bool `json:"already"`
 	// Entry is the line that the cluster's file gets.
-	Entry   string                 `json:"entry,omitempty"`
-	SQL     []membership.Statement `json:"sql,omitempty"`
+	Entry   string             `json:"entry,omitempty"`
+	SQL     []member.Statement `json:"sql,omitempty"`
 	secured bool
 }
 

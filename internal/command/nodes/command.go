@@ -1,7 +1,6 @@
 package nodes
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -11,7 +10,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/workflow/membership"
+	"healer/internal/workflow/member"
 )
 
 // Commands are the commands of `healer node` that need no agent.
@@ -130,9 +129,7 @@ func (c *common) drop(cmd *cobra.Command, o dropOptions, yes bool) error {
 			return err
 		}
 	}
-	run := m.newRun(membership.Options{Trigger: t, Plan: p}, io.Discard)
-	d.Event, err = m.carryOut(ctx, run, io.Discard)
-	if err := errors.Join(err, run.Close(ctx)); err != nil {
+	if _, d.Event, err = m.carryOut(ctx, m.job(t, p, member.Choices{}, io.Discard), io.Discard); err != nil {
 		return err
 	}
 	return c.write(cmd.OutOrStdout(), d, d.write)

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"healer/events"
-	"healer/internal/workflow/membership"
+	"healer/internal/workflow/member"
 	"healer/planner"
 	"healer/topology"
 )
@@ -41,18 +41,18 @@ type dropOptions struct {
 // planDrop makes the plan, with what is lost by it, or refuses.
 func (m *mesh) planDrop(ctx context.Context, o dropOptions) (t planner.Trigger, p planner.Plan, err error) {
 	t = m.trigger(planner.Drop, o.node, planner.Request{Force: o.force, Slots: o.slots})
-	if t.Asked.Marks, err = membership.Marks(ctx, m.Engine, m.seen, o.node); err != nil {
+	if t.Asked.Marks, err = member.Marks(ctx, m.Engine, m.seen, o.node); err != nil {
 		return t, p, err
 	}
 	p, refusal, err := m.plan(ctx, t)
 	if refusal != nil {
 		if refusal.Reason == planner.NotVerified {
-			refusal.Why += spelled(membership.Forfeits(ctx, m.Engine, m.seen, o.node))
+			refusal.Why += spelled(member.Forfeits(ctx, m.Engine, m.seen, o.node))
 		}
-		return t, p, membership.Refused(refusal)
+		return t, p, member.Refused(refusal)
 	}
 	if p.Unverified != "" {
-		p.Forfeits = membership.Forfeits(ctx, m.Engine, m.seen, o.node)
+		p.Forfeits = member.Forfeits(ctx, m.Engine, m.seen, o.node)
 	}
 	p.Unsent = m.unsent(o.node)
 	return t, p, err

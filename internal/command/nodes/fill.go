@@ -6,7 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"healer/internal/workflow/membership"
+	"healer/internal/workflow"
+	"healer/internal/workflow/member"
 	"healer/planner"
 )
 
@@ -16,7 +17,7 @@ type fillOptions struct {
 	yes, dryRun bool
 	catchUp     time.Duration
 	asked       planner.Request
-	fill        membership.FillOptions
+	fill        member.FillOptions
 }
 
 func fillFlags(cmd *cobra.Command) *fillOptions {
@@ -40,26 +41,25 @@ func (o *fillOptions) check() error {
 	return nil
 }
 
-// fillRun plans, and checks all that can be checked without a change.
-func (m *mesh) fillRun(cmd *cobra.Command, kind planner.Kind, o *fillOptions) (*membership.Run, error) {
+// planFill plans, and checks all that can be checked without a change.
+func (m *mesh) planFill(cmd *cobra.Command, kind planner.Kind, o *fillOptions) (job workflow.Job, found member.Report, err error) {
 	t := m.trigger(kind, o.node, o.asked)
 	p, refusal, err := m.plan(cmd.Context(), t)
 	if err != nil {
-		return nil, err
+		return job, found, err
 	}
 	if refusal != nil {
-		return nil, membership.Refused(refusal)
+		return job, found, member.Refused(refusal)
 	}
-	run := m.newRun(membership.Options{Trigger: t, Plan: p, CatchUp: o.catchUp, Fill: o.fill}, cmd.ErrOrStderr())
-	if p.Empty() {
-		return run, nil
+	if job = m.job(t, p, member.Choices{CatchUp: o.catchUp, Fill: o.fill}, cmd.ErrOrStderr()); !p.Empty() {
+		found, err = workflow.Inspect(cmd.Context(), m.Env(sourceName), job, false)
 	}
-	return run, run.Inspect(cmd.Context())
+	return job, found, err
 }
 
-func (m *mesh) fill(cmd *cobra.Command, run *membership.Run) (*rebuilt, error) {
-	event, err := m.carryOut(cmd.Context(), run, cmd.ErrOrStderr())
-	r := rebuiltOf(run)
+func (m *mesh) fill(cmd *cobra.Command, job workflow.Job) (*rebuilt, error) {
+	report, event, err := m.carryOut(cmd.Context(), job, cmd.ErrOrStderr())
+	r := rebuiltOf(job.Plan, report)
 	r.Verified, r.Event = err == nil, event
 	return r, err
 }

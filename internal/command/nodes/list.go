@@ -8,7 +8,7 @@ import (
 
 	"healer/api"
 	"healer/internal/command/cli"
-	"healer/internal/workflow/membership"
+	"healer/internal/workflow/member"
 	"healer/topology"
 )
 
@@ -43,7 +43,7 @@ func (m *mesh) list() listing {
 			FencedOff: []string{}, Gaps: []string{},
 		}
 		if !n.Reachable {
-			l.Problem = membership.LastLine(n.Problem).Error()
+			l.Problem = member.LastLine(n.Problem).Error()
 		}
 		for agent, s := range m.agents {
 			if i := slices.IndexFunc(s.Nodes, func(a api.Node) bool { return a.Name == n.Name }); i >= 0 {

@@ -11,8 +11,8 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/internal/command/reach"
-	"healer/internal/workflow/membership"
-	"healer/internal/workflow/steps"
+	"healer/internal/workflow"
+	"healer/internal/workflow/member"
 	"healer/planner"
 	"healer/topology"
 )
@@ -46,7 +46,7 @@ func open(ctx context.Context, c *config.Config) (*mesh, error) {
 	if m.Cluster, err = reach.Open(c, known); err != nil {
 		return nil, err
 	}
-	if m.seen, err = membership.Observe(ctx, m.Engine); err != nil {
+	if m.seen, err = member.Observe(ctx, m.Engine); err != nil {
 		m.Close()
 		return nil, err
 	}
@@ -110,5 +110,5 @@ func (m *mesh) plan(ctx context.Context, t planner.Trigger) (planner.Plan, *plan
 	if err := m.known(t.Node); err != nil {
 		return planner.Plan{}, nil, err
 	}
-	return steps.Plan(ctx, m.Engine, t, m.seen, membership.Allowed(m.cfg))
+	return workflow.Plan(ctx, m.Engine, t, m.seen, member.Allowed(m.cfg))
 }

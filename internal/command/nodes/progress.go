@@ -14,7 +14,7 @@ import (
 	"healer/topology"
 )
 
-// progress shows a run on standard error. It is the run's membership.Display, and its local journal.
+// progress shows a run on standard error. It is the run's member.Display, and its local journal.
 type progress struct {
 	out  io.Writer
 	last planner.StepKind

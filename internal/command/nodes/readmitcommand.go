@@ -13,7 +13,8 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/data/lineage"
-	"healer/internal/workflow/membership"
+	"healer/internal/workflow"
+	"healer/internal/workflow/member"
 	"healer/planner"
 )
 
@@ -57,7 +58,7 @@ Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 		}
 		return c.readmit(cmd, args[0], readmitOptions{
 			dryRun: *dryRun, yes: *yes, force: *force, catchUp: *catchUp,
-			merge: membership.MergeOptions{Replaced: *replaced, Prefer: *prefer, Keep: *keep, FullScan: *force},
+			merge: member.MergeOptions{Replaced: *replaced, Prefer: *prefer, Keep: *keep, FullScan: *force},
 		})
 	}
 	return cmd
@@ -67,7 +68,7 @@ Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 type readmitOptions struct {
 	dryRun, yes, force bool
 	catchUp            time.Duration
-	merge              membership.MergeOptions
+	merge              member.MergeOptions
 }
 
 func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) error {
@@ -87,16 +88,15 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 	if err != nil {
 		return err
 	}
-	r := &readmitted{Recognition: membership.Unexamined(m.seen, node), DryRun: o.dryRun, agents: len(m.agents) > 0}
+	r := &readmitted{Recognition: member.Unexamined(m.seen, node), DryRun: o.dryRun, agents: len(m.agents) > 0}
 	switch {
 	case refusal != nil && (refusal.Reason != planner.IdentityUnknown || refusal.Wait):
-		return membership.Refused(refusal)
+		return member.Refused(refusal)
 	case p.Empty():
 		r.Needless = refusal == nil
 		err = m.confirmIdentity(cmd, r, o)
 	default:
-		run := m.newRun(membership.Options{Trigger: t, Plan: p, CatchUp: o.catchUp, Merge: o.merge}, cmd.ErrOrStderr())
-		err = errors.Join(m.reunite(cmd, run, r, o), run.Close(ctx))
+		err = m.reunite(cmd, m.job(t, p, member.Choices{CatchUp: o.catchUp, Merge: o.merge}, cmd.ErrOrStderr()), r, o)
 	}
 	if err != nil {
 		return err
@@ -122,13 +122,10 @@ func (m *mesh) confirmIdentity(cmd *cobra.Command, r *readmitted, o readmitOptio
 }
 
 // reunite rehearses or runs the plan that merges the rows.
-func (m *mesh) reunite(cmd *cobra.Command, run *membership.Run, r *readmitted, o readmitOptions) error {
+func (m *mesh) reunite(cmd *cobra.Command, job workflow.Job, r *readmitted, o readmitOptions) error {
 	ctx := cmd.Context()
-	err := run.Inspect(ctx)
-	if err == nil && o.dryRun {
-		err = run.Rehearse(ctx)
-	}
-	if r.Reunited = reunitedOf(run); err != nil || o.dryRun {
+	report, err := workflow.Inspect(ctx, m.Env(sourceName), job, o.dryRun)
+	if r.Reunited = reunitedOf(job.Plan, report); err != nil || o.dryRun {
 		return err
 	}
 	if !o.yes {
@@ -136,8 +133,8 @@ func (m *mesh) reunite(cmd *cobra.Command, run *membership.Run, r *readmitted, o
 			return err
 		}
 	}
-	event, err := m.carryOut(ctx, run, cmd.ErrOrStderr())
-	if r.Reunited = reunitedOf(run); err != nil {
+	report, event, err := m.carryOut(ctx, job, cmd.ErrOrStderr())
+	if r.Reunited = reunitedOf(job.Plan, report); err != nil {
 		fmt.Fprint(cmd.ErrOrStderr(), r.Reunited.findings(r.Node))
 		return err
 	}

@@ -5,12 +5,12 @@ import (
 	"io"
 	"strings"
 
-	"healer/internal/workflow/membership"
+	"healer/internal/workflow/member"
 )
 
 // readmitted is the result of `healer node readmit`.
 type readmitted struct {
-	membership.Recognition
+	member.Recognition
 	DryRun bool `json:"dry_run"`
 	// Readmitted is true once the fences name the server, or all rows are equal.
 	Readmitted bool `json:"readmitted"`

@@ -1,7 +1,6 @@
 package nodes
 
 import (
-	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -40,7 +39,7 @@ each in the series that the node has given so far. Others are named.`),
 	return cmd
 }
 
-func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) (err error) {
+func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) error {
 	if err := o.check(); err != nil {
 		return cli.Usage(cmd, err)
 	}
@@ -49,12 +48,11 @@ func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) (err error) {
 		return err
 	}
 	defer m.Close()
-	run, err := m.fillRun(cmd, planner.Rebuild, o)
+	job, found, err := m.planFill(cmd, planner.Rebuild, o)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, run.Close(cmd.Context())) }()
-	r := rebuiltOf(run)
+	r := rebuiltOf(job.Plan, found)
 	if o.dryRun {
 		return c.write(cmd.OutOrStdout(), r, r.write)
 	}
@@ -63,7 +61,7 @@ func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) (err error) {
 			return err
 		}
 	}
-	if r, err = m.fill(cmd, run); err != nil {
+	if r, err = m.fill(cmd, job); err != nil {
 		return err
 	}
 	return c.write(cmd.OutOrStdout(), r, r.write)

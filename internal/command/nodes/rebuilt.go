@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"healer/internal/data/sequences"
-	"healer/internal/workflow/membership"
+	"healer/internal/workflow/member"
 	"healer/planner"
 )
 
@@ -31,8 +31,7 @@ type rebuilt struct {
 	Event     string          `json:"event,omitempty"`
 }
 
-func rebuiltOf(run *membership.Run) *rebuilt {
-	p, r := run.Plan, run.Report()
+func rebuiltOf(p planner.Plan, r member.Report) *rebuilt {
 	out := &rebuilt{
 		Node: p.Node, Source: p.Source, Tables: r.Tables, Resumed: p.Resumed, Steps: rebuildOutline(p, r.Tables),
 		RowsCopied: r.RowsCopied, RowsCompared: r.RowsCompared, PauseMS: r.PauseMS, Sequences: r.Sequences, Notes: slices.Clone(r.Notes),

@@ -7,7 +7,8 @@ import (
 
 	"healer/internal/data/merge"
 	"healer/internal/data/sequences"
-	"healer/internal/workflow/membership"
+	"healer/internal/workflow/member"
+	"healer/planner"
 	"healer/topology"
 )
 
@@ -29,9 +30,9 @@ type reunited struct {
 	back bool
 }
 
-func reunitedOf(run *membership.Run) *reunited {
-	node, peers, r := run.Plan.Node, strings.Join(run.Plan.Survivors, " and "), run.Report()
-	return &reunited{Why: run.Plan.Because, Report: r.Merged, Sequences: r.Sequences, Notes: r.Notes, Saved: r.Saved, Steps: []string{
+func reunitedOf(p planner.Plan, r member.Report) *reunited {
+	node, peers := p.Node, strings.Join(p.Survivors, " and ")
+	return &reunited{Why: p.Because, Report: r.Merged, Sequences: r.Sequences, Notes: r.Notes, Saved: r.Saved, Steps: []string{
 		fmt.Sprintf("keep %s and %s from reading from each other, until all rows are equal", node, peers),
 		fmt.Sprintf("merge the rows: %s gets what it lacks, the others what %s has written since; of two versions the later stands", node, node),
 		fmt.Sprintf("set the sequences of %s beyond the rows", node),

@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -9,9 +10,9 @@ import (
 	"healer/control"
 	"healer/executor"
 	"healer/internal/command/reach"
-	"healer/internal/workflow/membership"
+	"healer/internal/workflow"
+	"healer/internal/workflow/member"
 	"healer/planner"
-	"healer/postgres"
 )
 
 const (
@@ -23,36 +24,30 @@ const (
 	cancelPoll = 2 * time.Second
 )
 
-// newRun completes the options of a run, which shows its progress on say.
-func (m *mesh) newRun(o membership.Options, say io.Writer) *membership.Run {
-	o.Config, o.Engine, o.Servers, o.Repairs, o.Observation = m.cfg, m.Engine, m.Servers, m.Repairs, m.seen
-	o.Display = &progress{out: say}
-	return membership.New(o)
+// job is a plan with the operator's choices. Its run shows its progress on say.
+func (m *mesh) job(t planner.Trigger, p planner.Plan, c member.Choices, say io.Writer) workflow.Job {
+	c.Display, c.LockWait = &progress{out: say}, lockWait
+	return workflow.Job{Plan: p, Trigger: t, Observation: m.seen, Member: c}
 }
 
 // carryOut runs the plan, and says whether its events were published. The agents have its journal from these.
-func (m *mesh) carryOut(ctx context.Context, run *membership.Run, say io.Writer) (event string, err error) {
-	if err := run.Lock(ctx, lockWait); err != nil {
-		return "", err
-	}
-	bus, mute := reach.OpenBus(context.WithoutCancel(ctx), m.cfg, sourceName, run.Plan.Node)
-	exec, err := executor.NewOnce(executor.Config{
-		Agent: sourceName, Handlers: run.Handlers(), Publisher: bus,
-		Journal: executor.Publishing{Local: &progress{out: say}, Publisher: bus, Cluster: m.cfg.Cluster},
-	})
-	if err == nil {
-		defer postgres.KeepReady(ctx, m.Servers, run.Plan.Servers())()
-		running, end := m.untilCancelled(ctx, run.Plan)
-		err = failure(exec.Run(running, run.Plan))
-		end()
+func (m *mesh) carryOut(ctx context.Context, job workflow.Job, say io.Writer) (_ member.Report, event string, err error) {
+	bus, mute := reach.OpenBus(context.WithoutCancel(ctx), m.cfg, sourceName, job.Plan.Node)
+	env := m.Env(sourceName)
+	env.Publisher, env.Journal = bus, executor.Publishing{Local: &progress{out: say}, Publisher: bus, Cluster: m.cfg.Cluster}
+	running, end := m.untilCancelled(ctx, job.Plan)
+	out := workflow.Run(running, env, job)
+	end()
+	if err = failure(out.Outcome); out.Unclean != nil {
+		err = errors.Join(err, out.Unclean)
 	}
 	if mute == nil {
 		mute = bus.Finish(ctx)
 	}
 	if mute != nil {
-		return "not published: " + mute.Error(), err
+		return out.Member, "not published: " + mute.Error(), err
 	}
-	return "published", err
+	return out.Member, "published", err
 }
 
 // untilCancelled returns a context that also ends when an operator cancels the plan through an agent.

@@ -17,7 +17,7 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
 	"healer/internal/health/flow"
-	"healer/internal/workflow/steps"
+	"healer/internal/workflow/link"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -170,7 +170,7 @@ func (m *mesh) stoppedLinks(ctx context.Context) (topology.Observation, topology
 		return topology.Observation{}, nil, err
 	}
 	m.Engine.PresumeHalted(m.Observe(ctx, nil))
-	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: m.Engine, Blocker: steps.Blocker(m.Engine, m.Servers, slog.New(slog.DiscardHandler))})
+	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: m.Engine, Blocker: link.Blocker(m.Engine, m.Servers, slog.New(slog.DiscardHandler))})
 	return obs, flows.Stopped(), err
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/workflow/steps"
+	"healer/internal/workflow"
 	"healer/planner"
 	"healer/topology"
 )
@@ -50,7 +50,7 @@ nothing to do and 2 when there is something.`),
 			obs := m.observe(cmd.Context())
 			t := m.trigger(cmd.Context(), obs, *failed)
 			pol := planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(m.cfg.Detection.Quorum), Rows: m.cfg.Recovery.Fallback == config.CarryRows}
-			p, refusal, err := steps.Plan(cmd.Context(), m.Engine, t, obs, pol)
+			p, refusal, err := workflow.Plan(cmd.Context(), m.Engine, t, obs, pol)
 			if err != nil {
 				return err
 			}

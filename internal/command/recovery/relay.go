@@ -2,20 +2,12 @@ package recovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"log/slog"
-	"os"
 	"slices"
 
-	"healer/executor"
-	"healer/internal/data/conflict"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
-	"healer/internal/workflow/steps"
+	"healer/internal/workflow"
 	"healer/planner"
-	"healer/postgres"
 	"healer/topology"
 )
 
@@ -24,7 +16,7 @@ func (m *mesh) planRelay(ctx context.Context, o linkOrder, all *linksHealed, w p
 	for _, n := range w.Observation.Nodes {
 		w.Lives = append(w.Lives, planner.Life{Node: n.Name, State: planner.StateUp})
 	}
-	d, err := steps.PlanRelay(ctx, m.Engine, w, planner.RelayRequest{ByHand: true})
+	d, err := workflow.PlanRelay(ctx, m.Engine, w, planner.RelayRequest{ByHand: true})
 	if err != nil {
 		return err
 	}
@@ -47,26 +39,18 @@ func (m *mesh) healLink(ctx context.Context, o order, d *ran, say io.Writer) (le
 	if d.Kind != planner.Relay {
 		return nil, m.carryOut(ctx, o, d, say)
 	}
-	spill, err := os.MkdirTemp("", sourceName+"-")
+	out, err := d.runJob(ctx, m.Env(sourceName), m.job(o, d))
 	if err != nil {
 		return nil, err
 	}
-	repair := m.Repairs.Begin(repairs.Purpose{Work: permit.Link, Node: d.Node})
-	round := steps.NewRound(steps.Options{
-		Servers: m.stepServers(), Wrap: postgres.Wrap, Repair: repair, SpillDir: spill, Log: slog.New(slog.DiscardHandler),
-		SafePoint: func(string, string, topology.LSN) (topology.LSN, bool) { return 0, false },
-		Conflicts: conflict.Resolution(m.cfg.Recovery.Conflicts),
-	}, m.Engine, d.Plan, d.obs)
-	out := round.Execute(ctx, executor.Config{Agent: sourceName, Deadlines: steps.Deadlines(m.cfg.Recovery)})
-	d.take(out)
-	d.Outcome.Events, d.Outcome.Saved = "none", repair.Saved()
+	d.Outcome.Events = "none"
 	for _, l := range d.Relays {
-		if res := round.Result(l.Direction(), out); res.Ended && l.Carry && !res.Connected {
+		if res := out.Relayed[l.Direction()]; res.Ended && l.Carry && !res.Connected {
 			left = append(left, topology.Flow{Provider: l.Provider, Subscriber: l.Target, State: topology.FlowFailing, Cause: topology.Cause{
 				Kind: topology.CauseNoRoute, Detail: fmt.Sprintf("%s has caught up through %s, but does not reach %s", l.Target, l.Source, l.Provider),
 				Remedy: "restore the route; with links.heal: auto agents relay the link until then",
 			}})
 		}
 	}
-	return left, errors.Join(round.Close(context.WithoutCancel(ctx)), os.RemoveAll(spill))
+	return left, out.Unclean
 }

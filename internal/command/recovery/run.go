@@ -19,7 +19,7 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/meter"
 	"healer/internal/command/reach"
-	"healer/internal/workflow/steps"
+	"healer/internal/workflow"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -152,7 +152,7 @@ func (m *mesh) prepare(ctx context.Context, o order) (*ran, error) {
 	if n, _ := obs.Node(o.failed); n.Reachable {
 		t.Lost = t.Lost[1:] // the planner decides whether there is still something to finish
 	}
-	p, refusal, err := steps.Plan(ctx, m.Engine, t, obs, m.policy(o))
+	p, refusal, err := workflow.Plan(ctx, m.Engine, t, obs, m.policy(o))
 	if err != nil {
 		return nil, err
 	}
@@ -164,12 +164,15 @@ func (m *mesh) prepare(ctx context.Context, o order) (*ran, error) {
 	if refusal == nil {
 		refusal = m.agentsSay(ctx, o.failed)
 	}
+	d := &ran{planned: planned{p, t.Lost, refusal}, DryRun: o.dryRun, t: t, obs: obs}
 	if refusal == nil && o.dryRun {
-		if refusal, err = m.rehearse(ctx, t, p, obs); err != nil {
+		env := m.Env(sourceName)
+		env.Lost = func() []string { return t.Lost }
+		if d.Refusal, err = workflow.Rehearse(ctx, env, m.job(o, d)); err != nil {
 			return nil, err
 		}
 	}
-	return &ran{planned: planned{p, t.Lost, refusal}, DryRun: o.dryRun, t: t, obs: obs}, nil
+	return d, nil
 }
 
 // policy allows everything, because the user has approved it by running the command.
@@ -211,7 +214,7 @@ func (m *mesh) agentsSay(ctx context.Context, failed string) *planner.Refusal {
 }
 
 // carryOut runs the plan, and meanwhile reports the locks that it waits for.
-func (m *mesh) carryOut(ctx context.Context, o order, d *ran, say io.Writer) (err error) {
+func (m *mesh) carryOut(ctx context.Context, o order, d *ran, say io.Writer) error {
 	lost := map[string]bool{}
 	for _, n := range d.Lost {
 		lost[n] = true
@@ -221,43 +224,39 @@ func (m *mesh) carryOut(ctx context.Context, o order, d *ran, say io.Writer) (er
 		return err
 	}
 	defer guard.close()
-	h, err := m.tools(ctx, o, d, guard)
+	bus, mute := reach.OpenBus(ctx, m.cfg, sourceName, o.failed)
+	pace := m.pace(d, executor.Publishing{Local: noJournal{}, Publisher: bus, Cluster: m.cfg.Cluster})
+	show := meter.Start(say, pace.line)
+	defer show.Stop()
+
+	env, job := m.Env(sourceName), m.job(o, d)
+	env.Publisher, env.Journal, env.Lost = bus, pace, func() []string { return guard.lost(m.cfg.Names()) }
+	job.Blocked = sayBlocked(show)
+	out, err := d.runJob(ctx, env, job)
+	if bus != nil {
+		mute = bus.Finish(ctx)
+	}
 	if err != nil {
 		return err
 	}
-	pace := m.pace(d, h.config.Journal)
-	h.config.Journal = pace
-	exec, err := executor.New(h.config)
-	if err == nil {
-		show := meter.Start(say, pace.line)
-		defer show.Stop()
-		defer postgres.KeepReady(ctx, m.Servers, d.Plan.Servers())()
-		end := m.watchLocks(ctx, d.Plan, show)
-		d.take(exec.Run(ctx, d.Plan))
-		end()
+	if d.Outcome.Events = "published"; mute != nil {
+		d.Outcome.Events = "not published: " + mute.Error()
 	}
-	told := h.end(ctx)
-	if err != nil {
-		return err
+	if out.Unclean != nil {
+		d.Outcome.Events += fmt.Sprintf("; a session did not end cleanly: %v", out.Unclean)
 	}
-	d.Outcome.Events, d.Outcome.Saved = told, h.run.Repair.Saved()
 	return nil
 }
 
-// watchLocks reports which lock the run waits for, once for each server, until the returned
-// function is called.
-func (m *mesh) watchLocks(ctx context.Context, p planner.Plan, say io.Writer) (end func()) {
-	var servers []steps.Waiter
-	for _, n := range p.Survivors {
-		servers = append(servers, m.Servers[n])
-	}
+// sayBlocked reports what the run waits for, once for each server.
+func sayBlocked(say io.Writer) func(*planner.Refusal) {
 	said := ""
-	return steps.WatchLocks(ctx, servers, m.Engine.Lacking, func(r *planner.Refusal) {
+	return func(r *planner.Refusal) {
 		if r != nil && r.Node != said {
 			said = r.Node
 			fmt.Fprintf(say, "waiting: %s\n  %s\n", r.Why, r.Remedy)
 		}
-	})
+	}
 }
 
 // verdict is the error for the exit code.

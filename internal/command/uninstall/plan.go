@@ -8,7 +8,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/reach"
-	"healer/internal/workflow/steps"
+	"healer/internal/workflow"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -238,7 +238,7 @@ func (m *mesh) takesBack(ctx context.Context, node string) *topology.Fault {
 			"the others are fenced off from %s, which does not answer (%s)", node, f.Problem)
 	}
 	t := planner.Trigger{Kind: planner.Rejoin, Node: node, Incarnation: "uninstall"}
-	p, refusal, err := steps.Plan(ctx, m.Engine, t, m.seen, planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(m.cfg.Detection.Quorum)})
+	p, refusal, err := workflow.Plan(ctx, m.Engine, t, m.seen, planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(m.cfg.Detection.Quorum)})
 	switch {
 	case err != nil:
 		return refuse("not_readable", node, "see what it says, and try again", "%s cannot be judged: %w", node, err)

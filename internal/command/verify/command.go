@@ -19,7 +19,7 @@ import (
 	"healer/internal/data/repairs"
 	"healer/internal/data/repairs/permit"
 	"healer/internal/data/rowsync"
-	"healer/planner"
+	"healer/internal/workflow"
 )
 
 // The exit codes; 64 is wrong usage, as everywhere.
@@ -216,10 +216,10 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 		return nil, err
 	}
 	defer m.Close()
-	var gap planner.Plan
+	var gap workflow.Job
 	if s.origin != "" {
 		m.repair = m.Repairs.Begin(repairs.Purpose{Work: permit.Verify, Node: s.origin, Among: nodes})
-		if gap, err = m.planRows(c.Cluster, s.origin); err != nil {
+		if gap, err = m.planRows(s.origin); err != nil {
 			return nil, err
 		}
 	}

@@ -19,7 +19,7 @@ import (
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/links"
 	"healer/internal/tables"
-	"healer/internal/workflow/steps"
+	"healer/internal/workflow/step"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -231,7 +231,7 @@ func (m *mesh) markUnsent(ctx context.Context, rows bykey.RowSet) error {
 		}
 	}
 	for _, lost := range away {
-		if err := steps.MarkUnsent(ctx, m.Engine, m.nodes, lost, rows); err != nil {
+		if err := step.MarkForComparison(ctx, m.Engine, m.nodes, lost, rows); err != nil {
 			return err
 		}
 	}

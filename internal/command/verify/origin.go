@@ -4,54 +4,45 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 
 	"healer/internal/data/rowsync"
-	"healer/internal/workflow/steps"
+	"healer/internal/workflow"
 	"healer/planner"
-	"healer/postgres"
 	"healer/topology"
 )
 
-// planRows finds out who lacks what of a lost node. All survivors must be fenced off from it, so that
-// their progress stands still.
-func (m *mesh) planRows(cluster, origin string) (planner.Plan, error) {
-	p := planner.Plan{Kind: planner.Recovery, Cluster: cluster, Node: origin, Survivors: m.nodes, Fenced: true}
+// planRows plans the recovery of a lost node by rows. All survivors must be fenced off from it already: the command
+// fences nobody.
+func (m *mesh) planRows(origin string) (workflow.Job, error) {
 	for _, name := range m.nodes {
 		n, _ := m.seen.Node(name)
 		sub, ok := n.From(origin)
 		if _, fenced := n.FenceOf(origin); !ok || !fenced || sub.Enabled || sub.Worker != topology.WorkerNone {
-			return p, &topology.Fault{
+			return workflow.Job{}, &topology.Fault{
 				Class: topology.Transient, Code: "not_fenced", Node: name,
 				Hint: "let an agent run: it fences the survivors off from a lost node; see healer status",
 				Err:  fmt.Errorf("%s is not fenced off from %s: what it has of it may change", name, origin),
 			}
 		}
-		if _, marked := n.GapOf(origin); sub.Progress > p.Watermark || sub.Progress == p.Watermark && !marked {
-			p.Source, p.Watermark = name, sub.Progress
-		}
 	}
-	for _, name := range m.nodes {
-		n, _ := m.seen.Node(name)
-		sub, _ := n.From(origin)
-		lane := planner.Lane{Target: name, Source: p.Source, Rows: true, From: sub.Progress, To: p.Watermark}
-		if mark, marked := n.GapOf(origin); marked && mark.To == lane.To {
-			lane.From = mark.From
-		}
-		if lane.From < lane.To {
-			p.Lanes = append(p.Lanes, lane)
-		}
+	job, refusal := (&workflow.Rows{Among: m.nodes, Repair: m.repair}).Job(origin, m.seen)
+	if refusal != nil {
+		return job, faultOf(refusal)
 	}
-	return p, nil
+	return job, nil
 }
 
-// carryRows has the steps of a recovery carry the rows, with the command's options for the comparison.
+func faultOf(r *planner.Refusal) error {
+	return &topology.Fault{Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: errors.New(r.Why)}
+}
+
+// carryRows runs that plan, with the command's options for the comparison.
 // The report is nil if nothing was compared.
-func (m *mesh) carryRows(ctx context.Context, p planner.Plan, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
-	c := &carrier{options: o}
-	with := m.stepOptions(p, c.compare)
-	refusal, err := steps.Rehearse(ctx, with, p, m.seen)
+func (m *mesh) carryRows(ctx context.Context, job workflow.Job, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
+	c, p, env := &carrier{options: o}, job.Plan, m.Env("healer-verify")
+	job.Rows.Compare, env.Lost = c.compare, func() []string { return job.Trigger.Lost }
+	refusal, err := workflow.Rehearse(ctx, env, job)
 	switch {
 	case err != nil:
 		return nil, err
@@ -60,9 +51,10 @@ func (m *mesh) carryRows(ctx context.Context, p planner.Plan, tables []rowsync.S
 	case len(p.Lanes) == 0:
 		_, err = c.compare(ctx, m.peers(), tables, o)
 	case o.Repair:
-		err = steps.CarryRows(ctx, with, p, m.seen)
+		out := workflow.Run(ctx, env, job)
+		err = errors.Join(out.Err, out.Unclean)
 	default:
-		err = steps.PreviewRows(ctx, with, p, m.seen)
+		err = workflow.CompareTables(ctx, env, job)
 	}
 	if c.report == nil {
 		return nil, err
@@ -74,20 +66,9 @@ func (m *mesh) carryRows(ctx context.Context, p planner.Plan, tables []rowsync.S
 	return c.report, err
 }
 
-func (m *mesh) stepOptions(p planner.Plan, run steps.Comparer) steps.Options {
-	servers := map[string]steps.Server{}
-	for name, s := range m.Servers {
-		servers[name] = s
-	}
-	return steps.Options{
-		Engine: m.Engine, Servers: servers, Wrap: postgres.Wrap, Repair: m.repair, Compare: run, Log: slog.New(slog.DiscardHandler),
-		Trigger: func() planner.Trigger { return planner.Trigger{Kind: p.Kind, Node: p.Node, Lost: []string{p.Node}} },
-	}
-}
-
 // refuseRows returns the refusal as an error. A dry run lists the rows nevertheless.
 func (m *mesh) refuseRows(ctx context.Context, p planner.Plan, r *planner.Refusal, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
-	refused := &topology.Fault{Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: errors.New(r.Why)}
+	refused := faultOf(r)
 	if o.Repair {
 		return nil, refused
 	}
@@ -106,11 +87,10 @@ type carrier struct {
 
 func (c *carrier) compare(ctx context.Context, nodes []rowsync.Node, specs []rowsync.Spec, step rowsync.Options) (rowsync.Report, error) {
 	o := c.options
-	o.Repair, o.Purposeful, o.Deleted, o.Contested = step.Repair, step.Purposeful, step.Deleted, o.Contested || step.Contested
+	o.Purposeful, o.Deleted, o.Contested = step.Purposeful, step.Deleted, o.Contested || step.Contested
 	report, err := rowsync.Scan(ctx, nodes, specs, o)
-	c.unequal = err == nil && report.Result != rowsync.Equal
-	if c.report == nil || c.unequal || err != nil {
-		c.report = &report
+	if unequal := err == nil && report.Result != rowsync.Equal; c.report == nil || unequal || err != nil {
+		c.report, c.unequal = &report, unequal
 	}
 	return report, err
 }

@@ -30,7 +30,7 @@ func TestFit(t *testing.T) {
 		t.Errorf("%d mutants, want ten at least", len(seen))
 	}
 	together := slices.DeleteFunc(All(), func(m Mutant) bool { return m.Name == "own_time" })
-	if err := Build(t.Context(), root, t.TempDir(), "", "./internal/data/replay ./keeper ./detector ./events ./executor ./postgres/engine ./internal/workflow/steps ./internal/agent", together...); err != nil {
+	if err := Build(t.Context(), root, t.TempDir(), "", "./internal/data/replay ./keeper ./detector ./events ./executor ./postgres/engine ./internal/workflow/... ./internal/agent", together...); err != nil {
 		t.Error(err)
 	}
 }

@@ -24,7 +24,7 @@ func All() []Mutant {
 		}},
 		{Name: "ignore_fence", What: "a recovery fences nobody off", edits: []edit{
 			{
-				"internal/workflow/steps/fence.go", `func (r *Run) checkFence(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {`,
+				"internal/workflow/recovery/fence.go", `func (r *Run) checkFence(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {`,
 				`func (r *Run) checkFence(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
 					if p.Node != "" { return true, "let it be", nil }`,
 			},
@@ -65,13 +65,13 @@ func All() []Mutant {
 			},
 		}},
 		{Name: "no_compare", What: "the rows that the gap touched are not compared", edits: []edit{
-			{"internal/workflow/steps/verify.go", `report, err := r.compare(ctx, p, touched)`, `report, err := bykey.VerifyReport{}, error(nil)`},
+			{"internal/workflow/recovery/verify.go", `report, err := r.compare(ctx, p, touched)`, `report, err := bykey.VerifyReport{}, error(nil)`},
 		}},
 		{Name: "oldest_wins", What: "of two versions of a row the older one wins", Plot: "late", edits: []edit{
 			{"internal/data/conflict/claim.go", `return a.beats(b)`, `return b.beats(a)`},
 		}},
 		{Name: "leak_clone", What: "the clone of a recovery slot is not dropped", edits: []edit{
-			{"internal/workflow/steps/gap.go", `if err := r.Engine.DropSlot(ctx, s.Node, slot.Name); err != nil {`, `if err := error(nil); err != nil {`},
+			{"internal/workflow/gap/clone.go", `if err := r.engine.DropSlot(ctx, s.Node, slot.Name); err != nil {`, `if err := error(nil); err != nil {`},
 		}},
 		{Name: "no_majority", What: "one member alone judges", Plot: "majority", edits: []edit{
 			{"detector/decide.go", `return len(j.voters)/2 + 1`, `return 1`},

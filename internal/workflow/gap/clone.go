@@ -1,0 +1,106 @@
+package gap
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"healer/executor"
+	"healer/planner"
+	"healer/topology"
+)
+
+// Clone reads the laggard's clone from the source.
+func (r *Replayer) Clone(ctx context.Context, l *Laggard) (topology.Slot, bool, error) {
+	source, err := r.Observe(ctx, l.Source)
+	if err != nil {
+		return topology.Slot{}, false, err
+	}
+	for _, slot := range source.Slots {
+		if slot.Name == l.Clone {
+			return slot, true, nil
+		}
+	}
+	return topology.Slot{}, false, nil
+}
+
+func (r *Replayer) safePoint(p planner.Plan, l *Laggard) (topology.LSN, bool) {
+	if r.options.SafePoint == nil {
+		return 0, false
+	}
+	return r.options.SafePoint(l.Source, p.Node, l.From)
+}
+
+// Advanced reports whether the clone is at the newest position known to lie before the gap, or none is known.
+func (r *Replayer) Advanced(ctx context.Context, p planner.Plan, l *Laggard) (done bool, evidence string, err error) {
+	safe, known := r.safePoint(p, l)
+	if !known {
+		return true, "no position nearer to the gap is known: the filter by origin LSN decides", nil
+	}
+	slot, ok, err := r.Clone(ctx, l)
+	if err != nil || !ok || slot.Confirmed < safe {
+		return false, "", err
+	}
+	return true, fmt.Sprintf("clone at %s, the gap begins behind %s", slot.Confirmed, safe), nil
+}
+
+// Advance moves the clone to that position.
+func (r *Replayer) Advance(ctx context.Context, p planner.Plan, l *Laggard) (executor.Result, error) {
+	safe, known := r.safePoint(p, l)
+	if !known {
+		return executor.Result{Evidence: "no position nearer to the gap is known"}, nil
+	}
+	at, err := r.engine.AdvanceSlot(ctx, l.Source, l.Clone, safe)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	return executor.Result{Evidence: fmt.Sprintf("clone advanced to %s", at)}, nil
+}
+
+// Released reports whether neither the clone on s.Node nor the gap mark on s.Target is left.
+func (r *Replayer) Released(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
+	source, err := r.Observe(ctx, s.Node)
+	if err != nil {
+		return false, "", err
+	}
+	if _, ok := source.Slot(topology.SlotClone, s.Target, p.Node); ok {
+		return false, "", nil
+	}
+	if slices.Contains(p.Survivors, s.Target) {
+		target, err := r.Observe(ctx, s.Target)
+		if err != nil {
+			return false, "", err
+		}
+		if _, ok := target.GapOf(p.Node); ok {
+			return false, "", nil
+		}
+	}
+	return true, "no clone and no gap mark is left", nil
+}
+
+// Release drops the clone on s.Node, and then the gap mark on s.Target if that takes part: while there is a mark, the
+// recovery counts as unfinished.
+func (r *Replayer) Release(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
+	source, err := r.Observe(ctx, s.Node)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	evidence := "there was no clone"
+	if slot, ok := source.Slot(topology.SlotClone, s.Target, p.Node); ok {
+		if err := r.engine.DropSlot(ctx, s.Node, slot.Name); err != nil {
+			return executor.Result{}, err
+		}
+		evidence = "clone " + slot.Name + " dropped"
+	}
+	if !slices.Contains(p.Survivors, s.Target) {
+		return executor.Result{Evidence: evidence}, nil
+	}
+	// The plan has dealt with a mark that reaches to the watermark, and with one that an earlier run has left and whose
+	// source is gone. One that reaches further was made by another agent.
+	target, _ := r.Observation().Node(s.Target)
+	seen, _ := target.GapOf(p.Node)
+	if err := r.engine.UnmarkGap(ctx, s.Target, p.Node, max(p.Watermark, seen.To)); err != nil {
+		return executor.Result{}, err
+	}
+	return executor.Result{Evidence: evidence + ", gap mark removed"}, nil
+}

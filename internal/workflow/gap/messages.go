@@ -1,0 +1,95 @@
+package gap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"healer/internal/data/replay"
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// sieve opens the filter for rows that the lost node does not send to the target; nil if there is
+// none.
+func (r *Replayer) sieve(ctx context.Context, p planner.Plan, l *Laggard) (*replay.Sieve, error) {
+	filters, err := r.engine.Filters(ctx, l.Source, l.Target, p.Node)
+	if err != nil || len(filters) == 0 {
+		return nil, err
+	}
+	conn, err := r.Session(ctx, l.Source)
+	if err != nil {
+		return nil, err
+	}
+	s, err := replay.NewSieve(ctx, l.Source, conn, filters)
+	if err != nil {
+		return nil, postgres.Wrap(l.Source, errors.Join(err, s.Close(context.WithoutCancel(ctx))))
+	}
+	return s, nil
+}
+
+// applyMessage does on the target what a logical message in the gap asks for, or stops the
+// recovery: nothing that the lost node sent is skipped. A mark says that a person has done it
+// instead: one for each such message of a transaction, which stops counts.
+func (r *Replayer) applyMessage(ctx context.Context, p planner.Plan, l *Laggard, lsn topology.LSN, row map[string]string, stops map[topology.LSN]int) error {
+	c, err := r.engine.Command(ctx, l.Target, p.Node, row)
+	if err != nil {
+		return err
+	}
+	if c.SQL != "" {
+		return postgres.Wrap(l.Target, r.command(ctx, l.Target, c.SQL))
+	}
+	if c.Stop == "" {
+		return nil
+	}
+	done, mark, err := r.engine.DoneAfter(ctx, l.Target, p.Node, lsn, stops[lsn])
+	stops[lsn]++
+	if err != nil || done {
+		return err
+	}
+	if c.Defines && r.options.DDL {
+		return r.applyDDL(ctx, p, l, c, mark)
+	}
+	by := c.By + "; then"
+	if c.Paste != "" {
+		by = c.Paste + ";"
+	}
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "message_in_gap", Node: l.Target,
+		Hint: fmt.Sprintf("on %s: %s SELECT pg_replication_origin_create('%s'); and run the recovery again", l.Target, by, mark),
+		Err:  fmt.Errorf("transaction %s of %s sent a message that is not carried over: %s", lsn, p.Node, c.Stop),
+	}
+}
+
+// ddlLockTimeout limits the wait for a table of the laggard that another session has locked.
+const ddlLockTimeout = "SET LOCAL lock_timeout = '10s'"
+
+// applyDDL changes the target's tables as the lost node did at this point of the gap, and makes a
+// mark of that in the same transaction. The replay then starts again, because it has read the old
+// definitions.
+func (r *Replayer) applyDDL(ctx context.Context, p planner.Plan, l *Laggard, c engine.Command, mark string) error {
+	// The apply session may have locked the table, for earlier changes of the same transaction.
+	l.Broken(ctx)
+	sql := "BEGIN; " + ddlLockTimeout + "; " + c.Paste +
+		"; SELECT pg_catalog.pg_replication_origin_create(" + postgres.Literal(mark) + "); COMMIT"
+	if err := r.command(ctx, l.Target, sql); err != nil {
+		return postgres.Wrap(l.Target, fmt.Errorf("DDL of the gap of %s: %w", p.Node, err))
+	}
+	r.Log.Info("DDL of the gap is done on the laggard", "node", l.Target, "of", p.Node, "what", c.Stop)
+	return &topology.Fault{
+		Class: topology.Transient, Code: "ddl_applied", Node: l.Target, Hint: "it goes on by itself",
+		Err: fmt.Errorf("a table of %s was changed as %s had changed it", l.Target, p.Node),
+	}
+}
+
+// command runs SQL on a node in a session of its own.
+func (r *Replayer) command(ctx context.Context, node, sql string) error {
+	conn, err := r.Session(ctx, node)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	return conn.Exec(ctx, sql).Close()
+}

@@ -1,0 +1,199 @@
+package gap
+
+import (
+	"context"
+	"time"
+
+	"healer/internal/data/apply"
+	"healer/internal/data/keyset"
+	"healer/internal/data/replay"
+	"healer/internal/data/unblock"
+	"healer/internal/data/wal"
+	"healer/internal/parallel"
+	"healer/internal/workflow/step"
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// Engine is what the replay of a gap needs of the mesh. *engine.Engine satisfies it.
+type Engine interface {
+	Flush(ctx context.Context, node string) (topology.LSN, error)
+	Tables(ctx context.Context, node string, sub topology.Subscription) ([]topology.TableName, error)
+	Publications(ctx context.Context, source, target, lost string) ([]string, error)
+	Format(ctx context.Context, source, target, lost string) (engine.Format, error)
+	Filters(ctx context.Context, source, target, lost string) (map[topology.TableName]string, error)
+	Queue(ctx context.Context, node string) (topology.TableName, error)
+	Repeats(ctx context.Context, node string) (bool, error)
+	Command(ctx context.Context, node, provider string, row map[string]string) (engine.Command, error)
+	DoneAfter(ctx context.Context, node, lost string, lsn topology.LSN, earlier int) (done bool, mark string, err error)
+	AdvanceSlot(ctx context.Context, node, name string, lsn topology.LSN) (topology.LSN, error)
+	DropSlot(ctx context.Context, node, name string) error
+	UnmarkGap(ctx context.Context, node, origin string, to topology.LSN) error
+}
+
+// Options configure a Replayer.
+type Options struct {
+	// SafePoint returns the newest position of source's log known to lie before the gap of a
+	// laggard that has applied origin up to from; false if none is known. It may be nil.
+	SafePoint func(source, origin string, from topology.LSN) (topology.LSN, bool)
+	// DDL allows a run to repeat on a laggard the replicated DDL of the gap.
+	DDL bool
+	// SpillDir is the directory for the touched keys of a large gap; if empty, they stay in memory.
+	SpillDir string
+	// Repeated is set if an earlier replay may have read the clone a moment ago, so that its walsender still holds it.
+	Repeated bool
+}
+
+// Replayer replays gaps. The plan that its methods are given names the origin of the gap, and the survivors.
+type Replayer struct {
+	*step.Nodes
+	engine  Engine
+	options Options
+}
+
+// New asks no server.
+func New(e Engine, nodes *step.Nodes, o Options) *Replayer {
+	return &Replayer{Nodes: nodes, engine: e, options: o}
+}
+
+// Others is the part of replay.Mesh that concerns the other nodes.
+type Others interface {
+	Settle(ctx context.Context) (topology.LSN, error)
+	Free(ctx context.Context, touched *keyset.Touched)
+	Concede(ctx context.Context, row unblock.Concession) (bool, error)
+}
+
+// Replay streams the clone and applies the gap.
+func (r *Replayer) Replay(ctx context.Context, p planner.Plan, l *Laggard, session *apply.Session, others Others) (apply.Report, *keyset.Touched, error) {
+	gap, err := r.gapOf(ctx, p, l)
+	defer closeGap(context.WithoutCancel(ctx), gap)
+	if err != nil {
+		return apply.Report{}, nil, err
+	}
+	open := r.stream
+	if r.options.Repeated {
+		open = r.reopen
+	}
+	mesh := &replaying{Others: others, r: r, plan: p, laggard: l, publications: gap.Books.Publications, stops: map[topology.LSN]int{}}
+	if mesh.stream, err = open(ctx, p, l, mesh.publications); err != nil {
+		return apply.Report{}, nil, err
+	}
+	gap.Mesh = mesh
+	report, touched, err := replay.Replay(ctx, session, mesh.stream, gap)
+	// Replay has reported the outcome already.
+	_ = mesh.stream.Close(context.WithoutCancel(ctx))
+	return report, touched, postgres.Wrap(l.Target, err)
+}
+
+// replaying is the replay.Mesh of one replay.
+type replaying struct {
+	Others
+	r       *Replayer
+	plan    planner.Plan
+	laggard *Laggard
+	// stream is the one that is read now, with these publications.
+	stream       *wal.Stream
+	publications []string
+	// stops counts, for each transaction of that stream, the messages that need a mark.
+	stops map[topology.LSN]int
+}
+
+// Take implements replay.Mesh.
+func (c *replaying) Take(ctx context.Context, lsn topology.LSN, message map[string]string) error {
+	return c.r.applyMessage(ctx, c.plan, c.laggard, lsn, message, c.stops)
+}
+
+// Again implements replay.Mesh.
+func (c *replaying) Again(ctx context.Context) (*wal.Stream, error) {
+	_ = c.stream.Close(ctx)
+	clear(c.stops)
+	again, err := c.r.reopen(ctx, c.plan, c.laggard, c.publications)
+	if err == nil {
+		c.stream = again
+	}
+	return again, err
+}
+
+// gapOf reads from both nodes what describes the laggard's gap. The caller closes the gap, also after an error.
+func (r *Replayer) gapOf(ctx context.Context, p planner.Plan, l *Laggard) (replay.Gap, error) {
+	books := &replay.Books{Far: r.Repair.Far(l.Source)}
+	gap := replay.Gap{Origin: p.Node, Source: l.Source, Floor: l.From, Watermark: l.To, Books: books, Spill: keyset.Spill{Dir: r.options.SpillDir}}
+	source, sub, err := r.Subscription(l.Source, p.Node)
+	if err != nil {
+		return gap, err
+	}
+	gap.SourceOrigin, gap.Authors = sub.Origin, source.Authors()
+	var tables map[string][]topology.TableName
+	var confirms string
+	err = parallel.All(
+		func() (err error) {
+			tables, err = r.Received(ctx, p.Node, append(r.Alive(p.Survivors), l.Target)...)
+			return err
+		},
+		func() (err error) { gap.Sift, err = r.sieve(ctx, p, l); return err },
+		func() (err error) { books.Received, err = r.engine.Tables(ctx, l.Source, sub); return err },
+		func() (err error) {
+			books.Publications, err = r.engine.Publications(ctx, l.Source, l.Target, p.Node)
+			return err
+		},
+		func() (err error) { books.Conn, err = r.Session(ctx, l.Source); return err },
+		func() (err error) { gap.Queue, err = r.engine.Queue(ctx, l.Target); return err },
+		func() (err error) { gap.Repeats, err = r.engine.Repeats(ctx, l.Source); return err },
+		// No message is at position 0: that mark stands for the migrations.
+		func() (err error) {
+			gap.Migrated, confirms, err = r.engine.DoneAfter(ctx, l.Target, p.Node, 0, 0)
+			return err
+		})
+	gap.Tables, gap.Confirm = tables[l.Target], "SELECT pg_replication_origin_create("+postgres.Literal(confirms)+")"
+	return gap, err
+}
+
+// closeGap ends the sessions of gapOf.
+func closeGap(ctx context.Context, gap replay.Gap) {
+	_ = gap.Sift.Close(ctx)
+	if gap.Books.Conn != nil {
+		_ = gap.Books.Conn.Close(ctx)
+	}
+}
+
+// reopen opens the clone again, once its walsender has noticed that the previous stream ended.
+func (r *Replayer) reopen(ctx context.Context, p planner.Plan, l *Laggard, publications []string) (*wal.Stream, error) {
+	limit := time.Now().Add(lingering)
+	for {
+		stream, err := r.stream(ctx, p, l, publications)
+		if !postgres.Is(err, "55006") || time.Now().After(limit) {
+			return stream, err
+		}
+		if err := postgres.Pause(ctx, 20*time.Millisecond); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// stream opens the clone up to the source's present position. Asynchronous commits of its apply
+// workers are flushed first, because only flushed WAL is decoded.
+func (r *Replayer) stream(ctx context.Context, p planner.Plan, l *Laggard, publications []string) (*wal.Stream, error) {
+	server, err := r.Server(l.Source)
+	if err != nil {
+		return nil, err
+	}
+	opts := wal.StreamOptions{Node: l.Source, Slot: l.Clone, Publications: publications}
+	if opts.Until, err = r.engine.Flush(ctx, l.Source); err != nil {
+		return nil, err
+	}
+	if opts.Format, err = r.engine.Format(ctx, l.Source, l.Target, p.Node); err != nil {
+		return nil, err
+	}
+	conn, err := server.Replication(ctx)
+	if err != nil {
+		return nil, postgres.Wrap(l.Source, err)
+	}
+	stream, err := wal.OpenStream(ctx, conn, opts)
+	if err != nil {
+		_ = conn.Close(context.WithoutCancel(ctx))
+		return nil, postgres.Wrap(l.Source, err)
+	}
+	return stream, nil
+}

@@ -1,0 +1,147 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/rowsync"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/unblock"
+	"healer/internal/tables"
+	"healer/internal/workflow/step"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+const (
+	// exchangeLimit is how long an attempt waits for the links that it has not taken over. Its own stand
+	// still meanwhile.
+	exchangeLimit = 20 * time.Second
+	// confirmations is how often an attempt compares, if clients cause new conflicts all the time.
+	confirmations = 3
+	// contestedRounds is enough for a missing row, a contest about its unique value, and the repair of both rows.
+	contestedRounds = 10
+	// HaltedPoll is how often a wait checks whether a subscription that PostgreSQL has disabled works again.
+	HaltedPoll = 100 * time.Millisecond
+)
+
+// confirm delivers the backlogs, and makes the contested rows equal on all nodes. No link is held back for
+// rows that cannot be compared now: they are left to a pending comparison.
+func (s *attempt) confirm(ctx context.Context) error {
+	if len(s.links) == 0 {
+		return nil
+	}
+	deliver := s.exchange
+	if s.options.CompareLater {
+		deliver = s.deliver
+	}
+	err := deliver(ctx)
+	for round := 0; err == nil && !s.options.CompareLater && round < confirmations; round++ {
+		sets := s.duplicates.Fresh()
+		if len(sets) == 0 {
+			break
+		}
+		sets, err = s.compareContested(ctx, sets)
+		s.uncompared = append(s.uncompared, sets...)
+	}
+	for _, l := range s.links {
+		if transient(ctx, l.stopped) {
+			return l.stopped
+		}
+	}
+	if err != nil && s.stopped() == nil && ctx.Err() == nil {
+		s.Log.Warn("the rows of settled duplicates are compared later", "error", err)
+	}
+	return ctx.Err()
+}
+
+// compareContested returns those of the sets that it has not made equal. It leaves tables of which only a
+// part is replicated to the comparison of tables, which knows how they may differ.
+func (s *attempt) compareContested(ctx context.Context, sets []bykey.RowSet) ([]bykey.RowSet, error) {
+	specs, err := tables.Of(ctx, s.engine, s.pairs())
+	if err != nil {
+		return sets, err
+	}
+	specs = slices.DeleteFunc(specs, func(t rowsync.Spec) bool { return t.Columns != nil || len(t.Filters)+len(t.Omits) > 0 })
+	peers, err := s.Peers(ctx, s.options.Nodes)
+	defer step.ClosePeers(ctx, peers)
+	if err != nil {
+		return sets, err
+	}
+	for i := range peers {
+		peers[i].Tables = []topology.TableName{}
+		for _, t := range specs {
+			if slices.Contains(t.Nodes, peers[i].Node) {
+				peers[i].Tables = append(peers[i].Tables, t.Name)
+			}
+		}
+	}
+	policy := bykey.Policy{Rounds: contestedRounds, Duplicate: s.duplicates.Duplicate}
+	report, err := bykey.Verify(ctx, peers, []*keyset.Touched{s.duplicates.Contested}, s.exchange, policy)
+	s.compared, s.repaired = report.Rows, s.repaired+report.Repaired
+	if s.conflicts.Merge(report.Conflicts); err != nil {
+		return sets, err
+	}
+	return slices.DeleteFunc(sets, func(set bykey.RowSet) bool {
+		return set.Keys != nil && slices.ContainsFunc(specs, func(t rowsync.Spec) bool { return t.Name == set.Table })
+	}), nil
+}
+
+// pairs are the links between the attempt's nodes, including those that may exist.
+func (s *attempt) pairs() []engine.Pair {
+	return slices.DeleteFunc(step.Mutual(s.options.Nodes), func(p engine.Pair) bool {
+		n, _ := s.Observed(p.To)
+		_, reads := n.From(p.From)
+		_, may := n.UnknownTo(p.From)
+		return !reads && !may
+	})
+}
+
+// exchange is the attempt's bykey.Barrier. It takes over the links that turn out to stop at a duplicate
+// too: a third node fails at whichever of the two rows it gets second.
+func (s *attempt) exchange(ctx context.Context) error {
+	for {
+		if err := s.deliver(ctx); err != nil {
+			return err
+		}
+		others := slices.DeleteFunc(s.pairs(), func(p engine.Pair) bool {
+			return slices.ContainsFunc(s.links, func(l *takenLink) bool { return l.Pair == p })
+		})
+		blocked, err := s.awaitOthers(ctx, others)
+		if len(blocked) == 0 {
+			return err
+		}
+		for _, l := range blocked {
+			if s.options.Only != "" && l.To != s.options.Only {
+				return fmt.Errorf("link %s -> %s has stopped at a duplicate too", l.From, l.To)
+			}
+			if err := s.takeOver(ctx, l.Pair, l.Subscription); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// awaitOthers waits until the links have delivered, or returns those that stop at a duplicate.
+func (s *attempt) awaitOthers(ctx context.Context, pairs []engine.Pair) (blocked []Stopped, err error) {
+	ctx, cancel := context.WithTimeout(ctx, exchangeLimit)
+	defer cancel()
+	err = unblock.Meanwhile(ctx, func(ctx context.Context) error {
+		for {
+			err := s.engine.Barrier(ctx, pairs)
+			if _, halted := errors.AsType[*engine.Halted](err); !halted || postgres.Pause(ctx, HaltedPoll) != nil {
+				return err
+			}
+		}
+	}, func(ctx context.Context) {
+		if blocked = s.resolver.Blocked(ctx, pairs); len(blocked) > 0 {
+			cancel()
+		}
+	})
+	return blocked, err
+}

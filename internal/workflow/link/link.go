@@ -1,0 +1,105 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"healer/executor"
+	"healer/internal/tables"
+	"healer/internal/workflow/step"
+	"healer/planner"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// Engine is what the healing of links needs of the mesh. *engine.Engine satisfies it.
+type Engine interface {
+	step.Marker
+	tables.Engine
+	Barrier(ctx context.Context, pairs []engine.Pair) error
+	TakeOver(ctx context.Context, node string, sub topology.Subscription, cause topology.CauseKind) (topology.Takeover, error)
+	HandBack(ctx context.Context, node string, sub topology.Subscription) error
+	Replayable(ctx context.Context, node string, sub topology.Subscription) ([]topology.TableName, error)
+	Tables(ctx context.Context, node string, sub topology.Subscription) ([]topology.TableName, error)
+	Progress(ctx context.Context, node, originName string, flush bool) (topology.LSN, error)
+	Flush(ctx context.Context, node string) (topology.LSN, error)
+	Format(ctx context.Context, source, target, lost string) (engine.Format, error)
+}
+
+// Stopped is a link that delivers nothing, with its subscription on To.
+type Stopped struct {
+	engine.Pair
+	Subscription string
+}
+
+// Options say how duplicates are resolved.
+type Options struct {
+	// Nodes are those whose rows count as evidence, and are compared afterwards.
+	Nodes []string
+	// Keep is the node whose rows stay; empty if the later row does.
+	Keep string
+	// Only, if not empty, is the one node whose links may be taken over.
+	Only string
+	// CompareLater leaves the rows to a pending comparison, because some node gets its changes only when the caller
+	// goes on.
+	CompareLater bool
+}
+
+// among leaves out the nodes that others are fenced off from, whose changes are still to come. If a link needs one
+// of them, nothing is compared now.
+func (o Options) among(nodes *step.Nodes, links []Stopped) Options {
+	o.Nodes = nodes.Alive(o.Nodes)
+	for _, name := range nodes.FencedOff(o.Nodes) {
+		switch {
+		case name == o.Only:
+		case slices.ContainsFunc(links, func(l Stopped) bool { return l.From == name || l.To == name }):
+			o.CompareLater = true
+		default:
+			o.Nodes = slices.DeleteFunc(o.Nodes, func(n string) bool { return n == name })
+		}
+	}
+	return o
+}
+
+// Resolver finds and resolves the duplicates that stop links. It keeps nothing between calls.
+type Resolver struct {
+	nodes  *step.Nodes
+	engine Engine
+}
+
+// NewResolver asks no server.
+func NewResolver(e Engine, nodes *step.Nodes) *Resolver { return &Resolver{nodes: nodes, engine: e} }
+
+// Run is a run of a plan of kind planner.Link.
+type Run struct {
+	*Resolver
+	// Keep is that of the Options.
+	Keep string
+}
+
+// Handlers implements step.Workflow. The step is never done before: whether a duplicate is left shows only when the
+// backlog is applied.
+func (r Run) Handlers() map[planner.StepKind]executor.Handler {
+	return map[planner.StepKind]executor.Handler{planner.StepSettle: r.nodes.WithSaved(r.resolve)}
+}
+
+// Rules implements step.Workflow.
+func (Run) Rules() step.Rules { return step.Rules{Retry: true, Deadlines: true} }
+
+// Close implements step.Workflow. No session outlasts the step.
+func (Run) Close(context.Context) error { return nil }
+
+func (r Run) resolve(ctx context.Context, p planner.Plan, _ planner.Step) (executor.Result, error) {
+	links := make([]Stopped, len(p.Links))
+	for i, f := range p.Links {
+		links[i] = Stopped{engine.Pair{From: f.Provider, To: f.Subscriber}, f.Subscription}
+	}
+	return r.Resolve(ctx, links, Options{Nodes: p.Survivors, Keep: r.Keep})
+}
+
+// Undecided reports whether err is the question which of two rows is to stay.
+func Undecided(err error) bool {
+	f, ok := errors.AsType[*topology.Fault](err)
+	return ok && f.Code == "duplicate_undecided"
+}

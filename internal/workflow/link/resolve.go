@@ -1,0 +1,199 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"healer/executor"
+	"healer/internal/data/apply"
+	"healer/internal/data/conflict"
+	"healer/internal/data/duplicate"
+	"healer/internal/data/replay"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/wal"
+	"healer/internal/workflow/step"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// attempt is one try to heal the links that duplicates have stopped. All that another attempt needs
+// is on the servers: a link stays marked, and its slot keeps the backlog, until it is handed back.
+type attempt struct {
+	*step.Nodes
+	engine     Engine
+	resolver   *Resolver
+	options    Options
+	duplicates *duplicate.Settlement
+	links      []*takenLink
+	// uncompared are contested rows that are left to a pending comparison.
+	uncompared []bykey.RowSet
+
+	applied, compared, repaired int64
+	conflicts                   topology.ConflictLog
+}
+
+// takenLink is a link whose transactions the attempt applies.
+type takenLink struct {
+	engine.Pair
+	sub     topology.Subscription
+	gap     replay.Gap
+	session *apply.Session
+	backlog *duplicate.Backlog
+	// stopped is what only a person can remove.
+	stopped error
+}
+
+// Resolve applies the backlogs of the links, decides the duplicates in them, compares these rows on the nodes, and hands
+// the links back to their subscriptions. If another session is at it, the error is of class Conflict.
+func (r *Resolver) Resolve(ctx context.Context, links []Stopped, o Options) (executor.Result, error) {
+	now, err := r.nodes.Now(ctx)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	s := &attempt{Nodes: now, engine: r.engine, resolver: r, options: o.among(now, links)}
+	peers, err := s.Peers(ctx, s.options.Nodes)
+	defer step.ClosePeers(ctx, peers)
+	if err != nil { // another plan does without that node
+		return executor.Result{}, &topology.Fault{Class: topology.Conflict, Code: "node_unreachable", Err: err}
+	}
+	defer s.closeSessions(ctx)
+	if s.duplicates, err = duplicate.NewSettlement(ctx, peers, s.Conflicts, o.Keep); err == nil {
+		err = s.heal(ctx, links)
+	}
+	return s.result(), postgres.Wrap("", err)
+}
+
+// heal leaves the links taken over after an error that may pass. After any other they are handed back, and
+// stop again where a person has to act.
+func (s *attempt) heal(ctx context.Context, links []Stopped) error {
+	var refused error
+	for _, f := range links {
+		err := s.takeOver(ctx, f.Pair, f.Subscription)
+		if transient(ctx, err) {
+			return err
+		}
+		refused = cmp.Or(refused, err)
+	}
+	if err := s.confirm(ctx); err != nil {
+		return err
+	}
+	if err := s.handBack(ctx); err != nil {
+		return err
+	}
+	return cmp.Or(refused, s.stopped())
+}
+
+// transient reports whether err is one after which another attempt goes on.
+func transient(ctx context.Context, err error) bool {
+	return err != nil && (ctx.Err() != nil || topology.ClassOf(err) != topology.Permanent)
+}
+
+// takeOver stops the worker of a link, and takes its replication origin.
+func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription string) error {
+	n, err := s.Observed(pair.To)
+	if err != nil {
+		return err
+	}
+	at := slices.IndexFunc(n.Subscriptions, func(sub topology.Subscription) bool { return sub.Name == subscription })
+	if at < 0 {
+		return topology.Faultf(topology.Conflict, "no_subscription", "%s has no subscription %s any more", n.Name, subscription)
+	}
+	provider, err := s.Observed(pair.From)
+	if err != nil {
+		return err
+	}
+	l := &takenLink{Pair: pair, sub: n.Subscriptions[at], gap: replay.Gap{Origin: pair.From, Authors: provider.Authors()}}
+	l.sub.Provider = pair.From
+	if l.gap.Tables, err = s.engine.Replayable(ctx, n.Name, l.sub); err != nil {
+		return err
+	}
+	mark, err := s.engine.TakeOver(ctx, n.Name, l.sub, topology.CauseDuplicateKey)
+	if err != nil {
+		return err
+	}
+	if mark.Cause != topology.CauseDuplicateKey {
+		return topology.Faultf(topology.Conflict, "lock_held", "another plan heals the link from %s to %s", pair.From, pair.To)
+	}
+	conn, err := s.Session(ctx, n.Name)
+	if err != nil {
+		return err
+	}
+	target := s.Repair.Target(n, pair.From, l.sub, conflict.LastUpdateWins)
+	target.Settling = true
+	if l.session, err = apply.NewSession(ctx, conn, target); err != nil {
+		return postgres.Wrap(n.Name, err)
+	}
+	l.backlog = s.duplicates.Backlog(pair.From, pair.To, mark.From)
+	s.links = append(s.links, l)
+	return nil
+}
+
+// deliver applies what the providers of the links have committed by now. A link that stops does not hold up
+// the others.
+func (s *attempt) deliver(ctx context.Context) error {
+	for _, l := range s.links {
+		report, err := replay.ReplayBacklog(ctx, l.session, l.backlog, l.gap, func(ctx context.Context, from topology.LSN) (*wal.Stream, error) {
+			stream, err := s.resolver.Next(ctx, l.To, l.sub, from)
+			return stream, postgres.Wrap(l.From, err)
+		})
+		s.applied += report.Applied
+		s.conflicts.Merge(report.Conflicts)
+		if l.stopped = postgres.Wrap(l.To, err); transient(ctx, l.stopped) {
+			return l.stopped
+		}
+	}
+	return s.stopped()
+}
+
+// stopped is the error of the first link that has one.
+func (s *attempt) stopped() (err error) {
+	for _, l := range s.links {
+		err = cmp.Or(err, l.stopped)
+	}
+	return err
+}
+
+// handBack marks the rows that are not compared, and then lets the subscriptions go on.
+func (s *attempt) handBack(ctx context.Context) error {
+	s.uncompared = append(s.uncompared, s.duplicates.Fresh()...)
+	for _, set := range s.uncompared {
+		if err := step.MarkForComparison(ctx, s.engine, []string{s.links[0].To}, s.links[0].From, set); err != nil {
+			return err
+		}
+	}
+	for _, l := range s.links {
+		if l.backlog.Read < l.session.Progress() { // what an earlier run has applied could not be read again
+			if err := s.engine.Owe(ctx, l.To, l.From, l.From); err != nil {
+				return err
+			}
+		}
+		if err := l.session.Leave(ctx); err != nil {
+			return postgres.Wrap(l.To, err)
+		}
+		if err := s.engine.HandBack(ctx, l.To, l.sub); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *attempt) closeSessions(ctx context.Context) {
+	for _, l := range s.links {
+		_ = l.session.Close(context.WithoutCancel(ctx))
+	}
+}
+
+func (s *attempt) result() executor.Result {
+	said := fmt.Sprintf("%d transactions applied on %d links, %d conflicts; %d rows compared, %d repaired",
+		s.applied, len(s.links), s.conflicts.Total(), s.compared, s.repaired)
+	if len(s.uncompared) > 0 {
+		said += fmt.Sprintf("; NOT COMPARED yet: rows of %s and perhaps other tables, which the agents compare next", s.uncompared[0].Table)
+	}
+	return executor.Result{Evidence: said, Conflicts: &s.conflicts, Figures: map[string]int64{
+		executor.FigureTransactions: s.applied, executor.FigureConflicts: s.conflicts.Total(),
+		executor.FigureCompared: s.compared, executor.FigureRepaired: s.repaired,
+	}}
+}

@@ -1,0 +1,260 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/internal/data/sequences"
+	"healer/postgres"
+	"healer/postgres/conninfo"
+	"healer/postgres/engine"
+	"healer/postgres/native"
+	"healer/topology"
+)
+
+// adding is what only the plan for a new node needs.
+type adding struct {
+	// publishing has, by node, the statements for the publications that it lacks.
+	publishing map[string][]string
+	// allotting are the statements that give the node's sequences their own numbers.
+	allotting []string
+}
+
+// newLinks decides how a new node and its peers will read from each other: as the peers do among themselves.
+func (r *filling) newLinks(ctx context.Context) (err error) {
+	for _, p := range r.peers {
+		like, err := r.model(ctx, p)
+		if err != nil {
+			return err
+		}
+		if r.to[p], err = r.linkLike(like, p, r.node); err != nil {
+			return err
+		}
+	}
+	for _, p := range r.peers {
+		if r.back[p], err = r.linkLike(r.to[r.source], r.node, p); err != nil {
+			return err
+		}
+	}
+	return r.planPublications(ctx)
+}
+
+// model is how another peer reads from this one.
+func (r *filling) model(ctx context.Context, peer string) (engine.Link, error) {
+	other := slices.IndexFunc(r.peers, func(p string) bool { return p != peer })
+	if other < 0 {
+		return r.firstLink(ctx)
+	}
+	return r.link(ctx, peer, r.peers[other])
+}
+
+// firstLink is the model if there is only one server so far. It has Healer's password itself: the server cannot
+// read Healer's files, and lets only a superuser's subscription connect without one.
+func (r *filling) firstLink(ctx context.Context) (engine.Link, error) {
+	source, _ := r.Config.Node(r.source)
+	dsn, err := conninfo.Parse(source.DSN)
+	if err != nil {
+		return engine.Link{}, fmt.Errorf("dsn of node %s: %w", r.source, err)
+	}
+	role, password := r.Servers[r.source].Login(ctx)
+	if password != "" && r.Fill.Connections[r.source] == "" {
+		r.note("the subscriptions log in as %s and store its password, so change it there too when you rotate it; another role: --connection NODE=CONNINFO", role)
+	}
+	owner, err := r.firstOwner(ctx)
+	return engine.Link{
+		ConnInfo: dsn.Without("passfile").With("user", role).With("password", password).String(), Publications: []string{firstPublication}, Owner: owner,
+	}, err
+}
+
+// linkLike is a link with the model's login and options. One to the new node has the address from the file.
+func (r *filling) linkLike(l engine.Link, from, to string) (engine.Link, error) {
+	l.Name = topology.MeshSlotName(r.Servers[from].Database(), from, to)
+	l.Slot = l.Name
+	if given := r.Fill.Connections[from]; given != "" {
+		l.ConnInfo = given
+		return l, nil
+	}
+	info, err := conninfo.ParseStored(l.ConnInfo)
+	if err == nil && from == r.node {
+		n, _ := r.Config.Node(from)
+		var dsn conninfo.Params
+		dsn, err = conninfo.Parse(n.DSN)
+		info = info.Peer(dsn, dsn.Host())
+	}
+	if err != nil {
+		return l, fmt.Errorf("the connection to %s: %w; give it with --connection %[1]s=CONNINFO", from, err)
+	}
+	l.ConnInfo = info.Without("application_name").String() // that names the model's subscriber
+	return l, nil
+}
+
+// roomSQL lists the settings that are too low for the links with the names $1 (slots) and $2 (subscriptions). Those
+// of an earlier run count once. Before 18, max_replication_slots limits the origins too; the launcher is a worker.
+const roomSQL = `SELECT coalesce(jsonb_agg(format('ALTER SYSTEM SET %s = %s;', name, need)), '[]') FROM
+		(SELECT count(*) + cardinality($1::text[]) AS slots, count(active_pid) + cardinality($1::text[]) AS senders
+			FROM pg_replication_slots WHERE slot_name <> ALL ($1::text[])) s,
+		(SELECT count(subname) + cardinality($2::text[]) AS workers FROM pg_subscription WHERE subenabled AND subname <> ALL ($2::text[])) w,
+		LATERAL (VALUES ('max_replication_slots', greatest(slots, workers)), ('max_wal_senders', senders), ('max_active_replication_origins', workers),
+			('max_logical_replication_workers', workers), ('max_worker_processes', workers + 1)) v(name, need)
+	WHERE current_setting(name, true)::int < need`
+
+// room refuses servers that cannot run the new links. Without a free worker a subscription would only wait.
+func (r *filling) room(ctx context.Context) (err error) {
+	slots, subscriptions := map[string][]string{}, map[string][]string{}
+	for _, p := range r.peers {
+		slots[p], subscriptions[p] = []string{r.to[p].Slot}, []string{r.back[p].Name}
+		slots[r.node], subscriptions[r.node] = append(slots[r.node], r.back[p].Slot), append(subscriptions[r.node], r.to[p].Name)
+	}
+	for _, n := range r.seen.Names() {
+		var raise []string
+		if err := r.Servers[n].JSON(ctx, &raise, roomSQL, slots[n], subscriptions[n]); err != nil {
+			return err
+		}
+		if len(raise) > 0 {
+			err = errors.Join(err, &topology.Fault{
+				Code: "no_room", Node: n, Hint: "on " + n + ", and restart it: " + strings.Join(raise, " "),
+				Err: errors.New("its settings leave no room for the new links"),
+			})
+		}
+	}
+	return err
+}
+
+// suits refuses a database that cannot hold the source's texts, or is another application's.
+func (r *filling) suits(ctx context.Context) error {
+	const sql = `SELECT to_jsonb(current_setting('server_encoding'))`
+	var want, has string
+	if err := errors.Join(r.Servers[r.source].JSON(ctx, &want, sql), r.Servers[r.node].JSON(ctx, &has, sql)); err != nil {
+		return err
+	}
+	if has != want {
+		return &topology.Fault{
+			Code: "encoding_differs", Node: r.node, Hint: "create the database again, with TEMPLATE template0 ENCODING " + postgres.Literal(want),
+			Err: fmt.Errorf("its database has the encoding %s, that of %s has %s", has, r.source, want),
+		}
+	}
+	if there, _, err := r.present(ctx); err != nil || len(there) > 0 {
+		return err
+	}
+	others, err := r.userTables(ctx, r.node)
+	if err != nil {
+		return err
+	}
+	return r.withoutRows(ctx, others.names(func(userTable) bool { return true }))
+}
+
+// allot finds numbers for the node's sequences, and refuses if the others leave none.
+func (r *filling) allot(ctx context.Context) error {
+	got, err := sequences.Allot(ctx, r.sequenceJob())
+	if r.allotting = got.SQL; err != nil || len(got.Crowded) == 0 {
+		return err
+	}
+	var crowded []string
+	for _, c := range got.Crowded {
+		crowded = append(crowded, c.Sequence)
+	}
+	why := fmt.Sprintf("these sequences would give the same numbers on %s as on another node: %s", r.node, strings.Join(crowded, ", "))
+	if r.Fill.SharedSequences {
+		r.note("%s", why)
+		return nil
+	}
+	return &topology.Fault{
+		Code: "sequence_shared", Err: errors.New(why),
+		Hint: "if only one node inserts, give --shared-sequences; else make room first:\n" + strings.Join(sequences.Remedy(got.Crowded...), "\n"),
+	}
+}
+
+// protect makes the recovery slots between the node and its peers, if agents keep such slots. Agents know of the node
+// only after their restart, and the gap of a node that is lost before that could not be carried.
+func (r *filling) protect(ctx context.Context) error {
+	if err := r.observe(ctx); err != nil {
+		return err
+	}
+	pairs := r.unprotected()
+	if len(pairs) == 0 {
+		return nil
+	}
+	if err := r.makeRecoverySlots(ctx, pairs); err != nil {
+		r.note("%s has not all its recovery slots until the agents are restarted: %v", r.node, err)
+	}
+	return ctx.Err()
+}
+
+func (r *filling) unprotected() []engine.Pair {
+	if !slices.ContainsFunc(r.state(r.source).Slots, func(s topology.Slot) bool { return s.Kind == topology.SlotRecovery }) {
+		return nil
+	}
+	return slices.DeleteFunc(r.pairs(), func(p engine.Pair) bool {
+		_, kept := r.state(p.From).Slot(topology.SlotRecovery, p.To, "")
+		return kept || p.From != r.node && p.To != r.node
+	})
+}
+
+// makeRecoverySlots promotes seeds once their peers have flushed everything that was committed before them.
+func (r *filling) makeRecoverySlots(ctx context.Context, pairs []engine.Pair) error {
+	for _, p := range pairs {
+		if _, err := r.Engine.EnsurePublication(ctx, p.From); err != nil {
+			return err
+		}
+		if err := r.Engine.CreateSeed(ctx, p.From, p.To); err != nil {
+			return err
+		}
+	}
+	if err := r.barrier(ctx, r.pairs()); err != nil {
+		return err
+	}
+	if err := r.observe(ctx); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(r.seen.Nodes, func(n topology.NodeState) bool { return len(n.Fences) > 0 }) {
+		return errors.New("a node was fenced off meanwhile") // the barrier has not waited for it
+	}
+	for _, p := range pairs {
+		if _, err := r.Engine.Flush(ctx, p.To); err != nil {
+			return err
+		}
+		if err := r.Engine.Promote(ctx, p.From, p.To); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Statement is SQL for one node.
+type Statement struct {
+	Node string `json:"node"`
+	SQL  string `json:"sql"`
+}
+
+func (r *filling) statements() (out []Statement) {
+	on := func(node string, all ...string) {
+		for _, sql := range all {
+			out = append(out, Statement{node, sql})
+		}
+	}
+	link := func(from, to string, l engine.Link) {
+		info, _ := conninfo.ParseStored(l.ConnInfo) // what cannot be read is not shown
+		for _, key := range conninfo.Secrets() {
+			if info.Get(key) != "" {
+				info = info.With(key, "***")
+			}
+		}
+		l.ConnInfo = info.String()
+		create, _ := native.Dialect{}.Create(l) // fails only for an extension
+		on(from, "SELECT pg_create_logical_replication_slot("+postgres.Literal(l.Slot)+", 'pgoutput')")
+		on(to, create, native.Dialect{}.Enable(l.Name))
+	}
+	on(r.source, r.publishing[r.source]...)
+	on(r.node, r.publishing[r.node]...)
+	for _, p := range r.peers {
+		link(p, r.node, r.to[p])
+	}
+	for _, p := range r.peers {
+		link(r.node, p, r.back[p])
+	}
+	on(r.node, r.allotting...)
+	return out
+}

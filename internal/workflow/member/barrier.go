@@ -1,0 +1,63 @@
+package member
+
+import (
+	"context"
+	"errors"
+
+	"healer/internal/barrier"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/workflow/link"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// barrier waits for the pairs within the time limit. It also ends if an apply worker keeps failing.
+func (r *run) barrier(ctx context.Context, pairs []engine.Pair) error {
+	err := r.limited(r.waiter.Barrier(r.waiting, pairs))(ctx)
+	if f, is := errors.AsType[*topology.Fault](err); is && link.Undecided(err) {
+		f.Hint += "; then run the command again"
+	}
+	return err
+}
+
+func (r *run) limited(wait bykey.Barrier) bykey.Barrier {
+	return barrier.ByFlag("--catch-up-limit", r.CatchUp, wait)
+}
+
+// catchUp waits until the node has applied what all others had committed.
+func (r *filling) catchUp(ctx context.Context) error {
+	if err := r.observe(ctx); err != nil {
+		return err
+	}
+	var pairs []engine.Pair
+	for _, p := range r.peers {
+		pairs = append(pairs, engine.Pair{From: p, To: r.node})
+	}
+	return r.barrier(ctx, pairs)
+}
+
+// drain waits until what all nodes have committed by now has been applied by the node and by its
+// peers. Without writes this does not show whether a change could be applied, so it also checks the
+// privileges for that.
+func (r *run) drain(ctx context.Context) error {
+	var pairs []engine.Pair
+	for _, p := range r.peers {
+		pairs = append(pairs, engine.Pair{From: p, To: r.node}, engine.Pair{From: r.node, To: p})
+	}
+	if err := r.Engine.Applies(ctx, pairs); err != nil {
+		return err
+	}
+	return r.barrier(ctx, pairs)
+}
+
+// pairs are the nodes that read from one another.
+func (r *run) pairs() (out []engine.Pair) {
+	for _, n := range r.seen.Nodes {
+		for _, sub := range n.Subscriptions {
+			if sub.Provider != "" {
+				out = append(out, engine.Pair{From: sub.Provider, To: n.Name})
+			}
+		}
+	}
+	return out
+}

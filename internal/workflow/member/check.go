@@ -1,0 +1,109 @@
+package member
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"healer/config"
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/conninfo"
+	"healer/topology"
+)
+
+// lock keeps other readmissions and rebuilds of the node away until the run is closed.
+func (r *run) lock(ctx context.Context) error {
+	conn, err := r.Servers[r.node].Session(ctx)
+	if err != nil {
+		return err
+	}
+	const lock = `SET lock_timeout = %d; SELECT pg_advisory_lock(hashtextextended('healer takes this node back', 0))`
+	if err = conn.Exec(ctx, fmt.Sprintf(lock, r.LockWait.Milliseconds())).Close(); err == nil {
+		r.unlock = func() { postgres.Hangup(conn) }
+		return nil
+	}
+	postgres.Hangup(conn)
+	if !postgres.Is(err, "55P03") { // lock_not_available
+		return postgres.Wrap(r.node, err)
+	}
+	return &topology.Fault{
+		Class: topology.Conflict, Code: string(planner.RecoveryRunning), Node: r.node,
+		Hint: "wait until it ends, or find it in healer recovery history and stop it: healer recovery cancel ID",
+		Err:  errors.New("an agent or another command rebuilds or readmits it"),
+	}
+}
+
+// Allowed is the policy for a plan that is approved already, as by an operator's command.
+func Allowed(c *config.Config) planner.Policy {
+	return planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(c.Detection.Quorum)}
+}
+
+// Refused is a refusal as an error with a hint. If its cause may pass, a run yields and does not fail.
+func Refused(r *planner.Refusal) error {
+	class := topology.Permanent
+	if r.Wait {
+		class = topology.Conflict
+	}
+	return &topology.Fault{Class: class, Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: errors.New(r.Why)}
+}
+
+// replan plans again, because the mesh may have changed during the wait for an operator or for the lock.
+func (r *run) replan(ctx context.Context) (err error) {
+	if r.seen, err = Observe(ctx, r.Engine); err != nil {
+		return err
+	}
+	t := r.Trigger
+	if t.Kind == planner.Readmit && !t.Asked.Force {
+		if r.keptOut(r.Observation) && !r.keptOut(r.seen) {
+			return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("it was taken back meanwhile")}
+		}
+		// That nothing is wrong any more proves nothing: its log may have grown past what the others have of it.
+		p, refusal := planner.Make(t, r.seen, Allowed(r.Config))
+		t.Asked.Force = refusal == nil && p.Empty()
+	}
+	p, refusal := planner.Make(t, r.seen, Allowed(r.Config))
+	if refusal != nil {
+		return Refused(refusal)
+	}
+	if p.Shape() != r.Plan.Shape() || p.Resumed != r.Plan.Resumed {
+		return &topology.Fault{Class: topology.Conflict, Code: "plan_changed", Node: r.node, Hint: "run the command again", Err: errors.New("the mesh has changed since the plan was made")}
+	}
+	r.Plan.Removes = p.Removes
+	return nil
+}
+
+// inOrder calls the functions until one fails.
+func inOrder(ctx context.Context, all ...func(context.Context) error) error {
+	for _, do := range all {
+		if err := do(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *run) keptOut(obs topology.Observation) bool {
+	return planner.World{Observation: obs}.Fenced(r.node)
+}
+
+// connections refuses a connection string that is given for no node, or has the address of another one.
+func (r *filling) connections(context.Context) error {
+	address := func(dsn string) [3]string {
+		p, _ := conninfo.ParseStored(dsn) // the server judges what cannot be read here
+		return [3]string{p.Host(), cmp.Or(p.Get("port"), "5432"), p.Database()}
+	}
+	for name, given := range r.Fill.Connections {
+		if _, known := r.Config.Node(name); !known {
+			return fmt.Errorf("--connection %s: no node has that name; give one of %s", name, strings.Join(r.seen.Names(), ", "))
+		}
+		for _, n := range r.Config.Nodes {
+			if at := address(given); n.Name != name && at[0] != "" && at == address(n.DSN) {
+				return fmt.Errorf("--connection %s: host %s, port %s is the address of %s; give that of %[1]s", name, at[0], at[1], n.Name)
+			}
+		}
+	}
+	return nil
+}

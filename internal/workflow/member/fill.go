@@ -1,0 +1,305 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"healer/executor"
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/postgres/transfer"
+	"healer/topology"
+)
+
+// FillOptions are an operator's choices for a rebuild or a new node.
+type FillOptions struct {
+	// Wipe allows the node's tables to be emptied. Prepared means that no pg_dump is run; Bin is its directory.
+	Wipe, Prepared bool
+	Bin            string
+	// Jobs is how many tables are copied at once.
+	Jobs int
+	// Pause limits how long the source applies nothing.
+	Pause time.Duration
+	// Connections has, by node, how others connect to it.
+	Connections map[string]string
+	// SharedSequences adds a node although a sequence leaves no numbers for it.
+	SharedSequences bool
+}
+
+// filling is a run that copies all rows to the node: a rebuild, or the addition of a new node.
+type filling struct {
+	*run
+	adding
+}
+
+// Handlers implements step.Workflow.
+func (r *filling) Handlers() map[planner.StepKind]executor.Handler {
+	return r.handlers(topology.BarRebuild, map[planner.StepKind]executor.Handler{
+		planner.StepCheck:     plain(func(ctx context.Context) error { return inOrder(ctx, r.replan, r.inspect) }),
+		planner.StepUnfence:   onSurvivor(r.unpaused, r.unpause),
+		planner.StepStop:      plain(func(ctx context.Context) error { return inOrder(ctx, r.abandonTakeovers, r.stop) }),
+		planner.StepClear:     plain(r.clear),
+		planner.StepSchema:    plain(r.schema),
+		planner.StepSlots:     plain(r.makeSlots),
+		planner.StepCopy:      measured(r.copy),
+		planner.StepCatchUp:   plain(r.catchUp),
+		planner.StepVerify:    measured(r.verify),
+		planner.StepSequences: measured(r.allotSequences),
+		planner.StepProtect:   plain(r.protect),
+	})
+}
+
+// Inspect implements Workflow.
+func (r *filling) Inspect(ctx context.Context, _ bool) error { return r.inspect(ctx) }
+
+func (r *filling) inspect(ctx context.Context) error {
+	if r.Plan.Kind == planner.Rebuild {
+		return inOrder(ctx, r.connections, r.links, r.rights, r.alike, r.empty)
+	}
+	err := inOrder(ctx, r.connections, r.newLinks, r.empty, r.suits, r.room, r.rights, r.alike, r.dumpable, r.allot)
+	if err == nil {
+		r.result.Statements = r.statements()
+	}
+	return err
+}
+
+// Report implements Workflow.
+func (r *filling) Report() Report {
+	out := r.run.Report()
+	if out.Saved != nil {
+		out.Notes = append(slices.Clip(out.Notes), "duplicates had stopped links, and were resolved: "+out.Saved.Note())
+	}
+	return out
+}
+
+// abandonTakeovers removes the marks of a run that was killed while it resolved duplicates on the node, whose rows
+// are replaced now.
+func (r *filling) abandonTakeovers(ctx context.Context) error {
+	for _, sub := range r.target().Subscriptions {
+		if sub.TakenOver() && !sub.Relayed() {
+			if err := r.Engine.HandBack(ctx, r.node, sub); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// clear removes the slots that the node read from, and what it had from before or from an
+// unfinished run.
+func (r *filling) clear(ctx context.Context) error {
+	n := r.target()
+	ctx, cancel := context.WithTimeout(ctx, removeLimit)
+	defer cancel()
+	for _, p := range r.others() {
+		if err := r.Engine.DropMeshSlot(ctx, n.Name, r.back[p.Name].Slot); err != nil {
+			return err
+		}
+		for _, s := range p.Slots {
+			if s.Name == r.to[p.Name].Slot || slices.Contains(r.Plan.Removes, planner.Object{Node: p.Name, Kind: planner.ObjectSlot, Name: s.Name}) {
+				if err := r.Engine.DropMeshSlot(ctx, p.Name, s.Name); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	there, _, err := r.present(ctx)
+	if err != nil || len(there) == 0 {
+		return err
+	}
+	var list []string
+	for _, t := range there {
+		list = append(list, ident(t))
+	}
+	// Unless --wipe was given, the tables are empty: see empty.
+	return transfer.Empty(ctx, r.Servers[n.Name], list)
+}
+
+// makeSlots makes the slots of all survivors but the source, and waits until the source has applied
+// everything before them. What is not in the snapshot is then in a slot.
+func (r *filling) makeSlots(ctx context.Context) error {
+	var pairs []engine.Pair
+	for _, p := range r.peers {
+		if p == r.source {
+			continue
+		}
+		if err := r.Servers[p].CreateSlot(ctx, r.to[p].Slot, "pgoutput"); err != nil {
+			return err
+		}
+		pairs = append(pairs, engine.Pair{From: p, To: r.source})
+	}
+	return r.barrier(ctx, pairs)
+}
+
+func (r *filling) copy(ctx context.Context) (executor.Result, error) {
+	err := r.fill(ctx)
+	return executor.Result{Figures: map[string]int64{"rows_copied": r.result.RowsCopied, "pause_ms": r.result.PauseMS}}, err
+}
+
+// fill copies the tables from one snapshot of the source, and lets the node read from all others
+// from the end of that snapshot.
+func (r *filling) fill(ctx context.Context) error {
+	snap, progress, err := r.snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	taken := false
+	defer func() {
+		if !taken {
+			snap.Close()
+		}
+	}()
+	tables := make([]transfer.Table, len(r.tables))
+	for i, t := range r.tables {
+		tables[i] = transfer.Table{TableName: t.TableName, Columns: t.Columns, Filter: t.Filter}
+	}
+	total, err := r.estimate(ctx)
+	if err != nil {
+		return err
+	}
+	moved, done, end := r.Display.Copying(total)
+	defer end()
+	r.result.RowsCopied, err = transfer.Run(ctx, transfer.Options{
+		From: r.Servers[r.source], To: r.Servers[r.node], Snapshot: snap.Name, Tables: tables, Jobs: r.Fill.Jobs,
+		Done:  func(t transfer.Table, rows int64) { done(t.TableName, rows) },
+		Moved: moved,
+	}, func() {
+		taken = true
+		snap.Close()
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.observe(ctx); err != nil {
+		return err
+	}
+	progress[r.source] = r.progressOf(r.source, snap.At)
+	var ids []uint32
+	for _, p := range r.peers {
+		old, _ := r.target().From(p)
+		id, err := r.subscribe(ctx, engine.Pair{From: p, To: r.node}, r.to[p], progress[p], old.ID)
+		if err != nil {
+			return err
+		}
+		ids = append(ids, id)
+	}
+	for _, id := range ids {
+		if err := r.Engine.Enable(ctx, r.node, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// movedTries is how often a snapshot is made again because the source applied changes meanwhile.
+// Agents may cause that: they remove a fence of a live node that seems to be left over.
+const movedTries = 20
+
+// snapshot makes the source's slot for the node with its snapshot, and returns the progress for
+// each other survivor in it.
+func (r *filling) snapshot(ctx context.Context) (*postgres.Snapshot, map[string]topology.LSN, error) {
+	for range movedTries {
+		began := time.Now()
+		snap, before, after, err := r.still(ctx)
+		if err == nil && maps.Equal(before, after) {
+			r.result.PauseMS = time.Since(began).Milliseconds()
+			return snap, before, nil
+		}
+		if snap != nil {
+			snap.Close()
+			err = errors.Join(err, r.Engine.DropMeshSlot(ctx, r.source, r.to[r.source].Slot))
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	return nil, nil, &topology.Fault{
+		Class: topology.Transient, Code: "source_moved", Node: r.source, Hint: "run the command again",
+		Err: errors.New("the source applied changes while its snapshot was made"),
+	}
+}
+
+// still makes the snapshot while the source applies nothing, and reads its progress for each peer
+// before and after. An origin's progress moves in memory before the transaction is visible, and no
+// apply worker is left at the first reading. So if both readings are equal, the snapshot has
+// exactly that.
+func (r *filling) still(ctx context.Context) (snap *postgres.Snapshot, before, after map[string]topology.LSN, err error) {
+	source, _ := r.seen.Node(r.source)
+	limited, cancel := context.WithTimeout(ctx, r.Fill.Pause)
+	defer cancel()
+	var fences []topology.Fence
+	defer func() {
+		again, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeLimit)
+		defer cancel()
+		for _, f := range fences {
+			err = errors.Join(err, r.Engine.Unfence(again, r.source, f))
+		}
+		if err != nil && limited.Err() != nil && ctx.Err() == nil {
+			err = &topology.Fault{
+				Class: topology.Transient, Code: "source_busy", Node: r.source, Err: err,
+				Hint: "a transaction runs for long there (pg_stat_activity.xact_start): let it end, and run the command again, or raise --pause-limit",
+			}
+		}
+	}()
+	for _, p := range r.peers {
+		if p == r.source {
+			continue
+		}
+		peer, _ := r.seen.Node(p)
+		sub, _ := source.From(p)
+		fence, err := r.Engine.Fence(limited, r.source, sub, peer.Identity)
+		if fence.Mark != "" {
+			fences = append(fences, fence)
+		}
+		if err != nil {
+			return nil, nil, nil, err
+		}
+	}
+	if before, err = r.progress(limited, source); err != nil {
+		return nil, nil, nil, err
+	}
+	if snap, err = r.Servers[r.source].CreateSlotSnapshot(limited, r.to[r.source].Slot, "pgoutput"); err != nil {
+		return nil, nil, nil, err
+	}
+	after, err = r.progress(limited, source)
+	return snap, before, after, err
+}
+
+// progress is the source's progress for each peer.
+func (r *filling) progress(ctx context.Context, source topology.NodeState) (map[string]topology.LSN, error) {
+	out := map[string]topology.LSN{}
+	for _, p := range r.peers {
+		if sub, ok := source.From(p); ok && p != r.source {
+			lsn, err := r.Engine.Progress(ctx, r.source, sub.Origin, false)
+			if err != nil {
+				return nil, err
+			}
+			out[p] = lsn
+		}
+	}
+	return out, nil
+}
+
+// rowsQuery estimates the number of rows in tables from the statistics, including partitions.
+const rowsQuery = `
+SELECT to_json(coalesce(sum(greatest(l.reltuples, 0)), 0)::bigint)
+FROM unnest($1::text[], $2::text[]) AS t(nsp, rel)
+JOIN pg_catalog.pg_namespace n ON n.nspname = t.nsp
+JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.rel
+CROSS JOIN LATERAL (
+ SELECT c.oid AS relid WHERE c.relkind <> 'p'
+ UNION ALL SELECT p.relid FROM pg_catalog.pg_partition_tree(c.oid) p WHERE c.relkind = 'p' AND p.isleaf) leaf
+JOIN pg_catalog.pg_class l ON l.oid = leaf.relid`
+
+func (r *filling) estimate(ctx context.Context) (rows int64, err error) {
+	var schemas, names []string
+	for _, t := range r.tables {
+		schemas, names = append(schemas, t.Schema), append(names, t.Name)
+	}
+	err = r.Servers[r.source].JSON(ctx, &rows, rowsQuery, schemas, names)
+	return rows, err
+}

@@ -1,0 +1,128 @@
+package member
+
+import (
+	"context"
+	"slices"
+
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// join makes new slots, and lets the node read from the survivors from there.
+func (r *readmission) join(ctx context.Context) error {
+	begins := map[string]topology.LSN{}
+	for _, p := range r.peers {
+		slot, err := r.newSlot(ctx, engine.Pair{From: p, To: r.node}, r.to[p].Slot)
+		if err != nil {
+			return err
+		}
+		begins[p] = slot.Confirmed
+	}
+	if err := r.observe(ctx); err != nil {
+		return err
+	}
+	for _, p := range r.peers {
+		old, _ := r.target().From(p)
+		if err := r.readOn(ctx, engine.Pair{From: p, To: r.node}, r.to[p], old, r.progressOf(p, begins[p])); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// joinBack lets the survivors read from the node from now on. All begin with the same progress: where
+// one seemed to have more than another, recovery slots would wait for the node's next transaction.
+func (r *run) joinBack(ctx context.Context) error {
+	if err := r.observe(ctx); err != nil {
+		return err
+	}
+	var waiting []string
+	var from topology.LSN
+	for _, n := range r.others() {
+		sub, has := n.From(r.node)
+		_, fenced := n.FenceOf(r.node)
+		if has && sub.Enabled && !fenced {
+			continue // made by an earlier run: the old one was fenced off first
+		}
+		slot, err := r.newSlot(ctx, engine.Pair{From: r.node, To: n.Name}, r.back[n.Name].Slot)
+		if err != nil {
+			return err
+		}
+		if waiting = append(waiting, n.Name); from == 0 {
+			from = slot.Confirmed
+		}
+	}
+	if err := r.observe(ctx); err != nil { // a subscription that was made anew may have another id
+		return err
+	}
+	for _, name := range waiting {
+		n, _ := r.seen.Node(name)
+		sub, _ := n.From(r.node)
+		if err := r.readOn(ctx, engine.Pair{From: r.node, To: n.Name}, r.back[n.Name], sub, from); err != nil {
+			return err
+		}
+		// Marks without a subscription.
+		for _, f := range n.Fences {
+			if f.Origin == r.node {
+				if err := r.Engine.ForgetMark(ctx, n.Name, r.node, f.Mark); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// newSlot makes a slot in place of one with the same name, with the options that the subscription has so far.
+func (r *run) newSlot(ctx context.Context, p engine.Pair, name string) (topology.Slot, error) {
+	to, _ := r.seen.Node(p.To)
+	if sub, reads := to.From(p.From); reads && sub.Slot == name {
+		return r.Engine.RenewSlot(ctx, p.From, p.To)
+	}
+	if err := r.Engine.DropMeshSlot(ctx, p.From, name); err != nil {
+		return topology.Slot{}, err
+	}
+	if err := r.Servers[p.From].CreateSlot(ctx, name, "pgoutput"); err != nil {
+		return topology.Slot{}, err
+	}
+	slot, _, err := r.Servers[p.From].Slot(ctx, name)
+	return slot, err
+}
+
+// readOn lets a node read from another, of which it has everything up to from.
+func (r *run) readOn(ctx context.Context, p engine.Pair, l engine.Link, old topology.Subscription, from topology.LSN) error {
+	if r.kept[p] {
+		return r.Engine.Continue(ctx, p.To, old, from)
+	}
+	id, err := r.subscribe(ctx, p, l, from, old.ID)
+	if err != nil {
+		return err
+	}
+	return r.Engine.Enable(ctx, p.To, id)
+}
+
+// subscribe is the engine's Join. CREATE SUBSCRIPTION does not pass its option failover on to a slot that exists.
+func (r *run) subscribe(ctx context.Context, p engine.Pair, l engine.Link, from topology.LSN, replace uint32) (uint32, error) {
+	if slices.Contains(l.Options, "failover = true") && r.state(p.From).Version >= 170000 {
+		if err := r.Servers[p.From].SetFailover(ctx, l.Slot); err != nil {
+			return 0, err
+		}
+	}
+	return r.Engine.Join(ctx, p.To, l, from, replace)
+}
+
+// progressOf is the progress with which the node begins to read from a peer: what others have of it. The
+// slot begins later, but until the peer's next transaction they would seem to lack something.
+func (r *run) progressOf(peer string, slot topology.LSN) topology.LSN {
+	var others topology.LSN
+	known := false
+	for _, n := range r.others() {
+		if sub, reads := n.From(peer); reads && n.Name != peer {
+			others, known = max(others, sub.Progress), true
+		}
+	}
+	if !known {
+		return slot
+	}
+	return min(others, slot)
+}

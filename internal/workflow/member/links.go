@@ -1,0 +1,243 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// links decides how the node and its peers will read from each other: as they did if that is known,
+// else as others read from the same node.
+func (r *run) links(ctx context.Context) error {
+	var err error
+	for _, p := range r.peers {
+		if r.to[p], err = r.link(ctx, p, r.node); err != nil {
+			return err
+		}
+		if r.back[p], err = r.link(ctx, r.node, p); err != nil {
+			return err
+		}
+	}
+	return r.readPublished(ctx)
+}
+
+// readPublished finds the tables that the source will send to the node.
+func (r *run) readPublished(ctx context.Context) (err error) {
+	r.tables, err = r.Engine.Published(ctx, r.source, r.to[r.source].Publications)
+	if err == nil && len(r.tables) == 0 {
+		err = &topology.Fault{
+			Code: "nothing_published", Node: r.source, Hint: "see pg_publication_tables",
+			Err: fmt.Errorf("publications %v have no tables", r.to[r.source].Publications),
+		}
+	}
+	return err
+}
+
+// link is how to will read from the provider from. Missing parts of its own subscription come from
+// other nodes' subscriptions to that provider, and from the file.
+func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
+	name := topology.MeshSlotName(r.Servers[from].Database(), from, to)
+	out := engine.Link{Name: name, Slot: name}
+	if own, ok, err := r.Engine.LinkOf(ctx, to, from); err != nil {
+		return out, err
+	} else if ok {
+		out = own
+		if out.Slot == "" {
+			out.Slot = name
+		}
+	}
+	for _, n := range r.seen.Nodes {
+		if out.ConnInfo != "" || n.Name == from || n.Name == to || !n.Reachable {
+			continue
+		}
+		l, ok, err := r.Engine.LinkOf(ctx, n.Name, from)
+		if err != nil {
+			return out, err
+		}
+		if ok {
+			out.ConnInfo, out.Publications, out.Owner, out.Options = l.ConnInfo, l.Publications, l.Owner, l.Options
+		}
+	}
+	if out.ConnInfo == "" {
+		n, _ := r.Config.Node(from)
+		out.ConnInfo = n.DSN
+		r.note("%s will connect to %s as the file does; another way: --connection %s=CONNINFO", to, from, from)
+	}
+	if c := r.Fill.Connections[from]; c != "" {
+		out.ConnInfo = c
+	}
+	if len(out.Publications) == 0 {
+		out.Publications = r.anyPublications()
+	}
+	if len(out.Publications) == 0 {
+		return out, &topology.Fault{
+			Code: "no_subscription", Node: to, Hint: "let Healer's role read pg_subscription.subconninfo, or join the survivors first",
+			Err: fmt.Errorf("no subscription of the mesh shows which publications %s is to read from %s", to, from),
+		}
+	}
+	return out, nil
+}
+
+// rights checks the privileges before anything is copied. Without them the node could not be
+// joined, or no change could be applied.
+func (r *run) rights(ctx context.Context) error {
+	tables := make([]topology.TableName, len(r.tables))
+	for i, t := range r.tables {
+		tables[i] = t.TableName
+	}
+	may := func(p engine.Pair, l engine.Link) error {
+		if r.kept[p] {
+			return r.Engine.Applies(ctx, []engine.Pair{p})
+		}
+		return r.Engine.MayJoin(ctx, p.To, l, tables)
+	}
+	// Check all nodes at once, so that the operator can fix everything before the next attempt.
+	var own error
+	var others []error
+	for _, p := range r.peers {
+		if own == nil {
+			own = may(engine.Pair{From: p, To: r.node}, r.to[p])
+		}
+		others = append(others, may(engine.Pair{From: r.node, To: p}, r.back[p]))
+	}
+	return errors.Join(append(others, own)...)
+}
+
+// anyPublications are the publications in the survivors' subscriptions.
+func (r *run) anyPublications() []string {
+	for _, n := range r.others() {
+		for _, s := range n.Subscriptions {
+			if s.Provider != "" && len(s.Publications) > 0 {
+				return s.Publications
+			}
+		}
+	}
+	return nil
+}
+
+const presentSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nspname, 'name', c.relname)), '[]')
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p')`
+
+// present separates the tables that the node has from those that it lacks.
+func (r *filling) present(ctx context.Context) (there, missing []topology.TableName, err error) {
+	var all []topology.TableName
+	if err := r.Servers[r.node].JSON(ctx, &all, presentSQL); err != nil {
+		return nil, nil, err
+	}
+	for _, t := range r.tables {
+		if slices.Contains(all, t.TableName) {
+			there = append(there, t.TableName)
+		} else {
+			missing = append(missing, t.TableName)
+		}
+	}
+	return there, missing, nil
+}
+
+// empty refuses a node with rows, unless --wipe was given or they are from an earlier run on the same server.
+func (r *filling) empty(ctx context.Context) error {
+	begun := slices.ContainsFunc(r.others(), func(n topology.NodeState) bool {
+		bar, _ := n.BarOf(r.node)
+		return bar.Reason == topology.BarRebuild && bar.Identity.SystemID == r.target().Identity.SystemID
+	})
+	if r.Fill.Wipe || begun {
+		return nil
+	}
+	there, _, err := r.present(ctx)
+	if err != nil {
+		return err
+	}
+	return r.withoutRows(ctx, there)
+}
+
+func (r *filling) withoutRows(ctx context.Context, tables []topology.TableName) error {
+	hint := "let the command empty it with --wipe: rows that it alone has are lost. Do not delete them yourself: that may replicate"
+	if r.Plan.Kind == planner.Add {
+		hint = "a new node must be empty: check its DSN, or create its database again"
+	}
+	for _, t := range tables {
+		var some bool
+		if err := r.Servers[r.node].JSON(ctx, &some, "SELECT to_jsonb(EXISTS (SELECT FROM "+ident(t)+"))"); err != nil {
+			return err
+		}
+		if some {
+			return &topology.Fault{Code: "not_empty", Node: r.node, Hint: hint, Err: fmt.Errorf("table %s has rows", t)}
+		}
+	}
+	return nil
+}
+
+func ident(t topology.TableName) string {
+	return postgres.Ident(t.Schema) + "." + postgres.Ident(t.Name)
+}
+
+func names(tables []topology.TableName) string {
+	var out []string
+	for _, t := range tables {
+		out = append(out, t.String())
+	}
+	return strings.Join(out, ", ")
+}
+
+// keptLinks finds out which subscriptions can read on. The others are made anew, for which a connection string and more
+// privileges are needed. Those that read from the node are among them: agents remember by the subscription's oid how
+// far its log had been read, and would take what it writes from now on for an older state. An extension gives a new
+// subscription the same id, so nothing is remembered by that.
+func (r *readmission) keptLinks(ctx context.Context) error {
+	r.kept = map[engine.Pair]bool{}
+	all := true
+	for _, p := range r.peers {
+		for _, l := range []struct {
+			engine.Pair
+			into map[string]engine.Link
+		}{{engine.Pair{From: p, To: r.node}, r.to}, {engine.Pair{From: r.node, To: p}, r.back}} {
+			may, err := r.Engine.MayContinue(ctx, l.To, l.From)
+			if err != nil {
+				return err
+			}
+			may = may && (l.To == r.node || r.target().Engine != "")
+			if r.kept[l.Pair], all = may, all && may; !may {
+				continue
+			}
+			if l.into[p], _, err = r.Engine.LinkOf(ctx, l.To, l.From); err != nil {
+				return err
+			}
+		}
+	}
+	if !all {
+		err := r.links(ctx)
+		var fault *topology.Fault
+		if errors.As(err, &fault) && fault.Code == engine.CodeUnsupported {
+			fault.Hint = "healer doctor names the subscription that is missing or still copies tables: correct that, and run the command again"
+		}
+		return err
+	}
+	var err error
+	r.tables, err = r.Engine.Replicas(ctx, r.node, r.source)
+	return err
+}
+
+// sends are the publications through which others read from a node.
+func (r *readmission) sends(node string) (out []string) {
+	for _, n := range r.seen.Nodes {
+		if sub, reads := n.From(node); reads {
+			out = append(out, sub.Publications...)
+		}
+	}
+	if node == r.node {
+		for _, l := range r.back {
+			out = append(out, l.Publications...)
+		}
+	} else {
+		out = append(out, r.to[node].Publications...)
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}

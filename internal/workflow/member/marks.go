@@ -1,0 +1,93 @@
+package member
+
+import (
+	"context"
+	"time"
+
+	"healer/planner"
+)
+
+// bar keeps agents from taking the node back before the plan is complete.
+func (r *run) bar(ctx context.Context, reason string) error {
+	for _, p := range r.peers {
+		if err := r.Engine.Bar(ctx, p, r.node, reason, r.target().Identity); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *run) fenced(s planner.Step) bool {
+	sub, _ := r.state(s.Node).From(r.node)
+	return !sub.Enabled
+}
+
+func (r *run) fence(ctx context.Context, s planner.Step) error {
+	sub, _ := r.state(s.Node).From(r.node)
+	_, err := r.Engine.Fence(ctx, s.Node, sub, r.target().Identity)
+	return err
+}
+
+func (r *filling) unpaused(s planner.Step) bool {
+	_, fenced := r.state(s.Node).FenceOf(s.Target)
+	return !fenced
+}
+
+// unpause removes a fence that a rebuild has left on its source when it was killed during the snapshot.
+func (r *filling) unpause(ctx context.Context, s planner.Step) error {
+	fence, _ := r.state(s.Node).FenceOf(s.Target)
+	return r.Engine.Unfence(ctx, s.Node, fence)
+}
+
+// stop disables the node's subscriptions. They stay until they are replaced, because a later run
+// finds the node's providers in them.
+func (r *run) stop(ctx context.Context) error {
+	for _, s := range r.target().Subscriptions {
+		if s.Provider != "" {
+			if err := r.Engine.Disable(ctx, r.node, s.ID); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// release takes the node back. The bars go last: without them no later run would finish this.
+func (r *run) release(ctx context.Context) error {
+	if !r.equal.IsZero() {
+		if err := r.Engine.MarkEqual(ctx, r.node, r.equal); err != nil {
+			return err
+		}
+	}
+	if err := r.Engine.MarkProven(ctx, r.node, r.target().Identity); err != nil {
+		return err
+	}
+	// The rows have just been compared, so pending comparisons are done too.
+	for _, p := range r.others() {
+		for _, o := range p.OwedTo(r.node) {
+			if err := r.Engine.ForgetMark(ctx, p.Name, r.node, o.Mark); err != nil {
+				return err
+			}
+		}
+	}
+	for _, p := range r.peers {
+		if err := r.Engine.Unbar(ctx, p, r.node); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// committed is a time before which everything committed on any node can be seen there.
+func (r *run) committed(ctx context.Context) (at time.Time, err error) {
+	for _, n := range r.seen.Names() {
+		t, err := r.Engine.Committed(ctx, n)
+		if err != nil {
+			return at, err
+		}
+		if at.IsZero() || t.Before(at) {
+			at = t
+		}
+	}
+	return at, nil
+}

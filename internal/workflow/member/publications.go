@@ -1,0 +1,164 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// firstPublication is the publication of a mesh that has grown from a single server.
+const firstPublication = "mesh"
+
+// userTable is a table that a publication may have.
+type userTable struct {
+	topology.TableName
+	// Root is set unless it is a partition, Leaf unless it has partitions, Keyed if it has a replica identity.
+	Root, Leaf, Keyed bool
+}
+
+type userTables []userTable
+
+func (all userTables) names(wanted func(userTable) bool) (out []topology.TableName) {
+	for _, t := range all {
+		if wanted(t) {
+			out = append(out, t.TableName)
+		}
+	}
+	return out
+}
+
+// isUserTable leaves out the tables of extensions, which fill them on each node.
+const isUserTable = `c.relkind IN ('r', 'p') AND pg_relation_is_publishable(c.oid)
+	AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e')`
+
+func (r *filling) userTables(ctx context.Context, node string) (all userTables, err error) {
+	err = r.Servers[node].JSON(ctx, &all, `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nspname, 'name', c.relname,
+			'root', NOT c.relispartition, 'leaf', c.relkind = 'r', 'keyed', c.relreplident = 'f' OR pg_get_replica_identity_index(c.oid) IS NOT NULL)
+			ORDER BY n.nspname, c.relname), '[]')
+		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE `+isUserTable)
+	return all, err
+}
+
+// ownerSQL picks a role that may apply changes: Healer's if that is a superuser, else the owner of most tables.
+const ownerSQL = `SELECT jsonb_build_object('name', rolname, 'fit', rolcanlogin AND has_database_privilege(oid, current_database(), 'CREATE'))
+	FROM pg_roles WHERE rolname = coalesce((SELECT pg_get_userbyid(mode() WITHIN GROUP (ORDER BY c.relowner)) FROM pg_class c
+		WHERE ` + isUserTable + ` AND NOT current_setting('is_superuser')::boolean), current_user)`
+
+// firstOwner is the role that will own the first publication and the subscriptions.
+func (r *filling) firstOwner(ctx context.Context) (string, error) {
+	s := r.Servers[r.source]
+	var role struct {
+		Name string
+		Fit  bool
+	}
+	if err := s.JSON(ctx, &role, ownerSQL); err != nil || role.Fit {
+		return role.Name, err
+	}
+	return "", &topology.Fault{
+		Code: "subscription_owner", Node: r.source, Err: fmt.Errorf("role %q owns the tables, but may not own a publication and subscriptions", role.Name),
+		Hint: fmt.Sprintf("on every server: ALTER ROLE %[1]s LOGIN; GRANT CREATE ON DATABASE %[2]s TO %[1]s", postgres.Ident(role.Name), postgres.Ident(s.Database())),
+	}
+}
+
+// definitionsSQL has, by name, the statements that create the publications $1.
+const definitionsSQL = `SELECT coalesce(jsonb_object_agg(pubname, format(
+	'CREATE PUBLICATION %1$I%2$s WITH (publish = %3$L, publish_via_partition_root = %4$s%5$s); ALTER PUBLICATION %1$I OWNER TO %6$s', pubname,
+	' FOR ' || CASE WHEN puballtables THEN 'ALL TABLES' ELSE (SELECT string_agg(what, ', ' ORDER BY what) FROM (
+		SELECT concat('TABLE ONLY ', prrelid::regclass,
+			(SELECT ' (' || string_agg(quote_ident(attname), ', ') || ')' FROM pg_attribute WHERE attrelid = prrelid AND attnum = ANY (prattrs)),
+			' WHERE (' || pg_get_expr(prqual, prrelid) || ')') FROM pg_publication_rel WHERE prpubid = p.oid
+		UNION ALL SELECT 'TABLES IN SCHEMA ' || pnnspid::regnamespace FROM pg_publication_namespace WHERE pnpubid = p.oid) o(what)) END,
+	concat_ws(', ', CASE WHEN pubinsert THEN 'insert' END, CASE WHEN pubupdate THEN 'update' END,
+		CASE WHEN pubdelete THEN 'delete' END, CASE WHEN pubtruncate THEN 'truncate' END), pubviaroot::text,
+	CASE WHEN to_jsonb(p) ->> 'pubgencols' = 's' THEN ', publish_generated_columns = stored' END, pubowner::regrole)), '{}')
+	FROM pg_publication p WHERE pubname = ANY ($1)`
+
+// planPublications finds the replicated tables, and the publications that the source and the node lack.
+func (r *filling) planPublications(ctx context.Context) (err error) {
+	wanted := r.to[r.source].Publications
+	var source, own map[string]string
+	if err := errors.Join(r.Servers[r.source].JSON(ctx, &source, definitionsSQL, wanted), r.Servers[r.node].JSON(ctx, &own, definitionsSQL, wanted)); err != nil {
+		return err
+	}
+	r.publishing = map[string][]string{}
+	if len(source) == 0 && len(r.peers) == 1 {
+		source[firstPublication], err = r.planFirstPublication(ctx)
+		r.publishing[r.source] = []string{source[firstPublication]}
+	} else {
+		err = r.readPublished(ctx)
+	}
+	for _, name := range wanted {
+		if own[name] == "" {
+			r.publishing[r.node] = append(r.publishing[r.node], source[name])
+		}
+	}
+	return err
+}
+
+// planFirstPublication names each table, because FOR ALL TABLES would need a superuser now and for every later node.
+func (r *filling) planFirstPublication(ctx context.Context) (string, error) {
+	all, err := r.userTables(ctx, r.source)
+	if err != nil {
+		return "", err
+	}
+	if keyless := all.names(func(t userTable) bool { return t.Leaf && !t.Keyed }); len(keyless) > 0 {
+		return "", &topology.Fault{
+			Code: "no_key", Node: r.source, Err: errors.New("once they are published, PostgreSQL refuses UPDATE and DELETE on tables without a key: " + names(keyless)),
+			Hint: "add a primary key, or ALTER TABLE " + ident(keyless[0]) + " REPLICA IDENTITY FULL; or choose the tables: CREATE PUBLICATION " + firstPublication + " FOR TABLE ...",
+		}
+	}
+	var roots []string
+	r.tables = nil
+	for _, t := range all {
+		if t.Root {
+			roots = append(roots, ident(t.TableName))
+		}
+		if t.Leaf {
+			r.tables = append(r.tables, engine.Replica{TableName: t.TableName})
+		}
+	}
+	if len(r.tables) == 0 {
+		return "", &topology.Fault{Code: "nothing_published", Node: r.source, Hint: "create your tables there first", Err: errors.New("it has no table to replicate")}
+	}
+	r.note("publication %s has today's tables; add later ones on every node (docs/nodes.md#from-a-single-server)", firstPublication)
+	return fmt.Sprintf("CREATE PUBLICATION %[1]s FOR TABLE %[2]s; ALTER PUBLICATION %[1]s OWNER TO %[3]s",
+		firstPublication, strings.Join(roots, ", "), postgres.Ident(r.to[r.source].Owner)), nil
+}
+
+// publish creates the publications that are still missing: the node may have got them with its schema.
+func (r *filling) publish(ctx context.Context) error {
+	if err := r.planPublications(ctx); err != nil {
+		return err
+	}
+	for _, node := range []string{r.node, r.source} {
+		if err := r.define(ctx, node, r.publishing[node]); err != nil {
+			return err
+		}
+	}
+	return r.readPublished(ctx)
+}
+
+// define runs DDL on a node, each in a transaction.
+func (r *filling) define(ctx context.Context, node string, all []string) error {
+	for _, sql := range all {
+		err := r.Servers[node].Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error { return postgres.DDL(ctx, tx, sql) })
+		if err != nil {
+			return bySuperuser(node, err, sql)
+		}
+	}
+	return nil
+}
+
+// bySuperuser gives a missing privilege its remedy.
+func bySuperuser(node string, err error, do string) error {
+	fault, ok := errors.AsType[*topology.Fault](err)
+	if !ok || !postgres.Is(err, "42501") { // insufficient_privilege
+		return err
+	}
+	return &topology.Fault{Class: fault.Class, Code: fault.Code, Node: node, Err: fault.Err, Hint: "as a superuser on " + node + ": " + do + "; then run the command again"}
+}

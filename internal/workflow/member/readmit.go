@@ -1,0 +1,213 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"healer/executor"
+	"healer/internal/data/conflict"
+	"healer/internal/data/merge"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/data/repairs/saved"
+	"healer/internal/data/rowsync"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/tables"
+	"healer/internal/workflow/step"
+	"healer/internal/workflow/wait"
+	"healer/planner"
+	"healer/topology"
+)
+
+// MergeOptions are an operator's choices for a readmission; see merge.Options.
+type MergeOptions struct {
+	Prefer, Keep, Replaced string
+	FullScan               bool
+}
+
+// readmission is a run that takes a node back by merging its rows with the others'.
+type readmission struct {
+	*run
+	specs []rowsync.Spec
+	merge *merge.Merge
+	// lasting is the context of the merge, whose sessions outlive the step that opens them.
+	lasting  context.Context
+	endMerge context.CancelFunc
+}
+
+// NeedsChoice reports whether a readmission that has failed with this code would fail again until a person acts.
+func NeedsChoice(code string) bool {
+	return code == bykey.RowsUndecided || code == merge.IntegrityAtRisk
+}
+
+// comparable lists the tables to compare, while it is known who reads from whom.
+func (r *readmission) comparable(ctx context.Context) (err error) {
+	r.specs, err = tables.Of(ctx, r.Engine, r.pairs())
+	if err == nil && len(r.specs) == 0 {
+		err = &topology.Fault{Class: topology.Permanent, Code: "nothing_published", Node: r.node, Err: errors.New("no table is replicated between the nodes")}
+	}
+	return err
+}
+
+func (r *readmission) beginMerge(ctx context.Context, dryRun bool) error {
+	o := merge.Options{
+		Cluster: r.Config.Cluster, Node: r.node, Engine: r.Engine, Servers: r.Servers, Repair: r.waiter.Repair,
+		Tables: r.specs, Sends: map[string][]string{}, Barrier: r.barrier, CatchUp: r.CatchUp,
+		Prefer: r.Merge.Prefer, Keep: r.Merge.Keep, Replaced: r.Merge.Replaced, FullScan: r.Merge.FullScan, DryRun: dryRun,
+	}
+	for _, n := range r.seen.Names() {
+		o.Sends[n] = r.sends(n)
+	}
+	if r.Display != nil {
+		o.Watch = r.Display.Comparing
+	}
+	m, err := merge.New(o)
+	if err != nil {
+		return err
+	}
+	r.merge = m
+	r.noteEarlierChoices(ctx)
+	r.lasting, r.endMerge = context.WithCancel(context.WithoutCancel(ctx))
+	return nil
+}
+
+// noteEarlierChoices names the repairs in which interrupted runs have kept a side. To reverse only the part of this run
+// would bring back parents without their children.
+func (r *readmission) noteEarlierChoices(ctx context.Context) {
+	if !r.seen.Barred(r.node, topology.BarReadmit) {
+		return
+	}
+	merged, _ := r.Engine.EqualSince(ctx, r.target()) // without it, those of earlier readmissions are named too
+	ids, err := saved.Having(r.Repairs.Store().Dir, string(conflict.KeptSide), func(s topology.Repair) bool {
+		return s.Work == string(permit.Readmit) && s.Node == r.node && s.At.UnixMicro() > merged
+	})
+	if err != nil {
+		r.note("the rows that interrupted runs have saved cannot be read: %v", err)
+	}
+	for _, id := range ids {
+		r.note("an interrupted run has changed rows by --keep too; to reverse the choice, also run: healer repairs undo %s --dry-run --reason %s", id, conflict.KeptSide)
+	}
+}
+
+// Handlers implements step.Workflow.
+func (r *readmission) Handlers() map[planner.StepKind]executor.Handler {
+	return r.handlers(topology.BarReadmit, map[planner.StepKind]executor.Handler{
+		planner.StepCheck:     plain(r.check),
+		planner.StepReserve:   measured(r.setSequences),
+		planner.StepSurvey:    r.mergeStep(r.survey),
+		planner.StepCompare:   r.mergeStep(r.mergeApart),
+		planner.StepSequences: measured(r.setSequences),
+		planner.StepJoin:      plain(r.join),
+		planner.StepVerify:    r.mergeStep(r.mergeJoined),
+	})
+}
+
+func (r *readmission) check(ctx context.Context) error {
+	if err := inOrder(ctx, r.replan, r.keptLinks, r.rights, r.comparable); err != nil {
+		return err
+	}
+	return r.beginMerge(ctx, false)
+}
+
+// Inspect implements Workflow.
+func (r *readmission) Inspect(ctx context.Context, survey bool) error {
+	if err := inOrder(ctx, r.keptLinks, r.rights, r.comparable); err != nil || !survey {
+		return err
+	}
+	if err := r.beginMerge(ctx, true); err != nil {
+		return err
+	}
+	return r.merge.Survey(ctx, r.seen)
+}
+
+// Report implements Workflow.
+func (r *readmission) Report() Report {
+	out := r.run.Report()
+	if r.merge != nil {
+		out.Merged = r.merge.Report()
+		out.Notes = slices.Concat(out.Notes, out.Merged.Notes)
+	}
+	return out
+}
+
+// Close implements step.Workflow.
+func (r *readmission) Close(ctx context.Context) error {
+	defer r.unlock()
+	if r.merge == nil {
+		return nil
+	}
+	defer r.endMerge()
+	return r.merge.Close(ctx)
+}
+
+// mergeStep makes a step of a part of the merge. Its figures are what that part has added to the report.
+func (r *readmission) mergeStep(do func(context.Context) error) step.Apply {
+	return measured(func(ctx context.Context) (executor.Result, error) {
+		defer context.AfterFunc(ctx, r.endMerge)()
+		before := figures(r.merge.Report())
+		err := do(r.lasting)
+		now := r.Report()
+		res := executor.Result{Figures: figures(now.Merged), Evidence: now.text(r.node)}
+		for name, n := range before {
+			res.Figures[name] -= n
+		}
+		maps.DeleteFunc(res.Figures, func(_ string, n int64) bool { return n <= 0 })
+		return res, err
+	})
+}
+
+func figures(m merge.Report) map[string]int64 {
+	var repaired, superseded int64
+	for _, c := range m.Repaired {
+		repaired += c.Added + c.Replaced + c.Deleted
+	}
+	if m.Lossy() && repaired > 0 { // a survey only foresees conflicts
+		superseded = int64(m.Contested + m.Chosen)
+	}
+	return map[string]int64{executor.FigureCompared: m.RowsCompared, executor.FigureRepaired: repaired, executor.FigureSuperseded: superseded}
+}
+
+// text begins with where the replaced rows are, because the journal cuts long texts.
+func (r Report) text(node string) string {
+	text := r.Merged.Text(node) + strings.Join(r.Merged.Notes, "\n")
+	if r.Saved != nil {
+		text = r.Saved.Note() + "\n" + text
+	}
+	return strings.TrimSpace(text)
+}
+
+func (r *readmission) survey(ctx context.Context) error {
+	if err := r.observe(ctx); err != nil {
+		return err
+	}
+	return r.merge.Survey(ctx, r.seen)
+}
+
+func (r *readmission) mergeApart(ctx context.Context) error { return r.merge.Apart(ctx) }
+
+// mergeJoined compares what was written since the first comparison, while all nodes read from each other. A row may still be in the way of what a
+// node receives: one that was deleted, and written again, while it was apart.
+func (r *readmission) mergeJoined(ctx context.Context) (err error) {
+	if err := r.observe(ctx); err != nil {
+		return err
+	}
+	if r.equal, err = r.committed(ctx); err != nil {
+		return err
+	}
+	if _, err := r.waiter.Refresh(ctx); err != nil {
+		return err
+	}
+	// All rows are compared again after a removal, so none has to be marked.
+	applied := r.waiter.Barrier(wait.Options{Nodes: r.seen.Names(), Unblock: r.waiter.AllWrites(r.seen.Names(), nil)}, r.pairs())
+	for again := true; again; {
+		if err := r.merge.Joined(ctx, r.seen, r.limited(applied)); err != nil {
+			return err
+		}
+		if again, err = r.waiter.ForgetRemoved(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

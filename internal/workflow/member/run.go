@@ -1,0 +1,243 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"healer/config"
+	"healer/executor"
+	"healer/internal/data/merge"
+	"healer/internal/data/repairs"
+	"healer/internal/data/rowsync"
+	"healer/internal/data/sequences"
+	"healer/internal/workflow/step"
+	"healer/internal/workflow/wait"
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// Options configure a run.
+type Options struct {
+	Config  *config.Config
+	Engine  *engine.Engine
+	Servers map[string]*postgres.Server
+	Repairs *repairs.Gate
+	// Plan was made for Trigger from Observation.
+	Plan        planner.Plan
+	Trigger     planner.Trigger
+	Observation topology.Observation
+	Choices
+}
+
+// Choices are what an operator or an agent has chosen for a run.
+type Choices struct {
+	// CatchUp limits each wait for replication.
+	CatchUp time.Duration
+	Merge   MergeOptions
+	Fill    FillOptions
+	// Display shows progress. A readmission needs none.
+	Display Display
+	// LockWait is how long to wait for the node's lock: the server may need a moment to notice that a run was killed.
+	LockWait time.Duration
+}
+
+// Display shows the progress of long steps, until the returned end is called.
+type Display interface {
+	Comparing() (progress func(rowsync.Progress), end func())
+	// Copying is given an estimate of the rows; 0 if there is none.
+	Copying(total int64) (moved func(rows int64), done func(table topology.TableName, rows int64), end func())
+}
+
+// Report is what a run has found and done so far.
+type Report struct {
+	Tables    int
+	Sequences []sequences.Set
+	Notes     []string
+	// Saved says where the versions of rows are that were replaced.
+	Saved *topology.Repair
+	// Merged is that of a readmission.
+	Merged merge.Report
+	// Statements are what links a new node, without passwords.
+	Statements []Statement
+	// The rest is that of a rebuild. PauseMS is how long the source applied no changes of its peers.
+	RowsCopied, RowsCompared, PauseMS int64
+}
+
+// Workflow is a run of one of these plans. Its steps follow one another.
+type Workflow interface {
+	step.Workflow
+	// Inspect checks the preconditions that an observation does not show: connection strings, privileges,
+	// publications and tables. With survey, a readmission also reads the rows. It changes nothing.
+	Inspect(ctx context.Context, survey bool) error
+	// Report may also be called after a failure.
+	Report() Report
+}
+
+// run is what all of these plans keep.
+type run struct {
+	Options
+	waiter *wait.Waiter
+	// waiting is how its waits treat stopped links.
+	waiting wait.Options
+	// node, source and peers are the plan's. seen is the latest observation.
+	node, source string
+	peers        []string
+	seen         topology.Observation
+	tables       []engine.Replica
+	// to has how the node will read from each peer, back how each peer will read from the node.
+	to, back map[string]engine.Link
+	// kept are the subscriptions that read on from a new slot. The others are made anew.
+	kept map[engine.Pair]bool
+	// equal is the time up to which all rows of the node were found to be equal to the others'; zero if they
+	// were not.
+	equal  time.Time
+	result Report
+	unlock func()
+}
+
+// New asks no server. The run has to be closed.
+func New(waiter *wait.Waiter, o Options) Workflow {
+	nodes := o.Observation.Names()
+	r := &run{
+		Options: o, waiter: waiter, waiting: wait.Options{Nodes: nodes, GiveUp: wait.Servers(o.Servers, nodes)},
+		node: o.Plan.Node, source: o.Plan.Source, peers: o.Plan.Survivors, seen: o.Observation,
+		to: map[string]engine.Link{}, back: map[string]engine.Link{}, unlock: func() {},
+	}
+	switch o.Plan.Kind {
+	case planner.Readmit:
+		return &readmission{run: r}
+	case planner.Drop:
+		return &dropping{r}
+	default:
+		r.waiting.Copy, r.waiting.Source = r.node, r.source
+		return &filling{run: r}
+	}
+}
+
+// Rules implements step.Workflow.
+func (r *run) Rules() step.Rules { return step.Rules{Lock: r.lock} }
+
+// Close implements step.Workflow.
+func (r *run) Close(context.Context) error {
+	r.unlock()
+	return nil
+}
+
+// Report implements Workflow.
+func (r *run) Report() Report {
+	out := r.result
+	out.Tables, out.Merged.Repaired = len(r.tables), map[string]merge.Change{}
+	out.Saved = r.waiter.Repair.Saved()
+	return out
+}
+
+func (r *run) note(format string, args ...any) {
+	if note := fmt.Sprintf(format, args...); !slices.Contains(r.result.Notes, note) {
+		r.result.Notes = append(r.result.Notes, note)
+	}
+}
+
+// handlers are those of the steps that readmit, rebuild and add all have, and the plan's own.
+func (r *run) handlers(bar string, own map[planner.StepKind]executor.Handler) map[planner.StepKind]executor.Handler {
+	all := map[planner.StepKind]executor.Handler{
+		planner.StepBar:     plain(func(ctx context.Context) error { return r.bar(ctx, bar) }),
+		planner.StepFence:   onSurvivor(r.fenced, r.fence),
+		planner.StepStop:    plain(r.stop),
+		planner.StepBack:    plain(r.joinBack),
+		planner.StepDrain:   plain(r.drain),
+		planner.StepRelease: plain(r.release),
+	}
+	maps.Copy(all, own)
+	for kind, h := range all {
+		all[kind] = step.Checked(h.Check, r.waiter.WithResolved(h.Apply))
+	}
+	return all
+}
+
+// onSurvivor is a step on one survivor. done goes by what the check step has observed.
+func onSurvivor(done func(planner.Step) bool, apply func(context.Context, planner.Step) error) executor.Handler {
+	return step.Checked(
+		func(_ context.Context, _ planner.Plan, s planner.Step) (bool, string, error) {
+			return done(s), s.Then, nil
+		},
+		func(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
+			return plain(func(ctx context.Context) error { return apply(ctx, s) })(ctx, p, s)
+		})
+}
+
+// measured is a step that is done in every run.
+func measured(do func(context.Context) (executor.Result, error)) step.Apply {
+	return func(ctx context.Context, _ planner.Plan, s planner.Step) (executor.Result, error) {
+		res, err := do(ctx)
+		if err == nil && res.Evidence == "" {
+			res.Evidence = s.Then
+		}
+		return res, err
+	}
+}
+
+// plain is such a step without figures.
+func plain(do func(context.Context) error) step.Apply {
+	return measured(func(ctx context.Context) (executor.Result, error) { return executor.Result{}, do(ctx) })
+}
+
+// knownWithin is how long to wait until the provider of each subscription is known.
+const knownWithin = 10 * time.Second
+
+// Observe reads all nodes until the provider of every subscription is known, or cannot be found.
+func Observe(ctx context.Context, e *engine.Engine) (seen topology.Observation, err error) {
+	limited, cancel := context.WithTimeout(ctx, knownWithin)
+	defer cancel()
+	for {
+		if now := e.ObserveAll(limited); limited.Err() == nil || len(seen.Nodes) == 0 {
+			seen = now
+		}
+		if seen.ProvidersKnown() || postgres.Pause(limited, 100*time.Millisecond) != nil {
+			return seen, ctx.Err()
+		}
+	}
+}
+
+// observe fails if a node does not answer: it would seem to have no subscriptions.
+func (r *run) observe(ctx context.Context) (err error) {
+	if r.seen, err = Observe(ctx, r.Engine); err != nil {
+		return err
+	}
+	for _, n := range r.seen.Nodes {
+		if !n.Reachable {
+			return unreachable(n)
+		}
+	}
+	return nil
+}
+
+func unreachable(n topology.NodeState) error {
+	return &topology.Fault{
+		Class: topology.Transient, Code: string(planner.NodeUnreachable), Node: n.Name,
+		Hint: "see that the server runs and accepts the DSN", Err: LastLine(n.Problem),
+	}
+}
+
+func (r *run) state(node string) topology.NodeState {
+	n, _ := r.seen.Node(node)
+	return n
+}
+
+func (r *run) target() topology.NodeState { return r.state(r.node) }
+
+func (r *run) others() []topology.NodeState {
+	return slices.DeleteFunc(slices.Clone(r.seen.Nodes), func(n topology.NodeState) bool { return n.Name == r.node })
+}
+
+// LastLine is the last line of the driver's error, which lists all attempts.
+func LastLine(problem string) error {
+	lines := strings.Split(strings.TrimSpace(problem), "\n")
+	return errors.New(strings.TrimSpace(lines[len(lines)-1]))
+}

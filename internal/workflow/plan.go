@@ -1,0 +1,61 @@
+package workflow
+
+import (
+	"context"
+
+	"healer/internal/workflow/wait"
+	"healer/planner"
+	"healer/topology"
+)
+
+// Inspector reads what the planner needs beyond an observation. *engine.Engine satisfies it.
+type Inspector interface {
+	Inspect(ctx context.Context, obs topology.Observation, origin string) (topology.Observation, error)
+	Recognise(ctx context.Context, obs topology.Observation, node string) (topology.Observation, error)
+}
+
+// Plan makes a plan, and first reads what the planner needs for it.
+func Plan(ctx context.Context, e Inspector, t planner.Trigger, obs topology.Observation, pol planner.Policy) (planner.Plan, *planner.Refusal, error) {
+	seen := planner.Seen{Observation: obs}
+	for {
+		p, refusal, read := planner.Consider(t, seen, pol)
+		if read == "" {
+			return p, refusal, nil
+		}
+		var err error
+		if seen, err = Read(ctx, e, seen, p.Node, read); err != nil {
+			return p, nil, err
+		}
+	}
+}
+
+// Read adds to seen what the planner needs for a plan about the node. If a table is locked, it does
+// not wait, but sets a refusal that may go away by itself.
+func Read(ctx context.Context, e Inspector, seen planner.Seen, node string, read planner.Reading) (planner.Seen, error) {
+	if read == planner.ReadIdentity {
+		obs, err := e.Recognise(ctx, seen.Observation, node)
+		return planner.Seen{Observation: obs, Identity: true}, err
+	}
+	obs, err := e.Inspect(ctx, seen.Observation, node)
+	if seen.Locked = wait.Locked(err); seen.Locked != nil {
+		return seen, nil //nolint:nilerr // it is a refusal
+	}
+	return planner.Seen{Observation: obs, Identity: seen.Identity, Tables: true}, err
+}
+
+// PlanRelay decides about relays, and first reads what the planner needs for that. If reading fails, the decision
+// still covers the relays that have begun.
+func PlanRelay(ctx context.Context, e Inspector, w planner.World, q planner.RelayRequest) (planner.Relaying, error) {
+	q.Inspected = map[string]topology.Observation{}
+	for {
+		d := w.Relaying(q)
+		if len(d.Inspect) == 0 {
+			return d, nil
+		}
+		obs, err := e.Inspect(ctx, w.Observation, d.Inspect[0])
+		if err != nil {
+			return d, err
+		}
+		q.Inspected[d.Inspect[0]] = obs
+	}
+}

@@ -1,0 +1,18 @@
+package recovery
+
+import (
+	"context"
+
+	"healer/internal/data/rowsync"
+	"healer/internal/workflow/gap"
+	"healer/planner"
+)
+
+// Comparer is rowsync.Scan, or calls it with further options.
+type Comparer func(context.Context, []rowsync.Node, []rowsync.Spec, rowsync.Options) (rowsync.Report, error)
+
+// CompareTables makes the comparison by which the plan's first laggard gets its gap as rows, and nothing else.
+func (r *Run) CompareTables(ctx context.Context, p planner.Plan) error {
+	_, _, err := r.compareTables(ctx, p, &gap.Laggard{Lane: p.Lanes[0]})
+	return err
+}

@@ -1,0 +1,55 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"healer/executor"
+	"healer/internal/workflow/step"
+	"healer/planner"
+	"healer/topology"
+)
+
+// checkFence: the subscription is disabled, its worker is gone, and the mark is there. Without a
+// mark an operator has disabled it; Apply leaves that alone too.
+func (r *Run) checkFence(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
+	n, err := r.Observe(ctx, s.Node)
+	if err != nil {
+		return false, "", err
+	}
+	sub, err := step.SubscriptionTo(n, p.Node)
+	if err != nil {
+		return false, "", err
+	}
+	fence, marked := n.FenceOf(p.Node)
+	if !marked || sub.Enabled || sub.Worker != "none" {
+		r.toFence.Store(s.Node, sub)
+		return false, "", nil
+	}
+	return true, fmt.Sprintf("subscription %s is disabled at %s, marked %s", sub.Name, sub.Progress, fence.Mark), nil
+}
+
+// applyFence fences the subscription that checkFence has just found.
+func (r *Run) applyFence(ctx context.Context, _ planner.Plan, s planner.Step) (executor.Result, error) {
+	found, _ := r.toFence.LoadAndDelete(s.Node)
+	sub, checked := found.(topology.Subscription)
+	if !checked {
+		return executor.Result{}, topology.Faultf(topology.Transient, "not_observed", "%s was not read before its fence", s.Node)
+	}
+	began := time.Now()
+	worker, err := r.engine.Drain(ctx, s.Node, sub, r.options.DrainLimit)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	drained := time.Since(began)
+	fence, err := r.engine.Fence(ctx, s.Node, sub, r.options.Server)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	return executor.Result{
+		Evidence: fmt.Sprintf("worker %s after %s; subscription %s disabled, marked %q",
+			worker, drained.Round(time.Millisecond), sub.Name, fence.Mark),
+		Figures: map[string]int64{"drain_ms": drained.Milliseconds()},
+	}, nil
+}

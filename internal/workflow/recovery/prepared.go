@@ -1,0 +1,72 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/internal/parallel"
+	"healer/internal/workflow/gap"
+	"healer/planner"
+	"healer/topology"
+)
+
+// prepared refuses a gap that begins or ends within a prepared transaction of the lost node. If
+// only the source has it, the target's progress would pass the PREPARE, and COMMIT PREPARED would
+// find nothing. If only the target has it, it has locked rows that the gap writes.
+func (r *Run) prepared(ctx context.Context, p planner.Plan, l *gap.Laggard) error {
+	var held [2]preparedOn
+	err := parallel.Each([]string{l.Source, l.Target}, func(i int, node string) error {
+		_, sub, err := r.Subscription(node, p.Node)
+		if err != nil {
+			return err
+		}
+		xids, err := r.engine.Prepared(ctx, node, sub)
+		held[i] = preparedOn{node: node, subscription: sub.ID, xids: xids}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	there, here := held[0].without(held[1]), held[1].without(held[0])
+	if len(there.xids)+len(here.xids) == 0 {
+		return nil
+	}
+	remedies := append(there.by("COMMIT PREPARED", "or ROLLBACK PREPARED"), here.by("ROLLBACK PREPARED", "and the gap brings it if it was committed")...)
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "prepared_open", Node: l.Target,
+		Err: fmt.Errorf("%s has prepared transactions that %s and %s do not both have: the transaction ids are %q there and %q here",
+			p.Node, l.Source, l.Target, held[0].xids, held[1].xids),
+		Hint: strings.Join(remedies, "; "),
+	}
+}
+
+// preparedOn are the lost node's prepared transactions on a survivor.
+type preparedOn struct {
+	node         string
+	subscription uint32
+	xids         []string
+}
+
+// without are those that the other survivor does not have.
+func (d preparedOn) without(o preparedOn) preparedOn {
+	d.xids = slices.DeleteFunc(slices.Clone(d.xids), func(x string) bool { return slices.Contains(o.xids, x) })
+	return d
+}
+
+// maxRemedies is how many statements a hint has.
+const maxRemedies = 5
+
+// by returns the statements that end them. An apply worker names a transaction by its subscription
+// and the transaction id on the publisher.
+func (d preparedOn) by(statement, besides string) []string {
+	var out []string
+	for _, x := range d.xids[:min(len(d.xids), maxRemedies)] {
+		out = append(out, fmt.Sprintf("on %s: %s 'pg_gid_%d_%s' (%s)", d.node, statement, d.subscription, x, besides))
+	}
+	if left := len(d.xids) - len(out); left > 0 {
+		out = append(out, fmt.Sprintf("and %d more on %s", left, d.node))
+	}
+	return out
+}

@@ -1,0 +1,291 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"healer/executor"
+	"healer/internal/data/conflict"
+	"healer/internal/data/rowsync"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/tables"
+	"healer/internal/workflow/gap"
+	"healer/internal/workflow/step"
+	"healer/internal/workflow/wait"
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// checkRows: done only if this run has compared the rows itself, because nothing durable records
+// it.
+func (r *Run) checkRows(_ context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
+	l, err := r.laggardOf(p, s)
+	if err != nil {
+		return false, "", err
+	}
+	if at, held := l.Progress(); !l.Equal() || !held || at < l.To {
+		return false, "", nil
+	}
+	return true, fmt.Sprintf("the rows of %s are those of %s, up to %s", l.Target, l.Source, l.To), nil
+}
+
+// applyRows carries a gap as rows. The apply session holds the lock and the origin throughout. Only
+// when the whole tables have been compared and are equal does one commit move the target's
+// progress.
+//
+// If it is killed before that, some rows are written, but mark and progress still show an open gap,
+// and a later replay finds rows that are already as it wants them. If it is killed after that, the
+// mark has the rows compared again.
+func (r *Run) applyRows(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
+	l, err := r.laggardOf(p, s)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	if err := r.proven(ctx, p, l.Source); err != nil {
+		return executor.Result{}, err
+	}
+	session, err := r.gaps.Acquire(ctx, p, l)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	if err := r.prepared(ctx, p, l); err != nil {
+		return executor.Result{}, err
+	}
+	if _, err := r.engine.MarkGap(ctx, l.Target, p.Node, l.From, l.To); err != nil {
+		return executor.Result{}, err
+	}
+	r.comparing.Lock()
+	defer r.comparing.Unlock()
+	report, deleted, err := r.compareTables(ctx, p, l)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	res := executor.Result{
+		Evidence: rowsEvidence(p, l, report, deleted, session.Progress()),
+		Figures: map[string]int64{
+			executor.FigureCompared: report.Rows, executor.FigureRepaired: report.Repaired, "rows_differing": report.Differing,
+		},
+	}
+	if report.Result != rowsync.Equal {
+		return res, notEqual(p, l, report)
+	}
+	_, sub, err := r.Subscription(l.Source, p.Node)
+	if err != nil {
+		return res, err
+	}
+	last, err := r.engine.LastCommit(ctx, l.Source, sub)
+	if err != nil {
+		return res, err
+	}
+	if err := session.Stand(ctx, l.To, last); err != nil {
+		l.Broken(context.WithoutCancel(ctx))
+		return res, postgres.Wrap(l.Target, err)
+	}
+	l.SetEqual()
+	return res, nil
+}
+
+// asRows is the plan with that target's lane carried as rows, because its source's log does not
+// have the gap.
+func asRows(p planner.Plan, target string) planner.Plan {
+	p.Lanes = slices.Clone(p.Lanes)
+	for i := range p.Lanes {
+		p.Lanes[i].Rows = p.Lanes[i].Rows || p.Lanes[i].Target == target
+	}
+	return p
+}
+
+// rowsScope is what is compared to carry a gap as rows.
+type rowsScope struct {
+	peers   []rowsync.Node
+	pairs   []engine.Pair
+	specs   []rowsync.Spec
+	deleted *bykey.Deletion
+}
+
+// scopeOfRows refuses a gap that rows cannot replace. It changes nothing, so a dry run calls it too.
+func (r *Run) scopeOfRows(ctx context.Context, p planner.Plan, l *gap.Laggard) (rowsScope, error) {
+	var nodes []string
+	var peers []rowsync.Node
+	for _, name := range p.Survivors {
+		if lane, lags := p.Lane(name); lags && !lane.Rows {
+			continue
+		}
+		state, _, err := r.Subscription(name, p.Node)
+		if err != nil {
+			return rowsScope{}, err
+		}
+		if err := noDeltaColumns(state); err != nil {
+			return rowsScope{}, err
+		}
+		server, err := r.Server(name)
+		if err != nil {
+			return rowsScope{}, err
+		}
+		nodes = append(nodes, name)
+		peers = append(peers, r.Repair.Node(state, server.Session))
+	}
+	pairs, err := r.subscribedPairs(p, nodes)
+	if err != nil {
+		return rowsScope{}, err
+	}
+	specs, err := tables.Of(ctx, r.engine, pairs)
+	if err != nil {
+		return rowsScope{}, err
+	}
+	if err := r.covered(ctx, p, l, specs); err != nil {
+		return rowsScope{}, err
+	}
+	deleted, err := r.deletion(ctx, p, l)
+	return rowsScope{peers, pairs, specs, deleted}, err
+}
+
+// compareTables compares all tables of the survivors, and makes their rows equal. Laggards that get
+// transactions are left out, because those must come in order.
+func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *gap.Laggard) (rowsync.Report, *bykey.Deletion, error) {
+	scope, err := r.scopeOfRows(ctx, p, l)
+	if err != nil {
+		return rowsync.Report{}, nil, err
+	}
+	peers, pairs, specs, deleted := scope.peers, scope.pairs, scope.specs, scope.deleted
+	var known []bykey.Deletion
+	if deleted != nil {
+		known = append(known, *deleted)
+	}
+	resolution, err := r.Resolution(ctx, p.Survivors)
+	if err != nil {
+		return rowsync.Report{}, nil, err
+	}
+	report, err := r.options.Compare(ctx, peers, specs, rowsync.Options{
+		Cluster: p.Cluster, Repair: true, Contested: resolution == conflict.Stop, Deleted: known, Strict: r.Repair.Automatic(),
+		Repairing: step.MarkUnsent(r.engine, p),
+		Barrier:   r.waiter.Barrier(wait.Options{Nodes: p.Survivors, CompareLater: true}, pairs),
+	})
+	return report, deleted, postgres.Wrap(l.Target, err)
+}
+
+// noDeltaColumns refuses a node with columns to which changes are added instead of replacing the
+// value.
+func noDeltaColumns(n topology.NodeState) error {
+	i := slices.IndexFunc(n.Findings, func(f topology.Finding) bool { return f.Code == engine.UncarriedTables })
+	if i < 0 {
+		return nil
+	}
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "rows_uncovered", Node: n.Name, Hint: "fill the laggard anew from another survivor",
+		Err: errors.New(n.Findings[i].Detail),
+	}
+}
+
+// subscribedPairs are the pairs of the nodes of which one reads from the other.
+func (r *Run) subscribedPairs(p planner.Plan, nodes []string) ([]engine.Pair, error) {
+	var out []engine.Pair
+	for _, pair := range step.Mutual(nodes) {
+		to, _, err := r.Subscription(pair.To, p.Node)
+		if err != nil {
+			return nil, err
+		}
+		if _, ok := to.From(pair.From); ok {
+			out = append(out, pair)
+		}
+	}
+	return out, nil
+}
+
+// covered refuses a gap that a comparison cannot show: a table that the target gets from the lost
+// node, and that source and target do not replicate completely. Its rows may differ on purpose, so
+// the changes of the gap would be lost.
+func (r *Run) covered(ctx context.Context, p planner.Plan, l *gap.Laggard, specs []rowsync.Spec) error {
+	received, err := r.Received(ctx, p.Node, append(slices.Clip(p.Survivors), l.Target)...)
+	if err != nil {
+		return err
+	}
+	var uncovered []string
+	for _, t := range received[l.Target] {
+		whole := slices.ContainsFunc(specs, func(s rowsync.Spec) bool {
+			return s.Name == t && s.Columns == nil && s.Filters == nil &&
+				slices.Contains(s.Nodes, l.Source) && slices.Contains(s.Nodes, l.Target)
+		})
+		if !whole {
+			uncovered = append(uncovered, t.String())
+		}
+	}
+	if len(uncovered) == 0 {
+		return nil
+	}
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "rows_uncovered", Node: l.Target, Hint: "healer node rebuild " + l.Target + " --dry-run",
+		Err: fmt.Errorf("%s receives from %s what it does not exchange whole with %s: which rows of %s the gap changed no comparison can show",
+			l.Target, p.Node, l.Source, strings.Join(uncovered, ", ")),
+	}
+}
+
+// deletion returns which rows the source lacks because the lost node deleted them: those last
+// written before the first gap began that is carried as rows. It is nil if that time is not known
+// any more, and an error if the source does not know when it got the gap.
+func (r *Run) deletion(ctx context.Context, p planner.Plan, l *gap.Laggard) (*bykey.Deletion, error) {
+	var since time.Time
+	for _, lane := range p.Lanes {
+		if !lane.Rows {
+			continue
+		}
+		_, sub, err := r.Subscription(lane.Target, p.Node)
+		if err != nil {
+			return nil, err
+		}
+		last, err := r.engine.LastCommit(ctx, lane.Target, sub)
+		if err != nil || last.IsZero() {
+			return nil, err
+		}
+		if since.IsZero() || last.Before(since) {
+			since = last
+		}
+	}
+	_, sub, err := r.Subscription(l.Source, p.Node)
+	if err != nil {
+		return nil, err
+	}
+	known, err := r.engine.Stamped(ctx, l.Source, sub, since)
+	if err != nil {
+		return nil, err
+	}
+	if !known {
+		return nil, bykey.Unstamped(l.Source, p.Node, since, "healer node rebuild "+l.Target+" --dry-run")
+	}
+	return &bykey.Deletion{Holder: l.Source, Author: p.Node, At: since.Add(time.Microsecond)}, nil
+}
+
+// rowsEvidence describes what was carried.
+func rowsEvidence(p planner.Plan, l *gap.Laggard, report rowsync.Report, deleted *bykey.Deletion, from topology.LSN) string {
+	written, gone := report.LastBy(p.Node)
+	said := fmt.Sprintf("ROWS, NOT TRANSACTIONS, from %s to %s, progress %s -> %s: %d rows compared, %d differed, %d repaired; of those listed %s wrote %d last and deleted %d; "+
+		"states in between, and the order and the bounds of its transactions, are lost",
+		l.Source, l.Target, from, l.To, report.Rows, report.Differing, report.Repaired, p.Node, written, gone)
+	if deleted == nil {
+		said += "; when the gap began is not known any more"
+	}
+	if report.Assumed > 0 {
+		said += fmt.Sprintf("; %d rows were repaired on an assumption, because no WAL shows what happened to them", report.Assumed)
+	}
+	return said
+}
+
+// notEqual is the error if a comparison could not make all rows equal: nothing counts as carried,
+// and the fence and the mark stay.
+func notEqual(p planner.Plan, l *gap.Laggard, report rowsync.Report) error {
+	if report.Undecided > 0 {
+		return report.UndecidedRows("--origin " + p.Node)
+	}
+	bad, class := step.Differing(report)
+	return &topology.Fault{
+		Class: class, Code: "rows_differ", Node: l.Target,
+		Hint: "healer verify --repair --dry-run --origin " + p.Node + " shows them; make them equal on both, then it goes on; or healer node rebuild " + l.Target + " --dry-run",
+		Err:  fmt.Errorf("the rows of %s and %s could not all be made equal, so nothing of %s counts as carried: %s", l.Source, l.Target, p.Node, bad),
+	}
+}

@@ -1,0 +1,96 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"healer/executor"
+	"healer/internal/workflow/step"
+	"healer/internal/workflow/wait"
+	"healer/planner"
+	"healer/topology"
+)
+
+// lostPoll is how often a wait for all survivors checks whether one of them is lost.
+const lostPoll = 200 * time.Millisecond
+
+// withoutLost is the plan without the survivors that are lost by now. A lane under way goes on
+// without them: their own recovery comes next.
+func (r *Run) withoutLost(p planner.Plan) planner.Plan {
+	p.Survivors = r.Alive(p.Survivors)
+	return p
+}
+
+// awaitCaughtUp waits until each survivor has applied what the others had committed, and returns the end
+// of the source's log then. If one of them is lost meanwhile, the wait starts again without it.
+func (r *Run) awaitCaughtUp(ctx context.Context, w *wait.Wait, p planner.Plan, source string) (topology.LSN, error) {
+	for {
+		now := r.withoutLost(p)
+		waiting, end := executor.UntilLost(ctx, lostPoll, func() error { return r.anyLost(now.Survivors) })
+		err := w.Await(waiting, step.Mutual(now.Survivors))
+		again := waiting.Err() != nil && ctx.Err() == nil
+		end()
+		switch {
+		case err == nil:
+			r.leaveOut(p, now)
+			return r.engine.Flush(ctx, source)
+		case !again:
+			return 0, err
+		}
+	}
+}
+
+// anyLost is an error if one of the nodes is judged lost.
+func (r *Run) anyLost(nodes []string) error {
+	for _, n := range r.Lost() {
+		if slices.Contains(nodes, n) {
+			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "%s is judged lost", n)
+		}
+	}
+	return nil
+}
+
+// leaveOut records the survivors that a lane did not wait for.
+func (r *Run) leaveOut(all, waited planner.Plan) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, n := range all.Survivors {
+		if !slices.Contains(waited.Survivors, n) {
+			r.without[n] = true
+		}
+	}
+}
+
+// waitedForAll refuses to end a recovery if a survivor was left out of a wait. That one may still be
+// alive, and what it had committed may reach some survivors, while others have skipped it because
+// they lacked the rows. So the mark stays, and the planner decides later.
+func (r *Run) waitedForAll(node string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.without) == 0 {
+		return nil
+	}
+	return &topology.Fault{
+		Class: topology.Transient, Code: executor.CodeNodeLost, Node: node,
+		Hint: "nothing to do: the rows are compared again when it is fenced off, or proves to be alive",
+		Err:  fmt.Errorf("%s was judged lost while the gap was carried: the gap stays marked", strings.Join(slices.Sorted(maps.Keys(r.without)), ", ")),
+	}
+}
+
+// complete refuses a comparison if a survivor that was left out takes part in it or is alive after
+// all: nobody has waited for its changes.
+func (r *Run) complete(p planner.Plan) error {
+	lost := r.Lost()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for n := range r.without {
+		if slices.Contains(p.Survivors, n) || !slices.Contains(lost, n) {
+			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "%s was judged lost while the gap was carried", n)
+		}
+	}
+	return nil
+}

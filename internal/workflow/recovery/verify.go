@@ -1,0 +1,155 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"healer/executor"
+	"healer/internal/data/keyset"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/unblock"
+	"healer/internal/parallel"
+	"healer/internal/workflow/step"
+	"healer/internal/workflow/wait"
+	"healer/planner"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// applyVerify checks that the survivors are equal: first their progress on disk, then, behind a
+// barrier, the rows that the gaps touched.
+func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (executor.Result, error) {
+	if err := r.complete(p); err != nil {
+		return executor.Result{}, err
+	}
+	if err := r.atWatermark(ctx, p); err != nil {
+		return executor.Result{}, err
+	}
+	var touched []*keyset.Touched
+	for _, pl := range p.Lanes {
+		if keys := r.touched(pl.Target); keys != nil {
+			touched = append(touched, keys)
+		}
+	}
+	if len(touched) == 0 && len(r.waiter.Removed()) == 0 {
+		said := "no row was touched"
+		if slices.ContainsFunc(p.Lanes, func(l planner.Lane) bool { return l.Rows }) {
+			said = "the rows were compared when they were carried"
+		}
+		return executor.Result{Evidence: fmt.Sprintf("every survivor is at %s and %s", p.Watermark, said)}, nil
+	}
+	report, err := r.compare(ctx, p, touched)
+	r.noteCompared(append(touched, r.waiter.Removed()...))
+	r.mu.Lock()
+	r.found.Merge(report.Conflicts)
+	conflicts := r.found.First(topology.ListedConflicts)
+	r.mu.Unlock()
+	if err != nil {
+		return executor.Result{Conflicts: &conflicts}, err
+	}
+	_, _ = r.waiter.ForgetRemoved() // they have been compared
+	said := fmt.Sprintf("every survivor is at %s; %d touched rows compared on %d nodes, %d differed, %d repaired",
+		p.Watermark, report.Rows, len(p.Survivors), report.Differing, report.Repaired)
+	discarded, repaired, err := r.repairDiscarded(ctx, p, touched)
+	if discarded > 0 {
+		said += fmt.Sprintf("; %d more repaired of %d transactions that survivors had discarded", repaired, discarded)
+	}
+	return executor.Result{
+		Evidence:  said,
+		Conflicts: &conflicts,
+		Figures: map[string]int64{
+			executor.FigureCompared: report.Rows,
+			executor.FigureRepaired: report.Repaired + repaired,
+		},
+	}, err
+}
+
+// atWatermark checks each survivor's progress on disk: laggards have their gap, and the others have
+// not moved since the fences.
+func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
+	return parallel.Each(p.Survivors, func(_ int, node string) error {
+		_, sub, err := r.Subscription(node, p.Node)
+		if err != nil {
+			return err
+		}
+		at, err := r.engine.Progress(ctx, node, sub.Origin, true)
+		if err != nil {
+			return err
+		}
+		lane, lagged := p.Lane(node)
+		if (lagged && at < lane.To) || (!lagged && at != sub.Progress) {
+			return &topology.Fault{
+				Class: topology.Permanent, Code: "off_watermark", Node: node,
+				Hint: "replication origin " + sub.Origin + " was changed by hand or by another program: healer status",
+				Err:  fmt.Errorf("progress of %s is %s, was %s at the fence, the watermark is %s", p.Node, at, sub.Progress, p.Watermark),
+			}
+		}
+		return nil
+	})
+}
+
+// compare runs bykey.Verify over a connection to each survivor. It repeats that if rows were
+// removed meanwhile, because some of them may have been compared already.
+func (r *Run) compare(ctx context.Context, p planner.Plan, touched []*keyset.Touched) (all bykey.VerifyReport, err error) {
+	for again := true; again && err == nil; {
+		w := r.waiter.Begin(wait.Options{Nodes: p.Survivors, Unblock: r.unblockScope(p)})
+		var report bykey.VerifyReport
+		report, err = r.compareOnce(ctx, p, append(slices.Clip(touched), r.waiter.Removed()...), w)
+		again = w.Removed() > 0
+		all.Rows, all.Tables = report.Rows, report.Tables
+		all.Differing += report.Differing
+		all.Repaired += report.Repaired
+		all.Conflicts.Merge(report.Conflicts)
+	}
+	return all, err
+}
+
+func (r *Run) compareOnce(ctx context.Context, p planner.Plan, touched []*keyset.Touched, w *wait.Wait) (bykey.VerifyReport, error) {
+	peers, err := r.peers(ctx, p)
+	defer step.ClosePeers(ctx, peers)
+	if err != nil {
+		return bykey.VerifyReport{}, err
+	}
+	resolution, err := r.Resolution(ctx, p.Survivors)
+	if err != nil {
+		return bykey.VerifyReport{}, err
+	}
+	// Rows may block a worker even after the gap was carried.
+	caughtUp := func(ctx context.Context) error { return w.Run(ctx, step.Mutual(p.Survivors), touched) }
+	report, err := bykey.Verify(ctx, peers, touched, caughtUp, bykey.Policy{
+		Conflicts: resolution, Repairing: step.MarkUnsent(r.engine, p),
+	})
+	return report, postgres.Wrap("", err)
+}
+
+// peers opens a connection to each survivor. On an error it returns those that are open already.
+func (r *Run) peers(ctx context.Context, p planner.Plan) (peers []bykey.Peer, err error) {
+	var tables map[string][]topology.TableName
+	err = parallel.All(
+		func() (err error) { peers, err = r.Peers(ctx, p.Survivors); return err },
+		func() (err error) { tables, err = r.Received(ctx, p.Node, p.Survivors...); return err })
+	if err != nil {
+		return peers, err
+	}
+	apart := r.FencedOff(p.Survivors)
+	for i := range peers {
+		peer := &peers[i]
+		peer.Tables = tables[peer.Node]
+		peer.Apart = slices.Contains(apart, peer.Node)
+		peer.Removing = step.MarkUnsent(r.engine, p)
+		if peer.Apart {
+			peer.Removing = r.takeFrom(peer.Node, peer.Removing)
+		}
+	}
+	return peers, nil
+}
+
+// takeFrom remembers rows that are removed from a node that others are fenced off from: else it would seem to
+// have deleted them.
+func (r *Run) takeFrom(node string, then func(context.Context, bykey.RowSet) error) func(context.Context, bykey.RowSet) error {
+	return func(ctx context.Context, rows bykey.RowSet) error {
+		r.waiter.Remember(unblock.Taken(node, rows))
+		return then(ctx, rows)
+	}
+}

@@ -1,0 +1,88 @@
+package rejoin
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"healer/internal/barrier"
+	"healer/internal/data/rowsync"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/workflow/step"
+	"healer/planner"
+	"healer/topology"
+)
+
+// backlog is the part of a node's log that another one got late.
+type backlog struct {
+	of   topology.NodeState
+	late string
+	from topology.LSN
+}
+
+// backlogs are those that are marked for any of the nodes.
+func backlogs(nodes []string, obs topology.Observation) (out []backlog) {
+	for _, n := range obs.Nodes {
+		for _, o := range n.Owed {
+			if from, ok := o.Backlog(); ok && slices.Contains(nodes, o.Node) {
+				out = append(out, backlog{n, o.Node, from})
+			}
+		}
+	}
+	return out
+}
+
+// withBacklogs adds to specs the rows that the backlogs may have left different, once these are applied. If a log does
+// not show them, all tables are compared.
+func (r *Run) withBacklogs(ctx context.Context, specs, replicated []rowsync.Spec, marked []backlog, applied bykey.Barrier) (_ []rowsync.Spec, all bool, _ error) {
+	if err := awaitBacklogs(ctx, applied); err != nil {
+		return nil, false, err
+	}
+	var mu sync.Mutex
+	g, reading := errgroup.WithContext(ctx)
+	for _, b := range marked {
+		g.Go(func() error {
+			n := r.Repair.Node(b.of, nil)
+			tables, err := n.History.Overlap(reading, n.Name, n.Authors, b.from, b.late)
+			mu.Lock()
+			defer mu.Unlock()
+			for _, s := range replicated {
+				if t := tables[s.Name]; t != nil {
+					specs = step.AddRows(specs, s, step.RowsOfTail(s.Name, t))
+				}
+			}
+			return err
+		})
+	}
+	err := g.Wait()
+	if err == nil || ctx.Err() != nil {
+		return specs, false, ctx.Err()
+	}
+	r.Log.Warn("all tables are compared, because no log shows what was written while a node was away", "error", err)
+	return replicated, true, nil
+}
+
+// backlogLimit is how long one run waits for backlogs. A link may be stopped for long, and other plans must get their turn.
+const backlogLimit = time.Minute
+
+func awaitBacklogs(ctx context.Context, applied bykey.Barrier) error {
+	return barrier.Within(backlogLimit, applied, func(err error) error {
+		return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows are compared when the backlogs are applied: %v", err)
+	})(ctx)
+}
+
+// caughtUp reports whether a comparison has done all that it can. The tables that marks name must be equal. In those that
+// only a backlog has added, a row may be written too often to compare it: that replaces what the backlog left. And without
+// a key nothing can be repaired.
+func caughtUp(report rowsync.Report, named []rowsync.Spec) bool {
+	return !slices.ContainsFunc(report.Tables, func(t rowsync.Table) bool {
+		differs := t.Differing > t.Repaired || t.Unexplored > 0
+		if t.Problem != "" || differs && t.Method != rowsync.Multiset {
+			return true
+		}
+		return (differs || t.Unsettled > 0) && slices.ContainsFunc(named, func(s rowsync.Spec) bool { return s.Name.String() == t.Table })
+	})
+}

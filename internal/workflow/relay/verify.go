@@ -1,0 +1,245 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"healer/executor"
+	"healer/internal/data/keyset"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/unblock"
+	"healer/internal/tables"
+	"healer/internal/workflow/link"
+	"healer/internal/workflow/step"
+	"healer/internal/workflow/wait"
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+const (
+	// relayWait limits each wait of a round for the links that are not relayed, because nothing is carried meanwhile.
+	relayWait = 10 * time.Second
+	// relayReadings is how often a round reads a row that differs: enough to confirm that, repair it, and look again.
+	relayReadings = 5
+)
+
+// others are the other nodes, for the replay of a relayed link. No outdated rows are removed for failing workers: with
+// all nodes alive, the wait resolves them as duplicates.
+type others struct{ l *relayed }
+
+// Settle implements gap.Others. Before the gap is applied a unique value depends on it, afterwards only the
+// comparison, which can be put off.
+func (m others) Settle(ctx context.Context) (topology.LSN, error) {
+	l := m.l
+	at, _ := l.laggard.Progress()
+	applied := at >= l.laggard.To
+	if applied && !l.awaits {
+		return 0, nil
+	}
+	err := l.round.await(ctx, func(*relayed) bool { return true })
+	if l.awaits {
+		l.caughtUp = applied && err == nil
+	}
+	if err != nil && !applied {
+		return 0, err
+	}
+	return l.round.engine.Flush(ctx, l.Source)
+}
+
+// Free implements gap.Others.
+func (others) Free(context.Context, *keyset.Touched) {}
+
+// Concede implements gap.Others.
+func (others) Concede(context.Context, unblock.Concession) (bool, error) { return false, nil }
+
+// await is the barrier of all links, except those of the round that skip picks.
+func (r *Round) await(ctx context.Context, skip func(*relayed) bool) error {
+	err := r.awaitLinks(ctx, slices.DeleteFunc(step.Mutual(r.Observation().Names()), func(p engine.Pair) bool {
+		l := r.link(p.From, p.To)
+		return l != nil && skip(l)
+	}))
+	if err != nil && !link.Undecided(err) {
+		return topology.Faultf(topology.Transient, executor.CodeDeadline, "another link does not deliver: %v", err)
+	}
+	return err
+}
+
+// awaitLinks compares no duplicates: that would wait for the relayed links, which deliver only when the round goes on.
+func (r *Round) awaitLinks(ctx context.Context, pairs []engine.Pair) error {
+	return r.waiter.Barrier(wait.Options{Nodes: r.Observation().Names(), CompareLater: true, Limit: relayWait}, pairs)(ctx)
+}
+
+// barrier waits for the subscriptions, and then carries what they have brought to the third nodes. The rows of that
+// are compared by the next round.
+func (r *Round) barrier(ctx context.Context) error {
+	if err := r.await(ctx, func(l *relayed) bool { return !l.connected }); err != nil {
+		return err
+	}
+	var g errgroup.Group
+	for _, l := range r.links {
+		if !l.connected {
+			g.Go(func() error {
+				_, touched, err := l.carry(ctx)
+				return errors.Join(err, touched.Close())
+			})
+		}
+	}
+	return g.Wait()
+}
+
+// verify compares the carried rows on all nodes: the subscriber may have skipped changes of others to rows that it
+// did not have yet. It does not fail, because changes have to flow on; release sees to what was not compared.
+func (r *Round) verify(ctx context.Context, _ planner.Plan, _ planner.Step) (executor.Result, error) {
+	var touched []*keyset.Touched
+	for _, l := range r.links {
+		keys := l.laggard.Touched()
+		if !l.certain || keys != nil && !l.caughtUp {
+			return saying("NOT COMPARED: a link does not deliver"), nil
+		}
+		if keys != nil {
+			touched = append(touched, keys)
+		}
+	}
+	if r.compared = len(touched) == 0; r.compared {
+		return saying("no row was touched"), nil
+	}
+	report, err := r.compare(ctx, touched)
+	res := saying("%d touched rows compared on %d nodes, %d differed, %d repaired", report.Rows, len(r.plan.Survivors), report.Differing, report.Repaired)
+	res.Conflicts = &report.Conflicts
+	res.Figures = map[string]int64{executor.FigureCompared: report.Rows, executor.FigureRepaired: report.Repaired}
+	// A row that keeps changing is either relayed again, or overwritten everywhere by a node that all hear from.
+	f, is := errors.AsType[*topology.Fault](err)
+	if r.compared = err == nil || is && f.Code == "unsettled" && report.Differing == report.Repaired; !r.compared {
+		r.stuck = topology.ClassOf(err) == topology.Permanent
+		res.Evidence += "; NOT ALL EQUAL: " + err.Error()
+	}
+	return res, ctx.Err()
+}
+
+// compare leaves out the tables that are replicated only in part: their rows may differ on purpose.
+func (r *Round) compare(ctx context.Context, touched []*keyset.Touched) (bykey.VerifyReport, error) {
+	specs, err := tables.Of(ctx, r.engine, step.Mutual(r.plan.Survivors))
+	if err != nil {
+		return bykey.VerifyReport{}, err
+	}
+	peers, err := r.Peers(ctx, r.plan.Survivors)
+	defer step.ClosePeers(ctx, peers)
+	if err != nil {
+		return bykey.VerifyReport{}, err
+	}
+	for i := range peers {
+		peers[i].Tables = []topology.TableName{}
+		for _, s := range specs {
+			if s.Columns == nil && s.Filters == nil && s.Omits == nil && slices.Contains(s.Nodes, peers[i].Node) {
+				peers[i].Tables = append(peers[i].Tables, s.Name)
+			}
+		}
+	}
+	report, err := bykey.Verify(ctx, peers, touched, r.barrier, bykey.Policy{Conflicts: r.Conflicts, Rounds: relayReadings, LockTimeout: relayWait})
+	return report, postgres.Wrap("", err)
+}
+
+// release moves the mark past what is compared, or marked for a later comparison. When the relay ends, the mark
+// goes last: while it is there, any agent knows what is left to do.
+func (l *relayed) release(ctx context.Context) (res executor.Result, err error) {
+	r, ends := l.round, l.End || l.connected
+	if ends && !l.certain {
+		if err := l.ascertain(ctx); err != nil {
+			return res, err
+		}
+	}
+	from, note := l.carried, ""
+	switch {
+	case r.compared && (!ends || l.laggard.From == l.carried):
+	case ends || l.Owe || r.stuck:
+		if note, err = l.markForComparison(ctx); err != nil {
+			return res, err
+		}
+		from = l.laggard.From
+	default:
+		return saying("the next round compares the rows"), nil
+	}
+	if from > l.From {
+		err = r.engine.MoveRelay(ctx, l.Target, l.sub, from)
+	}
+	if err != nil || !ends {
+		return saying("the next round begins at %s%s", from, note), err
+	}
+	return saying("subscription %s is enabled, and its mark removed%s", l.sub.Name, note), l.end(ctx)
+}
+
+func (l *relayed) end(ctx context.Context) error {
+	if l.Clone != "" {
+		if err := l.round.engine.DropSlot(ctx, l.Source, l.Clone); err != nil {
+			return err
+		}
+	}
+	if err := l.letGo(ctx); err != nil {
+		return err
+	}
+	err := l.round.engine.HandBack(ctx, l.Target, l.sub)
+	l.ended = err == nil
+	return err
+}
+
+// markForComparison marks the tables that the round has written to. Agents compare them once no link is relayed.
+func (l *relayed) markForComparison(ctx context.Context) (note string, err error) {
+	slices.SortFunc(l.tables, topology.TableName.Compare)
+	l.tables = slices.Compact(l.tables)
+	for _, t := range l.tables {
+		if err := l.round.engine.OweRows(ctx, l.Source, l.Target, l.Target, mark.Rows{Table: t}); err != nil {
+			return "", err
+		}
+		note = fmt.Sprintf("; still to be compared: %v", l.tables)
+	}
+	return note, nil
+}
+
+// ascertain makes sure that the subscriber has the transaction at its progress, which PostgreSQL moves even if a
+// session ends right before COMMIT. The subscription would skip it. The third node's log shows whether it is there,
+// and which tables were written. Without that log the subscriber has to prove it, and all tables are compared later.
+func (l *relayed) ascertain(ctx context.Context) error {
+	at, err := l.round.engine.Progress(ctx, l.Target, l.sub.Origin, true)
+	if err != nil || at <= l.laggard.From {
+		return err
+	}
+	if l.Carry || !l.sub.Enabled { // else it was certain when it was enabled
+		if l.Clone != "" {
+			if _, touched, err := l.replay(ctx, at); err == nil {
+				return touched.Close()
+			}
+		}
+		if err := l.prove(ctx); err != nil {
+			return err
+		}
+	}
+	return l.round.engine.Owe(ctx, l.Target, l.Provider, l.Provider)
+}
+
+func (l *relayed) prove(ctx context.Context) error {
+	session, err := l.round.gaps.Acquire(ctx, l.recovery(), l.laggard)
+	if err != nil {
+		return err
+	}
+	// No transaction has that time, so only the empty one at the end of a complete replay counts.
+	proven, err := session.Committed(ctx, -1, 1)
+	if err == nil && !proven {
+		proven, err = session.Proven(ctx)
+	}
+	if err != nil || proven {
+		return postgres.Wrap(l.Target, err)
+	}
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "progress_unproven", Node: l.Target,
+		Hint: "start " + l.Source + ", whose log has the transaction; or merge the rows: healer node readmit " + l.Target + " --force --dry-run",
+		Err:  fmt.Errorf("a relay broke off on %s: it is not known whether transaction %s of %s was committed there", l.Target, session.Progress(), l.Provider),
+	}
+}

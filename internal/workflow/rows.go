@@ -1,0 +1,47 @@
+package workflow
+
+import (
+	"context"
+	"slices"
+
+	"healer/internal/data/repairs"
+	"healer/internal/workflow/recovery"
+	"healer/planner"
+	"healer/topology"
+)
+
+// Rows has a recovery carry its gaps as rows, also where a slot still has the transactions.
+type Rows struct {
+	// Among are the survivors that take part.
+	Among []string
+	// Repair admits what is written, and Compare makes the comparisons.
+	Repair  *repairs.Repair
+	Compare recovery.Comparer
+}
+
+// Job plans such a recovery of a lost node.
+func (r *Rows) Job(lost string, obs topology.Observation) (Job, *planner.Refusal) {
+	t := planner.Trigger{Kind: planner.Recovery, Node: lost, Incarnation: "by hand", Lost: []string{lost}}
+	p, refusal := r.plan(t, obs)
+	return Job{Plan: p, Trigger: t, Observation: obs, Rows: r}, refusal
+}
+
+// plan shows the planner only the nodes that take part, and no slot to read transactions from.
+func (r *Rows) plan(t planner.Trigger, obs topology.Observation) (planner.Plan, *planner.Refusal) {
+	t.Lost = []string{t.Node}
+	obs.Nodes = slices.DeleteFunc(slices.Clone(obs.Nodes), func(n topology.NodeState) bool {
+		return n.Name != t.Node && !slices.Contains(r.Among, n.Name)
+	})
+	for i, n := range obs.Nodes {
+		obs.Nodes[i].Slots = slices.DeleteFunc(slices.Clone(n.Slots), func(s topology.Slot) bool {
+			return s.Kind == topology.SlotRecovery || s.Kind == topology.SlotClone
+		})
+	}
+	return planner.Make(t, obs, planner.Policy{Mode: planner.ModeAuto, Rows: true})
+}
+
+// CompareTables makes the comparison with which the job would begin, and nothing else. It changes only what the Compare
+// of its Rows does.
+func CompareTables(ctx context.Context, env Env, job Job) error {
+	return open(env, job).recovery().CompareTables(ctx, job.Plan)
+}

@@ -1,0 +1,252 @@
+package step
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/conflict"
+	"healer/internal/data/repairs"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/parallel"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// Engine is what Nodes reads the mesh through. *engine.Engine satisfies it.
+type Engine interface {
+	Observe(ctx context.Context, node string) topology.NodeState
+	ObserveAll(ctx context.Context, lost ...string) topology.Observation
+	Conflicts(ctx context.Context, nodes ...string) (string, error)
+	ReceivedBy(ctx context.Context, subs map[string]topology.Subscription) (map[string][]topology.TableName, error)
+}
+
+// Server opens connections to one node. *postgres.Server satisfies it.
+type Server interface {
+	Database() string
+	Session(ctx context.Context) (*pgconn.PgConn, error)
+	Replication(ctx context.Context) (*pgconn.PgConn, error)
+	// ApplyFailures is how often the apply worker of each subscription has failed.
+	ApplyFailures(ctx context.Context) (map[string]int64, error)
+}
+
+// Options are the same for all steps of a run.
+type Options struct {
+	Servers map[string]Server
+	// Repair admits what the run changes by its own decision, and saves what that replaces.
+	Repair *repairs.Repair
+	// Lost returns the nodes that are judged lost by now.
+	Lost func() []string
+	// Conflicts is how conflicts are resolved where the engine itself does nothing about them.
+	Conflicts conflict.Resolution
+	Log       *slog.Logger
+}
+
+// Nodes are the nodes of a run: the observation that its steps go by, and the way to their servers. It is safe for
+// concurrent use.
+type Nodes struct {
+	Options
+	engine Engine
+
+	mu  sync.Mutex
+	obs topology.Observation
+}
+
+// NewNodes begins with the observation that the plan was made from.
+func NewNodes(e Engine, o Options, obs topology.Observation) *Nodes {
+	return &Nodes{Options: o, engine: e, obs: obs}
+}
+
+// Observation is the one that the run goes by.
+func (r *Nodes) Observation() topology.Observation {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.obs
+}
+
+// Refresh observes all nodes but the lost ones. The run goes by that from then on.
+func (r *Nodes) Refresh(ctx context.Context) (topology.Observation, error) {
+	now, err := r.Now(ctx)
+	if err == nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.obs = now.obs
+	}
+	return now.obs, err
+}
+
+// Now returns the same nodes with a new observation, and leaves the run's as it is.
+func (r *Nodes) Now(ctx context.Context) (*Nodes, error) {
+	return NewNodes(r.engine, r.Options, r.engine.ObserveAll(ctx, r.Lost()...)), ctx.Err()
+}
+
+// Alive returns those of the nodes that are not judged lost by now.
+func (r *Nodes) Alive(nodes []string) []string {
+	lost := r.Lost()
+	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(lost, n) })
+}
+
+// FencedOff returns those of the nodes that another of them is fenced off from, because they are back and not
+// admitted yet. Their own changes will come through replication.
+func (r *Nodes) FencedOff(nodes []string) (out []string) {
+	obs := r.Observation()
+	for _, s := range nodes {
+		if slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
+			_, fenced := n.FenceOf(s)
+			return fenced && slices.Contains(nodes, n.Name)
+		}) {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// Subscription returns a node's state in the run's observation, and its subscription to provider.
+func (r *Nodes) Subscription(node, provider string) (topology.NodeState, topology.Subscription, error) {
+	n, err := r.Observed(node)
+	if err != nil {
+		return n, topology.Subscription{}, err
+	}
+	sub, err := SubscriptionTo(n, provider)
+	return n, sub, err
+}
+
+// Observed returns a node's state in the run's observation.
+func (r *Nodes) Observed(node string) (topology.NodeState, error) {
+	n, ok := r.Observation().Node(node)
+	if !ok || !n.Reachable {
+		return n, &topology.Fault{
+			Class: topology.Transient, Code: "not_observed", Node: node,
+			Err: errors.New("the node was not observed after the others were fenced off"),
+		}
+	}
+	return n, nil
+}
+
+// Received returns the tables that each of the nodes replicates from provider. They include tables that another
+// node receives through the same publications and that this one does not know. Either the table
+// is missing here, which must be reported, or it is new, and the subscription cannot be refreshed
+// while the provider is lost.
+func (r *Nodes) Received(ctx context.Context, provider string, nodes ...string) (map[string][]topology.TableName, error) {
+	subs := map[string]topology.Subscription{}
+	for _, node := range nodes {
+		_, sub, err := r.Subscription(node, provider)
+		if err != nil {
+			return nil, err
+		}
+		subs[node] = sub
+	}
+	return r.engine.ReceivedBy(ctx, subs)
+}
+
+// Resolution is how conflicts between two writes of one row are resolved: as the apply workers of the nodes
+// do it or, if they do nothing, as the cluster file says.
+func (r *Nodes) Resolution(ctx context.Context, nodes []string) (conflict.Resolution, error) {
+	said, err := r.engine.Conflicts(ctx, r.Alive(nodes)...)
+	if err != nil || said == "" {
+		return r.Conflicts, err
+	}
+	return conflict.Resolution(said), nil
+}
+
+// Observe reads one node. If it does not answer, the error is transient.
+func (r *Nodes) Observe(ctx context.Context, node string) (topology.NodeState, error) {
+	n := r.engine.Observe(ctx, node)
+	if err := ctx.Err(); err != nil {
+		return n, err
+	}
+	if !n.Reachable {
+		return n, &topology.Fault{
+			Class: topology.Transient, Code: "node_unreachable", Node: node,
+			Hint: "see that the server runs and accepts the agent's DSN", Err: errors.New(n.Problem),
+		}
+	}
+	return n, nil
+}
+
+// SubscriptionTo returns the node's subscription to provider.
+func SubscriptionTo(n topology.NodeState, provider string) (topology.Subscription, error) {
+	sub, ok := n.From(provider)
+	if !ok {
+		return sub, &topology.Fault{
+			Class: topology.Permanent, Code: "no_subscription", Node: n.Name,
+			Hint: "healer status shows the subscriptions that are known",
+			Err:  fmt.Errorf("%s has no subscription to %s", n.Name, provider),
+		}
+	}
+	return sub, nil
+}
+
+// Session opens a new connection to a node. The caller closes it.
+func (r *Nodes) Session(ctx context.Context, node string) (*pgconn.PgConn, error) {
+	server, err := r.Server(node)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := server.Session(ctx)
+	if err != nil {
+		return nil, postgres.Wrap(node, err)
+	}
+	return conn, nil
+}
+
+// Server returns the server of a node.
+func (r *Nodes) Server(node string) (Server, error) {
+	s, ok := r.Servers[node]
+	if !ok {
+		return nil, topology.Faultf(topology.Permanent, "node_unknown", "node %q is not in the cluster's file", node)
+	}
+	return s, nil
+}
+
+// Peers opens a session to each observed node, for all tables. On an error it returns those that are open.
+func (r *Nodes) Peers(ctx context.Context, nodes []string) ([]bykey.Peer, error) {
+	peers := make([]bykey.Peer, len(nodes))
+	err := parallel.Each(nodes, func(i int, node string) error {
+		n, err := r.Observed(node)
+		if err != nil {
+			return err
+		}
+		conn, err := r.Session(ctx, node)
+		if err == nil {
+			peers[i] = r.Repair.Peer(n, conn)
+		}
+		return err
+	})
+	return slices.DeleteFunc(peers, func(p bykey.Peer) bool { return p.Conn == nil }), err
+}
+
+// ClosePeers ends the sessions of Peers.
+func ClosePeers(ctx context.Context, peers []bykey.Peer) {
+	for _, peer := range peers {
+		_ = peer.Conn.Close(context.WithoutCancel(ctx))
+	}
+}
+
+// Mutual lists both directions of every pair of nodes.
+func Mutual(nodes []string) []engine.Pair {
+	var pairs []engine.Pair
+	for _, a := range nodes {
+		for _, b := range nodes {
+			if a != b {
+				pairs = append(pairs, engine.Pair{From: a, To: b})
+			}
+		}
+	}
+	return pairs
+}
+
+// Servers returns the servers as steps use them.
+func Servers(all map[string]*postgres.Server) map[string]Server {
+	out := make(map[string]Server, len(all))
+	for name, s := range all {
+		out[name] = s
+	}
+	return out
+}

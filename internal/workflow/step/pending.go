@@ -1,0 +1,159 @@
+package step
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/internal/data/evidence"
+	"healer/internal/data/keyset"
+	"healer/internal/data/rowsync"
+	"healer/internal/data/rowsync/bykey"
+	"healer/planner"
+	"healer/postgres/engine"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// Marker stores the marks for pending comparisons. *engine.Engine satisfies it.
+type Marker interface {
+	Owe(ctx context.Context, node, other, origin string) error
+	OweRows(ctx context.Context, node, other, origin string, rows mark.Rows) error
+}
+
+// MarkUnsent returns a function that marks, before rows are repaired or removed, that they have to be compared with
+// the plan's node, because it is not sent what Healer writes. Laggards and sources all get the marks, because one of
+// them may be lost as well.
+func MarkUnsent(e Marker, p planner.Plan) func(context.Context, bykey.RowSet) error {
+	return func(ctx context.Context, set bykey.RowSet) error {
+		return MarkForComparison(ctx, e, carriers(p), p.Node, set)
+	}
+}
+
+// MarkForComparison marks on some nodes that the rows have to be compared with a lost one when it is back.
+func MarkForComparison(ctx context.Context, e Marker, on []string, lost string, set bykey.RowSet) error {
+	rows := mark.Rows{Table: set.Table}
+	if !set.Whole {
+		rows.Columns = set.KeyColumns
+		for _, k := range set.Keys {
+			rows.Keys = append(rows.Keys, k)
+		}
+	}
+	for _, node := range on {
+		if err := e.OweRows(ctx, node, lost, lost, rows); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// carriers are the survivors that keep the marks of a recovery: its sources and laggards, or all if
+// nothing is carried. One that is lost by now cannot be marked.
+func carriers(p planner.Plan) (out []string) {
+	for _, l := range p.Lanes {
+		out = append(out, l.Source, l.Target)
+	}
+	out = slices.DeleteFunc(out, func(n string) bool { return !slices.Contains(p.Survivors, n) })
+	if len(out) == 0 {
+		out = slices.DeleteFunc(slices.Clone(p.Survivors), func(n string) bool { return n == p.Node })
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// AddRows adds rows of a table to those that are to be compared.
+func AddRows(to []rowsync.Spec, spec rowsync.Spec, rows mark.Rows) []rowsync.Spec {
+	i := slices.IndexFunc(to, func(s rowsync.Spec) bool { return s.Name == spec.Name })
+	if i < 0 {
+		spec.KeyColumns, spec.Keys = rows.Columns, nil
+		for _, k := range rows.Keys {
+			spec.Keys = append(spec.Keys, k)
+		}
+		return append(to, spec)
+	}
+	have := &to[i]
+	if have.Keys == nil || rows.Keys == nil || !slices.Equal(have.KeyColumns, rows.Columns) {
+		have.KeyColumns, have.Keys = nil, nil // the whole table
+		return to
+	}
+	known := make(map[string]bool, len(have.Keys))
+	for _, k := range have.Keys {
+		known[k.ID()] = true
+	}
+	for _, k := range rows.Keys {
+		if id := keyset.Key(k).ID(); !known[id] {
+			have.Keys, known[id] = append(have.Keys, k), true
+		}
+	}
+	return to
+}
+
+// RowsOfTail names the rows that a part of a log has changed.
+func RowsOfTail(table topology.TableName, t *evidence.TailTable) mark.Rows {
+	rows := mark.Rows{Table: table}
+	if !t.Unnamed {
+		rows.Columns = t.KeyColumns
+		for _, c := range t.Changes {
+			rows.Keys = append(rows.Keys, c.Key)
+		}
+	}
+	return rows
+}
+
+// Differing names the tables whose rows could not be made equal, and says whether another attempt
+// may succeed.
+func Differing(report rowsync.Report) (string, topology.Class) {
+	var bad []string
+	for _, t := range report.Tables {
+		if left := t.Differing - t.Repaired; left > 0 || t.Unsettled > 0 || t.Problem != "" {
+			said := fmt.Sprintf("%s: %d differ, %d unsettled", t.Table, left, t.Unsettled)
+			if t.Problem != "" {
+				said += ", " + t.Problem
+			}
+			bad = append(bad, said)
+		}
+	}
+	class := topology.Permanent
+	if report.Result == rowsync.Incomplete && !slices.ContainsFunc(report.Tables, func(t rowsync.Table) bool { return t.Problem != "" }) {
+		class = topology.Transient // rows were being written; the next attempt may succeed
+	}
+	return strings.Join(bad, "; "), class
+}
+
+// Compared returns the nodes to compare, and the pairs of which one reads from the other.
+func (r *Nodes) Compared(nodes []string, obs topology.Observation) (peers []rowsync.Node, pairs []engine.Pair, err error) {
+	for _, name := range nodes {
+		n, _ := obs.Node(name)
+		if !n.Reachable {
+			return nil, nil, topology.Faultf(topology.Transient, "node_unreachable", "%s cannot be read: %s", name, n.Problem)
+		}
+		server, err := r.Server(name)
+		if err != nil {
+			return nil, nil, err
+		}
+		peers = append(peers, r.Repair.Node(n, server.Session))
+	}
+	if err := UnknownAmong(nodes, obs); err != nil { // else a table might be compared without the node
+		return nil, nil, err
+	}
+	for _, pair := range Mutual(nodes) {
+		to, _ := obs.Node(pair.To)
+		if sub, ok := to.From(pair.From); ok && (sub.Enabled || sub.Halted || sub.TakenOver()) {
+			pairs = append(pairs, pair)
+		}
+	}
+	return peers, pairs, nil
+}
+
+// UnknownAmong is an error if one of the nodes may read from another, and nothing shows it.
+func UnknownAmong(nodes []string, obs topology.Observation) error {
+	for _, pair := range Mutual(nodes) {
+		to, _ := obs.Node(pair.To)
+		if sub, unknown := to.UnknownTo(pair.From); unknown {
+			return topology.Faultf(topology.Transient, string(planner.ProviderUnknown),
+				"nothing shows yet which node subscription %s of %s reads from: it may be %s", sub.Name, to.Name, pair.From)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,39 @@
+package step
+
+import (
+	"testing"
+
+	"healer/topology"
+)
+
+// silent is a server that is not asked.
+type silent struct{ Server }
+
+// While it is not known who reads from whom, a table could be compared without one of its nodes, and count as equal.
+func TestNothingIsComparedWithUnknownLinks(t *testing.T) {
+	t.Parallel()
+	node := func(name string, providers ...string) topology.NodeState {
+		n := topology.NodeState{Name: name, Reachable: true}
+		for _, p := range providers {
+			n.Subscriptions = append(n.Subscriptions, topology.Subscription{Name: "s", Provider: p, Enabled: true})
+		}
+		return n
+	}
+	r := NewNodes(nil, Options{Servers: map[string]Server{"n1": silent{}, "n2": silent{}}}, topology.Observation{})
+	for name, c := range map[string]struct {
+		of    []string
+		pairs int
+		known bool
+	}{
+		"all known":        {[]string{"n1"}, 2, true},
+		"one unknown":      {[]string{""}, 0, false},
+		"one from outside": {[]string{"n1", ""}, 2, true},
+		"none":             {nil, 1, true},
+	} {
+		obs := topology.Observation{Nodes: []topology.NodeState{node("n1", "n2"), node("n2", c.of...)}}
+		_, pairs, err := r.Compared([]string{"n1", "n2"}, obs)
+		if len(pairs) != c.pairs || (err == nil) != c.known {
+			t.Errorf("%s: %d pairs, %v", name, len(pairs), err)
+		}
+	}
+}

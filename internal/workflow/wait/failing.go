@@ -1,0 +1,166 @@
+package wait
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"healer/planner"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// An apply worker is reported after this many failures over this time, without a pause that long.
+// It tries again after wal_retrieve_retry_interval, by default five seconds; meanwhile a recovery
+// may have removed the rows that block it.
+const (
+	minFailures = 3
+	minFailing  = 10 * time.Second
+	maxPause    = 15 * time.Second
+)
+
+// countLimit is the time limit for reading the counts of all servers.
+const countLimit = 3 * time.Second
+
+// worker is the apply worker of a node's subscription.
+type worker struct{ node, subscription string }
+
+func (w worker) compare(x worker) int {
+	return cmp.Or(strings.Compare(w.node, x.node), strings.Compare(w.subscription, x.subscription))
+}
+
+// failureCounter is a server that counts the failures of its apply workers.
+type failureCounter interface {
+	ApplyFailures(ctx context.Context) (map[string]int64, error)
+}
+
+// countFailures returns how often each worker has failed, for the servers that answer. It asks them
+// side by side.
+func countFailures(ctx context.Context, servers map[string]failureCounter) map[worker]int64 {
+	ctx, cancel := context.WithTimeout(ctx, countLimit)
+	defer cancel()
+	out := map[worker]int64{}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for node, server := range servers {
+		asking.Go(func() {
+			counts, _ := server.ApplyFailures(ctx) // a silent node is asked again
+			mu.Lock()
+			defer mu.Unlock()
+			for subscription, n := range counts {
+				out[worker{node, subscription}] = n
+			}
+		})
+	}
+	asking.Wait()
+	return out
+}
+
+// failing are the apply workers that have failed since Watch began.
+type failing map[worker]*failures
+
+type failures struct {
+	// first is how often it had failed before, last how often by now.
+	first, last int64
+	// began is when that was first read, since when the last new failure was.
+	began, since time.Time
+}
+
+// look returns the refusal for a worker that keeps failing; nil if none does.
+func (f failing) look(ctx context.Context, servers []Server, lacks Lacks) (found *planner.Refusal) {
+	counters := map[string]failureCounter{}
+	for _, s := range servers {
+		counters[s.Name()] = s
+	}
+	for w, n := range countFailures(ctx, counters) {
+		r := f.seen(w, n, time.Now())
+		if r == nil {
+			continue
+		}
+		if what := lacks(ctx, w.node, w.subscription); what != "" {
+			r.Why += ": " + w.node + " has no " + what
+			r.Remedy = "create it on " + w.node + " as it is on the other nodes, and Healer goes on by itself"
+		}
+		if found == nil || r.Why < found.Why {
+			found = r
+		}
+	}
+	return found
+}
+
+// seen records how often a worker has failed by now, and returns a refusal if it keeps failing.
+func (f failing) seen(w worker, n int64, now time.Time) *planner.Refusal {
+	known := f[w]
+	switch {
+	case known == nil || n < known.last || now.Sub(known.since) >= maxPause && n == known.last:
+		f[w] = &failures{first: n, last: n, began: now, since: now}
+		return nil
+	case n > known.last:
+		known.last, known.since = n, now
+	}
+	if known.last-known.first < minFailures || now.Sub(known.began) < minFailing {
+		return nil
+	}
+	return &planner.Refusal{
+		Reason: planner.ApplyFails, Node: w.node, Wait: true,
+		Why: fmt.Sprintf("on %s the apply worker of subscription %s keeps failing, and everything that waits for it is held up", w.node, w.subscription),
+		Remedy: fmt.Sprintf("the PostgreSQL log of %s shows the row, the table and the reason; fix that, and Healer goes on by itself. "+
+			"Do not delete a row that is in the way: the deletion would reach all nodes (healer link heal --dry-run)", w.node),
+	}
+}
+
+// Refresh is that of step.Nodes, and also records how often workers have failed by now, as the start value of the
+// run's waits.
+func (r *Waiter) Refresh(ctx context.Context) (topology.Observation, error) {
+	nodes := r.Alive(slices.Sorted(maps.Keys(r.Servers)))
+	wanted, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	var counting sync.WaitGroup
+	defer counting.Wait()
+	counting.Go(func() {
+		for w, n := range r.applyFailures(wanted, nodes) {
+			r.setFailures(w, n)
+		}
+	})
+	obs, err := r.Nodes.Refresh(ctx)
+	if slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool { return !n.Reachable && slices.Contains(nodes, n.Name) }) {
+		end(postgres.ErrUnwanted) // a silent node delays nobody
+	}
+	return obs, err
+}
+
+// setFailures records how often a worker has failed.
+func (r *Waiter) setFailures(w worker, n int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failures[w] = n
+}
+
+// applyFailures returns how often each worker has failed, for the nodes that answer.
+func (r *Waiter) applyFailures(ctx context.Context, nodes []string) map[worker]int64 {
+	servers := map[string]failureCounter{}
+	for _, node := range nodes {
+		if server, err := r.Server(node); err == nil {
+			servers[node] = server
+		}
+	}
+	return countFailures(ctx, servers)
+}
+
+// failing are the workers that have failed since the last look.
+func (f *Wait) failing(ctx context.Context, survivors []string) (out []worker) {
+	for w, n := range f.r.applyFailures(ctx, survivors) {
+		if before, known := f.failures[w]; known && n > before {
+			out = append(out, w)
+		}
+		f.failures[w] = n
+		f.r.setFailures(w, n)
+	}
+	slices.SortFunc(out, worker.compare)
+	return out
+}
