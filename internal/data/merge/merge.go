@@ -13,11 +13,11 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/barrier"
 	"healer/internal/data/conflict"
 	"healer/internal/data/repairs"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/mesh"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -54,7 +54,9 @@ type Merge struct {
 	Options
 	seen    topology.Observation
 	peers   []string
-	barrier bykey.Barrier
+	// group is all nodes, with the links that deliver now. barrier waits for these.
+	group *mesh.Group
+	barrier mesh.Barrier
 	report  Report
 
 	catalog *catalog
@@ -130,7 +132,10 @@ func (m *Merge) Close(ctx context.Context) error {
 // read after the sides stopped reading from each other.
 func (m *Merge) Survey(ctx context.Context, seen topology.Observation) (err error) {
 	m.seen, m.peers = seen, slices.DeleteFunc(seen.Names(), func(n string) bool { return n == m.Node })
-	m.barrier = barrier.Of(m.Barrier, m.pairs(m.peers))
+	m.group = mesh.New(m.Engine, m.Servers).Group(seen).Where(func(link engine.Pair, _ topology.Subscription) bool {
+		return link.From != m.Node && link.To != m.Node
+	})
+	m.barrier = func(ctx context.Context) error { return m.Barrier(ctx, m.group.Links) }
 	if err := m.begin(ctx); err != nil {
 		return err
 	}
@@ -209,8 +214,8 @@ func (m *Merge) Apart(ctx context.Context) (err error) {
 
 // Joined makes equal what was written since the last call of it or of Apart, while all nodes read from each other.
 // seen has the new subscriptions, and applied waits for all of them. It may fail like Survey.
-func (m *Merge) Joined(ctx context.Context, seen topology.Observation, applied bykey.Barrier) error {
-	m.seen, m.barrier = seen, applied
+func (m *Merge) Joined(ctx context.Context, seen topology.Observation, applied mesh.Barrier) error {
+	m.seen, m.group, m.barrier = seen, mesh.New(m.Engine, m.Servers).Group(seen), applied
 	if err := applied(ctx); err != nil {
 		return err
 	}
@@ -272,18 +277,6 @@ func (m *Merge) holder(id rowID, side conflict.Side) string {
 		return r.survivor
 	}
 	return m.nodeOf(side, id.table)
-}
-
-// pairs are the nodes that read from one another.
-func (m *Merge) pairs(among []string) (out []engine.Pair) {
-	for _, n := range m.seen.Nodes {
-		for _, sub := range n.Subscriptions {
-			if slices.Contains(among, n.Name) && slices.Contains(among, sub.Provider) {
-				out = append(out, engine.Pair{From: sub.Provider, To: n.Name})
-			}
-		}
-	}
-	return out
 }
 
 // committed is a time before which everything committed on any node can be seen there.

@@ -66,16 +66,18 @@ func (m *Merge) compare(ctx context.Context, specs []rowsync.Spec, o rowsync.Opt
 	defer end()
 	o.Cluster, o.Copies, o.Once, o.Progress, o.Barrier = m.Cluster, true, m.written != nil, progress, m.barrier
 	o.Strict, o.Prefer, o.Deleted = m.Repair.Automatic(), m.Prefer, m.deletedSinceMerged()
-	report, err := rowsync.Scan(ctx, m.nodes(), specs, o)
-	for _, t := range report.Tables {
-		if err == nil && t.Problem != "" {
-			err = &topology.Fault{
-				Class: topology.Permanent, Code: "diverged", Node: m.Node, Hint: "give the table the same definition on all nodes, and run the command again",
-				Err: fmt.Errorf("table %s could not be compared: %s", t.Table, t.Problem),
-			}
-		}
+	res, err := rowsync.Run(ctx, m.group, rowsync.Tables(specs...), rowsync.Mode{Permit: m.Repair, Options: o})
+	if err != nil || len(res.Skipped) == 0 {
+		return res.Report, err
 	}
-	return report, err
+	skipped := res.Skipped[0]
+	if skipped.Kind == rowsync.SkippedCopying {
+		return res.Report, rowsync.Copying(skipped.Table, skipped.Why)
+	}
+	return res.Report, &topology.Fault{
+		Class: topology.Permanent, Code: "diverged", Node: m.Node, Hint: "give the table the same definition on all nodes, and run the command again",
+		Err: fmt.Errorf("table %s could not be compared: %s", skipped.Table, skipped.Why),
+	}
 }
 
 // fork is what is known about the two histories of a table.

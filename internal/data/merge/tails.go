@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync"
 	"healer/postgres/engine"
+	"healer/internal/mesh"
 	"healer/topology"
 )
 
@@ -161,7 +162,7 @@ func (m *Merge) survivorsLevel() bool {
 // although it has had their transactions.
 func (m *Merge) subscribed(ctx context.Context) error {
 	count, providers := map[topology.TableName]int{}, 0
-	for _, p := range m.pairs(m.seen.Names()) {
+	for _, p := range mesh.New(m.Engine, m.Servers).Group(m.seen).Links {
 		if p.To != m.Node {
 			continue
 		}
