@@ -52,10 +52,10 @@ type Options struct {
 // Merge is one attempt. It has to be closed.
 type Merge struct {
 	Options
-	seen    topology.Observation
-	peers   []string
+	seen  topology.Observation
+	peers []string
 	// group is all nodes, with the links that deliver now. barrier waits for these.
-	group *mesh.Group
+	group   *mesh.Group
 	barrier mesh.Barrier
 	report  Report
 

@@ -12,8 +12,8 @@ import (
 	"healer/internal/data/evidence"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync"
-	"healer/postgres/engine"
 	"healer/internal/mesh"
+	"healer/postgres/engine"
 	"healer/topology"
 )
 

@@ -3,7 +3,7 @@ package verification
 import (
 	"context"
 	"errors"
-	"sync"
+	"reflect"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -12,25 +12,23 @@ import (
 	"healer/internal/data/repairs"
 	"healer/internal/data/repairs/permit"
 	"healer/internal/data/rowsync"
-	"healer/internal/tables"
+	"healer/internal/mesh"
 	"healer/postgres/engine"
 	"healer/topology"
 )
 
 // Engine is what is asked of the mesh. postgres/engine satisfies it.
 type Engine interface {
-	tables.Engine
-	Unready(ctx context.Context, node, provider string) ([]topology.TableName, error)
+	mesh.Engine
 	Sending(ctx context.Context, node string) (publications []string, err error)
 	Written(ctx context.Context, node string, publications []string) (engine.Format, error)
 	Storages(ctx context.Context, node string) (map[string]engine.Storage, error)
 	FlushedLSN(ctx context.Context, node string) (topology.LSN, error)
-	Barrier(ctx context.Context, pairs []engine.Pair) error
 }
 
 // Server opens connections to a node. postgres.Server satisfies it.
 type Server interface {
-	Session(ctx context.Context) (*pgconn.PgConn, error)
+	mesh.Server
 	Replication(ctx context.Context) (*pgconn.PgConn, error)
 }
 
@@ -68,9 +66,12 @@ type replicated struct {
 	at time.Time
 	// took is how long it took to read.
 	took  time.Duration
-	pairs []engine.Pair
+	group *mesh.Group
 	specs specs
 }
+
+// stale reports whether it has to be read again.
+func (r replicated) stale() bool { return time.Since(r.at) >= max(readFor, readPause*r.took) }
 
 // specs has what to compare of each table.
 type specs map[topology.TableName]rowsync.Spec
@@ -79,67 +80,26 @@ type specs map[topology.TableName]rowsync.Spec
 // them copies it for the first time, and an Omits for each direction in which it is not replicated: so it is
 // until every node subscribes to a new table.
 func (m Mesh) read(ctx context.Context, obs topology.Observation) (replicated, error) {
-	r := replicated{at: time.Now(), specs: specs{}}
-	for _, to := range obs.Nodes {
-		for _, from := range obs.Nodes {
-			if _, reads := to.From(from.Name); reads {
-				r.pairs = append(r.pairs, engine.Pair{From: from.Name, To: to.Name})
-			}
+	r := replicated{at: time.Now(), group: m.group(obs), specs: specs{}}
+	tables, err := r.group.Tables(ctx)
+	for i, s := range rowsync.Specs(tables) {
+		for _, link := range tables[i].Missing() {
+			s.Omits = append(s.Omits, "the direction from "+link.From+" to "+link.To)
 		}
-	}
-	sent := &directions{Engine: m.Engine, got: map[engine.Pair]map[topology.TableName]bool{}}
-	all, err := tables.Of(ctx, sent, r.pairs)
-	if err != nil {
-		return r, err
-	}
-	copying, err := tables.Copying(ctx, m.Engine, r.pairs)
-	for _, s := range all {
-		s.Omits = append(s.Omits, sent.missing(s)...)
 		r.specs[s.Name] = s
-	}
-	for name, why := range copying {
-		s := r.specs[name] // nothing is known of one that nobody has yet
-		s.Name, s.Problem = name, why
-		r.specs[name] = s
 	}
 	r.took = time.Since(r.at)
 	return r, err
 }
 
-// directions remembers which tables each node receives from which.
-type directions struct {
-	tables.Engine
-	mu  sync.Mutex
-	got map[engine.Pair]map[topology.TableName]bool
-}
-
-func (d *directions) Replicas(ctx context.Context, node, provider string) ([]engine.Replica, error) {
-	all, err := d.Engine.Replicas(ctx, node, provider)
-	names := make(map[topology.TableName]bool, len(all))
-	for _, r := range all {
-		names[r.TableName] = true
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.got[engine.Pair{From: provider, To: node}] = names
-	return all, err
-}
-
-// missing are the directions in which a table is not replicated between its nodes.
-func (d *directions) missing(s rowsync.Spec) (out []string) {
-	for _, from := range s.Nodes {
-		for _, to := range s.Nodes {
-			if from != to && !d.got[engine.Pair{From: from, To: to}][s.Name] {
-				out = append(out, "the direction from "+from+" to "+to)
-			}
-		}
-	}
-	return out
+// group is all nodes of an observation.
+func (m Mesh) group(obs topology.Observation) *mesh.Group {
+	return mesh.New(m.Engine, m.Servers).Group(obs)
 }
 
 // confirm returns an error unless rows of the tables that were found to differ could have been equal: if a node
-// was fenced off while they were compared, or copies a table for the first time.
-func (m Mesh) confirm(ctx context.Context, names ...topology.TableName) error {
+// was fenced off while they were compared, copies a table for the first time, or replicates other parts of it by now.
+func (m Mesh) confirm(ctx context.Context, compared ...rowsync.Spec) error {
 	obs, obstacle := m.Fresh(ctx)
 	if obstacle != "" {
 		return errors.New(obstacle)
@@ -148,9 +108,12 @@ func (m Mesh) confirm(ctx context.Context, names ...topology.TableName) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range names {
-		if why := r.specs[name].Problem; why != "" {
-			return errors.New(why)
+	for _, was := range compared {
+		switch now := r.specs[was.Name]; {
+		case now.Problem != "":
+			return errors.New(now.Problem)
+		case !reflect.DeepEqual(now, was):
+			return errors.New("what is replicated of it has changed while it was compared")
 		}
 	}
 	return nil

@@ -11,7 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/barrier"
 	"healer/internal/data/repairs/permit"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
@@ -21,14 +20,15 @@ import (
 
 // compareAll compares rows for as long as a round may take; more is true if there are more.
 func (v *Verifier) compareAll(ctx context.Context, obs topology.Observation) (more bool, err error) {
-	on, err := v.o.Mesh.store().join(ctx, obs.Nodes)
+	g := v.o.Mesh.group(obs)
+	on, err := v.o.Mesh.store().join(ctx, g)
 	if err != nil {
 		return false, err
 	}
-	defer on.close(ctx)
+	defer on.close()
 	var late error // of a barrier
 	applied := func(ctx context.Context) error {
-		late = v.within(ctx, "not all nodes have applied what the others have written", barrier.Of(v.o.Mesh.Engine.Barrier, v.replicated.pairs))
+		late = v.within(ctx, "not all nodes have applied what the others have written", g.Barrier)
 		return late
 	}
 	if err := applied(ctx); err != nil {
@@ -165,14 +165,14 @@ func (v *Verifier) comparable(ctx context.Context, obs topology.Observation, tak
 // compareSets notes which of the rows differ, and repairs them if that is wanted.
 func (v *Verifier) compareSets(ctx context.Context, on sessions, sets []bykey.RowSet, applied bykey.Barrier) error {
 	began := time.Now()
-	found, err := on.compare(ctx, v.replicated.specs, sets, applied, bykey.Policy{ReportOnly: true, Strict: true, Rounds: rounds, LockTimeout: lockLimit})
+	found, err := on.compare(ctx, v.replicated.specs, sets, applied, false)
 	if err != nil {
 		return err
 	}
-	var differing []topology.TableName
+	var differing []rowsync.Spec
 	for i, rows := range found {
 		if slices.ContainsFunc(rows, func(d bykey.Divergence) bool { return d.State != bykey.RowUnsettled }) {
-			differing = append(differing, sets[i].Table)
+			differing = append(differing, v.replicated.specs[sets[i].Table])
 		}
 	}
 	if len(differing) > 0 {
@@ -212,7 +212,7 @@ func (v *Verifier) repair(ctx context.Context, on sessions, set bykey.RowSet, fo
 		return err
 	}
 	began := time.Now()
-	rows, err := on.compare(ctx, v.replicated.specs, []bykey.RowSet{set}, applied, bykey.Policy{Strict: true, Rounds: rounds, LockTimeout: lockLimit})
+	rows, err := on.compare(ctx, v.replicated.specs, []bykey.RowSet{set}, applied, true)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/data/wal"
+	"healer/postgres"
 	"healer/topology"
 )
 
@@ -19,12 +20,15 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 	obs, obstacle := v.o.Mesh.Last()
 	if v.writes != nil && v.writes.Err() != nil {
 		v.o.Log.Info("the log is read again from where all was compared", "node", v.o.Node, "error", v.writes.Err())
+		if v.undecodable = postgres.Is(v.writes.Err(), "42704"); v.undecodable {
+			v.replicated.at = time.Time{} // the publication may have been dropped
+		}
 		v.close(ctx)
 	}
 	switch {
 	case obstacle != "" && v.publications == nil:
 		return false, errors.New(obstacle) // nobody knows yet what the node sends
-	case obstacle == "" && time.Since(v.replicated.at) >= max(readFor, readPause*v.replicated.took):
+	case obstacle == "" && v.replicated.stale():
 		if err := v.refresh(ctx, obs); err != nil {
 			return false, err
 		}
@@ -58,8 +62,9 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 		return false, errors.New("some tables cannot be compared now")
 	}
 	v.passed(obs)
-	if v.stale {
-		v.close(ctx) // everything that was read is compared: go on with the new publications
+	if v.stale { // everything that was read is compared: the next round asks for the new publications
+		v.close(ctx)
+		v.replicated.at = time.Time{}
 	}
 	return false, nil
 }
@@ -137,11 +142,14 @@ func (v *Verifier) open(ctx context.Context, obs topology.Observation) error {
 		return err
 	}
 	from, why := v.place(n.Identity, end)
+	if v.undecodable {
+		from, why = end, "what the node wrote meanwhile is older than one of its publications"
+	}
 	writes, begins, err := v.o.Mesh.store().follow(ctx, n, from, wal.StreamOptions{Node: v.o.Node, Slot: v.o.Slot, Publications: v.publications, Format: format})
 	if err != nil {
 		return err
 	}
-	v.writes, v.cut, v.unfinished = writes, cut{}, false
+	v.writes, v.cut, v.unfinished, v.undecodable = writes, cut{}, false, false
 	if from != 0 && begins > from {
 		why = "what the node wrote meanwhile is not in its log any more"
 	}
@@ -209,11 +217,11 @@ func (v *Verifier) refresh(ctx context.Context, obs topology.Observation) error 
 	if err != nil {
 		return err
 	}
-	v.stale = v.writes != nil && !slices.Equal(publications, v.publications)
-	if v.writes == nil {
-		v.publications = publications
-	}
 	v.replicated = now
+	if v.stale = v.writes != nil && !slices.Equal(publications, v.publications); v.stale {
+		return nil // a new table is compared whole once its writes are read, or those in between would be missed
+	}
+	v.publications = publications
 	replicates := func(t topology.TableName) bool { _, yes := now.specs[t]; return yes }
 	v.o.Ledger.keep(replicates)
 	var before []string

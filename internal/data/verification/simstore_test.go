@@ -12,6 +12,7 @@ import (
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/data/wal"
+	"healer/internal/mesh"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -33,24 +34,25 @@ type simCopy struct {
 
 const simSlot = "slot"
 
-func (s simStore) Replicas(_ context.Context, node, _ string) (out []engine.Replica, err error) {
+func (s simStore) Subscribed(_ context.Context, node, _ string) (out []engine.Replica, copying []topology.TableName, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.node(node).up {
-		return nil, errDown
+		return nil, nil, errDown
 	}
 	for table, by := range s.receives {
 		if _, yes := by[node]; yes {
 			out = append(out, engine.Replica{TableName: table})
 		}
 	}
-	return out, nil
+	return out, nil, nil
 }
 
 func (simStore) Storages(context.Context, string) (map[string]engine.Storage, error) { return nil, nil }
 
-func (s simStore) Unready(context.Context, string, string) ([]topology.TableName, error) {
-	return nil, nil
+func (s simStore) ObserveAll(context.Context, ...string) topology.Observation {
+	obs, _ := s.observe()
+	return obs
 }
 
 func (s simStore) Sending(context.Context, string) ([]string, error) { return []string{"mesh"}, nil }
@@ -181,11 +183,11 @@ type simSessions struct {
 	crashes map[string]int
 }
 
-func (s simStore) join(_ context.Context, nodes []topology.NodeState) (sessions, error) {
+func (s simStore) join(_ context.Context, g *mesh.Group) (sessions, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := simSessions{simStore: s, crashes: map[string]int{}}
-	for _, n := range nodes {
+	for _, n := range g.Nodes {
 		node := s.node(n.Name)
 		if !node.up {
 			return nil, errDown
@@ -195,7 +197,7 @@ func (s simStore) join(_ context.Context, nodes []topology.NodeState) (sessions,
 	return out, nil
 }
 
-func (s simSessions) close(context.Context) {}
+func (s simSessions) close() {}
 
 func (s simSessions) broken() bool {
 	s.mu.Lock()
@@ -203,9 +205,9 @@ func (s simSessions) broken() bool {
 	return slices.ContainsFunc(s.nodes, func(n *simNode) bool { return n.crashes != s.crashes[n.name] })
 }
 
-func (s simSessions) compare(ctx context.Context, specs specs, sets []bykey.RowSet, barrier bykey.Barrier, policy bykey.Policy) (out [][]bykey.Divergence, err error) {
+func (s simSessions) compare(ctx context.Context, specs specs, sets []bykey.RowSet, barrier mesh.Barrier, _ bool) (out [][]bykey.Divergence, err error) {
 	for _, set := range sets {
-		found, err := s.compareSet(ctx, specs[set.Table].Nodes, set, barrier, policy)
+		found, err := s.compareSet(ctx, specs[set.Table].Nodes, set, barrier, bykey.Policy{Strict: true, Rounds: rounds})
 		if err != nil {
 			return nil, err
 		}
@@ -257,8 +259,8 @@ func (s simSessions) versions(node string, table topology.TableName, columns int
 	return out, nil
 }
 
-func (s simStore) whole(ctx context.Context, nodes []topology.NodeState, table rowsync.Spec, opts rowsync.Options) (rowsync.Report, error) {
-	on, err := s.join(ctx, nodes)
+func (s simStore) whole(ctx context.Context, g *mesh.Group, table rowsync.Spec, opts rowsync.Options) (rowsync.Report, error) {
+	on, err := s.join(ctx, g)
 	if err != nil {
 		return rowsync.Report{}, err
 	}
@@ -285,11 +287,11 @@ func (s simStore) whole(ctx context.Context, nodes []topology.NodeState, table r
 		for _, k := range keys {
 			set.Keys = append(set.Keys, keyset.Key{k})
 		}
-		found, err := on.compare(ctx, specs{table.Name: table}, []bykey.RowSet{set}, opts.Barrier, bykey.Policy{})
+		found, err := on.(simSessions).compareSet(ctx, table.Nodes, set, opts.Barrier, bykey.Policy{})
 		if err != nil {
 			return report, fmt.Errorf("table %s: %w", table.Name, err)
 		}
-		for _, d := range found[0] {
+		for _, d := range found {
 			t.Listed++
 			if d.State == bykey.RowUnsettled {
 				t.Unsettled++

@@ -3,17 +3,14 @@ package verification
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
-	"golang.org/x/sync/errgroup"
 
 	"healer/internal/data/repairs"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/data/wal"
+	"healer/internal/mesh"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -23,12 +20,12 @@ type store interface {
 	// follow reads what a node writes, from a position of its log on, or from begins if that is gone.
 	follow(ctx context.Context, n topology.NodeState, from topology.LSN, opts wal.StreamOptions) (_ writes, begins topology.LSN, err error)
 	// join opens a session to each of the nodes.
-	join(ctx context.Context, nodes []topology.NodeState) (sessions, error)
+	join(ctx context.Context, g *mesh.Group) (sessions, error)
 	// whole compares a whole table. It gives up if somebody waits for a lock on the table.
-	whole(ctx context.Context, nodes []topology.NodeState, table rowsync.Spec, opts rowsync.Options) (rowsync.Report, error)
+	whole(ctx context.Context, g *mesh.Group, table rowsync.Spec, opts rowsync.Options) (rowsync.Report, error)
 }
 
-// writes is what a node has written. *rescue.Writes satisfies it.
+// writes is what a node has written. *bykey.Writes satisfies it.
 type writes interface {
 	Await(ctx context.Context, until topology.LSN) error
 	Err() error
@@ -46,9 +43,9 @@ type writes interface {
 // sessions are open sessions to some nodes.
 type sessions interface {
 	// compare compares the rows of each set on the nodes that its table's specification names.
-	compare(ctx context.Context, specs specs, sets []bykey.RowSet, barrier bykey.Barrier, policy bykey.Policy) ([][]bykey.Divergence, error)
+	compare(ctx context.Context, specs specs, sets []bykey.RowSet, barrier mesh.Barrier, repair bool) ([][]bykey.Divergence, error)
 	broken() bool
-	close(ctx context.Context)
+	close()
 }
 
 // servers is the store of real nodes.
@@ -73,71 +70,47 @@ func (s servers) follow(ctx context.Context, n topology.NodeState, from topology
 	return w, begins, nil
 }
 
-func (s servers) join(ctx context.Context, nodes []topology.NodeState) (sessions, error) {
-	conns := make([]*pgconn.PgConn, len(nodes))
-	var opening errgroup.Group
-	for i, n := range nodes {
-		opening.Go(func() (err error) {
-			conns[i], err = s.of[n.Name].Session(ctx)
-			return err
-		})
-	}
-	err := opening.Wait()
-	var all peers
-	for i, conn := range conns {
-		if conn != nil {
-			all = append(all, s.repair.Peer(nodes[i], conn))
-		}
-	}
-	if err != nil {
-		all.close(ctx)
-		return nil, err
-	}
-	return all, nil
+func (s servers) join(ctx context.Context, g *mesh.Group) (sessions, error) {
+	holding, release, err := g.Hold(ctx)
+	return held{holding, release, s.repair}, err
 }
 
-type peers []bykey.Peer
-
-func (p peers) compare(ctx context.Context, specs specs, sets []bykey.RowSet, barrier bykey.Barrier, policy bykey.Policy) ([][]bykey.Divergence, error) {
-	var some []bykey.Peer
-	for _, peer := range p {
-		for _, set := range sets {
-			if slices.Contains(specs[set.Table].Nodes, peer.Node) {
-				peer.Tables = append(peer.Tables, set.Table)
-			}
-		}
-		if peer.Tables != nil {
-			some = append(some, peer)
-		}
-	}
-	return bykey.CompareSets(ctx, some, sets, barrier, policy)
+// held are the sessions of real nodes.
+type held struct {
+	group   *mesh.Group
+	release func()
+	permit  *repairs.Repair
 }
 
-func (p peers) broken() bool {
-	return slices.ContainsFunc(p, func(p bykey.Peer) bool { return p.Conn.IsClosed() })
+func (h held) compare(ctx context.Context, specs specs, sets []bykey.RowSet, barrier mesh.Barrier, repair bool) ([][]bykey.Divergence, error) {
+	byTable := map[topology.TableName][]bykey.Divergence{}
+	scope := rowsync.Rows(func(t topology.TableName) []string { return specs[t].Nodes }, sets...)
+	_, err := rowsync.Run(ctx, h.group, scope, rowsync.Mode{Permit: h.permit, LockTimeout: lockLimit, Options: rowsync.Options{
+		Repair: repair, Strict: true, Rounds: rounds, Barrier: barrier,
+		Found: func(set bykey.RowSet, row bykey.Divergence) { byTable[set.Table] = append(byTable[set.Table], row) },
+	}})
+	found := make([][]bykey.Divergence, len(sets))
+	for i, set := range sets {
+		found[i] = byTable[set.Table]
+	}
+	return found, err
 }
 
-func (p peers) close(ctx context.Context) {
-	for _, p := range p {
-		_ = p.Conn.Close(context.WithoutCancel(ctx))
-	}
-}
+func (h held) broken() bool { return h.group.Broken() }
 
-func (s servers) whole(ctx context.Context, nodes []topology.NodeState, table rowsync.Spec, opts rowsync.Options) (rowsync.Report, error) {
-	var on []rowsync.Node
-	for _, n := range nodes {
-		on = append(on, s.repair.Node(n, s.of[n.Name].Session))
-	}
+func (h held) close() { h.release() }
+
+func (s servers) whole(ctx context.Context, g *mesh.Group, table rowsync.Spec, opts rowsync.Options) (rowsync.Report, error) {
 	polite, giveUp := context.WithCancelCause(ctx)
-	waited := s.watchWaiters(polite, table.Name, nodes, giveUp)
-	report, err := rowsync.Scan(polite, on, []rowsync.Spec{table}, opts)
+	waited := s.watchWaiters(polite, table.Name, g.Nodes, giveUp)
+	res, err := rowsync.Run(polite, g, rowsync.Tables(table), rowsync.Mode{Permit: s.repair, Options: opts})
 	cause := context.Cause(polite)
 	giveUp(nil)
 	waited()
 	if err != nil {
-		return report, errors.Join(cause, err)
+		return res.Report, errors.Join(cause, err)
 	}
-	return report, nil
+	return res.Report, nil
 }
 
 // errWaited is why a comparison of a whole table is broken off.

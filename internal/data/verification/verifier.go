@@ -94,6 +94,8 @@ type Verifier struct {
 	publications []string
 	// stale is set when the log has to be read with other publications.
 	stale bool
+	// undecodable is set when the log could not be decoded because a publication did not exist when it was written.
+	undecodable bool
 	// cut is how far what is being compared reaches.
 	cut cut
 	// unfinished is set while the rows up to there take more than a round.

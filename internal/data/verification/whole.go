@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"healer/internal/barrier"
 	"healer/internal/data/keyset"
 	"healer/internal/data/repairs/permit"
 	"healer/internal/data/rowsync"
@@ -214,7 +213,7 @@ func (w *Whole) pass(ctx context.Context) (err error) {
 		return err
 	}
 	for _, name := range w.due(r, scheduled, differing, time.Now()) {
-		failed := w.compare(ctx, name)
+		failed := w.compare(ctx, &r, name)
 		w.noteAttempt(name, failed)
 		err = errors.Join(err, failed)
 		if ctx.Err() != nil || scheduled && !w.o.Open(time.Now()) {
@@ -274,20 +273,27 @@ func (w *Whole) due(r replicated, scheduled bool, differing []Difference, now ti
 	return out
 }
 
-// compare compares one table, and notes which of its rows differ.
-func (w *Whole) compare(ctx context.Context, name topology.TableName) error {
+// compare compares one table, and notes which of its rows differ. It renews the list of tables if that is stale.
+func (w *Whole) compare(ctx context.Context, r *replicated, name topology.TableName) error {
 	began := time.Now()
 	w.tried[name] = began
 	obs, obstacle := w.o.Mesh.Last()
 	if obstacle != "" {
 		return errors.New(obstacle)
 	}
-	r, err := w.o.Mesh.read(ctx, obs)
-	if err != nil {
-		return err
+	if r.stale() {
+		now, err := w.o.Mesh.read(ctx, obs)
+		if err != nil {
+			return err
+		}
+		*r = now
 	}
-	report, err := w.o.Mesh.store().whole(ctx, obs.Nodes, r.specs[name], rowsync.Options{
-		Cluster: w.o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Purposeful: true, Barrier: barrier.Of(w.o.Mesh.Engine.Barrier, r.pairs),
+	spec, replicated := r.specs[name]
+	if !replicated {
+		return nil // not any more: the next pass forgets it
+	}
+	report, err := w.o.Mesh.store().whole(ctx, r.group, spec, rowsync.Options{
+		Cluster: w.o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Purposeful: true, Barrier: r.group.Barrier,
 	})
 	if err != nil {
 		return err
@@ -297,14 +303,14 @@ func (w *Whole) compare(ctx context.Context, name topology.TableName) error {
 		return errors.New("table " + t.Table + ": " + t.Problem)
 	}
 	if t.Differing > 0 {
-		if err := w.o.Mesh.confirm(ctx, name); err != nil {
+		if err := w.o.Mesh.confirm(ctx, spec); err != nil {
 			return fmt.Errorf("table %s: %w", t.Table, err)
 		}
 	}
 	w.o.Log.Info("a whole table was compared", "table", t.Table, "rows", report.Rows, "differing", t.Differing, "took", time.Since(began).Round(time.Millisecond))
 	more := w.settle(name, t, report.Differences, began)
 	if w.o.Repair && t.Differing > 0 {
-		switch left, err := w.repair(ctx, obs, r, name); {
+		switch left, err := w.repair(ctx, *r, name); {
 		case err == nil:
 			more = left
 		case !permit.Withheld(err):
@@ -323,14 +329,14 @@ func (w *Whole) compare(ctx context.Context, name topology.TableName) error {
 }
 
 // repair makes the rows of a table equal, and notes those that are not.
-func (w *Whole) repair(ctx context.Context, obs topology.Observation, r replicated, name topology.TableName) (more bool, err error) {
+func (w *Whole) repair(ctx context.Context, r replicated, name topology.TableName) (more bool, err error) {
 	if err := w.o.Mesh.admit(ctx, r.specs[name]); err != nil {
 		return true, err
 	}
 	began := time.Now()
-	report, err := w.o.Mesh.store().whole(ctx, obs.Nodes, r.specs[name], rowsync.Options{
-		Cluster: w.o.Cluster, Concurrency: 1, Purposeful: true, Repair: true, Strict: true, Barrier: barrier.Of(w.o.Mesh.Engine.Barrier, r.pairs),
-		Guard: func(ctx context.Context) error { return w.o.Mesh.confirm(ctx, name) },
+	report, err := w.o.Mesh.store().whole(ctx, r.group, r.specs[name], rowsync.Options{
+		Cluster: w.o.Cluster, Concurrency: 1, Purposeful: true, Repair: true, Strict: true, Barrier: r.group.Barrier,
+		Guard: func(ctx context.Context) error { return w.o.Mesh.confirm(ctx, r.specs[name]) },
 	})
 	if err != nil {
 		return true, err
