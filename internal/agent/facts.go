@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -28,7 +29,7 @@ type facts struct {
 	log    *slog.Logger
 
 	mu sync.Mutex
-	// brokenSince has the links whose subscription is missing, disabled or unknown.
+	// brokenSince has the links whose subscription is missing or unknown.
 	brokenSince map[planner.Direction]time.Time
 	clocks      health.Clocks
 	collations  map[string][]health.CollationMismatch
@@ -61,16 +62,8 @@ func (f *facts) record(obs topology.Observation, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	since := map[planner.Direction]time.Time{}
-	for _, n := range obs.Nodes {
-		for _, peer := range obs.Nodes {
-			if _, wrong := links.Check(n, peer, obs); !wrong {
-				continue
-			}
-			link := planner.Direction{Provider: peer.Name, Subscriber: n.Name}
-			if since[link] = f.brokenSince[link]; since[link].IsZero() {
-				since[link] = now
-			}
-		}
+	for _, link := range health.Unsubscribed(obs) {
+		since[link] = cmp.Or(f.brokenSince[link], now)
 	}
 	f.brokenSince, f.clocks = since, f.clocks.Update(health.ClocksOf(obs))
 }

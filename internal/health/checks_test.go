@@ -12,7 +12,6 @@ import (
 
 	"healer/api"
 	"healer/config"
-	"healer/postgres/native"
 	"healer/topology"
 )
 
@@ -126,10 +125,10 @@ func TestCheck(t *testing.T) {
 			r.Observation.Nodes[0].Fences = []topology.Fence{{Origin: "n2"}}
 			return r
 		}, []string{"n1 info fenced"}},
-		"disabled by hand, which the engine reports too": {func(r Facts) Facts {
+		"disabled by hand": {func(r Facts) Facts {
 			n := &r.Observation.Nodes[0]
 			n.Subscriptions[0].Enabled = false
-			n.Findings = []topology.Finding{{Code: topology.FindingLinkDisabled, Detail: "disabled", Remedy: native.Dialect{}.Enable("from_n2")}}
+			n.Findings = []topology.Finding{{Code: topology.FindingLinkDisabled, Detail: "disabled", Remedy: "enable it"}}
 			return r
 		}, []string{"n1 warning subscription_disabled"}},
 		"without a worker": {func(r Facts) Facts {
@@ -211,8 +210,8 @@ func TestPatronisSlots(t *testing.T) {
 // Remedies for a mesh of an extension use that extension's commands.
 func TestRemediesOfExtensions(t *testing.T) {
 	for engine, want := range map[string][]string{
-		"pglogical": {"pglogical.create_subscription(", `alter_subscription_enable('from_n3', false)`},
-		"spock":     {"zodan.sql", `spock.sub_enable('from_n3', false)`},
+		"pglogical": {"pglogical.create_subscription("},
+		"spock":     {"zodan.sql"},
 	} {
 		r := healthy()
 		for i := range r.Observation.Nodes {
@@ -223,7 +222,6 @@ func TestRemediesOfExtensions(t *testing.T) {
 		}
 		n1 := &r.Observation.Nodes[0]
 		n1.Subscriptions = n1.Subscriptions[1:]
-		n1.Subscriptions[0].Enabled = false
 		r.Observation.Nodes[2].Slots = nil
 		said := fmt.Sprintf("%+v", Examine(r))
 		for _, w := range append(want, "fill n1 anew") {

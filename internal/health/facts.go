@@ -19,7 +19,7 @@ type Facts struct {
 	Collations map[string][]CollationMismatch
 	// Unreceived are the tables whose changes do not pass a link.
 	Unreceived []links.Unreceived
-	// Tolerated are the links whose subscription may be missing or disabled for now.
+	// Tolerated are the links whose subscription may be missing or unknown for now.
 	Tolerated map[planner.Direction]bool
 
 	// The rest is read for healer doctor only.

@@ -6,39 +6,8 @@ import (
 	"slices"
 
 	"healer/internal/links"
-	"healer/planner"
 	"healer/topology"
 )
-
-// subscriptions checks that the node reads from every other.
-func subscriptions(f Facts, n topology.NodeState) (out []Finding) {
-	var unknown []string
-	for _, peer := range f.Observation.Nodes {
-		wrong, is := links.Check(n, peer, f.Observation)
-		known := func(x topology.Finding) bool { return x.Code == wrong.Code && x.Remedy == wrong.Remedy }
-		switch {
-		case !is || f.Tolerated[planner.Direction{Provider: peer.Name, Subscriber: n.Name}]:
-		case wrong.Code == topology.FindingLinkUnknown:
-			unknown = append(unknown, peer.Name)
-		case wrong.Code == topology.FindingLinkMissing:
-			out = append(out, ofNode(n, Blocking, wrong)...)
-		case !slices.ContainsFunc(n.Findings, known): // the engine's finding also says who has disabled it
-			out = append(out, ofNode(n, Warning, wrong)...)
-		}
-	}
-	if len(unknown) > 0 {
-		out = append(out, ofNode(n, Blocking, links.Unknown(n, unknown...)...)...)
-	}
-	return out
-}
-
-// foreignSubscriptions reports subscriptions with an unknown provider that no node of the cluster can be.
-func foreignSubscriptions(f Facts, n topology.NodeState) []Finding {
-	if slices.ContainsFunc(subscriptions(f, n), func(x Finding) bool { return x.Code == topology.FindingLinkUnknown }) {
-		return nil
-	}
-	return ofNode(n, Warning, links.Unknown(n)...)
-}
 
 // applyWorkers checks that the node's subscriptions apply changes.
 func applyWorkers(f Facts, n topology.NodeState) (out []Finding) {
@@ -54,7 +23,7 @@ func applyWorkers(f Facts, n topology.NodeState) (out []Finding) {
 				Detail: fmt.Sprintf("%s is fenced off from %s until that is taken back", n.Name, peer.Name),
 				Remedy: "healer status says what it waits for",
 			})
-		case !sub.Enabled: // the check of subscriptions reports it
+		case !sub.Enabled: // the engine reports it
 		case stopped:
 			out = append(out, Finding{Node: n.Name, Code: "link_stopped", Severity: Blocking, Detail: flow.Problem(), Remedy: flow.Cause.Remedy})
 		case sub.Worker == topology.WorkerNone:
@@ -131,8 +100,4 @@ func rebuild(n topology.NodeState) string {
 		return "healer node rebuild " + n.Name + " --dry-run"
 	}
 	return "fill " + n.Name + " anew from another node: " + links.ByHand(n, "...")
-}
-
-func unreadSlots(f Facts, n topology.NodeState) []Finding {
-	return ofNode(n, Warning, links.UnreadSlots(n, f.Observation)...)
 }

@@ -1,9 +1,8 @@
-package links_test
+package health
 
 import (
 	"testing"
 
-	"healer/internal/links"
 	"healer/topology"
 )
 
@@ -27,7 +26,7 @@ func TestUnreadSlots(t *testing.T) {
 		"a recovery slot":                   {topology.Slot{Kind: topology.SlotRecovery}, reads("n3"), 0},
 	} {
 		n := topology.NodeState{Name: "n1", Reachable: true, Slots: []topology.Slot{c.slot}}
-		if got := links.UnreadSlots(n, topology.Observation{Nodes: []topology.NodeState{n, c.peer}}); len(got) != c.want {
+		if got := unreadSlots(observed(n, c.peer), n); len(got) != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
@@ -36,11 +35,16 @@ func TestUnreadSlots(t *testing.T) {
 func TestRecoverySlotForANodeThatTheFileLacks(t *testing.T) {
 	t.Parallel()
 	n := topology.NodeState{Name: "n1", Reachable: true, Slots: []topology.Slot{{Name: topology.RecoverySlotName("app", "n1", "n4"), Kind: topology.SlotForeign}}}
-	if got := links.UnreadSlots(n, topology.Observation{}); len(got) != 1 {
+	if got := unreadSlots(Facts{}, n); len(got) != 1 {
 		t.Errorf("n4 was dropped, but the findings are %v", got)
 	}
 	n.Subscriptions = []topology.Subscription{{Name: "from_n4"}}
-	if got := links.UnreadSlots(n, topology.Observation{}); len(got) != 0 {
+	if got := unreadSlots(Facts{}, n); len(got) != 0 {
 		t.Errorf("n4 was added, but the findings are %v", got)
 	}
+}
+
+func observed(nodes ...topology.NodeState) (f Facts) {
+	f.Observation.Nodes = nodes
+	return f
 }

@@ -1,10 +1,9 @@
-package links_test
+package health
 
 import (
 	"strings"
 	"testing"
 
-	"healer/internal/links"
 	"healer/topology"
 )
 
@@ -33,7 +32,7 @@ func drop(obs topology.Observation) {
 	obs.Nodes[0].Slots[1].Active = false
 }
 
-func TestCheck(t *testing.T) {
+func TestSubscriptions(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		spoil  func(obs topology.Observation)
@@ -55,9 +54,6 @@ func TestCheck(t *testing.T) {
 			drop(obs)
 			obs.Nodes[2].Fences = []topology.Fence{{Origin: "n1"}}
 		}, "", ""},
-		"disabled by hand": {func(obs topology.Observation) {
-			obs.Nodes[2].Subscriptions[0].Enabled = false
-		}, topology.FindingLinkDisabled, `ALTER SUBSCRIPTION "n3_from_n1" ENABLE`},
 		"disabled by a fence": {func(obs topology.Observation) {
 			obs.Nodes[2].Subscriptions[0].Enabled = false
 			obs.Nodes[2].Fences = []topology.Fence{{Origin: "n1", Subscription: "n3_from_n1"}}
@@ -82,12 +78,13 @@ func TestCheck(t *testing.T) {
 	} {
 		obs := mesh()
 		c.spoil(obs)
-		got, wrong := links.Check(obs.Nodes[2], obs.Nodes[0], obs)
-		if wrong != (c.code != "") || got.Code != c.code || !strings.Contains(got.Remedy, c.remedy) || got.Blocking {
-			t.Errorf("%s: %v, %+v", name, wrong, got)
+		f := observed(obs.Nodes...)
+		got := subscriptions(f, obs.Nodes[2])
+		if wrong := c.code != ""; wrong != (len(got) > 0) || wrong && (len(got) > 1 || got[0].Code != c.code || !strings.Contains(got[0].Remedy, c.remedy) || got[0].unready) {
+			t.Errorf("%s: %+v", name, got)
 		}
-		if _, wrong := links.Check(obs.Nodes[0], obs.Nodes[1], obs); wrong {
-			t.Errorf("%s: n1 reads from n2", name)
+		if got := subscriptions(f, obs.Nodes[0]); len(got) > 0 {
+			t.Errorf("%s: n1 reads from all: %+v", name, got)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package links
+package health
 
 import (
 	"fmt"
@@ -9,10 +9,11 @@ import (
 	"healer/topology"
 )
 
-// UnreadSlots has a finding for each logical slot of the node that has no reader, is not one of those that agents
+// unreadSlots has a finding for each logical slot of the node that has no reader, is not one of those that agents
 // keep, and belongs to no node's subscription. There are none while a node is not known to subscribe to this
 // one, or is being joined anew: the slot may be its own.
-func UnreadSlots(n topology.NodeState, obs topology.Observation) (out []topology.Finding) {
+func unreadSlots(f Facts, n topology.NodeState) (out []Finding) {
+	obs := f.Observation
 	var used []string
 	for _, other := range obs.Nodes {
 		if _, reads := other.From(n.Name); !reads && other.Name != n.Name || obs.Rebuilding(other.Name) {
@@ -33,8 +34,8 @@ func UnreadSlots(n topology.NodeState, obs topology.Observation) (out []topology
 		if s.Active || s.Kind != topology.SlotMesh && s.Kind != topology.SlotForeign || slices.Contains(used, s.Name) {
 			continue
 		}
-		out = append(out, topology.Finding{
-			Code:   topology.FindingSlotUnread,
+		out = append(out, Finding{
+			Node: n.Name, Code: topology.FindingSlotUnread, Severity: Warning,
 			Detail: fmt.Sprintf("slot %q has no reader and belongs to no node's subscription: it holds back %s of WAL", s.Name, topology.SizeText(s.RetainedBytes)),
 			Remedy: fmt.Sprintf("unless a consumer outside the cluster needs it, on %s: SELECT pg_drop_replication_slot(%s)", n.Name, postgres.Literal(s.Name)),
 		})

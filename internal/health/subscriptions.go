@@ -1,0 +1,128 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/internal/links"
+	"healer/planner"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// Unsubscribed returns the links of which no subscription is known. It leaves out those that Healer has fenced
+// off, those of a node that is being rebuilt, and those to a node whose subscriptions were not read.
+func Unsubscribed(obs topology.Observation) (out []planner.Direction) {
+	for _, n := range obs.Nodes {
+		if _, unread := n.Unread(); unread || !n.Reachable || obs.Rebuilding(n.Name) {
+			continue
+		}
+		for _, peer := range obs.Names() {
+			_, reads := n.From(peer)
+			if _, fenced := n.FenceOf(peer); peer != n.Name && !reads && !fenced && !obs.Rebuilding(peer) {
+				out = append(out, planner.Direction{Provider: peer, Subscriber: n.Name})
+			}
+		}
+	}
+	return out
+}
+
+// unsubscribed lists the nodes from which the node should read, and is not known to.
+func (f Facts) unsubscribed(node string) (providers []string) {
+	for _, link := range Unsubscribed(f.Observation) {
+		if link.Subscriber == node && !f.Tolerated[link] {
+			providers = append(providers, link.Provider)
+		}
+	}
+	return providers
+}
+
+// subscriptions checks that the node subscribes to every other. The engine reports a disabled subscription.
+func subscriptions(f Facts, n topology.NodeState) (out []Finding) {
+	providers := f.unsubscribed(n.Name)
+	if len(providers) > 0 && !n.ProvidersKnown() {
+		return unknownProviders(n, Blocking, "it may be "+strings.Join(providers, " or ")+", whose loss could not be healed here")
+	}
+	for _, name := range providers {
+		peer, _ := f.Observation.Node(name)
+		out = append(out, Finding{
+			Node: n.Name, Code: topology.FindingLinkMissing, Severity: Blocking,
+			Detail: fmt.Sprintf("%s does not subscribe to %s: if %s is lost, what is missing here is unknown", n.Name, name, name),
+			Remedy: subscribe(n, peer, f.Observation),
+		})
+	}
+	return out
+}
+
+// foreignSubscriptions reports subscriptions with an unknown provider that no node of the cluster can be.
+func foreignSubscriptions(f Facts, n topology.NodeState) []Finding {
+	if len(f.unsubscribed(n.Name)) > 0 {
+		return nil
+	}
+	return unknownProviders(n, Warning, "it is left alone")
+}
+
+func unknownProviders(n topology.NodeState, s Severity, consequence string) (out []Finding) {
+	for _, sub := range n.Subscriptions {
+		if sub.Provider == "" {
+			out = append(out, Finding{
+				Node: n.Name, Code: topology.FindingLinkUnknown, Severity: s,
+				Detail: fmt.Sprintf("it is unknown which node subscription %q reads from: %s", sub.Name, consequence),
+				Remedy: "none is needed if it reads from outside of the cluster; else enable it and start its provider, whose session shows it",
+			})
+		}
+	}
+	return out
+}
+
+// subscribe is the remedy for a missing subscription. A new one begins with new commits, so what
+// was missed has to be compared. A slot left by the old one retains WAL on the peer, and blocks its
+// name.
+func subscribe(n, peer topology.NodeState, obs topology.Observation) string {
+	name := n.Name + "_from_" + peer.Name
+	compare := "then, for what " + n.Name + " has missed: healer verify --repair --dry-run"
+	// A source deletes everywhere what it lacks, and a node that nobody reads from may be new and empty.
+	if slices.ContainsFunc(obs.Nodes, func(o topology.NodeState) bool { _, reads := o.From(peer.Name); return reads }) {
+		compare += " --source " + peer.Name
+	}
+	if n.Engine != "" {
+		return links.ByHand(n, name) + "; " + compare
+	}
+	for _, o := range []topology.NodeState{n, peer} {
+		if len(obs.Nodes) > 2 && isNew(o, obs) {
+			return "healer node add " + o.Name + " --dry-run"
+		}
+	}
+	var steps []string
+	for _, s := range peer.Slots {
+		if !s.Active && (s.Name == name || (s.Kind == topology.SlotMesh && s.To == n.Name)) {
+			steps = append(steps, fmt.Sprintf("on %s: SELECT pg_drop_replication_slot(%s)", peer.Name, postgres.Literal(s.Name)))
+		}
+	}
+	publications, like := "...", ""
+	for _, other := range obs.Nodes {
+		if sub, ok := other.From(peer.Name); ok && like == "" && len(sub.Publications) > 0 {
+			publications, like = identifiers(sub.Publications), fmt.Sprintf(", with the subconninfo of %s on %s", postgres.Ident(sub.Name), other.Name)
+		}
+	}
+	steps = append(steps, fmt.Sprintf("on %s%s: CREATE SUBSCRIPTION %s CONNECTION '...' PUBLICATION %s WITH (origin = none, copy_data = false)",
+		n.Name, like, postgres.Ident(name), publications), compare)
+	return strings.Join(steps, "; ")
+}
+
+// isNew reports whether the node alone has no link at all.
+func isNew(n topology.NodeState, obs topology.Observation) bool {
+	return n.Reachable && !slices.ContainsFunc(obs.Nodes, func(o topology.NodeState) bool {
+		_, reads := o.From(n.Name)
+		return reads || (len(o.Subscriptions) == 0) != (o.Name == n.Name)
+	})
+}
+
+func identifiers(names []string) string {
+	out := slices.Clone(names)
+	for i := range out {
+		out[i] = postgres.Ident(out[i])
+	}
+	return strings.Join(out, ", ")
+}
