@@ -29,9 +29,9 @@ func (a *Agent) openAPI(ctx context.Context, _ Options) (err error) {
 		return err
 	}
 	a.api, err = api.New(api.Options{
-		Addr: a.places.api.Bind.String(), Source: a, Recoveries: a, Plans: a, Repairs: a, Events: eventSource{a.bus},
-		Steering: a, Token: token, ReaderToken: reader, TLS: over, Log: a.log.With("component", "api"),
-		Collectors: []prometheus.Collector{a.tally},
+		Addr: a.places.api.Bind.String(), Source: a.newStatusSource(), Recoveries: a.jobs.history, Plans: a.jobs.controller, Repairs: a.jobs.saved,
+		Events: eventSource{a.bus}, Steering: a.jobs.controller, Token: token, ReaderToken: reader, TLS: over, Log: a.log.With("component", "api"),
+		Collectors: []prometheus.Collector{a.reporter.tally},
 	})
 	if err != nil {
 		return err

@@ -4,10 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"healer/api"
@@ -20,17 +19,10 @@ import (
 	"healer/internal/agent/hooks"
 	"healer/internal/agent/tracing"
 	"healer/internal/data/keyset"
-	"healer/internal/data/repairs"
-	"healer/internal/data/verification"
 	"healer/internal/engines"
-	"healer/internal/health/flow"
-	"healer/internal/health/survey"
 	"healer/internal/listen"
-	"healer/keeper"
-	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
-	"healer/topology"
 )
 
 // stopLimit is the time limit for closing each part.
@@ -52,77 +44,39 @@ type Options struct {
 	Log     *slog.Logger
 }
 
-// Agent is one running agent.
+// Agent opens the parts of an agent, connects them and closes them.
 type Agent struct {
-	cfg     *config.Config
-	node    string
+	*env
 	self    config.Witness // where others find this agent
 	host    listen.Host
 	places  places
-	witness bool
 	version string
-	log     *slog.Logger
 
-	dir    *dataDir
-	spill  string // for the touched keys of large gaps
-	memory *memory
-	view   *view
-	lags   *lags
-	facts  *facts
-	relays relays
-	flows  *flow.Monitor
-	// notes are used by the reconcile loop only.
-	notes planner.Notes
-	// conclusions are those of all agents.
-	conclusions conclusions
-	// verifier compares what is written while nothing is lost, whole the tables; nil if that is off.
-	// ledger has the rows that differ.
-	verifier *verification.Verifier
-	whole    *verification.Whole
-	ledger   *verification.Ledger
-	// left are rows for the next run of each recovery.
-	left leftRows
-	// rearmed makes the next pass retry at once what has failed.
-	rearmed atomic.Bool
-	// active is the run under way.
-	active  active
-	stopped stoppedPlans
-	// linkPlans run beside the reconcile loop.
-	linkPlans *linkPlans
-	// proving has the nodes whose check is under way, marking the backlogs that are being marked.
-	proving, marking sync.Map
-	// before is the observation of the last pass.
-	before topology.Observation
-	// wake begins the next pass now, soon within activePause; passing is true during one.
-	wake, soon chan struct{}
-	passing    atomic.Bool
-	// acts is true if this is the agent that acts.
-	acts atomic.Bool
-	// fatal gets the error that ends the agent.
-	fatal chan error
+	dir     *dataDir
+	spill   string // for the touched keys of large gaps
+	memory  *memory
+	journal *executor.Journal
+	tracer  *tracing.Tracer
 
-	servers  map[string]*postgres.Server
-	engine   *engine.Engine
-	repairs  *repairs.Gate
 	broker   *natsbus.Server
 	bus      *natsbus.Bus
-	journal  *executor.Journal
-	tracer   *tracing.Tracer
-	journals *journals
+	hooks    *hooks.Hooks
 	gossip   *gossip.Gossip
 	detector *detector.Detector
-	control  *control.Store
-	keeper   *keeper.Keeper
-	hooks    *hooks.Hooks
 	api      *api.Server
-	tally    *api.Tally
 	// certificates are those that this agent presents; complete before the API serves.
 	certificates []endpointCertificate
-	checks       selfChecks
 
+	// These are needed before the detector runs, which the other jobs depend on.
+	passes   *passes
+	orders   *orders
+	reporter *reporter
+	jobs     *jobs
+
+	// fatal gets the error that ends the agent.
+	fatal chan error
 	// closers close the parts, the latest first.
 	closers []closer
-	loops   sync.WaitGroup
 }
 
 // closer closes one part.
@@ -141,7 +95,7 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	if a.capped() {
+	if a.orders.capped() {
 		a.log.Warn("plans are shown and not run", "why", cappedText, "remedy", "add a witness to the cluster file")
 	}
 	a.log.Info("agent is running", "witness", a.witness, "cluster", a.cfg.Cluster, "mode", a.cfg.Mode, "api", a.api.Addr(), "version", a.version)
@@ -173,9 +127,8 @@ func open(ctx context.Context, o Options) (_ *Agent, err error) {
 		return nil, err
 	}
 	a := &Agent{
-		cfg: o.Config, node: o.Node, self: self, host: listen.System(), witness: o.Witness, version: o.Version, log: o.Log.With("agent", o.Node),
-		view: newView(), linkPlans: newLinkPlans(), lags: newLags(), journals: newJournals(), left: leftRows{}, tally: api.NewTally(),
-		wake: make(chan struct{}, 1), soon: make(chan struct{}, 1), fatal: make(chan error, 1),
+		env:  &env{cfg: o.Config, node: o.Node, witness: o.Witness, log: o.Log.With("agent", o.Node)},
+		self: self, host: listen.System(), version: o.Version, passes: newPasses(), fatal: make(chan error, 1),
 	}
 	defer func() {
 		if err != nil {
@@ -183,7 +136,7 @@ func open(ctx context.Context, o Options) (_ *Agent, err error) {
 		}
 	}()
 	for _, part := range []func(context.Context, Options) error{
-		a.openPlaces, a.openDir, a.openControl, a.openServers, a.openRepairs, a.openFlows, a.openEvents, a.openHooks, a.openVerification, a.openDetector, a.openAPI, a.startLoops,
+		a.openPlaces, a.openDir, a.openControl, a.openServers, a.openEvents, a.openHooks, a.openDetector, a.openJobs, a.openAPI, a.startJobs,
 	} {
 		if err := part(ctx, o); err != nil {
 			return a, err
@@ -222,8 +175,7 @@ func (a *Agent) openDir(ctx context.Context, o Options) (err error) {
 	if a.memory, err = openMemory(a.dir.file("memory.json"), a.log); err != nil {
 		return err
 	}
-	a.memory.ends.grown = a.passSoon
-	a.notes.Sighted = a.memory.sightings()
+	a.memory.ends.grown = a.passes.soon
 	a.onClose("memory", func(context.Context) error { a.memory.save(); return nil })
 	if a.spill, err = a.dir.sub("spill"); err != nil {
 		return err
@@ -239,21 +191,9 @@ func (a *Agent) openDir(ctx context.Context, o Options) (err error) {
 		return dirFault("journal", "make the data directory writable for this user", err)
 	}
 	a.onClose("journal", func(context.Context) error { return a.journal.Close() })
-	a.recall()
 	a.tracer = tracing.Start(ctx, tracing.Options{Settings: o.Tracing, Cluster: a.cfg.Cluster, Version: a.version, Log: a.log})
 	a.onClose("tracing", a.tracer.Stop)
 	return nil
-}
-
-// recall shows the latest recovery that this agent ran before it was restarted.
-func (a *Agent) recall() {
-	runs, err := a.journal.History()
-	if err != nil {
-		a.log.Warn("the journal cannot be read whole", "error", err)
-	}
-	for _, run := range runs {
-		a.show(run)
-	}
 }
 
 func (a *Agent) openServers(context.Context, Options) error {
@@ -276,81 +216,16 @@ func (a *Agent) openServers(context.Context, Options) error {
 		Failures: a.memory.failures(), Log: a.log,
 	})
 	a.onClose("engine", func(context.Context) error { a.engine.Close(); return nil })
-	a.facts = &facts{survey: survey.Survey{Config: a.cfg, Engine: a.engine, Servers: a.servers}, log: a.log}
 	return nil
 }
 
-// startLoops starts the keeper and the loops.
-func (a *Agent) startLoops(ctx context.Context, _ Options) error {
-	if err := a.startKeeper(ctx); err != nil {
-		return err
+// openControl reads the operators' orders that this agent has stored.
+func (a *Agent) openControl(context.Context, Options) error {
+	path := a.dir.file("control.json")
+	var saved []control.Entry
+	if err := readJSON(path, &saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return dirFault("control", "remove the file: this agent gets the current orders from the others", err)
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	a.onClose("loops", func(context.Context) error {
-		cancel()
-		a.loops.Wait()
-		return nil
-	})
-	a.checkSelf(ctx)
-	promoted := newPromotions(a)
-	a.loops.Go(func() { promoted.run(ctx) })
-	a.loops.Go(func() { a.reconcile(ctx) })
-	a.loops.Go(func() { a.look(ctx) })
-	a.loops.Go(func() { a.watch(ctx) })
-	a.loops.Go(func() { a.watchFlows(ctx) })
-	a.loops.Go(func() { a.keepPublications(ctx) })
-	for _, node := range a.cfg.Names() {
-		a.loops.Go(func() { a.facts.watchCollations(ctx, a.view, node) })
-	}
-	if a.keeper != nil {
-		a.loops.Go(func() { a.keepUpgradable(ctx) })
-		a.followStandbys(ctx)
-	}
-	a.loops.Go(func() { a.relay(ctx) })
-	a.loops.Go(func() { a.steer(ctx) })
-	a.loops.Go(func() { a.follow(ctx) })
-	a.loops.Go(func() { a.pruneRepairs(ctx) })
-	if a.verifier != nil {
-		a.loops.Go(func() { a.verifier.Run(ctx) })
-	}
-	if a.whole != nil {
-		a.loops.Go(func() { a.whole.Run(ctx) })
-	}
+	a.orders = &orders{env: a.env, control: control.NewStore(saved, func(es []control.Entry) error { return writeJSON(path, es) })}
 	return nil
-}
-
-// startKeeper starts the keeper of this node's recovery slots. In mode observe nothing is made on
-// any server, and a witness has no node.
-func (a *Agent) startKeeper(ctx context.Context) (err error) {
-	if a.cfg.Mode == config.ModeObserve || a.witness {
-		return nil
-	}
-	peers := a.peers()
-	world := func() planner.World { return a.world(a.view.observation()) }
-	a.keeper, err = keeper.New(keeper.Options{
-		Node: a.node, Peers: peers,
-		Store:    keeperStore{engine: a.engine, node: a.node, peers: peers, view: a.view, ends: a.memory.ends, last: new(seen), unverified: a.unverified, held: a.heldSlot(), world: world},
-		Interval: a.cfg.Keeper.Interval, Limits: keeper.Limits{WarnBytes: a.cfg.Slots.WarnBytes},
-		Trail: trailStore{a.engine, a.servers, a.node, a.view}, Window: keeper.Window(a.cfg.History),
-		OnEvent: a.slotEvent, Log: a.log.With("component", "keeper"),
-	})
-	if err != nil {
-		return err
-	}
-	a.keeper.Start(ctx)
-	a.onClose("keeper", func(context.Context) error { a.keeper.Stop(); return nil })
-	return nil
-}
-
-// peers are the other nodes.
-func (a *Agent) peers() []string {
-	return slices.DeleteFunc(a.cfg.Names(), func(n string) bool { return n == a.node })
-}
-
-// safePoint asks the keeper, which knows only this node's history.
-func (a *Agent) safePoint(source, origin string, from topology.LSN) (topology.LSN, bool) {
-	if source != a.node || a.keeper == nil {
-		return 0, false
-	}
-	return a.keeper.Newest(origin, from)
 }

@@ -3,122 +3,135 @@ package agent
 import (
 	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"healer/events"
 	"healer/internal/data/lineage"
+	"healer/internal/data/repairs"
 	"healer/planner"
 	"healer/topology"
 )
 
-// doChores does what was decided beside plans. What fails is decided again at the next pass.
-func (a *Agent) doChores(ctx context.Context, w planner.World, c planner.Chores) {
-	own, _ := w.Observation.Node(a.node)
-	for _, r := range c.GiveUp {
-		if err := a.giveUp(ctx, own, r); err != nil {
-			a.log.Warn("cannot release a slot: tried again at the next pass", "slot", r.Slot.Name, "error", err)
+// chores does the small things that a pass decides beside plans.
+type chores struct {
+	*env
+	memory   *memory
+	passes   *passes
+	reporter *reporter
+	repairs  *repairs.Gate
+	// proving has the nodes whose check is under way, marking the backlogs that are being marked.
+	proving, marking sync.Map
+}
+
+// do does what was decided beside plans. What fails is decided again at the next pass.
+func (c *chores) do(ctx context.Context, w planner.World, d planner.Decision) {
+	own, _ := w.Observation.Node(c.node)
+	for _, r := range d.Chores.GiveUp {
+		if err := c.giveUp(ctx, own, r); err != nil {
+			c.log.Warn("cannot release a slot: tried again at the next pass", "slot", r.Slot.Name, "error", err)
 		}
 	}
-	for _, r := range c.Resume {
-		a.resumeHalted(ctx, w, r)
+	for _, r := range d.Chores.Resume {
+		c.resumeHalted(ctx, w, r, d.Notes.Resumes)
 	}
-	for _, crash := range c.Crashes {
-		a.noteCrash(ctx, crash)
+	for _, crash := range d.Chores.Crashes {
+		c.noteCrash(ctx, crash)
 	}
-	for _, backlog := range c.Backlogs {
-		a.loops.Go(func() { a.markBacklog(ctx, backlog) }) // no fence waits for it
+	for _, backlog := range d.Chores.Backlogs {
+		c.background.Go(func() { c.markBacklog(ctx, backlog) }) // no fence waits for it
 	}
-	for _, check := range c.Checks {
-		a.prove(ctx, check, w.Lost())
+	for _, check := range d.Chores.Checks {
+		c.prove(ctx, check, w.Lost())
 	}
-	for _, node := range c.Upgraded {
-		if err := a.engine.AcceptUpgrade(ctx, w.Observation, node); err != nil {
-			a.log.Warn("cannot accept an upgraded server: tried again at the next pass", "node", node, "error", err)
+	for _, node := range d.Chores.Upgraded {
+		if err := c.engine.AcceptUpgrade(ctx, w.Observation, node); err != nil {
+			c.log.Warn("cannot accept an upgraded server: tried again at the next pass", "node", node, "error", err)
 			continue
 		}
-		a.log.Info("a server is accepted after pg_upgrade: its rows are compared when the maintenance has ended", "node", node)
-		a.passNow()
+		c.log.Info("a server is accepted after pg_upgrade: its rows are compared when the maintenance has ended", "node", node)
+		c.passes.now()
 	}
-	for _, node := range c.Proven {
-		if err := a.engine.MarkProven(ctx, node, w.Memory[node].Proof.Of); err != nil {
-			a.log.Warn("cannot mark a promoted node as checked: tried again at the next pass", "node", node, "error", err)
+	for _, node := range d.Chores.Proven {
+		if err := c.engine.MarkProven(ctx, node, w.Memory[node].Proof.Of); err != nil {
+			c.log.Warn("cannot mark a promoted node as checked: tried again at the next pass", "node", node, "error", err)
 		}
 	}
 }
 
 // markBacklog notes on a node where its backlog for another begins.
-func (a *Agent) markBacklog(ctx context.Context, of planner.Backlog) {
-	if _, busy := a.marking.LoadOrStore(of.On+" "+of.Node, true); busy {
+func (c *chores) markBacklog(ctx context.Context, of planner.Backlog) {
+	if _, busy := c.marking.LoadOrStore(of.On+" "+of.Node, true); busy {
 		return
 	}
-	defer a.marking.Delete(of.On + " " + of.Node)
-	if err := a.engine.OweBacklog(ctx, of.On, of.Node, of.From); err != nil && ctx.Err() == nil {
-		a.log.Warn("cannot mark that a node is away: tried again at the next pass", "node", of.Node, "on", of.On, "error", err)
+	defer c.marking.Delete(of.On + " " + of.Node)
+	if err := c.engine.OweBacklog(ctx, of.On, of.Node, of.From); err != nil && ctx.Err() == nil {
+		c.log.Warn("cannot mark that a node is away: tried again at the next pass", "node", of.Node, "on", of.On, "error", err)
 	}
 }
 
 // giveUp drops a slot of this node and reports it.
-func (a *Agent) giveUp(ctx context.Context, own topology.NodeState, r planner.SlotRelease) error {
-	drop, remedy := a.engine.DropSlot, "nothing now: a new one is made when "+r.Slot.To+" is back. Its own slot of the mesh still holds back WAL: "+
+func (c *chores) giveUp(ctx context.Context, own topology.NodeState, r planner.SlotRelease) error {
+	drop, remedy := c.engine.DropSlot, "nothing now: a new one is made when "+r.Slot.To+" is back. Its own slot of the mesh still holds back WAL: "+
 		"slots.release_mesh_slots in the cluster file gives that back, and so does dropping the node: healer node drop "+r.Slot.To+" --dry-run"
 	if r.Slot.Kind == topology.SlotMesh {
-		drop, remedy = a.engine.DropMeshSlot, planner.Reunite(topology.NodeState{Name: r.Slot.To, Engine: own.Engine})
+		drop, remedy = c.engine.DropMeshSlot, planner.Reunite(topology.NodeState{Name: r.Slot.To, Engine: own.Engine})
 	}
-	if err := drop(ctx, a.node, r.Slot.Name); err != nil {
+	if err := drop(ctx, c.node, r.Slot.Name); err != nil {
 		return err
 	}
-	a.log.Error("slot released: "+r.Why, "slot", r.Slot.Name, "for", r.Slot.To, "remedy", remedy)
-	a.report(events.Fact{
-		Cluster: a.cfg.Cluster, Kind: events.SlotReleased, Node: a.node, Detail: []string{r.Slot.Name, r.Slot.Confirmed.String()},
-	}, events.Slot{Node: a.node, For: r.Slot.To, Slot: r.Slot, Why: r.Why, Remedy: remedy})
+	c.log.Error("slot released: "+r.Why, "slot", r.Slot.Name, "for", r.Slot.To, "remedy", remedy)
+	c.reporter.report(events.Fact{
+		Cluster: c.cfg.Cluster, Kind: events.SlotReleased, Node: c.node, Detail: []string{r.Slot.Name, r.Slot.Confirmed.String()},
+	}, events.Slot{Node: c.node, For: r.Slot.To, Slot: r.Slot, Why: r.Why, Remedy: remedy})
 	return nil
 }
 
 // resumeHalted enables a subscription of this node.
-func (a *Agent) resumeHalted(ctx context.Context, w planner.World, r planner.Resumption) {
-	a.notes.Resumes.Failed(r.Tried(), false, w.Now) // until it makes progress
+func (c *chores) resumeHalted(ctx context.Context, w planner.World, r planner.Resumption, tried planner.Attempts) {
+	tried.Failed(r.Tried(), false, w.Now) // until it makes progress
 	var done bool
 	var err error
 	if r.Bring {
-		done, err = a.resumeMissed(ctx, w, r)
+		done, err = c.resumeMissed(ctx, w, r, tried)
 	} else {
-		done, err = a.engine.Resume(ctx, a.node, r.Subscription.Name)
+		done, err = c.engine.Resume(ctx, c.node, r.Subscription.Name)
 	}
 	if err != nil || done {
-		a.log.Warn("a subscription that the extension had disabled at an error is enabled again",
-			"node", a.node, "subscription", r.Subscription.Name, "at", r.Subscription.Progress, "error", err)
+		c.log.Warn("a subscription that the extension had disabled at an error is enabled again",
+			"node", c.node, "subscription", r.Subscription.Name, "at", r.Subscription.Progress, "error", err)
 	}
 }
 
 // noteCrash remembers a crash once its comparison is marked.
-func (a *Agent) noteCrash(ctx context.Context, c planner.Crash) {
-	if provider := c.Subscription.Provider; c.Mark {
-		if err := a.engine.Owe(ctx, provider, c.Node, c.Node); err != nil {
-			a.log.Warn("cannot mark that rows are to be compared: tried again at the next pass", "node", c.Node, "on", provider, "error", err)
+func (c *chores) noteCrash(ctx context.Context, crash planner.Crash) {
+	if provider := crash.Subscription.Provider; crash.Mark {
+		if err := c.engine.Owe(ctx, provider, crash.Node, crash.Node); err != nil {
+			c.log.Warn("cannot mark that rows are to be compared: tried again at the next pass", "node", crash.Node, "on", provider, "error", err)
 			return
 		}
-		a.log.Warn("a server has crashed, and gets transactions again: all rows are compared", "node", c.Node, "from", provider)
-		a.passNow()
+		c.log.Warn("a server has crashed, and gets transactions again: all rows are compared", "node", crash.Node, "from", provider)
+		c.passes.now()
 	}
-	a.memory.learnCrash(c)
+	c.memory.learnCrash(crash)
 }
 
 // prove begins a check, unless one of the node is under way. It may read logs, for which no recovery has to wait.
-func (a *Agent) prove(ctx context.Context, c planner.Check, lost []string) {
-	if _, busy := a.proving.LoadOrStore(c.Node, true); busy {
+func (c *chores) prove(ctx context.Context, check planner.Check, lost []string) {
+	if _, busy := c.proving.LoadOrStore(check.Node, true); busy {
 		return
 	}
-	a.loops.Go(func() {
-		defer a.proving.Delete(c.Node)
+	c.background.Go(func() {
+		defer c.proving.Delete(check.Node)
 		began := time.Now()
-		proof, err := lineage.Mesh{Engine: a.engine, Servers: a.servers}.Prove(ctx, c, lost)
+		proof, err := lineage.Mesh{Engine: c.engine, Servers: c.servers}.Prove(ctx, check, lost)
 		if err != nil {
-			a.log.Debug("a node could not be checked for lost transactions", "node", c.Node, "error", err)
+			c.log.Debug("a node could not be checked for lost transactions", "node", check.Node, "error", err)
 			return
 		}
-		a.log.Info("a node was checked for lost transactions", "node", c.Node, "timeline", c.Of.Timeline,
+		c.log.Info("a node was checked for lost transactions", "node", check.Node, "timeline", check.Of.Timeline,
 			"found", cmp.Or(proof.Lacks, "none"), "not_asked", proof.Unasked, "took", time.Since(began))
-		a.memory.learnProof(c.Node, proof)
-		a.passNow()
+		c.memory.learnProof(check.Node, proof)
+		c.passes.now()
 	})
 }

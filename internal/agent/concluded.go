@@ -49,26 +49,26 @@ func (c *conclusions) outdated(p planner.Plan) (last events.Event, ok bool) {
 	return last, len(p.LeftOut) == 0 && !notCompared
 }
 
-// settle publishes the correct outcome of a recovery whose last event is outdated.
-func (a *Agent) settle(p planner.Plan) {
+// correctConclusion publishes the correct outcome of a recovery whose last event is outdated.
+func (h *history) correctConclusion(p planner.Plan) {
 	if p.Kind != planner.Recovery {
 		return
 	}
-	if last, ok := a.conclusions.outdated(p); ok {
-		e, err := executor.Settled(a.node, time.Now(), p, last)
-		a.publish(e, err)
-		a.conclusions.take(e)
+	if last, ok := h.conclusions.outdated(p); ok {
+		e, err := executor.Settled(h.node, time.Now(), p, last)
+		h.reporter.publish(e, err)
+		h.conclusions.take(e)
 	}
 }
 
 // correct shows the outcome of a recovery according to an event, if that is the last recovery: what
-// settle publishes belongs to no run.
-func (a *Agent) correct(e events.Event) {
+// correctConclusion publishes belongs to no run.
+func (h *history) correct(e events.Event) {
 	if e.Kind() != events.RecoveryVerified && e.Kind() != events.RecoveryIncomplete {
 		return
 	}
 	var data events.Incomplete
 	if json.Unmarshal(e.Data, &data) == nil {
-		a.view.correct(e.Recovery, executor.Unverified(data.LeftOut))
+		h.amend(e.Recovery, executor.Unverified(data.LeftOut))
 	}
 }

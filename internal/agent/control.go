@@ -2,125 +2,112 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strings"
 	"time"
 
 	"healer/api"
 	"healer/control"
+	"healer/detector/gossip"
 	"healer/events"
+	"healer/internal/agent/schedule"
+	"healer/internal/data/repairs"
+	"healer/postgres"
 	"healer/topology"
 )
 
 // maxMaintenance is the longest maintenance: until it ends, the loss of the node is not healed.
 const maxMaintenance = 7 * 24 * time.Hour
 
-// openControl reads the operators' orders that this agent has stored.
-func (a *Agent) openControl(context.Context, Options) error {
-	path := a.dir.file("control.json")
-	var saved []control.Entry
-	if err := readJSON(path, &saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return dirFault("control", "remove the file: this agent gets the current orders from the others", err)
-	}
-	a.control = control.NewStore(saved, func(es []control.Entry) error { return writeJSON(path, es) })
-	return nil
+// controller takes operators' commands, shares them with the other agents and applies them.
+type controller struct {
+	*env
+	control   *control.Store
+	gossip    *gossip.Gossip
+	orders    *orders
+	observer  *observer
+	table     *schedule.Table
+	scheduler *scheduler
+	passes    *passes
+	reporter  *reporter
+	history   *history
+	repairs   *repairs.Gate
+	comparer  *comparer
 }
 
-// steer stores operators' orders, sends them to the other agents and acts on them.
-func (a *Agent) steer(ctx context.Context) {
+// applyOrders stores operators' orders, sends them to the other agents and acts on them.
+func (c *controller) applyOrders(ctx context.Context) {
 	tick := time.NewTicker(activePause)
 	defer tick.Stop()
 	checked := time.Now()
 	for {
-		if err := a.repairs.TakeApprovals(); err != nil {
-			a.log.Warn("cannot take an approval from the data directory", "error", err)
+		if err := c.repairs.TakeApprovals(); err != nil {
+			c.log.Warn("cannot take an approval from the data directory", "error", err)
 		}
-		if changes := a.control.Changes(); len(changes) > 0 {
-			a.gossip.SendControl(changes)
+		if changes := c.control.Changes(); len(changes) > 0 {
+			c.gossip.SendControl(changes)
 			for _, e := range changes {
-				a.applyOrder(e)
-				a.publishOrder(e)
+				c.applyOrder(e)
+				c.reporter.publishOrder(e)
 			}
-			a.passNow()
+			c.passes.now()
 		}
-		checked = a.publishExpired(checked)
-		if err := a.control.Save(time.Now()); err != nil {
-			a.log.Warn("cannot save operators' orders", "error", err)
+		checked = c.publishExpired(checked)
+		if err := c.control.Save(time.Now()); err != nil {
+			c.log.Warn("cannot save operators' orders", "error", err)
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-a.control.Wake():
+		case <-c.control.Wake():
 		case <-tick.C:
 		}
 	}
 }
 
 // applyOrder does what an order asks of this agent at once.
-func (a *Agent) applyOrder(e control.Entry) {
+func (c *controller) applyOrder(e control.Entry) {
 	switch {
 	case e.Kind == control.Cancellation && !e.Ended:
-		a.active.cancel(control.PlanOf(e.Subject).Node)
+		c.table.Cancel(control.PlanOf(e.Subject).Node)
 	case e.Kind == control.Acknowledgement:
-		a.stopped.forget(control.PlanOf(e.Subject).Node)
-		a.rearmed.Store(true)
+		c.table.Acknowledge(control.PlanOf(e.Subject).Node)
+		c.scheduler.rearmed.Store(true)
 	case e.Kind == control.RepairApproval && !e.Ended:
-		a.rearmed.Store(true)
-		a.retryRepairs()
+		c.scheduler.rearmed.Store(true)
+		c.comparer.retryRepairs()
 	case (e.Kind == control.Pause || e.Kind == control.Maintenance) && e.Ended:
-		a.retryRepairs()
+		c.comparer.retryRepairs()
 	}
-}
-
-// publishOrder publishes an order. Every agent does, and the time of the order makes it one event.
-func (a *Agent) publishOrder(e control.Entry) {
-	f := events.Fact{Cluster: a.cfg.Cluster, Node: e.Subject, Detail: []string{e.At.Format(time.RFC3339Nano), e.By}}
-	switch e.Kind {
-	case control.Maintenance:
-		f.Kind = events.NodeMaintenance
-	case control.Pause:
-		f.Kind = events.ControlPaused
-		if e.Ended {
-			f.Kind = events.ControlResumed
-		}
-	case control.Acknowledgement:
-		p := control.PlanOf(e.Subject)
-		f.Kind, f.Node, f.Recovery = events.RecoveryAcknowledged, p.Node, p.ID
-	default:
-		return // its plan has events of its own
-	}
-	a.report(f, orderData(e))
 }
 
 // publishExpired publishes the pauses that have expired since the last call.
-func (a *Agent) publishExpired(since time.Time) time.Time {
+func (c *controller) publishExpired(since time.Time) time.Time {
 	now := time.Now()
-	for _, e := range a.control.Entries() {
+	for _, e := range c.control.Entries() {
 		if e.Ended || !e.Until.After(since) || e.Until.After(now) {
 			continue
 		}
-		a.retryRepairs()
+		c.comparer.retryRepairs()
 		if e.Kind == control.Pause {
-			a.report(events.Fact{
-				Cluster: a.cfg.Cluster, Kind: events.ControlResumed, Node: e.Subject,
+			c.reporter.report(events.Fact{
+				Cluster: c.cfg.Cluster, Kind: events.ControlResumed, Node: e.Subject,
 				Detail: []string{e.At.Format(time.RFC3339Nano), "expired"},
 			}, orderData(e))
-			a.passNow()
+			c.passes.now()
 		}
 	}
 	return now
 }
 
 // Maintenance implements api.Steering.
-func (a *Agent) Maintenance(ctx context.Context, r api.MaintenanceRequest) (control.Entry, error) {
+func (c *controller) Maintenance(ctx context.Context, r api.MaintenanceRequest) (control.Entry, error) {
 	now, length := time.Now(), time.Duration(r.For)
 	switch {
-	case !slices.Contains(a.cfg.Names(), r.Node):
-		return control.Entry{}, steering("node_unknown", fmt.Sprintf("name one of %s", strings.Join(a.cfg.Names(), ", ")),
-			"node %q is not in the file of cluster %s", r.Node, a.cfg.Cluster)
+	case !slices.Contains(c.cfg.Names(), r.Node):
+		return control.Entry{}, steering("node_unknown", fmt.Sprintf("name one of %s", strings.Join(c.cfg.Names(), ", ")),
+			"node %q is not in the file of cluster %s", r.Node, c.cfg.Cluster)
 	case r.End && length != 0:
 		return control.Entry{}, steering("bad_request", "leave one of the two out", "`for` and `end` do not go together")
 	case !r.End && (length < time.Second || length > maxMaintenance):
@@ -128,7 +115,7 @@ func (a *Agent) Maintenance(ctx context.Context, r api.MaintenanceRequest) (cont
 			"a maintenance of %s is too short or too long", length)
 	}
 	e := control.Entry{Kind: control.Maintenance, Subject: r.Node, By: r.By, Reason: r.Reason, Ended: r.End}
-	if _, on := a.control.Get(e.Kind, e.Subject, now); r.End && !on {
+	if _, on := c.control.Get(e.Kind, e.Subject, now); r.End && !on {
 		return control.Entry{}, steering("not_in_maintenance", "`healer status` shows what is in force",
 			"node %s is not under maintenance", r.Node)
 	}
@@ -139,14 +126,25 @@ func (a *Agent) Maintenance(ctx context.Context, r api.MaintenanceRequest) (cont
 		e.At = now.UTC()
 		return e, nil
 	}
-	set, err := a.control.Set(e, now)
+	set, err := c.control.Set(e, now)
 	if err != nil {
 		return control.Entry{}, steering("not_saved", "correct the request, or see that the agent can write to its data directory", "%w", err)
 	}
-	a.awaitUpgradable(ctx, r.Node)
+	c.awaitUpgradable(ctx, r.Node)
 	return set, nil
 }
 
 func steering(code, hint, format string, args ...any) error {
 	return &topology.Fault{Class: topology.Permanent, Code: code, Hint: hint, Err: fmt.Errorf(format, args...)}
+}
+
+// awaitUpgradable gives the node's agent a moment to make its slots temporary: a script stops the server as soon as it has its answer.
+func (c *controller) awaitUpgradable(ctx context.Context, node string) {
+	ctx, cancel := context.WithTimeout(ctx, upgradableWithin)
+	defer cancel()
+	for c.observer.last().MayUpgrade(node) {
+		if names, _ := c.engine.UpgradeBlockers(ctx, node); len(names) == 0 || postgres.Pause(ctx, 20*time.Millisecond) != nil {
+			return
+		}
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/agent/schedule"
 	"healer/internal/health"
 	"healer/internal/health/survey"
 	"healer/internal/links"
@@ -49,7 +50,7 @@ func (f *facts) of(w planner.World) health.Facts {
 		for _, from := range w.Observation.Names() {
 			link := planner.Direction{Provider: from, Subscriber: to}
 			since, broken := f.brokenSince[link]
-			tolerated[link] = !broken || w.Now.Sub(since) < patience || !w.Alive(from) || !w.Alive(to)
+			tolerated[link] = !broken || w.Now.Sub(since) < schedule.Patience || !w.Alive(from) || !w.Alive(to)
 		}
 	}
 	return health.Facts{

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"healer/config"
+	"healer/internal/agent/schedule"
 	"healer/internal/health"
 	"healer/internal/health/survey"
 	"healer/planner"
@@ -31,14 +32,14 @@ func TestMissingLinksAreReportedAfterAWhile(t *testing.T) {
 	}{
 		{0, whole, up, 0},
 		{time.Second, broke, up, 0},
-		{patience, broke, up, 1},
+		{schedule.Patience, broke, up, 1},
 		{0, broke, failed, 0},
 		{time.Second, whole, up, 0},
 		{time.Second, broke, up, 0},
-		{patience, broke, up, 1},
+		{schedule.Patience, broke, up, 1},
 		{time.Second, away, up, 0},
 		{time.Second, broke, up, 0}, // it was just started
-		{patience, broke, up, 1},
+		{schedule.Patience, broke, up, 1},
 	} {
 		at = at.Add(step.after)
 		f.record(step.obs, at)

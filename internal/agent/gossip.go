@@ -25,7 +25,7 @@ func (a *Agent) onConflict(k gossip.Conflict) {
 		})
 		return
 	}
-	a.report(events.Fact{
+	a.reporter.report(events.Fact{
 		Cluster: a.cfg.Cluster, Kind: events.AgentRefused, Node: k.Name, Detail: []string{k.Refused.ID},
 	}, events.SecondAgent{
 		Node: k.Name, Holder: k.Holder.Addr, HolderSince: k.Holder.Since, Refused: k.Refused.Addr, RefusedSince: k.Refused.Since,

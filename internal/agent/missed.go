@@ -42,40 +42,40 @@ type missed struct {
 //
 // The provider must first have every change that the node may have applied. All rows are compared
 // afterwards, because this may be interrupted.
-func (a *Agent) resumeMissed(ctx context.Context, w planner.World, r planner.Resumption) (done bool, err error) {
+func (c *chores) resumeMissed(ctx context.Context, w planner.World, r planner.Resumption, tried planner.Attempts) (done bool, err error) {
 	sub := r.Subscription
-	resume := func() (bool, error) { return a.engine.Resume(ctx, a.node, sub.Name) }
-	m := &missed{node: a.node, provider: sub.Provider}
-	if m.rows, err = a.engine.Missed(ctx, a.node, sub.Name); err != nil || len(m.rows) == 0 {
+	resume := func() (bool, error) { return c.engine.Resume(ctx, c.node, sub.Name) }
+	m := &missed{node: c.node, provider: sub.Provider}
+	if m.rows, err = c.engine.Missed(ctx, c.node, sub.Name); err != nil || len(m.rows) == 0 {
 		return resume()
 	}
 	defer m.close(ctx)
 	// Also if ctx has ended: nobody else knows that the rows are only lent.
 	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*missedLimit)
 	defer cancel()
-	if err := a.bring(ctx, w, m); err != nil {
+	if err := c.bring(ctx, w, m); err != nil {
 		err = errors.Join(err, m.takeBack(removing)) // some may be there
 		done, again := resume()
 		return done, errors.Join(err, again)
 	}
-	a.log.Warn("rows that an apply worker does not find are put there", "node", a.node, "subscription", sub.Name, "rows", len(m.rows), "deleted", len(m.lent))
-	a.notes.Resumes.Failed(r.Brought(), false, w.Now)
+	c.log.Warn("rows that an apply worker does not find are put there", "node", c.node, "subscription", sub.Name, "rows", len(m.rows), "deleted", len(m.lent))
+	tried.Failed(r.Brought(), false, w.Now)
 	if done, err = resume(); len(m.lent) == 0 {
 		return done, err
 	}
 	if done {
-		a.awaitPassed(ctx, sub)
+		c.awaitPassed(ctx, sub)
 	}
 	return done, errors.Join(err, m.takeBack(removing))
 }
 
 // awaitPassed returns when the subscription has passed the transaction at which it had stopped, or does
 // not do so in time.
-func (a *Agent) awaitPassed(ctx context.Context, sub topology.Subscription) {
+func (c *chores) awaitPassed(ctx context.Context, sub topology.Subscription) {
 	ctx, cancel := context.WithTimeout(ctx, missedLimit)
 	defer cancel()
 	for {
-		at, err := a.engine.Progress(ctx, a.node, sub.Origin, false)
+		at, err := c.engine.Progress(ctx, c.node, sub.Origin, false)
 		if err == nil && at > sub.Progress || postgres.Pause(ctx, appliedPoll) != nil {
 			return
 		}
@@ -83,12 +83,12 @@ func (a *Agent) awaitPassed(ctx context.Context, sub topology.Subscription) {
 }
 
 // bring copies the missed rows from the provider, and lends those that it lacks.
-func (a *Agent) bring(ctx context.Context, w planner.World, m *missed) error {
+func (c *chores) bring(ctx context.Context, w planner.World, m *missed) error {
 	ctx, cancel := context.WithTimeout(ctx, missedLimit)
 	defer cancel()
-	repair := a.repairs.Begin(repairs.Purpose{Work: permit.Unblock, Node: a.node})
-	for _, name := range []string{a.node, m.provider} {
-		conn, err := a.servers[name].Session(ctx)
+	repair := c.repairs.Begin(repairs.Purpose{Work: permit.Unblock, Node: c.node})
+	for _, name := range []string{c.node, m.provider} {
+		conn, err := c.servers[name].Session(ctx)
 		if err != nil {
 			return err
 		}
@@ -96,7 +96,7 @@ func (a *Agent) bring(ctx context.Context, w planner.World, m *missed) error {
 		m.peers = append(m.peers, repair.Peer(n, conn))
 	}
 	var err error
-	if m.lacked, err = a.engine.Clock(ctx, m.provider); err != nil {
+	if m.lacked, err = c.engine.Clock(ctx, m.provider); err != nil {
 		return err
 	}
 	var pairs []engine.Pair
@@ -105,10 +105,10 @@ func (a *Agent) bring(ctx context.Context, w planner.World, m *missed) error {
 			pairs = append(pairs, engine.Pair{From: n.Name, To: m.provider})
 		}
 	}
-	if err := a.engine.Barrier(ctx, pairs); err != nil {
+	if err := c.engine.Barrier(ctx, pairs); err != nil {
 		return err
 	}
-	if err := a.engine.Owe(ctx, m.provider, a.node, a.node); err != nil {
+	if err := c.engine.Owe(ctx, m.provider, c.node, c.node); err != nil {
 		return err
 	}
 	if err := m.copy(ctx); err != nil {

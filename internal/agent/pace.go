@@ -84,49 +84,47 @@ func shapeOf(w planner.World) string {
 	return b.String()
 }
 
-// passSoon makes the next pass begin within activePause of the last one.
-func (a *Agent) passSoon() {
+// passes lets other parts of the agent call for a pass of the reconcile loop.
+type passes struct{ atOnce, early chan struct{} }
+
+func newPasses() *passes {
+	return &passes{atOnce: make(chan struct{}, 1), early: make(chan struct{}, 1)}
+}
+
+// now begins the next pass at once; several calls make one pass.
+func (p *passes) now() {
 	select {
-	case a.soon <- struct{}{}:
+	case p.atOnce <- struct{}{}:
+	default:
+	}
+}
+
+// soon makes the next pass begin within activePause of the last one.
+func (p *passes) soon() {
+	select {
+	case p.early <- struct{}{}:
 	default:
 	}
 }
 
 // await waits until the next pass has to begin, given the start of the last one. It returns false
 // when ctx has ended.
-func (a *Agent) await(ctx context.Context, began time.Time, pause time.Duration) bool {
+func (p *passes) await(ctx context.Context, began time.Time, pause time.Duration) bool {
 	next := time.NewTimer(pause - time.Since(began))
 	defer next.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-a.wake:
+		case <-p.atOnce:
 			return true
 		case <-next.C:
 			return true
-		case <-a.soon:
+		case <-p.early:
 			if pause > activePause {
 				pause = activePause
 				next.Reset(pause - time.Since(began))
 			}
 		}
-	}
-}
-
-// fresh has the mesh observed again for a status request, unless it just was, and waits for that a
-// moment.
-func (a *Agent) fresh(ctx context.Context) {
-	newer := a.view.newer()
-	if at := a.view.observedAt(); at.IsZero() || time.Since(at) < 3*activePause/2 {
-		return
-	}
-	a.passSoon()
-	limit := time.NewTimer(freshWait)
-	defer limit.Stop()
-	select {
-	case <-newer:
-	case <-limit.C:
-	case <-ctx.Done():
 	}
 }

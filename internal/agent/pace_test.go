@@ -96,7 +96,7 @@ func TestAwait(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				a := &Agent{wake: make(chan struct{}, 1), soon: make(chan struct{}, 1)}
+				p := newPasses()
 				var stirring sync.WaitGroup
 				ctx, cancel := context.WithCancel(t.Context())
 				defer func() {
@@ -112,14 +112,14 @@ func TestAwait(t *testing.T) {
 					for {
 						select {
 						case <-tick.C:
-							a.passSoon()
+							p.soon()
 						case <-ctx.Done():
 							return
 						}
 					}
 				})
 				began := time.Now()
-				if !a.await(ctx, began, c.pause) || time.Since(began) != c.want {
+				if !p.await(ctx, began, c.pause) || time.Since(began) != c.want {
 					t.Errorf("the next pass began after %s, want %s", time.Since(began), c.want)
 				}
 			})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"healer/api"
 	"healer/detector"
 	"healer/detector/gossip"
 	"healer/events"
@@ -42,6 +43,7 @@ func (a *Agent) openEvents(ctx context.Context, _ Options) (err error) {
 	if err != nil {
 		return err
 	}
+	a.reporter = &reporter{env: a.env, bus: a.bus, tally: api.NewTally()}
 	a.onClose("events", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, lastEvents)
 		defer cancel()
@@ -123,7 +125,7 @@ func (a *Agent) openDetector(ctx context.Context, _ Options) error {
 		Self: a.node, Cluster: a.cfg.Cluster, Members: peers, Build: a.version, ProbeInterval: d.Gossip.ProbeInterval,
 		Bind: a.places.gossip.Bind, Reached: a.places.gossip.Reached,
 		ProbeTimeout: d.Gossip.ProbeTimeout, GossipInterval: d.Gossip.Interval,
-		KeyFile: a.cfg.Gossip.Keys, OnConflict: a.onConflict, Control: a.control, Logs: a.memory.ends, Log: a.log,
+		KeyFile: a.cfg.Gossip.Keys, OnConflict: a.onConflict, Control: a.orders.control, Logs: a.memory.ends, Log: a.log,
 	})
 	if err != nil {
 		return err
@@ -136,13 +138,14 @@ func (a *Agent) openDetector(ctx context.Context, _ Options) error {
 			FlapAfter: d.FlapAfter, FlapWindow: d.FlapWindow, HoldDown: d.HoldDown, HoldDownMax: d.HoldDownMax,
 			Fixed: detector.Fixed(d.Fixed),
 		},
-		Suspended: a.suspended, OnAgents: a.passNow,
+		Suspended: a.orders.suspended, OnAgents: a.passes.now,
 		Timing: detector.Timing{ProbeInterval: d.ProbeInterval, ProbeTimeout: d.ProbeTimeout},
 		Prior:  a.memory.lives(), Log: a.log.With("component", "detector"),
 	})
 	if err != nil {
 		return err
 	}
+	a.orders.detector = a.detector
 	if err := a.detector.Start(ctx); err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ func TestPlaces(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a := &Agent{cfg: cfg, node: name, self: self, log: slog.New(slog.NewTextHandler(&log, nil)), host: listen.Host{
+		a := &Agent{env: &env{cfg: cfg, node: name, log: slog.New(slog.NewTextHandler(&log, nil))}, self: self, host: listen.Host{
 			Lookup: func(_ context.Context, name string) ([]netip.Addr, error) {
 				return []netip.Addr{netip.MustParseAddr(names[name])}, nil
 			},

@@ -5,34 +5,35 @@ import (
 	"slices"
 
 	"healer/api"
+	"healer/internal/agent/schedule"
 	"healer/planner"
 	"healer/postgres/engine"
 )
 
 // Plans implements api.PlanSource. It uses the last observation and asks no server.
-func (a *Agent) Plans(_ context.Context, failed string) ([]api.Plan, error) {
-	w := a.world(a.view.observation())
+func (c *controller) Plans(_ context.Context, failed string) ([]api.Plan, error) {
+	w := c.observer.last()
 	if failed == "" {
 		out := []api.Plan{}
 		for _, t := range w.Triggers() {
 			out = append(out, planOf(w.Plan(t)))
-			if r := a.view.readmission(t.Node); r != nil {
+			if r := c.table.Readmission(t.Node); r != nil {
 				out = append(out, planOf(r.Plan, r.Refusal))
 			}
 		}
-		for _, c := range a.linkPlans.current() {
-			out = append(out, planOf(c.Plan, c.Refusal))
+		for _, link := range c.table.Links() {
+			out = append(out, planOf(link.Plan, link.Refusal))
 		}
 		return out, nil
 	}
-	if err := a.known(failed); err != nil {
+	if err := c.known(failed); err != nil {
 		return nil, err
 	}
-	return []api.Plan{planOf(w.Plan(a.supposed(w, failed)))}, nil
+	return []api.Plan{planOf(w.Plan(c.supposed(w, failed)))}, nil
 }
 
 // supposed is the trigger for the loss of a node, whether it is lost or not.
-func (a *Agent) supposed(w planner.World, failed string) planner.Trigger {
+func (c *controller) supposed(w planner.World, failed string) planner.Trigger {
 	lost := []string{failed}
 	for _, t := range w.Triggers() {
 		if t.Kind == planner.Recovery && t.Node == failed {
@@ -49,7 +50,7 @@ func (a *Agent) supposed(w planner.World, failed string) planner.Trigger {
 	}
 	if n, _ := w.Observation.Node(failed); n.Reachable {
 		t.Memory = engine.MemoryOf(n)
-		t.Memory.End = endOf(n, a.view.observedAt())
+		t.Memory.End = endOf(n, c.observer.view.observedAt())
 	}
 	return t
 }
@@ -72,13 +73,7 @@ func planOf(p planner.Plan, refusal *planner.Refusal) api.Plan {
 		refusal = p.Foreseen
 	}
 	if refusal != nil {
-		out.Refusal = &api.Refusal{
-			Subject: p.Node, Reason: string(refusal.Reason), Node: refusal.Node, Why: refusal.Why, Remedy: refusal.Remedy,
-			Wait: refusal.Wait, Recovery: p.ID,
-		}
-		if refusal.Reason == planner.ModeAdvises {
-			out.Refusal.Plan = out.Shape
-		}
+		out.Refusal = schedule.Shown(p, *refusal)
 	}
 	return out
 }

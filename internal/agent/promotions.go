@@ -21,9 +21,10 @@ const (
 // promotions advances the sequences of promoted and restored nodes. It runs beside the reconcile loop, which may be
 // busy with the recovery of that very node.
 type promotions struct {
-	a       *Agent
-	settled map[string]planner.Settled
-	tried   map[topology.Identity]sequenceTries
+	*env
+	observer *observer
+	settled  map[string]planner.Settled
+	tried    map[topology.Identity]sequenceTries
 }
 
 // sequenceTries is what has become of the sequences of one life of a server so far.
@@ -34,9 +35,9 @@ type sequenceTries struct {
 }
 
 // newPromotions must be called before the first pass, which replaces what the agent remembers.
-func newPromotions(a *Agent) *promotions {
-	p := &promotions{a: a, settled: map[string]planner.Settled{}, tried: map[topology.Identity]sequenceTries{}}
-	for node, m := range a.memory.nodes(a.cfg.Names()) {
+func newPromotions(o *observer) *promotions {
+	p := &promotions{env: o.env, observer: o, settled: map[string]planner.Settled{}, tried: map[topology.Identity]sequenceTries{}}
+	for node, m := range o.memory.nodes(o.cfg.Names()) {
 		p.settled[node] = planner.Settled{Server: m.Identity}
 	}
 	return p
@@ -45,10 +46,10 @@ func newPromotions(a *Agent) *promotions {
 // run decides after each observation, until ctx ends.
 func (p *promotions) run(ctx context.Context) {
 	for {
-		newer := p.a.view.newer()
-		if obs := p.a.view.observation(); len(obs.Nodes) > 0 {
+		newer := p.observer.view.newer()
+		if obs := p.observer.view.observation(); len(obs.Nodes) > 0 {
 			var due []planner.Promotion
-			due, p.settled = planner.Promotions(p.a.world(obs), p.settled)
+			due, p.settled = planner.Promotions(p.observer.world(obs), p.settled)
 			for _, d := range due {
 				n, _ := obs.Node(d.Node)
 				p.handle(ctx, n, d.Withheld)
@@ -81,15 +82,15 @@ func (p *promotions) advance(ctx context.Context, n topology.NodeState) bool {
 	limited, cancel := context.WithTimeout(ctx, sequencesLimit)
 	defer cancel()
 	var got sequences.Result
-	job, err := sequences.JobOf(limited, p.a.engine, p.a.servers, n.Name)
+	job, err := sequences.JobOf(limited, p.engine, p.servers, n.Name)
 	if err == nil {
 		got, err = sequences.Protect(limited, job)
 	}
 	if len(got.Set) > 0 {
-		p.a.log.Info("sequences of a promoted or restored node are advanced", "node", n.Name, "next", got.Set)
+		p.log.Info("sequences of a promoted or restored node are advanced", "node", n.Name, "next", got.Set)
 	}
 	for _, note := range got.Notes {
-		p.a.log.Warn(note, "node", n.Name)
+		p.log.Warn(note, "node", n.Name)
 	}
 	if err != nil && ctx.Err() == nil {
 		p.warn(n.Name, err.Error())
@@ -98,5 +99,5 @@ func (p *promotions) advance(ctx context.Context, n topology.NodeState) bool {
 }
 
 func (p *promotions) warn(node, why string) {
-	p.a.log.Warn("sequences of a promoted or restored node are not advanced", "node", node, "why", why, "remedy", "healer node promoted "+node)
+	p.log.Warn("sequences of a promoted or restored node are not advanced", "node", node, "why", why, "remedy", "healer node promoted "+node)
 }

@@ -44,29 +44,29 @@ func (c *publicationCheck) due(ends map[string]topology.LSN, changes func() map[
 // keepPublications adds new replicated tables to the node's publications. Changes of a table from
 // before that cannot be decoded, which the planner takes into account. It also looks for tables that a
 // subscription misses.
-func (a *Agent) keepPublications(ctx context.Context) {
+func (l *localNode) keepPublications(ctx context.Context) {
 	tick := time.NewTicker(publicationsEvery)
 	defer tick.Stop()
 	reported := ""
 	var last publicationCheck
-	changes := func() map[string]int64 { return a.engine.CatalogChanges(ctx) }
+	changes := func() map[string]int64 { return l.engine.CatalogChanges(ctx) }
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		obs := a.view.observation()
-		n, _ := obs.Node(a.node)
+		obs := l.observer.view.observation()
+		n, _ := obs.Node(l.node)
 		if _, blocked := n.Blocked(); !n.Reachable || blocked || n.InRecovery {
 			continue
 		}
-		due := last.due(a.memory.ends.positions(obs), changes)
-		if a.facts.readUnreceived(ctx, obs, due); !due || a.keeper == nil {
+		due := last.due(l.observer.memory.ends.positions(obs), changes)
+		if l.observer.facts.readUnreceived(ctx, obs, due); !due || l.keeper == nil {
 			continue
 		}
 		begun := time.Now()
-		changed, complete, err := a.engine.CheckPublication(ctx, a.node)
+		changed, complete, err := l.engine.CheckPublication(ctx, l.node)
 		if !complete {
 			last.again = time.Now().Add(incompletePause * time.Since(begun))
 		}
@@ -78,9 +78,9 @@ func (a *Agent) keepPublications(ctx context.Context) {
 		case ctx.Err() != nil:
 			return
 		case changed:
-			a.log.Info("publications now match the replicated tables", "node", a.node)
+			l.log.Info("publications now match the replicated tables", "node", l.node)
 		case problem != "" && problem != reported:
-			a.log.Warn("cannot update the publications: "+problem, "node", a.node)
+			l.log.Warn("cannot update the publications: "+problem, "node", l.node)
 		}
 		reported = problem
 	}

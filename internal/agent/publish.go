@@ -1,9 +1,7 @@
 package agent
 
 import (
-	"context"
-	"encoding/json"
-	"path"
+	"cmp"
 	"time"
 
 	"healer/api"
@@ -11,43 +9,98 @@ import (
 	"healer/detector"
 	"healer/events"
 	"healer/executor"
+	"healer/internal/health/flow"
 	"healer/keeper"
 	"healer/planner"
-	"healer/postgres/engine"
+	"healer/topology"
 )
 
-// report publishes an event with this agent as its source.
-func (a *Agent) report(f events.Fact, data any) {
-	e, err := events.New(f, a.node, time.Now(), data)
-	a.publish(e, err)
-}
-
-// publish gives an event to the bus. Nothing depends on its delivery.
-func (a *Agent) publish(e events.Event, err error) {
-	if err == nil {
-		err = a.publisher().Publish(e)
-	}
-	if err != nil {
-		a.log.Error("cannot publish an event", "kind", e.Kind(), "error", err)
-	}
-}
-
-// counted publishes events and counts them.
-type counted struct {
+// reporter publishes this agent's events, and counts them for the metrics.
+type reporter struct {
+	*env
 	bus   events.Publisher
 	tally *api.Tally
 }
 
-// Publish implements events.Publisher.
-func (c counted) Publish(e events.Event) error {
-	c.tally.Count(e)
-	return c.bus.Publish(e)
+// report publishes an event with this agent as its source.
+func (rep *reporter) report(f events.Fact, data any) {
+	e, err := events.New(f, rep.node, time.Now(), data)
+	rep.publish(e, err)
 }
 
-func (a *Agent) publisher() events.Publisher { return counted{a.bus, a.tally} }
+// publish gives an event to the bus. Nothing depends on its delivery.
+func (rep *reporter) publish(e events.Event, err error) {
+	if err == nil {
+		err = rep.Publish(e)
+	}
+	if err != nil {
+		rep.log.Error("cannot publish an event", "kind", e.Kind(), "error", err)
+	}
+}
+
+// Publish implements events.Publisher.
+func (rep *reporter) Publish(e events.Event) error {
+	rep.tally.Count(e)
+	return rep.bus.Publish(e)
+}
+
+// publishRefusal publishes why a plan does not run; in mode advise also the plan.
+func (rep *reporter) publishRefusal(p planner.Plan, r *planner.Refusal) {
+	if r.Reason == planner.ModeAdvises {
+		e, err := executor.Advised(rep.node, time.Now(), p)
+		rep.publish(e, err)
+	}
+	rep.log.Warn("refused", "plan", p.Kind, "node", p.Node, "reason", r.Reason, "why", r.Why, "remedy", r.Remedy, "wait", r.Wait)
+	e, err := executor.Refused(rep.node, time.Now(), p, r)
+	rep.publish(e, err)
+}
+
+func (rep *reporter) reportSaved(r topology.Repair) {
+	rep.log.Info("rows are saved before they are replaced", "repair", r.ID, "work", r.Work, "directory", r.Directory)
+	rep.report(events.Fact{Cluster: rep.cfg.Cluster, Kind: events.RepairSaved, Node: cmp.Or(r.Node, rep.node), Detail: []string{r.ID}}, r)
+}
+
+func (rep *reporter) reportHeld(h topology.HeldRepair) {
+	rep.log.Warn("a repair is held", "why", h.Why, "remedy", h.Remedy)
+	rep.report(events.Fact{Cluster: rep.cfg.Cluster, Kind: events.RepairHeld, Node: cmp.Or(h.Node, rep.node), Detail: []string{h.ID, h.Since.Format(time.RFC3339Nano)}}, h)
+}
+
+// reportFlow publishes a change. Every agent that reads both nodes does, and the stream keeps one.
+func (rep *reporter) reportFlow(c flow.Change) {
+	f := c.Flow
+	log := rep.log.With("provider", f.Provider, "subscriber", f.Subscriber, "subscription", f.Subscription)
+	fact := events.Fact{Cluster: rep.cfg.Cluster, Kind: events.LinkRestored, Node: f.Subscriber, Detail: []string{f.Provider, c.At.String()}}
+	if c.Restored {
+		log.Info("link delivers again")
+	} else {
+		log.Warn("link has stopped", "cause", f.Cause.Kind, "why", f.Cause.Detail, "remedy", f.Cause.Remedy)
+		fact.Kind, fact.Detail = events.LinkStalled, append(fact.Detail, string(f.Cause.Kind))
+	}
+	rep.report(fact, f)
+}
+
+// publishOrder publishes an order. Every agent does, and the time of the order makes it one event.
+func (rep *reporter) publishOrder(e control.Entry) {
+	f := events.Fact{Cluster: rep.cfg.Cluster, Node: e.Subject, Detail: []string{e.At.Format(time.RFC3339Nano), e.By}}
+	switch e.Kind {
+	case control.Maintenance:
+		f.Kind = events.NodeMaintenance
+	case control.Pause:
+		f.Kind = events.ControlPaused
+		if e.Ended {
+			f.Kind = events.ControlResumed
+		}
+	case control.Acknowledgement:
+		p := control.PlanOf(e.Subject)
+		f.Kind, f.Node, f.Recovery = events.RecoveryAcknowledged, p.Node, p.ID
+	default:
+		return // its plan has events of its own
+	}
+	rep.report(f, orderData(e))
+}
 
 // slotEvent publishes an event about a slot. The keeper calls it.
-func (a *Agent) slotEvent(e keeper.Event) {
+func (rep *reporter) slotEvent(e keeper.Event) {
 	kinds := map[keeper.EventKind]events.Kind{
 		keeper.Created: events.SlotCreated, keeper.AtRisk: events.SlotAtRisk,
 	}
@@ -56,9 +109,9 @@ func (a *Agent) slotEvent(e keeper.Event) {
 		return
 	}
 	// The position distinguishes this slot from a later one with the same name.
-	a.report(events.Fact{
-		Cluster: a.cfg.Cluster, Kind: kind, Node: a.node, Detail: []string{e.Slot.Name, e.Slot.Confirmed.String()},
-	}, events.Slot{Node: a.node, For: e.Peer, Slot: e.Slot, Why: e.Why})
+	rep.report(events.Fact{
+		Cluster: rep.cfg.Cluster, Kind: kind, Node: rep.node, Detail: []string{e.Slot.Name, e.Slot.Confirmed.String()},
+	}, events.Slot{Node: rep.node, For: e.Peer, Slot: e.Slot, Why: e.Why})
 }
 
 // judged is a verdict in the form of events.
@@ -86,73 +139,5 @@ func judged(v detector.Verdict) events.Judged {
 func orderData(e control.Entry) events.Said {
 	return events.Said{
 		Kind: string(e.Kind), Subject: e.Subject, At: e.At, Until: e.Until, By: e.By, Reason: e.Reason, Ended: e.Ended,
-	}
-}
-
-// learn remembers what a pass has read of nodes that are part of the mesh. It skips nodes that are
-// lost, returning, fenced off, replaced or unproven: they may be other servers under the same name.
-func (a *Agent) learn(w planner.World) {
-	a.memory.updateRewound(w)
-	if w.Readable() {
-		for _, n := range w.Observation.Nodes {
-			if w.Alive(n.Name) && !w.Fenced(n.Name) && !w.Replaced(n.Name) && !w.Unproven(n.Name) {
-				known := engine.MemoryOf(n)
-				known.Applied = planner.AppliedOf(n.Name, a.before, w.Observation)
-				a.memory.learn(n.Name, known)
-				a.memory.ends.read(n, w.Now)
-			}
-		}
-	}
-	a.before = w.Observation
-	lives := map[string]detector.Prior{}
-	for _, v := range a.detector.Verdicts() {
-		lives[v.Node] = v.Prior()
-	}
-	a.memory.learnLives(lives)
-	a.memory.learnProviders(a.engine.Providers())
-	a.memory.learnFeeds(a.engine.Feeds())
-	a.memory.learnFailures(a.engine.Failures())
-	a.memory.save()
-}
-
-// follow reads the event stream for the last recovery and the journals of all agents.
-func (a *Agent) follow(ctx context.Context) {
-	stop, err := a.bus.Subscribe(ctx, events.Filter{Kinds: ">", From: events.FromStart()}, func(e events.Event) {
-		if e.Kind() == events.JournalEntry {
-			if entry, err := executor.EntryFrom(e); err == nil {
-				a.journals.add(entry)
-				a.showEnd(entry)
-			}
-			return
-		}
-		a.conclusions.take(e)
-		a.correct(e)
-		a.followDivergence(e)
-		a.otherRefusals(e)
-		a.stopped.follow(e)
-		a.linkPlans.follow(e)
-	})
-	if err != nil {
-		a.log.Warn("recoveries of other agents are not shown", "error", err)
-		return
-	}
-	<-ctx.Done()
-	stop()
-}
-
-// otherRefusals records the refusals of other agents, which may have read tables that this one has
-// not.
-func (a *Agent) otherRefusals(e events.Event) {
-	switch e.Kind() {
-	case events.RecoveryRefused:
-		var d events.Refused
-		if by := path.Base(e.Source); by != a.node && json.Unmarshal(e.Data, &d) == nil && d.Plan != string(planner.Link) {
-			a.view.addOther(api.Refusal{
-				Subject: e.Subject, Reason: d.Reason, Node: d.Blocker, Why: d.Why, Remedy: d.Remedy, Wait: d.Wait,
-				Recovery: e.Recovery, By: by,
-			})
-		}
-	case events.RecoveryStarted, events.RecoveryVerified, events.RecoveryIncomplete, events.NodeRejoined:
-		a.view.dropOther(e.Subject)
 	}
 }

@@ -12,13 +12,13 @@ import (
 
 // Recoveries implements api.RecoverySource. It uses this agent's journal and the event stream,
 // which has the runs of other agents and entries that were rotated away here.
-func (a *Agent) Recoveries(context.Context) ([]api.Run, error) {
-	entries, err := a.journal.Entries()
-	past := executor.Replay(append(entries, a.journals.all()...))
+func (h *history) Recoveries(context.Context) ([]api.Run, error) {
+	entries, err := h.journal.Entries()
+	past := executor.Replay(append(entries, h.journals.all()...))
 	runs := make([]api.Run, 0, len(past))
 	for _, p := range past {
 		run := runOf(p)
-		if run.State == api.RecoveryRunning && !a.underWay(p) {
+		if run.State == api.RecoveryRunning && !h.underWay(p) {
 			run.State = api.RecoveryInterrupted
 		}
 		runs = append(runs, run)
@@ -28,12 +28,11 @@ func (a *Agent) Recoveries(context.Context) ([]api.Run, error) {
 
 // underWay reports whether a run without an end may still end. The journal does not show whether
 // its agent was killed.
-func (a *Agent) underWay(p executor.Past) bool {
-	if p.Agent != a.node {
-		return slices.Contains(a.detector.Agents(), p.Agent)
+func (h *history) underWay(p executor.Past) bool {
+	if p.Agent != h.node {
+		return slices.Contains(h.detector.Agents(), p.Agent)
 	}
-	_, _, current, _, _ := a.view.snapshot()
-	return current != nil && current.ID == p.Recovery || a.linkPlans.runs(p.Recovery)
+	return h.table.Running(p.Recovery)
 }
 
 // runOf converts a run from the journal for the API. One without an end is under way or was killed.
@@ -70,20 +69,20 @@ func runOf(p executor.Past) api.Run {
 }
 
 // show shows a run of the journal as the last recovery, once it has ended.
-func (a *Agent) show(p executor.Past) {
+func (h *history) show(p executor.Past) {
 	if r, ok := recoveryOf(p.Plan, outcomeOf(p)); ok {
 		r.ID = p.Recovery
-		a.view.ended(r)
+		h.ended(r)
 	}
 }
 
 // showEnd shows the run that an entry of any agent's journal ends.
-func (a *Agent) showEnd(e executor.Entry) {
+func (h *history) showEnd(e executor.Entry) {
 	if e.Event != executor.EntryEnd {
 		return
 	}
-	for _, p := range executor.Replay(a.journals.of(e.Run)) {
-		a.show(p)
+	for _, p := range executor.Replay(h.journals.of(e.Run)) {
+		h.show(p)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // What happens after its end corrects how it ended, but nothing else.
 func TestLastRecoveryOfAnotherAgent(t *testing.T) {
 	t.Parallel()
-	a := &Agent{journals: newJournals(), view: newView(), linkPlans: newLinkPlans()}
+	h := &history{journals: newJournals()}
 	bytes, at := int64(12), time.Unix(9, 0)
 	plan := planner.Plan{ID: "r1", Kind: planner.Recovery, Node: "n1", Unsent: topology.Unsent{UnsentBytes: &bytes}}
 	for i, e := range []executor.Entry{
@@ -24,9 +24,9 @@ func TestLastRecoveryOfAnotherAgent(t *testing.T) {
 		{Event: executor.EntryEnd, State: string(executor.Verified), Duration: time.Second},
 	} {
 		e.Seq, e.At, e.Run, e.Recovery, e.Agent = i+1, at, "a", "r1", "n2"
-		a.journals.add(e)
-		a.showEnd(e)
-		if _, _, _, last, _ := a.view.snapshot(); (last != nil) != (e.Event == executor.EntryEnd) {
+		h.journals.add(e)
+		h.showEnd(e)
+		if _, last := h.shown(); (last != nil) != (e.Event == executor.EntryEnd) {
 			t.Fatalf("after entry %s the last recovery is %+v", e.Event, last)
 		}
 	}
@@ -48,9 +48,9 @@ func TestLastRecoveryOfAnotherAgent(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.view.correct("r1", nil)
-		a.correct(e)
-		_, _, _, last, _ := a.view.snapshot()
+		h.amend("r1", nil)
+		h.correct(e)
+		_, last := h.shown()
 		if last.State != c.state || (last.Error != "") != (c.state == api.RecoveryIncomplete) || (last.Hint != "") != (last.Error != "") {
 			t.Errorf("%s: the recovery is %+v", name, last)
 		}

@@ -52,23 +52,23 @@ func (c *selfChecks) findings() (out []topology.Finding) {
 	return out
 }
 
-// checkSelf starts a loop for each check, so that one that hangs delays no other.
-func (a *Agent) checkSelf(ctx context.Context) {
+// start starts a loop for each check, so that one that hangs delays no other.
+func (c *selfChecks) start(ctx context.Context, e *env, dataDir string) {
 	repeat := func(name string, every time.Duration, check func() topology.Finding) {
 		for pause := every; postgres.Pause(ctx, pause) == nil; {
 			f := check()
 			if pause = every; f.Code != "" {
 				pause = recheckAfter
 			}
-			if a.checks.set(name, f) && f.Code != "" {
-				a.log.Error(f.Detail, "remedy", f.Remedy)
+			if c.set(name, f) && f.Code != "" {
+				e.log.Error(f.Detail, "remedy", f.Remedy)
 			}
 		}
 	}
-	a.loops.Go(func() { repeat("disk", diskEvery, func() topology.Finding { return checkDisk(a.node, a.dir.path) }) })
-	for name, s := range a.servers {
-		a.loops.Go(func() {
-			repeat("login "+name, loginEvery, func() topology.Finding { return checkLogin(ctx, a.node, s) })
+	e.background.Go(func() { repeat("disk", diskEvery, func() topology.Finding { return checkDisk(e.node, dataDir) }) })
+	for name, s := range e.servers {
+		e.background.Go(func() {
+			repeat("login "+name, loginEvery, func() topology.Finding { return checkLogin(ctx, e.node, s) })
 		})
 	}
 }

@@ -8,58 +8,115 @@ import (
 	"healer/api"
 	"healer/control"
 	"healer/detector"
+	"healer/detector/gossip"
+	"healer/events/natsbus"
+	"healer/internal/agent/hooks"
+	"healer/internal/agent/schedule"
+	"healer/internal/data/repairs"
 	"healer/internal/health"
+	"healer/planner"
 	"healer/topology"
 )
 
+// statusSource assembles the status from what the parts of the agent know.
+type statusSource struct {
+	*env
+	version  string
+	observer *observer
+	orders   *orders
+	table    *schedule.Table
+	history  *history
+	comparer *comparer
+	repairs  *repairs.Gate
+	checks   *selfChecks
+
+	control      *control.Store
+	detector     *detector.Detector
+	gossip       *gossip.Gossip
+	bus          *natsbus.Bus
+	broker       *natsbus.Server
+	hooks        *hooks.Hooks
+	certificates []endpointCertificate
+}
+
 // Status implements api.Source from the last observation, which is about a second old.
-func (a *Agent) Status(ctx context.Context) api.Status {
-	a.fresh(ctx)
-	obs, at, current, last, refusals := a.view.snapshot()
+func (src *statusSource) Status(ctx context.Context) api.Status {
+	src.observer.fresh(ctx)
+	obs, at := src.observer.view.snapshot()
+	current, last := src.history.shown()
 	s := api.Status{
-		Cluster: a.cfg.Cluster, Agent: a.node, Mode: string(a.cfg.Mode), Version: a.version, At: at,
-		Control: a.control.Active(time.Now()), Current: current, Last: last, Refusals: append(refusals, a.linkPlans.refusals()...),
-		Slots: slotsOf(obs, a.cfg.Slots.WarnBytes, a.cfg.History.MaxBytes), Progress: progressOf(obs, a.lags),
-		Feeds: feedsOf(obs), Providers: a.memory.providers(), HeldRepairs: a.repairs.Held(),
+		Cluster: src.cfg.Cluster, Agent: src.node, Mode: string(src.cfg.Mode), Version: src.version, At: at,
+		Control: src.control.Active(time.Now()), Current: current, Last: last, Refusals: src.table.Refusals(),
+		Slots: slotsOf(obs, src.cfg.Slots.WarnBytes, src.cfg.History.MaxBytes), Progress: progressOf(obs, src.observer.lags),
+		Feeds: feedsOf(obs), Providers: src.observer.memory.providers(), HeldRepairs: src.repairs.Held(),
 	}
 	s.Control = slices.DeleteFunc(s.Control, func(e control.Entry) bool { return e.Kind == control.RepairHold }) // no operator's order
-	_, s.Paused = a.control.Get(control.Pause, "", time.Now())
-	agents, verdicts, builds := a.detector.Agents(), a.detector.Verdicts(), a.gossip.Builds()
-	w := a.world(obs)
-	s.Links, s.Refusals = w.Flows.WithRelayed(obs), append(s.Refusals, a.relays.refused()...)
-	unsent, findings := w.Unsent(), health.ByNode(a.facts.of(w))
-	for _, v := range verdicts {
+	_, s.Paused = src.control.Get(control.Pause, "", time.Now())
+	agents, builds, w := src.detector.Agents(), src.gossip.Builds(), src.observer.world(obs)
+	s.Links, s.Nodes = w.Flows.WithRelayed(obs), src.nodes(w, agents, builds)
+	s.RoundTrips = roundTripsOf(src.detector.Paths())
+	s.Verification = src.comparer.verificationOf()
+	s.Witnesses = witnessesOf(src.cfg.WitnessNames(), agents, builds)
+	if src.orders.capped() {
+		s.Advice = cappedText
+	}
+	src.addOwn(&s)
+	s.State, s.Reasons = api.Assess(s)
+	return s
+}
+
+// nodes describes each node. agents are those that live, builds their versions.
+func (src *statusSource) nodes(w planner.World, agents []string, builds map[string]string) (out []api.Node) {
+	obs, unsent, findings := w.Observation, w.Unsent(), health.ByNode(src.observer.facts.of(w))
+	for _, v := range src.detector.Verdicts() {
 		state, _ := obs.Node(v.Node)
 		state.Findings = findings[v.Node]
 		n := nodeOf(v, state, slices.Contains(agents, v.Node))
 		n.Uncompared, n.Joining = uncompared(v.Node, obs), obs.Rebuilding(v.Node)
 		n.Unsent, n.AgentVersion = unsent[v.Node], builds[v.Node]
-		if end := a.memory.ends.of(v.Node); end.Flushed != 0 {
+		if end := src.observer.memory.ends.of(v.Node); end.Flushed != 0 {
 			n.LogEnd = &end
 		}
-		s.Nodes = append(s.Nodes, n)
+		out = append(out, n)
 	}
-	s.RoundTrips = roundTripsOf(a.detector.Paths())
-	s.Verification = a.verificationOf()
-	s.Witnesses = witnessesOf(a.cfg.WitnessNames(), agents, builds)
-	if a.capped() {
-		s.Advice = cappedText
-	}
-	bus := a.bus.Status()
+	return out
+}
+
+// addOwn adds the state of the agent's own servers and connections.
+func (src *statusSource) addOwn(s *api.Status) {
+	bus := src.bus.Status()
 	s.NATS = api.NATS{Connected: bus.Connected, Problem: bus.Problem, StreamReady: bus.StreamReady, OutboxDepth: bus.Pending}
-	if a.broker != nil {
-		s.NATS.Refused = a.broker.Refused()
+	if src.broker != nil {
+		s.NATS.Refused = src.broker.Refused()
 	}
-	s.Gossip = gossipOf(a.gossip.Status(), time.Now())
-	for _, h := range a.hooks.Status() {
+	s.Gossip = gossipOf(src.gossip.Status(), time.Now())
+	for _, h := range src.hooks.Status() {
 		s.Hooks = append(s.Hooks, api.Hook(h))
 	}
-	s.AgentFindings = a.checks.findings()
-	for _, c := range a.certificates {
+	s.AgentFindings = src.checks.findings()
+	for _, c := range src.certificates {
 		s.Certificates = append(s.Certificates, c.status())
 	}
-	s.State, s.Reasons = api.Assess(s)
-	return s
+}
+
+// witnessesOf are the witnesses as the status shows them.
+func witnessesOf(names, alive []string, builds map[string]string) []api.Witness {
+	var out []api.Witness
+	for _, n := range names {
+		out = append(out, api.Witness{Name: n, AgentAlive: slices.Contains(alive, n), AgentVersion: builds[n]})
+	}
+	return out
+}
+
+// conditionsOf are the conditions that the detector found at a node, for operators.
+func conditionsOf(v detector.Verdict) []api.Condition {
+	var out []api.Condition
+	for _, m := range detector.Conditions() {
+		if slices.Contains(v.Findings, m.Condition) {
+			out = append(out, api.Condition{Code: string(m.Condition), Severity: m.Severity, Text: m.Text, Leads: m.Leads})
+		}
+	}
+	return out
 }
 
 // roundTripsOf are the detector's paths as the API shows them.

@@ -9,6 +9,7 @@ import (
 
 	"healer/api"
 	"healer/control"
+	"healer/internal/data/repairs"
 	"healer/planner"
 	"healer/topology"
 )
@@ -27,9 +28,9 @@ type steered struct {
 }
 
 // Steer implements api.Steering.
-func (a *Agent) Steer(_ context.Context, verb api.Verb, r api.SteerRequest) (control.Entry, string, error) {
+func (c *controller) Steer(_ context.Context, verb api.Verb, r api.SteerRequest) (control.Entry, string, error) {
 	do, ok := map[api.Verb]func(api.SteerRequest, time.Time) (steered, error){
-		api.Pause: a.pause, api.Resume: a.resume, api.Approve: a.approve, api.Cancel: a.cancel, api.Ack: a.acknowledge,
+		api.Pause: c.pause, api.Resume: c.resume, api.Approve: c.approve, api.Cancel: c.cancel, api.Ack: c.acknowledge,
 	}[verb]
 	if !ok {
 		return control.Entry{}, "", steering("verb_unknown", "see `healer help`", "%q is not a command of an agent", verb)
@@ -47,16 +48,16 @@ func (a *Agent) Steer(_ context.Context, verb api.Verb, r api.SteerRequest) (con
 			last.At = now.UTC()
 			continue
 		}
-		if last, err = a.control.Set(e, now); err != nil {
+		if last, err = c.control.Set(e, now); err != nil {
 			return control.Entry{}, "", steering("not_saved", "correct the request, or see that the agent can write to its data directory", "%w", err)
 		}
 	}
 	return last, out.answer, nil
 }
 
-func (a *Agent) pause(r api.SteerRequest, now time.Time) (steered, error) {
+func (c *controller) pause(r api.SteerRequest, now time.Time) (steered, error) {
 	length := time.Duration(r.For)
-	if err := a.known(r.Node); err != nil {
+	if err := c.known(r.Node); err != nil {
 		return steered{}, err
 	}
 	if length != 0 && (length < time.Second || length > maxPause) {
@@ -72,13 +73,13 @@ func (a *Agent) pause(r api.SteerRequest, now time.Time) (steered, error) {
 	return steered{[]control.Entry{e}, fmt.Sprintf("no recovery%s begins until %s; one that is under way finishes", of(r.Node), until)}, nil
 }
 
-func (a *Agent) resume(r api.SteerRequest, now time.Time) (steered, error) {
-	if err := a.known(r.Node); err != nil {
+func (c *controller) resume(r api.SteerRequest, now time.Time) (steered, error) {
+	if err := c.known(r.Node); err != nil {
 		return steered{}, err
 	}
-	if _, on := a.control.Get(control.Pause, r.Node, now); !on {
+	if _, on := c.control.Get(control.Pause, r.Node, now); !on {
 		hint := "`healer status` shows what is in force"
-		for _, e := range a.control.Active(now) {
+		for _, e := range c.control.Active(now) {
 			if e.Kind == control.Pause {
 				hint = "paused is" + of(e.Subject) + ": name the same that was paused"
 			}
@@ -88,14 +89,14 @@ func (a *Agent) resume(r api.SteerRequest, now time.Time) (steered, error) {
 	return steered{[]control.Entry{{Kind: control.Pause, Subject: r.Node, Ended: true}}, "recoveries" + of(r.Node) + " begin again"}, nil
 }
 
-func (a *Agent) approve(r api.SteerRequest, now time.Time) (steered, error) {
+func (c *controller) approve(r api.SteerRequest, now time.Time) (steered, error) {
 	if r.Repair != "" {
-		return a.approveRepair(r, now)
+		return c.approveRepair(r, now)
 	}
-	if mode := a.policy().Mode; mode != planner.ModeAdvise {
+	if mode := c.orders.policy().Mode; mode != planner.ModeAdvise {
 		return steered{}, steering("mode_"+string(mode), "approvals are for mode: advise", "in mode %s no plan waits for an approval", mode)
 	}
-	p, refusal, ok := a.planned(r.Recovery)
+	p, refusal, ok := c.planned(r.Recovery)
 	switch {
 	case !ok:
 		return steered{}, unknownRecovery(r.Recovery)
@@ -112,21 +113,21 @@ func (a *Agent) approve(r api.SteerRequest, now time.Time) (steered, error) {
 	}}, "approved: " + p.Summary()}, nil
 }
 
-func (a *Agent) cancel(r api.SteerRequest, _ time.Time) (steered, error) {
+func (c *controller) cancel(r api.SteerRequest, _ time.Time) (steered, error) {
 	node, kind, answer := "", "", ""
-	if past := a.lastRun(r.Recovery); past != nil {
+	if past := c.lastRun(r.Recovery); past != nil {
 		node, kind = past.Node, past.Kind
 		if past.State == api.RecoveryRunning {
 			answer = fmt.Sprintf("the run by the agent of %s stops", past.Agent)
 		}
-		if byCommand := a.known(past.Agent) != nil; byCommand && past.State == api.RecoveryInterrupted && past.Kind != string(planner.Recovery) {
+		if byCommand := c.known(past.Agent) != nil; byCommand && past.State == api.RecoveryInterrupted && past.Kind != string(planner.Recovery) {
 			answer = "the command stops if it still runs"
 		}
 		if past.State == api.RecoveryVerified {
 			return steered{}, steering("recovery_over", "see `healer recovery show "+r.Recovery+"`", "the %s of %s is over: it is verified", past.Kind, past.Node)
 		}
 	}
-	if p, _, ok := a.planned(r.Recovery); ok {
+	if p, _, ok := c.planned(r.Recovery); ok {
 		node, kind = p.Node, string(p.Kind)
 	}
 	if kind == string(planner.Link) {
@@ -145,20 +146,20 @@ func (a *Agent) cancel(r api.SteerRequest, _ time.Time) (steered, error) {
 	}, nil
 }
 
-func (a *Agent) acknowledge(r api.SteerRequest, now time.Time) (steered, error) {
+func (c *controller) acknowledge(r api.SteerRequest, now time.Time) (steered, error) {
 	plan := control.Plan{Node: r.Node, ID: r.Recovery}
 	switch {
 	case (r.Node == "") == (r.Recovery == ""):
 		return steered{}, steering("bad_request", "give the recovery's id, or the node that was lost", "name one of `recovery` and `node`")
 	case r.Node != "":
-		if err := a.known(r.Node); err != nil {
+		if err := c.known(r.Node); err != nil {
 			return steered{}, err
 		}
-		plan.ID = a.recoveryOfNode(r.Node)
+		plan.ID = c.recoveryOfNode(r.Node)
 	default:
-		if p, _, ok := a.planned(r.Recovery); ok {
+		if p, _, ok := c.planned(r.Recovery); ok {
 			plan.Node = p.Node
-		} else if past := a.lastRun(r.Recovery); past != nil {
+		} else if past := c.lastRun(r.Recovery); past != nil {
 			plan.Node = past.Node
 		}
 	}
@@ -166,7 +167,7 @@ func (a *Agent) acknowledge(r api.SteerRequest, now time.Time) (steered, error) 
 		return steered{}, unknownRecovery(r.Recovery)
 	}
 	var out steered
-	for _, e := range a.cancellations(plan.Node) {
+	for _, e := range c.orders.cancellations(plan.Node) {
 		plan.ID = control.PlanOf(e.Subject).ID
 		out.entries = append(out.entries, control.Entry{Kind: e.Kind, Subject: e.Subject, Ended: true})
 	}
@@ -181,20 +182,20 @@ func (a *Agent) acknowledge(r api.SteerRequest, now time.Time) (steered, error) 
 }
 
 // recoveryOfNode is the id of the plan that a node needs; empty if it needs none.
-func (a *Agent) recoveryOfNode(node string) string {
-	for _, t := range a.triggers() {
+func (c *controller) recoveryOfNode(node string) string {
+	for _, t := range c.observer.last().Triggers() {
 		if t.Node == node {
-			return t.PlanID(a.cfg.Cluster)
+			return t.PlanID(c.cfg.Cluster)
 		}
 	}
 	return ""
 }
 
 // planned returns the plan with that id as it would be made now, whichever agent acts.
-func (a *Agent) planned(id string) (planner.Plan, *planner.Refusal, bool) {
-	w := a.world(a.view.observation())
+func (c *controller) planned(id string) (planner.Plan, *planner.Refusal, bool) {
+	w := c.observer.last()
 	for _, t := range w.Triggers() {
-		if r := a.view.readmission(t.Node); r != nil && r.Plan.ID == id {
+		if r := c.table.Readmission(t.Node); r != nil && r.Plan.ID == id {
 			return r.Plan, r.Refusal, true
 		}
 		for _, kind := range []planner.Kind{t.Kind, planner.Recovery} {
@@ -205,17 +206,17 @@ func (a *Agent) planned(id string) (planner.Plan, *planner.Refusal, bool) {
 			}
 		}
 	}
-	for _, c := range a.linkPlans.current() {
-		if c.Plan.ID == id {
-			return c.Plan, c.Refusal, true
+	for _, link := range c.table.Links() {
+		if link.Plan.ID == id {
+			return link.Plan, link.Refusal, true
 		}
 	}
 	return planner.Plan{}, nil, false
 }
 
 // lastRun is the latest run of a recovery, by any agent.
-func (a *Agent) lastRun(id string) *api.Run {
-	runs, _ := a.Recoveries(context.Background()) // what can be read is enough
+func (c *controller) lastRun(id string) *api.Run {
+	runs, _ := c.history.Recoveries(context.Background()) // what can be read is enough
 	for _, r := range slices.Backward(runs) {
 		if r.ID == id {
 			return &r
@@ -225,12 +226,12 @@ func (a *Agent) lastRun(id string) *api.Run {
 }
 
 // known refuses a node that is not in the file; an empty name stands for all.
-func (a *Agent) known(node string) error {
-	if node == "" || slices.Contains(a.cfg.Names(), node) {
+func (c *controller) known(node string) error {
+	if node == "" || slices.Contains(c.cfg.Names(), node) {
 		return nil
 	}
-	return steering("node_unknown", "name one of "+strings.Join(a.cfg.Names(), ", "),
-		"node %q is not in the file of cluster %s", node, a.cfg.Cluster)
+	return steering("node_unknown", "name one of "+strings.Join(c.cfg.Names(), ", "),
+		"node %q is not in the file of cluster %s", node, c.cfg.Cluster)
 }
 
 func of(node string) string {
@@ -245,4 +246,12 @@ func unknownRecovery(id string) error {
 		Class: topology.Permanent, Code: "recovery_unknown", Hint: "see `healer status` and `healer recovery history` for the ids",
 		Err: fmt.Errorf("no recovery %q is planned or under way", id),
 	}
+}
+
+func (c *controller) approveRepair(r api.SteerRequest, now time.Time) (steered, error) {
+	if r.Recovery != "" {
+		return steered{}, steering("bad_request", "leave one of the two out", "`repair` and `recovery` do not go together")
+	}
+	e, err := c.repairs.Approval(r.Repair, now)
+	return steered{[]control.Entry{e}, repairs.Approved}, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -14,7 +15,8 @@ type trailStore struct {
 	engine  *engine.Engine
 	servers map[string]*postgres.Server
 	node    string
-	view    *view
+	// world is what the agent knows by its last observation.
+	world func() planner.World
 }
 
 func (s trailStore) Trail(ctx context.Context) (topology.Trail, error) {
@@ -23,7 +25,8 @@ func (s trailStore) Trail(ctx context.Context) (topology.Trail, error) {
 
 // Troubled counts refusals too: during a pause a node may wait for its readmission without any fence.
 func (s trailStore) Troubled() bool {
-	return len(s.view.refused()) > 0 || slices.ContainsFunc(s.view.observation().Nodes, func(n topology.NodeState) bool {
+	w := s.world()
+	return len(w.Refused) > 0 || slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
 		return !n.Reachable || n.InRecovery || len(n.Fences)+len(n.Gaps)+len(n.Owed)+len(n.Bars) > 0
 	})
 }

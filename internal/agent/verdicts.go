@@ -18,15 +18,15 @@ type nodeEvent struct {
 	detail []string
 }
 
-// watch publishes the events of each new verdict, and begins a pass when a node's state has
-// changed.
-func (a *Agent) watch(ctx context.Context) {
+// watchVerdicts publishes the events of each new verdict, and begins a pass when a node's state has
+// changed. It calls ownChanged when that of the agent's node has.
+func (o *observer) watchVerdicts(ctx context.Context, ownChanged func()) {
 	published := map[string]detector.Verdict{}
-	for v := range a.detector.Watch(ctx) {
+	for v := range o.detector.Watch(ctx) {
 		was := published[v.Node]
 		for _, n := range nodeEvents(was, v) {
-			a.report(events.Fact{
-				Cluster: a.cfg.Cluster, Kind: n.kind, Node: v.Node, Incarnation: v.Incarnation, Detail: n.detail,
+			o.reporter.report(events.Fact{
+				Cluster: o.cfg.Cluster, Kind: n.kind, Node: v.Node, Incarnation: v.Incarnation, Detail: n.detail,
 			}, judged(v))
 		}
 		published[v.Node] = v
@@ -37,14 +37,14 @@ func (a *Agent) watch(ctx context.Context) {
 			published[v.Node] = kept
 		}
 		if was.Identity != v.Identity {
-			a.passNow() // a short restart may not change the state, but continue from an older state
+			o.passes.now() // a short restart may not change the state, but continue from an older state
 		}
-		if v.Node == a.node && a.keeper != nil && (was.Life != v.Life || was.Identity != v.Identity) {
-			a.keeper.Wake()
+		if v.Node == o.node && (was.Life != v.Life || was.Identity != v.Identity) {
+			ownChanged()
 		}
 		if was.Life != v.Life {
-			showStatus(a.log, "%s", statesLine(published))
-			a.passNow()
+			showStatus(o.log, "%s", statesLine(published))
+			o.passes.now()
 		}
 	}
 }

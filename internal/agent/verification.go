@@ -13,105 +13,83 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/events"
+	"healer/internal/data/repairs"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/data/verification"
 	"healer/topology"
 )
 
-// openVerification makes what compares rows while nothing is lost, as far as the cluster's file asks
+// comparer compares rows while nothing is lost.
+type comparer struct {
+	*env
+	dir      *dataDir
+	repairs  *repairs.Gate
+	reporter *reporter
+	// verifier compares what is written, whole the tables, and ledger has the rows that differ; nil if that is off.
+	verifier *verification.Verifier
+	whole    *verification.Whole
+	ledger   *verification.Ledger
+}
+
+// open makes what compares rows while nothing is lost, as far as the cluster's file asks
 // for it.
-func (a *Agent) openVerification(context.Context, Options) error {
-	c := a.cfg.Verification
-	if a.witness || c.Mode != config.VerifyContinuously && c.Every == 0 {
-		return nil
+func (c *comparer) open(o *observer, acts func() bool) {
+	v := c.cfg.Verification
+	if c.witness || v.Mode != config.VerifyContinuously && v.Every == 0 {
+		return
 	}
-	log := a.log.With("component", "verification")
-	mesh := verification.Mesh{Engine: a.engine, Repairs: a.repairs, Servers: map[string]verification.Server{}, Last: a.comparable, Fresh: a.comparableNow}
-	for name, s := range a.servers {
+	log := c.log.With("component", "verification")
+	mesh := verification.Mesh{Engine: c.engine, Repairs: c.repairs, Servers: map[string]verification.Server{}, Last: o.comparable, Fresh: o.comparableNow}
+	for name, s := range c.servers {
 		mesh.Servers[name] = s
 	}
 	writes := verification.Options{
-		Node: a.node, Slot: a.heldSlot(), Mesh: mesh, Log: log, Repair: c.Repair == config.RepairRows, Interval: c.Interval, RowsPerSecond: c.MaxRowsPerSecond,
+		Node: c.node, Slot: c.heldSlot(), Mesh: mesh, Log: log, Repair: v.Repair == config.RepairRows, Interval: v.Interval, RowsPerSecond: v.MaxRowsPerSecond,
 	}
-	writes.Save = kept(a, "verification.json", &writes.Saved)
-	a.ledger = verification.NewLedger(writes.Saved.Differing,
-		func(d verification.Difference) { a.reportDivergence(events.DivergenceFound, d) },
-		func(d verification.Difference) { a.reportDivergence(events.DivergenceRepaired, d) })
-	a.ledger.Clean = a.tableEqual
+	writes.Save = kept(c, "verification.json", &writes.Saved)
+	c.ledger = verification.NewLedger(writes.Saved.Differing,
+		func(d verification.Difference) { c.reportDivergence(events.DivergenceFound, d) },
+		func(d verification.Difference) { c.reportDivergence(events.DivergenceRepaired, d) })
+	c.ledger.Clean = c.tableEqual
 	whole := verification.WholeOptions{
-		Cluster: a.cfg.Cluster, Mesh: mesh, Mine: a.acts.Load, Every: c.Every, Open: c.Window.Open, Look: 6 * c.Interval,
-		Repair: writes.Repair, Rechecked: c.Mode == config.VerifyContinuously,
-		Ledger: a.ledger, Log: log,
+		Cluster: c.cfg.Cluster, Mesh: mesh, Mine: acts, Every: v.Every, Open: v.Window.Open, Look: 6 * v.Interval,
+		Repair: writes.Repair, Rechecked: v.Mode == config.VerifyContinuously,
+		Ledger: c.ledger, Log: log,
 	}
-	whole.Save = kept(a, "compared.json", &whole.Saved)
-	a.whole = verification.NewWhole(whole)
-	if c.Mode == config.VerifyContinuously {
-		writes.Ledger, writes.Owe = a.ledger, a.whole.Owe
-		a.verifier = verification.New(writes)
+	whole.Save = kept(c, "compared.json", &whole.Saved)
+	c.whole = verification.NewWhole(whole)
+	if v.Mode == config.VerifyContinuously {
+		writes.Ledger, writes.Owe = c.ledger, c.whole.Owe
+		c.verifier = verification.New(writes)
 	}
-	return nil
-}
-
-// heldSlot is the recovery slot that is not moved beyond what the verifier has compared.
-func (a *Agent) heldSlot() string {
-	return topology.RecoverySlotName(a.servers[a.node].Database(), a.node, a.peers()[0])
 }
 
 // kept reads a file of the data directory, and returns how to write it. What it has is only an aid.
-func kept[T any](a *Agent, name string, saved *T) func(T) {
-	path := a.dir.file(name)
+func kept[T any](c *comparer, name string, saved *T) func(T) {
+	path := c.dir.file(name)
 	if err := readJSON(path, saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		a.log.Warn("rows are compared as if the agent were new", "error", err)
+		c.log.Warn("rows are compared as if the agent were new", "error", err)
 	}
 	return func(now T) {
 		if err := writeJSON(path, now); err != nil {
-			a.log.Warn("cannot save which rows were compared", "error", err)
+			c.log.Warn("cannot save which rows were compared", "error", err)
 		}
 	}
 }
 
 // unverified is the position from which on the log of the agent's node has still to be compared; 0 if
 // that is off.
-func (a *Agent) unverified() topology.LSN {
-	if a.verifier == nil {
+func (c *comparer) unverified() topology.LSN {
+	if c.verifier == nil {
 		return 0
 	}
-	return a.verifier.Place()
-}
-
-// comparable returns the last observation, and why the nodes' rows cannot be compared now.
-func (a *Agent) comparable() (topology.Observation, string) {
-	return a.whetherComparable(a.view.observation())
-}
-
-// comparableNow reads the mesh anew for that.
-func (a *Agent) comparableNow(ctx context.Context) (topology.Observation, string) {
-	return a.whetherComparable(a.observe(ctx))
-}
-
-func (a *Agent) whetherComparable(obs topology.Observation) (topology.Observation, string) {
-	w := a.world(obs)
-	switch {
-	case len(obs.Nodes) == 0 || !w.Readable():
-		return obs, "not all nodes can be read"
-	case !atRest(w):
-		return obs, "a node is lost, fenced off or not compared yet"
-	}
-	// A link that is not known would leave a node out, and the others' rows would count as equal everywhere.
-	for _, to := range obs.Nodes {
-		for _, from := range obs.Nodes {
-			if sub, unknown := to.UnknownTo(from.Name); unknown {
-				return obs, "nothing shows yet which node subscription " + sub.Name + " of " + to.Name + " reads from"
-			}
-		}
-	}
-	return obs, ""
+	return c.verifier.Place()
 }
 
 // keyShown limits the text of a key in events.
 const keyShown = 256
 
-func (a *Agent) reportDivergence(kind events.Kind, d verification.Difference) {
+func (c *comparer) reportDivergence(kind events.Kind, d verification.Difference) {
 	data := events.Divergence{
 		Table: d.Table.String(), Schema: d.Table.Schema, Name: d.Table.Name, Key: keyText(d.Row), Since: d.Since, Equal: d.Equal, Cause: d.Cause, Undecided: d.Undecided,
 		KeyColumns: slices.Clone(d.Columns), KeyValues: slices.Clone(d.Key), Versions: []events.RowVersion{},
@@ -120,10 +98,10 @@ func (a *Agent) reportDivergence(kind events.Kind, d verification.Difference) {
 		data.Versions = append(data.Versions, events.RowVersion{Node: v.Node, Missing: !v.Present, Author: v.Author, At: v.At})
 	}
 	if kind == events.DivergenceFound {
-		a.log.Warn("a row is not the same on all nodes", "table", data.Table, "key", data.Key, "likely_cause", cmp.Or(d.Cause, "unknown"), "remedy", "healer verify --repair --dry-run")
+		c.log.Warn("a row is not the same on all nodes", "table", data.Table, "key", data.Key, "likely_cause", cmp.Or(d.Cause, "unknown"), "remedy", "healer verify --repair --dry-run")
 	}
-	a.report(events.Fact{
-		Cluster: a.cfg.Cluster, Kind: kind, Node: a.node, Detail: []string{data.Table, d.Key.ID(), d.Since.Format(time.RFC3339Nano)},
+	c.reporter.report(events.Fact{
+		Cluster: c.cfg.Cluster, Kind: kind, Node: c.node, Detail: []string{data.Table, d.Key.ID(), d.Since.Format(time.RFC3339Nano)},
 	}, data)
 }
 
@@ -142,9 +120,9 @@ func keyText(r verification.Row) string {
 }
 
 // followDivergence takes what other agents have found.
-func (a *Agent) followDivergence(e events.Event) {
+func (c *comparer) followDivergence(e events.Event) {
 	kind := e.Kind()
-	if a.ledger == nil || kind != events.DivergenceFound && kind != events.DivergenceRepaired {
+	if c.ledger == nil || kind != events.DivergenceFound && kind != events.DivergenceRepaired {
 		return
 	}
 	var d events.Divergence
@@ -156,15 +134,15 @@ func (a *Agent) followDivergence(e events.Event) {
 		if d.Equal.IsZero() {
 			d.Equal = e.Time // of an agent of an earlier version
 		}
-		a.ledger.Unlearn(row, d.Equal)
+		c.ledger.Unlearn(row, d.Equal)
 		return
 	}
 	found := verification.Difference{Row: row, Since: d.Since, Cause: d.Cause, Undecided: d.Undecided}
 	for _, v := range d.Versions {
 		found.Versions = append(found.Versions, bykey.RowVersion{Node: v.Node, Present: !v.Missing, Author: v.Author, At: v.At})
 	}
-	if !a.ledger.Learn(found) {
-		a.whole.Owe(row.Table, verification.ManyDiffer)
+	if !c.ledger.Learn(found) {
+		c.whole.Owe(row.Table, verification.ManyDiffer)
 	}
 }
 
@@ -172,24 +150,24 @@ func (a *Agent) followDivergence(e events.Event) {
 const listed = 20
 
 // verificationOf is the status of the comparison; nil if it is off.
-func (a *Agent) verificationOf() *api.Verification {
-	if a.ledger == nil {
+func (c *comparer) verificationOf() *api.Verification {
+	if c.ledger == nil {
 		return nil
 	}
-	out := &api.Verification{Node: a.node, Whole: a.whole.Oldest(), Tables: map[string]int{}, Rows: []api.DifferingRow{}, Owed: []api.LeftTable{}, Left: []api.LeftTable{}}
-	out.Failing = a.whole.Failing()
-	if a.verifier != nil {
-		s := a.verifier.State()
+	out := &api.Verification{Node: c.node, Whole: c.whole.Oldest(), Tables: map[string]int{}, Rows: []api.DifferingRow{}, Owed: []api.LeftTable{}, Left: []api.LeftTable{}}
+	out.Failing = c.whole.Failing()
+	if c.verifier != nil {
+		s := c.verifier.State()
 		out.Until, out.Obstacle, out.Pending, out.Compared = s.Until, s.Obstacle, s.Pending, s.Compared
 		for t, why := range s.Left {
 			out.Left = append(out.Left, api.LeftTable{Table: t.String(), Why: why})
 		}
 		slices.SortFunc(out.Left, func(a, b api.LeftTable) int { return strings.Compare(a.Table, b.Table) })
 	}
-	for _, o := range a.whole.Owed() {
+	for _, o := range c.whole.Owed() {
 		out.Owed = append(out.Owed, api.LeftTable{Table: o.Table.String(), Why: o.Why})
 	}
-	rows, more := a.ledger.Rows()
+	rows, more := c.ledger.Rows()
 	out.Differing, out.More = len(rows), more
 	for _, d := range rows {
 		out.Tables[d.Table.String()]++
@@ -205,4 +183,31 @@ func (a *Agent) verificationOf() *api.Verification {
 		out.Rows = append(out.Rows, row)
 	}
 	return out
+}
+
+// retryRepairs has the rows that differ compared again soon, because their repair may be allowed now.
+func (c *comparer) retryRepairs() {
+	if c.verifier != nil {
+		c.verifier.Retry()
+	}
+	if c.whole != nil {
+		c.whole.Retry()
+	}
+}
+
+// tableEqual ends the holds and approvals of a table of which no row differs any more.
+func (c *comparer) tableEqual(table topology.TableName, whole bool) {
+	if err := c.repairs.TableEqual(table, whole); err != nil {
+		c.log.Warn("cannot end the hold of a repair", "table", table, "error", err)
+	}
+}
+
+// start starts the comparisons that are switched on.
+func (c *comparer) start(ctx context.Context) {
+	if c.verifier != nil {
+		c.background.Go(func() { c.verifier.Run(ctx) })
+	}
+	if c.whole != nil {
+		c.background.Go(func() { c.whole.Run(ctx) })
+	}
 }

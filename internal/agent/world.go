@@ -1,74 +1,104 @@
 package agent
 
 import (
+	"context"
 	"slices"
 	"time"
 
-	"healer/control"
+	"healer/detector"
 	"healer/planner"
+	"healer/postgres/engine"
 	"healer/topology"
 )
 
 // world is the planner's input for an observation. The detector's verdicts are read after it.
-func (a *Agent) world(obs topology.Observation) planner.World {
+func (o *observer) world(obs topology.Observation) planner.World {
 	w := planner.World{
-		Self: a.node, Agents: a.healers(), Lives: a.lives(), Observation: obs, Memory: a.memory.nodes(a.cfg.Names()),
-		Orders: a.orders(), HoldDown: a.cfg.Recovery.HoldDown, Refused: a.view.refused(), Now: time.Now(),
-		Guard:    planner.GuardLimits{MaxBytes: a.cfg.Slots.MaxBytes, After: a.cfg.Slots.ReleaseAfter, Mesh: a.cfg.Slots.ReleaseMeshSlots},
-		Replayed: a.memory.crashes(), Stopped: a.stopped.all(), LinkAttempts: a.linkPlans.tried(),
+		Self: o.node, Agents: o.healers(), Lives: o.lives(), Observation: obs, Memory: o.memory.nodes(o.cfg.Names()),
+		Orders: o.orders.current(), HoldDown: o.cfg.Recovery.HoldDown, Now: time.Now(),
+		Guard:    planner.GuardLimits{MaxBytes: o.cfg.Slots.MaxBytes, After: o.cfg.Slots.ReleaseAfter, Mesh: o.cfg.Slots.ReleaseMeshSlots},
+		Replayed: o.memory.crashes(),
 	}
-	w.Flows = a.flows.Flows(w)
+	o.table.Inform(&w)
+	w.Flows = o.flows.Flows(w)
 	return w
 }
 
+// last is the world of the last observation.
+func (o *observer) last() planner.World { return o.world(o.view.observation()) }
+
 // healers are the live agents that may act: those of nodes.
-func (a *Agent) healers() []string {
-	return slices.DeleteFunc(a.detector.Agents(), func(name string) bool {
-		_, ok := a.cfg.Node(name)
+func (o *observer) healers() []string {
+	return slices.DeleteFunc(o.detector.Agents(), func(name string) bool {
+		_, ok := o.cfg.Node(name)
 		return !ok
 	})
 }
 
 // lives are the detector's verdicts, as far as plans depend on them.
-func (a *Agent) lives() (out []planner.Life) {
-	for _, v := range a.detector.Verdicts() {
+func (o *observer) lives() (out []planner.Life) {
+	for _, v := range o.detector.Verdicts() {
 		out = append(out, planner.Life{Node: v.Node, State: planner.State(v.Life), Incarnation: v.Incarnation})
 	}
 	return out
 }
 
-// orders are the operators' orders.
-func (a *Agent) orders() planner.Orders {
-	o := planner.Orders{Policy: a.policy(), Approved: map[string][]string{}, MaintainedUntil: map[string]time.Time{}}
-	for _, e := range a.control.Entries() {
-		if e.Kind == control.Maintenance {
-			o.MaintainedUntil[e.Subject] = map[bool]time.Time{false: e.Until, true: e.At}[e.Ended]
-		}
-	}
-	for _, e := range a.control.Active(time.Now()) {
-		switch plan := control.PlanOf(e.Subject); e.Kind {
-		case control.Pause:
-			o.Paused = append(o.Paused, e.Subject)
-		case control.Cancellation:
-			o.Cancelled = append(o.Cancelled, plan.Node)
-		case control.Approval:
-			o.Approved[plan.ID] = append(o.Approved[plan.ID], plan.Shape)
-		}
-	}
-	return o
-}
-
 // lost are the nodes that are judged lost now.
-func (a *Agent) lost() []string {
-	return planner.World{Lives: a.lives(), Observation: a.view.observation()}.Lost()
+func (o *observer) lost() []string {
+	return planner.World{Lives: o.lives(), Observation: o.view.observation()}.Lost()
 }
 
-// next are the lost nodes whose recovery follows the one under way.
-func (a *Agent) next() []string {
-	w := a.world(a.view.observation())
-	w.Notes = a.notes
-	return w.Next()
+// learn remembers what a pass has read of nodes that are part of the mesh. It skips nodes that are
+// lost, returning, fenced off, replaced or unproven: they may be other servers under the same name.
+func (o *observer) learn(w planner.World) {
+	o.memory.updateRewound(w)
+	if w.Readable() {
+		for _, n := range w.Observation.Nodes {
+			if w.Alive(n.Name) && !w.Fenced(n.Name) && !w.Replaced(n.Name) && !w.Unproven(n.Name) {
+				known := engine.MemoryOf(n)
+				known.Applied = planner.AppliedOf(n.Name, o.before, w.Observation)
+				o.memory.learn(n.Name, known)
+				o.memory.ends.read(n, w.Now)
+			}
+		}
+	}
+	o.before = w.Observation
+	lives := map[string]detector.Prior{}
+	for _, v := range o.detector.Verdicts() {
+		lives[v.Node] = v.Prior()
+	}
+	o.memory.learnLives(lives)
+	o.memory.learnProviders(o.engine.Providers())
+	o.memory.learnFeeds(o.engine.Feeds())
+	o.memory.learnFailures(o.engine.Failures())
+	o.memory.save()
 }
 
-// triggers are what there is to plan for now, according to the last observation.
-func (a *Agent) triggers() []planner.Trigger { return a.world(a.view.observation()).Triggers() }
+// comparable returns the last observation, and why the nodes' rows cannot be compared now.
+func (o *observer) comparable() (topology.Observation, string) {
+	return o.whetherComparable(o.view.observation())
+}
+
+// comparableNow reads the mesh anew for that.
+func (o *observer) comparableNow(ctx context.Context) (topology.Observation, string) {
+	return o.whetherComparable(o.observe(ctx))
+}
+
+func (o *observer) whetherComparable(obs topology.Observation) (topology.Observation, string) {
+	w := o.world(obs)
+	switch {
+	case len(obs.Nodes) == 0 || !w.Readable():
+		return obs, "not all nodes can be read"
+	case !atRest(w):
+		return obs, "a node is lost, fenced off or not compared yet"
+	}
+	// A link that is not known would leave a node out, and the others' rows would count as equal everywhere.
+	for _, to := range obs.Nodes {
+		for _, from := range obs.Nodes {
+			if sub, unknown := to.UnknownTo(from.Name); unknown {
+				return obs, "nothing shows yet which node subscription " + sub.Name + " of " + to.Name + " reads from"
+			}
+		}
+	}
+	return obs, ""
+}

@@ -1,0 +1,139 @@
+package agent
+
+import (
+	"sync"
+	"time"
+
+	"healer/api"
+	"healer/detector"
+	"healer/events"
+	"healer/executor"
+	"healer/internal/agent/schedule"
+	"healer/planner"
+	"healer/topology"
+)
+
+// history has the runs of all agents, and the one that the status shows as the last.
+type history struct {
+	*env
+	detector *detector.Detector
+	table    *schedule.Table
+	reporter *reporter
+	// journal is this agent's own, journals has what the event stream has of all.
+	journal     *executor.Journal
+	journals    *journals
+	conclusions conclusions
+
+	mu              sync.Mutex
+	current, latest *api.Recovery
+}
+
+// recall shows the latest recovery that this agent ran before it was restarted.
+func (h *history) recall() {
+	runs, err := h.journal.History()
+	if err != nil {
+		h.log.Warn("the journal cannot be read whole", "error", err)
+	}
+	for _, run := range runs {
+		h.show(run)
+	}
+}
+
+// follow takes in an event of the stream.
+func (h *history) follow(e events.Event) {
+	if e.Kind() != events.JournalEntry {
+		h.conclusions.take(e)
+		h.correct(e)
+	} else if entry, err := executor.EntryFrom(e); err == nil {
+		h.journals.add(entry)
+		h.showEnd(entry)
+	}
+}
+
+// shown returns the run under way on this agent, and the last one of any agent; nil if there is none.
+func (h *history) shown() (current, last *api.Recovery) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.current != nil {
+		current = new(*h.current)
+		current.Duration = api.Duration(time.Since(current.Started))
+	}
+	return current, h.latest
+}
+
+// running sets the recovery under way; nil when it has ended.
+func (h *history) running(r *api.Recovery) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.current = r
+}
+
+// ended sets the last recovery, unless a later one is known: an agent's own outcome and its event
+// arrive in any order.
+func (h *history) ended(r api.Recovery) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if r.Kind == string(planner.Link) {
+		return // the links' states show it
+	}
+	if r.State == api.RecoveryVerified && (r.Kind == string(planner.Rejoin) || r.Kind != string(planner.Recovery) && !h.unfinished(r.Node)) {
+		return // the nodes' states show it; the recovery before it is more important
+	}
+	if h.latest == nil || !r.Started.Before(h.latest.Started) {
+		h.latest = &r
+	}
+}
+
+// unfinished reports whether the last recovery is a plan for that node which did not get to its end.
+func (h *history) unfinished(node string) bool {
+	return h.latest != nil && h.latest.Node == node && (h.latest.State == api.RecoveryFailed || h.latest.State == api.RecoveryCancelled)
+}
+
+// amend changes how the last recovery ended, if it is that one: no run of it shows that a node was
+// lost or came back after its end.
+func (h *history) amend(recovery string, unverified error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.latest == nil || h.latest.ID != recovery || (h.latest.State != api.RecoveryVerified && h.latest.State != api.RecoveryIncomplete) {
+		return
+	}
+	r := *h.latest
+	r.State, r.Error, r.Hint = api.RecoveryVerified, "", ""
+	if unverified != nil {
+		r.State = api.RecoveryIncomplete
+		r.Error, r.Hint = topology.Explained(unverified)
+	}
+	h.latest = &r
+}
+
+// recoveryOf is a run's outcome as the status shows it. A run that yielded is shown by the other
+// agent.
+func recoveryOf(p planner.Plan, out executor.Outcome) (api.Recovery, bool) {
+	states := map[executor.State]string{
+		executor.Verified: api.RecoveryVerified, executor.Rejoined: api.RecoveryVerified,
+		executor.Failed: api.RecoveryFailed, executor.Cancelled: api.RecoveryCancelled,
+		executor.Incomplete: api.RecoveryIncomplete, executor.Dropped: api.RecoveryVerified, executor.Healed: api.RecoveryVerified,
+	}
+	state, ok := states[out.State]
+	if !ok {
+		return api.Recovery{}, false
+	}
+	r := api.Recovery{
+		ID: p.ID, Kind: string(p.Kind), Node: p.Node, State: state, Source: out.Plan.Source,
+		Started: out.Started, Duration: api.Duration(out.Duration),
+	}
+	if p.Kind == planner.Recovery {
+		r.Unsent = out.Plan.Unsent
+	}
+	met := executor.Conflicts(out.Steps)
+	r.Conflicts, r.ConflictCounts = met.Total(), met.Counts
+	for _, s := range out.Steps {
+		r.Transactions += s.Figures[executor.FigureMissing]
+		r.Applied += s.Figures[executor.FigureTransactions]
+		r.Repaired += s.Figures[executor.FigureRepaired]
+	}
+	if out.Err != nil {
+		r.Error, r.Hint = topology.Explained(out.Err)
+	}
+	return r, true
+}

@@ -1,0 +1,73 @@
+package agent
+
+import (
+	"context"
+
+	"healer/config"
+	"healer/keeper"
+	"healer/topology"
+)
+
+// localNode looks after the slots and publications of the agent's own node.
+type localNode struct {
+	*env
+	observer *observer
+	reporter *reporter
+	// keeper is nil where nothing is made on the node.
+	keeper *keeper.Keeper
+}
+
+// startKeeper starts the keeper of this node's recovery slots. In mode observe nothing is made on
+// any server, and a witness has no node.
+func (l *localNode) startKeeper(ctx context.Context, unverified func() topology.LSN) (err error) {
+	if l.cfg.Mode == config.ModeObserve || l.witness {
+		return nil
+	}
+	peers := l.peers()
+	l.keeper, err = keeper.New(keeper.Options{
+		Node: l.node, Peers: peers,
+		Store: keeperStore{
+			engine: l.engine, node: l.node, peers: peers, view: l.observer.view, ends: l.observer.memory.ends,
+			last: new(seen), unverified: unverified, held: l.heldSlot(), world: l.observer.last,
+		},
+		Interval: l.cfg.Keeper.Interval, Limits: keeper.Limits{WarnBytes: l.cfg.Slots.WarnBytes},
+		Trail: trailStore{l.engine, l.servers, l.node, l.observer.last}, Window: keeper.Window(l.cfg.History),
+		OnEvent: l.reporter.slotEvent, Log: l.log.With("component", "keeper"),
+	})
+	if err != nil {
+		return err
+	}
+	l.keeper.Start(ctx)
+	return nil
+}
+
+// safePoint asks the keeper, which knows only this node's history.
+func (l *localNode) safePoint(source, origin string, from topology.LSN) (topology.LSN, bool) {
+	if source != l.node || l.keeper == nil {
+		return 0, false
+	}
+	return l.keeper.Newest(origin, from)
+}
+
+// wakeKeeper has the slots looked at now.
+func (l *localNode) wakeKeeper() {
+	if l.keeper != nil {
+		l.keeper.Wake()
+	}
+}
+
+func (l *localNode) stopKeeper(context.Context) error {
+	if l.keeper != nil {
+		l.keeper.Stop()
+	}
+	return nil
+}
+
+// start starts the loops beside the keeper.
+func (l *localNode) start(ctx context.Context) {
+	l.background.Go(func() { l.keepPublications(ctx) })
+	if l.keeper != nil {
+		l.background.Go(func() { l.keepUpgradable(ctx) })
+		l.followStandbys(ctx)
+	}
+}

@@ -1,0 +1,130 @@
+package agent
+
+import (
+	"slices"
+	"time"
+
+	"healer/config"
+	"healer/control"
+	"healer/detector"
+	"healer/planner"
+)
+
+// orders are what operators allow: by the cluster's file, and by the commands that are in force.
+type orders struct {
+	*env
+	control  *control.Store
+	detector *detector.Detector
+}
+
+// current returns them as the planner takes them.
+func (ord *orders) current() planner.Orders {
+	o := planner.Orders{Policy: ord.policy(), Approved: map[string][]string{}, MaintainedUntil: map[string]time.Time{}}
+	for _, e := range ord.control.Entries() {
+		if e.Kind == control.Maintenance {
+			o.MaintainedUntil[e.Subject] = map[bool]time.Time{false: e.Until, true: e.At}[e.Ended]
+		}
+	}
+	for _, e := range ord.control.Active(time.Now()) {
+		switch plan := control.PlanOf(e.Subject); e.Kind {
+		case control.Pause:
+			o.Paused = append(o.Paused, e.Subject)
+		case control.Cancellation:
+			o.Cancelled = append(o.Cancelled, plan.Node)
+		case control.Approval:
+			o.Approved[plan.ID] = append(o.Approved[plan.ID], plan.Shape)
+		}
+	}
+	return o
+}
+
+// suspended are the nodes in maintenance.
+func (ord *orders) suspended() map[string]detector.Suspension {
+	out := map[string]detector.Suspension{}
+	for _, e := range ord.control.Active(time.Now()) {
+		if e.Kind == control.Maintenance {
+			out[e.Subject] = detector.Suspension{Until: e.Until, Text: maintenanceText(e)}
+		}
+	}
+	return out
+}
+
+// maintenanceText says who has put a node into maintenance, and why.
+func maintenanceText(e control.Entry) string {
+	text := "it is under maintenance"
+	if e.By != "" {
+		text += " by " + e.By
+	}
+	if e.Reason != "" {
+		text += " (" + e.Reason + ")"
+	}
+	return text
+}
+
+// cappedText is why two nodes without a witness are not healed without an operator.
+const cappedText = "two nodes without a witness cannot tell a lost node from a lost network link"
+
+// capped reports whether the file asks for more than the cluster allows: the verdict of one of two
+// nodes is not a majority. With quorum half the operator has accepted that.
+func (ord *orders) capped() bool {
+	return len(ord.cfg.Nodes) == 2 && len(ord.cfg.Witnesses) == 0 && ord.cfg.Detection.Quorum == config.QuorumMajority &&
+		ord.cfg.Mode == config.ModeAuto
+}
+
+// policy is what the operators allow at present.
+func (ord *orders) policy() planner.Policy {
+	p := planner.Policy{
+		Mode: planner.Mode(ord.cfg.Mode), Quorum: planner.Quorum(ord.cfg.Detection.Quorum),
+		Witnesses: len(ord.cfg.Witnesses), Rows: ord.cfg.Recovery.Fallback == config.CarryRows,
+		Readmit: ord.cfg.Recovery.Readmit == config.ReadmitByAgents, HealLinks: ord.cfg.HealsLinks(),
+	}
+	if ord.capped() {
+		p.Mode, p.Capped = planner.ModeAdvise, cappedText
+	}
+	for _, name := range ord.detector.Agents() {
+		if _, ok := ord.cfg.Witness(name); ok {
+			p.WitnessesAlive++
+		}
+	}
+	for node := range ord.suspended() {
+		p.Maintenance = append(p.Maintenance, node)
+	}
+	slices.Sort(p.Maintenance)
+	return p
+}
+
+// maintained are the nodes under maintenance.
+func (ord *orders) maintained() (nodes []string) {
+	for _, e := range ord.control.Active(time.Now()) {
+		if e.Kind == control.Maintenance {
+			nodes = append(nodes, e.Subject)
+		}
+	}
+	return nodes
+}
+
+// cancelled reports whether an operator has cancelled the node's recovery.
+func (ord *orders) cancelled(node string) bool { return len(ord.cancellations(node)) > 0 }
+
+func (ord *orders) cancellations(node string) []control.Entry {
+	var out []control.Entry
+	for _, e := range ord.control.Active(time.Now()) {
+		if e.Kind == control.Cancellation && control.PlanOf(e.Subject).Node == node {
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
+// endCancellations ends the cancellations for nodes that take part again: they do not apply to the
+// next loss.
+func (ord *orders) endCancellations(nodes []string) {
+	for _, node := range nodes {
+		for _, e := range ord.cancellations(node) {
+			e.Ended, e.By, e.Reason = true, "healer", node+" takes part again"
+			if _, err := ord.control.Set(e, time.Now()); err != nil {
+				ord.log.Warn("cannot end a cancellation", "node", node, "error", err)
+			}
+		}
+	}
+}

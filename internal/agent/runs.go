@@ -1,0 +1,109 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"healer/api"
+	"healer/executor"
+	"healer/internal/workflow"
+	"healer/internal/workflow/member"
+	"healer/planner"
+	"healer/topology"
+)
+
+const (
+	// readmitCatchUp limits each wait of a readmission for replication.
+	readmitCatchUp = time.Hour
+	// readmitLockWait is short, because the loop stands still meanwhile.
+	readmitLockWait = 100 * time.Millisecond
+)
+
+// errSuspended ends a readmission, which may take hours and can begin anew at any time.
+var errSuspended = errors.New("an operator has paused healing, or begun a maintenance")
+
+// runForNode carries out the plan for a lost or returned node.
+func (s *scheduler) runForNode(ctx context.Context, obs topology.Observation, c planner.Case) {
+	job := s.job(c.Trigger, c.Plan, obs)
+	job.Next, job.Earlier = s.next, s.left.take(c.Plan)
+	s.left.keep(c.Plan, s.execute(ctx, job))
+}
+
+// job is a plan that has begun: new orders apply to the next run.
+func (s *scheduler) job(t planner.Trigger, p planner.Plan, obs topology.Observation) workflow.Job {
+	return workflow.Job{Plan: p, Trigger: t, Observation: obs, Policy: func() planner.Policy { return s.orders.current().Begun(p) }}
+}
+
+// next are the lost nodes whose recovery follows the one under way.
+func (s *scheduler) next() []string {
+	w := s.observer.last()
+	w.Notes = s.notes
+	s.table.Inform(&w)
+	return w.Next()
+}
+
+// readmit runs the plan that takes a refused node back by merging its rows and the others'.
+func (s *scheduler) readmit(ctx context.Context, obs topology.Observation, r *planner.Readmission) {
+	p := r.Plan
+	job := s.job(r.Trigger, p, obs)
+	job.Member = member.Choices{
+		CatchUp: readmitCatchUp, LockWait: readmitLockWait, Merge: member.MergeOptions{Replaced: s.replacedRows},
+	}
+	allowed, end := executor.UntilLost(ctx, activePause, func() error { return s.stillAllowed(p.Node) })
+	defer end()
+	out := s.execute(allowed, job)
+	if out.State == executor.Yielded {
+		s.log.Info("the readmission does not go on here", "node", p.Node, "error", out.Err)
+	}
+	if out.State == executor.Rejoined {
+		s.log.Warn("the node is taken back", "node", p.Node, "report", out.Member.Merged.Text(p.Node))
+	}
+}
+
+func (s *scheduler) stillAllowed(node string) error {
+	if pol := s.orders.current().For(node, s.observer.view.observation()); pol.Paused || slices.Contains(pol.Maintenance, node) {
+		return errSuspended
+	}
+	return nil
+}
+
+// execute runs the plan for a node so that the status shows it, and an operator can cancel it.
+func (s *scheduler) execute(ctx context.Context, job workflow.Job) workflow.Outcome {
+	p := job.Plan
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if !s.table.Begin(p, cancel, time.Now()) {
+		return workflow.Outcome{Outcome: executor.Outcome{State: executor.Yielded, Plan: p}, Uncompared: job.Earlier}
+	}
+	if s.orders.cancelled(p.Node) { // just before the run was registered
+		s.table.Cancel(p.Node)
+	}
+	s.history.running(&api.Recovery{ID: p.ID, Kind: string(p.Kind), Node: p.Node, State: api.RecoveryRunning, Source: p.Source, Started: time.Now()})
+	job.Blocked = func(r *planner.Refusal) { s.refuse(p, r) }
+	out := workflow.Run(ctx, s.runEnv, job)
+	s.history.running(nil)
+	s.table.Ended(p, out.Outcome, time.Now())
+	if r, ok := recoveryOf(p, out.Outcome); ok {
+		s.history.ended(r)
+	}
+	return out
+}
+
+// healLinks carries out the decision about links, without waiting for the runs.
+func (s *scheduler) healLinks(ctx context.Context, w planner.World, d planner.Decision) {
+	s.table.DecidedLinks(w, d)
+	for _, c := range d.Links {
+		if d.Acts {
+			s.refuse(c.Plan, c.Refusal)
+		}
+		if c.Run && ctx.Err() == nil && s.table.Begin(c.Plan, nil, w.Now) {
+			s.background.Go(func() {
+				out := workflow.Run(ctx, s.runEnv, s.job(c.Trigger, c.Plan, w.Observation))
+				s.table.Ended(c.Plan, out.Outcome, time.Now())
+				s.passes.now()
+			})
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package schedule
+
+import (
+	"encoding/json"
+	"path"
+
+	"healer/api"
+	"healer/events"
+	"healer/planner"
+)
+
+// Follow takes in an event of the stream: other agents may have read tables that self has not, and what has
+// stopped their runs would stop its own. An agent that has missed an event finds out by one run.
+func (t *Table) Follow(e events.Event, self string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch e.Kind() {
+	case events.RecoveryRefused:
+		var d events.Refused
+		if by := path.Base(e.Source); by != self && json.Unmarshal(e.Data, &d) == nil && d.Plan != string(planner.Link) {
+			t.dropReported(e.Subject)
+			t.row(nodes, e.Recovery, e.Subject).reported = &api.Refusal{
+				Subject: e.Subject, Reason: d.Reason, Node: d.Blocker, Why: d.Why, Remedy: d.Remedy, Wait: d.Wait, Recovery: e.Recovery, By: by,
+			}
+		}
+	case events.RecoveryFailed:
+		var d events.Failed
+		if json.Unmarshal(e.Data, &d) == nil {
+			t.failed(e, d)
+		}
+	case events.RecoveryStarted, events.RecoveryVerified, events.RecoveryIncomplete:
+		t.dropReported(e.Subject)
+	case events.RecoveryAcknowledged:
+		t.acknowledge(e.Subject)
+	case events.NodeRejoined:
+		t.dropReported(e.Subject)
+		t.acknowledge(e.Subject)
+	}
+}
+
+func (t *Table) failed(e events.Event, d events.Failed) {
+	switch {
+	case d.Plan == string(planner.Readmit):
+		t.readmissionFailed(e.Recovery, e.Subject, d.Reason, d.Hint)
+	case d.Plan == string(planner.Link) && !d.Retry:
+		if r := t.row(links, e.Recovery, e.Subject); r.stop == nil || r.stop.Reason != planner.Reason(d.Reason) { // else it is known, as that of an own run
+			r.stop = &planner.Refusal{Reason: planner.Reason(d.Reason), Node: d.On, Why: d.Error, Remedy: d.Hint}
+			r.backOff(false, e.Time)
+		}
+	}
+}
+
+// dropReported forgets what other agents have published about a node.
+func (t *Table) dropReported(node string) {
+	for _, r := range t.ofNode(node) {
+		r.reported = nil
+	}
+}
