@@ -1,5 +1,9 @@
-// Package rowsync finds the rows that are not the same on all nodes of a live mesh, table by table,
-// and repairs them if asked to.
+// Package rowsync finds the rows that are not the same on all nodes of a live mesh, and repairs them
+// if asked to. Run is the entry: it takes a group of nodes, a Scope and a Mode. Scan is the released
+// comparison of tables, for callers that bring their own nodes.
+//
+// Rows that are named by their keys are looked up by package bykey, which also judges and repairs
+// every row that differs. Whole tables are hashed, and so are those in which the keys are dense.
 //
 // Each server reads a table in the order of storage and in one snapshot, and returns the number of
 // rows and the sum of their hashes. If these differ it reads the table again, and returns the same
@@ -23,7 +27,4 @@
 //   - The report names everything that was not compared: tables, buckets, and differences that
 //     are not listed.
 //   - Memory and the length of statements are limited, whatever the size of a table.
-//
-// The caller supplies the tables, columns and filters, the barrier and the connections. Package
-// bykey compares and repairs rows with a key.
 package rowsync
