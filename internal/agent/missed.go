@@ -10,8 +10,10 @@ import (
 	"healer/internal/data/keyset"
 	"healer/internal/data/repairs"
 	"healer/internal/data/repairs/permit"
+	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/data/unblock"
+	"healer/internal/mesh"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -28,7 +30,10 @@ const appliedPoll = 10 * time.Millisecond
 type missed struct {
 	node, provider string
 	rows           []engine.MissedRow
-	peers          []bykey.Peer
+	// group is the node and the provider, with sessions that are held until release.
+	group   *mesh.Group
+	release func()
+	repair  *repairs.Repair
 	// lacked is a time at which the provider lacked the rows that were lent, although it had every
 	// change that was committed before.
 	lacked time.Time
@@ -45,11 +50,11 @@ type missed struct {
 func (c *chores) resumeMissed(ctx context.Context, w planner.World, r planner.Resumption, tried planner.Attempts) (done bool, err error) {
 	sub := r.Subscription
 	resume := func() (bool, error) { return c.engine.Resume(ctx, c.node, sub.Name) }
-	m := &missed{node: c.node, provider: sub.Provider}
+	m := &missed{node: c.node, provider: sub.Provider, release: func() {}}
 	if m.rows, err = c.engine.Missed(ctx, c.node, sub.Name); err != nil || len(m.rows) == 0 {
 		return resume()
 	}
-	defer m.close(ctx)
+	defer func() { m.release() }()
 	// Also if ctx has ended: nobody else knows that the rows are only lent.
 	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*missedLimit)
 	defer cancel()
@@ -86,16 +91,11 @@ func (c *chores) awaitPassed(ctx context.Context, sub topology.Subscription) {
 func (c *chores) bring(ctx context.Context, w planner.World, m *missed) error {
 	ctx, cancel := context.WithTimeout(ctx, missedLimit)
 	defer cancel()
-	repair := c.repairs.Begin(repairs.Purpose{Work: permit.Unblock, Node: c.node})
-	for _, name := range []string{c.node, m.provider} {
-		conn, err := c.servers[name].Session(ctx)
-		if err != nil {
-			return err
-		}
-		n, _ := w.Observation.Node(name)
-		m.peers = append(m.peers, repair.Peer(n, conn))
+	group, release, err := mesh.New(c.engine, c.servers).Group(w.Observation, c.node, m.provider).Hold(ctx)
+	if err != nil {
+		return err
 	}
-	var err error
+	m.group, m.release, m.repair = group, release, c.repairs.Begin(repairs.Purpose{Work: permit.Unblock, Node: c.node})
 	if m.lacked, err = c.engine.Clock(ctx, m.provider); err != nil {
 		return err
 	}
@@ -118,7 +118,11 @@ func (c *chores) bring(ctx context.Context, w planner.World, m *missed) error {
 	for i, row := range m.lent {
 		lent[i] = unblock.LentRow{Table: row.TableName, Values: row.Values, At: time.UnixMicro(row.At)}
 	}
-	return unblock.Lend(ctx, m.peers[0], m.provider, lent)
+	conns, _, err := group.Sessions(ctx) // they are held
+	if err != nil {
+		return err
+	}
+	return unblock.Lend(ctx, m.repair.Peer(group.Nodes[0], conns[0]), m.provider, lent)
 }
 
 // copy puts the rows on the node that the provider has. lent are those that both lack. A row that has
@@ -126,7 +130,7 @@ func (c *chores) bring(ctx context.Context, w planner.World, m *missed) error {
 func (m *missed) copy(ctx context.Context) error {
 	for _, row := range m.rows {
 		set := bykey.RowSet{Table: row.TableName, KeyColumns: row.Columns, Keys: []keyset.Key{row.Key}}
-		differing, err := bykey.CompareRows(ctx, m.peers, set, noBarrier, bykey.Policy{ReportOnly: true})
+		differing, err := m.compare(ctx, set, false)
 		if err != nil {
 			return err
 		}
@@ -137,8 +141,8 @@ func (m *missed) copy(ctx context.Context) error {
 			}) {
 				m.lent = append(m.lent, row)
 			}
-		case slices.ContainsFunc(differing[0].Versions, func(v bykey.RowVersion) bool { return v.Node == m.node && !v.Present }):
-			if _, err := bykey.CompareRows(ctx, m.peers, set, noBarrier, bykey.Policy{}); err != nil {
+		case slices.ContainsFunc(differing[0].Versions, func(v rowsync.Version) bool { return v.Node == m.node && v.Copies == 0 }):
+			if _, err := m.compare(ctx, set, true); err != nil {
 				return err
 			}
 		}
@@ -146,24 +150,24 @@ func (m *missed) copy(ctx context.Context) error {
 	return nil
 }
 
-// noBarrier is for a subscription that is disabled: nothing passes it.
-func noBarrier(context.Context) error { return nil }
+// compare returns the rows that were not equal on the two nodes. It waits for no barrier: nothing passes the
+// subscription, which is disabled.
+func (m *missed) compare(ctx context.Context, set bykey.RowSet, repair bool) ([]rowsync.Difference, error) {
+	res, err := rowsync.Run(ctx, m.group, rowsync.Rows(nil, set), rowsync.Mode{
+		Permit: m.repair, Options: rowsync.Options{Repair: repair, Barrier: func(context.Context) error { return nil }},
+	})
+	return res.Report.Differences, err
+}
 
 // takeBack removes the lent rows, unless the provider has them by now.
 func (m *missed) takeBack(ctx context.Context) error {
 	for _, row := range m.lent {
-		if _, err := bykey.CompareRows(ctx, m.peers, bykey.RowSet{
+		if _, err := m.compare(ctx, bykey.RowSet{
 			Table: row.TableName, KeyColumns: row.Columns, Keys: []keyset.Key{row.Key},
 			Deleted: []bykey.Deletion{{Holder: m.provider, Author: m.provider, At: m.lacked}},
-		}, noBarrier, bykey.Policy{}); err != nil {
+		}, true); err != nil {
 			return fmt.Errorf("a row of %s that was put on %s for an apply worker may still be there: %w", row.TableName, m.node, err)
 		}
 	}
 	return nil
-}
-
-func (m *missed) close(ctx context.Context) {
-	for _, p := range m.peers {
-		_ = p.Conn.Close(context.WithoutCancel(ctx)) // the socket is closed whatever the error
-	}
 }
