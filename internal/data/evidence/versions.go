@@ -32,7 +32,14 @@ func ReadVersions(ctx context.Context, conn *pgconn.PgConn, authors map[uint32]s
 func ParseVersions(got db.Rows, authors map[uint32]string, found func(int, conflict.Version)) error {
 	for _, row := range got {
 		var i, relation, xid int64
-		if err := db.Numbers(row, &i, &relation, &xid); err != nil {
+		if err := db.Numbers(row, &i); err != nil {
+			return err
+		}
+		if row[1] == nil { // an outer join has found no row
+			found(int(i-1), conflict.Version{})
+			continue
+		}
+		if err := db.Numbers(row[1:], &relation, &xid); err != nil {
 			return err
 		}
 		found(int(i-1), conflict.Version{

@@ -18,6 +18,7 @@ import (
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/mesh"
+	"healer/internal/parallel"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -180,13 +181,11 @@ func (m *Merge) begin(ctx context.Context) (err error) {
 	}
 	m.catalog.lookups.Close(ctx)
 	m.catalog.lookups = rowsync.NewLookups(m.nodes())
-	if err := m.catalog.read(ctx, m.Tables); err != nil {
-		return err
-	}
-	if err := m.subscribed(ctx); err != nil {
-		return err
-	}
-	return m.part(ctx)
+	return parallel.All(
+		func() error { return m.catalog.read(ctx, m.Tables) },
+		func() error { return m.subscribed(ctx) },
+		func() error { return m.part(ctx) },
+	)
 }
 
 // After a pass that took longer than quickPass, enough may have been written for another one, up to mostPasses.

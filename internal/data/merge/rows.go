@@ -21,9 +21,11 @@ type rowID struct {
 func idOf(table topology.TableName, key keyset.Key) rowID { return rowID{table, key.ID()} }
 
 func (a rowID) compare(b rowID) int {
-	return cmp.Or(strings.Compare(a.table.Schema, b.table.Schema), strings.Compare(a.table.Name, b.table.Name),
-		cmp.Compare(len(a.key), len(b.key)), strings.Compare(a.key, b.key))
+	return cmp.Or(strings.Compare(a.table.Schema, b.table.Schema), strings.Compare(a.table.Name, b.table.Name), compareKeys(a.key, b.key))
 }
+
+// compareKeys orders the IDs of keys. For whole numbers that is the order of an index, in which they are looked up fastest.
+func compareKeys(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) }
 
 // neither stands for a row that goes on both sides.
 const neither = conflict.Survivors + 1
@@ -97,7 +99,10 @@ func (all rowsByTable) choose(specs []rowsync.Spec, whole map[topology.TableName
 			continue
 		}
 		for _, rows := range all[s.Name] {
-			s.KeyColumns, s.Keys = rows.columns, slices.Collect(maps.Values(rows.keys))
+			s.KeyColumns, s.Keys = rows.columns, make([]keyset.Key, 0, len(rows.keys))
+			for _, id := range slices.SortedFunc(maps.Keys(rows.keys), compareKeys) {
+				s.Keys = append(s.Keys, rows.keys[id])
+			}
 			out = append(out, s)
 		}
 	}

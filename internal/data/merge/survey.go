@@ -106,8 +106,8 @@ func (m *Merge) deletedSinceMerged() []bykey.Deletion {
 
 // found notes the verdict about a row.
 func (m *Merge) found(set bykey.RowSet, d bykey.Divergence) {
-	id := idOf(set.Table, d.Key)
-	r := m.judged(id, d)
+	id, both := idOf(set.Table, d.Key), sidesOf(m.Node, d.Versions)
+	r := m.judged(id, d, both)
 	m.keys[set.Table] = tableKey{columns: set.KeyColumns, whole: set.Whole}
 	if old := m.rows[id]; old != nil && old.chosen {
 		r.stands, r.chosen, r.Reused = old.stands, true, old.Reused
@@ -122,7 +122,6 @@ func (m *Merge) found(set bykey.RowSet, d bykey.Divergence) {
 			m.doubts[id] += ", because " + d.Problem.Error()
 		}
 	}
-	both := sidesOf(m.Node, d.Versions)
 	for _, v := range d.Versions {
 		if side := both.of(v.Node); v.Present && !v.Undated && r.By[side] && !set.Whole {
 			m.transactions.wrote(side, v.Author, v.At, id)
@@ -131,8 +130,7 @@ func (m *Merge) found(set bykey.RowSet, d bykey.Divergence) {
 }
 
 // judged converts a verdict. A row that is written too often to get one will end up with its latest version.
-func (m *Merge) judged(id rowID, d bykey.Divergence) *row {
-	both := sidesOf(m.Node, d.Versions)
+func (m *Merge) judged(id rowID, d bykey.Divergence, both sides) *row {
 	r := &row{Changes: d.Changes, reason: d.Reason, has: [2]bool{both.own.Present, both.theirs.Present}, survivor: both.theirs.Node}
 	if m.merged.IsZero() && r.has == [2]bool{true, true} {
 		if d.State == bykey.RowUnsettled {

@@ -29,10 +29,12 @@ func (m *Merge) write(ctx context.Context, more []rowsync.Spec, last bool) error
 	open := map[rowID]bool{}
 	o.Found = func(set bykey.RowSet, d bykey.Divergence) {
 		id := idOf(set.Table, d.Key)
-		if open[id] = d.State != bykey.RowRepaired; open[id] {
+		if d.State != bykey.RowRepaired {
+			open[id] = true
 			m.found(set, d)
 		} else {
-			m.count(set, d)
+			delete(open, id)
+			m.count(id, set, d)
 		}
 	}
 	report, err := m.compare(ctx, specs, o)
@@ -115,7 +117,7 @@ func (m *Merge) equal(report rowsync.Report, last bool) error {
 }
 
 // count adds a repaired row to the report.
-func (m *Merge) count(set bykey.RowSet, d bykey.Divergence) {
+func (m *Merge) count(id rowID, set bykey.RowSet, d bykey.Divergence) {
 	for _, v := range d.Versions {
 		if slices.Contains(d.Losers, v.Node) {
 			m.report.Repaired[v.Node] = m.report.Repaired[v.Node].with(v.Present, d.Winner != "")
@@ -124,10 +126,10 @@ func (m *Merge) count(set bykey.RowSet, d bykey.Divergence) {
 	if d.Reason.Assumed() {
 		m.report.Assumed[set.Table.String()]++
 	}
-	if r := m.rows[idOf(set.Table, d.Key)]; r != nil && r.chosen {
+	if r := m.rows[id]; r != nil && r.chosen {
 		m.report.Chosen++
 	}
-	if set.Whole || !m.judged(idOf(set.Table, d.Key), d).contested() {
+	if set.Whole || !m.judged(id, d, sidesOf(m.Node, d.Versions)).contested() {
 		return
 	}
 	if m.report.Contested++; len(m.report.Conflicts) < mostListed {

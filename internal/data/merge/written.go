@@ -7,11 +7,13 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/data/wal"
+	"healer/internal/parallel"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -67,32 +69,42 @@ func (m *Merge) nothingPrepared(ctx context.Context) error {
 }
 
 // follow begins to read the nodes' logs.
-func (m *Merge) follow(ctx context.Context) (_ *written, err error) {
+func (m *Merge) follow(ctx context.Context) (*written, error) {
 	w := &written{logs: map[string]*bykey.Writes{}, partly: map[topology.TableName]bool{}}
-	defer func() {
+	var mu sync.Mutex
+	err := parallel.Each(m.seen.Names(), func(_ int, node string) error {
+		publications, decoded, err := m.Engine.Decoded(ctx, node, m.Sends[node])
 		if err != nil {
-			w.close(ctx)
+			return err
 		}
-	}()
-	for _, s := range m.Tables {
-		w.partly[s.Name] = len(s.Filters) > 0
-	}
-	for _, n := range m.seen.Names() {
-		publications, all, err := m.Engine.Decoded(ctx, n, m.Sends[n])
+		log, err := m.followOne(ctx, node, publications)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		for _, s := range m.Tables {
-			i := slices.IndexFunc(all, func(t engine.Replica) bool { return t.TableName == s.Name })
-			if slices.Contains(s.Nodes, n) && (i < 0 || all[i].Filter != "" || len(all[i].Omits) > 0) {
-				w.partly[s.Name] = true
-			}
-		}
-		if w.logs[n], err = m.followOne(ctx, n, publications); err != nil {
-			return nil, err
-		}
+		mu.Lock()
+		defer mu.Unlock()
+		w.logs[node] = log
+		w.notePartly(node, m.Tables, decoded)
+		return nil
+	})
+	if err != nil {
+		w.close(ctx)
+		return nil, err
 	}
 	return w, nil
+}
+
+// notePartly notes the tables of which a node's log does not show every change.
+func (w *written) notePartly(node string, specs []rowsync.Spec, decoded []engine.Replica) {
+	complete := map[topology.TableName]bool{}
+	for _, t := range slices.Backward(decoded) {
+		complete[t.TableName] = t.Filter == "" && len(t.Omits) == 0
+	}
+	for _, s := range specs {
+		if len(s.Filters) > 0 || slices.Contains(s.Nodes, node) && !complete[s.Name] {
+			w.partly[s.Name] = true
+		}
+	}
 }
 
 func (m *Merge) followOne(ctx context.Context, node string, publications []string) (*bykey.Writes, error) {
@@ -135,9 +147,7 @@ func (m *Merge) unfollow(ctx context.Context) {
 // close stops reading.
 func (w *written) close(ctx context.Context) {
 	for _, log := range w.logs {
-		if log != nil {
-			_ = log.Close(context.WithoutCancel(ctx)) // nothing is left but to end the sessions
-		}
+		_ = log.Close(context.WithoutCancel(ctx)) // nothing is left but to end the sessions
 	}
 	w.logs = nil
 }

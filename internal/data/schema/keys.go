@@ -11,7 +11,12 @@ import (
 // JoinKeys renders a FROM clause that joins a table t to a set of keys k, which has one
 // text[] parameter for each key column; k.i numbers the keys from 1. Values are cast one
 // by one, so that columns of any type, also arrays, can be keys.
-func JoinKeys(t *Table, key []KeyColumn) string {
+func JoinKeys(t *Table, key []KeyColumn) string { return joinKeys("JOIN", t, key) }
+
+// LeftJoinKeys is JoinKeys that also has the keys without a row.
+func LeftJoinKeys(t *Table, key []KeyColumn) string { return joinKeys("LEFT JOIN", t, key) }
+
+func joinKeys(join string, t *Table, key []KeyColumn) string {
 	var args, names, on []string
 	for i, c := range key {
 		n := strconv.Itoa(i + 1)
@@ -21,7 +26,7 @@ func JoinKeys(t *Table, key []KeyColumn) string {
 	}
 	// Not qualified with pg_catalog: only then does PostgreSQL accept several arrays.
 	return "unnest(" + strings.Join(args, ", ") + ") WITH ORDINALITY AS k(" +
-		strings.Join(names, ", ") + ", i) JOIN " + t.Only() + " AS t ON " + strings.Join(on, " AND ")
+		strings.Join(names, ", ") + ", i) " + join + " " + t.Only() + " AS t ON " + strings.Join(on, " AND ")
 }
 
 // KeyArrays are the parameters of JoinKeys.

@@ -103,12 +103,36 @@ type reading struct {
 
 func (r reading) found(i int, v conflict.Version) { r.versions[i][r.at] = v }
 
-// each is the query for the version of each row.
+// each is the query for the version of each row. A row is read several times before it is repaired, and mostly stays as
+// it is: so the server gets the xmin that each had, and describes only those that have another one now.
 func (r reading) each() query {
 	if r.table.Whole {
 		return r.copies(r.copiesQuery(), r.keys, r.found)
 	}
-	return r.versionsBy(r.fromKeys(evidence.VersionOf("t.xmin", r.digest())), r.found)
+	known := make([]string, len(r.keys))
+	for i, s := range r.part.rows {
+		if s.Versions != nil {
+			r.found(i, s.Versions[r.at])
+		}
+		known[i] = knownXmin(r.versions[i][r.at])
+	}
+	params := append(schema.KeyArrays(r.keys), db.TextArray(known))
+	sql := fmt.Sprintf("SELECT %s FROM %s WHERE coalesce(t.xmin, '%s') <> ($%d::xid[])[k.i]",
+		evidence.VersionOf("t.xmin", r.digest()), schema.LeftJoinKeys(r.Tab, r.Key), xminOfNoRow, len(params))
+	return r.versionsBy(db.Statement{SQL: sql, Params: params}, r.found)
+}
+
+// No row of a user's table has one of these transaction ids.
+const xminOfNoRow, xminToReadAgain = "0", "1"
+
+func knownXmin(v conflict.Version) string {
+	switch {
+	case !v.Present:
+		return xminOfNoRow
+	case v.Stamp.Author == "" && v.Stamp.At != keyset.Unknown: // its origin may have become known
+		return xminToReadAgain
+	}
+	return v.Xmin
 }
 
 // sum is the query for a hash of which rows exist, and of their digests.

@@ -130,7 +130,10 @@ type RowVersion struct {
 // way unless policy.ReportOnly is set. It returns the rows that were not equal, in the
 // order of the set. Rows that differ or do not settle are not an error.
 func CompareRows(ctx context.Context, peers []Peer, set RowSet, barrier Barrier, policy Policy) (out []Divergence, err error) {
-	found, err := compareSets(ctx, peers, []RowSet{set}, barrier, policy, false)
+	// The later passes of a merge find its own repairs in the logs.
+	f := set.Fork
+	mostlyEqual := f != nil && !f.Merged.IsZero() && len(f.Chosen) == 0 && !set.Whole
+	found, err := compareSets(ctx, peers, []RowSet{set}, barrier, policy, mostlyEqual)
 	if found == nil {
 		return nil, err
 	}
