@@ -1,7 +1,6 @@
 package check
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -164,23 +163,4 @@ func (m model) givenTwice(table, key string) bool {
 		}
 	}
 	return false
-}
-
-// parents: each line has its purchase, and it is the one to which its client added it.
-func parents(f *facts) (found []string) {
-	for _, s := range f.Servers {
-		has := map[string]string{}
-		for _, p := range s.Tables["purchase"] {
-			has[history.Serial(p.Key)] = p.Key
-		}
-		for _, l := range s.Tables["line"] {
-			switch p, ok := has[history.Serial(l.Parent)]; {
-			case !ok:
-				found = append(found, fmt.Sprintf("line %s on %s is an orphan: purchase %s is gone", l.Key, s.Node, l.Parent))
-			case p != l.Parent:
-				found = append(found, fmt.Sprintf("line %s on %s was added to purchase %s, and now belongs to %s", l.Key, s.Node, l.Parent, p))
-			}
-		}
-	}
-	return found
 }

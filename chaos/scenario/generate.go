@@ -255,7 +255,7 @@ func (g *draw) late() {
 		After: "step " + pick(g, "clone", "advance", "subscribe"), For: g.between(500*time.Millisecond, 2*time.Second),
 		Fault: fault.Fault{Kind: fault.AgentKill, Node: string(Actor)},
 	})
-	g.workload = Workload{Clients: 4, Pace: 4 * time.Millisecond, Rates: workload.Rates{Change: 60, Collide: 30, Large: 1}}
+	g.workload = Workload{Clients: 4, Pace: 4 * time.Millisecond, Rates: workload.Rates{Change: 55, Collide: 30, Large: 1, Buy: 6, Amend: 4, Expire: 2}}
 }
 
 // strike adds a fault at some moment of the recovery.

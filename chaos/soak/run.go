@@ -1,6 +1,7 @@
 package soak
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,7 +141,8 @@ func (r *run) prepare(ctx context.Context) error {
 	if err := r.lab.WaitStandbys(ctx); err != nil {
 		return err
 	}
-	if err := mesh.Exec(ctx, mesh.Names()[0], "truncate "+strings.Join(workload.Tables(mesh.Names()...), ", ")); err != nil {
+	tables := append(workload.Tables(mesh.Names()...), workload.Namespace+".purchase", workload.Namespace+".line")
+	if err := mesh.Exec(ctx, mesh.Names()[0], "truncate "+strings.Join(tables, ", ")); err != nil {
 		return err
 	}
 	if err := mesh.WaitCaughtUp(ctx); err != nil {
@@ -168,13 +170,21 @@ func (r *run) write(ctx context.Context) (err error) {
 		return nil
 	}
 	o := workload.Options{
-		Clients: w.Clients, Pace: w.Pace, LargeRows: w.LargeRows, Rates: w.Rates, Seed: r.s.Seed, Start: r.out.Run.Start,
+		Clients: w.Clients, Pace: w.Pace, LargeRows: w.LargeRows, Rates: cmp.Or(w.Rates, defaultRates()), Seed: r.s.Seed, Start: r.out.Run.Start,
 	}
 	for _, s := range r.lab.Mesh().Nodes() {
 		o.Nodes = append(o.Nodes, workload.Node{Name: s.Name(), On: s})
 	}
 	r.work, err = workload.Start(context.WithoutCancel(ctx), o)
 	return err
+}
+
+// defaultRates are those of a scenario that names none. They include the tables with a foreign key, so
+// that the checker parents has something to judge in every kind of run.
+func defaultRates() workload.Rates {
+	r := workload.DefaultRates()
+	r.Buy, r.Amend, r.Expire = 8, 5, 2
+	return r
 }
 
 // stopWriting ends the clients; it may be called again.

@@ -142,7 +142,8 @@ func (k *labCache) close() {
 
 // get returns a lab for a scenario, the last one if it can be used again.
 func (k *labCache) get(ctx context.Context, s *scenario.Scenario) (*chaoslab.Lab, error) {
-	if k.lab != nil && !needsOwnLab(s) && k.like.Nodes == s.Nodes && k.like.Epoch == s.Epoch && k.like.Engine == s.Engine && settings(&k.like) == settings(s) && k.like.FailoverGrace == s.FailoverGrace && slices.Equal(k.like.PG, s.PG) {
+	// A rewind needs what no run has used: standbys, and the place for saved rows.
+	if k.lab != nil && !s.Rewinds() && k.like.Nodes == s.Nodes && k.like.Epoch == s.Epoch && k.like.Engine == s.Engine && settings(&k.like) == settings(s) && k.like.FailoverGrace == s.FailoverGrace && slices.Equal(k.like.PG, s.PG) {
 		return k.lab, nil
 	}
 	err := k.start(ctx, s)
@@ -155,9 +156,6 @@ func (k *labCache) get(ctx context.Context, s *scenario.Scenario) (*chaoslab.Lab
 	return k.lab, err
 }
 
-// needsOwnLab reports whether a scenario needs what no run has used: standbys, sequences, the place for saved rows.
-func needsOwnLab(s *scenario.Scenario) bool { return s.Rewinds() || s.Workload.Rates.Shop() }
-
 // start replaces the last lab by a new one.
 func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 	k.close()
@@ -167,15 +165,12 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 	}
 	k.remove = remove
 	k.like = *s
-	schema := workload.Schema(scenario.NodeNames(s.Nodes)...)
+	schema := append(workload.Schema(scenario.NodeNames(s.Nodes)...), workload.ShopSchema()...)
 	if s.Engine == fault.Spock {
 		schema = append(schema, workload.JournalKey)
 	}
 	if s.Verify || s.HealLinks {
 		schema = append(schema, fault.DriftSchema()...)
-	}
-	if s.Workload.Rates.Shop() {
-		schema = append(schema, workload.ShopSchema()...)
 	}
 	k.lab, err = chaoslab.Start(ctx, chaoslab.Options{
 		Nodes: s.Nodes, Majors: s.PG, Engine: s.Engine, Settings: settings(s), Program: k.o.Program, Dir: dir, Env: k.o.Env, Log: k.o.Log,
