@@ -11,21 +11,24 @@ MAKEFLAGS += --no-builtin-rules
 # What a release is called; a build that is of none says its commit.
 VERSION ?=
 # The release whose exported names have to stay.
-RELEASE ?= 9d3b405
+RELEASE ?= 209aa10
 # What `make demo` and `make test` pass on: make demo ARGS="--nodes 5",
 # make test PKG=./config/... ARGS="-run TestErrors -v".
 ARGS ?=
 PKG  ?= ./...
 # The program of pgEdge ACE, for the benches that race it. It is not part of this project.
 ACE  ?=
-# Each package with servers starts its own; more of them at once than this only
-# makes them wait for one another. One alone would wait while the next is linked.
-TEST_JOBS    ?= 2
-TEST_TIMEOUT ?= 30m
+# Whether the tests run with the race detector, which triples their processor time: RACE=1.
+RACE ?=
+# Tests with servers wait for half of their time, so more of them run at once than there are cores:
+# this many packages, and this many tests of a crowded package.
+TEST_JOBS     ?= 3
+TEST_PARALLEL ?= $(shell echo $$((2 * $$(nproc))))
+TEST_TIMEOUT  ?= 30m
 # Packages whose tests run several meshes with agents at a time: each has the machine to itself.
-CROWDED      := healer/internal/(agent|lab/attack)
+CROWDED       := healer/internal/(agent|lab/attack)
 # Packages that test the servers of the lab, or build the program to kill it.
-SERVERS_ONLY := healer/internal/lab/(attack|localpg)
+SERVERS_ONLY  := healer/internal/lab/(attack|localpg)
 # How often a test that fails is run again; never by default. REPEATED is where such tests are listed.
 RERUN    ?=
 REPEATED := bin/repeated
@@ -33,14 +36,27 @@ REPEATED := bin/repeated
 # What `make dist` makes packages for.
 ARCHS ?= amd64 arm64
 
-TOOL     := go tool -modfile=tools/go.mod
+TOOL := go tool -modfile=tools/go.mod
+
+# The program and its tests are compiled alike, so that each finds the other's packages in the build cache.
+go = CGO_ENABLED=0 go $(1) -trimpath
+ifeq ($(RACE),)
+TEST_ENV   := CGO_ENABLED=0
+TEST_FLAGS := -trimpath
+else
+# By default each program sleeps for a second before it ends.
+TEST_ENV   := CGO_ENABLED=1 GORACE="$${GORACE:-atexit_sleep_ms=10}"
+TEST_FLAGS := -race
+endif
+# make lint vets.
+TEST_FLAGS += -vet=off -timeout $(TEST_TIMEOUT)
 
 # The command that tests some packages; flags of `go test` may follow it.
 ifeq ($(RERUN),)
-gotest = go test $(1) -timeout $(TEST_TIMEOUT)
+gotest = $(TEST_ENV) go test $(1) $(TEST_FLAGS)
 else
-gotest = $(TOOL) gotestsum -f standard-quiet --hide-summary skipped --rerun-fails=$(RERUN) --rerun-fails-run-root-test --rerun-fails-abort-on-data-race \
-	--rerun-fails-report "$$(mkdir -p $(REPEATED) && mktemp -p $(REPEATED))" --packages "$(1)" -- -timeout $(TEST_TIMEOUT)
+gotest = $(TEST_ENV) $(TOOL) gotestsum -f standard-quiet --hide-summary skipped --rerun-fails=$(RERUN) --rerun-fails-run-root-test --rerun-fails-abort-on-data-race \
+	--rerun-fails-report "$$(mkdir -p $(REPEATED) && mktemp -p $(REPEATED))" --packages "$(1)" -- $(TEST_FLAGS)
 endif
 
 .PHONY: help
@@ -52,7 +68,7 @@ help: ## List the targets
 
 .PHONY: build
 build: ## Build bin/healer: static, without paths of this machine
-	CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X main.version=$(VERSION)" -o bin/healer ./cmd/healer
+	$(call go,build) -ldflags "-s -w -X main.version=$(VERSION)" -o bin/healer ./cmd/healer
 
 .PHONY: man
 man: build ## Write the manual pages to bin/man
@@ -61,7 +77,7 @@ man: build ## Write the manual pages to bin/man
 
 .PHONY: postgres
 postgres: ## Install the PostgreSQL servers for demo and tests
-	go run ./internal/lab/getpostgres
+	$(call go,run) ./internal/lab/getpostgres
 
 .PHONY: demo
 demo: build postgres ## Run a real cluster here, kill a node, watch it heal
@@ -95,32 +111,34 @@ packages: ## Install pglogical, Patroni and PgBouncer for the tests (Debian 12, 
 
 .PHONY: test-unit
 test-unit: ## Run the tests that need no server, and install nothing: PKG=./planner/... for some
-	go test -short -vet=off -p 4 $(ARGS) $$(go list $(PKG) | grep -vE '^$(SERVERS_ONLY)$$')
+	$(call gotest,$$(go list $(PKG) | grep -vE '^$(SERVERS_ONLY)$$' | xargs)) -short -p 4 $(ARGS)
 
 .PHONY: test
 test: postgres ## Run the tests, without their exhaustive variants: PKG=./planner/... for some, ARGS="-run X -v" for more
-	@race= cc=$$(go env CC)
-	if [[ $$(go env CGO_ENABLED) == 1 ]] && command -v "$${cc%% *}" >/dev/null; then
-		race=-race
-		# By default each program sleeps for a second before it ends.
-		export GORACE="$${GORACE:-atexit_sleep_ms=10}"
-	else
-		export CGO_ENABLED=0
-		echo "make test: no C compiler ($$cc): the tests run without the race detector" >&2
-	fi
-	run() { # JOBS PACKAGES
-		[[ -z $$2 ]] || $(call gotest,$$2) $$race -vet=off -p $$1 $(ARGS) # make lint vets
+	@run() { # PACKAGES FLAGS...
+		[[ -z $$1 ]] || $(call gotest,$$1) "$${@:2}" $(ARGS)
 	}
 	all=$$(go list $(PKG))
 	failed=0
-	run $(TEST_JOBS) "$$(sed -E '\#^$(CROWDED)$$#d' <<< "$$all" | xargs)" || failed=1
-	run 1 "$$(sed -nE '\#^$(CROWDED)$$#p' <<< "$$all" | xargs)" || failed=1
+	run "$$(sed -E '\#^$(CROWDED)$$#d' <<< "$$all" | xargs)" -p $(TEST_JOBS) || failed=1
+	run "$$(sed -nE '\#^$(CROWDED)$$#p' <<< "$$all" | xargs)" -p 1 -parallel $(TEST_PARALLEL) || failed=1
 	exit $$failed
 
 # A test that calls pgtest.Exhaustive runs only if -run chooses it.
 .PHONY: test-all
-test-all: ## Run the exhaustive variants too, which takes twice as long
-	$(MAKE) test ARGS='-run=. $(ARGS)'
+test-all: ## Run the exhaustive variants too, and all with the race detector
+	$(MAKE) test RACE=1 ARGS='-run=. $(ARGS)'
+
+.PHONY: test-times
+test-times: ## Run make test, and list what has failed and what takes longest: ARGS=-run=. for all tests
+	@mkdir -p bin
+	failed=0
+	$(MAKE) test ARGS='-json -count=1 $(ARGS)' >bin/tests.json || failed=1
+	sed -nE 's#.*"Action":"(pass|fail)","Package":"healer/([^"]*)"(,"Test":"([^"]*)")?,"Elapsed":([0-9.]+).*#\5\t\1\t\2 \4#p' bin/tests.json |
+		sort -rn >bin/test-times.txt
+	awk 'NR <= 40 || $$2 == "fail"' bin/test-times.txt
+	echo "$$SECONDS s in all. Every test is in bin/test-times.txt, and its output in bin/tests.json"
+	exit $$failed
 
 # The console's page in a real browser. ARGS="-args -shots DIR" keeps pictures of it.
 .PHONY: test-console

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"healer/events"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -76,6 +77,7 @@ func runWith(t *testing.T, ctx context.Context, program string, o Options) (Repo
 
 // TestAgentThatEnds: the demo reports why in one JSON object, and cleans up.
 func TestAgentThatEnds(t *testing.T) {
+	pgtest.NeedsServers(t)
 	program := filepath.Join(t.TempDir(), "healer")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\necho no such luck\nexit 3\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -93,6 +95,7 @@ func TestAgentThatEnds(t *testing.T) {
 
 // TestInterruption interrupts the run at several moments of its start.
 func TestInterruption(t *testing.T) {
+	pgtest.NeedsServers(t)
 	program := filepath.Join(t.TempDir(), "healer")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\nexec sleep 1000\n"), 0o755); err != nil {
 		t.Fatal(err)

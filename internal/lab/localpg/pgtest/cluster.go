@@ -37,10 +37,11 @@ func Unattended(tb testing.TB, mesh *localpg.Mesh) *localcluster.Cluster {
 	return Cluster(tb, mesh, localcluster.Options{Broker: "nats://" + Addr(tb)})
 }
 
-// Build builds the healer program with these build tags. Like `make build` it does without cgo, so
-// it finds the packages in the build cache.
+// Build builds the healer program with these build tags. It compiles as `make build` does, so it finds
+// the packages in the build cache.
 func Build(path string, tags ...string) error {
-	cmd := exec.CommandContext(context.Background(), "go", "build", "-ldflags", "-w", "-tags", strings.Join(tags, ","), "-o", path, "healer/cmd/healer")
+	cmd := exec.CommandContext(context.Background(), "go", "build", "-trimpath", "-ldflags", "-w",
+		"-tags", strings.Join(tags, ","), "-o", path, "healer/cmd/healer")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build: %w\n%s", err, out)
