@@ -25,8 +25,9 @@ RACE ?=
 TEST_JOBS     ?= 3
 TEST_PARALLEL ?= $(shell echo $$((2 * $$(nproc))))
 TEST_TIMEOUT  ?= 30m
-# Packages whose tests run several meshes with agents at a time: each has the machine to itself.
-CROWDED       := healer/internal/(agent|lab/attack)
+# Packages whose tests run several meshes with agents at a time. With the race detector each needs the
+# machine to itself; without it, the other packages fill their waits.
+CROWDED       := $(if $(RACE),healer/internal/(agent|lab/attack),none)
 # Packages that test the servers of the lab, or build the program to kill it.
 SERVERS_ONLY  := healer/internal/lab/(attack|localpg)
 # How often a test that fails is run again; never by default. REPEATED is where such tests are listed.

@@ -17,6 +17,7 @@ import (
 
 	"healer/detector/gossip"
 	"healer/internal/command/reach"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/tlsfile/tlstest"
@@ -117,14 +118,13 @@ func (v *vault) look() {
 // file writes a cluster's file.
 func (v *vault) file(name, cluster, more string, dsn func(i int) string, addrs []string) string {
 	v.t.Helper()
-	var b strings.Builder
-	fmt.Fprintf(&b, "cluster: %s\n%snodes:\n", cluster, more)
+	f := localcluster.File{Cluster: cluster, Settings: more}
 	for i := range 3 {
 		a := addrs[4*i:]
-		fmt.Fprintf(&b, "  - {name: n%d, dsn: %q, gossip: %q, api: %q, nats: {client: %q, cluster: %q}}\n", i+1, dsn(i), a[0], a[1], a[2], a[3])
+		f.Nodes = append(f.Nodes, localcluster.Address{Node: fmt.Sprintf("n%d", i+1), DSN: dsn(i), Gossip: a[0], API: a[1], NATS: a[2], Route: a[3]})
 	}
 	path := filepath.Join(v.dir, name)
-	v.must(os.WriteFile(path, []byte(b.String()), 0o600))
+	v.must(f.Write(path))
 	return path
 }
 

@@ -4,9 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 
 	"healer/internal/build"
@@ -16,22 +13,6 @@ import (
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
 )
-
-// file writes the cluster file for commands.
-func (c *cluster) file() string {
-	c.Helper()
-	var b strings.Builder
-	fmt.Fprintf(&b, "cluster: %s\nnodes:\n", c.cfg.Cluster)
-	for _, n := range c.cfg.Nodes {
-		fmt.Fprintf(&b, "  - {name: %s, dsn: %q, gossip: %q, api: %q, nats: {client: %q, cluster: %q}}\n",
-			n.Name, n.DSN, n.Gossip, n.API, n.NATS.Client, n.NATS.Cluster)
-	}
-	path := filepath.Join(c.TempDir(), "healer.yaml")
-	if err := os.WriteFile(path, []byte(b.String()), 0o600); err != nil {
-		c.Fatal(err)
-	}
-	return path
-}
 
 // An operator may recover by hand what the agents recover at the same time. One of the two yields,
 // and every transaction is applied once. The agents remember what the command cannot read from the
@@ -54,7 +35,7 @@ func TestRecoveryByHandBesideAgents(t *testing.T) {
 	code := cli.App{
 		Stdin: &bytes.Buffer{}, Stdout: &out, Stderr: &out, Build: build.Read("v1"),
 		CheckDSN: check, RecoveryCommands: recovery.Commands(check),
-	}.Run(ctx, []string{"recovery", "run", "--failed", "n1", "--yes", "--wait", "--config", c.file()})
+	}.Run(ctx, []string{"recovery", "run", "--failed", "n1", "--yes", "--wait", "--config", c.file("")})
 	if code != 0 {
 		t.Fatalf("exit code %d\n%s", code, out.String())
 	}

@@ -24,6 +24,7 @@ import (
 	"healer/internal/agent"
 	"healer/internal/agent/tracing"
 	"healer/internal/broker"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -99,13 +100,11 @@ func newCluster(t *testing.T, opts localpg.Options, dsn func(*localpg.Server) st
 	cfg := config.Defaults()
 	cfg.Cluster = "test"
 	cfg.Detection.FlapAfter = 1000 // servers that are killed on purpose must not be held down
-	for _, s := range c.Mesh.Nodes() {
-		n := config.Node{
-			Name: s.Name(), DSN: s.DSN(), Gossip: pgtest.Addr(t), API: pgtest.Addr(t),
-			NATS: config.NodeNATS{Client: pgtest.Addr(t), Cluster: pgtest.Addr(t)},
-		}
+	nodes := pgtest.Cluster(t, c.Mesh, localcluster.Options{})
+	for _, a := range nodes.File().Nodes {
+		n := config.Node{Name: a.Node, DSN: a.DSN, Gossip: a.Gossip, API: a.API, NATS: config.NodeNATS{Client: a.NATS, Cluster: a.Route}}
 		if dsn != nil {
-			n.DSN = dsn(s)
+			n.DSN = dsn(c.Mesh.Node(a.Node))
 		}
 		cfg.Nodes = append(cfg.Nodes, n)
 		c.dirs[n.Name] = t.TempDir()
@@ -115,6 +114,18 @@ func newCluster(t *testing.T, opts localpg.Options, dsn func(*localpg.Server) st
 	c.cfg = &cfg
 	t.Cleanup(c.stopAll)
 	return c
+}
+
+// file writes the cluster file for commands. They reach NATS at broker, or else at the agents.
+func (c *cluster) file(broker string) string {
+	c.Helper()
+	f := localcluster.File{Cluster: c.cfg.Cluster, Broker: broker}
+	for _, n := range c.cfg.Nodes {
+		f.Nodes = append(f.Nodes, localcluster.Address{Node: n.Name, DSN: n.DSN, Gossip: n.Gossip, API: n.API, NATS: n.NATS.Client, Route: n.NATS.Cluster})
+	}
+	path := filepath.Join(c.TempDir(), "healer.yaml")
+	c.Must(f.Write(path))
+	return path
 }
 
 // apiToken is the token of the agents' API.

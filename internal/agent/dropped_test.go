@@ -3,9 +3,7 @@ package agent_test
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -30,14 +28,7 @@ import (
 // output.
 func (c *cluster) command(args ...string) (int, string) {
 	c.Helper()
-	file := fmt.Sprintf("cluster: %s\nnats: {url: %q}\nnodes:\n", c.cfg.Cluster, strings.Join(c.cfg.NATSURLs(), ","))
-	for _, n := range c.cfg.Nodes {
-		file += fmt.Sprintf("  - {name: %s, dsn: %q, gossip: %q, api: %q}\n", n.Name, n.DSN, n.Gossip, n.API)
-	}
-	path := filepath.Join(c.TempDir(), "cluster.yaml")
-	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
-		c.Fatal(err)
-	}
+	path := c.file(strings.Join(c.cfg.NATSURLs(), ","))
 	check := func(string) (string, error) { return "", nil }
 	var said bytes.Buffer
 	return cli.App{

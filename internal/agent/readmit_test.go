@@ -76,10 +76,12 @@ func (c *cluster) fork(late string) {
 // A promoted standby lacks n1's last transactions, while all nodes are written to. Agents that may, take
 // it back by themselves, with the privileges that docs/privileges.md names.
 func TestPromotedStandbyIsTakenBack(t *testing.T) {
-	pgtest.Exhaustive(t)
 	t.Parallel()
 	for _, major := range []int{16, 18} {
 		t.Run(fmt.Sprint(major), func(t *testing.T) {
+			if major != 18 {
+				pgtest.Exhaustive(t)
+			}
 			t.Parallel()
 			c := leastPrivileged(t, major)
 			for _, n := range c.Mesh.Names() {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -261,14 +260,8 @@ func reunited(reason string) returned {
 func (r *returns) takenBack(args ...string) {
 	r.Helper()
 	ctx := r.Context()
-	var file, say strings.Builder
-	fmt.Fprintf(&file, "cluster: %s\nnodes:\n", r.cfg.Cluster)
-	for _, n := range r.cfg.Nodes {
-		fmt.Fprintf(&file, "  - {name: %s, dsn: %q, gossip: %q, api: %q, nats: {client: %q, cluster: %q}}\n",
-			n.Name, n.DSN, n.Gossip, n.API, n.NATS.Client, n.NATS.Cluster)
-	}
-	path := filepath.Join(r.TempDir(), "healer.yaml")
-	r.Must(os.WriteFile(path, []byte(file.String()), 0o600))
+	var say strings.Builder
+	path := r.file("")
 	stop := r.write("n2")
 	code := cli.App{
 		Stdin: strings.NewReader("n1\n"), Stdout: &say, Stderr: &say, NodeCommands: nodes.Commands(nil),

@@ -263,7 +263,6 @@ func TestCancelledRecoveryOfALivingNode(t *testing.T) {
 
 // In mode advise a plan waits for its approval.
 func TestAdvisedPlanIsApproved(t *testing.T) {
-	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.cfg.Mode = config.ModeAdvise

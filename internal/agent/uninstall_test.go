@@ -68,7 +68,6 @@ func (c *cluster) ours() string {
 // Uninstall removes everything that Healer has made, and nothing else, once that is safe. Until
 // then it is refused, and nothing changes.
 func TestUninstall(t *testing.T) {
-	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Tables: []string{"account", "entry"}}, nil)
 	// Then Healer needs its own publication there.

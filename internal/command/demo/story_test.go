@@ -17,7 +17,6 @@ import (
 
 // TestDemo runs the whole demo with real agents and a small gap.
 func TestDemo(t *testing.T) {
-	pgtest.Exhaustive(t)
 	pgtest.NeedsServers(t)
 	program := filepath.Join(t.TempDir(), "healer")
 	if err := pgtest.Build(program); err != nil {

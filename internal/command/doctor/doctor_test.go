@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -112,15 +110,7 @@ func TestDoctor(t *testing.T) {
 // examined is doctor's result for a mesh, with that exit code.
 func examined(t *testing.T, mesh *localpg.Mesh, code int) (f found) {
 	t.Helper()
-	var b strings.Builder
-	b.WriteString("cluster: app\nnats: {url: \"nats://127.0.0.1:1\"}\nnodes:\n")
-	for i, s := range mesh.Nodes() {
-		fmt.Fprintf(&b, "  - name: %s\n    dsn: %q\n    gossip: 127.0.0.1:%d\n    api: 127.0.0.1:%d\n", s.Name(), s.DSN(), i+1, i+101)
-	}
-	file := filepath.Join(t.TempDir(), "cluster.yaml")
-	if err := os.WriteFile(file, []byte(b.String()), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := pgtest.Unattended(t, mesh).Path()
 	check := func(string) (string, error) { return "", nil }
 	var out, say bytes.Buffer
 	got := cli.App{

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,6 +21,7 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/nodes"
 	"healer/internal/engines"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
@@ -67,17 +66,16 @@ func newLabAs(t *testing.T, o localpg.Options, role string) *lab {
 	t.Helper()
 	l := &lab{Lab: pgtest.NewLab(t, o)}
 	broker, err := natsbus.StartServer(t.Context(), natsbus.ServerOptions{
-		Node: "solo", Cluster: "app", Client: freeAddr(t), Route: freeAddr(t), StoreDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
+		Node: "solo", Cluster: "app", Client: pgtest.Addr(t), Route: pgtest.Addr(t), StoreDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
 	})
 	l.Must(err)
 	t.Cleanup(func() { l.Must(broker.Shutdown(context.Background())) })
-	var b strings.Builder
-	fmt.Fprintf(&b, "cluster: app\nnats: {url: %q}\nnodes:\n", broker.URL())
-	for i, s := range l.Mesh.Nodes() { // no agent listens there
-		fmt.Fprintf(&b, "  - name: %s\n    dsn: %q\n    gossip: 127.0.0.1:%d\n    api: 127.0.0.1:%d\n", s.Name(), s.DSN()+role, 10+i, 30+i)
-	}
-	l.file = filepath.Join(t.TempDir(), "healer.yaml")
-	l.Must(os.WriteFile(l.file, []byte(b.String()), 0o600))
+	cluster := pgtest.Cluster(t, l.Mesh, localcluster.Options{Broker: broker.URL()})
+	l.file = cluster.Path()
+	l.Must(cluster.File().With(func(a localcluster.Address) localcluster.Address {
+		a.DSN += role
+		return a
+	}).Write(l.file))
 	l.bus, err = natsbus.Dial(t.Context(), natsbus.DialOptions{Cluster: "app", Name: "test", InProcess: broker})
 	l.Must(err)
 	t.Cleanup(func() { l.bus.Close() })
@@ -90,16 +88,6 @@ func newLabAs(t *testing.T, o localpg.Options, role string) *lab {
 	l.Must(err)
 	t.Cleanup(stop)
 	return l
-}
-
-func freeAddr(t *testing.T) string {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	return ln.Addr().String()
 }
 
 // run runs `healer node ARGS --config FILE`.

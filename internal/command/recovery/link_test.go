@@ -98,7 +98,6 @@ func (l *lab) healed(tables map[string]string) {
 }
 
 func TestLinkHeal(t *testing.T) {
-	pgtest.Exhaustive(t)
 	t.Parallel()
 	shared := newLinkLab(t)
 	shared.healer(0, "link heal --yes", "no link is stopped")

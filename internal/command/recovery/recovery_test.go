@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -45,18 +43,15 @@ func newLab(t *testing.T) *lab {
 
 func newLabWith(t *testing.T, opts localpg.Options) *lab {
 	t.Helper()
-	l := &lab{Lab: pgtest.NewLab(t, opts), file: filepath.Join(t.TempDir(), "cluster.yaml")}
-	var b strings.Builder
-	b.WriteString("cluster: app\nnats: {url: \"nats://127.0.0.1:1\"}\nnodes:\n")
+	l := &lab{Lab: pgtest.NewLab(t, opts)}
+	l.file = pgtest.Unattended(t, l.Mesh).Path()
 	servers := map[string]*postgres.Server{}
-	for i, s := range l.Mesh.Nodes() {
-		fmt.Fprintf(&b, "  - name: %s\n    dsn: %q\n    gossip: 127.0.0.1:%d\n    api: 127.0.0.1:%d\n", s.Name(), s.DSN(), i+1, i+101)
+	for _, s := range l.Mesh.Nodes() {
 		server, err := postgres.Open(s.Name(), s.DSN())
 		l.Must(err)
 		defer server.Close()
 		servers[s.Name()] = server
 	}
-	l.Must(os.WriteFile(l.file, []byte(b.String()), 0o600))
 	e := engines.New(config.EngineAuto, engine.Options{Cluster: "app", Servers: servers, Log: slog.New(slog.DiscardHandler)})
 	defer e.Close()
 	e.ObserveAll(t.Context()) // the engine learns the providers

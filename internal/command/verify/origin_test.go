@@ -4,10 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -47,17 +44,13 @@ func newRig(t *testing.T) *rig {
 		`CREATE TABLE account (id bigint PRIMARY KEY, owner text, amount bigint)`,
 	}})}
 	servers := map[string]*postgres.Server{}
-	var file strings.Builder
-	file.WriteString("cluster: app\nnats: {url: \"nats://127.0.0.1:1\"}\nnodes:\n")
-	for i, n := range r.Mesh.Nodes() {
+	for _, n := range r.Mesh.Nodes() {
 		s, err := postgres.Open(n.Name(), n.DSN())
 		r.Must(err)
 		t.Cleanup(s.Close)
 		servers[n.Name()] = s
-		fmt.Fprintf(&file, "  - {name: %s, dsn: %q, gossip: \"127.0.0.1:%d\", api: \"127.0.0.1:%d\"}\n", n.Name(), n.DSN(), i+1, i+11)
 	}
-	r.file = filepath.Join(t.TempDir(), "healer.yaml")
-	r.Must(os.WriteFile(r.file, []byte(file.String()), 0o600))
+	r.file = pgtest.Unattended(t, r.Mesh).Path()
 	r.engine = native.New(engine.Options{Cluster: "app", Servers: servers, Log: slog.New(slog.DiscardHandler)})
 	t.Cleanup(r.engine.Close)
 	return r

@@ -2,11 +2,10 @@ package verify_test
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"healer/internal/command/cli/clitest"
 	"healer/internal/command/repairs"
 	"healer/internal/command/verify"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
@@ -80,16 +80,17 @@ func TestScript(t *testing.T) {
 				Schema: schema(), Tables: []string{"big", `"Odd Name"`, "empty", "loose", "other.part"},
 			})
 			env.Values["mesh"] = mesh
-			for _, f := range []struct{ name, file string }{
-				{"cluster.yaml", clusterFile(mesh, "")},
-				{"dead.yaml", clusterFile(mesh, "n3")},
-				{"stop.yaml", clusterFile(mesh, "") + "recovery: {conflicts: stop}\n"},
-			} {
-				if err := os.WriteFile(filepath.Join(env.WorkDir, f.name), []byte(f.file), 0o600); err != nil {
-					return err
+			file := pgtest.Unattended(t, mesh).File()
+			nobody := pgtest.Addr(t)
+			dead, stop := file.With(func(a localcluster.Address) localcluster.Address {
+				if a.Node == "n3" {
+					a.DSN = "postgres://nobody@" + nobody + "/app"
 				}
-			}
-			return nil
+				return a
+			}), file
+			stop.Settings = "recovery: {conflicts: stop}"
+			in := func(name string) string { return filepath.Join(env.WorkDir, name) }
+			return errors.Join(file.Write(in("cluster.yaml")), dead.Write(in("dead.yaml")), stop.Write(in("stop.yaml")))
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"code": clitest.Code, "sql": sql(""), "settle": settle, "repair": repairID,
@@ -99,19 +100,6 @@ func TestScript(t *testing.T) {
 				select pg_replication_origin_session_setup('test');`),
 		},
 	})
-}
-
-func clusterFile(m *localpg.Mesh, dead string) string {
-	var b strings.Builder
-	b.WriteString("cluster: app\nnats: {url: \"nats://127.0.0.1:1\"}\nnodes:\n")
-	for i, s := range m.Nodes() {
-		dsn := s.DSN()
-		if s.Name() == dead {
-			dsn = "host=127.0.0.1 port=1 dbname=app user=nobody"
-		}
-		fmt.Fprintf(&b, "  - name: %s\n    dsn: %q\n    gossip: 127.0.0.1:%d\n    api: 127.0.0.1:%d\n", s.Name(), dsn, i+1, i+101)
-	}
-	return b.String()
 }
 
 func meshOf(ts *testscript.TestScript) *localpg.Mesh {

@@ -2,8 +2,6 @@ package verify_test
 
 import (
 	"bytes"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -20,10 +18,7 @@ import (
 func TestVerifyOfSpock(t *testing.T) {
 	t.Parallel()
 	mesh := pgtest.Mesh(t, localpg.Options{Engine: localpg.Spock, Schema: []string{`create table big (id int primary key, v text)`}})
-	file := filepath.Join(t.TempDir(), "cluster.yaml")
-	if err := os.WriteFile(file, []byte(clusterFile(mesh, "")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := pgtest.Unattended(t, mesh).Path()
 	exec := func(node, sql string) {
 		t.Helper()
 		if err := mesh.Exec(t.Context(), node, sql); err != nil {
