@@ -145,8 +145,8 @@ func TestReadmitKeepsIntegrity(t *testing.T) {
 				"duplicate: public.users (5), public.users (4)",
 				"orphan: public.orders_all (11), public.users (3)",
 				"orphan: public.tree (3), public.tree (2)",
-				"other_parent: public.lines (n2), public.orders_all (10)",
-				"other_parent: public.lines (t10), public.orders_all (10)",
+				"other_parent: public.lines (n2  ), public.orders_all (10)",
+				"other_parent: public.lines (t10 ), public.orders_all (10)",
 			}, hazards); diff != "" {
 				t.Errorf("hazards (-want +got):\n%s", diff)
 			}
