@@ -85,8 +85,11 @@ func assessRows(s Status) (critical, degraded []string) {
 		return nil, nil
 	}
 	if i := slices.IndexFunc(v.Rows, func(r DifferingRow) bool { return r.Undecided != "" }); i >= 0 {
-		critical = append(critical, fmt.Sprintf("undecided: nothing shows which version of %s(%s) is right (%s); choose a node: "+
-			"healer verify --repair --prefer NODE --dry-run", v.Rows[i].Table, v.Rows[i].Key, v.Rows[i].Undecided))
+		why := "undecided: nothing shows which version of %s(%s) is right (%s); choose a node: healer verify --repair --prefer NODE --dry-run"
+		if v.Rows[i].Undecided == "shared_sequence" {
+			why = "undecided: %s(%s) is the number of different rows (%s); for the sequence and how to keep them all: healer verify --repair --dry-run"
+		}
+		critical = append(critical, fmt.Sprintf(why, v.Rows[i].Table, v.Rows[i].Key, v.Rows[i].Undecided))
 	}
 	if v.Differing > 0 {
 		more := ""

@@ -332,6 +332,7 @@ type Divergence struct {
 	Cause string `json:"cause,omitempty"`
 	// Undecided is set if the agents repair rows, but nothing shows which version of this one is right:
 	// time_unknown, deletion_unknown or same_write. An operator settles it with healer verify --repair --prefer NODE --dry-run.
+	// With shared_sequence they are different rows, which have to be renumbered.
 	Undecided string `json:"undecided,omitempty"`
 }
 

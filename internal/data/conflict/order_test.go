@@ -108,7 +108,8 @@ func drawSkewedMesh(t *rapid.T, skew int64) skewedMesh {
 	names := []string{"n1", "n2", "n3", "n4"}
 	m := skewedMesh{
 		Situation{Names: names, Versions: make([]Version, len(names)), Touch: &keyset.Row{}},
-		make([][]keyset.Stamp, len(names)), map[keyset.Stamp]map[keyset.Stamp]bool{},
+		make([][]keyset.Stamp, len(names)),
+		map[keyset.Stamp]map[keyset.Stamp]bool{},
 	}
 	clocks := rapid.SliceOfN(rapid.Int64Range(100-skew, 100+skew), len(names), len(names)).Draw(t, "clocks")
 	var writes []keyset.Stamp
