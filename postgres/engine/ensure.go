@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -254,7 +255,7 @@ func setPublication(ctx context.Context, tx postgres.Tx, name string, have publi
 // from it are replicated tables themselves.
 func (s shape) sql() string {
 	var b strings.Builder
-	b.WriteString("ONLY " + postgres.Ident(s.Schema) + "." + postgres.Ident(s.Name))
+	b.WriteString("ONLY " + schema.QuoteTable(s.TableName))
 	if len(s.Columns) > 0 {
 		quoted := make([]string, len(s.Columns))
 		for i, c := range s.Columns {

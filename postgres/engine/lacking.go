@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -207,7 +208,7 @@ func (t lack) addColumns(table string) string {
 }
 
 func (t lack) sql() string {
-	table := postgres.Ident(t.Schema) + "." + postgres.Ident(t.Name)
+	table := schema.QuoteTable(t.TableName)
 	if !t.whole {
 		return t.addColumns(table)
 	}

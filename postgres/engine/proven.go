@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -73,6 +74,6 @@ func (e *Engine) HasRow(ctx context.Context, node string, table topology.TableNa
 	}
 	var got struct{ Has, Old bool }
 	err = s.JSON(ctx, &got, `SELECT jsonb_build_object('has', count(*) > 0, 'old', bool_or(age(xmin) >= age(($1::bigint % 4294967296)::text::xid)))
-		FROM `+postgres.Ident(table.Schema)+"."+postgres.Ident(table.Name)+" WHERE "+strings.Join(where, " AND "), xid)
+		FROM `+schema.QuoteTable(table)+" WHERE "+strings.Join(where, " AND "), xid)
 	return got.Has, got.Old, err
 }

@@ -228,7 +228,7 @@ func (b *books) wroteRows(ctx context.Context, tables []topology.TableName, of [
 		return false, b.wrap(err)
 	}
 	for _, t := range tables {
-		got, err := db.Query(ctx, b.Conn, "SELECT EXISTS (SELECT FROM "+schema.QuoteIdent(t.Schema)+"."+schema.QuoteIdent(t.Name)+" AS t WHERE t.xmin = ANY ($1::xid[]))", db.TextArray(ids))
+		got, err := db.Query(ctx, b.Conn, "SELECT EXISTS (SELECT FROM "+schema.QuoteTable(t)+" AS t WHERE t.xmin = ANY ($1::xid[]))", db.TextArray(ids))
 		if err != nil {
 			return false, b.wrap(fmt.Errorf("table %s: %w", t, err))
 		}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+
+	"healer/internal/data/schema"
 )
 
 // Allotment is how a new node gets numbers of its own.
@@ -40,7 +42,7 @@ func Allot(ctx context.Context, job Job) (out Allotment, _ error) {
 		}
 		all := f.turnSpan(span{s.first, s.last})
 		out.SQL = append(out.SQL, fmt.Sprintf("ALTER SEQUENCE %s INCREMENT %d MINVALUE %d MAXVALUE %d START %d RESTART",
-			ident(f.TableName), f.Increment, all.from, all.to, f.turn(s.start)))
+			schema.QuoteTable(f.TableName), f.Increment, all.from, all.to, f.turn(s.start)))
 	}
 	return out, nil
 }

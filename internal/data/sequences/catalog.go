@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -106,7 +107,7 @@ func readPositions(ctx context.Context, s *postgres.Server, all []*sequence) err
 		parts := make([]string, len(some))
 		for i, q := range some {
 			parts[i] = fmt.Sprintf(`(SELECT jsonb_build_object('called', is_called, 'next', least(greatest(%s, %d), %d)) FROM %s)`,
-				q.nextSQL(), int64(math.MinInt64), int64(math.MaxInt64), ident(q.TableName))
+				q.nextSQL(), int64(math.MinInt64), int64(math.MaxInt64), schema.QuoteTable(q.TableName))
 		}
 		var got []position
 		if err := s.JSON(ctx, &got, "SELECT jsonb_build_array("+strings.Join(parts, ", ")+")"); err != nil {
@@ -171,9 +172,5 @@ func (q *sequence) plain() bool {
 // grant is the statement that lets the role read and set the sequence.
 func (q *sequence) grant() string {
 	return fmt.Sprintf("GRANT USAGE ON SCHEMA %[1]s TO %[3]s; GRANT SELECT, UPDATE ON SEQUENCE %[2]s TO %[3]s",
-		postgres.Ident(q.Schema), ident(q.TableName), postgres.Ident(q.Role))
-}
-
-func ident(t topology.TableName) string {
-	return postgres.Ident(t.Schema) + "." + postgres.Ident(t.Name)
+		postgres.Ident(q.Schema), schema.QuoteTable(q.TableName), postgres.Ident(q.Role))
 }

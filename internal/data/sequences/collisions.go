@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -141,10 +142,10 @@ func (f family) interleave(ctx context.Context, s *postgres.Server, nodes int) (
 	used := fmt.Sprint("last_value, ", f.turn(f.furthest()))
 	for _, c := range f.Columns {
 		if c.Plain {
-			used += fmt.Sprintf(", (SELECT %s(%s)::bigint FROM %s WHERE %[2]s %[4]s %[5]d)", end, postgres.Ident(c.Name), ident(c.Table), within, f.turn(t.own.last))
+			used += fmt.Sprintf(", (SELECT %s(%s)::bigint FROM %s WHERE %[2]s %[4]s %[5]d)", end, postgres.Ident(c.Name), schema.QuoteTable(c.Table), within, f.turn(t.own.last))
 		}
 	}
-	name, out := ident(f.TableName), map[string]string{}
+	name, out := schema.QuoteTable(f.TableName), map[string]string{}
 	for i, p := range f.peers {
 		out[p.node] = fmt.Sprintf("BEGIN; ALTER SEQUENCE %[1]s INCREMENT %[2]d%[3]s; SELECT setval(%[4]s, (%[5]s(%[6]s) / %[2]d + %[7]d) * %[2]d + %[8]d) FROM %[1]s; COMMIT;",
 			name, step, bound, postgres.Literal(name), of, used, ahead, i+1)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/data/schema"
 	"healer/postgres"
 )
 
@@ -99,19 +100,19 @@ func (t *task) widen(s series) string {
 	q := t.values.of
 	switch {
 	case s.last < q.usable().last:
-		return fmt.Sprintf("on %s: ALTER SEQUENCE %s START ... RESTART, in a range that no other node has", t.node, ident(q.TableName))
+		return fmt.Sprintf("on %s: ALTER SEQUENCE %s START ... RESTART, in a range that no other node has", t.node, schema.QuoteTable(q.TableName))
 	case s.last < q.limit() || q.limit() == math.MaxInt64:
 		bound := "MAXVALUE"
 		if q.Increment < 0 {
 			bound = "MINVALUE"
 		}
-		return fmt.Sprintf("on %s: ALTER SEQUENCE %s %s ..., short of the other nodes' ranges", t.node, ident(q.TableName), bound)
+		return fmt.Sprintf("on %s: ALTER SEQUENCE %s %s ..., short of the other nodes' ranges", t.node, schema.QuoteTable(q.TableName), bound)
 	}
 	var sql []string
 	for _, c := range q.Columns {
 		if c.Plain && c.Max < math.MaxInt64 {
-			sql = append(sql, fmt.Sprintf("ALTER TABLE %s ALTER %s TYPE bigint;", ident(c.Table), postgres.Ident(c.Name)))
+			sql = append(sql, fmt.Sprintf("ALTER TABLE %s ALTER %s TYPE bigint;", schema.QuoteTable(c.Table), postgres.Ident(c.Name)))
 		}
 	}
-	return "on every node: " + strings.Join(append(sql, "ALTER SEQUENCE "+ident(q.TableName)+" AS bigint"), " ")
+	return "on every node: " + strings.Join(append(sql, "ALTER SEQUENCE "+schema.QuoteTable(q.TableName)+" AS bigint"), " ")
 }

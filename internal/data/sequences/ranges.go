@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"healer/internal/data/schema"
 )
 
 // peer is the series that the same sequence has on another node.
@@ -115,12 +117,12 @@ func (t *task) adoptRange(ctx context.Context, rivals []peer, twin string) (bool
 	}
 	if len(vacant) != 1 {
 		t.note("has the range of %s, and is not set: on %s: ALTER SEQUENCE %s START ... RESTART ..., in a range of its own",
-			twin, t.node, ident(t.values.of.TableName))
+			twin, t.node, schema.QuoteTable(t.values.of.TableName))
 		return false, nil
 	}
 	t.own.next = vacant[0].from
 	t.note("has the START of %s, and goes on in the range that no other node has: on %s: ALTER SEQUENCE %s START %d",
-		twin, t.node, ident(t.values.of.TableName), t.values.of.turn(t.own.next))
+		twin, t.node, schema.QuoteTable(t.values.of.TableName), t.values.of.turn(t.own.next))
 	return true, nil
 }
 
@@ -138,7 +140,7 @@ func (t *task) adoptClass(ctx context.Context, twin string) error {
 	}
 	if len(vacant) != 1 {
 		t.note("gives the same values on %s and %s, by steps of %d: on %[1]s: ALTER SEQUENCE %[4]s RESTART WITH ..., each in a series of its own",
-			t.node, twin, t.values.of.Increment, ident(t.values.of.TableName))
+			t.node, twin, t.values.of.Increment, schema.QuoteTable(t.values.of.TableName))
 		return nil
 	}
 	for _, v := range vacant {

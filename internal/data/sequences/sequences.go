@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/data/schema"
 	"healer/internal/parallel"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -224,14 +225,14 @@ func (r *run) move(ctx context.Context, q *sequence, next int64) error {
 	case r.DryRun:
 		return nil
 	case to < was.next || was.class(to) != was.class(was.next): // adopted, or in its next cycle
-		return s.Exec(ctx, "SELECT setval($1::text::regclass, $2, false)", ident(q.TableName), next)
+		return s.Exec(ctx, "SELECT setval($1::text::regclass, $2, false)", schema.QuoteTable(q.TableName), next)
 	}
 	// Values that this session has cached would be drawn without moving the sequence.
 	return s.Tx(ctx, nil, func(tx postgres.Tx) error {
 		if _, err := tx.Exec(ctx, "DISCARD SEQUENCES"); err != nil {
 			return err
 		}
-		_, err := tx.Exec(ctx, fmt.Sprintf(moveSQL, q.nextSQL(), ident(q.TableName)), ident(q.TableName), next, q.Increment)
+		_, err := tx.Exec(ctx, fmt.Sprintf(moveSQL, q.nextSQL(), schema.QuoteTable(q.TableName)), schema.QuoteTable(q.TableName), next, q.Increment)
 		return err
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"healer/internal/data/schema"
 	"healer/postgres"
 )
 
@@ -31,7 +32,7 @@ type holder struct {
 
 // ask runs a query in which %[1]s is the column and %[2]s the table.
 func (h holder) ask(ctx context.Context, into any, format string, args ...any) error {
-	sql := fmt.Sprintf(format, "t."+postgres.Ident(h.Name), ident(h.Table)+" t")
+	sql := fmt.Sprintf(format, "t."+postgres.Ident(h.Name), schema.QuoteTable(h.Table)+" t")
 	if h.Indexed {
 		return h.server.JSON(ctx, into, sql, args...)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/data/schema"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -113,7 +114,7 @@ func (r *filling) clear(ctx context.Context) error {
 	}
 	var list []string
 	for _, t := range there {
-		list = append(list, ident(t))
+		list = append(list, schema.QuoteTable(t))
 	}
 	// Unless --wipe was given, the tables are empty: see empty.
 	return transfer.Empty(ctx, r.Servers[n.Name], list)

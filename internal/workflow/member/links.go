@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/data/schema"
 	"healer/planner"
-	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -164,7 +164,7 @@ func (r *filling) withoutRows(ctx context.Context, tables []topology.TableName) 
 	}
 	for _, t := range tables {
 		var some bool
-		if err := r.Servers[r.node].JSON(ctx, &some, "SELECT to_jsonb(EXISTS (SELECT FROM "+ident(t)+"))"); err != nil {
+		if err := r.Servers[r.node].JSON(ctx, &some, "SELECT to_jsonb(EXISTS (SELECT FROM "+schema.QuoteTable(t)+"))"); err != nil {
 			return err
 		}
 		if some {
@@ -172,10 +172,6 @@ func (r *filling) withoutRows(ctx context.Context, tables []topology.TableName) 
 		}
 	}
 	return nil
-}
-
-func ident(t topology.TableName) string {
-	return postgres.Ident(t.Schema) + "." + postgres.Ident(t.Name)
 }
 
 func names(tables []topology.TableName) string {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -109,14 +110,14 @@ func (r *filling) planFirstPublication(ctx context.Context) (string, error) {
 	if keyless := all.names(func(t userTable) bool { return t.Leaf && !t.Keyed }); len(keyless) > 0 {
 		return "", &topology.Fault{
 			Code: "no_key", Node: r.source, Err: errors.New("once they are published, PostgreSQL refuses UPDATE and DELETE on tables without a key: " + names(keyless)),
-			Hint: "add a primary key, or ALTER TABLE " + ident(keyless[0]) + " REPLICA IDENTITY FULL; or choose the tables: CREATE PUBLICATION " + firstPublication + " FOR TABLE ...",
+			Hint: "add a primary key, or ALTER TABLE " + schema.QuoteTable(keyless[0]) + " REPLICA IDENTITY FULL; or choose the tables: CREATE PUBLICATION " + firstPublication + " FOR TABLE ...",
 		}
 	}
 	var roots []string
 	r.tables = nil
 	for _, t := range all {
 		if t.Root {
-			roots = append(roots, ident(t.TableName))
+			roots = append(roots, schema.QuoteTable(t.TableName))
 		}
 		if t.Leaf {
 			r.tables = append(r.tables, engine.Replica{TableName: t.TableName})
