@@ -152,7 +152,7 @@ func (l *relayLab) abortNext() {
 func TestRelay(t *testing.T) {
 	t.Parallel()
 	l := newRelayLab(t)
-	for _, stage := range []func(){l.leavesAWorkingLink, l.survivesKills, l.goesOnAfterLostConflicts, l.renewsSlot, l.refusesPartialSource, l.losesThirdNode, l.losesProvider} {
+	for _, stage := range []func(){l.leavesAWorkingLink, l.survivesKills, l.goesOnAfterLostConflicts, l.resolvesDuplicates, l.renewsSlot, l.refusesPartialSource, l.losesThirdNode, l.losesProvider} {
 		stage()
 	}
 }
@@ -226,6 +226,24 @@ func (l *relayLab) goesOnAfterLostConflicts() {
 	}
 	l.Must(l.Mesh.Heal())
 	l.handedOver()
+}
+
+// The links between the third node and the subscriber stop at a duplicate, and no plan for them runs beside the round.
+func (l *relayLab) resolvesDuplicates() {
+	l.Mesh.Link("n1", "n3").Refuse()
+	l.round(false, "")
+	collide(l.ctx, l.Lab, "n2", `insert into t values (8, 'n2')`, "n3", `insert into t values (8, 'n3')`)
+	l.write()
+	if res := l.round(false, ""); !res.Done {
+		l.Fatalf("%+v", res.Failure)
+	}
+	l.Must(l.Mesh.Heal())
+	l.handedOver()
+	for _, n := range l.Mesh.Names() {
+		l.Have(l.ctx, l.T, n, "1n2 3n1 8n3")
+	}
+	l.Exec("n3", `delete from t where id = 8`)
+	l.Must(l.Mesh.WaitCaughtUp(l.ctx))
 }
 
 func (l *relayLab) renewsSlot() {

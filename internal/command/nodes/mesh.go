@@ -46,9 +46,9 @@ func open(ctx context.Context, c *config.Config) (*mesh, error) {
 	if m.Cluster, err = reach.Open(c, known); err != nil {
 		return nil, err
 	}
-	if m.seen, err = member.Observe(ctx, m.Engine); err != nil {
+	if m.seen = m.Mesh.Observe(ctx); ctx.Err() != nil {
 		m.Close()
-		return nil, err
+		return nil, ctx.Err()
 	}
 	return m, nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"healer/internal/data/rowsync"
+	meshes "healer/internal/mesh"
 	"healer/internal/workflow"
 	"healer/planner"
 	"healer/topology"
@@ -49,7 +50,9 @@ func (m *mesh) carryRows(ctx context.Context, job workflow.Job, tables []rowsync
 	case refusal != nil:
 		return m.refuseRows(ctx, p, refusal, tables, o)
 	case len(p.Lanes) == 0:
-		_, err = c.compare(ctx, m.peers(), tables, o)
+		var report rowsync.Report
+		report, err = rowsync.Scan(ctx, m.peers(), tables, o)
+		c.report = &report
 	case o.Repair:
 		out := workflow.Run(ctx, env, job)
 		err = errors.Join(out.Err, out.Unclean)
@@ -85,14 +88,14 @@ type carrier struct {
 	unequal bool
 }
 
-func (c *carrier) compare(ctx context.Context, nodes []rowsync.Node, specs []rowsync.Spec, step rowsync.Options) (rowsync.Report, error) {
+func (c *carrier) compare(ctx context.Context, g *meshes.Group, scope rowsync.Scope, step rowsync.Mode) (rowsync.Result, error) {
 	o := c.options
 	o.Purposeful, o.Deleted, o.Contested = step.Purposeful, step.Deleted, o.Contested || step.Contested
-	report, err := rowsync.Scan(ctx, nodes, specs, o)
-	if unequal := err == nil && report.Result != rowsync.Equal; c.report == nil || unequal || err != nil {
-		c.report, c.unequal = &report, unequal
+	res, err := rowsync.Run(ctx, g, scope, rowsync.Mode{Permit: step.Permit, Options: o})
+	if unequal := err == nil && res.Report.Result != rowsync.Equal; c.report == nil || unequal || err != nil {
+		c.report, c.unequal = &res.Report, unequal
 	}
-	return report, err
+	return res, err
 }
 
 // carried describes what was carried and what was not.

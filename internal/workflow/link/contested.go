@@ -1,21 +1,19 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/data/unblock"
-	"healer/internal/tables"
 	"healer/internal/workflow/step"
 	"healer/postgres"
 	"healer/postgres/engine"
-	"healer/topology"
 )
 
 const (
@@ -55,40 +53,24 @@ func (s *attempt) confirm(ctx context.Context) error {
 		}
 	}
 	if err != nil && s.stopped() == nil && ctx.Err() == nil {
-		s.Log.Warn("the rows of settled duplicates are compared later", "error", err)
+		s.Log.Warn("the rows of resolved duplicates are compared later", "error", err)
 	}
 	return ctx.Err()
 }
 
-// compareContested returns those of the sets that it has not made equal. It leaves tables of which only a
-// part is replicated to the comparison of tables, which knows how they may differ.
+// compareContested returns those of the sets that it has not made equal. Tables of which only a part is replicated,
+// or which are still being copied, are left to a pending comparison.
 func (s *attempt) compareContested(ctx context.Context, sets []bykey.RowSet) ([]bykey.RowSet, error) {
-	specs, err := tables.Of(ctx, s.engine, s.pairs())
-	if err != nil {
-		return sets, err
-	}
-	specs = slices.DeleteFunc(specs, func(t rowsync.Spec) bool { return t.Columns != nil || len(t.Filters)+len(t.Omits) > 0 })
-	peers, err := s.Peers(ctx, s.options.Nodes)
-	defer step.ClosePeers(ctx, peers)
-	if err != nil {
-		return sets, err
-	}
-	for i := range peers {
-		peers[i].Tables = []topology.TableName{}
-		for _, t := range specs {
-			if slices.Contains(t.Nodes, peers[i].Node) {
-				peers[i].Tables = append(peers[i].Tables, t.Name)
-			}
-		}
-	}
-	policy := bykey.Policy{Rounds: contestedRounds, Duplicate: s.duplicates.Duplicate}
-	report, err := bykey.Verify(ctx, peers, []*keyset.Touched{s.duplicates.Contested}, s.exchange, policy)
-	s.compared, s.repaired = report.Rows, s.repaired+report.Repaired
-	if s.conflicts.Merge(report.Conflicts); err != nil {
+	res, err := rowsync.Run(ctx, s.Group(s.options.Nodes...).WithLinks(s.pairs()), rowsync.Touched(s.duplicates.Contested), rowsync.Mode{
+		Permit: s.Repair, Duplicate: s.duplicates.Duplicate, Options: rowsync.Options{Repair: true, Rounds: contestedRounds, Barrier: s.exchange},
+	})
+	s.compared, s.repaired = res.Rows, s.repaired+res.Repaired
+	s.conflicts.Merge(res.Conflicts)
+	if err = cmp.Or(err, res.Err()); err != nil {
 		return sets, err
 	}
 	return slices.DeleteFunc(sets, func(set bykey.RowSet) bool {
-		return set.Keys != nil && slices.ContainsFunc(specs, func(t rowsync.Spec) bool { return t.Name == set.Table })
+		return set.Keys != nil && !slices.ContainsFunc(res.Skipped, func(t rowsync.Skipped) bool { return t.Table == set.Table })
 	}), nil
 }
 

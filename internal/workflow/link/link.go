@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"healer/executor"
-	"healer/internal/tables"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/postgres/engine"
@@ -16,7 +15,6 @@ import (
 // Engine is what the healing of links needs of the mesh. *engine.Engine satisfies it.
 type Engine interface {
 	step.Marker
-	tables.Engine
 	Barrier(ctx context.Context, pairs []engine.Pair) error
 	TakeOver(ctx context.Context, node string, sub topology.Subscription, cause topology.CauseKind) (topology.Takeover, error)
 	HandBack(ctx context.Context, node string, sub topology.Subscription) error

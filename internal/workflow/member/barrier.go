@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"healer/internal/barrier"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/mesh"
 	"healer/internal/workflow/link"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -21,7 +21,7 @@ func (r *run) barrier(ctx context.Context, pairs []engine.Pair) error {
 }
 
 func (r *run) limited(wait bykey.Barrier) bykey.Barrier {
-	return barrier.ByFlag("--catch-up-limit", r.CatchUp, wait)
+	return mesh.ByFlag("--catch-up-limit", r.CatchUp, wait)
 }
 
 // catchUp waits until the node has applied what all others had committed.
@@ -51,13 +51,9 @@ func (r *run) drain(ctx context.Context) error {
 }
 
 // pairs are the nodes that read from one another.
-func (r *run) pairs() (out []engine.Pair) {
-	for _, n := range r.seen.Nodes {
-		for _, sub := range n.Subscriptions {
-			if sub.Provider != "" {
-				out = append(out, engine.Pair{From: sub.Provider, To: n.Name})
-			}
-		}
-	}
-	return out
+func (r *run) pairs() []engine.Pair { return r.group().Links }
+
+// group is the nodes as they were last observed, or all if none is named.
+func (r *run) group(nodes ...string) *mesh.Group {
+	return mesh.New(r.Engine, r.Servers).Group(r.seen, nodes...)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"healer/config"
+	"healer/internal/mesh"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/conninfo"
@@ -51,9 +52,9 @@ func Refused(r *planner.Refusal) error {
 }
 
 // replan plans again, because the mesh may have changed during the wait for an operator or for the lock.
-func (r *run) replan(ctx context.Context) (err error) {
-	if r.seen, err = Observe(ctx, r.Engine); err != nil {
-		return err
+func (r *run) replan(ctx context.Context) error {
+	if r.seen = mesh.New(r.Engine, r.Servers).Observe(ctx); ctx.Err() != nil {
+		return ctx.Err()
 	}
 	t := r.Trigger
 	if t.Kind == planner.Readmit && !t.Asked.Force {

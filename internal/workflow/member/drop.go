@@ -52,10 +52,10 @@ func (r *dropping) removed(s planner.Step) bool {
 
 // removeAll removes a survivor's objects. What is gone already counts as removed.
 func (r *dropping) removeAll(ctx context.Context, s planner.Step) error {
-	on := r.state(s.Node)
-	if !on.Reachable {
-		return unreachable(on)
+	if err := r.group(s.Node).Unreachable(); err != nil {
+		return err
 	}
+	on := r.state(s.Node)
 	for _, o := range r.Plan.Removes {
 		if o.Node != on.Name {
 			continue

@@ -14,7 +14,7 @@ import (
 	"healer/internal/data/repairs/saved"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
-	"healer/internal/tables"
+	"healer/internal/mesh"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
@@ -42,9 +42,17 @@ func NeedsChoice(code string) bool {
 	return code == bykey.RowsUndecided || code == merge.IntegrityAtRisk
 }
 
-// comparable lists the tables to compare, while it is known who reads from whom.
-func (r *readmission) comparable(ctx context.Context) (err error) {
-	r.specs, err = tables.Of(ctx, r.Engine, r.pairs())
+// comparable lists the tables to compare, while it is known who reads from whom. A copy between the node and a peer
+// is given up with its subscription, but one between the peers has to end first.
+func (r *readmission) comparable(ctx context.Context) error {
+	if _, err := step.CompleteTables(ctx, r.group(r.peers...)); err != nil {
+		return err
+	}
+	tables, err := r.group().Tables(ctx)
+	for i := range tables {
+		tables[i].Copying = ""
+	}
+	r.specs = rowsync.Specs(slices.DeleteFunc(tables, func(t mesh.Table) bool { return len(t.Links) == 0 }))
 	if err == nil && len(r.specs) == 0 {
 		err = &topology.Fault{Class: topology.Permanent, Code: "nothing_published", Node: r.node, Err: errors.New("no table is replicated between the nodes")}
 	}

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"healer/internal/data/repairs"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/sequences"
+	"healer/internal/mesh"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
@@ -188,41 +190,10 @@ func plain(do func(context.Context) error) step.Apply {
 	return measured(func(ctx context.Context) (executor.Result, error) { return executor.Result{}, do(ctx) })
 }
 
-// knownWithin is how long to wait until the provider of each subscription is known.
-const knownWithin = 10 * time.Second
-
-// Observe reads all nodes until the provider of every subscription is known, or cannot be found.
-func Observe(ctx context.Context, e *engine.Engine) (seen topology.Observation, err error) {
-	limited, cancel := context.WithTimeout(ctx, knownWithin)
-	defer cancel()
-	for {
-		if now := e.ObserveAll(limited); limited.Err() == nil || len(seen.Nodes) == 0 {
-			seen = now
-		}
-		if seen.ProvidersKnown() || postgres.Pause(limited, 100*time.Millisecond) != nil {
-			return seen, ctx.Err()
-		}
-	}
-}
-
 // observe fails if a node does not answer: it would seem to have no subscriptions.
-func (r *run) observe(ctx context.Context) (err error) {
-	if r.seen, err = Observe(ctx, r.Engine); err != nil {
-		return err
-	}
-	for _, n := range r.seen.Nodes {
-		if !n.Reachable {
-			return unreachable(n)
-		}
-	}
-	return nil
-}
-
-func unreachable(n topology.NodeState) error {
-	return &topology.Fault{
-		Class: topology.Transient, Code: string(planner.NodeUnreachable), Node: n.Name,
-		Hint: "see that the server runs and accepts the DSN", Err: LastLine(n.Problem),
-	}
+func (r *run) observe(ctx context.Context) error {
+	r.seen = mesh.New(r.Engine, r.Servers).Observe(ctx)
+	return cmp.Or(ctx.Err(), r.group().Unreachable())
 }
 
 func (r *run) state(node string) topology.NodeState {

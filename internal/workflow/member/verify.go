@@ -3,12 +3,12 @@ package member
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"healer/executor"
 	"healer/internal/data/repairs"
 	"healer/internal/data/repairs/permit"
 	"healer/internal/data/rowsync"
-	"healer/internal/tables"
 	"healer/topology"
 )
 
@@ -21,13 +21,15 @@ func (r *filling) verify(ctx context.Context) (res executor.Result, err error) {
 	if err != nil {
 		return res, err
 	}
-	report, err := r.compareAll(ctx)
+	found, err := r.compareAll(ctx)
 	if err != nil {
 		return res, err
 	}
+	report := found.Report
 	res.Figures = map[string]int64{executor.FigureCompared: report.Rows}
 	r.result.RowsCompared = report.Rows
-	for _, d := range report.Differences {
+	// Nothing shows that a row differs which is written too often to be compared.
+	for _, d := range slices.Concat(found.Differing.Listed, found.Undecided.Listed) {
 		if differs(d, r.node, r.source) {
 			return res, &topology.Fault{
 				Class: topology.Permanent, Code: "diverged", Node: r.node,
@@ -59,27 +61,14 @@ func differs(d rowsync.Difference, a, b string) bool {
 	return da != db || na != nb
 }
 
-func (r *filling) compareAll(ctx context.Context) (rowsync.Report, error) {
-	pairs := r.pairs()
-	specs, err := tables.Of(ctx, r.Engine, pairs)
-	if err != nil {
-		return rowsync.Report{}, err
-	}
-	copying, err := tables.Copying(ctx, r.Engine, pairs)
-	if err != nil {
-		return rowsync.Report{}, err
-	}
-	for i := range specs {
-		specs[i].Problem = copying[specs[i].Name]
-	}
-	reader := r.Repairs.Begin(repairs.Purpose{Work: permit.Verify, Among: r.seen.Names()})
-	var nodes []rowsync.Node
-	for _, n := range r.seen.Nodes {
-		nodes = append(nodes, reader.Node(n, r.Servers[n.Name].Session))
-	}
+func (r *filling) compareAll(ctx context.Context) (rowsync.Result, error) {
+	g := r.group()
 	progress, end := r.Display.Comparing()
 	defer end()
-	return rowsync.Scan(ctx, nodes, specs, rowsync.Options{
-		Cluster: r.Config.Cluster, Progress: progress, Barrier: func(ctx context.Context) error { return r.barrier(ctx, pairs) },
+	return rowsync.Run(ctx, g, rowsync.All(), rowsync.Mode{
+		Permit: r.Repairs.Begin(repairs.Purpose{Work: permit.Verify, Among: g.Names()}),
+		Options: rowsync.Options{
+			Cluster: r.Config.Cluster, Progress: progress, Barrier: func(ctx context.Context) error { return r.barrier(ctx, g.Links) },
+		},
 	})
 }

@@ -2,9 +2,12 @@ package recovery
 
 import (
 	"context"
+	"slices"
 
 	"healer/internal/data/keyset"
+	"healer/internal/data/rowsync/bykey"
 	"healer/internal/data/unblock"
+	"healer/internal/parallel"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -43,10 +46,10 @@ func (c *survivors) Settle(ctx context.Context) (topology.LSN, error) {
 	return c.r.awaitCaughtUp(ctx, c.wait, c.plan, c.laggard.Source)
 }
 
-// Free implements gap.Others. The failing worker may be on a laggard whose own lane has finished
+// Free implements gap.Others. The failing worker may be on a laggard whose own replay has finished
 // and no longer waits.
 func (c *survivors) Free(ctx context.Context, touched *keyset.Touched) {
-	// Only one lane at a time may read touched keys.
+	// Only one replay at a time may read touched keys.
 	c.r.unblocking.Lock()
 	defer c.r.unblocking.Unlock()
 	all, done := c.r.carried(c.laggard)
@@ -84,5 +87,36 @@ func (r *Run) carried(besides *gap.Laggard) (all []*keyset.Touched, done func())
 		for _, done := range borrowed {
 			done()
 		}
+	}
+}
+
+// peers opens a connection to each survivor. On an error it returns those that are open already.
+func (r *Run) peers(ctx context.Context, p planner.Plan) (peers []bykey.Peer, err error) {
+	var tables map[string][]topology.TableName
+	err = parallel.All(
+		func() (err error) { peers, err = r.Peers(ctx, p.Survivors); return err },
+		func() (err error) { tables, err = r.Received(ctx, p.Node, p.Survivors...); return err })
+	if err != nil {
+		return peers, err
+	}
+	apart := r.FencedOff(p.Survivors)
+	for i := range peers {
+		peer := &peers[i]
+		peer.Tables = tables[peer.Node]
+		peer.Apart = slices.Contains(apart, peer.Node)
+		peer.Removing = step.MarkUnsent(r.engine, p)
+		if peer.Apart {
+			peer.Removing = r.takeFrom(peer.Node, peer.Removing)
+		}
+	}
+	return peers, nil
+}
+
+// takeFrom remembers rows that are removed from a node that others are fenced off from: else it would seem to
+// have deleted them.
+func (r *Run) takeFrom(node string, then func(context.Context, bykey.RowSet) error) func(context.Context, bykey.RowSet) error {
+	return func(ctx context.Context, rows bykey.RowSet) error {
+		r.waiter.Remember(unblock.Taken(node, rows))
+		return then(ctx, rows)
 	}
 }

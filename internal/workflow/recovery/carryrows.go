@@ -4,12 +4,13 @@ import (
 	"context"
 
 	"healer/internal/data/rowsync"
+	"healer/internal/mesh"
 	"healer/internal/workflow/gap"
 	"healer/planner"
 )
 
-// Comparer is rowsync.Scan, or calls it with further options.
-type Comparer func(context.Context, []rowsync.Node, []rowsync.Spec, rowsync.Options) (rowsync.Report, error)
+// Comparer is rowsync.Run, or calls it with further options.
+type Comparer func(context.Context, *mesh.Group, rowsync.Scope, rowsync.Mode) (rowsync.Result, error)
 
 // CompareTables makes the comparison by which the plan's first laggard gets its gap as rows, and nothing else.
 func (r *Run) CompareTables(ctx context.Context, p planner.Plan) error {

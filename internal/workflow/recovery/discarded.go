@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -10,7 +11,7 @@ import (
 	"healer/internal/data/evidence"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync"
-	"healer/internal/tables"
+	"healer/internal/mesh"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
@@ -82,18 +83,21 @@ func (r *Run) discarded(ctx context.Context, nodes []string, since time.Time) (m
 }
 
 func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []string, commits map[commit]bool) (repaired int64, _ error) {
-	peers, pairs, err := r.Compared(nodes, r.Observation())
+	g, err := r.Comparable(nodes)
 	if err != nil {
 		return 0, err
 	}
-	replicated, err := tables.Of(ctx, r.engine, pairs)
+	tables, err := g.Tables(ctx)
 	if err != nil {
 		return 0, err
 	}
-	report, err := rowsync.Scan(ctx, peers, writtenBy(ctx, commits, peers, replicated), rowsync.Options{
+	scope := rowsync.Tables(r.writtenBy(ctx, commits, g, rowsync.Specs(tables))...)
+	res, err := rowsync.Run(ctx, g, scope, rowsync.Mode{Permit: r.Repair, Options: rowsync.Options{
 		Cluster: p.Cluster, Repair: true, Purposeful: true, Strict: r.Repair.Automatic(), Repairing: step.MarkUnsent(r.engine, p),
-		Barrier: r.waiter.Barrier(wait.Options{Nodes: nodes}, pairs),
-	})
+		Barrier: r.waiter.Barrier(wait.Options{Nodes: nodes}, g.Links),
+	}})
+	report := res.Report
+	err = cmp.Or(err, step.StillCopying(res))
 	switch bad, class := step.Differing(report); {
 	case err != nil:
 		err = postgres.Wrap("", err)
@@ -101,7 +105,7 @@ func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []stri
 		err = report.UndecidedRows("")
 	case bad != "":
 		err = &topology.Fault{
-			Class: class, Code: "rows_differ", Hint: "spock.exception_log has the changes; make the rows equal on the survivors, then it goes on",
+			Class: class, Code: "rows_differ", Hint: "spock.exception_log has the changes; it goes on once the rows are equal on the survivors: healer verify --repair --dry-run",
 			Err: fmt.Errorf("the rows of transactions that survivors have discarded could not all be made equal: %s", bad),
 		}
 	}
@@ -110,12 +114,13 @@ func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []stri
 
 // writtenBy returns the rows of these transactions, or all tables unless their authors' logs name the rows of each. How
 // much of one the exception log has depends on settings and release.
-func writtenBy(ctx context.Context, commits map[commit]bool, peers []rowsync.Node, replicated []rowsync.Spec) (specs []rowsync.Spec) {
+func (r *Run) writtenBy(ctx context.Context, commits map[commit]bool, g *mesh.Group, replicated []rowsync.Spec) (specs []rowsync.Spec) {
 	authors, unseen := map[string]bool{}, maps.Clone(commits)
 	for c := range commits {
 		authors[c.author] = true
 	}
-	for _, n := range peers {
+	for _, state := range g.Nodes {
+		n := r.Repair.Node(state, nil)
 		if !authors[n.Name] || n.History == nil {
 			continue
 		}

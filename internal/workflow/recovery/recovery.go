@@ -8,7 +8,6 @@ import (
 
 	"healer/executor"
 	"healer/internal/data/rowsync"
-	"healer/internal/tables"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -19,7 +18,6 @@ import (
 // Engine is what a recovery needs of the mesh, beyond replays and waits. *engine.Engine satisfies it.
 type Engine interface {
 	step.Marker
-	tables.Engine
 	Drain(ctx context.Context, node string, sub topology.Subscription, limit time.Duration) (topology.WorkerState, error)
 	Fence(ctx context.Context, node string, sub topology.Subscription, lost topology.Identity) (topology.Fence, error)
 	MarkGap(ctx context.Context, node, origin string, from, to topology.LSN) (topology.GapMark, error)
@@ -41,7 +39,7 @@ type Options struct {
 	DrainLimit time.Duration
 	// Rows allows a gap to be carried as rows if its source's log turns out not to have it.
 	Rows bool
-	// Compare carries a gap as rows; nil means rowsync.Scan.
+	// Compare carries a gap as rows; nil means rowsync.Run.
 	Compare Comparer
 }
 
@@ -74,7 +72,7 @@ type Run struct {
 // New asks no server. The run has to be closed.
 func New(e Engine, gaps *gap.Replayer, waiter *wait.Waiter, o Options) *Run {
 	if o.Compare == nil {
-		o.Compare = rowsync.Scan
+		o.Compare = rowsync.Run
 	}
 	return &Run{
 		Nodes: gaps.Nodes, engine: e, gaps: gaps, waiter: waiter, options: o,

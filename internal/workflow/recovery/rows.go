@@ -12,7 +12,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
-	"healer/internal/tables"
+	"healer/internal/mesh"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -103,8 +103,7 @@ func asRows(p planner.Plan, target string) planner.Plan {
 
 // rowsScope is what is compared to carry a gap as rows.
 type rowsScope struct {
-	peers   []rowsync.Node
-	pairs   []engine.Pair
+	group   *mesh.Group
 	specs   []rowsync.Spec
 	deleted *bykey.Deletion
 }
@@ -112,7 +111,6 @@ type rowsScope struct {
 // scopeOfRows refuses a gap that rows cannot replace. It changes nothing, so a dry run calls it too.
 func (r *Run) scopeOfRows(ctx context.Context, p planner.Plan, l *gap.Laggard) (rowsScope, error) {
 	var nodes []string
-	var peers []rowsync.Node
 	for _, name := range p.Survivors {
 		if lane, lags := p.Lane(name); lags && !lane.Rows {
 			continue
@@ -124,18 +122,10 @@ func (r *Run) scopeOfRows(ctx context.Context, p planner.Plan, l *gap.Laggard) (
 		if err := noDeltaColumns(state); err != nil {
 			return rowsScope{}, err
 		}
-		server, err := r.Server(name)
-		if err != nil {
-			return rowsScope{}, err
-		}
 		nodes = append(nodes, name)
-		peers = append(peers, r.Repair.Node(state, server.Session))
 	}
-	pairs, err := r.subscribedPairs(p, nodes)
-	if err != nil {
-		return rowsScope{}, err
-	}
-	specs, err := tables.Of(ctx, r.engine, pairs)
+	g := r.Group(nodes...)
+	specs, err := step.CompleteTables(ctx, g)
 	if err != nil {
 		return rowsScope{}, err
 	}
@@ -143,7 +133,7 @@ func (r *Run) scopeOfRows(ctx context.Context, p planner.Plan, l *gap.Laggard) (
 		return rowsScope{}, err
 	}
 	deleted, err := r.deletion(ctx, p, l)
-	return rowsScope{peers, pairs, specs, deleted}, err
+	return rowsScope{g, specs, deleted}, err
 }
 
 // compareTables compares all tables of the survivors, and makes their rows equal. Laggards that get
@@ -153,7 +143,7 @@ func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *gap.Laggard)
 	if err != nil {
 		return rowsync.Report{}, nil, err
 	}
-	peers, pairs, specs, deleted := scope.peers, scope.pairs, scope.specs, scope.deleted
+	deleted := scope.deleted
 	var known []bykey.Deletion
 	if deleted != nil {
 		known = append(known, *deleted)
@@ -162,12 +152,12 @@ func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *gap.Laggard)
 	if err != nil {
 		return rowsync.Report{}, nil, err
 	}
-	report, err := r.options.Compare(ctx, peers, specs, rowsync.Options{
+	res, err := r.options.Compare(ctx, scope.group, rowsync.Tables(scope.specs...), rowsync.Mode{Permit: r.Repair, Options: rowsync.Options{
 		Cluster: p.Cluster, Repair: true, Contested: resolution == conflict.Stop, Deleted: known, Strict: r.Repair.Automatic(),
 		Repairing: step.MarkUnsent(r.engine, p),
-		Barrier:   r.waiter.Barrier(wait.Options{Nodes: p.Survivors, CompareLater: true}, pairs),
-	})
-	return report, deleted, postgres.Wrap(l.Target, err)
+		Barrier:   r.waiter.Barrier(wait.Options{Nodes: p.Survivors, CompareLater: true}, scope.group.Links),
+	}})
+	return res.Report, deleted, postgres.Wrap(l.Target, err)
 }
 
 // noDeltaColumns refuses a node with columns to which changes are added instead of replacing the
@@ -181,21 +171,6 @@ func noDeltaColumns(n topology.NodeState) error {
 		Class: topology.Permanent, Code: "rows_uncovered", Node: n.Name, Hint: "fill the laggard anew from another survivor",
 		Err: errors.New(n.Findings[i].Detail),
 	}
-}
-
-// subscribedPairs are the pairs of the nodes of which one reads from the other.
-func (r *Run) subscribedPairs(p planner.Plan, nodes []string) ([]engine.Pair, error) {
-	var out []engine.Pair
-	for _, pair := range step.Mutual(nodes) {
-		to, _, err := r.Subscription(pair.To, p.Node)
-		if err != nil {
-			return nil, err
-		}
-		if _, ok := to.From(pair.From); ok {
-			out = append(out, pair)
-		}
-	}
-	return out, nil
 }
 
 // covered refuses a gap that a comparison cannot show: a table that the target gets from the lost
@@ -285,7 +260,7 @@ func notEqual(p planner.Plan, l *gap.Laggard, report rowsync.Report) error {
 	bad, class := step.Differing(report)
 	return &topology.Fault{
 		Class: class, Code: "rows_differ", Node: l.Target,
-		Hint: "healer verify --repair --dry-run --origin " + p.Node + " shows them; make them equal on both, then it goes on; or healer node rebuild " + l.Target + " --dry-run",
+		Hint: "healer verify --repair --dry-run --origin " + p.Node + " shows them, and it goes on once they are equal (docs/troubleshooting.md#changing-a-row-on-one-node); or healer node rebuild " + l.Target + " --dry-run",
 		Err:  fmt.Errorf("the rows of %s and %s could not all be made equal, so nothing of %s counts as carried: %s", l.Source, l.Target, p.Node, bad),
 	}
 }

@@ -18,7 +18,7 @@ import (
 // lostPoll is how often a wait for all survivors checks whether one of them is lost.
 const lostPoll = 200 * time.Millisecond
 
-// withoutLost is the plan without the survivors that are lost by now. A lane under way goes on
+// withoutLost is the plan without the survivors that are lost by now. A replay under way goes on
 // without them: their own recovery comes next.
 func (r *Run) withoutLost(p planner.Plan) planner.Plan {
 	p.Survivors = r.Alive(p.Survivors)
@@ -54,7 +54,7 @@ func (r *Run) anyLost(nodes []string) error {
 	return nil
 }
 
-// leaveOut records the survivors that a lane did not wait for.
+// leaveOut records the survivors that a replay did not wait for.
 func (r *Run) leaveOut(all, waited planner.Plan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,14 +1,14 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"healer/executor"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/data/unblock"
+	"healer/internal/data/rowsync"
 	"healer/internal/parallel"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -89,67 +89,42 @@ func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
 	})
 }
 
-// compare runs bykey.Verify over a connection to each survivor. It repeats that if rows were
-// removed meanwhile, because some of them may have been compared already.
-func (r *Run) compare(ctx context.Context, p planner.Plan, touched []*keyset.Touched) (all bykey.VerifyReport, err error) {
+// compare makes the touched rows equal on the survivors. It repeats that if rows were removed meanwhile, because some
+// of them may have been compared already.
+func (r *Run) compare(ctx context.Context, p planner.Plan, touched []*keyset.Touched) (all compared, err error) {
 	for again := true; again && err == nil; {
 		w := r.waiter.Begin(wait.Options{Nodes: p.Survivors, Unblock: r.unblockScope(p)})
-		var report bykey.VerifyReport
-		report, err = r.compareOnce(ctx, p, append(slices.Clip(touched), r.waiter.Removed()...), w)
+		var res rowsync.Result
+		res, err = r.compareOnce(ctx, p, append(slices.Clip(touched), r.waiter.Removed()...), w)
 		again = w.Removed() > 0
-		all.Rows, all.Tables = report.Rows, report.Tables
-		all.Differing += report.Differing
-		all.Repaired += report.Repaired
-		all.Conflicts.Merge(report.Conflicts)
+		all.Rows = res.Rows
+		all.Differing += res.Report.Differing
+		all.Repaired += res.Repaired
+		all.Conflicts.Merge(res.Conflicts)
 	}
 	return all, err
 }
 
-func (r *Run) compareOnce(ctx context.Context, p planner.Plan, touched []*keyset.Touched, w *wait.Wait) (bykey.VerifyReport, error) {
-	peers, err := r.peers(ctx, p)
-	defer step.ClosePeers(ctx, peers)
-	if err != nil {
-		return bykey.VerifyReport{}, err
-	}
+// compared is what the comparisons of one verify step have found together.
+type compared struct {
+	Rows, Differing, Repaired int64
+	Conflicts                 topology.ConflictLog
+}
+
+func (r *Run) compareOnce(ctx context.Context, p planner.Plan, touched []*keyset.Touched, w *wait.Wait) (rowsync.Result, error) {
 	resolution, err := r.Resolution(ctx, p.Survivors)
 	if err != nil {
-		return bykey.VerifyReport{}, err
+		return rowsync.Result{}, err
 	}
-	// Rows may block a worker even after the gap was carried.
-	caughtUp := func(ctx context.Context) error { return w.Run(ctx, step.Mutual(p.Survivors), touched) }
-	report, err := bykey.Verify(ctx, peers, touched, caughtUp, bykey.Policy{
-		Conflicts: resolution, Repairing: step.MarkUnsent(r.engine, p),
+	received := func(ctx context.Context) (map[string][]topology.TableName, error) {
+		return r.Received(ctx, p.Node, p.Survivors...)
+	}
+	res, err := rowsync.Run(ctx, r.Group(p.Survivors...), rowsync.Gap(touched, received, r.FencedOff(p.Survivors)), rowsync.Mode{
+		Permit: r.Repair, Conflicts: resolution, Options: rowsync.Options{
+			Repair: true, Repairing: step.MarkUnsent(r.engine, p),
+			// Rows may block a worker even after the gap was carried.
+			Barrier: func(ctx context.Context) error { return w.Run(ctx, step.Mutual(p.Survivors), touched) },
+		},
 	})
-	return report, postgres.Wrap("", err)
-}
-
-// peers opens a connection to each survivor. On an error it returns those that are open already.
-func (r *Run) peers(ctx context.Context, p planner.Plan) (peers []bykey.Peer, err error) {
-	var tables map[string][]topology.TableName
-	err = parallel.All(
-		func() (err error) { peers, err = r.Peers(ctx, p.Survivors); return err },
-		func() (err error) { tables, err = r.Received(ctx, p.Node, p.Survivors...); return err })
-	if err != nil {
-		return peers, err
-	}
-	apart := r.FencedOff(p.Survivors)
-	for i := range peers {
-		peer := &peers[i]
-		peer.Tables = tables[peer.Node]
-		peer.Apart = slices.Contains(apart, peer.Node)
-		peer.Removing = step.MarkUnsent(r.engine, p)
-		if peer.Apart {
-			peer.Removing = r.takeFrom(peer.Node, peer.Removing)
-		}
-	}
-	return peers, nil
-}
-
-// takeFrom remembers rows that are removed from a node that others are fenced off from: else it would seem to
-// have deleted them.
-func (r *Run) takeFrom(node string, then func(context.Context, bykey.RowSet) error) func(context.Context, bykey.RowSet) error {
-	return func(ctx context.Context, rows bykey.RowSet) error {
-		r.waiter.Remember(unblock.Taken(node, rows))
-		return then(ctx, rows)
-	}
+	return res, postgres.Wrap("", cmp.Or(err, res.Err()))
 }

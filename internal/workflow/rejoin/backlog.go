@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"healer/internal/barrier"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/mesh"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/topology"
@@ -69,7 +69,7 @@ func (r *Run) withBacklogs(ctx context.Context, specs, replicated []rowsync.Spec
 const backlogLimit = time.Minute
 
 func awaitBacklogs(ctx context.Context, applied bykey.Barrier) error {
-	return barrier.Within(backlogLimit, applied, func(err error) error {
+	return mesh.Within(backlogLimit, applied, func(err error) error {
 		return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows are compared when the backlogs are applied: %v", err)
 	})(ctx)
 }

@@ -12,21 +12,17 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/unblock"
+	"healer/internal/mesh"
 	"healer/internal/parallel"
-	"healer/internal/tables"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
 )
 
-const (
-	// providerLimit is how long a comparison waits until it is known which node each subscription reads from.
-	// PostgreSQL starts a worker that fails again after wal_retrieve_retry_interval, by default five seconds.
-	providerLimit = 20 * time.Second
-	// providerPoll is how often that is looked at.
-	providerPoll = time.Second
-)
+// providerLimit is how long a comparison waits until it is known which node each subscription reads from.
+// PostgreSQL starts a worker that fails again after wal_retrieve_retry_interval, by default five seconds.
+const providerLimit = 20 * time.Second
 
 // checkCompare: no node has a mark for a pending comparison.
 func (r *Run) checkCompare(ctx context.Context, p planner.Plan, _ planner.Step) (bool, string, error) {
@@ -41,67 +37,89 @@ func (r *Run) checkCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 
 // applyCompare compares the rows that the marks ask for on the nodes that take part. When they are equal
 // it removes the marks for any of them. If it is killed, the marks remain and it is repeated.
-func (r *Run) applyCompare(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
+func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) (executor.Result, error) {
 	nodes := append([]string{p.Node}, p.Survivors...)
-	obs, err := r.lookForProviders(ctx, p, nodes)
-	if err != nil {
-		return executor.Result{}, err
-	}
-	peers, pairs, err := r.Compared(nodes, obs)
-	if err != nil {
-		return executor.Result{}, err
-	}
-	replicated, err := tables.Of(ctx, r.engine, pairs)
-	if err != nil {
-		return executor.Result{}, err
-	}
-	named, all := pending(nodes, obs, replicated)
-	specs, barrier := named, r.waiter.Barrier(r.waitOptions(p), pairs)
-	if marked := backlogs(nodes, obs); !all && len(marked) > 0 {
-		if specs, all, err = r.withBacklogs(ctx, slices.Clone(named), replicated, marked, barrier); err != nil {
-			return executor.Result{}, err
-		}
-	}
-	resolution, err := r.Resolution(ctx, p.Survivors)
-	if err != nil {
-		return executor.Result{}, err
-	}
-	var report rowsync.Report
+	var c comparison
+	var found rowsync.Result
 	for again := true; again; {
-		report, err = rowsync.Scan(ctx, peers, specs, rowsync.Options{
-			Cluster: p.Cluster, Repair: true, Purposeful: true, Contested: resolution == conflict.Stop, Strict: true,
-			Barrier: barrier,
-			Guard:   func(ctx context.Context) error { return r.checkCompared(ctx, nodes) },
-		})
-		if err != nil {
+		var err error
+		if !c.all { // rows that were removed meanwhile have marks of their own: see waitOptions
+			if c, err = r.comparison(ctx, p, nodes); err != nil {
+				return executor.Result{}, err
+			}
+		}
+		if found, err = rowsync.Run(ctx, c.group, rowsync.Tables(c.specs...), c.mode); err != nil {
 			return executor.Result{}, postgres.Wrap(p.Node, err)
 		}
 		if again, err = r.waiter.ForgetRemoved(); err != nil {
 			return executor.Result{}, err
 		}
-		if again && !all {
-			return r.applyCompare(ctx, p, s) // they were marked before: see waitOptions
-		}
 	}
 	res := executor.Result{
 		Evidence: fmt.Sprintf("%s: %d rows compared on %s, %d differed, %d repaired",
-			compared(specs, all), report.Rows, strings.Join(nodes, ", "), report.Differing, report.Repaired),
-		Figures: map[string]int64{executor.FigureCompared: report.Rows, executor.FigureRepaired: report.Repaired},
+			compared(c.specs, c.all), found.Rows, strings.Join(nodes, ", "), found.Report.Differing, found.Repaired),
+		Figures: map[string]int64{executor.FigureCompared: found.Rows, executor.FigureRepaired: found.Repaired},
 	}
-	if !caughtUp(report, named) {
-		return res, unequalRows(p, report)
+	if err := step.StillCopying(found); err != nil { // that may take hours, and other plans must get their turn
+		return res, &topology.Fault{Class: topology.Conflict, Code: string(planner.ComparisonWaits), Err: err}
 	}
+	if !caughtUp(found.Report, c.named) {
+		return res, unequalRows(p, found.Report)
+	}
+	return res, r.forgetMarks(ctx, nodes, c.group.Seen)
+}
+
+// comparison is what the marks of one observation ask for.
+type comparison struct {
+	group *mesh.Group
+	mode  rowsync.Mode
+	// specs are the rows to compare, named those of them that marks name themselves. all is set if specs are all tables.
+	specs, named []rowsync.Spec
+	all          bool
+}
+
+func (r *Run) comparison(ctx context.Context, p planner.Plan, nodes []string) (c comparison, err error) {
+	if err := r.awaitProviders(ctx, p, nodes); err != nil {
+		return c, err
+	}
+	if c.group, err = r.Comparable(nodes); err != nil {
+		return c, err
+	}
+	tables, err := c.group.Tables(ctx)
+	if err != nil {
+		return c, err
+	}
+	resolution, err := r.Resolution(ctx, p.Survivors)
+	if err != nil {
+		return c, err
+	}
+	c.mode = rowsync.Mode{Permit: r.Repair, Options: rowsync.Options{
+		Cluster: p.Cluster, Repair: true, Purposeful: true, Contested: resolution == conflict.Stop, Strict: true,
+		Barrier: r.waiter.Barrier(r.waitOptions(p), c.group.Links),
+		Guard:   func(ctx context.Context) error { return r.checkCompared(ctx, nodes) },
+	}}
+	replicated := rowsync.Specs(tables)
+	c.named, c.all = pending(nodes, c.group.Seen, replicated)
+	c.specs = c.named
+	if marked := backlogs(nodes, c.group.Seen); !c.all && len(marked) > 0 {
+		c.specs, c.all, err = r.withBacklogs(ctx, slices.Clone(c.named), replicated, marked, c.mode.Barrier)
+	}
+	return c, err
+}
+
+// forgetMarks removes the marks that the observation has for any of the nodes.
+func (r *Run) forgetMarks(ctx context.Context, nodes []string, obs topology.Observation) error {
 	for _, n := range obs.Nodes {
 		for _, o := range n.Owed {
 			if !slices.Contains(nodes, o.Node) || !n.Reachable {
 				continue
 			}
 			if err := r.engine.ForgetMark(ctx, n.Name, o.Node, o.Mark); err != nil {
-				return res, err
+				return err
 			}
 		}
 	}
-	return res, nil
+	return nil
 }
 
 // compared says what a comparison was of.
@@ -118,25 +136,21 @@ func compared(specs []rowsync.Spec, all bool) string {
 	return cmp.Or(strings.Join(names, ", "), "no row was written by two nodes")
 }
 
-// lookForProviders observes the nodes, until it is known which of them each reads from. A worker that fails at
-// once never shows it, so rows in its way are removed meanwhile. If it stays unknown, Compared says so.
-func (r *Run) lookForProviders(ctx context.Context, p planner.Plan, nodes []string) (obs topology.Observation, err error) {
-	obs, err = r.waiter.Refresh(ctx)
-	if err != nil || step.UnknownAmong(nodes, obs) == nil {
-		return obs, err
+// awaitProviders observes the nodes until it is known which of them each reads from, for at most providerLimit. A worker
+// that fails at once never shows it, so rows in its way are removed meanwhile.
+func (r *Run) awaitProviders(ctx context.Context, p planner.Plan, nodes []string) error {
+	known := func(topology.Observation) bool { return r.Group(nodes...).UnknownProvider() == nil }
+	if obs, err := r.waiter.Refresh(ctx); err != nil || known(obs) {
+		return err
 	}
-	waiting, cancel := context.WithTimeout(ctx, providerLimit)
-	defer cancel()
 	w := r.waiter.Begin(r.waitOptions(p))
-	_ = unblock.Meanwhile(waiting, func(ctx context.Context) error {
-		for step.UnknownAmong(nodes, obs) != nil && postgres.Pause(ctx, providerPoll) == nil {
-			if now, err := r.waiter.Refresh(ctx); err == nil {
-				obs = now
-			}
-		}
-		return nil
+	return unblock.Meanwhile(ctx, func(ctx context.Context) error {
+		mesh.AwaitProviders(ctx, providerLimit, func(ctx context.Context) topology.Observation {
+			obs, _ := r.Refresh(ctx) // it fails only with ctx
+			return obs
+		}, known)
+		return ctx.Err()
 	}, func(ctx context.Context) { w.Look(ctx, nil) })
-	return obs, ctx.Err()
 }
 
 // checkCompared fails if the rows of the nodes cannot be compared any more.
@@ -163,7 +177,7 @@ func unequalRows(p planner.Plan, report rowsync.Report) error {
 	bad, class := step.Differing(report)
 	return &topology.Fault{
 		Class: class, Code: "rows_differ", Node: p.Node,
-		Hint: "healer verify --repair --dry-run shows them; make them equal on all nodes, then it goes on",
+		Hint: "healer verify --repair --dry-run shows them, and it goes on once they are equal (docs/troubleshooting.md#changing-a-row-on-one-node)",
 		Err:  fmt.Errorf("the rows of %s and %s could not all be made equal: %s", p.Node, strings.Join(p.Survivors, ", "), bad),
 	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"healer/executor"
 	"healer/internal/data/rowsync/bykey"
-	"healer/internal/tables"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -20,7 +19,6 @@ import (
 // Engine is what a rejoin needs of the mesh, beyond its waits. *engine.Engine satisfies it.
 type Engine interface {
 	step.Marker
-	tables.Engine
 	Unfence(ctx context.Context, node string, fence topology.Fence) error
 	Applies(ctx context.Context, pairs []engine.Pair) error
 	Repeats(ctx context.Context, node string) (bool, error)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"healer/executor"
-	"healer/internal/tables"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -19,7 +18,6 @@ import (
 // Engine is what a relay needs of the mesh, beyond replays and waits. *engine.Engine satisfies it.
 type Engine interface {
 	step.Marker
-	tables.Engine
 	CloneSlot(ctx context.Context, node, src, dst string) error
 	DropSlot(ctx context.Context, node, name string) error
 	Flush(ctx context.Context, node string) (topology.LSN, error)

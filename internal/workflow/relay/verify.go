@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,9 +12,8 @@ import (
 
 	"healer/executor"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/rowsync"
 	"healer/internal/data/unblock"
-	"healer/internal/tables"
 	"healer/internal/workflow/link"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -111,13 +111,13 @@ func (r *Round) verify(ctx context.Context, _ planner.Plan, _ planner.Step) (exe
 	if r.compared = len(touched) == 0; r.compared {
 		return saying("no row was touched"), nil
 	}
-	report, err := r.compare(ctx, touched)
-	res := saying("%d touched rows compared on %d nodes, %d differed, %d repaired", report.Rows, len(r.plan.Survivors), report.Differing, report.Repaired)
-	res.Conflicts = &report.Conflicts
-	res.Figures = map[string]int64{executor.FigureCompared: report.Rows, executor.FigureRepaired: report.Repaired}
+	found, err := r.compare(ctx, touched)
+	res := saying("%d touched rows compared on %d nodes, %d differed, %d repaired", found.Rows, len(r.plan.Survivors), found.Report.Differing, found.Repaired)
+	res.Conflicts = &found.Conflicts
+	res.Figures = map[string]int64{executor.FigureCompared: found.Rows, executor.FigureRepaired: found.Repaired}
 	// A row that keeps changing is either relayed again, or overwritten everywhere by a node that all hear from.
 	f, is := errors.AsType[*topology.Fault](err)
-	if r.compared = err == nil || is && f.Code == "unsettled" && report.Differing == report.Repaired; !r.compared {
+	if r.compared = err == nil || is && f.Code == "unsettled" && !found.Diverged(); !r.compared {
 		r.stuck = topology.ClassOf(err) == topology.Permanent
 		res.Evidence += "; NOT ALL EQUAL: " + err.Error()
 	}
@@ -125,26 +125,15 @@ func (r *Round) verify(ctx context.Context, _ planner.Plan, _ planner.Step) (exe
 }
 
 // compare leaves out the tables that are replicated only in part: their rows may differ on purpose.
-func (r *Round) compare(ctx context.Context, touched []*keyset.Touched) (bykey.VerifyReport, error) {
-	specs, err := tables.Of(ctx, r.engine, step.Mutual(r.plan.Survivors))
-	if err != nil {
-		return bykey.VerifyReport{}, err
+func (r *Round) compare(ctx context.Context, touched []*keyset.Touched) (rowsync.Result, error) {
+	g := r.Group(r.plan.Survivors...).WithLinks(step.Mutual(r.plan.Survivors))
+	res, err := rowsync.Run(ctx, g, rowsync.Touched(touched...), rowsync.Mode{
+		Permit: r.Repair, Conflicts: r.Conflicts, LockTimeout: relayWait, Options: rowsync.Options{Repair: true, Rounds: relayReadings, Barrier: r.barrier},
+	})
+	if err == nil {
+		err = cmp.Or(step.StillCopying(res), res.Err())
 	}
-	peers, err := r.Peers(ctx, r.plan.Survivors)
-	defer step.ClosePeers(ctx, peers)
-	if err != nil {
-		return bykey.VerifyReport{}, err
-	}
-	for i := range peers {
-		peers[i].Tables = []topology.TableName{}
-		for _, s := range specs {
-			if s.Columns == nil && s.Filters == nil && s.Omits == nil && slices.Contains(s.Nodes, peers[i].Node) {
-				peers[i].Tables = append(peers[i].Tables, s.Name)
-			}
-		}
-	}
-	report, err := bykey.Verify(ctx, peers, touched, r.barrier, bykey.Policy{Conflicts: r.Conflicts, Rounds: relayReadings, LockTimeout: relayWait})
-	return report, postgres.Wrap("", err)
+	return res, postgres.Wrap("", err)
 }
 
 // release moves the mark past what is compared, or marked for a later comparison. When the relay ends, the mark

@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/repairs"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/mesh"
 	"healer/internal/parallel"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -21,8 +22,8 @@ import (
 
 // Engine is what Nodes reads the mesh through. *engine.Engine satisfies it.
 type Engine interface {
+	mesh.Engine
 	Observe(ctx context.Context, node string) topology.NodeState
-	ObserveAll(ctx context.Context, lost ...string) topology.Observation
 	Conflicts(ctx context.Context, nodes ...string) (string, error)
 	ReceivedBy(ctx context.Context, subs map[string]topology.Subscription) (map[string][]topology.TableName, error)
 }
@@ -84,6 +85,11 @@ func (r *Nodes) Refresh(ctx context.Context) (topology.Observation, error) {
 // Now returns the same nodes with a new observation, and leaves the run's as it is.
 func (r *Nodes) Now(ctx context.Context) (*Nodes, error) {
 	return NewNodes(r.engine, r.Options, r.engine.ObserveAll(ctx, r.Lost()...)), ctx.Err()
+}
+
+// Group returns these nodes of the run's observation, with the links between them. It asks no server.
+func (r *Nodes) Group(nodes ...string) *mesh.Group {
+	return mesh.New(r.engine, r.Servers).Group(r.Observation(), nodes...)
 }
 
 // Alive returns those of the nodes that are not judged lost by now.

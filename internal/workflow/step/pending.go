@@ -1,6 +1,7 @@
 package step
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/mesh"
 	"healer/planner"
 	"healer/postgres/engine"
 	"healer/postgres/mark"
@@ -121,39 +123,37 @@ func Differing(report rowsync.Report) (string, topology.Class) {
 	return strings.Join(bad, "; "), class
 }
 
-// Compared returns the nodes to compare, and the pairs of which one reads from the other.
-func (r *Nodes) Compared(nodes []string, obs topology.Observation) (peers []rowsync.Node, pairs []engine.Pair, err error) {
-	for _, name := range nodes {
-		n, _ := obs.Node(name)
-		if !n.Reachable {
-			return nil, nil, topology.Faultf(topology.Transient, "node_unreachable", "%s cannot be read: %s", name, n.Problem)
-		}
-		server, err := r.Server(name)
-		if err != nil {
-			return nil, nil, err
-		}
-		peers = append(peers, r.Repair.Node(n, server.Session))
+// Comparable returns the group of these nodes with the links that deliver, or will again without a person. It fails
+// while a link may be missing, because a table might then be compared without one of its nodes.
+func (r *Nodes) Comparable(nodes []string) (*mesh.Group, error) {
+	g := r.Group(nodes...)
+	if err := cmp.Or(g.Unreachable(), g.UnknownProvider()); err != nil {
+		return nil, err
 	}
-	if err := UnknownAmong(nodes, obs); err != nil { // else a table might be compared without the node
-		return nil, nil, err
-	}
-	for _, pair := range Mutual(nodes) {
-		to, _ := obs.Node(pair.To)
-		if sub, ok := to.From(pair.From); ok && (sub.Enabled || sub.Halted || sub.TakenOver()) {
-			pairs = append(pairs, pair)
-		}
-	}
-	return peers, pairs, nil
+	return g.Where(func(_ engine.Pair, sub topology.Subscription) bool {
+		return sub.Enabled || sub.Halted || sub.TakenOver()
+	}), nil
 }
 
-// UnknownAmong is an error if one of the nodes may read from another, and nothing shows it.
-func UnknownAmong(nodes []string, obs topology.Observation) error {
-	for _, pair := range Mutual(nodes) {
-		to, _ := obs.Node(pair.To)
-		if sub, unknown := to.UnknownTo(pair.From); unknown {
-			return topology.Faultf(topology.Transient, string(planner.ProviderUnknown),
-				"nothing shows yet which node subscription %s of %s reads from: it may be %s", sub.Name, to.Name, pair.From)
+// StillCopying returns the fault, which passes by itself, of the first table that a comparison has left out because
+// its initial copy is not finished.
+func StillCopying(res rowsync.Result) error {
+	for _, s := range res.Skipped {
+		if s.Kind == rowsync.SkippedCopying {
+			return rowsync.Copying(s.Table, s.Why)
 		}
 	}
 	return nil
+}
+
+// CompleteTables lists the tables of a group for work that cannot do without any of them: it fails while one is
+// being copied.
+func CompleteTables(ctx context.Context, g *mesh.Group) ([]rowsync.Spec, error) {
+	tables, err := g.Tables(ctx)
+	for _, t := range tables {
+		if t.Copying != "" {
+			return nil, rowsync.Copying(t.Name, t.Copying)
+		}
+	}
+	return rowsync.Specs(tables), err
 }

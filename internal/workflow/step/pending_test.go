@@ -3,11 +3,9 @@ package step
 import (
 	"testing"
 
+	"healer/postgres/engine"
 	"healer/topology"
 )
-
-// silent is a server that is not asked.
-type silent struct{ Server }
 
 // While it is not known who reads from whom, a table could be compared without one of its nodes, and count as equal.
 func TestNothingIsComparedWithUnknownLinks(t *testing.T) {
@@ -19,7 +17,6 @@ func TestNothingIsComparedWithUnknownLinks(t *testing.T) {
 		}
 		return n
 	}
-	r := NewNodes(nil, Options{Servers: map[string]Server{"n1": silent{}, "n2": silent{}}}, topology.Observation{})
 	for name, c := range map[string]struct {
 		of    []string
 		pairs int
@@ -31,7 +28,11 @@ func TestNothingIsComparedWithUnknownLinks(t *testing.T) {
 		"none":             {nil, 1, true},
 	} {
 		obs := topology.Observation{Nodes: []topology.NodeState{node("n1", "n2"), node("n2", c.of...)}}
-		_, pairs, err := r.Compared([]string{"n1", "n2"}, obs)
+		var pairs []engine.Pair
+		g, err := NewNodes(nil, Options{}, obs).Comparable([]string{"n1", "n2"})
+		if err == nil {
+			pairs = g.Links
+		}
 		if len(pairs) != c.pairs || (err == nil) != c.known {
 			t.Errorf("%s: %d pairs, %v", name, len(pairs), err)
 		}
