@@ -180,7 +180,7 @@ func (r *run) announceRejoined(o Outcome) {
 		DurationMS: o.Duration.Milliseconds(), PhasesMS: phases(o.Steps), Run: r.id,
 	}
 	switch {
-	case joinsAnew(o.Plan):
+	case r.rules.joinsAnew:
 		data.Run = string(o.Plan.Kind)
 		r.publish(events.NodeRejoined, data, r.id)
 	case slices.ContainsFunc(o.Steps, func(s StepOutcome) bool { return s.Step.Kind == planner.StepUnfence && s.State == StepDone }):

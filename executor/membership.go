@@ -21,25 +21,6 @@ func NewOnce(cfg Config) (*Executor, error) {
 	return &Executor{cfg: cfg.complete(), oneTry: true}, nil
 }
 
-// success is the state of a run that has done all steps of a plan of that kind.
-func success(k planner.Kind) State {
-	switch k {
-	case planner.Rejoin, planner.Readmit, planner.Rebuild, planner.Add:
-		return Rejoined
-	case planner.Drop:
-		return Dropped
-	case planner.Link, planner.Relay:
-		return Healed
-	default:
-		return Verified
-	}
-}
-
-// joinsAnew reports whether the plan links its node to all others from new slots.
-func joinsAnew(p planner.Plan) bool {
-	return p.Kind == planner.Readmit || p.Kind == planner.Rebuild || p.Kind == planner.Add
-}
-
 // announceSuperseded publishes repair.superseded right after a step, even one that has failed: a later run finds
 // these rows equal.
 func (r *run) announceSuperseded(o StepOutcome) {

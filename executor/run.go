@@ -23,8 +23,9 @@ const maxRounds = 5
 // the mutex guards; the goroutines of steps get values.
 type run struct {
 	*Executor
-	id  string
-	log *slog.Logger
+	id    string
+	log   *slog.Logger
+	rules rules
 	// head is the plan as it was given: what does not change of it may be read
 	// by every step.
 	head planner.Plan
@@ -68,7 +69,7 @@ type run struct {
 // ends.
 func (e *Executor) Run(parent context.Context, p planner.Plan) Outcome {
 	r := &run{
-		Executor: e, id: e.cfg.NewRun(), head: p, plan: p,
+		Executor: e, id: e.cfg.NewRun(), rules: rulesOf(p.Kind), head: p, plan: p,
 		out: map[string]StepOutcome{}, busy: map[string]bool{},
 	}
 	r.log = e.cfg.Logger.With("recovery", p.ID, "run", r.id, "node", p.Node)
@@ -271,7 +272,7 @@ func (r *run) swap() {
 
 // outcome summarizes the run.
 func (r *run) outcome(parent context.Context) Outcome {
-	o := Outcome{Run: r.id, Plan: r.plan, State: success(r.plan.Kind), Steps: slices.Clone(r.past)}
+	o := Outcome{Run: r.id, Plan: r.plan, State: r.rules.success, Steps: slices.Clone(r.past)}
 	for _, s := range r.plan.Steps {
 		so, over := r.out[s.ID]
 		if !over {

@@ -156,10 +156,10 @@ func UntilLost(ctx context.Context, every time.Duration, lost func() error) (wai
 // lostOf names a lost node among those the step acts on.
 func (r *run) lostOf(p planner.Plan, s planner.Step) *topology.Fault {
 	lost := r.cfg.Lost()
-	for _, n := range actsOn(p, s) {
+	for _, n := range r.rules.actsOn(p, s) {
 		if slices.Contains(lost, n) {
 			hint := "nothing to do: a new plan is made without it"
-			if joinsAnew(p) {
+			if r.rules.joinsAnew {
 				hint = "it begins anew once " + n + " is back"
 			}
 			return &topology.Fault{
@@ -169,28 +169,6 @@ func (r *run) lostOf(p planner.Plan, s planner.Step) *topology.Fault {
 		}
 	}
 	return nil
-}
-
-// actsOn lists the servers that a step needs. A release may be for a target that is
-// lost: then it needs only the server that has the clone.
-func actsOn(p planner.Plan, s planner.Step) []string {
-	if joinsAnew(p) {
-		return append([]string{p.Node}, p.Survivors...)
-	}
-	var out []string
-	if s.Node != "" {
-		out = append(out, s.Node)
-	}
-	if slices.Contains(p.Survivors, s.Target) {
-		out = append(out, s.Target)
-	}
-	if s.Kind == planner.StepVerify || s.Kind == planner.StepRows || s.Kind == planner.StepCompare || s.Kind == planner.StepSettle {
-		out = append(out, p.Survivors...)
-	}
-	if p.Kind == planner.Rejoin && s.Kind != planner.StepRelease {
-		out = append(out, p.Node)
-	}
-	return out
 }
 
 // retried repeats the attempt while its errors are transient and the step's

@@ -1,0 +1,56 @@
+package executor
+
+import (
+	"slices"
+
+	"healer/planner"
+)
+
+// rules are all that the executor does differently for a kind of plan. They follow from the plan and not from the
+// Config, because any Executor may be given any plan.
+type rules struct {
+	// success is the state of a run that has done all steps.
+	success State
+	// needsNode is set if every step but a release needs the plan's node.
+	needsNode bool
+	// joinsAnew is set if the plan links its node to all others from new slots. Every step then needs all nodes, and
+	// only one run completes the plan.
+	joinsAnew bool
+}
+
+func rulesOf(k planner.Kind) rules {
+	switch k {
+	case planner.Rejoin:
+		return rules{success: Rejoined, needsNode: true}
+	case planner.Readmit, planner.Rebuild, planner.Add:
+		return rules{success: Rejoined, joinsAnew: true}
+	case planner.Drop:
+		return rules{success: Dropped}
+	case planner.Link, planner.Relay:
+		return rules{success: Healed}
+	default:
+		return rules{success: Verified}
+	}
+}
+
+// actsOn lists the servers that a step needs. A release may be for a target that is
+// lost: then it needs only the server that has the clone.
+func (r rules) actsOn(p planner.Plan, s planner.Step) []string {
+	if r.joinsAnew {
+		return append([]string{p.Node}, p.Survivors...)
+	}
+	var out []string
+	if s.Node != "" {
+		out = append(out, s.Node)
+	}
+	if slices.Contains(p.Survivors, s.Target) {
+		out = append(out, s.Target)
+	}
+	if s.Kind == planner.StepVerify || s.Kind == planner.StepRows || s.Kind == planner.StepCompare || s.Kind == planner.StepSettle {
+		out = append(out, p.Survivors...)
+	}
+	if r.needsNode && s.Kind != planner.StepRelease {
+		out = append(out, p.Node)
+	}
+	return out
+}
