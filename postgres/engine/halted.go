@@ -37,7 +37,7 @@ func (h *Halted) Error() string {
 func (h *Halted) fault(d Dialect) *topology.Fault {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: CodeHalted, Node: h.Node, Err: h,
-		Hint: "fix the error in the log of the server of " + h.Node + ", then there: " + d.Enable(h.Subscription),
+		Hint: "fix the error in the log of the server of " + h.Node + " (a plain DELETE of a row in the way would reach all nodes), then there: " + d.Enable(h.Subscription),
 	}
 }
 

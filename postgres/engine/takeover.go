@@ -136,8 +136,9 @@ func (e *Engine) Replayable(ctx context.Context, node string, sub topology.Subsc
 	}
 	if why != "" {
 		return nil, &topology.Fault{
-			Code: "apply_fails", Node: node, Hint: "give the row in the way another value, or delete it, on " + node,
-			Err: fmt.Errorf("no duplicate is settled for subscription %q, because %s", sub.Name, why),
+			Code: "apply_fails", Node: node,
+			Hint: "remove the row in the way on " + node + " alone, because a plain DELETE would reach all nodes: docs/troubleshooting.md#changing-a-row-on-one-node",
+			Err:  fmt.Errorf("no duplicate is settled for subscription %q, because %s", sub.Name, why),
 		}
 	}
 	return e.Tables(ctx, node, sub)

@@ -43,7 +43,7 @@ func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
 	return &Clash{
 		Op: o, pg: pg, Other: other, Conflict: c,
 		Fault: a.fault("constraint_violated",
-			"resolve it on the laggard (constraint "+pg.ConstraintName+"), then run the recovery again",
+			"resolve it on the laggard alone (constraint "+pg.ConstraintName+"; docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
 			o.Table, o.lsn, fmt.Errorf("constraint %s refuses row (%s), written by %s: %w: %s", pg.ConstraintName, o.Table.rowName(o.key),
 				db.Written(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}), pg, why)),
 	}
@@ -52,7 +52,7 @@ func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
 func (a *applier) refusedCommit(o op, pg *pgconn.PgError) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "constraint_violated", Node: a.s.Target.Node,
-		Hint: "resolve it on the laggard (constraint " + pg.ConstraintName + "), then run the recovery again",
+		Hint: "resolve it on the laggard alone (constraint " + pg.ConstraintName + "; docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
 		Err: fmt.Errorf("transaction %s of %s, table %s.%s: it is refused at its COMMIT: %w: %s",
 			o.lsn, a.s.Target.Origin, pg.SchemaName, pg.TableName, pg, pg.Detail),
 	}

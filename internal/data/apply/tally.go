@@ -177,7 +177,7 @@ func (a *applier) stop(o op, kind topology.ConflictKind, was string) error {
 	}
 	a.report.Conflicts.Add(a.conflict(o, kind, local, topology.ActionStopped))
 	return a.fault("conflict_stopped",
-		"settle the row by hand or choose another recovery.conflicts, then run the recovery again", o.Table, o.lsn,
+		"choose another recovery.conflicts, or correct the row on this node alone (docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again", o.Table, o.lsn,
 		fmt.Errorf("%s: row (%s), written by %s, %s", kind, o.Table.rowName(o.key),
 			db.Written(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}), who))
 }

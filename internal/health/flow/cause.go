@@ -112,7 +112,7 @@ func (m *Monitor) cause(ctx context.Context, obs topology.Observation, l link, t
 	}
 	c := topology.Cause{
 		Kind: topology.CauseApplyError, Detail: "the apply worker connects, and ends with an error",
-		Remedy: "fix the error that the PostgreSQL log of " + l.subscriber + " shows",
+		Remedy: "fix the error that the PostgreSQL log of " + l.subscriber + " shows (a plain DELETE of a row in the way would reach all nodes)",
 	}
 	if !retries {
 		c.Kind, c.Detail = topology.CauseUnknown, "the apply worker cannot connect, or was not started again after an error"
