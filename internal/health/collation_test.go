@@ -3,11 +3,9 @@ package health
 import (
 	"slices"
 	"testing"
-
-	"healer/api"
 )
 
-func TestCollationMismatchDegrades(t *testing.T) {
+func TestCollationMismatchIsNamed(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		found            CollationMismatch
@@ -23,8 +21,8 @@ func TestCollationMismatchDegrades(t *testing.T) {
 		if got := Examine(f); len(got) != 1 || got[0].Remedy != want {
 			t.Errorf("%+v: want the remedy %s", got, want)
 		}
-		if state, why := assessed(f); state != api.Degraded {
-			t.Errorf("%s: %s", state, why)
+		if got := ByNode(f)["n2"]; len(got) != 1 || got[0].Code != "collation_version" || got[0].Blocking {
+			t.Errorf("the status has %+v", got)
 		}
 	}
 }
