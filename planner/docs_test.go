@@ -7,7 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"healer/internal/data/integrity"
 	"healer/internal/data/replay"
+	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
 	"healer/planner"
 	"healer/postgres/engine"
@@ -42,7 +44,7 @@ func TestReasonsAreDocumented(t *testing.T) {
 		string(planner.NotAsked), string(planner.NotCompared), string(planner.Unaccounted),
 	})
 
-	codes := []string{replay.MissingTransactions, replay.MigrationUnclear, replay.MigrationUnfinished, bykey.RowsUndecided, engine.CodeHalted, "integrity_at_risk"} // constants
+	codes := []string{replay.MissingTransactions, replay.MigrationUnclear, replay.MigrationUnfinished, bykey.RowsUndecided, engine.CodeHalted, rowsync.CodeCopying, integrity.IndexCorrupt, "integrity_at_risk"} // constants
 	dirs := []string{"../postgres"}
 	for _, part := range strings.Fields("gap link recovery rejoin relay step wait") {
 		dirs = append(dirs, "../internal/workflow/"+part)

@@ -70,6 +70,7 @@ func Statements(role string) []Statement {
 			do("EXECUTE pg_catalog.format('GRANT CREATE ON DATABASE %I TO " + strings.ReplaceAll(strings.ReplaceAll(r, "%", "%%"), "'", "''") + "', pg_catalog.current_database());"),
 		},
 		{"To disable and enable the subscriptions, to read and write what they replicate, and to publish it: the rights of the owners, without their names", owners(r, l)},
+		{"To check the foreign keys between those tables and others: reading the columns of the keys, and locking a parent", related(r, l)},
 	}
 }
 
@@ -127,6 +128,26 @@ BEGIN
    RAISE WARNING 'role % owns what is replicated and is a superuser: give it to another owner, or Healer has the rights of all that % owns', o.rolname, o.rolname;
   END IF;
   EXECUTE pg_catalog.format('GRANT %I TO ` + grant + ` WITH INHERIT TRUE, SET FALSE', o.rolname);
+ END LOOP;
+END $healer$`
+}
+
+// related grants the columns of foreign keys whose other table the role may write. FOR KEY SHARE needs UPDATE.
+func related(role, name string) string {
+	grant := strings.ReplaceAll(strings.ReplaceAll(role, "%", "%%"), "'", "''")
+	return `DO $healer$
+DECLARE k record;
+BEGIN
+ FOR k IN
+  SELECT c.oid::pg_catalog.regclass AS name, c.relnamespace::pg_catalog.regnamespace AS schema, s.privilege, a.attname
+  FROM pg_catalog.pg_constraint f, LATERAL (VALUES (f.conrelid, f.conkey, f.confrelid, 'SELECT'),
+   (f.confrelid, f.confkey, f.conrelid, 'SELECT'), (f.confrelid, f.confkey, f.conrelid, 'UPDATE')) AS s(relid, columns, other, privilege)
+  JOIN pg_catalog.pg_class c ON c.oid = s.relid
+  JOIN pg_catalog.pg_attribute a ON a.attrelid = s.relid AND a.attnum = ANY (s.columns)
+  WHERE f.contype = 'f' AND f.conparentid = 0 AND pg_catalog.has_table_privilege(` + name + `, s.other, 'DELETE')
+   AND NOT pg_catalog.has_column_privilege(` + name + `, s.relid, a.attnum, s.privilege)
+ LOOP
+  EXECUTE pg_catalog.format('GRANT USAGE ON SCHEMA %s TO ` + grant + `; GRANT %s (%I) ON %s TO ` + grant + `', k.schema, k.privilege, k.attname, k.name);
  END LOOP;
 END $healer$`
 }

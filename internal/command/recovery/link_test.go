@@ -109,6 +109,8 @@ func TestLinkHeal(t *testing.T) {
 		{"unique values", duplicateValues},
 		{"referenced key", referencedKey},
 		{"referenced value", referencedValue},
+		{"a child is being added", childInOpenTransaction},
+		{"a child of another owner", childOfAnotherOwner},
 		{"burst", duplicateBurst},
 		{"killed", killedWhileSettling},
 		{"partitions and disable_on_error", haltedPartitions},
@@ -191,6 +193,39 @@ func referencedValue(l *lab) {
 	l.commit("n1: UPDATE orders SET v = 'b' WHERE k = 1")
 	l.healer(0, "link heal --yes")
 	l.healed(map[string]string{"orders": "1=b 2=a", "lines": "1=1"})
+}
+
+// childInOpenTransaction commits the first line of the losing order once Healer waits for it.
+func childInOpenTransaction(l *lab) {
+	l.concurrently("n1: INSERT INTO orders VALUES (1, 'a')", "n2: INSERT INTO orders VALUES (2, 'a')")
+	client, err := l.Mesh.Node("n1").Connect(l.Context())
+	l.Must(err)
+	defer client.Close(l.Context())
+	l.Must(client.PgConn().Exec(l.Context(), "BEGIN; INSERT INTO lines VALUES (1, 1)").Close())
+	commit := client.PgConn().Exec(l.Context(), `DO $$BEGIN
+		WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP PERFORM pg_sleep(0.01); END LOOP;
+	END$$; COMMIT`)
+	l.healer(1, "link heal --yes", "rows of public.lines", "on n1")
+	l.Must(commit.Close())
+	l.commit("n2: UPDATE orders SET v = 'b' WHERE k = 2")
+	l.healer(0, "link heal --yes")
+	l.healed(map[string]string{"orders": "1=a 2=b", "lines": "1=1"})
+}
+
+// childOfAnotherOwner has a table that is not replicated, which the role may read only as far as it was granted.
+func childOfAnotherOwner(l *lab) {
+	l.Everywhere(`CREATE ROLE other; CREATE SCHEMA other AUTHORIZATION other CREATE UNLOGGED TABLE notes (k int, secret text);
+		ALTER TABLE other.notes ADD FOREIGN KEY (k) REFERENCES orders`)
+	for _, s := range grants.Statements("healer") {
+		l.Everywhere(s.SQL)
+	}
+	if l.Text("n1", "SELECT has_column_privilege('healer', 'other.notes', 'secret', 'SELECT')::text") != "false" {
+		l.Error("the role may read more than the foreign key")
+	}
+	l.concurrently("n1: INSERT INTO orders VALUES (1, 'a')", "n2: INSERT INTO orders VALUES (2, 'b')", "n2: UPDATE orders SET v = 'a'")
+	l.healer(0, "link heal --yes")
+	l.Everywhere("DROP SCHEMA other CASCADE")
+	l.healed(map[string]string{"orders": "2=a"})
 }
 
 func duplicateBurst(l *lab) {

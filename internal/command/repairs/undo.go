@@ -121,33 +121,48 @@ type skipped struct {
 	Problem    string          `json:"problem,omitempty"`
 }
 
-// undo restores table by table: one that fails does not hold up the others.
+// undo restores table by table: one that fails does not hold up the others. Rows that a constraint refuses are tried
+// again at the end, all at once: the row that they wait for may be in another batch, or in another table.
 func (c chosen) undo(ctx context.Context, r *verify.Restorer, dryRun bool) (u undone, err error) {
 	u = undone{ID: c.file.ID, DryRun: dryRun, Nodes: r.Nodes, Away: r.Away}
+	restore := func(versions []gate.Saved) ([]bykey.Undone, error) { return r.Restore(ctx, versions, dryRun) }
+	var aside []gate.Saved
+	failures := map[topology.TableName]error{}
 	for _, name := range c.tables {
 		t := undoneTable{Table: name.String(), Skipped: []skipped{}}
-		failed := c.undoTable(name, &t, func(versions []gate.Saved) ([]bykey.Undone, error) { return r.Restore(ctx, versions, dryRun) })
-		if failed == nil && t.refused > 0 {
+		aside, failures[name] = c.undoTable(name, &t, aside, restore)
+		if u.Tables = append(u.Tables, t); ctx.Err() != nil {
+			break
+		}
+	}
+	again := map[topology.TableName][]bykey.Undone{}
+	if len(aside) > 0 {
+		rows, failed := restore(aside)
+		for _, row := range rows {
+			again[row.Saved.Table] = append(again[row.Saved.Table], row)
+		}
+		for _, s := range aside {
+			failures[s.Table] = cmp.Or(failures[s.Table], failed)
+		}
+	}
+	for i, name := range c.tables[:len(u.Tables)] {
+		t, failed := &u.Tables[i], failures[name]
+		if t.count(again[name]); failed == nil && t.refused > 0 {
 			failed = fmt.Errorf("%d rows could not be restored: remove the cause, and run it again", t.refused)
 		}
 		if failed != nil {
 			t.Error, err = failed.Error(), errors.Join(err, fmt.Errorf("table %s: %w", name, failed))
-		}
-		if u.Tables = append(u.Tables, t); ctx.Err() != nil {
-			break
 		}
 	}
 	u.Saved = r.Saved()
 	return u, cmp.Or(err, ctx.Err())
 }
 
-// mostAside limits the versions of rows that have exchanged unique values and are restored together.
+// mostAside limits the versions of rows that depend on each other and are restored together.
 const mostAside = 1_000_000
 
-// undoTable restores a table in batches. Rows that a constraint refuses are tried again at the end, all at
-// once: the row in their way may be in another batch.
-func (c chosen) undoTable(name topology.TableName, t *undoneTable, restore func([]gate.Saved) ([]bykey.Undone, error)) error {
-	var aside []gate.Saved
+// undoTable restores a table in batches, and adds to aside the versions of the rows that a constraint refuses.
+func (c chosen) undoTable(name topology.TableName, t *undoneTable, aside []gate.Saved, restore func([]gate.Saved) ([]bykey.Undone, error)) ([]gate.Saved, error) {
 	err := c.file.ByRow(name, func(versions []gate.Saved) error {
 		if versions = slices.DeleteFunc(versions, c.otherReason); len(versions) == 0 {
 			return nil
@@ -161,12 +176,7 @@ func (c chosen) undoTable(name topology.TableName, t *undoneTable, restore func(
 		aside = append(aside, slices.DeleteFunc(versions, func(s gate.Saved) bool { return !again[s.Key.ID()] })...)
 		return err
 	})
-	if err != nil || len(aside) == 0 {
-		return err
-	}
-	rows, err := restore(aside)
-	t.count(rows)
-	return err
+	return aside, err
 }
 
 func (t *undoneTable) count(rows []bykey.Undone) {

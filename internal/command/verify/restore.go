@@ -76,20 +76,26 @@ func (r *Restorer) Close() { r.mesh.Close() }
 // Saved says where the versions are that were replaced; nil if there are none.
 func (r *Restorer) Saved() *topology.Repair { return r.mesh.repair.Saved() }
 
-// Restore is rescue.Undo on the nodes that replicate the table, once they have each other's writes.
+// Restore is rescue.Undo on the nodes that replicate the tables, once they have each other's writes. The versions of
+// one table follow each other.
 func (r *Restorer) Restore(ctx context.Context, versions []gate.Saved, dryRun bool) ([]bykey.Undone, error) {
 	m := r.mesh
-	peers, err := r.peers(ctx, versions[0].Table)
+	var peers []bykey.Peer
 	defer func() {
 		for _, p := range peers {
 			_ = p.Conn.Close(context.WithoutCancel(ctx)) // the socket is closed whatever the error
 		}
 	}()
-	if err != nil {
-		return nil, err
-	}
-	if !dryRun {
-		if err := m.markUnsent(ctx, rowsOf(versions)); err != nil {
+	for rest := versions; len(rest) > 0; {
+		table, n := rest[0].Table, 1
+		for n < len(rest) && rest[n].Table == table {
+			n++
+		}
+		var err error
+		if peers, err = r.withTable(ctx, peers, table); err == nil && !dryRun {
+			err = m.markUnsent(ctx, rowsOf(rest[:n]))
+		}
+		if rest = rest[n:]; err != nil {
 			return nil, err
 		}
 	}
@@ -99,22 +105,26 @@ func (r *Restorer) Restore(ctx context.Context, versions []gate.Saved, dryRun bo
 	return bykey.Undo(ctx, peers, versions, dryRun)
 }
 
-// peers opens a session to each node of a table. With an error it returns those that are open.
-func (r *Restorer) peers(ctx context.Context, table topology.TableName) (peers []bykey.Peer, err error) {
+// withTable adds the nodes of a table to the peers, each with a session. With an error it returns those that are open.
+func (r *Restorer) withTable(ctx context.Context, peers []bykey.Peer, table topology.TableName) ([]bykey.Peer, error) {
 	nodes := r.Nodes // a partition may be replicated under the name of its parent
 	if i := slices.IndexFunc(r.specs, func(s rowsync.Spec) bool { return s.Name == table }); i >= 0 {
 		if why := r.specs[i].Problem; why != "" {
-			return nil, errors.New(why)
+			return peers, errors.New(why)
 		}
 		nodes = r.specs[i].Nodes
 	}
 	for _, name := range nodes {
-		conn, err := r.mesh.Servers[name].Session(ctx)
-		if err != nil {
-			return peers, postgres.Wrap(name, err)
+		peer := bykey.Peer{Node: name}
+		if !slices.ContainsFunc(peers, func(p bykey.Peer) bool { return p.Node == name }) {
+			conn, err := r.mesh.Servers[name].Session(ctx)
+			if err != nil {
+				return peers, postgres.Wrap(name, err)
+			}
+			n, _ := r.mesh.seen.Node(name)
+			peer = r.mesh.repair.Peer(n, conn)
 		}
-		n, _ := r.mesh.seen.Node(name)
-		peers = append(peers, r.mesh.repair.Peer(n, conn))
+		peers = bykey.WithTable(peers, peer, table)
 	}
 	return peers, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
+	"healer/internal/data/integrity"
 	"healer/internal/data/keyset"
 	"healer/internal/data/schema"
 	"healer/internal/data/wal"
@@ -68,6 +69,9 @@ type op struct {
 	saved bool
 	// leftOut is set if a Referee has decided that it is not applied.
 	leftOut bool
+	// checks have to follow the change in its transaction; asserts is set for the statement of such a check.
+	checks  []integrity.Check
+	asserts *integrity.Check
 }
 
 func newApplier(s *Session, report *Report, known *Clashes) *applier {
@@ -190,7 +194,7 @@ func (a *applier) drain(ctx context.Context) error {
 	if err := a.meet(ctx, ops); err != nil {
 		return a.fail(ctx, err)
 	}
-	if err := a.send(ctx, ops, a.answer); err != nil {
+	if err := a.send(ctx, withChecks(ops), a.answer); err != nil {
 		return a.fail(ctx, err)
 	}
 	return a.classify(ctx)
@@ -298,6 +302,11 @@ func (a *applier) answer(o op, tag pgconn.CommandTag) error {
 
 // explain turns T's refusal of a change into a Fault; other errors pass.
 func (a *applier) explain(o op, err error) error {
+	if o.asserts != nil {
+		if err = o.asserts.Explain(err); integrity.Violated(err) {
+			return a.s.referenced(o, err, a.clashes.Referee != nil)
+		}
+	}
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) && o.Kind == wal.MsgCommit && strings.HasPrefix(pg.Code, "23") {
 		return &refusedError{o: o, pg: pg}

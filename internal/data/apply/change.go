@@ -9,6 +9,7 @@ import (
 
 	"healer/internal/data/conflict"
 	"healer/internal/data/db"
+	"healer/internal/data/integrity"
 	"healer/internal/data/keyset"
 	"healer/internal/data/schema"
 	"healer/internal/data/wal"
@@ -40,6 +41,8 @@ type Table struct {
 	// free is set when the key is the only unique constraint, so that changes of
 	// different rows can be applied in any order; see batch.go.
 	free bool
+	// guard is nil until a duplicate is decided; see parents.go.
+	guard *integrity.Guard
 }
 
 // NewTable returns the table for the changes of a relation.

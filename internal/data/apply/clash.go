@@ -22,7 +22,8 @@ import (
 // First the survivors exchange their changes, because the other row may already be
 // deleted elsewhere. If T's own applications wrote it, the workers of the other survivors
 // are blocked by the same violation: they have F's row and cannot apply T's. Then F's row
-// is deleted there. If it has won, the comparison restores it.
+// is deleted there. If it has won, the comparison restores it. A row that loses is never deleted
+// from under its children; see parents.go.
 //
 // All this needs a transaction on T that has not begun. So the replay ends, and reads the
 // gap again, this time row by row in the tables with clashes.
@@ -124,7 +125,7 @@ func (a *applier) applyAlone(ctx context.Context, c *Change, key keyset.Key) err
 			return a.fail(ctx, a.explain(o, err))
 		}
 		var written int64
-		refused := a.send(ctx, []op{o}, func(_ op, tag pgconn.CommandTag) error { written = tag.RowsAffected(); return nil })
+		refused := a.send(ctx, withChecks([]op{o}), func(_ op, tag pgconn.CommandTag) error { written += tag.RowsAffected(); return nil })
 		if refused == nil {
 			if err := exec("RELEASE healer_row"); err != nil {
 				return a.fail(ctx, a.explain(o, err))

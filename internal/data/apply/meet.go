@@ -42,14 +42,14 @@ func (a *applier) meetAll(ctx context.Context, groups [][]*op) error {
 		if err == nil {
 			err = a.meetIn(ctx, some[0].Table, some, met.rows)
 		}
+		if _, named := errors.AsType[*topology.Fault](err); named {
+			return err
+		}
 		if _, refused := errors.AsType[*pgconn.PgError](err); refused && a.clashes.Referee == nil {
 			if !a.s.conn.IsClosed() && a.s.conn.TxStatus() == 'I' {
 				continue // the change fails in the same way, after the transactions before it
 			}
 			return a.explain(*some[0], err)
-		}
-		if _, named := errors.AsType[*topology.Fault](err); named && a.clashes.Referee != nil {
-			return err
 		}
 		if err != nil {
 			return a.s.wrap(err)

@@ -33,7 +33,8 @@ type Ruling struct {
 	Stop error
 }
 
-// rulings asks the Referee, if there is one, about the changes that meet a duplicate.
+// rulings has those about the changes that meet a duplicate: the Referee's, if there is one, and a Stop for each that
+// would take a parent from its children.
 func (a *applier) rulings(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) (map[*op]Ruling, error) {
 	var asked []*op
 	var keys []keyset.Key
@@ -42,15 +43,17 @@ func (a *applier) rulings(ctx context.Context, b *Table, ops []*op, rows []confl
 			asked, keys = append(asked, o), append(keys, o.key)
 		}
 	}
-	if len(asked) == 0 {
-		return nil, nil
+	out := make(map[*op]Ruling, len(asked))
+	if len(asked) > 0 {
+		all, err := a.clashes.Referee.Keys(ctx, b.Binding, keys)
+		if err != nil {
+			return nil, err
+		}
+		for i, r := range all {
+			out[asked[i]] = r
+		}
 	}
-	all, err := a.clashes.Referee.Keys(ctx, b.Binding, keys)
-	out := make(map[*op]Ruling, len(all))
-	for i, r := range all {
-		out[asked[i]] = r
-	}
-	return out, err
+	return out, a.keepParents(ctx, b, ops, rows, out)
 }
 
 // ruled is meets, unless the Referee has a say. The later changes of a row that has lost are left out with
@@ -90,7 +93,10 @@ func (a *applier) statement(o op) (*Statement, [][]byte) {
 func (a *applier) clashWon(ctx context.Context, refused *refusedError, other *schema.OtherRow) (bool, error) {
 	o, ref := refused.o, a.clashes.Referee
 	if ref == nil && resolvable(o, refused.pg, other) && a.clashes.ready(o.Table, o.key, other) {
-		return a.rule.resolution.Wins(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}, other.By), nil
+		if !a.rule.resolution.Wins(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}, other.By) {
+			return false, nil
+		}
+		return true, a.lockChildless(ctx, o, other, false)
 	}
 	c := Clash{Op: o, pg: refused.pg, Other: other}
 	if ref == nil || !c.Duplicate() {
@@ -104,6 +110,9 @@ func (a *applier) clashWon(ctx context.Context, refused *refusedError, other *sc
 		return false, r.Stop
 	}
 	if r.Wins {
+		if err := a.lockChildless(ctx, o, other, r.Why == conflict.Chosen); err != nil {
+			return false, err
+		}
 		ref.Contest(o.Table.Binding, other.ID, &keyset.Stamp{At: o.At, Author: a.s.Target.Origin})
 	} else {
 		ref.Contest(o.Table.Binding, other.ID, nil)

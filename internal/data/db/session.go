@@ -111,6 +111,22 @@ func TextArray(values []string) []byte {
 	return []byte(b.String())
 }
 
+// ColumnArrays renders rows as one array for each column; nil is NULL.
+func ColumnArrays(rows [][][]byte) [][]byte {
+	out := make([][]byte, len(rows[0]))
+	for c := range out {
+		parts := make([]string, len(rows))
+		for i, row := range rows {
+			if parts[i] = "NULL"; row[c] != nil {
+				one := TextArray([]string{string(row[c])})
+				parts[i] = string(one[1 : len(one)-1])
+			}
+		}
+		out[c] = []byte("{" + strings.Join(parts, ",") + "}")
+	}
+	return out
+}
+
 // Timestamp renders microseconds since 2000 as a timestamptz.
 func Timestamp(micros int64) string {
 	return keyset.Time(micros).Format("2006-01-02 15:04:05.999999") + "+00"

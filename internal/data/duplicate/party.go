@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/evidence"
 	"healer/internal/data/gate"
+	"healer/internal/data/integrity"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/data/schema"
@@ -30,10 +31,14 @@ type party struct {
 
 // partyTable is a table on one node.
 type partyTable struct {
-	on         *party
-	tab        *schema.Table
-	key        []schema.KeyColumn
-	references []schema.Reference
+	on  *party
+	tab *schema.Table
+	key []schema.KeyColumn
+	// guard is nil if the key is.
+	guard *integrity.Guard
+	// applying is set if the backlog is applied to this node. Its transaction may have locked rows, and locks those
+	// that it replaces itself.
+	applying bool
 }
 
 // configureReader prepares a session that looks for duplicates. It must not wait for a lock for ever: DDL
@@ -76,18 +81,18 @@ func (p *party) wrap(err error) error {
 func (p *party) table(ctx context.Context, b *wal.Binding) (t *partyTable, err error) {
 	if t = p.tables[b.Rel.Table]; t == nil {
 		t = &partyTable{on: p}
-		if t.tab, err = schema.ReadTable(ctx, p.Conn, b.Rel.Table); err == nil && t.tab != nil {
-			t.references, err = schema.ReadReferences(ctx, p.Conn, t.tab)
-		}
-		if err != nil {
+		if t.tab, err = schema.ReadTable(ctx, p.Conn, b.Rel.Table); err != nil {
 			return nil, p.wrap(err)
 		}
 		p.tables[b.Rel.Table] = t
 	}
-	if t.tab != nil {
-		t.key = t.tab.KeyOn(b.KeyColumns())
+	if t.tab == nil || t.guard != nil && slices.Equal(schema.KeyNames(t.key), b.KeyColumns()) {
+		return t, nil
 	}
-	return t, nil
+	if t.key, t.guard = t.tab.KeyOn(b.KeyColumns()), nil; t.key != nil {
+		t.guard, err = integrity.Open(ctx, p.Conn, p.Name, t.tab, t.key, false)
+	}
+	return t, p.wrap(err)
 }
 
 // rivals reads the rows with these keys, and what references them. Their digests are of the columns, and
@@ -96,12 +101,40 @@ func (t *partyTable) rivals(ctx context.Context, columns []string, keys []keyset
 	out := make([]conflict.Rival, len(keys))
 	sql := "SELECT " + evidence.VersionOf("t.xmin", schema.DigestOf(schema.ColumnList(columns))) + " FROM " + schema.JoinKeys(t.tab, t.key)
 	err := evidence.ReadVersions(ctx, t.on.Conn, t.on.authors, sql, schema.KeyArrays(keys), func(i int, v conflict.Version) { out[i].Version = v })
-	for _, ref := range t.references {
-		if err == nil {
-			err = ref.Referenced(ctx, t.on.Conn, t.tab, t.key, keys, func(i int) { out[i].Referrer = ref.From + " on " + t.on.Name })
-		}
+	if err == nil {
+		err = t.findReferrers(ctx, keys, out)
 	}
 	return out, t.on.wrap(err)
+}
+
+// findReferrers notes which of the rows have children. It waits for clients that are adding one: once a change is
+// left out on one link, the row has lost everywhere.
+func (t *partyTable) findReferrers(ctx context.Context, keys []keyset.Key, rivals []conflict.Rival) error {
+	var present []*conflict.Rival
+	var deletions []integrity.Write
+	for i, key := range keys {
+		if rivals[i].Present {
+			present, deletions = append(present, &rivals[i]), append(deletions, integrity.Write{Key: key})
+		}
+	}
+	look := t.guard.AwaitChildren
+	if t.applying {
+		look = t.guard.Children
+	}
+	found, err := look(ctx, t.on.Conn, deletions)
+	for i, v := range found {
+		present[i].Referrer = v.Key.Child.Name.String() + " on " + t.on.Name
+	}
+	return err
+}
+
+// confirmMissing fails if the node's index hides a row that it did not find.
+func (t *partyTable) confirmMissing(ctx context.Context, key keyset.Key) error {
+	damage, err := integrity.ConfirmMissing(ctx, t.on.Conn, t.on.Name, t.tab, t.key, []keyset.Key{key})
+	if damage != nil {
+		return damage
+	}
+	return t.on.wrap(err)
 }
 
 // date finds out when the rows were really written.

@@ -30,7 +30,7 @@ func (l *Backlog) sides(ctx context.Context, b *wal.Binding) (sides, error) {
 		case err != nil:
 			return nil, err
 		case t.key != nil:
-			out[p.Name] = t
+			out[p.Name], t.applying = t, p.Name == l.node
 		case p.Name == l.provider || p.Name == l.node:
 			return nil, &topology.Fault{
 				Code: "key_differs", Node: p.Name, Hint: "give the table the same primary key on every node",
@@ -164,7 +164,7 @@ func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at
 		return r, err
 	}
 	maps.DeleteFunc(c.on, func(node string, t *partyTable) bool { // these have no say
-		return len(t.references) == 0 && !slices.Contains([]string{l.provider, l.node, l.keep, other.By.Author}, node)
+		return len(t.guard.Incoming) == 0 && !slices.Contains([]string{l.provider, l.node, l.keep, other.By.Author}, node)
 	})
 	if err := c.findHolders(ctx, slices.Collect(maps.Keys(c.on))...); err != nil || !c.holds(l.node, presentRow) {
 		return r, err
@@ -179,6 +179,13 @@ func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at
 	}
 	// A row that the provider has with another value is not deleted: the comparison gives it that version.
 	r.Wins = r.Wins && (!c.rows[l.provider][presentRow].Present || slices.Equal(key, other.ID))
+	for _, node := range []string{l.provider, other.By.Author} { // the row goes because these lack it
+		if t := c.on[node]; r.Wins && t != nil && !c.rows[node][presentRow].Present {
+			if err := t.confirmMissing(ctx, other.ID); err != nil {
+				return r, err
+			}
+		}
+	}
 	return r, l.admit(ctx, b, 1)
 }
 
@@ -220,7 +227,7 @@ func (l *Backlog) duel(in, here conflict.Rival, what func() string) apply.Ruling
 	if wins {
 		loser, home = here, l.node
 	}
-	because, hint := "", "give one of the rows another value, or delete it, on the node that wrote it"
+	because, hint := "", "to keep both, give one of the rows another value on the node that wrote it"
 	switch ask {
 	case conflict.AskPolicy:
 		because = "recovery.conflicts is stop"

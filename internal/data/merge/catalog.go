@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"healer/internal/data/rowsync"
+	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -14,11 +15,12 @@ import (
 // catalog has the constraints of the replicated tables as the returned node has them, and a session on each node that
 // is asked for related rows.
 type catalog struct {
-	node       string
-	lookups    rowsync.Lookups
-	tables     map[topology.TableName]definition
-	uniques    []unique
-	references []reference
+	node        string
+	lookups     rowsync.Lookups
+	tables      map[topology.TableName]definition
+	uniques     []unique
+	references  []reference
+	foreignKeys map[topology.TableName]schema.ForeignKeys
 	// parents are the tables that foreign keys refer to, constrained all whose rows depend on other rows.
 	parents, constrained map[topology.TableName]bool
 }
@@ -57,15 +59,11 @@ type reference struct {
 	Referenced    []string
 }
 
-// catalogSQL reads the tables with the schemas $1 and the names $2. A foreign key of a partitioned table binds its
-// partitions, and one of a partition the root under which that is published.
+// catalogSQL reads the tables with the schemas $1 and the names $2.
 const catalogSQL = `WITH t AS MATERIALIZED (
 	SELECT c.oid, c.relkind, jsonb_build_object('schema', n.nspname, 'name', c.relname) AS name
 	FROM unnest($1::text[], $2::text[]) AS w(schema, name)
 	JOIN pg_namespace n ON n.nspname = w.schema::name JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = w.name::name
-), family AS MATERIALIZED (
-	SELECT t.name, r.relid::oid FROM t, LATERAL (
-		SELECT t.oid::regclass UNION SELECT relid FROM pg_partition_ancestors(t.oid) UNION SELECT relid FROM pg_partition_tree(t.oid)) AS r(relid)
 ), operators AS NOT MATERIALIZED (
 	SELECT oid, format('OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) AS sql FROM pg_operator
 )
@@ -82,13 +80,7 @@ SELECT (SELECT coalesce(jsonb_agg(jsonb_build_object('table', t.name, 'partition
 					AND p.amopstrategy = 3 AND NOT i.indisexclusion), '=')) ORDER BY x.attnum)
 			FROM pg_attribute x LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[x.attnum - 1]
 			WHERE x.attrelid = i.indexrelid AND x.attnum BETWEEN 1 AND i.indnkeyatts)) ORDER BY i.indisprimary DESC, i.indexrelid)
-		FROM pg_index i WHERE i.indrelid = t.oid AND i.indisunique AND i.indisvalid))), '[]') FROM t),
-	(SELECT coalesce(jsonb_agg(jsonb_build_object('name', f.conname, 'parent', parent.name, 'child', child.name, 'on', k.sql, 'referenced', k.columns) ORDER BY f.oid), '[]')
-	FROM pg_constraint f JOIN family parent ON parent.relid = f.confrelid JOIN family child ON child.relid = f.conrelid, LATERAL (
-		SELECT string_agg(format('t.%I %s c.%I', p.attname, o.sql, c.attname), ' AND '), jsonb_agg(p.attname)
-		FROM unnest(f.confkey, f.conkey, f.conpfeqop) AS k(parent, child, operator) JOIN operators o ON o.oid = k.operator
-		JOIN pg_attribute p ON p.attrelid = f.confrelid AND p.attnum = k.parent JOIN pg_attribute c ON c.attrelid = f.conrelid AND c.attnum = k.child
-	) AS k(sql, columns) WHERE f.contype = 'f' AND f.conparentid = 0)`
+		FROM pg_index i WHERE i.indrelid = t.oid AND i.indisunique AND i.indisvalid))), '[]') FROM t)`
 
 // read reads the definitions of the tables that the returned node replicates.
 func (c *catalog) read(ctx context.Context, specs []rowsync.Spec) error {
@@ -109,8 +101,8 @@ func (c *catalog) read(ctx context.Context, specs []rowsync.Spec) error {
 	if err := json.Unmarshal(got[0][0], &tables); err != nil {
 		return err
 	}
-	if err := json.Unmarshal(got[0][1], &c.references); err != nil {
-		return err
+	if err := c.readReferences(ctx, tables); err != nil {
+		return postgres.Wrap(c.node, err)
 	}
 	c.tables, c.uniques = map[topology.TableName]definition{}, nil
 	c.parents, c.constrained = map[topology.TableName]bool{}, map[topology.TableName]bool{}
@@ -120,6 +112,35 @@ func (c *catalog) read(ctx context.Context, specs []rowsync.Spec) error {
 	}
 	for _, ref := range c.references {
 		c.parents[ref.Parent], c.constrained[ref.Parent], c.constrained[ref.Child] = true, true, true
+	}
+	return nil
+}
+
+// readReferences reads the foreign keys between the tables. One of a partitioned table binds its partitions, and one
+// of a partition the root under which that is published.
+func (c *catalog) readReferences(ctx context.Context, tables []definition) error {
+	names := make([]topology.TableName, len(tables))
+	for i, t := range tables {
+		names[i] = t.Table
+	}
+	conn, err := c.lookups.Conn(ctx, c.node)
+	if err != nil {
+		return err
+	}
+	keys, err := schema.ReadForeignKeys(ctx, conn, names)
+	if err != nil {
+		return err
+	}
+	c.references, c.foreignKeys = nil, map[topology.TableName]schema.ForeignKeys{}
+	for child, byKey := range schema.References(keys) {
+		c.foreignKeys[names[child]] = keys[child]
+		for i, f := range keys[child].Outgoing {
+			for _, parent := range byKey[i] {
+				c.references = append(c.references, reference{
+					Name: f.Name, On: f.Match("t", "c"), Parent: names[parent], Child: names[child], Referenced: f.ParentColumns,
+				})
+			}
+		}
 	}
 	return nil
 }
@@ -141,25 +162,12 @@ func (c *catalog) from(t topology.TableName) string {
 
 // childrenFirst orders tables so that each comes before those that it references, as far as there is no circle.
 func (c *catalog) childrenFirst(specs []rowsync.Spec) (out []rowsync.Spec) {
-	todo, children := map[topology.TableName]rowsync.Spec{}, map[topology.TableName][]topology.TableName{}
-	for _, s := range specs {
-		todo[s.Name] = s
+	keys := make([]schema.ForeignKeys, len(specs))
+	for i, s := range specs {
+		keys[i] = c.foreignKeys[s.Name]
 	}
-	for _, ref := range c.references {
-		children[ref.Parent] = append(children[ref.Parent], ref.Child)
-	}
-	var visit func(topology.TableName)
-	visit = func(name topology.TableName) {
-		if s, open := todo[name]; open {
-			delete(todo, name)
-			for _, child := range children[name] {
-				visit(child)
-			}
-			out = append(out, s)
-		}
-	}
-	for _, s := range specs {
-		visit(s.Name)
+	for _, i := range slices.Backward(schema.ParentsFirst(keys)) {
+		out = append(out, specs[i])
 	}
 	return out
 }

@@ -55,7 +55,7 @@ func (r *replay) clashed(ctx context.Context, s *apply.Session, c *apply.Clash) 
 	}
 	done := false
 	if r.gap.Concede != nil {
-		done, err = r.gap.Concede(ctx, r.concession(s, c))
+		done, err = r.concede(ctx, s, c)
 	}
 	if done && err == nil {
 		known.Settled[c.ID()] = true
@@ -64,9 +64,20 @@ func (r *replay) clashed(ctx context.Context, s *apply.Session, c *apply.Clash) 
 	r.report.Conflicts.Add(c.Conflict)
 	return false, errors.Join(&topology.Fault{
 		Class: topology.Permanent, Code: "constraint_violated", Node: s.Target.Node,
-		Hint: "delete one of the two rows on every node that has it, then run the recovery again",
+		Hint: "give the row of " + s.Target.Node + " another value there, run healer link heal, then run the recovery again",
 		Err:  fmt.Errorf("the survivors cannot exchange the two rows either: %w; %w", stuck, c.Fault),
 	}, err)
+}
+
+// concede takes F's row from the other survivors. If it has won it is to come back, so the other row must be free to go.
+func (r *replay) concede(ctx context.Context, s *apply.Session, c *apply.Clash) (bool, error) {
+	row := r.concession(s, c)
+	if row.Wins {
+		if err := c.Removable(ctx, s); err != nil {
+			return false, err
+		}
+	}
+	return r.gap.Concede(ctx, row)
 }
 
 func (r *replay) concession(s *apply.Session, c *apply.Clash) unblock.Concession {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"healer/internal/data/integrity"
 	"healer/internal/data/keyset"
 	"healer/topology"
 )
@@ -115,7 +116,7 @@ func (j *job) list(ctx context.Context, group []int, n buckets) (*listing, error
 // corrupt is the error for a key that does not lead to its row.
 func (j *job) corrupt(key keyset.Key, how string) error {
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "index_corrupt", Hint: "check the indexes with pg_amcheck, and REINDEX",
+		Class: topology.Permanent, Code: integrity.IndexCorrupt, Hint: "check the indexes with pg_amcheck, and REINDEX",
 		Err: fmt.Errorf("the key (%s) %s: an index is corrupt", strings.Join(key, ", "), how),
 	}
 }

@@ -28,6 +28,10 @@ type run struct {
 	// be spelled in any way.
 	leastDense int
 
+	// jobs has one for each table. parents has those that each references; it is nil until a row is to be repaired.
+	jobs    []*job
+	parents map[*job][]*job
+
 	reporting sync.Mutex
 	now       Progress
 }
@@ -59,11 +63,15 @@ func (r *run) scanTables(ctx context.Context, tables []Spec) (Report, []*job, er
 			r.sift(ctx, jobs)
 		}
 	}
+	r.jobs = jobs
+	for i := 0; err == nil && i < len(jobs); i++ {
+		err = jobs[i].start(ctx)
+	}
+	if err == nil {
+		err = r.repairDependent(ctx)
+	}
 	for _, j := range jobs {
-		if err == nil && j.fit() && !j.equal {
-			err = j.problem(j.compare(ctx))
-		}
-		if err != nil && j.fit() && !j.equal {
+		if err != nil && j.fit() && !j.equal && (!j.finished || len(j.dependent) > 0) {
 			j.report.Problem = "the comparison broke off before its end"
 		}
 		report.Tables = append(report.Tables, j.report)

@@ -31,6 +31,8 @@ type job struct {
 	leave bool
 	// equal is set once the table is known to be equal.
 	equal bool
+	// started is set once its comparison has begun, finished if that has not broken off.
+	started, finished bool
 	// sifted is set once the named rows have been read; unequal are those that were not equal then.
 	sifted  bool
 	unequal []keyset.Key
@@ -42,6 +44,10 @@ type job struct {
 	deleted []bykey.Deletion
 	// aside are rows whose repair a constraint has refused so far.
 	aside []keyset.Key
+	// dependent are rows that wait for those of other tables; see related.go.
+	dependent []keyset.Key
+	// described has those of a keyless table by their IDs, as they were found.
+	described map[string]Difference
 	// left are recent rows that still differ: the scan of the table finds them once more.
 	left map[string]bool
 
@@ -107,7 +113,7 @@ func (j *job) compare(ctx context.Context) error {
 func (j *job) known() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.report.Differing+j.report.Unsettled+j.report.Unexplored > 0 || len(j.aside) > 0
+	return j.report.Differing+j.report.Unsettled+j.report.Unexplored > 0 || len(j.aside)+len(j.dependent) > 0
 }
 
 // unaltered returns an error if the table's columns were changed during the comparison.
@@ -176,6 +182,9 @@ func (j *job) compareRows(ctx context.Context, keys []keyset.Key) error {
 		if r.State == bykey.RowDiffers && len(j.opts.Since) > 0 && !j.counts {
 			j.left[r.Key.ID()] = true
 		}
+		if j.postpone(r) {
+			continue
+		}
 		if _, refused := errors.AsType[*pgconn.PgError](r.Problem); refused && len(j.aside) < mostAside {
 			j.aside = append(j.aside, r.Key)
 			continue
@@ -190,10 +199,14 @@ const mostAside = 200_000
 
 // finish repairs the rows that were put aside, all at once, and checks that the result counts.
 func (j *job) finish(ctx context.Context) error {
-	if len(j.aside) > 0 {
+	if len(j.dependent) > 0 { // the row in their way may be one of these
+		j.dependent = append(j.dependent, j.aside...)
+	} else if len(j.aside) > 0 {
 		rows, err := j.settleRows(ctx, j.rowSet(j.aside))
 		for _, r := range rows {
-			j.found(DifferenceOf(j.spec.Name, r))
+			if !j.postpone(r) {
+				j.found(DifferenceOf(j.spec.Name, r))
+			}
 		}
 		if err != nil {
 			return err
@@ -208,6 +221,9 @@ func (j *job) rowSet(keys []keyset.Key) bykey.RowSet {
 
 func (j *job) settleRows(ctx context.Context, set bykey.RowSet) ([]bykey.Divergence, error) {
 	if j.opts.Repair {
+		if err := j.parentsFirst(ctx); err != nil {
+			return nil, err
+		}
 		if err := j.opts.Guard(ctx); err != nil {
 			return nil, err
 		}
@@ -217,16 +233,21 @@ func (j *job) settleRows(ctx context.Context, set bykey.RowSet) ([]bykey.Diverge
 		return nil, err
 	}
 	set.Fork = j.spec.Fork
-	rows, err := bykey.CompareRows(ctx, peers, set, j.opts.Barrier, bykey.Policy{
-		Rounds: j.opts.Rounds, Batch: settleBatch, ReportOnly: !j.opts.Repair, Source: j.opts.Source, Contested: j.opts.Contested, Replaced: j.opts.Replaced,
-		Repairing: j.opts.Repairing, Strict: j.opts.Strict, Prefer: j.opts.Prefer,
-	})
+	rows, err := bykey.CompareRows(ctx, peers, set, j.opts.Barrier, j.policy())
 	for _, r := range rows {
 		if j.opts.Found != nil {
 			j.opts.Found(set, r)
 		}
 	}
 	return rows, err
+}
+
+func (r *run) policy() bykey.Policy {
+	o := r.opts
+	return bykey.Policy{
+		Rounds: o.Rounds, Batch: settleBatch, ReportOnly: !o.Repair, Source: o.Source, Contested: o.Contested, Replaced: o.Replaced,
+		Repairing: o.Repairing, Strict: o.Strict, Prefer: o.Prefer,
+	}
 }
 
 // peers are the table's nodes, with connections that are used for all tables.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
@@ -17,14 +18,19 @@ func NewLookups(nodes []Node) Lookups {
 	return Lookups{newConnSet(nodes, time.Hour, "lock_timeout = '1min'", "enable_seqscan = on", "enable_bitmapscan = on")}
 }
 
-// Query runs a statement whose parameters are one text[] for each column of some rows, of which there must be one at
-// least. NULL is nil, also in the result.
-func (l Lookups) Query(ctx context.Context, node, sql string, rows [][][]byte) ([][][]byte, error) {
+// Conn returns the session on a node.
+func (l Lookups) Conn(ctx context.Context, node string) (*pgconn.PgConn, error) {
 	at := slices.IndexFunc(l.conns.nodes, func(n Node) bool { return n.Name == node })
 	if at < 0 {
 		return nil, fmt.Errorf("node %q is not among those compared", node)
 	}
-	conn, err := l.conns.conn(ctx, at)
+	return l.conns.conn(ctx, at)
+}
+
+// Query runs a statement whose parameters are one text[] for each column of some rows, of which there must be one at
+// least. NULL is nil, also in the result.
+func (l Lookups) Query(ctx context.Context, node, sql string, rows [][][]byte) ([][][]byte, error) {
+	conn, err := l.Conn(ctx, node)
 	if err != nil {
 		return nil, err
 	}

@@ -213,7 +213,9 @@ func (j *job) settleBag(ctx context.Context, set bykey.RowSet, before *reading, 
 		if d.Reason = r.Reason; j.spec.Fork != nil && r.State != bykey.RowDiffers && after.differs(id) {
 			d.State = string(bykey.RowUnsettled) // more copies have come since
 		}
-		j.found(d)
+		if !j.postponeCopies(r, d) {
+			j.found(d)
+		}
 	}
 	return nil
 }

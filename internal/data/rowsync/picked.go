@@ -150,8 +150,9 @@ func (j *job) addedOnBothSides(ctx context.Context) error {
 			return err
 		}
 		for _, r := range rows {
-			if r.State != bykey.RowUnsettled { // else the scan has said what is known of it
-				j.found(DifferenceOf(j.spec.Name, r))
+			// Of an unsettled row the scan has said what is known.
+			if d := DifferenceOf(j.spec.Name, r); r.State != bykey.RowUnsettled && !j.postponeCopies(r, d) {
+				j.found(d)
 			}
 		}
 	}

@@ -39,7 +39,7 @@ func (r *run) sift(ctx context.Context, jobs []*job) {
 	}
 	for rest := slices.Clone(all); len(rest) > 0; {
 		var some []portion
-		if some, rest = nextPortions(rest); siftPortions(ctx, some) != nil {
+		if some, rest = nextPortions(rest, siftBatch); siftPortions(ctx, some) != nil {
 			return
 		}
 	}
@@ -55,9 +55,9 @@ func (r *run) sift(ctx context.Context, jobs []*job) {
 	}
 }
 
-// nextPortions takes at most siftBatch rows from the front.
-func nextPortions(all []portion) (some, rest []portion) {
-	for room := siftBatch; len(all) > 0 && room > 0; {
+// nextPortions takes at most so many rows from the front.
+func nextPortions(all []portion, most int) (some, rest []portion) {
+	for room := most; len(all) > 0 && room > 0; {
 		p := all[0]
 		n := min(room, len(p.keys))
 		some, room = append(some, portion{p.job, p.keys[:n]}), room-n

@@ -34,7 +34,7 @@ func (c Concession) String() string { return fmt.Sprintf("%s%q", c.Table, []stri
 // Concede deletes a row of the gap on the survivors that have it, or replaces it by the
 // laggard's version, under an origin that the mesh does not forward. If a survivor has
 // another version than the gap's, it changes nothing and returns false: that version may
-// exist nowhere else.
+// exist nowhere else. A row that has lost stays, with an error, if other rows reference it.
 //
 // If the row will be restored, the deletion has the commit timestamp of F's write. So the
 // source's log shows a deletion that does not win against the row, however often the
@@ -56,19 +56,20 @@ func Concede(ctx context.Context, peers []bykey.Peer, laggard string, c Concessi
 	if still, err := v.Examine(ctx, t, []*bykey.Suspect{s}); err != nil || len(still) == 0 {
 		return false, cmp.Or(err, c.unsettled(t))
 	}
+	var holders []int
 	for i, name := range t.Names {
-		if have := s.Dated[i]; name != laggard && have.Present && have.Write() != c.Write {
-			return false, nil
+		if have := s.Dated[i]; name != laggard && have.Present {
+			if holders = append(holders, i); have.Write() != c.Write {
+				return false, nil
+			}
 		}
 	}
-	for i, name := range t.Names {
-		if name == laggard || !s.Versions[i].Present {
-			continue
-		}
-		m := &bykey.Ruling{Suspect: s, Verdict: c.verdict(s, slices.Index(t.Names, laggard))}
-		if err := v.Remove(ctx, t, i, []*bykey.Ruling{m}); err != nil || m.Written == 0 {
-			return false, cmp.Or(err, m.Refused(), c.unsettled(t))
-		}
+	if len(holders) == 0 {
+		return true, nil
+	}
+	m := &bykey.Ruling{Suspect: s, Verdict: c.verdict(s, slices.Index(t.Names, laggard)), Returns: c.Wins}
+	if err := v.Remove(ctx, t, []*bykey.Ruling{m}, holders...); err != nil || m.Written < len(holders) {
+		return false, cmp.Or(err, m.Refused(), c.unsettled(t))
 	}
 	return true, nil
 }

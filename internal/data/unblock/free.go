@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/internal/data/conflict"
+	"healer/internal/data/integrity"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
 )
@@ -22,7 +23,8 @@ import (
 // the version of each touched row on a failing survivor is compared with those of all
 // others; see blocksApply. If a row was removed without need, for example because an
 // UPDATE was coming and not an INSERT, the comparison restores it: it reads every touched
-// key. Free returns how many rows it tried to remove, by survivor.
+// key. A row that others reference stays, because nothing shows that it will come back;
+// Unblock can tell. Free returns how many rows it tried to remove, by survivor.
 func Free(ctx context.Context, peers []bykey.Peer, failing []string, touched *keyset.Touched, lost string, conflicts conflict.Resolution) (tried map[string]int, err error) {
 	v, err := bykey.Join(ctx, peers, touched, bykey.Policy{Conflicts: conflicts})
 	if err != nil {
@@ -97,15 +99,15 @@ func freeOn(ctx context.Context, v *bykey.Verifier, t *bykey.Compared, batch []*
 		}
 	}
 	err = remove(ctx, v, t, at, blocking)
-	if len(blocking) == 0 || !blocking[0].Tried {
-		return 0, err
-	}
-	return len(blocking), err
+	return len(slices.DeleteFunc(blocking, func(m *bykey.Ruling) bool { return !tookOut(m) })), err
 }
+
+// tookOut reports whether a row may have been removed or replaced.
+func tookOut(m *bykey.Ruling) bool { return m.Tried && !integrity.Violated(m.Refused()) }
 
 // remove removes or replaces rows on one survivor. If a constraint refuses some, the others still go.
 func remove(ctx context.Context, v *bykey.Verifier, t *bykey.Compared, at int, all []*bykey.Ruling) error {
-	errs := []error{v.Remove(ctx, t, at, all)}
+	errs := []error{v.Remove(ctx, t, all, at)}
 	for _, m := range all {
 		errs = append(errs, m.Refused())
 	}

@@ -126,7 +126,7 @@ func (u *unblocking) table(ctx context.Context, in *incomingTable, by keyset.Sta
 
 // ruling decides whether a row on the blocked survivor is removed or replaced, and how.
 // had is set when the provider has had this version.
-type ruling func(x *blockedTable, s *bykey.Suspect, had bool) (conflict.Verdict, bool)
+type ruling func(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool)
 
 // removeRows removes or replaces the rows on the blocked survivor for which the ruling
 // says so.
@@ -137,13 +137,13 @@ func (u *unblocking) removeRows(ctx context.Context, x *blockedTable, keys []key
 	}
 	var off []*bykey.Ruling
 	for _, s := range found {
-		if d, yes := rule(x, s, had[s.Dated[x.at].Write()]); yes {
-			off = append(off, &bykey.Ruling{Suspect: s, Verdict: d})
+		if m, yes := rule(x, s, had[s.Dated[x.at].Write()]); yes {
+			off = append(off, m)
 		}
 	}
 	err = remove(ctx, u.Verifier, x.Compared, x.at, off)
 	for _, m := range off {
-		if m.Tried {
+		if tookOut(m) {
 			u.removed.AddTo(x.in.b.Note(u.removed), []byte(m.Key.Encode()), "")
 		}
 	}
@@ -172,7 +172,7 @@ func (u *unblocking) readBlocking(ctx context.Context, x *blockedTable, keys []k
 }
 
 // ruleOnKey is the ruling about a row with the key of a row that the provider inserts.
-func (u *unblocking) ruleOnKey(x *blockedTable, s *bykey.Suspect, had bool) (conflict.Verdict, bool) {
+func (u *unblocking) ruleOnKey(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool) {
 	m := conflict.BlockedInsert{
 		Node: u.blocked.Node, Provider: u.blocked.Provider, Insert: x.by,
 		Local: s.Dated[x.at], Remote: s.Dated[x.from], Had: had,
@@ -184,20 +184,20 @@ func (u *unblocking) ruleOnKey(x *blockedTable, s *bykey.Suspect, had bool) (con
 		m.Contested = m.Contested || s.Dated[i].Present && s.Dated[i].Stamp.Author == u.lost && s.Dated[i].Stamp.After(x.by)
 	}
 	as, yes := u.Policy.Conflicts.YieldsToInsert(m, u.lost)
-	return conflict.Verdict{Winner: -1, By: as}, yes
+	return &bykey.Ruling{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: as}, Returns: true}, yes
 }
 
 // ruleOnUnique is the ruling about a row with a unique value that another row gets.
-func (u *unblocking) ruleOnUnique(x *blockedTable, s *bykey.Suspect, had bool) (conflict.Verdict, bool) {
+func (u *unblocking) ruleOnUnique(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool) {
 	if !had {
-		return conflict.Verdict{}, false
+		return nil, false
 	}
 	of := evidence(u.Verifier, s, x.at)
 	d, yes := u.Policy.Conflicts.YieldsToUnique(of, u.blocked.Node, u.blocked.Provider, u.lost)
 	if yes && d.Winner >= 0 {
 		d.Winner = slices.Index(x.Names, of.Names[d.Winner])
 	}
-	return d, yes
+	return &bykey.Ruling{Suspect: s, Verdict: d}, yes
 }
 
 // holders returns the keys of rows that have the unique values which the changes give to

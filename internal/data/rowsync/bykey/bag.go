@@ -1,7 +1,6 @@
 package bykey
 
 import (
-	"context"
 	"strconv"
 	"strings"
 
@@ -69,42 +68,18 @@ func wholeArrays(keys []keyset.Key) [][]byte {
 	for i, k := range keys {
 		rows[i] = k.Values()
 	}
-	return columnArrays(rows)
+	return db.ColumnArrays(rows)
 }
 
-// repairBags gives all survivors the same number of copies of each row.
-func (v *Verifier) repairBags(ctx context.Context, t *Compared, all []*Ruling) (err error) {
-	if !v.contests && all[0].given == nil { // else what became of each row is reported
-		if all, err = t.addCopies(ctx, all); err != nil {
-			return err
-		}
-	}
-	for _, m := range all {
-		for _, at := range m.Losers {
-			switch done, err := t.On[at].setCopies(ctx, m, at); {
-			case isRefusal(err):
-				m.problem = err
-			case err != nil:
-				return err
-			case done:
-				v.written(edit{Ruling: m, loser: at})
-			}
-		}
-	}
-	return nil
-}
-
-// setCopies adds or removes copies of one row on a survivor, unless their number has
-// changed since the comparison. The oldest go first.
-func (r *Replica) setCopies(ctx context.Context, m *Ruling, at int) (bool, error) {
-	have, target := m.Versions[at], m.copies()
+// setCopies renders the statement that adds or removes copies of one row, whose values are its parameters, unless
+// their number has changed since the comparison. The oldest go first.
+func (r *Replica) setCopies(have, target int) (sql string) {
 	place := func(i int) string { return "$" + strconv.Itoa(i+1) }
 	same := "t.r OPERATOR(pg_catalog.=) (SELECT " + r.wantedText(place) + ")"
 	source := "(SELECT " + r.rowText() + " AS r, t.tableoid, t.ctid, t.xmin FROM " + r.Tab.Only() + " AS t OFFSET 0) AS t WHERE " + same
-	still := "(SELECT count(*) FROM " + source + ") = " + strconv.Itoa(have.Copies())
-	n := strconv.Itoa(max(target-have.Copies(), have.Copies()-target))
-	var sql string
-	if target > have.Copies() {
+	still := "(SELECT count(*) FROM " + source + ") = " + strconv.Itoa(have)
+	n := strconv.Itoa(max(target-have, have-target))
+	if target > have {
 		names, values := make([]string, len(r.Key)), make([]string, len(r.Key))
 		for i, k := range r.Key {
 			names[i], values[i] = schema.QuoteIdent(k.Name), place(i)+"::"+k.Type
@@ -115,7 +90,7 @@ func (r *Replica) setCopies(ctx context.Context, m *Ruling, at int) (bool, error
 		sql = "DELETE FROM " + r.Tab.Only() + " AS d WHERE (d.tableoid, d.ctid) IN (SELECT t.tableoid, t.ctid FROM " + source +
 			" ORDER BY " + db.StoredAt + " NULLS FIRST LIMIT " + n + ") AND " + still
 	}
-	return r.writeAt(ctx, m.authorOn(at), sql, m.Key.Values())
+	return sql
 }
 
 // wholeName names a row of a table without a key.

@@ -8,6 +8,7 @@ import (
 
 	"healer/internal/data/conflict"
 	"healer/internal/data/db"
+	"healer/internal/data/integrity"
 	"healer/internal/data/keyset"
 	"healer/internal/data/schema"
 )
@@ -71,20 +72,25 @@ func (r *Replica) addRows(ctx context.Context, all []addition) error {
 		return -1
 	}).by
 	keys, have, more := make([]keyset.Key, len(all)), make([]string, len(all)), make([]string, len(all))
+	added := make([]integrity.Write, len(all))
 	for i, a := range all {
+		if len(r.guard.Outgoing) > 0 {
+			added[i].New = integrity.RowOf(schema.KeyNames(r.Key), a.Key.Values())
+		}
 		keys[i], have[i], more[i] = a.Key, strconv.Itoa(a.have), strconv.Itoa(a.more)
 	}
 	// No index helps the join; with hashing the table is read once.
 	if err := db.Configure(ctx, r.Conn, []db.Setting{db.Set("enable_hashjoin", "on")}); err != nil {
 		return r.Wrap(err)
 	}
-	if _, err := r.writeAt(ctx, by, r.addRowsSQL(), append(wholeArrays(keys), db.TextArray(have), db.TextArray(more))); err != nil {
-		return err
+	refused := r.writeAt(ctx, by, r.addRowsSQL(), append(wholeArrays(keys), db.TextArray(have), db.TextArray(more)), r.guard.Checks(added)...)
+	if refused != nil && !isRefusal(refused) {
+		return refused
 	}
 	if err := db.Configure(ctx, r.Conn, []db.Setting{db.Set("enable_hashjoin", "off")}); err != nil {
 		return r.Wrap(err)
 	}
-	return nil
+	return refused
 }
 
 // addRowsSQL renders the statement; its parameters are an array for each column, the numbers of copies

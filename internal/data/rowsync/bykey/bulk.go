@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
+	"healer/internal/data/integrity"
 )
 
 const (
@@ -22,15 +22,33 @@ const (
 	bulkRows = 200
 )
 
-// repairAll writes the rulings about rows of one table. Rows written by one transaction are repaired in
-// one transaction, since they share its commit timestamp. The transactions are sent without waiting for
-// each other. If one is refused, each of its rows is tried again on its own.
-func (v *Verifier) repairAll(ctx context.Context, t *Compared, all []*Ruling) error {
-	b := &bulk{Verifier: v, table: t, edits: make([][]edit, len(t.On)), refused: make([][]edit, len(t.On))}
-	// Deletions come first: such a row may block another one. Versions that no node has come last.
+// bulk writes edits of one table. Rows written by one transaction are repaired in one transaction, since they share its
+// commit timestamp. The transactions are sent without waiting for each other.
+type bulk struct {
+	*Verifier
+	table *Compared
+	step  int
+	// rows is how many rows a transaction has at most.
+	rows int
+	// edits are still to be sent, and bytes is their size.
+	edits []edit
+	bytes int
+	// refused are the edits of transactions that a constraint has refused.
+	refused []refusal
+}
+
+// repair writes rulings.
+func (b *bulk) repair(ctx context.Context, all []*Ruling) (err error) {
+	t := b.table
+	if t.Whole && !b.contests && len(all) > 0 && all[0].given == nil { // else what became of each row is reported
+		if all, err = t.addCopies(ctx, all); err != nil {
+			return err
+		}
+	}
+	// Versions that no node has come last.
 	for winner := -1; winner <= len(t.On); winner++ {
 		won := slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return m.Winner != winner })
-		for some := range slices.Chunk(won, v.Policy.Batch) {
+		for some := range slices.Chunk(won, b.Policy.Batch) {
 			if err := b.collect(ctx, winner, some); err != nil {
 				return err
 			}
@@ -39,26 +57,13 @@ func (v *Verifier) repairAll(ctx context.Context, t *Compared, all []*Ruling) er
 			}
 		}
 	}
-	for at, edits := range b.refused {
-		if err := v.retry(ctx, t.On[at], edits, all); err != nil {
-			return err
-		}
-	}
 	return nil
-}
-
-// bulk has, for each replica, the edits that are still to be sent, and those of refused transactions.
-type bulk struct {
-	*Verifier
-	table          *Compared
-	edits, refused [][]edit
-	bytes          int
 }
 
 // collect makes the edits for rulings with the same winner.
 func (b *bulk) collect(ctx context.Context, winner int, all []*Ruling) error {
 	t := b.table
-	if winner >= 0 && winner < len(t.On) {
+	if winner >= 0 && winner < len(t.On) && !t.Whole {
 		return t.On[winner].rows(ctx, t.Columns, winner, suspectsOf(all), func(i int, values [][]byte) error {
 			if b.add(all[i], values); b.bytes < bulkBytes {
 				return nil
@@ -79,116 +84,138 @@ func (b *bulk) collect(ctx context.Context, winner int, all []*Ruling) error {
 func (b *bulk) add(m *Ruling, values [][]byte) {
 	for _, at := range m.Losers {
 		if e := m.edit(at, values); e.sql != "" {
-			b.edits[at] = append(b.edits[at], e)
+			e.step = b.step
+			b.edits = append(b.edits, e)
 		}
 	}
 	b.bytes += size(values)
 }
 
+// flush uses only the sessions of the losers: the winner's may be busy.
 func (b *bulk) flush(ctx context.Context) error {
-	for at, edits := range b.edits {
-		if err := b.write(ctx, b.table.On[at], edits); err != nil {
+	edits, err := b.table.withEffects(ctx, b.edits)
+	if b.edits, b.bytes = nil, 0; err != nil {
+		return err
+	}
+	return b.send(ctx, edits)
+}
+
+// send applies edits on their replicas, each under the origin of its author.
+func (b *bulk) send(ctx context.Context, edits []edit) error {
+	edits, held, err := b.table.holdParents(ctx, edits)
+	if err != nil {
+		return err
+	}
+	b.refused = append(b.refused, held...)
+	slices.SortStableFunc(edits, func(a, b edit) int {
+		return cmp.Or(cmp.Compare(a.loser, b.loser), strings.Compare(a.by.Author, b.by.Author), cmp.Compare(a.by.At, b.by.At))
+	})
+	for _, some := range runs(edits, len(edits), func(a, b edit) bool { return a.loser == b.loser && a.by.Author == b.by.Author }) {
+		r := some[0].replica()
+		if err := r.useOrigin(ctx, some[0].by.Author); err != nil {
 			return err
 		}
-		b.edits[at] = nil
+		if err := b.writeAs(ctx, r, some); err != nil {
+			return r.repairFailed(err)
+		}
 	}
-	b.bytes = 0
 	return nil
 }
 
-// write applies the edits on one replica, each under the origin of its author.
-func (b *bulk) write(ctx context.Context, r *Replica, edits []edit) error {
-	slices.SortStableFunc(edits, func(a, b edit) int {
-		return cmp.Or(strings.Compare(a.by.Author, b.by.Author), cmp.Compare(a.by.At, b.by.At))
-	})
-	for len(edits) > 0 {
-		n := slices.IndexFunc(edits, func(e edit) bool { return e.by.Author != edits[0].by.Author })
-		if n < 0 {
-			n = len(edits)
+// runs splits a list into runs of at most so many elements that are alike.
+func runs[T any](all []T, most int, alike func(a, b T) bool) (out [][]T) {
+	for len(all) > 0 {
+		n := 1
+		for n < len(all) && n < most && alike(all[0], all[n]) {
+			n++
 		}
-		if err := r.useOrigin(ctx, edits[0].by.Author); err != nil {
-			return err
-		}
-		if err := b.writeAs(ctx, r, edits[:n]); err != nil {
-			return err
-		}
-		edits = edits[n:]
+		out, all = append(out, all[:n]), all[n:]
 	}
-	return nil
+	return out
+}
+
+// transaction is edits with the checks of their foreign keys, and the statements for both.
+type transaction struct {
+	edits      []edit
+	checks     []integrity.Check
+	statements []db.Statement
+}
+
+func (r *Replica) transaction(edits []edit) transaction {
+	tx := transaction{edits: edits, checks: r.guard.Checks(effects(edits))}
+	for _, e := range edits {
+		tx.statements = append(tx.statements, db.Statement{SQL: e.sql, Params: e.params})
+	}
+	for _, c := range tx.checks {
+		tx.statements = append(tx.statements, c.Assertion())
+	}
+	return tx
 }
 
 // writeAs applies the edits of one author, in a pipeline.
 func (b *bulk) writeAs(ctx context.Context, r *Replica, edits []edit) error {
-	statements, err := r.prepareAll(ctx, edits)
-	if err != nil {
-		return err
-	}
-	var parts [][]edit
-	for len(edits) > 0 {
-		n := 1
-		for n < len(edits) && n < bulkRows && edits[n].by.At == edits[0].by.At {
-			n++
+	var all []transaction
+	for _, some := range runs(edits, b.rows, func(a, b edit) bool { return a.by.At == b.by.At }) {
+		tx := r.transaction(some)
+		if err := r.prepareAll(ctx, tx.statements); err != nil {
+			return err
 		}
-		parts, edits = append(parts, edits[:n]), edits[n:]
+		all = append(all, tx)
 	}
 	pipe := r.Conn.StartPipeline(ctx)
-	for i, part := range parts {
+	for i, tx := range all {
 		// Only the last commit is flushed, and the others with it.
 		begin := `SELECT pg_catalog.pg_replication_origin_xact_setup('0/1', $1)`
-		if i < len(parts)-1 {
+		if i < len(all)-1 {
 			begin += `, pg_catalog.set_config('synchronous_commit', 'off', true)`
 		}
-		pipe.SendQueryParams(begin, [][]byte{[]byte(db.Timestamp(max(part[0].by.At, 1)))}, nil, nil, nil)
-		for _, e := range part {
-			pipe.SendQueryStatement(statements[e.sql], e.params, nil, nil)
+		pipe.SendQueryParams(begin, [][]byte{[]byte(db.Timestamp(max(tx.edits[0].by.At, 1)))}, nil, nil, nil)
+		for _, s := range tx.statements {
+			pipe.SendQueryStatement(r.prepared[s.SQL], s.Params, nil, nil)
 		}
 		if err := pipe.Sync(); err != nil {
-			return errors.Join(r.Wrap(err), pipe.Close())
+			return errors.Join(err, pipe.Close())
 		}
 	}
-	for _, part := range parts {
-		if err := b.answers(pipe, part); err != nil {
-			return errors.Join(r.Wrap(fmt.Errorf("repair table %s: %w", r.Tab.Name, err)), pipe.Close())
+	for _, tx := range all {
+		if err := b.answers(pipe, tx); err != nil {
+			return errors.Join(err, pipe.Close())
 		}
 	}
-	if err := pipe.Close(); err != nil {
-		return r.Wrap(err)
-	}
-	return nil
+	return pipe.Close()
 }
 
 // answers reads the answers to one transaction.
-func (b *bulk) answers(pipe *pgconn.Pipeline, part []edit) error {
+func (b *bulk) answers(pipe *pgconn.Pipeline, tx transaction) error {
 	var refused error
-	var written []bool
+	var written []bool // the first answer is to the statement that sets the position
 	for {
 		res, err := pipe.GetResults()
+		reader, isResult := res.(*pgconn.ResultReader)
+		if err == nil && !isResult {
+			break // the Sync
+		}
+		var tag pgconn.CommandTag
+		if err == nil {
+			tag, err = reader.Close()
+		}
+		if check := len(written) - 1 - len(tx.edits); err != nil && check >= 0 && check < len(tx.checks) {
+			err = tx.checks[check].Explain(err)
+		}
 		switch {
 		case isRefusal(err):
 			refused = err
-			continue
 		case err != nil:
 			return err
+		default:
+			written = append(written, tag.RowsAffected() > 0)
 		}
-		reader, ok := res.(*pgconn.ResultReader)
-		if !ok {
-			break // the Sync
-		}
-		tag, err := reader.Close()
-		if isRefusal(err) {
-			refused = err
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		written = append(written, tag.RowsAffected() > 0)
 	}
-	for i, e := range part {
+	for i, e := range tx.edits {
 		switch {
 		case refused != nil:
-			b.refused[e.loser] = append(b.refused[e.loser], e)
-		case written[i+1]: // the first answer is to the statement that sets the position
+			b.refused = append(b.refused, refusal{edit: e, err: refused})
+		case written[i+1]:
 			b.written(e)
 		}
 	}
@@ -196,23 +223,23 @@ func (b *bulk) answers(pipe *pgconn.Pipeline, part []edit) error {
 }
 
 // prepareAll prepares the statements that are new to the session.
-func (s *Survivor) prepareAll(ctx context.Context, edits []edit) (map[string]*pgconn.StatementDescription, error) {
+func (s *Survivor) prepareAll(ctx context.Context, statements []db.Statement) error {
 	if s.prepared == nil {
 		// An earlier verification may have used the connection.
 		if err := s.Conn.Exec(ctx, "DEALLOCATE ALL").Close(); err != nil {
-			return nil, s.Wrap(err)
+			return err
 		}
 		s.prepared = map[string]*pgconn.StatementDescription{}
 	}
-	for _, e := range edits {
-		if s.prepared[e.sql] != nil {
+	for _, st := range statements {
+		if s.prepared[st.SQL] != nil {
 			continue
 		}
-		desc, err := s.Conn.Prepare(ctx, "healer_repair_"+strconv.Itoa(len(s.prepared)), e.sql, nil)
+		desc, err := s.Conn.Prepare(ctx, "healer_repair_"+strconv.Itoa(len(s.prepared)), st.SQL, nil)
 		if err != nil {
-			return nil, s.Wrap(fmt.Errorf("repair table %s: %w", e.Table.Name, err))
+			return err
 		}
-		s.prepared[e.sql] = desc
+		s.prepared[st.SQL] = desc
 	}
-	return s.prepared, nil
+	return nil
 }

@@ -47,7 +47,7 @@ func (t *Compared) closeConvertedFrom(ctx context.Context, from int, some []*Sus
 	}
 	differs := make([]bool, len(read))
 	for at, r := range t.On {
-		got, err := db.Query(ctx, r.Conn, r.conversion(t.Columns), columnArrays(sent)...)
+		got, err := db.Query(ctx, r.Conn, r.conversion(t.Columns), db.ColumnArrays(sent)...)
 		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && (strings.HasPrefix(pg.Code, "22") || db.RefusedBy(pg.Code)) {
 			return nil // the node cannot store these values
 		}
@@ -77,20 +77,4 @@ func (r *Replica) conversion(columns []string) string {
 	}
 	return "SELECT " + schema.DigestOf(strings.Join(values, ", ")) + " FROM unnest(" + strings.Join(args, ", ") + ") WITH ORDINALITY AS k(" +
 		strings.Join(names, ", ") + ", i) ORDER BY i"
-}
-
-// columnArrays renders rows as one array for each column; nil is NULL.
-func columnArrays(rows [][][]byte) [][]byte {
-	out := make([][]byte, len(rows[0]))
-	for c := range out {
-		parts := make([]string, len(rows))
-		for i, row := range rows {
-			if parts[i] = "NULL"; row[c] != nil {
-				one := db.TextArray([]string{string(row[c])})
-				parts[i] = string(one[1 : len(one)-1])
-			}
-		}
-		out[c] = []byte("{" + strings.Join(parts, ",") + "}")
-	}
-	return out
 }

@@ -11,6 +11,7 @@ import (
 
 	"healer/internal/data/conflict"
 	"healer/internal/data/db"
+	"healer/internal/data/integrity"
 	"healer/internal/data/keyset"
 	"healer/internal/data/schema"
 )
@@ -22,6 +23,20 @@ type edit struct {
 	by             keyset.Stamp
 	sql            string
 	params, values [][]byte
+	// effect is what it does to the columns of foreign keys, if the table has any.
+	effect integrity.Write
+	// step orders edits of several tables; see Verifier.write.
+	step int
+}
+
+func (e edit) replica() *Replica { return e.Table.On[e.loser] }
+
+func effects(edits []edit) []integrity.Write {
+	out := make([]integrity.Write, len(edits))
+	for i, e := range edits {
+		out[i] = e.effect
+	}
+	return out
 }
 
 // edit renders the statement that replaces a replica's version with the winner's; it is empty
@@ -29,6 +44,8 @@ type edit struct {
 func (m *Ruling) edit(at int, values [][]byte) edit {
 	e := edit{Ruling: m, loser: at, by: m.author(), values: values}
 	switch r, old := m.Table.On[at], m.Versions[at]; {
+	case m.Table.Whole:
+		e.by, e.sql, e.params = m.authorOn(at), r.setCopies(old.Copies(), m.copies()), m.Key.Values()
 	case m.Winner < 0:
 		e.sql, e.params = r.delete(m.Key, old)
 	case old.Present:
@@ -60,19 +77,29 @@ func stamped(by keyset.Stamp) *pgconn.Batch {
 	return batch
 }
 
-// writeAt runs one statement in a transaction with the author and time of the write that won. It reports
-// whether that changed a row.
-func (r *Replica) writeAt(ctx context.Context, by keyset.Stamp, sql string, params [][]byte) (bool, error) {
+// writeAt runs one statement and its checks in a transaction with the author and time of the write that won.
+func (r *Replica) writeAt(ctx context.Context, by keyset.Stamp, sql string, params [][]byte, checks ...integrity.Check) error {
 	if err := r.useOrigin(ctx, by.Author); err != nil {
-		return false, err
+		return err
 	}
-	batch := stamped(by) // one Sync makes both statements one transaction
+	batch := stamped(by) // one Sync makes all statements one transaction
 	batch.ExecParams(sql, params, nil, nil, nil)
-	got, err := r.Conn.ExecBatch(ctx, batch).ReadAll()
-	if err != nil {
-		return false, r.Wrap(fmt.Errorf("repair table %s: %w", r.Tab.Name, err))
+	for _, c := range checks {
+		assertion := c.Assertion()
+		batch.ExecParams(assertion.SQL, assertion.Params, nil, nil, nil)
 	}
-	return got[len(got)-1].CommandTag.RowsAffected() > 0, nil
+	err := r.Conn.ExecBatch(ctx, batch).Close()
+	if err != nil && len(checks) > 0 {
+		err = checks[0].Explain(err) // which of them has failed shows when the rows are written one by one
+	}
+	if err != nil {
+		return r.repairFailed(err)
+	}
+	return nil
+}
+
+func (r *Replica) repairFailed(err error) error {
+	return r.Wrap(fmt.Errorf("repair table %s: %w", r.Tab.Name, err))
 }
 
 func (r *Replica) delete(key keyset.Key, old conflict.Version) (string, [][]byte) {

@@ -22,7 +22,7 @@ func (v *Verifier) examine(ctx context.Context, t *Compared, all []*Suspect, eno
 	if err := t.vouch(ctx, all); err != nil || !slices.ContainsFunc(t.On, func(r *Replica) bool { return r.history != nil }) {
 		return all, err
 	}
-	everywhere := len(v.deletions) > 0 || t.fork != nil
+	everywhere := len(t.deletions) > 0 || t.fork != nil
 	open := slices.DeleteFunc(slices.Clone(all), enough)
 	err := t.consult(ctx, open, func(v *conflict.Version) bool { return everywhere || !t.Whole && !v.Dated() })
 	if err != nil || t.Whole {
@@ -118,14 +118,14 @@ func keysOf(all []*Suspect) []keyset.Key {
 func (v *Verifier) Situation(s *Suspect) conflict.Situation {
 	out := conflict.Situation{
 		Versions: s.Dated, Names: s.Table.Names, Touch: s.Touch, Watched: v.contests, Lost: v.Touched.Origins,
-		Sources: slices.Clip(s.Touch.Holders), Partings: v.partings, Fork: s.Table.fork, Lots: s.lots,
+		Sources: slices.Clip(s.Touch.Holders), Partings: s.Table.partings, Fork: s.Table.fork, Lots: s.lots,
 		Strict: v.Policy.Strict, Source: v.Policy.Source, Prefer: v.Policy.Prefer,
 		Duplicate: v.Policy.Duplicate != nil && v.Policy.Duplicate(s.Table.Name, s.Key),
 	}
 	if node, ok := s.chosen(); ok {
 		out.Source, out.Kept = node, true
 	}
-	for _, d := range v.deletions {
+	for _, d := range s.Table.deletions {
 		if d.Of == "" && !d.Whoever {
 			out.Sources = append(out.Sources, d.Holder)
 		}
@@ -134,14 +134,14 @@ func (v *Verifier) Situation(s *Suspect) conflict.Situation {
 }
 
 // parted takes what the caller knows in place of logs.
-func (v *Verifier) parted(all []Deletion) {
-	v.deletions = all
+func (t *Compared) parted(all []Deletion) {
+	t.deletions = all
 	for _, d := range all {
 		p := conflict.Parting{Holder: d.Holder, Author: d.Author, At: keyset.MicrosOrUnknown(d.At), Forked: keyset.MicrosOrUnknown(d.Forked), Of: d.Of, All: d.All}
 		for _, at := range d.Times {
 			p.Times = append(p.Times, keyset.Micros(at))
 		}
-		v.partings = append(v.partings, p)
+		t.partings = append(t.partings, p)
 	}
 }
 

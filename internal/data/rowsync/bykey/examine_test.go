@@ -14,7 +14,8 @@ func TestDeletedByAll(t *testing.T) {
 	t.Parallel()
 	const noon = int64(12 * time.Hour / time.Microsecond)
 	v := &Verifier{Touched: keyset.New()}
-	v.parted([]Deletion{{
+	table := &Compared{Names: []string{"n1", "n2", "n3"}}
+	table.parted([]Deletion{{
 		Holder: "n1", Author: "n1", Of: "n2", All: []string{"n1", "n3"}, At: keyset.Time(0).Add(12 * time.Hour),
 	}, {Holder: "n3", Author: "n3", Of: "n3"}, {Holder: "n1", Author: "n1", Of: "n2", All: []string{"n1", "n3"}, Times: []time.Time{keyset.Time(0).Add(13 * time.Hour)}}})
 	of := func(at int64, author string) conflict.Version {
@@ -32,7 +33,7 @@ func TestDeletedByAll(t *testing.T) {
 		"one has it":                      {[]conflict.Version{gone, of(noon-1, "n2"), of(noon-1, "n2")}, 1},
 		"another node has written it":     {[]conflict.Version{gone, of(noon-1, "n3"), of(noon-1, "n3")}, 2},
 	} {
-		s := &Suspect{Table: &Compared{Names: []string{"n1", "n2", "n3"}}, Touch: &keyset.Row{}, Dated: c.versions}
+		s := &Suspect{Table: table, Touch: &keyset.Row{}, Dated: c.versions}
 		if got := v.decide(s); got.Winner != c.winner {
 			t.Errorf("%s: %+v, want winner %d", name, got, c.winner)
 		}

@@ -14,17 +14,25 @@ import (
 const namedKeys = 20
 
 func diverged(stuck []*Suspect) error {
-	err := fmt.Errorf("%d rows differ between the survivors: %s", len(stuck), list(stuck))
-	for _, s := range stuck {
-		if s.problem != nil {
-			err = fmt.Errorf("%w; a repair failed: %w", err, s.problem)
-			break
-		}
+	fault := &topology.Fault{
+		Class: topology.Permanent, Code: "diverged", Hint: "make the named rows equal by hand, then run the recovery again",
+		Err: fmt.Errorf("%d rows differ between the survivors: %s", len(stuck), list(stuck)),
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "diverged", Err: err,
-		Hint: "make the named rows equal by hand, then run the recovery again",
+	if i := slices.IndexFunc(stuck, func(s *Suspect) bool { return s.problem != nil }); i >= 0 {
+		fault.Err = fmt.Errorf("%w; a repair failed: %w", fault.Err, stuck[i].problem)
 	}
+	return fault
+}
+
+// hiddenRows is the fault for rows that a damaged index hides; nil if there are none.
+func hiddenRows(stuck []*Suspect) *topology.Fault {
+	rows := slices.DeleteFunc(slices.Clone(stuck), func(s *Suspect) bool { return s.hidden() == nil })
+	if len(rows) == 0 {
+		return nil
+	}
+	fault := *rows[0].hidden()
+	fault.Err, fault.Hint = fmt.Errorf("%w; %d rows were left alone: %s", fault.Err, len(rows), list(rows)), fault.Hint+"; then run the recovery again"
+	return &fault
 }
 
 func unsettled(suspects []*Suspect) error {

@@ -54,7 +54,9 @@ func (v *Verifier) judgeTables(ctx context.Context, suspects []*Suspect) error {
 			return err
 		}
 	}
-	return nil
+	err := v.writeQueued(ctx)
+	v.postponeDependent(suspects)
+	return err
 }
 
 // judge repairs the confirmed differences among suspects of a table that were just read. It closes the
@@ -87,7 +89,12 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 			todo = append(todo, &Ruling{Suspect: s, Verdict: d})
 		}
 	}
-	return v.carryOut(ctx, t, todo, v.Policy.Repairing)
+	if !v.Policy.ReportOnly { // an undecided row would send an operator to choose a side
+		if err := t.findHidden(ctx, slices.DeleteFunc(confirmed, func(s *Suspect) bool { return !s.undecided() })); err != nil {
+			return err
+		}
+	}
+	return v.enqueue(ctx, t, todo, v.Policy.Repairing)
 }
 
 func (s *Suspect) closeEqual() {

@@ -28,8 +28,8 @@ func (read ReadVersions) versions(ctx context.Context, keys []keyset.Key, found 
 func CompareVersions(ctx context.Context, nodes map[string]ReadVersions, set RowSet, barrier Barrier, policy Policy) ([]Divergence, error) {
 	policy.ReportOnly = true
 	v := &Verifier{Touched: keyset.New(), Policy: policy.complete(), barrier: barrier}
-	v.parted(set.Deleted)
 	t := &Compared{Name: set.Table, Columns: set.Columns}
+	t.parted(set.Deleted)
 	var key []schema.KeyColumn
 	for _, c := range set.KeyColumns {
 		key = append(key, schema.KeyColumn{Name: c})

@@ -149,6 +149,21 @@ func CompareSets(ctx context.Context, peers []Peer, sets []RowSet, barrier Barri
 	return compareSets(ctx, peers, sets, barrier, policy, true)
 }
 
+// CompareTogether is CompareRows for rows of several tables whose repairs depend on each other.
+func CompareTogether(ctx context.Context, peers []Peer, sets []RowSet, barrier Barrier, policy Policy) ([][]Divergence, error) {
+	return compareSets(ctx, peers, sets, barrier, policy, false)
+}
+
+// WithTable adds a table to the Tables of the peer with p's name, and p to all if there is none.
+func WithTable(all []Peer, p Peer, table topology.TableName) []Peer {
+	i := slices.IndexFunc(all, func(o Peer) bool { return o.Node == p.Node })
+	if i < 0 {
+		i, all = len(all), append(all, p)
+	}
+	all[i].Tables = append(all[i].Tables, table)
+	return all
+}
+
 // Unequal reads the rows of such sets once, and returns for each set the keys of those that are not equal now. It
 // judges nothing, and needs no barrier.
 func Unequal(ctx context.Context, peers []Peer, sets []RowSet, policy Policy) (_ [][]keyset.Key, err error) {
@@ -267,7 +282,6 @@ func (v *Verifier) limitLocks(ctx context.Context) error {
 
 // openSet is open for the table of a set.
 func (v *Verifier) openSet(set RowSet, defined []*schema.Table) (*Compared, error) {
-	v.parted(set.Deleted)
 	if set.Whole {
 		v.Touched.Tables[set.Table] = &keyset.Table{Columns: set.KeyColumns, Whole: true}
 	}
@@ -275,6 +289,7 @@ func (v *Verifier) openSet(set RowSet, defined []*schema.Table) (*Compared, erro
 	if err != nil {
 		return nil, err
 	}
+	t.parted(set.Deleted)
 	if set.Fork != nil && slices.Contains(t.Names, set.Fork.Node) {
 		t.fork = set.Fork
 	}
@@ -321,7 +336,7 @@ func Decide(versions []RowVersion, deleted []Deletion) (winner string, losers []
 		return "", nil
 	}
 	v := &Verifier{Touched: keyset.New()}
-	v.parted(deleted)
+	s.Table.parted(deleted)
 	s.ruling = v.decide(s)
 	d := s.divergence()
 	return d.Winner, d.Losers

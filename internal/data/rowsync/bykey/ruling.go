@@ -6,6 +6,7 @@ import (
 
 	"healer/internal/data/conflict"
 	"healer/internal/data/gate"
+	"healer/internal/data/integrity"
 	"healer/internal/data/keyset"
 	"healer/internal/data/schema"
 )
@@ -14,6 +15,9 @@ import (
 type Ruling struct {
 	*Suspect
 	conflict.Verdict
+	// Returns is set for a row that is only removed to let an apply worker pass, and is about to be inserted again. Its
+	// children may lack it for that moment.
+	Returns bool
 	// Tried is set once the gate is passed: after an error it is unknown what was written.
 	Tried bool
 	// Written counts the losers that were changed. The others had changed by then, or Refused says why not.
@@ -25,19 +29,36 @@ type Ruling struct {
 // Refused is why a constraint did not let a row be repaired; nil if none did.
 func (s *Suspect) Refused() error { return s.problem }
 
-// Remove carries out rulings about rows that block an apply worker on one replica.
-func (v *Verifier) Remove(ctx context.Context, t *Compared, at int, all []*Ruling) error {
+// Remove carries out rulings about rows that block apply workers on some replicas.
+func (v *Verifier) Remove(ctx context.Context, t *Compared, all []*Ruling, on ...int) error {
 	for _, m := range all {
-		m.Losers, m.Reason = []int{at}, conflict.InTheWay
+		m.Losers, m.Reason, m.problem = on, conflict.InTheWay, nil
 	}
-	return v.carryOut(ctx, t, all, t.On[at].removing)
+	err := v.enqueue(ctx, t, all, func(ctx context.Context, rows RowSet) (err error) {
+		for _, at := range on {
+			if tell := t.On[at].removing; err == nil && tell != nil {
+				err = tell(ctx, rows)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return v.writeQueued(ctx)
 }
 
-// carryOut is the one way by which rows are changed. The gate admits the repair, the caller is told of it,
-// the versions that go are saved, and only then each is replaced, unless it has changed since it was read.
-func (v *Verifier) carryOut(ctx context.Context, t *Compared, all []*Ruling, tell func(context.Context, RowSet) error) error {
-	if len(all) == 0 {
-		return nil
+// enqueue is the one way by which rows are changed. Rows that seem to be missing are confirmed to be, the gate admits the
+// repair, the caller is told of it, the versions that go are saved, and only then each is replaced, unless it has
+// changed since it was read. Rows of a table with foreign keys wait for writeQueued, which orders them with those of
+// other tables.
+func (v *Verifier) enqueue(ctx context.Context, t *Compared, all []*Ruling, tell func(context.Context, RowSet) error) error {
+	err := t.findHidden(ctx, suspectsOf(all))
+	if all = slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return m.hidden() != nil }); err != nil || len(all) == 0 {
+		return err
+	}
+	if err := t.openGuards(ctx); err != nil {
+		return err
 	}
 	intent, fresh := v.intent(t, all)
 	if err := v.admit(ctx, intent); err != nil {
@@ -54,10 +75,52 @@ func (v *Verifier) carryOut(ctx context.Context, t *Compared, all []*Ruling, tel
 	for _, m := range all {
 		m.Tried = true
 	}
-	if t.Whole {
-		return v.repairBags(ctx, t, all)
+	if !t.hasForeignKeys() {
+		return v.write(ctx, [][]*Ruling{all})
 	}
-	return v.repairAll(ctx, t, all)
+	v.queued = append(v.queued, all)
+	return nil
+}
+
+// writeQueued writes what enqueue has left.
+func (v *Verifier) writeQueued(ctx context.Context) error {
+	tables := parentsFirst(v.queued)
+	v.queued = nil
+	return v.write(ctx, tables)
+}
+
+// write carries out the rulings of some tables, of which parents come first. It begins with the deletions, from the
+// last table on: such a row may block another one.
+func (v *Verifier) write(ctx context.Context, tables [][]*Ruling) error {
+	var steps [][]*Ruling
+	for _, all := range slices.Backward(tables) {
+		steps = append(steps, slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return !m.deletes() }))
+	}
+	for _, all := range tables {
+		steps = append(steps, slices.DeleteFunc(slices.Clone(all), (*Ruling).deletes))
+	}
+	var refused []refusal
+	for step, all := range steps {
+		if len(all) == 0 {
+			continue
+		}
+		b := &bulk{Verifier: v, table: all[0].Table, step: step, rows: bulkRows}
+		if err := b.repair(ctx, all); err != nil {
+			return err
+		}
+		refused = append(refused, b.refused...)
+	}
+	if len(refused) == 0 {
+		return nil
+	}
+	return v.retry(ctx, refused, slices.Concat(tables...))
+}
+
+func (m *Ruling) deletes() bool {
+	if m.Table.Whole {
+		return slices.ContainsFunc(m.Losers, m.takesFrom)
+	}
+	return m.Winner < 0
 }
 
 func (v *Verifier) admit(ctx context.Context, what gate.Intent) error {
@@ -110,11 +173,14 @@ func (m *Ruling) copies() int {
 	return m.Versions[m.Winner].Copies()
 }
 
-// Lend inserts a row that no node has, unless another one is in its way. It replaces nothing.
+// Lend inserts a row that no node has, unless another one is in its way. It replaces nothing, and needs no parent,
+// because the caller removes it again.
 func (v *Verifier) Lend(ctx context.Context, r *Replica, by keyset.Stamp, columns []string, values [][]byte) error {
+	if err := r.confirmUnused(ctx, integrity.RowOf(columns, values)); err != nil {
+		return err
+	}
 	if err := v.admit(ctx, gate.Intent{Table: r.Tab.Name, Nodes: []string{r.Node}, Rows: 1}); err != nil {
 		return err
 	}
-	_, err := r.writeAt(ctx, by, r.insert(columns)+" ON CONFLICT DO NOTHING", values)
-	return err
+	return r.writeAt(ctx, by, r.insert(columns)+" ON CONFLICT DO NOTHING", values)
 }

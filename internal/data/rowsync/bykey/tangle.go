@@ -4,54 +4,51 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/db"
 	"healer/internal/data/schema"
 )
 
-// Rows that have exchanged unique values cannot be repaired one after the other: each is in the way of
-// the next. So one transaction deletes them all, and inserts them as they are to be.
+// Rows that have exchanged unique values, or that reference each other, cannot be repaired one after the other: each is
+// in the way of the next, or needs it. So one transaction deletes them all, inserts them as they are to be, and
+// checks the foreign keys at its end.
 
-// refusal is an edit that a constraint has refused, and the row in its way if there is one.
-type refusal struct {
-	edit
-	err   error
-	other *schema.OtherRow
+// place is a row on one replica.
+type place struct {
+	on  *Replica
+	key string
 }
 
-// retry deals with edits of a replica whose transaction a constraint has refused, because of them or of
-// another row in it. all are the rulings that they belong to.
-func (v *Verifier) retry(ctx context.Context, r *Replica, edits []edit, all []*Ruling) error {
-	var refused []refusal
-	for _, e := range edits {
-		done, err := r.writeAt(ctx, e.by, e.sql, e.params)
-		switch other, why := r.refusal(ctx, err); {
-		case why != nil:
-			refused = append(refused, refusal{e, why, other})
-		case err != nil:
-			return err
-		case done:
-			v.written(e)
+func (f refusal) place() place   { return place{f.replica(), f.Key.ID()} }
+func (f refusal) blocker() place { return place{f.replica(), f.other.ID.ID()} }
+
+// untangle writes together those of the refused edits that only wait for each other, and returns the others.
+func (v *Verifier) untangle(ctx context.Context, refused []refusal, all []*Ruling) ([]refusal, error) {
+	for pass := 1; ; pass++ {
+		free, left := tangled(refused, all)
+		broken, err := v.exchange(ctx, free)
+		switch {
+		case isRefusal(err):
+			for _, f := range free {
+				f.problem, f.blockedBy = f.err, f.other
+			}
+			return left, nil
+		case errors.Is(err, errChanged): // the next round compares them again
+			return append(left, slices.DeleteFunc(free, func(f refusal) bool { return !f.violates() })...), nil
+		case err != nil || len(broken) == 0:
+			return left, err
+		case pass == mostPasses:
+			return refused, nil
+		}
+		for i, f := range refused {
+			if why := broken[f.Ruling]; why != nil {
+				refused[i].err, refused[i].other, refused[i].final = why, nil, true
+			}
 		}
 	}
-	tangled, left := tangled(refused, all)
-	if err := v.exchange(ctx, r, tangled); isRefusal(err) {
-		for _, f := range tangled {
-			f.problem, f.blockedBy = f.err, f.other
-		}
-	} else if err != nil {
-		return err
-	}
-	for _, f := range left {
-		if err := v.contest(ctx, f); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // tangled separates the refused edits that only rows hold up which are being repaired too.
@@ -59,80 +56,123 @@ func tangled(refused []refusal, all []*Ruling) (free, left []refusal) {
 	if len(refused) == 0 {
 		return nil, nil
 	}
-	moves := map[string]bool{}
+	moves := map[place]bool{}
 	for _, m := range all {
-		moves[m.Key.ID()] = slices.Contains(m.Losers, refused[0].loser)
+		for _, at := range m.Losers {
+			moves[place{m.Table.On[at], m.Key.ID()}] = true
+		}
 	}
-	behind := map[string][]refusal{}
+	behind := map[place][]refusal{}
 	for _, f := range refused {
-		if f.other == nil || f.Winner < 0 || !moves[f.other.ID.ID()] {
+		switch {
+		case f.violates() && !f.final:
+		case f.other == nil || f.Winner < 0 || !moves[f.blocker()]:
 			left = append(left, f)
-		} else {
-			behind[f.other.ID.ID()] = append(behind[f.other.ID.ID()], f)
+		default:
+			behind[f.blocker()] = append(behind[f.blocker()], f)
 		}
 	}
 	for i := 0; i < len(left); i++ { // a row that stays holds up those behind it
-		id := left[i].Key.ID()
-		left, moves[id] = append(left, behind[id]...), false
-		delete(behind, id)
+		row := left[i].place()
+		left, moves[row] = append(left, behind[row]...), false
+		delete(behind, row)
 	}
-	return slices.DeleteFunc(slices.Clone(refused), func(f refusal) bool { return !moves[f.Key.ID()] }), left
+	return slices.DeleteFunc(slices.Clone(refused), func(f refusal) bool { return !moves[f.place()] }), left
 }
 
-// exchange replaces rows in one transaction. That has one time: the earliest, so that no row seems later
-// than it is. If a row has changed meanwhile nothing is written, and the next round compares them again.
-func (v *Verifier) exchange(ctx context.Context, r *Replica, all []refusal) (err error) {
-	if len(all) == 0 {
-		return nil
+// errChanged means that a row has changed since it was read, so that nothing was written.
+var errChanged = errors.New("a row has changed")
+
+// exchange makes edits in one transaction on each node, and commits these only if none breaks a foreign key.
+// Otherwise it returns why for the rulings that do.
+func (v *Verifier) exchange(ctx context.Context, all []refusal) (broken map[*Ruling]error, err error) {
+	on := map[*Survivor][]edit{}
+	for _, f := range all {
+		on[f.replica().Survivor] = append(on[f.replica().Survivor], f.edit)
 	}
-	by := slices.MinFunc(all, func(a, b refusal) int { return cmp.Compare(a.by.At, b.by.At) }).by
-	if err := r.useOrigin(ctx, by.Author); err != nil {
-		return err
-	}
+	nodes := slices.SortedFunc(maps.Keys(on), func(a, b *Survivor) int { return cmp.Compare(a.Node, b.Node) })
 	defer func() {
-		if !r.Conn.IsClosed() && r.Conn.TxStatus() != 'I' {
-			err = errors.Join(err, r.Conn.Exec(context.WithoutCancel(ctx), "ROLLBACK").Close())
-		}
-		if err != nil {
-			err = r.Wrap(fmt.Errorf("repair table %s: %w", r.Tab.Name, err))
+		for _, s := range nodes {
+			if !s.Conn.IsClosed() && s.Conn.TxStatus() != 'I' {
+				err = errors.Join(err, s.Conn.Exec(context.WithoutCancel(ctx), "ROLLBACK").Close())
+			}
 		}
 	}()
-	columns, batch := r.Tab.Stored(), &pgconn.Batch{}
-	batch.ExecParams("BEGIN", nil, nil, nil, nil)
-	for _, f := range all {
-		if old := f.Versions[f.loser]; old.Present {
-			sql, params := r.delete(f.Key, old)
-			batch.ExecParams(sql+" RETURNING "+schema.ColumnList(columns), params, nil, nil, nil)
+	broken = map[*Ruling]error{}
+	for _, s := range nodes {
+		if err := s.rewrite(ctx, on[s]); err != nil {
+			return nil, on[s][0].replica().repairFailed(err)
+		}
+		if err := verifyForeignKeys(ctx, on[s], broken); err != nil {
+			return nil, s.Wrap(err)
 		}
 	}
-	deleted, err := r.Conn.ExecBatch(ctx, batch).ReadAll()
-	if err != nil || slices.ContainsFunc(deleted[1:], func(res *pgconn.Result) bool { return len(res.Rows) == 0 }) {
+	if len(broken) > 0 {
+		return broken, nil
+	}
+	for _, s := range nodes {
+		if err := s.Conn.Exec(ctx, "COMMIT").Close(); err != nil {
+			return nil, on[s][0].replica().repairFailed(err)
+		}
+		for _, e := range on[s] {
+			v.written(e)
+		}
+	}
+	return broken, nil
+}
+
+// rewrite begins a transaction, and makes the edits in it. That has one time: the earliest, so that no row seems later
+// than it is.
+func (s *Survivor) rewrite(ctx context.Context, all []edit) error {
+	by := slices.MinFunc(all, func(a, b edit) int { return cmp.Compare(a.by.At, b.by.At) }).by
+	if err := s.useOrigin(ctx, by.Author); err != nil {
 		return err
 	}
+	replaces := func(e edit) bool { return e.Versions[e.loser].Present && !e.Table.Whole }
+	batch := &pgconn.Batch{}
+	batch.ExecParams("BEGIN", nil, nil, nil, nil)
+	for _, e := range all {
+		if r := e.replica(); replaces(e) {
+			sql, params := r.delete(e.Key, e.Versions[e.loser])
+			batch.ExecParams(sql+" RETURNING "+schema.ColumnList(r.Tab.Stored()), params, nil, nil, nil)
+		}
+	}
+	deleted, err := s.Conn.ExecBatch(ctx, batch).ReadAll()
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(deleted[1:], func(res *pgconn.Result) bool { return len(res.Rows) == 0 }) {
+		return errChanged
+	}
 	batch = stamped(by)
-	for _, f := range all {
-		sql, params := f.sql, f.params
-		if f.Versions[f.loser].Present { // columns that are not compared keep their values
-			deleted = deleted[1:]
-			sql, params = r.add(columns), deleted[0].Rows[0]
-			for i, name := range f.Table.Columns {
-				params[slices.Index(columns, name)] = f.values[i]
+	for _, e := range all {
+		sql, params := e.sql, e.params
+		if replaces(e) {
+			if deleted = deleted[1:]; e.Winner < 0 {
+				continue
+			}
+			columns := e.replica().Tab.Stored()
+			sql, params = e.replica().add(columns), deleted[0].Rows[0] // columns that are not compared keep their values
+			for i, name := range e.Table.Columns {
+				params[slices.Index(columns, name)] = e.values[i]
 			}
 		}
 		batch.ExecParams(sql, params, nil, nil, nil)
 	}
-	batch.ExecParams("COMMIT", nil, nil, nil, nil)
-	if err := r.Conn.ExecBatch(ctx, batch).Close(); err != nil {
-		return err
-	}
-	for _, f := range all {
-		v.written(f.edit)
-	}
-	return nil
+	return s.Conn.ExecBatch(ctx, batch).Close()
 }
 
-// isRefusal reports whether an error means that the table refuses a repair.
-func isRefusal(err error) bool {
-	pg, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && db.RefusedBy(pg.Code)
+// verifyForeignKeys adds to broken the rulings whose edits, made in the open transaction of their node, break a key.
+func verifyForeignKeys(ctx context.Context, all []edit, broken map[*Ruling]error) error {
+	for _, some := range runs(all, len(all), func(a, b edit) bool { return a.Table == b.Table }) {
+		r := some[0].replica()
+		found, err := r.guard.Verify(ctx, r.Conn, effects(some))
+		if err != nil {
+			return err
+		}
+		for i, violation := range found {
+			broken[some[i].Ruling] = violation
+		}
+	}
+	return nil
 }

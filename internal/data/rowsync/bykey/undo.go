@@ -14,6 +14,7 @@ import (
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
 	"healer/internal/data/schema"
+	"healer/topology"
 )
 
 // UndoState is what an undo did with a row, or would do.
@@ -44,9 +45,11 @@ type undoing struct {
 	all []gate.Saved
 	// by is the stamp to write it with; zero for the present.
 	by keyset.Stamp
+	// ruling is set if it is to be written.
+	ruling *Ruling
 }
 
-// Undo writes saved versions of one table on all peers, with the present time, so that no later comparison
+// Undo writes saved versions on all peers that have their tables, with the present time, so that no later comparison
 // takes them for old ones. Of several versions of a row, which have to come in one call and in the order in
 // which they were saved, it takes the last that a node really had. It is a repair like any other: what it
 // replaces is saved.
@@ -69,32 +72,45 @@ func restore(ctx context.Context, peers []Peer, rest []*undoing, dryRun bool) (o
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, v.Release(ctx)) }()
-	for len(rest) > 0 {
+	var taken []*undoing
+	for len(rest) > 0 && err == nil {
 		// Rows are compared by their digests, so those with the same columns go together.
 		first := rest[0].last()
 		other := func(u *undoing) bool {
-			return !slices.Equal(u.last().Compared, first.Compared) || !slices.Equal(u.last().KeyColumns, first.KeyColumns)
+			return u.last().Table != first.Table || !slices.Equal(u.last().Compared, first.Compared) || !slices.Equal(u.last().KeyColumns, first.KeyColumns)
 		}
 		some := slices.DeleteFunc(slices.Clone(rest), other)
-		if err := v.undo(ctx, first, some); err != nil {
-			return out, err
-		}
-		for _, u := range some {
-			out = append(out, u.Undone)
+		if err = v.undo(ctx, first, some); err == nil {
+			taken = append(taken, some...)
 		}
 		rest = slices.DeleteFunc(rest, func(u *undoing) bool { return !other(u) })
 	}
-	return out, nil
+	if failed := v.writeQueued(ctx); failed != nil {
+		return nil, errors.Join(err, failed)
+	}
+	for _, u := range taken {
+		u.conclude()
+		out = append(out, u.Undone)
+	}
+	return out, err
 }
+
+// savedRow names the row of a saved version.
+type savedRow struct {
+	table topology.TableName
+	key   string
+}
+
+func rowOf(s gate.Saved) savedRow { return savedRow{s.Table, s.Key.ID()} }
 
 // byRow groups versions by their rows, and chooses one for each.
 func byRow(saved []gate.Saved) (out []*undoing) {
-	rows := map[string]*undoing{}
+	rows := map[savedRow]*undoing{}
 	for _, s := range withoutWithdrawn(saved) {
-		u := rows[s.Key.ID()]
+		u := rows[rowOf(s)]
 		if u == nil {
 			u = &undoing{Undone: Undone{Saved: s}}
-			rows[s.Key.ID()], out = u, append(out, u)
+			rows[rowOf(s)], out = u, append(out, u)
 		}
 		u.all = append(u.all, s)
 		if had, chosen := s.Fate != gate.Discarded, u.Saved.Fate != gate.Discarded; had && !chosen || had == chosen && !s.At.Before(u.Saved.At) {
@@ -106,14 +122,18 @@ func byRow(saved []gate.Saved) (out []*undoing) {
 
 // withoutWithdrawn leaves out the versions of a row that its own client has removed: no repair has lost these.
 func withoutWithdrawn(saved []gate.Saved) []gate.Saved {
-	withdrawn := map[[2]string]time.Time{}
+	type written struct {
+		savedRow
+		author string
+	}
+	withdrawn := map[written]time.Time{}
 	for _, s := range saved {
-		if row := [2]string{s.Key.ID(), s.Author}; s.Reason == string(conflict.Withdrawn) && s.At.After(withdrawn[row]) {
+		if row := (written{rowOf(s), s.Author}); s.Reason == string(conflict.Withdrawn) && s.At.After(withdrawn[row]) {
 			withdrawn[row] = s.At
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(saved), func(s gate.Saved) bool {
-		at, gone := withdrawn[[2]string{s.Key.ID(), s.Author}]
+		at, gone := withdrawn[written{rowOf(s), s.Author}]
 		return gone && !s.At.After(at)
 	})
 }
@@ -121,7 +141,7 @@ func withoutWithdrawn(saved []gate.Saved) []gate.Saved {
 // last is the version that was saved last: it tells how the repair has left the row.
 func (u *undoing) last() gate.Saved { return u.all[len(u.all)-1] }
 
-// undo restores rows that were saved with the same key and columns as like.
+// undo enqueues rows that were saved with the same table, key and columns as like.
 func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) error {
 	v.Touched.Tables[like.Table] = &keyset.Table{Whole: like.Copies > 0}
 	t, err := v.Open(ctx, like.Table, like.KeyColumns)
@@ -153,18 +173,15 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 	for i, u := range rows {
 		if u.rule(rulings[i], now); u.State == UndoRestored {
 			todo = append(todo, rulings[i])
+			if !v.Policy.ReportOnly {
+				u.ruling = rulings[i]
+			}
 		}
 	}
 	if v.Policy.ReportOnly {
 		return nil
 	}
-	if err := v.carryOut(ctx, t, todo, nil); err != nil {
-		return err
-	}
-	for i, u := range rows {
-		u.conclude(rulings[i])
-	}
-	return nil
+	return v.enqueue(ctx, t, todo, nil)
 }
 
 // rule finds out which nodes are to get the saved version.
@@ -204,8 +221,9 @@ func (u *undoing) rule(m *Ruling, now int64) {
 }
 
 // conclude corrects the state if not everything was written.
-func (u *undoing) conclude(m *Ruling) {
-	switch {
+func (u *undoing) conclude() {
+	switch m := u.ruling; {
+	case m == nil:
 	case m.problem != nil:
 		u.State, u.Problem = UndoRefused, m.problem
 	case m.Written < len(m.Losers):

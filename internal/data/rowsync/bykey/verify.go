@@ -12,6 +12,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/evidence"
 	"healer/internal/data/gate"
+	"healer/internal/data/integrity"
 	"healer/internal/data/keyset"
 	"healer/internal/data/schema"
 	"healer/topology"
@@ -205,10 +206,12 @@ type Verifier struct {
 	// compare as well.
 	contests      bool
 	judged, added []*Suspect
-	// deletions replace what logs that are lost would show.
-	deletions []Deletion
-	partings  []conflict.Parting
-	gate      gate.Gate
+	gate          gate.Gate
+	// queued has the rulings that wait for writeQueued, by table.
+	queued [][]*Ruling
+	// incomplete is set while more rows are still to be read; dependent are those that a foreign key has refused meanwhile.
+	incomplete bool
+	dependent  []*Suspect
 }
 
 // Compared is a table that is being compared.
@@ -224,6 +227,9 @@ type Compared struct {
 	Names  []string
 	report VerifyTable
 	fork   *conflict.Fork
+	// deletions replace what logs that are lost would show.
+	deletions []Deletion
+	partings  []conflict.Parting
 }
 
 // Replica is a table on one survivor.
@@ -233,6 +239,8 @@ type Replica struct {
 	Key []schema.KeyColumn
 	// reads is set if the rows are not read by SQL.
 	reads ReadVersions
+	// guard is nil until a row of the table is to be written.
+	guard *integrity.Guard
 }
 
 // Suspect is a row that may differ between the survivors.
@@ -259,6 +267,8 @@ type Suspect struct {
 	problem error
 	// blockedBy is the row whose unique value prevents the repair, if there is one.
 	blockedBy *schema.OtherRow
+	// postponed counts the rounds that it has waited for other rows, because of a foreign key.
+	postponed int
 }
 
 // Join opens the survivors. Its caller must also call release.
@@ -269,6 +279,7 @@ func Join(ctx context.Context, peers []Peer, touched *keyset.Touched, policy Pol
 
 func (v *Verifier) run(ctx context.Context, sieve Sieve) error {
 	first := &firstReading{Verifier: v, sieve: sieve}
+	v.incomplete = true
 	for names := range slices.Chunk(v.Touched.Names(), tablesAtOnce) {
 		if err := first.addTables(ctx, names); err != nil {
 			return err
@@ -277,14 +288,16 @@ func (v *Verifier) run(ctx context.Context, sieve Sieve) error {
 	if err := first.flush(ctx); err != nil {
 		return err
 	}
-	left, err := v.judgeAll(ctx, first.differing)
+	left, err := v.judgeAll(ctx, append(first.differing, v.resumeDependent()...))
 	v.unsettled = append(left, v.unsettled...)
 	return err
 }
 
 // fault names the rows that a run has not found equal or made so; nil if there are none.
 func (v *Verifier) fault() error {
-	switch {
+	switch hidden := hiddenRows(v.stuck); {
+	case hidden != nil:
+		return hidden
 	case len(v.unsettled) > 0:
 		return unsettled(v.unsettled)
 	case len(v.stuck) == 0:
