@@ -104,7 +104,7 @@ func (m *Merge) equal(report rowsync.Report, last bool) error {
 			err = fmt.Errorf("%w, the first is %s of %s: %s", err, cmp.Or(d.Row, strings.Join(d.Key, ", ")), d.Table, d.Problem)
 		}
 		return &topology.Fault{
-			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "make them equal by hand on all nodes, and run the command again",
+			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "make them equal by hand, on each node alone (docs/troubleshooting.md#changing-a-row-on-one-node), and run the command again",
 		}
 	}
 	if report.Result == rowsync.Equal || !last {
