@@ -27,7 +27,9 @@ func TestAgentsSettleADuplicate(t *testing.T) {
 
 	c.mustSteer("n1", api.Resume, api.SteerRequest{})
 	asked := c.refused("duplicate_undecided", "n1")
-	if !strings.Contains(asked.Why, "public.account with (id)=(1)") || !strings.Contains(asked.Remedy, "--keep n1") {
+	// n3 has n1's row too, and its link may be the first that is found stopped.
+	keepsFirst := strings.Contains(asked.Remedy, "--keep n1") || asked.Node == "n3" && strings.Contains(asked.Remedy, "--keep n3")
+	if !strings.Contains(asked.Why, "public.account with (id)=(1)") || !keepsFirst {
 		t.Errorf("the question is %+v", asked)
 	}
 

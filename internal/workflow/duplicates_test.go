@@ -140,7 +140,7 @@ func signUp(ctx context.Context, l workflowtest.Lab) {
 // answer does what the hint of a question says: healer link heal --keep n2.
 func answer(ctx context.Context, l workflowtest.Lab, asked Outcome) {
 	l.Helper()
-	if _, hint := topology.Explained(asked.Err); !link.Undecided(asked.Err) || !strings.Contains(hint, "healer link heal --keep") {
+	if _, hint := topology.Explained(asked.Err); !link.Undecided(asked.Err) || !strings.Contains(hint, "healer link heal --keep") || strings.Contains(hint, "delete") {
 		l.Fatalf("%s: %v; hint %q: want the question, and how to answer it", asked.State, asked.Err, hint)
 	}
 	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: l.Engine, Blocker: link.Blocker(l.Engine, l.Servers, slog.New(slog.DiscardHandler))})
