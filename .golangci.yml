@@ -59,7 +59,7 @@ linters:
         - fmt.Fprint
     exhaustruct:
       # Rows are written through these. Have a repairs.Repair make them: a literal would bypass the gate.
-      include: ['^healer/rescue(/internal/(rows|apply))?\.(Peer|Target)$', '^healer/compare\.Node$']
+      include: ['^healer/internal/data/(rowsync/bykey\.Peer|apply\.Target|rowsync\.Node)$']
     forbidigo:
       analyze-types: true
       forbid:
@@ -73,6 +73,10 @@ linters:
           msg: return the exit code; only main ends the process
         - pattern: ^time\.(Now|Since|Until|After|AfterFunc|Tick|NewTimer|NewTicker)$
           msg: a decision reads no clock
+        - pattern: ^executor\.New(Once)?$
+          msg: plans are run by workflow.Run
+        - pattern: ^(rowsync\.Scan|bykey\.(Verify|CompareRows|CompareSets))$
+          msg: rows are compared by rowsync.Run
     gosec:
       excludes:
         - G104 # errors are errcheck's
@@ -177,19 +181,17 @@ linters:
           list-mode: strict
           files: ["${config-path}/control/*.go", "!$test"]
           allow: [$gostd]
-        rescue:
+        # These two only forward the released names.
+        released:
           list-mode: strict
-          files: ["${config-path}/rescue/*.go", "!$test"]
-          allow:
-            - $gostd
-            - healer/topology
-            - healer/rescue/internal
-            - github.com/jackc/pgx/v5/pgconn
-        rescue-touch:
+          files: ["${config-path}/rescue/*.go", "${config-path}/compare/*.go", "!$test"]
+          allow: [$gostd, healer/topology, healer/rescue$, healer/internal/data, github.com/jackc/pgx/v5/pgconn]
+        # The data layer, from the bottom up.
+        keyset:
           list-mode: strict
           files: ["${config-path}/internal/data/keyset/*.go", "!$test"]
           allow: [$gostd, healer/topology]
-        rescue-decide:
+        conflict:
           list-mode: strict
           files: ["${config-path}/internal/data/conflict/*.go", "!$test"]
           allow: [$gostd, healer/internal/data/keyset$]
@@ -198,11 +200,35 @@ linters:
             - {pkg: os, desc: a decision does no I/O}
             - {pkg: net, desc: a decision does no I/O}
             - {pkg: time, desc: a decision reads no clock}
-        rescue-db:
+        gate:
+          list-mode: strict
+          files: ["${config-path}/internal/data/gate/*.go", "!$test"]
+          allow: [$gostd, healer/topology, healer/internal/data/keyset$]
+        db:
           list-mode: strict
           files: ["${config-path}/internal/data/db/*.go", "!$test"]
           allow: [$gostd, healer/topology, healer/internal/data/keyset$, github.com/jackc/pgx/v5/pgconn]
-        rescue-wal:
+        schema:
+          list-mode: strict
+          files: ["${config-path}/internal/data/schema/*.go", "!$test"]
+          allow:
+            - $gostd
+            - healer/topology
+            - healer/internal/data/keyset$
+            - healer/internal/data/db$
+            - github.com/jackc/pgx/v5$
+            - github.com/jackc/pgx/v5/pgconn
+        integrity:
+          list-mode: strict
+          files: ["${config-path}/internal/data/integrity/*.go", "!$test"]
+          allow:
+            - $gostd
+            - healer/topology
+            - healer/internal/data/keyset$
+            - healer/internal/data/db$
+            - healer/internal/data/schema$
+            - github.com/jackc/pgx/v5/pgconn
+        wal:
           list-mode: strict
           files: ["${config-path}/internal/data/wal/*.go", "!$test"]
           allow:
@@ -210,14 +236,11 @@ linters:
             - healer/topology
             - healer/internal/data/keyset$
             - healer/internal/data/db$
+            - healer/internal/data/schema$
             - github.com/jackc/pglogrepl
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgproto3
-        rescue-gate:
-          list-mode: strict
-          files: ["${config-path}/internal/data/gate/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/internal/data/keyset$]
-        rescue-evidence:
+        evidence:
           list-mode: strict
           files: ["${config-path}/internal/data/evidence/*.go", "!$test"]
           allow:
@@ -226,10 +249,11 @@ linters:
             - healer/internal/data/keyset$
             - healer/internal/data/conflict$
             - healer/internal/data/db$
+            - healer/internal/data/schema$
             - healer/internal/data/wal$
             - github.com/jackc/pgx/v5/pgconn
-        # Only these two write rows, and so only they know the gate and ask for evidence.
-        rescue-apply-rows:
+        # Only these two write rows.
+        writers:
           list-mode: strict
           files: ["${config-path}/internal/data/apply/*.go", "${config-path}/internal/data/rowsync/bykey/*.go", "!$test"]
           allow:
@@ -238,51 +262,95 @@ linters:
             - healer/internal/data/keyset$
             - healer/internal/data/conflict$
             - healer/internal/data/db$
+            - healer/internal/data/schema$
+            - healer/internal/data/integrity$
             - healer/internal/data/wal$
             - healer/internal/data/evidence$
             - healer/internal/data/gate$
             - healer/internal/parallel
+            - golang.org/x/sync
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgproto3
-            - golang.org/x/sync
-        rescue-unblock:
+        replay:
           list-mode: strict
-          files: ["${config-path}/internal/data/unblock/*.go", "!$test"]
+          files: ["${config-path}/internal/data/replay/*.go", "${config-path}/internal/data/unblock/*.go", "${config-path}/internal/data/duplicate/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
             - healer/internal/data/keyset$
             - healer/internal/data/conflict$
             - healer/internal/data/db$
+            - healer/internal/data/schema$
+            - healer/internal/data/integrity$
             - healer/internal/data/wal$
-            - healer/internal/data/rowsync/bykey$
-            - github.com/jackc/pgx/v5/pgconn
-        rescue-duplicate:
-          list-mode: strict
-          files: ["${config-path}/internal/data/duplicate/*.go", "!$test"]
-          allow:
-            - $gostd
-            - healer/topology
-            - healer/internal/data/keyset$
-            - healer/internal/data/conflict$
-            - healer/internal/data/db$
-            - healer/internal/data/wal$
-            - healer/internal/data/rowsync/bykey$
-            - healer/internal/data/apply$
             - healer/internal/data/evidence$
             - healer/internal/data/gate$
+            - healer/internal/data/apply$
+            - healer/internal/data/rowsync/bykey$
+            - healer/internal/data/unblock$
+            - healer/internal/data/duplicate$
             - github.com/jackc/pgx/v5/pgconn
-        compare:
+        rowsync:
           list-mode: strict
-          files: ["${config-path}/compare/*.go", "!$test"]
+          files: ["${config-path}/internal/data/rowsync/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
-            - healer/rescue
+            - healer/internal/data/keyset$
+            - healer/internal/data/conflict$
+            - healer/internal/data/db$
+            - healer/internal/data/schema$
+            - healer/internal/data/integrity$
+            - healer/internal/data/wal$
+            - healer/internal/data/evidence$
+            - healer/internal/data/gate$
+            - healer/internal/data/rowsync/bykey$
+            - healer/internal/mesh
             - healer/internal/parallel
+            - golang.org/x/sync
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgtype
+        mesh:
+          list-mode: strict
+          files: ["${config-path}/internal/mesh/*.go", "!$test"]
+          allow:
+            - $gostd
+            - healer/topology
+            - healer/postgres$
+            - healer/postgres/engine
+            - healer/internal/parallel
             - golang.org/x/sync
+            - github.com/jackc/pgx/v5/pgconn
+        data:
+          list-mode: lax
+          files: ["${config-path}/internal/data/**/*.go", "!$test"]
+          deny:
+            - {pkg: healer/executor, desc: the data layer knows no plans}
+            - {pkg: healer/internal/workflow, desc: the data layer knows no plans}
+            - {pkg: healer/internal/health, desc: the data layer judges no cluster}
+            - {pkg: healer/internal/agent, desc: the agent wires the packages below it}
+            - {pkg: healer/internal/command, desc: commands use the packages below them}
+        workflow:
+          list-mode: lax
+          files: ["${config-path}/internal/workflow/*.go", "${config-path}/internal/workflow/**/*.go", "!$test"]
+          deny:
+            - {pkg: healer/internal/agent, desc: the agent wires the packages below it}
+            - {pkg: healer/internal/command, desc: commands use the packages below them}
+        health:
+          list-mode: lax
+          files: ["${config-path}/internal/health/*.go", "${config-path}/internal/health/**/*.go", "!$test"]
+          deny:
+            - {pkg: healer/executor, desc: a check changes nothing}
+            - {pkg: healer/internal/workflow, desc: a check changes nothing}
+            - {pkg: healer/internal/data/repairs, desc: a check changes nothing}
+            - {pkg: healer/internal/agent, desc: the agent wires the packages below it}
+            - {pkg: healer/internal/command, desc: commands use the packages below them}
+        forwarders:
+          list-mode: lax
+          files: [$all, "!$test", "!**/rescue/*.go", "!${config-path}/compare/*.go"]
+          deny:
+            - {pkg: healer/rescue, desc: import the package below internal/data}
+            - {pkg: healer/compare, desc: import internal/data/rowsync}
         postgres:
           list-mode: strict
           files: ["${config-path}/postgres/**/*.go", "${config-path}/postgres/*.go", "!**/postgres/enginetest/*.go", "!$test"]
@@ -291,6 +359,8 @@ linters:
             - healer/topology
             - healer/postgres
             - healer/detector
+            - healer/internal/data/db$
+            - healer/internal/data/schema$
             - healer/internal/parallel
             - healer/internal/typo$
             - github.com/jackc/pgx/v5
@@ -368,21 +438,18 @@ linters:
             - "!**/postgres/*.go"
             - "!**/postgres/**/*.go"
             - "!**/rescue/*.go"
-            - "!**/rescue/internal/**/*.go"
-            - "!**/compare/*.go"
+            - "!**/internal/data/**/*.go"
+            - "!**/internal/mesh/*.go"
+            - "!**/internal/workflow/**/*.go"
             - "!**/internal/lab/localpg/*.go"
             - "!**/internal/lab/localpg/**/*.go"
-            - "!**/internal/data/history/*.go"
-            - "!**/internal/workflow/steps/*.go"
-            - "!**/internal/data/repairs/*.go"
-            - "!**/internal/data/verification/*.go"
             - "!**/internal/lab/bench/**/*.go"
             - "!**/chaos/workload/*.go"
             - "!**/chaos/snapshot/*.go"
             - "!**/internal/lab/chaoslab/*.go"
           deny:
-            - {pkg: github.com/jackc/pgx/v5, desc: PostgreSQL is spoken in package postgres}
-            - {pkg: github.com/jackc/pglogrepl, desc: logical replication is spoken in packages postgres and rescue}
+            - {pkg: github.com/jackc/pgx/v5, desc: PostgreSQL is spoken in package postgres and the data layer}
+            - {pkg: github.com/jackc/pglogrepl, desc: logical replication is spoken in packages postgres and wal}
         pool:
           list-mode: lax
           files: [$all, "!$test", "!**/postgres/*.go"]
@@ -420,8 +487,14 @@ linters:
     generated: strict
     rules:
       # The gate, what lies behind it, and what only touches clusters of its own.
-      - path: ^(internal/(repairs|lab|command/demo)|rescue|compare)/|_test\.go
+      - path: ^internal/(data/(repairs|rowsync|apply|duplicate|unblock|replay)|lab|command/demo)/|_test\.go
         linters: [exhaustruct]
+      - path: ^internal/workflow/run\.go|_test\.go
+        linters: [forbidigo]
+        text: plans are run by
+      - path: ^(rescue|compare|internal/(data/rowsync|lab))/|_test\.go
+        linters: [forbidigo]
+        text: rows are compared by
       - path-except: ^planner/[a-z]+\.go$
         linters: [forbidigo]
         text: a decision reads no clock
