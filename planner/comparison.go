@@ -35,6 +35,11 @@ func toCompare(node string, read []topology.NodeState) string {
 // be closed: a survivor that lacks transactions of a lost node gets them in their order.
 func compareWith(p Plan, f topology.NodeState, t Trigger, read []topology.NodeState, pending []string) (Plan, *Refusal) {
 	with := takingPart(f, read)
+	// The marks on a node that is fenced off count once it takes part. A comparison without it would find
+	// nothing to do, and be planned over and over in front of that node's rejoin.
+	if !slices.ContainsFunc(with, func(n topology.NodeState) bool { return n.Name != f.Name && len(n.OwedTo(f.Name)) > 0 }) {
+		return p, nil
+	}
 	if open := cmp.Or(unequal(with, t.Lost), topology.WhyAhead(with)); open != "" {
 		return p, refuse(ComparisonWaits, f.Name, "see the refusal of the recovery in: healer status",
 			"the rows of the gap of %s are to be compared with %s, and another recovery comes first: %s", strings.Join(pending, ", "), f.Name, open).wait(true)
