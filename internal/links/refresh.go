@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"healer/internal/data/rowsync"
-	"healer/internal/tables"
+	"healer/internal/mesh"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -16,38 +16,44 @@ import (
 // rows still differ, the tables stay Unreceived, and it can be run again.
 type Refresh struct {
 	Engine *engine.Engine
-	Seen   topology.Observation
-	// Pairs are all links, Missed those to refresh.
-	Pairs  []engine.Pair
+	Group  *mesh.Group
+	// Missed are the links to refresh.
 	Missed []Unreceived
 }
 
-// Run does so. Without o.Repair it only compares.
-func (r Refresh) Run(ctx context.Context, nodes []rowsync.Node, o rowsync.Options) (rowsync.Report, error) {
+// Run does so. Without mode.Repair it only compares.
+func (r Refresh) Run(ctx context.Context, mode rowsync.Mode) (rowsync.Report, error) {
 	specs, err := r.tables(ctx)
 	if err != nil {
 		return rowsync.Report{}, err
 	}
-	if !o.Repair {
-		return rowsync.Scan(ctx, nodes, specs, o)
+	if mode.Repair {
+		if err := r.subscribe(ctx, mode.Barrier); err != nil {
+			return rowsync.Report{}, err
+		}
 	}
-	// A link that is stopped would keep the rows from being compared afterwards.
-	if err := o.Barrier(ctx); err != nil {
-		return rowsync.Report{}, err
+	res, err := rowsync.Run(ctx, r.Group, rowsync.Tables(specs...), mode)
+	if err != nil || !mode.Repair || res.Report.Result != rowsync.Equal {
+		return res.Report, err
+	}
+	for _, link := range r.Group.Links {
+		err = errors.Join(err, r.Engine.Refreshed(ctx, link.To, link.From))
+	}
+	return res.Report, err
+}
+
+// subscribe refreshes the subscriptions, unless a link is stopped: that would keep the rows from being compared
+// afterwards.
+func (r Refresh) subscribe(ctx context.Context, barrier mesh.Barrier) error {
+	if err := barrier(ctx); err != nil {
+		return err
 	}
 	for _, u := range r.Missed {
 		if err := r.Engine.Refresh(ctx, u.To, u.From); err != nil {
-			return rowsync.Report{}, fmt.Errorf("refresh subscription %s, which needs every table that %s publishes: %w", u.Subscription, u.From, err)
+			return fmt.Errorf("refresh subscription %s, which needs every table that %s publishes: %w", u.Subscription, u.From, err)
 		}
 	}
-	report, err := rowsync.Scan(ctx, nodes, specs, o)
-	if err != nil || report.Result != rowsync.Equal {
-		return report, err
-	}
-	for _, p := range r.Pairs {
-		err = errors.Join(err, r.Engine.Refreshed(ctx, p.To, p.From))
-	}
-	return report, err
+	return nil
 }
 
 // tables are the missed ones, as they will be replicated.
@@ -61,20 +67,17 @@ func (r Refresh) tables(ctx context.Context) ([]rowsync.Spec, error) {
 			missed[t] = true
 		}
 	}
-	copying, err := tables.Copying(ctx, r.Engine, r.Pairs)
-	if err != nil {
-		return nil, err
-	}
-	all, err := tables.Of(ctx, r, r.Pairs)
-	for i := range all {
-		all[i].Problem = copying[all[i].Name]
-	}
-	return slices.DeleteFunc(all, func(s rowsync.Spec) bool { return !missed[s.Name] }), err
+	all, err := r.Group.TablesBy(ctx, r.refreshed)
+	return slices.DeleteFunc(rowsync.Specs(all), func(s rowsync.Spec) bool { return !missed[s.Name] }), err
 }
 
-// Replicas implements tables.Engine for the time after the refresh.
-func (r Refresh) Replicas(ctx context.Context, node, provider string) ([]engine.Replica, error) {
-	n, _ := r.Seen.Node(node)
+// refreshed is Engine.Subscribed for the time after the refresh.
+func (r Refresh) refreshed(ctx context.Context, node, provider string) (ready []engine.Replica, copying []topology.TableName, err error) {
+	if copying, err = r.Engine.Unready(ctx, node, provider); err != nil {
+		return nil, nil, err
+	}
+	n, _ := r.Group.Seen.Node(node)
 	sub, _ := n.From(provider)
-	return r.Engine.Published(ctx, provider, sub.Publications)
+	ready, err = r.Engine.Published(ctx, provider, sub.Publications)
+	return ready, copying, err
 }

@@ -251,7 +251,7 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 	}
 	report := new(rowsync.Report)
 	if s.origin == "" {
-		*report, err = rowsync.Scan(ctx, m.peers(), tables, o)
+		*report, err = m.compare(ctx, tables, o)
 	} else if report, err = m.carryRows(ctx, gap, tables, o); report == nil {
 		return nil, errOf(ctx, err)
 	}
@@ -259,7 +259,7 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 }
 
 // document adds to a report what is known of the mesh, and the error at which it broke off.
-func (s *settings) document(m *mesh, report rowsync.Report, err error) *document {
+func (s *settings) document(m *comparison, report rowsync.Report, err error) *document {
 	doc := &document{Report: report, DryRun: s.dryRun}
 	doc.Notes = append(doc.Notes, m.notes()...)
 	if doc.Saved = m.repair.Saved(); doc.Saved != nil {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"healer/internal/data/rowsync"
-	meshes "healer/internal/mesh"
+	"healer/internal/mesh"
 	"healer/internal/workflow"
 	"healer/planner"
 	"healer/topology"
@@ -15,19 +15,18 @@ import (
 
 // planRows plans the recovery of a lost node by rows. All survivors must be fenced off from it already: the command
 // fences nobody.
-func (m *mesh) planRows(origin string) (workflow.Job, error) {
-	for _, name := range m.nodes {
-		n, _ := m.seen.Node(name)
+func (m *comparison) planRows(origin string) (workflow.Job, error) {
+	for _, n := range m.group.Nodes {
 		sub, ok := n.From(origin)
 		if _, fenced := n.FenceOf(origin); !ok || !fenced || sub.Enabled || sub.Worker != topology.WorkerNone {
 			return workflow.Job{}, &topology.Fault{
-				Class: topology.Transient, Code: "not_fenced", Node: name,
+				Class: topology.Transient, Code: "not_fenced", Node: n.Name,
 				Hint: "let an agent run: it fences the survivors off from a lost node; see healer status",
-				Err:  fmt.Errorf("%s is not fenced off from %s: what it has of it may change", name, origin),
+				Err:  fmt.Errorf("%s is not fenced off from %s: what it has of it may change", n.Name, origin),
 			}
 		}
 	}
-	job, refusal := (&workflow.Rows{Among: m.nodes, Repair: m.repair}).Job(origin, m.seen)
+	job, refusal := (&workflow.Rows{Among: m.group.Names(), Repair: m.repair}).Job(origin, m.group.Seen)
 	if refusal != nil {
 		return job, faultOf(refusal)
 	}
@@ -40,7 +39,7 @@ func faultOf(r *planner.Refusal) error {
 
 // carryRows runs that plan, with the command's options for the comparison.
 // The report is nil if nothing was compared.
-func (m *mesh) carryRows(ctx context.Context, job workflow.Job, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
+func (m *comparison) carryRows(ctx context.Context, job workflow.Job, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
 	c, p, env := &carrier{options: o}, job.Plan, m.Env("healer-verify")
 	job.Rows.Compare, env.Lost = c.compare, func() []string { return job.Trigger.Lost }
 	refusal, err := workflow.Rehearse(ctx, env, job)
@@ -51,7 +50,7 @@ func (m *mesh) carryRows(ctx context.Context, job workflow.Job, tables []rowsync
 		return m.refuseRows(ctx, p, refusal, tables, o)
 	case len(p.Lanes) == 0:
 		var report rowsync.Report
-		report, err = rowsync.Scan(ctx, m.peers(), tables, o)
+		report, err = m.compare(ctx, tables, o)
 		c.report = &report
 	case o.Repair:
 		out := workflow.Run(ctx, env, job)
@@ -70,12 +69,12 @@ func (m *mesh) carryRows(ctx context.Context, job workflow.Job, tables []rowsync
 }
 
 // refuseRows returns the refusal as an error. A dry run lists the rows nevertheless.
-func (m *mesh) refuseRows(ctx context.Context, p planner.Plan, r *planner.Refusal, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
+func (m *comparison) refuseRows(ctx context.Context, p planner.Plan, r *planner.Refusal, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
 	refused := faultOf(r)
 	if o.Repair {
 		return nil, refused
 	}
-	report, err := rowsync.Scan(ctx, m.peers(), tables, o)
+	report, err := m.compare(ctx, tables, o)
 	report.Notes = append(append(report.Notes, carried(p, report, false)...), "NOT TO BE REPAIRED LIKE THIS: "+refused.Error())
 	return &report, errors.Join(refused, err)
 }
@@ -88,7 +87,7 @@ type carrier struct {
 	unequal bool
 }
 
-func (c *carrier) compare(ctx context.Context, g *meshes.Group, scope rowsync.Scope, step rowsync.Mode) (rowsync.Result, error) {
+func (c *carrier) compare(ctx context.Context, g *mesh.Group, scope rowsync.Scope, step rowsync.Mode) (rowsync.Result, error) {
 	o := c.options
 	o.Purposeful, o.Deleted, o.Contested = step.Purposeful, step.Deleted, o.Contested || step.Contested
 	res, err := rowsync.Run(ctx, g, scope, rowsync.Mode{Permit: step.Permit, Options: o})

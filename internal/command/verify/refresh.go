@@ -43,7 +43,7 @@ could not be refreshed or compared.`),
 }
 
 // refreshLinks runs the refresh. The document is nil if there is nothing more to print.
-func (s *settings) refreshLinks(cmd *cobra.Command, m *mesh, o rowsync.Options) (*document, error) {
+func (s *settings) refreshLinks(cmd *cobra.Command, m *comparison, o rowsync.Options) (*document, error) {
 	ctx := cmd.Context()
 	missed, err := m.unreceived(ctx)
 	if err != nil {
@@ -52,7 +52,7 @@ func (s *settings) refreshLinks(cmd *cobra.Command, m *mesh, o rowsync.Options) 
 	if len(missed) == 0 {
 		return s.nothingToRefresh(cmd, m, o.Cluster), nil
 	}
-	report, err := links.Refresh{Engine: m.Engine, Seen: m.seen, Pairs: m.pairs, Missed: missed}.Run(ctx, m.peers(), o)
+	report, err := links.Refresh{Engine: m.Engine, Group: m.group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: m.repair, Options: o})
 	if report.Started.IsZero() {
 		return nil, errOf(ctx, err)
 	}
@@ -72,14 +72,14 @@ func (s *settings) refreshLinks(cmd *cobra.Command, m *mesh, o rowsync.Options) 
 	return s.document(m, report, err), errOf(ctx, err)
 }
 
-func (s *settings) nothingToRefresh(cmd *cobra.Command, m *mesh, cluster string) *document {
+func (s *settings) nothingToRefresh(cmd *cobra.Command, m *comparison, cluster string) *document {
 	const nothing = "no enabled subscription needs a refresh"
 	if form(s.output) == asTable {
 		fmt.Fprintln(cmd.OutOrStdout(), nothing)
 		return nil
 	}
 	return s.document(m, rowsync.Report{
-		Cluster: cluster, Nodes: m.nodes, Result: rowsync.Equal, Started: time.Now().UTC(),
+		Cluster: cluster, Nodes: m.group.Names(), Result: rowsync.Equal, Started: time.Now().UTC(),
 		Tables: []rowsync.Table{}, Differences: []rowsync.Difference{}, Notes: []string{nothing},
 	}, nil)
 }

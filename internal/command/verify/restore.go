@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/repairs/permit"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/mesh"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -22,7 +23,7 @@ type Restorer struct {
 	// Nodes are written to. Away are fenced off, and are compared when they are taken back.
 	Nodes, Away []string
 
-	mesh  *mesh
+	on    *comparison
 	specs []rowsync.Spec
 }
 
@@ -32,7 +33,7 @@ func OpenRestorer(ctx context.Context, c *config.Config, barrierLimit time.Durat
 	if err != nil {
 		return nil, err
 	}
-	r := &Restorer{mesh: &mesh{Cluster: cluster, barrierLimit: barrierLimit}}
+	r := &Restorer{on: &comparison{Cluster: cluster, barrierLimit: barrierLimit}}
 	if err := r.prepare(ctx); err != nil {
 		r.Close()
 		return nil, err
@@ -41,7 +42,7 @@ func OpenRestorer(ctx context.Context, c *config.Config, barrierLimit time.Durat
 }
 
 func (r *Restorer) prepare(ctx context.Context) (err error) {
-	m := r.mesh
+	m := r.on
 	all := m.Engine.ObserveAll(ctx).Nodes
 	for _, n := range all {
 		switch {
@@ -50,17 +51,14 @@ func (r *Restorer) prepare(ctx context.Context) (err error) {
 		case n.Reachable:
 			r.Nodes = append(r.Nodes, n.Name)
 		default:
-			return &topology.Fault{
-				Class: topology.Transient, Code: "node_unreachable", Node: n.Name, Err: reason(n.Problem),
-				Hint: "start it, or wait for its recovery: else it would never get the rows",
-			}
+			return mesh.NodeUnreachable(n, "start it, or wait for its recovery: else it would never get the rows")
 		}
 	}
 	if len(r.Nodes) < 2 {
 		return &topology.Fault{Code: "node_fenced", Hint: "wait until another is taken back: healer status", Err: errors.New("fewer than two nodes take part")}
 	}
-	m.nodes, m.repair = r.Nodes, m.Repairs.Begin(repairs.Purpose{Work: permit.Undo, Among: r.Nodes})
-	if err := m.observe(ctx); err != nil {
+	m.repair = m.Repairs.Begin(repairs.Purpose{Work: permit.Undo, Among: r.Nodes})
+	if err := m.observe(ctx, r.Nodes); err != nil {
 		return err
 	}
 	if err := m.repair.Admit(ctx, gate.Intent{}); err != nil {
@@ -71,15 +69,15 @@ func (r *Restorer) prepare(ctx context.Context) (err error) {
 }
 
 // Close ends all connections.
-func (r *Restorer) Close() { r.mesh.Close() }
+func (r *Restorer) Close() { r.on.Close() }
 
 // Saved says where the versions are that were replaced; nil if there are none.
-func (r *Restorer) Saved() *topology.Repair { return r.mesh.repair.Saved() }
+func (r *Restorer) Saved() *topology.Repair { return r.on.repair.Saved() }
 
 // Restore is rescue.Undo on the nodes that replicate the tables, once they have each other's writes. The versions of
 // one table follow each other.
 func (r *Restorer) Restore(ctx context.Context, versions []gate.Saved, dryRun bool) ([]bykey.Undone, error) {
-	m := r.mesh
+	m := r.on
 	var peers []bykey.Peer
 	defer func() {
 		for _, p := range peers {
@@ -117,12 +115,12 @@ func (r *Restorer) withTable(ctx context.Context, peers []bykey.Peer, table topo
 	for _, name := range nodes {
 		peer := bykey.Peer{Node: name}
 		if !slices.ContainsFunc(peers, func(p bykey.Peer) bool { return p.Node == name }) {
-			conn, err := r.mesh.Servers[name].Session(ctx)
+			conn, err := r.on.Servers[name].Session(ctx)
 			if err != nil {
 				return peers, postgres.Wrap(name, err)
 			}
-			n, _ := r.mesh.seen.Node(name)
-			peer = r.mesh.repair.Peer(n, conn)
+			n, _ := r.on.group.Seen.Node(name)
+			peer = r.on.repair.Peer(n, conn)
 		}
 		peers = bykey.WithTable(peers, peer, table)
 	}

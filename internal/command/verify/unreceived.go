@@ -12,10 +12,8 @@ import (
 )
 
 // unreceived reads which tables do not pass a link between the compared nodes.
-func (m *mesh) unreceived(ctx context.Context) ([]links.Unreceived, error) {
-	return links.ReadUnreceived(ctx, m.Engine, slices.DeleteFunc(slices.Clone(m.seen.Nodes), func(n topology.NodeState) bool {
-		return !slices.Contains(m.nodes, n.Name)
-	}))
+func (m *comparison) unreceived(ctx context.Context) ([]links.Unreceived, error) {
+	return links.ReadUnreceived(ctx, m.Engine, m.group.Nodes)
 }
 
 // withUnreceived adds these tables as problems: their rows may be equal, but will not stay so. One that is named in full
@@ -36,10 +34,10 @@ func withUnreceived(all []rowsync.Spec, missed []links.Unreceived, patterns []pa
 
 // absent reads which tables a node is sent, but does not have, with that as their problem. No subscription lists such
 // a table.
-func (m *mesh) absent(ctx context.Context) (map[topology.TableName]string, error) {
-	lacked := make([][]topology.TableName, len(m.pairs))
+func (m *comparison) absent(ctx context.Context) (map[topology.TableName]string, error) {
+	lacked := make([][]topology.TableName, len(m.group.Links))
 	g, ctx := errgroup.WithContext(ctx)
-	for i, p := range m.pairs {
+	for i, p := range m.group.Links {
 		g.Go(func() (err error) {
 			lacked[i], err = m.Engine.Absent(ctx, p.To, p.From)
 			return err
@@ -49,7 +47,7 @@ func (m *mesh) absent(ctx context.Context) (map[topology.TableName]string, error
 		return nil, err
 	}
 	out := map[topology.TableName]string{}
-	for i, p := range m.pairs {
+	for i, p := range m.group.Links {
 		for _, name := range lacked[i] {
 			out[name] = p.To + " does not have this table, which " + p.From + " publishes; create it there, then: healer link refresh --dry-run"
 		}

@@ -1,0 +1,177 @@
+package verify
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"healer/config"
+	"healer/internal/command/reach"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/data/rowsync"
+	"healer/internal/data/rowsync/bykey"
+	"healer/internal/links"
+	"healer/internal/mesh"
+	"healer/internal/workflow/step"
+	"healer/topology"
+)
+
+// comparison is one run of a command that compares or writes rows.
+type comparison struct {
+	*reach.Cluster
+	// group is the nodes to compare, sorted.
+	group *mesh.Group
+	// repair admits what is written, and saves what it replaces.
+	repair *repairs.Repair
+	// barrierLimit is how long replication may take to catch up.
+	barrierLimit time.Duration
+	// late is why older changes may still be on their way to rows that were compared.
+	late error
+}
+
+// open opens the cluster and finds how the nodes replicate.
+func open(ctx context.Context, c *config.Config, nodes []string, barrierLimit time.Duration) (*comparison, error) {
+	r, err := reach.Open(c, reach.Known{})
+	if err != nil {
+		return nil, err
+	}
+	m := &comparison{Cluster: r, barrierLimit: barrierLimit}
+	m.repair = r.Repairs.Begin(repairs.Purpose{Work: permit.Verify, Among: nodes})
+	if err := m.observe(ctx, nodes); err != nil {
+		m.Close()
+		return nil, err
+	}
+	return m, nil
+}
+
+// observe refuses nodes that cannot be read, or of which two do not replicate.
+func (m *comparison) observe(ctx context.Context, nodes []string) (err error) {
+	if m.group, err = m.Mesh.Among(ctx, nodes...); err == nil {
+		return m.group.Unlinked()
+	}
+	var live []string
+	for _, n := range m.group.Seen.Nodes {
+		if n.Reachable {
+			live = append(live, n.Name)
+		}
+	}
+	if fault, ok := errors.AsType[*topology.Fault](err); ok && len(live) > 1 {
+		fault.Hint += ", or compare the others: --between " + strings.Join(live, ",")
+	}
+	return err
+}
+
+// compare compares tables under the command's permit.
+func (m *comparison) compare(ctx context.Context, tables []rowsync.Spec, o rowsync.Options) (rowsync.Report, error) {
+	res, err := rowsync.Run(ctx, m.group, rowsync.Tables(tables...), rowsync.Mode{Permit: m.repair, Options: o})
+	return res.Report, err
+}
+
+// tables are those to compare. With onlyReceived, those that a link misses are no problem.
+func (m *comparison) tables(ctx context.Context, patterns []pattern, onlyReceived bool) ([]rowsync.Spec, error) {
+	var (
+		replicated []mesh.Table
+		missed     []links.Unreceived
+		absent     map[topology.TableName]string
+	)
+	g, reading := errgroup.WithContext(ctx)
+	g.Go(func() (err error) { replicated, err = m.group.Tables(reading); return err })
+	if !onlyReceived {
+		g.Go(func() (err error) { missed, err = m.unreceived(reading); return err })
+		g.Go(func() (err error) { absent, err = m.absent(reading); return err })
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	all := rowsync.Specs(replicated)
+	for name, why := range absent {
+		s := specOf(&all, name)
+		s.Problem = cmp.Or(s.Problem, why)
+	}
+	all = withUnreceived(all, missed, patterns)
+	slices.SortFunc(all, func(a, b rowsync.Spec) int { return strings.Compare(a.Name.String(), b.Name.String()) })
+	return pick(all, patterns, func(name topology.TableName) (bool, error) { return m.exists(ctx, name) })
+}
+
+const existsSQL = `SELECT to_jsonb(EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+	WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')))`
+
+// exists reports whether any of the nodes has the table.
+func (m *comparison) exists(ctx context.Context, name topology.TableName) (bool, error) {
+	for _, n := range m.group.Names() {
+		var there bool
+		if err := m.Servers[n].JSON(ctx, &there, existsSQL, name.Schema, name.Name); err != nil || there {
+			return there, err
+		}
+	}
+	return false, nil
+}
+
+// barrier waits until the nodes have applied what the others had committed.
+func (m *comparison) barrier(ctx context.Context) error {
+	return mesh.ByFlag("--barrier-timeout", m.barrierLimit, m.group.Barrier)(ctx)
+}
+
+// patient is the barrier of a comparison that repairs nothing. If replication is held up from the beginning, rows can
+// still be found equal, with a note; only a difference cannot be told from what is late.
+func (m *comparison) patient() mesh.Barrier {
+	begun := false
+	return func(ctx context.Context) error {
+		err := m.barrier(ctx)
+		if !begun && ctx.Err() == nil {
+			m.late, err = err, nil
+		}
+		begun = true
+		return err
+	}
+}
+
+// markUnsent marks rows that are about to be repaired for each node that the compared ones are fenced off from:
+// it is not sent the repair, and compared when it is taken back.
+func (m *comparison) markUnsent(ctx context.Context, rows bykey.RowSet) error {
+	var away []string
+	for _, n := range m.group.Nodes {
+		for _, f := range n.Fences {
+			if !slices.Contains(away, f.Origin) && !slices.Contains(m.group.Names(), f.Origin) {
+				away = append(away, f.Origin)
+			}
+		}
+	}
+	for _, lost := range away {
+		if err := step.MarkForComparison(ctx, m.Engine, m.group.Names(), lost, rows); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// notes are remarks about the mesh for readers of the report.
+func (m *comparison) notes() []string {
+	var out []string
+	for _, n := range m.group.Nodes {
+		for _, f := range n.Fences {
+			if slices.Contains(m.group.Names(), f.Origin) {
+				out = append(out, fmt.Sprintf("%s is fenced off from %s: what it has not sent yet counts as different", f.Origin, n.Name))
+			}
+		}
+		for _, g := range n.Gaps {
+			out = append(out, fmt.Sprintf("the recovery of %s on %s is not verified yet", g.Origin, n.Name))
+		}
+	}
+	for _, n := range m.group.Seen.Nodes {
+		if !slices.Contains(m.group.Names(), n.Name) {
+			out = append(out, n.Name+" was not compared")
+		}
+	}
+	if m.late != nil {
+		out = append(out, "rows may still change by what is on its way: "+m.late.Error())
+	}
+	return out
+}
