@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,7 +11,7 @@ import (
 	"healer/internal/data/conflict"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync"
-	"healer/postgres"
+	"healer/internal/data/schema"
 	"healer/topology"
 )
 
@@ -31,10 +30,10 @@ func (m *Merge) keyOf(table topology.TableName) tableKey {
 		return key
 	}
 	def := m.catalog.tables[table]
-	if i := slices.IndexFunc(def.Uniques, func(u unique) bool { return u.Identifies }); i >= 0 {
-		return tableKey{columns: def.Uniques[i].columns()}
+	if i := slices.IndexFunc(def.Uniques, func(u schema.UniqueIndex) bool { return u.Identifies }); i >= 0 {
+		return tableKey{columns: schema.KeyNames(def.Uniques[i].Columns)}
 	}
-	return tableKey{columns: slices.Sorted(maps.Keys(def.Types)), whole: true}
+	return tableKey{columns: slices.Sorted(slices.Values(def.Stored())), whole: true}
 }
 
 // is reports whether these are the key's columns, in any order.
@@ -46,7 +45,7 @@ func (k tableKey) is(columns []string) bool {
 func (k tableKey) list(alias string) string {
 	out := make([]string, len(k.columns))
 	for i, c := range k.columns {
-		out[i] = alias + "." + postgres.Ident(c)
+		out[i] = alias + "." + schema.QuoteIdent(c)
 	}
 	return strings.Join(out, ", ")
 }
@@ -88,28 +87,29 @@ func givenRows(columns int) string {
 
 // matching renders the join of given values with the rows t that have them in an index.
 func (m *Merge) matching(u unique) string {
-	conds := []string{"(" + u.Predicate + ")"}
-	for i, p := range u.Parts {
-		cond := "(" + p.SQL + ") " + p.Equals + " " + given(i) + "::" + p.Type
+	conds := []string{u.covers()}
+	for i, p := range u.Columns {
+		cond := "(" + p.SQL() + ") " + p.EqualityOperator + " " + given(i) + "::" + p.Type
 		if u.NullsNotDistinct {
-			cond = "(" + cond + " OR (" + p.SQL + ") IS NULL AND " + given(i) + " IS NULL)"
+			cond = "(" + cond + " OR (" + p.SQL() + ") IS NULL AND " + given(i) + " IS NULL)"
 		}
 		conds = append(conds, cond)
 	}
-	return givenRows(len(u.Parts)) + " JOIN " + m.catalog.from(u.Table) + " t ON " + strings.Join(conds, " AND ")
+	return givenRows(len(u.Columns)) + " JOIN " + m.catalog.from(u.Table) + " t ON " + strings.Join(conds, " AND ")
 }
 
 // named renders the join of given keys with their rows t.
 func (m *Merge) named(table topology.TableName) string {
 	key, def := m.keyOf(table), m.catalog.tables[table]
 	for _, u := range def.Uniques {
-		if !key.whole && u.Identifies && slices.Equal(u.columns(), key.columns) {
-			return m.matching(u)
+		if !key.whole && u.Identifies && slices.Equal(schema.KeyNames(u.Columns), key.columns) {
+			return m.matching(unique{table, u})
 		}
 	}
 	var have, want []string
 	for i, c := range key.columns {
-		have, want = append(have, "t."+postgres.Ident(c)), append(want, given(i)+"::"+def.Types[c])
+		column, _ := def.Column(c)
+		have, want = append(have, "t."+schema.QuoteIdent(c)), append(want, given(i)+"::"+column.Type)
 	}
 	return givenRows(len(have)) + " JOIN " + m.catalog.from(table) + " t ON ROW(" + strings.Join(have, ", ") + ")::text = ROW(" + strings.Join(want, ", ") + ")::text"
 }
@@ -192,10 +192,10 @@ func (m *Merge) rivals(ctx context.Context, u unique, ids []rowID) ([]related, e
 		return nil, nil
 	}
 	var parts []string
-	for _, p := range u.Parts {
-		parts = append(parts, p.SQL)
+	for _, p := range u.Columns {
+		parts = append(parts, p.SQL())
 	}
-	values, err := m.read(ctx, m.Node, ids, strings.Join(parts, ", "), " WHERE "+u.Predicate)
+	values, err := m.read(ctx, m.Node, ids, strings.Join(parts, ", "), " WHERE "+u.covers())
 	if err != nil {
 		return nil, err
 	}
