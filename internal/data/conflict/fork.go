@@ -29,6 +29,12 @@ type Ledger interface {
 	Idle(from, to time.Time) bool
 }
 
+// Separation is a Ledger that also knows whether changes pass between the sides.
+type Separation interface {
+	// Separate reports whether no node of either side reads from the other side now.
+	Separate() bool
+}
+
 // Fork is what is known about a table with two histories.
 type Fork struct {
 	// Node is the returned one.

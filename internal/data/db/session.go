@@ -92,23 +92,25 @@ func QuoteLiteral(s string) string {
 
 // TextArray renders strings as PostgreSQL's text form of text[].
 func TextArray(values []string) []byte {
-	var b strings.Builder
-	b.WriteByte('{')
+	size := len("{}")
+	for _, v := range values {
+		size += len(v) + len(`"",`)
+	}
+	b := append(make([]byte, 0, size), '{')
 	for i, v := range values {
 		if i > 0 {
-			b.WriteByte(',')
+			b = append(b, ',')
 		}
-		b.WriteByte('"')
+		b = append(b, '"')
 		for j := range len(v) {
 			if v[j] == '"' || v[j] == '\\' {
-				b.WriteByte('\\')
+				b = append(b, '\\')
 			}
-			b.WriteByte(v[j])
+			b = append(b, v[j])
 		}
-		b.WriteByte('"')
+		b = append(b, '"')
 	}
-	b.WriteByte('}')
-	return []byte(b.String())
+	return append(b, '}')
 }
 
 // ColumnArrays renders rows as one array for each column; nil is NULL.

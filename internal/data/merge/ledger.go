@@ -44,18 +44,23 @@ func (t *times) add(node, author string, list []engine.Commit, wanted func(engin
 	t.at = slices.Compact(t.at)
 }
 
-// ledger is the rescue.Ledger that the servers' commit timestamps give.
+// ledger is the conflict.Ledger that the servers' commit timestamps give.
 type ledger struct {
 	node string
 	// received has, by author, what the returned node has committed or applied; sent what the others have of it.
 	received map[string]times
 	sent     times
 	// equal is when the node last had the same rows as all others, read when the timestamps were read. lacks and
-	// wrote are those of a rescue.Fork. 0 is unknown.
+	// wrote are those of a conflict.Fork. 0 is unknown.
 	equal, read, lacks, wrote int64
+	// separate is set while neither side reads from the other.
+	separate bool
 }
 
-// Had implements rescue.Ledger.
+// Separate implements conflict.Separation.
+func (l *ledger) Separate() bool { return l.separate }
+
+// Had implements conflict.Ledger.
 func (l *ledger) Had(side conflict.Side, author string, when time.Time) (had, known bool) {
 	at, have, complete := when.UnixMicro(), l.received[author], l.lacks
 	if side == conflict.Survivors {
@@ -77,7 +82,7 @@ func (l *ledger) Had(side conflict.Side, author string, when time.Time) (had, kn
 	}
 }
 
-// Idle implements rescue.Ledger.
+// Idle implements conflict.Ledger.
 func (l *ledger) Idle(from, to time.Time) bool {
 	own := l.received[l.node]
 	later := own.after(from.UnixMicro() - 1)

@@ -215,6 +215,7 @@ func (m *Merge) Apart(ctx context.Context) (err error) {
 // seen has the new subscriptions, and applied waits for all of them. It may fail like Survey.
 func (m *Merge) Joined(ctx context.Context, seen topology.Observation, applied mesh.Barrier) error {
 	m.seen, m.group, m.barrier = seen, mesh.New(m.Engine, m.Servers).Group(seen), applied
+	m.ledger.separate = false
 	if err := applied(ctx); err != nil {
 		return err
 	}

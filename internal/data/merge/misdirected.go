@@ -119,7 +119,7 @@ func (m *Merge) revertMisdirected(ctx context.Context) error {
 	return nil
 }
 
-// mishaps returns the rows of a table that some node has lost, and what rescue.Revert needs of those that no log speaks
+// mishaps returns the rows of a table that some node has lost, and what bykey.Revert needs of those that no log speaks
 // against: a client of another node may have deleted the row at the same time.
 func (m *Merge) mishaps(table topology.TableName, nodes []rowsync.Node, tails map[string]evidence.Tail) (lost map[string]gate.Saved, versions []gate.Saved) {
 	lost = map[string]gate.Saved{}

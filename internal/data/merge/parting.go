@@ -26,7 +26,7 @@ type records struct {
 
 // ledger sorts the records, and finds the times at which the histories part.
 func (r records) ledger() *ledger {
-	l := &ledger{node: r.node, equal: r.equal, read: r.read, received: map[string]times{}}
+	l := &ledger{node: r.node, equal: r.equal, read: r.read, received: map[string]times{}, separate: r.separate()}
 	l.sent = r.applied(r.node, func(c engine.Commit) bool { return c.Author == r.node && !c.Repair })
 	shared := r.lastShared(l.sent)
 	anchor := shared
@@ -47,6 +47,16 @@ func (r records) ledger() *ledger {
 	}
 	l.wrote = r.wrote(l, shared)
 	return l
+}
+
+// separate reports whether every subscription that may cross the fork is disabled, and its worker has ended.
+func (r records) separate() bool {
+	return !slices.ContainsFunc(r.seen.Nodes, func(n topology.NodeState) bool {
+		return slices.ContainsFunc(n.Subscriptions, func(s topology.Subscription) bool {
+			crosses := n.Name == r.node || s.Provider == r.node || s.Provider == ""
+			return crosses && (s.Enabled || s.Worker != topology.WorkerNone)
+		})
+	})
 }
 
 // witnesses are the survivors that have applied an author's transactions. The author itself has others too, which are

@@ -106,3 +106,25 @@ func TestMisdirectedChanges(t *testing.T) {
 		}
 	}
 }
+
+// The sides count as separate only if nothing can cross the fork: rows are then judged without waiting for replication.
+func TestSeparate(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		node string
+		sub  topology.Subscription
+		want bool
+	}{
+		"survivors read from each other": {"n2", topology.Subscription{Provider: "n3", Enabled: true, Worker: topology.WorkerIdle}, true},
+		"a survivor is fenced off":       {"n2", topology.Subscription{Provider: "n1", Worker: topology.WorkerNone}, true},
+		"a survivor reads on":            {"n2", topology.Subscription{Provider: "n1", Enabled: true, Worker: topology.WorkerNone}, false},
+		"its worker has not ended":       {"n2", topology.Subscription{Provider: "n1", Worker: topology.WorkerBusy}, false},
+		"its provider is unknown":        {"n2", topology.Subscription{Enabled: true, Worker: topology.WorkerIdle}, false},
+		"the node reads on":              {"n1", topology.Subscription{Provider: "n3", Enabled: true, Worker: topology.WorkerIdle}, false},
+	} {
+		r := records{node: "n1", seen: topology.Observation{Nodes: []topology.NodeState{{Name: c.node, Subscriptions: []topology.Subscription{c.sub}}}}}
+		if got := r.separate(); got != c.want {
+			t.Errorf("%s: separate is %v", name, got)
+		}
+	}
+}

@@ -27,6 +27,29 @@ func (s *Suspect) agreed() bool {
 	return s.Touch.LostClash == nil && (s.Table.fork == nil || !s.Table.Whole || s.repairs > 0)
 }
 
+// onlySidesDiffer reports whether the survivors all have the same write of a row, or all lack it, while no change passes
+// between them and the returned node. Then no barrier would change the difference.
+func (s *Suspect) onlySidesDiffer() bool {
+	f := s.Table.fork
+	if f == nil || s.Table.Whole || s.Versions == nil {
+		return false
+	}
+	if sides, knows := f.Ledger.(conflict.Separation); !knows || !sides.Separate() {
+		return false
+	}
+	var first *conflict.Version
+	for i := range s.Versions {
+		switch v := &s.Versions[i]; {
+		case s.Table.Names[i] == f.Node:
+		case first == nil:
+			first = v
+		case v.Present != first.Present || v.Digest != first.Digest || v.Stamp != first.Stamp:
+			return false
+		}
+	}
+	return true
+}
+
 // chosen returns the node whose version of the row an operator has chosen; empty if the row is to go.
 func (s *Suspect) chosen() (node string, ok bool) {
 	if f := s.Table.fork; f != nil && len(f.Chosen) > 0 {

@@ -40,13 +40,13 @@ func (v *Verifier) judgeTables(ctx context.Context, suspects []*Suspect) error {
 	}
 	v.judged = suspects
 	if v.Policy.ReportOnly {
-		if err := v.Read(ctx, suspects); err != nil {
+		if err := v.Read(ctx, toReadAgain(suspects)); err != nil {
 			return err
 		}
 	}
 	for _, t := range v.tables {
 		if !v.Policy.ReportOnly {
-			if err := v.Read(ctx, byTable[t]); err != nil {
+			if err := v.Read(ctx, toReadAgain(byTable[t])); err != nil {
 				return err
 			}
 		}
@@ -57,6 +57,11 @@ func (v *Verifier) judgeTables(ctx context.Context, suspects []*Suspect) error {
 	err := v.writeQueued(ctx)
 	v.postponeDependent(suspects)
 	return err
+}
+
+// toReadAgain leaves out the rows that are judged by their first reading.
+func toReadAgain(all []*Suspect) []*Suspect {
+	return slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.barriers == 1 && s.repairs == 0 && s.onlySidesDiffer() })
 }
 
 // judge repairs the confirmed differences among suspects of a table that were just read. It closes the
@@ -143,7 +148,7 @@ const proofMissing = 2
 // proof is how many barriers the versions of a row have to outlast before they are a difference. A version that
 // exists is known again. Copies of a row without a key come and go like a missing row.
 func (s *Suspect) proof() int {
-	if s.Table.Whole || s.missing() {
+	if s.Table.Whole || s.missing() && !s.onlySidesDiffer() {
 		return proofMissing
 	}
 	return 1

@@ -54,13 +54,10 @@ func (v *Verifier) parts(all []*Suspect) (out []*part) {
 
 // Read reads rows of any tables on all their replicas. What was known of one that has changed no longer counts.
 func (v *Verifier) Read(ctx context.Context, all []*Suspect) error {
+	var buffer []conflict.Version
 	for some := range slices.Chunk(all, v.rowsAtOnce()) {
 		parts := v.parts(some)
-		for _, p := range parts {
-			for range p.rows {
-				p.versions = append(p.versions, make([]conflict.Version, len(p.table.On)))
-			}
-		}
+		buffer = blankVersions(parts, buffer)
 		if err := read(ctx, parts, reading.each); err != nil {
 			return err
 		}
@@ -68,12 +65,30 @@ func (v *Verifier) Read(ctx context.Context, all []*Suspect) error {
 		for _, p := range parts {
 			for i, s := range p.rows {
 				if now := p.versions[i]; !slices.Equal(s.Versions, now) {
-					s.Versions, s.Dated, s.seen, s.barriers = now, nil, seen, 0
+					s.Versions, s.Dated, s.seen, s.barriers = slices.Clone(now), nil, seen, 0
 				}
 			}
 		}
 	}
 	return nil
+}
+
+// blankVersions gives the parts room for their versions in a buffer, which it returns for the next ones.
+func blankVersions(parts []*part, buffer []conflict.Version) []conflict.Version {
+	size := 0
+	for _, p := range parts {
+		size += len(p.rows) * len(p.table.On)
+	}
+	buffer = slices.Grow(buffer[:0], size)[:size]
+	clear(buffer)
+	free := buffer
+	for _, p := range parts {
+		p.versions = make([][]conflict.Version, len(p.rows))
+		for i := range p.versions {
+			p.versions[i], free = free[:len(p.table.On)], free[len(p.table.On):]
+		}
+	}
+	return buffer
 }
 
 // doubtful returns those of the rows that may differ. It compares one hash for each part, which is much less to send

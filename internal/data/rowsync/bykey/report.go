@@ -86,7 +86,8 @@ func (s *Suspect) reading(at int) RowVersion {
 	return out
 }
 
-func (s *Suspect) readings() (out []RowVersion) {
+func (s *Suspect) readings() []RowVersion {
+	out := slices.Grow([]RowVersion(nil), len(s.Versions))
 	for at := range s.Versions {
 		out = append(out, s.reading(at))
 	}

@@ -219,11 +219,14 @@ func (v *Verifier) divergences(ctx context.Context, sets []RowSet, mostlyEqual b
 	if _, err := v.judgeAll(ctx, suspects); err != nil {
 		return nil, err
 	}
-	out, index := make([][]Divergence, len(sets)), v.positions()
+	suspects = slices.DeleteFunc(slices.Clone(suspects), func(s *Suspect) bool { return s.closed && !s.divergent })
+	out, index, count := make([][]Divergence, len(sets)), v.positions(), make([]int, len(sets))
 	for _, s := range suspects {
-		if i := index[s.Table]; !s.closed || s.divergent {
-			out[i] = append(out[i], s.divergence())
-		}
+		count[index[s.Table]]++
+	}
+	for _, s := range suspects {
+		i := index[s.Table]
+		out[i] = append(slices.Grow(out[i], count[i]-len(out[i])), s.divergence())
 	}
 	return out, nil
 }
