@@ -44,8 +44,8 @@ func New[S Server](e Engine, servers map[string]S) *Mesh {
 }
 
 const (
-	// ProvidersWithin is how long a command waits until the provider of each subscription is known.
-	ProvidersWithin = 10 * time.Second
+	// providersWithin is how long a command waits until the provider of each subscription is known.
+	providersWithin = 10 * time.Second
 	// firstPause and longestPause bound the time between two observations of that wait.
 	firstPause, longestPause = 100 * time.Millisecond, time.Second
 )
@@ -67,17 +67,17 @@ func AwaitProviders(ctx context.Context, limit time.Duration, observe func(conte
 	return seen
 }
 
-// Observe reads all nodes until the provider of every subscription is known, for at most ProvidersWithin.
+// Observe reads all nodes until the provider of every subscription is known, for at most providersWithin.
 func (m *Mesh) Observe(ctx context.Context) topology.Observation {
-	return AwaitProviders(ctx, ProvidersWithin, m.observeOnce, topology.Observation.ProvidersKnown)
+	return AwaitProviders(ctx, providersWithin, m.observeOnce, topology.Observation.ProvidersKnown)
 }
 
 func (m *Mesh) observeOnce(ctx context.Context) topology.Observation { return m.engine.ObserveAll(ctx) }
 
-// Among observes the mesh until the providers of these nodes' subscriptions are known, for at most ProvidersWithin,
+// Among observes the mesh until the providers of these nodes' subscriptions are known, for at most providersWithin,
 // and returns their group. It fails if one of them cannot be read; the group is valid then too.
 func (m *Mesh) Among(ctx context.Context, nodes ...string) (*Group, error) {
-	seen := AwaitProviders(ctx, ProvidersWithin, m.observeOnce, func(seen topology.Observation) bool {
+	seen := AwaitProviders(ctx, providersWithin, m.observeOnce, func(seen topology.Observation) bool {
 		g := m.Group(seen, nodes...)
 		return g.Unreachable() != nil || !slices.ContainsFunc(g.Nodes, func(n topology.NodeState) bool { return !n.ProvidersKnown() })
 	})

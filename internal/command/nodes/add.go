@@ -58,7 +58,7 @@ and restart the others. Only then let applications write to the new node.`),
 	return cmd
 }
 
-func (m *mesh) add(cmd *cobra.Command, o *fillOptions, file grownFile) (*added, error) {
+func (m *observed) add(cmd *cobra.Command, o *fillOptions, file grownFile) (*added, error) {
 	for _, n := range m.others(o.node) {
 		if n.Engine != "" {
 			return nil, engine.Unsupported(n.Engine, "get a new node from Healer", links.ByHand(n, o.node)+"; then write it into the cluster's file")
@@ -68,7 +68,7 @@ func (m *mesh) add(cmd *cobra.Command, o *fillOptions, file grownFile) (*added, 
 	if err != nil {
 		return nil, err
 	}
-	a := &added{rebuilt: &rebuilt{Node: o.node}, Already: job.Plan.Empty(), Entry: file.entry, secured: m.cfg.Secrets != ""}
+	a := &added{rebuilt: &rebuilt{Node: o.node}, Already: job.Plan.Empty(), Entry: file.entry, secured: m.Config.Secrets != ""}
 	if !a.Already {
 		a.rebuilt, a.SQL = rebuiltOf(job.Plan, found), found.Statements
 	}

@@ -32,7 +32,7 @@ func commonFlags(cmd *cobra.Command, check config.DSNCheck) *common {
 }
 
 // open opens the cluster of the file.
-func (c *common) open(cmd *cobra.Command) (*mesh, error) {
+func (c *common) open(cmd *cobra.Command) (*observed, error) {
 	cfg, err := cli.LoadConfig(cmd, *c.file, c.check)
 	if err != nil {
 		return nil, err

@@ -39,7 +39,7 @@ type dropOptions struct {
 }
 
 // planDrop makes the plan, with what is lost by it, or refuses.
-func (m *mesh) planDrop(ctx context.Context, o dropOptions) (t planner.Trigger, p planner.Plan, err error) {
+func (m *observed) planDrop(ctx context.Context, o dropOptions) (t planner.Trigger, p planner.Plan, err error) {
 	t = m.trigger(planner.Drop, o.node, planner.Request{Force: o.force, Slots: o.slots})
 	if t.Asked.Marks, err = member.Marks(ctx, m.Engine, m.seen, o.node); err != nil {
 		return t, p, err
@@ -59,10 +59,10 @@ func (m *mesh) planDrop(ctx context.Context, o dropOptions) (t planner.Trigger, 
 }
 
 // unsent is what only the node has, according to the agent that knows most of its log.
-func (m *mesh) unsent(node string) topology.Unsent {
+func (m *observed) unsent(node string) topology.Unsent {
 	out := topology.Unsent{UnsentUnknown: "no agent that answers knows how far " + node + " had written its log"}
 	var end topology.LSN
-	for _, name := range m.cfg.Names() { // if several know the same, the first
+	for _, name := range m.Config.Names() { // if several know the same, the first
 		for _, n := range m.agents[name].Nodes {
 			if n.Name == node && name != node && n.LogEnd != nil && n.LogEnd.Flushed > end && n.UnsentText(node) != "" {
 				out, end = n.Unsent, n.LogEnd.Flushed

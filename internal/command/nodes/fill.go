@@ -42,7 +42,7 @@ func (o *fillOptions) check() error {
 }
 
 // planFill plans, and checks all that can be checked without a change.
-func (m *mesh) planFill(cmd *cobra.Command, kind planner.Kind, o *fillOptions) (job workflow.Job, found member.Report, err error) {
+func (m *observed) planFill(cmd *cobra.Command, kind planner.Kind, o *fillOptions) (job workflow.Job, found member.Report, err error) {
 	t := m.trigger(kind, o.node, o.asked)
 	p, refusal, err := m.plan(cmd.Context(), t)
 	if err != nil {
@@ -57,7 +57,7 @@ func (m *mesh) planFill(cmd *cobra.Command, kind planner.Kind, o *fillOptions) (
 	return job, found, err
 }
 
-func (m *mesh) fill(cmd *cobra.Command, job workflow.Job) (*rebuilt, error) {
+func (m *observed) fill(cmd *cobra.Command, job workflow.Job) (*rebuilt, error) {
 	report, event, err := m.carryOut(cmd.Context(), job, cmd.ErrOrStderr())
 	r := rebuiltOf(job.Plan, report)
 	r.Verified, r.Event = err == nil, event

@@ -35,8 +35,8 @@ type listed struct {
 	Barred string `json:"barred,omitempty"`
 }
 
-func (m *mesh) list() listing {
-	out := listing{Cluster: m.cfg.Cluster}
+func (m *observed) list() listing {
+	out := listing{Cluster: m.Config.Cluster}
 	for _, n := range m.seen.Nodes {
 		l := listed{
 			Name: n.Name, Lives: map[string]string{}, Reachable: n.Reachable, Version: n.Version, Identity: n.Identity,

@@ -79,8 +79,8 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 	}
 	defer m.Close()
 	for flag, name := range map[string]string{"prefer": o.merge.Prefer, "keep": o.merge.Keep} {
-		if _, known := m.cfg.Node(name); !known && (name != "" || flag == "keep" && cmd.Flags().Changed(flag)) {
-			return cli.Usage(cmd, fmt.Errorf("--%s %s: the file has no such node, but %s", flag, cmp.Or(name, `""`), strings.Join(m.cfg.Names(), ", ")))
+		if _, known := m.Config.Node(name); !known && (name != "" || flag == "keep" && cmd.Flags().Changed(flag)) {
+			return cli.Usage(cmd, fmt.Errorf("--%s %s: the file has no such node, but %s", flag, cmp.Or(name, `""`), strings.Join(m.Config.Names(), ", ")))
 		}
 	}
 	t := m.trigger(planner.Readmit, node, planner.Request{Force: o.force})
@@ -105,8 +105,8 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 }
 
 // confirmIdentity lets the operator say that the node is the server that was lost, if no fence names one.
-func (m *mesh) confirmIdentity(cmd *cobra.Command, r *readmitted, o readmitOptions) error {
-	if err := r.Examine(cmd.Context(), m.cfg, m.Engine, m.seen); err != nil {
+func (m *observed) confirmIdentity(cmd *cobra.Command, r *readmitted, o readmitOptions) error {
+	if err := r.Examine(cmd.Context(), m.Config, m.Engine, m.seen); err != nil {
 		return err
 	}
 	if o.dryRun || len(r.FencedOff) == 0 || r.Needless && !o.yes {
@@ -122,7 +122,7 @@ func (m *mesh) confirmIdentity(cmd *cobra.Command, r *readmitted, o readmitOptio
 }
 
 // reunite rehearses or runs the plan that merges the rows.
-func (m *mesh) reunite(cmd *cobra.Command, job workflow.Job, r *readmitted, o readmitOptions) error {
+func (m *observed) reunite(cmd *cobra.Command, job workflow.Job, r *readmitted, o readmitOptions) error {
 	ctx := cmd.Context()
 	report, err := workflow.Inspect(ctx, m.Env(sourceName), job, o.dryRun)
 	if r.Reunited = reunitedOf(job.Plan, report); err != nil || o.dryRun {
@@ -144,7 +144,7 @@ func (m *mesh) reunite(cmd *cobra.Command, job workflow.Job, r *readmitted, o re
 }
 
 // planReadmit checks the node for lost transactions if nothing else calls for a merge, and adds that to the trigger.
-func (m *mesh) planReadmit(ctx context.Context, t *planner.Trigger) (planner.Plan, *planner.Refusal, error) {
+func (m *observed) planReadmit(ctx context.Context, t *planner.Trigger) (planner.Plan, *planner.Refusal, error) {
 	p, refusal, err := m.plan(ctx, *t)
 	check, needed := planner.CheckOf(t.Node, m.seen, t.Memory)
 	if err != nil || !needed || !p.Empty() || refusal != nil && refusal.Reason != planner.IdentityUnknown {

@@ -25,16 +25,16 @@ const (
 )
 
 // job is a plan with the operator's choices. Its run shows its progress on say.
-func (m *mesh) job(t planner.Trigger, p planner.Plan, c member.Choices, say io.Writer) workflow.Job {
+func (m *observed) job(t planner.Trigger, p planner.Plan, c member.Choices, say io.Writer) workflow.Job {
 	c.Display, c.LockWait = &progress{out: say}, lockWait
 	return workflow.Job{Plan: p, Trigger: t, Observation: m.seen, Member: c}
 }
 
 // carryOut runs the plan, and says whether its events were published. The agents have its journal from these.
-func (m *mesh) carryOut(ctx context.Context, job workflow.Job, say io.Writer) (_ member.Report, event string, err error) {
-	bus, mute := reach.OpenBus(context.WithoutCancel(ctx), m.cfg, sourceName, job.Plan.Node)
+func (m *observed) carryOut(ctx context.Context, job workflow.Job, say io.Writer) (_ member.Report, event string, err error) {
+	bus, mute := reach.OpenBus(context.WithoutCancel(ctx), m.Config, sourceName, job.Plan.Node)
 	env := m.Env(sourceName)
-	env.Publisher, env.Journal = bus, executor.Publishing{Local: &progress{out: say}, Publisher: bus, Cluster: m.cfg.Cluster}
+	env.Publisher, env.Journal = bus, executor.Publishing{Local: &progress{out: say}, Publisher: bus, Cluster: m.Config.Cluster}
 	running, end := m.untilCancelled(ctx, job.Plan)
 	out := workflow.Run(running, env, job)
 	end()
@@ -51,12 +51,12 @@ func (m *mesh) carryOut(ctx context.Context, job workflow.Job, say io.Writer) (_
 }
 
 // untilCancelled returns a context that also ends when an operator cancels the plan through an agent.
-func (m *mesh) untilCancelled(ctx context.Context, p planner.Plan) (context.Context, func()) {
+func (m *observed) untilCancelled(ctx context.Context, p planner.Plan) (context.Context, func()) {
 	asking, stopAsking := context.WithCancel(ctx)
 	running, end := executor.UntilLost(ctx, cancelPoll, func() error {
 		limited, cancel := context.WithTimeout(asking, agentAnswers)
 		defer cancel()
-		for _, s := range reach.Agents(limited, m.cfg) {
+		for _, s := range reach.Agents(limited, m.Config) {
 			for _, e := range s.Control {
 				if e.Kind == control.Cancellation && control.PlanOf(e.Subject).ID == p.ID {
 					return executor.ErrCancelled

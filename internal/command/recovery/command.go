@@ -26,7 +26,7 @@ func flagsOf(cmd *cobra.Command, check config.DSNCheck) *flags {
 }
 
 // run opens the cluster for fn. An error of check is one of usage.
-func (f *flags) run(cmd *cobra.Command, check func(*mesh) error, fn func(*mesh) error) error {
+func (f *flags) run(cmd *cobra.Command, check func(*cluster) error, fn func(*cluster) error) error {
 	c, err := cli.LoadConfig(cmd, *f.file, f.check)
 	if err != nil {
 		return err

@@ -74,13 +74,13 @@ Exits 0 when the links are healed or none is stopped, and 1 when one stays stopp
 	fs.BoolVar(&o.dryRun, "dry-run", false, "show the plans, and do nothing")
 	fs.BoolVar(&o.yes, "yes", false, "do not ask for the name of the cluster")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		known := func(m *mesh) error {
+		known := func(m *cluster) error {
 			if !fs.Changed("keep") {
 				return nil
 			}
 			return m.known("keep", o.keep)
 		}
-		return f.run(cmd, known, func(m *mesh) error { return m.healLinks(cmd, f, o) })
+		return f.run(cmd, known, func(m *cluster) error { return m.healLinks(cmd, f, o) })
 	}
 	return cmd
 }
@@ -90,7 +90,7 @@ const otherRunWithin = 2 * time.Minute
 
 // healLinks plans, asks for confirmation, and runs the plans. After one has given way to another session, it plans
 // again: that session may have healed the links, or failed to.
-func (m *mesh) healLinks(cmd *cobra.Command, f *flags, o linkOrder) error {
+func (m *cluster) healLinks(cmd *cobra.Command, f *flags, o linkOrder) error {
 	ctx := cmd.Context()
 	var done []*ran
 	var giveUp time.Time
@@ -121,11 +121,11 @@ func (m *mesh) healLinks(cmd *cobra.Command, f *flags, o linkOrder) error {
 }
 
 // runLinks asks for confirmation, and runs the plans that are due one after the other.
-func (m *mesh) runLinks(cmd *cobra.Command, o linkOrder, all *linksHealed) error {
+func (m *cluster) runLinks(cmd *cobra.Command, o linkOrder, all *linksHealed) error {
 	due := slices.DeleteFunc(slices.Clone(all.Plans), func(d *ran) bool { return o.dryRun || d.Refusal != nil || d.Empty() })
 	if len(due) > 0 && !o.yes {
-		means := "This changes rows in cluster " + m.cfg.Cluster + "."
-		if err := cli.Confirm(cmd, m.cfg.Cluster, means, func(w io.Writer) error { all.table(w); return nil }); err != nil {
+		means := "This changes rows in cluster " + m.Config.Cluster + "."
+		if err := cli.Confirm(cmd, m.Config.Cluster, means, func(w io.Writer) error { all.table(w); return nil }); err != nil {
 			return err
 		}
 	}
@@ -140,7 +140,7 @@ func (m *mesh) runLinks(cmd *cobra.Command, o linkOrder, all *linksHealed) error
 }
 
 // planLinks finds the stopped links, and plans for them.
-func (m *mesh) planLinks(ctx context.Context, o linkOrder) (*linksHealed, error) {
+func (m *cluster) planLinks(ctx context.Context, o linkOrder) (*linksHealed, error) {
 	obs, flows, err := m.stoppedLinks(ctx)
 	if err != nil {
 		return nil, err
@@ -165,7 +165,7 @@ func (m *mesh) planLinks(ctx context.Context, o linkOrder) (*linksHealed, error)
 }
 
 // stoppedLinks reads the mesh, and finds out which links deliver nothing.
-func (m *mesh) stoppedLinks(ctx context.Context) (topology.Observation, topology.Flows, error) {
+func (m *cluster) stoppedLinks(ctx context.Context) (topology.Observation, topology.Flows, error) {
 	if err := m.recallProviders(ctx); err != nil {
 		return topology.Observation{}, nil, err
 	}
@@ -176,14 +176,14 @@ func (m *mesh) stoppedLinks(ctx context.Context) (topology.Observation, topology
 
 // recallProviders opens the cluster again with what the agents remember: a worker that fails at once does not
 // show which node it reads from.
-func (m *mesh) recallProviders(ctx context.Context) error {
+func (m *cluster) recallProviders(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, agentsWithin)
 	defer cancel()
 	known := reach.Known{Providers: map[string]string{}}
-	for _, s := range reach.Agents(ctx, m.cfg) {
+	for _, s := range reach.Agents(ctx, m.Config) {
 		maps.Copy(known.Providers, s.Providers)
 	}
-	again, err := reach.Open(m.cfg, known)
+	again, err := reach.Open(m.Config, known)
 	if err == nil {
 		m.Close()
 		*m.Cluster = *again

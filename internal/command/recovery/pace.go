@@ -37,7 +37,7 @@ type under struct {
 }
 
 // pace returns the progress display for a run; it passes the entries on to journal.
-func (m *mesh) pace(d *ran, journal executor.Recorder) *pace {
+func (m *cluster) pace(d *ran, journal executor.Recorder) *pace {
 	return &pace{
 		Recorder: journal, plan: d.Plan, running: map[string]under{},
 		progress: func(ctx context.Context, node string) (topology.LSN, error) {

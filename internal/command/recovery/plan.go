@@ -46,10 +46,10 @@ nothing to do and 2 when there is something.`),
 	failed := cmd.Flags().String("failed", "", "the `NODE` that is lost, or might be")
 	detailed := cmd.Flags().Bool("detailed-exitcode", false, "exit 2 when there is something to do")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.run(cmd, func(m *mesh) error { return m.known("failed", *failed) }, func(m *mesh) error {
+		return f.run(cmd, func(m *cluster) error { return m.known("failed", *failed) }, func(m *cluster) error {
 			obs := m.observe(cmd.Context())
 			t := m.trigger(cmd.Context(), obs, *failed)
-			pol := planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(m.cfg.Detection.Quorum), Rows: m.cfg.Recovery.Fallback == config.CarryRows}
+			pol := planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(m.Config.Detection.Quorum), Rows: m.Config.Recovery.Fallback == config.CarryRows}
 			p, refusal, err := workflow.Plan(cmd.Context(), m.Engine, t, obs, pol)
 			if err != nil {
 				return err

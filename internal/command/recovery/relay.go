@@ -12,7 +12,7 @@ import (
 )
 
 // planRelay adds one round for the links that lack a slot or a route, or are relayed.
-func (m *mesh) planRelay(ctx context.Context, o linkOrder, all *linksHealed, w planner.World) error {
+func (m *cluster) planRelay(ctx context.Context, o linkOrder, all *linksHealed, w planner.World) error {
 	for _, n := range w.Observation.Nodes {
 		w.Lives = append(w.Lives, planner.Life{Node: n.Name, State: planner.StateUp})
 	}
@@ -35,7 +35,7 @@ func (m *mesh) planRelay(ctx context.Context, o linkOrder, all *linksHealed, w p
 }
 
 // healLink runs one of the plans. It returns the links that stay stopped although it has succeeded.
-func (m *mesh) healLink(ctx context.Context, o order, d *ran, say io.Writer) (left topology.Flows, err error) {
+func (m *cluster) healLink(ctx context.Context, o order, d *ran, say io.Writer) (left topology.Flows, err error) {
 	if d.Kind != planner.Relay {
 		return nil, m.carryOut(ctx, o, d, say)
 	}

@@ -79,13 +79,13 @@ the reason: its rows may differ. What --target leaves out does not change the ex
 	fs.BoolVar(&o.yes, "yes", false, "do not ask for the name of the lost node")
 	fs.BoolVar(&o.wait, "wait", false, "try again when another recovery of the node, or a passing cause, is over")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.run(cmd, o.check, func(m *mesh) error { return m.recover(cmd, f, o) })
+		return f.run(cmd, o.check, func(m *cluster) error { return m.recover(cmd, f, o) })
 	}
 	return cmd
 }
 
 // check validates what it can without a server.
-func (o order) check(m *mesh) error {
+func (o order) check(m *cluster) error {
 	if err := m.known("failed", o.failed); err != nil {
 		return err
 	}
@@ -107,9 +107,9 @@ func (o order) check(m *mesh) error {
 }
 
 // recover plans, asks for confirmation, and runs the plan; with --wait repeatedly.
-func (m *mesh) recover(cmd *cobra.Command, f *flags, o order) error {
+func (m *cluster) recover(cmd *cobra.Command, f *flags, o order) error {
 	ctx := cmd.Context()
-	if err := reach.CanAsk(m.cfg); err != nil {
+	if err := reach.CanAsk(m.Config); err != nil {
 		return err
 	}
 	o.incarnation = "by hand " + time.Now().UTC().Format(time.RFC3339Nano)
@@ -145,7 +145,7 @@ func (m *mesh) recover(cmd *cobra.Command, f *flags, o order) error {
 }
 
 // prepare observes and plans.
-func (m *mesh) prepare(ctx context.Context, o order) (*ran, error) {
+func (m *cluster) prepare(ctx context.Context, o order) (*ran, error) {
 	obs := m.observe(ctx)
 	t := m.trigger(ctx, obs, o.failed)
 	t.Incarnation = o.incarnation
@@ -176,19 +176,19 @@ func (m *mesh) prepare(ctx context.Context, o order) (*ran, error) {
 }
 
 // policy allows everything, because the user has approved it by running the command.
-func (m *mesh) policy(o order) planner.Policy {
+func (m *cluster) policy(o order) planner.Policy {
 	return planner.Policy{
-		Mode: planner.ModeAuto, Quorum: planner.Quorum(m.cfg.Detection.Quorum), Only: o.part,
-		Rows: o.rows || m.cfg.Recovery.Fallback == config.CarryRows,
+		Mode: planner.ModeAuto, Quorum: planner.Quorum(m.Config.Detection.Quorum), Only: o.part,
+		Rows: o.rows || m.Config.Recovery.Fallback == config.CarryRows,
 	}
 }
 
 // agentsSay returns a refusal if running agents would work against this recovery.
-func (m *mesh) agentsSay(ctx context.Context, failed string) *planner.Refusal {
+func (m *cluster) agentsSay(ctx context.Context, failed string) *planner.Refusal {
 	ctx, cancel := context.WithTimeout(ctx, agentsWithin)
 	defer cancel()
-	agents := reach.Agents(ctx, m.cfg)
-	for _, n := range m.cfg.Nodes {
+	agents := reach.Agents(ctx, m.Config)
+	for _, n := range m.Config.Nodes {
 		s, ok := agents[n.Name]
 		if !ok || n.Name == failed {
 			continue
@@ -214,23 +214,23 @@ func (m *mesh) agentsSay(ctx context.Context, failed string) *planner.Refusal {
 }
 
 // carryOut runs the plan, and meanwhile reports the locks that it waits for.
-func (m *mesh) carryOut(ctx context.Context, o order, d *ran, say io.Writer) error {
+func (m *cluster) carryOut(ctx context.Context, o order, d *ran, say io.Writer) error {
 	lost := map[string]bool{}
 	for _, n := range d.Lost {
 		lost[n] = true
 	}
-	guard, err := watch(ctx, m.cfg, lost)
+	guard, err := watch(ctx, m.Config, lost)
 	if err != nil {
 		return err
 	}
 	defer guard.close()
-	bus, mute := reach.OpenBus(ctx, m.cfg, sourceName, o.failed)
-	pace := m.pace(d, executor.Publishing{Local: noJournal{}, Publisher: bus, Cluster: m.cfg.Cluster})
+	bus, mute := reach.OpenBus(ctx, m.Config, sourceName, o.failed)
+	pace := m.pace(d, executor.Publishing{Local: noJournal{}, Publisher: bus, Cluster: m.Config.Cluster})
 	show := meter.Start(say, pace.line)
 	defer show.Stop()
 
 	env, job := m.Env(sourceName), m.job(o, d)
-	env.Publisher, env.Journal, env.Lost = bus, pace, func() []string { return guard.lost(m.cfg.Names()) }
+	env.Publisher, env.Journal, env.Lost = bus, pace, func() []string { return guard.lost(m.Config.Names()) }
 	job.Blocked = sayBlocked(show)
 	out, err := d.runJob(ctx, env, job)
 	if bus != nil {

@@ -31,13 +31,13 @@ uses it, and drops it. One that is there is kept, unless it was moved forward.`)
 	failed := cmd.Flags().String("failed", "", "the lost `NODE`")
 	dry := cmd.Flags().Bool("dry-run", false, "say what would be done, and do nothing")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.run(cmd, func(m *mesh) error {
+		return f.run(cmd, func(m *cluster) error {
 			err := errors.Join(m.known("node", *node), m.known("for", *to), m.known("failed", *failed))
 			if err == nil && (*node == *to || *node == *failed || *to == *failed) {
 				return errors.New("--node, --for and --failed must be three nodes")
 			}
 			return err
-		}, func(m *mesh) error {
+		}, func(m *cluster) error {
 			db := m.Servers[*node].Database()
 			src, dst := topology.RecoverySlotName(db, *node, *to), topology.CloneSlotName(db, *node, *to, *failed)
 			slot, err := slotOf(m.observe(cmd.Context()), *node, src)
@@ -82,7 +82,7 @@ agents move as far as is safe, is moved only when its name is repeated with --ye
 	var when time.Time
 	var to topology.LSN
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.run(cmd, func(m *mesh) (err error) {
+		return f.run(cmd, func(m *cluster) (err error) {
 			switch {
 			case (*lsn == "") == (*at == ""):
 				return errors.New("give either --to-lsn or --to-time")
@@ -94,7 +94,7 @@ agents move as far as is safe, is moved only when its name is repeated with --ye
 				when, err = time.Parse(time.RFC3339, *at)
 			}
 			return errors.Join(err, m.known("node", *node))
-		}, func(m *mesh) error {
+		}, func(m *cluster) error {
 			slot, err := slotOf(m.observe(cmd.Context()), *node, *name)
 			if err != nil {
 				return err
@@ -121,7 +121,7 @@ agents move as far as is safe, is moved only when its name is repeated with --ye
 }
 
 // find returns the position of the first commit at when or later.
-func (m *mesh) find(ctx context.Context, d done, when time.Time) (done, error) {
+func (m *cluster) find(ctx context.Context, d done, when time.Time) (done, error) {
 	c, ok, err := m.Engine.FirstCommit(ctx, d.Node, d.Slot, when)
 	switch {
 	case err != nil:
@@ -175,12 +175,12 @@ loses what it holds. The agents make a new recovery slot where one is missing.`)
 	yes := cmd.Flags().String("yes", "", "the slot's `NAME` again, for one that may still be needed")
 	dry := cmd.Flags().Bool("dry-run", false, "say what would be done, and do nothing")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.run(cmd, func(m *mesh) error {
+		return f.run(cmd, func(m *cluster) error {
 			if *name == "" {
 				return errors.New("--slot is missing: healer slots list --all has the names")
 			}
 			return m.known("node", *node)
-		}, func(m *mesh) error {
+		}, func(m *cluster) error {
 			slot, err := slotOf(m.observe(cmd.Context()), *node, *name)
 			if err != nil {
 				return err

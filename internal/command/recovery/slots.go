@@ -53,12 +53,12 @@ are positions in the log of the slot's own node.`),
 	node := cmd.Flags().StringP("node", "n", "", "the slots of this `NODE` only")
 	all := cmd.Flags().Bool("all", false, "slots of others too")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.run(cmd, func(m *mesh) error {
+		return f.run(cmd, func(m *cluster) error {
 			if *node == "" {
 				return nil
 			}
 			return m.known("node", *node)
-		}, func(m *mesh) error {
+		}, func(m *cluster) error {
 			obs := m.observe(cmd.Context())
 			l := slotList{Slots: []held{}, Silent: map[string]string{}}
 			for _, n := range obs.Nodes {

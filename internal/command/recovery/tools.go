@@ -15,7 +15,7 @@ import (
 const sourceName = "healer-recovery"
 
 // job is the plan of d, as the user has approved it.
-func (m *mesh) job(o order, d *ran) workflow.Job {
+func (m *cluster) job(o order, d *ran) workflow.Job {
 	return workflow.Job{Plan: d.Plan, Trigger: d.t, Observation: d.obs, Policy: func() planner.Policy { return m.policy(o) }}
 }
 

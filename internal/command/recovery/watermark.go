@@ -57,7 +57,7 @@ node its progress may still grow.`),
 	f := flagsOf(cmd, check)
 	failed := cmd.Flags().String("failed", "", "the `NODE` that is lost, or might be")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.run(cmd, func(m *mesh) error { return m.known("failed", *failed) }, func(m *mesh) error {
+		return f.run(cmd, func(m *cluster) error { return m.known("failed", *failed) }, func(m *cluster) error {
 			obs := m.observe(cmd.Context())
 			w := watermarksOf(obs, *failed)
 			if len(w.Nodes) == 0 {
@@ -74,7 +74,7 @@ node its progress may still grow.`),
 }
 
 // addCommitTimes leaves out a time that cannot be read: only the positions decide.
-func (m *mesh) addCommitTimes(ctx context.Context, w watermarks, obs topology.Observation) {
+func (m *cluster) addCommitTimes(ctx context.Context, w watermarks, obs topology.Observation) {
 	for i, r := range w.Nodes {
 		n, _ := obs.Node(r.Node)
 		sub, _ := n.From(w.Origin)

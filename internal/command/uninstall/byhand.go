@@ -59,7 +59,7 @@ func (w *work) leave(no []obstacle) (hard []obstacle) {
 }
 
 // disabled is a subscription that stays disabled, with the statements to enable or drop it.
-func (m *mesh) disabled(ctx context.Context, node string, f topology.Fence, why *topology.Fault) ([]thing, error) {
+func (m *observed) disabled(ctx context.Context, node string, f topology.Fence, why *topology.Fault) ([]thing, error) {
 	if f.Subscription == "" {
 		return []thing{{Node: node, Kind: kindSubscription, Name: "to " + f.Origin, Why: "it is gone"}}, nil
 	}

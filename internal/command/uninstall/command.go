@@ -84,7 +84,7 @@ func (f flags) run(cmd *cobra.Command, c *config.Config) error {
 		return err
 	}
 	defer r.Close()
-	m := &mesh{Cluster: r, cfg: c, seen: r.Observe(ctx, nil)}
+	m := &observed{Cluster: r, seen: r.Observe(ctx, nil)}
 	w := &work{Cluster: c.Cluster, DryRun: f.dryRun, Running: running(ctx, c), Removed: []thing{}}
 	no := m.plan(ctx, w, f.force)
 	if f.dryRun {
@@ -139,7 +139,7 @@ func (f flags) refused(w *work, no error) error {
 }
 
 // carryOut removes what is listed. What is gone already counts as removed.
-func (m *mesh) carryOut(ctx context.Context, all []thing) error {
+func (m *observed) carryOut(ctx context.Context, all []thing) error {
 	for _, t := range all {
 		if err := m.remove(ctx, t); err != nil {
 			return fmt.Errorf("%s %s on %s: %w", t.Kind, t.Name, t.Node, err)
@@ -148,7 +148,7 @@ func (m *mesh) carryOut(ctx context.Context, all []thing) error {
 	return nil
 }
 
-func (m *mesh) remove(ctx context.Context, t thing) error {
+func (m *observed) remove(ctx context.Context, t thing) error {
 	ctx, cancel := context.WithTimeout(ctx, removeLimit)
 	defer cancel()
 	switch t.Kind {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"healer/config"
 	"healer/internal/command/reach"
 	"healer/internal/workflow"
 	"healer/planner"
@@ -51,16 +50,15 @@ type work struct {
 	Left []thing `json:"left,omitempty"`
 }
 
-// mesh is the cluster as the command has read it.
-type mesh struct {
+// observed is the cluster as the command has read it.
+type observed struct {
 	*reach.Cluster
-	cfg  *config.Config
 	seen topology.Observation
 }
 
 // plan lists what to remove, or returns all reasons against it at once. With force, it leaves such
 // objects to a person, with the statements.
-func (m *mesh) plan(ctx context.Context, w *work, force bool) error {
+func (m *observed) plan(ctx context.Context, w *work, force bool) error {
 	var no []obstacle
 	for _, n := range m.seen.Nodes {
 		if !n.Reachable {
@@ -121,7 +119,7 @@ func refuse(code, node, hint, format string, args ...any) *topology.Fault {
 }
 
 // busy refuses while a recovery uses a node.
-func (m *mesh) busy(n topology.NodeState) (no []obstacle) {
+func (m *observed) busy(n topology.NodeState) (no []obstacle) {
 	for _, origin := range n.Applying {
 		no = append(no, obstacle{Fault: refuse("recovery_running", n.Name, "let it end: healer status",
 			"%s: a recovery of %s is under way", n.Name, origin)})
@@ -137,7 +135,7 @@ func (m *mesh) busy(n topology.NodeState) (no []obstacle) {
 
 // things are Healer's objects on a node. A slot that a subscription reads from belongs to the mesh,
 // whoever has made it.
-func (m *mesh) things(ctx context.Context, n topology.NodeState) (found, left []thing, err error) {
+func (m *observed) things(ctx context.Context, n topology.NodeState) (found, left []thing, err error) {
 	for _, f := range n.Fences {
 		found = append(found, thing{
 			Node: n.Name, Kind: kindFence, Name: f.Subscription, fence: f,
@@ -174,7 +172,7 @@ func (m *mesh) things(ctx context.Context, n topology.NodeState) (found, left []
 }
 
 // fences refuses to remove fences from a node that agents would not take back as it is.
-func (m *mesh) fences(ctx context.Context) (no []obstacle, err error) {
+func (m *observed) fences(ctx context.Context) (no []obstacle, err error) {
 	asked := map[string]*topology.Fault{}
 	for _, n := range m.seen.Nodes {
 		for _, f := range n.Fences {
@@ -197,7 +195,7 @@ func (m *mesh) fences(ctx context.Context) (no []obstacle, err error) {
 }
 
 // fencedOff reports whether anybody is fenced off from the node: then its return is checked.
-func (m *mesh) fencedOff(node string) bool {
+func (m *observed) fencedOff(node string) bool {
 	return slices.ContainsFunc(m.seen.Nodes, func(n topology.NodeState) bool {
 		_, fenced := n.FenceOf(node)
 		return fenced
@@ -205,7 +203,7 @@ func (m *mesh) fencedOff(node string) bool {
 }
 
 // open refuses while a gap is open or a node is barred.
-func (m *mesh) open() (no []obstacle) {
+func (m *observed) open() (no []obstacle) {
 	for _, n := range m.seen.Nodes {
 		for _, g := range n.Gaps {
 			why := fmt.Sprintf("the rows carried from the log of %s are not verified", g.Origin)
@@ -228,8 +226,8 @@ func (m *mesh) open() (no []obstacle) {
 }
 
 // takesBack returns why a node must not be read from again; nil if it may.
-func (m *mesh) takesBack(ctx context.Context, node string) *topology.Fault {
-	if _, known := m.cfg.Node(node); !known {
+func (m *observed) takesBack(ctx context.Context, node string) *topology.Fault {
+	if _, known := m.Config.Node(node); !known {
 		return refuse("node_unknown", node, "put "+node+" back into the file, or drop it: healer node drop "+node+" --dry-run",
 			"nodes are fenced off from %s, which is not in the file", node)
 	}
@@ -238,7 +236,7 @@ func (m *mesh) takesBack(ctx context.Context, node string) *topology.Fault {
 			"the others are fenced off from %s, which does not answer (%s)", node, f.Problem)
 	}
 	t := planner.Trigger{Kind: planner.Rejoin, Node: node, Incarnation: "uninstall"}
-	p, refusal, err := workflow.Plan(ctx, m.Engine, t, m.seen, planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(m.cfg.Detection.Quorum)})
+	p, refusal, err := workflow.Plan(ctx, m.Engine, t, m.seen, planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(m.Config.Detection.Quorum)})
 	switch {
 	case err != nil:
 		return refuse("not_readable", node, "see what it says, and try again", "%s cannot be judged: %w", node, err)
@@ -255,7 +253,7 @@ func (m *mesh) takesBack(ctx context.Context, node string) *topology.Fault {
 }
 
 // pendingComparisons refuses while rows have still to be compared.
-func (m *mesh) pendingComparisons() (no []obstacle) {
+func (m *observed) pendingComparisons() (no []obstacle) {
 	for _, n := range m.seen.Nodes {
 		for _, o := range n.Owed {
 			if _, only := o.Backlog(); only {
@@ -272,7 +270,7 @@ func (m *mesh) pendingComparisons() (no []obstacle) {
 }
 
 // subscribed refuses to drop a publication with subscriptions in the mesh.
-func (m *mesh) subscribed() (no []obstacle) {
+func (m *observed) subscribed() (no []obstacle) {
 	for _, n := range m.seen.Nodes {
 		for _, s := range n.Subscriptions {
 			for _, p := range s.Publications {

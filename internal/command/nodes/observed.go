@@ -20,10 +20,9 @@ import (
 // agentAnswers is the time limit for the agents' answers.
 const agentAnswers = 2 * time.Second
 
-// mesh is the cluster as the command has read it.
-type mesh struct {
+// observed is the cluster as the command has read it.
+type observed struct {
 	*reach.Cluster
-	cfg *config.Config
 	// agents has the status of each agent that answers, by node.
 	agents map[string]api.Status
 	seen   topology.Observation
@@ -31,14 +30,14 @@ type mesh struct {
 
 // open opens the cluster and reads it. Afterwards every subscription's provider is known, except
 // for nodes that are down.
-func open(ctx context.Context, c *config.Config) (*mesh, error) {
+func open(ctx context.Context, c *config.Config) (*observed, error) {
 	err := reach.CanAsk(c)
 	if err != nil {
 		return nil, err
 	}
 	limited, cancel := context.WithTimeout(ctx, agentAnswers)
 	defer cancel()
-	m := &mesh{cfg: c, agents: reach.Agents(limited, c)}
+	m := &observed{agents: reach.Agents(limited, c)}
 	known := reach.Known{Feeds: m.feeds(), Providers: map[string]string{}}
 	for _, s := range m.agents {
 		maps.Copy(known.Providers, s.Providers)
@@ -55,7 +54,7 @@ func open(ctx context.Context, c *config.Config) (*mesh, error) {
 
 // feeds is which node reads from which slot, according to the agents: a node that is down cannot
 // show it.
-func (m *mesh) feeds() map[string]map[string]string {
+func (m *observed) feeds() map[string]map[string]string {
 	out := map[string]map[string]string{}
 	for _, s := range m.agents {
 		for _, f := range s.Feeds {
@@ -69,23 +68,23 @@ func (m *mesh) feeds() map[string]map[string]string {
 }
 
 // others are all nodes but this one.
-func (m *mesh) others(node string) []topology.NodeState {
+func (m *observed) others(node string) []topology.NodeState {
 	return slices.DeleteFunc(slices.Clone(m.seen.Nodes), func(n topology.NodeState) bool { return n.Name == node })
 }
 
 // known refuses a node that the file does not have.
-func (m *mesh) known(node string) error {
-	if _, ok := m.cfg.Node(node); ok {
+func (m *observed) known(node string) error {
+	if _, ok := m.Config.Node(node); ok {
 		return nil
 	}
 	return &topology.Fault{
-		Code: "node_unknown", Hint: "the file has " + strings.Join(m.cfg.Names(), ", "),
-		Err: fmt.Errorf("node %q is not in the file of cluster %s", node, m.cfg.Cluster),
+		Code: "node_unknown", Hint: "the file has " + strings.Join(m.Config.Names(), ", "),
+		Err: fmt.Errorf("node %q is not in the file of cluster %s", node, m.Config.Cluster),
 	}
 }
 
 // trigger is that of a command's plan, with what the agents say of the node.
-func (m *mesh) trigger(kind planner.Kind, node string, asked planner.Request) planner.Trigger {
+func (m *observed) trigger(kind planner.Kind, node string, asked planner.Request) planner.Trigger {
 	t := planner.Trigger{Kind: kind, Node: node, Incarnation: "by hand " + time.Now().UTC().Format(time.RFC3339Nano), Asked: asked}
 	t.Asked.Verdicts = map[string]planner.State{}
 	for agent, s := range m.agents {
@@ -106,9 +105,9 @@ func (m *mesh) trigger(kind planner.Kind, node string, asked planner.Request) pl
 }
 
 // plan makes the plan of a trigger, and first reads what the planner needs for it.
-func (m *mesh) plan(ctx context.Context, t planner.Trigger) (planner.Plan, *planner.Refusal, error) {
+func (m *observed) plan(ctx context.Context, t planner.Trigger) (planner.Plan, *planner.Refusal, error) {
 	if err := m.known(t.Node); err != nil {
 		return planner.Plan{}, nil, err
 	}
-	return workflow.Plan(ctx, m.Engine, t, m.seen, member.Allowed(m.cfg))
+	return workflow.Plan(ctx, m.Engine, t, m.seen, member.Allowed(m.Config))
 }

@@ -13,30 +13,29 @@ import (
 	"healer/topology"
 )
 
-// mesh is the cluster according to its servers.
-type mesh struct {
+// cluster reads the servers, and asks the agents for what these cannot show.
+type cluster struct {
 	*reach.Cluster
-	cfg *config.Config
 }
 
 // open makes the handles without connecting.
-func open(c *config.Config) (*mesh, error) {
+func open(c *config.Config) (*cluster, error) {
 	r, err := reach.Open(c, reach.Known{})
 	if err != nil {
 		return nil, err
 	}
-	return &mesh{Cluster: r, cfg: c}, nil
+	return &cluster{Cluster: r}, nil
 }
 
 // observe reads all nodes, and adds what the agents know.
-func (m *mesh) observe(ctx context.Context) topology.Observation {
+func (m *cluster) observe(ctx context.Context) topology.Observation {
 	return m.Observe(ctx, m.learn)
 }
 
 // learn adds the providers of subscriptions that no server shows and an agent remembers.
-func (m *mesh) learn(ctx context.Context, obs topology.Observation) {
-	agents := reach.Agents(ctx, m.cfg)
-	for _, n := range m.cfg.Nodes { // in this order: the first one that knows it counts
+func (m *cluster) learn(ctx context.Context, obs topology.Observation) {
+	agents := reach.Agents(ctx, m.Config)
+	for _, n := range m.Config.Nodes { // in this order: the first one that knows it counts
 		for _, node := range agents[n.Name].Nodes {
 			state, _ := obs.Node(node.Name)
 			for i := range state.Subscriptions {
@@ -53,7 +52,7 @@ func (m *mesh) learn(ctx context.Context, obs topology.Observation) {
 
 // trigger is the loss of a node, whether it is up or not. Others that do not answer count as lost
 // too, because a plan cannot use them.
-func (m *mesh) trigger(ctx context.Context, obs topology.Observation, failed string) planner.Trigger {
+func (m *cluster) trigger(ctx context.Context, obs topology.Observation, failed string) planner.Trigger {
 	t := planner.Trigger{Kind: planner.Recovery, Node: failed, Incarnation: "by hand", Lost: []string{failed}}
 	for _, n := range obs.Nodes {
 		switch {
@@ -70,12 +69,12 @@ func (m *mesh) trigger(ctx context.Context, obs topology.Observation, failed str
 }
 
 // logEnd is the furthest end of a node's log that an agent knows; zero if none does.
-func (m *mesh) logEnd(ctx context.Context, node string) topology.LogEnd {
+func (m *cluster) logEnd(ctx context.Context, node string) topology.LogEnd {
 	ctx, cancel := context.WithTimeout(ctx, agentsWithin)
 	defer cancel()
 	var end topology.LogEnd
-	agents := reach.Agents(ctx, m.cfg)
-	for _, n := range m.cfg.Nodes { // in this order: if there are several logs, the first counts
+	agents := reach.Agents(ctx, m.Config)
+	for _, n := range m.Config.Nodes { // in this order: if there are several logs, the first counts
 		for _, seen := range agents[n.Name].Nodes {
 			if seen.Name != node || seen.LogEnd == nil || n.Name == node {
 				continue
@@ -89,12 +88,12 @@ func (m *mesh) logEnd(ctx context.Context, node string) topology.LogEnd {
 }
 
 // known refuses a node that is not in the file.
-func (m *mesh) known(flag, node string) error {
-	if _, ok := m.cfg.Node(node); ok {
+func (m *cluster) known(flag, node string) error {
+	if _, ok := m.Config.Node(node); ok {
 		return nil
 	}
 	if node == "" {
-		return fmt.Errorf("--%s is missing: name one of %s", flag, strings.Join(m.cfg.Names(), ", "))
+		return fmt.Errorf("--%s is missing: name one of %s", flag, strings.Join(m.Config.Names(), ", "))
 	}
-	return fmt.Errorf("--%s %s: the file has no such node, but %s", flag, node, strings.Join(m.cfg.Names(), ", "))
+	return fmt.Errorf("--%s %s: the file has no such node, but %s", flag, node, strings.Join(m.Config.Names(), ", "))
 }
