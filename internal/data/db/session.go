@@ -46,6 +46,8 @@ func WriterSettings() []Setting {
 		Setting{"default_transaction_deferrable", "off"},
 		Setting{"idle_in_transaction_session_timeout", "0"},
 		Setting{"lock_timeout", "0"},
+		// A commit that waits for a synchronous standby keeps its locks, and so holds up clients.
+		Setting{"synchronous_commit", "local"},
 		// Fail instead of ignoring rows that a policy hides.
 		Setting{"row_security", "off"},
 		// Rows are found by their key. A plan made while the table was empty must not
