@@ -74,7 +74,7 @@ func (r *Restorer) Close() { r.on.Close() }
 // Saved says where the versions are that were replaced; nil if there are none.
 func (r *Restorer) Saved() *topology.Repair { return r.on.repair.Saved() }
 
-// Restore is rescue.Undo on the nodes that replicate the tables, once they have each other's writes. The versions of
+// Restore is bykey.Undo on the nodes that replicate the tables, once they have each other's writes. The versions of
 // one table follow each other.
 func (r *Restorer) Restore(ctx context.Context, versions []gate.Saved, dryRun bool) ([]bykey.Undone, error) {
 	m := r.on

@@ -49,7 +49,7 @@ func (g *Gate) Begin(p Purpose) *Repair {
 // Automatic reports whether an agent makes the repair, and not an operator's command.
 func (r *Repair) Automatic() bool { return r != nil && r.gate.agent != nil }
 
-// Admit implements rescue.Gate. With an Intent that replaces nothing, a caller can ask beforehand.
+// Admit implements gate.Gate. With an Intent that replaces nothing, a caller can ask beforehand.
 func (r *Repair) Admit(ctx context.Context, what gate.Intent) error {
 	req := permit.Request{
 		Work: r.purpose.Work, Automatic: r.Automatic(), Begun: r.begun.Load(), Among: r.purpose.Among, Carries: r.purpose.Node,
@@ -104,7 +104,7 @@ func (r *Repair) admitAutomatic(ctx context.Context, req permit.Request) error {
 	return nil
 }
 
-// Save implements rescue.Gate.
+// Save implements gate.Gate.
 func (r *Repair) Save(_ context.Context, versions []gate.Saved) error {
 	if err := r.file.Save(versions); err != nil {
 		return err

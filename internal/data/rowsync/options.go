@@ -21,9 +21,9 @@ type Node struct {
 	Connect func(ctx context.Context) (*pgconn.PgConn, error)
 	// Authors maps the names of the node's replication origins to nodes.
 	Authors map[string]string
-	// Gate admits repairs and saves what they replace; see rescue.Peer.
+	// Gate admits repairs and saves what they replace; see bykey.Peer.
 	Gate gate.Gate
-	// History is the node's log; see rescue.Peer.
+	// History is the node's log; see bykey.Peer.
 	History *evidence.History
 }
 
@@ -85,7 +85,7 @@ type Options struct {
 	Copies bool
 	// Purposeful leaves tables alone whose rows may differ on purpose.
 	Purposeful bool
-	// Deleted says which missing rows were deleted; see rescue.RowSet.
+	// Deleted says which missing rows were deleted; see bykey.RowSet.
 	Deleted []bykey.Deletion
 	// DeletedOf is asked for that again, for each table that differs, once it is known how many rows each
 	// node had before any was repaired.

@@ -205,7 +205,7 @@ func (t *Table) Partial() bool {
 	return t.Unexplored > 0 || t.Listed < t.Differing+t.Unsettled
 }
 
-// RowVersions returns the versions in the form of package rescue.
+// RowVersions returns the versions in the form of package bykey.
 func (d Difference) RowVersions() (out []bykey.RowVersion) {
 	for _, v := range d.Versions {
 		version := bykey.RowVersion{Node: v.Node, Present: v.Copies > 0, Digest: v.Digest, Author: v.Author, Undated: v.Undated}

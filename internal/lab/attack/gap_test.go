@@ -27,7 +27,7 @@ type gap struct {
 	SourceOrigin     string
 	SourceAuthors    map[string]string
 	Target           apply.Target
-	// Settle is that of rescue.Gap.
+	// Settle is that of replay.Gap.
 	Settle func(context.Context) (topology.LSN, error) `json:"-"`
 
 	Clone string

@@ -37,7 +37,7 @@ func (b batch) table() topology.TableName {
 	return topology.TableName{Schema: string(b.Schema), Name: string(b.Table)}
 }
 
-// Version is a rescue.Saved in JSON, without the names of its table and columns.
+// Version is a gate.Saved in JSON, without the names of its table and columns.
 type Version struct {
 	Key     []Text    `json:"key"`
 	Copies  int       `json:"copies,omitempty"`
