@@ -159,15 +159,19 @@ func (m *missed) compare(ctx context.Context, set bykey.RowSet, repair bool) ([]
 	return res.Report.Differences, err
 }
 
-// takeBack removes the lent rows, unless the provider has them by now.
-func (m *missed) takeBack(ctx context.Context) error {
+// takeBack removes the lent rows, unless the provider has them by now. One that others reference stays, with an error.
+func (m *missed) takeBack(ctx context.Context) (failed error) {
 	for _, row := range m.lent {
-		if _, err := m.compare(ctx, bykey.RowSet{
+		found, err := m.compare(ctx, bykey.RowSet{
 			Table: row.TableName, KeyColumns: row.Columns, Keys: []keyset.Key{row.Key},
 			Deleted: []bykey.Deletion{{Holder: m.provider, Author: m.provider, At: m.lacked}},
-		}, true); err != nil {
-			return fmt.Errorf("a row of %s that was put on %s for an apply worker may still be there: %w", row.TableName, m.node, err)
+		}, true)
+		if err == nil && len(found) > 0 && found[0].Problem != "" {
+			err = errors.New(found[0].Problem)
+		}
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("a row of %s that was put on %s for an apply worker may still be there: %w", row.TableName, m.node, err))
 		}
 	}
-	return nil
+	return failed
 }

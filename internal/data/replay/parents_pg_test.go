@@ -109,6 +109,7 @@ func TestReplayKeepsParents(t *testing.T) {
 			} else {
 				_, _, err := l.replay()
 				l.wantFault(err, "constraint_violated", "on "+c.keeps+", rows of public.orders")
+				l.wantSaved()
 			}
 			l.holds("n2", "users", c.users[0])
 			l.holds("n3", "users", c.users[1])

@@ -179,6 +179,27 @@ func (t *Compared) holdParents(ctx context.Context, edits []edit) (free []edit, 
 	return free, held, nil
 }
 
+// findChildren gives a problem to a ruling that would delete a parent for good.
+func (m *Ruling) findChildren(ctx context.Context) error {
+	if m.Winner >= 0 || m.Returns {
+		return nil
+	}
+	if err := m.Table.openGuards(ctx); err != nil {
+		return err
+	}
+	for _, at := range m.Losers {
+		r := m.Table.On[at]
+		found, err := r.guard.Children(ctx, r.Conn, []integrity.Write{{Key: m.Key}})
+		if err != nil {
+			return r.Wrap(err)
+		}
+		if found[0] != nil {
+			m.problem = found[0]
+		}
+	}
+	return nil
+}
+
 // excuseOrphans lets refused rows violate the foreign keys that they violate on the node whose version they get. Such
 // a key is NOT VALID, or was broken by replication itself: a copy of the row does no new harm, and is what replication
 // would have delivered.

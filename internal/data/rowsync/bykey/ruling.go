@@ -34,6 +34,11 @@ func (v *Verifier) Remove(ctx context.Context, t *Compared, all []*Ruling, on ..
 	for _, m := range all {
 		m.Losers, m.Reason, m.problem = on, conflict.InTheWay, nil
 	}
+	if len(all) == 1 { // it waits for no other row, so need not be announced and saved to be refused
+		if err := all[0].findChildren(ctx); err != nil || all[0].problem != nil {
+			return err
+		}
+	}
 	err := v.enqueue(ctx, t, all, func(ctx context.Context, rows RowSet) (err error) {
 		for _, at := range on {
 			if tell := t.On[at].removing; err == nil && tell != nil {
