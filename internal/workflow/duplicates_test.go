@@ -223,3 +223,23 @@ func TestRebuildWithAHotRow(t *testing.T) {
 	})
 	succeeds(ctx, l, env, ofN1(ctx, l, planner.Rebuild), executor.Rejoined)
 }
+
+// n3 lacks a transaction of the lost n1, and the survivors have stopped at each other's rows.
+func TestRecoveryResolvesDuplicates(t *testing.T) {
+	t.Parallel()
+	ctx, l := knownLab(t)
+	l.Must(errors.Join(l.Engine.CreateSeed(ctx, "n2", "n3"), l.Engine.Promote(ctx, "n2", "n3")))
+	sub, _ := l.Engine.Observe(ctx, "n3").From("n1")
+	known := engine.MemoryOf(l.Engine.Observe(ctx, "n1"))
+	_, err := l.Engine.Fence(ctx, "n3", sub, known.Server())
+	l.Must(err)
+	l.Exec("n1", `insert into t values (1, 'n1')`)
+	l.Arrives(ctx, "n1", "n2")
+	l.Must(l.Mesh.Kill(ctx, "n1"))
+	collide(ctx, l, "n2", `insert into t values (2, 'n2')`, "n3", `insert into t values (2, 'n3')`)
+
+	succeeds(ctx, l, envOf(l, "n1"), recoveryOfN1(ctx, l, known), executor.Verified)
+	for _, n := range []string{"n2", "n3"} {
+		l.Have(ctx, t, n, "1n1 2n3")
+	}
+}

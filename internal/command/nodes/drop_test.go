@@ -38,7 +38,7 @@ func TestDrop(t *testing.T) {
 
 	var dry droppedDoc
 	l.ok(&dry, "drop", "n1", "--dry-run")
-	if len(dry.Removed) == 0 || l.left("n2") == 0 || dry.Lines != "lines 4 to 7" || dry.Event != "" {
+	if len(dry.Removed) == 0 || l.left("n2") == 0 || dry.Lines != "lines 6 to 9" || dry.Event != "" {
 		t.Fatalf("dry run: %+v, %d left", dry, l.left("n2"))
 	}
 	// Only n1 knew which slots it read from: they are listed, and dropped by name.

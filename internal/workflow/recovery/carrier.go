@@ -40,10 +40,15 @@ func (r *Run) unblockScope(p planner.Plan) func(context.Context) (wait.Scope, er
 	}
 }
 
-// Settle implements gap.Others.
+// Settle implements gap.Others. In the middle of the gap it is called because a row of the gap has met another one with
+// its unique value. The replay decides that itself, by the recovery's policy, which may differ from that for links.
 func (c *survivors) Settle(ctx context.Context) (topology.LSN, error) {
 	c.r.waiter.SetCarrying(c.laggard.Target, false)
-	return c.r.awaitCaughtUp(ctx, c.wait, c.plan, c.laggard.Source)
+	await := c.wait.Await
+	if at, _ := c.laggard.Progress(); at < c.laggard.To {
+		await = c.wait.AwaitOnly
+	}
+	return c.r.awaitCaughtUp(ctx, await, c.plan, c.laggard.Source)
 }
 
 // Free implements gap.Others. The failing worker may be on a laggard whose own replay has finished

@@ -10,8 +10,8 @@ import (
 
 	"healer/executor"
 	"healer/internal/workflow/step"
-	"healer/internal/workflow/wait"
 	"healer/planner"
+	"healer/postgres/engine"
 	"healer/topology"
 )
 
@@ -27,11 +27,11 @@ func (r *Run) withoutLost(p planner.Plan) planner.Plan {
 
 // awaitCaughtUp waits until each survivor has applied what the others had committed, and returns the end
 // of the source's log then. If one of them is lost meanwhile, the wait starts again without it.
-func (r *Run) awaitCaughtUp(ctx context.Context, w *wait.Wait, p planner.Plan, source string) (topology.LSN, error) {
+func (r *Run) awaitCaughtUp(ctx context.Context, await func(context.Context, []engine.Pair) error, p planner.Plan, source string) (topology.LSN, error) {
 	for {
 		now := r.withoutLost(p)
 		waiting, end := executor.UntilLost(ctx, lostPoll, func() error { return r.anyLost(now.Survivors) })
-		err := w.Await(waiting, step.Mutual(now.Survivors))
+		err := await(waiting, step.Mutual(now.Survivors))
 		again := waiting.Err() != nil && ctx.Err() == nil
 		end()
 		switch {

@@ -64,7 +64,7 @@ func TestWaitGoesOnWithoutTheLost(t *testing.T) {
 		e := &stuck{on: "n4", waits: func() { lost.Store(&[]string{"n1", "n4"}) }}
 		r := e.run(func() []string { return *lost.Load() })
 		p := planner.Plan{Survivors: []string{"n2", "n3", "n4"}}
-		at, err := r.awaitCaughtUp(t.Context(), r.waiter.Begin(wait.Options{}), p, "n2")
+		at, err := r.awaitCaughtUp(t.Context(), r.waiter.Begin(wait.Options{}).Await, p, "n2")
 		want := []engine.Pair{{From: "n2", To: "n3"}, {From: "n3", To: "n2"}}
 		if err != nil || at != 7 || !slices.Equal(e.passed, want) {
 			t.Errorf("at %v, %v; waited for %v, want %v", at, err, e.passed, want)
@@ -95,7 +95,7 @@ func TestWaitEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		r := (&stuck{on: "n3", waits: cancel}).run(func() []string { return nil })
-		if _, err := r.awaitCaughtUp(ctx, r.waiter.Begin(wait.Options{}), planner.Plan{Survivors: []string{"n2", "n3"}}, "n2"); !errors.Is(err, context.Canceled) {
+		if _, err := r.awaitCaughtUp(ctx, r.waiter.Begin(wait.Options{}).Await, planner.Plan{Survivors: []string{"n2", "n3"}}, "n2"); !errors.Is(err, context.Canceled) {
 			t.Errorf("it ended with %v", err)
 		}
 	})

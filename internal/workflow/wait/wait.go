@@ -146,6 +146,11 @@ func (f *Wait) Await(ctx context.Context, pairs []engine.Pair) error {
 	}
 }
 
+// AwaitOnly is Await for a caller that decides about duplicates itself, if the wait does not end in time.
+func (f *Wait) AwaitOnly(ctx context.Context, pairs []engine.Pair) error {
+	return f.r.barrier(ctx, pairs)
+}
+
 // untilStopped is the barrier, or the cause for which it was interrupted.
 func (f *Wait) untilStopped(ctx context.Context, pairs []engine.Pair) error {
 	watched, interrupt := context.WithCancelCause(ctx)
