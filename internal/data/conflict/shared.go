@@ -92,4 +92,4 @@ func RenumberOn(node string) string {
 const Renumber = "to keep all rows, before a client changes one: healer pause; give each node its own numbers (healer doctor prints the SQL); " +
 	"on EVERY node that has inserted one of these rows, give it a new number in a session that is not replicated: " +
 	"SELECT pg_replication_origin_create('renumber'); SELECT pg_replication_origin_session_setup('renumber'); UPDATE ... SET COLUMN = DEFAULT WHERE ...; " +
-	"then repair, refresh or readmit again, and healer resume. If they are versions of one row after all, use healer verify --repair --source NODE --tables TABLE"
+	"then repair, refresh or readmit again, and healer resume. If they are versions of one row after all, use healer verify --repair --source NODE --tables TABLE --dry-run"
