@@ -65,7 +65,7 @@ func All() []Mutant {
 			},
 		}},
 		{Name: "no_compare", What: "the rows that the gap touched are not compared", edits: []edit{
-			{"internal/workflow/recovery/verify.go", `report, err := r.compare(ctx, p, touched)`, `report, err := bykey.VerifyReport{}, error(nil)`},
+			{"internal/workflow/recovery/verify.go", `report, err := r.compare(ctx, p, touched)`, `report, err := compared{}, error(nil)`},
 		}},
 		{Name: "oldest_wins", What: "of two versions of a row the older one wins", Plot: "late", edits: []edit{
 			{"internal/data/conflict/claim.go", `return a.beats(b)`, `return b.beats(a)`},
