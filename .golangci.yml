@@ -258,6 +258,7 @@ linters:
           files: ["${config-path}/internal/data/apply/*.go", "${config-path}/internal/data/rowsync/bykey/*.go", "!$test"]
           allow:
             - $gostd
+            - healer/postgres$
             - healer/topology
             - healer/internal/data/keyset$
             - healer/internal/data/conflict$

@@ -183,7 +183,8 @@ func TestRefusalsArePublishedOnce(t *testing.T) {
 	} {
 		table := newTable()
 		for i, s := range steps {
-			now, got := start.Add(time.Duration(i)*Patience/2), false
+			now := start.Add(time.Duration(i) * Patience / 2)
+			var got bool
 			if s.plan.Kind == planner.Relay {
 				refused := map[planner.Direction]*planner.Refusal{}
 				if s.refusal != nil {

@@ -113,16 +113,16 @@ func (r *Restorer) withTable(ctx context.Context, peers []bykey.Peer, table topo
 		nodes = r.specs[i].Nodes
 	}
 	for _, name := range nodes {
-		peer := bykey.Peer{Node: name}
-		if !slices.ContainsFunc(peers, func(p bykey.Peer) bool { return p.Node == name }) {
+		at := slices.IndexFunc(peers, func(p bykey.Peer) bool { return p.Node == name })
+		if at < 0 {
 			conn, err := r.on.Servers[name].Session(ctx)
 			if err != nil {
 				return peers, postgres.Wrap(name, err)
 			}
 			n, _ := r.on.group.Seen.Node(name)
-			peer = r.on.repair.Peer(n, conn)
+			at, peers = len(peers), append(peers, r.on.repair.Peer(n, conn))
 		}
-		peers = bykey.WithTable(peers, peer, table)
+		peers[at].Tables = append(peers[at].Tables, table)
 	}
 	return peers, nil
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"healer/internal/data/conflict"
-
 	"healer/internal/data/integrity"
 	"healer/internal/data/schema"
 	"healer/internal/data/wal"

@@ -227,7 +227,8 @@ func (l *Backlog) duel(in, here conflict.Rival, what func() string) apply.Ruling
 	if wins {
 		loser, home = here, l.node
 	}
-	because, hint := "", "to keep both, give one of the rows another value on the node that wrote it"
+	var because string
+	hint := "to keep both, give one of the rows another value on the node that wrote it"
 	switch ask {
 	case conflict.AskPolicy:
 		because = "recovery.conflicts is stop"

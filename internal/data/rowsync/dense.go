@@ -55,7 +55,7 @@ func (j *job) mayDiffer(ctx context.Context, columns []string, keys int) func(ke
 	if len(ofRow) == 0 {
 		return nil
 	}
-	_, rows = most(totals)
+	rows = most(totals)
 	j.layout = layoutFor(j.opts, rows, bytes)
 	unequal := j.unequalRows(ctx, ofRow, max(1, int(rowsPerKey*int64(keys)/rows)))
 	if unequal == nil {

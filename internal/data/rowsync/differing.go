@@ -32,7 +32,7 @@ func suspects(nodes [][]sum, limit int64) [][]int {
 		if alike(sums) {
 			continue
 		}
-		_, rows := most(sums)
+		rows := most(sums)
 		if len(groups) == 0 || rows > room {
 			groups = append(groups, nil)
 			room = limit

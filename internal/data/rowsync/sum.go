@@ -26,14 +26,12 @@ func alike(sums []sum) bool {
 	return true
 }
 
-// most returns the index of the node with the most rows, and their number.
-func most(sums []sum) (at int, rows int64) {
-	for i, s := range sums {
-		if s.rows > sums[at].rows {
-			at = i
-		}
+// most returns how many rows the node with the most has.
+func most(sums []sum) (rows int64) {
+	for _, s := range sums {
+		rows = max(rows, s.rows)
 	}
-	return at, sums[at].rows
+	return rows
 }
 
 // parseSum reads the three columns of a sum; without rows they are NULL.

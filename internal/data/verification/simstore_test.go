@@ -287,7 +287,11 @@ func (s simStore) whole(ctx context.Context, g *mesh.Group, table rowsync.Spec, 
 		for _, k := range keys {
 			set.Keys = append(set.Keys, keyset.Key{k})
 		}
-		found, err := on.(simSessions).compareSet(ctx, table.Nodes, set, opts.Barrier, bykey.Policy{})
+		sessions, ok := on.(simSessions)
+		if !ok {
+			return report, fmt.Errorf("sessions of type %T", on)
+		}
+		found, err := sessions.compareSet(ctx, table.Nodes, set, opts.Barrier, bykey.Policy{})
 		if err != nil {
 			return report, fmt.Errorf("table %s: %w", table.Name, err)
 		}

@@ -93,7 +93,10 @@ func TestARowAllocatesNothing(t *testing.T) {
 	r := NewReader(from)
 	var seen PerRelation[int]
 	allocations := testing.AllocsPerRun(5, func() {
-		for c := range r.Changes(t.Context()) {
+		for c, err := range r.Changes(t.Context()) {
+			if err != nil {
+				t.Fatal(err)
+			}
 			seen.Of(c.Rel)
 		}
 		from.messages = rows
