@@ -66,7 +66,7 @@ func (a *Agent) newScheduler(j *jobs, gate *repairs.Gate) *scheduler {
 		runEnv: workflow.Env{
 			Config: a.cfg, Engine: a.engine, Servers: a.servers, Repairs: gate, Name: a.node, Publisher: a.reporter,
 			Journal: executor.Recorders{executor.Publishing{Local: a.journal, Publisher: a.bus, Cluster: a.cfg.Cluster}, a.tracer},
-			Log:     a.log, Lost: j.observer.lost, SpillDir: a.spill, SafePoint: j.local.safePoint, Failpoint: failpoint(),
+			Log:     a.log, Lost: j.observer.lost, Paused: a.orders.paused, SpillDir: a.spill, SafePoint: j.local.safePoint, Failpoint: failpoint(),
 		},
 		replacedRows: a.dir.file("replaced-rows.jsonl"),
 		notes:        planner.Notes{Sighted: a.memory.sightings()}, left: leftRows{}, relayTotals: map[planner.Direction]*relayTotal{},

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -86,21 +87,18 @@ func (ord *orders) policy() planner.Policy {
 			p.WitnessesAlive++
 		}
 	}
-	for node := range ord.suspended() {
-		p.Maintenance = append(p.Maintenance, node)
-	}
-	slices.Sort(p.Maintenance)
+	p.Maintenance = ord.maintained()
 	return p
 }
 
-// maintained are the nodes under maintenance.
-func (ord *orders) maintained() (nodes []string) {
-	for _, e := range ord.control.Active(time.Now()) {
-		if e.Kind == control.Maintenance {
-			nodes = append(nodes, e.Subject)
-		}
-	}
-	return nodes
+// maintained are the nodes under maintenance, sorted.
+func (ord *orders) maintained() []string { return slices.Sorted(maps.Keys(ord.suspended())) }
+
+// paused reports whether the healing of the node, or of all, is paused.
+func (ord *orders) paused(node string) bool {
+	return slices.ContainsFunc(ord.control.Active(time.Now()), func(e control.Entry) bool {
+		return e.Kind == control.Pause && (e.Subject == "" || e.Subject == node)
+	})
 }
 
 // cancelled reports whether an operator has cancelled the node's recovery.

@@ -19,6 +19,7 @@ import (
 	"healer/internal/workflow/link"
 	"healer/internal/workflow/member"
 	"healer/internal/workflow/step"
+	"healer/internal/workflow/wait"
 	"healer/internal/workflow/workflowtest"
 	"healer/planner"
 	"healer/postgres/engine"
@@ -202,6 +203,36 @@ func TestRejoinResolvesDuplicatesOrAsks(t *testing.T) {
 	l.Must(l.Mesh.WaitCaughtUp(ctx))
 	keptN2(ctx, l)
 	allHave(ctx, l, "1n3")
+}
+
+// leftAlone fails unless n2 and n3 still have the rows with which they have collided.
+func leftAlone(ctx context.Context, l workflowtest.Lab, err error) {
+	l.Helper()
+	if err == nil {
+		l.Error("it has ended although a link is stopped")
+	}
+	l.Have(ctx, l.T, "n2", "1n2")
+	l.Have(ctx, l.T, "n3", "1n3")
+}
+
+func TestADryRunResolvesNoDuplicate(t *testing.T) {
+	t.Parallel()
+	ctx, l := knownLab(t)
+	job := ofN1(ctx, l, planner.Readmit)
+	job.Member.CatchUp = 5 * time.Second
+	collide(ctx, l, "n2", `insert into t values (1, 'n2')`, "n3", `insert into t values (1, 'n3')`)
+	_, err := Inspect(ctx, envOf(l), job, true)
+	leftAlone(ctx, l, err)
+}
+
+func TestAWaitLeavesAPausedNodeAlone(t *testing.T) {
+	t.Parallel()
+	ctx, l := knownLab(t)
+	env, job := envOf(l), ofN1(ctx, l, planner.Readmit)
+	env.Paused = func(node string) bool { return node == "n3" }
+	collide(ctx, l, "n2", `insert into t values (1, 'n2')`, "n3", `insert into t values (1, 'n3')`)
+	nodes := []string{"n2", "n3"}
+	leftAlone(ctx, l, open(env, job).waiter.Barrier(wait.Options{Nodes: nodes, Limit: 5 * time.Second}, step.Mutual(nodes))(ctx))
 }
 
 // A row that is written all the time cannot be compared. That does not show that the copy is wrong.

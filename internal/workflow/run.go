@@ -45,6 +45,8 @@ type Env struct {
 	Log       *slog.Logger
 	// Lost returns the nodes that are judged lost by now.
 	Lost func() []string
+	// Paused is that of wait.Waiter. Commands are not paused.
+	Paused func(node string) bool
 	// SpillDir and SafePoint are those of gap.Options.
 	SpillDir  string
 	SafePoint func(source, origin string, from topology.LSN) (topology.LSN, bool)
@@ -151,6 +153,7 @@ func open(env Env, job Job) *run {
 	r := &run{Env: env, job: job, nodes: step.NewNodes(env.Engine, o, job.Observation)}
 	r.duplicates = link.NewResolver(env.Engine, r.nodes)
 	r.waiter = wait.New(env.Engine, r.nodes, r.duplicates)
+	r.waiter.Paused = env.Paused
 	return r
 }
 

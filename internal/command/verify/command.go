@@ -19,7 +19,6 @@ import (
 	"healer/internal/data/repairs"
 	"healer/internal/data/repairs/permit"
 	"healer/internal/data/rowsync"
-	"healer/internal/workflow"
 )
 
 // The exit codes; 64 is wrong usage, as everywhere.
@@ -216,10 +215,9 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 		return nil, err
 	}
 	defer m.Close()
-	var gap workflow.Job
 	if s.origin != "" {
 		m.repair = m.Repairs.Begin(repairs.Purpose{Work: permit.Verify, Node: s.origin, Among: nodes})
-		if gap, err = m.planRows(s.origin); err != nil {
+		if err := m.fencedOff(s.origin); err != nil {
 			return nil, err
 		}
 	}
@@ -252,7 +250,7 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 	report := new(rowsync.Report)
 	if s.origin == "" {
 		*report, err = m.compare(ctx, tables, o)
-	} else if report, err = m.carryRows(ctx, gap, tables, o); report == nil {
+	} else if report, err = m.carryRows(ctx, s.origin, tables, o); report == nil {
 		return nil, errOf(ctx, err)
 	}
 	return s.document(m, *report, err), errOf(ctx, err)

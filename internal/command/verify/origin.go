@@ -13,33 +13,28 @@ import (
 	"healer/topology"
 )
 
-// planRows plans the recovery of a lost node by rows. All survivors must be fenced off from it already: the command
-// fences nobody.
-func (m *comparison) planRows(origin string) (workflow.Job, error) {
+// fencedOff fails unless all survivors are fenced off from a lost node: the command fences nobody.
+func (m *comparison) fencedOff(origin string) error {
 	for _, n := range m.group.Nodes {
 		sub, ok := n.From(origin)
 		if _, fenced := n.FenceOf(origin); !ok || !fenced || sub.Enabled || sub.Worker != topology.WorkerNone {
-			return workflow.Job{}, &topology.Fault{
+			return &topology.Fault{
 				Class: topology.Transient, Code: "not_fenced", Node: n.Name,
 				Hint: "let an agent run: it fences the survivors off from a lost node; see healer status",
 				Err:  fmt.Errorf("%s is not fenced off from %s: what it has of it may change", n.Name, origin),
 			}
 		}
 	}
+	return nil
+}
+
+// carryRows plans and runs the recovery of a lost node by rows, with the command's options for the comparison.
+// The report is nil if nothing was compared.
+func (m *comparison) carryRows(ctx context.Context, origin string, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
 	job, refusal := (&workflow.Rows{Among: m.group.Names(), Repair: m.repair}).Job(origin, m.group.Seen)
 	if refusal != nil {
-		return job, faultOf(refusal)
+		return m.refuseRows(ctx, planner.Plan{}, refusal, tables, o)
 	}
-	return job, nil
-}
-
-func faultOf(r *planner.Refusal) error {
-	return &topology.Fault{Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: errors.New(r.Why)}
-}
-
-// carryRows runs that plan, with the command's options for the comparison.
-// The report is nil if nothing was compared.
-func (m *comparison) carryRows(ctx context.Context, job workflow.Job, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
 	c, p, env := &carrier{options: o}, job.Plan, m.Env("healer-verify")
 	job.Rows.Compare, env.Lost = c.compare, func() []string { return job.Trigger.Lost }
 	refusal, err := workflow.Rehearse(ctx, env, job)
@@ -70,12 +65,15 @@ func (m *comparison) carryRows(ctx context.Context, job workflow.Job, tables []r
 
 // refuseRows returns the refusal as an error. A dry run lists the rows nevertheless.
 func (m *comparison) refuseRows(ctx context.Context, p planner.Plan, r *planner.Refusal, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
-	refused := faultOf(r)
+	refused := &topology.Fault{Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: errors.New(r.Why)}
 	if o.Repair {
 		return nil, refused
 	}
 	report, err := m.compare(ctx, tables, o)
-	report.Notes = append(append(report.Notes, carried(p, report, false)...), "NOT TO BE REPAIRED LIKE THIS: "+refused.Error())
+	if len(p.Lanes) > 0 {
+		report.Notes = append(report.Notes, carried(p, report, false)...)
+	}
+	report.Notes = append(report.Notes, "NOT TO BE REPAIRED LIKE THIS: "+refused.Error())
 	return &report, errors.Join(refused, err)
 }
 

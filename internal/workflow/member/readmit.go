@@ -18,6 +18,7 @@ import (
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
+	"healer/postgres/engine"
 	"healer/topology"
 )
 
@@ -64,6 +65,11 @@ func (r *readmission) beginMerge(ctx context.Context, dryRun bool) error {
 		Cluster: r.Config.Cluster, Node: r.node, Engine: r.Engine, Servers: r.Servers, Repair: r.waiter.Repair,
 		Tables: r.specs, Sends: map[string][]string{}, Barrier: r.barrier, CatchUp: r.CatchUp,
 		Prefer: r.Merge.Prefer, Keep: r.Merge.Keep, Replaced: r.Merge.Replaced, FullScan: r.Merge.FullScan, DryRun: dryRun,
+	}
+	if dryRun { // the run's own barrier resolves duplicates, which changes rows
+		o.Barrier = func(ctx context.Context, pairs []engine.Pair) error {
+			return r.limited(func(ctx context.Context) error { return r.Engine.Barrier(ctx, pairs) })(ctx)
+		}
 	}
 	for _, n := range r.seen.Names() {
 		o.Sends[n] = r.sends(n)

@@ -40,6 +40,10 @@ type Engine interface {
 // Waiter is what the waits of one run share. It is safe for concurrent use.
 type Waiter struct {
 	*step.Nodes
+	// Paused reports whether operators have paused the healing of a node. As the planner does, a wait then begins no
+	// resolution on its links. It may be nil.
+	Paused func(node string) bool
+
 	engine     Engine
 	duplicates *link.Resolver
 
@@ -131,13 +135,16 @@ func (f *Wait) Run(ctx context.Context, pairs []engine.Pair, touched []*keyset.T
 // Await returns when each pair's To has applied what its From had committed. It resolves the duplicates that Look
 // finds on these links meanwhile.
 func (f *Wait) Await(ctx context.Context, pairs []engine.Pair) error {
-	for {
-		err := f.untilStopped(ctx, pairs)
+	// Only a resolution renews the limit: another session may keep its turn for long.
+	for since := time.Now(); ; {
+		err := f.untilStopped(ctx, pairs, since)
 		links, stopped := errors.AsType[stoppedLinks](err)
 		if !stopped {
 			return err
 		}
-		if err = f.resolve(ctx, links); topology.ClassOf(err) == topology.Conflict {
+		if err = f.resolve(ctx, links); err == nil {
+			since = time.Now()
+		} else if topology.ClassOf(err) == topology.Conflict {
 			err = postgres.Pause(ctx, turnPause)
 		}
 		if err != nil {
@@ -151,8 +158,8 @@ func (f *Wait) AwaitOnly(ctx context.Context, pairs []engine.Pair) error {
 	return f.r.barrier(ctx, pairs)
 }
 
-// untilStopped is the barrier, or the cause for which it was interrupted.
-func (f *Wait) untilStopped(ctx context.Context, pairs []engine.Pair) error {
+// untilStopped is the barrier, or the cause for which it was interrupted. The limit counts from since.
+func (f *Wait) untilStopped(ctx context.Context, pairs []engine.Pair, since time.Time) error {
 	watched, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
 	f.awaited.Store(&awaited{pairs, interrupt})
@@ -170,7 +177,7 @@ func (f *Wait) untilStopped(ctx context.Context, pairs []engine.Pair) error {
 	limited := watched
 	if f.options.Limit > 0 {
 		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeout(watched, f.options.Limit)
+		limited, cancel = context.WithDeadline(watched, since.Add(f.options.Limit))
 		defer cancel()
 	}
 	err := f.r.barrier(limited, pairs)
@@ -215,7 +222,8 @@ func (f *Wait) interruptAtDuplicates(ctx context.Context, failing []worker) bool
 	}
 	var links stoppedLinks
 	suspects := slices.DeleteFunc(slices.Clone(now.pairs), func(p engine.Pair) bool {
-		return !slices.ContainsFunc(failing, func(w worker) bool { return w.node == p.To })
+		paused := f.r.Paused != nil && (f.r.Paused(p.From) || f.r.Paused(p.To))
+		return paused || !slices.ContainsFunc(failing, func(w worker) bool { return w.node == p.To })
 	})
 	if len(suspects) > 0 {
 		links = f.r.duplicates.Blocked(ctx, suspects)
