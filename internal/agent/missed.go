@@ -142,8 +142,8 @@ func (m *missed) copy(ctx context.Context) error {
 				m.lent = append(m.lent, row)
 			}
 		case slices.ContainsFunc(differing[0].Versions, func(v rowsync.Version) bool { return v.Node == m.node && v.Copies == 0 }):
-			if _, err := m.compare(ctx, set, true); err != nil {
-				return err
+			if err := m.write(ctx, set); err != nil {
+				return fmt.Errorf("a row of %s cannot be put on %s: %w", row.TableName, m.node, err)
 			}
 		}
 	}
@@ -159,16 +159,22 @@ func (m *missed) compare(ctx context.Context, set bykey.RowSet, repair bool) ([]
 	return res.Report.Differences, err
 }
 
+// write repairs one row. It fails if a constraint refuses that.
+func (m *missed) write(ctx context.Context, set bykey.RowSet) error {
+	found, err := m.compare(ctx, set, true)
+	if err == nil && len(found) > 0 && found[0].Problem != "" {
+		return errors.New(found[0].Problem)
+	}
+	return err
+}
+
 // takeBack removes the lent rows, unless the provider has them by now. One that others reference stays, with an error.
 func (m *missed) takeBack(ctx context.Context) (failed error) {
 	for _, row := range m.lent {
-		found, err := m.compare(ctx, bykey.RowSet{
+		err := m.write(ctx, bykey.RowSet{
 			Table: row.TableName, KeyColumns: row.Columns, Keys: []keyset.Key{row.Key},
 			Deleted: []bykey.Deletion{{Holder: m.provider, Author: m.provider, At: m.lacked}},
-		}, true)
-		if err == nil && len(found) > 0 && found[0].Problem != "" {
-			err = errors.New(found[0].Problem)
-		}
+		})
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("a row of %s that was put on %s for an apply worker may still be there: %w", row.TableName, m.node, err))
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/data/db"
 	"healer/internal/data/schema"
 )
 
@@ -49,7 +50,7 @@ const RDSReplication = "rds_replication"
 // can do all that Healer does. They adapt to the database themselves. They have to be run
 // again when a table or a subscription gets a new owner.
 func Statements(role string) []Statement {
-	r, l := schema.QuoteIdent(role), literal(role)
+	r, l := schema.QuoteIdent(role), db.QuoteLiteral(role)
 	return []Statement{
 		{"The role, without a password: give it one, or another way to log in, for pg_hba.conf", do(
 			"IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = " + l + ") THEN CREATE ROLE " + r + "; END IF;")},
@@ -95,14 +96,14 @@ func super(role, name string) string {
 func calls(role string) string {
 	var all []string
 	for _, f := range FunctionNames() {
-		all = append(all, literal(f))
+		all = append(all, db.QuoteLiteral(f))
 	}
 	return `DO $healer$
 DECLARE f text;
 BEGIN
  FOR f IN SELECT oid::pg_catalog.regprocedure FROM pg_catalog.pg_proc WHERE pronamespace = 'pg_catalog'::pg_catalog.regnamespace
   AND proname IN (` + strings.Join(all, ", ") + `) LOOP
-  EXECUTE 'GRANT EXECUTE ON FUNCTION ' || f || ` + literal(" TO "+role) + `;
+  EXECUTE 'GRANT EXECUTE ON FUNCTION ' || f || ` + db.QuoteLiteral(" TO "+role) + `;
  END LOOP;
 END $healer$`
 }
@@ -169,11 +170,3 @@ func Valid(role string) bool {
 }
 
 func do(body string) string { return "DO $healer$ BEGIN " + body + " END $healer$" }
-
-func literal(s string) string {
-	q := "'" + strings.ReplaceAll(s, "'", "''") + "'"
-	if strings.Contains(s, `\`) {
-		return "E" + strings.ReplaceAll(q, `\`, `\\`)
-	}
-	return q
-}

@@ -33,7 +33,7 @@ type Change struct {
 // Table is a table of T, with the statements by which it is changed.
 type Table struct {
 	*wal.Binding
-	// statements has the prepared statement of each shape.
+	// statements has the prepared statement of each shape, and of each check by its SQL.
 	statements map[string]*Statement
 	// shapes has the shapes for programs, nil for those that no program applies; see
 	// program.go.

@@ -113,7 +113,11 @@ func withChecks(ops []op) []op {
 		var checks []op
 		for _, c := range ops[i].checks {
 			assertion := c.Assertion()
-			checks = append(checks, op{Kind: wal.MsgBegin, lsn: ops[i].lsn, st: &Statement{sql: assertion.SQL}, params: assertion.Params, asserts: &c})
+			prepared := ops[i].Table.statements
+			if prepared[assertion.SQL] == nil {
+				prepared[assertion.SQL] = &Statement{sql: assertion.SQL}
+			}
+			checks = append(checks, op{Kind: wal.MsgBegin, lsn: ops[i].lsn, st: prepared[assertion.SQL], params: assertion.Params, asserts: &c})
 		}
 		ops = slices.Insert(ops, i+1, checks...)
 	}

@@ -140,6 +140,28 @@ func TestBlockingParentIsOnlyTakenOutToReturn(t *testing.T) {
 	l.everywhere("orders", "")
 }
 
+// The source has deleted a parent with its child, and given its unique value to another row. The parent's table comes first.
+func TestBlockingParentGoesAfterItsChildren(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, []string{`create table accounts (id int primary key, v text unique); create table orders (id int primary key, v int references accounts)`})
+	l.Exec("n1", `insert into accounts values (1, 'a@x'); insert into orders values (1, 1)`)
+	l.lose()
+	l.Exec("n2", `delete from orders; delete from accounts`)
+	l.CaughtUp("n2", "n3")
+	_, touched, err := l.replay()
+	l.Must(err)
+	l.Exec("n2", `insert into accounts values (2, 'a@x')`)
+
+	if _, err := unblock.Free(t.Context(), l.peers(), []string{"n3"}, touched, "n1", l.conflicts); !integrity.Violated(err) {
+		t.Errorf("the parent was not refused at first: %v", err)
+	}
+	_, err = unblock.Free(t.Context(), l.peers(), []string{"n3"}, touched, "n1", l.conflicts)
+	l.Must(err)
+	l.CaughtUp("n2", "n3")
+	l.everywhere("accounts", "(2,a@x)")
+	l.everywhere("orders", "")
+}
+
 // The laggard's index misses a row, so the replay skips its update.
 func TestGapMeetsADamagedIndex(t *testing.T) {
 	t.Parallel()

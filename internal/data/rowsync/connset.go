@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/db"
 )
 
 // connSet has one connection to each of some nodes; only one goroutine at a time uses each.
@@ -49,7 +51,7 @@ func (c *connSet) ask(ctx context.Context, at int, sql string, params ...[]byte)
 	if err != nil {
 		return nil, err
 	}
-	got, err := query(ctx, conn, sql, params...)
+	got, err := db.Query(ctx, conn, sql, params...)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.nodes[at].Name, err)
 	}

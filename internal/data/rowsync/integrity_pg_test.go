@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/db"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/lab/localpg/pgtest"
@@ -260,10 +261,10 @@ func TestLargeRepairStopsScanning(t *testing.T) {
 		return repaired
 	}
 	scanned := func(conn *pgconn.PgConn) string {
-		if _, err := query(t.Context(), conn, `select pg_stat_force_next_flush()`); err != nil {
+		if _, err := db.Query(t.Context(), conn, `select pg_stat_force_next_flush()`); err != nil {
 			t.Fatal(err)
 		}
-		got, err := query(t.Context(), conn, `select pg_stat_get_tuples_returned('public.t'::regclass)`)
+		got, err := db.Query(t.Context(), conn, `select pg_stat_get_tuples_returned('public.t'::regclass)`)
 		if err != nil {
 			t.Fatal(err)
 		}

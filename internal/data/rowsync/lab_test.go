@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"go.uber.org/goleak"
 
+	"healer/internal/data/db"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
@@ -82,7 +83,7 @@ func (p *pair) both(sql string) {
 // lines runs a query and returns its rows as text.
 func (p *pair) lines(node, sql string) [][]string {
 	p.Helper()
-	got, err := query(p.Context(), p.conns[node].PgConn(), sql)
+	got, err := db.Query(p.Context(), p.conns[node].PgConn(), sql)
 	if err != nil {
 		p.Fatalf("%s: %v\n%s", node, err, sql)
 	}

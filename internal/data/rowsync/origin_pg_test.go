@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"healer/internal/data/db"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -20,10 +21,10 @@ func TestRepairsInTwoDatabases(t *testing.T) {
 	p.exec("n1", `insert into t values (1)`)
 	holder := other.conns["n2"].PgConn()
 	pgtest.Eventually(t, limit, "the other database's repair has begun", func() error {
-		_, err := query(t.Context(), holder, `select pg_replication_origin_create('healer:repair:n1')
+		_, err := db.Query(t.Context(), holder, `select pg_replication_origin_create('healer:repair:n1')
 			where pg_replication_origin_oid('healer:repair:n1') is null`)
 		if err == nil {
-			_, err = query(t.Context(), holder, `select pg_replication_origin_session_setup('healer:repair:n1')`)
+			_, err = db.Query(t.Context(), holder, `select pg_replication_origin_session_setup('healer:repair:n1')`)
 		}
 		return err
 	})

@@ -113,7 +113,7 @@ func (r *run) repairDependent(ctx context.Context) error {
 		var rest []portion
 		count := 0
 		for _, j := range slices.Backward(r.jobs) {
-			if len(j.dependent) > 0 {
+			if len(j.dependent) > 0 && j.fit() {
 				rest, count, j.dependent = append(rest, portion{j, j.dependent}), count+len(j.dependent), nil
 			}
 		}
@@ -121,7 +121,12 @@ func (r *run) repairDependent(ctx context.Context) error {
 		for len(rest) > 0 {
 			var some []portion
 			some, rest = nextPortions(rest, mostAside)
-			if err := r.repairTogether(ctx, some, last); err != nil {
+			err := r.repairTogether(ctx, some, last)
+			if err != nil && ofTable(err) { // the other tables go on
+				for _, p := range some {
+					_ = p.problem(err)
+				}
+			} else if err != nil {
 				for _, p := range slices.Concat(some, rest) {
 					p.finished = false
 				}

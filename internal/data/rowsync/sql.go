@@ -88,12 +88,6 @@ func session(ctx context.Context, conn *pgconn.PgConn, timeout time.Duration, mo
 	return nil
 }
 
-// query runs one statement and returns its result as text; NULL is a nil slice.
-func query(ctx context.Context, conn *pgconn.PgConn, sql string, params ...[]byte) ([][][]byte, error) {
-	res := conn.ExecParams(ctx, sql, params, nil, nil, nil).Read()
-	return res.Rows, res.Err
-}
-
 // chunk is a range of pages of a table or of each partition.
 type chunk struct {
 	first, behind int64

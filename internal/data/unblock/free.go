@@ -51,11 +51,13 @@ func Free(ctx context.Context, peers []bykey.Peer, failing []string, touched *ke
 	}
 	tried = map[string]int{}
 	for _, some := range tables {
-		if err := free(ctx, v, some, failing, lost, tried); err != nil {
-			return tried, err
+		// The children of a parent that is refused may go with a later table, and the parent at the next call.
+		failed := free(ctx, v, some, failing, lost, tried)
+		if err = errors.Join(err, failed); failed != nil && !integrity.Violated(failed) {
+			break
 		}
 	}
-	return tried, nil
+	return tried, err
 }
 
 // unlike returns the touched rows of a table that the survivors do not have from the same write. A row that
@@ -78,11 +80,11 @@ func free(ctx context.Context, v *bykey.Verifier, some []*bykey.Suspect, failing
 	t := some[0].Table
 	some, err := v.Examine(ctx, t, some)
 	for at, name := range t.Names {
-		if err != nil || !slices.Contains(failing, name) {
+		if err != nil && !integrity.Violated(err) || !slices.Contains(failing, name) {
 			continue
 		}
-		var n int
-		if n, err = freeOn(ctx, v, t, some, at, lost); n > 0 {
+		n, failed := freeOn(ctx, v, t, some, at, lost)
+		if err = errors.Join(err, failed); n > 0 {
 			tried[name] += n
 		}
 	}
