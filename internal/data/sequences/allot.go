@@ -40,6 +40,9 @@ func Allot(ctx context.Context, job Job) (out Allotment, _ error) {
 			out.Crowded = append(out.Crowded, Collision{f.String(), [2]string{f.peers[0].node, r.Node}, sql})
 			continue
 		}
+		if f.Cycle { // it starts over at its first value, which has to be on the node's offset too
+			s.first = add(s.first, distance(s.first, s.start)%s.step)
+		}
 		all := f.turnSpan(span{s.first, s.last})
 		out.SQL = append(out.SQL, fmt.Sprintf("ALTER SEQUENCE %s INCREMENT %d MINVALUE %d MAXVALUE %d START %d RESTART",
 			schema.QuoteTable(f.TableName), f.Increment, all.from, all.to, f.turn(s.start)))

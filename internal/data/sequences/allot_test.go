@@ -22,6 +22,8 @@ func patterns() map[string]pattern {
 		"small":       {"AS smallint", true, true},
 		"outlier":     {"AS int", true, true},
 		"down":        {"INCREMENT -1", true, true},
+		"wraps":       {"MAXVALUE 100000000 CYCLE", true, true},
+		"down_wraps":  {"INCREMENT -1 MINVALUE -100000000 CYCLE", true, true},
 		"no_step":     {"START #", true, true},
 		"no_start":    {"INCREMENT 50", true, true},
 		"other_steps": {"INCREMENT #", true, true},
@@ -84,5 +86,20 @@ func (p pattern) check(t *testing.T, schema string, job sequences.Job) {
 	again, err := sequences.Allot(ctx, job)
 	if err != nil || len(found)+len(again.SQL)+len(again.Crowded) > 0 {
 		t.Errorf("afterwards: collisions %+v, allotment %+v, %v", found, again, err)
+	}
+	if strings.HasSuffix(schema, "wraps") {
+		checkWrap(t, schema, job)
+	}
+}
+
+// checkWrap lets the sequence start over on each node, where it has to stay on its offset.
+func checkWrap(t *testing.T, schema string, job sequences.Job) {
+	for node, server := range job.Servers {
+		var got [3]int64
+		must(t, server.JSON(t.Context(), &got, fmt.Sprintf(`SELECT jsonb_build_array(nextval(seqrelid),
+			setval(seqrelid, CASE WHEN seqincrement > 0 THEN seqmax ELSE seqmin END), nextval(seqrelid)) FROM pg_sequence WHERE seqrelid = '%s.s'::regclass`, schema)))
+		if (got[0]-got[2])%10 != 0 {
+			t.Errorf("%s gives %d, and %d once it has started over", node, got[0], got[2])
+		}
 	}
 }
