@@ -109,6 +109,11 @@ func (s *settings) run(cmd *cobra.Command, file string, check config.DSNCheck) e
 	if err != nil {
 		return err
 	}
+	for _, flag := range []string{"origin", "source", "prefer"} {
+		if f := cmd.Flags().Lookup(flag); f != nil && f.Changed && f.Value.String() == "" { // as from a variable that is not set
+			return cli.Usage(cmd, fmt.Errorf("--%s is empty: name one of %s", flag, strings.Join(c.Names(), ", ")))
+		}
+	}
 	nodes, patterns, err := s.check(c)
 	if err != nil {
 		return cli.Usage(cmd, err)
