@@ -31,8 +31,9 @@ func (r Resolution) YieldsToInsert(m BlockedInsert, lost string) (as keyset.Stam
 	names := []string{m.Node, m.Provider}
 	if m.Insert.After(has.Stamp) {
 		// The provider had this version and could still insert the row, so it had deleted
-		// it.
-		if !m.Had {
+		// it. But if it has that version now and draws the key from a sequence, it got it only after its own row had
+		// gone or been renumbered: the two are different rows, and for link healing to keep apart.
+		if !m.Had || m.Remote.Present && m.Remote.Write() == has.Write() && m.Remote.Sequence != "" {
 			return keyset.Stamp{}, false
 		}
 		return r.BlocksApply(Situation{

@@ -132,7 +132,7 @@ func (r Resolution) onEvidence(s Situation) Verdict {
 	}
 	winner := s.Versions[best]
 	deletion, deleted := r.deletion(s)
-	if deleted = deleted && (!winner.Dated() || deletion.beats(r.claim(s, best))); deleted {
+	if deleted = deleted && (!winner.Dated() || deletion.beats(r.claim(s, best)) || s.wentWithParent(winner, deletion.Stamp)); deleted {
 		winner = Version{Stamp: deletion.Stamp}
 	} else {
 		winner.Stamp = winner.Write()
@@ -151,11 +151,28 @@ func (r Resolution) onEvidence(s Situation) Verdict {
 	return s.stands(best, why)
 }
 
+// OverridesDeletion reports whether a version stands although a log shows a deletion of the row. The caller then has to
+// find out whether it is an Orphan.
+func (r Resolution) OverridesDeletion(s Situation) bool {
+	_, deleted := r.deletion(s)
+	return deleted && r.Decide(s).Winner >= 0
+}
+
+// wentWithParent reports whether a deletion stands against a later update, because the row's parent is gone too. To
+// keep the row would break a foreign key that PostgreSQL alone, which applies every deletion, would have left whole.
+func (s Situation) wentWithParent(winner Version, deletion keyset.Stamp) bool {
+	return !winner.Inserted.After(deletion) && !slices.ContainsFunc(s.Versions, func(v Version) bool { return v.Present && !v.Orphan })
+}
+
 // deletion returns the strongest deletion that a log shows, if a node lacks the row.
 func (r Resolution) deletion(s Situation) (best claim, found bool) {
 	consider := func(by keyset.Stamp) {
-		if at := slices.Index(s.Names, by.Author); s.Duplicate && at >= 0 && s.Versions[at].Present {
+		switch at := slices.Index(s.Names, by.Author); {
+		case at < 0:
+		case s.Duplicate && s.Versions[at].Present:
 			return // that node has deleted one of the two rows, and got the other afterwards
+		case s.Versions[at].Stamp == by && s.deletedOwnRow(at):
+			return
 		}
 		c := r.inOrder(s, r.claimOf(r.rank(s, by, slices.Contains(s.Touch.Holders, by.Author)), by))
 		if !found || c.beats(best) {

@@ -75,6 +75,19 @@ func (s Situation) birth(i int) birth {
 	}
 }
 
+// deletedOwnRow reports whether a node's deletion, or change of the key, was that of a row which it had inserted itself,
+// while another one with the same number exists that it has never had.
+func (s Situation) deletedOwnRow(i int) bool {
+	gone := s.Versions[i]
+	if gone.Absence != Logged || gone.Inserted.Author != s.Names[i] || gone.Moved || gone.Reinserted {
+		return false
+	}
+	return slices.ContainsFunc(s.Versions, func(v Version) bool {
+		by := v.Inserted.Author
+		return v.Present && v.Sequence != "" && by != "" && by != s.Names[i] && !v.Moved && !v.Reinserted && !gone.writtenBy(by)
+	})
+}
+
 // writtenBy reports whether the row has had a write of that node.
 func (v Version) writtenBy(node string) bool {
 	return v.Write().Author == node || v.Log != nil && slices.Contains(v.Log.Writers, node)
@@ -83,7 +96,7 @@ func (v Version) writtenBy(node string) bool {
 // RenumberOn is the remedy that keeps both rows while the INSERT of one still waits: it is then left out, and the row
 // arrives under its new number.
 func RenumberOn(node string) string {
-	return "to keep both rows, give each node its own numbers (healer doctor prints the SQL), then give the row on " + node +
+	return "to keep both rows, give each node its own numbers (docs/sequences.md#rows-with-one-number), then give the row on " + node +
 		" a new one: UPDATE ... SET COLUMN = DEFAULT"
 }
 

@@ -60,3 +60,37 @@ func TestSharedNumbers(t *testing.T) {
 		}
 	}
 }
+
+// n2 has renumbered its row 1, or deleted it. That says nothing about the row 1 that n3 has from n1.
+func TestDeletionOfAnotherRowWithTheNumber(t *testing.T) {
+	t.Parallel()
+	ofN1, ofN2, deletion := at(10, "n1"), at(20, "n2"), at(30, "n2")
+	kept := loggedSince(5, insertedBy(ofN1, row("a", ofN1)))
+	kept.Sequence = "s"
+	natural, updated := kept, kept
+	natural.Sequence, updated.Inserted = "", ofN2
+	gone := Version{Absence: Logged, Stamp: deletion, LogSince: 5, Inserted: ofN2}
+	hadBoth, same := gone, gone
+	hadBoth.Reinserted, same.Inserted = true, ofN1
+	for name, c := range map[string]struct {
+		n2, n3  Version
+		deleted bool
+	}{
+		"each has inserted its own": {gone, kept, false},
+		"no sequence":               {gone, natural, true},
+		"it is n1's row":            {same, kept, true},
+		"it is n2's row":            {gone, updated, true},
+		"n2 has had both":           {hadBoth, kept, true},
+	} {
+		for _, tombstone := range []*keyset.Stamp{nil, &deletion} {
+			d := LastUpdateWins.Decide(Situation{Names: []string{"n2", "n3"}, Versions: []Version{c.n2, c.n3}, Touch: &keyset.Row{Tombstone: tombstone}})
+			if (d.Reason == ByDeletion) != c.deleted {
+				t.Errorf("%s, tombstone %v: %+v", name, tombstone, d)
+			}
+		}
+	}
+	blocked := BlockedInsert{Node: "n3", Provider: "n2", Insert: ofN2, Local: kept, Remote: kept, Had: true}
+	if _, yes := LastUpdateWins.YieldsToInsert(blocked, "n1"); yes {
+		t.Error("the row is removed for n2's INSERT, although n2 has got it only since")
+	}
+}

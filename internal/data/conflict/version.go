@@ -37,6 +37,8 @@ type Version struct {
 	// number is also in its present residue class.
 	Sequence string
 	InSeries bool
+	// Orphan is set if the node lacks a parent of the row, and no row there references it. See OverridesDeletion.
+	Orphan bool
 }
 
 // Tuple names the table or partition that stores a version, and the transaction that stored it.

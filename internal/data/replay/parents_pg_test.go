@@ -162,6 +162,21 @@ func TestBlockingParentGoesAfterItsChildren(t *testing.T) {
 	l.everywhere("orders", "")
 }
 
+// The gap deletes a user with an order that the laggard has changed since. The later update does not bring the order back.
+func TestAnUpdateDoesNotOutliveItsParent(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, []string{usersAndOrders}, `insert into users values (1, 'a'), (2, 'b'); insert into orders values (1, 1), (2, 2)`)
+	l.Exec("n1", `delete from orders; delete from users where id = 1`)
+	l.lose()
+	l.Exec("n3", `update orders set v = v`)
+	_, touched, err := l.replay()
+	l.Must(err)
+	_, err = l.verify(touched)
+	l.Must(err)
+	l.everywhere("users", "(2,b)")
+	l.everywhere("orders", "(2,2)")
+}
+
 // The laggard's index misses a row, so the replay skips its update.
 func TestGapMeetsADamagedIndex(t *testing.T) {
 	t.Parallel()

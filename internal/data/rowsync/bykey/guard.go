@@ -200,6 +200,44 @@ func (m *Ruling) findChildren(ctx context.Context) error {
 	return nil
 }
 
+// findOrphans marks the versions without a parent, among those that would stand against a deletion. One that has children
+// is not marked: these would be orphans in its place. A merge has a check of its own.
+func (v *Verifier) findOrphans(ctx context.Context, t *Compared, all []*Suspect) error {
+	if t.Whole || t.fork != nil || t.On[0].reads != nil {
+		return nil
+	}
+	all = slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool {
+		return s.closed || !v.Policy.Conflicts.OverridesDeletion(v.Situation(s))
+	})
+	if len(all) == 0 {
+		return nil
+	}
+	if err := t.openGuards(ctx); err != nil {
+		return err
+	}
+	keys, deletions := keysOf(all), make([]integrity.Write, len(all))
+	for i, key := range keys {
+		deletions[i].Key = key
+	}
+	for at, r := range t.On {
+		if len(r.guard.Outgoing) == 0 {
+			continue
+		}
+		violated, err := r.guard.Orphans(ctx, r.Conn, keys)
+		if err != nil {
+			return r.Wrap(err)
+		}
+		children, err := r.guard.Children(ctx, r.Conn, deletions)
+		if err != nil {
+			return r.Wrap(err)
+		}
+		for i, s := range all {
+			s.Dated[at].Orphan = len(violated[i]) > 0 && children[i] == nil
+		}
+	}
+	return nil
+}
+
 // excuseOrphans lets refused rows violate the foreign keys that they violate on the node whose version they get. Such
 // a key is NOT VALID, or was broken by replication itself: a copy of the row does no new harm, and is what replication
 // would have delivered.

@@ -88,6 +88,9 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 	if err := v.closeConverted(ctx, t, confirmed); err != nil {
 		return err
 	}
+	if err := v.findOrphans(ctx, t, confirmed); err != nil {
+		return err
+	}
 	var todo []*Ruling
 	for _, s := range confirmed {
 		if d := v.decide(s); !s.closed && v.settle(s, d) {
