@@ -37,7 +37,7 @@ func Run(ctx context.Context, nodes []Node, tables []Spec, opts Options) (report
 type Report = rowsync.Report
 
 // Result is the result of the whole comparison.
-type Result = rowsync.Outcome
+type Result = rowsync.Result
 
 // The results. If a difference was found, the result is Differ even if something else was not compared.
 const (

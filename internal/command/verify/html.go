@@ -13,7 +13,7 @@ import (
 
 // html writes a self-contained page.
 func (d document) html(w io.Writer) error {
-	class := map[rowsync.Outcome]string{rowsync.Equal: "good", rowsync.Differ: "bad"}[d.Result]
+	class := map[rowsync.Result]string{rowsync.Equal: "good", rowsync.Differ: "bad"}[d.Result]
 	if class == "" {
 		class = "warn"
 	}

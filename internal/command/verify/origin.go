@@ -85,7 +85,7 @@ type carrier struct {
 	unequal bool
 }
 
-func (c *carrier) compare(ctx context.Context, g *mesh.Group, scope rowsync.Scope, step rowsync.Mode) (rowsync.Result, error) {
+func (c *carrier) compare(ctx context.Context, g *mesh.Group, scope rowsync.Scope, step rowsync.Mode) (rowsync.Outcome, error) {
 	o := c.options
 	o.Purposeful, o.Deleted, o.Contested = step.Purposeful, step.Deleted, o.Contested || step.Contested
 	res, err := rowsync.Run(ctx, g, scope, rowsync.Mode{Permit: step.Permit, Options: o})

@@ -152,7 +152,7 @@ func TestLayout(t *testing.T) {
 func TestConclude(t *testing.T) {
 	for name, c := range map[string]struct {
 		tables []Table
-		want   Outcome
+		want   Result
 	}{
 		"nothing compared":    {nil, Incomplete},
 		"equal":               {[]Table{{}, {}}, Equal},

@@ -12,15 +12,15 @@ import (
 	"healer/topology"
 )
 
-// Outcome is the result of the whole comparison in one word.
-type Outcome string
+// Result is the result of the whole comparison in one word.
+type Result string
 
 // The results. If a difference was found, the result is Differ even if something else was not
 // compared.
 const (
-	Equal      Outcome = "equal"
-	Differ     Outcome = "differ"
-	Incomplete Outcome = "incomplete"
+	Equal      Result = "equal"
+	Differ     Result = "differ"
+	Incomplete Result = "incomplete"
 )
 
 // Report is what a comparison has found.
@@ -29,7 +29,7 @@ type Report struct {
 	Nodes   []string `json:"nodes"`
 	// Repair is true if differences were to be repaired.
 	Repair  bool      `json:"repair"`
-	Result  Outcome   `json:"result"`
+	Result  Result    `json:"result"`
 	Started time.Time `json:"started"`
 	Seconds float64   `json:"seconds"`
 	// Rows is how many rows were compared: for each table, those of the node with the most.

@@ -46,15 +46,15 @@ func (m Mode) policy() bykey.Policy {
 
 // Scope is the rows to compare: All, Tables, Touched, Gap or Rows.
 type Scope interface {
-	compare(ctx context.Context, g *mesh.Group, m Mode) (Result, error)
+	compare(ctx context.Context, g *mesh.Group, m Mode) (Outcome, error)
 }
 
 // Run compares the rows of a scope on the nodes of a group, and repairs them if the mode says so. It never writes
 // to a table that one of the nodes is still copying.
 //
-// An error means that the comparison broke off; the Result has what was found until then. Rows that differ are no
-// error: see Result.Err.
-func Run(ctx context.Context, g *mesh.Group, scope Scope, m Mode) (Result, error) {
+// An error means that the comparison broke off; the Outcome has what was found until then. Rows that differ are no
+// error: see Outcome.Err.
+func Run(ctx context.Context, g *mesh.Group, scope Scope, m Mode) (Outcome, error) {
 	if m.Barrier == nil {
 		m.Barrier = g.Barrier
 	}
@@ -94,10 +94,10 @@ func All() Scope { return allTables{} }
 
 type allTables struct{}
 
-func (allTables) compare(ctx context.Context, g *mesh.Group, m Mode) (Result, error) {
+func (allTables) compare(ctx context.Context, g *mesh.Group, m Mode) (Outcome, error) {
 	tables, err := g.Tables(ctx)
 	if err != nil {
-		return Result{}, err
+		return Outcome{}, err
 	}
 	return Tables(Specs(tables)...).compare(ctx, g, m)
 }
@@ -116,9 +116,9 @@ func Tables(specs ...Spec) Scope { return someTables(specs) }
 
 type someTables []Spec
 
-func (specs someTables) compare(ctx context.Context, g *mesh.Group, m Mode) (Result, error) {
+func (specs someTables) compare(ctx context.Context, g *mesh.Group, m Mode) (Outcome, error) {
 	report, jobs, err := runOf(g, m).scanTables(ctx, specs)
-	res := resultOf(report)
+	res := outcomeOf(report)
 	for i, j := range jobs {
 		switch t := report.Tables[i]; {
 		case j.leave:
@@ -169,12 +169,12 @@ type someRows struct {
 	sets []bykey.RowSet
 }
 
-func (s someRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Result, error) {
+func (s someRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Outcome, error) {
 	began := time.Now()
 	peers, release, err := peersOf(ctx, g, m.Permit)
 	defer release()
 	if err != nil {
-		return Result{}, err
+		return Outcome{}, err
 	}
 	found, err := s.lookUp(ctx, s.having(peers), m)
 	report := newReport(m.Options, g.Names(), began)
@@ -192,7 +192,7 @@ func (s someRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Result, e
 		report.Tables = append(report.Tables, t)
 	}
 	report.end(err)
-	return resultOf(report), err
+	return outcomeOf(report), err
 }
 
 // having returns the peers that have one of the tables, each with its own.

@@ -41,7 +41,7 @@ func (l *linked) Barrier(context.Context, []engine.Pair) error {
 	return nil
 }
 
-func (l *linked) run(scope Scope, o Options) (Result, error) {
+func (l *linked) run(scope Scope, o Options) (Outcome, error) {
 	seen, servers := topology.Observation{}, map[string]countingServer{}
 	for node, provider := range map[string]string{"n1": "n2", "n2": "n1"} {
 		seen.Nodes = append(seen.Nodes, topology.NodeState{Name: node, Subscriptions: []topology.Subscription{{Provider: provider}}})

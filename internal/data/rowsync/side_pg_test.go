@@ -148,7 +148,7 @@ func (p *pair) check(rt *rapid.T, s shape) {
 	if diff := cmp.Diff(rows, got.Tables[0].Rows); diff != "" {
 		rt.Fatalf("rows (-plain +compare):\n%s", diff)
 	}
-	if want := map[bool]Outcome{true: Equal, false: Differ}[len(want) == 0]; got.Result != want || got.Partial {
+	if want := map[bool]Result{true: Equal, false: Differ}[len(want) == 0]; got.Result != want || got.Partial {
 		rt.Fatalf("result is %s (partial %v), want %s", got.Result, got.Partial, want)
 	}
 }

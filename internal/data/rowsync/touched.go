@@ -29,7 +29,7 @@ type touchedRows struct {
 	apart    []string
 }
 
-func (s touchedRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Result, error) {
+func (s touchedRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Outcome, error) {
 	began := time.Now()
 	s.keys = slices.DeleteFunc(slices.Clone(s.keys), func(k *keyset.Touched) bool { return k == nil })
 	hashed, stop := s.hashing(ctx, g, m)
@@ -45,13 +45,13 @@ func (s touchedRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Result
 		func() (err error) { tables, skipped, err = s.tables(ctx, g); return err })
 	defer release()
 	if err != nil {
-		return Result{}, err
+		return Outcome{}, err
 	}
 	for i, p := range peers {
 		peers[i].Tables, peers[i].Apart = tables[p.Node], slices.Contains(s.apart, p.Node)
 	}
 	found, err := bykey.VerifyTouched(ctx, peers, s.keys, m.Barrier, m.policy(), hashed)
-	res := resultOf(touchedReport(newReport(m.Options, g.Names(), began), found, m.complete().MaxDifferences, err))
+	res := outcomeOf(touchedReport(newReport(m.Options, g.Names(), began), found, m.complete().MaxDifferences, err))
 	res.Skipped, res.Conflicts, res.fault = skipped, found.Conflicts, found.Fault
 	return res, err
 }

@@ -61,7 +61,7 @@ func differs(d rowsync.Difference, a, b string) bool {
 	return da != db || na != nb
 }
 
-func (r *filling) compareAll(ctx context.Context) (rowsync.Result, error) {
+func (r *filling) compareAll(ctx context.Context) (rowsync.Outcome, error) {
 	g := r.group()
 	progress, end := r.Display.Comparing()
 	defer end()

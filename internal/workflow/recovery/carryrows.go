@@ -10,7 +10,7 @@ import (
 )
 
 // Comparer is rowsync.Run, or calls it with further options.
-type Comparer func(context.Context, *mesh.Group, rowsync.Scope, rowsync.Mode) (rowsync.Result, error)
+type Comparer func(context.Context, *mesh.Group, rowsync.Scope, rowsync.Mode) (rowsync.Outcome, error)
 
 // CompareTables makes the comparison by which the plan's first laggard gets its gap as rows, and nothing else.
 func (r *Run) CompareTables(ctx context.Context, p planner.Plan) error {

@@ -94,7 +94,7 @@ func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
 func (r *Run) compare(ctx context.Context, p planner.Plan, touched []*keyset.Touched) (all compared, err error) {
 	for again := true; again && err == nil; {
 		w := r.waiter.Begin(wait.Options{Nodes: p.Survivors, Unblock: r.unblockScope(p)})
-		var res rowsync.Result
+		var res rowsync.Outcome
 		res, err = r.compareOnce(ctx, p, append(slices.Clip(touched), r.waiter.Removed()...), w)
 		again = w.Removed() > 0
 		all.Rows = res.Rows
@@ -111,10 +111,10 @@ type compared struct {
 	Conflicts                 topology.ConflictLog
 }
 
-func (r *Run) compareOnce(ctx context.Context, p planner.Plan, touched []*keyset.Touched, w *wait.Wait) (rowsync.Result, error) {
+func (r *Run) compareOnce(ctx context.Context, p planner.Plan, touched []*keyset.Touched, w *wait.Wait) (rowsync.Outcome, error) {
 	resolution, err := r.Resolution(ctx, p.Survivors)
 	if err != nil {
-		return rowsync.Result{}, err
+		return rowsync.Outcome{}, err
 	}
 	received := func(ctx context.Context) (map[string][]topology.TableName, error) {
 		return r.Received(ctx, p.Node, p.Survivors...)

@@ -40,7 +40,7 @@ func (r *Run) checkCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) (executor.Result, error) {
 	nodes := append([]string{p.Node}, p.Survivors...)
 	var c comparison
-	var found rowsync.Result
+	var found rowsync.Outcome
 	for again := true; again; {
 		var err error
 		if !c.all { // rows that were removed meanwhile have marks of their own: see waitOptions

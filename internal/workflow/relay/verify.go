@@ -125,7 +125,7 @@ func (r *Round) verify(ctx context.Context, _ planner.Plan, _ planner.Step) (exe
 }
 
 // compare leaves out the tables that are replicated only in part: their rows may differ on purpose.
-func (r *Round) compare(ctx context.Context, touched []*keyset.Touched) (rowsync.Result, error) {
+func (r *Round) compare(ctx context.Context, touched []*keyset.Touched) (rowsync.Outcome, error) {
 	g := r.Group(r.plan.Survivors...).WithLinks(step.Mutual(r.plan.Survivors))
 	res, err := rowsync.Run(ctx, g, rowsync.Touched(touched...), rowsync.Mode{
 		Permit: r.Repair, Conflicts: r.Conflicts, LockTimeout: relayWait, Options: rowsync.Options{Repair: true, Rounds: relayReadings, Barrier: r.barrier},

@@ -137,7 +137,7 @@ func (r *Nodes) Comparable(nodes []string) (*mesh.Group, error) {
 
 // StillCopying returns the fault, which passes by itself, of the first table that a comparison has left out because
 // its initial copy is not finished.
-func StillCopying(res rowsync.Result) error {
+func StillCopying(res rowsync.Outcome) error {
 	for _, s := range res.Skipped {
 		if s.Kind == rowsync.SkippedCopying {
 			return rowsync.Copying(s.Table, s.Why)

@@ -11,8 +11,8 @@ import (
 	"healer/topology"
 )
 
-// Result is what Run has found.
-type Result struct {
+// Outcome is what Run has found.
+type Outcome struct {
 	// Rows is how many were compared, Repaired how many of them differed and were made equal.
 	Rows, Repaired int64
 	// Differing are rows that were shown to differ and still do, although it is known which version stands. Of the
@@ -64,8 +64,8 @@ func (s *Skipped) explain(ctx context.Context, g *mesh.Group) error {
 	return err
 }
 
-func resultOf(report Report) Result {
-	res := Result{
+func outcomeOf(report Report) Outcome {
+	res := Outcome{
 		Rows: report.Rows, Repaired: report.Repaired, Report: report,
 		Differing: Found{Count: report.Differing - report.Repaired - report.Undecided},
 		Undecided: Found{Count: report.Undecided}, Unsettled: Found{Count: report.Unsettled},
@@ -85,11 +85,11 @@ func resultOf(report Report) Result {
 }
 
 // Diverged reports whether rows were shown to differ and still do, whether they are undecided or not.
-func (r Result) Diverged() bool { return r.Differing.Count+r.Undecided.Count > 0 }
+func (r Outcome) Diverged() bool { return r.Differing.Count+r.Undecided.Count > 0 }
 
 // Err is nil if all rows of the scope are equal now, but for tables that may differ on purpose. Otherwise it is a
 // Fault, which is transient if another attempt may succeed.
-func (r Result) Err() error {
+func (r Outcome) Err() error {
 	skipped := func(kind SkipKind) int {
 		return slices.IndexFunc(r.Skipped, func(s Skipped) bool { return s.Kind == kind })
 	}
