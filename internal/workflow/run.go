@@ -152,7 +152,7 @@ func open(env Env, job Job) *run {
 	case planner.Relay:
 		purpose = repairs.Purpose{Work: permit.Link, Node: p.Node}
 		o.Conflicts = betweenLiveNodes(o.Conflicts)
-	case planner.Add, planner.Rebuild: // they repair only duplicates
+	case planner.Add, planner.Rebuild: // they repair only duplicates, and the node that is filled
 		purpose.Work = permit.Link
 	case planner.Readmit, planner.Schema:
 		o.Conflicts = betweenLiveNodes(o.Conflicts)

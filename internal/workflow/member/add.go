@@ -141,10 +141,7 @@ func (r *filling) suits(ctx context.Context) error {
 			Err: fmt.Errorf("its database has the encoding %s, that of %s has %s", has, r.source, want),
 		}
 	}
-	there, _, err := r.present(ctx)
-	if err == nil {
-		there, err = r.withoutExtensions(ctx, there)
-	}
+	there, _, err := r.ownTables(ctx)
 	if err != nil || len(there) > 0 {
 		return err
 	}

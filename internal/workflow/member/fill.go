@@ -76,7 +76,7 @@ func (r *filling) inspect(ctx context.Context) error {
 func (r *filling) Report() Report {
 	out := r.run.Report()
 	if out.Saved != nil {
-		out.Notes = append(slices.Clip(out.Notes), "duplicates had stopped links, and were resolved: "+out.Saved.Note())
+		out.Notes = append(slices.Clip(out.Notes), "rows were repaired on the way: "+out.Saved.Note())
 	}
 	return out
 }

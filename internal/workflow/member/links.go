@@ -150,10 +150,7 @@ func (r *filling) empty(ctx context.Context) error {
 	if r.Fill.Wipe || begun {
 		return nil
 	}
-	there, _, err := r.present(ctx)
-	if err == nil {
-		there, err = r.withoutExtensions(ctx, there)
-	}
+	there, _, err := r.ownTables(ctx)
 	if err != nil {
 		return err
 	}

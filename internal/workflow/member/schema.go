@@ -23,10 +23,7 @@ type schemaWork struct {
 }
 
 func (r *filling) schemaWork(ctx context.Context) (w schemaWork, err error) {
-	there, missing, err := r.present(ctx)
-	if err == nil {
-		there, err = r.withoutExtensions(ctx, there)
-	}
+	there, missing, err := r.ownTables(ctx)
 	if err == nil {
 		err = r.Servers[r.node].JSON(ctx, &w.indexes, "SELECT to_jsonb(EXISTS (SELECT FROM pg_replication_origin WHERE roname = "+unindexed+"))")
 	}
@@ -43,12 +40,14 @@ func (r *filling) schemaWork(ctx context.Context) (w schemaWork, err error) {
 	return w, err
 }
 
-// withoutExtensions leaves out the node's tables that an extension has made, and may have filled.
-func (r *filling) withoutExtensions(ctx context.Context, tables []topology.TableName) ([]topology.TableName, error) {
+// ownTables is present without the node's tables that an extension has made, and may have filled.
+func (r *filling) ownTables(ctx context.Context) (there, missing []topology.TableName, err error) {
+	if there, missing, err = r.present(ctx); err != nil {
+		return nil, nil, err
+	}
 	var theirs []topology.TableName
-	err := r.Servers[r.node].JSON(ctx, &theirs, `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nspname, 'name', c.relname)), '[]')
-		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p') AND `+ofExtension)
-	return slices.DeleteFunc(tables, func(t topology.TableName) bool { return slices.Contains(theirs, t) }), err
+	err = r.Servers[r.node].JSON(ctx, &theirs, presentSQL+" AND "+ofExtension)
+	return slices.DeleteFunc(there, func(t topology.TableName) bool { return slices.Contains(theirs, t) }), missing, err
 }
 
 func (r *filling) dumpable(ctx context.Context) error {

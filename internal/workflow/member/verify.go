@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,10 +10,11 @@ import (
 	"healer/internal/data/repairs"
 	"healer/internal/data/repairs/permit"
 	"healer/internal/data/rowsync"
+	"healer/internal/data/rowsync/bykey"
 	"healer/topology"
 )
 
-// verify compares all rows on all nodes after a rebuild.
+// verify compares all rows on all nodes after the copy, and repairs those of the node.
 func (r *filling) verify(ctx context.Context) (res executor.Result, err error) {
 	if err := r.observe(ctx); err != nil {
 		return res, err
@@ -21,29 +23,48 @@ func (r *filling) verify(ctx context.Context) (res executor.Result, err error) {
 	if err != nil {
 		return res, err
 	}
-	found, err := r.compareAll(ctx)
+	var keyed rowSets
+	found, err := r.compareAll(ctx, keyed.add)
 	if err != nil {
 		return res, err
 	}
-	report := found.Report
-	res.Figures = map[string]int64{executor.FigureCompared: report.Rows}
-	r.result.RowsCompared = report.Rows
-	// Nothing shows that a row differs which is written too often to be compared.
-	for _, d := range slices.Concat(found.Differing.Listed, found.Undecided.Listed) {
-		if differs(d, r.node, r.source) {
-			return res, &topology.Fault{
+	res.Figures = map[string]int64{executor.FigureCompared: found.Rows}
+	r.result.RowsCompared = found.Rows
+	keyless := slices.DeleteFunc(slices.Concat(found.Differing.Listed, found.Undecided.Listed), func(d rowsync.Difference) bool { return d.Key != nil })
+	if err := r.diverged(r.source, keyless); err != nil {
+		return res, err
+	}
+	var left remainder
+	if len(keyed.sets()) > 0 {
+		if left, err = r.follow(ctx, &keyed); err != nil {
+			return res, err
+		}
+	}
+	left.differing += int64(len(keyless))
+	left.unsettled += found.Unsettled.Count
+	switch {
+	case left != remainder{}:
+		r.note("%d rows differ between other nodes, %d were written too fast to be compared: healer verify", left.differing, left.unsettled)
+	case slices.ContainsFunc(found.Report.Tables, func(t rowsync.Table) bool { return t.Problem != "" || t.Unexplored > 0 }):
+		r.note("not all tables could be compared: healer verify")
+	default:
+		r.equal = equal
+	}
+	return res, nil
+}
+
+// diverged is the fault for the first of the rows that is not the same on the node and on a peer.
+func (r *filling) diverged(peer string, rows []rowsync.Difference) error {
+	for _, d := range rows {
+		if differs(d, r.node, peer) {
+			return &topology.Fault{
 				Class: topology.Permanent, Code: "diverged", Node: r.node,
-				Hint: "see healer verify; if applications wrote to " + r.node + ", fill it again: healer node rebuild " + r.node + " --wipe --dry-run",
-				Err:  fmt.Errorf("table %s: row %v is not the same on %s and %s", d.Table, d.Key, r.node, r.source),
+				Hint: "see healer verify, or fill " + r.node + " again: healer node rebuild " + r.node + " --wipe --dry-run",
+				Err:  fmt.Errorf("table %s: row %s is not the same on %s and %s", d.Table, cmp.Or(d.Row, fmt.Sprint(d.Key)), r.node, peer),
 			}
 		}
 	}
-	if report.Result != rowsync.Equal {
-		r.note("the comparison ended %s: %d rows differ between other nodes, %d were written too fast to be compared: healer verify", report.Result, report.Differing, report.Unsettled)
-		return res, nil
-	}
-	r.equal = equal
-	return res, nil
+	return nil
 }
 
 // differs reports whether two nodes have different versions of a row.
@@ -61,14 +82,19 @@ func differs(d rowsync.Difference, a, b string) bool {
 	return da != db || na != nb
 }
 
-func (r *filling) compareAll(ctx context.Context) (rowsync.Outcome, error) {
-	g := r.group()
+func (r *filling) compareAll(ctx context.Context, found func(bykey.RowSet, bykey.Divergence)) (rowsync.Outcome, error) {
 	progress, end := r.Display.Comparing()
 	defer end()
-	return rowsync.Run(ctx, g, rowsync.All(), rowsync.Mode{
-		Permit: r.Repairs.Begin(repairs.Purpose{Work: permit.Verify, Among: g.Names()}),
-		Options: rowsync.Options{
-			Cluster: r.Config.Cluster, Progress: progress, Barrier: func(ctx context.Context) error { return r.barrier(ctx, g.Links) },
-		},
-	})
+	m := r.reporting()
+	m.Progress, m.Found = progress, found
+	return rowsync.Run(ctx, r.group(), rowsync.All(), m)
+}
+
+// reporting is the mode of a comparison that repairs nothing. It waits for all links, whichever nodes it compares.
+func (r *filling) reporting() rowsync.Mode {
+	g := r.group()
+	return rowsync.Mode{
+		Permit:  r.Repairs.Begin(repairs.Purpose{Work: permit.Verify, Among: g.Names()}),
+		Options: rowsync.Options{Cluster: r.Config.Cluster, Barrier: func(ctx context.Context) error { return r.barrier(ctx, g.Links) }},
+	}
 }
