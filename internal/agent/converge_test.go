@@ -80,6 +80,36 @@ func TestConflictsConverge(t *testing.T) {
 	}
 }
 
+// Two nodes upsert a row. On n1 an older UPDATE replaces the last one, which the others then leave out with n1's INSERT.
+func TestLastUpsertIsPutBack(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := newCluster(t, localpg.Options{}, nil)
+	c.cfg.Profile, c.cfg.Links.Heal = config.HandsOff, config.HealLinks
+	c.cfg.Verification = config.Verification{Mode: config.VerifyContinuously, Repair: config.RepairRows, Interval: time.Second, MaxRowsPerSecond: 2000}
+	c.startAll()
+	all := c.Mesh.Names()
+	for _, n := range all {
+		c.historyHolds(n, 0, 16)
+	}
+	const owner = `SELECT coalesce(min(owner), '') FROM account`
+	fromN1, toN1 := [][2]string{{"n2", "n1"}, {"n3", "n1"}}, [2]string{"n1", "n3"}
+	c.turn(false, fromN1...)
+	c.Exec("n1", `INSERT INTO account VALUES (1, 'n1')`)
+	c.Exec("n3", `INSERT INTO account VALUES (1, 'n3')`)
+	c.becomes("n3", owner, all...)
+	c.becomes("0", `SELECT count(*)::text FROM pg_replication_origin WHERE roname ~ '^healer:link'`, "n1")
+
+	c.turn(false, toN1)
+	c.Exec("n3", `UPDATE account SET owner = 'early'`)
+	c.Exec("n1", `UPDATE account SET owner = 'last'`)
+	c.turn(true, toN1)
+	c.becomes("early", owner, all...)
+	c.turn(true, fromN1...)
+	c.CaughtUp()
+	c.becomes("last", owner, all...)
+}
+
 // Without a continuous comparison, the backlog of a link that was held up is compared, although no agent that has seen the
 // delay is still running.
 func TestBacklogOfALinkIsSettled(t *testing.T) {

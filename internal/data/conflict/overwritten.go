@@ -7,14 +7,28 @@ import (
 )
 
 // Overwritten reports whether a write that no node has any more is the last of the row. That takes three
-// writers: each node applies one of the earlier writes last. The logs must show that all nodes mean the same row, and
-// that no write has followed this one, as one may have whose clock is behind.
+// writers, of which each node applies one of the earlier ones last, or two that have both inserted the row. The logs must
+// show that all nodes mean the same row, and that no write has followed this one, as one may have whose clock is behind.
 func (s Situation) Overwritten(write keyset.Stamp) bool {
-	doubtful := func(v Version) bool {
-		return !v.known() || !write.After(v.Stamp) || !v.logs(v.Stamp.At) || v.Inserted != s.Versions[0].Inserted ||
-			v.Log == nil || !slices.Contains(v.Log.Writers, write.Author)
+	doubtful := func(v Version) bool { return !v.known() || !write.After(v.Stamp) || !v.logs(v.Stamp.At) }
+	missed := func(v Version) bool {
+		return v.Inserted != s.Versions[0].Inserted || v.Log == nil || !slices.Contains(v.Log.Writers, write.Author)
 	}
-	return !slices.ContainsFunc(s.Versions, doubtful) && len(s.followers(write)) == 0
+	return !slices.ContainsFunc(s.Versions, doubtful) && len(s.followers(write)) == 0 &&
+		(!slices.ContainsFunc(s.Versions, missed) || s.upserted(write))
+}
+
+// upserted reports whether several nodes have inserted the row before a write, and none has deleted it. The healing of
+// their links has made it one row, and may have left that write out along with its INSERT.
+func (s Situation) upserted(write keyset.Stamp) bool {
+	several := false
+	for _, v := range s.Versions {
+		if v.Inserted.At == 0 || v.Inserted.At > write.At || v.Moved || v.Reinserted {
+			return false
+		}
+		several = several || v.Inserted != s.Versions[0].Inserted
+	}
+	return several
 }
 
 // atOnce is how far apart two writes may be, in microseconds, that count as made at the same time.

@@ -64,3 +64,26 @@ func TestOverwrittenWrites(t *testing.T) {
 		}
 	}
 }
+
+func TestOverwrittenUpserts(t *testing.T) {
+	t.Parallel()
+	early, last := stampOf("n2", 11), stampOf("n3", 12)
+	for name, c := range map[string]struct {
+		change   func(*Version)
+		restored bool
+	}{
+		"it was left out with its INSERT": {func(*Version) {}, true},
+		"one has deleted the first row":   {func(v *Version) { v.Reinserted = true }, false},
+		"one has given another its key":   {func(v *Version) { v.Moved = true }, false},
+		"one has had the row for long":    {func(v *Version) { v.Inserted = keyset.Stamp{} }, false},
+		"a slow clock followed":           {func(v *Version) { v.Log = &RowLog{Order: []Precedence{{Earlier: last, Later: early}}} }, false},
+	} {
+		s := holding(early, early, early)
+		for i, node := range s.Names {
+			s.Versions[i].Inserted, s.Versions[i].Log = stampOf(node, int64(2+i)), nil
+		}
+		if c.change(&s.Versions[1]); s.Overwritten(last) != c.restored {
+			t.Errorf("%s: restored: %v", name, !c.restored)
+		}
+	}
+}
