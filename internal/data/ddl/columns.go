@@ -41,9 +41,21 @@ func (p *planner) notNullName(m *match) string {
 func (p *planner) identityClause(m *match) string {
 	clause := "GENERATED " + m.want.Settings[catalog.Identity] + " AS IDENTITY"
 	if s := p.child(m, catalog.Sequence, p.ofWant); s != nil {
-		clause += " (SEQUENCE NAME " + s.ref() + " " + s.want.Facts[catalog.Numbers] + ")"
+		name, _ := p.firstName(s)
+		clause += " (SEQUENCE NAME " + name + " " + s.want.Facts[catalog.Numbers] + ")"
 	}
 	return clause
+}
+
+// afterIdentity returns what has to follow a statement with the identity clauses of these columns.
+func (p *planner) afterIdentity(columns ...*match) (sql []string) {
+	for _, c := range columns {
+		if s := p.child(c, catalog.Sequence, p.ofWant); s != nil {
+			_, then := p.firstName(s)
+			sql = append(sql, then...)
+		}
+	}
+	return sql
 }
 
 // addColumn adds a column to an existing table without writing its rows, and reports whether it has its NOT NULL

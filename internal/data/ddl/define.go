@@ -194,6 +194,7 @@ func (p *planner) redefine(m *match) {
 func (p *planner) creating(m *match) []string {
 	def := m.want.Definition
 	var sql, unlogged string
+	var then []string
 	if m.want.Settings[catalog.Unlogged] != "" {
 		unlogged = "UNLOGGED "
 	}
@@ -219,13 +220,15 @@ func (p *planner) creating(m *match) []string {
 	case catalog.EnumValue:
 		sql = "ALTER " + m.up.target() + " ADD VALUE " + db.QuoteLiteral(m.name)
 	case catalog.Sequence:
-		sql = "CREATE " + unlogged + m.target() + " AS " + def + " " + m.want.Facts[catalog.Numbers]
+		var name string
+		name, then = p.firstName(m)
+		sql = "CREATE " + unlogged + "SEQUENCE " + name + " AS " + def + " " + m.want.Facts[catalog.Numbers]
 	case catalog.OwnedBy:
 		sql = "ALTER " + m.up.target() + " OWNED BY " + def
 	case catalog.Table:
-		sql = "CREATE " + unlogged + m.target() + p.tableBody(m)
+		sql, then = "CREATE "+unlogged+m.target()+p.tableBody(m), p.afterIdentity(p.columns(m)...)
 	case catalog.Column:
-		sql = "ALTER TABLE " + m.up.ref() + " ADD COLUMN " + p.columnClause(m)
+		sql, then = "ALTER TABLE "+m.up.ref()+" ADD COLUMN "+p.columnClause(m), p.afterIdentity(m)
 	case catalog.Default:
 		sql = m.up.alteringOnly() + " SET DEFAULT " + def
 	case catalog.View:
@@ -243,7 +246,7 @@ func (p *planner) creating(m *match) []string {
 	default:
 		sql = def
 	}
-	return []string{sql}
+	return append([]string{sql}, then...)
 }
 
 func (p *planner) tableBody(m *match) string {

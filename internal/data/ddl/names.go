@@ -108,8 +108,21 @@ func (p *planner) rename() {
 		if m.want != nil && (p.early[m] || m.fate == create) {
 			m.up, m.name, m.owner = p.wantedUp(m), m.want.Name, m.want.Settings[catalog.Owner]
 		}
-		m.renamed = true
+		if m.renamed = true; m.is(catalog.Enum, catalog.Domain) {
+			p.types[slot{parent: m.up, name: m.name}] = true
+		}
 	}
+}
+
+// firstName returns the name under which a sequence is created, and what gives it its own then. PostgreSQL creates no
+// sequence with the name of a type, although the two can come to share one.
+func (p *planner) firstName(sequence *match) (first string, then []string) {
+	in := sequence.within(catalog.Schema)
+	if !p.types[slot{parent: in, name: sequence.name}] {
+		return sequence.ref(), nil
+	}
+	first = fmt.Sprintf("%s.%snew_%d", in.ref(), asidePrefix, sequence.want.ID.OID)
+	return first, []string{"ALTER SEQUENCE " + first + " RENAME TO " + schema.QuoteIdent(sequence.name)}
 }
 
 // renameAll moves what is in the way aside first, so that names can be swapped.

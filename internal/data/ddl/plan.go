@@ -45,14 +45,16 @@ type planner struct {
 	early map[*match]bool
 	// displaced has what must give up its name, ready the indexes that were built for a constraint that is yet to be added.
 	displaced, ready map[*match]bool
-	out              []Change
+	// types has the names of enums and domains, once all is renamed.
+	types map[slot]bool
+	out   []Change
 }
 
 func newPlanner(author, follower Side, byName bool) *planner {
 	p := &planner{
 		matching: matchAll(author, follower, byName), target: follower.Now,
 		below: map[*match][]*match{}, dependents: map[*match][]*match{}, partitions: map[*match][]*match{},
-		early: map[*match]bool{}, displaced: map[*match]bool{}, ready: map[*match]bool{},
+		early: map[*match]bool{}, displaced: map[*match]bool{}, ready: map[*match]bool{}, types: map[slot]bool{},
 	}
 	p.invalid = slices.DeleteFunc(slices.Clone(follower.Now.Objects), func(o *catalog.Object) bool { return !isInvalidIndex(o) })
 	p.connect(author.Now)

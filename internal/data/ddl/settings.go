@@ -87,9 +87,10 @@ func (p *planner) setting(m *match, s catalog.Setting, is *catalog.Object) []str
 		}
 		sql += either(" SET", " DROP") + " NOT NULL"
 	case catalog.Identity:
-		if sql = either(m.altering()+" SET GENERATED "+want, ""); is.Settings[s] == "" {
-			sql = m.altering() + " ADD " + p.identityClause(m)
+		if is.Settings[s] == "" {
+			return append([]string{m.altering() + " ADD " + p.identityClause(m)}, p.afterIdentity(m)...)
 		}
+		sql = either(m.altering()+" SET GENERATED "+want, "")
 	case catalog.StatisticsTarget:
 		sql = m.alteringOnly() + " SET STATISTICS " + cmp.Or(want, "-1")
 	case catalog.Storage:
