@@ -87,6 +87,7 @@ func (s session) apply(changes []ddl.Change, stage ddl.Stage) {
 
 const schema = `CREATE TYPE mood AS ENUM ('ok'); CREATE TABLE users (id int PRIMARY KEY, "a ""b" text, doc json, n int NOT NULL DEFAULT 7); CREATE INDEX ON users ("a ""b");
 CREATE TABLE notes (id serial PRIMARY KEY, author int REFERENCES users, m mood, twice int GENERATED ALWAYS AS (id * 2) STORED); GRANT SELECT ON notes TO PUBLIC;
+CREATE INDEX ON notes (author); CREATE INDEX ON notes (m);
 CREATE TABLE log (at int, line text); CREATE TABLE p (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, s text) PARTITION BY RANGE (id);
 CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (9); CREATE TABLE p2 PARTITION OF p FOR VALUES FROM (9) TO (99);
 INSERT INTO users VALUES (1, E'x,"y"\n\\.\n', '{}', 1), (2, '', NULL, 2), (3, NULL, '[]', 3); INSERT INTO notes (author, m) VALUES (1, 'ok'), (2, NULL);
@@ -101,6 +102,7 @@ func TestDropIsUndone(t *testing.T) {
 	for i, c := range []struct{ drop, meanwhile, then string }{
 		{"DROP TABLE notes, log; DROP TYPE mood", "UPDATE public.notes SET m = 'ok'; INSERT INTO public.log VALUES (3, 'late')", "INSERT INTO public.notes DEFAULT VALUES"},
 		{`ALTER TABLE users DROP "a ""b", DROP doc, DROP n; ALTER TABLE log DROP line; ALTER TABLE p DROP s`, "UPDATE public.users SET n = 9 WHERE id = 2", ""},
+		{"DROP TABLE notes, users", "", ""},
 		{"DROP TABLE p1", "", ""},
 		{"DROP TABLE p", "", "INSERT INTO public.p DEFAULT VALUES"},
 	} {
@@ -131,7 +133,11 @@ func TestDropIsUndone(t *testing.T) {
 			file := must(saved.Open(store.Dir, k.Saved().ID))(t)
 			tables := slices.SortedFunc(maps.Keys(file.Tables), topology.TableName.Compare)
 			for again := range 2 {
-				for _, r := range must(dropped.Restore(t.Context(), node.PgConn, file, tables, false))(t) {
+				dry := must(dropped.Restore(t.Context(), node.PgConn, file, tables, true))(t)
+				for i, r := range must(dropped.Restore(t.Context(), node.PgConn, file, tables, false))(t) {
+					if !slices.Equal(dry[i].SQL, r.SQL) || len(dry[i].Lacks) > 0 {
+						t.Errorf("the dry run has\n%+v, the undo\n%+v", dry[i], r)
+					}
 					if len(r.Lacks) > 0 || again == 1 && r.Rows+int64(len(r.SQL)) > 0 {
 						t.Errorf("restored %+v", r)
 					}

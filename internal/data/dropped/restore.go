@@ -32,11 +32,19 @@ type Restored struct {
 	Lacks []string `json:"lacks,omitempty"`
 }
 
+// target is the node on which tables come back.
+type target struct {
+	conn   *pgconn.PgConn
+	dryRun bool
+	// foreseen is the schema that it would have by now, in a dry run.
+	foreseen *catalog.Snapshot
+}
+
 // restoring is the work on one table.
 type restoring struct {
 	definition
 	Restored
-	conn *pgconn.PgConn
+	*target
 	file *saved.File
 	// at is the time of the last complete reading.
 	at time.Time
@@ -50,11 +58,12 @@ func Restore(ctx context.Context, conn *pgconn.PgConn, file *saved.File, tables 
 		return nil, err
 	}
 	var done []*restoring
+	target := &target{conn: conn, dryRun: dryRun}
 	for _, name := range tables {
-		r := &restoring{conn: conn, file: file}
+		r := &restoring{target: target, file: file}
 		err := r.open(name)
 		if err == nil && r.What != "" {
-			if err = r.bringBack(ctx, dryRun); err == nil {
+			if err = r.bringBack(ctx); err == nil {
 				done = append(done, r)
 			}
 		}
@@ -63,9 +72,7 @@ func Restore(ctx context.Context, conn *pgconn.PgConn, file *saved.File, tables 
 		}
 	}
 	for _, r := range done { // foreign keys need the other tables
-		if !dryRun {
-			failed = errors.Join(failed, r.complete(ctx))
-		}
+		failed = errors.Join(failed, r.complete(ctx))
 		out = append(out, r.Restored)
 	}
 	return out, failed
@@ -84,15 +91,20 @@ func (r *restoring) open(name topology.TableName) error {
 	})
 }
 
-func (r *restoring) plan(ctx context.Context, made ddl.Side) ([]ddl.Change, *catalog.Snapshot, error) {
-	now, err := catalog.Read(ctx, r.conn)
-	if err != nil {
-		return nil, nil, err
+// plan returns what the node lacks of an excerpt, and its schema before that is made.
+func (t *target) plan(ctx context.Context, made ddl.Side) (_ []ddl.Change, now *catalog.Snapshot, err error) {
+	if now = t.foreseen; now == nil {
+		if now, err = catalog.Read(ctx, t.conn); err != nil {
+			return nil, nil, err
+		}
+	}
+	if t.dryRun {
+		t.foreseen = ddl.Foresee(now, made)
 	}
 	return ddl.Plan(made, ddl.Side{Was: now, Now: now}), now, nil
 }
 
-func (r *restoring) bringBack(ctx context.Context, dryRun bool) (err error) {
+func (r *restoring) bringBack(ctx context.Context) (err error) {
 	changes, now, err := r.plan(ctx, r.Needed)
 	if err != nil {
 		return err
@@ -110,7 +122,7 @@ func (r *restoring) bringBack(ctx context.Context, dryRun bool) (err error) {
 			after = append(after, c.SQL...)
 		}
 	}
-	if r.SQL = slices.Concat(r.SQL, before, after); dryRun {
+	if r.SQL = slices.Concat(r.SQL, before, after); r.dryRun {
 		return r.each(func(rows []gate.Saved) error { r.Rows += int64(len(rows)); return nil })
 	}
 	defer func() {
@@ -167,7 +179,7 @@ func (r *restoring) complete(ctx context.Context) error {
 			continue
 		}
 		problem := c.Problem
-		if problem == "" {
+		if problem == "" && !r.dryRun {
 			if err := r.run(ctx, c.SQL...); err != nil {
 				problem = err.Error()
 			}
