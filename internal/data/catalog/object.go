@@ -134,6 +134,8 @@ const (
 	Signature Fact = "signature"
 	// Creator is the owner of an extension, which cannot be altered.
 	Creator Fact = "creator"
+	// Tables is a JSON list of those that belong to an extension, each an object with schema and table.
+	Tables Fact = "tables"
 )
 
 // Has reports whether the object has a fact.

@@ -70,7 +70,11 @@ func typeQueries() []string {
 		"SELECT " + ident("pg_namespace", "n.oid") + "0, 0, 0, 'schema', n.nspname, '', ''" + owner("n.nspowner") + grants("n.nspacl", "n.nspowner") +
 			" FROM pg_namespace n WHERE " + own("pg_namespace", "n.oid", "n.oid") + " ORDER BY n.nspname",
 		"SELECT " + ident("pg_extension", "e.oid") + `0, 0, 0, 'extension', e.extname, e.extnamespace::regnamespace::text, e.extnamespace,
-	pg_get_userbyid(e.extowner) AS "+creator" FROM pg_extension e WHERE e.extname NOT IN ('plpgsql', 'pglogical', 'spock') ORDER BY e.extname`,
+	pg_get_userbyid(e.extowner) AS "+creator", (
+		SELECT jsonb_agg(jsonb_build_object('schema', n.nspname, 'table', c.relname) ORDER BY n.nspname, c.relname)
+		FROM pg_depend d JOIN pg_class c ON c.oid = d.objid JOIN pg_namespace n ON n.oid = c.relnamespace
+		WHERE (d.refclassid, d.refobjid, d.classid, d.deptype) = (e.tableoid, e.oid, c.tableoid, 'e') AND c.relkind IN ('r', 'p')) AS "+tables"
+FROM pg_extension e WHERE e.extname NOT IN ('plpgsql', 'pglogical', 'spock') ORDER BY e.extname`,
 		"SELECT " + inSchema("pg_collation", "c.oid", "c.collnamespace") + `'collation', c.collname, concat_ws(', ',
 	'provider = ' || CASE c.collprovider WHEN 'i' THEN 'icu' WHEN 'b' THEN 'builtin' ELSE 'libc' END,
 	'locale = ' || quote_literal(coalesce(j ->> 'colllocale', j ->> 'colliculocale')), 'rules = ' || quote_literal(j ->> 'collicurules'),

@@ -61,6 +61,8 @@ type Change struct {
 	// Destructive is set if it drops a table or a column with data. Dropped says how that is called by then.
 	Destructive bool
 	Dropped     Dropped
+	// Along are the tables of an extension that it drops. They are no objects of a snapshot.
+	Along []Dropped
 	// Rewrites is set if it keeps the table locked for as long as it takes to read or write all rows.
 	Rewrites bool
 	// FromAuthor is set if the values that the column gets in existing rows may not be those on the author.
@@ -74,6 +76,14 @@ type Change struct {
 
 // Dropped is a table, or with Column one of its columns.
 type Dropped struct{ Schema, Table, Column string }
+
+// Gone lists the tables and columns that no longer exist after it.
+func (c Change) Gone() []Dropped {
+	if c.Destructive {
+		return []Dropped{c.Dropped}
+	}
+	return c.Along
+}
 
 // Object is the object as the author has it, or else the one that is dropped.
 func (c Change) Object() *catalog.Object { return cmp.Or(c.To, c.From) }

@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -104,6 +105,9 @@ func (p *planner) dropLate() {
 			if m != table {
 				c.Dropped.Column = m.name
 			}
+		}
+		if m.have.Has(catalog.Tables) {
+			_ = json.Unmarshal([]byte(m.have.Facts[catalog.Tables]), &c.Along) // the server has written it
 		}
 		if a := p.child(m, catalog.Attachment, p.ofHave); m.is(catalog.Table) && p.stays(m) && p.isReferenced(p.attachedTo(a, p.ofHave)) {
 			c.SQL = append(p.dropping(a), c.SQL...)

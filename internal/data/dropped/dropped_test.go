@@ -27,14 +27,18 @@ var errHeld = errors.New("held")
 
 type keeper struct {
 	*saved.Writer
-	room int64
+	room     int64
+	approved bool
 }
 
 func (k *keeper) Save(_ context.Context, versions []gate.Saved) error { return k.Writer.Save(versions) }
 
 func (k *keeper) Room() (int64, error) { return k.room, nil }
 
-func (k *keeper) AdmitUnsaved(string) error {
+func (k *keeper) AdmitUnsaved(_, _ string) error {
+	if k.approved {
+		return nil
+	}
 	return errHeld
 }
 
@@ -173,6 +177,25 @@ func TestUnseenPartitionIsNotDropped(t *testing.T) {
 	if err := saving.Finish(t.Context(), node.PgConn); err == nil || !strings.Contains(err.Error(), "partition public.p3") {
 		t.Errorf("with a new partition: %v", err)
 	}
+}
+
+func TestRowsOfAnExtensionWaitForApproval(t *testing.T) {
+	pgtest.Exhaustive(t)
+	node := open(t, pgtest.Server(t, localpg.ServerOptions{}), "b", `CREATE EXTENSION citext; CREATE TABLE "Its" (id int); ALTER EXTENSION citext ADD TABLE "Its"`)
+	now, k := node.read(), &keeper{}
+	b := ddl.Side{Was: now, Now: now}
+	changes := ddl.Plan(ddl.Side{Was: now, Now: now.Without([]string{"citext"})}, b)
+	saving := must(dropped.Save(t.Context(), node.PgConn, k, "n2", b, changes))(t)
+	node.run(`INSERT INTO "Its" VALUES (1)`)
+	if _, err := dropped.Save(t.Context(), node.PgConn, k, "n2", b, changes); !errors.Is(err, errHeld) {
+		t.Errorf("with a row: %v", err)
+	}
+	node.run("BEGIN")
+	if err := saving.Finish(t.Context(), node.PgConn); !errors.Is(err, errHeld) {
+		t.Errorf("with a row that was written meanwhile: %v", err)
+	}
+	k.approved = true
+	must(0, saving.Finish(t.Context(), node.PgConn))(t)
 }
 
 // pg_repack puts it on a table while it copies that.

@@ -34,7 +34,7 @@ type Keeper interface {
 	// Room is how many bytes one node's rows may take.
 	Room() (int64, error)
 	// AdmitUnsaved returns nil if an operator has approved a drop whose rows cannot be saved.
-	AdmitUnsaved(what string) error
+	AdmitUnsaved(what, why string) error
 }
 
 // Saving is the rows of what one node is about to drop.
@@ -43,6 +43,8 @@ type Saving struct {
 	node    string
 	tables  []definition
 	parents parents
+	// extensions are the drops of those that have tables.
+	extensions []ddl.Change
 	// since is the oldest transaction whose writes may not have been read.
 	since string
 }
@@ -51,8 +53,11 @@ type Saving struct {
 // db.TextSettings and is in no transaction; the node's schema is as just before that stage. What is too large is an
 // error until an operator has approved; then only its definition is saved.
 func Save(ctx context.Context, conn *pgconn.PgConn, k Keeper, node string, schemas ddl.Side, changes []ddl.Change) (*Saving, error) {
-	s, all := &Saving{keeper: k, node: node, parents: parentsOf(changes)}, definitions(schemas, changes)
+	s, all := &Saving{keeper: k, node: node, parents: parentsOf(changes), extensions: withTables(changes)}, definitions(schemas, changes)
 	if err := s.parents.check(ctx, conn, node, false); err != nil {
+		return nil, err
+	}
+	if err := s.admitExtensions(ctx, conn, false); err != nil {
 		return nil, err
 	}
 	if len(all) == 0 {
@@ -99,7 +104,7 @@ func (s *Saving) admit(ctx context.Context, conn *pgconn.PgConn, all []definitio
 		}
 		if size += rows * rowOverhead; rows <= mostRows && size <= room {
 			s.tables, room = append(s.tables, d), room-size
-		} else if err := s.keeper.AdmitUnsaved(d.String()); refusal == nil {
+		} else if err := s.keeper.AdmitUnsaved(d.String(), "it is too large"); refusal == nil {
 			unsaved, refusal = append(unsaved, d), err
 		}
 	}
@@ -109,6 +114,9 @@ func (s *Saving) admit(ctx context.Context, conn *pgconn.PgConn, all []definitio
 // Finish locks the tables, and saves the rows that were written since Save. It is called in the transaction that drops.
 func (s *Saving) Finish(ctx context.Context, conn *pgconn.PgConn) error {
 	if err := s.parents.check(ctx, conn, s.node, true); err != nil {
+		return err
+	}
+	if err := s.admitExtensions(ctx, conn, true); err != nil {
 		return err
 	}
 	written := "age(t.xmin) <= age(" + db.QuoteLiteral(s.since) + "::xid)"

@@ -68,7 +68,7 @@ func heldOf(e control.Entry) topology.HeldRepair {
 		look = "healer verify"
 	}
 	remedy := look + " lists the rows; to let it go on"
-	if strings.HasPrefix(e.Reason, tooLarge) {
+	if strings.HasPrefix(e.Reason, notSaved) {
 		remedy = "to drop it for good"
 	}
 	return topology.HeldRepair{ID: p.ID, Node: p.Node, Since: e.At, Why: e.Reason, Remedy: remedy + ": healer repairs approve " + p.ID}

@@ -121,7 +121,7 @@ func (r *Run) stopped(ctx context.Context, links []engine.Pair, failing bool) (o
 // reshapes reports whether the work has changes after which no apply worker gets on by itself. An earlier run may have made them.
 func (r *Run) reshapes() bool {
 	for _, l := range r.Work.Lanes {
-		if slices.ContainsFunc(l.Changes, func(c ddl.Change) bool { return c.Destructive || c.Op == ddl.Rename }) {
+		if slices.ContainsFunc(l.Changes, func(c ddl.Change) bool { return len(c.Gone()) > 0 || c.Op == ddl.Rename }) {
 			return true
 		}
 	}
@@ -132,8 +132,8 @@ func (r *Run) reshapes() bool {
 func (r *Run) dropping() (out []replay.Dropping) {
 	for _, l := range r.Work.Lanes {
 		for _, c := range l.Changes {
-			if c.Destructive {
-				out = append(out, replay.Dropping{Table: topology.TableName{Schema: c.Dropped.Schema, Name: c.Dropped.Table}, Column: c.Dropped.Column})
+			for _, d := range c.Gone() {
+				out = append(out, replay.Dropping{Table: topology.TableName{Schema: d.Schema, Name: d.Table}, Column: d.Column})
 			}
 		}
 	}
