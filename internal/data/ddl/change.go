@@ -67,6 +67,8 @@ type Change struct {
 	Rewrites bool
 	// FromAuthor is set if the values that the column gets in existing rows may not be those on the author.
 	FromAuthor bool
+	// Varies is set if a row that another node writes without the new column may not get the same value in it everywhere.
+	Varies bool
 	// Fill is the constant that a new column gets in existing rows, as SQL; empty for NULL.
 	Fill string
 	// Problem says why it is left to a person. Conflict is set if that is because both nodes have changed the object.

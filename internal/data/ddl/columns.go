@@ -67,6 +67,7 @@ func (p *planner) addColumn(m *match) (notNull bool) {
 	}
 	c := Change{Stage: m.stage, Op: Create, Fill: p.fill(m), Rewrites: m.want.Facts[catalog.Variety] == "s"}
 	c.FromAuthor = c.Fill == "" && !m.want.Has(catalog.Variety) && p.rewritten(m.up)
+	c.Varies = p.varies(m, c.Fill)
 	c.SQL = []string{"ALTER TABLE " + m.up.ref() + " ADD COLUMN " + m.ref() + " " + m.want.Definition}
 	if c.Fill != "" {
 		if c.SQL[0] += " DEFAULT " + c.Fill; m.want.Settings[catalog.NotNull] != "" {
@@ -76,6 +77,27 @@ func (p *planner) addColumn(m *match) (notNull bool) {
 	}
 	p.emit(m, c)
 	return c.Fill != ""
+}
+
+// varies reports whether a row that arrives without a new column gets another value than the rows that were there. If it
+// can get none, Healer applies it with theirs.
+func (p *planner) varies(column *match, fill string) bool {
+	d := p.child(column, catalog.Default, p.ofWant)
+	if d == nil {
+		return column.want.Settings[catalog.Identity] != "" || fill != "" && column.want.Settings[catalog.NotNull] == ""
+	}
+	return literal(strings.TrimSuffix(d.want.Definition, "::"+column.want.Facts[catalog.BareType])) != fill
+}
+
+// literal spells a constant as fill does. Any other expression stays as it is.
+func literal(expression string) string {
+	if _, err := strconv.ParseFloat(expression, 64); err == nil {
+		return db.QuoteLiteral(expression)
+	}
+	if expression == "true" || expression == "false" {
+		return db.QuoteLiteral(expression[:1])
+	}
+	return expression
 }
 
 // fill returns the constant that a new column has in the rows that are older; empty if the author does not keep one.

@@ -29,7 +29,7 @@ func (d deployment) check(t *testing.T, p pair) {
 	plan := p.carry(always)
 	text := script(plan)
 	for _, c := range plan {
-		for word, is := range map[string]bool{"destructive": c.Destructive, "rewrites": c.Rewrites, "from the author": c.FromAuthor} {
+		for word, is := range map[string]bool{"destructive": c.Destructive, "rewrites": c.Rewrites, "from the author": c.FromAuthor, "varies": c.Varies} {
 			if is {
 				text += word + "\n"
 			}
@@ -74,6 +74,8 @@ func TestMigrations(t *testing.T) {
 		{"wider key", `ALTER TABLE orders DROP CONSTRAINT orders_buyer_fkey; ALTER TABLE users ALTER id TYPE bigint; ALTER SEQUENCE users_id_seq AS bigint;
 			ALTER TABLE orders ALTER buyer TYPE bigint, ADD CONSTRAINT fk FOREIGN KEY (buyer) REFERENCES users DEFERRABLE INITIALLY DEFERRED`, "AS bigint, !destructive"},
 		{"volatile default", `ALTER TABLE users ADD token uuid DEFAULT gen_random_uuid()`, "!rewrites, from the author"},
+		{"constant defaults", `ALTER TABLE users ADD a int DEFAULT 0, ADD b bool DEFAULT false, ADD c varchar(9) DEFAULT 'it''s', ADD d int DEFAULT -1, ADD e text`, "!varies"},
+		{"later default", `ALTER TABLE users ADD n int DEFAULT 1; ALTER TABLE users ALTER n SET DEFAULT 2`, "varies"},
 		{"array default", `ALTER TABLE users ADD tags text[] DEFAULT '{"a b",NULL}', ADD doc jsonb NOT NULL DEFAULT '{"a": "\\"}', ADD word text DEFAULT 'NULL'`, "!from the author"},
 		{"default privileges", `CREATE TABLE t (id int); REVOKE ALL ON t FROM "Read er"; CREATE TABLE u (id int)`, "REVOKE"},
 		{"other kinds", `CREATE EXTENSION btree_gist; CREATE COLLATION c (locale = 'C'); CREATE TYPE place AS (x int, y text COLLATE c);

@@ -29,8 +29,10 @@ type Dropping struct {
 }
 
 // addedSQL selects the columns of table $1 that gave existing rows a value, without a rewrite, when they were added.
-const addedSQL = `SELECT attname, atttypid, (attmissingval::text::text[])[1] FROM pg_attribute
-WHERE attrelid = $1::oid AND atthasmissing AND NOT attisdropped AND attgenerated = '' ORDER BY attnum`
+// A partitioned table has that value in its partitions.
+const addedSQL = `SELECT attname, atttypid, min((attmissingval::text::text[])[1]) FROM pg_attribute
+WHERE attrelid = ANY (ARRAY(SELECT relid::oid FROM pg_partition_tree($1::oid)) || $1::oid) AND atthasmissing AND NOT attisdropped AND attgenerated = ''
+GROUP BY attname, atttypid HAVING count(DISTINCT attmissingval::text) = 1 ORDER BY attname`
 
 // reshape names a relation as T has it. Where T has not had F's migration, the logged names stay.
 func (l *ownLog) reshape(ctx context.Context, f *relation) error {

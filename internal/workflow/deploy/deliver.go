@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/data/catalog"
 	"healer/internal/data/ddl"
 	"healer/internal/data/replay"
 	"healer/internal/parallel"
@@ -121,7 +122,9 @@ func (r *Run) stopped(ctx context.Context, links []engine.Pair, failing bool) (o
 // reshapes reports whether the work has changes after which no apply worker gets on by itself. An earlier run may have made them.
 func (r *Run) reshapes() bool {
 	for _, l := range r.Work.Lanes {
-		if slices.ContainsFunc(l.Changes, func(c ddl.Change) bool { return len(c.Gone()) > 0 || c.Op == ddl.Rename }) {
+		if slices.ContainsFunc(l.Changes, func(c ddl.Change) bool {
+			return len(c.Gone()) > 0 || c.Op == ddl.Rename || c.Fill != "" && !c.Varies && c.To.Settings[catalog.NotNull] != ""
+		}) {
 			return true
 		}
 	}

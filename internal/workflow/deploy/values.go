@@ -20,14 +20,13 @@ import (
 // computed returns those of the changes after which a column's values may not be the author's.
 func (r *Run) computed(ctx context.Context, changes []ddl.Change) (out []ddl.Change, _ error) {
 	for _, c := range changes {
-		filled := c.FromAuthor
-		if filled && c.Op == ddl.Create {
+		if c.FromAuthor && c.Op == ddl.Create {
 			sql := fmt.Sprintf("SELECT EXISTS (SELECT FROM %s WHERE num_nonnulls(%s) > 0)", schema.QuoteTable(c.To.Table()), schema.QuoteIdent(c.To.Name))
-			if err := r.Servers[r.Work.Author].Slow(ctx, sql, nil, &filled); err != nil {
+			if err := r.Servers[r.Work.Author].Slow(ctx, sql, nil, &c.FromAuthor); err != nil {
 				return nil, err
 			}
 		}
-		if filled {
+		if c.FromAuthor || c.Varies {
 			out = append(out, c)
 		}
 	}
@@ -48,8 +47,9 @@ func (r *Run) fill(ctx context.Context, conn *pgconn.PgConn, node string, c ddl.
 		return m, err
 	}
 	column, _ := tab.Column(c.To.Name)
+	atOnce := c.Op == ddl.Create && c.FromAuthor
 	if len(tab.Keys) == 0 || column.GeneratedAlways {
-		if c.Op != ddl.Create || !db.IsTrue(got[0][2]) {
+		if !atOnce || !db.IsTrue(got[0][2]) {
 			return m, nil
 		}
 		return m, &topology.Fault{
@@ -63,7 +63,7 @@ func (r *Run) fill(ctx context.Context, conn *pgconn.PgConn, node string, c ddl.
 		return m, err
 	}
 	m = mark.Schema{Table: uint32(table), Column: int16(number), Author: r.Work.Author} //nolint:gosec // an oid and an attnum
-	if c.Op != ddl.Create {
+	if !atOnce {
 		return m, nil
 	}
 	first := &columnCopy{to: conn, source: m.Author, node: node, table: tab, column: column}
