@@ -34,6 +34,10 @@ ALTER TABLE <table> SET SCHEMA <schema>
 ALTER TABLE <table> ADD <new> <type>
 ALTER TABLE <table> ADD <new> <type> NOT NULL
 ALTER TABLE <table> ADD <new> text NOT NULL DEFAULT 'a"b\''c'
+ALTER TABLE <table> ADD <new> int NOT NULL DEFAULT <n>; ALTER TABLE <table> ALTER <new> DROP DEFAULT
+ALTER TABLE <table> ADD <new> text DEFAULT '<n>'; ALTER TABLE <table> ALTER <new> DROP DEFAULT
+ALTER TABLE <table> ADD <new> int; ALTER TABLE <table> ALTER <new> SET DEFAULT <n>
+ALTER TABLE <table> ADD <new> timestamptz NOT NULL DEFAULT now()
 ALTER TABLE <table> ADD <new> float DEFAULT random()
 ALTER TABLE <table> ADD <new> bigserial UNIQUE
 ALTER TABLE <table> ADD <new> int GENERATED ALWAYS AS (<column> * 2) STORED

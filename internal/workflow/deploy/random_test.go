@@ -2,6 +2,7 @@ package deploy_test
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"testing"
 
 	gocmp "github.com/google/go-cmp/cmp"
+	"github.com/jackc/pgx/v5"
 
 	"healer/internal/data/catalog"
 	"healer/internal/data/schema"
@@ -23,40 +25,37 @@ import (
 )
 
 // unfit matches what rows that other nodes write meanwhile may violate, what takes a table's key away, and what needs a person's word.
-var unfit = regexp.MustCompile(`ADD \S+ .*NOT NULL$|SET NOT NULL|ADD (CONSTRAINT|CHECK|UNIQUE|PRIMARY|FOREIGN|GENERATED)|UNIQUE INDEX|TYPE .* USING|` +
-	`DROP (CONSTRAINT|INDEX|SCHEMA|TYPE)|"id"|REPLICA IDENTITY|TACH PARTITION|CASCADE; CREATE|DOMAIN|RENAME VALUE|DROP DEFAULT|DROP SEQUENCE|SET DEFAULT`)
+var unfit = regexp.MustCompile(`SET NOT NULL|ADD (CONSTRAINT|CHECK|UNIQUE|PRIMARY|FOREIGN|GENERATED)|UNIQUE INDEX|TYPE .* USING|` +
+	`DROP (CONSTRAINT|INDEX|SCHEMA|TYPE)|REPLICA IDENTITY|TACH PARTITION|CASCADE; CREATE|DOMAIN|RENAME VALUE|DROP SEQUENCE|SET DEFAULT (nextval|')`)
 
-// Each node writes to each table before and after the statements. HEALER_DDL_SEEDS=100-199 tries other seeds.
+// A client on each node writes to all tables while one node runs the statements, and while the others follow.
+// HEALER_DDL_SEEDS=100-199 tries other seeds.
 func TestRandomDeploymentsUnderWrites(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
 	var from, to uint64
-	if _, err := fmt.Sscanf(cmp.Or(os.Getenv("HEALER_DDL_SEEDS"), "1-1"), "%d-%d", &from, &to); err != nil {
+	if _, err := fmt.Sscanf(cmp.Or(os.Getenv("HEALER_DDL_SEEDS"), "1-2"), "%d-%d", &from, &to); err != nil {
 		t.Fatal(err)
 	}
 	for seed := from; seed <= to; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			l := newLab(t, localpg.Options{Schema: []string{randomddl.Roles, randomddl.FirstSchema}})
-			r, id := rand.New(rand.NewPCG(seed, 0)), 1_000_000
+			t.Parallel()
+			o := localpg.Options{Schema: []string{randomddl.Roles, withWritten(randomddl.FirstSchema)}}
+			if seed%2 == 0 {
+				o.Tables = []string{"a", "b", "p"} // Healer has to publish the others
+			}
+			l, r := newLab(t, o), rand.New(rand.NewPCG(seed, 0))
+			l.Everywhere("DROP TABLE t") // it lacks the clients' columns
+			l.synced()
+			clients := l.startClients(seed)
 			for range 3 {
-				author := l.Mesh.Names()[r.IntN(3)]
-				for ran := 0; ran < 8; {
-					sql := randomddl.Draw(r, l.schema(author))
-					if sql == "" || unfit.MatchString(sql) {
-						continue
-					}
-					if _, err := l.Mesh.Node(author).Exec(t.Context(), sql); err != nil {
-						continue
-					}
-					if t.Log(author, sql); ran%4 == 3 {
-						l.write(&id)
-					}
-					ran++
-				}
+				l.migrate(r, l.Mesh.Names()[r.IntN(3)], clients)
 				l.synced()
 			}
+			clients.stop()
 			for _, table := range l.tables("n1") {
 				l.all("TABLE "+table, "")
+				clients.check(table)
 			}
 			for _, n := range []string{"n2", "n3"} {
 				if diff := gocmp.Diff(l.dump("n1"), l.dump(n)); diff != "" {
@@ -67,6 +66,63 @@ func TestRandomDeploymentsUnderWrites(t *testing.T) {
 	}
 }
 
+// unfilledSQL selects the columns that must have a value, and of which the catalog does not say what a row gets that lacks them.
+const unfilledSQL = `SELECT array_agg(ROW(attrelid, attnum)::text) FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
+WHERE relkind = 'r' AND attnum > 0 AND attnotnull AND NOT atthasdef AND NOT atthasmissing AND attidentity = '' AND attrelid <= $1`
+
+// migrate runs eight statements on a node. After each, all clients write in the shape that their node has.
+func (l *lab) migrate(r *rand.Rand, node string, clients *clients) {
+	ctx := l.Context()
+	conn, err := l.Mesh.Node(node).Connect(ctx)
+	l.Must(err)
+	defer func() { _ = conn.Close(ctx) }()
+	var newest uint32
+	var known []string
+	l.Must(conn.QueryRow(ctx, `SELECT max(attrelid), array_agg(ROW(attrelid, attnum)::text) FROM pg_attribute`).Scan(&newest, &known))
+	for ran, now := 0, l.schema(node); ran < 8; {
+		sql := draw(r, now)
+		if sql == "" || unfit.MatchString(sql) {
+			continue
+		}
+		if err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+			var unfilled []string
+			_, err := tx.Exec(ctx, sql)
+			if err == nil {
+				err = tx.QueryRow(ctx, unfilledSQL, newest).Scan(&unfilled)
+			}
+			if slices.ContainsFunc(unfilled, func(column string) bool { return !slices.Contains(known, column) }) {
+				return errors.New("rows of the old shape could get no value")
+			}
+			return err
+		}); err != nil {
+			l.Must(conn.Ping(ctx))
+			continue
+		}
+		l.Log(node, sql)
+		clients.await()
+		ran, now = ran+1, l.schema(node)
+	}
+}
+
+// draw leaves alone the columns that clients write, except that it renames them.
+func draw(r *rand.Rand, s *catalog.Snapshot) string {
+	var written []*catalog.Object
+	others := slices.DeleteFunc(slices.Clone(s.Objects), func(o *catalog.Object) bool {
+		if o.Kind == catalog.Column && o.ID.Sub == 1 {
+			written = append(written, o)
+		}
+		return o.Kind == catalog.Column && o.ID.Sub <= 2
+	})
+	if len(written) > 0 && r.IntN(50) == 0 {
+		c := written[r.IntN(len(written))]
+		return fmt.Sprintf("ALTER TABLE %s RENAME %s TO written%d", schema.QuoteTable(c.Table()), c.Name, r.IntN(3))
+	}
+	return withWritten(randomddl.Draw(r, s.With(others)))
+}
+
+// withWritten gives new tables the first column that clients need.
+func withWritten(sql string) string { return strings.ReplaceAll(sql, " (id ", " (written int, id ") }
+
 func (l *lab) schema(node string) *catalog.Snapshot {
 	now, err := deploy.Read(l.Context(), l.Servers[node], nil)
 	l.Must(err)
@@ -75,21 +131,11 @@ func (l *lab) schema(node string) *catalog.Snapshot {
 
 func (l *lab) tables(node string) (out []string) {
 	for _, o := range l.schema(node).Objects {
-		if o.Kind == catalog.Table {
+		if o.Kind == catalog.Table && !o.Has(catalog.Partitioned) {
 			out = append(out, schema.QuoteTable(o.Table()))
 		}
 	}
 	return out
-}
-
-// write has each node insert two rows into each table as it knows it, and delete one. A table may refuse them.
-func (l *lab) write(id *int) {
-	for _, n := range l.Mesh.Names() {
-		for _, table := range l.tables(n) {
-			*id += 2
-			_, _ = l.Mesh.Node(n).Exec(l.Context(), fmt.Sprintf("INSERT INTO %s (id) VALUES (%d), (%[2]d + 1); DELETE FROM %[1]s WHERE id = %[2]d", table, *id))
-		}
-	}
 }
 
 // dump is the output of pg_dump without what differs by design, and with grants in one order.
