@@ -11,6 +11,7 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/internal/listen"
+	"healer/topology"
 )
 
 // agents are the problems between agents: one whose gossip the others do not receive, and addresses
@@ -68,6 +69,34 @@ func agents(f Facts) []Finding {
 		})
 	}
 	return out
+}
+
+// noAgents reports that none answers although some have run, as their slots show. Before the first start that is no problem.
+func noAgents(f Facts) []Finding {
+	ran := slices.ContainsFunc(f.Observation.Nodes, func(n topology.NodeState) bool {
+		return slices.ContainsFunc(n.Slots, func(s topology.Slot) bool { return s.Kind == topology.SlotRecovery || s.Kind == topology.SlotHistory })
+	})
+	if !ran || len(f.Agents)+len(f.Refused) > 0 {
+		return nil
+	}
+	return []Finding{{
+		Code: "agents_silent", Severity: Warning,
+		Detail: "no agent answers: unless they run out of this host's reach, nothing is healed, and their slots retain all WAL",
+		Remedy: "on each host: systemctl start healer-agent; to remove the slots for good: healer uninstall --dry-run",
+	}}
+}
+
+// awaitedOperator reports a critical status. Only agents know of open questions, held repairs and failed plans.
+func awaitedOperator(f Facts) []Finding {
+	for _, m := range f.Config.Members() {
+		if s := f.Agents[m.Name]; s.State == api.Critical && len(s.Reasons) > 0 {
+			return []Finding{{
+				Code: "status_critical", Severity: Warning, Detail: "the agent of " + m.Name + " says that the cluster needs you: " + s.Reasons[0],
+				Remedy: "healer status has all reasons, and what to do",
+			}}
+		}
+	}
+	return nil
 }
 
 // ofAgent makes p a finding of the agent of a node, or of a witness.

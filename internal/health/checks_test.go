@@ -89,6 +89,21 @@ func TestCheck(t *testing.T) {
 			return r
 		}, nil},
 		"no agents yet": {func(r Facts) Facts { r.Config.Nodes = agentsOn("db1", "db2", "db3"); return r }, nil},
+		"agents that have run, and are all gone": {func(r Facts) Facts {
+			n := &r.Observation.Nodes[1]
+			n.Slots = append(n.Slots, topology.Slot{Name: "history", Kind: topology.SlotHistory, WALStatus: "reserved"})
+			return r
+		}, []string{" warning agents_silent"}},
+		"a question that one agent knows of": {func(r Facts) Facts {
+			asking := receiving("n1", "n2", "n3")
+			asking.State, asking.Reasons = api.Critical, []string{"choose"}
+			r.Config.Nodes, r.Agents = agentsOn("db1", "db2", "db3"), map[string]api.Status{"n1": receiving("n1", "n2", "n3"), "n2": asking}
+			return r
+		}, []string{" warning status_critical"}},
+		"a role that may not subscribe": {func(r Facts) Facts {
+			r.Servers["n2"] = Server{CannotSubscribe: &topology.Fault{Hint: "GRANT", Err: errors.New("it may not")}}
+			return r
+		}, []string{"n2 warning readmit_rights"}},
 		"an agent that each host finds on itself": {func(r Facts) Facts {
 			r.Config.Nodes = agentsOn("localhost", "db2", "127.0.1.1")
 			return r

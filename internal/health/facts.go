@@ -74,6 +74,8 @@ type Server struct {
 	SequenceGrants []string `json:"-"`
 	// SchemaGrants are what it lacks to carry schema changes, if agents are to do that.
 	SchemaGrants []string `json:"-"`
+	// CannotSubscribe is why it could not make the node's subscriptions anew, if agents are to readmit nodes.
+	CannotSubscribe *topology.Fault `json:"-"`
 	// Err is why the survey of the node is incomplete.
 	Err error `json:"-"`
 }

@@ -18,3 +18,15 @@ func schemaRights(f Facts, n topology.NodeState) []Finding {
 		Remedy: strings.Join(lacking, "; "),
 	}}
 }
+
+// readmitRights checks that agents can make the node's subscriptions anew when they readmit one of its peers.
+func readmitRights(f Facts, n topology.NodeState) []Finding {
+	why := f.Servers[n.Name].CannotSubscribe
+	if why == nil {
+		return nil
+	}
+	return []Finding{{
+		Node: n.Name, Code: "readmit_rights", Severity: Warning, Remedy: why.Hint,
+		Detail: "recovery.readmit is auto, but agents could not take back a promoted or restored node: " + why.Err.Error(),
+	}}
+}

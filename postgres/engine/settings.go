@@ -119,7 +119,7 @@ func (r role) missing(database string, l Link) (out []string) {
 	}
 	me, owner := postgres.Ident(r.Me), postgres.Ident(l.Owner)
 	if l.superusers() {
-		return []string{"ALTER ROLE " + me + " SUPERUSER, until the command has ended: the subscription connects without a password"}
+		return []string{"ALTER ROLE " + me + " SUPERUSER, because the subscription connects without a password"}
 	}
 	if !r.Creates {
 		out = append(out, "GRANT pg_create_subscription TO "+me)

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
+	"healer/internal/data/schema"
 	"healer/postgres/grants"
 )
 
@@ -44,16 +45,30 @@ With --role it needs no cluster's file. docs/privileges.md says what each grant 
 			}
 			head = fmt.Sprintf("Cluster %s: to be run by a superuser in the database of each of %s", c.Cluster, strings.Join(c.Names(), ", "))
 		}
+		statements, script := grants.Statements(*role), grants.Script(*role)
+		if c.Recovery.Readmit != config.ReadmitByHand { // without a file too: init writes one with the profile
+			s := subscribing(*role)
+			statements, script = append(statements, s), script+"\n-- "+s.Why+".\n"+s.SQL+";\n"
+		}
 		switch {
 		case !grants.Valid(*role):
 			return Usage(cmd, fmt.Errorf("--role %q: no role can have that name", *role))
 		case *out == "json":
-			return WriteJSON(cmd.OutOrStdout(), granted{c.Cluster, c.Names(), *role, grants.Statements(*role)})
+			return WriteJSON(cmd.OutOrStdout(), granted{c.Cluster, c.Names(), *role, statements})
 		case *out != "text":
 			return Usage(cmd, errors.New("--output "+quote(*out)+": use text or json"))
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "-- %s.\n\n%s", head, grants.Script(*role))
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "-- %s.\n\n%s", head, script)
 		return err
 	}
 	return cmd
+}
+
+// subscribing is the grant for a readmission. PostgreSQL 15 lacks the role, and Healer's is a superuser there.
+func subscribing(role string) grants.Statement {
+	return grants.Statement{
+		Why: "To make subscriptions anew when a node is added, rebuilt or readmitted",
+		SQL: "DO $healer$ BEGIN IF pg_catalog.to_regrole('pg_create_subscription') IS NOT NULL THEN GRANT pg_create_subscription TO " +
+			schema.QuoteIdent(role) + "; END IF; END $healer$",
+	}
 }

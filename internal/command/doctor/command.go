@@ -60,7 +60,7 @@ problems between major versions, clocks, collation versions, Patroni, and the st
 with several hosts.
 It also warns about unprotected endpoints, and certificates that expire within 30 days.
 It shows the round trip to each server. It changes nothing and needs no agent; those that run
-are asked for their versions and round trips.
+are asked what they have found, and it warns if all have stopped.
 
 Exits 0 when nothing blocks a recovery, 1 when something does or a server cannot be read.`),
 		Example: "  healer doctor --config healer.yaml\n  healer doctor --config healer.yaml -o json | jq '.problems[].remedy'",

@@ -2,6 +2,7 @@ package survey
 
 import (
 	"context"
+	"errors"
 
 	"healer/config"
 	"healer/internal/health"
@@ -26,4 +27,30 @@ func (s Survey) readSchemaGrants(ctx context.Context, n topology.NodeState, into
 		return nil
 	}
 	return s.Servers[n.Name].JSON(ctx, &into.SchemaGrants, schemaGrantsSQL)
+}
+
+// readReadmitRights asks what a readmission asks of each survivor, where agents readmit.
+func (s Survey) readReadmitRights(ctx context.Context, n topology.NodeState, into *health.Server) error {
+	if s.Config.Recovery.Readmit != config.ReadmitByAgents || n.Engine != "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, readLimit)
+	defer cancel()
+	for _, peer := range s.Config.Names() {
+		if _, reads := n.From(peer); !reads {
+			continue
+		}
+		link, _, err := s.Engine.LinkOf(ctx, n.Name, peer)
+		if err == nil {
+			err = s.Engine.MayJoin(ctx, n.Name, link, nil)
+		}
+		if f, refused := errors.AsType[*topology.Fault](err); refused && f.Code == "subscription_owner" {
+			into.CannotSubscribe = f
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -90,6 +90,9 @@ func (s Survey) readNode(ctx context.Context, n topology.NodeState, into *node) 
 	if err = s.readSchemaGrants(ctx, n, &into.Server); err != nil {
 		return err
 	}
+	if err = s.readReadmitRights(ctx, n, &into.Server); err != nil {
+		return err
+	}
 	return s.readFailover(ctx, n.Name, &into.Server)
 }
 
