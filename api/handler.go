@@ -69,8 +69,8 @@ func routes(o Options, metrics prometheus.Gatherer) []route {
 			out[i].handler = authorizerOf(o).readers(o.ReaderToken, r.handler)
 		}
 	}
-	if o.Roles != nil {
-		out = append(out, roleRoutes(o)...)
+	if role, has := o.Source.(roles); has {
+		out = append(out, roleRoutes(o, role)...)
 	}
 	if o.Steering != nil {
 		out = append(out, steering(o)...)

@@ -395,8 +395,8 @@ func (s *spec) send(t *testing.T, addr string, a ask) {
 func TestOpenAPI(t *testing.T) {
 	s := newSpec(t)
 	o := api.Options{
-		Source: &source{s: full()}, Recoveries: past{}, Plans: past{}, Repairs: past{}, Events: &feed{err: errors.New("no server")},
-		Steering: &fakeSteering{unknown: "n9"}, Roles: fakeRoles{}, Token: func() (string, error) { return "s3cret", nil },
+		Source: fakeRoles{Source: &source{s: full()}}, Recoveries: past{}, Plans: past{}, Repairs: past{}, Events: &feed{err: errors.New("no server")},
+		Steering: &fakeSteering{unknown: "n9"}, Token: func() (string, error) { return "s3cret", nil },
 	}
 	var patterns []string
 	for _, p := range api.Patterns(o) {
@@ -432,8 +432,8 @@ func (s *spec) otherServers(t *testing.T) {
 	s.send(t, ready.Addr(), ask{route: "GET /readyz", code: 200})
 	go func() { close(<-f.joined) }()
 	s.send(t, ready.Addr(), ask{route: "GET /v1/events", path: "/v1/events?kinds=node.*,recovery.failed&from=1h", code: 200})
-	open := serve(t, api.Options{Source: &source{s: healthy()}, Steering: &fakeSteering{}, Roles: fakeRoles{}})
-	broken := serve(t, api.Options{Source: &source{s: healthy()}, Steering: &fakeSteering{}, Roles: fakeRoles{}, Token: func() (string, error) { return "", errors.New("gone") }})
+	open := serve(t, api.Options{Source: fakeRoles{Source: &source{s: healthy()}}, Steering: &fakeSteering{}})
+	broken := serve(t, api.Options{Source: fakeRoles{Source: &source{s: healthy()}}, Steering: &fakeSteering{}, Token: func() (string, error) { return "", errors.New("gone") }})
 	for _, route := range s.routes() {
 		if !strings.Contains(route, "/v1/control") {
 			continue

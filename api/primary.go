@@ -9,21 +9,14 @@ import (
 	"strings"
 )
 
-// Roles says where clients may write, and moves the primary.
-type Roles interface {
+// roles is a Source that also says where clients may write, and moves the primary.
+type roles interface {
 	// Check answers a load balancer from memory, with why this agent's node is not for its clients; empty if it is.
-	Check(c Check) (why string)
+	// by tells those who ask apart, as far as that is possible. maxLag, unless nil, is how many bytes of another node's
+	// WAL the node may lack.
+	Check(by string, primary bool, maxLag *uint64) (why string)
 	// Switchover hands the role of the primary to another node. A refusal is a *topology.Fault.
 	Switchover(ctx context.Context, r SwitchoverRequest) (Switched, error)
-}
-
-// Check is a request for /writable or /primary.
-type Check struct {
-	Primary bool
-	// MaxLag is how many bytes of another node's WAL the node may lack; nil for any number.
-	MaxLag *uint64
-	// By tells those who ask apart, as far as that is possible.
-	By string
 }
 
 // Primary is the role of the node that clients use for tables that need a single writer.
@@ -72,34 +65,35 @@ func PostSwitchover(ctx context.Context, client *http.Client, addr, token string
 }
 
 // roleRoutes are those for load balancers, which HAProxy asks with OPTIONS by default, and the switchover.
-func roleRoutes(o Options) []route {
-	writable, primary := check(o.Roles, false), check(o.Roles, true)
+func roleRoutes(o Options, role roles) []route {
+	writable, primary := check(role, false), check(role, true)
 	return []route{
 		{"GET /writable", writable},
 		{"OPTIONS /writable", writable},
 		{"GET /primary", primary},
 		{"OPTIONS /primary", primary},
 		{"POST /v1/control/switchover", change(authorizerOf(o), func(r *http.Request, in SwitchoverRequest) (Switched, error) {
-			return o.Roles.Switchover(r.Context(), in)
+			return role.Switchover(r.Context(), in)
 		})},
 	}
 }
 
-func check(roles Roles, primary bool) http.Handler {
+func check(role roles, primary bool) http.Handler {
 	yes := map[bool]string{false: "writable\n", true: "primary\n"}[primary]
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, _, _ := net.SplitHostPort(r.RemoteAddr) // the server has written it
 		agent := r.UserAgent()
-		c := Check{Primary: primary, By: host + " " + r.Method + " " + agent[:min(len(agent), 64)]}
+		by := host + " " + r.Method + " " + agent[:min(len(agent), 64)]
+		var maxLag *uint64
 		if query := r.URL.Query(); query.Has("lag") {
 			limit, err := parseBytes(query.Get("lag"))
 			if err != nil {
 				plain(w, http.StatusBadRequest, "lag is not a size: write bytes, or a number with kB, MB, GB or TB\n")
 				return
 			}
-			c.MaxLag = &limit
+			maxLag = &limit
 		}
-		if why := roles.Check(c); why != "" {
+		if why := role.Check(by, primary, maxLag); why != "" {
 			plain(w, http.StatusServiceUnavailable, why+"\n")
 			return
 		}

@@ -11,13 +11,16 @@ import (
 )
 
 // fakeRoles is a node that is two mebibytes behind.
-type fakeRoles struct{ follower bool }
+type fakeRoles struct {
+	api.Source
+	follower bool
+}
 
-func (f fakeRoles) Check(c api.Check) string {
+func (f fakeRoles) Check(_ string, primary bool, maxLag *uint64) string {
 	switch {
-	case c.MaxLag != nil && *c.MaxLag < 2<<20:
+	case maxLag != nil && *maxLag < 2<<20:
 		return "it lags"
-	case c.Primary && f.follower:
+	case primary && f.follower:
 		return "the primary is n2"
 	}
 	return ""
@@ -33,7 +36,7 @@ func (fakeRoles) Switchover(_ context.Context, r api.SwitchoverRequest) (api.Swi
 // TestChecksOfLoadBalancers: they need no token, whatever the method, and lag is read as Patroni reads it.
 func TestChecksOfLoadBalancers(t *testing.T) {
 	secret := func() (string, error) { return "s3cret", nil }
-	srv := serve(t, api.Options{Source: &source{s: healthy()}, Roles: fakeRoles{follower: true}, Token: secret, ReaderToken: secret})
+	srv := serve(t, api.Options{Source: fakeRoles{Source: &source{s: healthy()}, follower: true}, Token: secret, ReaderToken: secret})
 	for path, want := range map[string]int{
 		"/writable": 200, "/primary": 503,
 		"/writable?lag=2097152": 200, "/writable?lag=2097151": 503, "/writable?lag=0": 503,

@@ -40,8 +40,6 @@ type Options struct {
 	Repairs RepairSource
 	// Plans feeds GET /v1/plan; nil leaves that path out.
 	Plans PlanSource
-	// Roles answers load balancers and moves the primary; nil leaves those paths out.
-	Roles Roles
 	// Steering takes operators' orders; nil leaves those paths out. Token is the
 	// token that they need, nil when none is configured; TLS allows certificates.
 	Steering Steering

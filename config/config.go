@@ -132,7 +132,7 @@ type Config struct {
 	Schema       Schema
 	// ByColumn lists the tables in which each column takes the value of the last write that changed it.
 	ByColumn []topology.TableName
-	// Duplicates is empty if the file does not say; see MergesDuplicates. Merge lists the tables in which two rows with
+	// Duplicates is empty if the file does not say; then Merge decides. Merge lists the tables in which two rows with
 	// one unique value are always one thing.
 	Duplicates Duplicates
 	Merge      []topology.TableName

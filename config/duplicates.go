@@ -10,10 +10,3 @@ const (
 	// MergeDuplicates merges rows that are one thing, and asks about others while the links go on.
 	MergeDuplicates Duplicates = "merge"
 )
-
-// MergesDuplicates reports whether duplicates are merged. A file without conflicts.duplicates allows that if it
-// lists tables to merge.
-func (c *Config) MergesDuplicates() bool {
-	wanted := c.Duplicates == MergeDuplicates || c.Duplicates == "" && len(c.Merge) > 0
-	return wanted && c.Recovery.Conflicts != StopAtConflict
-}

@@ -17,17 +17,6 @@ type Primary struct {
 	WaitForLease bool
 }
 
-// Succession returns all nodes in the order in which they get the role of the primary.
-func (c *Config) Succession() []string {
-	order := slices.Clone(c.Primary.Prefer)
-	for _, n := range c.Nodes {
-		if !slices.Contains(order, n.Name) {
-			order = append(order, n.Name)
-		}
-	}
-	return order
-}
-
 func primary(p *Primary) func(value) {
 	return func(v value) {
 		v.mapping([]field{

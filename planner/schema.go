@@ -20,9 +20,6 @@ const (
 	StepBuild StepKind = "build"
 )
 
-// OfNode reports whether plans of the kind are about a node that is lost, or joins the others.
-func (k Kind) OfNode() bool { return k != Link && k != Schema }
-
 // SchemaWork is what there is to do about the schema changes of one node.
 type SchemaWork struct {
 	Followers []SchemaFollower

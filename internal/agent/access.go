@@ -31,7 +31,7 @@ func (a *Agent) openAPI(ctx context.Context, _ Options) (err error) {
 	a.status = a.newStatusSource()
 	a.api, err = api.New(api.Options{
 		Addr: a.places.api.Bind.String(), Source: a.status, Recoveries: a.jobs.history, Plans: a.jobs.controller, Repairs: a.jobs.saved,
-		Events: eventSource{a.bus}, Steering: a.jobs.controller, Roles: a.role, Token: token, ReaderToken: reader, TLS: over, Log: a.log.With("component", "api"),
+		Events: eventSource{a.bus}, Steering: a.jobs.controller, Token: token, ReaderToken: reader, TLS: over, Log: a.log.With("component", "api"),
 		Collectors: []prometheus.Collector{a.reporter.tally},
 	})
 	if err != nil {

@@ -28,7 +28,7 @@ const (
 	handoverPoll = 10 * time.Millisecond
 )
 
-// Switchover implements api.Roles.
+// Switchover hands the role to another node, as the API asks.
 func (r *role) Switchover(ctx context.Context, req api.SwitchoverRequest) (api.Switched, error) {
 	ctx, cancel := context.WithTimeout(ctx, handoverLimit)
 	defer cancel()

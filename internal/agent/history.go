@@ -74,7 +74,7 @@ func (h *history) running(r *api.Recovery) {
 func (h *history) ended(r api.Recovery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !planner.Kind(r.Kind).OfNode() {
+	if !schedule.OfNode(planner.Kind(r.Kind)) {
 		return // the links' states and the refusals show it
 	}
 	if r.State == api.RecoveryVerified && (r.Kind == string(planner.Rejoin) || r.Kind != string(planner.Recovery) && !h.unfinished(r.Node)) {

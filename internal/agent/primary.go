@@ -21,7 +21,7 @@ import (
 	"healer/planner"
 )
 
-// role answers load balancers, and does what the election asks of this agent's node. It implements api.Roles.
+// role answers load balancers, and does what the election asks of this agent's node.
 type role struct {
 	*env
 	control  *control.Store
@@ -46,6 +46,17 @@ func (e *env) lease() time.Duration {
 	return max(e.cfg.Detection.EvidenceTTL, e.cfg.Detection.SilentAfter)
 }
 
+// succession has all nodes in the order in which they get the role.
+func (r *role) succession() []string {
+	order := slices.Clone(r.cfg.Primary.Prefer)
+	for _, n := range r.cfg.Nodes {
+		if !slices.Contains(order, n.Name) {
+			order = append(order, n.Name)
+		}
+	}
+	return order
+}
+
 // openRole prepares the agent's part in the election, which gossip needs from its start.
 func (a *Agent) openRole(context.Context, Options) error {
 	path, d := a.dir.file("primary.json"), a.cfg.Detection
@@ -60,7 +71,7 @@ func (a *Agent) openRole(context.Context, Options) error {
 	}
 	r.announced.Store(&saved.Served)
 	r.member = primary.NewMember(primary.Options{
-		Rules:    election.Rules{Self: a.node, Nodes: a.cfg.Succession(), Witnesses: a.cfg.WitnessNames(), Lease: r.lease(), Grace: d.StartupGrace},
+		Rules:    election.Rules{Self: a.node, Nodes: r.succession(), Witnesses: a.cfg.WitnessNames(), Lease: r.lease(), Grace: d.StartupGrace},
 		Interval: d.ProbeInterval, Saved: saved, Save: func(m election.Memory) error { return writeJSON(path, m) },
 		Sense: r.sense, Send: func() { r.gossip.SendBallot() }, Refuses: r.refuses, Log: a.log,
 	})
@@ -131,16 +142,16 @@ func (r *role) lookAgain() {
 	}
 }
 
-// Check implements api.Roles.
-func (r *role) Check(c api.Check) string {
+// Check answers /writable and /primary: why the node is not for the clients of a load balancer, or empty.
+func (r *role) Check(by string, asPrimary bool, maxLag *uint64) string {
 	why := r.whyNotWritable(r.writable.sight(), r.member.View())
-	if why == "" && c.MaxLag != nil {
-		why = r.writable.lagging(*c.MaxLag)
+	if why == "" && maxLag != nil {
+		why = r.writable.lagging(*maxLag)
 	}
 	if why != "" {
 		why = r.node + " is not writable: " + why
 	}
-	if !c.Primary {
+	if !asPrimary {
 		return why
 	}
 	// The lease is looked at last, so that the answer is as young as it can be.
@@ -152,7 +163,7 @@ func (r *role) Check(c api.Check) string {
 	case v.Node != r.node:
 		why = "the primary is " + v.Node
 	}
-	r.balancers.Told(c.By, why == "", time.Now())
+	r.balancers.Told(by, why == "", time.Now())
 	return why
 }
 

@@ -30,7 +30,8 @@ type statusSource struct {
 	comparer *comparer
 	repairs  *repairs.Gate
 	checks   *selfChecks
-	role     *role
+	// The API serves /writable, /primary and the switchover because a source has their methods.
+	*role
 
 	control      *control.Store
 	detector     *detector.Detector

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"healer/internal/data/db"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -144,7 +145,7 @@ func (t nodeDialect) catalogSQL() string {
 	'slots_used', (SELECT count(*) FROM pg_replication_slots),
 	'senders_used', (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'walsender'),
 	'neighbours', (SELECT count(*) FROM pg_replication_slots
-		WHERE database <> current_database() AND slot_name LIKE 'spock\_%\_recovery\_%' AND NOT temporary),
+		WHERE database <> current_database() AND ` + db.IsRecoverySlot + ` AND NOT temporary),
 	'oldest', ` + oldestSQL + `,
 	'origins_used', ` + origins + `)`
 }

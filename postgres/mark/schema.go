@@ -17,17 +17,17 @@ type Schema struct {
 	Author string
 }
 
-// SchemasOf is the prefix of those marks.
-func SchemasOf(database string) string { return Prefix + "schema:" + database + ":" }
+// schemasOf is the prefix of those marks.
+func schemasOf(database string) string { return Prefix + "schema:" + database + ":" }
 
 // Name is the mark's name in the database.
 func (s Schema) Name(database string) string {
-	return fmt.Sprintf("%s%d/%d/%d/%q/%q", SchemasOf(database), s.XID, s.Table, s.Column, s.Peer, s.Author)
+	return fmt.Sprintf("%s%d/%d/%d/%q/%q", schemasOf(database), s.XID, s.Table, s.Column, s.Peer, s.Author)
 }
 
 // ParseSchema parses such a mark of the database.
 func ParseSchema(database, name string) (s Schema, ok bool) {
-	rest, ok := strings.CutPrefix(name, SchemasOf(database))
+	rest, ok := strings.CutPrefix(name, schemasOf(database))
 	_, err := fmt.Sscanf(rest, "%d/%d/%d/%q/%q", &s.XID, &s.Table, &s.Column, &s.Peer, &s.Author)
 	return s, ok && err == nil && s.Name(database) == name
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"healer/api"
 	"healer/config"
@@ -200,12 +201,14 @@ func (k *hook) count(f func(*api.Hook)) {
 	f(&k.Hook)
 }
 
-// brief is the beginning of a hook's output, on one line.
-func brief(b []byte) string {
-	const most = 400
-	s := strings.Join(strings.Fields(strings.ToValidUTF8(string(b[:min(len(b), most)]), "?")), " ")
-	if len(b) > most {
-		s += " ..."
+// maxShown is how much of a failed hook's output or answer is shown.
+const maxShown = 400
+
+// shorten returns one line of at most so many bytes.
+func shorten(s string, most int) string {
+	s = strings.Join(strings.FieldsFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }), " ")
+	if len(s) > most {
+		s = s[:most-len("...")] + "..."
 	}
-	return s
+	return strings.ToValidUTF8(s, "")
 }

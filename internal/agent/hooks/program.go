@@ -67,7 +67,7 @@ func (p *program) run(ctx context.Context, e events.Event, try int) error {
 	case ctx.Err() != nil:
 		return fmt.Errorf("%s was killed: %w", p.argv[0], context.Cause(ctx))
 	case len(output.b) > 0:
-		return fmt.Errorf("%s: %w: %s", p.argv[0], err, brief(output.b))
+		return fmt.Errorf("%s: %w: %s", p.argv[0], err, shorten(string(output.b), maxShown))
 	}
 	return fmt.Errorf("%s: %w", p.argv[0], err)
 }

@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"strings"
 	"time"
-	"unicode"
 
 	"healer/api"
 	"healer/config"
@@ -99,15 +98,6 @@ func (n notice) lines() (out []string) {
 }
 
 func (n notice) title() string { return fmt.Sprintf("PostgreSQL cluster %s is %s", n.Cluster, n.State) }
-
-// shorten returns one line of at most so many bytes.
-func shorten(s string, most int) string {
-	s = strings.Join(strings.FieldsFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }), " ")
-	if len(s) > most {
-		s = s[:most-len("...")] + "..."
-	}
-	return strings.ToValidUTF8(s, "")
-}
 
 // slackMessage is plain text. Without the three escapes a row's key could be a link, or mention everybody.
 func slackMessage(n notice, now time.Time) any {

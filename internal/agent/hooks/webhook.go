@@ -77,8 +77,8 @@ func post(ctx context.Context, client *http.Client, url string, header http.Head
 	if res.StatusCode/100 == 2 {
 		return nil
 	}
-	answer, _ := io.ReadAll(io.LimitReader(res.Body, maxOutput)) // a part of it is enough
-	return fmt.Errorf("the receiver answers %s: %s", res.Status, brief(answer))
+	answer, _ := io.ReadAll(io.LimitReader(res.Body, maxShown)) // a part of it is enough
+	return fmt.Errorf("the receiver answers %s: %s", res.Status, shorten(string(answer), maxShown))
 }
 
 // unnamed removes the URL from an error, because its path may be a secret.

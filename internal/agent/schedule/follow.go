@@ -17,7 +17,7 @@ func (t *Table) Follow(e events.Event, self string) {
 	switch e.Kind() {
 	case events.RecoveryRefused:
 		var d events.Refused
-		if by := path.Base(e.Source); by != self && json.Unmarshal(e.Data, &d) == nil && planner.Kind(d.Plan).OfNode() {
+		if by := path.Base(e.Source); by != self && json.Unmarshal(e.Data, &d) == nil && OfNode(planner.Kind(d.Plan)) {
 			t.dropReported(e.Subject)
 			t.row(nodes, e.Recovery, e.Subject).reported = &api.Refusal{
 				Subject: e.Subject, Reason: d.Reason, Node: d.Blocker, Why: d.Why, Remedy: d.Remedy, Wait: d.Wait, Recovery: e.Recovery, By: by,
@@ -42,7 +42,7 @@ func (t *Table) failed(e events.Event, d events.Failed) {
 	switch {
 	case d.Plan == string(planner.Readmit):
 		t.readmissionFailed(e.Recovery, e.Subject, d.Reason, d.Hint)
-	case !planner.Kind(d.Plan).OfNode() && !d.Retry:
+	case !OfNode(planner.Kind(d.Plan)) && !d.Retry:
 		if r := t.row(queueOf(planner.Kind(d.Plan)), e.Recovery, e.Subject); r.stop == nil || r.stop.Reason != planner.Reason(d.Reason) { // else it is known, as that of an own run
 			r.stop = &planner.Refusal{Reason: planner.Reason(d.Reason), Node: d.On, Why: d.Error, Remedy: d.Hint}
 			r.backOff(false, e.Time)

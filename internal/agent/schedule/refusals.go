@@ -54,7 +54,7 @@ func Shown(p planner.Plan, r planner.Refusal) *api.Refusal {
 func (t *Table) Refuse(p planner.Plan, refusal *planner.Refusal, now time.Time) (publish bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !p.Kind.OfNode() { // Links has its refusal
+	if !OfNode(p.Kind) { // Links has its refusal
 		if refusal == nil {
 			return false
 		}
@@ -149,3 +149,6 @@ func (t *Table) refusalsOf(q queue) []api.Refusal {
 	})
 	return out
 }
+
+// OfNode reports whether plans of the kind are about a node that is lost, or joins the others.
+func OfNode(k planner.Kind) bool { return k != planner.Link && k != planner.Schema }

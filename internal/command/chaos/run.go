@@ -226,10 +226,10 @@ func (f runFlags) write(cmd *cobra.Command, r summary) error {
 	}
 	fmt.Fprintf(w, "scenario %s in cluster %s: %d faults were made and undone\n", r.Scenario, r.Cluster, len(r.Faults))
 	for _, x := range r.Faults {
-		fmt.Fprintf(w, "  %s of %s from %s to %s: %s\n", x.Kind, x.Target, x.From.Round(time.Millisecond), x.Until.Round(time.Millisecond), cli.Clean(x.Note))
+		fmt.Fprintf(w, "  %s of %s from %s to %s: %s\n", x.Kind, x.Target, x.From.Round(time.Millisecond), x.Until.Round(time.Millisecond), x.Note)
 	}
 	for _, x := range r.Skipped {
-		fmt.Fprintf(w, "  not made: %s\n", cli.Clean(x))
+		fmt.Fprintf(w, "  not made: %s\n", x)
 	}
 	if r.HealthyMS > 0 {
 		fmt.Fprintf(w, "the cluster was healthy %.0f ms after the last fault\n", r.HealthyMS)

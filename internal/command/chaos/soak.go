@@ -256,10 +256,10 @@ func writeResult(cmd *cobra.Command, output string, l report.Result) error {
 
 func explain(w io.Writer, l report.Result) error {
 	for _, v := range l.Violations {
-		fmt.Fprintf(w, "  %s: %s\n", v.Checker, cli.Clean(v.Detail))
+		fmt.Fprintf(w, "  %s: %s\n", v.Checker, v.Detail)
 	}
 	if l.Trouble != "" {
-		fmt.Fprintf(w, "  not judged: %s\n", cli.Clean(l.Trouble))
+		fmt.Fprintf(w, "  not judged: %s\n", l.Trouble)
 	}
 	if len(l.NeedsPerson) > 0 {
 		fmt.Fprintf(w, "  needs a person: %s\n", strings.Join(l.NeedsPerson, ", "))

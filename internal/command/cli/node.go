@@ -77,7 +77,7 @@ on it end when its server stops, and are made anew afterwards.`),
 
 // maintained describes the maintenance in one line.
 func maintained(c api.Controlled) string {
-	text := Clean(c.Entry.Subject) + ": "
+	text := c.Entry.Subject + ": "
 	if c.DryRun {
 		text += "dry run: would be "
 	}
@@ -86,5 +86,5 @@ func maintained(c api.Controlled) string {
 	} else {
 		text += "under maintenance until " + c.Entry.Until.UTC().Format(time.RFC3339)
 	}
-	return text + " (through the agent of " + Clean(c.Agent) + ")"
+	return text + " (through the agent of " + c.Agent + ")"
 }

@@ -79,9 +79,9 @@ func (a App) switchover(cmd *cobra.Command, f steerFlags, ask api.SwitchoverRequ
 
 // switched describes the result in one line.
 func switched(s api.Switched) string {
-	to, from := Clean(s.To), ""
+	to, from := s.To, ""
 	if s.From != "" {
-		from = " in place of " + Clean(s.From)
+		from = " in place of " + s.From
 	}
 	switch {
 	case s.From == s.To:

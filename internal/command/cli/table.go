@@ -144,8 +144,8 @@ func Terminal(w io.Writer, environ []string) io.Writer {
 	return escape.ButColours(out)
 }
 
-// Clean replaces control characters by one character each, for text whose width counts or that is drawn
-// on the raw terminal.
+// Clean replaces control characters by one character each, for text whose width counts, that is coloured, or in which a
+// tab means something. All other text needs no care, because the commands' writers escape it.
 func Clean(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch {

@@ -172,7 +172,7 @@ func (p plan) table(w io.Writer, file string) error {
 	b.WriteString(t.String())
 	b.WriteString("\nlook at:\n")
 	for _, n := range p.Notes {
-		b.WriteString("  - " + cli.Clean(n) + "\n")
+		b.WriteString("  - " + n + "\n")
 	}
 	if len(p.Nodes) == 1 {
 		_, err := fmt.Fprintf(w, "%s\nnext, for each further server:\n  healer node add NAME --dsn host=HOST --config %s --dry-run\n", &b, file)

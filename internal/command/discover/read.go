@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"healer/config"
+	"healer/internal/data/db"
 	"healer/postgres"
 	"healer/postgres/conninfo"
 	"healer/topology"
@@ -83,7 +84,7 @@ func (s server) has(name string) bool {
 // placeSQL counts the server's replicated databases that come before this one: first those that have agents
 // already, as their recovery slots show, then the older ones.
 const placeSQL = `(WITH d AS (SELECT oid, datname, NOT EXISTS (SELECT FROM pg_replication_slots
-			WHERE database = datname AND slot_name LIKE 'spock\_%\_recovery\_%') AS unwatched FROM pg_database)
+			WHERE database = datname AND ` + db.IsRecoverySlot + `) AS unwatched FROM pg_database)
 	SELECT count(*) FROM d, d me WHERE me.datname = current_database() AND (d.unwatched, d.oid) < (me.unwatched, me.oid)
 		AND EXISTS (SELECT FROM pg_replication_slots WHERE database = d.datname AND NOT temporary)
 		AND (NOT d.unwatched OR EXISTS (SELECT FROM pg_subscription WHERE subdbid = d.oid)))`

@@ -147,7 +147,7 @@ func (r report) text() string {
 	var b strings.Builder
 	for _, n := range r.Nodes {
 		said := 0
-		fmt.Fprintf(&b, "%s  %s\n", cli.Clean(n.Name), n.what())
+		fmt.Fprintf(&b, "%s  %s\n", n.Name, n.what())
 		for _, p := range r.Problems {
 			if p.Node == n.Name {
 				writeFinding(&b, p)
@@ -166,7 +166,7 @@ func (r report) text() string {
 	heading := "\nround trips\n"
 	for _, n := range r.Nodes {
 		if trips := n.distances(); trips != "" {
-			fmt.Fprintf(&b, "%s  to %s: %s\n", heading, cli.Clean(n.Name), cli.Clean(trips))
+			fmt.Fprintf(&b, "%s  to %s: %s\n", heading, n.Name, trips)
 			heading = ""
 		}
 	}
@@ -174,7 +174,7 @@ func (r report) text() string {
 	if r.Warnings == 1 {
 		plural = ""
 	}
-	fmt.Fprintf(&b, "\n%s: %d blocking, %d warning%s\n", cli.Clean(r.Cluster), r.Blocking, r.Warnings, plural)
+	fmt.Fprintf(&b, "\n%s: %d blocking, %d warning%s\n", r.Cluster, r.Blocking, r.Warnings, plural)
 	return b.String()
 }
 
@@ -198,8 +198,8 @@ func (n node) distances() string {
 }
 
 func writeFinding(b *strings.Builder, p health.Finding) {
-	fmt.Fprintf(b, "  %-8s  %s: %s\n", p.Severity, p.Code, cli.Clean(p.Detail))
+	fmt.Fprintf(b, "  %-8s  %s: %s\n", p.Severity, p.Code, p.Detail)
 	for line := range strings.SplitSeq(p.Remedy, "\n") {
-		fmt.Fprintf(b, "            %s\n", cli.Clean(line))
+		fmt.Fprintf(b, "            %s\n", line)
 	}
 }

@@ -102,7 +102,7 @@ func (a *added) write(w io.Writer) error {
 	default:
 		fmt.Fprintf(&b, "%s gets the schema and the rows of %s (tables: %d), and is linked by this SQL:\n", a.Node, a.Source, a.Tables)
 		for _, s := range a.SQL {
-			fmt.Fprintf(&b, "  on %s: %s;\n", s.Node, cli.Clean(s.SQL))
+			fmt.Fprintf(&b, "  on %s: %s;\n", s.Node, s.SQL)
 		}
 	}
 	if a.Entry != "" {

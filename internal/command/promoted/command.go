@@ -145,13 +145,13 @@ func (r report) write(w io.Writer, output string) error {
 		verb = "would go"
 	}
 	for _, s := range r.Set {
-		fmt.Fprintf(&b, "sequence %s %s on at %d\n", cli.Clean(s.Sequence), verb, s.Next)
+		fmt.Fprintf(&b, "sequence %s %s on at %d\n", s.Sequence, verb, s.Next)
 	}
 	if len(r.Set) == 0 {
 		fmt.Fprintf(&b, "no sequence of %s is moved\n", r.Node)
 	}
 	for _, note := range r.Notes {
-		fmt.Fprintf(&b, "note: %s\n", cli.Clean(note))
+		fmt.Fprintf(&b, "note: %s\n", note)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/command/cli"
 	"healer/internal/command/sidebyside"
 	"healer/internal/data/duplicate"
 	"healer/internal/workflow"
@@ -151,7 +150,7 @@ func (f foreseen) open() bool { return f.Outcome == outcomeAsk || f.Outcome == o
 
 func showDuplicates(w io.Writer, all []foreseen) {
 	for _, f := range all {
-		fmt.Fprintln(w, cli.Clean(f.String()))
+		fmt.Fprintln(w, f.String())
 	}
 }
 

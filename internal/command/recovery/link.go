@@ -125,7 +125,7 @@ func (m *cluster) healLinks(cmd *cobra.Command, f *flags, o linkOrder) error {
 		if at >= 0 && giveUp.IsZero() {
 			giveUp, o.yes = time.Now().Add(otherRunWithin), true
 			why, _ := topology.Explained(all.Plans[at].err)
-			fmt.Fprintln(cmd.ErrOrStderr(), "waiting:", cli.Clean(why))
+			fmt.Fprintln(cmd.ErrOrStderr(), "waiting:", why)
 		}
 		if at >= 0 && time.Now().Before(giveUp) && postgres.Pause(ctx, look) == nil {
 			done = append(done, slices.DeleteFunc(all.Plans, func(d *ran) bool { return d.Outcome == nil || d.verdict(ctx) != nil })...)

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"healer/config"
-	"healer/internal/command/cli"
 	"healer/internal/command/verify"
 	"healer/internal/data/dropped"
 	"healer/internal/data/gate"
@@ -66,12 +65,12 @@ func (b *broughtBack) table(w io.Writer, did string) {
 		return
 	}
 	for _, o := range b.Objects {
-		fmt.Fprintf(w, "%s: %s on %s, with %d of %d saved rows\n", cli.Clean(o.What), did, b.Node, o.Rows, o.Saved)
+		fmt.Fprintf(w, "%s: %s on %s, with %d of %d saved rows\n", o.What, did, b.Node, o.Rows, o.Saved)
 		for _, sql := range o.SQL {
-			fmt.Fprintf(w, "  %s;\n", cli.Clean(strings.NewReplacer("\n    ", " ", "\n", " ").Replace(sql)))
+			fmt.Fprintf(w, "  %s;\n", strings.NewReplacer("\n    ", " ", "\n", " ").Replace(sql))
 		}
 		for _, lack := range o.Lacks {
-			fmt.Fprintln(w, "  not restored:", cli.Clean(lack))
+			fmt.Fprintln(w, "  not restored:", lack)
 		}
 	}
 	fmt.Fprintln(w, b.Next)

@@ -177,15 +177,15 @@ func (w *work) write(out io.Writer) error {
 	for _, t := range w.Removed {
 		switch {
 		case t.Kind != kindFence:
-			fmt.Fprintf(&b, "%s  %s: %s %s\n", verb, t.Node, t.Kind, cli.Clean(t.Name))
+			fmt.Fprintf(&b, "%s  %s: %s %s\n", verb, t.Node, t.Kind, t.Name)
 		case w.Done:
-			fmt.Fprintf(&b, "enabled  %s: subscription %s %s\n", t.Node, cli.Clean(t.Name), t.Why)
+			fmt.Fprintf(&b, "enabled  %s: subscription %s %s\n", t.Node, t.Name, t.Why)
 		default:
-			fmt.Fprintf(&b, "to be enabled  %s: subscription %s %s\n", t.Node, cli.Clean(t.Name), t.Why)
+			fmt.Fprintf(&b, "to be enabled  %s: subscription %s %s\n", t.Node, t.Name, t.Why)
 		}
 	}
 	for _, t := range w.Left {
-		fmt.Fprintf(&b, "left  %s: %s %s: %s\n", t.Node, t.Kind, cli.Clean(t.Name), t.Why)
+		fmt.Fprintf(&b, "left  %s: %s %s: %s\n", t.Node, t.Kind, t.Name, t.Why)
 		if t.ByHand != "" {
 			fmt.Fprintf(&b, "      by hand: %s\n", t.ByHand)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"healer/config"
 	"healer/internal/data/gate"
 	"healer/internal/data/repairs/permit"
 	"healer/internal/parallel"
@@ -12,8 +13,12 @@ import (
 
 var _ gate.Docket = (*Repair)(nil)
 
-// Defers implements gate.Docket.
-func (r *Repair) Defers() bool { return r.gate.cfg.MergesDuplicates() }
+// Defers implements gate.Docket. A file without conflicts.duplicates merges duplicates if it lists tables to merge.
+func (r *Repair) Defers() bool {
+	c := r.gate.cfg
+	wanted := c.Duplicates == config.MergeDuplicates || c.Duplicates == "" && len(c.Merge) > 0
+	return wanted && c.Recovery.Conflicts != config.StopAtConflict
+}
 
 // Merged implements gate.Docket.
 func (r *Repair) Merged() []topology.TableName { return r.gate.cfg.Merge }
