@@ -180,7 +180,7 @@ linters:
         api:
           list-mode: strict
           files: ["${config-path}/api/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/events, healer/control, healer/docs, healer/api/console, healer/internal/harm, github.com/prometheus/client_golang]
+          allow: [$gostd, healer/topology, healer/events, healer/control, healer/docs, healer/api/console, healer/internal/harm, healer/internal/gossipkey, github.com/prometheus/client_golang]
         console:
           list-mode: strict
           files: ["${config-path}/api/console/*.go", "!$test"]

@@ -3,9 +3,10 @@ package api
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
+
+	"healer/internal/gossipkey"
 )
 
 // Gossip is the state of the agent's gossip. A problem with it does not stop healing, but
@@ -66,6 +67,8 @@ func assessGossip(s Status) (critical, degraded []string) {
 	}
 	if why := s.alone(); why != "" {
 		degraded = append(degraded, why)
+	} else if r, differs := s.otherKey(); differs && len(s.Gossip.Missing) > 0 {
+		degraded = append(degraded, fmt.Sprintf("gossip arrives from %s, but is not encrypted with the same key: %s", r.From, gossipkey.Remedy))
 	}
 	return nil, degraded
 }
@@ -89,18 +92,21 @@ func (s Status) alone() string {
 		missing = append(missing, m.Name+" at "+m.Addr+": "+cmp.Or(m.Problem, "it answers, but does not get this one's gossip"))
 	}
 	remedy := "Start the agents, and let TCP and UDP through (" + strings.Join(missing, "; ") + ")"
-	if s.KeysDiffer() {
-		remedy = "Their gossip arrives, but is not encrypted with the same key: give all hosts the same file of gossip.keys"
+	if _, differs := s.otherKey(); differs {
+		remedy = "Their gossip arrives, but is not encrypted with the same key: " + gossipkey.Remedy
 	}
 	return fmt.Sprintf("%s: its agent has no contact with any other, although the servers of %s answer: no loss can be detected. %s",
 		s.Agent, strings.Join(answer, " and "), remedy)
 }
 
-// KeysDiffer reports whether the agent has lately refused gossip for its encryption.
-func (s Status) KeysDiffer() bool {
-	return slices.ContainsFunc(s.Gossip.Refused, func(r GossipRefusal) bool {
-		return slices.Contains([]string{"wrong_key", "not_encrypted", "encrypted"}, r.Reason) && s.At.Sub(r.Last) < 2*time.Minute
-	})
+// otherKey finds gossip that the agent has lately refused for its encryption.
+func (s Status) otherKey() (GossipRefusal, bool) {
+	for _, r := range s.Gossip.Refused {
+		if gossipkey.Differs(r.Reason, s.At.Sub(r.Last)) {
+			return r, true
+		}
+	}
+	return GossipRefusal{}, false
 }
 
 func collectGossip(s Status, set func(string, float64, ...string)) {

@@ -10,6 +10,7 @@ import (
 
 	"healer/api"
 	"healer/config"
+	"healer/internal/gossipkey"
 	"healer/internal/listen"
 	"healer/topology"
 )
@@ -52,8 +53,8 @@ func agents(f Facts) []Finding {
 		}
 		if own, answers := f.Agents[m.Name]; answers {
 			remedy := fmt.Sprintf("let TCP and UDP through to %s; the agent's log says where it listens: `listen` at %s in the file changes that", m.Gossip, m.Name)
-			if own.KeysDiffer() {
-				remedy = "the gossip arrives, but is not encrypted with the same key: give all hosts the same file of gossip.keys"
+			if slices.ContainsFunc(own.Gossip.Refused, func(r api.GossipRefusal) bool { return gossipkey.Differs(r.Reason, own.At.Sub(r.Last)) }) {
+				remedy = "the gossip arrives, but is not encrypted with the same key: " + gossipkey.Remedy
 			}
 			add(m.Name, Finding{
 				Code: "agent_unheard", Severity: Blocking,
