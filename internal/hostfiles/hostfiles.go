@@ -48,6 +48,9 @@ type Plan struct {
 	// Elsewhere are secrets of hooks that lie outside of the hosts' directories.
 	Elsewhere []string `json:"elsewhere,omitempty"`
 
+	// Cluster names the directory and the unit of a host's second database.
+	Cluster string `json:"-"`
+
 	writes []file
 }
 
@@ -76,7 +79,7 @@ type maker struct {
 // Make reads what is there already and plans the rest. It writes nothing.
 func Make(o Options) (*Plan, error) {
 	m := &maker{Options: o, hosts: filepath.Join(filepath.Dir(o.File), "hosts")}
-	m.CAKey = filepath.Join(m.hosts, "ca.key")
+	m.Cluster, m.CAKey = o.Config.Cluster, filepath.Join(m.hosts, "ca.key")
 	m.shared = []file{{filepath.Base(Installed), o.Text}}
 	for _, step := range []func() error{m.locate, m.authority, m.tokens, m.passwords, m.hookSecrets} {
 		if err := step(); err != nil {

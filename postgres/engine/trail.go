@@ -97,7 +97,7 @@ func historyRoom(b base, c catalog, n topology.NodeState, peers int) (out []topo
 		}
 	}
 	want("max_replication_slots", c.SlotsLasting+slotsWithHistory(n.Slots, peers), "no history slot is kept")
-	senders := c.SendersUsed + peers + 1
+	senders := c.SendersUsed + peers + c.Neighbours + 1
 	for _, s := range n.Slots {
 		if s.Kind == topology.SlotClone && s.Active {
 			senders--

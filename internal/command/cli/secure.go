@@ -116,10 +116,15 @@ func ShowHosts(w io.Writer, plan *hostfiles.Plan) error {
 	}
 	if i := slices.IndexFunc(plan.Hosts, func(h hostfiles.Host) bool { return len(h.Changed) > 0 }); i >= 0 {
 		fmt.Fprintf(&p.b, `
-Copy each directory to its host, one after the other (a renewed certificate needs no restart):
+Copy each directory to its host, one after the other (a renewed certificate needs no restart).
+If this is the only database with agents there, or the first:
   scp -r %s/* root@HOST:%[2]s/
   ssh root@HOST 'chown -R healer %[2]s/* && systemctl enable healer-agent && systemctl restart healer-agent'
-`, plan.Hosts[i].Dir, filepath.Dir(hostfiles.Installed))
+If %[2]s/healer.yaml is that of another database:
+  ssh root@HOST mkdir -p %[2]s/%[3]s
+  scp -r %[1]s/* root@HOST:%[2]s/%[3]s/
+  ssh root@HOST 'chown -R healer %[2]s/%[3]s && systemctl enable healer-agent@%[3]s && systemctl restart healer-agent@%[3]s'
+`, plan.Hosts[i].Dir, filepath.Dir(hostfiles.Installed), plan.Cluster)
 	}
 	_, err := io.WriteString(w, p.b.String())
 	return err

@@ -158,12 +158,15 @@ func (r report) text() string {
 			b.WriteString("  no problems\n")
 		}
 	}
+	heading := "cluster " + r.Cluster + "\n"
 	for _, p := range r.Problems {
 		if p.Node == "" {
+			b.WriteString(heading)
 			writeFinding(&b, p)
+			heading = ""
 		}
 	}
-	heading := "\nround trips\n"
+	heading = "\nround trips\n"
 	for _, n := range r.Nodes {
 		if trips := n.distances(); trips != "" {
 			fmt.Fprintf(&b, "%s  to %s: %s\n", heading, n.Name, trips)

@@ -26,7 +26,7 @@ func TestText(t *testing.T) {
 		"n1  PostgreSQL 18.4\n  no problems\n",
 		"n2  not reachable\n  blocking  unreachable: the server cannot be read: refused\n            start it",
 		"\nround trips\n  to n1: from here 2.0 ms, from n2 80 ± 3 ms\n",
-		"  warning   no_witness: ", "\napp: 1 blocking, 1 warning\n",
+		"\ncluster app\n  warning   no_witness: ", "\napp: 1 blocking, 1 warning\n",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
