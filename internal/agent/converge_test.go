@@ -92,17 +92,19 @@ func TestLastUpsertIsPutBack(t *testing.T) {
 	for _, n := range all {
 		c.historyHolds(n, 0, 16)
 	}
-	const owner = `SELECT coalesce(min(owner), '') FROM account`
+	const owner = `SELECT coalesce(min(owner), '') FROM account WHERE id = 1`
 	fromN1, toN1 := [][2]string{{"n2", "n1"}, {"n3", "n1"}}, [2]string{"n1", "n3"}
-	c.turn(false, fromN1...)
-	c.Exec("n1", `INSERT INTO account VALUES (1, 'n1')`)
+	c.turn(false, append(fromN1, toN1)...)
 	c.Exec("n3", `INSERT INTO account VALUES (1, 'n3')`)
-	c.becomes("n3", owner, all...)
+	c.Exec("n1", `INSERT INTO account VALUES (1, 'n1')`)
+	c.Exec("n3", `INSERT INTO account VALUES (2, 'n3')`)
+	c.turn(true, toN1)
+	c.becomes("2", `SELECT count(*)::text FROM account`, "n1")
 	c.becomes("0", `SELECT count(*)::text FROM pg_replication_origin WHERE roname ~ '^healer:link'`, "n1")
 
 	c.turn(false, toN1)
-	c.Exec("n3", `UPDATE account SET owner = 'early'`)
-	c.Exec("n1", `UPDATE account SET owner = 'last'`)
+	c.Exec("n3", `UPDATE account SET owner = 'early' WHERE id = 1`)
+	c.Exec("n1", `UPDATE account SET owner = 'last' WHERE id = 1`)
 	c.turn(true, toN1)
 	c.becomes("early", owner, all...)
 	c.turn(true, fromN1...)
