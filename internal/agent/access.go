@@ -14,8 +14,8 @@ import (
 	"healer/topology"
 )
 
-// openAPI serves the agent's state and takes operators' commands.
-func (a *Agent) openAPI(ctx context.Context, _ Options) (err error) {
+// openAPI makes the server that shows the agent's state and takes operators' commands.
+func (a *Agent) openAPI(context.Context, Options) (err error) {
 	token, err := tokenIn("api.token_file", a.cfg.API.TokenFile)
 	if err != nil {
 		return err
@@ -28,20 +28,20 @@ func (a *Agent) openAPI(ctx context.Context, _ Options) (err error) {
 	if err != nil {
 		return err
 	}
-	a.status = a.newStatusSource()
+	s := served{a, a.role}
 	a.api, err = api.New(api.Options{
-		Addr: a.places.api.Bind.String(), Source: a.status, Recoveries: a.jobs.history, Plans: a.jobs.controller, Repairs: a.jobs.saved,
-		Events: eventSource{a.bus}, Steering: a.jobs.controller, Token: token, ReaderToken: reader, TLS: over, Log: a.log.With("component", "api"),
+		Addr: a.places.api.Bind.String(), Source: s, Recoveries: s, Plans: s, Repairs: s,
+		Events: eventSource{a.bus}, Steering: s, Token: token, ReaderToken: reader, TLS: over, Log: a.log.With("component", "api"),
 		Collectors: []prometheus.Collector{a.reporter.tally},
 	})
-	if err != nil {
-		return err
-	}
-	if err := a.api.Start(ctx); err != nil {
-		return err
-	}
+	return err
+}
+
+// serve lets the API listen. It answers for as long as the work runs.
+func (a *Agent) serve(ctx context.Context, _ Options) error {
 	a.onClose("API", a.api.Stop)
-	return nil
+	a.onClose("work", a.closeWork)
+	return a.api.Start(ctx)
 }
 
 // tokenIn is the token in the file of that key. The file is read each time, so that it may be replaced

@@ -17,7 +17,6 @@ import (
 	"healer/detector/gossip"
 	"healer/events/natsbus"
 	"healer/executor"
-	"healer/internal/agent/hooks"
 	"healer/internal/agent/tracing"
 	"healer/internal/data/keyset"
 	"healer/internal/engines"
@@ -51,7 +50,9 @@ type Options struct {
 
 // Agent opens the parts of an agent, connects them and closes them.
 type Agent struct {
+	// The file of env is the one that the agent was opened with. That of its work may be newer.
 	*env
+	parts
 	self    config.Witness // where others find this agent
 	host    listen.Host
 	places  places
@@ -65,24 +66,29 @@ type Agent struct {
 
 	broker   *natsbus.Server
 	bus      *natsbus.Bus
-	hooks    *hooks.Hooks
 	gossip   *gossip.Gossip
 	detector *detector.Detector
 	api      *api.Server
-	status   *statusSource
 	// certificates are those that this agent presents; complete before the API serves.
 	certificates []endpointCertificate
 
 	// These are needed before the detector runs, which the other jobs depend on.
 	passes   *passes
-	orders   *orders
+	control  *control.Store
 	reporter *reporter
 	role     *role
-	jobs     *jobs
+
+	// view and lags are what observations have shown. The role goes by them, so they outlast the work.
+	view    *view
+	lags    *lags
+	working atomic.Pointer[work]
 
 	// fatal gets the error that ends the agent.
 	fatal chan error
-	// closers close the parts, the latest first.
+}
+
+// parts closes what was opened, the latest first.
+type parts struct {
 	closers []closer
 }
 
@@ -102,7 +108,7 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	if a.orders.capped() {
+	if a.working.Load().orders.capped() {
 		a.log.Warn("plans are shown and not run", "why", cappedText, "remedy", "add a witness to the cluster file")
 	}
 	a.log.Info("agent is running", "witness", a.witness, "cluster", a.cfg.Cluster, "mode", a.cfg.Mode, "api", a.api.Addr(), "version", a.version)
@@ -123,7 +129,7 @@ func Run(ctx context.Context, o Options) error {
 		}
 	}
 	end()
-	return errors.Join(err, a.close())
+	return errors.Join(err, a.close(a.log))
 }
 
 // superviseUntilEnd reports to the service manager that the agent is alive, until end is called.
@@ -145,43 +151,46 @@ func open(ctx context.Context, o Options) (_ *Agent, err error) {
 	}
 	a := &Agent{
 		env:  &env{cfg: o.Config, node: o.Node, witness: o.Witness, log: o.Log.With("agent", o.Node)},
-		self: self, host: listen.System(), version: o.Version, passes: newPasses(), fatal: make(chan error, 1),
+		self: self, host: listen.System(), version: o.Version, passes: newPasses(), view: newView(), lags: newLags(), fatal: make(chan error, 1),
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, a.close())
+			err = errors.Join(err, a.close(a.log))
 		}
 	}()
-	for _, part := range []func(context.Context, Options) error{
-		a.openPlaces, a.openDir, a.openControl, a.openServers, a.openEvents, a.openHooks, a.openRole, a.openDetector, a.openJobs, a.connectRole,
-		a.openAPI, a.startJobs, a.startRole,
-	} {
-		if err := part(ctx, o); err != nil {
-			return a, err
+	return a, inOrder(ctx, o,
+		a.openPlaces, a.openDir, a.openControl, a.openServers, a.openEvents, a.openRole, a.openDetector, a.connectRole,
+		a.openAPI, a.openWork, a.serve, a.startWork, a.startRole)
+}
+
+func inOrder(ctx context.Context, o Options, steps ...func(context.Context, Options) error) error {
+	for _, step := range steps {
+		if err := step(ctx, o); err != nil {
+			return err
 		}
 	}
-	return a, nil
+	return nil
 }
 
 // onClose adds a part to be closed before those that were opened earlier.
-func (a *Agent) onClose(part string, end func(context.Context) error) {
-	a.closers = append([]closer{{part, end}}, a.closers...)
+func (p *parts) onClose(part string, end func(context.Context) error) {
+	p.closers = append([]closer{{part, end}}, p.closers...)
 }
 
 // close closes every part within its time limit.
-func (a *Agent) close() error {
+func (p *parts) close(log *slog.Logger) error {
 	var errs []error
-	for _, c := range a.closers {
+	for _, c := range p.closers {
 		ctx, cancel := context.WithTimeout(context.Background(), stopLimit)
 		began := time.Now()
 		err := c.end(ctx)
-		a.log.Debug("part has stopped", "part", c.part, "took", time.Since(began))
+		log.Debug("part has stopped", "part", c.part, "took", time.Since(began))
 		if err != nil {
 			errs = append(errs, fmt.Errorf("stop %s: %w", c.part, err))
 		}
 		cancel()
 	}
-	a.closers = nil
+	p.closers = nil
 	return errors.Join(errs...)
 }
 
@@ -244,6 +253,6 @@ func (a *Agent) openControl(context.Context, Options) error {
 	if err := readJSON(path, &saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return dirFault("control", "remove the file: this agent gets the current orders from the others", err)
 	}
-	a.orders = &orders{env: a.env, control: control.NewStore(saved, func(es []control.Entry) error { return writeJSON(path, es) })}
+	a.control = control.NewStore(saved, func(es []control.Entry) error { return writeJSON(path, es) })
 	return nil
 }

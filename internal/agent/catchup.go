@@ -26,7 +26,7 @@ func (wr *writable) await(ctx context.Context, origins func(planner.World) []str
 	defer b.stop()
 	for began, sure := time.Now(), false; ctx.Err() == nil; {
 		passed := b.passed()
-		w := wr.observer.world(wr.engine.ObserveAll(ctx, wr.sight().Unanswered()...))
+		w := wr.observer().world(wr.engine.ObserveAll(ctx, wr.sight().Unanswered()...))
 		lack := primary.Lacks(w, wr.node, origins(w))
 		same := slices.Equal(lack.Live, b.from)
 		switch {

@@ -75,7 +75,7 @@ func (r *role) force(dryRun bool) error {
 	s := r.writable.sight()
 	why := s.Unwell()
 	if why == "" {
-		why = primary.Outside(r.writable.observer.last(), r.node)
+		why = primary.Outside(r.writable.observer().last(), r.node)
 	}
 	if why == "" && r.maintained() {
 		why = "it is under maintenance"
@@ -230,7 +230,7 @@ func (r *role) awaitPrimary(ctx context.Context, node string) error {
 func (r *role) resign(ctx context.Context, why string) {
 	to := r.successor("")
 	if v := r.member.View(); v.Stage == election.Serving && to != "" && r.follows(ctx, to) != nil {
-		if other := primary.Ahead(r.writable.observer.last(), to, []string{r.node}, slices.DeleteFunc(v.Fit, func(n string) bool { return n == r.node })); other != "" {
+		if other := primary.Ahead(r.writable.observer().last(), to, []string{r.node}, slices.DeleteFunc(v.Fit, func(n string) bool { return n == r.node })); other != "" {
 			to = other
 		}
 	}

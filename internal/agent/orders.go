@@ -40,9 +40,9 @@ func (ord *orders) current() planner.Orders {
 }
 
 // suspended are the nodes in maintenance.
-func (ord *orders) suspended() map[string]detector.Suspension {
+func suspended(store *control.Store) map[string]detector.Suspension {
 	out := map[string]detector.Suspension{}
-	for _, e := range ord.control.Active(time.Now()) {
+	for _, e := range store.Active(time.Now()) {
 		if e.Kind == control.Maintenance {
 			out[e.Subject] = detector.Suspension{Until: e.Until, Text: maintenanceText(e)}
 		}
@@ -92,7 +92,7 @@ func (ord *orders) policy() planner.Policy {
 }
 
 // maintained are the nodes under maintenance, sorted.
-func (ord *orders) maintained() []string { return slices.Sorted(maps.Keys(ord.suspended())) }
+func (ord *orders) maintained() []string { return slices.Sorted(maps.Keys(suspended(ord.control))) }
 
 // paused reports whether the healing of the node, or of all, is paused.
 func (ord *orders) paused(node string) bool {

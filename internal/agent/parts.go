@@ -53,14 +53,14 @@ func (a *Agent) openEvents(ctx context.Context, _ Options) (err error) {
 }
 
 // openHooks starts the operators' hooks.
-func (a *Agent) openHooks(ctx context.Context, _ Options) (err error) {
-	a.hooks, err = hooks.Start(ctx, hooks.Options{
-		Bus: a.bus, Agent: a.node, Hooks: a.cfg.Hooks, Log: a.log.With("component", "hooks"),
+func (w *work) openHooks(ctx context.Context, _ Options) (err error) {
+	w.hooks, err = hooks.Start(ctx, hooks.Options{
+		Bus: w.bus, Agent: w.node, Hooks: w.cfg.Hooks, Log: w.log.With("component", "hooks"),
 	})
 	if err != nil {
 		return err
 	}
-	a.onClose("hooks", func(context.Context) error { a.hooks.Stop(); return nil })
+	w.onClose("hooks", func(context.Context) error { w.hooks.Stop(); return nil })
 	return nil
 }
 
@@ -131,7 +131,7 @@ func (a *Agent) openDetector(ctx context.Context, _ Options) error {
 		Self: a.node, Cluster: a.cfg.Cluster, Members: peers, Build: a.version, ProbeInterval: d.Gossip.ProbeInterval,
 		Bind: a.places.gossip.Bind, Reached: a.places.gossip.Reached,
 		ProbeTimeout: d.Gossip.ProbeTimeout, GossipInterval: d.Gossip.Interval,
-		KeyFile: a.cfg.Gossip.Keys, OnConflict: a.onConflict, Control: a.orders.control, Logs: a.memory.ends, Ballots: a.role.member, Log: a.log,
+		KeyFile: a.cfg.Gossip.Keys, OnConflict: a.onConflict, Control: a.control, Logs: a.memory.ends, Ballots: a.role.member, Log: a.log,
 	})
 	if err != nil {
 		return err
@@ -144,14 +144,13 @@ func (a *Agent) openDetector(ctx context.Context, _ Options) error {
 			FlapAfter: d.FlapAfter, FlapWindow: d.FlapWindow, HoldDown: d.HoldDown, HoldDownMax: d.HoldDownMax,
 			Fixed: detector.Fixed(d.Fixed),
 		},
-		Suspended: a.orders.suspended, OnAgents: a.passes.now,
+		Suspended: func() map[string]detector.Suspension { return suspended(a.control) }, OnAgents: a.passes.now,
 		Timing: detector.Timing{ProbeInterval: d.ProbeInterval, ProbeTimeout: d.ProbeTimeout},
 		Prior:  a.memory.lives(), Log: a.log.With("component", "detector"),
 	})
 	if err != nil {
 		return err
 	}
-	a.orders.detector = a.detector
 	if err := a.detector.Start(ctx); err != nil {
 		return err
 	}

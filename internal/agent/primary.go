@@ -66,7 +66,7 @@ func (a *Agent) openRole(context.Context, Options) error {
 		saved = election.Memory{}
 	}
 	r := &role{
-		env: a.env, control: a.orders.control, reporter: a.reporter,
+		env: a.env, control: a.control, reporter: a.reporter,
 		due: make(chan struct{}, 1), moving: make(chan struct{}, 1),
 	}
 	r.announced.Store(&saved.Served)
@@ -81,8 +81,9 @@ func (a *Agent) openRole(context.Context, Options) error {
 
 // connectRole connects it with the parts that were opened since.
 func (a *Agent) connectRole(context.Context, Options) error {
-	a.role.gossip, a.jobs.controller.role = a.gossip, a.role
-	a.role.writable = newWritable(a.env, a.jobs.observer, a.dir.file("caught-up.json"), a.role.member.Wake)
+	a.role.gossip = a.gossip
+	observing := func() *observer { return a.working.Load().jobs.observer }
+	a.role.writable = newWritable(a.env, observing, a.dir.file("caught-up.json"), a.role.member.Wake)
 	return nil
 }
 
@@ -267,7 +268,7 @@ func (r *role) succeed(ctx context.Context, v election.View) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-r.writable.observer.view.newer():
+		case <-r.writable.observer().view.newer():
 		}
 		if r.spread(v.Owed, served) {
 			r.member.Do(func(e *election.Election) { e.Settle(v.Win) })
@@ -293,7 +294,7 @@ func (r *role) better(w planner.World, origins []string, waited time.Duration) s
 // spread reports whether every live node has what the origins had written by that time. One that is not
 // live has to catch up before it is writable again.
 func (r *role) spread(origins []string, by time.Time) bool {
-	o := r.writable.observer
+	o := r.writable.observer()
 	w := o.last()
 	return !slices.ContainsFunc(r.peers(), func(peer string) bool {
 		lack := primary.Lacks(w, peer, slices.DeleteFunc(slices.Clone(origins), func(n string) bool { return n == peer }))

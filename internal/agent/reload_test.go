@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -42,5 +43,31 @@ func TestReload(t *testing.T) {
 		f.Mode, f.Hooks = config.ModeObserve, []config.Hook{{On: ">", Exec: []string{"/no/such/program"}}}
 	}, "/no/such/program", config.ModeAuto)
 	reload(func(f *config.Config) { f.Mode, f.API.TokenFile = config.ModeObserve, "/no/such/token" }, "/no/such/token", config.ModeAuto)
-	reload(func(f *config.Config) { f.Mode = config.ModeAdvise }, "was reloaded", config.ModeAdvise)
+	reload(func(f *config.Config) { f.Mode = config.ModeAdvise }, "all_parts=false", config.ModeAdvise)
+	reload(func(f *config.Config) { f.Primary.Prefer = []string{"n3"} }, "all_parts=true", config.ModeAuto)
+}
+
+// Load balancers notice nothing of new rules, also if all agents get them at once, and the agents then heal by them.
+func TestReloadKeepsThePrimary(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := withPrimary(t, localpg.Options{})
+	for i, mode := range []config.Mode{config.ModeObserve, config.ModeAuto} {
+		next := *c.cfg
+		next.Mode = mode
+		for _, n := range c.Mesh.Names() {
+			c.agents[n].reload <- &next
+		}
+		c.Eventually("all agents have the new file", func() error {
+			c.Must(c.check("n1", "/primary"), c.check("n2", "/writable"))
+			if slices.ContainsFunc(c.Mesh.Names(), func(n string) bool { return strings.Count(c.said(n), "was reloaded") <= i }) {
+				return errors.New("one has not logged it")
+			}
+			return nil
+		})
+		c.Must(c.check("n1", "/primary"))
+	}
+	c.loseWithGap()
+	c.becomes("20", "SELECT amount::text FROM account WHERE id = 1", "n2", "n3")
+	c.oneOf("n2", "n3")
 }

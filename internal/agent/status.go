@@ -30,8 +30,7 @@ type statusSource struct {
 	comparer *comparer
 	repairs  *repairs.Gate
 	checks   *selfChecks
-	// The API serves /writable, /primary and the switchover because a source has their methods.
-	*role
+	role     *role
 
 	control      *control.Store
 	detector     *detector.Detector

@@ -27,7 +27,8 @@ const (
 // restart. From then on it stays writable however much it lags: each load balancer has its own limit for that.
 type writable struct {
 	*env
-	observer *observer
+	// observer returns that of the agent's present work.
+	observer func() *observer
 	// file keeps caughtUp, so that a stopped link does not take a node from its clients when its agent restarts.
 	file string
 	// changed is called when the answer may have changed, and again makes follow look anew.
@@ -41,12 +42,12 @@ type writable struct {
 	caughtUp topology.Identity
 }
 
-func newWritable(e *env, o *observer, file string, changed func()) *writable {
+func newWritable(e *env, o func() *observer, file string, changed func()) *writable {
 	return &writable{env: e, observer: o, file: file, changed: changed, again: make(chan struct{}, 1), outside: "the mesh has not been observed yet"}
 }
 
 func (wr *writable) sight() primary.Sight {
-	d := wr.observer.detector
+	d := wr.observer().detector
 	return primary.Sight{Self: wr.node, Verdicts: d.Verdicts(), Agents: d.Agents(), Witnesses: wr.cfg.WitnessNames(), Patience: wr.lease()}
 }
 
@@ -73,7 +74,7 @@ func (wr *writable) whyNot(s primary.Sight) string {
 
 // lagging returns why the node is further behind than that; empty if it is not.
 func (wr *writable) lagging(limit uint64) string {
-	if lag, origin := primary.Lag(wr.observer.view.observation(), wr.node); lag > limit {
+	if lag, origin := primary.Lag(wr.observer().view.observation(), wr.node); lag > limit {
 		return fmt.Sprintf("it is %d bytes behind %s", lag, origin)
 	}
 	return ""
@@ -81,12 +82,12 @@ func (wr *writable) lagging(limit uint64) string {
 
 // follow keeps the answer up to date until ctx ends.
 func (wr *writable) follow(ctx context.Context) {
-	verdicts := wr.observer.detector.Watch(ctx)
+	verdicts := wr.observer().detector.Watch(ctx)
 	var catching task
 	defer catching.stop()
 	for first := true; ; {
-		newer := wr.observer.view.newer()
-		w, s := wr.observer.last(), wr.sight()
+		newer := wr.observer().view.newer()
+		w, s := wr.observer().last(), wr.sight()
 		if own, _ := w.Observation.Node(wr.node); own.Reachable && first {
 			wr.recall(w, own)
 			first = false

@@ -1,0 +1,80 @@
+package agent
+
+import (
+	"context"
+	"errors"
+
+	"healer/api"
+	"healer/control"
+	"healer/internal/agent/hooks"
+)
+
+// work is what an agent does by the rules of its file: its hooks and its jobs. A reload can replace it while gossip,
+// the election and the API go on.
+type work struct {
+	*Agent
+	*env
+	parts
+
+	orders *orders
+	hooks  *hooks.Hooks
+	jobs   *jobs
+	status *statusSource
+}
+
+// openWork makes the work for a file, and lets the API answer from it. Its jobs do not run yet.
+func (a *Agent) openWork(ctx context.Context, o Options) error {
+	w := &work{Agent: a, env: &env{cfg: o.Config, node: a.node, witness: a.witness, log: a.log, servers: a.servers, engine: a.engine}}
+	w.orders = &orders{env: w.env, control: a.control, detector: a.detector}
+	if err := inOrder(ctx, o, w.openJobs, w.openHooks); err != nil {
+		return errors.Join(err, w.close(a.log))
+	}
+	w.status = w.newStatusSource()
+	a.working.Store(w)
+	return nil
+}
+
+func (a *Agent) startWork(ctx context.Context, o Options) error {
+	return a.working.Load().startJobs(ctx, o)
+}
+
+func (a *Agent) closeWork(context.Context) error { return a.working.Load().close(a.log) }
+
+// served is the agent as its API sees it, whichever work it has.
+type served struct {
+	agent *Agent
+	// The API serves /writable, /primary and the switchover because its source has their methods.
+	*role
+}
+
+func (s served) jobs() *jobs { return s.agent.working.Load().jobs }
+
+// Status implements api.Source.
+func (s served) Status(ctx context.Context) api.Status {
+	return s.agent.working.Load().status.Status(ctx)
+}
+
+// Recoveries implements api.RecoverySource.
+func (s served) Recoveries(ctx context.Context) ([]api.Run, error) {
+	return s.jobs().history.Recoveries(ctx)
+}
+
+// Repairs implements api.RepairSource.
+func (s served) Repairs(ctx context.Context, id string) api.Repairs {
+	return s.jobs().saved.Repairs(ctx, id)
+}
+
+// Plans implements api.PlanSource.
+func (s served) Plans(ctx context.Context, failed string) ([]api.Plan, error) {
+	return s.jobs().controller.Plans(ctx, failed)
+}
+
+// Maintenance implements api.Steering.
+func (s served) Maintenance(ctx context.Context, r api.MaintenanceRequest) (control.Entry, error) {
+	return s.jobs().controller.Maintenance(ctx, r)
+}
+
+// Steer implements api.Steering.
+func (s served) Steer(ctx context.Context, verb api.Verb, r api.SteerRequest) (control.Entry, string, error) {
+	return s.jobs().controller.Steer(ctx, verb, r)
+}
