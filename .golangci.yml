@@ -226,6 +226,10 @@ linters:
             - healer/internal/data/db$
             - github.com/jackc/pgx/v5$
             - github.com/jackc/pgx/v5/pgconn
+        owner:
+          list-mode: strict
+          files: ["${config-path}/internal/data/owner/*.go", "!$test"]
+          allow: [$gostd, healer/internal/data/db$, healer/internal/data/schema$, github.com/jackc/pgx/v5/pgconn]
         catalog:
           list-mode: strict
           files: ["${config-path}/internal/data/catalog/*.go", "!$test"]

@@ -16,6 +16,8 @@ type Schema struct {
 	Heal SchemaHealing
 	// Local has patterns for the objects that differ between the nodes on purpose, such as reports.*.
 	Local []string
+	// Trust names the roles whose functions may be carried although Healer would run them with its own rights.
+	Trust []string
 }
 
 func schemaSection(s *Schema) func(value) {
@@ -29,6 +31,13 @@ func schemaSection(s *Schema) func(value) {
 						item.bad("is empty", "write a schema or an object, such as reports or \"public.tmp_*\"")
 					case ok:
 						s.Local = append(s.Local, pattern)
+					}
+				})
+			}},
+			{name: "trust", read: func(v value) {
+				v.list(func(_ int, item value) {
+					if role, ok := item.word(); ok {
+						s.Trust = append(s.Trust, role)
 					}
 				})
 			}},

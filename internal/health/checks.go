@@ -57,6 +57,8 @@ func table() []entry {
 		{eachNode(forcedRowSecurity), doctor},
 		{eachNode(schemaRights), doctor},
 		{eachNode(readmitRights), doctor},
+		{eachNode(ownersCode), doctor},
+		{eachNode(superuserCarries), doctor},
 		{eachNode(failover), doctor},
 		{eachNode(standbys), doctor},
 		{eachNode(mixedMajors), doctor},

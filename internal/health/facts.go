@@ -4,6 +4,7 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/internal/data/drift"
+	"healer/internal/data/owner"
 	"healer/internal/data/schema"
 	"healer/internal/data/sequences"
 	"healer/internal/links"
@@ -76,6 +77,10 @@ type Server struct {
 	SchemaGrants []string `json:"-"`
 	// CannotSubscribe is why it could not make the node's subscriptions anew, if agents are to readmit nodes.
 	CannotSubscribe *topology.Fault `json:"-"`
+	// Code is what it would run for roles with fewer rights. Creators are such roles that may create tables, if agents carry
+	// schema changes as a superuser.
+	Code     []owner.Code `json:"-"`
+	Creators []string     `json:"-"`
 	// Err is why the survey of the node is incomplete.
 	Err error `json:"-"`
 }

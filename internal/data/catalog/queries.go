@@ -7,12 +7,14 @@ import "strings"
 // supported version: what is newer is read through to_jsonb.
 
 const (
-	// userSchemas leaves out those of the server, which include the temporary ones, and those of the engines.
-	userSchemas = `(SELECT oid FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname NOT IN ('information_schema', 'pglogical', 'spock'))`
+	// userSchemas leaves out those of the server, which include the temporary ones, and those of Healer and the engines.
+	userSchemas = `(SELECT oid FROM pg_namespace WHERE nspname !~ '^(pg_|` + FillHelper + `)' AND nspname NOT IN ('information_schema', 'pglogical', 'spock'))`
 	// firstUserOID is the lowest that initdb does not assign.
 	firstUserOID = "16384"
 	// NotNullHelper begins the names of the check constraints that stand in for NOT NULL while it is validated.
 	NotNullHelper = "healer_not_null_"
+	// FillHelper begins the names of the schemas and triggers that exist while a new column is filled.
+	FillHelper = "healer_fill_"
 )
 
 func ident(class, oid string) string { return "'" + class + "'::regclass::oid, " + oid + ", 0, " }
@@ -198,7 +200,7 @@ WHERE` + visible + ` AND NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = 
 	sum(h.inhparent::bigint) FROM pg_inherits h JOIN pg_class c ON c.oid = h.inhrelid WHERE NOT c.relispartition AND` + visible + " GROUP BY c.oid",
 		"SELECT " + of("pg_trigger", "t.oid") + "'trigger', t.tgname, pg_get_triggerdef(t.oid), " + shape("to_jsonb(t) - '{oid,tgname,tgenabled}'::text[]") + firing("t.tgenabled") +
 			" FROM pg_trigger t JOIN pg_class c ON c.oid = t.tgrelid WHERE NOT t.tgisinternal AND t.tgparentid = 0 AND NOT starts_with(t.tgname, 'healer_skip_copy_')" +
-			" AND t.tgname NOT IN ('repack_trigger', 'z_repack_trigger') AND" + visible + " ORDER BY t.tgname",
+			" AND t.tgname !~ '^" + FillHelper + "' AND t.tgname NOT IN ('repack_trigger', 'z_repack_trigger') AND" + visible + " ORDER BY t.tgname",
 		"SELECT " + of("pg_policy", "p.oid") + `'policy', p.polname, concat('AS ', CASE WHEN p.polpermissive THEN 'PERMISSIVE' ELSE 'RESTRICTIVE' END,
 	' FOR ', CASE p.polcmd WHEN 'r' THEN 'SELECT' WHEN 'a' THEN 'INSERT' WHEN 'w' THEN 'UPDATE' WHEN 'd' THEN 'DELETE' ELSE 'ALL' END,
 	' TO ', (SELECT string_agg(CASE r WHEN 0 THEN 'PUBLIC' ELSE r::regrole::text END, ', ' ORDER BY pg_get_userbyid(r)) FROM unnest(p.polroles) r),

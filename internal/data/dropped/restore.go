@@ -15,6 +15,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/ddl"
 	"healer/internal/data/gate"
+	"healer/internal/data/owner"
 	"healer/internal/data/repairs/saved"
 	"healer/internal/data/schema"
 	"healer/topology"
@@ -109,7 +110,7 @@ func (r *restoring) bringBack(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	var before, after []string
+	var before, after []ddl.Change
 	for _, c := range changes {
 		switch {
 		case c.Conflict: // it was made again in another way, and may take the values all the same
@@ -117,36 +118,40 @@ func (r *restoring) bringBack(ctx context.Context) (err error) {
 			return fmt.Errorf("%s: %s", c, c.Problem)
 		case c.Op != ddl.Create && c.From != nil:
 		case c.Stage <= ddl.Shape:
-			before = append(before, c.SQL...)
+			before = append(before, c)
 		case !c.Alone:
-			after = append(after, c.SQL...)
+			after = append(after, c)
 		}
 	}
-	if r.SQL = slices.Concat(r.SQL, before, after); r.dryRun {
+	for _, c := range slices.Concat(before, after) {
+		r.SQL = append(r.SQL, c.SQL...)
+	}
+	if r.dryRun {
 		return r.each(func(rows []gate.Saved) error { r.Rows += int64(len(rows)); return nil })
 	}
 	defer func() {
 		if err != nil {
-			_ = r.run(context.WithoutCancel(ctx), "ROLLBACK") // or the session is gone
+			_ = r.conn.Exec(context.WithoutCancel(ctx), "ROLLBACK").Close() // or the session is gone
 		}
 	}()
-	if err := r.run(ctx, slices.Concat([]string{"BEGIN"}, before)...); err != nil {
+	if err := r.conn.Exec(ctx, "BEGIN").Close(); err != nil {
 		return err
 	}
-	if err := r.load(ctx, now); err != nil {
+	if err := r.make(ctx, before...); err != nil {
+		return err
+	}
+	table, err := owner.ReadTable(ctx, r.conn, &schema.Table{Name: r.table})
+	if err != nil {
+		return err
+	}
+	if err := r.load(ctx, table, now); err != nil {
 		return err
 	}
 	// An identity column gets its sequence only after its values.
-	return r.run(ctx, slices.Concat(after, r.advancing(), []string{"COMMIT"})...)
-}
-
-func (r *restoring) run(ctx context.Context, statements ...string) error {
-	for _, sql := range statements {
-		if err := r.conn.Exec(ctx, sql).Close(); err != nil {
-			return fmt.Errorf("%.200s: %w", sql, err)
-		}
+	if err := r.make(ctx, append(after, ddl.Change{Owner: table.Role, SQL: table.Writing(r.advancing()...)})...); err != nil {
+		return err
 	}
-	return nil
+	return r.conn.Exec(ctx, "COMMIT").Close()
 }
 
 // each passes the last version of each row, in batches. Rows without a key are all of one reading.
@@ -180,7 +185,7 @@ func (r *restoring) complete(ctx context.Context) error {
 		}
 		problem := c.Problem
 		if problem == "" && !r.dryRun {
-			if err := r.run(ctx, c.SQL...); err != nil {
+			if err := r.make(ctx, c); err != nil {
 				problem = err.Error()
 			}
 		}
@@ -194,13 +199,13 @@ func (r *restoring) complete(ctx context.Context) error {
 }
 
 // load writes the rows. They pass a temporary table with the types that the columns have now.
-func (r *restoring) load(ctx context.Context, before *catalog.Snapshot) error {
-	table := schema.QuoteTable(r.table)
-	if err := r.run(ctx, "CREATE TEMPORARY TABLE saved ON COMMIT DROP AS SELECT "+schema.ColumnList(r.Read)+" FROM "+table+" t WITH NO DATA"); err != nil {
+func (r *restoring) load(ctx context.Context, table owner.Table, before *catalog.Snapshot) (err error) {
+	create := "CREATE TEMPORARY TABLE saved ON COMMIT DROP AS SELECT " + schema.ColumnList(r.Read) + " FROM " + schema.QuoteTable(r.table) + " t WITH NO DATA"
+	if _, err := r.as(ctx, table.Role, table.Writing(create)...); err != nil {
 		return err
 	}
 	if err := r.each(func(rows []gate.Saved) error {
-		_, err := r.conn.CopyFrom(ctx, strings.NewReader(csv(rows, r.Read)), "COPY pg_temp.saved FROM STDIN (FORMAT csv)")
+		_, err := r.as(ctx, table.Role, "INSERT INTO pg_temp.saved SELECT * FROM unnest("+db.QuoteLiteral(records(rows, r.Read))+"::pg_temp.saved[])")
 		return err
 	}); err != nil {
 		return err
@@ -211,27 +216,24 @@ func (r *restoring) load(ctx context.Context, before *catalog.Snapshot) error {
 			existed[o.Key()] = true
 		}
 	}
-	results, err := r.conn.Exec(ctx, "ANALYZE pg_temp.saved; "+r.writing(existed)).ReadAll()
-	if err != nil {
+	if r.Rows, err = r.as(ctx, table.Role, table.Writing("ANALYZE pg_temp.saved", r.writing(existed))...); err != nil {
 		return err
 	}
-	r.Rows = results[1].CommandTag.RowsAffected()
-	return r.run(ctx, slices.Concat(r.advancing(), r.defaulting(existed))...)
+	_, err = r.as(ctx, table.Role, table.Writing(slices.Concat(r.advancing(), r.defaulting(existed))...)...)
+	return err
 }
 
-// csv quotes every value, because what is not quoted and empty is NULL.
-func csv(rows []gate.Saved, columns []string) string {
-	var b strings.Builder
-	for _, row := range rows {
-		for i, value := range row.ValuesOf(columns) {
-			if i > 0 {
-				b.WriteByte(',')
-			}
+// records is the text of an array of rows. It quotes every value, because what is not quoted and empty is NULL.
+func records(rows []gate.Saved, columns []string) string {
+	escape, all := strings.NewReplacer(`"`, `""`, `\`, `\\`), make([]string, len(rows))
+	for i, row := range rows {
+		fields := make([]string, len(columns))
+		for j, value := range row.ValuesOf(columns) {
 			if value != nil {
-				b.WriteString(`"` + strings.ReplaceAll(string(value), `"`, `""`) + `"`)
+				fields[j] = `"` + escape.Replace(string(value)) + `"`
 			}
 		}
-		b.WriteByte('\n')
+		all[i] = "(" + strings.Join(fields, ",") + ")"
 	}
-	return b.String()
+	return string(db.TextArray(all))
 }

@@ -22,6 +22,7 @@ type ownLog struct {
 	calls   *apply.Calls
 	// reshaper is nil unless the gap is Migrated.
 	reshaper *reshaper
+	casts    wal.PerRelation[map[int]string]
 	// end is that of the last transaction that was read.
 	end topology.LSN
 }
@@ -101,7 +102,10 @@ func (l *ownLog) own(ctx context.Context, m *wal.Change) error {
 	if err != nil || b == nil {
 		return err
 	}
-	c, _, err := l.change(b, l.reshaper.widened(m))
+	if m, err = l.presentChange(ctx, b, m); err != nil {
+		return err
+	}
+	c, _, err := l.change(b, m)
 	if err == nil {
 		err = l.enter(ctx)
 	}
@@ -142,7 +146,10 @@ func (l *ownLog) foreign(ctx context.Context, m *wal.Change) error {
 	if err != nil || b == nil {
 		return err
 	}
-	c, _, err := l.change(b, l.reshaper.widened(m))
+	if m, err = l.presentChange(ctx, b, m); err != nil {
+		return err
+	}
+	c, _, err := l.change(b, m)
 	if err != nil || !l.backlog.Follows(c) {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"healer/config"
+	"healer/internal/data/owner"
 	"healer/internal/health"
 	"healer/topology"
 )
@@ -21,12 +22,21 @@ SELECT coalesce(jsonb_agg(sql ORDER BY sql), '[]') FROM (
 		WHERE NOT pg_has_role(pubowner, 'USAGE') AND EXISTS (SELECT FROM owners) AND EXISTS (SELECT FROM pg_publication_rel WHERE prpubid = p.oid)
 			AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid)) s(sql)`
 
-// readSchemaGrants reads them where agents carry schema changes.
-func (s Survey) readSchemaGrants(ctx context.Context, n topology.NodeState, into *health.Server) error {
-	if s.Config.Schema.Heal != config.HealSchema || n.Engine != "" {
-		return nil
+// creatorsSQL selects, for a superuser, the roles with fewer rights that can log in and create a table.
+const creatorsSQL = `SELECT coalesce(jsonb_agg(rolname ORDER BY rolname), '[]') FROM pg_roles r
+WHERE current_setting('is_superuser')::bool AND rolcanlogin AND oid IN (` + owner.PlainSQL + `) AND (has_database_privilege(r.oid, current_database(), 'CREATE')
+	OR EXISTS (SELECT FROM pg_namespace n WHERE nspname !~ '^pg_' AND has_schema_privilege(r.oid, n.oid, 'CREATE')))`
+
+// readOwners reads what the owners of tables can do to Healer's role, and where agents carry schema changes, what it lacks of theirs.
+func (s Survey) readOwners(ctx context.Context, n topology.NodeState, into *health.Server) error {
+	server, trusted := s.Servers[n.Name], s.Config.Schema.Trust
+	if err := server.JSON(ctx, &into.Code, owner.CodeSQL, trusted); err != nil || s.Config.Schema.Heal != config.HealSchema || n.Engine != "" {
+		return err
 	}
-	return s.Servers[n.Name].JSON(ctx, &into.SchemaGrants, schemaGrantsSQL)
+	if err := server.JSON(ctx, &into.Creators, creatorsSQL, trusted); err != nil {
+		return err
+	}
+	return server.JSON(ctx, &into.SchemaGrants, schemaGrantsSQL)
 }
 
 // readReadmitRights asks what a readmission asks of each survivor, where agents readmit.

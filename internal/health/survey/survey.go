@@ -87,7 +87,7 @@ func (s Survey) readNode(ctx context.Context, n topology.NodeState, into *node) 
 	if _, blocked := n.Blocked(); blocked {
 		return nil
 	}
-	if err = s.readSchemaGrants(ctx, n, &into.Server); err != nil {
+	if err = s.readOwners(ctx, n, &into.Server); err != nil {
 		return err
 	}
 	if err = s.readReadmitRights(ctx, n, &into.Server); err != nil {

@@ -2,96 +2,146 @@ package deploy
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
+	"healer/internal/data/owner"
 	"healer/internal/data/schema"
 	"healer/postgres"
 	"healer/postgres/mark"
+	"healer/topology"
 )
-
-// columnCopy is the copy of one column's values from a source to a node.
-type columnCopy struct {
-	to           *pgconn.PgConn
-	source, node string
-	table        *schema.Table
-	column       schema.Column
-	// snapshot is the first transaction whose rows are left alone, and the earlier ones that had not ended then. It is nil if
-	// the session has locked the table.
-	snapshot [][]byte
-	// nulls is set once the source has shown a NULL.
-	nulls bool
-}
 
 // valuesAtOnce is how many rows one statement locks.
 const valuesAtOnce = 1000
 
-// originSQL has the session write under the origin %[1]s until it ends, so that its writes are not replicated.
-const originSQL = `SELECT pg_replication_origin_create(%[1]s) WHERE pg_replication_origin_oid(%[1]s) IS NULL;
-	SELECT pg_replication_origin_session_setup(%[1]s) WHERE current_setting('healer.origin', true) IS DISTINCT FROM %[1]s;
-	SET healer.origin = %[1]s`
+// selectValues selects a column, and then the key.
+func selectValues(tab *schema.Table, column string) string {
+	names := []string{column}
+	for _, k := range tab.Keys[0].Columns {
+		names = append(names, k.Name)
+	}
+	return "SELECT " + schema.ColumnList(names) + " FROM " + tab.Only() + " t"
+}
 
-// copyColumn returns how many values it has replaced. It writes as a repair does, so that evidence takes them for the source's.
-func (r *Run) copyColumn(ctx context.Context, c *columnCopy) (set int64, _ error) {
-	from, err := r.nodes.Session(ctx, c.source)
+// fetch passes the result of a query in batches. The node puts it aside first: if the table stayed locked meanwhile, the next
+// migration would wait for Healer, and the clients for that.
+func (r *Run) fetch(ctx context.Context, node, query string, do func(db.Rows) error) error {
+	from, err := r.reader(ctx, node)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer postgres.Hangup(from)
-	read, write := c.statements()
-	settings := append(db.TextSettings(), db.Set("lock_timeout", "250ms"), db.Set("row_security", "off"))
-	if err := errors.Join(db.Configure(ctx, from, settings), from.Exec(ctx, "BEGIN; DECLARE v NO SCROLL CURSOR FOR "+read).Close()); err != nil {
-		return 0, postgres.Wrap(c.source, err)
-	}
-	if _, err := c.retried(ctx, func() (int64, error) {
-		return 0, c.to.Exec(ctx, fmt.Sprintf(originSQL, db.QuoteLiteral(mark.Repair(c.source)))).Close()
-	}); err != nil {
-		return 0, err
+	if err := from.Exec(ctx, "DECLARE v NO SCROLL CURSOR WITH HOLD FOR "+query).Close(); err != nil {
+		return postgres.Wrap(node, err)
 	}
 	for {
 		rows, err := db.Query(ctx, from, fmt.Sprintf("FETCH %d FROM v", valuesAtOnce))
 		if err != nil || len(rows) == 0 {
-			return set, postgres.Wrap(c.source, err)
+			return postgres.Wrap(node, err)
 		}
-		c.nulls = c.nulls || slices.ContainsFunc(rows, func(row [][]byte) bool { return row[0] == nil })
-		n, err := c.retried(ctx, func() (int64, error) {
-			res := c.to.ExecParams(ctx, write, slices.Concat(db.ColumnArrays(rows), c.snapshot), nil, nil, nil).Read()
-			return res.CommandTag.RowsAffected(), res.Err
-		})
-		if set += n; err != nil {
-			return set, err
+		if err := do(rows); err != nil {
+			return err
 		}
 	}
 }
 
-// retried repeats a statement while another session has a row or the origin, unless it is part of a transaction.
-func (c *columnCopy) retried(ctx context.Context, do func() (int64, error)) (int64, error) {
-	for tries := 1; ; tries++ {
-		n, err := do()
-		if err = postgres.Wrap(c.node, err); !occupied(err) || c.snapshot == nil || tries == lockTries || postgres.Pause(ctx, lockWait) != nil {
-			return n, err
-		}
-	}
+// reader opens a session that sees all rows, and does not queue for a lock.
+func (r *Run) reader(ctx context.Context, node string) (*pgconn.PgConn, error) {
+	return r.open(ctx, node, append(db.TextSettings(), shortLocks(), db.Set("row_security", "off")))
 }
 
-// statements read the column with the key, and write it where it differs.
-func (c *columnCopy) statements() (read, write string) {
-	name := schema.QuoteIdent(c.column.Name)
-	columns, arrays, names := []string{name}, []string{"$1::text[]"}, []string{"value"}
-	where := []string{fmt.Sprintf("t.%s::text IS DISTINCT FROM v.value::%s::text", name, c.column.Type)}
+func shortLocks() db.Setting {
+	return db.Set("lock_timeout", strconv.FormatInt(lockWait.Milliseconds(), 10))
+}
+
+// markedColumn is the column of a mark, with a session on its node.
+type markedColumn struct {
+	schema.Column
+	to    *pgconn.PgConn
+	node  string
+	table *schema.Table
+	owner owner.Table
+	// identity is set for an identity column. byDefault is what a new row gets, as SQL; empty for NULL.
+	identity  bool
+	byDefault string
+}
+
+// columnSQL describes column $2 of table $1.
+const columnSQL = `SELECT n.nspname, c.relname, a.attname, a.attidentity <> '', CASE a.attidentity WHEN '' THEN pg_get_expr(d.adbin, d.adrelid)
+		ELSE format('nextval(%L)', pg_get_serial_sequence(c.oid::regclass::text, a.attname)) END
+	FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace
+	LEFT JOIN pg_attrdef d ON (d.adrelid, d.adnum) = (a.attrelid, a.attnum) WHERE a.attrelid = $1::oid AND a.attnum = $2::int2 AND NOT a.attisdropped`
+
+// readColumn returns nil if the column or the key of its table is gone.
+func readColumn(ctx context.Context, conn *pgconn.PgConn, node string, m mark.Schema) (*markedColumn, error) {
+	got, err := db.Query(ctx, conn, columnSQL, strconv.AppendUint(nil, uint64(m.Table), 10), strconv.AppendInt(nil, int64(m.Column), 10))
+	if err != nil || len(got) == 0 {
+		return nil, err
+	}
+	c := &markedColumn{to: conn, node: node, identity: db.IsTrue(got[0][3]), byDefault: string(got[0][4])}
+	c.table, err = schema.ReadTable(ctx, conn, topology.TableName{Schema: string(got[0][0]), Name: string(got[0][1])})
+	if err != nil || c.table == nil || len(c.table.Keys) == 0 {
+		return nil, err
+	}
+	c.Column, _ = c.table.Column(string(got[0][2]))
+	c.owner, err = owner.ReadTable(ctx, conn, c.table, c.Name)
+	return c, err
+}
+
+// openColumn is readColumn with a session for writing, which the caller ends.
+func (r *Run) openColumn(ctx context.Context, node string, m mark.Schema) (*markedColumn, error) {
+	conn, err := r.open(ctx, node, append(db.WriterSettings(), shortLocks()))
+	if err != nil {
+		return nil, err
+	}
+	c, err := readColumn(ctx, conn, node, m)
+	if err != nil || c == nil {
+		postgres.Hangup(conn)
+		return nil, postgres.Wrap(node, err)
+	}
+	return c, nil
+}
+
+// writeAs has the session write as a repair does: that is not replicated, and evidence takes the values for the source's.
+func (c *markedColumn) writeAs(ctx context.Context, source string) error {
+	sql := fmt.Sprintf(`SELECT pg_replication_origin_create(%[1]s) WHERE pg_replication_origin_oid(%[1]s) IS NULL;
+		SELECT pg_replication_origin_session_setup(%[1]s)`, db.QuoteLiteral(mark.Repair(source)))
+	return patiently(ctx, func() error { return postgres.Wrap(c.node, c.to.Exec(ctx, sql).Close()) })
+}
+
+// write runs a statement as the table's owner, in a transaction of its own, and returns how many rows it has written.
+func (c *markedColumn) write(ctx context.Context, sql string) (n int64, _ error) {
+	err := patiently(ctx, func() (err error) {
+		if n, err = owner.Run(ctx, c.to, c.owner.Role, c.owner.Writing(sql)...); err != nil {
+			return refused(c.node, c.owner.Role, c.to, err)
+		}
+		return nil
+	})
+	return n, err
+}
+
+// update writes rows of selectValues where the value differs, and the row t meets a condition.
+func (c *markedColumn) update(rows db.Rows, condition string) string {
+	name, names := schema.QuoteIdent(c.Name), []string{"value"}
+	where := []string{condition, fmt.Sprintf("t.%s::text IS DISTINCT FROM v.value::%s::text", name, c.Type)}
 	for i, k := range c.table.Keys[0].Columns {
-		columns, arrays, names = append(columns, schema.QuoteIdent(k.Name)), append(arrays, fmt.Sprintf("$%d::text[]", i+2)), append(names, fmt.Sprint("k", i))
+		names = append(names, fmt.Sprint("k", i))
 		where = append(where, fmt.Sprintf("t.%s %s v.k%d::%s", schema.QuoteIdent(k.Name), k.EqualityOperator, i, k.Type))
 	}
-	if c.snapshot != nil {
-		where = append(where, fmt.Sprintf("age(t.xmin) > age($%d::xid) AND t.xmin <> ALL ($%d::xid[])", len(arrays)+1, len(arrays)+2))
+	return fmt.Sprintf("UPDATE %s t SET %s = v.value::%s FROM %s v(%s) WHERE %s",
+		c.table.Only(), name, c.Type, unnested(rows), strings.Join(names, ", "), strings.Join(where, " AND "))
+}
+
+// unnested is a table of texts, for FROM.
+func unnested(rows db.Rows) string {
+	var arrays []string
+	for _, a := range db.ColumnArrays(rows) {
+		arrays = append(arrays, db.QuoteLiteral(string(a))+"::text[]")
 	}
-	return "SELECT " + strings.Join(columns, ", ") + " FROM " + c.table.Only(),
-		fmt.Sprintf("UPDATE %s t SET %s = v.value::%s FROM unnest(%s) v(%s) WHERE %s",
-			c.table.Only(), name, c.column.Type, strings.Join(arrays, ", "), strings.Join(names, ", "), strings.Join(where, " AND "))
+	return "unnest(" + strings.Join(arrays, ", ") + ")"
 }

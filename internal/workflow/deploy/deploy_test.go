@@ -4,15 +4,12 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"healer/executor"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/workflow/workflowtest"
 	"healer/planner"
-	"healer/postgres/grants"
 )
 
 func TestNewTablesAreReplicated(t *testing.T) {
@@ -141,29 +138,4 @@ func TestRestoredNodeIsNoAuthor(t *testing.T) {
 			t.Errorf("%s has %q", n, got)
 		}
 	}
-}
-
-func TestStatementsRunAsTheOwner(t *testing.T) {
-	pgtest.Exhaustive(t)
-	t.Parallel()
-	o := localpg.Options{Tables: []string{"t"}, Schema: []string{`CREATE ROLE app LOGIN; CREATE ROLE stranger; GRANT CREATE ON SCHEMA public TO app, stranger`}}
-	base := workflowtest.At(t.Context(), t, o, func(s *localpg.Server) string {
-		_, err := s.Exec(t.Context(), `ALTER TABLE t OWNER TO app; `+grants.Script("healer"))
-		pgtest.Lab{T: t}.Must(err)
-		return strings.Replace(s.DSN(), "user=postgres", "user=healer", 1)
-	})
-	l := labOf(base)
-	l.Exec("n1", `INSERT INTO t VALUES (1, 'a')`)
-	l.CaughtUp()
-	l.Exec("n1", `SET ROLE app; CREATE TABLE u (id serial PRIMARY KEY); INSERT INTO u DEFAULT VALUES; CREATE INDEX ON t (v); RESET ROLE`)
-	l.synced()
-	l.all(`SELECT id, (SELECT relowner::regrole FROM pg_class WHERE relname = 'u') FROM u`, "(1,app)")
-
-	l.Exec("n1", `SET ROLE stranger; CREATE VIEW theirs AS SELECT 1; RESET ROLE`)
-	l.fails(`GRANT "stranger" TO`)
-	l.Exec("n1", `DROP VIEW theirs`)
-
-	l.Exec("n1", `SET ROLE app; CREATE FUNCTION leaves() RETURNS bool LANGUAGE plpgsql AS 'BEGIN IF session_user = ''healer'' THEN RESET ROLE; END IF; RETURN true; END';
-		ALTER TABLE t ADD CHECK (public.leaves()); RESET ROLE`)
-	l.fails(`cannot set parameter "role" within security-definer function`)
 }

@@ -12,6 +12,7 @@ import (
 	"healer/internal/data/catalog"
 	"healer/internal/data/db"
 	"healer/internal/data/ddl"
+	"healer/internal/data/owner"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -23,34 +24,18 @@ const (
 	lockTries = 30
 )
 
-// asOwnerSQL runs the statements %[2]s as the role %[1]s. After SET ROLE alone, a function that they call, such as one in a
-// default, could get Healer's rights by RESET ROLE. Within a SECURITY DEFINER function PostgreSQL forbids that. Nothing of
-// the owner's may run when the function has ended: no cursor is kept for the commit, and no deferred trigger is waiting.
-const asOwnerSQL = `SET LOCAL ROLE %[1]s;
-CREATE FUNCTION pg_temp.healer_as_owner(statements pg_catalog.text[]) RETURNS pg_catalog.void LANGUAGE plpgsql SECURITY DEFINER AS $$
-DECLARE statement pg_catalog.text;
-BEGIN
- FOREACH statement IN ARRAY statements LOOP EXECUTE statement; END LOOP;
-END $$;
-SELECT pg_temp.healer_as_owner(%[2]s);
-CLOSE ALL; SET LOCAL search_path = pg_catalog, pg_temp;
-DROP FUNCTION pg_temp.healer_as_owner(pg_catalog.text[]);
-RESET ROLE;
-DO $$ BEGIN
- IF EXISTS (SELECT FROM pg_trigger WHERE tgdeferrable AND tgenabled IN ('A', 'R')
-  AND pg_stat_get_xact_tuples_inserted(tgrelid) + pg_stat_get_xact_tuples_updated(tgrelid) + pg_stat_get_xact_tuples_deleted(tgrelid) > 0) THEN
-  RAISE 'the statements write to a table with a deferrable trigger, which would not run as its owner';
- END IF;
-END $$`
-
 // session opens one for statements on a node. Like an apply worker it fires no triggers, and no event triggers: what these
 // did on the author arrives by itself.
 func (r *Run) session(ctx context.Context, node string) (*pgconn.PgConn, error) {
+	return r.open(ctx, node, append(ddl.Settings(), db.Set("session_replication_role", "replica")))
+}
+
+func (r *Run) open(ctx context.Context, node string, settings []db.Setting) (*pgconn.PgConn, error) {
 	conn, err := r.nodes.Session(ctx, node)
 	if err != nil {
 		return nil, err
 	}
-	if err := db.Configure(ctx, conn, append(ddl.Settings(), db.Set("session_replication_role", "replica"))); err != nil {
+	if err := db.Configure(ctx, conn, settings); err != nil {
 		postgres.Hangup(conn)
 		return nil, postgres.Wrap(node, err)
 	}
@@ -60,7 +45,7 @@ func (r *Run) session(ctx context.Context, node string) (*pgconn.PgConn, error) 
 // transact runs do in a transaction, and tries again if a lock is not granted at once. Each try has a new session, so that
 // nothing lasts that the owners' functions have set.
 func (r *Run) transact(ctx context.Context, node string, do func(*pgconn.PgConn) error) error {
-	try := func() error {
+	return patiently(ctx, func() error {
 		conn, err := r.session(ctx, node)
 		if err != nil {
 			return err
@@ -73,26 +58,29 @@ func (r *Run) transact(ctx context.Context, node string, do func(*pgconn.PgConn)
 			err = conn.Exec(ctx, "COMMIT").Close()
 		}
 		return postgres.Wrap(node, err)
-	}
+	})
+}
+
+// patiently tries again while another session has a lock or an origin.
+func patiently(ctx context.Context, try func() error) error {
 	for tries := 1; ; tries++ {
 		err := try()
-		if !occupied(err) || tries == lockTries || postgres.Pause(ctx, time.Duration(min(tries, 4))*lockWait) != nil {
+		if !postgres.Is(err, "55P03", "40P01", "55006") || tries == lockTries || postgres.Pause(ctx, time.Duration(min(tries, 4))*lockWait) != nil {
 			return err
 		}
 	}
 }
 
-// occupied reports whether another session has held a lock or an origin.
-func occupied(err error) bool { return postgres.Is(err, "55P03", "40P01", "55006") }
-
 // asOwners runs changes in the session's transaction, each as its owner.
 func asOwners(ctx context.Context, conn *pgconn.PgConn, node string, changes []ddl.Change) error {
 	for _, b := range batches(changes) {
-		script := fmt.Sprintf(asOwnerSQL, postgres.Ident(b.owner), db.QuoteLiteral(string(db.TextArray(b.sql))))
+		var err error
 		if b.givesAway {
-			script = strings.Join(b.sql, "; ")
+			err = conn.Exec(ctx, strings.Join(b.sql, "; ")).Close()
+		} else {
+			_, err = owner.Run(ctx, conn, b.owner, b.sql...)
 		}
-		if err := conn.Exec(ctx, script).Close(); err != nil {
+		if err != nil {
 			return refused(node, b.owner, conn, err)
 		}
 	}
@@ -122,18 +110,19 @@ func batches(changes []ddl.Change) (out []batch) {
 	return out
 }
 
-// alone runs a change that cannot be in a transaction: it builds or drops an index concurrently. For the functions in an index
-// PostgreSQL itself changes to the table's owner, and forbids RESET ROLE. Its locks keep no reader or writer waiting.
+// alone runs a change that cannot be in a transaction: it builds or drops an index concurrently. Its locks keep no reader or
+// writer waiting.
 func (r *Run) alone(ctx context.Context, node string, c ddl.Change) error {
+	if err := r.rehearse(ctx, node, c); err != nil {
+		return err
+	}
 	conn, err := r.session(ctx, node)
 	if err != nil {
 		return err
 	}
 	defer postgres.Hangup(conn)
-	for _, sql := range append([]string{"SET ROLE " + postgres.Ident(c.Owner)}, c.SQL...) {
-		if err := conn.Exec(ctx, sql).Close(); err != nil {
-			return refused(node, c.Owner, conn, fmt.Errorf("%s: %w", sql, err))
-		}
+	if err := owner.RunAlone(ctx, conn, c.Owner, c.SQL...); err != nil {
+		return refused(node, c.Owner, conn, err)
 	}
 	return nil
 }
@@ -143,7 +132,7 @@ func (r *Run) apart(ctx context.Context, node string, c ddl.Change) error {
 	if c.Alone {
 		return r.alone(ctx, node, c)
 	}
-	return r.transact(ctx, node, func(conn *pgconn.PgConn) error { return asOwners(ctx, conn, node, []ddl.Change{c}) })
+	return r.transact(ctx, node, func(conn *pgconn.PgConn) error { return r.carry(ctx, conn, node, []ddl.Change{c}) })
 }
 
 // The codes of faults for statements that a node refuses.
@@ -155,22 +144,22 @@ const (
 )
 
 // refused gives the error of a statement its remedy, unless it may pass by itself.
-func refused(node, owner string, conn *pgconn.PgConn, err error) error {
+func refused(node, role string, conn *pgconn.PgConn, err error) error {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok || conn.IsClosed() || topology.ClassOf(postgres.Wrap(node, err)) == topology.Transient {
 		return postgres.Wrap(node, err)
 	}
 	if pg.Routine == "call_string_check_hook" && pg.Where == "" { // SET ROLE
 		return &topology.Fault{
-			Code: CodeRights, Node: node, Err: fmt.Errorf("Healer cannot run statements as %s, who owns the object: %w", owner, err), //nolint:staticcheck // a name
-			Hint: fmt.Sprintf("on %s, create that role if it is missing, and: GRANT %s TO <Healer's role> WITH SET TRUE; or make the change by hand", node, postgres.Ident(owner)),
+			Code: CodeRights, Node: node, Err: fmt.Errorf("Healer cannot run statements as %s, who owns the object: %w", role, err), //nolint:staticcheck // a name
+			Hint: fmt.Sprintf("on %s, create that role if it is missing, and: GRANT %s TO <Healer's role> WITH SET TRUE; or make the change by hand", node, postgres.Ident(role)),
 		}
 	}
 	if pg.Where != "" {
 		err = fmt.Errorf("%w, in %.500s", err, statementOf(pg.Where))
 	}
 	return &topology.Fault{
-		Code: CodeRefused, Node: node, Err: fmt.Errorf("as %s: %w", owner, err),
+		Code: CodeRefused, Node: node, Err: fmt.Errorf("as %s: %w", role, err),
 		Hint: "remove the cause, or make the change on " + node + " by hand: healer schema diff shows the statements",
 	}
 }

@@ -49,8 +49,12 @@ func (r *Run) readShared(ctx context.Context, q *catalog.Object) (sequences.Shar
 	return sequences.ReadShared(ctx, r.Servers[r.Work.Author], topology.TableName{Schema: q.Within(catalog.Schema).Name, Name: q.Name}, len(r.Config.Nodes))
 }
 
-// reserve has the author's new sequences leave numbers for the others, before these get them.
+// reserve has the author's new sequences leave numbers for the others, before these get them. An author that has followed
+// another node first gets the values that it is to pass on.
 func (r *Run) reserve(ctx context.Context, author string) (executor.Result, error) {
+	if err := r.fill(ctx, author); err != nil {
+		return executor.Result{}, err
+	}
 	done := map[catalog.ID]bool{}
 	for _, l := range r.Work.Lanes {
 		for _, q := range newSequences(l) {
@@ -84,7 +88,11 @@ func (r *Run) numbering(ctx context.Context, l agreed.Lane) (out []ddl.Change, _
 }
 
 // shape creates, renames and alters in one transaction. Its sequences have their own numbers before a client sees them.
+// Then it fills the new columns.
 func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
+	if err := r.fill(ctx, node); err != nil { // what an earlier run has left knows the table by its present names
+		return executor.Result{}, err
+	}
 	l, err := r.lane(ctx, node)
 	if err != nil {
 		return executor.Result{}, err
@@ -94,10 +102,11 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 			return executor.Result{}, err
 		}
 	}
-	if err := r.reshape(ctx, l); err != nil {
-		return executor.Result{}, err
+	var res executor.Result
+	if err = r.reshape(ctx, l); err == nil {
+		res, err = r.made(ctx, node, at(l.Changes, ddl.Prepare, ddl.Shape))
 	}
-	return r.made(ctx, node, at(l.Changes, ddl.Prepare, ddl.Shape))
+	return res, cmp.Or(err, r.fill(ctx, node)) // after a failure that removes what was fetched
 }
 
 // reshape is that transaction.
@@ -107,21 +116,36 @@ func (r *Run) reshape(ctx context.Context, l agreed.Lane) error {
 	if err != nil || len(changes) == 0 {
 		return err
 	}
-	computed, err := r.computed(ctx, changes)
+	columns, err := r.computed(ctx, changes)
 	if err != nil {
 		return err
 	}
-	return r.transact(ctx, l.Node, func(conn *pgconn.PgConn) (err error) {
-		if err := asOwners(ctx, conn, l.Node, slices.Concat(changes, numbering)); err != nil {
-			return err
-		}
-		columns := make([]mark.Schema, len(computed))
-		for i, c := range computed {
-			if columns[i], err = r.fill(ctx, conn, l.Node, c); err != nil {
+	saving, err := r.saveUncast(ctx, l)
+	if err != nil {
+		return err
+	}
+	for i, c := range columns {
+		if c.filled() {
+			changes = withIdentity(changes, c.To, l)
+			if err := r.stage(ctx, l.Node, i, c); err != nil {
 				return err
 			}
 		}
-		return r.mark(ctx, conn, l.Node, changes, columns...)
+	}
+	return r.transact(ctx, l.Node, func(conn *pgconn.PgConn) (err error) {
+		if err := saving.Finish(ctx, conn); err != nil {
+			return err
+		}
+		if err := r.carry(ctx, conn, l.Node, slices.Concat(changes, numbering)); err != nil {
+			return err
+		}
+		marks := make([]mark.Schema, len(columns))
+		for i, c := range columns {
+			if marks[i], err = r.expect(ctx, conn, l.Node, c); err != nil {
+				return err
+			}
+		}
+		return r.mark(ctx, conn, l.Node, changes, marks...)
 	})
 }
 
@@ -171,15 +195,21 @@ func (r *Run) drop(ctx context.Context, node string) (executor.Result, error) {
 	return r.made(ctx, node, changes)
 }
 
-func (r *Run) saveAndDrop(ctx context.Context, node string, schemas ddl.Side, changes []ddl.Change) error {
+// save saves what changes of the stage Drop destroy.
+func (r *Run) save(ctx context.Context, node string, schemas ddl.Side, changes []ddl.Change) (*dropped.Saving, error) {
 	reader, err := r.session(ctx, node)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer postgres.Hangup(reader)
 	saving, err := dropped.Save(ctx, reader, r.nodes.Repair, node, schemas, changes)
+	return saving, postgres.Wrap(node, err)
+}
+
+func (r *Run) saveAndDrop(ctx context.Context, node string, schemas ddl.Side, changes []ddl.Change) error {
+	saving, err := r.save(ctx, node, schemas, changes)
 	if err != nil {
-		return postgres.Wrap(node, err)
+		return err
 	}
 	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
 		if err := saving.Finish(ctx, conn); err != nil {

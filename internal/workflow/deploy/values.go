@@ -4,11 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/executor"
+	"healer/internal/data/agreed"
+	"healer/internal/data/catalog"
 	"healer/internal/data/db"
 	"healer/internal/data/ddl"
 	"healer/internal/data/schema"
@@ -17,26 +18,48 @@ import (
 	"healer/topology"
 )
 
-// computed returns those of the changes after which a column's values may not be the author's.
-func (r *Run) computed(ctx context.Context, changes []ddl.Change) (out []ddl.Change, _ error) {
+// computedColumn is a change after which a column's values may not be the author's.
+type computedColumn struct {
+	ddl.Change
+	// helper is the schema with those of a new column, and key what identifies their rows. Both are empty if there is no key.
+	helper string
+	key    []schema.KeyColumn
+}
+
+// filled reports whether it adds a column whose values the rows that are there have to get.
+func (c *computedColumn) filled() bool { return c.Op == ddl.Create && c.FromAuthor }
+
+// computed finds them. An author that has itself got a column from Healer has not rewritten the table, but has a mark.
+func (r *Run) computed(ctx context.Context, changes []ddl.Change) (out []*computedColumn, _ error) {
+	author := r.Servers[r.Work.Author]
+	marks, err := agreed.Marks(ctx, author)
+	if err != nil {
+		return nil, err
+	}
 	for _, c := range changes {
-		if c.FromAuthor && c.Op == ddl.Create {
-			sql := fmt.Sprintf("SELECT EXISTS (SELECT FROM %s WHERE num_nonnulls(%s) > 0)", schema.QuoteTable(c.To.Table()), schema.QuoteIdent(c.To.Name))
-			if err := r.Servers[r.Work.Author].Slow(ctx, sql, nil, &c.FromAuthor); err != nil {
+		c.FromAuthor = c.FromAuthor || addsColumn(c) && slices.ContainsFunc(marks, func(m mark.Schema) bool { return m.Table == c.To.ID.OID && m.Column == c.To.ID.Sub })
+		if c.FromAuthor && c.Op == ddl.Create { // rows that are on their way to an empty table get its default
+			sql := fmt.Sprintf("SELECT EXISTS (SELECT FROM %s WHERE num_nonnulls(%s) > 0) OR %t AND NOT EXISTS (SELECT FROM %[1]s)",
+				schema.QuoteTable(c.To.Table()), schema.QuoteIdent(c.To.Name), c.Varies)
+			if err := author.Slow(ctx, sql, nil, &c.FromAuthor); err != nil {
 				return nil, err
 			}
 		}
 		if c.FromAuthor || c.Varies {
-			out = append(out, c)
+			out = append(out, &computedColumn{Change: c})
 		}
 	}
 	return out, nil
 }
 
-// fill returns the mark for a computed column, in the transaction that has made it; one without a Table if there is nothing to
-// copy later. A new column gets its values at once, while the table is locked as it was on the author: an UPDATE of a row
-// would send NULL to all nodes.
-func (r *Run) fill(ctx context.Context, conn *pgconn.PgConn, node string, c ddl.Change) (m mark.Schema, _ error) {
+// addsColumn reports whether a change adds one that is NULL in the rows that are there.
+func addsColumn(c ddl.Change) bool {
+	return c.Op == ddl.Create && c.To.Kind == catalog.Column && c.Fill == ""
+}
+
+// expect returns the mark for a computed column, in the transaction that has made it; one without a Table if there is nothing to
+// copy later.
+func (r *Run) expect(ctx context.Context, conn *pgconn.PgConn, node string, c *computedColumn) (m mark.Schema, _ error) {
 	tab, err := schema.ReadTable(ctx, conn, c.To.Table())
 	if err != nil || tab == nil {
 		return m, err
@@ -47,32 +70,25 @@ func (r *Run) fill(ctx context.Context, conn *pgconn.PgConn, node string, c ddl.
 		return m, err
 	}
 	column, _ := tab.Column(c.To.Name)
-	atOnce := c.Op == ddl.Create && c.FromAuthor
-	if len(tab.Keys) == 0 || column.GeneratedAlways {
-		if !atOnce || !db.IsTrue(got[0][2]) {
-			return m, nil
-		}
+	sameKey := len(tab.Keys) > 0 && slices.EqualFunc(tab.Keys[0].Columns, c.key, func(a, b schema.KeyColumn) bool { return a.Name == b.Name })
+	switch {
+	case c.filled() && !sameKey && db.IsTrue(got[0][2]):
 		return m, &topology.Fault{
-			Code: CodeRefused, Node: node,
-			Err:  fmt.Errorf("%s: its values cannot be copied into a table without a key, or a column that is GENERATED ALWAYS", c),
+			Code: CodeRefused, Node: node, Err: fmt.Errorf("%s: its values cannot be copied into a table without a key", c),
 			Hint: "make the change on " + node + " by hand, and copy the rows from " + r.Work.Author + ": healer schema diff shows the statements",
 		}
+	case c.filled() && !sameKey, len(tab.Keys) == 0, c.Op == ddl.Alter && column.GeneratedAlways: // the last cannot have had a USING
+		return m, nil
 	}
 	var table, number int64
 	if err := db.Numbers(got[0][:2], &table, &number); err != nil {
 		return m, err
 	}
 	m = mark.Schema{Table: uint32(table), Column: int16(number), Author: r.Work.Author} //nolint:gosec // an oid and an attnum
-	if !atOnce {
+	if !c.filled() {
 		return m, nil
 	}
-	first := &columnCopy{to: conn, source: m.Author, node: node, table: tab, column: column}
-	if _, err := r.copyColumn(ctx, first); err != nil || first.nulls {
-		return m, err
-	}
-	// What is NULL now is in rows that the author does not have yet. They get the default there too.
-	rest := fmt.Sprintf("UPDATE %s SET %s = DEFAULT WHERE num_nulls(%[2]s) > 0", tab.Only(), schema.QuoteIdent(column.Name))
-	return m, asOwners(ctx, conn, node, []ddl.Change{{Owner: c.To.Owner(), SQL: []string{rest}}})
+	return m, r.watch(ctx, conn, node, c, m)
 }
 
 // values gives each marked column the values of its author, or while that is away, of the first node. An author may have
@@ -80,6 +96,9 @@ func (r *Run) fill(ctx context.Context, conn *pgconn.PgConn, node string, c ddl.
 func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	columns, authors := map[string][]mark.Schema{}, map[string]bool{}
 	for _, node := range r.Sound {
+		if err := r.fill(ctx, node); err != nil {
+			return executor.Result{}, err
+		}
 		marks, err := r.marks(ctx, node)
 		if err != nil {
 			return executor.Result{}, err
@@ -109,11 +128,6 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	return executor.Result{Evidence: fmt.Sprintf("%d values were replaced", set), Figures: map[string]int64{executor.FigureRepaired: set}}, nil
 }
 
-// columnSQL names column $2 of table $1, and takes a snapshot.
-const columnSQL = `SELECT n.nspname, c.relname, a.attname, pg_snapshot_xmax(s)::xid, ARRAY(SELECT pg_snapshot_xip(s)::xid)
-	FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace, pg_current_snapshot() s
-	WHERE a.attrelid = $1::oid AND a.attnum = $2::int2 AND NOT a.attisdropped`
-
 // copyValues replaces a column's values in the rows that the node has now. The source has these versions or later ones after
 // a barrier. Later versions have the column on all nodes, so replication makes them equal.
 func (r *Run) copyValues(ctx context.Context, node string, m mark.Schema) (int64, error) {
@@ -124,26 +138,27 @@ func (r *Run) copyValues(ctx context.Context, node string, m mark.Schema) (int64
 	if source == node {
 		return 0, nil
 	}
-	to, err := r.nodes.Session(ctx, node)
-	if err != nil {
+	c, err := r.openColumn(ctx, node, m)
+	if err != nil || c == nil {
 		return 0, err
 	}
-	defer postgres.Hangup(to)
-	got, err := db.Query(ctx, to, columnSQL, strconv.AppendUint(nil, uint64(m.Table), 10), strconv.AppendInt(nil, int64(m.Column), 10))
-	if err != nil || len(got) == 0 {
-		return 0, postgres.Wrap(node, err)
-	}
-	tab, err := schema.ReadTable(ctx, to, topology.TableName{Schema: string(got[0][0]), Name: string(got[0][1])})
-	if err != nil || tab == nil || len(tab.Keys) == 0 {
+	defer postgres.Hangup(c.to)
+	got, err := db.Query(ctx, c.to, `SELECT pg_snapshot_xmax(s)::xid, ARRAY(SELECT pg_snapshot_xip(s)::xid) FROM pg_current_snapshot() s`)
+	if err != nil {
 		return 0, postgres.Wrap(node, err)
 	}
 	if err := r.barrier(ctx); err != nil {
 		return 0, err
 	}
-	if err := db.Configure(ctx, to, append(db.WriterSettings(), db.Set("lock_timeout", strconv.FormatInt(lockWait.Milliseconds(), 10)))); err != nil {
-		return 0, postgres.Wrap(node, err)
+	older := fmt.Sprintf("age(t.xmin) > age('%s'::xid) AND t.xmin <> ALL ('%s'::xid[])", got[0][0], got[0][1])
+	if err := c.writeAs(ctx, source); err != nil {
+		return 0, err
 	}
-	c := &columnCopy{to: to, source: source, node: node, table: tab, snapshot: got[0][3:]}
-	c.column, _ = tab.Column(string(got[0][2]))
-	return r.copyColumn(ctx, c)
+	var set int64
+	err = r.fetch(ctx, source, selectValues(c.table, c.Name), func(rows db.Rows) error {
+		n, err := c.write(ctx, c.update(rows, older))
+		set += n
+		return err
+	})
+	return set, err
 }

@@ -1,0 +1,183 @@
+package deploy
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/agreed"
+	"healer/internal/data/catalog"
+	"healer/internal/data/db"
+	"healer/internal/data/ddl"
+	"healer/internal/data/owner"
+	"healer/internal/data/schema"
+	"healer/postgres"
+	"healer/postgres/mark"
+)
+
+// A new column gets the author's values while clients go on. It is added empty, and a client's UPDATE of such a row would send
+// NULL to all nodes. So stage first puts the values into a helper schema on the node, watch adds a trigger that takes
+// them from there, and fill writes the other rows and removes the helper.
+
+// stage fetches the values of the nth computed column. Their table is unlogged, because no publication has such a table.
+func (r *Run) stage(ctx context.Context, node string, nth int, c *computedColumn) error {
+	from, err := r.reader(ctx, r.Work.Author)
+	if err != nil {
+		return err
+	}
+	defer postgres.Hangup(from)
+	tab, err := schema.ReadTable(ctx, from, c.To.Table())
+	if err != nil || tab == nil || len(tab.Keys) == 0 {
+		return postgres.Wrap(r.Work.Author, err)
+	}
+	c.helper, c.key = fmt.Sprint(catalog.FillHelper, "new_", nth), tab.Keys[0].Columns
+	keys := make([]string, len(c.key))
+	for i := range keys {
+		keys[i] = fmt.Sprint("k", i)
+	}
+	create := fmt.Sprintf(`CREATE SCHEMA %s; CREATE UNLOGGED TABLE %[1]s.staged (value text, %s text COLLATE "C")`, c.helper, strings.Join(keys, ` text COLLATE "C", `))
+	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
+		if err := conn.Exec(ctx, create).Close(); err != nil {
+			return err
+		}
+		if err := r.fetch(ctx, r.Work.Author, selectValues(tab, c.To.Name), func(rows db.Rows) error {
+			return conn.Exec(ctx, "INSERT INTO "+c.helper+".staged SELECT * FROM "+unnested(rows)).Close()
+		}); err != nil {
+			return err
+		}
+		return conn.Exec(ctx, fmt.Sprintf("CREATE INDEX ON %s.staged (%s); ANALYZE %[1]s.staged", c.helper, strings.Join(keys, ", "))).Close()
+	})
+}
+
+// withIdentity has a new identity column number new rows from the start, and not only from the stage Build. For that it must
+// be NOT NULL, so the rows that are there have 0 until they are filled.
+func withIdentity(changes []ddl.Change, column *catalog.Object, l agreed.Lane) []ddl.Change {
+	identity := slices.IndexFunc(l.Changes, func(c ddl.Change) bool {
+		return c.Stage == ddl.Build && c.To == column && strings.Contains(c.SQL[0], " AS IDENTITY")
+	})
+	if identity < 0 || column.Settings[catalog.Identity] == "" {
+		return changes
+	}
+	required := " DEFAULT 0 NOT NULL"
+	if name := column.Facts[catalog.NotNullName]; name != "" && l.Follower.Now.Major >= 18 {
+		required = " DEFAULT 0 CONSTRAINT " + schema.QuoteIdent(name) + " NOT NULL"
+	}
+	add := &changes[slices.IndexFunc(changes, func(c ddl.Change) bool { return c.To == column && addsColumn(c) })]
+	add.SQL = append([]string{
+		add.SQL[0] + required, "ALTER TABLE " + schema.QuoteTable(column.Table()) + " ALTER " + schema.QuoteIdent(column.Name) + " DROP DEFAULT",
+	}, l.Changes[identity].SQL...)
+	return changes
+}
+
+// helperOf names the helper schema of a column, and its trigger.
+func helperOf(m mark.Schema) string { return fmt.Sprint(catalog.FillHelper, m.Table, "_", m.Column) }
+
+// unfilled is the condition that a row has not got its value.
+func (c *markedColumn) unfilled(row string) string {
+	if c.identity {
+		return row + "." + schema.QuoteIdent(c.Name) + " = 0"
+	}
+	return "num_nulls(" + row + "." + schema.QuoteIdent(c.Name) + ") > 0"
+}
+
+// watch adds the trigger, in the transaction that has added the column.
+func (r *Run) watch(ctx context.Context, conn *pgconn.PgConn, node string, column *computedColumn, m mark.Schema) error {
+	c, err := readColumn(ctx, conn, node, m)
+	if err != nil || c == nil {
+		return err
+	}
+	helper := helperOf(m)
+	if err := conn.Exec(ctx, fmt.Sprintf("ALTER SCHEMA %s RENAME TO %s; GRANT USAGE, CREATE ON SCHEMA %[2]s TO %[3]s; GRANT SELECT ON %[2]s.staged TO %[3]s",
+		column.helper, helper, schema.QuoteIdent(c.owner.Role))).Close(); err != nil {
+		return err
+	}
+	if _, err := owner.Run(ctx, conn, c.owner.Role, c.trigger(helper, column.To.Settings[catalog.NotNull] != "")...); err != nil {
+		return refused(node, c.owner.Role, conn, err)
+	}
+	return nil
+}
+
+// trigger gives a row its value when a client updates it. A row that the author did not have yet gets the default, as it
+// does there. Where the author takes no NULL, one that a client has read a moment ago and writes back is replaced too.
+func (c *markedColumn) trigger(helper string, required bool) []string {
+	settings := "SET search_path = pg_catalog, pg_temp"
+	for _, s := range db.TextSettings() { // for the keys to be spelled as the author did
+		if s.Name != "search_path" && s.Name != "statement_timeout" {
+			settings += " SET " + s.Name + " = " + db.QuoteLiteral(s.Value)
+		}
+	}
+	name := schema.QuoteIdent(c.Name)
+	body := fmt.Sprintf("DECLARE v text; BEGIN SELECT s.value INTO v FROM %s.staged s WHERE %s; IF FOUND THEN NEW.%s := v::%s; ", helper, c.isStaged("OLD"), name, c.Type)
+	if c.byDefault != "" {
+		body += "ELSE NEW." + name + " := " + c.byDefault + "; "
+	}
+	when := c.unfilled("NEW")
+	if !required {
+		when += " AND " + c.unfilled("OLD")
+	}
+	return []string{
+		fmt.Sprintf("CREATE FUNCTION %s.fill() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER %s AS %s", helper, settings, db.QuoteLiteral(body+"END IF; RETURN NEW; END")),
+		fmt.Sprintf("CREATE TRIGGER %s BEFORE UPDATE ON %s FOR EACH ROW WHEN (%s) EXECUTE FUNCTION %[1]s.fill()", helper, c.table.SQL(), when),
+	}
+}
+
+// isStaged is the condition that the staged row s is that of a row.
+func (c *markedColumn) isStaged(row string) string {
+	var all []string
+	for i, k := range c.table.Keys[0].Columns {
+		all = append(all, fmt.Sprintf(`s.k%d = format('%%s', %s.%s) COLLATE "C"`, i, row, schema.QuoteIdent(k.Name)))
+	}
+	return strings.Join(all, " AND ")
+}
+
+// helpersSQL selects the helper schemas, whose names begin with $1. Another role's schema of such a name is none.
+const helpersSQL = `SELECT coalesce(jsonb_agg(nspname ORDER BY nspname), '[]') FROM pg_namespace
+	WHERE nspname ~ ('^' || $1 || '[a-z0-9_]+$') AND pg_has_role(nspowner, current_user, 'MEMBER')`
+
+// fill finishes the new columns of a node, whichever run has added them, and removes all helpers. It needs no other node.
+func (r *Run) fill(ctx context.Context, node string) error {
+	var helpers []string
+	if err := r.Servers[node].JSON(ctx, &helpers, helpersSQL, catalog.FillHelper); err != nil || len(helpers) == 0 {
+		return err
+	}
+	marks, err := agreed.Marks(ctx, r.Servers[node])
+	if err != nil {
+		return err
+	}
+	for _, helper := range helpers {
+		if i := slices.IndexFunc(marks, func(m mark.Schema) bool { return helperOf(m) == helper }); i >= 0 {
+			if err := r.fillColumn(ctx, node, marks[i]); err != nil {
+				return err
+			}
+		}
+		if err := r.transact(ctx, node, func(conn *pgconn.PgConn) error { return conn.Exec(ctx, "DROP SCHEMA "+helper+" CASCADE").Close() }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Run) fillColumn(ctx context.Context, node string, m mark.Schema) error {
+	c, err := r.openColumn(ctx, node, m)
+	if err != nil || c == nil {
+		return err
+	}
+	defer postgres.Hangup(c.to)
+	if err := c.writeAs(ctx, m.Author); err != nil {
+		return err
+	}
+	staged := helperOf(m) + ".staged"
+	if err := r.fetch(ctx, node, "SELECT * FROM "+staged+" WHERE value IS NOT NULL", func(rows db.Rows) error {
+		_, err := c.write(ctx, c.update(rows, c.unfilled("t")))
+		return err
+	}); err != nil || c.byDefault == "" {
+		return err
+	}
+	// The rows are all found before the first is locked.
+	_, err = c.write(ctx, fmt.Sprintf(`UPDATE %s t SET %s = DEFAULT WHERE ctid = ANY (ARRAY(SELECT ctid FROM %[1]s t WHERE %[3]s))
+		AND %[3]s AND NOT EXISTS (SELECT FROM %[4]s s WHERE %[5]s)`, c.table.Only(), schema.QuoteIdent(c.Name), c.unfilled("t"), staged, c.isStaged("t")))
+	return err
+}
