@@ -61,7 +61,8 @@ type Change struct {
 	// Destructive is set if it drops a table or a column with data. Dropped says how that is called by then.
 	Destructive bool
 	Dropped     Dropped
-	// Along are the tables of an extension that it drops. They are no objects of a snapshot.
+	// Along is what goes besides: a partitioned table, the tables of an extension, or a column in the partitions and
+	// children of its table.
 	Along []Dropped
 	// Rewrites is set if it keeps the table locked for as long as it takes to read or write all rows.
 	Rewrites bool
@@ -82,7 +83,7 @@ type Dropped struct{ Schema, Table, Column string }
 // Gone lists the tables and columns that no longer exist after it.
 func (c Change) Gone() []Dropped {
 	if c.Destructive {
-		return []Dropped{c.Dropped}
+		return append([]Dropped{c.Dropped}, c.Along...)
 	}
 	return c.Along
 }

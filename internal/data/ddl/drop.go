@@ -95,6 +95,7 @@ func (p *planner) goesAlong(m *match) bool {
 }
 
 func (p *planner) dropLate() {
+	inherited := p.droppedWithParents()
 	p.dependentsFirst(func(m *match) bool { return m.fate == remove && !p.early[m] }, func(m *match) {
 		if m.up != nil && m.up.fate == remove && !m.up.is(catalog.Schema) || m.have.Has(catalog.OfIdentity) || p.goesAlong(m) {
 			return
@@ -103,8 +104,11 @@ func (p *planner) dropLate() {
 		if table := m.within(catalog.Table); m.is(catalog.Column) || m == table && !m.have.Has(catalog.Partitioned) {
 			c.Destructive, c.Dropped = true, Dropped{Schema: table.up.name, Table: table.name}
 			if m != table {
-				c.Dropped.Column = m.name
+				c.Dropped.Column, c.Along = m.name, slices.Concat(inherited[m.name], p.lentTo(table, m.name))
 			}
+		}
+		if m.have.Has(catalog.Partitioned) { // its name is that of the changes, if it is published through the root
+			c.Along = []Dropped{{Schema: m.up.name, Table: m.name}}
 		}
 		if m.have.Has(catalog.Tables) {
 			_ = json.Unmarshal([]byte(m.have.Facts[catalog.Tables]), &c.Along) // the server has written it
@@ -114,6 +118,27 @@ func (p *planner) dropLate() {
 		}
 		p.emit(m, c)
 	})
+}
+
+// droppedWithParents returns, by their names, the columns that are dropped with that of a parent table.
+func (p *planner) droppedWithParents() map[string][]Dropped {
+	out := map[string][]Dropped{}
+	for _, m := range p.all {
+		if m.fate == remove && m.is(catalog.Column) && !p.early[m] && p.inherits(m) {
+			out[m.name] = append(out[m.name], Dropped{m.up.up.name, m.up.name, m.name})
+		}
+	}
+	return out
+}
+
+// lentTo returns a column that is to be dropped in the new partitions of its table: see makingUp.
+func (p *planner) lentTo(table *match, column string) (out []Dropped) {
+	for _, t := range p.partitions[table] {
+		if out = append(out, p.lentTo(t, column)...); p.joins(t) {
+			out = append(out, Dropped{t.up.name, t.name, column})
+		}
+	}
+	return out
 }
 
 // isReferenced reports whether a foreign key refers to a table. Its partitions can then only be dropped once they are detached.

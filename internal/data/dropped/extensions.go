@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/catalog"
 	"healer/internal/data/db"
 	"healer/internal/data/ddl"
 	"healer/internal/data/schema"
@@ -15,7 +16,7 @@ import (
 
 // withTables returns the changes that drop an extension which has tables.
 func withTables(changes []ddl.Change) []ddl.Change {
-	return slices.DeleteFunc(slices.Clone(changes), func(c ddl.Change) bool { return len(c.Along) == 0 })
+	return slices.DeleteFunc(slices.Clone(changes), func(c ddl.Change) bool { return len(c.Along) == 0 || c.From.Kind != catalog.Extension })
 }
 
 // admitExtensions asks for approval if a table of a dropped extension has rows. They could not be brought back: only the

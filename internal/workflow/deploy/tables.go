@@ -91,7 +91,7 @@ func (r *Run) awaitsDrop(u links.Unreceived) bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return !r.dropped[node] && slices.ContainsFunc(r.Work.Lanes, func(l agreed.Lane) bool {
-			return l.Node == node && slices.ContainsFunc(l.Changes, func(c ddl.Change) bool { return c.Destructive && c.Dropped.Column == "" || len(c.Along) > 0 })
+			return l.Node == node && slices.ContainsFunc(l.Changes, func(c ddl.Change) bool { return len(c.Gone()) > 0 && c.Gone()[0].Column == "" })
 		})
 	}
 	return drops(u.From) && !drops(u.To)
