@@ -38,9 +38,15 @@ type Ruling struct {
 func (a *applier) rulings(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) (map[*op]Ruling, error) {
 	var asked []*op
 	var keys []keyset.Key
+	freed := map[string]bool{} // keys that an earlier change of the batch deletes
 	for i, o := range ops {
-		if a.clashes.Referee != nil && o.Kind == wal.MsgInsert && rows[i].Present {
+		switch {
+		case a.clashes.Referee == nil || !rows[i].Present || freed[o.key.ID()]:
+		case o.Kind == wal.MsgInsert:
 			asked, keys = append(asked, o), append(keys, o.key)
+		case o.Kind == wal.MsgDelete && rows[i].Stamp.Author == a.s.Target.Origin:
+			meeting, _ := a.meets(o, rows[i])
+			freed[o.key.ID()] = meeting == conflict.Follows
 		}
 	}
 	out := make(map[*op]Ruling, len(asked))
