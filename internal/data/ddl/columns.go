@@ -84,7 +84,9 @@ func (p *planner) addColumn(m *match) (notNull bool) {
 func (p *planner) varies(column *match, fill string) bool {
 	d := p.child(column, catalog.Default, p.ofWant)
 	if d == nil {
-		return column.want.Settings[catalog.Identity] != "" || fill != "" && column.want.Settings[catalog.NotNull] == ""
+		// A time may be that of now(), which gave later ones until that default was dropped.
+		isTime := strings.HasPrefix(column.want.Facts[catalog.BareType], "time") || column.want.Facts[catalog.BareType] == "date"
+		return column.want.Settings[catalog.Identity] != "" || fill != "" && (column.want.Settings[catalog.NotNull] == "" || isTime)
 	}
 	return literal(strings.TrimSuffix(d.want.Definition, "::"+column.want.Facts[catalog.BareType])) != fill
 }

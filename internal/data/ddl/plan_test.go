@@ -76,6 +76,7 @@ func TestMigrations(t *testing.T) {
 		{"volatile default", `ALTER TABLE users ADD token uuid DEFAULT gen_random_uuid()`, "!rewrites, from the author"},
 		{"constant defaults", `ALTER TABLE users ADD a int DEFAULT 0, ADD b bool DEFAULT false, ADD c varchar(9) DEFAULT 'it''s', ADD d int DEFAULT -1, ADD e text`, "!varies"},
 		{"later default", `ALTER TABLE users ADD n int DEFAULT 1; ALTER TABLE users ALTER n SET DEFAULT 2`, "varies"},
+		{"a time for a while", `ALTER TABLE users ADD at timestamptz NOT NULL DEFAULT '2020-01-01'; ALTER TABLE users ALTER at DROP DEFAULT`, "varies"},
 		{"array default", `ALTER TABLE users ADD tags text[] DEFAULT '{"a b",NULL}', ADD doc jsonb NOT NULL DEFAULT '{"a": "\\"}', ADD word text DEFAULT 'NULL'`, "!from the author"},
 		{"default privileges", `CREATE TABLE t (id int); REVOKE ALL ON t FROM "Read er"; CREATE TABLE u (id int)`, "REVOKE"},
 		{"other kinds", `CREATE EXTENSION btree_gist; CREATE COLLATION c (locale = 'C'); CREATE TYPE place AS (x int, y text COLLATE c);

@@ -26,21 +26,21 @@ const (
 )
 
 func (r *Run) catchUp(ctx context.Context, _ string) (executor.Result, error) {
-	applied, err := r.deliver(ctx)
+	applied, err := r.deliver(ctx, false)
 	return executor.Result{
 		Evidence: fmt.Sprintf("%d transactions were applied in place of the subscriptions", applied), Figures: map[string]int64{executor.FigureTransactions: applied},
 	}, err
 }
 
-// barrier is deliver for a comparison.
+// barrier is deliver for a comparison. It begins none of its own: that would be of the same rows, with barriers in turn.
 func (r *Run) barrier(ctx context.Context) error {
-	_, err := r.deliver(ctx)
+	_, err := r.deliver(ctx, true)
 	return err
 }
 
 // deliver returns when the sound nodes have applied what the others had committed. Where an apply worker fails, Healer
 // applies the waiting transactions in their present shape, and counts them.
-func (r *Run) deliver(ctx context.Context) (applied int64, _ error) {
+func (r *Run) deliver(ctx context.Context, compareLater bool) (applied int64, _ error) {
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
 	open := r.nodes.Group(r.Sound...).Links
@@ -65,7 +65,7 @@ func (r *Run) deliver(ctx context.Context) (applied int64, _ error) {
 		}
 		if err == nil && len(stopped) > 0 {
 			var res executor.Result
-			res, err = r.links.Resolve(ctx, stopped, link.Options{Nodes: r.Sound, Migrated: true, Dropping: r.dropping()})
+			res, err = r.links.Resolve(ctx, stopped, link.Options{Nodes: r.Sound, Migrated: true, Dropping: r.dropping(), CompareLater: compareLater})
 			if applied += res.Figures[executor.FigureTransactions]; postgres.Is(err, "lock_held") {
 				continue // the healing of duplicates ends at the first change of another shape
 			}
@@ -123,7 +123,7 @@ func (r *Run) stopped(ctx context.Context, links []engine.Pair, failing bool) (o
 func (r *Run) reshapes() bool {
 	for _, l := range r.Work.Lanes {
 		if slices.ContainsFunc(l.Changes, func(c ddl.Change) bool {
-			return len(c.Gone()) > 0 || c.Op == ddl.Rename || c.Fill != "" && !c.Varies && c.To.Settings[catalog.NotNull] != ""
+			return len(c.Gone()) > 0 || c.Op == ddl.Rename || c.Fill != "" && c.To.Settings[catalog.NotNull] != ""
 		}) {
 			return true
 		}

@@ -24,9 +24,11 @@ import (
 	"healer/internal/workflow/deploy"
 )
 
-// unfit matches what rows that other nodes write meanwhile may violate, what takes a table's key away, and what needs a person's word.
+// unfit matches what rows that other nodes write meanwhile may violate, what takes a table's key away, what needs a person's word,
+// and what leaves no trace of the default that some rows have got.
 var unfit = regexp.MustCompile(`SET NOT NULL|ADD (CONSTRAINT|CHECK|UNIQUE|PRIMARY|FOREIGN|GENERATED)|UNIQUE INDEX|TYPE .* USING|` +
-	`DROP (CONSTRAINT|INDEX|SCHEMA|TYPE)|REPLICA IDENTITY|TACH PARTITION|CASCADE; CREATE|DOMAIN|RENAME VALUE|DROP SEQUENCE|SET DEFAULT (nextval|')`)
+	`DROP (CONSTRAINT|INDEX|SCHEMA|TYPE)|REPLICA IDENTITY|TACH PARTITION|CASCADE; CREATE|DOMAIN|RENAME VALUE|DROP SEQUENCE|SET DEFAULT (nextval|')|` +
+	`^[^;]*DROP DEFAULT`)
 
 // A client on each node writes to all tables while one node runs the statements, and while the others follow.
 // HEALER_DDL_SEEDS=100-199 tries other seeds.
@@ -40,11 +42,13 @@ func TestRandomDeploymentsUnderWrites(t *testing.T) {
 	for seed := from; seed <= to; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			o := localpg.Options{Schema: []string{randomddl.Roles, withWritten(randomddl.FirstSchema)}}
+			o := localpg.Options{Schema: []string{randomddl.Roles, withWritten(randomddl.FirstSchema), "ALTER TABLE b ALTER s SET DEFAULT ''"}}
 			if seed%2 == 0 {
 				o.Tables = []string{"a", "b", "p"} // Healer has to publish the others
 			}
 			l, r := newLab(t, o), rand.New(rand.NewPCG(seed, 0))
+			l.Everywhere("ALTER SYSTEM SET wal_retrieve_retry_interval = '1s'") // workers fail for long, and each start costs much
+			l.Everywhere("SELECT pg_reload_conf()")
 			l.Everywhere("DROP TABLE t") // it lacks the clients' columns
 			l.synced()
 			clients := l.startClients(seed)
