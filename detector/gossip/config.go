@@ -196,9 +196,7 @@ func (c Config) listen() (memberlist.NodeAwareTransport, error) {
 	if c.Transport != nil {
 		return c.Transport, nil
 	}
-	t, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
-		BindAddrs: []string{c.Bind.Addr().String()}, BindPort: int(c.Bind.Port()), Logger: newLogger(c.Log),
-	})
+	t, err := openSockets(c.Bind, c.Log)
 	if err != nil {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "gossip_bind", Node: c.Self, Err: err,
