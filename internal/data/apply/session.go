@@ -193,7 +193,7 @@ func (s *Session) Renamed(ctx context.Context, since int64) ([]topology.TableNam
 
 // Forget drops the prepared statements: the next pass over the gap uses the same names.
 func (s *Session) Forget(ctx context.Context) error {
-	if err := s.conn.Exec(ctx, "DEALLOCATE ALL").Close(); err != nil {
+	if err := db.Deallocate(ctx, s.conn); err != nil {
 		return s.wrap(err)
 	}
 	return nil

@@ -27,13 +27,17 @@ type Answer struct {
 // each is one of its own: it runs even if another has failed, and none holds a lock while the next waits for
 // one, which could deadlock with a migration.
 func Ask(ctx context.Context, conn *pgconn.PgConn, statements ...Statement) []Answer {
+	return ask(ctx, conn, statements, func(pipe *pgconn.Pipeline, s Statement) { pipe.SendQueryParams(s.SQL, s.Params, nil, nil, nil) })
+}
+
+func ask(ctx context.Context, conn *pgconn.PgConn, statements []Statement, send func(*pgconn.Pipeline, Statement)) []Answer {
 	out := make([]Answer, len(statements))
 	if len(statements) == 0 {
 		return out
 	}
 	pipe := conn.StartPipeline(ctx)
 	for _, s := range statements {
-		pipe.SendQueryParams(s.SQL, s.Params, nil, nil, nil)
+		send(pipe, s)
 		pipe.SendPipelineSync()
 	}
 	broken := pipe.Flush()
@@ -54,9 +58,9 @@ func answer(pipe *pgconn.Pipeline) (a Answer, broken error) {
 		if reader, ok := got.(*pgconn.ResultReader); ok {
 			res := reader.Read()
 			a.Rows, err = res.Rows, res.Err
-		} else if got != nil { // the Sync
+		} else if _, synced := got.(*pgconn.PipelineSync); synced {
 			return a, nil
-		} else if err == nil {
+		} else if got == nil && err == nil {
 			return a, cmp.Or(a.Err, errors.New("the server has not answered a statement"))
 		}
 		a.Err = cmp.Or(a.Err, err)

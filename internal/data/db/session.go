@@ -76,6 +76,17 @@ func Configuring(conn *pgconn.PgConn, settings []Setting) Statement {
 	return Statement{SQL: "SELECT " + strings.Join(calls, ", ")}
 }
 
+// Major returns the server's major version, as reported when the session began.
+func Major(conn *pgconn.PgConn) int {
+	version := conn.ParameterStatus("server_version") // 15.18 (Debian ...), 19beta1
+	end := strings.IndexFunc(version+".", func(r rune) bool { return r < '0' || r > '9' })
+	n, err := strconv.Atoi(version[:end])
+	if err != nil {
+		return 0
+	}
+	return n
+}
+
 // Query runs one statement and returns its result as text; NULL is a nil slice.
 func Query(ctx context.Context, conn *pgconn.PgConn, sql string, params ...[]byte) ([][][]byte, error) {
 	res := conn.ExecParams(ctx, sql, params, nil, nil, nil).Read()

@@ -21,11 +21,23 @@ type definition struct {
 	Hashes string
 }
 
-// serverSQL selects the version, and hashes a value of each type in hashable.
+// serverSQL selects the version, and hashes a value of each type that a schema.Hasher knows.
 const serverSQL = `SELECT current_setting('server_version_num'), getdatabaseencoding() || ' ' || hash_record_extended(ROW(true, 1::int2, -2::int4, 3::int8, 4::oid,
 	'a'::text COLLATE "C", 'b '::bpchar COLLATE "C", 'c'::name COLLATE "C", 'd'::"char", 'e'::bytea, 'f0000000-0000-0000-0000-000000000000'::uuid,
 	'2001-02-03'::date, '04:05:06.789'::time, '2001-02-03 04:05:06.789'::timestamp, '2001-02-03 04:05:06.789+01'::timestamptz,
 	'01:02:03:04:05:06'::macaddr, '10.0.0.1/8'::inet, '-1234567.890'::numeric, 1.5::float4, -2.5::float8), 1)`
+
+// hashable is nil if the servers hash differently, because of other versions, architectures or encodings.
+func hashable(defs []*definition, columns []string) schema.Hasher {
+	oldest, tables := defs[0].Version, make([]*schema.Table, len(defs))
+	for i, d := range defs {
+		if d.Hashes != defs[0].Hashes {
+			return nil
+		}
+		oldest, tables[i] = min(oldest, d.Version), d.Table
+	}
+	return schema.NewHasher(tables, columns, int(oldest/10000))
+}
 
 // errNoTable says that a node has no such table.
 var errNoTable = errors.New("there is no such table")

@@ -221,6 +221,9 @@ func (s someRows) lookUp(ctx context.Context, peers []bykey.Peer, m Mode) ([][]b
 		if m.Permit.Duels() {
 			policy = bykey.WithDuels(policy)
 		}
+		if !m.Exact {
+			policy = bykey.WithHashes(policy)
+		}
 		return bykey.CompareSets(ctx, peers, s.sets, m.Barrier, policy)
 	}
 	rows, err := bykey.CompareRows(ctx, peers, s.sets[0], m.Barrier, m.policy())

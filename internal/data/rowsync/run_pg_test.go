@@ -13,6 +13,7 @@ import (
 
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/mesh"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -152,6 +153,31 @@ func TestDenseKeysAreNotLookedUp(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestSumsOfNamedRows has differences that a careless sum over the rows would hide, for each way to find them.
+func TestSumsOfNamedRows(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := &linked{pair: newPair(t)}
+	for _, typ := range []string{"bigint", "varchar(3)", "numeric"} {
+		for change, want := range map[string]int64{
+			`select`:                            0,
+			`update t set v = 3 - v`:            2,
+			`update t set v = v + 0.0`:          2,
+			`update t set w = ''`:               2,
+			`delete from t where v = 1`:         1,
+			`update t set id = '3' where v = 1`: 2,
+		} {
+			l.both(`drop table if exists t; create table t (id ` + typ + ` primary key, v numeric not null, w text); insert into t values ('1', 1), ('2', 2)`)
+			l.exec("n2", change)
+			set := bykey.RowSet{Table: table("t").Name, KeyColumns: []string{"id"}, Keys: []keyset.Key{{"1"}, {"2"}, {"3"}}, Wrote: make([]bykey.Wrote, 3)}
+			res, err := l.run(Rows(nil, set), Options{})
+			if got := res.Differing.Count + res.Undecided.Count; err != nil || got != want {
+				t.Errorf("%s, after %s: %d rows differ, want %d: %v", typ, change, got, want, err)
+			}
+		}
 	}
 }
 

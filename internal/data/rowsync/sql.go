@@ -19,7 +19,7 @@ type relation struct {
 	key     []string
 	filter  string
 	// hashed is how the server hashes rows, the same on all nodes; if nil, it hashes their text.
-	hashed hasher
+	hashed schema.Hasher
 }
 
 // from names the table itself, without tables that inherit from it: those are compared on their
@@ -131,7 +131,7 @@ func (n buckets) of(r *relation) string {
 	}
 	h := r.half(digestOf(schema.ColumnList(by)), 25)
 	if r.hashed != nil {
-		h = r.hashed.of(by, bucketSeed)
+		h = r.hashed.Of(by, bucketSeed)
 	}
 	return fmt.Sprintf("(%s & %d)", h, n-1)
 }
@@ -150,7 +150,7 @@ func (r *relation) bucketsSQL(c chunk, n buckets, conds ...string) string {
 		bucket, outer, group = "0", "0", "" // grouping takes half as long as the hashes
 	}
 	if r.hashed != nil {
-		return "SELECT " + bucket + ", pg_catalog.count(*), pg_catalog.sum(" + r.hashed.of(r.columns, sumSeed) + "), NULL" + from + group
+		return "SELECT " + bucket + ", pg_catalog.count(*), pg_catalog.sum(" + r.hashed.Of(r.columns, sumSeed) + "), NULL" + from + group
 	}
 	// OFFSET makes PostgreSQL compute each digest only once.
 	return "SELECT " + outer + ", pg_catalog.count(*), pg_catalog.sum(" + r.half("h", 1) + "), pg_catalog.sum(" + r.half("h", 9) + ") FROM (SELECT " +

@@ -29,6 +29,11 @@ func joinKeys(join string, t *Table, key []KeyColumn) string {
 		strings.Join(names, ", ") + ", i) " + join + " " + t.Only() + " AS t ON " + strings.Join(on, " AND ")
 }
 
+// AmongKeys is JoinKeys without k, for a key of one column whose type has arrays.
+func AmongKeys(t *Table, key KeyColumn) string {
+	return t.Only() + " AS t WHERE t." + QuoteIdent(key.Name) + " " + key.EqualityOperator + " ANY ($1::text[]::" + key.Type + "[])"
+}
+
 // KeyArrays are the parameters of JoinKeys.
 func KeyArrays(keys []keyset.Key) [][]byte {
 	if len(keys) == 0 {

@@ -123,7 +123,18 @@ func Read(ctx context.Context, conn *pgconn.PgConn, names []topology.TableName, 
 
 // ReadTables reads all that a writer of the tables needs.
 func ReadTables(ctx context.Context, conn *pgconn.PgConn, names []topology.TableName) ([]*Table, error) {
-	return Read(ctx, conn, names, WithKeys, WithSequences, WithBulk)
+	r := forWriters(names)
+	return r.Tables(db.Ask(ctx, conn, r.Statements()...))
+}
+
+// ReadTablesOften is ReadTables for a session that may do so time after time.
+func ReadTablesOften(ctx context.Context, conn *pgconn.PgConn, names []topology.TableName) ([]*Table, error) {
+	r := forWriters(names)
+	return r.Tables(db.AskPrepared(ctx, conn, r.Statements()...))
+}
+
+func forWriters(names []topology.TableName) Request {
+	return NewRequest(names, WithKeys, WithSequences, WithBulk)
 }
 
 // ReadTable is ReadTables for one table; nil when there is no such table.

@@ -165,7 +165,7 @@ func startReplication(ctx context.Context, conn *pgconn.PgConn, opts StreamOptio
 // From 0/0 means the position that the slot has confirmed, which is a clone's start.
 func (w *walsender) stream(ctx context.Context, from topology.LSN) error {
 	err := pglogrepl.StartReplication(ctx, w.conn, schema.QuoteIdent(w.opts.Slot), pglogrepl.LSN(from),
-		pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: w.opts.args(major(w.conn))})
+		pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: w.opts.args(db.Major(w.conn))})
 	if err != nil {
 		return fmt.Errorf("stream slot %s of %s: %w", w.opts.Slot, w.opts.Node, err)
 	}
@@ -213,17 +213,6 @@ func malformed(node string, err error) error {
 		Class: topology.Permanent, Code: "stream_malformed", Node: node, Err: err,
 		Hint: "the source's output plugin uses a protocol that this version does not support: check its version",
 	}
-}
-
-// major returns the server's major version, as reported when the session began.
-func major(conn *pgconn.PgConn) int {
-	version := conn.ParameterStatus("server_version") // 15.18 (Debian ...), 19beta1
-	end := strings.IndexFunc(version+".", func(r rune) bool { return r < '0' || r > '9' })
-	n, err := strconv.Atoi(version[:end])
-	if err != nil {
-		return 0
-	}
-	return n
 }
 
 // Slot is the name of the slot that is read: for OpenNext that of its copy.

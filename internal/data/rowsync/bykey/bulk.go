@@ -234,7 +234,7 @@ func (b *bulk) answers(pipe *pgconn.Pipeline, tx transaction) error {
 func (s *Survivor) prepareAll(ctx context.Context, statements []db.Statement) error {
 	if s.prepared == nil {
 		// An earlier verification may have used the connection.
-		if err := s.Conn.Exec(ctx, "DEALLOCATE ALL").Close(); err != nil {
+		if err := db.Deallocate(ctx, s.Conn); err != nil {
 			return err
 		}
 		s.prepared = map[string]*pgconn.StatementDescription{}

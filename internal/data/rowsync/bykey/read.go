@@ -38,6 +38,8 @@ type part struct {
 	versions [][]conflict.Version
 	// sums has a hash of all the rows for each replica.
 	sums []string
+	// hash is the SQL for a row's share in that; if it is empty, the rows' digests are hashed.
+	hash string
 }
 
 // parts splits rows, of which those of one table follow each other.
@@ -91,27 +93,6 @@ func blankVersions(parts []*part, buffer []conflict.Version) []conflict.Version 
 	return buffer
 }
 
-// doubtful returns those of the rows that may differ. It compares one hash for each part, which is much less to send
-// than a version for each row.
-func (v *Verifier) doubtful(ctx context.Context, all []*Suspect) (out []*Suspect, err error) {
-	parts := v.parts(all)
-	for _, p := range parts {
-		p.sums = make([]string, len(p.table.On))
-	}
-	if err := read(ctx, parts, reading.sum); err != nil {
-		return nil, err
-	}
-	for _, p := range parts {
-		differs := slices.ContainsFunc(p.sums, func(sum string) bool { return sum != p.sums[0] })
-		for _, s := range p.rows {
-			if differs || s.doubts > 0 {
-				out = append(out, s)
-			}
-		}
-	}
-	return out, nil
-}
-
 // reading is a part on one replica.
 type reading struct {
 	*part
@@ -151,20 +132,6 @@ func knownXmin(v conflict.Version) string {
 		return xminToReadAgain
 	}
 	return v.Xmin
-}
-
-// sum is the query for a hash of which rows exist, and of their digests.
-func (r reading) sum() query {
-	q := query{Statement: r.fromKeys("k.i, " + r.digest()), table: r.Tab}
-	if r.table.Whole {
-		q = r.copies("SELECT k.i, count(*)"+r.joinCopies()+" GROUP BY k.i", r.keys, nil)
-	}
-	q.SQL = "SELECT sha256(convert_to(string_agg(q.i || ':' || q.digest, ',' ORDER BY q.i), 'SQL_ASCII')) FROM (" + q.SQL + ") AS q(i, digest)"
-	q.take = func(got db.Rows) error {
-		r.sums[r.at] = string(got[0][0])
-		return nil
-	}
-	return q
 }
 
 func (r reading) digest() string { return schema.DigestOf(schema.ColumnList(r.table.Columns)) }

@@ -120,7 +120,7 @@ func (v *Verifier) define(ctx context.Context, names []topology.TableName) ([][]
 		out[i] = make([]*schema.Table, len(v.Survivors))
 	}
 	return out, parallel.Each(v.Survivors, func(at int, s *Survivor) error {
-		tables, err := schema.ReadTables(ctx, s.Conn, names)
+		tables, err := schema.ReadTablesOften(ctx, s.Conn, names)
 		if err != nil {
 			return s.Wrap(err)
 		}

@@ -78,8 +78,8 @@ type Policy struct {
 	// the verification. It may be nil.
 	Repairing func(ctx context.Context, rows RowSet) error
 
-	// duels is set by WithDuels.
-	duels bool
+	// duels is set by WithDuels, hashes by WithHashes.
+	duels, hashes bool
 }
 
 func (p Policy) complete() Policy {

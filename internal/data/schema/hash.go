@@ -1,16 +1,14 @@
-package rowsync
+package schema
 
 import (
 	"fmt"
 	"strconv"
 	"strings"
-
-	"healer/internal/data/schema"
 )
 
-// hasher has, for each column, a use of PostgreSQL's hash functions with which two values have the
+// Hasher has, for each column, a use of PostgreSQL's hash functions with which two values have the
 // same hash only if they have the same text.
-type hasher map[string]hashing
+type Hasher map[string]hashing
 
 // hashing is how a column is added to the hash of a row: by a call of a function, whose seed is the
 // hash so far.
@@ -25,17 +23,10 @@ type hashing struct {
 	record string
 }
 
-// hashable is nil if the servers hash differently, because of other versions, architectures or
-// encodings.
-func hashable(defs []*definition, columns []string) hasher {
-	oldest := defs[0].Version
-	for _, d := range defs {
-		if d.Hashes != defs[0].Hashes {
-			return nil
-		}
-		oldest = min(oldest, d.Version)
-	}
-	out := hasher{}
+// NewHasher is for some columns of a table that each of several servers has. These must have one encoding; oldest is
+// the lowest of their major versions.
+func NewHasher(defs []*Table, columns []string, oldest int) Hasher {
+	out := Hasher{}
 	for _, name := range columns {
 		typ, null := "", false
 		for i, d := range defs {
@@ -47,8 +38,8 @@ func hashable(defs []*definition, columns []string) hasher {
 			}
 			null = null || !c.NotNull
 		}
-		h := hashingOf("t."+schema.QuoteIdent(name), typ, null)
-		if h.function != hashBytes || oldest >= 180000 {
+		h := hashingOf("t."+QuoteIdent(name), typ, null)
+		if h.function != hashBytes || oldest >= 18 {
 			h.record = ""
 		} else {
 			h = hashing{record: h.record}
@@ -116,10 +107,10 @@ func hashingOf(column, typ string, null bool) hashing {
 // collateC is for texts that a collation may treat as equal although they differ.
 const collateC = ` COLLATE pg_catalog."C"`
 
-// of is the hash of some columns of a row, a bigint; different seeds give independent hashes. If
+// Of is the hash of some columns of the row t, a bigint; different seeds give independent hashes. If
 // the columns' hashes were added, as for a record, the sum over all rows would not change when two
 // rows exchange values. So a call comes last.
-func (h hasher) of(columns []string, seed int) string {
+func (h Hasher) Of(columns []string, seed int) string {
 	var record, words []string
 	var steps, calls []hashing
 	for _, name := range columns {
