@@ -96,7 +96,7 @@ func (c *contests) age() {
 
 func (c *contests) ageLocked() {
 	copy(c.newest[1:], c.newest[:])
-	c.newest[0] = map[uint64]lastWrite{}
+	c.newest[0] = make(map[uint64]lastWrite, len(c.newest[1]))
 	maps.DeleteFunc(c.crossed, func(_ uint64, at time.Time) bool { return time.Since(at) > crossedFor })
 }
 

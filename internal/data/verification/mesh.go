@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -91,6 +92,13 @@ type replicated struct {
 
 // stale reports whether it has to be read again.
 func (r replicated) stale() bool { return time.Since(r.at) >= max(readFor, readPause*r.took) }
+
+// current reports whether no node has written anything since it was read.
+func (r replicated) current(obs topology.Observation) bool {
+	return !r.at.IsZero() && slices.EqualFunc(r.group.Seen.Nodes, obs.Nodes, func(was, now topology.NodeState) bool {
+		return was.Flushed != 0 && was.Flushed == now.Flushed && was.Identity == now.Identity
+	})
+}
 
 // specs has what to compare of each table.
 type specs map[topology.TableName]rowsync.Spec

@@ -28,7 +28,7 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 	switch {
 	case obstacle != "" && v.publications == nil:
 		return false, errors.New(obstacle) // nobody knows yet what the node sends
-	case obstacle == "" && v.replicated.stale():
+	case obstacle == "" && v.replicated.stale() && !v.replicated.current(obs):
 		if err := v.refresh(ctx, obs); err != nil {
 			return false, err
 		}

@@ -40,10 +40,12 @@ type Writes struct {
 
 	mu sync.Mutex
 	// passed is the position of the log up to which every commit was read, err why no more is. moved
-	// is closed when either changes.
+	// is closed when either changes in a way that may end an Await; it is nil if none waits.
 	passed topology.LSN
 	err    error
 	moved  chan struct{}
+	// nearest is the least position that those who wait for moved await.
+	nearest topology.LSN
 	// wanted is the furthest position that was awaited; hurry tells the reading goroutine of a new one.
 	wanted topology.LSN
 	hurry  chan struct{}
@@ -99,7 +101,7 @@ func openWrites(
 	}
 	w := &Writes{
 		Pending: NewPending(limit), node: node, conn: sql, foreign: foreign, seen: seen, done: make(chan struct{}),
-		tables: map[uint32]*writtenFrom{}, moved: make(chan struct{}), hurry: make(chan struct{}, 1),
+		tables: map[uint32]*writtenFrom{}, hurry: make(chan struct{}, 1),
 	}
 	if w.stream, begins, err = open(w.pass); err != nil {
 		return nil, 0, err
@@ -175,9 +177,10 @@ func (w *Writes) awaited() bool {
 func (w *Writes) change(how func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	how()
-	close(w.moved)
-	w.moved = make(chan struct{})
+	if how(); w.moved != nil && (w.passed >= w.nearest || w.err != nil) {
+		close(w.moved)
+		w.moved = nil
+	}
 }
 
 func (w *Writes) pass(at topology.LSN) {
@@ -195,18 +198,29 @@ func (w *Writes) Await(ctx context.Context, until topology.LSN) error {
 	default:
 	}
 	for {
-		w.mu.Lock()
-		passed, err, moved := w.passed, w.err, w.moved
-		w.mu.Unlock()
-		if passed >= until || err != nil {
+		passed, moved, err := w.watch(until)
+		switch {
+		case passed >= until || err != nil:
 			return err
+		case ctx.Err() != nil:
+			return fmt.Errorf("the log was read up to %s of %s: %w", passed, until, context.Cause(ctx))
 		}
 		select {
 		case <-moved:
 		case <-ctx.Done():
-			return fmt.Errorf("the log was read up to %s of %s: %w", passed, until, context.Cause(ctx))
 		}
 	}
+}
+
+// watch returns how far the log was read, and a channel that is closed at the latest when that reaches until.
+func (w *Writes) watch(until topology.LSN) (passed topology.LSN, moved <-chan struct{}, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.moved == nil {
+		w.moved, w.nearest = make(chan struct{}), until
+	}
+	w.nearest = min(w.nearest, until)
+	return w.passed, w.moved, w.err
 }
 
 // Err is why nothing more is read; nil while the log is read.
