@@ -57,7 +57,8 @@ type Limits struct {
 	// default 1 GiB.
 	WarnBytes int64
 	// SnapshotBytes is how much WAL is written between two standby snapshots;
-	// default 256 KiB. It keeps an idle server's log from growing.
+	// default 1 MiB. Every reader of the log writes files for each, and an idle
+	// server's log must not grow.
 	SnapshotBytes int64
 	// History is how many points are remembered; default 2048.
 	History int
@@ -71,7 +72,7 @@ func (l Limits) withDefaults() Limits {
 	l.MoveBytes = orDefault(l.MoveBytes, 8<<20)
 	l.MoveAfter = orDefault(l.MoveAfter, 10*time.Second)
 	l.WarnBytes = orDefault(l.WarnBytes, 1<<30)
-	l.SnapshotBytes = orDefault(l.SnapshotBytes, 256<<10)
+	l.SnapshotBytes = orDefault(l.SnapshotBytes, 1<<20)
 	l.History = orDefault(l.History, 2048)
 	return l
 }

@@ -26,6 +26,7 @@ type Server struct {
 	holder   *holder
 	distance *distance
 	spares   *spares
+	movers   *movers
 	// freed tells somebody who waits for a connection of the pool that one has come back.
 	freed chan struct{}
 	// unprepared is set when prepared statements do not persist.
@@ -52,6 +53,7 @@ func Open(name, dsn string) (*Server, error) {
 	return &Server{
 		name: name, source: source, pool: pool, sockets: sockets, endpoint: at,
 		holder: new(holder), distance: new(distance), spares: new(spares), freed: make(chan struct{}),
+		movers: &movers{idle: map[*pgx.Conn]*time.Timer{}},
 	}, nil
 }
 
@@ -85,6 +87,7 @@ func (s *Server) Close() {
 	ending := time.AfterFunc(cancelGrace, s.sockets.close)
 	defer ending.Stop()
 	s.holder.close()
+	s.movers.close()
 	s.pool.Close()
 	s.sockets.close()
 }

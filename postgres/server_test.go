@@ -253,6 +253,38 @@ func TestSlotsOfAServer(t *testing.T) {
 	}
 }
 
+func TestMovesShareASessionWhileItLives(t *testing.T) {
+	pgtest.Exhaustive(t)
+	s, ctx := fresh(t), t.Context()
+	name := "slot_" + s.Database()
+	defer func() { _ = s.DropSlot(context.WithoutCancel(ctx), name, false) }()
+	if err := s.CreateSlot(ctx, name, "pgoutput"); err != nil {
+		t.Fatal(err)
+	}
+	move := func() (pid int) {
+		t.Helper()
+		end, err := s.Flush(ctx)
+		if err == nil {
+			_, err = s.AdvanceSlot(ctx, name, end)
+		}
+		if err == nil {
+			err = s.JSON(ctx, &pid, `SELECT to_jsonb(pid) FROM pg_stat_activity WHERE datname = current_database() AND query LIKE $1`, "%slot_advance%")
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return pid
+	}
+	first := move()
+	if second := move(); second != first {
+		t.Errorf("sessions %d and %d have moved the slot", first, second)
+	}
+	if err := s.Exec(ctx, `SELECT pg_terminate_backend($1::int, 30000)`, first); err != nil {
+		t.Fatal(err)
+	}
+	move()
+}
+
 // A hanging server must not delay the end of the process.
 func TestCloseDoesNotWaitForAHangingServer(t *testing.T) {
 	server := pgtest.Server(t, localpg.ServerOptions{})

@@ -87,8 +87,7 @@ func (s *Server) moveSlot(ctx context.Context, name, to string) (end string, err
 	h.mu.Lock()
 	if !slices.Contains(h.names, name) {
 		h.mu.Unlock()
-		err = s.Slow(ctx, advanceSQL, []any{name, to}, &end)
-		return end, err
+		return s.advance(ctx, name, to)
 	}
 	defer h.mu.Unlock()
 	err = h.query(ctx, &end, advanceSQL, name, to)
