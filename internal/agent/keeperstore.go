@@ -40,6 +40,8 @@ type seen struct {
 	// twice is true if two readings found the same end of the log. A commit reaches the log before
 	// the progress reaches memory, so only the second one is sure to show both.
 	twice bool
+	// proven is as in the keeper.Sample that it was taken for.
+	proven map[string]topology.Identity
 }
 
 // seenFor is how long a reading is reused while the node flushes nothing: settings, which are not
@@ -72,28 +74,45 @@ func (k keeperStore) unknown(n topology.NodeState) []string {
 }
 
 // observe reads the node, unless its log has not grown since the last reading: then nothing was
-// applied either.
-func (k keeperStore) observe(ctx context.Context) topology.NodeState {
+// applied either. It returns when the log was seen to end there.
+func (k keeperStore) observe(ctx context.Context, proven map[string]topology.Identity) (topology.NodeState, time.Time) {
 	before := k.last.node
+	n, at, shared := k.observed()
 	if k.settled() {
 		if end, err := k.engine.LogEnd(ctx, before); err == nil && end == before.Flushed {
-			return before
+			return before, time.Now()
 		}
+		shared = false
 	}
-	n := k.engine.Observe(ctx, k.node)
+	if !shared || !maps.Equal(proven, k.last.proven) { // a new life needs a reading that began after it was known
+		n = k.engine.Observe(ctx, k.node)
+		at = time.Now()
+	}
 	same := before.Reachable && n.Reachable && before.Identity == n.Identity && before.Flushed == n.Flushed
-	*k.last = seen{n, time.Now(), same}
-	return n
+	*k.last = seen{n, at, same, proven}
+	return n, at
+}
+
+// samplesApart is the least time between the end of a sample and the begin of a reading that serves as the next: the
+// keeper's default interval. See keeper.History.Observe.
+const samplesApart = 200 * time.Millisecond
+
+// observed returns the node as the reconcile loop has last read it, and whether that can serve as the next sample. While
+// nodes are written, that loop reads them every second.
+func (k keeperStore) observed() (_ topology.NodeState, at time.Time, serves bool) {
+	obs, at := k.view.snapshot()
+	n, _ := obs.Node(k.node)
+	return n, at, n.Reachable && n.Clock.Sent.Sub(k.last.at) >= samplesApart && time.Since(at) <= activePause
 }
 
 // Sample implements keeper.Store. Nothing is made on a server that lacks a prerequisite.
 func (k keeperStore) Sample(ctx context.Context) (keeper.Sample, error) {
 	proven := k.proven() // first, so that the progress is of these lives
-	n := k.observe(ctx)
+	n, at := k.observe(ctx, proven)
 	if !n.Reachable {
 		return keeper.Sample{}, fmt.Errorf("cannot read %s: %s", k.node, n.Problem)
 	}
-	k.ends.readOwn(k.node, n, time.Now())
+	k.ends.readOwn(k.node, n, at)
 	if f, blocked := n.Blocked(); blocked {
 		return keeper.Sample{}, fmt.Errorf("%s is not ready (%s): %s; %s", k.node, f.Code, f.Detail, f.Remedy)
 	}

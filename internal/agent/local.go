@@ -31,7 +31,7 @@ func (l *localNode) startKeeper(ctx context.Context, unverified func() topology.
 			last: new(seen), unverified: unverified, held: l.heldSlot(), world: l.observer.last,
 		},
 		Interval: l.cfg.Keeper.Interval, Limits: keeper.Limits{WarnBytes: l.cfg.Slots.WarnBytes},
-		Trail: trailStore{l.engine, l.servers, l.node, l.observer.last}, Window: keeper.Window(l.cfg.History),
+		Trail: trailStore{l.engine, l.servers, l.node, l.observer.view, l.observer.table}, Window: keeper.Window(l.cfg.History),
 		OnEvent: l.reporter.slotEvent, Log: l.log.With("component", "keeper"),
 	})
 	if err != nil {

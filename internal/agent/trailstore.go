@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"healer/internal/agent/schedule"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -15,8 +16,8 @@ type trailStore struct {
 	engine  *engine.Engine
 	servers map[string]*postgres.Server
 	node    string
-	// world is what the agent knows by its last observation.
-	world func() planner.World
+	view    *view
+	table   *schedule.Table
 }
 
 func (s trailStore) Trail(ctx context.Context) (topology.Trail, error) {
@@ -25,7 +26,8 @@ func (s trailStore) Trail(ctx context.Context) (topology.Trail, error) {
 
 // Troubled counts refusals too: during a pause a node may wait for its readmission without any fence.
 func (s trailStore) Troubled() bool {
-	w := s.world()
+	w := planner.World{Observation: s.view.observation()}
+	s.table.Inform(&w)
 	return len(w.Refused) > 0 || slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
 		return !n.Reachable || n.InRecovery || len(n.Fences)+len(n.Gaps)+len(n.Owed)+len(n.Bars) > 0
 	})

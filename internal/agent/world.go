@@ -72,7 +72,6 @@ func (o *observer) learn(w planner.World) {
 	o.memory.learnProviders(o.engine.Providers())
 	o.memory.learnFeeds(o.engine.Feeds())
 	o.memory.learnFailures(o.engine.Failures())
-	o.memory.save()
 }
 
 // comparable returns the last observation, and why the nodes' rows cannot be compared now.
