@@ -116,3 +116,23 @@ func TestWhenMarkedDuplicatesAreSettled(t *testing.T) {
 		}
 	}
 }
+
+func TestALinkThatARejoinHasTakenOverIsLeftToIt(t *testing.T) {
+	t.Parallel()
+	w := stoppedByDuplicate()
+	w.Flows, w.Lives[1].State = nil, planner.StateReturning
+	sub := &w.Observation.Nodes[0].Subscriptions[0]
+	sub.Enabled, sub.Takeover = false, topology.Takeover{Cause: topology.CauseDuplicateKey, From: 10}
+	w.Lives = append(w.Lives, planner.Life{Node: "n3", State: planner.StateUp})
+	w.Observation.Nodes = append(w.Observation.Nodes, topology.NodeState{
+		Name: "n3", Reachable: true, Fences: []topology.Fence{{Origin: "n2"}},
+		Subscriptions: []topology.Subscription{{Name: "s", Provider: "n2", Worker: topology.WorkerNone}},
+	})
+	if cases := planner.Decide(w).Links; len(cases) > 0 {
+		t.Errorf("while n3 is fenced off from n2: %+v", cases[0].Refusal)
+	}
+	w.Observation.Nodes[2].Fences = nil
+	if cases := planner.Decide(w).Links; len(cases) != 1 || !cases[0].Run {
+		t.Errorf("after the last fence nobody goes on with the link: %+v", cases)
+	}
+}

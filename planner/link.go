@@ -147,12 +147,21 @@ func (w World) linkCases(acts bool) (out []Case) {
 		flows = slices.DeleteFunc(w.Flows.Stopped(), w.leftToNodePlan)
 	}
 	for _, t := range w.withMarked(LinkTriggers(flows, w.Observation, w.Lost())) {
+		if slices.ContainsFunc(t.Links, w.heldByRejoin) {
+			continue
+		}
 		c := Case{Trigger: t}
 		c.Plan, c.Refusal = Make(t, w.Observation, w.linkPolicy(t))
 		c.Run = acts && c.Refusal == nil && !c.Plan.Empty() && w.LinkAttempts.Due(c.Plan.ID, w.Now)
 		out = append(out, c)
 	}
 	return out
+}
+
+// heldByRejoin reports whether a link is taken over by the rejoin of its provider, which still has fences to remove. Its mark
+// is that of a duplicate, so that an agent of any release finishes the work once the last fence is gone.
+func (w World) heldByRejoin(f topology.Flow) bool {
+	return w.State(f.Provider) == StateReturning && len(fencedOff(f.Provider, w.Observation)) > 0 && linksBegun(topology.Flows{f}, w.Observation)
 }
 
 // leftToNodePlan reports whether a link may have stopped because of what happened to a node. The log of a

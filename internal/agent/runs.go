@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"healer/api"
-	"healer/config"
 	"healer/executor"
 	"healer/internal/workflow"
 	"healer/internal/workflow/member"
@@ -94,12 +93,6 @@ func (s *scheduler) execute(ctx context.Context, job workflow.Job) workflow.Outc
 
 // healLinks carries out the decision about links, without waiting for the runs.
 func (s *scheduler) healLinks(ctx context.Context, w planner.World, d planner.Decision) {
-	if s.cfg.Profile == config.HandsOff { // a rejoin takes over the links from its node, which is no cause for an alarm
-		d.Links = slices.DeleteFunc(slices.Clone(d.Links), func(c planner.Case) bool {
-			r := c.Refusal
-			return r != nil && r.Wait && r.Reason == planner.NodeNotReady && w.State(r.Node) == planner.StateReturning
-		})
-	}
 	s.table.DecidedLinks(w, d)
 	s.answerQuestions(ctx, w)
 	for _, c := range d.Links {
