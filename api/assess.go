@@ -47,7 +47,11 @@ func assessRecovery(s Status) (critical, degraded []string) {
 			critical = append(critical, why)
 		}
 	}
-	if c := s.Current; c != nil {
+	switch c := s.Current; {
+	case c == nil:
+	case c.Kind == "rejoin" && takesPart(s, c.Node): // such a plan also follows a mere delay of a link
+		degraded = append(degraded, fmt.Sprintf("%s: its rows are being compared with those of the other nodes (%s)", c.Node, c.ID))
+	default:
 		degraded = append(degraded, fmt.Sprintf("%s: %s %s is running", c.Node, c.Kind, c.ID))
 	}
 	// An earlier failure does not matter any more while a later recovery runs, or when

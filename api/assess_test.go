@@ -233,6 +233,11 @@ func TestAssess(t *testing.T) {
 			api.Degraded,
 			[]string{"n3: recovery r1 is running"},
 		},
+		"the comparison of a backlog": {
+			func(s *api.Status) { s.Current = &api.Recovery{ID: "r1", Kind: "rejoin", Node: "n3", State: api.RecoveryRunning} },
+			api.Degraded,
+			[]string{"n3: its rows are being compared with those of the other nodes (r1)"},
+		},
 		"verified recovery": {
 			func(s *api.Status) { s.Last = &api.Recovery{ID: "r1", State: api.RecoveryVerified} },
 			api.Healthy,
