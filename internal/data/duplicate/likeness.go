@@ -19,6 +19,8 @@ import (
 type Likeness struct {
 	// telling are the columns in which they must be equal.
 	telling []string
+	// times are the timestamps. Whether one is set says what state a row is in, as with deleted_at.
+	times []string
 	// counted are the columns outside the key that a sequence fills.
 	counted []string
 }
@@ -47,7 +49,9 @@ func likenessOf(tab *schema.Table, key []string, outgoing []schema.ForeignKey, c
 		case c.Generated:
 		case refers: // such a key says whose row it is
 			l.telling = append(l.telling, c.Name)
-		case c.BuiltinType == "timestamp", c.BuiltinType == "timestamptz", inKey && (fromSequence || surrogate(c)):
+		case c.BuiltinType == "timestamp", c.BuiltinType == "timestamptz":
+			l.times = append(l.times, c.Name)
+		case inKey && (fromSequence || surrogate(c)):
 		case fromSequence:
 			l.counted = append(l.counted, c.Name)
 		default:
@@ -62,11 +66,16 @@ func surrogate(c schema.Column) bool {
 	return slices.Contains([]string{"int2", "int4", "int8", "uuid"}, c.BuiltinType) || strings.EqualFold(c.Name, "id")
 }
 
+// isMoment reports whether a timestamp says when something has happened, and not that it has not.
+func isMoment(value []byte) bool { return value != nil && !bytes.HasSuffix(value, []byte("infinity")) }
+
 // Difference says why the rows are two things; it is empty if they are one. Of two invoices that a sequence has given the same
 // number, that is all that they have in common.
 func (l Likeness) Difference(a, b integrity.Row) string {
 	equal := func(name string) bool { return (a[name] == nil) == (b[name] == nil) && bytes.Equal(a[name], b[name]) }
-	if differing := slices.DeleteFunc(slices.Clone(l.telling), equal); len(differing) > 0 {
+	alike := func(name string) bool { return equal(name) || isMoment(a[name]) && isMoment(b[name]) }
+	differing := slices.Concat(slices.DeleteFunc(slices.Clone(l.telling), equal), slices.DeleteFunc(slices.Clone(l.times), alike))
+	if len(differing) > 0 {
 		return "they differ in " + strings.Join(differing, ", ")
 	}
 	if at := slices.IndexFunc(l.counted, func(name string) bool { return a[name] != nil && equal(name) }); at >= 0 {

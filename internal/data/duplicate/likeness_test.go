@@ -39,6 +39,20 @@ func TestWhichRowsAreOneThing(t *testing.T) {
 	}
 }
 
+func TestATimeThatIsNotSetIsAState(t *testing.T) {
+	t.Parallel()
+	l := likenessOf(&schema.Table{Columns: []schema.Column{{Name: "deleted_at", BuiltinType: "timestamptz"}}}, nil, nil, nil)
+	early, late, never := []byte("2026-01-01 00:00:00+00"), []byte("2026-01-02 00:00:00+00"), []byte("infinity")
+	for _, c := range []struct {
+		a, b  []byte
+		alike bool
+	}{{early, late, true}, {nil, nil, true}, {never, never, true}, {nil, late, false}, {early, nil, false}, {never, late, false}} {
+		if got := l.Difference(integrity.Row{"deleted_at": c.a}, integrity.Row{"deleted_at": c.b}); (got == "") != c.alike {
+			t.Errorf("%q and %q: %q", c.a, c.b, got)
+		}
+	}
+}
+
 // The outcome must not depend on which node has marked the rows.
 func TestWhichRowGivesWay(t *testing.T) {
 	t.Parallel()
