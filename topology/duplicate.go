@@ -41,6 +41,9 @@ type Duplicate struct {
 	Referenced map[string][2]string `json:"referenced,omitempty"`
 	// Ordered is set in a merge that an operator or the cluster file has asked for.
 	Ordered bool `json:"ordered,omitempty"`
+	// Since is, in a merge, when the first row was last written, in microseconds since 2000. The second row takes a later
+	// write of the first, unless this is 0.
+	Since int64 `json:"since,omitempty"`
 	// Mark is empty unless it was read from a server.
 	Mark string `json:"mark,omitempty"`
 }

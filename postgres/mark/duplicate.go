@@ -23,7 +23,7 @@ func DuplicateIn(database string, d topology.Duplicate, state topology.Duplicate
 
 // packedFields lists what the last part of such a mark has. It is an array, to leave room for the keys.
 func packedFields(d *topology.Duplicate) []any {
-	return []any{&d.Table.Schema, &d.Table.Name, &d.Columns, &d.Keys, &d.Nodes, &d.Unique, &d.Referenced, &d.Ordered}
+	return []any{&d.Table.Schema, &d.Table.Name, &d.Columns, &d.Keys, &d.Nodes, &d.Unique, &d.Referenced, &d.Ordered, &d.Since}
 }
 
 // Duplicate names the mark of two rows. It is false if that would be too long in any state, or a key is not in UTF-8.

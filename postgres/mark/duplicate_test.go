@@ -15,7 +15,7 @@ func TestDuplicateMarks(t *testing.T) {
 		return topology.Duplicate{
 			State: topology.DuplicateMerging, Table: topology.TableName{Schema: "a:b", Name: `"ü"`}, Columns: []string{"tenant", "id"},
 			Keys: [2][]string{{"", key}, {"7", "0b0e3c1e-9d4f-4f0a-8f3e-5c1d2a7b9e10"}}, Nodes: [2]string{"n1", "n2"}, Unique: "lower(mail)",
-			Referenced: map[string][2]string{"code": {"a", "b"}}, Ordered: true,
+			Referenced: map[string][2]string{"code": {"a", "b"}}, Ordered: true, Since: 851616000000000,
 		}
 	}
 	d := of("x:y")

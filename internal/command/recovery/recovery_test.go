@@ -46,6 +46,20 @@ func newLabWith(t *testing.T, opts localpg.Options) *lab {
 	t.Helper()
 	l := &lab{Lab: pgtest.NewLab(t, opts)}
 	l.file = pgtest.Unattended(t, l.Mesh).Path()
+	l.withEngine(func(e *engine.Engine, node string) {
+		for _, peer := range l.Mesh.Names() {
+			if node != peer {
+				l.Must(e.CreateSeed(t.Context(), node, peer))
+				l.Must(e.Promote(t.Context(), node, peer))
+			}
+		}
+	})
+	return l
+}
+
+// withEngine does for each node what its agent would.
+func (l *lab) withEngine(do func(e *engine.Engine, node string)) {
+	l.Helper()
 	servers := map[string]*postgres.Server{}
 	for _, s := range l.Mesh.Nodes() {
 		server, err := postgres.Open(s.Name(), s.DSN())
@@ -55,16 +69,10 @@ func newLabWith(t *testing.T, opts localpg.Options) *lab {
 	}
 	e := engines.New(config.EngineAuto, engine.Options{Cluster: "app", Servers: servers, Log: slog.New(slog.DiscardHandler)})
 	defer e.Close()
-	e.ObserveAll(t.Context()) // the engine learns the providers
+	e.ObserveAll(l.Context()) // the engine learns the providers
 	for _, node := range l.Mesh.Names() {
-		for _, peer := range l.Mesh.Names() {
-			if node != peer {
-				l.Must(e.CreateSeed(t.Context(), node, peer))
-				l.Must(e.Promote(t.Context(), node, peer))
-			}
-		}
+		do(e, node)
 	}
-	return l
 }
 
 // healer runs a command, and checks its exit code and that its output has these words.

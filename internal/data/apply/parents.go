@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"healer/internal/data/conflict"
+	"healer/internal/data/gate"
 	"healer/internal/data/integrity"
 	"healer/internal/data/schema"
 	"healer/internal/data/wal"
@@ -28,9 +29,12 @@ func (s *Session) guard(ctx context.Context, b *Table) (_ *integrity.Guard, err 
 // displacement is a row of T whose place a change is to take.
 type displacement struct {
 	loser
-	// inherits is set if the change's row may have the children of T's: it is another version of that row, an
-	// operator has chosen it, or duplicates are merged and both have a key that no sequence gave.
+	// inherits is set if the change's row may have the children of T's: it is another version of that row, or an
+	// operator has chosen it.
 	inherits bool
+	// named is set if duplicates are merged and both have a key that no sequence gave. Then it may too, unless they look like
+	// two things.
+	named bool
 }
 
 // children returns the displacements that would take a parent from rows of T, and what each of them does to the
@@ -48,6 +52,10 @@ func (a *applier) children(ctx context.Context, b *Table, all []displacement) (i
 	if err != nil {
 		return nil, nil, err
 	}
+	named, err := a.oneThing(ctx, b, all, local)
+	if err != nil {
+		return nil, nil, err
+	}
 	var outgoing []string // the change's own parents are not Healer's decision
 	for _, f := range guard.Outgoing {
 		outgoing = append(outgoing, f.Name)
@@ -56,7 +64,7 @@ func (a *applier) children(ctx context.Context, b *Table, all []displacement) (i
 	for i, d := range all {
 		sent := d.op.sent()
 		writes[i] = integrity.Write{Key: d.key, Old: integrity.RowOf(local[i].Columns, local[i].Values), Orphan: outgoing}
-		if d.inherits || schema.Digest(local[i].ValuesOf(sent.Columns)) == schema.Digest(sent.Values) {
+		if d.inherits || named[i] || schema.Digest(local[i].ValuesOf(sent.Columns)) == schema.Digest(sent.Values) {
 			writes[i].New = integrity.RowOf(sent.Columns, sent.Values)
 		}
 	}
@@ -67,7 +75,7 @@ func (a *applier) children(ctx context.Context, b *Table, all []displacement) (i
 // lockChildless locks the row that a change is to remove, until the end of the transaction. It fails if the row has
 // children, unless an operator has chosen the change's row and that has their key.
 func (a *applier) lockChildless(ctx context.Context, o op, other *schema.OtherRow, chosen bool) error {
-	found, _, err := a.children(ctx, o.Table, []displacement{{loser{op: &o, key: other.ID}, chosen}})
+	found, _, err := a.children(ctx, o.Table, []displacement{{loser: loser{op: &o, key: other.ID}, inherits: chosen}})
 	if err != nil {
 		return a.s.wrap(err)
 	}
@@ -94,8 +102,8 @@ func (a *applier) keepParents(ctx context.Context, b *Table, ops []*op, rows []c
 			if err != nil {
 				return postgres.Wrap(a.s.Target.Node, err)
 			}
-			inherits := r.Why == conflict.Chosen || rows[i].Write().Author == a.s.Target.Origin || named
-			all = append(all, displacement{loser{op: o, key: o.key}, inherits})
+			inherits := r.Why == conflict.Chosen || rows[i].Write().Author == a.s.Target.Origin
+			all = append(all, displacement{loser{op: o, key: o.key}, inherits, named})
 		}
 	}
 	if len(all) == 0 {
@@ -123,6 +131,34 @@ func (s *Session) namedByKey(ctx context.Context, b *Table, row conflict.Version
 	}
 	numbered, err := guard.Numbered(ctx, s.conn)
 	return !numbered, err
+}
+
+// oneThing reports of each displacement whether its key names one thing. local has the rows of T.
+func (a *applier) oneThing(ctx context.Context, b *Table, all []displacement, local []gate.Saved) ([]bool, error) {
+	out := make([]bool, len(all))
+	var asked []int
+	var pairs []integrity.Namesakes
+	for i, d := range all {
+		if sent := d.op.sent(); d.named && !d.inherits {
+			asked = append(asked, i)
+			pairs = append(pairs, integrity.Namesakes{
+				Key: d.key, A: integrity.RowOf(local[i].Columns, local[i].Values), B: integrity.RowOf(sent.Columns, sent.Values),
+			})
+		}
+	}
+	if len(asked) == 0 {
+		return out, nil
+	}
+	listed, err := schema.ReadListed(ctx, a.s.conn, a.s.docket().Merged())
+	if err != nil {
+		return nil, err
+	}
+	always := slices.ContainsFunc(listed, func(t schema.Listed) bool { return t.Name == b.Tab.Name })
+	doubts, err := b.guard.CountedTwice(ctx, a.s.conn, pairs)
+	for i, doubt := range doubts {
+		out[asked[i]] = always || doubt == ""
+	}
+	return out, err
 }
 
 // withChecks puts the checks of changes behind them.

@@ -68,7 +68,7 @@ func (l *Backlog) Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) (
 	if err := on.findSharedNumbers(ctx, keys, found); err != nil {
 		return nil, err
 	}
-	named, err := l.namedByKeys(ctx, on[l.node])
+	named, err := l.namings(ctx, on, keys, found)
 	if err != nil {
 		return nil, err
 	}
@@ -78,22 +78,13 @@ func (l *Backlog) Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) (
 		for node, all := range found {
 			row[node] = all[i]
 		}
-		out[i], l.twice[rowName{b.Rel.Table, key.ID()}] = l.ruleOnKey(b, key, row, named), true
+		out[i], l.twice[rowName{b.Rel.Table, key.ID()}] = l.ruleOnKey(b, key, row, named[i]), true
 	}
 	return out, l.admit(ctx, b, len(keys))
 }
 
-// namedByKeys reports whether duplicates are merged, and only a sequence of the key's own columns can number the table's rows.
-func (l *Backlog) namedByKeys(ctx context.Context, t *partyTable) (bool, error) {
-	if !l.merges() {
-		return false, nil
-	}
-	numbered, err := t.guard.Numbered(ctx, t.on.Conn)
-	return !numbered, t.on.wrap(err)
-}
-
 // ruleOnKey decides between the provider's and the subscriber's row with one key; row has that of each node.
-func (l *Backlog) ruleOnKey(b *wal.Binding, key keyset.Key, row map[string]conflict.Rival, named bool) apply.Ruling {
+func (l *Backlog) ruleOnKey(b *wal.Binding, key keyset.Key, row map[string]conflict.Rival, named naming) apply.Ruling {
 	keep := l.keeper(b.Rel.Table)
 	rival := func(node string) conflict.Rival {
 		return l.rival(row[node], keep, func(on string) (conflict.Rival, bool) { return row[on], row[on].Digest == row[node].Digest })
@@ -108,11 +99,15 @@ func (l *Backlog) ruleOnKey(b *wal.Binding, key keyset.Key, row map[string]confl
 	case row[keep].Present && !in.Kept && !here.Kept: // a third row replaces both
 		return apply.Ruling{Why: conflict.Chosen}
 	}
-	if named && in.Sequence+here.Sequence == "" { // a key that no sequence gave names one thing, so the row that stays is the parent of all children
+	if named.oneThing {
 		in.Referrer, here.Referrer = "", ""
 	}
 	return l.duel(in, here, func() string {
-		return fmt.Sprintf("%s and %s have different rows of %s with %s", l.provider, l.node, b.Rel.Table, keyText(b.KeyColumns(), key))
+		what := fmt.Sprintf("%s and %s have different rows of %s with %s", l.provider, l.node, b.Rel.Table, keyText(b.KeyColumns(), key))
+		if named.doubt != "" {
+			what += " that look like two things (" + named.doubt + "; if the key always names one, list the table in conflicts.merge)"
+		}
+		return what
 	})
 }
 

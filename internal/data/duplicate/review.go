@@ -172,13 +172,12 @@ func (r *review) readLatest(ctx context.Context, t *partyTable) error {
 			rows, keys, versions = append(rows, row), append(keys, key), append(versions, &row.Version)
 		}
 	}
-	columns := t.tab.Stored()
-	err := schema.ReadRows(ctx, t.on.Conn, t.tab, t.key, keys, columns, func(i int, _ string, values [][]byte) error {
-		rows[i].Values = integrity.RowOf(columns, values)
-		return nil
-	})
+	contents, err := t.contents(ctx, keys)
 	if err != nil {
-		return t.on.wrap(err)
+		return err
+	}
+	for i, values := range contents {
+		rows[i].Values = values
 	}
 	return t.on.Date(ctx, t.tab, t.key, keys, versions)
 }
@@ -225,8 +224,11 @@ func (r *review) decide(i int, likeness Likeness, incoming []schema.ForeignKey) 
 	if v = choose(r.rules.Policy, v, v.Ordered || difference == "" && r.merges()); v.Outcome == Ask && difference != "" {
 		v.Why = difference + ", and " + v.Why
 	}
-	if v.Outcome == Merge {
+	if v.Since = 0; v.Outcome == Merge {
 		v = v.withReferenced(incoming)
+	}
+	if v.Outcome == Merge && v.Rows[0].Kept == v.Rows[1].Kept { // else the values of the second were chosen too
+		v.Since = max(v.Rows[0].Stamp.At, 1)
 	}
 	return v
 }
@@ -310,7 +312,9 @@ func Compare(s *Settlement, v Verdict) {
 	}
 }
 
-// Contest has a row compared with the contested ones.
-func Contest(s *Settlement, table topology.TableName, columns []string, key keyset.Key) {
-	s.contestRow(table, columns, key, "")
+// Contest has a row compared with the contested ones. deleted is nil unless a deletion is known that no log has under this key.
+func Contest(s *Settlement, table topology.TableName, columns []string, key keyset.Key, deleted *keyset.Stamp) {
+	if row := s.contestRow(table, columns, key, ""); deleted != nil {
+		row.Deleted(*deleted)
+	}
 }

@@ -104,11 +104,15 @@ func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, save
 			return err
 		}
 	}
+	stays, err := p.successor(ctx, t, v, got[0])
+	if err != nil {
+		return err
+	}
 	where, params := schema.OneVersion(t.KeyOn(v.Columns), v.Keys[0], xmin, nil)
 	if _, err := db.Query(ctx, p.Conn, "DELETE FROM "+t.Only()+" AS t WHERE "+where, params...); err != nil {
 		return err
 	}
-	_, err = p.insert(ctx, t, v.Rows[1].Values) // a third row in its way has a mark of its own
+	_, err = p.insert(ctx, t, stays) // a third row in its way has a mark of its own
 	return err
 }
 

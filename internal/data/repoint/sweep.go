@@ -64,29 +64,29 @@ func (p *pass) sweep(ctx context.Context, merges []topology.Duplicate) error {
 }
 
 func (p *pass) sweepTable(ctx context.Context, name topology.TableName, all []move) (caused []move, err error) {
-	parent, err := p.table(ctx, name)
-	if err != nil || parent == nil {
-		return nil, err
-	}
-	references, err := p.node.references(ctx, parent)
+	parent, references, err := p.referencesTo(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range references {
-		var moves []*move
-		for _, m := range all {
-			m.from, m.to = referencedIn(m.Duplicate, 0, r.parent), referencedIn(m.Duplicate, 1, r.parent)
-			if m.from != nil && !slices.EqualFunc(m.from, m.to, bytes.Equal) {
-				moves = append(moves, &m)
-			}
-		}
-		more, err := p.sweepReference(ctx, parent, r, moves)
+		more, err := p.sweepReference(ctx, parent, r, r.moves(all))
 		if err != nil {
 			return nil, err
 		}
 		caused = append(caused, more...)
 	}
 	return caused, nil
+}
+
+// moves returns those of the merges that change what the reference's children have.
+func (r reference) moves(all []move) (out []*move) {
+	for _, m := range all {
+		m.from, m.to = referencedIn(m.Duplicate, 0, r.parent), referencedIn(m.Duplicate, 1, r.parent)
+		if m.from != nil && !slices.EqualFunc(m.from, m.to, bytes.Equal) {
+			out = append(out, &m)
+		}
+	}
+	return out
 }
 
 func (p *pass) sweepReference(ctx context.Context, parent *table, r reference, moves []*move) (caused []move, err error) {

@@ -9,6 +9,7 @@ import (
 
 	"healer/internal/data/db"
 	"healer/internal/data/duplicate"
+	"healer/internal/data/evidence"
 	"healer/internal/data/integrity"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
@@ -19,6 +20,7 @@ import (
 // node is a session, with the definitions that it has read.
 type node struct {
 	*bykey.Survivor
+	witness evidence.Node
 	tables  map[topology.TableName]*table
 	indexes schema.Indexes
 }
@@ -99,6 +101,16 @@ type reference struct {
 	columns, parent []string
 	// match is the condition that the row t means the row p.
 	match string
+}
+
+// referencesTo returns a table and its references; none if the node lacks it.
+func (n *node) referencesTo(ctx context.Context, name topology.TableName) (*table, []reference, error) {
+	to, err := n.table(ctx, name)
+	if err != nil || to == nil {
+		return nil, nil, err
+	}
+	all, err := n.references(ctx, to)
+	return to, all, err
 }
 
 // references returns those to a table: by its foreign keys, and by those to a key of which such a reference is a part. The

@@ -12,6 +12,7 @@ import (
 
 	"healer/internal/data/db"
 	"healer/internal/data/duplicate"
+	"healer/internal/data/evidence"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
@@ -62,7 +63,9 @@ func Open(ctx context.Context, peers []bykey.Peer, o Options) (*Writer, error) {
 		if err := db.Configure(ctx, s.Conn, settings); err != nil {
 			return nil, s.Wrap(err)
 		}
-		w.nodes = append(w.nodes, &node{Survivor: s, tables: map[topology.TableName]*table{}, indexes: schema.Indexes{}})
+		peer := peers[slices.IndexFunc(peers, func(p bykey.Peer) bool { return p.Node == s.Node })]
+		witness := evidence.Node{Name: s.Node, Conn: s.Conn, Authors: s.Names, History: peer.History}
+		w.nodes = append(w.nodes, &node{Survivor: s, witness: witness, tables: map[topology.TableName]*table{}, indexes: schema.Indexes{}})
 	}
 	if docket, is := w.gate.(gate.Docket); is {
 		listed, err := schema.ReadListed(ctx, peers[0].Conn, docket.Merged())

@@ -34,7 +34,7 @@ type marked struct {
 	// writer is nil until a row is to be written.
 	writer *repoint.Writer
 	// moved are the keys that children have lost or got since they were last contested.
-	moved []bykey.RowSet
+	moved []movedKey
 	// refused is why a merge that has begun cannot be finished.
 	refused error
 	// done are the rows whose marks end with the attempt, unfinished is set if others have to be worked on again.
@@ -66,15 +66,15 @@ func newMarked(e Engine, nodes *step.Nodes, peers []bykey.Peer, s *duplicate.Set
 
 // settle works on the rows that are marked by now. A merge is over when no child is found after a barrier. Without a
 // barrier, as when another link is down, it is only begun.
-func (m *marked) settle(ctx context.Context, barrier bykey.Barrier) error {
+func (m *marked) settle(ctx context.Context, barrier bykey.Barrier) (err error) {
 	m.unfinished = true
 	if err := m.read(ctx, true); err != nil {
 		return err
 	}
 	m.marks = slices.DeleteFunc(m.marks, func(d topology.Duplicate) bool { return !d.Apart() && m.done[d.ID()].State != "" })
+	var verdicts []duplicate.Verdict
 	for range mergeRounds {
-		verdicts, err := m.review(ctx)
-		if err != nil {
+		if verdicts, err = m.review(ctx); err != nil {
 			return err
 		}
 		res, err := m.carry(ctx, verdicts)
@@ -82,6 +82,9 @@ func (m *marked) settle(ctx context.Context, barrier bykey.Barrier) error {
 			return err
 		}
 		if !res.Again {
+			if err := m.contestDeleted(ctx, verdicts); err != nil {
+				return err
+			}
 			m.unfinished = false
 			return m.conclude(ctx, verdicts, res.Refused)
 		}
@@ -92,7 +95,7 @@ func (m *marked) settle(ctx context.Context, barrier bykey.Barrier) error {
 			return err
 		}
 	}
-	return nil
+	return m.contestDeleted(ctx, verdicts)
 }
 
 func (m *marked) review(ctx context.Context) ([]duplicate.Verdict, error) {
@@ -131,7 +134,8 @@ func (m *marked) judge(ctx context.Context, rows []topology.Duplicate) ([]duplic
 		if why := refused[v.ID()]; why != nil {
 			verdicts[i].Outcome, verdicts[i].Why = duplicate.Ask, "they cannot be merged: "+why.Error()
 		} else if _, fits := mark.Duplicate(m.database(), v.Duplicate); !fits {
-			verdicts[i].Outcome, verdicts[i].Why, verdicts[i].Referenced = duplicate.Ask, "the values that other rows refer to are too long to merge them", nil
+			verdicts[i].Outcome, verdicts[i].Why = duplicate.Ask, "the values that other rows refer to are too long to merge them"
+			verdicts[i].Referenced, verdicts[i].Since = nil, 0
 		}
 	}
 	return verdicts, err
@@ -147,7 +151,7 @@ func (m *marked) openWriter(ctx context.Context) (err error) {
 		m.writer, err = repoint.Open(ctx, m.peers, repoint.Options{
 			Merging: func(ctx context.Context, d topology.Duplicate) error { return m.set(ctx, []topology.Duplicate{d}, nil) },
 			Moved: func(table topology.TableName, columns []string, key keyset.Key) {
-				m.moved = append(m.moved, bykey.RowSet{Table: table, KeyColumns: columns, Keys: []keyset.Key{key}})
+				m.moved = append(m.moved, movedKey{table: table, columns: columns, key: key})
 			},
 		})
 	}
@@ -189,25 +193,6 @@ func independent(verdicts []duplicate.Verdict) (out []duplicate.Verdict) {
 		}
 	}
 	return out
-}
-
-// contestMoved has the keys of children compared, in the tables that are replicated.
-func (m *marked) contestMoved(ctx context.Context) error {
-	if len(m.moved) == 0 {
-		return nil
-	}
-	tables, err := m.Group(m.nodes...).Tables(ctx)
-	replicated := map[topology.TableName]bool{}
-	for _, t := range tables {
-		replicated[t.Name] = true
-	}
-	for _, set := range m.moved {
-		if replicated[set.Table] {
-			duplicate.Contest(m.settlement, set.Table, set.KeyColumns, set.Keys[0])
-		}
-	}
-	m.moved = nil
-	return err
 }
 
 // conclude marks what has become of the rows, once there is nothing to write.

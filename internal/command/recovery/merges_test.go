@@ -1,0 +1,108 @@
+package recovery_test
+
+import (
+	"testing"
+
+	"healer/internal/lab/localpg/pgtest"
+	"healer/postgres/engine"
+)
+
+func TestMergesLoseNothing(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	shared := newShop(t)
+	shared.withEngine(func(e *engine.Engine, node string) {
+		shared.Must(e.CreateHistory(t.Context(), node))
+		trail, err := e.Trail(t.Context(), node)
+		shared.Must(err, e.MarkHistory(t.Context(), node, trail.Now))
+	})
+	for _, c := range []struct {
+		name string
+		run  func(*lab)
+	}{
+		{"an update of the row that goes", updatedDuringMerge},
+		{"an update of the row that was not chosen", updatedDuringChoice},
+		{"a deleted child", childDeletedDuringMerge},
+		{"upserts by a number", upsertsByNumber},
+		{"a key that was counted up", countedKey},
+		{"one key and two addresses", twoAddresses},
+	} {
+		if !t.Run(c.name, func(t *testing.T) {
+			l := &lab{Lab: shared.For(t), file: shared.file}
+			c.run(l)
+			l.soonEverywhere("SELECT count(*)::text FROM pg_replication_origin WHERE roname ~ '^healer:(link|owed|duplicate)'", "0")
+			l.commit("n1: TRUNCATE tags, users, brands CASCADE")
+			l.CaughtUp()
+		}) {
+			return // its links may still be stopped
+		}
+	}
+}
+
+// duringMerge runs a command, and holds up its merge on n1 at the rows of a table until a client has made a change there.
+func (l *lab) duringMerge(table, change, command string) {
+	l.Helper()
+	client, err := l.Mesh.Node("n1").Connect(l.Context())
+	l.Must(err)
+	defer client.Close(l.Context())
+	l.Must(client.PgConn().Exec(l.Context(), "BEGIN; SET LOCAL statement_timeout = '1min'; SELECT FROM "+table+" FOR KEY SHARE").Close())
+	commit := client.PgConn().Exec(l.Context(), `DO $$BEGIN
+		WHILE NOT EXISTS (SELECT FROM pg_replication_origin, pg_locks WHERE roname ~ ':merging:' AND NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))
+		LOOP PERFORM pg_sleep(0.01); END LOOP;
+	END$$; `+change+"; COMMIT")
+	l.healer(0, command)
+	l.Must(commit.Close())
+}
+
+func updatedDuringMerge(l *lab) {
+	l.concurrently("n1: INSERT INTO users VALUES (1, 'a', 'new'); INSERT INTO orders VALUES (1, 1)", "n2: INSERT INTO users VALUES (2, 'a', 'new')")
+	l.duringMerge("users", "UPDATE users SET name = 'confirmed' WHERE id = 1", "link heal --yes")
+	l.has("users: (2,a,confirmed)", "orders: (1,2,,)")
+}
+
+func updatedDuringChoice(l *lab) {
+	l.concurrently("n1: INSERT INTO users VALUES (1, 'a', 'n1'); INSERT INTO orders VALUES (1, 1)", "n2: INSERT INTO users VALUES (2, 'a', 'n2')")
+	l.duringMerge("users", "UPDATE users SET name = 'later' WHERE id = 1", "link heal --yes --keep n2")
+	l.has("users: (2,a,n2)", "orders: (1,2,,)")
+}
+
+func childDeletedDuringMerge(l *lab) {
+	l.concurrently(
+		"n1: INSERT INTO tags VALUES (1, 'sale'); INSERT INTO tagged VALUES (1, 1), (2, 1), (3, 1); INSERT INTO pins VALUES (1, 1, 1)",
+		"n2: INSERT INTO tags VALUES (2, 'sale'); INSERT INTO tagged VALUES (3, 2)",
+	)
+	l.duringMerge("tagged", "DELETE FROM pins; DELETE FROM tagged WHERE post IN (1, 3) AND tag = 1", "link heal --yes")
+	l.has("tagged: (2,2)(3,2)", "pins: ")
+}
+
+// upsertsByNumber has keys that come from elsewhere, rows that are alike, and a table whose rows are always one thing.
+func upsertsByNumber(l *lab) {
+	l.commit("n3: INSERT INTO tags VALUES (1, 'old'); INSERT INTO brands VALUES (1)")
+	l.concurrently(
+		`n1: INSERT INTO users VALUES (4711, 'a', 'n1'), (815, NULL, 'n1'); INSERT INTO orders VALUES (1, 4711), (3, 815);
+			INSERT INTO tags VALUES (2, 'sale'); INSERT INTO tagged VALUES (1, 2); INSERT INTO brands VALUES (2, 'n1', 'x'); INSERT INTO goods VALUES (1, 'x')`,
+		`n2: INSERT INTO users VALUES (4711, 'a', 'n2'), (815, 'b', 'n2'); INSERT INTO orders VALUES (2, 4711);
+			INSERT INTO tags VALUES (2, 'sale'); INSERT INTO tagged VALUES (2, 2); INSERT INTO brands VALUES (2, 'n2', 'x')`,
+	)
+	l.healer(0, "link heal --yes")
+	l.has("users: (4711,a,n2)(815,b,n2)", "(SELECT id, u FROM orders): (1,4711)(2,4711)(3,815)", "tagged: (1,2)(2,2)", "brands: (1,,)(2,n2,x)")
+}
+
+func countedKey(l *lab) {
+	l.commit("n3: INSERT INTO users VALUES (6, NULL, 'old')")
+	l.concurrently(
+		"n1: INSERT INTO users SELECT max(id) + 1, NULL, 'ann' FROM users; INSERT INTO orders VALUES (1, 7)",
+		"n2: INSERT INTO users SELECT max(id) + 1, NULL, 'bob' FROM users; INSERT INTO orders VALUES (2, 7)",
+	)
+	l.healer(1, "link heal --yes", "public.users with (id)=(7)", "they differ in name, and their id is the next of a series")
+	l.commit("n1: WITH moved AS (UPDATE users SET id = 70 WHERE id = 7) UPDATE orders SET u = 70 WHERE id = 1")
+	l.healer(0, "link heal --yes")
+	l.has("users: (6,,old)(7,,bob)(70,,ann)", "(SELECT id, u FROM orders): (1,70)(2,7)")
+}
+
+func twoAddresses(l *lab) {
+	l.concurrently("n1: INSERT INTO users VALUES (1, 'ann'); INSERT INTO orders VALUES (1, 1)", "n2: INSERT INTO users VALUES (1, 'bob')")
+	l.healer(1, "link heal --yes", "they differ in mail, which is unique")
+	l.healer(0, "link heal --yes --keep n1")
+	l.has("users: (1,ann,)", "orders: (1,1,,)")
+}
