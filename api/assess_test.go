@@ -234,7 +234,9 @@ func TestAssess(t *testing.T) {
 			[]string{"n3: recovery r1 is running"},
 		},
 		"the comparison of a backlog": {
-			func(s *api.Status) { s.Current = &api.Recovery{ID: "r1", Kind: "rejoin", Node: "n3", State: api.RecoveryRunning} },
+			func(s *api.Status) {
+				s.Current = &api.Recovery{ID: "r1", Kind: "rejoin", Node: "n3", State: api.RecoveryRunning}
+			},
 			api.Degraded,
 			[]string{"n3: its rows are being compared with those of the other nodes (r1)"},
 		},

@@ -43,24 +43,35 @@ func (e *Engine) Duplicates(ctx context.Context, node string) ([]topology.Duplic
 	})
 }
 
-// openDuplicateSQL creates the mark $1 unless one begins with $2 or $3, or there are $5 that begin with $4.
-const openDuplicateSQL = `SELECT to_jsonb(CASE WHEN bool_or(starts_with(roname, $2) OR starts_with(roname, $3)) THEN true WHEN count(*) >= $5 THEN false
-	ELSE pg_replication_origin_create($1) IS NOT NULL END) FROM pg_replication_origin WHERE starts_with(roname, $4)`
+// openDuplicatesSQL creates those of the marks $1 whose rows have none that begins with their $2 or $3, unless more than $5
+// would then begin with $4.
+const openDuplicatesSQL = `WITH have AS (
+	SELECT left(roname, length(roname) - length(split_part(roname, ':', -1))) AS head FROM pg_replication_origin WHERE starts_with(roname, $4)
+), missing AS (
+	SELECT DISTINCT name FROM unnest($1::text[], $2::text[], $3::text[]) m(name, open, asked) WHERE open NOT IN (TABLE have) AND asked NOT IN (TABLE have)
+)
+SELECT to_jsonb(CASE WHEN count(*) = 0 THEN true WHEN count(*) + (SELECT count(*) FROM have) > $5 THEN false
+	ELSE (SELECT count(pg_replication_origin_create(name)) > 0 FROM missing) END) FROM missing`
 
-// OpenDuplicate marks two rows on a node that is about to leave out one of them. It returns false if no mark can name
-// them, or there are too many.
-func (e *Engine) OpenDuplicate(ctx context.Context, node string, d topology.Duplicate) (bool, error) {
+// OpenDuplicates marks pairs of rows on a node that is about to leave out one of each. It returns false, and marks none, if
+// no mark can name one of them, or there are too many.
+func (e *Engine) OpenDuplicates(ctx context.Context, node string, pairs []topology.Duplicate) (bool, error) {
 	return with(e, node, func(s *postgres.Server) (marked bool, err error) {
-		d.State = topology.DuplicateOpen
-		name, fits := mark.Duplicate(s.Database(), d)
-		if !fits {
-			return false, nil
+		var names, open, asked []string
+		for _, d := range pairs {
+			d.State = topology.DuplicateOpen
+			name, fits := mark.Duplicate(s.Database(), d)
+			if !fits {
+				return false, nil
+			}
+			names, open = append(names, name), append(open, mark.DuplicateIn(s.Database(), d, d.State))
+			asked = append(asked, mark.DuplicateIn(s.Database(), d, topology.DuplicateAsked))
 		}
-		open, asked, all := mark.DuplicateIn(s.Database(), d, d.State), mark.DuplicateIn(s.Database(), d, topology.DuplicateAsked), mark.DuplicatesOf(s.Database())
-		// The commit that leaves the row out comes later in the log, so this one need not be flushed.
+		// The commit that leaves a row out comes later in the log, so this one need not be flushed.
 		settings := postgres.Query{SQL: "SELECT set_config('synchronous_commit', 'off', true), set_config('lock_timeout', '2s', true)"}
-		lock := postgres.LockedMarks(all, nil)[0]
-		err = s.Batch(ctx, settings, lock, postgres.Query{SQL: openDuplicateSQL, Args: []any{name, open, asked, all, mostDuplicates}, Into: &marked})
+		all := mark.DuplicatesOf(s.Database())
+		create := postgres.Query{SQL: openDuplicatesSQL, Args: []any{names, open, asked, all, mostDuplicates}, Into: &marked}
+		err = s.Batch(ctx, settings, postgres.LockedMarks(all, nil)[0], create)
 		return marked, err
 	})
 }

@@ -20,6 +20,7 @@ CREATE TABLE names (name text PRIMARY KEY, node text); CREATE TABLE uses (id int
 CREATE TABLE users (id int PRIMARY KEY, mail text UNIQUE, name text);
 CREATE TABLE orders (id int PRIMARY KEY, u int REFERENCES users, number int, item text, UNIQUE (u, number));
 CREATE TABLE profiles (u int PRIMARY KEY REFERENCES users, handle text UNIQUE); CREATE TABLE likes (id int PRIMARY KEY, u int REFERENCES profiles);
+CREATE TABLE logins (id int PRIMARY KEY, mail text UNIQUE, name text);
 CREATE TABLE brands (id int PRIMARY KEY, name text UNIQUE, code text UNIQUE); CREATE TABLE goods (id int PRIMARY KEY, code text REFERENCES brands (code))`
 
 func newShop(t *testing.T) *lab {

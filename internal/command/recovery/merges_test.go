@@ -1,6 +1,8 @@
 package recovery_test
 
 import (
+	"os"
+	"strings"
 	"testing"
 
 	"healer/internal/lab/localpg/pgtest"
@@ -26,6 +28,7 @@ func TestMergesLoseNothing(t *testing.T) {
 		{"upserts by a number", upsertsByNumber},
 		{"a key that was counted up", countedKey},
 		{"one key and two addresses", twoAddresses},
+		{"many", manyDuplicates},
 	} {
 		if !t.Run(c.name, func(t *testing.T) {
 			l := &lab{Lab: shared.For(t), file: shared.file}
@@ -105,4 +108,30 @@ func twoAddresses(l *lab) {
 	l.healer(1, "link heal --yes", "they differ in mail, which is unique")
 	l.healer(0, "link heal --yes --keep n1")
 	l.has("users: (1,ann,)", "orders: (1,1,,)")
+}
+
+// manyDuplicates has enough of them to be put off in batches: with children, without, and in a table that nothing references.
+// Among them are a value that its own transaction frees first, one that is given up again, and an UPDATE, which no batch foresees.
+func manyDuplicates(l *lab) {
+	each := func(node, statements string) string {
+		return node + ": DO $$BEGIN FOR i IN 1..100 LOOP " + statements + "; COMMIT; END LOOP; END$$"
+	}
+	l.commit("n3: INSERT INTO tags VALUES (900, 'old'), (901, 'older')")
+	l.concurrently(
+		each("n1", "INSERT INTO tags VALUES (i, i); INSERT INTO tagged VALUES (1, i); INSERT INTO logins VALUES (i, i, 'n1')"),
+		each("n2", "INSERT INTO tags VALUES (100 + i, i); INSERT INTO tagged VALUES (2, 100 + i); INSERT INTO logins VALUES (100 + i, i, 'n2')"),
+		"n1: INSERT INTO users SELECT i, i, 'n1' FROM generate_series(1, 12) i", "n2: INSERT INTO users SELECT 100 + i, i, 'n2' FROM generate_series(1, 12) i",
+		"n1: DELETE FROM tags WHERE id = 900; INSERT INTO tags VALUES (902, 'old')", "n1: UPDATE logins SET mail = 'moved' WHERE id = 50",
+		"n2: INSERT INTO users VALUES (300, 'a', 'n2')", "n1: INSERT INTO users VALUES (301, 'b', 'n1')", "n1: UPDATE users SET mail = 'a' WHERE id = 301",
+	)
+	l.Everywhere("ALTER ROLE healer SET log_statement = 'all'")
+	defer l.Everywhere("ALTER ROLE healer RESET log_statement")
+	l.healer(0, "link heal --yes")
+	l.has("(SELECT count(*), min(id) FROM tags): (102,101)", "(SELECT count(*) FROM tagged JOIN tags ON id = tag): (200)",
+		"(SELECT name, count(*) FROM users GROUP BY 1): (n1,1)(n2,12)", "(SELECT name, count(*) FROM logins GROUP BY 1): (n1,1)(n2,100)")
+	logged, err := os.ReadFile(l.Mesh.Node("n1").LogFile())
+	l.Must(err)
+	if alone := strings.Count(string(logged), "SAVEPOINT healer_row"); alone == 0 || alone > 100 {
+		l.Errorf("n1 has written %d rows one by one, for over 200 duplicates", alone)
+	}
 }

@@ -69,6 +69,8 @@ type op struct {
 	saved bool
 	// leftOut is set if a Referee has decided that it is not applied.
 	leftOut bool
+	// obstacle is set if that is because of a row with its unique value.
+	obstacle *Obstacle
 	// checks have to follow the change in its transaction; asserts is set for the statement of such a check.
 	checks  []integrity.Check
 	asserts *integrity.Check

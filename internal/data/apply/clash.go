@@ -82,12 +82,15 @@ type Clashes struct {
 	Rejected func(c *Change, key, other keyset.Key, lost keyset.LostClash)
 	// Referee is nil if F is lost.
 	Referee Referee
+	// resolved counts the clashes by table. screener is nil until a table is screened; see screen.go.
+	resolved map[topology.TableName]int
+	screener Screener
 }
 
 // NewClashes is for the first pass.
 func NewClashes() *Clashes {
 	return &Clashes{
-		Tables: map[topology.TableName]bool{}, Settled: map[string]bool{},
+		Tables: map[topology.TableName]bool{}, Settled: map[string]bool{}, resolved: map[topology.TableName]int{},
 		Removed: func(*Change, keyset.Key) {}, Rejected: func(*Change, keyset.Key, keyset.Key, keyset.LostClash) {},
 	}
 }
@@ -164,6 +167,7 @@ func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) 
 	if err != nil {
 		return false, err
 	}
+	a.clashes.count(o.Table)
 	kind := InsertUnique
 	if o.Kind == wal.MsgUpdate {
 		kind = UpdateUnique

@@ -27,11 +27,15 @@ func (s *Session) docket() gate.Docket {
 // Marked returns the mark for a row that from has sent, and another with its unique value on a node. It is false unless these
 // are two committed rows, of which all columns are replicated.
 func Marked(b *wal.Binding, key keyset.Key, from string, other *schema.OtherRow, on string) (topology.Duplicate, bool) {
-	whole := !slices.ContainsFunc(b.Tab.Stored(), func(c string) bool { return !slices.Contains(b.Rel.Names(), c) })
 	return topology.Duplicate{
 		Table: b.Rel.Table, Columns: b.KeyColumns(), Keys: [2][]string{key, other.ID},
 		Nodes: [2]string{from, cmp.Or(other.By.Author, on)}, Unique: strings.Join(other.Value.Columns, ", "),
-	}, whole && !other.Own && !slices.Equal(schema.Spelling(b.Key, key), schema.Spelling(b.Key, other.ID))
+	}, sendsAll(b) && !other.Own && !slices.Equal(schema.Spelling(b.Key, key), schema.Spelling(b.Key, other.ID))
+}
+
+// sendsAll reports whether all columns of a table are replicated.
+func sendsAll(b *wal.Binding) bool {
+	return !slices.ContainsFunc(b.Tab.Stored(), func(c string) bool { return !slices.Contains(b.Rel.Names(), c) })
 }
 
 // Deferrable reports whether the clash is one of those.

@@ -85,6 +85,9 @@ func (a *applier) meetIn(ctx context.Context, b *Table, ops []*op, rows []confli
 	if err != nil {
 		return err
 	}
+	if err := a.screen(ctx, b, ops, rows); err != nil {
+		return err
+	}
 	var losers []loser
 	permits := map[*op]string{}
 	taken := map[string]bool{} // rows that are F's by then, or gone

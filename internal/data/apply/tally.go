@@ -108,7 +108,9 @@ func (a *applier) classify(ctx context.Context) error {
 	for i, o := range a.missed {
 		was := found[&a.missed[i]]
 		c := a.conflict(o, newer(o.Kind), was, topology.ActionKept)
-		if was == nil {
+		if o.obstacle != nil {
+			c = a.screened(o)
+		} else if was == nil {
 			c.Kind = missing(o.Kind)
 			if o.Kind != wal.MsgInsert { // or it was deleted since
 				c.Action = topology.ActionSkipped

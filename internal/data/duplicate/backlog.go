@@ -24,6 +24,8 @@ type Backlog struct {
 	seed maphash.Seed
 	// tables are those with such keys.
 	tables map[topology.TableName]bool
+	// optionalMarks is held against mostOptionalMarks.
+	optionalMarks int
 }
 
 var _ apply.Referee = (*Backlog)(nil)

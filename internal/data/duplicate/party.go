@@ -101,16 +101,21 @@ func (p *party) table(ctx context.Context, name topology.TableName, key []string
 	return t, p.wrap(err)
 }
 
-// rivals reads the rows with these keys, and what references them. Their digests are of the columns, and
-// their stamps count only after date.
-func (t *partyTable) rivals(ctx context.Context, columns []string, keys []keyset.Key) ([]conflict.Rival, error) {
+// versions reads the rows with these keys. Their digests are of the columns, and their stamps count only after date.
+func (t *partyTable) versions(ctx context.Context, columns []string, keys []keyset.Key) ([]conflict.Rival, error) {
 	out := make([]conflict.Rival, len(keys))
 	sql := "SELECT " + evidence.VersionOf("t.xmin", schema.DigestOf(schema.ColumnList(columns))) + " FROM " + schema.JoinKeys(t.tab, t.key)
 	err := evidence.ReadVersions(ctx, t.on.Conn, t.on.authors, sql, schema.KeyArrays(keys), func(i int, v conflict.Version) { out[i].Version = v })
-	if err == nil {
-		err = t.findReferrers(ctx, keys, out)
-	}
 	return out, t.on.wrap(err)
+}
+
+// rivals is versions with what references the rows.
+func (t *partyTable) rivals(ctx context.Context, columns []string, keys []keyset.Key) ([]conflict.Rival, error) {
+	out, err := t.versions(ctx, columns, keys)
+	if err != nil {
+		return nil, err
+	}
+	return out, t.on.wrap(t.findReferrers(ctx, keys, out))
 }
 
 // findReferrers notes which of the rows have children. It waits for clients that are adding one: once a change is

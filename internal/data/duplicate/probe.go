@@ -137,8 +137,9 @@ func (p *probe) collect(as Duplicate, row wal.Tuple) {
 	}
 }
 
-// inTheWay reports the key and the unique value of each row of the node with which one of the given rows collides.
-func (t *partyTable) inTheWay(ctx context.Context, rows []integrity.Row, found func(i int, other keyset.Key, value string)) error {
+// inTheWay reports each row that a session on the node sees, and with which one of the given rows collides. The place of
+// that is the number of the change.
+func (t *partyTable) inTheWay(ctx context.Context, conn *pgconn.PgConn, rows []integrity.Row, found func(Duplicate)) error {
 	if len(rows) == 0 {
 		return nil
 	}
@@ -146,7 +147,7 @@ func (t *partyTable) inTheWay(ctx context.Context, rows []integrity.Row, found f
 	for _, name := range t.tab.Stored() {
 		rel.Columns = append(rel.Columns, wal.RelColumn{Name: name, Key: slices.Contains(schema.KeyNames(t.key), name)})
 	}
-	p, err := newProbe(ctx, t.on.Name, t.on.Conn, rel)
+	p, err := newProbe(ctx, t.on.Name, conn, rel)
 	if err != nil {
 		return err
 	}
@@ -159,7 +160,7 @@ func (t *partyTable) inTheWay(ctx context.Context, rows []integrity.Row, found f
 		}
 		p.collect(Duplicate{change: i}, tuple)
 	}
-	return p.lookUp(ctx, t.on.Conn, func(d Duplicate) { found(d.change, d.rows.other(), d.Value) })
+	return p.lookUp(ctx, conn, found)
 }
 
 // lookUp reports the collected rows that collide, and forgets all.

@@ -191,9 +191,9 @@ func (r *review) probe(ctx context.Context, t *partyTable) error {
 			asked, rows = append(asked, v), append(rows, v.Rows[1].Values)
 		}
 	}
-	return t.on.wrap(t.inTheWay(ctx, rows, func(i int, other keyset.Key, value string) {
-		if slices.Equal(schema.Spelling(t.key, other), schema.Spelling(t.key, asked[i].Keys[0])) {
-			asked[i].Value = value
+	return t.on.wrap(t.inTheWay(ctx, t.on.Conn, rows, func(d Duplicate) {
+		if v := asked[d.change]; slices.Equal(schema.Spelling(t.key, d.rows.other()), schema.Spelling(t.key, v.Keys[0])) {
+			v.Value = d.Value
 		}
 	}))
 }

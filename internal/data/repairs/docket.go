@@ -24,8 +24,8 @@ func (r *Repair) Defers() bool {
 func (r *Repair) Merged() []topology.TableName { return r.gate.cfg.Merge }
 
 // Defer implements gate.Docket.
-func (r *Repair) Defer(ctx context.Context, node string, d topology.Duplicate) (bool, error) {
-	return r.gate.engine.OpenDuplicate(ctx, node, d)
+func (r *Repair) Defer(ctx context.Context, node string, all ...topology.Duplicate) (bool, error) {
+	return r.gate.engine.OpenDuplicates(ctx, node, all)
 }
 
 // Deferred implements gate.Docket. It reads the marks anew, because a wait of the same comparison may have made some.

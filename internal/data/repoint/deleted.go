@@ -28,7 +28,7 @@ type Deletion struct {
 type rekeyed struct {
 	// keys has that key, and then those that the child may have had.
 	keys []integrity.Row
-	// written is the last time that Healer has given it on any node, on the nodes on which it has.
+	// on has the nodes on which Healer has written it, and written the latest time that it has there.
 	written int64
 	on      map[string]bool
 }

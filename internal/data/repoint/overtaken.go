@@ -17,15 +17,15 @@ import (
 // Until its node is merged, a client may still update the row that goes. That is a write of the one thing, and stands if it is
 // the last. The row that stays gets its values and its time, and the comparison that ends the merge takes it to the other nodes.
 
-// successor returns the row that takes the place of the locked first one, which readLoser has selected. If that has the last
+// successor returns the row that takes the place of the locked first one, which readLosers has selected. If that has the last
 // write, the open transaction gets its time.
 func (p *pass) successor(ctx context.Context, t *table, v duplicate.Verdict, loser [][]byte) (integrity.Row, error) {
-	stays, known := v.Rows[1].Values, max(v.Since, v.Rows[1].Stamp.At)
-	if v.Outcome != duplicate.Merge || v.Since == 0 || db.ParseStamp(string(loser[1]), p.authors).At <= known {
+	stays := v.Rows[1].Values
+	if !mayPassOn(v, db.ParseStamp(string(loser[1]), p.authors)) {
 		return stays, nil
 	}
 	last, err := p.lastWrite(ctx, t, v)
-	if err != nil || !last.Dated() || last.Stamp.At <= known {
+	if err != nil || !last.Dated() || !mayPassOn(v, last.Stamp) {
 		return stays, err
 	}
 	row := maps.Clone(stays)
@@ -37,6 +37,11 @@ func (p *pass) successor(ctx context.Context, t *table, v duplicate.Verdict, los
 	}
 	// The author stays: else two nodes would seem to have inserted the key.
 	return row, p.Restamp(ctx, last.Stamp.At)
+}
+
+// mayPassOn reports whether a write of the first row is one that the second has to take.
+func mayPassOn(v duplicate.Verdict, write keyset.Stamp) bool {
+	return v.Outcome == duplicate.Merge && v.Since != 0 && write.At > max(v.Since, v.Rows[1].Stamp.At)
 }
 
 // lastWrite dates the first row. Its commit timestamp alone may be that of a table rewrite.

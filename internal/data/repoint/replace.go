@@ -20,42 +20,64 @@ import (
 // errChanged is why a row is left to the next pass.
 var errChanged = errors.New("a client has changed the row, or given it a child")
 
-// saveLosers saves the first rows that the node has, and returns the xmin of each by the ID of its verdict.
-func (p *pass) saveLosers(ctx context.Context, verdicts []duplicate.Verdict) (map[string]string, error) {
-	var present []duplicate.Verdict
-	var reads []db.Statement
-	for _, v := range verdicts {
-		t, err := p.table(ctx, v.Table)
+// saveLosers saves the first rows that the node has, and returns what readLosers has selected of each by the ID of its verdict.
+func (p *pass) saveLosers(ctx context.Context, verdicts []duplicate.Verdict) (map[string][][]byte, error) {
+	rows := map[string][][]byte{}
+	var versions []gate.Saved
+	for _, some := range byTable(verdicts) {
+		t, err := p.table(ctx, some[0].Table)
 		if err != nil {
 			return nil, err
 		}
-		if t != nil && t.KeyOn(v.Columns) != nil && v.Rows[0].Values != nil {
-			present, reads = append(present, v), append(reads, readLoser(t, v, ""))
+		if t == nil || t.KeyOn(some[0].Columns) == nil {
+			continue
+		}
+		err = p.readLosers(ctx, t, some, "", func(v duplicate.Verdict, row [][]byte) {
+			rows[v.ID()], versions = row, append(versions, p.loser(v, row))
+		})
+		if err != nil {
+			return nil, err
 		}
 	}
-	got, err := db.AskAll(ctx, p.Conn, reads...)
-	if err != nil {
-		return nil, err
-	}
-	xmins := map[string]string{}
-	var versions []gate.Saved
-	for i, v := range present {
-		for _, row := range got[i] {
-			xmins[v.ID()], versions = string(row[0]), append(versions, p.loser(v, row))
+	return rows, p.save(ctx, versions)
+}
+
+// byTable groups the verdicts whose first row is still on some node, by table and key columns.
+func byTable(verdicts []duplicate.Verdict) (groups [][]duplicate.Verdict) {
+	for _, v := range verdicts {
+		at := slices.IndexFunc(groups, func(g []duplicate.Verdict) bool {
+			return g[0].Table == v.Table && slices.Equal(g[0].Columns, v.Columns)
+		})
+		switch {
+		case v.Rows[0].Values == nil:
+		case at < 0:
+			groups = append(groups, []duplicate.Verdict{v})
+		default:
+			groups[at] = append(groups[at], v)
 		}
 	}
-	return xmins, p.save(ctx, versions)
+	return groups
 }
 
-// readLoser selects the xmin, the stamp and the columns of the first row.
-func readLoser(t *table, v duplicate.Verdict, lock string) db.Statement {
-	return db.Statement{
-		SQL:    "SELECT t.xmin, " + db.StampOf("t") + ", " + schema.ColumnList(t.stored) + " FROM " + schema.JoinKeys(t.Table, t.KeyOn(v.Columns)) + lock,
-		Params: schema.KeyArrays([]keyset.Key{v.Keys[0]}),
+// readLosers reports the xmin, the stamp and the columns of the first rows of such a group.
+func (p *pass) readLosers(ctx context.Context, t *table, some []duplicate.Verdict, lock string, found func(duplicate.Verdict, [][]byte)) error {
+	keys := make([]keyset.Key, len(some))
+	for i, v := range some {
+		keys[i] = v.Keys[0]
 	}
+	got, err := db.Query(ctx, p.Conn, "SELECT k.i, t.xmin, "+db.StampOf("t")+", "+schema.ColumnList(t.stored)+
+		" FROM "+schema.JoinKeys(t.Table, t.KeyOn(some[0].Columns))+lock, schema.KeyArrays(keys)...)
+	for _, row := range got {
+		var i int64
+		if err := db.Numbers(row, &i); err != nil {
+			return err
+		}
+		found(some[i-1], row[1:])
+	}
+	return err
 }
 
-// loser describes what readLoser has selected.
+// loser describes what readLosers has selected.
 func (p *pass) loser(v duplicate.Verdict, row [][]byte) gate.Saved {
 	stored, by, why := p.tables[v.Table].stored, db.ParseStamp(string(row[1]), p.authors), conflict.OneThing
 	if v.Outcome == duplicate.Replace {
@@ -70,9 +92,8 @@ func (p *pass) loser(v duplicate.Verdict, row [][]byte) gate.Saved {
 // replace puts the second row in the place of the first, of which the version with that xmin is saved. It reports whether the
 // first is still there. A node that lacks both gets the second by replication, or by the comparison.
 func (p *pass) replace(ctx context.Context, v duplicate.Verdict, saved string) (stays bool, err error) {
-	t, by := p.tables[v.Table], v.Rows[1].Stamp
-	by.Author = cmp.Or(by.Author, v.Rows[1].Node)
-	if err := p.Begin(ctx, by); err != nil {
+	t := p.tables[v.Table]
+	if err := p.Begin(ctx, secondWrite(v)); err != nil {
 		return true, err
 	}
 	if err = p.exchange(ctx, t, v, saved); err != nil {
@@ -84,15 +105,20 @@ func (p *pass) replace(ctx context.Context, v duplicate.Verdict, saved string) (
 	return true, p.survive(err, t, &move{of: v.ID()})
 }
 
+// secondWrite is the stamp with which a node gets the second row.
+func secondWrite(v duplicate.Verdict) keyset.Stamp {
+	return keyset.Stamp{At: v.Rows[1].Stamp.At, Author: cmp.Or(v.Rows[1].Stamp.Author, v.Rows[1].Node)}
+}
+
 // exchange is the transaction of replace. Its lock waits for the clients that are adding a child, and those that come later
 // fail at their foreign key.
 func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, saved string) error {
-	read := readLoser(t, v, " FOR UPDATE OF t")
-	got, err := db.Query(ctx, p.Conn, read.SQL, read.Params...)
-	if err != nil || len(got) == 0 {
+	var loser [][]byte
+	err := p.readLosers(ctx, t, []duplicate.Verdict{v}, " FOR UPDATE OF t", func(_ duplicate.Verdict, row [][]byte) { loser = row })
+	if err != nil || loser == nil {
 		return cmp.Or(err, errChanged)
 	}
-	xmin := string(got[0][0])
+	xmin := string(loser[0])
 	if outdated(v, p.Node, saved, xmin) {
 		return errChanged
 	}
@@ -100,11 +126,11 @@ func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, save
 		return err
 	}
 	if xmin != saved {
-		if err := p.save(ctx, []gate.Saved{p.loser(v, got[0])}); err != nil {
+		if err := p.save(ctx, []gate.Saved{p.loser(v, loser)}); err != nil {
 			return err
 		}
 	}
-	stays, err := p.successor(ctx, t, v, got[0])
+	stays, err := p.successor(ctx, t, v, loser)
 	if err != nil {
 		return err
 	}
@@ -143,18 +169,27 @@ func (p *pass) stillGivesWay(ctx context.Context, t *table, v duplicate.Verdict)
 
 // insert returns false if another row is in the way.
 func (p *pass) insert(ctx context.Context, t *table, row integrity.Row) (bool, error) {
-	columns := slices.DeleteFunc(slices.Clone(t.stored), func(name string) bool { _, has := row[name]; return !has })
-	names, places := make([]string, len(columns)), make([]string, len(columns))
-	for i, name := range columns {
-		names[i], places[i] = schema.QuoteIdent(name), "$"+strconv.Itoa(i+1)
-	}
+	s := t.insertion(row, nil)
 	err := p.attempt(ctx, func() error {
-		_, err := db.Query(ctx, p.Conn, "INSERT INTO "+t.SQL()+" ("+strings.Join(names, ", ")+") OVERRIDING SYSTEM VALUE VALUES ("+
-			strings.Join(places, ", ")+")", valuesOf(row, columns)...)
+		_, err := db.Query(ctx, p.Conn, s.SQL, s.Params...)
 		return err
 	})
 	if sqlState(err) == db.UniqueViolation {
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// insertion renders an INSERT of a row, whose values follow some parameters. A FROM clause may be appended.
+func (t *table) insertion(row integrity.Row, params [][]byte) db.Statement {
+	var names, places []string
+	for _, name := range t.stored {
+		if value, has := row[name]; has {
+			params = append(params, value)
+			names, places = append(names, schema.QuoteIdent(name)), append(places, "$"+strconv.Itoa(len(params)))
+		}
+	}
+	return db.Statement{
+		SQL: "INSERT INTO " + t.SQL() + " (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE SELECT " + strings.Join(places, ", "), Params: params,
+	}
 }

@@ -131,14 +131,17 @@ func (p *pass) carry(ctx context.Context, verdicts []duplicate.Verdict) (err err
 		return err
 	}
 	saved, err := p.saveLosers(ctx, verdicts)
+	if err == nil {
+		err = p.swap(ctx, verdicts, saved)
+	}
 	if err != nil {
 		return err
 	}
 	var merges []topology.Duplicate
 	for _, v := range verdicts {
-		xmin, present := saved[v.ID()]
+		row, present := saved[v.ID()]
 		if present {
-			if present, err = p.replace(ctx, v, xmin); err != nil {
+			if present, err = p.replace(ctx, v, string(row[0])); err != nil {
 				return err
 			}
 		}

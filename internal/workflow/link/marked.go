@@ -132,7 +132,7 @@ func (m *marked) judge(ctx context.Context, rows []topology.Duplicate) ([]duplic
 	refused, err := m.writer.Rehearse(ctx, fresh)
 	for i, v := range verdicts {
 		if why := refused[v.ID()]; why != nil {
-			verdicts[i].Outcome, verdicts[i].Why = duplicate.Ask, "they cannot be merged: "+why.Error()
+			verdicts[i].Outcome, verdicts[i].Why, verdicts[i].Since = duplicate.Ask, "they cannot be merged: "+why.Error(), 0
 		} else if _, fits := mark.Duplicate(m.database(), v.Duplicate); !fits {
 			verdicts[i].Outcome, verdicts[i].Why = duplicate.Ask, "the values that other rows refer to are too long to merge them"
 			verdicts[i].Referenced, verdicts[i].Since = nil, 0

@@ -26,7 +26,7 @@ func (s *Survivor) Restamp(ctx context.Context, at int64) error {
 	return s.Conn.ExecBatch(ctx, stamped(keyset.Stamp{At: at})).Close()
 }
 
-// WriteEach runs UPDATEs and DELETEs of one row, each as a transaction of that kind, in one round trip for each author. An answer
+// WriteEach runs statements that write one row, each as a transaction of that kind, in one round trip for each author. An answer
 // without a row means that nothing was written.
 func (s *Survivor) WriteEach(ctx context.Context, statements []db.Statement, by []keyset.Stamp) ([]db.Answer, error) {
 	byAuthor := map[string][]int{}
