@@ -173,7 +173,7 @@ func document(contentType string, body []byte) http.Handler {
 
 func plain(w http.ResponseWriter, code int, body string) {
 	head(w, code, "text/plain; charset=utf-8")
-	_, _ = w.Write([]byte(body)) // an error means that the client has gone
+	_, _ = w.Write([]byte(body)) //nolint:gosec // plain text is no HTML; an error means that the client has gone
 }
 
 // head writes the headers of an answer. It forbids caching, and keeps browsers from
