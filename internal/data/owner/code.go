@@ -39,8 +39,8 @@ const CodeSQL = `WITH RECURSIVE plain AS (` + PlainSQL + `
 	UNION ALL SELECT tableoid, oid, stxrelid, 0, stxexprs::text FROM pg_statistic_ext
 	UNION ALL SELECT tableoid, oid, tgrelid, 0, concat(':funcid ', tgfoid, ' ', tgqual) FROM pg_trigger WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal
 ), used AS (
-	SELECT x.class, x.id, coalesce(c.relowner, t.typowner) AS caller, m[1] = 'opno' AS operator, m[2]::oid AS callee
-	FROM expression x LEFT JOIN pg_class c ON c.oid = x.rel LEFT JOIN pg_type t ON t.oid = x.typ, regexp_matches(x.tree, ':(funcid|opfuncid|opno) ([0-9]+)', 'g') m
+	SELECT x.class, x.id, coalesce(c.relowner, t.typowner) AS caller, starts_with(m[1], ':opno') AS operator, split_part(m[1], ' ', 2)::oid AS callee
+	FROM expression x LEFT JOIN pg_class c ON c.oid = x.rel LEFT JOIN pg_type t ON t.oid = x.typ, regexp_matches(x.tree, ':(?:funcid|opfuncid|opno) [0-9]+', 'g') m
 	UNION ALL SELECT 'pg_type'::regclass::oid, unnest(ARRAY[castsource, casttarget]), NULL, false, castfunc FROM pg_cast WHERE oid >= 16384
 	UNION ALL SELECT 'pg_type'::regclass::oid, rngtypid, NULL, false, rngsubdiff FROM pg_range WHERE rngtypid >= 16384
 ), edge(class, id, to_class, to_id) AS (

@@ -18,7 +18,7 @@ import (
 // default, could get Healer's rights by RESET ROLE. Within a SECURITY DEFINER function PostgreSQL forbids that. Nothing of
 // the owner's may run when the function has ended: no cursor is kept for the commit, no deferred trigger is waiting, no
 // function of that name takes its place, and later statements mean what they say.
-const runSQL = `SET LOCAL ROLE %[1]s;
+const runSQL = `SET LOCAL ROLE %[1]s; SET search_path = pg_catalog, pg_temp;
 CREATE FUNCTION pg_temp.healer_as_owner(statements pg_catalog.text[]) RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER AS $$
 DECLARE statement pg_catalog.text; n bigint; total bigint := 0;
 BEGIN
@@ -44,7 +44,7 @@ func Run(ctx context.Context, conn *pgconn.PgConn, role string, statements ...st
 	if err != nil {
 		return 0, err
 	}
-	err = db.Numbers(got[2].Rows[0], &rows)
+	err = db.Numbers(got[3].Rows[0], &rows)
 	return rows, err
 }
 

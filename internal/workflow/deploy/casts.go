@@ -24,7 +24,7 @@ import (
 func (r *Run) saveUncast(ctx context.Context, l agreed.Lane) (*dropped.Saving, error) {
 	var lost []ddl.Change
 	for _, c := range at(l.Changes, ddl.Shape) {
-		if !c.FromAuthor || c.Op != ddl.Alter || keepsText(c, l.Author.Now) {
+		if !c.FromAuthor || c.Op != ddl.Alter || keepsValues(c, l.Author.Now) {
 			continue
 		}
 		loses, err := r.losesValues(ctx, l.Node, c)
@@ -40,11 +40,11 @@ func (r *Run) saveUncast(ctx context.Context, l agreed.Lane) (*dropped.Saving, e
 	return r.save(ctx, l.Node, l.Follower, lost)
 }
 
-// keepsText reports whether a column gets a type in which every value is spelled as before, or else is an error.
-func keepsText(c ddl.Change, author *catalog.Snapshot) bool {
+// keepsValues reports whether a column gets a type that takes each value for what it is, or else refuses it.
+func keepsValues(c ddl.Change, author *catalog.Snapshot) bool {
 	from, to := c.From.Facts[catalog.BareType], c.To.Facts[catalog.BareType]
 	integers := []string{"smallint", "integer", "bigint"}
-	return to == "text" || to == "character varying" || slices.Contains(integers, from) && slices.Contains(integers, to) ||
+	return slices.Contains([]string{"text", "character varying", "jsonb", "uuid"}, to) || slices.Contains(integers, from) && slices.Contains(integers, to) ||
 		slices.ContainsFunc(author.Objects, func(o *catalog.Object) bool { return o.Kind == catalog.Enum && slices.Contains(c.To.Needs, o.ID) })
 }
 

@@ -69,7 +69,7 @@ func TestNoNewCodeRunsAsHealer(t *testing.T) {
 	t.Parallel()
 	l := rightsLab(t)
 	l.asApp(`CREATE TYPE mood AS ENUM ('good'); CREATE TABLE u (id serial PRIMARY KEY, m mood, token uuid DEFAULT gen_random_uuid(), at date DEFAULT now() CHECK (id > 0));
-		INSERT INTO u DEFAULT VALUES; CREATE INDEX "an ON a.b USING" ON t (lower(v)) WHERE 'good'::mood IS NOT NULL;
+		INSERT INTO u DEFAULT VALUES; CREATE UNIQUE INDEX "an ON a.b USING" ON t (lower(v)) NULLS NOT DISTINCT WHERE 'good'::mood IS NOT NULL;
 		CREATE TRIGGER usual BEFORE INSERT ON u FOR EACH ROW EXECUTE FUNCTION fires()`)
 	l.synced()
 	l.all(`SELECT id, (SELECT relowner::regrole FROM pg_class WHERE relname = 'u') FROM u`, "(1,app)")

@@ -58,11 +58,12 @@ func untrusted(node string, code owner.Code) error {
 // rehearse finds out, on an empty copy of the table, whether an index that is to be built concurrently may be carried.
 func (r *Run) rehearse(ctx context.Context, node string, c ddl.Change) error {
 	const name = `(?:"(?:[^"]|"")+"|\w+)`
-	building := regexp.MustCompile(`(?s)^CREATE (?:UNIQUE )?INDEX CONCURRENTLY ` + name + ` ON (` + name + `\.(` + name + `))( USING .*)$`)
+	building := regexp.MustCompile(`(?s)^(CREATE (?:UNIQUE )?INDEX) CONCURRENTLY ` + name + ` ON (` + name + `\.(` + name + `))( USING .*)$`)
 	trial := ddl.Change{Owner: c.Owner}
 	for _, sql := range c.SQL {
 		if m := building.FindStringSubmatch(sql); m != nil {
-			trial.SQL = append(trial.SQL, "CREATE TEMPORARY TABLE "+m[2]+" (LIKE "+m[1]+") ON COMMIT DROP", "CREATE INDEX ON pg_temp."+m[2]+m[3])
+			create, qualified, table, rest := m[1], m[2], m[3], m[4]
+			trial.SQL = append(trial.SQL, "CREATE TEMPORARY TABLE "+table+" (LIKE "+qualified+") ON COMMIT DROP", create+" ON pg_temp."+table+rest)
 		} else if !strings.HasPrefix(sql, "DROP INDEX ") {
 			return topology.Faultf(topology.Permanent, CodeRefused, "%s cannot be tried beforehand", sql)
 		}
