@@ -25,7 +25,7 @@ CREATE TABLE big (id int PRIMARY KEY, v text, CHECK (stalls(id)))`
 const stalledSQL = `SET statement_timeout = '1min';
 DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND objid = 7 AND NOT granted) LOOP PERFORM pg_sleep(0.02); END LOOP; END $$;
 BEGIN; SET LOCAL lock_timeout = 1;
-SELECT count(token), (SELECT count(*) FROM pg_locks WHERE relation = 'big'::regclass AND mode NOT IN ('AccessShareLock', 'RowExclusiveLock')) FROM big;
+SELECT count(token), (SELECT count(*) FROM pg_locks WHERE relation = 'big'::regclass AND mode NOT IN ('AccessShareLock', 'RowExclusiveLock', 'ShareUpdateExclusiveLock')) FROM big;
 UPDATE big SET v = 'meanwhile' WHERE id IN (1, 4000); UPDATE big SET id = -4001 WHERE id = 4001; DELETE FROM big WHERE id = 4002; INSERT INTO big VALUES (6000, 'new');
 COMMIT;
 SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND objid = 7 AND NOT granted`
