@@ -60,7 +60,7 @@ func (r *Run) unmark(ctx context.Context, node string, done func(mark.Schema) bo
 func (r *Run) release(ctx context.Context, author string) (executor.Result, error) {
 	res, err := r.catchUp(ctx, author)
 	if err == nil && len(r.dropping()) > 0 {
-		_, err = r.copy(ctx, author)
+		_, err = r.copyTables(ctx, false)
 	}
 	for _, node := range r.Sound {
 		if err == nil {

@@ -44,8 +44,17 @@ func (r *Run) newTables(ctx context.Context) (all []topology.TableName, _ error)
 	return slices.Compact(all), nil
 }
 
-// copy publishes the new tables on all nodes, subscribes to them, and brings over the rows that they have by then.
+// roundsBeforeDrops is how often rows are read that keep changing, while drops are still to come.
+const roundsBeforeDrops = 5
+
+// copy leaves the rows that keep changing to the step release, if there are drops. Until these are made, the links to the author
+// stop at each change of the old shape, so it is too far behind for such rows ever to be seen equal.
 func (r *Run) copy(ctx context.Context, _ string) (executor.Result, error) {
+	return r.copyTables(ctx, len(r.dropping()) > 0)
+}
+
+// copyTables publishes the new tables on all nodes, subscribes to them, and brings over the rows that they have by then.
+func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result, error) {
 	tables, err := r.newTables(ctx)
 	if err != nil || len(tables) == 0 {
 		return executor.Result{Evidence: "there is no new table"}, err
@@ -70,10 +79,13 @@ func (r *Run) copy(ctx context.Context, _ string) (executor.Result, error) {
 	onlyNew := !slices.ContainsFunc(missed, func(u links.Unreceived) bool {
 		return slices.ContainsFunc(u.Tables, func(t topology.TableName) bool { return !slices.Contains(tables, t) })
 	})
-	report, err := links.Refresh{Engine: r.Engine, Group: group, Missed: missed}.Run(ctx, rowsync.Mode{
-		Permit: r.nodes.Repair, Options: rowsync.Options{Cluster: r.Config.Cluster, Repair: true, Copies: onlyNew, Barrier: r.barrier},
-	})
-	if err == nil && report.Result != rowsync.Equal && len(missed) == all {
+	options := rowsync.Options{Cluster: r.Config.Cluster, Repair: true, Copies: onlyNew, Barrier: r.barrier}
+	if beforeDrops {
+		options.Rounds = roundsBeforeDrops
+	}
+	report, err := links.Refresh{Engine: r.Engine, Group: group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: r.nodes.Repair, Options: options})
+	later := len(missed) < all || beforeDrops && report.Unsettled > 0
+	if err == nil && report.Result != rowsync.Equal && !later {
 		err = &topology.Fault{
 			Class: topology.Transient, Code: topology.FindingUnreceived, Hint: "healer link refresh --dry-run shows them",
 			Err: fmt.Errorf("rows of the new tables still differ: %s", missed[0].Names()),
