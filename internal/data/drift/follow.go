@@ -64,10 +64,11 @@ type round struct {
 // look brings the state up to date, as far as that is due. It reports whether it has read any of it again.
 func (f *follower) look(ctx context.Context, r round, n topology.NodeState, end topology.LSN) (read bool, err error) {
 	now := time.Now()
-	force := r.force || f.schema == nil || n.Identity != f.identity || now.Sub(f.signed) > idleEvery
+	force := r.force || f.schema == nil || n.Identity != f.identity
+	grown := end != f.end || now.Sub(f.asked) > idleEvery
 	_, publishes := publicationsOf(r.obs, n)
 	unlisted := publishes && f.unpublished == nil
-	if !r.force && (now.Before(f.notBefore) || !force && !unlisted && (end == f.end && !r.relist || now.Sub(f.asked) < r.every)) {
+	if !r.force && (now.Before(f.notBefore) || !force && !unlisted && (!grown && !r.relist || now.Sub(f.asked) < r.every)) {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
