@@ -22,6 +22,10 @@ type options struct {
 	program, json string
 	docs          bool
 	major         int
+	// tables is how many the database has, and changes how many schema changes are timed.
+	tables, changes int
+	// before is an earlier program, which is measured first on the same servers.
+	before string
 }
 
 func main() { bench.Main(run) }
@@ -33,7 +37,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	var r results
 	for _, n := range o.nodes {
-		c, err := measure(ctx, o, n)
+		c, err := measure(ctx, o, n, out)
 		if err != nil {
 			return fmt.Errorf("%d nodes: %w", n, err)
 		}
@@ -55,6 +59,9 @@ func parse(args []string) (o options, err error) {
 	flags.DurationVar(&o.rest, "settle", 20*time.Second, "how long agents run before they are measured")
 	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version; 0: the newest there is")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
+	flags.StringVar(&o.before, "before", "", "an earlier healer, which is measured first on the same servers")
+	flags.IntVar(&o.tables, "tables", 1, "how many tables the database has")
+	flags.IntVar(&o.changes, "changes", 0, "run with schema.heal: auto, and afterwards time so many additive schema changes")
 	flags.StringVar(&o.json, "out", "bench/out/idle.json", "the file for the results")
 	flags.BoolVar(&o.docs, "docs", false, "rewrite the table in docs/performance.md")
 	if err := flags.Parse(args); err != nil {

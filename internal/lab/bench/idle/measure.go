@@ -3,6 +3,9 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"strconv"
 	"strings"
 	"time"
 
@@ -21,19 +24,45 @@ func defaults() map[string]string {
 	}
 }
 
+// tablesSQL makes all tables but the first.
+const tablesSQL = `DO $$ BEGIN FOR i IN 2..%d LOOP EXECUTE format('create table item%%s (id bigint primary key, n int)', i); COMMIT; END LOOP; END $$`
+
 // measure measures a cluster without agents, and then with them.
-func measure(ctx context.Context, o options, nodes int) (_ result, err error) {
-	c, err := localcluster.Start(ctx, localpg.Options{
-		Nodes: nodes, Major: o.major, Schema: []string{"create table item (id bigint primary key, pad text)"}, Conf: defaults(),
-	}, localcluster.Options{Program: o.program, Enter: bench.AsService})
+func measure(ctx context.Context, o options, nodes int, out io.Writer) (_ result, err error) {
+	conf := defaults()
+	conf["max_locks_per_transaction"] = strconv.Itoa(64 + o.tables/20) // CREATE SUBSCRIPTION locks each table
+	mesh, err := localpg.StartMesh(ctx, localpg.Options{
+		Nodes: nodes, Major: o.major, Schema: []string{"create table item (id bigint primary key, pad text)", fmt.Sprintf(tablesSQL, o.tables)}, Conf: conf,
+	})
+	if err != nil {
+		return result{}, err
+	}
+	defer func() { err = errors.Join(err, mesh.Close()) }()
+	alone, err := span(ctx, min(o.length, time.Minute), mesh, nil)
+	if err != nil {
+		return result{}, err
+	}
+	if o.before != "" {
+		earlier, err := withAgents(ctx, options{program: o.before, length: o.length, rest: o.rest}, mesh, alone, out)
+		if err != nil {
+			return result{}, err
+		}
+		fmt.Fprintf(out, "%s:\n%s\n", o.before, results{[]result{earlier}}.table())
+	}
+	return withAgents(ctx, o, mesh, alone, out)
+}
+
+// withAgents measures what the agents of a program add to what the servers do alone.
+func withAgents(ctx context.Context, o options, mesh *localpg.Mesh, alone reading, out io.Writer) (_ result, err error) {
+	nodes, agents := len(mesh.Names()), localcluster.Options{Program: o.program, Enter: bench.AsService}
+	if o.changes > 0 {
+		agents.Settings = "schema: {heal: auto}\n"
+	}
+	c, err := localcluster.On(ctx, mesh, agents)
 	if err != nil {
 		return result{}, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	alone, err := span(ctx, o.length, c.Mesh, nil)
-	if err != nil {
-		return result{}, err
-	}
 	if err := bench.StartAgents(ctx, c); err != nil {
 		return result{}, err
 	}
@@ -45,11 +74,15 @@ func measure(ctx context.Context, o options, nodes int) (_ result, err error) {
 		return result{}, err
 	}
 	per := func(with, alone float64, scale float64) float64 { return max(0, with-alone) * scale / float64(nodes) }
-	return result{
+	rest := result{
 		Nodes: nodes, Agent: per(with.agents, 0, 100), Server: per(with.servers, alone.servers, 100),
 		Statements: per(with.statements, alone.statements, 1), Sessions: with.sessions / float64(nodes),
 		LogLines: per(with.lines, alone.lines, 60), WAL: per(with.wal, alone.wal, 60),
-	}, nil
+	}
+	if o.changes > 0 { // with many tables these take long
+		fmt.Fprintf(out, "%s:\n%s\n", o.program, results{[]result{rest}}.table())
+	}
+	return rest, timeChanges(ctx, mesh, o.changes, out)
 }
 
 // reading holds sums over all nodes: seconds of processor time, and counters.

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localpg"
+	"healer/postgres"
+)
+
+const (
+	// changeLimit bounds the wait for one change.
+	changeLimit = 5 * time.Minute
+	// betweenChanges lets the last steps of a plan end, and the agents come to rest.
+	betweenChanges = 15 * time.Second
+)
+
+// timeChanges makes additive changes on the nodes in turn, and prints how long it takes until all have each, with a row that needs it.
+func timeChanges(ctx context.Context, mesh *localpg.Mesh, changes int, out io.Writer) error {
+	kinds := []struct{ name, sql, arrived string }{
+		{"column", "alter table item add c%[1]d int; insert into item (id, c%[1]d) values (%[1]d, 1)", "select count(c%d) = 1 from item"},
+		{"table", "create table new%[1]d (id serial primary key); insert into new%[1]d default values", "select count(*) = 1 from new%d"},
+		{"index", "create index i%d on item (pad)", "select indisvalid from pg_index where indexrelid = 'i%d'::regclass"},
+	}
+	for i := range changes {
+		kind, author := kinds[i%len(kinds)], mesh.Nodes()[(i+i/len(kinds))%len(mesh.Nodes())]
+		if _, err := author.Exec(ctx, fmt.Sprintf(kind.sql, i)); err != nil {
+			return err
+		}
+		began := time.Now()
+		if err := awaitAll(ctx, mesh, fmt.Sprintf(kind.arrived, i)); err != nil {
+			return fmt.Errorf("new %s: %w", kind.name, err)
+		}
+		fmt.Fprintf(out, "a new %s of %s is on all nodes after %.1f s\n", kind.name, author.Name(), time.Since(began).Seconds())
+		if err := postgres.Pause(ctx, betweenChanges); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitAll waits until a query returns true on every node.
+func awaitAll(ctx context.Context, mesh *localpg.Mesh, sql string) error {
+	return localcluster.AwaitWithin(ctx, changeLimit, func(ctx context.Context) error {
+		for _, s := range mesh.Nodes() {
+			has, err := localpg.Value[bool](ctx, s, sql)
+			if err != nil {
+				return err
+			}
+			if !has {
+				return fmt.Errorf("%s lacks it", s.Name())
+			}
+		}
+		return nil
+	})
+}
