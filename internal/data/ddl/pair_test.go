@@ -97,6 +97,8 @@ func (n *node) dump() []string {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+	// A table that has lost the index of its replica identity has none, as with NOTHING, but pg_dump does not say so.
+	out = regexp.MustCompile(`\nALTER TABLE ONLY .* REPLICA IDENTITY NOTHING;\n`).ReplaceAll(out, nil)
 	// Grants are dumped in the order in which they were made.
 	grants := regexp.MustCompile(`(?m)^GRANT .*\n`).FindAllString(string(out), -1)
 	slices.Sort(grants)

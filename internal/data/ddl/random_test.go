@@ -23,6 +23,7 @@ func TestRandomDeployments(t *testing.T) {
 	server := start(t, 0)
 	for seed := from; seed <= to; seed++ {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
+			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // a seed must repeat
 			p := newPair(t, server, server, randomddl.FirstSchema)
 			var ran []string
