@@ -21,7 +21,7 @@ import (
 // change that has met one of them. So all links come to the same result, in whichever order they are healed.
 // Where the two rows no longer collide, the change is left out, and the comparison brings what is missing.
 
-// sides returns the table on all nodes that have it.
+// sides returns the table on all nodes that have it. The provider is among them, unless it has dropped the table, and with it its row.
 func (l *Backlog) sides(ctx context.Context, b *wal.Binding) (sides, error) {
 	out := sides{}
 	for _, p := range l.nodes {
@@ -31,6 +31,7 @@ func (l *Backlog) sides(ctx context.Context, b *wal.Binding) (sides, error) {
 			return nil, err
 		case t.key != nil:
 			out[p.Name], t.unlocked = t, p.Name == l.node
+		case p.Name == l.provider && t.tab == nil && l.rules.Migrated:
 		case p.Name == l.provider || p.Name == l.node:
 			return nil, &topology.Fault{
 				Code: "key_differs", Node: p.Name, Hint: "give the table the same primary key on every node",
@@ -55,6 +56,9 @@ func (l *Backlog) Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) (
 	on, err := l.sides(ctx, b)
 	if err != nil {
 		return nil, err
+	}
+	if on[l.provider] == nil {
+		return slices.Repeat([]apply.Ruling{{Why: conflict.ByPolicy}}, len(keys)), l.admit(ctx, b, len(keys))
 	}
 	found, err := on.rivals(ctx, b.Rel.Names(), keys)
 	if err != nil {
@@ -168,7 +172,7 @@ func (c collision) date(ctx context.Context, node string, row int) error {
 // Unique implements apply.Referee.
 func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *schema.OtherRow) (r apply.Ruling, err error) {
 	c := collision{b: b, value: other.Value, change: keyset.Stamp{At: at, Author: l.provider}, keys: []keyset.Key{key, other.ID}}
-	if c.on, err = l.sides(ctx, b); err != nil {
+	if c.on, err = l.sides(ctx, b); err != nil || c.on[l.provider] == nil {
 		return r, err
 	}
 	c.holders = map[string]keyset.Key{}

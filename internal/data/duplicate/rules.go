@@ -20,6 +20,8 @@ type Rules struct {
 	Copy string
 	// Queues makes Begin wait some seconds for the lock, and so get it before a settlement that begins later.
 	Queues bool
+	// Migrated is set if changes have the names that their tables have on the provider now, so that one which it lacks was dropped.
+	Migrated bool
 }
 
 // lists are the tables that the Rules and the cluster file name, with their partitions.

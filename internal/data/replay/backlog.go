@@ -23,8 +23,8 @@ type ownLog struct {
 	// reshaper is nil unless the gap is Migrated.
 	reshaper *reshaper
 	casts    wal.PerRelation[map[int]string]
-	// end is that of the last transaction that was read.
-	end topology.LSN
+	// end is that of the last transaction that was read, void that of the last of which a migration has left nothing to apply.
+	end, void topology.LSN
 }
 
 // ReplayBacklog applies a backlog on T, up to the end of a stream of F's log that open begins at a
@@ -34,6 +34,7 @@ type ownLog struct {
 func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Backlog, gap Gap, open func(context.Context, topology.LSN) (*wal.Stream, error)) (apply.Report, error) {
 	report, clashes := apply.Report{From: s.Progress()}, apply.NewClashes()
 	gap.Source, clashes.Referee = gap.Origin, backlog
+	var void topology.LSN
 	err := errAgain
 	for errors.Is(err, errAgain) {
 		var stream *wal.Stream
@@ -42,9 +43,12 @@ func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Bac
 		}
 		l := &ownLog{backlog: backlog, session: s}
 		err = l.pass(ctx, stream, gap, &report, clashes)
+		void = max(void, l.void)
 		_ = stream.Close(context.WithoutCancel(ctx)) // it was only read
 	}
-	if report.To = s.Progress(); err == nil && report.Applied > 0 {
+	// An apply worker would fail at a void transaction, so the progress has to pass it.
+	if report.To = s.Progress(); err == nil && (report.Applied > 0 || void > report.To) {
+		report.To = max(report.To, void)
 		err = s.Reach(ctx, report.To)
 	}
 	return report, err
@@ -182,6 +186,9 @@ func (l *ownLog) emptied(ctx context.Context, m *wal.Change) error {
 func (l *ownLog) commit(ctx context.Context, end topology.LSN) error {
 	switch l.end = end; {
 	case !l.tx.touched:
+		if l.tx.apply && l.reshaper != nil {
+			l.void = end
+		}
 		return nil
 	case l.tx.apply:
 		l.calls.EndAt(end)

@@ -54,3 +54,15 @@ func TestExtensionWithATableIsDropped(t *testing.T) {
 	l.Exec("n2", `DELETE FROM its`)
 	l.synced()
 }
+
+// The row of n1 is held up by the new column, and meets that of n2 when n1 no longer has the table.
+func TestDuplicateInADroppedTable(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{`CREATE TABLE old (id int PRIMARY KEY, name text UNIQUE)`}})
+	l.Exec("n1", `ALTER TABLE t ADD n int; INSERT INTO t VALUES (1, 'a', 1)`)
+	l.Exec("n1", `INSERT INTO old VALUES (1, 'one'), (2, 'same'); DROP TABLE old; INSERT INTO t VALUES (2, 'b', 2)`)
+	l.Exec("n2", `INSERT INTO old VALUES (1, 'uno'), (3, 'same')`)
+	l.synced()
+	l.all(`TABLE t`, "(1,a,1)(2,b,2)")
+}

@@ -70,7 +70,7 @@ func (o Options) adopts(cause topology.CauseKind) bool {
 }
 
 func (o Options) rules(nodes *step.Nodes) duplicate.Rules {
-	return duplicate.Rules{Policy: nodes.Conflicts, Keep: o.Keep, Tables: o.Tables, Copy: o.Only, Queues: o.Migrated}
+	return duplicate.Rules{Policy: nodes.Conflicts, Keep: o.Keep, Tables: o.Tables, Copy: o.Only, Queues: o.Migrated, Migrated: o.Migrated}
 }
 
 // among leaves out the nodes that others are fenced off from, whose changes are still to come. If a link needs one
