@@ -104,7 +104,10 @@ func (p *planner) dropLate() {
 		if table := m.within(catalog.Table); m.is(catalog.Column) || m == table && !m.have.Has(catalog.Partitioned) {
 			c.Destructive, c.Dropped = true, Dropped{Schema: table.up.name, Table: table.name}
 			if m != table {
-				c.Dropped.Column, c.Along = m.name, slices.Concat(inherited[m.name], p.lentTo(table, m.name))
+				c.Dropped.Column = m.name
+				for _, t := range slices.Concat(inherited[m.have.Name], p.joining(table)) {
+					c.Along = append(c.Along, Dropped{t.up.name, t.name, m.name})
+				}
 			}
 		}
 		if m.have.Has(catalog.Partitioned) { // its name is that of the changes, if it is published through the root
@@ -120,22 +123,22 @@ func (p *planner) dropLate() {
 	})
 }
 
-// droppedWithParents returns, by their names, the columns that are dropped with that of a parent table.
-func (p *planner) droppedWithParents() map[string][]Dropped {
-	out := map[string][]Dropped{}
+// droppedWithParents returns the tables that lose a column together with their parent, by the name that it has so far.
+func (p *planner) droppedWithParents() map[string][]*match {
+	out := map[string][]*match{}
 	for _, m := range p.all {
 		if m.fate == remove && m.is(catalog.Column) && !p.early[m] && p.inherits(m) {
-			out[m.name] = append(out[m.name], Dropped{m.up.up.name, m.up.name, m.name})
+			out[m.have.Name] = append(out[m.have.Name], m.up)
 		}
 	}
 	return out
 }
 
-// lentTo returns a column that is to be dropped in the new partitions of its table: see makingUp.
-func (p *planner) lentTo(table *match, column string) (out []Dropped) {
+// joining returns the new partitions of a table, at any depth. They have its dropped columns for a while: see makingUp.
+func (p *planner) joining(table *match) (out []*match) {
 	for _, t := range p.partitions[table] {
-		if out = append(out, p.lentTo(t, column)...); p.joins(t) {
-			out = append(out, Dropped{t.up.name, t.name, column})
+		if out = append(out, p.joining(t)...); p.joins(t) {
+			out = append(out, t)
 		}
 	}
 	return out

@@ -1,6 +1,7 @@
 package ddl_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"os/exec"
@@ -99,6 +100,8 @@ func (n *node) dump() []string {
 	}
 	// A table that has lost the index of its replica identity has none, as with NOTHING, but pg_dump does not say so.
 	out = regexp.MustCompile(`\nALTER TABLE ONLY .* REPLICA IDENTITY NOTHING;\n`).ReplaceAll(out, nil)
+	// LIKE gives the identity of an integer column a sequence of bigint, of which pg_dump prints the same bound differently.
+	out = bytes.ReplaceAll(out, []byte("MAXVALUE 2147483647"), []byte("NO MAXVALUE"))
 	// Grants are dumped in the order in which they were made.
 	grants := regexp.MustCompile(`(?m)^GRANT .*\n`).FindAllString(string(out), -1)
 	slices.Sort(grants)
