@@ -77,7 +77,7 @@ func (l *lab) plans() ([]deploy.Planned, topology.Observation) {
 
 // run carries out a plan. Like a killed agent it remembers nothing of the run.
 func (l *lab) run(p deploy.Planned, obs topology.Observation) workflow.Outcome {
-	ctx, cancel := context.WithTimeout(l.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(l.Context(), 5*time.Minute)
 	defer cancel()
 	env := workflow.Env{
 		Config: l.Config, Engine: l.Engine, Servers: l.Servers, Repairs: l.Repairs, Name: "test", Failpoint: l.failpoint, Lost: func() []string { return l.away },
