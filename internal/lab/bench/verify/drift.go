@@ -23,6 +23,10 @@ const written = 500
 // clients is how many sessions on each node share that work, so that they keep up on a busy machine.
 const clients = 10
 
+// halfRound lies between a round of the comparison and the begin of the measurement. Otherwise a round would coincide with its end,
+// and be counted or not by chance.
+const halfRound = 5 * time.Second
+
 // repairLimit bounds the wait for the repair of a row.
 const repairLimit = 2 * time.Minute
 
@@ -38,6 +42,9 @@ type cost struct {
 }
 
 func (c cost) total() float64 { return c.Mesh + c.Agent + c.Server }
+
+// share is what agents and their sessions take, in percent of what the mesh takes meanwhile.
+func (c cost) share() float64 { return 100 * (c.Agent + c.Server) / c.Mesh }
 
 // over is how much more a transaction costs than with another cost, in percent.
 func (c cost) over(other cost) float64 {
@@ -106,6 +113,9 @@ func session(ctx context.Context, o options, mesh *localpg.Mesh) (spends cost, a
 		return cost{}, 0, err
 	}
 	if err := bench.Await(ctx, c, comparing); err != nil {
+		return cost{}, 0, err
+	}
+	if err := postgres.Pause(ctx, halfRound); err != nil {
 		return cost{}, 0, err
 	}
 	if spends, err = spent(ctx, mesh, c.Agents(), o.span); err != nil {

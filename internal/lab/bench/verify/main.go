@@ -34,13 +34,13 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.differing, "differing", 1000, "rows that differ in the second case, scattered over the table")
 	flags.BoolVar(&o.whole, "whole", true, "time the comparison of whole tables")
 	flags.BoolVar(&o.drift, "drift", true, "also measure what hands-off agents cost under load, and how soon they repair a row that drifts apart")
-	flags.DurationVar(&o.span, "span", time.Minute, "how long the processor time is measured, without agents and with them")
+	flags.DurationVar(&o.span, "span", time.Minute, "how long the processor time is measured, without agents and with them: a multiple of 10s, the length of a round")
 	flags.IntVar(&o.reps, "reps", 3, "how often each case is measured; the median counts")
 	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version; 0: the newest there is")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.ace, "ace", "", "the program of pgEdge ACE; empty measures Healer alone")
 	flags.StringVar(&o.json, "out", "bench/out/verify.json", "the file for the results")
-	flags.BoolVar(&o.docs, "docs", false, "rewrite the table in docs/verify.md")
+	flags.BoolVar(&o.docs, "docs", false, "rewrite the tables in docs/verify.md and docs/performance.md")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -105,33 +105,47 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			return err
 		}
 	}
-	table := table(results.Cases)
-	fmt.Fprint(out, table)
-	if !o.docs {
-		return nil
-	}
-	return bench.Rewrite("docs/verify.md", "bench-verify", table)
-}
-
-func table(results []result) string {
-	var b strings.Builder
-	b.WriteString("| rows | case | Healer s | ACE s | ratio | Healer's memory, MB |\n|---:|---|---:|---:|---:|---:|\n")
-	drifted := ""
-	for _, r := range results {
-		if r.FoundAfter > 0 {
-			drifted += fmt.Sprintf("| %d | %.0f | %.1f | %.1f | %.1f + %.1f + %.1f | %.1f %% |\n", r.Rows, min(r.Without.Rate, r.With.Rate), r.FoundAfter,
-				r.Without.total(), r.With.Mesh, r.With.Agent, r.With.Server, r.More)
+	for _, t := range []struct{ page, name, head, rows string }{
+		{"docs/verify.md", "bench-verify", wholeHead, rowsOf(results.Cases, wholeRow)},
+		{"docs/performance.md", "bench-load", loadHead, rowsOf(results.Cases, loadRow)},
+	} {
+		if t.rows == "" {
 			continue
 		}
-		fmt.Fprintf(&b, "| %d | %s | %.2f | %.2f | %.1f | %.0f |\n", r.Rows, r.Name, r.Healer, r.Peer, r.Ratio, r.Memory)
+		if fmt.Fprintln(out, t.head+t.rows); o.docs {
+			err = errors.Join(err, bench.Rewrite(t.page, t.name, t.head+t.rows))
+		}
 	}
-	if drifted != "" {
-		b.WriteString("\nWith `profile: hands_off` on three nodes, each of which commits transactions that update one row. Processor time is\n" +
-			"for each node, in % of a core:\n\n" +
-			"| rows | transactions a second on each node | a row that drifts apart is repaired after s | without agents | with them: mesh + agent + its sessions | more |\n" +
-			"|---:|---:|---:|---:|---:|---:|\n" + drifted)
+	return err
+}
+
+const (
+	wholeHead = "| rows | case | Healer s | ACE s | ratio | Healer's memory, MB |\n|---:|---|---:|---:|---:|---:|\n"
+	loadHead  = "| rows | transactions a second on each node | a row that drifts apart is repaired after s | without agents | with them: mesh + agent + its sessions | share | more |\n" +
+		"|---:|---:|---:|---:|---:|---:|---:|\n"
+)
+
+func rowsOf(results []result, row func(result) string) string {
+	var b strings.Builder
+	for _, r := range results {
+		b.WriteString(row(r))
 	}
 	return b.String()
+}
+
+func wholeRow(r result) string {
+	if r.FoundAfter > 0 {
+		return ""
+	}
+	return fmt.Sprintf("| %d | %s | %.2f | %.2f | %.1f | %.0f |\n", r.Rows, r.Name, r.Healer, r.Peer, r.Ratio, r.Memory)
+}
+
+func loadRow(r result) string {
+	if r.FoundAfter == 0 {
+		return ""
+	}
+	return fmt.Sprintf("| %d | %.0f | %.1f | %.1f | %.1f + %.1f + %.1f | %.1f %% | %.1f %% |\n", r.Rows, min(r.Without.Rate, r.With.Rate), r.FoundAfter,
+		r.Without.total(), r.With.Mesh, r.With.Agent, r.With.Server, r.With.share(), r.More)
 }
 
 func median[T cmp.Ordered](all []T) T {
