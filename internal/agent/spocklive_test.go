@@ -98,6 +98,7 @@ func TestSpockDiscardsAreReported(t *testing.T) {
 func TestSpockDiscardsAreRepairedWithAllNodesUp(t *testing.T) {
 	t.Parallel()
 	c := newDiscarding(t)
+	c.cfg.Duplicates = config.MergeDuplicates
 	c.cfg.Verification = config.Verification{Repair: config.RepairRows, Interval: time.Second}
 	c.startAll()
 	for _, n := range c.Mesh.Names() {
@@ -151,6 +152,7 @@ func TestUniqueValueIsSettledOnPglogical(t *testing.T) {
 
 	c.Exec("n2", `DELETE FROM member`)
 	c.cfg.Detection.Quorum = config.QuorumHalf // else two nodes only advise
+	c.cfg.Duplicates = config.MergeDuplicates
 	c.cfg.Verification = config.Verification{Mode: config.VerifyContinuously, Repair: config.RepairRows, Interval: 500 * time.Millisecond, MaxRowsPerSecond: 1000}
 	c.startAll()
 	for _, n := range c.Mesh.Names() {
