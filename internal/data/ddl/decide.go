@@ -88,7 +88,7 @@ func (p *planner) decideDropped(m *match) {
 		m.problem = up.problem
 	case m.had == nil, up != nil && up.fate == remove && !m.is(catalog.Table, catalog.Column):
 		m.fate = remove
-	case m.is(catalog.Index, catalog.Constraint) && m.had.ID != m.have.ID && p.differs(m.had, m.have, p.ofHad, p.ofHave):
+	case m.is(catalog.Index, catalog.Constraint) && m.had.ID != m.have.ID && (p.differs(m.had, m.have, p.ofHad, p.ofHave) || p.needsAnother(m)):
 		// The other direction builds it.
 	case p.altered(m.had, m.have, p.ofHad, p.ofHave, p.follower):
 		m.clash("it was dropped on one node and changed on the other")
@@ -97,6 +97,12 @@ func (p *planner) decideDropped(m *match) {
 	default:
 		m.fate = remove
 	}
+}
+
+// needsAnother reports whether an object of the follower needs one that it did not, as a foreign key does whose key was replaced.
+func (p *planner) needsAnother(m *match) bool {
+	before := p.ofHad.needs(m)
+	return slices.ContainsFunc(p.ofHave.needs(m), func(n *match) bool { return !slices.Contains(before, n) })
 }
 
 // altered reports whether somebody has renamed or redefined an object itself, and not that of the parent table.

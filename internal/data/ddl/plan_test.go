@@ -71,6 +71,7 @@ func TestMigrations(t *testing.T) {
 		{"sequences with the names of types", `CREATE SEQUENCE a; ALTER SEQUENCE a RENAME TO state; CREATE SEQUENCE b; CREATE DOMAIN b AS int;
 			CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY); CREATE DOMAIN t_id_seq AS int;
 			ALTER TABLE orders ALTER id ADD GENERATED ALWAYS AS IDENTITY; CREATE TYPE orders_id_seq AS ENUM ()`, "RENAME TO"},
+		{"key replaced under a foreign key", `ALTER TABLE users RENAME CONSTRAINT users_pkey TO k; ALTER TABLE users ALTER id TYPE bigint`, "FOREIGN KEY"},
 		{"wider key", `ALTER TABLE orders DROP CONSTRAINT orders_buyer_fkey; ALTER TABLE users ALTER id TYPE bigint; ALTER SEQUENCE users_id_seq AS bigint;
 			ALTER TABLE orders ALTER buyer TYPE bigint, ADD CONSTRAINT fk FOREIGN KEY (buyer) REFERENCES users DEFERRABLE INITIALLY DEFERRED`, "AS bigint, !destructive"},
 		{"volatile default", `ALTER TABLE users ADD token uuid DEFAULT gen_random_uuid()`, "!rewrites, from the author"},
