@@ -69,6 +69,8 @@ type markedColumn struct {
 	// identity is set for an identity column. byDefault is what a new row gets, as SQL; empty for NULL.
 	identity  bool
 	byDefault string
+	// first is set for a backfill: the value of the rows that have not got theirs, as SQL. Rows that keep it are not staged.
+	first string
 }
 
 // columnSQL describes column $2 of table $1.

@@ -39,11 +39,16 @@ func (r *Run) stage(ctx context.Context, node string, nth int, c *computedColumn
 		keys[i] = fmt.Sprint("k", i)
 	}
 	create := fmt.Sprintf(`CREATE SCHEMA %s; CREATE UNLOGGED TABLE %[1]s.staged (value text, %s text COLLATE "C")`, c.helper, strings.Join(keys, ` text COLLATE "C", `))
+	values := selectValues(tab, c.To.Name)
+	if c.backfill { // a comment outlasts the run, and a crash
+		create += fmt.Sprintf("; COMMENT ON TABLE %s.staged IS %s", c.helper, db.QuoteLiteral(firstValue(c.Change)))
+		values += " WHERE " + writtenSince(c.Change)
+	}
 	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
 		if err := conn.Exec(ctx, create).Close(); err != nil {
 			return err
 		}
-		if err := r.fetch(ctx, r.Work.Author, selectValues(tab, c.To.Name), func(rows db.Rows) error {
+		if err := r.fetch(ctx, r.Work.Author, values, func(rows db.Rows) error {
 			return conn.Exec(ctx, "INSERT INTO "+c.helper+".staged SELECT * FROM "+unnested(rows)).Close()
 		}); err != nil {
 			return err
@@ -58,14 +63,15 @@ func withIdentity(changes []ddl.Change, column *catalog.Object, l agreed.Lane) [
 	identity := slices.IndexFunc(l.Changes, func(c ddl.Change) bool {
 		return c.Stage == ddl.Build && c.To == column && strings.Contains(c.SQL[0], " AS IDENTITY")
 	})
-	if identity < 0 || column.Settings[catalog.Identity] == "" {
+	adding := slices.IndexFunc(changes, func(c ddl.Change) bool { return c.To == column && addsColumn(c) })
+	if identity < 0 || adding < 0 || column.Settings[catalog.Identity] == "" {
 		return changes
 	}
 	required := " DEFAULT 0 NOT NULL"
 	if name := column.Facts[catalog.NotNullName]; name != "" && l.Follower.Now.Major >= 18 {
 		required = " DEFAULT 0 CONSTRAINT " + schema.QuoteIdent(name) + " NOT NULL"
 	}
-	add := &changes[slices.IndexFunc(changes, func(c ddl.Change) bool { return c.To == column && addsColumn(c) })]
+	add := &changes[adding]
 	add.SQL = append([]string{
 		add.SQL[0] + required, "ALTER TABLE " + schema.QuoteTable(column.Table()) + " ALTER " + schema.QuoteIdent(column.Name) + " DROP DEFAULT",
 	}, l.Changes[identity].SQL...)
@@ -77,10 +83,28 @@ func helperOf(m mark.Schema) string { return fmt.Sprint(catalog.FillHelper, m.Ta
 
 // unfilled is the condition that a row has not got its value.
 func (c *markedColumn) unfilled(row string) string {
-	if c.identity {
-		return row + "." + schema.QuoteIdent(c.Name) + " = 0"
+	column := row + "." + schema.QuoteIdent(c.Name)
+	switch {
+	case c.identity:
+		return column + " = 0"
+	case c.beginsWithConstant():
+		return fmt.Sprintf("%s::text = %s::%s::text", column, c.first, c.Type)
 	}
-	return "num_nulls(" + row + "." + schema.QuoteIdent(c.Name) + ") > 0"
+	return "num_nulls(" + column + ") > 0"
+}
+
+func (c *markedColumn) beginsWithConstant() bool { return c.first != "" && c.first != "NULL" }
+
+// readHelper finds out whether the column's helper is that of a backfill. A row that it lacks then stays as it is.
+func (c *markedColumn) readHelper(ctx context.Context, helper string) error {
+	got, err := db.Query(ctx, c.to, `SELECT obj_description($1::regclass, 'pg_class')`, []byte(helper+".staged"))
+	if err != nil {
+		return postgres.Wrap(c.node, err)
+	}
+	if c.first = string(got[0][0]); c.first != "" {
+		c.byDefault = ""
+	}
+	return nil
 }
 
 // watch adds the trigger, in the transaction that has added the column.
@@ -92,6 +116,9 @@ func (r *Run) watch(ctx context.Context, conn *pgconn.PgConn, node string, colum
 	helper := helperOf(m)
 	if err := conn.Exec(ctx, fmt.Sprintf("ALTER SCHEMA %s RENAME TO %s; GRANT USAGE, CREATE ON SCHEMA %[2]s TO %[3]s; GRANT SELECT ON %[2]s.staged TO %[3]s",
 		column.helper, helper, schema.QuoteIdent(c.owner.Role))).Close(); err != nil {
+		return err
+	}
+	if err := c.readHelper(ctx, helper); err != nil {
 		return err
 	}
 	if _, err := owner.Run(ctx, conn, c.owner.Role, c.trigger(helper, column.To.Settings[catalog.NotNull] != "")...); err != nil {
@@ -115,7 +142,7 @@ func (c *markedColumn) trigger(helper string, required bool) []string {
 		body += "ELSE NEW." + name + " := " + c.byDefault + "; "
 	}
 	when := c.unfilled("NEW")
-	if !required {
+	if !required || c.beginsWithConstant() {
 		when += " AND " + c.unfilled("OLD")
 	}
 	return []string{
@@ -166,11 +193,14 @@ func (r *Run) fillColumn(ctx context.Context, node string, m mark.Schema) error 
 		return err
 	}
 	defer postgres.Hangup(c.to)
+	if err := c.readHelper(ctx, helperOf(m)); err != nil {
+		return err
+	}
 	if err := c.writeAs(ctx, m.Author); err != nil {
 		return err
 	}
 	staged := helperOf(m) + ".staged"
-	if err := r.fetch(ctx, node, "SELECT * FROM "+staged+" WHERE value IS NOT NULL", func(rows db.Rows) error {
+	if err := r.fetch(ctx, node, fmt.Sprintf("SELECT * FROM %s WHERE value IS NOT NULL OR %t", staged, c.beginsWithConstant()), func(rows db.Rows) error {
 		_, err := c.write(ctx, c.update(rows, c.unfilled("t")))
 		return err
 	}); err != nil || c.byDefault == "" {

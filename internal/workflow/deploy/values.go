@@ -24,10 +24,12 @@ type computedColumn struct {
 	// helper is the schema with those of a new column, and key what identifies their rows. Both are empty if there is no key.
 	helper string
 	key    []schema.KeyColumn
+	// backfill is set if the values are those of UPDATEs, which are on their way.
+	backfill bool
 }
 
 // filled reports whether it adds a column whose values the rows that are there have to get.
-func (c *computedColumn) filled() bool { return c.Op == ddl.Create && c.FromAuthor }
+func (c *computedColumn) filled() bool { return c.Op == ddl.Create && c.FromAuthor || c.backfill }
 
 // computed finds them. An author that has itself got a column from Healer has not rewritten the table, but has a mark.
 func (r *Run) computed(ctx context.Context, changes []ddl.Change) (out []*computedColumn, _ error) {
@@ -45,8 +47,14 @@ func (r *Run) computed(ctx context.Context, changes []ddl.Change) (out []*comput
 				return nil, err
 			}
 		}
-		if c.FromAuthor || c.Varies {
-			out = append(out, &computedColumn{Change: c})
+		column := &computedColumn{Change: c}
+		if !c.FromAuthor {
+			if column.backfill, err = r.backfilled(ctx, c); err != nil {
+				return nil, err
+			}
+		}
+		if c.FromAuthor || c.Varies || column.backfill {
+			out = append(out, column)
 		}
 	}
 	return out, nil
@@ -71,6 +79,7 @@ func (r *Run) expect(ctx context.Context, conn *pgconn.PgConn, node string, c *c
 	}
 	column, _ := tab.Column(c.To.Name)
 	sameKey := len(tab.Keys) > 0 && slices.EqualFunc(tab.Keys[0].Columns, c.key, func(a, b schema.KeyColumn) bool { return a.Name == b.Name })
+	c.backfill = c.backfill && sameKey // else the UPDATEs have to do
 	switch {
 	case c.filled() && !sameKey && db.IsTrue(got[0][2]):
 		return m, &topology.Fault{

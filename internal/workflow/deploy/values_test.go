@@ -12,8 +12,10 @@ import (
 	"healer/executor"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/workflow/deploy"
 	"healer/planner"
 	"healer/postgres"
+	"healer/topology"
 )
 
 // stallSchema has a table in which Healer's write of row 2500 waits for an advisory lock.
@@ -74,14 +76,19 @@ func TestClientsGoOnWhileAColumnIsFilled(t *testing.T) {
 // killedAfter runs the first plan until a step of that kind has ended on all nodes.
 func (l *lab) killedAfter(kind planner.StepKind) {
 	l.Helper()
+	plans, obs := l.plans()
+	l.killAfter(kind, plans[0], obs)
+}
+
+func (l *lab) killAfter(kind planner.StepKind, p deploy.Planned, obs topology.Observation) {
+	l.Helper()
 	l.failpoint = func(_ executor.At, s planner.Step) error {
 		if s.Kind != kind && s.Kind != planner.StepReserve {
 			return errors.New("killed")
 		}
 		return nil
 	}
-	plans, obs := l.plans()
-	if out := l.run(plans[0], obs); out.Err == nil || errors.Is(out.Err, context.DeadlineExceeded) {
+	if out := l.run(p, obs); out.Err == nil || errors.Is(out.Err, context.DeadlineExceeded) {
 		l.Fatalf("the run has ended with %v", out.Err)
 	}
 	l.failpoint = nil
@@ -105,6 +112,29 @@ func TestNewNumberedColumns(t *testing.T) {
 	l.all(`SELECT count(DISTINCT s), (SELECT count(DISTINCT n) FROM empty WHERE n > 0) FROM p`, "(5,3)")
 	l.all(`TABLE p`, "")
 	l.all(`TABLE empty`, "")
+}
+
+// The UPDATEs of the migration wait behind a disabled subscription, while clients write on a node that has the columns.
+func TestClientsEraseNoBackfill(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Tables: []string{"p"}, Schema: []string{`CREATE TABLE p (id int PRIMARY KEY, v text) PARTITION BY RANGE (id);
+		CREATE TABLE p1 PARTITION OF p DEFAULT; CREATE TABLE own (id int PRIMARY KEY); INSERT INTO own VALUES (1)`}})
+	l.Exec("n1", `INSERT INTO p SELECT generate_series(1, 4)`)
+	l.CaughtUp()
+	l.Exec("n1", `ALTER TABLE p ADD a int, ADD b text DEFAULT 'it''s'; ALTER TABLE p ALTER a SET DEFAULT 5; ALTER TABLE own ADD a int; UPDATE own SET a = 1;
+		UPDATE p SET a = id * 100, b = nullif('b' || id, 'b2') WHERE id < 4`)
+	plans, obs := l.plans()
+	l.Must(l.Mesh.Follow(t.Context(), "n2", "n1", false))
+	l.killAfter(planner.StepSchema, plans[0], obs)
+
+	l.Exec("n2", `UPDATE p SET v = 'meanwhile' WHERE id <> 3`)
+	l.Must(l.Mesh.Follow(t.Context(), "n2", "n1", true))
+	l.synced()
+	l.all(`SELECT id, a, b FROM p`, `(1,100,b1)(2,200,)(3,300,b3)(4,,it's)`)
+	if got := l.Text("n2", `SELECT own::text FROM own`); got != "(1,)" {
+		t.Errorf("a table that is not replicated has %s on n2", got)
+	}
 }
 
 func TestSurvivorPassesValuesOn(t *testing.T) {
