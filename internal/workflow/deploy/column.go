@@ -71,6 +71,9 @@ type markedColumn struct {
 	byDefault string
 	// first is set for a backfill: the value of the rows that have not got theirs, as SQL. Rows that keep it are not staged.
 	first string
+	// settled is set if replication does the rest once the staged values are written. The step values would make rows look
+	// newer than they are, and so decide their conflicts.
+	settled bool
 }
 
 // columnSQL describes column $2 of table $1.

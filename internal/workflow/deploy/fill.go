@@ -40,8 +40,8 @@ func (r *Run) stage(ctx context.Context, node string, nth int, c *computedColumn
 	}
 	create := fmt.Sprintf(`CREATE SCHEMA %s; CREATE UNLOGGED TABLE %[1]s.staged (value text, %s text COLLATE "C")`, c.helper, strings.Join(keys, ` text COLLATE "C", `))
 	values := selectValues(tab, c.To.Name)
-	if c.backfill { // a comment outlasts the run, and a crash
-		create += fmt.Sprintf("; COMMENT ON TABLE %s.staged IS %s", c.helper, db.QuoteLiteral(firstValue(c.Change)))
+	if c.backfill { // comments outlast the run, and a crash
+		create += fmt.Sprintf("; COMMENT ON TABLE %s.staged IS %s; COMMENT ON COLUMN %[1]s.staged.value IS 'varies: %[3]t'", c.helper, db.QuoteLiteral(firstValue(c.Change)), c.Varies)
 		values += " WHERE " + writtenSince(c.Change)
 	}
 	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
@@ -97,12 +97,12 @@ func (c *markedColumn) beginsWithConstant() bool { return c.first != "" && c.fir
 
 // readHelper finds out whether the column's helper is that of a backfill. A row that it lacks then stays as it is.
 func (c *markedColumn) readHelper(ctx context.Context, helper string) error {
-	got, err := db.Query(ctx, c.to, `SELECT obj_description($1::regclass, 'pg_class')`, []byte(helper+".staged"))
+	got, err := db.Query(ctx, c.to, `SELECT obj_description($1::regclass, 'pg_class'), col_description($1::regclass, 1) = 'varies: false'`, []byte(helper+".staged"))
 	if err != nil {
 		return postgres.Wrap(c.node, err)
 	}
 	if c.first = string(got[0][0]); c.first != "" {
-		c.byDefault = ""
+		c.byDefault, c.settled = "", db.IsTrue(got[0][1])
 	}
 	return nil
 }
@@ -175,8 +175,8 @@ func (r *Run) fill(ctx context.Context, node string) error {
 		return err
 	}
 	for _, helper := range helpers {
-		if i := slices.IndexFunc(marks, func(m mark.Schema) bool { return helperOf(m) == helper }); i >= 0 {
-			if err := r.fillColumn(ctx, node, marks[i]); err != nil {
+		if own := slices.DeleteFunc(slices.Clone(marks), func(m mark.Schema) bool { return helperOf(m) != helper }); len(own) > 0 {
+			if err := r.fillColumn(ctx, node, own); err != nil {
 				return err
 			}
 		}
@@ -187,7 +187,9 @@ func (r *Run) fill(ctx context.Context, node string) error {
 	return nil
 }
 
-func (r *Run) fillColumn(ctx context.Context, node string, m mark.Schema) error {
+// fillColumn gets the marks of one column, one for each peer.
+func (r *Run) fillColumn(ctx context.Context, node string, marks []mark.Schema) error {
+	m := marks[0]
 	c, err := r.openColumn(ctx, node, m)
 	if err != nil || c == nil {
 		return err
@@ -203,8 +205,14 @@ func (r *Run) fillColumn(ctx context.Context, node string, m mark.Schema) error 
 	if err := r.fetch(ctx, node, fmt.Sprintf("SELECT * FROM %s WHERE value IS NOT NULL OR %t", staged, c.beginsWithConstant()), func(rows db.Rows) error {
 		_, err := c.write(ctx, c.update(rows, c.unfilled("t")))
 		return err
-	}); err != nil || c.byDefault == "" {
+	}); err != nil {
 		return err
+	}
+	if c.settled {
+		return r.forget(ctx, node, marks)
+	}
+	if c.byDefault == "" {
+		return nil
 	}
 	// The rows are all found before the first is locked.
 	_, err = c.write(ctx, fmt.Sprintf(`UPDATE %s t SET %s = DEFAULT WHERE ctid = ANY (ARRAY(SELECT ctid FROM %[1]s t WHERE %[3]s))

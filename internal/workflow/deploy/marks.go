@@ -48,12 +48,19 @@ func (r *Run) marks(ctx context.Context, node string) ([]mark.Schema, error) {
 // unmark removes those of a node's marks that done selects.
 func (r *Run) unmark(ctx context.Context, node string, done func(mark.Schema) bool) error {
 	marks, err := r.marks(ctx, node)
+	if err != nil {
+		return err
+	}
+	return r.forget(ctx, node, slices.DeleteFunc(marks, func(m mark.Schema) bool { return !done(m) }))
+}
+
+func (r *Run) forget(ctx context.Context, node string, marks []mark.Schema) error {
 	for _, m := range marks {
-		if err == nil && done(m) {
-			err = r.Engine.ForgetMark(ctx, node, m.Peer, m.Name(r.Servers[node].Database()))
+		if err := r.Engine.ForgetMark(ctx, node, m.Peer, m.Name(r.Servers[node].Database())); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // release lets the last changes of the old shape arrive, refreshes what had to wait for a drop, and removes the marks.

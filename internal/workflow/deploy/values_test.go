@@ -6,15 +6,18 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"healer/executor"
+	"healer/internal/data/agreed"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/workflow/deploy"
 	"healer/planner"
 	"healer/postgres"
+	"healer/postgres/mark"
 	"healer/topology"
 )
 
@@ -128,6 +131,11 @@ func TestClientsEraseNoBackfill(t *testing.T) {
 	l.Must(l.Mesh.Follow(t.Context(), "n2", "n1", false))
 	l.killAfter(planner.StepSchema, plans[0], obs)
 
+	marks, err := agreed.Marks(t.Context(), l.Servers["n2"])
+	l.Must(err)
+	if slices.ContainsFunc(marks, func(m mark.Schema) bool { return m.Column == 4 }) {
+		t.Errorf("the values of b are to be copied once more: %v", marks)
+	}
 	l.Exec("n2", `UPDATE p SET v = 'meanwhile' WHERE id <> 3`)
 	l.Must(l.Mesh.Follow(t.Context(), "n2", "n1", true))
 	l.synced()
