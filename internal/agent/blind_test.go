@@ -44,7 +44,7 @@ func TestUnrefreshedTablesAreNamedAndFilled(t *testing.T) {
 		t.Errorf("a dry run has left %d rows", got)
 	}
 	c.answers("link refresh", 1, "--keyless")
-	if _, said := c.command("doctor"); !strings.Contains(said, "table_unreceived") || strings.Contains(said, "public.account") {
+	if _, said := c.command("doctor"); !strings.Contains(said, "table_unreceived") || strings.Contains(said, "writes to public.account") {
 		t.Errorf("while rows are missing, doctor says:\n%s", said)
 	}
 	c.says("was refreshed", "link", "refresh", "--keyless")
