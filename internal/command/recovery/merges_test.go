@@ -7,6 +7,7 @@ import (
 
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/engine"
+	"healer/postgres/mark"
 )
 
 func TestMergesLoseNothing(t *testing.T) {
@@ -25,6 +26,7 @@ func TestMergesLoseNothing(t *testing.T) {
 		{"an update of the row that goes", updatedDuringMerge},
 		{"an update of the row that was not chosen", updatedDuringChoice},
 		{"a deleted child", childDeletedDuringMerge},
+		{"a child that was merged without a node", childMergedEarlier},
 		{"upserts by a number", upsertsByNumber},
 		{"a key that was counted up", countedKey},
 		{"one key and two addresses", twoAddresses},
@@ -76,6 +78,18 @@ func childDeletedDuringMerge(l *lab) {
 	)
 	l.duringMerge("tagged", "DELETE FROM pins; DELETE FROM tagged WHERE post IN (1, 3) AND tag = 1", "link heal --yes")
 	l.has("tagged: (2,2)(3,2)", "pins: ")
+}
+
+// n2 has given a child its new key while n1 was away, and a comparison has since taken the old one from n1.
+func childMergedEarlier(l *lab) {
+	l.concurrently("n1: INSERT INTO tags VALUES (1, 'sale'); INSERT INTO tagged VALUES (1, 1)", "n2: INSERT INTO tags VALUES (2, 'sale')")
+	merge, err := l.Mesh.Node("n2").Connect(l.Context())
+	l.Must(err)
+	origin := "'" + mark.Repair("n2") + "'"
+	l.Must(merge.PgConn().Exec(l.Context(), "SELECT pg_replication_origin_create("+origin+") WHERE pg_replication_origin_oid("+origin+") IS NULL; COMMIT; "+
+		"SELECT pg_replication_origin_session_setup("+origin+"); INSERT INTO tagged VALUES (9, 2); COMMIT; SELECT pg_replication_origin_session_reset()").Close(), merge.Close(l.Context()))
+	l.healer(0, "link heal --yes")
+	l.has("tagged: (1,2)(9,2)")
 }
 
 // upsertsByNumber has keys that come from elsewhere, rows that are alike, and a table whose rows are always one thing.

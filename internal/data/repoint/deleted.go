@@ -14,14 +14,16 @@ import (
 )
 
 // A child whose key contains its parent gets another key. A DELETE that is on its way then misses it, and the node that has
-// deleted the child seems never to have got it. Only that node's log shows the deletion, under the old key.
+// deleted the child seems never to have got it. Only that node's log shows the deletion, under the old key. A node that was away
+// during a merge may lack the child too: a comparison can take the old key from it before it is merged.
 
-// Deletion is a client's DELETE of a child, with the key that the child has got on other nodes.
-type Deletion struct {
+// Lacking is a child that has got a new key on some nodes, and that another node does not have.
+type Lacking struct {
 	Table   topology.TableName
 	Columns []string
 	Key     keyset.Key
-	By      keyset.Stamp
+	// Deleted is nil unless a client has deleted it there, under its old key.
+	Deleted *keyset.Stamp
 }
 
 // rekeyed is a child that may have got its key by a merge.
@@ -36,8 +38,8 @@ type rekeyed struct {
 // rekeyedRows has such children by their table and the ID of their key.
 type rekeyedRows map[topology.TableName]map[string]*rekeyed
 
-// Deletions finds the children of merged rows that a client has deleted on one node, while others have given them a new key.
-func (w *Writer) Deletions(ctx context.Context, merges []topology.Duplicate) (out []Deletion, err error) {
+// Lacking finds such children of merged rows.
+func (w *Writer) Lacking(ctx context.Context, merges []topology.Duplicate) (out []Lacking, err error) {
 	all := rekeyedRows{}
 	for _, n := range w.nodes {
 		if err := n.findRekeyed(ctx, merges, all); err != nil {
@@ -47,7 +49,7 @@ func (w *Writer) Deletions(ctx context.Context, merges []topology.Duplicate) (ou
 	for name, rows := range all {
 		for _, n := range w.nodes {
 			elsewhere := slices.DeleteFunc(slices.Collect(maps.Values(rows)), func(c *rekeyed) bool { return c.on[n.Node] })
-			found, err := n.deletions(ctx, name, elsewhere)
+			found, err := n.missing(ctx, name, elsewhere)
 			if err != nil && !refuses(err) {
 				return nil, n.Wrap(err)
 			}
@@ -130,9 +132,9 @@ func (c *rekeyed) had(t *table, parent integrity.Row) {
 	}
 }
 
-// deletions asks the node's log about those of the children that it lacks. Where Healer has taken the old key away itself,
-// that has no later time than the new one.
-func (n *node) deletions(ctx context.Context, name topology.TableName, children []*rekeyed) (out []Deletion, err error) {
+// missing returns those of the children that the node lacks, and asks its log about them. Where Healer has taken the old key
+// away itself, that has no later time than the new one.
+func (n *node) missing(ctx context.Context, name topology.TableName, children []*rekeyed) (out []Lacking, err error) {
 	if len(children) == 0 {
 		return nil, nil
 	}
@@ -147,6 +149,7 @@ func (n *node) deletions(ctx context.Context, name topology.TableName, children 
 	var keys []keyset.Key
 	var versions []*conflict.Version
 	for _, c := range children {
+		out = append(out, Lacking{Table: name, Columns: t.keyColumns(), Key: t.keyOf(c.keys[0])})
 		for _, former := range c.keys[1:] {
 			of, keys, versions = append(of, c), append(keys, t.keyOf(former)), append(versions, &conflict.Version{})
 		}
@@ -154,7 +157,7 @@ func (n *node) deletions(ctx context.Context, name topology.TableName, children 
 	err = n.witness.Consult(ctx, t.Table, t.key, keys, versions)
 	for i, v := range versions {
 		if v.Absence == conflict.Logged && v.Stamp.At > of[i].written {
-			out = append(out, Deletion{Table: name, Columns: t.keyColumns(), Key: t.keyOf(of[i].keys[0]), By: v.Stamp})
+			out = append(out, Lacking{Table: name, Columns: t.keyColumns(), Key: t.keyOf(of[i].keys[0]), Deleted: &v.Stamp})
 		}
 	}
 	return out, err

@@ -82,7 +82,7 @@ func (m *marked) settle(ctx context.Context, barrier bykey.Barrier) (err error) 
 			return err
 		}
 		if !res.Again {
-			if err := m.contestDeleted(ctx, verdicts); err != nil {
+			if err := m.contestLacking(ctx, verdicts); err != nil {
 				return err
 			}
 			m.unfinished = false
@@ -95,7 +95,7 @@ func (m *marked) settle(ctx context.Context, barrier bykey.Barrier) (err error) 
 			return err
 		}
 	}
-	return m.contestDeleted(ctx, verdicts)
+	return m.contestLacking(ctx, verdicts)
 }
 
 func (m *marked) review(ctx context.Context) ([]duplicate.Verdict, error) {

@@ -36,8 +36,8 @@ func (m *marked) contestMoved(ctx context.Context) error {
 	return err
 }
 
-// contestDeleted tells the comparison of the children that clients have deleted during the merges. It would put them back.
-func (m *marked) contestDeleted(ctx context.Context, verdicts []duplicate.Verdict) error {
+// contestLacking has the children compared that a node lacks after the merges, and names those that clients have deleted.
+func (m *marked) contestLacking(ctx context.Context, verdicts []duplicate.Verdict) error {
 	var merged []topology.Duplicate
 	for _, v := range independent(verdicts) {
 		if v.Outcome == duplicate.Merge {
@@ -47,12 +47,12 @@ func (m *marked) contestDeleted(ctx context.Context, verdicts []duplicate.Verdic
 	if len(merged) == 0 {
 		return nil
 	}
-	deletions, err := m.writer.Deletions(ctx, merged)
+	lacking, err := m.writer.Lacking(ctx, merged)
 	if err != nil {
 		return err
 	}
-	for _, d := range deletions {
-		m.moved = append(m.moved, movedKey{table: d.Table, columns: d.Columns, key: d.Key, deleted: &d.By})
+	for _, d := range lacking {
+		m.moved = append(m.moved, movedKey{table: d.Table, columns: d.Columns, key: d.Key, deleted: d.Deleted})
 	}
 	return m.contestMoved(ctx)
 }
