@@ -117,6 +117,12 @@ func (h *History) Problem() error {
 // Without columns, it only says how far the log of the table reaches.
 // A log that cannot be read adds nothing, and is no error: see Problem.
 func (n Node) Consult(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
+	return n.consult(ctx, tab, columns, keys, versions, false)
+}
+
+// consult is Consult. If only the times are wanted, a log that already has these versions is not opened again: that takes
+// two new sessions and a slot, and the server decodes anew all that the slot keeps.
+func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version, timesOnly bool) error {
 	h := n.History
 	if h == nil || len(keys) == 0 {
 		return nil
@@ -131,18 +137,19 @@ func (n Node) Consult(ctx context.Context, tab *schema.Table, columns []schema.K
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if n.Seen.IsZero() || !h.opened.After(n.Seen) || h.problem != nil {
+	relation, hash := uint32(id), newKeyHash(h.seed, columns) //nolint:gosec // an oid
+	current := !n.Seen.IsZero() && h.opened.After(n.Seen) || timesOnly && h.endsWith(relation, hash, keys, versions)
+	if !current || h.problem != nil {
 		h.opened = time.Now()
 		h.problem = h.readOn(ctx, n, nil)
 	}
 	if h.problem != nil {
 		return ctx.Err()
 	}
-	t, since := h.table(uint32(id)), int64(0) //nolint:gosec // an oid
+	t, since := h.table(relation), int64(0)
 	if at := h.since(tab.Name); !at.IsZero() {
 		since = keyset.Micros(at)
 	}
-	hash := newKeyHash(h.seed, columns)
 	legible := t.key == nil || slices.Equal(t.key, hash.names)
 	for i, v := range versions {
 		row := hash.of(keys[i])
@@ -169,6 +176,21 @@ func (n Node) Consult(ctx context.Context, tab *schema.Table, columns []schema.K
 		}
 	}
 	return nil
+}
+
+// endsWith reports whether each of the versions bears the stamp of the last change of its row that was read.
+func (h *History) endsWith(relation uint32, hash keyHash, keys []keyset.Key, versions []*conflict.Version) bool {
+	t := h.tables[relation]
+	if t == nil || !slices.Equal(t.key, hash.names) {
+		return false
+	}
+	for i, v := range versions {
+		c, found := t.last[hash.of(keys[i])]
+		if !found || c.deleted || c.at == 0 || v.Stamp != (keyset.Stamp{At: c.at, Author: h.authors[c.author]}) {
+			return false
+		}
+	}
+	return true
 }
 
 // changed adds the last change of a row to its version.

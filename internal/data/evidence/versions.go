@@ -50,17 +50,19 @@ func ParseVersions(got db.Rows, authors map[uint32]string, found func(int, confl
 	return nil
 }
 
-// Date is Vouch, and Consult if that leaves a version without its time.
+// Date is Vouch, and Consult for the versions that this leaves without their time: all, once transaction ids have wrapped around.
 func (n Node) Date(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
 	if err := n.Vouch(ctx, columns, keys, versions); err != nil {
 		return err
 	}
-	for _, v := range versions {
+	var undated []*conflict.Version
+	var theirs []keyset.Key
+	for i, v := range versions {
 		if v.Present && !v.Dated() {
-			return n.Consult(ctx, tab, columns, keys, versions)
+			undated, theirs = append(undated, v), append(theirs, keys[i])
 		}
 	}
-	return nil
+	return n.consult(ctx, tab, columns, theirs, undated, true)
 }
 
 // DateOther is Date for a row that has a unique value which another one needs.

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -8,7 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"healer/internal/data/conflict"
+	"healer/internal/data/db"
 	"healer/internal/data/evidence"
+	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
@@ -51,9 +56,9 @@ type rig struct {
 	e      *engine.Engine
 }
 
-func newRig(t *testing.T) rig {
+func newRig(t *testing.T, o localpg.ServerOptions) rig {
 	t.Helper()
-	r := rig{T: t, pg: pgtest.Server(t, localpg.ServerOptions{})}
+	r := rig{T: t, pg: pgtest.Server(t, o)}
 	r.exec(grants.Script("least"))
 	down, err := postgres.Open("n2", "postgres://"+pgtest.Addr(t)+"/app")
 	r.try(err)
@@ -109,7 +114,7 @@ func (r rig) read(from topology.LSN) (log evidence.Log, inserts int) {
 
 func TestSince(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r := newRig(t, localpg.ServerOptions{})
 	for _, name := range []string{"plain", "rewritten", "former", "added", "filtered", "appended", "young"} {
 		r.exec("CREATE TABLE " + name + " (id int PRIMARY KEY, v int)")
 	}
@@ -150,4 +155,45 @@ func TestSince(t *testing.T) {
 	if _, inserts = r.read(log.Until); inserts != 1 {
 		t.Errorf("%d inserts after the young publication was made, want 1", inserts)
 	}
+}
+
+// After a wraparound only the log dates a row. If each conflict of a backlog opened it, the backlog would grow faster than
+// it is applied.
+func TestDatingOpensTheLogOnlyForLaterWrites(t *testing.T) {
+	t.Parallel()
+	r, ctx := newRig(t, localpg.ServerOptions{Epoch: 1}), t.Context()
+	r.exec("CREATE TABLE item (id int PRIMARY KEY, v int)", "GRANT SELECT ON item TO least", "CREATE PUBLICATION mesh FOR TABLE item")
+	r.keep()
+	r.exec("INSERT INTO item VALUES (1)", "BEGIN; SAVEPOINT s; INSERT INTO item VALUES (2); RELEASE s; COMMIT")
+	conn, err := r.server.Session(ctx)
+	r.try(err)
+	defer postgres.Hangup(conn)
+	r.try(db.Configure(ctx, conn, db.TextSettings()))
+	authors, err := db.ReadAuthors(ctx, conn, "n1", nil)
+	r.try(err)
+	tab, err := schema.ReadTable(ctx, conn, topology.TableName{Schema: "public", Name: "item"})
+	r.try(err)
+
+	opened, key := 0, tab.KeyOn([]string{"id"})
+	node := evidence.Node{Name: "n1", Conn: conn, History: evidence.NewHistory(func(ctx context.Context, from topology.LSN) (evidence.Log, error) {
+		opened++
+		return Open(r.e, r.server, "n1")(ctx, from)
+	}, r.server.Session)}
+	date := func(id string, wantOpened int) {
+		t.Helper()
+		var v conflict.Version
+		keys := []keyset.Key{{id}}
+		sql := "SELECT " + evidence.VersionOf("t.xmin", "NULL") + " FROM " + schema.JoinKeys(tab, key)
+		r.try(evidence.ReadVersions(ctx, conn, authors, sql, schema.KeyArrays(keys), func(_ int, found conflict.Version) { v = found }))
+		committed := v.Stamp
+		r.try(node.Date(ctx, tab, key, keys, []*conflict.Version{&v}))
+		if !v.Dated() || v.Stamp != committed || opened != wantOpened {
+			t.Errorf("row %s is %+v after the log was opened %d times, want the stamp %v after %d", id, v, opened, committed, wantOpened)
+		}
+	}
+	date("1", 1)
+	date("2", 1)
+	r.exec("UPDATE item SET v = 1 WHERE id = 2")
+	date("1", 1)
+	date("2", 2)
 }
