@@ -22,7 +22,8 @@ func ddl(ctx context.Context, w World, _ Fault, a *Active) error {
 	if err != nil {
 		return err
 	}
-	return roll(ctx, w, a, table+" got the column "+last, politely(`alter table `+table+` add column if not exists `+identifier(last)+` int`))
+	// Where a release has renamed the table, the agents carry the column.
+	return roll(ctx, w, a, table+" got the column "+last, politely(`alter table if exists `+table+` add column if not exists `+identifier(last)+` int`))
 }
 
 // anyNode queries the nodes one after the other until one answers.
