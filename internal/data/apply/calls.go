@@ -163,6 +163,9 @@ func (c *Calls) finished(ctx context.Context) error {
 // Drain applies every complete transaction and waits for it. An open one stays open.
 func (c *Calls) Drain(ctx context.Context) error { return c.noteError(c.drained(ctx)) }
 
+// Abort rolls back the transaction that an error has left open, so that another pass can begin.
+func (c *Calls) Abort(ctx context.Context) error { return c.abort(ctx) }
+
 func (c *Calls) drained(ctx context.Context) error {
 	if c.aborted {
 		if c.inFlight == nil {

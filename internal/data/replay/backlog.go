@@ -1,6 +1,7 @@
 package replay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -22,6 +23,7 @@ type ownLog struct {
 	calls   *apply.Calls
 	// reshaper is nil unless the gap is Migrated.
 	reshaper *reshaper
+	doomed   *doomed
 	casts    wal.PerRelation[map[int]string]
 	// end is that of the last transaction that was read, void that of the last of which a migration has left nothing to apply.
 	end, void topology.LSN
@@ -35,13 +37,14 @@ func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Bac
 	report, clashes := apply.Report{From: s.Progress()}, apply.NewClashes()
 	gap.Source, clashes.Referee = gap.Origin, backlog
 	var void topology.LSN
+	var doomed doomed
 	err := errAgain
 	for errors.Is(err, errAgain) {
 		var stream *wal.Stream
 		if stream, err = open(ctx, backlog.Read); err != nil {
 			break
 		}
-		l := &ownLog{backlog: backlog, session: s}
+		l := &ownLog{backlog: backlog, session: s, doomed: &doomed}
 		err = l.pass(ctx, stream, gap, &report, clashes)
 		void = max(void, l.void)
 		_ = stream.Close(context.WithoutCancel(ctx)) // it was only read
@@ -75,6 +78,9 @@ func (l *ownLog) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *
 	if clashed && c.Duplicate() && !clashes.Tables[c.Op.Table.Tab.Name] {
 		clashes.Tables[c.Op.Table.Tab.Name] = true
 		return errAgain
+	}
+	if l.doomed.giveUp(err) {
+		return cmp.Or(l.calls.Abort(ctx), errAgain)
 	}
 	return err
 }

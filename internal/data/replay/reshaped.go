@@ -2,6 +2,7 @@ package replay
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -28,6 +29,29 @@ type Dropping struct {
 	Column string
 }
 
+// doomed is about the tables and columns that F has dropped, and T is about to. Their changes are applied, so that T saves
+// their last values. But F may have altered them before it dropped them, which no catalog shows any more: once T has refused
+// a change, they are left out.
+type doomed struct{ met, leftOut bool }
+
+// giveUp reports whether a pass that has ended so is to be repeated without them.
+func (d *doomed) giveUp(err error) bool {
+	if f, ok := errors.AsType[*topology.Fault](err); !ok || f.Class != topology.Permanent || !d.met || d.leftOut {
+		return false
+	}
+	d.leftOut = true
+	return true
+}
+
+// forgoes reports whether T does without the changes of something that F has dropped.
+func (l *ownLog) forgoes(d Dropping) bool {
+	if !slices.Contains(l.gap.Dropping, d) {
+		return false
+	}
+	l.doomed.met = true
+	return l.doomed.leftOut
+}
+
 // addedSQL selects the columns of table $1 that gave existing rows a value, without a rewrite, when they were added.
 // A partitioned table has that value in its partitions.
 const addedSQL = `SELECT attname, atttypid, min((attmissingval::text::text[])[1]) FROM pg_attribute
@@ -50,7 +74,7 @@ func (l *ownLog) reshape(ctx context.Context, f *relation) error {
 	}
 	l.leaveOutDropping(m)
 	switch {
-	case now.Dropped && (now.Replaced || m.old == nil):
+	case now.Dropped && (now.Replaced || m.old == nil || l.forgoes(Dropping{Table: now.Rel.Table})):
 		f.ignore()
 		return nil
 	case m.lacks() != "":
@@ -63,6 +87,11 @@ func (l *ownLog) reshape(ctx context.Context, f *relation) error {
 		}
 	}
 	f.named = m.forTarget()
+	for i, c := range now.Rel.Columns {
+		if c.Dropped && !f.named.Columns[i].Dropped && l.forgoes(Dropping{now.Rel.Table, f.named.Columns[i].Name}) {
+			f.named.Columns[i] = c
+		}
+	}
 	return l.reshaper.readAdded(ctx, m)
 }
 
