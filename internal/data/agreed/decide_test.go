@@ -94,6 +94,36 @@ func TestDecide(t *testing.T) {
 	}
 }
 
+// The file has the bases of a large schema as edits of an earlier one.
+func TestFileOfEdits(t *testing.T) {
+	t.Parallel()
+	var many string
+	for i := range 100 {
+		many += fmt.Sprintf(" t%d:%d", i, 100+i)
+	}
+	moment := func(n1, n2, n3 string) agreed.Question { return question(n1 + many + "|" + many + n2 + "|" + n3 + many) }
+	m, file := agreed.New(), filepath.Join(t.TempDir(), "agreed")
+	for _, q := range []agreed.Question{moment("a:1 b:2", " a:1 b:2", "a:1 b:2"), moment("c:1:text d:3", " c:1:text d:3", "a:1 b:2")} {
+		m.Learn(q.Now)
+		if err := m.Save(file); err != nil {
+			t.Fatal(err)
+		}
+	}
+	back, err := agreed.Open(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "n1>n2 rename e, n1>n3 rename e, n1>n3 create d, n1>n3 alter column public.e.c, n1>n3 drop b"
+	q := moment("e:1:text d:3", " c:1:text d:3", "a:1 b:2")
+	q.Sound = []string{"n1", "n3"}
+	for _, memory := range []*agreed.Memory{m, back} {
+		memory.Learn(q.Now)
+		if got := summary(memory.Decide(q)); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}
+
 func summary(d agreed.Decision) string {
 	var out []string
 	for _, w := range d.Works {

@@ -1,10 +1,13 @@
 package agreed
 
 import (
+	"bytes"
+	"cmp"
 	"compress/gzip"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -14,18 +17,20 @@ import (
 	"healer/internal/data/catalog"
 )
 
-// stored is the content of the file. Each snapshot is in it once.
+// stored is the content of the file, a stream of JSON values: first this one, then each of its Schemas.
 type stored struct {
 	Witnesses map[string]Witness  `json:"witnesses"`
 	Bases     []storedBase        `json:"bases"`
-	Schemas   []*catalog.Snapshot `json:"schemas"`
+	Schemas   []*catalog.Snapshot `json:"schemas,omitempty"`
 }
 
 type storedBase struct {
-	Node   string `json:"node"`
-	Peer   string `json:"peer"`
-	Turn   int64  `json:"turn"`
-	Schema int    `json:"schema"`
+	Node string `json:"node"`
+	Peer string `json:"peer"`
+	Turn int64  `json:"turn"`
+	// The base is this one of the schemas after the Edit, if there is any.
+	Schema int   `json:"schema"`
+	Edit   *edit `json:"edit,omitempty"`
 }
 
 // File is where the agent with that data directory keeps its Memory.
@@ -44,10 +49,14 @@ func Open(path string) (*Memory, error) {
 	maps.Copy(m.witnesses, s.Witnesses)
 	for _, b := range s.Bases {
 		whole := slices.ContainsFunc(s.Bases, func(o storedBase) bool { return o.Node == b.Peer && o.Peer == b.Node })
-		if b.Schema < 0 || b.Schema >= len(s.Schemas) || s.Schemas[b.Schema] == nil || !whole {
+		var schema *catalog.Snapshot
+		if b.Schema >= 0 && b.Schema < len(s.Schemas) {
+			schema = b.Edit.apply(s.Schemas[b.Schema])
+		}
+		if schema == nil || !whole {
 			return New(), fmt.Errorf("%s: the agreement of %s and %s is incomplete", path, b.Node, b.Peer)
 		}
-		m.bases[pair{b.Node, b.Peer}], m.turn = base{schema: s.Schemas[b.Schema], turn: b.Turn}, max(m.turn, b.Turn)
+		m.bases[pair{b.Node, b.Peer}], m.turn = base{schema: schema, turn: b.Turn}, max(m.turn, b.Turn)
 	}
 	return m, nil
 }
@@ -62,8 +71,19 @@ func read(path string) (s stored, _ error) {
 	if err != nil {
 		return s, err
 	}
-	err = json.NewDecoder(z).Decode(&s)
-	return s, err
+	values := json.NewDecoder(z)
+	if err := values.Decode(&s); err != nil {
+		return s, err
+	}
+	for {
+		var schema *catalog.Snapshot
+		if err := values.Decode(&schema); errors.Is(err, io.EOF) {
+			return s, nil
+		} else if err != nil {
+			return s, err
+		}
+		s.Schemas = append(s.Schemas, schema)
+	}
 }
 
 // Save replaces the file atomically, if there is anything new.
@@ -71,21 +91,48 @@ func (m *Memory) Save(path string) error {
 	if !m.unsaved {
 		return nil
 	}
-	s := stored{Witnesses: m.witnesses}
-	for p, b := range m.bases {
-		if !slices.Contains(s.Schemas, b.schema) {
-			s.Schemas = append(s.Schemas, b.schema)
-		}
-		s.Bases = append(s.Bases, storedBase{p.Node, p.Peer, b.turn, slices.Index(s.Schemas, b.schema)})
+	content, err := m.encode()
+	if err != nil {
+		return err
 	}
 	f, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	z := gzip.NewWriter(f)
-	if err = errors.Join(json.NewEncoder(z).Encode(s), z.Close(), f.Sync(), f.Close()); err == nil {
+	_, err = f.Write(content)
+	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
 		err = os.Rename(f.Name(), path)
 	}
 	m.unsaved = err != nil
 	return err
+}
+
+// encode packs anew only the grounds that no longer fit the latest base of their database.
+func (m *Memory) encode() ([]byte, error) {
+	s, grounds := stored{Witnesses: m.witnesses}, map[string]*ground{}
+	var order []*ground
+	var packed []byte
+	for _, p := range slices.SortedFunc(maps.Keys(m.bases), func(a, b pair) int { return cmp.Compare(m.bases[b].turn, m.bases[a].turn) }) {
+		b := m.bases[p]
+		g := grounds[b.schema.Database]
+		if g == nil {
+			var err error
+			if g, err = m.grounds[b.schema.Database].fitting(b.schema); err != nil {
+				return nil, err
+			}
+			grounds[b.schema.Database], order, packed = g, append(order, g), append(packed, g.packed...)
+		}
+		s.Bases = append(s.Bases, storedBase{p.Node, p.Peer, b.turn, slices.Index(order, g), g.editFor(b.schema)})
+	}
+	m.grounds = grounds
+	first, err := pack(s)
+	return append(first, packed...), err
+}
+
+// pack returns a value as a member of a gzip file.
+func pack(value any) ([]byte, error) {
+	var b bytes.Buffer
+	z := gzip.NewWriter(&b)
+	err := errors.Join(json.NewEncoder(z).Encode(value), z.Close())
+	return b.Bytes(), err
 }

@@ -17,6 +17,8 @@ type Memory struct {
 	// turn counts the agreements. unsaved is set if the file lacks one, or a witness.
 	turn    int64
 	unsaved bool
+	// grounds has, by database, the schemas that the file has in full.
+	grounds map[string]*ground
 }
 
 // pair is a node, as seen from a peer.
