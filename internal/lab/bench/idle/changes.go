@@ -18,8 +18,10 @@ const (
 	betweenChanges = 15 * time.Second
 )
 
-// timeChanges makes additive changes on the nodes in turn, and prints how long it takes until all have each, with a row that needs it.
-func timeChanges(ctx context.Context, mesh *localpg.Mesh, changes int, out io.Writer) error {
+// timeChanges makes additive changes on the nodes in turn, and prints how long it takes until all have each, with a row that needs it,
+// and how much processor time goes into that.
+func timeChanges(ctx context.Context, c *localcluster.Cluster, changes int, out io.Writer) error {
+	mesh := c.Mesh
 	kinds := []struct{ name, sql, arrived string }{
 		{"column", "alter table item add c%[1]d int; insert into item (id, c%[1]d) values (%[1]d, 1)", "select count(c%d) = 1 from item"},
 		{"table", "create table new%[1]d (id serial primary key); insert into new%[1]d default values", "select count(*) = 1 from new%d"},
@@ -27,6 +29,10 @@ func timeChanges(ctx context.Context, mesh *localpg.Mesh, changes int, out io.Wr
 	}
 	for i := range changes {
 		kind, author := kinds[i%len(kinds)], mesh.Nodes()[(i+i/len(kinds))%len(mesh.Nodes())]
+		before, err := read(ctx, mesh, c.Agents())
+		if err != nil {
+			return err
+		}
 		if _, err := author.Exec(ctx, fmt.Sprintf(kind.sql, i)); err != nil {
 			return err
 		}
@@ -34,7 +40,13 @@ func timeChanges(ctx context.Context, mesh *localpg.Mesh, changes int, out io.Wr
 		if err := awaitAll(ctx, mesh, fmt.Sprintf(kind.arrived, i)); err != nil {
 			return fmt.Errorf("new %s: %w", kind.name, err)
 		}
-		fmt.Fprintf(out, "a new %s of %s is on all nodes after %.1f s\n", kind.name, author.Name(), time.Since(began).Seconds())
+		took := time.Since(began)
+		after, err := read(ctx, mesh, c.Agents())
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(out, "a new %s of %s is on all nodes after %.1f s; processor time of all agents %.1f s, of all servers %.1f s\n",
+			kind.name, author.Name(), took.Seconds(), after.agents-before.agents, after.servers-before.servers)
 		if err := postgres.Pause(ctx, betweenChanges); err != nil {
 			return err
 		}

@@ -82,7 +82,7 @@ func withAgents(ctx context.Context, o options, mesh *localpg.Mesh, alone readin
 	if o.changes > 0 { // with many tables these take long
 		fmt.Fprintf(out, "%s:\n%s\n", o.program, results{[]result{rest}}.table())
 	}
-	return rest, timeChanges(ctx, mesh, o.changes, out)
+	return rest, timeChanges(ctx, c, o.changes, out)
 }
 
 // reading holds sums over all nodes: seconds of processor time, and counters.
