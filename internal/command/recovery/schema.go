@@ -139,7 +139,7 @@ func (m *cluster) readSchemas(ctx context.Context, o schemaOrder, w planner.Worl
 		return nil, q, &topology.Fault{Code: string(planner.NodeNotReady), Node: o.from, Hint: "healer status", Err: errors.New("it does not take part in the mesh now")}
 	}
 	for _, node := range followers {
-		now, err := deploy.Read(ctx, m.Servers[node], m.Config.Schema.Local)
+		now, err := deploy.Read(ctx, m.Servers[node], m.Config.Schema.Local, nil)
 		if err == nil {
 			q.Now[node], err = memory.Check(ctx, m.Servers[node], now)
 		}

@@ -91,7 +91,7 @@ func read(ctx context.Context, c *config.Config) (map[string]*catalog.Snapshot, 
 	defer r.Close()
 	source, got := drift.Source{Servers: r.Servers, Local: c.Schema.Local}, make([]*catalog.Snapshot, len(c.Nodes))
 	errs := parallel.Errors(c.Names(), func(i int, name string) (err error) {
-		got[i], err = source.Schema(ctx, name)
+		got[i], err = source.Schema(ctx, name, nil)
 		return err
 	})
 	schemas := map[string]*catalog.Snapshot{}

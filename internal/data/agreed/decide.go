@@ -153,8 +153,10 @@ func (l Lane) allowed(all []ddl.Change) []ddl.Change {
 
 // Again is the lane for a newer schema of its node.
 func (l Lane) Again(now *catalog.Snapshot) Lane {
-	l.Follower.Now = now
-	l.Changes = l.allowed(ddl.Plan(l.Author, l.Follower))
+	if now.Sign != l.Follower.Now.Sign {
+		l.Follower.Now = now
+		l.Changes = l.allowed(ddl.Plan(l.Author, l.Follower))
+	}
 	return l
 }
 

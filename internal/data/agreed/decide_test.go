@@ -101,7 +101,9 @@ func TestFileOfEdits(t *testing.T) {
 	for i := range 100 {
 		many += fmt.Sprintf(" t%d:%d", i, 100+i)
 	}
-	moment := func(n1, n2, n3 string) agreed.Question { return question(n1 + many + "|" + many + n2 + "|" + n3 + many) }
+	moment := func(n1, n2, n3 string) agreed.Question {
+		return question(n1 + many + "|" + many + n2 + "|" + n3 + many)
+	}
 	m, file := agreed.New(), filepath.Join(t.TempDir(), "agreed")
 	for _, q := range []agreed.Question{moment("a:1 b:2", " a:1 b:2", "a:1 b:2"), moment("c:1:text d:3", " c:1:text d:3", "a:1 b:2")} {
 		m.Learn(q.Now)

@@ -30,7 +30,7 @@ type graph struct {
 }
 
 func (p *parser) graph(s *Snapshot, rows db.Rows) graph {
-	g := graph{objects: make(map[ID]*Object, len(s.Objects)), partOf: map[ID]ID{}}
+	g := graph{objects: make(map[ID]*Object, len(s.Objects)), partOf: make(map[ID]ID, len(rows)/2)}
 	for _, o := range s.Objects {
 		g.objects[o.ID] = o
 	}
@@ -61,21 +61,14 @@ func (g graph) object(id ID) *Object {
 	return nil
 }
 
-// commented returns the object that a comment on the ID describes.
-func (g graph) commented(id ID) *Object {
-	if o := g.objects[id]; o != nil && o.Kind != Other {
-		return o
-	}
-	return nil
-}
-
 func (g graph) addNeeds() {
 	for _, o := range g.objects {
+		var parent *Object
 		if o.Kind == Attachment {
-			parent := g.object(o.Needs[0])
-			if o.Needs = nil; parent != nil {
-				o.Needs = []ID{parent.ID}
-			}
+			parent = g.object(o.attachedTo)
+		}
+		if o.Needs = nil; parent != nil {
+			o.Needs = []ID{parent.ID}
 		}
 	}
 	for _, d := range g.dependencies {

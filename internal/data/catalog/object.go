@@ -3,6 +3,9 @@
 package catalog
 
 import (
+	"maps"
+	"reflect"
+	"slices"
 	"strings"
 
 	"healer/internal/data/schema"
@@ -72,6 +75,8 @@ type Object struct {
 
 	// Up is the object that Parent identifies; nil at the top.
 	Up *Object `json:"-"`
+	// attachedTo is the relation that pg_inherits names for an Attachment.
+	attachedTo ID
 }
 
 // Setting is a property that can be altered by itself. Its usual value is the empty one.
@@ -137,6 +142,18 @@ const (
 	// Tables is a JSON list of those that belong to an extension, each an object with schema and table.
 	Tables Fact = "tables"
 )
+
+// Equal reports whether two objects of one server are the same in all that is stored of them.
+func (o *Object) Equal(other *Object) bool {
+	return o == other || o.ID == other.ID && o.Kind == other.Kind && o.Parent == other.Parent && o.Name == other.Name && o.Args == other.Args &&
+		o.Definition == other.Definition && o.Shape == other.Shape && slices.Equal(o.Needs, other.Needs) &&
+		equalMaps(o.Settings, other.Settings) && equalMaps(o.Facts, other.Facts)
+}
+
+// equalMaps is quick for a map that two objects share, as most do with their next reading.
+func equalMaps[K comparable](a, b map[K]string) bool {
+	return reflect.ValueOf(a).UnsafePointer() == reflect.ValueOf(b).UnsafePointer() || maps.Equal(a, b)
+}
 
 // Has reports whether the object has a fact.
 func (o *Object) Has(f Fact) bool { return o.Facts[f] != "" }

@@ -59,8 +59,8 @@ func firing(state string) string {
 	return ", CASE " + state + " WHEN 'D' THEN 'DISABLE' WHEN 'R' THEN 'ENABLE REPLICA' WHEN 'A' THEN 'ENABLE ALWAYS' END AS firing"
 }
 
-func objectQueries() []string {
-	return append(append(typeQueries(), relationQueries()...), partQueries()...)
+func objectQueries(stale selection) []string {
+	return append(append(typeQueries(), relationQueries(stale)...), partQueries(stale)...)
 }
 
 // typeQueries select what is neither a relation nor a part of one.
@@ -127,7 +127,7 @@ pg_identify_object(o.class, o.oid, 0) i WHERE i.schema IS NULL OR i.schema !~ '^
 
 // relationQueries select tables, views, sequences and columns. Since PostgreSQL 17 the identity of a partition's column is only
 // that of its parent.
-func relationQueries() []string {
+func relationQueries(stale selection) []string {
 	relations := inSchema("pg_class", "c.oid", "c.relnamespace")
 	common := owner("c.relowner") + grants("c.relacl", "c.relowner") + options("c.reloptions")
 	mine := own("pg_class", "c.oid", "c.relnamespace")
@@ -163,19 +163,19 @@ WHERE c.relkind = 'S' AND d.deptype = 'a'`,
 FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped JOIN pg_type y ON y.oid = a.atttypid
 LEFT JOIN pg_attrdef f ON f.adrelid = c.oid AND f.adnum = a.attnum AND a.attgenerated <> ''
 LEFT JOIN pg_constraint n ON n.conrelid = c.oid AND n.contype = 'n' AND n.conkey[1] = a.attnum
-WHERE c.relkind IN ('r', 'p') AND c.relnamespace IN ` + userSchemas + " ORDER BY c.oid, a.attnum",
+WHERE c.relkind IN ('r', 'p') AND c.relnamespace IN ` + userSchemas + " AND" + stale("c.oid") + " ORDER BY c.oid, a.attnum",
 		"SELECT " + ident("pg_attrdef", "f.oid") + "'pg_class'::regclass::oid, c.oid, f.adnum, 'default', '', pg_get_expr(f.adbin, f.adrelid), " + shape("f.adbin") + `
 FROM pg_attrdef f JOIN pg_class c ON c.oid = f.adrelid JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = f.adnum
-WHERE a.attgenerated = '' AND c.relkind IN ('r', 'p') AND c.relnamespace IN ` + userSchemas,
+WHERE a.attgenerated = '' AND c.relkind IN ('r', 'p') AND c.relnamespace IN ` + userSchemas + " AND" + stale("c.oid"),
 	}
 }
 
 // partQueries select what else belongs to a relation. Constraints and triggers that the server adds by itself are left out,
 // and so are the short-lived ones of Healer and of pg_repack. That of pg_repack writes to a table which only its node has: on
 // another it would make every write fail.
-func partQueries() []string {
+func partQueries(stale selection) []string {
 	of := func(class, oid string) string { return ident(class, oid) + ident("pg_class", "c.oid") }
-	visible := " c.relnamespace IN " + userSchemas
+	visible := " c.relnamespace IN " + userSchemas + " AND" + stale("c.oid")
 	indexShape := "i.indkey, i.indclass, i.indcollation, i.indoption, i.indexprs, i.indpred, i.indisunique, i.indnullsnotdistinct, i.indnkeyatts, x.reloptions"
 	identity := `, CASE WHEN i.indisreplident THEN 'USING INDEX' END AS "replica identity"`
 	constraintOf := func(index string) string {
@@ -189,13 +189,14 @@ func partQueries() []string {
 			flag("k.coninhcount > 0", "+inherited") + `, k.contype AS "+variety", pg_get_indexdef(i.indexrelid) AS "+index"
 FROM pg_constraint k CROSS JOIN to_jsonb(k) j LEFT JOIN pg_index i ON i.indexrelid = k.conindid AND k.contype <> 'f' LEFT JOIN pg_class x ON x.oid = i.indexrelid
 WHERE k.contype IN ('c', 'f', 'p', 'u', 'x') AND k.connamespace IN ` + userSchemas + ` AND NOT starts_with(k.conname, '` + NotNullHelper + `')
-	AND (k.conparentid = 0 OR k.conrelid <> (SELECT conrelid FROM pg_constraint WHERE oid = k.conparentid)) ORDER BY k.conname`,
+	AND (k.conrelid = 0 OR` + stale("k.conrelid") + `) AND (k.conparentid = 0 OR k.conrelid <> (SELECT conrelid FROM pg_constraint WHERE oid = k.conparentid)) ORDER BY k.conname`,
 		"SELECT " + of("pg_class", "x.oid") + "'index', x.relname, pg_get_indexdef(x.oid), " + shape(indexShape) + identity + flag("NOT i.indisvalid AND x.relkind = 'i'", "not valid") + `
 FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_class c ON c.oid = i.indrelid
 WHERE` + visible + ` AND NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = x.oid AND contype IN ('p', 'u', 'x')) ORDER BY x.relname`,
 		"SELECT " + ident("pg_inherits", "c.oid") + `CASE WHEN k.oid IS NULL THEN 'pg_class' ELSE 'pg_constraint' END::regclass::oid, coalesce(k.oid, c.oid), 0, 'partition', '',
 	concat_ws(' ', h.inhparent::regclass::text, 'ATTACH PARTITION', c.oid::regclass::text, pg_get_expr(c.relpartbound, 0)), ` + shape("h.inhparent, c.relpartbound") + `,
-	h.inhparent AS needs FROM pg_inherits h JOIN pg_class c ON c.oid = h.inhrelid, LATERAL (SELECT ` + constraintOf("c.oid") + ` AS oid) k WHERE c.relispartition AND` + visible,
+	h.inhparent AS needs FROM pg_inherits h JOIN pg_class c ON c.oid = h.inhrelid LEFT JOIN pg_index i ON i.indexrelid = c.oid,
+	LATERAL (SELECT ` + constraintOf("c.oid") + ` AS oid) k WHERE c.relispartition AND c.relnamespace IN ` + userSchemas + " AND" + stale("coalesce(i.indrelid, c.oid)"),
 		"SELECT " + of("pg_inherits", "c.oid") + `'other', 'inheritance of table ' || c.oid::regclass::text, string_agg(h.inhparent::regclass::text, ', ' ORDER BY h.inhseqno),
 	sum(h.inhparent::bigint) FROM pg_inherits h JOIN pg_class c ON c.oid = h.inhrelid WHERE NOT c.relispartition AND` + visible + " GROUP BY c.oid",
 		"SELECT " + of("pg_trigger", "t.oid") + "'trigger', t.tgname, pg_get_triggerdef(t.oid), " + shape("to_jsonb(t) - '{oid,tgname,tgenabled}'::text[]") + firing("t.tgenabled") +

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,31 +18,65 @@ import (
 // ErrBusy means that the schema is being changed, and can be read when that has been committed.
 var ErrBusy = errors.New("the schema is being changed")
 
-// Read reads the schema in one round trip, with the rights of any role, in a session that is in no transaction.
-func Read(ctx context.Context, conn *pgconn.PgConn) (*Snapshot, error) {
-	queries := slices.Concat([]string{serverQuery, "SELECT " + Sign(), commentsQuery, dependenciesQuery}, objectQueries())
+// Read reads the schema with the rights of any role, in a session that is in no transaction. An earlier snapshot of the
+// server, which may be nil, makes that cheaper: it is printed again only as far as it has changed.
+func Read(ctx context.Context, conn *pgconn.PgConn, earlier *Snapshot) (*Snapshot, error) {
+	s, err := read(ctx, conn, earlier)
+	if !conn.IsClosed() && conn.TxStatus() != 'I' {
+		err = errors.Join(err, conn.Exec(ctx, "ROLLBACK").Close())
+	}
+	switch {
+	case err == nil, errors.Is(err, ErrBusy):
+		return s, err
+	case metDDL(err):
+		return nil, fmt.Errorf("%w: %w", ErrBusy, err)
+	}
+	return nil, fmt.Errorf("read the schema: %w", err)
+}
+
+// read may leave its transaction open. It locks tables only in its last round trip.
+func read(ctx context.Context, conn *pgconn.PgConn, earlier *Snapshot) (*Snapshot, error) {
+	got, err := selected(ctx, conn, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY", localSettings()+serverQuery, "SELECT "+Sign())
+	if err != nil {
+		return nil, err
+	}
+	s, err := parseServer(got[0].Rows[0], got[1].Rows[0])
+	if err != nil {
+		return nil, err
+	}
+	var last *reading
+	if earlier != nil && earlier.Database == s.Database {
+		last = earlier.read
+	}
+	if last != nil && last.whole.Sign == s.Sign {
+		return last.whole, nil
+	}
+	if got, err = selected(ctx, conn, relationStampsQuery(), namesQuery()); err != nil {
+		return nil, err
+	}
+	var p parser
+	s.read = &reading{whole: s, stamps: p.stamps(got[0].Rows, got[1].Rows)}
+	kept, stale := last.keep(s.read.stamps)
 	// The functions that print definitions see the catalogs as they are now, not as the transaction does. So the
 	// sign is read again afterwards.
-	script := "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; " + localSettings() + strings.Join(queries, ";\n") + "; COMMIT; " + localSettings() + "SELECT " + Sign()
-	results, err := conn.Exec(ctx, script).ReadAll()
-	if err != nil {
-		if !conn.IsClosed() && conn.TxStatus() != 'I' {
-			err = errors.Join(err, conn.Exec(ctx, "ROLLBACK").Close())
-		}
-		if metDDL(err) {
-			return nil, fmt.Errorf("%w: %w", ErrBusy, err)
-		}
-		return nil, fmt.Errorf("read the schema: %w", err)
+	queries := slices.Concat([]string{commentsQuery, dependenciesQuery}, objectQueries(stale))
+	if got, err = selected(ctx, conn, append(queries, "COMMIT", localSettings()+"SELECT "+Sign())...); err != nil {
+		return nil, err
 	}
-	results = slices.DeleteFunc(results, func(r *pgconn.Result) bool { return !r.CommandTag.Select() })
-	s, err := parse(results[:len(queries)])
-	if err != nil {
-		return nil, fmt.Errorf("read the schema: %w", err)
-	}
-	if s.Sign != string(results[len(queries)].Rows[0][0]) {
+	if s.Sign != string(got[len(queries)].Rows[0][0]) {
 		return nil, ErrBusy
 	}
-	return s, nil
+	s.Objects = append(p.objects(got[2:len(queries)]), kept...)
+	s.link()
+	p.graph(s, got[1].Rows).addNeeds()
+	p.addComments(s, got[0].Rows)
+	return s, p.err
+}
+
+// selected runs statements in one round trip, and returns the results of those that select.
+func selected(ctx context.Context, conn *pgconn.PgConn, statements ...string) ([]*pgconn.Result, error) {
+	results, err := conn.Exec(ctx, strings.Join(statements, ";\n")).ReadAll()
+	return slices.DeleteFunc(results, func(r *pgconn.Result) bool { return !r.CommandTag.Select() }), err
 }
 
 // localSettings make every server print alike. To print a definition locks its table: that wait ends long before a
@@ -61,34 +96,12 @@ func metDDL(err error) bool {
 	return ok && slices.Contains([]string{"55P03", "40P01", "XX000", "42P01", "42704"}, pg.Code)
 }
 
-func parse(results []*pgconn.Result) (*Snapshot, error) {
-	server, comments, dependencies := results[0].Rows[0], results[2].Rows, results[3].Rows
-	s := &Snapshot{Database: string(server[0]), Sign: string(results[1].Rows[0][0])}
-	var err error
-	if s.Major, err = strconv.Atoi(string(server[1])); err != nil {
-		return nil, err
+func parseServer(server, sign [][]byte) (s *Snapshot, err error) {
+	s = &Snapshot{Database: string(server[0]), Sign: string(sign[0])}
+	if s.Major, err = strconv.Atoi(string(server[1])); err == nil && server[2] != nil {
+		err = json.Unmarshal(server[2], &s.DefaultGrantees)
 	}
-	if server[2] != nil {
-		if err := json.Unmarshal(server[2], &s.DefaultGrantees); err != nil {
-			return nil, err
-		}
-	}
-	var p parser
-	for _, r := range results[4:] {
-		for _, row := range r.Rows {
-			s.Objects = append(s.Objects, p.object(r.FieldDescriptions, row))
-		}
-	}
-	s.link()
-	g := p.graph(s, dependencies)
-	g.addNeeds()
-	for _, row := range comments {
-		if o := g.commented(p.id(row)); o != nil {
-			o.Settings[Comment] = string(row[3])
-		}
-	}
-	s.share()
-	return s, p.err
+	return s, err
 }
 
 // parser keeps the first error.
@@ -107,6 +120,33 @@ func (p *parser) id(row [][]byte) ID {
 	return ID{Class: uint32(p.number(row[0], 33)), OID: uint32(p.number(row[1], 33)), Sub: int16(p.number(row[2], 16))}
 }
 
+func (p *parser) objects(results []*pgconn.Result) (all []*Object) {
+	for _, r := range results {
+		for _, row := range r.Rows {
+			all = append(all, p.object(r.FieldDescriptions, row))
+		}
+	}
+	share(all)
+	return all
+}
+
+// addComments leaves the maps of settings as they are: objects share them.
+func (p *parser) addComments(s *Snapshot, rows db.Rows) {
+	comments := make(map[ID]string, len(rows))
+	for _, row := range rows {
+		comments[p.id(row)] = string(row[3])
+	}
+	for _, o := range s.Objects {
+		if text := comments[o.ID]; text != o.Settings[Comment] && o.Kind != Other {
+			settings := map[Setting]string{}
+			maps.Copy(settings, o.Settings)
+			if settings[Comment], o.Settings = text, settings; text == "" {
+				delete(settings, Comment)
+			}
+		}
+	}
+}
+
 func (p *parser) object(fields []pgconn.FieldDescription, row [][]byte) *Object {
 	const fixed = 10
 	o := &Object{
@@ -121,7 +161,7 @@ func (p *parser) object(fields []pgconn.FieldDescription, row [][]byte) *Object 
 		case name == "args":
 			o.Args = string(value)
 		case name == "needs":
-			o.Needs = []ID{{Class: classOfRelations, OID: uint32(p.number(value, 33))}} //nolint:gosec // an oid
+			o.attachedTo = ID{Class: classOfRelations, OID: uint32(p.number(value, 33))} //nolint:gosec // an oid
 		case isFact:
 			o.Facts[Fact(fact)] = string(value)
 		default:

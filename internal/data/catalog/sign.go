@@ -2,11 +2,18 @@ package catalog
 
 import "strings"
 
+const (
+	// written is a hash of the transaction that has written a row.
+	written = "hashint8extended(xmin::text::bigint, 0)"
+	// userRelations and userColumns are conditions for rows of pg_class and of pg_attribute.
+	userRelations = "oid >= " + firstUserOID + " AND relpersistence <> 't' AND relnamespace <> 'pg_toast'::regnamespace"
+	userColumns   = "attnum > 0 AND attrelid IN (SELECT oid FROM pg_class WHERE oid >= " + firstUserOID + " AND relpersistence <> 't' AND relkind IN ('r', 'p', 'v', 'm', 'c', 'f'))"
+)
+
 // signed lists the catalogs that a snapshot depends on. For each it has what is hashed of a row, and which rows count.
 // TRUNCATE and VACUUM FULL write a table's row in pg_class without changing the schema, so there it is not xmin.
 func signed() [][3]string {
 	const (
-		written = "hashint8extended(xmin::text::bigint, 0)"
 		users   = "oid >= " + firstUserOID
 		lasting = " NOT IN (SELECT oid FROM pg_class WHERE relpersistence = 't')"
 	)
@@ -14,9 +21,9 @@ func signed() [][3]string {
 	all := [][3]string{
 		{
 			"pg_class", shape("oid, relname, relnamespace, relowner, relacl, reloptions, relreplident, relpersistence, relrowsecurity, relforcerowsecurity, relispopulated"),
-			users + " AND relpersistence <> 't' AND relnamespace <> 'pg_toast'::regnamespace",
+			userRelations,
 		},
-		{"pg_attribute", written, "attnum > 0 AND attrelid IN (SELECT oid FROM pg_class WHERE " + users + " AND relpersistence <> 't' AND relkind IN ('r', 'p', 'v', 'm', 'c', 'f'))"},
+		{"pg_attribute", written, userColumns},
 		{"pg_namespace", written, "nspname !~ '^pg_'"},
 		{"pg_type", written, users + " AND typnamespace IN " + userSchemas},
 		{"pg_proc", written, users + " AND pronamespace IN " + userSchemas},

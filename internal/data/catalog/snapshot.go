@@ -19,6 +19,9 @@ type Snapshot struct {
 	Objects []*Object `json:"objects"`
 	// DefaultGrantees are the roles that ALTER DEFAULT PRIVILEGES names; "" is PUBLIC.
 	DefaultGrantees []string `json:"default_grantees,omitempty"`
+
+	// read is nil unless it comes from a server.
+	read *reading
 }
 
 // UnmarshalJSON reads a stored snapshot.
@@ -28,14 +31,14 @@ func (s *Snapshot) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	s.link()
-	s.share()
+	share(s.Objects)
 	return nil
 }
 
 // share lets objects use the same maps where they are equal, which those of most columns are.
-func (s *Snapshot) share() {
+func share(objects []*Object) {
 	settings, facts := map[string]map[Setting]string{}, map[string]map[Fact]string{}
-	for _, o := range s.Objects {
+	for _, o := range objects {
 		o.Settings, o.Facts = shared(settings, o.Settings), shared(facts, o.Facts)
 	}
 }
@@ -57,7 +60,7 @@ func shared[K ~string](seen map[string]map[K]string, m map[K]string) map[K]strin
 // With returns a snapshot like s of copies of other objects. One whose parent is not among them is left out.
 func (s *Snapshot) With(objects []*Object) *Snapshot {
 	out := *s
-	out.Objects = make([]*Object, len(objects))
+	out.Objects, out.read = make([]*Object, len(objects)), nil
 	for i, o := range objects {
 		c := *o
 		out.Objects[i] = &c
@@ -103,7 +106,9 @@ func (s *Snapshot) Without(patterns []string) *Snapshot {
 			local[o.Parent] = true
 		}
 	}
-	return s.With(slices.DeleteFunc(slices.Clone(s.Objects), func(o *Object) bool { return local[o.ID] }))
+	out := s.With(slices.DeleteFunc(slices.Clone(s.Objects), func(o *Object) bool { return local[o.ID] }))
+	out.read = s.read
+	return out
 }
 
 // isNamed reports whether a pattern matches the object's path. An index is also known as schema.index, and a function

@@ -33,17 +33,21 @@ func Differences(schemas map[string]*catalog.Snapshot) (out []Difference) {
 	var all []*entry
 	for i, node := range nodes {
 		old[schemas[node].Major < 16] = true
-		entries := map[catalog.ID]*entry{}
+		entries := make(map[*catalog.Object]*entry, len(schemas[node].Objects))
 		for _, o := range usable(schemas[node]) {
-			l := labelOf(entries[o.Parent], o)
-			if named[l] == nil {
-				named[l] = &entry{up: l.parent, on: make([]*catalog.Object, len(nodes))}
-				all = append(all, named[l])
+			l := labelOf(entries[o.Up], o)
+			e := named[l]
+			if e == nil {
+				e = &entry{up: l.parent, on: make([]*catalog.Object, len(nodes))}
+				named[l], all = e, append(all, e)
 			}
-			entries[o.ID], named[l].on[i] = named[l], o
+			entries[o], e.on[i] = e, o
 		}
 	}
 	for _, e := range all {
+		if !slices.Contains(e.on, nil) && !slices.ContainsFunc(e.on[1:], func(o *catalog.Object) bool { return len(aspects(e.on[0], o, len(old) > 1)) > 0 }) {
+			continue
+		}
 		d := Difference{On: map[string]*catalog.Object{}}
 		for i, node := range nodes {
 			if e.on[i] != nil {

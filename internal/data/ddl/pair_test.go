@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -40,7 +41,8 @@ type node struct {
 	t    *testing.T
 	dsn  string
 	conn *pgconn.PgConn
-	was  *catalog.Snapshot
+	// last is what the next reading goes on from.
+	was, last *catalog.Snapshot
 }
 
 func newNode(t *testing.T, s *localpg.Server, suffix string) *node {
@@ -81,13 +83,44 @@ func (n *node) value(sql string) string {
 	return string(rows[0][0])
 }
 
+// read checks that a reading which goes on from the last one finds the same as a first one.
 func (n *node) read() *catalog.Snapshot {
 	n.t.Helper()
-	s, err := catalog.Read(n.t.Context(), n.conn)
+	first, err := catalog.Read(n.t.Context(), n.conn, nil)
+	if err == nil {
+		n.last, err = catalog.Read(n.t.Context(), n.conn, n.last)
+	}
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	return s
+	if diff := cmp.Diff(lines(first), lines(n.last)); diff != "" {
+		n.t.Fatalf("the readings differ (-first +later):\n%s", diff)
+	}
+	return n.last
+}
+
+// lines has all that is stored of each object.
+func lines(s *catalog.Snapshot) (out []string) {
+	for _, o := range s.Objects {
+		out = append(out, fmt.Sprintln(o.ID, o.Parent, o.Key(), o.Definition, o.Shape, o.Settings, o.Facts, o.Needs))
+	}
+	return out
+}
+
+// plan checks that nothing which a plan or a settlement leaves out of view would change them.
+func (p pair) plan(author, follower ddl.Side) []ddl.Change {
+	p.t.Helper()
+	plan := ddl.Plan(author, follower)
+	if whole := ddl.PlanWhole(author, follower); !reflect.DeepEqual(plan, whole) {
+		p.t.Fatalf("the plan is\n%s\nbut with all objects in view\n%s", script(plan), script(whole))
+	}
+	sorted := func(a, b *catalog.Snapshot) [2][]string {
+		return [2][]string{slices.Sorted(slices.Values(lines(a))), slices.Sorted(slices.Values(lines(b)))}
+	}
+	if diff := cmp.Diff(sorted(ddl.SettleWhole(author, follower)), sorted(ddl.Settle(author, follower))); diff != "" {
+		p.t.Fatalf("the bases differ (-with all objects in view +without):\n%s", diff)
+	}
+	return plan
 }
 
 func (n *node) side() ddl.Side { return ddl.Side{Was: n.was, Now: n.read()} }
@@ -178,7 +211,7 @@ func (p pair) carry(interrupted func() bool) []ddl.Change {
 	present := p.b.side()
 	author.Was, present.Was = ddl.Settle(author, present) // as an agent does with each reading
 	p.a.was, p.b.was = author.Was, present.Was
-	first := ddl.Plan(author, present)
+	first := p.plan(author, present)
 	for plan, restarts := first, 0; len(plan) > 0; {
 		if plan[len(plan)-1].Stage == ddl.Manual {
 			p.t.Fatalf("left to a person:\n%s\nat first:\n%s", script(plan), script(first))
@@ -187,7 +220,7 @@ func (p pair) carry(interrupted func() bool) []ddl.Change {
 			continue
 		}
 		follower := p.b.side()
-		if back := ddl.Plan(follower, author); len(back) > 0 {
+		if back := p.plan(follower, author); len(back) > 0 {
 			p.t.Fatalf("the follower is taken for an author:\n%s\nafter a part of:\n%s", script(back), script(first))
 		}
 		if restarts++; restarts%2 == 0 {
@@ -195,7 +228,7 @@ func (p pair) carry(interrupted func() bool) []ddl.Change {
 			author.Was, follower.Was = p.a.was, p.b.was
 		}
 		done := len(plan) == 0
-		if plan = ddl.Plan(author, follower); done && len(plan) > 0 {
+		if plan = p.plan(author, follower); done && len(plan) > 0 {
 			p.t.Fatalf("still to do:\n%s\nafter:\n%s", script(plan), script(first))
 		}
 	}

@@ -20,6 +20,7 @@ func Plan(author, follower Side) []Change {
 	if author.Was == author.Now {
 		return nil
 	}
+	author, follower, _, _ = narrow(author, follower)
 	return newPlanner(author, follower, false).changes()
 }
 

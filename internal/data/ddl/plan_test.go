@@ -122,7 +122,7 @@ func TestMigrations(t *testing.T) {
 			a, b := p.a.side(), p.b.side()
 			for range 2 { // what is open stays so when the bases advance
 				var got []string
-				for _, change := range ddl.Plan(a, b) {
+				for _, change := range p.plan(a, b) {
 					if change.Stage == ddl.Manual {
 						got = append(got, "manual: "+change.String())
 					} else if change.Object().Kind != catalog.View {
@@ -151,6 +151,41 @@ CREATE FUNCTION f() RETURNS bigint BEGIN ATOMIC SELECT count(id) FROM users; END
 	deployment{sql: "CREATE TABLE t (id serial PRIMARY KEY); CREATE VIEW v AS SELECT id FROM t; ALTER TABLE users ALTER mail SET NOT NULL", words: "!_not_null\""}.check(t, p)
 }
 
+// A table is not printed again for a change of another, but for any that shows in its definitions. See node.read.
+func TestLaterReadings(t *testing.T) {
+	pgtest.Exhaustive(t)
+	n := newNode(t, start(t, 0), "")
+	n.run(shop + `; CREATE SCHEMA s; CREATE FUNCTION s.f(int) RETURNS int IMMUTABLE RETURN 1; CREATE COLLATION c (locale = 'C'); CREATE TYPE pair AS (a int);
+CREATE EXTENSION citext; CREATE TEXT SEARCH CONFIGURATION words (COPY = simple); CREATE OPERATOR === (function = int4eq, leftarg = int, rightarg = int);
+CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE p1 PARTITION OF p DEFAULT; CREATE INDEX whole ON ONLY p (id); CREATE INDEX part ON p1 (id);
+CREATE TABLE k (id int); CREATE UNIQUE INDEX one ON k (id); CREATE TABLE guarded (id int); CREATE TABLE child (id int);
+CREATE POLICY mine ON guarded USING (EXISTS (SELECT FROM users JOIN (k JOIN p USING (id)) j USING (id) WHERE mail = ''));
+CREATE TABLE all_kinds (id int GENERATED ALWAYS AS IDENTITY REFERENCES k (id) CHECK (s.f(id) === 1), name text COLLATE c REFERENCES users (name), t citext,
+	two pair DEFAULT '(1)', v tsvector DEFAULT to_tsvector('words', '')); GRANT SELECT (id) ON all_kinds TO "Read er"`)
+	n.read()
+	for _, sql := range []string{
+		"ALTER FUNCTION s.f RENAME TO g", "ALTER SCHEMA s RENAME TO z", "ALTER FUNCTION z.g SET SCHEMA public", "ALTER COLLATION c RENAME TO d",
+		"ALTER TYPE pair ADD ATTRIBUTE b int", "ALTER TYPE pair RENAME TO couple", "ALTER TYPE citext RENAME TO ci", "ALTER TEXT SEARCH CONFIGURATION words RENAME TO w",
+		"ALTER OPERATOR === (int, int) SET SCHEMA z", "ALTER TYPE state RENAME VALUE 'new' TO 'open'", "ALTER SEQUENCE users_id_seq RENAME TO numbers",
+		"ALTER TABLE users RENAME name TO login", `ALTER ROLE "Read er" RENAME TO reader`, "ALTER INDEX whole ATTACH PARTITION part", "ALTER INDEX whole RENAME TO entire",
+		"ALTER INDEX one SET (fillfactor = 50)", "ALTER TABLE k ADD UNIQUE USING INDEX one", "REINDEX INDEX CONCURRENTLY one", "ALTER TABLE k ADD mail text",
+		"COMMENT ON CONSTRAINT one ON k IS 'x'", "COMMENT ON CONSTRAINT one ON k IS NULL", "ALTER EXTENSION citext ADD TABLE k; CREATE TABLE a ()",
+		"ALTER EXTENSION citext DROP TABLE k; DROP TABLE a", "ALTER TABLE child INHERIT guarded", "CREATE TABLE b ()", "DROP FUNCTION g CASCADE",
+	} {
+		t.Log(sql)
+		n.run(sql)
+		n.read()
+	}
+
+	// To print the default of orders would need a lock.
+	other := &node{t: t, conn: connect(t, n.dsn)}
+	n.run("DROP VIEW large; ALTER TABLE users ADD note text")
+	other.run("BEGIN; LOCK orders")
+	if _, err := catalog.Read(t.Context(), n.conn, n.last); err != nil {
+		t.Errorf("a table is printed again although it has not changed: %v", err)
+	}
+}
+
 func TestSign(t *testing.T) {
 	pgtest.Exhaustive(t)
 	n := newNode(t, start(t, 0), "")
@@ -174,7 +209,7 @@ func TestSign(t *testing.T) {
 
 	other := &node{t: t, conn: connect(t, n.dsn)}
 	other.run("BEGIN; ALTER TABLE orders ADD n int")
-	if _, err := catalog.Read(t.Context(), n.conn); !errors.Is(err, catalog.ErrBusy) {
+	if _, err := catalog.Read(t.Context(), n.conn, nil); !errors.Is(err, catalog.ErrBusy) {
 		t.Errorf("behind a migration: %v", err)
 	}
 	other.run("COMMIT")

@@ -14,9 +14,17 @@ func Settle(a, b Side) (wasA, wasB *catalog.Snapshot) {
 	if a.Was == a.Now && b.Was == b.Now {
 		return a.Now, b.Now
 	}
+	narrowA, narrowB, restA, restB := narrow(a, b)
+	ofA, ofB, open := settle(narrowA, narrowB)
+	if !open {
+		return a.Now, b.Now
+	}
+	return ofA.snapshot(a, restA), ofB.snapshot(b, restB)
+}
+
+// settle chooses the objects of the bases, and reports whether one of the nodes still needs a change.
+func settle(a, b Side) (ofA, ofB base, open bool) {
 	forth, back := newPlanner(a, b, false), newPlanner(b, a, false)
-	var ofA, ofB base
-	open := false
 	for _, m := range forth.all {
 		other := back.counterpart(m)
 		x, y := m.want, m.have
@@ -34,10 +42,7 @@ func Settle(a, b Side) (wasA, wasB *catalog.Snapshot) {
 		ofA.add(m, x, forth.ofWas, forth.ofWant, x == m.was)
 		ofB.add(m, y, forth.ofHad, forth.ofHave, y == m.had)
 	}
-	if !open {
-		return a.Now, b.Now
-	}
-	return ofA.snapshot(a), ofB.snapshot(b)
+	return ofA, ofB, open
 }
 
 // counterpart finds the object of a planner for the opposite direction.
@@ -102,14 +107,14 @@ func (b *base) add(m *match, o *catalog.Object, before, now index, old bool) {
 	b.objects, b.parents, b.ids[m] = append(b.objects, &c), append(b.parents, now.match[o.Parent]), o.ID
 }
 
-// snapshot gives each object the ID of the version of its parent that was chosen.
-func (b *base) snapshot(s Side) *catalog.Snapshot {
+// snapshot gives each object the ID of the version of its parent that was chosen, and adds the rest of the schema.
+func (b *base) snapshot(s Side, rest []*catalog.Object) *catalog.Snapshot {
 	for i, o := range b.objects {
 		if id, ok := b.ids[b.parents[i]]; ok {
 			o.Parent = id
 		}
 	}
-	out := s.Now.With(b.objects)
+	out := s.Now.With(append(b.objects, rest...))
 	out.Database, out.Sign = s.Was.Database, ""
 	return out
 }

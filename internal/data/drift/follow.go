@@ -115,7 +115,7 @@ func (f *follower) readIfChanged(ctx context.Context, r round, node string) (rea
 			return false, nil
 		}
 	}
-	schema, err := r.Schema(ctx, node)
+	schema, err := r.Schema(ctx, node, f.schema)
 	if err != nil {
 		return false, err
 	}

@@ -25,15 +25,15 @@ type Source struct {
 	Local []string
 }
 
-// Schema reads that of one node.
-func (s Source) Schema(ctx context.Context, node string) (*catalog.Snapshot, error) {
+// Schema reads that of one node. For earlier see catalog.Read.
+func (s Source) Schema(ctx context.Context, node string, earlier *catalog.Snapshot) (*catalog.Snapshot, error) {
 	conn, err := s.Servers[node].Session(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	for tries := 1; ; tries++ {
-		snapshot, err := catalog.Read(ctx, conn)
+		snapshot, err := catalog.Read(ctx, conn, earlier)
 		if err == nil {
 			return snapshot.Without(s.Local), nil
 		}
@@ -53,7 +53,7 @@ func (s Source) Read(ctx context.Context, obs topology.Observation) (Report, err
 	nodes := Comparable(obs)
 	states := make([]state, len(nodes))
 	errs := parallel.Errors(nodes, func(i int, n topology.NodeState) (err error) {
-		if states[i].schema, err = s.Schema(ctx, n.Name); err == nil {
+		if states[i].schema, err = s.Schema(ctx, n.Name, nil); err == nil {
 			states[i].unpublished, err = s.unpublished(ctx, obs, n)
 		}
 		return err

@@ -76,7 +76,9 @@ func (s session) run(sql string) string {
 	return ""
 }
 
-func (s session) read() *catalog.Snapshot { return must(catalog.Read(s.t.Context(), s.PgConn))(s.t) }
+func (s session) read() *catalog.Snapshot {
+	return must(catalog.Read(s.t.Context(), s.PgConn, nil))(s.t)
+}
 
 func (s session) apply(changes []ddl.Change, stage ddl.Stage) {
 	s.t.Helper()

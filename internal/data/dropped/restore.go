@@ -95,7 +95,7 @@ func (r *restoring) open(name topology.TableName) error {
 // plan returns what the node lacks of an excerpt, and its schema before that is made.
 func (t *target) plan(ctx context.Context, made ddl.Side) (_ []ddl.Change, now *catalog.Snapshot, err error) {
 	if now = t.foreseen; now == nil {
-		if now, err = catalog.Read(ctx, t.conn); err != nil {
+		if now, err = catalog.Read(ctx, t.conn, nil); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -5,6 +5,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,7 +109,7 @@ func (r *Run) lock(ctx context.Context) error {
 func (r *Run) overtaken(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, busyWithin)
 	defer cancel()
-	if now, err := r.read(ctx, r.Work.Author); err != nil || !ddl.Changed(ddl.Side{Was: r.Work.Schema, Now: now}) {
+	if now, err := r.read(ctx, r.Work.Author, r.Work.Schema); err != nil || !ddl.Changed(ddl.Side{Was: r.Work.Schema, Now: now}) {
 		return nil // nothing shows it
 	}
 	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s has changed again, and the next plan goes on from there", r.Work.Author)
@@ -117,19 +118,19 @@ func (r *Run) overtaken(ctx context.Context) error {
 // busyWithin is how long a read of a schema waits for the locks of a migration.
 const busyWithin = 10 * time.Second
 
-func (r *Run) read(ctx context.Context, node string) (*catalog.Snapshot, error) {
-	return Read(ctx, r.Servers[node], r.Config.Schema.Local)
+func (r *Run) read(ctx context.Context, node string, earlier *catalog.Snapshot) (*catalog.Snapshot, error) {
+	return Read(ctx, r.Servers[node], r.Config.Schema.Local, earlier)
 }
 
-// Read reads a node's schema without what is local on purpose.
-func Read(ctx context.Context, s *postgres.Server, local []string) (*catalog.Snapshot, error) {
+// Read reads a node's schema without what is local on purpose. For earlier see catalog.Read.
+func Read(ctx context.Context, s *postgres.Server, local []string, earlier *catalog.Snapshot) (*catalog.Snapshot, error) {
 	conn, err := s.Session(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer postgres.Hangup(conn)
 	for limit := time.Now().Add(busyWithin); ; {
-		now, err := catalog.Read(ctx, conn)
+		now, err := catalog.Read(ctx, conn, earlier)
 		switch {
 		case err == nil:
 			return now.Without(local), nil
@@ -144,7 +145,10 @@ func Read(ctx context.Context, s *postgres.Server, local []string) (*catalog.Sna
 // lane is what a node lacks by now.
 func (r *Run) lane(ctx context.Context, node string) (agreed.Lane, error) {
 	l := r.Work.Lanes[slices.IndexFunc(r.Work.Lanes, func(l agreed.Lane) bool { return l.Node == node })]
-	now, err := r.read(ctx, node)
+	r.mu.Lock()
+	earlier := cmp.Or(r.reached[node], l.Follower.Now)
+	r.mu.Unlock()
+	now, err := r.read(ctx, node, earlier)
 	if err != nil {
 		return l, err
 	}

@@ -66,7 +66,7 @@ func (l *lab) plans() ([]deploy.Planned, topology.Observation) {
 	followers, sound := w.SchemaRoles()
 	q := agreed.Question{Now: map[string]agreed.Reading{}, Sound: sound}
 	for _, n := range followers {
-		now, err := deploy.Read(ctx, l.Servers[n], nil)
+		now, err := deploy.Read(ctx, l.Servers[n], nil, nil)
 		l.Must(err)
 		q.Now[n], err = l.memory.Check(ctx, l.Servers[n], now)
 		l.Must(err)
@@ -109,10 +109,10 @@ func (l *lab) synced() {
 	l.Helper()
 	l.Must(l.sync())
 	ctx := l.Context()
-	want, err := deploy.Read(ctx, l.Servers["n1"], nil)
+	want, err := deploy.Read(ctx, l.Servers["n1"], nil, nil)
 	l.Must(err)
 	for _, n := range l.Mesh.Names() {
-		has, err := deploy.Read(ctx, l.Servers[n], nil)
+		has, err := deploy.Read(ctx, l.Servers[n], nil, nil)
 		l.Must(err)
 		marks, err := agreed.Marks(ctx, l.Servers[n])
 		l.Must(err)

@@ -74,6 +74,11 @@ func TestRandomDeploymentsUnderWrites(t *testing.T) {
 const unfilledSQL = `SELECT array_agg(ROW(attrelid, attnum)::text) FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
 WHERE relkind = 'r' AND attnum > 0 AND attnotnull AND NOT atthasdef AND NOT atthasmissing AND attidentity = '' AND attrelid <= $1`
 
+// remadeSQL asks whether a table that is newer than OID $1 has the name of one of $2, a JSON object from names to OIDs, that is gone.
+// That is left to a person, because a restore looks the same.
+const remadeSQL = `SELECT EXISTS (SELECT FROM jsonb_each_text($2) t(name, was) JOIN pg_class c ON c.oid = to_regclass(name)
+WHERE c.oid > $1 AND c.relkind IN ('r', 'p') AND was::oid NOT IN (SELECT oid FROM pg_class))`
+
 // migrate runs eight statements on a node. After each, all clients write in the shape that their node has.
 func (l *lab) migrate(r *rand.Rand, node string, clients *clients) {
 	ctx := l.Context()
@@ -83,21 +88,29 @@ func (l *lab) migrate(r *rand.Rand, node string, clients *clients) {
 	var newest uint32
 	var known []string
 	l.Must(conn.QueryRow(ctx, `SELECT max(attrelid), array_agg(ROW(attrelid, attnum)::text) FROM pg_attribute`).Scan(&newest, &known))
-	for ran, now := 0, l.schema(node); ran < 8; {
+	now, tables := l.schema(node), map[string]uint32{}
+	for _, o := range now.Objects {
+		if o.Kind == catalog.Table {
+			tables[schema.QuoteTable(o.Table())] = o.ID.OID
+		}
+	}
+	for ran := 0; ran < 8; {
 		sql := draw(r, now)
 		if sql == "" || unfit.MatchString(sql) {
 			continue
 		}
 		if err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 			var unfilled []string
-			_, err := tx.Exec(ctx, sql)
-			if err == nil {
-				err = tx.QueryRow(ctx, unfilledSQL, newest).Scan(&unfilled)
+			var remade bool
+			if _, err := tx.Exec(ctx, sql); err != nil {
+				return err
 			}
-			if slices.ContainsFunc(unfilled, func(column string) bool { return !slices.Contains(known, column) }) {
-				return errors.New("rows of the old shape could get no value")
+			l.Must(tx.QueryRow(ctx, unfilledSQL, newest).Scan(&unfilled))
+			l.Must(tx.QueryRow(ctx, remadeSQL, newest, tables).Scan(&remade))
+			if remade || slices.ContainsFunc(unfilled, func(column string) bool { return !slices.Contains(known, column) }) {
+				return errors.New("it needs a person, or rows of the old shape could get no value")
 			}
-			return err
+			return nil
 		}); err != nil {
 			l.Must(conn.Ping(ctx))
 			continue
@@ -128,7 +141,7 @@ func draw(r *rand.Rand, s *catalog.Snapshot) string {
 func withWritten(sql string) string { return strings.ReplaceAll(sql, " (id ", " (written int, id ") }
 
 func (l *lab) schema(node string) *catalog.Snapshot {
-	now, err := deploy.Read(l.Context(), l.Servers[node], nil)
+	now, err := deploy.Read(l.Context(), l.Servers[node], nil, nil)
 	l.Must(err)
 	return now
 }
