@@ -11,23 +11,10 @@ import (
 	"healer/internal/data/owner"
 )
 
-// make runs changes, each as its owner. An index that cannot be built concurrently with the owner's rights alone keeps writers
-// waiting.
+// make runs changes, each as its owner.
 func (t *target) make(ctx context.Context, changes ...ddl.Change) error {
 	for _, c := range changes {
-		above, err := t.isAbove(ctx, c.Owner)
-		switch {
-		case err != nil:
-		case above:
-			_, err = t.directly(ctx, c.SQL)
-		case !c.Alone:
-			_, err = owner.Run(ctx, t.conn, c.Owner, c.SQL...)
-		case slices.ContainsFunc(c.SQL, owner.HasUserConstant):
-			_, err = owner.Run(ctx, t.conn, c.Owner, strings.Replace(c.SQL[0], " INDEX CONCURRENTLY ", " INDEX ", 1))
-		default:
-			err = owner.RunAlone(ctx, t.conn, c.Owner, c.SQL...)
-		}
-		if err != nil {
+		if _, err := t.run(ctx, c); err != nil {
 			return fmt.Errorf("%.200s, as %s: %w", strings.Join(c.SQL, "; "), c.Owner, err)
 		}
 	}
@@ -36,13 +23,22 @@ func (t *target) make(ctx context.Context, changes ...ddl.Change) error {
 
 // as runs statements as a role, and returns how many rows they have written.
 func (t *target) as(ctx context.Context, role string, statements ...string) (int64, error) {
-	switch above, err := t.isAbove(ctx, role); {
+	return t.run(ctx, ddl.Change{Owner: role, SQL: statements})
+}
+
+// run does so for a change. An index that cannot be built concurrently with the owner's rights alone keeps writers waiting.
+func (t *target) run(ctx context.Context, c ddl.Change) (int64, error) {
+	switch above, err := t.isAbove(ctx, c.Owner); {
 	case err != nil:
 		return 0, err
 	case above:
-		return t.directly(ctx, statements)
+		return t.directly(ctx, c.SQL)
+	case !c.Alone:
+		return owner.Run(ctx, t.conn, c.Owner, c.SQL...)
+	case slices.ContainsFunc(c.SQL, owner.HasUserConstant):
+		return owner.Run(ctx, t.conn, c.Owner, strings.Replace(c.SQL[0], " INDEX CONCURRENTLY ", " INDEX ", 1))
 	}
-	return owner.Run(ctx, t.conn, role, statements...)
+	return 0, owner.RunAlone(ctx, t.conn, c.Owner, c.SQL...)
 }
 
 // isAbove reports whether Healer cannot become a role that has Healer's rights anyway, such as a superuser.

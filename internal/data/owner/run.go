@@ -65,9 +65,9 @@ func RunAlone(ctx context.Context, conn *pgconn.PgConn, role string, statements 
 
 // HasUserConstant reports whether a definition, as the server prints it, may have a constant of a type that is not built in.
 // The parser runs the checks of the domains in it, before CREATE INDEX has changed to the table's owner.
-func HasUserConstant(sql string) bool {
-	return regexp.MustCompile(`'::("|\w+\.)`).MatchString(sql)
-}
+func HasUserConstant(sql string) bool { return userConstant.MatchString(sql) }
+
+var userConstant = regexp.MustCompile(`'::("|\w+\.)`)
 
 // Table is one whose rows are written as its owner.
 type Table struct {

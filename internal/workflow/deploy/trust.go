@@ -55,10 +55,13 @@ func untrusted(node string, code owner.Code) error {
 	}
 }
 
+const identifier = `(?:"(?:[^"]|"")+"|\w+)`
+
+// building matches a statement that builds an index concurrently.
+var building = regexp.MustCompile(`(?s)^(CREATE (?:UNIQUE )?INDEX) CONCURRENTLY ` + identifier + ` ON (` + identifier + `\.(` + identifier + `))( USING .*)$`)
+
 // rehearse finds out, on an empty copy of the table, whether an index that is to be built concurrently may be carried.
 func (r *Run) rehearse(ctx context.Context, node string, c ddl.Change) error {
-	const name = `(?:"(?:[^"]|"")+"|\w+)`
-	building := regexp.MustCompile(`(?s)^(CREATE (?:UNIQUE )?INDEX) CONCURRENTLY ` + name + ` ON (` + name + `\.(` + name + `))( USING .*)$`)
 	trial := ddl.Change{Owner: c.Owner}
 	for _, sql := range c.SQL {
 		if m := building.FindStringSubmatch(sql); m != nil {
