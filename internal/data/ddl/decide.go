@@ -21,8 +21,8 @@ const (
 	remove
 )
 
-// asidePrefix begins the name of an object that has made room for another.
-const asidePrefix = "healer_aside_"
+// AsidePrefix begins the name of an object that has made room for another.
+const AsidePrefix = "healer_aside_"
 
 func (m *match) pending() bool {
 	return m.fate != keep || m.moved || len(m.settings) > 0 || m.problem != "" || m.unsettled
@@ -110,7 +110,7 @@ func (p *planner) altered(before, after *catalog.Object, ofBefore, ofAfter index
 	if before.Has(catalog.Inherited) {
 		return false
 	}
-	return before.Name != after.Name && !strings.HasPrefix(after.Name, asidePrefix) ||
+	return before.Name != after.Name && !strings.HasPrefix(after.Name, AsidePrefix) ||
 		(h.byName || before.Shape != after.Shape) && p.differs(before, after, ofBefore, ofAfter)
 }
 

@@ -121,7 +121,7 @@ func (p *planner) firstName(sequence *match) (first string, then []string) {
 	if !p.types[slot{parent: in, name: sequence.name}] {
 		return sequence.ref(), nil
 	}
-	first = fmt.Sprintf("%s.%snew_%d", in.ref(), asidePrefix, sequence.want.ID.OID)
+	first = fmt.Sprintf("%s.%snew_%d", in.ref(), AsidePrefix, sequence.want.ID.OID)
 	return first, []string{"ALTER SEQUENCE " + first + " RENAME TO " + schema.QuoteIdent(sequence.name)}
 }
 
@@ -135,7 +135,7 @@ func (p *planner) renameAll(all []*match, stage Stage) {
 	}
 	for _, m := range all {
 		if p.displaced[m] || m.moved && m.up != p.wantedUp(m) && m.name != m.want.Name {
-			to(m, fmt.Sprintf("%s%d_%d", asidePrefix, m.have.ID.OID, m.have.ID.Sub))
+			to(m, fmt.Sprintf("%s%d_%d", AsidePrefix, m.have.ID.OID, m.have.ID.Sub))
 		}
 	}
 	for _, m := range all {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/data/ddl"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -82,7 +83,11 @@ func (f failing) look(ctx context.Context, servers []Server, lacks Lacks) (found
 		if r == nil {
 			continue
 		}
-		if what := lacks(ctx, w.node, w.subscription); what != "" {
+		what := lacks(ctx, w.node, w.subscription)
+		if strings.Contains(what, ddl.AsidePrefix) { // the deployment that has put it aside applies these changes, or says why not
+			continue
+		}
+		if what != "" {
 			r.Why += ": " + w.node + " has no " + what
 			r.Remedy = "create it on " + w.node + " as it is on the other nodes, and Healer goes on by itself"
 		}

@@ -108,3 +108,26 @@ func TestFailingWorkersOfAnySurvivor(t *testing.T) {
 		t.Errorf("%v fail, want %v", got, want)
 	}
 }
+
+// counting is a server whose worker has failed so often.
+type counting struct {
+	Server
+	failures int64
+}
+
+func (counting) Name() string { return "n1" }
+
+func (c counting) ApplyFailures(context.Context) (map[string]int64, error) {
+	return map[string]int64{"sub": c.failures}, nil
+}
+
+func TestNobodyIsToldToCreateAColumnOfHealers(t *testing.T) {
+	t.Parallel()
+	for column, named := range map[string]bool{"note": true, "healer_aside_16428_3": false} {
+		f := failing{worker{"n1", "sub"}: {began: time.Now().Add(-time.Minute), since: time.Now()}}
+		r := f.look(t.Context(), []Server{counting{failures: 5}}, func(context.Context, string, string) string { return "column " + column + " of public.t" })
+		if (r != nil) != named {
+			t.Errorf("%s: %+v", column, r)
+		}
+	}
+}
