@@ -38,10 +38,15 @@ func OwedRowsOf(database, node, origin string) string {
 // OwedRows names such marks for the rows: as many as it takes to name them all. If a key is too long
 // for a name, or not in UTF-8, as in a database without an encoding, the whole table is owed.
 func OwedRows(database, node, origin string, rows Rows) []string {
-	if slices.ContainsFunc(rows.Keys, func(k []string) bool { return !utf8.ValidString(strings.Join(k, "")) }) {
-		rows = Rows{Table: rows.Table}
+	return newPacker(OwedRowsOf(database, node, origin)).names(rows.legible())
+}
+
+// legible returns the whole table if a key is not in UTF-8.
+func (r Rows) legible() Rows {
+	if slices.ContainsFunc(r.Keys, func(k []string) bool { return !utf8.ValidString(strings.Join(k, "")) }) {
+		return Rows{Table: r.Table}
 	}
-	return newPacker(OwedRowsOf(database, node, origin)).names(rows)
+	return r
 }
 
 // packer makes names with rows.

@@ -14,6 +14,10 @@ import (
 // is the author of the version that won.
 const RepairPrefix = "healer:repair:"
 
+// Deployment stands for the author in the origin under which a schema change gives rows their values. No node has that name. Like
+// the rewrite of a table, this is no write of the rows, and does not make them any younger.
+const Deployment = "(deployment)"
+
 // A transaction under an origin needs a position there, which the WAL keeps. That of a repair says what it means for the
 // columns of its rows.
 const (

@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"regexp"
@@ -166,6 +167,19 @@ func retyping(m *match) string {
 		return sql + " USING " + m.ref() + "::text::" + to
 	}
 	return sql + " USING " + m.ref() + "::" + to
+}
+
+// Converting returns a change of a column's type with another USING, which is made from the cast that it has.
+func (c Change) Converting(using func(cast string) string) Change {
+	column := schema.QuoteIdent(c.To.Name)
+	clause := " ALTER COLUMN " + column + " TYPE " + c.To.Facts[catalog.Type]
+	c.SQL = slices.Clone(c.SQL)
+	for i, sql := range c.SQL {
+		if table, cast, found := strings.Cut(sql, clause); found {
+			c.SQL[i] = table + clause + " USING " + using(cmp.Or(strings.TrimPrefix(cast, " USING "), column))
+		}
+	}
+	return c
 }
 
 // widens reports whether every value of one column is one of the other as it is stored.

@@ -71,6 +71,9 @@ func (r *reader) take(ctx context.Context, m *wal.Change) error {
 	case wal.MsgBegin:
 		return r.begin(ctx, m.Tx)
 	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
+		if m.Tx.Origin == db.RepairPrefix+db.Deployment {
+			return nil
+		}
 		t := r.described(m.Rel)
 		if err := r.identify(ctx, t); err != nil {
 			return err

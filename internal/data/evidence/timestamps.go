@@ -123,6 +123,10 @@ func (c catalogs) vouch(v *conflict.Version) {
 		}
 		return
 	}
+	if v.Stamp.Author == db.Deployment {
+		v.Dating, v.Stamp.Author = conflict.AtLatest, ""
+		return
+	}
 	// A frozen row keeps its xmin, and SQL does not show that it is frozen. Once ids are used a second
 	// time, any timestamp may be that of another transaction.
 	if c.next > math.MaxUint32 {

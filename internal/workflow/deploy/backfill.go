@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"healer/internal/data/catalog"
 	"healer/internal/data/db"
 	"healer/internal/data/ddl"
@@ -29,16 +31,35 @@ const shareSQL = `SELECT least(100, 100.0 * $2::int * current_setting('block_siz
 const publishedSQL = `SELECT EXISTS (SELECT FROM pg_publication_tables WHERE $2::name = ANY (attnames) AND rowfilter IS NULL
 	AND to_regclass(format('%I.%I', schemaname, tablename)) IN ` + partsSQL + `)`
 
-// backfilled reports whether a change adds a replicated column in which rows have got other values on the author since.
-func (r *Run) backfilled(ctx context.Context, c ddl.Change) (bool, error) {
-	if c.Op != ddl.Create || c.To.Kind != catalog.Column || c.To.Has(catalog.Variety) {
-		return false, nil
+// backfills reports, for each change, whether it is backfilled. The author is asked once for all followers.
+func (r *Run) backfills(ctx context.Context, changes []ddl.Change) (out []bool, err error) {
+	r.sampling.Lock()
+	defer r.sampling.Unlock()
+	var from *pgconn.PgConn
+	for _, c := range changes {
+		if c.Op != ddl.Create || c.To.Kind != catalog.Column || c.To.Has(catalog.Variety) {
+			out = append(out, false)
+			continue
+		}
+		found, known := r.sampled[c.To.ID]
+		if !known && from == nil {
+			if from, err = r.reader(ctx, r.Work.Author); err != nil {
+				return nil, err
+			}
+			defer postgres.Hangup(from)
+		}
+		if !known {
+			if found, err = r.backfilled(ctx, from, c); err != nil {
+				return nil, err
+			}
+		}
+		r.sampled[c.To.ID], out = found, append(out, found)
 	}
-	from, err := r.reader(ctx, r.Work.Author)
-	if err != nil {
-		return false, err
-	}
-	defer postgres.Hangup(from)
+	return out, nil
+}
+
+// backfilled reports whether a new column is replicated, and rows have got other values in it on the author since.
+func (r *Run) backfilled(ctx context.Context, from *pgconn.PgConn, c ddl.Change) (bool, error) {
 	tab, err := schema.ReadTable(ctx, from, c.To.Table())
 	if err != nil || tab == nil || len(tab.Keys) == 0 {
 		return false, postgres.Wrap(r.Work.Author, err)

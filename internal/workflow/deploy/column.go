@@ -3,12 +3,14 @@ package deploy
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
+	"healer/internal/data/keyset"
 	"healer/internal/data/owner"
 	"healer/internal/data/schema"
 	"healer/postgres"
@@ -19,13 +21,10 @@ import (
 // valuesAtOnce is how many rows one statement locks.
 const valuesAtOnce = 1000
 
-// selectValues selects a column, and then the key.
-func selectValues(tab *schema.Table, column string) string {
-	names := []string{column}
-	for _, k := range tab.Keys[0].Columns {
-		names = append(names, k.Name)
-	}
-	return "SELECT " + schema.ColumnList(names) + " FROM " + tab.Only() + " t"
+// selectValues selects a column, the key, and further expressions.
+func selectValues(tab *schema.Table, column string, more ...string) string {
+	names := schema.ColumnList(append([]string{column}, schema.KeyNames(tab.Keys[0].Columns)...))
+	return "SELECT " + strings.Join(append([]string{names}, more...), ", ") + " FROM " + tab.Only() + " t"
 }
 
 // fetch passes the result of a query in batches. The node puts it aside first: if the table stayed locked meanwhile, the next
@@ -66,13 +65,14 @@ type markedColumn struct {
 	node  string
 	table *schema.Table
 	owner owner.Table
+	// writing is set once the session has its origin.
+	writing bool
 	// identity is set for an identity column. byDefault is what a new row gets, as SQL; empty for NULL.
 	identity  bool
 	byDefault string
 	// first is set for a backfill: the value of the rows that have not got theirs, as SQL. Rows that keep it are not staged.
 	first string
-	// settled is set if replication does the rest once the staged values are written. The step values would make rows look
-	// newer than they are, and so decide their conflicts.
+	// settled is set if replication does the rest once the staged values are written, so that the column need not be read again.
 	settled bool
 }
 
@@ -112,15 +112,22 @@ func (r *Run) openColumn(ctx context.Context, node string, m mark.Schema) (*mark
 	return c, nil
 }
 
-// writeAs has the session write as a repair does: that is not replicated, and evidence takes the values for the source's.
-func (c *markedColumn) writeAs(ctx context.Context, source string) error {
+// beginWriting gives the session the origin of deployments. What it writes is not replicated, and decides no conflict.
+func (c *markedColumn) beginWriting(ctx context.Context) error {
 	sql := fmt.Sprintf(`SELECT pg_replication_origin_create(%[1]s) WHERE pg_replication_origin_oid(%[1]s) IS NULL;
-		SELECT pg_replication_origin_session_setup(%[1]s)`, db.QuoteLiteral(mark.Repair(source)))
-	return patiently(ctx, func() error { return postgres.Wrap(c.node, c.to.Exec(ctx, sql).Close()) })
+		SELECT pg_replication_origin_session_setup(%[1]s)`, db.QuoteLiteral(mark.Repair(db.Deployment)))
+	err := patiently(ctx, func() error { return postgres.Wrap(c.node, c.to.Exec(ctx, sql).Close()) })
+	c.writing = err == nil
+	return err
 }
 
 // write runs a statement as the table's owner, in a transaction of its own, and returns how many rows it has written.
 func (c *markedColumn) write(ctx context.Context, sql string) (n int64, _ error) {
+	if !c.writing {
+		if err := c.beginWriting(ctx); err != nil {
+			return 0, err
+		}
+	}
 	err := patiently(ctx, func() (err error) {
 		if n, err = owner.Run(ctx, c.to, c.owner.Role, c.owner.Writing(sql)...); err != nil {
 			return refused(c.node, c.owner.Role, c.to, err)
@@ -130,16 +137,56 @@ func (c *markedColumn) write(ctx context.Context, sql string) (n int64, _ error)
 	return n, err
 }
 
-// update writes rows of selectValues where the value differs, and the row t meets a condition.
-func (c *markedColumn) update(rows db.Rows, condition string) string {
-	name, names := schema.QuoteIdent(c.Name), []string{"value"}
-	where := []string{condition, fmt.Sprintf("t.%s::text IS DISTINCT FROM v.value::%s::text", name, c.Type)}
-	for i, k := range c.table.Keys[0].Columns {
-		names = append(names, fmt.Sprint("k", i))
-		where = append(where, fmt.Sprintf("t.%s %s v.k%d::%s", schema.QuoteIdent(k.Name), k.EqualityOperator, i, k.Type))
+// update writes rows of selectValues where the value differs, and the row t meets a condition. That may use further fields of
+// the rows v, which more names.
+func (c *markedColumn) update(rows db.Rows, condition string, more ...string) string {
+	name := schema.QuoteIdent(c.Name)
+	keys, sameKey := joinByKey(c.table)
+	return fmt.Sprintf("UPDATE %s t SET %s = v.value::%s FROM %s v(%s) WHERE %s AND %s AND t.%[2]s::text IS DISTINCT FROM v.value::%[3]s::text",
+		c.table.Only(), name, c.Type, unnested(rows), strings.Join(slices.Concat([]string{"value"}, keys, more), ", "), sameKey, condition)
+}
+
+// joinByKey names the fields of v that have a key as texts, and returns the condition that it is that of the row t.
+func joinByKey(tab *schema.Table) (fields []string, condition string) {
+	var all []string
+	for i, k := range tab.Keys[0].Columns {
+		fields = append(fields, fmt.Sprint("k", i))
+		all = append(all, fmt.Sprintf("t.%s %s v.k%d::%s", schema.QuoteIdent(k.Name), k.EqualityOperator, i, k.Type))
 	}
-	return fmt.Sprintf("UPDATE %s t SET %s = v.value::%s FROM %s v(%s) WHERE %s",
-		c.table.Only(), name, c.Type, unnested(rows), strings.Join(names, ", "), strings.Join(where, " AND "))
+	return fields, strings.Join(all, " AND ")
+}
+
+// lookUp evaluates expressions for the rows t with these keys. The result has their places, and nil for a row that is not there.
+func lookUp(ctx context.Context, conn *pgconn.PgConn, tab *schema.Table, keys []keyset.Key, what ...string) (db.Rows, error) {
+	out := make(db.Rows, len(keys))
+	fields, sameKey := joinByKey(tab)
+	for from := 0; from < len(keys); from += valuesAtOnce {
+		var batch db.Rows
+		for _, k := range keys[from:min(from+valuesAtOnce, len(keys))] {
+			batch = append(batch, k.Values())
+		}
+		got, err := db.Query(ctx, conn, fmt.Sprintf("SELECT v.i, %s FROM %s WITH ORDINALITY v(%s, i) JOIN %s t ON %s",
+			strings.Join(what, ", "), unnested(batch), strings.Join(fields, ", "), tab.Only(), sameKey))
+		if err != nil {
+			return nil, err
+		}
+		for _, row := range got {
+			var i int64
+			if err := db.Numbers(row[:1], &i); err != nil {
+				return nil, err
+			}
+			out[from+int(i)-1] = row[1:]
+		}
+	}
+	return out, nil
+}
+
+func keyOf(values [][]byte) keyset.Key {
+	key := make(keyset.Key, len(values))
+	for i, v := range values {
+		key[i] = string(v)
+	}
+	return key
 }
 
 // unnested is a table of texts, for FROM.

@@ -52,11 +52,17 @@ type Run struct {
 	reached map[string]*catalog.Snapshot
 	// dropped has the nodes whose step remove is done.
 	dropped map[string]bool
+
+	sampling sync.Mutex
+	// sampled says which of the author's new columns are backfilled.
+	sampled map[catalog.ID]bool
 }
 
 // New asks no server.
 func New(nodes *step.Nodes, links *link.Resolver, o Options) *Run {
-	return &Run{Options: o, nodes: nodes, links: links, reached: map[string]*catalog.Snapshot{}, dropped: map[string]bool{}}
+	return &Run{
+		Options: o, nodes: nodes, links: links, reached: map[string]*catalog.Snapshot{}, dropped: map[string]bool{}, sampled: map[catalog.ID]bool{},
+	}
 }
 
 // Handlers implements step.Workflow. Each step finds out by itself what is left of it.
@@ -142,9 +148,14 @@ func Read(ctx context.Context, s *postgres.Server, local []string, earlier *cata
 	}
 }
 
+// laneOf is what a node lacked when the plan was made.
+func (r *Run) laneOf(node string) agreed.Lane {
+	return r.Work.Lanes[slices.IndexFunc(r.Work.Lanes, func(l agreed.Lane) bool { return l.Node == node })]
+}
+
 // lane is what a node lacks by now.
 func (r *Run) lane(ctx context.Context, node string) (agreed.Lane, error) {
-	l := r.Work.Lanes[slices.IndexFunc(r.Work.Lanes, func(l agreed.Lane) bool { return l.Node == node })]
+	l := r.laneOf(node)
 	r.mu.Lock()
 	earlier := cmp.Or(r.reached[node], l.Follower.Now)
 	r.mu.Unlock()

@@ -198,9 +198,6 @@ func (r *Run) fillColumn(ctx context.Context, node string, marks []mark.Schema) 
 	if err := c.readHelper(ctx, helperOf(m)); err != nil {
 		return err
 	}
-	if err := c.writeAs(ctx, m.Author); err != nil {
-		return err
-	}
 	staged := helperOf(m) + ".staged"
 	if err := r.fetch(ctx, node, fmt.Sprintf("SELECT * FROM %s WHERE value IS NOT NULL OR %t", staged, c.beginsWithConstant()), func(rows db.Rows) error {
 		_, err := c.write(ctx, c.update(rows, c.unfilled("t")))
@@ -208,7 +205,7 @@ func (r *Run) fillColumn(ctx context.Context, node string, marks []mark.Schema) 
 	}); err != nil {
 		return err
 	}
-	if c.settled {
+	if c.settled && m.Meaning == (mark.Meaning{}) {
 		return r.forget(ctx, node, marks)
 	}
 	if c.byDefault == "" {

@@ -35,14 +35,19 @@ func (r *Run) mark(ctx context.Context, conn *pgconn.PgConn, node string, change
 			}
 		}
 	}
-	_, err = db.Query(ctx, conn, `SELECT pg_replication_origin_create(name) FROM (SELECT DISTINCT unnest($1::text[])) n(name)`, db.TextArray(names))
+	return createMarks(ctx, conn, names)
+}
+
+func createMarks(ctx context.Context, conn *pgconn.PgConn, names []string) error {
+	_, err := db.Query(ctx, conn, `SELECT pg_replication_origin_create(name) FROM (SELECT DISTINCT unnest($1::text[])) n(name)
+		WHERE NOT EXISTS (SELECT FROM pg_replication_origin WHERE roname = name)`, db.TextArray(names))
 	return err
 }
 
-// marks returns those of a node that can be dealt with now.
+// marks returns those of a node that can be dealt with now, without those for rows in doubt.
 func (r *Run) marks(ctx context.Context, node string) ([]mark.Schema, error) {
 	all, err := agreed.Marks(ctx, r.Servers[node])
-	return slices.DeleteFunc(all, func(m mark.Schema) bool { return !slices.Contains(r.Sound, m.Peer) }), err
+	return slices.DeleteFunc(all, func(m mark.Schema) bool { return !slices.Contains(r.Sound, m.Peer) || isDoubt(m) }), err
 }
 
 // unmark removes those of a node's marks that done selects.
@@ -63,7 +68,8 @@ func (r *Run) forget(ctx context.Context, node string, marks []mark.Schema) erro
 	return nil
 }
 
-// release lets the last changes of the old shape arrive, refreshes what had to wait for a drop, and removes the marks.
+// release lets the last changes of the old shape arrive, refreshes what had to wait for a drop, and removes the marks. It
+// fails for as long as rows are in doubt.
 func (r *Run) release(ctx context.Context, author string) (executor.Result, error) {
 	res, err := r.catchUp(ctx, author)
 	if err == nil && len(r.dropping()) > 0 {
@@ -73,6 +79,9 @@ func (r *Run) release(ctx context.Context, author string) (executor.Result, erro
 		if err == nil {
 			err = r.unmark(ctx, node, func(mark.Schema) bool { return true })
 		}
+	}
+	if err == nil {
+		err = r.doubtsLeft(ctx)
 	}
 	return res, err
 }

@@ -116,11 +116,11 @@ func (r *Run) reshape(ctx context.Context, l agreed.Lane) error {
 	if err != nil || len(changes) == 0 {
 		return err
 	}
-	columns, err := r.computed(ctx, changes)
+	columns, err := r.computed(ctx, l.Node, changes)
 	if err != nil {
 		return err
 	}
-	saving, err := r.saveUncast(ctx, l)
+	saving, err := r.saveUncast(ctx, l, columns)
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,11 @@ func (r *Run) reshape(ctx context.Context, l agreed.Lane) error {
 		if err := saving.Finish(ctx, conn); err != nil {
 			return err
 		}
-		if err := r.carry(ctx, conn, l.Node, slices.Concat(changes, numbering)); err != nil {
+		converting, err := converting(ctx, conn, changes, columns)
+		if err != nil {
+			return err
+		}
+		if err := r.carry(ctx, conn, l.Node, slices.Concat(converting, numbering)); err != nil {
 			return err
 		}
 		marks := make([]mark.Schema, len(columns))

@@ -3,171 +3,129 @@ package deploy
 import (
 	"context"
 	"fmt"
-	"slices"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/executor"
-	"healer/internal/data/agreed"
-	"healer/internal/data/catalog"
 	"healer/internal/data/db"
-	"healer/internal/data/ddl"
-	"healer/internal/data/schema"
+	"healer/internal/data/keyset"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
 )
 
-// computedColumn is a change after which a column's values may not be the author's.
-type computedColumn struct {
-	ddl.Change
-	// helper is the schema with those of a new column, and key what identifies their rows. Both are empty if there is no key.
-	helper string
-	key    []schema.KeyColumn
-	// backfill is set if the values are those of UPDATEs, which are on their way.
-	backfill bool
-}
-
-// filled reports whether it adds a column whose values the rows that are there have to get.
-func (c *computedColumn) filled() bool { return c.Op == ddl.Create && c.FromAuthor || c.backfill }
-
-// computed finds them. An author that has itself got a column from Healer has not rewritten the table, but has a mark.
-func (r *Run) computed(ctx context.Context, changes []ddl.Change) (out []*computedColumn, _ error) {
-	author := r.Servers[r.Work.Author]
-	marks, err := agreed.Marks(ctx, author)
-	if err != nil {
-		return nil, err
-	}
-	for _, c := range changes {
-		c.FromAuthor = c.FromAuthor || addsColumn(c) && slices.ContainsFunc(marks, func(m mark.Schema) bool { return m.Table == c.To.ID.OID && m.Column == c.To.ID.Sub })
-		if c.FromAuthor && c.Op == ddl.Create { // rows that are on their way to an empty table get its default
-			sql := fmt.Sprintf("SELECT EXISTS (SELECT FROM %s WHERE num_nonnulls(%s) > 0) OR %t AND NOT EXISTS (SELECT FROM %[1]s)",
-				schema.QuoteTable(c.To.Table()), schema.QuoteIdent(c.To.Name), c.Varies)
-			if err := author.Slow(ctx, sql, nil, &c.FromAuthor); err != nil {
-				return nil, err
-			}
-		}
-		column := &computedColumn{Change: c}
-		if !c.FromAuthor {
-			if column.backfill, err = r.backfilled(ctx, c); err != nil {
-				return nil, err
-			}
-		}
-		if c.FromAuthor || c.Varies || column.backfill {
-			out = append(out, column)
-		}
-	}
-	return out, nil
-}
-
-// addsColumn reports whether a change adds one that is NULL in the rows that are there.
-func addsColumn(c ddl.Change) bool {
-	return c.Op == ddl.Create && c.To.Kind == catalog.Column && c.Fill == ""
-}
-
-// expect returns the mark for a computed column, in the transaction that has made it; one without a Table if there is nothing to
-// copy later.
-func (r *Run) expect(ctx context.Context, conn *pgconn.PgConn, node string, c *computedColumn) (m mark.Schema, _ error) {
-	tab, err := schema.ReadTable(ctx, conn, c.To.Table())
-	if err != nil || tab == nil {
-		return m, err
-	}
-	got, err := db.Query(ctx, conn, `SELECT attrelid, attnum, EXISTS (SELECT FROM `+tab.Only()+`) FROM pg_attribute WHERE attrelid = $1::regclass AND attname = $2`,
-		[]byte(tab.SQL()), []byte(c.To.Name))
-	if err != nil || len(got) == 0 {
-		return m, err
-	}
-	column, _ := tab.Column(c.To.Name)
-	sameKey := len(tab.Keys) > 0 && slices.EqualFunc(tab.Keys[0].Columns, c.key, func(a, b schema.KeyColumn) bool { return a.Name == b.Name })
-	c.backfill = c.backfill && sameKey // else the UPDATEs have to do
-	switch {
-	case c.filled() && !sameKey && db.IsTrue(got[0][2]):
-		return m, &topology.Fault{
-			Code: CodeRefused, Node: node, Err: fmt.Errorf("%s: its values cannot be copied into a table without a key", c),
-			Hint: "make the change on " + node + " by hand, and copy the rows from " + r.Work.Author + ": healer schema diff shows the statements",
-		}
-	case c.filled() && !sameKey, len(tab.Keys) == 0, c.Op == ddl.Alter && column.GeneratedAlways: // the last cannot have had a USING
-		return m, nil
-	}
-	var table, number int64
-	if err := db.Numbers(got[0][:2], &table, &number); err != nil {
-		return m, err
-	}
-	m = mark.Schema{Table: uint32(table), Column: int16(number), Author: r.Work.Author} //nolint:gosec // an oid and an attnum
-	if !c.filled() {
-		return m, nil
-	}
-	return m, r.watch(ctx, conn, node, c, m)
-}
-
-// values gives each marked column the values of its author, or while that is away, of the first node. An author may have
-// followed another node itself, so there is a pass for each.
+// values gives each marked column the values of its source. An author may have followed another node itself, so there is a pass
+// for each.
 func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
-	columns, authors := map[string][]mark.Schema{}, map[string]bool{}
 	for _, node := range r.Sound {
 		if err := r.fill(ctx, node); err != nil {
 			return executor.Result{}, err
 		}
-		marks, err := r.marks(ctx, node)
-		if err != nil {
-			return executor.Result{}, err
-		}
-		for _, m := range marks {
-			if m.Peer = ""; m.Table != 0 && !slices.Contains(columns[node], m) {
-				columns[node], authors[m.Author] = append(columns[node], m), true
-			}
+	}
+	marked, err := r.markedColumns(ctx)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	type name struct {
+		table          topology.TableName
+		column, author string
+	}
+	var order []name
+	columns, authors := map[name][]*columnCopy{}, map[string]bool{}
+	for _, c := range marked {
+		n := name{c.table.Name, c.Name, c.mark.Author}
+		if columns[n], authors[n.author] = append(columns[n], c), true; len(columns[n]) == 1 {
+			order = append(order, n)
 		}
 	}
-	var set int64
+	var replaced int64
 	for range authors {
-		for node, marks := range columns {
-			for _, m := range marks {
-				n, err := r.copyValues(ctx, node, m)
-				if set += n; err != nil {
-					return executor.Result{}, err
-				}
+		for _, n := range order {
+			set, err := r.unify(ctx, columns[n])
+			if replaced += set; err != nil {
+				return executor.Result{}, err
 			}
 		}
 	}
-	for node := range columns {
+	for _, node := range r.Sound {
 		if err := r.unmark(ctx, node, func(m mark.Schema) bool { return m.Table != 0 }); err != nil {
 			return executor.Result{}, err
 		}
 	}
-	return executor.Result{Evidence: fmt.Sprintf("%d values were replaced", set), Figures: map[string]int64{executor.FigureRepaired: set}}, nil
+	return executor.Result{Evidence: fmt.Sprintf("%d values were replaced", replaced), Figures: map[string]int64{executor.FigureRepaired: replaced}}, nil
 }
 
-// copyValues replaces a column's values in the rows that the node has now. The source has these versions or later ones after
-// a barrier. Later versions have the column on all nodes, so replication makes them equal.
-func (r *Run) copyValues(ctx context.Context, node string, m mark.Schema) (int64, error) {
-	source := m.Author
-	if !slices.Contains(r.Sound, source) {
-		source = r.Sound[0]
-	}
-	if source == node {
-		return 0, nil
-	}
-	c, err := r.openColumn(ctx, node, m)
-	if err != nil || c == nil {
+// unify gives one column the same values on all nodes: it sets stale ones right, copies the source's, and marks the rows in doubt.
+func (r *Run) unify(ctx context.Context, marked []*columnCopy) (int64, error) {
+	c, err := r.openCopies(ctx, marked)
+	defer c.close()
+	if err != nil || c.source == nil || len(c.followers) == 0 {
 		return 0, err
 	}
-	defer postgres.Hangup(c.to)
-	got, err := db.Query(ctx, c.to, `SELECT pg_snapshot_xmax(s)::xid, ARRAY(SELECT pg_snapshot_xip(s)::xid) FROM pg_current_snapshot() s`)
+	var traced *tracing
+	if c.changesMeaning(func(evidence string) bool { return evidence != byCast }) {
+		if traced, err = r.setRight(ctx, c); err != nil {
+			return c.replaced, err
+		}
+	}
+	for _, f := range c.followers {
+		if err := r.copyValues(ctx, c, f); err != nil {
+			return c.replaced, err
+		}
+	}
+	if len(c.exceptions) > 0 {
+		if err := r.doubtExceptions(ctx, c, traced); err != nil {
+			return c.replaced, err
+		}
+	}
+	for _, m := range marked {
+		m.first = false
+	}
+	return c.replaced, r.markDoubts(ctx, c)
+}
+
+// copyValues replaces a column's values in the rows that a follower has now. The source has these versions or later ones after
+// a barrier. Later versions have the column on all nodes, so replication makes them equal.
+func (r *Run) copyValues(ctx context.Context, c *columnCopies, f *columnCopy) error {
+	got, err := db.Query(ctx, f.to, `SELECT pg_snapshot_xmax(s)::xid, ARRAY(SELECT pg_snapshot_xip(s)::xid) FROM pg_current_snapshot() s`)
 	if err != nil {
-		return 0, postgres.Wrap(node, err)
+		return postgres.Wrap(f.node, err)
 	}
 	if err := r.barrier(ctx); err != nil {
-		return 0, err
+		return err
 	}
 	older := fmt.Sprintf("age(t.xmin) > age('%s'::xid) AND t.xmin <> ALL ('%s'::xid[])", got[0][0], got[0][1])
-	if err := c.writeAs(ctx, source); err != nil {
-		return 0, err
-	}
-	var set int64
-	err = r.fetch(ctx, source, selectValues(c.table, c.Name), func(rows db.Rows) error {
-		n, err := c.write(ctx, c.update(rows, older))
-		set += n
+	return r.eachVersion(ctx, c.source, c.since, "true", func(wanted []*version) error {
+		keys := make([]keyset.Key, len(wanted))
+		for i, v := range wanted {
+			keys[i] = v.key
+		}
+		has, err := f.versions(ctx, keys, older)
+		if err != nil {
+			return err
+		}
+		var differing []replacement
+		for i, v := range has {
+			if v != nil && c.differs(f, v, wanted[i]) {
+				differing = append(differing, replacement{v, wanted[i].value, v.value != nil && (v.written || !f.onlyCast())})
+			}
+		}
+		n, err := r.replace(ctx, f, differing, older, reasonComputed)
+		c.replaced += n
 		return err
 	})
-	return set, err
+}
+
+// differs reports whether a follower's version is to get the source's value. It notes what the two say about the conversion.
+func (c *columnCopies) differs(f *columnCopy, has, wanted *version) bool {
+	if f.first && f.onlyCast() && has.written && has.by.Author == f.node && has.value != nil { // it may have passed the cast on
+		c.doubts[has.key.ID()] = has.key
+	}
+	// In a conflict the nodes have different writes, and each keeps its own value.
+	conflict := has.written && wanted.by.Author != c.source.node && wanted.by.Author != db.Deployment && wanted.by.At != has.by.At
+	if !has.chosen || conflict || label(has.value) == label(wanted.value) {
+		return false
+	}
+	if f.first && f.converted() && !has.written && !wanted.written && wanted.by.Author != db.Deployment && len(c.exceptions) <= fewExceptions {
+		c.exceptions[has.key.ID()] = label(has.value)
+	}
+	return true
 }

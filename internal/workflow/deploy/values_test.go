@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -165,26 +163,18 @@ func TestSurvivorPassesValuesOn(t *testing.T) {
 func TestCastsLoseNothing(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
-	l := newLab(t, localpg.Options{Schema: []string{`CREATE TABLE a (id int PRIMARY KEY, price numeric(8, 2), whole numeric, flag int)`}})
-	l.Exec("n1", `INSERT INTO a VALUES (1, 12.34, 987654, 1), (2, 2.50, 2, 0)`)
+	l := newLab(t, localpg.Options{Schema: []string{`CREATE TABLE a (id int PRIMARY KEY, price numeric(8, 2), whole numeric, flag int, doc json)`}})
+	l.Exec("n1", `INSERT INTO a VALUES (1, 12.34, 987654, 1, '{"a": "twice", "a": 1}'), (2, 2.50, 2, 0, NULL)`)
 	l.CaughtUp()
-	l.Exec("n1", `ALTER TABLE a ALTER price TYPE int USING price * 100, ALTER whole TYPE int, ALTER flag TYPE bool USING flag > 0`)
+	l.Exec("n1", `ALTER TABLE a ALTER price TYPE int USING price * 100, ALTER whole TYPE int, ALTER flag TYPE bool USING flag > 0, ALTER doc TYPE jsonb`)
 	l.Exec("n2", `INSERT INTO a VALUES (3, 7.60, 3, 5); UPDATE a SET price = 9.10 WHERE id = 2`)
 
 	l.killedAfter(planner.StepSchema)
-	files, err := filepath.Glob(filepath.Join(l.Repairs.Store().Dir, "*"))
-	l.Must(err)
-	var saved []byte
-	for _, name := range files {
-		text, err := os.ReadFile(name)
-		l.Must(err)
-		saved = append(saved, text...)
-	}
-	if !strings.Contains(string(saved), "12.34") || strings.Contains(string(saved), "987654") {
-		t.Errorf("want the prices saved, and not what its new type keeps: %.2000s", saved)
+	if saved := l.saved(); !strings.Contains(saved, "12.34") || strings.Contains(saved, "987654") || !strings.Contains(saved, "twice") {
+		t.Errorf("want the prices and documents saved, and not what its new type keeps: %.2000s", saved)
 	}
 
-	l.Log("rows of the old shape are cast, also where the new type cannot read them")
+	l.Log("rows of the old shape are converted, also where the new type cannot read them")
 	l.synced()
-	l.all(`TABLE a`, "(1,1234,987654,t)(2,9,2,f)(3,8,3,t)")
+	l.all(`SELECT id, price, whole, flag FROM a`, "(1,1234,987654,t)(2,910,2,f)(3,760,3,t)")
 }

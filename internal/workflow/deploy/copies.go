@@ -1,0 +1,158 @@
+package deploy
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/db"
+	"healer/internal/data/keyset"
+	"healer/postgres"
+	"healer/postgres/mark"
+)
+
+// columnCopy is a marked column on one node.
+type columnCopy struct {
+	*markedColumn
+	mark mark.Schema
+	// at is when the node followed. first is set until its writes of the old shape have been looked for on the source.
+	at    int64
+	first bool
+	// authors are those of the node's origins.
+	authors map[uint32]string
+}
+
+// columnCopies is a column on the node whose values stand, and on those that get them.
+type columnCopies struct {
+	source    *columnCopy
+	followers []*columnCopy
+	// since is the transaction that changed its meaning on the source.
+	since uint32
+	// replaced counts values. doubts has the rows whose value may be of the old shape.
+	replaced int64
+	doubts   map[string]keyset.Key
+	// exceptions has, by key, what followers have converted otherwise than the source in rows that nobody has written since.
+	exceptions map[string]string
+}
+
+// sourceOf is the node whose values a marked column gets: its author, or while that is away, the first node.
+func (r *Run) sourceOf(m mark.Schema) string {
+	if slices.Contains(r.Sound, m.Author) {
+		return m.Author
+	}
+	return r.Sound[0]
+}
+
+// markedColumns describes those of all nodes. They have no session.
+func (r *Run) markedColumns(ctx context.Context) (out []*columnCopy, _ error) {
+	for _, node := range r.Sound {
+		marks, err := r.marks(ctx, node)
+		if err != nil {
+			return nil, err
+		}
+		columns := map[mark.Schema]bool{}
+		for _, m := range marks {
+			first := m.Peer == r.sourceOf(m)
+			if m.Peer = ""; m.Table != 0 {
+				columns[m] = columns[m] || first
+			}
+		}
+		for _, m := range slices.SortedFunc(maps.Keys(columns), mark.Schema.Compare) {
+			c, err := r.openCopy(ctx, node, m)
+			if err != nil {
+				return nil, err
+			}
+			if c != nil {
+				postgres.Hangup(c.to)
+				c.first, out = columns[m], append(out, c)
+			}
+		}
+	}
+	return out, nil
+}
+
+// openCopy is openColumn with what is needed to tell the writers of its rows.
+func (r *Run) openCopy(ctx context.Context, node string, m mark.Schema) (_ *columnCopy, err error) {
+	c := &columnCopy{mark: m}
+	if c.markedColumn, err = r.openColumn(ctx, node, m); err != nil || c.markedColumn == nil {
+		return nil, err
+	}
+	if m.XID != 0 {
+		c.at, err = commitTime(ctx, c.to, m.XID)
+	}
+	if err == nil {
+		c.authors, err = r.authors(ctx, node, c.to)
+	}
+	if err != nil {
+		postgres.Hangup(c.to)
+		return nil, postgres.Wrap(node, err)
+	}
+	return c, nil
+}
+
+func (r *Run) authors(ctx context.Context, node string, conn *pgconn.PgConn) (map[uint32]string, error) {
+	n, err := r.nodes.Observed(node)
+	if err != nil {
+		return nil, err
+	}
+	return db.ReadAuthors(ctx, conn, node, n.Authors())
+}
+
+// openCopies opens sessions for a column, which close ends. It has no source if that no longer has the column.
+func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (*columnCopies, error) {
+	like := marked[0]
+	c, source := &columnCopies{since: like.mark.Meaning.Since, doubts: map[string]keyset.Key{}, exceptions: map[string]string{}}, r.sourceOf(like.mark)
+	for _, m := range marked {
+		if m.node == source {
+			c.since = m.mark.XID
+			continue
+		}
+		f, err := r.openCopy(ctx, m.node, m.mark)
+		if err != nil {
+			return c, err
+		}
+		if f != nil {
+			f.first, c.followers = m.first && (source == m.mark.Author || slices.ContainsFunc(marked, func(o *columnCopy) bool { return o.node == source })), append(c.followers, f)
+		}
+	}
+	var there []mark.Schema
+	if err := r.Servers[source].JSON(ctx, &there, `SELECT coalesce(jsonb_agg(jsonb_build_object('table', attrelid::bigint, 'column', attnum)), '[]')
+		FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname = $2`, like.table.SQL(), like.Name); err != nil {
+		return c, err
+	}
+	if len(there) == 0 { // unless it has just got another name, it is about to be dropped
+		return c, r.overtaken(ctx)
+	}
+	var err error
+	c.source, err = r.openCopy(ctx, source, there[0])
+	return c, err
+}
+
+func (c *columnCopies) all() []*columnCopy { return append([]*columnCopy{c.source}, c.followers...) }
+
+func (c *columnCopies) close() {
+	for _, f := range c.all() {
+		if f != nil {
+			postgres.Hangup(f.to)
+		}
+	}
+}
+
+// changesMeaning reports whether writes of the old shape are to be looked for, by a follower with such evidence.
+func (c *columnCopies) changesMeaning(such func(evidence string) bool) bool {
+	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool {
+		return f.first && f.mark.Meaning.Evidence != "" && such(f.mark.Meaning.Evidence)
+	})
+}
+
+// onlyCast reports whether the node has cast values that the author has converted in an unknown way. The old ones are saved.
+func (c *columnCopy) onlyCast() bool {
+	return c.mark.Meaning.Evidence == inPart || c.mark.Meaning.Evidence == unwitnessed
+}
+
+// converted reports whether the node has converted the column as all witnesses showed.
+func (c *columnCopy) converted() bool {
+	return c.mark.Meaning.Evidence == byCast || c.mark.Meaning.Evidence == byRow
+}

@@ -1,0 +1,147 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"healer/internal/data/agreed"
+	"healer/internal/data/db"
+	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// A row is in doubt if its value may be of the old shape, and nothing shows the right one. Marks on the source have its key and a
+// digest of that value, and keep the plan unfinished until the row has another value, or somebody drops them.
+
+// CodeUnconverted is the code of the fault that names such rows.
+const CodeUnconverted = "schema_unconverted"
+
+// mostDoubts is how many rows of a column the marks name. If there are more, they stand for the whole table.
+const mostDoubts = 5000
+
+func isDoubt(m mark.Schema) bool {
+	_, has := m.Doubts()
+	return has
+}
+
+func digest(value []byte) string { return fmt.Sprintf("%.4x", sha256.Sum256([]byte(label(value)))) }
+
+func (r *Run) markDoubts(ctx context.Context, c *columnCopies) error {
+	source := c.source
+	keys := slices.SortedFunc(maps.Values(c.doubts), slices.Compare)
+	values, err := lookUp(ctx, source.to, source.table, keys, "t."+schema.QuoteIdent(source.Name))
+	rows := mark.Rows{Table: source.table.Name, Columns: append(schema.KeyNames(source.table.Keys[0].Columns), source.Name)}
+	for i, value := range values {
+		if value != nil {
+			rows.Keys = append(rows.Keys, append(slices.Clone(keys[i]), digest(value[0])))
+		}
+	}
+	if err != nil || len(rows.Keys) == 0 {
+		return postgres.Wrap(source.node, err)
+	}
+	if len(rows.Keys) > mostDoubts {
+		rows = mark.Rows{Table: rows.Table}
+	}
+	m := mark.Schema{Peer: c.followers[0].node, Table: source.mark.Table, Column: source.mark.Column, Author: source.node}
+	return postgres.Wrap(source.node, createMarks(ctx, source.to, m.Doubting(r.Servers[source.node].Database(), rows)))
+}
+
+// doubtsLeft removes the marks whose rows are settled, and returns a fault for the first column that has others.
+func (r *Run) doubtsLeft(ctx context.Context) (first error) {
+	for _, node := range r.Sound {
+		marks, err := agreed.Marks(ctx, r.Servers[node])
+		if err != nil {
+			return err
+		}
+		columns := map[mark.Schema][]mark.Schema{}
+		for _, m := range marks {
+			if column := (mark.Schema{Table: m.Table, Column: m.Column}); isDoubt(m) {
+				columns[column] = append(columns[column], m)
+			}
+		}
+		for _, column := range slices.SortedFunc(maps.Keys(columns), mark.Schema.Compare) {
+			first = cmp.Or(first, r.doubtsIn(ctx, node, columns[column]))
+		}
+	}
+	return first
+}
+
+// doubtsIn does so for one column.
+func (r *Run) doubtsIn(ctx context.Context, node string, marks []mark.Schema) error {
+	c, err := r.openColumn(ctx, node, marks[0])
+	if err != nil {
+		return err
+	}
+	if c == nil {
+		return r.forget(ctx, node, marks)
+	}
+	defer postgres.Hangup(c.to)
+	var left []keyset.Key
+	var settled []mark.Schema
+	unnamed := false
+	for _, m := range marks {
+		rows, _ := m.Doubts()
+		if len(rows.Columns) != len(c.table.Keys[0].Columns)+1 {
+			unnamed = true
+			continue
+		}
+		keys, err := c.unchanged(ctx, rows)
+		if err != nil {
+			return postgres.Wrap(node, err)
+		}
+		if left = append(left, keys...); len(keys) == 0 {
+			settled = append(settled, m)
+		}
+	}
+	if err := r.forget(ctx, node, settled); err != nil || len(left) == 0 && !unnamed {
+		return err
+	}
+	return r.unconverted(c, marks[0], left, unnamed)
+}
+
+// unchanged returns those of the rows in doubt that still have their value.
+func (c *markedColumn) unchanged(ctx context.Context, rows mark.Rows) (left []keyset.Key, _ error) {
+	last := len(rows.Columns) - 1
+	var keys []keyset.Key
+	for _, k := range rows.Keys {
+		keys = append(keys, k[:last])
+	}
+	values, err := lookUp(ctx, c.to, c.table, keys, "t."+schema.QuoteIdent(c.Name))
+	for i, value := range values {
+		if value != nil && digest(value[0]) == rows.Keys[i][last] {
+			left = append(left, keys[i])
+		}
+	}
+	return left, err
+}
+
+func (r *Run) unconverted(c *markedColumn, m mark.Schema, keys []keyset.Key, unnamed bool) error {
+	const most = 50
+	var named []string
+	for _, k := range keys {
+		named = append(named, "("+strings.Join(k, ", ")+")")
+	}
+	named = slices.Compact(slices.Sorted(slices.Values(named)))
+	rows := fmt.Sprintf("the rows with (%s) = %s", strings.Join(schema.KeyNames(c.table.Keys[0].Columns), ", "), strings.Join(named[:min(len(named), most)], " "))
+	switch {
+	case unnamed:
+		rows = "the rows that other nodes have written during the deployment"
+	case len(named) > most:
+		rows += fmt.Sprintf(", and %d more", len(named)-most)
+	}
+	prefix := mark.DoubtsOf(r.Servers[c.node].Database(), m.Table, m.Column)
+	return &topology.Fault{
+		Code: CodeUnconverted, Node: c.node,
+		Err: fmt.Errorf("column %s of %s has changed its meaning while other nodes wrote the table, and may have values of the old one in %s", c.Name, c.table.Name, rows),
+		Hint: fmt.Sprintf("UPDATE the column in these rows on any node, as the migration would have; if their values are right, run on %s: "+
+			"SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin WHERE starts_with(roname, %s)", c.node, db.QuoteLiteral(prefix)),
+	}
+}

@@ -1,0 +1,179 @@
+package deploy_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/data/rowsync"
+	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/mesh"
+	"healer/planner"
+	"healer/postgres/engine"
+)
+
+// change is one of the meaning of the column x. Its table has the rows 1 to 12 but 7, with three values in turn.
+type change struct {
+	table, typ, values, ddl string
+	// written is what other nodes set and insert. want has the rows 1 to 3 and 7 in the end.
+	written, want string
+}
+
+func (c change) create() string {
+	return fmt.Sprintf(`CREATE TABLE %s (id int PRIMARY KEY, v text, x %s, y int); INSERT INTO %[1]s SELECT i, 'o', ('{%[3]s}'::%[2]s[])[(i - 1) %% 3 + 1], -i FROM generate_series(1, 12) i WHERE i <> 7`,
+		c.table, c.typ, c.values)
+}
+
+func (l *lab) saved() string {
+	l.Helper()
+	files, err := filepath.Glob(filepath.Join(l.Repairs.Store().Dir, "*"))
+	l.Must(err)
+	var all []byte
+	for _, name := range files {
+		text, err := os.ReadFile(name)
+		l.Must(err)
+		all = append(all, text...)
+	}
+	return string(all)
+}
+
+// Before they follow, n2 updates another column of row 1 and inserts row 7, and n3 sets the column in row 2.
+func TestOldValuesDoNotComeBack(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	changes := []change{
+		{"cents", "int", "1,2,3", `ALTER TABLE @ ALTER x TYPE bigint USING x * 100`, "5", "100 500 300 500"},
+		{"wider", "int", "1,2,3", `ALTER TABLE @ ALTER x TYPE bigint`, "5", "1 5 3 5"},
+		{"mapped", "int", "1,2,3", `ALTER TABLE @ ALTER x TYPE text USING (ARRAY['new', 'paid', 'sent'])[x]`, "3", "new sent sent sent"},
+		{
+			"zoned", "timestamp", "2024-01-01,2024-07-01,2024-01-03", `ALTER TABLE @ ALTER x TYPE timestamptz USING x AT TIME ZONE 'Asia/Kolkata'`,
+			"'2024-08-01'", `"2023-12-31 18:30:00+00" "2024-07-31 18:30:00+00" "2024-01-02 18:30:00+00" "2024-07-31 18:30:00+00"`,
+		},
+		{"anew", "text", "a,b,c", `ALTER TABLE @ DROP x; ALTER TABLE @ ADD x text DEFAULT 'fresh'`, "'d'", "fresh fresh fresh fresh"},
+		{"backfilled", "text", "1,2,3", `ALTER TABLE @ ADD z int; UPDATE @ SET z = x::int * 100; ALTER TABLE @ DROP x; ALTER TABLE @ RENAME z TO x`, "'5'", "100 500 300 500"},
+		{"swapped", "int", "1,2,3", `ALTER TABLE @ RENAME x TO z; ALTER TABLE @ RENAME y TO x; ALTER TABLE @ RENAME z TO y`, "5", "-1 -2 -3 "},
+	}
+	var o localpg.Options
+	for _, c := range changes {
+		o.Schema = append(o.Schema, c.create())
+	}
+	l := newLab(t, o)
+	for _, c := range changes {
+		l.Exec("n1", strings.ReplaceAll(c.ddl, "@", c.table))
+	}
+	for _, c := range changes {
+		l.Exec("n2", fmt.Sprintf(`UPDATE %s SET v = 'early' WHERE id = 1; INSERT INTO %[1]s VALUES (7, 'early', %s)`, c.table, c.written))
+		l.Exec("n3", fmt.Sprintf(`UPDATE %s SET x = %s WHERE id = 2`, c.table, c.written))
+	}
+	l.arrive("n2", "n1")
+	l.arrive("n3", "n1")
+	l.killedAfter(planner.StepSchema)
+	l.Exec("n3", `UPDATE cents SET v = 'between' WHERE id = 3; UPDATE mapped SET v = 'between' WHERE id = 3`)
+	l.synced()
+	for _, c := range changes {
+		l.Log(c.table)
+		l.all(fmt.Sprintf(`SELECT string_agg(trim(ROW(x)::text, '()'), ' ' ORDER BY id) = %s FROM %s WHERE id IN (1, 2, 3, 7)`, "$$"+c.want+"$$", c.table), "(t)")
+		l.all(`TABLE `+c.table, "")
+	}
+	l.all(`SELECT id, y FROM swapped WHERE id IN (1, 2, 7)`, "(1,1)(2,5)(7,5)")
+	if saved := l.saved(); !strings.Contains(saved, `"old_shape"`) {
+		t.Errorf("what was replaced is not saved: %.2000s", saved)
+	}
+}
+
+// Nodes with the old and with the new shape write the same rows.
+func TestValuesThatArePassedOn(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{change{table: "a", typ: "int", values: "1,2,3"}.create()}})
+	l.Exec("n1", `ALTER TABLE a ALTER x TYPE bigint USING x * 100; UPDATE a SET v = 'new' WHERE id IN (2, 3)`)
+	l.CaughtUp()
+	l.Exec("n2", `UPDATE a SET v = 'old' WHERE id IN (1, 2, 4)`)
+	l.CaughtUp()
+	l.Exec("n1", `UPDATE a SET v = 'passed on' WHERE id = 1; UPDATE a SET x = 4242 WHERE id = 4`)
+	l.CaughtUp()
+	l.killedAfter(planner.StepSchema)
+	l.Exec("n3", `UPDATE a SET v = 'followed' WHERE id = 3`)
+	l.synced()
+	l.all(`SELECT id, x FROM a WHERE id < 6`, "(1,100)(2,200)(3,300)(4,4242)(5,200)")
+}
+
+func TestRowsInDoubtAreNamed(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{change{table: "a", typ: "int", values: "111,222,333"}.create()}})
+	l.Exec("n1", `ALTER TABLE a ALTER x TYPE bigint USING x + id`)
+	l.Exec("n2", `UPDATE a SET v = 'early' WHERE id IN (1, 2)`)
+	l.killedAfter(planner.StepSchema)
+	l.Exec("n3", `UPDATE a SET v = 'between' WHERE id = 3`)
+	l.fails("column x of public.a has changed its meaning while other nodes wrote the table, and may have values of the old one in the rows with (id) = (1) (2) (3)")
+	l.all(`SELECT id, x FROM a WHERE id < 6`, "(1,111)(2,222)(3,333)(4,115)(5,227)")
+	if saved := l.saved(); !strings.Contains(saved, "222") {
+		t.Errorf("the old values are not saved: %.2000s", saved)
+	}
+
+	l.Log("only a write of the column settles a row")
+	l.Exec("n2", `UPDATE a SET x = x + id WHERE id = 1; UPDATE a SET v = 'later' WHERE id = 2; DELETE FROM a WHERE id = 3`)
+	l.fails("in the rows with (id) = (2) (UPDATE")
+	l.Exec("n1", `SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin WHERE starts_with(roname, 'healer:schema:app:0/' || 'a'::regclass::oid || '/3/')`)
+	l.synced()
+}
+
+// n2 and n3 each have the other's write of a row. That of n3 is the later one, and n3 gets the column's value last.
+func TestValuesDecideNoConflict(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Tables: []string{"t"}})
+	l.Exec("n1", `INSERT INTO t VALUES (1, 'a')`)
+	l.CaughtUp()
+	l.Must(l.Mesh.Follow(t.Context(), "n3", "n2", false))
+	l.Exec("n2", `UPDATE t SET v = 'earlier'`)
+	l.arrive("n2", "n1")
+	l.Exec("n3", `UPDATE t SET v = 'later'`)
+	l.arrive("n3", "n2")
+	l.Must(l.Mesh.Follow(t.Context(), "n3", "n2", true))
+	l.CaughtUp()
+	l.Exec("n1", `ALTER TABLE t ADD r float8 NOT NULL DEFAULT random()`)
+	l.away = []string{"n3"}
+	l.Must(l.sync())
+	l.away = nil
+	l.synced()
+	if got := l.Text("n3", `SELECT v FROM t`); got != "earlier" {
+		t.Fatalf("n3 has %q, so there is no conflict", got)
+	}
+	all, err := mesh.New(l.Engine, l.Servers).Among(t.Context(), l.Mesh.Names()...)
+	l.Must(err)
+	_, err = rowsync.Run(t.Context(), all, rowsync.All(), rowsync.Mode{
+		Permit: l.Repairs.Begin(repairs.Purpose{Work: permit.Verify}), Options: rowsync.Options{Repair: true, Barrier: all.Barrier},
+	})
+	l.Must(err)
+	l.all(`SELECT v FROM t`, "(later)")
+}
+
+func (l *lab) arrive(from, to string) {
+	l.Helper()
+	l.Must(l.Engine.Barrier(l.Context(), []engine.Pair{{From: from, To: to}}))
+}
+
+// Row 40 differs between the nodes from before. The witnesses of b miss that the migration treats one value apart.
+func TestExceptionsToAConversion(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{`CREATE TABLE a (id int PRIMARY KEY, v text, x int); CREATE TABLE b (LIKE a INCLUDING ALL);
+		INSERT INTO a SELECT i, 'o', i FROM generate_series(1, 40) i; INSERT INTO b SELECT id, v, CASE id WHEN 40 THEN 1 ELSE x END FROM a`}})
+	l.Silently("n2", `UPDATE a SET x = 4040 WHERE id = 40`)
+	l.Exec("n1", `ALTER TABLE a ALTER x TYPE bigint; ALTER TABLE b ALTER x TYPE bigint USING nullif(x, 1)`)
+	l.Exec("n2", `UPDATE a SET v = 'early' WHERE id < 3; UPDATE b SET v = 'early' WHERE id < 3`)
+	l.fails("column x of public.b has changed its meaning while other nodes wrote the table, and may have values of the old one in the rows with (id) = (1) (UPDATE")
+	l.Exec("n3", `UPDATE b SET x = NULL WHERE id = 1`)
+	l.synced()
+	l.all(`SELECT x FROM a WHERE id IN (1, 40)`, "(1)(40)")
+	if saved := l.saved(); !strings.Contains(saved, "4040") {
+		t.Errorf("what was replaced is not saved: %.2000s", saved)
+	}
+}
