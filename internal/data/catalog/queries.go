@@ -105,7 +105,7 @@ func otherQuery() string {
 	var parts []string
 	for _, c := range [][3]string{
 		{"pg_proc", "prokind = 'a'", "(SELECT ROW(aggtransfn, aggfinalfn, aggtranstype::regtype, agginitval)::text FROM pg_aggregate WHERE aggfnoid = x.oid)"},
-		{"pg_type", "typtype IN ('b', 'r')", "(SELECT rngsubtype::regtype::text FROM pg_range WHERE rngtypid = x.oid)"},
+		{"pg_type", "typtype IN ('b', 'r') AND typarray <> 0", "(SELECT rngsubtype::regtype::text FROM pg_range WHERE rngtypid = x.oid)"},
 		{"pg_class", "relkind = 'f'", "(SELECT string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', ' ORDER BY attname) FROM pg_attribute WHERE attrelid = x.oid AND attnum > 0 AND NOT attisdropped)"},
 		{"pg_operator", "true", "oprcode::text"},
 		{"pg_cast", "true", "ROW(castfunc::regprocedure, castcontext, castmethod)::text"},
