@@ -56,13 +56,30 @@ func (r Refresh) subscribe(ctx context.Context, barrier mesh.Barrier) error {
 	if err := barrier(ctx); err != nil {
 		return err
 	}
+	var subscribers []string
 	for _, u := range r.Missed {
+		if !slices.Contains(subscribers, u.To) {
+			subscribers = append(subscribers, u.To)
+		}
+	}
+	if err := parallel.Each(subscribers, func(_ int, node string) error { return r.refreshOn(ctx, node) }); err != nil {
+		return err
+	}
+	colliding := slices.DeleteFunc(slices.Clone(r.Missed), func(u Unreceived) bool { return !u.Colliding })
+	return parallel.Each(colliding, func(_ int, u Unreceived) error { return u.skipCopies(ctx, r.Group) })
+}
+
+// refreshOn takes a node's subscriptions in turn, because each locks all its tables.
+func (r Refresh) refreshOn(ctx context.Context, node string) error {
+	for _, u := range r.Missed {
+		if u.To != node {
+			continue
+		}
 		if err := r.Engine.Refresh(ctx, u.To, u.From); err != nil {
 			return fmt.Errorf("refresh subscription %s, which needs every table that %s publishes: %w", u.Subscription, u.From, err)
 		}
 	}
-	colliding := slices.DeleteFunc(slices.Clone(r.Missed), func(u Unreceived) bool { return !u.Colliding })
-	return parallel.Each(colliding, func(_ int, u Unreceived) error { return u.skipCopies(ctx, r.Group) })
+	return nil
 }
 
 // tables are the missed ones, as they will be replicated.
