@@ -2,13 +2,10 @@ package wal
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"math"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
 	"healer/topology"
@@ -134,29 +131,46 @@ func (r *receiver) fetch(ctx context.Context, until topology.LSN) error {
 	ctx, cancel := context.WithTimeout(ctx, fetchLimit)
 	defer cancel()
 	opts := r.from.opts
-	// A replication connection takes only simple queries, whose results are text.
-	results := r.from.conn.Exec(ctx, fmt.Sprintf(`SELECT pg_catalog.encode(data, 'hex') FROM pg_catalog.pg_logical_slot_get_binary_changes(%s, '%s', NULL,
-	'proto_version', '1', 'publication_names', %s)`, db.QuoteLiteral(opts.Slot), until, db.QuoteLiteral(quoteIdents(opts.Publications))))
-	var err error
-	for err == nil && results.NextResult() {
-		err = r.takeRows(ctx, results.ResultReader())
-	}
-	if err = errors.Join(err, results.Close()); err != nil {
+	// A replication connection takes only simple queries, whose results are text: COPY spares both ends the hexadecimal digits.
+	_, err := r.from.conn.CopyTo(ctx, &copied{take: func(message []byte) error {
+		r.out.data = append(r.out.data, message...)
+		if r.out.ends = append(r.out.ends, len(r.out.data)); r.out.full() {
+			return r.deliver(ctx)
+		}
+		return nil
+	}}, fmt.Sprintf(`COPY (SELECT data FROM pg_catalog.pg_logical_slot_get_binary_changes(%s, '%s', NULL,
+	'proto_version', '1', 'publication_names', %s)) TO STDOUT (FORMAT binary)`, db.QuoteLiteral(opts.Slot), until, db.QuoteLiteral(quoteIdents(opts.Publications))))
+	if err != nil {
 		return fmt.Errorf("stream of %s: %w", opts.Node, err)
 	}
 	return nil
 }
 
-func (r *receiver) takeRows(ctx context.Context, rows *pgconn.ResultReader) (err error) {
-	for err == nil && rows.NextRow() {
-		if r.out.data, err = hex.AppendDecode(r.out.data, rows.Values()[0]); err != nil {
-			break
-		}
-		if r.out.ends = append(r.out.ends, len(r.out.data)); r.out.full() {
-			err = r.deliver(ctx)
-		}
+// copied takes the output of a binary COPY of one column. The server sends each row by itself, the first with the header.
+type copied struct {
+	take  func(value []byte) error
+	begun bool
+}
+
+func (c *copied) Write(row []byte) (int, error) {
+	const signatureAndFlags, trailer = 15, math.MaxUint16
+	w := wire{b: row}
+	if !c.begun {
+		w.take(signatureAndFlags, "header")
+		w.take(int(w.uint32("header")), "header extension")
+		c.begun = true
 	}
-	return err
+	if w.uint16("column count") == trailer {
+		return len(row), nil
+	}
+	value := w.take(int(w.uint32("value length")), "value")
+	if w.err == nil && len(w.b) > 0 {
+		w.err = errors.New("more than a row in one message")
+	}
+	if w.err != nil {
+		return 0, fmt.Errorf("COPY: %w", w.err)
+	}
+	return len(row), c.take(value)
 }
 
 // deliver is handOver for a server that expects no status updates.
