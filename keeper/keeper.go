@@ -47,10 +47,9 @@ type Keeper struct {
 }
 
 const (
-	// quietSamples are how many equal samples make a node quiet, quietPause is then the pause: three
-	// intervals of the detector, to wake together with it.
+	// quietSamples are how many equal samples make a node quiet, quietPause is then the pause.
 	quietSamples = 10
-	quietPause   = 900 * time.Millisecond
+	quietPause   = beat.Slow
 )
 
 // New checks the options; nothing runs before Start.
@@ -149,7 +148,10 @@ func (k *Keeper) loop(ctx context.Context, tick func(context.Context) error) {
 func (k *Keeper) pause() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.quiet >= quietSamples {
+	switch {
+	case k.interval >= quietPause:
+		return beat.After(time.Now(), k.interval)
+	case k.quiet >= quietSamples:
 		return max(k.interval, beat.Until(time.Now(), quietPause))
 	}
 	return k.interval

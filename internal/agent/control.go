@@ -12,6 +12,7 @@ import (
 	"healer/detector/gossip"
 	"healer/events"
 	"healer/internal/agent/schedule"
+	"healer/internal/beat"
 	"healer/internal/data/repairs"
 	"healer/postgres"
 	"healer/topology"
@@ -39,8 +40,6 @@ type controller struct {
 
 // applyOrders stores operators' orders, sends them to the other agents and acts on them.
 func (c *controller) applyOrders(ctx context.Context) {
-	tick := time.NewTicker(activePause)
-	defer tick.Stop()
 	checked := time.Now()
 	for {
 		if err := c.repairs.TakeApprovals(); err != nil {
@@ -62,7 +61,7 @@ func (c *controller) applyOrders(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.control.Wake():
-		case <-tick.C:
+		case <-beat.Next():
 		}
 	}
 }

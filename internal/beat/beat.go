@@ -12,3 +12,17 @@ func Until(now time.Time, every time.Duration) time.Duration {
 	}
 	return left
 }
+
+// Fast is the detector's default interval, at which an agent wakes anyway. Slow is the multiple that is nearest to a second.
+const (
+	Fast = 300 * time.Millisecond
+	Slow = 3 * Fast
+)
+
+// Next delivers the next slow beat. It is for what has to be done about once a second.
+func Next() <-chan time.Time { return time.After(Until(time.Now(), Slow)) }
+
+// After lengthens a pause to the next fast beat.
+func After(now time.Time, pause time.Duration) time.Duration {
+	return pause + (Fast-time.Duration(now.Add(pause).UnixNano())%Fast)%Fast
+}

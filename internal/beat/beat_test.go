@@ -20,3 +20,12 @@ func TestUntil(t *testing.T) {
 		}
 	}
 }
+
+func TestAfter(t *testing.T) {
+	beat := time.Unix(1_800_000_000, 0)
+	for pause, want := range map[time.Duration]time.Duration{Slow: Slow, Slow + 1: Slow + Fast, time.Second: Slow + Fast} {
+		if got := After(beat, pause); got != want {
+			t.Errorf("a pause of %s lasts %s, want %s", pause, got, want)
+		}
+	}
+}
