@@ -202,7 +202,7 @@ func (a *Agent) openDir(ctx context.Context, o Options) (err error) {
 	if a.memory, err = openMemory(a.dir.file("memory.json"), a.log); err != nil {
 		return err
 	}
-	a.memory.ends.grown = a.passes.soon
+	a.memory.ends.grown = a.passes.written
 	a.onClose("memory", func(context.Context) error { a.memory.save(); return nil })
 	if a.spill, err = a.dir.sub("spill"); err != nil {
 		return err

@@ -85,7 +85,7 @@ func (k keeperStore) observe(ctx context.Context, proven map[string]topology.Ide
 		shared = false
 	}
 	if !shared || !maps.Equal(proven, k.last.proven) { // a new life needs a reading that began after it was known
-		n = k.engine.Observe(ctx, k.node)
+		n = k.read(ctx)
 		at = time.Now()
 	}
 	same := before.Reachable && n.Reachable && before.Identity == n.Identity && before.Flushed == n.Flushed
@@ -93,12 +93,19 @@ func (k keeperStore) observe(ctx context.Context, proven map[string]topology.Ide
 	return n, at
 }
 
+func (k keeperStore) read(ctx context.Context) topology.NodeState {
+	if k.view.steady.Load() {
+		return k.engine.Glance(ctx, k.node).Nodes[0]
+	}
+	return k.engine.Observe(ctx, k.node)
+}
+
 // samplesApart is the least time between the end of a sample and the begin of a reading that serves as the next: the
 // keeper's default interval. See keeper.History.Observe.
 const samplesApart = 200 * time.Millisecond
 
 // observed returns the node as the reconcile loop has last read it, and whether that can serve as the next sample. While
-// nodes are written, that loop reads them every second.
+// nodes are written, that loop reads them every second or two.
 func (k keeperStore) observed() (_ topology.NodeState, at time.Time, serves bool) {
 	obs, at := k.view.snapshot()
 	n, _ := obs.Node(k.node)

@@ -3,6 +3,8 @@ package agent
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"healer/topology"
 )
@@ -28,6 +30,46 @@ func TestUnknownProviders(t *testing.T) {
 			}
 			if got := (keeperStore{peers: []string{"n2", "n3"}}).unknown(n); !slices.Equal(got, c.want) {
 				t.Errorf("unknown are %v, want %v", got, c.want)
+			}
+		})
+	}
+}
+
+// The keeper takes the reconcile loop's reading only if that is new, and began an interval after its last sample: a commit
+// reaches the log before the progress reaches memory. A store without an engine would panic at a reading of its own.
+func TestSampleFromTheLoop(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		// began is when the reading began after the last sample, age how long ago it ended.
+		began, age time.Duration
+		unread     bool
+		serves     bool
+	}{
+		"new":                    {began: samplesApart, age: activePause, serves: true},
+		"the last sample itself": {began: -time.Millisecond},
+		"too soon after it":      {began: samplesApart - time.Millisecond},
+		"old":                    {began: samplesApart, age: activePause + time.Millisecond},
+		"failed":                 {began: samplesApart, unread: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ended := time.Now().Add(-c.age)
+			n := topology.NodeState{
+				Name: "n1", Reachable: !c.unread, Identity: topology.Identity{SystemID: 1}, Flushed: 100, Clock: topology.ClockReading{Sent: ended},
+				Subscriptions: []topology.Subscription{{Provider: "n2", Progress: 7}},
+			}
+			k := keeperStore{node: "n1", view: newView(), ends: newLogEnds(nil), last: &seen{at: ended.Add(-c.began)}}
+			k.view.observed(topology.Observation{Nodes: []topology.NodeState{n}}, ended)
+			if _, _, serves := k.observed(); serves != c.serves {
+				t.Fatalf("%s: the reading serves: %t", name, serves)
+			}
+			if !c.serves {
+				return
+			}
+			if s, err := k.Sample(t.Context()); err != nil || s.Flushed != 100 || s.Progress["n2"] != 7 {
+				t.Errorf("%s: the sample is %+v, %v", name, s, err)
+			}
+			if _, _, serves := k.observed(); serves {
+				t.Errorf("%s: the reading serves twice", name)
 			}
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"sync"
+	"time"
 
 	"healer/detector"
 	"healer/planner"
@@ -23,6 +24,7 @@ type memory struct {
 	mu    sync.Mutex
 	state remembered
 	dirty bool
+	saved time.Time
 }
 
 // remembered is the content of memory.json.
@@ -263,5 +265,12 @@ func (m *memory) save() {
 		m.log.Warn("cannot save the memory", "error", err)
 		return
 	}
-	m.dirty = false
+	m.dirty, m.saved = false, time.Now()
+}
+
+// savedBefore reports whether the file is at least that old.
+func (m *memory) savedBefore(age time.Duration) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return time.Since(m.saved) >= age
 }

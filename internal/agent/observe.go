@@ -43,12 +43,21 @@ func (o *observer) start(ctx context.Context, ownChanged func()) {
 	}
 }
 
-// observe reads the mesh. A server that hangs would delay that for seconds, so if a node is judged
+// observe reads the mesh.
+func (o *observer) observe(ctx context.Context) topology.Observation { return o.read(ctx, false) }
+
+// glance reads a steady mesh.
+func (o *observer) glance(ctx context.Context) topology.Observation { return o.read(ctx, true) }
+
+// read makes an observation. A server that hangs would delay that for seconds, so if a node is judged
 // failed meanwhile, it starts again without that node.
-func (o *observer) observe(ctx context.Context) (obs topology.Observation) {
+func (o *observer) read(ctx context.Context, glance bool) (obs topology.Observation) {
 	for again := true; again; again = again && ctx.Err() == nil {
 		lost := failed(o.detector.Verdicts())
 		obs, again = unlessLost(ctx, lost, o.detector.Watch, func(ctx context.Context) topology.Observation {
+			if glance && len(lost) == 0 {
+				return o.engine.Glance(ctx, o.engine.Nodes()...)
+			}
 			return o.engine.ObserveAll(ctx, lost...)
 		})
 	}
@@ -100,6 +109,9 @@ func failed(verdicts []detector.Verdict) []string {
 // moment.
 func (o *observer) fresh(ctx context.Context) {
 	newer := o.view.newer()
+	if o.view.steady.Load() {
+		o.passes.soon() // who asks again gets what glances do not show
+	}
 	if at := o.view.observedAt(); at.IsZero() || time.Since(at) < 3*activePause/2 {
 		return
 	}

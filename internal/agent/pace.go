@@ -20,31 +20,68 @@ const (
 	restPause = 10 * time.Second
 	// restAfter is how long nothing must have changed before restPause applies.
 	restAfter = 15 * time.Second
+	// steadyAfter is how long a mesh must have been written, with nothing else changing, to count as steady.
+	steadyAfter = 4 * time.Second
+	// comparedPause is the pause on a steady mesh whose rows are compared continuously. That covers the short delays of
+	// a link which it may hide.
+	comparedPause = 2 * time.Second
 	// freshWait is how long a status request waits for a new observation.
 	freshWait = 300 * time.Millisecond
 )
 
-// pace decides how soon the mesh is observed again. Only the reconcile loop uses it.
+// pace decides how soon the mesh is observed again, and how closely. Only the reconcile loop uses it.
 type pace struct {
-	shape    string
-	since    time.Time
-	progress map[string]topology.LSN
+	// steadyPause is the pause on a steady mesh.
+	steadyPause time.Duration
+
+	shape string
+	// since is when the shape last changed, stirred when the mesh was last seen to be idle or not in order.
+	since, stirred time.Time
+	before         topology.Observation
 }
 
-// pause is the pause after a pass that has found this.
-func (p *pace) pause(w planner.World) time.Duration {
+// gait is how the loop goes on.
+type gait struct {
+	pause time.Duration
+	// steady is set if the mesh is written, and all its links keep up. Then a glance shows what changes, and it is
+	// no news that a log grows.
+	steady bool
+}
+
+// after is the gait after a pass that has found this.
+func (p *pace) after(w planner.World) gait {
 	if now := shapeOf(w); now != p.shape {
-		p.shape, p.since = now, w.Now
+		p.shape, p.since, p.stirred = now, w.Now, w.Now
 	}
 	// New progress has to be observed twice: before that, the provider could go back behind it
 	// unnoticed.
-	progress := appliedOf(w.Observation)
-	moved := !maps.Equal(progress, p.progress)
-	p.progress = progress
-	if !moved && atRest(w) && w.Now.Sub(p.since) >= restAfter {
-		return restPause
+	moved := !maps.Equal(appliedOf(w.Observation), appliedOf(p.before))
+	if !moved || !atRest(w) || !keepsUp(w, p.before) {
+		p.stirred = w.Now
 	}
-	return activePause
+	p.before = w.Observation
+	switch {
+	case w.Now.Sub(p.stirred) >= steadyAfter:
+		return gait{pause: p.steadyPause, steady: true}
+	case !moved && atRest(w) && w.Now.Sub(p.since) >= restAfter:
+		return gait{pause: restPause}
+	}
+	return gait{pause: activePause}
+}
+
+// keepsUp reports whether each node has by now what the others had written at an earlier observation.
+func keepsUp(w planner.World, before topology.Observation) bool {
+	for _, from := range w.Observation.Nodes {
+		was, _ := before.Node(from.Name)
+		for _, to := range w.Observation.Nodes {
+			sub, reads := to.From(from.Name)
+			slot, _ := from.Slot(topology.SlotMesh, to.Name, "")
+			if from.Name != to.Name && (!reads || !slot.Active || max(sub.Progress, slot.Confirmed) < was.Flushed) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // atRest reports whether every node takes part, none was replaced, and nothing of any loss is left
@@ -90,46 +127,51 @@ func shapeOf(w planner.World) string {
 }
 
 // passes lets other parts of the agent call for a pass of the reconcile loop.
-type passes struct{ atOnce, early chan struct{} }
+type passes struct{ atOnce, early, grown chan struct{} }
 
 func newPasses() *passes {
-	return &passes{atOnce: make(chan struct{}, 1), early: make(chan struct{}, 1)}
+	return &passes{atOnce: make(chan struct{}, 1), early: make(chan struct{}, 1), grown: make(chan struct{}, 1)}
 }
 
 // now begins the next pass at once; several calls make one pass.
-func (p *passes) now() {
+func (p *passes) now() { ring(p.atOnce) }
+
+// soon makes the next pass begin within activePause of the last one, and read the mesh in full.
+func (p *passes) soon() { ring(p.early) }
+
+// written is soon, unless the mesh is steady.
+func (p *passes) written() { ring(p.grown) }
+
+func ring(bell chan<- struct{}) {
 	select {
-	case p.atOnce <- struct{}{}:
+	case bell <- struct{}{}:
 	default:
 	}
 }
 
-// soon makes the next pass begin within activePause of the last one.
-func (p *passes) soon() {
-	select {
-	case p.early <- struct{}{}:
-	default:
-	}
-}
-
-// await waits until the next pass has to begin, given the start of the last one. It returns false
-// when ctx has ended.
-func (p *passes) await(ctx context.Context, began time.Time, pause time.Duration) bool {
-	next := time.NewTimer(pause - time.Since(began))
+// await waits until the next pass has to begin, given the start of the last one, or until ctx ends. It reports whether
+// a glance is enough for that pass.
+func (p *passes) await(ctx context.Context, began time.Time, g gait) (glance bool) {
+	next := time.NewTimer(g.pause - time.Since(began))
 	defer next.Stop()
+	grown := p.grown
+	if g.steady {
+		grown = nil
+	}
 	for {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-p.atOnce:
-			return true
+			return false
 		case <-next.C:
-			return true
+			return g.steady
 		case <-p.early:
-			if pause > activePause {
-				pause = activePause
-				next.Reset(pause - time.Since(began))
-			}
+		case <-grown:
 		}
+		if g.pause > activePause {
+			next.Reset(activePause - time.Since(began))
+		}
+		g = gait{pause: activePause}
 	}
 }

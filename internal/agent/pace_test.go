@@ -53,7 +53,7 @@ func TestPace(t *testing.T) {
 				now = now.Add(after)
 				s := restful(now)
 				change(&s)
-				return p.pause(s)
+				return p.after(s).pause
 			}
 			none := func(*planner.World) {}
 			if got := look(0, none); got != activePause {
@@ -79,19 +79,66 @@ func TestPace(t *testing.T) {
 	}
 }
 
+// written is a mesh whose links have delivered all that was written up to that time.
+func written(at time.Time) planner.World {
+	w := restful(at)
+	for _, n := range w.Observation.Nodes {
+		n.Subscriptions[0].Progress, n.Slots[0].Active = n.Flushed, true
+	}
+	return w
+}
+
+// A mesh is steady only while it is written and all its links keep up, and not at once after anything else.
+func TestSteadyPace(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(w *planner.World){
+		"a link stands still": func(w *planner.World) {
+			w.Observation.Nodes[0].Subscriptions[0].Progress -= 3
+			w.Observation.Nodes[1].Slots[0].Confirmed -= 3
+		},
+		"nobody reads a slot": func(w *planner.World) { w.Observation.Nodes[0].Slots[0].Active = false },
+		"a worker ended":      func(w *planner.World) { w.Observation.Nodes[0].Subscriptions[0].Worker = topology.WorkerNone },
+		"a node is lost":      func(w *planner.World) { w.Lives[1].State = planner.StateFailed },
+		"nothing was written": func(w *planner.World) { w.Observation = written(w.Now.Add(-comparedPause)).Observation },
+	} {
+		p, now := pace{steadyPause: comparedPause}, time.Unix(1000, 0)
+		for began := now; !p.after(written(now)).steady; now = now.Add(activePause) {
+			if now.Sub(began) >= steadyAfter {
+				t.Fatalf("not steady after %s", now.Sub(began))
+			}
+		}
+		now = now.Add(comparedPause)
+		w := written(now)
+		change(&w)
+		for _, w := range []planner.World{w, written(now.Add(activePause))} {
+			if got := p.after(w); got != (gait{pause: activePause}) {
+				t.Errorf("%s: the gait is %+v", name, got)
+			}
+		}
+	}
+}
+
 // A status request or a write has a mesh at rest observed within a second of the last time, but
 // never more often than a busy one.
 func TestAwait(t *testing.T) {
 	t.Parallel()
+	rest, work, steady := gait{pause: restPause}, gait{pause: activePause}, gait{pause: comparedPause, steady: true}
+	soon, grown, often := (*passes).soon, (*passes).written, 100*time.Millisecond
 	for name, c := range map[string]struct {
-		pause time.Duration
-		at    time.Duration // when passSoon is called, repeatedly
-		want  time.Duration
+		gait   gait
+		call   func(*passes)
+		at     time.Duration // when it is called, repeatedly
+		want   time.Duration
+		glance bool
 	}{
-		"at rest":                    {restPause, 0, restPause},
-		"at rest, called late":       {restPause, 4 * time.Second, 4 * time.Second},
-		"at rest, called at once":    {restPause, 100 * time.Millisecond, activePause},
-		"at work, and called anyway": {activePause, 100 * time.Millisecond, activePause},
+		"at rest":                    {rest, nil, 0, restPause, false},
+		"at rest, called late":       {rest, soon, 4 * time.Second, 4 * time.Second, false},
+		"at rest, called at once":    {rest, soon, often, activePause, false},
+		"at rest, and written":       {rest, grown, often, activePause, false},
+		"at work, and called anyway": {work, soon, often, activePause, false},
+		"steady":                     {steady, grown, often, comparedPause, true},
+		"steady, and called":         {steady, soon, often, activePause, false},
+		"steady until a verdict":     {steady, (*passes).now, often, often, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -112,15 +159,15 @@ func TestAwait(t *testing.T) {
 					for {
 						select {
 						case <-tick.C:
-							p.soon()
+							c.call(p)
 						case <-ctx.Done():
 							return
 						}
 					}
 				})
 				began := time.Now()
-				if !p.await(ctx, began, c.pause) || time.Since(began) != c.want {
-					t.Errorf("the next pass began after %s, want %s", time.Since(began), c.want)
+				if glance := p.await(ctx, began, c.gait); glance != c.glance || time.Since(began) != c.want {
+					t.Errorf("the next pass began after %s, with a glance: %t; want %s, %t", time.Since(began), glance, c.want, c.glance)
 				}
 			})
 		})

@@ -6,7 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"healer/config"
 	"healer/internal/agent/schedule"
+	"healer/internal/beat"
 	"healer/internal/data/repairs"
 	"healer/internal/workflow"
 	"healer/planner"
@@ -53,19 +55,28 @@ func (s *scheduler) start(ctx context.Context) {
 
 // reconcile runs passes until ctx ends. A new verdict begins the next one at once.
 func (s *scheduler) reconcile(ctx context.Context) {
-	var p pace
-	for next := true; next; {
+	p := pace{steadyPause: activePause}
+	if s.cfg.Verification.Mode == config.VerifyContinuously {
+		p.steadyPause = comparedPause
+	}
+	for glance := false; ctx.Err() == nil; {
 		began := time.Now()
 		s.passing.Store(true)
-		w := s.pass(ctx)
+		g := p.after(s.pass(ctx, glance))
 		s.passing.Store(false)
-		next = s.passes.await(ctx, began, p.pause(w))
+		s.observer.view.steady.Store(g.steady)
+		glance = s.passes.await(ctx, began, g)
 	}
 }
 
 // pass observes, decides and acts once. It returns the world that it decided on.
-func (s *scheduler) pass(ctx context.Context) planner.World {
-	w := s.observer.world(s.observer.observe(ctx))
+func (s *scheduler) pass(ctx context.Context, glance bool) (w planner.World) {
+	if glance {
+		w = s.observer.world(s.observer.glance(ctx))
+	}
+	if glance = glance && atRest(w); !glance { // no plan for a node rests on a glance
+		w = s.observer.world(s.observer.observe(ctx))
+	}
 	if ctx.Err() != nil {
 		return w
 	}
@@ -75,7 +86,9 @@ func (s *scheduler) pass(ctx context.Context) planner.World {
 	d := s.decide(ctx, &w)
 	s.notes = d.Notes
 	s.observer.memory.learnSightings(d.Notes.Sighted)
-	s.observer.memory.save() // before a run, which may take hours
+	if !glance || s.observer.memory.savedBefore(restPause) { // a glance has only moved positions
+		s.observer.memory.save() // before a run, which may take hours
+	}
 	s.act(ctx, w, d)
 	return w
 }
@@ -211,13 +224,11 @@ func (s *scheduler) release(ctx context.Context, c planner.Case) (done bool) {
 // look keeps the view up to date while a pass is busy with a run, and so the providers of new
 // subscriptions. It also heals links, which that run may be waiting for.
 func (s *scheduler) look(ctx context.Context) {
-	tick := time.NewTicker(activePause)
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-beat.Next():
 			if s.passing.Load() && time.Since(s.observer.view.observedAt()) >= 3*activePause/2 {
 				w := s.observer.world(s.observer.observe(ctx))
 				s.healLinks(ctx, w, planner.Decide(w))

@@ -17,6 +17,8 @@ type view struct {
 	next chan struct{}
 	// catalogs counts how often the catalogs were found to have changed.
 	catalogs atomic.Int64
+	// steady is as in the gait after the last pass.
+	steady atomic.Bool
 }
 
 func newView() *view {

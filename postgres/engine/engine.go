@@ -56,6 +56,8 @@ type Engine struct {
 	confirmations map[[2]string]confirmation
 	// nodeDialects has the engine of each node; Observe fills it.
 	nodeDialects map[string]nodeDialect
+	// baselines has, by node, the reading that glances build on.
+	baselines map[string]baseline
 	// forks has, by node, the history of its last known timeline.
 	forks map[string]history
 	// shared has the results of comparing a node with a returned one.
@@ -78,7 +80,7 @@ func New(o Options) *Engine {
 		feeds:         make(map[string]map[string]string),
 		confirmations: make(map[[2]string]confirmation), nodeDialects: make(map[string]nodeDialect),
 		forks: make(map[string]history), shared: make(map[string]topology.Shared), failures: make(map[string]map[uint32]int64), risen: make(map[failing]int64),
-		pooled: make(map[string]pooled), subscribed: make(map[Pair][]string),
+		pooled: make(map[string]pooled), subscribed: make(map[Pair][]string), baselines: make(map[string]baseline),
 	}
 	for provider, slots := range o.Feeds {
 		e.feeds[provider] = maps.Clone(slots)

@@ -50,6 +50,11 @@ func (e *Engine) ObserveAll(ctx context.Context, lost ...string) topology.Observ
 		wg.Go(func() { o.Nodes[i] = e.Observe(ctx, name) })
 	}
 	wg.Wait()
+	return e.completed(ctx, o)
+}
+
+// completed adds what only the readings of all nodes together show.
+func (e *Engine) completed(ctx context.Context, o topology.Observation) topology.Observation {
 	for _, n := range o.Nodes {
 		if n.Reachable {
 			e.classify(n.Name, n.Slots)
@@ -179,6 +184,7 @@ func (e *Engine) observe(ctx context.Context, node string) (topology.NodeState, 
 		n.Findings = append(n.Findings, historyFinding(n.Identity.Timeline, err))
 	}
 	n.Forks = forks
+	e.keepBaseline(t, n, c)
 	return n, nil
 }
 

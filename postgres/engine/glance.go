@@ -1,0 +1,110 @@
+package engine
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"healer/postgres"
+	"healer/topology"
+)
+
+// glanceFor is how long glances may build on one reading. It delays what they do not show, such as settings and privileges.
+const glanceFor = 10 * time.Second
+
+// Glance observes nodes for a caller that expects only their positions to have moved, at a fraction of the cost. A node is read in
+// full unless it has the same workers, subscriptions, slots and marks as at its last full reading, and that is recent.
+func (e *Engine) Glance(ctx context.Context, nodes ...string) topology.Observation {
+	o := topology.Observation{Cluster: e.cluster, Nodes: make([]topology.NodeState, len(nodes))}
+	var wg sync.WaitGroup
+	for i, name := range nodes {
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, observeLimit)
+			defer cancel()
+			var same bool
+			if o.Nodes[i], same = e.glance(ctx, name); !same {
+				o.Nodes[i] = e.Observe(ctx, name)
+			}
+		})
+	}
+	wg.Wait()
+	return e.completed(ctx, o)
+}
+
+// baseline is a full reading of a node whose subscriptions all work.
+type baseline struct {
+	state topology.NodeState
+	marks []string
+	// workers are the process IDs, in order, by subscription.
+	workers map[uint32][]int
+}
+
+// keepBaseline keeps a reading for glances, or has the node read in full until it is in order again. An extension has its
+// workers and their errors in catalogs of its own.
+func (e *Engine) keepBaseline(t nodeDialect, n topology.NodeState, c catalog) {
+	b := baseline{state: n, marks: c.Marks, workers: map[uint32][]int{}}
+	b.state.Subscriptions, b.state.Slots, b.state.Findings = slices.Clone(n.Subscriptions), slices.Clone(n.Slots), slices.Clone(n.Findings)
+	works := t.Extension() == "" && t.grants.Progress && !n.InRecovery
+	for i, sub := range c.Subscriptions {
+		works = works && sub.Enabled && sub.Unready == 0 && len(sub.Workers) > 0 && n.Subscriptions[i].Provider != ""
+		for _, w := range sub.Workers {
+			b.workers[sub.ID] = append(b.workers[sub.ID], w.PID)
+		}
+		slices.Sort(b.workers[sub.ID])
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.baselines[n.Name] = b; !works {
+		delete(e.baselines, n.Name)
+	}
+}
+
+// glimpse is what a glance reads.
+type glimpse struct {
+	StartedAt int64        `json:"started_at"`
+	Now       int64        `json:"now"`
+	Flushed   topology.LSN `json:"flushed"`
+	// Progress is by origin.
+	Progress map[string]topology.LSN `json:"progress"`
+	Slots    []topology.Slot         `json:"slots"`
+	Marks    []string                `json:"marks"`
+	// Workers are as in baseline. A subscription that is disabled has none.
+	Workers map[uint32][]int `json:"workers"`
+}
+
+// It leaves out pg_stat_activity, for which the server copies the state of all its processes.
+const glanceSQL = `SELECT jsonb_build_object('started_at', ` + started + `,
+	'now', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint, 'flushed', pg_current_wal_flush_lsn(),
+	'progress', (SELECT jsonb_object_agg(external_id, remote_lsn) FROM pg_show_replication_origin_status() WHERE external_id IS NOT NULL),
+	'slots', ` + postgres.SlotsJSON + `, 'marks', ` + postgres.MarksJSON + `,
+	'workers', (SELECT jsonb_object_agg(s.oid, ARRAY(SELECT pid FROM pg_stat_get_subscription(NULL) WHERE subid = s.oid AND s.subenabled))
+		FROM pg_subscription s WHERE s.subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())))`
+
+// glance returns the node's baseline with the present positions; false if more than these may have changed.
+func (e *Engine) glance(ctx context.Context, node string) (topology.NodeState, bool) {
+	e.mu.Lock()
+	b, kept := e.baselines[node]
+	e.mu.Unlock()
+	var g glimpse
+	n, sent := b.state, time.Now()
+	if !kept || sent.Sub(n.Clock.Sent) >= glanceFor || e.servers[node].JSON(ctx, &g, glanceSQL) != nil || !b.holdsFor(g) {
+		return topology.NodeState{}, false
+	}
+	n.Clock = topology.ClockReading{Time: moment(g.Now), Sent: sent, Received: time.Now()}
+	n.Flushed, n.Slots, n.Subscriptions, n.Findings = g.Flushed, g.Slots, slices.Clone(n.Subscriptions), slices.Clone(n.Findings)
+	for i, sub := range n.Subscriptions {
+		n.Subscriptions[i].Progress = g.Progress[sub.Origin]
+	}
+	e.classify(node, n.Slots)
+	e.recordConfirmed(node, n.Slots)
+	return n, true
+}
+
+func (b baseline) holdsFor(g glimpse) bool {
+	sameSlot := func(was, now topology.Slot) bool { return was.Name == now.Name && was.WALStatus == now.WALStatus }
+	sameWorkers := func(was, now []int) bool { return slices.Equal(was, slices.Sorted(slices.Values(now))) }
+	return g.StartedAt == b.state.Identity.StartedAt && slices.Equal(g.Marks, b.marks) &&
+		slices.EqualFunc(b.state.Slots, g.Slots, sameSlot) && maps.EqualFunc(b.workers, g.Workers, sameWorkers)
+}
