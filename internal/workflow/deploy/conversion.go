@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"math/big"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,13 +16,15 @@ import (
 	"healer/internal/data/db"
 )
 
-// conversion says how a column's new values follow from the old ones. One field is set at most.
+// conversion says how a column's new values follow from the old ones. One way is set at most.
 type conversion struct {
 	// Cast is the plain one.
 	Cast bool `json:"cast,omitempty"`
 	// Times is a factor, and Over a divisor after which the remainder is dropped.
 	Times float64 `json:"times,omitempty"`
 	Over  float64 `json:"over,omitempty"`
+	// Rounds is set if a value that was only cast has lost digits, so that it cannot be converted any more.
+	Rounds bool `json:"rounds,omitempty"`
 	// In is the time zone in which times without one are read, and Of that in which times with one are shown.
 	In string `json:"in,omitempty"`
 	Of string `json:"of,omitempty"`
@@ -74,6 +77,17 @@ func (k conversion) covers(old string) string {
 		return "true"
 	}
 	return fmt.Sprintf("%s ? %s", k.table(), labelOf(old))
+}
+
+// scales reports whether its factor makes one number of another. Both are labels.
+func (k conversion) scales(old, now string) bool {
+	if k.Times == 0 {
+		return false
+	}
+	factor, _ := new(big.Rat).SetString(strconv.FormatFloat(k.Times, 'f', -1, 64))
+	a, isA := new(big.Rat).SetString(strings.TrimPrefix(old, "v"))
+	b, isB := new(big.Rat).SetString(strings.TrimPrefix(now, "v"))
+	return isA && isB && a.Mul(a, factor).Cmp(b) == 0
 }
 
 func (k conversion) calculates() bool {

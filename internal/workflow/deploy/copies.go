@@ -140,10 +140,10 @@ func (c *columnCopies) close() {
 	}
 }
 
-// changesMeaning reports whether writes of the old shape are to be looked for, by a follower with such evidence.
-func (c *columnCopies) changesMeaning(such func(evidence string) bool) bool {
+// changesMeaning reports whether writes of the old shape are to be looked for, for a follower with other evidence than this.
+func (c *columnCopies) changesMeaning(except string) bool {
 	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool {
-		return f.first && f.mark.Meaning.Evidence != "" && such(f.mark.Meaning.Evidence)
+		return f.first && f.mark.Meaning.Evidence != "" && f.mark.Meaning.Evidence != except
 	})
 }
 

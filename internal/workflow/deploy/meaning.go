@@ -66,9 +66,10 @@ const longestConversion = 150
 
 // marked has the conversion if the step values can use it: on the old column, or on a value that has only been cast.
 func (m *meaning) marked() mark.Meaning {
-	out := m.Meaning
-	text, _ := json.Marshal(m.conversion) //nolint:errchkjson // strings and finite numbers
-	if (m.Evidence == byOld || m.conversion.Times != 0 && !m.saved) && len(strconv.Quote(string(text))) <= longestConversion {
+	out, k := m.Meaning, m.conversion
+	k.Rounds = m.saved
+	text, _ := json.Marshal(k) //nolint:errchkjson // strings and finite numbers
+	if (m.Evidence == byOld || k.Times != 0) && len(strconv.Quote(string(text))) <= longestConversion {
 		out.Conversion = string(text)
 	}
 	return out

@@ -3,6 +3,7 @@ package deploy
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -24,9 +25,11 @@ type trace struct {
 	stale, fresh map[string]bool
 	writer       string
 	// entangled is set if the row was written in the old shape after a fresh value, which followers may then have converted once
-	// more. suspect has the values that they have sent afterwards.
+	// more. suspect has the values that they have had afterwards, and the stale ones without a right one.
 	entangled bool
 	suspect   map[string]bool
+	// right has what the wrong values are to become, as far as that is known.
+	right map[string][]byte
 	// writers have all written the row, and last is the latest value.
 	writers map[string]bool
 	last    string
@@ -48,7 +51,9 @@ type traces map[string]*trace
 func (all traces) note(key keyset.Key, node string, as role, value string) {
 	t := all[key.ID()]
 	if t == nil {
-		t = &trace{key: key, stale: map[string]bool{}, fresh: map[string]bool{}, suspect: map[string]bool{}, writers: map[string]bool{}}
+		t = &trace{
+			key: key, stale: map[string]bool{}, fresh: map[string]bool{}, suspect: map[string]bool{}, right: map[string][]byte{}, writers: map[string]bool{},
+		}
 		all[key.ID()] = t
 	}
 	switch {
@@ -64,6 +69,10 @@ func (all traces) note(key keyset.Key, node string, as role, value string) {
 		t.fresh[value] = true
 	}
 	t.writers[node], t.last = true, value
+}
+
+func (all traces) where(such func(*trace) bool) []*trace {
+	return slices.DeleteFunc(slices.Collect(maps.Values(all)), func(t *trace) bool { return !such(t) })
 }
 
 // inFlight is how long before the change a transaction may have been committed that was waiting for its lock.

@@ -61,13 +61,18 @@ func (r *Run) unify(ctx context.Context, marked []*columnCopy) (int64, error) {
 		return 0, err
 	}
 	var traced *tracing
-	if c.changesMeaning(func(evidence string) bool { return evidence != byCast }) {
+	if c.changesMeaning(byCast) {
 		if traced, err = r.setRight(ctx, c); err != nil {
 			return c.replaced, err
 		}
 	}
 	for _, f := range c.followers {
 		if err := r.copyValues(ctx, c, f); err != nil {
+			return c.replaced, err
+		}
+	}
+	if c.changesMeaning(byCast) {
+		if err := r.doubtRest(ctx, traced); err != nil {
 			return c.replaced, err
 		}
 	}

@@ -25,21 +25,20 @@ func (r *Run) setRight(ctx context.Context, c *columnCopies) (*tracing, error) {
 	if err != nil {
 		return nil, err
 	}
-	if t.kept && !c.changesMeaning(func(evidence string) bool { return evidence != unwitnessed }) {
+	if t.kept && !c.changesMeaning(unwitnessed) {
 		for _, f := range c.followers {
 			f.mark.Meaning.Evidence = byCast
 		}
 		return t, nil
 	}
-	v, err := t.judge(ctx)
-	if err != nil {
+	if err := t.judge(ctx); err != nil {
 		return nil, err
 	}
-	rows := slices.Collect(maps.Keys(v.right))
+	rows := t.where(func(row *trace) bool { return len(row.right) > 0 })
 	for round, before := 0, int64(-1); round < staleRounds && c.replaced != before && len(rows) > 0; round++ {
 		before = c.replaced
 		for _, on := range c.all() {
-			if err := r.replaceStale(ctx, c, on, rows, v.right); err != nil {
+			if err := r.replaceStale(ctx, c, on, rows); err != nil {
 				return nil, err
 			}
 		}
@@ -47,9 +46,23 @@ func (r *Run) setRight(ctx context.Context, c *columnCopies) (*tracing, error) {
 			return nil, err
 		}
 	}
-	return t, c.doubt(ctx, v.doubtful, func(row *trace, value string) bool {
-		_, known := v.right[row]
-		return row.suspect[value] || !known && row.stale[value]
+	return t, nil
+}
+
+// doubtRest notes the rows that still have a stale or suspect value, when followers have no other one left to pass on.
+func (r *Run) doubtRest(ctx context.Context, t *tracing) error {
+	rows := t.where(func(row *trace) bool { return len(row.right)+len(row.suspect) > 0 })
+	if len(rows) == 0 {
+		return nil
+	}
+	if err := r.barrier(ctx); err != nil {
+		return err
+	}
+	return t.doubt(ctx, rows, func(row *trace, value string) bool {
+		if right, known := row.right[value]; known {
+			return label(right) != value
+		}
+		return row.suspect[value]
 	})
 }
 
@@ -75,22 +88,25 @@ func (r *Run) doubtExceptions(ctx context.Context, c *columnCopies, t *tracing) 
 		}
 	}
 	values := slices.Collect(maps.Values(c.exceptions))
-	rows := slices.DeleteFunc(slices.Collect(maps.Values(t.traces)), func(row *trace) bool { return len(row.stale) == 0 })
+	rows := t.where(func(row *trace) bool { return len(row.stale) > 0 })
 	return c.doubt(ctx, rows, func(row *trace, value string) bool {
 		return !row.fresh[value] && (len(values) > fewExceptions || slices.Contains(values, value))
 	})
 }
 
-func (r *Run) replaceStale(ctx context.Context, c *columnCopies, on *columnCopy, all []*trace, right map[*trace][]byte) error {
+func (r *Run) replaceStale(ctx context.Context, c *columnCopies, on *columnCopy, all []*trace) error {
 	for rows := range slices.Chunk(all, valuesAtOnce) {
 		has, err := on.versions(ctx, keysOf(rows), "true")
 		if err != nil {
 			return err
 		}
 		var wrong []replacement
-		for i, row := range rows {
-			if v := has[i]; v != nil && row.stale[label(v.value)] && label(v.value) != label(right[row]) {
-				wrong = append(wrong, replacement{v, right[row], true})
+		for i, v := range has {
+			if v == nil {
+				continue
+			}
+			if right, known := rows[i].right[label(v.value)]; known && label(right) != label(v.value) {
+				wrong = append(wrong, replacement{v, right, true})
 			}
 		}
 		n, err := r.replace(ctx, on, wrong, "true", reasonOldShape)
@@ -101,41 +117,50 @@ func (r *Run) replaceStale(ctx context.Context, c *columnCopies, on *columnCopy,
 	return nil
 }
 
-// verdicts say what is to become of a column's stale values.
-type verdicts struct {
-	// right has the value for each row of which it is known. doubtful are the others.
-	right    map[*trace][]byte
-	doubtful []*trace
-}
-
-// judge asks the writer of each stale value.
-func (t *tracing) judge(ctx context.Context) (verdicts, error) {
-	v := verdicts{right: map[*trace][]byte{}}
-	byWriter := map[string][]*trace{}
-	for _, id := range slices.Sorted(maps.Keys(t.traces)) {
-		if row := t.traces[id]; len(row.stale) > 0 {
-			byWriter[row.writer] = append(byWriter[row.writer], row)
-		} else if len(row.suspect) > 0 {
-			v.doubtful = append(v.doubtful, row)
-		}
-	}
-	for _, writer := range t.followers {
-		rows := byWriter[writer.node]
-		said, err := writer.testimony(ctx, keysOf(rows))
+// judge asks the followers about the rows that they have written in the old shape, or may have converted twice.
+func (t *tracing) judge(ctx context.Context) error {
+	for _, f := range t.followers {
+		rows := t.where(func(row *trace) bool { return row.entangled || row.writer == f.node })
+		said, err := f.testimony(ctx, keysOf(rows))
 		if err != nil {
-			return v, postgres.Wrap(writer.node, err)
+			return postgres.Wrap(f.node, err)
 		}
 		for i, row := range rows {
-			right, known := row.verdict(writer.mark.Meaning.Evidence, said[i])
-			if known {
-				v.right[row] = right
+			if row.writer == f.node {
+				row.settle(row.verdict(f.mark.Meaning.Evidence, said[i]))
 			}
-			if !known || len(row.suspect) > 0 {
-				v.doubtful = append(v.doubtful, row)
+			if row.entangled && f.mark.Meaning.From == 0 {
+				row.disentangle(f.conversion(), said[i])
 			}
 		}
 	}
-	return v, nil
+	return nil
+}
+
+// settle gives the row's stale values the right one, or else makes them suspect.
+func (t *trace) settle(right []byte, known bool) {
+	for value := range t.stale {
+		if known {
+			t.right[value] = right
+		} else {
+			t.suspect[value] = true
+		}
+	}
+}
+
+// disentangle suspects what a follower has made of the row. By a factor, a fresh value shows which others stand for it: that
+// before the conversion, and that after a second one.
+func (t *trace) disentangle(k conversion, said *testimony) {
+	if said != nil && !said.written && !t.fresh[label(said.value)] && !t.stale[label(said.value)] {
+		t.suspect[label(said.value)] = true
+	}
+	for fresh := range t.fresh {
+		for value := range t.suspect {
+			if t.stale[value] && k.scales(value, fresh) || !t.stale[value] && k.scales(fresh, value) {
+				t.right[value] = []byte(fresh[len("v"):])
+			}
+		}
+	}
 }
 
 func keysOf(rows []*trace) (keys []keyset.Key) {
@@ -145,20 +170,28 @@ func keysOf(rows []*trace) (keys []keyset.Key) {
 	return keys
 }
 
-// testimony is a row on the node that wrote its stale value.
+// testimony is a row on a follower.
 type testimony struct {
-	// value is in the column. foreign is set if it has come from another node since this one followed.
-	value   []byte
-	foreign bool
+	// value is in the column. written is set if it was stored since the node followed, foreign if that was for another node.
+	value            []byte
+	written, foreign bool
 	// converted is what the conversion makes of old, if it covers that. constant is set if old does not matter.
 	old, converted    []byte
 	covered, constant bool
 }
 
+// conversion is that of the mark. If it has none, no value is covered.
+func (c *columnCopy) conversion() (k conversion) {
+	_ = json.Unmarshal([]byte(c.mark.Meaning.Conversion), &k)
+	return k
+}
+
 // testimony returns nil for a row that is gone.
 func (c *columnCopy) testimony(ctx context.Context, keys []keyset.Key) ([]*testimony, error) {
-	var k conversion
-	_ = json.Unmarshal([]byte(c.mark.Meaning.Conversion), &k) // without one no value is covered
+	k := c.conversion()
+	if k.Rounds {
+		k = conversion{}
+	}
 	from := c.Column
 	if c.mark.Meaning.From != 0 {
 		got, err := db.Query(ctx, c.to, columnSQL, fmt.Append(nil, c.mark.Table), fmt.Append(nil, c.mark.Meaning.From))
@@ -177,7 +210,7 @@ func (c *columnCopy) testimony(ctx context.Context, keys []keyset.Key) ([]*testi
 		converted += "::pg_catalog." + schema.QuoteIdent(c.BuiltinType)
 	}
 	ask := func(converted, covered string) (db.Rows, error) {
-		return lookUp(ctx, c.to, c.table, keys, "t."+schema.QuoteIdent(c.Name), "NOT "+storedBy(c.mark.XID)+" AND "+db.StoredUnder+" <> 0", old, converted, covered)
+		return lookUp(ctx, c.to, c.table, keys, "t."+schema.QuoteIdent(c.Name), "NOT "+storedBy(c.mark.XID), db.StoredUnder+" <> 0", old, converted, covered)
 	}
 	got, err := ask(converted, k.covers(old))
 	if rejected(err) { // the new type does not take one of the values
@@ -186,7 +219,10 @@ func (c *columnCopy) testimony(ctx context.Context, keys []keyset.Key) ([]*testi
 	out := make([]*testimony, len(got))
 	for i, row := range got {
 		if row != nil {
-			out[i] = &testimony{value: row[0], foreign: db.IsTrue(row[1]), old: row[2], converted: row[3], covered: db.IsTrue(row[4]), constant: k.constant()}
+			out[i] = &testimony{
+				value: row[0], written: db.IsTrue(row[1]), foreign: db.IsTrue(row[1]) && db.IsTrue(row[2]),
+				old: row[3], converted: row[4], covered: db.IsTrue(row[5]), constant: k.constant(),
+			}
 		}
 	}
 	return out, err
