@@ -6,6 +6,8 @@ import (
 	"io"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
@@ -56,16 +58,26 @@ func timeChanges(ctx context.Context, c *localcluster.Cluster, changes int, out 
 
 // awaitAll waits until a query returns true on every node.
 func awaitAll(ctx context.Context, mesh *localpg.Mesh, sql string) error {
-	return localcluster.AwaitWithin(ctx, changeLimit, func(ctx context.Context) error {
-		for _, s := range mesh.Nodes() {
-			has, err := localpg.Value[bool](ctx, s, sql)
-			if err != nil {
-				return err
-			}
-			if !has {
-				return fmt.Errorf("%s lacks it", s.Name())
-			}
+	for _, s := range mesh.Nodes() {
+		if err := await(ctx, s, sql); err != nil {
+			return err
 		}
-		return nil
+	}
+	return nil
+}
+
+// await asks in one session: a new one for each question would take the processors from what is measured.
+func await(ctx context.Context, s *localpg.Server, sql string) error {
+	conn, err := s.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	return localcluster.AwaitWithin(ctx, changeLimit, func(ctx context.Context) error {
+		var has bool
+		if err := conn.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&has); err != nil || has {
+			return err
+		}
+		return fmt.Errorf("%s lacks it", s.Name())
 	})
 }
