@@ -12,7 +12,7 @@ import (
 // readOwn reads Healer's publications as they are in the transaction.
 func readOwn(ctx context.Context, tx postgres.Tx) (published, error) {
 	var p published
-	err := txJSON(ctx, tx, &p, PublishedSQL, []string{pubAll, pubInserts})
+	err := txJSON(ctx, tx, &p, briefSQL, []string{pubAll, pubInserts})
 	return p, err
 }
 

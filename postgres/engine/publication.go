@@ -79,7 +79,7 @@ type shape struct {
 	// Columns are the columns published, in order; empty when all are.
 	Columns []string `json:"columns"`
 	// Identity is the replica identity of the table on this node: the key's columns, "*"
-	// for all, empty for none.
+	// for all, empty for none. briefSQL has it only where a filter or a column list depends on it.
 	Identity string `json:"identity"`
 	Insert   bool   `json:"insert"`
 	Update   bool   `json:"update"`
@@ -178,13 +178,6 @@ const publishedAgeSQL = `least(CASE WHEN age(p.xmin) < 0 THEN 2147483647 ELSE ag
 			WHERE s.pnpubid = p.oid AND s.pnnspid = c.relnamespace
 		) ages) END)`
 
-// listedSQL is the columns of row t of pg_publication_tables, unless they are all that the table stores. It looks at the table only
-// if its publication has a column list.
-const listedSQL = `CASE WHEN t.pubname IN (SELECT pubname FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid WHERE r.prattrs IS NOT NULL) THEN (
-	SELECT t.attnames FROM pg_namespace n JOIN pg_class c ON c.relnamespace = n.oid JOIN pg_attribute a ON a.attrelid = c.oid
-	WHERE n.nspname = t.schemaname AND c.relname = t.tablename AND a.attnum > 0
-		AND NOT a.attisdropped AND a.attgenerated = '' AND NOT a.attname = ANY (t.attnames) LIMIT 1) END`
-
 // PublishedSQL is the query for how the publications named in parameter 1 publish, with
 // an entry for each table of each. pg_publication_tables has what a publication really
 // publishes: the root of a partitioned table or its partitions, and each table of schemas
@@ -192,7 +185,10 @@ const listedSQL = `CASE WHEN t.pubname IN (SELECT pubname FROM pg_publication p 
 const PublishedSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object(
 		'schema', t.schemaname, 'name', t.tablename, 'publication', t.pubname,
 		'filter', coalesce(t.rowfilter, ''),
-		'columns', ` + listedSQL + `,
+		'columns', CASE WHEN EXISTS (
+				SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0
+				AND NOT a.attisdropped AND a.attgenerated = '' AND NOT a.attname = ANY (t.attnames))
+			THEN to_jsonb(t.attnames) END,
 		'identity', ` + IdentitySQL + `,
 		'typed', ` + schema.ColumnsJSON + ` AND a.attname = ANY (t.attnames) AND a.attgenerated = ''),
 		'age', ` + publishedAgeSQL + `,
@@ -204,13 +200,24 @@ const PublishedSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object(
 	JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
 	WHERE t.pubname = ANY ($1)`
 
-// briefSQL is PublishedSQL without identity, types and age, which take most of its time.
+// listsSQL is whether the publication of row t of pg_publication_tables has any column list.
+const listsSQL = `t.pubname IN (SELECT pubname FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid WHERE r.prattrs IS NOT NULL)`
+
+// listedSQL is the columns of that row, unless they are all that the table stores.
+const listedSQL = `CASE WHEN ` + listsSQL + ` THEN (
+	SELECT t.attnames FROM pg_namespace n JOIN pg_class c ON c.relnamespace = n.oid JOIN pg_attribute a ON a.attrelid = c.oid
+	WHERE n.nspname = t.schemaname AND c.relname = t.tablename AND a.attnum > 0
+		AND NOT a.attisdropped AND a.attgenerated = '' AND NOT a.attname = ANY (t.attnames) LIMIT 1) END`
+
+// briefSQL is PublishedSQL without what takes most of its time: types, age, and the identity of a table that is published
+// without a row filter or a column list.
 const briefSQL = `SELECT coalesce(json_agg(s), '[]') FROM (
 	SELECT t.schemaname AS schema, t.tablename AS name, t.pubname AS publication, t.rowfilter AS filter, ` + listedSQL + ` AS columns,
+		CASE WHEN t.rowfilter IS NOT NULL OR ` + listsSQL + ` THEN (SELECT ` + IdentitySQL + `
+			FROM pg_namespace n JOIN pg_class c ON c.relnamespace = n.oid WHERE n.nspname = t.schemaname AND c.relname = t.tablename) END AS identity,
 		p.pubinsert AS insert, p.pubupdate AS update, p.pubdelete AS delete, p.pubtruncate AS truncate
 	FROM pg_publication_tables t JOIN pg_publication p ON p.pubname = t.pubname WHERE t.pubname = ANY ($1) ORDER BY 1, 2, 3) s`
 
-// readPublished leaves out Identity, Typed and Age.
 func readPublished(ctx context.Context, s *postgres.Server, names []string) (published, error) {
 	var p published
 	err := s.JSONOfTables(ctx, &p, briefSQL, names)
@@ -222,6 +229,9 @@ func (e *Engine) sends(ctx context.Context, node string, sets []string) (publish
 	s, t, err := e.at(ctx, node)
 	if err != nil {
 		return nil, err
+	}
+	if t.Decodable() {
+		return readPublished(ctx, s, sets)
 	}
 	var p published
 	err = s.JSONOfTables(ctx, &p, t.Sends(), sets)

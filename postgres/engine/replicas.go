@@ -38,16 +38,7 @@ func (e *Engine) Subscribed(ctx context.Context, node, provider string) (ready [
 	if err != nil {
 		return nil, nil, err
 	}
-	from, t, err := e.at(ctx, provider)
-	if err != nil {
-		return nil, nil, err
-	}
-	var lines published
-	if t.Decodable() {
-		lines, err = readPublished(ctx, from, sub.Publications)
-	} else {
-		lines, err = e.sends(ctx, provider, sub.Publications)
-	}
+	lines, err := e.sends(ctx, provider, sub.Publications)
 	if err != nil {
 		return nil, nil, err
 	}
