@@ -10,7 +10,7 @@ const Namespace = "app"
 
 // The tables. Every write has a token of its own, so a row shows who wrote it.
 const (
-	// product has rows that all nodes update.
+	// product has rows that all nodes update. No client changes a price, so each must follow from its key.
 	product = "product"
 	// setting has rows that all nodes upsert.
 	setting = "setting"
@@ -30,7 +30,7 @@ const products = 400
 func Schema() []string {
 	return []string{
 		`create schema app`,
-		`create table app.product (id int primary key, token text not null)`,
+		`create table app.product (id int primary key, token text not null, price int not null)`,
 		`create table app.setting (name text primary key, token text not null)`,
 		`create table app.tag (id bigserial primary key, slug text not null unique, owner text not null, made timestamptz not null default now())`,
 		`create table app.vote (token text primary key, tag bigint not null references app.tag)`,
@@ -47,7 +47,7 @@ func ownSeries(index, nodes int) string {
 
 // Stock is the SQL that one node runs, and all must have received, before the clients start.
 func Stock() string {
-	return fmt.Sprintf(`insert into app.product select i, '' from generate_series(0, %d) i`, products-1)
+	return fmt.Sprintf(`insert into app.product select i, '', i + 1 from generate_series(0, %d) i`, products-1)
 }
 
 // articleName finds the table article, whatever a release has called it.
@@ -85,6 +85,7 @@ func releases() []release {
 		},
 		{name: "a dropped column", sql: `alter table {article} drop draft`, removes: []string{".draft "}},
 		{name: "a table with another name", sql: `alter table {article} rename to posting`, adds: []string{"posting.token"}, removes: []string{"article.token"}},
+		{name: "prices in cents", sql: `alter table app.product alter price type bigint using price * 100`, adds: []string{"product.price bigint"}},
 	}
 }
 
