@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -28,6 +29,8 @@ type columnCopy struct {
 type columnCopies struct {
 	source    *columnCopy
 	followers []*columnCopy
+	// others have got the new shape in another way. Stale values reach them too.
+	others []*columnCopy
 	// since is the transaction that changed its meaning on the source.
 	since uint32
 	// replaced counts values. doubts has the rows whose value may be of the old shape.
@@ -101,12 +104,21 @@ func (r *Run) authors(ctx context.Context, node string, conn *pgconn.PgConn) (ma
 }
 
 // openCopies opens sessions for a column, which close ends. It has no source if that no longer has the column.
-func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (*columnCopies, error) {
-	like := marked[0]
-	c, source := &columnCopies{since: like.mark.Meaning.Since, doubts: map[string]keyset.Key{}, exceptions: map[string]string{}}, r.sourceOf(like.mark)
+func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCopies, err error) {
+	// A node that has followed long ago may still have a mark for one that is away.
+	like := marked[max(0, slices.IndexFunc(marked, func(m *columnCopy) bool { return m.first }))]
+	source := r.sourceOf(like.mark)
+	c = &columnCopies{since: like.mark.Meaning.Since, doubts: map[string]keyset.Key{}, exceptions: map[string]string{}}
+	on := func(node string) int {
+		return slices.IndexFunc(marked, func(m *columnCopy) bool { return m.node == node })
+	}
+	// A source that stands in for the author has changed the column when it followed. Without its mark nothing says when.
+	dated := source == like.mark.Author
+	if i := on(source); i >= 0 {
+		c.since, dated = marked[i].mark.XID, true
+	}
 	for _, m := range marked {
 		if m.node == source {
-			c.since = m.mark.XID
 			continue
 		}
 		f, err := r.openCopy(ctx, m.node, m.mark)
@@ -114,23 +126,46 @@ func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (*columnCopi
 			return c, err
 		}
 		if f != nil {
-			f.first, c.followers = m.first && (source == m.mark.Author || slices.ContainsFunc(marked, func(o *columnCopy) bool { return o.node == source })), append(c.followers, f)
+			f.first, c.followers = m.first && dated, append(c.followers, f)
 		}
 	}
+	if c.source, err = r.openByName(ctx, source, like); err != nil || c.source == nil { // unless it has just changed again, it is about to be dropped
+		return c, cmp.Or(err, r.overtaken(ctx))
+	}
+	for _, node := range r.Sound {
+		if node == source || on(node) >= 0 || !c.changesMeaning(byCast) {
+			continue
+		}
+		other, err := r.openByName(ctx, node, like)
+		if err != nil {
+			return c, err
+		}
+		if other != nil {
+			c.others = append(c.others, other)
+		}
+	}
+	return c, nil
+}
+
+// openByName is openCopy on a node without a mark. It returns nil if that has no such column of that type.
+func (r *Run) openByName(ctx context.Context, node string, like *columnCopy) (*columnCopy, error) {
 	var there []mark.Schema
-	if err := r.Servers[source].JSON(ctx, &there, `SELECT coalesce(jsonb_agg(jsonb_build_object('table', attrelid::bigint, 'column', attnum)), '[]')
-		FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname = $2`, like.table.SQL(), like.Name); err != nil {
-		return c, err
+	err := r.Servers[node].JSON(ctx, &there, `SELECT coalesce(jsonb_agg(jsonb_build_object('table', attrelid::bigint, 'column', attnum)), '[]')
+		FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname = $2`, like.table.SQL(), like.Name)
+	if err != nil || len(there) == 0 {
+		return nil, err
 	}
-	if len(there) == 0 { // unless it has just got another name, it is about to be dropped
-		return c, r.overtaken(ctx)
+	c, err := r.openCopy(ctx, node, there[0])
+	if c != nil && c.Type != like.Type {
+		postgres.Hangup(c.to)
+		return nil, nil
 	}
-	var err error
-	c.source, err = r.openCopy(ctx, source, there[0])
 	return c, err
 }
 
-func (c *columnCopies) all() []*columnCopy { return append([]*columnCopy{c.source}, c.followers...) }
+func (c *columnCopies) all() []*columnCopy {
+	return slices.Concat([]*columnCopy{c.source}, c.followers, c.others)
+}
 
 func (c *columnCopies) close() {
 	for _, f := range c.all() {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,6 +14,7 @@ import (
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/mesh"
+	"healer/internal/workflow/deploy"
 	"healer/planner"
 	"healer/postgres/engine"
 )
@@ -175,5 +177,27 @@ func TestExceptionsToAConversion(t *testing.T) {
 	l.all(`SELECT x FROM a WHERE id IN (1, 40)`, "(1)(40)")
 	if saved := l.saved(); !strings.Contains(saved, "4040") {
 		t.Errorf("what was replaced is not saved: %.2000s", saved)
+	}
+}
+
+// n3 follows later, first n1 and then n2, which has two marks for the column by then. Until then it writes a row whose old value n2 had brought back, and another one.
+func TestOldValuesOfANodeThatWasAway(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{change{table: "n1", typ: "int", values: "1,2,3"}.create(), change{table: "n2", typ: "int", values: "1,2,3"}.create()}})
+	for _, author := range []string{"n1", "n2"} {
+		l.away = []string{"n3"}
+		l.Exec("n1", `ALTER TABLE `+author+` ALTER x TYPE smallint`)
+		l.Must(l.sync())
+		l.Exec("n1", `ALTER TABLE `+author+` ALTER x TYPE bigint USING x * 100`)
+		l.Exec("n2", `UPDATE `+author+` SET v = 'early' WHERE id = 1`)
+		l.Must(l.sync())
+		l.CaughtUp()
+		l.Exec("n3", `UPDATE `+author+` SET v = 'late' WHERE id < 3`)
+		l.away = nil
+		plans, obs := l.plans()
+		l.Must(l.run(plans[slices.IndexFunc(plans, func(p deploy.Planned) bool { return p.Work.Author == author })], obs).Err)
+		l.synced()
+		l.all(`SELECT id, x FROM `+author+` WHERE id < 4`, "(1,100)(2,200)(3,300)")
 	}
 }

@@ -39,7 +39,8 @@ type trace struct {
 type role int
 
 const (
-	isSource role = iota
+	// isSettled: it is the source, or has all its values.
+	isSettled role = iota
 	hasOldShape
 	hasFollowed
 )
@@ -104,13 +105,13 @@ func (t *tracing) note(key keyset.Key, by keyset.Stamp, xid uint32, value []byte
 }
 
 func (t *tracing) roleOf(by keyset.Stamp) role {
-	switch at := slices.IndexFunc(t.followers, func(c *columnCopy) bool { return c.node == by.Author && c.first }); {
-	case at < 0:
-		return isSource
-	case by.At < t.followers[at].at:
+	switch at := slices.IndexFunc(t.followers, func(c *columnCopy) bool { return c.node == by.Author }); {
+	case at >= 0 && by.At < t.followers[at].at:
 		return hasOldShape
+	case at >= 0 && t.followers[at].first:
+		return hasFollowed
 	}
-	return hasFollowed
+	return isSettled
 }
 
 // trace reads the source's history, and the rows that it does not have.

@@ -3,13 +3,13 @@ package deploy
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"healer/executor"
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
 	"healer/postgres"
 	"healer/postgres/mark"
-	"healer/topology"
 )
 
 // values gives each marked column the values of its source. An author may have followed another node itself, so there is a pass
@@ -24,22 +24,11 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	if err != nil {
 		return executor.Result{}, err
 	}
-	type name struct {
-		table          topology.TableName
-		column, author string
-	}
-	var order []name
-	columns, authors := map[name][]*columnCopy{}, map[string]bool{}
-	for _, c := range marked {
-		n := name{c.table.Name, c.Name, c.mark.Author}
-		if columns[n], authors[n.author] = append(columns[n], c), true; len(columns[n]) == 1 {
-			order = append(order, n)
-		}
-	}
+	columns, authors := byColumn(marked)
 	var replaced int64
 	for range authors {
-		for _, n := range order {
-			set, err := r.unify(ctx, columns[n])
+		for _, column := range columns {
+			set, err := r.unify(ctx, column)
 			if replaced += set; err != nil {
 				return executor.Result{}, err
 			}
@@ -51,6 +40,23 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 		}
 	}
 	return executor.Result{Evidence: fmt.Sprintf("%d values were replaced", replaced), Figures: map[string]int64{executor.FigureRepaired: replaced}}, nil
+}
+
+// byColumn groups marked columns by their names and authors, and counts the authors. Of a node that has changed a column twice, it
+// keeps the later mark.
+func byColumn(marked []*columnCopy) (out [][]*columnCopy, authors int) {
+	seen := map[string]bool{}
+	for _, c := range marked {
+		seen[c.mark.Author] = true
+		at := slices.IndexFunc(out, func(all []*columnCopy) bool {
+			return all[0].table.Name == c.table.Name && all[0].Name == c.Name && all[0].mark.Author == c.mark.Author
+		})
+		if at < 0 {
+			at, out = len(out), append(out, nil)
+		}
+		out[at] = append(slices.DeleteFunc(out[at], func(o *columnCopy) bool { return o.node == c.node }), c)
+	}
+	return out, len(seen)
 }
 
 // unify gives one column the same values on all nodes: it sets stale ones right, copies the source's, and marks the rows in doubt.
