@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -134,19 +135,17 @@ func (e *Engine) schemaLacks(ctx context.Context, l linkEnds) (out []lack) {
 		return nil
 	}
 	sent := lines.byTable()
-	var tables []topology.TableName
-	var schemas, names []string
-	for t := range sent {
-		tables, schemas, names = append(tables, t), append(schemas, t.Schema), append(names, t.Name)
-	}
-	var defined []lack
-	has, err := readColumns(ctx, l.to, tables)
-	if err != nil || l.from.JSONOfTables(ctx, &defined, lackSQL, schemas, names) != nil {
+	here, err := narrower(ctx, l, slices.Collect(maps.Keys(sent)))
+	if err != nil || len(here) == 0 {
 		return nil
 	}
-	here := make(map[topology.TableName]topology.Table, len(has))
-	for _, t := range has {
-		here[t.TableName] = t
+	var schemas, names []string
+	for t := range here {
+		schemas, names = append(schemas, t.Schema), append(names, t.Name)
+	}
+	var defined []lack
+	if l.from.JSONOfTables(ctx, &defined, lackSQL, schemas, names) != nil {
+		return nil
 	}
 	for _, t := range defined {
 		own, listed := here[t.TableName], sent[t.TableName][0].Columns
@@ -160,6 +159,27 @@ func (e *Engine) schemaLacks(ctx context.Context, l linkEnds) (out []lack) {
 		}
 	}
 	return byRoot(ctx, l.to, out)
+}
+
+// narrower returns those of the subscriber's tables that are missing, or lack a column of the provider's. To define all
+// would take long.
+func narrower(ctx context.Context, l linkEnds, tables []topology.TableName) (map[topology.TableName]topology.Table, error) {
+	has, err := readColumns(ctx, l.to, tables)
+	if err != nil {
+		return nil, err
+	}
+	out := make(map[topology.TableName]topology.Table, len(has))
+	for _, t := range has {
+		out[t.TableName] = t
+	}
+	theirs, err := readColumns(ctx, l.from, tables)
+	for _, t := range theirs {
+		own := out[t.TableName]
+		if !own.Missing && !slices.ContainsFunc(t.Columns, func(c topology.Column) bool { _, exists := own.Column(c.Name); return !exists }) {
+			delete(out, t.TableName)
+		}
+	}
+	return out, err
 }
 
 func (t lack) what() string {
