@@ -69,7 +69,7 @@ func (m *Memory) Decide(q Question) (d Decision) {
 			d.Works = append(d.Works, w)
 		}
 	}
-	m.order(d.Works)
+	m.order(d.Works, q)
 	return d
 }
 
@@ -160,16 +160,22 @@ func (l Lane) Again(now *catalog.Snapshot) Lane {
 	return l
 }
 
-// order puts those authors last that have to follow another: what they have may be outdated. Among equals the one comes
-// first whose agreement is newest, because a node that was away knows least.
-func (m *Memory) order(works []Work) {
-	follows, newest := map[string]int{}, map[string]int64{}
+// order puts those authors last that have to follow another: what they have may be outdated. Before them come those that have
+// got a column's values from another, which knows more about them. Among equals the one comes first whose agreement is newest,
+// because a node that was away knows least.
+func (m *Memory) order(works []Work, q Question) {
+	follows, copied, newest := map[string]int{}, map[string]int{}, map[string]int64{}
 	for _, w := range works {
+		if slices.ContainsFunc(q.Now[w.Author].Marks, func(s mark.Schema) bool { return s.Meaning.Evidence != "" }) {
+			copied[w.Author] = 1
+		}
 		for _, l := range w.Lanes {
 			follows[l.Node], newest[w.Author] = 1, max(newest[w.Author], m.bases[pair{w.Author, l.Node}].turn)
 		}
 	}
 	slices.SortStableFunc(works, func(a, b Work) int {
-		return cmp.Or(cmp.Compare(follows[a.Author], follows[b.Author]), cmp.Compare(newest[b.Author], newest[a.Author]))
+		return cmp.Or(
+			cmp.Compare(follows[a.Author], follows[b.Author]), cmp.Compare(copied[a.Author], copied[b.Author]), cmp.Compare(newest[b.Author], newest[a.Author]),
+		)
 	})
 }

@@ -79,15 +79,29 @@ func (k conversion) covers(old string) string {
 	return fmt.Sprintf("%s ? %s", k.table(), labelOf(old))
 }
 
-// scales reports whether its factor makes one number of another. Both are labels.
-func (k conversion) scales(old, now string) bool {
-	if k.Times == 0 {
-		return false
+// product is what its factor makes of the number with a label; nil if there is no such factor or number.
+func (k conversion) product(old string) *big.Rat {
+	n, isNumber := new(big.Rat).SetString(strings.TrimPrefix(old, "v"))
+	if k.Times == 0 || !isNumber {
+		return nil
 	}
 	factor, _ := new(big.Rat).SetString(strconv.FormatFloat(k.Times, 'f', -1, 64))
-	a, isA := new(big.Rat).SetString(strings.TrimPrefix(old, "v"))
-	b, isB := new(big.Rat).SetString(strings.TrimPrefix(now, "v"))
-	return isA && isB && a.Mul(a, factor).Cmp(b) == 0
+	return n.Mul(n, factor)
+}
+
+// scales reports whether its factor makes one number of another. Both are labels.
+func (k conversion) scales(old, now string) bool {
+	want := k.product(old)
+	has, isNumber := new(big.Rat).SetString(strings.TrimPrefix(now, "v"))
+	return want != nil && isNumber && want.Cmp(has) == 0
+}
+
+// times is product as a value, if that is whole, so that no type rounds it.
+func (k conversion) times(old string) (_ []byte, ok bool) {
+	if n := k.product(old); n != nil && n.IsInt() {
+		return []byte(n.RatString()), true
+	}
+	return nil, false
 }
 
 func (k conversion) calculates() bool {

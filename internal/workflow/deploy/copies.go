@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
-	"healer/internal/data/keyset"
 	"healer/postgres"
 	"healer/postgres/mark"
 )
@@ -33,9 +32,11 @@ type columnCopies struct {
 	others []*columnCopy
 	// since is the transaction that changed its meaning on the source.
 	since uint32
+	// marked has the column on all nodes that have followed, whomever. These copies have no session.
+	marked []*columnCopy
 	// replaced counts values. doubts has the rows whose value may be of the old shape.
 	replaced int64
-	doubts   map[string]keyset.Key
+	doubts   map[string]doubt
 	// exceptions has, by key, what followers have converted otherwise than the source in rows that nobody has written since.
 	exceptions map[string]string
 }
@@ -108,7 +109,7 @@ func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCo
 	// A node that has followed long ago may still have a mark for one that is away.
 	like := marked[max(0, slices.IndexFunc(marked, func(m *columnCopy) bool { return m.first }))]
 	source := r.sourceOf(like.mark)
-	c = &columnCopies{since: like.mark.Meaning.Since, doubts: map[string]keyset.Key{}, exceptions: map[string]string{}}
+	c = &columnCopies{since: like.mark.Meaning.Since, doubts: map[string]doubt{}, exceptions: map[string]string{}}
 	on := func(node string) int {
 		return slices.IndexFunc(marked, func(m *columnCopy) bool { return m.node == node })
 	}
@@ -161,6 +162,15 @@ func (r *Run) openByName(ctx context.Context, node string, like *columnCopy) (*c
 		return nil, nil
 	}
 	return c, err
+}
+
+// followed returns the column on a node that has got its meaning from another; nil if no mark shows that.
+func (c *columnCopies) followed(node string) *columnCopy {
+	all := slices.Concat(c.followers, c.marked)
+	if i := slices.IndexFunc(all, func(f *columnCopy) bool { return f.node == node && f.mark.Meaning.Evidence != "" }); i >= 0 {
+		return all[i]
+	}
+	return nil
 }
 
 func (c *columnCopies) all() []*columnCopy {

@@ -34,9 +34,37 @@ func isDoubt(m mark.Schema) bool {
 
 func digest(value []byte) string { return fmt.Sprintf("%.4x", sha256.Sum256([]byte(label(value)))) }
 
+// doubt is such a row. If it awaits a node that is absent, it is judged again when that follows.
+type doubt struct {
+	key    keyset.Key
+	awaits string
+}
+
+// markDoubts marks the rows in doubt, in place of those that have awaited one of the followers.
 func (r *Run) markDoubts(ctx context.Context, c *columnCopies) error {
 	source := c.source
-	keys := slices.SortedFunc(maps.Values(c.doubts), slices.Compare)
+	marks, err := agreed.Marks(ctx, r.Servers[source.node])
+	if err == nil {
+		err = r.forget(ctx, source.node, slices.DeleteFunc(marks, func(m mark.Schema) bool {
+			return !isDoubt(m) || m.Table != source.mark.Table || m.Column != source.mark.Column ||
+				!slices.ContainsFunc(c.followers, func(f *columnCopy) bool { return f.first && f.node == m.Author })
+		}))
+	}
+	byNode := map[string][]keyset.Key{}
+	for _, d := range c.doubts {
+		node := cmp.Or(d.awaits, source.node)
+		byNode[node] = append(byNode[node], d.key)
+	}
+	for node, keys := range byNode {
+		if err == nil {
+			err = r.markRows(ctx, source, mark.Schema{Peer: c.followers[0].node, Table: source.mark.Table, Column: source.mark.Column, Author: node}, keys)
+		}
+	}
+	return err
+}
+
+func (r *Run) markRows(ctx context.Context, source *columnCopy, m mark.Schema, keys []keyset.Key) error {
+	slices.SortFunc(keys, slices.Compare)
 	values, err := lookUp(ctx, source.to, source.table, keys, "t."+schema.QuoteIdent(source.Name))
 	rows := mark.Rows{Table: source.table.Name, Columns: append(schema.KeyNames(source.table.Keys[0].Columns), source.Name)}
 	for i, value := range values {
@@ -50,7 +78,6 @@ func (r *Run) markDoubts(ctx context.Context, c *columnCopies) error {
 	if len(rows.Keys) > mostDoubts {
 		rows = mark.Rows{Table: rows.Table}
 	}
-	m := mark.Schema{Peer: c.followers[0].node, Table: source.mark.Table, Column: source.mark.Column, Author: source.node}
 	return postgres.Wrap(source.node, createMarks(ctx, source.to, m.Doubting(r.Servers[source.node].Database(), rows)))
 }
 

@@ -201,3 +201,21 @@ func TestOldValuesOfANodeThatWasAway(t *testing.T) {
 		l.all(`SELECT id, x FROM `+author+` WHERE id < 4`, "(1,100)(2,200)(3,300)")
 	}
 }
+
+// Both followers write one row in the old shape, and follow in different plans. In between, nothing shows which shape n3 has.
+func TestOldValuesOfFollowersInTurn(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{change{table: "a", typ: "int", values: "1,2,3"}.create()}})
+	l.Exec("n1", `ALTER TABLE a ALTER x TYPE bigint USING x * 100`)
+	l.Exec("n3", `UPDATE a SET v = 'early' WHERE id IN (1, 2)`)
+	l.CaughtUp()
+	l.Exec("n2", `UPDATE a SET v = 'later' WHERE id IN (1, 3)`)
+	l.CaughtUp()
+	l.away = []string{"n3"}
+	l.fails("in the rows with (id) = (1) (2) (UPDATE")
+	l.Exec("n3", `UPDATE a SET v = 'last' WHERE id = 3`)
+	l.away = nil
+	l.synced()
+	l.all(`SELECT id, x FROM a WHERE id < 5`, "(1,100)(2,200)(3,300)(4,100)")
+}

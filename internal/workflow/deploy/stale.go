@@ -3,8 +3,8 @@ package deploy
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"healer/internal/data/db"
@@ -14,67 +14,6 @@ import (
 	"healer/internal/data/wal"
 	"healer/postgres"
 )
-
-// A value is stale if a node has written it in the old shape, and it has reached a column with the new meaning. It stays so
-// wherever it is, and whoever writes the row again without changing it.
-
-// trace is what has happened to one row's value on the source since the change. Values are labels.
-type trace struct {
-	key keyset.Key
-	// stale has the values of the old meaning, of which writer has sent the last. fresh has those of the new one.
-	stale, fresh map[string]bool
-	writer       string
-	// entangled is set if the row was written in the old shape after a fresh value, which followers may then have converted once
-	// more. suspect has the values that they have had afterwards, and the stale ones without a right one.
-	entangled bool
-	suspect   map[string]bool
-	// right has what the wrong values are to become, as far as that is known.
-	right map[string][]byte
-	// writers have all written the row, and last is the latest value.
-	writers map[string]bool
-	last    string
-}
-
-// role is that of a node at the time of a write.
-type role int
-
-const (
-	// isSettled: it is the source, or has all its values.
-	isSettled role = iota
-	hasOldShape
-	hasFollowed
-)
-
-// traces has those of a column, by key.
-type traces map[string]*trace
-
-// note adds a write, in the order in which the source has stored them.
-func (all traces) note(key keyset.Key, node string, as role, value string) {
-	t := all[key.ID()]
-	if t == nil {
-		t = &trace{
-			key: key, stale: map[string]bool{}, fresh: map[string]bool{}, suspect: map[string]bool{}, right: map[string][]byte{}, writers: map[string]bool{},
-		}
-		all[key.ID()] = t
-	}
-	switch {
-	case as == hasOldShape:
-		if t.entangled = len(t.fresh) > 0; !t.fresh[value] { // else it has only sent back what it had got
-			t.stale[value], t.writer = true, node
-		}
-	case t.stale[value] && !t.fresh[t.last], t.fresh[value], t.suspect[value]: // it is passed on
-	case t.entangled && as == hasFollowed:
-		t.suspect[value] = true
-	default:
-		delete(t.stale, value)
-		t.fresh[value] = true
-	}
-	t.writers[node], t.last = true, value
-}
-
-func (all traces) where(such func(*trace) bool) []*trace {
-	return slices.DeleteFunc(slices.Collect(maps.Values(all)), func(t *trace) bool { return !such(t) })
-}
 
 // inFlight is how long before the change a transaction may have been committed that was waiting for its lock.
 const inFlight = time.Second
@@ -88,40 +27,59 @@ type tracing struct {
 	// before has the values that rows had until then. kept is set if the source has written one of them again.
 	before map[string]string
 	kept   bool
+	// factor is the conversion if it is one, and the source has had only old values until the change.
+	factor conversion
 }
 
-// note adds a write by its stamp. retyped is set if the column had its present type: the migration itself may write before and after.
-func (t *tracing) note(key keyset.Key, by keyset.Stamp, xid uint32, value []byte, retyped bool) {
-	own := by.Author == t.source.node
-	later := int32(xid-t.since) > 0 //nolint:gosec // xids wrap around
+// write is a version of a row in the source's history.
+type write struct {
+	version
+	xid uint32
+	// copied is set for a repair. retyped is set if the column had its present type: the migration may write before and after.
+	copied, retyped bool
+}
+
+// note adds a write to the trace of its row, if it came after the change.
+func (t *tracing) note(w write) {
+	id, own := w.key.ID(), w.by.Author == t.source.node && !w.copied
+	later := int32(w.xid-t.since) > 0 //nolint:gosec // xids wrap around
 	switch {
-	case by.Author == db.Deployment:
-	case own && (by.At > t.at || by.At == t.at && retyped), !own && (later || by.At > t.at-inFlight.Microseconds()):
-		t.kept = t.kept || own && telling(value) && t.traces[key.ID()] == nil && t.before[key.ID()] == label(value)
-		t.traces.note(key, by.Author, t.roleOf(by), label(value))
-	case t.before != nil:
-		t.before[key.ID()] = label(value)
+	case w.by.Author == db.Deployment:
+	case own && (w.by.At > t.at || w.by.At == t.at && w.retyped), !own && (later || w.by.At > t.at-inFlight.Microseconds()):
+		t.kept = t.kept || own && telling(w.value) && t.traces[id] == nil && t.before[id] == label(w.value)
+		t.of(w.key, t.before[id]).note(w.by.Author, t.roleOf(w), label(w.value), t.factor)
+	default:
+		t.before[id] = label(w.value)
 	}
 }
 
-func (t *tracing) roleOf(by keyset.Stamp) role {
-	switch at := slices.IndexFunc(t.followers, func(c *columnCopy) bool { return c.node == by.Author }); {
-	case at >= 0 && by.At < t.followers[at].at:
+// roleOf goes by the marks. A node keeps one for each other until both have followed, so the plan of the last to follow has all.
+func (t *tracing) roleOf(w write) role {
+	node := w.by.Author
+	has := func(c *columnCopy) bool { return c.node == node || c.mark.Author == node }
+	switch f := t.followed(node); {
+	case w.copied:
+		return isCopied
+	case node == t.source.node:
+		return isSource
+	case f != nil && w.by.At < f.at:
 		return hasOldShape
-	case at >= 0 && t.followers[at].first:
+	case slices.ContainsFunc(t.marked, has), slices.ContainsFunc(t.others, has):
 		return hasFollowed
 	}
-	return isSettled
+	return isAbsent
 }
 
 // trace reads the source's history, and the rows that it does not have.
 func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error) {
-	t, source := &tracing{columnCopies: c, traces: traces{}}, c.source
+	t, source := &tracing{columnCopies: c, traces: traces{}, before: map[string]string{}}, c.source
 	if t.at, err = commitTime(ctx, source.to, c.since); err != nil {
 		return nil, postgres.Wrap(source.node, err)
 	}
-	if slices.ContainsFunc(c.followers, func(f *columnCopy) bool { return f.mark.Meaning.Evidence == unwitnessed }) {
-		t.before = map[string]string{}
+	for _, f := range c.followers {
+		if k := f.conversion(); k.Times != 0 && !k.Rounds && c.followed(source.node) == nil {
+			t.factor = k
+		}
 	}
 	if err := r.traceHistory(ctx, t); ctx.Err() != nil {
 		return nil, ctx.Err()
@@ -131,8 +89,8 @@ func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error
 	}
 	return t, r.eachVersion(ctx, source, c.since, "NOT "+storedBy(c.since), func(all []*version) error {
 		for _, v := range all {
-			if row := t.traces[v.key.ID()]; row == nil || row.last != label(v.value) {
-				t.traces.note(v.key, v.by.Author, t.roleOf(v.by), label(v.value))
+			if row := t.of(v.key, ""); row.last != label(v.value) {
+				row.note(v.by.Author, t.roleOf(write{version: *v}), label(v.value), t.factor)
 			}
 		}
 		return nil
@@ -187,7 +145,10 @@ func (r *Run) traceHistory(ctx context.Context, t *tracing) error {
 			by.Author = db.Author(authors, c.Tx.Origin)
 		}
 		if key, value, ok := rel.read(c.New); ok {
-			t.note(key, by, c.Tx.XID, value, fmt.Sprint(c.Rel.Columns[rel.column].Type) == string(parts[0][1]))
+			t.note(write{
+				version: version{key: key, value: value, by: by}, xid: c.Tx.XID,
+				copied: strings.HasPrefix(c.Tx.Origin, db.RepairPrefix), retyped: fmt.Sprint(c.Rel.Columns[rel.column].Type) == string(parts[0][1]),
+			})
 		}
 	}
 	return nil

@@ -28,7 +28,7 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	var replaced int64
 	for range authors {
 		for _, column := range columns {
-			set, err := r.unify(ctx, column)
+			set, err := r.unify(ctx, column, slices.Concat(columns...))
 			if replaced += set; err != nil {
 				return executor.Result{}, err
 			}
@@ -60,12 +60,14 @@ func byColumn(marked []*columnCopy) (out [][]*columnCopy, authors int) {
 }
 
 // unify gives one column the same values on all nodes: it sets stale ones right, copies the source's, and marks the rows in doubt.
-func (r *Run) unify(ctx context.Context, marked []*columnCopy) (int64, error) {
+// marked are its copies that have followed one author, all are those of any column.
+func (r *Run) unify(ctx context.Context, marked, all []*columnCopy) (int64, error) {
 	c, err := r.openCopies(ctx, marked)
 	defer c.close()
 	if err != nil || c.source == nil || len(c.followers) == 0 {
 		return 0, err
 	}
+	c.marked = slices.DeleteFunc(all, func(m *columnCopy) bool { return m.table.Name != marked[0].table.Name || m.Name != marked[0].Name })
 	var traced *tracing
 	if c.changesMeaning(byCast) {
 		if traced, err = r.setRight(ctx, c); err != nil {
@@ -128,7 +130,7 @@ func (r *Run) copyValues(ctx context.Context, c *columnCopies, f *columnCopy) er
 // differs reports whether a follower's version is to get the source's value. It notes what the two say about the conversion.
 func (c *columnCopies) differs(f *columnCopy, has, wanted *version) bool {
 	if f.first && f.onlyCast() && has.written && has.by.Author == f.node && has.value != nil { // it may have passed the cast on
-		c.doubts[has.key.ID()] = has.key
+		c.doubts[has.key.ID()] = doubt{key: has.key}
 	}
 	// In a conflict the nodes have different writes, and each keeps its own value.
 	conflict := has.written && wanted.by.Author != c.source.node && wanted.by.Author != db.Deployment && wanted.by.At != has.by.At

@@ -71,7 +71,7 @@ func (c *columnCopies) doubt(ctx context.Context, rows []*trace, such func(row *
 	now, err := c.source.versions(ctx, keysOf(rows), "true")
 	for i, v := range now {
 		if v != nil && v.value != nil && such(rows[i], label(v.value)) {
-			c.doubts[v.key.ID()] = v.key
+			c.doubts[v.key.ID()] = doubt{v.key, rows[i].awaits}
 		}
 	}
 	return err
@@ -117,17 +117,25 @@ func (r *Run) replaceStale(ctx context.Context, c *columnCopies, on *columnCopy,
 	return nil
 }
 
-// judge asks the followers about the rows that they have written in the old shape, or may have converted twice.
+// judge asks the followers about the rows that they have written in the old shape, or may have converted twice, and about those
+// that repairs have copied. One that has followed in an earlier plan has the source's values by now, and knows nothing more.
 func (t *tracing) judge(ctx context.Context) error {
-	for _, f := range t.followers {
-		rows := t.where(func(row *trace) bool { return row.entangled || row.writer == f.node })
+	asked := slices.DeleteFunc(slices.Clone(t.followers), func(f *columnCopy) bool { return !f.first })
+	for _, f := range asked {
+		answers := func(row *trace) bool {
+			return row.writer == f.node || row.writers[f.node] && !slices.ContainsFunc(asked, func(o *columnCopy) bool { return o.node == row.writer })
+		}
+		rows := t.where(func(row *trace) bool { return row.entangled || row.copied || len(row.stale) > 0 && answers(row) })
 		said, err := f.testimony(ctx, keysOf(rows))
 		if err != nil {
 			return postgres.Wrap(f.node, err)
 		}
 		for i, row := range rows {
-			if row.writer == f.node {
+			if answers(row) {
 				row.settle(row.verdict(f.mark.Meaning.Evidence, said[i]))
+			}
+			if row.copied && !row.entangled && said[i] != nil && !said[i].written && !row.stale[label(said[i].value)] && f.converted() {
+				delete(row.suspect, label(said[i].value)) // the node has converted its row to the same
 			}
 			if row.entangled && f.mark.Meaning.From == 0 {
 				row.disentangle(f.conversion(), said[i])
@@ -140,9 +148,12 @@ func (t *tracing) judge(ctx context.Context) error {
 // settle gives the row's stale values the right one, or else makes them suspect.
 func (t *trace) settle(right []byte, known bool) {
 	for value := range t.stale {
-		if known {
+		switch _, settled := t.right[value]; {
+		case settled:
+		case known:
 			t.right[value] = right
-		} else {
+			delete(t.suspect, label(right))
+		default:
 			t.suspect[value] = true
 		}
 	}
