@@ -26,8 +26,9 @@ type Missed struct {
 	Differs bool      `json:"differs,omitempty"`
 
 	// noted counts the causes: a comparison that began before the last does not count. It is not compared before next.
-	noted int
-	next  time.Time
+	// tries counts the comparisons since that cause.
+	noted, tries int
+	next         time.Time
 }
 
 // missed returns the entry of a table; nil if it has none. The lock is held, as in miss.
@@ -40,7 +41,7 @@ func (w *Watch) missed(table topology.TableName) *Missed {
 
 func (w *Watch) miss(table topology.TableName, node, why string, since time.Time) {
 	if m := w.missed(table); m != nil {
-		m.noted, m.next = m.noted+1, time.Time{}
+		m.noted, m.tries, m.next = m.noted+1, 0, time.Time{}
 		return
 	}
 	w.saved.Missed = append(w.saved.Missed, Missed{Table: table, Node: node, Why: why, Since: since.UTC()})
@@ -60,7 +61,9 @@ func (w *Watch) compare(ctx context.Context) (failed error) {
 		failed = errors.Join(failed, err)
 		w.mu.Lock()
 		now := w.missed(m.Table)
-		switch now.next = began.Add(share * time.Since(began)); {
+		// The pauses grow only by degrees: a comparison may have spent its time waiting for a link, or for a migration.
+		now.next, now.tries = began.Add(min(time.Duration(1)<<min(now.tries, share), share)*time.Since(began)), now.tries+1
+		switch {
 		case differing > 0:
 			now.Differs = true
 		case err != nil:
