@@ -25,6 +25,7 @@ type ownLog struct {
 	reshaper *reshaper
 	doomed   *doomed
 	casts    wal.PerRelation[map[int]string]
+	retyped  wal.PerRelation[retyped]
 	// end is that of the last transaction that was read, void that of the last of which a migration has left nothing to apply.
 	end, void topology.LSN
 }

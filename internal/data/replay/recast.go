@@ -19,7 +19,7 @@ JOIN pg_type y ON y.oid = a.atttypid JOIN pg_cast k ON (k.castsource, k.casttarg
 WHERE k.oid < 16384 AND w.was <> y.oid AND (y.typcategory = 'B' OR y.typcategory = 'N' AND w.was <> ALL ('{int2,int4,int8}'::regtype[]))`
 
 // presentChange returns a change of F in the shape that its table has now. Values of a column that has got another type on both
-// nodes are cast, as the table's other rows were.
+// nodes are cast, as the table's other rows were. Those that no cast converts are taken from F.
 func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Change) (*wal.Change, error) {
 	if l.reshaper == nil {
 		return m, nil
@@ -34,6 +34,9 @@ func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Chang
 		cast.Raw, cast.Old, cast.New = nil, slices.Clone(m.Old), slices.Clone(m.New)
 		m, err = &cast, l.cast(ctx, *casts, cast.Old, cast.New)
 	}
+	if err == nil {
+		m, err = l.convertedOnProvider(ctx, b, m)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cast a row of %s to its present types: %w", b.Rel.Table, err)
 	}
@@ -42,11 +45,7 @@ func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Chang
 
 // readCasts returns them by the position of their column.
 func (l *ownLog) readCasts(ctx context.Context, b *apply.Table, logged *wal.Relation) (map[int]string, error) {
-	var types []string
-	for _, c := range logged.Columns {
-		types = append(types, strconv.FormatUint(uint64(c.Type), 10))
-	}
-	got, err := db.Query(ctx, l.reshaper.conn, castsSQL, strconv.AppendUint(nil, uint64(logged.ID), 10), db.TextArray(b.Rel.Names()), db.TextArray(types))
+	got, err := l.askAboutTypes(ctx, castsSQL, b, logged)
 	casts := map[int]string{}
 	for _, row := range got {
 		var at int64
@@ -58,6 +57,15 @@ func (l *ownLog) readCasts(ctx context.Context, b *apply.Table, logged *wal.Rela
 		}
 	}
 	return casts, err
+}
+
+// askAboutTypes runs a query on F with a table, the present names of its columns, and the types with which they were logged.
+func (l *ownLog) askAboutTypes(ctx context.Context, sql string, b *apply.Table, logged *wal.Relation) (db.Rows, error) {
+	var types []string
+	for _, c := range logged.Columns {
+		types = append(types, strconv.FormatUint(uint64(c.Type), 10))
+	}
+	return db.Query(ctx, l.reshaper.conn, sql, strconv.AppendUint(nil, uint64(logged.ID), 10), db.TextArray(b.Rel.Names()), db.TextArray(types))
 }
 
 func (l *ownLog) cast(ctx context.Context, casts map[int]string, rows ...wal.Tuple) error {
