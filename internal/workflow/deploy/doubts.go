@@ -81,8 +81,9 @@ func (r *Run) markRows(ctx context.Context, source *columnCopy, m mark.Schema, k
 	return postgres.Wrap(source.node, createMarks(ctx, source.to, m.Doubting(r.Servers[source.node].Database(), rows)))
 }
 
-// doubtsLeft removes the marks whose rows are settled, and returns a fault for the first column that has others.
-func (r *Run) doubtsLeft(ctx context.Context) (first error) {
+// doubtsLeft removes the marks whose rows are settled, and returns a fault that names the others.
+func (r *Run) doubtsLeft(ctx context.Context) error {
+	var all *topology.Fault
 	for _, node := range r.Sound {
 		marks, err := agreed.Marks(ctx, r.Servers[node])
 		if err != nil {
@@ -95,20 +96,31 @@ func (r *Run) doubtsLeft(ctx context.Context) (first error) {
 			}
 		}
 		for _, column := range slices.SortedFunc(maps.Keys(columns), mark.Schema.Compare) {
-			first = cmp.Or(first, r.doubtsIn(ctx, node, columns[column]))
+			switch f, err := r.doubtsIn(ctx, node, columns[column]); {
+			case err != nil:
+				return err
+			case all == nil:
+				all = f
+			case f != nil:
+				all.Err, all.Hint = fmt.Errorf("%w; %w", all.Err, f.Err), all.Hint+"; "+f.Hint
+			}
 		}
 	}
-	return first
+	if all == nil {
+		return nil
+	}
+	all.Hint = "check these rows, and UPDATE the column on any node where it has a value of the old meaning; when the rest is right, run " + all.Hint
+	return all
 }
 
-// doubtsIn does so for one column.
-func (r *Run) doubtsIn(ctx context.Context, node string, marks []mark.Schema) error {
+// doubtsIn does so for one column. The fault is nil if no row is left, and its hint is only what ends the report.
+func (r *Run) doubtsIn(ctx context.Context, node string, marks []mark.Schema) (*topology.Fault, error) {
 	c, err := r.openColumn(ctx, node, marks[0])
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if c == nil {
-		return r.forget(ctx, node, marks)
+		return nil, r.forget(ctx, node, marks)
 	}
 	defer postgres.Hangup(c.to)
 	var left []keyset.Key
@@ -122,16 +134,16 @@ func (r *Run) doubtsIn(ctx context.Context, node string, marks []mark.Schema) er
 		}
 		keys, err := c.unchanged(ctx, rows)
 		if err != nil {
-			return postgres.Wrap(node, err)
+			return nil, postgres.Wrap(node, err)
 		}
 		if left = append(left, keys...); len(keys) == 0 {
 			settled = append(settled, m)
 		}
 	}
 	if err := r.forget(ctx, node, settled); err != nil || len(left) == 0 && !unnamed {
-		return err
+		return nil, err
 	}
-	return r.unconverted(c, marks[0], left, unnamed)
+	return r.unconverted(c, marks[0], left, unnamed), nil
 }
 
 // unchanged returns those of the rows in doubt that still have their value.
@@ -150,8 +162,8 @@ func (c *markedColumn) unchanged(ctx context.Context, rows mark.Rows) (left []ke
 	return left, err
 }
 
-func (r *Run) unconverted(c *markedColumn, m mark.Schema, keys []keyset.Key, unnamed bool) error {
-	const most = 50
+func (r *Run) unconverted(c *markedColumn, m mark.Schema, keys []keyset.Key, unnamed bool) *topology.Fault {
+	const most = 200
 	var named []string
 	for _, k := range keys {
 		named = append(named, "("+strings.Join(k, ", ")+")")
@@ -167,8 +179,7 @@ func (r *Run) unconverted(c *markedColumn, m mark.Schema, keys []keyset.Key, unn
 	prefix := mark.DoubtsOf(r.Servers[c.node].Database(), m.Table, m.Column)
 	return &topology.Fault{
 		Code: CodeUnconverted, Node: c.node,
-		Err: fmt.Errorf("column %s of %s has changed its meaning while other nodes wrote the table, and may have values of the old one in %s", c.Name, c.table.Name, rows),
-		Hint: fmt.Sprintf("UPDATE the column in these rows on any node, as the migration would have; if their values are right, run on %s: "+
-			"SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin WHERE starts_with(roname, %s)", c.node, db.QuoteLiteral(prefix)),
+		Err:  fmt.Errorf("column %s of %s has changed its meaning while other nodes wrote the table, and may have values of the old one in %s", c.Name, c.table.Name, rows),
+		Hint: fmt.Sprintf("on %s: SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin WHERE starts_with(roname, %s)", c.node, db.QuoteLiteral(prefix)),
 	}
 }

@@ -77,7 +77,7 @@ func (r *Run) release(ctx context.Context, author string) (executor.Result, erro
 	}
 	for _, node := range r.Sound {
 		if err == nil {
-			err = r.unmark(ctx, node, func(mark.Schema) bool { return true })
+			err = r.unmark(ctx, node, func(m mark.Schema) bool { return m.Table == 0 })
 		}
 	}
 	if err == nil {

@@ -121,7 +121,7 @@ func TestRowsInDoubtAreNamed(t *testing.T) {
 
 	l.Log("only a write of the column settles a row")
 	l.Exec("n2", `UPDATE a SET x = x + id WHERE id = 1; UPDATE a SET v = 'later' WHERE id = 2; DELETE FROM a WHERE id = 3`)
-	l.fails("in the rows with (id) = (2) (UPDATE")
+	l.fails("in the rows with (id) = (2) (check")
 	l.Exec("n1", `SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin WHERE starts_with(roname, 'healer:schema:app:0/' || 'a'::regclass::oid || '/3/')`)
 	l.synced()
 }
@@ -171,7 +171,7 @@ func TestExceptionsToAConversion(t *testing.T) {
 	l.Silently("n2", `UPDATE a SET x = 4040 WHERE id = 40`)
 	l.Exec("n1", `ALTER TABLE a ALTER x TYPE bigint; ALTER TABLE b ALTER x TYPE bigint USING nullif(x, 1)`)
 	l.Exec("n2", `UPDATE a SET v = 'early' WHERE id < 3; UPDATE b SET v = 'early' WHERE id < 3`)
-	l.fails("column x of public.b has changed its meaning while other nodes wrote the table, and may have values of the old one in the rows with (id) = (1) (UPDATE")
+	l.fails("column x of public.b has changed its meaning while other nodes wrote the table, and may have values of the old one in the rows with (id) = (1) (check")
 	l.Exec("n3", `UPDATE b SET x = NULL WHERE id = 1`)
 	l.synced()
 	l.all(`SELECT x FROM a WHERE id IN (1, 40)`, "(1)(40)")
@@ -213,9 +213,50 @@ func TestOldValuesOfFollowersInTurn(t *testing.T) {
 	l.Exec("n2", `UPDATE a SET v = 'later' WHERE id IN (1, 3)`)
 	l.CaughtUp()
 	l.away = []string{"n3"}
-	l.fails("in the rows with (id) = (1) (2) (UPDATE")
+	l.fails("in the rows with (id) = (1) (2) (check")
 	l.Exec("n3", `UPDATE a SET v = 'last' WHERE id = 3`)
 	l.away = nil
 	l.synced()
 	l.all(`SELECT id, x FROM a WHERE id < 5`, "(1,100)(2,200)(3,300)(4,100)")
+}
+
+// The author's apply workers cannot read the old values, so Healer applies these rows after their nodes have followed.
+func TestOldValuesThatTheNewTypeRefuses(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	changes := []change{
+		{"coded", "text", "new,paid,sent", `ALTER TABLE @ ALTER x TYPE int USING array_position('{new,paid,sent}', x)`, "'sent'", "1 3 3 3"},
+		{"priced", "numeric", "1.25,2.50,3.75", `ALTER TABLE @ ADD z bigint; UPDATE @ SET z = x * 100; ALTER TABLE @ DROP x; ALTER TABLE @ RENAME z TO x`, "5.00", "125 500 375 500"},
+	}
+	l := newLab(t, localpg.Options{Schema: []string{changes[0].create(), changes[1].create()}})
+	for _, c := range changes {
+		l.Exec("n1", strings.ReplaceAll(c.ddl, "@", c.table))
+		l.Exec("n2", fmt.Sprintf(`UPDATE %s SET v = 'early' WHERE id = 1; INSERT INTO %[1]s VALUES (7, 'early', %s)`, c.table, c.written))
+		l.Exec("n3", fmt.Sprintf(`UPDATE %s SET x = %s WHERE id = 2`, c.table, c.written))
+		l.synced()
+		l.all(`SELECT string_agg(x::text, '/' ORDER BY id) FROM `+c.table+` WHERE id IN (1, 2, 3, 7)`, "("+strings.ReplaceAll(c.want, " ", "/")+")")
+		l.all(`TABLE `+c.table, "")
+	}
+}
+
+// n3 is lost, and only n2 has its last write. That reaches n1 after n2 has followed, as by a recovery.
+func TestOldValueInAGap(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{change{table: "a", typ: "int", values: "1,2,3"}.create()}})
+	l.Must(l.Mesh.Follow(t.Context(), "n1", "n3", false))
+	l.Exec("n3", `UPDATE a SET v = 'last' WHERE id = 1`)
+	l.arrive("n3", "n2")
+	l.Exec("n1", `ALTER TABLE a ALTER x TYPE bigint USING x * 100`)
+	l.away = []string{"n3"}
+	l.fails("when all nodes have the last transactions of n3")
+	l.Must(l.Mesh.Follow(t.Context(), "n1", "n3", true))
+	l.arrive("n3", "n1")
+	l.fails("in the rows with (id) = (1) (check")
+	if one, other := l.Text("n1", `SELECT x::text FROM a WHERE id = 1`), l.Text("n2", `SELECT x::text FROM a WHERE id = 1`); one != other {
+		t.Errorf("the survivors have %s and %s, which no recovery verifies", one, other)
+	}
+	l.away = nil
+	l.synced()
+	l.all(`SELECT id, v, x FROM a WHERE id < 3`, "(1,last,100)(2,o,200)")
 }

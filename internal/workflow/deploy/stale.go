@@ -27,7 +27,7 @@ type tracing struct {
 	// before has the values that rows had until then. kept is set if the source has written one of them again.
 	before map[string]string
 	kept   bool
-	// factor is the conversion if it is one, and the source has had only old values until the change.
+	// factor is the conversion if it is one, and the column has had only old values on the source until the change.
 	factor conversion
 }
 
@@ -35,8 +35,8 @@ type tracing struct {
 type write struct {
 	version
 	xid uint32
-	// copied is set for a repair. retyped is set if the column had its present type: the migration may write before and after.
-	copied, retyped bool
+	// copied is set for a repair. reshaped is set if the column had its present name and type: the migration may write before and after.
+	copied, reshaped bool
 }
 
 // note adds a write to the trace of its row, if it came after the change.
@@ -45,7 +45,7 @@ func (t *tracing) note(w write) {
 	later := int32(w.xid-t.since) > 0 //nolint:gosec // xids wrap around
 	switch {
 	case w.by.Author == db.Deployment:
-	case own && (w.by.At > t.at || w.by.At == t.at && w.retyped), !own && (later || w.by.At > t.at-inFlight.Microseconds()):
+	case own && (w.by.At > t.at || w.by.At == t.at && w.reshaped), !own && (later || w.by.At > t.at-inFlight.Microseconds()):
 		t.kept = t.kept || own && telling(w.value) && t.traces[id] == nil && t.before[id] == label(w.value)
 		t.of(w.key, t.before[id]).note(w.by.Author, t.roleOf(w), label(w.value), t.factor)
 	default:
@@ -77,7 +77,7 @@ func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error
 		return nil, postgres.Wrap(source.node, err)
 	}
 	for _, f := range c.followers {
-		if k := f.conversion(); k.Times != 0 && !k.Rounds && c.followed(source.node) == nil {
+		if k := f.conversion(); k.Times != 0 && !k.Rounds && f.mark.Meaning.From == 0 && c.followed(source.node) == nil {
 			t.factor = k
 		}
 	}
@@ -145,9 +145,10 @@ func (r *Run) traceHistory(ctx context.Context, t *tracing) error {
 			by.Author = db.Author(authors, c.Tx.Origin)
 		}
 		if key, value, ok := rel.read(c.New); ok {
+			as := c.Rel.Columns[rel.column]
 			t.note(write{
 				version: version{key: key, value: value, by: by}, xid: c.Tx.XID,
-				copied: strings.HasPrefix(c.Tx.Origin, db.RepairPrefix), retyped: fmt.Sprint(c.Rel.Columns[rel.column].Type) == string(parts[0][1]),
+				copied: strings.HasPrefix(c.Tx.Origin, db.RepairPrefix), reshaped: as.Name == source.Name && fmt.Sprint(as.Type) == string(parts[0][1]),
 			})
 		}
 	}

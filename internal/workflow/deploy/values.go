@@ -10,6 +10,7 @@ import (
 	"healer/internal/data/keyset"
 	"healer/postgres"
 	"healer/postgres/mark"
+	"healer/topology"
 )
 
 // values gives each marked column the values of its source. An author may have followed another node itself, so there is a pass
@@ -24,6 +25,13 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	if err != nil {
 		return executor.Result{}, err
 	}
+	var gap error
+	if len(marked) > 0 {
+		gap = r.openGap(ctx)
+	}
+	if gap != nil && len(r.Work.Lanes) == 0 {
+		return executor.Result{}, gap
+	}
 	columns, authors := byColumn(marked)
 	var replaced int64
 	for range authors {
@@ -34,12 +42,36 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 			}
 		}
 	}
-	for _, node := range r.Sound {
-		if err := r.unmark(ctx, node, func(m mark.Schema) bool { return m.Table != 0 }); err != nil {
+	for _, node := range r.Sound { // the rows of a gap need another pass
+		if err := r.unmark(ctx, node, func(m mark.Schema) bool { return m.Table != 0 && gap == nil }); err != nil {
 			return executor.Result{}, err
 		}
 	}
 	return executor.Result{Evidence: fmt.Sprintf("%d values were replaced", replaced), Figures: map[string]int64{executor.FigureRepaired: replaced}}, nil
+}
+
+// openGap is an error while only some of the sound nodes have the last transactions of another. A recovery replays them in
+// the shape in which they were written, and cannot verify them before they have got their values.
+func (r *Run) openGap(ctx context.Context) error {
+	if len(r.Sound) == len(r.Config.Nodes) {
+		return nil
+	}
+	now, err := r.nodes.Now(ctx)
+	if err != nil {
+		return err
+	}
+	for _, absent := range r.Config.Names() {
+		positions := map[topology.LSN]bool{}
+		for _, node := range r.Sound {
+			if _, sub, err := now.Subscription(node, absent); err == nil && !slices.Contains(r.Sound, absent) {
+				positions[sub.Progress] = true
+			}
+		}
+		if len(positions) > 1 {
+			return topology.Faultf(topology.Conflict, "gap_open", "computed values are copied again when all nodes have the last transactions of %s", absent)
+		}
+	}
+	return nil
 }
 
 // byColumn groups marked columns by their names and authors, and counts the authors. Of a node that has changed a column twice, it
