@@ -47,6 +47,9 @@ func (w *Watch) miss(table topology.TableName, node, why string, since time.Time
 	w.saved.Missed = append(w.saved.Missed, Missed{Table: table, Node: node, Why: why, Since: since.UTC()})
 }
 
+// doublings is how often a pause doubles until it has reached share.
+const doublings = 5
+
 // compare compares the tables whose changes arrive again.
 func (w *Watch) compare(ctx context.Context) (failed error) {
 	w.mu.Lock()
@@ -62,7 +65,8 @@ func (w *Watch) compare(ctx context.Context) (failed error) {
 		w.mu.Lock()
 		now := w.missed(m.Table)
 		// The pauses grow only by degrees: a comparison may have spent its time waiting for a link, or for a migration.
-		now.next, now.tries = began.Add(min(time.Duration(1)<<min(now.tries, share), share)*time.Since(began)), now.tries+1
+		took := time.Since(began)
+		now.next, now.tries = began.Add(min(took<<min(now.tries, doublings), share*took)), now.tries+1
 		switch {
 		case differing > 0:
 			now.Differs = true
