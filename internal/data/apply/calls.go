@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"healer/internal/data/db"
 	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
@@ -70,6 +71,20 @@ func (c *Calls) Table(ctx context.Context, name topology.TableName) (*schema.Tab
 		}
 	}
 	return c.s.Table(ctx, name)
+}
+
+// Subscribed reports whether the subscription whose origin the session has is ready for a table.
+func (c *Calls) Subscribed(ctx context.Context, name topology.TableName) (bool, error) {
+	if err := c.Drain(ctx); err != nil {
+		return false, err
+	}
+	got, err := db.Query(ctx, c.s.conn, `SELECT FROM pg_catalog.pg_subscription_rel r JOIN pg_catalog.pg_class c ON c.oid = srrelid
+		JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace WHERE 'pg_' || srsubid = $1 AND nspname = $2 AND relname = $3 AND srsubstate IN ('r', 's')`,
+		[]byte(c.s.Target.OriginName), []byte(name.Schema), []byte(name.Name))
+	if err != nil {
+		return false, c.s.wrap(err)
+	}
+	return len(got) > 0, nil
 }
 
 // Start begins a transaction; same is its number among consecutive ones with the same

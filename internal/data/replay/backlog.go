@@ -26,6 +26,8 @@ type ownLog struct {
 	doomed   *doomed
 	casts    wal.PerRelation[map[int]string]
 	retyped  wal.PerRelation[retyped]
+	// unsubscribed has the tables whose changes are ignored.
+	unsubscribed map[topology.TableName]bool
 	// end is that of the last transaction that was read, void that of the last of which a migration has left nothing to apply.
 	end, void topology.LSN
 }
@@ -45,7 +47,7 @@ func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Bac
 		if stream, err = open(ctx, backlog.Read); err != nil {
 			break
 		}
-		l := &ownLog{backlog: backlog, session: s, doomed: &doomed}
+		l := &ownLog{backlog: backlog, session: s, doomed: &doomed, unsubscribed: map[topology.TableName]bool{}}
 		err = l.pass(ctx, stream, gap, &report, clashes)
 		void = max(void, l.void)
 		_ = stream.Close(context.WithoutCancel(ctx)) // it was only read
@@ -136,6 +138,9 @@ func (l *ownLog) subscribed(ctx context.Context, rel *wal.Relation) (*apply.Tabl
 	if err := l.reshape(ctx, f); err != nil {
 		return nil, err
 	}
+	if err := l.confirmUnsubscribed(ctx, f); err != nil {
+		return nil, err
+	}
 	b, err := l.binding(ctx, f)
 	if err != nil || b != nil || f.now != nil && f.now.Dropped {
 		return b, err
@@ -145,6 +150,23 @@ func (l *ownLog) subscribed(ctx context.Context, rel *wal.Relation) (*apply.Tabl
 		_, err = wal.Bind(l.node, rel, tab)
 	}
 	return nil, err
+}
+
+// confirmUnsubscribed fails if a table that the gap does not list is subscribed after all: a schema change has renamed it on T since
+// the list was read. To ignore it would lose its changes.
+func (l *ownLog) confirmUnsubscribed(ctx context.Context, f *relation) error {
+	name := f.named.Table
+	if l.tables[name] || l.unsubscribed[name] || f.now != nil && f.now.Dropped {
+		return nil
+	}
+	if _, err := l.catalog(ctx, name); err != nil { // a rename after this finds the table missing
+		return err
+	}
+	subscribed, err := l.calls.Subscribed(ctx, name)
+	if l.unsubscribed[name] = !subscribed; subscribed {
+		return topology.Faultf(topology.Conflict, "schema_changed", "table %s has got its name on %s while the link was being healed", name, l.node)
+	}
+	return err
 }
 
 // foreign watches what F has received.
@@ -179,6 +201,9 @@ func (l *ownLog) emptied(ctx context.Context, m *wal.Change) error {
 	for _, rel := range m.Truncated {
 		f := l.relation(rel)
 		if err := l.reshape(ctx, f); err != nil {
+			return err
+		}
+		if err := l.confirmUnsubscribed(ctx, f); err != nil {
 			return err
 		}
 		if l.tables[f.named.Table] {

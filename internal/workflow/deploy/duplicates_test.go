@@ -31,14 +31,45 @@ func (l *lab) takeOver(from, to string, cause topology.CauseKind) link.Stopped {
 // resolve heals a link, in less time than that waits for other links.
 func (l *lab) resolve(stopped link.Stopped) {
 	l.Helper()
+	l.Must(l.resolveOn(l.Engine, stopped))
+}
+
+func (l *lab) resolveOn(e link.Engine, stopped link.Stopped) error {
 	ctx, cancel := context.WithTimeout(l.Context(), 19*time.Second)
 	defer cancel()
 	nodes := step.NewNodes(l.Engine, step.Options{
 		Servers: step.Servers(l.Servers), Lost: func() []string { return nil }, Log: slog.New(slog.DiscardHandler),
 		Repair: l.Repairs.Begin(repairs.Purpose{Work: permit.Recovery}),
 	}, l.Engine.ObserveAll(ctx))
-	_, err := link.NewResolver(l.Engine, nodes).Resolve(ctx, []link.Stopped{stopped}, link.Options{Nodes: l.Mesh.Names()})
-	l.Must(err)
+	_, err := link.NewResolver(e, nodes).Resolve(ctx, []link.Stopped{stopped}, link.Options{Nodes: l.Mesh.Names()})
+	return err
+}
+
+// overtaking is an engine behind whose list of a subscription's tables something happens.
+type overtaking struct {
+	*engine.Engine
+	then func()
+}
+
+func (e overtaking) Replayable(ctx context.Context, node string, sub topology.Subscription) ([]topology.TableName, error) {
+	defer e.then()
+	return e.Engine.Replayable(ctx, node, sub)
+}
+
+// n2 follows a rename while Healer applies its link, which has a row under the new name.
+func TestRenameDuringTheHealingOfALink(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Tables: []string{"t"}})
+	stopped := l.takeOver("n1", "n2", topology.CauseDuplicateKey)
+	l.Exec("n3", `ALTER TABLE t RENAME TO u`)
+	l.Exec("n1", `ALTER TABLE t RENAME TO u; INSERT INTO u VALUES (1, 'a')`)
+	err := l.resolveOn(overtaking{l.Engine, func() { l.Exec("n2", `ALTER TABLE t RENAME TO u`) }}, stopped)
+	if topology.ClassOf(err) != topology.Conflict {
+		t.Fatalf("got %v, want an error after which the next attempt goes on", err)
+	}
+	l.resolve(stopped)
+	l.all(`TABLE u`, "(1,a)")
 }
 
 // syncBehindTheLock runs the plans, and holds the lock on duplicates until one has queued for it twice.
