@@ -24,7 +24,6 @@ type ownLog struct {
 	// reshaper is nil unless the gap is Migrated.
 	reshaper *reshaper
 	doomed   *doomed
-	casts    wal.PerRelation[map[int]string]
 	retyped  wal.PerRelation[retyped]
 	// unsubscribed has the tables whose changes are ignored.
 	unsubscribed map[topology.TableName]bool
@@ -115,7 +114,7 @@ func (l *ownLog) own(ctx context.Context, m *wal.Change) error {
 	if err != nil || b == nil {
 		return err
 	}
-	if m, err = l.presentChange(ctx, b, m); err != nil {
+	if m, err = l.presentChange(ctx, b, m); err != nil || m == nil {
 		return err
 	}
 	c, _, err := l.change(b, m)
@@ -179,7 +178,7 @@ func (l *ownLog) foreign(ctx context.Context, m *wal.Change) error {
 	if err != nil || b == nil {
 		return err
 	}
-	if m, err = l.presentChange(ctx, b, m); err != nil {
+	if m, err = l.presentChange(ctx, b, m); err != nil || m == nil {
 		return err
 	}
 	c, _, err := l.change(b, m)

@@ -6,83 +6,157 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"healer/internal/data/apply"
 	"healer/internal/data/db"
+	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 )
 
-// castsSQL selects the casts of those columns $2 of table $1 that were logged with the types $3, and now have a built-in type that
-// may not read the old text: 1.50 is no integer, and 5 no boolean.
-const castsSQL = `SELECT w.at - 1, format('::%s::%s::text', format_type(w.was, -1), format_type(y.oid, -1)), y.typname
+// retypedSQL selects those columns $2 of table $1 whose type has changed since they were logged with the types $3. With each
+// comes the cast, if the new type may not read the old text (1.50 is no integer, and 5 no boolean), and whether it may still
+// refuse a value. Strings and numbers that were numbers do not, and types whose input may run a user's code are not tried.
+const retypedSQL = `SELECT w.at - 1, format_type(y.oid, NULL), y.typname,
+	CASE WHEN k.oid < 16384 AND (y.typcategory = 'B' OR y.typcategory = 'N' AND w.was <> ALL ('{int2,int4,int8}'::regtype[]))
+		THEN format('::%s::%s::text', format_type(w.was, -1), format_type(y.oid, -1)) END,
+	(y.oid < 16384 OR y.typtype = 'e') AND y.typcategory <> 'S' AND (y.typcategory <> 'N' OR o.typcategory IS DISTINCT FROM 'N')
 FROM unnest($2::text[], $3::oid[]) WITH ORDINALITY w(name, was, at) JOIN pg_attribute a ON a.attrelid = $1::oid AND a.attname = w.name
-JOIN pg_type y ON y.oid = a.atttypid JOIN pg_cast k ON (k.castsource, k.casttarget) = (w.was, y.oid)
-WHERE k.oid < 16384 AND w.was <> y.oid AND (y.typcategory = 'B' OR y.typcategory = 'N' AND w.was <> ALL ('{int2,int4,int8}'::regtype[]))`
+JOIN pg_type y ON y.oid = a.atttypid LEFT JOIN pg_type o ON o.oid = w.was
+LEFT JOIN pg_cast k ON (k.castsource, k.casttarget) = (w.was, y.oid)
+WHERE w.was <> y.oid`
 
-// presentChange returns a change of F in the shape that its table has now. Values of a column that has got another type on both
-// nodes are cast, as the table's other rows were. Those that no cast converts are taken from F.
-func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Change) (*wal.Change, error) {
+// retyped has the columns of a relation that have got another type on both nodes, by their positions.
+type retyped struct {
+	// casts are SQL. strict has the present types that may refuse an old value.
+	casts, strict map[int]string
+	// table is that on F, with its key; nil unless there are strict columns.
+	table *schema.Table
+	key   []schema.KeyColumn
+}
+
+// presentChange returns a change of F in the shape that its table has now; nil if nothing is left of it.
+func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Change) (_ *wal.Change, err error) {
 	if l.reshaper == nil {
 		return m, nil
 	}
-	casts, known := l.casts.Of(m.Rel)
-	var err error
+	r, known := l.retyped.Of(m.Rel)
 	if !known {
-		*casts, err = l.readCasts(ctx, b, m.Rel)
+		*r, err = readRetyped(ctx, l.reshaper.conn, b, m.Rel)
 	}
-	if err == nil && len(*casts) > 0 {
-		cast := *m
-		cast.Raw, cast.Old, cast.New = nil, slices.Clone(m.Old), slices.Clone(m.New)
-		m, err = &cast, l.cast(ctx, *casts, cast.Old, cast.New)
-	}
-	if err == nil {
-		m, err = l.convertedOnProvider(ctx, b, m)
+	if err == nil && len(r.casts)+len(r.strict) > 0 {
+		own := *m
+		own.Raw, own.Old, own.New = nil, slices.Clone(m.Old), slices.Clone(m.New)
+		if err = r.cast(ctx, l.reshaper.conn, own.Old, own.New); err == nil {
+			m, err = r.takeRefused(ctx, l.reshaper, b, &own)
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cast a row of %s to its present types: %w", b.Rel.Table, err)
 	}
+	if m == nil {
+		return nil, nil
+	}
 	return l.reshaper.widened(m), nil
 }
 
-// readCasts returns them by the position of their column.
-func (l *ownLog) readCasts(ctx context.Context, b *apply.Table, logged *wal.Relation) (map[int]string, error) {
-	got, err := l.askAboutTypes(ctx, castsSQL, b, logged)
-	casts := map[int]string{}
-	for _, row := range got {
-		var at int64
-		if err := db.Numbers(row[:1], &at); err != nil {
-			return nil, err
-		}
-		if c, _ := b.Tab.Column(b.Rel.Columns[at].Name); c.BuiltinType == string(row[2]) {
-			casts[int(at)] = string(row[1])
-		}
-	}
-	return casts, err
-}
-
-// askAboutTypes runs a query on F with a table, the present names of its columns, and the types with which they were logged.
-func (l *ownLog) askAboutTypes(ctx context.Context, sql string, b *apply.Table, logged *wal.Relation) (db.Rows, error) {
+func readRetyped(ctx context.Context, conn *pgconn.PgConn, b *apply.Table, logged *wal.Relation) (retyped, error) {
+	r := retyped{casts: map[int]string{}, strict: map[int]string{}}
 	var types []string
 	for _, c := range logged.Columns {
 		types = append(types, strconv.FormatUint(uint64(c.Type), 10))
 	}
-	return db.Query(ctx, l.reshaper.conn, sql, strconv.AppendUint(nil, uint64(logged.ID), 10), db.TextArray(b.Rel.Names()), db.TextArray(types))
+	got, err := db.Query(ctx, conn, retypedSQL, strconv.AppendUint(nil, uint64(logged.ID), 10), db.TextArray(b.Rel.Names()), db.TextArray(types))
+	for _, row := range got {
+		at, _ := strconv.Atoi(string(row[0])) // the server has counted it
+		c, _ := b.Tab.Column(b.Rel.Columns[at].Name)
+		typ, builtin := string(row[1]), c.BuiltinType == string(row[2])
+		if builtin && row[3] != nil {
+			r.casts[at] = string(row[3])
+		}
+		if (builtin || c.Type == typ) && db.IsTrue(row[4]) && !b.Whole && !slices.Contains(b.KeyColumns(), c.Name) {
+			r.strict[at] = typ
+		}
+	}
+	if err != nil || len(r.strict) == 0 {
+		return r, err
+	}
+	if r.table, err = schema.ReadTable(ctx, conn, b.Rel.Table); r.table != nil {
+		r.key = r.table.KeyOn(b.KeyColumns())
+	}
+	return r, err
 }
 
-func (l *ownLog) cast(ctx context.Context, casts map[int]string, rows ...wal.Tuple) error {
+// cast casts values as the table's other rows were.
+func (r *retyped) cast(ctx context.Context, conn *pgconn.PgConn, rows ...wal.Tuple) error {
 	var values []*wal.Datum
 	var statements []db.Statement
 	for _, row := range rows {
-		for at, cast := range casts {
+		for at, cast := range r.casts {
 			if at < len(row) && row[at].Kind == wal.DatumText {
 				values, statements = append(values, &row[at]), append(statements, db.Statement{SQL: "SELECT $1" + cast, Params: [][]byte{row[at].Text}})
 			}
 		}
 	}
-	got, err := db.AskAll(ctx, l.reshaper.conn, statements...)
+	got, err := db.AskAll(ctx, conn, statements...)
 	for i, result := range got {
-		if values[i].Text = result[0][0]; values[i].Text == nil {
-			values[i].Kind = wal.DatumNull
-		}
+		*values[i] = datumOf(result[0][0])
 	}
 	return err
+}
+
+func datumOf(text []byte) wal.Datum {
+	if text == nil {
+		return wal.Datum{Kind: wal.DatumNull}
+	}
+	return wal.Datum{Kind: wal.DatumText, Text: text}
+}
+
+// takeRefused replaces the values that their columns cannot read at all, as after USING CASE: 'paid' is no integer. F has
+// converted its own rows by now, so they are taken from there. If F no longer has the row, an UPDATE leaves these columns alone,
+// and nothing is left of an INSERT.
+func (r *retyped) takeRefused(ctx context.Context, on *reshaper, b *apply.Table, m *wal.Change) (*wal.Change, error) {
+	if r.key == nil || m.New == nil {
+		return m, nil
+	}
+	key, keyed := b.KeyOf(on.widened(m).New)
+	refused, err := r.refused(ctx, on.conn, m.New)
+	if err != nil || !keyed || len(refused) == 0 {
+		return m, err
+	}
+	var names []string
+	for _, at := range refused {
+		names, m.New[at] = append(names, b.Rel.Columns[at].Name), wal.Datum{Kind: wal.DatumUnchanged}
+	}
+	found := false
+	err = schema.ReadRows(ctx, on.conn, r.table, r.key, []keyset.Key{key}, names, func(_ int, _ string, values [][]byte) error {
+		for i, at := range refused {
+			m.New[at], found = datumOf(values[i]), true
+		}
+		return nil
+	})
+	if !found && m.Kind == wal.MsgInsert {
+		return nil, err
+	}
+	return m, err
+}
+
+// refused returns the positions of such values.
+func (r *retyped) refused(ctx context.Context, conn *pgconn.PgConn, row wal.Tuple) (out []int, _ error) {
+	var asked []int
+	var statements []db.Statement
+	for at, typ := range r.strict {
+		if at < len(row) && row[at].Kind == wal.DatumText {
+			asked = append(asked, at)
+			statements = append(statements, db.Statement{SQL: "SELECT pg_input_is_valid($1, $2)", Params: [][]byte{row[at].Text, []byte(typ)}})
+		}
+	}
+	got, err := db.AskAll(ctx, conn, statements...)
+	for i, valid := range got {
+		if !db.IsTrue(valid[0][0]) {
+			out = append(out, asked[i])
+		}
+	}
+	return out, err
 }
