@@ -182,9 +182,11 @@ func (c Change) Converting(using func(cast string) string) Change {
 	return c
 }
 
+// sized matches the types whose size can grow without a rewrite.
+var sized = regexp.MustCompile(`^(text|character varying|numeric|bit varying)(?:\((\d+)(,\d+)?\))?( COLLATE .*)?$`)
+
 // widens reports whether every value of one column is one of the other as it is stored.
 func widens(from, to *catalog.Object) bool {
-	sized := regexp.MustCompile(`^(text|character varying|numeric|bit varying)(?:\((\d+)(,\d+)?\))?( COLLATE .*)?$`)
 	a, b := sized.FindStringSubmatch(from.Facts[catalog.Type]), sized.FindStringSubmatch(to.Facts[catalog.Type])
 	isText := func(name string) bool { return name == "text" || name == "character varying" }
 	if a == nil || b == nil || a[4] != b[4] || a[1] != b[1] && !(isText(a[1]) && isText(b[1])) {
