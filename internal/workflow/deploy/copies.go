@@ -186,9 +186,10 @@ func (c *columnCopies) close() {
 }
 
 // changesMeaning reports whether writes of the old shape are to be looked for, for a follower with other evidence than this.
+// A backfill that has only cast the old column has done what replication does.
 func (c *columnCopies) changesMeaning(except string) bool {
 	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool {
-		return f.first && f.mark.Meaning.Evidence != "" && f.mark.Meaning.Evidence != except
+		return f.first && f.mark.Meaning.Evidence != "" && f.mark.Meaning.Evidence != except && !f.conversion().Cast
 	})
 }
 

@@ -105,6 +105,21 @@ func TestValuesThatArePassedOn(t *testing.T) {
 	l.all(`SELECT id, x FROM a WHERE id < 6`, "(1,100)(2,200)(3,300)(4,4242)(5,200)")
 }
 
+// The backfill has only copied the values, so whichever shape a row was written in, it is right.
+func TestACopiedColumnRaisesNoDoubt(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{change{table: "a", typ: "int", values: "1,2,3"}.create()}})
+	l.Exec("n1", `ALTER TABLE a ADD z bigint; UPDATE a SET z = x; ALTER TABLE a DROP x; ALTER TABLE a RENAME z TO x`)
+	l.Exec("n1", `UPDATE a SET x = 7 WHERE id = 1`)
+	l.Exec("n2", `UPDATE a SET x = 8 WHERE id IN (1, 2)`)
+	l.Exec("n3", `INSERT INTO a VALUES (7, 'early', 9)`)
+	l.killedAfter(planner.StepSchema)
+	l.Exec("n2", `UPDATE a SET x = 10 WHERE id = 1`)
+	l.synced()
+	l.all(`SELECT id, x FROM a WHERE id IN (1, 2, 3, 7)`, "(1,10)(2,8)(3,3)(7,9)")
+}
+
 func TestRowsInDoubtAreNamed(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
@@ -228,10 +243,12 @@ func TestOldValuesThatTheNewTypeRefuses(t *testing.T) {
 		{"coded", "text", "new,paid,sent", `ALTER TABLE @ ALTER x TYPE int USING array_position('{new,paid,sent}', x)`, "'sent'", "1 3 3 3"},
 		{"priced", "numeric", "1.25,2.50,3.75", `ALTER TABLE @ ADD z bigint; UPDATE @ SET z = x * 100; ALTER TABLE @ DROP x; ALTER TABLE @ RENAME z TO x`, "5.00", "125 500 375 500"},
 	}
-	l := newLab(t, localpg.Options{Schema: []string{changes[0].create(), changes[1].create()}})
+	l := newLab(t, localpg.Options{Schema: []string{changes[0].create(), changes[1].create(), `ALTER TABLE coded ALTER x SET NOT NULL`}})
 	for _, c := range changes {
 		l.Exec("n1", strings.ReplaceAll(c.ddl, "@", c.table))
 		l.Exec("n2", fmt.Sprintf(`UPDATE %s SET v = 'early' WHERE id = 1; INSERT INTO %[1]s VALUES (7, 'early', %s)`, c.table, c.written))
+		l.Exec("n2", fmt.Sprintf(`INSERT INTO %s VALUES (20, 'fleeting', %s)`, c.table, c.written))
+		l.Exec("n2", `DELETE FROM `+c.table+` WHERE id = 20`)
 		l.Exec("n3", fmt.Sprintf(`UPDATE %s SET x = %s WHERE id = 2`, c.table, c.written))
 		l.synced()
 		l.all(`SELECT string_agg(x::text, '/' ORDER BY id) FROM `+c.table+` WHERE id IN (1, 2, 3, 7)`, "("+strings.ReplaceAll(c.want, " ", "/")+")")
