@@ -162,7 +162,7 @@ func (d *deployments) plans(w planner.World) []deploy.Planned {
 	for _, p := range plans {
 		cases = append(cases, p.Case)
 	}
-	d.table.DecidedSchemas(cases)
+	d.table.DecidedSchemas(cases, deploy.InDoubt(d.question))
 	return plans
 }
 

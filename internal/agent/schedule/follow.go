@@ -26,7 +26,7 @@ func (t *Table) Follow(e events.Event, self string) {
 	case events.RecoveryFailed:
 		var d events.Failed
 		if json.Unmarshal(e.Data, &d) == nil {
-			t.failed(e, d)
+			t.failed(e, d, path.Base(e.Source) == self)
 		}
 	case events.RecoveryStarted, events.RecoveryVerified, events.RecoveryIncomplete:
 		t.dropReported(e.Subject)
@@ -38,14 +38,18 @@ func (t *Table) Follow(e events.Event, self string) {
 	}
 }
 
-func (t *Table) failed(e events.Event, d events.Failed) {
+func (t *Table) failed(e events.Event, d events.Failed, own bool) {
 	switch {
 	case d.Plan == string(planner.Readmit):
 		t.readmissionFailed(e.Recovery, e.Subject, d.Reason, d.Hint)
 	case !OfNode(planner.Kind(d.Plan)) && !d.Retry:
-		if r := t.row(queueOf(planner.Kind(d.Plan)), e.Recovery, e.Subject); r.stop == nil || r.stop.Reason != planner.Reason(d.Reason) { // else it is known, as that of an own run
-			r.stop = &planner.Refusal{Reason: planner.Reason(d.Reason), Node: d.On, Why: d.Error, Remedy: d.Hint}
+		r := t.row(queueOf(planner.Kind(d.Plan)), e.Recovery, e.Subject)
+		known := r.stop != nil && r.stop.Reason == planner.Reason(d.Reason)
+		if !known {
 			r.backOff(false, e.Time)
+		}
+		if !known || !own { // a later run may name fewer rows
+			r.stop = &planner.Refusal{Reason: planner.Reason(d.Reason), Node: d.On, Why: d.Error, Remedy: d.Hint}
 		}
 	}
 }

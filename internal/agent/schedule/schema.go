@@ -10,10 +10,11 @@ import (
 )
 
 // DecidedSchemas takes in the plans for schema changes, and forgets those that are over: other work is another plan.
-func (t *Table) DecidedSchemas(cases []planner.Case) {
+// marked is a fault that the servers' marks show, or nil. It stands for the first plan's until a run of that has ended.
+func (t *Table) DecidedSchemas(cases []planner.Case, marked *planner.Refusal) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.cases[schemas] = cases
+	t.cases[schemas], t.marked = cases, marked
 	for _, r := range t.of(schemas) {
 		if r.running == nil && !slices.ContainsFunc(cases, func(c planner.Case) bool { return c.Plan.ID == r.plan }) {
 			delete(t.rows, r.key)

@@ -73,6 +73,8 @@ type Table struct {
 	rows map[key]*row
 	// cases are those of the last decision about each queue.
 	cases map[queue][]planner.Case
+	// marked is that of DecidedSchemas.
+	marked *planner.Refusal
 }
 
 // New returns an empty table.
@@ -193,6 +195,9 @@ func (t *Table) Links() []planner.Case {
 		if c.Refusal == nil {
 			out[i].Refusal = t.rows[key{queueOf(c.Plan.Kind), c.Plan.ID}].stop
 		}
+	}
+	if first := len(t.cases[links]); first < len(out) && out[first].Refusal == nil {
+		out[first].Refusal = t.marked
 	}
 	return out
 }

@@ -275,6 +275,27 @@ func TestTheFaultOfALinkIsRemembered(t *testing.T) {
 	}
 }
 
+// An agent that has just started knows of no run, and one that does not act only of those that others publish.
+func TestRowsInDoubtAreShownByEveryAgent(t *testing.T) {
+	t.Parallel()
+	table, plan := newTable(), planner.Plan{ID: "deployment", Kind: planner.Schema, Node: "n1"}
+	shows := func(want string) {
+		t.Helper()
+		if got := table.Refusals(); len(got) != 1 || got[0].Why != want {
+			t.Errorf("shown is %+v, want %q", got, want)
+		}
+	}
+	table.DecidedSchemas([]planner.Case{{Plan: plan}}, &planner.Refusal{Reason: "doubt", Why: "some rows"})
+	shows("some rows")
+	for _, rows := range []string{"rows 1 and 2", "row 2"} {
+		table.Follow(event(t, events.RecoveryFailed, plan, "n2", events.Failed{Plan: string(planner.Schema), Reason: "doubt", Error: rows}), "n3")
+		shows(rows)
+	}
+	if table.DecidedSchemas(nil, nil); len(table.Refusals()) > 0 {
+		t.Errorf("still shown: %+v", table.Refusals())
+	}
+}
+
 func TestRoundsPaceTheirRelay(t *testing.T) {
 	t.Parallel()
 	table, l := newTable(), planner.RelayedLink{Provider: "n2"}

@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/keyset"
 	"healer/internal/data/schema"
+	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -30,6 +31,21 @@ const mostDoubts = 5000
 func isDoubt(m mark.Schema) bool {
 	_, has := m.Doubts()
 	return has
+}
+
+// InDoubt is what the marks alone say about such rows; nil if there are none. An agent shows it until a run has named the rows.
+func InDoubt(q agreed.Question) *planner.Refusal {
+	for _, node := range q.Sound {
+		for _, m := range q.Now[node].Marks {
+			if rows, has := m.Doubts(); has {
+				return &planner.Refusal{
+					Reason: CodeUnconverted, Node: node, Why: fmt.Sprintf("a column of %s has changed its meaning, and some rows may have values of the old one", rows.Table),
+					Remedy: "agents are about to name these rows, and so does healer schema sync",
+				}
+			}
+		}
+	}
+	return nil
 }
 
 func digest(value []byte) string { return fmt.Sprintf("%.4x", sha256.Sum256([]byte(label(value)))) }
