@@ -22,6 +22,8 @@ const (
 	// stillFor is how long a node's schema must not have changed before the others follow: a deployment has many
 	// statements, and a script may be about to run the same on each node. stillWithin bounds that wait.
 	stillFor, stillWithin = 2 * time.Second, 5 * time.Second
+	// awaitWithin is how long they wait for a node that answers and cannot follow yet. A planned stop is over after ten seconds.
+	awaitWithin = 15 * time.Second
 	// marksEvery is how often marks are read while there are any: another agent may have removed them.
 	marksEvery = 5 * time.Second
 	// checkLimit bounds the reading of one node.
@@ -92,6 +94,9 @@ func (d *deployments) pass(ctx context.Context) (soon bool) {
 		d.waiting = w.Now
 	}
 	if len(plans) > 0 && w.Now.Sub(d.changed) < stillFor && (!wanted || w.Now.Sub(d.waiting) < stillWithin) {
+		return true
+	}
+	if wanted && len(plans[0].Work.Lanes) > 0 && w.Now.Sub(d.waiting) < awaitWithin && deploy.Awaited(w, d.question) {
 		return true
 	}
 	for _, p := range plans {

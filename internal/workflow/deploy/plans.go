@@ -9,6 +9,7 @@ import (
 	"healer/internal/data/catalog"
 	"healer/internal/data/ddl"
 	"healer/planner"
+	"healer/topology"
 )
 
 // Planned is a plan with the work that it stands for.
@@ -44,6 +45,19 @@ func Plans(w planner.World, d agreed.Decision, q agreed.Question) (out []Planned
 		out = append(out, Planned{Case: c})
 	}
 	return out
+}
+
+// Awaited reports whether a node answers that is likely to follow soon: its agent is restarting, it is not judged yet, or its
+// schema has not been read. A plan without it leaves the links to it stopped, and what it writes meanwhile in doubt.
+func Awaited(w planner.World, q agreed.Question) bool {
+	followers, _ := w.SchemaRoles()
+	return slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
+		if slices.Contains(followers, n.Name) {
+			return q.Now[n.Name].Schema == nil
+		}
+		judged := []planner.State{planner.StateUp, planner.StateReturning, planner.StateFailed}
+		return n.Reachable && !slices.Contains(judged, w.State(n.Name)) && !slices.Contains(w.Orders.Policy.Maintenance, n.Name)
+	})
 }
 
 func statements(all []ddl.Change, stages ...ddl.Stage) (out []string) {
