@@ -133,10 +133,13 @@ func (c catalogs) vouch(v *conflict.Version) {
 		v.Dating, v.Wrapped = conflict.Unconfirmed, true
 	}
 	local := v.Stamp.Author == c.node || v.Stamp.Author == ""
-	for _, f := range c.floors[v.Tuple.Relation] {
+	floors := c.floors[v.Tuple.Relation]
+	rewritten := slices.ContainsFunc(floors, func(f floor) bool { return f.kind == rewrite })
+	for _, f := range floors {
 		// DDL that follows a rewrite may have got its id before it, so there the time counts too.
 		switch below := c.age(int64(v.Tuple.XID)) >= c.age(f.xid) || f.kind == rewrite && local && v.Stamp.At <= f.at; {
 		case !below:
+		case f.kind == restore && rewritten && f.xid == int64(v.Tuple.XID): // ALTER COLUMN TYPE has made the column's index again
 		case f.kind == rewrite && c.remoteDDL:
 			// The rewrite may have the same stamp on all nodes, and have arrived after later writes.
 			if v.Dating = conflict.AtLatest; !local {
