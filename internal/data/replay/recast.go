@@ -15,26 +15,34 @@ import (
 	"healer/internal/data/wal"
 )
 
-// retypedSQL selects those columns $2 of table $1 whose type has changed since they were logged with the types $3. With each
-// comes the cast, if the new type may not read the old text (1.50 is no integer, and 5 no boolean), and whether it may still
-// refuse a value. Strings and numbers that were numbers do not, and types whose input may run a user's code are not tried.
+// retypedSQL selects those columns $2 of table $1 whose type has changed since they were logged with the types $3, or is an enum,
+// whose values may have been renamed. With each comes the cast, if the new type may not read the old text (1.50 is no integer, and
+// 5 no boolean), and whether it may still refuse a value. Strings and numbers that were numbers do not, and types whose input may run
+// a user's code are not tried.
 const retypedSQL = `SELECT w.at - 1, format_type(y.oid, NULL), y.typname,
-	CASE WHEN k.oid < 16384 AND (y.typcategory = 'B' OR y.typcategory = 'N' AND w.was <> ALL ('{int2,int4,int8}'::regtype[]))
+	CASE WHEN w.was <> y.oid AND k.oid < 16384 AND (y.typcategory = 'B' OR y.typcategory = 'N' AND w.was <> ALL ('{int2,int4,int8}'::regtype[]))
 		THEN format('::%s::%s::text', format_type(w.was, -1), format_type(y.oid, -1)) END,
-	(y.oid < 16384 OR y.typtype = 'e') AND y.typcategory <> 'S' AND (y.typcategory <> 'N' OR o.typcategory IS DISTINCT FROM 'N')
+	(y.oid < 16384 OR e.oid IS NOT NULL) AND y.typcategory <> 'S' AND (y.typcategory <> 'N' OR o.typcategory IS DISTINCT FROM 'N')
 FROM unnest($2::text[], $3::oid[]) WITH ORDINALITY w(name, was, at) JOIN pg_attribute a ON a.attrelid = $1::oid AND a.attname = w.name
-JOIN pg_type y ON y.oid = a.atttypid LEFT JOIN pg_type o ON o.oid = w.was
+JOIN pg_type y ON y.oid = a.atttypid LEFT JOIN pg_type o ON o.oid = w.was LEFT JOIN pg_type e ON e.oid IN (y.oid, y.typelem) AND e.typtype = 'e'
 LEFT JOIN pg_cast k ON (k.castsource, k.casttarget) = (w.was, y.oid)
-WHERE w.was <> y.oid`
+WHERE w.was <> y.oid OR e.oid IS NOT NULL`
 
 // retyped has the columns of a relation that have got another type on both nodes, by their positions.
 type retyped struct {
 	// casts are SQL. strict has the present types that may refuse an old value.
 	casts, strict map[int]string
+	// valid has some answers to whether such a type reads a value. It spares each row of an enum a round trip.
+	valid map[typedText]bool
 	// table is that on F, with its key; nil unless there are strict columns.
 	table *schema.Table
 	key   []schema.KeyColumn
 }
+
+type typedText struct{ typ, text string }
+
+// mostAnswers limits retyped.valid, and longestAnswered its values.
+const mostAnswers, longestAnswered = 1000, 256
 
 // presentChange returns a change of F in the shape that its table has now; nil if nothing is left of it.
 func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Change) (_ *wal.Change, err error) {
@@ -62,7 +70,7 @@ func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Chang
 }
 
 func readRetyped(ctx context.Context, conn *pgconn.PgConn, b *apply.Table, logged *wal.Relation) (retyped, error) {
-	r := retyped{casts: map[int]string{}, strict: map[int]string{}}
+	r := retyped{casts: map[int]string{}, strict: map[int]string{}, valid: map[typedText]bool{}}
 	var types []string
 	for _, c := range logged.Columns {
 		types = append(types, strconv.FormatUint(uint64(c.Type), 10))
@@ -113,9 +121,9 @@ func datumOf(text []byte) wal.Datum {
 	return wal.Datum{Kind: wal.DatumText, Text: text}
 }
 
-// takeRefused replaces the values that their columns cannot read at all, as after USING CASE: 'paid' is no integer. F has
-// converted its own rows by now, so they are taken from there. If F no longer has the row, an UPDATE leaves these columns alone,
-// and nothing is left of an INSERT.
+// takeRefused replaces the values that their columns cannot read at all, as after USING CASE ('paid' is no integer) or RENAME
+// VALUE. F has converted its own rows by now, so they are taken from there. If F no longer has the row, an UPDATE leaves these
+// columns alone, and nothing is left of an INSERT.
 func (r *retyped) takeRefused(ctx context.Context, on *reshaper, b *apply.Table, m *wal.Change) (*wal.Change, error) {
 	if r.key == nil || m.New == nil {
 		return m, nil
@@ -147,15 +155,24 @@ func (r *retyped) refused(ctx context.Context, conn *pgconn.PgConn, row wal.Tupl
 	var asked []int
 	var statements []db.Statement
 	for at, typ := range r.strict {
-		if at < len(row) && row[at].Kind == wal.DatumText {
+		if at >= len(row) || row[at].Kind != wal.DatumText {
+			continue
+		}
+		if valid, known := r.valid[typedText{typ, string(row[at].Text)}]; !known {
 			asked = append(asked, at)
 			statements = append(statements, db.Statement{SQL: "SELECT pg_input_is_valid($1, $2)", Params: [][]byte{row[at].Text, []byte(typ)}})
+		} else if !valid {
+			out = append(out, at)
 		}
 	}
 	got, err := db.AskAll(ctx, conn, statements...)
-	for i, valid := range got {
-		if !db.IsTrue(valid[0][0]) {
-			out = append(out, asked[i])
+	for i, answer := range got {
+		at, valid := asked[i], db.IsTrue(answer[0][0])
+		if len(r.valid) < mostAnswers && len(row[at].Text) <= longestAnswered {
+			r.valid[typedText{r.strict[at], string(row[at].Text)}] = valid
+		}
+		if !valid {
+			out = append(out, at)
 		}
 	}
 	return out, err

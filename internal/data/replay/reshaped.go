@@ -27,6 +27,12 @@ type reshaper struct {
 type Dropping struct {
 	Table  topology.TableName
 	Column string
+	// Heir is the name that the column has given up, if the one that has it now has the same values.
+	Heir string
+}
+
+func (l *ownLog) drops(table topology.TableName, column string) bool {
+	return slices.ContainsFunc(l.gap.Dropping, func(d Dropping) bool { return d.Table == table && d.Column == column })
 }
 
 // doomed is about the tables and columns that F has dropped, and T is about to. Their changes are applied, so that T saves
@@ -44,8 +50,8 @@ func (d *doomed) giveUp(err error) bool {
 }
 
 // forgoes reports whether T does without the changes of something that F has dropped.
-func (l *ownLog) forgoes(d Dropping) bool {
-	if !slices.Contains(l.gap.Dropping, d) {
+func (l *ownLog) forgoes(table topology.TableName, column string) bool {
+	if !l.drops(table, column) {
 		return false
 	}
 	l.doomed.met = true
@@ -72,9 +78,10 @@ func (l *ownLog) reshape(ctx context.Context, f *relation) error {
 	if err != nil {
 		return err
 	}
+	l.passKeyOn(m)
 	l.leaveOutDropping(m)
 	switch {
-	case now.Dropped && (now.Replaced || m.old == nil || l.forgoes(Dropping{Table: now.Rel.Table})):
+	case now.Dropped && (now.Replaced || m.old == nil || l.forgoes(now.Rel.Table, "")):
 		f.ignore()
 		return nil
 	case m.lacks() != "":
@@ -88,24 +95,42 @@ func (l *ownLog) reshape(ctx context.Context, f *relation) error {
 	}
 	f.named = m.forTarget()
 	for i, c := range now.Rel.Columns {
-		if c.Dropped && !f.named.Columns[i].Dropped && l.forgoes(Dropping{now.Rel.Table, f.named.Columns[i].Name}) {
+		if c.Dropped && !f.named.Columns[i].Dropped && l.forgoes(now.Rel.Table, f.named.Columns[i].Name) {
 			f.named.Columns[i] = c
 		}
 	}
 	return l.reshaper.readAdded(ctx, m)
 }
 
+// passKeyOn has the values of a key column go to its heir, as when an integer key is replaced by a wider copy. The log identifies
+// rows only by the old column.
+func (l *ownLog) passKeyOn(m migration) {
+	now := m.now.Rel
+	for i, logged := range m.rel.Columns {
+		gone := now.Columns[i].Dropped || l.drops(now.Table, now.Columns[i].Name)
+		if !logged.Key || !gone || !slices.ContainsFunc(l.gap.Dropping, func(d Dropping) bool { return d.Table == now.Table && d.Heir == logged.Name }) {
+			continue
+		}
+		for heir, c := range now.Columns {
+			if heir != i && c.Name == logged.Name {
+				now.Columns[heir].Name, now.Columns[heir].Dropped = now.Columns[i].Name, true
+			}
+		}
+		now.Columns[i] = logged
+	}
+}
+
 // leaveOutDropping takes what F is about to drop for dropped, if T has dropped it.
 func (l *ownLog) leaveOutDropping(m migration) {
 	rel := m.now.Rel
 	if m.tab == nil {
-		if slices.Contains(l.gap.Dropping, Dropping{Table: rel.Table}) {
+		if l.drops(rel.Table, "") {
 			m.now.Dropped, m.now.Replaced = true, m.old != nil
 		}
 		return
 	}
 	for i, c := range rel.Columns {
-		if _, has := m.tab.Column(c.Name); !has && slices.Contains(l.gap.Dropping, Dropping{rel.Table, c.Name}) {
+		if _, has := m.tab.Column(c.Name); !has && l.drops(rel.Table, c.Name) {
 			rel.Columns[i].Dropped = true
 		}
 	}

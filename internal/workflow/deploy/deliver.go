@@ -10,7 +10,6 @@ import (
 	"healer/executor"
 	"healer/internal/data/catalog"
 	"healer/internal/data/ddl"
-	"healer/internal/data/replay"
 	"healer/internal/parallel"
 	"healer/internal/workflow/link"
 	"healer/postgres"
@@ -65,7 +64,7 @@ func (r *Run) deliver(ctx context.Context, compareLater bool) (applied int64, _ 
 		}
 		if err == nil && len(stopped) > 0 {
 			var res executor.Result
-			res, err = r.links.Resolve(ctx, stopped, link.Options{Nodes: r.Sound, Migrated: true, Dropping: r.dropping(), CompareLater: compareLater})
+			res, err = r.resolve(ctx, stopped, compareLater)
 			if applied += res.Figures[executor.FigureTransactions]; postgres.Is(err, "lock_held") {
 				continue // the healing of duplicates ends at the first change of another shape
 			}
@@ -78,6 +77,14 @@ func (r *Run) deliver(ctx context.Context, compareLater bool) (applied int64, _ 
 		})
 	}
 	return applied, nil
+}
+
+func (r *Run) resolve(ctx context.Context, stopped []link.Stopped, compareLater bool) (executor.Result, error) {
+	dropping, err := r.dropping(ctx)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	return r.links.Resolve(ctx, stopped, link.Options{Nodes: r.Sound, Migrated: true, Dropping: dropping, CompareLater: compareLater})
 }
 
 // passage is the end of the wait for one link.
@@ -129,16 +136,4 @@ func (r *Run) reshapes() bool {
 		}
 	}
 	return len(r.Work.Lanes) == 0
-}
-
-// dropping are the tables and columns that the followers still have and write, and the author has not.
-func (r *Run) dropping() (out []replay.Dropping) {
-	for _, l := range r.Work.Lanes {
-		for _, c := range l.Changes {
-			for _, d := range c.Gone() {
-				out = append(out, replay.Dropping{Table: topology.TableName{Schema: d.Schema, Name: d.Table}, Column: d.Column})
-			}
-		}
-	}
-	return out
 }

@@ -72,7 +72,7 @@ func (r *Run) forget(ctx context.Context, node string, marks []mark.Schema) erro
 // fails for as long as rows are in doubt.
 func (r *Run) release(ctx context.Context, author string) (executor.Result, error) {
 	res, err := r.catchUp(ctx, author)
-	if err == nil && len(r.dropping()) > 0 {
+	if err == nil && r.drops() {
 		_, err = r.copyTables(ctx, false)
 	}
 	for _, node := range r.Sound {

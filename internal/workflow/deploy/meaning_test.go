@@ -277,3 +277,22 @@ func TestOldValueInAGap(t *testing.T) {
 	l.synced()
 	l.all(`SELECT id, v, x FROM a WHERE id < 3`, "(1,last,100)(2,o,200)")
 }
+
+func TestEnumValueIsRenamedUnderWrites(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{`CREATE TYPE state AS ENUM ('new', 'paid');
+		CREATE TABLE a (id int PRIMARY KEY, v text, s state NOT NULL DEFAULT 'new', were state[] DEFAULT '{new,paid}'); CREATE TABLE b (LIKE a INCLUDING ALL);
+		ALTER TABLE b REPLICA IDENTITY FULL; INSERT INTO a (id) VALUES (1), (2), (3); INSERT INTO b TABLE a`}})
+	l.Exec("n1", `ALTER TYPE state RENAME VALUE 'new' TO 'open'`)
+	for _, table := range []string{"a", "b"} {
+		l.Exec("n1", `INSERT INTO `+table+` (id) VALUES (4)`)
+		l.Exec("n2", fmt.Sprintf(`INSERT INTO %s (id) VALUES (5); UPDATE %[1]s SET v = 'n2' WHERE id = 1`, table))
+		l.Exec("n3", fmt.Sprintf(`UPDATE %s SET s = 'paid' WHERE id = 2; DELETE FROM %[1]s WHERE id = 3`, table))
+	}
+	l.killedAfter(planner.StepSchema)
+	l.synced()
+	for _, table := range []string{"a", "b"} {
+		l.all(`SELECT id, v, s, were[1] FROM `+table, "(1,n2,open,open)(2,,paid,open)(4,,open,open)(5,,open,open)")
+	}
+}

@@ -70,7 +70,9 @@ func statements(all []ddl.Change, stages ...ddl.Stage) (out []string) {
 // concernRows reports whether one of the changes may decide if a replicated row can be applied.
 func concernRows(all []ddl.Change) bool {
 	kinds := []catalog.Kind{catalog.Schema, catalog.Table, catalog.Column, catalog.Constraint, catalog.Attachment}
-	return slices.ContainsFunc(all, func(c ddl.Change) bool { return slices.Contains(kinds, c.Object().Kind) || len(c.Along) > 0 })
+	return slices.ContainsFunc(all, func(c ddl.Change) bool {
+		return slices.Contains(kinds, c.Object().Kind) || len(c.Along) > 0 || c.Op == ddl.Rename && c.Object().Kind == catalog.EnumValue
+	})
 }
 
 // CodeManual is the reason of a refusal that names changes which are left to a person.

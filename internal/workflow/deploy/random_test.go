@@ -27,7 +27,7 @@ import (
 // unfit matches what rows that other nodes write meanwhile may violate, what takes a table's key away, what needs a person's word,
 // and what leaves no trace of the default that some rows have got.
 var unfit = regexp.MustCompile(`SET NOT NULL|ADD (CONSTRAINT|CHECK|UNIQUE|PRIMARY|FOREIGN|GENERATED)|UNIQUE INDEX|TYPE .* USING|` +
-	`DROP (CONSTRAINT|INDEX|SCHEMA|TYPE)|REPLICA IDENTITY|TACH PARTITION|CASCADE; CREATE|DOMAIN|RENAME VALUE|DROP SEQUENCE|SET DEFAULT (nextval|')|` +
+	`DROP (CONSTRAINT|INDEX|SCHEMA|TYPE)|REPLICA IDENTITY|TACH PARTITION|CASCADE; CREATE|DOMAIN|DROP SEQUENCE|SET DEFAULT (nextval|')|` +
 	`^[^;]*DROP DEFAULT`)
 
 // A client on each node writes to all tables while one node runs the statements, and while the others follow.

@@ -98,7 +98,7 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 		return executor.Result{}, err
 	}
 	for _, c := range at(l.Changes, ddl.Prepare) {
-		if err := r.apart(ctx, node, c); err != nil {
+		if err := r.prepare(ctx, node, c); err != nil {
 			return executor.Result{}, err
 		}
 	}
@@ -109,7 +109,17 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 	return res, cmp.Or(err, r.fill(ctx, node)) // after a failure that removes what was fetched
 }
 
-// reshape is that transaction.
+// prepare adds or renames enum values. Changes in flight may have an old name.
+func (r *Run) prepare(ctx context.Context, node string, c ddl.Change) error {
+	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
+		if err := r.carry(ctx, conn, node, []ddl.Change{c}); err != nil {
+			return err
+		}
+		return r.mark(ctx, conn, node, []ddl.Change{c})
+	})
+}
+
+// reshape is the transaction of shape.
 func (r *Run) reshape(ctx context.Context, l agreed.Lane) error {
 	changes := at(l.Changes, ddl.Shape)
 	numbering, err := r.numbering(ctx, l)

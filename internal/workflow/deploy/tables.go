@@ -50,7 +50,7 @@ const roundsBeforeDrops = 5
 // copy leaves the rows that keep changing to the step release, if there are drops. Until these are made, the links to the author
 // stop at each change of the old shape, so it is too far behind for such rows ever to be seen equal.
 func (r *Run) copy(ctx context.Context, _ string) (executor.Result, error) {
-	return r.copyTables(ctx, len(r.dropping()) > 0)
+	return r.copyTables(ctx, r.drops())
 }
 
 // copyTables publishes the new tables on all nodes, subscribes to them, and brings over the rows that they have by then.
