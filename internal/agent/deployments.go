@@ -161,6 +161,8 @@ func (d *deployments) plans(w planner.World) []deploy.Planned {
 	decision := d.decision
 	if d.cfg.Schema.Heal != config.HealSchema {
 		decision = agreed.Decision{}
+	} else if w.Orders.Policy.Mode == planner.ModeAuto { // a plan without statements asks for no approval
+		decision.Unfinished = decision.Unfinished || deploy.Outdated(w, d.question)
 	}
 	plans := deploy.Plans(w, decision, d.question)
 	var cases []planner.Case

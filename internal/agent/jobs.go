@@ -39,11 +39,12 @@ func (w *work) openJobs(context.Context, Options) error {
 		Name: w.node, DataDir: dir, Orders: w.orders.current, Control: w.control, Saved: w.reporter.reportSaved, Held: w.reporter.reportHeld,
 	})
 	j := &jobs{table: schedule.New(w.cfg.Cluster, member.NeedsChoice), saved: &savedRepairs{env: w.env, repairs: gate}}
+	find := link.NewFinder(w.engine, w.servers, w.log)
 	j.observer = &observer{
 		env: w.env, detector: w.detector, orders: w.orders, table: j.table, reporter: w.reporter, passes: w.passes,
 		view: w.view, memory: w.memory, lags: w.lags,
 		facts: &facts{survey: survey.Survey{Config: w.cfg, Engine: w.engine, Servers: w.servers}, shared: newSharedFindings(w.env, w.reporter), log: w.log},
-		flows: flow.New(flow.Options{Mesh: w.engine, Blocker: link.Blocker(w.engine, w.servers, w.log)}),
+		flows: flow.New(flow.Options{Mesh: w.engine, Blocker: find.Duplicate, Outdated: find.Outdated}),
 	}
 	j.observer.facts.schemas = newSchemaWatcher(j.observer, w.dir.file("schema-differences.json"))
 	j.history = &history{env: w.env, starts: w.gossip.Starts, table: j.table, reporter: w.reporter, journal: w.journal, journals: newJournals()}

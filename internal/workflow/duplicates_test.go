@@ -144,7 +144,7 @@ func answer(ctx context.Context, l workflowtest.Lab, asked Outcome) {
 	if _, hint := topology.Explained(asked.Err); !link.Undecided(asked.Err) || !strings.Contains(hint, "healer link heal --keep") || strings.Contains(hint, "delete") {
 		l.Fatalf("%s: %v; hint %q: want the question, and how to answer it", asked.State, asked.Err, hint)
 	}
-	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: l.Engine, Blocker: link.Blocker(l.Engine, l.Servers, slog.New(slog.DiscardHandler))})
+	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: l.Engine, Blocker: link.NewFinder(l.Engine, l.Servers, slog.New(slog.DiscardHandler)).Duplicate})
 	l.Must(err)
 	triggers := planner.LinkTriggers(flows.Stopped(), obs, nil)
 	if len(triggers) != 1 {

@@ -198,7 +198,8 @@ func (m *cluster) stoppedLinks(ctx context.Context) (topology.Observation, topol
 		return topology.Observation{}, nil, err
 	}
 	m.Engine.PresumeHalted(m.Observe(ctx, nil))
-	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: m.Engine, Blocker: link.Blocker(m.Engine, m.Servers, slog.New(slog.DiscardHandler))})
+	find := link.NewFinder(m.Engine, m.Servers, slog.New(slog.DiscardHandler))
+	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: m.Engine, Blocker: find.Duplicate, Outdated: find.Outdated})
 	return obs, flows.Stopped(), err
 }
 

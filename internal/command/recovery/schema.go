@@ -113,6 +113,12 @@ func (m *cluster) planSchemas(ctx context.Context, o schemaOrder) (*schemasSynce
 		return nil, err
 	}
 	d := memory.Decide(q)
+	if len(d.Works)+len(d.Left) == 0 && !d.Unfinished {
+		if _, w.Flows, err = m.stoppedLinks(ctx); err != nil {
+			return nil, err
+		}
+		d.Unfinished = deploy.Outdated(w, q)
+	}
 	all := &schemasSynced{Plans: []*ran{}}
 	for _, p := range deploy.Plans(w, d, q) {
 		if p.Refusal != nil {

@@ -71,11 +71,7 @@ func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Chang
 
 func readRetyped(ctx context.Context, conn *pgconn.PgConn, b *apply.Table, logged *wal.Relation) (retyped, error) {
 	r := retyped{casts: map[int]string{}, strict: map[int]string{}, valid: map[typedText]bool{}}
-	var types []string
-	for _, c := range logged.Columns {
-		types = append(types, strconv.FormatUint(uint64(c.Type), 10))
-	}
-	got, err := db.Query(ctx, conn, retypedSQL, strconv.AppendUint(nil, uint64(logged.ID), 10), db.TextArray(b.Rel.Names()), db.TextArray(types))
+	got, err := db.Query(ctx, conn, retypedSQL, strconv.AppendUint(nil, uint64(logged.ID), 10), db.TextArray(b.Rel.Names()), wal.TypeArray(logged))
 	for _, row := range got {
 		at, _ := strconv.Atoi(string(row[0])) // the server has counted it
 		c, _ := b.Tab.Column(b.Rel.Columns[at].Name)

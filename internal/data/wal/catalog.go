@@ -227,3 +227,12 @@ WHERE a.attrelid = $1::oid AND a.attname::text <> ALL (t.set_att_list)`, number(
 }
 
 func number(n uint32) []byte { return strconv.AppendUint(nil, uint64(n), 10) }
+
+// TypeArray has the types of a relation's columns, as a parameter of the type oid[].
+func TypeArray(rel *Relation) []byte {
+	types := make([]string, len(rel.Columns))
+	for i, c := range rel.Columns {
+		types[i] = strconv.FormatUint(uint64(c.Type), 10)
+	}
+	return db.TextArray(types)
+}

@@ -110,6 +110,11 @@ func (m *Monitor) cause(ctx context.Context, obs topology.Observation, l link, t
 	if c, found := m.Mesh.SchemaCause(ctx, l.subscriber, l.provider); found {
 		return c
 	}
+	if m.Outdated != nil {
+		if c, found := m.Outdated(ctx, obs, t.flow(l)); found {
+			return c
+		}
+	}
 	c := topology.Cause{
 		Kind: topology.CauseApplyError, Detail: "the apply worker connects, and ends with an error",
 		Remedy: "fix the error that the PostgreSQL log of " + l.subscriber + " shows (a plain DELETE of a row in the way would reach all nodes)",

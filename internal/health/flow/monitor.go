@@ -32,6 +32,8 @@ type Options struct {
 	// Blocker looks in the provider's log for what a failing apply worker cannot apply, and returns
 	// false if it finds nothing. It is called for several links at once, and may be nil.
 	Blocker func(ctx context.Context, obs topology.Observation, f topology.Flow) (topology.Cause, bool)
+	// Outdated is like Blocker. It is asked last, when the subscriber lacks nothing that the provider has now.
+	Outdated func(ctx context.Context, obs topology.Observation, f topology.Flow) (topology.Cause, bool)
 	// Patience is how long a link may show no work; 15 seconds if zero.
 	Patience time.Duration
 }

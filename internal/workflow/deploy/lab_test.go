@@ -28,6 +28,8 @@ type lab struct {
 	// away are the nodes that count as lost. failpoint is that of the runs.
 	away      []string
 	failpoint func(executor.At, planner.Step) error
+	// flows are the links as they were last surveyed.
+	flows topology.Flows
 }
 
 func newLab(t *testing.T, o localpg.Options) *lab {
@@ -63,6 +65,7 @@ func (l *lab) plans() ([]deploy.Planned, topology.Observation) {
 			w.Lives, w.Memory[n.Name] = append(w.Lives, planner.Life{Node: n.Name, State: planner.StateUp}), topology.Memory{Identity: n.Identity}
 		}
 	}
+	w.Flows = l.flows
 	followers, sound := w.SchemaRoles()
 	q := agreed.Question{Now: map[string]agreed.Reading{}, Sound: sound}
 	for _, n := range followers {
@@ -72,7 +75,9 @@ func (l *lab) plans() ([]deploy.Planned, topology.Observation) {
 		l.Must(err)
 	}
 	l.memory.Learn(q.Now)
-	return deploy.Plans(w, l.memory.Decide(q), q), w.Observation
+	d := l.memory.Decide(q)
+	d.Unfinished = d.Unfinished || deploy.Outdated(w, q)
+	return deploy.Plans(w, d, q), w.Observation
 }
 
 // run carries out a plan. Like a killed agent it remembers nothing of the run.

@@ -8,6 +8,7 @@ import (
 	"healer/internal/data/agreed"
 	"healer/internal/data/catalog"
 	"healer/internal/data/ddl"
+	"healer/internal/workflow/link"
 	"healer/planner"
 	"healer/topology"
 )
@@ -45,6 +46,17 @@ func Plans(w planner.World, d agreed.Decision, q agreed.Question) (out []Planned
 		out = append(out, Planned{Case: c})
 	}
 	return out
+}
+
+// Outdated reports whether a link between sound nodes has stopped at a shape that is gone. No difference and no mark shows that
+// work, which is that of an unfinished plan.
+func Outdated(w planner.World, q agreed.Question) bool {
+	return slices.ContainsFunc(w.Flows, func(f topology.Flow) bool {
+		n, _ := w.Observation.Node(f.Subscriber)
+		sub, _ := n.From(f.Provider)
+		sound := func(node string) bool { return slices.Contains(q.Sound, node) && q.Now[node].Schema != nil }
+		return link.Outdated(f) && f.Cause.LSN >= sub.Progress && sound(f.Provider) && sound(f.Subscriber)
+	})
 }
 
 // Awaited reports whether a node answers that is likely to follow soon: its agent is restarting, it is not judged yet, or its

@@ -13,24 +13,46 @@ import (
 	"healer/topology"
 )
 
-// Blocker returns a flow.Options.Blocker, which names the duplicate that a link has stopped at. It changes nothing.
-func Blocker(e *engine.Engine, servers map[string]*postgres.Server, log *slog.Logger) func(context.Context, topology.Observation, topology.Flow) (topology.Cause, bool) {
-	r := NewResolver(e, step.NewNodes(e, step.Options{Servers: step.Servers(servers)}, topology.Observation{}))
-	return func(ctx context.Context, obs topology.Observation, f topology.Flow) (topology.Cause, bool) {
-		n, _ := obs.Node(f.Subscriber)
-		sub, _ := n.From(f.Provider)
-		d, err := r.duplicate(ctx, obs, n.Name, sub)
-		if err != nil {
-			log.Debug("cannot look for a duplicate", "node", n.Name, "subscription", sub.Name, "error", err)
-		}
-		if d == nil {
-			return topology.Cause{}, false
-		}
-		return topology.Cause{
-			Kind: topology.CauseDuplicateKey, Table: d.Table.String(), Key: d.Value, Constraint: d.Index, LSN: d.LSN,
-			Detail: fmt.Sprintf("%s already has a row of %s with %s", n.Name, d.Table, d.Value), Remedy: "healer link heal --dry-run",
-		}, true
+// Finder names what a link has stopped at, for flow.Options. It changes nothing.
+type Finder struct {
+	resolver *Resolver
+	log      *slog.Logger
+}
+
+// NewFinder asks no server.
+func NewFinder(e *engine.Engine, servers map[string]*postgres.Server, log *slog.Logger) Finder {
+	return Finder{NewResolver(e, step.NewNodes(e, step.Options{Servers: step.Servers(servers)}, topology.Observation{})), log}
+}
+
+// Duplicate finds a row that is in the way.
+func (r Finder) Duplicate(ctx context.Context, obs topology.Observation, f topology.Flow) (topology.Cause, bool) {
+	n, _ := obs.Node(f.Subscriber)
+	sub, _ := n.From(f.Provider)
+	d, err := r.resolver.duplicate(ctx, obs, n.Name, sub)
+	if err != nil {
+		r.log.Debug("cannot look for a duplicate", "node", n.Name, "subscription", sub.Name, "error", err)
 	}
+	if d == nil {
+		return topology.Cause{}, false
+	}
+	return topology.Cause{
+		Kind: topology.CauseDuplicateKey, Table: d.Table.String(), Key: d.Value, Constraint: d.Index, LSN: d.LSN,
+		Detail: fmt.Sprintf("%s already has a row of %s with %s", n.Name, d.Table, d.Value), Remedy: "healer link heal --dry-run",
+	}, true
+}
+
+// Outdated finds a change in a shape that its table no longer has. Only PostgreSQL's own replication can be healed of that.
+func (r Finder) Outdated(ctx context.Context, obs topology.Observation, f topology.Flow) (topology.Cause, bool) {
+	n, _ := obs.Node(f.Subscriber)
+	if n.Engine != "" {
+		return topology.Cause{}, false
+	}
+	sub, _ := n.From(f.Provider)
+	c, err := r.resolver.outdated(ctx, obs, n.Name, sub)
+	if err != nil {
+		r.log.Debug("cannot look for changes in an old shape", "node", n.Name, "subscription", sub.Name, "error", err)
+	}
+	return c, err == nil && c.Kind != ""
 }
 
 // duplicate reads from the provider's log what the subscription has to apply next, and returns the first
