@@ -16,6 +16,8 @@ type Work struct {
 	// Schema is the author's. The work stays the same if that is changed again meanwhile.
 	Schema *catalog.Snapshot
 	Lanes  []Lane
+	// Confirmed is that of the Question.
+	Confirmed bool
 }
 
 // Lane is the part of the work for one node.
@@ -52,7 +54,7 @@ type Decision struct {
 type Question struct {
 	Now   map[string]Reading
 	Sound []string
-	// Confirmed allows the drops that look like a mistake or a restore.
+	// Confirmed is an operator's word. It allows the drops that look like a mistake or a restore, and a table that is empty for a while.
 	Confirmed bool
 }
 
@@ -76,7 +78,7 @@ func (m *Memory) Decide(q Question) (d Decision) {
 // workOf plans for each follower. What is in conflict with one of them goes to none. If drops look like a mistake or a restore,
 // nothing goes to any: the views, functions, types and sequences have had the same fate as the tables.
 func (m *Memory) workOf(author string, q Question) (w Work, left []Left) {
-	w = Work{Author: author, Schema: q.Now[author].Schema}
+	w = Work{Author: author, Schema: q.Now[author].Schema, Confirmed: q.Confirmed}
 	withheld := map[string]bool{}
 	for _, node := range slices.Sorted(maps.Keys(q.Now)) {
 		l := Lane{

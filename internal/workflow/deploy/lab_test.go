@@ -30,6 +30,8 @@ type lab struct {
 	failpoint func(executor.At, planner.Step) error
 	// flows are the links as they were last surveyed.
 	flows topology.Flows
+	// confirmed is set for the runs of an operator.
+	confirmed bool
 }
 
 func newLab(t *testing.T, o localpg.Options) *lab {
@@ -67,7 +69,7 @@ func (l *lab) plans() ([]deploy.Planned, topology.Observation) {
 	}
 	w.Flows = l.flows
 	followers, sound := w.SchemaRoles()
-	q := agreed.Question{Now: map[string]agreed.Reading{}, Sound: sound}
+	q := agreed.Question{Now: map[string]agreed.Reading{}, Sound: sound, Confirmed: l.confirmed}
 	for _, n := range followers {
 		now, err := deploy.Read(ctx, l.Servers[n], nil, nil)
 		l.Must(err)

@@ -94,6 +94,9 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 		return executor.Result{}, err
 	}
 	l, err := r.lane(ctx, node)
+	if err == nil {
+		err = r.refuseSwaps(ctx, node, at(l.Changes, ddl.Shape))
+	}
 	if err != nil {
 		return executor.Result{}, err
 	}

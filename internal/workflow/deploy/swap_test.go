@@ -1,0 +1,39 @@
+package deploy_test
+
+import (
+	"testing"
+
+	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
+)
+
+func TestTableIsReplaced(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Nodes: 2, Schema: []string{`CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a VALUES (1, 'o')`}})
+
+	l.Log("by a copy that was deployed before, while the other node writes")
+	l.Exec("n1", `CREATE TABLE copy (LIKE a INCLUDING ALL); INSERT INTO copy TABLE a`)
+	l.synced()
+	l.Exec("n1", `ALTER TABLE a RENAME TO first; ALTER TABLE copy RENAME TO a`)
+	l.Exec("n2", `INSERT INTO a VALUES (2, 'n2'); INSERT INTO copy VALUES (2, 'n2')`) // as a trigger does
+	l.synced()
+	l.all(`TABLE a`, "(1,o)(2,n2)")
+
+	l.Log("by a filled one")
+	l.Exec("n1", `CREATE TABLE copy (LIKE a INCLUDING ALL); INSERT INTO copy TABLE a; ALTER TABLE a RENAME TO second; ALTER TABLE copy RENAME TO a`)
+	l.fails("clients of n2 would find it empty")
+	if got := l.Text("n2", `SELECT count(*)::text FROM a`); got != "2" {
+		t.Errorf("clients of n2 find %s rows", got)
+	}
+	l.confirmed = true
+	l.synced()
+	l.all(`TABLE a`, "(1,o)(2,n2)")
+
+	l.Log("by an empty one")
+	l.confirmed = false
+	l.Exec("n1", `ALTER TABLE a RENAME TO third; CREATE TABLE a (LIKE third INCLUDING ALL)`)
+	l.Exec("n1", `INSERT INTO a VALUES (3, 'n1')`)
+	l.synced()
+	l.all(`TABLE a`, "(3,n1)")
+}
