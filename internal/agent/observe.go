@@ -30,8 +30,8 @@ type observer struct {
 	flows  *flow.Monitor
 	// before is the observation of the last pass; only learn uses it.
 	before topology.Observation
-	// owedSince is since when the continuous comparison yields to a pending one; nil if none is pending.
-	owedSince atomic.Pointer[time.Time]
+	// The continuous comparison yields to a pending one, and to a schema change.
+	toComparison, toDeployment yielding
 }
 
 // start starts the loops that follow verdicts and observations. The scheduler sets the pace of the latter.

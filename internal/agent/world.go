@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"healer/config"
@@ -87,8 +88,22 @@ func (o *observer) comparableNow(ctx context.Context) (topology.Observation, str
 // sound reports whether a node takes part in the mesh.
 func (o *observer) sound(node string) bool { return takesPart(o.last(), node) }
 
-// yieldFor is how long the continuous comparison leaves rows to a pending one. That may wait for a person.
+// yieldFor is how long the continuous comparison leaves rows to a plan. That may wait for a person.
 const yieldFor = time.Minute
+
+// yielding is the time for which it has done so. It is safe for concurrent use.
+type yielding struct{ since atomic.Pointer[time.Time] }
+
+// lasts reports whether it goes on: there is a reason, and has not been for too long.
+func (y *yielding) lasts(now time.Time, reason bool) bool {
+	if !reason {
+		y.since.Store(nil)
+		return false
+	}
+	y.since.CompareAndSwap(nil, &now)
+	since := y.since.Load()
+	return since != nil && now.Sub(*since) < yieldFor
+}
 
 // yieldsToPlan reports whether a plan is about to repair rows that would be found to differ. The rows of a backlog are
 // decided in the same way by whichever repairs them first.
@@ -97,23 +112,20 @@ func (o *observer) yieldsToPlan(w planner.World) bool {
 		_, backlog := mark.Backlog()
 		return w.ComparisonPending(mark.Node) && (!backlog || o.cfg.Verification.Repair != config.RepairRows)
 	}
-	if !slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool { return slices.ContainsFunc(n.Owed, alone) }) {
-		o.owedSince.Store(nil)
-		return false
-	}
-	now := w.Now
-	o.owedSince.CompareAndSwap(nil, &now)
-	since := o.owedSince.Load()
-	return since != nil && w.Now.Sub(*since) < yieldFor
+	return o.toComparison.lasts(w.Now, slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool { return slices.ContainsFunc(n.Owed, alone) }))
 }
 
 func (o *observer) whetherComparable(obs topology.Observation) (topology.Observation, string) {
 	w := o.world(obs)
+	// Meanwhile new tables lack rows, and a repair would copy values between nodes on which they mean different things.
+	deploying := o.toDeployment.lasts(w.Now, o.table.Deploying())
 	switch {
 	case len(obs.Nodes) == 0 || !w.Readable():
 		return obs, "not all nodes can be read"
 	case slices.ContainsFunc(obs.Names(), func(node string) bool { return !takesPart(w, node) }), o.yieldsToPlan(w):
 		return obs, "a node is lost, fenced off or not compared yet"
+	case deploying:
+		return obs, "a schema change is being carried to all nodes"
 	}
 	// A link that is not known would leave a node out, and the others' rows would count as equal everywhere.
 	for _, to := range obs.Nodes {

@@ -25,6 +25,13 @@ func (t *Table) DecidedSchemas(cases []planner.Case, marked *planner.Refusal) {
 	}
 }
 
+// Deploying reports whether a schema change that concerns rows is under way or about to begin, on whichever agent.
+func (t *Table) Deploying() bool {
+	return slices.ContainsFunc(t.Links(), func(c planner.Case) bool {
+		return c.Refusal == nil && c.Trigger.Schema != nil && c.Trigger.Schema.Rows
+	})
+}
+
 // Due reports whether the pause after the plan's last run is over.
 func (t *Table) Due(p planner.Plan, now time.Time) bool {
 	t.mu.Lock()
