@@ -135,6 +135,11 @@ func (c *Clash) Duplicate() bool {
 	return c.pg.Code == db.UniqueViolation && c.Other != nil && !c.Op.Table.Whole && c.Op.Kind != wal.MsgTruncate
 }
 
+// Invalid reports whether a row with a key is refused for its own values.
+func (c *Clash) Invalid() bool {
+	return (c.pg.Code == db.NotNullViolation || c.pg.Code == db.CheckViolation) && !c.Op.Table.Whole
+}
+
 // contest tells the Referee, if there is one, of a change that has met a conflict.
 func (a *applier) contest(o op) {
 	ref := a.clashes.Referee

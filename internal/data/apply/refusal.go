@@ -33,7 +33,10 @@ func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
 	}
 	c := a.conflict(o, ConstraintViolated, nil, topology.ActionStopped)
 	c.Constraint = pg.ConstraintName
-	why := pg.Detail
+	name, why := "constraint "+pg.ConstraintName, pg.Detail
+	if pg.ConstraintName == "" && pg.ColumnName != "" {
+		name = "NOT NULL of column " + pg.ColumnName
+	}
 	other := a.holder(ctx, o, pg)
 	if other != nil {
 		c.OtherKey = other.Key
@@ -43,8 +46,8 @@ func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
 	return &Clash{
 		Op: o, pg: pg, Other: other, Conflict: c,
 		Fault: a.fault("constraint_violated",
-			"resolve it on the laggard alone (constraint "+pg.ConstraintName+"; docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
-			o.Table, o.lsn, fmt.Errorf("constraint %s refuses row (%s), written by %s: %w: %s", pg.ConstraintName, o.Table.rowName(o.key),
+			"resolve it on the laggard alone ("+name+"; docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
+			o.Table, o.lsn, fmt.Errorf("%s refuses row (%s), written by %s: %w: %s", name, o.Table.rowName(o.key),
 				db.Written(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}), pg, why)),
 	}
 }

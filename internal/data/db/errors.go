@@ -4,7 +4,9 @@ import "strings"
 
 // The codes of violations for which there is another row.
 const (
+	NotNullViolation   = "23502"
 	UniqueViolation    = "23505"
+	CheckViolation     = "23514"
 	ExclusionViolation = "23P01"
 )
 

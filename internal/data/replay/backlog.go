@@ -24,6 +24,7 @@ type ownLog struct {
 	// reshaper is nil unless the gap is Migrated.
 	reshaper *reshaper
 	doomed   *doomed
+	invalid  invalidRows
 	retyped  wal.PerRelation[retyped]
 	// unsubscribed has the tables whose changes are ignored.
 	unsubscribed map[topology.TableName]bool
@@ -40,13 +41,14 @@ func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Bac
 	gap.Source, clashes.Referee = gap.Origin, backlog
 	var void topology.LSN
 	var doomed doomed
+	invalid := invalidRows{}
 	err := errAgain
 	for errors.Is(err, errAgain) {
 		var stream *wal.Stream
 		if stream, err = open(ctx, backlog.Read); err != nil {
 			break
 		}
-		l := &ownLog{backlog: backlog, session: s, doomed: &doomed, unsubscribed: map[topology.TableName]bool{}}
+		l := &ownLog{backlog: backlog, session: s, doomed: &doomed, invalid: invalid, unsubscribed: map[topology.TableName]bool{}}
 		err = l.pass(ctx, stream, gap, &report, clashes)
 		void = max(void, l.void)
 		_ = stream.Close(context.WithoutCancel(ctx)) // it was only read
@@ -81,8 +83,15 @@ func (l *ownLog) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *
 		clashes.Tables[c.Op.Table.Tab.Name] = true
 		return errAgain
 	}
+	if clashed && gap.Migrated && c.Invalid() && l.invalid.add(c) {
+		l.backlog.Contest(c.Op.Table.Binding, c.Row(), nil)
+		return errAgain
+	}
 	if l.doomed.giveUp(err) {
 		return cmp.Or(l.calls.Abort(ctx), errAgain)
+	}
+	if f, is := errors.AsType[*topology.Fault](err); is && clashed && gap.Migrated && c.Invalid() {
+		f.Hint = "correct that row on " + gap.Origin + ", or delete it there: Healer then takes it as it is. To go on at once: healer schema sync --dry-run"
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/keyset"
 	"healer/internal/data/schema"
 	"healer/internal/data/wal"
+	"healer/topology"
 )
 
 // retypedSQL selects those columns $2 of table $1 whose type has changed since they were logged with the types $3, or is an enum,
@@ -34,9 +35,24 @@ type retyped struct {
 	casts, strict map[int]string
 	// valid has some answers to whether such a type reads a value. It spares each row of an enum a round trip.
 	valid map[typedText]bool
-	// table is that on F, with its key; nil unless there are strict columns.
+	// table is that on F, with its key; nil unless values may have to be taken from there.
 	table *schema.Table
 	key   []schema.KeyColumn
+}
+
+// invalidRows are those that a check or NOT NULL of T has refused, by table and key. F has written them before it had that
+// constraint, and may have corrected them since.
+type invalidRows map[topology.TableName]map[string]bool
+
+// add reports whether the row is new.
+func (all invalidRows) add(c *apply.Clash) bool {
+	table, id := c.Op.Table.Rel.Table, c.Row().ID()
+	if all[table] == nil {
+		all[table] = map[string]bool{}
+	}
+	known := all[table][id]
+	all[table][id] = true
+	return !known
 }
 
 type typedText struct{ typ, text string }
@@ -50,14 +66,17 @@ func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Chang
 		return m, nil
 	}
 	r, known := l.retyped.Of(m.Rel)
+	invalid := l.invalid[b.Rel.Table]
 	if !known {
-		*r, err = readRetyped(ctx, l.reshaper.conn, b, m.Rel)
+		if *r, err = readRetyped(ctx, l.reshaper.conn, b, m.Rel); err == nil && len(r.strict)+len(invalid) > 0 {
+			err = r.readKey(ctx, l.reshaper.conn, b)
+		}
 	}
-	if err == nil && len(r.casts)+len(r.strict) > 0 {
+	if err == nil && len(r.casts)+len(r.strict)+len(invalid) > 0 {
 		own := *m
 		own.Raw, own.Old, own.New = nil, slices.Clone(m.Old), slices.Clone(m.New)
 		if err = r.cast(ctx, l.reshaper.conn, own.Old, own.New); err == nil {
-			m, err = r.takeRefused(ctx, l.reshaper, b, &own)
+			m, err = r.takeRefused(ctx, l.reshaper, b, &own, invalid)
 		}
 	}
 	if err != nil {
@@ -83,13 +102,14 @@ func readRetyped(ctx context.Context, conn *pgconn.PgConn, b *apply.Table, logge
 			r.strict[at] = typ
 		}
 	}
-	if err != nil || len(r.strict) == 0 {
-		return r, err
-	}
+	return r, err
+}
+
+func (r *retyped) readKey(ctx context.Context, conn *pgconn.PgConn, b *apply.Table) (err error) {
 	if r.table, err = schema.ReadTable(ctx, conn, b.Rel.Table); r.table != nil {
 		r.key = r.table.KeyOn(b.KeyColumns())
 	}
-	return r, err
+	return err
 }
 
 // cast casts values as the table's other rows were.
@@ -118,14 +138,17 @@ func datumOf(text []byte) wal.Datum {
 }
 
 // takeRefused replaces the values that their columns cannot read at all, as after USING CASE ('paid' is no integer) or RENAME
-// VALUE. F has converted its own rows by now, so they are taken from there. If F no longer has the row, an UPDATE leaves these
-// columns alone, and nothing is left of an INSERT.
-func (r *retyped) takeRefused(ctx context.Context, on *reshaper, b *apply.Table, m *wal.Change) (*wal.Change, error) {
+// VALUE, and all values of an invalid row. F has converted its own rows by now, so they are taken from there. If F no longer has
+// the row, an UPDATE leaves these columns alone, and nothing is left of an INSERT.
+func (r *retyped) takeRefused(ctx context.Context, on *reshaper, b *apply.Table, m *wal.Change, invalid map[string]bool) (*wal.Change, error) {
 	if r.key == nil || m.New == nil {
 		return m, nil
 	}
 	key, keyed := b.KeyOf(on.widened(m).New)
 	refused, err := r.refused(ctx, on.conn, m.New)
+	if keyed && invalid[key.ID()] {
+		refused = r.beside(b, len(m.New))
+	}
 	if err != nil || !keyed || len(refused) == 0 {
 		return m, err
 	}
@@ -144,6 +167,16 @@ func (r *retyped) takeRefused(ctx context.Context, on *reshaper, b *apply.Table,
 		return nil, err
 	}
 	return m, err
+}
+
+// beside returns the positions of the logged columns that F still has, without those of the key.
+func (r *retyped) beside(b *apply.Table, logged int) (out []int) {
+	for at, c := range b.Rel.Columns[:logged] {
+		if slices.Contains(r.table.Stored(), c.Name) && !slices.Contains(b.KeyAt, at) {
+			out = append(out, at)
+		}
+	}
+	return out
 }
 
 // refused returns the positions of such values.

@@ -66,3 +66,23 @@ func TestDuplicateInADroppedTable(t *testing.T) {
 	l.synced()
 	l.all(`TABLE t`, "(1,a,1)(2,b,2)")
 }
+
+// n2 writes rows that n1 no longer takes. Its log keeps them so, whatever becomes of them.
+func TestRowsThatANewConstraintRefuses(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{`CREATE TABLE a (id int PRIMARY KEY, v text, n int); INSERT INTO a VALUES (1, 'o', 1)`}})
+	l.Exec("n1", `ALTER TABLE a ALTER v SET NOT NULL, ADD CHECK (n > 0)`)
+	for _, sql := range []string{
+		`INSERT INTO a VALUES (2, NULL, 2), (3, NULL, 3)`, `UPDATE a SET v = 'at once' WHERE id = 2`, `DELETE FROM a WHERE id = 3`,
+		`UPDATE a SET n = -1 WHERE id = 1`, `INSERT INTO a VALUES (4, 'behind', 4)`,
+	} {
+		l.Exec("n2", sql)
+	}
+	l.fails("constraint a_n_check refuses row (id=1)")
+	l.fails("correct that row on n2")
+
+	l.Exec("n2", `UPDATE a SET n = 11 WHERE id = 1`)
+	l.synced()
+	l.all(`TABLE a`, `(1,o,11)(2,"at once",2)(4,behind,4)`)
+}
