@@ -39,7 +39,7 @@ func (l *lab) stopsAt(kind topology.CauseKind) topology.Flow {
 func TestDeploymentThatIsRolledBack(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
-	l := newLab(t, localpg.Options{Nodes: 2, Schema: []string{`CREATE TABLE a (id int PRIMARY KEY, v text)`}})
+	l := newLab(t, localpg.Options{Schema: []string{`CREATE TABLE a (id int PRIMARY KEY, v text)`}})
 	for _, statements := range []string{
 		`ALTER TABLE a ADD x int; INSERT INTO a VALUES (1, 'added', 1); ALTER TABLE a DROP x`,
 		`ALTER TABLE a RENAME TO b; ALTER TABLE b RENAME v TO w; INSERT INTO b VALUES (2, 'renamed'); ALTER TABLE b RENAME w TO v; ALTER TABLE b RENAME TO a`,

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/executor"
 	"healer/internal/data/agreed"
 	"healer/internal/data/catalog"
+	"healer/internal/data/db"
 	"healer/internal/data/ddl"
 	"healer/internal/data/dropped"
 	"healer/internal/data/sequences"
@@ -106,10 +108,25 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 		}
 	}
 	var res executor.Result
-	if err = r.reshape(ctx, l); err == nil {
+	if err = r.reshape(ctx, l); inDefaultPartition(err) && slices.ContainsFunc(l.Changes, createsTable) {
+		// The transaction that has moved these rows out may be waiting for the new table. The next plan attaches that.
+		l.Changes = slices.DeleteFunc(slices.Clone(l.Changes), func(c ddl.Change) bool { return c.Op == ddl.Create && c.To.Kind == catalog.Attachment })
+		if err = r.fill(ctx, node); err == nil {
+			err = r.reshape(ctx, l)
+		}
+	}
+	if err == nil {
 		res, err = r.made(ctx, node, at(l.Changes, ddl.Prepare, ddl.Shape))
 	}
 	return res, cmp.Or(err, r.fill(ctx, node)) // after a failure that removes what was fetched
+}
+
+func createsTable(c ddl.Change) bool { return c.Op == ddl.Create && c.To.Kind == catalog.Table }
+
+// inDefaultPartition reports whether a partition was refused because the default partition has rows of its range.
+func inDefaultPartition(err error) bool {
+	pg, is := errors.AsType[*pgconn.PgError](err)
+	return is && pg.Code == db.CheckViolation && pg.ConstraintName == "" && strings.Contains(pg.Where, " ATTACH PARTITION ")
 }
 
 // prepare adds or renames enum values. Changes in flight may have an old name.

@@ -10,7 +10,7 @@ import (
 func TestTableIsReplaced(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
-	l := newLab(t, localpg.Options{Nodes: 2, Schema: []string{`CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a VALUES (1, 'o')`}})
+	l := newLab(t, localpg.Options{Schema: []string{`CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a VALUES (1, 'o')`}})
 
 	l.Log("by a copy that was deployed before, while the other node writes")
 	l.Exec("n1", `CREATE TABLE copy (LIKE a INCLUDING ALL); INSERT INTO copy TABLE a`)
@@ -36,4 +36,18 @@ func TestTableIsReplaced(t *testing.T) {
 	l.Exec("n1", `INSERT INTO a VALUES (3, 'n1')`)
 	l.synced()
 	l.all(`TABLE a`, "(3,n1)")
+}
+
+// As pg_partman does, one transaction moves rows out of the default partition into a new table, and attaches that.
+func TestRowsLeaveTheDefaultPartition(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{`CREATE TABLE p (id int, m int, PRIMARY KEY (id, m)) PARTITION BY RANGE (m);
+		CREATE TABLE rest PARTITION OF p DEFAULT; INSERT INTO p VALUES (1, 3), (2, 9)`}})
+	l.Exec("n1", `CREATE TABLE p3 (LIKE p INCLUDING ALL); WITH moved AS (DELETE FROM rest WHERE m = 3 RETURNING *) INSERT INTO p3 TABLE moved;
+		ALTER TABLE p ATTACH PARTITION p3 FOR VALUES FROM (3) TO (4)`)
+	l.Exec("n1", `INSERT INTO p VALUES (3, 3)`)
+	l.synced()
+	l.Exec("n2", `INSERT INTO p VALUES (4, 3)`)
+	l.all(`SELECT tableoid::regclass, id FROM p`, "(p3,1)(p3,3)(p3,4)(rest,2)")
 }
