@@ -222,3 +222,18 @@ func (d *deployments) check(ctx context.Context, node string, schema *catalog.Sn
 	}
 	return r, err
 }
+
+// yieldToDeployment puts off the plans that only compare rows or settle duplicates. They would fail at tables of another shape, and
+// the deployment settles the duplicates on its way. What has begun or takes a node back goes on: the deployment may wait for it.
+func yieldToDeployment(obs topology.Observation, d planner.Decision) {
+	for i, c := range d.Cases {
+		d.Cases[i].Run = c.Run && slices.ContainsFunc(c.Plan.Steps, func(s planner.Step) bool { return s.Kind != planner.StepCompare })
+	}
+	for i, c := range d.Links {
+		d.Links[i].Run = c.Run && slices.ContainsFunc(c.Plan.Links, func(f topology.Flow) bool {
+			n, _ := obs.Node(f.Subscriber)
+			sub, _ := n.From(f.Provider)
+			return sub.TakenOver()
+		})
+	}
+}

@@ -132,6 +132,9 @@ func (s *scheduler) act(ctx context.Context, w planner.World, d planner.Decision
 	}
 	s.chores.do(ctx, w, d)
 	s.acts.Store(d.Acts)
+	if s.observer.deploying() {
+		yieldToDeployment(w.Observation, d)
+	}
 	s.healLinks(ctx, w, d)
 	s.table.DecidedNodes(d)
 	if !d.Acts {

@@ -52,6 +52,7 @@ func (c *comparer) watchDelivery(o *observer, observed func() (*mesh.Group, bool
 	once := &verification.Once{Cluster: c.cfg.Cluster, Mesh: c.comparedMesh(o), Repair: c.cfg.Verification.Repair == config.RepairRows}
 	opts := delivery.Options{
 		Server: c.servers[c.node], Mesh: observed, Catalogs: o.view.catalogs.Load, Replicas: c.engine.Replicas, Compare: once.Compare,
+		Migrating:  o.deploying,
 		Unreceived: func() []links.Unreceived { return o.facts.of(o.last()).Unreceived },
 		History:    logs.Open(c.engine, c.servers[c.node], c.node),
 		Permit:     func() rowsync.Permit { return c.repairs.Begin(repairs.Purpose{Work: permit.Drift}) },

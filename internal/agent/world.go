@@ -115,10 +115,13 @@ func (o *observer) yieldsToPlan(w planner.World) bool {
 	return o.toComparison.lasts(w.Now, slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool { return slices.ContainsFunc(n.Owed, alone) }))
 }
 
+// deploying reports whether comparisons yield to a schema change. Meanwhile new tables lack rows, and a repair would copy values
+// between nodes on which they mean different things.
+func (o *observer) deploying() bool { return o.toDeployment.lasts(time.Now(), o.table.Deploying()) }
+
 func (o *observer) whetherComparable(obs topology.Observation) (topology.Observation, string) {
 	w := o.world(obs)
-	// Meanwhile new tables lack rows, and a repair would copy values between nodes on which they mean different things.
-	deploying := o.toDeployment.lasts(w.Now, o.table.Deploying())
+	deploying := o.deploying()
 	switch {
 	case len(obs.Nodes) == 0 || !w.Readable():
 		return obs, "not all nodes can be read"

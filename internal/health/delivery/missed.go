@@ -97,7 +97,7 @@ func (w *Watch) missedFindings(now time.Time) (out []topology.Finding) {
 	}
 	tables := map[kind][]topology.TableName{}
 	for _, m := range w.saved.Missed {
-		if !w.held[m.Table] && (m.Differs || now.Sub(m.Since) >= w.patience) {
+		if !w.held[m.Table] && (m.Differs || w.overdue(m.Since, now)) {
 			k := kind{m.Node + " has missed changes of " + w.node + ", because " + m.Why, m.Differs}
 			tables[k] = append(tables[k], m.Table)
 		}

@@ -131,7 +131,7 @@ func (w *Watch) withheldFindings(held map[topology.TableName]bool, now time.Time
 			if t.Faulty.IsZero() {
 				continue
 			}
-			if held[t.Table] = true; now.Sub(t.Faulty) >= w.patience {
+			if held[t.Table] = true; w.overdue(t.Faulty, now) {
 				tables = append(tables, t.Table)
 			}
 		}

@@ -22,6 +22,8 @@ const (
 	defaultInterval = 5 * time.Second
 	// patientFor is after how many looks a state counts as a fault: migrations pass through some, node by node.
 	patientFor = 3
+	// patientInMigrations is how many times as long that takes while one is known to be under way.
+	patientInMigrations = 3
 	// share is the part of the time that goes into work which is repeated.
 	share = 20
 	// lookLimit bounds the reading of a look.
@@ -41,6 +43,8 @@ type Options struct {
 	Mesh func() (g *mesh.Group, comparing bool)
 	// Catalogs returns a number that differs once a catalog has changed on some node.
 	Catalogs func() int64
+	// Migrating reports whether a schema change is under way, which renames tables and subscribes to them node by node. It may be nil.
+	Migrating func() bool
 	// Unreceived returns the tables that subscriptions have not been refreshed for.
 	Unreceived func() []links.Unreceived
 	// History opens the node's WAL, and Replicas reads what a node receives from another.
@@ -122,6 +126,15 @@ func (w *Watch) Run(ctx context.Context) {
 		})
 	}
 	loops.Wait()
+}
+
+// overdue reports whether what is amiss with a table since then is a finding.
+func (w *Watch) overdue(since, now time.Time) bool {
+	patience := w.patience
+	if w.o.Migrating != nil && w.o.Migrating() {
+		patience *= patientInMigrations
+	}
+	return now.Sub(since) >= patience
 }
 
 // pause is short at first, so that each link is read as soon as it is known: what is wrong by then counts as intended.
