@@ -53,6 +53,8 @@ func table() []entry {
 		{eachNode(replicaIdentities), doctor},
 		{eachNode(byColumnTables), doctor},
 		{byColumnInEffect, doctor},
+		{eachNode(mergeTables), doctor},
+		{mergeInEffect, doctor},
 		{eachNode(partialPublications), doctor},
 		{eachNode(forcedRowSecurity), doctor},
 		{eachNode(schemaRights), doctor},

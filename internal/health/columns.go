@@ -9,6 +9,9 @@ import (
 	"healer/topology"
 )
 
+// spellTable is the remedy for a name in the cluster's file that is no table's.
+const spellTable = "write the name with its schema and in its own case, as psql's \\dt *.* shows it"
+
 // byColumnTables checks that the node's WAL shows which columns a write changes in the tables of conflicts.by_column.
 func byColumnTables(f Facts, n topology.NodeState) (out []Finding) {
 	server, surveyed := f.Servers[n.Name]
@@ -22,8 +25,7 @@ func byColumnTables(f Facts, n topology.NodeState) (out []Finding) {
 		at := slices.IndexFunc(server.ByColumn, func(t schema.Listed) bool { return t.As == name })
 		switch {
 		case at < 0:
-			warn("by_column_unknown", "write the name with its schema and in its own case, as psql's \\dt *.* shows it",
-				"conflicts.by_column names %s, but there is no such table", name)
+			warn("by_column_unknown", spellTable, "conflicts.by_column names %s, but there is no such table", name)
 		case !server.ByColumn[at].HasKey:
 			table := schema.QuoteTable(server.ByColumn[at].Name)
 			warn("by_column_key", "ALTER TABLE "+table+" ADD PRIMARY KEY (...)",

@@ -65,8 +65,9 @@ type Server struct {
 	Standby bool `json:"standby"`
 	// Features may not work between major versions.
 	Features Features `json:"features"`
-	// ByColumn are the tables of conflicts.by_column that it has, with their partitions.
+	// ByColumn are the tables of conflicts.by_column that it has, with their partitions, and Merge those of conflicts.merge.
 	ByColumn []schema.Listed `json:"-"`
+	Merge    []schema.Listed `json:"-"`
 	// KeyGrants are what the role lacks to check foreign keys.
 	KeyGrants []string `json:"key_grants"`
 	// Hosts are the primary and then the other servers of a dsn with several hosts.

@@ -5,11 +5,12 @@ import (
 
 	"healer/internal/data/schema"
 	"healer/postgres"
+	"healer/topology"
 )
 
-// byColumn reads the tables of conflicts.by_column on a node.
-func (s Survey) byColumn(ctx context.Context, node string) ([]schema.Listed, error) {
-	if len(s.Config.ByColumn) == 0 {
+// listed reads the tables that a list of the cluster's file names, on a node.
+func (s Survey) listed(ctx context.Context, node string, list []topology.TableName) ([]schema.Listed, error) {
+	if len(list) == 0 {
 		return nil, nil
 	}
 	conn, err := s.Servers[node].Session(ctx)
@@ -17,5 +18,5 @@ func (s Survey) byColumn(ctx context.Context, node string) ([]schema.Listed, err
 		return nil, err
 	}
 	defer postgres.Hangup(conn)
-	return schema.ReadListed(ctx, conn, s.Config.ByColumn)
+	return schema.ReadListed(ctx, conn, list)
 }

@@ -81,7 +81,10 @@ func (s Survey) readNode(ctx context.Context, n topology.NodeState, into *node) 
 	if into.collations, err = s.Collations(ctx, n); err != nil {
 		return err
 	}
-	if into.ByColumn, err = s.byColumn(limited, n.Name); err != nil {
+	if into.ByColumn, err = s.listed(limited, n.Name, s.Config.ByColumn); err != nil {
+		return err
+	}
+	if into.Merge, err = s.listed(limited, n.Name, s.Config.Merge); err != nil {
 		return err
 	}
 	if _, blocked := n.Blocked(); blocked {
