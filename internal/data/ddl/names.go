@@ -135,7 +135,8 @@ func (p *planner) renameAll(all []*match, stage Stage) {
 	}
 	for _, m := range all {
 		if p.displaced[m] || m.moved && m.up != p.wantedUp(m) && m.name != m.want.Name {
-			to(m, fmt.Sprintf("%s%d_%d", AsidePrefix, m.have.ID.OID, m.have.ID.Sub))
+			id := cmp.Or(m.was, m.have).ID // the author's, so that all followers have the same name
+			to(m, fmt.Sprintf("%s%d_%d", AsidePrefix, id.OID, id.Sub))
 		}
 	}
 	for _, m := range all {

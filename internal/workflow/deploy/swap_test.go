@@ -5,6 +5,7 @@ import (
 
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/planner"
 )
 
 func TestTableIsReplaced(t *testing.T) {
@@ -50,4 +51,23 @@ func TestRowsLeaveTheDefaultPartition(t *testing.T) {
 	l.synced()
 	l.Exec("n2", `INSERT INTO p VALUES (4, 3)`)
 	l.all(`SELECT tableoid::regclass, id FROM p`, "(p3,1)(p3,3)(p3,4)(rest,2)")
+}
+
+// The followers know the table by different OIDs, and keep the old column and sequence under other names for a while.
+func TestWhatIsPutAsideIsNoConflict(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Schema: []string{`CREATE TABLE first (id int PRIMARY KEY)`}})
+	l.Exec("n2", `CREATE TEMP TABLE scratch (id int); DROP TABLE scratch`)
+	l.Exec("n1", `CREATE TABLE a (id serial PRIMARY KEY, x int, y int)`)
+	l.synced()
+	l.Exec("n1", `ALTER TABLE a DROP x; ALTER TABLE a RENAME y TO x; DROP SEQUENCE a_id_seq CASCADE; CREATE SEQUENCE a_id_seq`)
+	l.killedAfter(planner.StepSchema)
+	plans, _ := l.plans()
+	for _, p := range plans {
+		if p.Refusal != nil {
+			t.Error(p.Refusal)
+		}
+	}
+	l.synced()
 }
