@@ -37,3 +37,22 @@ func TestFailedComparisonIsRepeatedSoon(t *testing.T) {
 		}
 	})
 }
+
+func TestAMigrationPutsAFindingOff(t *testing.T) {
+	t.Parallel()
+	for lasts, want := range map[time.Duration]time.Duration{0: 15 * time.Second, 21 * time.Second: 35 * time.Second, time.Hour: time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			start, found := time.Now(), false
+			w := &Watch{patience: 15 * time.Second, o: Options{
+				Migrating: func() bool { return time.Since(start) < lasts }, Report: func(all []topology.Finding) { found = len(all) > 0 },
+			}}
+			w.miss(topology.TableName{Schema: "public", Name: "a"}, "n2", "it is new", start)
+			for w.report(); !found && time.Since(start) < time.Hour; w.report() {
+				_ = postgres.Pause(t.Context(), time.Second) // the test's context does not end
+			}
+			if got := time.Since(start); got != want {
+				t.Errorf("with a migration of %s it is a finding after %s, want %s", lasts, got, want)
+			}
+		})
+	}
+}

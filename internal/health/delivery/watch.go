@@ -22,8 +22,8 @@ const (
 	defaultInterval = 5 * time.Second
 	// patientFor is after how many looks a state counts as a fault: migrations pass through some, node by node.
 	patientFor = 3
-	// patientInMigrations is how many times as long that takes while one is known to be under way.
-	patientInMigrations = 3
+	// patientInMigrations is how many times as long that may take around one that agents carry.
+	patientInMigrations = 4
 	// share is the part of the time that goes into work which is repeated.
 	share = 20
 	// lookLimit bounds the reading of a look.
@@ -98,6 +98,8 @@ type Watch struct {
 	held map[topology.TableName]bool
 	// found has the findings by the work that has made them, without those about Missed tables.
 	found map[string][]topology.Finding
+	// migrated is when a migration was last seen to be under way.
+	migrated time.Time
 }
 
 // New returns a Watch that does nothing until Run.
@@ -128,13 +130,10 @@ func (w *Watch) Run(ctx context.Context) {
 	loops.Wait()
 }
 
-// overdue reports whether what is amiss with a table since then is a finding.
+// overdue reports whether what is amiss with a table since then is a finding. Nothing is compared during a migration, so the
+// patience begins anew after one. The lock is held.
 func (w *Watch) overdue(since, now time.Time) bool {
-	patience := w.patience
-	if w.o.Migrating != nil && w.o.Migrating() {
-		patience *= patientInMigrations
-	}
-	return now.Sub(since) >= patience
+	return now.Sub(since) >= w.patience && (now.Sub(w.migrated) >= w.patience || now.Sub(since) >= patientInMigrations*w.patience)
 }
 
 // pause is short at first, so that each link is read as soon as it is known: what is wrong by then counts as intended.
@@ -157,6 +156,9 @@ func (w *Watch) note(work string, err error) {
 func (w *Watch) report() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.o.Migrating != nil && w.o.Migrating() {
+		w.migrated = time.Now()
+	}
 	w.o.Report(slices.Concat(w.found["withheld"], w.found["copies"], w.found["slots"], w.missedFindings(time.Now())))
 }
 
