@@ -237,7 +237,10 @@ func (l *Lab) Close() error {
 	if l.mesh != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 		for _, n := range l.mesh.Names() {
-			errs = append(errs, l.mesh.Kill(ctx, n))
+			err := l.mesh.Kill(ctx, n)
+			if errs = append(errs, err); err == nil {
+				l.mesh.Node(n).ClearStale() // the file that names its shared memory goes with its disk
+			}
 		}
 		cancel()
 	}

@@ -69,7 +69,7 @@ func (s *Server) replaceData(build func(data string) error) error {
 	if err := build(aside); err != nil {
 		return errors.Join(err, os.RemoveAll(aside))
 	}
-	s.clearStale()
+	s.ClearStale()
 	if err := os.RemoveAll(s.DataDir()); err != nil {
 		return err
 	}

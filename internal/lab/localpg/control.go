@@ -179,7 +179,7 @@ func (s *Server) close(ctx context.Context) error {
 	if err := s.Kill(ctx); err != nil {
 		return err // its files are in use: leave them
 	}
-	s.clearStale()
+	s.ClearStale()
 	err := os.RemoveAll(s.dir)
 	if s.work != nil {
 		s.work.remove()

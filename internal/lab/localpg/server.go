@@ -248,7 +248,7 @@ func (s *Server) launch() (*postmaster, error) {
 	case s.pm != nil && s.pm.running():
 		return nil, errors.New("the server is running already")
 	}
-	s.clearStale()
+	s.ClearStale()
 	s.conf["port"] = fmt.Sprint(s.lease.port)
 	if err := s.writeConf(); err != nil {
 		return nil, err
@@ -301,10 +301,9 @@ func (s *Server) createDatabase(ctx context.Context) error {
 	return s.CreateDatabase(ctx, s.opts.Database)
 }
 
-// clearStale removes what a killed server left: its pid file, and the System V segment,
-// which would otherwise stay until the next boot. No process of the server is alive when
-// it is called.
-func (s *Server) clearStale() {
+// ClearStale removes what a killed server left: its pid file, and the System V segment,
+// which would otherwise stay until the next boot. No process of the server may be alive.
+func (s *Server) ClearStale() {
 	f := readPidFile(s.DataDir())
 	if f == nil {
 		return
