@@ -4,10 +4,14 @@ import "strings"
 
 // The codes of violations for which there is another row.
 const (
-	NotNullViolation   = "23502"
 	UniqueViolation    = "23505"
-	CheckViolation     = "23514"
 	ExclusionViolation = "23P01"
+)
+
+// The codes of violations by a row's own values.
+const (
+	NotNullViolation = "23502"
+	CheckViolation   = "23514"
 )
 
 // RefusedBy reports whether an error means that the survivor's table refuses a repair: by
