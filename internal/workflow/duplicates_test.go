@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"healer/executor"
 	"healer/internal/data/rowsync"
 	"healer/internal/health/flow"
@@ -28,6 +30,14 @@ import (
 
 // collide has two nodes run SQL before either has received that of the other; the second is the later one.
 func collide(ctx context.Context, l workflowtest.Lab, first, firstSQL, second, secondSQL string) {
+	apart(ctx, l, first, second, func() {
+		l.Exec(first, firstSQL)
+		l.Exec(second, secondSQL)
+	})
+}
+
+// apart calls write while two nodes receive nothing from each other.
+func apart(ctx context.Context, l workflowtest.Lab, first, second string, write func()) {
 	both := func(do string) {
 		l.Exec(first, `alter subscription `+localpg.SubscriptionName(first, second)+` `+do)
 		l.Exec(second, `alter subscription `+localpg.SubscriptionName(second, first)+` `+do)
@@ -41,8 +51,7 @@ func collide(ctx context.Context, l workflowtest.Lab, first, firstSQL, second, s
 		}
 		return nil
 	})
-	l.Exec(first, firstSQL)
-	l.Exec(second, secondSQL)
+	write()
 	both("enable")
 }
 
@@ -130,6 +139,45 @@ func TestMembersResolveDuplicates(t *testing.T) {
 	allHave(ctx, l, "1n3 2n2")
 }
 
+// Where one commit record follows another, the end of the first transaction is the position of the second.
+func TestAdjacentCommitsKeepTheirOwnTimes(t *testing.T) {
+	t.Parallel()
+	ctx, l := knownLab(t)
+	l.Exec("n1", `insert into t values (2, 'old'), (3, 'old')`)
+	l.Arrives(ctx, "n1", "n2")
+	l.Arrives(ctx, "n1", "n3")
+	update := func(id int) pgx.Tx {
+		conn, err := l.Mesh.Node("n2").Connect(ctx)
+		l.Must(err)
+		t.Cleanup(func() { _ = conn.Close(ctx) })
+		tx, err := conn.Begin(ctx)
+		l.Must(err)
+		_, err = tx.Exec(ctx, `update t set v = 'last' where id = $1`, id)
+		l.Must(err)
+		return tx
+	}
+	apart(ctx, l, "n2", "n3", func() {
+		l.Exec("n2", `insert into t values (1, 'n2')`)
+		l.Exec("n3", `insert into t values (1, 'n3')`)
+		first, second := update(2), update(3)
+		l.Must(first.Commit(ctx))
+		l.Exec("n3", `update t set v = 'between' where id = 3`)
+		l.Must(second.Commit(ctx))
+	})
+	pgtest.Eventually(t, time.Minute, "n3 has met the duplicate", func() error {
+		if pgtest.Value[int](l.Lab, "n3", `select sum(apply_error_count)::int from pg_stat_subscription_stats`) == 0 {
+			return errors.New("not yet")
+		}
+		return nil
+	})
+	for _, c := range executor.Conflicts(healLinks(ctx, l, "").Steps).Rows {
+		if c.Node == "n3" && c.Key["id"] == "3" && c.Action == topology.ActionKept {
+			t.Errorf("n3 has kept its write of %v against a later one, which was taken for one of %v", c.Local.At, c.Remote.At)
+		}
+	}
+	allHave(ctx, l, "1n3 2last 3last")
+}
+
 const signUps = `create table users (id int primary key, mail text unique); create table orders (id int primary key, u int references users)`
 
 // signUp has one address sign up on n2 and on n3, and order there: neither user can go without a choice.
@@ -144,14 +192,20 @@ func answer(ctx context.Context, l workflowtest.Lab, asked Outcome) {
 	if _, hint := topology.Explained(asked.Err); !link.Undecided(asked.Err) || !strings.Contains(hint, "healer link heal --keep") || strings.Contains(hint, "delete") {
 		l.Fatalf("%s: %v; hint %q: want the question, and how to answer it", asked.State, asked.Err, hint)
 	}
+	healLinks(ctx, l, "n2")
+}
+
+// healLinks is healer link heal, with --keep unless that is empty.
+func healLinks(ctx context.Context, l workflowtest.Lab, keep string) Outcome {
+	l.Helper()
 	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: l.Engine, Blocker: link.NewFinder(l.Engine, l.Servers, slog.New(slog.DiscardHandler)).Duplicate})
 	l.Must(err)
 	triggers := planner.LinkTriggers(flows.Stopped(), obs, nil)
 	if len(triggers) != 1 {
 		l.Fatalf("%d plans for the links %+v", len(triggers), flows)
 	}
-	triggers[0].Asked.Keep = "n2"
-	succeeds(ctx, l, envOf(l), planned(ctx, l, triggers[0]), executor.Healed)
+	triggers[0].Asked.Keep = keep
+	return succeeds(ctx, l, envOf(l), planned(ctx, l, triggers[0]), executor.Healed)
 }
 
 func keptN2(ctx context.Context, l workflowtest.Lab) {

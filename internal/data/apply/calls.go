@@ -220,9 +220,10 @@ func (c *Calls) rowByRow(ctx context.Context) error {
 	return err
 }
 
-// startRows tells the row-by-row applier which transaction it is in.
+// startRows tells the row-by-row applier which transaction it is in. The position alone does not tell: after EndAt, the next
+// transaction has the same one if its commit record follows at once.
 func (c *Calls) startRows() {
-	if c.applier.lsn != c.tx.lsn {
+	if c.applier.lsn != c.tx.lsn || c.applier.micros != c.tx.at {
 		c.applier.start(c.tx.lsn, c.tx.at)
 	}
 }
