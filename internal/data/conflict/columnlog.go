@@ -15,6 +15,8 @@ type ColumnLog struct {
 	had []keyset.Stamp
 	// latest is the greatest commit timestamp.
 	latest int64
+	// repaired is the greatest one that a repair has borne. The row has come from that write, whatever the node had before.
+	repaired int64
 	// changes has the last change of each column that was made on the node itself.
 	changes []columnChange
 	// whole is the node's own last write that says nothing of single columns; nil if there is none.
@@ -30,8 +32,10 @@ type ColumnValue struct {
 // rowWrite is a write with those that its node had before.
 type rowWrite struct {
 	keyset.Stamp
-	had    []keyset.Stamp
-	repair bool
+	had []keyset.Stamp
+	// repaired is, for a client's UPDATE, that of the log before it.
+	repaired int64
+	repair   bool
 }
 
 type columnChange struct {
@@ -49,15 +53,19 @@ func (l *ColumnLog) Received(by keyset.Stamp) {
 
 // Updated notes an UPDATE of one of the node's clients, with the values that differ from those in the old row.
 func (l *ColumnLog) Updated(by keyset.Stamp, changed []ColumnValue) {
-	l.set(&rowWrite{Stamp: by, had: l.had}, changed)
+	l.set(&rowWrite{Stamp: by, had: l.had, repaired: l.repaired}, changed)
 	l.Received(by)
 }
 
-// Repaired notes that Healer has stored a row by a decision about all its columns, which no earlier change may undo. A repair
-// that only follows the last writes is not noted: it may have been made without some node's log.
+// Repaired notes that Healer has stored a row by a decision about all its columns, which no earlier change may undo.
 func (l *ColumnLog) Repaired(by keyset.Stamp, row []ColumnValue) {
 	l.set(&rowWrite{Stamp: by, had: l.had, repair: true}, row)
-	l.latest = max(l.latest, by.At)
+	l.Followed(by)
+}
+
+// Followed notes a repair that only follows the last writes. It changes no column: it may have been made without some node's log.
+func (l *ColumnLog) Followed(by keyset.Stamp) {
+	l.latest, l.repaired = max(l.latest, by.At), max(l.repaired, by.At)
 }
 
 // Replaced notes any other write of one of the node's clients: an INSERT, a DELETE, or an UPDATE without its old row.

@@ -127,12 +127,12 @@ func (s Situation) wholeWrites(since int64) (all []*rowWrite) {
 }
 
 // outlasts reports whether a change was made after all these writes. That is not known if it is only later by the clock: it
-// may then be a change of another row with the same key.
+// may then be a change of another row with the same key. A node that has got the row from a repair need not have had them.
 func (w *rowWrite) outlasts(wholes []*rowWrite) (counts, known bool) {
 	known = true
 	for _, whole := range wholes {
 		switch {
-		case covers(w.had, whole.Stamp):
+		case covers(w.had, whole.Stamp), whole.At <= w.repaired && !whole.follows(w):
 		case whole.follows(w), whole.After(w.Stamp):
 			return false, true
 		default:

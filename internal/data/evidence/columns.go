@@ -62,7 +62,7 @@ func (c *columnHistory) tell(row uint64, v *conflict.Version) {
 // recordColumns notes what the current transaction has done to a row. old is nil unless the log has all of the row as it
 // was under that key, now is nil if the key is gone.
 func (r *reader) recordColumns(t *tableHistory, row uint64, old, now wal.Tuple) {
-	if t.columns == nil || r.follows {
+	if t.columns == nil {
 		return
 	}
 	if r.tx.at == 0 { // nothing shows what it has followed
@@ -77,6 +77,8 @@ func (r *reader) recordColumns(t *tableHistory, row uint64, old, now wal.Tuple) 
 		r.bytes -= l.Size()
 	}
 	switch by, rel := (keyset.Stamp{At: r.tx.at, Author: r.authors[r.tx.author]}), t.binding.Rel; {
+	case r.follows:
+		l.Followed(by)
 	case r.repair && now != nil:
 		l.Repaired(by, valuesOf(rel, old, now, func(int) bool { return true }))
 	case by.Author != r.node.Name && !r.repair:

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"healer/internal/data/conflict"
+	"healer/internal/data/keyset"
 	"healer/internal/data/wal"
 )
 
@@ -37,5 +38,46 @@ func TestOldColumnsAreForgotten(t *testing.T) {
 	}
 	if kept == 0 || kept != r.bytes {
 		t.Errorf("%d bytes are kept, and %d counted", kept, r.bytes)
+	}
+}
+
+// n2 has inserted a row, and n1 has got it from a repair. Then n1 changes column a, and n2 column b.
+func TestAChangeOverARepairFollowsTheInsert(t *testing.T) {
+	t.Parallel()
+	inserted, crossing := keyset.Stamp{At: 10, Author: "n2"}, keyset.Stamp{At: 40, Author: "n2"}
+	row := func(a, b string) wal.Tuple {
+		return wal.Tuple{{Kind: wal.DatumText, Text: []byte(a)}, {Kind: wal.DatumText, Text: []byte(b)}}
+	}
+	for _, c := range []struct {
+		repair          keyset.Stamp
+		follows, merged bool
+	}{
+		{inserted, false, true}, {inserted, true, true},
+		{keyset.Stamp{At: 20, Author: "n3"}, true, true}, // n3 has updated the row before
+		{keyset.Stamp{At: 5, Author: "n3"}, true, false}, // that was another row with the key
+	} {
+		r := &reader{History: &History{mostBytes: mostColumnBytes, tables: map[uint32]*tableHistory{}}, node: Node{Name: "n1"}}
+		table := r.table(1)
+		table.columns = &columnHistory{rows: map[uint64]*conflict.ColumnLog{}}
+		table.binding = &keyed{Binding: &wal.Binding{Rel: &wal.Relation{Columns: []wal.RelColumn{{Name: "a"}, {Name: "b"}}}}}
+		r.tx, r.repair, r.follows = change{at: c.repair.At, author: r.author(c.repair.Author)}, true, c.follows
+		r.recordColumns(table, 1, nil, row("-", "-"))
+		r.tx, r.repair, r.follows = change{at: 30, author: r.author("n1")}, false, false
+		r.recordColumns(table, 1, row("-", "-"), row("n1", "-"))
+
+		n1 := conflict.Version{Present: true, Stamp: crossing, LogSince: 1}
+		n2 := n1
+		table.columns.tell(1, &n1)
+		n2.Columns = &conflict.ColumnLog{}
+		n2.Columns.Replaced(inserted)
+		n2.Columns.Updated(crossing, []conflict.ColumnValue{{Column: "b", Value: []byte("n2")}})
+		last := [][]byte{[]byte("-"), []byte("n2")}
+		got, merged := conflict.LastUpdateWins.MergeColumns(
+			conflict.Situation{Names: []string{"n1", "n2"}, Versions: []conflict.Version{n1, n2}, Touch: &keyset.Row{}},
+			conflict.Columns{Names: []string{"a", "b"}, Altered: []int64{0, 0}, Values: [][][]byte{last, last}},
+		)
+		if merged != c.merged || merged && (string(got.Values[0]) != "n1" || string(got.Values[1]) != "n2") {
+			t.Errorf("%+v: merged is %t: %q", c, merged, got.Values)
+		}
 	}
 }
