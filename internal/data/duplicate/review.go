@@ -206,8 +206,8 @@ func (r *review) decide(i int, likeness Likeness, incoming []schema.ForeignKey) 
 	}
 	merged := v.State == topology.DuplicateMerging || v.State == topology.DuplicateMerged
 	switch first, second := v.Rows[0].Values != nil, v.Rows[1].Values != nil; {
-	case merged && second && (!first || v.Value != ""):
-		v.Outcome = Merge
+	case merged && second && (!first || v.Value != "" || !r.sideBySide(i)):
+		v.Outcome, v.Referenced = Merge, v.referencedNow(incoming)
 		return v
 	case !second && slices.Contains(r.away, v.Nodes[1]), !first && slices.Contains(r.away, v.Nodes[0]):
 		v.Outcome = Away
@@ -231,6 +231,19 @@ func (r *review) decide(i int, likeness Likeness, incoming []schema.ForeignKey) 
 		v.Since = max(v.Rows[0].Stamp.At, 1)
 	}
 	return v
+}
+
+// sideBySide reports whether some node has both rows of a merge that has begun. The first is then not just left over: an undo
+// has restored it, a new row has its key, or it is a child that a client has changed so that it collides with none. An old row
+// that a new one joins is on that node all along, but in an earlier version.
+func (r *review) sideBySide(i int) bool {
+	v := r.verdicts[i]
+	for _, has := range r.found {
+		if first, second := has[2*i], has[2*i+1]; first.Present && second.Present && (second.Digest == v.Rows[1].Digest || second.Stamp.At >= v.Since) {
+			return true
+		}
+	}
+	return false
 }
 
 // kept reports whether a row is to stay in any case: an operator has chosen a node that has it, or only a copy has the other.
@@ -279,6 +292,24 @@ func (v Verdict) withReferenced(incoming []schema.ForeignKey) Verdict {
 		v.Outcome, v.Why = Ask, err.Error()
 	}
 	return v
+}
+
+// referencedNow returns the Referenced of a merge that has begun, with the values that clients have given the rows since.
+func (v Verdict) referencedNow(incoming []schema.ForeignKey) map[string][2]string {
+	first := integrity.Row{}
+	for _, f := range incoming {
+		for _, name := range f.ParentColumns {
+			first[name] = v.Rows[0].Values[name]
+			if marked, known := v.Referenced[name]; known && first[name] == nil {
+				first[name] = []byte(marked[0])
+			}
+		}
+	}
+	now, err := Referenced(incoming, v.Columns, first, v.Rows[1].Values)
+	if err != nil {
+		return v.Referenced
+	}
+	return now
 }
 
 // Referenced returns a topology.Duplicate's Referenced for a row that is merged into another.

@@ -122,7 +122,12 @@ func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, save
 	if outdated(v, p.Node, saved, xmin) {
 		return errChanged
 	}
-	if err := p.stillGivesWay(ctx, t, v); err != nil {
+	if v.Outcome == duplicate.Merge {
+		err = stillReferenced(t, v, loser)
+	} else {
+		err = p.stillGivesWay(ctx, t, v)
+	}
+	if err != nil {
 		return err
 	}
 	if xmin != saved {
@@ -147,14 +152,22 @@ func outdated(v duplicate.Verdict, node, saved, xmin string) bool {
 	return v.Outcome == duplicate.Replace && (xmin != saved || node == v.Rows[0].Node && xmin != v.Rows[0].Xmin)
 }
 
-// stillGivesWay returns errChanged unless the locked row is in the way of the other, and may go.
-func (p *pass) stillGivesWay(ctx context.Context, t *table, v duplicate.Verdict) error {
-	inserted, err := p.insert(ctx, t, v.Rows[1].Values)
-	if err == nil && inserted {
-		return errChanged
+// stillReferenced returns errChanged if the children of the locked row mean it by a value that the mark does not have. Whether
+// the rows still collide does not matter: other nodes may have moved the children already.
+func stillReferenced(t *table, v duplicate.Verdict, loser [][]byte) error {
+	now, _ := duplicate.Referenced(t.Incoming, v.Columns, integrity.RowOf(t.stored, loser[2:]), v.Rows[1].Values) // the review meets the same error
+	for name, values := range now {
+		if marked, known := v.Referenced[name]; !known || marked[0] != values[0] {
+			return errChanged
+		}
 	}
-	if err != nil || v.Outcome == duplicate.Merge {
-		return err
+	return nil
+}
+
+// stillGivesWay returns errChanged unless the locked row is in the way of the other, and has no children.
+func (p *pass) stillGivesWay(ctx context.Context, t *table, v duplicate.Verdict) error {
+	if inserted, err := p.insert(ctx, t, v.Rows[1].Values); err != nil || inserted {
+		return cmp.Or(err, errChanged)
 	}
 	guard, err := integrity.Open(ctx, p.Conn, p.Node, t.Table, t.KeyOn(v.Columns), false)
 	if err != nil {

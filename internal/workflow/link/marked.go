@@ -108,7 +108,31 @@ func (m *marked) review(ctx context.Context) ([]duplicate.Verdict, error) {
 		merged := m.mergedEverywhere()
 		rows = slices.DeleteFunc(rows, func(d topology.Duplicate) bool { return merged[d.ID()] })
 	}
-	return m.judge(ctx, rows)
+	verdicts, err := m.judge(ctx, rows)
+	if err != nil {
+		return nil, err
+	}
+	return verdicts, m.revise(ctx, rows, verdicts)
+}
+
+// revise marks it if clients have changed the values by which children mean the rows of a merge that has begun.
+func (m *marked) revise(ctx context.Context, rows []topology.Duplicate, verdicts []duplicate.Verdict) error {
+	was := map[string]map[string][2]string{}
+	for _, d := range rows {
+		was[d.ID()] = d.Referenced
+	}
+	var made []topology.Duplicate
+	for i, v := range verdicts {
+		if !merges(v.Duplicate) || maps.Equal(v.Referenced, was[v.ID()]) {
+			continue
+		}
+		if _, fits := mark.Duplicate(m.database(), v.Duplicate); fits {
+			made = append(made, v.Duplicate)
+		} else {
+			verdicts[i].Referenced = was[v.ID()]
+		}
+	}
+	return m.set(ctx, made, nil)
 }
 
 // judge decides about the rows. A merge that could not be finished is not begun, but is a question.
