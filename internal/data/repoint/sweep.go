@@ -69,7 +69,8 @@ func (p *pass) sweepTable(ctx context.Context, name topology.TableName, all []mo
 		return nil, err
 	}
 	for _, r := range references {
-		more, err := p.sweepReference(ctx, parent, r, r.moves(all))
+		moves := slices.DeleteFunc(r.moves(all), func(m *move) bool { return p.reused[r.reuseOf(m)] })
+		more, err := p.sweepReference(ctx, parent, r, moves)
 		if err != nil {
 			return nil, err
 		}
@@ -87,6 +88,14 @@ func (r reference) moves(all []move) (out []*move) {
 		}
 	}
 	return out
+}
+
+func fromOf(moves []*move) [][][]byte {
+	from := make([][][]byte, len(moves))
+	for i, m := range moves {
+		from[i] = m.from
+	}
+	return from
 }
 
 func (p *pass) sweepReference(ctx context.Context, parent *table, r reference, moves []*move) (caused []move, err error) {
@@ -139,11 +148,7 @@ func (p *pass) children(ctx context.Context, parent *table, r reference, moves [
 		if len(moves) == 0 {
 			return nil, nil, nil
 		}
-		from := make([][][]byte, len(moves))
-		for i, m := range moves {
-			from[i] = m.from
-		}
-		parents := r.parents(parent, from)
+		parents := r.parents(parent, fromOf(moves))
 		err = p.attempt(ctx, func() (err error) {
 			rows, err = db.Query(ctx, p.Conn, "SELECT k.i"+selects+" FROM "+parents.SQL+rest, parents.Params...)
 			return err

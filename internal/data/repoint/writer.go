@@ -81,7 +81,14 @@ func Open(ctx context.Context, peers []bykey.Peer, o Options) (*Writer, error) {
 
 // Carry carries out verdicts of which the first row gives way, as far as there is anything left to do.
 func (w *Writer) Carry(ctx context.Context, verdicts []duplicate.Verdict) (Result, error) {
-	return w.onAll(func(p *pass) error { return errors.Join(p.carry(ctx, verdicts), p.Release(ctx)) })
+	reused, err := w.findReused(ctx, verdicts)
+	if err != nil {
+		return Result{}, err
+	}
+	return w.onAll(func(p *pass) error {
+		p.reused = reused
+		return errors.Join(p.carry(ctx, verdicts), p.Release(ctx))
+	})
 }
 
 // Rehearse returns the Refused of merges that have not begun. It tries each of their children, and rolls that back.
@@ -124,6 +131,7 @@ type pass struct {
 	*Result
 	rehearsal bool
 	authors   map[uint32]string
+	reused    map[reuse]bool
 }
 
 func (p *pass) carry(ctx context.Context, verdicts []duplicate.Verdict) (err error) {
