@@ -20,7 +20,7 @@ import (
 // errChanged is why a row is left to the next pass.
 var errChanged = errors.New("a client has changed the row, or given it a child")
 
-// saveLosers saves the first rows that the node has, and returns what readLosers has selected of each by the ID of its verdict.
+// saveLosers saves the first rows that the node has, and returns what readRows has selected of each by the ID of its verdict.
 func (p *pass) saveLosers(ctx context.Context, verdicts []duplicate.Verdict) (map[string][][]byte, error) {
 	rows := map[string][][]byte{}
 	var versions []gate.Saved
@@ -32,7 +32,7 @@ func (p *pass) saveLosers(ctx context.Context, verdicts []duplicate.Verdict) (ma
 		if t == nil || t.KeyOn(some[0].Columns) == nil {
 			continue
 		}
-		err = p.readLosers(ctx, t, some, "", func(v duplicate.Verdict, row [][]byte) {
+		err = p.readRows(ctx, t, some, 0, "", func(v duplicate.Verdict, row [][]byte) {
 			rows[v.ID()], versions = row, append(versions, p.loser(v, row))
 		})
 		if err != nil {
@@ -59,11 +59,11 @@ func byTable(verdicts []duplicate.Verdict) (groups [][]duplicate.Verdict) {
 	return groups
 }
 
-// readLosers reports the xmin, the stamp and the columns of the first rows of such a group.
-func (p *pass) readLosers(ctx context.Context, t *table, some []duplicate.Verdict, lock string, found func(duplicate.Verdict, [][]byte)) error {
+// readRows reports the xmin, the stamp and the columns of the first (0) or second (1) rows of such a group.
+func (p *pass) readRows(ctx context.Context, t *table, some []duplicate.Verdict, which int, lock string, found func(duplicate.Verdict, [][]byte)) error {
 	keys := make([]keyset.Key, len(some))
 	for i, v := range some {
-		keys[i] = v.Keys[0]
+		keys[i] = v.Keys[which]
 	}
 	got, err := db.Query(ctx, p.Conn, "SELECT k.i, t.xmin, "+db.StampOf("t")+", "+schema.ColumnList(t.stored)+
 		" FROM "+schema.JoinKeys(t.Table, t.KeyOn(some[0].Columns))+lock, schema.KeyArrays(keys)...)
@@ -77,7 +77,13 @@ func (p *pass) readLosers(ctx context.Context, t *table, some []duplicate.Verdic
 	return err
 }
 
-// loser describes what readLosers has selected.
+// lockRow is readRows for one row that is to be written. It returns nil if the node lacks it.
+func (p *pass) lockRow(ctx context.Context, t *table, v duplicate.Verdict, which int) (locked [][]byte, err error) {
+	err = p.readRows(ctx, t, []duplicate.Verdict{v}, which, " FOR UPDATE OF t", func(_ duplicate.Verdict, row [][]byte) { locked = row })
+	return locked, err
+}
+
+// loser describes what readRows has selected.
 func (p *pass) loser(v duplicate.Verdict, row [][]byte) gate.Saved {
 	stored, by, why := p.tables[v.Table].stored, db.ParseStamp(string(row[1]), p.authors), conflict.OneThing
 	if v.Outcome == duplicate.Replace {
@@ -113,8 +119,7 @@ func secondWrite(v duplicate.Verdict) keyset.Stamp {
 // exchange is the transaction of replace. Its lock waits for the clients that are adding a child, and those that come later
 // fail at their foreign key.
 func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, saved string) error {
-	var loser [][]byte
-	err := p.readLosers(ctx, t, []duplicate.Verdict{v}, " FOR UPDATE OF t", func(_ duplicate.Verdict, row [][]byte) { loser = row })
+	loser, err := p.lockRow(ctx, t, v, 0)
 	if err != nil || loser == nil {
 		return cmp.Or(err, errChanged)
 	}
@@ -135,7 +140,7 @@ func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, save
 			return err
 		}
 	}
-	stays, err := p.successor(ctx, t, v, loser)
+	stays, passed, err := p.successor(ctx, t, v, loser)
 	if err != nil {
 		return err
 	}
@@ -143,8 +148,11 @@ func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, save
 	if _, err := db.Query(ctx, p.Conn, "DELETE FROM "+t.Only()+" AS t WHERE "+where, params...); err != nil {
 		return err
 	}
-	_, err = p.insert(ctx, t, stays) // a third row in its way has a mark of its own
-	return err
+	inserted, err := p.write(ctx, t.insertion(stays, nil)) // a third row in its way has a mark of its own
+	if err != nil || inserted || passed == 0 {
+		return err
+	}
+	return p.overwrite(ctx, t, v, stays, passed)
 }
 
 // outdated reports whether a row that was to go as the earlier of two has been written since. It may be the later one now.
@@ -166,7 +174,7 @@ func stillReferenced(t *table, v duplicate.Verdict, loser [][]byte) error {
 
 // stillGivesWay returns errChanged unless the locked row is in the way of the other, and has no children.
 func (p *pass) stillGivesWay(ctx context.Context, t *table, v duplicate.Verdict) error {
-	if inserted, err := p.insert(ctx, t, v.Rows[1].Values); err != nil || inserted {
+	if inserted, err := p.write(ctx, t.insertion(v.Rows[1].Values, nil)); err != nil || inserted {
 		return cmp.Or(err, errChanged)
 	}
 	guard, err := integrity.Open(ctx, p.Conn, p.Node, t.Table, t.KeyOn(v.Columns), false)
@@ -180,9 +188,8 @@ func (p *pass) stillGivesWay(ctx context.Context, t *table, v duplicate.Verdict)
 	return err
 }
 
-// insert returns false if another row is in the way.
-func (p *pass) insert(ctx context.Context, t *table, row integrity.Row) (bool, error) {
-	s := t.insertion(row, nil)
+// write returns false if another row is in the way.
+func (p *pass) write(ctx context.Context, s db.Statement) (bool, error) {
 	err := p.attempt(ctx, func() error {
 		_, err := db.Query(ctx, p.Conn, s.SQL, s.Params...)
 		return err
