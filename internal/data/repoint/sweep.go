@@ -45,7 +45,8 @@ type child struct {
 	partition topology.TableName
 }
 
-// sweep gives the children of each first row to the second, and goes on with the children that are merged by that.
+// sweep gives the children of each first row to the second. Only a rehearsal goes on with the children that are merged by that.
+// On another node a client may have changed such a child so that it stays, which the review of its mark finds out.
 func (p *pass) sweep(ctx context.Context, merges []topology.Duplicate) error {
 	var queue []move
 	for _, d := range merges {
@@ -58,7 +59,11 @@ func (p *pass) sweep(ctx context.Context, merges []topology.Duplicate) error {
 		if err != nil {
 			return err
 		}
-		queue = append(slices.DeleteFunc(queue, func(m move) bool { return m.Table == name }), caused...)
+		if queue = slices.DeleteFunc(queue, func(m move) bool { return m.Table == name }); p.rehearsal {
+			queue = append(queue, caused...)
+		} else if len(caused) > 0 {
+			p.Caused = true
+		}
 	}
 	return nil
 }

@@ -46,6 +46,8 @@ type Result struct {
 	Rows int
 	// Again is set if rows were written, or were left because a client was at them.
 	Again bool
+	// Caused is set if merges of children were marked. Their own children are left to the next pass.
+	Caused bool
 	// Refused says, by the ID of a merge, why a child cannot be given the other parent.
 	Refused map[string]error
 }
@@ -118,7 +120,7 @@ func (w *Writer) onAll(do func(*pass) error) (Result, error) {
 	})
 	all := Result{Refused: map[string]error{}}
 	for _, res := range slices.Backward(each) {
-		all.Rows, all.Again = all.Rows+res.Rows, all.Again || res.Again
+		all.Rows, all.Again, all.Caused = all.Rows+res.Rows, all.Again || res.Again, all.Caused || res.Caused
 		maps.Copy(all.Refused, res.Refused)
 	}
 	return all, err

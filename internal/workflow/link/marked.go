@@ -78,8 +78,11 @@ func (m *marked) settle(ctx context.Context, barrier bykey.Barrier) (err error) 
 			return err
 		}
 		res, err := m.carry(ctx, verdicts)
-		if err != nil || barrier == nil {
+		if err != nil || barrier == nil && !res.Caused {
 			return err
+		}
+		if barrier == nil {
+			continue
 		}
 		if !res.Again {
 			if err := m.contestLacking(ctx, verdicts); err != nil {
