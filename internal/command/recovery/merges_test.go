@@ -8,23 +8,28 @@ import (
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/engine"
 	"healer/postgres/mark"
+	"healer/topology"
 )
 
 func TestMergesLoseNothing(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
 	shared := newShop(t)
-	shared.withEngine(func(e *engine.Engine, node string) {
-		shared.Must(e.CreateHistory(t.Context(), node))
-		trail, err := e.Trail(t.Context(), node)
-		shared.Must(err, e.MarkHistory(t.Context(), node, trail.Now))
-	})
+	shared.keepHistory()
 	for _, c := range []struct {
 		name string
 		run  func(*lab)
 	}{
 		{"an update of the row that goes", updatedDuringMerge},
 		{"an update of the row that was not chosen", updatedDuringChoice},
+		{"another value for the row that goes", valueChangedDuringMerge},
+		{"another value for the row that stays", valueChangedAfterCrash},
+		{"another code for the row that goes", codeChangedDuringMerge},
+		{"an update of a row that joins an old one", updatedWhileJoining},
+		{"a key that is used again", keyReused},
+		{"a code that is used again", codeReused},
+		{"a late child and a new code", lateChildOfChangedCode},
+		{"a child that collides no more", childChangedDuringMerge},
 		{"a deleted child", childDeletedDuringMerge},
 		{"a child that was merged without a node", childMergedEarlier},
 		{"upserts by a number", upsertsByNumber},
@@ -42,6 +47,28 @@ func TestMergesLoseNothing(t *testing.T) {
 			return // its links may still be stopped
 		}
 	}
+}
+
+func (l *lab) keepHistory() {
+	l.Helper()
+	l.withEngine(func(e *engine.Engine, node string) {
+		l.Must(e.CreateHistory(l.Context(), node))
+		trail, err := e.Trail(l.Context(), node)
+		l.Must(err, e.MarkHistory(l.Context(), node, trail.Now))
+	})
+}
+
+// markMerge leaves the mark by which n1's row 1 of a table is merged into n2's row 2, as an earlier run would have.
+func (l *lab) markMerge(table string, state topology.DuplicateState, referenced map[string][2]string) {
+	l.Helper()
+	d := topology.Duplicate{
+		State: state, Table: topology.TableName{Schema: "public", Name: table}, Columns: []string{"id"},
+		Keys: [2][]string{{"1"}, {"2"}}, Nodes: [2]string{"n1", "n2"}, Referenced: referenced, Since: 1,
+	}
+	l.CaughtUp()
+	l.withEngine(func(e *engine.Engine, node string) {
+		l.Must(e.MarkDuplicates(l.Context(), node, []topology.Duplicate{d}, nil))
+	})
 }
 
 // duringMerge runs a command, and holds up its merge on n1 at the rows of a table until a client has made a change there.
@@ -69,6 +96,74 @@ func updatedDuringChoice(l *lab) {
 	l.concurrently("n1: INSERT INTO users VALUES (1, 'a', 'n1'); INSERT INTO orders VALUES (1, 1)", "n2: INSERT INTO users VALUES (2, 'a', 'n2')")
 	l.duringMerge("users", "UPDATE users SET name = 'later' WHERE id = 1", "link heal --yes --keep n2")
 	l.has("users: (2,a,n2)", "orders: (1,2,,)")
+}
+
+func valueChangedDuringMerge(l *lab) {
+	l.concurrently("n1: INSERT INTO users VALUES (1, 'a', 'new'); INSERT INTO orders VALUES (1, 1)", "n2: INSERT INTO users VALUES (2, 'a', 'new')")
+	l.duringMerge("users", "UPDATE users SET mail = 'b' WHERE id = 1", "link heal --yes")
+	l.has("users: (2,b,new)", "orders: (1,2,,)")
+}
+
+// The question only keeps each row on its node until the merge is marked.
+func valueChangedAfterCrash(l *lab) {
+	l.concurrently(
+		"n1: INSERT INTO users VALUES (1, 'a', 'n1'); INSERT INTO orders VALUES (1, 1)", "n2: INSERT INTO users VALUES (2, 'a', 'n2'); INSERT INTO orders VALUES (2, 2)",
+	)
+	l.healer(1, "link heal --yes", "you have to choose")
+	l.markMerge("users", topology.DuplicateMerging, nil)
+	l.commit("n2: UPDATE users SET mail = 'c' WHERE id = 2", "n1: INSERT INTO orders VALUES (3, 1)")
+	l.healer(0, "link heal --yes")
+	l.has("users: (2,c,n2)", "(SELECT id, u FROM orders): (1,2)(2,2)(3,2)")
+}
+
+func codeChangedDuringMerge(l *lab) {
+	l.concurrently("n1: INSERT INTO brands VALUES (1, 'acme', 'a')", "n2: INSERT INTO brands VALUES (2, 'acme', 'b')")
+	l.duringMerge("brands", "UPDATE brands SET code = 'z' WHERE id = 1; INSERT INTO goods VALUES (1, 'z')", "link heal --yes")
+	l.has("brands: (2,acme,b)", "goods: (1,b)")
+}
+
+func updatedWhileJoining(l *lab) {
+	l.commit("n3: INSERT INTO users VALUES (8, 'y', 'x')")
+	l.concurrently("n2: UPDATE users SET mail = 'a' WHERE id = 8", "n1: INSERT INTO users VALUES (9, 'a', 'x'); INSERT INTO orders VALUES (1, 9)")
+	l.duringMerge("users WHERE id = 9", "UPDATE users SET name = 'confirmed' WHERE id = 9", "link heal --yes")
+	l.has("users: (8,a,confirmed)", "orders: (1,8,,)")
+}
+
+// The mark has waited for a node that was away, and meanwhile another row has got the key of the one that went.
+func keyReused(l *lab) {
+	l.commit("n2: INSERT INTO users VALUES (2, 'a', 'n2')")
+	l.markMerge("users", topology.DuplicateMerged, nil)
+	l.commit("n1: INSERT INTO users VALUES (1, 'b', 'other'); INSERT INTO orders VALUES (1, 1)")
+	l.healer(0, "link heal --yes")
+	l.has("users: (1,b,other)(2,a,n2)", "orders: (1,1,,)")
+}
+
+// n1 still has the row that goes, so it cannot see that another one has got its code.
+func codeReused(l *lab) {
+	l.markMerge("brands", topology.DuplicateMerged, map[string][2]string{"code": {"a", "b"}})
+	l.concurrently(
+		"n1: INSERT INTO brands VALUES (1, 'acme', 'a')", "n2: INSERT INTO brands VALUES (2, 'acme', 'b')",
+		"n2: INSERT INTO brands VALUES (3, 'other', 'a'); INSERT INTO goods VALUES (5, 'a')",
+	)
+	l.healer(0, "link heal --yes")
+	l.has("brands: (2,acme,b)(3,other,a)", "goods: (5,a)")
+}
+
+func lateChildOfChangedCode(l *lab) {
+	l.commit("n2: INSERT INTO brands VALUES (2, 'acme', 'c')")
+	l.markMerge("brands", topology.DuplicateMerged, map[string][2]string{"code": {"a", "b"}})
+	l.commit("n3: SET LOCAL session_replication_role = replica; INSERT INTO goods VALUES (6, 'a')")
+	l.healer(0, "link heal --yes")
+	l.has("goods: (6,c)")
+}
+
+func childChangedDuringMerge(l *lab) {
+	l.concurrently(
+		"n1: INSERT INTO tags VALUES (1, 'sale'); INSERT INTO links VALUES (1, 1, 1); INSERT INTO notes VALUES (1, 1)",
+		"n2: INSERT INTO tags VALUES (2, 'sale'); INSERT INTO links VALUES (2, 1, 2)",
+	)
+	l.duringMerge("links", "UPDATE links SET post = 9 WHERE id = 1", "link heal --yes")
+	l.has("links: (1,9,2)(2,1,2)", "notes: (1,1)")
 }
 
 func childDeletedDuringMerge(l *lab) {
@@ -148,4 +243,20 @@ func manyDuplicates(l *lab) {
 	if alone := strings.Count(string(logged), "SAVEPOINT healer_row"); alone == 0 || alone > 100 {
 		l.Errorf("n1 has written %d rows one by one, for over 200 duplicates", alone)
 	}
+}
+
+// n1 has got the row from the merge, and never its INSERT.
+func TestAMergedRowKeepsItsColumns(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLimitedLab(t, shop, "ALTER TABLE users REPLICA IDENTITY FULL")
+	file, err := os.ReadFile(l.file)
+	l.Must(err)
+	l.Must(os.WriteFile(l.file, append(file, "conflicts: {duplicates: merge, by_column: [users]}\n"...), 0o600))
+	l.keepHistory()
+	l.concurrently("n1: INSERT INTO users VALUES (1, 'a', 'new'); INSERT INTO orders VALUES (1, 1)", "n2: INSERT INTO users VALUES (2, 'a', 'new')")
+	l.healer(0, "link heal --yes")
+	l.concurrently("n1: UPDATE users SET mail = 'b'", "n2: UPDATE users SET name = 'confirmed'")
+	l.healer(0, "verify --repair")
+	l.has("users: (2,b,confirmed)")
 }

@@ -18,6 +18,7 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/recovery"
 	"healer/internal/command/repairs"
+	"healer/internal/command/verify"
 	"healer/internal/engines"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
@@ -113,7 +114,7 @@ func (l *lab) run(typed, args string) (code int, said string) {
 	app := cli.App{
 		Stdin: strings.NewReader(typed), Stdout: &out, Stderr: &out, Environ: []string{"NO_COLOR=1"},
 		Build: build.Read("v1"), CheckDSN: check,
-		Commands: []*cobra.Command{recovery.SlotsCommand(check), recovery.LinkCommand(check)}, RecoveryCommands: recovery.Commands(check),
+		Commands: []*cobra.Command{recovery.SlotsCommand(check), recovery.LinkCommand(check), verify.Command(check)}, RecoveryCommands: recovery.Commands(check),
 		RepairCommands: repairs.Commands(check),
 	}
 	code = app.Run(l.Context(), append(strings.Fields(args), "--config", l.file))

@@ -52,7 +52,8 @@ func TestAChangeOverARepairFollowsTheInsert(t *testing.T) {
 		repair          keyset.Stamp
 		follows, merged bool
 	}{
-		{inserted, false, true}, {inserted, true, true},
+		{inserted, false, true},
+		{inserted, true, true},
 		{keyset.Stamp{At: 20, Author: "n3"}, true, true}, // n3 has updated the row before
 		{keyset.Stamp{At: 5, Author: "n3"}, true, false}, // that was another row with the key
 	} {
