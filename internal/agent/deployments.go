@@ -190,7 +190,6 @@ func (d *deployments) carryOut(ctx context.Context, w planner.World, p deploy.Pl
 	job.Schema = p.Work
 	out := workflow.Run(ctx, d.runEnv, job)
 	d.table.Ended(p.Plan, out.Outcome, time.Now())
-	d.note(ctx, p.Work.Author, out.Schemas)
 	clear(d.read)
 	if out.State == executor.Healed {
 		d.waiting = time.Time{}
@@ -198,19 +197,6 @@ func (d *deployments) carryOut(ctx context.Context, w planner.World, p deploy.Pl
 	}
 	d.schemas.Refresh(ctx)
 	d.passes.now()
-}
-
-// note remembers that what the followers have got is no change of theirs, whatever the author has done since.
-func (d *deployments) note(ctx context.Context, author string, reached map[string]*catalog.Snapshot) {
-	planned := d.question.Now[author]
-	planned.Continues = true // the memory has had it
-	now := map[string]agreed.Reading{author: planned}
-	for node, schema := range reached {
-		if r, err := d.check(ctx, node, schema); err == nil {
-			now[node] = r
-		}
-	}
-	d.agreed.Learn(now)
 }
 
 func (d *deployments) check(ctx context.Context, node string, schema *catalog.Snapshot) (agreed.Reading, error) {

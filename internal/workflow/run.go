@@ -10,7 +10,6 @@ import (
 	"healer/events"
 	"healer/executor"
 	"healer/internal/data/agreed"
-	"healer/internal/data/catalog"
 	"healer/internal/data/conflict"
 	"healer/internal/data/keyset"
 	"healer/internal/data/repairs"
@@ -93,8 +92,6 @@ type Outcome struct {
 	Relayed map[planner.Direction]relay.Result
 	// Member is what add, readmit or rebuild has found and done, also after a failure.
 	Member member.Report
-	// Schemas are those of the nodes that a plan of that kind has changed, also after a failure.
-	Schemas map[string]*catalog.Snapshot
 	// Unclean is why a session did not end cleanly.
 	Unclean error
 }
@@ -114,8 +111,6 @@ func Run(ctx context.Context, env Env, job Job) Outcome {
 		for _, l := range job.Plan.Relays {
 			out.Relayed[l.Direction()] = w.Result(l.Direction(), out.Outcome)
 		}
-	case *deploy.Run:
-		out.Schemas = w.Reached()
 	case member.Workflow:
 		out.Member = w.Report()
 	}

@@ -31,6 +31,8 @@ type storedBase struct {
 	// The base is this one of the schemas after the Edit, if there is any.
 	Schema int   `json:"schema"`
 	Edit   *edit `json:"edit,omitempty"`
+	// Seen is another edit of that schema, if the base is open.
+	Seen *edit `json:"seen,omitempty"`
 }
 
 // File is where the agent with that data directory keeps its Memory.
@@ -49,14 +51,16 @@ func Open(path string) (*Memory, error) {
 	maps.Copy(m.witnesses, s.Witnesses)
 	for _, b := range s.Bases {
 		whole := slices.ContainsFunc(s.Bases, func(o storedBase) bool { return o.Node == b.Peer && o.Peer == b.Node })
-		var schema *catalog.Snapshot
+		var schema, seen *catalog.Snapshot
 		if b.Schema >= 0 && b.Schema < len(s.Schemas) {
-			schema = b.Edit.apply(s.Schemas[b.Schema])
+			if schema = b.Edit.apply(s.Schemas[b.Schema]); b.Seen != nil {
+				seen = b.Seen.apply(s.Schemas[b.Schema])
+			}
 		}
 		if schema == nil || !whole {
 			return New(), fmt.Errorf("%s: the agreement of %s and %s is incomplete", path, b.Node, b.Peer)
 		}
-		m.bases[pair{b.Node, b.Peer}], m.turn = base{schema: schema, turn: b.Turn}, max(m.turn, b.Turn)
+		m.bases[pair{b.Node, b.Peer}], m.turn = base{schema, b.Turn, seen}, max(m.turn, b.Turn)
 	}
 	return m, nil
 }
@@ -122,7 +126,11 @@ func (m *Memory) encode() ([]byte, error) {
 			}
 			grounds[b.schema.Database], order, packed = g, append(order, g), append(packed, g.packed...)
 		}
-		s.Bases = append(s.Bases, storedBase{p.Node, p.Peer, b.turn, slices.Index(order, g), g.editFor(b.schema)})
+		stored := storedBase{Node: p.Node, Peer: p.Peer, Turn: b.turn, Schema: slices.Index(order, g), Edit: g.editFor(b.schema)}
+		if b.open() {
+			stored.Seen = g.editFor(b.seen)
+		}
+		s.Bases = append(s.Bases, stored)
 	}
 	m.grounds = grounds
 	first, err := pack(s)

@@ -28,8 +28,8 @@ type pair struct{ Node, Peer string }
 type base struct {
 	schema *catalog.Snapshot
 	turn   int64
-	// seen is the sign of the node's schema when the base was last advanced.
-	seen string
+	// seen is the node's schema when the base was last advanced; nil if that is not known.
+	seen *catalog.Snapshot
 }
 
 // New returns a memory of nothing.
@@ -59,19 +59,42 @@ func (m *Memory) Learn(now map[string]Reading) {
 	}
 }
 
-// settle advances the bases of two nodes.
+// settle advances the bases of two nodes. If one has followed while the other went on, they have agreed in between, although
+// nobody saw it. Without that the follower would be taken for the author of what the other has rolled back.
 func (m *Memory) settle(a, b string, nowA, nowB *catalog.Snapshot) {
-	ofA, ofB := m.bases[pair{a, b}], m.bases[pair{b, a}]
-	if ofA.schema != nil && ofA.seen == nowA.Sign && ofB.seen == nowB.Sign {
+	switch ofA, ofB := m.bases[pair{a, b}], m.bases[pair{b, a}]; {
+	case ofA.seen == nil || ofB.seen == nil:
+	case ofA.seen.Sign == nowA.Sign && ofB.seen.Sign == nowB.Sign:
 		return
+	case ofA.seen.Sign == nowA.Sign || ofB.seen.Sign == nowB.Sign:
+	case ofB.followed(ofA, nowB):
+		m.advance(a, b, ofA.seen, nowB)
+	case ofA.followed(ofB, nowA):
+		m.advance(a, b, nowA, ofB.seen)
 	}
+	m.advance(a, b, nowA, nowB)
+}
+
+// open reports whether one of the two nodes lacked a change of the other when they were last seen.
+func (b base) open() bool { return b.seen != nil && b.seen != b.schema }
+
+// followed reports whether a node has by now got changes that it lacked when it and their author were last seen.
+func (b base) followed(author base, now *catalog.Snapshot) bool {
+	lacks := func(s *catalog.Snapshot) int {
+		return len(ddl.Plan(ddl.Side{Was: author.schema, Now: author.seen}, ddl.Side{Was: b.schema, Now: s}))
+	}
+	return b.open() && lacks(now) < lacks(b.seen)
+}
+
+func (m *Memory) advance(a, b string, nowA, nowB *catalog.Snapshot) {
+	ofA, ofB := m.bases[pair{a, b}], m.bases[pair{b, a}]
 	wasA, wasB := ddl.Settle(ddl.Side{Was: cmp.Or(ofA.schema, nowA), Now: nowA}, ddl.Side{Was: cmp.Or(ofB.schema, nowB), Now: nowB})
 	turn := ofA.turn
 	if wasA == nowA && wasB == nowB {
 		m.turn++
 		turn = m.turn
 	}
-	m.bases[pair{a, b}], m.bases[pair{b, a}] = base{wasA, turn, nowA.Sign}, base{wasB, turn, nowB.Sign}
+	m.bases[pair{a, b}], m.bases[pair{b, a}] = base{wasA, turn, nowA}, base{wasB, turn, nowB}
 	m.unsaved = true
 }
 
