@@ -48,7 +48,7 @@ type Run struct {
 	locks step.Locks
 
 	mu sync.Mutex
-	// reached has the schemas of the nodes that the run has changed, as they were read last.
+	// reached has the schemas of the followers as they were read last, which makes the next reading cheap.
 	reached map[string]*catalog.Snapshot
 	// dropped has the nodes whose step remove is done.
 	dropped map[string]bool
@@ -90,9 +90,6 @@ func (r *Run) Rules() step.Rules { return step.Rules{Lock: r.lock} }
 
 // Close implements step.Workflow.
 func (r *Run) Close(ctx context.Context) error { return r.locks.Release(ctx) }
-
-// Reached returns, after the run, the schemas of the nodes that it has changed.
-func (r *Run) Reached() map[string]*catalog.Snapshot { return r.reached }
 
 // lock keeps other runs from the nodes. All take them in the same order.
 func (r *Run) lock(ctx context.Context) error {
@@ -172,17 +169,16 @@ func (r *Run) lane(ctx context.Context, node string) (agreed.Lane, error) {
 	return l.Again(now), nil
 }
 
-// made is the result of a step that has run these changes on a node.
-func (r *Run) made(ctx context.Context, node string, changes []ddl.Change) (executor.Result, error) {
+// made is the result of a step that has run these changes.
+func made(changes []ddl.Change) executor.Result {
 	res := executor.Result{Evidence: "nothing was left to do", Figures: map[string]int64{executor.FigureChanges: int64(len(changes))}}
 	if len(changes) == 0 {
-		return res, nil
+		return res
 	}
 	if res.Evidence = changes[0].String(); len(changes) > 1 {
 		res.Evidence += fmt.Sprintf(", and %d more changes", len(changes)-1)
 	}
-	_, err := r.lane(ctx, node)
-	return res, err
+	return res
 }
 
 // at returns the changes of some stages.

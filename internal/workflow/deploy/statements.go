@@ -107,26 +107,50 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 			return executor.Result{}, err
 		}
 	}
-	var res executor.Result
-	if err = r.reshape(ctx, l); inDefaultPartition(err) && slices.ContainsFunc(l.Changes, createsTable) {
-		// The transaction that has moved these rows out may be waiting for the new table. The next plan attaches that.
-		l.Changes = slices.DeleteFunc(slices.Clone(l.Changes), func(c ddl.Change) bool { return c.Op == ddl.Create && c.To.Kind == catalog.Attachment })
-		if err = r.fill(ctx, node); err == nil {
+	err = r.reshape(ctx, l)
+	if rest := withoutRefused(l.Changes, err); rest != nil {
+		if l.Changes, err = rest, r.fill(ctx, node); err == nil {
 			err = r.reshape(ctx, l)
 		}
 	}
-	if err == nil {
-		res, err = r.made(ctx, node, at(l.Changes, ddl.Prepare, ddl.Shape))
+	if err = cmp.Or(err, r.fill(ctx, node)); err != nil { // after a failure that removes what was fetched
+		return executor.Result{}, err
 	}
-	return res, cmp.Or(err, r.fill(ctx, node)) // after a failure that removes what was fetched
+	return made(at(l.Changes, ddl.Prepare, ddl.Shape)), nil
 }
 
-func createsTable(c ddl.Change) bool { return c.Op == ddl.Create && c.To.Kind == catalog.Table }
+// withoutRefused returns the changes that are left if the node's rows have refused a partition or a type; nil if the error is another,
+// or nothing is left that a link may need. The transaction that has moved or corrected these rows may be waiting for the rest. The next
+// plan has what is left out.
+func withoutRefused(all []ddl.Change, err error) []ddl.Change {
+	var refused func(ddl.Change) bool
+	switch pg, is := errors.AsType[*pgconn.PgError](err); {
+	case !is:
+		return nil
+	case pg.Code == db.CheckViolation && pg.ConstraintName == "" && strings.Contains(pg.Where, " ATTACH PARTITION "):
+		refused = func(c ddl.Change) bool { return c.Op == ddl.Create && c.To.Kind == catalog.Attachment }
+	case strings.HasPrefix(pg.Code, "22"), strings.HasPrefix(pg.Code, "23"): // of data, and of constraints
+		retyped := map[*catalog.Object]bool{}
+		for _, c := range at(all, ddl.Shape) {
+			if c.Op == ddl.Alter && c.To.Kind == catalog.Column && c.Rewrites {
+				retyped[c.To] = true
+			}
+		}
+		refused = func(c ddl.Change) bool { return c.Op == ddl.Alter && retyped[c.To] }
+	default:
+		return nil
+	}
+	rest := slices.DeleteFunc(slices.Clone(all), refused)
+	if len(rest) == len(all) || !slices.ContainsFunc(at(rest, ddl.Shape), namesRows) {
+		return nil
+	}
+	return rest
+}
 
-// inDefaultPartition reports whether a partition was refused because the default partition has rows of its range.
-func inDefaultPartition(err error) bool {
-	pg, is := errors.AsType[*pgconn.PgError](err)
-	return is && pg.Code == db.CheckViolation && pg.ConstraintName == "" && strings.Contains(pg.Where, " ATTACH PARTITION ")
+// namesRows reports whether changes in flight may need it.
+func namesRows(c ddl.Change) bool {
+	kind := c.Object().Kind
+	return (c.Op == ddl.Create || c.Op == ddl.Rename) && (kind == catalog.Table || kind == catalog.Column || kind == catalog.Schema)
 }
 
 // prepare adds or renames enum values. Changes in flight may have an old name.
@@ -209,8 +233,7 @@ func (r *Run) build(ctx context.Context, node string) (executor.Result, error) {
 		}
 		failed[c.Object()], first = true, cmp.Or(first, err)
 	}
-	res, err := r.made(ctx, node, done)
-	return res, cmp.Or(first, err)
+	return made(done), first
 }
 
 // drop saves the rows that would be lost, and then drops in one transaction, which first saves what was written meanwhile.
@@ -226,7 +249,7 @@ func (r *Run) drop(ctx context.Context, node string) (executor.Result, error) {
 	r.mu.Lock()
 	r.dropped[node] = true
 	r.mu.Unlock()
-	return r.made(ctx, node, changes)
+	return made(changes), nil
 }
 
 // save saves what changes of the stage Drop destroy.

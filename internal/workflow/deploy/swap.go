@@ -26,7 +26,7 @@ func (r *Run) refuseSwaps(ctx context.Context, node string, changes []ddl.Change
 		}
 		name := retired.From.Table()
 		if !slices.ContainsFunc(changes, func(c ddl.Change) bool {
-			return createsTable(c) && c.To.Table() == name
+			return c.Op == ddl.Create && c.To.Kind == catalog.Table && c.To.Table() == name
 		}) {
 			continue
 		}
