@@ -78,7 +78,7 @@ func withIdentity(changes []ddl.Change, column *catalog.Object, l agreed.Lane) [
 	return changes
 }
 
-// helperOf names the helper schema of a column, and its trigger.
+// helperOf names the helper schema of a column. The names of its triggers begin with that.
 func helperOf(m mark.Schema) string { return fmt.Sprint(catalog.FillHelper, m.Table, "_", m.Column) }
 
 // unfilled is the condition that a row has not got its value.
@@ -107,47 +107,60 @@ func (c *markedColumn) readHelper(ctx context.Context, helper string) error {
 	return nil
 }
 
-// watch adds the trigger, in the transaction that has added the column.
+// watch adds the triggers, in the transaction that has added the column.
 func (r *Run) watch(ctx context.Context, conn *pgconn.PgConn, node string, column *computedColumn, m mark.Schema) error {
 	c, err := readColumn(ctx, conn, node, m)
 	if err != nil || c == nil {
 		return err
 	}
 	helper := helperOf(m)
-	if err := conn.Exec(ctx, fmt.Sprintf("ALTER SCHEMA %s RENAME TO %s; GRANT USAGE, CREATE ON SCHEMA %[2]s TO %[3]s; GRANT SELECT ON %[2]s.staged TO %[3]s",
+	if err := conn.Exec(ctx, fmt.Sprintf("ALTER SCHEMA %s RENAME TO %s; GRANT USAGE, CREATE ON SCHEMA %[2]s TO %[3]s; GRANT SELECT, UPDATE ON %[2]s.staged TO %[3]s",
 		column.helper, helper, schema.QuoteIdent(c.owner.Role))).Close(); err != nil {
 		return err
 	}
 	if err := c.readHelper(ctx, helper); err != nil {
 		return err
 	}
-	if _, err := owner.Run(ctx, conn, c.owner.Role, c.trigger(helper, column.To.Settings[catalog.NotNull] != "")...); err != nil {
+	if _, err := owner.Run(ctx, conn, c.owner.Role, c.triggers(helper, column.To.Settings[catalog.NotNull] != "")...); err != nil {
 		return refused(node, c.owner.Role, conn, err)
 	}
 	return nil
 }
 
-// trigger gives a row its value when a client updates it. A row that the author did not have yet gets the default, as it
-// does there. Where the author takes no NULL, one that a client has read a moment ago and writes back is replaced too.
-func (c *markedColumn) trigger(helper string, required bool) []string {
+// triggers give a row its value when a client updates it. A row that the author did not have yet gets the default, as it
+// does there. Where the author takes no NULL, one that a client has read a moment ago and writes back is replaced too. Otherwise
+// a row that any node sets back to its first value is staged with that, lest it is taken for unfilled again.
+func (c *markedColumn) triggers(helper string, required bool) []string {
+	name := schema.QuoteIdent(c.Name)
+	body := fmt.Sprintf("DECLARE v text; BEGIN SELECT s.value INTO v FROM %s.staged s WHERE %s; IF FOUND THEN NEW.%s := v::%s; ", helper, c.isStaged("OLD"), name, c.Type)
+	if c.byDefault != "" {
+		body += "ELSE NEW." + name + " := " + c.byDefault + "; "
+	}
+	body += "END IF; RETURN NEW; END"
+	if required && !c.beginsWithConstant() {
+		return c.trigger(helper, "fill", c.unfilled("NEW"), body)
+	}
+	// This one fires in Healer's sessions too, so the condition, which may call a cast of the owner, is within its function.
+	reset := fmt.Sprintf("BEGIN IF %s AND (%s) IS NOT TRUE THEN UPDATE %s.staged s SET value = NEW.%s::text WHERE %s; END IF; RETURN NEW; END",
+		c.unfilled("NEW"), c.unfilled("OLD"), helper, name, c.isStaged("OLD"))
+	return slices.Concat(
+		c.trigger(helper, "fill", c.unfilled("NEW")+" AND "+c.unfilled("OLD"), body),
+		c.trigger(helper, "reset", "true", reset),
+		[]string{"ALTER TABLE " + c.table.SQL() + " ENABLE ALWAYS TRIGGER " + helper + "_reset"},
+	)
+}
+
+// trigger makes one that runs before an UPDATE, and its function.
+func (c *markedColumn) trigger(helper, name, when, body string) []string {
 	settings := "SET search_path = pg_catalog, pg_temp"
 	for _, s := range db.TextSettings() { // for the keys to be spelled as the author did
 		if s.Name != "search_path" && s.Name != "statement_timeout" {
 			settings += " SET " + s.Name + " = " + db.QuoteLiteral(s.Value)
 		}
 	}
-	name := schema.QuoteIdent(c.Name)
-	body := fmt.Sprintf("DECLARE v text; BEGIN SELECT s.value INTO v FROM %s.staged s WHERE %s; IF FOUND THEN NEW.%s := v::%s; ", helper, c.isStaged("OLD"), name, c.Type)
-	if c.byDefault != "" {
-		body += "ELSE NEW." + name + " := " + c.byDefault + "; "
-	}
-	when := c.unfilled("NEW")
-	if !required || c.beginsWithConstant() {
-		when += " AND " + c.unfilled("OLD")
-	}
 	return []string{
-		fmt.Sprintf("CREATE FUNCTION %s.fill() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER %s AS %s", helper, settings, db.QuoteLiteral(body+"END IF; RETURN NEW; END")),
-		fmt.Sprintf("CREATE TRIGGER %s BEFORE UPDATE ON %s FOR EACH ROW WHEN (%s) EXECUTE FUNCTION %[1]s.fill()", helper, c.table.SQL(), when),
+		fmt.Sprintf("CREATE FUNCTION %s.%s() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER %s AS %s", helper, name, settings, db.QuoteLiteral(body)),
+		fmt.Sprintf("CREATE TRIGGER %s_%s BEFORE UPDATE ON %s FOR EACH ROW WHEN (%s) EXECUTE FUNCTION %[1]s.%[2]s()", helper, name, c.table.SQL(), when),
 	}
 }
 
@@ -199,8 +212,9 @@ func (r *Run) fillColumn(ctx context.Context, node string, marks []mark.Schema) 
 		return err
 	}
 	staged := helperOf(m) + ".staged"
+	due := fmt.Sprintf("%s AND EXISTS (SELECT FROM %s s WHERE %s AND s.value IS NOT DISTINCT FROM v.value)", c.unfilled("t"), staged, c.isStaged("t"))
 	if err := r.fetch(ctx, node, fmt.Sprintf("SELECT * FROM %s WHERE value IS NOT NULL OR %t", staged, c.beginsWithConstant()), func(rows db.Rows) error {
-		_, err := c.write(ctx, c.update(rows, c.unfilled("t")))
+		_, err := c.write(ctx, c.update(rows, due))
 		return err
 	}); err != nil {
 		return err
