@@ -128,7 +128,7 @@ func (r *Run) unify(ctx context.Context, marked, all []*columnCopy) (int64, erro
 }
 
 // copyValues replaces a column's values in the rows that a follower has now. The source has these versions or later ones after
-// a barrier. Later versions have the column on all nodes, so replication makes them equal.
+// a barrier. Later versions have the column on all nodes, so replication makes them equal, unless it leaves the value out.
 func (r *Run) copyValues(ctx context.Context, c *columnCopies, f *columnCopy) error {
 	got, err := db.Query(ctx, f.to, `SELECT pg_snapshot_xmax(s)::xid, ARRAY(SELECT pg_snapshot_xip(s)::xid) FROM pg_current_snapshot() s`)
 	if err != nil {
@@ -138,7 +138,8 @@ func (r *Run) copyValues(ctx context.Context, c *columnCopies, f *columnCopy) er
 		return err
 	}
 	older := fmt.Sprintf("age(t.xmin) > age('%s'::xid) AND t.xmin <> ALL ('%s'::xid[])", got[0][0], got[0][1])
-	return r.eachVersion(ctx, c.source, c.since, "true", func(wanted []*version) error {
+	var later []laterRow
+	err = r.eachVersion(ctx, c.source, c.since, "true", func(wanted []*version) error {
 		keys := make([]keyset.Key, len(wanted))
 		for i, v := range wanted {
 			keys[i] = v.key
@@ -147,16 +148,70 @@ func (r *Run) copyValues(ctx context.Context, c *columnCopies, f *columnCopy) er
 		if err != nil {
 			return err
 		}
-		var differing []replacement
 		for i, v := range has {
-			if v != nil && c.differs(f, v, wanted[i]) {
-				differing = append(differing, replacement{v, wanted[i].value, v.value != nil && (v.written || !f.onlyCast())})
+			if v != nil && !v.chosen && max(len(v.value), len(wanted[i].value)) > alwaysInline && label(v.value) != label(wanted[i].value) {
+				later = append(later, laterRow{v.key, digest(v.value), digest(wanted[i].value)})
 			}
 		}
-		n, err := r.replace(ctx, f, differing, older, reasonComputed)
-		c.replaced += n
-		return err
+		return r.copyDiffering(ctx, c, f, has, wanted, older)
 	})
+	if err != nil || len(later) == 0 {
+		return err
+	}
+	return r.copyUnsent(ctx, c, f, later)
+}
+
+// alwaysInline is a length up to which no value is stored out of line: it is no longer than the pointer to it would be.
+const alwaysInline = 18
+
+// laterRow is one that was written during the copy, with the digests of its values on the follower and on the source.
+type laterRow struct {
+	key         keyset.Key
+	has, wanted string
+}
+
+// copyUnsent copies those of the values that a barrier changes on neither node. An UPDATE does not carry a value that is stored
+// out of line, if it leaves that alone.
+func (r *Run) copyUnsent(ctx context.Context, c *columnCopies, f *columnCopy, rows []laterRow) error {
+	if err := r.barrier(ctx); err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(rows, valuesAtOnce) {
+		keys := make([]keyset.Key, len(batch))
+		for i, row := range batch {
+			keys[i] = row.key
+		}
+		wanted, err := c.source.versions(ctx, keys, "true")
+		if err != nil {
+			return err
+		}
+		has, err := f.versions(ctx, keys, "true")
+		if err != nil {
+			return err
+		}
+		for i, row := range batch {
+			if has[i] == nil || wanted[i] == nil || digest(has[i].value) != row.has || digest(wanted[i].value) != row.wanted {
+				has[i] = nil
+			}
+		}
+		if err := r.copyDiffering(ctx, c, f, has, wanted, "true"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyDiffering gives a follower's versions the source's values, in the rows that still meet a condition.
+func (r *Run) copyDiffering(ctx context.Context, c *columnCopies, f *columnCopy, has, wanted []*version, condition string) error {
+	var differing []replacement
+	for i, v := range has {
+		if v != nil && c.differs(f, v, wanted[i]) {
+			differing = append(differing, replacement{v, wanted[i].value, v.value != nil && (v.written || !f.onlyCast())})
+		}
+	}
+	n, err := r.replace(ctx, f, differing, condition, reasonComputed)
+	c.replaced += n
+	return err
 }
 
 // differs reports whether a follower's version is to get the source's value. It notes what the two say about the conversion.
