@@ -48,6 +48,8 @@ type applier struct {
 	// clashes are the conflicts with other rows that have the same unique value.
 	clashes *Clashes
 	indexes schema.Indexes
+	// uncommitted has the rows that the open transaction has written under keys which are set aside.
+	uncommitted map[string]bool
 }
 
 // op is a statement that is not answered yet.
@@ -67,7 +69,7 @@ type op struct {
 	// over is the write that the change has won against; saved is set if it has lost, and was saved.
 	over  *keyset.Stamp
 	saved bool
-	// leftOut is set if a Referee has decided that it is not applied.
+	// leftOut is set if it was decided that it is not applied.
 	leftOut bool
 	// obstacle is set if that is because of a row with its unique value.
 	obstacle *Obstacle
@@ -78,7 +80,7 @@ type op struct {
 
 func newApplier(s *Session, report *Report, known *Clashes) *applier {
 	a := &applier{
-		s: s, report: report, clashes: known, indexes: schema.Indexes{}, sizes: sizesFor(s.Target.Far),
+		s: s, report: report, clashes: known, indexes: schema.Indexes{}, sizes: sizesFor(s.Target.Far), uncommitted: map[string]bool{},
 		rule:    Rule{resolution: s.Target.Conflicts, LostOrigins: s.lostOrigins, TieWinners: s.tieWinners},
 		begin:   Statement{sql: "BEGIN"},
 		setup:   Statement{sql: "SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)"},
@@ -276,6 +278,7 @@ func (a *applier) fail(ctx context.Context, err error) error {
 // abort rolls back and corrects the progress, if the session has survived the error.
 func (a *applier) abort(ctx context.Context) error {
 	a.open, a.missed, a.pending = false, nil, topology.ConflictLog{}
+	clear(a.uncommitted)
 	if a.s.conn.IsClosed() {
 		return nil
 	}
@@ -295,6 +298,7 @@ func (a *applier) answer(o op, tag pgconn.CommandTag) error {
 		}
 		a.s.progress = o.lsn
 		a.report.Applied++
+		clear(a.uncommitted)
 		a.reportPending()
 	default:
 		a.tally(o, tag.RowsAffected())

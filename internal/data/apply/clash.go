@@ -183,7 +183,7 @@ func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) 
 		if err := a.save(ctx, o.Table, lost); err != nil {
 			return false, a.s.wrap(err)
 		}
-		o.over = nil
+		o.over, o.leftOut = nil, true
 		a.tally(o, 1) // the change counts as handled, although nothing was written
 		a.pending.Add(met)
 		if !deferred {

@@ -76,7 +76,7 @@ func (a *applier) ruled(o *op, row conflict.Version, rulings map[*op]Ruling) (co
 		ref.SetAside(o.Table.Binding, o.key)
 		o.leftOut = true
 		return conflict.Yields, r.Why, nil
-	case ref != nil && row.Stamp.Author != a.s.Target.Origin && ref.Aside(o.Table.Binding, o.key):
+	case ref != nil && row.Stamp.Author != a.s.Target.Origin && ref.Aside(o.Table.Binding, o.key) && !a.uncommitted[rowID(o.Table, o.key)]:
 		if o.leftOut = true; o.Kind == wal.MsgDelete || o.To != nil {
 			return conflict.Yields, conflict.Withdrawn, nil
 		}
@@ -84,6 +84,24 @@ func (a *applier) ruled(o *op, row conflict.Version, rulings map[*op]Ruling) (co
 	}
 	meeting, why := a.meets(o, row)
 	return meeting, why, nil
+}
+
+// noteAuthor records that a change has made the row with its key F's, because no commit timestamp shows that yet.
+func (a *applier) noteAuthor(o op, written int64) {
+	ref, key := a.clashes.Referee, o.key
+	if ref == nil || o.leftOut || o.Table.Whole {
+		return
+	}
+	if o.To != nil {
+		key = o.To
+	}
+	if written > 0 && o.Kind != wal.MsgDelete && ref.Aside(o.Table.Binding, key) {
+		a.uncommitted[rowID(o.Table, key)] = true
+	}
+}
+
+func rowID(b *Table, key keyset.Key) string {
+	return keyset.Key{b.Tab.Name.Schema, b.Tab.Name.Name, schema.Spelling(b.Key, key).Encode()}.Encode()
 }
 
 // statement returns what is sent for a change. One that is left out changes no row.

@@ -66,6 +66,7 @@ func (a *applier) tally(o op, written int64) {
 	case wal.MsgDelete:
 		t.Deletes++
 	}
+	a.noteAuthor(o, written)
 	if written == 0 || o.over != nil {
 		a.contest(o)
 	}
