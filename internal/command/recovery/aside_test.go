@@ -1,6 +1,7 @@
 package recovery_test
 
 import (
+	"fmt"
 	"testing"
 
 	"healer/internal/lab/localpg/pgtest"
@@ -19,6 +20,8 @@ func TestChangesReachTheirOwnRows(t *testing.T) {
 		run  func(*lab)
 	}{
 		{"deleted after a retry", deletedAfterARetry},
+		{"inserted meanwhile", func(l *lab) { insertedMeanwhile(l, 0) }},
+		{"inserted again and again", func(l *lab) { insertedMeanwhile(l, 4) }},
 	} {
 		if !t.Run(c.name, func(t *testing.T) {
 			l := &lab{Lab: shared.For(t), file: shared.file}
@@ -53,4 +56,31 @@ func deletedAfterARetry(l *lab) {
 		l.Errorf("the transaction was tried %s times on n2, want twice", got)
 	}
 	l.has("kv: (1,n2)", "log: (1,once)")
+}
+
+// insertedMeanwhile has clients of n2 commit orders while Healer inserts those of n1 with the same keys. Only the last
+// key is from the sequence, and needs a question.
+func insertedMeanwhile(l *lab, before int) {
+	backlog := []string{"n1: INSERT INTO kv VALUES (1, 'n1')", "n2: INSERT INTO kv VALUES (1, 'n2')"}
+	var commits []func()
+	want := "orders: (1,n2)(101,n1)"
+	for k := 201; k <= 200+before; k++ {
+		commits = append(commits, l.commitWhenAwaited("n2", fmt.Sprintf("INSERT INTO orders VALUES (%d, 'n2')", k)))
+		backlog = append(backlog, fmt.Sprintf("n1: INSERT INTO orders VALUES (%d, 'n1')", k))
+		want += fmt.Sprintf("(%d,n2)", k)
+	}
+	commits = append(commits, l.commitWhenAwaited("n2", "INSERT INTO orders (v) VALUES ('n2')"))
+	l.concurrently(append(backlog,
+		"n1: INSERT INTO orders VALUES (300, 'first'); DELETE FROM orders WHERE k = 300; INSERT INTO orders VALUES (300, 'second')",
+		"n1: INSERT INTO orders (v) VALUES ('n1'); INSERT INTO lines VALUES (1, 1)")...)
+	l.healer(1, "link heal --yes", "public.orders with (k)=(1)")
+	for _, wait := range commits {
+		wait()
+	}
+	if got := l.Text("n2", "SELECT count(*)::text FROM lines"); got != "0" {
+		l.Fatal("the order of n2 has got the line of n1's")
+	}
+	l.commit("n1: UPDATE orders SET k = 101 WHERE k = 1")
+	l.healer(0, "link heal --yes")
+	l.has(want+"(300,second)", "lines: (1,101)")
 }

@@ -74,6 +74,19 @@ func (l *lab) concurrently(all ...string) {
 	l.subscriptions("ENABLE")
 }
 
+// commitWhenAwaited runs SQL in a transaction that commits once another session waits for it. The result waits for that.
+func (l *lab) commitWhenAwaited(node, sql string) func() {
+	l.Helper()
+	client, err := l.Mesh.Node(node).Connect(l.Context())
+	l.Must(err)
+	l.Cleanup(func() { _ = client.Close(l.Context()) })
+	l.Must(client.PgConn().Exec(l.Context(), "BEGIN; "+sql).Close())
+	commit := client.PgConn().Exec(l.Context(), `DO $$BEGIN
+		WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP PERFORM pg_sleep(0.01); END LOOP;
+	END$$; COMMIT`)
+	return func() { l.Must(commit.Close()) }
+}
+
 func (l *lab) soonEverywhere(sql, want string) {
 	l.Helper()
 	pgtest.Eventually(l.T, time.Minute, sql, func() error {
@@ -204,15 +217,9 @@ func referencedValue(l *lab) {
 // childInOpenTransaction commits the first line of the losing order once Healer waits for it.
 func childInOpenTransaction(l *lab) {
 	l.concurrently("n1: INSERT INTO orders VALUES (1, 'a')", "n2: INSERT INTO orders VALUES (2, 'a')")
-	client, err := l.Mesh.Node("n1").Connect(l.Context())
-	l.Must(err)
-	defer client.Close(l.Context())
-	l.Must(client.PgConn().Exec(l.Context(), "BEGIN; INSERT INTO lines VALUES (1, 1)").Close())
-	commit := client.PgConn().Exec(l.Context(), `DO $$BEGIN
-		WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP PERFORM pg_sleep(0.01); END LOOP;
-	END$$; COMMIT`)
+	committed := l.commitWhenAwaited("n1", "INSERT INTO lines VALUES (1, 1)")
 	l.healer(1, "link heal --yes", "rows of public.lines", "on n1")
-	l.Must(commit.Close())
+	committed()
 	l.commit("n2: UPDATE orders SET v = 'b' WHERE k = 2")
 	l.healer(0, "link heal --yes")
 	l.healed(map[string]string{"orders": "1=a 2=b", "lines": "1=1"})

@@ -81,7 +81,7 @@ type op struct {
 func newApplier(s *Session, report *Report, known *Clashes) *applier {
 	a := &applier{
 		s: s, report: report, clashes: known, indexes: schema.Indexes{}, sizes: sizesFor(s.Target.Far), uncommitted: map[string]bool{},
-		rule:    Rule{resolution: s.Target.Conflicts, LostOrigins: s.lostOrigins, TieWinners: s.tieWinners},
+		rule:    Rule{resolution: s.Target.Conflicts, refereed: known.Referee != nil, LostOrigins: s.lostOrigins, TieWinners: s.tieWinners},
 		begin:   Statement{sql: "BEGIN"},
 		setup:   Statement{sql: "SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)"},
 		commit:  Statement{sql: "COMMIT"},
@@ -319,6 +319,9 @@ func (a *applier) explain(o op, err error) error {
 	}
 	if pg == nil || o.Table == nil || len(pg.Code) != 5 {
 		return a.s.wrap(fmt.Errorf("transaction %s: %w", o.lsn, err))
+	}
+	if a.clashes.unruled(o, pg) {
+		return ErrUnruled
 	}
 	if kind, was, ok := stopped(o, pg); ok {
 		return a.stop(o, kind, was)

@@ -174,7 +174,12 @@ func (s *Statement) over(kind wal.MsgKind, r Rule) string {
 	if s.guarded, s.stamped = true, kind != wal.MsgInsert; s.stamped {
 		n, plain = n+1, r.later(n)
 	}
-	return r.orStop("(" + plain + " OR t.xmin = $" + strconv.Itoa(n) + "::xid)")
+	xmin := "$" + strconv.Itoa(n) + "::xid"
+	condition := "(" + plain + " OR t.xmin = " + xmin + ")"
+	if r.refereed && kind == wal.MsgInsert {
+		condition = orUnruled(condition, xmin)
+	}
+	return r.orStop(condition)
 }
 
 // conditions joins conditions after a word.

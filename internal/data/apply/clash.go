@@ -85,6 +85,8 @@ type Clashes struct {
 	// resolved counts the clashes by table. screener is nil until a table is screened; see screen.go.
 	resolved map[topology.TableName]int
 	screener Screener
+	// restarts counts ErrUnruled by table.
+	restarts map[topology.TableName]int
 }
 
 // NewClashes is for the first pass.
@@ -92,6 +94,7 @@ func NewClashes() *Clashes {
 	return &Clashes{
 		Tables: map[topology.TableName]bool{}, Settled: map[string]bool{}, resolved: map[topology.TableName]int{},
 		Removed: func(*Change, keyset.Key) {}, Rejected: func(*Change, keyset.Key, keyset.Key, keyset.LostClash) {},
+		restarts: map[topology.TableName]int{},
 	}
 }
 
@@ -116,7 +119,7 @@ func (a *applier) applyAlone(ctx context.Context, c *Change, key keyset.Key) err
 	if err := a.meet(ctx, ops); err != nil {
 		return a.fail(ctx, err)
 	}
-	o := ops[0]
+	o := &ops[0]
 	if !a.open {
 		if err := exec("BEGIN"); err != nil {
 			return a.s.wrap(err)
@@ -125,18 +128,21 @@ func (a *applier) applyAlone(ctx context.Context, c *Change, key keyset.Key) err
 	}
 	for range maxClashes {
 		if err := exec("SAVEPOINT healer_row"); err != nil {
-			return a.fail(ctx, a.explain(o, err))
+			return a.fail(ctx, a.explain(*o, err))
 		}
 		var written int64
-		refused := a.send(ctx, withChecks([]op{o}), func(_ op, tag pgconn.CommandTag) error { written += tag.RowsAffected(); return nil })
+		refused := a.send(ctx, withChecks([]op{*o}), func(_ op, tag pgconn.CommandTag) error { written += tag.RowsAffected(); return nil })
 		if refused == nil {
 			if err := exec("RELEASE healer_row"); err != nil {
-				return a.fail(ctx, a.explain(o, err))
+				return a.fail(ctx, a.explain(*o, err))
 			}
-			a.tally(o, written)
+			a.tally(*o, written)
 			return a.classify(ctx)
 		}
-		done, err := a.resolveClash(ctx, c, o, refused)
+		done, err := a.resolveClash(ctx, c, *o, refused)
+		if errors.Is(err, ErrUnruled) {
+			err = a.meet(ctx, ops)
+		}
 		if err != nil {
 			return a.fail(ctx, err)
 		}
@@ -148,14 +154,17 @@ func (a *applier) applyAlone(ctx context.Context, c *Change, key keyset.Key) err
 }
 
 // resolveClash resolves a clash within the transaction: it deletes the other row, or
-// leaves out F's change and returns true. Any other error is returned.
+// leaves out F's change and returns true. Any other error is returned, ErrUnruled with the change rolled back.
 func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) (left bool, _ error) {
 	var refused *refusedError
-	if !errors.As(err, &refused) {
+	if !errors.As(err, &refused) && !errors.Is(err, ErrUnruled) {
 		return false, err
 	}
 	if rerr := a.s.conn.Exec(ctx, "ROLLBACK TO healer_row; RELEASE healer_row").Close(); rerr != nil {
 		return false, errors.Join(err, a.s.wrap(rerr))
+	}
+	if refused == nil {
+		return false, err
 	}
 	other := a.holder(ctx, o, refused.pg)
 	write := keyset.Stamp{At: o.At, Author: a.s.Target.Origin}

@@ -86,7 +86,7 @@ func (a *applier) ruled(o *op, row conflict.Version, rulings map[*op]Ruling) (co
 	return meeting, why, nil
 }
 
-// noteAuthor records that a change has made the row with its key F's, because no commit timestamp shows that yet.
+// noteAuthor records whose row has the key after a change. If it is F's, no commit timestamp shows that yet.
 func (a *applier) noteAuthor(o op, written int64) {
 	ref, key := a.clashes.Referee, o.key
 	if ref == nil || o.leftOut || o.Table.Whole {
@@ -95,7 +95,10 @@ func (a *applier) noteAuthor(o op, written int64) {
 	if o.To != nil {
 		key = o.To
 	}
-	if written > 0 && o.Kind != wal.MsgDelete && ref.Aside(o.Table.Binding, key) {
+	switch {
+	case written == 0 && o.Kind == wal.MsgInsert: // T's row has stayed, as when a client has updated it since the ruling
+		ref.SetAside(o.Table.Binding, key)
+	case written > 0 && o.Kind != wal.MsgDelete && ref.Aside(o.Table.Binding, key):
 		a.uncommitted[rowID(o.Table, key)] = true
 	}
 }

@@ -19,6 +19,8 @@ const (
 // there is no conflict; for the others see meet.go.
 type Rule struct {
 	resolution conflict.Resolution
+	// refereed is set if a Referee has to rule on each row that an INSERT meets.
+	refereed bool
 	// LostOrigins are the origins of F's own writes on T, TieWinners those of nodes that
 	// win against F when timestamps are equal.
 	LostOrigins, TieWinners []uint32

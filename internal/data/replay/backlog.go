@@ -78,6 +78,9 @@ func (l *ownLog) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *
 	} else if l.session.Progress() > l.applied {
 		l.backlog.Read = l.session.Progress()
 	}
+	if errors.Is(err, apply.ErrUnruled) {
+		return errAgain
+	}
 	c, clashed := errors.AsType[*apply.Clash](err)
 	if clashed && c.Duplicate() && !clashes.Tables[c.Op.Table.Tab.Name] {
 		clashes.Tables[c.Op.Table.Tab.Name] = true
