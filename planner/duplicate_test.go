@@ -34,6 +34,10 @@ func TestWhenDuplicatesAreSettled(t *testing.T) {
 		t.Fatalf("want one plan for both links: %+v", first)
 	}
 	id := first[0].Plan.ID
+	hold := func(w *planner.World) {
+		sub := &w.Observation.Nodes[0].Subscriptions[0]
+		sub.Enabled, sub.Progress, sub.Asked, sub.Takeover = false, 30, 31, topology.Takeover{Cause: topology.CauseDuplicateKey, From: 10}
+	}
 	for name, c := range map[string]struct {
 		change func(*planner.World)
 		want   string
@@ -49,6 +53,9 @@ func TestWhenDuplicatesAreSettled(t *testing.T) {
 		"rejoin":        {func(w *planner.World) { w.Lives[1].State = planner.StateReturning }, "no plan"},
 		"stuck rejoin":  {func(w *planner.World) { w.Lives[1].State, w.Now = planner.StateReturning, w.Now.Add(time.Minute) }, "runs"},
 		"old diagnosis": {func(w *planner.World) { w.Flows[0].Cause.LSN, w.Flows[1].Cause.LSN = 5, 5 }, "no plan"},
+		"held":          {hold, "runs"},
+		"held, paused":  {func(w *planner.World) { hold(w); w.Orders.Paused = []string{"n2"} }, "paused"},
+		"held, report":  {func(w *planner.World) { hold(w); w.Orders.Policy.HealLinks = false }, "no plan"},
 		"approved": {func(w *planner.World) {
 			w.Orders.Policy.Mode, w.Orders.Approved = planner.ModeAdvise, map[string][]string{id: {first[0].Plan.Shape()}}
 		}, "runs"},

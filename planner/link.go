@@ -53,6 +53,9 @@ func LinkTriggers(flows topology.Flows, obs topology.Observation, lost []string)
 // stoppedLink returns the link of a subscription and where it has stopped; false if it has not.
 func stoppedLink(flows topology.Flows, n topology.NodeState, sub topology.Subscription) (topology.Flow, topology.LSN, bool) {
 	f, _ := flows.Of(sub.Provider, n.Name)
+	if held(sub) && f.Cause.Kind == sub.Takeover.Cause {
+		return f, sub.Takeover.From, true
+	}
 	if sub.TakenOver() {
 		return topology.Flow{
 			Provider: sub.Provider, Subscriber: n.Name, Subscription: sub.Name, State: topology.FlowFailing, Since: f.Since,
@@ -64,12 +67,18 @@ func stoppedLink(flows topology.Flows, n topology.NodeState, sub topology.Subscr
 	return f, sub.Progress, f.State.Stopped() && !fenced && !passed
 }
 
-// linksBegun reports whether Healer has taken over one of the links.
+// held reports whether an attempt has ended at a question, and has left the link taken over. To go on needs the same
+// permission as to begin.
+func held(sub topology.Subscription) bool {
+	return sub.TakenOver() && sub.Undecided() && sub.Progress > sub.Takeover.From
+}
+
+// linksBegun reports whether Healer has taken over one of the links, and is not done with it for now.
 func linksBegun(links topology.Flows, obs topology.Observation) bool {
 	return slices.ContainsFunc(links, func(f topology.Flow) bool {
 		n, _ := obs.Node(f.Subscriber)
 		sub, _ := n.From(f.Provider)
-		return sub.TakenOver()
+		return sub.TakenOver() && !held(sub)
 	})
 }
 
@@ -147,7 +156,8 @@ func (w World) linkCases(acts bool) (out []Case) {
 		flows = slices.DeleteFunc(w.Flows.Stopped(), w.leftToNodePlan)
 	}
 	for _, t := range w.withMarked(LinkTriggers(flows, w.Observation, w.Lost())) {
-		if slices.ContainsFunc(t.Links, w.heldByRejoin) {
+		reported := !w.Orders.Policy.HealLinks && len(t.Links) > 0 && !linksBegun(t.Links, w.Observation)
+		if reported || slices.ContainsFunc(t.Links, w.heldByRejoin) {
 			continue
 		}
 		c := Case{Trigger: t}

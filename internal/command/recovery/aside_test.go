@@ -20,15 +20,16 @@ func TestChangesReachTheirOwnRows(t *testing.T) {
 		run  func(*lab)
 	}{
 		{"deleted after a retry", deletedAfterARetry},
-		{"inserted meanwhile", func(l *lab) { insertedMeanwhile(l, 0) }},
-		{"inserted again and again", func(l *lab) { insertedMeanwhile(l, 4) }},
+		{"inserted meanwhile", func(l *lab) { insertedMeanwhile(l, 1, 0) }},
+		{"inserted again and again", func(l *lab) { insertedMeanwhile(l, 2, 4) }},
+		{"second answer on the provider", func(l *lab) { twoQuestions(l, 3, "n1", "(3,n2)(903,n1)") }},
+		{"second answer on the subscriber", func(l *lab) { twoQuestions(l, 4, "n2", "(4,n1)(904,n2)") }},
 	} {
 		if !t.Run(c.name, func(t *testing.T) {
 			l := &lab{Lab: shared.For(t), file: shared.file}
-			l.Everywhere("ALTER SEQUENCE orders_k_seq RESTART; ALTER SEQUENCE invoices_k_seq RESTART")
 			c.run(l)
 			l.soonEverywhere("SELECT coalesce(string_agg(roname, ' '), '') FROM pg_replication_origin WHERE roname ~ '^healer:link'", "")
-			l.commit("n1: TRUNCATE kv, orders, invoices, lines")
+			l.commit("n1: DELETE FROM kv; DELETE FROM lines; DELETE FROM orders; DELETE FROM invoices")
 		}) {
 			return // its links may still be stopped
 		}
@@ -58,29 +59,53 @@ func deletedAfterARetry(l *lab) {
 	l.has("kv: (1,n2)", "log: (1,once)")
 }
 
+// numberNext has the sequences of all nodes give k next. Each case takes another, and none truncates: a key that
+// another row may have had before shows no shared number.
+func numberNext(l *lab, k int) {
+	l.Everywhere(fmt.Sprintf("ALTER SEQUENCE orders_k_seq RESTART %d; ALTER SEQUENCE invoices_k_seq RESTART %[1]d", k))
+}
+
 // insertedMeanwhile has clients of n2 commit orders while Healer inserts those of n1 with the same keys. Only the last
 // key is from the sequence, and needs a question.
-func insertedMeanwhile(l *lab, before int) {
+func insertedMeanwhile(l *lab, k, before int) {
+	numberNext(l, k)
 	backlog := []string{"n1: INSERT INTO kv VALUES (1, 'n1')", "n2: INSERT INTO kv VALUES (1, 'n2')"}
 	var commits []func()
-	want := "orders: (1,n2)(101,n1)"
-	for k := 201; k <= 200+before; k++ {
-		commits = append(commits, l.commitWhenAwaited("n2", fmt.Sprintf("INSERT INTO orders VALUES (%d, 'n2')", k)))
-		backlog = append(backlog, fmt.Sprintf("n1: INSERT INTO orders VALUES (%d, 'n1')", k))
-		want += fmt.Sprintf("(%d,n2)", k)
+	want := fmt.Sprintf("orders: (%d,n2)", k)
+	for other := 201; other <= 200+before; other++ {
+		commits = append(commits, l.commitWhenAwaited("n2", fmt.Sprintf("INSERT INTO orders VALUES (%d, 'n2')", other)))
+		backlog = append(backlog, fmt.Sprintf("n1: INSERT INTO orders VALUES (%d, 'n1')", other))
+		want += fmt.Sprintf("(%d,n2)", other)
 	}
 	commits = append(commits, l.commitWhenAwaited("n2", "INSERT INTO orders (v) VALUES ('n2')"))
 	l.concurrently(append(backlog,
 		"n1: INSERT INTO orders VALUES (300, 'first'); DELETE FROM orders WHERE k = 300; INSERT INTO orders VALUES (300, 'second')",
-		"n1: INSERT INTO orders (v) VALUES ('n1'); INSERT INTO lines VALUES (1, 1)")...)
-	l.healer(1, "link heal --yes", "public.orders with (k)=(1)")
+		"n1: INSERT INTO orders (v) VALUES ('n1'); INSERT INTO lines VALUES (1, currval('orders_k_seq'))")...)
+	l.healer(1, "link heal --yes", "different rows of public.orders")
 	for _, wait := range commits {
 		wait()
 	}
 	if got := l.Text("n2", "SELECT count(*)::text FROM lines"); got != "0" {
 		l.Fatal("the order of n2 has got the line of n1's")
 	}
-	l.commit("n1: UPDATE orders SET k = 101 WHERE k = 1")
+	l.commit("n1: UPDATE orders SET k = 900 WHERE k < 100")
 	l.healer(0, "link heal --yes")
-	l.has(want+"(300,second)", "lines: (1,101)")
+	l.has(want+"(300,second)(900,n1)", "lines: (1,900)")
+}
+
+// twoQuestions has the link from n1 to n2 get past one question and stop at the next, with the first answer still in its backlog.
+func twoQuestions(l *lab, k int, renumbers, invoices string) {
+	numberNext(l, k)
+	l.concurrently(
+		"n1: INSERT INTO orders (v) VALUES ('n1')", "n2: INSERT INTO orders (v) VALUES ('n2')",
+		"n1: INSERT INTO invoices (v) VALUES ('n1')", "n2: INSERT INTO invoices (v) VALUES ('n2')",
+	)
+	l.healer(1, "link heal --yes", "different rows of public.orders")
+	l.commit("n1: UPDATE orders SET k = k + 900")
+	l.healer(1, "link heal --yes", "different rows of public.invoices")
+	l.healer(0, "link heal --dry-run", "n1 -> n2 (duplicate_key): n2 already has a row of public.invoices")
+	l.healer(1, "link heal --yes", "different rows of public.invoices")
+	l.commit(renumbers + ": UPDATE invoices SET k = k + 900")
+	l.healer(0, "link heal --yes")
+	l.has(fmt.Sprintf("orders: (%d,n2)(%d,n1)", k, k+900), "invoices: "+invoices)
 }

@@ -48,6 +48,16 @@ func (l *Backlog) SetAside(b *wal.Binding, key keyset.Key) { l.born[l.hash(b, ke
 // Aside implements apply.Referee.
 func (l *Backlog) Aside(b *wal.Binding, key keyset.Key) bool { return l.born[l.hash(b, key)] }
 
+// SetsAside reports whether a backlog has a key that is set aside.
+func SetsAside(l *Backlog) bool {
+	for _, aside := range l.born {
+		if aside {
+			return true
+		}
+	}
+	return false
+}
+
 // Contest implements apply.Referee.
 func (l *Backlog) Contest(b *wal.Binding, key keyset.Key, deleted *keyset.Stamp) {
 	if row := l.contest(b, key, l.provider); deleted != nil {

@@ -37,6 +37,8 @@ func (m *Monitor) diagnose(ctx context.Context, obs topology.Observation, l link
 	switch {
 	case t.slotLost() && s.pulses > 1:
 		s.cause = slotCause(l, t.sighting)
+	case t.held():
+		s.cause = m.heldCause(ctx, obs, t.flow(l))
 	case overdue:
 		if !s.adopt(m.cause(ctx, obs, l, t, now), now, m.Patience) {
 			s.next = now.Add(m.Patience / 2)
@@ -77,6 +79,14 @@ func (m *Monitor) blocker(ctx context.Context, obs topology.Observation, f topol
 		return topology.Cause{}, false
 	}
 	return m.Blocker(ctx, obs, f)
+}
+
+// heldCause names the row of a question. Once that is answered, the link still waits for the next attempt.
+func (m *Monitor) heldCause(ctx context.Context, obs topology.Observation, f topology.Flow) topology.Cause {
+	if c, found := m.blocker(ctx, obs, f); found {
+		return c
+	}
+	return topology.Cause{Kind: topology.CauseDuplicateKey, Detail: "Healer has stopped it at a question", Remedy: "healer link heal"}
 }
 
 // cause finds out why a link has shown no work for too long.

@@ -130,7 +130,7 @@ func sight(from, to topology.NodeState) (sighting, bool) {
 	if i := slices.IndexFunc(from.Slots, func(slot topology.Slot) bool { return slot.Name == sub.Slot }); i >= 0 {
 		s.slot = from.Slots[i]
 	}
-	return s, from.Reachable && reads && !sub.Relayed() && (sub.Enabled || sub.Halted)
+	return s, from.Reachable && reads && !sub.Relayed() && (sub.Enabled || sub.Halted || s.held())
 }
 
 // observe updates the tracks, and returns the links that are judged, in order.

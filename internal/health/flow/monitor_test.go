@@ -144,6 +144,10 @@ func TestStandstills(t *testing.T) {
 		}, []string{"16 stalled no_route"}},
 		{"no worker is free", func(s *scene, _ int) { s.disconnect(); s.applier.NoRoom = true }, []string{"16 failing no_worker"}},
 		{"a duplicate needs no patience", func(s *scene, _ int) { s.disconnect(); s.failures, s.duplicate = 1, true }, []string{"1 failing duplicate_key"}},
+		{"a link that Healer keeps disabled at a question is stopped", func(s *scene, _ int) {
+			s.disconnect()
+			s.sub.Enabled, s.sub.Asked, s.sub.Takeover.Cause = false, 1, topology.CauseDuplicateKey
+		}, []string{"3 failing duplicate_key"}},
 		{"a large transaction fails at its end each time", func(s *scene, at int) {
 			s.sender.PID, s.sender.Wait = 10+at/6, waitsForSocket
 			s.applier = engine.Applier{PID: 50 + at/6, Open: true, Heard: fmt.Sprint(at)}

@@ -40,6 +40,11 @@ type sighting struct {
 
 func (s sighting) connected() bool { return s.slot.Active && s.sub.Worker != topology.WorkerNone }
 
+// held reports whether Healer keeps the subscription disabled at a question.
+func (s sighting) held() bool {
+	return s.sub.Takeover.Cause == topology.CauseDuplicateKey && s.sub.Undecided()
+}
+
 func (s sighting) slotLost() bool { return s.slot.Name == "" || s.slot.WALStatus == "lost" }
 
 // beat is a link as the pulses of its nodes show it.

@@ -43,11 +43,19 @@ type attempt struct {
 type takenLink struct {
 	engine.Pair
 	sub     topology.Subscription
+	mark    topology.Takeover
 	gap     replay.Gap
 	session *apply.Session
 	backlog *duplicate.Backlog
 	// stopped is what only a person can remove.
 	stopped error
+}
+
+// held reports whether the link stays taken over at its question. The rest of its backlog may change rows that were left
+// out. An apply worker would take the subscriber's rows for these, and so would an attempt that does not read the log from
+// the mark on. The mark of a migration is not kept, because healer link heal could not answer its question.
+func (l *takenLink) held() bool {
+	return Undecided(l.stopped) && l.mark.Cause == topology.CauseDuplicateKey && l.session.Progress() > l.mark.From && duplicate.SetsAside(l.backlog)
 }
 
 // Resolve applies the backlogs of the links, decides the duplicates in them, compares these rows on the nodes, and hands
@@ -72,8 +80,8 @@ func (r *Resolver) Resolve(ctx context.Context, links []Stopped, o Options) (exe
 	return s.result(), postgres.Wrap("", err)
 }
 
-// heal leaves the links taken over after an error that may pass. After any other they are handed back, and
-// stop again where a person has to act.
+// heal leaves the links taken over after an error that may pass. After any other they are handed back, unless
+// they are held, and stop again where a person has to act.
 func (s *attempt) heal(ctx context.Context, links []Stopped) error {
 	var refused error
 	for _, f := range links {
@@ -125,11 +133,10 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 	if l.gap.Tables, err = s.engine.Replayable(ctx, n.Name, l.sub); err != nil {
 		return err
 	}
-	mark, err := s.engine.TakeOver(ctx, n.Name, l.sub, s.options.cause())
-	if err != nil {
+	if l.mark, err = s.engine.TakeOver(ctx, n.Name, l.sub, s.options.cause()); err != nil {
 		return err
 	}
-	if !s.options.adopts(mark.Cause) {
+	if !s.options.adopts(l.mark.Cause) {
 		return topology.Faultf(topology.Conflict, "lock_held", "another plan heals the link from %s to %s", pair.From, pair.To)
 	}
 	conn, err := s.Session(ctx, n.Name)
@@ -141,7 +148,7 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 	if l.session, err = apply.NewSession(ctx, conn, target); err != nil {
 		return postgres.Wrap(n.Name, err)
 	}
-	l.backlog = s.duplicates.Backlog(pair.From, pair.To, mark.From)
+	l.backlog = s.duplicates.Backlog(pair.From, pair.To, l.mark.From)
 	s.links = append(s.links, l)
 	if !s.options.Migrated {
 		return nil
@@ -206,6 +213,9 @@ func (s *attempt) handBack(ctx context.Context) error {
 		if err := l.session.Leave(ctx); err != nil {
 			return postgres.Wrap(l.To, err)
 		}
+		if l.held() {
+			continue
+		}
 		if err := s.engine.HandBack(ctx, l.To, l.sub); err != nil {
 			return err
 		}
@@ -213,7 +223,7 @@ func (s *attempt) handBack(ctx context.Context) error {
 	return nil
 }
 
-// markAsked records whether a link is handed back with a question: it takes a while until its worker is found to fail again.
+// markAsked records whether a link stays stopped at a question: it takes a while until its worker is found to fail again.
 func (s *attempt) markAsked(ctx context.Context, l *takenLink) error {
 	var at topology.LSN
 	if Undecided(l.stopped) {

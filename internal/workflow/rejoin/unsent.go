@@ -33,6 +33,9 @@ func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, 
 		return out, err
 	case postgres.Is(err, "lock_held"):
 		return executor.Result{Evidence: "mark removed; the healing of links applies what " + p.Node + " had not sent"}, nil
+	case link.Undecided(err): // the attempt has handed the link back, if its subscription may apply the rest
+		out.Evidence = "mark removed; the rest of what " + p.Node + " had not sent waits for an answer: " + err.Error()
+		return out, nil
 	}
 	r.Log.Warn("the subscription applies what the returned node had not sent, and may overwrite newer rows until they are compared",
 		"node", reader, "subscription", sub.Name, "error", err)
