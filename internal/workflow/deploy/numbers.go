@@ -1,0 +1,81 @@
+package deploy
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"healer/executor"
+	"healer/internal/data/agreed"
+	"healer/internal/data/catalog"
+	"healer/internal/data/ddl"
+	"healer/internal/data/sequences"
+	"healer/topology"
+)
+
+// newSequences are those that the author has made, and that the lane gives to its node.
+func newSequences(l agreed.Lane) (out []*catalog.Object) {
+	old, made := map[catalog.ID]bool{}, map[catalog.ID]bool{}
+	for _, o := range l.Author.Was.Objects {
+		old[o.ID] = o.Kind == catalog.Sequence
+	}
+	for _, c := range at(l.Changes, ddl.Shape) {
+		if c.To != nil {
+			made[c.To.ID] = true
+		}
+	}
+	has := map[string]bool{}
+	for _, o := range l.Follower.Now.Objects {
+		if o.Kind == catalog.Sequence {
+			has[o.Key()] = true
+		}
+	}
+	for _, o := range l.Author.Now.Objects {
+		if o.Kind == catalog.Sequence && !old[o.ID] && (made[o.ID] || o.Has(catalog.OfIdentity) && !has[o.Key()]) {
+			out = append(out, o)
+		}
+	}
+	return out
+}
+
+func (r *Run) readShared(ctx context.Context, q *catalog.Object) (sequences.Shared, error) {
+	return sequences.ReadShared(ctx, r.Servers[r.Work.Author], topology.TableName{Schema: q.Within(catalog.Schema).Name, Name: q.Name}, len(r.Config.Nodes))
+}
+
+// reserve has the author's new sequences leave numbers for the others, before these get them. An author that has followed
+// another node first gets the values that it is to pass on.
+func (r *Run) reserve(ctx context.Context, author string) (executor.Result, error) {
+	if err := r.fill(ctx, author); err != nil {
+		return executor.Result{}, err
+	}
+	done := map[catalog.ID]bool{}
+	for _, l := range r.Work.Lanes {
+		for _, q := range newSequences(l) {
+			if done[q.ID] {
+				continue
+			}
+			done[q.ID] = true
+			shared, err := r.readShared(ctx, q)
+			if sql := shared.MakeRoom(); err == nil && sql != "" {
+				err = r.apart(ctx, author, ddl.Change{Owner: q.Owner(), SQL: []string{sql}})
+			}
+			if err != nil {
+				return executor.Result{}, err
+			}
+		}
+	}
+	return executor.Result{Evidence: fmt.Sprintf("%d new sequences", len(done))}, nil
+}
+
+// numbering gives the lane's new sequences numbers of the node's own.
+func (r *Run) numbering(ctx context.Context, l agreed.Lane) (out []ddl.Change, _ error) {
+	names := slices.Sorted(slices.Values(r.Config.Names()))
+	for _, q := range newSequences(l) {
+		shared, err := r.readShared(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, ddl.Change{Owner: q.Owner(), SQL: []string{shared.Beside(slices.Index(names, l.Node) - slices.Index(names, r.Work.Author))}})
+	}
+	return out, nil
+}
