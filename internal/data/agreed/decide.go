@@ -162,6 +162,12 @@ func (l Lane) Again(now *catalog.Snapshot) Lane {
 	return l
 }
 
+// First is the lane with the changes of ddl.First.
+func (l Lane) First() Lane {
+	l.Changes = l.allowed(ddl.First(l.Author, l.Follower))
+	return l
+}
+
 // order puts those authors last that have to follow another: what they have may be outdated. Before them come those that have
 // got a column's values from another, which knows more about them. Among equals the one comes first whose agreement is newest,
 // because a node that was away knows least.

@@ -79,13 +79,31 @@ func (p *planner) leftOver(m *match) string {
 }
 
 // isUrgentKey reports whether a new index identifies the rows of its table. Updates cannot be made or applied without
-// it, so it is built at once, unless its columns have yet to get their values.
+// it, so it is built at once, unless its columns have yet to get their values and the table loses no key.
 func (p *planner) isUrgentKey(m *match) bool {
-	if !m.is(catalog.Index, catalog.Constraint) || !m.isMade() || !m.up.is(catalog.Table) {
+	if !m.isMade() || !isKey(m, p.ofWant) {
 		return false
 	}
-	isKey := m.want.Settings[catalog.ReplicaIdentity] != "" || m.want.Facts[catalog.Variety] == "p" && m.up.want.Settings[catalog.ReplicaIdentity] == ""
-	return isKey && !slices.ContainsFunc(p.ofWant.needs(m), func(n *match) bool {
+	return p.droppedKey(m.up) != nil || !slices.ContainsFunc(p.ofWant.needs(m), func(n *match) bool {
 		return n.is(catalog.Column) && (n.was == nil || n.was.Has(isBegun)) && p.fill(n) == ""
 	})
+}
+
+// isKey reports whether an object is the replica identity of its table in a snapshot.
+func isKey(m *match, in index) bool {
+	o := in.pick(m)
+	if o == nil || !m.is(catalog.Index, catalog.Constraint) || !m.up.is(catalog.Table) {
+		return false
+	}
+	return o.Settings[catalog.ReplicaIdentity] != "" || o.Facts[catalog.Variety] == "p" && in.pick(m.up).Settings[catalog.ReplicaIdentity] == ""
+}
+
+// droppedKey returns the replica identity that a table loses on the follower; nil if there is none.
+func (p *planner) droppedKey(table *match) *match {
+	for _, m := range p.below[table] {
+		if (m.fate == remove || m.fate == rebuild) && isKey(m, p.ofHave) {
+			return m
+		}
+	}
+	return nil
 }

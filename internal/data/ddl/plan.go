@@ -52,6 +52,13 @@ type planner struct {
 }
 
 func newPlanner(author, follower Side, byName bool) *planner {
+	p := decided(author, follower, byName)
+	p.resolve()
+	return p
+}
+
+// decided returns a planner that has yet to resolve what follows from the fates of the objects.
+func decided(author, follower Side, byName bool) *planner {
 	p := &planner{
 		matching: matchAll(author, follower, byName), target: follower.Now,
 		below: map[*match][]*match{}, dependents: map[*match][]*match{}, partitions: map[*match][]*match{},
@@ -71,7 +78,6 @@ func newPlanner(author, follower Side, byName bool) *planner {
 	for _, m := range p.all {
 		decide(m)
 	}
-	p.resolve()
 	return p
 }
 

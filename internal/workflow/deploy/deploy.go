@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -52,6 +53,9 @@ type Run struct {
 	reached map[string]*catalog.Snapshot
 	// dropped has the nodes whose step remove is done.
 	dropped map[string]bool
+
+	// postponed is set if a node has got only a part of the stage Shape.
+	postponed atomic.Bool
 
 	sampling sync.Mutex
 	// sampled says which of the author's new columns are backfilled.

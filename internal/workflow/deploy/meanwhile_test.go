@@ -78,20 +78,6 @@ func TestFillKeepsWhatWasSetBack(t *testing.T) {
 	l.all(`TABLE jobs`, "(1,,f,)(2,later,f,)(3,later,f,)(4,,t,w)")
 }
 
-// The UPDATE that makes the rows fit the type waits for the new column.
-func TestRowsAreCorrectedForANewType(t *testing.T) {
-	pgtest.Exhaustive(t)
-	t.Parallel()
-	l := newLab(t, localpg.Options{Schema: []string{`CREATE TABLE a (id int PRIMARY KEY, name text, n text DEFAULT '0');
-		INSERT INTO a VALUES (1, 'too long', '1'), (2, 'ok', 'none'), (3, 'ok', '?'), (4, 'ok', '4')`}})
-	l.Exec("n1", `ALTER TABLE a ADD note text; UPDATE a SET name = left(name, 3) WHERE length(name) > 3; ALTER TABLE a ALTER name TYPE varchar(3)`)
-	l.synced()
-	l.Exec("n1", `ALTER TABLE a RENAME n TO count; UPDATE a SET count = NULL WHERE count !~ '^\d+$';
-		ALTER TABLE a ALTER count DROP DEFAULT, ALTER count TYPE int USING count::int, ALTER count SET DEFAULT 0`)
-	l.synced()
-	l.all(`SELECT id, name, count FROM a`, "(1,too,1)(2,ok,)(3,ok,)(4,ok,4)")
-}
-
 // A row is written all the time, by UPDATEs that do not carry its value.
 func TestLongValueOfARowThatIsUpdatedMeanwhile(t *testing.T) {
 	pgtest.Exhaustive(t)

@@ -37,8 +37,9 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 		}
 	}
 	err = r.reshape(ctx, l)
-	if rest := withoutRefused(l.Changes, err); rest != nil {
-		if l.Changes, err = rest, r.fill(ctx, node); err == nil {
+	if rest, ok := postponing(l, err); ok {
+		if l, err = rest, r.fill(ctx, node); err == nil {
+			r.postponed.Store(true)
 			err = r.reshape(ctx, l)
 		}
 	}
