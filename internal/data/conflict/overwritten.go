@@ -12,10 +12,16 @@ import (
 func (s Situation) Overwritten(write keyset.Stamp) bool {
 	doubtful := func(v Version) bool { return !v.known() || !write.After(v.Stamp) || !v.logs(v.Stamp.At) }
 	missed := func(v Version) bool {
-		return v.Inserted != s.Versions[0].Inserted || v.Log == nil || !slices.Contains(v.Log.Writers, write.Author)
+		return slices.ContainsFunc(s.Versions, v.missedInsertOf) || v.Log == nil || !slices.Contains(v.Log.Writers, write.Author)
 	}
 	return !slices.ContainsFunc(s.Versions, doubtful) && len(s.followers(write)) == 0 &&
 		(!slices.ContainsFunc(s.Versions, missed) || s.upserted(write))
+}
+
+// missedInsertOf reports whether the node's log lacks the INSERT that another has. The logs begin at different times, so
+// one that has none and begins after it has missed nothing.
+func (v Version) missedInsertOf(o Version) bool {
+	return o.Inserted.At != 0 && v.Inserted != o.Inserted && (v.Inserted.At != 0 || v.logs(o.Inserted.At))
 }
 
 // upserted reports whether several nodes have inserted the row before a write, and none has deleted it. The healing of

@@ -87,3 +87,29 @@ func TestOverwrittenUpserts(t *testing.T) {
 		}
 	}
 }
+
+// The histories of the nodes move independently, so that only some may still have the INSERT.
+func TestOverwrittenWritesOfAnOldRow(t *testing.T) {
+	t.Parallel()
+	inserted, a, b, last := stampOf("n1", 5), stampOf("n1", 10), stampOf("n2", 11), stampOf("n3", 12)
+	for name, c := range map[string]struct {
+		change   func(*Version)
+		restored bool
+	}{
+		"its log begins after the INSERT":  {func(*Version) {}, true},
+		"its log would have the INSERT":    {func(v *Version) { v.LogSince = 5 }, false},
+		"its log has another INSERT":       {func(v *Version) { v.Inserted, v.Reinserted = stampOf("n2", 7), true }, false},
+		"its log lacks the author's write": {func(v *Version) { v.Log.Writers = []string{"n1", "n2"} }, false},
+	} {
+		for short := range 3 {
+			s := holding(b, b, a)
+			for i := range s.Versions {
+				s.Versions[i].Inserted = inserted
+			}
+			s.Versions[short].Inserted, s.Versions[short].LogSince = keyset.Stamp{}, 6
+			if c.change(&s.Versions[short]); s.Overwritten(last) != c.restored {
+				t.Errorf("%s, %s: restored: %v", s.Names[short], name, !c.restored)
+			}
+		}
+	}
+}
