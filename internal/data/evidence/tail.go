@@ -55,11 +55,16 @@ type collector struct {
 // Tail reads the node's log from its beginning, and returns the changes of the wanted transactions, and of all that
 // Healer or a session outside the mesh has made. authors maps the names of origins to nodes.
 func (h *History) Tail(ctx context.Context, node string, authors map[string]string, values bool, wanted func(author string, at time.Time) bool) (Tail, error) {
+	c := &collector{Tail: Tail{Tables: map[topology.TableName]*TailTable{}}, wanted: wanted, values: values}
+	return h.readAnew(ctx, Node{Name: node, Authors: authors}, c)
+}
+
+// readAnew gives a collector the whole log.
+func (h *History) readAnew(ctx context.Context, n Node, c *collector) (Tail, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	c := &collector{Tail: Tail{Tables: map[topology.TableName]*TailTable{}}, wanted: wanted, values: values}
 	h.until, h.opened = 0, time.Now()
-	h.problem = h.readOn(ctx, Node{Name: node, Authors: authors}, c)
+	h.problem = h.readOn(ctx, n, c)
 	c.Since = h.since
 	return c.Tail, h.problem
 }

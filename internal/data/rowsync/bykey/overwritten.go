@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"healer/internal/data/conflict"
 	"healer/internal/data/evidence"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
-	"healer/internal/data/schema"
 )
 
 // Overwritten are rows of which a node's own write was overwritten there by an older UPDATE of another node.
@@ -27,7 +25,7 @@ func (o Overwritten) write(s *Suspect) keyset.Stamp {
 
 // RestoreOverwritten puts those of the writes on all peers that are the last of their rows, and that no peer has
 // any more: only their author's log has them. They must have reached all peers. It returns the rows that were repaired,
-// were refused, or have changed meanwhile.
+// were refused, or have changed meanwhile. If a log cannot be read, the rows are unsettled, and have that as their Problem.
 func RestoreOverwritten(ctx context.Context, peers []Peer, rows Overwritten, policy Policy) (out []Divergence, err error) {
 	v, err := Join(ctx, peers, keyset.New(), policy)
 	if err != nil {
@@ -49,10 +47,14 @@ func RestoreOverwritten(ctx context.Context, peers []Peer, rows Overwritten, pol
 	if err := v.ExamineFully(ctx, t, all); err != nil {
 		return nil, err
 	}
+	var unread error
+	for _, r := range t.On {
+		unread = errors.Join(unread, r.history.Problem())
+	}
 	var last []*Suspect
 	for _, s := range all {
-		if s.Dated == nil {
-			out = append(out, Divergence{Key: s.Key, State: RowUnsettled})
+		if s.Dated == nil || unread != nil {
+			out = append(out, Divergence{Key: s.Key, State: RowUnsettled, Problem: unread})
 		} else if v.Situation(s).Overwritten(rows.write(s)) {
 			last = append(last, s)
 		}
@@ -99,25 +101,32 @@ func (v *Verifier) restoreFromLog(ctx context.Context, t *Compared, author int, 
 	return out, err
 }
 
-// fromLog returns rulings with the values that were written. A large value that an UPDATE has left alone is not
-// in the log, and stays as the author's node has it.
+// fromLog returns rulings with the values that were written. A TOAST value that is older than the
+// log stays as the author's node has it.
 func (t *Compared) fromLog(ctx context.Context, author int, rows Overwritten, all []*Suspect) (rulings []*Ruling, err error) {
 	r := t.On[author]
-	logged, err := r.ownChanges(ctx, rows, all)
+	writes := make([]evidence.OwnWrite, len(all))
+	for i, s := range all {
+		writes[i] = evidence.OwnWrite{Key: s.Key, At: rows.write(s).At}
+	}
+	left, err := r.witness().Left(ctx, rows.Table, r.Key, writes)
 	if err != nil {
-		return nil, err
+		return nil, r.Wrap(err)
 	}
 	everywhere := make([]int, len(t.On))
 	for i := range everywhere {
 		everywhere[i] = i
 	}
-	for _, s := range all {
-		change := logged[schema.Spelling(r.Key, s.Key).ID()]
-		if change.Columns == nil || keyset.Micros(change.At) != rows.write(s).At {
+	for i, s := range all {
+		if left[i] == nil {
 			continue
 		}
+		given := &gate.Saved{}
+		for column, value := range left[i] {
+			given.Columns, given.Values = append(given.Columns, column), append(given.Values, value)
+		}
 		rulings = append(rulings, &Ruling{
-			Suspect: s, given: &gate.Saved{Columns: change.Columns, Values: change.Values},
+			Suspect: s, given: given,
 			Verdict: conflict.Verdict{Winner: len(t.On), By: rows.write(s), Reason: conflict.ByPolicy},
 		})
 	}
@@ -130,25 +139,4 @@ func (t *Compared) fromLog(ctx context.Context, author int, rows Overwritten, al
 		}
 		return nil
 	})
-}
-
-// ownChanges returns the last change of each row by the transactions that have made the writes, by the ID of its key.
-func (r *Replica) ownChanges(ctx context.Context, rows Overwritten, all []*Suspect) (map[string]evidence.TailChange, error) {
-	times := map[int64]bool{}
-	for _, s := range all {
-		times[rows.write(s).At] = true
-	}
-	tail, err := r.history.Tail(ctx, r.Node, r.Names, true, func(author string, at time.Time) bool { return author == r.Node && times[keyset.Micros(at)] })
-	if err != nil {
-		return nil, r.Wrap(err)
-	}
-	last := map[string]evidence.TailChange{}
-	if t := tail.Tables[rows.Table]; t != nil && !t.Unnamed && slices.Equal(t.KeyColumns, rows.KeyColumns) {
-		for _, c := range t.Changes {
-			if !c.Unsent {
-				last[schema.Spelling(r.Key, c.Key).ID()] = c
-			}
-		}
-	}
-	return last, nil
 }

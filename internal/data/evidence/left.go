@@ -1,0 +1,94 @@
+package evidence
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
+	"healer/internal/data/wal"
+	"healer/topology"
+)
+
+// OwnWrite names a row, and the commit timestamp of a transaction of the node's clients that has written it.
+type OwnWrite struct {
+	Key keyset.Key
+	At  int64
+}
+
+// Left reads the node's log from its beginning, and returns each row as the write has left it, by the names of the columns;
+// nil if the log lacks the write. A TOAST value that an UPDATE has left alone is that of an earlier change, and is missing if the
+// log has none since its column was last altered.
+func (n Node) Left(ctx context.Context, table topology.TableName, columns []schema.KeyColumn, writes []OwnWrite) ([]map[string][]byte, error) {
+	hash := newKeyHash(n.History.seed, columns)
+	f := followed{table: table, key: hash.names, rows: map[uint64]*followedRow{}}
+	for _, w := range writes {
+		f.rows[hash.of(w.Key)] = &followedRow{at: w.At}
+	}
+	if _, err := n.History.readAnew(ctx, n, &collector{wanted: func(string, time.Time) bool { return true }, sift: f.sift}); err != nil {
+		return nil, err
+	}
+	out := make([]map[string][]byte, len(writes))
+	for i, w := range writes {
+		out[i] = f.rows[hash.of(w.Key)].left
+	}
+	return out, nil
+}
+
+// followed are rows of a table whose values are followed through a log, by the hashes of their keys.
+type followed struct {
+	table topology.TableName
+	key   []string
+	rows  map[uint64]*followedRow
+}
+
+type followedRow struct {
+	// at is the time of the write, left the row after it.
+	at   int64
+	left map[string][]byte
+	// known has the values after the last change, as far as later ones may rely on them.
+	known map[string][]byte
+}
+
+// sift implements collector.sift, and has nothing collected.
+func (f followed) sift(r *reader, t *tableHistory, key keyset.Key, m *wal.Change) (keyset.Key, bool) {
+	switch {
+	case t.name != f.table:
+	case key == nil || !slices.Equal(t.key, f.key): // it may be any row
+		for _, row := range f.rows {
+			row.left, row.known = nil, nil
+		}
+	default:
+		if row := f.rows[t.binding.hash.of(key)]; row != nil {
+			row.change(t.binding.Binding, m.New, r.tx.at, !r.unsent && r.authors[r.tx.author] == r.node.Name)
+		}
+	}
+	return nil, false
+}
+
+// change takes the new version of the row; nil if its key is gone.
+func (row *followedRow) change(b *wal.Binding, version wal.Tuple, at int64, own bool) {
+	var values map[string][]byte
+	if version != nil {
+		values = map[string][]byte{}
+	}
+	for i, d := range version {
+		column := b.Rel.Columns[i]
+		if before, known := row.known[column.Name]; d.Kind == wal.DatumUnchanged && known {
+			values[column.Name] = before
+		} else if d.Kind != wal.DatumUnchanged && !column.Dropped {
+			values[column.Name] = bytes.Clone(d.Text)
+		}
+	}
+	if own && at == row.at {
+		row.left = maps.Clone(values)
+	}
+	maps.DeleteFunc(values, func(name string, _ []byte) bool { // the log does not show how a value was converted
+		column, _ := b.Tab.Column(name)
+		return at < column.Altered
+	})
+	row.known = values
+}
