@@ -22,6 +22,8 @@ const (
 	mostRemembered, mostContested = 200_000, 100_000
 	// crossedFor is how long further writes of a crossed row count as crossed: they may carry on what was lost.
 	crossedFor = 5 * time.Minute
+	// mostUnread is for how many rounds an overwritten write waits for a history that cannot be read.
+	mostUnread = 60
 )
 
 // contests finds in a node's log the rows that several nodes write. It is safe for concurrent use.
@@ -58,6 +60,8 @@ type contest struct {
 	crossed, unsettled bool
 	// overwritten is the commit timestamp of the node's own write, if an older UPDATE has replaced it and none has followed.
 	overwritten int64
+	// unread is in how many rounds in succession that write was not put back because a history could not be read.
+	unread int
 	// inPart is set if it was compared on some of the nodes, and has not changed since.
 	inPart bool
 }
@@ -69,6 +73,8 @@ func (c contest) owed() bool { return c.crossed || c.unsettled }
 type contested struct {
 	bykey.RowSet
 	overwritten map[string]int64
+	// unread has contest.unread for these writes.
+	unread map[string]int
 }
 
 func newContests(node string) *contests {
@@ -117,6 +123,9 @@ func (c *contests) reader(authors map[string]string) func(bykey.Logged) {
 func (c *contests) note(l bykey.Logged, by keyset.Stamp, unsent bool) {
 	id := c.hash(l)
 	last, known := c.last(id)
+	if at := c.overwritten(l); at > last.At { // it may wait for longer than writes are remembered
+		last, known = lastWrite{keyset.Stamp{At: at, Author: c.node}, true}, true
+	}
 	own := by.Author == c.node && !unsent
 	older := known && by.At < last.At && !own && by.Author != "" && by.Author != last.Author
 	switch {
@@ -165,6 +174,14 @@ func (c *contests) last(id uint64) (lastWrite, bool) {
 	return lastWrite{}, false
 }
 
+// overwritten returns contest.overwritten for the row of a change.
+func (c *contests) overwritten(l bykey.Logged) int64 {
+	if t := c.tables[l.Table]; t != nil {
+		return t.rows[string(l.Key)].overwritten
+	}
+	return 0
+}
+
 // change changes what is known of a contested row. One that is not yet is added if that is wanted and there is room;
 // otherwise it is compared with the other written rows.
 func (c *contests) change(table topology.TableName, columns []string, key []byte, add bool, how func(*contest)) {
@@ -199,6 +216,21 @@ func (c *contests) again(set bykey.RowSet, key keyset.Key, how bykey.Wrote, over
 	c.change(set.Table, set.KeyColumns, []byte(key.ID()), true, func(row *contest) {
 		row.unsettled, row.crossed, row.overwritten = true, row.crossed || how.Crossed, max(row.overwritten, overwritten)
 	})
+}
+
+// postpone has the overwritten write of a row that was taken come in the next round, because a history could not be read.
+// It returns false if that was so too often.
+func (c *contests) postpone(rows contested, key keyset.Key) bool {
+	id := key.ID()
+	unread := rows.unread[id] + 1
+	if unread >= mostUnread {
+		return false
+	}
+	c.again(rows.RowSet, key, bykey.Wrote{}, rows.overwritten[id])
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.change(rows.Table, rows.KeyColumns, []byte(id), false, func(row *contest) { row.unread = unread })
+	return true
 }
 
 // waiting is how many rows there are to take.
@@ -242,7 +274,7 @@ func (c *contests) pick(most int, choose func(*contest) (picked, stays bool)) (o
 }
 
 func (t *contestedTable) pick(name topology.TableName, most int, choose func(*contest) (picked, stays bool)) contested {
-	out := contested{bykey.RowSet{Table: name, KeyColumns: t.columns}, map[string]int64{}}
+	out := contested{bykey.RowSet{Table: name, KeyColumns: t.columns}, map[string]int64{}, map[string]int{}}
 	for id, row := range t.rows {
 		if len(out.Keys) == most {
 			break
@@ -256,7 +288,7 @@ func (t *contestedTable) pick(name topology.TableName, most int, choose func(*co
 		}
 		out.Keys, out.Wrote = append(out.Keys, keyset.DecodeKey(id)), append(out.Wrote, bykey.Wrote{Crossed: row.crossed})
 		if row.overwritten != 0 {
-			out.overwritten[id] = row.overwritten
+			out.overwritten[id], out.unread[id] = row.overwritten, row.unread
 		}
 	}
 	return out

@@ -21,44 +21,50 @@ import (
 // logOfN1 gives n1's contests the changes of a row, each as kind, author and time: "u2@5" is an UPDATE by n2, "r2@5" its
 // repair. A "|" is a round that has passed.
 func logOfN1(c *contests, table, key, changes string) {
-	read := c.reader(map[string]string{"from_n2": "n2", "from_n3": "n3"})
+	read := c.reader(map[string]string{"n2": "n2", "n3": "n3"})
 	for _, change := range strings.Fields(changes) {
 		if change == "|" {
 			c.age()
 			continue
 		}
-		at, _ := strconv.ParseInt(change[3:], 10, 64)
-		l := bykey.Logged{Table: simTable(table), KeyColumns: []string{"id"}, Key: []byte(keyset.Key{key}.ID()), Tx: wal.Transaction{Time: at}}
-		l.Kind = map[byte]wal.MsgKind{'i': wal.MsgInsert, 'u': wal.MsgUpdate, 'r': wal.MsgUpdate, 'd': wal.MsgDelete}[change[0]]
-		if change[0] == 'r' {
-			l.Tx.Origin = db.RepairPrefix + "n" + change[1:2]
-		} else if change[1] != '1' {
-			l.Tx.Origin = "from_n" + change[1:2]
-		}
-		read(l)
+		read(logged(table, key, change))
 	}
+}
+
+func logged(table, key, change string) bykey.Logged {
+	at, _ := strconv.ParseInt(change[3:], 10, 64)
+	l := bykey.Logged{Table: simTable(table), KeyColumns: []string{"id"}, Key: []byte(keyset.Key{key}.ID()), Tx: wal.Transaction{Time: at}}
+	l.Kind = map[byte]wal.MsgKind{'i': wal.MsgInsert, 'u': wal.MsgUpdate, 'r': wal.MsgUpdate, 'd': wal.MsgDelete}[change[0]]
+	if change[0] == 'r' {
+		l.Tx.Origin = db.RepairPrefix + "n" + change[1:2]
+	} else if change[1] != '1' {
+		l.Tx.Origin = "n" + change[1:2]
+	}
+	return l
 }
 
 func TestContestsInALog(t *testing.T) {
 	t.Parallel()
 	for changes, want := range map[string]string{
-		"u1@1 u1@2":           "",
-		"u2@1 u3@2":           "",
-		"u2@2 u2@1":           "",
-		"u1@1 | | | u2@2":     "",
-		"u2@1 u1@2":           "several",
-		"u2@9 u1@2":           "several",
-		"u1@1 u2@2":           "several",
-		"u3@2 u2@1":           "crossed",
-		"u1@2 u2@1":           "crossed, 2 overwritten, 1 conflicts",
-		"u1@2 | | u2@1":       "crossed, 2 overwritten, 1 conflicts",
-		"u1@3 u2@2 u3@1 r2@2": "crossed, 3 overwritten, 2 conflicts",
-		"u1@2 u2@1 r1@2":      "crossed, 1 conflicts",
-		"u1@2 u2@1 u3@3":      "crossed, 1 conflicts",
-		"u1@3 d2@1 i2@2":      "crossed, 2 conflicts",
-		"u1@4 d2@1 i2@2 u2@3": "crossed, 3 conflicts",
-		"i1@2 u2@1":           "crossed, 2 overwritten, 1 conflicts",
-		"d1@3 i2@1 u2@2":      "crossed, 2 conflicts",
+		"u1@1 u1@2":            "",
+		"u2@1 u3@2":            "",
+		"u2@2 u2@1":            "",
+		"u1@1 | | | u2@2":      "",
+		"u2@1 u1@2":            "several",
+		"u2@9 u1@2":            "several",
+		"u1@1 u2@2":            "several",
+		"u3@2 u2@1":            "crossed",
+		"u1@2 u2@1":            "crossed, 2 overwritten, 1 conflicts",
+		"u1@2 | | u2@1":        "crossed, 2 overwritten, 1 conflicts",
+		"u1@3 u2@2 u3@1 r2@2":  "crossed, 3 overwritten, 2 conflicts",
+		"u1@3 u3@1 | | | r2@2": "crossed, 3 overwritten, 1 conflicts",
+		"u1@3 u3@1 | | | u2@4": "crossed, 1 conflicts",
+		"u1@2 u2@1 r1@2":       "crossed, 1 conflicts",
+		"u1@2 u2@1 u3@3":       "crossed, 1 conflicts",
+		"u1@3 d2@1 i2@2":       "crossed, 2 conflicts",
+		"u1@4 d2@1 i2@2 u2@3":  "crossed, 3 conflicts",
+		"i1@2 u2@1":            "crossed, 2 overwritten, 1 conflicts",
+		"d1@3 i2@1 u2@2":       "crossed, 2 conflicts",
 	} {
 		c := newContests("n1")
 		logOfN1(c, "t", "a", changes)

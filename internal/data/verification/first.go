@@ -70,7 +70,11 @@ func (v *Verifier) restoreRows(ctx context.Context, on sessions, rows contested)
 	for _, d := range found {
 		switch d.State {
 		case bykey.RowUnsettled:
-			v.contests.again(set, d.Key, bykey.Wrote{}, rows.overwritten[d.Key.ID()])
+			if d.Problem == nil {
+				v.contests.again(set, d.Key, bykey.Wrote{}, rows.overwritten[d.Key.ID()])
+			} else if !v.contests.postpone(rows, d.Key) {
+				v.o.Log.Warn("the last write of a row cannot be put back", "table", set.Table, "key", d.Key, "error", d.Problem)
+			}
 		case bykey.RowDiffers:
 			v.contests.again(set, d.Key, bykey.Wrote{}, 0) // some nodes may have taken it
 			v.o.Log.Warn("the last write of a row cannot be put back", "table", set.Table, "key", d.Key, "error", d.Problem)

@@ -73,9 +73,14 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 // not due yet may not have reached the others behind the barrier.
 func (v *Verifier) next(ctx context.Context) error {
 	now, err := v.readOn(ctx)
-	if err == nil && (!v.unfinished || v.writes.Due() == 0) {
+	switch {
+	case err != nil:
+	case v.unfinished && v.writes.Due() > 0:
+		v.cut.exposed = false
+	default:
 		v.writes.Cut()
 		v.cut = now
+		v.cut.exposed = v.writes.Due() > 0
 	}
 	return err
 }
@@ -153,7 +158,7 @@ func (v *Verifier) open(ctx context.Context, obs topology.Observation) error {
 	if err != nil {
 		return err
 	}
-	v.writes, v.cut, v.unfinished, v.undecodable = writes, cut{}, false, false
+	v.writes, v.cut, v.compared, v.unfinished, v.undecodable = writes, cut{}, begins, false, false
 	if from != 0 && begins > from {
 		why = "what the node wrote meanwhile is not in its log any more"
 	}
@@ -200,13 +205,20 @@ func (v *Verifier) hangUp() {
 	}
 }
 
-// passed notes that everything was compared that the node had written up to the cut.
+// passed notes that everything was compared that the node had written up to the cut. The writes of an exposed one are read again
+// after a restart, or nothing would show that the changes which follow them in the log are older.
 func (v *Verifier) passed(obs topology.Observation) {
 	v.contests.age()
 	n, _ := obs.Node(v.o.Node)
 	differing, _ := v.o.Ledger.Rows()
+	place, owed := v.cut.end, v.contests.owed()
+	if v.cut.exposed && !v.stale { // a new publication cannot decode what is older than itself
+		place = v.compared
+	}
+	v.compared = v.cut.end
 	v.save(func(s *Saved) {
-		s.SystemID, s.Timeline, s.Place, s.Until, s.Differing = n.Identity.SystemID, n.Identity.Timeline, v.cut.end, v.cut.at.UTC(), differing
+		s.SystemID, s.Timeline, s.Place, s.Until = n.Identity.SystemID, n.Identity.Timeline, place, v.cut.at.UTC()
+		s.Differing, s.Owed = differing, owed
 	})
 	v.mu.Lock()
 	defer v.mu.Unlock()

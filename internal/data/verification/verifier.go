@@ -49,11 +49,13 @@ type Saved struct {
 	// SystemID and Timeline are those of the log that Place is in.
 	SystemID uint64 `json:"system_id,string"`
 	Timeline uint32 `json:"timeline"`
-	// Place is the position of the node's log up to which everything was compared, Until the time.
+	// Place is the position from which the node's log has to be read again, Until the time up to which everything was compared.
 	Place topology.LSN `json:"place"`
 	Until time.Time    `json:"until"`
 	// Differing are the rows that differ.
 	Differing []Difference `json:"differing,omitempty"`
+	// Owed are the contested rows that are still to be settled, such as during a pause.
+	Owed []OwedRow `json:"owed,omitempty"`
 	// Tables are those that were not left out: what another one has was written before anybody looked.
 	Tables []string `json:"tables"`
 	// Storages are how the node's tables were stored at the last look.
@@ -110,6 +112,8 @@ type Verifier struct {
 	undecodable bool
 	// cut is how far what is being compared reaches.
 	cut cut
+	// compared is the end of the last cut that has passed.
+	compared topology.LSN
 	// unfinished is set while the rows up to there take more than a round.
 	unfinished bool
 	replicated replicated
@@ -130,6 +134,9 @@ type Verifier struct {
 type cut struct {
 	end topology.LSN
 	at  time.Time
+	// exposed is set if the node has written rows, and the log was not read since their barrier: it may yet show that older
+	// writes have replaced them.
+	exposed bool
 }
 
 // New returns a Verifier that does nothing until Run.
@@ -140,10 +147,12 @@ func New(o Options) *Verifier {
 	if o.RowsPerSecond <= 0 {
 		o.RowsPerSecond = defaultRate
 	}
-	return &Verifier{
+	v := &Verifier{
 		o: o, saved: o.Saved, contests: newContests(o.Node), doubted: map[topology.TableName]time.Time{},
 		state: State{Until: o.Saved.Until, Left: map[topology.TableName]string{}},
 	}
+	v.contests.inherit(o.Saved.Owed)
+	return v
 }
 
 // Run compares until ctx ends.
