@@ -191,7 +191,7 @@ func (r relayer) goOn(e ends) (RelayedLink, bool) {
 	via, _ := r.Observation.Node(sub.Takeover.Via)
 	via.Name = sub.Takeover.Via // it may have been dropped from the cluster
 	l, in := r.through(e, via)
-	if slices.ContainsFunc(via.Subscriptions, func(s topology.Subscription) bool { return s.TakenOver() && !s.Relayed() }) {
+	if slices.ContainsFunc(via.Subscriptions, func(s topology.Subscription) bool { return s.TakenOver() && !s.Relayed() && !held(s) }) {
 		return l, false // that link is healed first
 	}
 	l.From = sub.Takeover.From

@@ -96,6 +96,15 @@ func TestRelaying(t *testing.T) {
 		"turned off meanwhile": {func(m *cutMesh) { m.relayed(0); m.Orders.Policy.HealLinks = false }, last},
 		"n1 is lost":           {func(m *cutMesh) { m.relayed(3); m.Lives[0].State = planner.StateFailed }, ""},
 		"n1 went back":         {func(m *cutMesh) { m.relayed(3); m.node(2).Bars = []topology.Bar{{Node: "n1"}} }, ""},
+		"a link of n2 is being healed": {func(m *cutMesh) {
+			m.relayed(0)
+			m.node(2).Subscriptions[1].Takeover = topology.Takeover{Cause: topology.CauseDuplicateKey, From: 40}
+		}, ""},
+		"a link of n2 waits for an answer": {func(m *cutMesh) {
+			m.relayed(0)
+			sub := &m.node(2).Subscriptions[1]
+			sub.Takeover, sub.Asked = topology.Takeover{Cause: topology.CauseDuplicateKey, From: 40}, 55
+		}, round},
 		"a clone is left": {func(m *cutMesh) {
 			m.Flows, m.node(2).Slots = nil, append(m.node(2).Slots, topology.Slot{Kind: topology.SlotClone, To: "n3", Origin: "n1"})
 		}, "remove"},
