@@ -165,7 +165,7 @@ func outdated(v duplicate.Verdict, node, saved, xmin string) bool {
 func stillReferenced(t *table, v duplicate.Verdict, loser [][]byte) error {
 	now, _ := duplicate.Referenced(t.Incoming, v.Columns, integrity.RowOf(t.stored, loser[2:]), v.Rows[1].Values) // the review meets the same error
 	for name, values := range now {
-		if marked, known := v.Referenced[name]; !known || marked[0] != values[0] {
+		if marked, known := v.Referenced[name]; known && marked[0] != values[0] {
 			return errChanged
 		}
 	}
