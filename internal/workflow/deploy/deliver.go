@@ -26,9 +26,6 @@ const (
 
 func (r *Run) catchUp(ctx context.Context, _ string) (executor.Result, error) {
 	applied, err := r.deliver(ctx, false)
-	if r.postponed.Load() && (err == nil || topology.ClassOf(err) == topology.Permanent) { // later changes may need what is left
-		err = topology.Faultf(topology.Conflict, "schema_changed", "rows had to arrive before a part of the deployment, and the next plan goes on with that")
-	}
 	return executor.Result{
 		Evidence: fmt.Sprintf("%d transactions were applied in place of the subscriptions", applied), Figures: map[string]int64{executor.FigureTransactions: applied},
 	}, err

@@ -54,7 +54,7 @@ type Run struct {
 	// dropped has the nodes whose step remove is done.
 	dropped map[string]bool
 
-	// postponed is set if a node has got only a part of the stage Shape.
+	// postponed is set if a node has done without a type or a key of the stage Shape.
 	postponed atomic.Bool
 
 	sampling sync.Mutex
@@ -77,7 +77,7 @@ func (r *Run) Handlers() map[planner.StepKind]executor.Handler {
 		planner.StepValues: r.values, planner.StepBuild: r.build, planner.StepRemove: r.drop, planner.StepRelease: r.release,
 	} {
 		all[kind] = r.nodes.WithSaved(func(ctx context.Context, _ planner.Plan, s planner.Step) (executor.Result, error) {
-			res, err := do(ctx, s.Node)
+			res, err := r.unlessPostponed(ctx, s, do)
 			if err != nil && ctx.Err() == nil && topology.ClassOf(err) != topology.Conflict {
 				if overtaken := r.overtaken(ctx); overtaken != nil {
 					return res, overtaken

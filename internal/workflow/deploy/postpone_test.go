@@ -76,3 +76,14 @@ func TestOldKeyStaysUntilTheNewOneIsMade(t *testing.T) {
 	l.fails("contains null values")
 	l.Exec("n2", `UPDATE a SET v = 'n2' WHERE id = 1`)
 }
+
+func TestNewTableIsFilledAlthoughATypeIsRefused(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{})
+	l.Silently("n2", `INSERT INTO t VALUES (1, 'too long')`)
+	l.Exec("n1", `ALTER TABLE t ALTER v TYPE varchar(3); CREATE TABLE fresh (id int PRIMARY KEY); INSERT INTO fresh VALUES (1)`)
+	l.fails("value too long")
+	l.Exec("n2", `INSERT INTO fresh VALUES (2)`)
+	l.all(`TABLE fresh`, "(1)(2)")
+}

@@ -37,9 +37,8 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 		}
 	}
 	err = r.reshape(ctx, l)
-	if rest, ok := postponing(l, err); ok {
+	if rest, ok := r.postponing(l, err); ok {
 		if l, err = rest, r.fill(ctx, node); err == nil {
-			r.postponed.Store(true)
 			err = r.reshape(ctx, l)
 		}
 	}
