@@ -191,7 +191,7 @@ func (r *round) take(c *integrity.Constraint, found []integrity.Offender, err er
 
 func (r *round) owe(c *integrity.Constraint) {
 	if s := r.sweeps.of[c.OID]; s != nil {
-		s.owed = true
+		s.owed, s.thorough = true, false
 	}
 }
 
@@ -201,7 +201,7 @@ func (r *round) sweep(ctx context.Context) {
 		c, began := r.due[0], time.Now()
 		s := r.sweeps.of[c.OID]
 		if s.page == 0 {
-			s.owed, s.was, s.began = false, s.now, began
+			s.owed, s.thorough, s.was, s.began = false, true, s.now, began
 		}
 		found, next, err := c.Scan(ctx, r.conn, s.page, mostRows+1)
 		s.served, r.sweeps.credit, r.due = began, r.sweeps.credit-time.Since(began), r.due[1:]
@@ -240,7 +240,7 @@ func (r *round) forget() {
 	r.breaches = slices.DeleteFunc(r.breaches, func(b integrity.Breach) bool {
 		c := r.constraints[slices.IndexFunc(r.constraints, b.Of)]
 		s := r.sweeps.of[c.OID]
-		return len(b.Rows) == 0 && (!b.More || !c.Valid || s == nil || !s.due())
+		return len(b.Rows) == 0 && (!b.More || !c.Valid || s == nil || s.exhausted())
 	})
 }
 

@@ -42,11 +42,16 @@ type sweep struct {
 	// owed is set if another one has to begin; page is where the one under way goes on, or 0.
 	owed bool
 	page int64
+	// thorough is set from the beginning of one until something shows that it may overlook rows that were there by then.
+	thorough bool
 	// served is when the last part was read, or tried.
 	served time.Time
 }
 
 func (s *sweep) due() bool { return s.owed || s.page > 0 }
+
+// exhausted reports whether the last one has ended, and has overlooked nothing. Later writes may call for another.
+func (s *sweep) exhausted() bool { return s.thorough && s.page == 0 }
 
 // sweeps decides which tables are read, and when. It reads no clock and no server.
 type sweeps struct {

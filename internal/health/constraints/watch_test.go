@@ -35,6 +35,8 @@ type rig struct {
 	// barriers counts those that the watch has begun. held, if it is set, is called at each.
 	barriers atomic.Int64
 	held     atomic.Pointer[func(n int64)]
+	// between, if it is set, is called by the watch after each round.
+	between atomic.Pointer[func()]
 }
 
 func newRig(t *testing.T) *rig {
@@ -75,7 +77,12 @@ func (r *rig) start(followed bool) (_ *constraints.Watch, stop func()) {
 		Replicated: func(ctx context.Context) ([]topology.TableName, error) { return r.engine.Received(ctx, "n1") },
 		Followed:   func(topology.TableName) bool { return followed },
 		Saved:      r.saved, Save: func(now []integrity.Breach) { r.saved = now },
-		Report: func(found []topology.Finding) { r.said <- fmt.Sprint(found) },
+		Report: func(found []topology.Finding) {
+			if between := r.between.Load(); between != nil {
+				(*between)()
+			}
+			r.said <- fmt.Sprint(found)
+		},
 	})
 	var running sync.WaitGroup
 	running.Go(func() { w.Run(ctx) })
@@ -135,6 +142,35 @@ func TestOrphansAreReportedUntilTheyAreMended(t *testing.T) {
 	r.race(2, 1)
 	w.Written(bykey.RowSet{Table: topology.TableName{Schema: "public", Name: "users"}, KeyColumns: []string{"id"}, Keys: []keyset.Key{{"2"}}})
 	r.says("(id)=(201) with (who)=(2)")
+}
+
+// A sweep takes several rounds, and in each a parent is deleted: so another sweep is always due.
+func TestABreachEndsOnABusyTable(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	r := newRig(t)
+	r.Exec("n1", `ALTER TABLE orders SET (fillfactor = 10); INSERT INTO orders SELECT -i, 2 FROM generate_series(1, 50000) i; INSERT INTO users VALUES (3)`)
+	r.CaughtUp()
+	r.race(1, 30)
+	w, _ := r.start(false)
+	r.says("and more")
+	r.between.Store(new(func() {
+		const write = `INSERT INTO users VALUES (9); DELETE FROM users WHERE id = 9; SELECT pg_stat_force_next_flush()`
+		if err := r.Mesh.Exec(r.Context(), "n1", write); err != nil && r.Context().Err() == nil {
+			r.Error(err)
+		}
+		w.SpendCredit()
+	}))
+	r.Exec("n1", `DELETE FROM orders WHERE id BETWEEN 101 AND 129`)
+	for said := ""; !strings.Contains(said, "(id)=(130)"); {
+		if said = r.says("["); said == "[]" {
+			t.Fatal("the finding has ended with an orphan left")
+		}
+	}
+	r.race(3, 30)
+	r.says("and more")
+	r.Exec("n1", `DELETE FROM orders WHERE id > 0`)
+	r.says("[]")
 }
 
 // The first two barriers precede the search, and the third the confirmation.
