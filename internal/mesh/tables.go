@@ -31,6 +31,11 @@ type Table struct {
 // Partial reports whether the table's rows may differ on purpose.
 func (t Table) Partial() bool { return t.Columns != nil || len(t.Filters)+len(t.Omits) > 0 }
 
+// OmitsRows reports whether more than TRUNCATE is among a table's Omits, so that everyday writes make its rows differ.
+func OmitsRows(omits []string) bool {
+	return slices.ContainsFunc(omits, func(omitted string) bool { return omitted != "TRUNCATE" })
+}
+
 // Missing returns the directions between its nodes in which the table is not replicated.
 func (t Table) Missing() (out []engine.Pair) {
 	for _, from := range t.Nodes {

@@ -7,6 +7,7 @@ import (
 
 	"healer/internal/data/repairs/permit"
 	"healer/internal/data/rowsync"
+	"healer/internal/mesh"
 	"healer/topology"
 )
 
@@ -20,13 +21,14 @@ type Once struct {
 	replicated replicated
 }
 
-// Compare returns how many rows of the table differ afterwards: none if they may differ on purpose.
+// Compare returns how many rows of the table differ afterwards: none if everyday writes make them differ on purpose. A table
+// with a row filter is compared within it. Neither that one is repaired, nor one whose TRUNCATE is not replicated.
 func (o *Once) Compare(ctx context.Context, name topology.TableName) (differing int64, err error) {
 	spec, compared, err := o.spec(ctx, name)
 	if err != nil || !compared {
 		return 0, err
 	}
-	opts := rowsync.Options{Cluster: o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Purposeful: true, Barrier: o.replicated.group.Barrier}
+	opts := rowsync.Options{Cluster: o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Barrier: o.replicated.group.Barrier}
 	if differing, err = o.run(ctx, spec, opts); err != nil || differing == 0 {
 		return 0, err
 	}
@@ -34,7 +36,7 @@ func (o *Once) Compare(ctx context.Context, name topology.TableName) (differing 
 		o.replicated = replicated{}
 		return 0, fmt.Errorf("table %s: %w", name, err)
 	}
-	if !o.Repair {
+	if !o.Repair || leftOut(spec, true) != "" {
 		return differing, nil
 	}
 	opts.Repair, opts.Pause, opts.Guard = true, 0, func(ctx context.Context) error { return o.Mesh.confirm(ctx, spec) }
@@ -68,7 +70,7 @@ func (o *Once) spec(ctx context.Context, name topology.TableName) (_ rowsync.Spe
 	if spec.Problem != "" {
 		return spec, false, errors.New("table " + name.String() + ": " + spec.Problem)
 	}
-	return spec, leftOut(spec, known) == "", nil
+	return spec, known && !mesh.OmitsRows(spec.Omits), nil
 }
 
 func (o *Once) run(ctx context.Context, spec rowsync.Spec, opts rowsync.Options) (differing int64, _ error) {

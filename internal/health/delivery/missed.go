@@ -89,6 +89,9 @@ func (w *Watch) due(m Missed) bool {
 	return comparing && w.held != nil && !w.held[m.Table] && !time.Now().Before(m.next)
 }
 
+// repairRemedy also holds for tables that a repair leaves alone unless they are named.
+const repairRemedy = "healer verify --repair --dry-run; name a table with --tables if its publication omits TRUNCATE"
+
 // missedFindings has one for the tables that have a cause and a state in common.
 func (w *Watch) missedFindings(now time.Time) (out []topology.Finding) {
 	type kind struct {
@@ -111,7 +114,7 @@ func (w *Watch) missedFindings(now time.Time) (out []topology.Finding) {
 			Remedy: "wait: the agent of " + w.node + " compares the rows, and its log says what keeps it",
 		}
 		if k.differs {
-			f.Detail, f.Remedy = fmt.Sprintf("rows of %s differ: %s", links.Names(tables[k]), k.cause), "healer verify --repair --dry-run"
+			f.Detail, f.Remedy = fmt.Sprintf("rows of %s differ: %s", links.Names(tables[k]), k.cause), repairRemedy
 		}
 		out = append(out, f)
 	}
