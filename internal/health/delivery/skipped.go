@@ -15,6 +15,7 @@ import (
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/data/wal"
+	"healer/internal/links"
 	"healer/internal/mesh"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -42,34 +43,79 @@ type stretch struct {
 	cut bool
 }
 
-// skipped returns the tables of which the subscriber lacks changes that the node has committed between two positions. An
-// apply worker commits with the provider's timestamp. It commits nothing where it finds no row, so the rows decide.
-func (w *Watch) skipped(ctx context.Context, g *mesh.Group, link engine.Pair, from, to topology.LSN) ([]topology.TableName, error) {
+// add takes in a later stretch, as long as fewer than mostChanges are held.
+func (s *stretch) add(later stretch) {
+	if len(s.commits) == 0 {
+		*s = later
+		return
+	}
+	held := 0
+	for _, changes := range s.commits {
+		held += len(changes)
+	}
+	if s.cut = s.cut || later.cut || held >= mostChanges; held < mostChanges {
+		maps.Copy(s.commits, later.commits)
+	}
+}
+
+// suspects are tables that may lack changes; true if a row is known to differ.
+type suspects map[topology.TableName]bool
+
+// tables returns those that are changed.
+func (s stretch) tables() suspects {
+	out := suspects{}
+	for _, changes := range s.commits {
+		for _, c := range changes {
+			out[c.table] = false
+		}
+	}
+	return out
+}
+
+// unapplied returns the transactions that the node has committed between two positions, and the subscriber has not. An apply
+// worker commits with the provider's timestamp.
+func (w *Watch) unapplied(ctx context.Context, g *mesh.Group, subscriber string, from, to topology.LSN) (stretch, error) {
 	s, err := w.readStretch(ctx, g, from, to)
 	if errors.Is(err, history.ErrNoSlot) || errors.Is(err, history.ErrNoPublication) {
-		return nil, nil
+		return stretch{}, nil
 	}
 	if err == nil {
-		err = s.dropApplied(ctx, g, link.To)
+		err = s.dropApplied(ctx, g, subscriber)
 	}
-	if err != nil || len(s.commits) == 0 {
-		return nil, err
-	}
+	return s, err
+}
+
+// skipped returns the tables in which the subscriber misses such transactions. An apply worker commits nothing where it finds
+// no row, so the rows decide.
+func (w *Watch) skipped(ctx context.Context, g *mesh.Group, link engine.Pair, s stretch, barrier mesh.Barrier) (suspects, error) {
 	replicas, err := w.o.Replicas(ctx, link.To, link.From)
 	if err != nil {
 		return nil, err
 	}
-	whole := map[topology.TableName]engine.Replica{}
+	sent, alike := map[topology.TableName]engine.Replica{}, sentAlike(g, link)
 	for _, r := range replicas {
-		if r.Filter == "" && len(r.Omits) == 0 {
-			whole[r.TableName] = r
+		if !mesh.OmitsRows(r.Omits) && (alike || r.Filter == "" && len(r.Omits) == 0) {
+			sent[r.TableName] = r
 		}
 	}
-	tables, err := s.differing(ctx, g, w.o.Permit(), link, whole)
+	tables, err := s.differing(ctx, g, rowsync.Mode{Permit: w.o.Permit(), Options: rowsync.Options{Strict: true, Barrier: barrier}}, link, sent)
 	if len(tables) > 0 && s.cut {
-		tables = slices.Collect(maps.Keys(whole))
+		proven := slices.Contains(slices.Collect(maps.Values(tables)), true)
+		for t := range sent {
+			tables[t] = proven
+		}
 	}
 	return tables, err
+}
+
+// sentAlike reports whether all subscribers of the link's provider have the same publications. The history is read with those of
+// all, so only then does it have no change that the link holds back on purpose.
+func sentAlike(g *mesh.Group, link engine.Pair) bool {
+	own, _ := links.Native(g, link)
+	return !slices.ContainsFunc(g.Nodes, func(n topology.NodeState) bool {
+		other, reads := n.From(link.From)
+		return reads && !slices.Equal(slices.Sorted(slices.Values(other.Publications)), slices.Sorted(slices.Values(own.Publications)))
+	})
 }
 
 func (w *Watch) readStretch(ctx context.Context, g *mesh.Group, from, to topology.LSN) (s stretch, _ error) {
@@ -165,9 +211,10 @@ func (s stretch) dropAmong(ctx context.Context, conn *pgconn.PgConn, xids int64)
 	return err
 }
 
-// differing returns those of the tables in which a changed row is not the same at both ends of the link, or has no key.
-func (s stretch) differing(ctx context.Context, g *mesh.Group, permit rowsync.Permit, link engine.Pair, tables map[topology.TableName]engine.Replica) ([]topology.TableName, error) {
-	out, sets, seen := map[topology.TableName]bool{}, map[topology.TableName]bykey.RowSet{}, map[[2]string]bool{}
+// differing returns those of the tables in which a changed row is not the same at both ends of the link, or has no key. The row
+// may have left a table's filter since.
+func (s stretch) differing(ctx context.Context, g *mesh.Group, mode rowsync.Mode, link engine.Pair, tables map[topology.TableName]engine.Replica) (suspects, error) {
+	out, sets, seen := suspects{}, map[topology.TableName]bykey.RowSet{}, map[[2]string]bool{}
 	for _, changes := range s.commits {
 		for _, c := range changes {
 			r, replicated := tables[c.table]
@@ -175,25 +222,23 @@ func (s stretch) differing(ctx context.Context, g *mesh.Group, permit rowsync.Pe
 			switch {
 			case !replicated || seen[id]:
 			case c.key == nil || set.Keys != nil && !slices.Equal(set.KeyColumns, c.columns):
-				out[c.table] = true
+				out[c.table] = false
 			default:
 				sets[c.table], seen[id] = bykey.RowSet{Table: c.table, KeyColumns: c.columns, Columns: r.Columns, Keys: append(set.Keys, c.key)}, true
 			}
 		}
 	}
-	if len(sets) > 0 {
-		ends := func(topology.TableName) []string { return []string{link.From, link.To} }
-		_, err := rowsync.Run(ctx, g, rowsync.Rows(ends, slices.Collect(maps.Values(sets))...), rowsync.Mode{Permit: permit, Options: rowsync.Options{
-			Strict: true, Barrier: g.Barrier,
-			Found: func(set bykey.RowSet, row bykey.Divergence) {
-				if row.State == bykey.RowDiffers {
-					out[set.Table] = true
-				}
-			},
-		}})
-		if err != nil {
-			return nil, err
+	if len(sets) == 0 {
+		return out, nil
+	}
+	mode.Found = func(set bykey.RowSet, row bykey.Divergence) {
+		if row.State == bykey.RowDiffers {
+			out[set.Table] = tables[set.Table].Filter == ""
 		}
 	}
-	return slices.Collect(maps.Keys(out)), nil
+	on := func(topology.TableName) []string { return []string{link.From, link.To} }
+	if _, err := rowsync.Run(ctx, g, rowsync.Rows(on, slices.Collect(maps.Values(sets))...), mode); err != nil {
+		return nil, err
+	}
+	return out, nil
 }

@@ -15,7 +15,7 @@ import (
 	"healer/topology"
 )
 
-// attempts is how often a stretch of the WAL is tried before it is given up.
+// attempts is how often the reading of a stretch of the WAL is tried, and the comparison of its rows.
 const attempts = 3
 
 // reader is who reads a slot; PID is 0 if nobody does.
@@ -30,25 +30,40 @@ const readersSQL = `SELECT coalesce(jsonb_object_agg(s.slot_name, jsonb_build_ob
 	'who', concat_ws(' at ', nullif(a.application_name, ''), host(a.client_addr)))), '{}')
 FROM pg_replication_slots s LEFT JOIN pg_stat_activity a ON a.pid = s.active_pid WHERE s.database = current_database() AND NOT s.temporary`
 
-// slot follows the slot of a link. Nobody else can move it while a walsender holds it, so only a stretch in which its
-// reader has changed needs a check.
+// slot follows the slot of a link, and those that replace it. Nobody else can move it while a walsender holds it, so only a
+// stretch in which its reader has changed needs a check.
 type slot struct {
-	of   slotOwner
+	of   ends
+	name string
 	last reader
-	// doubted is set if the WAL from sure on has to be checked, which is not done before next.
+	// doubted is set if the WAL from sure on has to be read.
 	doubted bool
 	sure    topology.LSN
-	next    time.Time
-	failed  int
+	reading retry
+	// lacking has the transactions that the slot has passed and the subscriber has not committed, until their rows are compared.
+	lacking   stretch
+	comparing retry
 	// alone counts the looks in a row that have found it moved while the subscription had no worker.
 	alone int
 }
 
-// slotOwner is what has to stay the same for positions to mean the same.
-type slotOwner struct {
-	from, to     topology.Identity
-	subscription uint32
-	name         string
+// ends are the servers that have to stay the same for positions to mean the same.
+type ends struct{ from, to topology.Identity }
+
+// retry is work that is not done before next.
+type retry struct {
+	next   time.Time
+	failed int
+}
+
+func (r *retry) due() bool { return !time.Now().Before(r.next) }
+
+// over counts an attempt, and reports whether it has succeeded or was the last.
+func (r *retry) over(err error) bool {
+	if r.failed++; err == nil || r.failed == attempts {
+		r.failed = 0
+	}
+	return r.failed == 0
 }
 
 func (s *slot) take(now reader, sub topology.Subscription) {
@@ -80,12 +95,15 @@ func (w *Watch) lookAtSlots(ctx context.Context) (failed error) {
 		if s.alone >= patientFor-1 {
 			taken = append(taken, topology.Finding{
 				Code:   harm.SlotTaken,
-				Detail: fmt.Sprintf("%s misses what %s writes: slot %s is read by process %d (%s), and not by its subscription", to, w.node, s.of.name, s.last.PID, s.last.Who),
+				Detail: fmt.Sprintf("%s misses what %s writes: slot %s is read by process %d (%s), and not by its subscription", to, w.node, s.name, s.last.PID, s.last.Who),
 				Remedy: fmt.Sprintf("stop that client, and give it a slot of its own; on %s: SELECT pg_terminate_backend(%d)", w.node, s.last.PID),
 			})
 		}
-		if comparing && s.doubted && s.last.Confirmed > s.sure && !time.Now().Before(s.next) {
-			failed = errors.Join(failed, w.checkSlot(ctx, g, to, s))
+		if comparing && s.doubted && s.last.Confirmed > s.sure && s.reading.due() {
+			failed = errors.Join(failed, w.readPassed(ctx, g, to, s))
+		}
+		if comparing && len(s.lacking.commits) > 0 && s.comparing.due() {
+			failed = errors.Join(failed, w.comparePassed(ctx, g, to, s))
 		}
 	}
 	w.mu.Lock()
@@ -96,7 +114,8 @@ func (w *Watch) lookAtSlots(ctx context.Context) (failed error) {
 }
 
 // followSlots returns the subscriptions of the links that can be read, and whether the observation shows news of their
-// slots. A slot is followed while its subscriber is down: that is when operators move it, to free the WAL.
+// slots. A slot is followed while its subscriber is down: that is when operators move it, to free the WAL. Its position
+// is kept while the slot or the subscription is gone, because new ones begin after what was written meanwhile.
 func (w *Watch) followSlots(g *mesh.Group) (subs map[string]topology.Subscription, moved bool) {
 	subs = map[string]topology.Subscription{}
 	from, _ := g.Seen.Node(w.node)
@@ -107,19 +126,16 @@ func (w *Watch) followSlots(g *mesh.Group) (subs map[string]topology.Subscriptio
 			continue
 		}
 		to, _ := g.Seen.Node(link.To)
-		of := slotOwner{from.Identity, to.Identity, sub.ID, sub.Slot}
+		of := ends{from.Identity, to.Identity}
 		of.from.StartedAt, of.to.StartedAt = 0, 0
 		if s := w.slots[link.To]; s == nil || s.of != of {
 			w.slots[link.To] = &slot{of: of}
 		}
 		s, seen := w.slots[link.To], from.Slots[i]
+		s.name = sub.Slot
 		subs[link.To], moved = sub, moved || seen.Confirmed > s.last.Confirmed || seen.Active != (s.last.PID != 0) || s.alone > 0
 	}
-	maps.DeleteFunc(w.slots, func(name string, _ *slot) bool {
-		to, _ := g.Seen.Node(name)
-		_, followed := subs[name]
-		return !followed && from.Reachable && to.Reachable
-	})
+	maps.DeleteFunc(w.slots, func(to string, _ *slot) bool { return suspended(g, engine.Pair{From: w.node, To: to}) })
 	return subs, moved
 }
 
@@ -138,20 +154,50 @@ func (w *Watch) readSlots(ctx context.Context, subs map[string]topology.Subscrip
 	return nil
 }
 
-// checkSlot notes the tables of which the subscriber lacks changes that the slot has passed.
-func (w *Watch) checkSlot(ctx context.Context, g *mesh.Group, to string, s *slot) error {
+// readPassed notes the transactions that the slot has passed and the subscriber lacks. It waits for no link: the history
+// may not last that long.
+func (w *Watch) readPassed(ctx context.Context, g *mesh.Group, to string, s *slot) error {
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
 	began := time.Now()
-	tables, err := w.skipped(ctx, g, engine.Pair{From: w.node, To: to}, s.sure, s.last.Confirmed)
-	s.next = began.Add(share * time.Since(began))
-	if s.failed++; err == nil || s.failed == attempts {
-		s.doubted, s.sure, s.failed = false, s.last.Confirmed, 0
+	lacking, err := w.unapplied(ctx, g, to, s.sure, s.last.Confirmed)
+	if s.reading.next = began.Add(share * time.Since(began)); err == nil {
+		s.lacking.add(lacking)
 	}
+	if s.reading.over(err) {
+		s.doubted, s.sure = false, s.last.Confirmed
+	}
+	return err
+}
+
+// comparePassed notes the tables in which these transactions are missed. It is repeated for as long as a link does not catch
+// up. If it keeps failing for another reason, their tables are compared in full.
+func (w *Watch) comparePassed(ctx context.Context, g *mesh.Group, to string, s *slot) error {
+	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	defer cancel()
+	behind := false
+	tables, err := w.skipped(ctx, g, engine.Pair{From: w.node, To: to}, s.lacking, func(ctx context.Context) error {
+		err := g.Barrier(ctx)
+		behind = err != nil
+		return err
+	})
+	now := time.Now()
+	if behind || !s.comparing.over(err) {
+		s.comparing.next = now.Add(w.patience)
+		return err
+	}
+	if err != nil {
+		tables = s.lacking.tables()
+	}
+	s.lacking = stretch{}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, t := range tables {
-		w.miss(t, to, "slot "+s.of.name+" has passed them: somebody may have advanced or consumed it", began.Add(-w.patience))
+	for t, differs := range tables {
+		since := now
+		if differs {
+			since = now.Add(-w.patience)
+		}
+		w.miss(t, to, "slot "+s.name+" has passed them: somebody may have advanced, consumed or replaced it", since)
 	}
 	return err
 }

@@ -53,7 +53,7 @@ type Options struct {
 	// Permit returns what a comparison of single rows needs. It is not asked for a repair.
 	Permit func() rowsync.Permit
 	// Compare compares a whole table, and returns how many of its rows differ afterwards: none if it is not replicated in
-	// all directions.
+	// all directions, or not with all changes of its rows.
 	Compare func(context.Context, topology.TableName) (differing int64, err error)
 	// Interval is the pause between two looks: 5 seconds by default.
 	Interval time.Duration
@@ -165,8 +165,13 @@ func (w *Watch) report() {
 // outgoing returns the group with the links from the node that are meant to deliver.
 func (w *Watch) outgoing(g *mesh.Group) *mesh.Group {
 	return g.Where(func(link engine.Pair, _ topology.Subscription) bool {
-		to, _ := g.Seen.Node(link.To)
-		_, fenced := to.FenceOf(link.From)
-		return link.From == w.node && !fenced && !g.Seen.Rebuilding(link.From) && !g.Seen.Rebuilding(link.To)
+		return link.From == w.node && !suspended(g, link)
 	})
+}
+
+// suspended reports whether Healer has stopped a link, and answers for what it has not delivered.
+func suspended(g *mesh.Group, link engine.Pair) bool {
+	to, _ := g.Seen.Node(link.To)
+	_, fenced := to.FenceOf(link.From)
+	return fenced || g.Seen.Rebuilding(link.From) || g.Seen.Rebuilding(link.To)
 }

@@ -42,6 +42,8 @@ type rig struct {
 	said chan string
 	// offers and slots are set once the watch has read the link and its slot.
 	offers, slots atomic.Bool
+	// refused counts the barriers of the watch that have failed.
+	refused atomic.Int64
 }
 
 func newRig(t *testing.T) *rig {
@@ -67,7 +69,7 @@ func newRig(t *testing.T) *rig {
 
 func (r *rig) start() (stop func()) {
 	ctx, cancel := context.WithCancel(r.Context())
-	nodes, catalogs := mesh.New(r.engine, r.servers), new(atomic.Int64)
+	nodes, catalogs := mesh.New(counting{r.engine, &r.refused}, r.servers), new(atomic.Int64)
 	observe := func(ctx context.Context) (topology.Observation, string) { return nodes.Observe(ctx), "" }
 	once := verification.Once{Mesh: verification.Mesh{
 		Engine: r.engine, Repairs: r.gate, Servers: map[string]verification.Server{"n1": r.servers["n1"], "n2": r.servers["n2"]},
@@ -105,6 +107,45 @@ type noting struct {
 func (n noting) JSON(ctx context.Context, into any, sql string, args ...any) error {
 	defer n.asked.Store(true)
 	return n.Server.JSON(ctx, into, sql, args...)
+}
+
+// counting is the engine, and counts its barriers that fail.
+type counting struct {
+	*engine.Engine
+	failed *atomic.Int64
+}
+
+func (c counting) Barrier(ctx context.Context, pairs []engine.Pair) error {
+	err := c.Engine.Barrier(ctx, pairs)
+	if err != nil {
+		c.failed.Add(1)
+	}
+	return err
+}
+
+// keepHistory makes the slot from which the watch reads the WAL of n1.
+func (r *rig) keepHistory() {
+	r.Exec("n1", `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, topology.HistorySlotName("app", "n1"))
+}
+
+// skip disables n2's subscription, and advances its slot past a write of n1.
+func (r *rig) skip(write string) {
+	r.Must(r.Mesh.Follow(r.Context(), "n2", "n1", false))
+	r.Exec("n1", write)
+	r.Eventually("the slot is free", func() error {
+		return r.Mesh.Exec(r.Context(), "n1", `SELECT pg_replication_slot_advance($1, pg_current_wal_lsn())`, r.Mesh.Slot("n1", "n2"))
+	})
+}
+
+// looked returns when each loop of the watch has had the time for several looks. Nothing may be found in them.
+func (r *rig) looked() {
+	r.Helper()
+	for len(r.said) > 0 {
+		r.says("[]", "{")
+	}
+	for range 30 {
+		r.says("[]", "{")
+	}
 }
 
 // says returns the first findings that have these words. None before them may have what is never to be said.
@@ -151,18 +192,83 @@ func TestWithheldTablesAreNamedAndCompared(t *testing.T) {
 
 func TestAdvancedSlotIsFound(t *testing.T) {
 	r := newRig(t)
-	r.Exec("n1", `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, topology.HistorySlotName("app", "n1"))
+	r.keepHistory()
 	r.start()
-	r.Must(r.Mesh.Follow(t.Context(), "n2", "n1", false))
-	r.Exec("n1", `INSERT INTO a VALUES (1)`)
-	r.Eventually("the slot is free", func() error {
-		return r.Mesh.Exec(t.Context(), "n1", `SELECT pg_replication_slot_advance($1, pg_current_wal_lsn())`, r.Mesh.Slot("n1", "n2"))
-	})
+	r.skip(`INSERT INTO a VALUES (1)`)
 	r.Exec("n1", `INSERT INTO b VALUES (1)`)
 	r.Must(r.Mesh.Follow(t.Context(), "n2", "n1", true))
 	r.says("rows of public.a differ: n2 has missed changes of n1, because slot", "public.b")
 	r.Exec("n1", `DELETE FROM a`)
 	r.says("[]")
+}
+
+// No row can be compared while the subscription is disabled, and the history need not last until it is enabled.
+func TestAdvancedSlotIsRememberedWhileALinkIsDisabled(t *testing.T) {
+	r := newRig(t)
+	r.keepHistory()
+	r.start()
+	r.skip(`INSERT INTO a VALUES (1)`)
+	r.Eventually("three comparisons have failed", func() error {
+		if n := r.refused.Load(); n < 3 {
+			return fmt.Errorf("only %d", n)
+		}
+		return nil
+	})
+	r.Exec("n1", `SELECT pg_replication_slot_advance($1, pg_current_wal_lsn())`, topology.HistorySlotName("app", "n1"))
+	r.looked()
+	r.Must(r.Mesh.Follow(t.Context(), "n2", "n1", true))
+	r.says("rows of public.a differ: n2 has missed changes of n1, because slot")
+}
+
+func TestWritesBetweenTwoSubscriptionsAreFound(t *testing.T) {
+	r := newRig(t)
+	r.keepHistory()
+	r.start()
+	create := r.Text("n2", `SELECT format('CREATE SUBSCRIPTION anew CONNECTION %L PUBLICATION %I WITH (copy_data = false, origin = none)',
+		subconninfo, subpublications[1]) FROM pg_subscription`)
+	r.Exec("n2", "DROP SUBSCRIPTION "+r.sub)
+	r.Exec("n1", `INSERT INTO a VALUES (1); INSERT INTO b VALUES (1)`)
+	r.Exec("n2", `SELECT pg_replication_origin_create('copy')`)
+	r.Exec("n2", `SELECT pg_replication_origin_session_setup('copy'); INSERT INTO b VALUES (1); COMMIT; SELECT pg_replication_origin_session_reset()`)
+	r.looked()
+	r.Exec("n2", create)
+	r.says("rows of public.a differ: n2 has missed changes of n1, because slot anew", "public.b")
+	r.Exec("n1", `DELETE FROM a`)
+	r.says("[]")
+}
+
+// The row -1 is outside the filter, so it keeps no finding from ending.
+func TestLossesAreFoundInTablesThatAreReplicatedInPart(t *testing.T) {
+	for name, c := range map[string]struct{ publish, table string }{
+		"row filter":  {"insert, update, delete, truncate", "a WHERE (id > 0)"},
+		"no truncate": {"insert, update, delete", "a"},
+	} {
+		for how, lose := range map[string]func(r *rig){
+			"withheld": func(r *rig) {
+				r.Exec("n1", "ALTER PUBLICATION "+r.publication+" DROP TABLE a")
+				r.Exec("n1", `INSERT INTO a VALUES (1)`)
+				r.says("table_withheld")
+				r.Exec("n1", "ALTER PUBLICATION "+r.publication+" ADD TABLE "+c.table)
+			},
+			"skipped": func(r *rig) {
+				r.skip(`INSERT INTO a VALUES (1)`)
+				r.Must(r.Mesh.Follow(r.Context(), "n2", "n1", true))
+			},
+		} {
+			t.Run(name+", "+how, func(t *testing.T) {
+				r := newRig(t)
+				r.Everywhere(fmt.Sprintf("ALTER PUBLICATION %s SET (publish = '%s'); ALTER PUBLICATION %[1]s SET TABLE %[3]s", r.publication, c.publish, c.table))
+				r.keepHistory()
+				r.Exec("n1", `INSERT INTO a VALUES (-1)`)
+				r.CaughtUp()
+				r.start()
+				lose(r)
+				r.says("rows of public.a differ")
+				r.Exec("n1", `DELETE FROM a WHERE id = 1`)
+				r.says("[]")
+			})
+		}
+	}
 }
 
 func TestFailingCopyIsNamedAndEnded(t *testing.T) {
