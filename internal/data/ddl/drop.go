@@ -2,10 +2,12 @@ package ddl
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 
 	"healer/internal/data/catalog"
+	"healer/internal/data/schema"
 )
 
 // dependentsFirst calls drop for the chosen objects, each after those that need it.
@@ -53,7 +55,20 @@ func (p *planner) dropEarly() {
 		case m.fate == remove && m.up.fate != remove && m.have.Settings[catalog.NotNull] != "" && !p.inherits(m) && !p.keepsDefault(m):
 			// Rows of the new shape have no value for it.
 			p.emit(m, Change{Stage: Shape, Op: Alter, SQL: []string{m.altering() + " DROP NOT NULL"}})
+			continue
 		}
+		if m.is(catalog.Column) && m.fate == remove && !p.early[m] && !p.inherits(m) {
+			p.freeNotNullName(m)
+		}
+	}
+}
+
+// freeNotNullName renames the NOT NULL constraint of a column that is to be dropped, if that of another is to get its name.
+func (p *planner) freeNotNullName(column *match) {
+	name := column.have.Facts[catalog.NotNullName]
+	if name != "" && slices.ContainsFunc(p.below[column.up], func(c *match) bool { return c.want != nil && c.want.Facts[catalog.NotNullName] == name }) {
+		sql := fmt.Sprintf("ALTER TABLE %s RENAME CONSTRAINT %s TO %snot_null_%d", column.up.ref(), schema.QuoteIdent(name), AsidePrefix, column.have.ID.Sub)
+		p.emit(column, Change{Stage: Shape, Op: Alter, SQL: []string{sql}})
 	}
 }
 

@@ -92,6 +92,13 @@ func TestMigrations(t *testing.T) {
 		})
 	}
 
+	t.Run("required column made again", func(t *testing.T) { // since PostgreSQL 18 both have a constraint of one name
+		const add = `ALTER TABLE users ADD n int NOT NULL DEFAULT 1`
+		p := newPair(t, server, server, shop+"; "+add)
+		deployment{sql: `ALTER TABLE users DROP n; ` + add, words: "destructive"}.check(t, p)
+		p.sameDumps()
+	})
+
 	t.Run("interrupted build", func(t *testing.T) {
 		p := newPair(t, server, server, shop)
 		if p.b.try("CREATE UNIQUE INDEX CONCURRENTLY one ON users ((id > 0))") == nil {
