@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"cmp"
 	"math/big"
 	"slices"
 	"strconv"
@@ -54,7 +55,8 @@ func parseSequences(rows db.Rows) ([]sequence, error) {
 	return out, nil
 }
 
-// passed reports whether the sequence has come by a number since its start.
+// passed reports whether the sequence has come by a number since its start. That may have been moved to the node's offset
+// afterwards, by less than a step.
 func (q sequence) passed(n int64) bool {
 	from, to := q.start, q.last
 	if q.increment < 0 {
@@ -62,7 +64,8 @@ func (q sequence) passed(n int64) bool {
 	}
 	switch {
 	case from <= to:
-		return from <= n && n <= to
+		before := new(big.Int).Sub(big.NewInt(q.start), big.NewInt(n))
+		return from <= n && n <= to || before.Sign() == cmp.Compare(q.increment, 0) && before.CmpAbs(big.NewInt(q.increment)) < 0
 	case q.cycles:
 		return q.min <= n && n <= q.max
 	case q.increment < 0: // it was restarted before its START

@@ -90,6 +90,12 @@ func (p pattern) check(t *testing.T, schema string, job sequences.Job) {
 	if strings.HasSuffix(schema, "wraps") {
 		checkWrap(t, schema, job)
 	}
+	for node := range job.Servers { // as TRUNCATE ... RESTART IDENTITY does
+		exec(node, fmt.Sprintf("TRUNCATE %s.t; ALTER SEQUENCE %[1]s.s RESTART", schema))
+	}
+	for node := range job.Servers {
+		insert(node, 50)
+	}
 }
 
 // checkWrap lets the sequence start over on each node, where it has to stay on its offset.

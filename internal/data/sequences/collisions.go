@@ -149,23 +149,22 @@ func (f family) interleave(ctx context.Context, s *postgres.Server, nodes int) (
 	}
 	name, out := schema.QuoteTable(f.TableName), map[string]string{}
 	for i, p := range f.peers {
-		out[p.node] = fmt.Sprintf("BEGIN; ALTER SEQUENCE %[1]s INCREMENT %[2]d%[3]s; SELECT setval(%[4]s, (%[5]s(%[6]s) / %[2]d + %[7]d) * %[2]d + %[8]d) FROM %[1]s;%[9]s COMMIT;",
-			name, step, bound, postgres.Literal(name), of, used, ahead, i+1, f.startOver(step, int64(i+1)))
+		out[p.node] = fmt.Sprintf("BEGIN; ALTER SEQUENCE %[1]s INCREMENT %[2]d%[3]s; SELECT setval(%[4]s, (%[5]s(%[6]s) / %[2]d + %[7]d) * %[2]d + %[8]d) FROM %[1]s; %[9]s; COMMIT;",
+			name, step, bound, postgres.Literal(name), of, used, ahead, i+1, f.startOver(p.series, step, int64(i+1)))
 	}
 	return out, nil
 }
 
-// startOver returns the statement by which a sequence that cycles stays on its offset when it starts over.
-func (f family) startOver(step, offset int64) string {
+// startOver returns the statement by which a node's series stays on its offset when it is restarted, or cycles.
+func (f family) startOver(s series, step, offset int64) string {
+	name := schema.QuoteTable(f.TableName)
+	s.step = uint64(max(step, -step)) //nolint:gosec // it is positive
 	if !f.Cycle {
-		return ""
+		return fmt.Sprintf("ALTER SEQUENCE %s START %d", name, f.turn(s.onto(s.start, f.turn(offset))))
 	}
-	bound, at, size := "MINVALUE", f.Min, max(step, -step)
+	bound := "MINVALUE"
 	if step < 0 {
-		bound, at = "MAXVALUE", f.Max
+		bound = "MAXVALUE"
 	}
-	for (at%size-offset)%size != 0 {
-		at += step / size
-	}
-	return fmt.Sprintf(" ALTER SEQUENCE %s %s %d START %[3]d;", schema.QuoteTable(f.TableName), bound, at)
+	return fmt.Sprintf("ALTER SEQUENCE %s %s %d START %[3]d", name, bound, f.turn(s.onto(f.series().first, f.turn(offset))))
 }

@@ -23,6 +23,8 @@ type task struct {
 	// peers are in the order of their next values.
 	peers []peer
 	notes []string
+	// adopted is set if the series has left the residue class of its START.
+	adopted bool
 }
 
 func (t *task) note(format string, args ...any) {
@@ -138,13 +140,19 @@ func (t *task) adoptClass(ctx context.Context, twin string) error {
 	for _, p := range t.peers {
 		delete(vacant, t.own.class(p.next))
 	}
-	if len(vacant) != 1 {
-		t.note("gives the same values on %s and %s, by steps of %d: on %[1]s: ALTER SEQUENCE %[4]s RESTART WITH ..., each in a series of its own",
+	free, ok := family{t.values.of, t.peers}.freeClass()
+	switch {
+	case len(vacant) == 1:
+		for _, v := range vacant {
+			t.own.next = v
+		}
+	case ok && free.step == t.own.step && t.own.step == uint64(placesFor(len(t.peers)+1)): //nolint:gosec // it is positive
+		t.own.next = t.own.onto(t.own.next, free.start) // these are the steps that Healer sets, and any offset will do
+	default:
+		t.note("gives the same values on %s and %s, by steps of %d: on %[1]s: ALTER SEQUENCE %[4]s START ... RESTART WITH ..., each in a series of its own",
 			t.node, twin, t.values.of.Increment, schema.QuoteTable(t.values.of.TableName))
 		return nil
 	}
-	for _, v := range vacant {
-		t.own.next = v
-	}
+	t.adopted = true
 	return nil
 }

@@ -157,6 +157,9 @@ func (r *run) one(ctx context.Context, q *sequence) (out Result) {
 				out.Set = []Set{{q.String(), next}}
 			}
 		}
+		if err == nil && t.adopted && !r.DryRun {
+			r.declare(ctx, &t)
+		}
 		if err != nil {
 			t.note("is not set: %v", err)
 			out.Failed = []string{q.String()}
@@ -164,6 +167,16 @@ func (r *run) one(ctx context.Context, q *sequence) (out Result) {
 	}
 	out.Notes = t.notes
 	return out
+}
+
+// declare moves START to the residue class that a series has adopted. Unlike setval, that needs the owner's rights.
+func (r *run) declare(ctx context.Context, t *task) {
+	q := t.values.of
+	sql := fmt.Sprintf("ALTER SEQUENCE %s START %d", schema.QuoteTable(q.TableName), q.turn(t.own.onto(t.own.start, t.own.next)))
+	err := r.Servers[r.Node].Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error { return postgres.DDL(ctx, tx, sql) })
+	if err != nil {
+		t.note("would give another node's numbers after a restart (%v): on %s: %s", err, r.Node, sql)
+	}
 }
 
 // gather gives a task its peers and the columns to read.

@@ -26,6 +26,8 @@ type scene struct {
 	away string
 	want int64
 	note string
+	// start is the START that n1 ends with, if it gets another.
+	start int64
 }
 
 func scenes() map[string]scene {
@@ -42,7 +44,9 @@ func scenes() map[string]scene {
 		"descending":        {options: "START -#000000 INCREMENT -1", rows: "-(" + ranges + ")", want: -1005999},
 		"restarted":         {options: "; ALTER SEQUENCE s RESTART #000000", rows: ranges, want: 1005999, note: "to end at 1999999"},
 		"neighbour_away":    {options: "START #000000", rows: ranges, away: "n2", want: 1005999, note: "only n2 holds"},
-		"copied_class":      {options: "START # INCREMENT 3", own: "START 2 INCREMENT 3", rows: classes, want: 17998},
+		"copied_class":      {options: "START # INCREMENT 3", own: "START 2 INCREMENT 3", rows: classes, want: 17998, start: 4},
+		"copied_tens":       {options: "START # INCREMENT 10", own: "START 2 INCREMENT 10", rows: "1 + i", want: 14994, start: 4},
+		"copied_blocks":     {options: "START # INCREMENT 50", own: "START 2 INCREMENT 50", rows: "1 + i", want: 5002, note: "the same values"},
 		"copied_range":      {options: "START #000000", own: "START 2000000", rows: ranges, want: 1005999, note: "START 1000000"},
 		"copied_with_limit": {options: "MINVALUE #000000", own: "MINVALUE 2000000", rows: ranges, want: 2000000, note: "has the range of n2"},
 		"no_index": {
@@ -177,5 +181,10 @@ func (c scene) check(t *testing.T, schema string, job sequences.Job) {
 	must(t, job.Servers["n1"].Slow(t.Context(), "SELECT nextval('"+schema+".s')", nil, &next))
 	if next != c.want || !strings.Contains(notes, c.note) || c.note == "" && notes != "" {
 		t.Errorf("n1 gives %d, want %d; notes %q, want %q", next, c.want, notes, c.note)
+	}
+	var start int64
+	must(t, job.Servers["n1"].Slow(t.Context(), "SELECT seqstart FROM pg_sequence WHERE seqrelid = '"+schema+".s'::regclass", nil, &start))
+	if c.start != 0 && start != c.start {
+		t.Errorf("n1 would restart at %d, want %d", start, c.start)
 	}
 }

@@ -24,6 +24,14 @@ func add(from int64, d uint64) int64 { return int64(uint64(from) + d) } //nolint
 // class is the residue class of a value.
 func (s series) class(v int64) uint64 { return distance(math.MinInt64, v) % s.step }
 
+// onto returns the first value from v on that is in the residue class of like; v if the series ends before.
+func (s series) onto(v, like int64) int64 {
+	if ahead := (s.class(like) + s.step - s.class(v)) % s.step; ahead <= distance(min(v, s.last), s.last) {
+		return add(v, ahead)
+	}
+	return v
+}
+
 // meets reports whether both may give the same value, so that only their ranges keep them apart.
 func (s series) meets(o series) bool { return s.step != o.step || s.class(s.next) == s.class(o.next) }
 

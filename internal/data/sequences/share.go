@@ -45,18 +45,24 @@ func (h Shared) tooSmall() bool {
 	return s.left(s.first) < margin
 }
 
-// MakeRoom is the statement by which the node that has the sequence leaves numbers to the others; empty if it need
-// not. Only a sequence that counts by one is changed: an application may use the numbers between larger steps.
-func (h Shared) MakeRoom() string {
+// MakeRoom is the transaction by which the node that has the sequence leaves numbers to the others; empty if it need
+// not. Only a sequence that counts by one is changed: an application may use the numbers between larger steps. It moves
+// on to the residue class of its START, while ALTER SEQUENCE keeps nextval waiting.
+func (h Shared) MakeRoom() []string {
 	if h.q.series().step != 1 || h.tooSmall() {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("ALTER SEQUENCE %s INCREMENT %d", schema.QuoteTable(h.q.TableName), h.q.Increment*h.places)
+	name, step := schema.QuoteTable(h.q.TableName), h.q.Increment*h.places
+	return []string{
+		fmt.Sprintf("ALTER SEQUENCE %s INCREMENT %d", name, step),
+		fmt.Sprintf("SELECT setval(%s, v::bigint, is_called) FROM %s, LATERAL (SELECT last_value + mod(mod(%d - last_value::numeric, %d) + %[4]d, %[4]d)) next(v) WHERE v BETWEEN %d AND %d",
+			postgres.Literal(name), name, h.q.Start, step, h.q.Min, h.q.Max),
+	}
 }
 
 // Beside is the statement that gives the sequence numbers of its own on the node that comes so many places after this
 // one in the cluster's file, or before it. The result is the same whichever node it is derived from. The node gets a
-// residue class if MakeRoom has left one, else a range.
+// residue class if MakeRoom has left one, else a range. Its START is there too, for TRUNCATE ... RESTART IDENTITY.
 func (h Shared) Beside(after int) string {
 	s, places := h.q.series(), uint64(h.places)     //nolint:gosec // positive
 	ahead := uint64(int64(after)+h.places) % places //nolint:gosec // positive
@@ -65,6 +71,7 @@ func (h Shared) Beside(after int) string {
 	case h.tooSmall():
 	case s.step == places:
 		next = add(next, min(ahead, distance(min(next, s.last), s.last)))
+		s.start = add(s.start, min(ahead, distance(s.start, s.last)))
 	default:
 		width := min(distance(s.first, s.last)/places, widestRange)
 		offset := distance(s.first, s.start)

@@ -56,8 +56,8 @@ func (r *Run) reserve(ctx context.Context, author string) (executor.Result, erro
 			}
 			done[q.ID] = true
 			shared, err := r.readShared(ctx, q)
-			if sql := shared.MakeRoom(); err == nil && sql != "" {
-				err = r.apart(ctx, author, ddl.Change{Owner: q.Owner(), SQL: []string{sql}})
+			if sql := shared.MakeRoom(); err == nil && sql != nil {
+				err = r.apart(ctx, author, ddl.Change{Owner: q.Owner(), SQL: sql})
 			}
 			if err != nil {
 				return executor.Result{}, err
