@@ -90,6 +90,21 @@ func Confirm(versions []Version) {
 	}
 }
 
+// ConfirmNew makes the stamps of a row exact that is in a table which has just been made. If versions differ whose key a
+// sequence may have given, they may be different rows, and no time decides between those.
+func ConfirmNew(versions []Version) {
+	if slices.ContainsFunc(versions, func(v Version) bool {
+		return v.Sequence != "" && slices.ContainsFunc(versions, func(o Version) bool { return o.Present && o.differs(v) })
+	}) {
+		return
+	}
+	for i, v := range versions {
+		if v.Dating == Unconfirmed {
+			versions[i].Dating = Exact
+		}
+	}
+}
+
 // Dated reports whether the row exists, and it is known when it was written.
 func (v Version) Dated() bool { return v.Present && v.Dating == Exact && v.Stamp.At != keyset.Unknown }
 

@@ -247,7 +247,7 @@ func (r *run) policy(tables ...*job) bykey.Policy {
 	o := r.opts
 	policy := bykey.Policy{
 		Rounds: o.Rounds, Batch: settleBatch, ReportOnly: !o.Repair, Source: o.Source, Contested: o.Contested, Replaced: o.Replaced,
-		Repairing: o.Repairing, Strict: o.Strict, Prefer: o.Prefer,
+		Repairing: o.Repairing, Strict: o.Strict, Prefer: o.Prefer, NewTables: o.NewTables,
 	}
 	if r.duels && !slices.ContainsFunc(tables, (*job).parted) {
 		return bykey.WithDuels(policy)

@@ -43,6 +43,7 @@ func (m Mode) policy() bykey.Policy {
 	return bykey.Policy{
 		Rounds: m.Rounds, ReportOnly: !m.Repair, Conflicts: m.Conflicts, Contested: m.Contested, Source: m.Source, Strict: m.Strict,
 		Prefer: m.Prefer, Duplicate: m.Duplicate, Replaced: m.Replaced, LockTimeout: m.LockTimeout, Repairing: m.Repairing,
+		NewTables: m.NewTables,
 	}
 }
 
@@ -143,7 +144,7 @@ func runOf(g *mesh.Group, m Mode) *run {
 		nodes[i] = m.Permit.Node(n, func(ctx context.Context) (*pgconn.PgConn, error) { return g.Session(ctx, n.Name) })
 	}
 	r := newRun(nodes, m.Options)
-	r.leastDense, r.duels = leastDenseOn(g.Names(), m.Permit), m.Permit.Duels()
+	r.leastDense, r.duels = leastDenseOn(g.Names(), m.Permit), m.NewTables || m.Permit.Duels()
 	return r
 }
 

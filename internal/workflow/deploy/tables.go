@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/config"
 	"healer/executor"
 	"healer/internal/data/agreed"
 	"healer/internal/data/ddl"
@@ -75,11 +76,12 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 	if missed = slices.DeleteFunc(missed, r.awaitsDrop); err != nil || len(missed) == 0 {
 		return executor.Result{Evidence: "the new tables are received"}, err
 	}
-	// A table that Healer has made was empty, so no row of it can be an older version of another.
+	// A table that Healer has made was empty, so its rows were written there: none is a restored or an older version of another.
 	onlyNew := !slices.ContainsFunc(missed, func(u links.Unreceived) bool {
 		return slices.ContainsFunc(u.Tables, func(t topology.TableName) bool { return !slices.Contains(tables, t) })
 	})
 	options := rowsync.Options{Cluster: r.Config.Cluster, Repair: true, Copies: onlyNew, Barrier: r.barrier}
+	options.NewTables = onlyNew && r.Config.Recovery.Conflicts != config.StopAtConflict
 	if beforeDrops {
 		options.Rounds = roundsBeforeDrops
 	}

@@ -89,6 +89,11 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 	if err != nil {
 		return err
 	}
+	if v.Policy.NewTables && !t.Whole {
+		for _, s := range confirmed {
+			conflict.ConfirmNew(s.Dated)
+		}
+	}
 	if err := v.closeConverted(ctx, t, confirmed); err != nil {
 		return err
 	}

@@ -66,6 +66,9 @@ type Policy struct {
 	// of these, and of all other undecided rows, stands.
 	Strict bool
 	Prefer string
+	// NewTables says that the tables have just been made, so that a row which is older than their subscriptions is no
+	// restored one: its commit timestamp is that of a write.
+	NewTables bool
 	// Duplicate reports whether live nodes have inserted different rows with that key. It may be nil.
 	Duplicate func(topology.TableName, keyset.Key) bool
 	// ReportOnly repairs nothing: a confirmed difference is a Fault at once.
