@@ -120,7 +120,7 @@ func makeSchema(p Plan, t Trigger, _ topology.Observation, _ Policy) (Plan, *Ref
 			after = ids
 		}
 	}
-	if slices.ContainsFunc(s.Followers, func(f SchemaFollower) bool { return len(f.Shape) > 0 }) {
+	if slices.ContainsFunc(s.Followers, func(f SchemaFollower) bool { return len(f.Shape)+len(f.Build) > 0 }) {
 		one(StepReserve, "new sequences may count by one", "new sequences leave numbers for the other nodes")
 	}
 	each(StepSchema, "the node lacks changes of "+p.Node, func(f SchemaFollower) []string { return f.Shape })

@@ -60,9 +60,7 @@ func (r *Run) stage(ctx context.Context, node string, nth int, c *computedColumn
 // withIdentity has a new identity column number new rows from the start, and not only from the stage Build. For that it must
 // be NOT NULL, so the rows that are there have 0 until they are filled.
 func withIdentity(changes []ddl.Change, column *catalog.Object, l agreed.Lane) []ddl.Change {
-	identity := slices.IndexFunc(l.Changes, func(c ddl.Change) bool {
-		return c.Stage == ddl.Build && c.To == column && strings.Contains(c.SQL[0], " AS IDENTITY")
-	})
+	identity := slices.IndexFunc(l.Changes, func(c ddl.Change) bool { return c.Stage == ddl.Build && c.To == column && addsIdentity(c) })
 	adding := slices.IndexFunc(changes, func(c ddl.Change) bool { return c.To == column && addsColumn(c) })
 	if identity < 0 || adding < 0 || column.Settings[catalog.Identity] == "" {
 		return changes

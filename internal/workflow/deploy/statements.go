@@ -61,7 +61,7 @@ func (r *Run) prepare(ctx context.Context, node string, c ddl.Change) error {
 // reshape is the transaction of shape.
 func (r *Run) reshape(ctx context.Context, l agreed.Lane) error {
 	changes := at(l.Changes, ddl.Shape)
-	numbering, err := r.numbering(ctx, l)
+	numbering, err := r.numbering(ctx, l.Node, newSequences(l))
 	if err != nil || len(changes) == 0 {
 		return err
 	}
@@ -115,7 +115,7 @@ func (r *Run) build(ctx context.Context, node string) (executor.Result, error) {
 		if failed[c.Object()] {
 			continue
 		}
-		err := r.apart(ctx, node, c)
+		err := r.buildNumbered(ctx, l, c)
 		if err == nil {
 			done = append(done, c)
 			continue
