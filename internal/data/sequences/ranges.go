@@ -93,7 +93,9 @@ func (t *task) endAtFirstGap(ctx context.Context) error {
 func (t *task) adopt(ctx context.Context) (bool, error) {
 	rivals := t.rivals()
 	twin := slices.IndexFunc(rivals, func(p peer) bool { return p.start == t.own.next })
-	ranged := slices.ContainsFunc(rivals, func(p peer) bool { return p.start != t.own.start })
+	ranged := slices.ContainsFunc(rivals, func(p peer) bool { // STARTs within one step are offsets
+		return distance(min(p.start, t.own.start), max(p.start, t.own.start)) >= t.own.step
+	})
 	switch {
 	case ranged && twin >= 0:
 		return t.adoptRange(ctx, rivals, rivals[twin].node)

@@ -46,6 +46,7 @@ func scenes() map[string]scene {
 		"neighbour_away":    {options: "START #000000", rows: ranges, away: "n2", want: 1005999, note: "only n2 holds"},
 		"copied_class":      {options: "START # INCREMENT 3", own: "START 2 INCREMENT 3", rows: classes, want: 17998, start: 4},
 		"copied_tens":       {options: "START # INCREMENT 10", own: "START 2 INCREMENT 10", rows: "1 + i", want: 14994, start: 4},
+		"copied_off_start":  {options: "START # INCREMENT 10; SELECT setval('s', # - 1 + 10, false)", own: "START 2 INCREMENT 10", rows: "n + 9 + 10 * i", want: 60000, start: 10},
 		"copied_blocks":     {options: "START # INCREMENT 50", own: "START 2 INCREMENT 50", rows: "1 + i", want: 5002, note: "the same values"},
 		"copied_range":      {options: "START #000000", own: "START 2000000", rows: ranges, want: 1005999, note: "START 1000000"},
 		"copied_with_limit": {options: "MINVALUE #000000", own: "MINVALUE 2000000", rows: ranges, want: 2000000, note: "has the range of n2"},
