@@ -34,6 +34,7 @@ type change struct {
 	table   topology.TableName
 	columns []string
 	key     keyset.Key
+	inserts bool
 }
 
 // stretch has the changes of the node's own transactions in a part of its WAL, by their commit timestamps.
@@ -170,11 +171,11 @@ func (n *namer) of(ctx context.Context, c *wal.Change) (out []change, err error)
 		}
 	}
 	if *b == nil || (*b).Key == nil {
-		return []change{{table: c.Rel.Table}}, nil
+		return []change{{table: c.Rel.Table, inserts: c.Kind == wal.MsgInsert}}, nil
 	}
 	for _, row := range []wal.Tuple{c.Old, c.New} {
 		if key, whole := (*b).KeyOf(row); whole {
-			out = append(out, change{(*b).Tab.Name, (*b).KeyColumns(), key})
+			out = append(out, change{(*b).Tab.Name, (*b).KeyColumns(), key, c.Kind == wal.MsgInsert})
 		}
 	}
 	return out, nil
@@ -221,6 +222,7 @@ func (s stretch) differing(ctx context.Context, g *mesh.Group, mode rowsync.Mode
 			set, id := sets[c.table], [2]string{c.table.String(), c.key.ID()}
 			switch {
 			case !replicated || seen[id]:
+			case len(r.Omits) > 0 && !c.inserts: // the subscriber may have truncated the row on purpose
 			case c.key == nil || set.Keys != nil && !slices.Equal(set.KeyColumns, c.columns):
 				out[c.table] = false
 			default:

@@ -271,6 +271,19 @@ func TestLossesAreFoundInTablesThatAreReplicatedInPart(t *testing.T) {
 	}
 }
 
+func TestRowThatWasTruncatedOnPurposeIsNotMissed(t *testing.T) {
+	r := newRig(t)
+	r.Everywhere("ALTER PUBLICATION " + r.publication + " SET (publish = 'insert, update, delete')")
+	r.keepHistory()
+	r.Exec("n1", `INSERT INTO a VALUES (1)`)
+	r.CaughtUp()
+	r.Exec("n2", `TRUNCATE a`)
+	r.start()
+	r.skip(`UPDATE a SET id = id; INSERT INTO b VALUES (1)`)
+	r.Must(r.Mesh.Follow(t.Context(), "n2", "n1", true))
+	r.says("rows of public.b differ", "public.a")
+}
+
 func TestFailingCopyIsNamedAndEnded(t *testing.T) {
 	r := newRig(t)
 	r.start()
