@@ -83,8 +83,8 @@ type Options struct {
 	// Copies repairs tables without a key too: all nodes get as many copies of a row as the one with
 	// the most. Nobody may write them meanwhile but by inserting rows.
 	Copies bool
-	// NewTables says that nothing was restored into the tables; see bykey.Policy. Of two rows with one key or unique
-	// value the later one stands, as if they had met on a link.
+	// NewTables says that nothing was restored into the tables; see bykey.Policy. Of two rows with one key the
+	// later one stands, as if they had met on a link.
 	NewTables bool
 	// Purposeful leaves tables alone whose rows may differ on purpose.
 	Purposeful bool

@@ -144,7 +144,7 @@ func runOf(g *mesh.Group, m Mode) *run {
 		nodes[i] = m.Permit.Node(n, func(ctx context.Context) (*pgconn.PgConn, error) { return g.Session(ctx, n.Name) })
 	}
 	r := newRun(nodes, m.Options)
-	r.leastDense, r.duels = leastDenseOn(g.Names(), m.Permit), m.NewTables || m.Permit.Duels()
+	r.leastDense, r.duels = leastDenseOn(g.Names(), m.Permit), m.Permit.Duels()
 	return r
 }
 

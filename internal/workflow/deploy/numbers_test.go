@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"healer/config"
 	"healer/internal/data/sequences"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
@@ -111,6 +112,7 @@ func TestNewTableIsWrittenBeforeItsRowsArrive(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, localpg.Options{Tables: []string{"t"}})
+	l.Config.Duplicates = config.MergeDuplicates
 	l.Exec("n1", `CREATE TABLE settings (k text PRIMARY KEY, v text); INSERT INTO settings VALUES ('a', 'n1'), ('b', 'n1'), ('c', 'n1');
 		CREATE TABLE tags (id serial PRIMARY KEY, name text UNIQUE, v text); INSERT INTO tags (name, v) VALUES ('a', 'n1')`)
 	l.killedAfter(planner.StepSchema)
@@ -130,6 +132,22 @@ func TestNewTableIsWrittenBeforeItsRowsArrive(t *testing.T) {
 	}
 	if got := l.Text("n1", `SELECT v FROM orders`) + l.Text("n2", `SELECT v FROM orders`); got != "n1n2" {
 		t.Errorf("n1 and n2 have the rows %s", got)
+	}
+}
+
+// The followers get the foreign key only after the rows of the new table.
+func TestParentInANewTableIsNotDeleted(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Tables: []string{"t"}})
+	l.Config.Duplicates = config.MergeDuplicates
+	l.Exec("n1", `CREATE TABLE category (id int PRIMARY KEY, name text UNIQUE); ALTER TABLE t ADD category int REFERENCES category`)
+	l.killedAfter(planner.StepSchema)
+	l.Exec("n2", `INSERT INTO category VALUES (2, 'x'); INSERT INTO t VALUES (1, 'a', 2)`)
+	l.Exec("n1", `INSERT INTO category VALUES (1, 'x')`)
+	plans, obs := l.plans()
+	if err := l.run(plans[0], obs).Err; err == nil || l.Text("n2", `SELECT string_agg(id::text, ' ') FROM category`) != "2" {
+		t.Errorf("the plan ends with %v, want that n2 keeps its row", err)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"healer/config"
 	"healer/executor"
 	"healer/internal/data/agreed"
+	"healer/internal/data/catalog"
 	"healer/internal/data/ddl"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/schema"
@@ -85,7 +86,7 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 	if beforeDrops {
 		options.Rounds = roundsBeforeDrops
 	}
-	report, err := links.Refresh{Engine: r.Engine, Group: group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: r.nodes.Repair, Options: options})
+	report, err := links.Refresh{Engine: r.Engine, Group: group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: r.permit(onlyNew), Options: options})
 	later := len(missed) < all || beforeDrops && report.Unsettled > 0
 	if err == nil && report.Result != rowsync.Equal && !later {
 		err = &topology.Fault{
@@ -175,4 +176,23 @@ func (r *Run) publishOn(ctx context.Context, node string, publications, tables [
 		}
 		return nil
 	})
+}
+
+// duelling lets a repair choose between two rows with one unique value.
+type duelling struct{ rowsync.Permit }
+
+func (duelling) Duels() bool { return true }
+
+// permit allows that in new tables, if the cluster file leaves duplicates to Healer. While a foreign key is still to be built,
+// nothing shows a follower that the row which would go has children.
+func (r *Run) permit(onlyNew bool) rowsync.Permit {
+	unbuilt := slices.ContainsFunc(r.Work.Lanes, func(l agreed.Lane) bool {
+		return slices.ContainsFunc(at(l.Changes, ddl.Build), func(c ddl.Change) bool {
+			return c.Object().Kind == catalog.Constraint && c.Object().Facts[catalog.Variety] == "f"
+		})
+	})
+	if onlyNew && !unbuilt && r.nodes.Repair.Defers() {
+		return duelling{r.nodes.Repair}
+	}
+	return r.nodes.Repair
 }
