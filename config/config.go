@@ -110,6 +110,8 @@ type Config struct {
 	Mode Mode
 	// Profile has changed some of the defaults; it is empty if the file names none.
 	Profile Profile
+	// Writers are the nodes on which clients may write; empty if the file does not say, which means all.
+	Writers Writers
 	// Nodes are the members in the order of the file. Agents need two at least.
 	Nodes []Node
 	// Witnesses probe and vote like the agents of nodes, but have no PostgreSQL.

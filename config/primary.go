@@ -7,6 +7,16 @@ import (
 	"time"
 )
 
+// Writers says on which nodes clients may write.
+type Writers string
+
+// The choices.
+const (
+	WritersAll Writers = "all"
+	// WritersPrimary makes the other nodes read-only, for applications that were written for one server.
+	WritersPrimary Writers = "primary"
+)
+
 // Primary is about the node that clients use for tables that need a single writer.
 type Primary struct {
 	// Prefer are the nodes that get the role first when it moves. The others follow in the order of the file.

@@ -20,6 +20,7 @@ func (r *reader) root(n ast.Node, c *Config, check DSNCheck) {
 		{name: "mode", read: oneOf(&c.Mode,
 			choice{word: string(ModeObserve)}, choice{word: string(ModeAdvise)}, choice{word: string(ModeAuto)})},
 		{name: "profile", read: oneOf(&c.Profile, choice{word: string(HandsOff)})},
+		{name: "writers", read: oneOf(&c.Writers, choice{word: string(WritersAll)}, choice{word: string(WritersPrimary)})},
 		{
 			name: "nodes", need: "list the nodes of the mesh, each with name, dsn, gossip and api",
 			read: func(v value) { c.Nodes = v.members(check) },
