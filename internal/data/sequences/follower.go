@@ -1,0 +1,342 @@
+package sequences
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"healer/internal/parallel"
+	"healer/postgres"
+	"healer/topology"
+)
+
+const (
+	// rest is how many times as long as a reading of many sequences has taken Watch lets the primary be.
+	rest = 30
+	// fullEvery is how often Watch reads what seldom changes, if there are many sequences.
+	fullEvery = 30 * time.Second
+	// columnsEvery is how often it looks for new columns and indexes of the same sequences.
+	columnsEvery = 5 * time.Minute
+)
+
+// Follower lets a node's sequences go on where those of the primary have ended. It is safe for concurrent use.
+type Follower struct {
+	node    string
+	servers map[string]*postgres.Server
+	// sole is set if only the primary is written to.
+	sole bool
+
+	// interrupt ends a Watch, which may be waiting for a primary that is lost.
+	interrupt struct {
+		sync.Mutex
+		cancel context.CancelFunc
+		// takeOvers is how many are running or waiting.
+		takeOvers int
+	}
+
+	mu sync.Mutex
+	// primary has the readings of the last one that Watch has reached; nil if there was none.
+	own, primary *gauge
+	// columns are those of the own sequences, as of columnsAt and the own gauge's columnsSign.
+	columns     map[topology.TableName][]column
+	columnsAt   time.Time
+	columnsSign string
+}
+
+// NewFollower returns the follower for a node. With onlyPrimaryWrites, Watch moves the node's sequences along with the
+// primary's, so that what it has read outlasts the agent. Otherwise they may be in use, and only TakeOver sets them.
+func NewFollower(node string, servers map[string]*postgres.Server, onlyPrimaryWrites bool) *Follower {
+	return &Follower{node: node, servers: servers, sole: onlyPrimaryWrites, own: &gauge{server: servers[node]}}
+}
+
+// Watch reads the positions of the primary's sequences. It is to be called about once a second, and skips its turn
+// where there are so many that this would load the primary. It writes nothing while they are at rest.
+func (f *Follower) Watch(ctx context.Context, primary string) error {
+	if primary == f.node {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	watching, cancel := context.WithCancel(ctx)
+	defer cancel()
+	f.interrupt.Lock()
+	f.interrupt.cancel = cancel
+	yields := f.interrupt.takeOvers > 0
+	f.interrupt.Unlock()
+	if yields {
+		return nil
+	}
+	if err := f.watch(watching, primary); watching.Err() == nil {
+		return err
+	}
+	return ctx.Err()
+}
+
+func (f *Follower) watch(ctx context.Context, primary string) error {
+	g, err := f.gaugeOf(primary)
+	if err != nil {
+		return err
+	}
+	many, sign := len(g.all) > perTransaction, g.sign
+	if many && time.Since(g.at) < min(rest*g.cost, fullEvery) {
+		return nil
+	}
+	if err := g.read(ctx, !many || time.Since(g.fullAt) > fullEvery); err != nil {
+		return err
+	}
+	f.turnTo(g)
+	if g.sign != sign || time.Since(f.own.fullAt) > fullEvery || !many && f.lacksOneOf(g) {
+		if err := f.own.read(ctx, true); err != nil {
+			return err
+		}
+	}
+	if f.sole {
+		if err := f.mirror(ctx, g); err != nil {
+			return err
+		}
+	}
+	// TakeOver has no time for these.
+	if err := f.readColumns(ctx, columnsEvery); err != nil {
+		return err
+	}
+	f.findSharing(ctx, g)
+	return nil
+}
+
+// gaugeOf returns the gauge for another node, which is new unless that is the last primary.
+func (f *Follower) gaugeOf(node string) (*gauge, error) {
+	s := f.servers[node]
+	switch {
+	case s == nil:
+		return nil, fmt.Errorf("there is no node %s", node)
+	case f.primary != nil && f.primary.server == s:
+		return f.primary, nil
+	}
+	return &gauge{server: s}, nil
+}
+
+// turnTo makes g the primary's gauge. The clients of a new primary draw as fast as they did before.
+func (f *Follower) turnTo(g *gauge) {
+	if f.primary != nil && f.primary != g {
+		for name, d := range g.all {
+			if was := f.primary.all[name]; was != nil {
+				d.rate = was.rate
+			}
+		}
+	}
+	f.primary = g
+}
+
+// lacksOneOf reports whether the node may be about to get one of these sequences from a deployment.
+func (f *Follower) lacksOneOf(g *gauge) bool {
+	for name := range g.all {
+		if f.own.all[name] == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// mirror moves the own sequences to where the primary's are.
+func (f *Follower) mirror(ctx context.Context, g *gauge) error {
+	var moves []move
+	for name, own := range f.own.all {
+		if theirs := g.all[name]; own.Writable && !own.readAt.IsZero() && g.fresh(theirs) {
+			if m := f.follow(stay(own), theirs); m.moves() {
+				moves = append(moves, m)
+			}
+			theirs.wentBack = false
+		}
+	}
+	for _, err := range f.set(ctx, moves) {
+		if err != nil {
+			f.own.fullAt = time.Time{} // the sequence may be gone
+			return err
+		}
+	}
+	return nil
+}
+
+// TakeOver sets the node's sequences beyond the numbers that its predecessors have given. The node must have their
+// transactions, and not serve yet. Live predecessors have no clients any more: one that does not answer counts as
+// lost. A sequence that cannot be set is in Result.Failed; an error means that the node itself cannot be read.
+func (f *Follower) TakeOver(ctx context.Context, live, lost []string) (out Result, _ error) {
+	defer f.interruptWatch()()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	h := handover{Follower: f, lost: len(lost)}
+	if err := h.read(ctx, live); err != nil {
+		return out, err
+	}
+	moves, err := h.plan(ctx)
+	if err != nil {
+		return h.out, err
+	}
+	for i, err := range f.set(ctx, moves) {
+		if m := moves[i]; err != nil {
+			h.fail(m.of, "is not set: %v", err)
+		} else {
+			h.out.Set = append(h.out.Set, Set{m.of.String(), m.to.Next})
+		}
+	}
+	// The node's clients are about to move them.
+	f.own.fullAt = time.Time{}
+	return h.out, ctx.Err()
+}
+
+// interruptWatch ends a Watch, and keeps others from starting until done is called.
+func (f *Follower) interruptWatch() (done func()) {
+	i := &f.interrupt
+	i.Lock()
+	defer i.Unlock()
+	if i.takeOvers++; i.cancel != nil {
+		i.cancel()
+	}
+	return func() {
+		i.Lock()
+		defer i.Unlock()
+		i.takeOvers--
+	}
+}
+
+// handover is one call of TakeOver.
+type handover struct {
+	*Follower
+	live []*gauge
+	// lost is how many predecessors cannot be read.
+	lost int
+	out  Result
+}
+
+func (h *handover) fail(d *dial, format string, args ...any) {
+	h.out.Failed = append(h.out.Failed, d.String())
+	h.note(d, format, args...)
+}
+
+func (h *handover) note(d *dial, format string, args ...any) {
+	h.out.Notes = append(h.out.Notes, "sequence "+d.String()+" "+fmt.Sprintf(format, args...))
+}
+
+// read reads the node and its live predecessors side by side.
+func (h *handover) read(ctx context.Context, live []string) error {
+	all := []*gauge{h.own}
+	for _, node := range live {
+		g, err := h.gaugeOf(node)
+		if err != nil {
+			return err
+		}
+		if node != h.node {
+			all = append(all, g)
+		}
+	}
+	errs := parallel.Errors(all, func(_ int, g *gauge) error {
+		if g == h.own {
+			return g.read(ctx, true)
+		}
+		soon, cancel := context.WithTimeout(ctx, peerWithin+time.Duration(len(g.all))*time.Millisecond)
+		defer cancel()
+		return g.read(soon, true)
+	})
+	for i, g := range all[1:] {
+		if err := errs[i+1]; err != nil {
+			h.lost++
+			h.out.Unread = append(h.out.Unread, g.server.Name())
+			h.out.Notes = append(h.out.Notes, fmt.Sprintf("the sequences of %s cannot be read, so numbers are skipped: %v", g.server.Name(), err))
+			continue
+		}
+		h.live = append(h.live, g)
+	}
+	return errs[0]
+}
+
+// plan returns the moves, in the order of the sequences' names.
+func (h *handover) plan(ctx context.Context) ([]move, error) {
+	// Without the columns the margins alone have to do, which is better than no primary.
+	if h.lost > 0 || !h.sole {
+		if err := h.readColumns(ctx, 0); err != nil {
+			h.out.Notes = append(h.out.Notes, fmt.Sprintf("the columns of sequences cannot be read: %v", err))
+		}
+	}
+	for _, g := range h.live {
+		h.findSharing(ctx, g)
+	}
+	var moves []move
+	var guesses []*guess
+	for _, name := range slices.SortedFunc(maps.Keys(h.own.all), topology.TableName.Compare) {
+		own := h.own.all[name]
+		if !h.settable(own) {
+			continue
+		}
+		m, unread := h.followLive(own)
+		if g := h.guessAt(m, unread); g != nil {
+			guesses = append(guesses, g)
+		} else {
+			moves = append(moves, m)
+		}
+	}
+	h.probe(ctx, guesses)
+	for _, g := range guesses {
+		moves = append(moves, h.conclude(ctx, g))
+	}
+	slices.SortFunc(moves, func(a, b move) int { return a.of.Compare(b.of.TableName) })
+	return slices.DeleteFunc(moves, func(m move) bool { return !m.moves() }), ctx.Err()
+}
+
+func (h *handover) settable(own *dial) bool {
+	switch {
+	case !own.Readable || !own.Writable:
+		h.fail(own, "is not set: role %s lacks a privilege: on %s: %s", own.Role, h.node, own.grant())
+	case !h.own.fresh(own):
+		h.fail(own, "is not set: another transaction has locked it on %s", h.node)
+	default:
+		return true
+	}
+	return false
+}
+
+// followLive follows the live predecessors, and returns on how many predecessors the sequence could not be read.
+func (h *handover) followLive(own *dial) (m move, unread int) {
+	m, unread = stay(own), h.lost
+	for _, g := range h.live {
+		switch theirs := g.all[own.TableName]; {
+		case theirs == nil:
+		case !g.fresh(theirs):
+			if unread++; !theirs.Readable {
+				h.fail(own, "is set by a guess: role %s lacks a privilege: on %s: %s", theirs.Role, g.server.Name(), theirs.grant())
+			}
+		case g == h.primary && (own.Cycle || h.sole && theirs.wentBack):
+			// Earlier primaries are further, and yet out of date.
+			m, theirs.wentBack = h.follow(stay(own), theirs), false
+			return m, h.lost
+		default:
+			m = h.follow(m, theirs)
+		}
+	}
+	return m, unread
+}
+
+// readColumns finds the columns of the own sequences, if these have changed or the last time is longer ago than
+// maxAge; 0 is for any age.
+func (f *Follower) readColumns(ctx context.Context, maxAge time.Duration) error {
+	if len(f.own.all) == 0 || f.columnsSign == f.own.sign && (maxAge == 0 || time.Since(f.columnsAt) < maxAge) {
+		return nil
+	}
+	var all []*sequence
+	if err := f.own.server.JSON(ctx, &all, catalogSQL); err != nil {
+		return err
+	}
+	f.columns, f.columnsAt, f.columnsSign = map[topology.TableName][]column{}, time.Now(), f.own.sign
+	for _, q := range all {
+		f.columns[q.TableName] = q.Columns
+	}
+	return nil
+}
+
+// keys are the values of an own sequence, as far as indexes have them.
+func (f *Follower) keys(own *dial) values {
+	own.Columns = f.columns[own.TableName]
+	return family{sequence: &own.sequence}.indexed(f.own.server)
+}

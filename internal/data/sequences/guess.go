@@ -1,0 +1,200 @@
+package sequences
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"healer/internal/data/schema"
+	"healer/postgres"
+)
+
+const (
+	// atRest is the margin of a sequence that was not seen to move: what PostgreSQL itself skips after a crash
+	// (SEQ_LOG_VALS in src/backend/commands/sequence.c).
+	atRest = 32
+	// haste is how many times faster than ever lately a sequence is taken to have moved since its last reading.
+	haste = 4
+	// longestUnseen bounds the time for which a lost primary is taken to have served after that reading.
+	longestUnseen = 5 * time.Minute
+	// topKeys is how many of a column's last values are read, to tell outliers from the others.
+	topKeys = 20
+	// probeWithin is how long a failover waits for key columns, and probeEach how much longer for each.
+	probeWithin = 500 * time.Millisecond
+	probeEach   = time.Millisecond
+)
+
+// guess is a sequence whose last position on a predecessor is not known.
+type guess struct {
+	move
+	// from is the next value as far as it is known; steps is the margin for what was drawn since.
+	from  int64
+	steps uint64
+	// blind is set if no reading shows the predecessor's range.
+	blind bool
+	keys  values
+	// used are the last values in the key columns, from there on.
+	used []int64
+}
+
+// guessAt returns what has to be guessed after a move, if so many predecessors were not read; nil if nothing.
+func (h *handover) guessAt(m move, unread int) *guess {
+	if unread == 0 {
+		return nil
+	}
+	own := m.of
+	g := &guess{move: m, from: m.to.series().next, steps: max(atRest, uint64(own.Cache)), keys: h.keys(own)} //nolint:gosec // it is positive
+	var seen *dial
+	if h.primary != nil {
+		seen = h.primary.all[own.TableName]
+	}
+	switch {
+	case seen == nil || seen.readAt.IsZero():
+		// Only key columns can show that it was at rest. One that the last reading did not have is new.
+		if g.blind = true; len(g.keys.holders) == 0 && (own.Called || !h.sole || h.primary != nil) {
+			g.steps += margin
+		}
+	case keepsApart(own, seen):
+		return nil
+	default:
+		if len(h.live) == 0 {
+			g.move = h.follow(m, seen)
+		}
+		age := time.Since(seen.readAt)
+		// An own position that is further may be the outcome of this very guess, which is not to be added again.
+		if g.from = g.to.series().next; len(h.live) == 0 && age < longestUnseen && !own.Cycle {
+			g.from = seen.series().next
+		}
+		g.steps += uint64(min(haste*seen.rate*(min(age, longestUnseen)+time.Second).Seconds(), math.MaxInt32))
+	}
+	// Each of them has added a margin of its own before it served.
+	g.steps *= uint64(unread) //nolint:gosec // it is positive
+	return g
+}
+
+// probe reads the last values of the key columns. Those of a sequence that cycles may be of its previous round.
+func (h *handover) probe(ctx context.Context, all []*guess) {
+	const mostArguments = 100 // of a function in SQL
+	all = slices.DeleteFunc(slices.Clone(all), func(g *guess) bool { return len(g.keys.holders) == 0 || g.of.Cycle })
+	ctx, cancel := context.WithTimeout(ctx, probeWithin+time.Duration(len(all))*probeEach)
+	defer cancel()
+	errs := inBatches(ctx, all, mostArguments, func(some []*guess) error {
+		parts := make([]string, len(some))
+		for i, g := range some {
+			parts[i] = g.keysSQL()
+		}
+		var got [][]int64
+		err := h.own.server.Tx(ctx, []string{"lock_timeout = '20ms'"}, func(tx postgres.Tx) error {
+			return tx.QueryRow(ctx, "SELECT jsonb_build_array("+strings.Join(parts, ", ")+")", postgres.Simple).Scan(&got)
+		})
+		for i := range got {
+			some[i].used = got[i]
+		}
+		return err
+	})
+	for i, err := range errs {
+		if err != nil {
+			all[i].steps += margin
+			h.note(all[i].of, "skips more numbers, because its columns cannot be read: %v", err)
+		}
+	}
+}
+
+// keysSQL selects the last values in the first half of what is left of the range. No burst gets further.
+func (g *guess) keysSQL() string {
+	s, order := g.of.usable(), "DESC"
+	if g.of.Increment < 0 {
+		order = "ASC"
+	}
+	end := s.last
+	if !s.short(g.from) {
+		end = ahead(g.from, s.left(g.from)/2, s.step, s.last)
+	}
+	in := g.of.turnSpan(span{min(g.from, end), end})
+	var parts []string
+	for _, c := range g.keys.holders {
+		parts = append(parts, fmt.Sprintf("(SELECT t.%[1]s::bigint FROM %[2]s t WHERE t.%[1]s BETWEEN '%[3]d'::bigint AND '%[4]d'::bigint ORDER BY t.%[1]s %[5]s LIMIT %[6]d)",
+			postgres.Ident(c.Name), schema.QuoteTable(c.Table), in.from, in.to, order, topKeys))
+	}
+	return "ARRAY(" + strings.Join(parts, " UNION ALL ") + ")"
+}
+
+// lastUsed is the last value in the key columns, without the few that stand far apart and so were given by hand.
+func (g *guess) lastUsed() (int64, bool) {
+	var used []int64
+	for _, v := range g.used {
+		if v = g.of.turn(v); v >= g.from {
+			used = append(used, v)
+		}
+	}
+	if slices.Sort(used); len(used) < topKeys {
+		used = slices.Insert(used, 0, g.from)
+	}
+	step := g.of.series().step
+	for i := len(used) - 1; i > 0; i-- {
+		if distance(used[i-1], used[i])/step <= margin+g.steps {
+			return used[i], true
+		}
+	}
+	return used[len(used)-1], len(used) > topKeys || len(used) == topKeys && used[0] != g.from
+}
+
+// conclude returns the move beyond all numbers that may have been given.
+func (h *handover) conclude(ctx context.Context, g *guess) move {
+	s, from, steps := g.of.usable(), g.from, g.steps
+	if end, found := g.lastUsed(); found {
+		if g.blind && distance(from, end)/s.step > 2*margin {
+			end = g.endOfOwnRange(ctx, end)
+		}
+		// Rows that did not arrive may be as many again as those that came after the reading.
+		burst := distance(from, end) / s.step
+		if g.blind {
+			burst = min(burst, margin)
+		}
+		from, steps = ahead(end, 1, 1, math.MaxInt64), steps+burst
+	}
+	if g.of.Cycle && s.last == g.of.series().last {
+		return g.around(min(steps, s.left(s.first)/10))
+	}
+	if most := s.left(from) / 10; steps > most {
+		if steps = most; s.nearlyUsedUp(from) {
+			h.note(g.of, "is nearly used up, and skips only %d numbers: one that a lost node has given may be given again", steps)
+		}
+	}
+	return g.onTo(ahead(from, steps, s.step, math.MaxInt64))
+}
+
+// endOfOwnRange is the last value in use before the first wide gap: what lies beyond may be another node's range.
+func (g *guess) endOfOwnRange(ctx context.Context, end int64) int64 {
+	ctx, cancel := context.WithTimeout(ctx, probeWithin)
+	defer cancel()
+	t := task{values: g.keys, own: g.to.series()}
+	if t.own.last = end; t.endAtFirstGap(ctx) != nil {
+		return end
+	}
+	own, found, err := t.values.end(ctx, span{g.from, t.own.last})
+	switch {
+	case err != nil:
+		return end
+	case !found:
+		return g.from
+	}
+	return own
+}
+
+// around moves a sequence that cycles on by so many steps.
+func (g *guess) around(steps uint64) move {
+	s, m := g.to.series(), g.move
+	if s.next <= s.last {
+		if steps <= s.left(s.next) {
+			return m.onTo(ahead(s.next, steps, s.step, s.last))
+		}
+		steps -= s.left(s.next) + 1
+	}
+	m.to.place(m.to.turn(ahead(s.first, steps, s.step, s.last)), false)
+	m.exact = true
+	return m
+}
