@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localnet"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 )
@@ -27,7 +28,7 @@ type patroniCluster struct {
 	bin    string
 	user   *syscall.Credential
 	// leader is the first node's Patroni.
-	leader *program
+	leader *localnet.Program
 }
 
 // lowestTimeouts are the least that Patroni's documentation allows.
@@ -125,7 +126,7 @@ func (p *patroniCluster) startEtcd() error {
 func (p *patroniCluster) data(node string) string { return filepath.Join(p.dir, node) }
 
 // startPatroni lets it use the etcd of its own host only, so that it never waits for that of a silent one.
-func (p *patroniCluster) startPatroni(node string) (*program, error) {
+func (p *patroniCluster) startPatroni(node string) (*localnet.Program, error) {
 	timeouts := ""
 	if p.lowest {
 		timeouts = lowestTimeouts
@@ -164,7 +165,7 @@ func (p *patroniCluster) starve() { p.starved.Store(true) }
 // lose leaves the host's etcd alone if it kills: that would only delay Patroni.
 func (p *patroniCluster) lose(_ context.Context, silent bool) error {
 	if !silent {
-		p.leader.kill()
+		p.leader.Kill()
 		p.killServer(first)
 	}
 	return nil

@@ -5,10 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"os/exec"
 	"path/filepath"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -17,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/internal/haproxy"
+	"healer/internal/lab/localhaproxy"
 	"healer/internal/lab/localnet"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
@@ -68,7 +66,7 @@ type site struct {
 	starved, silent atomic.Bool
 
 	mu       sync.Mutex
-	programs []*program
+	programs []*localnet.Program
 }
 
 func (s *site) fate(p localnet.Packet) localnet.Fate {
@@ -124,7 +122,7 @@ func (t trial) run(ctx context.Context, o options) (r result, err error) {
 	if err := sys.start(ctx); err != nil {
 		return r, err
 	}
-	if err := s.startHAProxy(); err != nil {
+	if err := s.startHAProxy(ctx); err != nil {
 		return r, err
 	}
 	r, err = t.measure(ctx, s, sys)
@@ -133,16 +131,15 @@ func (t trial) run(ctx context.Context, o options) (r result, err error) {
 }
 
 // startHAProxy starts it with what `healer config haproxy` prints, for either system.
-func (s *site) startHAProxy() error {
+func (s *site) startHAProxy(ctx context.Context) error {
 	c := haproxy.Config{Cluster: "bench", Primary: s.addr(front, frontPort), Writable: s.addr(front, frontPort+1), Interval: haproxy.DefaultInterval}
 	for _, n := range nodes() {
 		c.Servers = append(c.Servers, haproxy.Server{Name: n, Postgres: s.addr(n, serverPort), Agent: s.addr(n, checkPort)})
 	}
-	file := filepath.Join(s.dir, "haproxy.cfg")
-	if err := os.WriteFile(file, []byte(c.String()), 0o600); err != nil {
-		return err
+	h, err := localhaproxy.Start(ctx, s.net.Host(front), s.dir, c.String())
+	if err == nil {
+		s.own(h.Program)
 	}
-	_, err := s.spawn(front, nil, "haproxy", "-db", "-f", file)
 	return err
 }
 
@@ -183,60 +180,33 @@ func (t trial) strike(ctx context.Context, s *site, sys system) error {
 	return sys.lose(ctx, t.silent)
 }
 
-// program is a process on a host.
-type program struct {
-	*exec.Cmd
-	log   string
-	ended chan struct{}
+// spawn starts a program on a host.
+func (s *site) spawn(host string, as *syscall.Credential, name string, args ...string) (*localnet.Program, error) {
+	p, err := s.net.Host(host).Start(filepath.Join(s.dir, host+"-"+name+".log"), as, name, args...)
+	if err == nil {
+		s.own(p)
+	}
+	return p, err
 }
 
-// spawn starts a program that dies with this one. That signal is bound to the thread, which therefore waits for it.
-func (s *site) spawn(host string, as *syscall.Credential, name string, args ...string) (*program, error) {
-	p := &program{Cmd: exec.Command(name, args...), log: filepath.Join(s.dir, host+"-"+name+".log"), ended: make(chan struct{})} //nolint:noctx // killAll ends it
-	log, err := os.Create(p.log)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = log.Close() }()
-	p.Dir, p.Stdout, p.Stderr, p.Env = s.dir, log, log, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.dir, "LANG=C.UTF-8"}
-	p.SysProcAttr = &syscall.SysProcAttr{Credential: as, Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	started := make(chan error)
-	go func() {
-		defer close(p.ended)
-		runtime.LockOSThread() // never unlocked: the thread is in the other network
-		err := s.net.Host(host).Enter()
-		if err == nil {
-			err = p.Start()
-		}
-		if started <- err; err == nil {
-			_ = p.Wait() // it ends by SIGKILL
-		}
-	}()
-	if err := <-started; err != nil {
-		return nil, err
-	}
+// own has a program end with the trial.
+func (s *site) own(p *localnet.Program) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.programs = append(s.programs, p)
-	return p, nil
-}
-
-func (p *program) kill() {
-	_ = p.Process.Kill() // it may have ended
-	<-p.ended
 }
 
 func (s *site) killAll() {
 	for _, p := range s.programs {
-		p.kill()
+		p.Kill()
 	}
 }
 
 // tails are the ends of the programs' logs.
 func (s *site) tails() (text string) {
 	for _, p := range s.programs {
-		b, _ := os.ReadFile(p.log) // what can be read is enough
-		text += fmt.Sprintf("%s:\n%s\n", filepath.Base(p.log), b[max(0, len(b)-1200):])
+		out := p.Output()
+		text += fmt.Sprintf("%s:\n%s\n", filepath.Base(p.Log), out[max(0, len(out)-1200):])
 	}
 	return text
 }
