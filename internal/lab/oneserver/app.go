@@ -1,0 +1,193 @@
+package oneserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"healer/chaos/history"
+	"healer/chaos/workload"
+	"healer/internal/lab/localcluster"
+)
+
+const (
+	clients = 5
+	pace    = 25 * time.Millisecond
+	// opLimit limits one transaction, so that a client notices a server that hangs.
+	opLimit = 5 * time.Second
+	// surveyLimit is how long a server may take to show its ledger, before it does not count as a survivor.
+	surveyLimit = 3 * time.Second
+)
+
+// Connector opens sessions.
+type Connector interface {
+	Connect(ctx context.Context) (*pgx.Conn, error)
+}
+
+// Options say where the application runs.
+type Options struct {
+	// Port leads to the primary. The clients use nothing else.
+	Port Connector
+	// Nodes lead to each server, for the judge.
+	Nodes []workload.Node
+	Seed  uint64
+	// OneWriter: the cluster has `writers: primary`, so the sequences are left as they are.
+	OneWriter bool
+}
+
+// App is the application.
+type App struct {
+	opts Options
+	// nodes has the node of each server's port.
+	nodes map[int]string
+	start time.Time
+	stop  context.CancelFunc
+	done  sync.WaitGroup
+
+	// moving is held while a move is recorded, and holds new sessions back.
+	moving sync.Mutex
+
+	mu      sync.Mutex
+	primary string
+	history History
+	// trouble is the latest error of a client.
+	trouble error
+}
+
+// Prepare fills the tables. All nodes must have received that before Start.
+func Prepare(ctx context.Context, o Options) (*App, error) {
+	a := &App{opts: o, nodes: map[int]string{}, stop: func() {}, history: History{OneWriter: o.OneWriter}}
+	for i, n := range o.Nodes {
+		err := session(ctx, n.On, func(conn *pgx.Conn) error {
+			var port int
+			err := conn.QueryRow(ctx, `select inet_server_port()`).Scan(&port)
+			if a.nodes[port] = n.Name; err == nil && !o.OneWriter {
+				_, err = conn.Exec(ctx, ownSeries(i, len(o.Nodes)))
+			}
+			return err
+		})
+		if err != nil {
+			return nil, fmt.Errorf("prepare %s: %w", n.Name, err)
+		}
+	}
+	// HAProxy takes no session before it has checked the servers.
+	err := localcluster.Await(ctx, func(ctx context.Context) error {
+		return session(ctx, o.Port, func(conn *pgx.Conn) (err error) {
+			if a.primary, err = a.nodeOf(ctx, conn); err == nil {
+				_, err = conn.Exec(ctx, stock())
+			}
+			return err
+		})
+	})
+	if err != nil {
+		return nil, fmt.Errorf("fill the tables through the port of the primary: %w", err)
+	}
+	return a, nil
+}
+
+// Start starts the clients, until Stop is called. The history counts from start.
+func (a *App) Start(ctx context.Context, start time.Time) {
+	a.start = start
+	ctx, a.stop = context.WithCancel(ctx)
+	for i := range clients {
+		c := &client{app: a, number: i, dice: rand.New(rand.NewPCG(a.opts.Seed, uint64(i)))}
+		a.done.Go(func() { c.run(ctx) })
+	}
+}
+
+// Stop ends the clients, and returns their transactions and the moves. It may be called again.
+func (a *App) Stop() History {
+	a.stop()
+	a.done.Wait()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.history
+}
+
+// Primary returns the node that has taken the latest session.
+func (a *App) Primary() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.primary
+}
+
+// WroteSince returns nil if a write that began after that time was acknowledged.
+func (a *App) WroteSince(since time.Duration) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if slices.ContainsFunc(a.history.Transactions, func(t Transaction) bool {
+		return t.Began > since && t.writes() && t.Outcome == history.Committed
+	}) {
+		return nil
+	}
+	return errors.Join(errors.New("no client can write"), a.trouble)
+}
+
+// nodeOf returns the node that serves a session. Like target_session_attrs=read-write, it rejects one that only reads.
+func (a *App) nodeOf(ctx context.Context, conn *pgx.Conn) (string, error) {
+	var (
+		port     int
+		readOnly bool
+	)
+	err := conn.QueryRow(ctx, `select inet_server_port(), current_setting('transaction_read_only')::bool`).Scan(&port, &readOnly)
+	if err == nil && readOnly {
+		err = fmt.Errorf("%s is read-only", a.nodes[port])
+	}
+	return a.nodes[port], err
+}
+
+// admit returns the node of a new session. If that is a new primary, it first records what the survivors have.
+func (a *App) admit(ctx context.Context, conn *pgx.Conn) (string, error) {
+	a.moving.Lock()
+	defer a.moving.Unlock()
+	node, err := a.nodeOf(ctx, conn)
+	if err != nil || node == a.Primary() {
+		return node, err
+	}
+	m := Move{From: a.Primary(), To: node, At: time.Since(a.start), Had: map[string]map[string]bool{}}
+	for _, n := range a.opts.Nodes {
+		if n.Name == m.From || n.Name == m.To {
+			continue
+		}
+		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), surveyLimit)
+		_ = session(limited, n.On, func(conn *pgx.Conn) error { return m.read(limited, n.Name, conn) }) // else it is no survivor
+		cancel()
+	}
+	// The new primary comes last, so that it is not blamed for what was on its way to all.
+	if err := m.read(ctx, node, conn); err != nil {
+		return "", err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.primary, a.history.Moves = node, append(a.history.Moves, m)
+	return node, nil
+}
+
+func (m Move) read(ctx context.Context, node string, conn *pgx.Conn) error {
+	var token string
+	has := map[string]bool{}
+	rows, _ := conn.Query(ctx, `select token from one.ledger`) // ForEachRow returns the error
+	if _, err := pgx.ForEachRow(rows, []any{&token}, func() error { has[token] = true; return nil }); err != nil {
+		return err
+	}
+	m.Had[node] = has
+	return nil
+}
+
+func (a *App) note(t Transaction) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.history.Transactions = append(a.history.Transactions, t)
+}
+
+func (a *App) complain(err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.trouble = err
+}

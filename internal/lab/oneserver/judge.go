@@ -1,0 +1,253 @@
+package oneserver
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"healer/chaos/check"
+	"healer/chaos/history"
+)
+
+// maxDetails is how many violations of one promise are reported one by one.
+const maxDetails = 5
+
+// judge is a history with what follows from it.
+type judge struct {
+	History
+	unsent map[string]Move
+	// ends are the different states in which nodes have ended.
+	ends []end
+}
+
+// end is what some nodes had at the end.
+type end struct {
+	Tables
+	nodes string
+}
+
+// Judge returns everything in a history that one server with an asynchronous standby could not have done.
+func Judge(h History) (all []check.Violation) {
+	j := judge{History: h, unsent: h.unsent(), ends: h.distinctEnds()}
+	for _, c := range []struct {
+		name string
+		find func() []string
+	}{
+		{"acknowledged", j.acknowledged},
+		{"succession", j.succession},
+		{"whole", j.whole},
+		{"total", j.total},
+		{"job_once", func() []string { return j.once(job, func(r Row) string { return r.Key }) }},
+		{"name_once", func() []string { return j.once(name, func(r Row) string { return r.Value }) }},
+		{"serial", j.serial},
+		{"orphan", j.orphan},
+		{"linearizable", j.linearizable},
+	} {
+		found := c.find()
+		if len(found) > maxDetails {
+			found = append(found[:maxDetails], fmt.Sprintf("and %d more", len(found)-maxDetails))
+		}
+		for _, detail := range found {
+			all = append(all, check.Violation{Checker: c.name, Detail: detail})
+		}
+	}
+	return all
+}
+
+func (h History) distinctEnds() (all []end) {
+	for _, node := range slices.Sorted(maps.Keys(h.Ends)) {
+		if i := slices.IndexFunc(all, func(e end) bool { return e.equal(h.Ends[node]) }); i >= 0 {
+			all[i].nodes += ", " + node
+		} else {
+			all = append(all, end{h.Ends[node], node})
+		}
+	}
+	return all
+}
+
+// kept reports whether any node has a transaction at the end.
+func (j judge) kept(t Transaction) bool {
+	return slices.ContainsFunc(j.ends, func(e end) bool { return e.has(t.Token) })
+}
+
+// promised reports whether a transaction was acknowledged, and has no allowance.
+func (j judge) promised(t Transaction) bool {
+	_, unsent := j.unsent[t.Token]
+	return t.Outcome == history.Committed && !unsent
+}
+
+// counts reports whether a write has happened.
+func (j judge) counts(t Transaction) bool { return t.writes() && (j.promised(t) || j.kept(t)) }
+
+// acknowledged: every node ends with the same transactions: all that were promised, and none that failed.
+func (j judge) acknowledged() (found []string) {
+	for _, t := range j.Transactions {
+		for _, e := range j.ends {
+			switch {
+			case t.Outcome == history.Failed && e.has(t.Token):
+				found = append(found, fmt.Sprintf("%s is on %s, although its client was told: %s", t, e.nodes, t.Error))
+			case t.Outcome != history.Failed && j.counts(t) && !e.has(t.Token):
+				found = append(found, fmt.Sprintf("%s is missing on %s", t, e.nodes))
+			}
+		}
+	}
+	return found
+}
+
+// succession: a new primary begins with all that has happened, and its predecessor adds nothing to that.
+func (j judge) succession() (found []string) {
+	for _, t := range j.Transactions {
+		if detail := j.outOfTurn(t); t.writes() && detail != "" {
+			found = append(found, fmt.Sprintf("%s %s", t, detail))
+		}
+	}
+	return found
+}
+
+func (j judge) outOfTurn(t Transaction) string {
+	if left, unsent := j.unsent[t.Token]; unsent {
+		revived := slices.ContainsFunc(j.Moves, func(m Move) bool { return m.At > left.At && m.Had[m.To][t.Token] })
+		if j.OneWriter && (revived || j.kept(t)) {
+			return fmt.Sprintf("has arrived, although no survivor had it when %s", left)
+		}
+		return ""
+	}
+	for i, m := range j.Moves {
+		lasts := i == len(j.Moves)-1 || t.Began < j.Moves[i+1].At
+		switch {
+		case t.Node == m.To || !j.counts(t):
+		case t.Began < m.At && !m.Had[m.To][t.Token]:
+			return fmt.Sprintf("was not on %s when %s", m.To, m)
+		case t.Began >= m.At && lasts:
+			return fmt.Sprintf("began after %s", m)
+		}
+	}
+	return ""
+}
+
+// whole: a node's rows are what the transactions in its ledger have made, each with all of its writes.
+func (j judge) whole() (found []string) {
+	for _, e := range j.ends {
+		want, twice := j.replay(e)
+		found = append(found, twice...)
+		for _, table := range []string{ledger, account, job, name, parent, child} {
+			keys := slices.AppendSeq(slices.Collect(maps.Keys(want[table])), maps.Keys(e.Tables[table]))
+			slices.Sort(keys)
+			for _, key := range slices.Compact(keys) {
+				if is, should := e.Tables[table][key], want[table][key]; is != should {
+					found = append(found, fmt.Sprintf("%s %s is %s on %s, and the transactions there make it %s", table, key, shown(is), e.nodes, shown(should)))
+				}
+			}
+		}
+	}
+	return found
+}
+
+func shown(value string) string {
+	if value == "" {
+		return "absent"
+	}
+	return strconv.Quote(value)
+}
+
+// replay returns the rows that the transactions in a ledger make, and the deletions that have nothing to delete.
+// Their order does not matter: a row is put once and deleted once, and sums commute.
+func (j judge) replay(e end) (want Tables, wrong []string) {
+	want = Tables{}
+	added := map[string]int64{}
+	there := slices.DeleteFunc(slices.Clone(j.Transactions), func(t Transaction) bool { return !e.has(t.Token) })
+	for _, t := range there {
+		for _, r := range t.Puts {
+			want.put(r)
+		}
+		for key, amount := range t.Adds {
+			added[key] += amount
+		}
+	}
+	for i := range accounts {
+		key := strconv.Itoa(i)
+		want.put(Row{account, key, strconv.FormatInt(opening+added[key], 10)})
+	}
+	for _, t := range there {
+		for _, r := range t.Deletes {
+			if _, ok := want[r.Table][r.Key]; !ok {
+				wrong = append(wrong, fmt.Sprintf("%s has deleted %s %s, which on %s was never made, or deleted by another too", t, r.Table, r.Key, e.nodes))
+			}
+			delete(want[r.Table], r.Key)
+		}
+	}
+	return want, wrong
+}
+
+// total: transfers keep the total, in every read and at the end.
+func (j judge) total() (found []string) {
+	const want = accounts * opening
+	for _, e := range j.ends {
+		var total int64
+		for _, balance := range e.Tables[account] {
+			n, _ := strconv.ParseInt(balance, 10, 64) // the server has written it
+			total += n
+		}
+		if total != want {
+			found = append(found, fmt.Sprintf("the accounts end with a total of %d on %s, not %d", total, e.nodes, want))
+		}
+	}
+	for _, t := range j.Transactions {
+		if t.Audit != nil && t.Audit.Total != want {
+			found = append(found, fmt.Sprintf("%s has read a total of %d, not %d", t, t.Audit.Total, want))
+		}
+	}
+	return found
+}
+
+// once: no two transactions that count got the same thing of a table.
+func (j judge) once(table string, thing func(Row) string) (found []string) {
+	first := map[string]Transaction{}
+	for _, t := range j.Transactions {
+		for _, r := range t.Puts {
+			if r.Table != table || !j.counts(t) {
+				continue
+			}
+			if other, taken := first[thing(r)]; taken {
+				found = append(found, fmt.Sprintf("%s %q went to %s and to %s", table, thing(r), other, t))
+			} else {
+				first[thing(r)] = t
+			}
+		}
+	}
+	return found
+}
+
+// uniqueViolation is the SQLSTATE of a duplicate key. No client asks for one: only a sequence that is behind gives it.
+const uniqueViolation = "23505"
+
+// serial: a sequence gives no number twice.
+func (j judge) serial() []string {
+	found := j.once(parent, func(r Row) string { id, _, _ := strings.Cut(r.Value, " "); return id })
+	for _, t := range j.Transactions {
+		if t.Code == uniqueViolation {
+			found = append(found, fmt.Sprintf("%s: %s", t, t.Error))
+		}
+	}
+	return found
+}
+
+// orphan: no child lacks its parent, in any read or at the end.
+func (j judge) orphan() (found []string) {
+	for _, e := range j.ends {
+		parents := slices.Collect(maps.Values(e.Tables[parent]))
+		for _, key := range slices.Sorted(maps.Keys(e.Tables[child])) {
+			if of := e.Tables[child][key]; !slices.Contains(parents, of) {
+				found = append(found, fmt.Sprintf("child %s ends without its parent %s on %s", key, of, e.nodes))
+			}
+		}
+	}
+	for _, t := range j.Transactions {
+		if t.Audit != nil && t.Audit.Orphans > 0 {
+			found = append(found, fmt.Sprintf("%s has read %d children without a parent", t, t.Audit.Orphans))
+		}
+	}
+	return found
+}

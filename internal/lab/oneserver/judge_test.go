@@ -1,0 +1,198 @@
+package oneserver
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"healer/chaos/history"
+)
+
+const ms = time.Millisecond
+
+// story is a history that a test writes. n1 is killed at 900 ms, and n2 takes over at 1 s.
+type story struct{ History }
+
+// write adds a transaction that takes 10 ms and is acknowledged.
+func (s *story) write(token, node string, at time.Duration, t Transaction) {
+	t.Token, t.Node, t.Began, t.Ended, t.Outcome = token, node, at, at+10*ms, history.Committed
+	t.Puts = append(t.Puts, Row{ledger, token, node})
+	s.Transactions = append(s.Transactions, t)
+}
+
+func (s *story) read(node string, at time.Duration, t Transaction) {
+	t.Token, t.Node, t.Began, t.Ended, t.Outcome = "read", node, at, at+10*ms, history.Committed
+	s.Transactions = append(s.Transactions, t)
+}
+
+func (s *story) of(token string) *Transaction {
+	return &s.Transactions[slices.IndexFunc(s.Transactions, func(t Transaction) bool { return t.Token == token })]
+}
+
+// arrive applies transactions on all nodes.
+func (s *story) arrive(tokens ...string) {
+	for _, token := range tokens {
+		t := s.of(token)
+		for _, e := range s.Ends {
+			for _, r := range t.Puts {
+				e.put(r)
+			}
+			for _, r := range t.Deletes {
+				delete(e[r.Table], r.Key)
+			}
+			for key, amount := range t.Adds {
+				balance, _ := strconv.ParseInt(e[account][key], 10, 64)
+				e[account][key] = strconv.FormatInt(balance+amount, 10)
+			}
+			if t.Found != nil {
+				e[register][t.Found.Key] = token
+			}
+		}
+	}
+}
+
+func (s *story) everywhere(r Row) {
+	for _, e := range s.Ends {
+		e.put(r)
+	}
+}
+
+func puts(table, key, value string) Transaction { return Transaction{Puts: []Row{{table, key, value}}} }
+
+func finds(key, value string) Transaction { return Transaction{Found: &Row{register, key, value}} }
+
+func transfer() Transaction { return Transaction{Adds: map[string]int64{"0": -5, "9": 5}} }
+
+// failover is a sound history, in which all transactions of the old primary whose tokens begin with "lost" are gone.
+func failover() *story {
+	s := &story{History{Ends: map[string]Tables{}, Faults: []history.FaultRecord{
+		{Kind: "link_cut", Target: "n1", From: 400 * ms, Made: 410 * ms, Until: 3000 * ms},
+		{Kind: "node_kill", Target: "n1", From: 900 * ms, Made: 910 * ms, Until: 3000 * ms},
+	}}}
+	for _, n := range []string{"n1", "n2", "n3"} {
+		s.Ends[n] = Tables{}
+	}
+	for i := range accounts {
+		s.everywhere(Row{account, strconv.Itoa(i), strconv.Itoa(opening)})
+	}
+	for i := range registers {
+		s.everywhere(Row{register, strconv.Itoa(i), ""})
+	}
+	s.write("transfer", "n1", 100*ms, transfer())
+	s.write("parent", "n1", 120*ms, puts(parent, "parent", "1 of parent"))
+	s.write("swap", "n1", 140*ms, finds("0", ""))
+	had := map[string]bool{"transfer": true, "parent": true, "swap": true}
+	s.Moves = []Move{{From: "n1", To: "n2", At: 1000 * ms, Had: map[string]map[string]bool{"n2": had, "n3": maps.Clone(had)}}}
+
+	s.write("lost transfer", "n1", 500*ms, transfer())
+	s.write("lost job", "n1", 520*ms, puts(job, "0", "lost job"))
+	s.write("lost name", "n1", 540*ms, puts(name, "lost name", "user 0"))
+	s.write("lost child", "n1", 560*ms, puts(child, "lost child", "1 of parent"))
+	s.write("lost swap", "n1", 580*ms, finds("0", "swap"))
+	s.read("n1", 600*ms, finds("0", "lost swap"))
+	s.write("lost quiet swap", "n1", 620*ms, finds("1", ""))
+
+	s.write("job", "n2", 1100*ms, puts(job, "0", "job"))
+	s.write("name", "n2", 1120*ms, puts(name, "name", "user 0"))
+	s.write("purge", "n2", 1140*ms, Transaction{Deletes: []Row{{Table: parent, Key: "parent"}}})
+	s.write("next swap", "n2", 1160*ms, finds("0", "swap"))
+	s.read("n2", 1180*ms, finds("1", ""))
+	s.read("n2", 1200*ms, Transaction{Audit: &Audit{Total: accounts * opening}})
+	s.arrive("transfer", "parent", "swap", "job", "name", "purge", "next swap")
+	return s
+}
+
+func TestJudge(t *testing.T) {
+	// Without the allowance, the lost transactions have happened.
+	unexcused := []string{"acknowledged", "succession", "job_once", "name_once", "linearizable"}
+	for _, c := range []struct {
+		name   string
+		change func(*story)
+		want   []string
+	}{
+		{"unsent transactions are gone", func(*story) {}, nil},
+		{"so they are with one writer", func(s *story) { s.OneWriter = true }, nil},
+		{"those without a conflict arrive late", func(s *story) { s.arrive("lost transfer", "lost quiet swap") }, nil},
+		{"an unanswered commit has happened", func(s *story) { s.of("next swap").Outcome = history.Unknown }, nil},
+		{"an unanswered commit has not happened", func(s *story) {
+			s.write("open", "n2", 1300*ms, finds("0", "next swap"))
+			s.of("open").Outcome = history.Unknown
+		}, nil},
+		{"a primary is killed after a refused switchover", func(s *story) {
+			s.Faults = append(s.Faults, history.FaultRecord{Kind: "switchover", Target: "n1>n2", From: 700 * ms, Made: 800 * ms})
+		}, nil},
+
+		{"one arrives late with one writer", func(s *story) { s.OneWriter = true; s.arrive("lost transfer") }, []string{"succession"}},
+		{"a returned primary serves with one", func(s *story) {
+			s.OneWriter = true
+			had := map[string]bool{"lost transfer": true}
+			for token := range s.Ends["n1"][ledger] {
+				had[token] = true
+			}
+			s.Moves = append(s.Moves, Move{From: "n2", To: "n1", At: 9000 * ms, Had: map[string]map[string]bool{"n1": had}})
+		}, []string{"succession"}},
+		{"the returned node keeps one to itself", func(s *story) {
+			s.Ends["n1"].put(Row{ledger, "lost quiet swap", "n1"})
+			s.Ends["n1"].put(Row{register, "1", "lost quiet swap"})
+		}, []string{"acknowledged", "linearizable"}},
+		{"a switchover loses them", func(s *story) { s.Faults[1].Kind, s.Faults[1].Target = "switchover", "n1>n2" }, unexcused},
+		{"SIGTERM loses them", func(s *story) { s.Faults[1].Kind = "agent_stop" }, unexcused},
+		{"the role moves without a fault", func(s *story) { s.Faults = nil }, unexcused},
+		{"the faults were another node's", func(s *story) { s.Faults[0].Target, s.Faults[1].Target = "n3", "n3" }, unexcused},
+		{"a survivor had one", func(s *story) { s.Moves[0].Had["n3"]["lost transfer"] = true }, []string{"acknowledged", "succession"}},
+		{"the new primary gets it only later", func(s *story) { delete(s.Moves[0].Had["n2"], "transfer") }, []string{"succession"}},
+		{"the old primary goes on writing", func(s *story) {
+			s.write("stale", "n1", 1500*ms, transfer())
+			s.arrive("stale")
+		}, []string{"succession"}},
+		{"the new primary's commit is gone", func(s *story) { s.write("gone", "n2", 1500*ms, transfer()) }, []string{"acknowledged"}},
+		{"a failed transaction is there", func(s *story) { s.of("job").Outcome = history.Failed }, []string{"acknowledged"}},
+		{"half a transfer arrives", func(s *story) { s.everywhere(Row{account, "9", "1010"}) }, []string{"whole", "total"}},
+		{"only its row of the ledger arrives", func(s *story) { s.everywhere(Row{ledger, "lost transfer", "n1"}) }, []string{"whole"}},
+		{"one node keeps a deleted row", func(s *story) { s.Ends["n3"].put(Row{parent, "parent", "1 of parent"}) }, []string{"whole"}},
+		{"a row is deleted twice", func(s *story) {
+			s.write("again", "n2", 1500*ms, Transaction{Deletes: s.of("purge").Deletes})
+			s.arrive("again")
+		}, []string{"whole"}},
+		{"a read has another total", func(s *story) { s.read("n2", 1500*ms, Transaction{Audit: &Audit{Total: 7}}) }, []string{"total"}},
+		{"a job runs twice", func(s *story) { s.arrive("lost job", "job") }, []string{"job_once"}},
+		{"a name is given twice", func(s *story) { s.arrive("lost name") }, []string{"name_once"}},
+		{"a serial number is given twice", func(s *story) {
+			s.write("twin", "n2", 1500*ms, puts(parent, "twin", "1 of twin"))
+			s.arrive("twin")
+		}, []string{"serial"}},
+		{"a sequence is behind", func(s *story) {
+			s.write("twin", "n2", 1500*ms, Transaction{Code: uniqueViolation})
+			s.of("twin").Outcome = history.Failed
+		}, []string{"serial"}},
+		{"a child arrives after the purge", func(s *story) { s.arrive("lost child") }, []string{"orphan"}},
+		{"a read has an orphan", func(s *story) {
+			s.read("n2", 1500*ms, Transaction{Audit: &Audit{Total: accounts * opening, Orphans: 1}})
+		}, []string{"orphan"}},
+		{"a late write replaces a newer one", func(s *story) { s.arrive("lost swap") }, []string{"linearizable"}},
+		{"a read is stale", func(s *story) { s.read("n2", 1500*ms, finds("0", "swap")) }, []string{"linearizable"}},
+		{"a lost write is read after the failover", func(s *story) { s.read("n1", 1500*ms, finds("0", "lost swap")) }, []string{"linearizable"}},
+		{"a register ends with an old value", func(s *story) { s.everywhere(Row{register, "0", "swap"}) }, []string{"linearizable"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := failover()
+			c.change(s)
+			found := Judge(s.History)
+			var got []string
+			for _, v := range found {
+				got = append(got, v.Checker)
+			}
+			if got = slices.Compact(got); !slices.Equal(got, c.want) {
+				t.Errorf("violated %v, want %v: %v", got, c.want, found)
+			}
+		})
+	}
+}
+
+func TestUnsent(t *testing.T) {
+	if got := failover().Unsent(); got != 6 {
+		t.Errorf("%d transactions have the allowance, want 6", got)
+	}
+}

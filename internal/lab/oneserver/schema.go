@@ -1,0 +1,104 @@
+package oneserver
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"healer/chaos/workload"
+)
+
+// Namespace is the schema with the application's tables.
+const Namespace = "one"
+
+// The tables.
+const (
+	// ledger gets a row from every transaction that writes, so it shows which of them a node has.
+	ledger   = "ledger"
+	account  = "account"
+	job      = "job"
+	name     = "name"
+	parent   = "parent"
+	child    = "child"
+	register = "register"
+)
+
+const (
+	// The first accounts are busy: they take part in most transfers.
+	accounts, busyAccounts = 200, 4
+	opening                = 1000
+	jobs                   = 1000
+	registers              = 4
+)
+
+// Schema returns the SQL that every node runs before anything is replicated.
+func Schema() []string {
+	return []string{
+		`create schema one`,
+		`create table one.ledger (token text primary key, node text not null)`,
+		`create table one.account (id int primary key, balance bigint not null)`,
+		`create table one.job (id int primary key, runner text)`,
+		`create table one.name (token text primary key, name text not null unique)`,
+		`create table one.parent (id bigserial primary key, token text not null)`,
+		`create table one.child (token text primary key, parent bigint not null references one.parent, parent_token text not null)`,
+		`create index on one.child (parent)`,
+		`create table one.register (id int primary key, token text not null)`,
+	}
+}
+
+// stock fills the tables.
+func stock() string {
+	return fmt.Sprintf(`insert into one.account select i, %d from generate_series(0, %d) i;
+		insert into one.job select generate_series(0, %d);
+		insert into one.register select i, '' from generate_series(0, %d) i`, opening, accounts-1, jobs-1, registers-1)
+}
+
+// ownSeries gives the node with that index serial numbers that no other one has.
+func ownSeries(index, nodes int) string {
+	return fmt.Sprintf(`alter sequence one.parent_id_seq increment %d start %d restart`, nodes, index+1)
+}
+
+// allRows selects table, key and value of every row, in one snapshot. A child has the value of its parent.
+const allRows = `select 'ledger', token, node from one.ledger
+	union all select 'account', id::text, balance::text from one.account
+	union all select 'job', id::text, runner from one.job where runner is not null
+	union all select 'name', token, name from one.name
+	union all select 'parent', token, id || ' of ' || token from one.parent
+	union all select 'child', token, parent || ' of ' || parent_token from one.child
+	union all select 'register', id::text, token from one.register`
+
+// Read returns what each node has.
+func Read(ctx context.Context, nodes []workload.Node) (map[string]Tables, error) {
+	all := map[string]Tables{}
+	for _, n := range nodes {
+		has := Tables{}
+		err := session(ctx, n.On, func(conn *pgx.Conn) error {
+			var r Row
+			rows, _ := conn.Query(ctx, allRows) // ForEachRow returns the error
+			_, err := pgx.ForEachRow(rows, []any{&r.Table, &r.Key, &r.Value}, func() error { has.put(r); return nil })
+			return err
+		})
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", n.Name, err)
+		}
+		all[n.Name] = has
+	}
+	return all, nil
+}
+
+func session(ctx context.Context, on Connector, do func(*pgx.Conn) error) error {
+	conn, err := on.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer hangUp(conn)
+	return do(conn)
+}
+
+// hangUp closes a session without waiting for a server that may hang.
+func hangUp(conn *pgx.Conn) {
+	ctx, cancel := context.WithTimeout(context.Background(), pace)
+	defer cancel()
+	_ = conn.Close(ctx) // the socket is closed in any case
+}
