@@ -57,6 +57,8 @@ const (
 	Deploy              Kind = "deploy"
 	BulkLoad            Kind = "bulk_load"
 	Purge               Kind = "purge"
+	Switchover          Kind = "switchover"
+	HAProxyReload       Kind = "haproxy_reload"
 	Command             Kind = "command"
 )
 
@@ -125,6 +127,8 @@ func Kinds() []Entry {
 		{Kind: BulkLoad, Text: "one `COPY` adds 1,000 rows to `item`", Proof: "the transaction has committed", Needs: needsClients, Takes: node, Requires: node, inject: asChore((*chore).load)},
 		{Kind: Purge, Text: "one `DELETE` removes up to two thirds of `item`", Proof: "the transaction has committed", Needs: needsClients, Takes: node, Requires: node, inject: asChore((*chore).purge)},
 		{Kind: Deploy, Text: "the application's next release is migrated on this node alone", Proof: "the transaction has committed", Needs: "`hands_off: true`", Takes: node, Requires: node, inject: deploy},
+		{Kind: Switchover, Text: "the node is told to hand the role of the primary to the peer; left out if it refuses for 3 seconds", Proof: "its agent names the new primary", Needs: needsPrimary, Takes: with("peer"), Requires: node, inject: switchover},
+		{Kind: HAProxyReload, Text: "HAProxy is reloaded, and its old worker keeps its sessions", Proof: "its master has started a new worker", Needs: needsPrimary, inject: haproxyReload},
 		{Kind: Command, Text: "a program of yours makes the fault, another ends it", Proof: "the program's exit code is 0", Staging: true, Takes: with("run", "undo", "lost"), Requires: []string{"run", "undo"}, inject: command},
 	}
 }
@@ -132,6 +136,7 @@ func Kinds() []Entry {
 const (
 	needsNetwork   = "for links between agents root and /dev/net/tun"
 	needsHealLinks = "`heal_links: true`"
+	needsPrimary   = "`primary: true`"
 	needsClients   = "clients"
 	needsDisk      = "root, which may mount a tmpfs"
 	needsClock     = "x86-64, and the right to trace the agent"

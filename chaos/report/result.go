@@ -29,6 +29,11 @@ type Result struct {
 	Epoch int `json:"epoch,omitempty"`
 	// RoundTripMS is the round trip that was put between any two nodes, in milliseconds.
 	RoundTripMS int64 `json:"round_trip_ms,omitempty"`
+	// Writers is that key of the agents' file, if the clients followed the primary. Moves is how often they got
+	// another one, Unsent how many of their acknowledged transactions no survivor had at a failover.
+	Writers string `json:"writers,omitempty"`
+	Moves   int    `json:"moves,omitempty"`
+	Unsent  int    `json:"unsent,omitempty"`
 	// Faults are the kinds of the faults that were made.
 	Faults     []string          `json:"faults"`
 	Violations []check.Violation `json:"violations"`

@@ -34,6 +34,10 @@ type Drawing struct {
 	Stalls bool
 	// HandsOff draws the everyday life of an application, in place of the plots; Deploys adds its releases.
 	HandsOff, Deploys bool
+	// Primary draws moves of the role under clients that follow it, in place of the plots. Writers is as in
+	// Scenario; when it is empty, the seeds take both values in turn.
+	Primary bool
+	Writers string
 }
 
 // Size draws only the number of nodes and the versions for a seed.
@@ -58,6 +62,9 @@ func (d Drawing) Draw(seed uint64) *Scenario {
 	case d.HandsOff:
 		s.Name = fmt.Sprintf("hands-off-%d", seed)
 		g.everyday(s)
+	case d.Primary:
+		s.Name = fmt.Sprintf("primary-%d", seed)
+		g.follow(s)
 	default:
 		p := g.plot()
 		s.Name, s.About = fmt.Sprintf("seed-%d", seed), p.about

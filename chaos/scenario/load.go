@@ -120,7 +120,7 @@ func (s *Scenario) checkLocal() []error {
 			errs = append(errs, fmt.Errorf("schedule[%d].fault %s: %w", i, e.Kind, err))
 		}
 	}
-	return slices.Concat(errs, s.checkChores(), s.checkFailovers(), s.checkStalls(), s.checkHandsOff())
+	return slices.Concat(errs, s.checkPrimary(), s.checkChores(), s.checkFailovers(), s.checkStalls(), s.checkHandsOff())
 }
 
 // checkStaging checks what applies to a user's own cluster.
@@ -146,6 +146,9 @@ func (s *Scenario) checkStaging(nodes []string) []error {
 		at := fmt.Sprintf("schedule[%d]", i)
 		if !e.Kind.Staging() {
 			errs = append(errs, fmt.Errorf("%s.fault %q: it needs a local process: use one of %v, or `healer chaos replay` for a local cluster", at, e.Kind, staging()))
+		}
+		if e.placed() {
+			errs = append(errs, fmt.Errorf("%s %s: these roles need a local cluster: name the nodes", at, e.Fault))
 		}
 		if e.Kind.Takes("link") && !slices.ContainsFunc(s.Proxies, func(p Proxy) bool { return p.Name == e.Node }) {
 			errs = append(errs, fmt.Errorf("%s.node %q: name one of the proxies, through which the link leads", at, e.Node))
@@ -219,12 +222,15 @@ func (e Event) check(nodes []string) []error {
 	case !step && !known(kind):
 		errs = append(errs, fmt.Errorf("after %q: use a kind of events of docs/events.md, or \"step\" with one of %s", e.After, strings.Join(steps(), ", ")))
 	}
+	if e.placed() && e.Node == e.Peer {
+		errs = append(errs, fmt.Errorf("peer %q: it is the node itself: name another role", e.Peer))
+	}
 	f := e.Fault
 	for _, name := range []*string{&f.Node, &f.Peer} {
 		if !strings.HasPrefix(*name, "@") {
 			continue
 		}
-		if !IsRole(*name) || e.After == "" {
+		if !slices.Contains(places(), Role(*name)) && (!IsRole(*name) || e.After == "") {
 			errs = append(errs, fmt.Errorf("node %q: the roles are %s, and need an after: that tells who has them", *name, strings.Join(roles(), ", ")))
 		}
 		*name = "" // it represents any node

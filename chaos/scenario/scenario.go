@@ -43,6 +43,10 @@ type Scenario struct {
 	// same rows on all nodes. With Rivals it also creates duplicates that only a person can settle.
 	HandsOff bool `yaml:"hands_off,omitempty"`
 	Rivals   bool `yaml:"rivals,omitempty"`
+	// Primary gives the agents that profile too, and replaces all other clients by an application that writes only
+	// through HAProxy's port of the primary. Writers is the key of that name in their file: all when empty, or primary.
+	Primary bool   `yaml:"primary,omitempty"`
+	Writers string `yaml:"writers,omitempty"`
 	// Length is how long the clients write at least; a longer schedule extends it.
 	Length   time.Duration `yaml:"length,omitempty"`
 	Workload Workload      `yaml:"workload,omitempty"`

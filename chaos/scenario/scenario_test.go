@@ -49,6 +49,7 @@ func TestDraw(t *testing.T) {
 	for seed := range uint64(1000) {
 		d.Verify, d.Failovers, d.Stalls = seed%10 == 0, seed%10 == 1, seed%20 == 2
 		d.HandsOff, d.Deploys = seed%10 == 3, seed%20 == 3
+		d.Primary = seed%20 == 16 || seed%40 == 5
 		s := d.Draw(seed)
 		src, err := s.Marshal()
 		if err != nil {

@@ -21,6 +21,7 @@ import (
 	"healer/internal/lab/chaoslab"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/oneserver"
 )
 
 // Outcome is the result of a run.
@@ -37,6 +38,8 @@ type Outcome struct {
 	// app is what the application of a hands-off run did, status what the agents said when it was judged.
 	app    app.Record
 	status string
+	// followed is what the clients of the primary did.
+	followed oneserver.History
 }
 
 // Limits are the time limits of a run.
@@ -80,6 +83,8 @@ type run struct {
 	work *workload.Workload
 	app  *app.App
 	out  Outcome
+	// followers are the clients of a scenario with Primary.
+	followers *oneserver.App
 }
 
 func (r *run) run(ctx context.Context) (err error) {
@@ -96,12 +101,16 @@ func (r *run) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer stop()
-	r.out.Run = check.Run{Start: time.Now(), Nodes: r.lab.Names(), Lost: r.s.Expect.Lost, Engine: r.s.Engine, Patience: r.lim.Patience, HandsOff: r.s.HandsOff}
+	r.out.Run = check.Run{Start: time.Now(), Nodes: r.lab.Names(), Lost: r.s.Expect.Lost, Engine: r.s.Engine, Patience: r.lim.Patience, HandsOff: r.s.HandsOff || r.s.Primary}
 	if err := errors.Join(r.write(ctx), r.startApp(ctx)); err != nil {
 		r.stopWriting(ctx)
 		return err
 	}
 	r.line = newTimeline(r.world(), r.out.Run.Start, r.hub, r.log)
+	if r.followers != nil {
+		r.followers.Start(context.WithoutCancel(ctx), r.out.Run.Start)
+		r.line.place = r.place
+	}
 	defer func() { err = errors.Join(err, r.end(context.WithoutCancel(ctx))) }()
 	stopAsking := r.askAgents(ctx)
 	defer stopAsking()
@@ -117,8 +126,12 @@ func (r *run) run(ctx context.Context) (err error) {
 	if err := errors.Join(append(troubles, r.line.heal(ctx, r.s.Expect.Lost...))...); err != nil {
 		return err
 	}
+	silent := r.resumed(ctx)
 	stopAsking()
-	return r.judge(ctx)
+	if err = r.judge(ctx); silent != nil && err == nil {
+		r.violate("resumed", "after the last fault had ended: %v", silent)
+	}
+	return err
 }
 
 // world returns the cluster, with its clients if it has some.
@@ -156,7 +169,11 @@ func (r *run) prepare(ctx context.Context) error {
 		return err
 	}
 	tables := append(workload.Tables(mesh.Names()...), workload.Namespace+".purchase", workload.Namespace+".line")
-	if err := mesh.Exec(ctx, mesh.Names()[0], "truncate "+strings.Join(tables, ", ")); err != nil {
+	if r.s.Primary { // its cluster is new, and only the primary may be written
+		if err := r.follow(ctx); err != nil {
+			return err
+		}
+	} else if err := mesh.Exec(ctx, mesh.Names()[0], "truncate "+strings.Join(tables, ", ")); err != nil {
 		return err
 	}
 	if r.s.HandsOff {
@@ -216,6 +233,9 @@ func (r *run) stopWriting(ctx context.Context) {
 	if r.app != nil {
 		r.app.Stop()
 	}
+	if r.followers != nil {
+		r.followers.Stop()
+	}
 	if r.work == nil {
 		return
 	}
@@ -240,12 +260,14 @@ const releaseTime = 5 * time.Second
 func (r *run) judge(ctx context.Context) error {
 	r.stopWriting(ctx)
 	r.converge(ctx)
+	stopped := time.Now()
 	if err := r.settled(ctx); err != nil {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		r.violate("settled", "%s after the last fault had ended: %v", r.lim.Settle, err)
 	}
+	r.judgeFollowers(ctx, stopped)
 	x := &r.out.Run
 	var found []check.Violation
 	for begin := time.Now(); ; {

@@ -21,6 +21,7 @@ import (
 	"healer/chaos/workload"
 	"healer/internal/lab/app"
 	"healer/internal/lab/chaoslab"
+	"healer/internal/lab/oneserver"
 )
 
 // Options say how many runs to make, and which.
@@ -126,7 +127,7 @@ type labCache struct {
 	lab    *chaoslab.Lab
 	remove func()            // nil when there is no directory
 	like   scenario.Scenario // whose cluster it is
-	used   bool              // by the application of a hands-off run
+	used   bool              // by an application whose tables are not emptied
 }
 
 func (k *labCache) close() {
@@ -145,7 +146,7 @@ func (k *labCache) close() {
 // get returns a lab for a scenario, the last one if it can be used again.
 func (k *labCache) get(ctx context.Context, s *scenario.Scenario) (*chaoslab.Lab, error) {
 	// A rewind needs what no run has used: standbys, and the place for saved rows.
-	if k.lab != nil && !s.Rewinds() && !k.used && k.like.Nodes == s.Nodes && k.like.Epoch == s.Epoch && k.like.Engine == s.Engine && settings(&k.like) == settings(s) && k.like.FailoverGrace == s.FailoverGrace && slices.Equal(k.like.PG, s.PG) {
+	if k.lab != nil && !s.Rewinds() && !k.used && k.like.Primary == s.Primary && k.like.Nodes == s.Nodes && k.like.Epoch == s.Epoch && k.like.Engine == s.Engine && settings(&k.like) == settings(s) && k.like.FailoverGrace == s.FailoverGrace && slices.Equal(k.like.PG, s.PG) {
 		return k.lab, nil
 	}
 	err := k.start(ctx, s)
@@ -177,9 +178,12 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 	if s.HandsOff {
 		schema = append(schema, app.Schema()...)
 	}
+	if s.Primary {
+		schema = append(schema, oneserver.Schema()...)
+	}
 	k.lab, err = chaoslab.Start(ctx, chaoslab.Options{
 		Nodes: s.Nodes, Majors: s.PG, Engine: s.Engine, Settings: settings(s), Program: k.o.Program, Dir: dir, Env: k.o.Env, Log: k.o.Log,
-		Epoch: s.Epoch, Schema: schema, Conf: workload.Settings(), Standbys: s.Standbys(), FailoverGrace: s.FailoverGrace, OwnRoles: s.HealLinks,
+		Epoch: s.Epoch, Schema: schema, Conf: workload.Settings(), Standbys: s.Standbys(), FailoverGrace: s.FailoverGrace, OwnRoles: s.HealLinks, Front: s.Primary,
 	})
 	return err
 }
@@ -193,6 +197,9 @@ func (k *labCache) draw(ctx context.Context, seed uint64) (*scenario.Scenario, e
 	}
 	like := &scenario.Scenario{Engine: d.Engine, Verify: d.Verify, HandsOff: d.HandsOff, Epoch: d.Epoch(seed)}
 	like.Nodes, like.PG = d.Size(seed)
+	if d.Primary {
+		like = d.Draw(seed) // for its writers
+	}
 	l, err := k.get(ctx, like)
 	if err != nil {
 		return nil, err
@@ -248,7 +255,7 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 		if err != nil {
 			return Outcome{}, report.Result{}, err
 		}
-		k.used = s.HandsOff
+		k.used = s.HandsOff || s.Primary
 		out, err := Run(ctx, l, s, k.o.Limits, func(format string, args ...any) {
 			fmt.Fprintf(k.o.Out, "  "+format+"\n", args...)
 		})
@@ -261,6 +268,9 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 			Seed: s.Seed, Name: s.Name, Engine: s.Engine, Nodes: s.Nodes, Faults: []string{}, Violations: []check.Violation{},
 			Epoch: s.Epoch, RoundTripMS: s.RoundTrip.Milliseconds(), NeedsPerson: out.Run.NeedsPerson, Decisions: out.Run.Decisions,
 			RTOMS: out.RTO, Healings: out.Healings, Transactions: len(out.Run.Transactions), TookMS: time.Since(begin).Milliseconds(), Load: chaoslab.Load(), Skipped: out.Skipped,
+		}
+		if h := out.followed; s.Primary {
+			line.Writers, line.Transactions, line.Moves, line.Unsent = cmp.Or(s.Writers, "all"), len(h.Transactions), len(h.Moves), h.Unsent()
 		}
 		for _, n := range l.Mesh().Nodes() {
 			line.Majors = append(line.Majors, n.Major())
@@ -303,8 +313,12 @@ func keep(dir string, s *scenario.Scenario, out Outcome, line report.Result, l *
 		b, err := json.Marshal(what)
 		errs = append(errs, err, os.WriteFile(filepath.Join(dir, name), b, 0o600))
 	}
-	if s.HandsOff {
-		b, err := json.Marshal(out.app)
+	if s.HandsOff || s.Primary {
+		var did any = out.app
+		if s.Primary {
+			did = out.followed
+		}
+		b, err := json.Marshal(did)
 		errs = append(errs, err, os.WriteFile(filepath.Join(dir, "application.json"), b, 0o600),
 			os.WriteFile(filepath.Join(dir, "statuses.json"), []byte(out.status), 0o600))
 	}
@@ -314,6 +328,9 @@ func keep(dir string, s *scenario.Scenario, out Outcome, line report.Result, l *
 	}
 	if said := l.Operated(); said != nil {
 		errs = append(errs, os.WriteFile(filepath.Join(dir, "operator.log"), said, 0o600))
+	}
+	if said := l.HAProxyLog(); said != "" {
+		errs = append(errs, os.WriteFile(filepath.Join(dir, "haproxy.log"), []byte(said), 0o600))
 	}
 	for _, n := range l.Names() {
 		errs = append(errs, copyFile(l.Mesh().Node(n).LogFile(), filepath.Join(dir, n+".server.log")),
@@ -357,8 +374,11 @@ func copyFile(from, to string) error {
 
 // settings are the lines of the cluster's file that a scenario asks for.
 func settings(s *scenario.Scenario) (lines string) {
-	if s.HandsOff {
+	if s.HandsOff || s.Primary {
 		lines += "profile: hands_off\n"
+	}
+	if s.Writers == "primary" { // the other value is the default, and older agents refuse the key
+		lines += "writers: primary\n"
 	}
 	if s.Readmit {
 		lines += "recovery: {readmit: auto}\n"

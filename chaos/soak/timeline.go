@@ -22,6 +22,8 @@ type timeline struct {
 	start time.Time
 	hub   *hub
 	log   func(format string, args ...any)
+	// place names the nodes of a fault that is about to be made; it may be nil.
+	place func(fault.Fault) fault.Fault
 
 	mu      sync.Mutex
 	active  map[*struck]struct{}
@@ -95,6 +97,12 @@ func (t *timeline) one(ctx, waiting context.Context, e scenario.Event) {
 	}
 	if !pause(ctx, time.Until(from.Add(at))) {
 		return
+	}
+	if t.place != nil {
+		if e.Fault = t.place(e.Fault); e.Node == e.Peer && e.Node != "" && e.Link != fault.SQL {
+			t.skip(e.Fault, "its node has the role of its peer")
+			return
+		}
 	}
 	s := t.inject(ctx, e.Fault)
 	if s == nil || e.For == 0 {

@@ -41,7 +41,12 @@ type soakFlags struct {
 	failovers         bool
 	stalls            bool
 	handsOff, deploys bool
+	primary           bool
+	writers           string
 }
+
+// bothWriters is the value of --writers with which the runs take turns.
+const bothWriters = "both"
 
 // shared adds the flags that both commands have.
 func (f *soakFlags) shared(cmd *cobra.Command) {
@@ -53,7 +58,7 @@ func (f *soakFlags) shared(cmd *cobra.Command) {
 }
 
 func soakCommand() *cobra.Command {
-	f := soakFlags{runs: 10, seed: 1, nodes: "3..5", majors: "newest", engine: fault.Native, keep: "healer-chaos", trials: 12}
+	f := soakFlags{runs: 10, seed: 1, nodes: "3..5", majors: "newest", engine: fault.Native, writers: bothWriters, keep: "healer-chaos", trials: 12}
 	cmd := &cobra.Command{
 		Use:   "soak",
 		Short: "Make random faults on a real cluster on this machine, run after run",
@@ -89,6 +94,8 @@ interrupted.`),
 	fl.BoolVar(&f.failovers, "failovers", f.failovers, "in each run a lagging standby is promoted or a backup restored, under clients with serial and foreign keys")
 	fl.BoolVar(&f.handsOff, "hands-off", f.handsOff, "agents have that profile, and an application updates, upserts and creates the same rows on all nodes")
 	fl.BoolVar(&f.deploys, "deploys", f.deploys, "as --hands-off, and the application's releases migrate one node around the faults")
+	fl.BoolVar(&f.primary, "primary", f.primary, "clients write only through HAProxy's port of the primary, and must see one server while the role moves")
+	fl.StringVar(&f.writers, "writers", f.writers, "with --primary, that key of the agents' file: `all|primary|both`; both: the runs take turns")
 	f.shared(cmd)
 	fl.DurationVar(&f.budget, "for", f.budget, "begin no run after this `TIME`")
 	fl.BoolVar(&f.dry, "dry-run", f.dry, "show the scenarios that would be run, and start nothing")
@@ -153,6 +160,14 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 	}
 	if d.HandsOff, d.Deploys = f.handsOff || f.deploys, f.deploys; d.HandsOff && (f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
 		errs = append(errs, errors.New("--hands-off, --deploys: they have plots of their own, for PostgreSQL's own replication: leave out --stalls, --failovers, --plot, --verify and --engine"))
+	}
+	if d.Primary = f.primary; d.Primary && (d.HandsOff || f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
+		errs = append(errs, errors.New("--primary: it has plots of its own, for PostgreSQL's own replication: leave out --hands-off, --deploys, --stalls, --failovers, --plot, --verify and --engine"))
+	}
+	if f.writers != bothWriters {
+		if d.Writers = f.writers; !f.primary || f.writers != "all" && f.writers != "primary" {
+			errs = append(errs, fmt.Errorf("--writers %q: use all, primary or both, with --primary", f.writers))
+		}
 	}
 	d.Plot, d.Verify, d.Failovers, d.Stalls = f.plot, f.verify, f.failovers, f.stalls
 	return d, errors.Join(errs...)
@@ -251,6 +266,9 @@ func writeResult(cmd *cobra.Command, output string, l report.Result) error {
 	}
 	fmt.Fprintf(w, "%s: %s; %d nodes, PostgreSQL %s, %d transactions, RTO %.0f ms, took %s: %s\n", l.Name, said, l.Nodes, l.PostgreSQL(),
 		l.Transactions, l.RTOMS, (time.Duration(l.TookMS) * time.Millisecond).Round(100*time.Millisecond), strings.Join(l.Faults, " "))
+	if l.Writers != "" {
+		fmt.Fprintf(w, "  writers: %s; the role moved %d times, and left %d acknowledged transactions unsent\n", l.Writers, l.Moves, l.Unsent)
+	}
 	return explain(w, l)
 }
 

@@ -36,6 +36,8 @@ type Options struct {
 	FailoverGrace time.Duration
 	// OwnRoles gives each subscription a role of its own, so that one link can be locked out.
 	OwnRoles bool
+	// Front prepares for StartHAProxy and Switchover.
+	Front bool
 	// Program is the healer binary that the agents run.
 	Program string
 	// Dir is an existing directory for everything but the servers' data.
@@ -65,6 +67,7 @@ type Lab struct {
 	rules   *rules
 	buses   map[string]*natsbus.Client
 	client  *http.Client
+	front   front
 	// operated has what Operate has run and printed.
 	operated []byte
 
@@ -91,7 +94,7 @@ func Start(ctx context.Context, o Options) (_ *Lab, err error) {
 			err = errors.Join(err, l.Close())
 		}
 	}()
-	for _, part := range []func(context.Context) error{l.startServers, l.startRoles, l.startStandbys, l.startNetwork, l.startWires, l.startAgents, l.listen} {
+	for _, part := range []func(context.Context) error{l.makeToken, l.startServers, l.startRoles, l.startStandbys, l.startNetwork, l.startWires, l.startAgents, l.listen} {
 		if err := part(ctx); err != nil {
 			return nil, fmt.Errorf("lab: %w", err)
 		}
@@ -222,6 +225,7 @@ func (l *Lab) Cluster() *localcluster.Cluster { return l.cluster }
 
 // Close ends everything that was started.
 func (l *Lab) Close() error {
+	l.front.close()
 	for _, b := range l.buses {
 		b.Close()
 	}

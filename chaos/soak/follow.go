@@ -1,0 +1,84 @@
+package soak
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"healer/chaos/fault"
+	"healer/chaos/scenario"
+	"healer/internal/lab/localcluster"
+	"healer/internal/lab/oneserver"
+)
+
+// follow starts HAProxy, and prepares the clients that follow the primary through it.
+func (r *run) follow(ctx context.Context) error {
+	port, err := r.lab.StartHAProxy(ctx)
+	if err != nil {
+		return err
+	}
+	o := oneserver.Options{Port: port, Nodes: r.nodes(), Seed: r.s.Seed, OneWriter: r.s.Writers == "primary"}
+	r.followers, err = oneserver.Prepare(ctx, o)
+	return err
+}
+
+// place replaces the roles beside the primary by the nodes that have them now.
+func (r *run) place(f fault.Fault) fault.Fault {
+	nodes := r.lab.Names()
+	primary := slices.Index(nodes, r.followers.Primary())
+	for _, name := range []*string{&f.Node, &f.Peer} {
+		if i := slices.Index([]scenario.Role{scenario.Primary, scenario.Next, scenario.Third}, scenario.Role(*name)); i >= 0 {
+			*name = nodes[(primary+i)%len(nodes)]
+		}
+	}
+	return f
+}
+
+// resumed waits until the clients of the primary write again, and returns why they do not.
+func (r *run) resumed(ctx context.Context) error {
+	if r.followers == nil {
+		return nil
+	}
+	since := time.Since(r.out.Run.Start)
+	return localcluster.AwaitWithin(ctx, r.lim.Settle, r.telling(func(context.Context) error { return r.followers.WroteSince(since) }))
+}
+
+// judgeFollowers judges what the clients of the primary have seen. Nodes that differ get time to become equal.
+// Unlike in other runs, a question to a person excuses nothing.
+func (r *run) judgeFollowers(ctx context.Context, since time.Time) {
+	if r.followers == nil {
+		return
+	}
+	h := &r.out.followed
+	*h = r.followers.Stop()
+	h.Faults = r.line.faults()
+	equal := r.telling(func(ctx context.Context) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
+		defer cancel()
+		if h.Ends, err = oneserver.Read(ctx, r.nodes()); err == nil && !h.Equal() {
+			err = errors.New("the nodes differ")
+		}
+		return err
+	})
+	err := equal(ctx)
+	for err != nil && time.Since(since) < r.lim.Settle+comparing && pause(ctx, time.Second) {
+		err = equal(ctx)
+	}
+	r.out.status = r.statusText(ctx)
+	if strings.Contains(r.out.status, question) {
+		r.out.Run.NeedsPerson = append(r.out.Run.NeedsPerson, question)
+	}
+	if !h.Equal() && strings.Contains(r.out.status, oneserver.Namespace+".") {
+		r.out.Run.NeedsPerson = append(r.out.Run.NeedsPerson, "named_rows")
+	}
+	if h.Ends == nil {
+		r.violate("settled", "the clients' tables cannot be read: %v", cmp.Or(err, ctx.Err()))
+		return
+	}
+	for _, v := range oneserver.Judge(*h) {
+		r.violate(v.Checker, "%s", v.Detail)
+	}
+}
