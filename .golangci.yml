@@ -171,6 +171,7 @@ linters:
             - healer/topology
             - healer/events
             - healer/planner
+            - healer/internal/atomicfile$
             - github.com/cenkalti/backoff/v5
             - golang.org/x/sync
         keeper:

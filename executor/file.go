@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+
+	"healer/internal/atomicfile"
 )
 
 // Limits of the journal's files.
@@ -111,7 +113,7 @@ func (j *Journal) open() error {
 		_, err = f.Seek(size, io.SeekStart)
 	}
 	if err == nil {
-		err = syncDir(j.dir) // the file's name must last as well
+		err = atomicfile.SyncDir(j.dir) // the file's name must last as well
 	}
 	if err != nil {
 		return errors.Join(err, f.Close())
@@ -256,13 +258,4 @@ func decodeEntries(b []byte) ([]Entry, error) {
 		out = append(out, e)
 	}
 	return out, errors.Join(errs...)
-}
-
-// syncDir makes a directory's names durable.
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"healer/internal/atomicfile"
 	"healer/topology"
 )
 
@@ -28,7 +29,7 @@ type owner struct {
 // openDataDir creates or reuses an agent's directory. One that belongs to another agent, or is in
 // use, is not changed.
 func openDataDir(path, cluster, node string) (*dataDir, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(path); err != nil {
 		return nil, dirFault("data_dir", "give --data-dir a directory that this user may write", err)
 	}
 	if err := keepPrivate(path); err != nil {
@@ -87,7 +88,7 @@ func (d *dataDir) file(name string) string { return filepath.Join(d.path, name) 
 // sub creates and returns a subdirectory.
 func (d *dataDir) sub(name string) (string, error) {
 	p := d.file(name)
-	if err := os.MkdirAll(p, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(p); err != nil {
 		return "", dirFault("data_dir", "make the data directory writable for this user", err)
 	}
 	return p, nil
@@ -110,29 +111,12 @@ func readJSON(path string, into any) error {
 	return nil
 }
 
-// writeJSON replaces the file atomically: a crash leaves the old or the new content.
-func writeJSON(path string, v any) (err error) {
+// writeJSON replaces the file atomically and durably: a crash leaves the old or the new content,
+// and the new one once it has returned.
+func writeJSON(path string, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return err
 	}
-	tmp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".tmp")
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			_ = os.Remove(tmp.Name())
-		}
-	}()
-	if _, err = tmp.Write(append(b, '\n')); err == nil {
-		err = tmp.Sync()
-	}
-	if cerr := tmp.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil {
-		return err
-	}
-	return os.Rename(tmp.Name(), path)
+	return atomicfile.Write(path, append(b, '\n'))
 }

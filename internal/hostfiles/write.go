@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"healer/internal/atomicfile"
 )
 
 type file struct {
@@ -35,29 +37,12 @@ func (p *Plan) put(f file) (changed bool) {
 // before their copies, so a later run can complete an interrupted one.
 func (p *Plan) Write() error {
 	for _, f := range p.writes {
-		if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
+		if err := atomicfile.MkdirAll(filepath.Dir(f.path)); err != nil {
 			return err
 		}
-		if err := Replace(f.path, f.content); err != nil {
+		if err := atomicfile.Write(f.path, f.content); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// Replace writes a file atomically, for its owner alone. Its directory must exist.
-func Replace(path string, content []byte) error {
-	tmp, err := os.CreateTemp(filepath.Dir(path), ".healer-*")
-	if err != nil {
-		return err
-	}
-	_, err = tmp.Write(content)
-	err = errors.Join(err, tmp.Sync(), tmp.Close())
-	if err == nil {
-		err = os.Rename(tmp.Name(), path)
-	}
-	if err != nil {
-		_ = os.Remove(tmp.Name()) // it is incomplete
-	}
-	return err
 }

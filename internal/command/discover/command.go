@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
+	"healer/internal/atomicfile"
 	"healer/internal/command/cli"
-	"healer/internal/hostfiles"
 	"healer/postgres/conninfo"
 )
 
@@ -142,7 +142,7 @@ func (s *settings) save(p *plan, text []byte, check config.DSNCheck) (err error)
 			return err
 		}
 	}
-	return hostfiles.Replace(s.out, text)
+	return atomicfile.Write(s.out, text)
 }
 
 func (s *settings) show(w io.Writer, p plan, text string) error {

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"healer/internal/atomicfile"
 	"healer/internal/data/catalog"
 )
 
@@ -99,14 +100,7 @@ func (m *Memory) Save(path string) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
+	err = atomicfile.Write(path, content)
 	m.unsaved = err != nil
 	return err
 }

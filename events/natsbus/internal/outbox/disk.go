@@ -3,8 +3,9 @@ package outbox
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
+
+	"healer/internal/atomicfile"
 )
 
 // load reads the segments of an earlier process.
@@ -103,7 +104,7 @@ func (b *Box) sync() error {
 		errs = append(errs, b.syncSegment(s))
 	}
 	if newFile {
-		errs = append(errs, syncDir(b.dir))
+		errs = append(errs, atomicfile.SyncDir(b.dir))
 	}
 	err := errors.Join(errs...)
 	b.mu.Lock()
@@ -121,12 +122,4 @@ func (b *Box) syncSegment(s *segment) error {
 		return err
 	}
 	return nil
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/atomicfile"
 	"healer/internal/data/gate"
 	"healer/topology"
 )
@@ -182,14 +183,14 @@ func (w *Writer) write(data []byte) error {
 }
 
 func create(path string, data []byte) error {
-	if err := makeDir(filepath.Dir(path)); err != nil {
+	if err := atomicfile.MkdirAll(filepath.Dir(path)); err != nil {
 		return err
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(flush(f, data, 0), syncDir(filepath.Dir(path))); err != nil {
+	if err := errors.Join(flush(f, data, 0), atomicfile.SyncDir(filepath.Dir(path))); err != nil {
 		return errors.Join(err, os.Remove(path))
 	}
 	return nil
@@ -199,26 +200,4 @@ func create(path string, data []byte) error {
 func flush(f *os.File, data []byte, at int64) error {
 	_, err := f.WriteAt(data, at)
 	return errors.Join(err, f.Sync(), f.Close())
-}
-
-// makeDir is os.MkdirAll that survives a crash.
-func makeDir(dir string) error {
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := makeDir(filepath.Dir(dir)); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	return syncDir(filepath.Dir(dir))
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
