@@ -10,8 +10,9 @@ MAKEFLAGS += --no-builtin-rules
 
 # What a release is called; a build that is of none says its commit.
 VERSION ?=
-# The release whose exported names have to stay.
-RELEASE ?= 209aa10
+# The release whose exported names have to stay, and the one that `make test-upgrade` begins with.
+RELEASE ?= fbf0059
+FROM    ?= $(RELEASE)
 # What `make demo` and `make test` pass on: make demo ARGS="--nodes 5",
 # make test PKG=./config/... ARGS="-run TestErrors -v".
 ARGS ?=
@@ -245,7 +246,7 @@ lint: ## Check style, mistakes, and which package may import which
 api-check: ## Compare the exported Go names with those of a release: RELEASE=<commit>
 	@dir=$$(mktemp -d)
 	trap 'rm -rf "$$dir"' EXIT
-	git archive $(RELEASE) | tar x -C "$$dir"
+	tools/release-source.sh "$(RELEASE)" "$$dir"
 	go build -modfile=tools/go.mod -o "$$dir/apidiff" golang.org/x/exp/cmd/apidiff
 	apidiff() { "$$dir/apidiff" -m "$$@" 2> >(grep -v '^Ignoring internal package' >&2); }
 	(cd "$$dir" && apidiff -w released healer)

@@ -6,14 +6,10 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-from=$(git rev-parse --verify --quiet "${1:?the commit to upgrade from, such as v1.2.2}^{commit}") || {
-	echo "test-upgrade: this clone has no commit $1: git fetch --unshallow" >&2
-	exit 1
-}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-mkdir "$work/src"
-git archive "$from" | tar -C "$work/src" -xf -
+tools/release-source.sh "${1:?the commit to upgrade from, such as v1.2.2}" "$work/src"
+from=$(git rev-parse "$1^{commit}")
 (cd "$work/src" && CGO_ENABLED=0 go build -trimpath -ldflags "-X main.version=old-${from:0:7}" -o "$work/old" ./cmd/healer)
 CGO_ENABLED=0 go build -trimpath -ldflags "-X main.version=new" -o "$work/new" ./cmd/healer
 go run ./internal/lab/bench/upgrade -old "$work/old" -new "$work/new" ${KEEP:+-keep "$KEEP"}
