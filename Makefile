@@ -85,30 +85,22 @@ postgres: ## Install the PostgreSQL servers for demo and tests
 demo: build postgres ## Run a real cluster here, kill a node, watch it heal
 	bin/healer demo $(ARGS)
 
-# What some tests need from Debian 12: a second engine, a manager of standbys, a pooler.
+# What some tests need from Debian 12: a second engine, a manager of standbys, a pooler, a proxy.
 # No package may start a server of its own: the tests start theirs. Where they cannot be
 # installed, these tests skip and say so.
 .PHONY: packages
-packages: ## Install pglogical, Patroni and PgBouncer for the tests (Debian 12, root)
+packages: ## Install pglogical, Patroni, PgBouncer and HAProxy for the tests (Debian 12, root)
 	@need=()
 	[[ -e /usr/lib/postgresql/15/lib/pglogical.so ]] || need+=(postgresql-15-pglogical)
 	command -v patroni >/dev/null && command -v patroni_raft_controller >/dev/null || need+=(patroni python3-pysyncobj)
 	command -v pgbouncer >/dev/null || need+=(pgbouncer)
+	PATH=$$PATH:/usr/sbin command -v haproxy >/dev/null || need+=(haproxy)
 	(($${#need[@]})) || exit 0
 	if [[ $$(id -u) != 0 ]] || ! command -v apt-get >/dev/null; then
 		echo "make packages: not installed: as root on Debian 12, run: apt-get install $${need[*]}" >&2
 		exit 0
 	fi
-	conf=/etc/postgresql-common/createcluster.conf
-	if [[ ! -e $$conf ]]; then
-		mkdir -p $${conf%/*}
-		echo "create_main_cluster = false" >$$conf
-	fi
-	install() {
-		DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -y -qq --no-install-recommends \
-			-o Dpkg::Options::=--force-confold -o Dpkg::Use-Pty=0 "$${need[@]}" >/dev/null
-	}
-	install || { apt-get update -qq && install; } ||
+	tools/apt-install.sh "$${need[@]}" ||
 		echo "make packages: not installed: $${need[*]}: their tests skip, or fail where CI is set" >&2
 
 .PHONY: test-unit
