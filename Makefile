@@ -1,5 +1,5 @@
-# Everything here runs on a machine that has only Go and make; a C compiler
-# is needed for the race detector alone. `make help` lists the targets.
+# Everything here runs on a machine that has Go and make, and for servers a conda client
+# or PostgreSQL; a C compiler is needed for the race detector alone. `make help` lists the targets.
 
 SHELL       := bash
 .SHELLFLAGS := -euo pipefail -c

@@ -24,6 +24,7 @@ func TestAddTakesAnOldDatabase(t *testing.T) {
 	l.Exec("n1", `SET session_replication_role = replica; INSERT INTO customer VALUES (1); INSERT INTO purchase VALUES (1, 1, -5), (2, 99, 7);
 		REFRESH MATERIALIZED VIEW totals; REFRESH MATERIALIZED VIEW best; SELECT lo_from_bytea(0, 'contract'); `+notValid)
 	l.Exec("n3", notValid)
+	pgtest.NeedsMajors(t, 18)
 	newer, err := localpg.Find(18)
 	l.Must(err)
 	add := func(name string, more ...string) []string {

@@ -1,5 +1,5 @@
-// Package conda unpacks pinned packages of conda-forge, so that a machine with nothing but
-// Go gets programs that are built for all Linux distributions.
+// Package conda unpacks pinned packages of conda-forge, which are built for all Linux
+// distributions. It knows no address: Locate takes that from the user's own conda client.
 //
 // It promises that
 //
@@ -8,55 +8,47 @@
 //   - files are as a package manager would leave them: the prefix that they were built
 //     with is replaced by the one that they will run at.
 //
-// It solves no dependencies: the list has every package, in the format "explicit" that
-// micromamba and conda write and read. It runs no scripts of packages.
+// It solves no dependencies: the list has every package. It runs no scripts of packages.
 package conda
 
 import (
 	"bufio"
 	"fmt"
-	"net/url"
 	"path"
+	"regexp"
 	"strings"
 )
 
 // Package is one entry of a list.
 type Package struct {
-	URL    string
-	SHA256 string // in hexadecimal digits
+	Channel string
+	File    string // in the channel, such as "linux-64/openssl-3.6.5-h781a0a9_0.conda"
+	SHA256  string // in hexadecimal digits
 }
 
 // Name is the package's file name, such as "openssl-3.6.5-h781a0a9_0.conda".
-func (p Package) Name() string { return path.Base(p.URL) }
+func (p Package) Name() string { return path.Base(p.File) }
 
-const header = "@EXPLICIT"
+var entry = regexp.MustCompile(`^(\w[\w-]*)/(\w[\w-]*/\w[\w.+!-]*)#sha256:([[:xdigit:]]{64})$`)
 
-// ParseList reads a list of packages: after the line @EXPLICIT one URL a line, with the
-// package's hash behind "#sha256:". Empty lines and those that begin with # are skipped.
+// ParseList reads a list of packages, one a line: channel/platform/file#sha256:hash. Empty
+// lines and those that begin with # are skipped.
 func ParseList(text string) ([]Package, error) {
 	var packages []Package
-	explicit := false
 	lines := bufio.NewScanner(strings.NewReader(text))
 	for n := 1; lines.Scan(); n++ {
 		line := strings.TrimSpace(lines.Text())
-		switch {
-		case line == "" || strings.HasPrefix(line, "#"):
-			continue
-		case line == header:
-			explicit = true
+		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		address, hash, hashed := strings.Cut(line, "#sha256:")
-		if u, err := url.Parse(address); err != nil || u.Scheme != "https" || !hashed || len(hash) != 64 {
-			return nil, fmt.Errorf("list of packages, line %d: %q is not https://...#sha256:<64 digits>", n, line)
+		parts := entry.FindStringSubmatch(line)
+		if parts == nil {
+			return nil, fmt.Errorf("list of packages, line %d: %q is not channel/platform/file#sha256:<64 digits>", n, line)
 		}
-		packages = append(packages, Package{URL: address, SHA256: strings.ToLower(hash)})
+		packages = append(packages, Package{Channel: parts[1], File: parts[2], SHA256: strings.ToLower(parts[3])})
 	}
 	if err := lines.Err(); err != nil {
 		return nil, fmt.Errorf("list of packages: %w", err)
-	}
-	if !explicit {
-		return nil, fmt.Errorf("list of packages: there is no line %s", header)
 	}
 	return packages, nil
 }

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"archive/zip"
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"net/http"
@@ -81,7 +82,11 @@ func aPackage(t *testing.T, more ...tar.Header) []byte {
 // serve offers one package; the first requests fail.
 func serve(t *testing.T, data []byte, failures int) (*Downloader, []Package) {
 	t.Helper()
-	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, password, _ := r.BasicAuth(); password != "hush" || r.URL.Path != "/t/hush/forge/linux-64/server-1.conda" {
+			http.NotFound(w, r)
+			return
+		}
 		if failures > 0 {
 			failures--
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -91,9 +96,11 @@ func serve(t *testing.T, data []byte, failures int) (*Downloader, []Package) {
 	}))
 	t.Cleanup(server.Close)
 	sum := sha256.Sum256(data)
-	packages, err := ParseList("@EXPLICIT\n" + server.URL + "/server-1.conda#sha256:" + hex.EncodeToString(sum[:]) + "\n")
+	packages, err := ParseList("forge/linux-64/server-1.conda#sha256:" + hex.EncodeToString(sum[:]) + "\n")
 	must(t, err)
-	return &Downloader{Client: server.Client()}, packages
+	return &Downloader{Client: server.Client(), Locate: func(_ context.Context, channel string) (string, error) {
+		return "https://me:hush@" + server.Listener.Addr().String() + "/t/hush/" + channel, nil
+	}}, packages
 }
 
 func TestInstall(t *testing.T) {
@@ -121,7 +128,7 @@ func TestInstall(t *testing.T) {
 		}
 	}
 	// What was downloaded serves the next installation too.
-	from.Client = nil
+	from.Client, from.Locate = nil, nil
 	must(t, Install(t.Context(), from, packages, t.TempDir(), "/other"))
 }
 
@@ -136,6 +143,14 @@ func TestInstallRefuses(t *testing.T) {
 		}
 		if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 			t.Errorf("unpacked %v, %v", left, err)
+		}
+	})
+	t.Run("a package that the channel lacks, without showing the password", func(t *testing.T) {
+		from, packages := serve(t, aPackage(t), 0)
+		packages[0].File = "noarch/gone-1.conda"
+		err := Install(t.Context(), from, packages, t.TempDir(), "/final")
+		if err == nil || !strings.Contains(err.Error(), "forge/noarch/gone-1.conda from 127.0.0.1") || strings.Contains(err.Error(), "hush") {
+			t.Errorf("error %v", err)
 		}
 	})
 	t.Run("a file outside the directory", func(t *testing.T) {
@@ -161,12 +176,12 @@ func TestInstallRefuses(t *testing.T) {
 func TestParseListNamesTheLine(t *testing.T) {
 	hash := strings.Repeat("a", 64)
 	for text, want := range map[string]string{
-		"@EXPLICIT\n\n# comment\nopenssl=3\n":           "line 4",
-		"@EXPLICIT\nhttps://x/y.conda#" + hash:          "line 2",
-		"@EXPLICIT\nhttp://x/y.conda#sha256:" + hash:    "line 2",
-		"https://x/y.conda#sha256:" + hash:              "@EXPLICIT",
-		"@EXPLICIT\nhttps://x/y.conda#sha256:abc\n":     "line 2",
-		"@EXPLICIT\nhttps://%zz/y.conda#sha256:" + hash: "line 2",
+		"\n# comment\nopenssl=3\n":                      "line 3",
+		"forge/noarch/y.conda#" + hash:                  "line 1",
+		"forge/noarch/y.conda#sha256:abc":               "line 1",
+		"forge/y.conda#sha256:" + hash:                  "line 1",
+		"forge/../y.conda#sha256:" + hash:               "line 1",
+		"https://x/forge/noarch/y.conda#sha256:" + hash: "line 1",
 	} {
 		if _, err := ParseList(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v, want one with %q", text, err, want)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 
 	"github.com/cenkalti/backoff/v5"
 )
@@ -23,7 +24,11 @@ const (
 // their packages. One goroutine at a time may use it.
 type Downloader struct {
 	Client *http.Client
-	kept   map[string][]byte
+	// Locate returns the address of a channel. It is asked once, and only if something is missing.
+	Locate func(ctx context.Context, channel string) (string, error)
+
+	channels map[string]*url.URL
+	kept     map[string][]byte
 }
 
 // get returns the content of a package, which has the hash that the list names.
@@ -31,23 +36,44 @@ func (d *Downloader) get(ctx context.Context, p Package) ([]byte, error) {
 	if data, ok := d.kept[p.SHA256]; ok {
 		return data, nil
 	}
-	data, err := backoff.Retry(ctx, func() ([]byte, error) { return d.once(ctx, p.URL) }, backoff.WithMaxTries(tries))
+	if d.kept == nil {
+		d.channels, d.kept = map[string]*url.URL{}, map[string][]byte{}
+	}
+	channel, err := d.channel(ctx, p.Channel)
 	if err != nil {
-		return nil, fmt.Errorf("download %s: %w", p.URL, err)
+		return nil, err
+	}
+	// The rest of the address may hold a password or a token.
+	what := fmt.Sprintf("download %s/%s from %s", p.Channel, p.File, channel.Host)
+	data, err := backoff.Retry(ctx, func() ([]byte, error) { return d.once(ctx, channel.JoinPath(p.File)) }, backoff.WithMaxTries(tries))
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		err = failed.Err
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", what, err)
 	}
 	if sum := sha256.Sum256(data); hex.EncodeToString(sum[:]) != p.SHA256 {
-		return nil, fmt.Errorf("download %s: the content has the hash %x, and the list says %s", p.URL, sum, p.SHA256)
-	}
-	if d.kept == nil {
-		d.kept = map[string][]byte{}
+		return nil, fmt.Errorf("%s: the content has the hash %x, and the list says %s", what, sum, p.SHA256)
 	}
 	d.kept[p.SHA256] = data
 	return data, nil
 }
 
+func (d *Downloader) channel(ctx context.Context, name string) (*url.URL, error) {
+	if known := d.channels[name]; known != nil {
+		return known, nil
+	}
+	address, err := d.Locate(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	d.channels[name], err = url.Parse(address)
+	return d.channels[name], err
+}
+
 // once makes one request. Its error is permanent when another would not go better.
-func (d *Downloader) once(ctx context.Context, url string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
+func (d *Downloader) once(ctx context.Context, from *url.URL) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from.String(), http.NoBody)
 	if err != nil {
 		return nil, backoff.Permanent(err)
 	}

@@ -37,8 +37,8 @@ type Installation struct {
 
 // Find returns the installation of a major version, or for 0 the newest of 16
 // and above. It looks, in this order, at the directories of HEALER_PG_BINDIR, at
-// what Install put into the cache, at PATH and at /usr/lib/postgresql. The error is a
-// *topology.Fault that names all of them.
+// what Install put into the cache, at PATH and at where the packages of Debian and of Red Hat
+// put them. The error is a *topology.Fault that names all of them.
 func Find(major int) (Installation, error) { return find(context.Background(), major) }
 
 func find(ctx context.Context, major int) (Installation, error) {
@@ -108,6 +108,7 @@ func places(wanted []int) []place {
 	}
 	for _, major := range wanted {
 		add(fmt.Sprintf("/usr/lib/postgresql/%d/bin", major), false)
+		add(fmt.Sprintf("/usr/pgsql-%d/bin", major), false)
 	}
 	return all
 }

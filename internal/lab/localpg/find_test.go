@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"healer/internal/lab/conda"
 	"healer/topology"
 )
 
@@ -123,5 +124,15 @@ func TestInstallLeavesOwnServersAlone(t *testing.T) {
 	must(t, Install(limit(t), unpack, func(_, dir string) { got = dir }))
 	if got != bin {
 		t.Errorf("reported %q, want %q", got, bin)
+	}
+}
+
+// A list that names a host does not parse.
+func TestListsHaveChannelFileAndChecksum(t *testing.T) {
+	for _, major := range majors() {
+		p, _ := packagedServer(major)
+		if list, err := conda.ParseList(p.list); err != nil || len(list) == 0 {
+			t.Errorf("PostgreSQL %d: %d packages, %v", major, len(list), err)
+		}
 	}
 }

@@ -29,7 +29,8 @@ const StartLimit = 2 * time.Minute
 // tailLines is how much of each server's log a failed test shows.
 const tailLines = 40
 
-// Major returns the version that tests run on: HEALER_TEST_PG or 18.
+// Major returns the version that tests run on: HEALER_TEST_PG, or 18, or the newest
+// that a machine without 18 has.
 func Major(tb testing.TB) int {
 	tb.Helper()
 	major, err := majorFromEnv()
@@ -42,9 +43,34 @@ func Major(tb testing.TB) int {
 func majorFromEnv() (int, error) {
 	value := os.Getenv(EnvMajor)
 	if value == "" {
-		return defaultMajor, nil
+		return installedMajor(), nil
 	}
 	return strconv.Atoi(value)
+}
+
+func installedMajor() int {
+	if _, err := localpg.Find(defaultMajor); err != nil && os.Getenv(EnvCI) == "" {
+		if newest, err := localpg.Find(0); err == nil {
+			return newest.Major
+		}
+	}
+	return defaultMajor
+}
+
+// NeedsMajors skips a test of certain versions on a machine that has only others, as one
+// without a conda client may. A machine without any server fails the test later.
+func NeedsMajors(tb testing.TB, majors ...int) {
+	tb.Helper()
+	for _, major := range majors {
+		if major == 0 || major > defaultMajor {
+			continue
+		}
+		if _, err := localpg.Find(major); err != nil {
+			if _, none := localpg.Find(0); none == nil {
+				Needs(tb, "PostgreSQL "+strconv.Itoa(major), err)
+			}
+		}
+	}
 }
 
 // EnvCI is set where a test must not skip.
@@ -101,8 +127,11 @@ func Mesh(tb testing.TB, opts localpg.Options) *localpg.Mesh {
 	if opts.Engine == "" && opts.Major == 0 && len(opts.Majors) == 0 {
 		opts.Engine = os.Getenv(EnvEngine)
 	}
-	if !extension(tb, opts.Engine) && opts.Major == 0 && len(opts.Majors) == 0 {
-		opts.Major = Major(tb)
+	if !extension(tb, opts.Engine) {
+		NeedsMajors(tb, append([]int{opts.Major}, opts.Majors...)...)
+		if opts.Major == 0 && len(opts.Majors) == 0 {
+			opts.Major = Major(tb)
+		}
 	}
 	ctx, cancel := context.WithTimeout(tb.Context(), StartLimit)
 	defer cancel()
@@ -118,6 +147,7 @@ func Mesh(tb testing.TB, opts localpg.Options) *localpg.Mesh {
 func Server(tb testing.TB, opts localpg.ServerOptions) *localpg.Server {
 	tb.Helper()
 	NeedsServers(tb)
+	NeedsMajors(tb, opts.Major)
 	if opts.Major == 0 {
 		opts.Major = Major(tb)
 	}

@@ -95,9 +95,38 @@ func TestNoServerFailsWithTheRemedy(t *testing.T) {
 }
 
 func TestMajorFromTheEnvironment(t *testing.T) {
+	pgtest.NeedsMajors(t, 16)
 	t.Setenv(pgtest.EnvMajor, "16")
 	if got := pgtest.Server(t, localpg.ServerOptions{}).Major(); got != 16 {
 		t.Errorf("major %d, want 16", got)
+	}
+}
+
+func TestMachineWithOneVersion(t *testing.T) {
+	pgtest.NeedsMajors(t, 16)
+	only, err := localpg.Find(16)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv(localpg.EnvCache, t.TempDir())
+	t.Setenv("PATH", only.BinDir)
+	t.Setenv(pgtest.EnvMajor, "")
+	t.Setenv(pgtest.EnvCI, "")
+	if newest, _ := localpg.Find(0); newest.Major != 16 {
+		t.Skipf("the system has PostgreSQL %d", newest.Major)
+	}
+	if got := pgtest.Major(t); got != 16 {
+		t.Errorf("major %d, want 16", got)
+	}
+	t.Run("a test of another version is skipped", func(t *testing.T) {
+		pgtest.Mesh(t, localpg.Options{Majors: []int{16, 17}})
+		t.Error("it ran")
+	})
+	t.Setenv(pgtest.EnvCI, "true")
+	r := &recorder{TB: t}
+	r.play(func() { pgtest.NeedsMajors(r, 17) })
+	if !r.failed {
+		t.Error("CI may skip it")
 	}
 }
 
