@@ -77,6 +77,16 @@ man: build ## Write the manual pages to bin/man
 	mkdir -p bin/man
 	bin/healer man --dir bin/man
 
+# A warm cache hides a version that can no longer be downloaded.
+.PHONY: modules
+modules: ## Download the modules of the program and its tools into an empty cache, and drop it
+	@export GOMODCACHE=$$(mktemp -d)
+	trap 'rm -rf "$$GOMODCACHE"' EXIT
+	for file in go.mod tools/go.mod tools/package/go.mod; do
+		go mod download -modcacherw -modfile=$$file
+		echo "$$file: every module resolves"
+	done
+
 .PHONY: postgres
 postgres: ## Install the PostgreSQL servers for demo and tests
 	$(call go,run) ./internal/lab/getpostgres
