@@ -163,8 +163,8 @@ func (g *draw) oneWay() {
 func (s *Scenario) checkPrimary() (errs []error) {
 	if s.Primary {
 		s.Workload.None = true
-		if s.HandsOff || s.Engine != "" || s.Verify || s.HealLinks || s.Readmit || s.Workload != (Workload{None: true}) || len(s.Expect.Lost) > 0 {
-			errs = append(errs, fmt.Errorf("primary %t: leave out hands_off, engine, verify, heal_links, readmit, workload and expect.lost", s.Primary))
+		if s.HandsOff || s.Engine != "" || s.Verify || s.HealLinks || s.Readmit || s.Workload != (Workload{None: true}) {
+			errs = append(errs, fmt.Errorf("primary %t: leave out hands_off, engine, verify, heal_links, readmit and workload", s.Primary))
 		}
 	}
 	if s.Writers != "" && (!s.Primary || s.Writers != allWriters && s.Writers != primaryWriter) {

@@ -10,6 +10,7 @@ import (
 
 	"healer/chaos/fault"
 	"healer/chaos/scenario"
+	"healer/chaos/workload"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/oneserver"
 )
@@ -55,10 +56,11 @@ func (r *run) judgeFollowers(ctx context.Context, since time.Time) {
 	h := &r.out.followed
 	*h = r.followers.Stop()
 	h.Faults = r.line.faults()
+	survivors := slices.DeleteFunc(r.nodes(), func(n workload.Node) bool { return slices.Contains(r.s.Expect.Lost, n.Name) })
 	equal := r.telling(func(ctx context.Context) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
 		defer cancel()
-		if h.Ends, err = oneserver.Read(ctx, r.nodes()); err == nil && !h.Equal() {
+		if h.Ends, err = oneserver.Read(ctx, survivors); err == nil && !h.Equal() {
 			err = errors.New("the nodes differ")
 		}
 		return err
