@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 
 	"healer/internal/data/conflict"
+	"healer/internal/data/db"
 	"healer/internal/data/evidence"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
@@ -59,8 +61,43 @@ func RestoreOverwritten(ctx context.Context, peers []Peer, rows Overwritten, pol
 			last = append(last, s)
 		}
 	}
+	if last, err = t.received(ctx, author, rows, last); err != nil {
+		return nil, err
+	}
 	restored, err := v.restoreFromLog(ctx, t, author, rows, last)
 	return append(out, restored...), err
+}
+
+// received returns the rows whose write another peer has committed too. One that none has is of a transaction that was left
+// out, such as the last ones of a deposed primary, and is the last write of nothing.
+func (t *Compared) received(ctx context.Context, author int, rows Overwritten, all []*Suspect) (out []*Suspect, _ error) {
+	for at, r := range t.On {
+		if at == author || len(all) == 0 {
+			continue
+		}
+		times := make([]string, len(all))
+		for i, s := range all {
+			times[i] = db.Timestamp(rows.write(s).At)
+		}
+		commits, err := db.WritesAt(ctx, r.Conn, times, db.NearXIDs)
+		if err != nil {
+			return nil, r.Wrap(err)
+		}
+		has := map[string]bool{}
+		for _, commit := range commits {
+			has[string(commit[0])] = true
+		}
+		var rest []*Suspect
+		for _, s := range all {
+			if has[strconv.FormatInt(rows.write(s).At, 10)] {
+				out = append(out, s)
+			} else {
+				rest = append(rest, s)
+			}
+		}
+		all = rest
+	}
+	return out, nil
 }
 
 // outdated returns the rows of which every peer has an older version.
