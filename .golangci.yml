@@ -139,7 +139,7 @@ linters:
         planner:
           list-mode: strict
           files: ["${config-path}/planner/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/events]
+          allow: [$gostd, healer/topology, healer/events, healer/internal/primary/term]
           deny: # time as a value is allowed: forbidigo keeps the clock out
             - {pkg: context, desc: a decision has nobody to wait for}
             - {pkg: os, desc: a decision does no I/O}
@@ -299,7 +299,7 @@ linters:
             - github.com/jackc/pgx/v5/pgproto3
         replay:
           list-mode: strict
-          files: ["${config-path}/internal/data/replay/*.go", "${config-path}/internal/data/unblock/*.go", "${config-path}/internal/data/duplicate/*.go", "${config-path}/internal/data/repoint/*.go", "!$test"]
+          files: ["${config-path}/internal/data/replay/*.go", "${config-path}/internal/data/unblock/*.go", "${config-path}/internal/data/duplicate/*.go", "${config-path}/internal/data/repoint/*.go", "${config-path}/internal/data/tail/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"healer/internal/primary/term"
 	"healer/topology"
 )
 
@@ -182,6 +183,9 @@ func (w World) leftToNodePlan(f topology.Flow) bool {
 		if state := w.State(end); state != StateUp && state != StateReturning || w.Replaced(end) || w.Unproven(end) {
 			return true
 		}
+	}
+	if w.Fenced(f.Subscriber) && term.WasDeposed(w.Observation, f.Subscriber) { // a row in the way may be one that does not count
+		return true
 	}
 	busy := slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
 		return len(n.Gaps) > 0 || w.State(n.Name) == StateReturning

@@ -69,6 +69,7 @@ func (w *work) newScheduler(j *jobs, gate *repairs.Gate) *scheduler {
 			Config: w.cfg, Engine: w.engine, Servers: w.servers, Repairs: gate, Name: w.node, Publisher: w.reporter,
 			Journal: executor.Recorders{executor.Publishing{Local: w.journal, Publisher: w.bus, Cluster: w.cfg.Cluster}, w.tracer},
 			Log:     w.log, Lost: j.observer.lost, Paused: w.orders.paused, SpillDir: w.spill, SafePoint: j.local.safePoint, Failpoint: failpoint(),
+			Primary: func() string { return w.role.member.View().Node },
 		},
 		replacedRows: w.dir.file("replaced-rows.jsonl"),
 		notes:        planner.Notes{Sighted: w.memory.sightings()}, left: leftRows{}, relayTotals: map[planner.Direction]*relayTotal{},

@@ -14,6 +14,7 @@ import (
 	"healer/internal/data/keyset"
 	"healer/internal/data/repairs"
 	"healer/internal/data/repairs/permit"
+	"healer/internal/primary/term"
 	"healer/internal/workflow/deploy"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/link"
@@ -49,6 +50,8 @@ type Env struct {
 	Lost func() []string
 	// Paused is that of wait.Waiter. Commands are not paused.
 	Paused func(node string) bool
+	// Primary returns the node that has that role now; empty if none has.
+	Primary func() string
 	// SpillDir and SafePoint are those of gap.Options.
 	SpillDir  string
 	SafePoint func(source, origin string, from topology.LSN) (topology.LSN, bool)
@@ -138,6 +141,9 @@ func open(env Env, job Job) *run {
 	if env.Lost == nil {
 		env.Lost = func() []string { return nil }
 	}
+	if env.Primary == nil {
+		env.Primary = func() string { return "" }
+	}
 	o := step.Options{
 		Servers: step.Servers(env.Servers), Lost: env.Lost, Log: env.Log.With("recovery", p.ID),
 		Conflicts: conflict.Resolution(env.Config.Recovery.Conflicts),
@@ -206,12 +212,20 @@ func (r *run) rejoin() *rejoin.Run {
 	if r.deliversUnsent() {
 		w.Unsent = r.duplicates
 	}
+	if r.keepsOneHistory() {
+		w.Terms = &rejoin.Terms{Links: r.duplicates, OneWriter: r.Config.Writers == config.WritersPrimary, Primary: r.Primary}
+	}
 	return w
 }
 
 // deliversUnsent reports whether the run itself applies what a returned node had not sent.
 func (r *run) deliversUnsent() bool {
 	return r.job.Plan.Kind == planner.Rejoin && r.Config.Profile == config.HandsOff
+}
+
+// keepsOneHistory reports whether the run decides by transaction what counts of a deposed primary's last commits.
+func (r *run) keepsOneHistory() bool {
+	return r.deliversUnsent() || r.job.Plan.Kind == planner.Rejoin && r.Config.Writers == config.WritersPrimary
 }
 
 func (r *run) member() member.Workflow {
@@ -280,6 +294,9 @@ func (r *run) executor(handlers map[planner.StepKind]executor.Handler, rules ste
 		cfg.Deadlines = deadlines(r.Config.Recovery)
 		if r.deliversUnsent() {
 			cfg.Deadlines[planner.StepUnfence] += rejoin.UnsentLimit
+		}
+		if r.keepsOneHistory() && term.WasDeposed(r.job.Observation, r.job.Plan.Node) { // it applies a backlog, and compares rows
+			cfg.Deadlines[planner.StepUnfence] += r.Config.Recovery.SubscribeTimeout
 		}
 	}
 	if !rules.Retry {

@@ -39,6 +39,10 @@ const (
 	Withdrawn Reason = "withdrawn"
 	// InTheWay: the version stops an apply worker, which brings a later one.
 	InTheWay Reason = "blocks_apply"
+	// LeftOut: a deposed primary had not sent the transaction, and it does not count; see Tail.
+	LeftOut Reason = "left_out"
+	// ByPrimary: the version is not of the history that the primaries have written.
+	ByPrimary Reason = "primary_history"
 	// Chosen: an operator has named the node.
 	Chosen Reason = "operator"
 	// KeptSide: two histories do not fit together in this row or one that it depends on, and an operator has

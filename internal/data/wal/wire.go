@@ -31,6 +31,14 @@ type Datum struct {
 	Text []byte
 }
 
+// Value returns a copy of the text, which outlasts the message; nil if there is none.
+func (d Datum) Value() []byte {
+	if d.Kind != DatumText {
+		return nil
+	}
+	return append([]byte{}, d.Text...)
+}
+
 // Tuple is a row in the column order of its relation.
 type Tuple []Datum
 

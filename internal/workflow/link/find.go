@@ -75,7 +75,7 @@ func (r *Resolver) duplicate(ctx context.Context, obs topology.Observation, node
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	provider, _ := obs.Node(sub.Provider)
-	stream, err := r.nextUntil(ctx, node, sub, from, provider.Flushed)
+	stream, err := r.NextUntil(ctx, node, sub, from, provider.Flushed)
 	if err != nil {
 		return nil, postgres.Wrap(sub.Provider, err)
 	}
@@ -97,11 +97,11 @@ func (r *Resolver) Next(ctx context.Context, node string, sub topology.Subscript
 	if err != nil {
 		return nil, err
 	}
-	return r.nextUntil(ctx, node, sub, from, until)
+	return r.NextUntil(ctx, node, sub, from, until)
 }
 
-// nextUntil is Next up to a position that the provider has flushed.
-func (r *Resolver) nextUntil(ctx context.Context, node string, sub topology.Subscription, from, until topology.LSN) (*wal.Stream, error) {
+// NextUntil is Next up to a position that the provider has flushed.
+func (r *Resolver) NextUntil(ctx context.Context, node string, sub topology.Subscription, from, until topology.LSN) (*wal.Stream, error) {
 	format, err := r.engine.Format(ctx, sub.Provider, node, sub.Provider)
 	if err != nil {
 		return nil, err

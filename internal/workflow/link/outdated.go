@@ -41,7 +41,7 @@ func (r *Resolver) outdated(ctx context.Context, obs topology.Observation, node 
 		return topology.Cause{}, err
 	}
 	provider, _ := obs.Node(sub.Provider)
-	stream, err := r.nextUntil(ctx, node, sub, from, provider.Flushed)
+	stream, err := r.NextUntil(ctx, node, sub, from, provider.Flushed)
 	if err != nil {
 		return topology.Cause{}, postgres.Wrap(sub.Provider, err)
 	}

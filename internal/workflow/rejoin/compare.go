@@ -48,7 +48,7 @@ func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 				return executor.Result{}, err
 			}
 		}
-		if found, err = rowsync.Run(ctx, c.group, rowsync.Tables(c.specs...), c.mode); err != nil {
+		if found, err = r.compareAfterTerms(ctx, c); err != nil {
 			return executor.Result{}, postgres.Wrap(p.Node, err)
 		}
 		if again, err = r.waiter.ForgetRemoved(); err != nil {
@@ -66,7 +66,10 @@ func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 	if !caughtUp(found.Report, c.named) {
 		return res, unequalRows(p, found.Report)
 	}
-	return res, r.forgetMarks(ctx, nodes, c.group.Seen)
+	if err := r.forgetMarks(ctx, nodes, c.group.Seen); err != nil {
+		return res, err
+	}
+	return res, r.forgetTails(ctx, nodes, c.group.Seen)
 }
 
 // comparison is what the marks of one observation ask for.

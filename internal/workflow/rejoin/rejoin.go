@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"healer/executor"
 	"healer/internal/data/rowsync/bykey"
@@ -26,6 +28,10 @@ type Engine interface {
 	HandBack(ctx context.Context, node string, sub topology.Subscription) error
 	Applies(ctx context.Context, pairs []engine.Pair) error
 	Repeats(ctx context.Context, node string) (bool, error)
+	Barrier(ctx context.Context, pairs []engine.Pair) error
+	Flush(ctx context.Context, node string) (topology.LSN, error)
+	Clock(ctx context.Context, node string) (time.Time, error)
+	Tables(ctx context.Context, node string, sub topology.Subscription) ([]topology.TableName, error)
 	ForgetMark(ctx context.Context, node, other, name string) error
 }
 
@@ -34,6 +40,8 @@ type Run struct {
 	*step.Nodes
 	// Unsent, if set, applies what the node had not sent in place of PostgreSQL's own apply workers.
 	Unsent *link.Resolver
+	// Terms, if set, keeps what a deposed primary had not sent out of the history that clients have gone on with.
+	Terms *Terms
 
 	engine  Engine
 	gaps    *gap.Replayer
@@ -43,7 +51,7 @@ type Run struct {
 	locks step.Locks
 	// everyRow is true once this run has marked all rows for a comparison with the node.
 	everyRow atomic.Bool
-	// delivering lets the readers take turns at Unsent, which admits one attempt at a time.
+	// delivering lets the readers take turns at Unsent, which admits one attempt at a time, and at a tail.
 	delivering sync.Mutex
 }
 
@@ -131,10 +139,33 @@ func (r *Run) applyUnfence(ctx context.Context, p planner.Plan, s planner.Step) 
 	if err := r.markOwnComparison(ctx, p, n); err != nil {
 		return executor.Result{}, err
 	}
-	if sub, _ := n.From(p.Node); r.Unsent != nil && n.Engine == "" && sub.Name == fence.Subscription && sub.Name != "" && !sub.Enabled {
-		return r.deliverUnsent(ctx, p, s.Node, sub, fence)
+	if _, stopped := stoppedByFence(n, p.Node); !stopped || r.Terms == nil {
+		return r.unfence(ctx, p, n, fence)
 	}
-	if err := r.engine.Unfence(ctx, s.Node, fence); err != nil {
+	said, err := r.passTail(ctx, p, s.Node)
+	if err == nil {
+		n, err = r.Observe(ctx, s.Node)
+	}
+	if err != nil {
+		return executor.Result{Evidence: said}, err
+	}
+	res, err := r.unfence(ctx, p, n, fence)
+	res.Evidence = strings.Trim(said+"; "+res.Evidence, "; ")
+	return res, err
+}
+
+// stoppedByFence returns a reader's subscription to the node if that is one of PostgreSQL's own, and a fence keeps it disabled.
+func stoppedByFence(reader topology.NodeState, node string) (topology.Subscription, bool) {
+	fence, _ := reader.FenceOf(node)
+	sub, _ := reader.From(node)
+	return sub, reader.Engine == "" && sub.Name == fence.Subscription && sub.Name != "" && !sub.Enabled
+}
+
+func (r *Run) unfence(ctx context.Context, p planner.Plan, reader topology.NodeState, fence topology.Fence) (executor.Result, error) {
+	if sub, stopped := stoppedByFence(reader, p.Node); stopped && r.Unsent != nil {
+		return r.deliverUnsent(ctx, p, reader.Name, sub, fence)
+	}
+	if err := r.engine.Unfence(ctx, reader.Name, fence); err != nil {
 		return executor.Result{}, err
 	}
 	return executor.Result{Evidence: fmt.Sprintf("subscription %s enabled, mark removed", fence.Subscription)}, nil

@@ -1,0 +1,315 @@
+package rejoin
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"healer/internal/data/apply"
+	"healer/internal/data/conflict"
+	"healer/internal/data/db"
+	"healer/internal/data/keyset"
+	"healer/internal/data/tail"
+	"healer/internal/data/wal"
+	"healer/internal/primary/term"
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// All that is done about a tail is done behind the fences. They keep it from the apply workers and from every comparison, and
+// keep the slots from which it can be read again. So whatever fails, the next run goes on from the marks.
+
+// mostExtensions is how often one run goes on with a tail that has grown.
+const mostExtensions = 3
+
+// passTail takes a reader past the tails of the returned node, and says what it has decided for that.
+func (r *Run) passTail(ctx context.Context, p planner.Plan, reader string) (said string, err error) {
+	r.delivering.Lock()
+	defer r.delivering.Unlock()
+	marks, err := r.tailMarks(ctx, p.Node)
+	if err != nil {
+		return "", err
+	}
+	obs, err := r.waiter.Refresh(ctx)
+	if err != nil {
+		return "", err
+	}
+	if undecided(obs, p.Node, marks) || len(marks) > 0 && !marks[len(marks)-1].takenBack {
+		t := &settling{Run: r, plan: p, marks: marks}
+		err := t.settle(ctx)
+		if said, marks = t.said(), t.marks; err != nil {
+			return said, err
+		}
+	}
+	return said, r.follow(ctx, reader, p.Node, marks)
+}
+
+// undecided reports whether the node was deposed after the last decision about a tail of it. A decision ends beyond the term
+// that it is about, and every reader passes that end before it gets anything of a later term.
+func undecided(obs topology.Observation, node string, marks []tailMark) bool {
+	return slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
+		return slices.ContainsFunc(n.OwedTo(node), func(o topology.Owed) bool {
+			d, deposed := term.ParseDeposed(o)
+			return deposed && (len(marks) == 0 || marks[len(marks)-1].Until <= d.End)
+		})
+	})
+}
+
+// follow gives a reader the transactions that count, and moves its origin past those that are taken back.
+func (r *Run) follow(ctx context.Context, reader, node string, marks []tailMark) error {
+	n, sub, err := r.Subscription(reader, node)
+	if err != nil || len(marks) == 0 || sub.Progress >= marks[len(marks)-1].Until {
+		return err
+	}
+	return r.inSession(ctx, n, sub, func(s *apply.Session) (err error) {
+		for _, m := range marks {
+			if err == nil && s.Progress() < m.From {
+				err = r.Terms.Links.ApplyUntil(ctx, s, sub, m.From)
+			}
+			to := m.From
+			if m.takenBack {
+				to = m.Until
+			}
+			if err == nil && s.Progress() < to {
+				err = s.Reach(ctx, to)
+			}
+		}
+		return err
+	})
+}
+
+// inSession calls do with the origin of a subscription, which is free again afterwards.
+func (r *Run) inSession(ctx context.Context, n topology.NodeState, sub topology.Subscription, do func(*apply.Session) error) error {
+	s, err := r.Terms.Links.Session(ctx, n, sub)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = s.Close(context.WithoutCancel(ctx)) }()
+	if err = do(s); err == nil {
+		err = s.Leave(ctx)
+	}
+	return postgres.Wrap(n.Name, err)
+}
+
+// settling is one attempt at a tail.
+type settling struct {
+	*Run
+	plan planner.Plan
+	// marks are those of the node, the last of them about this tail once it is decided.
+	marks []tailMark
+	// readers are fenced off from the node. The source is the one whose rows decide, and sub its subscription to the node.
+	readers []topology.NodeState
+	source  topology.NodeState
+	sub     topology.Subscription
+	log     tail.Log
+
+	applied  tail.Applied
+	leftOut  tail.Count
+	restored int64
+}
+
+func (t *settling) last() tailMark { return t.marks[len(t.marks)-1] }
+
+func (t *settling) settle(ctx context.Context) (err error) {
+	if err := t.open(ctx); err != nil {
+		return err
+	}
+	defer postgres.Hangup(t.log.Conn)
+	if len(t.marks) == 0 || t.last().takenBack {
+		if err := t.decide(ctx); err != nil {
+			return err
+		}
+	}
+	for _, n := range t.readers {
+		if err := t.follow(ctx, n.Name, t.plan.Node, t.marks); err != nil {
+			return err
+		}
+	}
+	for range mostExtensions {
+		if err := t.takeBack(ctx); err != nil {
+			return err
+		}
+		grown, err := t.extend(ctx)
+		if err != nil {
+			return err
+		}
+		if !grown {
+			return t.remark(ctx, tailMark{Span: t.last().Span, takenBack: true})
+		}
+	}
+	return &topology.Fault{
+		Class: topology.Conflict, Code: string(planner.ComparisonWaits), Node: t.plan.Node, Hint: "end the sessions that write on " + t.plan.Node,
+		Err: fmt.Errorf("clients go on writing on %s, which is no longer the primary", t.plan.Node),
+	}
+}
+
+// open chooses the source, and connects to the node.
+func (t *settling) open(ctx context.Context) error {
+	obs, node := t.Observation(), t.plan.Node
+	var names []string
+	for _, n := range obs.Nodes {
+		if _, stopped := stoppedByFence(n, node); stopped && !n.InRecovery {
+			t.readers, names = append(t.readers, n), append(names, n.Name)
+		}
+	}
+	source := sourceAmong(names, obs, t.Terms.Primary())
+	if source == "" {
+		return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "what %s had not sent is decided when a node is back that has gone on without it", node)
+	}
+	t.source, _ = obs.Node(source)
+	t.sub, _ = t.source.From(node)
+	conn, err := t.Session(ctx, node)
+	if err != nil {
+		return err
+	}
+	t.log = tail.Log{Node: node, Conn: conn, Open: func(ctx context.Context, from, until topology.LSN) (*wal.Stream, error) {
+		stream, err := t.Terms.Links.NextUntil(ctx, source, t.sub, from, until)
+		return stream, postgres.Wrap(node, err)
+	}}
+	if err = db.Configure(ctx, conn, db.TextSettings()); err != nil {
+		postgres.Hangup(conn)
+	}
+	return postgres.Wrap(node, err)
+}
+
+// decide applies on the source what counts, saves the rest, and then marks that. If it is killed before the mark, the
+// source is ahead of the other readers, and what it has applied is no longer of the tail.
+func (t *settling) decide(ctx context.Context) (err error) {
+	var m tailMark
+	for _, n := range t.readers {
+		sub, _ := n.From(t.plan.Node)
+		m.From = max(m.From, sub.Progress)
+	}
+	if len(t.marks) > 0 {
+		m.From = max(m.From, t.last().Until)
+	}
+	if m.Until, err = t.engine.Flush(ctx, t.plan.Node); err != nil {
+		return err
+	}
+	if t.applied.Obstacle = conflict.OneWriter; !t.Terms.OneWriter {
+		if m.From, err = t.apply(ctx, m.Span); err != nil {
+			return err
+		}
+	}
+	if t.applied.Obstacle != "" {
+		if err := t.save(ctx, m.Span); err != nil {
+			return err
+		}
+	}
+	if t.leftOut.Changes == 0 {
+		m.From = m.Until
+	}
+	t.marks = append(t.marks, m)
+	return t.replaceTailMarks(ctx, t.plan.Node, nil, m)
+}
+
+// apply returns where the transactions begin that do not count.
+func (t *settling) apply(ctx context.Context, span tail.Span) (cut topology.LSN, _ error) {
+	earlier := append(slices.Clone(t.marks), tailMark{Span: tail.Span{From: span.From, Until: span.From}})
+	if err := t.follow(ctx, t.source.Name, t.plan.Node, earlier); err != nil {
+		return 0, err
+	}
+	since, err := t.since(ctx)
+	if err != nil && (ctx.Err() != nil || topology.ClassOf(err) != topology.Permanent) { // another attempt may read it
+		return 0, err
+	}
+	if err != nil {
+		t.applied.Obstacle = conflict.Obstacle(fmt.Sprintf("%s: %v", conflict.Unexplored, err))
+		return span.From, nil
+	}
+	tables, err := t.engine.Tables(ctx, t.source.Name, t.sub)
+	if err == nil {
+		err = t.waiter.Barrier(t.waitOptions(t.plan), t.linksTo(t.source.Name))(ctx)
+	}
+	if err != nil {
+		return 0, err
+	}
+	err = t.inSession(ctx, t.source, t.sub, func(s *apply.Session) (err error) {
+		t.applied, err = t.log.Apply(ctx, s, conflict.Tail{Node: t.plan.Node, Since: since}, tables, span.Until)
+		cut = s.Progress()
+		return err
+	})
+	return cut, err
+}
+
+// since returns conflict.Tail.Since: when the backlog for the node begins, on the readers that have marked that.
+func (t *settling) since(ctx context.Context) (int64, error) {
+	since := int64(math.MaxInt64)
+	for _, n := range t.readers {
+		for _, o := range n.OwedTo(t.plan.Node) {
+			d, deposed := term.ParseDeposed(o)
+			if !deposed {
+				continue
+			}
+			now, err := t.engine.Clock(ctx, n.Name) // what is written from now on may not be in the log that is read
+			if err != nil {
+				return 0, err
+			}
+			sub, _ := n.From(t.plan.Node)
+			first, err := t.Repair.Node(n, nil).History.Earliest(ctx, n.Name, d.From, func(origin string) bool {
+				return origin != sub.Origin && !strings.HasPrefix(origin, mark.Prefix)
+			})
+			if err != nil {
+				return 0, postgres.Wrap(n.Name, err)
+			}
+			since = min(since, first, keyset.Micros(now))
+		}
+	}
+	if since == math.MaxInt64 {
+		return 0, fmt.Errorf("no reader has marked its backlog for %s", t.plan.Node)
+	}
+	return since, nil
+}
+
+func (t *settling) save(ctx context.Context, span tail.Span) error {
+	n, err := t.log.Save(ctx, span, t.Repair)
+	if err != nil {
+		return postgres.Wrap(t.plan.Node, err)
+	}
+	if n.Changes > 0 {
+		t.Log.Warn("transactions that a deposed primary had not sent are saved and left out", "node", t.plan.Node, "transactions", n.Transactions, "changes", n.Changes)
+	}
+	t.leftOut.Transactions += n.Transactions
+	t.leftOut.Changes += n.Changes
+	return nil
+}
+
+// extend leaves out what clients have committed on the node since the decision, where only the primary may write.
+func (t *settling) extend(ctx context.Context) (grown bool, _ error) {
+	if !t.Terms.OneWriter {
+		return false, nil
+	}
+	m, before := t.last(), t.leftOut
+	now, err := t.engine.Flush(ctx, t.plan.Node)
+	if err == nil {
+		err = t.save(ctx, tail.Span{From: m.Until, Until: now})
+	}
+	if err != nil || t.leftOut == before {
+		return false, err
+	}
+	m.Until = now
+	return true, t.remark(ctx, m)
+}
+
+// remark replaces the mark of this tail.
+func (t *settling) remark(ctx context.Context, m tailMark) error {
+	old := t.last()
+	t.marks[len(t.marks)-1] = m
+	return t.replaceTailMarks(ctx, t.plan.Node, []tailMark{old}, m)
+}
+
+// said is the evidence of the step.
+func (t *settling) said() string {
+	said := fmt.Sprintf("of the transactions that the deposed primary %s had not sent, %d applied and %d left out", t.plan.Node, t.applied.Transactions, t.leftOut.Transactions)
+	if t.leftOut.Transactions > 0 && t.applied.Obstacle != "" {
+		said += fmt.Sprintf(" (the first because %s)", t.applied.Obstacle)
+	}
+	if t.restored > 0 {
+		said += fmt.Sprintf("; %d rows restored from %s", t.restored, t.source.Name)
+	}
+	return said
+}

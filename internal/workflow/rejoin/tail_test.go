@@ -1,0 +1,405 @@
+package rejoin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"healer/internal/data/conflict"
+	"healer/internal/data/gate"
+	"healer/internal/data/repairs/saved"
+	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/primary/term"
+	"healer/internal/workflow/link"
+	"healer/internal/workflow/workflowtest"
+	"healer/planner"
+	"healer/postgres/engine"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// deposed is a mesh in which n2 has succeeded n1, and the survivors are fenced off from it.
+type deposed struct {
+	workflowtest.Lab
+	ctx       context.Context
+	oneWriter bool
+	// engine is that of the next run, lost the nodes that it does not see.
+	engine Engine
+	lost   []string
+}
+
+const tailSchema = `
+create table account (id int primary key, balance int);
+create table person (id int primary key, name text unique);
+create table pet (id int primary key, owner int references person);
+create table note (body text);
+alter table note replica identity full`
+
+// depose cuts n1 off, after it has sent its first rows and whatever before writes.
+func depose(t *testing.T, oneWriter bool, before ...string) *deposed {
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	t.Cleanup(cancel)
+	d := &deposed{Lab: workflowtest.With(ctx, t, localpg.Options{Schema: []string{tailSchema}}), ctx: ctx, oneWriter: oneWriter}
+	d.engine = d.Engine
+	d.Exec("n1", `insert into account select i, 1000 from generate_series(1, 9) i;
+		insert into person values (1, 'ann'), (2, 'bob'), (3, 'cy'); insert into note values ('old'), ('old')`)
+	for _, sql := range before {
+		d.Exec("n1", sql)
+	}
+	d.CaughtUp()
+	d.cutOff()
+	return d
+}
+
+func (d *deposed) cutOff() {
+	obs := d.Engine.ObserveAll(d.ctx)
+	for _, name := range []string{"n2", "n3"} {
+		n, _ := obs.Node(name)
+		old, _ := obs.Node("n1")
+		sub, _ := n.From("n1")
+		_, err := d.Engine.Fence(d.ctx, name, sub, old.Identity)
+		d.Must(err)
+		d.Exec("n1", `alter subscription sub_n1_from_`+name+` disable`)
+		from, err := d.Engine.Flush(d.ctx, name)
+		d.Must(err)
+		d.Exec(name, `select pg_replication_origin_create($1)`,
+			mark.OwedRowsOf(d.Servers[name].Database(), "n1", "n1")+term.Deposed{From: from, End: sub.Progress}.Rows())
+	}
+}
+
+// commits runs each statement as a transaction of a client.
+func (d *deposed) commits(node string, all ...string) {
+	for _, sql := range all {
+		d.Exec(node, sql)
+	}
+}
+
+func transfer(from, to, amount int) string {
+	return fmt.Sprintf(`update account set balance = balance - %[3]d where id = %[1]d; update account set balance = balance + %[3]d where id = %[2]d`, from, to, amount)
+}
+
+// reconnect lets n1 read its backlog.
+func (d *deposed) reconnect() {
+	d.commits("n1", `alter subscription sub_n1_from_n2 enable`, `alter subscription sub_n1_from_n3 enable`)
+}
+
+// run does what a new agent would: it takes n1 back on these readers, and then compares.
+func (d *deposed) run(readers ...string) (said string, _ error) {
+	gaps, waiter := d.Parts(d.ctx, d.Engine, d.lost...)
+	r := New(d.engine, gaps, waiter, nil)
+	defer r.Close(d.ctx)
+	r.Terms = &Terms{Links: link.NewResolver(d.Engine, r.Nodes), OneWriter: d.oneWriter, Primary: func() string { return "n2" }}
+	r.Unsent = r.Terms.Links
+	p := planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n1", Survivors: readers, Readers: readers}
+	for _, reader := range readers {
+		res, err := r.applyUnfence(d.ctx, p, planner.Step{Node: reader})
+		if said += res.Evidence + "\n"; err != nil {
+			return said, err
+		}
+	}
+	for _, reader := range readers {
+		d.Must(r.drain(d.ctx, p, reader))
+	}
+	p.Survivors = r.Alive([]string{"n2", "n3"})
+	_, err := r.applyCompare(d.ctx, p, planner.Step{})
+	return said, err
+}
+
+// rejoin takes n1 back, and checks what the run says, and that no mark is left.
+func (d *deposed) rejoin(says string) {
+	d.Helper()
+	d.reconnect()
+	said, err := d.run("n2", "n3")
+	if d.Must(err); !strings.Contains(said, says) {
+		d.Errorf("the run says %q, want %q", said, says)
+	}
+	d.settled()
+}
+
+func (d *deposed) settled() {
+	d.Helper()
+	d.NothingOwed(d.ctx, d.T)
+	d.have(`select count(*) from pg_replication_origin where roname ~ '^healer:(tail|fence|link):'`, "0")
+	d.Exec("n1", `insert into t values (999, 'back')`)
+	d.CaughtUp()
+	d.have(`select v from t where id = 999`, "back")
+}
+
+// have checks the result of a query on all nodes.
+func (d *deposed) have(query, want string) {
+	d.Helper()
+	for _, n := range d.Mesh.Names() {
+		if got := d.Text(n, `select coalesce(string_agg(q::text, ' ' order by q), '') from (`+query+`) q`); strings.NewReplacer("(", "", ")", "").Replace(got) != want {
+			d.Errorf("%s has %s for %s, want %s", n, got, query, want)
+		}
+	}
+}
+
+// leftOut lists the saved changes of a table.
+func (d *deposed) leftOut(table string) (out []string) {
+	dir := d.Repairs.Store().Dir
+	ids, err := saved.IDs(dir)
+	d.Must(err)
+	for _, id := range ids {
+		file, err := saved.Open(dir, id)
+		d.Must(err)
+		d.Must(file.Each(topology.TableName{Schema: "public", Name: table}, func(s gate.Saved) error {
+			if s.Reason == string(conflict.LeftOut) {
+				out = append(out, fmt.Sprintf("%s %s %s", s.Fate, s.Key, s.Values))
+			}
+			return nil
+		}))
+	}
+	return out
+}
+
+const changedBalances = `select * from account where balance <> 1000`
+
+// The tail meets the new history in every way, and nothing of it stays.
+func TestTailOfTheOnlyWriterIsTakenBack(t *testing.T) {
+	t.Parallel()
+	d := depose(t, true, `insert into t values (1, 'a'), (2, 'b')`)
+	d.commits("n1", transfer(1, 2, 100), `delete from account where id in (4, 5)`, `update account set id = 60 where id = 6`,
+		`insert into person values (4, 'same id'), (5, 'dee'), (6, 'alone'); insert into pet values (1, 4), (2, 6)`,
+		`update person set name = 'eve' where id = 1`, `delete from note; insert into note values ('unsent')`, `truncate t`)
+	d.commits("n2", transfer(2, 3, 10), transfer(4, 7, 1), `insert into person values (4, 'new'), (7, 'dee'), (8, 'eve')`,
+		`insert into pet values (3, 4)`, `insert into note values ('new')`, `update t set v = 'c' where id = 2`)
+	d.Exec("n1", transfer(3, 9, 5)) // later than the new primary's write
+	d.rejoin("0 applied and 8 left out")
+	d.have(changedBalances, "2,990 3,1010 4,999 7,1001")
+	d.have(`select id from account`, "1 2 3 4 5 6 7 8 9")
+	d.have(`select * from person`, "1,ann 2,bob 3,cy 4,new 7,dee 8,eve")
+	d.have(`select * from pet`, "3,4")
+	d.have(`select * from note`, "new old old")
+	d.have(`select * from t where id < 9`, "1,a 2,c")
+	want := []string{
+		"discarded [1] [1 900]", "discarded [2] [2 1100]", "added [4] []", "added [5] []", "added [6] []", "discarded [60] [60 1000]",
+		"discarded [3] [3 995]", "discarded [9] [9 1005]",
+	}
+	if got := d.leftOut("account"); !slices.Equal(got, want) {
+		t.Errorf("saved: %q, want %q", got, want)
+	}
+}
+
+// Transactions count up to the first that meets a newer write.
+func TestTailCountsByTransaction(t *testing.T) {
+	t.Parallel()
+	d := depose(t, false)
+	d.commits("n1", transfer(4, 5, 7), transfer(5, 6, 1), `insert into pet values (1, 1); insert into person values (4, 'dee'); update pet set owner = 4`,
+		`update account set id = 70 where id = 7; insert into note values ('sent late'); delete from person where id = 3`,
+		transfer(1, 2, 100), transfer(1, 8, 50))
+	d.Exec("n2", transfer(2, 3, 10))
+	d.rejoin("4 applied and 2 left out (the first because " + string(conflict.WrittenSince))
+	d.have(changedBalances, "2,990 3,1010 4,993 5,1006 6,1001")
+	d.have(`select id from account where id > 6`, "8 9 70")
+	d.have(`select * from person`, "1,ann 2,bob 4,dee")
+	d.have(`select * from pet`, "1,4")
+	d.have(`select * from note`, `old old "sent late"`)
+}
+
+// In each term one transaction is left out, with the transfer that is part of it.
+func TestTailBreaksNoConstraint(t *testing.T) {
+	t.Parallel()
+	pgtest.Exhaustive(t)
+	for name, c := range map[string]struct{ unsent, since, why, rows string }{
+		"name":     {`insert into person values (4, 'dee')`, `insert into person values (5, 'dee')`, "duplicate key", "1,ann, 2,bob, 3,cy, 5,dee,"},
+		"parent":   {`insert into pet values (1, 1)`, `delete from person where id = 1`, "foreign key pet_owner_fkey", "2,bob, 3,cy,"},
+		"child":    {`delete from person where id = 1`, `insert into pet values (1, 1)`, "foreign key pet_owner_fkey", "1,ann,1 2,bob, 3,cy,"},
+		"deleted":  {`update person set name = 'x' where id = 1`, `delete from person where id = 1`, string(conflict.WrittenSince), "2,bob, 3,cy,"},
+		"truncate": {`truncate person, pet`, `select`, string(conflict.Truncates), "1,ann, 2,bob, 3,cy,"},
+		"large":    {`insert into person select i, i from generate_series(10, 6000) i`, `select`, string(conflict.TooLarge), "1,ann, 2,bob, 3,cy,"},
+		"column":   {`alter table person add age int; insert into person values (4, 'dee', 7)`, `select`, string(conflict.OtherShape), "1,ann, 2,bob, 3,cy,"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := depose(t, false)
+			d.Exec("n1", transfer(1, 2, 100)+"; "+c.unsent)
+			d.Exec("n3", c.since)
+			d.rejoin(c.why)
+			d.have(changedBalances, "")
+			d.have(`select p.id, name, pet.id from person p full join pet on owner = p.id`, c.rows)
+		})
+	}
+}
+
+// dying is the engine of an agent that is killed at one of its calls.
+type dying struct {
+	Engine
+	mu    sync.Mutex
+	calls int
+}
+
+var errKilled = &topology.Fault{Class: topology.Transient, Code: "killed", Err: errors.New("killed")}
+
+func (e *dying) alive() error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.calls--; e.calls < 0 {
+		return errKilled
+	}
+	return nil
+}
+
+func (e *dying) Barrier(ctx context.Context, pairs []engine.Pair) error {
+	return errors.Join(e.alive(), e.Engine.Barrier(ctx, pairs))
+}
+
+func (e *dying) Flush(ctx context.Context, node string) (topology.LSN, error) {
+	lsn, err := e.Engine.Flush(ctx, node)
+	return lsn, errors.Join(err, e.alive())
+}
+
+func (e *dying) TakeOverFenced(ctx context.Context, node string, sub topology.Subscription, fence topology.Fence) error {
+	if err := e.alive(); err != nil {
+		return err
+	}
+	return e.Engine.TakeOverFenced(ctx, node, sub, fence)
+}
+
+// Each run gets one call further than the last. The survivors never have half a transfer.
+func TestTailOutlastsItsAgents(t *testing.T) {
+	t.Parallel()
+	d := depose(t, false)
+	d.commits("n1", transfer(4, 5, 7), transfer(1, 2, 100), `insert into t values (1, 'unsent')`)
+	d.Exec("n2", transfer(2, 3, 10))
+	d.reconnect()
+	for calls := 0; ; calls++ {
+		d.engine = &dying{Engine: d.Engine, calls: calls}
+		_, err := d.run("n2", "n3")
+		for _, n := range []string{"n2", "n3"} {
+			if got := d.Text(n, `select (sum(balance) + (select count(*) from t))::text from account`); got != "9000" {
+				t.Fatalf("after %d calls %s has a total of %s", calls, n, got)
+			}
+		}
+		if !errors.Is(err, errKilled) {
+			d.Must(err)
+			break
+		}
+	}
+	d.have(changedBalances, "2,990 3,1010 4,993 5,1007")
+	d.have(`select * from t`, "")
+	d.settled()
+	if got := d.leftOut("t"); len(got) != 1 {
+		t.Errorf("saved: %q, want it once", got)
+	}
+}
+
+// n3 is away while the tail is decided. It gets what counts of it, and what n1 has written since its return.
+func TestTailReachesAnAbsentSurvivor(t *testing.T) {
+	t.Parallel()
+	d := depose(t, false)
+	d.commits("n1", transfer(4, 5, 7), transfer(1, 2, 100))
+	d.Exec("n2", transfer(2, 3, 10))
+	d.reconnect()
+	d.lost = []string{"n3"}
+	_, err := d.run("n2")
+	d.Must(err)
+	d.Exec("n1", transfer(8, 9, 1))
+	d.lost = nil
+	_, err = d.run("n3")
+	d.Must(err)
+	d.have(changedBalances, "2,990 3,1010 4,993 5,1007 8,999 9,1001")
+	d.settled()
+}
+
+// n3 was never fenced off, and its apply worker gets the tail. That spreads no further.
+func TestTailIsTakenBackFromAnUnfencedSurvivor(t *testing.T) {
+	t.Parallel()
+	d := depose(t, false)
+	d.commits("n1", transfer(1, 2, 100), `insert into t values (1, 'unsent')`)
+	d.Exec("n2", transfer(2, 3, 10))
+	d.reconnect()
+	d.lost = []string{"n3"}
+	_, err := d.run("n2")
+	d.Must(err)
+	fence, _ := d.Engine.Observe(d.ctx, "n3").FenceOf("n1")
+	d.Must(d.Engine.Unfence(d.ctx, "n3", fence))
+	d.lost = nil
+	_, err = d.run("n3")
+	d.Must(err)
+	d.have(changedBalances, "2,990 3,1010")
+	d.have(`select * from t`, "")
+	d.settled()
+}
+
+// The tail has deleted a counter, which the new primary never stops updating.
+func TestTailDeletesABusyRow(t *testing.T) {
+	t.Parallel()
+	d := depose(t, true)
+	d.Exec("n1", `delete from account where id = 1`)
+	d.reconnect()
+	stop, counted := make(chan struct{}), make(chan int)
+	go func() {
+		conn, err := d.Servers["n2"].Session(d.ctx)
+		count := 0
+		for ; err == nil; count++ {
+			select {
+			case <-stop:
+				err = errors.Join(errKilled, conn.Close(d.ctx))
+			default:
+				err = conn.Exec(d.ctx, `update public.account set balance = balance + 1 where id = 1`).Close()
+			}
+		}
+		counted <- count - 1
+	}()
+	_, err := d.run("n2", "n3")
+	close(stop)
+	count := <-counted
+	d.Must(err)
+	d.settled()
+	d.have(changedBalances, fmt.Sprintf("1,%d", 1000+count))
+}
+
+// n1's backlog stops at a column that it gets only after its rejoin.
+func TestTailIsTakenBackAheadOfAStoppedBacklog(t *testing.T) {
+	t.Parallel()
+	pgtest.Exhaustive(t)
+	d := depose(t, true)
+	d.Exec("n1", transfer(1, 2, 100))
+	for _, n := range []string{"n3", "n2"} {
+		d.Exec(n, `alter table t add w int`)
+	}
+	d.commits("n2", `insert into t values (1, 'new', 1)`, transfer(2, 3, 10))
+	d.reconnect()
+	go func() {
+		for len(d.Engine.Observe(d.ctx, "n3").Fences) > 0 {
+			<-time.After(100 * time.Millisecond)
+		}
+		_, _ = d.Mesh.Node("n1").Exec(d.ctx, `alter table t add w int`)
+	}()
+	d.rejoin("1 left out")
+	d.have(changedBalances, "2,990 3,1010")
+}
+
+func TestTailOfAMillionRows(t *testing.T) {
+	t.Parallel()
+	pgtest.Exhaustive(t)
+	d := depose(t, false, `insert into t select i, 'old' from generate_series(1001, 1001000) i`)
+	d.Exec("n1", `update t set v = 'unsent'`)
+	d.Exec("n2", `update t set v = 'new' where id % 1000 = 0`)
+	began := time.Now()
+	d.rejoin(string(conflict.TooLarge))
+	t.Log(time.Since(began))
+	d.have(`select v, count(*) from t where id > 1000 group by v`, "new,1000 old,999000")
+}
+
+// n3 has applied two terms out of order. Its versions are the later ones, and still lose.
+func TestUnsettledNodeIsNoSource(t *testing.T) {
+	t.Parallel()
+	d := depose(t, true)
+	d.rejoin("0 left out")
+	from, err := d.Engine.Flush(d.ctx, "n2")
+	d.Must(err)
+	d.Exec("n2", `select pg_replication_origin_create($1)`, mark.OwedRowsOf(d.Servers["n2"].Database(), "n3", "n3")+term.Behind{From: from, Predecessor: "n1", Successor: "n2"}.Rows())
+	d.Must(d.Engine.Owe(d.ctx, "n2", "n3", "n3"))
+	d.Silently("n3", `update account set balance = 0 where id = 1; delete from account where id = 2; insert into account values (10, 1)`)
+	_, err = d.run()
+	d.Must(err)
+	d.have(`select count(*), sum(balance) from account`, "9,9000")
+	d.NothingOwed(d.ctx, t)
+}

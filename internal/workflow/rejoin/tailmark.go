@@ -1,0 +1,116 @@
+package rejoin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/internal/data/db"
+	"healer/internal/data/tail"
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// tailMark is the decision about a tail: the transactions of the span are saved and left out, and earlier ones count. It is on
+// the deposed node itself, the one node that every rejoin can read.
+type tailMark struct {
+	tail.Span
+	// takenBack is set once the node's rows have nothing of the span any more.
+	takenBack bool
+}
+
+const (
+	tailFormat = "%x:%x:%s"
+	tailSaved  = "saved"
+	tailUndone = "undone"
+)
+
+func (m tailMark) leavesOut() bool { return m.From < m.Until }
+
+func (m tailMark) name(prefix string) string {
+	state := tailSaved
+	if m.takenBack {
+		state = tailUndone
+	}
+	return prefix + fmt.Sprintf(tailFormat, uint64(m.From), uint64(m.Until), state)
+}
+
+// onTailMarks runs a statement on the node, which sql makes from the prefix of its marks.
+func (r *Run) onTailMarks(ctx context.Context, node string, sql func(prefix string) string) (db.Rows, error) {
+	conn, err := r.Session(ctx, node)
+	if err != nil {
+		return nil, err
+	}
+	defer postgres.Hangup(conn)
+	results, err := conn.Exec(ctx, sql(mark.Prefix+"tail:"+r.Servers[node].Database()+":"+node+":")).ReadAll()
+	if err != nil {
+		return nil, postgres.Wrap(node, err)
+	}
+	return results[len(results)-1].Rows, nil
+}
+
+// tailMarks returns those of the node, the oldest first. There are several if a reader has been away for several terms.
+func (r *Run) tailMarks(ctx context.Context, node string) (out []tailMark, _ error) {
+	rows, err := r.onTailMarks(ctx, node, func(prefix string) string {
+		return fmt.Sprintf("SELECT pg_catalog.substr(roname, pg_catalog.length(%[1]s) + 1) FROM pg_catalog.pg_replication_origin WHERE pg_catalog.starts_with(roname, %[1]s)",
+			db.QuoteLiteral(prefix))
+	})
+	for _, row := range rows {
+		var from, until uint64
+		var state string
+		if _, err := fmt.Sscanf(string(row[0]), tailFormat, &from, &until, &state); err == nil {
+			out = append(out, tailMark{tail.Span{From: topology.LSN(from), Until: topology.LSN(until)}, state == tailUndone})
+		}
+	}
+	slices.SortFunc(out, func(a, b tailMark) int { return cmp.Compare(a.Until, b.Until) })
+	return out, err
+}
+
+// replaceTailMarks removes some marks and makes others, in one transaction.
+func (r *Run) replaceTailMarks(ctx context.Context, node string, removed []tailMark, made ...tailMark) error {
+	_, err := r.onTailMarks(ctx, node, func(prefix string) string {
+		sql := []string{"SET synchronous_commit = local"}
+		for _, m := range removed {
+			sql = append(sql, "SELECT pg_catalog.pg_replication_origin_drop(roname) FROM pg_catalog.pg_replication_origin WHERE roname = "+db.QuoteLiteral(m.name(prefix)))
+		}
+		for _, m := range made {
+			sql = append(sql, "SELECT pg_catalog.pg_replication_origin_create("+db.QuoteLiteral(m.name(prefix))+")")
+		}
+		return strings.Join(sql, "; ")
+	})
+	return err
+}
+
+// forgetTails removes the marks of tails after a comparison of these nodes, if that was the last one that needed them.
+func (r *Run) forgetTails(ctx context.Context, nodes []string, obs topology.Observation) error {
+	if r.Terms == nil || slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool { return !slices.Contains(nodes, n.Name) }) {
+		return nil
+	}
+	for _, node := range owedBecauseOf(obs) {
+		if !slices.Contains(nodes, node) {
+			continue
+		}
+		marks, err := r.tailMarks(ctx, node)
+		if err == nil && len(marks) > 0 {
+			err = r.replaceTailMarks(ctx, node, marks)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// owedBecauseOf lists the origins of the pending comparisons.
+func owedBecauseOf(obs topology.Observation) (origins []string) {
+	for _, n := range obs.Nodes {
+		for _, o := range n.Owed {
+			origins = append(origins, o.Origin)
+		}
+	}
+	slices.Sort(origins)
+	return slices.Compact(origins)
+}

@@ -1,0 +1,111 @@
+package rejoin
+
+import (
+	"context"
+	"slices"
+
+	"healer/internal/data/repairs"
+	"healer/internal/data/rowsync"
+	"healer/internal/primary/term"
+	"healer/internal/workflow/link"
+	"healer/topology"
+)
+
+// Terms is what a rejoin needs to keep the history that the primaries have written.
+type Terms struct {
+	Links *link.Resolver
+	// OneWriter is set if clients may write only on the primary.
+	OneWriter bool
+	// Primary returns the node that has the role now; empty if none has.
+	Primary func() string
+}
+
+// sourceAmong chooses the node whose rows are those of that history: a settled one, best of all the primary. One that was
+// only behind stands in if no other is left. It is empty if all were deposed.
+func sourceAmong(nodes []string, obs topology.Observation, primary string) string {
+	for _, unfit := range []func(topology.Observation, string) bool{term.Unsettled, term.WasDeposed} {
+		fit := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return unfit(obs, n) })
+		if slices.Contains(fit, primary) {
+			return primary
+		}
+		if len(fit) > 0 {
+			return slices.Min(fit)
+		}
+	}
+	return ""
+}
+
+// compareAfterTerms makes the comparison. In the tables in which a node may have rows of another history, those of the source
+// stand; evidence decides in the others.
+func (r *Run) compareAfterTerms(ctx context.Context, c comparison) (rowsync.Outcome, error) {
+	source, tables, err := r.overruled(ctx, c)
+	if err != nil {
+		return rowsync.Outcome{}, err
+	}
+	bySource := func(s rowsync.Spec) bool {
+		return slices.Contains(s.Nodes, source) && slices.ContainsFunc(tables, func(t rowsync.Spec) bool { return t.Name == s.Name })
+	}
+	rest := slices.DeleteFunc(slices.Clone(c.specs), bySource)
+	if len(rest) == len(c.specs) {
+		return rowsync.Run(ctx, c.group, rowsync.Tables(rest...), c.mode)
+	}
+	mode := c.mode
+	mode.Permit, mode.Source, mode.Copies = repairs.Restoring{Repair: r.Repair}, source, true
+	restored := slices.DeleteFunc(slices.Clone(c.specs), func(s rowsync.Spec) bool { return !bySource(s) })
+	first, err := rowsync.Run(ctx, c.group, rowsync.Tables(restored...), mode)
+	if err != nil || len(rest) == 0 || !caughtUp(first.Report, c.named) {
+		return first, err
+	}
+	second, err := rowsync.Run(ctx, c.group, rowsync.Tables(rest...), c.mode)
+	second.Rows, second.Repaired = second.Rows+first.Rows, second.Repaired+first.Repaired
+	second.Report.Differing, second.Report.Repaired = second.Report.Differing+first.Report.Differing, second.Report.Repaired+first.Report.Repaired
+	return second, err
+}
+
+// overruled returns the source of a comparison, and the tables in which it decides; none if it has no source.
+func (r *Run) overruled(ctx context.Context, c comparison) (source string, tables []rowsync.Spec, _ error) {
+	if r.Terms == nil {
+		return "", nil, nil
+	}
+	obs, nodes := c.group.Seen, c.group.Names()
+	exposed, marks, err := r.exposed(ctx, nodes, obs)
+	if err != nil {
+		return "", nil, err
+	}
+	unsettled := slices.ContainsFunc(nodes, func(n string) bool { return term.Unsettled(obs, n) })
+	source = sourceAmong(slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(exposed, n) }), obs, r.Terms.Primary())
+	switch {
+	case r.Terms.OneWriter && (unsettled || len(exposed) > 0):
+		tables = c.specs
+	case len(exposed) > 0:
+		tables, _ = pending(exposed, topology.Observation{Nodes: []topology.NodeState{{Owed: marks}}}, c.specs)
+	}
+	return source, tables, nil
+}
+
+// exposed returns those of the nodes whose apply workers may have got transactions that are left out, with the marks that
+// name the tables; see markOthers.
+func (r *Run) exposed(ctx context.Context, nodes []string, obs topology.Observation) (exposed []string, marks []topology.Owed, _ error) {
+	for _, origin := range nodes {
+		var owed []topology.Owed
+		for _, n := range obs.Nodes {
+			owed = append(owed, slices.DeleteFunc(slices.Clone(n.Owed), func(o topology.Owed) bool {
+				return o.Origin != origin || o.Node == origin || !slices.Contains(nodes, o.Node)
+			})...)
+		}
+		if len(owed) == 0 {
+			continue
+		}
+		tails, err := r.tailMarks(ctx, origin)
+		if err != nil {
+			return nil, nil, err
+		}
+		if slices.ContainsFunc(tails, tailMark.leavesOut) {
+			marks = append(marks, owed...)
+		}
+	}
+	for _, o := range marks {
+		exposed = append(exposed, o.Node)
+	}
+	return exposed, marks, nil
+}
