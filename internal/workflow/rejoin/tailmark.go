@@ -84,15 +84,12 @@ func (r *Run) replaceTailMarks(ctx context.Context, node string, removed []tailM
 	return err
 }
 
-// forgetTails removes the marks of tails after a comparison of these nodes, if that was the last one that needed them.
+// forgetTails removes the marks of tails after a comparison of these nodes, if they are all: then none has still to pass a tail.
 func (r *Run) forgetTails(ctx context.Context, nodes []string, obs topology.Observation) error {
 	if r.Terms == nil || slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool { return !slices.Contains(nodes, n.Name) }) {
 		return nil
 	}
-	for _, node := range owedBecauseOf(obs) {
-		if !slices.Contains(nodes, node) {
-			continue
-		}
+	for _, node := range nodes {
 		marks, err := r.tailMarks(ctx, node)
 		if err == nil && len(marks) > 0 {
 			err = r.replaceTailMarks(ctx, node, marks)
@@ -102,15 +99,4 @@ func (r *Run) forgetTails(ctx context.Context, nodes []string, obs topology.Obse
 		}
 	}
 	return nil
-}
-
-// owedBecauseOf lists the origins of the pending comparisons.
-func owedBecauseOf(obs topology.Observation) (origins []string) {
-	for _, n := range obs.Nodes {
-		for _, o := range n.Owed {
-			origins = append(origins, o.Origin)
-		}
-	}
-	slices.Sort(origins)
-	return slices.Compact(origins)
 }
