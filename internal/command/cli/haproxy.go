@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -38,10 +39,15 @@ the sessions of a node that is no longer fit. It has no secret in it.`),
 	f.StringVar(&h.Lag, "lag", "", "leave out writable nodes that lag by more than this `SIZE`, such as 16MB")
 	f.DurationVar(&h.Interval, "interval", haproxy.DefaultInterval, "how often the primary is checked; at least three round trips to the farthest agent")
 	f.StringVar(&h.CAFile, "ca-file", "", "the `FILE` with the CA of the agents' certificates on HAProxy's host; default api.tls.ca_file")
+	f.StringVar(&h.User, "user", "haproxy", "the `USER[:GROUP]` that HAProxy becomes if root starts it; empty for none")
+	dns := f.String("dns", "auto", "which host names HAProxy keeps asking the name servers for: `auto|all|none`; auto: those with a domain that /etc/hosts lacks")
 	servers := f.StringToString("server", nil, "send the clients of a node to another address than its dsn's: `NODE=HOST:PORT`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkHAProxyFlags(h, *servers); err != nil {
 			return Usage(cmd, err)
+		}
+		if h.InDNS = inDNS(*dns); h.InDNS == nil {
+			return Usage(cmd, fmt.Errorf("--dns %s: use auto, all or none", quote(*dns)))
 		}
 		c, err := LoadConfig(cmd, *file, a.CheckDSN)
 		if err != nil {
@@ -55,6 +61,18 @@ the sessions of a node that is no longer fit. It has no secret in it.`),
 		return err
 	}
 	return cmd
+}
+
+// inDNS returns what --dns means; nil if nothing.
+func inDNS(choice string) func(name string) bool {
+	switch choice {
+	case "auto":
+		hosts, _ := os.ReadFile("/etc/hosts") // a host may have none
+		return func(name string) bool { return haproxy.SeemsInDNS(name, string(hosts)) }
+	case "all", "none":
+		return func(string) bool { return choice == "all" }
+	}
+	return nil
 }
 
 func checkHAProxyFlags(h haproxy.Config, servers map[string]string) error {
@@ -77,6 +95,8 @@ func checkHAProxyFlags(h haproxy.Config, servers map[string]string) error {
 		return fmt.Errorf("--primary and --writable are both %s", quote(h.Primary))
 	case !regexp.MustCompile(`^([0-9]{1,15}|[0-9]{1,6}[kMGT]B)?$`).MatchString(h.Lag):
 		return fmt.Errorf("--lag %s is not a size: write bytes, or a number with kB, MB, GB or TB", quote(h.Lag))
+	case !regexp.MustCompile(`^(\w[\w.-]*(:\w[\w.-]*)?)?$`).MatchString(h.User):
+		return fmt.Errorf("--user %s is not USER or USER:GROUP", quote(h.User))
 	case h.Interval < 30*time.Millisecond || h.Interval > time.Minute:
 		return fmt.Errorf("--interval %s is not between 30ms and 1m", h.Interval)
 	}
