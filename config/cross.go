@@ -14,6 +14,7 @@ func (r *reader) crossCheck(c *Config) {
 	r.checkAccess(c.NATS)
 	r.checkSlotNames(c)
 	r.checkPrimary(c)
+	r.checkWriters(c)
 	r.checkDetection(c.Detection)
 }
 

@@ -55,3 +55,11 @@ func (r *reader) checkPrimary(c *Config) {
 		}
 	}
 }
+
+// checkWriters: only agents can make the primary writable, and they change nothing while they observe.
+func (r *reader) checkWriters(c *Config) {
+	if c.Writers == WritersPrimary && c.Mode == ModeObserve {
+		r.problem("writers", `"primary" needs agents that switch servers to read-only and back, and with mode "observe" they change nothing`,
+			"set mode to auto or advise, or writers to all")
+	}
+}

@@ -86,15 +86,18 @@ func missingSecrets(file string, c *config.Config) error {
 
 // summarise describes the file in one line.
 func summarise(w io.Writer, file string, c *config.Config) error {
-	bus := "NATS embedded"
+	rest := "NATS embedded"
 	if !c.EmbeddedNATS() {
-		bus = "NATS external"
+		rest = "NATS external"
+	}
+	if c.Writers == config.WritersPrimary {
+		rest += ", writers primary"
 	}
 	members := strings.Join(c.Names(), ", ")
 	if len(c.Witnesses) > 0 {
 		members += "; witnesses " + strings.Join(c.WitnessNames(), ", ")
 	}
 	_, err := fmt.Fprintf(w, "%s: ok: cluster %s, %d nodes (%s), engine %s, mode %s, quorum %s, %s\n",
-		file, c.Cluster, len(c.Nodes), members, c.Engine, c.Mode, c.Detection.Quorum, bus)
+		file, c.Cluster, len(c.Nodes), members, c.Engine, c.Mode, c.Detection.Quorum, rest)
 	return err
 }

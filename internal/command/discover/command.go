@@ -20,6 +20,7 @@ import (
 // settings are the flags.
 type settings struct {
 	dsn, out, cluster, output string
+	writers                   string
 	ignored                   []string
 	ports                     ports
 	force, dry, secure        bool
@@ -50,6 +51,7 @@ The file begins with what you have to check. An existing file is overwritten onl
 	f.StringVar(&s.dsn, "dsn", "", "one node's connection string, `DSN`, as a URL or as keyword=value words")
 	f.StringVar(&s.out, "out", "healer.yaml", "the `FILE` to write")
 	f.StringVar(&s.cluster, "cluster", "", "the cluster's `NAME`; default: the database's")
+	f.StringVar(&s.writers, "writers", string(config.WritersAll), "the nodes that clients write to, `all|primary`; primary is for applications that were written for one server")
 	f.StringArrayVar(&s.ignored, "ignore", nil, "a `SUBSCRIPTION` that is not to be followed; may be repeated")
 	f.IntVar(&s.ports.gossip, "gossip-port", 7941, "the first `PORT` of the agents' gossip; agents on one host count on")
 	f.IntVar(&s.ports.api, "api-port", 8081, "the first `PORT` of the agents' HTTP server")
@@ -80,6 +82,9 @@ func (s *settings) check(environ []string) (conninfo.Params, error) {
 	}
 	if s.cluster != "" && clusterName(s.cluster) != s.cluster {
 		return nil, fmt.Errorf("--cluster %q: use at most 32 of [a-z0-9-], beginning with a letter or a digit, such as app", s.cluster)
+	}
+	if w := config.Writers(s.writers); w != config.WritersAll && w != config.WritersPrimary {
+		return nil, fmt.Errorf("--writers %q: use all or primary", s.writers)
 	}
 	for _, p := range []struct {
 		flag string
@@ -117,6 +122,7 @@ func (s *settings) run(cmd *cobra.Command, given conninfo.Params, check config.D
 	if moved {
 		p.Notes = append(p.Notes, "the servers replicate another database too, so these agents have other ports (docs/install.md#a-second-database)")
 	}
+	p.write(config.Writers(s.writers))
 	if s.secure {
 		p.secure()
 	}

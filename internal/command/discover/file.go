@@ -33,6 +33,8 @@ type plan struct {
 	Cluster string    `json:"cluster"`
 	Engine  string    `json:"engine"`
 	Nodes   []planned `json:"nodes"`
+	// Writers are the nodes that clients write to.
+	Writers config.Writers `json:"writers"`
 	// Named says how the names of the nodes were found.
 	Named string `json:"named_by"`
 	// Notes are points that an operator has to check.
@@ -41,6 +43,17 @@ type plan struct {
 	Secrets *hostfiles.Plan `json:"secrets,omitempty"`
 	// settings are further lines of the file.
 	settings string
+}
+
+// write says where clients write. The default is shown as a comment, so that a line that is added later can set the key.
+func (p *plan) write(w config.Writers) {
+	if p.Writers = w; w == config.WritersPrimary {
+		p.settings += "writers: primary      # the other nodes are read-only; all: clients write to any node (docs/configuration.md#writers)\n"
+		return
+	}
+	p.settings += "# writers: primary    # the other nodes are read-only, and sequences stay as they are (docs/configuration.md#writers)\n"
+	p.Notes = append(p.Notes, "clients may write to all nodes, so new sequences count by 10: for an application that was written for one server, "+
+		"set writers to primary (--writers primary)")
 }
 
 // secure makes the file use secrets.
