@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"healer/config"
 	"healer/internal/data/sequences"
 	"healer/planner"
 	"healer/topology"
@@ -84,6 +85,7 @@ func (p *promotions) advance(ctx context.Context, n topology.NodeState) bool {
 	var got sequences.Result
 	job, err := sequences.JobOf(limited, p.engine, p.servers, n.Name)
 	if err == nil {
+		job.OneWriter = p.cfg.Writers == config.WritersPrimary
 		got, err = sequences.Protect(limited, job)
 	}
 	if len(got.Set) > 0 {

@@ -21,6 +21,9 @@ Copy the schema and the rows to an empty server while the other nodes take write
 with all of them in both directions, give its sequences numbers of their own, compare all
 tables, and check that every link flows. One node in the file is enough to begin with.
 
+Sequences that Healer sets apart count by 10, also those that are made later: the ids 4 and 5
+of a lookup table become 21 and 31. With "writers: primary" in the file they stay as they are.
+
 The server needs the database, the roles and the settings of the others. With --dsn the
 command also writes the node into the cluster's file. Keywords that DSN lacks, such as
 dbname and user, are those of the first node.

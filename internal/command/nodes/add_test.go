@@ -114,6 +114,24 @@ func TestAddGrowsASingleServer(t *testing.T) {
 	l.fails("n3 is no new node", "add", "n3", "--yes")
 }
 
+// With one writer the new node gets the sequences as they are, and where they are.
+func TestAddForOneWriter(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLabAs(t, localpg.Options{Major: 17, Schema: []string{schema}}, " password=hush")
+	l.unlink()
+	programs, err := localpg.Find(17)
+	l.Must(err, os.WriteFile(l.file, []byte(l.text()+"writers: primary\n"), 0o600))
+	l.Exec("n1", `ALTER TABLE loose REPLICA IDENTITY FULL; CREATE SEQUENCE invoice; SELECT setval('invoice', 500);
+		CREATE TABLE rank (id serial PRIMARY KEY); INSERT INTO rank SELECT FROM generate_series(1, 3)`)
+	l.ok(new(struct{}), "add", "n2", "--yes", "--pg-bin", programs.BinDir, "--dsn", fmt.Sprint("host=127.0.0.1 port=", l.Mesh.Node("n2").Port()))
+	for _, n := range []string{"n1", "n2"} {
+		if got := l.Text(n, `SELECT concat_ws(' ', nextval('rank_id_seq'), nextval('rank_id_seq'), nextval('invoice'))`); got != "4 5 501" {
+			t.Errorf("%s gives %s", n, got)
+		}
+	}
+}
+
 // giveUp kills the command and drops the unfinished n2, which must leave nothing that holds back WAL.
 func (l *lab) giveUp(add []string) {
 	l.Helper()

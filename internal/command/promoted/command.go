@@ -100,7 +100,7 @@ func (o options) run(ctx context.Context, w io.Writer, c *config.Config, node st
 	if err != nil {
 		return err
 	}
-	job.DryRun = o.dryRun
+	job.DryRun, job.OneWriter = o.dryRun, c.Writers == config.WritersPrimary
 	got, err := sequences.Protect(ctx, job)
 	if err == nil {
 		err = report{node, o.dryRun, got}.write(w, o.output)

@@ -2,6 +2,7 @@ package sequences
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -94,16 +95,14 @@ func (f *Follower) watch(ctx context.Context, primary string) error {
 		}
 	}
 	if f.sole {
-		if err := f.mirror(ctx, g); err != nil {
-			return err
-		}
+		err = errors.Join(f.redefine(ctx, g), f.mirror(ctx, g))
 	}
 	// TakeOver has no time for these.
 	if err := f.readColumns(ctx, columnsEvery); err != nil {
 		return err
 	}
 	f.findSharing(ctx, g)
-	return nil
+	return err
 }
 
 // gaugeOf returns the gauge for another node, which is new unless that is the last primary.
@@ -151,31 +150,39 @@ func (f *Follower) mirror(ctx context.Context, g *gauge) error {
 			theirs.wentBack = false
 		}
 	}
-	for _, err := range f.set(ctx, moves) {
-		if err != nil {
-			f.own.fullAt = time.Time{} // the sequence may be gone
-			return err
+	var failed error
+	for i, err := range f.set(ctx, moves) {
+		if m := moves[i]; err != nil {
+			g.all[m.of.TableName].wentBack = m.to.series().next < m.of.series().next
+			f.own.fullAt, failed = time.Time{}, err // the sequence may be gone
 		}
 	}
-	return nil
+	return failed
 }
 
 // TakeOver sets the node's sequences beyond the numbers that its predecessors have given. The node must have their
 // transactions, and not serve yet. Live predecessors have no clients any more: one that does not answer counts as
 // lost. A sequence that cannot be set is in Result.Failed; an error means that the node itself cannot be read.
-func (f *Follower) TakeOver(ctx context.Context, live, lost []string) (out Result, _ error) {
+func (f *Follower) TakeOver(ctx context.Context, live, lost []string) (Result, error) {
 	defer f.interruptWatch()()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	h := handover{Follower: f, lost: len(lost)}
+	return (&handover{Follower: f, lost: len(lost)}).run(ctx, live)
+}
+
+func (h *handover) run(ctx context.Context, live []string) (Result, error) {
 	if err := h.read(ctx, live); err != nil {
-		return out, err
+		return h.out, err
 	}
 	moves, err := h.plan(ctx)
 	if err != nil {
 		return h.out, err
 	}
-	for i, err := range f.set(ctx, moves) {
+	errs := make([]error, len(moves))
+	if !h.dryRun {
+		errs = h.set(ctx, moves)
+	}
+	for i, err := range errs {
 		if m := moves[i]; err != nil {
 			h.fail(m.of, "is not set: %v", err)
 		} else {
@@ -183,7 +190,7 @@ func (f *Follower) TakeOver(ctx context.Context, live, lost []string) (out Resul
 		}
 	}
 	// The node's clients are about to move them.
-	f.own.fullAt = time.Time{}
+	h.own.fullAt = time.Time{}
 	return h.out, ctx.Err()
 }
 
@@ -208,7 +215,12 @@ type handover struct {
 	live []*gauge
 	// lost is how many predecessors cannot be read.
 	lost int
-	out  Result
+	// spare is how many steps a sequence goes beyond a live node that is further.
+	spare uint64
+	// peers is set if the live nodes are no predecessors: one that cannot be read is not guessed at.
+	peers  bool
+	dryRun bool
+	out    Result
 }
 
 func (h *handover) fail(d *dial, format string, args ...any) {
@@ -244,7 +256,7 @@ func (h *handover) read(ctx context.Context, live []string) error {
 		if err := errs[i+1]; err != nil {
 			h.lost++
 			h.out.Unread = append(h.out.Unread, g.server.Name())
-			h.out.Notes = append(h.out.Notes, fmt.Sprintf("the sequences of %s cannot be read, so numbers are skipped: %v", g.server.Name(), err))
+			h.out.Notes = append(h.out.Notes, fmt.Sprintf("the sequences of %s cannot be read: %v", g.server.Name(), err))
 			continue
 		}
 		h.live = append(h.live, g)
@@ -262,6 +274,12 @@ func (h *handover) plan(ctx context.Context) ([]move, error) {
 	}
 	for _, g := range h.live {
 		h.findSharing(ctx, g)
+		// The options of an earlier primary may be out of date.
+		if !h.peers && (len(h.live) == 1 && h.lost == 0 || g == h.primary) {
+			if err := h.redefine(ctx, g); err != nil {
+				h.out.Notes = append(h.out.Notes, err.Error())
+			}
+		}
 	}
 	var moves []move
 	var guesses []*guess
@@ -271,6 +289,9 @@ func (h *handover) plan(ctx context.Context) ([]move, error) {
 			continue
 		}
 		m, unread := h.followLive(own)
+		if s := m.to.series(); h.spare > 0 && m.moves() && !own.Cycle {
+			m = m.onTo(ahead(s.next, min(h.spare, s.left(s.next)/marginsLeft), s.step, s.last))
+		}
 		if g := h.guessAt(m, unread); g != nil {
 			guesses = append(guesses, g)
 		} else {

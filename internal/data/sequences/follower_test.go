@@ -12,6 +12,7 @@ import (
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
+	"healer/topology"
 )
 
 // A succession is what happens to the sequence s on n1 before n2 takes over.
@@ -52,6 +53,8 @@ func successions() map[string]succession {
 		},
 		"restarted": {before: draw(500), after: "ALTER SEQUENCE s RESTART 7", live: 7, lost: [2]int64{533, 533}, only: "primary"},
 		"set_back":  {before: draw(500), after: "SELECT setval('s', 9)", live: 10, lost: [2]int64{533, 533}, only: "primary"},
+		"altered":   {before: draw(5), after: "ALTER SEQUENCE s INCREMENT 50 CACHE 2", live: 55, lost: [2]int64{38, 38}, only: "primary"},
+		"new_start": {before: draw(5), after: "ALTER SEQUENCE s START 90000 MINVALUE 90000 RESTART", live: 90000, lost: [2]int64{38, 38}, only: "primary"},
 		"ahead":     {options: "; SELECT setval('s', # * 100)", live: 201, lost: [2]int64{201, 201}},
 	}
 }
@@ -111,6 +114,7 @@ func TestFollower(t *testing.T) {
 		}
 	}
 	t.Run("rate and restart", func(t *testing.T) { openPair(t, server, "rate", "").rateAndRestart() })
+	t.Run("rebuilt and restored", func(t *testing.T) { openPair(t, server, "rebuilt", "").rebuiltAndRestored() })
 	t.Run("obstacles", func(t *testing.T) {
 		openPair(t, server, "obstacles", "").obstacles(openPair(t, server, "obstacles", " user=weak"))
 	})
@@ -177,6 +181,28 @@ func (p pair) rateAndRestart() {
 	p.run("n1", "public", "SELECT nextval('calm')")
 	if p.takeOver(sequences.NewFollower("n2", p.servers, true), false); p.next("public.calm") <= 90001 {
 		p.Error("a new agent does not know what the last one has read")
+	}
+}
+
+// With one writer, a node that lacks the positions gets them. It skips numbers only where it may have lost some.
+func (p pair) rebuiltAndRestored() {
+	p.both("CREATE SEQUENCE s; CREATE SEQUENCE invoice; " + plain)
+	p.both("INSERT INTO t VALUES (1), (2), (3)")
+	p.run("n1", "public", draw(3)+"; SELECT setval('invoice', 500)")
+	job := sequences.Job{Node: "n2", Peers: []string{"n1"}, Servers: p.servers, Tables: []topology.TableName{{Schema: "public", Name: "t"}}, OneWriter: true}
+	for _, c := range []struct {
+		set  func(context.Context, sequences.Job) (sequences.Result, error)
+		sql  string
+		want string
+	}{
+		{sequences.Advance, "", "[{public.invoice 501} {public.s 4}]"},
+		{sequences.Protect, "", "[]"},
+		{sequences.Protect, "SELECT setval('invoice', 600); INSERT INTO t VALUES (4)", "[{public.s 1004} {public.invoice 1601}]"},
+	} {
+		p.run("n1", "public", c.sql)
+		if got, err := c.set(p.Context(), job); err != nil || fmt.Sprint(got.Set) != c.want || len(got.Notes) > 0 {
+			p.Errorf("%+v, %v: want %s", got, err, c.want)
+		}
 	}
 }
 

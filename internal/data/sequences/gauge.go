@@ -43,6 +43,10 @@ type dial struct {
 	rate float64
 	// wentBack is set from when it is seen to go back until the follower has done the same.
 	wentBack bool
+	// firstStart is the START that it had before the changes that the follower has yet to make.
+	firstStart int64
+	// refused is set if the role may not alter it.
+	refused bool
 	// sharing says whether the follower draws from the same range.
 	sharing sharing
 }
@@ -115,7 +119,11 @@ func (g *gauge) define(sign string, all []*dial) {
 	was := g.all
 	g.sign, g.all, g.fullAt = sign, make(map[topology.TableName]*dial, len(all)), time.Time{}
 	for _, d := range all {
-		if old := was[d.TableName]; old != nil && (old.Increment < 0) == (d.Increment < 0) {
+		old := was[d.TableName]
+		if d.firstStart = d.Start; old != nil {
+			d.firstStart = old.firstStart
+		}
+		if old != nil && (old.Increment < 0) == (d.Increment < 0) {
 			d.readAt, d.rate, d.wentBack = old.readAt, old.rate, old.wentBack
 			d.place(old.last, old.Called)
 		}

@@ -42,7 +42,7 @@ type guess struct {
 
 // guessAt returns what has to be guessed after a move, if so many predecessors were not read; nil if nothing.
 func (h *handover) guessAt(m move, unread int) *guess {
-	if unread == 0 {
+	if unread == 0 || h.peers {
 		return nil
 	}
 	own := m.of

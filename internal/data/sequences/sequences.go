@@ -6,6 +6,7 @@ package sequences
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -34,6 +35,9 @@ type Job struct {
 	Servers map[string]*postgres.Server
 	// Tables are the replicated tables.
 	Tables []topology.TableName
+	// OneWriter is set if only the primary is written to. The node then gets the positions of its peers, and no numbers
+	// of its own.
+	OneWriter bool
 	// DryRun only says what would be set.
 	DryRun bool
 }
@@ -54,12 +58,41 @@ type Result struct {
 }
 
 // Advance sets the node's sequences beyond the values in its own tables, once these are complete. It can be repeated.
-func Advance(ctx context.Context, job Job) (Result, error) { return (&run{Job: job}).all(ctx) }
+func Advance(ctx context.Context, job Job) (Result, error) {
+	if !job.OneWriter {
+		return (&run{Job: job}).all(ctx)
+	}
+	out, err := job.followPeers(ctx, 0)
+	if err == nil && len(out.Unread) > 0 {
+		err = errors.New(out.Notes[0])
+	}
+	return out, err
+}
+
+// followPeers sets the node's sequences to where the furthest peer has them, and so many steps beyond.
+func (j Job) followPeers(ctx context.Context, spare uint64) (Result, error) {
+	h := handover{Follower: NewFollower(j.Node, j.Servers, true), peers: true, spare: spare, dryRun: j.DryRun}
+	return h.run(ctx, j.Peers)
+}
 
 // Protect sets the sequences of a promoted or restored node beyond the values that it or any peer holds, so that it
 // does not give the numbers of its lost rows again. It goes on without peers that do not answer, and can be repeated.
 func Protect(ctx context.Context, job Job) (Result, error) {
-	return (&run{Job: job, protects: true}).all(ctx)
+	var first Result
+	if job.OneWriter {
+		var err error
+		if first, err = job.followPeers(ctx, margin); err != nil {
+			return first, err
+		}
+	}
+	out, err := (&run{Job: job, protects: true}).all(ctx)
+	for _, set := range first.Set {
+		if !slices.ContainsFunc(out.Set, func(s Set) bool { return s.Sequence == set.Sequence }) {
+			out.Set = append(out.Set, set)
+		}
+	}
+	out.Notes, out.Failed = append(first.Notes, out.Notes...), slices.Compact(slices.Sorted(slices.Values(append(first.Failed, out.Failed...))))
+	return out, err
 }
 
 // JobOf returns the job for a node, with all other nodes and the tables that it receives.
@@ -146,6 +179,7 @@ func (r *run) readNode(ctx context.Context, node string) (catalog, error) {
 func (r *run) one(ctx context.Context, q *sequence) (out Result) {
 	t := task{node: r.Node, values: values{of: q}, own: q.usable()}
 	switch {
+	case r.OneWriter && !q.plain(): // it has followed the peers
 	case len(q.Columns) == 0:
 		t.note("belongs to no column of a replicated table: set it as %s needs it", r.Node)
 	case !q.plain():
@@ -212,6 +246,11 @@ func (r *run) target(ctx context.Context, t *task) (int64, error) {
 	}
 	if !r.protects && !q.Called && q.Next == q.Start {
 		if ok, err := t.adopt(ctx); !ok || err != nil {
+			return q.Next, err
+		}
+	}
+	if r.OneWriter { // applications may rely on the next number of a table that was at rest
+		if _, behind, err := t.values.end(ctx, span{t.own.next, t.own.last}); !behind {
 			return q.Next, err
 		}
 	}

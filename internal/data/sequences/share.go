@@ -81,3 +81,9 @@ func (h Shared) Beside(after int) string {
 	}
 	return fmt.Sprintf("ALTER SEQUENCE IF EXISTS %s INCREMENT %d START %d RESTART %d", schema.QuoteTable(h.q.TableName), h.q.Increment, h.q.turn(s.start), h.q.turn(min(next, s.last)))
 }
+
+// Alike is the statement that lets another node go on with the same numbers.
+func (h Shared) Alike() string {
+	s := h.q.series()
+	return fmt.Sprintf("ALTER SEQUENCE IF EXISTS %s RESTART %d", schema.QuoteTable(h.q.TableName), h.q.turn(min(s.next, s.last)))
+}

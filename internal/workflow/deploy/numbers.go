@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/config"
 	"healer/executor"
 	"healer/internal/data/agreed"
 	"healer/internal/data/catalog"
@@ -63,6 +64,9 @@ func (r *Run) reserve(ctx context.Context, author string) (executor.Result, erro
 	if err := r.fill(ctx, author); err != nil {
 		return executor.Result{}, err
 	}
+	if r.Config.Writers == config.WritersPrimary {
+		return executor.Result{Evidence: "sequences stay as they are"}, nil
+	}
 	done := map[catalog.ID]bool{}
 	for _, l := range r.Work.Lanes {
 		for _, q := range newSequences(l) {
@@ -82,7 +86,7 @@ func (r *Run) reserve(ctx context.Context, author string) (executor.Result, erro
 	return executor.Result{Evidence: fmt.Sprintf("%d new sequences", len(done))}, nil
 }
 
-// numbering gives new sequences numbers of the node's own.
+// numbering gives new sequences numbers of the node's own, or the author's position if only the primary is written to.
 func (r *Run) numbering(ctx context.Context, node string, all []*catalog.Object) (out []ddl.Change, _ error) {
 	names := slices.Sorted(slices.Values(r.Config.Names()))
 	for _, q := range all {
@@ -90,7 +94,11 @@ func (r *Run) numbering(ctx context.Context, node string, all []*catalog.Object)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, ddl.Change{Owner: q.Owner(), SQL: []string{shared.Beside(slices.Index(names, node) - slices.Index(names, r.Work.Author))}})
+		sql := shared.Alike()
+		if r.Config.Writers != config.WritersPrimary {
+			sql = shared.Beside(slices.Index(names, node) - slices.Index(names, r.Work.Author))
+		}
+		out = append(out, ddl.Change{Owner: q.Owner(), SQL: []string{sql}})
 	}
 	return out, nil
 }

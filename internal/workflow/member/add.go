@@ -154,6 +154,11 @@ func (r *filling) suits(ctx context.Context) error {
 
 // allot finds numbers for the node's sequences, and refuses if the others leave none, unless the profile has them make room.
 func (r *filling) allot(ctx context.Context) error {
+	if r.Config.Writers == config.WritersPrimary {
+		return nil
+	}
+	r.note("clients may write to all nodes, so sequences that Healer sets apart count by 10, new ones too: the ids 4 and 5 of a lookup table " +
+		"become 21 and 31. If the application relies on such ids, set `writers: primary` (docs/sequences.md#with-one-writer)")
 	got, err := sequences.Allot(ctx, r.sequenceJob())
 	if r.allotting = got.SQL; err != nil || len(got.Crowded) == 0 {
 		return err

@@ -5,12 +5,13 @@ import (
 	"slices"
 	"strings"
 
+	"healer/config"
 	"healer/executor"
 	"healer/internal/data/sequences"
 )
 
 func (r *run) sequenceJob() sequences.Job {
-	job := sequences.Job{Node: r.node, Peers: r.peers, Servers: r.Servers}
+	job := sequences.Job{Node: r.node, Peers: r.peers, Servers: r.Servers, OneWriter: r.Config.Writers == config.WritersPrimary}
 	for _, t := range r.tables {
 		job.Tables = append(job.Tables, t.TableName)
 	}

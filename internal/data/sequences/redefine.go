@@ -1,0 +1,54 @@
+package sequences
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"healer/internal/data/schema"
+	"healer/postgres"
+)
+
+// outdated reports whether the primary's sequence was altered, and the own one not. Deployments leave a sequence's
+// options alone. Another START is the node's own offset or range, unless the primary was seen to have it too.
+func outdated(own, theirs *dial) bool {
+	alike := own.sameAs(&theirs.sequence) && own.Cycle == theirs.Cycle && own.Cache == theirs.Cache
+	// A deployment does bring a new data type, which the new bounds may need.
+	return !alike && own.Bytes == theirs.Bytes && (own.Start == theirs.Start || own.Start == theirs.firstStart)
+}
+
+// redefine gives the own sequences the options of the primary's, where only that is written to.
+func (f *Follower) redefine(ctx context.Context, g *gauge) error {
+	var errs []error
+	for name, own := range f.own.all {
+		theirs := g.all[name]
+		if !f.sole || !g.fresh(theirs) || own.refused || !outdated(own, theirs) {
+			continue
+		}
+		sql := theirs.alterSQL(own)
+		err := f.own.server.Batch(ctx, postgres.Query{SQL: "BEGIN READ WRITE"}, postgres.Query{SQL: briefLocks}, postgres.Query{SQL: sql}, postgres.Query{SQL: "COMMIT"})
+		if err != nil {
+			own.refused = postgres.Is(err, insufficientPrivilege)
+			err = fmt.Errorf("sequence %s is not defined as on %s (%w): on %s: %s", own, g.server.Name(), err, f.node, sql)
+		} else {
+			theirs.firstStart = theirs.Start
+		}
+		errs = append(errs, err)
+	}
+	if len(errs) > 0 {
+		errs = append(errs, f.own.read(ctx, true))
+	}
+	return errors.Join(errs...)
+}
+
+const insufficientPrivilege = "42501"
+
+// alterSQL gives another node's sequence these options. Its position stays if they allow it.
+func (d *dial) alterSQL(other *dial) string {
+	sql := fmt.Sprintf("ALTER SEQUENCE %s INCREMENT %d MINVALUE %d MAXVALUE %d START %d CACHE %d %s",
+		schema.QuoteTable(d.TableName), d.Increment, d.Min, d.Max, d.Start, d.Cache, map[bool]string{true: "CYCLE", false: "NO CYCLE"}[d.Cycle])
+	if other.last < d.Min || other.last > d.Max || (d.Increment < 0) != (other.Increment < 0) {
+		sql += fmt.Sprint(" RESTART ", d.last)
+	}
+	return sql
+}
