@@ -78,6 +78,8 @@ type Server struct {
 	SchemaGrants []string `json:"-"`
 	// CannotSubscribe is why it could not make the node's subscriptions anew, if agents are to readmit nodes.
 	CannotSubscribe *topology.Fault `json:"-"`
+	// Primary is what the role of the primary needs, under the profile or with writers: primary.
+	Primary PrimaryNeeds `json:"-"`
 	// Code is what it would run for roles with fewer rights. Creators are such roles that may create tables, if agents carry
 	// schema changes as a superuser.
 	Code     []owner.Code `json:"-"`

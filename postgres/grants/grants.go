@@ -72,6 +72,7 @@ func Statements(role string) []Statement {
 		},
 		{"To disable and enable the subscriptions, to read and write what they replicate, and to publish it: the rights of the owners. To carry schema changes as an owner: its name, unless it leads to a superuser", owners(r, l)},
 		{"To check the foreign keys between those tables and others: reading the columns of the keys, and locking a parent", related(r, l)},
+		{"To let all sequences go on where those of the last primary have ended", numbers(r, l)},
 	}
 }
 
@@ -152,6 +153,27 @@ BEGIN
    AND NOT pg_catalog.has_column_privilege(` + name + `, s.relid, a.attnum, s.privilege)
  LOOP
   EXECUTE pg_catalog.format('GRANT USAGE ON SCHEMA %s TO ` + grant + `; GRANT %s (%I) ON %s TO ` + grant + `', k.schema, k.privilege, k.attname, k.name);
+ END LOOP;
+END $healer$`
+}
+
+// numbers grants the sequences that membership in the owners has not given. A managed service may own some itself.
+func numbers(role, name string) string {
+	grant := strings.ReplaceAll(strings.ReplaceAll(role, "%", "%%"), "'", "''")
+	return `DO $healer$
+DECLARE q record;
+BEGIN
+ FOR q IN
+  SELECT c.relnamespace::pg_catalog.regnamespace AS schema, c.relname, pg_catalog.has_schema_privilege(` + name + `, c.relnamespace, 'USAGE') AS usable,
+   pg_catalog.has_sequence_privilege(` + name + `, s.seqrelid, 'SELECT') AND pg_catalog.has_sequence_privilege(` + name + `, s.seqrelid, 'UPDATE') AS granted
+  FROM pg_catalog.pg_sequence s JOIN pg_catalog.pg_class c ON c.oid = s.seqrelid WHERE c.relpersistence <> 't'
+ LOOP
+  CONTINUE WHEN q.usable AND q.granted;
+  BEGIN
+   IF NOT q.usable THEN EXECUTE pg_catalog.format('GRANT USAGE ON SCHEMA %s TO ` + grant + `', q.schema); END IF;
+   IF NOT q.granted THEN EXECUTE pg_catalog.format('GRANT SELECT, UPDATE ON SEQUENCE %s.%I TO ` + grant + `', q.schema, q.relname); END IF;
+  EXCEPTION WHEN insufficient_privilege THEN RAISE WARNING 'sequence %.% is not granted: %', q.schema, q.relname, SQLERRM;
+  END;
  END LOOP;
 END $healer$`
 }

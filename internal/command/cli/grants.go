@@ -46,8 +46,7 @@ With --role it needs no cluster's file. docs/privileges.md says what each grant 
 			head = fmt.Sprintf("Cluster %s: to be run by a superuser in the database of each of %s", c.Cluster, strings.Join(c.Names(), ", "))
 		}
 		statements, script := grants.Statements(*role), grants.Script(*role)
-		if c.Recovery.Readmit != config.ReadmitByHand { // without a file too: init writes one with the profile
-			s := subscribing(*role)
+		for _, s := range chosenGrants(c, *role) {
 			statements, script = append(statements, s), script+"\n-- "+s.Why+".\n"+s.SQL+";\n"
 		}
 		switch {
@@ -62,6 +61,29 @@ With --role it needs no cluster's file. docs/privileges.md says what each grant 
 		return err
 	}
 	return cmd
+}
+
+// chosenGrants are those that depend on the file. Without one they are those of the file that init writes by default.
+func chosenGrants(c *config.Config, role string) (out []grants.Statement) {
+	if c.Recovery.Readmit != config.ReadmitByHand {
+		out = append(out, subscribing(role))
+	}
+	readOnly := c.Writers == config.WritersPrimary
+	if readOnly || c.Profile == config.HandsOff || c.Cluster == "" {
+		out = append(out, ifAllowed("To end the sessions of clients on an old primary", "pg_signal_backend", role))
+	}
+	if readOnly {
+		out = append(out,
+			ifAllowed("To make all nodes but the primary read-only", "ALTER SYSTEM ON PARAMETER default_transaction_read_only", role),
+			ifAllowed("To let that take effect", "EXECUTE ON FUNCTION pg_catalog.pg_reload_conf()", role))
+	}
+	return out
+}
+
+// ifAllowed is a grant that a managed service may refuse. The rest of the script is still of use there.
+func ifAllowed(why, right, role string) grants.Statement {
+	return grants.Statement{Why: why, SQL: "DO $healer$ BEGIN GRANT " + right + " TO " + schema.QuoteIdent(role) + ";\n" +
+		" EXCEPTION WHEN insufficient_privilege THEN RAISE WARNING '" + right + " is not granted: %', SQLERRM; END $healer$"}
 }
 
 // subscribing is the grant for a readmission. PostgreSQL 15 lacks the role, and Healer's is a superuser there.

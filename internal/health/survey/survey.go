@@ -87,6 +87,9 @@ func (s Survey) readNode(ctx context.Context, n topology.NodeState, into *node) 
 	if into.Merge, err = s.listed(limited, n.Name, s.Config.Merge); err != nil {
 		return err
 	}
+	if err = s.readPrimaryNeeds(limited, n.Name, &into.Server); err != nil {
+		return err
+	}
 	if _, blocked := n.Blocked(); blocked {
 		return nil
 	}
@@ -129,9 +132,10 @@ func (s Survey) readFailover(ctx context.Context, name string, into *health.Serv
 	return err
 }
 
-// sharedSequences reads nothing unless all nodes can be read, because the remedy has to name every node.
+// sharedSequences reads nothing unless all nodes can be read, because the remedy has to name every node. Where only
+// the primary is written to, all nodes are meant to have the same numbers.
 func (s Survey) sharedSequences(ctx context.Context, obs topology.Observation) ([]sequences.Collision, error) {
-	if slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
+	if s.Config.Writers == config.WritersPrimary || slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		_, blocked := n.Blocked()
 		return blocked || !n.Reachable || obs.Rebuilding(n.Name)
 	}) {

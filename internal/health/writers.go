@@ -1,0 +1,85 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/config"
+	"healer/topology"
+)
+
+// PrimaryNeeds is what a server lacks for the role of the primary to move, and for the others to be read-only.
+type PrimaryNeeds struct {
+	// Grants are the statements that Healer's role lacks.
+	Grants []string `json:"grants"`
+	// NoAlterSystem is set if allow_alter_system is off.
+	NoAlterSystem bool `json:"no_alter_system"`
+	// Databases are the others that would be read-only too.
+	Databases []string `json:"databases"`
+	// Triggers are those that an apply worker would fire in a read-only transaction.
+	Triggers []ReplicaTrigger `json:"triggers"`
+}
+
+// ReplicaTrigger is a trigger that fires for a subscription of Owner.
+type ReplicaTrigger struct {
+	Name  string `json:"name"`
+	Owner string `json:"owner"`
+}
+
+// primaryRights: without them a handover is less safe, and with writers: primary it cannot be made.
+func primaryRights(f Facts, n topology.NodeState) (out []Finding) {
+	needs := f.Servers[n.Name].Primary
+	if len(needs.Grants) > 0 {
+		x := Finding{
+			Node: n.Name, Code: "primary_rights", Severity: Warning, Remedy: strings.Join(needs.Grants, "; "),
+			Detail: "when the role of the primary moves, Healer's role may not end the old primary's client sessions, or not carry all sequences over",
+		}
+		if f.Config.Writers == config.WritersPrimary {
+			x.Severity = Blocking
+			x.Detail = "writers is primary, but Healer's role lacks a right to switch the server to read-only and back, to end client sessions, or to carry sequences over"
+		}
+		out = append(out, x)
+	}
+	if needs.NoAlterSystem {
+		out = append(out, Finding{
+			Node: n.Name, Code: "allow_alter_system", Severity: Blocking,
+			Detail: "writers is primary, but allow_alter_system is off, so agents cannot switch the server to read-only and back",
+			Remedy: "set allow_alter_system = on in postgresql.conf and reload the server, or set writers to all",
+		})
+	}
+	return out
+}
+
+// readOnlyDatabases: ALTER SYSTEM knows no databases.
+func readOnlyDatabases(f Facts, n topology.NodeState) []Finding {
+	others := f.Servers[n.Name].Primary.Databases
+	if len(others) == 0 {
+		return nil
+	}
+	var sql []string
+	for _, name := range others {
+		sql = append(sql, "ALTER DATABASE "+name+" SET default_transaction_read_only = off")
+	}
+	return []Finding{{
+		Node: n.Name, Code: "read_only_databases", Severity: Warning, Remedy: strings.Join(sql, "; "),
+		Detail: "writers is primary, so these databases of the server are read-only too while the node is not the primary: " + strings.Join(others, ", "),
+	}}
+}
+
+// readOnlyTriggers: an apply worker writes in spite of the setting, but the statements of a trigger do not.
+func readOnlyTriggers(f Facts, n topology.NodeState) []Finding {
+	var names, sql []string
+	for _, t := range f.Servers[n.Name].Primary.Triggers {
+		names, sql = append(names, t.Name), append(sql, "ALTER ROLE "+t.Owner+" SET default_transaction_read_only = off")
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(sql)
+	return []Finding{{
+		Node: n.Name, Code: "read_only_trigger", Severity: Warning, Remedy: strings.Join(slices.Compact(sql), "; "),
+		Detail: fmt.Sprintf("writers is primary, so replication stops if one of these triggers writes: %s. "+
+			"The remedy lets the subscription's owner write on every node, so applications must not log in as that role", strings.Join(slices.Compact(names), ", ")),
+	}}
+}
