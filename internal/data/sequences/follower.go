@@ -30,15 +30,10 @@ type Follower struct {
 	// sole is set if only the primary is written to.
 	sole bool
 
-	// interrupt ends a Watch, which may be waiting for a primary that is lost.
-	interrupt struct {
-		sync.Mutex
-		cancel context.CancelFunc
-		// takeOvers is how many are running or waiting.
-		takeOvers int
-	}
-
+	// mu is not held while Watch waits for the primary, which may be lost: TakeOver has no time for that.
 	mu sync.Mutex
+	// turn counts the questions of Watch and the calls of TakeOver. An answer that a later one has overtaken is dropped.
+	turn uint64
 	// primary has the readings of the last one that Watch has reached; nil if there was none.
 	own, primary *gauge
 	// columns are those of the own sequences, as of columnsAt and the own gauge's columnsSign.
@@ -59,37 +54,39 @@ func (f *Follower) Watch(ctx context.Context, primary string) error {
 	if primary == f.node {
 		return nil
 	}
+	g, r, turn, err := f.question(primary)
+	if r == nil {
+		return err
+	}
+	if err := r.ask(ctx, g.server); err != nil {
+		return err
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	watching, cancel := context.WithCancel(ctx)
-	defer cancel()
-	f.interrupt.Lock()
-	f.interrupt.cancel = cancel
-	yields := f.interrupt.takeOvers > 0
-	f.interrupt.Unlock()
-	if yields {
+	if turn != f.turn {
 		return nil
 	}
-	if err := f.watch(watching, primary); watching.Err() == nil {
-		return err
-	}
-	return ctx.Err()
+	return f.take(ctx, g, r)
 }
 
-func (f *Follower) watch(ctx context.Context, primary string) error {
+// question returns what Watch is to ask the primary; nil if it is too soon.
+func (f *Follower) question(primary string) (*gauge, *reading, uint64, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	g, err := f.gaugeOf(primary)
-	if err != nil {
-		return err
+	if err != nil || g.many() && time.Since(g.at) < min(rest*g.cost, fullEvery) {
+		return nil, nil, 0, err
 	}
-	many, sign := len(g.all) > perTransaction, g.sign
-	if many && time.Since(g.at) < min(rest*g.cost, fullEvery) {
-		return nil
-	}
-	if err := g.read(ctx, !many || time.Since(g.fullAt) > fullEvery); err != nil {
-		return err
-	}
+	f.turn++
+	return g, g.question(!g.many() || time.Since(g.fullAt) > fullEvery), f.turn, nil
+}
+
+// take does what follows from a reading of the primary.
+func (f *Follower) take(ctx context.Context, g *gauge, r *reading) (err error) {
+	redefined := r.defined.Sign != g.sign
+	g.take(r)
 	f.turnTo(g)
-	if g.sign != sign || time.Since(f.own.fullAt) > fullEvery || !many && f.lacksOneOf(g) {
+	if redefined || time.Since(f.own.fullAt) > fullEvery || !g.many() && f.lacksOneOf(g) {
 		if err := f.own.read(ctx, true); err != nil {
 			return err
 		}
@@ -164,9 +161,9 @@ func (f *Follower) mirror(ctx context.Context, g *gauge) error {
 // transactions, and not serve yet. Live predecessors have no clients any more: one that does not answer counts as
 // lost. A sequence that cannot be set is in Result.Failed; an error means that the node itself cannot be read.
 func (f *Follower) TakeOver(ctx context.Context, live, lost []string) (Result, error) {
-	defer f.interruptWatch()()
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.turn++
 	return (&handover{Follower: f, lost: len(lost)}).run(ctx, live)
 }
 
@@ -192,21 +189,6 @@ func (h *handover) run(ctx context.Context, live []string) (Result, error) {
 	// The node's clients are about to move them.
 	h.own.fullAt = time.Time{}
 	return h.out, ctx.Err()
-}
-
-// interruptWatch ends a Watch, and keeps others from starting until done is called.
-func (f *Follower) interruptWatch() (done func()) {
-	i := &f.interrupt
-	i.Lock()
-	defer i.Unlock()
-	if i.takeOvers++; i.cancel != nil {
-		i.cancel()
-	}
-	return func() {
-		i.Lock()
-		defer i.Unlock()
-		i.takeOvers--
-	}
 }
 
 // handover is one call of TakeOver.

@@ -84,34 +84,59 @@ const positionsSQL = `DO $$ DECLARE q oid; v bigint; called boolean; got bigint[
 	PERFORM set_config('healer.positions', to_json(got)::text, true);
 END $$`
 
-// read takes a reading. Unless it is full, sequences whose is_called is false keep their last one.
-func (g *gauge) read(ctx context.Context, full bool) error {
-	var defined struct {
+// reading is one question to a server, and then its answer.
+type reading struct {
+	full    bool
+	defined struct {
 		Sign string
 		All  []*dial
 	}
-	parts := make([][]int64, len(g.all)/perTransaction+1)
-	if g.all == nil {
-		parts = make([][]int64, firstParts)
+	parts [][]int64
+	at    time.Time
+	cost  time.Duration
+}
+
+// read takes a reading. Unless it is full, sequences whose is_called is false keep their last one.
+func (g *gauge) read(ctx context.Context, full bool) error {
+	r := g.question(full)
+	err := r.ask(ctx, g.server)
+	if err == nil {
+		g.take(r)
 	}
-	queries := []postgres.Query{{SQL: definitionsSQL, Args: []any{g.sign}, Into: &defined}}
-	for i := range parts {
+	return err
+}
+
+func (g *gauge) question(full bool) *reading {
+	r := &reading{full: full, parts: make([][]int64, len(g.all)/perTransaction+1)}
+	if r.defined.Sign = g.sign; g.all == nil {
+		r.parts = make([][]int64, firstParts)
+	}
+	return r
+}
+
+func (r *reading) ask(ctx context.Context, s *postgres.Server) error {
+	queries := []postgres.Query{{SQL: definitionsSQL, Args: []any{r.defined.Sign}, Into: &r.defined}}
+	for i := range r.parts {
 		queries = append(queries, postgres.Query{SQL: "BEGIN"}, postgres.Query{SQL: briefLocks},
-			postgres.Query{SQL: fmt.Sprintf(positionsSQL, len(parts), i, full)},
-			postgres.Query{SQL: "SELECT current_setting('healer.positions')::json", Into: &parts[i]}, postgres.Query{SQL: "COMMIT"})
+			postgres.Query{SQL: fmt.Sprintf(positionsSQL, len(r.parts), i, r.full)},
+			postgres.Query{SQL: "SELECT current_setting('healer.positions')::json", Into: &r.parts[i]}, postgres.Query{SQL: "COMMIT"})
 	}
-	began, way := time.Now(), g.server.RoundTrip()
-	if err := g.server.Batch(ctx, queries...); err != nil {
-		return err
+	way := s.RoundTrip()
+	r.at = time.Now()
+	err := s.Batch(ctx, queries...)
+	r.cost = time.Since(r.at) - way
+	return err
+}
+
+// take accepts the answer to the gauge's latest question.
+func (g *gauge) take(r *reading) {
+	if r.defined.Sign != g.sign {
+		g.define(r.defined.Sign, r.defined.All)
 	}
-	if defined.Sign != g.sign {
-		g.define(defined.Sign, defined.All)
+	if g.at, g.cost = r.at, r.cost; r.full {
+		g.fullAt = r.at
 	}
-	if g.at, g.cost = began, time.Since(began)-way; full {
-		g.fullAt = began
-	}
-	g.note(parts)
-	return nil
+	g.note(r.parts)
 }
 
 // define takes new definitions. What is known of a name is kept: a sequence that was made anew is seen to go back.
@@ -145,6 +170,9 @@ func (g *gauge) note(parts [][]int64) {
 		}
 	}
 }
+
+// many reports whether a reading is a load on the server.
+func (g *gauge) many() bool { return len(g.all) > perTransaction }
 
 // fresh reports whether the last reading had the sequence.
 func (g *gauge) fresh(d *dial) bool { return d != nil && d.readAt.Equal(g.at) }

@@ -93,7 +93,7 @@ func (f *Follower) findSharing(ctx context.Context, g *gauge) {
 		}
 		s, t := own.series(), theirs.series()
 		between := task{values: f.keys(own), own: series{next: min(s.next, t.next), step: s.step}}
-		if !s.meets(t) || len(between.values.holders) == 0 || between.own.next == max(s.next, t.next) ||
+		if !s.meets(t) || len(between.values.holders) == 0 ||
 			distance(between.own.next, max(s.next, t.next))/s.step <= 2*margin {
 			theirs.sharing = oneRange
 			continue
