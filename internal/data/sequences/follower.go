@@ -87,7 +87,7 @@ func (f *Follower) take(ctx context.Context, g *gauge, r *reading) (err error) {
 	g.take(r)
 	f.turnTo(g)
 	if redefined || time.Since(f.own.fullAt) > fullEvery || !g.many() && f.lacksOneOf(g) {
-		if err := f.own.read(ctx, true); err != nil {
+		if err := f.own.read(ctx); err != nil {
 			return err
 		}
 	}
@@ -228,11 +228,11 @@ func (h *handover) read(ctx context.Context, live []string) error {
 	}
 	errs := parallel.Errors(all, func(_ int, g *gauge) error {
 		if g == h.own {
-			return g.read(ctx, true)
+			return g.read(ctx)
 		}
 		soon, cancel := context.WithTimeout(ctx, peerWithin+time.Duration(len(g.all))*time.Millisecond)
 		defer cancel()
-		return g.read(soon, true)
+		return g.read(soon)
 	})
 	for i, g := range all[1:] {
 		if err := errs[i+1]; err != nil {

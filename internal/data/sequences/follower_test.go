@@ -115,6 +115,7 @@ func TestFollower(t *testing.T) {
 	}
 	t.Run("rate and restart", func(t *testing.T) { openPair(t, server, "rate", "").rateAndRestart() })
 	t.Run("rebuilt and restored", func(t *testing.T) { openPair(t, server, "rebuilt", "").rebuiltAndRestored() })
+	t.Run("distant", func(t *testing.T) { openPair(t, server, "distant", "").distant(server) })
 	t.Run("obstacles", func(t *testing.T) {
 		openPair(t, server, "obstacles", "").obstacles(openPair(t, server, "obstacles", " user=weak"))
 	})
@@ -203,6 +204,34 @@ func (p pair) rebuiltAndRestored() {
 		if got, err := c.set(p.Context(), job); err != nil || fmt.Sprint(got.Set) != c.want || len(got.Notes) > 0 {
 			p.Errorf("%+v, %v: want %s", got, err, c.want)
 		}
+	}
+}
+
+// A takeover asks a live predecessor once, and does not wait for a Watch that hangs on a lost one.
+func (p pair) distant(server *localpg.Server) {
+	p.both("CREATE SEQUENCE s; " + plain)
+	way := pgtest.Proxy(p.T, fmt.Sprint("127.0.0.1:", server.Port()))
+	far, err := postgres.Open("n1", fmt.Sprint(server.DSNFor("distantn1"), " port=", way.Port()))
+	must(p.T, err)
+	defer far.Close()
+	f := sequences.NewFollower("n2", map[string]*postgres.Server{"n1": far, "n2": p.servers["n2"]}, true)
+	var trips localpg.Trips
+	way.Count(&trips)
+	must(p.T, f.Watch(p.Context(), "n1"))
+	p.run("n1", "public", draw(7))
+	before := trips.Sequential()
+	if p.takeOver(f, true); trips.Sequential()-before != 1 || p.next("public.s") != 8 {
+		p.Errorf("%d round trips", trips.Sequential()-before)
+	}
+	way.Cut()
+	ctx, cancel := context.WithCancel(p.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- f.Watch(ctx, "n1") }()
+	for range 10 {
+		p.takeOver(f, false)
+	}
+	if cancel(); <-ended == nil {
+		p.Error("Watch has ended without an answer")
 	}
 }
 

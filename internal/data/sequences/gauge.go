@@ -86,6 +86,7 @@ END $$`
 
 // reading is one question to a server, and then its answer.
 type reading struct {
+	// Unless it is full, sequences whose is_called is false keep their last position.
 	full    bool
 	defined struct {
 		Sign string
@@ -96,9 +97,9 @@ type reading struct {
 	cost  time.Duration
 }
 
-// read takes a reading. Unless it is full, sequences whose is_called is false keep their last one.
-func (g *gauge) read(ctx context.Context, full bool) error {
-	r := g.question(full)
+// read takes a full reading.
+func (g *gauge) read(ctx context.Context) error {
+	r := g.question(true)
 	err := r.ask(ctx, g.server)
 	if err == nil {
 		g.take(r)

@@ -36,7 +36,7 @@ func (f *Follower) redefine(ctx context.Context, g *gauge) error {
 		errs = append(errs, err)
 	}
 	if len(errs) > 0 {
-		errs = append(errs, f.own.read(ctx, true))
+		errs = append(errs, f.own.read(ctx))
 	}
 	return errors.Join(errs...)
 }
