@@ -41,7 +41,9 @@ func (j *Judge) tally(n *node, now time.Time) tally {
 		t.fresh = append(t.fresh, r)
 		switch r.Kind {
 		case Refuting:
-			t.refuting = append(t.refuting, r)
+			if o != n.name || !j.isolated(o, now) {
+				t.refuting = append(t.refuting, r)
+			}
 		case Positive:
 			t.accusing = append(t.accusing, r)
 			t.counted = append(t.counted, r)
@@ -55,6 +57,15 @@ func (j *Judge) tally(n *node, now time.Time) tally {
 		}
 	}
 	return t
+}
+
+// isolated reports whether another member gets no answer from any node but its own, as behind a firewall that drops
+// what comes in. Its reports may still arrive, but its server is of no use to the others.
+func (j *Judge) isolated(member string, now time.Time) bool {
+	return member != j.self && !slices.ContainsFunc(j.members, func(other string) bool {
+		r, reported := j.nodes[other].records[member]
+		return other != member && (!reported || !j.fresh(r, now) || r.Kind != Silent)
+	})
 }
 
 // suspicious reports whether a member accuses the node and nobody had an answer
