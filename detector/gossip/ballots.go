@@ -24,10 +24,12 @@ func (g *Gossip) SendBallot() {
 	if g.conflicts.refused() != nil {
 		return
 	}
-	b, err := encode(message{From: g.cfg.Self, ID: g.roster.self.ID, Ballot: g.cfg.ownBallot()})
+	m := message{From: g.cfg.Self, ID: g.roster.self.ID, Ballot: g.cfg.ownBallot()}
+	b, err := encode(m)
 	if err != nil {
 		g.log.Warn("a ballot was not sent", "error", err)
 		return
 	}
 	g.sendAll([][]byte{b})
+	g.stream(m)
 }

@@ -43,6 +43,9 @@ func (d delegate) receive(b []byte, limit int) {
 	if m.From == d.g.cfg.Self || d.g.conflicts.refused() != nil || !d.g.roster.accepts(m.From, m.ID, time.Now()) {
 		return
 	}
+	if d.g.streams.received(m, time.Now()) {
+		d.g.log.Warn("gossip with a member works only over TCP, which costs a connection for each message: allow UDP on its port", "member", m.From)
+	}
 	d.g.in.Receive(m.From, m.Evidence)
 	if d.g.cfg.Control != nil {
 		d.g.cfg.Control.Merge(m.Control, time.Now())
@@ -63,7 +66,7 @@ func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 
 // LocalState implements memberlist.Delegate.
 func (d delegate) LocalState(bool) []byte {
-	m := message{From: d.g.cfg.Self, ID: d.g.roster.self.ID, Evidence: d.g.in.State(), Logs: d.g.cfg.allLogs(time.Now())}
+	m := message{From: d.g.cfg.Self, ID: d.g.roster.self.ID, Evidence: d.g.in.State(), Logs: d.g.cfg.allLogs(time.Now()), Stream: true}
 	if d.g.cfg.Control != nil {
 		m.Control = d.g.cfg.Control.Entries()
 	}

@@ -34,6 +34,7 @@ type Gossip struct {
 	conflicts *conflicts
 	pauses    *pauses
 	absence   *absence
+	streams   *streams
 
 	// beat makes check run when the evidence is repeated.
 	beat   chan struct{}
@@ -55,7 +56,7 @@ func New(cfg Config) (*Gossip, error) {
 	g := &Gossip{
 		cfg: cfg, log: cfg.Log, refused: newRefusals(cfg.Log),
 		roster: newRoster(cfg.Self, self), conflicts: newConflicts(cfg.Self, self, 5*cfg.JoinInterval),
-		pauses: &pauses{grace: heardFor}, absence: newAbsence(cfg.Log),
+		pauses: &pauses{grace: heardFor}, absence: newAbsence(cfg.Log), streams: newStreams(time.Now()),
 		beat: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 	g.queue = memberlist.TransmitLimitedQueue{
@@ -167,7 +168,7 @@ func (g *Gossip) Tell(ctx context.Context, member string, evidence []detector.Ev
 	if g.conflicts.refused() != nil {
 		return nil // the name is another's
 	}
-	b, err := encode(message{From: g.cfg.Self, ID: g.roster.self.ID, Evidence: evidence})
+	b, err := encode(message{From: g.cfg.Self, ID: g.roster.self.ID, Evidence: evidence, Stream: true})
 	if err != nil {
 		return err
 	}
@@ -204,12 +205,14 @@ func (g *Gossip) Send(evidence []detector.Evidence, urgent bool) {
 	if g.conflicts.refused() != nil {
 		return
 	}
-	msgs, err := datagrams(message{From: g.cfg.Self, ID: g.roster.self.ID, Evidence: evidence, Logs: g.cfg.ownLog(time.Now()), Ballot: g.cfg.ownBallot()})
+	m := message{From: g.cfg.Self, ID: g.roster.self.ID, Evidence: evidence, Logs: g.cfg.ownLog(time.Now()), Ballot: g.cfg.ownBallot()}
+	msgs, err := datagrams(m)
 	if err != nil {
 		g.log.Warn("evidence was not sent", "error", err)
 		return
 	}
 	g.sendAll(msgs)
+	g.stream(m)
 	if !urgent {
 		select {
 		case g.beat <- struct{}{}:

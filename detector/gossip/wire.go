@@ -35,6 +35,9 @@ type message struct {
 	Logs []logEnd `json:"logs,omitempty"`
 	// Ballot is the sender's part in the election of the primary.
 	Ballot json.RawMessage `json:"ballot,omitempty"`
+	// Stream is set in a message that is no datagram. Deaf asks for such messages: the sender gets no datagrams.
+	Stream bool `json:"stream,omitempty"`
+	Deaf   bool `json:"deaf,omitempty"`
 	// Bye is set in the sender's last message.
 	Bye bool `json:"bye,omitempty"`
 	// Conflict, if any, concerns the receiver.
