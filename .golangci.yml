@@ -162,7 +162,7 @@ linters:
         primary:
           list-mode: strict
           files: ["${config-path}/internal/primary/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/detector$, healer/planner, healer/postgres$, healer/internal/beat, healer/internal/primary/election]
+          allow: [$gostd, healer/topology, healer/detector$, healer/planner, healer/postgres$, healer/internal/beat, healer/internal/primary/election, healer/internal/primary/term]
         executor:
           list-mode: strict
           files: ["${config-path}/executor/*.go", "!$test"]

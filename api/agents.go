@@ -5,12 +5,16 @@ import (
 	"slices"
 )
 
-// assessAgents: the mesh works, but the next recovery may not.
+// assessAgents: the mesh works, but the next recovery may not. A finding that is Blocking concerns clients now.
 func assessAgents(s Status) (critical, degraded []string) {
 	for _, f := range s.AgentFindings {
-		degraded = append(degraded, fmt.Sprintf("%s (%s): %s", f.Detail, f.Code, f.Remedy))
+		if why := fmt.Sprintf("%s (%s): %s", f.Detail, f.Code, f.Remedy); f.Blocking {
+			critical = append(critical, why)
+		} else {
+			degraded = append(degraded, why)
+		}
 	}
-	return nil, degraded
+	return critical, degraded
 }
 
 // WithFindingsOf returns s with what only another agent may know: its AgentFindings, and its reasons that concern rows and

@@ -21,7 +21,7 @@ func Assess(s Status) (State, []string) {
 	}
 	var critical, degraded []string
 	for _, f := range []func(Status) (critical, degraded []string){
-		assessRepairs, assessRecovery, assessControl, assessNodes, assessWitnesses, assessProgress, assessSlots, assessLinks, assessHarm, assessRecoverySlots, assessRows, assessNATS, assessGossip, assessCertificates, assessAgents,
+		assessPrimary, assessRepairs, assessRecovery, assessControl, assessNodes, assessWitnesses, assessProgress, assessSlots, assessLinks, assessHarm, assessRecoverySlots, assessRows, assessNATS, assessGossip, assessCertificates, assessAgents,
 	} {
 		c, d := f(s)
 		critical, degraded = append(critical, c...), append(degraded, d...)

@@ -7,16 +7,23 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // roles is a Source that also says where clients may write, and moves the primary.
 type roles interface {
 	// Check answers a load balancer from memory, with why this agent's node is not for its clients; empty if it is.
-	// by tells those who ask apart, as far as that is possible. maxLag, unless nil, is how many bytes of another node's
+	// by tells those who ask apart, as far as that is possible; it is empty for one that sends no clients. maxLag, unless nil, is how many bytes of another node's
 	// WAL the node may lack.
 	Check(by string, primary bool, maxLag *uint64) (why string)
 	// Switchover hands the role of the primary to another node. A refusal is a *topology.Fault.
 	Switchover(ctx context.Context, r SwitchoverRequest) (Switched, error)
+}
+
+// balancerStates is a Source that wants to know whether a load balancer, at the check that it has just made for the
+// primary, sends clients to another node.
+type balancerStates interface {
+	Said(by string, elsewhere bool)
 }
 
 // Primary is the role of the node that clients use for tables that need a single writer.
@@ -28,6 +35,8 @@ type Primary struct {
 	// Why says why there is no primary, Remedy what an operator can do.
 	Why    string `json:"why,omitempty"`
 	Remedy string `json:"remedy,omitempty"`
+	// Vacant is for how long clients that follow the role have had no primary; 0 if there is one, or nobody follows it.
+	Vacant Duration `json:"vacant,omitempty"`
 	// Candidates are the nodes that could have the role now, the preferred ones first.
 	Candidates []string `json:"candidates,omitempty"`
 	// NotWritable is why this agent answers /writable with 503; empty if it answers 200.
@@ -85,7 +94,11 @@ func check(role roles, primary bool) http.Handler {
 		agent := r.UserAgent()
 		by := host + " " + r.Method + " " + agent[:min(len(agent), 64)]
 		var maxLag *uint64
-		if query := r.URL.Query(); query.Has("lag") {
+		query := r.URL.Query()
+		if query.Has("watch") {
+			by = ""
+		}
+		if query.Has("lag") {
 			limit, err := parseBytes(query.Get("lag"))
 			if err != nil {
 				plain(w, http.StatusBadRequest, "lag is not a size: write bytes, or a number with kB, MB, GB or TB\n")
@@ -93,12 +106,46 @@ func check(role roles, primary bool) http.Handler {
 			}
 			maxLag = &limit
 		}
-		if why := role.Check(by, primary, maxLag); why != "" {
+		why := role.Check(by, primary, maxLag)
+		if states, wanted := role.(balancerStates); wanted && primary {
+			states.Said(by, sendsElsewhere(r.Header.Get("X-Haproxy-Server-State")))
+		}
+		if why != "" {
 			plain(w, http.StatusServiceUnavailable, why+"\n")
 			return
 		}
 		plain(w, http.StatusOK, yes)
 	})
+}
+
+// sendsElsewhere reads the header of HAProxy's `http-check send-state`, such as "DOWN 0/1; name=primary/n2; weight=1/1". The
+// second weight is that of all servers that are up.
+func sendsElsewhere(state string) bool {
+	_, weights, _ := strings.Cut(state, "; weight=")
+	var own, all int
+	if _, err := fmt.Sscanf(weights, "%d/%d", &own, &all); err != nil {
+		return false
+	}
+	if !strings.HasPrefix(state, "UP") {
+		own = 0
+	}
+	return all > own
+}
+
+// vacantLong is longer than any election takes.
+const vacantLong = 5 * time.Second
+
+// assessPrimary: where clients follow the role, they cannot write without it.
+func assessPrimary(s Status) (critical, degraded []string) {
+	p := s.Primary
+	if p == nil || p.Vacant == 0 {
+		return nil, nil
+	}
+	why := []string{fmt.Sprintf("there is no primary (no_primary): %s; %s", p.Why, p.Remedy)}
+	if time.Duration(p.Vacant) < vacantLong {
+		return nil, why
+	}
+	return why, nil
 }
 
 // parseBytes reads a size with PostgreSQL's units, as Patroni does.

@@ -60,7 +60,7 @@ type Status struct {
 	SteerBy []string `json:"steer_by"`
 	// Certificates are those of this agent's own servers.
 	Certificates []Certificate `json:"certificates,omitempty"`
-	// AgentFindings hinder this agent itself: a disk that it cannot write, or a login that is refused.
+	// AgentFindings are what only this agent knows, such as a disk that it cannot write, or that its server refuses writes.
 	AgentFindings []topology.Finding `json:"agent_findings,omitempty"`
 	// Advice is why plans are shown and not run although Mode is auto; empty when
 	// they are run.

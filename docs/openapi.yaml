@@ -60,6 +60,7 @@ paths:
       summary: It is writable, and the one node for single-writer clients; also for HEAD
       parameters:
         - {name: lag, in: query, description: "How much WAL of another node it may lack: bytes, or a size such as 16MB.", schema: {type: string}}
+        - {name: watch, in: query, allowEmptyValue: true, description: "For monitors: whoever asks sends no clients.", schema: {type: string}}
       responses:
         '200': {$ref: '#/components/responses/text'}
         '400': {$ref: '#/components/responses/text'}
@@ -70,6 +71,7 @@ paths:
       summary: The same, as HAProxy asks by default
       parameters:
         - {name: lag, in: query, description: "How much WAL of another node it may lack: bytes, or a size such as 16MB.", schema: {type: string}}
+        - {name: watch, in: query, allowEmptyValue: true, description: "For monitors: whoever asks sends no clients.", schema: {type: string}}
       responses:
         '200': {$ref: '#/components/responses/text'}
         '400': {$ref: '#/components/responses/text'}
@@ -1194,6 +1196,10 @@ components:
           description: "`term` grows whenever the role moves."
           minimum: 0
           type: integer
+        vacant:
+          description: "`vacant` is for how long clients that follow the role have had no primary; 0 if there is one, or nobody follows it."
+          pattern: "^-?([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h))+$"
+          type: string
         why:
           description: "`why` says why there is no primary, `remedy` what an operator can do."
           type: string
@@ -1746,7 +1752,7 @@ components:
           description: "`agent` is the name of the node whose agent answers."
           type: string
         agent_findings:
-          description: "`agent_findings` hinder this agent itself: a disk that it cannot write, or a login that is refused."
+          description: "`agent_findings` are what only this agent knows, such as a disk that it cannot write, or that its server refuses writes."
           items:
             $ref: "#/components/schemas/Finding"
           type: array

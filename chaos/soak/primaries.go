@@ -45,7 +45,7 @@ func (r *run) watchPrimaries(ctx context.Context) (stop func()) {
 func (r *run) reignsOf(ctx context.Context, node string) (all []reign) {
 	client := &http.Client{Transport: &http.Transport{}, Timeout: r.lim.Patience}
 	defer client.CloseIdleConnections()
-	start, url, reigning := r.out.Run.Start, "http://"+r.lab.Cluster().Addr(node).API+"/primary", false
+	start, url, reigning := r.out.Run.Start, "http://"+r.lab.Cluster().Addr(node).API+"/primary?watch", false
 	for pause(ctx, pollPrimary) {
 		asked := time.Since(start)
 		yes := saysYes(ctx, client, url)

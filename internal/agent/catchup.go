@@ -19,16 +19,29 @@ const (
 	catchUpLatest  = 2 * time.Second
 )
 
+// catchUpGoal says what a node has to catch up with.
+type catchUpGoal struct {
+	origins func(planner.World) []string
+	// waiting is told why the node has not caught up.
+	waiting func(w planner.World, why string)
+	// prepare, unless nil, is called with each reading. If it has acted, what was found before counts no more.
+	prepare func(ctx context.Context, w planner.World) (acted bool, err error)
+}
+
 // await returns when this agent's node has every transaction of the origins that they or any survivor have, with
-// the reading that shows it. Until then it tells waiting why not. Only ctx ends it otherwise.
-func (wr *writable) await(ctx context.Context, origins func(planner.World) []string, waiting func(w planner.World, why string)) (planner.World, error) {
+// the reading that shows it. Only ctx or an error of prepare ends it otherwise.
+func (wr *writable) await(ctx context.Context, goal catchUpGoal) (planner.World, error) {
 	var b barrier
 	defer b.stop()
 	for began, sure := time.Now(), false; ctx.Err() == nil; {
 		passed := b.passed()
-		w := wr.observer().world(wr.engine.ObserveAll(ctx, wr.sight().Unanswered()...))
-		lack := primary.Lacks(w, wr.node, origins(w))
-		same := slices.Equal(lack.Live, b.from)
+		w := wr.observer().readNow(ctx)
+		acted, err := goal.prepared(ctx, w)
+		if err != nil {
+			return w, err
+		}
+		lack := primary.Lacks(w, wr.node, goal.origins(w))
+		same := slices.Equal(lack.Live, b.from) && !acted
 		switch {
 		case ctx.Err() != nil:
 			continue
@@ -43,10 +56,17 @@ func (wr *writable) await(ctx context.Context, origins func(planner.World) []str
 		if sure {
 			lack.Why = b.why(wr.node)
 		}
-		waiting(w, lack.Why)
+		goal.waiting(w, lack.Why)
 		b.wait(ctx, min(max(time.Since(began)/20, catchUpSoonest), catchUpLatest))
 	}
 	return planner.World{}, ctx.Err()
+}
+
+func (g catchUpGoal) prepared(ctx context.Context, w planner.World) (acted bool, err error) {
+	if g.prepare == nil || ctx.Err() != nil {
+		return false, nil
+	}
+	return g.prepare(ctx, w)
 }
 
 // barrier waits in the background for a node to apply what others had written when it began.

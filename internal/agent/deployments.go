@@ -44,6 +44,10 @@ type deployments struct {
 	decision agreed.Decision
 	// changed is when a schema was last seen to change, waiting since when a plan waits for that to end.
 	changed, waiting time.Time
+
+	carried carried
+	// stale has the schemas read at once.
+	stale chan struct{}
 }
 
 // checked is a reading, with the state of the node for which it holds.
@@ -54,7 +58,7 @@ type checked struct {
 }
 
 func newDeployments(s *scheduler, schemas *drift.Watcher, dataDir string) *deployments {
-	d := &deployments{scheduler: s, schemas: schemas, file: agreed.File(dataDir), read: map[string]checked{}}
+	d := &deployments{scheduler: s, schemas: schemas, file: agreed.File(dataDir), read: map[string]checked{}, stale: make(chan struct{}, 1)}
 	var err error
 	if d.agreed, err = agreed.Open(d.file); err != nil {
 		s.log.Warn("the agreed schema is forgotten: what differs now is not carried", "error", err)
@@ -74,6 +78,8 @@ func (d *deployments) run(ctx context.Context) {
 		case <-d.schemas.Changed():
 		case <-d.observer.view.newer():
 		case <-soon:
+		case <-d.stale:
+			d.schemas.Refresh(ctx)
 		}
 	}
 }
@@ -87,6 +93,7 @@ func (d *deployments) pass(ctx context.Context) (soon bool) {
 		}
 	}
 	plans := d.plans(w)
+	d.noteCarried(plans)
 	wanted := slices.ContainsFunc(plans, func(p deploy.Planned) bool { return p.Run })
 	if !wanted {
 		d.waiting = time.Time{}

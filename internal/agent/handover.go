@@ -17,6 +17,8 @@ import (
 const (
 	// lagLimit is how long a successor may take to catch up before the primary withdraws.
 	lagLimit = 2 * time.Second
+	// deploymentLimit is how long it waits before that for a schema change to be carried.
+	deploymentLimit = 6 * time.Second
 	// quietLimit is how long a handover waits for sessions that stay busy after the load balancers have let go:
 	// they may belong to clients that write on any node.
 	quietLimit = 400 * time.Millisecond
@@ -147,6 +149,10 @@ func (r *role) handOver(ctx context.Context, to string, regardless bool) (time.T
 	}
 	serving := v.Stage == election.Serving
 	if serving && to != "" && !regardless {
+		if !r.schemaCarried(ctx, r.node) {
+			return time.Time{}, steering("successor_behind", "try again when `healer status` no longer shows it",
+				"a schema change is still being carried to the other nodes, so %s stays the primary", r.node)
+		}
 		if err := r.follows(ctx, to); err != nil {
 			return time.Time{}, err
 		}
@@ -154,9 +160,10 @@ func (r *role) handOver(ctx context.Context, to string, regardless bool) (time.T
 	r.forcedAt.Store(nil)
 	withdrawn := time.Now()
 	r.member.Do(func(e *election.Election) { e.Withdraw("it is handing the role over") })
-	if serving {
+	if r.guard.close(ctx); serving {
 		err := r.drain(ctx)
 		if err != nil && !regardless {
+			r.guard.open(context.WithoutCancel(ctx), v.Win)
 			r.member.Do((*election.Election).Resume)
 			return withdrawn, err
 		}
@@ -164,9 +171,19 @@ func (r *role) handOver(ctx context.Context, to string, regardless bool) (time.T
 			r.log.Warn("the role of the primary is handed over although clients may still write here", "error", err)
 		}
 	}
+	if to != "" {
+		r.guard.served.Store(false) // the successor ends the sessions that are left
+	}
 	r.member.Do(func(e *election.Election) { e.Yield(to, time.Now()) })
 	r.log.Info("the role of the primary is handed over", "to", to, "drained", time.Since(withdrawn))
 	return withdrawn, nil
+}
+
+// schemaCarried reports whether a node's schema changes reach the others within some seconds, if clients would miss them.
+func (r *role) schemaCarried(ctx context.Context, node string) bool {
+	ctx, cancel := context.WithTimeout(ctx, deploymentLimit)
+	defer cancel()
+	return !r.followed() || r.awaitCarried(ctx, []string{node}, func() {})
 }
 
 // follows returns a fault unless the node applies this one's writes promptly.
@@ -192,7 +209,7 @@ func (r *role) drain(ctx context.Context) error {
 	var told time.Time // by the server's clock
 	remain := "a load balancer has not asked again, and clients are still busy"
 	for {
-		s, err := primary.ReadSessions(ctx, r.servers[r.node], told)
+		s, err := r.server(r.node).Sessions(ctx, told)
 		switch {
 		case err != nil && told.IsZero():
 			return err
@@ -239,10 +256,13 @@ func (r *role) resign(ctx context.Context, why string) {
 	}
 }
 
+// asked reports whether anybody may miss the primary.
+func (r *role) asked() bool { return r.onlyPrimaryWrites() || r.balancers.Any(time.Now()) }
+
 // awaitMoved waits until the node does not hold the role, and another serves if one can. That is worth only a
 // moment where nobody asks for the primary.
 func (r *role) awaitMoved(ctx context.Context, node string, limit time.Duration) {
-	if !r.balancers.Any(time.Now()) {
+	if !r.asked() {
 		limit = min(limit, time.Second)
 	}
 	r.member.Wake()
@@ -258,7 +278,7 @@ func (r *role) awaitMoved(ctx context.Context, node string, limit time.Duration)
 // would miss this agent.
 func (r *role) leave(ctx context.Context) {
 	if r.member.View().Win != 0 {
-		if !r.balancers.Any(time.Now()) || r.successor("") == "" {
+		if !r.asked() || r.successor("") == "" {
 			return
 		}
 		r.resign(ctx, "its agent stops")

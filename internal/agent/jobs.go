@@ -27,6 +27,8 @@ type jobs struct {
 	controller *controller
 	saved      *savedRepairs
 	checks     selfChecks
+	// deployments has no loop on a witness.
+	deployments *deployments
 }
 
 // openJobs makes them. None of them runs yet.
@@ -51,6 +53,7 @@ func (w *work) openJobs(context.Context, Options) error {
 	j.history.recall()
 	j.local = &localNode{env: w.env, observer: j.observer, reporter: w.reporter}
 	j.scheduler = w.newScheduler(j, gate)
+	j.deployments = newDeployments(j.scheduler, j.observer.facts.schemas, w.dir.path)
 	j.comparer = &comparer{env: w.env, dir: w.dir, repairs: gate, reporter: w.reporter}
 	j.comparer.open(j.observer, j.scheduler.acts.Load)
 	j.controller = &controller{
@@ -108,7 +111,7 @@ func (w *work) startJobs(ctx context.Context, o Options) error {
 	j.local.start(ctx)
 	if !w.witness {
 		w.background.Go(func() { j.observer.facts.schemas.Run(ctx) })
-		w.background.Go(func() { newDeployments(j.scheduler, j.observer.facts.schemas, w.dir.path).run(ctx) })
+		w.background.Go(func() { j.deployments.run(ctx) })
 	}
 	j.comparer.start(ctx)
 	discarded := &discards{env: w.env, observer: j.observer, repairs: j.saved.repairs, acts: j.scheduler.acts.Load}

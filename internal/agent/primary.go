@@ -1,13 +1,13 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -16,9 +16,9 @@ import (
 	"healer/detector"
 	"healer/detector/gossip"
 	"healer/events"
+	"healer/internal/data/sequences"
 	"healer/internal/primary"
 	"healer/internal/primary/election"
-	"healer/planner"
 )
 
 // role answers load balancers, and does what the election asks of this agent's node.
@@ -27,11 +27,20 @@ type role struct {
 	control  *control.Store
 	reporter *reporter
 	member   *primary.Member
-	// gossip and writable are set by connect.
+	guard    *guard
+	passes   *passes
+	// These are set by connect. jobs returns those of the agent's present work.
 	gossip   *gossip.Gossip
 	writable *writable
+	order    *order
+	jobs     func() *jobs
 
 	balancers primary.Balancers
+	sequences *sequences.Follower
+	checks    selfChecks
+	// refusing is as in refusal. servedAt is when a primary was last seen to serve, or else when the agent started.
+	refusing atomic.Pointer[string]
+	servedAt atomic.Pointer[time.Time]
 	// due makes lead look anew, and moving is taken for a handover.
 	due, moving chan struct{}
 	// forcedAt is when an operator last let this node serve as it is; nil if never.
@@ -46,8 +55,11 @@ func (e *env) lease() time.Duration {
 	return max(e.cfg.Detection.EvidenceTTL, e.cfg.Detection.SilentAfter)
 }
 
-// succession has all nodes in the order in which they get the role.
-func (r *role) succession() []string {
+// followed reports whether clients depend on the role. Otherwise it is only elected, and changes nothing on the servers.
+func (r *role) followed() bool { return r.onlyPrimaryWrites() || r.balancers.Follow(time.Now()) }
+
+// line has all nodes in the order in which they get the role.
+func (r *role) line() []string {
 	order := slices.Clone(r.cfg.Primary.Prefer)
 	for _, n := range r.cfg.Nodes {
 		if !slices.Contains(order, n.Name) {
@@ -66,14 +78,17 @@ func (a *Agent) openRole(context.Context, Options) error {
 		saved = election.Memory{}
 	}
 	r := &role{
-		env: a.env, control: a.control, reporter: a.reporter,
-		due: make(chan struct{}, 1), moving: make(chan struct{}, 1),
+		env: a.env, control: a.control, reporter: a.reporter, passes: a.passes,
+		sequences: sequences.NewFollower(a.node, a.servers, a.onlyPrimaryWrites()),
+		due:       make(chan struct{}, 1), moving: make(chan struct{}, 1),
 	}
 	r.announced.Store(&saved.Served)
+	r.servedAt.Store(new(time.Now()))
+	r.guard = newGuard(r, saved)
 	r.member = primary.NewMember(primary.Options{
-		Rules:    election.Rules{Self: a.node, Nodes: r.succession(), Witnesses: a.cfg.WitnessNames(), Lease: r.lease(), Grace: d.StartupGrace},
+		Rules:    election.Rules{Self: a.node, Nodes: r.line(), Witnesses: a.cfg.WitnessNames(), Lease: r.lease(), Grace: d.StartupGrace},
 		Interval: d.ProbeInterval, Saved: saved, Save: func(m election.Memory) error { return writeJSON(path, m) },
-		Sense: r.sense, Send: func() { r.gossip.SendBallot() }, Refuses: r.refuses, Log: a.log,
+		Sense: r.sense, Send: func() { r.gossip.SendBallot() }, Refuses: r.refuses, Stopped: r.stopped, Log: a.log,
 	})
 	a.role = r
 	return nil
@@ -81,21 +96,27 @@ func (a *Agent) openRole(context.Context, Options) error {
 
 // connectRole connects it with the parts that were opened since.
 func (a *Agent) connectRole(context.Context, Options) error {
-	a.role.gossip = a.gossip
-	observing := func() *observer { return a.working.Load().jobs.observer }
-	a.role.writable = newWritable(a.env, observing, a.dir.file("caught-up.json"), a.role.member.Wake)
+	r := a.role
+	r.gossip, r.jobs = a.gossip, func() *jobs { return a.working.Load().jobs }
+	observing := func() *observer { return r.jobs().observer }
+	r.writable = newWritable(a.env, observing, a.dir.file("caught-up.json"), r.member.Wake)
+	r.order = &order{env: a.env, observer: observing, passes: a.passes, due: make(chan struct{}, 1)}
 	return nil
 }
 
 // startRole starts its loops. They outlive ctx, because an agent that is stopped hands the role over first.
 func (a *Agent) startRole(ctx context.Context, _ Options) error {
 	r := a.role
-	loops := make([]task, 3)
-	ctx = context.WithoutCancel(ctx)
-	loops[0].start(ctx, r.member.Run)
+	all := []func(context.Context){r.member.Run}
 	if !a.witness {
-		loops[1].start(ctx, r.writable.follow)
-		loops[2].start(ctx, r.lead)
+		all = append(all, r.writable.follow, r.lead, r.guard.run, r.order.run, r.followSequences, r.watchRefusals)
+	}
+	if !a.witness && !a.onlyPrimaryWrites() {
+		all = append(all, r.releaseServer)
+	}
+	loops := make([]task, len(all))
+	for i, loop := range all {
+		loops[i].start(context.WithoutCancel(ctx), loop)
 	}
 	a.onClose("role", func(ctx context.Context) error {
 		r.leave(ctx)
@@ -112,18 +133,37 @@ func (r *role) maintained() bool {
 	return on
 }
 
-// whyNotWritable is empty if the node takes writes. A primary's maintenance begins when it has handed the role over.
-func (r *role) whyNotWritable(s primary.Sight, v election.View) string {
-	if v.Win == 0 && r.maintained() {
+// whyLeave returns why the node should not have clients although it is in the mesh; empty if it may.
+func (r *role) whyLeave() string {
+	if r.maintained() {
 		return "it is under maintenance"
 	}
-	return r.writable.whyNot(s)
+	return r.refusal()
+}
+
+// mustResign reports whether the holder of the role has to give it up. A server that refuses writes keeps it while no other
+// node could take it, so that its clients can still read.
+func (r *role) mustResign() bool { return r.maintained() || r.refusal() != "" && r.successor("") != "" }
+
+// whyNotWritable is empty if the node takes writes. A primary that has to leave does so when it has handed the role over.
+func (r *role) whyNotWritable(s primary.Sight, v election.View) string {
+	if v.Win != 0 {
+		return r.writable.whyNot(s)
+	}
+	why := cmp.Or(r.whyLeave(), r.writable.whyNot(s))
+	if why == "" && !r.forced() {
+		why = primary.Unsettled(r.writable.observer().view.observation(), r.node)
+	}
+	return why
 }
 
 func (r *role) sense() (election.Senses, []string) {
 	s, v := r.writable.sight(), r.member.View()
-	if v.Win != 0 && r.maintained() {
+	if v.Win != 0 && r.mustResign() {
 		r.lookAgain()
+	}
+	if v.Stage == election.Serving {
+		r.servedAt.Store(new(time.Now()))
 	}
 	senses := election.Senses{Fit: !r.stopping.Load() && r.whyNotWritable(s, v) == "", Down: s.Down()}
 	if r.cfg.Primary.WaitForLease {
@@ -136,12 +176,23 @@ func (r *role) refuses(ctx context.Context, node string) bool {
 	return errors.Is(r.gossip.Tell(ctx, node, nil), detector.ErrAgentGone)
 }
 
-func (r *role) lookAgain() {
-	select {
-	case r.due <- struct{}{}:
-	default:
+// stopped reports whether a member's agent is certain not to run. A firewall may refuse connections too, so no agent that
+// this one does not hear may be watching that member's server, or the own one in the case of a witness.
+func (r *role) stopped(ctx context.Context, member string) bool {
+	if r.cfg.Primary.WaitForLease || !r.refuses(ctx, member) {
+		return false
 	}
+	if _, isNode := r.cfg.Node(member); !isNode {
+		member = r.node
+	}
+	watching, err := r.server(member).Agents(ctx)
+	return err == nil && watching <= len(r.writable.sight().Agents)
 }
+
+func (r *role) lookAgain() { signal(r.due) }
+
+// Said takes what a load balancer has said with its check.
+func (r *role) Said(by string, elsewhere bool) { r.balancers.Said(by, elsewhere) }
 
 // Check answers /writable and /primary: why the node is not for the clients of a load balancer, or empty.
 func (r *role) Check(by string, asPrimary bool, maxLag *uint64) string {
@@ -163,8 +214,12 @@ func (r *role) Check(by string, asPrimary bool, maxLag *uint64) string {
 		why = "there is no primary: " + why
 	case v.Node != r.node:
 		why = "the primary is " + v.Node
+	case !r.guard.ready(v.Win):
+		why = "there is no primary: " + r.node + " is being made writable"
 	}
-	r.balancers.Told(by, why == "", time.Now())
+	if by != "" {
+		r.balancers.Told(by, why == "", time.Now())
+	}
 	return why
 }
 
@@ -196,8 +251,10 @@ func (r *role) status() *api.Primary {
 	p := &api.Primary{Term: v.Served.Number, Candidates: v.Fit, NotWritable: r.whyNotWritable(r.writable.sight(), v)}
 	if v.Stage == election.Serving {
 		p.Node = v.Node
-	} else {
-		p.Why, p.Remedy = r.vacancy(v)
+		return p
+	}
+	if p.Why, p.Remedy = r.vacancy(v); r.followed() {
+		p.Vacant = api.Duration(max(time.Since(*r.servedAt.Load()).Round(time.Millisecond), time.Millisecond))
 	}
 	return p
 }
@@ -207,7 +264,7 @@ func (r *role) lead(ctx context.Context) {
 	var succeeding, leaving task
 	defer succeeding.stop()
 	defer leaving.stop()
-	for win := uint64(0); ; {
+	for win, forced := uint64(0), uint64(0); ; {
 		changed, v := r.member.Changed(), r.member.View()
 		if v.Win != win {
 			succeeding.stop()
@@ -218,14 +275,11 @@ func (r *role) lead(ctx context.Context) {
 		r.announce(v)
 		switch {
 		case v.Win == 0:
-		case r.maintained() && !leaving.running():
-			leaving.start(ctx, func(ctx context.Context) { r.resign(ctx, "it is under maintenance") })
-		case r.forced() && len(v.Owed) > 0:
-			succeeding.stop()
-			r.member.Do(func(e *election.Election) {
-				e.Serve(v.Win)
-				e.Settle(v.Win)
-			})
+		case r.mustResign() && !leaving.running():
+			leaving.start(ctx, func(ctx context.Context) { r.resign(ctx, r.whyLeave()) })
+		case r.forced() && len(v.Owed) > 0 && forced != v.Win:
+			forced = v.Win
+			succeeding.start(ctx, func(ctx context.Context) { r.succeedAsItIs(ctx, v) })
 		}
 		select {
 		case <-ctx.Done():
@@ -239,6 +293,9 @@ func (r *role) lead(ctx context.Context) {
 // announce publishes that this node has become the primary.
 func (r *role) announce(v election.View) {
 	was := r.announced.Swap(&v.Served)
+	if *was != v.Served && r.followed() {
+		r.passes.soon() // the new primary may have marked this node
+	}
 	if v.Served.Node != r.node || was.Node == r.node {
 		return
 	}
@@ -246,62 +303,4 @@ func (r *role) announce(v election.View) {
 	r.reporter.report(
 		events.Fact{Cluster: r.cfg.Cluster, Kind: events.PrimaryChanged, Node: r.node, Detail: []string{strconv.FormatUint(v.Served.Number, 10)}},
 		events.NewPrimary{Node: r.node, Previous: was.Node, Term: v.Served.Number, Forced: r.forced()})
-}
-
-// succeed lets the elected node serve once it has the transactions of its predecessors, unless a better one
-// turns up meanwhile.
-func (r *role) succeed(ctx context.Context, v election.View) {
-	began := time.Now()
-	_, err := r.writable.await(ctx, func(planner.World) []string { return v.Owed }, func(w planner.World, why string) {
-		r.member.Do(func(e *election.Election) { e.Explain(v.Win, why) })
-		if other := r.better(w, v.Owed, time.Since(began)); other != "" {
-			r.log.Info("the role of the primary goes to a node that is further", "node", other, "why", why)
-			r.member.Do(func(e *election.Election) { e.Yield(other, time.Now()) })
-		}
-	})
-	if err != nil {
-		return
-	}
-	r.member.Do(func(e *election.Election) { e.Serve(v.Win) })
-	r.log.Info("this node has caught up with earlier primaries", "nodes", strings.Join(v.Owed, ","), "took", time.Since(began))
-	for served := time.Now(); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-r.writable.observer().view.newer():
-		}
-		if r.spread(v.Owed, served) {
-			r.member.Do(func(e *election.Election) { e.Settle(v.Win) })
-			return
-		}
-	}
-}
-
-// better returns a node that is further with the origins than this one, and should have the role instead; empty if
-// none should. One that could serve at once after a loss gets it at once, unless the file prefers this one.
-func (r *role) better(w planner.World, origins []string, waited time.Duration) string {
-	other := primary.Ahead(w, r.node, origins, r.member.View().Fit)
-	if other == "" || waited >= 2*r.lease() {
-		return other
-	}
-	ready := primary.Lacks(w, other, origins)
-	if ready.Why != "" || len(ready.Live) > 0 || slices.Contains(origins, other) || slices.Contains(r.cfg.Primary.Prefer, r.node) {
-		return ""
-	}
-	return other
-}
-
-// spread reports whether every live node has what the origins had written by that time. One that is not
-// live has to catch up before it is writable again.
-func (r *role) spread(origins []string, by time.Time) bool {
-	o := r.writable.observer()
-	w := o.last()
-	return !slices.ContainsFunc(r.peers(), func(peer string) bool {
-		lack := primary.Lacks(w, peer, slices.DeleteFunc(slices.Clone(origins), func(n string) bool { return n == peer }))
-		late := slices.ContainsFunc(lack.Live, func(origin string) bool {
-			lag, known := o.lags.of(origin, peer)
-			return !known || o.view.observedAt().Add(-lag).Before(by.Add(activePause))
-		})
-		return w.State(peer) != planner.StateFailed && (lack.Why != "" || late)
-	})
 }

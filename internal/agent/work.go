@@ -47,8 +47,6 @@ type served struct {
 	*role
 }
 
-func (s served) jobs() *jobs { return s.agent.working.Load().jobs }
-
 // Status implements api.Source.
 func (s served) Status(ctx context.Context) api.Status {
 	return s.agent.working.Load().status.Status(ctx)

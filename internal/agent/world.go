@@ -8,6 +8,7 @@ import (
 
 	"healer/config"
 	"healer/detector"
+	"healer/internal/primary"
 	"healer/planner"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -28,6 +29,16 @@ func (o *observer) world(obs topology.Observation) planner.World {
 
 // last is the world of the last observation.
 func (o *observer) last() planner.World { return o.world(o.view.observation()) }
+
+// readNow is the world of a new reading, which does not wait for the nodes that have not answered their probes.
+func (o *observer) readNow(ctx context.Context) planner.World {
+	return o.world(o.engine.ObserveAll(ctx, o.sight().Unanswered()...))
+}
+
+// sight is what the detector says now.
+func (o *observer) sight() primary.Sight {
+	return primary.Sight{Self: o.node, Verdicts: o.detector.Verdicts(), Agents: o.detector.Agents(), Witnesses: o.cfg.WitnessNames(), Patience: o.lease()}
+}
 
 // healers are the live agents that may act: those of nodes.
 func (o *observer) healers() []string {

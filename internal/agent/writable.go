@@ -46,10 +46,7 @@ func newWritable(e *env, o func() *observer, file string, changed func()) *writa
 	return &writable{env: e, observer: o, file: file, changed: changed, again: make(chan struct{}, 1), outside: "the mesh has not been observed yet"}
 }
 
-func (wr *writable) sight() primary.Sight {
-	d := wr.observer().detector
-	return primary.Sight{Self: wr.node, Verdicts: d.Verdicts(), Agents: d.Agents(), Witnesses: wr.cfg.WitnessNames(), Patience: wr.lease()}
-}
+func (wr *writable) sight() primary.Sight { return wr.observer().sight() }
 
 // whyNot returns why the node takes no writes, maintenance aside; empty if it does.
 func (wr *writable) whyNot(s primary.Sight) string {
@@ -65,10 +62,7 @@ func (wr *writable) whyNot(s primary.Sight) string {
 	if !s.Server().Known() {
 		return "its agent cannot log in to the server"
 	}
-	select {
-	case wr.again <- struct{}{}:
-	default:
-	}
+	signal(wr.again)
 	return cmp.Or(wr.behind, "it is catching up")
 }
 
@@ -146,7 +140,7 @@ func (wr *writable) catchUp(ctx context.Context, server topology.Identity) {
 	}
 	for last := time.Duration(1<<63 - 1); ; {
 		began := time.Now()
-		w, err := wr.await(ctx, wr.providers, waiting)
+		w, err := wr.await(ctx, catchUpGoal{origins: wr.providers, waiting: waiting})
 		if err != nil {
 			return
 		}

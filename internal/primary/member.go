@@ -26,6 +26,8 @@ type Options struct {
 	Send func()
 	// Refuses reports whether the node's host refuses a connection to its agent.
 	Refuses func(ctx context.Context, node string) bool
+	// Stopped reports whether it is certain that a member has no running agent; nil if that is never known.
+	Stopped func(ctx context.Context, member string) bool
 	Log     *slog.Logger
 }
 
@@ -135,6 +137,9 @@ func (m *Member) Run(ctx context.Context) {
 		for _, node := range doubted {
 			calls.Go(func() { m.call(ctx, node) })
 		}
+		for _, member := range m.silent() {
+			calls.Go(func() { m.renew(ctx, member) })
+		}
 		next.Reset(min(patience, beat.Until(time.Now(), m.opts.Interval)))
 	}
 }
@@ -197,5 +202,30 @@ func (m *Member) call(ctx context.Context, node string) {
 	m.mu.Unlock()
 	if gone {
 		m.Wake()
+	}
+}
+
+// silent returns the members whose votes are to be renewed without them, unless that is under way.
+func (m *Member) silent() (members []string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, member := range m.election.Silent(time.Now()) {
+		if m.opts.Stopped != nil && !m.calling[member] {
+			m.calling[member], members = true, append(members, member)
+		}
+	}
+	return members
+}
+
+// renew keeps the vote of a member whose agent has stopped.
+func (m *Member) renew(ctx context.Context, member string) {
+	began := time.Now()
+	limited, cancel := context.WithTimeout(ctx, m.opts.Rules.Lease)
+	defer cancel()
+	stopped := m.opts.Stopped(limited, member)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if delete(m.calling, member); stopped {
+		m.election.Stopped(member, began, time.Now())
 	}
 }

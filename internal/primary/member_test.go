@@ -33,9 +33,10 @@ type cluster struct {
 }
 
 type agent struct {
-	port   *sim.Port
-	member *primary.Member
-	stop   func()
+	port     *sim.Port
+	member   *primary.Member
+	detector *detector.Detector
+	stop     func()
 }
 
 func newCluster(t *testing.T, seed uint64, loss float64, old ...string) *cluster {
@@ -111,7 +112,7 @@ func (c *cluster) start(name string) {
 		running.Wait()
 		go func() { _ = d.Stop(context.Background()) }()
 	}
-	c.live[name] = a
+	a.detector, c.live[name] = d, a
 }
 
 // kill ends the agent without a word; its host then refuses connections.
@@ -306,4 +307,31 @@ func TestElectionAtRestSendsNothing(t *testing.T) {
 func TestAgentsWithoutTheElectionDoNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { settled(t, 0, "n3") })
 	synctest.Test(t, func(t *testing.T) { newCluster(t, 1, 0, "n2", "n3").stays(15*time.Second, "") })
+}
+
+// TestPrimaryThatHearsNothingIsJudgedLost: its own agent still reports that its server answers.
+func TestPrimaryThatHearsNothingIsJudgedLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := settled(t, 0)
+		for _, other := range c.names[1:] {
+			c.net.SeverOneWay(sim.Address(other), sim.Address("n1"), true)
+			c.world.Sever(other, "n1", true)
+			c.world.Sever("n1", other, true)
+		}
+		c.expect(3*lease, "n2")
+		c.stays(2*lease, "n2")
+		if v := c.live["n2"].detector.Verdicts()[0]; v.Life != detector.LifeFailed {
+			t.Errorf("n1 is %s: %s", v.Life, v.Reason)
+		}
+	})
+}
+
+func TestElectionWithoutUDP(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1)
+		c.expect(15*time.Second, "n1")
+		c.stays(10*time.Second, "n1")
+		c.world.Kill("n1")
+		c.expect(time.Second, "n2")
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"healer/internal/primary/term"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -104,7 +105,7 @@ func (e *Engine) HandBack(ctx context.Context, node string, sub topology.Subscri
 	}
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
 		m, marked, err := lockTakeover(ctx, tx, s, sub.ID)
-		if err != nil || !marked {
+		if err != nil || !marked || term.Holds(sub) != (m.Cause == term.Held) { // a hold and the healing of a link end only their own
 			return err
 		}
 		if err := postgres.DropMark(ctx, tx, m.Name(s.Database())); err != nil {
@@ -125,11 +126,12 @@ func lockTakeover(ctx context.Context, tx postgres.Tx, s *postgres.Server, id ui
 }
 
 // abandonTakeover makes way for a fence. Nobody knows any more which rows the unfinished work has left
-// different, so all are compared when the provider is back. Those of a relay are known.
+// different, so all are compared when the provider is back. Those of a relay are known, and a hold has changed none.
 func abandonTakeover(ctx context.Context, tx postgres.Tx, s *postgres.Server, sub topology.Subscription, m mark.Takeover) (err error) {
-	if m.Via != "" {
+	switch {
+	case m.Via != "":
 		err = yieldRelay(ctx, tx, s, sub, m)
-	} else {
+	case m.Cause != term.Held:
 		err = markPending(ctx, tx, s, m.Provider, m.Provider)
 	}
 	if err != nil {

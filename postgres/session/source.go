@@ -207,7 +207,7 @@ func refusal(p conninfo.Params, err error) error {
 type Options struct {
 	// Dial connects to one address.
 	Dial Dial
-	// Set are settings that override Settings.
+	// Set are settings that override Settings. One with an empty value is left as the server has it.
 	Set map[string]string
 	// Path makes RESET search_path return to the database's own search path. Until then
 	// the path is pg_catalog in this session too.
@@ -226,6 +226,7 @@ func (s *Source) Config(ctx context.Context, o Options) *pgconn.Config {
 	begin := Settings()
 	maps.Copy(begin, cfg.RuntimeParams)
 	maps.Copy(begin, o.Set)
+	maps.DeleteFunc(begin, func(_, value string) bool { return value == "" })
 	if o.Path {
 		delete(begin, "search_path")
 	}

@@ -14,6 +14,7 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
+	"healer/internal/primary/access"
 	"healer/topology"
 )
 
@@ -41,8 +42,8 @@ func Command(check config.DSNCheck) *cobra.Command {
 Remove from every server what Healer has made there, and nothing else: its recovery,
 clone and history slots, its publications, its marks and origins. Subscriptions that
 Healer disabled are enabled again, after the checks with which agents take a node back.
-Replication goes on. Slots and subscriptions that "healer node rebuild" made belong to the
-mesh and stay.
+Replication goes on, and servers that "writers: primary" made read-only are writable again.
+Slots and subscriptions that "healer node rebuild" made belong to the mesh and stay.
 
 It refuses, with the reason and the remedy, while agents run (they would make it all
 again), while a node does not answer or the others are fenced off from it, and while a
@@ -154,6 +155,10 @@ func (m *observed) remove(ctx context.Context, t thing) error {
 	switch t.Kind {
 	case kindFence:
 		return m.Engine.Unfence(ctx, t.Node, t.fence)
+	case kindHold:
+		return m.Engine.HandBack(ctx, t.Node, t.held)
+	case kindSetting:
+		return access.Release(ctx, m.Servers[t.Node])
 	case kindSlot:
 		return m.Engine.DropSlot(ctx, t.Node, t.Name)
 	case kindPublication:
@@ -176,7 +181,7 @@ func (w *work) write(out io.Writer) error {
 	verb := map[bool]string{true: "removed", false: "to be removed"}[w.Done]
 	for _, t := range w.Removed {
 		switch {
-		case t.Kind != kindFence:
+		case t.Kind != kindFence && t.Kind != kindHold:
 			fmt.Fprintf(&b, "%s  %s: %s %s\n", verb, t.Node, t.Kind, t.Name)
 		case w.Done:
 			fmt.Fprintf(&b, "enabled  %s: subscription %s %s\n", t.Node, t.Name, t.Why)

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"healer/internal/command/reach"
+	"healer/internal/primary/access"
+	"healer/internal/primary/term"
 	"healer/internal/workflow"
 	"healer/planner"
 	"healer/postgres"
@@ -17,6 +19,8 @@ import (
 // removed that it may need.
 const (
 	kindFence       = "fence"
+	kindHold        = "hold"
+	kindSetting     = "setting"
 	kindSlot        = "slot"
 	kindPublication = "publication"
 	kindMark        = "mark"
@@ -33,6 +37,7 @@ type thing struct {
 	ByHand string `json:"by_hand,omitempty"`
 
 	fence topology.Fence
+	held  topology.Subscription
 	about string
 }
 
@@ -80,7 +85,7 @@ func (m *observed) plan(ctx context.Context, w *work, force bool) error {
 	if force {
 		no = w.leave(no)
 	}
-	order := []string{kindFence, kindSlot, kindPublication, kindMark}
+	order := []string{kindFence, kindHold, kindSetting, kindSlot, kindPublication, kindMark}
 	slices.SortStableFunc(w.Removed, func(a, b thing) int { return slices.Index(order, a.Kind) - slices.Index(order, b.Kind) })
 	return refusals(no)
 }
@@ -125,7 +130,7 @@ func (m *observed) busy(n topology.NodeState) (no []obstacle) {
 			"%s: a recovery of %s is under way", n.Name, origin)})
 	}
 	for _, sub := range n.Subscriptions {
-		if sub.TakenOver() {
+		if sub.TakenOver() && !term.Holds(sub) {
 			no = append(no, obstacle{Fault: refuse("recovery_running", n.Name, "finish that first: healer link heal --dry-run",
 				"%s: subscription %s is disabled while its link is healed", n.Name, sub.Name)})
 		}
@@ -133,14 +138,28 @@ func (m *observed) busy(n topology.NodeState) (no []obstacle) {
 	return no
 }
 
+// blocks are what keeps a node from replicating, or its clients from writing.
+func (m *observed) blocks(ctx context.Context, n topology.NodeState) (found []thing, _ error) {
+	for _, f := range n.Fences {
+		found = append(found, thing{Node: n.Name, Kind: kindFence, Name: f.Subscription, fence: f, Why: "reads from " + f.Origin + " again"})
+	}
+	for _, sub := range n.Subscriptions {
+		if term.Holds(sub) {
+			found = append(found, thing{Node: n.Name, Kind: kindHold, Name: sub.Name, held: sub, Why: "reads from " + sub.Provider + " again"})
+		}
+	}
+	switched, err := access.Switched(ctx, m.Servers[n.Name])
+	if switched {
+		found = append(found, thing{Node: n.Name, Kind: kindSetting, Name: "default_transaction_read_only", Why: "clients can write there again"})
+	}
+	return found, err
+}
+
 // things are Healer's objects on a node. A slot that a subscription reads from belongs to the mesh,
 // whoever has made it.
 func (m *observed) things(ctx context.Context, n topology.NodeState) (found, left []thing, err error) {
-	for _, f := range n.Fences {
-		found = append(found, thing{
-			Node: n.Name, Kind: kindFence, Name: f.Subscription, fence: f,
-			Why: "reads from " + f.Origin + " again",
-		})
+	if found, err = m.blocks(ctx, n); err != nil {
+		return nil, nil, err
 	}
 	for _, s := range n.Slots {
 		switch s.Kind {

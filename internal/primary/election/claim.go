@@ -12,11 +12,11 @@ type claim struct {
 	began time.Time
 	after time.Duration
 	votes map[string]counted
-	// win, owed and why are as in View. ready is set once the caller lets it serve.
-	win   uint64
-	owed  []string
-	why   string
-	ready bool
+	// win, owed, handed and why are as in View. ready is set once the caller lets it serve.
+	win           uint64
+	owed          []string
+	why           string
+	handed, ready bool
 }
 
 // counted is a vote, with the term that its member had saved.
@@ -136,7 +136,7 @@ func (e *Election) tally(now time.Time) {
 		c.count(e.rules.Self, *v, e.saved.Term)
 	}
 	if c.stage == Claiming && now.Before(e.heldUntil()) {
-		e.win()
+		e.win(now)
 	}
 	if c.stage == Elected && c.ready && !e.withdrawn && e.termKnown() && e.saved.Term == e.memory.Term {
 		c.stage, c.why, e.memory.Served = Serving, "", e.memory.Term
@@ -147,7 +147,7 @@ func (e *Election) tally(now time.Time) {
 }
 
 // win begins the node's time in the role. If no other has had it in between, its term goes on.
-func (e *Election) win() {
+func (e *Election) win(now time.Time) {
 	c, self := &e.claim, e.rules.Self
 	owed := []string{e.memory.Term.Node}
 	for _, v := range c.votes {
@@ -155,6 +155,8 @@ func (e *Election) win() {
 	}
 	c.owed = slices.DeleteFunc(others(self, owed...), func(n string) bool { return !slices.Contains(e.rules.Nodes, n) })
 	c.stage, c.win, c.ready, c.why = Elected, c.win+1, len(c.owed) == 0, ""
+	last := e.heard[e.memory.Served.Node]
+	c.handed = e.fresh(last, now) && last.Successor == self
 	if e.memory.Term.Node != self {
 		e.memory.Term = Term{Number: e.memory.Term.Number + 1, Node: self}
 	}

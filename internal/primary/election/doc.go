@@ -9,7 +9,8 @@
 // has sent that claim, and only for four fifths of the lease. So the one assumption about time is that no
 // member's monotonic clock runs a quarter faster than another's. Wall clocks may differ freely.
 //
-// A promise ends early when the node drops its claim, or when the caller reports that its agent is Gone.
+// A promise ends early when the node drops its claim, or when the caller reports that its agent is Gone. It is renewed
+// without a message while the member's agent is found Stopped, so that dead agents alone do not take the role away.
 //
 // Members also remember whom they have voted for. Any two majorities share a member, so a winner learns of
 // every node that may have taken writes as the primary, and is told to catch up with them first.

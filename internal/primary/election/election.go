@@ -32,6 +32,8 @@ type Election struct {
 	// stamp is that of the last ballot. last is the latest time that was given.
 	stamp         Stamp
 	started, last time.Time
+	// listening is the time of the first Step.
+	listening time.Time
 	// memory is what has to be saved, saved what is.
 	memory, saved Memory
 	heard         map[string]heard
@@ -145,11 +147,12 @@ func (e *Election) fresh(h heard, now time.Time) bool {
 	return !h.at.IsZero() && now.Sub(h.at) < e.rules.Lease
 }
 
-// Step decides. After it the caller saves what is Unsaved, before it steps again.
+// Step decides. It is first called when the agent accepts connections. After it the caller saves what is Unsaved, before it steps again.
 func (e *Election) Step(s Senses, now time.Time) {
 	e.advance(now)
+	e.listen(now)
 	e.senses = s
-	e.memory.Complete = e.memory.Complete || now.Sub(e.started) >= e.rules.Lease
+	e.memory.Complete = e.memory.Complete || now.Sub(e.listening) >= e.rules.Lease
 	e.stand(now)
 	e.vote(now)
 	e.tally(now)
@@ -236,6 +239,8 @@ type View struct {
 	// transactions it must have before it serves.
 	Win  uint64
 	Owed []string
+	// Handed is set if its predecessor has given it the role, and so has seen its own clients off.
+	Handed bool
 }
 
 // View returns it as of now. Stage is Serving, with this member's name, only while it may say so to clients.
@@ -249,6 +254,7 @@ func (e *Election) View(now time.Time) View {
 	}
 	if c := e.claim; c.stage >= Elected {
 		v.Node, v.Stage, v.Why, v.Win, v.Owed = e.rules.Self, c.stage, c.why, c.win, c.owed
+		v.Handed = c.handed
 		return v
 	}
 	name, h := e.holder(now)
@@ -266,11 +272,11 @@ func (e *Election) holder(now time.Time) (name string, h heard) {
 	return name, h
 }
 
-// voters counts this member, and those that it has heard lately.
+// voters counts this member, those that it has heard lately, and those that have Stopped with a vote for it.
 func (e *Election) voters(now time.Time) int {
 	n := 1
-	for _, h := range e.heard {
-		if e.fresh(h, now) {
+	for name, h := range e.heard {
+		if v, voted := e.claim.votes[name]; e.fresh(h, now) || voted && e.counts(v, now) {
 			n++
 		}
 	}

@@ -111,6 +111,11 @@ func (w *world) step(m *member) {
 		m.disk = memory
 		m.Saved(memory)
 	}
+	for _, name := range m.Silent(now) {
+		if w.member(name).Election == nil && !w.cut[[2]string{m.name, name}] && !w.cut[[2]string{name, m.name}] {
+			m.Stopped(name, now, now)
+		}
+	}
 	switch v := m.View(now); {
 	case v.Win == 0:
 	case v.Stage == election.Elected && w.rand.IntN(4) == 0:
@@ -218,6 +223,12 @@ func (w *world) harm(forget bool) {
 		w.start(m)
 	case kind <= 8:
 		w.start(m)
+	case kind == 9 && w.rand.IntN(2) == 0:
+		for _, o := range w.members {
+			if o != m {
+				o.Election = nil
+			}
+		}
 	case kind == 9:
 		m.Yield(other.name, w.clock(m))
 	case kind == 10:
@@ -248,7 +259,7 @@ func TestNeverTwoPrimaries(t *testing.T) {
 			}[seed%5]
 			w := newWorld(t, seed, shape[0], shape[1])
 			w.loss, w.late = 0.3*w.rand.Float64(), 0.1*w.rand.Float64()
-			for range 60 {
+			for range 70 {
 				w.harm(seed%3 == 0)
 				w.pass(time.Duration(w.rand.ExpFloat64() * float64(lease) / 2))
 			}
@@ -334,7 +345,9 @@ func TestHandoverNeedsNoLease(t *testing.T) {
 	m.Yield("n1", w.clock(m))
 	w.expect(2*every, "n1")
 	w.stays(2*tick, "n1")
-	m = w.member("n1")
+	if m = w.member("n1"); !m.View(w.clock(m)).Handed {
+		t.Error("n1 does not know that it was handed the role")
+	}
 	m.Yield("n2", w.clock(m))
 	w.expect(2*every, "n2")
 	w.stays(3*lease, "n2")
@@ -367,4 +380,33 @@ func TestTwoNodesNeedEachOther(t *testing.T) {
 	w.pass(tick)
 	w.gone(w.member("n1"))
 	w.stays(8*lease, "")
+}
+
+func TestPrimaryOutlivesTheOtherAgents(t *testing.T) {
+	w := three(t)
+	n1, n3 := w.member("n1"), w.member("n3")
+	n1.Election, n3.Election = nil, nil
+	w.stays(8*lease, "n2")
+	w.start(n1)
+	w.stays(2*lease, "n2")
+	n1.Election = nil
+	w.stays(2*lease, "n2")
+
+	// They start behind a partition, and keep their promises until it has let go.
+	for _, m := range []*member{n1, n3} {
+		w.cut[[2]string{m.name, "n2"}], w.cut[[2]string{"n2", m.name}] = true, true
+		w.start(m)
+	}
+	w.expect(lease, "")
+	w.expect(w.rules.Grace+lease, "n3")
+}
+
+// TestPromiseIsKeptFromWhenTheAgentListens: until then the primary finds it stopped.
+func TestPromiseIsKeptFromWhenTheAgentListens(t *testing.T) {
+	began := time.Unix(1000, 0)
+	e := election.New(election.Rules{Self: "n1", Nodes: []string{"n1", "n2", "n3"}, Lease: lease}, election.Memory{For: "n2", Lease: lease, Complete: true}, 1, began)
+	listens := began.Add(2 * lease)
+	if e.Step(election.Senses{}, listens); !e.Awaits("n2", listens.Add(lease-tick)) || e.Awaits("n2", listens.Add(lease)) {
+		t.Error("the promise does not last one lease from the first step")
+	}
 }

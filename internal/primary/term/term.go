@@ -17,6 +17,12 @@ const (
 	behindRows  = "^"
 )
 
+// Held is the cause in the mark of a link from a new primary that is disabled until its subscriber has applied the previous term.
+const Held topology.CauseKind = "earlier_term"
+
+// Holds reports whether the subscription is disabled for that.
+func Holds(sub topology.Subscription) bool { return sub.Takeover.Cause == Held }
+
 // Deposed is the mark of a primary that was lost, and has a successor. What it has committed after End is its tail:
 // clients have gone on without that.
 type Deposed struct {

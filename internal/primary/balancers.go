@@ -1,12 +1,9 @@
 package primary
 
 import (
-	"context"
 	"maps"
 	"sync"
 	"time"
-
-	"healer/postgres"
 )
 
 // Balancers keeps who asks for the primary, how often, and what they were told. Its zero value is ready, and it is
@@ -24,6 +21,8 @@ type checks struct {
 	pauses [2]time.Duration
 	// passed is how many have passed since it last took the node to be down, failed how many have failed in a row.
 	passed, failed int
+	// elsewhere is set if it has said with its last check that it sends clients to another node.
+	elsewhere bool
 }
 
 const (
@@ -62,6 +61,37 @@ func (b *Balancers) Told(who string, primary bool, now time.Time) {
 	b.askers[who] = c
 }
 
+// Said notes whether a balancer, with the check that was just Told, has another node up.
+func (b *Balancers) Said(who string, elsewhere bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if c, known := b.askers[who]; known {
+		c.elsewhere = elsewhere
+		b.askers[who] = c
+	}
+}
+
+// Elsewhere reports whether a balancer still sends clients to another node, as far as balancers say so.
+func (b *Balancers) Elsewhere(now time.Time) bool {
+	return b.some(func(c checks) bool { return c.elsewhere && now.Sub(c.last) < 2*max(c.pauses[0], usualPause) })
+}
+
+// Follow reports whether somebody keeps asking, as a person does not: then clients follow the role.
+func (b *Balancers) Follow(now time.Time) bool {
+	return b.some(func(c checks) bool { return c.pauses[1] > 0 && now.Sub(c.last) < forgetAfter })
+}
+
+func (b *Balancers) some(is func(checks) bool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, c := range b.askers {
+		if is(c) {
+			return true
+		}
+	}
+	return false
+}
+
 // Any reports whether somebody has asked lately.
 func (b *Balancers) Any(now time.Time) bool {
 	b.mu.Lock()
@@ -72,47 +102,16 @@ func (b *Balancers) Any(now time.Time) bool {
 // Misled reports whether a balancer still sends clients here. One that has asked only once or twice, or has
 // missed a check, is taken to be a person or gone.
 func (b *Balancers) Misled(now time.Time) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, c := range b.askers {
+	return b.some(func(c checks) bool {
 		next := 2 * min(c.pauses[0], c.pauses[1])
 		switch {
 		case next == 0 || c.passed == 0:
-			continue
+			return false
 		case c.failed > 0:
 			next = repeatWithin
 		case c.passed <= len(c.pauses):
 			next = max(next, usualPause)
 		}
-		if now.Sub(c.last) < next {
-			return true
-		}
-	}
-	return false
-}
-
-// Sessions is what a server's clients are doing.
-type Sessions struct {
-	// Now is the server's time.
-	Now time.Time `json:"now"`
-	// Writers are the process ids of transactions that began before the given time, and have written.
-	Writers []int `json:"writers"`
-	// Busy is set if a session is in a transaction, or has ended one within the last tenth of a second.
-	Busy bool `json:"busy"`
-}
-
-const sessionsSQL = `SELECT jsonb_build_object('now', clock_timestamp(),
-	'writers', jsonb_agg(pid ORDER BY pid) FILTER (WHERE backend_xid IS NOT NULL AND xact_start <= coalesce($1::timestamptz, now())),
-	'busy', coalesce(bool_or(state <> 'idle' OR state_change > now() - interval '100 ms'), false))
-FROM pg_stat_activity WHERE backend_type = 'client backend' AND datname = current_database()
-	AND NOT (usename = session_user AND (application_name LIKE 'healer%' OR application_name = current_setting('application_name')))`
-
-// ReadSessions reads them, without Healer's own. A zero time stands for now.
-func ReadSessions(ctx context.Context, s *postgres.Server, before time.Time) (out Sessions, err error) {
-	var limit *time.Time
-	if !before.IsZero() {
-		limit = &before
-	}
-	err = s.JSON(ctx, &out, sessionsSQL, limit)
-	return out, err
+		return now.Sub(c.last) < next
+	})
 }

@@ -1,0 +1,170 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"healer/config"
+	"healer/internal/primary/access"
+	"healer/internal/primary/election"
+	"healer/postgres"
+	"healer/topology"
+)
+
+const (
+	// reloadPoll is how often the primary's agent looks whether a reload has made its server read-only.
+	reloadPoll = 100 * time.Millisecond
+	// reloadPatience is how long its sessions then have for their next statement, before they are ended.
+	reloadPatience = time.Second
+)
+
+// guard keeps clients from writing on the agent's own server while it is not the primary. With writers: primary it makes the
+// server read-only then. In any case it ends their sessions when the role is lost, because the successor may not reach them.
+type guard struct {
+	*role
+	// opening is the win for which the server is made writable just before it serves, opened the last one for which that
+	// was tried.
+	opening, opened atomic.Uint64
+	// served is set while the server may have clients that came for the primary.
+	served atomic.Bool
+
+	mu sync.Mutex
+	// readOnly is nil unless only the primary writes. lapsed is since when the lease has run out; zero if it has not.
+	readOnly *access.Switch
+	lapsed   time.Time
+}
+
+func newGuard(r *role, saved election.Memory) *guard {
+	g := &guard{role: r}
+	if r.onlyPrimaryWrites() && !r.witness {
+		g.readOnly = r.server(r.node).Switch()
+	}
+	if saved.Served.Node == r.node { // an agent that restarts is likely to keep the role
+		g.lapsed = time.Now().Add(r.lease())
+	}
+	return g
+}
+
+func (e *env) onlyPrimaryWrites() bool { return e.cfg.Writers == config.WritersPrimary }
+
+func (e *env) server(node string) access.Server {
+	n, _ := e.cfg.Node(node)
+	return access.New(e.servers[node], n.DSN)
+}
+
+// run keeps the server in step with the role until ctx ends. It leaves it as it is then: a stopped agent closes no server.
+func (g *guard) run(ctx context.Context) {
+	if g.readOnly != nil {
+		defer g.readOnly.Close()
+	}
+	for {
+		changed, pause := g.member.Changed(), activePause
+		if g.apply(ctx) {
+			pause = reloadPoll
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// open makes the server writable for a node that is about to serve.
+func (g *guard) open(ctx context.Context, win uint64) {
+	g.opening.Store(win)
+	g.apply(ctx)
+}
+
+// close follows a withdrawal.
+func (g *guard) close(ctx context.Context) {
+	g.opening.Store(0)
+	g.apply(ctx)
+}
+
+// ready reports whether the server has been made writable for that win, if it has to be.
+func (g *guard) ready(win uint64) bool { return g.readOnly == nil || g.opened.Load() == win }
+
+// apply does what the role asks for now, and reports whether it should be called again soon.
+func (g *guard) apply(ctx context.Context) (soon bool) {
+	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
+	defer cancel()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch v := g.member.View(); {
+	case v.Win != 0 && (v.Stage == election.Serving || g.opening.Load() == v.Win):
+		patience := reloadPatience
+		if g.lapsed = (time.Time{}); !g.served.Swap(true) {
+			patience = 0 // its sessions came to read, and it must not start writable after a crash
+		}
+		g.set(func() error { return g.readOnly.Writable(ctx, patience) })
+		g.opened.Store(v.Win)
+		return g.readOnly != nil
+	case v.Node == "" && g.mayReturn():
+		return true
+	default:
+		g.set(func() error { return g.readOnly.ReadOnly(ctx) })
+		if v.Win == 0 && g.served.Load() && (!g.followed() || !g.endsSessions() || g.endSessions(ctx, g.node) == nil) {
+			g.served.Store(false)
+		}
+		return false
+	}
+}
+
+// mayReturn reports whether the lease has run out so recently that no other node can be elected yet. Clients need not
+// notice a lapse that short.
+func (g *guard) mayReturn() bool {
+	if g.lapsed.IsZero() && g.served.Load() {
+		g.lapsed = time.Now()
+	}
+	return time.Since(g.lapsed) < g.lease()/5
+}
+
+// set changes the server's setting, if there is one to keep. A server that is down is the detector's matter.
+func (g *guard) set(change func() error) {
+	if g.readOnly == nil {
+		return
+	}
+	var f topology.Finding
+	if err := change(); err != nil && topology.ClassOf(err) == topology.Permanent {
+		f = topology.Finding{
+			Code: "read_only_unset", Blocking: true, Remedy: "healer doctor names what is missing",
+			Detail: fmt.Sprintf("the agent of %s cannot make its server read-only or writable, as writers: primary asks: %v", g.node, err),
+		}
+	}
+	if g.checks.set("read-only", f) && f.Code != "" {
+		g.log.Error(f.Detail, "remedy", f.Remedy)
+	}
+}
+
+// endsSessions reports whether the file lets agents end the sessions of an old primary's clients.
+func (r *role) endsSessions() bool {
+	cfg := r.writable.observer().cfg
+	return r.onlyPrimaryWrites() || cfg.Profile == config.HandsOff && cfg.Mode == config.ModeAuto
+}
+
+// endSessions ends those of a node. It gives the ones that it may not end some time for their transactions.
+func (r *role) endSessions(ctx context.Context, node string) error {
+	limited, cancel := context.WithTimeout(ctx, r.cfg.Primary.Drain)
+	defer cancel()
+	spared, err := r.server(node).EndSessions(limited)
+	if err != nil || len(spared) == 0 {
+		return err
+	}
+	r.log.Warn("sessions on the old primary cannot be ended, and may go on writing there: they are a superuser's, or Healer's role lacks pg_signal_backend",
+		"node", node, "pids", spared)
+	for began := (time.Time{}); ; {
+		s, err := r.server(node).Sessions(limited, began)
+		if err != nil || !slices.ContainsFunc(s.Writers, func(pid int) bool { return slices.Contains(spared, pid) }) || postgres.Pause(limited, handoverPoll) != nil {
+			return ctx.Err()
+		}
+		if began.IsZero() {
+			began = s.Now
+		}
+	}
+}

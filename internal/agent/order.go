@@ -1,0 +1,112 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"healer/internal/parallel"
+	"healer/internal/primary"
+	"healer/internal/primary/term"
+	"healer/planner"
+	"healer/postgres"
+	"healer/topology"
+)
+
+const (
+	// holdWithin is how long a successor tries to hold a link. Its clients wait meanwhile.
+	holdWithin = 500 * time.Millisecond
+	// holdLimit is how long a link stays held while its subscriber applies nothing of any node.
+	holdLimit = 10 * time.Second
+)
+
+// order holds the links of nodes that are behind when a term begins, and lets them go on. Each agent does the latter, so
+// that no hold depends on the one that made it.
+type order struct {
+	*env
+	observer func() *observer
+	passes   *passes
+	// due makes run read the mesh without waiting for the reconcile loop.
+	due chan struct{}
+}
+
+func (o *order) hold(ctx context.Context, links []primary.Link) {
+	ctx, cancel := context.WithTimeout(ctx, holdWithin)
+	defer cancel()
+	_ = parallel.Each(links, func(_ int, l primary.Link) error {
+		_, err := o.engine.TakeOver(ctx, l.Node, l.Subscription, term.Held)
+		o.log.Info("a node that is behind the previous primary gets nothing of this one until it has caught up", "node", l.Node, "error", err)
+		return nil
+	})
+	signal(o.due)
+}
+
+// run follows the nodes that are behind, until ctx ends.
+func (o *order) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-o.due:
+			o.follow(ctx, o.observer().readNow(ctx))
+		case <-o.observer().view.newer():
+			if w := o.observer().last(); !primary.JudgeOrder(w, w).Idle() {
+				o.follow(ctx, w)
+			}
+		}
+	}
+}
+
+// follow reads the mesh again and again while a link is held.
+func (o *order) follow(ctx context.Context, before planner.World) {
+	defer o.passes.now()
+	moved := time.Now()
+	for began := moved; postgres.Pause(ctx, min(max(time.Since(began)/4, catchUpSoonest), activePause)) == nil; {
+		now := o.observer().readNow(ctx)
+		judged := primary.JudgeOrder(before, now)
+		if advanced(before.Observation, now.Observation, judged.Held) {
+			moved = time.Now()
+		}
+		if time.Since(moved) > holdLimit {
+			o.log.Warn("a node does not catch up with the previous primary: it goes on with the next, and is compared afterwards")
+			judged.Released, judged.Held = append(judged.Released, judged.Held...), nil
+		}
+		if o.carryOut(ctx, judged); len(judged.Held) == 0 {
+			return
+		}
+		before = now
+	}
+}
+
+// carryOut removes marks before it releases links: afterwards nothing can be proven any more. What fails is tried again.
+func (o *order) carryOut(ctx context.Context, judged primary.Order) {
+	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
+	defer cancel()
+	_ = parallel.Each(judged.Proven, func(_ int, m primary.Mark) error {
+		return o.engine.ForgetMark(ctx, m.On, m.Node, markName(o.servers[m.On], m))
+	})
+	if err := parallel.Each(judged.Released, func(_ int, l primary.Link) error { return o.engine.HandBack(ctx, l.Node, l.Subscription) }); err != nil {
+		o.log.Warn("cannot release a link that was held for an earlier primary: tried again", "error", err)
+	}
+}
+
+// advanced reports whether the subscriber of a held link has applied something between two readings.
+func advanced(before, now topology.Observation, held []primary.Link) bool {
+	for _, l := range held {
+		was, _ := before.Node(l.Node)
+		n, _ := now.Node(l.Node)
+		for _, sub := range n.Subscriptions {
+			if earlier, _ := was.From(sub.Provider); sub.Progress > earlier.Progress {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// signal wakes the reader of a channel with room for one value, unless it is woken already.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

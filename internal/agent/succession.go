@@ -1,0 +1,284 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"healer/internal/parallel"
+	"healer/internal/primary"
+	"healer/internal/primary/election"
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+const (
+	// nodeLimit is how long a successor waits for one request to another node. It is repeated, or done without.
+	nodeLimit = 2 * time.Second
+	// balancersLimit is how long load balancers may take to mark the old primary down: three checks that time out.
+	balancersLimit = 5 * time.Second
+	// schemaLimit is how long it waits for a schema change to be carried. One that is stuck must not cost the cluster its primary.
+	schemaLimit = time.Minute
+)
+
+// succession is what an elected node does before it serves. Switchover, failover, maintenance and a stopping agent all
+// lead here: it ends the sessions of its predecessors, fixes the ends of their terms, gets there itself with schema and
+// sequences, and marks the nodes that are not there yet.
+type succession struct {
+	*role
+	view  election.View
+	began time.Time
+	// closed has the lives of the predecessors' servers whose sessions it has ended.
+	closed map[string]topology.Identity
+}
+
+func (r *role) newSuccession(v election.View) *succession {
+	return &succession{role: r, view: v, began: time.Now(), closed: map[string]topology.Identity{}}
+}
+
+// needed reports whether there is more to do than to catch up. A term that goes on after a lapse of the lease has had its succession.
+func (s *succession) needed() bool { return s.followed() && s.view.Served != s.view.Term }
+
+// succeed lets the elected node serve, unless a better one turns up meanwhile.
+func (r *role) succeed(ctx context.Context, v election.View) {
+	s := r.newSuccession(v)
+	for {
+		err := s.takeOver(ctx)
+		if err == nil {
+			break
+		}
+		if ctx.Err() == nil {
+			r.log.Warn("the elected node cannot serve yet", "error", err)
+		}
+		s.explain("it cannot end the term of its predecessor: see its agent's log")
+		if postgres.Pause(ctx, election.Repeat) != nil {
+			return
+		}
+	}
+	r.guard.open(ctx, v.Win)
+	r.member.Do(func(e *election.Election) { e.Serve(v.Win) })
+	r.log.Info("this node has caught up with earlier primaries", "nodes", strings.Join(v.Owed, ","), "took", time.Since(s.began))
+	r.settle(ctx, v)
+}
+
+func (s *succession) takeOver(ctx context.Context) error {
+	goal := catchUpGoal{origins: func(planner.World) []string { return s.view.Owed }, waiting: s.waiting}
+	if !s.needed() {
+		_, err := s.writable.await(ctx, goal)
+		return err
+	}
+	goal.prepare = s.prepare
+	w, err := s.writable.await(ctx, goal)
+	if err == nil && s.awaitSchema(ctx, w) {
+		w, err = s.writable.await(ctx, goal)
+	}
+	if err != nil || !mayHeal(w) {
+		return err
+	}
+	if why := primary.Unsettled(w.Observation, s.node); why != "" { // the reconcile loop had not seen that yet
+		s.passes.now()
+		s.member.Do(func(e *election.Election) { e.Yield("", time.Now()) })
+		return errors.New(why)
+	}
+	return s.begin(ctx, w)
+}
+
+// begin does what is left when the node has all that it will get of its predecessors.
+func (s *succession) begin(ctx context.Context, w planner.World) error {
+	return parallel.All(func() error { return s.takeSequences(ctx, w) }, func() error { return s.endTerms(ctx, w) })
+}
+
+// succeedAsItIs is succeed at an operator's order: it tries each step once, and waits for no transaction.
+func (r *role) succeedAsItIs(ctx context.Context, v election.View) {
+	if s := r.newSuccession(v); s.needed() {
+		limited, cancel := context.WithTimeout(ctx, balancersLimit+nodeLimit)
+		defer cancel()
+		_, err := s.prepare(limited, r.writable.observer().readNow(limited))
+		if w := r.writable.observer().readNow(limited); mayHeal(w) {
+			err = errors.Join(err, s.begin(limited, w))
+		}
+		if err != nil {
+			r.log.Warn("the term of the previous primary was not ended in order", "error", err)
+		}
+	}
+	r.guard.open(ctx, v.Win)
+	r.member.Do(func(e *election.Election) { e.Serve(v.Win) })
+	if until(ctx, r.lease(), func() bool { return r.member.View().Stage == election.Serving }) {
+		r.member.Do(func(e *election.Election) { e.Settle(v.Win) })
+	}
+}
+
+// mayHeal reports whether agents may change the servers without being asked.
+func mayHeal(w planner.World) bool {
+	return w.Orders.Policy.Mode == planner.ModeAuto && len(w.Orders.Paused) == 0
+}
+
+func (s *succession) explain(why string) {
+	s.member.Do(func(e *election.Election) { e.Explain(s.view.Win, why) })
+}
+
+func (s *succession) waiting(w planner.World, why string) {
+	s.explain(why)
+	if other := s.better(w, s.view.Owed, time.Since(s.began)); other != "" {
+		s.log.Info("the role of the primary goes to a node that is further", "node", other, "why", why)
+		s.member.Do(func(e *election.Election) { e.Yield(other, time.Now()) })
+	}
+}
+
+// prepare keeps the predecessors from adding to their terms: those that answer lose their clients, and the others are fenced.
+func (s *succession) prepare(ctx context.Context, w planner.World) (acted bool, err error) {
+	var open []topology.NodeState
+	for _, name := range s.view.Owed {
+		if n, _ := w.Observation.Node(name); s.endsSessions() && n.Reachable && !n.InRecovery && s.closed[name] != n.Identity {
+			open = append(open, n)
+		}
+	}
+	var unfenced []primary.Link
+	if mayHeal(w) {
+		unfenced = primary.Unfenced(w, s.view.Owed)
+	}
+	if err := parallel.Each(open, func(_ int, n topology.NodeState) error { return s.closeOld(ctx, n.Name) }); err != nil {
+		return true, err
+	}
+	for _, n := range open {
+		s.closed[n.Name] = n.Identity
+	}
+	return len(open)+len(unfenced) > 0, parallel.Each(unfenced, func(_ int, l primary.Link) error { return s.fence(ctx, w, l) })
+}
+
+// closeOld keeps new clients from a predecessor, and ends the sessions of those that it has. One that has handed the role
+// over has seen to the former.
+func (s *succession) closeOld(ctx context.Context, node string) error {
+	switch {
+	case s.view.Handed:
+	case s.onlyPrimaryWrites():
+		limited, cancel := context.WithTimeout(ctx, nodeLimit)
+		defer cancel()
+		old := s.server(node).Switch()
+		defer old.Close()
+		if err := old.ReadOnly(limited); err != nil && topology.ClassOf(err) != topology.Permanent {
+			return err
+		} // its own agent reports a lack of rights
+	default:
+		s.explain("a load balancer still sends clients to " + node)
+		until(ctx, balancersLimit, func() bool { return !s.balancers.Elsewhere(time.Now()) })
+	}
+	return s.endSessions(ctx, node)
+}
+
+// fence does what the recovery of a lost predecessor begins with. That may come later, as for a node that is flapping.
+func (s *succession) fence(ctx context.Context, w planner.World, l primary.Link) error {
+	limit := s.writable.observer().cfg.Recovery.DrainTimeout
+	ctx, cancel := context.WithTimeout(ctx, limit+nodeLimit)
+	defer cancel()
+	if l.Subscription.Worker != topology.WorkerNone {
+		if _, err := s.engine.Drain(ctx, l.Node, l.Subscription, limit); err != nil {
+			return err
+		}
+	}
+	_, err := s.engine.Fence(ctx, l.Node, l.Subscription, w.Memory[l.Subscription.Provider].Server())
+	return err
+}
+
+// predecessors tells those whose servers still send to this node from the others.
+func (s *succession) predecessors(w planner.World) (live, lost []string) {
+	live = primary.Lacks(w, s.node, s.view.Owed).Live
+	return live, slices.DeleteFunc(slices.Clone(s.view.Owed), func(n string) bool { return slices.Contains(live, n) })
+}
+
+// awaitSchema waits until the predecessors' schema changes are carried. It reports whether there were any.
+func (s *succession) awaitSchema(ctx context.Context, w planner.World) (waited bool) {
+	ctx, cancel := context.WithTimeout(ctx, schemaLimit)
+	defer cancel()
+	live, _ := s.predecessors(w)
+	if !s.awaitCarried(ctx, live, func() { waited = true; s.explain("a schema change is still being carried to it") }) {
+		s.log.Warn("the new primary does not wait any longer for a schema change: see healer status")
+	}
+	return waited
+}
+
+// awaitCarried reports whether the schema changes that the nodes have by now are carried before ctx ends.
+func (r *role) awaitCarried(ctx context.Context, nodes []string, waiting func()) bool {
+	return r.jobs().deployments.awaitCarried(ctx, nodes, waiting)
+}
+
+func (s *succession) takeSequences(ctx context.Context, w planner.World) error {
+	live, lost := s.predecessors(w)
+	got, err := s.sequences.TakeOver(ctx, live, lost)
+	if len(got.Failed) > 0 {
+		s.log.Warn("sequences may give numbers of the previous primary again", "sequences", got.Failed, "notes", got.Notes)
+	}
+	return err
+}
+
+// endTerms makes the marks and holds for the other nodes. Only the marks on this node are needed: the others are copies,
+// and a node whose link is not held is compared.
+func (s *succession) endTerms(ctx context.Context, w planner.World) error {
+	marks, holds := primary.EndTerms(w, s.node, s.view.Owed)
+	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
+	defer cancel()
+	err := parallel.Each(marks, func(_ int, m primary.Mark) error {
+		name := markName(s.servers[m.On], m)
+		if _, err := s.servers[m.On].MarkFirst(ctx, name, name); err != nil && m.On == s.node {
+			return fmt.Errorf("mark %s: %w", m.Node, err)
+		}
+		return nil
+	})
+	if err == nil && len(holds) > 0 {
+		s.order.hold(ctx, holds)
+	}
+	return err
+}
+
+func markName(on *postgres.Server, m primary.Mark) string {
+	return mark.OwedRowsOf(on.Database(), m.Node, m.Node) + m.Rows
+}
+
+// better returns a node that is further with the origins than this one, and should have the role instead; empty if
+// none should. One that could serve at once after a loss gets it at once, unless the file prefers this one.
+func (r *role) better(w planner.World, origins []string, waited time.Duration) string {
+	other := primary.Ahead(w, r.node, origins, r.member.View().Fit)
+	if other == "" || waited >= 2*r.lease() {
+		return other
+	}
+	ready := primary.Lacks(w, other, origins)
+	if ready.Why != "" || len(ready.Live) > 0 || slices.Contains(origins, other) || slices.Contains(r.cfg.Primary.Prefer, r.node) {
+		return ""
+	}
+	return other
+}
+
+// settle tells the election when no later primary has to wait for this one's predecessors any more.
+func (r *role) settle(ctx context.Context, v election.View) {
+	for served := time.Now(); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.writable.observer().view.newer():
+		}
+		if r.spread(v.Owed, served) {
+			r.member.Do(func(e *election.Election) { e.Settle(v.Win) })
+			return
+		}
+	}
+}
+
+// spread reports whether every live node has what the origins had written by that time. One that is not
+// live has to catch up before it is writable again.
+func (r *role) spread(origins []string, by time.Time) bool {
+	o := r.writable.observer()
+	w := o.last()
+	return !slices.ContainsFunc(r.peers(), func(peer string) bool {
+		lack := primary.Lacks(w, peer, slices.DeleteFunc(slices.Clone(origins), func(n string) bool { return n == peer }))
+		late := slices.ContainsFunc(lack.Live, func(origin string) bool {
+			lag, known := o.lags.of(origin, peer)
+			return !known || o.view.observedAt().Add(-lag).Before(by.Add(activePause))
+		})
+		return w.State(peer) != planner.StateFailed && (lack.Why != "" || late)
+	})
+}

@@ -1,0 +1,111 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"healer/config"
+	"healer/internal/primary/access"
+	"healer/internal/primary/election"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// refusalEvery is how often a server on which transactions fail is asked whether it takes writes at all.
+const refusalEvery = 5 * time.Second
+
+// followSequences reads the primary's sequences while clients follow the role, until ctx ends: it may be lost at any moment.
+func (r *role) followSequences(ctx context.Context) {
+	var watching task
+	defer watching.stop()
+	for {
+		changed, v := r.member.Changed(), r.member.View()
+		if v.Stage == election.Serving && v.Node != r.node && r.followed() && !watching.running() && mayHeal(r.writable.observer().last()) {
+			watching.start(ctx, func(ctx context.Context) {
+				if err := r.sequences.Watch(ctx, v.Node); err != nil {
+					r.log.Debug("the sequences of the primary were not read", "error", err)
+				}
+			})
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+			watching.stop()
+		case <-time.After(activePause):
+		}
+	}
+}
+
+// watchRefusals finds out whether the own server refuses all writes, until ctx ends. It answers probes all the same.
+func (r *role) watchRefusals(ctx context.Context) {
+	for was := int64(0); postgres.Pause(ctx, refusalEvery) == nil; {
+		if !r.followed() {
+			r.setRefusal("")
+			continue
+		}
+		was = r.checkRefusal(ctx, was)
+	}
+}
+
+// checkRefusal asks only if transactions have failed since the count of rollbacks was taken, and returns the next one.
+func (r *role) checkRefusal(ctx context.Context, was int64) int64 {
+	ctx, cancel := context.WithTimeout(ctx, refusalEvery)
+	defer cancel()
+	own := r.server(r.node)
+	rollbacks, err := own.Rollbacks(ctx)
+	if err != nil || rollbacks == was && r.refusal() == "" {
+		return was
+	}
+	why, err := own.Refusal(ctx, r.onlyPrimaryWrites())
+	if err != nil {
+		r.log.Debug("whether the server takes writes was not found out", "error", err)
+		return was
+	}
+	r.setRefusal(why)
+	return rollbacks
+}
+
+func (r *role) setRefusal(why string) {
+	var f topology.Finding
+	if r.refusing.Store(&why); why != "" {
+		f = topology.Finding{
+			Code: "writes_refused", Blocking: r.member.View().Win != 0,
+			Detail: fmt.Sprintf("%s takes no writes: %s", r.node, why), Remedy: "remove the cause: the node is writable again some seconds later",
+		}
+		r.lookAgain()
+	}
+	if r.checks.set("writes", f) && why != "" {
+		r.log.Error(f.Detail)
+	}
+}
+
+// refusal is why the own server takes no writes; empty if it does.
+func (r *role) refusal() string {
+	if why := r.refusing.Load(); why != nil {
+		return *why
+	}
+	return ""
+}
+
+// releaseServer makes the own server writable if writers: primary has left it read-only. It looks again whenever the role
+// moves, because an agent that still has the key closes its predecessor.
+func (r *role) releaseServer(ctx context.Context) {
+	for {
+		changed := r.member.Changed()
+		var again <-chan time.Time
+		if r.writable.observer().cfg.Mode != config.ModeObserve {
+			if err := access.Release(ctx, r.servers[r.node]); err != nil {
+				r.log.Debug("whether the server was left read-only is not known", "error", err)
+				again = time.After(recheckAfter)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-again:
+		}
+	}
+}

@@ -1,0 +1,49 @@
+// Package access controls what clients can do on one node's server: it ends their sessions, makes the server read-only
+// or writable for them, and finds out whether it takes their writes.
+package access
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"healer/postgres"
+	"healer/postgres/conninfo"
+	"healer/postgres/session"
+)
+
+const (
+	// setting is the one that makes a server read-only for clients. Apply workers and Healer's sessions ignore it.
+	setting = "default_transaction_read_only"
+	// poll is how often a server is asked for something that takes it a moment.
+	poll = 3 * time.Millisecond
+)
+
+// clientsSQL selects the sessions of the database's clients, without Healer's own.
+const clientsSQL = `SELECT * FROM pg_stat_activity WHERE backend_type = 'client backend' AND datname = current_database()
+	AND NOT (usename = session_user AND (application_name LIKE 'healer%' OR application_name = current_setting('application_name')))`
+
+// Server is one node's server.
+type Server struct {
+	*postgres.Server
+	dsn string
+}
+
+// New asks no server. dsn is the one that s was opened with.
+func New(s *postgres.Server, dsn string) Server { return Server{s, dsn} }
+
+// asClient opens a session that has the setting as a client gets it. Healer's other sessions override it.
+func (s Server) asClient(ctx context.Context) (*pgx.Conn, error) {
+	params, err := conninfo.ParseStored(s.dsn)
+	if err != nil {
+		return nil, err
+	}
+	source, err := session.New(params)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := source.Open(ctx, session.Options{Dial: new(net.Dialer).DialContext, Set: map[string]string{setting: ""}})
+	return conn, postgres.Wrap(s.Name(), err)
+}

@@ -1,0 +1,71 @@
+package access
+
+import (
+	"context"
+	"time"
+
+	"healer/postgres"
+)
+
+// Sessions is what a server's clients are doing.
+type Sessions struct {
+	// Now is the server's time.
+	Now time.Time `json:"now"`
+	// Writers are the process ids of transactions that began before the given time, and have written.
+	Writers []int `json:"writers"`
+	// Busy is set if a session is in a transaction, or has ended one within the last tenth of a second.
+	Busy bool `json:"busy"`
+}
+
+const sessionsSQL = `SELECT jsonb_build_object('now', clock_timestamp(),
+	'writers', jsonb_agg(pid ORDER BY pid) FILTER (WHERE backend_xid IS NOT NULL AND xact_start <= coalesce($1::timestamptz, now())),
+	'busy', coalesce(bool_or(state <> 'idle' OR state_change > now() - interval '100 ms'), false))
+FROM (` + clientsSQL + `) clients`
+
+// Sessions reads them. A zero time stands for now.
+func (s Server) Sessions(ctx context.Context, before time.Time) (out Sessions, err error) {
+	var limit *time.Time
+	if !before.IsZero() {
+		limit = &before
+	}
+	err = s.JSON(ctx, &out, sessionsSQL, limit)
+	return out, err
+}
+
+// mayEnd is pg_terminate_backend's rule for a row of pg_stat_activity. To break it would be an error, and spare the other sessions.
+const mayEnd = `(current_setting('is_superuser')::boolean OR NOT coalesce((SELECT rolsuper FROM pg_roles WHERE oid = usesysid), true)
+	AND (pg_has_role('pg_signal_backend', 'USAGE') OR pg_has_role(usesysid, 'USAGE')))`
+
+// endSQL signals the sessions that began before $1, or before now.
+const endSQL = `SELECT jsonb_build_object('now', now(), 'ending', count(*) FILTER (WHERE signalled IS NOT NULL),
+	'spared', jsonb_agg(pid ORDER BY pid) FILTER (WHERE signalled IS NULL))
+FROM (SELECT pid, CASE WHEN ` + mayEnd + ` THEN pg_terminate_backend(pid) END AS signalled FROM (` + clientsSQL + `) clients
+	WHERE backend_start <= coalesce($1::timestamptz, now()) OFFSET 0) old`
+
+// EndSessions ends the sessions that clients have now, and returns when they are gone: one that was committing has
+// finished that. spared are the process ids of those that Healer's role may not end.
+func (s Server) EndSessions(ctx context.Context) (spared []int, err error) {
+	var before *time.Time
+	for {
+		var got struct {
+			Now    time.Time `json:"now"`
+			Ending int       `json:"ending"`
+			Spared []int     `json:"spared"`
+		}
+		if err := s.JSON(ctx, &got, endSQL, before); err != nil || got.Ending == 0 {
+			return got.Spared, err
+		}
+		if before == nil {
+			before = &got.Now
+		}
+		if err := postgres.Pause(ctx, poll); err != nil {
+			return got.Spared, err
+		}
+	}
+}
+
+// Agents counts the agents that watch the server, whether they can be heard or not: each has one session for its probes.
+func (s Server) Agents(ctx context.Context) (n int, err error) {
+	err = s.JSON(ctx, &n, `SELECT to_jsonb(count(*)) FROM pg_stat_activity WHERE application_name = 'healer probe' AND datname = current_database()`)
+	return n, err
+}

@@ -1,0 +1,174 @@
+package primary
+
+import (
+	"math"
+	"slices"
+
+	"healer/internal/primary/term"
+	"healer/planner"
+	"healer/topology"
+)
+
+// Every node has to apply one primary's transactions before those of the next. A successor marks each node that has not
+// reached the end of the previous term, and holds its link. The mark is removed when the node is seen at that end with
+// nothing of the new term, or else by a comparison of its rows. So a hold that fails or is given up harms nothing.
+
+// unknownEnd is the End in the mark of a node that cannot be read. No progress reaches it.
+const unknownEnd = topology.LSN(math.MaxUint64)
+
+// Link is a node's subscription.
+type Link struct {
+	Node         string
+	Subscription topology.Subscription
+}
+
+// Mark is a mark that concerns Node, on another node.
+type Mark struct {
+	On, Node string
+	// Rows is as in topology.Owed.
+	Rows string
+}
+
+// Unfenced returns the subscriptions that could still receive transactions of origins which are lost. Until they are
+// fenced, the terms of these origins have no fixed end.
+func Unfenced(w planner.World, origins []string) (links []Link) {
+	for _, origin := range origins {
+		if o, _ := w.Observation.Node(origin); o.Reachable || w.State(origin) == planner.StateUp {
+			continue
+		}
+		for _, n := range w.Observation.Nodes {
+			if sub, _ := n.From(origin); (sub.Enabled || sub.Halted || sub.TakenOver()) && !n.InRecovery && !w.Observation.Rebuilding(n.Name) {
+				links = append(links, Link{n.Name, sub})
+			}
+		}
+	}
+	return links
+}
+
+// EndTerms returns what a successor has to mark and to hold before it serves. In this world it has all that its
+// predecessors have sent to any survivor.
+func EndTerms(w planner.World, successor string, predecessors []string) (marks []Mark, holds []Link) {
+	own, _ := w.Observation.Node(successor)
+	for _, old := range predecessors {
+		from, _ := own.From(old)
+		if _, fenced := own.FenceOf(old); fenced && !term.WasDeposed(w.Observation, old) {
+			marks = append(marks, onOthers(w, old, func(on topology.NodeState) string {
+				slot, _ := on.Slot(topology.SlotMesh, old, "")
+				return term.Deposed{From: slot.Confirmed, End: from.Progress}.Rows()
+			})...)
+		}
+		for _, n := range w.Observation.Nodes {
+			b := term.Behind{Predecessor: old, End: from.Progress, Successor: successor, Start: own.Flushed}
+			if n.Name == successor || n.Name == old || w.Observation.Rebuilding(n.Name) || reached(w, n, b) {
+				continue
+			}
+			marks = append(marks, behind(w, n, b)...)
+			sub, can := holdable(n, successor)
+			if can && !slices.ContainsFunc(holds, func(l Link) bool { return l.Node == n.Name }) {
+				holds = append(holds, Link{n.Name, sub})
+			}
+		}
+	}
+	return marks, holds
+}
+
+// behind returns the marks for a node that has not reached the end of a term. One that stays away needs them only once.
+func behind(w planner.World, n topology.NodeState, b term.Behind) []Mark {
+	if !n.Reachable {
+		b.End = unknownEnd
+	}
+	return onOthers(w, n.Name, func(on topology.NodeState) string {
+		if slices.ContainsFunc(on.OwedTo(n.Name), func(o topology.Owed) bool { was, _ := term.ParseBehind(o); return was.End == unknownEnd }) {
+			return ""
+		}
+		slot, _ := on.Slot(topology.SlotRecovery, n.Name, "") // it lies before all of other nodes that n lacks
+		b.From = slot.Confirmed
+		return b.Rows()
+	})
+}
+
+// onOthers has a mark about the node on each other one that can have it, since any of them may be lost next.
+func onOthers(w planner.World, node string, rows func(on topology.NodeState) string) (marks []Mark) {
+	for _, on := range w.Observation.Nodes {
+		if on.Name == node || !on.Reachable || on.InRecovery || w.Observation.Rebuilding(on.Name) {
+			continue
+		}
+		if text := rows(on); text != "" {
+			marks = append(marks, Mark{On: on.Name, Node: node, Rows: text})
+		}
+	}
+	return marks
+}
+
+// holdable returns the node's subscription to the successor, if that may be disabled for a moment. Spock can lose the
+// transaction in which its worker is stopped, and two holds on one node could wait for each other.
+func holdable(n topology.NodeState, successor string) (topology.Subscription, bool) {
+	sub, _ := n.From(successor)
+	return sub, n.Engine == "" && !n.InRecovery && sub.Enabled && !sub.TakenOver() && !slices.ContainsFunc(n.Subscriptions, term.Holds)
+}
+
+// reached reports whether the node has applied the predecessor's term to its end.
+func reached(w planner.World, n topology.NodeState, b term.Behind) bool {
+	old, _ := w.Observation.Node(b.Predecessor)
+	slot, _ := old.Slot(topology.SlotMesh, n.Name, "")
+	return max(holds(w, n, b.Predecessor), slot.Confirmed) >= b.End
+}
+
+// Order is how far the nodes are that were behind when a term began.
+type Order struct {
+	// Proven are the marks of those that have applied the terms in order.
+	Proven []Mark
+	// Released are the held links that wait for nothing any more, Held the others.
+	Released, Held []Link
+	// Open is set if a later reading may prove more.
+	Open bool
+}
+
+// JudgeOrder compares two readings, because a node's positions are not read at one instant: it has to be at the end of the
+// old term in the first, and still before the new one in the second.
+func JudgeOrder(before, now planner.World) (o Order) {
+	waits := map[[2]string]bool{}
+	for _, on := range now.Observation.Nodes {
+		for _, owed := range on.Owed {
+			b, is := term.ParseBehind(owed)
+			was, _ := before.Observation.Node(owed.Node)
+			n, _ := now.Observation.Node(owed.Node)
+			next, reads := n.From(b.Successor)
+			switch {
+			case !is || !reads || b.End == unknownEnd:
+			case !reached(before, was, b):
+				waits[[2]string{n.Name, b.Successor}], o.Open = true, o.Open || next.Progress <= b.Start
+			case next.Progress <= b.Start:
+				o.Proven = append(o.Proven, Mark{On: on.Name, Node: n.Name, Rows: owed.Rows})
+			}
+		}
+	}
+	for _, n := range now.Observation.Nodes {
+		was, _ := before.Observation.Node(n.Name)
+		for _, sub := range n.Subscriptions {
+			earlier, _ := was.From(sub.Provider)
+			switch {
+			case !term.Holds(sub):
+			case waits[[2]string{n.Name, sub.Provider}] || !term.Holds(earlier): // its marks may have been read before they were made
+				o.Held = append(o.Held, Link{n.Name, sub})
+			default:
+				o.Released = append(o.Released, Link{n.Name, sub})
+			}
+		}
+	}
+	return o
+}
+
+// Idle reports whether there is nothing to do, and nothing to wait for.
+func (o Order) Idle() bool { return !o.Open && len(o.Proven)+len(o.Released)+len(o.Held) == 0 }
+
+// Unsettled returns why a node is not writable although it is in the mesh; empty if no term that has ended concerns it.
+func Unsettled(obs topology.Observation, node string) string {
+	switch {
+	case term.WasDeposed(obs, node):
+		return "it was the primary, and has not been compared with its successors yet"
+	case term.Unsettled(obs, node):
+		return "it was behind when the primary changed, and has not caught up in order or been compared yet"
+	}
+	return ""
+}
