@@ -213,7 +213,9 @@ func (r *run) rejoin() *rejoin.Run {
 		w.Unsent = r.duplicates
 	}
 	if r.keepsOneHistory() {
-		w.Terms = &rejoin.Terms{Links: r.duplicates, OneWriter: r.Config.Writers == config.WritersPrimary, Primary: r.Primary}
+		w.Terms = &rejoin.Terms{
+			Links: r.duplicates, OneWriter: r.Config.Writers == config.WritersPrimary, ByColumn: len(r.Config.ByColumn) > 0, Primary: r.Primary,
+		}
 	}
 	return w
 }

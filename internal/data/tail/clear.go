@@ -19,20 +19,27 @@ const clearedAtOnce = 4000
 // Clear removes from the deposed node the rows of a span that may stop its apply workers: those under a new key, and those
 // that may have another new unique value. The caller then restores all rows of the span, and only in the tables that it
 // names. Until then, children may lack their parents.
+//
+// It also removes all its rows of tables that are merged by column. A merge would find their changes in the node's log, even
+// if the row has been overwritten since, but looks no further back than a repair.
 func (l Log) Clear(ctx context.Context, span Span, on bykey.Peer, restored func(topology.TableName) bool) (err error) {
 	v, err := bykey.Join(ctx, []bykey.Peer{on}, keyset.New(), bykey.Policy{})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, v.Release(ctx)) }()
-	c := clearing{Verifier: v, node: l.Node, rows: map[*table]map[string]bool{}}
+	c := clearing{Verifier: v, node: l.Node, opened: map[*wal.Binding]*bykey.Compared{}, rows: map[*bykey.Compared]map[string]bool{}}
 	err = l.changes(ctx, span, func(t *table, m *wal.Change) error {
 		found, left := t.keys(m)
-		moved := m.Kind == wal.MsgInsert || found != nil && !slices.Equal(found, left)
-		if left == nil || !moved && t.bound.Tab.Bulk.AnyOrder || !restored(t.Table) {
+		if left == nil || !restored(t.Table) {
 			return nil
 		}
-		return c.add(ctx, t, left, m.Tx.Time)
+		compared, err := c.open(ctx, t.bound)
+		moved := m.Kind == wal.MsgInsert || found != nil && !slices.Equal(found, left)
+		if err != nil || !moved && t.bound.Tab.Bulk.AnyOrder && !compared.MergesColumns() {
+			return err
+		}
+		return c.add(ctx, compared, left, m.Tx.Time)
 	})
 	if err != nil {
 		return err
@@ -42,14 +49,22 @@ func (l Log) Clear(ctx context.Context, span Span, on bykey.Peer, restored func(
 
 type clearing struct {
 	*bykey.Verifier
-	node string
+	node   string
+	opened map[*wal.Binding]*bykey.Compared
 	// rows are the encoded keys that wait to be removed, count how many, and since is their earliest write.
-	rows  map[*table]map[string]bool
+	rows  map[*bykey.Compared]map[string]bool
 	count int
 	since int64
 }
 
-func (c *clearing) add(ctx context.Context, t *table, key keyset.Key, at int64) error {
+func (c *clearing) open(ctx context.Context, b *wal.Binding) (_ *bykey.Compared, err error) {
+	if c.opened[b] == nil {
+		c.opened[b], err = c.Open(ctx, b.Tab.Name, b.KeyColumns())
+	}
+	return c.opened[b], err
+}
+
+func (c *clearing) add(ctx context.Context, t *bykey.Compared, key keyset.Key, at int64) error {
 	if c.rows[t] == nil {
 		c.rows[t] = map[string]bool{}
 	}
@@ -73,12 +88,12 @@ func (c *clearing) flush(ctx context.Context) error {
 	return nil
 }
 
-// remove spares rows that have been restored or overwritten since.
-func (c *clearing) remove(ctx context.Context, t *table, keys map[string]bool) error {
-	compared, err := c.Open(ctx, t.Table, t.bound.KeyColumns())
-	if err != nil {
-		return err
-	}
+// written reports whether a version may be one of the span, and was not restored or overwritten since.
+func (c *clearing) written(by keyset.Stamp) bool {
+	return by.At == keyset.Unknown || by.Author == c.node && by.At >= c.since
+}
+
+func (c *clearing) remove(ctx context.Context, compared *bykey.Compared, keys map[string]bool) error {
 	var all []*bykey.Suspect
 	for id := range keys {
 		all = append(all, &bykey.Suspect{Table: compared, Key: keyset.DecodeKey(id), Touch: &keyset.Row{}})
@@ -88,7 +103,7 @@ func (c *clearing) remove(ctx context.Context, t *table, keys map[string]bool) e
 	}
 	var going []*bykey.Ruling
 	for _, s := range all {
-		if has := s.Versions[0]; has.Present && (has.Stamp.At == keyset.Unknown || has.Stamp.Author == c.node && has.Stamp.At >= c.since) {
+		if has := s.Versions[0]; has.Present && (c.written(has.Stamp) || compared.MergesColumns()) {
 			s.Dated = s.Versions
 			going = append(going, &bykey.Ruling{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: keyset.Stamp{At: c.since, Author: c.node}}, Returns: true})
 		}

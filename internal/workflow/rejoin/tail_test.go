@@ -12,9 +12,15 @@ import (
 
 	"healer/internal/data/conflict"
 	"healer/internal/data/gate"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
 	"healer/internal/data/repairs/saved"
+	"healer/internal/data/rowsync"
+	"healer/internal/data/rowsync/bykey"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/mesh"
 	"healer/internal/primary/term"
 	"healer/internal/workflow/link"
 	"healer/internal/workflow/workflowtest"
@@ -38,6 +44,8 @@ const tailSchema = `
 create table account (id int primary key, balance int);
 create table person (id int primary key, name text unique);
 create table pet (id int primary key, owner int references person);
+create table pair (id int primary key, a int, b int);
+alter table pair replica identity full;
 create table note (body text);
 alter table note replica identity full`
 
@@ -95,7 +103,7 @@ func (d *deposed) run(readers ...string) (said string, _ error) {
 	r := New(d.engine, gaps, waiter, nil)
 	defer r.Close(d.ctx)
 	r.Terms = &Terms{Links: link.NewResolver(d.Engine, r.Nodes), OneWriter: d.oneWriter, Primary: func() string { return "n2" }}
-	r.Unsent = r.Terms.Links
+	r.Unsent, r.Terms.ByColumn = r.Terms.Links, len(d.Config.ByColumn) > 0
 	p := planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n1", Survivors: readers, Readers: readers}
 	for _, reader := range readers {
 		res, err := r.applyUnfence(d.ctx, p, planner.Step{Node: reader})
@@ -353,6 +361,23 @@ func TestTailDeletesABusyRow(t *testing.T) {
 	d.Must(err)
 	d.settled()
 	d.have(changedBalances, fmt.Sprintf("1,%d", 1000+count))
+}
+
+// The new primary's write has overwritten the tail's on n1. A merge by column must not find that in n1's log.
+func TestTailIsNotMergedByColumn(t *testing.T) {
+	t.Parallel()
+	d := depose(t, false, `insert into pair values (1, 0, 0)`)
+	d.Config.ByColumn = []topology.TableName{{Schema: "public", Name: "pair"}}
+	d.Exec("n1", `update pair set a = 1`)
+	d.Exec("n2", `update pair set b = 2`)
+	d.rejoin("1 left out")
+	g := mesh.New(d.Engine, d.Servers).Group(d.Engine.ObserveAll(d.ctx))
+	rows := bykey.RowSet{Table: d.Config.ByColumn[0], KeyColumns: []string{"id"}, Keys: []keyset.Key{{"1"}}}
+	_, err := rowsync.Run(d.ctx, g, rowsync.Rows(nil, rows), rowsync.Mode{
+		Permit: d.Repairs.Begin(repairs.Purpose{Work: permit.Verify}), Options: rowsync.Options{Repair: true},
+	})
+	d.Must(err)
+	d.have(`select * from pair`, "1,0,2")
 }
 
 // n1's backlog stops at a column that it gets only after its rejoin.

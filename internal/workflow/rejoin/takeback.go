@@ -101,6 +101,11 @@ func (b *takingBack) restore(ctx context.Context, g *mesh.Group) (err error) {
 	if len(b.specs) == 0 {
 		return nil
 	}
+	if b.Terms.ByColumn {
+		if err := b.clear(ctx); err != nil {
+			return err
+		}
+	}
 	if err := b.await(ctx); err != nil {
 		return err
 	}

@@ -16,6 +16,8 @@ type Terms struct {
 	Links *link.Resolver
 	// OneWriter is set if clients may write only on the primary.
 	OneWriter bool
+	// ByColumn is set if the conflicts of some tables are merged by column.
+	ByColumn bool
 	// Primary returns the node that has the role now; empty if none has.
 	Primary func() string
 }

@@ -31,6 +31,9 @@ func (v *Verifier) mergesColumns(t *Compared) bool {
 	})
 }
 
+// MergesColumns reports whether the table's conflicts are settled by column.
+func (t *Compared) MergesColumns() bool { return t.byColumn }
+
 // doubt has a row examined even if it is equal.
 func (s *Suspect) doubt() {
 	if s.Table.byColumn {
