@@ -184,7 +184,8 @@ chaos: build postgres ## Break real clusters on purpose for a while, and judge t
 	for file in $(CHAOS_FILES); do bin/healer chaos replay chaos/scenarios/$$file.yaml --keep bench/out/chaos; done
 	bin/healer chaos soak --nodes 3 --runs 12 --seed 1 --for 75s --reduce 0 --keep bench/out/chaos $(ARGS)
 
-CHAOS_FILES := deployed-under-conflicts killed-with-a-gap subscribed-anew-before-the-return reinserted-while-healing reinserted-after-its-lane restored-from-a-backup standby-without-the-last-transactions silent-changes rewritten-in-the-gap renamed-in-the-gap
+CHAOS_FILES := deployed-under-conflicts killed-with-a-gap subscribed-anew-before-the-return reinserted-while-healing reinserted-after-its-lane restored-from-a-backup standby-without-the-last-transactions silent-changes rewritten-in-the-gap renamed-in-the-gap \
+	handed-over-beside-a-laggard unsent-transfers-return
 
 # Hours: each run takes some 10 s. Results are added to what is there.
 .PHONY: chaos-soak

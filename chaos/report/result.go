@@ -34,6 +34,8 @@ type Result struct {
 	Writers string `json:"writers,omitempty"`
 	Moves   int    `json:"moves,omitempty"`
 	Unsent  int    `json:"unsent,omitempty"`
+	// PauseMS is the longest time in which they could not write, in milliseconds.
+	PauseMS int64 `json:"pause_ms,omitempty"`
 	// Faults are the kinds of the faults that were made.
 	Faults     []string          `json:"faults"`
 	Violations []check.Violation `json:"violations"`

@@ -271,6 +271,7 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 		}
 		if h := out.followed; s.Primary {
 			line.Writers, line.Transactions, line.Moves, line.Unsent = cmp.Or(s.Writers, "all"), len(h.Transactions), len(h.Moves), h.Unsent()
+			line.PauseMS = h.Pause().Milliseconds()
 		}
 		for _, n := range l.Mesh().Nodes() {
 			line.Majors = append(line.Majors, n.Major())

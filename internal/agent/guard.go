@@ -81,10 +81,13 @@ func (g *guard) open(ctx context.Context, win uint64) {
 	g.apply(ctx)
 }
 
-// close follows a withdrawal.
-func (g *guard) close(ctx context.Context) {
+// close follows a withdrawal, and reports whether the server is read-only now.
+func (g *guard) close(ctx context.Context) bool {
 	g.opening.Store(0)
 	g.apply(ctx)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.readOnly != nil && g.readOnly.IsReadOnly()
 }
 
 // ready reports whether the server has been made writable for that win, if it has to be.

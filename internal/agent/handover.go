@@ -160,8 +160,8 @@ func (r *role) handOver(ctx context.Context, to string, regardless bool) (time.T
 	r.forcedAt.Store(nil)
 	withdrawn := time.Now()
 	r.member.Do(func(e *election.Election) { e.Withdraw("it is handing the role over") })
-	if r.guard.close(ctx); serving {
-		err := r.drain(ctx)
+	if readOnly := r.guard.close(ctx); serving {
+		err := r.drain(ctx, readOnly)
 		if err != nil && !regardless {
 			r.guard.open(context.WithoutCancel(ctx), v.Win)
 			r.member.Do((*election.Election).Resume)
@@ -198,14 +198,18 @@ func (r *role) follows(ctx context.Context, node string) error {
 }
 
 // drain waits until every load balancer has been told, the transactions that were writing then have ended, and
-// the server is quiet.
-func (r *role) drain(ctx context.Context) error {
+// the server is quiet. Load balancers do not matter if it is read-only by now, nor busy sessions if the successor will end them.
+func (r *role) drain(ctx context.Context, readOnly bool) error {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Primary.Drain)
 	defer cancel()
 	late := func(what string) error {
 		return steering("clients_remain", "try again, or raise `primary.drain`", "%s after %s, so %s stays the primary", what, r.cfg.Primary.Drain, r.node)
 	}
-	allTold := until(ctx, r.cfg.Primary.Drain*3/4, func() bool { return !r.balancers.Misled(time.Now()) })
+	quiet := min(quietLimit, r.cfg.Primary.Drain/2)
+	if r.followed() && r.endsSessions() {
+		quiet = 0
+	}
+	allTold := readOnly || until(ctx, r.cfg.Primary.Drain*3/4, func() bool { return !r.balancers.Misled(time.Now()) })
 	var told time.Time // by the server's clock
 	remain := "a load balancer has not asked again, and clients are still busy"
 	for {
@@ -221,7 +225,7 @@ func (r *role) drain(ctx context.Context) error {
 		if told.IsZero() {
 			told = s.Now
 		}
-		if waited := s.Now.Sub(told); len(s.Writers) == 0 && (!s.Busy && waited > 0 || allTold && waited >= min(quietLimit, r.cfg.Primary.Drain/2)) {
+		if waited := s.Now.Sub(told); len(s.Writers) == 0 && (!s.Busy && waited > 0 || allTold && waited >= quiet) {
 			return nil
 		}
 		if postgres.Pause(ctx, handoverPoll) != nil {

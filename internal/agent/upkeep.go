@@ -19,12 +19,15 @@ const refusalEvery = 5 * time.Second
 func (r *role) followSequences(ctx context.Context) {
 	var watching task
 	defer watching.stop()
+	warned := ""
 	for {
 		changed, v := r.member.Changed(), r.member.View()
 		if v.Stage == election.Serving && v.Node != r.node && r.followed() && !watching.running() && mayHeal(r.writable.observer().last()) {
 			watching.start(ctx, func(ctx context.Context) {
-				if err := r.sequences.Watch(ctx, v.Node); err != nil {
-					r.log.Debug("the sequences of the primary were not read", "error", err)
+				err := r.sequences.Watch(ctx, v.Node)
+				if err != nil && ctx.Err() == nil && topology.ClassOf(err) == topology.Permanent && err.Error() != warned {
+					warned = err.Error()
+					r.log.Warn("the sequences of the primary are not followed", "error", err)
 				}
 			})
 		}

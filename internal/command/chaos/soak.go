@@ -267,7 +267,8 @@ func writeResult(cmd *cobra.Command, output string, l report.Result) error {
 	fmt.Fprintf(w, "%s: %s; %d nodes, PostgreSQL %s, %d transactions, RTO %.0f ms, took %s: %s\n", l.Name, said, l.Nodes, l.PostgreSQL(),
 		l.Transactions, l.RTOMS, (time.Duration(l.TookMS) * time.Millisecond).Round(100*time.Millisecond), strings.Join(l.Faults, " "))
 	if l.Writers != "" {
-		fmt.Fprintf(w, "  writers: %s; the role moved %d times, and left %d acknowledged transactions unsent\n", l.Writers, l.Moves, l.Unsent)
+		fmt.Fprintf(w, "  writers: %s; the role moved %d times, and left %d acknowledged transactions unsent; the longest pause was %d ms\n",
+			l.Writers, l.Moves, l.Unsent, l.PauseMS)
 	}
 	return explain(w, l)
 }

@@ -3,6 +3,7 @@ package oneserver
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"healer/chaos/history"
@@ -94,3 +95,18 @@ func (t Tables) has(token string) bool {
 func (h History) Equal() bool { return len(h.distinctEnds()) <= 1 }
 
 func (t Tables) equal(other Tables) bool { return maps.EqualFunc(t, other, maps.Equal) }
+
+// Pause returns the longest time between two acknowledged writes.
+func (h History) Pause() (longest time.Duration) {
+	var ends []time.Duration
+	for _, t := range h.Transactions {
+		if t.writes() && t.Outcome == history.Committed {
+			ends = append(ends, t.Ended)
+		}
+	}
+	slices.Sort(ends)
+	for i := 1; i < len(ends); i++ {
+		longest = max(longest, ends[i]-ends[i-1])
+	}
+	return longest
+}

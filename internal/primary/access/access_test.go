@@ -35,6 +35,8 @@ func newLab(t *testing.T) lab {
 	for _, s := range grants.Statements("healer") {
 		l.admin(s.SQL)
 	}
+	l.admin(`GRANT pg_signal_backend TO healer; GRANT ALTER SYSTEM ON PARAMETER default_transaction_read_only TO healer;
+		GRANT EXECUTE ON FUNCTION pg_reload_conf() TO healer`)
 	dsn := l.pg.DSN() + " user=healer"
 	s, err := postgres.Open("n1", dsn)
 	l.must(err)
@@ -171,7 +173,7 @@ func TestRefusal(t *testing.T) {
 	refuses(true, "set by: database")
 	l.admin("ALTER DATABASE " + l.Database() + " RESET ALL")
 
-	temporary := filepath.Join(l.pg.DataDir(), "base", "pgsql_tmp") // a file in its place fails like a full disk
-	l.must(errors.Join(os.RemoveAll(temporary), os.WriteFile(temporary, nil, 0o600)))
+	temporary := filepath.Join(l.pg.DataDir(), "base", "pgsql_tmp") // on a full disk it cannot be made
+	l.must(errors.Join(os.RemoveAll(temporary), os.Symlink("nowhere/at/all", temporary)))
 	refuses(true, "cannot write to tablespace pg_default")
 }

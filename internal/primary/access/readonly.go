@@ -44,6 +44,9 @@ func (w *Switch) ReadOnly(ctx context.Context) error {
 	return w.closeAfter(w.makeReadOnly(ctx))
 }
 
+// IsReadOnly reports whether the last call has made it so.
+func (w *Switch) IsReadOnly() bool { return w.readOnly && !w.loaded.IsZero() }
+
 func (w *Switch) makeReadOnly(ctx context.Context) error {
 	if holds, err := w.holds(ctx, true); holds || err != nil {
 		return err
@@ -111,7 +114,7 @@ func (w *Switch) load(ctx context.Context, readOnly bool) error {
 	if err := w.conn.QueryRow(ctx, loadedSQL, setting, readOnly).Scan(&has, &before); err != nil {
 		return err
 	}
-	name := markOf(w.server.Server)
+	name := Mark(w.server.Database())
 	if _, err := w.server.MarkFirst(ctx, name, name); err != nil {
 		return err
 	}
@@ -160,14 +163,14 @@ func (w *Switch) arm(ctx context.Context, overdue bool) error {
 	return nil
 }
 
-// markOf names the mark that the setting in the server's postgresql.auto.conf is Healer's.
-func markOf(s *postgres.Server) string { return mark.Prefix + "readonly:" + s.Database() + ":" }
+// Mark names the mark that the setting in the server's postgresql.auto.conf is Healer's.
+func Mark(database string) string { return mark.Prefix + "readonly:" + database + ":" }
 
 // Switched reports whether a Switch has ever set the server, and nobody has released it since.
 func Switched(ctx context.Context, s *postgres.Server) (bool, error) {
 	var marks []string
 	err := s.JSON(ctx, &marks, "SELECT "+postgres.MarksJSON)
-	return slices.Contains(marks, markOf(s)), err
+	return slices.Contains(marks, Mark(s.Database())), err
 }
 
 // Release takes back what a Switch has set, if one has. It can be repeated.
@@ -181,10 +184,10 @@ func Release(ctx context.Context, s *postgres.Server) error {
 		}
 	}
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
-		have, err := postgres.LockMarks(ctx, tx, markOf(s))
+		have, err := postgres.LockMarks(ctx, tx, Mark(s.Database()))
 		if err != nil || len(have) == 0 {
 			return err
 		}
-		return postgres.DropMark(ctx, tx, markOf(s))
+		return postgres.DropMark(ctx, tx, Mark(s.Database()))
 	})
 }
