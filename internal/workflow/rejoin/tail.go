@@ -107,6 +107,8 @@ type settling struct {
 	sub     topology.Subscription
 	log     tail.Log
 
+	// decided is set if this attempt has made the decision.
+	decided  bool
 	applied  tail.Applied
 	leftOut  tail.Count
 	restored int64
@@ -119,7 +121,7 @@ func (t *settling) settle(ctx context.Context) (err error) {
 		return err
 	}
 	defer postgres.Hangup(t.log.Conn)
-	if len(t.marks) == 0 || t.last().takenBack {
+	if t.decided = len(t.marks) == 0 || t.last().takenBack; t.decided {
 		if err := t.decide(ctx); err != nil {
 			return err
 		}
@@ -305,6 +307,9 @@ func (t *settling) remark(ctx context.Context, m tailMark) error {
 // said is the evidence of the step.
 func (t *settling) said() string {
 	said := fmt.Sprintf("of the transactions that the deposed primary %s had not sent, %d applied and %d left out", t.plan.Node, t.applied.Transactions, t.leftOut.Transactions)
+	if !t.decided {
+		said = fmt.Sprintf("an earlier run has decided which of the transactions count that the deposed primary %s had not sent", t.plan.Node)
+	}
 	if t.leftOut.Transactions > 0 && t.applied.Obstacle != "" {
 		said += fmt.Sprintf(" (the first because %s)", t.applied.Obstacle)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -300,6 +301,7 @@ func TestTailOutlastsItsAgents(t *testing.T) {
 // n3 is away while the tail is decided. It gets what counts of it, and what n1 has written since its return.
 func TestTailReachesAnAbsentSurvivor(t *testing.T) {
 	t.Parallel()
+	pgtest.Exhaustive(t)
 	d := depose(t, false)
 	d.commits("n1", transfer(4, 5, 7), transfer(1, 2, 100))
 	d.Exec("n2", transfer(2, 3, 10))
@@ -318,6 +320,7 @@ func TestTailReachesAnAbsentSurvivor(t *testing.T) {
 // n3 was never fenced off, and its apply worker gets the tail. That spreads no further.
 func TestTailIsTakenBackFromAnUnfencedSurvivor(t *testing.T) {
 	t.Parallel()
+	pgtest.Exhaustive(t)
 	d := depose(t, false)
 	d.commits("n1", transfer(1, 2, 100), `insert into t values (1, 'unsent')`)
 	d.Exec("n2", transfer(2, 3, 10))
@@ -338,6 +341,7 @@ func TestTailIsTakenBackFromAnUnfencedSurvivor(t *testing.T) {
 // The tail has deleted a counter, which the new primary never stops updating.
 func TestTailDeletesABusyRow(t *testing.T) {
 	t.Parallel()
+	pgtest.Exhaustive(t)
 	d := depose(t, true)
 	d.Exec("n1", `delete from account where id = 1`)
 	d.reconnect()
@@ -363,20 +367,48 @@ func TestTailDeletesABusyRow(t *testing.T) {
 	d.have(changedBalances, fmt.Sprintf("1,%d", 1000+count))
 }
 
+// n1 was only cut off from its readers, and has gone on applying their changes. Its own write is the later one, and only its
+// log still has it. The continuous comparison must not put it back.
+func TestTailOfARunningServerStaysOut(t *testing.T) {
+	t.Parallel()
+	d := depose(t, true, `update account set balance = 1000 where id = 2`)
+	d.Exec("n2", transfer(2, 3, 10))
+	d.Exec("n1", transfer(1, 2, 100))
+	at := d.Text("n1", `select (extract(epoch from pg_xact_commit_timestamp(xmin)) * 1000000 - 946684800000000)::bigint::text from account where id = 2`)
+	d.reconnect()
+	d.Arrives(d.ctx, "n2", "n1")
+	d.Exec("n1", transfer(3, 4, 5)) // it builds on the new primary's write
+	d.rejoin("2 left out")
+
+	rows := bykey.Overwritten{Author: "n1", At: map[string]int64{}, RowSet: bykey.RowSet{
+		Table: topology.TableName{Schema: "public", Name: "account"}, KeyColumns: []string{"id"}, Keys: []keyset.Key{{"2"}},
+	}}
+	var err error
+	rows.At[rows.Keys[0].ID()], err = strconv.ParseInt(at, 10, 64)
+	d.Must(err)
+	d.repair(rowsync.Overwritten(nil, rows))
+	d.have(changedBalances, "2,990 3,1010")
+}
+
+// repair does what the continuous comparison would.
+func (d *deposed) repair(rows rowsync.Scope) {
+	_, err := rowsync.Run(d.ctx, mesh.New(d.Engine, d.Servers).Group(d.Engine.ObserveAll(d.ctx)), rows, rowsync.Mode{
+		Permit:  d.Repairs.Begin(repairs.Purpose{Work: permit.Verify}),
+		Options: rowsync.Options{Repair: true, Found: func(bykey.RowSet, bykey.Divergence) {}},
+	})
+	d.Must(err)
+}
+
 // The new primary's write has overwritten the tail's on n1. A merge by column must not find that in n1's log.
 func TestTailIsNotMergedByColumn(t *testing.T) {
 	t.Parallel()
+	pgtest.Exhaustive(t)
 	d := depose(t, false, `insert into pair values (1, 0, 0)`)
 	d.Config.ByColumn = []topology.TableName{{Schema: "public", Name: "pair"}}
 	d.Exec("n1", `update pair set a = 1`)
 	d.Exec("n2", `update pair set b = 2`)
 	d.rejoin("1 left out")
-	g := mesh.New(d.Engine, d.Servers).Group(d.Engine.ObserveAll(d.ctx))
-	rows := bykey.RowSet{Table: d.Config.ByColumn[0], KeyColumns: []string{"id"}, Keys: []keyset.Key{{"1"}}}
-	_, err := rowsync.Run(d.ctx, g, rowsync.Rows(nil, rows), rowsync.Mode{
-		Permit: d.Repairs.Begin(repairs.Purpose{Work: permit.Verify}), Options: rowsync.Options{Repair: true},
-	})
-	d.Must(err)
+	d.repair(rowsync.Rows(nil, bykey.RowSet{Table: d.Config.ByColumn[0], KeyColumns: []string{"id"}, Keys: []keyset.Key{{"1"}}}))
 	d.have(`select * from pair`, "1,0,2")
 }
 
