@@ -52,9 +52,9 @@ func (s Server) Refusal(ctx context.Context, switched bool) (string, error) {
 // full lets a query spill some 140 kB into a tablespace, and returns why that fails.
 func full(ctx context.Context, conn *pgx.Conn, tablespace string) (string, error) {
 	err := conn.PgConn().Exec(ctx, "SET work_mem = '64kB'; SET temp_tablespaces = "+tablespace+"; SELECT count(*) FROM generate_series(1, 10000)").Close()
-	// A directory that cannot be made on a full disk shows as a file that cannot be opened, in class 58.
-	if pg, is := errors.AsType[*pgconn.PgError](err); is && (pg.Code == "53100" || strings.HasPrefix(pg.Code, "58")) {
-		return "it cannot write to tablespace " + tablespace + ", whose disk is full or failing (SQLSTATE " + pg.Code + ")", nil
+	// A temporary file that cannot be made has no SQLSTATE of its own.
+	if pg, is := errors.AsType[*pgconn.PgError](err); is && (pg.Code == "53100" || strings.HasPrefix(pg.Code, "58") || pg.Routine == "OpenTemporaryFileInTablespace") {
+		return "it cannot write to tablespace " + tablespace + ", whose disk is full or failing", nil
 	}
 	return "", err
 }
