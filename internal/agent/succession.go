@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"healer/internal/parallel"
@@ -75,6 +76,7 @@ func (s *succession) takeOver(ctx context.Context) error {
 	goal.prepare = s.prepare
 	w, err := s.writable.await(ctx, goal)
 	if err == nil && s.awaitSchema(ctx, w) {
+		s.began = time.Now() // no other node could have served sooner
 		w, err = s.writable.await(ctx, goal)
 	}
 	if err != nil || !mayHeal(w) {
@@ -124,14 +126,22 @@ func (s *succession) explain(why string) {
 
 func (s *succession) waiting(w planner.World, why string) {
 	s.explain(why)
-	if other := s.better(w, s.view.Owed, time.Since(s.began)); other != "" {
+	if other := s.yieldsTo(w); other != "" {
 		s.log.Info("the role of the primary goes to a node that is further", "node", other, "why", why)
 		s.member.Do(func(e *election.Election) { e.Yield(other, time.Now()) })
 	}
 }
 
+// yieldsTo is the node that should have the role because this one lacks transactions; empty if there is none.
+func (s *succession) yieldsTo(w planner.World) string {
+	return s.better(w, s.view.Owed, time.Since(s.began))
+}
+
 // prepare keeps the predecessors from adding to their terms: those that answer lose their clients, and the others are fenced.
 func (s *succession) prepare(ctx context.Context, w planner.World) (acted bool, err error) {
+	if primary.Lacks(w, s.node, s.view.Owed).Why != "" && s.yieldsTo(w) != "" {
+		return false, nil // that node does it
+	}
 	var open []topology.NodeState
 	for _, name := range s.view.Owed {
 		if n, _ := w.Observation.Node(name); s.endsSessions() && n.Reachable && !n.InRecovery && s.closed[name] != n.Identity {
@@ -222,17 +232,18 @@ func (s *succession) endTerms(ctx context.Context, w planner.World) error {
 	marks, holds := primary.EndTerms(w, s.node, s.view.Owed)
 	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
 	defer cancel()
-	err := parallel.Each(marks, func(_ int, m primary.Mark) error {
+	var holding sync.WaitGroup
+	defer holding.Wait()
+	if len(holds) > 0 {
+		holding.Go(func() { s.order.hold(ctx, holds) })
+	}
+	return parallel.Each(marks, func(_ int, m primary.Mark) error {
 		name := markName(s.servers[m.On], m)
 		if _, err := s.servers[m.On].MarkFirst(ctx, name, name); err != nil && m.On == s.node {
 			return fmt.Errorf("mark %s: %w", m.Node, err)
 		}
 		return nil
 	})
-	if err == nil && len(holds) > 0 {
-		s.order.hold(ctx, holds)
-	}
-	return err
 }
 
 func markName(on *postgres.Server, m primary.Mark) string {

@@ -101,10 +101,11 @@ func onOthers(w planner.World, node string, rows func(on topology.NodeState) str
 }
 
 // holdable returns the node's subscription to the successor, if that may be disabled for a moment. Spock can lose the
-// transaction in which its worker is stopped, and two holds on one node could wait for each other.
+// transaction in which its worker is stopped, a subscription that is altered forgets that it has skipped one, and two holds
+// on one node could wait for each other.
 func holdable(n topology.NodeState, successor string) (topology.Subscription, bool) {
 	sub, _ := n.From(successor)
-	return sub, n.Engine == "" && !n.InRecovery && sub.Enabled && !sub.TakenOver() && !slices.ContainsFunc(n.Subscriptions, term.Holds)
+	return sub, n.Engine == "" && !n.InRecovery && sub.Enabled && !sub.TakenOver() && !sub.Skipped && !slices.ContainsFunc(n.Subscriptions, term.Holds)
 }
 
 // reached reports whether the node has applied the predecessor's term to its end.

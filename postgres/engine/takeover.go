@@ -24,6 +24,9 @@ func (e *Engine) TakeOverAs(ctx context.Context, node string, sub topology.Subsc
 	if err != nil {
 		return topology.Takeover{}, err
 	}
+	if as.Cause == term.Held {
+		return hold(ctx, s, t, sub)
+	}
 	var m mark.Takeover
 	for again := true; again; again = concurrentlyUpdated(err) {
 		now, halted, rerr := e.readHalted(ctx, s, sub.ID)
