@@ -63,8 +63,9 @@ func EndTerms(w planner.World, successor string, predecessors []string) (marks [
 				continue
 			}
 			marks = append(marks, behind(w, n, b)...)
+			// The rejoin of a node that is fenced off would wait for the held link, and the recovery that ends the hold for the rejoin.
 			sub, can := holdable(n, successor)
-			if can && !slices.ContainsFunc(holds, func(l Link) bool { return l.Node == n.Name }) {
+			if can && !w.Fenced(n.Name) && !slices.ContainsFunc(holds, func(l Link) bool { return l.Node == n.Name }) {
 				holds = append(holds, Link{n.Name, sub})
 			}
 		}

@@ -57,7 +57,8 @@ func TestEndTerms(t *testing.T) {
 		"it is held for an earlier term": {0x40, func(n nodes) {
 			n[2].Subscriptions = append(n[2].Subscriptions, topology.Subscription{Provider: "n4", Takeover: topology.Takeover{Cause: term.Held}})
 		}, deposed + behind},
-		"it is away": {0, func(n nodes) { n[2] = topology.NodeState{Name: "n3"} }, "n2: n1 !0/90,0/50; n2: n3 ^0/80,n1,FFFFFFFF/FFFFFFFF,n2,0/100"},
+		"it is rejoining": {0x40, func(n nodes) { n[1].Fences = append(n[1].Fences, topology.Fence{Origin: "n3"}) }, deposed + behind},
+		"it is away":      {0, func(n nodes) { n[2] = topology.NodeState{Name: "n3"} }, "n2: n1 !0/90,0/50; n2: n3 ^0/80,n1,FFFFFFFF/FFFFFFFF,n2,0/100"},
 		"it is away, and had confirmed all to the live predecessor": {0, func(n nodes) {
 			n[0] = topology.NodeState{Name: "n1", Reachable: true, Slots: []topology.Slot{{Kind: topology.SlotMesh, To: "n3", Confirmed: 0x58}}}
 			n[1].Fences, n[2] = nil, topology.NodeState{Name: "n3"}

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 
+	"healer/internal/primary/term"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -112,6 +113,9 @@ func about(database, name string) string {
 		return node
 	}
 	if node, _, ok := mark.ParseHistory(database, name); ok {
+		return node
+	}
+	if node, ok := term.ParseTail(database, name); ok {
 		return node
 	}
 	if _, provider, ok := mark.ParseSkipped(database, name); ok {

@@ -102,3 +102,15 @@ func marked[T any](obs topology.Observation, node string, parse func(topology.Ow
 	}
 	return false
 }
+
+// TailsOf is the prefix of the marks on a deposed primary that say which of its transactions are left out.
+func TailsOf(database, node string) string { return tailMarks + database + ":" + node + ":" }
+
+const tailMarks = "healer:tail:"
+
+// ParseTail returns the node of such a mark of the database.
+func ParseTail(database, name string) (node string, ok bool) {
+	rest, ok := strings.CutPrefix(name, tailMarks+database+":")
+	node, _, _ = strings.Cut(rest, ":")
+	return node, ok && strings.Count(rest, ":") == 3 // with more, the database's name goes on
+}

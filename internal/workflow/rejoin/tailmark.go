@@ -9,8 +9,8 @@ import (
 
 	"healer/internal/data/db"
 	"healer/internal/data/tail"
+	"healer/internal/primary/term"
 	"healer/postgres"
-	"healer/postgres/mark"
 	"healer/topology"
 )
 
@@ -45,7 +45,7 @@ func (r *Run) onTailMarks(ctx context.Context, node string, sql func(prefix stri
 		return nil, err
 	}
 	defer postgres.Hangup(conn)
-	results, err := conn.Exec(ctx, sql(mark.Prefix+"tail:"+r.Servers[node].Database()+":"+node+":")).ReadAll()
+	results, err := conn.Exec(ctx, sql(term.TailsOf(r.Servers[node].Database(), node))).ReadAll()
 	if err != nil {
 		return nil, postgres.Wrap(node, err)
 	}

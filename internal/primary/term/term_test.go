@@ -1,0 +1,44 @@
+package term_test
+
+import (
+	"testing"
+
+	"healer/internal/primary/term"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+func owed(t *testing.T, rows string) topology.Owed {
+	t.Helper()
+	o, ok := mark.ParseOwed("a:b", mark.OwedRowsOf("a:b", "n3", "n3")+rows)
+	if !ok {
+		t.Fatalf("%q makes no mark", rows)
+	}
+	return o
+}
+
+func TestMarksAreReadBack(t *testing.T) {
+	deposed, behind := term.Deposed{From: 0x10, End: 1 << 40}, term.Behind{From: 0x10, Predecessor: "n1", End: 0x20, Successor: "n2", Start: 0x30}
+	if got, ok := term.ParseDeposed(owed(t, deposed.Rows())); !ok || got != deposed {
+		t.Errorf("%+v is read as %+v", deposed, got)
+	}
+	if got, ok := term.ParseBehind(owed(t, behind.Rows())); !ok || got != behind {
+		t.Errorf("%+v is read as %+v", behind, got)
+	}
+	for _, rows := range []string{"@0/10", "~0/10", "!0/10", "!x,0/1", "^0/10,n1,0/20,n2", "^0/10,n1,x,n2,0/30"} {
+		obs := topology.Observation{Nodes: []topology.NodeState{{Owed: []topology.Owed{owed(t, rows)}}}}
+		if term.Unsettled(obs, "n3") {
+			t.Errorf("%q counts as the mark of a term", rows)
+		}
+	}
+}
+
+func TestTailMarksBelongToOneDatabase(t *testing.T) {
+	name := term.TailsOf("a:b", "n1") + "10:20:saved"
+	if node, ok := term.ParseTail("a:b", name); !ok || node != "n1" {
+		t.Errorf("the mark is about %q", node)
+	}
+	if node, ok := term.ParseTail("a", name); ok {
+		t.Errorf("another database has it, about %q", node)
+	}
+}
