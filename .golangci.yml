@@ -159,10 +159,18 @@ linters:
           list-mode: strict
           files: ["${config-path}/internal/primary/election/*.go", "!$test"]
           allow: [cmp, slices, time]
+        term:
+          list-mode: strict
+          files: ["${config-path}/internal/primary/term/*.go", "!$test"]
+          allow: [fmt, strings, healer/topology]
+        access:
+          list-mode: strict
+          files: ["${config-path}/internal/data/access/*.go", "!$test"]
+          allow: [$gostd, healer/postgres, healer/internal/primary/term$, github.com/jackc/pgx/v5]
         primary:
           list-mode: strict
           files: ["${config-path}/internal/primary/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/detector$, healer/planner, healer/postgres$, healer/internal/beat, healer/internal/primary/election, healer/internal/primary/term]
+          allow: [$gostd, healer/topology, healer/detector$, healer/planner, healer/internal/beat, healer/internal/primary/election, healer/internal/primary/term]
         executor:
           list-mode: strict
           files: ["${config-path}/executor/*.go", "!$test"]
@@ -389,6 +397,7 @@ linters:
             - healer/internal/data/db$
             - healer/internal/data/schema$
             - healer/internal/parallel
+            - healer/internal/primary/term$
             - healer/internal/typo$
             - github.com/jackc/pgx/v5
             - github.com/jackc/pglogrepl
@@ -420,7 +429,7 @@ linters:
         chaos-snapshot:
           list-mode: strict
           files: ["${config-path}/chaos/snapshot/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/postgres/mark, healer/chaos/history, github.com/jackc/pgx/v5]
+          allow: [$gostd, healer/topology, healer/postgres/mark, healer/internal/primary/term$, healer/chaos/history, github.com/jackc/pgx/v5]
         chaos-workload:
           list-mode: strict
           files: ["${config-path}/chaos/workload/*.go", "!$test"]

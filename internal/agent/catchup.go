@@ -43,8 +43,6 @@ func (wr *writable) await(ctx context.Context, goal catchUpGoal) (planner.World,
 		lack := primary.Lacks(w, wr.node, goal.origins(w))
 		same := slices.Equal(lack.Live, b.from) && !acted
 		switch {
-		case ctx.Err() != nil:
-			continue
 		case lack.Why == "" && sure && same && passed:
 			return w, nil
 		case !same || !b.running() && !b.passed():
@@ -64,7 +62,7 @@ func (wr *writable) await(ctx context.Context, goal catchUpGoal) (planner.World,
 
 func (g catchUpGoal) prepared(ctx context.Context, w planner.World) (acted bool, err error) {
 	if g.prepare == nil || ctx.Err() != nil {
-		return false, nil
+		return false, ctx.Err()
 	}
 	return g.prepare(ctx, w)
 }

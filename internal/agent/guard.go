@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/primary/access"
+	"healer/internal/data/access"
 	"healer/internal/primary/election"
 	"healer/postgres"
 	"healer/topology"

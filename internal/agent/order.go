@@ -58,7 +58,6 @@ func (o *order) run(ctx context.Context) {
 
 // follow reads the mesh again and again while a link is held.
 func (o *order) follow(ctx context.Context, before planner.World) {
-	defer o.passes.now()
 	moved := time.Now()
 	for began := moved; postgres.Pause(ctx, min(max(time.Since(began)/4, catchUpSoonest), activePause)) == nil; {
 		now := o.observer().readNow(ctx)
@@ -86,6 +85,9 @@ func (o *order) carryOut(ctx context.Context, judged primary.Order) {
 	})
 	if err := parallel.Each(judged.Released, func(_ int, l primary.Link) error { return o.engine.HandBack(ctx, l.Node, l.Subscription) }); err != nil {
 		o.log.Warn("cannot release a link that was held for an earlier primary: tried again", "error", err)
+	}
+	if len(judged.Proven)+len(judged.Released) > 0 {
+		o.passes.soon()
 	}
 }
 

@@ -182,11 +182,12 @@ func (r *role) stopped(ctx context.Context, member string) bool {
 	if r.cfg.Primary.WaitForLease || !r.refuses(ctx, member) {
 		return false
 	}
+	heard := slices.DeleteFunc(r.writable.sight().Agents, func(name string) bool { return name == member })
 	if _, isNode := r.cfg.Node(member); !isNode {
 		member = r.node
 	}
 	watching, err := r.server(member).Agents(ctx)
-	return err == nil && watching <= len(r.writable.sight().Agents)
+	return err == nil && watching <= len(heard)
 }
 
 func (r *role) lookAgain() { signal(r.due) }

@@ -14,7 +14,7 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
-	"healer/internal/primary/access"
+	"healer/internal/data/access"
 	"healer/topology"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"healer/internal/command/reach"
-	"healer/internal/primary/access"
+	"healer/internal/data/access"
 	"healer/internal/primary/term"
 	"healer/internal/workflow"
 	"healer/planner"

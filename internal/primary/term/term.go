@@ -114,3 +114,6 @@ func ParseTail(database, name string) (node string, ok bool) {
 	node, _, _ = strings.Cut(rest, ":")
 	return node, ok && strings.Count(rest, ":") == 3 // with more, the database's name goes on
 }
+
+// ReadOnlyMark names the mark that default_transaction_read_only in a server's postgresql.auto.conf is Healer's.
+func ReadOnlyMark(database string) string { return "healer:readonly:" + database + ":" }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/internal/primary/term"
 	"healer/postgres"
-	"healer/postgres/mark"
 )
 
 // Switch makes a server read-only or writable for clients. It is not safe for concurrent use.
@@ -114,7 +114,7 @@ func (w *Switch) load(ctx context.Context, readOnly bool) error {
 	if err := w.conn.QueryRow(ctx, loadedSQL, setting, readOnly).Scan(&has, &before); err != nil {
 		return err
 	}
-	name := Mark(w.server.Database())
+	name := term.ReadOnlyMark(w.server.Database())
 	if _, err := w.server.MarkFirst(ctx, name, name); err != nil {
 		return err
 	}
@@ -163,14 +163,11 @@ func (w *Switch) arm(ctx context.Context, overdue bool) error {
 	return nil
 }
 
-// Mark names the mark that the setting in the server's postgresql.auto.conf is Healer's.
-func Mark(database string) string { return mark.Prefix + "readonly:" + database + ":" }
-
 // Switched reports whether a Switch has ever set the server, and nobody has released it since.
 func Switched(ctx context.Context, s *postgres.Server) (bool, error) {
 	var marks []string
 	err := s.JSON(ctx, &marks, "SELECT "+postgres.MarksJSON)
-	return slices.Contains(marks, Mark(s.Database())), err
+	return slices.Contains(marks, term.ReadOnlyMark(s.Database())), err
 }
 
 // Release takes back what a Switch has set, if one has. It can be repeated.
@@ -184,10 +181,10 @@ func Release(ctx context.Context, s *postgres.Server) error {
 		}
 	}
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
-		have, err := postgres.LockMarks(ctx, tx, Mark(s.Database()))
+		have, err := postgres.LockMarks(ctx, tx, term.ReadOnlyMark(s.Database()))
 		if err != nil || len(have) == 0 {
 			return err
 		}
-		return postgres.DropMark(ctx, tx, Mark(s.Database()))
+		return postgres.DropMark(ctx, tx, term.ReadOnlyMark(s.Database()))
 	})
 }

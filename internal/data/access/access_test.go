@@ -12,9 +12,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/internal/data/access"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/primary/access"
 	"healer/postgres"
 	"healer/postgres/grants"
 )
