@@ -149,7 +149,7 @@ func (p *planner) redefineColumn(m *match) Change {
 		c.Rewrites = !widens(m.have, m.want)
 		c.FromAuthor = !generated && p.rewritten(m.up)
 	}
-	if generated && expression(m.have) != expression(m.want) && p.target.Major >= 17 {
+	if generated && !samePrint(expression(m.have), expression(m.want)) && p.target.Major >= 17 {
 		c.SQL, c.Rewrites = append(c.SQL, m.altering()+" SET EXPRESSION AS "+expression(m.want)), true
 	}
 	return c

@@ -124,7 +124,7 @@ func (p *planner) differs(a, b *catalog.Object, ofA, ofB index) bool {
 }
 
 func sameWords(a, b *catalog.Object, oldViews bool) bool {
-	if a.Definition == b.Definition {
+	if a.Definition == b.Definition || a.Kind != catalog.Other && samePrint(a.Definition, b.Definition) {
 		return true
 	}
 	if !oldViews || !slices.Contains([]catalog.Kind{catalog.View, catalog.MaterializedView, catalog.Rule, catalog.Function, catalog.Policy}, a.Kind) {
@@ -132,7 +132,7 @@ func sameWords(a, b *catalog.Object, oldViews bool) bool {
 	}
 	// PostgreSQL 15 qualifies the columns of a query on one table.
 	qualifier := regexp.MustCompile(`("([^"]|"")+"|\w+)\.`)
-	return qualifier.ReplaceAllString(a.Definition, "") == qualifier.ReplaceAllString(b.Definition, "")
+	return samePrint(qualifier.ReplaceAllString(a.Definition, ""), qualifier.ReplaceAllString(b.Definition, ""))
 }
 
 // rebound reports whether the two need different objects of one name.
@@ -165,7 +165,7 @@ func (p *planner) decideDefinition(m *match) {
 	case m.is(catalog.Column) && m.want.Has(catalog.Variety) && m.want.Facts[catalog.Variety] != m.have.Facts[catalog.Variety]:
 		m.refuse("PostgreSQL cannot make an existing column a generated one")
 	case m.is(catalog.Column, catalog.Sequence, catalog.Extension, catalog.Other),
-		m.is(catalog.View) && strings.HasPrefix(want, have), m.is(catalog.Function) && want == have:
+		m.is(catalog.View) && strings.HasPrefix(want, have), m.is(catalog.Function) && samePrint(want, have):
 		m.fate = redefine
 	default:
 		m.fate = rebuild
@@ -193,13 +193,13 @@ func (p *planner) decideSettings(m *match) {
 		have, want := m.have.Settings[s], m.want.Settings[s]
 		remade := m.was == nil || m.was.ID != m.want.ID && !p.author.byName
 		switch {
-		case have == want:
+		case sameSetting(s, have, want):
 		case remade && unfinished(s, have, want) && (m.had == nil || m.had.ID != m.have.ID):
 			m.settings = append(m.settings, s)
-		case m.was != nil && m.was.Settings[s] == want:
+		case m.was != nil && sameSetting(s, m.was.Settings[s], want):
 		case remade && unfinished(s, want, have) && (m.had == nil || m.had.ID != m.have.ID):
 			// It is the author that is not done with it.
-		case m.was == nil || m.had == nil || m.had.Settings[s] != have && m.was.Settings[s] != have:
+		case m.was == nil || m.had == nil || !sameSetting(s, m.had.Settings[s], have) && !sameSetting(s, m.was.Settings[s], have):
 			m.clash("the two nodes have set its " + string(s) + " differently")
 			return
 		case s == catalog.NotValid && want != "":

@@ -83,7 +83,7 @@ func aspects(a, b *catalog.Object, oldViews bool) (out []catalog.Setting) {
 		out = append(out, Definition)
 	}
 	if !maps.Equal(a.Settings, b.Settings) {
-		out = append(out, slices.DeleteFunc(settingsOf(a, b), func(s catalog.Setting) bool { return a.Settings[s] == b.Settings[s] })...)
+		out = append(out, slices.DeleteFunc(settingsOf(a, b), func(s catalog.Setting) bool { return sameSetting(s, a.Settings[s], b.Settings[s]) })...)
 	}
 	return out
 }

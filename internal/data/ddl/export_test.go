@@ -13,3 +13,6 @@ func SettleWhole(a, b Side) (wasA, wasB *catalog.Snapshot) {
 	}
 	return ofA.snapshot(a, nil), ofB.snapshot(b, nil)
 }
+
+// SamePrint is samePrint.
+func SamePrint(a, b string) bool { return samePrint(a, b) }

@@ -57,9 +57,9 @@ func (p *planner) freeNames() (refused bool) {
 			case h == nil, h == m:
 			case h.fate == remove || h.moved || h.want != nil && h.up != nil && h.up.moved && !slices.Contains(slots(h, p.ofWant), s):
 				p.displaced[h] = true
-			case h.is(catalog.Index) && h.have.Definition == m.want.Facts[catalog.IndexDefinition]:
+			case h.is(catalog.Index) && samePrint(h.have.Definition, m.want.Facts[catalog.IndexDefinition]):
 				p.ready[m] = true
-			case m.is(catalog.Index) && m.want.Definition == h.have.Facts[catalog.IndexDefinition]:
+			case m.is(catalog.Index) && samePrint(m.want.Definition, h.have.Facts[catalog.IndexDefinition]):
 				m.fate, m.unsettled = keep, true // the author has yet to add the constraint
 			case m.problem == "":
 				m.clash(h.have.String() + " has that name on the other node")

@@ -22,7 +22,7 @@ func (u *unit) quiet() bool {
 	was, want, had, have := u.versions[0], u.versions[1], u.versions[2], u.versions[3]
 	return !u.twice && slices.EqualFunc(was, want, (*catalog.Object).Equal) && slices.EqualFunc(had, have, (*catalog.Object).Equal) &&
 		slices.EqualFunc(want, have, func(a, b *catalog.Object) bool {
-			return a.Kind == b.Kind && a.Name == b.Name && a.Definition == b.Definition
+			return a.Kind == b.Kind && a.Name == b.Name && sameWords(a, b, false)
 		})
 }
 

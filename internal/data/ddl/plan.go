@@ -200,13 +200,13 @@ func (p *planner) manual(m *match) Change {
 		c.Op, c.SQL = Create, p.creating(m)
 	case m.is(catalog.Column) && m.have.Facts[catalog.Type] != m.want.Facts[catalog.Type]:
 		c.SQL = []string{retyping(m)}
-	case !holdsData(m.want) && m.have.Definition != m.want.Definition:
+	case !holdsData(m.want) && !sameWords(m.have, m.want, p.oldViews):
 		c.SQL = append(p.dropping(m), p.creating(m)...)
 	case m.have.Name != m.want.Name:
 		c.SQL = []string{m.renaming(m.want.Name)}
 	default:
 		for _, s := range settingsOf(m.have, m.want) {
-			if m.have.Settings[s] != m.want.Settings[s] {
+			if !sameSetting(s, m.have.Settings[s], m.want.Settings[s]) {
 				c.SQL = append(c.SQL, p.setting(m, s, m.have)...)
 			}
 		}
