@@ -64,6 +64,7 @@ func table() []entry {
 		{eachNode(readOnlyTriggers), doctor},
 		{eachNode(ownersCode), doctor},
 		{eachNode(superuserCarries), doctor},
+		{untrustedOwners, doctor},
 		{eachNode(failover), doctor},
 		{eachNode(standbys), doctor},
 		{eachNode(mixedMajors), doctor},

@@ -84,6 +84,8 @@ type Server struct {
 	// schema changes as a superuser.
 	Code     []owner.Code `json:"-"`
 	Creators []string     `json:"-"`
+	// Untrusted are the roles whose schema changes agents carry, except those that bring their code.
+	Untrusted []string `json:"-"`
 	// Err is why the survey of the node is incomplete.
 	Err error `json:"-"`
 }

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"healer/topology"
@@ -45,6 +46,27 @@ func ownersCode(f Facts, n topology.NodeState) []Finding {
 	return []Finding{{
 		Node: n.Name, Code: "owner_code", Severity: Warning, Detail: detail,
 		Remedy: fmt.Sprintf("if that role may have them, add %q to schema.trust; or give its functions and tables to a role that may", all[0].Role),
+	}}
+}
+
+// untrustedOwners raises schema.trust before a migration stops at it. It leaves out the roles for which another finding does.
+func untrustedOwners(f Facts) []Finding {
+	var roles, named []string
+	for _, s := range f.Servers {
+		roles, named = append(roles, s.Untrusted...), append(named, s.Creators...)
+		if len(s.Code) > 0 {
+			named = append(named, s.Code[0].Role)
+		}
+	}
+	slices.Sort(roles)
+	roles = slices.DeleteFunc(slices.Compact(roles), func(role string) bool { return slices.Contains(named, role) })
+	if len(roles) == 0 {
+		return nil
+	}
+	return []Finding{{
+		Code: "schema_trust", Severity: Warning,
+		Detail: "a migration of these roles is not carried if a default, a check or an index calls one of their functions: " + strings.Join(roles, ", "),
+		Remedy: "add those that may have Healer's rights to schema.trust (docs/security.md#owners-of-tables); make such changes of the others on each node by hand",
 	}}
 }
 

@@ -123,6 +123,7 @@ func (s *settings) run(cmd *cobra.Command, given conninfo.Params, check config.D
 		p.Notes = append(p.Notes, "the servers replicate another database too, so these agents have other ports (docs/install.md#a-second-database)")
 	}
 	p.write(config.Writers(s.writers))
+	p.raiseTrust(m)
 	if s.secure {
 		p.secure()
 	}

@@ -60,6 +60,7 @@ func TestInit(t *testing.T) {
 	for _, n := range mesh.Names() {
 		exec(n, "CREATE ROLE healer LOGIN PASSWORD '"+secret+"'")
 	}
+	exec("n3", "CREATE ROLE shop ROLE healer; CREATE ROLE reader ROLE healer; CREATE ROLE other; CREATE SCHEMA AUTHORIZATION other; GRANT CREATE ON SCHEMA public TO shop")
 	exec("n1", "CREATE DATABASE lonely")
 	exec("n2", "SELECT pg_create_logical_replication_slot('warehouse', 'pgoutput')")
 	n2 := mesh.Node("n2")
@@ -87,6 +88,9 @@ func TestInit(t *testing.T) {
 	}
 	if notes := strings.Join(got.Notes, "\n"); !strings.Contains(notes, "slot warehouse on ") {
 		t.Errorf("the slot without a subscriber is not reported:\n%s", notes)
+	}
+	if text, _ := os.ReadFile(file); !strings.Contains(out, "schema.trust") || !strings.Contains(string(text), "\n"+`# schema: {trust: ["shop"]}`) {
+		t.Errorf("schema.trust is not raised for the role whose changes would be carried:\n%s%s", out, text)
 	}
 	for _, s := range mesh.Nodes() {
 		want := fmt.Sprintf("port=%d dbname=app user=healer passfile=%s", s.Port(), passfile)

@@ -56,6 +56,24 @@ func (p *plan) write(w config.Writers) {
 		"set writers to primary (--writers primary)")
 }
 
+// raiseTrust shows schema.trust as a comment: whether a role may have Healer's rights is for a person to say.
+func (p *plan) raiseTrust(m mesh) {
+	var roles []string
+	for _, n := range m.nodes {
+		for _, role := range n.Untrusted {
+			roles = append(roles, yamlString(role))
+		}
+	}
+	if len(roles) == 0 {
+		return
+	}
+	slices.Sort(roles)
+	list := strings.Join(slices.Compact(roles), ", ")
+	p.settings += "# schema: {trust: [" + list + "]}    # the roles that may have Healer's rights (docs/security.md#owners-of-tables)\n"
+	p.Notes = append(p.Notes, "a migration of "+list+" is not carried if a default, a check or an index calls a function of that role: "+
+		"list it in schema.trust if it may have Healer's rights")
+}
+
 // secure makes the file use secrets.
 func (p *plan) secure() {
 	p.settings += hostfiles.Setting

@@ -10,6 +10,7 @@ import (
 
 	"healer/config"
 	"healer/internal/data/db"
+	"healer/internal/data/owner"
 	"healer/postgres"
 	"healer/postgres/conninfo"
 	"healer/topology"
@@ -41,6 +42,9 @@ type server struct {
 
 	// Place is how many other databases of the server get their agents' ports before this one.
 	Place int `json:"place"`
+
+	// Untrusted are the roles whose migrations may need schema.trust.
+	Untrusted []string `json:"-"`
 
 	Subscriptions []subscription `json:"-"`
 	Slots         []slot         `json:"-"`
@@ -155,6 +159,8 @@ func read(ctx context.Context, dsn conninfo.Params) (server, error) {
 		}
 		out.NodeName, out.Self, out.Subscriptions = p.Node, p.Self, p.Subscriptions
 	} else if err := s.JSON(ctx, &out.Subscriptions, subscriptionsSQL); err != nil {
+		return server{}, err
+	} else if err := s.JSON(ctx, &out.Untrusted, owner.UntrustedSQL, []string{}); err != nil {
 		return server{}, err
 	}
 	return out, s.JSON(ctx, &out.Slots, slotsSQL)

@@ -36,6 +36,9 @@ func (s Survey) readOwners(ctx context.Context, n topology.NodeState, into *heal
 	if err := server.JSON(ctx, &into.Creators, creatorsSQL, trusted); err != nil {
 		return err
 	}
+	if err := server.JSON(ctx, &into.Untrusted, owner.UntrustedSQL, trusted); err != nil {
+		return err
+	}
 	return server.JSON(ctx, &into.SchemaGrants, schemaGrantsSQL)
 }
 
