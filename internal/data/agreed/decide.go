@@ -28,7 +28,7 @@ type Lane struct {
 	// Author and Follower are what they follow from.
 	Author, Follower ddl.Side
 
-	// withheld has the subjects that are left to a person.
+	// withheld has the scopes that are left to a person.
 	withheld map[string]bool
 	// shapeOnly is set for a node whose links do not work, so that no rows arrive there.
 	shapeOnly bool
@@ -45,7 +45,8 @@ type Left struct {
 type Decision struct {
 	// Works are in the order in which they should be done. Each changes what the others have to do.
 	Works []Work
-	Left  []Left
+	// Left has what does not count for the status only if the Question is Confirmed: an operator who asks is told of all.
+	Left []Left
 	// Unfinished is set if a plan has left links or rows of sound nodes to be looked after.
 	Unfinished bool
 }
@@ -91,8 +92,10 @@ func (m *Memory) workOf(author string, q Question) (w Work, left []Left) {
 		}
 		l.Changes = ddl.Plan(l.Author, l.Follower)
 		for _, c := range l.problems(q.Confirmed) {
-			left = append(left, Left{author, node, c})
-			withheld[subject(c)] = withheld[subject(c)] || c.Conflict
+			if c.Matters() || q.Confirmed {
+				left = append(left, Left{author, node, c})
+			}
+			withheld[scope(c)] = withheld[scope(c)] || c.Conflict
 		}
 		w.Lanes = append(w.Lanes, l)
 	}
@@ -147,9 +150,18 @@ func (l Lane) problems(confirmed bool) (out []ddl.Change) {
 // subject is the table that a change is about, or else its object.
 func subject(c ddl.Change) string { return cmp.Or(c.Object().Within(catalog.Table), c.Object()).Key() }
 
+// scope is what a conflict over a change holds up. One over a comment or a grant must not hold up the table's migrations, because
+// the status would not say why.
+func scope(c ddl.Change) string {
+	if c.Matters() {
+		return subject(c)
+	}
+	return "settings of " + c.Object().Key()
+}
+
 func (l Lane) allowed(all []ddl.Change) []ddl.Change {
 	return slices.DeleteFunc(all, func(c ddl.Change) bool {
-		return c.Stage == ddl.Manual || l.withheld[subject(c)] || l.shapeOnly && c.Stage > ddl.Shape
+		return c.Stage == ddl.Manual || l.withheld[subject(c)] || l.withheld[scope(c)] || l.shapeOnly && c.Stage > ddl.Shape
 	})
 }
 

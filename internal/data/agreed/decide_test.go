@@ -97,6 +97,46 @@ func TestDecide(t *testing.T) {
 	}
 }
 
+// What is left to a person although it does not count for the status is told only to an operator, and holds up nothing else.
+func TestMinorChangesAreNotLeft(t *testing.T) {
+	t.Parallel()
+	privileges := func(_ string, s *catalog.Snapshot) {
+		s.Objects = append(s.Objects, &catalog.Object{ID: catalog.ID{Class: 826, OID: 9}, Kind: catalog.Other, Name: "default acl for role app"})
+	}
+	comment := func(object int) func(string, *catalog.Snapshot) {
+		return func(node string, s *catalog.Snapshot) {
+			s.Objects[object].Settings = map[catalog.Setting]string{catalog.Comment: node}
+		}
+	}
+	for _, c := range []struct {
+		name, moment string
+		nodes        []string
+		change       func(string, *catalog.Snapshot)
+		want         string
+	}{
+		{"default privileges", "a:1 | a:1", []string{"n1"}, privileges, ""},
+		{"two comments", "a:1 | a:1", []string{"n1", "n2"}, comment(1), ""},
+		{"two comments, and a type", "a:1:text | a:1", []string{"n1", "n2"}, comment(1), "n1>n2 alter column public.a.c"},
+		{"two comments, and two types", "a:1:text | a:1:bigint", []string{"n1", "n2"}, comment(1), "left n1>n2, left n2>n1"},
+		{"two comments, and a name", "b:1 | a:1", []string{"n1", "n2"}, comment(1), "left n1>n2, left n2>n1"},
+		{"two comments on the schema", "a:1 b:2 | a:1", []string{"n1", "n2"}, comment(0), "n1>n2 create b"},
+	} {
+		m, q := agreed.New(), question(c.moment)
+		m.Learn(question("a:1 | a:1").Now)
+		for _, node := range c.nodes {
+			c.change(node, q.Now[node].Schema)
+			q.Now[node].Schema.Sign += " changed"
+		}
+		m.Learn(q.Now)
+		if got := summary(m.Decide(q)); got != c.want {
+			t.Errorf("%s: %s, want %s", c.name, got, c.want)
+		}
+		if q.Confirmed = true; len(m.Decide(q).Left) == 0 {
+			t.Errorf("%s: an operator is not told", c.name)
+		}
+	}
+}
+
 // The file has the bases of a large schema as edits of an earlier one.
 func TestFileOfEdits(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -61,6 +62,33 @@ func Differences(schemas map[string]*catalog.Snapshot) (out []Difference) {
 		}
 	}
 	return out
+}
+
+// Matters reports whether a difference counts for the status: it can change what the nodes accept or return. Owners, grants,
+// comments, tuning, extensions that nothing uses and the objects that Healer only names are left to doctor.
+func (d *Difference) Matters() bool {
+	return !isMinorKind(d.Object) && (len(d.Missing) > 0 || slices.ContainsFunc(d.Aspects, isMajor))
+}
+
+// Matters reports whether what is left if the change is not made is a Difference that matters.
+func (c Change) Matters() bool { return matters(c.From, c.To) }
+
+// matters is Matters for two versions of an object, of which one may be nil.
+func matters(a, b *catalog.Object) bool {
+	if isMinorKind(cmp.Or(a, b)) {
+		return false
+	}
+	return a == nil || b == nil || a.Key() != b.Key() || slices.ContainsFunc(aspects(a, b, false), isMajor)
+}
+
+func isMinorKind(o *catalog.Object) bool {
+	return o != nil && slices.Contains([]catalog.Kind{catalog.Schema, catalog.Extension, catalog.Statistics, catalog.Other}, o.Kind)
+}
+
+func isMajor(aspect catalog.Setting) bool {
+	return !slices.Contains([]catalog.Setting{
+		catalog.Owner, catalog.Grants, catalog.Comment, catalog.Options, catalog.StatisticsTarget, catalog.Storage, catalog.Compression,
+	}, aspect)
 }
 
 func (d *Difference) add(node string, o *catalog.Object, oldViews bool) {

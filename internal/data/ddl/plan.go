@@ -170,7 +170,8 @@ func (p *planner) changes() []Change {
 	p.define()
 	p.dropLate()
 	for _, m := range p.all {
-		if m.problem != "" && (m.up == nil || m.up.problem == "") {
+		// The problem of a parent stands for those of its parts, unless it is one that the status passes over.
+		if m.problem != "" && (m.up == nil || m.up.problem == "" || !matters(m.up.have, m.up.want)) {
 			p.out = append(p.out, p.manual(m))
 		}
 	}

@@ -96,13 +96,3 @@ func describe(d ddl.Difference, node string) string {
 	}
 	return text
 }
-
-// matters reports whether a difference can change what the nodes accept or return. Owners, grants, comments, tuning and
-// extensions that nothing uses are left to doctor.
-func matters(d ddl.Difference) bool {
-	if slices.Contains([]catalog.Kind{catalog.Schema, catalog.Extension, catalog.Statistics, catalog.Other}, d.Object.Kind) {
-		return false
-	}
-	minor := []catalog.Setting{catalog.Owner, catalog.Grants, catalog.Comment, catalog.Options, catalog.StatisticsTarget, catalog.Storage, catalog.Compression}
-	return len(d.Missing) > 0 || slices.ContainsFunc(d.Aspects, func(s catalog.Setting) bool { return !slices.Contains(minor, s) })
-}

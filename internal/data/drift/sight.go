@@ -39,7 +39,7 @@ func aliases(d ddl.Difference, a, b string) []string {
 
 // sift returns the differences that are new, and forgets the old ones that are gone.
 func (s *Sight) sift(nodes []string, all []ddl.Difference) (fresh []ddl.Difference) {
-	all = slices.DeleteFunc(slices.Clone(all), func(d ddl.Difference) bool { return !matters(d) })
+	all = slices.DeleteFunc(slices.Clone(all), func(d ddl.Difference) bool { return !d.Matters() })
 	isNew := make([]bool, len(all))
 	s.Differences = maps.Clone(s.Differences)
 	if s.Differences == nil {
