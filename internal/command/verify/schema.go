@@ -7,7 +7,8 @@ import (
 	"healer/internal/data/drift"
 )
 
-// schemaNotes compares the schemas while the rows are compared, if that is wanted. The function that it returns waits for the result.
+// schemaNotes compares the schemas and the materialized views while the rows are compared, if that is wanted. The function that it
+// returns waits for the result.
 func (m *comparison) schemaNotes(ctx context.Context, wanted bool) func() []string {
 	if !wanted {
 		return func() []string { return nil }
@@ -24,7 +25,7 @@ func (m *comparison) schemaNotes(ctx context.Context, wanted bool) func() []stri
 		if err != nil && ctx.Err() == nil {
 			out = append(out, "the schemas were not compared: "+err.Error())
 		}
-		return out
+		return append(out, m.viewNotes(ctx)...)
 	})
 	go notes()
 	return notes
