@@ -8,7 +8,9 @@ package compare
 
 import (
 	"context"
+	"slices"
 
+	"healer/internal/data/gate"
 	"healer/internal/data/rowsync"
 	"healer/rescue"
 	"healer/topology"
@@ -30,6 +32,12 @@ type Progress = rowsync.Progress
 // and the report has what was found until then. An error that concerns only one table is that table's
 // Problem in the report.
 func Run(ctx context.Context, nodes []Node, tables []Spec, opts Options) (report Report, err error) {
+	if !slices.ContainsFunc(nodes, func(n Node) bool { return n.Gate != nil }) { // here that admits every repair
+		nodes = slices.Clone(nodes)
+		for i := range nodes {
+			nodes[i].Gate = gate.Unchecked()
+		}
+	}
 	return rowsync.Scan(ctx, nodes, tables, opts)
 }
 

@@ -45,7 +45,7 @@ type Barrier = bykey.Barrier
 // Verify compares every touched row on all peers and repairs differences according to the
 // policy.
 func Verify(ctx context.Context, peers []Peer, touched []*Touched, barrier Barrier, policy Policy) (report VerifyReport, err error) {
-	return bykey.Verify(ctx, peers, touched, barrier, policy)
+	return bykey.Verify(ctx, gated(peers), touched, barrier, policy)
 }
 
 // VerifyReport is what a verification found.
@@ -60,13 +60,13 @@ type RowSet = bykey.RowSet
 // CompareRows compares the rows on all peers as Verify does, and repairs them in the same
 // way unless policy.ReportOnly is set.
 func CompareRows(ctx context.Context, peers []Peer, set RowSet, barrier Barrier, policy Policy) (out []Divergence, err error) {
-	return bykey.CompareRows(ctx, peers, set, barrier, policy)
+	return bykey.CompareRows(ctx, gated(peers), set, barrier, policy)
 }
 
 // CompareSets is CompareRows for rows of several tables, of which most are expected to be equal. They share round trips
 // and barriers, and an error concerns them all. No two sets may have the same table, and none Deleted or a Fork.
 func CompareSets(ctx context.Context, peers []Peer, sets []RowSet, barrier Barrier, policy Policy) ([][]Divergence, error) {
-	return bykey.CompareSets(ctx, peers, sets, barrier, policy)
+	return bykey.CompareSets(ctx, gated(peers), sets, barrier, policy)
 }
 
 // Unequal reads the rows of such sets once, and returns for each set the keys of those that are not equal now. It

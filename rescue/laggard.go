@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/apply"
+	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
 )
 
@@ -20,6 +21,9 @@ type Session = apply.Session
 // NewSession takes the recovery lock of the origin and the origin itself in the session
 // of conn, and reads T's progress.
 func NewSession(ctx context.Context, conn *pgconn.PgConn, target Target) (*Session, error) {
+	if target.Gate == nil {
+		target.Gate = gate.Unchecked()
+	}
 	return apply.NewSession(ctx, conn, target)
 }
 

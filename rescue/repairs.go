@@ -2,6 +2,7 @@ package rescue
 
 import (
 	"context"
+	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -16,6 +17,23 @@ import (
 
 // Gate is asked before rows are changed by Healer's own decision, and gets the versions that go.
 type Gate = gate.Gate
+
+// gated returns the peers with a gate each. For callers of this package, having none means that every write is admitted.
+func gated(peers []Peer) []Peer {
+	common := gate.Unchecked()
+	for _, p := range peers {
+		if p.Gate != nil {
+			common = p.Gate
+		}
+	}
+	peers = slices.Clone(peers)
+	for i := range peers {
+		if peers[i].Gate == nil {
+			peers[i].Gate = common
+		}
+	}
+	return peers
+}
 
 // Intent is a repair of some rows of one table that is about to begin.
 type Intent = gate.Intent
@@ -85,10 +103,10 @@ const (
 // Undo writes saved versions of one table on all peers, unless their rows were written since. All versions
 // of a row have to come in one call, in the order in which they were saved.
 func Undo(ctx context.Context, peers []Peer, saved []Saved, dryRun bool) ([]Undone, error) {
-	return bykey.Undo(ctx, peers, saved, dryRun)
+	return bykey.Undo(ctx, gated(peers), saved, dryRun)
 }
 
 // Revert is Undo for changes that should never have been applied: the versions keep their authors and times.
 func Revert(ctx context.Context, peers []Peer, saved []Saved) ([]Undone, error) {
-	return bykey.Revert(ctx, peers, saved)
+	return bykey.Revert(ctx, gated(peers), saved)
 }

@@ -72,7 +72,7 @@ type Settlement = duplicate.Settlement
 // NewSettlement keeps out other settlements until the peers' connections are closed. keep is the node
 // whose rows stay; empty if the policy decides.
 func NewSettlement(ctx context.Context, peers []Peer, policy Resolution, keep string) (*Settlement, error) {
-	return duplicate.NewSettlement(ctx, peers, policy, keep)
+	return duplicate.NewSettlement(ctx, gated(peers), policy, keep)
 }
 
 // Backlog is what a live provider has committed and one subscriber lacks.

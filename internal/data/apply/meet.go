@@ -188,7 +188,7 @@ const savedAtOnce = 1000
 // save makes a durable copy of each loser. A DELETE that is discarded has no version to save, but an undo
 // has to know if it has withdrawn the earlier ones.
 func (a *applier) save(ctx context.Context, b *Table, all []loser) error {
-	if a.s.Target.Gate == nil {
+	if a.s.Target.Gate == gate.Unchecked() {
 		return nil
 	}
 	all = slices.DeleteFunc(all, func(l loser) bool {
@@ -205,7 +205,7 @@ func (a *applier) save(ctx context.Context, b *Table, all []loser) error {
 				saved = append(saved, a.version(l, local[i], now))
 			}
 		}
-		if err := a.s.Target.Gate.Save(ctx, saved); err != nil {
+		if err := gate.Of(a.s.Target.Gate).Save(ctx, saved); err != nil {
 			return err
 		}
 	}

@@ -33,7 +33,8 @@ type Target struct {
 	Authors map[string]string
 	// Conflicts decides between a change of F and another node's write of the same row.
 	Conflicts conflict.Resolution
-	// Gate saves the losing side of each conflict. Without one nothing is saved.
+	// Gate saves the losing side of each conflict. Without one a conflict is an error, except through package
+	// rescue: that saves nothing then.
 	Gate gate.Gate
 	// History is T's log, which tells its writes from what a table rewrite has stored. It may be nil.
 	History *evidence.History

@@ -45,10 +45,7 @@ func (l *Backlog) sides(ctx context.Context, b *wal.Binding) (sides, error) {
 // admit asks the gate. As with the conflicts of a gap, the rows do not count towards the size of a repair:
 // clients have written both versions, and one has to go.
 func (l *Backlog) admit(ctx context.Context, b *wal.Binding, rows int) error {
-	if g := l.party(l.node).gate; g != nil {
-		return g.Admit(ctx, gate.Intent{Table: b.Rel.Table, Nodes: []string{l.node}, Rows: rows})
-	}
-	return nil
+	return gate.Of(l.party(l.node).gate).Admit(ctx, gate.Intent{Table: b.Rel.Table, Nodes: []string{l.node}, Rows: rows})
 }
 
 // Keys implements apply.Referee.

@@ -1,10 +1,11 @@
 // Package gate is what stands between a decision about a row and the write: the permission to
-// repair, and a durable copy of the version that goes. It has only types; the caller of package
-// rescue implements them.
+// repair, and a durable copy of the version that goes. Package repairs implements it, and so may
+// the caller of package rescue.
 package gate
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -21,6 +22,27 @@ type Gate interface {
 	// stay after all, because somebody else has changed the row first.
 	Save(ctx context.Context, versions []Saved) error
 }
+
+// ErrMissing is the answer to a write for which there is no gate.
+var ErrMissing = errors.New("no gate admits this write")
+
+// Of returns g, or for nil a gate that refuses everything: forgetting the gate must not be a way around it.
+func Of(g Gate) Gate {
+	if g == nil {
+		return fixed{ErrMissing}
+	}
+	return g
+}
+
+// Unchecked admits everything and saves nothing. It is for the callers of the packages rescue and compare that
+// bring no gate, and for tests and benchmarks.
+func Unchecked() Gate { return fixed{} }
+
+// fixed always gives one answer.
+type fixed struct{ answer error }
+
+func (f fixed) Admit(context.Context, Intent) error { return f.answer }
+func (f fixed) Save(context.Context, []Saved) error { return f.answer }
 
 // Intent is a repair of some rows of one table that is about to begin.
 type Intent struct {

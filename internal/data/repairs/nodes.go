@@ -36,7 +36,7 @@ func (r *Repair) Far(node string) bool {
 	return r != nil && r.gate.servers[node] != nil && r.gate.servers[node].Far()
 }
 
-// asGate is nil for a nil Repair, with which other packages test their own parts.
+// asGate is nil for a nil Repair, which can compare and not write.
 func (r *Repair) asGate() gate.Gate {
 	if r == nil {
 		return nil

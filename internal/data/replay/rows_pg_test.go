@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/lab/localpg"
@@ -27,7 +28,7 @@ func TestCompareRows(t *testing.T) {
 	l.Exec("n2", hidden+`update t set v = 'n2' where id = 2; insert into t values (7, 'n2 alone')`)
 	var peers []bykey.Peer
 	for _, n := range []string{"n2", "n1"} {
-		peers = append(peers, bykey.Peer{Node: n, Conn: l.connect(n, ""), Authors: l.authors(n)})
+		peers = append(peers, bykey.Peer{Node: n, Gate: gate.Unchecked(), Conn: l.connect(n, ""), Authors: l.authors(n)})
 	}
 	barrier := func(ctx context.Context) error { return l.Mesh.WaitCaughtUp(ctx) }
 	set := bykey.RowSet{

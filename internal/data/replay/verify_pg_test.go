@@ -139,8 +139,8 @@ func TestVerifyNamesWhatStaysDifferent(t *testing.T) {
 	l.Must(err)
 
 	peers := []bykey.Peer{
-		{Node: "n2", Conn: l.connect("n2", ""), Authors: l.authors("n2")},
-		{Node: "n3", Conn: l.connect("n3", ""), Authors: l.authors("n3")},
+		{Node: "n2", Gate: &l.gate, Conn: l.connect("n2", ""), Authors: l.authors("n2")},
+		{Node: "n3", Gate: &l.gate, Conn: l.connect("n3", ""), Authors: l.authors("n3")},
 	}
 	barrier := func(ctx context.Context) error { return l.Mesh.WaitCaughtUp(ctx, "n2", "n3") }
 	report, err := bykey.Verify(t.Context(), peers, []*keyset.Touched{touched}, barrier, bykey.Policy{ReportOnly: true})
@@ -180,8 +180,8 @@ func TestVerifyGivesUpOnRowsThatNeverSettle(t *testing.T) {
 	_, touched, err := l.replay()
 	l.Must(err)
 	peers := []bykey.Peer{
-		{Node: "n2", Conn: l.connect("n2", ""), Authors: l.authors("n2")},
-		{Node: "n3", Conn: l.connect("n3", ""), Authors: l.authors("n3")},
+		{Node: "n2", Gate: &l.gate, Conn: l.connect("n2", ""), Authors: l.authors("n2")},
+		{Node: "n3", Gate: &l.gate, Conn: l.connect("n3", ""), Authors: l.authors("n3")},
 	}
 	// The stream from n2 is interrupted, so that n3 never has the latest version.
 	l.Mesh.Link("n2", "n3").Cut()

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/db"
+	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/lab/localpg/pgtest"
@@ -209,7 +210,7 @@ func (p *pair) peers() (out []bykey.Peer) {
 			p.Fatal(err)
 		}
 		p.Cleanup(func() { _ = conn.Close(context.WithoutCancel(p.Context())) })
-		out = append(out, bykey.Peer{Node: n.Name, Conn: conn})
+		out = append(out, bykey.Peer{Node: n.Name, Gate: gate.Unchecked(), Conn: conn})
 	}
 	return out
 }

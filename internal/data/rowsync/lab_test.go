@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"healer/internal/data/db"
+	"healer/internal/data/gate"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
@@ -105,7 +106,7 @@ func (p *pair) nodes() []Node {
 }
 
 func node(name, dsn string) Node {
-	return Node{Name: name, Connect: func(ctx context.Context) (*pgconn.PgConn, error) { return pgconn.Connect(ctx, dsn) }}
+	return Node{Name: name, Gate: gate.Unchecked(), Connect: func(ctx context.Context) (*pgconn.PgConn, error) { return pgconn.Connect(ctx, dsn) }}
 }
 
 func (p *pair) compare(o Options, tables ...Spec) Report {

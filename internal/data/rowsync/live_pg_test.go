@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/gate"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -44,7 +45,7 @@ func TestLiveWriters(t *testing.T) {
 	defer stop()
 	var nodes []Node
 	for _, n := range m.Names() {
-		nodes = append(nodes, Node{Name: n, Connect: func(ctx context.Context) (*pgconn.PgConn, error) {
+		nodes = append(nodes, Node{Name: n, Gate: gate.Unchecked(), Connect: func(ctx context.Context) (*pgconn.PgConn, error) {
 			return pgconn.Connect(ctx, m.Node(n).DSN())
 		}})
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/lab/localpg/pgtest"
@@ -84,11 +85,11 @@ func (c countingConn) Write(b []byte) (int, error) {
 type anyRepair struct{}
 
 func (anyRepair) Node(n topology.NodeState, connect func(context.Context) (*pgconn.PgConn, error)) Node {
-	return Node{Name: n.Name, Connect: connect}
+	return Node{Name: n.Name, Gate: gate.Unchecked(), Connect: connect}
 }
 
 func (anyRepair) Peer(n topology.NodeState, conn *pgconn.PgConn) bykey.Peer {
-	return bykey.Peer{Node: n.Name, Conn: conn}
+	return bykey.Peer{Node: n.Name, Gate: gate.Unchecked(), Conn: conn}
 }
 
 func (anyRepair) Far(string) bool { return false }

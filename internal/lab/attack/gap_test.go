@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/apply"
+	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
 	"healer/internal/data/replay"
 	"healer/internal/data/wal"
@@ -58,7 +59,7 @@ func (l *lab) gapAfter(floor topology.LSN) gap {
 	g := gap{
 		Floor: floor, Watermark: l.progress(source, false), Tables: tables,
 		SourceOrigin: l.origin(source, lost), SourceAuthors: l.authors(source),
-		Target:    apply.Target{Node: laggard, Origin: lost, OriginName: l.origin(laggard, lost), Authors: l.authors(laggard)},
+		Target:    apply.Target{Node: laggard, Gate: gate.Unchecked(), Origin: lost, OriginName: l.origin(laggard, lost), Authors: l.authors(laggard)},
 		Clone:     fmt.Sprintf("attack_%d_c", *l.gaps),
 		Until:     l.flushed(source),
 		TargetDSN: l.Mesh.Node(laggard).DSN(), SourceDSN: l.Mesh.Node(source).DSN(),

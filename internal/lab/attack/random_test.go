@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/lab/localpg"
@@ -238,7 +239,7 @@ func (l *lab) verify(touched *keyset.Touched) (bykey.VerifyReport, error) {
 		conn, err := pgconn.Connect(ctx, l.Mesh.Node(n).DSN())
 		l.Must(err)
 		defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-		peers = append(peers, bykey.Peer{Node: n, Conn: conn, Authors: l.authors(n)})
+		peers = append(peers, bykey.Peer{Node: n, Gate: gate.Unchecked(), Conn: conn, Authors: l.authors(n)})
 	}
 	return bykey.Verify(ctx, peers, []*keyset.Touched{touched}, func(ctx context.Context) error {
 		return l.Mesh.WaitCaughtUp(ctx, source, laggard)

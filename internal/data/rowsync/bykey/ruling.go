@@ -136,10 +136,7 @@ func (m *Ruling) deletes() bool {
 }
 
 func (v *Verifier) admit(ctx context.Context, what gate.Intent) error {
-	if v.gate == nil {
-		return nil
-	}
-	return v.gate.Admit(ctx, what)
+	return gate.Of(v.gate).Admit(ctx, what)
 }
 
 // intent describes a repair for the gate. fresh are the rows that are repaired for the first time.

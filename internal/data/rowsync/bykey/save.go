@@ -23,7 +23,7 @@ type saving struct {
 
 // save makes a durable copy of each version that the rulings overwrite or delete.
 func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
-	if v.gate == nil && v.Policy.Replaced == nil {
+	if v.gate == gate.Unchecked() && v.Policy.Replaced == nil {
 		return nil
 	}
 	now, err := db.Now(ctx, t.On[0].Conn)
@@ -102,8 +102,8 @@ func (s *saving) add(ctx context.Context, m *Ruling, at int, version gate.Saved)
 func (s *saving) flush(ctx context.Context) error {
 	saved, replaced := s.saved, s.replaced
 	s.saved, s.replaced, s.bytes = nil, nil, 0
-	if s.gate != nil && len(saved) > 0 {
-		if err := s.gate.Save(ctx, saved); err != nil {
+	if len(saved) > 0 {
+		if err := gate.Of(s.gate).Save(ctx, saved); err != nil {
 			return fmt.Errorf("rows of %s stay as they are: %w", saved[0].Table, err)
 		}
 	}

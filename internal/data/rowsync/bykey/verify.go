@@ -36,8 +36,8 @@ type Peer struct {
 	// Removing is called before rows of the node are removed or replaced to unblock apply workers, with
 	// their keys; with an error they stay. It may be nil.
 	Removing func(ctx context.Context, rows RowSet) error
-	// Gate admits repairs and saves what they replace; all peers have the same. Without one, every
-	// repair is admitted and nothing is saved.
+	// Gate admits repairs and saves what they replace; all peers have the same. Without one nothing
+	// is repaired, except through package rescue: that admits every repair then, and saves nothing.
 	Gate gate.Gate
 	// History is the node's log. Without it more rows stay undecided.
 	History *evidence.History

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/apply"
+	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
 	"healer/internal/data/replay"
 	"healer/internal/data/wal"
@@ -239,6 +240,7 @@ func (c *cluster) replay(ctx context.Context, clone, spill string) (report apply
 		return report, err
 	}
 	session, err := apply.NewSession(ctx, conn, apply.Target{
+		Gate: gate.Unchecked(),
 		Node: "laggard", Origin: "lost", OriginName: c.origin, Authors: map[string]string{c.origin: "lost"},
 	})
 	if err != nil {
