@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +19,8 @@ const (
 	comparing = 30 * time.Second
 	// question is the finding with which Healer asks about a duplicate.
 	question = "duplicate_undecided"
+	// unconverted is the reason with which it names rows that may have a value from before a release.
+	unconverted = "schema_unconverted"
 	// maxWrong is how many wrong rows are reported one by one.
 	maxWrong = 10
 )
@@ -54,7 +57,9 @@ func (r *run) converge(ctx context.Context) {
 	said := r.statusText(ctx)
 	r.out.status = said
 	unnamed := slices.DeleteFunc(slices.Clone(wrong), func(w app.Wrong) bool { return names(said, w) })
-	if len(unnamed) < len(wrong) {
+	if strings.Contains(said, unconverted) { // also if the rows happen to be right: only a person can tell
+		r.out.Run.NeedsPerson = []string{unconverted}
+	} else if len(unnamed) < len(wrong) {
 		r.out.Run.NeedsPerson = []string{"named_rows"}
 	}
 	for i, w := range unnamed {
@@ -66,10 +71,14 @@ func (r *run) converge(ctx context.Context) {
 	}
 }
 
-// names reports whether a status has a line with the table and the key of a row.
+// unlisted matches a report of more rows in doubt than a status lists.
+var unlisted = regexp.MustCompile(`values of the old one in (all rows|the rows with [^;]*, and \d+ more)`)
+
+// names reports whether a status has a line with the table and the key of a row, or one that doubts its whole column.
 func names(status string, w app.Wrong) bool {
 	return w.Table != "" && slices.ContainsFunc(strings.Split(status, "\n"), func(line string) bool {
-		return strings.Contains(line, app.Namespace+"."+w.Table) && strings.Contains(line, "("+w.Key+")")
+		whole := w.WrongPrice() && unlisted.MatchString(line)
+		return strings.Contains(line, app.Namespace+"."+w.Table) && (whole || strings.Contains(line, "("+w.Key+")"))
 	})
 }
 

@@ -21,6 +21,9 @@ func (w Wrong) String() string {
 	return fmt.Sprintf("%s %s: %s", w.Table, w.Key, w.Detail)
 }
 
+// WrongPrice reports whether the row has a price that is not in the unit of its column.
+func (w Wrong) WrongPrice() bool { return w.Table == product && strings.Contains(w.Detail, wrongPrice) }
+
 type rowID struct{ table, key string }
 
 // Judge returns all that is wrong on the nodes. It assumes that every node that took a write is among them.

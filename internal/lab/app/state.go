@@ -32,11 +32,14 @@ const shapeSQL = `select format('%s.%s %s %s %s', c.relname, attname, format_typ
 	union all select conname || ' ' || pg_get_constraintdef(oid) from pg_constraint where connamespace = 'app'::regnamespace and contype <> 'n'
 	order by 1`
 
+// wrongPrice ends the value of a product whose price is in the other unit.
+const wrongPrice = " at a wrong price"
+
 // rowsSQL reads all tables. A child shows the slug of its parent, so one without a parent has a wrong value. So has a product
 // whose price is not in the unit of its column.
 func rowsSQL(articles string, reviews bool) string {
 	sql := `select 'product', id::text, token || wrong, to_jsonb(r)::text from app.product r,
-			concat(case when price <> (id + 1) * case pg_typeof(price) when 'bigint'::regtype then 100 else 1 end then ' at a wrong price' end) wrong
+			concat(case when price <> (id + 1) * case pg_typeof(price) when 'bigint'::regtype then 100 else 1 end then '` + wrongPrice + `' end) wrong
 			where token || wrong <> ''
 		union all select 'setting', name, token, to_jsonb(r)::text from app.setting r
 		union all select 'tag', slug, slug, to_jsonb(r)::text from app.tag r

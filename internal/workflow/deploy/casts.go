@@ -26,7 +26,7 @@ func (r *Run) saveUncast(ctx context.Context, l agreed.Lane, columns []*computed
 		if !c.FromAuthor || c.Op != ddl.Alter {
 			continue
 		}
-		loses := c.meaning != nil && !c.meaning.reversible()
+		loses := c.using != ""
 		if !loses && !keepsValues(c.Change, l.Author.Now) {
 			var err error
 			if loses, err = r.losesValues(ctx, l.Node, c.Change); err != nil {
@@ -38,11 +38,64 @@ func (r *Run) saveUncast(ctx context.Context, l agreed.Lane, columns []*computed
 				Stage: ddl.Drop, Op: ddl.Remove, From: c.From, Destructive: true, Dropped: ddl.Dropped{Schema: table.Schema, Table: table.Name, Column: c.From.Name},
 			})
 		}
-		if c.meaning != nil {
-			c.meaning.saved = loses
+		if c.meaning != nil && loses {
+			c.meaning.Evidence = unknownSaved
 		}
 	}
 	return r.save(ctx, l.Node, l.Follower, lost)
+}
+
+// uncastable reports whether a node has refused a cast, or a value for its new type, which the author's USING may have dealt with.
+func uncastable(err error) bool {
+	pg, is := errors.AsType[*pgconn.PgError](err)
+	// cannot_coerce, invalid_text_representation, numeric_value_out_of_range, invalid_datetime_format, datetime_field_overflow
+	return is && slices.Contains([]string{"42846", "22P02", "22003", "22007", "22008"}, pg.Code)
+}
+
+// mostInPlaceOfCast is how many of the author's values one statement can hold.
+const mostInPlaceOfCast = 500_000
+
+// inPlaceOfCasts gives the converted columns a USING that looks up the author's value by the key. A row that the author lacks
+// gets NULL. Tables that are too large for that keep their casts.
+func (r *Run) inPlaceOfCasts(ctx context.Context, columns []*computedColumn) error {
+	// With the settings of the statement, a key has the same text there.
+	author, err := r.open(ctx, r.Work.Author, append(ddl.Settings(), shortLocks(), db.Set("row_security", "off")))
+	if err != nil {
+		return err
+	}
+	defer postgres.Hangup(author)
+	for _, c := range columns {
+		if c.meaning == nil || c.Op != ddl.Alter {
+			continue
+		}
+		var names []string
+		for _, k := range c.meaning.there.Keys[0].Columns {
+			names = append(names, k.SQL())
+		}
+		key := "ROW(" + strings.Join(names, ", ") + ")::text"
+		got, err := db.Query(ctx, author, fmt.Sprintf(`SELECT coalesce(json_object_agg(k, v), '{}') FROM (
+			SELECT %s, CASE WHEN num_nulls(%s) = 0 THEN format('%%s', %[2]s) END FROM %s LIMIT %d + 1) t(k, v) HAVING count(*) <= %[4]d`,
+			key, schema.QuoteIdent(c.To.Name), c.meaning.there.Only(), mostInPlaceOfCast))
+		if err != nil {
+			return postgres.Wrap(r.Work.Author, err)
+		}
+		if len(got) > 0 {
+			c.using = fmt.Sprintf("(%s::jsonb ->> %s)::%s", db.QuoteLiteral(string(got[0][0])), key, c.To.Facts[catalog.BareType])
+		}
+	}
+	return nil
+}
+
+// converting returns the changes with the USING of those columns that have one.
+func converting(changes []ddl.Change, columns []*computedColumn) []ddl.Change {
+	changes = slices.Clone(changes)
+	for _, c := range columns {
+		if c.using != "" {
+			at := slices.IndexFunc(changes, func(o ddl.Change) bool { return o.To == c.To && o.Op == ddl.Alter && o.FromAuthor })
+			changes[at] = c.Converting(func(string) string { return c.using })
+		}
+	}
+	return changes
 }
 
 // keepsValues reports whether a cast needs no trial: that between integers keeps a value or refuses it, and so does one through

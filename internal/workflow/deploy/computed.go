@@ -26,6 +26,8 @@ type computedColumn struct {
 	backfill bool
 	// meaning is set if rows of the old shape have other values under its name.
 	meaning *meaning
+	// using is set if it takes the place of the cast.
+	using string
 }
 
 // filled reports whether it adds a column whose values the rows that are there have to get.
@@ -98,7 +100,7 @@ func (r *Run) expect(ctx context.Context, conn *pgconn.PgConn, node string, c *c
 	}
 	m = mark.Schema{Table: uint32(table), Column: int16(number), Author: r.Work.Author} //nolint:gosec // an oid and an attnum
 	if c.meaning != nil {
-		m.Meaning = c.meaning.marked()
+		m.Meaning = c.meaning.Meaning
 	}
 	if !c.filled() {
 		return m, nil

@@ -22,6 +22,8 @@ type columnCopy struct {
 	first bool
 	// authors are those of the node's origins.
 	authors map[uint32]string
+	// unchecked has the keys of the rows that were written there before their cast had given way to the source's value.
+	unchecked map[string]bool
 }
 
 // columnCopies is a column on the node whose values stand, and on those that get them.
@@ -37,8 +39,6 @@ type columnCopies struct {
 	// replaced counts values. doubts has the rows whose value may be of the old shape.
 	replaced int64
 	doubts   map[string]doubt
-	// exceptions has, by key, what followers have converted otherwise than the source in rows that nobody has written since.
-	exceptions map[string]string
 }
 
 // sourceOf is the node whose values a marked column gets: its author, or while that is away, the first node.
@@ -79,7 +79,7 @@ func (r *Run) markedColumns(ctx context.Context) (out []*columnCopy, _ error) {
 
 // openCopy is openColumn with what is needed to tell the writers of its rows.
 func (r *Run) openCopy(ctx context.Context, node string, m mark.Schema) (_ *columnCopy, err error) {
-	c := &columnCopy{mark: m}
+	c := &columnCopy{mark: m, unchecked: map[string]bool{}}
 	if c.markedColumn, err = r.openColumn(ctx, node, m); err != nil || c.markedColumn == nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCo
 	// A node that has followed long ago may still have a mark for one that is away.
 	like := marked[max(0, slices.IndexFunc(marked, func(m *columnCopy) bool { return m.first }))]
 	source := r.sourceOf(like.mark)
-	c = &columnCopies{since: like.mark.Meaning.Since, doubts: map[string]doubt{}, exceptions: map[string]string{}}
+	c = &columnCopies{since: like.mark.Meaning.Since, doubts: map[string]doubt{}}
 	on := func(node string) int {
 		return slices.IndexFunc(marked, func(m *columnCopy) bool { return m.node == node })
 	}
@@ -134,7 +134,7 @@ func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCo
 		return c, cmp.Or(err, r.overtaken(ctx))
 	}
 	for _, node := range r.Sound {
-		if node == source || on(node) >= 0 || !c.changesMeaning(byCast) {
+		if node == source || on(node) >= 0 || !c.renamed() {
 			continue
 		}
 		other, err := r.openByName(ctx, node, like)
@@ -185,20 +185,22 @@ func (c *columnCopies) close() {
 	}
 }
 
-// changesMeaning reports whether writes of the old shape are to be looked for, for a follower with other evidence than this.
-// A backfill that has only cast the old column has done what replication does.
-func (c *columnCopies) changesMeaning(except string) bool {
-	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool {
-		return f.first && f.mark.Meaning.Evidence != "" && f.mark.Meaning.Evidence != except && !f.conversion().Cast
-	})
+// changesMeaning reports whether writes of the old shape are to be looked for.
+func (c *columnCopies) changesMeaning() bool {
+	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool { return f.first && f.mark.Meaning.Evidence != "" })
 }
 
-// onlyCast reports whether the node has cast values that the author has converted in an unknown way. The old ones are saved.
-func (c *columnCopy) onlyCast() bool {
-	return c.mark.Meaning.Evidence == inPart || c.mark.Meaning.Evidence == unwitnessed
+// renamed reports whether a follower has the right values for these.
+func (c *columnCopies) renamed() bool {
+	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool { return f.first && f.renamed() })
 }
 
-// converted reports whether the node has converted the column as all witnesses showed.
-func (c *columnCopy) converted() bool {
-	return c.mark.Meaning.Evidence == byCast || c.mark.Meaning.Evidence == byRow
+func (c *columnCopy) renamed() bool { return c.mark.Meaning.Evidence == renamed }
+
+// onlyCast reports whether the node has cast values that the author has converted in an unknown way.
+func onlyCast(m mark.Meaning) bool { return m.Evidence != "" && m.Evidence != renamed && m.From == 0 }
+
+// savedWhole reports whether the node's old values were saved with their column.
+func (c *columnCopy) savedWhole() bool {
+	return c.mark.Meaning.Evidence == unknownSaved || c.mark.Meaning.Evidence == partlySaved
 }

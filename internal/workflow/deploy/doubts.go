@@ -71,12 +71,50 @@ func (r *Run) markDoubts(ctx context.Context, c *columnCopies) error {
 		node := cmp.Or(d.awaits, source.node)
 		byNode[node] = append(byNode[node], d.key)
 	}
+	for _, f := range c.followers {
+		if err == nil && f.first {
+			err = r.forgetCasts(ctx, f, source.node)
+		}
+	}
 	for node, keys := range byNode {
 		if err == nil {
 			err = r.markRows(ctx, source, mark.Schema{Peer: c.followers[0].node, Table: source.mark.Table, Column: source.mark.Column, Author: node}, keys)
 		}
 	}
 	return err
+}
+
+// doubtCasts marks the whole of each column that a node has only cast, if its author was lost before the values were copied. The
+// mark outlasts that of the column, which goes if the author is dropped.
+func (r *Run) doubtCasts(ctx context.Context, node string) error {
+	marks, err := agreed.Marks(ctx, r.Servers[node])
+	for _, m := range marks {
+		if err == nil && m.Peer == m.Author && !slices.Contains(r.Sound, m.Author) && onlyCast(m.Meaning) {
+			err = r.doubtColumn(ctx, node, m)
+		}
+	}
+	return err
+}
+
+func (r *Run) doubtColumn(ctx context.Context, node string, m mark.Schema) error {
+	c, err := r.openColumn(ctx, node, m)
+	if err != nil || c == nil {
+		return err
+	}
+	defer postgres.Hangup(c.to)
+	m.Peer = node
+	return postgres.Wrap(node, createMarks(ctx, c.to, m.Doubting(r.Servers[node].Database(), mark.Rows{Table: c.table.Name})))
+}
+
+// forgetCasts removes that mark from a follower that has got the author's values after all.
+func (r *Run) forgetCasts(ctx context.Context, f *columnCopy, author string) error {
+	marks, err := agreed.Marks(ctx, r.Servers[f.node])
+	if err != nil {
+		return err
+	}
+	return r.forget(ctx, f.node, slices.DeleteFunc(marks, func(m mark.Schema) bool {
+		return !isDoubt(m) || m.Table != f.mark.Table || m.Column != f.mark.Column || m.Peer != f.node || m.Author != author
+	}))
 }
 
 func (r *Run) markRows(ctx context.Context, source *columnCopy, m mark.Schema, keys []keyset.Key) error {
@@ -159,7 +197,7 @@ func (r *Run) doubtsIn(ctx context.Context, node string, marks []mark.Schema) (*
 	if err := r.forget(ctx, node, settled); err != nil || len(left) == 0 && !unnamed {
 		return nil, err
 	}
-	return r.unconverted(c, marks[0], left, unnamed), nil
+	return r.unconverted(c, marks, left, unnamed), nil
 }
 
 // unchanged returns those of the rows in doubt that still have their value.
@@ -178,7 +216,7 @@ func (c *markedColumn) unchanged(ctx context.Context, rows mark.Rows) (left []ke
 	return left, err
 }
 
-func (r *Run) unconverted(c *markedColumn, m mark.Schema, keys []keyset.Key, unnamed bool) *topology.Fault {
+func (r *Run) unconverted(c *markedColumn, marks []mark.Schema, keys []keyset.Key, unnamed bool) *topology.Fault {
 	const most = 200
 	var named []string
 	for _, k := range keys {
@@ -186,13 +224,16 @@ func (r *Run) unconverted(c *markedColumn, m mark.Schema, keys []keyset.Key, unn
 	}
 	named = slices.Compact(slices.Sorted(slices.Values(named)))
 	rows := fmt.Sprintf("the rows with (%s) = %s", strings.Join(schema.KeyNames(c.table.Keys[0].Columns), ", "), strings.Join(named[:min(len(named), most)], " "))
+	cast := slices.IndexFunc(marks, func(m mark.Schema) bool { return m.Peer == c.node })
 	switch {
+	case cast >= 0:
+		rows = "all rows, because " + marks[cast].Author + " was lost before its values were copied"
 	case unnamed:
 		rows = "the rows that other nodes have written during the deployment"
 	case len(named) > most:
 		rows += fmt.Sprintf(", and %d more", len(named)-most)
 	}
-	prefix := mark.DoubtsOf(r.Servers[c.node].Database(), m.Table, m.Column)
+	prefix := mark.DoubtsOf(r.Servers[c.node].Database(), marks[0].Table, marks[0].Column)
 	return &topology.Fault{
 		Code: CodeUnconverted, Node: c.node,
 		Err:  fmt.Errorf("column %s of %s has changed its meaning while other nodes wrote the table, and may have values of the old one in %s", c.Name, c.table.Name, rows),

@@ -67,3 +67,8 @@ func (r *Run) heir(ctx context.Context, l agreed.Lane, old *catalog.Object, d re
 	}
 	return name, nil
 }
+
+// labelOf is label in SQL, where it calls no cast of a user's.
+func labelOf(value string) string {
+	return fmt.Sprintf("CASE WHEN num_nulls(%s) > 0 THEN 'n' ELSE format('v%%s', %[1]s) END", value)
+}

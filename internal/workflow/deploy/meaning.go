@@ -2,10 +2,8 @@ package deploy
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -14,65 +12,33 @@ import (
 	"healer/internal/data/db"
 	"healer/internal/data/ddl"
 	"healer/internal/data/schema"
+	"healer/postgres"
 	"healer/postgres/mark"
+	"healer/topology"
 )
 
 // A column may keep its name and change its meaning: it is converted, or another column takes the name. PostgreSQL sends whole
 // rows and matches columns by name, so until a node follows, its writes put old values into the author's new column. No catalog
-// says what they should have become. But before the node follows, it has the old values of the rows that nobody has written since,
-// and the author their new ones. These witnesses show the conversion, the node makes the same, and the step values sets the
-// other nodes right from there: see stale.go.
+// has a USING or a backfill, and other rows do not prove what these would have made of one more. So the followers get the author's
+// values, and the step values names the rows of the old shape: see stale.go. Only after a rename their writers have the right ones.
 
-// What a follower knows about the values in such a column.
+// What a follower's mark says about such a column.
 const (
-	// byCast: the author has only cast them, as replication does.
-	byCast = "cast"
-	// byRow: its own rows have the right ones.
-	byRow = "row"
-	// byOld: they follow from the column that had the name before, as far as the conversion goes.
-	byOld = "old"
-	// inPart: its rows are right if they have got another value than the cast.
-	inPart = "part"
-	// unwitnessed: clients have written all rows.
-	unwitnessed = "none"
+	// renamed: an existing column has taken the name, so the follower's own rows have the right values.
+	renamed = "renamed"
+	// unknownKept: nothing shows the conversion, and the follower's change has destroyed no old value.
+	unknownKept = "kept"
+	// unknownSaved: likewise, but the old values were saved with their column.
+	unknownSaved = "none"
+	// partlySaved is what earlier versions wrote for that if they had inferred a part. Whatever else they wrote reads as unknownKept.
+	partlySaved = "part"
 )
 
 // meaning is how a column has changed.
 type meaning struct {
 	mark.Meaning
-	conversion conversion
-	// table has the column on the follower, under its old names. key has the author's names for the columns of its key, as SQL.
-	table *schema.Table
-	key   []string
-	// early is the condition that a row t there was written in the new shape. Its value was printed for asPrinted.
-	early     string
-	asPrinted conversion
-	// saved is set if the cast loses the old values, so that they are saved.
-	saved bool
-}
-
-// converts reports whether the follower needs another USING than the cast.
-func (m *meaning) converts() bool {
-	return m.From == 0 && (m.conversion.calculates() && !m.conversion.Cast || len(m.conversion.Values) > 0)
-}
-
-// reversible reports whether the conversion loses no more than the cast.
-func (m *meaning) reversible() bool {
-	return m.conversion.calculates() && m.conversion.Over == 0 && (m.conversion.Times == 0 || m.conversion.Times > 1)
-}
-
-// longestConversion is what fits into a mark.
-const longestConversion = 150
-
-// marked has the conversion if the step values can use it: on the old column, or on a value that has only been cast.
-func (m *meaning) marked() mark.Meaning {
-	out, k := m.Meaning, m.conversion
-	k.Rounds = m.saved
-	text, _ := json.Marshal(k) //nolint:errchkjson // strings and finite numbers
-	if (m.Evidence == byOld || k.Times != 0) && len(strconv.Quote(string(text))) <= longestConversion {
-		out.Conversion = string(text)
-	}
-	return out
+	// there is its table on the author.
+	there *schema.Table
 }
 
 // meanings returns, for each change of the stage Shape, that of the column whose meaning it changes, or nil.
@@ -119,6 +85,58 @@ func predecessor(c ddl.Change, changes []ddl.Change) *catalog.Object {
 	return nil
 }
 
+// meaningOf returns nil if the rows cannot be found by a key. old is the follower's column.
+func (r *Run) meaningOf(ctx context.Context, node string, c ddl.Change, old *catalog.Object) (_ *meaning, err error) {
+	author, err := r.reader(ctx, r.Work.Author)
+	if err != nil {
+		return nil, err
+	}
+	defer postgres.Hangup(author)
+	m := &meaning{Meaning: mark.Meaning{Evidence: unknownKept}}
+	if m.there, err = schema.ReadTable(ctx, author, c.To.Table()); err != nil {
+		return nil, postgres.Wrap(r.Work.Author, err)
+	}
+	here, err := r.readTable(ctx, node, old.Table())
+	if width := keyWithout(here, old.Name); err != nil || width == 0 || width != keyWithout(m.there, c.To.Name) {
+		return nil, err
+	}
+	if c.Op == ddl.Rename {
+		m.Evidence = renamed
+	} else if c.Op == ddl.Create {
+		m.From = old.ID.Sub
+	}
+	m.Since, _, err = readChange(ctx, author, m.there, r.numberOnAuthor(node, c, old), c.Op == ddl.Alter)
+	return m, postgres.Wrap(r.Work.Author, err)
+}
+
+func (r *Run) readTable(ctx context.Context, node string, name topology.TableName) (*schema.Table, error) {
+	conn, err := r.reader(ctx, node)
+	if err != nil {
+		return nil, err
+	}
+	defer postgres.Hangup(conn)
+	tab, err := schema.ReadTable(ctx, conn, name)
+	return tab, postgres.Wrap(node, err)
+}
+
+// keyWithout counts the columns of a table's key; 0 if it has none, or if that includes the column.
+func keyWithout(tab *schema.Table, column string) int {
+	if tab == nil || len(tab.Keys) == 0 || slices.Contains(schema.KeyNames(tab.Keys[0].Columns), column) {
+		return 0
+	}
+	return len(tab.Keys[0].Columns)
+}
+
+// numberOnAuthor is that of the column which has changed there: the converted one, or the one that has given up its name.
+func (r *Run) numberOnAuthor(node string, c ddl.Change, old *catalog.Object) int16 {
+	for _, o := range r.laneOf(node).Author.Was.Objects {
+		if c.Op != ddl.Alter && o.ID.OID == c.To.ID.OID && o.Kind == catalog.Column && o.Name == old.Name {
+			return o.ID.Sub
+		}
+	}
+	return c.To.ID.Sub
+}
+
 // changedSQL selects the transactions that have given a column of table $1 its meaning, and that have last rewritten the table. The
 // catalogs have only the last one that altered each of their rows, so the oldest comes closest. $2 is the number of the column or
 // of the one that had its name, and $3 is set if that took a rewrite.
@@ -159,31 +177,4 @@ func commitTime(ctx context.Context, conn *pgconn.PgConn, xid uint32) (int64, er
 		return 0, err
 	}
 	return max(db.ParseStamp(string(got[0][0]), nil).At, 0), nil
-}
-
-// converting has the changes convert as the author did. It locks the tables, and finds the rows that must only be cast, because
-// they have come in the new shape.
-func converting(ctx context.Context, conn *pgconn.PgConn, changes []ddl.Change, columns []*computedColumn) ([]ddl.Change, error) {
-	changes = slices.Clone(changes)
-	for _, c := range columns {
-		m := c.meaning
-		if m == nil || !m.converts() {
-			continue
-		}
-		got, err := conn.Exec(ctx, fmt.Sprintf("SET LOCAL row_security = off; LOCK %s; SELECT coalesce(jsonb_object_agg(ROW(%s)::text, 0), '{}') FROM %s t WHERE %s",
-			m.table.SQL(), schema.ColumnList(schema.KeyNames(m.table.Keys[0].Columns)), m.table.Only(), m.early)).ReadAll()
-		if err != nil {
-			return nil, err
-		}
-		early := fmt.Sprintf("%s::jsonb ? ROW(%s)::text", db.QuoteLiteral(string(got[2].Rows[0][0])), strings.Join(m.key, ", "))
-		column, to := schema.QuoteIdent(c.To.Name), c.To.Facts[catalog.BareType]
-		at := slices.IndexFunc(changes, func(o ddl.Change) bool { return o.To == c.To && o.Op == ddl.Alter && o.FromAuthor })
-		changes[at] = c.Converting(func(cast string) string {
-			if m.asPrinted.calculates() {
-				cast = m.asPrinted.of(column)
-			}
-			return fmt.Sprintf("CASE WHEN %s AND NOT %s THEN (%s)::%s ELSE (%s)::%[4]s END", m.conversion.covers(column), early, m.conversion.of(column), to, cast)
-		})
-	}
-	return changes, nil
 }

@@ -24,11 +24,6 @@ type tracing struct {
 	traces
 	// at is the time of the change there.
 	at int64
-	// before has the values that rows had until then. kept is set if the source has written one of them again.
-	before map[string]string
-	kept   bool
-	// factor is the conversion if it is one, and the column has had only old values on the source until the change.
-	factor conversion
 }
 
 // write is a version of a row in the source's history.
@@ -36,20 +31,20 @@ type write struct {
 	version
 	xid uint32
 	// copied is set for a repair. reshaped is set if the column had its present name and type: the migration may write before and after.
-	copied, reshaped bool
+	copied, reshaped, inserted bool
 }
 
 // note adds a write to the trace of its row, if it came after the change.
 func (t *tracing) note(w write) {
-	id, own := w.key.ID(), w.by.Author == t.source.node && !w.copied
+	own := w.by.Author == t.source.node && !w.copied
 	later := int32(w.xid-t.since) > 0 //nolint:gosec // xids wrap around
 	switch {
 	case w.by.Author == db.Deployment:
-	case own && (w.by.At > t.at || w.by.At == t.at && w.reshaped), !own && (later || w.by.At > t.at-inFlight.Microseconds()):
-		t.kept = t.kept || own && telling(w.value) && t.traces[id] == nil && t.before[id] == label(w.value)
-		t.of(w.key, t.before[id]).note(w.by.Author, t.roleOf(w), label(w.value), t.factor)
-	default:
-		t.before[id] = label(w.value)
+	case own && (w.by.At > t.at || w.by.At == t.at && w.reshaped), !own && (later || w.reshaped && w.by.At > t.at-inFlight.Microseconds()):
+		first, as := t.traces[w.key.ID()] == nil, t.roleOf(w)
+		row := t.of(w.key)
+		row.born = row.born || first && w.inserted && (as == isSource || as == hasFollowed || as == hasCast)
+		row.note(w.by.Author, as, label(w.value))
 	}
 }
 
@@ -64,6 +59,8 @@ func (t *tracing) roleOf(w write) role {
 		return isSource
 	case f != nil && w.by.At < f.at:
 		return hasOldShape
+	case f != nil && f.unchecked[w.key.ID()]:
+		return hasCast
 	case slices.ContainsFunc(t.marked, has), slices.ContainsFunc(t.others, has):
 		return hasFollowed
 	}
@@ -72,14 +69,9 @@ func (t *tracing) roleOf(w write) role {
 
 // trace reads the source's history, and the rows that it does not have.
 func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error) {
-	t, source := &tracing{columnCopies: c, traces: traces{}, before: map[string]string{}}, c.source
+	t, source := &tracing{columnCopies: c, traces: traces{}}, c.source
 	if t.at, err = commitTime(ctx, source.to, c.since); err != nil {
 		return nil, postgres.Wrap(source.node, err)
-	}
-	for _, f := range c.followers {
-		if k := f.conversion(); k.Times != 0 && !k.Rounds && f.mark.Meaning.From == 0 && c.followed(source.node) == nil {
-			t.factor = k
-		}
 	}
 	if err := r.traceHistory(ctx, t); ctx.Err() != nil {
 		return nil, ctx.Err()
@@ -89,8 +81,8 @@ func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error
 	}
 	return t, r.eachVersion(ctx, source, c.since, "NOT "+storedBy(c.since), func(all []*version) error {
 		for _, v := range all {
-			if row := t.of(v.key, ""); row.last != label(v.value) {
-				row.note(v.by.Author, t.roleOf(write{version: *v}), label(v.value), t.factor)
+			if row := t.of(v.key); row.last != label(v.value) {
+				row.note(v.by.Author, t.roleOf(write{version: *v}), label(v.value))
 			}
 		}
 		return nil
@@ -147,7 +139,7 @@ func (r *Run) traceHistory(ctx context.Context, t *tracing) error {
 		if key, value, ok := rel.read(c.New); ok {
 			as := c.Rel.Columns[rel.column]
 			t.note(write{
-				version: version{key: key, value: value, by: by}, xid: c.Tx.XID,
+				version: version{key: key, value: value, by: by}, xid: c.Tx.XID, inserted: c.Kind == wal.MsgInsert,
 				copied: strings.HasPrefix(c.Tx.Origin, db.RepairPrefix), reshaped: as.Name == source.Name && fmt.Sprint(as.Type) == string(parts[0][1]),
 			})
 		}

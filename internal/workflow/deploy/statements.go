@@ -36,10 +36,15 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 			return executor.Result{}, err
 		}
 	}
-	err = r.reshape(ctx, l)
+	err = r.reshape(ctx, l, false)
 	if rest, ok := r.postponing(l, err); ok {
 		if l, err = rest, r.fill(ctx, node); err == nil {
-			err = r.reshape(ctx, l)
+			err = r.reshape(ctx, l, false)
+		}
+	}
+	if uncastable(err) {
+		if err = r.fill(ctx, node); err == nil {
+			err = r.reshape(ctx, l, true)
 		}
 	}
 	if err = cmp.Or(err, r.fill(ctx, node)); err != nil { // after a failure that removes what was fetched
@@ -58,14 +63,17 @@ func (r *Run) prepare(ctx context.Context, node string, c ddl.Change) error {
 	})
 }
 
-// reshape is the transaction of shape.
-func (r *Run) reshape(ctx context.Context, l agreed.Lane) error {
+// reshape is the transaction of shape. With byKey, converted columns get the author's values at once, in place of a cast.
+func (r *Run) reshape(ctx context.Context, l agreed.Lane, byKey bool) error {
 	changes := at(l.Changes, ddl.Shape)
 	numbering, err := r.numbering(ctx, l.Node, newSequences(l))
 	if err != nil || len(changes) == 0 {
 		return err
 	}
 	columns, err := r.computed(ctx, l.Node, changes)
+	if err == nil && byKey {
+		err = r.inPlaceOfCasts(ctx, columns)
+	}
 	if err != nil {
 		return err
 	}
@@ -85,11 +93,7 @@ func (r *Run) reshape(ctx context.Context, l agreed.Lane) error {
 		if err := saving.Finish(ctx, conn); err != nil {
 			return err
 		}
-		converting, err := converting(ctx, conn, changes, columns)
-		if err != nil {
-			return err
-		}
-		if err := r.carry(ctx, conn, l.Node, slices.Concat(converting, numbering)); err != nil {
+		if err := r.carry(ctx, conn, l.Node, slices.Concat(converting(changes, columns), numbering)); err != nil {
 			return err
 		}
 		marks := make([]mark.Schema, len(columns))

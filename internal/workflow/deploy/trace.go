@@ -10,11 +10,19 @@ import (
 // A value is stale if a node has written it in the old shape, and it has reached a column with the new meaning. It stays so
 // wherever it is, and whoever writes the row again without changing it.
 
+// label is a value as a text that is never NULL.
+func label(value []byte) string {
+	if value == nil {
+		return "n"
+	}
+	return "v" + string(value)
+}
+
 // trace is what has happened to one row's value on the source since the change. Values are labels.
 type trace struct {
 	key keyset.Key
-	// before is the value until the change; empty if the history does not have it.
-	before string
+	// born is set if the row was inserted in the new shape, so that it has never had an old value.
+	born bool
 	// stale has the values of the old meaning, of which writer has sent the last. fresh has those of the new one.
 	stale, fresh map[string]bool
 	writer       string
@@ -39,6 +47,8 @@ const (
 	isSource role = iota
 	hasOldShape
 	hasFollowed
+	// hasCast: the node has followed, but its row may have had only a cast of the old value yet.
+	hasCast
 	// isAbsent: the node takes no part, so nothing shows whether it had followed.
 	isAbsent
 	// isCopied: a repair has copied the node's write from any other, before or after that had converted it.
@@ -49,11 +59,10 @@ const (
 type traces map[string]*trace
 
 // of returns that of a row, which it adds if there is none.
-func (all traces) of(key keyset.Key, before string) *trace {
+func (all traces) of(key keyset.Key) *trace {
 	if all[key.ID()] == nil {
 		all[key.ID()] = &trace{
-			key: key, before: before,
-			stale: map[string]bool{}, fresh: map[string]bool{}, suspect: map[string]bool{}, right: map[string][]byte{}, writers: map[string]bool{},
+			key: key, stale: map[string]bool{}, fresh: map[string]bool{}, suspect: map[string]bool{}, right: map[string][]byte{}, writers: map[string]bool{},
 		}
 	}
 	return all[key.ID()]
@@ -63,11 +72,8 @@ func (all traces) where(such func(*trace) bool) []*trace {
 	return slices.DeleteFunc(slices.Collect(maps.Values(all)), func(t *trace) bool { return !such(t) })
 }
 
-// note adds a write, in the order in which the source has stored them. k is the conversion, as far as the marks have it.
-func (t *trace) note(node string, as role, value string, k conversion) {
-	if as != isSource && !t.fresh[value] && !t.stale[value] && !t.suspect[value] {
-		t.recognize(as, value, k)
-	}
+// note adds a write, in the order in which the source has stored them.
+func (t *trace) note(node string, as role, value string) {
 	switch {
 	case as == hasOldShape:
 		if t.entangled = t.entangled || len(t.fresh) > 0 || t.suspect[value]; !t.fresh[value] { // else it has only sent back what it had got
@@ -78,30 +84,11 @@ func (t *trace) note(node string, as role, value string, k conversion) {
 		t.suspect[value], t.awaits = true, node
 	case as == isCopied:
 		t.suspect[value], t.copied = true, true
-	case as == hasFollowed && (t.entangled || t.awaits != ""):
+	case as == hasCast && !t.born, (as == hasCast || as == hasFollowed) && (t.entangled || t.awaits != ""):
 		t.suspect[value] = true
 	default:
 		delete(t.stale, value)
 		t.fresh[value] = true
 	}
 	t.writers[node], t.last = true, value
-}
-
-// recognize judges a new value by a factor. Repairs copy rows between nodes of either shape, so a client may pass on a value that
-// does not fit the shape of its node. It may as well have meant that value, so there this only raises a doubt.
-func (t *trace) recognize(as role, value string, k conversion) {
-	converted := slices.ContainsFunc(append(slices.Collect(maps.Keys(t.stale)), t.before), func(old string) bool {
-		return old != value && k.scales(old, value)
-	})
-	right, unconverted := k.times(value)
-	unconverted = unconverted && value == t.before && label(right) != value
-	switch {
-	case as == hasOldShape && converted, as == hasFollowed && unconverted:
-		t.suspect[value] = true
-	case as == hasOldShape, as == hasFollowed:
-	case converted:
-		t.fresh[value] = true
-	case unconverted:
-		t.stale[value], t.right[value] = true, right
-	}
 }

@@ -10,7 +10,7 @@ import (
 // The column was 13 before it was multiplied by 100. A write is the first letter of its role, and its value.
 func TestTrace(t *testing.T) {
 	t.Parallel()
-	roles := map[byte]role{'s': isSource, 'o': hasOldShape, 'f': hasFollowed, 'a': isAbsent, 'c': isCopied}
+	roles := map[byte]role{'s': isSource, 'o': hasOldShape, 'f': hasFollowed, 'a': isAbsent, 'c': isCopied, 'u': hasCast}
 	for name, c := range map[string]struct{ writes, stale, fresh, suspect string }{
 		"the source passes an old value on":          {"o13 s13", "13", "", ""},
 		"it sets the same number again":              {"o13 s1300 s13", "", "13 1300", ""},
@@ -19,17 +19,14 @@ func TestTrace(t *testing.T) {
 		"and then converted twice":                   {"s1300 o1300 f130000", "", "1300", "130000"},
 		"an absent node sends another value":         {"a5 s5", "", "", "5"},
 		"a follower has converted that":              {"a5 f500", "", "", "5 500"},
-		"an absent node sends the old value":         {"a13", "13", "", ""},
-		"a repair brings the old value":              {"c13 s13", "13", "", ""},
-		"a repair brings it converted":               {"o5 c500", "5", "500", ""},
-		"a repair brings another":                    {"c7", "", "", "7"},
-		"a repair has given a follower the old one":  {"f13", "", "", "13"},
-		"or a node of the old shape the new one":     {"o1300", "1300", "", "1300"},
+		"a repair brings a value":                    {"c7 s7", "", "", "7"},
+		"a follower passes its cast on":              {"u13 s13", "", "", "13"},
+		"or what the source has written":             {"s1300 u1300", "", "1300", ""},
 		"a follower sets the column to a new number": {"o13 f42", "13", "42", ""},
 	} {
-		row := traces{}.of(nil, "v13")
+		row := traces{}.of(nil)
 		for w := range strings.FieldsSeq(c.writes) {
-			row.note(w[:1], roles[w[0]], "v"+w[1:], conversion{Times: 100})
+			row.note(w[:1], roles[w[0]], "v"+w[1:])
 		}
 		var got []string
 		for _, values := range []map[string]bool{row.stale, row.fresh, row.suspect} {

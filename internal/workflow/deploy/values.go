@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -17,7 +18,7 @@ import (
 // for each.
 func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	for _, node := range r.Sound {
-		if err := r.fill(ctx, node); err != nil {
+		if err := cmp.Or(r.fill(ctx, node), r.doubtCasts(ctx, node)); err != nil {
 			return executor.Result{}, err
 		}
 	}
@@ -101,7 +102,7 @@ func (r *Run) unify(ctx context.Context, marked, all []*columnCopy) (int64, erro
 	}
 	c.marked = slices.DeleteFunc(all, func(m *columnCopy) bool { return m.table.Name != marked[0].table.Name || m.Name != marked[0].Name })
 	var traced *tracing
-	if c.changesMeaning(byCast) {
+	if c.renamed() {
 		if traced, err = r.setRight(ctx, c); err != nil {
 			return c.replaced, err
 		}
@@ -111,15 +112,14 @@ func (r *Run) unify(ctx context.Context, marked, all []*columnCopy) (int64, erro
 			return c.replaced, err
 		}
 	}
-	if c.changesMeaning(byCast) {
-		if err := r.doubtRest(ctx, traced); err != nil {
-			return c.replaced, err
-		}
+	if traced == nil && c.changesMeaning() { // only now it is known where clients may have passed a cast on
+		traced, err = r.judged(ctx, c)
 	}
-	if len(c.exceptions) > 0 {
-		if err := r.doubtExceptions(ctx, c, traced); err != nil {
-			return c.replaced, err
-		}
+	if err == nil && traced != nil {
+		err = r.doubtRest(ctx, traced)
+	}
+	if err != nil {
+		return c.replaced, err
 	}
 	for _, m := range marked {
 		m.first = false
@@ -203,29 +203,38 @@ func (r *Run) copyUnsent(ctx context.Context, c *columnCopies, f *columnCopy, ro
 
 // copyDiffering gives a follower's versions the source's values, in the rows that still meet a condition.
 func (r *Run) copyDiffering(ctx context.Context, c *columnCopies, f *columnCopy, has, wanted []*version, condition string) error {
+	f.noteUnchecked(has)
 	var differing []replacement
 	for i, v := range has {
-		if v != nil && c.differs(f, v, wanted[i]) {
-			differing = append(differing, replacement{v, wanted[i].value, v.value != nil && (v.written || !f.onlyCast())})
+		if v != nil && c.differs(v, wanted[i]) {
+			differing = append(differing, replacement{v, wanted[i].value, v.value != nil && (v.written || !f.savedWhole())})
 		}
 	}
 	n, err := r.replace(ctx, f, differing, condition, reasonComputed)
-	c.replaced += n
+	if c.replaced += n; err != nil || int(n) == len(differing) {
+		return err
+	}
+	var keys []keyset.Key // a client has been quicker at some of them
+	for _, d := range differing {
+		keys = append(keys, d.key)
+	}
+	has, err = f.versions(ctx, keys, "true")
+	f.noteUnchecked(has)
 	return err
 }
 
-// differs reports whether a follower's version is to get the source's value. It notes what the two say about the conversion.
-func (c *columnCopies) differs(f *columnCopy, has, wanted *version) bool {
-	if f.first && f.onlyCast() && has.written && has.by.Author == f.node && has.value != nil { // it may have passed the cast on
-		c.doubts[has.key.ID()] = doubt{key: has.key}
+// noteUnchecked notes those of a follower's versions that were written while the row may have had only a cast.
+func (c *columnCopy) noteUnchecked(all []*version) {
+	for _, v := range all {
+		if v != nil && v.written && c.first && onlyCast(c.mark.Meaning) {
+			c.unchecked[v.key.ID()] = true
+		}
 	}
+}
+
+// differs reports whether a follower's version is to get the source's value.
+func (c *columnCopies) differs(has, wanted *version) bool {
 	// In a conflict the nodes have different writes, and each keeps its own value.
 	conflict := has.written && wanted.by.Author != c.source.node && wanted.by.Author != db.Deployment && wanted.by.At != has.by.At
-	if !has.chosen || conflict || label(has.value) == label(wanted.value) {
-		return false
-	}
-	if f.first && f.converted() && !has.written && !wanted.written && wanted.by.Author != db.Deployment && len(c.exceptions) <= fewExceptions {
-		c.exceptions[has.key.ID()] = label(has.value)
-	}
-	return true
+	return has.chosen && !conflict && label(has.value) != label(wanted.value)
 }

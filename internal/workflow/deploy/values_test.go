@@ -174,7 +174,8 @@ func TestCastsLoseNothing(t *testing.T) {
 		t.Errorf("want the prices and documents saved, and not what its new type keeps: %.2000s", saved)
 	}
 
-	l.Log("rows of the old shape are converted, also where the new type cannot read them")
-	l.synced()
-	l.all(`SELECT id, price, whole, flag FROM a`, "(1,1234,987654,t)(2,910,2,f)(3,760,3,t)")
+	l.Log("rows of the old shape are named, also where the new type cannot read them")
+	l.fails("column price of public.a has changed its meaning while other nodes wrote the table, and may have values of the old one in the rows with (id) = (2) (3)")
+	l.all(`SELECT price, whole, flag FROM a WHERE id = 1`, "(1234,987654,t)")
+	l.all(`TABLE a`, "")
 }
