@@ -126,8 +126,8 @@ func (o *observer) yieldsToPlan(w planner.World) bool {
 	return o.toComparison.lasts(w.Now, slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool { return slices.ContainsFunc(n.Owed, alone) }))
 }
 
-// deploying reports whether comparisons yield to a schema change. Meanwhile new tables lack rows, and a repair would copy values
-// between nodes on which they mean different things.
+// deploying reports whether comparisons yield to a schema change. Meanwhile new tables lack rows and columns their values, which
+// is not worth a report. It is the gate that keeps repairs off a changing table, for however long that takes.
 func (o *observer) deploying() bool { return o.toDeployment.lasts(time.Now(), o.table.Deploying()) }
 
 func (o *observer) whetherComparable(obs topology.Observation) (topology.Observation, string) {

@@ -1,6 +1,7 @@
 package repairs
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -61,10 +62,12 @@ func (r *Repair) Admit(ctx context.Context, what gate.Intent) error {
 		Work: r.purpose.Work, Automatic: r.Automatic(), Begun: r.begun.Load(), Among: r.purpose.Among, Carries: r.purpose.Node,
 		Table: what.Table, Nodes: what.Nodes, Replaces: int64(what.Replaces), Percent: r.gate.cfg.Repairs.HoldAbovePercent,
 	}
+	var err error
 	if req.Work.AtRest() {
 		req.Mesh = r.gate.engine.ObserveAll(ctx)
+		req.Shapes, err = r.gate.shapes(ctx, req)
 	}
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return err
 	}
 	if req.Automatic {

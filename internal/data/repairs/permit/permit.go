@@ -43,6 +43,9 @@ const (
 	CodeHeld        = "repair_held"
 )
 
+// CodeChanging is the code of the refusal to repair a table whose values may mean different things on the nodes.
+const CodeChanging = "table_changing"
+
 // Few is how many rows of a table may always be replaced, however small it is.
 const Few = 100
 
@@ -70,6 +73,8 @@ type Request struct {
 	Carries string
 
 	Table topology.TableName
+	// Shapes has that table on the nodes that are compared, for work AtRest.
+	Shapes []Shape
 	// Nodes are written to.
 	Nodes []string
 	// Replaces is how many rows are to be overwritten or deleted now, Replaced how many were before.
@@ -89,6 +94,9 @@ func Decide(r Request) (Hold, *topology.Fault) {
 	}
 	if r.Work.AtRest() {
 		if f := r.unrest(); f != nil {
+			return "", f
+		}
+		if f := r.changing(); f != nil {
 			return "", f
 		}
 	}
@@ -146,8 +154,8 @@ func refusal(code, hint, format string, args ...any) *topology.Fault {
 	return &topology.Fault{Class: topology.Permanent, Code: code, Hint: hint, Err: fmt.Errorf(format, args...)}
 }
 
-// Withheld reports whether err only says that operators do not allow the repair now.
+// Withheld reports whether err only says that operators do not allow the repair now, or that it has to wait for a migration.
 func Withheld(err error) bool {
 	f, ok := errors.AsType[*topology.Fault](err)
-	return ok && slices.Contains([]string{CodeObserve, CodePaused, CodeMaintenance, CodeHeld}, f.Code)
+	return ok && slices.Contains([]string{CodeObserve, CodePaused, CodeMaintenance, CodeHeld, CodeChanging}, f.Code)
 }

@@ -1,0 +1,44 @@
+package permit
+
+import (
+	"fmt"
+	"slices"
+
+	"healer/topology"
+)
+
+// Shape is what a node's catalogs and marks say about a table.
+type Shape struct {
+	Node    string
+	Columns []Column
+	// Awaits are the nodes with which a deployment has yet to settle the values of one of its columns.
+	Awaits []string
+}
+
+// Column has a type without its modifier.
+type Column struct{ Name, Type string }
+
+// changing refuses while a repair would copy values between nodes on which they may mean different things. Only work
+// AtRest is refused: a deployment waits for the other kinds, and afterwards looks at what they have written.
+func (r Request) changing() *topology.Fault {
+	type first struct{ node, typ string }
+	seen := map[string]first{}
+	for _, s := range r.Shapes {
+		if slices.ContainsFunc(s.Awaits, func(node string) bool { return slices.Contains(r.Among, node) }) {
+			return r.changes(s.Node, "wait until the deployment has ended, or run healer schema sync", "a deployment has not finished its values on "+s.Node)
+		}
+		for _, c := range s.Columns {
+			if other, has := seen[c.Name]; !has {
+				seen[c.Name] = first{s.Node, c.Type}
+			} else if other.typ != c.Type {
+				return r.changes(s.Node, "finish the migration on all nodes: healer schema diff",
+					fmt.Sprintf("its column %s is %s on %s and %s on %s", c.Name, other.typ, other.node, c.Type, s.Node))
+			}
+		}
+	}
+	return nil
+}
+
+func (r Request) changes(node, hint, why string) *topology.Fault {
+	return &topology.Fault{Class: topology.Conflict, Code: CodeChanging, Node: node, Hint: hint, Err: fmt.Errorf("%s is not repaired while %s", r.Table, why)}
+}

@@ -1,0 +1,51 @@
+package deploy_test
+
+import (
+	"strings"
+	"testing"
+
+	"healer/internal/data/repairs"
+	"healer/internal/data/repairs/permit"
+	"healer/internal/data/rowsync"
+	"healer/internal/lab/localpg"
+	"healer/internal/mesh"
+	"healer/planner"
+	"healer/topology"
+)
+
+// repair does what healer verify --repair --source n2 does for a table. It knows nothing of agents.
+func (l *lab) repair(table string) error {
+	l.Helper()
+	all, err := mesh.New(l.Engine, l.Servers).Among(l.Context(), l.Mesh.Names()...)
+	l.Must(err)
+	spec := rowsync.Spec{Name: topology.TableName{Schema: "public", Name: table}, Nodes: l.Mesh.Names()}
+	_, err = rowsync.Run(l.Context(), all, rowsync.Tables(spec), rowsync.Mode{
+		Permit: l.Repairs.Begin(repairs.Purpose{Work: permit.Verify}), Options: rowsync.Options{Repair: true, Source: "n2", Barrier: all.Barrier},
+	})
+	return err
+}
+
+func TestRepairsKeepOffAChangingTable(t *testing.T) {
+	t.Parallel()
+	c := conversions()[0]
+	l := newLab(t, localpg.Options{Schema: []string{c.create(), `CREATE TABLE other (id int PRIMARY KEY)`}})
+	refused := func(why string) {
+		t.Helper()
+		if err := l.repair(c.table); !permit.Withheld(err) || !strings.Contains(err.Error(), why) {
+			t.Fatalf("got %v, want a refusal with %q", err, why)
+		}
+	}
+	l.Exec("n1", strings.ReplaceAll(c.ddl, "@", c.table))
+	refused("its column x is bigint on n1 and integer on n2")
+	l.killedAfter(planner.StepSchema)
+	refused("a deployment has not finished its values on n2")
+
+	l.Silently("n2", `INSERT INTO other VALUES (1)`)
+	l.Must(l.repair("other"))
+	l.all(`TABLE other`, "(1)")
+
+	l.synced()
+	l.Silently("n3", `DELETE FROM cents WHERE id = 4`)
+	l.Must(l.repair(c.table))
+	l.converted(c)
+}
