@@ -1,6 +1,6 @@
 name: deployed-under-conflicts
 about: two releases migrate one node, while all nodes write the same rows and a link is slow
-seed: 3
+seed: 2
 hands_off: true
 length: 4s
 afterwards: 1s
