@@ -58,7 +58,7 @@ func Open(ctx context.Context, peers []bykey.Peer, o Options) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{Options: o, gate: gate.Of(peers[0].Gate)}
+	w := &Writer{Options: o, gate: peers[0].Gate}
 	for _, s := range v.Survivors {
 		// The mark that ends a merge flushes what precedes it. With hashing, children that no index finds are read once for all merges.
 		settings := []db.Setting{db.Set("synchronous_commit", "off"), db.Set("enable_hashjoin", "on"), db.Set("lock_timeout", "5s")}
@@ -168,7 +168,7 @@ func (p *pass) save(ctx context.Context, versions []gate.Saved) error {
 	if p.rehearsal || len(versions) == 0 {
 		return nil
 	}
-	if err := p.gate.Admit(ctx, gate.Intent{Table: versions[0].Table, Nodes: []string{p.Node}, Rows: len(versions)}); err != nil {
+	if err := gate.Of(p.gate).Admit(ctx, gate.Intent{Table: versions[0].Table, Nodes: []string{p.Node}, Rows: len(versions)}); err != nil {
 		return err
 	}
 	now, err := db.Now(ctx, p.Conn)
