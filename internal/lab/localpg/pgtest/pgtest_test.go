@@ -151,6 +151,7 @@ func TestSharedStartsOnce(t *testing.T) {
 }
 
 func TestDatabasePerTest(t *testing.T) {
+	pgtest.NeedsServers(t)
 	var dsns []string
 	for range 2 {
 		t.Run("", func(t *testing.T) {
