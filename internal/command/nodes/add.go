@@ -114,7 +114,7 @@ func (a *added) write(w io.Writer) error {
 	a.remarks(&b)
 	if a.Verified {
 		copying := map[bool]string{false: "copy the file to every host", true: "run `healer secure`, copy each directory to its host"}[a.secured]
-		fmt.Fprintf(&b, "next: %s, start the agent of %s and reload the others; then let applications write to it\n", copying, a.Node)
+		fmt.Fprintf(&b, "next: %s, start the agent of %s and reload the others; then let applications use it\n", copying, a.Node)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err

@@ -125,6 +125,9 @@ func TestAddForOneWriter(t *testing.T) {
 	l.Exec("n1", `ALTER TABLE loose REPLICA IDENTITY FULL; CREATE SEQUENCE invoice; SELECT setval('invoice', 500);
 		CREATE TABLE rank (id serial PRIMARY KEY); INSERT INTO rank SELECT FROM generate_series(1, 3)`)
 	l.ok(new(struct{}), "add", "n2", "--yes", "--pg-bin", programs.BinDir, "--dsn", fmt.Sprint("host=127.0.0.1 port=", l.Mesh.Node("n2").Port()))
+	if l.Text("n2", "SELECT concat(max(setting)) FROM pg_file_settings WHERE name = 'default_transaction_read_only'") != "on" {
+		t.Error("the new node takes writes")
+	}
 	for _, n := range []string{"n1", "n2"} {
 		if got := l.Text(n, `SELECT concat_ws(' ', nextval('rank_id_seq'), nextval('rank_id_seq'), nextval('invoice'))`); got != "4 5 501" {
 			t.Errorf("%s gives %s", n, got)

@@ -4,17 +4,33 @@ import (
 	"context"
 	"time"
 
+	"healer/config"
+	"healer/internal/data/access"
 	"healer/planner"
 )
 
 // bar keeps agents from taking the node back before the plan is complete.
 func (r *run) bar(ctx context.Context, reason string) error {
+	if err := r.closeToClients(ctx); err != nil {
+		return err
+	}
 	for _, p := range r.peers {
 		if err := r.Engine.Bar(ctx, p, r.node, reason, r.target().Identity); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// closeToClients makes the node read-only where only the primary writes: it may have no agent yet, and clients would take it for the primary.
+func (r *run) closeToClients(ctx context.Context) error {
+	if r.Config.Writers != config.WritersPrimary {
+		return nil
+	}
+	n, _ := r.Config.Node(r.node)
+	readOnly := access.New(r.Servers[r.node], n.DSN).Switch()
+	defer readOnly.Close()
+	return readOnly.ReadOnly(ctx)
 }
 
 func (r *run) fenced(s planner.Step) bool {
