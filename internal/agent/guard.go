@@ -105,18 +105,26 @@ func (g *guard) apply(ctx context.Context) (soon bool) {
 		if g.lapsed = (time.Time{}); !g.served.Swap(true) {
 			patience = 0 // its sessions came to read, and it must not start writable after a crash
 		}
-		g.set(func() error { return g.readOnly.Writable(ctx, patience) })
+		g.set(ctx, func() error { return g.makeWritable(ctx, patience) })
 		g.opened.Store(v.Win)
 		return g.readOnly != nil
 	case v.Node == "" && g.mayReturn():
 		return true
 	default:
-		g.set(func() error { return g.readOnly.ReadOnly(ctx) })
+		g.set(ctx, func() error { return g.readOnly.ReadOnly(ctx) })
 		if v.Win == 0 && g.served.Load() && (!g.followed() || !g.endsSessions() || g.endSessions(ctx, g.node) == nil) {
 			g.served.Store(false)
 		}
 		return false
 	}
+}
+
+func (g *guard) makeWritable(ctx context.Context, patience time.Duration) error {
+	ended, err := g.readOnly.Writable(ctx, patience)
+	if len(ended) > 0 {
+		g.log.Info("sessions that had missed the reload which made the server writable are ended, unless they are a superuser's", "pids", ended)
+	}
+	return err
 }
 
 // mayReturn reports whether the lease has run out so recently that no other node can be elected yet. Clients need not
@@ -129,12 +137,12 @@ func (g *guard) mayReturn() bool {
 }
 
 // set changes the server's setting, if there is one to keep. A server that is down is the detector's matter.
-func (g *guard) set(change func() error) {
+func (g *guard) set(ctx context.Context, change func() error) {
 	if g.readOnly == nil {
 		return
 	}
 	var f topology.Finding
-	if err := change(); err != nil && topology.ClassOf(err) == topology.Permanent {
+	if err := change(); err != nil && ctx.Err() == nil && topology.ClassOf(err) == topology.Permanent {
 		f = topology.Finding{
 			Code: "read_only_unset", Blocking: true, Remedy: "healer doctor names what is missing",
 			Detail: fmt.Sprintf("the agent of %s cannot make its server read-only or writable, as writers: primary asks: %v", g.node, err),

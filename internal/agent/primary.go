@@ -125,6 +125,7 @@ func (a *Agent) startRole(ctx context.Context, _ Options) error {
 		}
 		return nil
 	})
+	a.onClose("deployment", func(ctx context.Context) error { r.finishDeployment(ctx); return nil })
 	return nil
 }
 

@@ -224,3 +224,22 @@ func TestServerThatRefusesWritesLosesTheRole(t *testing.T) {
 		return err
 	})
 }
+
+// TestStoppingPrimaryFinishesItsDeployment: its successor has the new table when the agent has gone.
+func TestStoppingPrimaryFinishesItsDeployment(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := newCluster(t, localpg.Options{}, nil)
+	c.cfg.Writers, c.cfg.Schema.Heal, c.cfg.Detection.EvidenceTTL = config.WritersPrimary, config.HealSchema, 5*time.Second
+	c.startAll()
+	c.passes("n1", "/primary")
+	c.handOver("n1", "n2") // which waits until the agents know the schemas
+	c.Exec("n2", "CREATE TABLE plan AS SELECT generate_series(1, 10) AS id")
+	c.Must(c.stop("n2"))
+	if c.Text("n1", "SELECT coalesce(to_regclass('plan')::text, '')") == "" {
+		t.Error("the agent has stopped before its table was carried")
+	}
+	if n := pgtest.Value[int64](c.Lab, c.oneOf("n1", "n3"), "SELECT count(*) FROM plan"); n != 10 {
+		t.Errorf("the new primary serves with %d of 10 rows", n)
+	}
+}

@@ -98,10 +98,14 @@ func TestSwitch(t *testing.T) {
 	fresh := func() *pgx.Conn { return l.client("app") }
 	w, reader := l.Switch(), fresh()
 	defer w.Close()
+	writable := func(patience time.Duration) {
+		_, err := w.Writable(l.Context(), patience)
+		l.must(err)
+	}
 	l.must(w.ReadOnly(l.Context()))
 	l.becomes("a session from before is read-only", func() *pgx.Conn { return reader }, "on")
 
-	l.must(w.Writable(l.Context(), 0))
+	writable(0)
 	l.becomes("an idle session, which would stay read-only, is ended", func() *pgx.Conn { return reader }, "ended")
 	busy, idle := fresh(), fresh()
 	l.expect("a new session", busy, "off")
@@ -109,12 +113,12 @@ func TestSwitch(t *testing.T) {
 	l.admin("SELECT pg_reload_conf()")
 	l.becomes("a reload makes the server read-only", fresh, "on")
 	pgtest.Eventually(t, pgtest.Patience, "the reload is undone", func() error {
-		if l.must(w.Writable(l.Context(), time.Hour)); l.is(busy) != "off" {
+		if writable(time.Hour); l.is(busy) != "off" {
 			return errors.New("not yet")
 		}
 		return nil
 	})
-	l.must(w.Writable(l.Context(), 0))
+	writable(0)
 	l.expect("a session that was at work during the reload", busy, "off")
 	l.becomes("one that was idle is ended", func() *pgx.Conn { return idle }, "ended")
 

@@ -60,9 +60,17 @@ func (w *Switch) makeReadOnly(ctx context.Context) error {
 
 // Writable returns when new sessions can write. A session reads the files only at its next statement, so older ones
 // get that much time for one. Those that take longer would stay read-only, and are ended when they are idle. Call it
-// again and again for that, and because of reloads.
-func (w *Switch) Writable(ctx context.Context, patience time.Duration) error {
-	return w.closeAfter(w.makeWritable(ctx, patience))
+// again and again for that, and because of reloads. gone are the process ids of such sessions that are gone since.
+func (w *Switch) Writable(ctx context.Context, patience time.Duration) (gone []int, err error) {
+	if err = w.makeWritable(ctx, patience); err != nil || len(w.stale) == 0 {
+		return nil, w.closeAfter(err)
+	}
+	var left []int
+	if err := w.server.JSON(ctx, &left, endStaleSQL, w.stale); err != nil {
+		return nil, w.closeAfter(err)
+	}
+	gone, w.stale = slices.DeleteFunc(w.stale, func(pid int) bool { return slices.Contains(left, pid) }), left
+	return gone, nil
 }
 
 func (w *Switch) makeWritable(ctx context.Context, patience time.Duration) error {
@@ -74,10 +82,7 @@ func (w *Switch) makeWritable(ctx context.Context, patience time.Duration) error
 	if err == nil && !w.unarmed.IsZero() {
 		err = w.arm(ctx, time.Since(w.unarmed) >= patience)
 	}
-	if err != nil || len(w.stale) == 0 {
-		return err
-	}
-	return w.server.JSON(ctx, &w.stale, endStaleSQL, w.stale)
+	return err
 }
 
 // closeAfter forgets what is known of a server that has failed: it may start again.
