@@ -60,12 +60,30 @@ func (j *Judge) tally(n *node, now time.Time) tally {
 }
 
 // isolated reports whether another member gets no answer from any node but its own, as behind a firewall that drops
-// what comes in. Its reports may still arrive, but its server is of no use to the others.
+// what comes in, while a majority reaches one of these. Its reports may still arrive, but its server is of no use to them.
 func (j *Judge) isolated(member string, now time.Time) bool {
-	return member != j.self && !slices.ContainsFunc(j.members, func(other string) bool {
-		r, reported := j.nodes[other].records[member]
-		return other != member && (!reported || !j.fresh(r, now) || r.Kind != Silent)
-	})
+	if member == j.self {
+		return false
+	}
+	for _, other := range j.members {
+		r := j.nodes[other].records[member]
+		// A distant member's first attempts time out, until it knows its round trips.
+		lasted := j.lasted(r.Evidence) && (r.Identity.Known() || r.Lasted >= j.rules.StartupGrace)
+		if other != member && (r.Kind != Silent || !j.fresh(r, now) || !lasted) {
+			return false
+		}
+	}
+	return slices.ContainsFunc(j.members, func(other string) bool { return other != member && j.answers(other, now) > len(j.voters)/2 })
+}
+
+// answers counts the members that have a fresh answer from a node.
+func (j *Judge) answers(node string, now time.Time) (n int) {
+	for _, r := range j.nodes[node].records {
+		if r.Kind == Refuting && j.fresh(r, now) {
+			n++
+		}
+	}
+	return n
 }
 
 // suspicious reports whether a member accuses the node and nobody had an answer

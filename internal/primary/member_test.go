@@ -335,3 +335,16 @@ func TestElectionWithoutUDP(t *testing.T) {
 		c.expect(time.Second, "n2")
 	})
 }
+
+// TestNobodyIsLostIfNobodyReachesAnother: there is no majority that could go on without the others.
+func TestNobodyIsLostIfNobodyReachesAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := settled(t, 0)
+		for _, observer := range c.names {
+			for _, node := range c.names {
+				c.world.Sever(observer, node, observer != node)
+			}
+		}
+		c.stays(5*lease, "n1")
+	})
+}
