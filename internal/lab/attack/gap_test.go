@@ -59,7 +59,7 @@ func (l *lab) gapAfter(floor topology.LSN) gap {
 	g := gap{
 		Floor: floor, Watermark: l.progress(source, false), Tables: tables,
 		SourceOrigin: l.origin(source, lost), SourceAuthors: l.authors(source),
-		Target:    apply.Target{Node: laggard, Gate: gate.Unchecked(), Origin: lost, OriginName: l.origin(laggard, lost), Authors: l.authors(laggard)},
+		Target:    apply.Target{Node: laggard, Origin: lost, OriginName: l.origin(laggard, lost), Authors: l.authors(laggard)},
 		Clone:     fmt.Sprintf("attack_%d_c", *l.gaps),
 		Until:     l.flushed(source),
 		TargetDSN: l.Mesh.Node(laggard).DSN(), SourceDSN: l.Mesh.Node(source).DSN(),
@@ -107,6 +107,7 @@ func carry(ctx context.Context, g gap, session, stream Plan) (wires, *keyset.Tou
 		return w, nil, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	g.Target.Gate = gate.Unchecked() // a gap travels to child processes as JSON, which a gate cannot
 	s, err := apply.NewSession(ctx, conn, g.Target)
 	if err != nil {
 		return w, nil, err
