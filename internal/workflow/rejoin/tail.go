@@ -158,7 +158,9 @@ func (t *settling) open(ctx context.Context) error {
 			t.readers, names = append(t.readers, n), append(names, n.Name)
 		}
 	}
-	source := sourceAmong(names, obs, t.Terms.Primary())
+	// The rows of a node that is fenced off have transactions that it has not sent, and that may yet be left out.
+	away := t.FencedOff(obs.Names())
+	source := sourceAmong(slices.DeleteFunc(names, func(n string) bool { return slices.Contains(away, n) }), obs, t.Terms.Primary())
 	if source == "" {
 		return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "what %s had not sent is decided when a node is back that has gone on without it", node)
 	}

@@ -460,3 +460,23 @@ func TestUnsettledNodeIsNoSource(t *testing.T) {
 	d.have(`select count(*), sum(balance) from account`, "9,9000")
 	d.NothingOwed(d.ctx, t)
 }
+
+// A node that is fenced off has rows of transactions that it has not sent, so no tail is restored from it.
+func TestTailWaitsForASourceThatTakesPart(t *testing.T) {
+	t.Parallel()
+	pgtest.Exhaustive(t)
+	d := depose(t, false)
+	d.Exec("n1", transfer(1, 2, 100))
+	d.reconnect()
+	obs := d.Engine.ObserveAll(d.ctx)
+	for _, pair := range [][2]string{{"n2", "n3"}, {"n3", "n2"}} {
+		n, _ := obs.Node(pair[0])
+		other, _ := obs.Node(pair[1])
+		sub, _ := n.From(other.Name)
+		_, err := d.Engine.Fence(d.ctx, n.Name, sub, other.Identity)
+		d.Must(err)
+	}
+	if said, err := d.run("n2", "n3"); err == nil || !strings.Contains(err.Error(), "is decided when a node is back") {
+		t.Errorf("the run says %q, %v", said, err)
+	}
+}
