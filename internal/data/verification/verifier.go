@@ -9,7 +9,6 @@ import (
 
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/mesh"
-	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -183,7 +182,7 @@ func (v *Verifier) Run(ctx context.Context) {
 		if more && err == nil {
 			continue // the rate limits it
 		}
-		if postgres.Pause(ctx, pause) != nil {
+		if v.rest(ctx, pause, err) != nil {
 			return
 		}
 	}
