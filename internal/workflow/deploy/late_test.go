@@ -93,6 +93,7 @@ func (l *lab) asOnOneServer(all ...crossing) {
 func TestLateRowsAreConvertedByTheRealStatement(t *testing.T) {
 	t.Parallel()
 	const inserts = `INSERT INTO @ VALUES (9, 'late', 5), (8, 'gone', 8); DELETE FROM @ WHERE id = 8`
+	const updates = `UPDATE @ SET v = 'late' WHERE id = 1; UPDATE @ SET x = 7 WHERE id = 2`
 	all := []crossing{
 		{"cents", []string{`ALTER TABLE @ ALTER x TYPE numeric(9, 0) USING x * 100`}, lateWrites, "v, x", "(1,late,100)(2,o,700)(9,late,500)"},
 		{"yen", []string{`ALTER TABLE @ ALTER x TYPE int USING CASE v WHEN 'late' THEN x ELSE x * 100 END`}, lateWrites, "x", "(1,1)(2,700)(9,5)"},
@@ -104,6 +105,12 @@ func TestLateRowsAreConvertedByTheRealStatement(t *testing.T) {
 		{"drawn", []string{`ALTER TABLE @ ADD r float NOT NULL DEFAULT random()`}, lateWrites, "x", "(1,1)(2,7)(9,5)"},
 		{"django", []string{`ALTER TABLE @ ADD y int NOT NULL DEFAULT 4; ALTER TABLE @ ALTER y DROP DEFAULT`}, lateWrites, "y", "(1,4)(2,4)(9,4)"},
 		{"filled", []string{`ALTER TABLE @ ADD y int`, `UPDATE @ SET y = x * 2`, `UPDATE @ SET y = y + 1 WHERE x > 2`, `ALTER TABLE @ ALTER y SET NOT NULL`}, inserts, "y", "(1,2)(2,4)(3,7)(9,11)"},
+		{"kept", []string{`ALTER TABLE @ ADD y int`, `UPDATE @ SET y = id * 2`, `UPDATE @ SET y = y + 1`}, updates, "v, x, y", "(1,late,1,3)(2,o,7,5)(3,o,3,7)"},
+		{"stamped", []string{
+			`CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.z := CASE NEW.id WHEN 2 THEN 1 END; RETURN NEW; END';
+			CREATE DOMAIN small AS int CHECK (VALUE < 9); CREATE TRIGGER stamp BEFORE UPDATE ON @ FOR EACH ROW EXECUTE FUNCTION stamp();
+			ALTER TABLE @ ADD y small, ADD z int; UPDATE @ SET y = id; ALTER TABLE @ ALTER y SET NOT NULL`,
+		}, updates, "v, x, y, z", "(1,late,1,1,)(2,o,7,2,1)(3,o,3,3,)"},
 		{"at_once", []string{`ALTER TABLE @ ADD y uuid; UPDATE @ SET y = gen_random_uuid() WHERE y IS NULL; ALTER TABLE @ ALTER y SET NOT NULL`}, inserts, "x", "(1,1)(2,2)(3,3)(9,5)"},
 		{"checked", []string{`ALTER TABLE @ ADD y text`, `DO $$ BEGIN UPDATE @ SET y = upper(v); END $$`, `ALTER TABLE @ ADD CHECK (y IS NOT NULL)`}, inserts, "y", "(1,O)(2,O)(3,O)(9,LATE)"},
 	}

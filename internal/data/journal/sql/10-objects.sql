@@ -49,6 +49,7 @@ DECLARE
 BEGIN
 	INSERT INTO healer_ddl.journal VALUES (made, record || '{"version": 1}') RETURNING ctid INTO place;
 	DELETE FROM ONLY healer_ddl.journal WHERE ctid = place;
+	PERFORM healer_ddl.end_filling() WHERE record ->> 'kind' <> 'columns';
 	RETURN made;
 END $$;
 

@@ -17,8 +17,10 @@ BEGIN
 		-- UPDATE OF would keep the column from being altered or dropped.
 		UPDATE pg_trigger SET tgisinternal = true, tgattr = number::text::int2vector WHERE tgrelid = rel AND tgname = 'healer_backfill_' || number;
 		INSERT INTO healer_ddl.recent VALUES (rel, number, 'added');
+		PERFORM healer_ddl.watch_rows(rel);
 	END LOOP;
 	PERFORM healer_ddl.unwatch(rel, attnum) FROM pg_attribute WHERE attrelid = rel AND (attnotnull OR attisdropped) AND (rel, attnum) IN (SELECT * FROM healer_ddl.watched());
+	PERFORM healer_ddl.unwatch_rows(rel) WHERE FOUND AND rel NOT IN (SELECT relid FROM healer_ddl.watched());
 END $$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.watched() RETURNS TABLE (relid oid, attnum smallint) LANGUAGE sql STABLE AS $$
@@ -35,27 +37,33 @@ BEGIN
 END $$;
 
 -- Only a superuser may switch off an internal trigger. This runs before PostgreSQL has checked who owns the table.
-CREATE OR REPLACE FUNCTION healer_ddl.make_way(s healer_ddl.statement, rel regclass) RETURNS void LANGUAGE sql AS $$
-	SELECT healer_ddl.unwatch(rel) FROM pg_class WHERE s.code ~* '\mtrigger all\M' AND oid = rel AND pg_has_role(current_setting('healer_ddl.role'), relowner, 'USAGE')
+CREATE OR REPLACE FUNCTION healer_ddl.make_way(sql text, rel regclass, role text) RETURNS void LANGUAGE sql AS $$
+	SELECT healer_ddl.unwatch(rel), healer_ddl.unwatch_rows(rel) FROM pg_class WHERE sql ~* '\mtrigger\s+all\M' AND oid = rel AND pg_has_role(role, relowner, 'USAGE')
 $$;
 
 -- Notes the UPDATEs of the column in the string that is running, if the table's owner runs it. One with parameters could not run
 -- elsewhere, and one that names its rows by their key would find no late one. Those are what applications send, so they get the shortest way.
+-- Unless it names a single row, the transaction goes on to say which columns it changes: see fill_row().
 CREATE OR REPLACE FUNCTION healer_ddl.note_backfill() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET lc_messages = 'C' AS $$
 DECLARE
 	number smallint := TG_ARGV[0];
 	source text;
+	by_key text; -- the start of a condition on the key; without a key it matches nothing
 	useless text;
 	s healer_ddl.statement := ROW(NULL, NULL, 0);
 BEGIN
 	GET DIAGNOSTICS source = PG_CONTEXT;
 	source := CASE WHEN strpos(source, E'\n') = 0 THEN current_query()
 		ELSE substring(source FROM '^[^\n]*?\nSQL statement "(.*?)"(?:\n(?:PL/\w+ |SQL (?:statement|function|expression) ").*)?$') END;
-	SELECT concat('\$\d', '|\mwhere\s+\(?(\S+\.)?"?' || (SELECT regexp_replace(attname, '(\W)', '\\\1', 'g') FROM pg_index JOIN pg_attribute ON attrelid = indrelid
-		AND attnum = indkey[indnkeyatts - 1] WHERE indrelid = TG_RELID AND indisprimary) || '"?\s*(=|in\s*\()\s*[\d'']') INTO useless
+	SELECT coalesce('\mwhere\s+\(?(\S+\.)?"?' || (SELECT regexp_replace(attname, '(\W)', '\\\1', 'g') FROM pg_index JOIN pg_attribute ON attrelid = indrelid
+		AND attnum = indkey[indnkeyatts - 1] WHERE indrelid = TG_RELID AND indisprimary) || '"?\s*', '(?=x)y') INTO by_key
 	FROM pg_class WHERE oid = TG_RELID AND pg_has_role(current_setting('healer_ddl.role'), relowner, 'USAGE') AND (
 		SELECT bool_or(deed = 'added') AND count(*) <= 100 FROM healer_ddl.recent WHERE relid = TG_RELID AND attnum = number);
+	useless := '\$\d|' || by_key || '(=|in\s*\()\s*[\d'']';
+	IF (source ~* ';\s*\S' OR source !~* (by_key || '=\s*[\d''$]')) AND by_key IS NOT NULL AND coalesce(current_setting('healer_ddl.filling', true), '') = '' THEN
+		PERFORM set_config('healer_ddl.filling', '{}', true);
+	END IF;
 	IF useless IS NULL OR source IS NULL OR source !~* ';\s*\S' AND source ~* useless OR source ~* '\mrollback\s+to\M' THEN
 		RETURN NULL;
 	END IF;
@@ -74,6 +82,7 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.untidy() RETURNS boolean LANGUAGE sql STABLE AS $$
 	SELECT EXISTS (SELECT FROM healer_ddl.recent WHERE at < now() - interval '1 hour')
 		OR EXISTS (SELECT * FROM healer_ddl.watched() EXCEPT SELECT relid, attnum FROM healer_ddl.recent WHERE deed = 'added')
+		OR EXISTS (SELECT FROM healer_ddl.idle_rows())
 $$;
 
 -- Forgets what is older than an hour. No client queues behind it: a table that is in use keeps its idle trigger until the next time.
@@ -82,10 +91,13 @@ DECLARE
 	w record;
 BEGIN
 	DELETE FROM healer_ddl.recent WHERE at < now() - interval '1 hour';
-	FOR w IN SELECT * FROM healer_ddl.watched() EXCEPT SELECT relid, attnum FROM healer_ddl.recent WHERE deed = 'added' LOOP
+	FOR w IN SELECT * FROM healer_ddl.watched() EXCEPT SELECT relid, attnum FROM healer_ddl.recent WHERE deed = 'added'
+		UNION SELECT healer_ddl.idle_rows(), 0
+	LOOP
 		BEGIN
-			EXECUTE format('LOCK ONLY %s NOWAIT', w.relid::regclass);
-			PERFORM healer_ddl.unwatch(w.relid, w.attnum);
+			EXECUTE format('LOCK %s NOWAIT', w.relid::regclass);
+			PERFORM healer_ddl.unwatch(w.relid, w.attnum::smallint);
+			PERFORM healer_ddl.unwatch_rows(w.relid) WHERE w.relid NOT IN (SELECT relid FROM healer_ddl.watched());
 		EXCEPTION WHEN lock_not_available THEN
 		END;
 	END LOOP;

@@ -43,7 +43,7 @@ BEGIN
 END $$;
 
 -- Records a statement. more may have: table, the replicated table that it is about, with the columns that it leaves changed; converted, the
--- columns whose values it converts, with their types before; and new, the tables to publish and to subscribe to.
+-- columns whose values it converts, with their types before; added, its new columns; and new, the tables to publish and to subscribe to.
 CREATE OR REPLACE FUNCTION healer_ddl.record_statement(sql text, more jsonb DEFAULT '{}') RETURNS uuid LANGUAGE sql AS $$
 	SELECT healer_ddl.emit(healer_ddl.author() || jsonb_build_object('kind', 'statement', 'sql', sql) || jsonb_strip_nulls(more))
 $$;
@@ -113,7 +113,7 @@ BEGIN
 		PERFORM healer_ddl.descend(1);
 		IF TG_TAG = 'ALTER TABLE' THEN
 			state := healer_ddl.shape(healer_ddl.resolve(healer_ddl.name_after(s.code, '^alter table ?(?:if exists ?)?(?:only\M ?)?'), healer_ddl.author()));
-			PERFORM healer_ddl.make_way(s, to_regclass(state ->> 'name'));
+			PERFORM healer_ddl.make_way(s.code, to_regclass(state ->> 'name'), current_setting('healer_ddl.role'));
 		ELSIF nests THEN -- before the rows that the script of an extension inserts
 			IF TG_TAG ~ 'EXTENSION' AND healer_ddl.recorded(s, TG_TAG) THEN
 				PERFORM healer_ddl.record_statement(s.sql);
@@ -178,7 +178,7 @@ BEGIN
 	PERFORM healer_ddl.record_statement(
 		CASE WHEN partition IS NULL THEN s.sql ELSE regexp_replace(s.sql, '\m(concurrently|finalize)$', '', 'i') END,
 		CASE WHEN after @> '{"replicated": true}' THEN healer_ddl.about(rel, coalesce(touched, '{}')) ELSE '{}' END
-			|| jsonb_build_object('late', healer_ddl.describe_late(s, rel, before, after), 'converted', converted, 'new', CASE WHEN new IS NOT NULL THEN ARRAY[new::text] END));
+			|| jsonb_build_object('late', healer_ddl.describe_late(s, rel, before, after), 'converted', converted, 'added', added, 'new', CASE WHEN new IS NOT NULL THEN ARRAY[new::text] END));
 	PERFORM healer_ddl.replicate(new);
 	PERFORM healer_ddl.keep_identities(id) FROM unnest(ARRAY[rel, new]) id WHERE id IS NOT NULL;
 	IF logged THEN

@@ -10,6 +10,7 @@ $$;
 CREATE OR REPLACE FUNCTION healer_ddl.apply_statement(r jsonb) RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '250ms' AS $$
 DECLARE
 	sql text := r ->> 'sql';
+	rel regclass := to_regclass(r ->> 'table');
 	had oid[] := CASE WHEN r ? 'late' AND NOT r ? 'table' THEN healer_ddl.replicated_tables() END;
 	unfilled boolean := false;
 BEGIN
@@ -23,7 +24,10 @@ BEGIN
 	FOR attempt IN 1..20 LOOP
 		BEGIN
 			PERFORM healer_ddl.backfill(r) WHERE unfilled;
+			PERFORM healer_ddl.make_way(sql, rel, r ->> 'role');
 			PERFORM healer_ddl.run(r ->> 'role', sql, coalesce(r -> 'settings', '{}'));
+			PERFORM healer_ddl.watch_backfills(oid, ARRAY(SELECT jsonb_array_elements_text(r -> 'added')))
+			FROM pg_class WHERE oid = rel AND r ? 'added' AND pg_has_role(r ->> 'role', relowner, 'USAGE');
 			PERFORM healer_ddl.mark_late(r, had) WHERE r ? 'late' OR sql ~* '^alter\s+(type|schema)\M.*\mrename\M' AND healer_ddl.all_write();
 			RETURN true;
 		EXCEPTION
@@ -78,7 +82,12 @@ DECLARE
 BEGIN
 	IF r -> 'version' <> '1' THEN
 		RAISE feature_not_supported USING MESSAGE = 'it was recorded by a newer Healer: upgrade this node''s agent, or run the SQL of healer grants here';
-	ELSIF r ->> 'kind' = 'rows' THEN
+	ELSIF r ->> 'kind' = 'columns' THEN
+		PERFORM healer_ddl.take_columns(r);
+		RETURN;
+	END IF;
+	PERFORM healer_ddl.end_filling();
+	IF r ->> 'kind' = 'rows' THEN
 		INSERT INTO healer_ddl.staged VALUES (r -> 'rows');
 		RETURN;
 	ELSIF NOT healer_ddl.may_become(r ->> 'role', session_user) THEN

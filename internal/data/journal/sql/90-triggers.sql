@@ -16,7 +16,7 @@ END LOOP;
 GRANT USAGE ON SCHEMA healer_ddl TO PUBLIC;
 GRANT SELECT ON ALL TABLES IN SCHEMA healer_ddl TO PUBLIC;
 GRANT SELECT ON ALL SEQUENCES IN SCHEMA healer_ddl TO PUBLIC;
-GRANT EXECUTE ON FUNCTION healer_ddl.receiving TO PUBLIC;
+GRANT EXECUTE ON FUNCTION healer_ddl.receiving, healer_ddl.announce_columns TO PUBLIC;
 EXECUTE format('GRANT EXECUTE ON FUNCTION healer_ddl.state, healer_ddl.exempt_workers, healer_ddl.restart_workers, healer_ddl.publish, healer_ddl.subscribe,
 	healer_ddl.configure, healer_ddl.skip, healer_ddl.tidy, healer_ddl.uninstall TO %I', agent);
 
