@@ -35,12 +35,12 @@ const repairsOf = `(SELECT roident FROM pg_replication_origin WHERE roname = 'he
 // appliedAtSQL selects when the transactions were committed that a node has applied under an
 // origin, or was given as rows of node $3, among its newest five million.
 // It leaves out the times that recoveries invent, and
-// the apply worker's own notes about tables (pg_subscription_rel). All are there if the origin is
-// younger than the oldest of these transactions.
+// the apply worker's own notes about tables (pg_subscription_rel; a recorded CREATE TABLE
+// writes a row without an LSN there). All are there if the origin is younger than the oldest of these transactions.
 const appliedAtSQL = `SELECT jsonb_build_object('times', (
 		SELECT coalesce(jsonb_agg(DISTINCT (extract(epoch FROM c.timestamp) * 1000000)::bigint), '[]')` + stamps + `
 		AND c.roident IN ((SELECT roident FROM pg_replication_origin WHERE roname = $1), $2::bigint::oid, ` + repairsOf + `$3)) AND c.timestamp > '2010-01-01 00:00+00'
-		AND x % 4294967296 NOT IN (SELECT xmin::text::bigint FROM pg_subscription_rel)
+		AND x % 4294967296 NOT IN (SELECT xmin::text::bigint FROM pg_subscription_rel WHERE srsublsn IS NOT NULL)
 	), 'all', coalesce((SELECT age(o.xmin) > 0 AND s.first <= s.next - age(o.xmin)
 		FROM ` + stamped + ` s, pg_replication_origin o WHERE o.roname = $1), false))`
 

@@ -190,16 +190,17 @@ func (b *books) full(xid uint32) int64 {
 // keptXidsSQL selects transactions of the apply worker itself, which are not F's. It
 // writes under F's origin that a table has been copied, and, once after that, that it
 // receives prepared transactions. Their time is that of the last transaction applied or,
-// if there is none, of the worker's clock.
+// if there is none, of the worker's clock. A row without an LSN is no such note: F's own
+// CREATE TABLE has made it.
 const keptXidsSQL = `WITH s AS (
 	SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::bigint AS next
 ), r AS (
-	SELECT s.next - age(r.xmin) AS id FROM pg_catalog.pg_subscription_rel r, s WHERE age(r.xmin) > 0
+	SELECT s.next - age(r.xmin) AS id, r.srsublsn FROM pg_catalog.pg_subscription_rel r, s WHERE age(r.xmin) > 0
 ), t AS (
 	SELECT greatest((SELECT max(id) FROM r), s.next - $1::bigint, 2) + 1 AS since, s.next FROM s
 	WHERE EXISTS (SELECT FROM pg_catalog.pg_subscription WHERE subtwophasestate = 'e' AND $2 = 'pg_' || oid)
 )
-SELECT id FROM r UNION ALL
+SELECT id FROM r WHERE srsublsn IS NOT NULL UNION ALL
 (SELECT y.id FROM (SELECT g AS id, (pg_catalog.pg_xact_commit_timestamp_origin((g %% 4294967296)::text::xid)).roident AS origin
 	FROM t, LATERAL pg_catalog.generate_series(t.since, least(t.next - 1, t.since + 100000)) AS g WHERE g %% 4294967296 >= 3 OFFSET 0) y
 WHERE y.origin IN (%s) LIMIT 1)`
