@@ -24,6 +24,8 @@ const (
 	question = "duplicate_undecided"
 	// unconverted is the reason with which it names rows that may have a value from before a release.
 	unconverted = "schema_unconverted"
+	// inDoubt begins the remedy that comes with their keys.
+	inDoubt = "check these rows"
 	// maxWrong is how many wrong rows are reported one by one.
 	maxWrong = 10
 )
@@ -68,8 +70,12 @@ func (r *run) converge(ctx context.Context) {
 		return cmp.Or(err, r.lab.Healthy(ctx))
 	})
 	for rests(ctx) != nil && time.Now().Before(end) && pause(ctx, time.Second) {
-		if r.s.Rivals && strings.Contains(r.statusText(ctx), question) {
+		said := r.statusText(ctx)
+		if r.s.Rivals && strings.Contains(said, question) {
 			r.answer(ctx)
+		}
+		if strings.Contains(said, inDoubt) && !slices.ContainsFunc(wrong, func(w app.Wrong) bool { return !names(said, w) }) {
+			break // only a person ends that
 		}
 	}
 	said := r.statusText(ctx)
