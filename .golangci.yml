@@ -331,6 +331,7 @@ linters:
             - healer/internal/data/rowsync/bykey$
             - healer/internal/data/unblock$
             - healer/internal/data/duplicate$
+            - healer/internal/data/journal$
             - healer/internal/parallel
             - github.com/jackc/pgx/v5/pgconn
         rowsync:

@@ -22,6 +22,8 @@ type Record struct {
 	// Table is the replicated table that it is about, if any, and Sequence likewise.
 	Table    string `json:"table"`
 	Sequence string `json:"sequence"`
+	// Converted has the columns whose values a statement converts, with their types before.
+	Converted map[string]string `json:"converted"`
 }
 
 // ParseRecord takes the columns of a row. What it cannot read stays empty: the id is all that is needed to skip a record.

@@ -52,6 +52,13 @@ alter table note replica identity full`
 
 // depose cuts n1 off, after it has sent its first rows and whatever before writes.
 func depose(t *testing.T, oneWriter bool, before ...string) *deposed {
+	d := withRows(t, oneWriter, before...)
+	d.cutOff()
+	return d
+}
+
+// withRows is the mesh before that.
+func withRows(t *testing.T, oneWriter bool, before ...string) *deposed {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
 	d := &deposed{Lab: workflowtest.With(ctx, t, localpg.Options{Schema: []string{tailSchema}}), ctx: ctx, oneWriter: oneWriter}
@@ -62,7 +69,6 @@ func depose(t *testing.T, oneWriter bool, before ...string) *deposed {
 		d.Exec("n1", sql)
 	}
 	d.CaughtUp()
-	d.cutOff()
 	return d
 }
 

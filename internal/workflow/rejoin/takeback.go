@@ -10,6 +10,7 @@ import (
 	"healer/internal/data/repairs"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/schema"
 	"healer/internal/data/tail"
 	"healer/internal/data/unblock"
 	"healer/internal/mesh"
@@ -44,9 +45,9 @@ func (t *settling) takeBack(ctx context.Context) error {
 	if !t.last().leavesOut() {
 		return nil
 	}
-	rows, err := t.log.Rows(ctx, t.last().Span)
+	rows, err := t.leftOutRows(ctx)
 	if err != nil {
-		return postgres.Wrap(t.plan.Node, err)
+		return err
 	}
 	if err := t.markOthers(ctx, rows); err != nil {
 		return err
@@ -64,6 +65,23 @@ func (t *settling) takeBack(ctx context.Context) error {
 		}
 	}
 	return b.restore(ctx, g)
+}
+
+// leftOutRows returns the rows to restore, once no migration stands in the way.
+func (t *settling) leftOutRows(ctx context.Context) (map[topology.TableName]*bykey.RowSet, error) {
+	migration, err := t.log.Migration(ctx, t.last().Span)
+	if err != nil {
+		return nil, postgres.Wrap(t.plan.Node, err)
+	}
+	if err := t.awaitMigration(ctx, migration.Statements); err != nil {
+		return nil, err
+	}
+	rows, err := t.log.Rows(ctx, t.last().Span)
+	delete(rows, schema.Journal())
+	for _, table := range migration.Converted {
+		rows[table] = &bykey.RowSet{Table: table}
+	}
+	return rows, postgres.Wrap(t.plan.Node, err)
 }
 
 // markOthers has the rows compared with each node that is not known to be fenced off: its apply worker may get the tail.

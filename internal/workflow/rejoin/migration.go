@@ -1,0 +1,60 @@
+package rejoin
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"healer/internal/data/catalog"
+	"healer/internal/data/ddl"
+	"healer/internal/data/journal"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// codeMigrationLeftOut is the code of the fault with which a deposed primary stays fenced off.
+const codeMigrationLeftOut = "migration_left_out"
+
+// awaitMigration fails while the node has something of these statements that the source lacks. Once the fences are gone, agents
+// would carry that from the catalogs, without the rows that tell the application and its migration tool about it.
+func (t *settling) awaitMigration(ctx context.Context, statements []journal.Record) error {
+	if len(statements) == 0 {
+		return nil
+	}
+	schemas := map[string]*catalog.Snapshot{}
+	for _, node := range []string{t.plan.Node, t.source.Name} {
+		conn, err := t.Session(ctx, node)
+		if err != nil {
+			return err
+		}
+		schemas[node], err = catalog.Read(ctx, conn, nil)
+		if postgres.Hangup(conn); err != nil {
+			return &topology.Fault{Class: topology.Transient, Code: postgres.CodeLocked, Node: node, Err: fmt.Errorf("read the schema: %w", err)}
+		}
+	}
+	for _, d := range ddl.Differences(schemas) {
+		at := slices.IndexFunc(statements, func(r journal.Record) bool { return explains(r, d) })
+		if at < 0 {
+			continue
+		}
+		return &topology.Fault{
+			Class: topology.Conflict, Code: codeMigrationLeftOut, Node: t.plan.Node,
+			Hint: fmt.Sprintf("run the migration again on %s, or undo it on %s after SET healer.record_ddl = off; %[2]s then rejoins by itself", t.source.Name, t.plan.Node),
+			Err: fmt.Errorf("%s was deposed with a migration that no other node has received, so %s differs from that of %s: %s",
+				t.plan.Node, d.Object, t.source.Name, statements[at]),
+		}
+	}
+	return nil
+}
+
+// explains reports whether a statement may have caused a difference: it names the object, or the table of one that counts for the status.
+func explains(r journal.Record, d ddl.Difference) bool {
+	names := func(o *catalog.Object) bool {
+		return o != nil && regexp.MustCompile(`(?i)(^|\W)`+regexp.QuoteMeta(o.Name)+`($|\W)`).MatchString(r.SQL)
+	}
+	if d.Matters() {
+		return names(d.Object) || names(d.Object.Within(catalog.Table))
+	}
+	return len(d.Missing) > 0 && names(d.Object)
+}
