@@ -236,6 +236,10 @@ bench-detect: build postgres ## Time the detection of failures, beside plain mem
 bench-idle: build postgres ## Measure what Healer costs a cluster in which nothing happens: ARGS="-nodes 3 -for 20s" for a quick look
 	go run ./internal/lab/bench/idle $(ARGS)
 
+.PHONY: bench-ddl
+bench-ddl: build postgres ## Time recorded schema changes, and what the event triggers cost temporary tables: ARGS="-tables 10 -runs 1" for a quick look
+	go run ./internal/lab/bench/ddl $(ARGS)
+
 .PHONY: bench-verify
 bench-verify: build postgres ## Time the comparison of a table, beside pgEdge ACE if it is named: ACE=/path/to/ace
 	go run ./internal/lab/bench/verify -ace "$(ACE)" $(ARGS)

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -53,4 +54,13 @@ func Rewrite(doc, name, table string) error {
 		return fmt.Errorf("%s has no %q followed by %q", doc, strings.TrimSpace(begin), end)
 	}
 	return os.WriteFile(doc, []byte(before+begin+table+end+after), 0o600)
+}
+
+// Median returns that of some values; 0 if there are none.
+func Median(values []float64) float64 {
+	if len(values) == 0 {
+		return 0
+	}
+	s := slices.Sorted(slices.Values(values))
+	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,25 +14,9 @@ import (
 	"healer/postgres"
 )
 
-// defaults returns PostgreSQL's own values of the settings that localpg changes. Autovacuum is off: in the
-// first minutes it writes statistics of what was created, and nobody is to write.
-func defaults() map[string]string {
-	return map[string]string{
-		"autovacuum": "off", "log_replication_commands": "off", "wal_writer_delay": "200ms", "wal_receiver_status_interval": "10s",
-		"wal_retrieve_retry_interval": "5s", "wal_sender_timeout": "60s", "wal_receiver_timeout": "60s", "shared_buffers": "128MB",
-	}
-}
-
-// tablesSQL makes all tables but the first.
-const tablesSQL = `DO $$ BEGIN FOR i IN 2..%d LOOP EXECUTE format('create table item%%s (id bigint primary key, n int)', i); COMMIT; END LOOP; END $$`
-
 // measure measures a cluster without agents, and then with them.
 func measure(ctx context.Context, o options, nodes int, out io.Writer) (_ result, err error) {
-	conf := defaults()
-	conf["max_locks_per_transaction"] = strconv.Itoa(64 + o.tables/20) // CREATE SUBSCRIPTION locks each table
-	mesh, err := localpg.StartMesh(ctx, localpg.Options{
-		Nodes: nodes, Major: o.major, Schema: []string{"create table item (id bigint primary key, pad text)", fmt.Sprintf(tablesSQL, o.tables)}, Conf: conf,
-	})
+	mesh, err := localpg.StartMesh(ctx, bench.WithTables(nodes, o.major, o.tables))
 	if err != nil {
 		return result{}, err
 	}

@@ -4,7 +4,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -140,7 +139,7 @@ func measure(ctx context.Context, w workload, o options, out io.Writer) (r resul
 		}
 		fmt.Fprintf(out, "%s, %d of %d: healer %.2f s, PostgreSQL %.2f s\n", w.name, rep+1, o.reps, last(r.Healers), last(r.Natives))
 	}
-	r.Healer, r.Native = median(r.Healers), median(r.Natives)
+	r.Healer, r.Native = bench.Median(r.Healers), bench.Median(r.Natives)
 	r.Ratio = r.Native / r.Healer
 	return r, nil
 }
@@ -150,17 +149,6 @@ func last(v []float64) float64 {
 		return 0
 	}
 	return v[len(v)-1]
-}
-
-func median(v []float64) float64 {
-	if len(v) == 0 {
-		return 0
-	}
-	s := slices.SortedFunc(slices.Values(v), cmp.Compare[float64])
-	if n := len(s); n%2 == 0 {
-		return (s[n/2-1] + s[n/2]) / 2
-	}
-	return s[len(s)/2]
 }
 
 func table(out io.Writer, results []result) error {

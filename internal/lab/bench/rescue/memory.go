@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"healer/internal/lab/bench/bench"
 )
 
 // memory replays one transaction of five million rows, touched keys included, and prints
@@ -88,6 +90,6 @@ func latency(ctx context.Context, o options, out io.Writer) (err error) {
 		all = append(all, took.Seconds())
 	}
 	fmt.Fprintf(out, "a gap of 1 transaction, durable after the clone's creation: median %s of %d\n",
-		time.Duration(median(all)*float64(time.Second)).Round(100*time.Microsecond), len(all))
+		time.Duration(bench.Median(all)*float64(time.Second)).Round(100*time.Microsecond), len(all))
 	return nil
 }

@@ -1,0 +1,24 @@
+package bench
+
+import (
+	"fmt"
+	"strconv"
+
+	"healer/internal/lab/localpg"
+)
+
+// tablesSQL makes all tables but the first.
+const tablesSQL = `DO $$ BEGIN FOR i IN 2..%d LOOP EXECUTE format('create table item%%s (id bigint primary key, n int)', i); COMMIT; END LOOP; END $$`
+
+// WithTables describes a mesh with so many tables, of which the first is item. It has PostgreSQL's own values of the settings that localpg
+// changes. Autovacuum is off: in the first minutes it writes statistics of what was created, and nobody is to write.
+func WithTables(nodes, major, tables int) localpg.Options {
+	return localpg.Options{
+		Nodes: nodes, Major: major, Load: []string{"create table item (id bigint primary key, pad text)", fmt.Sprintf(tablesSQL, tables)},
+		Conf: map[string]string{
+			"autovacuum": "off", "log_replication_commands": "off", "wal_writer_delay": "200ms", "wal_receiver_status_interval": "10s",
+			"wal_retrieve_retry_interval": "5s", "wal_sender_timeout": "60s", "wal_receiver_timeout": "60s", "shared_buffers": "128MB",
+			"max_locks_per_transaction": strconv.Itoa(64 + tables/20), // CREATE SUBSCRIPTION locks each table
+		},
+	}
+}

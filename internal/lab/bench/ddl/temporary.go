@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/localpg"
+	"healer/postgres"
+)
+
+// The session changes between triggers and none in short turns, because the catalogs grow meanwhile.
+const turns, tablesInTurn = 25, 100
+
+// temporary is the time for one table, in milliseconds.
+type temporary struct {
+	Form    string  `json:"form"`
+	Without float64 `json:"without_ms"`
+	With    float64 `json:"with_ms"`
+	Ratio   float64 `json:"ratio"`
+}
+
+// form is a way to make a temporary table and to get rid of it.
+type form struct {
+	name       string
+	statements []string
+}
+
+func forms() []form {
+	return []form{
+		{"with a key and a text, `ON COMMIT DROP`", []string{"create temp table t (id int primary key, v text) on commit drop"}},
+		{"the same, and `DROP TABLE`", []string{"create temp table t (id int primary key, v text)", "drop table t"}},
+		{"`AS SELECT`, in a function", []string{"select pg_temp.work()"}},
+		{"of one integer, and `DROP TABLE`", []string{"create temp table t (id int)", "drop table t"}},
+	}
+}
+
+const workSQL = `create function pg_temp.work() returns void language plpgsql as $$
+	begin create temp table t on commit drop as select id, pad from item; end $$`
+
+func timeTemporary(ctx context.Context, s *localpg.Server) (all []temporary, _ error) {
+	conn, err := s.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer postgres.Hangup(conn.PgConn())
+	if _, err := conn.Exec(ctx, workSQL); err != nil {
+		return nil, err
+	}
+	for _, f := range forms() {
+		t, err := f.compare(ctx, conn)
+		if err != nil {
+			return nil, fmt.Errorf("a temporary table %s: %w", f.name, err)
+		}
+		all = append(all, t)
+	}
+	return all, nil
+}
+
+func (f form) compare(ctx context.Context, conn *pgx.Conn) (temporary, error) {
+	times := map[bool][]float64{}
+	var ratios []float64
+	for turn := range turns {
+		for _, triggers := range []bool{turn%2 == 0, turn%2 == 1} {
+			ms, err := f.turn(ctx, conn, triggers)
+			if err != nil {
+				return temporary{}, err
+			}
+			times[triggers] = append(times[triggers], ms)
+		}
+		ratios = append(ratios, times[true][turn]/times[false][turn])
+	}
+	return temporary{Form: f.name, Without: bench.Median(times[false]), With: bench.Median(times[true]), Ratio: bench.Median(ratios)}, nil
+}
+
+// turn returns the mean time for one table.
+func (f form) turn(ctx context.Context, conn *pgx.Conn, triggers bool) (float64, error) {
+	if _, err := conn.Exec(ctx, fmt.Sprintf("set event_triggers = %t", triggers)); err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	for range tablesInTurn {
+		for _, sql := range f.statements {
+			if _, err := conn.Exec(ctx, sql); err != nil {
+				return 0, err
+			}
+		}
+	}
+	return milliseconds(time.Since(began)) / tablesInTurn, nil
+}
