@@ -76,8 +76,10 @@ CREATE OR REPLACE FUNCTION healer_ddl.deferred_writes() RETURNS numeric LANGUAGE
 	FROM pg_trigger WHERE tgdeferrable AND tgenabled IN ('A', 'R') AND NOT tgisinternal
 $$;
 
-CREATE OR REPLACE FUNCTION healer_ddl.apply_record(r jsonb) RETURNS void LANGUAGE plpgsql AS $$
+-- Reports whether it has run a statement.
+CREATE OR REPLACE FUNCTION healer_ddl.apply_record(r jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
+	ran boolean := false;
 	deferred numeric := healer_ddl.deferred_writes();
 BEGIN
 	IF r -> 'version' <> '1' THEN
@@ -89,12 +91,12 @@ BEGIN
 	PERFORM healer_ddl.end_filling();
 	IF r ->> 'kind' = 'rows' THEN
 		INSERT INTO healer_ddl.staged VALUES (r -> 'rows');
-		RETURN;
+		RETURN false;
 	ELSIF NOT healer_ddl.may_become(r ->> 'role', session_user) THEN
 		RAISE insufficient_privilege USING MESSAGE = format('the role %I does not exist, or the owner of the subscription cannot SET ROLE to it', r ->> 'role');
 	END IF;
 	IF r ->> 'kind' = 'statement' THEN
-		PERFORM healer_ddl.apply_statement(r);
+		ran := healer_ddl.apply_statement(r);
 		PERFORM healer_ddl.replicate(c.oid) FROM jsonb_array_elements_text(r -> 'new') name JOIN pg_class c ON c.oid = to_regclass(name)
 		WHERE pg_has_role(r ->> 'role', c.relowner, 'USAGE') OR c.oid IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e');
 	ELSIF r ->> 'kind' = 'values' THEN
@@ -110,7 +112,14 @@ BEGIN
 		RAISE insufficient_privilege USING MESSAGE = 'it writes to a table with a deferrable trigger, which would run with other rights';
 	END IF;
 	PERFORM healer_ddl.clean_session();
+	RETURN ran;
 END $$;
+
+-- A transaction may use a value that it has added to an enum of its own, but only if neither statement ran in a subtransaction, as
+-- all do whose errors are handled. So for these that is a trial, which is rolled back, and they run again outside of it.
+CREATE OR REPLACE FUNCTION healer_ddl.shuns_subtransactions(sql text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+	SELECT sql ~* '^(create\s+type\M.*\mas\s+enum|alter\s+type\M.*\madd\s+value)\M'
+$$;
 
 -- A record's id and an SQLSTATE in one number, as the Go type Failure reads it.
 CREATE OR REPLACE FUNCTION healer_ddl.failure_of(record uuid, code text) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
@@ -141,6 +150,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.apply() RETURNS trigger LANGUAGE plpgsql S
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET healer_ddl.depth = 1 SET application_name = 'healer: schema change' AS $$
 DECLARE
 	detail text;
+	again boolean;
 BEGIN
 	IF NOT pg_replication_origin_session_is_setup() OR NEW.id IN (TABLE healer_ddl.skipped) THEN
 		RETURN NULL;
@@ -149,9 +159,16 @@ BEGIN
 		IF (SELECT last_value FROM healer_ddl.failure) = healer_ddl.failure_of(NEW.id, 'HL001') AND pg_backend_pid() IN (SELECT pid FROM pg_stat_subscription) THEN
 			RAISE SQLSTATE 'HL001' USING MESSAGE = 'it takes longer than wal_sender_timeout allows, so a Healer agent has to apply it';
 		END IF;
-		PERFORM healer_ddl.apply_record(NEW.record);
+		again := healer_ddl.apply_record(NEW.record) AND healer_ddl.shuns_subtransactions(NEW.record ->> 'sql');
+		IF again THEN
+			RAISE SQLSTATE 'HL000';
+		END IF;
 		PERFORM healer_ddl.note_if_overdue(NEW.id);
 	EXCEPTION WHEN OTHERS THEN
+		IF again THEN
+			PERFORM healer_ddl.run(NEW.record ->> 'role', NEW.record ->> 'sql', NEW.record -> 'settings'), healer_ddl.clean_session();
+			RETURN NULL;
+		END IF;
 		GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
 		PERFORM healer_ddl.note_failure(NEW.id, SQLSTATE);
 		RAISE USING ERRCODE = SQLSTATE, SCHEMA = 'healer_ddl', TABLE = 'journal', MESSAGE = 'healer: a schema change of another node cannot be made: ' || SQLERRM,
