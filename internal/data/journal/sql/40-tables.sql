@@ -52,6 +52,19 @@ BEGIN
 	END LOOP;
 END $$;
 
+-- PostgreSQL refuses SET UNLOGGED for a table that a publication names, so it leaves those that replicate() would add it to.
+CREATE OR REPLACE FUNCTION healer_ddl.unpublish(rel regclass, role text) RETURNS void LANGUAGE plpgsql STRICT AS $$
+DECLARE
+	publication name;
+BEGIN
+	FOR publication IN
+		SELECT p.pubname FROM healer_ddl.publications_of('healer_ddl.journal'::regclass) p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid
+		WHERE c.oid = rel AND c.relkind = 'r' AND pg_has_role(role, c.relowner, 'USAGE')
+	LOOP
+		EXECUTE format('ALTER PUBLICATION %I DROP TABLE ONLY %s', publication, rel);
+	END LOOP;
+END $$;
+
 -- PostgreSQL refuses UPDATE and DELETE on a published table without a replica identity. So it has FULL for as long as it has no key.
 CREATE OR REPLACE FUNCTION healer_ddl.keep_identities(rel oid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE

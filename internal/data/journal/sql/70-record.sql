@@ -43,7 +43,8 @@ BEGIN
 END $$;
 
 -- Records a statement. more may have: table, the replicated table that it is about, with the columns that it leaves changed; converted, the
--- columns whose values it converts, with their types before; added, its new columns; and new, the tables to publish and to subscribe to.
+-- columns whose values it converts, with their types before; added, its new columns; unlogged, if it leaves the publications; and new, the
+-- tables to publish and to subscribe to.
 CREATE OR REPLACE FUNCTION healer_ddl.record_statement(sql text, more jsonb DEFAULT '{}') RETURNS uuid LANGUAGE sql AS $$
 	SELECT healer_ddl.emit(healer_ddl.author() || jsonb_build_object('kind', 'statement', 'sql', sql) || jsonb_strip_nulls(more))
 $$;
@@ -114,6 +115,9 @@ BEGIN
 		IF TG_TAG = 'ALTER TABLE' THEN
 			state := healer_ddl.shape(healer_ddl.resolve(healer_ddl.name_after(s.code, '^alter table ?(?:if exists ?)?(?:only\M ?)?'), healer_ddl.author()));
 			PERFORM healer_ddl.make_way(s.code, to_regclass(state ->> 'name'), current_setting('healer_ddl.role'));
+			IF s.code ~* '\mset unlogged\M' AND healer_ddl.recorded(s, TG_TAG) THEN
+				PERFORM healer_ddl.unpublish(to_regclass(state ->> 'name'), current_setting('healer_ddl.role'));
+			END IF;
 		ELSIF nests THEN -- before the rows that the script of an extension inserts
 			IF TG_TAG ~ 'EXTENSION' AND healer_ddl.recorded(s, TG_TAG) THEN
 				PERFORM healer_ddl.record_statement(s.sql);
@@ -130,6 +134,12 @@ END $$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.publishes_unnamed() RETURNS boolean LANGUAGE sql STABLE AS $$
 	SELECT EXISTS (SELECT FROM healer_ddl.mesh_publications_of('healer_ddl.journal'::regclass) p WHERE p.puballtables OR p.oid IN (SELECT pnpubid FROM pg_publication_namespace))
+$$;
+
+-- The tables whose replica identity may have gone with what was dropped. Of an index, the event does not say whose it was.
+CREATE OR REPLACE FUNCTION healer_ddl.may_have_lost_keys() RETURNS SETOF oid LANGUAGE sql AS $$
+	SELECT to_regclass(format('%I.%I', address_names[1], address_names[2]))::oid FROM pg_event_trigger_dropped_objects() WHERE object_type = 'table constraint' AND NOT is_temporary
+	UNION SELECT oid FROM pg_class WHERE relreplident = 'i' AND EXISTS (SELECT FROM pg_event_trigger_dropped_objects() WHERE object_type = 'index')
 $$;
 
 -- Only this event says what was dropped. Relations are named anew, because the statement may name some that stay on this node.
@@ -153,6 +163,9 @@ BEGIN
 	END IF;
 	IF healer_ddl.recorded(s, TG_TAG) THEN
 		PERFORM healer_ddl.record_statement(s.sql, jsonb_build_object('late', healer_ddl.horizon()));
+		PERFORM healer_ddl.descend(1);
+		PERFORM healer_ddl.keep_identities(id) FROM healer_ddl.may_have_lost_keys() id;
+		PERFORM healer_ddl.descend(-1);
 	END IF;
 END $$;
 
@@ -162,6 +175,7 @@ DECLARE
 	rewritten boolean := coalesce(before -> 'files' <> after -> 'files', false);
 	partition regclass := healer_ddl.resolve(healer_ddl.name_after(s.code, '\m(?:attach|detach) partition ?'), healer_ddl.author());
 	logged boolean := s.code ~* '\mset logged\M' AND rewritten;
+	unlogged boolean := s.code ~* '\mset unlogged\M' AND rewritten;
 	added text[];
 	touched text[];
 	converted jsonb;
@@ -174,14 +188,16 @@ BEGIN
 	IF (SELECT bool_and(healer_ddl.is_local(parse_ident(rel::text) || c)) FROM unnest(touched) c) THEN
 		RETURN;
 	END IF;
-	new := CASE WHEN logged THEN rel WHEN EXISTS (SELECT FROM healer_ddl.mesh_publications_of(rel)) THEN partition END;
+	new := CASE WHEN logged OR unlogged THEN rel WHEN EXISTS (SELECT FROM healer_ddl.mesh_publications_of(rel)) THEN partition END;
 	PERFORM healer_ddl.record_statement(
 		CASE WHEN partition IS NULL THEN s.sql ELSE regexp_replace(s.sql, '\m(concurrently|finalize)$', '', 'i') END,
 		CASE WHEN after @> '{"replicated": true}' THEN healer_ddl.about(rel, coalesce(touched, '{}')) ELSE '{}' END
-			|| jsonb_build_object('late', healer_ddl.describe_late(s, rel, before, after), 'converted', converted, 'added', added, 'new', CASE WHEN new IS NOT NULL THEN ARRAY[new::text] END));
+			|| jsonb_build_object('late', healer_ddl.describe_late(s, rel, before, after), 'converted', converted, 'added', added, 'unlogged', nullif(unlogged, false),
+				'new', CASE WHEN new IS NOT NULL THEN ARRAY[new::text] END));
 	PERFORM healer_ddl.replicate(new);
 	PERFORM healer_ddl.keep_identities(id) FROM unnest(ARRAY[rel, new]) id WHERE id IS NOT NULL;
-	IF logged THEN
+	IF logged THEN -- what the other nodes have in the table is their own, or from before it was unlogged
+		PERFORM healer_ddl.emit(jsonb_build_object('kind', 'statement', 'role', pg_get_userbyid(relowner), 'sql', 'DELETE FROM ONLY ' || rel::text)) FROM pg_class WHERE oid = rel;
 		PERFORM healer_ddl.send_rows(rel, NULL);
 	ELSIF added <> '{}' OR converted IS NOT NULL THEN
 		PERFORM healer_ddl.send_computed(rel, s, ARRAY(SELECT jsonb_object_keys(converted)), added, rewritten);

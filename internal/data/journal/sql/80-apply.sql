@@ -25,6 +25,7 @@ BEGIN
 		BEGIN
 			PERFORM healer_ddl.backfill(r) WHERE unfilled;
 			PERFORM healer_ddl.make_way(sql, rel, r ->> 'role');
+			PERFORM healer_ddl.unpublish(rel, r ->> 'role') WHERE r ? 'unlogged';
 			PERFORM healer_ddl.run(r ->> 'role', sql, coalesce(r -> 'settings', '{}'));
 			PERFORM healer_ddl.watch_backfills(oid, ARRAY(SELECT jsonb_array_elements_text(r -> 'added')))
 			FROM pg_class WHERE oid = rel AND r ? 'added' AND pg_has_role(r ->> 'role', relowner, 'USAGE');

@@ -6,6 +6,11 @@ DROP TRIGGER IF EXISTS at_commit ON healer_ddl.pending;
 CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON healer_ddl.pending INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION healer_ddl.at_commit();
 ALTER TABLE healer_ddl.pending ENABLE ALWAYS TRIGGER at_commit;
 
+-- Operators give every table without a key this identity, often by a loop on one node. So that changes nothing here.
+FOR name IN VALUES ('staged'), ('pending'), ('keyless'), ('recent') LOOP
+	EXECUTE format('ALTER TABLE healer_ddl.%I REPLICA IDENTITY FULL', name);
+END LOOP;
+
 -- Default privileges may have given these objects to other roles. Everybody may read them, because pg_dump fails otherwise.
 FOR name IN
 	SELECT 'PUBLIC' UNION SELECT a.grantee::regrole::text FROM pg_default_acl, aclexplode(defaclacl) a WHERE defaclnamespace = 0 AND a.grantee NOT IN (0, defaclrole)

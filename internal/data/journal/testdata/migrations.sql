@@ -86,6 +86,19 @@ CREATE TABLE t (id int, topic int); INSERT INTO t SELECT i, 100 + i FROM generat
 ALTER TABLE t ADD score int; UPDATE t SET score = topic * 2; ALTER TABLE t ALTER score SET NOT NULL; ALTER TABLE t DROP id; DELETE FROM t WHERE topic = 0; ALTER TABLE t ADD PRIMARY KEY (topic);
 DO $$ BEGIN ASSERT (SELECT relreplident FROM pg_class WHERE oid = 't'::regclass) = 'd'; END $$
 
+== keys that go with something else
+CREATE DOMAIN code AS int; CREATE TABLE t (id code PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1);
+CREATE TABLE u (id int NOT NULL, v int); CREATE UNIQUE INDEX key ON u (id); ALTER TABLE u REPLICA IDENTITY USING INDEX key; INSERT INTO u VALUES (1, 1)
+--
+DROP DOMAIN code CASCADE; UPDATE t SET v = 2; DROP INDEX key; UPDATE u SET v = 2
+
+== a table that is unlogged for a while
+CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)
+--
+ALTER TABLE t SET UNLOGGED; INSERT INTO t VALUES (3); DELETE FROM t WHERE id = 1
+--
+ALTER TABLE t SET LOGGED; INSERT INTO t VALUES (4)
+
 == a table that is rebuilt
 CREATE TABLE tasks (id int PRIMARY KEY, what text); INSERT INTO tasks VALUES (1, 'a')
 --
@@ -123,6 +136,12 @@ ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO reader; ALTE
 --
 INSERT INTO t VALUES (1, 'paid'); REFRESH MATERIALIZED VIEW m; INSERT INTO t VALUES (2, 'new'); REFRESH MATERIALIZED VIEW CONCURRENTLY m; CREATE TABLE u (n positive);
 ALTER TYPE state RENAME VALUE 'paid' TO 'done'; INSERT INTO t VALUES (3, 'done'); CREATE POLICY own ON t USING (id > 0); CREATE STATISTICS both_columns ON id, s FROM t
+
+== a value that is added to a new enum, and used at once
+CREATE TYPE mood AS ENUM ('low'); CREATE TABLE t (id int PRIMARY KEY, m mood); ALTER TYPE mood ADD VALUE 'high';
+DO $$ BEGIN
+	IF current_setting('server_version_num')::int >= 170000 THEN INSERT INTO t VALUES (1, 'high'); ALTER TABLE t ALTER m SET DEFAULT 'high'; END IF;
+END $$
 
 == extensions
 CREATE EXTENSION pgcrypto; CREATE EXTENSION IF NOT EXISTS pgcrypto; CREATE EXTENSION citext VERSION '1.4'; ALTER EXTENSION citext UPDATE;
