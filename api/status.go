@@ -62,6 +62,8 @@ type Status struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
 	// AgentFindings are what only this agent knows, such as a disk that it cannot write, or that its server refuses writes.
 	AgentFindings []topology.Finding `json:"agent_findings,omitempty"`
+	// WALUnlimited is why the agent cannot see the disk of its server's WAL, if nothing else limits what that keeps for a lost node.
+	WALUnlimited string `json:"wal_unlimited,omitempty"`
 	// Advice is why plans are shown and not run although Mode is auto; empty when
 	// they are run.
 	Advice string `json:"advice,omitempty"`

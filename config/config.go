@@ -353,12 +353,12 @@ type Slots struct {
 	// at risk, in bytes; default 1GiB.
 	WarnBytes int64
 	// MaxBytes is the WAL that one slot may hold back for a node that stays
-	// lost; then the slot is dropped. 0, the default, is without limit.
+	// lost; then the slot is dropped. With 0, the default, only the profile sets a limit.
 	MaxBytes int64
 	// ReleaseAfter is how long the node must have been lost; default 1h.
 	ReleaseAfter time.Duration
 	// ReleaseMeshSlots lets slots be dropped that are not Healer's own: those
-	// that fed the lost node, which then needs a rebuild. Default false.
+	// that fed the lost node, which then has to be readmitted. Default false.
 	ReleaseMeshSlots bool
 }
 

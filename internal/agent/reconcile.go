@@ -225,7 +225,7 @@ func (s *scheduler) release(ctx context.Context, c planner.Case) (done bool) {
 }
 
 // look keeps the view up to date while a pass is busy with a run, and so the providers of new
-// subscriptions. It also heals links, which that run may be waiting for.
+// subscriptions. It also heals links, which that run may be waiting for, and guards the disk.
 func (s *scheduler) look(ctx context.Context) {
 	for {
 		select {
@@ -234,7 +234,9 @@ func (s *scheduler) look(ctx context.Context) {
 		case <-beat.Next():
 			if s.passing.Load() && time.Since(s.observer.view.observedAt()) >= 3*activePause/2 {
 				w := s.observer.world(s.observer.observe(ctx))
-				s.healLinks(ctx, w, planner.Decide(w))
+				d := planner.Decide(w)
+				s.chores.slots.do(ctx, w, d.Chores)
+				s.healLinks(ctx, w, d)
 			}
 		}
 	}

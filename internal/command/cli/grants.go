@@ -73,6 +73,9 @@ func chosenGrants(c *config.Config, role string) (out []grants.Statement) {
 	if readOnly || quorum || c.Profile == config.HandsOff || c.Cluster == "" {
 		out = append(out, ifAllowed("To end the sessions of clients on an old primary", "pg_signal_backend", role))
 	}
+	if c.WatchesDisk() || c.Cluster == "" {
+		out = append(out, ifAllowed("To find the disk of the WAL, which a lost node must not fill", "pg_read_all_settings", role))
+	}
 	if readOnly {
 		out = append(out, ifAllowed("To make all nodes but the primary read-only", "ALTER SYSTEM ON PARAMETER default_transaction_read_only", role))
 	}
