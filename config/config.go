@@ -324,6 +324,9 @@ type Recovery struct {
 	DDL DDL
 	// Readmit says who takes back a promoted standby or a restored server; default manual.
 	Readmit Readmit
+	// Rebuild says who fills a member whose database is empty; default manual. Agents wait for RebuildAfter first; default 30s.
+	Rebuild      Readmit
+	RebuildAfter time.Duration
 	// DrainTimeout bounds the wait for an apply worker to finish what it has
 	// received before its subscription is disabled; default 10s.
 	DrainTimeout time.Duration
@@ -408,6 +411,8 @@ func Defaults() Config {
 			Fallback:         RefuseGap,
 			DDL:              StopAtDDL,
 			Readmit:          ReadmitByHand,
+			Rebuild:          ReadmitByHand,
+			RebuildAfter:     30 * time.Second,
 			DrainTimeout:     10 * time.Second,
 			StepTimeout:      2 * time.Minute,
 			SubscribeTimeout: 2 * time.Hour,

@@ -20,6 +20,7 @@ func (r *reader) useProfile(c *Config) {
 	orDefault(r, "links.heal", &c.Links.Heal, HealLinks)
 	orDefault(r, "schema.heal", &c.Schema.Heal, HealSchema)
 	orDefault(r, "recovery.readmit", &c.Recovery.Readmit, ReadmitByAgents)
+	orDefault(r, "recovery.rebuild", &c.Recovery.Rebuild, ReadmitByAgents)
 	orDefault(r, "slots.release_after", &c.Slots.ReleaseAfter, 0) // a disk does not wait
 	orDefault(r, "slots.release_mesh_slots", &c.Slots.ReleaseMeshSlots, true)
 	orDefault(r, "keeper.interval", &c.Keeper.Interval, time.Second) // which pays for a part of the comparison

@@ -66,7 +66,8 @@ With --role it needs no cluster's file. docs/privileges.md says what each grant 
 
 // chosenGrants are those that depend on the file. Without one they are those of the file that init writes by default.
 func chosenGrants(c *config.Config, role string) (out []grants.Statement) {
-	if c.Recovery.Readmit != config.ReadmitByHand {
+	rebuilds := c.Recovery.Rebuild != config.ReadmitByHand
+	if rebuilds || c.Recovery.Readmit != config.ReadmitByHand {
 		out = append(out, subscribing(role))
 	}
 	readOnly, quorum := c.Writers == config.WritersPrimary, c.Commit == config.CommitQuorum
@@ -76,13 +77,13 @@ func chosenGrants(c *config.Config, role string) (out []grants.Statement) {
 	if c.WatchesDisk() || c.Cluster == "" {
 		out = append(out, ifAllowed("To find the disk of the WAL, which a lost node must not fill", "pg_read_all_settings", role))
 	}
-	if readOnly {
-		out = append(out, ifAllowed("To make all nodes but the primary read-only", "ALTER SYSTEM ON PARAMETER default_transaction_read_only", role))
+	if readOnly || rebuilds {
+		out = append(out, ifAllowed("To make a node read-only while it is rebuilt, or is not the only writer", "ALTER SYSTEM ON PARAMETER default_transaction_read_only", role))
 	}
 	if quorum {
 		out = append(out, ifAllowed("To make commits wait for other nodes", "ALTER SYSTEM ON PARAMETER synchronous_standby_names", role))
 	}
-	if readOnly || quorum {
+	if readOnly || rebuilds || quorum {
 		out = append(out, ifAllowed("To let that take effect", "EXECUTE ON FUNCTION pg_catalog.pg_reload_conf()", role))
 	}
 	if c.Schema.Triggers || c.Cluster == "" {

@@ -57,10 +57,11 @@ func (r *run) replan(ctx context.Context) error {
 		return ctx.Err()
 	}
 	t := r.Trigger
-	if t.Kind == planner.Readmit && !t.Asked.Force {
-		if r.keptOut(r.Observation) && !r.keptOut(r.seen) {
-			return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("it was taken back meanwhile")}
-		}
+	unforced := t.Kind == planner.Readmit && !t.Asked.Force
+	if (unforced || r.Fill.Unattended) && r.keptOut(r.Observation) && !r.keptOut(r.seen) {
+		return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("it was taken back meanwhile")}
+	}
+	if unforced {
 		// That nothing is wrong any more proves nothing: its log may have grown past what the others have of it.
 		p, refusal := planner.Make(t, r.seen, Allowed(r.Config))
 		t.Asked.Force = refusal == nil && p.Empty()

@@ -29,6 +29,8 @@ type FillOptions struct {
 	Connections map[string]string
 	// SharedSequences adds a node although a sequence leaves no numbers for it.
 	SharedSequences bool
+	// Unattended is set if agents rebuild a node because it is empty.
+	Unattended bool
 }
 
 // filling is a run that copies all rows to the node: a rebuild, or the addition of a new node.
@@ -44,7 +46,8 @@ type filling struct {
 // Handlers implements step.Workflow.
 func (r *filling) Handlers() map[planner.StepKind]executor.Handler {
 	return r.handlers(topology.BarRebuild, map[planner.StepKind]executor.Handler{
-		planner.StepCheck:     plain(func(ctx context.Context) error { return inOrder(ctx, r.replan, r.inspect) }),
+		planner.StepBar:       plain(r.barFilled),
+		planner.StepCheck:     plain(func(ctx context.Context) error { return inOrder(ctx, r.replan, r.foundEmpty, r.inspect) }),
 		planner.StepUnfence:   onSurvivor(r.unpaused, r.unpause),
 		planner.StepStop:      plain(func(ctx context.Context) error { return inOrder(ctx, r.abandonTakeovers, r.stop) }),
 		planner.StepClear:     plain(r.clear),
