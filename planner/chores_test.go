@@ -19,7 +19,7 @@ func explainChores(t *testing.T, d *datadriven.TestData) string {
 	seconds := d.CmdArgs[0].Vals
 	d.CmdArgs = d.CmdArgs[1:]
 	guard := planner.GuardLimits{MaxBytes: 100 << 20, After: time.Minute}
-	if disk := d.CmdArgs[0]; disk.Key == "disk" { // what is free and max_wal_size in MiB, as under the profile
+	if disk, ok := d.Arg("disk"); ok { // what is free and max_wal_size in MiB, as under the profile
 		d.CmdArgs = d.CmdArgs[1:]
 		guard = planner.GuardLimits{Mesh: true, Disk: planner.Disk{FreeBytes: int64(number(t, disk.Vals[0])) << 20, MaxWALBytes: int64(number(t, disk.Vals[1])) << 20}}
 	}
