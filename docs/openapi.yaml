@@ -1942,6 +1942,9 @@ components:
         version:
           description: "`version` is the agent's build version."
           type: string
+        wal_unlimited:
+          description: "`wal_unlimited` is why the agent cannot see the disk of its server's WAL, if nothing else limits what that keeps for a lost node."
+          type: string
         witnesses:
           description: "`witnesses` are the members without a server, sorted by name."
           items:
