@@ -25,6 +25,9 @@ func (o *observer) world(obs topology.Observation) planner.World {
 		},
 		Replayed: o.memory.crashes(), Behind: o.lags.behind(obs),
 	}
+	if v := o.cfg.Verification; v.Mode == config.VerifyContinuously && v.Repair == config.RepairRows {
+		w.InOrder = o.lags.ofOneWriter(w.Behind, w.Now)
+	}
 	o.table.Inform(&w)
 	w.Flows = o.flows.Flows(w)
 	return w
