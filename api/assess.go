@@ -64,12 +64,8 @@ func assessRecovery(s Status) (out []Reason) {
 	return out
 }
 
-// How long it is no matter that rows are not compared: while the comparison is only behind, and while
-// something is in its way.
-const (
-	uncomparedLong = 10 * time.Minute
-	obstructedLong = time.Minute
-)
+// obstructedLong is how long it is no matter that something is in the way of the comparison.
+const obstructedLong = time.Minute
 
 // assessRows: only an operator can say which version of a row is to stand.
 func assessRows(s Status) (out []Reason) {
@@ -101,9 +97,11 @@ func assessRows(s Status) (out []Reason) {
 	switch {
 	case v.Until.IsZero() && v.Obstacle != "":
 		out = append(out, degraded(s.whyUncompared(), "what %s writes is not compared with the other nodes: %s", v.Node, v.Obstacle))
-	case !v.Until.IsZero() && s.At.Sub(v.Until) > uncomparedLong, v.Obstacle != "" && s.At.Sub(v.Until) > obstructedLong:
+	case v.Obstacle != "" && s.At.Sub(v.Until) > obstructedLong:
 		out = append(out, degraded(s.whyUncompared(), "what %s has written since %s was not compared with the other nodes: %s",
-			v.Node, v.Until.UTC().Format(time.RFC3339), cmp.Or(v.Obstacle, "more rows are written than verification.max_rows_per_second allows to compare")))
+			v.Node, v.Until.UTC().Format(time.RFC3339), v.Obstacle))
+	case v.Behind != "":
+		out = append(out, degraded(s.whyUncompared(), "the comparison of what %s writes is over a minute behind: %s", v.Node, v.Behind))
 	}
 	return out
 }

@@ -76,6 +76,11 @@ func TestAssess(t *testing.T) {
 			api.Healthy,
 			[]string{},
 		},
+		"a comparison that is behind": {
+			func(s *api.Status) { s.Verification = &api.Verification{Node: "n1", Until: s.At, Behind: "a limit"} },
+			api.Degraded,
+			[]string{"the comparison of what n1 writes is over a minute behind: a limit"},
+		},
 		"a comparison that cannot advance": {
 			func(s *api.Status) {
 				s.At = time.Unix(130, 0)

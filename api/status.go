@@ -357,6 +357,8 @@ type Verification struct {
 	Whole time.Time `json:"whole,omitzero"`
 	// Obstacle is why nothing is compared now; empty when nothing is in the way.
 	Obstacle string `json:"obstacle,omitempty"`
+	// Behind is why the comparison is over a minute behind; empty when it keeps up.
+	Behind string `json:"behind,omitempty"`
 	// Failing is why a whole table could not be compared at the last two attempts.
 	Failing string `json:"failing,omitempty"`
 	// Pending is how many rows wait to be compared, Compared how many were since the agent's start.

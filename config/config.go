@@ -290,7 +290,7 @@ type Verification struct {
 	Repair VerificationRepair
 	// Interval is the pause between two comparisons; default 10s.
 	Interval time.Duration
-	// MaxRowsPerSecond limits how many rows each agent compares; default 2000.
+	// MaxRowsPerSecond limits how many rows each agent compares; 0, the default, sets no limit.
 	MaxRowsPerSecond int
 	// Every is how often each table is compared whole; 0, the default, never.
 	Every time.Duration
@@ -405,7 +405,7 @@ func Defaults() Config {
 				Interval:      200 * time.Millisecond,
 			},
 		},
-		Verification: Verification{Mode: VerifyOff, Repair: ReportRows, Interval: 10 * time.Second, MaxRowsPerSecond: 2000},
+		Verification: Verification{Mode: VerifyOff, Repair: ReportRows, Interval: 10 * time.Second},
 		Recovery: Recovery{
 			Conflicts:        LastUpdateWins,
 			Fallback:         RefuseGap,

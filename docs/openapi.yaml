@@ -2115,6 +2115,9 @@ components:
     Verification:
       description: Verification is the continuous comparison of rows.
       properties:
+        behind:
+          description: "`behind` is why the comparison is over a minute behind; empty when it keeps up."
+          type: string
         compared:
           type: integer
         conflicts:
