@@ -87,7 +87,7 @@ BEGIN
 		RAISE feature_not_supported USING MESSAGE = 'it was recorded by a newer Healer: upgrade this node''s agent, or run the SQL of healer grants here';
 	ELSIF r ->> 'kind' = 'columns' THEN
 		PERFORM healer_ddl.take_columns(r);
-		RETURN;
+		RETURN false;
 	END IF;
 	PERFORM healer_ddl.end_filling();
 	IF r ->> 'kind' = 'rows' THEN
