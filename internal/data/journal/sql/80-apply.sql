@@ -167,7 +167,7 @@ BEGIN
 		PERFORM healer_ddl.note_if_overdue(NEW.id);
 	EXCEPTION WHEN OTHERS THEN
 		IF again THEN
-			PERFORM healer_ddl.run(NEW.record ->> 'role', NEW.record ->> 'sql', NEW.record -> 'settings'), healer_ddl.clean_session();
+			PERFORM healer_ddl.end_filling(), healer_ddl.run(NEW.record ->> 'role', NEW.record ->> 'sql', NEW.record -> 'settings'), healer_ddl.clean_session();
 			RETURN NULL;
 		END IF;
 		GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
