@@ -62,3 +62,16 @@ func TestDeploymentThatIsRolledBack(t *testing.T) {
 		t.Errorf("the link is %+v", f)
 	}
 }
+
+// An apply worker fails at each UPDATE and DELETE of such a table.
+func TestRowsWithoutKeyOrEqualityAreApplied(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Nodes: 2, Schema: []string{`CREATE TABLE a (n int, v json); ALTER TABLE a REPLICA IDENTITY FULL`}})
+	l.Exec("n1", `INSERT INTO a VALUES (1, '1'), (1, '2'), (2, '3'); UPDATE a SET n = 7 WHERE v::text = '2'; DELETE FROM a WHERE n = 2`)
+	if f := l.stopsAt(topology.CauseSchema); !link.Outdated(f) {
+		t.Fatalf("the link is %+v", f)
+	}
+	l.synced()
+	l.all(`SELECT n, v::text FROM a`, "(1,1)(7,2)")
+}

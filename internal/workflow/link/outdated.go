@@ -23,8 +23,15 @@ AND NOT EXISTS (
 	SELECT FROM unnest($4::text[], $5::oid[]) w(name, type) WHERE NOT EXISTS (
 		SELECT FROM pg_catalog.pg_attribute WHERE attrelid = $1::oid AND attname = w.name AND atttypid = w.type))`
 
-// Outdated reports whether a link has stopped at changes in a shape that no node has any more. A migration that is rolled back
-// leaves such changes behind, and so does one that is run on each node by hand.
+// unmatchedSQL reports whether a table's rows are found by all their columns, although one has a type that PostgreSQL cannot compare.
+// If it no longer has REPLICA IDENTITY FULL, a migration has given it a key after the change.
+const unmatchedSQL = `SELECT EXISTS (
+	SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
+	WHERE c.oid = $1::oid AND (c.relreplident <> 'f' OR NOT EXISTS (SELECT FROM pg_catalog.pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate))
+		AND ARRAY[t.oid, t.typelem, t.typbasetype] && '{json,jsonpath,xml,point,lseg,path,box,polygon,line,circle}'::pg_catalog.regtype[]::oid[])`
+
+// Outdated reports whether a link has stopped at changes that only Healer can apply. Most have a shape that no node has any more:
+// a migration that is rolled back leaves such changes behind, and so does one that is run on each node by hand.
 func Outdated(f topology.Flow) bool {
 	return f.State.Stopped() && f.Cause.Kind == topology.CauseSchema && f.Cause.LSN != 0
 }
@@ -46,7 +53,7 @@ func (r *Resolver) outdated(ctx context.Context, obs topology.Observation, node 
 		return topology.Cause{}, postgres.Wrap(sub.Provider, err)
 	}
 	defer func() { _ = stream.Close(context.WithoutCancel(ctx)) }()
-	var asked wal.PerRelation[struct{}]
+	var asked, matched wal.PerRelation[struct{}]
 	transactions := 0
 	for c, err := range wal.NewReader(stream).Changes(ctx) {
 		switch {
@@ -68,6 +75,14 @@ func (r *Resolver) outdated(ctx context.Context, obs topology.Observation, node 
 				return outdatedCause(sub.Provider, rel.Table, c.Tx.CommitLSN), err
 			}
 		}
+		if c.Kind != wal.MsgUpdate && c.Kind != wal.MsgDelete || c.Rel.Identity != 'f' {
+			continue
+		}
+		if _, known := matched.Of(c.Rel); !known {
+			if cause, err := unmatched(ctx, conn, c); err != nil || cause.Kind != "" {
+				return cause, err
+			}
+		}
 	}
 	return topology.Cause{}, nil
 }
@@ -75,6 +90,18 @@ func (r *Resolver) outdated(ctx context.Context, obs topology.Observation, node 
 func hasShape(ctx context.Context, conn *pgconn.PgConn, rel *wal.Relation) (bool, error) {
 	got, err := db.Query(ctx, conn, presentSQL, fmt.Append(nil, rel.ID), []byte(rel.Table.Schema), []byte(rel.Table.Name), db.TextArray(rel.Names()), wal.TypeArray(rel))
 	return err == nil && db.IsTrue(got[0][0]), err
+}
+
+// unmatched returns a cause if an apply worker cannot look for the row of a change. Healer compares the text of the values.
+func unmatched(ctx context.Context, conn *pgconn.PgConn, c *wal.Change) (topology.Cause, error) {
+	got, err := db.Query(ctx, conn, unmatchedSQL, fmt.Append(nil, c.Rel.ID))
+	if err != nil || !db.IsTrue(got[0][0]) {
+		return topology.Cause{}, err
+	}
+	return topology.Cause{
+		Kind: topology.CauseSchema, Table: c.Rel.Table.String(), LSN: c.Tx.CommitLSN, Remedy: "healer schema sync --dry-run; then give the table a primary key",
+		Detail: fmt.Sprintf("an apply worker cannot find rows of %s: it has no key, and a column of a type without equality, such as json", c.Rel.Table),
+	}, nil
 }
 
 func outdatedCause(provider string, table topology.TableName, at topology.LSN) topology.Cause {
