@@ -112,7 +112,23 @@ func TestInit(t *testing.T) {
 	if code, out, say := healer(t, "init", "--dsn", mesh.Node("n1").DSNFor("lonely"), "--dry-run"); code != 0 || strings.Count(out, "- name:") != 1 {
 		t.Errorf("a database without subscriptions: exit code %d\n%s", code, say)
 	}
+	withQuorum(t, dsn, file)
 	secured(t, dsn)
+}
+
+// withQuorum checks that a file offers the key, and that the flag sets it.
+func withQuorum(t *testing.T, dsn, file string) {
+	t.Helper()
+	if text, _ := os.ReadFile(file); !strings.Contains(string(text), "\n# commit: quorum") {
+		t.Errorf("the choice is not shown:\n%s", text)
+	}
+	if code, _, say := healer(t, "init", "--dsn", dsn, "--out", file, "--force", "--commit", "quorum"); code != 0 {
+		t.Fatalf("exit code %d:\n%s", code, say)
+	}
+	text, _ := os.ReadFile(file)
+	if code, _, say := healer(t, "config", "check", "--config", file); code != 0 || !strings.Contains(string(text), "\ncommit: quorum") {
+		t.Errorf("exit code %d: %s\n%s", code, say, text)
+	}
 }
 
 // TestInitOfPglogical and TestInitOfSpock find a mesh from one of its nodes, with the names that it
