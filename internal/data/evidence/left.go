@@ -17,11 +17,13 @@ import (
 type OwnWrite struct {
 	Key keyset.Key
 	At  int64
+	// Rewritten is set if the node's table was rewritten after the row's last change.
+	Rewritten bool
 }
 
 // Left reads the node's log from its beginning, and returns each row as the write has left it, by the names of the columns;
 // nil if the log lacks the write. A TOAST value that an UPDATE has left alone is that of an earlier change, and is missing if the
-// log has none since its column was last altered.
+// log has none since its column was last altered. For a column that was converted since, see inPresentShape.
 func (n Node) Left(ctx context.Context, table topology.TableName, columns []schema.KeyColumn, writes []OwnWrite) ([]map[string][]byte, error) {
 	hash := newKeyHash(n.History.seed, columns)
 	f := followed{table: table, key: hash.names, rows: map[uint64]*followedRow{}}
@@ -33,7 +35,7 @@ func (n Node) Left(ctx context.Context, table topology.TableName, columns []sche
 	}
 	out := make([]map[string][]byte, len(writes))
 	for i, w := range writes {
-		out[i] = f.rows[hash.of(w.Key)].left
+		out[i] = f.rows[hash.of(w.Key)].inPresentShape(w.Rewritten)
 	}
 	return out, nil
 }
@@ -51,6 +53,33 @@ type followedRow struct {
 	left map[string][]byte
 	// known has the values after the last change, as far as later ones may rely on them.
 	known map[string][]byte
+	// last has all values of that change. leftIn and lastIn describe the table at the write and at the last change.
+	last           map[string][]byte
+	leftIn, lastIn *wal.Binding
+}
+
+// inPresentShape is left without the columns that may have been converted since: the log has their old values. If a later change has
+// brought the same one, the node has what the conversion has made of it. Otherwise nothing shows that, and the result is nil.
+func (row *followedRow) inPresentShape(rewritten bool) map[string][]byte {
+	out := maps.Clone(row.left)
+	for name, value := range row.left {
+		column, _ := row.lastIn.Tab.Column(name)
+		if typeOf(row.leftIn, name) == typeOf(row.lastIn, name) && (!rewritten || column.Altered == row.lastIn.Tab.Created) {
+			continue
+		}
+		if last, has := row.last[name]; !has || (last == nil) != (value == nil) || !bytes.Equal(last, value) {
+			return nil
+		}
+		delete(out, name)
+	}
+	return out
+}
+
+func typeOf(b *wal.Binding, column string) uint32 {
+	if at := slices.Index(b.Rel.Names(), column); at >= 0 {
+		return b.Rel.Columns[at].Type
+	}
+	return 0
 }
 
 // sift implements collector.sift, and has nothing collected.
@@ -84,8 +113,9 @@ func (row *followedRow) change(b *wal.Binding, version wal.Tuple, at int64, own 
 		}
 	}
 	if own && at == row.at {
-		row.left = maps.Clone(values)
+		row.left, row.leftIn = maps.Clone(values), b
 	}
+	row.last, row.lastIn = maps.Clone(values), b
 	maps.DeleteFunc(values, func(name string, _ []byte) bool { // the log does not show how a value was converted
 		column, _ := b.Tab.Column(name)
 		return at < column.Altered

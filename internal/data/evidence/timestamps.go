@@ -37,10 +37,11 @@ FROM pg_class c, LATERAL (
 WHERE c.oid = ANY ($1::oid[])
 ORDER BY c.oid, f.kind, age(f.x) < 0 DESC, age(f.x) DESC`
 
-// serverSQL selects the next transaction id; whether an extension may run DDL under another node's origin;
+// serverSQL selects the next transaction id; whether an extension or the journal may run DDL under another node's origin;
 // and, if $1 asks for it, an early commit of the server's own that still has its timestamp. It looks at
 // the newest ids, and at older ones in steps of 2 %.
-const serverSQL = `SELECT s.next, EXISTS (SELECT FROM pg_extension WHERE extname IN ('spock', 'pglogical'))::int, coalesce((
+const serverSQL = `SELECT s.next, EXISTS (SELECT FROM pg_extension WHERE extname IN ('spock', 'pglogical')
+	UNION ALL SELECT FROM pg_namespace WHERE nspname = 'healer_ddl')::int, coalesce((
 	SELECT (extract(epoch FROM min(c.timestamp)) * 1000000 - 946684800000000)::bigint
 	FROM (SELECT s.next - back AS id FROM generate_series(1, 1085) g, unnest(ARRAY[g, (1.02::float8 ^ g)::bigint]) back WHERE $1) x,
 		pg_xact_commit_timestamp_origin(greatest(x.id % 4294967296, 2)::text::xid) c

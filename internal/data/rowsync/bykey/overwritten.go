@@ -11,6 +11,7 @@ import (
 	"healer/internal/data/evidence"
 	"healer/internal/data/gate"
 	"healer/internal/data/keyset"
+	"healer/internal/data/schema"
 )
 
 // Overwritten are rows of which a node's own write was overwritten there by an older UPDATE of another node.
@@ -100,14 +101,20 @@ func (t *Compared) received(ctx context.Context, author int, rows Overwritten, a
 	return out, nil
 }
 
-// outdated returns the rows of which every peer has an older version.
+// outdated returns the rows of which every peer has an older version, or one with the stamp of the ALTER TABLE that has rewritten it.
 func (v *Verifier) outdated(ctx context.Context, t *Compared, rows Overwritten) ([]*Suspect, error) {
 	all, err := t.named(rows.RowSet)
 	if err == nil {
 		err = v.Read(ctx, all)
 	}
 	return slices.DeleteFunc(all, func(s *Suspect) bool {
-		return slices.ContainsFunc(s.Versions, func(has conflict.Version) bool { return !has.Present || !rows.write(s).After(has.Stamp) })
+		for at, has := range s.Versions {
+			rewritten := slices.ContainsFunc(t.On[at].Tab.Columns, func(c schema.Column) bool { return c.Altered == has.Stamp.At })
+			if !has.Present || !rows.write(s).After(has.Stamp) && !rewritten {
+				return true
+			}
+		}
+		return false
 	}), err
 }
 
@@ -144,7 +151,7 @@ func (t *Compared) fromLog(ctx context.Context, author int, rows Overwritten, al
 	r := t.On[author]
 	writes := make([]evidence.OwnWrite, len(all))
 	for i, s := range all {
-		writes[i] = evidence.OwnWrite{Key: s.Key, At: rows.write(s).At}
+		writes[i] = evidence.OwnWrite{Key: s.Key, At: rows.write(s).At, Rewritten: s.Versions[author].Rewritten}
 	}
 	left, err := r.witness().Left(ctx, rows.Table, r.Key, writes)
 	if err != nil {
