@@ -39,6 +39,10 @@ type scheduler struct {
 	left        leftRows
 	relayTotals map[planner.Direction]*relayTotal
 
+	// inShape is from the loop of schema changes, for which a readmission yields.
+	inShape  atomic.Pointer[[]string]
+	toShapes yielding
+
 	// rearmed makes the next pass retry at once what has failed.
 	rearmed atomic.Bool
 	// passing is true during a pass, acts if this is the agent that acts.
@@ -135,6 +139,7 @@ func (s *scheduler) act(ctx context.Context, w planner.World, d planner.Decision
 	if s.observer.deploying() {
 		yieldToDeployment(w.Observation, d)
 	}
+	s.awaitShapes(w, d)
 	s.healLinks(ctx, w, d)
 	s.table.DecidedNodes(d)
 	if !d.Acts {

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
+	"healer/internal/data/keyset"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -24,8 +26,12 @@ func (h *History) Earliest(ctx context.Context, node string, from topology.LSN, 
 }
 
 // OwnCommits returns the timestamps of all that the node's own clients have committed after a position of its log. It fails like Earliest.
-func (h *History) OwnCommits(ctx context.Context, node string, from topology.LSN) ([]int64, error) {
-	return h.commits(ctx, node, from, func(origin string) bool { return origin == "" }, math.MaxInt)
+func (h *History) OwnCommits(ctx context.Context, node string, from topology.LSN) (out []time.Time, _ error) {
+	all, err := h.commits(ctx, node, from, func(origin string) bool { return origin == "" }, math.MaxInt)
+	for _, at := range all {
+		out = append(out, keyset.Time(at))
+	}
+	return out, err
 }
 
 func (h *History) commits(ctx context.Context, node string, from topology.LSN, counts func(origin string) bool, most int) (times []int64, _ error) {

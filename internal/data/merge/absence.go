@@ -3,6 +3,7 @@ package merge
 import (
 	"context"
 	"slices"
+	"time"
 
 	"healer/internal/data/conflict"
 	"healer/internal/primary/term"
@@ -25,13 +26,12 @@ func onlyAway(node string, seen topology.Observation) (sent topology.LSN) {
 			continue
 		}
 		sub, _ := n.From(node)
-		out, feeds := usableSlot(self, sub.Slot)
-		if !feeds || sub.Enabled || sub.Progress > self.Flushed || !fencedFrom(n, self) {
+		if self.LacksSlot(sub.Slot) || sub.Enabled || sub.Progress > self.Flushed || !fencedFrom(n, self) {
 			return 0
 		}
 		back, _ := self.From(n.Name)
-		_, kept := usableSlot(n, back.Slot)
-		sent, cutOff = max(sent, sub.Progress, out.Confirmed), cutOff || !kept
+		out := self.Slots[slices.IndexFunc(self.Slots, func(s topology.Slot) bool { return s.Name == sub.Slot })]
+		sent, cutOff = max(sent, sub.Progress, out.Confirmed), cutOff || n.LacksSlot(back.Slot)
 	}
 	if !cutOff {
 		return 0
@@ -44,14 +44,6 @@ func fencedFrom(n, self topology.NodeState) bool {
 	fence, _ := n.FenceOf(self.Name)
 	return fence.Identity.SystemID == self.Identity.SystemID && fence.Identity.Timeline == self.Identity.Timeline &&
 		!slices.ContainsFunc(n.Bars, func(b topology.Bar) bool { return b.Node == self.Name && b.Reason != topology.BarReadmit })
-}
-
-func usableSlot(n topology.NodeState, name string) (topology.Slot, bool) {
-	i := slices.IndexFunc(n.Slots, func(s topology.Slot) bool { return s.Name == name && s.WALStatus != "lost" })
-	if i < 0 {
-		return topology.Slot{}, false
-	}
-	return n.Slots[i], true
 }
 
 // readAbsence completes the ledger for a node that was only away. An operator who forces the merge knows otherwise.
@@ -82,7 +74,11 @@ func (m *Merge) readAbsence(ctx context.Context, self topology.NodeState) error 
 }
 
 // withUnsent tells the ledger that the survivors have all of the node's own transactions but these.
-func (l *ledger) withUnsent(unsent []int64) {
+func (l *ledger) withUnsent(commits []time.Time) {
+	var unsent []int64
+	for _, at := range commits {
+		unsent = append(unsent, at.UnixMicro())
+	}
 	slices.Sort(unsent)
 	own := l.received[l.node]
 	if l.wrote = l.read; len(unsent) > 0 {

@@ -2,6 +2,7 @@ package merge
 
 import (
 	"testing"
+	"time"
 
 	"healer/internal/data/conflict"
 	"healer/topology"
@@ -42,7 +43,7 @@ func TestOnlyAway(t *testing.T) {
 func TestLedgerWithUnsent(t *testing.T) {
 	t.Parallel()
 	l := &ledger{node: "n1", read: 60, sent: times{floor: 55}, received: map[string]times{"n1": {at: []int64{10, 20, 30, 40, 70}, floor: 10}}}
-	l.withUnsent([]int64{40, 20})
+	l.withUnsent([]time.Time{moment(40), moment(20)})
 	for at, want := range map[int64]bool{5: true, 10: true, 20: false, 30: true, 40: false, 70: false} {
 		if had, known := l.Had(conflict.Survivors, "n1", moment(at)); had != want || !known {
 			t.Errorf("the commit at %d: had %t, known %t", at, had, known)
