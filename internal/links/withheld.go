@@ -24,7 +24,9 @@ type Offer struct {
 	// Sent has, for each table that is published, the catalog entries by which it is. One that left its publication and
 	// came back has other entries.
 	Sent map[topology.TableName][]string
-	// Withheld are the others, sorted. Their changes are dropped without an error, and the slot moves on.
+	// Recorded has those that a recorded migration has made, and that have been published ever since.
+	Recorded map[topology.TableName]bool
+	// Withheld are those that are not sent, sorted. Their changes are dropped without an error, and the slot moves on.
 	Withheld []topology.TableName
 	// Gone are the subscription's publications that do not exist.
 	Gone []string
@@ -36,7 +38,11 @@ type Offer struct {
 const (
 	subscribedSQL = `SELECT n.nspname, c.relname FROM pg_subscription_rel r JOIN pg_class c ON c.oid = r.srrelid
 		JOIN pg_namespace n ON n.oid = c.relnamespace WHERE r.srsubid = $1 AND c.relkind <> 'S'`
-	entriesSQL = `SELECT n.nspname, c.relname, concat_ws('/', p.oid, r.oid, c.oid)
+	// Only the event triggers subscribe to a table in the transaction that makes it. The dependency of its row type is as old as it is.
+	entriesSQL = `SELECT n.nspname, c.relname, concat_ws('/', p.oid, r.oid, c.oid), CASE WHEN current_setting('track_commit_timestamp')::boolean THEN (
+			SELECT made = (SELECT min(pg_xact_commit_timestamp(xmin)) FROM pg_subscription_rel WHERE srrelid = c.oid)
+				AND (pg_xact_commit_timestamp(coalesce(r.xmin, p.xmin)) > made) IS NOT TRUE
+			FROM pg_depend d, pg_xact_commit_timestamp(d.xmin) made WHERE classid = 'pg_type'::regclass AND objid = c.reltype AND deptype = 'i' LIMIT 1) END
 		FROM pg_publication p CROSS JOIN LATERAL pg_get_publication_tables(p.pubname::text) t
 		JOIN pg_class c ON c.oid = t.relid JOIN pg_namespace n ON n.oid = c.relnamespace
 		LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid WHERE p.pubname = ANY ($1::text[])`
@@ -97,8 +103,11 @@ func (o *Offer) read(ctx context.Context, g *mesh.Group) error {
 		return err
 	}
 	entries := map[topology.TableName][]string{}
+	o.Recorded = map[topology.TableName]bool{}
 	for _, r := range got[0] {
-		entries[tableOf(r)] = append(entries[tableOf(r)], string(r[2]))
+		if entries[tableOf(r)] = append(entries[tableOf(r)], string(r[2])); db.IsTrue(r[3]) {
+			o.Recorded[tableOf(r)] = true
+		}
 	}
 	o.Sent = map[topology.TableName][]string{}
 	for _, r := range subscribed[0] {

@@ -116,7 +116,7 @@ func (w *Watch) takeOffer(o links.Offer, faulty []topology.TableName, now time.T
 		w.miss(t.Table, o.To, why, t.Faulty)
 	}
 	for name, was := range w.offers[o.To].Sent {
-		if entries := o.Sent[name]; entries != nil && !slices.ContainsFunc(entries, func(e string) bool { return slices.Contains(was, e) }) {
+		if entries := o.Sent[name]; entries != nil && !o.Recorded[name] && !slices.ContainsFunc(entries, func(e string) bool { return slices.Contains(was, e) }) {
 			w.miss(name, o.To, why, now)
 		}
 	}

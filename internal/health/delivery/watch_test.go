@@ -13,6 +13,8 @@ import (
 
 	"healer/config"
 	"healer/internal/data/history"
+	"healer/internal/data/journal"
+	"healer/internal/data/journal/journaltest"
 	"healer/internal/data/repairs"
 	"healer/internal/data/repairs/permit"
 	"healer/internal/data/rowsync"
@@ -42,6 +44,8 @@ type rig struct {
 	said chan string
 	// offers and slots are set once the watch has read the link and its slot.
 	offers, slots atomic.Bool
+	// missed is set once it has noted a table for a comparison.
+	missed atomic.Bool
 	// refused counts the barriers of the watch that have failed.
 	refused atomic.Int64
 }
@@ -82,7 +86,11 @@ func (r *rig) start() (stop func()) {
 		Catalogs: func() int64 { return catalogs.Add(1) }, Unreceived: func() []links.Unreceived { return nil },
 		History: history.Open(r.engine, r.servers["n1"], "n1"), Replicas: r.engine.Replicas, Compare: once.Compare,
 		Permit: func() rowsync.Permit { return r.gate.Begin(repairs.Purpose{Work: permit.Drift}) },
-		Saved:  r.saved, Save: func(now delivery.Saved) { r.saved = now; r.offers.Store(len(now.Links) > 0) },
+		Saved:  r.saved, Save: func(now delivery.Saved) {
+			r.saved = now
+			r.offers.Store(len(now.Links) > 0)
+			r.missed.CompareAndSwap(false, len(now.Missed) > 0)
+		},
 		Report: func(found []topology.Finding) { r.said <- fmt.Sprint(found) },
 	})
 	var running sync.WaitGroup
@@ -188,6 +196,19 @@ func TestWithheldTablesAreNamedAndCompared(t *testing.T) {
 	r.says("rows of public.a differ", "[]")
 	r.Exec("n1", `DELETE FROM a`)
 	r.says("[]")
+}
+
+func TestTableThatARecordedMigrationRebuildsIsNotMissed(t *testing.T) {
+	r := newRig(t)
+	journaltest.Connect(r.Lab, "postgres", journal.Settings{Record: true}, false)
+	r.start()
+	r.Exec("n1", `ALTER TABLE a RENAME TO old; CREATE TABLE a (id bigint PRIMARY KEY); INSERT INTO a TABLE old; DROP TABLE old`)
+	if r.looked(); r.missed.Load() {
+		t.Fatal("the table was noted for a comparison")
+	}
+	alter := "ALTER PUBLICATION " + r.publication
+	r.Exec("n1", alter+" DROP TABLE a; INSERT INTO a VALUES (1); "+alter+" ADD TABLE a")
+	r.says("rows of public.a differ")
 }
 
 func TestAdvancedSlotIsFound(t *testing.T) {
