@@ -25,7 +25,7 @@ type Link struct {
 }
 
 // LinkOf returns how the node's subscription to the provider reads from it; false if
-// there is none, or its connection string cannot be read.
+// there is none. ConnInfo is empty if Healer's role may not read it.
 func (e *Engine) LinkOf(ctx context.Context, node, provider string) (Link, bool, error) {
 	s, sub, err := e.reading(ctx, node, provider)
 	var fault *topology.Fault
@@ -33,7 +33,7 @@ func (e *Engine) LinkOf(ctx context.Context, node, provider string) (Link, bool,
 		return Link{}, false, nil
 	}
 	l := Link{Name: sub.Name, Slot: sub.Slot, ConnInfo: sub.ConnInfo, Publications: sub.Publications}
-	if err != nil || sub.ConnInfo == "" {
+	if err != nil {
 		return l, false, err
 	}
 	t, err := e.dialectOf(ctx, s)
@@ -41,7 +41,11 @@ func (e *Engine) LinkOf(ctx context.Context, node, provider string) (Link, bool,
 		return l, err == nil, err
 	}
 	var set subscriptionSettings
-	if err := s.JSON(ctx, &set, settingsSQL, int64(sub.ID)); err != nil {
+	var columns string
+	if err := s.JSON(ctx, &columns, settingColumnsSQL); err != nil {
+		return l, false, err
+	}
+	if err := s.JSON(ctx, &set, fmt.Sprintf(settingsSQL, columns), int64(sub.ID)); err != nil {
 		return l, false, err
 	}
 	l.Owner, l.Options = set.Owner, set.options()

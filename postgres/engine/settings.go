@@ -29,8 +29,13 @@ type subscriptionSettings struct {
 	ReceiverTimeout string `json:"subwalrcvtimeout"`
 }
 
-const settingsSQL = `SELECT jsonb_build_object('owner', pg_get_userbyid(s.subowner)) || (to_jsonb(s) - 'subconninfo')
-	FROM pg_subscription s WHERE s.oid::bigint = $1`
+// The columns differ between releases, and a whole row needs the right to read all of them.
+const (
+	settingColumnsSQL = `SELECT to_jsonb(string_agg(quote_ident(attname), ', ')) FROM pg_attribute
+	WHERE attrelid = 'pg_subscription'::regclass AND attnum > 0 AND attname <> 'subconninfo' AND has_column_privilege(attrelid, attnum, 'SELECT')`
+	settingsSQL = `SELECT jsonb_build_object('owner', pg_get_userbyid(s.subowner)) || to_jsonb(s)
+	FROM (SELECT %s FROM pg_subscription) s WHERE s.oid::bigint = $1`
+)
 
 // options returns those that differ from the defaults of some release.
 func (s subscriptionSettings) options() []string {
@@ -61,10 +66,10 @@ func (s subscriptionSettings) options() []string {
 }
 
 // superusers reports whether PostgreSQL lets only a superuser create the subscription:
-// for other roles the connection string must have a password.
+// for other roles the connection string must have a password. One that is hidden is taken to have it.
 func (l Link) superusers() bool {
 	info, err := conninfo.ParseStored(l.ConnInfo)
-	return slices.Contains(l.Options, "password_required = false") || err != nil || info.Get("password") == ""
+	return slices.Contains(l.Options, "password_required = false") || l.ConnInfo != "" && (err != nil || info.Get("password") == "")
 }
 
 // role is what a node's catalogs say about Healer's role and the future owner of a

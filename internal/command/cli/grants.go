@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -86,11 +87,29 @@ func chosenGrants(c *config.Config, role string) (out []grants.Statement) {
 	if readOnly || rebuilds || quorum {
 		out = append(out, ifAllowed("To let that take effect", "EXECUTE ON FUNCTION pg_catalog.pg_reload_conf()", role))
 	}
+	if len(c.Nodes) < 2 {
+		out = append(out, grants.Statement{Why: "To let a single server get a second node: the owner of most tables will own the publication and the subscriptions", SQL: firstOwner})
+	}
+	if len(c.Nodes) == 1 && !slices.Contains(out, subscribing(role)) {
+		out = append(out, subscribing(role))
+	}
 	if c.Schema.Triggers || c.Cluster == "" {
 		out = append(out, grants.Statement{Why: "The event triggers that replicate schema changes. They rest until agents with ddl_triggers switch them on", SQL: journal.Script(role)})
 	}
 	return out
 }
+
+// firstOwner does nothing on a server that has a peer.
+const firstOwner = `DO $healer$
+DECLARE o oid := (SELECT pg_catalog.mode() WITHIN GROUP (ORDER BY c.relowner) FROM pg_catalog.pg_class c
+ WHERE c.relkind IN ('r', 'p') AND pg_catalog.pg_relation_is_publishable(c.oid) AND c.relnamespace::pg_catalog.regnamespace::text <> '` + schema.JournalSchema + `'
+ AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend WHERE classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND objid = c.oid AND deptype = 'e'));
+BEGIN
+ IF NOT pg_catalog.has_database_privilege(o, pg_catalog.current_database(), 'CREATE') AND NOT EXISTS (
+  SELECT FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid AND d.datname = pg_catalog.current_database()) THEN
+  EXECUTE pg_catalog.format('GRANT CREATE ON DATABASE %I TO %s', pg_catalog.current_database(), o::pg_catalog.regrole);
+ END IF;
+END $healer$`
 
 // ifAllowed is a grant that a managed service may refuse. The rest of the script is still of use there.
 func ifAllowed(why, right, role string) grants.Statement {

@@ -92,7 +92,7 @@ func (r *run) keptOut(obs topology.Observation) bool {
 }
 
 // connections refuses a connection string that is given for no node, or has the address of another one.
-func (r *filling) connections(context.Context) error {
+func (r *run) connections(context.Context) error {
 	address := func(dsn string) [3]string {
 		p, _ := conninfo.ParseStored(dsn) // the server judges what cannot be read here
 		return [3]string{p.Host(), cmp.Or(p.Get("port"), "5432"), p.Database()}
