@@ -20,14 +20,16 @@ type setting struct {
 	Name, Value string
 }
 
-// settingsSQL leaves out the roles that agents make for subscriptions, and the switch for recording schema changes on one node.
+// settingsSQL leaves out the roles that agents make for subscriptions, and what is the state of one node: that it records no schema
+// changes, or is closed to writers.
 const settingsSQL = `SELECT jsonb_build_object(
 	'roles', (SELECT jsonb_object_agg(rolname, pg_has_role(oid, 'SET')) FROM pg_roles),
 	'settings', (SELECT jsonb_agg(jsonb_build_object('role', r.rolname, 'local', setdatabase <> 0,
 			'name', split_part(s, '=', 1), 'value', substr(s, strpos(s, '=') + 1)) ORDER BY r.rolname NULLS FIRST, setdatabase, s)
 		FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) s
 		WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
-			AND coalesce(r.rolname, '') !~ '^healer_apply_' AND s !~ '^healer\.'))`
+			AND coalesce(r.rolname, '') !~ '^healer_apply_' AND s !~ '^healer\.'
+			AND NOT (setrole = 0 AND s ~ '^default_transaction_read_only=')))`
 
 // serverSettings are those of one server.
 type serverSettings struct {
