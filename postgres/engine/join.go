@@ -40,12 +40,8 @@ func (e *Engine) LinkOf(ctx context.Context, node, provider string) (Link, bool,
 	if err != nil || !t.Decodable() {
 		return l, err == nil, err
 	}
-	var set subscriptionSettings
-	var columns string
-	if err := s.JSON(ctx, &columns, settingColumnsSQL); err != nil {
-		return l, false, err
-	}
-	if err := s.JSON(ctx, &set, fmt.Sprintf(settingsSQL, columns), int64(sub.ID)); err != nil {
+	set, err := settingsOf(ctx, s, sub.ID)
+	if err != nil {
 		return l, false, err
 	}
 	l.Owner, l.Options = set.Owner, set.options()

@@ -29,13 +29,19 @@ type subscriptionSettings struct {
 	ReceiverTimeout string `json:"subwalrcvtimeout"`
 }
 
-// The columns differ between releases, and a whole row needs the right to read all of them.
-const (
-	settingColumnsSQL = `SELECT to_jsonb(string_agg(quote_ident(attname), ', ')) FROM pg_attribute
+const readableColumnsSQL = `SELECT to_jsonb(string_agg(quote_ident(attname), ', ')) FROM pg_attribute
 	WHERE attrelid = 'pg_subscription'::regclass AND attnum > 0 AND attname <> 'subconninfo' AND has_column_privilege(attrelid, attnum, 'SELECT')`
-	settingsSQL = `SELECT jsonb_build_object('owner', pg_get_userbyid(s.subowner)) || to_jsonb(s)
-	FROM (SELECT %s FROM pg_subscription) s WHERE s.oid::bigint = $1`
-)
+
+// settingsOf asks for the columns first: they differ between releases, and a whole row needs the right to read subconninfo.
+func settingsOf(ctx context.Context, s *postgres.Server, id uint32) (set subscriptionSettings, err error) {
+	var columns string
+	if err := s.JSON(ctx, &columns, readableColumnsSQL); err != nil {
+		return set, err
+	}
+	err = s.JSON(ctx, &set, `SELECT jsonb_build_object('owner', pg_get_userbyid(s.subowner)) || to_jsonb(s)
+		FROM (SELECT `+columns+` FROM pg_subscription) s WHERE s.oid::bigint = $1`, int64(id))
+	return set, err
+}
 
 // options returns those that differ from the defaults of some release.
 func (s subscriptionSettings) options() []string {
