@@ -28,7 +28,7 @@ func TestAddListsAllObstacles(t *testing.T) {
 	l.Exec("n2", `REVOKE pg_read_all_stats FROM healer`)
 	programs, err := localpg.Find(18)
 	l.Must(err)
-	add := []string{"add", "n2", "--yes", "--pg-bin", programs.BinDir, "--dsn", fmt.Sprint("host=127.0.0.1 port=", l.Mesh.Node("n2").Port())}
+	add := []string{"add", "n2", "--yes", "--pg-bin", programs.BinDir, "--dsn", fmt.Sprint("password=h host=127.0.0.1 port=", l.Mesh.Node("n2").Port())}
 
 	code, _, say := l.run(t.Context(), "", append(add, "--dry-run")...)
 	for _, named := range []string{
