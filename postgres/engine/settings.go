@@ -198,8 +198,8 @@ func (e *Engine) Applies(ctx context.Context, pairs []Pair) error {
 		if !t.Decodable() {
 			continue // an extension's workers are superusers
 		}
-		var set subscriptionSettings
-		if err := s.JSON(ctx, &set, settingsSQL, int64(sub.ID)); err != nil {
+		set, err := settingsOf(ctx, s, sub.ID)
+		if err != nil {
 			return err
 		}
 		tables, err := e.Tables(ctx, p.To, topology.Subscription{ID: sub.ID, Name: sub.Name})
