@@ -43,7 +43,7 @@ func (r *filling) rehearse(ctx context.Context) error {
 
 func publicationParts(node string, all []string) (parts []part) {
 	for _, sql := range all {
-		parts = append(parts, part{sql: sql, dependent: true, fault: func(err error) error { return bySuperuser(node, postgres.Wrap(node, err), sql) }})
+		parts = append(parts, part{sql: sql, dependent: true, fault: func(err error) error { return bySuperuser(node, err, sql) }})
 	}
 	return parts
 }
@@ -125,7 +125,7 @@ func (r *filling) try(ctx context.Context, node string, parts []part, end string
 		if err := exec("SAVEPOINT part"); err != nil {
 			return Obstacles(found, postgres.Wrap(node, err))
 		}
-		failure := exec(p.sql + "\n;RELEASE part")
+		failure := postgres.Wrap(node, exec(p.sql+"\n;RELEASE part"))
 		if failure == nil {
 			continue
 		}
