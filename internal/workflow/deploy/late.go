@@ -39,6 +39,8 @@ type record struct {
 	at int64
 	// seen is how far each subscription of the author had got then.
 	seen map[uint32]topology.LSN
+	// defaults has the digests of the dropped columns' defaults.
+	defaults []string
 }
 
 func recordOf(m mark.Schema) (r record, ok bool) {
@@ -48,12 +50,14 @@ func recordOf(m mark.Schema) (r record, ok bool) {
 	if err != nil || m.Column != 0 && !slices.Contains([]string{"", converted, shipped}, m.Meaning.Evidence) {
 		return r, false
 	}
-	r = record{at, map[uint32]topology.LSN{}}
+	r = record{at: at, seen: map[uint32]topology.LSN{}}
 	for field := range strings.FieldsSeq(rest) {
 		var subscription uint32
 		var progress uint64
 		if _, err := fmt.Sscanf(field, "%d=%d", &subscription, &progress); err == nil {
 			r.seen[subscription] = topology.LSN(progress)
+		} else {
+			r.defaults = append(r.defaults, field)
 		}
 	}
 	return r, true
@@ -70,6 +74,8 @@ type lateTable struct {
 	// Its writes are late from that position of the node's log up to that time.
 	from  topology.LSN
 	until int64
+	// defaults is as in record.
+	defaults []string
 	// parts has its OID and those of its partitions, name its name unless it is dropped.
 	parts map[uint32]bool
 	name  topology.TableName
@@ -145,7 +151,7 @@ const lateTableSQL = `SELECT nspname, relname, p.id FROM (SELECT relid::oid FROM
 
 func readLateTable(ctx context.Context, conn *pgconn.PgConn, m mark.Schema, sub topology.Subscription) (*lateTable, error) {
 	made, _ := recordOf(m)
-	t := &lateTable{mark: m, from: made.seen[sub.ID], until: made.at, parts: map[uint32]bool{}}
+	t := &lateTable{mark: m, from: made.seen[sub.ID], until: made.at, defaults: made.defaults, parts: map[uint32]bool{}}
 	got, err := db.Query(ctx, conn, lateTableSQL, fmt.Append(nil, m.Table))
 	for _, row := range got {
 		id, _ := strconv.ParseUint(string(row[2]), 10, 32) // it is an oid
@@ -222,19 +228,21 @@ func (t *lateTable) isLate(c *wal.Change) bool {
 }
 
 // judge returns the row of a late change if that is to be saved. An UPDATE sends a dropped column whether or not it has changed it, so
-// only an INSERT shows that a client still uses it.
+// only an INSERT with another value than the default shows that a client still uses it.
 func (t *lateTable) judge(node string, c *wal.Change, now *wal.Present) []gate.Saved {
 	whole := t.mark.Meaning.Evidence == unmatched || now.Replaced || c.New != nil && (now.Dropped || now.Unclear != nil)
-	part := false
+	part, used := false, false
 	for i, d := range c.New {
-		part = part || now.Rel.Columns[i].Dropped && d.Kind == wal.DatumText
+		if now.Rel.Columns[i].Dropped && d.Kind == wal.DatumText {
+			part, used = true, used || c.Kind == wal.MsgInsert && !slices.Contains(t.defaults, digest(d.Value()))
+		}
 	}
 	if !whole && !part {
 		return nil
 	}
 	s := savedChange(c)
 	s.Node, s.Author = t.mark.Author, node
-	if whole || t.mark.Meaning.Evidence == moved || c.Kind == wal.MsgInsert {
+	if whole || t.mark.Meaning.Evidence == moved || used {
 		if t.lost.Table.Name == "" {
 			t.lost = mark.Rows{Table: s.Table, Columns: s.KeyColumns}
 		}

@@ -102,6 +102,7 @@ func TestLateRowsAreConvertedByTheRealStatement(t *testing.T) {
 		{"renamed", []string{`ALTER TABLE @ RENAME x TO y`, `ALTER TABLE @ ALTER y TYPE int USING -y`}, lateWrites, "y", "(1,-1)(2,-7)(9,-5)"},
 		{"swapped", []string{`ALTER TABLE @ RENAME x TO z; ALTER TABLE @ RENAME v TO x; ALTER TABLE @ RENAME z TO v`}, lateWrites, "v, x", "(1,1,late)(2,7,o)(9,5,late)"},
 		{"dropped", []string{`ALTER TABLE @ DROP x`}, `INSERT INTO @ VALUES (9, 'late'); UPDATE @ SET v = 'late' WHERE id = 1`, "v", "(1,late)(2,o)(3,o)(9,late)"},
+		{"unused", []string{`ALTER TABLE @ ALTER v SET DEFAULT 'it''s', ALTER x SET DEFAULT 0`, `ALTER TABLE @ DROP v, DROP x`}, `INSERT INTO @ VALUES (9, 'it''s', 0)`, "id", "(1,1)(2,2)(3,3)(9,9)"},
 		{"drawn", []string{`ALTER TABLE @ ADD r float NOT NULL DEFAULT random()`}, lateWrites, "x", "(1,1)(2,7)(9,5)"},
 		{"django", []string{`ALTER TABLE @ ADD y int NOT NULL DEFAULT 4; ALTER TABLE @ ALTER y DROP DEFAULT`}, lateWrites, "y", "(1,4)(2,4)(9,4)"},
 		{"filled", []string{`ALTER TABLE @ ADD y int`, `UPDATE @ SET y = x * 2`, `UPDATE @ SET y = y + 1 WHERE x > 2`, `ALTER TABLE @ ALTER y SET NOT NULL`}, inserts, "y", "(1,2)(2,4)(3,7)(9,11)"},

@@ -54,8 +54,16 @@ CREATE OR REPLACE FUNCTION healer_ddl.may_have_moved(rel oid, dropped text[]) RE
 			AND pg_stat_get_xact_tuples_inserted(oid) + pg_stat_get_xact_tuples_updated(oid) > 0)
 $$;
 
+-- By column, a digest of the default as the WAL spells it, if that is a constant. A late row that has this value shows no client that uses the column.
+CREATE OR REPLACE FUNCTION healer_ddl.constant_defaults(rel oid) RETURNS jsonb LANGUAGE sql STABLE AS $$
+	SELECT jsonb_object_agg(adnum, left(encode(sha256(convert_to('v' || CASE WHEN expr IN ('true', 'false') THEN left(expr, 1)
+		ELSE coalesce(replace(substring(expr FROM '^''(.*)''::[^'']+$'), '''''', ''''), expr) END, 'UTF8')), 'hex'), 8))
+	FROM pg_attrdef, pg_get_expr(adbin, adrelid) expr WHERE adrelid = rel AND expr ~ '^(true|false|[\d.]+|''([^'']|'''')*''::[^'']+)$' AND healer_ddl.all_write()
+$$;
+
 -- What ALTER TABLE means for late rows; NULL if nothing. columns is by late_columns(). rows is set if they may lose something: removed, for
--- a column or a name that is gone; moved, if that column's values may live on; unmatched, if no key finds the converted row.
+-- a column or a name that is gone; moved, if that column's values may live on; unmatched, if no key finds the converted row. defaults has
+-- the constant_defaults() of some dropped columns.
 CREATE OR REPLACE FUNCTION healer_ddl.describe_late(s healer_ddl.statement, rel oid, before jsonb, after jsonb) RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
 	dropped text[];
@@ -75,6 +83,7 @@ BEGIN
 			WHEN c.unmatched THEN 'unmatched'
 			WHEN dropped <> '{}' THEN CASE WHEN healer_ddl.may_have_moved(rel, dropped) THEN 'moved' ELSE 'removed' END
 			WHEN before -> 'name' <> after -> 'name' THEN 'removed' END,
+		'defaults', nullif(array_to_string(ARRAY(SELECT before -> 'defaults' ->> key FROM jsonb_each(before -> 'columns') WHERE NOT after -> 'columns' ? key LIMIT 10), ' '), ''),
 		'backfills', (SELECT jsonb_agg(content || jsonb_build_object('column', attname) ORDER BY at)
 			FROM healer_ddl.recent r JOIN pg_attribute a ON a.attrelid = relid AND a.attnum = r.attnum AND NOT attisdropped WHERE relid = rel AND deed = 'updated')));
 	RETURN CASE WHEN c.matters OR late <> '{}' THEN late || healer_ddl.horizon() END;
@@ -86,7 +95,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.mark(late jsonb, rel oid DEFAULT 0, attnum
 	WITH made AS MATERIALIZED (SELECT (extract(epoch FROM clock_timestamp() - '2000-01-01 00:00+00') * 1000000)::bigint AS at)
 	SELECT pg_replication_origin_create(name) FROM (
 		SELECT format('healer:schema:%s:%s/%s/%s/"%s"/', current_database(), pg_current_xact_id()::xid, rel, attnum, peer) || CASE rel WHEN 0 THEN '""/0/0/""/""/' ELSE
-			format('"%s"/%s/0/"%s"/"%s"/', late ->> 'author', (late ->> 'xid')::bigint, evidence, concat_ws(' ', made.at, CASE attnum WHEN 0 THEN late ->> 'seen' END)) END
+			format('"%s"/%s/0/"%s"/"%s"/', late ->> 'author', (late ->> 'xid')::bigint, evidence, concat_ws(' ', made.at, CASE attnum WHEN 0 THEN nullif(concat_ws(' ', late ->> 'seen', late ->> 'defaults'), '') END)) END
 		FROM made, jsonb_object_keys(healer_ddl.settings() -> 'nodes') peer
 		WHERE peer <> healer_ddl.node_name() AND (rel = 0 OR attnum > 0 OR peer = late ->> 'author')
 	) m(name) WHERE pg_replication_origin_oid(name) IS NULL

@@ -57,7 +57,7 @@ $$;
 -- What ALTER TABLE may change of a table. An altered row of a catalog has another ctid.
 CREATE OR REPLACE FUNCTION healer_ddl.shape(rel oid) RETURNS jsonb LANGUAGE sql STABLE STRICT AS $$
 	SELECT jsonb_build_object('name', rel::regclass::text, 'replicated', healer_ddl.is_replicated(rel),
-		'files', (SELECT md5(string_agg(pg_relation_filenode(id)::text, ',' ORDER BY id)) FROM healer_ddl.tree(rel) id),
+		'defaults', healer_ddl.constant_defaults(rel), 'files', (SELECT md5(string_agg(pg_relation_filenode(id)::text, ',' ORDER BY id)) FROM healer_ddl.tree(rel) id),
 		'columns', coalesce(jsonb_object_agg(attnum, jsonb_build_object('name', attname, 'type', format_type(atttypid, atttypmod), 'ctid', ctid::text)), '{}'))
 	FROM pg_attribute WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped
 $$;
