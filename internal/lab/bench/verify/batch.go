@@ -174,8 +174,9 @@ func awaitApplied(ctx context.Context, mesh *localpg.Mesh) error {
 	if err != nil {
 		return err
 	}
+	slots := []string{mesh.Slot("n1", "n2"), mesh.Slot("n1", "n3")}
 	return slowly(ctx, func() error {
-		return none(ctx, mesh.Node("n1"), `select slot_name::text from pg_replication_slots where slot_name !~ '^healer' and confirmed_flush_lsn < $1::pg_lsn`, end)
+		return none(ctx, mesh.Node("n1"), `select slot_name::text from pg_replication_slots where slot_name = any($1) and confirmed_flush_lsn < $2::pg_lsn`, slots, end)
 	})
 }
 
