@@ -107,6 +107,8 @@ func TestLateRowsAreConvertedByTheRealStatement(t *testing.T) {
 		{"django", []string{`ALTER TABLE @ ADD y int NOT NULL DEFAULT 4; ALTER TABLE @ ALTER y DROP DEFAULT`}, lateWrites, "y", "(1,4)(2,4)(9,4)"},
 		{"filled", []string{`ALTER TABLE @ ADD y int`, `UPDATE @ SET y = x * 2`, `UPDATE @ SET y = y + 1 WHERE x > 2`, `ALTER TABLE @ ALTER y SET NOT NULL`}, inserts, "y", "(1,2)(2,4)(3,7)(9,11)"},
 		{"kept", []string{`ALTER TABLE @ ADD y int`, `UPDATE @ SET y = id * 2`, `UPDATE @ SET y = y + 1`}, updates, "v, x, y", "(1,late,1,3)(2,o,7,5)(3,o,3,7)"},
+		{"listed", []string{`ALTER TABLE @ ADD y int DEFAULT 0`, `UPDATE @ SET y = id WHERE id = 1 OR id = 2`}, updates, "v, x, y", "(1,late,1,1)(2,o,7,2)(3,o,3,0)"},
+		{"tenant", []string{`SET app.tenant = 7; ALTER TABLE @ ADD y text DEFAULT current_setting('app.tenant'); ALTER TABLE @ ALTER y DROP DEFAULT`}, updates, "y", "(1,7)(2,7)(3,7)"},
 		{"stamped", []string{
 			`CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.z := CASE NEW.id WHEN 2 THEN 1 END; RETURN NEW; END';
 			CREATE DOMAIN small AS int CHECK (VALUE < 9); CREATE TRIGGER stamp BEFORE UPDATE ON @ FOR EACH ROW EXECUTE FUNCTION stamp();

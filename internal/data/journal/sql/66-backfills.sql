@@ -2,12 +2,12 @@
 -- only its text says what they are to get. No event trigger fires for an UPDATE, so for an hour a new column has a trigger of its own. It is
 -- internal, like those of foreign keys: no dump and no comparison of schemas has it.
 
--- Watches the columns that a statement has added without a value, and no longer those that are NOT NULL by now.
+-- Watches the columns that a statement has added, and no longer those that are NOT NULL by now.
 CREATE OR REPLACE FUNCTION healer_ddl.watch_backfills(rel regclass, added text[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	number smallint;
 BEGIN
-	FOR number IN SELECT attnum FROM pg_attribute WHERE attrelid = rel AND attname = ANY (added) AND NOT (attnotnull OR atthasdef)
+	FOR number IN SELECT attnum FROM pg_attribute WHERE attrelid = rel AND attname = ANY (added) AND NOT attnotnull AND attgenerated = ''
 		AND healer_ddl.all_write() AND healer_ddl.is_replicated(rel)
 	LOOP
 		-- The condition runs as the client, right before the function, and does what note_author() does.
@@ -61,7 +61,8 @@ BEGIN
 	FROM pg_class WHERE oid = TG_RELID AND pg_has_role(current_setting('healer_ddl.role'), relowner, 'USAGE') AND (
 		SELECT bool_or(deed = 'added') AND count(*) <= 100 FROM healer_ddl.recent WHERE relid = TG_RELID AND attnum = number);
 	useless := '\$\d|' || by_key || '(=|in\s*\()\s*[\d'']';
-	IF (source ~* ';\s*\S' OR source !~* (by_key || '=\s*[\d''$]')) AND by_key IS NOT NULL AND coalesce(current_setting('healer_ddl.filling', true), '') = '' THEN
+	IF (source ~* ';\s*\S|\m(select|or)\M|/\*|--' OR source !~* (by_key || '=\s*[\d''$]')) AND by_key IS NOT NULL
+		AND coalesce(current_setting('healer_ddl.filling', true), '') = '' THEN
 		PERFORM set_config('healer_ddl.filling', '{}', true);
 	END IF;
 	IF useless IS NULL OR source IS NULL OR source !~* ';\s*\S' AND source ~* useless OR source ~* '\mrollback\s+to\M' THEN

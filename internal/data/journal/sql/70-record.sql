@@ -46,7 +46,15 @@ END $$;
 -- columns whose values it converts, with their types before; added, its new columns; unlogged, if it leaves the publications; and new, the
 -- tables to publish and to subscribe to.
 CREATE OR REPLACE FUNCTION healer_ddl.record_statement(sql text, more jsonb DEFAULT '{}') RETURNS uuid LANGUAGE sql AS $$
-	SELECT healer_ddl.emit(healer_ddl.author() || jsonb_build_object('kind', 'statement', 'sql', sql) || jsonb_strip_nulls(more))
+	SELECT healer_ddl.emit(jsonb_set(author, '{settings}', (author -> 'settings') || healer_ddl.custom_settings(sql))
+		|| jsonb_build_object('kind', 'statement', 'sql', sql) || jsonb_strip_nulls(more)) FROM healer_ddl.author() author
+$$;
+
+-- The application's own settings that ALTER TABLE reads by name. PostgreSQL lists them nowhere.
+CREATE OR REPLACE FUNCTION healer_ddl.custom_settings(sql text) RETURNS jsonb LANGUAGE sql STABLE AS $$
+	SELECT coalesce(jsonb_strip_nulls(jsonb_object_agg(found[1], current_setting(found[1], true))), '{}')
+	FROM regexp_matches(sql, 'current_setting\s*\(\s*''(\w+(?:\.\w+)+)''', 'gi') m(found)
+	WHERE sql ~* '^alter\s+table\M' AND found[1] !~* '^healer' AND lower(found[1]) NOT IN (SELECT lower(s.name) FROM pg_settings s)
 $$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.about(rel regclass, columns text[] DEFAULT NULL) RETURNS jsonb LANGUAGE sql STABLE AS $$
