@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -15,105 +16,107 @@ import (
 // reasons, and the reasons of the worst state come first. It reads the facts of
 // s and neither s.State nor s.Reasons.
 func Assess(s Status) (State, []string) {
-	reasons := Explain(s)
-	if len(reasons) == 0 {
+	if s.At.IsZero() {
+		return Unknown, []string{"the mesh has not been observed yet"}
+	}
+	var critical, degraded []string
+	for _, f := range []func(Status) (critical, degraded []string){
+		assessPrimary, assessRepairs, assessRecovery, assessControl, assessNodes, assessWitnesses, assessProgress, assessSlots, assessLinks, assessHarm, assessRecoverySlots, assessRows, assessNATS, assessGossip, assessCertificates, assessAgents,
+	} {
+		c, d := f(s)
+		critical, degraded = append(critical, c...), append(degraded, d...)
+	}
+	switch reasons := slices.Concat(critical, degraded); {
+	case len(critical) > 0:
+		return Critical, reasons
+	case len(degraded) > 0:
+		return Degraded, reasons
+	default:
 		return Healthy, []string{}
 	}
-	texts := make([]string, len(reasons))
-	for i, r := range reasons {
-		texts[i] = r.Text
-	}
-	return reasons[0].State, texts
 }
 
 // assessRecovery: a refusal that does not pass by itself, and a failed
 // recovery, wait for an operator.
-func assessRecovery(s Status) (out []Reason) {
+func assessRecovery(s Status) (critical, degraded []string) {
 	for _, r := range s.Refusals {
-		cause := r.Reason + "/" + r.Subject
-		if r.Choice != nil {
-			cause = r.Reason + "/" + r.Choice.Table
+		why := fmt.Sprintf("%s: refused (%s): %s", r.Subject, r.Reason, r.Why)
+		if r.Wait {
+			degraded = append(degraded, why)
+		} else {
+			critical = append(critical, why)
 		}
-		out = append(out, degraded(cause, "%s: refused (%s): %s", r.Subject, r.Reason, r.Why).criticalIf(!r.Wait).remedy(r.Remedy))
 	}
 	switch c := s.Current; {
 	case c == nil:
 	case c.Kind == "rejoin" && takesPart(s, c.Node): // such a plan also follows a mere delay of a link
-		out = append(out, degraded(absence(c.Node), "%s: its rows are being compared with those of the other nodes (%s)", c.Node, c.ID))
+		degraded = append(degraded, fmt.Sprintf("%s: its rows are being compared with those of the other nodes (%s)", c.Node, c.ID))
 	default:
-		out = append(out, degraded(absence(c.Node), "%s: %s %s is running", c.Node, c.Kind, c.ID))
+		degraded = append(degraded, fmt.Sprintf("%s: %s %s is running", c.Node, c.Kind, c.ID))
 	}
 	// An earlier failure does not matter any more while a later recovery runs, or when
 	// the node is part of the mesh again.
 	if l := s.Last; l != nil && s.Current == nil && !takesPart(s, l.Node) {
 		switch l.State {
 		case RecoveryFailed:
-			out = append(out, critical("plan/"+l.Node, "%s: %s %s failed: %s", l.Node, l.Kind, l.ID, l.Error).remedy(l.Hint))
+			critical = append(critical, fmt.Sprintf("%s: %s %s failed: %s", l.Node, l.Kind, l.ID, l.Error))
 		case RecoveryIncomplete:
-			out = append(out, degraded("plan/"+l.Node, "%s: %s %s is incomplete: %s", l.Node, l.Kind, l.ID, l.Error).remedy(l.Hint))
+			degraded = append(degraded, fmt.Sprintf("%s: %s %s is incomplete: %s", l.Node, l.Kind, l.ID, l.Error))
 		}
 	}
 	if s.Paused {
-		out = append(out, degraded("paused", "healing is paused by an operator").remedy("healer resume"))
+		degraded = append(degraded, "healing is paused by an operator")
 	}
 	for _, e := range s.Control {
 		if e.Kind == control.Pause && e.Subject != "" {
-			out = append(out, degraded("paused/"+e.Subject, "healing of %s is paused by an operator", e.Subject).remedy("healer resume --node "+e.Subject))
+			degraded = append(degraded, "healing of "+e.Subject+" is paused by an operator")
 		}
 	}
-	return out
+	return critical, degraded
 }
 
-// obstructedLong is how long it is no matter that something is in the way of the comparison.
-const obstructedLong = time.Minute
+// How long it is no matter that rows are not compared: while the comparison is only behind, and while
+// something is in its way.
+const (
+	uncomparedLong = 10 * time.Minute
+	obstructedLong = time.Minute
+)
 
 // assessRows: only an operator can say which version of a row is to stand.
-func assessRows(s Status) (out []Reason) {
+func assessRows(s Status) (critical, degraded []string) {
 	v := s.Verification
 	if v == nil {
-		return nil
+		return nil, nil
 	}
 	if i := slices.IndexFunc(v.Rows, func(r DifferingRow) bool { return r.Undecided != "" }); i >= 0 {
 		why := "undecided: nothing shows which version of %s(%s) is right (%s); choose a node: healer verify --repair --prefer NODE --dry-run"
 		if v.Rows[i].Undecided == "shared_sequence" {
 			why = "undecided: %s(%s) is the number of different rows (%s); for the sequence and how to keep them all: healer verify --repair --dry-run"
 		}
-		out = append(out, critical("rows_undecided", why, v.Rows[i].Table, v.Rows[i].Key, v.Rows[i].Undecided))
+		critical = append(critical, fmt.Sprintf(why, v.Rows[i].Table, v.Rows[i].Key, v.Rows[i].Undecided))
 	}
 	if v.Differing > 0 {
 		more := ""
 		if v.More {
 			more = "more than "
 		}
-		out = append(out, critical("rows_differ", "rows that are not the same on all nodes: %s%d, such as %s(%s): healer verify --repair --dry-run",
+		critical = append(critical, fmt.Sprintf("rows that are not the same on all nodes: %s%d, such as %s(%s): healer verify --repair --dry-run",
 			more, v.Differing, v.Rows[0].Table, v.Rows[0].Key))
 	}
 	if v.Differing == 0 && v.More {
-		out = append(out, critical("rows_differ", "rows are not the same on all nodes: healer verify --repair --dry-run"))
+		critical = append(critical, "rows are not the same on all nodes: healer verify --repair --dry-run")
 	}
 	if v.Failing != "" {
-		out = append(out, degraded("comparison_fails", "the comparison of a whole table keeps failing: %s", v.Failing))
+		degraded = append(degraded, "the comparison of a whole table keeps failing: "+v.Failing)
 	}
 	switch {
 	case v.Until.IsZero() && v.Obstacle != "":
-		out = append(out, degraded(s.whyUncompared(), "what %s writes is not compared with the other nodes: %s", v.Node, v.Obstacle))
-	case v.Obstacle != "" && s.At.Sub(v.Until) > obstructedLong:
-		out = append(out, degraded(s.whyUncompared(), "what %s has written since %s was not compared with the other nodes: %s",
-			v.Node, v.Until.UTC().Format(time.RFC3339), v.Obstacle))
-	case v.Behind != "":
-		out = append(out, degraded(s.whyUncompared(), "the comparison of what %s writes is over a minute behind: %s", v.Node, v.Behind))
+		degraded = append(degraded, fmt.Sprintf("what %s writes is not compared with the other nodes: %s", v.Node, v.Obstacle))
+	case !v.Until.IsZero() && s.At.Sub(v.Until) > uncomparedLong, v.Obstacle != "" && s.At.Sub(v.Until) > obstructedLong:
+		degraded = append(degraded, fmt.Sprintf("what %s has written since %s was not compared with the other nodes: %s",
+			v.Node, v.Until.UTC().Format(time.RFC3339), cmp.Or(v.Obstacle, "more rows are written than verification.max_rows_per_second allows to compare")))
 	}
-	return out
-}
-
-// whyUncompared is the cause if rows are not compared. While a node is away, that is to be expected.
-func (s Status) whyUncompared() string {
-	for _, n := range s.Nodes {
-		if n.Life != LifeUp || !n.Reachable {
-			return absence(n.Name)
-		}
-	}
-	return "uncompared"
+	return critical, degraded
 }
 
 // takesPart reports whether the node lives and no other is fenced off from it. The last
@@ -130,76 +133,63 @@ func takesPart(s Status, node string) bool {
 	return true
 }
 
-func assessNodes(s Status) (out []Reason) {
+func assessNodes(s Status) (critical, degraded []string) {
 	usable := 0
 	for _, n := range s.Nodes {
+		d := nodeReasons(n)
 		if n.Life == LifeUp && n.Reachable {
 			usable++
 		}
-		out = append(out, nodeReasons(n)...)
+		degraded = append(degraded, d...)
 	}
 	if usable == 0 && len(s.Nodes) > 0 {
-		out = append(out, critical("no_node", "no node is alive and reachable").remedy("start the servers; healer doctor says why they cannot be read"))
+		critical = append(critical, "no node is alive and reachable")
 	}
-	return out
+	return critical, degraded
 }
 
-// lifeReason is for a node that is not up.
-func lifeReason(n Node) Reason {
-	r := degraded(absence(n.Name), "%s: %s", n.Name, n.Life)
-	if n.Reason != "" {
-		r.Text += ": " + n.Reason
-	}
-	if n.Life == LifeReturning {
-		return r
-	}
-	return r.remedy("start its server and its agent, and it is taken back; if it is gone for good: healer node drop " + n.Name + " --dry-run")
-}
-
-func nodeReasons(n Node) (out []Reason) {
-	const start = "on its host: systemctl start healer-agent"
+func nodeReasons(n Node) []string {
+	var out []string
 	switch {
+	case n.Life != LifeUp && n.Reason != "":
+		out = append(out, fmt.Sprintf("%s: %s: %s", n.Name, n.Life, n.Reason))
 	case n.Life != LifeUp:
-		out = append(out, lifeReason(n))
+		out = append(out, fmt.Sprintf("%s: %s", n.Name, n.Life))
 	case !n.Reachable:
-		out = append(out, degraded("unreadable/"+n.Name, "%s: cannot be read: %s", n.Name, n.Problem).remedy("healer doctor"))
+		out = append(out, fmt.Sprintf("%s: cannot be read: %s", n.Name, n.Problem))
 	case n.Unwatched:
-		out = append(out, degraded("agent/"+n.Name, "%s: unwatched: its agent is gone, and its recovery slots are not moved forward", n.Name).remedy(start))
+		out = append(out, n.Name+": unwatched: its agent is gone, and its recovery slots are not moved forward")
 	case !n.AgentAlive:
-		out = append(out, degraded("agent/"+n.Name, "%s: its agent is not a live member", n.Name).remedy(start))
+		out = append(out, n.Name+": its agent is not a live member")
 	}
 	out = append(out, conditionReasons(n)...)
 	if n.Life == LifeUp && len(n.Uncompared) > 0 {
-		out = append(out, degraded(absence(n.Name), "%s: %s, and is still to be compared", n.Name, topology.WhyOwed(n.Name, n.Uncompared)))
+		out = append(out, n.Name+": "+topology.WhyOwed(n.Name, n.Uncompared)+", and is still to be compared")
 	}
 	if !n.Reachable {
 		return out // the rest was not read
 	}
 	for _, f := range n.Findings {
-		switch cause := f.Code + "/" + n.Name; {
+		switch {
 		case f.Blocking:
-			out = append(out, degraded(cause, "%s: not ready (%s): %s", n.Name, f.Code, f.Detail).remedy(f.Remedy))
+			out = append(out, fmt.Sprintf("%s: not ready (%s): %s", n.Name, f.Code, f.Detail))
 		case f.Code == topology.FindingUnreceived:
-			out = append(out, degraded(cause, "%s (%s)", f.Detail, f.Code).remedy(f.Remedy))
+			out = append(out, fmt.Sprintf("%s (%s)", f.Detail, f.Code))
 		case degrades(f.Code):
-			out = append(out, degraded(cause, "%s: %s (%s)", n.Name, f.Detail, f.Code).remedy(f.Remedy))
+			out = append(out, fmt.Sprintf("%s: %s (%s)", n.Name, f.Detail, f.Code))
 		}
 	}
-	return append(out, subscriptionReasons(n)...)
-}
-
-func subscriptionReasons(n Node) (out []Reason) {
 	for _, sub := range n.Subscriptions {
-		switch link := sub.Provider + "/" + n.Name; {
+		switch {
 		case sub.Fenced:
-			out = append(out, degraded(absence(sub.Provider), "%s: fenced off from %s", n.Name, sub.Provider))
+			out = append(out, fmt.Sprintf("%s: fenced off from %s", n.Name, sub.Provider))
 		case sub.RelayedVia != "": // its link says so
 		case sub.TakenOver != "":
-			out = append(out, degraded(sub.TakenOver+"/"+link, "%s: the link from %s is being healed (%s)", n.Name, sub.Provider, sub.TakenOver))
+			out = append(out, fmt.Sprintf("%s: the link from %s is being healed (%s)", n.Name, sub.Provider, sub.TakenOver))
 		case !sub.Enabled && n.Joining && sub.Provider != "":
-			out = append(out, degraded(absence(n.Name), "%s: does not read from %s until it is readmitted or rebuilt", n.Name, sub.Provider))
+			out = append(out, fmt.Sprintf("%s: does not read from %s until it is readmitted or rebuilt", n.Name, sub.Provider))
 		case !sub.Enabled:
-			out = append(out, degraded("disabled/"+link, "%s: subscription %s is disabled, and not by healer", n.Name, sub.Name).remedy("healer doctor has the statement that enables it"))
+			out = append(out, fmt.Sprintf("%s: subscription %s is disabled, and not by healer", n.Name, sub.Name))
 		}
 	}
 	return out
@@ -216,7 +206,8 @@ func degrades(code string) bool {
 
 // conditionReasons are the conditions that the detector found, without those that are
 // reported already: that the agent is gone, and the reason of the node's life.
-func conditionReasons(n Node) (out []Reason) {
+func conditionReasons(n Node) []string {
+	var out []string
 	for _, c := range n.Conditions {
 		flaps := c.Code == "flapping"
 		if c.Code == "agent_gone" || c.Severity == events.Info || (n.Life != LifeUp && !flaps) {
@@ -225,22 +216,22 @@ func conditionReasons(n Node) (out []Reason) {
 		if flaps && n.Life == LifeUp && (n.Flapping == nil || !n.Flapping.Held) {
 			continue // it was taken back: its earlier failures do not matter any more
 		}
-		out = append(out, degraded(c.Code+"/"+n.Name, "%s: %s (%s)", n.Name, c.Text, c.Code))
+		out = append(out, fmt.Sprintf("%s: %s (%s)", n.Name, c.Text, c.Code))
 	}
 	return out
 }
 
 // assessControl: a node under maintenance is not healed, and without a quorum a lost node takes commits along.
-func assessControl(s Status) (out []Reason) {
+func assessControl(s Status) (critical, degraded []string) {
 	for _, e := range s.Control {
 		switch e.Kind {
 		case control.Maintenance:
-			out = append(out, degraded("maintenance/"+e.Subject, "%s: under maintenance until %s%s", e.Subject, e.Until.UTC().Format(time.RFC3339), saidBy(e)))
+			degraded = append(degraded, fmt.Sprintf("%s: under maintenance until %s%s", e.Subject, e.Until.UTC().Format(time.RFC3339), saidBy(e)))
 		case control.QuorumWaiver:
-			out = append(out, degraded("quorum_waived", "the quorum is waived%s; commits wait for no other node until: healer quorum require", saidBy(e)))
+			degraded = append(degraded, "the quorum is waived"+saidBy(e)+"; commits wait for no other node until: healer quorum require")
 		}
 	}
-	return out
+	return nil, degraded
 }
 
 func saidBy(e control.Entry) string {
@@ -255,51 +246,51 @@ func saidBy(e control.Entry) string {
 }
 
 // assessWitnesses: without them the next loss may find no majority.
-func assessWitnesses(s Status) (out []Reason) {
+func assessWitnesses(s Status) (critical, degraded []string) {
 	for _, w := range s.Witnesses {
 		if !w.AgentAlive {
-			out = append(out, degraded("agent/"+w.Name, "%s: the witness is not a live member", w.Name).remedy("start its agent"))
+			degraded = append(degraded, w.Name+": the witness is not a live member")
 		}
 	}
-	return out
+	return nil, degraded
 }
 
 // assessProgress: a node may always lag behind an origin that lives. If the origin has
 // failed, the lag is a gap.
-func assessProgress(s Status) (out []Reason) {
+func assessProgress(s Status) (critical, degraded []string) {
 	for _, p := range s.Progress {
 		i := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Name == p.Origin })
 		if p.Missing == 0 || i < 0 || s.Nodes[i].Life != LifeFailed {
 			continue
 		}
-		out = append(out, degraded(absence(p.Origin), "%s: lacks %s of %s", p.Node, topology.SizeText(p.Missing), p.Origin))
+		degraded = append(degraded, fmt.Sprintf("%s: lacks %s of %s", p.Node, topology.SizeText(p.Missing), p.Origin))
 	}
-	return out
+	return nil, degraded
 }
 
-func assessSlots(s Status) (out []Reason) {
+func assessSlots(s Status) (critical, degraded []string) {
 	for _, sl := range s.Slots {
 		switch {
 		case sl.Kind == topology.SlotHistory && !sl.AtRisk: // no recovery needs it, and its agent replaces a lost one
 		case sl.WALStatus == "lost" && sl.Kind == topology.SlotMesh:
-			out = append(out, critical("slot_lost/"+sl.For, "%[1]s: slot %[2]s has lost its WAL: %[3]s gets nothing more of %[1]s until it has a new one: healer link heal --dry-run", sl.Node, sl.Name, sl.For))
+			critical = append(critical, fmt.Sprintf("%[1]s: slot %[2]s has lost its WAL: %[3]s gets nothing more of %[1]s until it has a new one: healer link heal --dry-run", sl.Node, sl.Name, sl.For))
 		case sl.WALStatus == "lost":
-			out = append(out, critical("slot_lost/"+sl.For, "%s: slot %s has lost its WAL: %s cannot be healed from here", sl.Node, sl.Name, sl.For).remedy("healer doctor"))
+			critical = append(critical, fmt.Sprintf("%s: slot %s has lost its WAL: %s cannot be healed from here", sl.Node, sl.Name, sl.For))
 		case sl.WALStatus == "unreserved":
-			out = append(out, critical("slot_full/"+sl.For, "%s: slot %s is about to lose its WAL", sl.Node, sl.Name).remedy("raise max_slot_wal_keep_size there"))
+			critical = append(critical, fmt.Sprintf("%s: slot %s is about to lose its WAL", sl.Node, sl.Name))
 		case sl.AtRisk:
-			out = append(out, degraded("slot_full/"+sl.For, "%s: slot %s holds back %s of WAL", sl.Node, sl.Name, topology.SizeText(sl.RetainedBytes)).remedy("see that the disk has room, and why "+cmp.Or(sl.For, "the slot")+" is behind"))
+			degraded = append(degraded, fmt.Sprintf("%s: slot %s holds back %s of WAL", sl.Node, sl.Name, topology.SizeText(sl.RetainedBytes)))
 		}
 	}
-	return out
+	return critical, degraded
 }
 
 // assessRecoverySlots: until each node has a recovery slot for each other, a loss may leave a
 // gap that cannot be filled. Slots are made when agents start, which takes some seconds. Two
 // nodes need none, and a problem that prevents a slot is reported separately.
-func assessRecoverySlots(s Status) (out []Reason) {
+func assessRecoverySlots(s Status) (critical, degraded []string) {
 	if len(s.Nodes) < 3 || s.Mode == modeObserve {
-		return nil
+		return nil, nil
 	}
 	for _, n := range s.Nodes {
 		if !canHaveSlots(n) || !n.AgentAlive {
@@ -312,11 +303,11 @@ func assessRecoverySlots(s Status) (out []Reason) {
 			}
 		}
 		if len(without) > 0 {
-			out = append(out, degraded("no_recovery_slot/"+n.Name, "%s: has no recovery slot for %s yet: if a node is lost now, a gap there may not be filled from here",
-				n.Name, strings.Join(without, ", ")).remedy("if it lasts: healer doctor"))
+			degraded = append(degraded, fmt.Sprintf("%s: has no recovery slot for %s yet: if a node is lost now, a gap there may not be filled from here",
+				n.Name, strings.Join(without, ", ")))
 		}
 	}
-	return out
+	return nil, degraded
 }
 
 // modeObserve is the mode in which Healer makes nothing on any server.
@@ -334,16 +325,16 @@ func (s Status) hasRecoverySlot(node, peer string) bool {
 }
 
 // assessNATS: healing goes on without it; notifications are late.
-func assessNATS(s Status) (out []Reason) {
+func assessNATS(s Status) (critical, degraded []string) {
 	switch {
 	case !s.NATS.Connected:
 		why := "NATS is not connected"
 		if s.NATS.Problem != "" {
 			why = s.NATS.Problem
 		}
-		out = append(out, degraded("events", "events: %s", why))
+		degraded = append(degraded, "events: "+why)
 	case !s.NATS.StreamReady:
-		out = append(out, degraded("events", "events: the stream has no leader"))
+		degraded = append(degraded, "events: the stream has no leader")
 	}
-	return out
+	return nil, degraded
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -9,7 +10,7 @@ import (
 )
 
 // assessHarm: only an operator can mend such a finding. One that several nodes have is a single reason.
-func assessHarm(s Status) (out []Reason) {
+func assessHarm(s Status) (critical, degraded []string) {
 	var found []topology.Finding
 	nodes := map[topology.Finding][]string{}
 	for _, n := range s.Nodes {
@@ -23,7 +24,7 @@ func assessHarm(s Status) (out []Reason) {
 		}
 	}
 	for _, f := range found {
-		out = append(out, critical(f.Code+"/"+nodes[f][0], "%s: %s (%s)", strings.Join(nodes[f], ", "), f.Detail, f.Code).remedy(f.Remedy))
+		critical = append(critical, fmt.Sprintf("%s: %s (%s)", strings.Join(nodes[f], ", "), f.Detail, f.Code))
 	}
-	return out
+	return critical, nil
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -11,27 +12,24 @@ import (
 const relayBehind = 2 * time.Minute
 
 // assessLinks: behind a link that has stopped the nodes drift apart. One that lags still works.
-func assessLinks(s Status) (out []Reason) {
+func assessLinks(s Status) (critical, degraded []string) {
 	for _, f := range s.Links.Stopped() {
-		out = append(out, critical(causeOf(f), "%s: %s", f.Subscriber, f.Problem()).remedy(f.Cause.Remedy))
+		critical = append(critical, f.Subscriber+": "+f.Problem())
 	}
 	for _, f := range s.Links {
 		if f.State != topology.FlowRelayed {
 			continue
 		}
-		r := degraded(causeOf(f), "%s: %s (%s)", f.Subscriber, f.Cause.Detail, f.Cause.Kind).remedy(f.Cause.Remedy)
+		why := fmt.Sprintf("%s: %s (%s)", f.Subscriber, f.Cause.Detail, f.Cause.Kind)
 		if slices.ContainsFunc(s.Progress, func(p Progress) bool {
 			return p.Origin == f.Provider && p.Node == f.Subscriber && p.Missing > 0 && p.Lag != nil && time.Duration(*p.Lag) > relayBehind
 		}) {
-			r.State, r.Text = Critical, r.Text+", but has been waiting for minutes: see the log of the agent of "+f.Via
+			critical = append(critical, why+", but has been waiting for minutes: see the log of the agent of "+f.Via)
+		} else {
+			degraded = append(degraded, why)
 		}
-		out = append(out, r)
 	}
-	return out
-}
-
-func causeOf(f topology.Flow) string {
-	return string(f.Cause.Kind) + "/" + f.Provider + "/" + f.Subscriber
+	return critical, degraded
 }
 
 func collectLinks(s Status, set func(string, float64, ...string)) {

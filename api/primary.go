@@ -138,12 +138,16 @@ func sendsElsewhere(state string) bool {
 const vacantLong = 5 * time.Second
 
 // assessPrimary: where clients follow the role, they cannot write without it.
-func assessPrimary(s Status) []Reason {
+func assessPrimary(s Status) (critical, degraded []string) {
 	p := s.Primary
 	if p == nil || p.Vacant == 0 {
-		return nil
+		return nil, nil
 	}
-	return []Reason{degraded("no_primary", "there is no primary (no_primary): %s; %s", p.Why, p.Remedy).criticalIf(time.Duration(p.Vacant) >= vacantLong)}
+	why := []string{fmt.Sprintf("there is no primary (no_primary): %s; %s", p.Why, p.Remedy)}
+	if time.Duration(p.Vacant) < vacantLong {
+		return nil, why
+	}
+	return why, nil
 }
 
 // parseBytes reads a size with PostgreSQL's units, as Patroni does.

@@ -44,9 +44,9 @@ func FetchRepairs(ctx context.Context, client *http.Client, addr, id string) (Re
 }
 
 // assessRepairs: a held repair waits for an operator.
-func assessRepairs(s Status) (out []Reason) {
+func assessRepairs(s Status) (critical, degraded []string) {
 	for _, h := range s.HeldRepairs {
-		out = append(out, critical("repair_held/"+h.ID, "repair_held: %s: %s", h.Why, h.Remedy))
+		critical = append(critical, "repair_held: "+h.Why+": "+h.Remedy)
 	}
-	return out
+	return critical, nil
 }

@@ -57,7 +57,6 @@ type past struct {
 	milestones []topology.Milestone
 	// exchanges are by peer.
 	exchanges map[string]exchange
-	spans     []span
 }
 
 // note adds a reading; troubled says whether a node was in trouble since the last one.
@@ -132,15 +131,7 @@ func (w Window) decide(p *past, t topology.Trail, unwanted topology.LSN) trailAc
 	case !usable:
 		return trailAction{drop: exists, mark: t.Now, create: true}
 	}
-	excess := w.excess(slot, t)
-	to := min(max(unwanted, excess), slot.Confirmed+strideBytes, t.Now.LSN)
-	for _, s := range p.spans {
-		if s.holds(to) && s.to != 0 && excess > s.from {
-			to = s.to // nothing less keeps the limit
-		} else if s.holds(to) {
-			to = s.from
-		}
-	}
+	to := min(max(unwanted, w.excess(slot, t)), slot.Confirmed+strideBytes, t.Now.LSN)
 	if t.Limit != 0 {
 		to = min(to, t.Limit)
 	}

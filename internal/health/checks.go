@@ -31,7 +31,6 @@ func table() []entry {
 		{eachNode(reachable), doctor},
 		{eachNode(untestedVersion), doctor},
 		{eachNode(prerequisites), status | doctor},
-		{eachNode(unlimitedWAL), doctor},
 		{eachNode(rewound), status | doctor},
 		{eachNode(unproven), status},
 		{eachNode(subscriptions), status | doctor},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"healer/config"
 	"healer/internal/data/journal"
 	"healer/internal/data/schema"
 	"healer/postgres/engine"
@@ -15,8 +16,8 @@ func withoutJournal(tables []engine.Replica) (rest []engine.Replica, found bool)
 	return rest, len(rest) < len(tables)
 }
 
-func (r *run) journal(node string) journal.Mesh {
-	return journal.Mesh{Nodes: r.seen.Nodes, Servers: r.Servers, ReadOnly: r.readOnly(node)}
+func (r *run) journal() journal.Mesh {
+	return journal.Mesh{Nodes: r.seen.Nodes, Servers: r.Servers, ReadOnly: r.Config.Writers == config.WritersPrimary}
 }
 
 // mayRecord refuses a node on which the first schema change of a peer would stop replication.
@@ -37,7 +38,7 @@ func (r *run) admitToJournal(ctx context.Context) error {
 	for _, p := range r.peers {
 		sets = append(sets, r.back[p].Publications)
 	}
-	return r.journal(r.node).Admit(ctx, r.node, r.source, sets)
+	return r.journal().Admit(ctx, r.node, r.source, sets)
 }
 
 // receiveRecords comes before a subscription is enabled.
@@ -45,5 +46,5 @@ func (r *run) receiveRecords(ctx context.Context, node string, l engine.Link) er
 	if !r.journaled {
 		return nil
 	}
-	return r.journal(node).Receive(ctx, r.state(node), l.Name)
+	return r.journal().Receive(ctx, r.state(node), l.Name)
 }
