@@ -7,6 +7,7 @@ import (
 
 	"healer/internal/data/db"
 	"healer/internal/data/journal"
+	"healer/internal/data/schema"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -22,6 +23,10 @@ type Migration struct {
 
 // Migration reads that of a span.
 func (l Log) Migration(ctx context.Context, span Span) (found Migration, _ error) {
+	// A tail may be long, so it is read once more only on a node that records.
+	if got, err := db.Query(ctx, l.Conn, "SELECT 1 FROM pg_namespace WHERE nspname = $1", []byte(schema.Journal().Schema)); err != nil || len(got) == 0 {
+		return found, err
+	}
 	var alone []journal.Record
 	var converted []string
 	var lastRow topology.LSN
