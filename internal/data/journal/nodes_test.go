@@ -131,3 +131,16 @@ func TestConnectingTwiceChangesNothing(t *testing.T) {
 	l.migrate("CREATE TABLE t (id int)")
 	journaltest.Alike(l.Lab, "n1")
 }
+
+func TestSetLoggedKeepsTheRowsOfOtherNodes(t *testing.T) {
+	t.Parallel()
+	l := superusers(t)
+	l.migrate("CREATE UNLOGGED TABLE carts (id int PRIMARY KEY); INSERT INTO carts VALUES (1)")
+	l.Exec("n2", "INSERT INTO carts VALUES (2)")
+	l.Exec("n1", "ALTER TABLE carts SET LOGGED")
+	l.stopped("carts has rows that were written on this node")
+	l.expect("n2", "SELECT array_agg(id) FROM carts", "{2}")
+	l.Exec("n2", "DELETE FROM carts")
+	l.CaughtUp()
+	l.expect("n2", "SELECT array_agg(id) FROM carts", "{1}")
+}

@@ -43,8 +43,8 @@ BEGIN
 END $$;
 
 -- Records a statement. more may have: table, the replicated table that it is about, with the columns that it leaves changed; converted, the
--- columns whose values it converts, with their types before; added, its new columns; unlogged, if it leaves the publications; and new, the
--- tables to publish and to subscribe to.
+-- columns whose values it converts, with their types before; added, its new columns; unlogged or logged, if it leaves the
+-- publications or joins them; and new, the tables to publish and to subscribe to.
 CREATE OR REPLACE FUNCTION healer_ddl.record_statement(sql text, more jsonb DEFAULT '{}') RETURNS uuid LANGUAGE sql AS $$
 	SELECT healer_ddl.emit(jsonb_set(author, '{settings}', (author -> 'settings') || healer_ddl.custom_settings(sql))
 		|| jsonb_build_object('kind', 'statement', 'sql', sql) || jsonb_strip_nulls(more)) FROM healer_ddl.author() author
@@ -201,11 +201,10 @@ BEGIN
 		CASE WHEN partition IS NULL THEN s.sql ELSE regexp_replace(s.sql, '\m(concurrently|finalize)$', '', 'i') END,
 		CASE WHEN after @> '{"replicated": true}' THEN healer_ddl.about(rel, coalesce(touched, '{}')) ELSE '{}' END
 			|| jsonb_build_object('late', healer_ddl.describe_late(s, rel, before, after), 'converted', converted, 'added', added, 'unlogged', nullif(unlogged, false),
-				'new', CASE WHEN new IS NOT NULL THEN ARRAY[new::text] END));
+				'logged', nullif(logged, false), 'new', CASE WHEN new IS NOT NULL THEN ARRAY[new::text] END));
 	PERFORM healer_ddl.replicate(new);
 	PERFORM healer_ddl.keep_identities(id) FROM unnest(ARRAY[rel, new]) id WHERE id IS NOT NULL;
-	IF logged THEN -- what the other nodes have in the table is their own, or from before it was unlogged
-		PERFORM healer_ddl.emit(jsonb_build_object('kind', 'statement', 'role', pg_get_userbyid(relowner), 'sql', 'DELETE FROM ONLY ' || rel::text)) FROM pg_class WHERE oid = rel;
+	IF logged THEN
 		PERFORM healer_ddl.send_rows(rel, NULL);
 	ELSIF added <> '{}' OR converted IS NOT NULL THEN
 		PERFORM healer_ddl.send_computed(rel, s, ARRAY(SELECT jsonb_object_keys(converted)), added, rewritten);

@@ -5,6 +5,19 @@ CREATE OR REPLACE FUNCTION healer_ddl.has_outcome(r jsonb) RETURNS boolean LANGU
 	SELECT NOT r ? 'table' OR coalesce(healer_ddl.columns_of(to_regclass(r ->> 'table')) @> (r -> 'columns'), false)
 $$;
 
+-- Empties a table that is about to be logged, and to get the author's rows. Those that replication once brought may be stale, and the
+-- author has their present state. Those that this node's clients wrote may exist nowhere else, so they stop the link.
+CREATE OR REPLACE FUNCTION healer_ddl.clear_unlogged(rel regclass, role text) RETURNS void LANGUAGE plpgsql STRICT AS $$
+BEGIN
+	PERFORM healer_ddl.run(role, format('LOCK ONLY %s', rel));
+	IF EXISTS (SELECT FROM healer_ddl.run_as_owner(rel, format($sql$SELECT '' FROM ONLY %s t
+		WHERE coalesce((pg_xact_commit_timestamp_origin(t.xmin)).roident = 0, age(t.xmin) > 0) LIMIT 1$sql$, rel), true))
+	THEN
+		RAISE integrity_constraint_violation USING MESSAGE = format('%s has rows that were written on this node, and SET LOGGED would replace them', rel);
+	END IF;
+	PERFORM healer_ddl.run_as_owner(rel, format('DELETE FROM ONLY %s', rel), false);
+END $$;
+
 -- Runs the statement of a record, and reports whether it has. A node may have the change already, because somebody has made it there
 -- too, or may lack an object that only the author had. That is passed over unless rows depend on it; the agents compare the outcome.
 CREATE OR REPLACE FUNCTION healer_ddl.apply_statement(r jsonb) RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '250ms' AS $$
@@ -26,6 +39,8 @@ BEGIN
 			PERFORM healer_ddl.backfill(r) WHERE unfilled;
 			PERFORM healer_ddl.make_way(sql, rel, r ->> 'role');
 			PERFORM healer_ddl.unpublish(rel, r ->> 'role') WHERE r ? 'unlogged';
+			PERFORM healer_ddl.clear_unlogged(oid, r ->> 'role') FROM pg_class
+			WHERE r ? 'logged' AND oid = to_regclass(r #>> '{new,0}') AND pg_has_role(r ->> 'role', relowner, 'USAGE');
 			PERFORM healer_ddl.run(r ->> 'role', sql, coalesce(r -> 'settings', '{}'));
 			PERFORM healer_ddl.watch_backfills(oid, ARRAY(SELECT jsonb_array_elements_text(r -> 'added')))
 			FROM pg_class WHERE oid = rel AND r ? 'added' AND pg_has_role(r ->> 'role', relowner, 'USAGE');
