@@ -31,6 +31,8 @@ type Version struct {
 	// Partial is set if the write left TOAST values as they were.
 	// Loaded is set if the node itself stored the row before it replicated the table.
 	Rewritten, Partial, Loaded bool
+	// RewrittenAt is the commit time of another node's transaction that has rewritten the table. It may also have written the row.
+	RewrittenAt int64
 	// Log is what the node's log shows of the order of the row's writes; nil if it shows nothing.
 	Log *RowLog
 	// Columns is what it shows of the row's columns from ColumnsSince on; nil unless the table is merged by column.

@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/maphash"
@@ -208,7 +209,7 @@ func (h *History) changed(v *conflict.Version, c change, since int64) {
 	case v.Loaded && c.inserted && by == v.Stamp:
 		// The log has this INSERT like any other, but it has copied a row of unknown age.
 	case !v.Dated():
-		v.Rewritten, v.Partial = v.Stamp.At != by.At, c.partial
+		v.Rewritten, v.Partial = by.At != cmp.Or(v.RewrittenAt, v.Stamp.At), c.partial
 		v.Dating, v.Stamp = conflict.Exact, by
 	}
 	if v.LogSince = since; (v.Present || c.deleted) && c.born != 0 && !v.Loaded {

@@ -144,7 +144,7 @@ func (c catalogs) vouch(v *conflict.Version) {
 		case f.kind == rewrite && c.remoteDDL:
 			// The rewrite may have the same stamp on all nodes, and have arrived after later writes.
 			if v.Dating = conflict.AtLatest; !local {
-				v.Stamp.At = keyset.Unknown
+				v.RewrittenAt, v.Stamp.At = v.Stamp.At, keyset.Unknown
 			}
 			return
 		case local || f.kind == load:

@@ -111,7 +111,7 @@ func TestLateRowsAreConvertedByTheRealStatement(t *testing.T) {
 		{"tenant", []string{`SET app.tenant = 7; ALTER TABLE @ ADD y text DEFAULT current_setting('app.tenant'); ALTER TABLE @ ALTER y DROP DEFAULT`}, updates, "y", "(1,7)(2,7)(3,7)"},
 		{"stamped", []string{
 			`CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.z := CASE NEW.id WHEN 2 THEN 1 END; RETURN NEW; END';
-			CREATE DOMAIN small AS int; CREATE TRIGGER stamp BEFORE UPDATE ON @ FOR EACH ROW EXECUTE FUNCTION stamp();
+			CREATE DOMAIN small AS int CHECK (VALUE < 100); CREATE TRIGGER stamp BEFORE UPDATE ON @ FOR EACH ROW EXECUTE FUNCTION stamp();
 			ALTER TABLE @ ADD y small, ADD z int; UPDATE @ SET y = id; ALTER TABLE @ ALTER y SET NOT NULL`,
 		}, updates, "v, x, y, z", "(1,late,1,1,)(2,o,7,2,1)(3,o,3,3,)"},
 		{"at_once", []string{`ALTER TABLE @ ADD y uuid; UPDATE @ SET y = gen_random_uuid() WHERE y IS NULL; ALTER TABLE @ ALTER y SET NOT NULL`}, inserts, "x", "(1,1)(2,2)(3,3)(9,5)"},
