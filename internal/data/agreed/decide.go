@@ -66,6 +66,13 @@ type Question struct {
 	Stuck map[string][]string
 }
 
+// mayFollow reports whether a difference between two nodes can be carried from the catalogs. An author that is partway through the
+// node's own migrations has a schema that the node has left behind: to follow it would undo them.
+func (q Question) mayFollow(node, author string) bool {
+	trails := func(a, b string) bool { return q.Behind[Pair{a, b}] || len(q.Stuck[a]) > 0 }
+	return !q.Behind[Pair{node, author}] && (!trails(author, node) || trails(node, author))
+}
+
 // Decide says who follows whom. Learn has to have had the readings.
 func (m *Memory) Decide(q Question) (d Decision) {
 	for _, author := range q.Sound {
@@ -94,7 +101,7 @@ func (m *Memory) workOf(author string, q Question) (w Work, left []Left) {
 			Author:   ddl.Side{Was: m.bases[Pair{author, node}].schema, Now: w.Schema},
 			Follower: ddl.Side{Was: m.bases[Pair{node, author}].schema, Now: q.Now[node].Schema},
 		}
-		if l.Author.Was == nil || l.Author.Was.Sign == w.Schema.Sign || q.Behind[Pair{node, author}] {
+		if l.Author.Was == nil || l.Author.Was.Sign == w.Schema.Sign || !q.mayFollow(node, author) {
 			continue
 		}
 		l.Changes = ddl.Plan(l.Author, l.Follower)

@@ -99,6 +99,29 @@ func TestDecide(t *testing.T) {
 	}
 }
 
+// n1 has made the table b and then dropped it. n2 has applied only the first of these.
+func TestNodeThatTrailsIsNoAuthor(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name   string
+		behind map[agreed.Pair]bool
+		stuck  map[string][]string
+		want   string
+	}{
+		{"the rest is coming", map[agreed.Pair]bool{{Node: "n2", Peer: "n1"}: true}, nil, ""},
+		{"its link is stuck", nil, map[string][]string{"n2": {"drop"}}, "n1>n2 create c"},
+		{"both links are stuck", nil, map[string][]string{"n1": {"other"}, "n2": {"drop"}}, "n1>n2 create c, n2>n1 create b"},
+	} {
+		m, q := agreed.New(), question("a:1 c:3 | a:1 b:2")
+		m.Learn(question("a:1 | a:1").Now)
+		m.Learn(q.Now)
+		q.Behind, q.Stuck = c.behind, c.stuck
+		if got := summary(m.Decide(q)); got != c.want {
+			t.Errorf("%s: %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
 // What is left to a person although it does not count for the status is told only to an operator, and holds up nothing else.
 func TestMinorChangesAreNotLeft(t *testing.T) {
 	t.Parallel()
