@@ -67,7 +67,8 @@ type replacement struct {
 	keep bool
 }
 
-// replace writes those of the rows that still have their value, and meet a condition.
+// replace writes those of the rows that still have their value, and meet a condition. It checks no foreign key: the two sides of one
+// get the author's values in turn, and disagree in between. The watch over constraints names what is broken in the end.
 func (r *Run) replace(ctx context.Context, c *columnCopy, all []replacement, condition, reason string) (int64, error) {
 	if len(all) == 0 {
 		return 0, nil
