@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // The session changes between triggers and none in short turns, because the catalogs grow meanwhile.
-const turns, tablesInTurn = 25, 100
+const turns, tablesInTurn = 25, 20
 
 // temporary is the time for one table, in milliseconds.
 type temporary struct {
@@ -23,7 +24,8 @@ type temporary struct {
 	Ratio   float64 `json:"ratio"`
 }
 
-// form is a way to make a temporary table and to get rid of it.
+// form is a way to make the temporary table %s and to get rid of it. Each has a name of its own: the slots keep the catalog rows of
+// dropped tables, and the time to search those of one name would hide the cost of the triggers.
 type form struct {
 	name       string
 	statements []string
@@ -31,15 +33,15 @@ type form struct {
 
 func forms() []form {
 	return []form{
-		{"with a key and a text, `ON COMMIT DROP`", []string{"create temp table t (id int primary key, v text) on commit drop"}},
-		{"the same, and `DROP TABLE`", []string{"create temp table t (id int primary key, v text)", "drop table t"}},
-		{"`AS SELECT`, in a function", []string{"select pg_temp.work()"}},
-		{"of one integer, and `DROP TABLE`", []string{"create temp table t (id int)", "drop table t"}},
+		{"with a key and a text, `ON COMMIT DROP`", []string{"create temp table %s (id int primary key, v text) on commit drop"}},
+		{"the same, and `DROP TABLE`", []string{"create temp table %s (id int primary key, v text)", "drop table %s"}},
+		{"`AS SELECT`, in a function", []string{"select pg_temp.work('%s')"}},
+		{"of one integer, and `DROP TABLE`", []string{"create temp table %s (id int)", "drop table %s"}},
 	}
 }
 
-const workSQL = `create function pg_temp.work() returns void language plpgsql as $$
-	begin create temp table t on commit drop as select id, pad from item; end $$`
+const workSQL = `create function pg_temp.work(name text) returns void language plpgsql as $$
+	begin execute 'create temp table ' || name || ' on commit drop as select id, pad from item'; end $$`
 
 func timeTemporary(ctx context.Context, s *localpg.Server) (all []temporary, _ error) {
 	conn, err := s.Connect(ctx)
@@ -83,8 +85,9 @@ func (f form) turn(ctx context.Context, conn *pgx.Conn, triggers bool) (float64,
 	}
 	began := time.Now()
 	for range tablesInTurn {
+		name := "t" + rand.Text()
 		for _, sql := range f.statements {
-			if _, err := conn.Exec(ctx, sql); err != nil {
+			if _, err := conn.Exec(ctx, fmt.Sprintf(sql, name)); err != nil {
 				return 0, err
 			}
 		}
