@@ -1,6 +1,7 @@
 package journal_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -47,4 +48,27 @@ func TestBackfillsAreWatchedUnnoticed(t *testing.T) {
 	_, err = l.mesh.Connect(t.Context())
 	l.Must(err)
 	l.expect("n1", "("+watched+") + (SELECT count(*) FROM healer_ddl.recent)", "0")
+}
+
+func TestCastsThatLeaveLateRowsRight(t *testing.T) {
+	t.Parallel()
+	l := superusers(t)
+	l.migrate(`CREATE TYPE "Mood" AS ENUM (); CREATE TYPE mood2 AS ENUM ()`)
+	for _, c := range []struct{ was, now, clause, want string }{
+		{"integer", "bigint", "x TYPE bigint", "true"},
+		{"character varying(60)", "jsonb", `"x" SET DATA TYPE JSONB USING x::JSONB`, "true"},
+		{"text", "uuid", "COLUMN x TYPE uuid USING CAST(x AS uuid)", "true"},
+		{"mood2", `"Mood"`, `"x" TYPE "Mood" USING ("x"::text::"Mood")`, "true"},
+		{"integer", "text", "x TYPE text", "true"},
+		{"text", "jsonb", "x TYPE jsonb USING to_jsonb(x)", "false"},
+		{"text", "jsonb", "x TYPE jsonb USING y::jsonb", "false"},
+		{"text", "integer", "x TYPE int USING x::int * 100", "false"},
+		{"boolean", "text", "x TYPE text", "false"},
+		{"boolean", "mood2", "x TYPE mood2 USING x::text::mood2", "false"},
+		{"jsonb", "integer", "x TYPE int USING x::int", "false"},
+		{"numeric", "integer", "x TYPE int", "false"},
+		{"text", "timestamp with time zone", "x TYPE timestamptz USING x::timestamptz", "false"},
+	} {
+		l.expect("n1", fmt.Sprintf(`healer_ddl.reads_alike(ROW(NULL, 'ALTER TABLE t ALTER %s', 0), '%s', '%s')`, c.clause, c.was, c.now), c.want)
+	}
 }

@@ -99,6 +99,7 @@ func TestLateRowsAreConvertedByTheRealStatement(t *testing.T) {
 		{"yen", []string{`ALTER TABLE @ ALTER x TYPE int USING CASE v WHEN 'late' THEN x ELSE x * 100 END`}, lateWrites, "x", "(1,1)(2,700)(9,5)"},
 		{"dated", []string{`ALTER TABLE @ ALTER x TYPE date USING date '2024-01-01' + x`}, lateWrites, "x", "(1,2024-01-02)(2,2024-01-08)(9,2024-01-06)"},
 		{"wider", []string{`ALTER TABLE @ ALTER id TYPE bigint USING id::bigint`}, lateWrites, "x", "(1,1)(2,7)(9,5)"},
+		{"parsed", []string{`ALTER TABLE @ ALTER x TYPE text`, `ALTER TABLE @ ALTER "x" SET DATA TYPE JSONB USING x::JSONB`}, lateWrites, "x", "(1,1)(2,7)(9,5)"},
 		{"renamed", []string{`ALTER TABLE @ RENAME x TO y`, `ALTER TABLE @ ALTER y TYPE int USING -y`}, lateWrites, "y", "(1,-1)(2,-7)(9,-5)"},
 		{"swapped", []string{`ALTER TABLE @ RENAME x TO z; ALTER TABLE @ RENAME v TO x; ALTER TABLE @ RENAME z TO v`}, lateWrites, "v, x", "(1,1,late)(2,7,o)(9,5,late)"},
 		{"dropped", []string{`ALTER TABLE @ DROP x`}, `INSERT INTO @ VALUES (9, 'late'); UPDATE @ SET v = 'late' WHERE id = 1`, "v", "(1,late)(2,o)(3,o)(9,late)"},

@@ -21,10 +21,19 @@ CREATE OR REPLACE FUNCTION healer_ddl.horizon() RETURNS jsonb LANGUAGE sql AS $$
 	WHERE healer_ddl.all_write()
 $$;
 
--- Whether a column's new type makes of an old value's text what the statement has made of the value, as bigint does of an integer.
-CREATE OR REPLACE FUNCTION healer_ddl.reads_alike(s healer_ddl.statement, was text, now text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
-	SELECT regexp_replace(s.code, '\malter (?:column )?("?\w+"?) (?:set data )?type ([\w ]+(?:\([\d, ]+\))?) using \1::\2 ?(?:,|$)', '', 'gi') !~* '\musing\M'
-		AND (was = now OR concat(was, '>', now) ~ ('^((smallint|integer|bigint)>(smallint|integer|bigint|numeric.*|real|double precision)|numeric.*>numeric.*'
+-- Whether a cast between two types prints the value and parses that text, in a way that no setting changes.
+CREATE OR REPLACE FUNCTION healer_ddl.casts_by_text(was regtype, now regtype) RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT NOT EXISTS (SELECT FROM pg_type WHERE oid IN (was, now) AND typtype <> 'e' AND oid <> ALL ('{text,varchar,uuid,json,jsonb,int2,int4,int8,numeric,bool}'::regtype[]))
+		AND NOT EXISTS (SELECT FROM pg_cast WHERE castsource = was AND casttarget IN (now, 'text'::regtype) AND castmethod = 'f')
+$$;
+
+-- Whether a column's new type makes of an old value's text what the statement has made of the value, as bigint does of an integer,
+-- and jsonb of a text. A USING may only cast the column.
+CREATE OR REPLACE FUNCTION healer_ddl.reads_alike(s healer_ddl.statement, was text, now text) RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT regexp_replace(s.code, '\malter (?:column )?"?(\w+)"? (?:set data )?type ([\w ."]+(?:\([\d, ]+\))?) using ?'
+			|| '(?:\(?"?\1"?(?:::text)?::\2\)?|cast ?\("?\1"? as \2\)) ?(?:,|$)', '', 'gi') !~* '\musing\M'
+		AND (was = now OR healer_ddl.casts_by_text(was::regtype, now::regtype)
+			OR concat(was, '>', now) ~ ('^((smallint|integer|bigint)>(smallint|integer|bigint|numeric.*|real|double precision)|numeric.*>numeric.*'
 			|| '|(text|character varying[(\d)]*)>(text|character varying[(\d)]*))$'))
 $$;
 
