@@ -241,7 +241,7 @@ bench-ddl: build postgres ## Time recorded schema changes, and what the event tr
 	go run ./internal/lab/bench/ddl $(ARGS)
 
 .PHONY: bench-verify
-bench-verify: build postgres ## Time the comparison of a table, beside pgEdge ACE if it is named: ACE=/path/to/ace
+bench-verify: build postgres ## Time the comparison of a table, and what agents cost under load; beside pgEdge ACE if it is named: ACE=/path/to/ace
 	go run ./internal/lab/bench/verify -ace "$(ACE)" $(ARGS)
 
 .PHONY: lint

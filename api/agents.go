@@ -1,20 +1,13 @@
 package api
 
-import (
-	"fmt"
-	"slices"
-)
+import "slices"
 
 // assessAgents: the mesh works, but the next recovery may not. A finding that is Blocking concerns clients now.
-func assessAgents(s Status) (critical, degraded []string) {
+func assessAgents(s Status) (out []Reason) {
 	for _, f := range s.AgentFindings {
-		if why := fmt.Sprintf("%s (%s): %s", f.Detail, f.Code, f.Remedy); f.Blocking {
-			critical = append(critical, why)
-		} else {
-			degraded = append(degraded, why)
-		}
+		out = append(out, degraded(f.Code+"/"+s.Agent, "%s (%s): %s", f.Detail, f.Code, f.Remedy).criticalIf(f.Blocking))
 	}
-	return critical, degraded
+	return out
 }
 
 // WithFindingsOf returns s with what only another agent may know: its AgentFindings, and its reasons that concern rows and
@@ -25,10 +18,11 @@ func (s Status) WithFindingsOf(other Status) Status {
 		return s
 	}
 	s.AgentFindings = slices.Concat(s.AgentFindings, other.AgentFindings)
-	for _, assess := range []func(Status) (critical, degraded []string){assessLinks, assessHarm, assessRows, assessAgents} {
-		critical, degraded := assess(other)
-		s = s.worsened(Critical, critical).worsened(Degraded, degraded)
+	texts := map[State][]string{}
+	for _, r := range explain(other, assessLinks, assessHarm, assessRows, assessAgents) {
+		texts[r.State] = append(texts[r.State], r.Text)
 	}
+	s = s.worsened(Critical, texts[Critical]).worsened(Degraded, texts[Degraded])
 	if s.State == Healthy && other.State != Unknown {
 		var reasons []string
 		for _, why := range other.Reasons {

@@ -2,7 +2,6 @@ package api
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -16,107 +15,105 @@ import (
 // reasons, and the reasons of the worst state come first. It reads the facts of
 // s and neither s.State nor s.Reasons.
 func Assess(s Status) (State, []string) {
-	if s.At.IsZero() {
-		return Unknown, []string{"the mesh has not been observed yet"}
-	}
-	var critical, degraded []string
-	for _, f := range []func(Status) (critical, degraded []string){
-		assessPrimary, assessRepairs, assessRecovery, assessControl, assessNodes, assessWitnesses, assessProgress, assessSlots, assessLinks, assessHarm, assessRecoverySlots, assessRows, assessNATS, assessGossip, assessCertificates, assessAgents,
-	} {
-		c, d := f(s)
-		critical, degraded = append(critical, c...), append(degraded, d...)
-	}
-	switch reasons := slices.Concat(critical, degraded); {
-	case len(critical) > 0:
-		return Critical, reasons
-	case len(degraded) > 0:
-		return Degraded, reasons
-	default:
+	reasons := Explain(s)
+	if len(reasons) == 0 {
 		return Healthy, []string{}
 	}
+	texts := make([]string, len(reasons))
+	for i, r := range reasons {
+		texts[i] = r.Text
+	}
+	return reasons[0].State, texts
 }
 
 // assessRecovery: a refusal that does not pass by itself, and a failed
 // recovery, wait for an operator.
-func assessRecovery(s Status) (critical, degraded []string) {
+func assessRecovery(s Status) (out []Reason) {
 	for _, r := range s.Refusals {
-		why := fmt.Sprintf("%s: refused (%s): %s", r.Subject, r.Reason, r.Why)
-		if r.Wait {
-			degraded = append(degraded, why)
-		} else {
-			critical = append(critical, why)
+		cause := r.Reason + "/" + r.Subject
+		if r.Choice != nil {
+			cause = r.Reason + "/" + r.Choice.Table
 		}
+		out = append(out, degraded(cause, "%s: refused (%s): %s", r.Subject, r.Reason, r.Why).criticalIf(!r.Wait).remedy(r.Remedy))
 	}
 	switch c := s.Current; {
 	case c == nil:
 	case c.Kind == "rejoin" && takesPart(s, c.Node): // such a plan also follows a mere delay of a link
-		degraded = append(degraded, fmt.Sprintf("%s: its rows are being compared with those of the other nodes (%s)", c.Node, c.ID))
+		out = append(out, degraded(absence(c.Node), "%s: its rows are being compared with those of the other nodes (%s)", c.Node, c.ID))
 	default:
-		degraded = append(degraded, fmt.Sprintf("%s: %s %s is running", c.Node, c.Kind, c.ID))
+		out = append(out, degraded(absence(c.Node), "%s: %s %s is running", c.Node, c.Kind, c.ID))
 	}
 	// An earlier failure does not matter any more while a later recovery runs, or when
 	// the node is part of the mesh again.
 	if l := s.Last; l != nil && s.Current == nil && !takesPart(s, l.Node) {
 		switch l.State {
 		case RecoveryFailed:
-			critical = append(critical, fmt.Sprintf("%s: %s %s failed: %s", l.Node, l.Kind, l.ID, l.Error))
+			out = append(out, critical("plan/"+l.Node, "%s: %s %s failed: %s", l.Node, l.Kind, l.ID, l.Error).remedy(l.Hint))
 		case RecoveryIncomplete:
-			degraded = append(degraded, fmt.Sprintf("%s: %s %s is incomplete: %s", l.Node, l.Kind, l.ID, l.Error))
+			out = append(out, degraded("plan/"+l.Node, "%s: %s %s is incomplete: %s", l.Node, l.Kind, l.ID, l.Error).remedy(l.Hint))
 		}
 	}
 	if s.Paused {
-		degraded = append(degraded, "healing is paused by an operator")
+		out = append(out, degraded("paused", "healing is paused by an operator").remedy("healer resume"))
 	}
 	for _, e := range s.Control {
 		if e.Kind == control.Pause && e.Subject != "" {
-			degraded = append(degraded, "healing of "+e.Subject+" is paused by an operator")
+			out = append(out, degraded("paused/"+e.Subject, "healing of %s is paused by an operator", e.Subject).remedy("healer resume --node "+e.Subject))
 		}
 	}
-	return critical, degraded
+	return out
 }
 
-// How long it is no matter that rows are not compared: while the comparison is only behind, and while
-// something is in its way.
-const (
-	uncomparedLong = 10 * time.Minute
-	obstructedLong = time.Minute
-)
+// obstructedLong is how long it is no matter that something is in the way of the comparison.
+const obstructedLong = time.Minute
 
 // assessRows: only an operator can say which version of a row is to stand.
-func assessRows(s Status) (critical, degraded []string) {
+func assessRows(s Status) (out []Reason) {
 	v := s.Verification
 	if v == nil {
-		return nil, nil
+		return nil
 	}
 	if i := slices.IndexFunc(v.Rows, func(r DifferingRow) bool { return r.Undecided != "" }); i >= 0 {
 		why := "undecided: nothing shows which version of %s(%s) is right (%s); choose a node: healer verify --repair --prefer NODE --dry-run"
 		if v.Rows[i].Undecided == "shared_sequence" {
 			why = "undecided: %s(%s) is the number of different rows (%s); for the sequence and how to keep them all: healer verify --repair --dry-run"
 		}
-		critical = append(critical, fmt.Sprintf(why, v.Rows[i].Table, v.Rows[i].Key, v.Rows[i].Undecided))
+		out = append(out, critical("rows_undecided", why, v.Rows[i].Table, v.Rows[i].Key, v.Rows[i].Undecided))
 	}
 	if v.Differing > 0 {
 		more := ""
 		if v.More {
 			more = "more than "
 		}
-		critical = append(critical, fmt.Sprintf("rows that are not the same on all nodes: %s%d, such as %s(%s): healer verify --repair --dry-run",
+		out = append(out, critical("rows_differ", "rows that are not the same on all nodes: %s%d, such as %s(%s): healer verify --repair --dry-run",
 			more, v.Differing, v.Rows[0].Table, v.Rows[0].Key))
 	}
 	if v.Differing == 0 && v.More {
-		critical = append(critical, "rows are not the same on all nodes: healer verify --repair --dry-run")
+		out = append(out, critical("rows_differ", "rows are not the same on all nodes: healer verify --repair --dry-run"))
 	}
 	if v.Failing != "" {
-		degraded = append(degraded, "the comparison of a whole table keeps failing: "+v.Failing)
+		out = append(out, degraded("comparison_fails", "the comparison of a whole table keeps failing: %s", v.Failing))
 	}
 	switch {
 	case v.Until.IsZero() && v.Obstacle != "":
-		degraded = append(degraded, fmt.Sprintf("what %s writes is not compared with the other nodes: %s", v.Node, v.Obstacle))
-	case !v.Until.IsZero() && s.At.Sub(v.Until) > uncomparedLong, v.Obstacle != "" && s.At.Sub(v.Until) > obstructedLong:
-		degraded = append(degraded, fmt.Sprintf("what %s has written since %s was not compared with the other nodes: %s",
-			v.Node, v.Until.UTC().Format(time.RFC3339), cmp.Or(v.Obstacle, "more rows are written than verification.max_rows_per_second allows to compare")))
+		out = append(out, degraded(s.whyUncompared(), "what %s writes is not compared with the other nodes: %s", v.Node, v.Obstacle))
+	case v.Obstacle != "" && s.At.Sub(v.Until) > obstructedLong:
+		out = append(out, degraded(s.whyUncompared(), "what %s has written since %s was not compared with the other nodes: %s",
+			v.Node, v.Until.UTC().Format(time.RFC3339), v.Obstacle))
+	case v.Behind != "":
+		out = append(out, degraded(s.whyUncompared(), "the comparison of what %s writes is over a minute behind: %s", v.Node, v.Behind))
 	}
-	return critical, degraded
+	return out
+}
+
+// whyUncompared is the cause if rows are not compared. While a node is away, that is to be expected.
+func (s Status) whyUncompared() string {
+	for _, n := range s.Nodes {
+		if n.Life != LifeUp || !n.Reachable {
+			return absence(n.Name)
+		}
+	}
+	return "uncompared"
 }
 
 // takesPart reports whether the node lives and no other is fenced off from it. The last
@@ -133,63 +130,76 @@ func takesPart(s Status, node string) bool {
 	return true
 }
 
-func assessNodes(s Status) (critical, degraded []string) {
+func assessNodes(s Status) (out []Reason) {
 	usable := 0
 	for _, n := range s.Nodes {
-		d := nodeReasons(n)
 		if n.Life == LifeUp && n.Reachable {
 			usable++
 		}
-		degraded = append(degraded, d...)
+		out = append(out, nodeReasons(n)...)
 	}
 	if usable == 0 && len(s.Nodes) > 0 {
-		critical = append(critical, "no node is alive and reachable")
+		out = append(out, critical("no_node", "no node is alive and reachable").remedy("start the servers; healer doctor says why they cannot be read"))
 	}
-	return critical, degraded
+	return out
 }
 
-func nodeReasons(n Node) []string {
-	var out []string
+// lifeReason is for a node that is not up.
+func lifeReason(n Node) Reason {
+	r := degraded(absence(n.Name), "%s: %s", n.Name, n.Life)
+	if n.Reason != "" {
+		r.Text += ": " + n.Reason
+	}
+	if n.Life == LifeReturning {
+		return r
+	}
+	return r.remedy("start its server and its agent, and it is taken back; if it is gone for good: healer node drop " + n.Name + " --dry-run")
+}
+
+func nodeReasons(n Node) (out []Reason) {
+	const start = "on its host: systemctl start healer-agent"
 	switch {
-	case n.Life != LifeUp && n.Reason != "":
-		out = append(out, fmt.Sprintf("%s: %s: %s", n.Name, n.Life, n.Reason))
 	case n.Life != LifeUp:
-		out = append(out, fmt.Sprintf("%s: %s", n.Name, n.Life))
+		out = append(out, lifeReason(n))
 	case !n.Reachable:
-		out = append(out, fmt.Sprintf("%s: cannot be read: %s", n.Name, n.Problem))
+		out = append(out, degraded("unreadable/"+n.Name, "%s: cannot be read: %s", n.Name, n.Problem).remedy("healer doctor"))
 	case n.Unwatched:
-		out = append(out, n.Name+": unwatched: its agent is gone, and its recovery slots are not moved forward")
+		out = append(out, degraded("agent/"+n.Name, "%s: unwatched: its agent is gone, and its recovery slots are not moved forward", n.Name).remedy(start))
 	case !n.AgentAlive:
-		out = append(out, n.Name+": its agent is not a live member")
+		out = append(out, degraded("agent/"+n.Name, "%s: its agent is not a live member", n.Name).remedy(start))
 	}
 	out = append(out, conditionReasons(n)...)
 	if n.Life == LifeUp && len(n.Uncompared) > 0 {
-		out = append(out, n.Name+": "+topology.WhyOwed(n.Name, n.Uncompared)+", and is still to be compared")
+		out = append(out, degraded(absence(n.Name), "%s: %s, and is still to be compared", n.Name, topology.WhyOwed(n.Name, n.Uncompared)))
 	}
 	if !n.Reachable {
 		return out // the rest was not read
 	}
 	for _, f := range n.Findings {
-		switch {
+		switch cause := f.Code + "/" + n.Name; {
 		case f.Blocking:
-			out = append(out, fmt.Sprintf("%s: not ready (%s): %s", n.Name, f.Code, f.Detail))
+			out = append(out, degraded(cause, "%s: not ready (%s): %s", n.Name, f.Code, f.Detail).remedy(f.Remedy))
 		case f.Code == topology.FindingUnreceived:
-			out = append(out, fmt.Sprintf("%s (%s)", f.Detail, f.Code))
+			out = append(out, degraded(cause, "%s (%s)", f.Detail, f.Code).remedy(f.Remedy))
 		case degrades(f.Code):
-			out = append(out, fmt.Sprintf("%s: %s (%s)", n.Name, f.Detail, f.Code))
+			out = append(out, degraded(cause, "%s: %s (%s)", n.Name, f.Detail, f.Code).remedy(f.Remedy))
 		}
 	}
+	return append(out, subscriptionReasons(n)...)
+}
+
+func subscriptionReasons(n Node) (out []Reason) {
 	for _, sub := range n.Subscriptions {
-		switch {
+		switch link := sub.Provider + "/" + n.Name; {
 		case sub.Fenced:
-			out = append(out, fmt.Sprintf("%s: fenced off from %s", n.Name, sub.Provider))
+			out = append(out, degraded(absence(sub.Provider), "%s: fenced off from %s", n.Name, sub.Provider))
 		case sub.RelayedVia != "": // its link says so
 		case sub.TakenOver != "":
-			out = append(out, fmt.Sprintf("%s: the link from %s is being healed (%s)", n.Name, sub.Provider, sub.TakenOver))
+			out = append(out, degraded(sub.TakenOver+"/"+link, "%s: the link from %s is being healed (%s)", n.Name, sub.Provider, sub.TakenOver))
 		case !sub.Enabled && n.Joining && sub.Provider != "":
-			out = append(out, fmt.Sprintf("%s: does not read from %s until it is readmitted or rebuilt", n.Name, sub.Provider))
+			out = append(out, degraded(absence(n.Name), "%s: does not read from %s until it is readmitted or rebuilt", n.Name, sub.Provider))
 		case !sub.Enabled:
-			out = append(out, fmt.Sprintf("%s: subscription %s is disabled, and not by healer", n.Name, sub.Name))
+			out = append(out, degraded("disabled/"+link, "%s: subscription %s is disabled, and not by healer", n.Name, sub.Name).remedy("healer doctor has the statement that enables it"))
 		}
 	}
 	return out
@@ -206,8 +216,7 @@ func degrades(code string) bool {
 
 // conditionReasons are the conditions that the detector found, without those that are
 // reported already: that the agent is gone, and the reason of the node's life.
-func conditionReasons(n Node) []string {
-	var out []string
+func conditionReasons(n Node) (out []Reason) {
 	for _, c := range n.Conditions {
 		flaps := c.Code == "flapping"
 		if c.Code == "agent_gone" || c.Severity == events.Info || (n.Life != LifeUp && !flaps) {
@@ -216,22 +225,22 @@ func conditionReasons(n Node) []string {
 		if flaps && n.Life == LifeUp && (n.Flapping == nil || !n.Flapping.Held) {
 			continue // it was taken back: its earlier failures do not matter any more
 		}
-		out = append(out, fmt.Sprintf("%s: %s (%s)", n.Name, c.Text, c.Code))
+		out = append(out, degraded(c.Code+"/"+n.Name, "%s: %s (%s)", n.Name, c.Text, c.Code))
 	}
 	return out
 }
 
 // assessControl: a node under maintenance is not healed, and without a quorum a lost node takes commits along.
-func assessControl(s Status) (critical, degraded []string) {
+func assessControl(s Status) (out []Reason) {
 	for _, e := range s.Control {
 		switch e.Kind {
 		case control.Maintenance:
-			degraded = append(degraded, fmt.Sprintf("%s: under maintenance until %s%s", e.Subject, e.Until.UTC().Format(time.RFC3339), saidBy(e)))
+			out = append(out, degraded("maintenance/"+e.Subject, "%s: under maintenance until %s%s", e.Subject, e.Until.UTC().Format(time.RFC3339), saidBy(e)))
 		case control.QuorumWaiver:
-			degraded = append(degraded, "the quorum is waived"+saidBy(e)+"; commits wait for no other node until: healer quorum require")
+			out = append(out, degraded("quorum_waived", "the quorum is waived%s; commits wait for no other node until: healer quorum require", saidBy(e)))
 		}
 	}
-	return nil, degraded
+	return out
 }
 
 func saidBy(e control.Entry) string {
@@ -246,51 +255,51 @@ func saidBy(e control.Entry) string {
 }
 
 // assessWitnesses: without them the next loss may find no majority.
-func assessWitnesses(s Status) (critical, degraded []string) {
+func assessWitnesses(s Status) (out []Reason) {
 	for _, w := range s.Witnesses {
 		if !w.AgentAlive {
-			degraded = append(degraded, w.Name+": the witness is not a live member")
+			out = append(out, degraded("agent/"+w.Name, "%s: the witness is not a live member", w.Name).remedy("start its agent"))
 		}
 	}
-	return nil, degraded
+	return out
 }
 
 // assessProgress: a node may always lag behind an origin that lives. If the origin has
 // failed, the lag is a gap.
-func assessProgress(s Status) (critical, degraded []string) {
+func assessProgress(s Status) (out []Reason) {
 	for _, p := range s.Progress {
 		i := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Name == p.Origin })
 		if p.Missing == 0 || i < 0 || s.Nodes[i].Life != LifeFailed {
 			continue
 		}
-		degraded = append(degraded, fmt.Sprintf("%s: lacks %s of %s", p.Node, topology.SizeText(p.Missing), p.Origin))
+		out = append(out, degraded(absence(p.Origin), "%s: lacks %s of %s", p.Node, topology.SizeText(p.Missing), p.Origin))
 	}
-	return nil, degraded
+	return out
 }
 
-func assessSlots(s Status) (critical, degraded []string) {
+func assessSlots(s Status) (out []Reason) {
 	for _, sl := range s.Slots {
 		switch {
 		case sl.Kind == topology.SlotHistory && !sl.AtRisk: // no recovery needs it, and its agent replaces a lost one
 		case sl.WALStatus == "lost" && sl.Kind == topology.SlotMesh:
-			critical = append(critical, fmt.Sprintf("%[1]s: slot %[2]s has lost its WAL: %[3]s gets nothing more of %[1]s until it has a new one: healer link heal --dry-run", sl.Node, sl.Name, sl.For))
+			out = append(out, critical("slot_lost/"+sl.For, "%[1]s: slot %[2]s has lost its WAL: %[3]s gets nothing more of %[1]s until it has a new one: healer link heal --dry-run", sl.Node, sl.Name, sl.For))
 		case sl.WALStatus == "lost":
-			critical = append(critical, fmt.Sprintf("%s: slot %s has lost its WAL: %s cannot be healed from here", sl.Node, sl.Name, sl.For))
+			out = append(out, critical("slot_lost/"+sl.For, "%s: slot %s has lost its WAL: %s cannot be healed from here", sl.Node, sl.Name, sl.For).remedy("healer doctor"))
 		case sl.WALStatus == "unreserved":
-			critical = append(critical, fmt.Sprintf("%s: slot %s is about to lose its WAL", sl.Node, sl.Name))
+			out = append(out, critical("slot_full/"+sl.For, "%s: slot %s is about to lose its WAL", sl.Node, sl.Name).remedy("raise max_slot_wal_keep_size there"))
 		case sl.AtRisk:
-			degraded = append(degraded, fmt.Sprintf("%s: slot %s holds back %s of WAL", sl.Node, sl.Name, topology.SizeText(sl.RetainedBytes)))
+			out = append(out, degraded("slot_full/"+sl.For, "%s: slot %s holds back %s of WAL", sl.Node, sl.Name, topology.SizeText(sl.RetainedBytes)).remedy("see that the disk has room, and why "+cmp.Or(sl.For, "the slot")+" is behind"))
 		}
 	}
-	return critical, degraded
+	return out
 }
 
 // assessRecoverySlots: until each node has a recovery slot for each other, a loss may leave a
 // gap that cannot be filled. Slots are made when agents start, which takes some seconds. Two
 // nodes need none, and a problem that prevents a slot is reported separately.
-func assessRecoverySlots(s Status) (critical, degraded []string) {
+func assessRecoverySlots(s Status) (out []Reason) {
 	if len(s.Nodes) < 3 || s.Mode == modeObserve {
-		return nil, nil
+		return nil
 	}
 	for _, n := range s.Nodes {
 		if !canHaveSlots(n) || !n.AgentAlive {
@@ -303,11 +312,11 @@ func assessRecoverySlots(s Status) (critical, degraded []string) {
 			}
 		}
 		if len(without) > 0 {
-			degraded = append(degraded, fmt.Sprintf("%s: has no recovery slot for %s yet: if a node is lost now, a gap there may not be filled from here",
-				n.Name, strings.Join(without, ", ")))
+			out = append(out, degraded("no_recovery_slot/"+n.Name, "%s: has no recovery slot for %s yet: if a node is lost now, a gap there may not be filled from here",
+				n.Name, strings.Join(without, ", ")).remedy("if it lasts: healer doctor"))
 		}
 	}
-	return nil, degraded
+	return out
 }
 
 // modeObserve is the mode in which Healer makes nothing on any server.
@@ -325,16 +334,16 @@ func (s Status) hasRecoverySlot(node, peer string) bool {
 }
 
 // assessNATS: healing goes on without it; notifications are late.
-func assessNATS(s Status) (critical, degraded []string) {
+func assessNATS(s Status) (out []Reason) {
 	switch {
 	case !s.NATS.Connected:
 		why := "NATS is not connected"
 		if s.NATS.Problem != "" {
 			why = s.NATS.Problem
 		}
-		degraded = append(degraded, "events: "+why)
+		out = append(out, degraded("events", "events: %s", why))
 	case !s.NATS.StreamReady:
-		degraded = append(degraded, "events: the stream has no leader")
+		out = append(out, degraded("events", "events: the stream has no leader"))
 	}
-	return nil, degraded
+	return out
 }

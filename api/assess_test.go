@@ -76,6 +76,11 @@ func TestAssess(t *testing.T) {
 			api.Healthy,
 			[]string{},
 		},
+		"a comparison that is behind": {
+			func(s *api.Status) { s.Verification = &api.Verification{Node: "n1", Until: s.At, Behind: "a limit"} },
+			api.Degraded,
+			[]string{"the comparison of what n1 writes is over a minute behind: a limit"},
+		},
 		"a comparison that cannot advance": {
 			func(s *api.Status) {
 				s.At = time.Unix(130, 0)
@@ -155,8 +160,9 @@ func TestAssess(t *testing.T) {
 				s.Nodes[1].AgentAlive, s.Nodes[2].AgentAlive = false, false
 				s.Gossip.Missing = []api.MissingAgent{{Name: "n2", Addr: "db2:7941", Problem: "connection refused"}, {Name: "n3", Addr: "db3:7941"}}
 			},
-			api.Degraded,
+			api.Critical,
 			[]string{
+				"there is no majority (no_majority): the agents of n2, n3 are down or out of reach, which leaves 1 of 3 members; start them",
 				"n2: its agent is not a live member", "n3: its agent is not a live member",
 				"n1: its agent has no contact with any other, although the servers of n2 and n3 answer: no loss can be detected. Start the agents, and let TCP and UDP through " +
 					"(n2 at db2:7941: connection refused; n3 at db3:7941: it answers, but does not get this one's gossip)",
@@ -307,7 +313,7 @@ func TestAssessDetection(t *testing.T) {
 				{Code: "partitioned", Severity: events.Warning, Text: "some do not reach it"}, {Code: "maintenance", Severity: events.Info},
 			}},
 		},
-		Witnesses: []api.Witness{{Name: "w1"}, {Name: "w2", AgentAlive: true}},
+		Witnesses: []api.Witness{{Name: "w1"}, {Name: "w2", AgentAlive: true}, {Name: "w3", AgentAlive: true}},
 	}
 	state, reasons := api.Assess(s)
 	want := []string{

@@ -58,19 +58,19 @@ type SecondAgent struct {
 	Seen  time.Time `json:"seen"`
 }
 
-func assessGossip(s Status) (critical, degraded []string) {
+func assessGossip(s Status) (out []Reason) {
 	if p := s.Gossip.KeyProblem; p != "" {
-		degraded = append(degraded, "gossip: the keys in use are not those of the file: "+p)
+		out = append(out, degraded("gossip_keys/"+s.Agent, "gossip: the keys in use are not those of the file: %s", p))
 	}
 	if second := s.Gossip.SecondAgent; second != nil {
-		degraded = append(degraded, fmt.Sprintf("%s: a second agent of this name runs at %s and is refused: stop it", s.Agent, second.Addr))
+		out = append(out, degraded("second_agent/"+s.Agent, "%s: a second agent of this name runs at %s and is refused: stop it", s.Agent, second.Addr))
 	}
 	if why := s.alone(); why != "" {
-		degraded = append(degraded, why)
+		out = append(out, degraded("alone/"+s.Agent, "%s", why))
 	} else if r, differs := s.otherKey(); differs && len(s.Gossip.Missing) > 0 {
-		degraded = append(degraded, fmt.Sprintf("gossip arrives from %s, but is not encrypted with the same key: %s", r.From, gossipkey.Remedy))
+		out = append(out, degraded("other_key", "gossip arrives from %s, but is not encrypted with the same key: %s", r.From, gossipkey.Remedy))
 	}
-	return nil, degraded
+	return out
 }
 
 // alone returns a reason when the agent hears no other although their servers answer, else

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -10,7 +9,7 @@ import (
 )
 
 // assessHarm: only an operator can mend such a finding. One that several nodes have is a single reason.
-func assessHarm(s Status) (critical, degraded []string) {
+func assessHarm(s Status) (out []Reason) {
 	var found []topology.Finding
 	nodes := map[topology.Finding][]string{}
 	for _, n := range s.Nodes {
@@ -24,7 +23,7 @@ func assessHarm(s Status) (critical, degraded []string) {
 		}
 	}
 	for _, f := range found {
-		critical = append(critical, fmt.Sprintf("%s: %s (%s)", strings.Join(nodes[f], ", "), f.Detail, f.Code))
+		out = append(out, critical(f.Code+"/"+nodes[f][0], "%s: %s (%s)", strings.Join(nodes[f], ", "), f.Detail, f.Code).remedy(f.Remedy))
 	}
-	return critical, nil
+	return out
 }

@@ -26,6 +26,18 @@ type Told struct {
 	// Since is when the incident began, At when the message was sent.
 	Since time.Time `json:"since,omitzero"`
 	At    time.Time `json:"at"`
+	// Alerts are the open parts of the incident, oldest first.
+	Alerts []Alert `json:"alerts,omitempty"`
+}
+
+// Alert is the causes that one message has told for the first time. It is open until they are all over.
+type Alert struct {
+	// Name tells it from the others at the service. It is empty for the one that began the incident.
+	Name  string    `json:"name,omitempty"`
+	State State     `json:"state"`
+	Since time.Time `json:"since"`
+	// Causes are opaque.
+	Causes []string `json:"causes,omitempty"`
 }
 
 func collectHooks(s Status, set func(string, float64, ...string)) {

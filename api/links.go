@@ -1,7 +1,6 @@
 package api
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -12,24 +11,27 @@ import (
 const relayBehind = 2 * time.Minute
 
 // assessLinks: behind a link that has stopped the nodes drift apart. One that lags still works.
-func assessLinks(s Status) (critical, degraded []string) {
+func assessLinks(s Status) (out []Reason) {
 	for _, f := range s.Links.Stopped() {
-		critical = append(critical, f.Subscriber+": "+f.Problem())
+		out = append(out, critical(causeOf(f), "%s: %s", f.Subscriber, f.Problem()).remedy(f.Cause.Remedy))
 	}
 	for _, f := range s.Links {
 		if f.State != topology.FlowRelayed {
 			continue
 		}
-		why := fmt.Sprintf("%s: %s (%s)", f.Subscriber, f.Cause.Detail, f.Cause.Kind)
+		r := degraded(causeOf(f), "%s: %s (%s)", f.Subscriber, f.Cause.Detail, f.Cause.Kind).remedy(f.Cause.Remedy)
 		if slices.ContainsFunc(s.Progress, func(p Progress) bool {
 			return p.Origin == f.Provider && p.Node == f.Subscriber && p.Missing > 0 && p.Lag != nil && time.Duration(*p.Lag) > relayBehind
 		}) {
-			critical = append(critical, why+", but has been waiting for minutes: see the log of the agent of "+f.Via)
-		} else {
-			degraded = append(degraded, why)
+			r.State, r.Text = Critical, r.Text+", but has been waiting for minutes: see the log of the agent of "+f.Via
 		}
+		out = append(out, r)
 	}
-	return critical, degraded
+	return out
+}
+
+func causeOf(f topology.Flow) string {
+	return string(f.Cause.Kind) + "/" + f.Provider + "/" + f.Subscriber
 }
 
 func collectLinks(s Status, set func(string, float64, ...string)) {

@@ -138,16 +138,12 @@ func sendsElsewhere(state string) bool {
 const vacantLong = 5 * time.Second
 
 // assessPrimary: where clients follow the role, they cannot write without it.
-func assessPrimary(s Status) (critical, degraded []string) {
+func assessPrimary(s Status) []Reason {
 	p := s.Primary
 	if p == nil || p.Vacant == 0 {
-		return nil, nil
+		return nil
 	}
-	why := []string{fmt.Sprintf("there is no primary (no_primary): %s; %s", p.Why, p.Remedy)}
-	if time.Duration(p.Vacant) < vacantLong {
-		return nil, why
-	}
-	return why, nil
+	return []Reason{degraded("no_primary", "there is no primary (no_primary): %s; %s", p.Why, p.Remedy).criticalIf(time.Duration(p.Vacant) >= vacantLong)}
 }
 
 // parseBytes reads a size with PostgreSQL's units, as Patroni does.

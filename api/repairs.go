@@ -44,9 +44,9 @@ func FetchRepairs(ctx context.Context, client *http.Client, addr, id string) (Re
 }
 
 // assessRepairs: a held repair waits for an operator.
-func assessRepairs(s Status) (critical, degraded []string) {
+func assessRepairs(s Status) (out []Reason) {
 	for _, h := range s.HeldRepairs {
-		critical = append(critical, "repair_held: "+h.Why+": "+h.Remedy)
+		out = append(out, critical("repair_held/"+h.ID, "repair_held: %s: %s", h.Why, h.Remedy))
 	}
-	return critical, nil
+	return out
 }

@@ -62,6 +62,8 @@ type Status struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
 	// AgentFindings are what only this agent knows, such as a disk that it cannot write, or that its server refuses writes.
 	AgentFindings []topology.Finding `json:"agent_findings,omitempty"`
+	// WALUnlimited is why the agent cannot see the disk of its server's WAL, if nothing else limits what that keeps for a lost node.
+	WALUnlimited string `json:"wal_unlimited,omitempty"`
 	// Advice is why plans are shown and not run although Mode is auto; empty when
 	// they are run.
 	Advice string `json:"advice,omitempty"`
@@ -355,6 +357,8 @@ type Verification struct {
 	Whole time.Time `json:"whole,omitzero"`
 	// Obstacle is why nothing is compared now; empty when nothing is in the way.
 	Obstacle string `json:"obstacle,omitempty"`
+	// Behind is why the comparison is over a minute behind; empty when it keeps up.
+	Behind string `json:"behind,omitempty"`
 	// Failing is why a whole table could not be compared at the last two attempts.
 	Failing string `json:"failing,omitempty"`
 	// Pending is how many rows wait to be compared, Compared how many were since the agent's start.

@@ -25,11 +25,11 @@ func (o overTLS) RoundTrip(r *http.Request) (*http.Response, error) {
 	return o.next.RoundTrip(r)
 }
 
-func assessCertificates(s Status) (critical, degraded []string) {
+func assessCertificates(s Status) (out []Reason) {
 	for _, c := range s.Certificates {
 		if c.Problem != "" {
-			degraded = append(degraded, c.Door+": the certificate in use is not that of the files: "+c.Problem)
+			out = append(out, degraded("certificate/"+s.Agent, "%s: the certificate in use is not that of the files: %s", c.Door, c.Problem))
 		}
 	}
-	return nil, degraded
+	return out
 }

@@ -290,7 +290,7 @@ type Verification struct {
 	Repair VerificationRepair
 	// Interval is the pause between two comparisons; default 10s.
 	Interval time.Duration
-	// MaxRowsPerSecond limits how many rows each agent compares; default 2000.
+	// MaxRowsPerSecond limits how many rows each agent compares; 0, the default, sets no limit.
 	MaxRowsPerSecond int
 	// Every is how often each table is compared whole; 0, the default, never.
 	Every time.Duration
@@ -324,6 +324,9 @@ type Recovery struct {
 	DDL DDL
 	// Readmit says who takes back a promoted standby or a restored server; default manual.
 	Readmit Readmit
+	// Rebuild says who fills a member whose database is empty; default manual. Agents wait for RebuildAfter first; default 30s.
+	Rebuild      Readmit
+	RebuildAfter time.Duration
 	// DrainTimeout bounds the wait for an apply worker to finish what it has
 	// received before its subscription is disabled; default 10s.
 	DrainTimeout time.Duration
@@ -353,12 +356,12 @@ type Slots struct {
 	// at risk, in bytes; default 1GiB.
 	WarnBytes int64
 	// MaxBytes is the WAL that one slot may hold back for a node that stays
-	// lost; then the slot is dropped. 0, the default, is without limit.
+	// lost; then the slot is dropped. With 0, the default, only the profile sets a limit.
 	MaxBytes int64
 	// ReleaseAfter is how long the node must have been lost; default 1h.
 	ReleaseAfter time.Duration
 	// ReleaseMeshSlots lets slots be dropped that are not Healer's own: those
-	// that fed the lost node, which then needs a rebuild. Default false.
+	// that fed the lost node, which then has to be readmitted. Default false.
 	ReleaseMeshSlots bool
 }
 
@@ -402,12 +405,14 @@ func Defaults() Config {
 				Interval:      200 * time.Millisecond,
 			},
 		},
-		Verification: Verification{Mode: VerifyOff, Repair: ReportRows, Interval: 10 * time.Second, MaxRowsPerSecond: 2000},
+		Verification: Verification{Mode: VerifyOff, Repair: ReportRows, Interval: 10 * time.Second},
 		Recovery: Recovery{
 			Conflicts:        LastUpdateWins,
 			Fallback:         RefuseGap,
 			DDL:              StopAtDDL,
 			Readmit:          ReadmitByHand,
+			Rebuild:          ReadmitByHand,
+			RebuildAfter:     30 * time.Second,
 			DrainTimeout:     10 * time.Second,
 			StepTimeout:      2 * time.Minute,
 			SubscribeTimeout: 2 * time.Hour,

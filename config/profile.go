@@ -20,8 +20,14 @@ func (r *reader) useProfile(c *Config) {
 	orDefault(r, "links.heal", &c.Links.Heal, HealLinks)
 	orDefault(r, "schema.heal", &c.Schema.Heal, HealSchema)
 	orDefault(r, "recovery.readmit", &c.Recovery.Readmit, ReadmitByAgents)
+	orDefault(r, "recovery.rebuild", &c.Recovery.Rebuild, ReadmitByAgents)
+	orDefault(r, "slots.release_after", &c.Slots.ReleaseAfter, 0) // a disk does not wait
+	orDefault(r, "slots.release_mesh_slots", &c.Slots.ReleaseMeshSlots, true)
 	orDefault(r, "keeper.interval", &c.Keeper.Interval, time.Second) // which pays for a part of the comparison
 }
+
+// WatchesDisk reports whether the room on a server's disk limits the WAL that it keeps for a lost node.
+func (c *Config) WatchesDisk() bool { return c.Profile == HandsOff && c.Slots.MaxBytes == 0 }
 
 func orDefault[T any](r *reader, key string, dst *T, v T) {
 	if !r.sets[key] {

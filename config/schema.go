@@ -178,6 +178,8 @@ func recovery(c *Recovery) func(value) {
 			{name: "fallback", read: oneOf(&c.Fallback, choice{word: string(RefuseGap)}, choice{word: string(CarryRows)})},
 			{name: "ddl", read: oneOf(&c.DDL, choice{word: string(StopAtDDL)}, choice{word: string(ApplyDDL)})},
 			{name: "readmit", read: oneOf(&c.Readmit, choice{word: string(ReadmitByHand)}, choice{word: string(ReadmitByAgents)})},
+			{name: "rebuild", read: oneOf(&c.Rebuild, choice{word: string(ReadmitByHand)}, choice{word: string(ReadmitByAgents)})},
+			{name: "rebuild_after", read: duration(&c.RebuildAfter, 0, 365*24*time.Hour)},
 			{name: "drain_timeout", read: duration(&c.DrainTimeout, 100*time.Millisecond, time.Hour)},
 			{name: "step_timeout", read: duration(&c.StepTimeout, time.Second, 24*time.Hour)},
 			{name: "subscribe_timeout", read: duration(&c.SubscribeTimeout, time.Second, 30*24*time.Hour)},

@@ -501,6 +501,30 @@ components:
       - by
       - control
       type: object
+    Alert:
+      description: Alert is the causes that one message has told for the first time. It is open until they are all over.
+      properties:
+        causes:
+          description: "`causes` are opaque."
+          items:
+            type: string
+          type: array
+        name:
+          description: "`name` tells it from the others at the service. It is empty for the one that began the incident."
+          type: string
+        since:
+          format: date-time
+          type: string
+        state:
+          enum:
+          - healthy
+          - degraded
+          - critical
+          - unknown
+      required:
+      - state
+      - since
+      type: object
     Cause:
       description: Cause is what has stopped a link.
       properties:
@@ -1918,6 +1942,9 @@ components:
         version:
           description: "`version` is the agent's build version."
           type: string
+        wal_unlimited:
+          description: "`wal_unlimited` is why the agent cannot see the disk of its server's WAL, if nothing else limits what that keeps for a lost node."
+          type: string
         witnesses:
           description: "`witnesses` are the members without a server, sorted by name."
           items:
@@ -2062,6 +2089,11 @@ components:
     Told:
       description: Told is what a service knows of the cluster.
       properties:
+        alerts:
+          description: "`alerts` are the open parts of the incident, oldest first."
+          items:
+            $ref: "#/components/schemas/Alert"
+          type: array
         at:
           format: date-time
           type: string
@@ -2083,6 +2115,9 @@ components:
     Verification:
       description: Verification is the continuous comparison of rows.
       properties:
+        behind:
+          description: "`behind` is why the comparison is over a minute behind; empty when it keeps up."
+          type: string
         compared:
           type: integer
         conflicts:

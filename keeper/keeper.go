@@ -20,6 +20,7 @@ type Keeper struct {
 	store    Store
 	interval time.Duration
 	limits   Limits
+	needed   func(slot string, to topology.LSN) topology.LSN
 	onEvent  func(Event)
 	log      *slog.Logger
 	loops    []*slotLoop
@@ -38,6 +39,8 @@ type Keeper struct {
 	flushed topology.LSN
 	slots   []topology.Slot
 	problem string
+	// spans are noted by the trailLoop.
+	spans spans
 	// quiet is how many samples in a row have found nothing new in the log.
 	quiet int
 	// shared is when slots last became failover slots.
@@ -61,7 +64,7 @@ func New(o Options) (*Keeper, error) {
 		return nil, errors.New("keeper: " + o.Node + " is not a peer of itself")
 	}
 	k := &Keeper{
-		node: o.Node, store: o.Store, onEvent: o.OnEvent, log: o.Log, woken: make(chan struct{}),
+		node: o.Node, store: o.Store, needed: o.Needed, onEvent: o.OnEvent, log: o.Log, woken: make(chan struct{}),
 		interval: orDefault(o.Interval, 200*time.Millisecond), limits: o.Limits.withDefaults(),
 	}
 	if k.log == nil {
@@ -233,6 +236,23 @@ func (k *Keeper) logSnapshot(ctx context.Context, flushed topology.LSN) {
 		k.log.Warn("cannot log a standby snapshot: clones will read more WAL than they need", "node", k.node, "error", err)
 	}
 	k.snapshotFailed = err != nil
+}
+
+// longTransactions are those that slots cross in one move.
+func (k *Keeper) longTransactions() []span {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.spans.current(time.Now())
+}
+
+// noteSpans takes a reading of the node.
+func (k *Keeper) noteSpans(ctx context.Context, t topology.Trail) {
+	k.mu.Lock()
+	ended := k.spans.note(t, time.Now())
+	k.mu.Unlock()
+	if ended {
+		_ = bounded(ctx, k.limits.Read, "log a snapshot", k.store.StandbySnapshot) // without it the transaction is read once more
+	}
 }
 
 // decide runs Decide on the history as it is now.

@@ -25,6 +25,8 @@ type slotLoop struct {
 	// moved is when the last move began.
 	at             topology.LSN
 	checked, moved time.Time
+	// waits is set if it stays there although the peer would let it move.
+	waits bool
 }
 
 // recheckEvery is how often a slot is checked that need not be moved. The samples show sooner
@@ -33,7 +35,8 @@ const recheckEvery = time.Minute
 
 // skip reports whether a tick has nothing to do. That saves most queries of an idle mesh.
 func (l *slotLoop) skip() bool {
-	return l.at != 0 && l.recent(l.at) && !l.k.missing(l.peer) && time.Since(l.checked) < recheckEvery
+	since := time.Since(l.checked)
+	return l.at != 0 && !l.k.missing(l.peer) && (l.recent(l.at) && since < recheckEvery || l.waits && since < spanLook)
 }
 
 // recent reports whether a slot at that position need not be moved yet.
@@ -49,7 +52,7 @@ func (l *slotLoop) tick(ctx context.Context) error {
 	if l.skip() {
 		return nil
 	}
-	l.at, l.checked = 0, time.Now()
+	l.at, l.waits, l.checked = 0, false, time.Now()
 	view, slots, err := l.read(ctx)
 	if ctx.Err() != nil {
 		return nil //nolint:nilerr // the keeper stops, which may be why it failed
@@ -62,6 +65,8 @@ func (l *slotLoop) tick(ctx context.Context) error {
 	action := l.k.decide(view, slots)
 	if kept, ok := find(slots, topology.SlotRecovery, l.peer); ok && action.Kind != Promote && l.recent(kept.Confirmed) {
 		l.at, action.Kind = kept.Confirmed, Hold
+	} else if action.Kind == Advance {
+		action = l.shorten(action, kept)
 	}
 	l.report(l.statusOf(action, slots))
 	l.watchRisk(slots)
@@ -74,6 +79,17 @@ func (l *slotLoop) tick(ctx context.Context) error {
 	}
 	l.logChange(err)
 	return err
+}
+
+// shorten ends a move where the slot is still needed, and not within a long transaction.
+func (l *slotLoop) shorten(a Action, kept topology.Slot) Action {
+	if l.k.needed != nil {
+		a.To = l.k.needed(a.Slot, a.To)
+	}
+	if a.To = nextStop(l.k.longTransactions(), kept.Confirmed, a.To); a.To <= kept.Confirmed {
+		a.Kind, l.at, l.waits, l.moved = Hold, kept.Confirmed, true, time.Now()
+	}
+	return a
 }
 
 // read returns an error only when the own node cannot be read. If the peer cannot,

@@ -114,6 +114,8 @@ type Options struct {
 	// Trail keeps the history slot, Window behind the present; with nil that slot is left alone.
 	Trail  TrailStore
 	Window Window
+	// Needed, if set, returns how far a recovery slot may go towards a position: somebody else may still read through it.
+	Needed func(slot string, to topology.LSN) topology.LSN
 	// Interval is the pause between two ticks; default 200 ms. It is longer while the node
 	// writes nothing.
 	Interval time.Duration

@@ -55,7 +55,7 @@ func (l *trailLoop) tick(ctx context.Context) error {
 // minute.
 func (l *trailLoop) due() bool {
 	l.k.mu.Lock()
-	flushed, slots, unsampled := l.k.flushed, l.k.slots, l.k.problem != ""
+	flushed, slots, unsampled, long := l.k.flushed, l.k.slots, l.k.problem != "", l.k.spans.unfinished()
 	l.k.mu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,7 +65,7 @@ func (l *trailLoop) due() bool {
 		return since >= l.k.limits.Backoff
 	}
 	same := slices.EqualFunc(slots, l.last.Slots, func(a, b topology.Slot) bool { return a.Name == b.Name && a.WALStatus == b.WALStatus })
-	if !same || since >= recheckEvery {
+	if !same || since >= recheckEvery || long && since >= spanLook {
 		return true
 	}
 	slot, kept := find(l.last.Readable, topology.SlotHistory, "")
@@ -82,7 +82,8 @@ func (l *trailLoop) check(ctx context.Context) error {
 	t, err := within(ctx, l.k.limits.Read, l.store.Trail)
 	if err == nil {
 		l.past.note(l.window, t, l.troubled || l.store.Troubled())
-		l.last, l.troubled = t, false
+		l.k.noteSpans(ctx, t)
+		l.last, l.troubled, l.past.spans = t, false, l.k.longTransactions()
 		if a := l.window.decide(&l.past, t, l.unwanted(ctx, t)); a == (trailAction{mark: t.Marked}) && len(t.Unshared) == 0 {
 			l.checked = time.Now()
 		} else {
@@ -130,7 +131,11 @@ func (l *trailLoop) act(ctx context.Context, a trailAction, t topology.Trail) er
 		return nil
 	}
 	// A move takes restart_lsn only to about where the slot was before, so it is the second that frees the WAL.
-	for _, to := range []topology.LSN{a.to - 1, a.to} {
+	stops := []topology.LSN{a.to - 1, a.to}
+	if first := nextStop(l.past.spans, slot.Confirmed, a.to-1); first > slot.Confirmed && first < a.to-1 {
+		stops = slices.Insert(stops, 0, first)
+	}
+	for _, to := range stops {
 		if err := l.k.store.Advance(ctx, slot.Name, to); err != nil {
 			return fmt.Errorf("move the slot: %w", err)
 		}

@@ -57,6 +57,7 @@ type past struct {
 	milestones []topology.Milestone
 	// exchanges are by peer.
 	exchanges map[string]exchange
+	spans     []span
 }
 
 // note adds a reading; troubled says whether a node was in trouble since the last one.
@@ -131,7 +132,15 @@ func (w Window) decide(p *past, t topology.Trail, unwanted topology.LSN) trailAc
 	case !usable:
 		return trailAction{drop: exists, mark: t.Now, create: true}
 	}
-	to := min(max(unwanted, w.excess(slot, t)), slot.Confirmed+strideBytes, t.Now.LSN)
+	excess := w.excess(slot, t)
+	to := min(max(unwanted, excess), slot.Confirmed+strideBytes, t.Now.LSN)
+	for _, s := range p.spans {
+		if s.holds(to) && s.to != 0 && excess > s.from {
+			to = s.to // nothing less keeps the limit
+		} else if s.holds(to) {
+			to = s.from
+		}
+	}
 	if t.Limit != 0 {
 		to = min(to, t.Limit)
 	}

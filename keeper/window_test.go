@@ -9,7 +9,6 @@ import (
 
 func TestWindow(t *testing.T) {
 	t.Parallel()
-	const mib = 1 << 20
 	stone := func(at topology.LSN, minute int64) topology.Milestone {
 		return topology.Milestone{LSN: at * mib, At: time.Unix(60*minute, 0)}
 	}

@@ -49,11 +49,18 @@ func (w World) delays(acts bool) (out []Backlog) {
 		from, _ := w.Observation.Node(link.Provider)
 		slot, kept := from.Slot(topology.SlotMesh, link.Subscriber, "")
 		if w.Orders.Policy.Mode == ModeAuto && kept && slot.WALStatus != "lost" && w.exchanges(link) && w.marksBacklogs(from, acts) &&
-			!slices.ContainsFunc(from.OwedTo(link.Subscriber), isBacklog) {
+			!slices.ContainsFunc(from.OwedTo(link.Subscriber), isBacklog) && !w.onlyBusy(link) {
 			out = append(out, Backlog{Node: link.Subscriber, On: link.Provider, From: slot.Confirmed, Delayed: true})
 		}
 	}
 	return out
+}
+
+// onlyBusy reports whether a link that is behind is at work on the changes of a single writer, as in a batch job. Behind one that
+// has stopped, writes may wait that nobody sees.
+func (w World) onlyBusy(link Direction) bool {
+	flow, judged := w.Flows.Of(link.Provider, link.Subscriber)
+	return judged && !flow.State.Stopped() && slices.Contains(w.InOrder, link)
 }
 
 // exchanges reports whether both ends of a link take part in the mesh. Other links are the business of a plan.

@@ -26,6 +26,12 @@ func twoLive() planner.World {
 
 func behind(w *planner.World) { w.Behind = []planner.Direction{{Provider: "n1", Subscriber: "n2"}} }
 
+func oneWriter(state topology.FlowState) func(*planner.World) {
+	return func(w *planner.World) {
+		w.InOrder, w.Flows = w.Behind, topology.Flows{{Provider: "n1", Subscriber: "n2", State: state}}
+	}
+}
+
 func markedFrom(position string) func(*planner.World) {
 	return func(w *planner.World) {
 		w.Observation.Nodes[0].Owed = []topology.Owed{{Node: "n2", Origin: "n2", Rows: topology.DelayedRows + position}}
@@ -42,6 +48,9 @@ func TestBacklogOfALink(t *testing.T) {
 	}{
 		"all flows":             {},
 		"behind":                {changes: []change{behind}, marked: true},
+		"one writer":            {changes: []change{behind, oneWriter(topology.FlowLagging)}},
+		"one writer, stalled":   {changes: []change{behind, oneWriter(topology.FlowStalled)}, marked: true},
+		"one writer, disabled":  {changes: []change{behind, func(w *planner.World) { w.InOrder = w.Behind }}, marked: true},
 		"behind in a pause":     {changes: []change{behind, func(w *planner.World) { w.Orders.Paused = []string{""} }}, marked: true},
 		"behind in advise":      {changes: []change{behind, func(w *planner.World) { w.Orders.Policy.Mode = planner.ModeAdvise }}},
 		"another agent's":       {changes: []change{behind, func(w *planner.World) { w.Self = "n2" }}},

@@ -8,8 +8,8 @@ import (
 
 // Chores are what an agent does without a plan, whether it is the one that acts or not.
 type Chores struct {
-	// GiveUp are slots of its own node to drop.
-	GiveUp []SlotRelease
+	// GiveUp are slots of its own node to drop, NearLimit those to warn of.
+	GiveUp, NearLimit []SlotRelease
 	// Resume are subscriptions of its own node to enable.
 	Resume []Resumption
 	// Crashes are to be remembered as dealt with.
@@ -26,7 +26,7 @@ type Chores struct {
 
 func (w World) chores(acts bool) Chores {
 	return Chores{
-		GiveUp: w.toGiveUp(), Resume: w.toResume(), Crashes: w.crashes(acts), Checks: w.checks(), Proven: w.proven(),
+		GiveUp: w.toGiveUp(), NearLimit: w.nearLimit(), Resume: w.toResume(), Crashes: w.crashes(acts), Checks: w.checks(), Proven: w.proven(),
 		Backlogs: w.backlogs(acts), Upgraded: w.upgraded(),
 	}
 }

@@ -13,13 +13,17 @@ const (
 	// ReadTables: the replicated tables, and who has locked them. What cannot be decoded or applied
 	// is refused before anything is carried.
 	ReadTables Reading = "tables"
+	// ReadContents: whether the database of a returned node is empty. Needed before agents rebuild it.
+	ReadContents Reading = "contents"
 )
 
 // Seen is an observation with what was read in addition, because a plan needed it.
 type Seen struct {
 	topology.Observation
-	// Identity and Tables are true once that was read.
-	Identity, Tables bool
+	// Identity, Tables and Contents are true once that was read.
+	Identity, Tables, Contents bool
+	// Empty is set if the node's database is proved to have no data.
+	Empty bool
 	// Locked refuses a plan for which a table could not be read because another session has locked
 	// it.
 	Locked *Refusal

@@ -43,8 +43,8 @@ type Case struct {
 	Bar []string
 	// Run is set when the plan is to be run now.
 	Run bool
-	// Readmission is set if agents may take the refused node back by merging rows, Readmit when that plan is
-	// to be run now.
+	// Readmission is set if agents may take the refused node back by merging rows, or by filling an empty one.
+	// Readmit is set when that plan is to be run now.
 	Readmission *Readmission
 	Readmit     bool
 }
@@ -92,7 +92,7 @@ func (w World) inTurn() []Trigger {
 	return all
 }
 
-// decide decides about one trigger. An agent that does not act reads nothing for it.
+// decide decides about one trigger. An agent that does not act reads only whether a node is empty.
 func (w World) decide(t Trigger, acts bool) Case {
 	c := Case{Trigger: w.Notes.complete(t, w.HoldDown, w.Now)}
 	c.Trigger.Next = w.Next()
@@ -109,7 +109,12 @@ func (w World) decide(t Trigger, acts bool) Case {
 	if n, _ := w.Observation.Node(t.Node); w.needsMerge(t.Node) {
 		c.Refusal = cutOff(n, w.Observation)
 	}
-	c.Readmission = w.readmission(c.Trigger, c.Refusal)
+	if c.Read == "" {
+		c.Readmission, c.Read = w.refill(c.Trigger, c.Refusal)
+	}
+	if c.Readmission == nil && c.Read != ReadContents {
+		c.Readmission = w.readmission(c.Trigger, c.Refusal)
+	}
 	if c.Read != "" || !acts {
 		return c
 	}

@@ -11,22 +11,44 @@ import (
 
 // GuardLimits say when the slots that hold back WAL for a lost node are dropped.
 type GuardLimits struct {
-	// MaxBytes is the WAL that one slot may hold back for a lost node; 0 is
-	// without limit.
+	// MaxBytes is the WAL that one slot may hold back for a lost node; with 0
+	// only the Disk limits it.
 	MaxBytes int64
 	// After is how long the node must have been lost.
 	After time.Duration
 	// Mesh allows slots that are not Healer's own: those that the lost node's
 	// subscriptions read from.
 	Mesh bool
+	// Disk sets the limit where MaxBytes does not.
+	Disk Disk
+}
+
+// Disk is the file system with the WAL of the agent's own node; zero if it is not watched.
+type Disk struct {
+	// FreeBytes is what the server can still write there, MaxWALBytes its max_wal_size.
+	FreeBytes, MaxWALBytes int64
+}
+
+// leastLimit keeps a disk that is full for another reason from costing a node its slots for nothing.
+const leastLimit = 64 << 20
+
+// limit is the WAL that a slot may hold back; 0 is without limit. Of the room that the disk has for it, a fifth stays free.
+// WAL is only removed by the next checkpoint, and a busy server may write for two more, so three times max_wal_size stay free too,
+// unless that is more than half.
+func (l GuardLimits) limit(s topology.Slot) int64 {
+	if l.MaxBytes > 0 || l.Disk == (Disk{}) {
+		return l.MaxBytes
+	}
+	room := l.Disk.FreeBytes + s.RetainedBytes
+	return max(room-max(room/5, min(3*l.Disk.MaxWALBytes, room/2)), leastLimit)
 }
 
 // Absence describes the nodes that are lost.
 type Absence struct {
 	// For has how long each lost node has been lost without a break.
 	For map[string]time.Duration
-	// Majority is true while more than half of the configured nodes are alive
-	// and can be read: only then may a slot be dropped.
+	// Majority is true while more than half of the configured nodes and witnesses are
+	// alive and can be read: only then may a slot be dropped.
 	Majority bool
 }
 
@@ -43,21 +65,24 @@ type SlotRelease struct {
 // is not lost; none that is not Healer's own unless l.Mesh allows it. own reports
 // whether a name is one of Healer's.
 func SlotReleases(l GuardLimits, a Absence, slots []topology.Slot, own func(name string) bool) []SlotRelease {
-	if l.MaxBytes <= 0 || !a.Majority {
+	if !a.Majority {
 		return nil
 	}
 	var out []SlotRelease
 	for _, s := range slots {
 		lost, is := a.For[s.To]
-		if !is || s.Active || s.RetainedBytes < l.MaxBytes || lost < l.After {
+		if limit := l.limit(s); !is || s.Active || limit <= 0 || s.RetainedBytes < limit || lost < l.After {
 			continue
 		}
 		kept := s.Kind == topology.SlotRecovery || s.Kind == topology.SlotSeed
 		if !kept && (s.Kind != topology.SlotMesh || (!l.Mesh && !own(s.Name))) {
 			continue
 		}
-		out = append(out, SlotRelease{Slot: s, Why: fmt.Sprintf("it holds back %d MiB of WAL for %s, which has been lost for %s",
-			s.RetainedBytes>>20, s.To, lost.Round(time.Second))})
+		why := fmt.Sprintf("it holds back %d MiB of WAL for %s, which has been lost for %s", s.RetainedBytes>>20, s.To, lost.Round(time.Second))
+		if l.MaxBytes <= 0 {
+			why += fmt.Sprintf(", and the disk has %d MiB left", l.Disk.FreeBytes>>20)
+		}
+		out = append(out, SlotRelease{Slot: s, Why: why})
 	}
 	slices.SortFunc(out, func(a, b SlotRelease) int { return strings.Compare(a.Slot.Name, b.Slot.Name) })
 	return out
@@ -74,17 +99,35 @@ func (w World) toGiveUp() []SlotRelease {
 	})
 }
 
-// absence leaves out the nodes in maintenance: they are expected back.
-func (w World) absence() Absence {
-	out, alive := Absence{For: map[string]time.Duration{}}, 0
-	for _, n := range w.Observation.Nodes {
-		switch since, lost := w.Notes.LostSince[n.Name]; {
-		case lost && !slices.Contains(w.Orders.Policy.Maintenance, n.Name):
-			out.For[n.Name] = w.Now.Sub(since)
-		case !lost && n.Reachable:
-			alive++
+// nearLimit are the slots from which nodes that are away would read on, and that hold back half of what they may. It needs no
+// verdict: without a majority nothing is given up, and the warning is all there is.
+func (w World) nearLimit() (out []SlotRelease) {
+	own, _ := w.Observation.Node(w.Self)
+	for _, s := range own.Slots {
+		if limit := w.Guard.limit(s); s.Kind == topology.SlotMesh && !s.Active && !w.Alive(s.To) && limit > 0 && s.RetainedBytes >= limit/2 {
+			out = append(out, SlotRelease{Slot: s, Why: fmt.Sprintf("it holds back %d MiB of WAL for %s, and the limit is %d MiB", s.RetainedBytes>>20, s.To, limit>>20)})
 		}
 	}
-	out.Majority = 2*alive > len(w.Observation.Nodes)
+	return out
+}
+
+// absence counts a node that answers again as lost for as long as it is kept out. One in maintenance is expected back, so
+// only a disk that runs full takes its slots.
+func (w World) absence() Absence {
+	out, alive, pol := Absence{For: map[string]time.Duration{}}, 0, w.Orders.Policy
+	for _, n := range w.Observation.Nodes {
+		since, lost := w.Notes.LostSince[n.Name]
+		if !lost && n.Reachable {
+			alive++
+		}
+		switch {
+		case w.Guard.MaxBytes > 0 && slices.Contains(pol.Maintenance, n.Name):
+		case lost:
+			out.For[n.Name] = w.Now.Sub(since)
+		case w.State(n.Name) == StateReturning && w.Fenced(n.Name):
+			out.For[n.Name] = 0
+		}
+	}
+	out.Majority = 2*(alive+pol.WitnessesAlive) > len(w.Observation.Nodes)+pol.Witnesses
 	return out
 }

@@ -28,6 +28,8 @@ type Notes struct {
 	Attempts Attempts
 	// LostSince is when the passes first found each of Lost so.
 	LostSince map[string]time.Time
+	// Bare is since when each node has answered without having a subscription.
+	Bare map[string]time.Time
 	// Resumes are the attempts to enable subscriptions; see Resumption.
 	Resumes Attempts
 }
@@ -38,7 +40,7 @@ func (n Notes) after(w World) Notes {
 	out := Notes{
 		Silent: map[string]time.Time{}, States: map[string]State{}, Back: maps.Clone(n.Back),
 		Fenced: map[string]map[string]topology.Fence{}, Sighted: maps.Clone(n.Sighted), Lost: lost, Attempts: maps.Clone(n.Attempts),
-		LostSince: map[string]time.Time{}, Resumes: Attempts{},
+		LostSince: map[string]time.Time{}, Bare: map[string]time.Time{}, Resumes: Attempts{},
 	}
 	maps.Copy(out.Resumes, n.Resumes)
 	for _, node := range lost {
@@ -59,6 +61,9 @@ func (n Notes) after(w World) Notes {
 			if since, was := n.Silent[node.Name]; was {
 				out.Silent[node.Name] = since
 			}
+		}
+		if node.Reachable && len(node.Subscriptions) == 0 {
+			out.Bare[node.Name] = cmp.Or(n.Bare[node.Name], w.Now)
 		}
 		out.States[node.Name] = w.State(node.Name)
 		if n.States[node.Name] == StateReturning && out.States[node.Name] == StateUp {

@@ -1,6 +1,10 @@
 package planner
 
-import "healer/topology"
+import (
+	"time"
+
+	"healer/topology"
+)
 
 // Trigger is why a plan is made: a node was judged lost, or came back.
 type Trigger struct {
@@ -111,6 +115,9 @@ type Policy struct {
 	// Readmit allows a node that lacks transactions which others have of it to be taken back by making
 	// all rows equal; else that is left to an operator.
 	Readmit bool
+	// Rebuild lets agents fill a member whose database has been empty for RebuildAfter; else that is left to an operator.
+	Rebuild      bool
+	RebuildAfter time.Duration
 	// HealLinks lets agents heal stopped links; else that is left to an operator.
 	HealLinks bool
 	// Only limits a recovery to the part that an operator asked for; zero for all of it.

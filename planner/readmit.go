@@ -158,10 +158,10 @@ func (c Case) Shown() (Plan, *Refusal) {
 	switch {
 	case r == nil || r.Refusal == nil:
 		return c.Plan, c.Refusal
-	case slices.Contains([]Reason{ModeAdvises, WasCancelled, ChoiceNeeded}, r.Refusal.Reason):
+	case slices.Contains([]Reason{ModeAdvises, WasCancelled, ChoiceNeeded, FoundEmpty}, r.Refusal.Reason):
 		return r.Plan, r.Refusal
 	}
 	with := *c.Refusal
-	with.Why += fmt.Sprintf("; agents do not readmit it now (%s)", r.Refusal.Reason)
+	with.Why += fmt.Sprintf("; agents do not %s it now (%s)", r.Trigger.Kind, r.Refusal.Reason)
 	return c.Plan, &with
 }

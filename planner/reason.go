@@ -71,6 +71,7 @@ const (
 	NoSource     Reason = "no_source"
 	SlotUnknown  Reason = "slot_unknown"
 	ChoiceNeeded Reason = "choice_needed"
+	FoundEmpty   Reason = "found_empty"
 
 	// A link without a route or a slot.
 	NoRelay Reason = "no_relay"

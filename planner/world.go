@@ -45,6 +45,9 @@ type World struct {
 	Flows topology.Flows
 	// Behind are the links on which changes have waited for some seconds, for whatever reason.
 	Behind []Direction
+	// InOrder are those of them whose backlog need not be marked: nothing shows a second writer, without which no change can
+	// overtake another, and the continuous comparison repairs what it finds all the same.
+	InOrder []Direction
 	// Memory is what this agent remembers of each node from when it took part.
 	Memory map[string]topology.Memory
 	// Orders are what operators allow.

@@ -134,6 +134,11 @@ func (n NodeState) Slot(kind SlotKind, to, origin string) (Slot, bool) {
 	return n.Slots[i], true
 }
 
+// LacksSlot reports whether the node has no slot of that name, or one that has lost its WAL.
+func (n NodeState) LacksSlot(name string) bool {
+	return !slices.ContainsFunc(n.Slots, func(s Slot) bool { return s.Name == name && s.WALStatus != "lost" })
+}
+
 // ProvidersKnown reports whether it is known which node each subscription reads from.
 func (n NodeState) ProvidersKnown() bool {
 	return !slices.ContainsFunc(n.Subscriptions, func(s Subscription) bool { return s.Provider == "" })

@@ -28,6 +28,8 @@ type Trail struct {
 	Limit LSN
 	// Replayed is where the server ended its recovery, as at a promotion; 0 if it started without one.
 	Replayed LSN
+	// Oldest is the ID of the oldest open transaction that has written; 0 if there is none.
+	Oldest uint32
 }
 
 // Standbys is how far the physical standbys of a node are.

@@ -103,7 +103,7 @@ func (m *connections) strike(f Struck) {
 	switch f.Kind {
 	case ServerKill, PostmasterKill, ServerStop, ServerFreeze, RecoveryCrash, RestartStorm, ProcessKill, BackupRestore, Failover, DiskFull:
 		m.serverDown[f.Node] = true
-	case NodeKill:
+	case NodeKill, LongAbsence, NodeWipe:
 		m.serverDown[f.Node], m.agentDown[f.Node] = true, true
 	case AgentKill, AgentStop, AgentFreeze:
 		m.agentDown[f.Node] = true
@@ -176,7 +176,7 @@ func (f Fault) Strikes() []string {
 		return []string{"settings of " + f.Node}
 	case AgentKill, AgentStop, AgentFreeze, ClockStep:
 		return []string{agent}
-	case NodeKill:
+	case NodeKill, LongAbsence, NodeWipe:
 		return []string{server, agent}
 	case NATSLeaderLoss:
 		return []string{"agent of the leader"}

@@ -59,6 +59,8 @@ const (
 	Purge               Kind = "purge"
 	Switchover          Kind = "switchover"
 	HAProxyReload       Kind = "haproxy_reload"
+	LongAbsence         Kind = "long_absence"
+	NodeWipe            Kind = "node_wipe"
 	Command             Kind = "command"
 )
 
@@ -129,6 +131,8 @@ func Kinds() []Entry {
 		{Kind: Deploy, Text: "the application's next release is migrated on this node alone", Proof: "the transaction has committed", Needs: "`hands_off: true`", Takes: node, Requires: node, inject: deploy},
 		{Kind: Switchover, Text: "the node is told to hand the role of the primary to the peer; left out if it refuses for 3 seconds", Proof: "its agent names the new primary", Needs: needsPrimary, Takes: with("peer"), Requires: node, inject: switchover},
 		{Kind: HAProxyReload, Text: "HAProxy is reloaded, and its old worker keeps its sessions", Proof: "its master has started a new worker", Needs: needsPrimary, inject: haproxyReload},
+		{Kind: LongAbsence, Text: "the host is lost, and the others write WAL until they have given up its slots", Proof: "the slots are gone", Needs: needsPrimary, Takes: node, Requires: node, inject: longAbsence},
+		{Kind: NodeWipe, Text: "the host is lost with its disks, and comes back with an empty database and a new agent", Proof: "the data of both is replaced", Needs: needsPrimary, Takes: node, Requires: node, inject: nodeWipe},
 		{Kind: Command, Text: "a program of yours makes the fault, another ends it", Proof: "the program's exit code is 0", Staging: true, Takes: with("run", "undo", "lost"), Requires: []string{"run", "undo"}, inject: command},
 	}
 }

@@ -60,6 +60,9 @@ type Result struct {
 	// Load is the machine's load average of the minute in which the run ended; 0 if
 	// unknown.
 	Load float64 `json:"load,omitempty"`
+	// UsedBefore and UsedAfter are what the agents used at rest before and after a run that measures that.
+	UsedBefore []history.Usage `json:"used_before,omitempty"`
+	UsedAfter  []history.Usage `json:"used_after,omitempty"`
 	// Skipped are faults that were not made.
 	Skipped []string `json:"skipped,omitempty"`
 	// Trouble is why the run could not be judged, if so.

@@ -40,6 +40,10 @@ type Drawing struct {
 	Writers string
 	// Commit is as in Scenario; quorum adds plots of its own.
 	Commit string
+	// Absences draws, with Primary, hosts that stay away for long or come back empty.
+	Absences bool
+	// Lasting draws, with Primary, a run of that length with a fault Every so often.
+	Lasting, Every time.Duration
 }
 
 // Size draws only the number of nodes and the versions for a seed.

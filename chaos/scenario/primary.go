@@ -45,6 +45,9 @@ func (g *draw) follow(s *Scenario) {
 	if s.Commit == quorumCommit {
 		plots = append(quorumPlots(s), plots...)
 	}
+	if g.Absences || g.Lasting > 0 {
+		plots = g.unattended(s)
+	}
 	// In turn, so that twenty seeds have every plot with both values of writers; 28 with a quorum.
 	p := plots[s.Seed/4%uint64(len(plots))]
 	if p.make(g); len(g.events) == 0 { // this machine makes no partitions
@@ -177,7 +180,7 @@ func (s *Scenario) checkPrimary() (errs []error) {
 		errs = append(errs, fmt.Errorf("commit %q: use local or quorum, with primary: true", s.Commit))
 	}
 	for i, e := range s.Schedule {
-		if !s.Primary && (e.Kind == fault.Switchover || e.Kind == fault.HAProxyReload || e.placed()) {
+		if !s.Primary && (e.Kind == fault.Switchover || e.Kind == fault.HAProxyReload || e.absence() || e.placed()) {
 			errs = append(errs, fmt.Errorf("schedule[%d] %s: add primary: true", i, e.Fault))
 		}
 	}

@@ -51,6 +51,8 @@ type Scenario struct {
 	Commit string `yaml:"commit,omitempty"`
 	// DDLTriggers is their key ddl_triggers, with HandsOff or Primary.
 	DDLTriggers bool `yaml:"ddl_triggers,omitempty"`
+	// Measure has what the agents of a local cluster use read before and after the run.
+	Measure bool `yaml:"measure,omitempty"`
 	// Length is how long the clients write at least; a longer schedule extends it.
 	Length   time.Duration `yaml:"length,omitempty"`
 	Workload Workload      `yaml:"workload,omitempty"`

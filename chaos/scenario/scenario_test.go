@@ -50,6 +50,10 @@ func TestDraw(t *testing.T) {
 		d.Verify, d.Failovers, d.Stalls = seed%10 == 0, seed%10 == 1, seed%20 == 2
 		d.HandsOff, d.Deploys = seed%10 == 3, seed%20 == 3
 		d.Primary = seed%20 == 16 || seed%40 == 5
+		d.Absences, d.Lasting, d.Every = seed%80 == 5 || seed%80 == 16, 0, 3*time.Minute
+		if seed%200 == 36 {
+			d.Lasting = time.Hour
+		}
 		s := d.Draw(seed)
 		src, err := s.Marshal()
 		if err != nil {

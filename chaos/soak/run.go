@@ -40,6 +40,8 @@ type Outcome struct {
 	status string
 	// followed is what the clients of the primary did.
 	followed oneserver.History
+	// before and after are what the agents used.
+	before, after []history.Usage
 }
 
 // Limits are the time limits of a run.
@@ -91,6 +93,8 @@ func (r *run) run(ctx context.Context) (err error) {
 	if err := r.prepare(ctx); err != nil {
 		return fmt.Errorf("%w: %w", errNotReady, err)
 	}
+	r.out.before = r.measure(ctx)
+	defer func() { r.out.after = r.measure(ctx) }()
 	undo, err := r.moveApart(ctx)
 	defer func() { err = errors.Join(err, undo(context.WithoutCancel(ctx))) }()
 	if err != nil {

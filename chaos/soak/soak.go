@@ -268,6 +268,7 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 			Seed: s.Seed, Name: s.Name, Engine: s.Engine, Nodes: s.Nodes, Faults: []string{}, Violations: []check.Violation{},
 			Epoch: s.Epoch, DDLTriggers: s.DDLTriggers, RoundTripMS: s.RoundTrip.Milliseconds(), NeedsPerson: out.Run.NeedsPerson, Decisions: out.Run.Decisions,
 			RTOMS: out.RTO, Healings: out.Healings, Transactions: len(out.Run.Transactions), TookMS: time.Since(begin).Milliseconds(), Load: chaoslab.Load(), Skipped: out.Skipped,
+			UsedBefore: out.before, UsedAfter: out.after,
 		}
 		if h := out.followed; s.Primary {
 			line.Writers, line.Transactions, line.Moves, line.Unsent = cmp.Or(s.Writers, "all"), len(h.Transactions), len(h.Moves), h.Unsent()
@@ -386,6 +387,9 @@ func settings(s *scenario.Scenario) (lines string) {
 	}
 	if s.DDLTriggers {
 		lines += "ddl_triggers: true\n"
+	}
+	if s.HasAbsence() { // the survivors' histories must not reach back to it either
+		lines += fmt.Sprintf("slots: {max_bytes: %dMiB}\nhistory: {max_bytes: %dMiB}\nrecovery: {rebuild_after: 2s}\n", fault.SlotLimitMiB, fault.SlotLimitMiB)
 	}
 	if s.Readmit {
 		lines += "recovery: {readmit: auto}\n"

@@ -6,11 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"healer/events"
 	"healer/internal/data/lineage"
 	"healer/internal/data/repairs"
 	"healer/planner"
-	"healer/topology"
 )
 
 // chores does the small things that a pass decides beside plans.
@@ -20,18 +18,14 @@ type chores struct {
 	passes   *passes
 	reporter *reporter
 	repairs  *repairs.Gate
+	slots    *slotGuard
 	// proving has the nodes whose check is under way, marking the backlogs that are being marked.
 	proving, marking sync.Map
 }
 
 // do does what was decided beside plans. What fails is decided again at the next pass.
 func (c *chores) do(ctx context.Context, w planner.World, d planner.Decision) {
-	own, _ := w.Observation.Node(c.node)
-	for _, r := range d.Chores.GiveUp {
-		if err := c.giveUp(ctx, own, r); err != nil {
-			c.log.Warn("cannot release a slot: tried again at the next pass", "slot", r.Slot.Name, "error", err)
-		}
-	}
+	c.slots.do(ctx, w, d.Chores)
 	for _, r := range d.Chores.Resume {
 		c.resumeHalted(ctx, w, r, d.Notes.Resumes)
 	}
@@ -72,23 +66,6 @@ func (c *chores) markBacklog(ctx context.Context, of planner.Backlog) {
 	if err := owe(ctx, of.On, of.Node, of.From); err != nil && ctx.Err() == nil {
 		c.log.Warn("cannot mark that a node is away or behind: tried again at the next pass", "node", of.Node, "on", of.On, "error", err)
 	}
-}
-
-// giveUp drops a slot of this node and reports it.
-func (c *chores) giveUp(ctx context.Context, own topology.NodeState, r planner.SlotRelease) error {
-	drop, remedy := c.engine.DropSlot, "nothing now: a new one is made when "+r.Slot.To+" is back. Its own slot of the mesh still holds back WAL: "+
-		"slots.release_mesh_slots in the cluster file gives that back, and so does dropping the node: healer node drop "+r.Slot.To+" --dry-run"
-	if r.Slot.Kind == topology.SlotMesh {
-		drop, remedy = c.engine.DropMeshSlot, planner.Reunite(topology.NodeState{Name: r.Slot.To, Engine: own.Engine})
-	}
-	if err := drop(ctx, c.node, r.Slot.Name); err != nil {
-		return err
-	}
-	c.log.Error("slot released: "+r.Why, "slot", r.Slot.Name, "for", r.Slot.To, "remedy", remedy)
-	c.reporter.report(events.Fact{
-		Cluster: c.cfg.Cluster, Kind: events.SlotReleased, Node: c.node, Detail: []string{r.Slot.Name, r.Slot.Confirmed.String()},
-	}, events.Slot{Node: c.node, For: r.Slot.To, Slot: r.Slot, Why: r.Why, Remedy: remedy})
-	return nil
 }
 
 // resumeHalted enables a subscription of this node.

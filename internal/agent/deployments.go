@@ -164,6 +164,7 @@ func (d *deployments) learn(ctx context.Context, w planner.World) bool {
 		}
 		d.question = agreed.Question{Now: now, Sound: sound}
 		d.decision, d.sifted = d.agreed.Decide(d.question), nil
+		d.inShape.Store(new(inShape(d.question, d.decision)))
 	}
 	return true
 }

@@ -67,7 +67,10 @@ func (w *work) openJobs(context.Context, Options) error {
 func (w *work) newScheduler(j *jobs, gate *repairs.Gate) *scheduler {
 	return &scheduler{
 		env: w.env, observer: j.observer, orders: w.orders, table: j.table, passes: w.passes, reporter: w.reporter, history: j.history, repairs: gate,
-		chores: &chores{env: w.env, memory: w.memory, passes: w.passes, reporter: w.reporter, repairs: gate},
+		chores: &chores{
+			env: w.env, memory: w.memory, passes: w.passes, reporter: w.reporter, repairs: gate,
+			slots: &slotGuard{env: w.env, reporter: w.reporter, checks: &j.checks},
+		},
 		runEnv: workflow.Env{
 			Config: w.cfg, Engine: w.engine, Servers: w.servers, Repairs: gate, Name: w.node, Publisher: w.reporter,
 			Journal: executor.Recorders{executor.Publishing{Local: w.journal, Publisher: w.bus, Cluster: w.cfg.Cluster}, w.tracer},

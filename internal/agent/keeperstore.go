@@ -184,11 +184,16 @@ func (k keeperStore) Promote(ctx context.Context, peer string) error {
 
 // Advance implements keeper.Store.
 func (k keeperStore) Advance(ctx context.Context, slot string, to topology.LSN) error {
-	if at := k.unverified(); at != 0 && at < to && to-at < unverifiedLimit && slot == k.held {
-		to = at // after a restart the comparison begins at this slot
-	}
 	_, err := k.engine.AdvanceSlot(ctx, k.node, slot, to)
 	return err
+}
+
+// needed keeps the slot back at which the comparison of rows begins after a restart.
+func (k keeperStore) needed(slot string, to topology.LSN) topology.LSN {
+	if at := k.unverified(); at != 0 && at < to && to-at < unverifiedLimit && slot == k.held {
+		return at
+	}
+	return to
 }
 
 // unverifiedLimit bounds how much more WAL a slot keeps for the comparison of rows.

@@ -28,6 +28,9 @@ type originLog struct {
 	ends    []endSeen
 	read    time.Time
 	reached map[string]topology.LSN
+	// applied has the last transaction of the origin's that each node has applied, and wrote is when one of these last changed.
+	applied map[string]topology.LSN
+	wrote   time.Time
 }
 
 type endSeen struct {
@@ -53,9 +56,18 @@ func (l *lags) record(obs topology.Observation, now time.Time) {
 		for _, n := range obs.Nodes {
 			if sub, ok := n.From(origin.Name); ok {
 				c.reached[n.Name] = max(c.reached[n.Name], sub.Progress)
+				c.noteApplied(n.Name, sub.Progress, now)
 			}
 		}
 	}
+}
+
+func (c *originLog) noteApplied(node string, progress topology.LSN, now time.Time) {
+	before, known := c.applied[node]
+	if known && progress > before {
+		c.wrote = now
+	}
+	c.applied[node] = max(before, progress)
 }
 
 // grow records the end of an origin's log, and what the others have confirmed to its slots. The
@@ -67,7 +79,7 @@ func (l *lags) grow(origin topology.NodeState, now time.Time) {
 	end := endOf(origin, now)
 	c := l.origins[origin.Name]
 	if c == nil || !c.log.SameLog(end) {
-		c = &originLog{reached: map[string]topology.LSN{}}
+		c = &originLog{reached: map[string]topology.LSN{}, applied: map[string]topology.LSN{}}
 		l.origins[origin.Name] = c
 	}
 	c.log, c.read = end, now
@@ -131,6 +143,25 @@ func (l *lags) behind(obs topology.Observation) (links []planner.Direction) {
 		}
 	}
 	return links
+}
+
+// ofOneWriter returns those of the links on which changes have waited only while at most one node was seen to write.
+func (l *lags) ofOneWriter(behind []planner.Direction, now time.Time) []planner.Direction {
+	return slices.DeleteFunc(slices.Clone(behind), func(link planner.Direction) bool {
+		lag, _ := l.of(link.Provider, link.Subscriber)
+		return l.writersSince(now.Add(-lag-behindAfter)) > 1
+	})
+}
+
+func (l *lags) writersSince(since time.Time) (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.origins {
+		if c.wrote.After(since) {
+			n++
+		}
+	}
+	return n
 }
 
 // flows reports whether a link is not known to be behind. The WAL writer flushes whole pages, and nobody can confirm a

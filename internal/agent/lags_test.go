@@ -103,3 +103,22 @@ func TestLinksThatAreBehind(t *testing.T) {
 		}
 	}
 }
+
+// n2 is behind n1 from the first second on. That is the backlog of one writer until n1 applies something of n2's.
+func TestBacklogOfOneWriter(t *testing.T) {
+	t.Parallel()
+	l, begin := newLags(), time.Now()
+	for _, c := range []struct {
+		after      time.Duration
+		ofN1, ofN2 topology.LSN
+		want       int
+	}{{0, 10, 7, 0}, {7 * time.Second, 20, 7, 1}, {20 * time.Second, 30, 7, 1}, {21 * time.Second, 30, 8, 0}, {time.Hour, 40, 8, 0}} {
+		obs, now := meshAt(100, c.ofN1, 0), begin.Add(c.after)
+		obs.Nodes[0].Subscriptions = []topology.Subscription{{Provider: "n2", Progress: c.ofN2}}
+		obs.Nodes[1].Flushed = c.ofN2
+		l.record(obs, now)
+		if got := l.ofOneWriter(l.behind(obs), now); len(got) != c.want {
+			t.Errorf("after %s: %v, want %d links", c.after, got, c.want)
+		}
+	}
+}

@@ -28,6 +28,7 @@ type observer struct {
 	lags   *lags
 	facts  *facts
 	flows  *flow.Monitor
+	disk   walDisk
 	// before is the observation of the last pass; only learn uses it.
 	before topology.Observation
 	// The continuous comparison yields to a pending one, and to a schema change.
@@ -38,6 +39,9 @@ type observer struct {
 func (o *observer) start(ctx context.Context, ownChanged func()) {
 	o.background.Go(func() { o.watchVerdicts(ctx, ownChanged) })
 	o.background.Go(func() { o.watchFlows(ctx) })
+	if o.cfg.WatchesDisk() && !o.witness {
+		o.background.Go(func() { o.watchDisk(ctx) })
+	}
 	for _, node := range o.cfg.Names() {
 		o.background.Go(func() { o.facts.watchCollations(ctx, o.view, node) })
 	}

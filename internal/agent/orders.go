@@ -80,6 +80,7 @@ func (ord *orders) policy() planner.Policy {
 		Mode: planner.Mode(ord.cfg.Mode), Quorum: planner.Quorum(ord.cfg.Detection.Quorum),
 		Witnesses: len(ord.cfg.Witnesses), Rows: ord.cfg.Recovery.Fallback == config.CarryRows,
 		Readmit: ord.cfg.Recovery.Readmit == config.ReadmitByAgents, HealLinks: ord.cfg.HealsLinks(),
+		Rebuild: ord.cfg.Recovery.Rebuild == config.ReadmitByAgents, RebuildAfter: ord.cfg.Recovery.RebuildAfter,
 	}
 	if ord.capped() {
 		p.Mode, p.Capped = planner.ModeAdvise, cappedText

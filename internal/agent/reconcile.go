@@ -39,6 +39,10 @@ type scheduler struct {
 	left        leftRows
 	relayTotals map[planner.Direction]*relayTotal
 
+	// inShape is from the loop of schema changes, for which a readmission yields.
+	inShape  atomic.Pointer[[]string]
+	toShapes yielding
+
 	// rearmed makes the next pass retry at once what has failed.
 	rearmed atomic.Bool
 	// passing is true during a pass, acts if this is the agent that acts.
@@ -135,6 +139,7 @@ func (s *scheduler) act(ctx context.Context, w planner.World, d planner.Decision
 	if s.observer.deploying() {
 		yieldToDeployment(w.Observation, d)
 	}
+	s.awaitShapes(w, d)
 	s.healLinks(ctx, w, d)
 	s.table.DecidedNodes(d)
 	if !d.Acts {
@@ -225,7 +230,7 @@ func (s *scheduler) release(ctx context.Context, c planner.Case) (done bool) {
 }
 
 // look keeps the view up to date while a pass is busy with a run, and so the providers of new
-// subscriptions. It also heals links, which that run may be waiting for.
+// subscriptions. It also heals links, which that run may be waiting for, and guards the disk.
 func (s *scheduler) look(ctx context.Context) {
 	for {
 		select {
@@ -234,7 +239,9 @@ func (s *scheduler) look(ctx context.Context) {
 		case <-beat.Next():
 			if s.passing.Load() && time.Since(s.observer.view.observedAt()) >= 3*activePause/2 {
 				w := s.observer.world(s.observer.observe(ctx))
-				s.healLinks(ctx, w, planner.Decide(w))
+				d := planner.Decide(w)
+				s.chores.slots.do(ctx, w, d.Chores)
+				s.healLinks(ctx, w, d)
 			}
 		}
 	}

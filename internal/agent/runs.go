@@ -19,6 +19,8 @@ const (
 	readmitCatchUp = time.Hour
 	// readmitLockWait is short, because the loop stands still meanwhile.
 	readmitLockWait = 100 * time.Millisecond
+	// rebuildJobs and rebuildPause are the defaults of healer node rebuild.
+	rebuildJobs, rebuildPause = 2, 10 * time.Second
 )
 
 // errSuspended ends a readmission, which may take hours and can begin anew at any time.
@@ -44,12 +46,15 @@ func (s *scheduler) next() []string {
 	return w.Next()
 }
 
-// readmit runs the plan that takes a refused node back by merging its rows and the others'.
+// readmit runs the plan that takes a refused node back by merging its rows and the others', or by filling an empty one.
 func (s *scheduler) readmit(ctx context.Context, obs topology.Observation, r *planner.Readmission) {
 	p := r.Plan
 	job := s.job(r.Trigger, p, obs)
 	job.Member = member.Choices{
 		CatchUp: readmitCatchUp, LockWait: readmitLockWait, Merge: member.MergeOptions{Replaced: s.replacedRows},
+	}
+	if p.Kind == planner.Rebuild {
+		job.Member.Fill, job.Member.Display = member.FillOptions{Unattended: true, Jobs: rebuildJobs, Pause: rebuildPause}, member.Unseen{}
 	}
 	allowed, end := executor.UntilLost(ctx, activePause, func() error { return s.stillAllowed(p.Node) })
 	defer end()
@@ -57,7 +62,11 @@ func (s *scheduler) readmit(ctx context.Context, obs topology.Observation, r *pl
 	if out.State == executor.Yielded {
 		s.log.Info("the readmission does not go on here", "node", p.Node, "error", out.Err)
 	}
-	if out.State == executor.Rejoined {
+	switch {
+	case out.State != executor.Rejoined:
+	case p.Kind == planner.Rebuild:
+		s.log.Warn("the empty node is rebuilt", "node", p.Node, "rows", out.Member.RowsCopied, "notes", out.Member.Notes)
+	default:
 		s.log.Warn("the node is taken back", "node", p.Node, "report", out.Member.Merged.Text(p.Node))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"healer/config"
 	"healer/internal/data/access"
 	"healer/internal/primary/election"
+	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -98,7 +99,11 @@ func (r *role) releaseServer(ctx context.Context) {
 	for {
 		changed := r.member.Changed()
 		var again <-chan time.Time
-		if r.writable.observer().cfg.Mode != config.ModeObserve {
+		var newer <-chan struct{}
+		o := r.writable.observer()
+		if next, obs := o.view.newer(), o.view.observation(); len(obs.Nodes) == 0 || planner.WasFoundEmpty(r.node, obs) {
+			newer = next // a rebuild may be keeping clients away
+		} else if o.cfg.Mode != config.ModeObserve {
 			if err := access.Release(ctx, r.servers[r.node]); err != nil {
 				r.log.Debug("whether the server was left read-only is not known", "error", err)
 				again = time.After(recheckAfter)
@@ -109,6 +114,7 @@ func (r *role) releaseServer(ctx context.Context) {
 			return
 		case <-changed:
 		case <-again:
+		case <-newer:
 		}
 	}
 }

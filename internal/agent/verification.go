@@ -165,6 +165,7 @@ func (c *comparer) verificationOf() *api.Verification {
 	if c.verifier != nil {
 		s := c.verifier.State()
 		out.Until, out.Obstacle, out.Pending, out.Compared = s.Until, s.Obstacle, s.Pending, s.Compared
+		out.Behind = cmp.Or(c.verifier.Behind(), c.whole.Behind())
 		for t, why := range s.Left {
 			out.Left = append(out.Left, api.LeftTable{Table: t.String(), Why: why})
 		}

@@ -20,8 +20,13 @@ func (o *observer) world(obs topology.Observation) planner.World {
 	w := planner.World{
 		Self: o.node, Agents: o.healers(), Lives: o.lives(), Observation: obs, Memory: o.memory.nodes(o.cfg.Names()),
 		Orders: o.orders.current(), HoldDown: o.cfg.Recovery.HoldDown, Now: time.Now(),
-		Guard:    planner.GuardLimits{MaxBytes: o.cfg.Slots.MaxBytes, After: o.cfg.Slots.ReleaseAfter, Mesh: o.cfg.Slots.ReleaseMeshSlots},
+		Guard: planner.GuardLimits{
+			MaxBytes: o.cfg.Slots.MaxBytes, After: o.cfg.Slots.ReleaseAfter, Mesh: o.cfg.Slots.ReleaseMeshSlots, Disk: o.disk.reading().Disk,
+		},
 		Replayed: o.memory.crashes(), Behind: o.lags.behind(obs),
+	}
+	if v := o.cfg.Verification; v.Mode == config.VerifyContinuously && v.Repair == config.RepairRows {
+		w.InOrder = o.lags.ofOneWriter(w.Behind, w.Now)
 	}
 	o.table.Inform(&w)
 	w.Flows = o.flows.Flows(w)

@@ -31,6 +31,7 @@ func table() []entry {
 		{eachNode(reachable), doctor},
 		{eachNode(untestedVersion), doctor},
 		{eachNode(prerequisites), status | doctor},
+		{eachNode(unlimitedWAL), doctor},
 		{eachNode(rewound), status | doctor},
 		{eachNode(unproven), status},
 		{eachNode(subscriptions), status | doctor},

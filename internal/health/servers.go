@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 
+	"healer/config"
 	"healer/planner"
 	"healer/topology"
 )
@@ -37,6 +38,7 @@ func prerequisites(f Facts, n topology.NodeState) (out []Finding) {
 	for _, found := range n.Findings {
 		switch {
 		case f.Config.History.Waives(found):
+		case found.Code == "max_slot_wal_keep_size" && f.Config.Profile == config.HandsOff: // agents mend what it costs
 		case found.Blocking:
 			out = append(out, ofNode(n, Blocking, found)...)
 		default:
@@ -44,6 +46,19 @@ func prerequisites(f Facts, n topology.NodeState) (out []Finding) {
 		}
 	}
 	return out
+}
+
+// unlimitedWAL warns of a server that would keep WAL for a lost node until its disk is full. Only its agent can tell.
+func unlimitedWAL(f Facts, n topology.NodeState) []Finding {
+	why := f.Agents[n.Name].WALUnlimited
+	if why == "" {
+		return nil
+	}
+	return []Finding{{
+		Node: n.Name, Code: "wal_unlimited", Severity: Warning,
+		Detail: "a node that stays lost would fill the disk of the WAL: no limit is set, and the agent cannot see that disk: " + why,
+		Remedy: "set slots.max_bytes to half of what is free there, or let the agent see it: docs/nodes.md#a-long-absence",
+	}}
 }
 
 // rewound is the planner's refusal of a node that has lost transactions which others have applied. The node

@@ -12,6 +12,7 @@ import (
 type Inspector interface {
 	Inspect(ctx context.Context, obs topology.Observation, origin string) (topology.Observation, error)
 	Recognise(ctx context.Context, obs topology.Observation, node string) (topology.Observation, error)
+	Empty(ctx context.Context, node string) (bool, error)
 }
 
 // Plan makes a plan, and first reads what the planner needs for it.
@@ -32,6 +33,11 @@ func Plan(ctx context.Context, e Inspector, t planner.Trigger, obs topology.Obse
 // Read adds to seen what the planner needs for a plan about the node. If a table is locked, it does
 // not wait, but sets a refusal that may go away by itself.
 func Read(ctx context.Context, e Inspector, seen planner.Seen, node string, read planner.Reading) (planner.Seen, error) {
+	if read == planner.ReadContents {
+		empty, err := e.Empty(ctx, node)
+		seen.Contents, seen.Empty = true, empty && err == nil // what cannot be read, as during a restore, is not proved
+		return seen, nil
+	}
 	if read == planner.ReadIdentity {
 		obs, err := e.Recognise(ctx, seen.Observation, node)
 		return planner.Seen{Observation: obs, Identity: true}, err

@@ -19,6 +19,9 @@ import (
 // enabled.
 const lookEvery = 500 * time.Millisecond
 
+// patience is how many times as long as its pauses a long wait has lasted, as that for a batch job.
+const patience = 50
+
 // Pair is one direction of replication.
 type Pair struct{ From, To string }
 
@@ -128,8 +131,9 @@ func (e *Engine) awaitApplied(ctx context.Context, p passage, lsn topology.LSN) 
 	if err != nil {
 		return err
 	}
-	look := time.Now().Add(lookEvery)
-	for pause := pollEvery / 2; ; pause = min(2*pause, 5*pollEvery) {
+	began := time.Now()
+	look := began.Add(lookEvery)
+	for pause := pollEvery / 2; ; pause = min(2*pause, max(5*pollEvery, min(time.Since(began)/patience, time.Second))) {
 		var applied topology.LSN
 		if err := from.JSON(ctx, &applied, appliedSQL, p.sub.Slot); err != nil {
 			return err
@@ -145,7 +149,7 @@ func (e *Engine) awaitApplied(ctx context.Context, p passage, lsn topology.LSN) 
 			if errors.As(err, &fault) && fault.Class == topology.Permanent || err == nil && !open {
 				return err
 			}
-			look = time.Now().Add(lookEvery)
+			look = time.Now().Add(max(lookEvery, 5*pause))
 		}
 		if err := postgres.Pause(ctx, pause); err != nil {
 			return fmt.Errorf("%s has applied %s up to %v, not yet to %v: %w", p.To, p.From, applied, lsn, err)

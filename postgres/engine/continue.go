@@ -75,8 +75,8 @@ func (e *Engine) RenewSlot(ctx context.Context, provider, node string) (topology
 	}
 	options := postgres.SlotOptions{Plugin: t.output()}
 	if t.Decodable() {
-		var set subscriptionSettings
-		if err := s.JSON(ctx, &set, settingsSQL, int64(sub.ID)); err != nil {
+		set, err := settingsOf(ctx, s, sub.ID)
+		if err != nil {
 			return topology.Slot{}, err
 		}
 		// The worker asks for prepared transactions only while that is pending. Afterwards the slot has to know.

@@ -70,8 +70,12 @@ func privileges(b base) []topology.Finding {
 	missing(b.Replicates, "use replication slots", replicate)
 	missing(b.ReplicaSet == nil || *b.ReplicaSet, "set session_replication_role",
 		"GRANT SET ON PARAMETER session_replication_role TO "+role)
-	missing(b.ConnInfo, "read pg_subscription.subconninfo, which has the provider of a subscription",
-		"GRANT SELECT (subconninfo) ON pg_subscription TO "+role)
+	if !b.ConnInfo {
+		out = append(out, topology.Finding{
+			Code: "grant", Remedy: "GRANT SELECT (subconninfo) ON pg_subscription TO " + role,
+			Detail: "role " + b.Role + " may not read pg_subscription.subconninfo: providers are known by their slots, and adding, readmitting or rebuilding a node needs --connection",
+		})
+	}
 	missing(b.Stats, "see what an apply worker is doing", "GRANT pg_read_all_stats TO "+role)
 	var denied []string
 	for name, ok := range b.Functions {

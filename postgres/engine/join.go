@@ -25,7 +25,7 @@ type Link struct {
 }
 
 // LinkOf returns how the node's subscription to the provider reads from it; false if
-// there is none, or its connection string cannot be read.
+// there is none. ConnInfo is empty if Healer's role may not read it.
 func (e *Engine) LinkOf(ctx context.Context, node, provider string) (Link, bool, error) {
 	s, sub, err := e.reading(ctx, node, provider)
 	var fault *topology.Fault
@@ -33,15 +33,15 @@ func (e *Engine) LinkOf(ctx context.Context, node, provider string) (Link, bool,
 		return Link{}, false, nil
 	}
 	l := Link{Name: sub.Name, Slot: sub.Slot, ConnInfo: sub.ConnInfo, Publications: sub.Publications}
-	if err != nil || sub.ConnInfo == "" {
+	if err != nil {
 		return l, false, err
 	}
 	t, err := e.dialectOf(ctx, s)
 	if err != nil || !t.Decodable() {
 		return l, err == nil, err
 	}
-	var set subscriptionSettings
-	if err := s.JSON(ctx, &set, settingsSQL, int64(sub.ID)); err != nil {
+	set, err := settingsOf(ctx, s, sub.ID)
+	if err != nil {
 		return l, false, err
 	}
 	l.Owner, l.Options = set.Owner, set.options()

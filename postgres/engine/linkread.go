@@ -103,7 +103,7 @@ func slotsOf(first, second reading) []links.Slot {
 func (s Subscription) link(later []Subscription) links.Subscription {
 	out := links.Subscription{
 		ID: s.ID, Name: s.Name, Slot: s.Slot, ConnInfo: s.ConnInfo, Peer: s.Peer,
-		Progress: s.Progress, Received: s.Received,
+		Hidden: s.ConnInfo == "", Progress: s.Progress, Received: s.Received,
 	}
 	for _, l := range later {
 		if l.ID == s.ID {

@@ -29,8 +29,19 @@ type subscriptionSettings struct {
 	ReceiverTimeout string `json:"subwalrcvtimeout"`
 }
 
-const settingsSQL = `SELECT jsonb_build_object('owner', pg_get_userbyid(s.subowner)) || (to_jsonb(s) - 'subconninfo')
-	FROM pg_subscription s WHERE s.oid::bigint = $1`
+const readableColumnsSQL = `SELECT to_jsonb(string_agg(quote_ident(attname), ', ')) FROM pg_attribute
+	WHERE attrelid = 'pg_subscription'::regclass AND attnum > 0 AND attname <> 'subconninfo' AND has_column_privilege(attrelid, attnum, 'SELECT')`
+
+// settingsOf asks for the columns first: they differ between releases, and a whole row needs the right to read subconninfo.
+func settingsOf(ctx context.Context, s *postgres.Server, id uint32) (set subscriptionSettings, err error) {
+	var columns string
+	if err := s.JSON(ctx, &columns, readableColumnsSQL); err != nil {
+		return set, err
+	}
+	err = s.JSON(ctx, &set, `SELECT jsonb_build_object('owner', pg_get_userbyid(s.subowner)) || to_jsonb(s)
+		FROM (SELECT `+columns+` FROM pg_subscription) s WHERE s.oid::bigint = $1`, int64(id))
+	return set, err
+}
 
 // options returns those that differ from the defaults of some release.
 func (s subscriptionSettings) options() []string {
@@ -61,10 +72,10 @@ func (s subscriptionSettings) options() []string {
 }
 
 // superusers reports whether PostgreSQL lets only a superuser create the subscription:
-// for other roles the connection string must have a password.
+// for other roles the connection string must have a password. One that is hidden is taken to have it.
 func (l Link) superusers() bool {
 	info, err := conninfo.ParseStored(l.ConnInfo)
-	return slices.Contains(l.Options, "password_required = false") || err != nil || info.Get("password") == ""
+	return slices.Contains(l.Options, "password_required = false") || l.ConnInfo != "" && (err != nil || info.Get("password") == "")
 }
 
 // role is what a node's catalogs say about Healer's role and the future owner of a
@@ -187,8 +198,8 @@ func (e *Engine) Applies(ctx context.Context, pairs []Pair) error {
 		if !t.Decodable() {
 			continue // an extension's workers are superusers
 		}
-		var set subscriptionSettings
-		if err := s.JSON(ctx, &set, settingsSQL, int64(sub.ID)); err != nil {
+		set, err := settingsOf(ctx, s, sub.ID)
+		if err != nil {
 			return err
 		}
 		tables, err := e.Tables(ctx, p.To, topology.Subscription{ID: sub.ID, Name: sub.Name})

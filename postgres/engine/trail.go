@@ -21,6 +21,7 @@ const trailSQL = `SELECT jsonb_build_object('slots', ` + postgres.SlotsJSON + `,
 	'limit', coalesce((SELECT coalesce(` + postgres.FailoverLimit + `, 'FFFFFFFF/FFFFFFFF')
 		FROM pg_replication_slots s WHERE slot_name = $1 AND ` + postgres.IsFailover + `), '0/0'),
 	'replayed', coalesce(pg_last_wal_replay_lsn(), '0/0'),
+	'oldest', (SELECT backend_xid::text::bigint FROM pg_stat_activity WHERE backend_xid IS NOT NULL ORDER BY age(backend_xid) DESC LIMIT 1),
 	'flushed', pg_current_wal_flush_lsn(), 'at', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)`
 
 // lastingSlots counts the server's slots without the temporary ones, which come and go.
@@ -38,6 +39,7 @@ func (e *Engine) Trail(ctx context.Context, node string) (topology.Trail, error)
 		Flushed, Limit, Replayed topology.LSN
 		Started, Keep, At        int64
 		Free                     int
+		Oldest                   uint32
 	}
 	if err := s.JSON(ctx, &got, trailSQL, topology.HistorySlotName(s.Database(), node)); err != nil {
 		return topology.Trail{}, err
@@ -46,7 +48,7 @@ func (e *Engine) Trail(ctx context.Context, node string) (topology.Trail, error)
 	t := topology.Trail{
 		Slots: got.Slots, Readable: readable(got.Slots, d.plugin()), KeepBytes: got.Keep, StartedAt: got.Started,
 		Now: topology.Milestone{LSN: got.Flushed, At: moment(got.At)}, Room: got.Free >= slotsWithHistory(got.Slots, len(e.names)-1),
-		Limit: got.Limit, Replayed: got.Replayed,
+		Limit: got.Limit, Replayed: got.Replayed, Oldest: got.Oldest,
 	}
 	for _, slot := range t.Readable {
 		if (slot.Kind == topology.SlotRecovery || slot.Kind == topology.SlotHistory) && slices.Contains(got.Unshared, slot.Name) {

@@ -7,7 +7,8 @@
 //   - the session: the subscription's worker and a walsender report each other;
 //   - an earlier proof, as long as the provider is still the same server;
 //   - the connection string, if it can mean only one configured node and nothing that was
-//     read contradicts it.
+//     read contradicts it;
+//   - where that string is hidden, the slot, if only one node has it.
 //
 // What is not known stays unknown. It must never conclude by elimination: a subscription
 // may read from a server outside the cluster.

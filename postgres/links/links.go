@@ -43,6 +43,8 @@ type Subscription struct {
 	ID         uint32
 	Name, Slot string
 	ConnInfo   string
+	// Hidden is set if the connection string may not be read.
+	Hidden bool
 	// Peer is the provider's id in an extension's catalogs, as Node.ID; 0 where there is
 	// none.
 	Peer     uint32
@@ -86,6 +88,7 @@ func Match(nodes []Node) map[End]Answer {
 	m.each(m.byEarlierAddress)
 	m.each(m.byName)
 	m.each(m.byOwnSlot)
+	m.each(m.byOnlySlot)
 	return m.answers
 }
 
@@ -179,9 +182,10 @@ func (s Subscription) readsFrom(p Node, slot Slot) bool {
 // isReceiving reports whether a worker runs and receives.
 func (s Subscription) isReceiving() bool { return s.Received != 0 && s.Later != 0 }
 
-// matchesName reports whether the session that reads from the slot has the worker's name.
+// matchesName reports whether the session that reads from the slot has the worker's name. A hidden
+// connection string may give it any.
 func (s Subscription) matchesName(slot Slot) bool {
-	return slot.Active && slot.Application == s.application()
+	return slot.Active && (s.Hidden || slot.Application == s.application())
 }
 
 // matchesPosition reports whether a running worker has received what the slot's session
@@ -254,6 +258,36 @@ func (m *mesh) byOwnSlot(n Node, s Subscription) (Answer, bool) {
 		}
 	}
 	return Answer{}, false
+}
+
+// byOnlySlot is for a subscription with a hidden connection string and no session. Its provider is the one node that has its slot, if
+// nobody reads from that or could mean it, and the subscriber does not read from that node already.
+func (m *mesh) byOnlySlot(n Node, s Subscription) (Answer, bool) {
+	if !s.Hidden || s.isReceiving() || !m.allRead(n) {
+		return Answer{}, false
+	}
+	var found []Node
+	for _, p := range m.nodes {
+		if slot, there := p.slot(s.Slot); there && p.Name != n.Name && !m.isTaken(n, s, p) {
+			if slot.Active || !s.mayUse(p, slot) {
+				return Answer{}, false
+			}
+			found = append(found, p)
+		}
+	}
+	if len(found) != 1 {
+		return Answer{}, false
+	}
+	for _, o := range m.nodes {
+		for _, other := range o.Subscriptions {
+			a, answered := m.answers[End{o.Name, other.ID}]
+			rival := !answered && other.Slot == s.Slot && o.Name != found[0].Name && End{o.Name, other.ID} != End{n.Name, s.ID}
+			if rival || o.Name == n.Name && a.Provider == found[0].Name {
+				return Answer{}, false
+			}
+		}
+	}
+	return Answer{Provider: found[0].Name}, true
 }
 
 // byEarlierAddress accepts the answer of an earlier release, which had connected to the

@@ -21,6 +21,13 @@ func (n Node) by(slot, dsn string) Node {
 	return n
 }
 
+// hidden is by for a role that may not read connection strings.
+func (n Node) hidden(slot string) Node {
+	n = n.by(slot, "")
+	n.Subscriptions[len(n.Subscriptions)-1].Hidden = true
+	return n
+}
+
 // down returns n as a node that does not answer.
 func (n Node) down() Node { return Node{Name: n.Name, Place: n.Place} }
 
@@ -74,6 +81,13 @@ func TestMatch(t *testing.T) {
 		"two readers that fit one slot": {[]Node{
 			at("n1").by("x", away).receiving(950), at("n2", "x").sending("s", 950), at("n3").by("x", away).receiving(950),
 		}, ""},
+		"hidden, by a session of any name":        {[]Node{at("n1").hidden("x").receiving(950), at("n2", "x").sending("other", 950)}, "n2"},
+		"hidden, by its slot":                     {[]Node{at("n1").hidden("x"), at("n2", "x"), at("n3")}, "n2"},
+		"hidden, and the slot on two nodes":       {[]Node{at("n1").hidden("x"), at("n2", "x"), at("n3", "x")}, ""},
+		"hidden, and a node that may have it too": {[]Node{at("n1").hidden("x"), at("n2", "x"), at("n3").down()}, ""},
+		"hidden, and another that may mean it":    {[]Node{at("n1").hidden("x"), at("n2", "x"), at("n3").hidden("x")}, ""},
+		"hidden, and a stranger reads the slot":   {[]Node{at("n1").hidden("x"), at("n2", "x").sending("other", 950)}, ""},
+		"hidden, and it reads that node already":  {[]Node{at("n1").hidden("x").hidden("y").receiving(950), at("n2", "x", "y").sending("s", 950)}, ""},
 		"the session of somebody else":            {[]Node{at("n1").by("x", away).receiving(950), at("n2", "x").sending("other", 950)}, ""},
 		"a session elsewhere in its log":          {[]Node{at("n1").by("x", away).receiving(950), at("n2", "x").sending("s", 951)}, ""},
 		"a name of the connection string":         {[]Node{at("n1").by("x", away+" application_name=ü").receiving(950), at("n2", "x").sending(`\xc3\xbc`, 950)}, "n2"},

@@ -1,4 +1,4 @@
-// Package disk finds out whether files can be written.
+// Package disk finds out whether files can be written, and how much room a server has for its WAL.
 package disk
 
 import (

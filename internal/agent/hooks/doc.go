@@ -5,5 +5,6 @@
 // changes only the hook's own figures.
 //
 // A hook with a service follows the agents' statuses instead of events, and so needs no NATS. An
-// incident lasts while the cluster is not healthy, however many events that makes.
+// incident lasts while the cluster is not healthy, however many events that makes. Causes that come later
+// are alerts of their own, because a service keeps quiet about one that it knows.
 package hooks

@@ -119,7 +119,7 @@ func hintOf(c config.Hook) string {
 func (k *hook) open(c config.Hook, agent string) (err error) {
 	switch {
 	case c.Service != "":
-		k.incident = incident{Hook: c, began: map[api.State]time.Time{}}
+		k.incident = incident{Hook: c}
 		k.service, err = newService(c)
 	case c.Webhook != "":
 		k.runner, err = newWebhook(c.Webhook, c.SecretFile)

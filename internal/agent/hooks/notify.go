@@ -25,33 +25,50 @@ func (h *Hooks) Notify(ctx context.Context, statuses func(context.Context) []api
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			h.notify(ctx, time.Now(), statuses(ctx))
+			all := statuses(ctx)
+			h.notify(ctx, time.Now(), all, reasonsOf(all))
 		}
 	}
 }
 
-func (h *Hooks) notify(ctx context.Context, now time.Time, all []api.Status) {
-	worst := slices.MaxFunc(all, func(a, b api.Status) int { return rank(a.State) - rank(b.State) })
+func (h *Hooks) notify(ctx context.Context, now time.Time, all []api.Status, reasons []api.Reason) {
 	for _, k := range h.all {
 		if k.service == nil {
 			continue
 		}
-		sender := k.learn(all)
-		n, due := k.incident.due(now, k.incident.observe(now, worst.State), k.service.repeat())
-		if due && sender == h.agent {
-			n.Cluster, n.Reasons = worst.Cluster, worst.Reasons
+		sender := k.learn(h.agent, all)
+		k.incident.observe(now, reasons)
+		if n, due := k.incident.due(now, sender == h.agent, k.service.repeat()); due {
+			n.Cluster = all[0].Cluster
 			k.tell(ctx, n, now)
+		} else if sender != h.agent {
+			k.count(func(s *api.Hook) { s.Problem = "" })
 		}
 		k.count(func(s *api.Hook) { s.Told = k.incident.told })
 	}
 }
 
-// learn reads what the agents have sent, and returns the one whose turn it is.
-func (k *hook) learn(all []api.Status) (sender string) {
+// reasonsOf has each cause that some agent knows of, in the words of the first one, and the worst first.
+func reasonsOf(all []api.Status) (out []api.Reason) {
+	by := map[string]string{}
+	for _, s := range all {
+		for _, r := range api.Explain(s) {
+			if agent, known := by[causeOf(r)]; !known || agent == s.Agent {
+				by[causeOf(r)], out = s.Agent, append(out, r)
+			}
+		}
+	}
+	slices.SortStableFunc(out, func(a, b api.Reason) int { return rank(b.State) - rank(a.State) })
+	return out
+}
+
+// learn reads what the other agents have sent, and returns the one whose turn it is.
+func (k *hook) learn(self string, all []api.Status) (sender string) {
 	for _, s := range slices.Backward(all) {
 		if i := slices.IndexFunc(s.Hooks, func(other api.Hook) bool { return other.Name == k.Name }); i >= 0 {
-			k.incident.learn(s.Hooks[i].Told)
-			sender = s.Agent
+			if sender = s.Agent; sender != self {
+				k.incident.learn(s.Hooks[i].Told)
+			}
 		}
 	}
 	return sender
@@ -64,7 +81,7 @@ func (k *hook) tell(ctx context.Context, n notice, now time.Time) {
 	if err := k.service.tell(ctx, n, now); err != nil {
 		k.count(func(s *api.Hook) {
 			if s.Problem != err.Error() {
-				k.log.Warn("hook failed and is tried again", "state", n.State, "error", err)
+				k.log.Warn("hook failed and is tried again", "state", worstOf(n.Open), "error", err)
 			}
 			s.Failed++
 			s.Problem = err.Error()

@@ -24,6 +24,8 @@ type inbox struct {
 	agents map[string]*Hooks
 	hook   config.Hook
 	now    time.Time
+	// cutOff is an agent that reaches the service, but no other agent.
+	cutOff string
 
 	mu     sync.Mutex
 	down   bool
@@ -59,18 +61,35 @@ func (in *inbox) start(agent string) {
 	in.agents[agent] = h
 }
 
-// pass lets time go by in which the last agent alone sees a state, and returns what was posted.
-func (in *inbox) pass(d time.Duration, state api.State, reasons ...string) []string {
+// because makes reasons. The cause of each is its text up to a colon.
+func because(state api.State, texts ...string) (out []api.Reason) {
+	for _, text := range texts {
+		cause, _, _ := strings.Cut(text, ":")
+		out = append(out, api.Reason{State: state, Cause: cause, Text: text})
+	}
+	return out
+}
+
+// pass lets time go by with reasons of one state, and returns what was posted.
+func (in *inbox) pass(d time.Duration, state api.State, texts ...string) []string {
+	return in.with(d, because(state, texts...)...)
+}
+
+// with does the same for any reasons. The sender looks last, so the others learn of a message as late as can be.
+func (in *inbox) with(d time.Duration, reasons ...api.Reason) []string {
 	for end := in.now.Add(d); in.now.Before(end); in.now = in.now.Add(notifyEvery) {
-		for _, asking := range in.agents {
+		for _, name := range []string{"n3", "n2", "n1"} {
+			asking := in.agents[name]
+			if asking == nil {
+				continue
+			}
 			var all []api.Status
 			for _, n := range []string{"n1", "n2", "n3"} {
-				if h := in.agents[n]; h != nil {
-					all = append(all, api.Status{Cluster: "app", Agent: n, State: api.Healthy, Hooks: h.Status()})
+				if h := in.agents[n]; h != nil && (n == in.cutOff) == (name == in.cutOff) {
+					all = append(all, api.Status{Cluster: "app", Agent: n, Hooks: h.Status()})
 				}
 			}
-			all[len(all)-1].State, all[len(all)-1].Reasons = state, reasons
-			asking.notify(in.t.Context(), in.now, all)
+			asking.notify(in.t.Context(), in.now, all, reasons)
 		}
 	}
 	in.mu.Lock()
@@ -108,7 +127,8 @@ func TestSlackIsToldOnce(t *testing.T) {
 	delete(in.agents, "n1")
 	in.expect("the sender's host is lost", in.pass(time.Hour, api.Degraded, "n1: failed"), text("PostgreSQL cluster app is degraded:\n• n1: failed"))
 	in.start("n1")
-	in.expect("it is back, and the cluster well for a moment", append(in.pass(5*time.Second, api.Healthy), in.pass(55*time.Second, api.Degraded, "n1: returning")...))
+	in.expect("it is back, and the cluster well for a moment", append(in.pass(5*time.Second, api.Healthy), in.pass(55*time.Second, api.Degraded, "n1: returning")...),
+		text("PostgreSQL cluster app is degraded:\n• n1: returning"))
 	in.refuse(true)
 	in.expect("Slack is down", in.pass(time.Minute, api.Critical, "t(<!channel> & \x1b\nmore)"))
 	if s := in.agents["n1"].Status()[0]; s.Failed == 0 || !strings.Contains(s.Problem, "429") {
@@ -116,8 +136,8 @@ func TestSlackIsToldOnce(t *testing.T) {
 	}
 	in.refuse(false)
 	in.expect("it gets worse", in.pass(time.Minute, api.Critical, "t(<!channel> & \x1b\nmore)"),
-		text("PostgreSQL cluster app is critical:\n• t(&lt;!channel&gt; &amp; more)"))
-	in.expect("it gets better", in.pass(time.Minute, api.Degraded, "n1: returning"))
+		text("PostgreSQL cluster app is critical, for a new reason:\n• t(&lt;!channel&gt; &amp; more)"))
+	in.expect("it gets better", in.pass(time.Minute, api.Degraded, "n1: returning"), text("PostgreSQL cluster app is degraded, for a new reason:\n• n1: returning"))
 	in.expect("it is over", in.pass(time.Hour, api.Healthy), text("Resolved: the incident of PostgreSQL cluster app is over after 1h4m10s."))
 }
 
@@ -133,16 +153,18 @@ func TestPagerDuty(t *testing.T) {
 	long := strings.Repeat("€", 5000)
 	got := in.pass(time.Minute, api.Critical, strings.Fields(strings.Repeat(long+" ", 600))...)
 	var event struct{ Payload struct{ Summary string } }
-	if len(got) != 1 || json.Unmarshal([]byte(got[0]), &event) != nil || len(event.Payload.Summary) > maxSummary || len(got[0]) > 8<<10 {
+	if len(got) != 2 || got[1] != `{"dedup_key":"healer/app","event_action":"resolve","routing_key":"key"}` ||
+		json.Unmarshal([]byte(got[0]), &event) != nil || len(event.Payload.Summary) > maxSummary || len(got[0]) > 8<<10 {
 		t.Errorf("600 long reasons: %.2000q", got)
 	}
-	in.expect("it is over", in.pass(time.Minute, api.Healthy), resolve)
+	in.expect("it is over", in.pass(time.Minute, api.Healthy), strings.Replace(resolve, "app", "app/20260102T040100Z", 1))
 }
 
 func TestAlertmanager(t *testing.T) {
 	t.Parallel()
 	alert := func(severity, rest string) string {
-		return `{"labels": {"alertname": "HealerIncident", "cluster": "app", "severity": "` + severity + `"}, "startsAt": "2026-01-02T03:00:00Z", ` + rest + `}`
+		rest = map[string]string{"warning": `}, "startsAt": "2026-01-02T03:00:00Z", `, "critical": `, "since": "20260102T030140Z"}, "startsAt": "2026-01-02T03:01:40Z", `}[severity] + rest
+		return `{"labels": {"alertname": "HealerIncident", "cluster": "app", "severity": "` + severity + `"` + rest + `}`
 	}
 	warning := "[" + alert("warning", `"annotations": {"summary": "PostgreSQL cluster app is degraded", "description": "why"}`) + "]"
 	in := newInbox(t, config.Alertmanager)
@@ -161,7 +183,11 @@ func TestOnlyCriticalIncidents(t *testing.T) {
 		state api.State
 		want  int
 	}{{api.Degraded, 0}, {api.Critical, 1}, {api.Degraded, 1}, {api.Healthy, 0}} {
-		if got := in.pass(time.Hour, c.state, "why"); len(got) != c.want {
+		reasons := because(c.state, "why")
+		if c.state == api.Healthy {
+			reasons = nil
+		}
+		if got := in.with(time.Hour, reasons...); len(got) != c.want {
 			t.Errorf("%s: %q", c.state, got)
 		}
 	}

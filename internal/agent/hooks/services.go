@@ -1,12 +1,14 @@
 package hooks
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,8 +18,8 @@ import (
 )
 
 const (
-	// maxReasons and maxReason keep a message below the 4,000 characters that Slack shows as one.
-	maxReasons, maxReason = 6, 500
+	// maxReasons, maxReason and maxRemedy keep a message below the 4,000 characters that Slack shows as one.
+	maxReasons, maxReason, maxRemedy = 5, 450, 300
 	// maxSummary is PagerDuty's limit.
 	maxSummary = 1024
 	// alertRepeat is how often Alertmanager gets an alert again. It takes one that has not come for its
@@ -60,50 +62,82 @@ func (s *service) repeat() time.Duration {
 }
 
 func (s *service) tell(ctx context.Context, n notice, now time.Time) error {
-	if n.resolved() && n.Was == "" && s.Service != config.PagerDuty {
-		return nil // only PagerDuty would keep an incident that all agents have forgotten
-	}
 	secret, err := s.secret()
 	if err != nil {
 		return err
 	}
 	to, header := s.Webhook, http.Header{"Content-Type": {"application/json"}}
-	var message any
-	switch s.Service {
-	case config.Slack:
-		to, message = secret, slackMessage(n, now)
-	case config.PagerDuty:
-		message = pagerDutyEvent(n, secret)
-	case config.Alertmanager:
-		if message = alerts(n, now); secret != "" {
+	var messages []any
+	switch {
+	case s.Service == config.PagerDuty:
+		messages = pagerDutyEvents(n, secret)
+	case len(n.Open)+len(n.Ended) == 0: // only PagerDuty would keep an incident that the agents do not know of
+	case s.Service == config.Slack:
+		to, messages = secret, []any{slackMessage(n, now)}
+	default:
+		if messages = []any{alerts(n, now)}; secret != "" {
 			header.Set("Authorization", "Bearer "+secret)
 		}
 	}
-	body, err := json.Marshal(message)
-	if err != nil {
-		return err
+	for _, message := range messages {
+		body, err := json.Marshal(message)
+		if err == nil {
+			err = post(ctx, s.client, to, header, body)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	return post(ctx, s.client, to, header, body)
+	return nil
 }
 
-// lines are the reasons for people, the worst first.
-func (n notice) lines() (out []string) {
-	for _, r := range n.Reasons[:min(len(n.Reasons), maxReasons)] {
-		out = append(out, shorten(r, maxReason))
+// lines are the reasons for people. Those of the alert come first, and of these one for each cause, with a remedy if there is one.
+func (n notice) lines(a api.Alert) (out []string) {
+	lead := map[string]api.Reason{}
+	for _, r := range n.Reasons {
+		if first, known := lead[causeOf(r)]; !known || first.Remedy == "" && r.Remedy != "" {
+			lead[causeOf(r)] = r
+		}
 	}
-	if more := len(n.Reasons) - len(out); more > 0 {
+	place := func(r api.Reason) (p int) {
+		if !slices.Contains(a.Causes, causeOf(r)) {
+			p += 2
+		}
+		if lead[causeOf(r)] != r {
+			p++
+		}
+		return p
+	}
+	reasons := slices.SortedStableFunc(slices.Values(n.Reasons), func(a, b api.Reason) int { return cmp.Compare(place(a), place(b)) })
+	for _, r := range reasons[:min(len(reasons), maxReasons)] {
+		line := shorten(r.Text, maxReason)
+		if r.Remedy != "" {
+			line += ". Remedy: " + shorten(r.Remedy, maxRemedy)
+		}
+		out = append(out, line)
+	}
+	if more := len(reasons) - len(out); more > 0 {
 		out = append(out, fmt.Sprintf("and %d more: healer status", more))
 	}
 	return out
 }
 
-func (n notice) title() string { return fmt.Sprintf("PostgreSQL cluster %s is %s", n.Cluster, n.State) }
+func (n notice) title(s api.State) string {
+	return fmt.Sprintf("PostgreSQL cluster %s is %s", n.Cluster, s)
+}
 
 // slackMessage is plain text. Without the three escapes a row's key could be a link, or mention everybody.
 func slackMessage(n notice, now time.Time) any {
-	text := n.title() + ":\n• " + strings.Join(n.lines(), "\n• ")
-	if n.resolved() {
-		text = fmt.Sprintf("Resolved: the incident of PostgreSQL cluster %s is over after %s.", n.Cluster, now.Sub(n.Since).Round(time.Second))
+	text := fmt.Sprintf("Resolved: the incident of PostgreSQL cluster %s is over after %s.", n.Cluster, now.Sub(n.Since).Round(time.Second))
+	if !n.resolved() {
+		head, latest := n.title(n.Reasons[0].State), n.Open[len(n.Open)-1]
+		switch {
+		case len(n.Raised) == 0:
+			head = "Partly resolved: " + head
+		case latest.Name != "":
+			head += ", for a new reason"
+		}
+		text = head + ":\n• " + strings.Join(n.lines(latest), "\n• ")
 	}
 	return map[string]any{
 		"text":   strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace(text),
@@ -118,36 +152,47 @@ func severity(s api.State) string {
 	return "warning"
 }
 
-// pagerDutyEvent is one of the Events API v2. All of a cluster have one key, so any agent can resolve it.
-func pagerDutyEvent(n notice, routingKey string) any {
-	event := map[string]any{"routing_key": routingKey, "dedup_key": "healer/" + n.Cluster, "event_action": "resolve"}
-	if !n.resolved() {
-		event["event_action"], event["client"] = "trigger", "Healer"
-		event["payload"] = map[string]any{
-			"summary": shorten(n.title()+": "+strings.Join(n.lines(), "; "), maxSummary), "severity": severity(n.State),
-			"source": n.Cluster, "component": "postgresql", "timestamp": n.Since.UTC(), "custom_details": map[string]any{"reasons": n.lines()},
-		}
+// pagerDutyEvents are those of the Events API v2. Each alert has its own key: PagerDuty pages nobody for one that is open.
+func pagerDutyEvents(n notice, routingKey string) (out []any) {
+	event := func(a api.Alert, action string) map[string]any {
+		return map[string]any{"routing_key": routingKey, "dedup_key": strings.TrimSuffix("healer/"+n.Cluster+"/"+a.Name, "/"), "event_action": action}
 	}
-	return event
+	for _, a := range n.Raised {
+		trigger, lines := event(a, "trigger"), n.lines(a)
+		trigger["client"], trigger["payload"] = "Healer", map[string]any{
+			"summary": shorten(n.title(a.State)+": "+strings.Join(lines, "; "), maxSummary), "severity": severity(a.State),
+			"source": n.Cluster, "component": "postgresql", "timestamp": a.Since.UTC(), "custom_details": map[string]any{"reasons": lines},
+		}
+		out = append(out, trigger)
+	}
+	for _, a := range n.Ended {
+		out = append(out, event(a, "resolve"))
+	}
+	if len(n.Open)+len(n.Ended) == 0 { // an agent may have left one open that nobody knows of
+		out = append(out, event(api.Alert{}, "resolve"))
+	}
+	return out
 }
 
-// alerts are for Alertmanager's API v2. Labels identify an alert, so one of another severity is ended.
+// alerts are for Alertmanager's API v2, where labels identify an alert.
 func alerts(n notice, now time.Time) (out []map[string]any) {
-	alert := func(s api.State) map[string]any {
-		return map[string]any{
-			"labels": map[string]string{"alertname": "HealerIncident", "cluster": n.Cluster, "severity": severity(s)}, "startsAt": n.Since.UTC(),
+	alert := func(a api.Alert) map[string]any {
+		labels := map[string]string{"alertname": "HealerIncident", "cluster": n.Cluster, "severity": severity(a.State)}
+		if a.Name != "" {
+			labels["since"] = a.Name
 		}
+		return map[string]any{"labels": labels, "startsAt": a.Since.UTC()}
 	}
-	if rank(n.Was) > 0 && n.Was != n.State {
-		ended := alert(n.Was)
-		if ended["endsAt"] = now.UTC(); now.Before(n.Since) { // by the clock of another agent
-			ended["endsAt"] = n.Since.UTC()
+	for _, a := range n.Ended {
+		ended := alert(a)
+		if ended["endsAt"] = now.UTC(); now.Before(a.Since) { // by the clock of another agent
+			ended["endsAt"] = a.Since.UTC()
 		}
 		out = append(out, ended)
 	}
-	if !n.resolved() {
-		firing := alert(n.State)
-		firing["annotations"] = map[string]string{"summary": n.title(), "description": strings.Join(n.lines(), "\n")}
+	for _, a := range n.Open {
+		firing := alert(a)
+		firing["annotations"] = map[string]string{"summary": n.title(a.State), "description": strings.Join(n.lines(a), "\n")}
 		out = append(out, firing)
 	}
 	return out

@@ -76,7 +76,7 @@ func (t *Table) Ended(p planner.Plan, out executor.Outcome, now time.Time) {
 		r.linkEnded(out, fault, now)
 	case planner.Schema:
 		r.schemaEnded(out, fault, now)
-	case planner.Readmit:
+	case planner.Readmit, planner.Rebuild:
 		if fault != nil {
 			t.readmissionFailed(p.ID, p.Node, fault.Code, fault.Hint)
 		}

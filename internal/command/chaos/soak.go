@@ -20,12 +20,14 @@ import (
 
 	"healer/chaos/check"
 	"healer/chaos/fault"
+	"healer/chaos/history"
 	"healer/chaos/report"
 	"healer/chaos/scenario"
 	"healer/chaos/soak"
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/lab/localpg"
+	"healer/topology"
 )
 
 // soakFlags are the flags of soak and replay.
@@ -42,7 +44,8 @@ type soakFlags struct {
 	failovers         bool
 	stalls            bool
 	handsOff, deploys bool
-	primary           bool
+	primary, absences bool
+	lasting, every    time.Duration
 	writers, commit   string
 }
 
@@ -98,6 +101,9 @@ interrupted.`),
 	fl.BoolVar(&f.primary, "primary", f.primary, "clients write only through HAProxy's port of the primary, and must see one server while the role moves")
 	fl.StringVar(&f.writers, "writers", f.writers, "with --primary, that key of the agents' file: `all|primary|both`; both: the runs take turns")
 	fl.StringVar(&f.commit, "commit", f.commit, "with --primary, that key of the agents' file: `local|quorum`; quorum: no acknowledged commit may be lost")
+	fl.BoolVar(&f.absences, "absences", f.absences, "with --primary, a host stays away until its slots are given up, or comes back empty")
+	fl.DurationVar(&f.lasting, "lasting", f.lasting, "with --primary, each run lasts this `TIME` on one cluster, has faults of all kinds, and reports what the agents use")
+	fl.DurationVar(&f.every, "every", 3*time.Minute, "with --lasting, the `TIME` from one fault to the next")
 	f.shared(cmd)
 	fl.DurationVar(&f.budget, "for", f.budget, "begin no run after this `TIME`")
 	fl.BoolVar(&f.dry, "dry-run", f.dry, "show the scenarios that would be run, and start nothing")
@@ -166,7 +172,7 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 	if d.Primary = f.primary; d.Primary && (d.HandsOff || f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
 		errs = append(errs, errors.New("--primary: it has plots of its own, for PostgreSQL's own replication: leave out --hands-off, --deploys, --stalls, --failovers, --plot, --verify and --engine"))
 	}
-	errs = append(errs, f.keys(&d)...)
+	errs = slices.Concat(errs, f.keys(&d), f.unattended(&d))
 	d.Plot, d.Verify, d.Failovers, d.Stalls = f.plot, f.verify, f.failovers, f.stalls
 	return d, errors.Join(errs...)
 }
@@ -182,6 +188,17 @@ func (f soakFlags) keys(d *scenario.Drawing) (errs []error) {
 		if d.Commit = f.commit; !f.primary || commit != config.CommitQuorum {
 			errs = append(errs, fmt.Errorf("--commit %q: use local or quorum, with --primary", f.commit))
 		}
+	}
+	return errs
+}
+
+// unattended adds the long absences and long runs that go with --primary.
+func (f soakFlags) unattended(d *scenario.Drawing) (errs []error) {
+	if d.Absences, d.Lasting, d.Every = f.absences, f.lasting, f.every; (f.absences || f.lasting != 0) && !f.primary {
+		errs = append(errs, errors.New("--absences, --lasting: add --primary"))
+	}
+	if f.lasting != 0 && (f.every < 30*time.Second || f.lasting < f.every || f.lasting > 12*time.Hour) {
+		errs = append(errs, fmt.Errorf("--lasting %s, --every %s: use at most 12h, and from 30s to that length", f.lasting, f.every))
 	}
 	return errs
 }
@@ -286,7 +303,16 @@ func writeResult(cmd *cobra.Command, output string, l report.Result) error {
 	if l.Commit != "" {
 		fmt.Fprintf(w, "  commit: %s; of %d acknowledged writes %d are lost\n", l.Commit, l.Acknowledged, l.Lost)
 	}
+	writeUsage(w, "before", l.UsedBefore)
+	writeUsage(w, "after", l.UsedAfter)
 	return explain(w, l)
+}
+
+func writeUsage(w io.Writer, when string, all []history.Usage) {
+	for _, u := range all {
+		fmt.Fprintf(w, "  %s, %s: agent up for %d s, %s of memory, %d goroutines, %s on disk; server with %d sessions of agents, %s of WAL in slots\n",
+			when, u.Node, u.UptimeS, topology.SizeText(u.MemoryBytes), u.Goroutines, topology.SizeText(u.DiskBytes), u.Sessions, topology.SizeText(u.SlotBytes))
+	}
 }
 
 func explain(w io.Writer, l report.Result) error {

@@ -39,6 +39,13 @@ func (a App) printError(err error) {
 		fmt.Fprintf(a.Stderr, "healer: the file cannot be used\n%s\n", file)
 		return
 	}
+	var list interface{ Each() []error }
+	if errors.As(err, &list) {
+		for _, each := range list.Each() {
+			a.printError(each)
+		}
+		return
+	}
 	msg, hint := err.Error(), ""
 	var h *hinted
 	var f *topology.Fault

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -66,27 +67,49 @@ With --role it needs no cluster's file. docs/privileges.md says what each grant 
 
 // chosenGrants are those that depend on the file. Without one they are those of the file that init writes by default.
 func chosenGrants(c *config.Config, role string) (out []grants.Statement) {
-	if c.Recovery.Readmit != config.ReadmitByHand {
+	rebuilds := c.Recovery.Rebuild != config.ReadmitByHand
+	if rebuilds || c.Recovery.Readmit != config.ReadmitByHand {
 		out = append(out, subscribing(role))
 	}
 	readOnly, quorum := c.Writers == config.WritersPrimary, c.Commit == config.CommitQuorum
 	if readOnly || quorum || c.Profile == config.HandsOff || c.Cluster == "" {
 		out = append(out, ifAllowed("To end the sessions of clients on an old primary", "pg_signal_backend", role))
 	}
-	if readOnly {
-		out = append(out, ifAllowed("To make all nodes but the primary read-only", "ALTER SYSTEM ON PARAMETER default_transaction_read_only", role))
+	if c.WatchesDisk() || c.Cluster == "" {
+		out = append(out, ifAllowed("To find the disk of the WAL, which a lost node must not fill", "pg_read_all_settings", role))
+	}
+	if readOnly || rebuilds {
+		out = append(out, ifAllowed("To make a node read-only while it is rebuilt, or is not the only writer", "ALTER SYSTEM ON PARAMETER default_transaction_read_only", role))
 	}
 	if quorum {
 		out = append(out, ifAllowed("To make commits wait for other nodes", "ALTER SYSTEM ON PARAMETER synchronous_standby_names", role))
 	}
-	if readOnly || quorum {
+	if readOnly || rebuilds || quorum {
 		out = append(out, ifAllowed("To let that take effect", "EXECUTE ON FUNCTION pg_catalog.pg_reload_conf()", role))
+	}
+	if len(c.Nodes) < 2 {
+		out = append(out, grants.Statement{Why: "To let a single server get a second node: the owner of most tables will own the publication and the subscriptions", SQL: firstOwner})
+	}
+	if len(c.Nodes) == 1 && !slices.Contains(out, subscribing(role)) {
+		out = append(out, subscribing(role))
 	}
 	if c.Schema.Triggers || c.Cluster == "" {
 		out = append(out, grants.Statement{Why: "The event triggers that replicate schema changes. They rest until agents with ddl_triggers switch them on", SQL: journal.Script(role)})
 	}
 	return out
 }
+
+// firstOwner does nothing on a server that has a peer.
+const firstOwner = `DO $healer$
+DECLARE o oid := (SELECT pg_catalog.mode() WITHIN GROUP (ORDER BY c.relowner) FROM pg_catalog.pg_class c
+ WHERE c.relkind IN ('r', 'p') AND pg_catalog.pg_relation_is_publishable(c.oid) AND c.relnamespace::pg_catalog.regnamespace::text <> '` + schema.JournalSchema + `'
+ AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend WHERE classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND objid = c.oid AND deptype = 'e'));
+BEGIN
+ IF NOT pg_catalog.has_database_privilege(o, pg_catalog.current_database(), 'CREATE') AND NOT EXISTS (
+  SELECT FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid AND d.datname = pg_catalog.current_database()) THEN
+  EXECUTE pg_catalog.format('GRANT CREATE ON DATABASE %I TO %s', pg_catalog.current_database(), o::pg_catalog.regrole);
+ END IF;
+END $healer$`
 
 // ifAllowed is a grant that a managed service may refuse. The rest of the script is still of use there.
 func ifAllowed(why, right, role string) grants.Statement {

@@ -108,7 +108,7 @@ const whoSQL = `SELECT jsonb_build_object(
 
 const subscriptionsSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object(
 	'id', oid::bigint, 'name', subname, 'slot', coalesce(subslotname, ''), 'enabled', subenabled,
-	'origin', suborigin, 'conninfo', subconninfo,
+	'origin', suborigin, 'conninfo', %s,
 	'received', (SELECT coalesce(max(w.received_lsn), '0/0') FROM pg_stat_subscription w
 		WHERE w.subid = s.oid AND w.relid IS NULL AND w.leader_pid IS NULL)) ORDER BY subname), '[]')
 FROM pg_subscription s WHERE subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())`
@@ -158,7 +158,7 @@ func read(ctx context.Context, dsn conninfo.Params) (server, error) {
 			return server{}, err
 		}
 		out.NodeName, out.Self, out.Subscriptions = p.Node, p.Self, p.Subscriptions
-	} else if err := s.JSON(ctx, &out.Subscriptions, subscriptionsSQL); err != nil {
+	} else if err := s.JSON(ctx, &out.Subscriptions, fmt.Sprintf(subscriptionsSQL, map[bool]string{true: "subconninfo", false: "''"}[out.Readable])); err != nil {
 		return server{}, err
 	} else if err := s.JSON(ctx, &out.Untrusted, owner.UntrustedSQL, []string{}); err != nil {
 		return server{}, err
@@ -194,9 +194,10 @@ func (s server) fit() error {
 		return nil
 	case s.Version < minVersion:
 		return fault("version_unfit", "healer needs PostgreSQL 16 or later on every node", "it runs PostgreSQL %d.%d", s.Version/10000, s.Version%10000)
-	case !s.Readable:
+	case !s.Readable && s.Subscribes:
 		return fault("conninfo_unreadable",
-			fmt.Sprintf("as a superuser run in database %s of every node: GRANT SELECT (subconninfo) ON pg_catalog.pg_subscription TO %s;",
+			fmt.Sprintf("as a superuser run in database %s of every node: GRANT SELECT (subconninfo) ON pg_catalog.pg_subscription TO %s;\n"+
+				"If a managed service refuses that, write the file yourself (docs/configuration.md#example): agents do without it, and healer doctor lists what else the role lacks",
 				postgres.Ident(s.Database), postgres.Ident(s.Role)),
 			"role %s may not read pg_subscription.subconninfo, which tells where its subscriptions lead", s.Role)
 	}

@@ -167,7 +167,7 @@ func TestRefused(t *testing.T) {
 			"c:5432/app, from which subscription on_a_of_c on a:5432/app reads, cannot be read: connection refused", "--ignore on_a_of_c",
 		},
 		{
-			"not allowed", meshOf("a", "b").change("b", func(s *server) { s.Readable = false }), nil,
+			"not allowed", meshOf("a", "b").change("b", func(s *server) { s.Readable, s.Subscribes = false, true }), nil,
 			"role healer may not read pg_subscription.subconninfo", `GRANT SELECT (subconninfo) ON pg_catalog.pg_subscription TO "healer";`,
 		},
 		{"a standby", meshOf("a", "b").change("a", func(s *server) { s.InRecovery = true }), nil, "it is a standby", "name its primary"},

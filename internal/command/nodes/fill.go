@@ -3,6 +3,7 @@ package nodes
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 	"healer/internal/workflow/member"
 	"healer/planner"
 	"healer/postgres/engine"
+	"healer/topology"
 )
 
 // fillOptions are the flags of the commands that fill a server: rebuild and add.
@@ -23,6 +25,8 @@ type fillOptions struct {
 	fill        member.FillOptions
 }
 
+const connectionUsage = "how the others connect to a node: `NODE=CONNINFO`; default as they do already, or the DSN of the file"
+
 func fillFlags(cmd *cobra.Command) *fillOptions {
 	o, f := &fillOptions{}, cmd.Flags()
 	f.BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
@@ -33,7 +37,7 @@ func fillFlags(cmd *cobra.Command) *fillOptions {
 	f.IntVar(&o.fill.Jobs, "jobs", 2, "how many tables to copy at once")
 	f.DurationVar(&o.fill.Pause, "pause-limit", 10*time.Second, "how long the source may apply nothing for the snapshot")
 	f.DurationVar(&o.catchUp, "catch-up-limit", time.Hour, "how long replication may take to catch up")
-	f.StringToStringVar(&o.fill.Connections, "connection", nil, "how the others connect to a node: `NODE=CONNINFO`; default as they do already, or the DSN of the file")
+	f.StringToStringVar(&o.fill.Connections, "connection", nil, connectionUsage)
 	return o
 }
 
@@ -60,6 +64,12 @@ func (m *observed) planFill(cmd *cobra.Command, kind planner.Kind, o *fillOption
 	if err != nil {
 		return job, found, err
 	}
+	if refusal != nil && refusal.Reason == planner.NodeNotReady {
+		if unready := m.assumeReady(); unready != nil {
+			_, _, err = m.planFill(cmd, kind, o)
+			return job, found, member.Obstacles(unready, err)
+		}
+	}
 	if refusal != nil {
 		return job, found, member.Refused(refusal)
 	}
@@ -67,6 +77,21 @@ func (m *observed) planFill(cmd *cobra.Command, kind planner.Kind, o *fillOption
 		found, err = workflow.Inspect(cmd.Context(), m.Env(sourceName), job, false)
 	}
 	return job, found, err
+}
+
+// assumeReady takes the blocking findings out of the observation and returns them, so that the obstacles behind them can be found.
+func (m *observed) assumeReady() (unready error) {
+	for i, n := range m.seen.Nodes {
+		for _, f := range n.Findings {
+			if f.Blocking {
+				unready = member.Obstacles(unready, &topology.Fault{
+					Code: string(planner.NodeNotReady), Hint: "on " + n.Name + ": " + f.Remedy, Err: fmt.Errorf("%s cannot take part: %s (%s)", n.Name, f.Detail, f.Code),
+				})
+			}
+		}
+		m.seen.Nodes[i].Findings = slices.DeleteFunc(n.Findings, func(f topology.Finding) bool { return f.Blocking })
+	}
+	return unready
 }
 
 // fill runs the plan. Whoever has skipped the question, which has the notes, sees them now.

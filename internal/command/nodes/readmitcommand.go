@@ -52,12 +52,13 @@ Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 	prefer := cmd.Flags().String("prefer", "", "where nothing shows which version of a row is right, take that of this `NODE`")
 	keep := cmd.Flags().String("keep", "", "where the two histories do not fit together, keep the rows of this `NODE`'s side")
 	force := cmd.Flags().Bool("force", false, "merge the rows although the node looks sound, or its recovery is not verified")
+	connections := cmd.Flags().StringToString("connection", nil, connectionUsage)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *catchUp < time.Second {
 			return cli.Usage(cmd, errors.New("--catch-up-limit must be 1s at least"))
 		}
 		return c.readmit(cmd, args[0], readmitOptions{
-			dryRun: *dryRun, yes: *yes, force: *force, catchUp: *catchUp,
+			dryRun: *dryRun, yes: *yes, force: *force, catchUp: *catchUp, connections: *connections,
 			merge: member.MergeOptions{Replaced: *replaced, Prefer: *prefer, Keep: *keep, FullScan: *force},
 		})
 	}
@@ -69,6 +70,7 @@ type readmitOptions struct {
 	dryRun, yes, force bool
 	catchUp            time.Duration
 	merge              member.MergeOptions
+	connections        map[string]string
 }
 
 func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) error {
@@ -96,7 +98,7 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 		r.Needless = refusal == nil
 		err = m.confirmIdentity(cmd, r, o)
 	default:
-		err = m.reunite(cmd, m.job(t, p, member.Choices{CatchUp: o.catchUp, Merge: o.merge}, cmd.ErrOrStderr()), r, o)
+		err = m.reunite(cmd, m.job(t, p, member.Choices{CatchUp: o.catchUp, Merge: o.merge, Fill: member.FillOptions{Connections: o.connections}}, cmd.ErrOrStderr()), r, o)
 	}
 	if err != nil {
 		return err

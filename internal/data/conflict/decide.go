@@ -68,6 +68,9 @@ func (s Situation) orChosen(weigh func(Situation) Verdict) Verdict {
 	case s.Kept:
 		return s.goes(keyset.Stamp{At: s.afterAll()}, KeptSide)
 	}
+	if d, found := s.afterDeposal(); found {
+		return d
+	}
 	if _, shared := s.SharedNumber(); shared && !s.Duplicate { // link healing has asked about its duplicates
 		return undecided(SharedSequence)
 	}

@@ -45,6 +45,8 @@ type Fork struct {
 	Lacks, Wrote time.Time
 	// Merged is a time before which all writes were seen to be on both sides; zero until then.
 	Merged time.Time
+	// Return says whether Node has only been away.
+	Return Return
 	// Referenced is set if foreign keys refer to the table. Only then is a log read just to tell whether a key was reused.
 	Referenced bool
 	// Chosen has, by the ID of a key, the node whose version an operator has chosen; empty if the row is to go.
@@ -128,6 +130,9 @@ func (s Situation) forked(d Verdict) Verdict {
 	own, theirs, ok := s.sides()
 	if !ok {
 		return d
+	}
+	if only, found := s.afterAbsence(d, own, theirs); found {
+		return only
 	}
 	switch f, o, t := s.Fork, s.Versions[own], s.Versions[theirs]; {
 	case !o.Present && o.Absence == Unexplained && t.Present:
@@ -230,7 +235,7 @@ func (s Situation) Changes(d Verdict) (c Changes) {
 		c.By[Survivors] = true // their write may have arrived, but has found no row
 	}
 	switch {
-	case !o.Present || !t.Present:
+	case !o.Present || !t.Present, f.overruled():
 	case f.missed(Survivors, o.Inserted) && t.before(o.Inserted.At), f.missed(Returned, t.Inserted) && o.before(t.Inserted.At):
 		c.Reused = true // one was inserted when the other was there already
 	case !c.By[Returned]:

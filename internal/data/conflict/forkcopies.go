@@ -63,7 +63,7 @@ func countForked(s Situation) Verdict {
 		common, why = max(ours, theirs), NotReceived
 	case ours > theirs && o.doubtful, theirs > ours && t.doubtful:
 		common, why = max(ours, theirs), AssumedMissing
-	case !f.Merged.IsZero(), f.reaches(Survivors, s.Versions[at[Survivors]]):
+	case !f.Merged.IsZero(), f.reaches(Survivors, s.Versions[at[Survivors]]), ours > theirs && f.Return != NotAway:
 	case ours > theirs:
 		why = AssumedChange
 	default:

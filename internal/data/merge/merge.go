@@ -68,6 +68,7 @@ type Merge struct {
 	receives, behind map[topology.TableName]bool
 
 	ledger *ledger
+	away   conflict.Return
 	// What was committed before since has been surveyed, what before merged is on both sides.
 	since, merged time.Time
 	// written is nil if the logs cannot be followed: then all tables are compared again.

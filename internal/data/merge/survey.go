@@ -84,7 +84,7 @@ func (m *Merge) compare(ctx context.Context, specs []rowsync.Spec, o rowsync.Opt
 func (m *Merge) fork(table topology.TableName) *conflict.Fork {
 	f := &conflict.Fork{Node: m.Node, Ledger: m.ledger, Wrote: moment(m.ledger.wrote), Referenced: m.catalog.parents[table]}
 	if m.receives[table] {
-		f.Lacks = moment(m.ledger.lacks)
+		f.Lacks, f.Return = moment(m.ledger.lacks), m.away
 	}
 	if !m.behind[table] && (m.specs[table].Omits == nil || m.keyOf(table).whole) {
 		f.Merged = m.merged

@@ -42,6 +42,9 @@ func (m *Merge) part(ctx context.Context) error {
 		m.ledger = r.ledger()
 		more = more && (m.ledger.lacks == 0 || m.ledger.wrote == 0)
 	}
+	if err := m.readAbsence(ctx, r.self()); err != nil {
+		return err
+	}
 	if m.ledger.lacks < r.read {
 		m.report.Lacks = known(moment(m.ledger.lacks))
 	}

@@ -72,12 +72,16 @@ func TestWrites(t *testing.T) {
 	// What is too much, or not in the log, needs a comparison of the whole table.
 	w = open(at, 5)
 	l.Exec("n2", `insert into pair values (3, 4, ''); insert into t select 'many' || i, '' from generate_series(1, 20) i; truncate bare`)
-	if got := read(w); len(got) > 5 || !slices.Contains(got, "pair[b a] [4 3]") {
-		t.Errorf("kept %q, want 5 rows at most, and the one of the small table", got)
+	if got := read(w); !slices.Equal(got, []string{"pair[b a] [4 3]"}) {
+		t.Errorf("kept %q, want only the row of the small table", got)
 	}
 	why := w.Whole()
 	if len(why) != 2 || why[topology.TableName{Schema: "public", Name: "t"}] == "" || why[topology.TableName{Schema: "public", Name: "bare"}] == "" {
 		t.Errorf("to be compared whole: %v, want t and bare", why)
+	}
+	l.Exec("n2", `insert into t values ('next', '')`)
+	if got := read(w); !slices.Equal(got, []string{"t[id] [next]"}) {
+		t.Errorf("written %q by the next transaction", got)
 	}
 	// So do the rows that a table had before it got a key.
 	l.Exec("n2", `insert into bare values ('a')`)

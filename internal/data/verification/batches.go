@@ -65,10 +65,19 @@ func (b *batches) compare(ctx context.Context, sets []bykey.RowSet, first []cont
 			return false
 		}
 	}
+	err := b.keepRate(ctx, sets)
+	b.failure = cmp.Or(b.failure, err)
+	return err == nil
+}
+
+// keepRate waits until the rate, if there is one, allows for these rows too.
+func (b *batches) keepRate(ctx context.Context, sets []bykey.RowSet) error {
+	rate := b.v.o.RowsPerSecond
+	if rate == 0 {
+		return ctx.Err()
+	}
 	for _, set := range sets {
 		b.done += len(set.Keys)
 	}
-	err := postgres.Pause(ctx, time.Duration(b.done)*time.Second/time.Duration(v.o.RowsPerSecond)-time.Since(b.began))
-	b.failure = cmp.Or(b.failure, err)
-	return err == nil
+	return postgres.Pause(ctx, time.Duration(b.done)*time.Second/time.Duration(rate)-time.Since(b.began))
 }

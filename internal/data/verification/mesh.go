@@ -129,7 +129,7 @@ func (m Mesh) group(obs topology.Observation, nodes ...string) *mesh.Group {
 func (m Mesh) confirm(ctx context.Context, compared ...rowsync.Spec) error {
 	obs, obstacle := m.Fresh(ctx)
 	if obstacle != "" {
-		return errors.New(obstacle)
+		return obstruction(obstacle)
 	}
 	r, err := m.read(ctx, obs)
 	if err != nil {

@@ -20,6 +20,9 @@ import (
 
 // room is how many rows are compared together.
 func (v *Verifier) room() int {
+	if v.o.RowsPerSecond == 0 {
+		return mostBatch
+	}
 	return min(max(v.o.RowsPerSecond*int(v.o.Interval/time.Second), leastBatch), mostBatch)
 }
 

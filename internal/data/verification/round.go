@@ -27,7 +27,7 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 	}
 	switch {
 	case obstacle != "" && v.publications == nil:
-		return false, errors.New(obstacle) // nobody knows yet what the node sends
+		return false, obstruction(obstacle) // nobody knows yet what the node sends
 	case obstacle == "" && v.replicated.stale() && !v.replicated.current(obs):
 		if err := v.refresh(ctx, obs); err != nil {
 			return false, err
@@ -43,7 +43,7 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 	}
 	v.owe()
 	if obstacle != "" {
-		return false, errors.New(obstacle)
+		return false, obstruction(obstacle)
 	}
 	if err := v.oweUnlogged(ctx); err != nil {
 		return false, err

@@ -2,6 +2,7 @@ package verification
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -9,7 +10,6 @@ import (
 
 	"healer/internal/data/rowsync/bykey"
 	"healer/internal/mesh"
-	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -27,7 +27,7 @@ type Options struct {
 	Repair bool
 	// Restore also puts back the last write of a row if no node has it any more.
 	Restore bool
-	// RowsPerSecond limits how many rows are compared: 2000 by default.
+	// RowsPerSecond limits how many rows are compared; 0 sets no limit.
 	RowsPerSecond int
 	// Saved is what an earlier process has saved, and Save saves it for the next one.
 	Saved Saved
@@ -78,7 +78,8 @@ type State struct {
 
 const (
 	defaultInterval = 10 * time.Second
-	defaultRate     = 2000
+	// lateAfter is how much longer than a round a write may wait before the comparison counts as behind.
+	lateAfter = time.Minute
 	// leastBatch and mostBatch bound how many rows are compared together: as many as the rate allows in a round.
 	leastBatch, mostBatch = 1000, 10_000
 	// mostPending limits the rows in memory.
@@ -144,9 +145,6 @@ func New(o Options) *Verifier {
 	if o.Interval <= 0 {
 		o.Interval = defaultInterval
 	}
-	if o.RowsPerSecond <= 0 {
-		o.RowsPerSecond = defaultRate
-	}
 	v := &Verifier{
 		o: o, saved: o.Saved, contests: newContests(o.Node), doubted: map[topology.TableName]time.Time{},
 		state: State{Until: o.Saved.Until, Left: map[topology.TableName]string{}},
@@ -181,9 +179,9 @@ func (v *Verifier) Run(ctx context.Context) {
 			pause, soon = soon, soon+firstRetry
 		}
 		if more && err == nil {
-			continue // the rate limits it
+			continue // it is behind
 		}
-		if postgres.Pause(ctx, pause) != nil {
+		if v.rest(ctx, pause, err) != nil {
 			return
 		}
 	}
@@ -197,6 +195,19 @@ func (v *Verifier) State() State {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.state
+}
+
+// Behind is why the comparison is over a minute behind; empty if it is not.
+func (v *Verifier) Behind() string {
+	switch s := v.State(); {
+	case s.Until.IsZero() || time.Since(s.Until) <= v.o.Interval+lateAfter:
+		return ""
+	case s.Obstacle != "":
+		return s.Obstacle
+	case v.o.RowsPerSecond > 0 && s.Pending > 0:
+		return fmt.Sprintf("verification.max_rows_per_second is %d: raise it, or leave it out", v.o.RowsPerSecond)
+	}
+	return "it has not caught up with the written rows yet"
 }
 
 // Place is the position of the node's log from which on it has still to be read; 0 if that is not

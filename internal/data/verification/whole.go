@@ -15,6 +15,7 @@ import (
 	"healer/internal/data/repairs/permit"
 	"healer/internal/data/rowsync"
 	"healer/internal/data/rowsync/bykey"
+	"healer/postgres"
 	"healer/topology"
 )
 
@@ -62,6 +63,9 @@ const (
 	defaultLook = time.Minute
 	// againAfterWhole is how soon a table is read whole once more.
 	againAfterWhole = 15 * time.Minute
+	// wholePause is how many times as long as the last reading of a table lies before one that its writes have called for, and
+	// looksInArrears how many times as often it is checked meanwhile whether that is due.
+	wholePause, looksInArrears = 10, 6
 	// gentle is the pause after each statement that reads a table: nobody waits for the result.
 	gentle = 50 * time.Millisecond
 )
@@ -71,8 +75,10 @@ const (
 type Whole struct {
 	o WholeOptions
 	// tried is when each table was last tried; only Run uses it.
-	tried map[topology.TableName]time.Time
+	tried map[topology.TableName]attempt
 	retry chan struct{}
+	// bulk has the tables that are owed only because much was written, which does not wait for the next look.
+	bulk *arrears
 
 	// saving keeps an older state from replacing a newer one.
 	saving sync.Mutex
@@ -84,13 +90,24 @@ type Whole struct {
 	failed map[topology.TableName]string
 }
 
+// attempt is when a comparison of a table began, and how long it took without the waits for replication; 0 if it has failed.
+type attempt struct {
+	at   time.Time
+	took time.Duration
+}
+
 // NewWhole returns a Whole that does nothing until Run.
 func NewWhole(o WholeOptions) *Whole {
 	if o.Look <= 0 {
 		o.Look = defaultLook
 	}
-	w := &Whole{o: o, state: o.Saved, tried: map[topology.TableName]time.Time{}, retry: make(chan struct{}, 1), missing: true}
-	w.failed = map[topology.TableName]string{}
+	w := &Whole{o: o, state: o.Saved, tried: map[topology.TableName]attempt{}, retry: make(chan struct{}, 1), missing: true}
+	w.failed, w.bulk = map[topology.TableName]string{}, newArrears()
+	for _, o := range o.Saved.Owed {
+		if o.Why == bykey.TooMany {
+			w.bulk.add(o)
+		}
+	}
 	if w.state.Compared == nil {
 		w.state.Compared = map[string]time.Time{}
 	}
@@ -114,9 +131,15 @@ func (w *Whole) Run(ctx context.Context) {
 
 // await waits for the next pass; false if ctx has ended.
 func (w *Whole) await(ctx context.Context) bool {
+	look := w.o.Look
+	if table, _ := w.bulk.oldest(); table.Name != "" {
+		look /= looksInArrears
+	}
 	select {
 	case <-ctx.Done():
-	case <-time.After(w.o.Look):
+	case <-time.After(look):
+	case <-w.bulk.added:
+		_ = postgres.Pause(ctx, gentle) // the other tables of a round follow at once
 	case <-w.retry:
 		if w.o.Repair {
 			clear(w.tried)
@@ -142,8 +165,18 @@ func (w *Whole) Owe(table topology.TableName, why string) {
 			i = len(t.Owed)
 			t.Owed = append(t.Owed, Owed{Table: table})
 		}
-		t.Owed[i].Why, t.Owed[i].At = why, time.Now().UTC()
+		if t.Owed[i].Why, t.Owed[i].At = why, time.Now().UTC(); why == bykey.TooMany {
+			w.bulk.add(t.Owed[i])
+		}
 	})
+}
+
+// Behind is why written rows have waited for over a minute since all nodes had them; empty if none have.
+func (w *Whole) Behind() string {
+	if table, waited := w.bulk.oldest(); waited > lateAfter {
+		return "table " + table.String() + " is compared whole, because " + bykey.TooMany
+	}
+	return ""
 }
 
 // change changes the state and saves it.
@@ -236,10 +269,11 @@ func (w *Whole) due(r replicated, scheduled bool, differing []Difference, now ti
 		maps.DeleteFunc(t.Compared, func(name string, _ time.Time) bool { return !names[name] })
 	})
 	w.o.Ledger.keep(func(name topology.TableName) bool { return !gone(name) })
+	w.bulk.drop(gone)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	add := func(name topology.TableName) {
-		if !gone(name) && !slices.Contains(out, name) && now.Sub(w.tried[name]) >= min(againAfterWhole, max(w.o.Every, 10*w.o.Look)) {
+		if !gone(name) && !slices.Contains(out, name) && now.Sub(w.tried[name].at) >= w.pause(name) {
 			out = append(out, name)
 		}
 	}
@@ -273,10 +307,23 @@ func (w *Whole) due(r replicated, scheduled bool, differing []Difference, now ti
 	return out
 }
 
+// pause is the least time between the beginnings of two comparisons of a table.
+func (w *Whole) pause(name topology.TableName) time.Duration {
+	usual := min(againAfterWhole, max(w.o.Every, 10*w.o.Look))
+	switch took := w.tried[name].took; {
+	case !w.bulk.has(name):
+		return usual
+	case took == 0:
+		return w.o.Look
+	default:
+		return min(usual, wholePause*took)
+	}
+}
+
 // compare compares one table, and notes which of its rows differ. It renews the list of tables if that is stale.
 func (w *Whole) compare(ctx context.Context, r *replicated, name topology.TableName) error {
-	began := time.Now()
-	w.tried[name] = began
+	began, working := time.Now(), w.bulk.now()
+	w.tried[name] = attempt{at: began}
 	obs, obstacle := w.o.Mesh.Last()
 	if obstacle != "" {
 		return errors.New(obstacle)
@@ -293,7 +340,7 @@ func (w *Whole) compare(ctx context.Context, r *replicated, name topology.TableN
 		return nil // not any more: the next pass forgets it
 	}
 	report, err := w.o.Mesh.store().whole(ctx, r.group, spec, rowsync.Options{
-		Cluster: w.o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Purposeful: true, Barrier: r.group.Barrier,
+		Cluster: w.o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Purposeful: true, Barrier: w.bulk.except(r.group.Barrier),
 	})
 	if err != nil {
 		return err
@@ -321,7 +368,9 @@ func (w *Whole) compare(ctx context.Context, r *replicated, name topology.TableN
 			w.o.Ledger.noteClean(name, false)
 		}
 	}
+	w.tried[name] = attempt{at: began, took: max(w.bulk.now()-working, 1)}
 	w.change(func(all *Tables) {
+		w.bulk.compared(name, began, working)
 		all.Compared[t.Table] = began.UTC()
 		all.Owed = slices.DeleteFunc(all.Owed, func(o Owed) bool { return !more && o.Table == name && o.At.Before(began) })
 	})

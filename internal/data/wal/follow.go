@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -66,6 +67,9 @@ func (s *Stream) renew(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("renew the stream of %s: %w", s.opts.Node, err)
 	}
+	if s.open != nil {
+		return errors.Join(s.outlast(ctx, conn), conn.Close(context.WithoutCancel(ctx)))
+	}
 	next, err := s.moveTo(ctx, conn, at)
 	if err != nil {
 		return errors.Join(err, conn.Close(context.WithoutCancel(ctx)))
@@ -75,6 +79,21 @@ func (s *Stream) renew(ctx context.Context) error {
 	s.walsender, s.cur, s.until = next, chunk{}, s.follows.renewal(at, at-next.restart)
 	Fetch(s) // the old connection may have taken a request that it did not serve
 	return nil
+}
+
+// outlast puts the renewal off until after the open transaction. Before that it would free no WAL, and the next walsender would
+// decode all of the transaction again.
+func (s *Stream) outlast(ctx context.Context, conn *pgconn.PgConn) error {
+	got, err := conn.Exec(ctx, `SELECT `+oldestSQL+`, pg_catalog.pg_current_wal_flush_lsn()`).ReadAll()
+	if err != nil {
+		return fmt.Errorf("renew the stream of %s: %w", s.opts.Node, err)
+	}
+	now := got[0].Rows[0]
+	end, err := topology.ParseLSN(string(now[1]))
+	if s.Extend(end + s.follows.gathering.beyond); !bytes.Equal(now[0], s.open) {
+		s.open = nil
+	}
+	return err
 }
 
 // moveTo ends the stream's connection, and streams on conn from a position.

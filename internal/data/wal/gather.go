@@ -21,6 +21,8 @@ const (
 	fetchBytes = 256 << 20
 	// heldBackBytes is how far an open transaction may hold restart_lsn back: every fetch decodes from there.
 	heldBackBytes = 32 << 20
+	// beyondBytes is how far beyond a long transaction a stream is renewed: restart_lsn can only move to a standby snapshot.
+	beyondBytes = 16 << 20
 	// mostFetches is how many one session makes. Before the minor releases of February 2025 each leaks some memory.
 	mostFetches = 360
 	// fetchLimit bounds one fetch.
@@ -33,7 +35,7 @@ const (
 // streaming, it streams until the next renewal. With a Format it always streams: only a walsender speaks that.
 func Gather(ctx context.Context, connect Connect, from topology.LSN, opts StreamOptions, passed func(topology.LSN)) (*Stream, topology.LSN, error) {
 	if opts.Format == nil {
-		opts.gathering = &gathering{asked: make(chan struct{}, 1), heldBack: heldBackBytes, fetches: mostFetches}
+		opts.gathering = &gathering{asked: make(chan struct{}, 1), heldBack: heldBackBytes, beyond: beyondBytes, fetches: mostFetches}
 	}
 	return Follow(ctx, connect, from, opts, passed)
 }
@@ -41,9 +43,9 @@ func Gather(ctx context.Context, connect Connect, from topology.LSN, opts Stream
 // gathering is what the connections of one stream share.
 type gathering struct {
 	asked chan struct{}
-	// heldBack and fetches are heldBackBytes and mostFetches, except in tests.
-	heldBack topology.LSN
-	fetches  int
+	// heldBack, beyond and fetches are heldBackBytes, beyondBytes and mostFetches, except in tests.
+	heldBack, beyond topology.LSN
+	fetches          int
 }
 
 // Fetch has a stream of Gather read on to the present end of the log; others do that anyway. Any goroutine may call it.
@@ -83,7 +85,7 @@ func (r *receiver) gather(ctx context.Context) error {
 		case now.end <= at:
 		case now.end-now.restart > fetchBytes, before > now.restart+g.heldBack:
 			// A long transaction holds restart_lsn back; see Stream.renew.
-			r.out.until = at + max(renewBytes, at-now.restart)
+			r.out.until, r.out.open = max(at+(at-now.restart), now.end+g.beyond), now.oldest
 			return errors.Join(r.deliver(ctx), w.stream(ctx, at))
 		default:
 			r.out.horizon = now.horizon
@@ -103,16 +105,18 @@ func (r *receiver) gather(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// slotNow is a slot's catalog_xmin and restart_lsn, and the end of the log.
+// slotNow is a slot's catalog_xmin and restart_lsn, the end of the log, and the oldest open transaction if there is one.
 type slotNow struct {
-	horizon      []byte
-	restart, end topology.LSN
+	horizon, oldest []byte
+	restart, end    topology.LSN
 }
+
+const oldestSQL = `(SELECT backend_xid FROM pg_catalog.pg_stat_activity WHERE backend_xid IS NOT NULL ORDER BY pg_catalog.age(backend_xid) DESC LIMIT 1)`
 
 func (w *walsender) look(ctx context.Context) (now slotNow, err error) {
 	ctx, cancel := context.WithTimeout(ctx, w.opts.silence)
 	defer cancel()
-	got, err := w.conn.Exec(ctx, `SELECT catalog_xmin, restart_lsn, pg_catalog.pg_current_wal_flush_lsn()
+	got, err := w.conn.Exec(ctx, `SELECT catalog_xmin, restart_lsn, pg_catalog.pg_current_wal_flush_lsn(), `+oldestSQL+`
 FROM pg_catalog.pg_replication_slots WHERE restart_lsn IS NOT NULL AND slot_name = `+db.QuoteLiteral(w.opts.Slot)).ReadAll()
 	if err == nil && len(got[0].Rows) == 0 {
 		err = errors.New("it has lost its WAL")
@@ -123,7 +127,7 @@ FROM pg_catalog.pg_replication_slots WHERE restart_lsn IS NOT NULL AND slot_name
 	slot := got[0].Rows[0]
 	restart, badRestart := topology.ParseLSN(string(slot[1]))
 	end, badEnd := topology.ParseLSN(string(slot[2]))
-	return slotNow{slot[0], restart, end}, errors.Join(badRestart, badEnd)
+	return slotNow{slot[0], slot[3], restart, end}, errors.Join(badRestart, badEnd)
 }
 
 // fetch reads the transactions that are committed up to a position, and moves the slot there.

@@ -25,7 +25,7 @@ func TestAGatheredStreamMissesNothing(t *testing.T) {
 		sessions.Add(1)
 		return pgconn.Connect(ctx, p.server.DSN()+" replication=database")
 	}
-	opts := StreamOptions{Node: "n1", Publications: []string{"p"}, gathering: &gathering{asked: make(chan struct{}, 1), heldBack: 64 << 10, fetches: 5}}
+	opts := StreamOptions{Node: "n1", Publications: []string{"p"}, gathering: &gathering{asked: make(chan struct{}, 1), heldBack: 64 << 10, beyond: 64 << 10, fetches: 5}}
 	s, _, err := Follow(t.Context(), connect, 0, opts, func(at topology.LSN) { passed.Store(uint64(at)) })
 	p.must(err)
 	ids, next := p.inserted(s), 0
@@ -66,6 +66,14 @@ func TestAGatheredStreamMissesNothing(t *testing.T) {
 		catchUp(2000)
 	}
 	p.await("the server streams", "("+streaming+") = 1")
+	const sender = `SELECT pid FROM pg_stat_replication WHERE state <> 'startup'`
+	first := p.exec(sender)
+	for range 4 {
+		catchUp(2000)
+	}
+	if now := p.exec(sender); now != first {
+		t.Errorf("walsender %s was replaced by %q, which decodes the long transaction again", first, now)
+	}
 	p.must(long.Exec(t.Context(), `COMMIT`).Close())
 	select {
 	case id := <-ids:
@@ -75,4 +83,8 @@ func TestAGatheredStreamMissesNothing(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Error("the long transaction does not come")
 	}
+	for range 6 {
+		catchUp(2000)
+	}
+	p.await("its WAL is let go", `NOT EXISTS (SELECT FROM pg_stat_replication WHERE pid = `+first+`)`)
 }

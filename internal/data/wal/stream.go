@@ -75,6 +75,8 @@ type Stream struct {
 	// until is where the stream ends for its consumer; passed is the position that the
 	// server has reported.
 	until, passed topology.LSN
+	// open is the long transaction for which a stream of Gather has begun to stream, until it is known to have ended.
+	open []byte
 	// xid, commit and time are from the BEGIN of the transaction that is being read.
 	xid    uint32
 	commit topology.LSN
@@ -106,9 +108,9 @@ type chunk struct {
 	passed topology.LSN
 	// err ends the stream after the messages.
 	err error
-	// until and horizon, if they are set, replace those of the stream before the messages.
-	until   topology.LSN
-	horizon []byte
+	// until, horizon and open, if they are set, replace those of the stream before the messages.
+	until         topology.LSN
+	horizon, open []byte
 }
 
 func (c *chunk) full() bool { return len(c.data) >= chunkBytes || len(c.ends) >= chunkMessages }
@@ -260,6 +262,9 @@ func (s *Stream) next(ctx context.Context) (Message, error) {
 		case s.cur = <-s.chunks:
 			if s.until = cmp.Or(s.cur.until, s.until); s.cur.horizon != nil {
 				s.horizon = s.cur.horizon
+			}
+			if s.cur.open != nil {
+				s.open = s.cur.open
 			}
 		case <-ctx.Done():
 			return Message{}, ctx.Err()

@@ -114,7 +114,7 @@ func (l *Lab) startServers(ctx context.Context) error {
 	var err error
 	l.cluster, err = localcluster.Start(ctx, o, localcluster.Options{
 		Name: Cluster, Program: l.opts.Program, Dir: l.opts.Dir, FailoverGrace: l.opts.FailoverGrace, Settings: l.opts.Settings,
-		Env: l.opts.Env, View: l.view, Enter: l.enter,
+		Env: l.opts.agentEnv(), View: l.view, Enter: l.enter,
 	})
 	if err != nil {
 		return err

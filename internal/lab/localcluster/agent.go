@@ -37,6 +37,9 @@ type Agent struct {
 // Log returns the path of the agent's log.
 func (a *Agent) Log() string { return filepath.Join(a.dir, a.node+".log") }
 
+// DataDir returns the path of its data directory.
+func (a *Agent) DataDir() string { return filepath.Join(a.dir, a.node) }
+
 // Start starts the process in a group of its own, so that Ctrl-C at a terminal reaches
 // only the caller, which then ends the agents.
 //
@@ -57,7 +60,7 @@ func (a *Agent) Start() error {
 	if err != nil {
 		return err
 	}
-	args := []string{"agent", "--config", a.file, "--node", a.node, "--data-dir", filepath.Join(a.dir, a.node)}
+	args := []string{"agent", "--config", a.file, "--node", a.node, "--data-dir", a.DataDir()}
 	started, done := make(chan error), make(chan struct{})
 	go func() {
 		runtime.LockOSThread()

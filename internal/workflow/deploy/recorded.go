@@ -63,6 +63,7 @@ func (r Records) awaitedBy(ctx context.Context, w planner.World, n topology.Node
 		case coming || !slices.Contains(state.Subscriptions, sub.Name):
 		case !provider.Reachable || fenced:
 			cut = append(cut, sub)
+		case w.Fenced(n.Name) && provider.LacksSlot(sub.Slot): // its records have gone with the WAL
 		default:
 			giveUp := isStuck(w, n.Name, sub, confirmed)
 			for record, err := range r.Finder.Records(ctx, n.Name, sub) {

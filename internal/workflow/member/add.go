@@ -118,7 +118,7 @@ func (r *filling) room(ctx context.Context) (err error) {
 			return err
 		}
 		if len(raise) > 0 {
-			err = errors.Join(err, &topology.Fault{
+			err = Obstacles(err, &topology.Fault{
 				Code: "no_room", Node: n, Hint: "on " + n + ", and restart it: " + strings.Join(raise, " "),
 				Err: errors.New("its settings leave no room for the new links"),
 			})

@@ -57,10 +57,11 @@ func (r *run) replan(ctx context.Context) error {
 		return ctx.Err()
 	}
 	t := r.Trigger
-	if t.Kind == planner.Readmit && !t.Asked.Force {
-		if r.keptOut(r.Observation) && !r.keptOut(r.seen) {
-			return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("it was taken back meanwhile")}
-		}
+	unforced := t.Kind == planner.Readmit && !t.Asked.Force
+	if (unforced || r.Fill.Unattended) && r.keptOut(r.Observation) && !r.keptOut(r.seen) {
+		return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("it was taken back meanwhile")}
+	}
+	if unforced {
 		// That nothing is wrong any more proves nothing: its log may have grown past what the others have of it.
 		p, refusal := planner.Make(t, r.seen, Allowed(r.Config))
 		t.Asked.Force = refusal == nil && p.Empty()
@@ -91,7 +92,7 @@ func (r *run) keptOut(obs topology.Observation) bool {
 }
 
 // connections refuses a connection string that is given for no node, or has the address of another one.
-func (r *filling) connections(context.Context) error {
+func (r *run) connections(context.Context) error {
 	address := func(dsn string) [3]string {
 		p, _ := conninfo.ParseStored(dsn) // the server judges what cannot be read here
 		return [3]string{p.Host(), cmp.Or(p.Get("port"), "5432"), p.Database()}

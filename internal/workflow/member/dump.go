@@ -46,7 +46,7 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 		return plainSQL(restore(append(args, "--use-list="+list)...))
 	}
 	later := withoutJournalEntries(restore("--list", "--section=post-data"))
-	d.beforeRows = script(restore("--list", "--section=pre-data") + publicationEntries(later))
+	d.beforeRows = script(withoutExtensionComments(restore("--list", "--section=pre-data")) + publicationEntries(later))
 	d.afterRows = script(later, "--no-publications")
 	return d, err
 }
@@ -95,6 +95,11 @@ func publicationEntries(list string) string {
 // and the journal's place in publications.
 func withoutJournalEntries(list string) string {
 	return regexp.MustCompile(`(?m)^\d+; \d+ \d+ (EVENT TRIGGER - _`+schema.JournalSchema+`_|PUBLICATION TABLE `+schema.JournalSchema+` ).*\n`).ReplaceAllString(list, "")
+}
+
+// withoutExtensionComments removes what only the owner of an extension may set, which is often a superuser. An extension brings its own.
+func withoutExtensionComments(list string) string {
+	return regexp.MustCompile(`(?m)^\d+; \d+ \d+ COMMENT - EXTENSION .*\n`).ReplaceAllString(list, "")
 }
 
 // plainSQL removes what a server may not know: psql's own commands, which protect against malicious

@@ -29,6 +29,8 @@ type FillOptions struct {
 	Connections map[string]string
 	// SharedSequences adds a node although a sequence leaves no numbers for it.
 	SharedSequences bool
+	// Unattended is set if agents rebuild a node because it is empty.
+	Unattended bool
 }
 
 // filling is a run that copies all rows to the node: a rebuild, or the addition of a new node.
@@ -39,12 +41,17 @@ type filling struct {
 	afterRows string
 	// views are the materialized views to refresh.
 	views []topology.TableName
+	// login is Healer's role on the node.
+	login string
+	// unpublishable are the obstacles to a first publication. They keep nothing else from being checked.
+	unpublishable error
 }
 
 // Handlers implements step.Workflow.
 func (r *filling) Handlers() map[planner.StepKind]executor.Handler {
 	return r.handlers(topology.BarRebuild, map[planner.StepKind]executor.Handler{
-		planner.StepCheck:     plain(func(ctx context.Context) error { return inOrder(ctx, r.replan, r.inspect) }),
+		planner.StepBar:       plain(r.barFilled),
+		planner.StepCheck:     plain(func(ctx context.Context) error { return inOrder(ctx, r.replan, r.foundEmpty, r.inspect) }),
 		planner.StepUnfence:   onSurvivor(r.unpaused, r.unpause),
 		planner.StepStop:      plain(func(ctx context.Context) error { return inOrder(ctx, r.abandonTakeovers, r.stop) }),
 		planner.StepClear:     plain(r.clear),
@@ -59,13 +66,23 @@ func (r *filling) Handlers() map[planner.StepKind]executor.Handler {
 }
 
 // Inspect implements Workflow.
-func (r *filling) Inspect(ctx context.Context, _ bool) error { return r.inspect(ctx) }
+func (r *filling) Inspect(ctx context.Context, _ bool) error { return r.check(ctx, r.rehearse) }
 
-func (r *filling) inspect(ctx context.Context) error {
+// inspect does without the rehearsal, which needs a dump of its own.
+func (r *filling) inspect(ctx context.Context) error { return r.check(ctx, r.dumpable) }
+
+// check finds all obstacles, as soon as it is known how the node will be linked.
+func (r *filling) check(ctx context.Context, schema func(context.Context) error) error {
 	if r.Plan.Kind == planner.Rebuild {
-		return inOrder(ctx, r.connections, r.links, r.rights, r.alike, r.empty, r.nameUnreplicated)
+		if err := inOrder(ctx, r.connections, r.links); err != nil {
+			return err
+		}
+		return every(ctx, r.rights, r.futureRights, r.alike, r.empty, schema, r.nameUnreplicated)
 	}
-	err := inOrder(ctx, r.connections, r.newLinks, r.empty, r.suits, r.room, r.rights, r.alike, r.dumpable, r.allot, r.nameUnreplicated)
+	if err := inOrder(ctx, r.connections, r.newLinks); err != nil {
+		return Obstacles(r.unpublishable, err)
+	}
+	err := Obstacles(r.unpublishable, every(ctx, r.empty, r.suits, r.room, r.rights, r.futureRights, r.alike, schema, r.allot, r.nameUnreplicated))
 	if err == nil {
 		r.result.Statements = r.statements()
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"healer/config"
 	"healer/internal/data/journal"
 	"healer/internal/data/schema"
 	"healer/postgres/engine"
@@ -16,8 +15,8 @@ func withoutJournal(tables []engine.Replica) (rest []engine.Replica, found bool)
 	return rest, len(rest) < len(tables)
 }
 
-func (r *run) journal() journal.Mesh {
-	return journal.Mesh{Nodes: r.seen.Nodes, Servers: r.Servers, ReadOnly: r.Config.Writers == config.WritersPrimary}
+func (r *run) journal(node string) journal.Mesh {
+	return journal.Mesh{Nodes: r.seen.Nodes, Servers: r.Servers, ReadOnly: r.readOnly(node)}
 }
 
 // mayRecord refuses a node on which the first schema change of a peer would stop replication.
@@ -38,7 +37,7 @@ func (r *run) admitToJournal(ctx context.Context) error {
 	for _, p := range r.peers {
 		sets = append(sets, r.back[p].Publications)
 	}
-	return r.journal().Admit(ctx, r.node, r.source, sets)
+	return r.journal(r.node).Admit(ctx, r.node, r.source, sets)
 }
 
 // receiveRecords comes before a subscription is enabled.
@@ -46,5 +45,5 @@ func (r *run) receiveRecords(ctx context.Context, node string, l engine.Link) er
 	if !r.journaled {
 		return nil
 	}
-	return r.journal().Receive(ctx, r.state(node), l.Name)
+	return r.journal(node).Receive(ctx, r.state(node), l.Name)
 }

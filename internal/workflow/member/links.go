@@ -46,28 +46,36 @@ func (r *run) readPublished(ctx context.Context) error {
 func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 	name := topology.MeshSlotName(r.Servers[from].Database(), from, to)
 	out := engine.Link{Name: name, Slot: name}
-	if own, ok, err := r.Engine.LinkOf(ctx, to, from); err != nil {
+	own, known, err := r.Engine.LinkOf(ctx, to, from)
+	if err != nil {
 		return out, err
-	} else if ok {
+	}
+	if known {
 		out = own
 		if out.Slot == "" {
 			out.Slot = name
 		}
 	}
 	for _, n := range r.seen.Nodes {
-		if out.ConnInfo != "" || n.Name == from || n.Name == to || !n.Reachable {
+		if known || n.Name == from || n.Name == to || !n.Reachable {
 			continue
 		}
 		l, ok, err := r.Engine.LinkOf(ctx, n.Name, from)
 		if err != nil {
 			return out, err
 		}
-		if ok {
+		if known = ok; ok {
 			out.ConnInfo, out.Publications, out.Owner, out.Options = l.ConnInfo, l.Publications, l.Owner, l.Options
 		}
 	}
 	out.Owner = journal.FirstOwner(out.Owner)
-	if out.ConnInfo == "" {
+	if known && out.ConnInfo == "" && r.Fill.Connections[from] == "" {
+		return out, &topology.Fault{
+			Code: "conninfo_unreadable", Node: to, Err: fmt.Errorf("how subscriptions connect to %s is not known, because Healer's role may not read pg_subscription.subconninfo", from),
+			Hint: "grant that, or run healer node " + string(r.Plan.Kind) + " with --connection NODE=CONNINFO for each node",
+		}
+	}
+	if !known {
 		n, _ := r.Config.Node(from)
 		out.ConnInfo = n.DSN
 		r.note("%s will connect to %s as the file does; another way: --connection %s=CONNINFO", to, from, from)
@@ -80,7 +88,7 @@ func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 	}
 	if len(out.Publications) == 0 {
 		return out, &topology.Fault{
-			Code: "no_subscription", Node: to, Hint: "let Healer's role read pg_subscription.subconninfo, or join the survivors first",
+			Code: "no_subscription", Node: to, Hint: "join the survivors first",
 			Err: fmt.Errorf("no subscription of the mesh shows which publications %s is to read from %s", to, from),
 		}
 	}
@@ -109,7 +117,7 @@ func (r *run) rights(ctx context.Context) error {
 		}
 		others = append(others, may(engine.Pair{From: r.node, To: p}, r.back[p]))
 	}
-	return errors.Join(append(others, own, r.mayRecord(ctx))...)
+	return Obstacles(append(others, own, r.mayRecord(ctx))...)
 }
 
 // anyPublications are the publications in the survivors' subscriptions.
@@ -210,7 +218,7 @@ func (r *readmission) keptLinks(ctx context.Context) error {
 		}
 	}
 	if !all {
-		err := r.links(ctx)
+		err := inOrder(ctx, r.connections, r.links)
 		var fault *topology.Fault
 		if errors.As(err, &fault) && fault.Code == engine.CodeUnsupported {
 			fault.Hint = "healer doctor names the subscription that is missing or still copies tables: correct that, and run the command again"

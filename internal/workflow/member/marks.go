@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"healer/config"
 	"healer/internal/data/access"
 	"healer/planner"
 )
@@ -24,7 +23,7 @@ func (r *run) bar(ctx context.Context, reason string) error {
 
 // closeToClients makes the node read-only where only the primary writes: it may have no agent yet, and clients would take it for the primary.
 func (r *run) closeToClients(ctx context.Context) error {
-	if r.Config.Writers != config.WritersPrimary {
+	if !r.readOnly(r.node) {
 		return nil
 	}
 	n, _ := r.Config.Node(r.node)
@@ -85,6 +84,9 @@ func (r *run) release(ctx context.Context) error {
 				return err
 			}
 		}
+	}
+	if err := r.openToClients(ctx); err != nil {
+		return err
 	}
 	for _, p := range r.peers {
 		if err := r.Engine.Unbar(ctx, p, r.node); err != nil {

@@ -50,24 +50,28 @@ func (r *filling) userTables(ctx context.Context, node string) (all userTables, 
 }
 
 // ownerSQL picks a role that may apply changes: Healer's if that is a superuser, else the owner of most tables.
-const ownerSQL = `SELECT jsonb_build_object('name', rolname, 'fit', rolcanlogin AND has_database_privilege(oid, current_database(), 'CREATE'))
-	FROM pg_roles WHERE rolname = coalesce((SELECT pg_get_userbyid(mode() WITHIN GROUP (ORDER BY c.relowner)) FROM pg_class c
-		WHERE ` + isUserTable + ` AND NOT current_setting('is_superuser')::boolean), current_user)`
+const ownerSQL = `SELECT to_jsonb(coalesce((SELECT pg_get_userbyid(mode() WITHIN GROUP (ORDER BY c.relowner)) FROM pg_class c
+		WHERE ` + isUserTable + ` AND NOT current_setting('is_superuser')::boolean), current_user))`
+
+const unfitSQL = `SELECT to_jsonb(EXISTS (SELECT FROM pg_roles
+	WHERE rolname = $1 AND NOT (rolcanlogin AND has_database_privilege(oid, current_database(), 'CREATE'))))`
 
 // firstOwner is the role that will own the first publication and the subscriptions.
 func (r *filling) firstOwner(ctx context.Context) (string, error) {
 	s := r.Servers[r.source]
-	var role struct {
-		Name string
-		Fit  bool
+	var owner string
+	var unfitHere, unfitThere bool
+	if err := s.JSON(ctx, &owner, ownerSQL); err != nil {
+		return "", err
 	}
-	if err := s.JSON(ctx, &role, ownerSQL); err != nil || role.Fit {
-		return role.Name, err
+	if err := errors.Join(s.JSON(ctx, &unfitHere, unfitSQL, owner), r.Servers[r.node].JSON(ctx, &unfitThere, unfitSQL, owner)); err != nil || !unfitHere && !unfitThere {
+		return owner, err
 	}
-	return "", &topology.Fault{
-		Code: "subscription_owner", Node: r.source, Err: fmt.Errorf("role %q owns the tables, but may not own a publication and subscriptions", role.Name),
-		Hint: fmt.Sprintf("on every server: ALTER ROLE %[1]s LOGIN; GRANT CREATE ON DATABASE %[2]s TO %[1]s", postgres.Ident(role.Name), postgres.Ident(s.Database())),
-	}
+	r.unpublishable = Obstacles(r.unpublishable, &topology.Fault{
+		Code: "subscription_owner", Err: fmt.Errorf("role %q owns the tables, but may not own a publication and subscriptions", owner),
+		Hint: fmt.Sprintf("on every server: ALTER ROLE %[1]s LOGIN; GRANT CREATE ON DATABASE %[2]s TO %[1]s", postgres.Ident(owner), postgres.Ident(s.Database())),
+	})
+	return owner, nil
 }
 
 // definitionsSQL has, by name, the statements that create the publications $1.
@@ -113,10 +117,10 @@ func (r *filling) planFirstPublication(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if keyless := all.names(func(t userTable) bool { return t.Leaf && !t.Keyed }); len(keyless) > 0 {
-		return "", &topology.Fault{
+		r.unpublishable = Obstacles(r.unpublishable, &topology.Fault{
 			Code: "no_key", Node: r.source, Err: errors.New("once they are published, PostgreSQL refuses UPDATE and DELETE on tables without a key: " + names(keyless)),
 			Hint: "add a primary key, or ALTER TABLE " + schema.QuoteTable(keyless[0]) + " REPLICA IDENTITY FULL; or choose the tables: CREATE PUBLICATION " + firstPublication + " FOR TABLE ...",
-		}
+		})
 	}
 	var roots []string
 	r.tables = nil
@@ -140,8 +144,8 @@ func (r *filling) planFirstPublication(ctx context.Context) (string, error) {
 
 // publish creates the publications that are still missing: the node may have got them with its schema.
 func (r *filling) publish(ctx context.Context) error {
-	if err := r.planPublications(ctx); err != nil {
-		return err
+	if err := r.planPublications(ctx); err != nil || r.unpublishable != nil {
+		return Obstacles(r.unpublishable, err)
 	}
 	for _, node := range []string{r.node, r.source} {
 		if err := r.define(ctx, node, r.publishing[node]); err != nil {

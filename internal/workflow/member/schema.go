@@ -15,6 +15,9 @@ import (
 // killed one knows what is left to do.
 const unindexed = `(SELECT 'healer:unindexed:' || oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())`
 
+// dropOwnPublications comes before the dump: the node's agent may have made them already.
+const dropOwnPublications = "DROP PUBLICATION IF EXISTS healer, healer_inserts"
+
 // schemaWork is what the node lacks of the source's schema.
 type schemaWork struct {
 	tables, indexes bool
@@ -57,7 +60,7 @@ func (r *filling) dumpable(ctx context.Context) error {
 
 // schema creates the source's tables on the node, unless they exist.
 func (r *filling) schema(ctx context.Context) error {
-	if err := r.loadTables(ctx); err != nil {
+	if err := inOrder(ctx, r.loadTables, r.bringSettings); err != nil {
 		return err
 	}
 	if r.Plan.Kind == planner.Add {
@@ -84,8 +87,7 @@ func (r *filling) loadTables(ctx context.Context) error {
 	if r.afterRows = d.afterRows; err != nil || !w.tables {
 		return err
 	}
-	// The node's agent may have made Healer's own publications already.
-	err = r.load(ctx, "DROP PUBLICATION IF EXISTS healer, healer_inserts",
+	err = r.load(ctx, dropOwnPublications,
 		"SELECT pg_replication_origin_create("+unindexed+") WHERE pg_replication_origin_oid("+unindexed+") IS NULL",
 		d.beforeRows, "SAVEPOINT rehearsal", d.afterRows, "ROLLBACK TO rehearsal")
 	if err != nil {

@@ -60,13 +60,14 @@ func (s *Suspect) chosen() (node string, ok bool) {
 
 // catchesUp reports whether a replica only gets what replication would have brought it without the fork. That a
 // survivor loses a row never counts as such: somebody may have emptied the returned node to fill it anew. Nor does a change
-// of the survivors that is only inferred.
+// of the survivors that is only inferred, unless the node has only been away.
 func (m *Ruling) catchesUp(at int) bool {
 	f := m.Table.fork
 	if f == nil {
 		return false
 	}
-	shown := m.Reason == conflict.ByDeletion || m.Reason == conflict.OnlyChange && !f.Merged.IsZero()
+	shown := m.Reason == conflict.ByDeletion || m.Reason == conflict.ByPrimary ||
+		m.Reason == conflict.OnlyChange && (!f.Merged.IsZero() || f.Return != conflict.NotAway)
 	return m.Reason == conflict.ByPolicy || m.Table.Names[at] == f.Node && shown
 }
 

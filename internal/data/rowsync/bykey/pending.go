@@ -78,17 +78,27 @@ func (p *Pending) hasKey(table topology.TableName, yes bool) {
 	}
 }
 
+// TooMany is why the rows of a table are not known that were forgotten for lack of room.
+const TooMany = "too many of its rows were written at once"
+
 // Note notes that a row was written.
 func (p *Pending) Note(name topology.TableName, columns []string, key keyset.Key, how Wrote) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.addTo(p.tables, name, columns, key, how)
-	if p.kept > p.limit {
-		p.forget(p.tables, p.tables.largest(), "too many of its rows were written at once")
-	}
+	p.note(name, columns, key.Encode(), how)
 }
 
-func (p *Pending) addTo(to writtenTables, name topology.TableName, columns []string, key keyset.Key, how Wrote) {
+// note is Note for an encoded key. It returns false if the table's rows were forgotten instead.
+func (p *Pending) note(name topology.TableName, columns []string, id string, how Wrote) (kept bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.addTo(p.tables, name, columns, id, how); p.kept <= p.limit {
+		return true
+	}
+	largest := p.tables.largest()
+	p.forget(p.tables, largest, TooMany)
+	return largest != name
+}
+
+func (p *Pending) addTo(to writtenTables, name topology.TableName, columns []string, id string, how Wrote) {
 	t := to[name]
 	if t != nil && !slices.Equal(t.columns, columns) {
 		p.forget(to, name, "its key was altered")
@@ -98,7 +108,6 @@ func (p *Pending) addTo(to writtenTables, name topology.TableName, columns []str
 		t = &writtenTable{columns: columns, keys: map[string]Wrote{}}
 		to[name] = t
 	}
-	id := key.Encode()
 	if _, has := t.keys[id]; !has {
 		p.kept++
 	}
@@ -228,6 +237,6 @@ func (p *Pending) Add(set RowSet) {
 		if i < len(set.Wrote) {
 			how = set.Wrote[i]
 		}
-		p.addTo(p.due, set.Table, set.KeyColumns, key, how)
+		p.addTo(p.due, set.Table, set.KeyColumns, key.Encode(), how)
 	}
 }

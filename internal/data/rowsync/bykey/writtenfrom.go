@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"healer/internal/data/db"
-	"healer/internal/data/keyset"
 	"healer/internal/data/wal"
 	"healer/topology"
 )
@@ -23,6 +22,9 @@ type writtenFrom struct {
 	name    topology.TableName
 	b       *wal.Binding
 	columns []string
+	// forgotten is the commit of a transaction in which the Pending has forgotten the table's rows. The log has only committed
+	// ones, so the comparison of the whole table covers the rest of it too.
+	forgotten topology.LSN
 	// note, unless it is nil, tells the Pending what is amiss with the table. That waits for a write of the node's own.
 	note func()
 }
@@ -49,8 +51,9 @@ func (w *Writes) take(ctx context.Context, c *wal.Change) error {
 			return err
 		}
 		w.eachKey(from.b, c, func(key []byte, kind wal.MsgKind) {
-			if own {
-				w.Note(from.name, from.columns, keyset.DecodeKey(string(key)), Wrote{Updated: c.Kind == wal.MsgUpdate, Unsent: applied})
+			how := Wrote{Updated: c.Kind == wal.MsgUpdate, Unsent: applied}
+			if own && from.forgotten != c.Tx.CommitLSN && !w.note(from.name, from.columns, string(key), how) {
+				from.forgotten = c.Tx.CommitLSN
 			}
 			if w.seen != nil {
 				w.seen(Logged{Table: from.name, KeyColumns: from.columns, Key: key, Kind: kind, Tx: c.Tx})

@@ -36,6 +36,18 @@ func ServerCPU(data string, without ...int) (float64, error) {
 	return sum, err
 }
 
+// PeakMemory returns the most resident memory that a process has had, in MiB.
+func PeakMemory(pid int) (float64, error) {
+	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
+	if err != nil {
+		return 0, err
+	}
+	_, rest, _ := strings.Cut(string(b), "VmHWM:")
+	kib, _, _ := strings.Cut(rest, "kB")
+	n, err := strconv.ParseFloat(strings.TrimSpace(kib), 64)
+	return n / 1024, err
+}
+
 // stat returns the fields of /proc/PID/stat after the program's name, which may contain
 // any character.
 func stat(pid int) []string {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"time"
 
 	"healer/internal/lab/bench/bench"
@@ -54,13 +53,8 @@ func peak(reset bool) (string, error) {
 			return "", err
 		}
 	}
-	b, err := os.ReadFile("/proc/self/status")
-	if err != nil {
-		return "", err
-	}
-	_, rest, _ := strings.Cut(string(b), "VmHWM:")
-	line, _, _ := strings.Cut(rest, "\n")
-	return strings.TrimSpace(line), nil
+	mib, err := bench.PeakMemory(os.Getpid())
+	return fmt.Sprintf("%.0f MiB", mib), err
 }
 
 // latency replays gaps of one transaction, and prints the time from the creation of the

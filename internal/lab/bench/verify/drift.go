@@ -59,12 +59,7 @@ func mean(a, b cost) cost {
 // mesh alone is measured before and after them, because a table that is updated gets dearer or cheaper over time.
 func drift(ctx context.Context, o options, rows int) (r result, err error) {
 	r = result{Name: "found while written", Rows: rows}
-	mesh, err := localpg.StartMesh(ctx, localpg.Options{
-		Major: o.major, Load: append(fill(rows), "vacuum item"),
-		// The time of a worker that has ended could not be told from that of an agent's session.
-		// A checkpoint would make one of the measurements write whole pages.
-		Conf: map[string]string{"shared_buffers": "256MB", "max_wal_size": "4GB", "autovacuum": "off", "checkpoint_timeout": "1h"},
-	})
+	mesh, err := startMesh(ctx, o, rows)
 	if err != nil {
 		return r, err
 	}
@@ -97,11 +92,35 @@ func drift(ctx context.Context, o options, rows int) (r result, err error) {
 	return r, err
 }
 
+func startMesh(ctx context.Context, o options, rows int) (*localpg.Mesh, error) {
+	return localpg.StartMesh(ctx, localpg.Options{
+		Major: o.major, Load: append(fill(rows), "vacuum item"),
+		// The time of a worker that has ended could not be told from that of an agent's session.
+		// A checkpoint would make one of the measurements write whole pages.
+		Conf: map[string]string{"shared_buffers": "256MB", "max_wal_size": "16GB", "autovacuum": "off", "checkpoint_timeout": "1h"},
+	})
+}
+
 // session runs agents for a while. It returns the cost meanwhile, and how long a row that drifts apart takes to be repaired.
 func session(ctx context.Context, o options, mesh *localpg.Mesh) (spends cost, after float64, err error) {
+	err = handsOff(ctx, o, mesh, func(c *localcluster.Cluster) (err error) {
+		if err := postgres.Pause(ctx, halfRound); err != nil {
+			return err
+		}
+		if spends, err = spent(ctx, mesh, c.Agents(), o.span); err != nil {
+			return err
+		}
+		after, err = repaired(ctx, mesh)
+		return err
+	})
+	return spends, after, err
+}
+
+// handsOff calls do while agents run, once they have compared for the first time.
+func handsOff(ctx context.Context, o options, mesh *localpg.Mesh, do func(*localcluster.Cluster) error) (err error) {
 	c, err := localcluster.On(ctx, mesh, localcluster.Options{Program: o.program, Settings: "profile: hands_off\n", Enter: bench.AsService})
 	if err != nil {
-		return cost{}, 0, err
+		return err
 	}
 	defer func() {
 		for _, a := range c.Agents() {
@@ -110,19 +129,12 @@ func session(ctx context.Context, o options, mesh *localpg.Mesh) (spends cost, a
 		err = errors.Join(err, c.Close())
 	}()
 	if err := bench.StartAgents(ctx, c); err != nil {
-		return cost{}, 0, err
+		return err
 	}
 	if err := bench.Await(ctx, c, comparing); err != nil {
-		return cost{}, 0, err
+		return err
 	}
-	if err := postgres.Pause(ctx, halfRound); err != nil {
-		return cost{}, 0, err
-	}
-	if spends, err = spent(ctx, mesh, c.Agents(), o.span); err != nil {
-		return cost{}, 0, err
-	}
-	after, err = repaired(ctx, mesh)
-	return spends, after, err
+	return do(c)
 }
 
 // comparing is the condition that the continuous comparison has made its first round.
@@ -168,6 +180,8 @@ type reading struct {
 	// others are the servers' processes that do not serve agents.
 	others []int
 }
+
+func (r reading) total() float64 { return r.agents + r.servers + r.mesh }
 
 func read(ctx context.Context, mesh *localpg.Mesh, agents []*localcluster.Agent) (r reading, err error) {
 	for _, s := range mesh.Nodes() {

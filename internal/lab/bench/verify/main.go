@@ -1,5 +1,5 @@
 // Command verify times the comparison of a table on two real servers, and that of pgEdge
-// ACE on the same servers, in turns.
+// ACE on the same servers, in turns. It also measures what the continuous comparison costs.
 package main
 
 import (
@@ -18,6 +18,7 @@ import (
 
 type options struct {
 	rows, large, differing int
+	batch, rate            int
 	whole, drift           bool
 	reps, major            int
 	program, ace, json     string
@@ -32,6 +33,8 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.rows, "rows", 2_000_000, "rows of the table; 0 leaves it out")
 	flags.IntVar(&o.large, "large", 20_000_000, "rows of a larger one, which is compared once; 0 leaves it out")
 	flags.IntVar(&o.differing, "differing", 1000, "rows that differ in the second case, scattered over the table")
+	flags.IntVar(&o.batch, "batch", 3_000_000, "rows of one UPDATE, which is measured without agents and with them; 0 leaves it out")
+	flags.IntVar(&o.rate, "rate", 6000, "new rows a second that one node writes for -span, likewise; 0 leaves it out")
 	flags.BoolVar(&o.whole, "whole", true, "time the comparison of whole tables")
 	flags.BoolVar(&o.drift, "drift", true, "also measure what hands-off agents cost under load, and how soon they repair a row that drifts apart")
 	flags.DurationVar(&o.span, "span", time.Minute, "how long the processor time is measured, without agents and with them: a multiple of 10s, the length of a round")
@@ -47,7 +50,21 @@ func parse(args []string) (o options, err error) {
 	if o.rows < 0 || o.reps < 1 || o.differing < 1 || o.rows > 0 && o.differing > o.rows {
 		return o, errors.New("-reps must be 1 at least, -rows 0, -differing between 1 and -rows")
 	}
+	if o.batch < 0 || o.rate < 0 || o.rate%insertsPerSecond != 0 {
+		return o, fmt.Errorf("-batch must be 0 at least, -rate a multiple of %d", insertsPerSecond)
+	}
 	return o, nil
+}
+
+// jobs are those that are not left out.
+func (o options) jobs() (all []job) {
+	if o.rate > 0 {
+		all = append(all, newRows(o.rate, o.span))
+	}
+	if o.batch > 0 {
+		all = append(all, oneUpdate(o.batch))
+	}
+	return all
 }
 
 // result is the result of one case.
@@ -75,7 +92,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	var results struct {
-		Cases []result `json:"cases"`
+		Cases []result    `json:"cases"`
+		Jobs  []jobResult `json:"jobs,omitempty"`
 	}
 	// What was measured is saved at once: a large table takes long, and may not fit.
 	add := func(more []result, err error) error {
@@ -105,9 +123,17 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			return err
 		}
 	}
+	for _, j := range o.jobs() {
+		r, err := j.measure(ctx, o)
+		results.Jobs = append(results.Jobs, r)
+		if err := add(nil, err); err != nil {
+			return err
+		}
+	}
 	for _, t := range []struct{ page, name, head, rows string }{
 		{"docs/verify.md", "bench-verify", wholeHead, rowsOf(results.Cases, wholeRow)},
 		{"docs/performance.md", "bench-load", loadHead, rowsOf(results.Cases, loadRow)},
+		{"docs/performance.md", "bench-jobs", jobHead, rowsOf(results.Jobs, jobRow)},
 	} {
 		if t.rows == "" {
 			continue
@@ -125,7 +151,7 @@ const (
 		"|---:|---:|---:|---:|---:|---:|---:|\n"
 )
 
-func rowsOf(results []result, row func(result) string) string {
+func rowsOf[T any](results []T, row func(T) string) string {
 	var b strings.Builder
 	for _, r := range results {
 		b.WriteString(row(r))

@@ -1,0 +1,36 @@
+package agent
+
+import (
+	"maps"
+	"slices"
+
+	"healer/config"
+	"healer/internal/data/agreed"
+	"healer/planner"
+)
+
+// inShape are the nodes whose schema was read, and lacks no change that can be carried to it.
+func inShape(q agreed.Question, d agreed.Decision) []string {
+	return slices.DeleteFunc(slices.Collect(maps.Keys(q.Now)), func(node string) bool {
+		return slices.ContainsFunc(d.Works, func(w agreed.Work) bool {
+			return slices.ContainsFunc(w.Lanes, func(l agreed.Lane) bool { return l.Node == node })
+		})
+	})
+}
+
+// awaitShapes puts off the readmission of a node whose slots were given up, until it has the schema changes that went with
+// them. Once it is barred it gets none, and its rows could not be compared.
+func (s *scheduler) awaitShapes(w planner.World, d planner.Decision) {
+	var ready []string
+	if nodes := s.inShape.Load(); nodes != nil {
+		ready = *nodes
+	}
+	followers, _ := w.SchemaRoles()
+	i := slices.IndexFunc(d.Cases, func(c planner.Case) bool {
+		node := c.Trigger.Node
+		return c.Readmit && c.Refusal.Parted() && c.Refusal.Node != node && slices.Contains(followers, node) && !slices.Contains(ready, node)
+	})
+	if s.toShapes.lasts(w.Now, i >= 0 && s.cfg.Schema.Heal == config.HealSchema) {
+		d.Cases[i].Readmit = false
+	}
+}

@@ -1,0 +1,42 @@
+package verification
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"healer/postgres"
+)
+
+// obstruction is a state of the mesh in which no rows can be compared.
+type obstruction string
+
+func (o obstruction) Error() string { return string(o) }
+
+const (
+	// lookAgain is how often an obstruction is looked at between two rounds. That asks no server.
+	lookAgain = 500 * time.Millisecond
+	// resuming is the obstacle from the end of an obstruction to that of the next round.
+	resuming = "the comparison was held up, and is catching up now"
+)
+
+// rest waits for the round after one that has ended with failure, or nil. An obstruction is shown only while it is true, and its end
+// begins that round.
+func (v *Verifier) rest(ctx context.Context, pause time.Duration, failure error) error {
+	if _, obstructed := errors.AsType[obstruction](failure); !obstructed {
+		return postgres.Pause(ctx, pause)
+	}
+	for ; pause > 0; pause -= lookAgain {
+		if err := postgres.Pause(ctx, min(pause, lookAgain)); err != nil {
+			return err
+		}
+		_, obstacle := v.o.Mesh.Last()
+		if obstacle == "" {
+			obstacle, pause = resuming, 0
+		}
+		v.mu.Lock()
+		v.state.Obstacle = obstacle
+		v.mu.Unlock()
+	}
+	return nil
+}

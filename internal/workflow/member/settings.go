@@ -1,0 +1,136 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"healer/postgres"
+	"healer/topology"
+)
+
+// setting is what ALTER DATABASE or ALTER ROLE has set for the sessions of the replicated database. pg_dump leaves these out.
+type setting struct {
+	// Role is empty if it holds for all roles. Local is set if it holds only in this database.
+	Role        string
+	Local       bool
+	Name, Value string
+}
+
+// settingsSQL leaves out the roles that agents make for subscriptions, and what is the state of one node: that it records no schema
+// changes, or is closed to writers.
+const settingsSQL = `SELECT jsonb_build_object(
+	'roles', (SELECT jsonb_object_agg(rolname, pg_has_role(oid, 'SET')) FROM pg_roles),
+	'settings', (SELECT jsonb_agg(jsonb_build_object('role', r.rolname, 'local', setdatabase <> 0,
+			'name', split_part(s, '=', 1), 'value', substr(s, strpos(s, '=') + 1)) ORDER BY r.rolname NULLS FIRST, setdatabase, s)
+		FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) s
+		WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+			AND coalesce(r.rolname, '') !~ '^healer_apply_' AND s !~ '^healer\.'
+			AND NOT (setrole = 0 AND s ~ '^default_transaction_read_only=')))`
+
+// serverSettings are those of one server.
+type serverSettings struct {
+	// Roles says of each role whether Healer's may become it.
+	Roles    map[string]bool
+	Settings []setting
+}
+
+// alter is the statement that makes the setting, up to its value.
+func (s setting) alter(database string) string {
+	what := "ROLE " + postgres.Ident(s.Role)
+	switch {
+	case s.Role == "" && s.Local:
+		what = "DATABASE " + postgres.Ident(database)
+	case s.Role == "":
+		what = "ROLE ALL"
+	case s.Local:
+		what += " IN DATABASE " + postgres.Ident(database)
+	}
+	return "ALTER " + what + " SET " + postgres.Ident(s.Name) + " TO "
+}
+
+// literal is the value as SQL. PostgreSQL quotes each element of some lists, so these are taken apart, as pg_dump does.
+func (s setting) literal() string {
+	if !slices.Contains([]string{"search_path", "temp_tablespaces", "session_preload_libraries", "local_preload_libraries"}, s.Name) || s.Value == "" {
+		return postgres.Literal(s.Value)
+	}
+	elements := regexp.MustCompile(`"(?:[^"]|"")*"|[^,\s]+`).FindAllString(s.Value, -1)
+	for i, e := range elements {
+		if len(e) > 1 && e[0] == '"' {
+			e = strings.ReplaceAll(e[1:len(e)-1], `""`, `"`)
+		}
+		elements[i] = postgres.Literal(e)
+	}
+	return strings.Join(elements, ", ")
+}
+
+func (s setting) String() string {
+	if s.Role == "" {
+		return s.Name
+	}
+	return s.Name + " of role " + s.Role
+}
+
+// lackingSettings returns a part for each setting of the source that the node does not have alike.
+func (r *filling) lackingSettings(ctx context.Context) (parts []part, err error) {
+	var source, own serverSettings
+	if err := errors.Join(r.Servers[r.source].JSON(ctx, &source, settingsSQL), r.Servers[r.node].JSON(ctx, &own, settingsSQL)); err != nil {
+		return nil, err
+	}
+	database := r.Servers[r.node].Database()
+	var brought, roleless, extra []string
+	for _, s := range source.Settings {
+		become, exists := own.Roles[s.Role]
+		switch {
+		case s.Role != "" && !exists:
+			roleless = append(roleless, s.String())
+		case !slices.ContainsFunc(own.Settings, func(o setting) bool { return o.alter(database)+o.literal() == s.alter(database)+s.literal() }):
+			brought, parts = append(brought, s.String()), append(parts, r.settingPart(s, database, become))
+		}
+	}
+	for _, o := range own.Settings {
+		if !slices.ContainsFunc(source.Settings, func(s setting) bool { return o.alter(database) == s.alter(database) }) {
+			extra = append(extra, o.String())
+		}
+	}
+	noteAny := func(what string, settings []string) {
+		if len(settings) > 0 {
+			r.note("%s %s: %s", r.node, what, strings.Join(settings, ", "))
+		}
+	}
+	noteAny("gets these settings of "+r.source, brought)
+	noteAny("does not get these settings, because it lacks their roles", roleless)
+	noteAny("keeps these settings, which "+r.source+" does not have", extra)
+	return parts, nil
+}
+
+// settingPart makes a setting. A role may change its own, so with become that is tried if Healer's role may not.
+func (r *filling) settingPart(s setting, database string, become bool) part {
+	sql := s.alter(database) + s.literal()
+	hint := "as a superuser on " + r.node + ": " + sql
+	if strings.Contains(s.Name, ".") { // applications keep secrets there, and errors are published
+		hint = "as a superuser on " + r.node + `, with the value that \drds shows on ` + r.source + ": " + s.alter(database) + "..."
+	}
+	if become {
+		block := "BEGIN " + sql + "; EXCEPTION WHEN insufficient_privilege THEN SET LOCAL ROLE " + postgres.Ident(s.Role) + "; " + sql + "; RESET ROLE; END"
+		sql = "DO " + postgres.Literal(block)
+	}
+	return part{sql: sql, fault: func(err error) error {
+		if !postgres.Is(err, "42501") { // insufficient_privilege
+			hint = "make " + r.node + " accept it, or reset it on " + r.source
+		}
+		return &topology.Fault{Code: "setting_refused", Node: r.node, Hint: hint, Err: fmt.Errorf("it cannot get the setting %s: %s", s, serverMessage(err))}
+	}}
+}
+
+// bringSettings gives the node the source's settings: clients would get another time zone or search path there.
+func (r *filling) bringSettings(ctx context.Context) error {
+	parts, err := r.lackingSettings(ctx)
+	if err != nil {
+		return err
+	}
+	return r.try(ctx, r.node, parts, "COMMIT")
+}

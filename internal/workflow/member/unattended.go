@@ -1,0 +1,65 @@
+package member
+
+import (
+	"context"
+	"errors"
+
+	"healer/config"
+	"healer/internal/data/access"
+	"healer/internal/data/rowsync"
+	"healer/planner"
+	"healer/topology"
+)
+
+// When agents rebuild a node, no operator vouches that its rows may go, or keeps its clients away.
+
+// foundEmpty fails unless the node has no data but what agents have copied there.
+func (r *filling) foundEmpty(ctx context.Context) error {
+	if !r.Fill.Unattended || planner.WasFoundEmpty(r.node, r.seen) {
+		return nil
+	}
+	if empty, err := r.Engine.Empty(ctx, r.node); empty || err != nil {
+		return err
+	}
+	return &topology.Fault{Class: topology.Conflict, Code: "not_empty", Node: r.node, Err: errors.New("somebody has written to it meanwhile")}
+}
+
+// barFilled bars the node. Agents do that once clients cannot write there any more, and mark that it was still empty then.
+func (r *filling) barFilled(ctx context.Context) error {
+	if !r.Fill.Unattended {
+		return r.bar(ctx, topology.BarRebuild)
+	}
+	if err := r.closeToClients(ctx); err != nil {
+		return err
+	}
+	if err := r.foundEmpty(ctx); err != nil {
+		return errors.Join(err, r.openToClients(ctx))
+	}
+	return inOrder(ctx,
+		func(ctx context.Context) error { return r.bar(ctx, topology.BarRebuild) },
+		func(ctx context.Context) error { return r.bar(ctx, string(planner.FoundEmpty)) })
+}
+
+// readOnly reports whether a node is that for its clients during the run.
+func (r *run) readOnly(node string) bool {
+	return r.Config.Writers == config.WritersPrimary || node == r.node && (r.Fill.Unattended || planner.WasFoundEmpty(node, r.seen))
+}
+
+// openToClients takes closeToClients back, unless only the primary writes.
+func (r *run) openToClients(ctx context.Context) error {
+	if r.Config.Writers == config.WritersPrimary || !r.readOnly(r.node) {
+		return nil
+	}
+	return access.Release(ctx, r.Servers[r.node])
+}
+
+// Unseen is a Display that shows nothing.
+type Unseen struct{}
+
+// Comparing implements Display.
+func (Unseen) Comparing() (func(rowsync.Progress), func()) { return nil, func() {} }
+
+// Copying implements Display.
+func (Unseen) Copying(int64) (func(int64), func(topology.TableName, int64), func()) {
+	return func(int64) {}, func(topology.TableName, int64) {}, func() {}
+}
