@@ -150,11 +150,11 @@ linters:
         config:
           list-mode: strict
           files: ["${config-path}/config/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/events, healer/internal/textfile, healer/internal/typo$, github.com/goccy/go-yaml]
+          allow: [$gostd, healer/topology, healer/events, healer/internal/file/textfile, healer/internal/text/typo$, github.com/goccy/go-yaml]
         detector:
           list-mode: strict
           files: ["${config-path}/detector/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/events, healer/internal/beat]
+          allow: [$gostd, healer/topology, healer/events, healer/internal/concurrent/beat]
         election:
           list-mode: strict
           files: ["${config-path}/internal/primary/election/*.go", "!$test"]
@@ -169,12 +169,12 @@ linters:
           allow: [cmp, fmt, regexp, slices, strconv, strings, healer/topology]
         access:
           list-mode: strict
-          files: ["${config-path}/internal/data/access/*.go", "!$test"]
+          files: ["${config-path}/internal/data/server/access/*.go", "!$test"]
           allow: [$gostd, healer/postgres, healer/topology, healer/internal/primary/term$, github.com/jackc/pgx/v5]
         primary:
           list-mode: strict
           files: ["${config-path}/internal/primary/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/detector$, healer/planner, healer/internal/beat, healer/internal/primary/election, healer/internal/primary/term]
+          allow: [$gostd, healer/topology, healer/detector$, healer/planner, healer/internal/concurrent/beat, healer/internal/primary/election, healer/internal/primary/term]
         executor:
           list-mode: strict
           files: ["${config-path}/executor/*.go", "!$test"]
@@ -183,17 +183,17 @@ linters:
             - healer/topology
             - healer/events
             - healer/planner
-            - healer/internal/atomicfile$
+            - healer/internal/file/atomicfile$
             - github.com/cenkalti/backoff/v5
             - golang.org/x/sync
         keeper:
           list-mode: strict
           files: ["${config-path}/keeper/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/planner, healer/internal/beat]
+          allow: [$gostd, healer/topology, healer/planner, healer/internal/concurrent/beat]
         api:
           list-mode: strict
           files: ["${config-path}/api/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/events, healer/control, healer/docs, healer/api/console, healer/internal/harm, healer/internal/gossipkey, github.com/prometheus/client_golang]
+          allow: [$gostd, healer/topology, healer/events, healer/control, healer/docs, healer/api/console, healer/internal/health/harm, healer/internal/health/gossipkey, github.com/prometheus/client_golang]
         console:
           list-mode: strict
           files: ["${config-path}/api/console/*.go", "!$test"]
@@ -214,7 +214,7 @@ linters:
           allow: [$gostd, healer/topology]
         conflict:
           list-mode: strict
-          files: ["${config-path}/internal/data/conflict/*.go", "!$test"]
+          files: ["${config-path}/internal/data/compare/conflict/*.go", "!$test"]
           allow: [$gostd, healer/internal/data/keyset$]
           deny:
             - {pkg: context, desc: a decision has nobody to wait for}
@@ -223,134 +223,134 @@ linters:
             - {pkg: time, desc: a decision reads no clock}
         gate:
           list-mode: strict
-          files: ["${config-path}/internal/data/gate/*.go", "!$test"]
+          files: ["${config-path}/internal/data/repair/gate/*.go", "!$test"]
           allow: [$gostd, healer/topology, healer/internal/data/keyset$]
         db:
           list-mode: strict
-          files: ["${config-path}/internal/data/db/*.go", "!$test"]
+          files: ["${config-path}/internal/data/server/db/*.go", "!$test"]
           allow: [$gostd, healer/topology, healer/internal/data/keyset$, github.com/jackc/pgx/v5/pgconn]
         schema:
           list-mode: strict
-          files: ["${config-path}/internal/data/schema/*.go", "!$test"]
+          files: ["${config-path}/internal/data/server/schema/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
             - healer/internal/data/keyset$
-            - healer/internal/data/db$
+            - healer/internal/data/server/db$
             - github.com/jackc/pgx/v5$
             - github.com/jackc/pgx/v5/pgconn
         owner:
           list-mode: strict
-          files: ["${config-path}/internal/data/owner/*.go", "!$test"]
-          allow: [$gostd, healer/internal/data/db$, healer/internal/data/schema$, github.com/jackc/pgx/v5/pgconn]
+          files: ["${config-path}/internal/data/server/owner/*.go", "!$test"]
+          allow: [$gostd, healer/internal/data/server/db$, healer/internal/data/server/schema$, github.com/jackc/pgx/v5/pgconn]
         journal:
           list-mode: strict
-          files: ["${config-path}/internal/data/journal/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/postgres$, healer/internal/parallel, healer/internal/data/db$, healer/internal/data/schema$]
+          files: ["${config-path}/internal/data/migration/journal/*.go", "!$test"]
+          allow: [$gostd, healer/topology, healer/postgres$, healer/internal/concurrent/parallel, healer/internal/data/server/db$, healer/internal/data/server/schema$]
         catalog:
           list-mode: strict
-          files: ["${config-path}/internal/data/catalog/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/internal/data/db$, healer/internal/data/schema$, github.com/jackc/pgx/v5/pgconn]
+          files: ["${config-path}/internal/data/migration/catalog/*.go", "!$test"]
+          allow: [$gostd, healer/topology, healer/internal/data/server/db$, healer/internal/data/server/schema$, github.com/jackc/pgx/v5/pgconn]
         ddl:
           list-mode: strict
-          files: ["${config-path}/internal/data/ddl/*.go", "!$test"]
-          allow: [$gostd, healer/internal/data/db$, healer/internal/data/schema$, healer/internal/data/catalog$]
+          files: ["${config-path}/internal/data/migration/ddl/*.go", "!$test"]
+          allow: [$gostd, healer/internal/data/server/db$, healer/internal/data/server/schema$, healer/internal/data/migration/catalog$]
           deny:
             - {pkg: context, desc: a decision has nobody to wait for}
             - {pkg: os, desc: a decision does no I/O}
             - {pkg: net, desc: a decision does no I/O}
         integrity:
           list-mode: strict
-          files: ["${config-path}/internal/data/integrity/*.go", "!$test"]
+          files: ["${config-path}/internal/data/repair/integrity/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
             - healer/internal/data/keyset$
-            - healer/internal/data/db$
-            - healer/internal/data/schema$
+            - healer/internal/data/server/db$
+            - healer/internal/data/server/schema$
             - github.com/jackc/pgx/v5/pgconn
         wal:
           list-mode: strict
-          files: ["${config-path}/internal/data/wal/*.go", "!$test"]
+          files: ["${config-path}/internal/data/server/wal/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
             - healer/internal/data/keyset$
-            - healer/internal/data/db$
-            - healer/internal/data/schema$
+            - healer/internal/data/server/db$
+            - healer/internal/data/server/schema$
             - github.com/jackc/pglogrepl
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgproto3
         evidence:
           list-mode: strict
-          files: ["${config-path}/internal/data/evidence/*.go", "!$test"]
+          files: ["${config-path}/internal/data/compare/evidence/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
             - healer/internal/data/keyset$
-            - healer/internal/data/conflict$
-            - healer/internal/data/db$
-            - healer/internal/data/schema$
-            - healer/internal/data/wal$
+            - healer/internal/data/compare/conflict$
+            - healer/internal/data/server/db$
+            - healer/internal/data/server/schema$
+            - healer/internal/data/server/wal$
             - github.com/jackc/pgx/v5/pgconn
         # Only these two write rows.
         writers:
           list-mode: strict
-          files: ["${config-path}/internal/data/apply/*.go", "${config-path}/internal/data/rowsync/bykey/*.go", "!$test"]
+          files: ["${config-path}/internal/data/carry/apply/*.go", "${config-path}/internal/data/compare/rowsync/bykey/*.go", "!$test"]
           allow:
             - $gostd
             - healer/postgres$
             - healer/topology
             - healer/internal/data/keyset$
-            - healer/internal/data/conflict$
-            - healer/internal/data/db$
-            - healer/internal/data/schema$
-            - healer/internal/data/integrity$
-            - healer/internal/data/wal$
-            - healer/internal/data/evidence$
-            - healer/internal/data/gate$
-            - healer/internal/parallel
+            - healer/internal/data/compare/conflict$
+            - healer/internal/data/server/db$
+            - healer/internal/data/server/schema$
+            - healer/internal/data/repair/integrity$
+            - healer/internal/data/server/wal$
+            - healer/internal/data/compare/evidence$
+            - healer/internal/data/repair/gate$
+            - healer/internal/concurrent/parallel
             - golang.org/x/sync
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgproto3
         replay:
           list-mode: strict
-          files: ["${config-path}/internal/data/replay/*.go", "${config-path}/internal/data/unblock/*.go", "${config-path}/internal/data/duplicate/*.go", "${config-path}/internal/data/repoint/*.go", "${config-path}/internal/data/tail/*.go", "!$test"]
+          files: ["${config-path}/internal/data/carry/replay/*.go", "${config-path}/internal/data/unique/unblock/*.go", "${config-path}/internal/data/unique/duplicate/*.go", "${config-path}/internal/data/unique/repoint/*.go", "${config-path}/internal/data/carry/tail/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
             - healer/internal/data/keyset$
-            - healer/internal/data/conflict$
-            - healer/internal/data/db$
-            - healer/internal/data/schema$
-            - healer/internal/data/integrity$
-            - healer/internal/data/wal$
-            - healer/internal/data/evidence$
-            - healer/internal/data/gate$
-            - healer/internal/data/apply$
-            - healer/internal/data/rowsync/bykey$
-            - healer/internal/data/unblock$
-            - healer/internal/data/duplicate$
-            - healer/internal/data/journal$
-            - healer/internal/parallel
+            - healer/internal/data/compare/conflict$
+            - healer/internal/data/server/db$
+            - healer/internal/data/server/schema$
+            - healer/internal/data/repair/integrity$
+            - healer/internal/data/server/wal$
+            - healer/internal/data/compare/evidence$
+            - healer/internal/data/repair/gate$
+            - healer/internal/data/carry/apply$
+            - healer/internal/data/compare/rowsync/bykey$
+            - healer/internal/data/unique/unblock$
+            - healer/internal/data/unique/duplicate$
+            - healer/internal/data/migration/journal$
+            - healer/internal/concurrent/parallel
             - github.com/jackc/pgx/v5/pgconn
         rowsync:
           list-mode: strict
-          files: ["${config-path}/internal/data/rowsync/*.go", "!$test"]
+          files: ["${config-path}/internal/data/compare/rowsync/*.go", "!$test"]
           allow:
             - $gostd
             - healer/topology
             - healer/internal/data/keyset$
-            - healer/internal/data/conflict$
-            - healer/internal/data/db$
-            - healer/internal/data/schema$
-            - healer/internal/data/integrity$
-            - healer/internal/data/wal$
-            - healer/internal/data/evidence$
-            - healer/internal/data/gate$
-            - healer/internal/data/rowsync/bykey$
+            - healer/internal/data/compare/conflict$
+            - healer/internal/data/server/db$
+            - healer/internal/data/server/schema$
+            - healer/internal/data/repair/integrity$
+            - healer/internal/data/server/wal$
+            - healer/internal/data/compare/evidence$
+            - healer/internal/data/repair/gate$
+            - healer/internal/data/compare/rowsync/bykey$
             - healer/internal/mesh
-            - healer/internal/parallel
+            - healer/internal/concurrent/parallel
             - golang.org/x/sync
             - github.com/jackc/pgx/v5/pgconn
             - github.com/jackc/pgx/v5/pgtype
@@ -362,7 +362,7 @@ linters:
             - healer/topology
             - healer/postgres$
             - healer/postgres/engine
-            - healer/internal/parallel
+            - healer/internal/concurrent/parallel
             - golang.org/x/sync
             - github.com/jackc/pgx/v5/pgconn
         data:
@@ -386,7 +386,7 @@ linters:
           deny:
             - {pkg: healer/executor, desc: a check changes nothing}
             - {pkg: healer/internal/workflow, desc: a check changes nothing}
-            - {pkg: healer/internal/data/repairs, desc: a check changes nothing}
+            - {pkg: healer/internal/data/repair/repairs, desc: a check changes nothing}
             - {pkg: healer/internal/agent, desc: the agent wires the packages below it}
             - {pkg: healer/internal/command, desc: commands use the packages below them}
         forwarders:
@@ -394,7 +394,7 @@ linters:
           files: [$all, "!$test", "!**/rescue/*.go", "!${config-path}/compare/*.go"]
           deny:
             - {pkg: healer/rescue, desc: import the package below internal/data}
-            - {pkg: healer/compare, desc: import internal/data/rowsync}
+            - {pkg: healer/compare, desc: import internal/data/compare/rowsync}
         postgres:
           list-mode: strict
           files: ["${config-path}/postgres/**/*.go", "${config-path}/postgres/*.go", "!**/postgres/enginetest/*.go", "!$test"]
@@ -403,18 +403,18 @@ linters:
             - healer/topology
             - healer/postgres
             - healer/detector
-            - healer/internal/data/db$
-            - healer/internal/data/schema$
-            - healer/internal/parallel
+            - healer/internal/data/server/db$
+            - healer/internal/data/server/schema$
+            - healer/internal/concurrent/parallel
             - healer/internal/primary/term$
-            - healer/internal/typo$
+            - healer/internal/text/typo$
             - github.com/jackc/pgx/v5
             - github.com/jackc/pglogrepl
             - golang.org/x/sync
             - golang.org/x/sys/unix
         permit:
           list-mode: strict
-          files: ["${config-path}/internal/data/repairs/permit/*.go", "!$test"]
+          files: ["${config-path}/internal/data/repair/repairs/permit/*.go", "!$test"]
           allow: [errors, fmt, slices, strings, healer/topology, healer/planner]
         chaos-history:
           list-mode: strict
@@ -463,7 +463,7 @@ linters:
             - healer/events
             - healer/chaos/history
             - healer/chaos/check
-            - healer/internal/htmldoc
+            - healer/internal/text/htmldoc
             - healer/internal/lab/bench/plot
             - maragu.dev/gomponents
         chaos-fault:
@@ -473,7 +473,7 @@ linters:
         chaos-scenario:
           list-mode: strict
           files: ["${config-path}/chaos/scenario/*.go", "!$test"]
-          allow: [$gostd, healer/chaos/fault, healer/chaos/workload, healer/events, healer/planner, healer/internal/textfile, github.com/goccy/go-yaml]
+          allow: [$gostd, healer/chaos/fault, healer/chaos/workload, healer/events, healer/planner, healer/internal/file/textfile, github.com/goccy/go-yaml]
         # Every driver has one home.
         homes:
           list-mode: lax
@@ -485,7 +485,7 @@ linters:
             - "!**/rescue/*.go"
             - "!**/internal/data/**/*.go"
             - "!**/internal/mesh/*.go"
-            - "!**/internal/links/*.go"
+            - "!**/internal/subtables/*.go"
             - "!**/internal/health/constraints/*.go"
             - "!**/internal/health/delivery/*.go"
             - "!**/internal/command/verify/*.go"

@@ -161,7 +161,7 @@ test-majors: postgres ## Run what depends on the version on PostgreSQL 16 and 17
 	@for major in $(OLDER_MAJORS); do
 		echo "PostgreSQL $$major"
 		export HEALER_TEST_FAR=$$([[ $$major != $(FAR_MAJOR) ]] || echo 1)
-		HEALER_TEST_PG=$$major $(call gotest,./internal/data/replay ./internal/agent ./postgres/native) -p $(TEST_JOBS) -run='$(OLDER_TESTS)'
+		HEALER_TEST_PG=$$major $(call gotest,./internal/data/carry/replay ./internal/agent ./postgres/native) -p $(TEST_JOBS) -run='$(OLDER_TESTS)'
 	done
 
 # The tests make the servers and the mesh themselves, in directories of their own.

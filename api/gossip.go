@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/gossipkey"
+	"healer/internal/health/gossipkey"
 )
 
 // Gossip is the state of the agent's gossip. A problem with it does not stop healing, but

@@ -15,8 +15,8 @@ import (
 
 	"healer/api"
 	"healer/internal/command/reach"
-	"healer/internal/tlsfile"
-	"healer/internal/tlsfile/tlstest"
+	"healer/internal/file/tlsfile"
+	"healer/internal/file/tlsfile/tlstest"
 	"healer/topology"
 )
 

@@ -2,7 +2,7 @@
 // repairs them if asked to. Changes that are still being replicated are no differences, and the report names
 // everything that was not compared. The caller supplies the tables, the barrier and the connections.
 //
-// The package has the names that programs outside this module use. Each forwards to internal/data/rowsync,
+// The package has the names that programs outside this module use. Each forwards to internal/data/compare/rowsync,
 // which describes the method, and which Healer itself imports instead.
 package compare
 
@@ -10,8 +10,8 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/data/gate"
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/repair/gate"
 	"healer/rescue"
 	"healer/topology"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/parser"
 
-	"healer/internal/textfile"
+	"healer/internal/file/textfile"
 )
 
 // NodeLines returns the first and the last line, from 1, of the named node's entry

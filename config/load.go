@@ -9,7 +9,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/parser"
 
-	"healer/internal/textfile"
+	"healer/internal/file/textfile"
 )
 
 // DSNCheck reads a DSN without connecting and returns the server and database it

@@ -13,7 +13,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/token"
 
-	"healer/internal/typo"
+	"healer/internal/text/typo"
 )
 
 // word returns the text of a single value as it was written, quotes removed.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"healer/internal/typo"
+	"healer/internal/text/typo"
 )
 
 // unknownRemedy says what to do about an unknown key, and which known one it

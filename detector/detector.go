@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"healer/internal/beat"
+	"healer/internal/concurrent/beat"
 )
 
 // Detector watches all nodes of the mesh from one agent. It is safe for

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"healer/internal/beat"
+	"healer/internal/concurrent/beat"
 )
 
 // probeLoop watches one node through one session at a time. There is never

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"sync"
 
-	"healer/internal/atomicfile"
+	"healer/internal/file/atomicfile"
 )
 
 // Limits of the journal's files.

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"healer/internal/data/integrity"
-	"healer/internal/data/replay"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/carry/replay"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/repair/integrity"
 	"healer/planner"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -46,10 +46,11 @@ func TestReasonsAreDocumented(t *testing.T) {
 
 	codes := []string{replay.MissingTransactions, replay.MigrationUnclear, replay.MigrationUnfinished, bykey.RowsUndecided, engine.CodeHalted, rowsync.CodeCopying, integrity.IndexCorrupt, "integrity_at_risk"} // constants
 	dirs := []string{"../postgres"}
-	for _, part := range strings.Fields("gap link recovery rejoin relay step wait") {
+	for _, part := range strings.Fields("gap linkheal recovery rejoin relay step wait") {
 		dirs = append(dirs, "../internal/workflow/"+part)
 	}
-	for _, part := range strings.Fields("apply conflict db duplicate evidence gate keyset replay rowsync/bykey schema unblock wal") {
+	for _, part := range strings.Fields(`carry/apply carry/replay compare/conflict compare/evidence compare/rowsync/bykey keyset repair/gate
+		server/db server/schema server/wal unique/duplicate unique/unblock`) {
 		dirs = append(dirs, "../internal/data/"+part)
 	}
 	for _, dir := range dirs {

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 )
 
 // JSON runs a query that returns one row of one JSON value and decodes it. A

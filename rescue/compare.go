@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"healer/internal/data/conflict"
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync/bykey"
 )
 
 // What packages bykey and conflict offer.

@@ -1,8 +1,8 @@
 package rescue
 
 import (
-	"healer/internal/data/conflict"
-	"healer/internal/data/evidence"
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/evidence"
 	"healer/internal/data/keyset"
 )
 

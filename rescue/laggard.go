@@ -5,9 +5,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/apply"
-	"healer/internal/data/gate"
+	"healer/internal/data/carry/apply"
 	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
 )
 
 // What package apply offers, and the keys of what it has written.

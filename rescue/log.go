@@ -5,8 +5,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/data/wal"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/server/wal"
 	"healer/topology"
 )
 

@@ -6,10 +6,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/conflict"
-	"healer/internal/data/evidence"
-	"healer/internal/data/gate"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/evidence"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/repair/gate"
 	"healer/topology"
 )
 

@@ -3,7 +3,7 @@ package rescue
 import (
 	"testing"
 
-	"healer/internal/data/gate"
+	"healer/internal/data/repair/gate"
 )
 
 func TestCallersNeedNoGate(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/duplicate"
-	"healer/internal/data/replay"
+	"healer/internal/data/carry/replay"
+	"healer/internal/data/unique/duplicate"
 	"healer/topology"
 )
 

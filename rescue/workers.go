@@ -3,7 +3,7 @@ package rescue
 import (
 	"context"
 
-	"healer/internal/data/unblock"
+	"healer/internal/data/unique/unblock"
 )
 
 // What package unblock offers.

@@ -14,7 +14,7 @@ import (
 	"healer/chaos/check"
 	"healer/chaos/history"
 	"healer/events"
-	"healer/internal/htmldoc"
+	"healer/internal/text/htmldoc"
 )
 
 // Page is the HTML page of a run.

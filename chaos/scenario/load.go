@@ -13,7 +13,7 @@ import (
 
 	"healer/chaos/fault"
 	"healer/events"
-	"healer/internal/textfile"
+	"healer/internal/file/textfile"
 	"healer/planner"
 )
 

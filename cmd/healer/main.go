@@ -25,7 +25,7 @@ import (
 	"healer/internal/command/uninstall"
 	"healer/internal/command/verify"
 	"healer/internal/command/watch"
-	"healer/internal/hostfiles"
+	"healer/internal/setup/hostfiles"
 	"healer/postgres"
 )
 

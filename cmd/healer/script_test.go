@@ -20,8 +20,8 @@ import (
 	"healer/api"
 	"healer/control"
 	"healer/internal/command/cli/clitest"
-	"healer/internal/tlsfile"
-	"healer/internal/tlsfile/tlstest"
+	"healer/internal/file/tlsfile"
+	"healer/internal/file/tlsfile/tlstest"
 	"healer/topology"
 )
 

@@ -17,10 +17,10 @@ import (
 
 	"healer/detector/gossip"
 	"healer/internal/command/reach"
+	"healer/internal/file/tlsfile/tlstest"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/tlsfile/tlstest"
 )
 
 // page is where the output of one source is kept.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/secretfile"
+	"healer/internal/file/secretfile"
 )
 
 // newKeySize is that of AES-256.

@@ -9,8 +9,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
-	"healer/internal/secretfile"
-	"healer/internal/tlsfile"
+	"healer/internal/file/secretfile"
+	"healer/internal/file/tlsfile"
 	"healer/topology"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"healer/internal/concurrent/parallel"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/parallel"
 )
 
 // lineCounter counts the log lines that have a text.

@@ -14,8 +14,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"healer/events"
-	"healer/internal/secretfile"
-	"healer/internal/tlsfile"
+	"healer/internal/file/secretfile"
+	"healer/internal/file/tlsfile"
 )
 
 // Authentication configures that of an embedded server. The zero value accepts every

@@ -17,8 +17,8 @@ import (
 
 	"healer/events"
 	"healer/events/eventstest"
-	"healer/internal/tlsfile"
-	"healer/internal/tlsfile/tlstest"
+	"healer/internal/file/tlsfile"
+	"healer/internal/file/tlsfile/tlstest"
 	"healer/topology"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"healer/config"
-	"healer/internal/data/agreed"
+	"healer/internal/data/migration/agreed"
 	"healer/planner"
 )
 

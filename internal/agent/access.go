@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"healer/api"
-	"healer/internal/secretfile"
-	"healer/internal/tlsfile"
+	"healer/internal/file/secretfile"
+	"healer/internal/file/tlsfile"
 	"healer/topology"
 )
 

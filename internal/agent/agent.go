@@ -19,8 +19,8 @@ import (
 	"healer/executor"
 	"healer/internal/agent/tracing"
 	"healer/internal/data/keyset"
-	"healer/internal/engines"
-	"healer/internal/listen"
+	"healer/internal/setup/engines"
+	"healer/internal/setup/listen"
 	"healer/postgres"
 	"healer/postgres/engine"
 )

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/data/catalog"
-	"healer/internal/parallel"
-	"healer/internal/workflow/deploy"
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/workflow/schemachange"
 	"healer/postgres"
 )
 
@@ -26,12 +26,12 @@ type carried struct {
 }
 
 // noteCarried takes in the plans of a pass. Unless they are complete, more may follow.
-func (d *deployments) noteCarried(plans []deploy.Planned, complete bool) {
+func (d *deployments) noteCarried(plans []schemachange.Planned, complete bool) {
 	c := &d.carried
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.passes++
-	if c.pending = !complete || slices.ContainsFunc(plans, func(p deploy.Planned) bool { return p.Refusal == nil && !p.Plan.Empty() }); c.pending {
+	if c.pending = !complete || slices.ContainsFunc(plans, func(p schemachange.Planned) bool { return p.Refusal == nil && !p.Plan.Empty() }); c.pending {
 		return
 	}
 	if c.signs == nil {

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"healer/internal/data/lineage"
-	"healer/internal/data/repairs"
+	"healer/internal/data/compare/lineage"
+	"healer/internal/data/repair/repairs"
 	"healer/planner"
 )
 

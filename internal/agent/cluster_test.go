@@ -24,11 +24,11 @@ import (
 	"healer/events/natsbus"
 	"healer/internal/agent"
 	"healer/internal/agent/tracing"
-	"healer/internal/broker"
 	"healer/internal/command/reach"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/setup/broker"
 )
 
 const waitLimit = pgtest.Patience

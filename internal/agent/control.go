@@ -12,8 +12,8 @@ import (
 	"healer/detector/gossip"
 	"healer/events"
 	"healer/internal/agent/schedule"
-	"healer/internal/beat"
-	"healer/internal/data/repairs"
+	"healer/internal/concurrent/beat"
+	"healer/internal/data/repair/repairs"
 	"healer/postgres"
 	"healer/topology"
 )

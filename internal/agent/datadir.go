@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"healer/internal/atomicfile"
+	"healer/internal/file/atomicfile"
 	"healer/topology"
 )
 

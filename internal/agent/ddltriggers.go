@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/workflow/deploy"
+	"healer/internal/workflow/schemachange"
 	"healer/planner"
 	"healer/topology"
 )
@@ -32,7 +32,7 @@ func (d *deployments) keepTriggers(ctx context.Context) {
 		if !d.acts.Load() || w.Orders.Policy.Mode == planner.ModeObserve || len(w.Orders.Paused) > 0 || now == seen && time.Now().Before(again) {
 			continue
 		}
-		m := deploy.Journal(d.cfg, d.servers, w.Observation)
+		m := schemachange.Journal(d.cfg, d.servers, w.Observation)
 		m.Settings.Record = m.Settings.Record && w.Orders.Policy.Mode == planner.ModeAuto
 		limited, cancel := context.WithTimeout(ctx, checkLimit)
 		changed, err := m.Connect(limited)

@@ -9,12 +9,12 @@ import (
 
 	"healer/config"
 	"healer/executor"
-	"healer/internal/data/agreed"
-	"healer/internal/data/catalog"
-	"healer/internal/data/drift"
+	"healer/internal/data/migration/agreed"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/drift"
 	"healer/internal/workflow"
-	"healer/internal/workflow/deploy"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
+	"healer/internal/workflow/schemachange"
 	"healer/planner"
 	"healer/topology"
 )
@@ -45,7 +45,7 @@ type deployments struct {
 	decision agreed.Decision
 	// sifted is nil until it is known which changes of that decision were recorded.
 	sifted *sifted
-	finder link.Finder
+	finder linkheal.Finder
 	// changed is when a schema was last seen to change, waiting since when a plan waits for that to end.
 	changed, waiting time.Time
 
@@ -61,7 +61,7 @@ type checked struct {
 	at    time.Time
 }
 
-func newDeployments(s *scheduler, schemas *drift.Watcher, finder link.Finder, dataDir string) *deployments {
+func newDeployments(s *scheduler, schemas *drift.Watcher, finder linkheal.Finder, dataDir string) *deployments {
 	d := &deployments{scheduler: s, schemas: schemas, finder: finder, file: agreed.File(dataDir), read: map[string]checked{}, stale: make(chan struct{}, 1)}
 	var err error
 	if d.agreed, err = agreed.Open(d.file); err != nil {
@@ -99,7 +99,7 @@ func (d *deployments) pass(ctx context.Context) (soon bool) {
 	decision, known := d.unrecorded(ctx, w)
 	plans := d.plans(w, decision)
 	d.noteCarried(plans, known)
-	wanted := slices.ContainsFunc(plans, func(p deploy.Planned) bool { return p.Run })
+	wanted := slices.ContainsFunc(plans, func(p schemachange.Planned) bool { return p.Run })
 	if !wanted {
 		d.waiting = time.Time{}
 	} else if d.waiting.IsZero() {
@@ -108,7 +108,7 @@ func (d *deployments) pass(ctx context.Context) (soon bool) {
 	if len(plans) > 0 && w.Now.Sub(d.changed) < stillFor && (!wanted || w.Now.Sub(d.waiting) < stillWithin) {
 		return true
 	}
-	if wanted && len(plans[0].Work.Lanes) > 0 && w.Now.Sub(d.waiting) < awaitWithin && deploy.Awaited(w, d.question) {
+	if wanted && len(plans[0].Work.Lanes) > 0 && w.Now.Sub(d.waiting) < awaitWithin && schemachange.Awaited(w, d.question) {
 		return true
 	}
 	for _, p := range plans {
@@ -170,23 +170,23 @@ func (d *deployments) learn(ctx context.Context, w planner.World) bool {
 }
 
 // plans makes the plans of a decision, and shows them. Without schema.heal: auto only links are handed back.
-func (d *deployments) plans(w planner.World, decision agreed.Decision) []deploy.Planned {
+func (d *deployments) plans(w planner.World, decision agreed.Decision) []schemachange.Planned {
 	if d.cfg.Schema.Heal != config.HealSchema {
 		decision = agreed.Decision{}
 	} else if w.Orders.Policy.Mode == planner.ModeAuto { // a plan without statements asks for no approval
-		decision.Unfinished = decision.Unfinished || deploy.Outdated(w, d.question)
+		decision.Unfinished = decision.Unfinished || schemachange.Outdated(w, d.question)
 	}
-	plans := deploy.Plans(w, decision, d.question)
+	plans := schemachange.Plans(w, decision, d.question)
 	var cases []planner.Case
 	for _, p := range plans {
 		cases = append(cases, p.Case)
 	}
-	d.table.DecidedSchemas(cases, deploy.InDoubt(d.question))
+	d.table.DecidedSchemas(cases, schemachange.InDoubt(d.question))
 	return plans
 }
 
 // carryOut runs a plan, unless a schema has changed since it was made.
-func (d *deployments) carryOut(ctx context.Context, w planner.World, p deploy.Planned) {
+func (d *deployments) carryOut(ctx context.Context, w planner.World, p schemachange.Planned) {
 	// The author may go on: what it had is carried all the same, lest a long deployment is never followed.
 	var mayGoOn string
 	if w.Now.Sub(d.waiting) >= stillWithin {

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
-	"healer/internal/data/rowsync"
-	"healer/internal/links"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
 	"healer/internal/mesh"
+	"healer/internal/subtables"
 	"healer/internal/workflow/step"
 	"healer/postgres"
 	"healer/postgres/spock"
@@ -38,8 +38,8 @@ type discards struct {
 
 	// applied is the progress at which the logs were last read completely: a discarded transaction moves it too.
 	applied map[string]topology.LSN
-	since   links.Since
-	open    []links.Discarded
+	since   subtables.Since
+	open    []subtables.Discarded
 	// due is when rows may be compared again, failures how often in a row they were not equal, and problem why.
 	due      time.Time
 	failures int
@@ -72,7 +72,7 @@ func (d *discards) read(ctx context.Context, obs topology.Observation) {
 	if len(d.open) == 0 && maps.Equal(applied, d.applied) {
 		return
 	}
-	found, err := links.ReadDiscarded(ctx, d.engine, obs.Nodes, d.since)
+	found, err := subtables.ReadDiscarded(ctx, d.engine, obs.Nodes, d.since)
 	if err != nil { // silence is not evidence
 		d.log.Debug("the exception logs are not read", "error", err)
 		d.applied, found = nil, slices.Concat(found, d.others(found))
@@ -80,7 +80,7 @@ func (d *discards) read(ctx context.Context, obs topology.Observation) {
 		d.applied = applied
 	}
 	for _, link := range found {
-		if !slices.ContainsFunc(d.open, func(was links.Discarded) bool { return was.Pair == link.Pair }) {
+		if !slices.ContainsFunc(d.open, func(was subtables.Discarded) bool { return was.Pair == link.Pair }) {
 			d.log.Warn(link.Finding().Detail, "node", link.To, "subscription", link.Subscription.Name)
 		}
 	}
@@ -88,13 +88,13 @@ func (d *discards) read(ctx context.Context, obs topology.Observation) {
 }
 
 // others returns what was open on other links than these.
-func (d *discards) others(than []links.Discarded) []links.Discarded {
-	return slices.DeleteFunc(slices.Clone(d.open), func(was links.Discarded) bool {
-		return slices.ContainsFunc(than, func(now links.Discarded) bool { return now.Pair == was.Pair })
+func (d *discards) others(than []subtables.Discarded) []subtables.Discarded {
+	return slices.DeleteFunc(slices.Clone(d.open), func(was subtables.Discarded) bool {
+		return slices.ContainsFunc(than, func(now subtables.Discarded) bool { return now.Pair == was.Pair })
 	})
 }
 
-func (d *discards) show(open []links.Discarded) {
+func (d *discards) show(open []subtables.Discarded) {
 	if d.open = open; len(open) == 0 && d.failures > 0 { // somebody else has made them equal
 		d.due, d.failures = time.Time{}, 0
 	}
@@ -113,7 +113,7 @@ func (d *discards) settle(ctx context.Context) {
 	}
 	repaired, err := d.compare(ctx, obs)
 	if err == nil && !observes {
-		err = links.Resolve(ctx, d.engine, d.open)
+		err = subtables.Resolve(ctx, d.engine, d.open)
 	}
 	pause := discardsPause * time.Since(began)
 	if err != nil {
@@ -141,7 +141,7 @@ func (d *discards) compare(ctx context.Context, obs topology.Observation) (repai
 	}}.Settle(ctx, d.open)
 }
 
-func (f *facts) setDiscarded(open []links.Discarded) {
+func (f *facts) setDiscarded(open []subtables.Discarded) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.discarded = open

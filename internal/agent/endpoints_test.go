@@ -24,9 +24,9 @@ import (
 	"healer/events/eventstest"
 	"healer/events/natsbus"
 	"healer/internal/agent"
-	"healer/internal/broker"
 	"healer/internal/command/reach"
-	"healer/internal/tlsfile/tlstest"
+	"healer/internal/file/tlsfile/tlstest"
+	"healer/internal/setup/broker"
 )
 
 // secured is three agents with credentials on all endpoints. They need no servers.

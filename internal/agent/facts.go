@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"healer/internal/agent/schedule"
-	"healer/internal/data/drift"
+	"healer/internal/data/migration/drift"
 	"healer/internal/health"
 	"healer/internal/health/survey"
-	"healer/internal/links"
+	"healer/internal/subtables"
 	"healer/planner"
 	"healer/topology"
 )
@@ -37,8 +37,8 @@ type facts struct {
 	brokenSince map[planner.Direction]time.Time
 	clocks      health.Clocks
 	collations  map[string][]health.CollationMismatch
-	unreceived  []links.Unreceived
-	discarded   []links.Discarded
+	unreceived  []subtables.Unreceived
+	discarded   []subtables.Discarded
 
 	// unreceivedAgain is when to read them although no catalog has changed; zero if all was well. Only their reader uses it.
 	unreceivedAgain time.Time
@@ -119,14 +119,14 @@ func (f *facts) readUnreceived(ctx context.Context, obs topology.Observation, ch
 	if !changed && (f.unreceivedAgain.IsZero() || began.Before(f.unreceivedAgain)) {
 		return
 	}
-	found, err := links.ReadUnreceived(ctx, f.survey.Engine, obs.Nodes)
+	found, err := subtables.ReadUnreceived(ctx, f.survey.Engine, obs.Nodes)
 	if f.unreceivedAgain = (time.Time{}); err != nil || len(found) > 0 {
 		f.unreceivedAgain = began.Add(incompletePause * time.Since(began))
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, was := range f.unreceived { // silence is not evidence
-		if err != nil && !slices.ContainsFunc(found, func(now links.Unreceived) bool { return now.Pair == was.Pair }) {
+		if err != nil && !slices.ContainsFunc(found, func(now subtables.Unreceived) bool { return now.Pair == was.Pair }) {
 			found = append(found, was)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 
 	"healer/config"
 	"healer/internal/agent/schedule"
-	"healer/internal/data/drift"
+	"healer/internal/data/migration/drift"
 	"healer/internal/health"
 	"healer/internal/health/survey"
 	"healer/planner"

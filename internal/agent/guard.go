@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/data/access"
+	"healer/internal/data/server/access"
 	"healer/internal/primary/election"
 	"healer/postgres"
 	"healer/topology"

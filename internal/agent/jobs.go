@@ -7,11 +7,11 @@ import (
 	"healer/events"
 	"healer/executor"
 	"healer/internal/agent/schedule"
-	"healer/internal/data/repairs"
+	"healer/internal/data/repair/repairs"
 	"healer/internal/health/flow"
 	"healer/internal/health/survey"
 	"healer/internal/workflow"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/member"
 	"healer/planner"
 )
@@ -41,7 +41,7 @@ func (w *work) openJobs(context.Context, Options) error {
 		Name: w.node, DataDir: dir, Orders: w.orders.current, Control: w.control, Saved: w.reporter.reportSaved, Held: w.reporter.reportHeld,
 	})
 	j := &jobs{table: schedule.New(w.cfg.Cluster, member.NeedsChoice), saved: &savedRepairs{env: w.env, repairs: gate}}
-	find := link.NewFinder(w.engine, w.servers, w.log)
+	find := linkheal.NewFinder(w.engine, w.servers, w.log)
 	j.observer = &observer{
 		env: w.env, detector: w.detector, orders: w.orders, table: j.table, reporter: w.reporter, passes: w.passes,
 		view: w.view, memory: w.memory, lags: w.lags,

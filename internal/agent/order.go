@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"healer/internal/parallel"
+	"healer/internal/concurrent/parallel"
 	"healer/internal/primary"
 	"healer/internal/primary/term"
 	"healer/planner"

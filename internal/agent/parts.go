@@ -11,8 +11,8 @@ import (
 	"healer/events"
 	"healer/events/natsbus"
 	"healer/internal/agent/hooks"
-	"healer/internal/broker"
-	"healer/internal/tlsfile"
+	"healer/internal/file/tlsfile"
+	"healer/internal/setup/broker"
 	"healer/postgres/probe"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 
 	"healer/config"
-	"healer/internal/listen"
+	"healer/internal/setup/listen"
 )
 
 // places are the addresses at which the agent listens. The file has the addresses for the others;

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"healer/config"
-	"healer/internal/listen"
+	"healer/internal/setup/listen"
 )
 
 // TestPlaces: if the agent's own name is a loopback address, as on Debian, others can still reach

@@ -9,9 +9,9 @@ import (
 	"healer/api"
 	"healer/events"
 	"healer/internal/agent/schedule"
-	"healer/internal/data/duplicate"
+	"healer/internal/data/unique/duplicate"
 	"healer/internal/workflow"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/planner"
 	"healer/topology"
 )
@@ -67,7 +67,7 @@ func (s *scheduler) publishQuestions(obs topology.Observation, published map[str
 	}
 	for _, d := range askedIn(obs) {
 		if !open[d.ID()] {
-			s.reporter.publishRefusal(planOfQuestion(obs.Cluster, d), new(link.Question(d)))
+			s.reporter.publishRefusal(planOfQuestion(obs.Cluster, d), new(linkheal.Question(d)))
 		}
 		open[d.ID()] = true
 	}
@@ -163,7 +163,7 @@ func markedRows(obs topology.Observation, open choices) (refusals []api.Refusal)
 	const list = "healer link heal --dry-run"
 	all, asked := obs.Duplicates(), askedIn(obs)
 	for _, d := range asked[:min(len(asked), shownQuestions)] {
-		r := schedule.Shown(planOfQuestion(obs.Cluster, d), link.Question(d))
+		r := schedule.Shown(planOfQuestion(obs.Cluster, d), linkheal.Question(d))
 		r.Choice = &open.ofTable[d.Table].Choice
 		refusals = append(refusals, *r)
 	}

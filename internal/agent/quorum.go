@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/data/access"
+	"healer/internal/data/server/access"
 	"healer/internal/health"
 	"healer/internal/primary"
 	"healer/internal/primary/election"
 	"healer/internal/primary/quorum"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/planner"
 	"healer/topology"
 )
@@ -200,7 +200,7 @@ func (k *quorumKeeper) setNames(ctx context.Context, w planner.World, own topolo
 func (k *quorumKeeper) freeMigrations(ctx context.Context, w planner.World) {
 	stuck := false
 	for _, f := range w.Flows.Stopped() {
-		stuck = stuck || f.Provider == k.node && !link.Outdated(f) && (f.Cause.Kind == topology.CauseSchema || f.Cause.Kind == topology.CauseApplyError)
+		stuck = stuck || f.Provider == k.node && !linkheal.Outdated(f) && (f.Cause.Kind == topology.CauseSchema || f.Cause.Kind == topology.CauseApplyError)
 	}
 	if !stuck {
 		return

@@ -8,8 +8,8 @@ import (
 
 	"healer/config"
 	"healer/internal/agent/schedule"
-	"healer/internal/beat"
-	"healer/internal/data/repairs"
+	"healer/internal/concurrent/beat"
+	"healer/internal/data/repair/repairs"
 	"healer/internal/workflow"
 	"healer/planner"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"healer/internal/data/agreed"
-	"healer/internal/workflow/deploy"
+	"healer/internal/data/migration/agreed"
+	"healer/internal/workflow/schemachange"
 	"healer/planner"
 )
 
@@ -34,7 +34,7 @@ func (d *deployments) unrecorded(ctx context.Context, w planner.World) (agreed.D
 	}
 	limited, cancel := context.WithTimeout(ctx, checkLimit)
 	defer cancel()
-	q := deploy.Records{Finder: d.finder, Servers: d.servers}.Ask(limited, w, d.question)
+	q := schemachange.Records{Finder: d.finder, Servers: d.servers}.Ask(limited, w, d.question)
 	if d.outdated(ctx, "") {
 		return unknown, false
 	}

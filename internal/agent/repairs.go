@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"healer/api"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/saved"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/saved"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/data/drift"
+	"healer/internal/data/migration/drift"
 	"healer/topology"
 )
 

@@ -13,7 +13,7 @@ import (
 	"healer/events/natsbus"
 	"healer/internal/agent/hooks"
 	"healer/internal/agent/schedule"
-	"healer/internal/data/repairs"
+	"healer/internal/data/repair/repairs"
 	"healer/internal/health"
 	"healer/planner"
 	"healer/topology"

@@ -9,7 +9,7 @@ import (
 
 	"healer/api"
 	"healer/control"
-	"healer/internal/data/repairs"
+	"healer/internal/data/repair/repairs"
 	"healer/planner"
 	"healer/topology"
 )

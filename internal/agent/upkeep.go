@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/data/access"
+	"healer/internal/data/server/access"
 	"healer/internal/primary/election"
 	"healer/planner"
 	"healer/postgres"

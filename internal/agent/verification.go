@@ -13,9 +13,9 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/events"
-	"healer/internal/data/repairs"
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/data/verification"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/compare/verification"
+	"healer/internal/data/repair/repairs"
 	"healer/topology"
 )
 

@@ -5,16 +5,16 @@ import (
 	"slices"
 
 	"healer/config"
-	logs "healer/internal/data/history"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/data/verification"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/compare/verification"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
+	logs "healer/internal/data/server/history"
 	"healer/internal/health/constraints"
 	"healer/internal/health/delivery"
-	"healer/internal/links"
 	"healer/internal/mesh"
+	"healer/internal/subtables"
 	"healer/topology"
 )
 
@@ -40,7 +40,7 @@ func (c *comparer) watchConstraints(o *observer, observed func() (*mesh.Group, b
 		Server: c.servers[c.node], Followed: c.followed, Report: o.facts.shared.from("constraints"), Log: c.log.With("component", "constraints"),
 		Mesh: func() (*mesh.Group, bool) {
 			g, comparing := observed()
-			return g, comparing && !slices.ContainsFunc(g.Nodes, links.Copying)
+			return g, comparing && !slices.ContainsFunc(g.Nodes, subtables.Copying)
 		},
 		Replicated: func(ctx context.Context) ([]topology.TableName, error) { return c.engine.Received(ctx, c.node) },
 	}
@@ -53,7 +53,7 @@ func (c *comparer) watchDelivery(o *observer, observed func() (*mesh.Group, bool
 	opts := delivery.Options{
 		Server: c.servers[c.node], Mesh: observed, Catalogs: o.view.catalogs.Load, Replicas: c.engine.Replicas, Compare: once.Compare,
 		Migrating:  o.deploying,
-		Unreceived: func() []links.Unreceived { return o.facts.of(o.last()).Unreceived },
+		Unreceived: func() []subtables.Unreceived { return o.facts.of(o.last()).Unreceived },
 		History:    logs.Open(c.engine, c.servers[c.node], c.node),
 		Permit:     func() rowsync.Permit { return c.repairs.Begin(repairs.Purpose{Work: permit.Drift}) },
 		Report:     o.facts.shared.from("delivery"), Log: c.log.With("component", "delivery"),

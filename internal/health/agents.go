@@ -10,8 +10,8 @@ import (
 
 	"healer/api"
 	"healer/config"
-	"healer/internal/gossipkey"
-	"healer/internal/listen"
+	"healer/internal/health/gossipkey"
+	"healer/internal/setup/listen"
 	"healer/topology"
 )
 

@@ -3,12 +3,12 @@ package health
 import (
 	"healer/api"
 	"healer/config"
-	"healer/internal/data/drift"
-	"healer/internal/data/journal"
-	"healer/internal/data/owner"
-	"healer/internal/data/schema"
+	"healer/internal/data/migration/drift"
+	"healer/internal/data/migration/journal"
 	"healer/internal/data/sequences"
-	"healer/internal/links"
+	"healer/internal/data/server/owner"
+	"healer/internal/data/server/schema"
+	"healer/internal/subtables"
 	"healer/planner"
 	"healer/topology"
 )
@@ -23,13 +23,13 @@ type Facts struct {
 	// Collations has the version mismatches, by node.
 	Collations map[string][]CollationMismatch
 	// Unreceived are the tables whose changes do not pass a link.
-	Unreceived []links.Unreceived
+	Unreceived []subtables.Unreceived
 	// Schemas is what is amiss with the schemas: for the status, what is new and has lasted.
 	Schemas drift.Report
 	// Watched has what the agent of each node has found over time.
 	Watched map[string][]topology.Finding
 	// Discarded are the transactions that Spock has left out, until their rows are found equal.
-	Discarded []links.Discarded
+	Discarded []subtables.Discarded
 	// Tolerated are the links whose subscription may be missing or unknown for now.
 	Tolerated map[planner.Direction]bool
 
@@ -41,7 +41,7 @@ type Facts struct {
 	Agents  map[string]api.Status
 	Refused map[string]error
 	// Offers are what is published to each subscription.
-	Offers []links.Offer
+	Offers []subtables.Offer
 	// SchemasErr is why Schemas may be incomplete.
 	SchemasErr error
 	// SharedSequences give the same numbers on two nodes.

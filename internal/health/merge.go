@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"healer/config"
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/topology"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"healer/config"
-	"healer/internal/data/schema"
-	"healer/internal/harm"
+	"healer/internal/data/server/schema"
+	"healer/internal/health/harm"
 	"healer/internal/primary/quorum"
 	"healer/planner"
 	"healer/topology"

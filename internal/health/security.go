@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/hostfiles"
-	"healer/internal/listen"
+	"healer/internal/setup/hostfiles"
+	"healer/internal/setup/listen"
 )
 
 // openEndpoints are the agents' endpoints that other hosts can reach, and that the file leaves unprotected.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"healer/config"
-	"healer/internal/engines"
+	"healer/internal/setup/engines"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"healer/config"
-	"healer/internal/data/journal"
+	"healer/internal/data/migration/journal"
 	"healer/topology"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/harm"
+	"healer/internal/health/harm"
 	"healer/topology"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/parallel"
+	"healer/internal/concurrent/parallel"
 	"healer/postgres/engine"
 	"healer/topology"
 )

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"healer/internal/parallel"
+	"healer/internal/concurrent/parallel"
 	"healer/postgres/engine"
 	"healer/topology"
 )

@@ -5,5 +5,5 @@
 // Lacks whether it has the transactions of earlier primaries, and EndTerms and JudgeOrder whether the other nodes apply
 // them in order: these are pure. Balancers shows where load balancers send clients.
 //
-// Nothing here keeps a client from writing to any node. Package data/access does that.
+// Nothing here keeps a client from writing to any node. Package data/server/access does that.
 package primary

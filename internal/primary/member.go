@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"healer/internal/beat"
+	"healer/internal/concurrent/beat"
 	"healer/internal/primary/election"
 )
 

@@ -3,8 +3,8 @@ package workflow
 import (
 	"context"
 
-	"healer/internal/data/duplicate"
-	"healer/internal/workflow/link"
+	"healer/internal/data/unique/duplicate"
+	"healer/internal/workflow/linkheal"
 	"healer/topology"
 )
 
@@ -18,6 +18,6 @@ func FirstRows(ctx context.Context, env Env, job Job) ([]topology.Duplicate, err
 	return open(env, job).link().FirstRows(ctx, job.Plan)
 }
 
-func (r *run) link() link.Run {
-	return link.Run{Resolver: r.duplicates, Keep: r.job.Trigger.Asked.Keep, Tables: r.job.KeepIn}
+func (r *run) link() linkheal.Run {
+	return linkheal.Run{Resolver: r.duplicates, Keep: r.job.Trigger.Asked.Keep, Tables: r.job.KeepIn}
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/executor"
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
 	"healer/internal/health/flow"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/member"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -189,7 +189,7 @@ func signUp(ctx context.Context, l workflowtest.Lab) {
 // answer does what the hint of a question says: healer link heal --keep n2.
 func answer(ctx context.Context, l workflowtest.Lab, asked Outcome) {
 	l.Helper()
-	if _, hint := topology.Explained(asked.Err); !link.Undecided(asked.Err) || !strings.Contains(hint, "healer link heal --keep") || strings.Contains(hint, "delete") {
+	if _, hint := topology.Explained(asked.Err); !linkheal.Undecided(asked.Err) || !strings.Contains(hint, "healer link heal --keep") || strings.Contains(hint, "delete") {
 		l.Fatalf("%s: %v; hint %q: want the question, and how to answer it", asked.State, asked.Err, hint)
 	}
 	healLinks(ctx, l, "n2")
@@ -198,7 +198,7 @@ func answer(ctx context.Context, l workflowtest.Lab, asked Outcome) {
 // healLinks is healer link heal, with --keep unless that is empty.
 func healLinks(ctx context.Context, l workflowtest.Lab, keep string) Outcome {
 	l.Helper()
-	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: l.Engine, Blocker: link.NewFinder(l.Engine, l.Servers, slog.New(slog.DiscardHandler)).Duplicate})
+	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: l.Engine, Blocker: linkheal.NewFinder(l.Engine, l.Servers, slog.New(slog.DiscardHandler)).Duplicate})
 	l.Must(err)
 	triggers := planner.LinkTriggers(flows.Stopped(), obs, nil)
 	if len(triggers) != 1 {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/data/repairs"
+	"healer/internal/data/repair/repairs"
 	"healer/internal/workflow/recovery"
 	"healer/planner"
 	"healer/topology"

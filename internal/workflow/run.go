@@ -9,19 +9,19 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/executor"
-	"healer/internal/data/agreed"
-	"healer/internal/data/conflict"
+	"healer/internal/data/compare/conflict"
 	"healer/internal/data/keyset"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
+	"healer/internal/data/migration/agreed"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
 	"healer/internal/primary/term"
-	"healer/internal/workflow/deploy"
 	"healer/internal/workflow/gap"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/member"
 	"healer/internal/workflow/recovery"
 	"healer/internal/workflow/rejoin"
 	"healer/internal/workflow/relay"
+	"healer/internal/workflow/schemachange"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
@@ -128,7 +128,7 @@ type run struct {
 	Env
 	job        Job
 	nodes      *step.Nodes
-	duplicates *link.Resolver
+	duplicates *linkheal.Resolver
 	waiter     *wait.Waiter
 }
 
@@ -163,7 +163,7 @@ func open(env Env, job Job) *run {
 		o.Repair = job.Rows.Repair
 	}
 	r := &run{Env: env, job: job, nodes: step.NewNodes(env.Engine, o, job.Observation)}
-	r.duplicates = link.NewResolver(env.Engine, r.nodes)
+	r.duplicates = linkheal.NewResolver(env.Engine, r.nodes)
 	r.waiter = wait.New(env.Engine, r.nodes, r.duplicates)
 	r.waiter.Paused = env.Paused
 	return r
@@ -189,7 +189,7 @@ func (r *run) workflow() step.Workflow {
 	case planner.Relay:
 		return relay.New(r.Engine, r.gaps(), r.waiter, p)
 	case planner.Schema:
-		return deploy.New(r.nodes, r.duplicates, deploy.Options{
+		return schemachange.New(r.nodes, r.duplicates, schemachange.Options{
 			Config: r.Config, Engine: r.Engine, Servers: r.Servers, Plan: p, Work: r.job.Schema, Sound: r.job.Trigger.Schema.Sound,
 		})
 	default:

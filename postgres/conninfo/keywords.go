@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"slices"
 
-	"healer/internal/typo"
+	"healer/internal/text/typo"
 )
 
 // part says who handles a keyword.

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"healer/internal/parallel"
+	"healer/internal/concurrent/parallel"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/db"
+	"healer/internal/data/server/db"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -13,7 +13,7 @@
 //     created in one transaction with what it marks.
 //   - It changes only subscriptions that it has marked, and slots with its own names.
 //
-// A new engine needs a Dialect, its place in internal/engines, its name in config, a column
+// A new engine needs a Dialect, its place in internal/setup/engines, its name in config, a column
 // in docs/engines.md, and to pass the suite of postgres/enginetest on a mesh of real
 // servers. Its Dialect must ensure that
 //   - the name of a subscription's origin is the one under which the apply worker commits;

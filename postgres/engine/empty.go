@@ -3,7 +3,7 @@ package engine
 import (
 	"context"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 )
 
 // emptySQL goes by the files, which have a page as soon as any transaction has written a row. So it needs no privilege, and neither

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/postgres"
 	"healer/topology"
 )

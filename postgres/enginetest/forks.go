@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"healer/internal/data/lineage"
+	"healer/internal/data/compare/lineage"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/planner"

@@ -5,8 +5,8 @@ import (
 	"io"
 	"strings"
 
-	"healer/internal/data/evidence"
-	"healer/internal/data/history"
+	"healer/internal/data/compare/evidence"
+	"healer/internal/data/server/history"
 	"healer/postgres"
 	"healer/topology"
 )

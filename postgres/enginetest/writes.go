@@ -3,8 +3,8 @@ package enginetest
 import (
 	"slices"
 
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/data/wal"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/server/wal"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 	"healer/topology"

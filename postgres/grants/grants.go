@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/db"
-	"healer/internal/data/schema"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
 )
 
 // Statement is one statement and its purpose.

@@ -3,7 +3,7 @@ package spock
 import (
 	"fmt"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/postgres/spock/wire"

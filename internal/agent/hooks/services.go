@@ -14,7 +14,7 @@ import (
 
 	"healer/api"
 	"healer/config"
-	"healer/internal/secretfile"
+	"healer/internal/file/secretfile"
 )
 
 const (

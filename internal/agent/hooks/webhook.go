@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"healer/events"
-	"healer/internal/secretfile"
+	"healer/internal/file/secretfile"
 )
 
 // minSecret is the least length of a secret in bytes, according to Standard Webhooks.

@@ -17,10 +17,10 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/events/natsbus"
-	"healer/internal/broker"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
 	"healer/internal/lab/localcluster"
+	"healer/internal/setup/broker"
 )
 
 // runFlags are the flags of `healer chaos run`.

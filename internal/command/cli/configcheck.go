@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
-	"healer/internal/hostfiles"
+	"healer/internal/setup/hostfiles"
 )
 
 func (a App) configCommand() *cobra.Command {

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
-	"healer/internal/data/journal"
-	"healer/internal/data/schema"
+	"healer/internal/data/migration/journal"
+	"healer/internal/data/server/schema"
 	"healer/postgres/grants"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
-	"healer/internal/haproxy"
+	"healer/internal/setup/haproxy"
 	"healer/postgres/conninfo"
 	"healer/postgres/session"
 )

@@ -11,7 +11,7 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"healer/api"
-	"healer/internal/htmldoc"
+	"healer/internal/text/htmldoc"
 	"healer/topology"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/api"
-	"healer/internal/data/repairs"
+	"healer/internal/data/repair/repairs"
 	"healer/topology"
 )
 

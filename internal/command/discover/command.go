@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
-	"healer/internal/atomicfile"
 	"healer/internal/command/cli"
+	"healer/internal/file/atomicfile"
 	"healer/postgres/conninfo"
 )
 

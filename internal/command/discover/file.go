@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"healer/config"
-	"healer/internal/hostfiles"
+	"healer/internal/setup/hostfiles"
 	"healer/postgres/conninfo"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/data/db"
-	"healer/internal/data/owner"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/owner"
 	"healer/postgres"
 	"healer/postgres/conninfo"
 	"healer/topology"

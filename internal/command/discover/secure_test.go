@@ -16,9 +16,9 @@ import (
 	"healer/config"
 	"healer/events/natsbus"
 	"healer/internal/agent"
-	"healer/internal/broker"
 	"healer/internal/command/reach"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/setup/broker"
 )
 
 // secured runs agents from the directories that init --secure makes, and uses them as their operator.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"healer/internal/links"
+	"healer/internal/subtables"
 	"healer/internal/workflow"
 	"healer/internal/workflow/member"
 	"healer/planner"
@@ -52,7 +52,7 @@ func (o *fillOptions) check() error {
 func (m *observed) planFill(cmd *cobra.Command, kind planner.Kind, o *fillOptions) (job workflow.Job, found member.Report, err error) {
 	for _, n := range m.others(o.node) {
 		if n.Engine != "" {
-			remedy := links.ByHand(n, o.node)
+			remedy := subtables.ByHand(n, o.node)
 			if kind == planner.Add {
 				return job, found, engine.Unsupported(n.Engine, "get a new node from Healer", remedy+"; then write it into the cluster's file")
 			}

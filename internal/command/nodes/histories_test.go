@@ -11,7 +11,7 @@ import (
 
 	"healer/internal/command/cli"
 	"healer/internal/command/repairs"
-	"healer/internal/data/merge"
+	"healer/internal/data/compare/merge"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"

@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/internal/command/uninstall"
-	"healer/internal/data/journal"
-	"healer/internal/data/journal/journaltest"
+	"healer/internal/data/migration/journal"
+	"healer/internal/data/migration/journal/journaltest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/grants"

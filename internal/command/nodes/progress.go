@@ -9,7 +9,7 @@ import (
 	"healer/executor"
 	"healer/internal/command/meter"
 	"healer/internal/command/verify"
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
 	"healer/planner"
 	"healer/topology"
 )

@@ -12,7 +12,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/data/lineage"
+	"healer/internal/data/compare/lineage"
 	"healer/internal/workflow"
 	"healer/internal/workflow/member"
 	"healer/planner"

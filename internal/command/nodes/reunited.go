@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"healer/internal/data/merge"
+	"healer/internal/data/compare/merge"
 	"healer/internal/data/sequences"
 	"healer/internal/workflow/member"
 	"healer/planner"

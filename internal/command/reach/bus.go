@@ -9,7 +9,7 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/events/natsbus"
-	"healer/internal/broker"
+	"healer/internal/setup/broker"
 	"healer/postgres"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"healer/api"
 	"healer/config"
-	"healer/internal/textfile"
-	"healer/internal/tlsfile"
+	"healer/internal/file/textfile"
+	"healer/internal/file/tlsfile"
 	"healer/topology"
 )
 

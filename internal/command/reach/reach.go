@@ -10,9 +10,9 @@ import (
 
 	"healer/api"
 	"healer/config"
-	"healer/internal/data/repairs"
-	"healer/internal/engines"
+	"healer/internal/data/repair/repairs"
 	"healer/internal/mesh"
+	"healer/internal/setup/engines"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"healer/internal/command/sidebyside"
-	"healer/internal/data/duplicate"
+	"healer/internal/data/unique/duplicate"
 	"healer/internal/workflow"
 	"healer/planner"
 	"healer/topology"

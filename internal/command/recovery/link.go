@@ -18,7 +18,7 @@ import (
 	"healer/internal/command/reach"
 	"healer/internal/command/sidebyside"
 	"healer/internal/health/flow"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -198,7 +198,7 @@ func (m *cluster) stoppedLinks(ctx context.Context) (topology.Observation, topol
 		return topology.Observation{}, nil, err
 	}
 	m.Engine.PresumeHalted(m.Observe(ctx, nil))
-	find := link.NewFinder(m.Engine, m.Servers, slog.New(slog.DiscardHandler))
+	find := linkheal.NewFinder(m.Engine, m.Servers, slog.New(slog.DiscardHandler))
 	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: m.Engine, Blocker: find.Blocker, Outdated: find.Outdated})
 	return obs, flows.Stopped(), err
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"healer/internal/data/apply"
+	"healer/internal/data/carry/apply"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/grants"

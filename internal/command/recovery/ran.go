@@ -7,7 +7,7 @@ import (
 
 	"healer/executor"
 	"healer/internal/command/cli"
-	"healer/internal/data/agreed"
+	"healer/internal/data/migration/agreed"
 	"healer/planner"
 	"healer/topology"
 )

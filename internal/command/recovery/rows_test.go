@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/engines"
 	"healer/internal/lab/localpg"
+	"healer/internal/setup/engines"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

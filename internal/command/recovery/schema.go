@@ -13,9 +13,9 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/data/agreed"
-	"healer/internal/workflow/deploy"
-	"healer/internal/workflow/link"
+	"healer/internal/data/migration/agreed"
+	"healer/internal/workflow/linkheal"
+	"healer/internal/workflow/schemachange"
 	"healer/planner"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -95,7 +95,7 @@ func (m *cluster) syncSchemas(cmd *cobra.Command, f *flags, o schemaOrder) error
 		}
 	}
 	if all.Left != nil {
-		errs = append(errs, &topology.Fault{Code: deploy.CodeManual, Hint: all.Left.Remedy, Err: errors.New(all.Left.Why)})
+		errs = append(errs, &topology.Fault{Code: schemachange.CodeManual, Hint: all.Left.Remedy, Err: errors.New(all.Left.Why)})
 	}
 	return errors.Join(append(errs, cli.Show(cmd.OutOrStdout(), f.output, all, all.table))...)
 }
@@ -121,12 +121,12 @@ func (m *cluster) planSchemas(ctx context.Context, o schemaOrder) (*schemasSynce
 		if _, w.Flows, err = m.stoppedLinks(ctx); err != nil {
 			return nil, err
 		}
-		q = deploy.Records{Finder: link.NewFinder(m.Engine, m.Servers, slog.New(slog.DiscardHandler)), Servers: m.Servers}.Ask(ctx, w, q)
+		q = schemachange.Records{Finder: linkheal.NewFinder(m.Engine, m.Servers, slog.New(slog.DiscardHandler)), Servers: m.Servers}.Ask(ctx, w, q)
 		d = memory.Decide(q)
-		d.Unfinished = d.Unfinished || deploy.Outdated(w, q)
+		d.Unfinished = d.Unfinished || schemachange.Outdated(w, q)
 	}
 	all := &schemasSynced{Plans: []*ran{}, behind: len(q.Behind) > 0}
-	for _, p := range deploy.Plans(w, d, q) {
+	for _, p := range schemachange.Plans(w, d, q) {
 		if p.Refusal != nil {
 			all.Left = p.Refusal
 			continue
@@ -151,7 +151,7 @@ func (m *cluster) readSchemas(ctx context.Context, o schemaOrder, w planner.Worl
 		return nil, q, &topology.Fault{Code: string(planner.NodeNotReady), Node: o.from, Hint: "healer status", Err: errors.New("it does not take part in the mesh now")}
 	}
 	for _, node := range followers {
-		now, err := deploy.Read(ctx, m.Servers[node], m.Config.Schema.Local, nil)
+		now, err := schemachange.Read(ctx, m.Servers[node], m.Config.Schema.Local, nil)
 		if err == nil {
 			q.Now[node], err = memory.Check(ctx, m.Servers[node], now)
 		}

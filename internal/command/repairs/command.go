@@ -16,7 +16,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/data/repairs/saved"
+	"healer/internal/data/repair/repairs/saved"
 	"healer/topology"
 )
 

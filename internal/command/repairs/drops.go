@@ -8,8 +8,8 @@ import (
 
 	"healer/config"
 	"healer/internal/command/verify"
-	"healer/internal/data/dropped"
-	"healer/internal/data/gate"
+	"healer/internal/data/migration/dropped"
+	"healer/internal/data/repair/gate"
 	"healer/postgres"
 	"healer/topology"
 )

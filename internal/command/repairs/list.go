@@ -13,8 +13,8 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/saved"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/saved"
 	"healer/topology"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/data/dropped"
-	"healer/internal/data/gate"
-	"healer/internal/data/repairs/saved"
+	"healer/internal/data/migration/dropped"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/repair/repairs/saved"
 	"healer/topology"
 )
 

@@ -16,10 +16,10 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/command/verify"
-	"healer/internal/data/dropped"
-	"healer/internal/data/gate"
-	"healer/internal/data/repairs/saved"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/migration/dropped"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/repair/repairs/saved"
 	"healer/topology"
 )
 

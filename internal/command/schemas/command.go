@@ -16,10 +16,10 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/escape"
 	"healer/internal/command/reach"
-	"healer/internal/data/catalog"
-	"healer/internal/data/ddl"
-	"healer/internal/data/drift"
-	"healer/internal/parallel"
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/data/migration/drift"
 )
 
 // The exit codes, as those of `healer verify`.

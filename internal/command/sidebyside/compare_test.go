@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"healer/internal/data/integrity"
+	"healer/internal/data/repair/integrity"
 	"healer/topology"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/db"
-	"healer/internal/data/integrity"
 	"healer/internal/data/keyset"
-	"healer/internal/data/schema"
+	"healer/internal/data/repair/integrity"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -13,8 +13,8 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/events/natsbus"
-	"healer/internal/broker"
 	"healer/internal/command/cli"
+	"healer/internal/setup/broker"
 )
 
 // settings are the flags.

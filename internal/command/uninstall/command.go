@@ -14,7 +14,7 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
-	"healer/internal/data/journal"
+	"healer/internal/data/migration/journal"
 	"healer/topology"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/data/journal"
-	"healer/internal/data/schema"
+	"healer/internal/data/migration/journal"
+	"healer/internal/data/server/schema"
 	"healer/internal/mesh"
 )
 

@@ -3,7 +3,7 @@ package uninstall
 import (
 	"context"
 
-	"healer/internal/data/access"
+	"healer/internal/data/server/access"
 )
 
 const standbyNames = "synchronous_standby_names"

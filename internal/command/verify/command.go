@@ -17,10 +17,10 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/command/sidebyside"
-	"healer/internal/data/gate"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
 )
 
 // The exit codes; 64 is wrong usage, as everywhere.

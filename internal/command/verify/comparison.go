@@ -13,12 +13,12 @@ import (
 
 	"healer/config"
 	"healer/internal/command/reach"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/links"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
 	"healer/internal/mesh"
+	"healer/internal/subtables"
 	"healer/internal/workflow/step"
 	"healer/topology"
 )
@@ -78,7 +78,7 @@ func (m *comparison) compare(ctx context.Context, tables []rowsync.Spec, o rowsy
 func (m *comparison) tables(ctx context.Context, patterns []pattern, onlyReceived bool) ([]rowsync.Spec, error) {
 	var (
 		replicated []mesh.Table
-		missed     []links.Unreceived
+		missed     []subtables.Unreceived
 		absent     map[topology.TableName]string
 	)
 	g, reading := errgroup.WithContext(ctx)

@@ -10,7 +10,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
 )
 
 // confirmSource shows a person what --source would do, and asks. Scripts are not asked.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/integrity"
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/repair/integrity"
 	"healer/postgres"
 	"healer/topology"
 )

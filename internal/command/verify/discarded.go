@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/data/rowsync"
-	"healer/internal/links"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/subtables"
 	"healer/internal/workflow/step"
 	"healer/topology"
 )
@@ -16,7 +16,7 @@ func (m *comparison) repairAll(ctx context.Context, tables []rowsync.Spec, o row
 	if len(m.group.Nodes) < len(m.group.Seen.Nodes) {
 		return m.compare(ctx, tables, o)
 	}
-	found, err := links.ReadDiscarded(ctx, m.Engine, m.group.Nodes, links.Since{})
+	found, err := subtables.ReadDiscarded(ctx, m.Engine, m.group.Nodes, subtables.Since{})
 	if err != nil {
 		return rowsync.Report{}, err
 	}
@@ -31,7 +31,7 @@ func (m *comparison) repairAll(ctx context.Context, tables []rowsync.Spec, o row
 		},
 	}.Settle(ctx, found)
 	if err == nil {
-		err = links.Resolve(ctx, m.Engine, found)
+		err = subtables.Resolve(ctx, m.Engine, found)
 	}
 	if err != nil {
 		report.Notes = append(report.Notes, "the transactions that Spock has discarded are still reported: "+err.Error())

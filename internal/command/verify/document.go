@@ -9,8 +9,8 @@ import (
 
 	"healer/internal/command/cli"
 	"healer/internal/command/sidebyside"
-	"healer/internal/data/conflict"
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/rowsync"
 	"healer/topology"
 )
 

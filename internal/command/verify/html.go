@@ -8,8 +8,8 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"healer/internal/command/sidebyside"
-	"healer/internal/data/rowsync"
-	"healer/internal/htmldoc"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/text/htmldoc"
 )
 
 // html writes a self-contained page.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
 	"healer/internal/mesh"
 	"healer/internal/workflow"
 	"healer/planner"

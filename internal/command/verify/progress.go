@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"healer/internal/command/meter"
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
 )
 
 // Watch shows the progress of a long comparison on out. Pass it to report, and call end when the

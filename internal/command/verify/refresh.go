@@ -10,8 +10,8 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
-	"healer/internal/data/rowsync"
-	"healer/internal/links"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/subtables"
 )
 
 // RefreshCommand is `healer link refresh`.
@@ -50,14 +50,14 @@ func (s *settings) refreshLinks(cmd *cobra.Command, m *comparison, o rowsync.Opt
 	if err != nil {
 		return nil, err
 	}
-	colliding, err := links.ReadColliding(ctx, m.group)
+	colliding, err := subtables.ReadColliding(ctx, m.group)
 	if err != nil {
 		return nil, err
 	}
 	if missed = append(missed, colliding...); len(missed) == 0 {
 		return s.nothingToRefresh(cmd, m, o.Cluster), nil
 	}
-	report, err := links.Refresh{Engine: m.Engine, Group: m.group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: m.repair, Options: o})
+	report, err := subtables.Refresh{Engine: m.Engine, Group: m.group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: m.repair, Options: o})
 	if report.Started.IsZero() {
 		return nil, errOf(ctx, err)
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"healer/internal/data/drift"
+	"healer/internal/data/migration/drift"
 )
 
 // schemaNotes compares the schemas and the materialized views while the rows are compared, if that is wanted. The function that it

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
 	"healer/topology"
 )
 

@@ -6,19 +6,19 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"healer/internal/data/rowsync"
-	"healer/internal/links"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/subtables"
 	"healer/topology"
 )
 
 // unreceived reads which tables do not pass a link between the compared nodes.
-func (m *comparison) unreceived(ctx context.Context) ([]links.Unreceived, error) {
-	return links.ReadUnreceived(ctx, m.Engine, m.group.Nodes)
+func (m *comparison) unreceived(ctx context.Context) ([]subtables.Unreceived, error) {
+	return subtables.ReadUnreceived(ctx, m.Engine, m.group.Nodes)
 }
 
 // withUnreceived adds these tables as problems: their rows may be equal, but will not stay so. One that is named in full
 // is compared nevertheless, on both ends of the link too.
-func withUnreceived(all []rowsync.Spec, missed []links.Unreceived, patterns []pattern) []rowsync.Spec {
+func withUnreceived(all []rowsync.Spec, missed []subtables.Unreceived, patterns []pattern) []rowsync.Spec {
 	for _, link := range missed {
 		for _, name := range link.Tables {
 			s, one := specOf(&all, name), link

@@ -2,8 +2,8 @@ package verify
 
 import (
 	"healer/internal/command/sidebyside"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
 )
 
 // stillDiffering asks for the values of the listed rows that were not repaired. A row without a key is listed with its values.

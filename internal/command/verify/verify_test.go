@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
 	"healer/topology"
 )
 

@@ -13,10 +13,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/catalog"
-	"healer/internal/data/db"
-	"healer/internal/data/owner"
-	"healer/internal/parallel"
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/owner"
 )
 
 // PostgreSQL replicates neither the rows of a materialized view nor its refresh. They are only worth a note, so their cost is

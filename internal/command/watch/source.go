@@ -16,9 +16,9 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/events/natsbus"
-	"healer/internal/broker"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
+	"healer/internal/setup/broker"
 )
 
 // source supplies the data of the view.

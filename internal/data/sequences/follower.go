@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"healer/internal/parallel"
+	"healer/internal/concurrent/parallel"
 	"healer/postgres"
 	"healer/topology"
 )

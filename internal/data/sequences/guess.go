@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/postgres"
 )
 

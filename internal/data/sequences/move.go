@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/parallel"
+	"healer/internal/concurrent/parallel"
 	"healer/postgres"
 )
 

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 )
 
 // peer is the series that the same sequence has on another node.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/postgres"
 )
 

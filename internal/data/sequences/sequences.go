@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"healer/internal/data/schema"
-	"healer/internal/parallel"
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/server/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

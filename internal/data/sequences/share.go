@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/postgres"
 )
 

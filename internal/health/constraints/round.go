@@ -7,10 +7,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/db"
-	"healer/internal/data/integrity"
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/data/schema"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/repair/integrity"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
 	"healer/internal/mesh"
 	"healer/postgres"
 	"healer/topology"

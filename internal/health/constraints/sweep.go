@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/data/integrity"
+	"healer/internal/data/repair/integrity"
 )
 
 const (

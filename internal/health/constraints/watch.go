@@ -13,9 +13,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/integrity"
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/harm"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/repair/integrity"
+	"healer/internal/health/harm"
 	"healer/internal/mesh"
 	"healer/postgres"
 	"healer/topology"

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"healer/internal/data/integrity"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/repair/integrity"
 	"healer/internal/health/constraints"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/harm"
-	"healer/internal/links"
+	"healer/internal/health/harm"
+	"healer/internal/subtables"
 	"healer/topology"
 )
 
@@ -110,11 +110,11 @@ func (w *Watch) missedFindings(now time.Time) (out []topology.Finding) {
 	}) {
 		slices.SortFunc(tables[k], topology.TableName.Compare)
 		f := topology.Finding{
-			Code: harm.ChangesMissed, Detail: fmt.Sprintf("%s is still to be compared: %s", links.Names(tables[k]), k.cause),
+			Code: harm.ChangesMissed, Detail: fmt.Sprintf("%s is still to be compared: %s", subtables.Names(tables[k]), k.cause),
 			Remedy: "wait: the agent of " + w.node + " compares the rows, and its log says what keeps it",
 		}
 		if k.differs {
-			f.Detail, f.Remedy = fmt.Sprintf("rows of %s differ: %s", links.Names(tables[k]), k.cause), repairRemedy
+			f.Detail, f.Remedy = fmt.Sprintf("rows of %s differ: %s", subtables.Names(tables[k]), k.cause), repairRemedy
 		}
 		out = append(out, f)
 	}

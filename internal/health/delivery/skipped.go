@@ -9,14 +9,14 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/db"
-	"healer/internal/data/history"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/data/wal"
-	"healer/internal/links"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/history"
+	"healer/internal/data/server/wal"
 	"healer/internal/mesh"
+	"healer/internal/subtables"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -112,7 +112,7 @@ func (w *Watch) skipped(ctx context.Context, g *mesh.Group, link engine.Pair, s 
 // sentAlike reports whether all subscribers of the link's provider have the same publications. The history is read with those of
 // all, so only then does it have no change that the link holds back on purpose.
 func sentAlike(g *mesh.Group, link engine.Pair) bool {
-	own, _ := links.Native(g, link)
+	own, _ := subtables.Native(g, link)
 	return !slices.ContainsFunc(g.Nodes, func(n topology.NodeState) bool {
 		other, reads := n.From(link.From)
 		return reads && !slices.Equal(slices.Sorted(slices.Values(other.Publications)), slices.Sorted(slices.Values(own.Publications)))

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/harm"
-	"healer/internal/links"
+	"healer/internal/health/harm"
 	"healer/internal/mesh"
+	"healer/internal/subtables"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -120,7 +120,7 @@ func (w *Watch) followSlots(g *mesh.Group) (subs map[string]topology.Subscriptio
 	subs = map[string]topology.Subscription{}
 	from, _ := g.Seen.Node(w.node)
 	for _, link := range w.outgoing(g).Links {
-		sub, native := links.Native(g, link)
+		sub, native := subtables.Native(g, link)
 		i := slices.IndexFunc(from.Slots, func(s topology.Slot) bool { return s.Name == sub.Slot })
 		if !native || i < 0 {
 			continue

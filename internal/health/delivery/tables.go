@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/harm"
-	"healer/internal/links"
+	"healer/internal/health/harm"
 	"healer/internal/mesh"
+	"healer/internal/subtables"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -57,16 +57,16 @@ func (w *Watch) lookAtTables(ctx context.Context) error {
 
 // readOffers reads what the node publishes, after a change of the catalogs and for a link that is new.
 func (w *Watch) readOffers(ctx context.Context, g, own *mesh.Group) error {
-	native := slices.DeleteFunc(slices.Clone(own.Links), func(link engine.Pair) bool { _, native := links.Native(g, link); return !native })
+	native := slices.DeleteFunc(slices.Clone(own.Links), func(link engine.Pair) bool { _, native := subtables.Native(g, link); return !native })
 	w.forget(g, native)
 	began, catalogs := time.Now(), w.o.Catalogs()
 	if began.Before(w.reread) || catalogs == w.catalogs && len(w.offers) == len(native) {
 		return nil
 	}
-	offers, err := links.ReadOffers(ctx, own)
+	offers, err := subtables.ReadOffers(ctx, own)
 	all := offers
-	if err == nil && slices.ContainsFunc(offers, func(o links.Offer) bool { return len(o.Withheld) > 0 }) {
-		all, err = links.ReadOffers(ctx, g)
+	if err == nil && slices.ContainsFunc(offers, func(o subtables.Offer) bool { return len(o.Withheld) > 0 }) {
+		all, err = subtables.ReadOffers(ctx, g)
 	}
 	if w.reread = began.Add(min(share*time.Since(began), w.patience)); err != nil {
 		return err
@@ -84,12 +84,12 @@ func (w *Watch) readOffers(ctx context.Context, g, own *mesh.Group) error {
 func (w *Watch) forget(g *mesh.Group, native []engine.Pair) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	maps.DeleteFunc(w.offers, func(_ string, o links.Offer) bool { return !slices.Contains(native, o.Pair) })
+	maps.DeleteFunc(w.offers, func(_ string, o subtables.Offer) bool { return !slices.Contains(native, o.Pair) })
 	maps.DeleteFunc(w.saved.Links, func(to string, _ Link) bool { return !slices.Contains(g.Names(), to) })
 }
 
 // takeOffer notes which tables are withheld, and which have been since the last reading.
-func (w *Watch) takeOffer(o links.Offer, faulty []topology.TableName, now time.Time) {
+func (w *Watch) takeOffer(o subtables.Offer, faulty []topology.TableName, now time.Time) {
 	saved, known := w.saved.Links[o.To]
 	before := map[topology.TableName]Withheld{}
 	for _, t := range saved.Withheld {
@@ -144,9 +144,9 @@ func (w *Watch) withheldFindings(held map[topology.TableName]bool, now time.Time
 
 // readCopies returns the findings about initial copies, and adds their tables to held.
 func (w *Watch) readCopies(ctx context.Context, own *mesh.Group, held map[topology.TableName]bool) (out []topology.Finding, _ error) {
-	tracks := map[string]*links.CopyProgress{}
+	tracks := map[string]*subtables.CopyProgress{}
 	for _, link := range own.Links {
-		copies, err := links.ReadCopies(ctx, own, link)
+		copies, err := subtables.ReadCopies(ctx, own, link)
 		if err != nil {
 			return nil, err
 		}
@@ -154,7 +154,7 @@ func (w *Watch) readCopies(ctx context.Context, own *mesh.Group, held map[topolo
 			held[c.Table] = true
 		}
 		if tracks[link.To] = w.copies[link.To]; tracks[link.To] == nil {
-			tracks[link.To] = &links.CopyProgress{}
+			tracks[link.To] = &subtables.CopyProgress{}
 		}
 		now := time.Now()
 		stuck, failing := tracks[link.To].Take(copies, now, 2*w.patience)
@@ -173,7 +173,7 @@ func (w *Watch) readCopies(ctx context.Context, own *mesh.Group, held map[topolo
 }
 
 func copyFinding(link engine.Pair, tables []topology.TableName, failing bool) topology.Finding {
-	f := topology.Finding{Code: harm.CopyStuck, Detail: fmt.Sprintf("%s misses what %s writes to %s: the initial copy ", link.To, link.From, links.Names(tables))}
+	f := topology.Finding{Code: harm.CopyStuck, Detail: fmt.Sprintf("%s misses what %s writes to %s: the initial copy ", link.To, link.From, subtables.Names(tables))}
 	if failing {
 		f.Detail += "fails again and again"
 		f.Remedy = "fix the error that the PostgreSQL log of " + link.To + " shows; for a duplicate key, delete no rows, but run: healer link refresh --dry-run"

@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"healer/internal/data/evidence"
-	"healer/internal/data/rowsync"
-	"healer/internal/links"
+	"healer/internal/data/compare/evidence"
+	"healer/internal/data/compare/rowsync"
 	"healer/internal/mesh"
+	"healer/internal/subtables"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -46,7 +46,7 @@ type Options struct {
 	// Migrating reports whether a schema change is under way, which renames tables and subscribes to them node by node. It may be nil.
 	Migrating func() bool
 	// Unreceived returns the tables that subscriptions have not been refreshed for.
-	Unreceived func() []links.Unreceived
+	Unreceived func() []subtables.Unreceived
 	// History opens the node's WAL, and Replicas reads what a node receives from another.
 	History  evidence.OpenLog
 	Replicas func(ctx context.Context, node, provider string) ([]engine.Replica, error)
@@ -85,9 +85,9 @@ type Watch struct {
 	started  time.Time
 	// offers are the last that were read, by subscriber, at that state of the catalogs. They are not read again before reread.
 	catalogs int64
-	offers   map[string]links.Offer
+	offers   map[string]subtables.Offer
 	reread   time.Time
-	copies   map[string]*links.CopyProgress
+	copies   map[string]*subtables.CopyProgress
 	slots    map[string]*slot
 	// problems has the last error of each kind of work.
 	problems sync.Map
@@ -108,7 +108,7 @@ func New(o Options) *Watch {
 	w := &Watch{
 		o: o, node: o.Server.Name(), patience: patientFor * o.Interval, started: time.Now(),
 		saved:  Saved{Links: map[string]Link{}, Missed: slices.Clone(o.Saved.Missed)},
-		offers: map[string]links.Offer{}, copies: map[string]*links.CopyProgress{}, slots: map[string]*slot{}, found: map[string][]topology.Finding{},
+		offers: map[string]subtables.Offer{}, copies: map[string]*subtables.CopyProgress{}, slots: map[string]*slot{}, found: map[string][]topology.Finding{},
 	}
 	maps.Copy(w.saved.Links, o.Saved.Links)
 	return w

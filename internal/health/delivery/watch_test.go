@@ -12,18 +12,18 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/data/history"
-	"healer/internal/data/journal"
-	"healer/internal/data/journal/journaltest"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/verification"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/verification"
+	"healer/internal/data/migration/journal"
+	"healer/internal/data/migration/journal/journaltest"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
+	"healer/internal/data/server/history"
 	"healer/internal/health/delivery"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/links"
 	"healer/internal/mesh"
+	"healer/internal/subtables"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/postgres/native"
@@ -83,7 +83,7 @@ func (r *rig) start() (stop func()) {
 	w := delivery.New(delivery.Options{
 		Server: noting{r.servers["n1"], &r.slots}, Interval: 300 * time.Millisecond, Log: slog.New(slog.NewTextHandler(r.Output(), nil)),
 		Mesh:     func() (*mesh.Group, bool) { return nodes.Group(nodes.Observe(ctx)), true },
-		Catalogs: func() int64 { return catalogs.Add(1) }, Unreceived: func() []links.Unreceived { return nil },
+		Catalogs: func() int64 { return catalogs.Add(1) }, Unreceived: func() []subtables.Unreceived { return nil },
 		History: history.Open(r.engine, r.servers["n1"], "n1"), Replicas: r.engine.Replicas, Compare: once.Compare,
 		Permit: func() rowsync.Permit { return r.gate.Begin(repairs.Purpose{Work: permit.Drift}) },
 		Saved:  r.saved, Save: func(now delivery.Saved) {
@@ -185,7 +185,7 @@ func TestWithheldTablesAreNamedAndCompared(t *testing.T) {
 	said := r.says("table_withheld n2 misses what n1 writes to public.a:", "public.b", "public.c")
 	remedy, _, _ := strings.Cut(said[strings.Index(said, "ALTER PUBLICATION"):], ";")
 	g := mesh.New(r.engine, r.servers).Group(r.engine.ObserveAll(t.Context()))
-	refresh := links.Refresh{Engine: r.engine, Group: g, Missed: []links.Unreceived{{Pair: engine.Pair{From: "n1", To: "n2"}}}}
+	refresh := subtables.Refresh{Engine: r.engine, Group: g, Missed: []subtables.Unreceived{{Pair: engine.Pair{From: "n1", To: "n2"}}}}
 	if _, err := refresh.Run(t.Context(), rowsync.Mode{}); err == nil || !strings.Contains(err.Error(), "a refresh would hide that") {
 		t.Errorf("a refresh ends with %v", err)
 	}
@@ -315,9 +315,9 @@ func TestFailingCopyIsNamedAndEnded(t *testing.T) {
 	r.Exec("n1", `INSERT INTO d VALUES (2)`)
 	r.says("copy_stuck n2 misses what n1 writes to public.d: the initial copy fails")
 	g := mesh.New(r.engine, r.servers).Group(r.engine.ObserveAll(t.Context()))
-	colliding, err := links.ReadColliding(t.Context(), g)
+	colliding, err := subtables.ReadColliding(t.Context(), g)
 	r.Must(err)
-	report, err := links.Refresh{Engine: r.engine, Group: g, Missed: colliding}.Run(t.Context(), rowsync.Mode{
+	report, err := subtables.Refresh{Engine: r.engine, Group: g, Missed: colliding}.Run(t.Context(), rowsync.Mode{
 		Permit: r.gate.Begin(repairs.Purpose{Work: permit.Verify}), Options: rowsync.Options{Repair: true, Barrier: g.Barrier},
 	})
 	if r.Must(err); report.Repaired != 1 {

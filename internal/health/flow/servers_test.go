@@ -11,7 +11,7 @@ import (
 	"healer/internal/health/flow"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/links"
+	"healer/internal/subtables"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -239,7 +239,7 @@ func (r rig) missingColumn() {
 func (r rig) resendDiscarded() {
 	r.Helper()
 	r.Eventually("the row has arrived, or is reported as discarded", func() error {
-		found, err := links.ReadDiscarded(r.Context(), r.engine, r.engine.ObserveAll(r.Context()).Nodes, links.Since{})
+		found, err := subtables.ReadDiscarded(r.Context(), r.engine, r.engine.ObserveAll(r.Context()).Nodes, subtables.Since{})
 		switch {
 		case len(found) > 0:
 			r.exec("n1", `DO $$ BEGIN PERFORM spock.repair_mode(true); DELETE FROM t WHERE id = (SELECT max(id) FROM t); END $$`)

@@ -6,11 +6,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"healer/internal/engines"
 	"healer/internal/health"
 	"healer/internal/health/survey"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/setup/engines"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/postgres/grants"

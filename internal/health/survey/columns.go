@@ -3,7 +3,7 @@ package survey
 import (
 	"context"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/postgres"
 	"healer/topology"
 )

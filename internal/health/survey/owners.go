@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"healer/config"
-	"healer/internal/data/journal"
-	"healer/internal/data/owner"
+	"healer/internal/data/migration/journal"
+	"healer/internal/data/server/owner"
 	"healer/internal/health"
 	"healer/topology"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"healer/config"
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/internal/health"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"healer/config"
-	"healer/internal/data/access"
+	"healer/internal/data/server/access"
 	"healer/internal/health"
 	"healer/internal/primary/quorum"
 	"healer/topology"

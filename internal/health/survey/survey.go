@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/data/drift"
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/migration/drift"
 	"healer/internal/data/sequences"
 	"healer/internal/health"
-	"healer/internal/links"
 	"healer/internal/mesh"
-	"healer/internal/parallel"
+	"healer/internal/subtables"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -49,9 +49,9 @@ func (s Survey) Read(ctx context.Context, obs topology.Observation) health.Facts
 			f.Clocks[n.Name] = read[i].clock
 		}
 	}
-	f.Unreceived, f.UnreceivedErr = links.ReadUnreceived(ctx, s.Engine, obs.Nodes)
-	f.Discarded, f.DiscardedErr = links.ReadDiscarded(ctx, s.Engine, obs.Nodes, links.Since{})
-	if offers, err := links.ReadOffers(ctx, mesh.New(s.Engine, s.Servers).Group(obs)); err == nil {
+	f.Unreceived, f.UnreceivedErr = subtables.ReadUnreceived(ctx, s.Engine, obs.Nodes)
+	f.Discarded, f.DiscardedErr = subtables.ReadDiscarded(ctx, s.Engine, obs.Nodes, subtables.Since{})
+	if offers, err := subtables.ReadOffers(ctx, mesh.New(s.Engine, s.Servers).Group(obs)); err == nil {
 		f.Offers = offers
 	} else if f.UnreceivedErr == nil {
 		f.UnreceivedErr = err

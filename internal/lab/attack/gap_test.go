@@ -11,11 +11,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/apply"
-	"healer/internal/data/gate"
+	"healer/internal/data/carry/apply"
+	"healer/internal/data/carry/replay"
 	"healer/internal/data/keyset"
-	"healer/internal/data/replay"
-	"healer/internal/data/wal"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/server/wal"
 	"healer/internal/lab/localpg"
 	"healer/topology"
 )

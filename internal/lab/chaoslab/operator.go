@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 
 	"healer/chaos/history"
-	"healer/internal/data/gate"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/saved"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/saved"
 	"healer/internal/lab/localcluster"
 )
 

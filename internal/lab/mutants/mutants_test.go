@@ -30,14 +30,14 @@ func TestFit(t *testing.T) {
 		t.Errorf("%d mutants, want ten at least", len(seen))
 	}
 	together := slices.DeleteFunc(All(), func(m Mutant) bool { return m.Name == "own_time" })
-	if err := Build(t.Context(), root, t.TempDir(), "", "./internal/data/replay ./keeper ./detector ./events ./executor ./postgres/engine ./internal/workflow/... ./internal/agent", together...); err != nil {
+	if err := Build(t.Context(), root, t.TempDir(), "", "./internal/data/carry/replay ./keeper ./detector ./events ./executor ./postgres/engine ./internal/workflow/... ./internal/agent", together...); err != nil {
 		t.Error(err)
 	}
 }
 
 // TestUnfit checks that a mutant whose text is missing from the source is an error.
 func TestUnfit(t *testing.T) {
-	m := Mutant{Name: "gone", What: "-", edits: []edit{{"internal/data/replay/gap.go", "this is not in it", ""}}}
+	m := Mutant{Name: "gone", What: "-", edits: []edit{{"internal/data/carry/replay/gap.go", "this is not in it", ""}}}
 	if _, err := overlay("../../..", t.TempDir(), []Mutant{m}); err == nil {
 		t.Error("it was built")
 	}

@@ -19,10 +19,10 @@ type edit struct{ file, old, with string }
 func All() []Mutant {
 	return []Mutant{
 		{Name: "skip_last", What: "the filter by origin ends one LSN before the watermark", edits: []edit{
-			{"internal/data/replay/gap.go", `lsn > g.Floor && lsn <= g.Watermark`, `lsn > g.Floor && lsn < g.Watermark`},
+			{"internal/data/carry/replay/gap.go", `lsn > g.Floor && lsn <= g.Watermark`, `lsn > g.Floor && lsn < g.Watermark`},
 		}},
 		{Name: "apply_twice", What: "a recovery that is resumed applies the whole gap again", Plot: "healer", edits: []edit{
-			{"internal/data/replay/replay.go", `r.tx.apply = r.tx.inGap && tx.OriginLSN > r.applied`, `r.tx.apply = r.tx.inGap`},
+			{"internal/data/carry/replay/replay.go", `r.tx.apply = r.tx.inGap && tx.OriginLSN > r.applied`, `r.tx.apply = r.tx.inGap`},
 		}},
 		{Name: "ignore_fence", What: "a recovery fences nobody off", edits: []edit{
 			{
@@ -36,26 +36,26 @@ func All() []Mutant {
 			{"keeper/history.go", `missing := lacking(p, peer)`, `missing := lacking(p, peer)[:0]`},
 		}},
 		{Name: "no_origin", What: "transactions are applied without an origin, so that the mesh forwards them", edits: []edit{
-			{"internal/data/apply/session.go", `pg_catalog.pg_replication_origin_session_setup($1),`, `'',`},
-			{"internal/data/apply/session.go", `origin_session_progress(false)`, `origin_progress($1, false)`},
-			{"internal/data/apply/session.go", `origin_session_progress(" + `, `origin_progress(" + db.QuoteLiteral(s.Target.OriginName) + ", " + `},
-			{"internal/data/apply/session.go", `func progressSQL(`, `func (s *Session) progressSQL(`},
-			{"internal/data/apply/session.go", `progressSQL(true)`, `s.progressSQL(true)`},
-			{"internal/data/apply/session.go", `progressSQL(false)`, `s.progressSQL(false)`},
+			{"internal/data/carry/apply/session.go", `pg_catalog.pg_replication_origin_session_setup($1),`, `'',`},
+			{"internal/data/carry/apply/session.go", `origin_session_progress(false)`, `origin_progress($1, false)`},
+			{"internal/data/carry/apply/session.go", `origin_session_progress(" + `, `origin_progress(" + db.QuoteLiteral(s.Target.OriginName) + ", " + `},
+			{"internal/data/carry/apply/session.go", `func progressSQL(`, `func (s *Session) progressSQL(`},
+			{"internal/data/carry/apply/session.go", `progressSQL(true)`, `s.progressSQL(true)`},
+			{"internal/data/carry/apply/session.go", `progressSQL(false)`, `s.progressSQL(false)`},
 			{
-				"internal/data/apply/session.go", `SELECT pg_catalog.pg_replication_origin_xact_setup('%s', '%s');`,
+				"internal/data/carry/apply/session.go", `SELECT pg_catalog.pg_replication_origin_xact_setup('%s', '%s');`,
 				"SELECT pg_catalog.pg_replication_origin_advance(`+db.QuoteLiteral(s.Target.OriginName)+`, '%s'), '%s';",
 			},
-			{"internal/data/apply/apply.go", `"SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)"`, `"SELECT $1::pg_lsn, $2::timestamptz"`},
+			{"internal/data/carry/apply/apply.go", `"SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)"`, `"SELECT $1::pg_lsn, $2::timestamptz"`},
 			{
-				"internal/data/apply/program.go", `healer_ok := pg_catalog.pg_replication_origin_xact_setup(healer_lsn, healer_at) IS NULL;`,
+				"internal/data/carry/apply/program.go", `healer_ok := pg_catalog.pg_replication_origin_xact_setup(healer_lsn, healer_at) IS NULL;`,
 				`healer_ok := healer_lsn IS NOT NULL AND healer_at IS NOT NULL;`,
 			},
-			{"internal/data/apply/copying.go", `"SELECT pg_catalog.pg_replication_origin_xact_setup('%s', '%s');`, `"SELECT '%s', '%s';`},
+			{"internal/data/carry/apply/copying.go", `"SELECT pg_catalog.pg_replication_origin_xact_setup('%s', '%s');`, `"SELECT '%s', '%s';`},
 		}},
 		{Name: "own_time", What: "transactions that are carried many at a time get the time of the recovery, not that of their commit", edits: []edit{
 			{
-				"internal/data/apply/program.go", `pg_replication_origin_xact_setup(healer_lsn, healer_at)`,
+				"internal/data/carry/apply/program.go", `pg_replication_origin_xact_setup(healer_lsn, healer_at)`,
 				`pg_replication_origin_xact_setup(healer_lsn, healer_at + (pg_catalog.clock_timestamp() - healer_at))`,
 			},
 		}},
@@ -70,7 +70,7 @@ func All() []Mutant {
 			{"internal/workflow/recovery/verify.go", `report, err := r.compare(ctx, p, touched)`, `report, err := compared{}, error(nil)`},
 		}},
 		{Name: "oldest_wins", What: "of two versions of a row the older one wins", Plot: "late", edits: []edit{
-			{"internal/data/conflict/claim.go", `return a.beats(b)`, `return b.beats(a)`},
+			{"internal/data/compare/conflict/claim.go", `return a.beats(b)`, `return b.beats(a)`},
 		}},
 		{Name: "leak_clone", What: "the clone of a recovery slot is not dropped", edits: []edit{
 			{"internal/workflow/gap/clone.go", `if err := r.engine.DropSlot(ctx, s.Node, slot.Name); err != nil {`, `if err := error(nil); err != nil {`},
@@ -83,9 +83,9 @@ func All() []Mutant {
 		}},
 		{Name: "two_appliers", What: "every agent acts, and the right to apply is shared: who finds the origin taken waits for it", edits: []edit{
 			{"planner/world.go", `return len(order) > 0 && order[0] == w.Self`, `return len(order) > 0`},
-			{"internal/data/apply/session.go", `pg_try_advisory_lock('%d'`, `pg_try_advisory_lock_shared('%d'`},
+			{"internal/data/carry/apply/session.go", `pg_try_advisory_lock('%d'`, `pg_try_advisory_lock_shared('%d'`},
 			{
-				"internal/data/apply/session.go", `return s.originFault(taken.Err)`,
+				"internal/data/carry/apply/session.go", `return s.originFault(taken.Err)`,
 				`if _, werr := db.Query(ctx, s.conn, "SELECT pg_catalog.pg_sleep(0.05)"); werr != nil {
 					return s.originFault(taken.Err)
 				}

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"healer/internal/data/catalog"
-	"healer/internal/data/schema"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/server/schema"
 )
 
 // In a statement <kind> is an existing object, the same one wherever it stands, and <kind2> another. A column, an index

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"healer/internal/data/apply"
+	"healer/internal/data/carry/apply"
 	"healer/internal/data/keyset"
 	"healer/planner"
 	"healer/postgres"

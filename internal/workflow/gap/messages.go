@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"healer/internal/data/replay"
+	"healer/internal/data/carry/replay"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"

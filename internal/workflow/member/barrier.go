@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/mesh"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -14,7 +14,7 @@ import (
 // barrier waits for the pairs within the time limit. It also ends if an apply worker keeps failing.
 func (r *run) barrier(ctx context.Context, pairs []engine.Pair) error {
 	err := r.limited(r.waiter.Barrier(r.waiting, pairs))(ctx)
-	if f, is := errors.AsType[*topology.Fault](err); is && link.Undecided(err) {
+	if f, is := errors.AsType[*topology.Fault](err); is && linkheal.Undecided(err) {
 		f.Hint += "; then run the command again"
 	}
 	return err

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/postgres/conninfo"
 	"healer/topology"
 )

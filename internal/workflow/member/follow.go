@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync"
 
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
 	"healer/topology"
 )
 

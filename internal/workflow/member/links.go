@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/journal"
-	"healer/internal/data/schema"
+	"healer/internal/data/migration/journal"
+	"healer/internal/data/server/schema"
 	"healer/planner"
 	"healer/postgres/engine"
 	"healer/topology"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"healer/internal/data/access"
+	"healer/internal/data/server/access"
 	"healer/planner"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"healer/config"
-	"healer/internal/data/schema"
+	"healer/internal/data/server/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

@@ -12,9 +12,9 @@ import (
 
 	"healer/config"
 	"healer/executor"
-	"healer/internal/data/merge"
-	"healer/internal/data/repairs"
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/merge"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/repair/repairs"
 	"healer/internal/data/sequences"
 	"healer/internal/mesh"
 	"healer/internal/workflow/step"

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"healer/config"
-	"healer/internal/data/access"
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/server/access"
 	"healer/planner"
 	"healer/topology"
 )

@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"healer/executor"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
 	"healer/topology"
 )
 

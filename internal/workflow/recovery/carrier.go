@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/data/unblock"
-	"healer/internal/parallel"
+	"healer/internal/data/unique/unblock"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"

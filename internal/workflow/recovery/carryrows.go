@@ -3,7 +3,7 @@ package recovery
 import (
 	"context"
 
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
 	"healer/internal/mesh"
 	"healer/internal/workflow/gap"
 	"healer/planner"

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync"
-	"healer/internal/links"
+	"healer/internal/subtables"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
@@ -37,9 +37,9 @@ func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*ke
 	if len(nodes) < 2 {
 		return 0, 0, nil
 	}
-	since := links.Since{Earliest: began.Add(-clockSlack)}
+	since := subtables.Since{Earliest: began.Add(-clockSlack)}
 	for range discardRounds {
-		found, err := links.ReadDiscarded(ctx, r.engine, r.Group(nodes...).Nodes, since)
+		found, err := subtables.ReadDiscarded(ctx, r.engine, r.Group(nodes...).Nodes, since)
 		if err != nil || len(found) == 0 {
 			return transactions, repaired, err
 		}
@@ -59,7 +59,7 @@ func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*ke
 }
 
 // compareDiscarded leaves transactions unresolved, and so reported, that may have written tables which it has left alone.
-func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []string, found []links.Discarded) (repaired int64, _ error) {
+func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []string, found []subtables.Discarded) (repaired int64, _ error) {
 	g, err := r.Comparable(nodes)
 	if err != nil {
 		return 0, err
@@ -80,7 +80,7 @@ func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []stri
 			Err: fmt.Errorf("the rows of transactions that survivors have discarded could not all be made equal: %s", bad),
 		}
 	case len(res.Skipped) == 0:
-		err = links.Resolve(ctx, r.engine, found)
+		err = subtables.Resolve(ctx, r.engine, found)
 	}
 	return report.Repaired, err
 }

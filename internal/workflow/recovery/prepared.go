@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/parallel"
+	"healer/internal/concurrent/parallel"
 	"healer/internal/workflow/gap"
 	"healer/planner"
 	"healer/topology"

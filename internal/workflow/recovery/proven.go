@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/apply"
+	"healer/internal/data/carry/apply"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"

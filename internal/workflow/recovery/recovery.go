@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"healer/executor"
-	"healer/internal/data/rowsync"
-	"healer/internal/links"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/subtables"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -19,7 +19,7 @@ import (
 // Engine is what a recovery needs of the mesh, beyond replays and waits. *engine.Engine satisfies it.
 type Engine interface {
 	step.Marker
-	links.DiscardLog
+	subtables.DiscardLog
 	Drain(ctx context.Context, node string, sub topology.Subscription, limit time.Duration) (topology.WorkerState, error)
 	Fence(ctx context.Context, node string, sub topology.Subscription, lost topology.Identity) (topology.Fence, error)
 	MarkGap(ctx context.Context, node, origin string, from, to topology.LSN) (topology.GapMark, error)

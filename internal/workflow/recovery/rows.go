@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"healer/executor"
-	"healer/internal/data/conflict"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/mesh"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"healer/executor"
-	"healer/internal/data/apply"
-	"healer/internal/data/replay"
-	"healer/internal/parallel"
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/carry/apply"
+	"healer/internal/data/carry/replay"
 	"healer/planner"
 	"healer/topology"
 )

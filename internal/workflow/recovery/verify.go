@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"healer/executor"
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync"
-	"healer/internal/parallel"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/mesh"
 	"healer/internal/workflow/step"
 	"healer/planner"

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/executor"
-	"healer/internal/data/apply"
+	"healer/internal/data/carry/apply"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"

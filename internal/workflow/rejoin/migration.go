@@ -6,9 +6,9 @@ import (
 	"regexp"
 	"slices"
 
-	"healer/internal/data/catalog"
-	"healer/internal/data/ddl"
-	"healer/internal/data/journal"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/data/migration/journal"
 	"healer/postgres"
 	"healer/topology"
 )

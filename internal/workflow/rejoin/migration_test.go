@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"healer/internal/data/journal"
-	"healer/internal/data/journal/journaltest"
+	"healer/internal/data/migration/journal"
+	"healer/internal/data/migration/journal/journaltest"
 	"healer/postgres"
 )
 

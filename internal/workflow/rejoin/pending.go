@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/postgres/mark"

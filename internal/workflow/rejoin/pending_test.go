@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync"
 	"healer/internal/lab/localpg"
 	"healer/internal/workflow/workflowtest"
 	"healer/planner"

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"healer/executor"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/workflow/gap"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
@@ -39,7 +39,7 @@ type Engine interface {
 type Run struct {
 	*step.Nodes
 	// Unsent, if set, applies what the node had not sent in place of PostgreSQL's own apply workers.
-	Unsent *link.Resolver
+	Unsent *linkheal.Resolver
 	// Terms, if set, keeps what a deposed primary had not sent out of the history that clients have gone on with.
 	Terms *Terms
 

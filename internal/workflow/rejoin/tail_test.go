@@ -11,19 +11,19 @@ import (
 	"testing"
 	"time"
 
-	"healer/internal/data/conflict"
-	"healer/internal/data/gate"
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
-	"healer/internal/data/repairs/saved"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
+	"healer/internal/data/repair/repairs/saved"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/mesh"
 	"healer/internal/primary/term"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/workflowtest"
 	"healer/planner"
 	"healer/postgres/engine"
@@ -109,7 +109,7 @@ func (d *deposed) run(readers ...string) (said string, _ error) {
 	gaps, waiter := d.Parts(d.ctx, d.Engine, d.lost...)
 	r := New(d.engine, gaps, waiter, nil)
 	defer r.Close(d.ctx)
-	r.Terms = &Terms{Links: link.NewResolver(d.Engine, r.Nodes), OneWriter: d.oneWriter, Primary: func() string { return "n2" }}
+	r.Terms = &Terms{Links: linkheal.NewResolver(d.Engine, r.Nodes), OneWriter: d.oneWriter, Primary: func() string { return "n2" }}
 	r.Unsent, r.Terms.ByColumn = r.Terms.Links, len(d.Config.ByColumn) > 0
 	p := planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n1", Survivors: readers, Readers: readers}
 	for _, reader := range readers {

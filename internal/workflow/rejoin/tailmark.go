@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/db"
-	"healer/internal/data/tail"
+	"healer/internal/data/carry/tail"
+	"healer/internal/data/server/db"
 	"healer/internal/primary/term"
 	"healer/postgres"
 	"healer/topology"

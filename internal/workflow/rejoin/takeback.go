@@ -7,14 +7,14 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/data/repairs"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/data/schema"
-	"healer/internal/data/tail"
-	"healer/internal/data/unblock"
+	"healer/internal/data/carry/tail"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/unique/unblock"
 	"healer/internal/mesh"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/step"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -209,7 +209,7 @@ func (b *takingBack) await(ctx context.Context) error {
 	}
 	if !b.stuck {
 		err := b.untilStopped(ctx, stoppedLimit, b.waiter.Barrier(options, links))
-		if b.stuck = errors.Is(err, errStopped) || link.Undecided(err) || postgres.Is(err, engine.CodeHalted); !b.stuck {
+		if b.stuck = errors.Is(err, errStopped) || linkheal.Undecided(err) || postgres.Is(err, engine.CodeHalted); !b.stuck {
 			return err
 		}
 		b.Log.Warn("rows are restored ahead of a backlog that stays stopped", "node", b.plan.Node, "error", err)

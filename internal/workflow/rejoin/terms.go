@@ -4,16 +4,16 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/data/repairs"
-	"healer/internal/data/rowsync"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/repair/repairs"
 	"healer/internal/primary/term"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/topology"
 )
 
 // Terms is what a rejoin needs to keep the history that the primaries have written.
 type Terms struct {
-	Links *link.Resolver
+	Links *linkheal.Resolver
 	// OneWriter is set if clients may write only on the primary.
 	OneWriter bool
 	// ByColumn is set if the conflicts of some tables are merged by column.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync/bykey"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/workflow/step"

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"healer/executor"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -25,15 +25,15 @@ func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, 
 	if err := r.engine.TakeOverFenced(ctx, reader, sub, fence); err != nil {
 		return executor.Result{}, err
 	}
-	res, err := r.Unsent.Resolve(limited, []link.Stopped{{Pair: engine.Pair{From: p.Node, To: reader}, Subscription: sub.Name}},
-		link.Options{Nodes: r.waitOptions(p).Nodes, CompareLater: true})
+	res, err := r.Unsent.Resolve(limited, []linkheal.Stopped{{Pair: engine.Pair{From: p.Node, To: reader}, Subscription: sub.Name}},
+		linkheal.Options{Nodes: r.waitOptions(p).Nodes, CompareLater: true})
 	out := executor.Result{Evidence: "mark removed; " + res.Evidence, Conflicts: res.Conflicts}
 	switch {
 	case err == nil || ctx.Err() != nil:
 		return out, err
 	case postgres.Is(err, "lock_held"):
 		return executor.Result{Evidence: "mark removed; the healing of links applies what " + p.Node + " had not sent"}, nil
-	case link.Undecided(err): // the attempt has handed the link back, if its subscription may apply the rest
+	case linkheal.Undecided(err): // the attempt has handed the link back, if its subscription may apply the rest
 		out.Evidence = "mark removed; the rest of what " + p.Node + " had not sent waits for an answer: " + err.Error()
 		return out, nil
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/executor"
-	"healer/internal/data/apply"
+	"healer/internal/data/carry/apply"
+	"healer/internal/data/carry/replay"
 	"healer/internal/data/keyset"
-	"healer/internal/data/replay"
 	"healer/internal/workflow/gap"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/postgres"
@@ -242,7 +242,7 @@ func (l *relayed) carry(ctx context.Context) (apply.Report, *keyset.Touched, err
 // follow waits until the third node has the subscriber's rows too. If one of them collides with what is to be
 // carried, that link stops, and the wait decides: a replay does not look at references, and cannot ask a person.
 func (l *relayed) follow(ctx context.Context) error {
-	if err := l.round.awaitLinks(ctx, []engine.Pair{{From: l.Target, To: l.Source}}); err == nil || link.Undecided(err) {
+	if err := l.round.awaitLinks(ctx, []engine.Pair{{From: l.Target, To: l.Source}}); err == nil || linkheal.Undecided(err) {
 		return err
 	}
 	via, err := l.round.Observe(ctx, l.Source)

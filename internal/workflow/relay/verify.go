@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"healer/executor"
+	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/unblock"
-	"healer/internal/workflow/link"
+	"healer/internal/data/unique/unblock"
+	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
@@ -66,7 +66,7 @@ func (r *Round) await(ctx context.Context, skip func(*relayed) bool) error {
 		l := r.link(p.From, p.To)
 		return l != nil && skip(l)
 	}))
-	if err != nil && !link.Undecided(err) {
+	if err != nil && !linkheal.Undecided(err) {
 		return topology.Faultf(topology.Transient, executor.CodeDeadline, "another link does not deliver: %v", err)
 	}
 	return err

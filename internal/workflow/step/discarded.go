@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/data/evidence"
-	"healer/internal/data/repairs"
-	"healer/internal/data/rowsync"
-	"healer/internal/links"
+	"healer/internal/data/compare/evidence"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/repair/repairs"
 	"healer/internal/mesh"
+	"healer/internal/subtables"
 	"healer/topology"
 )
 
@@ -26,7 +26,7 @@ type Discards struct {
 }
 
 // Compare compares the rows, but for those that may differ on purpose.
-func (d Discards) Compare(ctx context.Context, found []links.Discarded) (rowsync.Outcome, error) {
+func (d Discards) Compare(ctx context.Context, found []subtables.Discarded) (rowsync.Outcome, error) {
 	specs, err := d.rows(ctx, found)
 	if err != nil {
 		return rowsync.Outcome{}, err
@@ -35,7 +35,7 @@ func (d Discards) Compare(ctx context.Context, found []links.Discarded) (rowsync
 }
 
 // Settle is Compare for all rows. It fails unless they are equal in the end, and returns how many it has repaired.
-func (d Discards) Settle(ctx context.Context, found []links.Discarded) (repaired int64, _ error) {
+func (d Discards) Settle(ctx context.Context, found []subtables.Discarded) (repaired int64, _ error) {
 	specs, err := d.rows(ctx, found)
 	if err != nil {
 		return 0, err
@@ -69,7 +69,7 @@ func (d Discards) run(ctx context.Context, specs []rowsync.Spec, purposeful bool
 }
 
 // rows returns what is left to compare.
-func (d Discards) rows(ctx context.Context, found []links.Discarded) ([]rowsync.Spec, error) {
+func (d Discards) rows(ctx context.Context, found []subtables.Discarded) ([]rowsync.Spec, error) {
 	tables, err := d.Group.Tables(ctx)
 	if d.Equal != nil {
 		tables = slices.DeleteFunc(tables, func(t mesh.Table) bool { return d.Equal(t.Name) })

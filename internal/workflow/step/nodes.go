@@ -10,11 +10,11 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/conflict"
-	"healer/internal/data/repairs"
-	"healer/internal/data/rowsync/bykey"
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/repair/repairs"
 	"healer/internal/mesh"
-	"healer/internal/parallel"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/evidence"
+	"healer/internal/data/compare/evidence"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync"
-	"healer/internal/data/rowsync/bykey"
 	"healer/internal/mesh"
 	"healer/planner"
 	"healer/postgres/engine"

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"healer/internal/data/ddl"
+	"healer/internal/data/migration/ddl"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -19,7 +19,7 @@ const maxLooks = 5
 // may have been the cause. If that does not help, the wait ends with an error that names the
 // subscription, which stays disabled.
 func (r *Waiter) barrier(ctx context.Context, pairs []engine.Pair) error {
-	return link.AwaitEnabled(ctx, r.engine.Barrier, pairs, r.halt)
+	return linkheal.AwaitEnabled(ctx, r.engine.Barrier, pairs, r.halt)
 }
 
 // halted is a subscription that PostgreSQL has disabled during a wait.
@@ -113,7 +113,7 @@ func (r *Waiter) firstLook(w worker) bool {
 }
 
 // enabled forgets that the subscriptions of these links were halted.
-func (r *Waiter) enabled(links []link.Stopped) {
+func (r *Waiter) enabled(links []linkheal.Stopped) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, l := range links {

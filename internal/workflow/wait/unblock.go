@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/data/conflict"
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/data/unblock"
+	"healer/internal/data/unique/unblock"
 	"healer/internal/workflow/step"
 	"healer/postgres"
 	"healer/topology"

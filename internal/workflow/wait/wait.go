@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
-	"healer/internal/data/repairs/permit"
-	"healer/internal/data/rowsync/bykey"
-	"healer/internal/data/unblock"
-	"healer/internal/workflow/link"
+	"healer/internal/data/repair/repairs/permit"
+	"healer/internal/data/unique/unblock"
+	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/postgres"
@@ -45,7 +45,7 @@ type Waiter struct {
 	Paused func(node string) bool
 
 	engine     Engine
-	duplicates *link.Resolver
+	duplicates *linkheal.Resolver
 
 	// resolving is held while duplicates are resolved.
 	resolving sync.RWMutex
@@ -63,7 +63,7 @@ type Waiter struct {
 }
 
 // New asks no server. ForgetRemoved frees what the run's waits have left.
-func New(e Engine, nodes *step.Nodes, duplicates *link.Resolver) *Waiter {
+func New(e Engine, nodes *step.Nodes, duplicates *linkheal.Resolver) *Waiter {
 	return &Waiter{
 		Nodes: nodes, engine: e, duplicates: duplicates,
 		failures: map[worker]int64{}, halted: map[worker]halted{}, carrying: map[string]bool{},
@@ -77,7 +77,7 @@ type Options struct {
 	// Unblock opens the sessions by which outdated rows are removed; nil if the plan brings no such rows. On an error
 	// it returns those that are open. The plan has to compare what was removed.
 	Unblock func(context.Context) (Scope, error)
-	// CompareLater is that of link.Options.
+	// CompareLater is that of linkheal.Options.
 	CompareLater bool
 	// Copy, if not empty, is one of the Nodes that is being filled from Source. Its rows decide nothing.
 	Copy, Source string
@@ -109,7 +109,7 @@ type awaited struct {
 }
 
 // stoppedLinks is the cause with which a look interrupts Await.
-type stoppedLinks []link.Stopped
+type stoppedLinks []linkheal.Stopped
 
 func (stoppedLinks) Error() string { return "links have stopped at a duplicate" }
 
@@ -239,23 +239,23 @@ func (f *Wait) interruptAtDuplicates(ctx context.Context, failing []worker) bool
 
 // resolve heals the links. The rows of a copy have the commit timestamps of the copying, which say nothing about when
 // they were written. So the other nodes decide among themselves first, and the copy then follows its source.
-func (f *Wait) resolve(ctx context.Context, links []link.Stopped) error {
+func (f *Wait) resolve(ctx context.Context, links []linkheal.Stopped) error {
 	o := f.options
 	others := slices.DeleteFunc(slices.Clone(o.Nodes), func(n string) bool { return n == o.Copy })
-	ofCopy := slices.DeleteFunc(slices.Clone(links), func(l link.Stopped) bool { return l.To != o.Copy })
+	ofCopy := slices.DeleteFunc(slices.Clone(links), func(l linkheal.Stopped) bool { return l.To != o.Copy })
 	switch {
 	case len(ofCopy) > 0:
 		if err := f.r.Barrier(Options{Nodes: others, GiveUp: o.GiveUp}, step.Mutual(others))(ctx); err != nil {
 			return err
 		}
-		return f.r.resolve(ctx, ofCopy, link.Options{Nodes: o.Nodes, Keep: o.Source, Only: o.Copy})
-	case slices.ContainsFunc(links, func(l link.Stopped) bool { return l.From == o.Copy }): // a client has written to it
+		return f.r.resolve(ctx, ofCopy, linkheal.Options{Nodes: o.Nodes, Keep: o.Source, Only: o.Copy})
+	case slices.ContainsFunc(links, func(l linkheal.Stopped) bool { return l.From == o.Copy }): // a client has written to it
 		others = o.Nodes
 	}
-	return f.r.resolve(ctx, links, link.Options{Nodes: others, CompareLater: o.CompareLater})
+	return f.r.resolve(ctx, links, linkheal.Options{Nodes: others, CompareLater: o.CompareLater})
 }
 
-func (r *Waiter) resolve(ctx context.Context, links []link.Stopped, o link.Options) error {
+func (r *Waiter) resolve(ctx context.Context, links []linkheal.Stopped, o linkheal.Options) error {
 	r.resolving.Lock()
 	defer r.resolving.Unlock()
 	res, err := r.duplicates.Resolve(ctx, links, o)

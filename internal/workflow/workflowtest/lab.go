@@ -8,12 +8,12 @@ import (
 	"testing"
 
 	"healer/config"
-	"healer/internal/data/repairs"
-	"healer/internal/data/repairs/permit"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/workflow/gap"
-	"healer/internal/workflow/link"
+	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/postgres"
@@ -150,7 +150,7 @@ func (l Lab) Parts(ctx context.Context, e step.Engine, lost ...string) (*gap.Rep
 		Servers: step.Servers(l.Servers), Lost: func() []string { return lost }, Log: slog.New(slog.DiscardHandler),
 		Repair: l.Repairs.Begin(repairs.Purpose{Work: permit.Recovery}),
 	}, topology.Observation{})
-	waiter := wait.New(l.Engine, nodes, link.NewResolver(l.Engine, nodes))
+	waiter := wait.New(l.Engine, nodes, linkheal.NewResolver(l.Engine, nodes))
 	_, err := waiter.Refresh(ctx)
 	l.Must(err)
 	return gap.New(l.Engine, nodes, gap.Options{}), waiter

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"healer/internal/atomicfile"
+	"healer/internal/file/atomicfile"
 )
 
 // load reads the segments of an earlier process.

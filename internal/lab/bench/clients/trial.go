@@ -13,10 +13,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"healer/internal/haproxy"
 	"healer/internal/lab/localhaproxy"
 	"healer/internal/lab/localnet"
 	"healer/internal/lab/localpg"
+	"healer/internal/setup/haproxy"
 	"healer/postgres"
 )
 

@@ -1,0 +1,344 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/integrity"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// applier sends transactions to T through a pipeline. There is one Sync, at the end of a
+// batch: after an error the server ignores everything up to the Sync, so no transaction
+// runs after one that failed.
+type applier struct {
+	s      *Session
+	report *Report
+	rule   Rule
+	sizes
+
+	begin, setup, commit, nothing Statement
+
+	// ops is the batch that is being collected, bytes its size.
+	ops   []op
+	bytes int
+	// open is set while a BEGIN, but not yet its COMMIT, has been sent.
+	open bool
+	lsn  topology.LSN
+	// micros is F's commit timestamp, at its text.
+	micros int64
+	at     []byte
+
+	// missed are the changes of the batch that changed no row; see tally.go.
+	missed []op
+	// pending are the conflicts of the transaction whose COMMIT is not answered yet.
+	pending topology.ConflictLog
+	// shape is reused.
+	shape []byte
+	count int
+	// clashes are the conflicts with other rows that have the same unique value.
+	clashes *Clashes
+	indexes schema.Indexes
+	// uncommitted has the rows that the open transaction has written under keys which are set aside.
+	uncommitted map[string]bool
+}
+
+// op is a statement that is not answered yet.
+type op struct {
+	Kind  wal.MsgKind // msgBegin and msgCommit for the statements around a transaction
+	Table *Table
+	key   keyset.Key
+	// To is the new key of a row whose key changes.
+	To   keyset.Key
+	lsn  topology.LSN
+	step truncateStep
+	// At is F's commit timestamp.
+	At int64
+
+	st     *Statement
+	params [][]byte
+	// over is the write that the change has won against; saved is set if it has lost, and was saved.
+	over  *keyset.Stamp
+	saved bool
+	// leftOut is set if it was decided that it is not applied.
+	leftOut bool
+	// obstacle is set if that is because of a row with its unique value.
+	obstacle *Obstacle
+	// checks have to follow the change in its transaction; asserts is set for the statement of such a check.
+	checks  []integrity.Check
+	asserts *integrity.Check
+}
+
+func newApplier(s *Session, report *Report, known *Clashes) *applier {
+	a := &applier{
+		s: s, report: report, clashes: known, indexes: schema.Indexes{}, sizes: sizesFor(s.Target.Far), uncommitted: map[string]bool{},
+		rule:    Rule{resolution: s.Target.Conflicts, refereed: known.Referee != nil, LostOrigins: s.lostOrigins, TieWinners: s.tieWinners},
+		begin:   Statement{sql: "BEGIN"},
+		setup:   Statement{sql: "SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)"},
+		commit:  Statement{sql: "COMMIT"},
+		nothing: Statement{sql: "SELECT WHERE false"},
+	}
+	if known.Referee != nil || s.RecordsAll {
+		// A transaction of which all is left out still needs a commit record: it shows that T has had it.
+		a.setup.sql += ", pg_catalog.pg_current_xact_id()"
+	}
+	return a
+}
+
+// start sets the transaction of the following changes. Nothing is sent before the first
+// of them.
+func (a *applier) start(lsn topology.LSN, micros int64) {
+	a.lsn, a.micros, a.at = lsn, micros, []byte(db.Timestamp(micros))
+}
+
+// change sends one row change.
+func (a *applier) change(ctx context.Context, c *Change, key keyset.Key) error {
+	st, err := a.statementFor(c)
+	if err != nil {
+		return err
+	}
+	if !a.open {
+		a.open = true
+		a.add(op{Kind: wal.MsgBegin, lsn: a.lsn, st: &a.begin})
+	}
+	a.add(a.op(c, key, st))
+	if c.Kind == wal.MsgTruncate { // the next changes meet other rows
+		return a.drain(ctx)
+	}
+	return a.keepFlowing(ctx)
+}
+
+// op copies from a change what its statement needs.
+func (a *applier) op(c *Change, key keyset.Key, st *Statement) op {
+	o := op{Kind: c.Kind, step: c.step, Table: c.Table, key: key, lsn: a.lsn, At: a.micros, st: st}
+	if c.Moved {
+		o.To, _ = c.MovedTo()
+	}
+	o.params = make([][]byte, len(st.Params), len(st.Params)+2)
+	for i, p := range st.Params {
+		row := c.New
+		if p.Old {
+			row = c.Old
+		}
+		if d := row[p.At]; d.Kind == wal.DatumText { // else NULL
+			o.params[i] = append([]byte{}, d.Text...)
+		}
+	}
+	if st.stamped {
+		o.params = append(o.params, a.at)
+	}
+	if st.guarded {
+		o.params = append(o.params, nil)
+	}
+	return o
+}
+
+// finish sends the COMMIT; the transaction is durable only after reach.
+//
+// The origin's position is set right before the COMMIT and not at the beginning, because
+// PostgreSQL moves the session's origin even when a transaction aborts. So a session that
+// ends before that leaves the position of the previous transaction. Only an end between
+// the two statements leaves a wrong position; see progress.go.
+func (a *applier) finish(ctx context.Context) error {
+	if !a.open {
+		return nil
+	}
+	a.open = false
+	a.add(op{Kind: wal.MsgBegin, lsn: a.lsn, st: &a.setup, params: [][]byte{[]byte(a.lsn.String()), a.at}})
+	a.add(op{Kind: wal.MsgCommit, lsn: a.lsn, st: &a.commit})
+	return a.keepFlowing(ctx)
+}
+
+func (a *applier) add(o op) {
+	a.bytes += 64
+	for _, p := range o.params {
+		a.bytes += len(p) + 4
+	}
+	a.ops = append(a.ops, o)
+}
+
+func (a *applier) keepFlowing(ctx context.Context) error {
+	if len(a.ops) >= a.batchOps || a.bytes >= a.batchBytes {
+		return a.drain(ctx)
+	}
+	return nil
+}
+
+// statementFor returns the change's statement, and builds it if its shape is new.
+func (a *applier) statementFor(c *Change) (*Statement, error) {
+	a.shape = c.Shape(a.shape)
+	if st := c.Table.statements[string(a.shape)]; st != nil {
+		return st, nil
+	}
+	st := c.Build(a.rule)
+	if st.sql == "" {
+		return nil, a.fault("no_writable_column", "make a column writable on the laggard",
+			c.Table, a.lsn, errors.New("the gap updates a row none of whose columns can be set"))
+	}
+	c.Table.statements[string(a.shape)] = st
+	return st, nil
+}
+
+// drain ends the batch: it sends it, waits for all answers and counts them. It may be
+// called within a transaction, which stays open.
+func (a *applier) drain(ctx context.Context) error {
+	ops := a.ops
+	if a.ops, a.bytes = a.ops[:0], 0; len(ops) == 0 {
+		return nil
+	}
+	if err := a.meet(ctx, ops); err != nil {
+		return a.fail(ctx, err)
+	}
+	if err := a.send(ctx, withChecks(ops), a.answer); err != nil {
+		return a.fail(ctx, err)
+	}
+	return a.classify(ctx)
+}
+
+// send runs the statements in one round trip, and passes on each answer up to the first error. A statement that
+// is new to the session is prepared right before its first use, so that its refusal is that of the change.
+func (a *applier) send(ctx context.Context, ops []op, answered func(op, pgconn.CommandTag) error) error {
+	pipe := a.s.conn.StartPipeline(ctx)
+	names, prepares := map[*Statement]string{}, make([]bool, len(ops))
+	for i, o := range ops {
+		st, params := a.statement(o)
+		if st.desc != nil {
+			pipe.SendQueryStatement(st.desc, params, nil, nil)
+			continue
+		}
+		if prepares[i] = names[st] == ""; prepares[i] {
+			a.count++
+			names[st] = "healer_" + strconv.Itoa(a.count)
+			pipe.SendPrepare(names[st], st.sql, nil)
+		}
+		pipe.SendQueryPrepared(names[st], params, nil, nil)
+	}
+	err := pipe.Sync()
+	for i := 0; err == nil && i < len(ops); i++ {
+		if st, _ := a.statement(ops[i]); prepares[i] {
+			st.desc, err = next[*pgconn.StatementDescription](pipe)
+			if err == nil {
+				st.desc.Name, st.desc.SQL = names[st], st.sql
+			}
+		}
+		if err == nil {
+			err = result(pipe, ops[i], answered)
+		}
+		if err != nil {
+			err = a.explain(ops[i], err)
+		}
+	}
+	if cerr := pipe.Close(); err == nil && cerr != nil {
+		err = a.s.wrap(cerr)
+	}
+	return err
+}
+
+// next reads the next answer of a pipeline, which has to be of that type.
+func next[T any](pipe *pgconn.Pipeline) (T, error) {
+	got, err := pipe.GetResults()
+	answer, ok := got.(T)
+	if err == nil && !ok {
+		err = fmt.Errorf("answer of unexpected type %T", got)
+	}
+	return answer, err
+}
+
+func result(pipe *pgconn.Pipeline, o op, answered func(op, pgconn.CommandTag) error) error {
+	reader, err := next[*pgconn.ResultReader](pipe)
+	if err != nil {
+		return err
+	}
+	tag, err := reader.Close()
+	if err != nil {
+		return err
+	}
+	return answered(o, tag)
+}
+
+// fail aborts the transaction, and explains why T refused the change.
+func (a *applier) fail(ctx context.Context, err error) error {
+	aborted := a.abort(ctx)
+	var refused *refusedError
+	if errors.As(err, &refused) {
+		err = a.refusalFault(ctx, refused)
+	}
+	return errors.Join(err, aborted)
+}
+
+// abort rolls back and corrects the progress, if the session has survived the error.
+func (a *applier) abort(ctx context.Context) error {
+	a.open, a.missed, a.pending = false, nil, topology.ConflictLog{}
+	clear(a.uncommitted)
+	if a.s.conn.IsClosed() {
+		return nil
+	}
+	if err := a.s.conn.Exec(ctx, "ROLLBACK").Close(); err != nil {
+		return a.s.wrap(err)
+	}
+	return a.s.restoreProgress(ctx)
+}
+
+// answer counts the answer to one statement.
+func (a *applier) answer(o op, tag pgconn.CommandTag) error {
+	switch o.Kind {
+	case wal.MsgBegin:
+	case wal.MsgCommit:
+		if tag.String() != "COMMIT" {
+			return fmt.Errorf("commit was answered by %s", tag)
+		}
+		a.s.progress = o.lsn
+		a.report.Applied++
+		clear(a.uncommitted)
+		a.reportPending()
+	default:
+		a.tally(o, tag.RowsAffected())
+	}
+	return nil
+}
+
+// explain turns T's refusal of a change into a Fault; other errors pass.
+func (a *applier) explain(o op, err error) error {
+	if o.asserts != nil {
+		if err = o.asserts.Explain(err); integrity.Violated(err) {
+			return a.s.referenced(o, err, a.clashes.Referee != nil)
+		}
+	}
+	var pg *pgconn.PgError
+	if errors.As(err, &pg) && o.Kind == wal.MsgCommit && strings.HasPrefix(pg.Code, "23") {
+		return &refusedError{o: o, pg: pg}
+	}
+	if pg == nil || o.Table == nil || len(pg.Code) != 5 {
+		return a.s.wrap(fmt.Errorf("transaction %s: %w", o.lsn, err))
+	}
+	if a.clashes.unruled(o, pg) {
+		return ErrUnruled
+	}
+	if kind, was, ok := stopped(o, pg); ok {
+		return a.stop(o, kind, was)
+	}
+	switch pg.Code[:2] {
+	case "23": // integrity constraint violation
+		return &refusedError{o: o, pg: pg}
+	case "22", "42", "44", "55", "P0", "0A": // the data, the table's definition or a trigger prevents it
+		return a.fault("change_rejected",
+			"make the table as it is on the other nodes, then run the recovery again", o.Table, o.lsn, err)
+	}
+	return a.s.wrap(fmt.Errorf("transaction %s, table %s: %w", o.lsn, o.Table.Tab.Name, err))
+}
+
+func (a *applier) fault(code, hint string, b *Table, lsn topology.LSN, err error) error {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: code, Node: a.s.Target.Node, Hint: hint,
+		Err: fmt.Errorf("transaction %s of %s, table %s: %w", lsn, a.s.Target.Origin, b.Tab.Name, err),
+	}
+}

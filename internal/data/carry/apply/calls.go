@@ -1,0 +1,278 @@
+package apply
+
+import (
+	"context"
+	"time"
+
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+const (
+	// callWait is how long a batch may wait for more changes while T has nothing to do.
+	callWait = 5 * time.Millisecond
+	// These limit a part of a transaction; partRows holds for each minPartBytes. Each part is a
+	// subtransaction, so that it can be rolled back when it has a conflict. There should
+	// be few of them: from sixty-four on every snapshot on T has to look into
+	// pg_subtrans.
+	minPartBytes = 1 << 20
+	maxPartBytes = 4 << 20
+	partRows     = 64 << 10
+	// maxPenalty limits how many transactions are applied row by row after a program has
+	// failed.
+	maxPenalty = 4096
+)
+
+// Calls applies changes by programs, and what a program cannot apply row by row.
+type Calls struct {
+	*applier
+
+	program *program
+	// noPrograms is set when T allows no DO block, or a Referee has to see every change.
+	noPrograms bool
+
+	cur, spare *batch
+	since      time.Time
+	inFlight   *call
+
+	// byRow is set while the transaction is applied row by row. The next skip
+	// transactions will be too, because a program failed; penalty is how many it will be
+	// after the next failure.
+	byRow         bool
+	skip, penalty int
+	// part limits the next part of a transaction; failed counts the parts that failed.
+	part, failed int
+	// tx is the transaction that is being collected.
+	tx  commit
+	dec wal.Decoder
+	// aborted is set by an error that ends the replay: nothing may be applied after the
+	// transaction that failed.
+	aborted bool
+}
+
+// New prepares the session for the changes of a pass over the gap. The report counts them;
+// known are the clashes of earlier passes.
+func New(s *Session, report *Report, known *Clashes) *Calls {
+	a := newApplier(s, report, known)
+	return &Calls{
+		applier: a, program: newProgram(),
+		cur: newBatch(), spare: newBatch(), penalty: 1, part: a.partBytes, noPrograms: known.Referee != nil,
+	}
+}
+
+// Table is Session.Table during a pass. The catalog is read in the session that applies, so that has to
+// finish first.
+func (c *Calls) Table(ctx context.Context, name topology.TableName) (*schema.Table, error) {
+	if !c.s.knows(name) {
+		if err := c.Drain(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return c.s.Table(ctx, name)
+}
+
+// Subscribed reports whether the subscription whose origin the session has is ready for a table.
+func (c *Calls) Subscribed(ctx context.Context, name topology.TableName) (bool, error) {
+	if err := c.Drain(ctx); err != nil {
+		return false, err
+	}
+	got, err := db.Query(ctx, c.s.conn, `SELECT FROM pg_catalog.pg_subscription_rel r JOIN pg_catalog.pg_class c ON c.oid = srrelid
+		JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace WHERE 'pg_' || srsubid = $1 AND nspname = $2 AND relname = $3 AND srsubstate IN ('r', 's')`,
+		[]byte(c.s.Target.OriginName), []byte(name.Schema), []byte(name.Name))
+	if err != nil {
+		return false, c.s.wrap(err)
+	}
+	return len(got) > 0, nil
+}
+
+// Start begins a transaction; same is its number among consecutive ones with the same
+// time.
+func (c *Calls) Start(lsn topology.LSN, micros int64, same int) {
+	c.tx = commit{lsn: lsn, at: micros, same: same}
+	c.part, c.failed = c.partBytes, 0
+	c.byRow = c.noPrograms
+	if c.skip > 0 {
+		c.skip--
+		c.byRow = true
+	}
+}
+
+// Change adds a row change to the transaction.
+func (c *Calls) Change(ctx context.Context, ch *Change) error {
+	return c.noteError(c.apply(ctx, ch))
+}
+
+// noteError sets aborted if there is an error.
+func (c *Calls) noteError(err error) error {
+	c.aborted = c.aborted || err != nil
+	return err
+}
+
+func (c *Calls) apply(ctx context.Context, ch *Change) error {
+	if !c.byRow && !c.clashes.in(ch.Table) {
+		if s := c.shape(ch); s != nil {
+			return c.gather(ctx, ch, s)
+		}
+	}
+	if err := c.rowByRow(ctx); err != nil {
+		return err
+	}
+	if c.clashes.in(ch.Table) {
+		return c.applier.applyAlone(ctx, ch, ch.Key())
+	}
+	return c.applier.change(ctx, ch, ch.Key())
+}
+
+func (c *Calls) gather(ctx context.Context, ch *Change, s *shape) error {
+	if len(c.cur.entries) == 0 {
+		c.since = time.Now()
+	}
+	c.cur.add(ch, s)
+	if c.cur.size() < c.part && len(c.cur.entries) < partRows*(c.part/minPartBytes) {
+		return nil
+	}
+	// Complete transactions first; what remains is the beginning of a long one.
+	if len(c.cur.commits) > 0 {
+		return c.submit(ctx)
+	}
+	return c.submitPart(ctx)
+}
+
+// EndAt corrects the position of the transaction before Finish: a node's own log has it only at the end.
+func (c *Calls) EndAt(lsn topology.LSN) { c.tx.lsn = lsn }
+
+// Finish ends the transaction.
+func (c *Calls) Finish(ctx context.Context) error { return c.noteError(c.finished(ctx)) }
+
+func (c *Calls) finished(ctx context.Context) error {
+	if c.applier.open || c.byRow {
+		if c.cur.open() > 0 {
+			if err := c.submitPart(ctx); err != nil {
+				return err
+			}
+		}
+		if err := c.wait(ctx); err != nil {
+			return err
+		}
+		c.byRow = false
+		c.startRows()
+		return c.applier.finish(ctx)
+	}
+	if c.cur.open() == 0 {
+		return nil // it had no changes
+	}
+	if len(c.cur.commits) > 0 && c.cur.copying != c.cur.tx.copies() {
+		if err := c.submit(ctx); err != nil {
+			return err
+		}
+	}
+	c.cur.end(c.program, c.tx)
+	if c.cur.size() >= c.callBytes || len(c.cur.entries) >= c.bulkFrom && time.Since(c.since) >= callWait && !c.busy() {
+		return c.submit(ctx)
+	}
+	return nil
+}
+
+// Drain applies every complete transaction and waits for it. An open one stays open.
+func (c *Calls) Drain(ctx context.Context) error { return c.noteError(c.drained(ctx)) }
+
+// Abort rolls back the transaction that an error has left open, so that another pass can begin.
+func (c *Calls) Abort(ctx context.Context) error { return c.abort(ctx) }
+
+func (c *Calls) drained(ctx context.Context) error {
+	if c.aborted {
+		if c.inFlight == nil {
+			return nil
+		}
+		// Only what T has confirmed counts, and the error that ended the replay was
+		// already returned. This answer is awaited only so that the connection is no
+		// longer in use.
+		late := <-c.inFlight.done
+		c.inFlight = nil
+		_ = late
+		return nil
+	}
+	if len(c.cur.commits) > 0 {
+		if err := c.submit(ctx); err != nil {
+			return err
+		}
+	}
+	if err := c.wait(ctx); err != nil {
+		return err
+	}
+	return c.applier.drain(ctx)
+}
+
+// rowByRow switches the transaction to row by row, and applies what was collected of it.
+func (c *Calls) rowByRow(ctx context.Context) error {
+	if err := c.flushBatches(ctx); err != nil {
+		return err
+	}
+	c.startRows()
+	if len(c.cur.entries) == 0 {
+		return nil
+	}
+	b := c.takeBatch()
+	err := c.redoRows(ctx, b, 0, len(b.entries))
+	c.recycle(b)
+	return err
+}
+
+// startRows tells the row-by-row applier which transaction it is in. The position alone does not tell: after EndAt, the next
+// transaction has the same one if its commit record follows at once.
+func (c *Calls) startRows() {
+	if c.applier.lsn != c.tx.lsn || c.applier.micros != c.tx.at {
+		c.applier.start(c.tx.lsn, c.tx.at)
+	}
+}
+
+// flushBatches waits for the complete transactions before the present one, which is
+// applied row by row from here.
+func (c *Calls) flushBatches(ctx context.Context) error {
+	if c.byRow && c.inFlight == nil && len(c.cur.entries) == 0 {
+		return nil
+	}
+	c.byRow = true
+	if len(c.cur.commits) > 0 {
+		if err := c.submit(ctx); err != nil {
+			return err
+		}
+	}
+	return c.wait(ctx)
+}
+
+// shape returns the change's part of the program, nil if it has none.
+func (c *Calls) shape(ch *Change) *shape {
+	c.applier.shape = ch.Shape(c.applier.shape)
+	if s, ok := ch.Table.shapes[string(c.applier.shape)]; ok {
+		return s
+	}
+	id := string(c.applier.shape)
+	if ch.Table.shapes == nil {
+		ch.Table.shapes = map[string]*shape{}
+	}
+	if !ch.Table.Tab.Bulk.Possible || !ch.canRun() || len(c.program.shapes) == maxShapes {
+		ch.Table.shapes[id] = nil
+		return nil
+	}
+	s := c.program.add(ch, c.rule)
+	ch.Table.shapes[id] = s
+	return s
+}
+
+// takeBatch returns the collected batch and begins another.
+func (c *Calls) takeBatch() *batch {
+	b := c.cur
+	c.cur, c.spare = c.spare, nil
+	if c.cur == nil {
+		c.cur = newBatch()
+	}
+	return b
+}
+
+func (c *Calls) recycle(b *batch) {
+	b.reset()
+	c.spare = b
+}

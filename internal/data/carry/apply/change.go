@@ -1,0 +1,307 @@
+package apply
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/integrity"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+)
+
+// Change is a row change to apply.
+type Change struct {
+	Kind  wal.MsgKind
+	Table *Table
+	// Old is the row to look up, New the row as it is afterwards.
+	Old, New wal.Tuple
+	// Moved is set when an UPDATE changes the row's key, and so carries the old row.
+	Moved bool
+	// step is the part of a TRUNCATE; see truncate.go.
+	step truncateStep
+	// Raw is the message of the change, from which it can be decoded again; nil if it has
+	// none.
+	Raw []byte
+}
+
+// Table is a table of T, with the statements by which it is changed.
+type Table struct {
+	*wal.Binding
+	// statements has the prepared statement of each shape, and of each check by its SQL.
+	statements map[string]*Statement
+	// shapes has the shapes for programs, nil for those that no program applies; see
+	// program.go.
+	shapes map[string]*shape
+	// free is set when the key is the only unique constraint, so that changes of
+	// different rows can be applied in any order; see batch.go.
+	free bool
+	// guard is nil until a duplicate is decided; see parents.go.
+	guard *integrity.Guard
+}
+
+// NewTable returns the table for the changes of a relation.
+func NewTable(b *wal.Binding) *Table {
+	return &Table{Binding: b, statements: map[string]*Statement{}, free: b.Tab.Bulk.AnyOrder}
+}
+
+// Key returns the row's key before the change; nil when there is none.
+func (c *Change) Key() keyset.Key {
+	row := c.Old
+	switch {
+	case c.Kind == wal.MsgTruncate:
+		return nil
+	case c.Kind == wal.MsgInsert || c.Old == nil:
+		row = c.New
+	}
+	key, _ := c.Table.KeyOf(row)
+	return key
+}
+
+// MovedTo returns the key after an UPDATE; values that were not sent are unchanged.
+func (c *Change) MovedTo() (keyset.Key, bool) { return c.Table.KeyOf(c.After()) }
+
+// After returns the row after a change, as far as its key needs it.
+func (c *Change) After() wal.Tuple {
+	if !c.Table.Whole || c.Old == nil {
+		return c.New
+	}
+	row := slices.Clone(c.New)
+	for i := range row {
+		if row[i].Kind == wal.DatumUnchanged && i < len(c.Old) {
+			row[i] = c.Old[i]
+		}
+	}
+	return row
+}
+
+// Statement is the prepared statement of a shape: a kind of change and the columns it
+// sets.
+type Statement struct {
+	sql string
+	// Params are the values that it takes from the change.
+	Params []Param
+	// After these come F's commit timestamp if stamped is set, and then, if guarded is set, the xmin of a
+	// row that may be overwritten in any case, or NULL.
+	stamped, guarded bool
+	// desc is nil until the statement is prepared in the session.
+	desc *pgconn.StatementDescription
+}
+
+// Param is a value of the new row or of the old one.
+type Param struct {
+	Old bool
+	At  int
+}
+
+// Shape returns, in buf, a name for the statement that a change needs: its kind, whether
+// the key may change, and for each column whether it is written.
+func (c *Change) Shape(buf []byte) []byte {
+	buf = append(buf[:0], byte(c.Kind))
+	if c.Moved {
+		buf = append(buf, '!')
+	}
+	if c.Kind == wal.MsgTruncate {
+		return append(buf, byte(c.step))
+	}
+	if c.Table.Whole && c.Kind != wal.MsgInsert {
+		// A comparison with NULL needs another statement.
+		for _, at := range c.Table.KeyAt {
+			buf = append(buf, byte(c.Old[at].Kind))
+		}
+	}
+	if c.Kind == wal.MsgDelete {
+		return buf
+	}
+	for i := range c.Table.Columns {
+		switch {
+		case c.adds(i):
+			buf = append(buf, '+')
+		case c.writes(i):
+			buf = append(buf, '1')
+		default:
+			buf = append(buf, '0')
+		}
+	}
+	return buf
+}
+
+// adds reports whether an UPDATE adds its difference to the stream's column i. If the old
+// value was not logged, the column takes the new one, as in Spock (build_delta_tuple in
+// src/spock_apply_heap.c). Where the existing row is later and stays, the comparison
+// replaces it with the source's row, which has both changes.
+func (c *Change) adds(i int) bool {
+	return c.Kind == wal.MsgUpdate && c.Table.Columns[i].DeltaApply && i < len(c.Old) && c.Old[i].Kind == wal.DatumText &&
+		c.writes(i) && c.New[i].Kind == wal.DatumText
+}
+
+// writes reports whether the statement sets the stream's column i.
+func (c *Change) writes(i int) bool {
+	return i < len(c.New) && c.New[i].Kind != wal.DatumUnchanged && !c.Table.Columns[i].Generated
+}
+
+// Build renders the statement of a change; its text is empty when the table has
+// no column that could be written.
+func (c *Change) Build(r Rule) *Statement {
+	switch c.Kind {
+	case wal.MsgInsert:
+		if schema.Temporal(c.Table.Key) {
+			return c.insertTemporal(r)
+		}
+		return c.insert(r)
+	case wal.MsgUpdate:
+		return c.update(r)
+	case wal.MsgTruncate:
+		return c.truncate(r)
+	default:
+		return c.delete(r)
+	}
+}
+
+func (s *Statement) param(old bool, at int) string {
+	s.Params = append(s.Params, Param{Old: old, At: at})
+	return "$" + strconv.Itoa(len(s.Params))
+}
+
+// over adds the condition under which the change may overwrite the existing row.
+func (s *Statement) over(kind wal.MsgKind, r Rule) string {
+	n, plain := len(s.Params)+1, r.byLostNode()
+	if s.guarded, s.stamped = true, kind != wal.MsgInsert; s.stamped {
+		n, plain = n+1, r.later(n)
+	}
+	xmin := "$" + strconv.Itoa(n) + "::xid"
+	condition := "(" + plain + " OR t.xmin = " + xmin + ")"
+	if r.refereed && kind == wal.MsgInsert {
+		condition = orUnruled(condition, xmin)
+	}
+	return r.orStop(condition)
+}
+
+// conditions joins conditions after a word.
+func conditions(word, first string, more ...string) string {
+	return word + strings.Join(append([]string{first}, more...), " AND ")
+}
+
+// insert overwrites an existing row if the rule allows it.
+func (c *Change) insert(r Rule) *Statement {
+	s := &Statement{}
+	var names, values, sets, guards []string
+	overriding := ""
+	for i, col := range c.Table.Columns {
+		if !c.writes(i) {
+			continue
+		}
+		q := schema.QuoteIdent(col.Name)
+		names = append(names, q)
+		values = append(values, s.param(false, i))
+		switch {
+		case !col.GeneratedAlways:
+			sets = append(sets, q+" = EXCLUDED."+q)
+		case !c.Table.IsKey(i):
+			guards = append(guards, identityGuard(col.Name, "EXCLUDED."+q))
+		}
+		if col.GeneratedAlways {
+			overriding = " OVERRIDING SYSTEM VALUE"
+		}
+	}
+	keys := make([]string, len(c.Table.Key))
+	for i, k := range c.Table.Key {
+		keys[i] = schema.QuoteIdent(k.Name)
+	}
+	// If an identity column is the only column, an existing row is the same row.
+	action := "NOTHING"
+	// Without a replica identity PostgreSQL refuses to update a row if updates are
+	// published. The row stays, and Verify compares it.
+	if len(sets) > 0 && c.Table.Tab.HasReplicaIdentity {
+		action = "UPDATE SET " + strings.Join(sets, ", ") + conditions(" WHERE ", s.over(c.Kind, r), guards...)
+	}
+	s.sql = "INSERT INTO " + c.Table.Tab.SQL() + " AS t (" + strings.Join(names, ", ") + ")" + overriding +
+		" VALUES (" + strings.Join(values, ", ") + ")"
+	if c.Table.Whole {
+		s.guarded = false // equal rows may exist several times
+		return s
+	}
+	s.sql += " ON CONFLICT (" + strings.Join(keys, ", ") + ") DO " + action
+	return s
+}
+
+// update sets every column that was sent. Key columns are set only if they may have
+// changed, and identity columns never: PostgreSQL refuses that.
+func (c *Change) update(r Rule) *Statement {
+	s := &Statement{}
+	var sets, guards []string
+	for i, col := range c.Table.Columns {
+		if !c.writes(i) || (!c.Table.Whole && c.Table.IsKey(i) && (!c.Moved || col.GeneratedAlways)) {
+			continue
+		}
+		if col.GeneratedAlways {
+			guards = append(guards, identityGuard(col.Name, s.param(false, i)))
+			continue
+		}
+		value := s.param(false, i)
+		if c.adds(i) {
+			value = "t." + schema.QuoteIdent(col.Name) + " OPERATOR(pg_catalog.+) (" + value + "::" + col.Type +
+				" OPERATOR(pg_catalog.-) " + s.param(true, i) + "::" + col.Type + ")"
+		}
+		sets = append(sets, schema.QuoteIdent(col.Name)+" = "+value)
+	}
+	if len(sets) == 0 {
+		// No column can be set, but the row still gets F's commit timestamp, which later
+		// writes are compared with.
+		name, ok := c.Table.Tab.Writable()
+		if !ok {
+			return s
+		}
+		sets = append(sets, schema.QuoteIdent(name)+" = t."+schema.QuoteIdent(name))
+	}
+	s.guard("UPDATE "+c.Table.Tab.Only()+" AS t SET "+strings.Join(sets, ", "), c, r, guards)
+	return s
+}
+
+func (c *Change) delete(r Rule) *Statement {
+	s := &Statement{}
+	s.guard("DELETE FROM "+c.Table.Tab.Only()+" AS t", c, r, nil)
+	return s
+}
+
+// guard adds the conditions to an UPDATE or DELETE. If conflicts stop the replay, an UPDATE
+// that finds no row fails.
+func (s *Statement) guard(sql string, c *Change, r Rule, guards []string) {
+	key := strings.Join(append(c.where(s), guards...), " AND ")
+	s.sql = sql + " WHERE " + key
+	if !c.Table.Whole { // after another node's change it is a different row
+		s.sql += conditions(" AND ", s.over(c.Kind, r))
+	}
+	if r.resolution == conflict.Stop && c.Kind == wal.MsgUpdate {
+		s.sql = "WITH done AS (" + s.sql + " RETURNING 1) SELECT CASE WHEN count(*) = 0 THEN (" +
+			db.QuoteLiteral(stopMark+absentMark+" ") + " || count(*)::text)::boolean END FROM done"
+	}
+}
+
+// where renders the search for the row by its key, taken from the old row if there is
+// one.
+func (c *Change) where(s *Statement) []string {
+	if c.Table.Whole {
+		return []string{c.wholeRow(s)}
+	}
+	old := c.Kind == wal.MsgDelete || c.Moved
+	out := make([]string, 0, len(c.Table.Key)+1)
+	for i, k := range c.Table.Key {
+		out = append(out, "t."+schema.QuoteIdent(k.Name)+" "+k.EqualityOperator+" "+s.param(old, c.Table.KeyAt[i])+"::"+k.Type)
+	}
+	return out
+}
+
+// identityGuard makes the statement fail, by a cast that is invalid, if F changed a
+// GENERATED ALWAYS identity column: no UPDATE can do the same.
+func identityGuard(name, value string) string {
+	col := "t." + schema.QuoteIdent(name)
+	return "CASE WHEN " + col + " IS NOT DISTINCT FROM " + value +
+		" THEN true ELSE (" + db.QuoteLiteral("identity column "+name+" was changed from ") +
+		" || " + col + "::text)::boolean END"
+}

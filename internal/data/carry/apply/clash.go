@@ -1,0 +1,239 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// A clash is a change of F that gives a row a unique value which another row of T has.
+// The Resolution decides which of the two rows is deleted.
+//
+// First the survivors exchange their changes, because the other row may already be
+// deleted elsewhere. If T's own applications wrote it, the workers of the other survivors
+// are blocked by the same violation: they have F's row and cannot apply T's. Then F's row
+// is deleted there. If it has won, the comparison restores it. A row that loses is never deleted
+// from under its children; see parents.go.
+//
+// All this needs a transaction on T that has not begun. So the replay ends, and reads the
+// gap again, this time row by row in the tables with clashes.
+
+// maxClashes limits how many rows may block one change: at most one for each unique
+// index.
+const maxClashes = 64
+
+// Clash is a unique violation as an error. If it cannot be resolved, the operator gets the
+// Fault, and the report the Conflict.
+type Clash struct {
+	Op       op
+	pg       *pgconn.PgError
+	Other    *schema.OtherRow
+	Fault    error
+	Conflict topology.RowConflict
+}
+
+func (c *Clash) Error() string { return c.Fault.Error() }
+func (c *Clash) Unwrap() error { return c.Fault }
+
+// Row returns the key that F's row was to get.
+func (c *Clash) Row() keyset.Key {
+	if c.Op.To != nil {
+		return c.Op.To
+	}
+	return c.Op.key
+}
+
+func resolvable(o op, pg *pgconn.PgError, other *schema.OtherRow) bool {
+	return pg.Code == db.UniqueViolation && other != nil && !other.Own && !other.Undated && !o.Table.Whole && o.Kind != wal.MsgTruncate
+}
+
+// Resolvable reports whether a policy can decide between the two rows.
+func (c *Clash) Resolvable() bool { return resolvable(c.Op, c.pg, c.Other) }
+
+// ID identifies the pair of rows.
+func (c *Clash) ID() string { return clashID(c.Op.Table, c.Op.key, c.Other.ID) }
+
+func clashID(b *Table, key, other keyset.Key) string {
+	return keyset.Key{b.Tab.Name.Schema, b.Tab.Name.Name, key.Encode(), other.Encode()}.Encode()
+}
+
+// Clashes is what a replay remembers about clashes between its passes.
+type Clashes struct {
+	// Tables are the tables with clashes: their changes are applied one by one.
+	Tables map[topology.TableName]bool
+	// Settled are the pairs that T may decide, because the other survivors can no longer
+	// be blocked by them. After a complete exchange this holds for all other rows written
+	// up to Until, by T's clock.
+	Settled map[string]bool
+	Until   int64
+	// Removed is called when another row of T was deleted for a write of F, Rejected when
+	// F's row was left out because of another.
+	Removed  func(c *Change, other keyset.Key)
+	Rejected func(c *Change, key, other keyset.Key, lost keyset.LostClash)
+	// Referee is nil if F is lost.
+	Referee Referee
+	// resolved counts the clashes by table. screener is nil until a table is screened; see screen.go.
+	resolved map[topology.TableName]int
+	screener Screener
+	// restarts counts ErrUnruled by table.
+	restarts map[topology.TableName]int
+}
+
+// NewClashes is for the first pass.
+func NewClashes() *Clashes {
+	return &Clashes{
+		Tables: map[topology.TableName]bool{}, Settled: map[string]bool{}, resolved: map[topology.TableName]int{},
+		Removed: func(*Change, keyset.Key) {}, Rejected: func(*Change, keyset.Key, keyset.Key, keyset.LostClash) {},
+		restarts: map[topology.TableName]int{},
+	}
+}
+
+// in reports whether a table has clashes.
+func (c *Clashes) in(b *Table) bool { return len(c.Tables) > 0 && c.Tables[b.Tab.Name] }
+
+func (c *Clashes) ready(b *Table, key keyset.Key, other *schema.OtherRow) bool {
+	return c.Settled[clashID(b, key, other.ID)] || (c.Until != 0 && other.By.At <= c.Until)
+}
+
+// applyAlone applies one change on its own, and resolves its clashes.
+func (a *applier) applyAlone(ctx context.Context, c *Change, key keyset.Key) error {
+	st, err := a.statementFor(c)
+	if err != nil {
+		return err
+	}
+	if err := a.drain(ctx); err != nil {
+		return err
+	}
+	exec := func(sql string) error { return a.s.conn.Exec(ctx, sql).Close() }
+	ops := []op{a.op(c, key, st)}
+	if err := a.meet(ctx, ops); err != nil {
+		return a.fail(ctx, err)
+	}
+	o := &ops[0]
+	if !a.open {
+		if err := exec("BEGIN"); err != nil {
+			return a.s.wrap(err)
+		}
+		a.open = true
+	}
+	for range maxClashes {
+		if err := exec("SAVEPOINT healer_row"); err != nil {
+			return a.fail(ctx, a.explain(*o, err))
+		}
+		var written int64
+		refused := a.send(ctx, withChecks([]op{*o}), func(_ op, tag pgconn.CommandTag) error { written += tag.RowsAffected(); return nil })
+		if refused == nil {
+			if err := exec("RELEASE healer_row"); err != nil {
+				return a.fail(ctx, a.explain(*o, err))
+			}
+			a.tally(*o, written)
+			return a.classify(ctx)
+		}
+		done, err := a.resolveClash(ctx, c, *o, refused)
+		if errors.Is(err, ErrUnruled) {
+			err = a.meet(ctx, ops)
+		}
+		if err != nil {
+			return a.fail(ctx, err)
+		}
+		if done {
+			return nil
+		}
+	}
+	return a.fail(ctx, a.s.wrap(fmt.Errorf("transaction %s: more than %d rows block one", o.lsn, maxClashes)))
+}
+
+// resolveClash resolves a clash within the transaction: it deletes the other row, or
+// leaves out F's change and returns true. Any other error is returned, ErrUnruled with the change rolled back.
+func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) (left bool, _ error) {
+	var refused *refusedError
+	if !errors.As(err, &refused) && !errors.Is(err, ErrUnruled) {
+		return false, err
+	}
+	if rerr := a.s.conn.Exec(ctx, "ROLLBACK TO healer_row; RELEASE healer_row").Close(); rerr != nil {
+		return false, errors.Join(err, a.s.wrap(rerr))
+	}
+	if refused == nil {
+		return false, err
+	}
+	other := a.holder(ctx, o, refused.pg)
+	write := keyset.Stamp{At: o.At, Author: a.s.Target.Origin}
+	var r Ruling
+	deferred, err := a.putOff(ctx, &Clash{Op: o, pg: refused.pg, Other: other})
+	if err == nil && !deferred {
+		r, err = a.ruleOnClash(ctx, refused, other)
+	}
+	if err != nil {
+		return false, err
+	}
+	a.clashes.count(o.Table)
+	kind := InsertUnique
+	if o.Kind == wal.MsgUpdate {
+		kind = UpdateUnique
+	}
+	met := a.conflict(o, kind, &other.By, topology.ActionApplied)
+	met.OtherKey, met.Constraint = other.Key, refused.pg.ConstraintName
+	if !r.Wins {
+		met.Action = topology.ActionKept
+		var lost []loser
+		if r.Why != conflict.Deferred { // else F is alive, and keeps its row
+			lost = []loser{{op: &o, key: o.key, fate: gate.Discarded, why: conflict.UniqueValue}}
+		}
+		if err := a.save(ctx, o.Table, lost); err != nil {
+			return false, a.s.wrap(err)
+		}
+		o.over, o.leftOut = nil, true
+		a.tally(o, 1) // the change counts as handled, although nothing was written
+		a.pending.Add(met)
+		if !deferred {
+			a.clashes.Rejected(c, o.key, other.ID, keyset.LostClash{Write: write, To: other.By})
+		}
+		return true, nil
+	}
+	if err := a.remove(ctx, o, other); err != nil {
+		return false, err
+	}
+	a.pending.Add(met)
+	a.clashes.Removed(c, other.ID)
+	return false, nil
+}
+
+// remove deletes the blocking row, unless it has changed meanwhile: then the next attempt
+// reads it again.
+func (a *applier) remove(ctx context.Context, o op, other *schema.OtherRow) error {
+	row := conflict.Version{Present: true, Stamp: other.By}
+	if err := a.save(ctx, o.Table, []loser{{op: &o, key: other.ID, fate: gate.Deleted, why: conflict.UniqueValue, row: row}}); err != nil {
+		return a.s.wrap(err)
+	}
+	where, params := schema.OneVersion(o.Table.Key, other.ID, other.Xmin, nil)
+	got := a.s.conn.ExecParams(ctx, "DELETE FROM "+o.Table.Tab.Only()+" AS t WHERE "+where, params, nil, nil, nil).Read()
+	if got.Err != nil {
+		return a.explain(o, got.Err)
+	}
+	return nil
+}
+
+// holder returns the row because of which a change was refused, with the time of its last real write; nil if
+// there is none, or it cannot be read.
+func (a *applier) holder(ctx context.Context, o op, pg *pgconn.PgError) *schema.OtherRow {
+	other := a.indexes.Holder(ctx, a.s.conn, a.s.authors, o.Table.Key, pg)
+	if other == nil || other.Own || o.Table.Whole || a.clashes.Referee != nil { // a Referee dates the rows that it has to
+		return other
+	}
+	row, err := a.s.witness().DateOther(ctx, o.Table.Tab, o.Table.Key, other)
+	if err != nil {
+		return nil
+	}
+	other.By, other.Undated = row.Write(), !row.Comparable(o.At)
+	return other
+}

@@ -1,0 +1,320 @@
+package apply
+
+import (
+	"strconv"
+	"strings"
+
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+)
+
+// A program applies many transactions in one call. The server spends more on the messages
+// of a statement than on the row it writes. So the row changes of a batch are sent as
+// arrays (codes and values), and a DO block applies them one after the other, with a
+// COMMIT for each transaction. Runs of similar changes become one statement. The arrays
+// are settings of the session, because a DO block has no parameters.
+//
+// PL/pgSQL prepares each of its expressions anew in each transaction, which for a
+// transaction of one row costs as much as the row. So the block has as few expressions as
+// possible: the loop's query assigns the variables and casts the values, and is prepared
+// once in a call.
+//
+// The query reads the arrays with unnest, because a subscript searches the array from its
+// beginning each time.
+//
+// A temporary procedure would be prepared once, but the server drops it when the session
+// ends, in a transaction that would then be the newest under the origin without being
+// F's; see progress.go.
+//
+// The program applies only what needs no decision: new rows, and changes of rows that the
+// rule lets F overwrite. Anything else raises an error that aborts the transaction. It is
+// then applied again row by row, where conflicts are decided and counted.
+
+const (
+	// maxShapes limits the shapes of a program; changes of further shapes are applied row
+	// by row.
+	maxShapes = 48
+	// maxVariables limits the values that the loop assigns, and maxColumns those of a
+	// change. Larger shapes read their values from the array.
+	maxVariables = 48
+	maxColumns   = 16
+)
+
+// form says how a run of similar changes belongs to its transaction.
+type form int
+
+const (
+	// solo is a transaction's only change, single is one change among others, many is a
+	// run.
+	solo form = iota
+	single
+	many
+	forms
+)
+
+// shape is a kind of change with the columns that it writes, as part of a program.
+type shape struct {
+	id     int
+	kind   wal.MsgKind
+	b      *Table
+	change *Change // a sample that determines the statement; it has no values
+	rule   Rule
+	params []Param
+	types  []string
+	// inline shapes have variables of their own.
+	inline bool
+	// copies is set when rows of the shape can go by COPY.
+	copies bool
+	// codes are the codes of the shape's arms; 0 where there is none yet.
+	codes [forms]int
+}
+
+// arm is the part of the program that handles one code.
+type arm struct {
+	shape *shape
+	form  form
+}
+
+// program is a DO block that gets new arms as the gap shows new shapes.
+type program struct {
+	shapes []*shape
+	// arms are indexed by their code; the first ends a transaction.
+	arms      []arm
+	variables int
+	// columns is how many arrays the values of single changes take.
+	columns int
+	// text is empty when an arm was added since it was rendered.
+	text string
+}
+
+func newProgram() *program { return &program{arms: []arm{{}}} }
+
+// code returns the code for a run.
+func (p *program) code(s *shape, f form) int {
+	if s.codes[f] == 0 {
+		s.codes[f] = len(p.arms)
+		p.arms = append(p.arms, arm{shape: s, form: f})
+		p.text = ""
+	}
+	return s.codes[f]
+}
+
+// canRun reports whether a change is simple enough for a program. The answer is the same
+// for all changes of a shape.
+func (c *Change) canRun() bool {
+	if c.Raw == nil || c.Moved || c.Table.Whole || len(c.Table.Key) == 0 || schema.Temporal(c.Table.Key) {
+		return false
+	}
+	switch c.Kind {
+	case wal.MsgInsert, wal.MsgDelete:
+		return true
+	case wal.MsgUpdate:
+	default:
+		return false
+	}
+	set := false
+	for i, col := range c.Table.Columns {
+		if c.writes(i) && !c.Table.IsKey(i) {
+			if col.GeneratedAlways || c.adds(i) {
+				return false
+			}
+			set = true
+		}
+	}
+	return set
+}
+
+// add adds the shape of a change.
+func (p *program) add(c *Change, r Rule) *shape {
+	like := &Change{Kind: c.Kind, Table: c.Table, New: make(wal.Tuple, len(c.New))}
+	for i, d := range c.New {
+		like.New[i].Kind = d.Kind
+	}
+	s := &shape{id: len(p.shapes) + 1, kind: c.Kind, b: c.Table, change: like, rule: r}
+	like.programSQL(r, "", func(old bool, i int, typ string) string {
+		s.params, s.types = append(s.params, Param{Old: old, At: i}), append(s.types, typ)
+		return ""
+	})
+	if n := len(s.params); n <= maxColumns && p.variables+n <= maxVariables {
+		s.inline = true
+		p.variables += n
+		p.columns = max(p.columns, n)
+	}
+	s.copies = s.kind == wal.MsgInsert && c.Table.Tab.Bulk.Copy && len(s.params) > 0
+	p.shapes = append(p.shapes, s)
+	return s
+}
+
+// programSQL renders a change. value renders each value, and is always called in the same
+// order; from is an additional row source.
+func (c *Change) programSQL(r Rule, from string, value func(old bool, i int, typ string) string) string {
+	var names, values, sets []string
+	overriding := ""
+	for i, col := range c.Table.Columns {
+		if c.Kind == wal.MsgDelete || !c.writes(i) || (c.Kind == wal.MsgUpdate && c.Table.IsKey(i)) {
+			continue
+		}
+		v := value(false, i, col.Type)
+		names, values = append(names, schema.QuoteIdent(col.Name)), append(values, v)
+		sets = append(sets, schema.QuoteIdent(col.Name)+" = "+v)
+		if col.GeneratedAlways {
+			overriding = " OVERRIDING SYSTEM VALUE"
+		}
+	}
+	if c.Kind == wal.MsgInsert {
+		sql := "INSERT INTO " + c.Table.Tab.SQL() + " (" + strings.Join(names, ", ") + ")" + overriding
+		if from == "" {
+			return sql + " VALUES (" + strings.Join(values, ", ") + ")"
+		}
+		return sql + " SELECT " + strings.Join(values, ", ") + " FROM " + from
+	}
+	where := make([]string, 0, len(c.Table.Key)+1)
+	for i, k := range c.Table.Key {
+		where = append(where, "t."+schema.QuoteIdent(k.Name)+" "+k.EqualityOperator+" "+value(c.Kind == wal.MsgDelete, c.Table.KeyAt[i], k.Type))
+	}
+	where = append(where, strings.ReplaceAll(r.later(1), "$1::", "healer_at::"))
+	if c.Kind == wal.MsgDelete {
+		if from != "" {
+			from = " USING " + from
+		}
+		return "DELETE FROM " + c.Table.Tab.Only() + " AS t" + from + " WHERE " + strings.Join(where, " AND ")
+	}
+	if from != "" {
+		from = " FROM " + from
+	}
+	return "UPDATE " + c.Table.Tab.Only() + " AS t SET " + strings.Join(sets, ", ") + from + " WHERE " + strings.Join(where, " AND ")
+}
+
+// variable names the loop's variable for a value; plain reports whether it has the
+// value's type. Others are text and are cast where they are used, because a variable of a
+// domain type may not accept NULL, which it has while the loop handles other shapes.
+func (s *shape) variable(i int) (name string, plain bool) {
+	return "healer_" + strconv.Itoa(s.id) + "_" + strconv.Itoa(i), !strings.Contains(s.types[i], ".")
+}
+
+// sql renders the statement of an arm.
+func (a arm) sql() string {
+	s, i := a.shape, -1
+	element := func(at string) string {
+		return "(healer_v[" + at + " + " + strconv.Itoa(i) + "])::" + s.types[i]
+	}
+	if a.form == many {
+		width := strconv.Itoa(len(s.params))
+		from := "pg_catalog.generate_series(healer_p, healer_p + (healer_c - 1) * " + width + ", " + width + ") AS healer_k(i)"
+		return s.change.programSQL(s.rule, from, func(bool, int, string) string { i++; return element("healer_k.i") })
+	}
+	return s.change.programSQL(s.rule, "", func(bool, int, string) string {
+		i++
+		if !s.inline {
+			return element("healer_p")
+		}
+		name, plain := s.variable(i)
+		if plain {
+			return name
+		}
+		return "(" + name + ")::" + s.types[i]
+	})
+}
+
+const (
+	endSQL = "healer_ok := pg_catalog.pg_replication_origin_xact_setup(healer_lsn, healer_at) IS NULL; COMMIT; "
+	// rowChanged makes the transaction fail, so that it is applied row by row.
+	rowChanged = " THEN RAISE EXCEPTION 'a row is not as it was: the transaction is applied row by row'; END IF; "
+)
+
+// body renders what the program does for a code.
+func (a arm) body() string {
+	if a.shape == nil {
+		return endSQL
+	}
+	sql := a.sql() + "; "
+	switch {
+	case a.shape.kind == wal.MsgInsert:
+	case a.form == many:
+		sql += "GET DIAGNOSTICS healer_n = ROW_COUNT; IF healer_n <> healer_c" + rowChanged
+	default:
+		sql += "IF NOT FOUND" + rowChanged
+	}
+	if a.form == solo {
+		sql += endSQL
+	}
+	return sql
+}
+
+// branch renders the selection of an arm by binary search, because each comparison is an
+// expression.
+func branch(b *strings.Builder, arms []arm, first int) {
+	if len(arms) == 1 {
+		b.WriteString(arms[0].body())
+		return
+	}
+	half := len(arms) / 2
+	b.WriteString("IF healer_o >= " + strconv.Itoa(first+half) + " THEN ")
+	branch(b, arms[half:], first+half)
+	b.WriteString("ELSE ")
+	branch(b, arms[:half], first)
+	b.WriteString("END IF; ")
+}
+
+// render returns the block, whose arrays are in settings of the session.
+func (p *program) render() string {
+	if p.text != "" {
+		return p.text
+	}
+	declare, into, query := &strings.Builder{}, &strings.Builder{}, &strings.Builder{}
+	columns := ""
+	for i := range p.columns {
+		n := strconv.Itoa(i)
+		columns += ", pg_catalog.unnest(pg_catalog.current_setting('healer.c" + n + "')::text[]) AS c" + n
+	}
+	for _, s := range p.shapes {
+		codes := make([]string, 0, forms)
+		for _, f := range []form{solo, single} {
+			if s.codes[f] > 0 {
+				codes = append(codes, strconv.Itoa(s.codes[f]))
+			}
+		}
+		if !s.inline || len(codes) == 0 {
+			continue
+		}
+		for i, typ := range s.types {
+			name, plain := s.variable(i)
+			if !plain {
+				typ = "text"
+			}
+			declare.WriteString(name + " " + typ + "; ")
+			into.WriteString(", " + name)
+			query.WriteString(", CASE WHEN u.o IN (" + strings.Join(codes, ", ") + ") THEN (u.c" + strconv.Itoa(i) + ")::" + typ + " END")
+		}
+	}
+	b := &strings.Builder{}
+	b.WriteString(`DECLARE healer_v text[] := pg_catalog.current_setting('healer.values');
+healer_o int; healer_p int; healer_c int; healer_lsn pg_lsn; healer_at timestamptz; healer_n bigint; healer_ok boolean; `)
+	b.WriteString(declare.String())
+	b.WriteString("\nBEGIN FOR healer_o, healer_p, healer_c, healer_lsn, healer_at" + into.String() + " IN\n" +
+		"SELECT u.o, u.p, u.c, u.l, '2000-01-01 00:00:00+00'::timestamptz + u.a * '1 microsecond'::interval" + query.String())
+	b.WriteString(`
+FROM (SELECT pg_catalog.unnest(pg_catalog.current_setting('healer.ops')::int[]) AS o,
+ pg_catalog.unnest(pg_catalog.current_setting('healer.starts')::int[]) AS p,
+ pg_catalog.unnest(pg_catalog.current_setting('healer.counts')::int[]) AS c,
+ pg_catalog.unnest(pg_catalog.current_setting('healer.lsns')::pg_lsn[]) AS l,
+ pg_catalog.unnest(pg_catalog.current_setting('healer.ats')::bigint[]) AS a` + columns + `) AS u
+LOOP `)
+	branch(b, p.arms, 0)
+	b.WriteString("END LOOP; END")
+	p.text = "DO " + db.QuoteLiteral(b.String())
+	return p.text
+}
+
+// loadSQL stores the program's arrays in the session's settings. It does not select them: they would be sent back.
+func (p *program) loadSQL() string {
+	names := []string{"ops", "starts", "counts", "lsns", "ats", "values"}
+	for i := range p.columns {
+		names = append(names, "c"+strconv.Itoa(i))
+	}
+	for i, name := range names {
+		names[i] = "pg_catalog.set_config('healer." + name + "', $" + strconv.Itoa(i+1) + ", false) IS NULL"
+	}
+	return "SELECT " + strings.Join(names, ", ")
+}

@@ -1,0 +1,108 @@
+package apply
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"healer/internal/data/server/db"
+	"healer/topology"
+)
+
+// PostgreSQL moves a session's origin to the position that was set for a transaction not
+// only when it commits but also when it aborts. So if an apply session ended between
+// setting the position and the COMMIT, T's progress covers a transaction that T does not
+// have. That can only be the one whose LSN the progress is. T's commit timestamps show
+// whether it was committed: for each transaction id they have the origin, and the time,
+// which is F's commit timestamp.
+
+// reachedTime returns the commit timestamp, in microseconds, of the empty transaction
+// that moves the progress to lsn. It encodes lsn, because F's newest transaction on T may
+// come from an earlier recovery, which proves nothing about this one. No real transaction
+// of F has such a time: lsn is used as microseconds since the beginning of 2000.
+func reachedTime(lsn topology.LSN) int64 {
+	return int64(lsn) //nolint:gosec // no log uses half of the range of LSNs
+}
+
+// doubtRange is how many transaction ids are searched, newest first.
+const doubtRange = 20_000_000
+
+// Committed reports whether T has really committed the transaction at its progress. It
+// looks at the newest n transactions that T committed for F under the origin itself, not
+// under that of repairs: all must have the commit timestamp. n is 1 unless F committed
+// several transactions within one microsecond.
+func (s *Session) Committed(ctx context.Context, micros int64, n int) (bool, error) {
+	// A function in the select list is evaluated only until the LIMIT is reached. The
+	// OFFSETs keep the subqueries separate, because ids below 3 cause an error.
+	const query = `
+SELECT (extract(epoch FROM w.ts) * 1000000 - 946684800000000)::bigint
+FROM (
+  SELECT (o.w).timestamp AS ts, (o.w).roident AS id
+  FROM (
+    SELECT pg_catalog.pg_xact_commit_timestamp_origin(x.id::text::xid) AS w
+    FROM (
+      SELECT pg_catalog.generate_series(m.next - 1, greatest(m.next - %d, 3), -1) %% 4294967296 AS id
+      FROM (SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::bigint AS next) m
+      OFFSET 0
+    ) x WHERE x.id >= 3 OFFSET 0
+  ) o OFFSET 0
+) w WHERE w.id IN (%s) LIMIT %d`
+	got, err := db.Query(ctx, s.conn, fmt.Sprintf(query, doubtRange, db.OidList(s.originIDs), n))
+	if err != nil {
+		return false, s.wrap(fmt.Errorf("look for the last transaction of %s: %w", s.Target.Origin, err))
+	}
+	if len(got) == 0 {
+		return false, s.unproven(ctx)
+	}
+	if string(got[0][0]) == strconv.FormatInt(reachedTime(s.progress), 10) {
+		return true, nil // the progress was moved there after everything was applied
+	}
+	for _, row := range got {
+		if string(row[0]) != strconv.FormatInt(micros, 10) {
+			return false, nil
+		}
+	}
+	return len(got) == n, nil
+}
+
+// unproven distinguishes a server on which F has never committed (nil) from one on which
+// the last commit is too old to be found (a Fault).
+func (s *Session) unproven(ctx context.Context) error {
+	got, err := db.Query(ctx, s.conn, fmt.Sprintf(
+		`SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::bigint > %d`, doubtRange))
+	if err != nil {
+		return s.wrap(err)
+	}
+	if !db.IsTrue(got[0][0]) {
+		return nil
+	}
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "progress_unproven", Node: s.Target.Node,
+		Err: fmt.Errorf("whether transaction %s of %s was committed is unknown: none of its commits is among the last %d",
+			s.progress, s.Target.Origin, doubtRange),
+		Hint: "compare the survivors by hand",
+	}
+}
+
+// Proven reports whether T alone shows that it has the transaction at its progress: no
+// transaction was aborted since the newest that T committed for F, so no abort can have
+// moved the progress. An abort by T's own applications makes it false too; then another
+// survivor's log, which a Replay reads, has to decide.
+func (s *Session) Proven(ctx context.Context) (bool, error) {
+	const query = `
+SELECT coalesce(bool_and(pg_catalog.pg_xact_status(a.id::text::xid8) IS DISTINCT FROM 'aborted'), true), count(DISTINCT c.id) > 0
+FROM (SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::bigint AS next) m
+CROSS JOIN LATERAL (
+  SELECT w.id FROM (
+    SELECT x.id, pg_catalog.pg_xact_commit_timestamp_origin((x.id %% 4294967296)::text::xid) AS w
+    FROM (SELECT pg_catalog.generate_series(m.next - 1, greatest(m.next - %d, 3), -1) AS id OFFSET 0) x
+    WHERE x.id %% 4294967296 >= 3 OFFSET 0
+  ) w WHERE (w.w).roident IN (%s) LIMIT 1
+) c
+LEFT JOIN LATERAL pg_catalog.generate_series(c.id + 1, m.next - 1) AS a(id) ON true`
+	got, err := db.Query(ctx, s.conn, fmt.Sprintf(query, doubtRange, db.OidList(s.originIDs)))
+	if err != nil {
+		return false, s.wrap(fmt.Errorf("prove the progress of %s: %w", s.Target.Origin, err))
+	}
+	return db.IsTrue(got[0][0]) && db.IsTrue(got[0][1]), nil
+}

@@ -1,0 +1,62 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// Record makes the schema change that a row of the journal describes, after all changes before it and in their transaction.
+// Tables that were bound before must not be used afterwards.
+func (c *Calls) Record(ctx context.Context, row wal.Tuple) error {
+	if err := c.rowByRow(ctx); err != nil {
+		return c.noteError(err)
+	}
+	c.program = newProgram()
+	return c.noteError(c.record(ctx, row))
+}
+
+func (a *applier) record(ctx context.Context, row wal.Tuple) error {
+	if !a.open {
+		a.open = true
+		a.add(op{Kind: wal.MsgBegin, lsn: a.lsn, st: &a.begin})
+	}
+	if err := a.drain(ctx); err != nil {
+		return err
+	}
+	a.indexes = schema.Indexes{}
+	if err := a.s.record(ctx, row); err != nil {
+		return a.fail(ctx, a.explainRecord(err))
+	}
+	return nil
+}
+
+// record inserts the row, whose trigger does the work, and deletes it again. So what the trigger writes lies between the two in
+// T's WAL, as with an apply worker.
+func (s *Session) record(ctx context.Context, row wal.Tuple) error {
+	s.ForgetTables()
+	table, batch := schema.QuoteTable(schema.Journal()), &pgconn.Batch{}
+	batch.ExecParams("INSERT INTO "+table+" VALUES ($1, $2)", [][]byte{row[0].Text, row[1].Text}, nil, nil, nil)
+	batch.ExecParams("DELETE FROM ONLY "+table+" WHERE id = $1", [][]byte{row[0].Text}, nil, nil, nil)
+	return s.conn.ExecBatch(ctx, batch).Close()
+}
+
+// explainRecord turns T's refusal into a Fault, unless it is about locks, resources or the connection.
+func (a *applier) explainRecord(err error) error {
+	pg, refused := errors.AsType[*pgconn.PgError](err)
+	if !refused || len(pg.Code) != 5 || pg.Code == "55P03" || slices.Contains([]string{"08", "40", "53", "57"}, pg.Code[:2]) {
+		return a.s.wrap(fmt.Errorf("transaction %s: %w", a.lsn, err))
+	}
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "change_rejected", Node: a.s.Target.Node,
+		Hint: "give " + a.s.Target.Node + " what the statement needs, or correct the rows that it refuses. " + pg.Hint,
+		Err:  fmt.Errorf("transaction %s of %s: %w", a.lsn, a.s.Target.Origin, err),
+	}
+}

@@ -1,0 +1,62 @@
+package apply
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/db"
+	"healer/topology"
+)
+
+// A constraint of T that refuses a change of the gap stops the replay with a Fault that
+// names both rows. Violations of unique constraints can often be resolved; see clash.go.
+
+// refusedError means that a constraint of T refused a change. The blocking row can be
+// read only after the transaction was aborted.
+type refusedError struct {
+	o  op
+	pg *pgconn.PgError
+}
+
+func (e *refusedError) Error() string { return e.pg.Error() }
+
+// refusalFault turns a refusal into the Fault that stops the replay, and adds the
+// conflict to the report. A constraint trigger that fires at COMMIT does not name the
+// row.
+func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
+	o, pg := e.o, e.pg
+	if o.Table == nil {
+		return a.refusedCommit(o, pg)
+	}
+	c := a.conflict(o, ConstraintViolated, nil, topology.ActionStopped)
+	c.Constraint = pg.ConstraintName
+	name, why := "constraint "+pg.ConstraintName, pg.Detail
+	if pg.ConstraintName == "" && pg.ColumnName != "" {
+		name = "NOT NULL of column " + pg.ColumnName
+	}
+	other := a.holder(ctx, o, pg)
+	if other != nil {
+		c.OtherKey = other.Key
+		c.Local = &topology.RowWrite{Node: other.By.Author, At: other.By.Time()}
+		why += " It conflicts with " + other.String() + "."
+	}
+	return &Clash{
+		Op: o, pg: pg, Other: other, Conflict: c,
+		Fault: a.fault("constraint_violated",
+			"resolve it on the laggard alone ("+name+"; docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
+			o.Table, o.lsn, fmt.Errorf("%s refuses row (%s), written by %s: %w: %s", name, o.Table.rowName(o.key),
+				db.Written(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}), pg, why)),
+	}
+}
+
+func (a *applier) refusedCommit(o op, pg *pgconn.PgError) error {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "constraint_violated", Node: a.s.Target.Node,
+		Hint: "resolve it on the laggard alone (constraint " + pg.ConstraintName + "; docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
+		Err: fmt.Errorf("transaction %s of %s, table %s.%s: it is refused at its COMMIT: %w: %s",
+			o.lsn, a.s.Target.Origin, pg.SchemaName, pg.TableName, pg, pg.Detail),
+	}
+}

@@ -1,0 +1,80 @@
+package apply
+
+import (
+	"strings"
+
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/wal"
+)
+
+// A TRUNCATE of the gap comes late to T: T's applications, and other nodes, have written
+// rows since. So it deletes only rows that are not newer, by last update wins. S applied
+// the TRUNCATE to all rows, and may have lost newer ones: the whole table counts as
+// touched, and Verify restores them. No policy lets a TRUNCATE delete newer rows; under
+// Stop they stop the replay.
+//
+// PostgreSQL refuses to delete rows of a table that publishes deletions and has no
+// replica identity. Such a table is locked and truncated, provided that it has no newer
+// row.
+
+// truncateStep is one statement of a TRUNCATE.
+type truncateStep byte
+
+const (
+	// truncateDelete deletes the rows that are not newer.
+	truncateDelete truncateStep = iota + 1
+	// truncateLock, truncateGuard and truncateAll replace it where rows cannot be
+	// deleted.
+	truncateLock
+	truncateGuard
+	truncateAll
+	// truncateRestart resets the sequences of the columns, unless rows remain.
+	truncateRestart
+)
+
+// Truncate returns the statements that a TRUNCATE of the table needs, in order.
+func (b *Table) Truncate(restart bool) []Change {
+	steps := []truncateStep{truncateDelete}
+	if !b.Tab.HasReplicaIdentity {
+		steps = []truncateStep{truncateLock, truncateGuard, truncateAll}
+	}
+	if restart && len(b.Tab.Sequences) > 0 {
+		steps = append(steps, truncateRestart)
+	}
+	out := make([]Change, len(steps))
+	for i, step := range steps {
+		out[i] = Change{Kind: wal.MsgTruncate, Table: b, step: step}
+	}
+	return out
+}
+
+// counts reports whether the step is the one that the report counts.
+func (s truncateStep) counts() bool { return s == truncateDelete || s == truncateAll }
+
+// truncate renders the step.
+func (c *Change) truncate(r Rule) *Statement {
+	table := c.Table.Tab.Only()
+	switch c.step {
+	case truncateLock:
+		return &Statement{sql: "LOCK TABLE " + table + " IN ACCESS EXCLUSIVE MODE"}
+	case truncateGuard:
+		// A cast that cannot succeed fails the statement.
+		return &Statement{stamped: true, sql: "SELECT (CASE WHEN n = 0 THEN 'true' ELSE 'the gap truncates the table, but ' || n || " +
+			"' rows are newer, and it has no replica identity to delete the others by' END)::boolean " +
+			"FROM (SELECT count(*) AS n FROM " + table + " AS t WHERE NOT " + r.later(1) + ") AS newer"}
+	case truncateAll:
+		return &Statement{sql: "TRUNCATE " + table}
+	case truncateRestart:
+		var b strings.Builder
+		for _, seq := range c.Table.Tab.Sequences {
+			b.WriteString("ALTER SEQUENCE " + seq + " RESTART; ")
+		}
+		// Event triggers that also fire for replication may use table names without a
+		// schema.
+		body := "BEGIN IF NOT EXISTS (SELECT FROM " + table + ") THEN SET LOCAL search_path TO DEFAULT; " +
+			b.String() + "SET LOCAL search_path = ''; END IF; END"
+		return &Statement{sql: "DO " + db.QuoteLiteral(body)}
+	default:
+		return &Statement{stamped: true, sql: "DELETE FROM " + table + " AS t WHERE " + r.emptied(1)}
+	}
+}

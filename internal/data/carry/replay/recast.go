@@ -1,0 +1,223 @@
+package replay
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/carry/apply"
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// retypedSQL selects those columns $2 of table $1 whose type has changed since they were logged with the types $3, or is an enum,
+// whose values may have been renamed. With each comes the cast, if the new type may not read the old text (1.50 is no integer, and
+// 5 no boolean), and whether it may still refuse a value. Strings and numbers that were numbers do not, and types whose input may run
+// a user's code are not tried.
+const retypedSQL = `SELECT w.at - 1, format_type(y.oid, NULL), y.typname,
+	CASE WHEN w.was <> y.oid AND k.oid < 16384 AND (y.typcategory = 'B' OR y.typcategory = 'N' AND w.was <> ALL ('{int2,int4,int8}'::regtype[]))
+		THEN format('::%s::%s::text', format_type(w.was, -1), format_type(y.oid, -1)) END,
+	(y.oid < 16384 OR e.oid IS NOT NULL) AND y.typcategory <> 'S' AND (y.typcategory <> 'N' OR o.typcategory IS DISTINCT FROM 'N')
+FROM unnest($2::text[], $3::oid[]) WITH ORDINALITY w(name, was, at) JOIN pg_attribute a ON a.attrelid = $1::oid AND a.attname = w.name
+JOIN pg_type y ON y.oid = a.atttypid LEFT JOIN pg_type o ON o.oid = w.was LEFT JOIN pg_type e ON e.oid IN (y.oid, y.typelem) AND e.typtype = 'e'
+LEFT JOIN pg_cast k ON (k.castsource, k.casttarget) = (w.was, y.oid)
+WHERE w.was <> y.oid OR e.oid IS NOT NULL`
+
+// retyped has the columns of a relation that have got another type on both nodes, by their positions.
+type retyped struct {
+	// casts are SQL. strict has the present types that may refuse an old value.
+	casts, strict map[int]string
+	// valid has some answers to whether such a type reads a value. It spares each row of an enum a round trip.
+	valid map[typedText]bool
+	// table is that on F, with its key; nil unless values may have to be taken from there.
+	table *schema.Table
+	key   []schema.KeyColumn
+}
+
+// invalidRows are those that a check or NOT NULL of T has refused, by table and key. F has written them before it had that
+// constraint, and may have corrected them since.
+type invalidRows map[topology.TableName]map[string]bool
+
+// add reports whether the row is new.
+func (all invalidRows) add(c *apply.Clash) bool {
+	table, id := c.Op.Table.Rel.Table, c.Row().ID()
+	if all[table] == nil {
+		all[table] = map[string]bool{}
+	}
+	known := all[table][id]
+	all[table][id] = true
+	return !known
+}
+
+type typedText struct{ typ, text string }
+
+// mostAnswers limits retyped.valid, and longestAnswered its values.
+const mostAnswers, longestAnswered = 1000, 256
+
+// presentChange returns a change of F in the shape that its table has now; nil if nothing is left of it.
+func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Change) (_ *wal.Change, err error) {
+	if l.reshaper == nil {
+		return m, nil
+	}
+	r, known := l.retyped.Of(m.Rel)
+	if !known {
+		*r, err = readRetyped(ctx, l.reshaper.conn, b, m.Rel)
+	}
+	m = l.reshaper.widened(m)
+	invalid := l.invalid[b.Rel.Table]
+	takes := len(r.strict)+len(invalid)+len(unfilled(b, m.New)) > 0
+	if err == nil && takes && r.table == nil {
+		err = r.readKey(ctx, l.reshaper.conn, b)
+	}
+	if err == nil && (takes || len(r.casts) > 0) {
+		own := *m
+		own.Raw, own.Old, own.New = nil, slices.Clone(m.Old), slices.Clone(m.New)
+		if err = r.cast(ctx, l.reshaper.conn, own.Old, own.New); err == nil {
+			m, err = r.takeRefused(ctx, l.reshaper, b, &own, invalid)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cast a row of %s to its present types: %w", b.Rel.Table, err)
+	}
+	return m, nil
+}
+
+// unfilled returns the positions at which a row has a NULL that T refuses.
+func unfilled(b *apply.Table, row wal.Tuple) (out []int) {
+	for at, d := range row {
+		if d.Kind != wal.DatumNull {
+			continue
+		}
+		if c, _ := b.Tab.Column(b.Rel.Columns[at].Name); c.NotNull {
+			out = append(out, at)
+		}
+	}
+	return out
+}
+
+func readRetyped(ctx context.Context, conn *pgconn.PgConn, b *apply.Table, logged *wal.Relation) (retyped, error) {
+	r := retyped{casts: map[int]string{}, strict: map[int]string{}, valid: map[typedText]bool{}}
+	got, err := db.Query(ctx, conn, retypedSQL, strconv.AppendUint(nil, uint64(logged.ID), 10), db.TextArray(b.Rel.Names()), wal.TypeArray(logged))
+	for _, row := range got {
+		at, _ := strconv.Atoi(string(row[0])) // the server has counted it
+		c, _ := b.Tab.Column(b.Rel.Columns[at].Name)
+		typ, builtin := string(row[1]), c.BuiltinType == string(row[2])
+		if builtin && row[3] != nil {
+			r.casts[at] = string(row[3])
+		}
+		if (builtin || c.Type == typ) && db.IsTrue(row[4]) && !b.Whole && !slices.Contains(b.KeyColumns(), c.Name) {
+			r.strict[at] = typ
+		}
+	}
+	return r, err
+}
+
+func (r *retyped) readKey(ctx context.Context, conn *pgconn.PgConn, b *apply.Table) (err error) {
+	if r.table, err = schema.ReadTable(ctx, conn, b.Rel.Table); r.table != nil {
+		r.key = r.table.KeyOn(b.KeyColumns())
+	}
+	return err
+}
+
+// cast casts values as the table's other rows were.
+func (r *retyped) cast(ctx context.Context, conn *pgconn.PgConn, rows ...wal.Tuple) error {
+	var values []*wal.Datum
+	var statements []db.Statement
+	for _, row := range rows {
+		for at, cast := range r.casts {
+			if at < len(row) && row[at].Kind == wal.DatumText {
+				values, statements = append(values, &row[at]), append(statements, db.Statement{SQL: "SELECT $1" + cast, Params: [][]byte{row[at].Text}})
+			}
+		}
+	}
+	got, err := db.AskAll(ctx, conn, statements...)
+	for i, result := range got {
+		*values[i] = datumOf(result[0][0])
+	}
+	return err
+}
+
+func datumOf(text []byte) wal.Datum {
+	if text == nil {
+		return wal.Datum{Kind: wal.DatumNull}
+	}
+	return wal.Datum{Kind: wal.DatumText, Text: text}
+}
+
+// takeRefused replaces the values that their columns cannot read at all, as after USING CASE ('paid' is no integer) or RENAME
+// VALUE or SET NOT NULL, and all values of an invalid row. F has converted its own rows by now, so they are taken from there. If F no longer has
+// the row, an UPDATE leaves these columns alone, and nothing is left of an INSERT.
+func (r *retyped) takeRefused(ctx context.Context, on *reshaper, b *apply.Table, m *wal.Change, invalid map[string]bool) (*wal.Change, error) {
+	if r.key == nil || m.New == nil {
+		return m, nil
+	}
+	key, keyed := b.KeyOf(m.New)
+	refused, err := r.refused(ctx, on.conn, m.New)
+	refused = append(refused, unfilled(b, m.New)...)
+	if keyed && invalid[key.ID()] {
+		refused = beside(b)
+	}
+	refused = slices.DeleteFunc(refused, func(at int) bool { return !slices.Contains(r.table.Stored(), b.Rel.Columns[at].Name) })
+	if err != nil || !keyed || len(refused) == 0 {
+		return m, err
+	}
+	var names []string
+	for _, at := range refused {
+		names, m.New[at] = append(names, b.Rel.Columns[at].Name), wal.Datum{Kind: wal.DatumUnchanged}
+	}
+	found := false
+	err = schema.ReadRows(ctx, on.conn, r.table, r.key, []keyset.Key{key}, names, func(_ int, _ string, values [][]byte) error {
+		for i, at := range refused {
+			m.New[at], found = datumOf(values[i]), true
+		}
+		return nil
+	})
+	if !found && m.Kind == wal.MsgInsert {
+		return nil, err
+	}
+	return m, err
+}
+
+// beside returns the positions of the columns that are not of the key.
+func beside(b *apply.Table) (out []int) {
+	for at := range b.Rel.Columns {
+		if !slices.Contains(b.KeyAt, at) {
+			out = append(out, at)
+		}
+	}
+	return out
+}
+
+// refused returns the positions of such values.
+func (r *retyped) refused(ctx context.Context, conn *pgconn.PgConn, row wal.Tuple) (out []int, _ error) {
+	var asked []int
+	var statements []db.Statement
+	for at, typ := range r.strict {
+		if at >= len(row) || row[at].Kind != wal.DatumText {
+			continue
+		}
+		if valid, known := r.valid[typedText{typ, string(row[at].Text)}]; !known {
+			asked = append(asked, at)
+			statements = append(statements, db.Statement{SQL: "SELECT pg_input_is_valid($1, $2)", Params: [][]byte{row[at].Text, []byte(typ)}})
+		} else if !valid {
+			out = append(out, at)
+		}
+	}
+	got, err := db.AskAll(ctx, conn, statements...)
+	for i, answer := range got {
+		at, valid := asked[i], db.IsTrue(answer[0][0])
+		if len(r.valid) < mostAnswers && len(row[at].Text) <= longestAnswered {
+			r.valid[typedText{r.strict[at], string(row[at].Text)}] = valid
+		}
+		if !valid {
+			out = append(out, at)
+		}
+	}
+	return out, err
+}

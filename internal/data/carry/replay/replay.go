@@ -1,0 +1,436 @@
+package replay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"healer/internal/data/carry/apply"
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// target applies changes; apply.Calls is the real implementation.
+type target interface {
+	// Start begins a transaction; same is its number among consecutive ones with the same
+	// time.
+	Start(lsn topology.LSN, micros int64, same int)
+	Change(ctx context.Context, c *apply.Change) error
+	Record(ctx context.Context, row wal.Tuple) error
+	Subscribed(ctx context.Context, name topology.TableName) (bool, error)
+	Finish(ctx context.Context) error
+	Drain(ctx context.Context) error
+}
+
+// Replay applies the gap on T. It reads the stream to its end, applies, in F's order, the
+// transactions of the gap that T's progress does not cover yet, and moves T's progress
+// durably to the watermark. Touched has the keys of the whole gap, including those that
+// an earlier attempt applied.
+//
+// After an error T has the first part of the gap, up to its progress: a new session and a
+// new stream of the same clone continue from there. A permanent Fault means that they
+// would fail in the same way until its remedy is applied. The report covers only this
+// attempt, and is valid with an error too.
+func Replay(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap) (apply.Report, *keyset.Touched, error) {
+	gap = gap.complete()
+	report := apply.Report{From: s.Progress(), To: s.Progress()}
+	known := &memory{Clashes: apply.NewClashes(), outcomes: map[moment]*outcome{}}
+	for {
+		touched, err := pass(ctx, s, stream, gap, &report, known)
+		report.To = s.Progress()
+		if !errors.Is(err, errAgain) {
+			return report, touched, err
+		}
+		if stream, err = gap.Again(ctx); err != nil {
+			return report, nil, err
+		}
+		if err := s.Forget(ctx); err != nil {
+			return report, nil, err
+		}
+		report.Anew()
+	}
+}
+
+// errAgain ends a pass over the gap that needs another one.
+var errAgain = errors.New("the gap is read again")
+
+// pass reads the gap once.
+func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, report *apply.Report, known *memory) (_ *keyset.Touched, err error) {
+	to := apply.New(s, report, known.Clashes)
+	s.Expect(gap.Tables)
+	r := newReplay(gap, s.Target.Node, s.Progress(), to, to.Table)
+	r.committed = s.Committed
+	if s.Progress() > report.From {
+		// T has answered that commit in an earlier pass. If it changed no row, it has left no timestamp to look for.
+		r.committed = func(context.Context, int64, int) (bool, error) { return true, nil }
+	}
+	if r.account, err = newAccount(ctx, s, gap, known.complete); err != nil {
+		return nil, err
+	}
+	if gap.Books != nil {
+		r.follower = &follower{source: wal.NewCatalog(stream, gap.Books.Conn), laggard: s}
+		if gap.Books.Far {
+			r.follower.source.Expect(gap.Tables)
+		}
+	}
+	r.report = report
+	r.touched = keyset.NewIn(gap.Spill)
+	r.known = known
+	known.Removed, known.Rejected = r.displaced, r.rejected
+	r.progress = s.Progress
+	changes := wal.NewReader(stream)
+	err = r.run(ctx, changes)
+	report.Bytes += r.volume.reached(s.Progress())
+	if err == nil {
+		err = r.closeAccount(ctx, known)
+	}
+	if err == nil {
+		err = s.Reach(ctx, gap.Watermark)
+	}
+	if err == nil && gap.Settle != nil {
+		err = r.settle(ctx, stream, changes)
+	}
+	if err == nil {
+		err = r.reviseKeys(ctx, s)
+	}
+	report.Keys = r.touched.Mode()
+	if err == nil {
+		return r.touched, nil
+	}
+	var c *apply.Clash
+	if errors.As(err, &c) {
+		again, cerr := r.clashed(ctx, s, c)
+		switch {
+		case again:
+			err = errAgain
+		case cerr != nil:
+			err = cerr
+		default:
+			err = c.Fault
+		}
+	}
+	return nil, errors.Join(err, r.touched.Close())
+}
+
+// closeAccount checks at the end of the log that nothing is missing. If the gap was only
+// counted so far, it is read again.
+func (r *replay) closeAccount(ctx context.Context, known *memory) error {
+	again, err := r.account.close(ctx, r.gap, r.last)
+	if err != nil || !again {
+		return err
+	}
+	if r.gap.Again == nil {
+		return fmt.Errorf("the log of %s was read to count the transactions of %s, and cannot be read again", r.gap.Source, r.gap.Origin)
+	}
+	known.complete = true
+	return errAgain
+}
+
+// replay filters the stream. It does no I/O of its own.
+type replay struct {
+	gap     Gap
+	node    string
+	applied topology.LSN // T's progress when the replay began
+	tables  map[topology.TableName]bool
+	target  target
+	catalog func(context.Context, topology.TableName) (*schema.Table, error)
+	// committed reports whether T really has a transaction.
+	committed func(ctx context.Context, micros int64, n int) (bool, error)
+	// progress returns T's progress according to its answers; volume counts the bytes
+	// sent to it.
+	progress func() topology.LSN
+	volume   volume
+	report   *apply.Report
+	touched  *keyset.Touched
+	known    *memory
+	// account is nil without Books. counting is set while the gap is read only to count
+	// its transactions, and nothing is applied.
+	account  *account
+	counting bool
+
+	// follower is nil without Books.
+	follower  *follower
+	relations wal.PerRelation[relation]
+	// latest has the last binding of each of T's tables.
+	latest map[topology.TableName]*apply.Table
+	// recorded is set once the log has shown a record. The tables that are true in whole are compared without their keys.
+	recorded bool
+	whole    map[topology.TableName]bool
+	// last is the last origin LSN of F in the stream.
+	last topology.LSN
+	// newest is the latest commit timestamp among them.
+	newest int64
+	// same counts consecutive transactions of the gap that change T's tables and have the
+	// commit timestamp lastTime.
+	same     int
+	lastTime int64
+	tx       transaction
+	row      apply.Change
+	// oldID and newID are the encoded keys of the row, before and after.
+	oldID, newID []byte
+}
+
+// relation is a table as the log has last described it, and where its changes go.
+type relation struct {
+	// rel is as it was logged; named has the names under which T has it.
+	rel, named *wal.Relation
+	// table is T's, once bound is set; nil if T does not replicate it.
+	table *apply.Table
+	bound bool
+
+	// now is what became of it on S; see follow.go.
+	now *wal.Present
+	// placed is the use for which it was named.
+	placed use
+	// aside is set if its changes are passed over in this pass.
+	aside bool
+	// unkeyed is set if the keys of its changes are not noted; see records.go.
+	unkeyed bool
+}
+
+// ignore keeps the relation's changes from T.
+func (f *relation) ignore() { f.table, f.bound = nil, true }
+
+func (r *replay) relation(logged *wal.Relation) *relation {
+	f, known := r.relations.Of(logged)
+	if !known {
+		f.rel, f.named = logged, logged
+	}
+	return f
+}
+
+// transaction is the one that is being read.
+type transaction struct {
+	lsn    topology.LSN
+	time   int64
+	origin string
+	// inGap is set for a transaction of the gap, apply if it is also after T's progress.
+	inGap, apply bool
+	// certain is set if apply needs no check against T's commits.
+	certain bool
+	// touched is set by the first change of one of T's tables; changes counts them.
+	touched bool
+	changes int
+	bytes   int64
+}
+
+func newReplay(gap Gap, node string, progress topology.LSN, to target,
+	catalog func(context.Context, topology.TableName) (*schema.Table, error),
+) *replay {
+	r := &replay{
+		gap: gap, node: node, applied: progress, target: to, catalog: catalog,
+		tables: map[topology.TableName]bool{}, report: &apply.Report{}, touched: keyset.New(),
+		progress: func() topology.LSN { return progress },
+		latest:   map[topology.TableName]*apply.Table{}, whole: map[topology.TableName]bool{},
+	}
+	for _, t := range gap.Tables {
+		r.tables[t] = true
+	}
+	return r
+}
+
+func (r *replay) run(ctx context.Context, from *wal.Reader) error { return r.read(ctx, from, r.handle) }
+
+// read passes each change to handle, and waits until the complete transactions are applied.
+func (r *replay) read(ctx context.Context, from *wal.Reader, handle func(context.Context, *wal.Change) error) error {
+	for c, err := range from.Changes(ctx) {
+		if err == nil {
+			err = handle(ctx, c)
+		}
+		if err != nil {
+			// Complete transactions before the error are still applied; an incomplete one
+			// is aborted with the session.
+			return errors.Join(err, r.target.Drain(ctx))
+		}
+	}
+	if err := r.target.Drain(ctx); err != nil || r.follower == nil {
+		return err
+	}
+	return r.follower.unfinished
+}
+
+// settle reads on to the point up to which T may have skipped changes because it lacked
+// the gap.
+func (r *replay) settle(ctx context.Context, stream *wal.Stream, from *wal.Reader) error {
+	until, err := r.awaitSettled(ctx)
+	if err != nil {
+		return fmt.Errorf("settle %s: %w", r.node, err)
+	}
+	stream.Extend(until)
+	return r.run(ctx, from)
+}
+
+func (r *replay) handle(ctx context.Context, m *wal.Change) error {
+	switch {
+	case m.Kind == wal.MsgBegin:
+		return r.classify(ctx, m.Tx)
+	case r.counting, m.Effect:
+		return nil
+	case m.Journal():
+		return r.record(ctx, m)
+	case m.Kind == wal.MsgCommit:
+		return r.commit(ctx)
+	}
+	if err := r.resolve(ctx); err != nil {
+		return err
+	}
+	if m.Kind == wal.MsgTruncate {
+		return r.truncate(ctx, m)
+	}
+	f := r.relation(m.Rel)
+	if r.tx.inGap || len(r.touched.Tables) > 0 {
+		if err := r.follow(ctx, f); err != nil {
+			return err
+		}
+	}
+	switch {
+	case r.gap.Queue.Name != "" && f.named.Table == r.gap.Queue:
+		return r.queued(ctx, f.named, m)
+	case r.tx.inGap:
+		return r.carry(ctx, f, m)
+	}
+	return r.watch(ctx, f, m)
+}
+
+func (r *replay) commit(ctx context.Context) error {
+	if r.follower != nil && r.follower.incomplete != nil {
+		return r.follower.incomplete
+	}
+	if !r.tx.apply {
+		return nil
+	}
+	return r.finish(ctx)
+}
+
+// classify decides whether a transaction is in the gap, and whether it is applied.
+func (r *replay) classify(ctx context.Context, tx wal.Transaction) error {
+	r.tx = transaction{lsn: tx.OriginLSN, time: tx.Time, origin: tx.Origin}
+	r.account.saw(tx.XID)
+	if tx.Origin == "" || tx.Origin != r.gap.SourceOrigin {
+		return nil
+	}
+	if tx.OriginLSN <= r.last && r.gap.Repeats && r.tx.time <= r.newest {
+		return nil // it was read before, and carried then
+	}
+	if tx.OriginLSN <= r.last {
+		return &topology.Fault{
+			Class: topology.Permanent, Code: "origin_regressed", Node: r.gap.Source,
+			Err: fmt.Errorf("after transaction %s of %s its log has %s: LSNs of the origin were used twice",
+				r.last, r.gap.Origin, tx.OriginLSN),
+			Hint: "compare the survivors by hand and rebuild the node that is behind",
+		}
+	}
+	r.last, r.newest = tx.OriginLSN, max(r.newest, r.tx.time)
+	r.tx.inGap = r.gap.has(tx.Origin, tx.OriginLSN)
+	r.tx.apply = r.tx.inGap && tx.OriginLSN > r.applied
+	if r.account == nil || tx.OriginLSN > r.gap.Watermark {
+		return nil
+	}
+	if r.tx.inGap && r.account.first == 0 {
+		// The query for T runs in the session that applies.
+		if err := r.target.Drain(ctx); err != nil {
+			return err
+		}
+	}
+	all, err := r.account.admits(ctx, r.gap, tx.XID, tx.OriginLSN)
+	r.counting = !all
+	return err
+}
+
+// binding returns how a relation is applied, nil when T does not replicate it.
+func (r *replay) binding(ctx context.Context, f *relation) (*apply.Table, error) {
+	if f.bound && (!f.aside || !r.tx.apply || r.follower != nil) {
+		return f.table, nil
+	}
+	f.aside = false
+	if err := r.learn(ctx, f.named.Table); err != nil {
+		return nil, err
+	}
+	if f.bound = true; !r.tables[f.named.Table] {
+		return f.table, nil
+	}
+	b, err := r.bind(ctx, f.named)
+	if r.outdated(err) {
+		r.setAside(f)
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	f.table, r.latest[f.named.Table] = b, b
+	r.checkKey(f, b)
+	return b, nil
+}
+
+// bind binds a relation to T's table. The log often describes one again although nothing has changed, for
+// example for each of its partitions.
+func (r *replay) bind(ctx context.Context, rel *wal.Relation) (*apply.Table, error) {
+	if before := r.latest[rel.Table]; before != nil {
+		if before.Rel.SameAs(rel) {
+			return before, nil
+		}
+		// Conflicts are decided by binding, so a batch must not have a row under two.
+		if err := r.target.Drain(ctx); err != nil {
+			return nil, err
+		}
+	}
+	tab, err := r.catalog(ctx, rel.Table)
+	if err != nil {
+		return nil, err
+	}
+	b, err := wal.Bind(r.node, rel, tab)
+	if err != nil {
+		return nil, err
+	}
+	return apply.NewTable(b), nil
+}
+
+// enter registers the transaction at its first change.
+func (r *replay) enter(ctx context.Context) error {
+	if r.tx.touched {
+		return nil
+	}
+	r.tx.touched = true
+	r.report.Transactions++
+	r.touched.Committed(r.gap.Origin, r.tx.time)
+	return r.begin(ctx)
+}
+
+// begin starts a transaction. If an earlier attempt ended at this one, it first checks
+// whether T has really committed it.
+func (r *replay) begin(ctx context.Context) error {
+	if r.same++; r.tx.time != r.lastTime {
+		r.same, r.lastTime = 1, r.tx.time
+	}
+	if r.tx.lsn == r.applied && !r.tx.certain {
+		has, err := r.committed(ctx, r.tx.time, r.same)
+		if err != nil {
+			return err
+		}
+		r.tx.apply = !has
+	}
+	if r.tx.apply {
+		r.target.Start(r.tx.lsn, r.tx.time, r.same)
+	} else if r.tx.lsn <= r.report.From {
+		r.report.Earlier++
+	}
+	return nil
+}
+
+func (r *replay) stop(code string, b *apply.Table, hint, format string, args ...any) error {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: code, Node: r.node, Hint: hint,
+		Err: fmt.Errorf("transaction %s of %s, table %s: %w",
+			r.tx.lsn, r.gap.Origin, b.Rel.Table, fmt.Errorf(format, args...)),
+	}
+}
+
+func (r *replay) malformed(format string, args ...any) error {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "stream_malformed", Node: r.gap.Source,
+		Err:  fmt.Errorf(format, args...),
+		Hint: "the source sends a version of pgoutput that Healer does not support: check its version",
+	}
+}

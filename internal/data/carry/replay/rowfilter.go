@@ -1,0 +1,113 @@
+package replay
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/carry/apply"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// Sieve evaluates the row filters between F and T, because the source's log has all rows:
+// for a new row its values, for a deleted one what the log has of it, as pglogical does.
+// A filter that is NULL excludes the row.
+type Sieve struct {
+	node    string
+	conn    *pgconn.PgConn
+	filters map[topology.TableName]string
+	built   map[string]*pgconn.StatementDescription
+}
+
+// NewSieve takes the filter of each table, as SQL over unqualified columns, and a
+// connection to the node on which they are evaluated. The connection belongs to the Sieve
+// from then on.
+func NewSieve(ctx context.Context, node string, conn *pgconn.PgConn, filters map[topology.TableName]string) (*Sieve, error) {
+	s := &Sieve{node: node, conn: conn, filters: filters, built: map[string]*pgconn.StatementDescription{}}
+	return s, db.Configure(ctx, conn, db.TextSettings())
+}
+
+// Close closes the connection; the Sieve may be nil.
+func (s *Sieve) Close(ctx context.Context) error {
+	if s == nil {
+		return nil
+	}
+	return s.conn.Close(ctx)
+}
+
+// filter returns the filter of a table, if it has one.
+func (s *Sieve) filter(t topology.TableName) (string, bool) {
+	if s == nil {
+		return "", false
+	}
+	f, ok := s.filters[t]
+	return f, ok
+}
+
+// passes reports whether F sends the changed row to T.
+func (s *Sieve) passes(ctx context.Context, c *apply.Change) (bool, error) {
+	filter, ok := s.filter(c.Table.Rel.Table)
+	if !ok {
+		return true, nil
+	}
+	row := c.New
+	if row == nil {
+		row = c.Old
+	}
+	params := make([][]byte, len(row))
+	for i, d := range row {
+		switch d.Kind {
+		case wal.DatumText:
+			params[i] = append([]byte{}, d.Text...)
+		case wal.DatumUnchanged:
+			if name := c.Table.Rel.Columns[i].Name; strings.Contains(filter, name) {
+				return false, s.fault(c, filter, fmt.Errorf("the log does not have the unchanged value of column %q", name))
+			}
+		}
+	}
+	desc, err := s.statement(ctx, c, filter)
+	if err != nil {
+		return false, s.fault(c, filter, err)
+	}
+	res := s.conn.ExecStatement(ctx, desc, params, nil, nil).Read()
+	if res.Err != nil {
+		return false, s.fault(c, filter, res.Err)
+	}
+	return db.IsTrue(res.Rows[0][0]), nil
+}
+
+// statement prepares the filter, over the columns that the stream has of the table.
+func (s *Sieve) statement(ctx context.Context, c *apply.Change, filter string) (*pgconn.StatementDescription, error) {
+	columns := make([]string, len(c.Table.Columns))
+	for i, col := range c.Table.Columns {
+		columns[i] = "$" + strconv.Itoa(i+1) + "::" + col.Type + " AS " + schema.QuoteIdent(col.Name)
+	}
+	sql := "SELECT coalesce((" + filter + "), false) FROM (SELECT " + strings.Join(columns, ", ") + ") AS " + schema.QuoteIdent(c.Table.Rel.Table.Name)
+	if desc, ok := s.built[sql]; ok {
+		return desc, nil
+	}
+	desc, err := s.conn.Prepare(ctx, "healer_sift_"+strconv.Itoa(len(s.built)), sql, nil)
+	if err == nil {
+		s.built[sql] = desc
+	}
+	return desc, err
+}
+
+// fault stops the replay, because it is unknown whether T gets the row. Connection errors
+// are returned as they are, to be tried again.
+func (s *Sieve) fault(c *apply.Change, filter string, err error) error {
+	if s.conn.IsClosed() {
+		return fmt.Errorf("row filter on %s: %w", s.node, err)
+	}
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "filter_failed", Node: s.node,
+		Hint: "make the filter valid for every row on " + s.node + ", then run the recovery again",
+		Err:  fmt.Errorf("table %s: the row filter %s cannot be applied: %w", c.Table.Rel.Table, filter, err),
+	}
+}

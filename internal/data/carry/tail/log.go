@@ -1,0 +1,105 @@
+package tail
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// Log is the WAL of the deposed node.
+type Log struct {
+	Node string
+	// Open streams it between two positions.
+	Open func(ctx context.Context, from, until topology.LSN) (*wal.Stream, error)
+	// Conn is a session on the node, with db.TextSettings.
+	Conn *pgconn.PgConn
+}
+
+// Span has the node's own transactions whose commit records begin at From or later, and before Until.
+type Span struct{ From, Until topology.LSN }
+
+// each passes on the messages of a span, until take fails.
+func (l Log) each(ctx context.Context, span Span, take func(*wal.Stream, *wal.Change) error) error {
+	stream, err := l.Open(ctx, span.From, span.Until)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = stream.Close(context.WithoutCancel(ctx)) }() // it was only read
+	for m, err := range wal.NewReader(stream).Changes(ctx) {
+		if err == nil && m.Tx.Origin == "" && m.Tx.CommitLSN >= span.From {
+			err = take(stream, m)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// table is a table of the WAL, under the names that the node has for it and its columns now.
+type table struct {
+	*wal.Relation
+	// bound is nil if the table is gone, or its rows cannot be named any more.
+	bound *wal.Binding
+}
+
+// keys returns the keys under which a change has found its row and has left it; none unless the table has a key.
+func (t *table) keys(m *wal.Change) (found, left keyset.Key) {
+	if t.bound == nil || t.bound.Whole {
+		return nil, nil
+	}
+	found, _ = t.bound.KeyOf(m.Old)
+	if m.New == nil {
+		return found, nil
+	}
+	if left, _ = t.bound.KeyOf(m.New); left == nil { // a key in TOAST storage that stays
+		left = found
+	}
+	return found, left
+}
+
+// changes passes on the row changes of a span, and a TRUNCATE once for each of its tables.
+func (l Log) changes(ctx context.Context, span Span, take func(*table, *wal.Change) error) error {
+	var catalog *wal.Catalog
+	var tables wal.PerRelation[table]
+	return l.each(ctx, span, func(stream *wal.Stream, m *wal.Change) (err error) {
+		if catalog == nil {
+			catalog = wal.NewCatalog(stream, l.Conn)
+		}
+		rels := m.Truncated
+		if m.Rel != nil {
+			rels = []*wal.Relation{m.Rel}
+		}
+		for _, rel := range rels {
+			t, known := tables.Of(rel)
+			if !known {
+				*t, err = l.table(ctx, catalog, rel)
+			}
+			if err == nil {
+				err = take(t, m)
+			}
+			if err != nil {
+				break
+			}
+		}
+		return err
+	})
+}
+
+func (l Log) table(ctx context.Context, catalog *wal.Catalog, rel *wal.Relation) (table, error) {
+	now, err := catalog.Present(ctx, rel)
+	if err != nil || now.Dropped {
+		return table{Relation: rel}, err
+	}
+	t := table{Relation: now.Rel}
+	tab, err := schema.ReadTable(ctx, l.Conn, t.Table)
+	if err == nil && now.Unclear == nil {
+		t.bound, _ = wal.Bind(l.Node, t.Relation, tab) // without it the whole table is compared
+	}
+	return t, err
+}

@@ -1,0 +1,61 @@
+package evidence
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// firstCommits is how many transactions Earliest looks at: timestamps are not quite in the order of the log.
+const firstCommits = 1000
+
+// Earliest returns the earliest commit timestamp among the first transactions after a position of the node's log that
+// count, by the name of their origin; math.MaxInt64 if there is none. It fails if the log does not reach back that far.
+func (h *History) Earliest(ctx context.Context, node string, from topology.LSN, counts func(origin string) bool) (int64, error) {
+	first, err := h.commits(ctx, node, from, counts, firstCommits)
+	if err != nil {
+		return 0, err
+	}
+	return slices.Min(append(first, math.MaxInt64)), nil
+}
+
+// OwnCommits returns the timestamps of all that the node's own clients have committed after a position of its log. It fails like Earliest.
+func (h *History) OwnCommits(ctx context.Context, node string, from topology.LSN) (out []time.Time, _ error) {
+	all, err := h.commits(ctx, node, from, func(origin string) bool { return origin == "" }, math.MaxInt)
+	for _, at := range all {
+		out = append(out, keyset.Time(at))
+	}
+	return out, err
+}
+
+func (h *History) commits(ctx context.Context, node string, from topology.LSN, counts func(origin string) bool, most int) (times []int64, _ error) {
+	if h == nil || from == 0 {
+		return nil, fmt.Errorf("it is unknown where to read the history of %s", node)
+	}
+	log, err := h.open(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // it was only read
+	if log.From != from {
+		return nil, fmt.Errorf("the history of %s begins at %s, after %s", node, log.From, from)
+	}
+	for m, err := range wal.NewReader(log.Stream).Changes(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		if m.Kind != wal.MsgBegin || !counts(m.Tx.Origin) {
+			continue
+		}
+		if times = append(times, m.Tx.Time); len(times) == most {
+			break
+		}
+	}
+	return times, nil
+}

@@ -1,0 +1,77 @@
+package evidence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// Overlap reads the node's log from a position, and returns once each row whose changes another node may have applied in
+// another order: those that two nodes have changed, that got a new key, or that the late node has changed. Tables without
+// a key are left out. It fails if the log does not reach back that far.
+func (h *History) Overlap(ctx context.Context, node string, authors map[string]string, from topology.LSN, late string) (map[topology.TableName]*TailTable, error) {
+	if h == nil || from == 0 {
+		return nil, fmt.Errorf("it is unknown where to read the history of %s", node)
+	}
+	// As evidence the whole log counts, so this part is not kept.
+	part := NewHistory(func(ctx context.Context, _ topology.LSN) (Log, error) {
+		log, err := h.open(ctx, from)
+		if err == nil && log.From != from {
+			err = errors.Join(fmt.Errorf("the history of %s begins at %s, after %s", node, log.From, from), log.Stream.Close(ctx))
+		}
+		return log, err
+	}, h.connect)
+	part.limit = fewRows
+	o := overlap{late: late, first: map[tableRow]int16{}}
+	c := &collector{
+		Tail:   Tail{Tables: map[topology.TableName]*TailTable{}},
+		wanted: func(string, time.Time) bool { return true }, sift: o.sift,
+	}
+	return c.Tables, part.readOn(ctx, Node{Name: node, Authors: authors}, c)
+}
+
+// fewRows is the limit of a History that nobody consults.
+const fewRows = 1 << 16
+
+// overlap remembers who has changed each row first.
+type overlap struct {
+	late  string
+	first map[tableRow]int16
+}
+
+type tableRow struct {
+	table *tableHistory
+	row   uint64
+}
+
+// taken stands in place of the author of a row that is collected.
+const taken = -1
+
+// sift implements collector.sift. What the mesh does not send is in no backlog.
+func (o overlap) sift(r *reader, t *tableHistory, key keyset.Key, m *wal.Change) (keyset.Key, bool) {
+	if r.unsent || t.binding == nil {
+		return nil, false
+	}
+	if key == nil {
+		return nil, true
+	}
+	id := tableRow{t, t.binding.hash.of(key)}
+	first, known := o.first[id]
+	old, _ := t.binding.KeyOf(m.Old)
+	switch moved := old != nil && t.binding.hash.of(old) != id.row; {
+	case first == taken:
+		return nil, false
+	case !known && len(o.first) == mostRows:
+		return nil, true
+	case moved, known && first != r.tx.author, r.authors[r.tx.author] == o.late:
+		o.first[id] = taken
+		return key, true
+	}
+	o.first[id] = r.tx.author
+	return nil, false
+}

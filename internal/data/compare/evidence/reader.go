@@ -1,0 +1,219 @@
+package evidence
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/wal"
+)
+
+// reader adds one stretch of a log to a History.
+type reader struct {
+	*History
+	node    Node
+	catalog *wal.Catalog
+	// tx has the time and the author of the transaction that is being read.
+	tx change
+	// unsent is set if that was written under an origin of no subscription, repair if that is one of Healer's.
+	// follows is set if that repair has decided nothing about single columns.
+	unsent, repair, follows bool
+	tail                    *collector
+}
+
+// keyed is a relation of the log whose rows have a key.
+type keyed struct {
+	*wal.Binding
+	hash keyHash
+}
+
+// readOn reads the log up to the present.
+func (h *History) readOn(ctx context.Context, n Node, tail *collector) (err error) {
+	// To identify columns may take a commit and a slot, and the caller's session may be applying a gap.
+	if n.Conn, err = h.connect(ctx); err != nil {
+		return err
+	}
+	defer func() { _ = n.Conn.Close(context.WithoutCancel(ctx)) }() // the socket is closed whatever the error
+	if err := db.Configure(ctx, n.Conn, append(db.TextSettings(), db.Set("jit", "off"))); err != nil {
+		return err
+	}
+	log, err := h.open(ctx, h.until)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // all is read, or there is another error
+	if h.until == 0 || log.From != h.until {
+		h.since, h.tables, h.rows, h.orders, h.bytes, h.latest = log.Since, map[uint32]*tableHistory{}, 0, 0, 0, 0
+	}
+	h.until = 0 // after an error all is read anew: a change that came twice would seem to follow later ones
+	if err := h.watchColumns(ctx, n.Conn); err != nil {
+		return err
+	}
+	r := &reader{History: h, node: n, tail: tail, catalog: wal.NewCatalog(log.Stream, n.Conn)}
+	for c, err := range wal.NewReader(log.Stream).Changes(ctx) {
+		if err == nil {
+			err = r.take(ctx, c)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	h.until = log.Until
+	return nil
+}
+
+func (r *reader) take(ctx context.Context, m *wal.Change) error {
+	switch m.Kind {
+	case wal.MsgBegin:
+		return r.begin(ctx, m.Tx)
+	case wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete:
+		if m.Tx.Origin == db.RepairPrefix+db.Deployment {
+			return nil
+		}
+		t := r.described(m.Rel)
+		if err := r.identify(ctx, t); err != nil {
+			return err
+		}
+		r.row(t, m)
+	case wal.MsgTruncate:
+		return r.truncate(ctx, m.Truncated)
+	}
+	return nil
+}
+
+// begin notes the time and the author of a transaction.
+func (r *reader) begin(ctx context.Context, tx wal.Transaction) error {
+	r.tx, r.unsent = change{at: tx.Time, author: r.author(r.node.Name)}, false
+	if tx.Origin != "" {
+		r.tx.author, r.unsent = r.author(db.Author(r.node.Authors, tx.Origin)), r.node.Authors[tx.Origin] == ""
+	}
+	r.repair = strings.HasPrefix(tx.Origin, db.RepairPrefix)
+	if r.follows = r.repair && tx.OriginLSN == db.RepairFollows; tx.Time == 0 {
+		if err := r.lookUpTime(ctx, tx.XID); err != nil {
+			return err
+		}
+	}
+	r.latest = max(r.latest, r.tx.at)
+	return nil
+}
+
+// described returns the history of a relation. A table is described anew after each TRUNCATE or ANALYZE, mostly as before.
+func (r *reader) described(rel *wal.Relation) *tableHistory {
+	t := r.table(rel.ID)
+	if t.logged != rel {
+		t.logged, t.identified = rel, t.identified && slices.Equal(t.logged.Columns, rel.Columns)
+	}
+	return t
+}
+
+func (r *reader) truncate(ctx context.Context, tables []*wal.Relation) error {
+	by := &change{at: r.tx.at, author: r.tx.author, deleted: true}
+	if r.authors[by.author] == "" {
+		by = nil // whoever empties a table on one node alone means to fill it again, not to empty all
+	}
+	for _, rel := range tables {
+		t := r.described(rel)
+		if r.removal(t); r.tail != nil {
+			if err := r.identify(ctx, t); err != nil {
+				return err
+			}
+		}
+		r.restart(t, by)
+		r.collect(t, nil, &wal.Change{})
+	}
+	return nil
+}
+
+// removal notes a change that is no INSERT. A repair bears the time of an earlier write, so it may have been at any time.
+func (r *reader) removal(t *tableHistory) {
+	if t.removed = max(t.removed, r.tx.at); r.unsent || r.tx.at == 0 {
+		t.removed = math.MaxInt64 - 1
+	}
+}
+
+// lookUpTime dates a transaction of a session that has set up an origin, but no time: the log has none then,
+// and the commit timestamp is the server's own. It stays 0 if that is gone.
+func (r *reader) lookUpTime(ctx context.Context, xid uint32) error {
+	got, err := db.Query(ctx, r.node.Conn, "SELECT "+db.StampOf("t")+" FROM (SELECT $1::xid AS xmin) t", fmt.Append(nil, xid))
+	if err == nil {
+		r.tx.at = max(db.ParseStamp(string(got[0][0]), nil).At, 0)
+	}
+	return err
+}
+
+func (r *reader) author(name string) int16 {
+	i := slices.Index(r.authors, name)
+	if i < 0 {
+		i, r.authors = len(r.authors), append(r.authors, name)
+	}
+	return int16(i) //nolint:gosec // the nodes of a mesh
+}
+
+// row records a change: the old key is gone, unless it is the new one too.
+func (r *reader) row(t *tableHistory, m *wal.Change) {
+	var old, key keyset.Key
+	b := t.binding
+	if m.Kind != wal.MsgInsert {
+		r.removal(t)
+	}
+	if b != nil {
+		old, _ = b.KeyOf(m.Old)
+		key, _ = b.KeyOf(m.New)
+	}
+	if m.Kind == wal.MsgDelete && old == nil || m.Kind != wal.MsgDelete && key == nil {
+		r.restart(t, nil) // it may be any row
+		r.collect(t, nil, &wal.Change{})
+		return
+	}
+	c := r.tx
+	if c.deleted = old != nil && (key == nil || b.hash.of(old) != b.hash.of(key)); c.deleted {
+		before := t.last[b.hash.of(old)]
+		c.born, c.bornBy, c.reborn = before.born, before.bornBy, before.reborn
+		r.record(t, b.hash.of(old), c)
+		r.recordColumns(t, b.hash.of(old), nil, nil)
+		r.collect(t, old, &wal.Change{})
+	}
+	if key == nil {
+		return
+	}
+	id := b.hash.of(key)
+	c.deleted, c.moved, c.inserted = false, c.deleted, m.Kind == wal.MsgInsert
+	if c.moved || m.OldKind != wal.WholeOldRow {
+		r.recordColumns(t, id, nil, m.New)
+	} else {
+		r.recordColumns(t, id, m.Old, m.New)
+	}
+	c.partial = slices.ContainsFunc(m.New, func(d wal.Datum) bool { return d.Kind == wal.DatumUnchanged })
+	before, used := t.last[id]
+	if c.born, c.bornBy, c.reborn = c.at, c.author, used || t.truncated != nil; !c.inserted && !c.moved {
+		c.born, c.bornBy, c.moved, c.reborn = before.born, before.bornBy, before.moved, before.reborn
+	} else if before.born == c.at { // the same row is put back
+		c.reborn = before.reborn
+	}
+	r.record(t, id, c)
+	r.collect(t, key, m)
+}
+
+// identify finds the key among the logged columns of a table.
+func (r *reader) identify(ctx context.Context, t *tableHistory) error {
+	if t.identified {
+		return nil
+	}
+	now, b, err := r.catalog.Bind(ctx, t.logged)
+	if err != nil {
+		return err
+	}
+	if t.name, t.identified, t.binding = now.Rel.Table, true, nil; b == nil || b.Key == nil {
+		return nil
+	}
+	t.binding = &keyed{Binding: b, hash: newKeyHash(r.seed, b.Key)}
+	if t.key != nil && !slices.Equal(t.key, t.binding.hash.names) {
+		r.restart(t, nil)
+	}
+	t.key = t.binding.hash.names
+	return nil
+}

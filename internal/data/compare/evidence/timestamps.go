@@ -1,0 +1,157 @@
+package evidence
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+)
+
+// What can store a row without being a write of it. The catalogs do not name these transactions, but each
+// leaves a row there whose xmin is that transaction or, after more DDL, a later one.
+const (
+	// A rewrite gives the table and all its indexes new files, so the oldest of their rows in pg_class is
+	// no older than it. A table whose file is still named by its OID was never rewritten.
+	rewrite = iota
+	// pg_restore builds the indexes after it has loaded the rows.
+	restore
+	// Rows that are older than the table's subscriptions were loaded, or copied by these.
+	load
+)
+
+// floorsSQL selects that row of the catalogs for each of the kinds and of the tables $1. An id that seems
+// to lie in the future is older than all others.
+const floorsSQL = `SELECT DISTINCT ON (c.oid, f.kind) c.oid, f.kind, f.x,
+	coalesce((extract(epoch FROM pg_xact_commit_timestamp(f.x)) * 1000000 - 946684800000000)::bigint, 0)
+FROM pg_class c, LATERAL (
+	SELECT 0, o.xmin FROM pg_class o
+	WHERE c.relfilenode <> c.oid AND o.oid = ANY (c.oid || ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = c.oid))
+	UNION ALL SELECT 1, xmin FROM pg_index WHERE indrelid = c.oid
+	UNION ALL SELECT 2, xmin FROM pg_subscription_rel WHERE srrelid IN (c.oid, pg_partition_root(c.oid)::oid)
+) AS f(kind, x)
+WHERE c.oid = ANY ($1::oid[])
+ORDER BY c.oid, f.kind, age(f.x) < 0 DESC, age(f.x) DESC`
+
+// serverSQL selects the next transaction id; whether an extension or the journal may run DDL under another node's origin;
+// and, if $1 asks for it, an early commit of the server's own that still has its timestamp. It looks at
+// the newest ids, and at older ones in steps of 2 %.
+const serverSQL = `SELECT s.next, EXISTS (SELECT FROM pg_extension WHERE extname IN ('spock', 'pglogical')
+	UNION ALL SELECT FROM pg_namespace WHERE nspname = 'healer_ddl')::int, coalesce((
+	SELECT (extract(epoch FROM min(c.timestamp)) * 1000000 - 946684800000000)::bigint
+	FROM (SELECT s.next - back AS id FROM generate_series(1, 1085) g, unnest(ARRAY[g, (1.02::float8 ^ g)::bigint]) back WHERE $1) x,
+		pg_xact_commit_timestamp_origin(greatest(x.id % 4294967296, 2)::text::xid) c
+	WHERE c.roident = 0), 0)
+FROM (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS next) s`
+
+// floor is a transaction up to which rows may have been stored without being written.
+type floor struct{ kind, xid, at int64 }
+
+// catalogs is what a node's catalogs say about its commit timestamps.
+type catalogs struct {
+	node   string
+	floors map[uint32][]floor
+	// next is the next transaction id with its epoch. Transactions without a timestamp are older than
+	// those that have one, so they were committed before first; 0 if that is not known.
+	next, first int64
+	remoteDDL   bool
+	sequences   []sequence
+}
+
+// Vouch sets the Dating of versions whose stamps were read from their commit timestamps, and the Sequence that has
+// numbered them. columns and keys are those of their rows; nil in a table without a key.
+func (n Node) Vouch(ctx context.Context, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
+	present := slices.DeleteFunc(slices.Clone(versions), func(v *conflict.Version) bool { return !v.Present })
+	if len(present) == 0 {
+		return nil
+	}
+	c, err := n.readCatalogs(ctx, present)
+	if err != nil {
+		return fmt.Errorf("check the commit timestamps of %s: %w", n.Name, err)
+	}
+	for i, v := range versions {
+		if !v.Present {
+			continue
+		}
+		if c.vouch(v); columns != nil {
+			number(c.sequences, columns, keys[i], v)
+		}
+	}
+	return nil
+}
+
+func (n Node) readCatalogs(ctx context.Context, versions []*conflict.Version) (c catalogs, err error) {
+	c = catalogs{node: n.Name, floors: map[uint32][]floor{}}
+	var relations []uint32
+	timeless := false
+	for _, v := range versions {
+		relations, timeless = append(relations, v.Tuple.Relation), timeless || v.Stamp.At == keyset.Unknown
+	}
+	slices.Sort(relations)
+	tables := [][]byte{[]byte("{" + db.OidList(slices.Compact(relations)) + "}")}
+	got, err := db.AskAll(ctx, n.Conn,
+		db.Statement{SQL: floorsSQL, Params: tables},
+		db.Statement{SQL: serverSQL, Params: [][]byte{fmt.Append(nil, timeless)}},
+		db.Statement{SQL: sequencesSQL, Params: tables})
+	if err == nil {
+		c.sequences, err = parseSequences(got[2])
+	}
+	if err != nil {
+		return c, err
+	}
+	for _, row := range got[0] {
+		var relation int64
+		var f floor
+		if err := db.Numbers(row, &relation, &f.kind, &f.xid, &f.at); err != nil {
+			return c, err
+		}
+		c.floors[uint32(relation)] = append(c.floors[uint32(relation)], f) //nolint:gosec // an oid
+	}
+	var extension int64
+	err = db.Numbers(got[1][0], &c.next, &extension, &c.first)
+	c.remoteDDL = extension != 0
+	return c, err
+}
+
+func (c catalogs) vouch(v *conflict.Version) {
+	if v.Stamp.At == keyset.Unknown {
+		if v.Dating = conflict.AtLatest; c.first != 0 {
+			v.Stamp.At = c.first
+		}
+		return
+	}
+	if v.Stamp.Author == db.Deployment {
+		v.Dating, v.Stamp.Author = conflict.AtLatest, ""
+		return
+	}
+	// A frozen row keeps its xmin, and SQL does not show that it is frozen. Once ids are used a second
+	// time, any timestamp may be that of another transaction.
+	if c.next > math.MaxUint32 {
+		v.Dating, v.Wrapped = conflict.Unconfirmed, true
+	}
+	local := v.Stamp.Author == c.node || v.Stamp.Author == ""
+	floors := c.floors[v.Tuple.Relation]
+	rewritten := slices.ContainsFunc(floors, func(f floor) bool { return f.kind == rewrite })
+	for _, f := range floors {
+		// DDL that follows a rewrite may have got its id before it, so there the time counts too.
+		switch below := c.age(int64(v.Tuple.XID)) >= c.age(f.xid) || f.kind == rewrite && local && v.Stamp.At <= f.at; {
+		case !below:
+		case f.kind == restore && rewritten && f.xid == int64(v.Tuple.XID): // ALTER COLUMN TYPE has made the column's index again
+		case f.kind == rewrite && c.remoteDDL:
+			// The rewrite may have the same stamp on all nodes, and have arrived after later writes.
+			if v.Dating = conflict.AtLatest; !local {
+				v.RewrittenAt, v.Stamp.At = v.Stamp.At, keyset.Unknown
+			}
+			return
+		case local || f.kind == load:
+			v.Dating, v.Wrapped, v.Loaded = conflict.Unconfirmed, false, v.Loaded || local && f.kind != rewrite
+		}
+	}
+}
+
+// age is how many transaction ids were given out since one.
+func (c catalogs) age(xid int64) int64 { return (c.next - xid) & math.MaxUint32 }

@@ -1,0 +1,77 @@
+package evidence
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+)
+
+// VersionOf renders what ReadVersions needs of the row t with the key k, given expressions for the Xmin and
+// the Digest of its version.
+func VersionOf(xmin, digest string) string {
+	return "k.i, t.tableoid, t.xmin, " + db.StampOf("t") + ", " + xmin + ", " + digest
+}
+
+// ReadVersions runs a query that selects VersionOf, and calls found with the index of each key that has a
+// row. The stamps are bare commit timestamps: they count only after Vouch.
+func ReadVersions(ctx context.Context, conn *pgconn.PgConn, authors map[uint32]string, sql string, keys [][]byte, found func(int, conflict.Version)) error {
+	got, err := db.Query(ctx, conn, sql, keys...)
+	if err != nil {
+		return err
+	}
+	return ParseVersions(got, authors, found)
+}
+
+// ParseVersions is ReadVersions for the result of the query.
+func ParseVersions(got db.Rows, authors map[uint32]string, found func(int, conflict.Version)) error {
+	for _, row := range got {
+		var i, relation, xid int64
+		if err := db.Numbers(row, &i); err != nil {
+			return err
+		}
+		if row[1] == nil { // an outer join has found no row
+			found(int(i-1), conflict.Version{})
+			continue
+		}
+		if err := db.Numbers(row[1:], &relation, &xid); err != nil {
+			return err
+		}
+		found(int(i-1), conflict.Version{
+			Present: true, Stamp: db.ParseStamp(string(row[3]), authors), Xmin: string(row[4]), Digest: string(row[5]),
+			Tuple: conflict.Tuple{Relation: uint32(relation), XID: uint32(xid)}, //nolint:gosec // both have 32 bits
+		})
+	}
+	return nil
+}
+
+// Date is Vouch, and Consult for the versions that this leaves without their time: all, once transaction ids have wrapped around.
+func (n Node) Date(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
+	if err := n.Vouch(ctx, columns, keys, versions); err != nil {
+		return err
+	}
+	var undated []*conflict.Version
+	var theirs []keyset.Key
+	for i, v := range versions {
+		if v.Present && !v.Dated() {
+			undated, theirs = append(undated, v), append(theirs, keys[i])
+		}
+	}
+	return n.consult(ctx, tab, columns, theirs, undated, true)
+}
+
+// DateOther is Date for a row that has a unique value which another one needs.
+func (n Node) DateOther(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, row *schema.OtherRow) (conflict.Version, error) {
+	xid, err := strconv.ParseUint(row.Xmin, 10, 32)
+	if err != nil {
+		return conflict.Version{}, err
+	}
+	v := conflict.Version{Present: true, Xmin: row.Xmin, Stamp: row.By, Tuple: conflict.Tuple{Relation: row.Relation, XID: uint32(xid)}}
+	err = n.Date(ctx, tab, columns, []keyset.Key{row.ID}, []*conflict.Version{&v})
+	return v, err
+}

@@ -1,0 +1,172 @@
+package lineage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"healer/internal/data/carry/replay"
+	"healer/internal/data/server/history"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// mostRows is how many rows are looked up to tell lost changes from those that found no row.
+const mostRows = 1000
+
+// inflow is what is known about the transactions that the server gets from one provider.
+type inflow struct {
+	provider topology.NodeState
+	sub      topology.Subscription
+	// confirmed is up to where the provider sends nothing again.
+	confirmed topology.LSN
+	// unmatched are the times of the provider's commits that the server has not. Most are harmless: they were
+	// not replicated, are still on their way, or changed no row when they were applied.
+	unmatched []int64
+	// suspect are those that a third node has applied, and that may not be on their way.
+	suspect map[int64]bool
+	// seconded is set if a third node receives the same, witnessed if it has all that was confirmed.
+	seconded, witnessed bool
+}
+
+// received looks for transactions of a peer that the server had confirmed, and has lost.
+func (l *look) received(ctx context.Context, p topology.NodeState) verdict {
+	sub, reads := l.self.From(p.Name)
+	if !reads {
+		return unlinked(l.self, p.Name)
+	}
+	was, _ := l.first.Node(p.Name)
+	slot := slotOf(was, sub)
+	in := inflow{provider: p, sub: sub, confirmed: slot.Confirmed, suspect: map[int64]bool{}}
+	in.unmatched, _ = l.missing(p.Name, p.Name)
+	if len(in.unmatched) == 0 && l.remembers(p, p.Name) {
+		return verdict{}
+	}
+	for _, q := range l.peers {
+		l.hear(q, &in)
+	}
+	if !l.Promoted() && in.seconded && len(in.suspect) == 0 {
+		return verdict{} // no log is read for an ordinary restart
+	}
+	v, begins, err := l.consult(ctx, in)
+	why := "the history of " + p.Name + " does not reach back that far"
+	if err != nil {
+		begins, why = math.MaxInt64, err.Error()
+	}
+	if !l.covered(in, begins) {
+		v = v.and(doubt("may lack transactions that it had received from %s: %s", p.Name, why))
+	}
+	return v
+}
+
+// hear adds what a third node has applied of the provider.
+func (l *look) hear(q topology.NodeState, in *inflow) {
+	author := in.provider.Name
+	theirs, reads := q.From(author)
+	if !reads || !slices.Equal(slices.Sorted(slices.Values(theirs.Publications)), slices.Sorted(slices.Values(in.sub.Publications))) {
+		return
+	}
+	times, passed := l.missing(q.Name, author)
+	if in.sub.Progress >= in.confirmed {
+		times = times[:passed]
+	}
+	for _, at := range times {
+		if at < l.horizon {
+			in.suspect[at] = true
+		}
+	}
+	slot := slotOf(in.provider, theirs)
+	in.seconded = true
+	in.witnessed = in.witnessed ||
+		max(slot.Confirmed, theirs.Progress) >= in.confirmed && l.remembers(q, author) && l.equal[q.Name] < l.boundary
+}
+
+// covered reports whether nothing can be lost from before the beginning of the provider's log.
+func (l *look) covered(in inflow, begins int64) bool {
+	for at := range in.suspect {
+		if at < begins {
+			return false
+		}
+	}
+	return in.witnessed || begins <= l.boundary ||
+		l.remembers(in.provider, in.provider.Name) && !slices.ContainsFunc(in.unmatched, func(at int64) bool { return at < begins })
+}
+
+// consult judges the unmatched transactions by what the provider's log shows of them, from begins on.
+func (l *look) consult(ctx context.Context, in inflow) (v verdict, begins int64, err error) {
+	tables, err := l.Engine.Replicas(ctx, l.Node, in.provider.Name)
+	if err != nil {
+		return v, 0, err
+	}
+	whole := map[topology.TableName]bool{}
+	for _, t := range tables {
+		whole[t.TableName] = t.Filter == "" && len(t.Omits) == 0
+	}
+	rows := 0
+	begins, err = l.readLog(ctx, in.provider, in.confirmed, tables, setOf(in.unmatched), func(o replay.Outline) bool {
+		switch all, gets := whole[o.Table]; {
+		case o.Origin != "":
+		case all && rows < mostRows:
+			rows++
+			v = v.and(l.judge(ctx, in, o))
+		case v.doubt == "" && (all || in.suspect[o.At.UnixMicro()] || gets && !in.witnessed):
+			v = doubt("may lack %s", in.describe(o))
+		}
+		return v.lacks == ""
+	})
+	return v, begins, err
+}
+
+// judge says what it means that the server has confirmed a change, and has no commit of its transaction. An UPDATE
+// or DELETE leaves none if it finds no row, and an inserted row may have come with the first copy of its table.
+func (l *look) judge(ctx context.Context, in inflow, o replay.Outline) verdict {
+	_, fenced := l.self.FenceOf(in.provider.Name) // then it may have been given rows instead
+	at := o.At.UnixMicro()
+	certain := !fenced && !in.sub.Skipped && at > l.anchor.At && at < l.horizon
+	if o.Seeks || len(o.Key) > 0 {
+		switch has, old, err := l.Engine.HasRow(ctx, l.Node, o.Table, o.Key, l.anchor.XID); {
+		case err != nil:
+			return doubt("may lack %s: %v", in.describe(o), err)
+		case !o.Seeks:
+			certain = certain && !has
+		case !has:
+			return verdict{}
+		default:
+			certain = certain && old
+		}
+	}
+	if certain {
+		return verdict{lacks: "lacks " + in.describe(o)}
+	}
+	return doubt("may lack %s", in.describe(o))
+}
+
+func (in inflow) describe(o replay.Outline) string {
+	return fmt.Sprintf("what %s wrote to %s at %s, which it had confirmed and is not sent again", in.provider.Name, o.Table, when(o.At.UnixMicro()))
+}
+
+// readLog visits the changes of the transactions with those times in a peer's log, up to a position. It returns
+// since when the log is complete for one of the tables.
+func (l *look) readLog(
+	ctx context.Context, p topology.NodeState, until topology.LSN, tables []engine.Replica, times map[int64]bool, visit func(replay.Outline) bool,
+) (begins int64, err error) {
+	// To open a log writes to it, which an agent that only observes, and so keeps none, must not.
+	if !slices.ContainsFunc(p.Slots, func(s topology.Slot) bool { return s.Kind != topology.SlotMesh && s.Kind != topology.SlotForeign }) {
+		return 0, errors.New(p.Name + " keeps no history")
+	}
+	log, err := history.Open(l.Engine, l.Servers[p.Name], p.Name)(ctx, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = log.Stream.Close(ctx) }() // the socket is closed whatever the error
+	begins = math.MaxInt64
+	for _, t := range tables {
+		if since := log.Since(t.TableName); !since.IsZero() {
+			begins = min(begins, since.UnixMicro())
+		}
+	}
+	return begins, replay.Outlines(ctx, log.Stream, until, func(at time.Time) bool { return times[at.UnixMicro()] }, visit)
+}

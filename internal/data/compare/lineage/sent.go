@@ -1,0 +1,53 @@
+package lineage
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"healer/internal/data/carry/replay"
+	"healer/topology"
+)
+
+// sent looks for transactions that a peer has applied of the server, and that the server has lost.
+func (l *look) sent(ctx context.Context, p topology.NodeState) verdict {
+	sub, reads := p.From(l.Node)
+	if !reads {
+		return unlinked(p, l.Node)
+	}
+	if sub.Progress <= l.fork {
+		return verdict{}
+	}
+	times, _ := l.missing(p.Name, l.Node)
+	times = slices.DeleteFunc(times, func(at int64) bool { return at >= l.horizon })
+	if len(times) == 0 {
+		if l.remembers(p, l.Node) {
+			return verdict{}
+		}
+		return doubt("may lack transactions that %s has applied of it: the commit timestamps of %s do not reach back that far", p.Name, p.Name)
+	}
+	at, certain := times[0], l.Promoted()
+	if !certain {
+		at, certain = l.corroborated(ctx, p, sub, setOf(times))
+	}
+	if !certain {
+		return verdict{}
+	}
+	return verdict{lacks: fmt.Sprintf("lacks its own transaction of %s, which %s has applied", when(at), p.Name)}
+}
+
+// corroborated returns one of the times that a second peer has too, or at which the peer's log shows a changed row.
+// An apply worker also commits notes of its own under the provider's origin.
+func (l *look) corroborated(ctx context.Context, p topology.NodeState, sub topology.Subscription, times map[int64]bool) (at int64, ok bool) {
+	for _, q := range l.peers {
+		theirs, _ := l.missing(q.Name, l.Node)
+		if i := slices.IndexFunc(theirs, func(at int64) bool { return times[at] }); i >= 0 && q.Name != p.Name {
+			return theirs[i], true
+		}
+	}
+	_, err := l.readLog(ctx, p, ^topology.LSN(0), nil, times, func(o replay.Outline) bool {
+		at, ok = o.At.UnixMicro(), o.Origin == sub.Origin
+		return !ok
+	})
+	return at, ok && err == nil
+}

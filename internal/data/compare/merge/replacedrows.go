@@ -1,0 +1,100 @@
+package merge
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/topology"
+)
+
+// replacedRows is the file with the versions that had to give way to a later one of the same key, written on the
+// other side. Their contents are nowhere else, and nobody's business but the operator's: so they are in a
+// file of the user's own, and neither in logs nor in what the command prints.
+type replacedRows struct {
+	File string `json:"file"`
+	Rows int    `json:"rows"`
+
+	file *os.File
+}
+
+// replacedRow is a line of the file.
+type replacedRow struct {
+	Table string `json:"table"`
+	// Node had the version, Author wrote it.
+	Node   string     `json:"node"`
+	Author string     `json:"author,omitempty"`
+	At     *time.Time `json:"at,omitempty"`
+	// Row has the text of each column, so that jsonb_populate_record makes a row of it.
+	Row map[string]*string `json:"row"`
+}
+
+// openReplacedRows fails if the file could not be written, before anything is replaced. It is made for its first
+// row.
+func openReplacedRows(path string) (*replacedRows, error) {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return nil, err
+	}
+	f, err := appendTo(path, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		if f, err = os.CreateTemp(filepath.Dir(path), filepath.Base(path)); err == nil {
+			err = os.Remove(f.Name())
+		}
+	}
+	if err == nil {
+		err = f.Close()
+	}
+	if err != nil {
+		return nil, &topology.Fault{
+			Class: topology.Permanent, Code: "no_file", Hint: "name another one with --replaced-rows FILE",
+			Err: fmt.Errorf("there is no place for rows that have to be replaced: %w", err),
+		}
+	}
+	return &replacedRows{File: path}, nil
+}
+
+func appendTo(path string, flags int) (*os.File, error) {
+	return os.OpenFile(path, os.O_APPEND|os.O_WRONLY|flags, 0o600)
+}
+
+// keep appends rows, and returns when they are on the disk.
+func (r *replacedRows) keep(rows []bykey.Replaced) (err error) {
+	if r.file == nil {
+		if r.file, err = appendTo(r.File, os.O_CREATE); err != nil {
+			return err
+		}
+		if err := r.file.Chmod(0o600); err != nil {
+			return err
+		}
+	}
+	enc := json.NewEncoder(r.file)
+	enc.SetEscapeHTML(false)
+	for _, row := range rows {
+		line := replacedRow{Table: row.Table.String(), Node: row.Lost.Node, Author: row.Lost.Author, At: known(row.Lost.At), Row: map[string]*string{}}
+		for i, c := range row.Columns {
+			line.Row[c] = nil
+			if row.Values[i] != nil {
+				text := string(row.Values[i])
+				line.Row[c] = &text
+			}
+		}
+		if err := enc.Encode(line); err != nil {
+			return err
+		}
+		r.Rows++
+	}
+	return r.file.Sync()
+}
+
+func (r *replacedRows) close() error {
+	if r.file == nil {
+		return nil
+	}
+	return r.file.Close()
+}

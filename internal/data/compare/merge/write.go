@@ -1,0 +1,146 @@
+package merge
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/keyset"
+	"healer/topology"
+)
+
+// write repairs the rows that the survey has found, and more. Each is judged anew, as it may have been written since. Unless
+// this is the last time, rows that are written all the time are left for later.
+func (m *Merge) write(ctx context.Context, more []rowsync.Spec, last bool) error {
+	whole := map[topology.TableName]bool{}
+	for _, s := range more {
+		whole[s.Name] = s.Keys == nil
+	}
+	specs := append(slices.DeleteFunc(m.toWrite(), func(s rowsync.Spec) bool { return whole[s.Name] }), more...)
+	o := rowsync.Options{Repair: true, Replaced: &bykey.Keeper{Wants: m.clash, Keep: m.report.Replaced.keep}}
+	if !last {
+		o.Rounds = apartRounds
+	}
+	open := map[rowID]bool{}
+	o.Found = func(set bykey.RowSet, d bykey.Divergence) {
+		id := idOf(set.Table, d.Key)
+		if d.State != bykey.RowRepaired {
+			open[id] = true
+			m.found(set, d)
+		} else {
+			delete(open, id)
+			m.count(id, set, d)
+		}
+	}
+	report, err := m.compare(ctx, specs, o)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(m.rows, func(id rowID, _ *row) bool { return !open[id] })
+	for i, t := range report.Tables {
+		if delete(m.behind, specs[i].Name); t.Method == rowsync.Multiset && t.Unsettled > 0 {
+			m.behind[specs[i].Name] = true
+		}
+	}
+	if err := m.undecided(); err != nil {
+		return err
+	}
+	return m.equal(report, last)
+}
+
+// toWrite names the rows that differ. What an operator's choice removes comes first, children before their parents, and
+// then the rest, parents first. So no row gets another parent even if the merge is interrupted.
+func (m *Merge) toWrite() (out []rowsync.Spec) {
+	goes := func(r *row) bool { return r.chosen && !r.remains() }
+	removed, rest := m.where(goes), m.where(func(r *row) bool { return !goes(r) && !r.equal })
+	tables := m.catalog.childrenFirst(m.Tables)
+	for _, s := range tables {
+		if ids := removed[s.Name]; len(ids) > 0 {
+			if m.keyOf(s.Name).whole { // it can only be compared as a whole
+				ids, rest[s.Name] = append(ids, rest[s.Name]...), nil
+			}
+			out = append(out, m.only(s, ids))
+		}
+	}
+	for _, s := range slices.Backward(tables) {
+		if len(rest[s.Name]) > 0 || m.behind[s.Name] {
+			out = append(out, m.only(s, rest[s.Name]))
+		}
+	}
+	return out
+}
+
+// only restricts the comparison of a table to some rows, with the choices about them.
+func (m *Merge) only(s rowsync.Spec, ids []rowID) rowsync.Spec {
+	key := m.keyOf(s.Name)
+	s.Fork, s.KeyColumns = m.fork(s.Name), key.columns
+	if s.Fork.Chosen = map[string]string{}; !key.whole {
+		s.Filters = nil // the survey has applied them
+	}
+	slices.SortFunc(ids, rowID.compare)
+	for _, id := range ids {
+		r := m.rows[id]
+		if r.chosen {
+			s.Fork.Chosen[id.key] = m.holder(id, r.stands)
+		}
+		if r.chosen || !key.whole {
+			s.Keys = append(s.Keys, keyset.DecodeKey(id.key))
+		}
+	}
+	return s
+}
+
+// equal returns an error unless the repairs have made the rows equal.
+func (m *Merge) equal(report rowsync.Report, last bool) error {
+	if left := report.Differing - report.Repaired; left > 0 {
+		err := fmt.Errorf("%d rows could not be made equal", left)
+		if i := slices.IndexFunc(report.Differences, func(d rowsync.Difference) bool { return d.State == string(bykey.RowDiffers) }); i >= 0 {
+			d := report.Differences[i]
+			err = fmt.Errorf("%w, the first is %s of %s: %s", err, cmp.Or(d.Row, strings.Join(d.Key, ", ")), d.Table, d.Problem)
+		}
+		return &topology.Fault{
+			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "make them equal by hand, on each node alone (docs/troubleshooting.md#changing-a-row-on-one-node), and run the command again",
+		}
+	}
+	if report.Result == rowsync.Equal || !last {
+		return nil
+	}
+	return &topology.Fault{
+		Class: topology.Transient, Code: "diverged", Node: m.Node, Hint: "run the command again while less is written",
+		Err: fmt.Errorf("%d rows are written faster than they can be compared", report.Unsettled),
+	}
+}
+
+// count adds a repaired row to the report.
+func (m *Merge) count(id rowID, set bykey.RowSet, d bykey.Divergence) {
+	for _, v := range d.Versions {
+		if slices.Contains(d.Losers, v.Node) {
+			m.report.Repaired[v.Node] = m.report.Repaired[v.Node].with(v.Present, d.Winner != "")
+		}
+	}
+	if d.Reason.Assumed() {
+		m.report.Assumed[set.Table.String()]++
+	}
+	if r := m.rows[id]; r != nil && r.chosen {
+		m.report.Chosen++
+	}
+	if set.Whole || !m.judged(id, d, sidesOf(m.Node, d.Versions)).contested() {
+		return
+	}
+	if m.report.Contested++; len(m.report.Conflicts) < mostListed {
+		m.report.Conflicts = append(m.report.Conflicts, rowsync.DifferenceOf(set.Table, d))
+	}
+}
+
+// clash reports whether two versions of a row were written on different sides, each without knowledge of the other.
+func (m *Merge) clash(a, b bykey.RowVersion) bool {
+	apart := func(v bykey.RowVersion) bool {
+		return v.At.After(m.merged) && !v.Undated && m.ledger.apart(m.sideOf(v.Node), v.Author, v.At)
+	}
+	return m.sideOf(a.Node) != m.sideOf(b.Node) && apart(a) && apart(b)
+}

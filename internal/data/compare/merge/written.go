@@ -1,0 +1,185 @@
+package merge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/server/wal"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// written has the rows that were written on any node since the first comparison began, from the nodes'
+// logs. Whatever differs after that comparison is among them, so no table need be read again.
+type written struct {
+	logs map[string]*bykey.Writes
+	// partly are tables that some node's log does not have, or not all of.
+	partly map[topology.TableName]bool
+}
+
+// mostWritten limits the rows of one node in memory. Tables with more are read again.
+const mostWritten = 500_000
+
+// slotPatience is how long a new slot waits for running transactions before it is asked what they are.
+const slotPatience = 10 * time.Second
+
+// tryToFollow goes without the logs if they cannot be read. It fails if prepared transactions keep slots from being
+// made, as these would hold up the subscriptions' too. A standby may have some whose end only the old primary saw.
+func (m *Merge) tryToFollow(ctx context.Context) (err error) {
+	for _, limit := range []time.Duration{slotPatience, m.CatchUp} {
+		limited, cancel := context.WithTimeout(ctx, limit)
+		m.written, err = m.follow(limited)
+		late := limited.Err() != nil
+		if cancel(); err == nil || !late {
+			break
+		}
+		if err := m.nothingPrepared(ctx); err != nil {
+			return err
+		}
+	}
+	if err != nil {
+		m.note("all tables are read several times: %v", err)
+	}
+	return nil
+}
+
+func (m *Merge) nothingPrepared(ctx context.Context) error {
+	for _, n := range m.seen.Names() {
+		var gids []string
+		if err := m.Servers[n].JSON(ctx, &gids, `SELECT to_jsonb(ARRAY(SELECT gid FROM pg_prepared_xacts WHERE prepared < now() - interval '5 s' ORDER BY prepared))`); err != nil {
+			return err
+		}
+		if len(gids) > 0 {
+			return &topology.Fault{
+				Class: topology.Permanent, Code: "prepared_open", Node: n, Hint: "end them with COMMIT PREPARED or ROLLBACK PREPARED (see pg_prepared_xacts), and run the command again",
+				Err: fmt.Errorf("no replication slot can be made while %d prepared transactions are open, the oldest is %q", len(gids), gids[0]),
+			}
+		}
+	}
+	return nil
+}
+
+// follow begins to read the nodes' logs.
+func (m *Merge) follow(ctx context.Context) (*written, error) {
+	w := &written{logs: map[string]*bykey.Writes{}, partly: map[topology.TableName]bool{}}
+	var mu sync.Mutex
+	err := parallel.Each(m.seen.Names(), func(_ int, node string) error {
+		publications, decoded, err := m.Engine.Decoded(ctx, node, m.Sends[node])
+		if err != nil {
+			return err
+		}
+		log, err := m.followOne(ctx, node, publications)
+		if err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		w.logs[node] = log
+		w.notePartly(node, m.Tables, decoded)
+		return nil
+	})
+	if err != nil {
+		w.close(ctx)
+		return nil, err
+	}
+	return w, nil
+}
+
+// notePartly notes the tables of which a node's log does not show every change.
+func (w *written) notePartly(node string, specs []rowsync.Spec, decoded []engine.Replica) {
+	complete := map[topology.TableName]bool{}
+	for _, t := range slices.Backward(decoded) {
+		complete[t.TableName] = t.Filter == "" && len(t.Omits) == 0
+	}
+	for _, s := range specs {
+		if len(s.Filters) > 0 || slices.Contains(s.Nodes, node) && !complete[s.Name] {
+			w.partly[s.Name] = true
+		}
+	}
+}
+
+func (m *Merge) followOne(ctx context.Context, node string, publications []string) (*bykey.Writes, error) {
+	sql, err := m.Servers[node].Session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// What a node applies of others counts too: a trigger may have written more.
+	w, _, err := bykey.OpenWrites(ctx, m.Servers[node].Replication, sql, 0, wal.StreamOptions{Node: node, Publications: publications}, mostWritten, nil)
+	if err != nil {
+		return nil, errors.Join(err, sql.Close(context.WithoutCancel(ctx)))
+	}
+	return w, nil
+}
+
+// sinceThen are the tables with what was written since the last comparison.
+func (m *Merge) sinceThen(ctx context.Context) []rowsync.Spec {
+	if m.written == nil {
+		return m.Tables
+	}
+	limited, cancel := context.WithTimeout(ctx, m.CatchUp)
+	defer cancel()
+	specs, err := m.written.take(limited, m.Engine, m.Tables)
+	if err != nil {
+		m.note("%s: all tables are read again: %v", m.Node, err)
+		m.unfollow(ctx)
+		return m.Tables
+	}
+	return specs
+}
+
+// unfollow stops reading the logs.
+func (m *Merge) unfollow(ctx context.Context) {
+	if m.written != nil {
+		m.written.close(ctx)
+		m.written = nil
+	}
+}
+
+// close stops reading.
+func (w *written) close(ctx context.Context) {
+	for _, log := range w.logs {
+		_ = log.Close(context.WithoutCancel(ctx)) // nothing is left but to end the sessions
+	}
+	w.logs = nil
+}
+
+// take returns what was written on any node up to now, since the last call: rows by their keys, and whole
+// tables where these are not known. With an error, nothing is known.
+func (w *written) take(ctx context.Context, e *engine.Engine, specs []rowsync.Spec) ([]rowsync.Spec, error) {
+	var rows rowsByTable
+	whole := maps.Clone(w.partly)
+	for _, node := range slices.Sorted(maps.Keys(w.logs)) {
+		log := w.logs[node]
+		end, err := e.Flush(ctx, node)
+		if err != nil {
+			return nil, err
+		}
+		if err := log.Await(ctx, end); err != nil {
+			return nil, err
+		}
+		log.Cut()
+		for {
+			set := log.Take(math.MaxInt, func(topology.TableName) bool { return false })
+			if len(set.Keys) == 0 {
+				break
+			}
+			rows.add(set.Table, set.KeyColumns, set.Keys)
+		}
+		for table := range log.Whole() {
+			whole[table] = true
+		}
+		for _, table := range log.Keyless() {
+			whole[table] = true
+		}
+	}
+	return rows.choose(specs, whole), nil
+}

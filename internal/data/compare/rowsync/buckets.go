@@ -1,0 +1,239 @@
+package rowsync
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/integrity"
+	"healer/topology"
+)
+
+// listed is how many rows of differing buckets are kept in memory at once.
+const listed = 100_000
+
+// bucketSums reads the rows that meet the conditions, and returns the sums of n buckets for each
+// node. seen, if set, gets the number of rows that each statement has read.
+func (j *job) bucketSums(ctx context.Context, n buckets, seen func(at int, rows int64), conds func(*relation) []string, params ...[]byte) ([][]sum, error) {
+	all := make([][]sum, len(j.rels))
+	for i := range all {
+		all[i] = make([]sum, n)
+	}
+	err := j.scan(ctx, func(r *relation, ch chunk) string { return r.bucketsSQL(ch, n, conds(r)...) }, func(at int, rows [][][]byte) error {
+		var read int64
+		for _, row := range rows {
+			b, err := strconv.Atoi(string(row[0]))
+			if err != nil {
+				return err
+			}
+			s, err := parseSum(row[1], row[2], row[3])
+			if err != nil {
+				return err
+			}
+			all[at][b] = all[at][b].add(s)
+			read += s.rows
+		}
+		if seen != nil {
+			seen(at, read)
+		}
+		return nil
+	}, params...)
+	return all, err
+}
+
+// allRows is no condition.
+func allRows(*relation) []string { return nil }
+
+// differingBuckets returns the buckets that differ, in groups small enough to be listed. First the
+// whole table is one bucket: that takes the servers a third less time, and most tables are equal even
+// while they are written. Then few wide buckets are summed. Only if those that differ have too many
+// rows are they divided; then none may be left, because the differing rows were still being
+// replicated.
+func (j *job) differingBuckets(ctx context.Context) (groups [][]int, n buckets, alike bool, err error) {
+	if j.pass == 0 {
+		sums, err := j.bucketSums(ctx, 1, j.counted, allRows)
+		if err != nil || len(suspects(sums, listed)) == 0 {
+			return nil, 1, err == nil, err
+		}
+	}
+	n = min(j.layout.buckets, wideBuckets)
+	sums, err := j.bucketSums(ctx, n, nil, allRows)
+	if err != nil {
+		return nil, n, false, err
+	}
+	groups = suspects(sums, listed)
+	if len(groups) < 2 || n == j.layout.buckets {
+		return groups, n, len(groups) == 0, nil
+	}
+	wide := n
+	n = j.layout.buckets
+	sums, err = j.bucketSums(ctx, n, nil, func(r *relation) []string { return []string{wide.in(r)} }, intArray(slices.Concat(groups...)))
+	return suspects(sums, listed), n, false, err
+}
+
+// inBuckets compares a table by buckets of the hash of its key.
+func (j *job) inBuckets(ctx context.Context) (alike bool, err error) {
+	before := j.explained
+	j.explained = map[string]string{}
+	return j.byBucket(ctx, func(group []int, n buckets) error {
+		found, err := j.list(ctx, group, n)
+		if err != nil {
+			return err
+		}
+		keys := found.differing()
+		if err := j.settle(ctx, keys); err != nil || j.known() {
+			return err
+		}
+		for _, key := range keys {
+			id := key.ID()
+			had := found.had(id)
+			if before[id] == had {
+				return j.corrupt(key, "differs when the table is read, and not when it is looked up")
+			}
+			j.explained[id] = had
+		}
+		return nil
+	})
+}
+
+// list reads key and digest of the rows in some of n buckets.
+func (j *job) list(ctx context.Context, group []int, n buckets) (*listing, error) {
+	found := newListing(len(j.rels))
+	sql := func(r *relation, ch chunk) string { return r.membersSQL(ch, n) }
+	return found, j.scan(ctx, sql, func(at int, rows [][][]byte) error {
+		for _, row := range rows {
+			if key := keyOf(row[1:]); !found.add(at, string(row[0]), key) {
+				return j.corrupt(key, "is there twice on "+j.nodes[at].Name)
+			}
+		}
+		return nil
+	}, intArray(group))
+}
+
+// corrupt is the error for a key that does not lead to its row.
+func (j *job) corrupt(key keyset.Key, how string) error {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: integrity.IndexCorrupt, Hint: "check the indexes with pg_amcheck, and REINDEX",
+		Err: fmt.Errorf("the key (%s) %s: an index is corrupt", strings.Join(key, ", "), how),
+	}
+}
+
+// byBucket sums all buckets, and calls look with groups of those that differ. It returns true if
+// none did.
+func (j *job) byBucket(ctx context.Context, look func(group []int, n buckets) error) (alike bool, err error) {
+	groups, n, alike, err := j.differingBuckets(ctx)
+	if err != nil {
+		return false, err
+	}
+	if j.pass == 0 {
+		j.mu.Lock()
+		j.report.Blocks += int64(n)
+		j.mu.Unlock()
+		if err := j.whichDeleted(ctx, len(groups) > 0); err != nil {
+			return false, err
+		}
+	}
+	for _, group := range groups {
+		if j.enough() {
+			j.mu.Lock()
+			j.report.Unexplored += int64(len(group))
+			j.mu.Unlock()
+			continue
+		}
+		if err := look(group, n); err != nil {
+			return false, err
+		}
+	}
+	return alike, nil
+}
+
+// settle compares the rows with these keys, in batches.
+func (j *job) settle(ctx context.Context, keys []keyset.Key) error {
+	for len(keys) > 0 && !j.enough() {
+		batch := settleBatch
+		if !j.opts.Repair && j.opts.Found == nil {
+			// Smaller batches, to stop as soon as there are enough.
+			batch = min(batch, j.opts.MaxDifferences)
+		}
+		n := min(batch, len(keys))
+		if err := j.compareRows(ctx, keys[:n]); err != nil {
+			return err
+		}
+		keys = keys[n:]
+	}
+	if len(keys) > 0 {
+		j.mu.Lock()
+		j.report.Unexplored++
+		j.mu.Unlock()
+	}
+	return nil
+}
+
+func keyOf(values [][]byte) keyset.Key {
+	key := make(keyset.Key, len(values))
+	for i, v := range values {
+		key[i] = string(v)
+	}
+	return key
+}
+
+func intArray(ns []int) []byte {
+	parts := make([]string, len(ns))
+	for i, n := range ns {
+		parts[i] = strconv.Itoa(n)
+	}
+	return []byte("{" + strings.Join(parts, ",") + "}")
+}
+
+// listing has the rows of some buckets on each node.
+type listing struct {
+	digests []map[string]string
+	keys    []map[string]keyset.Key
+}
+
+func newListing(nodes int) *listing {
+	l := &listing{}
+	for range nodes {
+		l.digests = append(l.digests, map[string]string{})
+		l.keys = append(l.keys, map[string]keyset.Key{})
+	}
+	return l
+}
+
+// add may be called for different nodes at the same time. It returns false if the node has the key
+// already.
+func (l *listing) add(node int, digest string, key keyset.Key) bool {
+	id := key.ID()
+	if _, twice := l.keys[node][id]; twice {
+		return false
+	}
+	l.digests[node][id] = digest
+	l.keys[node][id] = key
+	return true
+}
+
+// had has each node's digest for a key.
+func (l *listing) had(id string) string {
+	all := make([]string, len(l.digests))
+	for i, d := range l.digests {
+		all[i] = d[id]
+	}
+	return strings.Join(all, " ")
+}
+
+func (l *listing) differing() []keyset.Key {
+	ids := differing(l.digests)
+	out := make([]keyset.Key, len(ids))
+	for i, id := range ids {
+		for _, keys := range l.keys {
+			if k, ok := keys[id]; ok {
+				out[i] = k
+				break
+			}
+		}
+	}
+	return out
+}

@@ -1,0 +1,103 @@
+package bykey
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/server/schema"
+	"healer/topology"
+)
+
+// While two rows with one unique value wait to be settled, each node keeps the one that it has. That is no difference to
+// repair, and the children of both pass between the nodes.
+
+// deferred returns the duplicates of all tables that wait so.
+func (v *Verifier) deferred(ctx context.Context, nodes []string) ([]topology.Duplicate, error) {
+	if docket, is := v.gate.(gate.Docket); is {
+		return docket.Deferred(ctx, nodes)
+	}
+	return nil, nil
+}
+
+// amongDeferred returns, for those of the rows that wait, the error that says so.
+func (v *Verifier) amongDeferred(ctx context.Context, t *Compared, rows []*Suspect) (map[*Suspect]error, error) {
+	if t.Whole || len(rows) == 0 {
+		return nil, nil //nolint:nilnil // none waits
+	}
+	all, err := v.deferred(ctx, t.Names)
+	key, waiting := t.On[0].Key, map[string]topology.Duplicate{}
+	for _, d := range all {
+		if order := keyset.Permutation(schema.KeyNames(key), d.Columns); order != nil && d.Table == t.Name {
+			for _, row := range d.Keys {
+				waiting[schema.Spelling(key, inOrder(row, order)).ID()] = d
+			}
+		}
+	}
+	out := map[*Suspect]error{}
+	for _, s := range rows {
+		if d, waits := waiting[schema.Spelling(key, s.Key).ID()]; waits {
+			out[s] = fmt.Errorf("%s: see healer link heal --dry-run", d)
+		}
+	}
+	return out, err
+}
+
+func inOrder(values []string, order []int) keyset.Key {
+	out := make(keyset.Key, len(order))
+	for i, at := range order {
+		out[i] = values[at]
+	}
+	return out
+}
+
+// withoutDeferred closes the suspects that wait, and returns the others. If the gate wants them shown, they stay with a problem.
+func (v *Verifier) withoutDeferred(ctx context.Context, t *Compared, all []*Suspect) ([]*Suspect, error) {
+	differing := slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.agreed() || !s.missing() && s.barriers < s.proof() })
+	waiting, err := v.amongDeferred(ctx, t, differing)
+	if len(waiting) == 0 {
+		return all, err
+	}
+	docket, _ := v.gate.(gate.Docket)
+	for s, why := range waiting {
+		if docket.ShowsDeferred() {
+			s.problem = why
+		} else {
+			s.closed, s.divergent, s.problem = true, false, nil
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.closed && waiting[s] != nil }), err
+}
+
+// excuseDeferred lets refused rows lack a parent that waits, as they do where replication has brought them.
+func (v *Verifier) excuseDeferred(ctx context.Context, refused []refusal) error {
+	at := slices.IndexFunc(refused, refusal.violates)
+	if at < 0 {
+		return nil
+	}
+	all, err := v.deferred(ctx, refused[at].Table.Names)
+	for i, f := range refused {
+		for _, k := range f.replica().guard.Outgoing {
+			parent := make([]string, len(k.ChildColumns))
+			for j, name := range k.ChildColumns {
+				parent[j] = string(f.effect.New[name])
+			}
+			if slices.ContainsFunc(all, func(d topology.Duplicate) bool { return isDeferredParent(d, k, parent) }) {
+				refused[i].effect.Orphan = append(refused[i].effect.Orphan, k.Name)
+			}
+		}
+	}
+	return err
+}
+
+// isDeferredParent reports whether the values of a foreign key mean one of the two rows.
+func isDeferredParent(d topology.Duplicate, k schema.ForeignKey, values []string) bool {
+	order := keyset.Permutation(d.Columns, k.ParentColumns)
+	if order == nil || d.Table != k.Parent.Name && !k.Parent.Partitioned {
+		return false
+	}
+	key := inOrder(values, order)
+	return slices.Equal(key, d.Keys[0]) || slices.Equal(key, d.Keys[1])
+}

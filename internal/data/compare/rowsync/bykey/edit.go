@@ -1,0 +1,148 @@
+package bykey
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/integrity"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+)
+
+// edit is a statement that a repair needs on one replica; values are the winner's, of the compared columns.
+type edit struct {
+	*Ruling
+	loser          int
+	by             keyset.Stamp
+	sql            string
+	params, values [][]byte
+	// effect is what it does to the columns of foreign keys, if the table has any.
+	effect integrity.Write
+	// step orders edits of several tables; see Verifier.write.
+	step int
+}
+
+func (e edit) replica() *Replica { return e.Table.On[e.loser] }
+
+func effects(edits []edit) []integrity.Write {
+	out := make([]integrity.Write, len(edits))
+	for i, e := range edits {
+		out[i] = e.effect
+	}
+	return out
+}
+
+// edit renders the statement that replaces a replica's version with the winner's; it is empty
+// if no column can be written.
+func (m *Ruling) edit(at int, values [][]byte) edit {
+	e := edit{Ruling: m, loser: at, by: m.author(), values: values}
+	switch r, old := m.Table.On[at], m.Versions[at]; {
+	case m.Table.Whole:
+		e.by, e.sql, e.params = m.authorOn(at), r.setCopies(old.Copies(), m.copies()), m.Key.Values()
+	case m.Winner < 0:
+		e.sql, e.params = r.delete(m.Key, old)
+	case old.Present:
+		e.sql, e.params = r.replace(m.Suspect, old, values)
+	case m.given != nil: // with the columns too that are not compared
+		columns := slices.DeleteFunc(r.Tab.Stored(), func(c string) bool { return !slices.Contains(m.given.Columns, c) })
+		e.sql, e.params = r.add(columns), m.given.ValuesOf(columns)
+	default:
+		e.sql, e.params = r.add(m.Table.Columns), values
+	}
+	return e
+}
+
+// author returns the author and time under which a repair is written. If the author of
+// the row is unknown, it is the node that has the row.
+func (m *Ruling) author() keyset.Stamp {
+	if m.By.Author == "" {
+		return keyset.Stamp{At: m.By.At, Author: m.Table.Names[max(m.Winner, 0)]}
+	}
+	return m.By
+}
+
+// originAt returns the position and the time for the transaction of a repair.
+func originAt(by keyset.Stamp, follows bool) [][]byte {
+	position := db.RepairDecides
+	if follows {
+		position = db.RepairFollows
+	}
+	return [][]byte{[]byte(position.String()), []byte(db.Timestamp(max(by.At, 1)))}
+}
+
+// stamped begins a batch whose transaction has the time of a write.
+func stamped(by keyset.Stamp) *pgconn.Batch {
+	batch := &pgconn.Batch{}
+	batch.ExecParams(`SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)`, originAt(by, false), nil, nil, nil)
+	return batch
+}
+
+// writeAt runs one statement and its checks in a transaction with the author and time of the write that won.
+func (r *Replica) writeAt(ctx context.Context, by keyset.Stamp, sql string, params [][]byte, checks ...integrity.Check) error {
+	if err := r.useOrigin(ctx, by.Author); err != nil {
+		return err
+	}
+	batch := stamped(by) // one Sync makes all statements one transaction
+	batch.ExecParams(sql, params, nil, nil, nil)
+	for _, c := range checks {
+		assertion := c.Assertion()
+		batch.ExecParams(assertion.SQL, assertion.Params, nil, nil, nil)
+	}
+	err := r.Conn.ExecBatch(ctx, batch).Close()
+	if err != nil && len(checks) > 0 {
+		err = checks[0].Explain(err) // which of them has failed shows when the rows are written one by one
+	}
+	if err != nil {
+		return r.repairFailed(err)
+	}
+	return nil
+}
+
+func (r *Replica) repairFailed(err error) error {
+	return r.Wrap(fmt.Errorf("repair table %s: %w", r.Tab.Name, err))
+}
+
+func (r *Replica) delete(key keyset.Key, old conflict.Version) (string, [][]byte) {
+	where, params := schema.OneVersion(r.Key, key, old.Xmin, nil)
+	return "DELETE FROM " + r.Tab.Only() + " AS t WHERE " + where, params
+}
+
+// replace overwrites the replica's version of the row. That includes the key: an equal value may have
+// another text, such as 1.00 and 1.
+func (r *Replica) replace(s *Suspect, old conflict.Version, values [][]byte) (string, [][]byte) {
+	var sets []string
+	var params [][]byte
+	for i, name := range s.Table.Columns {
+		if c, _ := r.Tab.Column(name); c.GeneratedAlways {
+			continue
+		}
+		params = append(params, values[i])
+		sets = append(sets, schema.QuoteIdent(name)+" = $"+strconv.Itoa(len(params)))
+	}
+	if len(sets) == 0 {
+		return "", nil
+	}
+	where, params := schema.OneVersion(r.Key, s.Key, old.Xmin, params)
+	return "UPDATE " + r.Tab.Only() + " AS t SET " + strings.Join(sets, ", ") + " WHERE " + where, params
+}
+
+// add inserts the row on a replica that lacks it, unless it has one by now.
+func (r *Replica) add(columns []string) string {
+	return r.insert(columns) + schema.UnlessPresent(r.Key)
+}
+
+func (r *Replica) insert(columns []string) string {
+	names, places := make([]string, len(columns)), make([]string, len(columns))
+	for i, name := range columns {
+		names[i], places[i] = schema.QuoteIdent(name), "$"+strconv.Itoa(i+1)
+	}
+	return "INSERT INTO " + r.Tab.SQL() + " AS t (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE VALUES (" +
+		strings.Join(places, ", ") + ")"
+}

@@ -1,0 +1,165 @@
+package bykey
+
+import (
+	"context"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/evidence"
+	"healer/internal/data/keyset"
+)
+
+// Examine finds out when the versions of rows that were just read were written, and when missing rows were
+// deleted: no decision may use a bare commit timestamp. It returns the rows that have not changed meanwhile.
+func (v *Verifier) Examine(ctx context.Context, t *Compared, all []*Suspect) ([]*Suspect, error) {
+	return v.examine(ctx, t, all, func(*Suspect) bool { return false })
+}
+
+// ExamineFully is Examine with the logs of all peers. Rows that have changed meanwhile are not dated afterwards.
+func (v *Verifier) ExamineFully(ctx context.Context, t *Compared, all []*Suspect) error {
+	if err := t.vouch(ctx, all); err != nil {
+		return err
+	}
+	if err := t.consult(ctx, all, func(*conflict.Version) bool { return true }); err != nil {
+		return err
+	}
+	return v.Read(ctx, all)
+}
+
+// examine is Examine, but reads no log for rows of which the catalogs have told enough.
+func (v *Verifier) examine(ctx context.Context, t *Compared, all []*Suspect, enough func(*Suspect) bool) ([]*Suspect, error) {
+	if err := t.vouch(ctx, all); err != nil || !slices.ContainsFunc(t.On, func(r *Replica) bool { return r.history != nil }) {
+		return all, err
+	}
+	everywhere := len(t.deletions) > 0 || t.fork != nil || t.byColumn
+	open := slices.DeleteFunc(slices.Clone(all), enough)
+	err := t.consult(ctx, open, func(v *conflict.Version) bool { return everywhere || !t.Whole && !v.Dated() })
+	if err != nil || t.Whole {
+		return all, err
+	}
+	consulted := map[*Suspect]bool{}
+	for _, s := range open {
+		consulted[s] = true
+	}
+	var disputed []*Suspect
+	for _, s := range all {
+		if (!consulted[s] || !everywhere) && v.Policy.Conflicts.Disputed(v.Situation(s)) {
+			disputed, consulted[s] = append(disputed, s), true
+		}
+	}
+	if err := t.consult(ctx, disputed, func(*conflict.Version) bool { return true }); err != nil {
+		return nil, err
+	}
+	// The logs were read after the rows, and may tell of later versions.
+	if err := v.Read(ctx, slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return !consulted[s] })); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.Dated == nil }), nil
+}
+
+// vouch dates the versions as far as the catalogs vouch for their commit timestamps.
+func (t *Compared) vouch(ctx context.Context, all []*Suspect) error {
+	for _, s := range all {
+		s.Dated = slices.Clone(s.Versions)
+	}
+	keys := keysOf(all)
+	return t.ask(ctx, all, func(ctx context.Context, r *Replica, versions []*conflict.Version) error {
+		if t.Whole {
+			return r.witness().Vouch(ctx, nil, nil, versions)
+		}
+		return r.witness().Vouch(ctx, r.Key, keys, versions)
+	})
+}
+
+// consult adds what the logs show of the rows, on each node that has a version which needs that.
+func (t *Compared) consult(ctx context.Context, rows []*Suspect, needs func(*conflict.Version) bool) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	keys, newest := keysOf(rows), slices.MaxFunc(rows, func(a, b *Suspect) int { return a.seen.Compare(b.seen) })
+	return t.ask(ctx, rows, func(ctx context.Context, r *Replica, versions []*conflict.Version) error {
+		if !slices.ContainsFunc(versions, needs) {
+			return nil
+		}
+		node := r.witness()
+		if node.Seen = newest.seen; t.Whole && t.fork != nil {
+			return node.Consult(ctx, r.Tab, nil, keys, versions)
+		}
+		return node.Consult(ctx, r.Tab, r.Key, keys, versions)
+	})
+}
+
+// ask lets each server add what it knows to its versions of the rows, all at the same time.
+func (t *Compared) ask(ctx context.Context, all []*Suspect, add func(context.Context, *Replica, []*conflict.Version) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	for at, r := range t.On {
+		if r.reads != nil {
+			continue
+		}
+		versions := make([]*conflict.Version, len(all))
+		for i, s := range all {
+			versions[i] = &s.Dated[at]
+		}
+		g.Go(func() error { return add(ctx, r, versions) })
+	}
+	err := g.Wait()
+	for _, s := range all {
+		if conflict.Confirm(s.Dated); t.fork != nil {
+			t.fork.Confirm(t.Names, s.Dated)
+		}
+	}
+	return err
+}
+
+func (s *Survivor) witness() evidence.Node {
+	return evidence.Node{Name: s.Node, Conn: s.Conn, Authors: s.Names, History: s.history}
+}
+
+func keysOf(all []*Suspect) []keyset.Key {
+	keys := make([]keyset.Key, len(all))
+	for i, s := range all {
+		keys[i] = s.Key
+	}
+	return keys
+}
+
+// Situation is what is known of a row that was examined.
+func (v *Verifier) Situation(s *Suspect) conflict.Situation {
+	out := conflict.Situation{
+		Versions: s.Dated, Names: s.Table.Names, Touch: s.Touch, Watched: v.contests, Lost: v.Touched.Origins,
+		Sources: slices.Clip(s.Touch.Holders), Partings: s.Table.partings, Fork: s.Table.fork, Lots: s.lots,
+		Strict: v.Policy.Strict, Source: v.Policy.Source, Prefer: v.Policy.Prefer,
+		Duplicate: v.Policy.Duplicate != nil && v.Policy.Duplicate(s.Table.Name, s.Key),
+	}
+	if node, ok := s.chosen(); ok {
+		out.Source, out.Kept = node, true
+	}
+	for _, d := range s.Table.deletions {
+		if d.Of == "" && !d.Whoever {
+			out.Sources = append(out.Sources, d.Holder)
+		}
+	}
+	return out
+}
+
+// parted takes what the caller knows in place of logs.
+func (t *Compared) parted(all []Deletion) {
+	t.deletions = all
+	for _, d := range all {
+		p := conflict.Parting{Holder: d.Holder, Author: d.Author, At: keyset.MicrosOrUnknown(d.At), Forked: keyset.MicrosOrUnknown(d.Forked), Of: d.Of, All: d.All}
+		for _, at := range d.Times {
+			p.Times = append(p.Times, keyset.Micros(at))
+		}
+		t.partings = append(t.partings, p)
+	}
+}
+
+// decide says which of the versions of an examined row stands.
+func (v *Verifier) decide(s *Suspect) conflict.Verdict {
+	if s.Table.Whole {
+		return conflict.Count(v.Situation(s))
+	}
+	return v.Policy.Conflicts.Decide(v.Situation(s))
+}

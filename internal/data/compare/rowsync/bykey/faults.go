@@ -1,0 +1,146 @@
+package bykey
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/db"
+	"healer/topology"
+)
+
+// namedKeys is how many keys a Fault names.
+const namedKeys = 20
+
+func diverged(stuck []*Suspect) error {
+	fault := &topology.Fault{
+		Class: topology.Permanent, Code: "diverged", Hint: "make the named rows equal by hand, on each node alone (docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
+		Err: fmt.Errorf("%d rows differ between the survivors: %s", len(stuck), list(stuck)),
+	}
+	if i := slices.IndexFunc(stuck, func(s *Suspect) bool { return s.problem != nil }); i >= 0 {
+		fault.Err = fmt.Errorf("%w; a repair failed: %w", fault.Err, stuck[i].problem)
+	}
+	return fault
+}
+
+// hiddenRows is the fault for rows that a damaged index hides; nil if there are none.
+func hiddenRows(stuck []*Suspect) *topology.Fault {
+	rows := slices.DeleteFunc(slices.Clone(stuck), func(s *Suspect) bool { return s.hidden() == nil })
+	if len(rows) == 0 {
+		return nil
+	}
+	fault := *rows[0].hidden()
+	fault.Err, fault.Hint = fmt.Errorf("%w; %d rows were left alone: %s", fault.Err, len(rows), list(rows)), fault.Hint+"; then run the recovery again"
+	return &fault
+}
+
+func unsettled(suspects []*Suspect) error {
+	return &topology.Fault{
+		Class: topology.Transient, Code: "unsettled",
+		Err: fmt.Errorf("%d rows are written faster than they can be compared: %s",
+			len(suspects), list(suspects)),
+	}
+}
+
+func list(rows []*Suspect) string {
+	rows = slices.Clone(rows)
+	name := func(s *Suspect) string {
+		if s.Table.Whole {
+			return s.Table.Name.String() + s.wholeName()
+		}
+		parts := make([]string, len(s.Key))
+		for i, v := range s.Key {
+			parts[i] = s.Table.On[0].Key[i].Name + "=" + v
+		}
+		return s.Table.Name.String() + "(" + strings.Join(parts, ", ") + ")"
+	}
+	names := make([]string, len(rows))
+	for i, s := range rows {
+		names[i] = name(s)
+	}
+	slices.Sort(names)
+	if len(names) > namedKeys {
+		names = append(names[:namedKeys], "...")
+	}
+	return strings.Join(names, "; ")
+}
+
+// RowsUndecided is the code of the fault for rows of which nothing shows which version stands.
+const RowsUndecided = "rows_undecided"
+
+// undecidedShown is for how many rows that fault has the versions.
+const undecidedShown = 3
+
+func (s *Suspect) undecided() bool { return s.ruling.Reason.Undecided() }
+
+func (v *Verifier) undecided() error {
+	all := slices.DeleteFunc(slices.Clone(v.stuck), func(s *Suspect) bool { return !s.undecided() })
+	var said []string
+	for _, s := range all[:min(len(all), undecidedShown)] {
+		said = append(said, list([]*Suspect{s})+": "+Describe(s.ruling.Reason, s.found))
+	}
+	var nodes []string
+	for _, s := range v.Survivors {
+		if nodes = append(nodes, s.Node); s.history.Problem() != nil {
+			said = append(said, fmt.Sprintf("the WAL of %s could not be read: %v", s.Node, s.history.Problem()))
+		}
+	}
+	var tables []string
+	for _, s := range all {
+		tables = append(tables, s.Table.Name.String())
+	}
+	fault := Undecided(len(all), said, Scope(nodes, tables))
+	if i := slices.IndexFunc(all, func(s *Suspect) bool { return s.ruling.Reason == conflict.SharedSequence }); i >= 0 {
+		fault.Err = fmt.Errorf("%w; %s: %w", fault.Err, list(all[i:i+1]), all[i].problem)
+		HintAtRenumbering(fault)
+	}
+	return fault
+}
+
+// HintAtRenumbering adds the remedy for conflict.SharedSequence to the fault for undecided rows.
+func HintAtRenumbering(fault *topology.Fault) {
+	fault.Hint = "rows with a shared number are different rows; " + conflict.Renumber + ". For any others, " + fault.Hint
+}
+
+// Scope returns the flags that restrict healer verify to some nodes and tables. A name that would need quotes
+// is left for the operator to fill in.
+func Scope(nodes, tables []string) string {
+	list := strings.Join(slices.Compact(slices.Sorted(slices.Values(tables))), ",")
+	if strings.Trim(list, "abcdefghijklmnopqrstuvwxyz0123456789_.,") != "" {
+		list = "TABLES"
+	}
+	return "--between " + strings.Join(nodes, ",") + " --tables " + list
+}
+
+// Undecided is the fault for so many undecided rows, with examples. flags are those with which healer verify
+// compares the same nodes.
+func Undecided(rows int, examples []string, flags string) *topology.Fault {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: RowsUndecided,
+		Err: fmt.Errorf("%d rows differ and were left alone, because nothing shows which version is right: %s", rows, strings.Join(examples, "; ")),
+		Hint: "choose the node whose versions of these rows are right, check the result with healer verify --config FILE --repair " + flags +
+			" --prefer NODE --dry-run, then run that without --dry-run",
+	}
+}
+
+// Describe says why a row is undecided, and what each node has of it. Versions with the same letter are equal.
+func Describe(why conflict.Reason, versions []RowVersion) string {
+	var digests, said []string
+	for _, v := range versions {
+		if !v.Present {
+			said = append(said, v.Node+" lacks it")
+			continue
+		}
+		if !slices.Contains(digests, v.Digest) {
+			digests = append(digests, v.Digest)
+		}
+		written := "which has no commit timestamp"
+		if w := v.version().Write(); w.At != keyset.Unknown {
+			written = "written by " + db.Written(w)
+		}
+		said = append(said, fmt.Sprintf("%s has version %c, %s", v.Node, 'A'+slices.Index(digests, v.Digest), written))
+	}
+	return strings.Join(said, ", ") + " (" + string(why) + ")"
+}

@@ -1,0 +1,130 @@
+package bykey
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/evidence"
+	"healer/internal/data/keyset"
+)
+
+// What is different when the rows of two histories are merged.
+
+// agreed reports whether a row that was just read needs no decision. Equal versions may need one: an operator
+// wants the row to go, each side has added a copy of a row without a key, or the change of a column may be lost.
+func (s *Suspect) agreed() bool {
+	if equal := conflict.Equal(s.Versions); !equal || !s.Versions[0].Present {
+		return equal
+	}
+	node, chosen := s.chosen()
+	if chosen {
+		return node != ""
+	}
+	return s.Touch.LostClash == nil && !s.doubted() && (s.Table.fork == nil || !s.Table.Whole || s.repairs > 0)
+}
+
+// onlySidesDiffer reports whether the survivors all have the same write of a row, or all lack it, while no change passes
+// between them and the returned node. Then no barrier would change the difference.
+func (s *Suspect) onlySidesDiffer() bool {
+	f := s.Table.fork
+	if f == nil || s.Table.Whole || s.Versions == nil {
+		return false
+	}
+	if sides, knows := f.Ledger.(conflict.Separation); !knows || !sides.Separate() {
+		return false
+	}
+	var first *conflict.Version
+	for i := range s.Versions {
+		switch v := &s.Versions[i]; {
+		case s.Table.Names[i] == f.Node:
+		case first == nil:
+			first = v
+		case v.Present != first.Present || v.Digest != first.Digest || v.Stamp != first.Stamp:
+			return false
+		}
+	}
+	return true
+}
+
+// chosen returns the node whose version of the row an operator has chosen; empty if the row is to go.
+func (s *Suspect) chosen() (node string, ok bool) {
+	if f := s.Table.fork; f != nil && len(f.Chosen) > 0 {
+		node, ok = f.Chosen[s.Key.ID()]
+	}
+	return node, ok
+}
+
+// catchesUp reports whether a replica only gets what replication would have brought it without the fork. That a
+// survivor loses a row never counts as such: somebody may have emptied the returned node to fill it anew. Nor does a change
+// of the survivors that is only inferred, unless the node has only been away.
+func (m *Ruling) catchesUp(at int) bool {
+	f := m.Table.fork
+	if f == nil {
+		return false
+	}
+	shown := m.Reason == conflict.ByDeletion || m.Reason == conflict.ByPrimary ||
+		m.Reason == conflict.OnlyChange && (!f.Merged.IsZero() || f.Return != conflict.NotAway)
+	return m.Reason == conflict.ByPolicy || m.Table.Names[at] == f.Node && shown
+}
+
+// authorOn is the stamp under which copies are added to a replica.
+func (m *Ruling) authorOn(at int) keyset.Stamp {
+	if m.Tally == nil {
+		return m.author()
+	}
+	from := conflict.Returned
+	if m.Table.Names[at] == m.Table.fork.Node {
+		from = conflict.Survivors
+	}
+	if by := m.Tally.From[from]; by.Author != "" {
+		return by
+	}
+	return m.author()
+}
+
+// readLots finds out which transactions have stored the copies of rows without a key. It returns the rows whose
+// numbers have not changed since they were read.
+func (t *Compared) readLots(ctx context.Context, all []*Suspect) ([]*Suspect, error) {
+	for _, s := range all {
+		s.lots = make([][]conflict.Version, len(t.On))
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	for at, r := range t.On {
+		g.Go(func() error {
+			sql := "SELECT " + evidence.VersionOf("t.xmin", "count(*)") + r.joinCopies() + " GROUP BY k.i, t.tableoid, t.xmin"
+			err := r.ask(ctx, r.copies(sql, keysOf(all), func(i int, lot conflict.Version) { all[i].lots[at] = append(all[i].lots[at], lot) }))
+			if err != nil {
+				return fmt.Errorf("date the copies of rows: %w", err)
+			}
+			var lots []*conflict.Version
+			for _, s := range all {
+				for i := range s.lots[at] {
+					lots = append(lots, &s.lots[at][i])
+				}
+			}
+			return r.witness().Vouch(ctx, nil, nil, lots)
+		})
+	}
+	err := g.Wait()
+	for _, s := range all {
+		conflict.ConfirmLots(s.lots)
+	}
+	return slices.DeleteFunc(slices.Clone(all), (*Suspect).recounted), err
+}
+
+func (s *Suspect) recounted() bool {
+	for at, lots := range s.lots {
+		copies := 0
+		for _, lot := range lots {
+			copies += lot.Copies()
+		}
+		if copies != s.Versions[at].Copies() {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,198 @@
+package bykey
+
+import (
+	"context"
+	"slices"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/repair/integrity"
+	"healer/internal/data/server/schema"
+)
+
+// Ruling is an examined row with the decision about it.
+type Ruling struct {
+	*Suspect
+	conflict.Verdict
+	// Returns is set for a row that is only removed to let an apply worker pass, and is about to be inserted again. Its
+	// children may lack it for that moment.
+	Returns bool
+	// Tried is set once the gate is passed: after an error it is unknown what was written.
+	Tried bool
+	// Written counts the losers that were changed. The others had changed by then, or Refused says why not.
+	Written int
+	// given is the version to write if no node has it.
+	given *gate.Saved
+	// follows is set if the repair leaves the changes of single columns in force; see db.RepairFollows.
+	follows bool
+}
+
+// Refused is why a constraint did not let a row be repaired; nil if none did.
+func (s *Suspect) Refused() error { return s.problem }
+
+// Remove carries out rulings about rows that block apply workers on some replicas.
+func (v *Verifier) Remove(ctx context.Context, t *Compared, all []*Ruling, on ...int) error {
+	waiting, err := v.amongDeferred(ctx, t, suspectsOf(all))
+	if err != nil {
+		return err
+	}
+	for _, m := range all {
+		m.Losers, m.Reason, m.problem = on, conflict.InTheWay, waiting[m.Suspect]
+	}
+	all = slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return m.problem != nil })
+	if len(all) == 1 { // it waits for no other row, so need not be announced and saved to be refused
+		if err := all[0].findChildren(ctx); err != nil || all[0].problem != nil {
+			return err
+		}
+	}
+	err = v.enqueue(ctx, t, all, func(ctx context.Context, rows RowSet) (err error) {
+		for _, at := range on {
+			if tell := t.On[at].removing; err == nil && tell != nil {
+				err = tell(ctx, rows)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return v.writeQueued(ctx)
+}
+
+// enqueue is the one way by which rows are changed. Rows that seem to be missing are confirmed to be, the gate admits the
+// repair, the caller is told of it, the versions that go are saved, and only then each is replaced, unless it has
+// changed since it was read. Rows of a table with foreign keys wait for writeQueued, which orders them with those of
+// other tables.
+func (v *Verifier) enqueue(ctx context.Context, t *Compared, all []*Ruling, tell func(context.Context, RowSet) error) error {
+	err := t.findHidden(ctx, suspectsOf(all))
+	if all = slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return m.hidden() != nil }); err != nil || len(all) == 0 {
+		return err
+	}
+	if err := t.openGuards(ctx); err != nil {
+		return err
+	}
+	intent, fresh := v.intent(t, all)
+	if err := v.admit(ctx, intent); err != nil {
+		return err
+	}
+	if tell != nil && len(fresh.Keys) > 0 {
+		if err := tell(ctx, fresh); err != nil {
+			return err
+		}
+	}
+	if err := v.save(ctx, t, all); err != nil {
+		return err
+	}
+	for _, m := range all {
+		m.Tried = true
+	}
+	if !t.hasForeignKeys() {
+		return v.write(ctx, [][]*Ruling{all})
+	}
+	v.queued = append(v.queued, all)
+	return nil
+}
+
+// writeQueued writes what enqueue has left.
+func (v *Verifier) writeQueued(ctx context.Context) error {
+	tables := parentsFirst(v.queued)
+	v.queued = nil
+	return v.write(ctx, tables)
+}
+
+// write carries out the rulings of some tables, of which parents come first. It begins with the deletions, from the
+// last table on: such a row may block another one.
+func (v *Verifier) write(ctx context.Context, tables [][]*Ruling) error {
+	var steps [][]*Ruling
+	for _, all := range slices.Backward(tables) {
+		steps = append(steps, slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return !m.deletes() }))
+	}
+	for _, all := range tables {
+		steps = append(steps, slices.DeleteFunc(slices.Clone(all), (*Ruling).deletes))
+	}
+	var refused []refusal
+	for step, all := range steps {
+		if len(all) == 0 {
+			continue
+		}
+		b := &bulk{Verifier: v, table: all[0].Table, step: step, rows: bulkRows}
+		if err := b.repair(ctx, all); err != nil {
+			return err
+		}
+		refused = append(refused, b.refused...)
+	}
+	if len(refused) == 0 {
+		return nil
+	}
+	return v.retry(ctx, refused, slices.Concat(tables...))
+}
+
+func (m *Ruling) deletes() bool {
+	if m.Table.Whole {
+		return slices.ContainsFunc(m.Losers, m.takesFrom)
+	}
+	return m.Winner < 0
+}
+
+func (v *Verifier) admit(ctx context.Context, what gate.Intent) error {
+	return gate.Of(v.gate).Admit(ctx, what)
+}
+
+// intent describes a repair for the gate. fresh are the rows that are repaired for the first time.
+func (v *Verifier) intent(t *Compared, all []*Ruling) (what gate.Intent, fresh RowSet) {
+	what = gate.Intent{Table: t.Name, Rows: len(all)}
+	fresh = RowSet{Table: t.Name, Whole: t.Whole, KeyColumns: schema.KeyNames(t.On[0].Key)}
+	gaps := conflict.Situation{Lost: v.Touched.Origins}
+	for _, m := range all {
+		for _, i := range m.Losers {
+			if !slices.Contains(what.Nodes, t.Names[i]) {
+				what.Nodes = append(what.Nodes, t.Names[i])
+			}
+		}
+		if m.repairs > 1 {
+			continue
+		}
+		fresh.Keys = append(fresh.Keys, m.Key)
+		// That a laggard gets a row of the gap first and its later changes now is only catching up.
+		if slices.ContainsFunc(m.Losers, func(i int) bool {
+			return m.takesFrom(i) && !m.catchesUp(i) && (!gaps.InGap(m.Dated[i].Write()) || slices.Contains(m.Touch.Holders, t.Names[i]))
+		}) {
+			what.Replaces++
+			if !t.Whole && v.Situation(m.Suspect).Routine(m.Verdict) {
+				what.Routine++
+			}
+		}
+	}
+	return what, fresh
+}
+
+// takesFrom reports whether a replica loses a version, or copies, by the ruling.
+func (m *Ruling) takesFrom(at int) bool {
+	return slices.Contains(m.Losers, at) && m.Versions[at].Present && (!m.Table.Whole || m.Versions[at].Copies() > m.copies())
+}
+
+// copies is how often every node is to have a row of a table without a key.
+func (m *Ruling) copies() int {
+	switch {
+	case m.given != nil:
+		return m.given.Copies
+	case m.Tally != nil:
+		return m.Tally.Copies
+	case m.Winner < 0:
+		return 0
+	}
+	return m.Versions[m.Winner].Copies()
+}
+
+// Lend inserts a row that no node has, unless another one is in its way. It replaces nothing, and needs no parent,
+// because the caller removes it again.
+func (v *Verifier) Lend(ctx context.Context, r *Replica, by keyset.Stamp, columns []string, values [][]byte) error {
+	if err := r.confirmUnused(ctx, integrity.RowOf(columns, values)); err != nil {
+		return err
+	}
+	if err := v.admit(ctx, gate.Intent{Table: r.Tab.Name, Nodes: []string{r.Node}, Rows: 1}); err != nil {
+		return err
+	}
+	return r.writeAt(ctx, by, r.insert(columns)+" ON CONFLICT DO NOTHING", values)
+}

@@ -1,0 +1,95 @@
+package bykey
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+)
+
+// WithHashes returns the policy for which rows are equal if they have the same hashes of 64 bits, as in the comparison of a
+// whole table. That takes the servers half the time of their digests.
+func WithHashes(p Policy) Policy {
+	p.hashes = true
+	return p
+}
+
+// doubtful returns those of the rows that may differ. It compares one hash for each part, which is much less to send
+// than a version for each row.
+func (v *Verifier) doubtful(ctx context.Context, all []*Suspect) (out []*Suspect, err error) {
+	parts := v.parts(all)
+	for _, p := range parts {
+		if p.sums = make([]string, len(p.table.On)); v.Policy.hashes {
+			p.hash = p.table.hashOfRow()
+		}
+	}
+	if err := read(ctx, parts, reading.sum); err != nil {
+		return nil, err
+	}
+	for _, p := range parts {
+		differs := slices.ContainsFunc(p.sums, func(sum string) bool { return sum != p.sums[0] })
+		for _, s := range p.rows {
+			if differs || s.doubts > 0 {
+				out = append(out, s)
+			}
+		}
+	}
+	return out, nil
+}
+
+// hashOfRow is the SQL for a hash of the row t; empty if equal hashes would not show that the rows are equal. Servers that
+// merely hash differently find all rows doubtful.
+func (t *Compared) hashOfRow() string {
+	if t.Whole || t.On[0].reads != nil {
+		return ""
+	}
+	const encoding = "server_encoding"
+	oldest, tables := math.MaxInt, make([]*schema.Table, len(t.On))
+	for i, r := range t.On {
+		if r.Conn.ParameterStatus(encoding) != t.On[0].Conn.ParameterStatus(encoding) {
+			return ""
+		}
+		oldest, tables[i] = min(oldest, db.Major(r.Conn)), r.Tab
+	}
+	// It is NULL if a column has just lost its NOT NULL. A sum would leave that row out; this makes it doubtful.
+	return "coalesce(" + schema.NewHasher(tables, t.Columns, oldest).Of(t.Columns, 0) + ", (random() * 1e15)::bigint)"
+}
+
+// listable reports whether the rows can be found by one list of values, which is faster than a join, and told apart by their
+// hashes alone.
+func (t *Compared) listable() bool {
+	return !slices.ContainsFunc(t.On, func(r *Replica) bool {
+		c, _ := r.Tab.Column(r.Key[0].Name)
+		return len(r.Key) > 1 || !slices.Contains(t.Columns, c.Name) ||
+			!slices.Contains([]string{"int2", "int4", "int8", "uuid", "text", "varchar"}, c.BuiltinType)
+	})
+}
+
+// sum is the query for a hash of which rows exist, and of their values.
+func (r reading) sum() query {
+	q := query{table: r.Tab}
+	switch {
+	case r.hash != "" && r.table.listable():
+		q.Statement = db.Statement{SQL: "SELECT sum(" + r.hash + ") FROM " + schema.AmongKeys(r.Tab, r.Key[0]), Params: schema.KeyArrays(r.keys)}
+	case r.hash != "":
+		q.Statement = r.fromKeys("sum(hashint8extended(k.i, " + r.hash + "))")
+	default:
+		q = r.sumOfDigests()
+	}
+	q.take = func(got db.Rows) error {
+		r.sums[r.at] = string(got[0][0])
+		return nil
+	}
+	return q
+}
+
+func (r reading) sumOfDigests() query {
+	q := query{Statement: r.fromKeys("k.i, " + r.digest()), table: r.Tab}
+	if r.table.Whole {
+		q = r.copies("SELECT k.i, count(*)"+r.joinCopies()+" GROUP BY k.i", r.keys, nil)
+	}
+	q.SQL = "SELECT sha256(convert_to(string_agg(q.i || ':' || q.digest, ',' ORDER BY q.i), 'SQL_ASCII')) FROM (" + q.SQL + ") AS q(i, digest)"
+	return q
+}

@@ -1,0 +1,282 @@
+package bykey
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/topology"
+)
+
+// UndoState is what an undo did with a row, or would do.
+type UndoState string
+
+// The states.
+const (
+	// UndoRestored: all nodes have the saved version now.
+	UndoRestored UndoState = "restored"
+	// UndoAlready: they had it before.
+	UndoAlready UndoState = "already_restored"
+	// UndoWrittenSince: the row was written or deleted after the repair, and stays so.
+	UndoWrittenSince UndoState = "written_since"
+	// UndoRefused: the table does not take the version any more.
+	UndoRefused UndoState = "refused"
+)
+
+// Undone is the result of an undo for one row; Problem is why it was refused.
+type Undone struct {
+	Saved   gate.Saved
+	State   UndoState
+	Problem error
+}
+
+// undoing is a row with all its saved versions.
+type undoing struct {
+	Undone
+	all []gate.Saved
+	// by is the stamp to write it with; zero for the present.
+	by keyset.Stamp
+	// ruling is set if it is to be written.
+	ruling *Ruling
+}
+
+// Undo writes saved versions on all peers that have their tables, with the present time, so that no later comparison
+// takes them for old ones. Of several versions of a row, which have to come in one call and in the order in
+// which they were saved, it takes the last that a node really had. It is a repair like any other: what it
+// replaces is saved.
+func Undo(ctx context.Context, peers []Peer, saved []gate.Saved, dryRun bool) ([]Undone, error) {
+	rows := byRow(saved)
+	moved := slices.DeleteFunc(slices.Clone(rows), func(u *undoing) bool { return !u.moved() })
+	if dryRun || len(moved) == 0 {
+		return restore(ctx, peers, rows, dryRun)
+	}
+	out, err := restore(ctx, peers, slices.DeleteFunc(rows, (*undoing).moved), false)
+	if err != nil {
+		return out, err
+	}
+	rest, err := restore(ctx, peers, moved, false)
+	return append(out, rest...), err
+}
+
+// Revert is Undo for changes that should never have been applied: the versions keep their authors and times.
+func Revert(ctx context.Context, peers []Peer, saved []gate.Saved) ([]Undone, error) {
+	all := byRow(saved)
+	for _, u := range all {
+		u.by = keyset.Stamp{At: keyset.Micros(u.Saved.At), Author: u.Saved.Author}
+	}
+	return restore(ctx, peers, all, false)
+}
+
+func restore(ctx context.Context, peers []Peer, rest []*undoing, dryRun bool) (out []Undone, err error) {
+	v, err := Join(ctx, peers, keyset.New(), Policy{ReportOnly: dryRun})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, v.Release(ctx)) }()
+	var taken []*undoing
+	for len(rest) > 0 && err == nil {
+		// Rows are compared by their digests, so those with the same columns go together.
+		first := rest[0].last()
+		other := func(u *undoing) bool {
+			return u.last().Table != first.Table || !slices.Equal(u.last().Compared, first.Compared) || !slices.Equal(u.last().KeyColumns, first.KeyColumns)
+		}
+		some := slices.DeleteFunc(slices.Clone(rest), other)
+		if err = v.undo(ctx, first, some); err == nil {
+			taken = append(taken, some...)
+		}
+		rest = slices.DeleteFunc(rest, func(u *undoing) bool { return !other(u) })
+	}
+	if failed := v.writeQueued(ctx); failed != nil {
+		return nil, errors.Join(err, failed)
+	}
+	for _, u := range taken {
+		u.conclude()
+		out = append(out, u.Undone)
+	}
+	return out, err
+}
+
+// savedRow names the row of a saved version.
+type savedRow struct {
+	table topology.TableName
+	key   string
+}
+
+func rowOf(s gate.Saved) savedRow { return savedRow{s.Table, s.Key.ID()} }
+
+// byRow groups versions by their rows, and chooses one for each.
+func byRow(saved []gate.Saved) (out []*undoing) {
+	rows := map[savedRow]*undoing{}
+	for _, s := range withoutWithdrawn(saved) {
+		u := rows[rowOf(s)]
+		if u == nil {
+			u = &undoing{Undone: Undone{Saved: s}}
+			rows[rowOf(s)], out = u, append(out, u)
+		}
+		if u.all = append(u.all, s); repointed(u.Saved, s) {
+			continue
+		}
+		if had, chosen := s.Fate != gate.Discarded, u.Saved.Fate != gate.Discarded; had && !chosen || had == chosen && !s.At.Before(u.Saved.At) {
+			u.Saved = s
+		}
+	}
+	return out
+}
+
+// repointed reports whether a version is only what a merge has made of an earlier one: each new parent adds a microsecond.
+func repointed(earlier, s gate.Saved) bool {
+	since := s.At.Sub(earlier.At)
+	return earlier.Reason == string(conflict.OneThing) && s.Author == earlier.Author && since > 0 && since < 10*time.Microsecond
+}
+
+// withoutWithdrawn leaves out the versions of a row that its own client has removed: no repair has lost these.
+func withoutWithdrawn(saved []gate.Saved) []gate.Saved {
+	type written struct {
+		savedRow
+		author string
+	}
+	withdrawn := map[written]time.Time{}
+	for _, s := range saved {
+		if row := (written{rowOf(s), s.Author}); s.Reason == string(conflict.Withdrawn) && s.At.After(withdrawn[row]) {
+			withdrawn[row] = s.At
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(saved), func(s gate.Saved) bool {
+		at, gone := withdrawn[written{rowOf(s), s.Author}]
+		return gone && !s.At.After(at)
+	})
+}
+
+// last is the version that was saved last: it tells how the repair has left the row.
+func (u *undoing) last() gate.Saved { return u.all[len(u.all)-1] }
+
+// undo enqueues rows that were saved with the same table, key and columns as like.
+func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) error {
+	v.Touched.Tables[like.Table] = &keyset.Table{Whole: like.Copies > 0}
+	t, err := v.Open(ctx, like.Table, like.KeyColumns)
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(like.Compared, func(c string) bool { return !slices.Contains(t.Columns, c) }); i >= 0 {
+		for _, u := range rows {
+			u.State, u.Problem = UndoRefused, fmt.Errorf("not all nodes have column %q any more, so nothing shows whether the row was written since", like.Compared[i])
+		}
+		return nil
+	}
+	t.Columns = like.Compared
+	rulings := make([]*Ruling, len(rows))
+	for i, u := range rows {
+		rulings[i] = &Ruling{Suspect: &Suspect{Table: t, Key: u.Saved.Key, Touch: &keyset.Row{}}, given: &u.Saved}
+	}
+	if err := v.Read(ctx, suspectsOf(rulings)); err != nil {
+		return err
+	}
+	if _, err := v.Examine(ctx, t, suspectsOf(rulings)); err != nil {
+		return err
+	}
+	now, err := db.Now(ctx, t.On[0].Conn)
+	if err != nil {
+		return t.On[0].Wrap(err)
+	}
+	for i, u := range rows {
+		u.rule(rulings[i], now)
+	}
+	if err := v.keepMoved(ctx, t, rows); err != nil {
+		return err
+	}
+	var todo []*Ruling
+	for i, u := range rows {
+		if u.State == UndoRestored {
+			todo = append(todo, rulings[i])
+			if !v.Policy.ReportOnly {
+				u.ruling = rulings[i]
+			}
+		}
+	}
+	if v.Policy.ReportOnly {
+		return nil
+	}
+	return v.enqueue(ctx, t, todo, nil)
+}
+
+// moved reports whether the row is a child under the key that a merge has given it.
+func (u *undoing) moved() bool {
+	return u.Saved.Fate == gate.Added && u.Saved.Reason == string(conflict.OneThing)
+}
+
+// keepMoved refuses to remove such a child unless it is back under its old key, which it cannot be without its old parent.
+func (v *Verifier) keepMoved(ctx context.Context, t *Compared, rows []*undoing) error {
+	moved := slices.DeleteFunc(slices.Clone(rows), func(u *undoing) bool { return !u.moved() || u.State != UndoRestored })
+	if v.Policy.ReportOnly || len(moved) == 0 {
+		return nil
+	}
+	old := make([]*Suspect, len(moved))
+	for i, u := range moved {
+		old[i] = &Suspect{Table: t, Key: (&keyset.Table{Whole: t.Whole}).KeyOf(u.Saved.ValuesOf(u.Saved.KeyColumns)), Touch: &keyset.Row{}}
+	}
+	if err := v.Read(ctx, old); err != nil {
+		return err
+	}
+	for i, u := range moved {
+		if old[i].missing() {
+			u.State, u.Problem = UndoRefused, errors.New("it stays until the row that it was before the merge is restored")
+		}
+	}
+	return nil
+}
+
+// rule finds out which nodes are to get the saved version.
+func (u *undoing) rule(m *Ruling, now int64) {
+	t := m.Table
+	digest := func(s gate.Saved) string {
+		if s.Fate == gate.Added {
+			return ""
+		}
+		if t.Whole {
+			return strconv.Itoa(s.Copies)
+		}
+		return schema.Digest(s.ValuesOf(t.Columns))
+	}
+	if slices.ContainsFunc(t.Columns, func(c string) bool { return !slices.Contains(u.Saved.Columns, c) }) {
+		u.Saved = u.last() // the other one is only a part of a row
+	}
+	var losers []int
+	for at, has := range m.Versions {
+		if has.Digest == digest(u.Saved) {
+			continue
+		}
+		known := has.Digest == u.last().Stands || slices.ContainsFunc(u.all, func(s gate.Saved) bool { return digest(s) == has.Digest })
+		if !known || m.Dated == nil || m.Dated[at].ChangedAfter(keyset.Micros(u.last().SavedAt)) {
+			u.State = UndoWrittenSince
+			return
+		}
+		losers = append(losers, at)
+	}
+	m.Verdict = conflict.Verdict{Winner: len(t.On), By: cmp.Or(u.by, keyset.Stamp{At: now, Author: t.Names[0]}), Losers: losers, Reason: conflict.Undone}
+	if u.Saved.Fate == gate.Added {
+		m.Winner, m.given = -1, nil
+	}
+	if u.State = UndoRestored; len(losers) == 0 {
+		u.State = UndoAlready
+	}
+}
+
+// conclude corrects the state if not everything was written.
+func (u *undoing) conclude() {
+	switch m := u.ruling; {
+	case m == nil:
+	case m.problem != nil:
+		u.State, u.Problem = UndoRefused, m.problem
+	case m.Written < len(m.Losers):
+		u.State = UndoWrittenSince
+	}
+}

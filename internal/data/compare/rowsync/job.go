@@ -1,0 +1,325 @@
+package rowsync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/schema"
+	"healer/topology"
+)
+
+// job is the comparison of one table.
+type job struct {
+	*run
+	spec  Spec
+	nodes []Node
+	// index has the positions of the table's nodes among all nodes.
+	index  []int
+	rels   []*relation
+	layout layout
+	// leave is set if the table is not compared, because its rows may differ on purpose.
+	leave bool
+	// equal is set once the table is known to be equal.
+	equal bool
+	// started is set once its comparison has begun, finished if that has not broken off.
+	started, finished bool
+	// sifted is set once the named rows have been read; unequal are those that were not equal then.
+	sifted  bool
+	unequal []keyset.Key
+	// pass counts how often the table was read before. explained has the rows that differed in the
+	// last pass and then proved equal, with each node's digest.
+	pass      int
+	explained map[string]string
+	// deleted says which missing rows were deleted.
+	deleted []bykey.Deletion
+	// aside are rows whose repair a constraint has refused so far.
+	aside []keyset.Key
+	// dependent are rows that wait for those of other tables; see related.go.
+	dependent []keyset.Key
+	// described has those of a keyless table by their IDs, as they were found.
+	described map[string]Difference
+	// left are recent rows that still differ: the scan of the table finds them once more.
+	left map[string]bool
+
+	mu sync.Mutex
+	// counts is set once the rows on each node are counted; given is how many each got before that.
+	counts bool
+	given  map[string]int64
+	report Table
+	rows   []Difference
+}
+
+// settleBatch is how many rows are compared behind one barrier.
+const settleBatch = 4000
+
+// estimate returns the most rows and bytes that the table has on any node.
+func (j *job) estimate() (rows, bytes int64) {
+	for _, r := range j.rels {
+		rows, bytes = max(rows, r.def.Size.Rows), max(bytes, r.def.Size.Bytes)
+	}
+	return rows, bytes
+}
+
+// passes is how often a table is read if rows that differed were being written.
+const passes = 3
+
+// compare runs the table's method. Rows that differed at first and are equal now were still being
+// replicated. But an extra row on one node may have been written again meanwhile, and moved to a
+// bucket that was equal. So the table is read again until all buckets are equal or a difference is
+// found.
+func (j *job) compare(ctx context.Context) error {
+	if keys, ok := j.named(); ok {
+		return j.compareNamed(ctx, keys)
+	}
+	rows, bytes := j.estimate()
+	j.layout = layoutFor(j.opts, rows, bytes)
+	method := j.inBuckets
+	if j.report.Method == Multiset {
+		method = j.multiset
+	}
+	if err := j.recent(ctx); err != nil {
+		return err
+	}
+	passes := passes
+	if j.opts.Once {
+		passes = 1
+	}
+	for j.pass = range passes {
+		alike, err := method(ctx)
+		if err != nil {
+			return err
+		}
+		if alike || j.known() {
+			break
+		}
+	}
+	if err := j.addedOnBothSides(ctx); err != nil {
+		return err
+	}
+	return j.finish(ctx)
+}
+
+// known reports whether the table is already known to differ.
+func (j *job) known() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.report.Differing+j.report.Unsettled+j.report.Unexplored > 0 || len(j.aside)+len(j.dependent) > 0
+}
+
+// unaltered returns an error if the table's columns were changed during the comparison.
+func (j *job) unaltered(ctx context.Context) error {
+	return parallel.Each(j.nodes, func(i int, n Node) error {
+		conn, err := j.rowConns.conn(ctx, j.index[i])
+		if err != nil {
+			return err
+		}
+		now, err := schema.Read(ctx, conn, []topology.TableName{j.spec.Name})
+		if err == nil && now[0] == nil {
+			err = errNoTable
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", n.Name, err)
+		}
+		if j.rels[i].def.altered(now[0]) {
+			return &topology.Fault{
+				Class: topology.Transient, Code: "table_altered", Node: n.Name,
+				Err: errors.New("its columns were altered while it was compared: compare it again"),
+			}
+		}
+		return nil
+	})
+}
+
+// counted counts rows of one node.
+func (j *job) counted(at int, rows int64) {
+	if j.pass > 0 {
+		return
+	}
+	j.mu.Lock()
+	j.report.Rows[j.nodes[at].Name] += rows
+	j.mu.Unlock()
+	if at == 0 {
+		j.progress(j.spec.Name.String(), rows, 0)
+	}
+}
+
+// enough reports whether the search for differences may stop.
+func (j *job) enough() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return !j.opts.Repair && j.opts.Found == nil && j.report.Differing >= int64(j.opts.MaxDifferences)
+}
+
+// found records a difference.
+func (j *job) found(d Difference) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.report.count(d)
+	j.restored(d)
+	j.progress(j.spec.Name.String(), 0, 1)
+	if len(j.rows) < j.opts.MaxDifferences {
+		j.rows = append(j.rows, d)
+		j.report.Listed++
+	}
+}
+
+// compareRows compares rows, and repairs them if asked to. Those that a constraint refuses are put aside:
+// the row in their way may be in a later batch.
+func (j *job) compareRows(ctx context.Context, keys []keyset.Key) error {
+	keys = slices.DeleteFunc(slices.Clone(keys), func(k keyset.Key) bool { return j.left[k.ID()] })
+	rows, err := j.settleRows(ctx, j.rowSet(keys))
+	for _, r := range rows {
+		if r.State == bykey.RowDiffers && len(j.opts.Since) > 0 && !j.counts {
+			j.left[r.Key.ID()] = true
+		}
+		if j.postpone(r) {
+			continue
+		}
+		if _, refused := errors.AsType[*pgconn.PgError](r.Problem); refused && len(j.aside) < mostAside {
+			j.aside = append(j.aside, r.Key)
+			continue
+		}
+		j.found(DifferenceOf(j.spec.Name, r))
+	}
+	return err
+}
+
+// mostAside limits how many rows that have exchanged unique values are repaired together.
+const mostAside = 200_000
+
+// finish repairs the rows that were put aside, all at once, and checks that the result counts.
+func (j *job) finish(ctx context.Context) error {
+	if len(j.dependent) > 0 { // the row in their way may be one of these
+		j.dependent = append(j.dependent, j.aside...)
+	} else if len(j.aside) > 0 {
+		rows, err := j.settleRows(ctx, j.rowSet(j.aside))
+		for _, r := range rows {
+			if !j.postpone(r) {
+				j.found(DifferenceOf(j.spec.Name, r))
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return j.unaltered(ctx)
+}
+
+func (j *job) rowSet(keys []keyset.Key) bykey.RowSet {
+	return bykey.RowSet{Table: j.spec.Name, KeyColumns: j.rels[0].key, Keys: keys, Columns: j.rels[0].columns, Deleted: j.deleted}
+}
+
+func (j *job) settleRows(ctx context.Context, set bykey.RowSet) ([]bykey.Divergence, error) {
+	if j.opts.Repair {
+		if err := j.parentsFirst(ctx); err != nil {
+			return nil, err
+		}
+		if err := j.opts.Guard(ctx); err != nil {
+			return nil, err
+		}
+	}
+	peers, err := j.peers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	set.Fork = j.spec.Fork
+	rows, err := bykey.CompareRows(ctx, peers, set, j.opts.Barrier, j.policy(j))
+	for _, r := range rows {
+		if j.opts.Found != nil {
+			j.opts.Found(set, r)
+		}
+	}
+	return rows, err
+}
+
+// policy is that for rows of these tables.
+func (r *run) policy(tables ...*job) bykey.Policy {
+	o := r.opts
+	policy := bykey.Policy{
+		Rounds: o.Rounds, Batch: settleBatch, ReportOnly: !o.Repair, Source: o.Source, Contested: o.Contested, Replaced: o.Replaced,
+		Repairing: o.Repairing, Strict: o.Strict, Prefer: o.Prefer, NewTables: o.NewTables,
+	}
+	if r.duels && !slices.ContainsFunc(tables, (*job).parted) {
+		return bykey.WithDuels(policy)
+	}
+	return policy
+}
+
+// parted reports whether a node may have a row of the table that was never meant to reach the others.
+func (j *job) parted() bool {
+	return len(j.spec.Filters)+len(j.spec.Omits)+len(j.deleted) > 0 || j.spec.Fork != nil
+}
+
+// peers are the table's nodes, with connections that are used for all tables.
+func (j *job) peers(ctx context.Context) ([]bykey.Peer, error) {
+	var out []bykey.Peer
+	for _, n := range j.nodes {
+		i := slices.IndexFunc(j.rowConns.nodes, func(o Node) bool { return o.Name == n.Name })
+		conn, err := j.rowConns.conn(ctx, i)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, bykey.Peer{Node: n.Name, Conn: conn, Authors: n.Authors, Gate: n.Gate, History: n.History})
+	}
+	return out, nil
+}
+
+// DifferenceOf converts the result for a row of a table.
+func DifferenceOf(table topology.TableName, r bykey.Divergence) Difference {
+	d := Difference{
+		Table: table.String(), Key: r.Key, State: string(r.State), Winner: r.Winner, Losers: r.Losers, Reason: r.Reason,
+	}
+	for _, v := range r.Versions {
+		out := Version{Node: v.Node, Digest: short(v.Digest), Author: v.Author, At: moment(v.At), Undated: v.Undated}
+		if v.Present {
+			out.Copies = 1
+		}
+		d.Versions = append(d.Versions, out)
+	}
+	if r.Problem != nil {
+		d.Problem = r.Problem.Error()
+	}
+	return d
+}
+
+func short(digest string) string { return digest[:min(len(digest), 32)] }
+
+func moment(t time.Time) *time.Time {
+	if t.IsZero() {
+		return nil
+	}
+	return &t
+}
+
+// ofTable reports whether an error concerns only one table, so that the others can still be
+// compared.
+func ofTable(err error) bool {
+	if errors.Is(err, errNoTable) {
+		return true
+	}
+	var fault *topology.Fault
+	if errors.As(err, &fault) {
+		return slices.Contains([]string{"key_differs", "table_missing", "source_unknown", "table_altered", "index_corrupt", CodeCopying}, fault.Code)
+	}
+	var pg *pgconn.PgError
+	if !errors.As(err, &pg) {
+		return false
+	}
+	// Server shutdown, lost connection, no resources.
+	for _, class := range []string{"57P", "08", "53"} {
+		if strings.HasPrefix(pg.Code, class) {
+			return false
+		}
+	}
+	return true
+}

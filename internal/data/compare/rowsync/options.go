@@ -1,0 +1,148 @@
+package rowsync
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/evidence"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
+	"healer/topology"
+)
+
+// Node is a server to compare.
+type Node struct {
+	Name string
+	// Connect opens a new connection, which the comparison closes.
+	Connect func(ctx context.Context) (*pgconn.PgConn, error)
+	// Authors maps the names of the node's replication origins to nodes.
+	Authors map[string]string
+	// Gate admits repairs and saves what they replace; see bykey.Peer.
+	Gate gate.Gate
+	// History is the node's log; see bykey.Peer.
+	History *evidence.History
+}
+
+// Spec is a table to compare.
+type Spec struct {
+	Name topology.TableName
+	// Nodes are the two or more that have the table; nil means all.
+	Nodes []string
+	// Columns are the replicated columns; nil means all that every node stores.
+	Columns []string
+	// Filters are SQL conditions on the table's unqualified columns. Only rows that meet all of
+	// them are replicated.
+	Filters []string
+	// Omits are the operations that are not replicated, such as DELETE: then rows may differ on
+	// purpose.
+	Omits []string
+	// Problem is why the table cannot be compared; it is only reported.
+	Problem string
+	// Keys are the only rows to compare, named by the columns in KeyColumns; nil means all. All are
+	// compared too if the table has another key or row filters.
+	KeyColumns []string
+	Keys       []keyset.Key
+	// Fork is set if the table has two histories that are to be merged.
+	Fork *conflict.Fork
+}
+
+// Options control a comparison. A zero field means the default.
+type Options struct {
+	// Cluster is the name in the report.
+	Cluster string
+	// BlockRows is the number of rows in a block: 16384 by default. A statement reads 1 to 256
+	// blocks, or 1 to 4 if there is a Pause.
+	BlockRows int
+	// Concurrency is how many statements read a table on each node in parallel: 2 by default.
+	Concurrency int
+	// Pause is the pause after each of them.
+	Pause time.Duration
+	// Exact makes the servers hash the text of every value with SHA-256, instead of using the hash
+	// functions of its type.
+	Exact bool
+	// BlockTimeout is the time limit of a statement: a minute by default.
+	BlockTimeout time.Duration
+	// MaxDifferences is how many rows of a table are listed: 1000 by default. Unless rows are
+	// repaired, the search stops there.
+	MaxDifferences int
+	// Rounds is how often a row that is being written is read again: 20 by default, at least 2.
+	Rounds int
+	// Repair makes rows equal: by default the last update wins. Source names the node whose rows
+	// win instead. Contested leaves rows alone that different nodes have written.
+	Repair    bool
+	Source    string
+	Contested bool
+	// Strict leaves rows undecided that only an assumption would decide. Prefer is a node whose version
+	// of these, and of all other undecided rows, stands.
+	Strict bool
+	Prefer string
+	// Copies repairs tables without a key too: all nodes get as many copies of a row as the one with
+	// the most. Nobody may write them meanwhile but by inserting rows.
+	Copies bool
+	// NewTables says that nothing was restored into the tables; see bykey.Policy. Of two rows with one key the
+	// later one stands, as if they had met on a link.
+	NewTables bool
+	// Purposeful leaves tables alone whose rows may differ on purpose.
+	Purposeful bool
+	// Deleted says which missing rows were deleted; see bykey.RowSet.
+	Deleted []bykey.Deletion
+	// DeletedOf is asked for that again, for each table that differs, once it is known how many rows each
+	// node had before any was repaired.
+	DeletedOf func(ctx context.Context, table topology.TableName, rows map[string]int64) ([]bykey.Deletion, error)
+	// Since has, for some nodes, a time since which many rows may differ: those that the node has from
+	// then on are compared first. It needs commit timestamps.
+	Since map[string]time.Time
+	// Once reads each table once. Rows that are written meanwhile may then be missed: the caller knows
+	// them, and compares them later.
+	Once bool
+	// Repairing is called before rows are repaired, with their keys; its error ends the comparison. It may
+	// be nil.
+	Repairing func(ctx context.Context, rows bykey.RowSet) error
+	// Replaced, if set, gets versions of rows that a repair is about to replace.
+	Replaced *bykey.Keeper
+	// Found, if set, gets every row that was judged and not equal, with the set that it was compared in; a row may come
+	// more than once. The search does not stop at MaxDifferences then.
+	Found func(bykey.RowSet, bykey.Divergence)
+	// Barrier returns when every node has applied what the others had committed.
+	Barrier bykey.Barrier
+	// Guard is called before rows are repaired; its error ends the comparison. Nil allows all
+	// repairs.
+	Guard func(ctx context.Context) error
+	// Progress is called with the progress, by one goroutine at a time; it may be nil.
+	Progress func(Progress)
+}
+
+// Progress is how far a comparison has come.
+type Progress struct {
+	Table string
+	// Rows is how many rows have been compared, Total PostgreSQL's estimate of all.
+	Rows, Total int64
+	// Differing is how many differences were found.
+	Differing int64
+}
+
+func (o Options) complete() Options {
+	for _, d := range []struct {
+		field *int
+		value int
+	}{{&o.BlockRows, 16384}, {&o.Concurrency, 2}, {&o.MaxDifferences, 1000}, {&o.Rounds, 20}} {
+		if *d.field <= 0 {
+			*d.field = d.value
+		}
+	}
+	o.Rounds = max(o.Rounds, proof)
+	if o.BlockTimeout <= 0 {
+		o.BlockTimeout = time.Minute
+	}
+	if o.Guard == nil {
+		o.Guard = func(context.Context) error { return nil }
+	}
+	if o.Progress == nil {
+		o.Progress = func(Progress) {}
+	}
+	return o
+}

@@ -1,0 +1,126 @@
+package rowsync
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/mesh"
+	"healer/topology"
+)
+
+// Outcome is what Run has found.
+type Outcome struct {
+	// Rows is how many were compared, Repaired how many of them differed and were made equal.
+	Rows, Repaired int64
+	// Differing are rows that were shown to differ and still do, although it is known which version stands. Of the
+	// Undecided that is not known. Unsettled rows were written too often to be compared: nothing shows that they differ.
+	Differing, Undecided, Unsettled Found
+	// Skipped are the tables that were not compared, or not completely.
+	Skipped []Skipped
+	// Conflicts has, for Touched and Gap, an entry for each row on each node that was repaired or stays different.
+	Conflicts topology.ConflictLog
+	// Report has the details for each table, in the form that healer verify prints.
+	Report Report
+
+	// fault is that of a verification of touched rows.
+	fault error
+}
+
+// Found are rows of one kind. Only the first of each table are Listed.
+type Found struct {
+	Count  int64
+	Listed []Difference
+}
+
+// Skipped is a table that was not compared.
+type Skipped struct {
+	Table topology.TableName
+	Kind  SkipKind
+	Why   string
+}
+
+// SkipKind is why a table was not compared.
+type SkipKind int
+
+// The reasons.
+const (
+	// SkippedFailed: the table could not be read or compared, which does not pass by itself.
+	SkippedFailed SkipKind = iota
+	// SkippedCopying: a node has not finished its initial copy.
+	SkippedCopying
+	// SkippedPartial: only a part of it is replicated, so its rows may differ on purpose.
+	SkippedPartial
+)
+
+// explain tells a table that is being copied from one that has failed.
+func (s *Skipped) explain(ctx context.Context, g *mesh.Group) error {
+	why, err := g.Copying(ctx, s.Table)
+	if why != "" {
+		s.Kind, s.Why = SkippedCopying, why
+	}
+	return err
+}
+
+func outcomeOf(report Report) Outcome {
+	res := Outcome{
+		Rows: report.Rows, Repaired: report.Repaired, Report: report,
+		Differing: Found{Count: report.Differing - report.Repaired - report.Undecided},
+		Undecided: Found{Count: report.Undecided}, Unsettled: Found{Count: report.Unsettled},
+	}
+	for _, d := range report.Differences {
+		switch state := bykey.RowState(d.State); {
+		case state == bykey.RowRepaired:
+		case state == bykey.RowUnsettled:
+			res.Unsettled.Listed = append(res.Unsettled.Listed, d)
+		case d.Reason.Undecided():
+			res.Undecided.Listed = append(res.Undecided.Listed, d)
+		default:
+			res.Differing.Listed = append(res.Differing.Listed, d)
+		}
+	}
+	return res
+}
+
+// Diverged reports whether rows were shown to differ and still do, whether they are undecided or not.
+func (r Outcome) Diverged() bool { return r.Differing.Count+r.Undecided.Count > 0 }
+
+// Err is nil if all rows of the scope are equal now, but for tables that may differ on purpose. Otherwise it is a
+// Fault, which is transient if another attempt may succeed.
+func (r Outcome) Err() error {
+	skipped := func(kind SkipKind) int {
+		return slices.IndexFunc(r.Skipped, func(s Skipped) bool { return s.Kind == kind })
+	}
+	switch failed, copying := skipped(SkippedFailed), skipped(SkippedCopying); {
+	case r.fault != nil:
+		return r.fault
+	case r.Undecided.Count > 0:
+		return r.Report.UndecidedRows("")
+	case r.Differing.Count > 0:
+		return &topology.Fault{
+			Class: topology.Permanent, Code: "rows_differ", Hint: "healer verify --repair --dry-run shows them",
+			Err: fmt.Errorf("%d rows differ: %s", r.Differing.Count, r.Differing.examples()),
+		}
+	case failed >= 0:
+		return &topology.Fault{
+			Class: topology.Permanent, Code: "rows_differ", Hint: "see healer verify",
+			Err: fmt.Errorf("table %s could not be compared: %s", r.Skipped[failed].Table, r.Skipped[failed].Why),
+		}
+	case copying >= 0:
+		return Copying(r.Skipped[copying].Table, r.Skipped[copying].Why)
+	case r.Unsettled.Count > 0:
+		return topology.Faultf(topology.Transient, "unsettled", "%d rows are written faster than they can be compared: %s", r.Unsettled.Count, r.Unsettled.examples())
+	}
+	return nil
+}
+
+// examples names the first rows.
+func (f Found) examples() string {
+	var names []string
+	for _, d := range f.Listed[:min(len(f.Listed), undecidedShown)] {
+		names = append(names, d.Table+"("+strings.Join(d.Key, ", ")+d.Row+")")
+	}
+	return strings.Join(names, "; ")
+}

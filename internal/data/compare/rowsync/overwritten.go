@@ -1,0 +1,33 @@
+package rowsync
+
+import (
+	"context"
+
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/mesh"
+	"healer/topology"
+)
+
+// Overwritten is rows whose last write may be on no node any more, so that they are wrong even where they are equal; see
+// bykey.RestoreOverwritten. on is as for Rows. It does nothing unless rows are repaired, and needs Options.Found.
+func Overwritten(on func(topology.TableName) []string, rows bykey.Overwritten) Scope {
+	return overwrittenRows{someRows{on, []bykey.RowSet{rows.RowSet}}, rows}
+}
+
+type overwrittenRows struct {
+	some someRows
+	rows bykey.Overwritten
+}
+
+func (s overwrittenRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Outcome, error) {
+	peers, release, err := peersOf(ctx, g, m.Permit)
+	defer release()
+	if err != nil || !m.Repair {
+		return Outcome{}, err
+	}
+	found, err := bykey.RestoreOverwritten(ctx, s.some.having(peers), s.rows, m.policy())
+	for _, row := range found {
+		m.Found(s.rows.RowSet, row)
+	}
+	return Outcome{Rows: int64(len(s.rows.Keys))}, err
+}

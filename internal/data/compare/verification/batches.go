@@ -1,0 +1,83 @@
+package verification
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/mesh"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// batches are those of one round.
+type batches struct {
+	v     *Verifier
+	group *mesh.Group
+	began time.Time
+	// done is how many rows were tried.
+	done int
+	// late is the error of the last barrier, failure the first one to report.
+	late, failure error
+}
+
+// compareAll compares the contested rows, and then the others for as long as a round may take; more is true if some are
+// left. It always takes some of the others, however long the contested ones have taken.
+func (v *Verifier) compareAll(ctx context.Context, obs topology.Observation) (more bool, err error) {
+	b := &batches{v: v, group: v.o.Mesh.group(obs)}
+	if err := b.applied(ctx); err != nil {
+		return false, err
+	}
+	if v.kept, err = v.o.Mesh.store().rejoin(ctx, b.group, v.kept); err != nil {
+		v.kept = nil
+		return false, err
+	}
+	b.began = time.Now()
+	if first := v.takeContested(); len(first) > 0 && !b.compare(ctx, rowsOf(first), first) {
+		return false, b.failure
+	}
+	for sets := v.take(b.began); len(sets) > 0 && b.compare(ctx, sets, nil); sets = v.take(b.began) {
+		if time.Since(b.began) >= v.o.Interval {
+			return v.writes.Due() > 0, b.failure
+		}
+	}
+	return false, b.failure
+}
+
+// applied is the barrier.
+func (b *batches) applied(ctx context.Context) error {
+	b.late = b.v.within(ctx, "not all nodes have applied what the others have written", func(ctx context.Context) error {
+		return b.v.await(ctx, b.group.Barrier)
+	})
+	return b.late
+}
+
+// compare compares one batch, and keeps the rate. It returns false if the round cannot go on.
+func (b *batches) compare(ctx context.Context, sets []bykey.RowSet, first []contested) bool {
+	v, on := b.v, b.v.kept
+	if err := v.compare(ctx, b.group.Seen, on, sets, b.applied); err == nil {
+		b.failure = cmp.Or(b.failure, v.restore(ctx, on, first))
+	} else {
+		v.restoreLater(first)
+		ofMesh := b.late != nil || ctx.Err() != nil
+		if b.failure = cmp.Or(b.failure, v.failed(sets, err, ofMesh, on.broken())); ofMesh || on.broken() {
+			return false
+		}
+	}
+	err := b.keepRate(ctx, sets)
+	b.failure = cmp.Or(b.failure, err)
+	return err == nil
+}
+
+// keepRate waits until the rate, if there is one, allows for these rows too.
+func (b *batches) keepRate(ctx context.Context, sets []bykey.RowSet) error {
+	rate := b.v.o.RowsPerSecond
+	if rate == 0 {
+		return ctx.Err()
+	}
+	for _, set := range sets {
+		b.done += len(set.Keys)
+	}
+	return postgres.Pause(ctx, time.Duration(b.done)*time.Second/time.Duration(rate)-time.Since(b.began))
+}

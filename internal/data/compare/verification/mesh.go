@@ -1,0 +1,147 @@
+package verification
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
+	"healer/internal/mesh"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// Engine is what is asked of the mesh. postgres/engine satisfies it.
+type Engine interface {
+	mesh.Engine
+	Sending(ctx context.Context, node string) (publications []string, err error)
+	Written(ctx context.Context, node string, publications []string) (engine.Format, error)
+	Storages(ctx context.Context, node string) (map[string]engine.Storage, error)
+	FlushedLSN(ctx context.Context, node string) (topology.LSN, error)
+}
+
+// Server opens connections to a node. postgres.Server satisfies it.
+type Server interface {
+	mesh.Server
+	Replication(ctx context.Context) (*pgconn.PgConn, error)
+}
+
+// Mesh is the mesh whose rows are compared.
+type Mesh struct {
+	Engine  Engine
+	Servers map[string]Server
+	// Repairs admits repairs, and saves what they replace.
+	Repairs *repairs.Gate
+	// Last returns the last observation, and why the rows cannot be compared now, if so; Fresh does
+	// the same after reading the mesh anew.
+	Last  func() (obs topology.Observation, obstacle string)
+	Fresh func(ctx context.Context) (obs topology.Observation, obstacle string)
+	// Flows, if set, reports whether a node gets the changes of another without delay, and Sound whether a node takes part in
+	// the mesh.
+	Flows func(from, to string) bool
+	Sound func(node string) bool
+	// instead, if set, is read instead of the Servers.
+	instead store
+}
+
+// store reads the nodes, and repairs among some of them, by default all.
+func (m Mesh) store(among ...string) store {
+	if m.instead != nil {
+		return m.instead
+	}
+	return servers{m.Servers, m.Repairs.Begin(repairs.Purpose{Work: permit.Drift, Among: among})}
+}
+
+// only returns some rows of a set.
+func only(set bykey.RowSet, keep func(keyset.Key) bool) bykey.RowSet {
+	all := set
+	set.Keys, set.Wrote = nil, nil
+	for i, key := range all.Keys {
+		if keep(key) {
+			set.Keys, set.Wrote = append(set.Keys, key), append(set.Wrote, wroteAt(all, i))
+		}
+	}
+	return set
+}
+
+// admit asks the gate before rows are read once more for a repair.
+func (m Mesh) admit(ctx context.Context, table rowsync.Spec) error {
+	if m.instead != nil {
+		return nil
+	}
+	return m.Repairs.Begin(repairs.Purpose{Work: permit.Drift}).Admit(ctx, gate.Intent{Table: table.Name, Nodes: table.Nodes})
+}
+
+// replicated is what the nodes replicate.
+type replicated struct {
+	at time.Time
+	// took is how long it took to read.
+	took  time.Duration
+	group *mesh.Group
+	specs specs
+}
+
+// stale reports whether it has to be read again.
+func (r replicated) stale() bool { return time.Since(r.at) >= max(readFor, readPause*r.took) }
+
+// current reports whether no node has written anything since it was read.
+func (r replicated) current(obs topology.Observation) bool {
+	return !r.at.IsZero() && slices.EqualFunc(r.group.Seen.Nodes, obs.Nodes, func(was, now topology.NodeState) bool {
+		return was.Flushed != 0 && was.Flushed == now.Flushed && was.Identity == now.Identity
+	})
+}
+
+// specs has what to compare of each table.
+type specs map[topology.TableName]rowsync.Spec
+
+// read reads what is replicated between the nodes of an observation. A table has a Problem while one of
+// them copies it for the first time, and an Omits for each direction in which it is not replicated: so it is
+// until every node subscribes to a new table.
+func (m Mesh) read(ctx context.Context, obs topology.Observation) (replicated, error) {
+	r := replicated{at: time.Now(), group: m.group(obs), specs: specs{}}
+	tables, err := r.group.Tables(ctx)
+	for i, s := range rowsync.Specs(tables) {
+		for _, link := range tables[i].Missing() {
+			s.Omits = append(s.Omits, "the direction from "+link.From+" to "+link.To)
+		}
+		r.specs[s.Name] = s
+	}
+	r.took = time.Since(r.at)
+	return r, err
+}
+
+// group is some nodes of an observation, by default all.
+func (m Mesh) group(obs topology.Observation, nodes ...string) *mesh.Group {
+	return mesh.New(m.Engine, m.Servers).Group(obs, nodes...)
+}
+
+// confirm returns an error unless rows of the tables that were found to differ could have been equal: if a node
+// was fenced off while they were compared, copies a table for the first time, or replicates other parts of it by now.
+func (m Mesh) confirm(ctx context.Context, compared ...rowsync.Spec) error {
+	obs, obstacle := m.Fresh(ctx)
+	if obstacle != "" {
+		return obstruction(obstacle)
+	}
+	r, err := m.read(ctx, obs)
+	if err != nil {
+		return err
+	}
+	for _, was := range compared {
+		switch now := r.specs[was.Name]; {
+		case now.Problem != "":
+			return errors.New(now.Problem)
+		case !reflect.DeepEqual(now, was):
+			return errors.New("what is replicated of it has changed while it was compared")
+		}
+	}
+	return nil
+}

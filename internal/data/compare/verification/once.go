@@ -1,0 +1,86 @@
+package verification
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/repair/repairs/permit"
+	"healer/internal/mesh"
+	"healer/topology"
+)
+
+// Once compares single tables in full, for a caller that remembers by itself which of them it doubts. It is for one goroutine.
+type Once struct {
+	Cluster string
+	Mesh    Mesh
+	// Repair makes rows equal that differ, as far as the gate admits that.
+	Repair bool
+
+	replicated replicated
+}
+
+// Compare returns how many rows of the table differ afterwards: none if everyday writes make them differ on purpose. A table
+// with a row filter is compared within it. Neither that one is repaired, nor one whose TRUNCATE is not replicated.
+func (o *Once) Compare(ctx context.Context, name topology.TableName) (differing int64, err error) {
+	spec, compared, err := o.spec(ctx, name)
+	if err != nil || !compared {
+		return 0, err
+	}
+	opts := rowsync.Options{Cluster: o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Barrier: o.replicated.group.Barrier}
+	if differing, err = o.run(ctx, spec, opts); err != nil || differing == 0 {
+		return 0, err
+	}
+	if err := o.Mesh.confirm(ctx, spec); err != nil {
+		o.replicated = replicated{}
+		return 0, fmt.Errorf("table %s: %w", name, err)
+	}
+	if !o.Repair || leftOut(spec, true) != "" {
+		return differing, nil
+	}
+	opts.Repair, opts.Pause, opts.Guard = true, 0, func(ctx context.Context) error { return o.Mesh.confirm(ctx, spec) }
+	left := differing
+	if err = o.Mesh.admit(ctx, spec); err == nil {
+		left, err = o.run(ctx, spec, opts)
+	}
+	if permit.Withheld(err) {
+		return differing, nil
+	}
+	if err != nil {
+		return differing, err
+	}
+	return left, nil
+}
+
+// spec believes only a new reading that a table is not to be compared.
+func (o *Once) spec(ctx context.Context, name topology.TableName) (_ rowsync.Spec, compared bool, err error) {
+	obs, obstacle := o.Mesh.Last()
+	if obstacle != "" {
+		return rowsync.Spec{}, false, errors.New(obstacle)
+	}
+	spec, known := o.replicated.specs[name]
+	if o.replicated.stale() || spec.Problem != "" || leftOut(spec, known) != "" {
+		if o.replicated, err = o.Mesh.read(ctx, obs); err != nil {
+			o.replicated = replicated{}
+			return spec, false, err
+		}
+		spec, known = o.replicated.specs[name]
+	}
+	if spec.Problem != "" {
+		return spec, false, errors.New("table " + name.String() + ": " + spec.Problem)
+	}
+	return spec, known && !mesh.OmitsRows(spec.Omits), nil
+}
+
+func (o *Once) run(ctx context.Context, spec rowsync.Spec, opts rowsync.Options) (differing int64, _ error) {
+	report, err := o.Mesh.store().whole(ctx, o.replicated.group, spec, opts)
+	if err == nil && report.Tables[0].Problem != "" {
+		err = errors.New("table " + spec.Name.String() + ": " + report.Tables[0].Problem)
+	}
+	if err != nil {
+		o.replicated = replicated{}
+		return 0, err
+	}
+	return report.Tables[0].Differing - report.Tables[0].Repaired, nil
+}

@@ -1,0 +1,276 @@
+package verification
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/wal"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// round compares what the node has written up to now; more is true if that takes longer than a round. The
+// log is read all the time, also while nothing can be compared, so that the server does not keep it.
+func (v *Verifier) round(ctx context.Context) (more bool, err error) {
+	obs, obstacle := v.o.Mesh.Last()
+	if v.writes != nil && v.writes.Err() != nil {
+		v.o.Log.Info("the log is read again from where all was compared", "node", v.o.Node, "error", v.writes.Err())
+		if v.undecodable = postgres.Is(v.writes.Err(), "42704"); v.undecodable {
+			v.replicated.at = time.Time{} // the publication may have been dropped
+		}
+		v.close(ctx)
+	}
+	switch {
+	case obstacle != "" && v.publications == nil:
+		return false, obstruction(obstacle) // nobody knows yet what the node sends
+	case obstacle == "" && v.replicated.stale() && !v.replicated.current(obs):
+		if err := v.refresh(ctx, obs); err != nil {
+			return false, err
+		}
+	}
+	if v.writes == nil {
+		if err := v.open(ctx, obs); err != nil {
+			return false, err
+		}
+	}
+	if err := v.next(ctx); err != nil {
+		return false, err
+	}
+	v.owe()
+	if obstacle != "" {
+		return false, obstruction(obstacle)
+	}
+	if err := v.oweUnlogged(ctx); err != nil {
+		return false, err
+	}
+	v.addDiffering()
+	if v.writes.Due()+v.contests.waiting() > 0 {
+		v.unfinished, err = v.compareAll(ctx, obs)
+		if err != nil || v.unfinished {
+			return v.unfinished, err
+		}
+	} else {
+		v.hangUp()
+	}
+	v.owe()
+	if v.writes.Due() > 0 {
+		return false, errors.New("some tables cannot be compared now")
+	}
+	v.passed(obs)
+	if v.stale { // everything that was read is compared: the next round asks for the new publications
+		v.close(ctx)
+		v.replicated.at = time.Time{}
+	}
+	return false, nil
+}
+
+// next makes due what was written up to now, unless the rows of an earlier cut are still being compared. A change that is
+// not due yet may not have reached the others behind the barrier.
+func (v *Verifier) next(ctx context.Context) error {
+	now, err := v.readOn(ctx)
+	switch {
+	case err != nil:
+	case v.unfinished && v.writes.Due() > 0:
+		v.cut.exposed = false
+	default:
+		v.writes.Cut()
+		v.cut = now
+		v.cut.exposed = v.writes.Due() > 0
+	}
+	return err
+}
+
+// readOn reads the log up to the present.
+func (v *Verifier) readOn(ctx context.Context) (now cut, err error) {
+	now.at = time.Now()
+	if now.end, err = v.o.Mesh.Engine.FlushedLSN(ctx, v.o.Node); err != nil || now.end == v.cut.end {
+		return now, err
+	}
+	return now, v.within(ctx, "its log is not decoded up to the present", func(ctx context.Context) error { return v.writes.Await(ctx, now.end) })
+}
+
+// owe has the tables compared whole of which it is not known which rows were written.
+func (v *Verifier) owe() {
+	for table, why := range v.writes.Whole() {
+		v.o.Owe(table, why)
+	}
+}
+
+// within bounds a wait, and shows a long one as an obstacle until the round ends.
+func (v *Verifier) within(ctx context.Context, obstacle string, wait func(context.Context) error) error {
+	long := time.AfterFunc(longWait, func() {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.state.Obstacle = obstacle
+	})
+	defer long.Stop()
+	ctx, cancel := context.WithTimeout(ctx, waitLimit)
+	defer cancel()
+	return wait(ctx)
+}
+
+// addDiffering has the rows that differ compared again, now and then.
+func (v *Verifier) addDiffering() {
+	now := time.Now()
+	if !v.retry.Swap(false) && now.Sub(v.again) < againAfter*v.o.Interval {
+		return
+	}
+	v.again = now
+	known, _ := v.o.Ledger.Rows()
+	for _, d := range known {
+		spec, replicated := v.replicated.specs[d.Table]
+		if len(d.Columns) > 0 && leftOut(spec, replicated) == "" { // else only the whole table shows it
+			v.writes.Add(bykey.RowSet{Table: d.Table, KeyColumns: d.Columns, Keys: []keyset.Key{d.Key}})
+		}
+	}
+}
+
+// open begins to read the log where the last process has stopped.
+func (v *Verifier) open(ctx context.Context, obs topology.Observation) error {
+	n, _ := obs.Node(v.o.Node)
+	i := slices.IndexFunc(n.Slots, func(s topology.Slot) bool { return s.Name == v.o.Slot })
+	switch {
+	case !n.Reachable:
+		return errors.New("the node cannot be read")
+	case i < 0 || n.Slots[i].WALStatus == "lost":
+		return errors.New("the node has no recovery slot " + v.o.Slot + " yet")
+	}
+	end, err := v.o.Mesh.Engine.FlushedLSN(ctx, v.o.Node)
+	if err != nil {
+		return err
+	}
+	format, err := v.o.Mesh.Engine.Written(ctx, v.o.Node, v.publications)
+	if err != nil {
+		return err
+	}
+	from, why := v.place(n.Identity, end)
+	if v.undecodable {
+		from, why = end, "what the node wrote meanwhile is older than one of its publications"
+	}
+	v.contests.forget()
+	stream := wal.StreamOptions{Node: v.o.Node, Slot: v.o.Slot, Publications: v.publications, Format: format}
+	writes, begins, err := v.o.Mesh.store().follow(ctx, n, from, stream, v.contests.reader(n.Authors()))
+	if err != nil {
+		return err
+	}
+	v.writes, v.cut, v.compared, v.unfinished, v.undecodable = writes, cut{}, begins, false, false
+	if from != 0 && begins > from {
+		why = "what the node wrote meanwhile is not in its log any more"
+	}
+	if why != "" {
+		for table := range v.replicated.specs {
+			v.o.Owe(table, why)
+		}
+	}
+	v.save(func(s *Saved) { s.SystemID, s.Timeline, s.Place = n.Identity.SystemID, n.Identity.Timeline, begins })
+	v.o.Log.Debug("reads the node's writes", "node", v.o.Node, "from", begins, "slot", v.o.Slot)
+	return nil
+}
+
+// place is where the log has to be read on; 0 if nothing was compared yet, or if the node continues from
+// another state: then why says so.
+func (v *Verifier) place(id topology.Identity, end topology.LSN) (from topology.LSN, why string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	s := v.saved
+	if s.Place != 0 && (s.SystemID != id.SystemID || s.Timeline != id.Timeline || s.Place > end) {
+		return 0, "the node continues from another state"
+	}
+	return s.Place, ""
+}
+
+// close stops reading the log. Rows that were read and not compared are read again.
+func (v *Verifier) close(ctx context.Context) {
+	v.hangUp()
+	if v.writes == nil {
+		return
+	}
+	v.owe()
+	if err := v.writes.Close(context.WithoutCancel(ctx)); err != nil {
+		v.o.Log.Debug("the reader of the log did not end cleanly", "error", err)
+	}
+	v.writes, v.stale = nil, false
+}
+
+// hangUp closes the sessions that were kept.
+func (v *Verifier) hangUp() {
+	if v.kept != nil {
+		v.kept.close()
+		v.kept = nil
+	}
+}
+
+// passed notes that everything was compared that the node had written up to the cut. The writes of an exposed one are read again
+// after a restart, or nothing would show that the changes which follow them in the log are older.
+func (v *Verifier) passed(obs topology.Observation) {
+	v.contests.age()
+	n, _ := obs.Node(v.o.Node)
+	differing, _ := v.o.Ledger.Rows()
+	place, owed := v.cut.end, v.contests.owed()
+	if v.cut.exposed && !v.stale { // a new publication cannot decode what is older than itself
+		place = v.compared
+	}
+	v.compared = v.cut.end
+	v.save(func(s *Saved) {
+		s.SystemID, s.Timeline, s.Place, s.Until = n.Identity.SystemID, n.Identity.Timeline, place, v.cut.at.UTC()
+		s.Differing, s.Owed = differing, owed
+	})
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.state.Until = v.cut.at
+}
+
+func (v *Verifier) save(change func(*Saved)) {
+	v.mu.Lock()
+	change(&v.saved)
+	saved := v.saved
+	v.mu.Unlock()
+	v.o.Save(saved)
+}
+
+// refresh reads what is replicated. Tables that are new, or were left out, have rows that nobody has compared.
+func (v *Verifier) refresh(ctx context.Context, obs topology.Observation) error {
+	publications, err := v.o.Mesh.Engine.Sending(ctx, v.o.Node)
+	if err != nil {
+		return err
+	}
+	now, err := v.o.Mesh.read(ctx, obs)
+	if err != nil {
+		return err
+	}
+	v.replicated = now
+	if v.stale = v.writes != nil && !slices.Equal(publications, v.publications); v.stale {
+		return nil // a new table is compared whole once its writes are read, or those in between would be missed
+	}
+	v.publications = publications
+	replicates := func(t topology.TableName) bool { _, yes := now.specs[t]; return yes }
+	v.o.Ledger.keep(replicates)
+	var before []string
+	names := []string{} // that there were none is known as well
+	for t, spec := range now.specs {
+		if leftOut(spec, true) == "" {
+			names = append(names, t.String())
+		}
+	}
+	slices.Sort(names)
+	v.mu.Lock()
+	v.state.Left = maps.Clone(v.state.Left)
+	maps.DeleteFunc(v.state.Left, func(t topology.TableName, _ string) bool { return !replicates(t) })
+	before = v.saved.Tables
+	v.mu.Unlock()
+	if before != nil && slices.Equal(names, before) {
+		return nil
+	}
+	for t, spec := range now.specs {
+		if before != nil && leftOut(spec, true) == "" && !slices.Contains(before, t.String()) {
+			v.o.Owe(t, "it was not compared before")
+		}
+	}
+	v.save(func(s *Saved) { s.Tables = names })
+	return nil
+}

@@ -1,0 +1,142 @@
+package agreed
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"healer/internal/data/migration/catalog"
+	"healer/internal/file/atomicfile"
+)
+
+// stored is the content of the file, a stream of JSON values: first this one, then each of its Schemas.
+type stored struct {
+	Witnesses map[string]Witness  `json:"witnesses"`
+	Bases     []storedBase        `json:"bases"`
+	Schemas   []*catalog.Snapshot `json:"schemas,omitempty"`
+}
+
+type storedBase struct {
+	Node string `json:"node"`
+	Peer string `json:"peer"`
+	Turn int64  `json:"turn"`
+	// Whole is as in base.
+	Whole string `json:"whole,omitempty"`
+	// The base is this one of the schemas after the Edit, if there is any.
+	Schema int   `json:"schema"`
+	Edit   *edit `json:"edit,omitempty"`
+	// Seen is another edit of that schema, if the base is open.
+	Seen *edit `json:"seen,omitempty"`
+}
+
+// File is where the agent with that data directory keeps its Memory.
+func File(dataDir string) string { return filepath.Join(dataDir, "agreed-schema.json.gz") }
+
+// Open reads a memory. Without a file it is empty, and so it is with an error.
+func Open(path string) (*Memory, error) {
+	s, err := read(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return New(), nil
+	}
+	if err != nil {
+		return New(), fmt.Errorf("%s: %w", path, err)
+	}
+	m := New()
+	maps.Copy(m.witnesses, s.Witnesses)
+	for _, b := range s.Bases {
+		whole := slices.ContainsFunc(s.Bases, func(o storedBase) bool { return o.Node == b.Peer && o.Peer == b.Node })
+		var schema, seen *catalog.Snapshot
+		if b.Schema >= 0 && b.Schema < len(s.Schemas) {
+			if schema = b.Edit.apply(s.Schemas[b.Schema]); b.Seen != nil {
+				seen = b.Seen.apply(s.Schemas[b.Schema])
+			}
+		}
+		if schema == nil || !whole {
+			return New(), fmt.Errorf("%s: the agreement of %s and %s is incomplete", path, b.Node, b.Peer)
+		}
+		m.bases[Pair{b.Node, b.Peer}], m.turn = base{schema, b.Turn, seen, b.Whole}, max(m.turn, b.Turn)
+	}
+	return m, nil
+}
+
+func read(path string) (s stored, _ error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return s, err
+	}
+	defer func() { _ = f.Close() }()
+	z, err := gzip.NewReader(f)
+	if err != nil {
+		return s, err
+	}
+	values := json.NewDecoder(z)
+	if err := values.Decode(&s); err != nil {
+		return s, err
+	}
+	for {
+		var schema *catalog.Snapshot
+		if err := values.Decode(&schema); errors.Is(err, io.EOF) {
+			return s, nil
+		} else if err != nil {
+			return s, err
+		}
+		s.Schemas = append(s.Schemas, schema)
+	}
+}
+
+// Save replaces the file atomically, if there is anything new.
+func (m *Memory) Save(path string) error {
+	if !m.unsaved {
+		return nil
+	}
+	content, err := m.encode()
+	if err != nil {
+		return err
+	}
+	err = atomicfile.Write(path, content)
+	m.unsaved = err != nil
+	return err
+}
+
+// encode packs anew only the grounds that no longer fit the latest base of their database.
+func (m *Memory) encode() ([]byte, error) {
+	s, grounds := stored{Witnesses: m.witnesses}, map[string]*ground{}
+	var order []*ground
+	var packed []byte
+	for _, p := range slices.SortedFunc(maps.Keys(m.bases), func(a, b Pair) int { return cmp.Compare(m.bases[b].turn, m.bases[a].turn) }) {
+		b := m.bases[p]
+		g := grounds[b.schema.Database]
+		if g == nil {
+			var err error
+			if g, err = m.grounds[b.schema.Database].fitting(b.schema); err != nil {
+				return nil, err
+			}
+			grounds[b.schema.Database], order, packed = g, append(order, g), append(packed, g.packed...)
+		}
+		stored := storedBase{Node: p.Node, Peer: p.Peer, Turn: b.turn, Whole: b.whole, Schema: slices.Index(order, g), Edit: g.editFor(b.schema)}
+		if b.open() {
+			stored.Seen = g.editFor(b.seen)
+		}
+		s.Bases = append(s.Bases, stored)
+	}
+	m.grounds = grounds
+	first, err := pack(s)
+	return append(first, packed...), err
+}
+
+// pack returns a value as a member of a gzip file.
+func pack(value any) ([]byte, error) {
+	var b bytes.Buffer
+	z := gzip.NewWriter(&b)
+	err := errors.Join(json.NewEncoder(z).Encode(value), z.Close())
+	return b.Bytes(), err
+}

@@ -1,0 +1,234 @@
+package ddl
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+)
+
+func (m *match) altering() string { return "ALTER TABLE " + m.up.ref() + " ALTER COLUMN " + m.ref() }
+
+func (m *match) alteringOnly() string {
+	return "ALTER TABLE ONLY " + m.up.ref() + " ALTER COLUMN " + m.ref()
+}
+
+// columnClause defines a column in a table without rows.
+func (p *planner) columnClause(m *match) string {
+	clause := schema.QuoteIdent(m.want.Name) + " " + m.want.Definition
+	if m.want.Settings[catalog.NotNull] != "" {
+		clause += p.notNullName(m) + " NOT NULL"
+	}
+	if m.want.Settings[catalog.Identity] != "" {
+		clause += " " + p.identityClause(m)
+	}
+	return clause
+}
+
+func (p *planner) notNullName(m *match) string {
+	if name := m.want.Facts[catalog.NotNullName]; name != "" && p.target.Major >= 18 {
+		return " CONSTRAINT " + schema.QuoteIdent(name)
+	}
+	return ""
+}
+
+func (p *planner) identityClause(m *match) string {
+	clause := "GENERATED " + m.want.Settings[catalog.Identity] + " AS IDENTITY"
+	if s := p.child(m, catalog.Sequence, p.ofWant); s != nil {
+		name, _ := p.firstName(s)
+		clause += " (SEQUENCE NAME " + name + " " + s.want.Facts[catalog.Numbers] + ")"
+	}
+	return clause
+}
+
+// afterIdentity returns what has to follow a statement with the identity clauses of these columns.
+func (p *planner) afterIdentity(columns ...*match) (sql []string) {
+	for _, c := range columns {
+		if s := p.child(c, catalog.Sequence, p.ofWant); s != nil {
+			_, then := p.firstName(s)
+			sql = append(sql, then...)
+		}
+	}
+	return sql
+}
+
+// addColumn adds a column to an existing table without writing its rows, and reports whether it has its NOT NULL
+// already. The author's default may have changed since, so old rows get the value that they got there.
+func (p *planner) addColumn(m *match) (notNull bool) {
+	if p.inherits(m) {
+		parent := p.parentColumn(m)
+		return parent == nil || parent.want.Settings[catalog.NotNull] != ""
+	}
+	c := Change{Stage: m.stage, Op: Create, Fill: p.fill(m), Rewrites: m.want.Facts[catalog.Variety] == "s"}
+	c.FromAuthor = c.Fill == "" && !m.want.Has(catalog.Variety) && p.rewritten(m.up)
+	c.Varies = p.varies(m, c.Fill)
+	c.SQL = []string{"ALTER TABLE " + m.up.ref() + " ADD COLUMN " + m.ref() + " " + m.want.Definition}
+	if c.Fill != "" {
+		if c.SQL[0] += " DEFAULT " + c.Fill; m.want.Settings[catalog.NotNull] != "" {
+			c.SQL[0] += p.notNullName(m) + " NOT NULL"
+		}
+		c.SQL = append(c.SQL, m.altering()+" DROP DEFAULT")
+	}
+	p.emit(m, c)
+	return c.Fill != ""
+}
+
+// varies reports whether a row that arrives without a new column gets another value than the rows that were there. If it
+// can get none, Healer applies it with theirs.
+func (p *planner) varies(column *match, fill string) bool {
+	d := p.child(column, catalog.Default, p.ofWant)
+	if d == nil {
+		// A time may be that of now(), which gave later ones until that default was dropped.
+		isTime := strings.HasPrefix(column.want.Facts[catalog.BareType], "time") || column.want.Facts[catalog.BareType] == "date"
+		return column.want.Settings[catalog.Identity] != "" || fill != "" && (column.want.Settings[catalog.NotNull] == "" || isTime)
+	}
+	return literal(strings.TrimSuffix(d.want.Definition, "::"+column.want.Facts[catalog.BareType])) != fill
+}
+
+// literal spells a constant as fill does. Any other expression stays as it is.
+func literal(expression string) string {
+	if _, err := strconv.ParseFloat(expression, 64); err == nil {
+		return db.QuoteLiteral(expression)
+	}
+	if expression == "true" || expression == "false" {
+		return db.QuoteLiteral(expression[:1])
+	}
+	return expression
+}
+
+// fill returns the constant that a new column has in the rows that are older; empty if the author does not keep one.
+func (p *planner) fill(m *match) string {
+	for _, partition := range p.partitions[m.up] {
+		if c := p.column(partition, m.want.Name); c != nil && p.fill(c) != "" {
+			return p.fill(c)
+		}
+	}
+	array := m.want.Facts[catalog.Missing]
+	if len(array) < len("{x}") || m.want.Has(catalog.Variety) {
+		return ""
+	}
+	value := array[1 : len(array)-1]
+	if quoted, ok := strings.CutPrefix(value, `"`); ok {
+		value = strings.NewReplacer(`\\`, `\`, `\"`, `"`).Replace(strings.TrimSuffix(quoted, `"`))
+	}
+	return db.QuoteLiteral(value)
+}
+
+// rewritten reports whether the author may have computed new values for the rows of a table.
+func (p *planner) rewritten(table *match) bool {
+	return table.have != nil && (table.was == nil || p.author.byName || table.was.Facts[catalog.File] != table.want.Facts[catalog.File]) ||
+		slices.ContainsFunc(p.partitions[table], p.rewritten)
+}
+
+func (p *planner) retyped(m *match) bool {
+	return m.have.Facts[catalog.Type] != m.want.Facts[catalog.Type] || rebound(m.have, m.want, p.ofHave, p.ofWant)
+}
+
+func (p *planner) redefineColumn(m *match) Change {
+	c := Change{Stage: m.stage, Op: Alter}
+	if p.inherits(m) {
+		return c
+	}
+	expression := func(o *catalog.Object) string {
+		e := strings.TrimPrefix(o.Definition, o.Facts[catalog.Type]+" GENERATED ALWAYS AS ")
+		return e[:strings.LastIndexByte(e, ')')+1]
+	}
+	generated := m.want.Has(catalog.Variety)
+	if m.have.Has(catalog.Variety) && !generated {
+		c.SQL = append(c.SQL, m.altering()+" DROP EXPRESSION")
+	}
+	if p.retyped(m) {
+		c.SQL = append(c.SQL, retyping(m))
+		c.Rewrites = !widens(m.have, m.want)
+		c.FromAuthor = !generated && p.rewritten(m.up)
+	}
+	if generated && !samePrint(expression(m.have), expression(m.want)) && p.target.Major >= 17 {
+		c.SQL, c.Rewrites = append(c.SQL, m.altering()+" SET EXPRESSION AS "+expression(m.want)), true
+	}
+	return c
+}
+
+// retyping casts to the type without its modifier, because an explicit cast would cut a value that is too long. Between
+// types of a user there is seldom a cast, but through text there always is.
+func retyping(m *match) string {
+	sql := m.altering() + " TYPE " + m.want.Facts[catalog.Type]
+	from, to := m.have.Facts[catalog.BareType], m.want.Facts[catalog.BareType]
+	switch {
+	case m.want.Has(catalog.Variety), m.want.Settings[catalog.Identity] != "" && m.have.Settings[catalog.Identity] != "", widens(m.have, m.want):
+		return sql
+	case strings.Contains(from+to, "."):
+		return sql + " USING " + m.ref() + "::text::" + to
+	}
+	return sql + " USING " + m.ref() + "::" + to
+}
+
+// Converting returns a change of a column's type with another USING, which is made from the cast that it has.
+func (c Change) Converting(using func(cast string) string) Change {
+	column := schema.QuoteIdent(c.To.Name)
+	clause := " ALTER COLUMN " + column + " TYPE " + c.To.Facts[catalog.Type]
+	c.SQL = slices.Clone(c.SQL)
+	for i, sql := range c.SQL {
+		if table, cast, found := strings.Cut(sql, clause); found {
+			c.SQL[i] = table + clause + " USING " + using(cmp.Or(strings.TrimPrefix(cast, " USING "), column))
+		}
+	}
+	return c
+}
+
+// sized matches the types whose size can grow without a rewrite.
+var sized = regexp.MustCompile(`^(text|character varying|numeric|bit varying)(?:\((\d+)(,\d+)?\))?( COLLATE .*)?$`)
+
+// widens reports whether every value of one column is one of the other as it is stored.
+func widens(from, to *catalog.Object) bool {
+	a, b := sized.FindStringSubmatch(from.Facts[catalog.Type]), sized.FindStringSubmatch(to.Facts[catalog.Type])
+	isText := func(name string) bool { return name == "text" || name == "character varying" }
+	if a == nil || b == nil || a[4] != b[4] || a[1] != b[1] && !(isText(a[1]) && isText(b[1])) {
+		return false
+	}
+	was, unlimited := strconv.Atoi(a[2])
+	is, _ := strconv.Atoi(b[2])
+	return b[2] == "" || unlimited == nil && was <= is && a[3] == b[3]
+}
+
+// requiredStage says when a column can have its NOT NULL, and with it an identity.
+func (p *planner) requiredStage(m *match) Stage {
+	switch {
+	case m.up.fate == create, m.have != nil && m.have.Settings[catalog.NotNull] != "", p.joins(m.up),
+		slices.ContainsFunc(p.below[m.up], func(k *match) bool { return p.isUrgentKey(k) && slices.Contains(p.ofWant.needs(k), m) }):
+		return m.stage
+	}
+	return Build
+}
+
+// require makes a column NOT NULL. A valid check constraint spares that statement its scan.
+func (p *planner) require(m *match) {
+	set := m.altering() + " SET NOT NULL"
+	if name := p.notNullName(m); name != "" && !p.inherits(m) {
+		set = "ALTER TABLE " + m.up.ref() + " ADD" + name + " NOT NULL " + m.ref()
+	}
+	if parent := p.parentColumn(m); p.inherits(m) && parent != nil && parent.want.Settings[catalog.NotNull] != "" {
+		return
+	}
+	if p.requiredStage(m) == Shape {
+		p.emit(m, Change{Stage: Shape, Op: Alter, SQL: []string{set}, Rewrites: true})
+		return
+	}
+	// The helper has the same name whichever node is the author, so that any run removes what another has left.
+	table, helper := "ALTER TABLE "+m.up.ref(), fmt.Sprintf("%s%08x", catalog.NotNullHelper, crc32.ChecksumIEEE([]byte(m.want.Key())))
+	remove := table + " DROP CONSTRAINT IF EXISTS " + helper
+	for _, c := range []Change{
+		{SQL: []string{remove, table + " ADD CONSTRAINT " + helper + " CHECK (" + m.ref() + " IS DISTINCT FROM NULL) NOT VALID"}},
+		{SQL: []string{table + " VALIDATE CONSTRAINT " + helper}, Otherwise: []string{remove}},
+		{SQL: []string{set, remove}},
+	} {
+		c.Stage, c.Op = Build, Alter
+		p.emit(m, c)
+	}
+}

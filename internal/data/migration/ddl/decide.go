@@ -1,0 +1,231 @@
+package ddl
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"healer/internal/data/migration/catalog"
+)
+
+// fate is what happens to the definition of an object on the follower.
+type fate int
+
+const (
+	keep fate = iota
+	create
+	// redefine alters it in place, rebuild drops it and makes it again.
+	redefine
+	rebuild
+	remove
+)
+
+// AsidePrefix begins the name of an object that has made room for another.
+const AsidePrefix = "healer_aside_"
+
+func (m *match) pending() bool {
+	return m.fate != keep || m.moved || len(m.settings) > 0 || m.problem != "" || m.unsettled
+}
+
+func (m *match) refuse(problem string) {
+	m.fate, m.moved, m.settings, m.problem = keep, false, nil, problem
+}
+
+func (m *match) clash(how string) {
+	m.refuse(how)
+	m.conflict = true
+}
+
+// decide finds what the author has changed and the follower lacks. Parents are decided before their children.
+func (p *planner) decide(m *match) {
+	switch {
+	case m.want != nil && m.have != nil:
+		p.decideDefinition(m)
+		p.decideName(m)
+		p.decideSettings(m)
+	case m.want != nil:
+		p.decideMissing(m)
+	case m.have != nil && m.was != nil:
+		p.decideDropped(m)
+	case m.have != nil && m.had == nil && m.is(catalog.Column) && !m.have.Has(catalog.Inherited) && p.ofHave.match[m.have.Parent].fate == remove:
+		p.ofHave.match[m.have.Parent].clash("it was dropped on one node and got a column on the other")
+	}
+	if m.is(catalog.Other) && m.pending() && !m.conflict && (m.up == nil || m.up.fate != remove) {
+		m.refuse("Healer does not carry objects of this kind")
+	}
+}
+
+func (p *planner) decideMissing(m *match) {
+	up := p.ofWant.match[m.want.Parent]
+	switch {
+	case up != nil && up.have == nil && up.fate != create:
+		if m.was == nil && (up.problem != "" || up.had != nil && m.is(catalog.Column, catalog.Table) && !m.want.Has(catalog.Inherited)) {
+			m.refuse("it belongs to " + up.want.String() + ", which the other node lacks")
+		}
+	case m.was == nil, up != nil && up.fate == create, m.had != nil && p.remade(m):
+		m.fate = create
+	case m.had != nil && !p.goesWithDropped(m) && p.altered(m.was, m.want, p.ofWas, p.ofWant, p.author):
+		m.clash("it was changed on one node and dropped on the other")
+	}
+}
+
+// remade reports whether the author has dropped an index or a constraint and made it again. The follower is without it
+// between the stages Shape and Build.
+func (p *planner) remade(m *match) bool {
+	return m.is(catalog.Index, catalog.Constraint, catalog.Attachment) && (m.was.ID != m.want.ID && !p.author.byName || p.redefined(m))
+}
+
+// goesWithDropped reports whether the object needs one that the follower has dropped.
+func (p *planner) goesWithDropped(m *match) bool {
+	return slices.ContainsFunc(m.want.Needs, func(id catalog.ID) bool { n := p.ofWant.match[id]; return n != nil && n.had != nil && n.have == nil })
+}
+
+func (p *planner) decideDropped(m *match) {
+	up := p.ofHave.match[m.have.Parent]
+	switch {
+	case up != nil && up.want == nil && up.fate != remove:
+		m.problem = up.problem
+	case m.had == nil, up != nil && up.fate == remove && !m.is(catalog.Table, catalog.Column):
+		m.fate = remove
+	case m.is(catalog.Index, catalog.Constraint) && m.had.ID != m.have.ID && (p.differs(m.had, m.have, p.ofHad, p.ofHave) || p.needsAnother(m)):
+		// The other direction builds it.
+	case p.altered(m.had, m.have, p.ofHad, p.ofHave, p.follower):
+		m.clash("it was dropped on one node and changed on the other")
+	case m.is(catalog.EnumValue):
+		m.refuse("PostgreSQL cannot remove a value from an enum")
+	default:
+		m.fate = remove
+	}
+}
+
+// needsAnother reports whether an object of the follower needs one that it did not, as a foreign key does whose key was replaced.
+func (p *planner) needsAnother(m *match) bool {
+	before := p.ofHad.needs(m)
+	return slices.ContainsFunc(p.ofHave.needs(m), func(n *match) bool { return !slices.Contains(before, n) })
+}
+
+// altered reports whether somebody has renamed or redefined an object itself, and not that of the parent table.
+func (p *planner) altered(before, after *catalog.Object, ofBefore, ofAfter index, h history) bool {
+	if before.Has(catalog.Inherited) {
+		return false
+	}
+	return before.Name != after.Name && !strings.HasPrefix(after.Name, AsidePrefix) ||
+		(h.byName || before.Shape != after.Shape) && p.differs(before, after, ofBefore, ofAfter)
+}
+
+func (p *planner) redefined(m *match) bool {
+	return (p.author.byName || m.was.Shape != m.want.Shape) && p.differs(m.was, m.want, p.ofWas, p.ofWant)
+}
+
+// differs reports whether two definitions differ in their words, or in what a name stands for.
+func (p *planner) differs(a, b *catalog.Object, ofA, ofB index) bool {
+	return !sameWords(a, b, p.oldViews) || rebound(a, b, ofA, ofB)
+}
+
+func sameWords(a, b *catalog.Object, oldViews bool) bool {
+	if a.Definition == b.Definition || a.Kind != catalog.Other && samePrint(a.Definition, b.Definition) {
+		return true
+	}
+	if !oldViews || !slices.Contains([]catalog.Kind{catalog.View, catalog.MaterializedView, catalog.Rule, catalog.Function, catalog.Policy}, a.Kind) {
+		return false
+	}
+	// PostgreSQL 15 qualifies the columns of a query on one table.
+	qualifier := regexp.MustCompile(`("([^"]|"")+"|\w+)\.`)
+	return samePrint(qualifier.ReplaceAllString(a.Definition, ""), qualifier.ReplaceAllString(b.Definition, ""))
+}
+
+// rebound reports whether the two need different objects of one name.
+func rebound(a, b *catalog.Object, ofA, ofB index) bool {
+	for _, i := range a.Needs {
+		x := ofA.match[i]
+		if x == nil || slices.ContainsFunc(b.Needs, func(j catalog.ID) bool { return ofB.match[j] == x }) {
+			continue
+		}
+		if slices.ContainsFunc(b.Needs, func(j catalog.ID) bool { y := ofB.match[j]; return y != nil && ofB.pick(y).Key() == ofA.pick(x).Key() }) {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *planner) decideDefinition(m *match) {
+	if m.was != nil && !p.redefined(m) || !p.differs(m.have, m.want, p.ofHave, p.ofWant) {
+		return
+	}
+	if m.was == nil || m.had == nil ||
+		(p.follower.byName || m.had.Shape != m.have.Shape) && p.differs(m.had, m.have, p.ofHad, p.ofHave) {
+		m.clash("the two nodes have defined it differently")
+		return
+	}
+	have, want := m.have.Facts[catalog.Signature], m.want.Facts[catalog.Signature]
+	switch {
+	case m.is(catalog.Table, catalog.Domain, catalog.Composite, catalog.Collation):
+		m.refuse("Healer cannot alter this definition in place")
+	case m.is(catalog.Column) && m.want.Has(catalog.Variety) && m.want.Facts[catalog.Variety] != m.have.Facts[catalog.Variety]:
+		m.refuse("PostgreSQL cannot make an existing column a generated one")
+	case m.is(catalog.Column, catalog.Sequence, catalog.Extension, catalog.Other),
+		m.is(catalog.View) && strings.HasPrefix(want, have), m.is(catalog.Function) && samePrint(want, have):
+		m.fate = redefine
+	default:
+		m.fate = rebuild
+	}
+}
+
+func (p *planner) decideName(m *match) {
+	same := func(a, b *catalog.Object, ofA, ofB index) bool {
+		return a.Name == b.Name && ofA.match[a.Parent] == ofB.match[b.Parent]
+	}
+	switch {
+	case m.problem != "", same(m.have, m.want, p.ofHave, p.ofWant), m.was == nil, same(m.was, m.want, p.ofWas, p.ofWant):
+	case m.had != nil && !same(m.had, m.have, p.ofHad, p.ofHave):
+		m.clash("the two nodes have renamed it differently")
+	default:
+		m.moved = true
+	}
+}
+
+func (p *planner) decideSettings(m *match) {
+	if m.problem != "" || maps.Equal(m.have.Settings, m.want.Settings) {
+		return
+	}
+	for _, s := range settingsOf(m.have, m.want) {
+		have, want := m.have.Settings[s], m.want.Settings[s]
+		remade := m.was == nil || m.was.ID != m.want.ID && !p.author.byName
+		switch {
+		case sameSetting(s, have, want):
+		case remade && unfinished(s, have, want) && (m.had == nil || m.had.ID != m.have.ID):
+			m.settings = append(m.settings, s)
+		case m.was != nil && sameSetting(s, m.was.Settings[s], want):
+		case remade && unfinished(s, want, have) && (m.had == nil || m.had.ID != m.have.ID):
+			// It is the author that is not done with it.
+		case m.was == nil || m.had == nil || !sameSetting(s, m.had.Settings[s], have) && !sameSetting(s, m.was.Settings[s], have):
+			m.clash("the two nodes have set its " + string(s) + " differently")
+			return
+		case s == catalog.NotValid && want != "":
+			m.fate = rebuild
+		default:
+			m.settings = append(m.settings, s)
+		}
+	}
+}
+
+// unfinished reports whether a setting is as on a new object that the stage Build has yet to complete.
+func unfinished(s catalog.Setting, have, want string) bool {
+	switch s {
+	case catalog.NotValid, catalog.Unpopulated:
+		return want == ""
+	case catalog.NotNull, catalog.Identity, catalog.ReplicaIdentity:
+		return have == ""
+	}
+	return false
+}
+
+// settingsOf lists the settings that one of the objects has, in the order in which they are to be made.
+func settingsOf(a, b *catalog.Object) []catalog.Setting {
+	return slices.DeleteFunc([]catalog.Setting{
+		catalog.Owner, catalog.Unlogged, catalog.Options, catalog.NotValid, catalog.DomainDefault, catalog.NotNull, catalog.Identity,
+		catalog.ReplicaIdentity, catalog.RowSecurity, catalog.ForceRowSecurity, catalog.StatisticsTarget, catalog.Storage,
+		catalog.Compression, catalog.Firing, catalog.Unpopulated, catalog.Grants, catalog.Comment,
+	}, func(s catalog.Setting) bool { return a.Settings[s] == "" && b.Settings[s] == "" })
+}

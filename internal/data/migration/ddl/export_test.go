@@ -1,0 +1,18 @@
+package ddl
+
+import "healer/internal/data/migration/catalog"
+
+// PlanWhole is Plan with all objects in view.
+func PlanWhole(author, follower Side) []Change { return newPlanner(author, follower, false).changes() }
+
+// SettleWhole is Settle with all objects in view.
+func SettleWhole(a, b Side) (wasA, wasB *catalog.Snapshot) {
+	ofA, ofB, open := settle(a, b)
+	if !open {
+		return a.Now, b.Now
+	}
+	return ofA.snapshot(a, nil), ofB.snapshot(b, nil)
+}
+
+// SamePrint is samePrint.
+func SamePrint(a, b string) bool { return samePrint(a, b) }

@@ -1,0 +1,69 @@
+package ddl
+
+import (
+	"slices"
+
+	"healer/internal/data/migration/catalog"
+)
+
+// First returns the stage Shape without the changes that a follower's rows may refuse, which are new types and new keys, and
+// without what needs these. The transaction that has corrected the rows on the author may be waiting for the rest. It returns nil
+// if the rest cannot be made by itself.
+func First(author, follower Side) []Change {
+	refusals := func(all []Change) int {
+		return len(slices.DeleteFunc(slices.Clone(all), func(c Change) bool { return c.Stage != Manual }))
+	}
+	whole := Plan(author, follower)
+	author, follower, _, _ = narrow(author, follower)
+	p := decided(author, follower, false)
+	p.postpone()
+	p.resolve()
+	rest := p.changes()
+	if refusals(rest) > refusals(whole) {
+		return nil
+	}
+	return slices.DeleteFunc(rest, func(c Change) bool { return c.Stage != Shape })
+}
+
+func (p *planner) postpone() {
+	held := map[*match]bool{}
+	for _, m := range p.all {
+		switch {
+		case m.is(catalog.Column) && m.fate == redefine && p.retyped(m) && !widens(m.have, m.want):
+			held[m] = true
+		case p.isUrgentKey(m) && m.up.have != nil:
+			held[m] = true
+			p.keepKey(m.up, held)
+		}
+	}
+	for again := true; again; {
+		again = false
+		for _, m := range p.all {
+			if !held[m] && m.fate != keep && slices.ContainsFunc(p.ofWant.needs(m), func(n *match) bool { return held[n] }) {
+				held[m], again = true, true
+			}
+		}
+	}
+	for m := range held {
+		m.fate = keep
+		m.settings = slices.DeleteFunc(m.settings, func(s catalog.Setting) bool { return s != catalog.NotNull || m.want.Settings[s] != "" })
+	}
+}
+
+// keepKey has a table go on to identify its rows as it does.
+func (p *planner) keepKey(table *match, held map[*match]bool) {
+	table.settings = slices.DeleteFunc(table.settings, func(s catalog.Setting) bool { return s == catalog.ReplicaIdentity })
+	old := p.droppedKey(table)
+	if old == nil {
+		return
+	}
+	held[old] = true
+	for _, column := range p.ofHave.needs(old) {
+		if column.is(catalog.Column) {
+			column.settings = slices.DeleteFunc(column.settings, func(s catalog.Setting) bool { return s == catalog.NotNull })
+			if column.fate == remove {
+				held[column] = true
+			}
+		}
+	}
+}

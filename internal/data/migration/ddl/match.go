@@ -1,0 +1,216 @@
+package ddl
+
+import (
+	"cmp"
+	"slices"
+
+	"healer/internal/data/migration/catalog"
+)
+
+// match is one object in four snapshots: as it was on the author and as that wants it, as the follower had it and has it.
+// Each may be nil.
+type match struct {
+	was, want, had, have *catalog.Object
+
+	fate fate
+	// settings are those to alter; moved is set if the object gets another name or schema.
+	settings []catalog.Setting
+	moved    bool
+	// problem says why nothing is done.
+	problem  string
+	conflict bool
+	// unsettled is set if nothing is to be done, although the nodes do not agree yet.
+	unsettled bool
+
+	// up, name and owner follow the object on the follower through the statements.
+	up          *match
+	name, owner string
+	renamed     bool
+	// stage is when it will be as wanted.
+	stage Stage
+	// decided and visited are set by the walks that take parents and prerequisites first.
+	decided, visited bool
+}
+
+func (m *match) object() *catalog.Object { return cmp.Or(m.want, m.have, m.was, m.had) }
+
+func (m *match) is(kinds ...catalog.Kind) bool { return slices.Contains(kinds, m.object().Kind) }
+
+// history says what each object of a node has become.
+type history struct {
+	// byName is set if the IDs of the two snapshots are unrelated.
+	byName bool
+	next   map[catalog.ID]*catalog.Object
+}
+
+// label is the name of an object within its parent, on any server.
+type label[P comparable] struct {
+	parent     P
+	kind       catalog.Kind
+	name, args string
+}
+
+func labelOf[P comparable](parent P, o *catalog.Object) label[P] {
+	if o.Has(catalog.OfIdentity) {
+		return label[P]{parent: parent, kind: o.Kind} // a column has one, under whatever name
+	}
+	return label[P]{parent, o.Kind, o.Name, o.Args}
+}
+
+// holdsData reports whether an object that is dropped and made again is another one: it has rows or a value, or
+// columns use it as their type.
+func holdsData(o *catalog.Object) bool {
+	switch o.Kind {
+	case catalog.Table, catalog.Column, catalog.Enum, catalog.Domain, catalog.Composite, catalog.Collation:
+		return true
+	}
+	return o.Kind == catalog.Sequence && !o.Has(catalog.OfIdentity)
+}
+
+func isInvalidIndex(o *catalog.Object) bool {
+	return o != nil && o.Kind == catalog.Index && o.Settings[catalog.NotValid] != ""
+}
+
+// usable leaves out indexes whose build has not ended: until then they count as absent.
+func usable(s *catalog.Snapshot) []*catalog.Object {
+	return slices.DeleteFunc(slices.Clone(s.Objects), func(o *catalog.Object) bool { return isInvalidIndex(o) || isInvalidIndex(o.Up) })
+}
+
+// follow finds objects by their IDs, and those that were only made again by their names.
+func follow(was, now []*catalog.Object, byName bool) history {
+	h := history{byName: byName, next: make(map[catalog.ID]*catalog.Object, len(was))}
+	fresh := make(map[catalog.ID]*catalog.Object, len(now))
+	for _, o := range now {
+		fresh[o.ID] = o
+	}
+	for _, o := range was {
+		if n := fresh[o.ID]; n != nil && n.Kind == o.Kind && !byName {
+			h.next[o.ID] = n
+			delete(fresh, o.ID)
+		}
+	}
+	named := map[label[catalog.ID]]*catalog.Object{}
+	for _, o := range fresh {
+		named[labelOf(o.Parent, o)] = o
+	}
+	for _, o := range was {
+		if h.next[o.ID] != nil {
+			continue
+		}
+		var parent catalog.ID
+		if up := h.next[o.Parent]; up != nil {
+			parent = up.ID
+		} else if o.Up != nil {
+			continue
+		}
+		if n := named[labelOf(parent, o)]; n != nil && (byName || !holdsData(o)) {
+			h.next[o.ID] = n
+			delete(named, labelOf(parent, o))
+		}
+	}
+	return h
+}
+
+// index finds the objects of one of the four snapshots.
+type index struct {
+	match map[catalog.ID]*match
+	pick  func(*match) *catalog.Object
+}
+
+// needs returns what the object needs in that snapshot, beginning with its parent.
+func (x index) needs(m *match) (all []*match) {
+	if o := x.pick(m); o != nil {
+		for _, id := range append([]catalog.ID{o.Parent}, o.Needs...) {
+			if n := x.match[id]; n != nil {
+				all = append(all, n)
+			}
+		}
+	}
+	return all
+}
+
+// matching has the objects of two nodes.
+type matching struct {
+	all                          []*match
+	ofWas, ofWant, ofHad, ofHave index
+	author, follower             history
+	// oldViews is set if a snapshot is of PostgreSQL 15 and another is not: views are printed differently since.
+	oldViews bool
+}
+
+func matchAll(author, follower Side, byName bool) *matching {
+	was, want, had, have := usable(author.Was), usable(author.Now), usable(follower.Was), usable(follower.Now)
+	majors := []int{author.Was.Major, author.Now.Major, follower.Was.Major, follower.Now.Major}
+	x := &matching{
+		ofWas:    index{make(map[catalog.ID]*match, len(was)), func(m *match) *catalog.Object { return m.was }},
+		ofWant:   index{make(map[catalog.ID]*match, len(want)), func(m *match) *catalog.Object { return m.want }},
+		ofHad:    index{make(map[catalog.ID]*match, len(had)), func(m *match) *catalog.Object { return m.had }},
+		ofHave:   index{make(map[catalog.ID]*match, len(have)), func(m *match) *catalog.Object { return m.have }},
+		author:   follow(was, want, byName || author.Was.Database != author.Now.Database),
+		follower: follow(had, have, follower.Was.Database != follower.Now.Database),
+		oldViews: slices.Min(majors) < 16 && slices.Max(majors) >= 16,
+	}
+	x.matchBases(was, had)
+	x.matchPresent(want, have)
+	return x
+}
+
+func (x *matching) add(m *match) *match {
+	x.all = append(x.all, m)
+	return m
+}
+
+// matchBases pairs what the nodes had when they agreed, by name. A base that Settle has made can have a name twice.
+func (x *matching) matchBases(was, had []*catalog.Object) {
+	waiting := make(map[label[*match]][]*match, len(was))
+	for _, o := range was {
+		m := x.add(&match{was: o, want: x.author.next[o.ID]})
+		if x.ofWas.match[o.ID] = m; m.want != nil {
+			x.ofWant.match[m.want.ID] = m
+		}
+		l := labelOf(x.ofWas.match[o.Parent], o)
+		waiting[l] = append(waiting[l], m)
+	}
+	for _, o := range had {
+		var m *match
+		if l := labelOf(x.ofHad.match[o.Parent], o); len(waiting[l]) > 0 {
+			m, waiting[l] = waiting[l][0], waiting[l][1:]
+		} else {
+			m = x.add(&match{})
+		}
+		m.had, m.have = o, x.follower.next[o.ID]
+		if x.ofHad.match[o.ID] = m; m.have != nil {
+			x.ofHave.match[m.have.ID] = m
+		}
+	}
+}
+
+// matchPresent pairs by name what only one node had, or none: it was made on each.
+func (x *matching) matchPresent(want, have []*catalog.Object) {
+	lacking := map[label[*match]]*match{}
+	for _, o := range want {
+		if x.ofWant.match[o.ID] == nil {
+			x.ofWant.match[o.ID] = x.add(&match{want: o})
+		}
+		if m := x.ofWant.match[o.ID]; m.have == nil && (m.had == nil || !holdsData(o)) {
+			lacking[labelOf(x.ofWant.match[o.Parent], o)] = m
+		}
+	}
+	for _, o := range have {
+		own, m := x.ofHave.match[o.ID], lacking[labelOf(x.ofHave.match[o.Parent], o)]
+		switch {
+		case m != nil && own == nil:
+			m.have, x.ofHave.match[o.ID] = o, m
+		case m != nil && own.want == nil && (own.was == nil && m.had == nil || m.was == nil && !holdsData(o)):
+			m.was, m.had, m.have = cmp.Or(m.was, own.was), own.had, o
+			x.ofHave.match[o.ID], x.ofHad.match[own.had.ID] = m, m
+			if own.was != nil {
+				x.ofWas.match[own.was.ID] = m
+			}
+			*own = match{}
+		case own == nil:
+			x.ofHave.match[o.ID] = x.add(&match{have: o})
+		}
+	}
+	x.all = slices.DeleteFunc(x.all, func(m *match) bool { return m.object() == nil })
+}

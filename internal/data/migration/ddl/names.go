@@ -1,0 +1,210 @@
+package ddl
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+)
+
+// slot is a name that only one object can have.
+type slot = label[*match]
+
+// slots returns the names that an object takes up in a snapshot. Relations share those of a schema, and so do types.
+func slots(m *match, in index) []slot {
+	o := in.pick(m)
+	own := slot{in.match[o.Parent], o.Kind, o.Name, o.Args}
+	as := func(kind catalog.Kind) slot {
+		return slot{parent: in.match[o.Within(catalog.Schema).ID], kind: kind, name: o.Name}
+	}
+	switch o.Kind {
+	case catalog.Default, catalog.Attachment, catalog.OwnedBy, catalog.Other:
+		return nil
+	case catalog.Table, catalog.View, catalog.MaterializedView, catalog.Composite:
+		return []slot{as(catalog.Table), as(catalog.Composite)}
+	case catalog.Sequence, catalog.Index:
+		return []slot{as(catalog.Table)}
+	case catalog.Enum, catalog.Domain:
+		return []slot{as(catalog.Composite)}
+	}
+	if o.Has(catalog.IndexDefinition) {
+		return []slot{own, as(catalog.Table)}
+	}
+	return []slot{own}
+}
+
+// freeNames finds the objects whose names others are to get. It reports whether it had to refuse a change.
+func (p *planner) freeNames() (refused bool) {
+	clear(p.displaced)
+	holders := make(map[slot]*match, len(p.all))
+	for _, m := range p.all {
+		if m.have != nil && !p.early[m] {
+			for _, s := range slots(m, p.ofHave) {
+				holders[s] = m
+			}
+		}
+	}
+	for _, m := range p.all {
+		if m.want == nil || m.fate != create && !m.moved && !p.early[m] {
+			continue
+		}
+		for _, s := range slots(m, p.ofWant) {
+			switch h := holders[s]; {
+			case h == nil, h == m:
+			case h.fate == remove || h.moved || h.want != nil && h.up != nil && h.up.moved && !slices.Contains(slots(h, p.ofWant), s):
+				p.displaced[h] = true
+			case h.is(catalog.Index) && samePrint(h.have.Definition, m.want.Facts[catalog.IndexDefinition]):
+				p.ready[m] = true
+			case m.is(catalog.Index) && samePrint(m.want.Definition, h.have.Facts[catalog.IndexDefinition]):
+				m.fate, m.unsettled = keep, true // the author has yet to add the constraint
+			case m.problem == "":
+				m.clash(h.have.String() + " has that name on the other node")
+				refused = true
+			}
+		}
+	}
+	return refused
+}
+
+// prepare renames and adds the values of existing enums.
+func (p *planner) prepare() {
+	for _, enum := range p.all {
+		if !enum.is(catalog.Enum) || enum.have == nil {
+			continue
+		}
+		values := p.below[enum]
+		from := len(p.out)
+		p.renameAll(values, Prepare)
+		for len(p.out) > from+1 { // in one transaction, since they may be swapped
+			p.out[from].SQL = append(p.out[from].SQL, p.out[from+1].SQL...)
+			p.out = slices.Delete(p.out, from+1, from+2)
+		}
+		for i, m := range values {
+			if m.fate != create {
+				continue
+			}
+			sql := p.creating(m)
+			if next := slices.IndexFunc(values[i:], func(v *match) bool { return v.have != nil && v.want != nil }); next >= 0 {
+				sql[0] += " BEFORE " + db.QuoteLiteral(values[i+next].name)
+			}
+			p.emit(m, Change{Stage: Prepare, Op: Create, SQL: sql})
+		}
+	}
+}
+
+func (p *planner) rename() {
+	all := slices.DeleteFunc(slices.Clone(p.all), func(m *match) bool {
+		return m.is(catalog.EnumValue) || !m.moved && !p.displaced[m] && !(m.is(catalog.Schema) && m.fate == create)
+	})
+	// The arguments of functions are spelled with the names that types have now.
+	rank := map[catalog.Kind]int{catalog.Function: -1}
+	slices.SortStableFunc(all, func(a, b *match) int { return cmp.Compare(rank[a.object().Kind], rank[b.object().Kind]) })
+	p.renameAll(all, Shape)
+	for _, m := range p.all {
+		if m.want != nil && (p.early[m] || m.fate == create) {
+			m.up, m.name, m.owner = p.wantedUp(m), m.want.Name, m.want.Settings[catalog.Owner]
+		}
+		if m.renamed = true; m.is(catalog.Enum, catalog.Domain) {
+			p.types[slot{parent: m.up, name: m.name}] = true
+		}
+	}
+}
+
+// firstName returns the name under which a sequence is created, and what gives it its own then. PostgreSQL creates no
+// sequence with the name of a type, although the two can come to share one.
+func (p *planner) firstName(sequence *match) (first string, then []string) {
+	in := sequence.within(catalog.Schema)
+	if !p.types[slot{parent: in, name: sequence.name}] {
+		return sequence.ref(), nil
+	}
+	first = fmt.Sprintf("%s.%snew_%d", in.ref(), AsidePrefix, sequence.want.ID.OID)
+	return first, []string{"ALTER SEQUENCE " + first + " RENAME TO " + schema.QuoteIdent(sequence.name)}
+}
+
+// renameAll moves what is in the way aside first, so that names can be swapped.
+func (p *planner) renameAll(all []*match, stage Stage) {
+	to := func(m *match, name string) {
+		if m.name != name && !p.inherits(m) {
+			p.emit(m, Change{Stage: stage, Op: Rename, SQL: []string{m.renaming(name)}})
+		}
+		m.name = name
+	}
+	for _, m := range all {
+		if p.displaced[m] || m.moved && m.up != p.wantedUp(m) && m.name != m.want.Name {
+			id := cmp.Or(m.was, m.have).ID // the author's, so that all followers have the same name
+			to(m, fmt.Sprintf("%s%d_%d", AsidePrefix, id.OID, id.Sub))
+		}
+	}
+	for _, m := range all {
+		if m.is(catalog.Schema) && m.fate == create {
+			p.visit(m)
+		}
+	}
+	for _, m := range all {
+		if !m.moved || m.up == p.wantedUp(m) {
+			continue
+		}
+		if !p.isOwned(m) {
+			p.emit(m, Change{Stage: stage, Op: Rename, SQL: []string{"ALTER " + m.target() + " SET SCHEMA " + p.wantedUp(m).ref()}})
+		}
+		m.up = p.wantedUp(m)
+	}
+	for _, m := range all {
+		if m.want != nil && (m.moved || p.displaced[m]) {
+			to(m, m.want.Name)
+		}
+	}
+}
+
+// isOwned reports whether it is a sequence that goes with its table to another schema or owner.
+func (p *planner) isOwned(m *match) bool {
+	by := p.child(m, catalog.OwnedBy, p.ofHave)
+	return by != nil && !p.early[by]
+}
+
+// ref is the object's present name, as SQL.
+func (m *match) ref() string {
+	name := schema.QuoteIdent(m.name)
+	switch o := m.object(); o.Kind {
+	case catalog.Schema, catalog.Extension, catalog.Constraint, catalog.Trigger, catalog.Policy, catalog.Rule, catalog.Column:
+		return name
+	case catalog.Function:
+		if m.have != nil && !m.renamed {
+			o = m.have
+		}
+		name += "(" + o.Args + ")"
+	}
+	return m.within(catalog.Schema).ref() + "." + name
+}
+
+// target is the object as ALTER, DROP and COMMENT ON name it.
+func (m *match) target() string {
+	switch m.object().Kind {
+	case catalog.Enum:
+		return "TYPE " + m.ref()
+	case catalog.Function:
+		return "ROUTINE " + m.ref()
+	case catalog.Column:
+		return "COLUMN " + m.up.ref() + "." + m.ref()
+	case catalog.Constraint, catalog.Trigger, catalog.Policy, catalog.Rule:
+		if m.up.is(catalog.Domain) {
+			return "CONSTRAINT " + m.ref() + " ON " + m.up.target()
+		}
+		return strings.ToUpper(string(m.object().Kind)) + " " + m.ref() + " ON " + m.up.ref()
+	}
+	return strings.ToUpper(string(m.object().Kind)) + " " + m.ref()
+}
+
+func (m *match) renaming(name string) string {
+	switch {
+	case m.is(catalog.EnumValue):
+		return "ALTER " + m.up.target() + " RENAME VALUE " + db.QuoteLiteral(m.name) + " TO " + db.QuoteLiteral(name)
+	case m.is(catalog.Column, catalog.Constraint):
+		return "ALTER " + m.up.target() + " RENAME " + strings.ToUpper(string(m.object().Kind)) + " " + m.ref() + " TO " + schema.QuoteIdent(name)
+	}
+	return "ALTER " + m.target() + " RENAME TO " + schema.QuoteIdent(name)
+}

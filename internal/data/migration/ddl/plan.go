@@ -1,0 +1,216 @@
+package ddl
+
+import (
+	"cmp"
+	"slices"
+
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/server/db"
+)
+
+// Settings are those of a session that runs the statements of changes.
+func Settings() []db.Setting {
+	return append(db.TextSettings(), db.Set("standard_conforming_strings", "on"), db.Set("check_function_bodies", "off"))
+}
+
+// Plan returns what the follower still needs of the changes that the author has made, in their order. Differences that
+// are older than the two bases are left alone. After any of the transactions it can be called again with the follower's
+// new schema, and returns the rest. Called for the opposite direction, it does not take that half-done state for a change.
+func Plan(author, follower Side) []Change {
+	if author.Was == author.Now {
+		return nil
+	}
+	author, follower, _, _ = narrow(author, follower)
+	return newPlanner(author, follower, false).changes()
+}
+
+// Compare returns what makes one schema equal to another. It goes by names, so it sees no renames.
+func Compare(have, want *catalog.Snapshot) []Change {
+	return newPlanner(Side{have, want}, Side{have, have}, true).changes()
+}
+
+// Changed reports whether the schema of a node has changed.
+func Changed(s Side) bool { return len(Plan(s, Side{s.Was, s.Was})) > 0 }
+
+type planner struct {
+	*matching
+	// target is the follower's present schema.
+	target *catalog.Snapshot
+	// invalid has its indexes whose build has not ended.
+	invalid []*catalog.Object
+	// below has the children of each object on either node, dependents what needs it on the follower.
+	below, dependents map[*match][]*match
+	// partitions has those of each table on the author.
+	partitions map[*match][]*match
+	// early has what is dropped at the beginning of the stage Shape.
+	early map[*match]bool
+	// displaced has what must give up its name, ready the indexes that were built for a constraint that is yet to be added.
+	displaced, ready map[*match]bool
+	// types has the names of enums and domains, once all is renamed.
+	types map[slot]bool
+	out   []Change
+}
+
+func newPlanner(author, follower Side, byName bool) *planner {
+	p := decided(author, follower, byName)
+	p.resolve()
+	return p
+}
+
+// decided returns a planner that has yet to resolve what follows from the fates of the objects.
+func decided(author, follower Side, byName bool) *planner {
+	p := &planner{
+		matching: matchAll(author, follower, byName), target: follower.Now,
+		below: map[*match][]*match{}, dependents: map[*match][]*match{}, partitions: map[*match][]*match{},
+		early: map[*match]bool{}, displaced: map[*match]bool{}, ready: map[*match]bool{}, types: map[slot]bool{},
+	}
+	p.invalid = slices.DeleteFunc(slices.Clone(follower.Now.Objects), func(o *catalog.Object) bool { return !isInvalidIndex(o) })
+	p.connect(author.Now)
+	var decide func(*match)
+	decide = func(m *match) {
+		if m != nil && !m.decided {
+			m.decided = true
+			decide(m.up)
+			decide(p.wantedUp(m))
+			p.decide(m)
+		}
+	}
+	for _, m := range p.all {
+		decide(m)
+	}
+	return p
+}
+
+// connect puts the objects into the author's order, and finds their relatives.
+func (p *planner) connect(want *catalog.Snapshot) {
+	ordered := make([]*match, 0, len(p.all))
+	for _, o := range want.Objects {
+		if m := p.ofWant.match[o.ID]; m != nil {
+			ordered = append(ordered, m)
+		}
+	}
+	p.all = append(ordered, slices.DeleteFunc(p.all, func(m *match) bool { return m.want != nil })...)
+	for _, m := range p.all {
+		if m.have != nil {
+			m.up, m.name, m.owner = p.ofHave.match[m.have.Parent], m.have.Name, m.have.Settings[catalog.Owner]
+		} else if m.want != nil {
+			m.up, m.name, m.owner = p.wantedUp(m), m.want.Name, m.want.Settings[catalog.Owner]
+		}
+		p.below[m.up] = append(p.below[m.up], m)
+		for _, n := range p.ofHave.needs(m) {
+			p.dependents[n] = append(p.dependents[n], m)
+		}
+		if parent := p.attachedTo(m, p.ofWant); parent != nil && parent.is(catalog.Table) {
+			p.partitions[parent] = append(p.partitions[parent], m.up)
+		}
+	}
+}
+
+func (p *planner) wantedUp(m *match) *match {
+	if m.want == nil {
+		return nil
+	}
+	return p.ofWant.match[m.want.Parent]
+}
+
+// child returns the child of a kind of which there is one at most, as a snapshot has it.
+func (p *planner) child(m *match, kind catalog.Kind, in index) *match {
+	for _, c := range p.below[m] {
+		if o := in.pick(c); o != nil && o.Kind == kind {
+			return c
+		}
+	}
+	return nil
+}
+
+// attachedTo returns the parent that an Attachment names in a snapshot; nil for anything else.
+func (p *planner) attachedTo(m *match, in index) *match {
+	if m == nil || in.pick(m) == nil || !m.is(catalog.Attachment) || len(in.pick(m).Needs) == 0 {
+		return nil
+	}
+	return in.match[in.pick(m).Needs[0]]
+}
+
+// stays reports whether a table remains the partition that it is on the follower, so that what is done to its parent
+// reaches it.
+func (p *planner) stays(table *match) bool {
+	a := p.child(table, catalog.Attachment, p.ofHave)
+	return a != nil && !p.early[a]
+}
+
+// inherits reports whether a column or a check constraint is changed together with that of the parent table.
+func (p *planner) inherits(m *match) bool {
+	o := cmp.Or(m.have, m.want)
+	if !o.Has(catalog.Inherited) || m.is(catalog.Constraint) && o.Facts[catalog.Variety] != "c" {
+		return false
+	}
+	return p.stays(m.up) || p.child(m.up, catalog.Other, p.ofHave) != nil
+}
+
+// depth is how many partitioned tables are above the table of an object on the author.
+func (p *planner) depth(m *match) (n int) {
+	for t := m.within(catalog.Table); t != nil; n++ {
+		t = p.attachedTo(p.child(t, catalog.Attachment, p.ofWant), p.ofWant)
+	}
+	return n
+}
+
+func (m *match) within(kinds ...catalog.Kind) *match {
+	for m != nil && !m.is(kinds...) {
+		m = m.up
+	}
+	return m
+}
+
+// changes writes the statements. Their order is that of the stages, so names are those of their time.
+func (p *planner) changes() []Change {
+	p.prepare()
+	p.dropEarly()
+	p.rename()
+	p.define()
+	p.dropLate()
+	for _, m := range p.all {
+		// The problem of a parent stands for those of its parts, unless it is one that the status passes over.
+		if m.problem != "" && (m.up == nil || m.up.problem == "" || !matters(m.up.have, m.up.want)) {
+			p.out = append(p.out, p.manual(m))
+		}
+	}
+	slices.SortStableFunc(p.out, func(a, b Change) int { return cmp.Compare(a.Stage, b.Stage) })
+	return p.out
+}
+
+// emit adds a change that has statements.
+func (p *planner) emit(m *match, c Change) {
+	if len(c.SQL) == 0 {
+		return
+	}
+	c.From, c.To = m.have, m.want
+	for o := m; o != nil && c.Owner == ""; o = o.up {
+		c.Owner = o.owner + o.object().Facts[catalog.Creator]
+	}
+	p.out = append(p.out, c)
+}
+
+// manual describes a change that is left to a person, with the SQL that would give the follower the author's version.
+func (p *planner) manual(m *match) Change {
+	c := Change{Stage: Manual, Op: Alter, From: m.have, To: m.want, Problem: m.problem, Conflict: m.conflict, Owner: m.object().Owner()}
+	switch {
+	case m.want == nil:
+		c.Op, c.SQL = Remove, p.dropping(m)
+	case m.have == nil:
+		c.Op, c.SQL = Create, p.creating(m)
+	case m.is(catalog.Column) && m.have.Facts[catalog.Type] != m.want.Facts[catalog.Type]:
+		c.SQL = []string{retyping(m)}
+	case !holdsData(m.want) && !sameWords(m.have, m.want, p.oldViews):
+		c.SQL = append(p.dropping(m), p.creating(m)...)
+	case m.have.Name != m.want.Name:
+		c.SQL = []string{m.renaming(m.want.Name)}
+	default:
+		for _, s := range settingsOf(m.have, m.want) {
+			if !sameSetting(s, m.have.Settings[s], m.want.Settings[s]) {
+				c.SQL = append(c.SQL, p.setting(m, s, m.have)...)
+			}
+		}
+	}
+	return c
+}

@@ -1,0 +1,66 @@
+package ddl
+
+import (
+	"slices"
+
+	"healer/internal/data/migration/catalog"
+)
+
+// Excerpt returns a Side on which the gone objects that the roots need, and the roots themselves, were made. It has nothing
+// else but what they refer to. As the author of a Plan it brings them back, on any node.
+func Excerpt(s *catalog.Snapshot, roots []*catalog.Object, gone func(*catalog.Object) bool) Side {
+	objects, children := map[catalog.ID]*catalog.Object{}, map[catalog.ID][]*catalog.Object{}
+	for _, o := range s.Objects {
+		objects[o.ID], children[o.Parent] = o, append(children[o.Parent], o)
+	}
+	taken := map[*catalog.Object]bool{nil: true}
+	var take func(*catalog.Object)
+	take = func(o *catalog.Object) {
+		if taken[o] {
+			return
+		}
+		taken[o] = true
+		if take(o.Up); !gone(o) {
+			return
+		}
+		for _, id := range o.Needs {
+			take(objects[id])
+		}
+		for _, c := range children[o.ID] {
+			if o.Kind != catalog.Schema {
+				take(c)
+			}
+		}
+	}
+	for _, o := range roots {
+		take(o)
+	}
+	all := slices.DeleteFunc(slices.Clone(s.Objects), func(o *catalog.Object) bool { return !taken[o] })
+	return Side{Now: s.With(all), Was: s.With(slices.DeleteFunc(all, gone))}
+}
+
+// Foresee returns the schema that a node would have with the objects of an excerpt that it lacks.
+func Foresee(now *catalog.Snapshot, excerpt Side) *catalog.Snapshot {
+	has := make(map[string]catalog.ID, len(now.Objects))
+	for _, o := range now.Objects {
+		has[o.Key()] = o.ID
+	}
+	ids := map[catalog.ID]catalog.ID{}
+	var made []*catalog.Object
+	for _, o := range excerpt.Now.Objects {
+		id, there := has[o.Key()]
+		if !there {
+			id, made = catalog.ID{OID: uint32(len(now.Objects) + len(made) + 1)}, append(made, o) //nolint:gosec // of no catalog, so that no object has it
+		}
+		ids[o.ID] = id
+	}
+	for i, o := range made {
+		c := *o
+		c.ID, c.Parent, c.Needs = ids[o.ID], ids[o.Parent], nil
+		for _, id := range o.Needs {
+			c.Needs = append(c.Needs, ids[id])
+		}
+		made[i] = &c
+	}
+	return now.With(slices.Concat(now.Objects, made))
+}

@@ -1,0 +1,217 @@
+package ddl
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+)
+
+// adjust alters the settings in which an object, as it is by then, differs from the author's.
+func (p *planner) adjust(m *match, settings []catalog.Setting, is *catalog.Object) {
+	for _, s := range settings {
+		want := m.want.Settings[s]
+		if is.Settings[s] == want {
+			continue
+		}
+		c := Change{Stage: m.stage, Op: Alter, SQL: p.setting(m, s, is), Rewrites: s == catalog.Unlogged}
+		switch {
+		case s == catalog.NotNull && want != "" && m.is(catalog.Column):
+			p.require(m)
+			continue
+		case s == catalog.Identity:
+			c.Stage = p.requiredStage(m)
+		case s == catalog.NotValid && p.inherits(m):
+			continue
+		case s == catalog.NotValid, s == catalog.Unpopulated && want == "":
+			c.Stage = Build
+		case s == catalog.ReplicaIdentity && !m.is(catalog.Table):
+			for _, column := range p.ofWant.needs(m) {
+				if column.is(catalog.Column) {
+					c.Stage = max(c.Stage, p.requiredStage(column))
+				}
+			}
+		}
+		if s == catalog.Owner {
+			m.owner = want
+		}
+		p.emit(m, c)
+	}
+}
+
+// setting returns the statements that give an object the author's value of a setting.
+func (p *planner) setting(m *match, s catalog.Setting, is *catalog.Object) []string {
+	want := m.want.Settings[s]
+	either := func(set, unset string) string {
+		if want != "" {
+			return set
+		}
+		return unset
+	}
+	var sql string
+	switch s {
+	case catalog.Owner:
+		if !p.isOwned(m) {
+			sql = "ALTER " + m.target() + " OWNER TO " + schema.QuoteIdent(want)
+		}
+	case catalog.Comment:
+		sql = "COMMENT ON " + m.target() + " IS " + either(db.QuoteLiteral(want), "NULL")
+	case catalog.Grants:
+		return granting(m, is.Settings[s], want)
+	case catalog.Options:
+		return optionsSetting(m, is)
+	case catalog.Unlogged:
+		sql = "ALTER " + m.target() + " SET " + either("UNLOGGED", "LOGGED")
+	case catalog.RowSecurity:
+		sql = "ALTER " + m.target() + either(" ENABLE", " DISABLE") + " ROW LEVEL SECURITY"
+	case catalog.ForceRowSecurity:
+		sql = "ALTER " + m.target() + either("", " NO") + " FORCE ROW LEVEL SECURITY"
+	case catalog.ReplicaIdentity:
+		sql = replicaIdentity(m)
+	case catalog.Firing:
+		sql = "ALTER TABLE " + m.up.ref() + " " + cmp.Or(want, "ENABLE") + " " + strings.ToUpper(string(m.want.Kind)) + " " + m.ref()
+	case catalog.NotValid:
+		sql = either("", m.validating())
+	case catalog.Unpopulated:
+		sql = "REFRESH " + m.target() + either(" WITH NO DATA", "")
+	case catalog.DomainDefault:
+		sql = "ALTER " + m.target() + either(" SET DEFAULT "+want, " DROP DEFAULT")
+	case catalog.NotNull:
+		if sql = "ALTER " + m.target(); m.is(catalog.Column) {
+			sql = m.altering()
+		}
+		sql += either(" SET", " DROP") + " NOT NULL"
+	case catalog.Identity:
+		if is.Settings[s] == "" {
+			return append([]string{m.altering() + " ADD " + p.identityClause(m)}, p.afterIdentity(m)...)
+		}
+		sql = either(m.altering()+" SET GENERATED "+want, "")
+	case catalog.StatisticsTarget:
+		sql = m.alteringOnly() + " SET STATISTICS " + cmp.Or(want, "-1")
+	case catalog.Storage:
+		sql = m.alteringOnly() + " SET STORAGE " + cmp.Or(want, "DEFAULT")
+	case catalog.Compression:
+		sql = m.alteringOnly() + " SET COMPRESSION " + cmp.Or(want, "default")
+	}
+	if sql == "" {
+		return nil
+	}
+	return []string{sql}
+}
+
+// replicaIdentity sets that of a table. Where it is an index, that has the statement.
+func replicaIdentity(m *match) string {
+	want := m.want.Settings[catalog.ReplicaIdentity]
+	switch {
+	case m.is(catalog.Table) && want != "USING INDEX":
+		return "ALTER " + m.target() + " REPLICA IDENTITY " + cmp.Or(want, "DEFAULT")
+	case !m.is(catalog.Table) && want != "":
+		return "ALTER " + m.up.target() + " REPLICA IDENTITY USING INDEX " + schema.QuoteIdent(m.name)
+	}
+	return ""
+}
+
+// decode reads a setting that the server has written as JSON. An empty one is the zero value.
+func decode[T any](text string) (v T) {
+	_ = json.Unmarshal([]byte(text), &v)
+	return v
+}
+
+func withOptions(o *catalog.Object) string {
+	var all []string
+	for _, option := range decode[[]string](o.Settings[catalog.Options]) {
+		name, value, _ := strings.Cut(option, "=")
+		all = append(all, schema.QuoteIdent(name)+" = "+db.QuoteLiteral(value))
+	}
+	if len(all) == 0 {
+		return ""
+	}
+	return " WITH (" + strings.Join(all, ", ") + ")"
+}
+
+func optionsSetting(m *match, is *catalog.Object) (sql []string) {
+	for _, option := range decode[[]string](is.Settings[catalog.Options]) {
+		name, _, _ := strings.Cut(option, "=")
+		sql = append(sql, "ALTER "+m.target()+" RESET ("+schema.QuoteIdent(name)+")")
+	}
+	if list, ok := strings.CutPrefix(withOptions(m.want), " WITH"); ok {
+		sql = append(sql, "ALTER "+m.target()+" SET"+list)
+	}
+	return sql
+}
+
+type privileges = map[string][]string
+
+// grantsAtBirth returns what a new object may have been granted by default, on the follower.
+func (p *planner) grantsAtBirth(m *match) string {
+	if !m.is(catalog.Schema, catalog.Table, catalog.View, catalog.MaterializedView, catalog.Sequence, catalog.Function, catalog.Enum, catalog.Domain, catalog.Composite) {
+		return ""
+	}
+	all := privileges{}
+	if m.is(catalog.Function) {
+		all[""] = []string{"EXECUTE"}
+	} else if m.is(catalog.Enum, catalog.Domain, catalog.Composite) {
+		all[""] = []string{"USAGE"}
+	}
+	for _, role := range p.target.DefaultGrantees {
+		all[role] = []string{"unknown"}
+	}
+	if len(p.target.DefaultGrantees) > 0 && all[""] != nil {
+		all[""] = []string{"unknown"}
+	}
+	text, _ := json.Marshal(all) // strings cannot fail
+	return string(text)
+}
+
+// granting sets the privileges of each role for which they differ. The owner's own are left alone.
+func granting(m *match, has, wants string) (sql []string) {
+	have, want := decode[privileges](has), decode[privileges](wants)
+	on, column := m.target(), ""
+	switch {
+	case m.is(catalog.Column):
+		on, column = "TABLE "+m.up.ref(), " ("+m.ref()+")"
+	case m.is(catalog.View, catalog.MaterializedView):
+		on = "TABLE " + m.ref()
+	}
+	roles := slices.Concat(slices.Collect(maps.Keys(have)), slices.Collect(maps.Keys(want)))
+	slices.Sort(roles)
+	for _, role := range slices.Compact(roles) {
+		if slices.Equal(have[role], want[role]) || role == m.want.Owner() {
+			continue
+		}
+		grantee := "PUBLIC"
+		if role != "" {
+			grantee = schema.QuoteIdent(role)
+		}
+		revoke, grant := privilegeChanges(have[role], want[role])
+		for _, name := range revoke {
+			sql = append(sql, "REVOKE "+name+column+" ON "+on+" FROM "+grantee)
+		}
+		for _, name := range grant {
+			if name, passOn := strings.CutSuffix(name, "*"); passOn {
+				sql = append(sql, "GRANT "+name+column+" ON "+on+" TO "+grantee+" WITH GRANT OPTION")
+			} else {
+				sql = append(sql, "GRANT "+name+column+" ON "+on+" TO "+grantee)
+			}
+		}
+	}
+	return sql
+}
+
+// privilegeChanges revokes no more than it must, because what is revoked on a table is revoked on its columns too.
+func privilegeChanges(have, want []string) (revoke, grant []string) {
+	if slices.ContainsFunc(have, func(name string) bool { return name == "unknown" || strings.HasPrefix(name, "ALL") }) {
+		return []string{"ALL"}, want
+	}
+	for _, name := range have {
+		if !slices.Contains(want, name) {
+			revoke = append(revoke, strings.TrimSuffix(name, "*"))
+		}
+	}
+	return revoke, slices.DeleteFunc(slices.Clone(want), func(name string) bool { return slices.Contains(have, name) })
+}

@@ -1,0 +1,124 @@
+package drift
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"healer/internal/data/migration/ddl"
+	"healer/topology"
+)
+
+// lasting is how long something must be amiss to count: a deployment that goes from node to node takes a while.
+const lasting = 30 * time.Second
+
+// Sight is what an agent has found when it first saw two nodes together. That does not count for the status, or a
+// mesh with harmless differences would turn unhealthy by an upgrade of Healer. It is stored as JSON.
+type Sight struct {
+	// Differences has those of each pair of nodes that were seen together, each under two names.
+	Differences map[string][]string `json:"differences"`
+	// Unpublished are the tables that no node published; nil until that was known.
+	Unpublished []string `json:"unpublished"`
+}
+
+// aliases identify the difference of two nodes by its name, which outlasts a REINDEX, and by its IDs, which outlast a
+// rename. They are nil if these two do not differ.
+func aliases(d ddl.Difference, a, b string) []string {
+	x, y := d.On[a], d.On[b]
+	switch {
+	case x != nil && y != nil && !slices.ContainsFunc(d.Groups, func(g []string) bool { return slices.Contains(g, a) && slices.Contains(g, b) }):
+		return []string{d.Object.Key(), fmt.Sprint(x.ID, y.ID)}
+	case x != nil && slices.Contains(d.Missing, b):
+		return []string{a + " " + d.Object.Key(), fmt.Sprint(a, x.ID)}
+	case y != nil && slices.Contains(d.Missing, a):
+		return []string{b + " " + d.Object.Key(), fmt.Sprint(b, y.ID)}
+	}
+	return nil
+}
+
+// sift returns the differences that are new, and forgets the old ones that are gone.
+func (s *Sight) sift(nodes []string, all []ddl.Difference) (fresh []ddl.Difference) {
+	all = slices.DeleteFunc(slices.Clone(all), func(d ddl.Difference) bool { return !d.Matters() })
+	isNew := make([]bool, len(all))
+	s.Differences = maps.Clone(s.Differences)
+	if s.Differences == nil {
+		s.Differences = map[string][]string{}
+	}
+	for i, a := range nodes {
+		for _, b := range nodes[i+1:] {
+			before, seen := s.Differences[a+" "+b]
+			known, still := setOf(before), []string{}
+			for j, d := range all {
+				names := aliases(d, a, b)
+				if !seen || slices.ContainsFunc(names, func(name string) bool { return known[name] }) {
+					still = append(still, names...)
+				} else if names != nil {
+					isNew[j] = true
+				}
+			}
+			s.Differences[a+" "+b] = still
+		}
+	}
+	for j, d := range all {
+		if isNew[j] {
+			fresh = append(fresh, d)
+		}
+	}
+	return fresh
+}
+
+// siftTables returns the unpublished tables that are new. It forgets none unless all nodes were read.
+func (s *Sight) siftTables(all []Unpublished, complete bool) (fresh []Unpublished) {
+	known, still := setOf(s.Unpublished), []string{}
+	for _, u := range all {
+		if s.Unpublished == nil || known[u.Table.String()] {
+			still = append(still, u.Table.String())
+		} else {
+			fresh = append(fresh, u)
+		}
+	}
+	if complete || s.Unpublished == nil {
+		s.Unpublished = still
+	}
+	return fresh
+}
+
+func setOf(names []string) map[string]bool {
+	set := make(map[string]bool, len(names))
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
+}
+
+// ages knows since when each thing is amiss.
+type ages struct {
+	differences map[string]time.Time
+	tables      map[topology.TableName]time.Time
+}
+
+func (a ages) next(r Report, now time.Time) ages {
+	next := ages{map[string]time.Time{}, map[topology.TableName]time.Time{}}
+	since := func(t time.Time) time.Time {
+		if t.IsZero() {
+			return now
+		}
+		return t
+	}
+	for _, d := range r.Differences {
+		next.differences[d.Object.Key()] = since(a.differences[d.Object.Key()])
+	}
+	for _, u := range r.Unpublished {
+		next.tables[u.Table] = since(a.tables[u.Table])
+	}
+	return next
+}
+
+// lasted leaves of a report what has been amiss for long enough.
+func (a ages) lasted(r Report, now time.Time) Report {
+	return Report{
+		Differences: slices.DeleteFunc(slices.Clone(r.Differences), func(d ddl.Difference) bool { return now.Sub(a.differences[d.Object.Key()]) < lasting }),
+		Unpublished: slices.DeleteFunc(slices.Clone(r.Unpublished), func(u Unpublished) bool { return now.Sub(a.tables[u.Table]) < lasting }),
+	}
+}

@@ -1,0 +1,151 @@
+package drift
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/topology"
+)
+
+// Options configure a Watcher.
+type Options struct {
+	Source
+	// Observation returns the latest one, End where a node's log is known to end.
+	Observation func() topology.Observation
+	End         func(node string) topology.LSN
+	// Every is the least time between two questions to a node that is written.
+	Every time.Duration
+	// Sight is what Store was last given.
+	Sight Sight
+	Store func(Sight)
+	Log   *slog.Logger
+}
+
+// Watcher keeps the schemas of all nodes, and what is newly amiss with them. It is safe for concurrent use.
+type Watcher struct {
+	o       Options
+	changed chan struct{}
+
+	// looking is held for a round, and guards what follows it.
+	looking   sync.Mutex
+	followers map[string]*follower
+	compared  map[string]*catalog.Snapshot
+	failures  map[string]string
+
+	mu     sync.Mutex
+	latest map[string]*catalog.Snapshot
+	fresh  Report
+	ages   ages
+}
+
+// NewWatcher returns one that has read nothing yet.
+func NewWatcher(o Options) *Watcher {
+	w := &Watcher{
+		o: o, changed: make(chan struct{}, 1), followers: map[string]*follower{}, failures: map[string]string{}, latest: map[string]*catalog.Snapshot{},
+	}
+	for node := range o.Servers {
+		w.followers[node] = &follower{}
+	}
+	return w
+}
+
+// Run watches until ctx ends.
+func (w *Watcher) Run(ctx context.Context) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		w.look(ctx, false)
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+// Refresh returns when Latest has every change that was committed before, on the nodes that can be read.
+func (w *Watcher) Refresh(ctx context.Context) { w.look(ctx, true) }
+
+// Latest returns the schema of each node as it was last read, without what is local. The snapshot of a node stays
+// the same one while its schema does.
+func (w *Watcher) Latest() map[string]*catalog.Snapshot {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return maps.Clone(w.latest)
+}
+
+// Changed gets a value when Latest has changed. It is for one reader.
+func (w *Watcher) Changed() <-chan struct{} { return w.changed }
+
+// Lasting returns what is amiss, was not at first sight, and has been for a while.
+func (w *Watcher) Lasting(now time.Time) Report {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.ages.lasted(w.fresh, now)
+}
+
+func (w *Watcher) look(ctx context.Context, force bool) {
+	w.looking.Lock()
+	defer w.looking.Unlock()
+	r := round{Source: w.o.Source, obs: w.o.Observation(), every: w.o.Every, force: force, relist: len(w.fresh.Unpublished) > 0}
+	nodes := Comparable(r.obs)
+	read := make([]bool, len(nodes))
+	errs := parallel.Errors(nodes, func(i int, n topology.NodeState) (err error) {
+		read[i], err = w.followers[n.Name].look(ctx, r, n, w.o.End(n.Name))
+		return err
+	})
+	if ctx.Err() != nil {
+		return
+	}
+	states := map[string]state{}
+	for i, n := range nodes {
+		if errs[i] != nil && errs[i].Error() != w.failures[n.Name] {
+			w.failures[n.Name] = errs[i].Error()
+			w.o.Log.Info("the schema is not read", "node", n.Name, "error", errs[i])
+		}
+		states[n.Name] = w.followers[n.Name].state
+	}
+	if slices.Contains(read, true) || !maps.Equal(schemasOf(states), w.compared) {
+		w.judge(states)
+	}
+}
+
+func (w *Watcher) judge(states map[string]state) {
+	fresh, sight, schemas := w.fresh, w.o.Sight, schemasOf(states)
+	if !maps.Equal(schemas, w.compared) {
+		fresh.Differences, w.compared = sight.sift(slices.Sorted(maps.Keys(schemas)), ddl.Differences(schemas)), schemas
+	}
+	listed := 0
+	for _, s := range states {
+		if s.unpublished != nil {
+			listed++
+		}
+	}
+	if listed > 0 {
+		fresh.Unpublished = sight.siftTables(publishedNowhere(states), listed == len(w.followers))
+	}
+	if !reflect.DeepEqual(sight, w.o.Sight) {
+		w.o.Sight = sight
+		w.o.Store(sight)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.fresh, w.ages = fresh, w.ages.next(fresh, time.Now())
+	for node, s := range schemas {
+		if w.latest[node] != s {
+			w.latest[node] = s
+			select {
+			case w.changed <- struct{}{}:
+			default:
+			}
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package dropped
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/topology"
+)
+
+// withTables returns the changes that drop an extension which has tables.
+func withTables(changes []ddl.Change) []ddl.Change {
+	return slices.DeleteFunc(slices.Clone(changes), func(c ddl.Change) bool { return len(c.Along) == 0 || c.From.Kind != catalog.Extension })
+}
+
+// admitExtensions asks for approval if a table of a dropped extension has rows. They could not be brought back: only the
+// extension's own script makes its tables, and it may fill them too. With lock, none gets a row until the transaction ends.
+func (s *Saving) admitExtensions(ctx context.Context, conn *pgconn.PgConn, lock bool) error {
+	for _, c := range s.extensions {
+		for _, t := range c.Along {
+			name := topology.TableName{Schema: t.Schema, Name: t.Table}
+			sql := "SET LOCAL row_security = off; SET LOCAL lock_timeout = '5s'"
+			if lock {
+				sql = "SET LOCAL row_security = off; LOCK ONLY " + schema.QuoteTable(name) + " IN EXCLUSIVE MODE"
+			}
+			got, err := conn.Exec(ctx, sql+"; SELECT EXISTS (SELECT FROM ONLY "+schema.QuoteTable(name)+")").ReadAll()
+			if err != nil {
+				return fmt.Errorf("look for rows in %s: %w", name, err)
+			}
+			if !db.IsTrue(got[2].Rows[0][0]) {
+				continue
+			}
+			if err := s.keeper.AdmitUnsaved(c.From.String(), "its table "+name.String()+" has rows"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,63 @@
+package dropped
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/topology"
+)
+
+// parents are the partitioned tables that are dropped. They take all their partitions along, also those that the plan has not
+// seen: one that is local on purpose, or newer than the plan.
+type parents struct {
+	tables []topology.TableName
+	// planned are the OIDs of all tables that the plan drops.
+	planned []string
+}
+
+func parentsOf(changes []ddl.Change) (p parents) {
+	for _, c := range changes {
+		if c.Stage != ddl.Drop || c.From.Kind != catalog.Table {
+			continue
+		}
+		p.planned = append(p.planned, strconv.FormatUint(uint64(c.From.ID.OID), 10))
+		if c.From.Has(catalog.Partitioned) {
+			p.tables = append(p.tables, c.From.Table())
+		}
+	}
+	return p
+}
+
+// unplannedSQL names a partition of table $1 that stores rows, and is not among the tables $2.
+const unplannedSQL = `SELECT t.relid::text FROM pg_partition_tree($1::regclass) t JOIN pg_class c ON c.oid = t.relid
+WHERE c.relkind = 'r' AND c.oid <> ALL ($2::oid[]) LIMIT 1`
+
+// check refuses if a partition would be dropped without being saved. With lock, none can be added until the transaction ends.
+func (p parents) check(ctx context.Context, conn *pgconn.PgConn, node string, lock bool) error {
+	for _, table := range p.tables {
+		name := schema.QuoteTable(table)
+		if lock {
+			if err := conn.Exec(ctx, "LOCK "+name+" IN EXCLUSIVE MODE").Close(); err != nil {
+				return err
+			}
+		}
+		got, err := db.Query(ctx, conn, unplannedSQL, []byte(name), db.TextArray(p.planned))
+		if err != nil {
+			return err
+		}
+		if len(got) > 0 {
+			return &topology.Fault{
+				Code: "schema_refused", Node: node, Hint: "detach or drop that partition on " + node,
+				Err: fmt.Errorf("table %s is not dropped: its partition %s would go with it, and would not be saved", table, got[0][0]),
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,21 @@
+package journal_test
+
+import (
+	"testing"
+
+	"healer/internal/data/migration/journal"
+)
+
+func TestRecordIsShownWithoutSecrets(t *testing.T) {
+	t.Parallel()
+	for content, want := range map[string]string{
+		`{"sql": "ALTER TABLE users\n\tADD password text"}`:                         "ALTER TABLE users ADD password text",
+		`{"sql": "CREATE USER MAPPING FOR app SERVER s OPTIONS (PASSWORD 'open')"}`: "CREATE USER MAPPING ...",
+		`{"kind": "values", "table": "public.t"}`:                                   "the values of public.t",
+		`no JSON`: "the values of a table",
+	} {
+		if got := journal.ParseRecord([]byte("id"), []byte(content), 0).String(); got != want {
+			t.Errorf("%s: got %q, want %q", content, got, want)
+		}
+	}
+}

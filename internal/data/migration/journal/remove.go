@@ -1,0 +1,40 @@
+package journal
+
+import (
+	"context"
+	"slices"
+
+	"healer/internal/concurrent/parallel"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// Stop switches recording off, and returns when the transactions that have written a record have ended. It reports whether any
+// node publishes the journal.
+func (m Mesh) Stop(ctx context.Context) (published bool, _ error) {
+	m.Settings = Settings{}
+	if _, err := m.Connect(ctx); err != nil {
+		return false, err
+	}
+	nodes, states, err := m.read(ctx)
+	if err != nil {
+		return false, err
+	}
+	published = slices.ContainsFunc(states, func(s State) bool { return len(s.Publications) > 0 })
+	return published, parallel.Each(nodes, func(i int, n topology.NodeState) error {
+		if len(states[i].Subscriptions) == 0 {
+			return nil // it has recorded nothing
+		}
+		return run(ctx, m.Servers[n.Name], []call{{sql: "LOCK healer_ddl.journal IN SHARE MODE"}})
+	})
+}
+
+// Remove drops the objects on a node, and gives its subscriptions back to their first owners. A record that arrives later stops
+// its link for good, so Stop comes first, and all links must have delivered what was committed before.
+func Remove(ctx context.Context, s *postgres.Server) error {
+	state, err := Read(ctx, s)
+	if err != nil || !state.Installed() {
+		return err
+	}
+	return run(ctx, s, []call{{sql: "SELECT healer_ddl.uninstall()"}})
+}

@@ -1,0 +1,47 @@
+package integrity
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+)
+
+// drawnSQL selects the columns of a table whose values may come from a sequence, although they do not show which: numbers,
+// if there is a sequence that only a trigger or an application can call, and other values whose default calls one.
+const drawnSQL = `SELECT a.attname FROM pg_catalog.pg_attribute a WHERE a.attrelid = $1::regclass AND a.attnum > 0 AND NOT a.attisdropped
+AND CASE WHEN a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype) THEN EXISTS (
+	SELECT FROM pg_catalog.pg_class s WHERE s.relkind = 'S' AND s.relpersistence <> 't'
+	AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend p WHERE p.classid = 'pg_catalog.pg_class'::regclass AND p.objid = s.oid
+		AND p.deptype IN ('i', 'e'))
+	AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend p WHERE p.refclassid = 'pg_catalog.pg_class'::regclass AND p.refobjid = s.oid
+		AND p.classid IN ('pg_catalog.pg_attrdef'::regclass, 'pg_catalog.pg_type'::regclass)))
+ELSE EXISTS (
+	SELECT FROM pg_catalog.pg_attrdef d JOIN pg_catalog.pg_depend p ON p.classid = 'pg_catalog.pg_attrdef'::regclass AND p.objid = d.oid
+	JOIN pg_catalog.pg_sequence s ON p.refclassid = 'pg_catalog.pg_class'::regclass AND s.seqrelid = p.refobjid
+	WHERE d.adrelid = a.attrelid AND d.adnum = a.attnum) END`
+
+// Numbered reports whether the keys of a referenced table may be drawn from a sequence that is not plainly theirs, as Hibernate
+// does it. Two rows with one key may then be two things, and neither may get the other's children.
+func (g *Guard) Numbered(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
+	if len(g.Incoming) == 0 {
+		return false, nil
+	}
+	if g.numbered == nil {
+		got, err := db.Query(ctx, conn, drawnSQL, []byte(g.table.SQL()))
+		if err != nil {
+			return false, err
+		}
+		g.numbered = new(slices.ContainsFunc(got, func(row [][]byte) bool { return g.ownsInKey(string(row[0])) }))
+	}
+	return *g.numbered, nil
+}
+
+// ownsInKey reports whether a column is part of the key, and does not just name a row of another table.
+func (g *Guard) ownsInKey(column string) bool {
+	return slices.Contains(schema.KeyNames(g.key), column) &&
+		!slices.ContainsFunc(g.Outgoing, func(f schema.ForeignKey) bool { return slices.Contains(f.ChildColumns, column) })
+}

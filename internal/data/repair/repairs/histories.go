@@ -1,0 +1,59 @@
+package repairs
+
+import (
+	"sync"
+	"time"
+
+	"healer/config"
+	"healer/internal/data/compare/evidence"
+	"healer/internal/data/repair/repairs/permit"
+	"healer/internal/data/server/history"
+	"healer/topology"
+)
+
+// driftShares is for how long rounds of continuous repair use what an earlier one has read of the logs.
+// Else each would decode the whole window again.
+const driftShares = 5 * time.Minute
+
+// histories has what was read of the nodes' logs.
+type histories struct {
+	mu sync.Mutex
+	of map[server]*evidence.History
+}
+
+// server is a node until it restarts: then it may have another log.
+type server struct {
+	node     string
+	identity topology.Identity
+}
+
+// history returns the log of a node as evidence; nil where nothing is repaired anyway.
+func (r *Repair) history(n topology.NodeState) *evidence.History {
+	if r == nil {
+		return nil
+	}
+	g, all, drift := r.gate, &r.histories, r.purpose.Work == permit.Drift
+	if drift {
+		if all = &g.histories; g.cfg.Verification.Repair != config.RepairRows {
+			return nil
+		}
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.of == nil {
+		if all.of = map[server]*evidence.History{}; drift {
+			time.AfterFunc(driftShares, all.forget)
+		}
+	}
+	key := server{n.Name, n.Identity}
+	if all.of[key] == nil {
+		all.of[key] = evidence.NewHistory(history.Open(g.engine, g.servers[n.Name], n.Name), g.servers[n.Name].Session, g.cfg.ByColumn...)
+	}
+	return all.of[key]
+}
+
+func (h *histories) forget() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.of = nil
+}

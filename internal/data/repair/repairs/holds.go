@@ -1,0 +1,141 @@
+package repairs
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"healer/control"
+	"healer/internal/data/repair/repairs/permit"
+	"healer/topology"
+)
+
+// approvalLimit is how long an approval is valid if its repair does not end before.
+const approvalLimit = 24 * time.Hour
+
+// subject names a hold and its approval. All agents arrive at the same.
+func (s scope) subject(h permit.Hold) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %s", s.node, s.table.Schema, s.table.Name, h))
+	return control.Plan{Node: s.node, ID: fmt.Sprintf("hold-%x", sum[:5])}.Subject()
+}
+
+func (g *Gate) holdsOf(of scope) (held, approved []permit.Hold) {
+	for _, h := range []permit.Hold{permit.Advised, permit.Large} {
+		if g.has(control.RepairHold, of.subject(h)) {
+			held = append(held, h)
+		}
+		if g.has(control.RepairApproval, of.subject(h)) {
+			approved = append(approved, h)
+		}
+	}
+	return held, approved
+}
+
+func (g *Gate) has(kind control.Kind, subject string) bool {
+	_, active := g.agent.Control.Get(kind, subject, time.Now())
+	return active
+}
+
+// hold records that a repair waits, and returns the refusal with its remedy.
+func (g *Gate) hold(of scope, h permit.Hold, refusal *topology.Fault) error {
+	why := strings.Join(strings.FieldsFunc(refusal.Err.Error(), unicode.IsControl), " ") // a table may have any name
+	e := control.Entry{
+		Kind: control.RepairHold, Subject: of.subject(h), By: g.agent.Name, Reason: strings.ToValidUTF8(why[:min(len(why), control.MaxReason)], ""),
+	}
+	if h == unsaved {
+		e.Until = time.Now().Add(unsavedLimit).UTC()
+	}
+	refusal.Hint = heldOf(e).Remedy
+	if g.has(e.Kind, e.Subject) {
+		return refusal
+	}
+	e, err := g.agent.Control.Set(e, time.Now())
+	if err != nil {
+		return fmt.Errorf("%s, which cannot be recorded: %w", why, err)
+	}
+	g.agent.Held(heldOf(e))
+	return refusal
+}
+
+func heldOf(e control.Entry) topology.HeldRepair {
+	p := control.PlanOf(e.Subject)
+	look := "healer verify --repair --dry-run"
+	if p.Node != "" { // that is refused while a node is fenced off
+		look = "healer verify"
+	}
+	remedy := look + " lists the rows; to let it go on"
+	if strings.HasPrefix(e.Reason, notSaved) {
+		remedy = "to drop it for good"
+	}
+	return topology.HeldRepair{ID: p.ID, Node: p.Node, Since: e.At, Why: e.Reason, Remedy: remedy + ": healer repairs approve " + p.ID}
+}
+
+// Held are the repairs of all agents that wait for approval.
+func (g *Gate) Held() (out []topology.HeldRepair) {
+	for _, e := range g.agent.Control.Active(time.Now()) {
+		if e.Kind == control.RepairHold && !g.has(control.RepairApproval, e.Subject) {
+			out = append(out, heldOf(e))
+		}
+	}
+	return out
+}
+
+// Approval returns the order that lets a held repair go on.
+func (g *Gate) Approval(id string, now time.Time) (control.Entry, error) {
+	for _, h := range g.Held() {
+		if h.ID == id {
+			return ApprovalOf(h, now), nil
+		}
+	}
+	return control.Entry{}, NotHeld(id)
+}
+
+// ApprovalOf is the order that lifts a hold.
+func ApprovalOf(h topology.HeldRepair, now time.Time) control.Entry {
+	return control.Entry{Kind: control.RepairApproval, Subject: control.Plan{Node: h.Node, ID: h.ID}.Subject(), At: now.UTC(), Until: now.Add(approvalLimit).UTC()}
+}
+
+// Approved is the answer to an approval.
+const Approved = "approved: the repair goes on, and saves what it replaces"
+
+// NotHeld is the error for the approval of something that does not wait.
+func NotHeld(id string) error {
+	return &topology.Fault{Code: "repair_unknown", Hint: "healer repairs list shows what waits", Err: fmt.Errorf("no repair %q waits for approval", id)}
+}
+
+// TableEqual ends the holds and approvals of the continuous and scheduled repair of a table: the next
+// difference is a new matter. Unless the whole table was compared, it ends only this agent's, because
+// another may know of more rows.
+func (g *Gate) TableEqual(table topology.TableName, whole bool) error {
+	var subjects []string
+	for _, h := range []permit.Hold{permit.Advised, permit.Large} {
+		subject := scope{table: table}.subject(h)
+		if e, _ := g.agent.Control.Get(control.RepairHold, subject, time.Now()); whole || e.By == g.agent.Name {
+			subjects = append(subjects, subject)
+		}
+	}
+	return g.end(func(subject string) bool { return slices.Contains(subjects, subject) })
+}
+
+// PlansOver does the same for the plans about the nodes of which over is true.
+func (g *Gate) PlansOver(over func(node string) bool) error {
+	return g.end(func(subject string) bool {
+		node := control.PlanOf(subject).Node
+		return node != "" && over(node)
+	})
+}
+
+func (g *Gate) end(over func(subject string) bool) (err error) {
+	now := time.Now()
+	for _, e := range slices.Backward(g.agent.Control.Active(now)) { // holds first, so that none seems to wait again
+		if (e.Kind == control.RepairHold || e.Kind == control.RepairApproval) && over(e.Subject) {
+			_, failed := g.agent.Control.Set(control.Entry{Kind: e.Kind, Subject: e.Subject, By: g.agent.Name, Ended: true}, now)
+			err = errors.Join(err, failed)
+		}
+	}
+	return err
+}

@@ -1,0 +1,103 @@
+// Package owner keeps the owners of tables from getting Healer's rights. It runs statements as an owner, and finds the code
+// that runs with the rights of whoever else reads or writes a table.
+package owner
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+)
+
+// runSQL runs the statements %[2]s as the role %[1]s. After SET ROLE alone, a function that they call, such as one in a
+// default, could get Healer's rights by RESET ROLE. Within a SECURITY DEFINER function PostgreSQL forbids that. Nothing of
+// the owner's may run when the function has ended: no cursor is kept for the commit, no deferred trigger is waiting, no
+// function of that name takes its place, and later statements mean what they say.
+const runSQL = `SET LOCAL ROLE %[1]s; SET search_path = pg_catalog, pg_temp;
+CREATE FUNCTION pg_temp.healer_as_owner(statements pg_catalog.text[]) RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE statement pg_catalog.text; n bigint; total bigint := 0;
+BEGIN
+ FOREACH statement IN ARRAY statements LOOP EXECUTE statement; GET DIAGNOSTICS n = ROW_COUNT; total := total + n; END LOOP;
+ RETURN total;
+END $$;
+SELECT pg_temp.healer_as_owner(%[2]s::pg_catalog.text[]);
+CLOSE ALL; SET search_path = pg_catalog, pg_temp; SET client_encoding = %[3]s;
+DROP FUNCTION pg_temp.healer_as_owner(pg_catalog.text[]);
+RESET ROLE;
+DO $$ BEGIN
+ IF EXISTS (SELECT FROM pg_trigger WHERE tgdeferrable AND tgenabled IN ('A', 'R')
+  AND pg_stat_get_xact_tuples_inserted(tgrelid) + pg_stat_get_xact_tuples_updated(tgrelid) + pg_stat_get_xact_tuples_deleted(tgrelid) > 0) THEN
+  RAISE 'the statements write to a table with a deferrable trigger, which would not run as its owner';
+ END IF;
+END $$`
+
+// Run runs statements as a role, and returns how many rows they have written. They are part of the session's transaction, or
+// else one of their own. The session has session_replication_role = replica.
+func Run(ctx context.Context, conn *pgconn.PgConn, role string, statements ...string) (rows int64, _ error) {
+	got, err := conn.Exec(ctx, fmt.Sprintf(runSQL,
+		schema.QuoteIdent(role), db.QuoteLiteral(string(db.TextArray(statements))), db.QuoteLiteral(conn.ParameterStatus("client_encoding")))).ReadAll()
+	if err != nil {
+		return 0, err
+	}
+	err = db.Numbers(got[3].Rows[0], &rows)
+	return rows, err
+}
+
+// RunAlone runs statements that build or drop an index concurrently, which no function can. PostgreSQL itself changes to the
+// table's owner for the functions in an index, and forbids RESET ROLE; but see HasUserConstant.
+func RunAlone(ctx context.Context, conn *pgconn.PgConn, role string, statements ...string) (err error) {
+	for _, sql := range append([]string{"SET ROLE " + schema.QuoteIdent(role)}, statements...) {
+		if err = conn.Exec(ctx, sql).Close(); err != nil {
+			err = fmt.Errorf("%s: %w", sql, err)
+			break
+		}
+	}
+	if reset := conn.Exec(ctx, "RESET ROLE; SET search_path = pg_catalog, pg_temp").Close(); err == nil {
+		return reset
+	}
+	return err
+}
+
+// HasUserConstant reports whether a definition, as the server prints it, may have a constant of a type that is not built in.
+// The parser runs the checks of the domains in it, before CREATE INDEX has changed to the table's owner.
+func HasUserConstant(sql string) bool { return userConstant.MatchString(sql) }
+
+var userConstant = regexp.MustCompile(`'::("|\w+\.)`)
+
+// Table is one whose rows are written as its owner.
+type Table struct {
+	Role string
+	// lift lets the owner write as an apply worker does, restore ends that. Both lock the table.
+	lift, restore []string
+}
+
+// ReadTable finds out what it takes to write all rows of a table, and to update the columns.
+func ReadTable(ctx context.Context, conn *pgconn.PgConn, tab *schema.Table, updated ...string) (t Table, _ error) {
+	got, err := db.Query(ctx, conn, `SELECT r.rolname, c.relforcerowsecurity AND c.relrowsecurity AND NOT (r.rolsuper OR r.rolbypassrls)
+		FROM pg_class c JOIN pg_roles r ON r.oid = c.relowner WHERE c.oid = $1::regclass`, []byte(tab.SQL()))
+	if err != nil {
+		return t, err
+	}
+	around := func(lift, restore string) {
+		t.lift, t.restore = append(t.lift, "ALTER TABLE "+tab.SQL()+lift), append(t.restore, "ALTER TABLE "+tab.SQL()+restore)
+	}
+	if t.Role = string(got[0][0]); db.IsTrue(got[0][1]) {
+		around(" NO FORCE ROW LEVEL SECURITY", " FORCE ROW LEVEL SECURITY")
+	}
+	for _, c := range tab.Columns {
+		if set := " ALTER " + schema.QuoteIdent(c.Name) + " SET GENERATED "; c.GeneratedAlways && slices.Contains(updated, c.Name) {
+			around(set+"BY DEFAULT", set+"ALWAYS")
+		}
+	}
+	return t, nil
+}
+
+// Writing returns what the owner has to run for statements that write its rows.
+func (t Table) Writing(statements ...string) []string {
+	return slices.Concat(t.lift, statements, t.restore)
+}

@@ -1,0 +1,187 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+
+	"healer/internal/data/server/schema"
+	"healer/topology"
+)
+
+// Source is what a Reader needs of a *Stream.
+type Source interface {
+	Next(ctx context.Context) (Message, error)
+	Malformed(err error) error
+}
+
+// Transaction is a committed transaction in a node's WAL.
+type Transaction struct {
+	XID uint32
+	// CommitLSN is where its commit record begins. EndLSN is where that ends, and is known only at MsgCommit.
+	CommitLSN, EndLSN topology.LSN
+	// Time is its commit timestamp, in microseconds since 2000-01-01 UTC.
+	Time int64
+	// Origin is the replication origin under which it was applied, and OriginLSN its position there. Origin is empty
+	// for a transaction of the node's own, and if the origin was dropped.
+	Origin    string
+	OriginLSN topology.LSN
+}
+
+// Change is an INSERT, UPDATE or DELETE of a row, a TRUNCATE, or the BEGIN or COMMIT around them.
+type Change struct {
+	Kind MsgKind
+	Tx   Transaction
+	// Rel is the table of a row as it was logged; a Catalog tells what it is called now. The pointer stays the same
+	// until the WAL describes the table again.
+	Rel *Relation
+	// Old is the key ('K') or the whole old row ('O') as OldKind says; nil when the key did not change. Both rows have a
+	// value for each column of Rel.
+	Old, New Tuple
+	OldKind  byte
+	// Raw is the message, from which the change can be decoded again.
+	Raw []byte
+	// Truncated are the tables of a TRUNCATE. RestartIdentity is set if it resets the sequences that columns own.
+	Truncated       []*Relation
+	RestartIdentity bool
+	// Effect is set if the node has made the change because a record of the journal said so: it lies between the INSERT and the
+	// DELETE of that record. No client has made it, and each node that gets the record makes it by itself.
+	Effect bool
+}
+
+// Journal reports whether it is the INSERT or the DELETE of a record, which is a schema change and no row.
+func (c *Change) Journal() bool { return c.Rel != nil && c.Rel.Table == schema.Journal() }
+
+// Reader turns the messages of a stream into changes that know their transaction and their table.
+type Reader struct {
+	from      Source
+	relations map[uint32]*Relation
+	change    Change
+	// message is the last one that was read. held is set if it was read only to see that it names no origin.
+	message Message
+	held    bool
+	// inRecord is set between the INSERT and the DELETE of a record.
+	inRecord bool
+}
+
+// NewReader reads a stream from its beginning.
+func NewReader(from Source) *Reader {
+	return &Reader{from: from, relations: map[uint32]*Relation{}}
+}
+
+// Changes yields the changes in the order of their commits, up to the end of the stream or an error. Each is valid until
+// the next, and a row allocates nothing. A further call continues where the last one has stopped.
+func (r *Reader) Changes(ctx context.Context) iter.Seq2[*Change, error] {
+	return func(yield func(*Change, error) bool) {
+		for {
+			err := r.next(ctx)
+			if err != nil && err != io.EOF { //nolint:errorlint // a wrapped one is a broken connection
+				yield(nil, err)
+			}
+			if err != nil || !yield(&r.change, nil) {
+				return
+			}
+		}
+	}
+}
+
+// next reads up to the next change.
+func (r *Reader) next(ctx context.Context) (err error) {
+	m, c := &r.message, &r.change
+	for {
+		if r.held {
+			r.held = false
+		} else if *m, err = r.from.Next(ctx); err != nil {
+			return err
+		}
+		*c = Change{Kind: m.Kind, Tx: c.Tx, Old: m.Old, New: m.New, OldKind: m.OldKind, Raw: m.Raw}
+		switch m.Kind {
+		case MsgBegin:
+			return r.begin(ctx)
+		case MsgInsert, MsgUpdate, MsgDelete:
+			return r.row()
+		case MsgTruncate:
+			return r.truncate()
+		case MsgCommit:
+			c.Tx.EndLSN = m.LSN
+			return nil
+		case MsgRelation:
+			r.relations[m.Rel.ID] = m.Rel
+		case MsgOrigin:
+			return r.from.Malformed(errors.New("an origin that does not follow the beginning of a transaction"))
+		case MsgType, MsgMessage:
+		}
+	}
+}
+
+// begin reads one message ahead, because the server sends the origin after BEGIN.
+func (r *Reader) begin(ctx context.Context) (err error) {
+	m, c := &r.message, &r.change
+	c.Tx, c.Raw, r.inRecord = Transaction{XID: m.XID, CommitLSN: m.LSN, Time: m.Time}, nil, false
+	if *m, err = r.from.Next(ctx); err != nil {
+		return err
+	}
+	if r.held = m.Kind != MsgOrigin; !r.held {
+		c.Tx.Origin, c.Tx.OriginLSN = m.Origin, m.LSN
+	}
+	return nil
+}
+
+func (r *Reader) row() (err error) {
+	c := &r.change
+	if c.Rel, err = r.relation(r.message.RelID); err != nil {
+		return err
+	}
+	if n := len(c.Rel.Columns); c.New != nil && len(c.New) != n || c.Old != nil && len(c.Old) != n {
+		return r.from.Malformed(fmt.Errorf("a row of table %s has another number of columns than the table", c.Rel.Table))
+	}
+	if c.Journal() {
+		r.inRecord = c.Kind == MsgInsert
+	} else {
+		c.Effect = r.inRecord
+	}
+	return nil
+}
+
+func (r *Reader) truncate() error {
+	r.change.RestartIdentity, r.change.Effect = r.message.Restart, r.inRecord
+	for _, id := range r.message.RelIDs {
+		rel, err := r.relation(id)
+		if err != nil {
+			return err
+		}
+		r.change.Truncated = append(r.change.Truncated, rel)
+	}
+	return nil
+}
+
+func (r *Reader) relation(id uint32) (*Relation, error) {
+	if rel := r.relations[id]; rel != nil {
+		return rel, nil
+	}
+	return nil, r.from.Malformed(fmt.Errorf("a change of relation %d, which was not described", id))
+}
+
+// PerRelation keeps what the user of a Reader has found out about each table, until the WAL describes that table
+// again. The zero value is empty.
+type PerRelation[T any] struct{ entries map[uint32]*described[T] }
+
+type described[T any] struct {
+	rel   *Relation
+	value T
+}
+
+// Of returns the value for a relation of a Change. If it is not known, it is the zero value, for the caller to fill in.
+func (p *PerRelation[T]) Of(rel *Relation) (value *T, known bool) {
+	if e := p.entries[rel.ID]; e != nil && e.rel == rel {
+		return &e.value, true
+	}
+	if p.entries == nil {
+		p.entries = map[uint32]*described[T]{}
+	}
+	e := &described[T]{rel: rel}
+	p.entries[rel.ID] = e
+	return &e.value, false
+}

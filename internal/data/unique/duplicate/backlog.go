@@ -1,0 +1,111 @@
+package duplicate
+
+import (
+	"hash/maphash"
+
+	"healer/internal/data/carry/apply"
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// Backlog is what a live provider has committed and one subscriber lacks, while a Settlement applies it.
+// It lasts over several replays, and is their apply.Referee.
+type Backlog struct {
+	*Settlement
+	provider, node string
+	// Read is where the next stream of the provider's log has to begin. It lies before the subscriber's
+	// progress until the transactions are read again that an earlier run has applied.
+	Read topology.LSN
+	// born has the hashes of the keys that the provider has given to rows, with true for those that are
+	// set aside. If two hashes are equal, that costs a comparison.
+	born map[uint64]bool
+	seed maphash.Seed
+	// tables are those with such keys.
+	tables map[topology.TableName]bool
+	// optionalMarks is held against mostOptionalMarks.
+	optionalMarks int
+}
+
+var _ apply.Referee = (*Backlog)(nil)
+
+// Backlog begins that of a link which was taken over at from.
+func (s *Settlement) Backlog(provider, node string, from topology.LSN) *Backlog {
+	return &Backlog{
+		Settlement: s, provider: provider, node: node, Read: from,
+		born: map[uint64]bool{}, seed: maphash.MakeSeed(), tables: map[topology.TableName]bool{},
+	}
+}
+
+func (l *Backlog) hash(b *wal.Binding, key keyset.Key) uint64 {
+	return maphash.Comparable(l.seed, [...]string{b.Rel.Table.Schema, b.Rel.Table.Name, schema.Spelling(b.Key, key).Encode()})
+}
+
+// SetAside implements apply.Referee.
+func (l *Backlog) SetAside(b *wal.Binding, key keyset.Key) { l.born[l.hash(b, key)] = true }
+
+// Aside implements apply.Referee.
+func (l *Backlog) Aside(b *wal.Binding, key keyset.Key) bool { return l.born[l.hash(b, key)] }
+
+// SetsAside reports whether a backlog has a key that is set aside.
+func SetsAside(l *Backlog) bool {
+	for _, aside := range l.born {
+		if aside {
+			return true
+		}
+	}
+	return false
+}
+
+// Contest implements apply.Referee.
+func (l *Backlog) Contest(b *wal.Binding, key keyset.Key, deleted *keyset.Stamp) {
+	if row := l.contest(b, key, l.provider); deleted != nil {
+		row.Deleted(*deleted)
+	}
+}
+
+// Own takes a change of the provider's own. If an earlier run has applied it, nobody knows what it has met.
+func (l *Backlog) Own(c *apply.Change, by keyset.Stamp, applied bool) {
+	if c.Table.Whole {
+		return
+	}
+	if applied {
+		l.contestChange(c, by)
+	}
+	if c.Kind != wal.MsgInsert && !c.Moved {
+		return
+	}
+	if key, ok := c.MovedTo(); ok {
+		id := l.hash(c.Table.Binding, key)
+		l.born[id], l.tables[c.Table.Rel.Table] = l.born[id] || applied, true
+	}
+}
+
+// Inserted reports whether the backlog has inserted rows into a table.
+func (l *Backlog) Inserted(table topology.TableName) bool { return l.tables[table] }
+
+// Follows reports whether a change is of a row that the backlog has inserted.
+func (l *Backlog) Follows(c *apply.Change) bool {
+	if c.Table.Whole {
+		return false
+	}
+	_, born := l.born[l.hash(c.Table.Binding, c.Key())]
+	return born
+}
+
+// Foreign takes such a change that the provider has received. The subscriber may have skipped it, because
+// it lacked the row. And from now on the provider no longer means a row of its own by that key.
+func (l *Backlog) Foreign(c *apply.Change, by keyset.Stamp) {
+	l.born[l.hash(c.Table.Binding, c.Key())] = false
+	l.contestChange(c, by)
+}
+
+func (l *Backlog) contestChange(c *apply.Change, by keyset.Stamp) {
+	if c.Kind == wal.MsgDelete || c.Moved {
+		l.Contest(c.Table.Binding, c.Key(), &by)
+	}
+	if key, ok := c.MovedTo(); ok {
+		l.Contest(c.Table.Binding, key, nil)
+	}
+}

@@ -1,0 +1,77 @@
+package duplicate
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/integrity"
+	"healer/internal/data/server/schema"
+)
+
+// naming says whether a key names one thing, so that the row which stays is the parent of all children.
+type naming struct {
+	oneThing bool
+	// doubt is why two rows look like two things, although no sequence has given their key.
+	doubt string
+}
+
+// namings returns that of each key. found has the rows of each node.
+func (l *Backlog) namings(ctx context.Context, on sides, keys []keyset.Key, found map[string][]conflict.Rival) ([]naming, error) {
+	out, t := make([]naming, len(keys)), on[l.node]
+	if !l.merges() {
+		return out, nil
+	}
+	if numbered, err := t.guard.Numbered(ctx, t.on.Conn); numbered || err != nil {
+		return out, t.on.wrap(err)
+	}
+	var asked []int
+	var doubted []keyset.Key
+	for i, key := range keys {
+		in, here := found[l.provider][i], found[l.node][i]
+		out[i].oneThing = in.Sequence+here.Sequence == ""
+		if out[i].oneThing && in.Digest != here.Digest && len(t.guard.Incoming) > 0 && !slices.Contains(l.lists.merged, t.tab.Name) {
+			asked, doubted = append(asked, i), append(doubted, key)
+		}
+	}
+	doubts, err := countedTwice(ctx, on[l.provider], t, doubted)
+	for i, doubt := range doubts {
+		out[asked[i]] = naming{oneThing: doubt == "", doubt: doubt}
+	}
+	return out, err
+}
+
+// countedTwice is that of integrity.Guard for the rows of two nodes. It asks both, so that the opposite link decides alike.
+func countedTwice(ctx context.Context, a, b *partyTable, keys []keyset.Key) ([]string, error) {
+	ofA, errA := a.contents(ctx, keys)
+	ofB, errB := b.contents(ctx, keys)
+	if err := cmp.Or(errA, errB); err != nil {
+		return nil, err
+	}
+	pairs, doubts := make([]integrity.Namesakes, len(keys)), make([]string, len(keys))
+	for i, key := range keys {
+		pairs[i] = integrity.Namesakes{Key: key, A: ofA[i], B: ofB[i]}
+	}
+	for _, t := range []*partyTable{a, b} {
+		found, err := t.guard.CountedTwice(ctx, t.on.Conn, pairs)
+		if err != nil {
+			return nil, t.on.wrap(err)
+		}
+		for i, why := range found {
+			doubts[i] = cmp.Or(doubts[i], why)
+		}
+	}
+	return doubts, nil
+}
+
+// contents reads the rows with these keys; nil for one that the node lacks.
+func (t *partyTable) contents(ctx context.Context, keys []keyset.Key) ([]integrity.Row, error) {
+	rows, columns := make([]integrity.Row, len(keys)), t.tab.Stored()
+	err := schema.ReadRows(ctx, t.on.Conn, t.tab, t.key, keys, columns, func(i int, _ string, values [][]byte) error {
+		rows[i] = integrity.RowOf(columns, values)
+		return nil
+	})
+	return rows, t.on.wrap(err)
+}

@@ -1,0 +1,134 @@
+package duplicate
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// maxContested limits the keys in memory. Beyond it tables are contested as a whole.
+const maxContested = 200_000
+
+// Settlement decides the duplicates that have stopped links between live nodes, and collects the rows that
+// may differ afterwards. It only reads. It is not safe for concurrent use.
+type Settlement struct {
+	nodes []*party
+	rules Rules
+	lists lists
+	// docket is nil if the peers' gate is none.
+	docket gate.Docket
+
+	// Contested are the rows to compare once all nodes have exchanged their changes.
+	Contested *keyset.Touched
+	// fresh are those that were contested since the last call of Fresh; nil for a whole table.
+	fresh map[topology.TableName]map[string]bool
+	// twice has the keys that two rows have had.
+	twice map[rowName]bool
+}
+
+type rowName struct {
+	table topology.TableName
+	key   string
+}
+
+// Duplicate is the function of that name in a rows.Policy.
+func (s *Settlement) Duplicate(table topology.TableName, key keyset.Key) bool {
+	return s.twice[rowName{table, key.ID()}]
+}
+
+// NewSettlement takes a lock on each peer that keeps out other settlements until the connections are closed.
+// keep is the node whose rows stay; empty if the policy decides.
+func NewSettlement(ctx context.Context, peers []bykey.Peer, policy conflict.Resolution, keep string) (*Settlement, error) {
+	return Begin(ctx, peers, Rules{Policy: policy, Keep: keep})
+}
+
+// Begin is NewSettlement with all rules.
+func Begin(ctx context.Context, peers []bykey.Peer, rules Rules) (*Settlement, error) {
+	s, err := Open(ctx, peers, rules)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range s.nodes {
+		if err := p.lock(ctx, rules.Queues); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// Open is Begin without the lock, for a Review that nobody acts on.
+func Open(ctx context.Context, peers []bykey.Peer, rules Rules) (*Settlement, error) {
+	s := &Settlement{rules: rules, Contested: keyset.New(), fresh: map[topology.TableName]map[string]bool{}, twice: map[rowName]bool{}}
+	for _, peer := range peers {
+		p, err := openParty(ctx, peer)
+		if err != nil {
+			return nil, err
+		}
+		s.nodes = append(s.nodes, p)
+	}
+	if rules.Keep != "" && s.party(rules.Keep) == nil {
+		return nil, &topology.Fault{
+			Code: "node_unreachable", Node: rules.Keep, Hint: "name another node with --keep", Err: errors.New("its rows are to be kept, but it takes no part"),
+		}
+	}
+	if len(s.nodes) == 0 {
+		return s, nil
+	}
+	return s, s.readLists(ctx, s.nodes[0])
+}
+
+func (s *Settlement) party(node string) *party {
+	if i := slices.IndexFunc(s.nodes, func(p *party) bool { return p.Name == node }); i >= 0 {
+		return s.nodes[i]
+	}
+	return nil
+}
+
+// contest records a row that source has had, and returns what is known of it.
+func (s *Settlement) contest(b *wal.Binding, key keyset.Key, source string) *keyset.Row {
+	tab := s.Contested.Table(b.Rel.Table, b.KeyColumns())
+	if tab.Whole = b.Whole; !b.Whole && slices.Equal(tab.Columns, b.KeyColumns()) {
+		b.Rel.NoteColumns(tab)
+	}
+	return s.contestRow(b.Rel.Table, b.KeyColumns(), key, source)
+}
+
+func (s *Settlement) contestRow(name topology.TableName, columns []string, key keyset.Key, source string) *keyset.Row {
+	tab := s.Contested.Table(name, columns)
+	if tab.Whole || !slices.Equal(tab.Columns, columns) || s.Contested.Len() >= maxContested {
+		s.ContestTable(name)
+		return &keyset.Row{}
+	}
+	if _, known := s.fresh[name]; !known {
+		s.fresh[name] = map[string]bool{}
+	}
+	if keys := s.fresh[name]; keys != nil {
+		keys[key.Encode()] = true
+	}
+	return s.Contested.Add(name, tab.Columns, key, source)
+}
+
+// ContestTable records that any row of a table may differ.
+func (s *Settlement) ContestTable(name topology.TableName) { s.fresh[name] = nil }
+
+// Fresh returns the rows that were contested since the last call. A set without Keys stands for all rows
+// of its table, which Contested does not have.
+func (s *Settlement) Fresh() (out []bykey.RowSet) {
+	for _, name := range slices.SortedFunc(maps.Keys(s.fresh), topology.TableName.Compare) {
+		set := bykey.RowSet{Table: name}
+		for _, id := range slices.Sorted(maps.Keys(s.fresh[name])) {
+			set.KeyColumns, set.Keys = s.Contested.Tables[name].Columns, append(set.Keys, keyset.DecodeKey(id))
+		}
+		out = append(out, set)
+	}
+	clear(s.fresh)
+	return out
+}

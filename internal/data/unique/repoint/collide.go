@@ -1,0 +1,92 @@
+package repoint
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/repair/integrity"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/unique/duplicate"
+	"healer/topology"
+)
+
+// distinctRows says why a child cannot be merged with the one that it would collide with.
+type distinctRows struct{ error }
+
+// collide looks at a child whose place under the other parent is taken, as when a product has both tags. If the two are one
+// thing it returns no error, and the child is to be deleted.
+func (p *pass) collide(ctx context.Context, c child, pg *pgconn.PgError) (caused []move, err error) {
+	t := c.child
+	index, row, err := p.holder(ctx, t, pg)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.oneThing(ctx, c, index, row); err != nil {
+		return nil, err
+	}
+	if t.key != nil && len(t.Incoming) > 0 {
+		d := topology.Duplicate{
+			State: topology.DuplicateMerging, Table: t.Name, Columns: t.keyColumns(), Keys: [2][]string{t.keyOf(c.old), t.keyOf(row)},
+			Nodes: c.Nodes, Unique: strings.Join(index, ", "), Ordered: c.Ordered,
+		}
+		if d.Referenced, err = duplicate.Referenced(t.Incoming, d.Columns, c.old, row); err != nil {
+			return nil, distinctRows{err}
+		}
+		if caused = []move{{Duplicate: d, of: c.of}}; !p.rehearsal {
+			p.calling.Lock()
+			err = p.Merging(ctx, d)
+			p.calling.Unlock()
+		}
+	}
+	p.moved(c, c.old, row)
+	return caused, err
+}
+
+// holder returns the index of a unique violation, and the row that has the value.
+func (p *pass) holder(ctx context.Context, t *table, pg *pgconn.PgError) (index []string, row integrity.Row, err error) {
+	var values [][]byte
+	err = p.attempt(ctx, func() (err error) {
+		index, values, err = p.indexes.ReadHolder(ctx, p.Conn, pg, t.stored)
+		return err
+	})
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case index == nil:
+		return nil, nil, pg
+	case values == nil:
+		return nil, nil, errChanged
+	}
+	return index, integrity.RowOf(t.stored, values), nil
+}
+
+// oneThing returns distinctRows unless the child may be merged into the other row. If a person has said that the parents
+// are one, so are children of which a parent can have only one.
+func (p *pass) oneThing(ctx context.Context, c child, index []string, row integrity.Row) error {
+	t := c.child
+	onlyChild := !slices.ContainsFunc(index, func(name string) bool {
+		return !slices.ContainsFunc(c.columns, func(column string) bool { return name == column || name == schema.QuoteIdent(column) })
+	})
+	if c.Ordered && onlyChild || slices.Contains(p.listed, t.Name) {
+		return nil
+	}
+	if t.likeness == nil {
+		var key []string
+		if t.key != nil {
+			key = t.keyColumns()
+		}
+		likeness, err := duplicate.ReadLikeness(ctx, p.Conn, t.Table, key, t.Outgoing)
+		if err != nil {
+			return err
+		}
+		t.likeness = &likeness
+	}
+	if why := t.likeness.Difference(c.repointed, row); why != "" {
+		return distinctRows{fmt.Errorf("two rows would have the same (%s), and %s", strings.Join(index, ", "), why)}
+	}
+	return nil
+}

@@ -1,0 +1,215 @@
+package repoint
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/repair/integrity"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/unique/duplicate"
+)
+
+// errChanged is why a row is left to the next pass.
+var errChanged = errors.New("a client has changed the row, or given it a child")
+
+// saveLosers saves the first rows that the node has, and returns what readRows has selected of each by the ID of its verdict.
+func (p *pass) saveLosers(ctx context.Context, verdicts []duplicate.Verdict) (map[string][][]byte, error) {
+	rows := map[string][][]byte{}
+	var versions []gate.Saved
+	for _, some := range byTable(verdicts) {
+		t, err := p.table(ctx, some[0].Table)
+		if err != nil {
+			return nil, err
+		}
+		if t == nil || t.KeyOn(some[0].Columns) == nil {
+			continue
+		}
+		err = p.readRows(ctx, t, some, 0, "", func(v duplicate.Verdict, row [][]byte) {
+			rows[v.ID()], versions = row, append(versions, p.loser(v, row))
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return rows, p.save(ctx, versions)
+}
+
+// byTable groups the verdicts whose first row is still on some node, by table and key columns.
+func byTable(verdicts []duplicate.Verdict) (groups [][]duplicate.Verdict) {
+	for _, v := range verdicts {
+		at := slices.IndexFunc(groups, func(g []duplicate.Verdict) bool {
+			return g[0].Table == v.Table && slices.Equal(g[0].Columns, v.Columns)
+		})
+		switch {
+		case v.Rows[0].Values == nil:
+		case at < 0:
+			groups = append(groups, []duplicate.Verdict{v})
+		default:
+			groups[at] = append(groups[at], v)
+		}
+	}
+	return groups
+}
+
+// readRows reports the xmin, the stamp and the columns of the first (0) or second (1) rows of such a group.
+func (p *pass) readRows(ctx context.Context, t *table, some []duplicate.Verdict, which int, lock string, found func(duplicate.Verdict, [][]byte)) error {
+	keys := make([]keyset.Key, len(some))
+	for i, v := range some {
+		keys[i] = v.Keys[which]
+	}
+	got, err := db.Query(ctx, p.Conn, "SELECT k.i, t.xmin, "+db.StampOf("t")+", "+schema.ColumnList(t.stored)+
+		" FROM "+schema.JoinKeys(t.Table, t.KeyOn(some[0].Columns))+lock, schema.KeyArrays(keys)...)
+	for _, row := range got {
+		var i int64
+		if err := db.Numbers(row, &i); err != nil {
+			return err
+		}
+		found(some[i-1], row[1:])
+	}
+	return err
+}
+
+// lockRow is readRows for one row that is to be written. It returns nil if the node lacks it.
+func (p *pass) lockRow(ctx context.Context, t *table, v duplicate.Verdict, which int) (locked [][]byte, err error) {
+	err = p.readRows(ctx, t, []duplicate.Verdict{v}, which, " FOR UPDATE OF t", func(_ duplicate.Verdict, row [][]byte) { locked = row })
+	return locked, err
+}
+
+// loser describes what readRows has selected.
+func (p *pass) loser(v duplicate.Verdict, row [][]byte) gate.Saved {
+	stored, by, why := p.tables[v.Table].stored, db.ParseStamp(string(row[1]), p.authors), conflict.OneThing
+	if v.Outcome == duplicate.Replace {
+		why = conflict.UniqueValue
+	}
+	return gate.Saved{
+		Table: v.Table, KeyColumns: v.Columns, Key: v.Keys[0], Fate: gate.Deleted, Reason: string(why),
+		Author: by.Author, At: by.Time(), Columns: stored, Values: row[2:], Compared: stored,
+	}
+}
+
+// replace puts the second row in the place of the first, of which the version with that xmin is saved. It reports whether the
+// first is still there. A node that lacks both gets the second by replication, or by the comparison.
+func (p *pass) replace(ctx context.Context, v duplicate.Verdict, saved string) (stays bool, err error) {
+	t := p.tables[v.Table]
+	if err := p.Begin(ctx, secondWrite(v)); err != nil {
+		return true, err
+	}
+	if err = p.exchange(ctx, t, v, saved); err != nil {
+		err = cmp.Or(p.exec(ctx, "ROLLBACK"), err)
+	} else if err = p.exec(ctx, "COMMIT"); err == nil {
+		p.Rows, p.Again = p.Rows+1, true
+		return false, nil
+	}
+	return true, p.survive(err, t, &move{of: v.ID()})
+}
+
+// secondWrite is the stamp with which a node gets the second row.
+func secondWrite(v duplicate.Verdict) keyset.Stamp {
+	return keyset.Stamp{At: v.Rows[1].Stamp.At, Author: cmp.Or(v.Rows[1].Stamp.Author, v.Rows[1].Node)}
+}
+
+// exchange is the transaction of replace. Its lock waits for the clients that are adding a child, and those that come later
+// fail at their foreign key.
+func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, saved string) error {
+	loser, err := p.lockRow(ctx, t, v, 0)
+	if err != nil || loser == nil {
+		return cmp.Or(err, errChanged)
+	}
+	xmin := string(loser[0])
+	if outdated(v, p.Node, saved, xmin) {
+		return errChanged
+	}
+	if v.Outcome == duplicate.Merge {
+		err = stillReferenced(t, v, loser)
+	} else {
+		err = p.stillGivesWay(ctx, t, v)
+	}
+	if err != nil {
+		return err
+	}
+	if xmin != saved {
+		if err := p.save(ctx, []gate.Saved{p.loser(v, loser)}); err != nil {
+			return err
+		}
+	}
+	stays, passed, err := p.successor(ctx, t, v, loser)
+	if err != nil {
+		return err
+	}
+	where, params := schema.OneVersion(t.KeyOn(v.Columns), v.Keys[0], xmin, nil)
+	if _, err := db.Query(ctx, p.Conn, "DELETE FROM "+t.Only()+" AS t WHERE "+where, params...); err != nil {
+		return err
+	}
+	inserted, err := p.write(ctx, t.insertion(stays, nil)) // a third row in its way has a mark of its own
+	if err != nil || inserted || passed == 0 {
+		return err
+	}
+	return p.overwrite(ctx, t, v, stays, passed)
+}
+
+// outdated reports whether a row that was to go as the earlier of two has been written since. It may be the later one now.
+func outdated(v duplicate.Verdict, node, saved, xmin string) bool {
+	return v.Outcome == duplicate.Replace && (xmin != saved || node == v.Rows[0].Node && xmin != v.Rows[0].Xmin)
+}
+
+// stillReferenced returns errChanged if the children of the locked row mean it by a value that the mark does not have. Whether
+// the rows still collide does not matter: other nodes may have moved the children already.
+func stillReferenced(t *table, v duplicate.Verdict, loser [][]byte) error {
+	now, _ := duplicate.Referenced(t.Incoming, v.Columns, integrity.RowOf(t.stored, loser[2:]), v.Rows[1].Values) // the review meets the same error
+	for name, values := range now {
+		if marked, known := v.Referenced[name]; known && marked[0] != values[0] {
+			return errChanged
+		}
+	}
+	return nil
+}
+
+// stillGivesWay returns errChanged unless the locked row is in the way of the other, and has no children.
+func (p *pass) stillGivesWay(ctx context.Context, t *table, v duplicate.Verdict) error {
+	if inserted, err := p.write(ctx, t.insertion(v.Rows[1].Values, nil)); err != nil || inserted {
+		return cmp.Or(err, errChanged)
+	}
+	guard, err := integrity.Open(ctx, p.Conn, p.Node, t.Table, t.KeyOn(v.Columns), false)
+	if err != nil {
+		return err
+	}
+	children, err := guard.Children(ctx, p.Conn, []integrity.Write{{Key: v.Keys[0]}})
+	if err == nil && len(children) > 0 {
+		return errChanged
+	}
+	return err
+}
+
+// write returns false if another row is in the way.
+func (p *pass) write(ctx context.Context, s db.Statement) (bool, error) {
+	err := p.attempt(ctx, func() error {
+		_, err := db.Query(ctx, p.Conn, s.SQL, s.Params...)
+		return err
+	})
+	if sqlState(err) == db.UniqueViolation {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// insertion renders an INSERT of a row, whose values follow some parameters. A FROM clause may be appended.
+func (t *table) insertion(row integrity.Row, params [][]byte) db.Statement {
+	var names, places []string
+	for _, name := range t.stored {
+		if value, has := row[name]; has {
+			params = append(params, value)
+			names, places = append(names, schema.QuoteIdent(name)), append(places, "$"+strconv.Itoa(len(params)))
+		}
+	}
+	return db.Statement{
+		SQL: "INSERT INTO " + t.SQL() + " (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE SELECT " + strings.Join(places, ", "), Params: params,
+	}
+}

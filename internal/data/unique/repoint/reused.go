@@ -1,0 +1,79 @@
+package repoint
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/integrity"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/unique/duplicate"
+	"healer/topology"
+)
+
+// Children are found by value. Where that is not the key, a third row may have got it since the first row went, and has
+// children of its own. A node that has left that row out would take these for late ones, so all nodes are asked.
+
+// reuse names a merge, and the referenced columns in which a third row has the values of its first.
+type reuse struct{ merge, columns string }
+
+func (r reference) reuseOf(m *move) reuse { return reuse{m.ID(), schema.ColumnList(r.parent)} }
+
+func (w *Writer) findReused(ctx context.Context, verdicts []duplicate.Verdict) (map[reuse]bool, error) {
+	byTable, reused := map[topology.TableName][]move{}, map[reuse]bool{}
+	for _, v := range verdicts {
+		if v.Outcome == duplicate.Merge && len(v.Referenced) > 0 {
+			byTable[v.Table] = append(byTable[v.Table], move{Duplicate: v.Duplicate})
+		}
+	}
+	for name, all := range byTable {
+		for _, n := range w.nodes {
+			parent, references, err := n.referencesTo(ctx, name)
+			for _, r := range references {
+				if err == nil {
+					err = n.readReused(ctx, parent, r, r.moves(all), reused)
+				}
+			}
+			if err != nil {
+				return nil, n.Wrap(err)
+			}
+		}
+	}
+	return reused, nil
+}
+
+// readReused adds those of one reference.
+func (n *node) readReused(ctx context.Context, parent *table, r reference, moves []*move, into map[reuse]bool) error {
+	if len(moves) == 0 {
+		return nil
+	}
+	var same []string
+	for _, name := range r.parent {
+		c, _ := parent.Column(name)
+		same = append(same, "t."+schema.QuoteIdent(name)+" "+cmp.Or(c.EqualityOperator, "=")+" p."+schema.QuoteIdent(name))
+	}
+	parents := r.parents(parent, fromOf(moves))
+	rows, err := db.Query(ctx, n.Conn, "SELECT k.i, "+schema.ColumnList(parent.stored)+
+		" FROM "+parents.SQL+" JOIN "+parent.Only()+" AS t ON "+strings.Join(same, " AND "), parents.Params...)
+	for _, row := range rows {
+		var i int64
+		if err := db.Numbers(row, &i); err != nil {
+			return err
+		}
+		if m := moves[i-1]; !parent.marks(m.Duplicate, integrity.RowOf(parent.stored, row[1:])) {
+			into[r.reuseOf(m)] = true
+		}
+	}
+	return err
+}
+
+// marks reports whether a row is one of the two of a mark.
+func (t *table) marks(d topology.Duplicate, row integrity.Row) bool {
+	key, has := t.KeyOn(d.Columns), new(keyset.Table).KeyOf(valuesOf(row, d.Columns))
+	return key != nil && slices.ContainsFunc(d.Keys[:], func(marked []string) bool {
+		return slices.Equal(schema.Spelling(key, marked), schema.Spelling(key, has))
+	})
+}

@@ -1,0 +1,45 @@
+package repoint
+
+import (
+	"context"
+	"slices"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/unique/duplicate"
+)
+
+// swap is replace for the first rows that are still as the verdicts found them, in one round trip for each author. saved has
+// what saveLosers has returned, and loses the rows that are gone. What fails is left to replace, which finds out why.
+func (p *pass) swap(ctx context.Context, verdicts []duplicate.Verdict, saved map[string][][]byte) error {
+	var ids []string
+	var statements []db.Statement
+	var stamps []keyset.Stamp
+	for _, v := range verdicts {
+		t, row := p.tables[v.Table], saved[v.ID()]
+		if row == nil || !p.asReviewed(t, v, row) {
+			continue
+		}
+		where, params := schema.OneVersion(t.KeyOn(v.Columns), v.Keys[0], string(row[0]), nil)
+		s := t.insertion(v.Rows[1].Values, params)
+		s.SQL = "WITH gone AS (DELETE FROM " + t.Only() + " AS t WHERE " + where + " RETURNING true) " + s.SQL + " FROM gone"
+		ids, statements, stamps = append(ids, v.ID()), append(statements, s), append(stamps, secondWrite(v))
+	}
+	answers, err := p.WriteEach(ctx, statements, stamps)
+	for i, a := range answers {
+		if a.Err == nil && len(a.Rows) > 0 {
+			delete(saved, ids[i])
+			p.Rows, p.Again = p.Rows+1, true
+		}
+	}
+	return err
+}
+
+// asReviewed reports whether nothing has to be looked at before the row goes: it is the version that collides with the second,
+// has no write to pass on, and no child that would be left without a parent.
+func (p *pass) asReviewed(t *table, v duplicate.Verdict, row [][]byte) bool {
+	xmin, sameValue := string(row[0]), func(a, b []byte) bool { return (a == nil) == (b == nil) && string(a) == string(b) }
+	return slices.EqualFunc(row[2:], valuesOf(v.Rows[0].Values, t.stored), sameValue) && !outdated(v, p.Node, xmin, xmin) &&
+		!mayPassOn(v, db.ParseStamp(string(row[1]), p.authors)) && (v.Outcome == duplicate.Merge || len(t.Incoming) == 0)
+}

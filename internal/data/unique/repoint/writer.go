@@ -1,0 +1,202 @@
+package repoint
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/compare/evidence"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/unique/duplicate"
+	"healer/topology"
+)
+
+// Options connect a Writer with the settlement that it is part of.
+type Options struct {
+	// Merging returns when a merge of two children is marked, before one of them is deleted.
+	Merging func(context.Context, topology.Duplicate) error
+	// Moved is told of the keys that children have lost or got: changes on their way may miss these rows.
+	Moved func(table topology.TableName, columns []string, key keyset.Key)
+}
+
+// Writer is not safe for concurrent use.
+type Writer struct {
+	Options
+	nodes []*node
+	gate  gate.Gate
+	// listed are the tables whose rows are one thing if they collide.
+	listed []topology.TableName
+	// calling is held while a function of the Options runs.
+	calling sync.Mutex
+}
+
+// Result is what a pass over the nodes has done.
+type Result struct {
+	// Rows is how many were written, on all nodes together.
+	Rows int
+	// Again is set if rows were written, or were left because a client was at them.
+	Again bool
+	// Caused is set if merges of children were marked. Their own children are left to the next pass.
+	Caused bool
+	// Refused says, by the ID of a merge, why a child cannot be given the other parent.
+	Refused map[string]error
+}
+
+// Open changes the settings of the peers' sessions.
+func Open(ctx context.Context, peers []bykey.Peer, o Options) (*Writer, error) {
+	v, err := bykey.Join(ctx, peers, keyset.New(), bykey.Policy{})
+	if err != nil {
+		return nil, err
+	}
+	w := &Writer{Options: o, gate: peers[0].Gate}
+	for _, s := range v.Survivors {
+		// The mark that ends a merge flushes what precedes it. With hashing, children that no index finds are read once for all merges.
+		settings := []db.Setting{db.Set("synchronous_commit", "off"), db.Set("enable_hashjoin", "on"), db.Set("lock_timeout", "5s")}
+		if err := db.Configure(ctx, s.Conn, settings); err != nil {
+			return nil, s.Wrap(err)
+		}
+		peer := peers[slices.IndexFunc(peers, func(p bykey.Peer) bool { return p.Node == s.Node })]
+		witness := evidence.Node{Name: s.Node, Conn: s.Conn, Authors: s.Names, History: peer.History}
+		w.nodes = append(w.nodes, &node{Survivor: s, witness: witness, tables: map[topology.TableName]*table{}, indexes: schema.Indexes{}})
+	}
+	if docket, is := w.gate.(gate.Docket); is {
+		listed, err := schema.ReadListed(ctx, peers[0].Conn, docket.Merged())
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range listed {
+			w.listed = append(w.listed, t.Name)
+		}
+	}
+	return w, nil
+}
+
+// Carry carries out verdicts of which the first row gives way, as far as there is anything left to do.
+func (w *Writer) Carry(ctx context.Context, verdicts []duplicate.Verdict) (Result, error) {
+	reused, err := w.findReused(ctx, verdicts)
+	if err != nil {
+		return Result{}, err
+	}
+	return w.onAll(func(p *pass) error {
+		p.reused = reused
+		return errors.Join(p.carry(ctx, verdicts), p.Release(ctx))
+	})
+}
+
+// Rehearse returns the Refused of merges that have not begun. It tries each of their children, and rolls that back.
+func (w *Writer) Rehearse(ctx context.Context, merges []topology.Duplicate) (map[string]error, error) {
+	res, err := w.onAll(func(p *pass) error {
+		p.rehearsal = true
+		if err := p.exec(ctx, "BEGIN; SET LOCAL lock_timeout = '200ms'; SAVEPOINT "+rehearsed); err != nil {
+			return err
+		}
+		return errors.Join(p.sweep(ctx, merges), p.exec(ctx, "ROLLBACK"))
+	})
+	return res.Refused, err
+}
+
+// rehearsed is the savepoint to which a rehearsal returns after each write, so that it holds no lock on a row.
+const rehearsed = "healer_rehearsal"
+
+// onAll makes a pass on all nodes at the same time.
+func (w *Writer) onAll(do func(*pass) error) (Result, error) {
+	each := make([]Result, len(w.nodes))
+	err := parallel.Each(w.nodes, func(i int, n *node) error {
+		each[i].Refused = map[string]error{}
+		if err := do(&pass{Writer: w, node: n, Result: &each[i]}); err != nil {
+			return fmt.Errorf("merge rows on %s: %w", n.Node, err)
+		}
+		return nil
+	})
+	all := Result{Refused: map[string]error{}}
+	for _, res := range slices.Backward(each) {
+		all.Rows, all.Again, all.Caused = all.Rows+res.Rows, all.Again || res.Again, all.Caused || res.Caused
+		maps.Copy(all.Refused, res.Refused)
+	}
+	return all, err
+}
+
+// pass is the work on one node.
+type pass struct {
+	*Writer
+	*node
+	*Result
+	rehearsal bool
+	authors   map[uint32]string
+	reused    map[reuse]bool
+}
+
+func (p *pass) carry(ctx context.Context, verdicts []duplicate.Verdict) (err error) {
+	if p.authors, err = db.ReadAuthors(ctx, p.Conn, p.Node, p.Names); err != nil {
+		return err
+	}
+	saved, err := p.saveLosers(ctx, verdicts)
+	if err == nil {
+		err = p.swap(ctx, verdicts, saved)
+	}
+	if err != nil {
+		return err
+	}
+	var merges []topology.Duplicate
+	for _, v := range verdicts {
+		row, present := saved[v.ID()]
+		if present {
+			if present, err = p.replace(ctx, v, string(row[0])); err != nil {
+				return err
+			}
+		}
+		if !present && v.Outcome == duplicate.Merge {
+			merges = append(merges, v.Duplicate)
+		}
+	}
+	return p.sweep(ctx, merges)
+}
+
+// save passes the gate. As with other duplicates the rows do not count towards the size of a repair: a merge that is held
+// half-way would leave children without a parent.
+func (p *pass) save(ctx context.Context, versions []gate.Saved) error {
+	if p.rehearsal || len(versions) == 0 {
+		return nil
+	}
+	if err := gate.Of(p.gate).Admit(ctx, gate.Intent{Table: versions[0].Table, Nodes: []string{p.Node}, Rows: len(versions)}); err != nil {
+		return err
+	}
+	now, err := db.Now(ctx, p.Conn)
+	if err != nil {
+		return err
+	}
+	for i := range versions {
+		versions[i].Node = p.Node
+		versions[i].SavedAt = keyset.Time(max(now, keyset.MicrosOrUnknown(versions[i].At)+1)) // another node's clock may be ahead
+	}
+	return p.gate.Save(ctx, versions)
+}
+
+// sqlState returns the code of a server's error; empty for any other.
+func sqlState(err error) string {
+	if pg, is := errors.AsType[*pgconn.PgError](err); is {
+		return pg.Code
+	}
+	return ""
+}
+
+// busy reports whether a client is in the way.
+func busy(err error) bool {
+	return slices.Contains([]string{"55P03", "40P01", "40001"}, sqlState(err)) // lock_not_available, deadlock_detected, serialization_failure
+}
+
+// refuses reports whether the data, a table's definition, its privileges or a trigger prevent a write.
+func refuses(err error) bool {
+	code := sqlState(err)
+	return len(code) == 5 && slices.Contains([]string{"22", "23", "42", "44", "55", "P0", "0A"}, code[:2]) && !busy(err)
+}

@@ -1,0 +1,161 @@
+package unblock
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/integrity"
+)
+
+// Free removes rows from survivors whose apply workers fail, if the rows may be the
+// reason. For example, a survivor deletes a row of the lost node and inserts it again.
+// Another survivor skips the DELETE, because it lacks the row; then the gap, or a
+// comparison, gives it the row; and now the INSERT fails again and again. The same
+// happens when another row gets the deleted row's unique value.
+//
+// A failing worker may be on any survivor, not only on the one that got its gap last. So
+// the version of each touched row on a failing survivor is compared with those of all
+// others; see blocksApply. If a row was removed without need, for example because an
+// UPDATE was coming and not an INSERT, the comparison restores it: it reads every touched
+// key. A row that others reference stays, because nothing shows that it will come back;
+// Unblock can tell. Free returns how many rows it tried to remove, by survivor.
+func Free(ctx context.Context, peers []bykey.Peer, failing []string, touched *keyset.Touched, lost string, conflicts conflict.Resolution) (tried map[string]int, err error) {
+	v, err := bykey.Join(ctx, peers, touched, bykey.Policy{Conflicts: conflicts})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, v.Release(ctx)) }()
+	// All tables are read first, so that each log is opened once.
+	var tables [][]*bykey.Suspect
+	for _, name := range touched.Names() {
+		t, err := v.Open(ctx, name, touched.Tables[name].Columns)
+		if err != nil {
+			return tried, err
+		}
+		if len(t.On) < 2 || t.Whole {
+			continue // nothing to compare with, or no key that could conflict
+		}
+		some, err := unlike(ctx, v, t)
+		if err != nil {
+			return nil, err
+		}
+		if len(some) > 0 {
+			tables = append(tables, some)
+		}
+	}
+	tried = map[string]int{}
+	for _, some := range tables {
+		// The children of a parent that is refused may go with a later table, and the parent at the next call.
+		failed := free(ctx, v, some, failing, lost, tried)
+		if err = errors.Join(err, failed); failed != nil && !integrity.Violated(failed) {
+			break
+		}
+	}
+	return tried, err
+}
+
+// unlike returns the touched rows of a table that the survivors do not have from the same write. A row that
+// was inserted again blocks also if it has the same contents.
+func unlike(ctx context.Context, v *bykey.Verifier, t *bykey.Compared) (all []*bykey.Suspect, err error) {
+	err = v.Touched.Each(v.Touched.Tables[t.Name], func(id string, e *keyset.Row) error {
+		all = append(all, &bykey.Suspect{Table: t, Key: keyset.DecodeKey(id), Touch: e})
+		return nil
+	})
+	if err == nil {
+		err = v.Read(ctx, all)
+	}
+	return slices.DeleteFunc(all, func(s *bykey.Suspect) bool {
+		return s.Touch.LostClash == nil && !slices.ContainsFunc(s.Versions, func(v conflict.Version) bool { return v.Stamp != s.Versions[0].Stamp })
+	}), err
+}
+
+// free is Free for rows of one table.
+func free(ctx context.Context, v *bykey.Verifier, some []*bykey.Suspect, failing []string, lost string, tried map[string]int) error {
+	t := some[0].Table
+	some, err := v.Examine(ctx, t, some)
+	for at, name := range t.Names {
+		if err != nil && !integrity.Violated(err) || !slices.Contains(failing, name) {
+			continue
+		}
+		n, failed := freeOn(ctx, v, t, some, at, lost)
+		if err = errors.Join(err, failed); n > 0 {
+			tried[name] += n
+		}
+	}
+	return err
+}
+
+// freeOn removes those of the rows that may block the workers of one survivor, and returns how many it has
+// tried: if the last write is interrupted, it is unknown whether it was done.
+func freeOn(ctx context.Context, v *bykey.Verifier, t *bykey.Compared, batch []*bykey.Suspect, at int, lost string) (tried int, err error) {
+	var blocking []*bykey.Ruling
+	for _, s := range batch {
+		if as, yes := v.Policy.Conflicts.BlocksApply(evidence(v, s, at), t.Names[at], lost); yes {
+			blocking = append(blocking, &bykey.Ruling{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: as}})
+		}
+	}
+	err = remove(ctx, v, t, at, blocking)
+	return len(slices.DeleteFunc(blocking, func(m *bykey.Ruling) bool { return !tookOut(m) })), err
+}
+
+// tookOut reports whether a row may have been removed or replaced.
+func tookOut(m *bykey.Ruling) bool { return m.Tried && !integrity.Violated(m.Refused()) }
+
+// remove removes or replaces rows on one survivor. If a constraint refuses some, the others still go.
+func remove(ctx context.Context, v *bykey.Verifier, t *bykey.Compared, at int, all []*bykey.Ruling) error {
+	errs := []error{v.Remove(ctx, t, all, at)}
+	for _, m := range all {
+		errs = append(errs, m.Refused())
+	}
+	return errors.Join(errs...)
+}
+
+// evidence returns what is known of a row without trusting its version on one survivor.
+// Survivors that lack the row count only if they have had it, because others may still
+// lack their own gap. A survivor that is Apart does not count: nobody has received its
+// changes yet.
+func evidence(v *bykey.Verifier, s *bykey.Suspect, of int) conflict.Situation {
+	all := v.Situation(s)
+	out := conflict.Situation{Touch: all.Touch, Lost: all.Lost, Watched: true}
+	for i, name := range all.Names {
+		counts := !s.Table.On[i].Apart && (all.Versions[i].Present || slices.Contains(s.Touch.Holders, name))
+		if i == of || counts {
+			out.Names, out.Versions = append(out.Names, name), append(out.Versions, all.Versions[i])
+		}
+	}
+	return out
+}
+
+// freeEvery is how often blocking rows are looked for during a wait for the survivors.
+const freeEvery = 500 * time.Millisecond
+
+// Meanwhile calls wait, and look repeatedly until wait returns. It returns when neither
+// is running any more.
+func Meanwhile(ctx context.Context, wait func(context.Context) error, look func(context.Context)) error {
+	looking, end := context.WithCancel(ctx)
+	var looks sync.WaitGroup
+	looks.Go(func() {
+		tick := time.NewTicker(freeEvery)
+		defer tick.Stop()
+		for {
+			select {
+			case <-looking.Done():
+				return
+			case <-tick.C:
+				if looking.Err() == nil {
+					look(looking)
+				}
+			}
+		}
+	})
+	err := wait(ctx)
+	end()
+	looks.Wait()
+	return err
+}

@@ -1,0 +1,165 @@
+package subtables
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/internal/mesh"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// Copy is a table whose initial copy is not finished. Until it is, the apply worker drops the table's changes.
+type Copy struct {
+	Table topology.TableName
+	// PID is that of its worker; 0 if it has none. Bytes is how much that has copied, and Caught how far it has got with
+	// the changes that were made meanwhile.
+	PID, Bytes, Caught int64
+}
+
+// Copies are those of one subscription.
+type Copies struct {
+	Tables []Copy
+	// Failures counts the copies that have ever ended with an error.
+	Failures int64
+}
+
+const copiesSQL = `SELECT n.nspname, c.relname, coalesce(w.pid, 0), coalesce(p.bytes_processed, 0), coalesce(w.received_lsn - '0/0', 0),
+	(SELECT coalesce(sum(sync_error_count), 0) FROM pg_stat_subscription_stats WHERE subid = $1)
+FROM pg_subscription_rel r JOIN pg_class c ON c.oid = r.srrelid JOIN pg_namespace n ON n.oid = c.relnamespace
+LEFT JOIN pg_stat_subscription w ON w.subid = r.srsubid AND w.relid = r.srrelid LEFT JOIN pg_stat_progress_copy p ON p.pid = w.pid
+WHERE r.srsubid = $1 AND r.srsubstate NOT IN ('r', 's') AND c.relkind <> 'S' ORDER BY 1, 2`
+
+// Copying reports whether an observation shows the node with a table in its initial copy.
+func Copying(n topology.NodeState) bool {
+	return slices.ContainsFunc(n.Findings, func(f topology.Finding) bool { return f.Code == "table_copy" })
+}
+
+// ReadCopies reads those of a link of PostgreSQL's own. It asks nothing if the observation shows none.
+func ReadCopies(ctx context.Context, g *mesh.Group, link engine.Pair) (out Copies, _ error) {
+	to, _ := g.Seen.Node(link.To)
+	sub, native := Native(g, link)
+	if !native || !sub.Enabled || !Copying(to) {
+		return out, nil
+	}
+	got, err := ask(ctx, g, link.To, db.Statement{SQL: copiesSQL, Params: oidOf(sub)})
+	if err != nil {
+		return out, err
+	}
+	for _, r := range got[0] {
+		c := Copy{Table: tableOf(r)}
+		if err := db.Numbers(r[2:], &c.PID, &c.Bytes, &c.Caught, &out.Failures); err != nil {
+			return out, err
+		}
+		out.Tables = append(out.Tables, c)
+	}
+	return out, nil
+}
+
+// ReadColliding returns the tables of each link whose copies fail while the subscriber has rows of them already. So it is
+// after a REFRESH PUBLICATION with copy_data in a mesh: every provider sends the same rows.
+func ReadColliding(ctx context.Context, g *mesh.Group) (out []Unreceived, _ error) {
+	for _, link := range g.Links {
+		copies, err := ReadCopies(ctx, g, link)
+		if err != nil {
+			return nil, err
+		}
+		if copies.Failures == 0 {
+			continue
+		}
+		filled := make([]db.Statement, len(copies.Tables))
+		for i, c := range copies.Tables {
+			filled[i].SQL = "SELECT 1 FROM " + schema.QuoteTable(c.Table) + " LIMIT 1"
+		}
+		got, err := ask(ctx, g, link.To, filled...)
+		if err != nil {
+			return nil, err
+		}
+		sub, _ := Native(g, link)
+		u := Unreceived{Pair: link, Subscription: sub.Name, Colliding: true}
+		for i, c := range copies.Tables {
+			if len(got[i]) > 0 {
+				u.Tables = append(u.Tables, c.Table)
+			}
+		}
+		if len(u.Tables) > 0 {
+			out = append(out, u)
+		}
+	}
+	return out, nil
+}
+
+// skipFunction drops the rows that a table synchronization worker of one subscription inserts, and no others. It is
+// temporary, so its triggers end with the session.
+const skipFunction = `CREATE FUNCTION pg_temp.healer_skip_copy() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+	IF EXISTS (SELECT FROM pg_catalog.pg_stat_get_subscription(NULL) w
+		WHERE w.pid = pg_catalog.pg_backend_pid() AND w.relid IS NOT NULL AND w.subid = TG_ARGV[0]::pg_catalog.oid) THEN RETURN NULL; END IF;
+	RETURN NEW;
+END $$`
+
+const (
+	// skipPoll is how often a copy is looked at, or a lock asked for again.
+	skipPoll = 500 * time.Millisecond
+	// skipPatience is how long a copy may make no progress. PostgreSQL starts a failed one again after five seconds.
+	skipPatience = 30 * time.Second
+)
+
+// skipCopies has the copies of the tables succeed without a row. No command of PostgreSQL's cancels a copy, short of
+// dropping the subscription.
+func (u Unreceived) skipCopies(ctx context.Context, g *mesh.Group) (err error) {
+	conn, err := g.Session(ctx, u.To)
+	if err != nil {
+		return err
+	}
+	defer postgres.Hangup(conn)
+	if err := conn.Exec(ctx, "SET lock_timeout = '500ms'; "+skipFunction).Close(); err != nil {
+		return postgres.Wrap(u.To, err)
+	}
+	sub, _ := Native(g, u.Pair)
+	trigger := fmt.Sprint("healer_skip_copy_", sub.ID)
+	defer func() {
+		err = errors.Join(err, postgres.Wrap(u.To, whenUnlocked(context.WithoutCancel(ctx), conn, "DROP FUNCTION pg_temp.healer_skip_copy() CASCADE")))
+	}()
+	for _, t := range u.Tables {
+		if err := whenUnlocked(ctx, conn, fmt.Sprintf(`CREATE OR REPLACE TRIGGER %s BEFORE INSERT ON %s FOR EACH ROW EXECUTE FUNCTION pg_temp.healer_skip_copy(%d);
+			ALTER TABLE %[2]s ENABLE REPLICA TRIGGER %[1]s`, trigger, schema.QuoteTable(t), sub.ID)); err != nil {
+			return postgres.Wrap(u.To, err)
+		}
+	}
+	return u.awaitCopies(ctx, g)
+}
+
+// whenUnlocked runs DDL, and asks for its lock again and again, so that clients get their turn in between.
+func whenUnlocked(ctx context.Context, conn *pgconn.PgConn, sql string) error {
+	for began := time.Now(); ; {
+		err := conn.Exec(ctx, sql).Close()
+		if !postgres.Is(err, "55P03") || time.Since(began) > skipPatience || postgres.Pause(ctx, skipPoll) != nil {
+			return err
+		}
+	}
+}
+
+func (u Unreceived) awaitCopies(ctx context.Context, g *mesh.Group) error {
+	var progress CopyProgress
+	for {
+		copies, err := ReadCopies(ctx, g, u.Pair)
+		copies.Tables = slices.DeleteFunc(copies.Tables, func(c Copy) bool { return !slices.Contains(u.Tables, c.Table) })
+		if err != nil || len(copies.Tables) == 0 {
+			return err
+		}
+		if stuck, _ := progress.Take(copies, time.Now(), skipPatience); len(stuck) > 0 {
+			return fmt.Errorf("the copy of %s from %s does not end although its rows are skipped: see the log of %s", Names(stuck), u.From, u.To)
+		}
+		if err := postgres.Pause(ctx, skipPoll); err != nil {
+			return err
+		}
+	}
+}

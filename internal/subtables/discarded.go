@@ -1,0 +1,87 @@
+package subtables
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"healer/internal/concurrent/parallel"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// Discarded are transactions that a subscription has counted as applied without applying them, and whose rows
+// nobody has found equal since. Only Spock does that.
+type Discarded struct {
+	engine.Pair
+	Subscription topology.Subscription
+	// Commits are their commit timestamps in microseconds since 1970. There is at least one.
+	Commits []int64
+}
+
+// DiscardLog is where the nodes list them. *engine.Engine satisfies it.
+type DiscardLog interface {
+	Discards(ctx context.Context, node string, sub topology.Subscription, since time.Time) ([]int64, error)
+	ResolveDiscards(ctx context.Context, node string, sub topology.Subscription, commits []int64) error
+}
+
+// Since says from which commit on the transactions of each link count. The zero value means all.
+type Since struct {
+	Earliest time.Time
+	passed   map[engine.Pair]time.Time
+}
+
+// Pass leaves out these transactions from now on, and those before them: a link applies them in the order of their commits.
+func (s *Since) Pass(all []Discarded) {
+	if s.passed == nil {
+		s.passed = map[engine.Pair]time.Time{}
+	}
+	for _, d := range all {
+		s.passed[d.Pair] = d.last()
+	}
+}
+
+// ReadDiscarded returns what the links between the nodes have discarded. With an error the links are missing that
+// could not be read.
+func ReadDiscarded(ctx context.Context, log DiscardLog, nodes []topology.NodeState, since Since) ([]Discarded, error) {
+	var all []Discarded
+	for _, to := range nodes {
+		for _, from := range nodes {
+			if sub, reads := to.From(from.Name); reads && to.Engine != "" && to.Reachable && !to.InRecovery {
+				all = append(all, Discarded{Pair: engine.Pair{From: from.Name, To: to.Name}, Subscription: sub})
+			}
+		}
+	}
+	errs := parallel.Errors(all, func(i int, d Discarded) (err error) {
+		from := since.Earliest
+		if at, passed := since.passed[d.Pair]; passed {
+			from = at.Add(time.Microsecond)
+		}
+		all[i].Commits, err = log.Discards(ctx, d.To, d.Subscription, from)
+		return err
+	})
+	return slices.DeleteFunc(all, func(d Discarded) bool { return len(d.Commits) == 0 }), errors.Join(errs...)
+}
+
+// Resolve notes on the subscribers that the rows of these transactions are equal.
+func Resolve(ctx context.Context, log DiscardLog, all []Discarded) error {
+	return parallel.Each(all, func(_ int, d Discarded) error { return log.ResolveDiscards(ctx, d.To, d.Subscription, d.Commits) })
+}
+
+// last is the commit timestamp of the newest transaction.
+func (d Discarded) last() time.Time { return time.UnixMicro(slices.Max(d.Commits)).UTC() }
+
+// Finding describes them as a finding of the subscriber.
+func (d Discarded) Finding() topology.Finding {
+	what := "a transaction of " + d.From + ","
+	if len(d.Commits) > 1 {
+		what = fmt.Sprintf("%d transactions of %s, the last", len(d.Commits), d.From)
+	}
+	return topology.Finding{
+		Code:   "transactions_discarded",
+		Detail: fmt.Sprintf("Spock has discarded %s committed at %s: rows may be missing or outdated", what, d.last().Format(time.RFC3339)),
+		Remedy: "spock.exception_log on " + d.To + " has the errors. This ends when the rows are found equal: healer verify --repair --dry-run",
+	}
+}

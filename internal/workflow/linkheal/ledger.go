@@ -1,0 +1,119 @@
+package linkheal
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/keyset"
+	"healer/topology"
+)
+
+// ledger has the marks of the duplicates that an attempt works on, from all of its nodes.
+type ledger struct {
+	engine Engine
+	nodes  []string
+	marks  []topology.Duplicate
+}
+
+// read reads the marks again. Without all it leaves out rows that it does not know yet, or the work would not end while
+// clients make new duplicates.
+func (l *ledger) read(ctx context.Context, all bool) error {
+	found := make([][]topology.Duplicate, len(l.nodes))
+	if err := parallel.Each(l.nodes, func(i int, node string) (err error) {
+		found[i], err = l.engine.Duplicates(ctx, node)
+		return err
+	}); err != nil {
+		return err
+	}
+	known := idsOf(l.marks)
+	l.marks = slices.DeleteFunc(slices.Concat(found...), func(d topology.Duplicate) bool { return !all && !known[d.ID()] })
+	return nil
+}
+
+func idsOf(marks []topology.Duplicate) map[string]bool {
+	ids := make(map[string]bool, len(marks))
+	for _, d := range marks {
+		ids[d.ID()] = true
+	}
+	return ids
+}
+
+// set gives the rows of made these marks on all nodes in place of those that they have, and removes those of ended.
+func (l *ledger) set(ctx context.Context, made, ended []topology.Duplicate) error {
+	changed := idsOf(slices.Concat(made, ended))
+	if len(changed) == 0 {
+		return nil
+	}
+	var old, others []topology.Duplicate
+	for _, d := range l.marks {
+		if changed[d.ID()] {
+			old = append(old, d)
+		} else {
+			others = append(others, d)
+		}
+	}
+	err := parallel.Each(l.nodes, func(_ int, node string) error { return l.engine.MarkDuplicates(ctx, node, made, old) })
+	if err == nil {
+		l.marks = append(others, slices.Repeat(made, len(l.nodes))...)
+	}
+	return err
+}
+
+// mergedEverywhere returns the IDs of the rows that are marked as merged on all nodes, and in no other way.
+func (l *ledger) mergedEverywhere() map[string]bool {
+	count, out := map[string]int{}, map[string]bool{}
+	for _, d := range l.marks {
+		if d.State == topology.DuplicateMerged {
+			count[d.ID()]++
+		} else {
+			count[d.ID()] -= len(l.marks)
+		}
+	}
+	for id, n := range count {
+		out[id] = n >= len(l.nodes)
+	}
+	return out
+}
+
+// merges reports whether the first row of a mark is to be merged into the second.
+func merges(d topology.Duplicate) bool {
+	return d.State == topology.DuplicateMerging || d.State == topology.DuplicateMerged
+}
+
+// row names one of the rows of a mark.
+type row struct {
+	table topology.TableName
+	key   string
+}
+
+func rowOf(d topology.Duplicate, i int) row { return row{d.Table, keyset.Key(d.Keys[i]).ID()} }
+
+// shortened returns, for each merge into a row that is merged itself, the merge into the row at the end of that chain.
+func shortened(leading []topology.Duplicate) (made, ended []topology.Duplicate) {
+	next := map[row]topology.Duplicate{}
+	for _, d := range leading {
+		if merges(d) {
+			next[rowOf(d, 0)] = d
+		}
+	}
+	for _, d := range leading {
+		to, chained := next[rowOf(d, 1)]
+		for steps := 0; chained && steps < len(next); steps++ {
+			if further, more := next[rowOf(to, 1)]; more {
+				to = further
+			}
+		}
+		if _, circular := next[rowOf(to, 1)]; !merges(d) || !chained || circular {
+			continue
+		}
+		short := d
+		short.Keys[1], short.Nodes[1], short.Referenced, short.Mark = to.Keys[1], to.Nodes[1], maps.Clone(d.Referenced), ""
+		for name, values := range d.Referenced {
+			short.Referenced[name] = [2]string{values[0], to.Referenced[name][1]}
+		}
+		made, ended = append(made, short), append(ended, d)
+	}
+	return made, ended
+}

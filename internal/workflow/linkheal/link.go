@@ -1,0 +1,141 @@
+package linkheal
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"healer/executor"
+	"healer/internal/data/carry/replay"
+	"healer/internal/data/unique/duplicate"
+	"healer/internal/workflow/step"
+	"healer/planner"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// Engine is what the healing of links needs of the mesh. *engine.Engine satisfies it.
+type Engine interface {
+	step.Marker
+	Barrier(ctx context.Context, pairs []engine.Pair) error
+	TakeOver(ctx context.Context, node string, sub topology.Subscription, cause topology.CauseKind) (topology.Takeover, error)
+	HandBack(ctx context.Context, node string, sub topology.Subscription) error
+	Replayable(ctx context.Context, node string, sub topology.Subscription) ([]topology.TableName, error)
+	Tables(ctx context.Context, node string, sub topology.Subscription) ([]topology.TableName, error)
+	Progress(ctx context.Context, node, originName string, flush bool) (topology.LSN, error)
+	Flush(ctx context.Context, node string) (topology.LSN, error)
+	Duplicates(ctx context.Context, node string) ([]topology.Duplicate, error)
+	MarkDuplicates(ctx context.Context, node string, made, removed []topology.Duplicate) error
+	MarkAsked(ctx context.Context, node string, sub topology.Subscription, at topology.LSN) error
+	Format(ctx context.Context, source, target, lost string) (engine.Format, error)
+}
+
+// Stopped is a link that delivers nothing, with its subscription on To.
+type Stopped struct {
+	engine.Pair
+	Subscription string
+}
+
+// Options say how duplicates are resolved.
+type Options struct {
+	// Nodes are those whose rows count as evidence, and are compared afterwards.
+	Nodes []string
+	// Keep is the node whose rows stay, in the Tables or, without any, in all; empty if the later row does.
+	Keep   string
+	Tables []topology.TableName
+	// Only, if not empty, is the one node whose links may be taken over.
+	Only string
+	// CompareLater leaves the rows to a pending comparison, because some node gets its changes only when the caller
+	// goes on.
+	CompareLater bool
+	// Migrated is set if the links have stopped at a schema change that both of their ends have by now. Their changes
+	// are then applied in the shape that the tables have now.
+	Migrated bool
+	// Dropping is that of replay.Gap.
+	Dropping []replay.Dropping
+}
+
+// cause is what the links are taken over for.
+func (o Options) cause() topology.CauseKind {
+	if o.Migrated {
+		return topology.CauseSchema
+	}
+	return topology.CauseDuplicateKey
+}
+
+// adopts reports whether an attempt goes on with a link that was taken over for that cause. One for a migration settles
+// duplicates too, but not the other way round.
+func (o Options) adopts(cause topology.CauseKind) bool {
+	return cause == o.cause() || cause == topology.CauseDuplicateKey
+}
+
+func (o Options) rules(nodes *step.Nodes) duplicate.Rules {
+	return duplicate.Rules{Policy: nodes.Conflicts, Keep: o.Keep, Tables: o.Tables, Copy: o.Only, Queues: o.Migrated, Migrated: o.Migrated}
+}
+
+// among leaves out the nodes that others are fenced off from, whose changes are still to come. If a link needs one
+// of them, nothing is compared now.
+func (o Options) among(nodes *step.Nodes, links []Stopped) Options {
+	o.Nodes = nodes.Alive(o.Nodes)
+	for _, name := range nodes.FencedOff(o.Nodes) {
+		switch {
+		case name == o.Only:
+		case slices.ContainsFunc(links, func(l Stopped) bool { return l.From == name || l.To == name }):
+			o.CompareLater = true
+		default:
+			o.Nodes = slices.DeleteFunc(o.Nodes, func(n string) bool { return n == name })
+		}
+	}
+	return o
+}
+
+// Resolver finds and resolves the duplicates that stop links. It keeps nothing between calls.
+type Resolver struct {
+	nodes  *step.Nodes
+	engine Engine
+}
+
+// NewResolver asks no server.
+func NewResolver(e Engine, nodes *step.Nodes) *Resolver { return &Resolver{nodes: nodes, engine: e} }
+
+// Run is a run of a plan of kind planner.Link.
+type Run struct {
+	*Resolver
+	// Keep and Tables are those of the Options.
+	Keep   string
+	Tables []topology.TableName
+}
+
+// Handlers implements step.Workflow. The step is never done before: whether a duplicate is left shows only when the
+// backlog is applied.
+func (r Run) Handlers() map[planner.StepKind]executor.Handler {
+	return map[planner.StepKind]executor.Handler{planner.StepSettle: r.nodes.WithSaved(r.resolve)}
+}
+
+// Rules implements step.Workflow.
+func (Run) Rules() step.Rules { return step.Rules{Retry: true, Deadlines: true} }
+
+// Close implements step.Workflow. No session outlasts the step.
+func (Run) Close(context.Context) error { return nil }
+
+func (r Run) resolve(ctx context.Context, p planner.Plan, _ planner.Step) (executor.Result, error) {
+	return r.Resolve(ctx, stoppedOf(p), r.options(p))
+}
+
+func (r Run) options(p planner.Plan) Options {
+	return Options{Nodes: p.Survivors, Keep: r.Keep, Tables: r.Tables}
+}
+
+func stoppedOf(p planner.Plan) []Stopped {
+	links := make([]Stopped, len(p.Links))
+	for i, f := range p.Links {
+		links[i] = Stopped{engine.Pair{From: f.Provider, To: f.Subscriber}, f.Subscription}
+	}
+	return links
+}
+
+// Undecided reports whether err is the question which of two rows is to stay.
+func Undecided(err error) bool {
+	f, ok := errors.AsType[*topology.Fault](err)
+	return ok && f.Code == "duplicate_undecided"
+}

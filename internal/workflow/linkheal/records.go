@@ -1,0 +1,92 @@
+package linkheal
+
+import (
+	"context"
+	"fmt"
+	"iter"
+
+	"healer/internal/data/migration/journal"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// Records yields the recorded schema changes that a node's subscription has yet to apply, in their order.
+func (r Finder) Records(ctx context.Context, node string, sub topology.Subscription) iter.Seq2[journal.Record, error] {
+	return func(yield func(journal.Record, error) bool) {
+		from, err := r.resolver.engine.Progress(ctx, node, sub.Origin, false)
+		var stream *wal.Stream
+		if err == nil {
+			stream, err = r.resolver.Next(ctx, node, sub, from)
+		}
+		if err != nil {
+			yield(journal.Record{}, postgres.Wrap(sub.Provider, err))
+			return
+		}
+		defer func() { _ = stream.Close(context.WithoutCancel(ctx)) }()
+		for c, err := range wal.NewReader(stream).Changes(ctx) {
+			if err != nil {
+				yield(journal.Record{}, postgres.Wrap(sub.Provider, err))
+				return
+			}
+			if c.Kind == wal.MsgInsert && c.Tx.Origin == "" && c.Rel.Table == schema.Journal() && !yield(journal.ParseRecord(c.New[0].Text, c.New[1].Text, c.Tx.CommitLSN), nil) {
+				return
+			}
+		}
+	}
+}
+
+// Blocker finds what a failing apply worker cannot apply: a recorded schema change, or a duplicate.
+func (r Finder) Blocker(ctx context.Context, obs topology.Observation, f topology.Flow) (topology.Cause, bool) {
+	n, _ := obs.Node(f.Subscriber)
+	sub, _ := n.From(f.Provider)
+	c, err := r.failedRecord(ctx, n, sub)
+	if err != nil {
+		r.log.Debug("cannot look for a schema change that has failed", "node", n.Name, "subscription", sub.Name, "error", err)
+	}
+	if c.Kind != "" {
+		return c, true
+	}
+	return r.Duplicate(ctx, obs, f)
+}
+
+// failedRecord looks among the waiting records for the one at which the node has last failed. The cause is empty if there is none.
+func (r Finder) failedRecord(ctx context.Context, n topology.NodeState, sub topology.Subscription) (topology.Cause, error) {
+	if n.Engine != "" {
+		return topology.Cause{}, nil
+	}
+	state, err := journal.Read(ctx, r.servers[n.Name])
+	if err != nil || state.Failure == 0 {
+		return topology.Cause{}, err
+	}
+	var first topology.LSN
+	for record, err := range r.Records(ctx, n.Name, sub) {
+		if first == 0 {
+			first = record.Commit
+		}
+		if err != nil || record.Commit != first { // no worker gets to a later one before it has made these
+			return topology.Cause{}, err
+		}
+		if state.Failure.Of(record) {
+			return recordCause(n.Name, sub.Provider, record, state.Failure), nil
+		}
+	}
+	return topology.Cause{}, nil
+}
+
+func recordCause(node, provider string, record journal.Record, failure journal.Failure) topology.Cause {
+	c := topology.Cause{
+		Kind: topology.CauseApplyError, Table: record.Table,
+		Detail: fmt.Sprintf("%s cannot make a schema change of %s (SQLSTATE %s): %s", node, provider, failure.Code(), record),
+		Remedy: fmt.Sprintf("%s; the PostgreSQL log of %s has the error. To do without this statement, run there: %s", failure.Remedy(node), node, record.Skip()),
+	}
+	switch {
+	case failure.TooSlow():
+		c.Kind, c.LSN, c.Remedy = topology.CauseSchema, record.Commit, "healer schema sync --dry-run"
+		c.Detail = fmt.Sprintf("a schema change of %s takes longer than wal_sender_timeout allows the apply worker of %s: %s", provider, node, record)
+	case failure.LacksObject():
+		c.Kind = topology.CauseSchema
+	}
+	return c
+}

@@ -1,0 +1,226 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/server/db"
+	"healer/postgres"
+	"healer/postgres/mark"
+)
+
+// columnCopy is a marked column on one node.
+type columnCopy struct {
+	*markedColumn
+	mark mark.Schema
+	// at is when the node followed. first is set until its writes of the old shape have been looked for on the source.
+	at    int64
+	first bool
+	// twice is set if it has changed its meaning again before that was done.
+	twice bool
+	// authors are those of the node's origins.
+	authors map[uint32]string
+	// unchecked has the keys of the rows that were written there before their cast had given way to the source's value.
+	unchecked map[string]bool
+}
+
+// columnCopies is a column on the node whose values stand, and on those that get them.
+type columnCopies struct {
+	source    *columnCopy
+	followers []*columnCopy
+	// others have got the new shape in another way. Stale values reach them too.
+	others []*columnCopy
+	// since is the transaction that changed its meaning on the source.
+	since uint32
+	// marked has the column on all nodes that have followed, whomever. These copies have no session.
+	marked []*columnCopy
+	// replaced counts values. doubts has the rows whose value may be of the old shape.
+	replaced int64
+	doubts   map[string]doubt
+}
+
+// sourceOf is the node whose values a marked column gets: its author, or while that is away, the first node.
+func (r *Run) sourceOf(m mark.Schema) string {
+	if slices.Contains(r.Sound, m.Author) {
+		return m.Author
+	}
+	return r.Sound[0]
+}
+
+// markedColumns describes those of all nodes. They have no session.
+func (r *Run) markedColumns(ctx context.Context, marks marksOfNodes) (out []*columnCopy, _ error) {
+	for _, node := range r.Sound {
+		columns := map[mark.Schema]bool{}
+		for _, m := range marks[node] {
+			first := m.Peer == r.sourceOf(m)
+			if m.Peer = ""; m.Column != 0 {
+				columns[m] = columns[m] || first
+			}
+		}
+		for _, m := range slices.SortedFunc(maps.Keys(columns), mark.Schema.Compare) {
+			c, err := r.openCopy(ctx, node, m)
+			if err != nil {
+				return nil, err
+			}
+			if c != nil {
+				postgres.Hangup(c.to)
+				c.first, out = columns[m], append(out, c)
+			}
+		}
+	}
+	return out, nil
+}
+
+// openCopy is openColumn with what is needed to tell the writers of its rows.
+func (r *Run) openCopy(ctx context.Context, node string, m mark.Schema) (_ *columnCopy, err error) {
+	c := &columnCopy{mark: m, unchecked: map[string]bool{}}
+	if c.markedColumn, err = r.openColumn(ctx, node, m); err != nil || c.markedColumn == nil {
+		return nil, err
+	}
+	if made, is := recordOf(m); is { // its commit has the author's time
+		c.at = made.at
+	} else if m.XID != 0 {
+		c.at, err = commitTime(ctx, c.to, m.XID)
+	}
+	if err == nil {
+		c.authors, err = r.authors(ctx, node, c.to)
+	}
+	if err != nil {
+		postgres.Hangup(c.to)
+		return nil, postgres.Wrap(node, err)
+	}
+	return c, nil
+}
+
+func (r *Run) authors(ctx context.Context, node string, conn *pgconn.PgConn) (map[uint32]string, error) {
+	n, err := r.nodes.Observed(node)
+	if err != nil {
+		return nil, err
+	}
+	return db.ReadAuthors(ctx, conn, node, n.Authors())
+}
+
+// openCopies opens sessions for a column, which close ends. It has no source if that no longer has the column.
+func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCopies, err error) {
+	// A node that has followed long ago may still have a mark for one that is away.
+	like := marked[max(0, slices.IndexFunc(marked, func(m *columnCopy) bool { return m.first }))]
+	source := r.sourceOf(like.mark)
+	c = &columnCopies{since: like.mark.Meaning.Since, doubts: map[string]doubt{}}
+	on := func(node string) int {
+		return slices.IndexFunc(marked, func(m *columnCopy) bool { return m.node == node })
+	}
+	// A source that stands in for the author has changed the column when it followed. Without its mark nothing says when.
+	dated := source == like.mark.Author
+	if i := on(source); i >= 0 {
+		c.since, dated = marked[i].mark.XID, true
+	}
+	for _, m := range marked {
+		if m.node == source {
+			continue
+		}
+		f, err := r.openCopy(ctx, m.node, m.mark)
+		if err != nil {
+			return c, err
+		}
+		if f != nil {
+			f.first, f.twice, c.followers = m.first && dated, m.twice, append(c.followers, f)
+		}
+	}
+	if c.source, err = r.openByName(ctx, source, like); err != nil || c.source == nil { // unless it has just changed again, it is about to be dropped
+		return c, cmp.Or(err, r.overtaken(ctx))
+	}
+	for _, node := range r.Sound {
+		if node == source || on(node) >= 0 || !c.renamed() {
+			continue
+		}
+		other, err := r.openByName(ctx, node, like)
+		if err != nil {
+			return c, err
+		}
+		if other != nil {
+			c.others = append(c.others, other)
+		}
+	}
+	return c, nil
+}
+
+// openByName is openCopy on a node without a mark. It returns nil if that has no such column of that type.
+func (r *Run) openByName(ctx context.Context, node string, like *columnCopy) (*columnCopy, error) {
+	var there []mark.Schema
+	err := r.Servers[node].JSON(ctx, &there, `SELECT coalesce(jsonb_agg(jsonb_build_object('table', attrelid::bigint, 'column', attnum)), '[]')
+		FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname = $2`, like.table.SQL(), like.Name)
+	if err != nil || len(there) == 0 {
+		return nil, err
+	}
+	c, err := r.openCopy(ctx, node, there[0])
+	if c != nil && c.Type != like.Type {
+		postgres.Hangup(c.to)
+		return nil, nil
+	}
+	return c, err
+}
+
+// followed returns the column on a node that has got its meaning from another; nil if no mark shows that.
+func (c *columnCopies) followed(node string) *columnCopy {
+	all := slices.Concat(c.followers, c.marked)
+	if i := slices.IndexFunc(all, func(f *columnCopy) bool { return f.node == node && f.mark.Meaning.Evidence != "" }); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+func (c *columnCopies) all() []*columnCopy {
+	return slices.Concat([]*columnCopy{c.source}, c.followers, c.others)
+}
+
+func (c *columnCopies) close() {
+	for _, f := range c.all() {
+		if f != nil {
+			postgres.Hangup(f.to)
+		}
+	}
+}
+
+// changesMeaning reports whether writes of the old shape are to be looked for.
+func (c *columnCopies) changesMeaning() bool {
+	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool { return f.first && f.mark.Meaning.Evidence != "" })
+}
+
+// renamed reports whether a follower has the right values for these.
+func (c *columnCopies) renamed() bool {
+	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool { return f.first && f.renamed() })
+}
+
+func (c *columnCopy) renamed() bool {
+	return (c.mark.Meaning.Evidence == renamed || c.mark.Meaning.Evidence == converted) && !c.twice
+}
+
+// supersede has a column that has changed again stand for its earlier change too.
+func (c *columnCopy) supersede(earlier *columnCopy) {
+	now, was := &c.mark.Meaning, earlier.mark.Meaning
+	if !isRecorded(c.mark) || !isRecorded(earlier.mark) {
+		return
+	}
+	if earlier.first != c.first { // only the later change is still to be looked after: the earlier mark is for a node that is away
+		return
+	}
+	c.twice = earlier.twice || now.Evidence != "" && was.Since != now.Since
+	now.Since = was.Since
+	if now.Evidence == "" || was.Evidence == shipped {
+		now.Evidence = was.Evidence
+	}
+}
+
+// onlyCast reports whether the node has cast values that the author has converted in an unknown way.
+func onlyCast(m mark.Meaning) bool {
+	return !slices.Contains([]string{"", renamed, converted, shipped}, m.Evidence) && m.From == 0
+}
+
+// savedWhole reports whether the node's old values were saved with their column.
+func (c *columnCopy) savedWhole() bool {
+	return c.mark.Meaning.Evidence == unknownSaved || c.mark.Meaning.Evidence == partlySaved
+}

@@ -1,0 +1,142 @@
+package schemachange
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"healer/executor"
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/workflow/linkheal"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+const (
+	// lookEvery is how often the links are looked at that have not delivered yet.
+	lookEvery = time.Second
+	// restartWithin is how long an apply worker gets to try again by itself: wal_retrieve_retry_interval is 5 seconds.
+	restartWithin = 7 * time.Second
+)
+
+func (r *Run) catchUp(ctx context.Context, _ string) (executor.Result, error) {
+	if err := r.nameLosses(ctx); err != nil {
+		return executor.Result{}, err
+	}
+	applied, err := r.deliver(ctx, false)
+	return executor.Result{
+		Evidence: fmt.Sprintf("%d transactions were applied in place of the subscriptions", applied), Figures: map[string]int64{executor.FigureTransactions: applied},
+	}, err
+}
+
+// barrier is deliver for a comparison. It begins none of its own: that would be of the same rows, with barriers in turn.
+func (r *Run) barrier(ctx context.Context) error {
+	_, err := r.deliver(ctx, true)
+	return err
+}
+
+// deliver returns when the sound nodes have applied what the others had committed. Where an apply worker fails, Healer
+// applies the waiting transactions in their present shape, and counts them.
+func (r *Run) deliver(ctx context.Context, compareLater bool) (applied int64, _ error) {
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	open := r.nodes.Group(r.Sound...).Links
+	passed := r.await(waiting, open)
+	tick := time.NewTicker(lookEvery)
+	defer tick.Stop()
+	for looks, began := 0, time.Now(); len(open) > 0; {
+		select {
+		case <-ctx.Done():
+			return applied, ctx.Err()
+		case p := <-passed:
+			if p.err != nil && slices.Contains(open, p.Pair) {
+				return applied, p.err
+			}
+			open = slices.DeleteFunc(open, func(o engine.Pair) bool { return o == p.Pair })
+			continue
+		case <-tick.C:
+		}
+		stopped, err := r.stopped(ctx, open, r.reshapes() || time.Since(began) > restartWithin)
+		if looks++; err == nil && (len(stopped) > 0 || looks%10 == 0) {
+			err = r.overtaken(ctx)
+		}
+		if err == nil && len(stopped) > 0 {
+			var res executor.Result
+			res, err = r.resolve(ctx, stopped, compareLater)
+			if applied += res.Figures[executor.FigureTransactions]; postgres.Is(err, "lock_held") {
+				continue // the healing of duplicates ends at the first change of another shape
+			}
+		}
+		if err != nil {
+			return applied, err
+		}
+		open = slices.DeleteFunc(open, func(o engine.Pair) bool {
+			return slices.ContainsFunc(stopped, func(s linkheal.Stopped) bool { return s.Pair == o })
+		})
+	}
+	return applied, nil
+}
+
+func (r *Run) resolve(ctx context.Context, stopped []linkheal.Stopped, compareLater bool) (executor.Result, error) {
+	dropping, err := r.dropping(ctx)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	return r.links.Resolve(ctx, stopped, linkheal.Options{Nodes: r.Sound, Migrated: true, Dropping: dropping, CompareLater: compareLater})
+}
+
+// passage is the end of the wait for one link.
+type passage struct {
+	engine.Pair
+	err error
+}
+
+// await waits for each link by itself. One that PostgreSQL has disabled at an error is left to stopped.
+func (r *Run) await(ctx context.Context, links []engine.Pair) <-chan passage {
+	passed := make(chan passage, len(links))
+	go parallel.Errors(slices.Clone(links), func(_ int, p engine.Pair) error {
+		if err := r.Engine.Barrier(ctx, []engine.Pair{p}); !postgres.Is(err, engine.CodeHalted) {
+			passed <- passage{p, err}
+		}
+		return nil
+	})
+	return passed
+}
+
+// stopped returns those of the links that Healer has to apply: the ones that an earlier run or the healing of duplicates has
+// taken over or that PostgreSQL has disabled, and if failing is set, those without a worker.
+func (r *Run) stopped(ctx context.Context, links []engine.Pair, failing bool) (out []linkheal.Stopped, _ error) {
+	now, err := r.nodes.Now(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range links {
+		_, unread := now.Observed(p.From)
+		_, sub, err := now.Subscription(p.To, p.From)
+		if err = errors.Join(unread, err); err != nil {
+			return nil, err
+		}
+		begun := sub.Takeover.Cause == topology.CauseSchema || sub.Takeover.Cause == topology.CauseDuplicateKey
+		if begun || !sub.TakenOver() && (sub.Halted || failing && sub.Enabled && sub.Worker == topology.WorkerNone) {
+			out = append(out, linkheal.Stopped{Pair: p, Subscription: sub.Name})
+		}
+	}
+	return out, nil
+}
+
+// reshapes reports whether the work has changes after which no apply worker gets on by itself. An earlier run may have made them.
+func (r *Run) reshapes() bool {
+	for _, l := range r.Work.Lanes {
+		if slices.ContainsFunc(l.Changes, func(c ddl.Change) bool {
+			return len(c.Gone()) > 0 || c.Op == ddl.Rename || c.Fill != "" && c.To.Settings[catalog.NotNull] != ""
+		}) {
+			return true
+		}
+	}
+	return len(r.Work.Lanes) == 0
+}

@@ -1,0 +1,191 @@
+// Package schemachange has the steps of a plan of kind planner.Schema, which carries one node's schema changes to the others.
+//
+// What is still to be made follows from the schemas. What they do not show is in marks, which are committed with the
+// statements: that links and rows have to be looked after. So any agent can finish what another has begun.
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/config"
+	"healer/executor"
+	"healer/internal/data/migration/agreed"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/data/server/db"
+	"healer/internal/workflow/linkheal"
+	"healer/internal/workflow/step"
+	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
+)
+
+// Options are what a run works with.
+type Options struct {
+	Config  *config.Config
+	Engine  *engine.Engine
+	Servers map[string]*postgres.Server
+	Plan    planner.Plan
+	Work    agreed.Work
+	// Sound are those of planner.SchemaWork.
+	Sound []string
+}
+
+// Run is the state of one run.
+type Run struct {
+	Options
+	nodes *step.Nodes
+	links *linkheal.Resolver
+	locks step.Locks
+
+	mu sync.Mutex
+	// reached has the schemas of the followers as they were read last, which makes the next reading cheap.
+	reached map[string]*catalog.Snapshot
+	// dropped has the nodes whose step remove is done.
+	dropped map[string]bool
+
+	// postponed is set if a node has done without a type or a key of the stage Shape.
+	postponed atomic.Bool
+
+	sampling sync.Mutex
+	// sampled says which of the author's new columns are backfilled.
+	sampled map[catalog.ID]bool
+}
+
+// New asks no server.
+func New(nodes *step.Nodes, links *linkheal.Resolver, o Options) *Run {
+	return &Run{
+		Options: o, nodes: nodes, links: links, reached: map[string]*catalog.Snapshot{}, dropped: map[string]bool{}, sampled: map[catalog.ID]bool{},
+	}
+}
+
+// Handlers implements step.Workflow. Each step finds out by itself what is left of it.
+func (r *Run) Handlers() map[planner.StepKind]executor.Handler {
+	all := map[planner.StepKind]executor.Handler{}
+	for kind, do := range map[planner.StepKind]func(context.Context, string) (executor.Result, error){
+		planner.StepReserve: r.reserve, planner.StepSchema: r.shape, planner.StepCatchUp: r.catchUp, planner.StepCopy: r.copy,
+		planner.StepValues: r.values, planner.StepBuild: r.build, planner.StepRemove: r.drop, planner.StepRelease: r.release,
+	} {
+		all[kind] = r.nodes.WithSaved(func(ctx context.Context, _ planner.Plan, s planner.Step) (executor.Result, error) {
+			res, err := r.unlessPostponed(ctx, s, do)
+			if err != nil && ctx.Err() == nil && topology.ClassOf(err) != topology.Conflict {
+				if overtaken := r.overtaken(ctx); overtaken != nil {
+					return res, overtaken
+				}
+			}
+			return res, err
+		})
+	}
+	return all
+}
+
+// Rules implements step.Workflow.
+func (r *Run) Rules() step.Rules { return step.Rules{Lock: r.begin} }
+
+// Close implements step.Workflow.
+func (r *Run) Close(ctx context.Context) error { return r.locks.Release(ctx) }
+
+// lock keeps other runs from the nodes. All take them in the same order.
+func (r *Run) lock(ctx context.Context) error {
+	for _, node := range slices.Sorted(slices.Values(r.Plan.Servers())) {
+		err := r.locks.Take(ctx, r.nodes, node, func(conn *pgconn.PgConn) error {
+			got, err := db.Query(ctx, conn, `SELECT pg_try_advisory_lock(hashtextextended('healer changes the schema', 0))`)
+			if err == nil && !db.IsTrue(got[0][0]) {
+				return topology.Faultf(topology.Conflict, "lock_held", "another run changes the schema of %s", node)
+			}
+			return postgres.Wrap(node, err)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// overtaken is an error if the deployment has gone on since the plan was made. That explains a failure, and needs a new plan.
+func (r *Run) overtaken(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, busyWithin)
+	defer cancel()
+	if now, err := r.read(ctx, r.Work.Author, r.Work.Schema); err != nil || !ddl.Changed(ddl.Side{Was: r.Work.Schema, Now: now}) {
+		return nil // nothing shows it
+	}
+	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s has changed again, and the next plan goes on from there", r.Work.Author)
+}
+
+// busyWithin is how long a read of a schema waits for the locks of a migration.
+const busyWithin = 10 * time.Second
+
+func (r *Run) read(ctx context.Context, node string, earlier *catalog.Snapshot) (*catalog.Snapshot, error) {
+	return Read(ctx, r.Servers[node], r.Config.Schema.Local, earlier)
+}
+
+// Read reads a node's schema without what is local on purpose. For earlier see catalog.Read.
+func Read(ctx context.Context, s *postgres.Server, local []string, earlier *catalog.Snapshot) (*catalog.Snapshot, error) {
+	conn, err := s.Session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer postgres.Hangup(conn)
+	for limit := time.Now().Add(busyWithin); ; {
+		now, err := catalog.Read(ctx, conn, earlier)
+		switch {
+		case err == nil:
+			return now.Without(local), nil
+		case !errors.Is(err, catalog.ErrBusy):
+			return nil, postgres.Wrap(s.Name(), err)
+		case time.Now().After(limit) || postgres.Pause(ctx, lockWait) != nil:
+			return nil, &topology.Fault{Class: topology.Transient, Code: postgres.CodeLocked, Node: s.Name(), Hint: "wait until that is committed", Err: err}
+		}
+	}
+}
+
+// laneOf is what a node lacked when the plan was made.
+func (r *Run) laneOf(node string) agreed.Lane {
+	return r.Work.Lanes[slices.IndexFunc(r.Work.Lanes, func(l agreed.Lane) bool { return l.Node == node })]
+}
+
+// lane is what a node lacks by now.
+func (r *Run) lane(ctx context.Context, node string) (agreed.Lane, error) {
+	l := r.laneOf(node)
+	r.mu.Lock()
+	earlier := cmp.Or(r.reached[node], l.Follower.Now)
+	r.mu.Unlock()
+	now, err := r.read(ctx, node, earlier)
+	if err != nil {
+		return l, err
+	}
+	if now.Database != l.Follower.Now.Database {
+		return l, topology.Faultf(topology.Conflict, "schema_changed", "%s is another database than the plan was made for", node)
+	}
+	r.mu.Lock()
+	r.reached[node] = now
+	r.mu.Unlock()
+	return l.Again(now), nil
+}
+
+// made is the result of a step that has run these changes.
+func made(changes []ddl.Change) executor.Result {
+	res := executor.Result{Evidence: "nothing was left to do", Figures: map[string]int64{executor.FigureChanges: int64(len(changes))}}
+	if len(changes) == 0 {
+		return res
+	}
+	if res.Evidence = changes[0].String(); len(changes) > 1 {
+		res.Evidence += fmt.Sprintf(", and %d more changes", len(changes)-1)
+	}
+	return res
+}
+
+// at returns the changes of some stages.
+func at(all []ddl.Change, stages ...ddl.Stage) []ddl.Change {
+	return slices.DeleteFunc(slices.Clone(all), func(c ddl.Change) bool { return !slices.Contains(stages, c.Stage) })
+}

@@ -1,0 +1,74 @@
+package schemachange
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"healer/internal/data/carry/replay"
+	"healer/internal/data/migration/agreed"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// drops reports whether the followers have tables or columns that the author has not.
+func (r *Run) drops() bool {
+	return slices.ContainsFunc(r.Work.Lanes, func(l agreed.Lane) bool {
+		return slices.ContainsFunc(l.Changes, func(c ddl.Change) bool { return len(c.Gone()) > 0 })
+	})
+}
+
+// dropping lists these.
+func (r *Run) dropping(ctx context.Context) (out []replay.Dropping, _ error) {
+	for _, l := range r.Work.Lanes {
+		for _, c := range l.Changes {
+			for _, gone := range c.Gone() {
+				d := replay.Dropping{Table: topology.TableName{Schema: gone.Schema, Name: gone.Table}, Column: gone.Column}
+				var err error
+				if d.Heir, err = r.heir(ctx, l, c.From, d); err != nil {
+					return nil, postgres.Wrap(l.Node, err)
+				}
+				out = append(out, d)
+			}
+		}
+	}
+	return out, nil
+}
+
+// heir returns the name that a column has had to give up on the lane's node, if the column that has it now is a copy. All rows
+// from before have to show that: later ones get the old column's default.
+func (r *Run) heir(ctx context.Context, l agreed.Lane, old *catalog.Object, d replay.Dropping) (string, error) {
+	at := slices.IndexFunc(l.Follower.Was.Objects, func(o *catalog.Object) bool { return old != nil && o.ID == old.ID })
+	if d.Column == "" || at < 0 || l.Follower.Was.Objects[at].Name == d.Column {
+		return "", nil
+	}
+	name := l.Follower.Was.Objects[at].Name
+	conn, err := r.reader(ctx, l.Node)
+	if err != nil {
+		return "", err
+	}
+	defer postgres.Hangup(conn)
+	tab, err := schema.ReadTable(ctx, conn, d.Table)
+	if err != nil || tab == nil || !slices.Contains(tab.Stored(), d.Column) || !slices.Contains(tab.Stored(), name) {
+		return "", err
+	}
+	_, untouched, err := readChange(ctx, conn, tab, old.ID.Sub, false)
+	if err != nil {
+		return "", err
+	}
+	differ, err := db.Query(ctx, conn, fmt.Sprintf("SELECT FROM (SELECT %s AS old, %s AS heir FROM %s t WHERE %s) s WHERE old <> heir LIMIT 1",
+		labelOf("t."+schema.QuoteIdent(d.Column)), labelOf("t."+schema.QuoteIdent(name)), tab.Only(), untouched))
+	if err != nil || len(differ) > 0 {
+		return "", err
+	}
+	return name, nil
+}
+
+// labelOf is label in SQL, where it calls no cast of a user's.
+func labelOf(value string) string {
+	return fmt.Sprintf("CASE WHEN num_nulls(%s) > 0 THEN 'n' ELSE format('v%%s', %[1]s) END", value)
+}

@@ -1,0 +1,24 @@
+package schemachange
+
+import (
+	"slices"
+
+	"healer/config"
+	"healer/internal/data/migration/journal"
+	"healer/internal/data/sequences"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// Journal is what the cluster's file asks of the event triggers on the observed nodes.
+func Journal(c *config.Config, servers map[string]*postgres.Server, obs topology.Observation) journal.Mesh {
+	native := !slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool { return n.Engine != "" })
+	m := journal.Mesh{
+		Nodes: obs.Nodes, Servers: servers, ReadOnly: c.Writers == config.WritersPrimary,
+		Settings: journal.Settings{Record: c.Schema.Triggers && c.Schema.Heal == config.HealSchema && native, Local: c.Schema.Local},
+	}
+	if !m.ReadOnly {
+		m.Settings.Places = sequences.PlacesFor(len(c.Nodes))
+	}
+	return m
+}

@@ -1,0 +1,295 @@
+package schemachange
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/history"
+	"healer/internal/data/server/wal"
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// A node that makes a recorded change leaves marks by itself: see sql/65-late.sql in the package journal. Those for a column go the way
+// of all marked columns. Those for a whole table say that its late rows may lose something which no expression converts. A row is late
+// if the node wrote it before it made the change, and the author had not got it when it did. Such rows are saved and named.
+
+// What the mark for a table says, besides that a column or a name is gone.
+const (
+	// moved: the migration may have put the values of a dropped column somewhere else.
+	moved = "moved"
+	// unmatched: it has converted a key, or a table without one, so nothing finds a late row on the other nodes.
+	unmatched = "unmatched"
+)
+
+// record is what the event triggers put into Meaning.Conversion.
+type record struct {
+	// at is when the node made the change, by its own clock.
+	at int64
+	// seen is how far each subscription of the author had got then.
+	seen map[uint32]topology.LSN
+	// defaults has the digests of the dropped columns' defaults.
+	defaults []string
+}
+
+func recordOf(m mark.Schema) (r record, ok bool) {
+	first, rest, _ := strings.Cut(m.Meaning.Conversion, " ")
+	at, err := strconv.ParseInt(first, 10, 64)
+	// Earlier versions had factors there.
+	if err != nil || m.Column != 0 && !slices.Contains([]string{"", converted, shipped}, m.Meaning.Evidence) {
+		return r, false
+	}
+	r = record{at: at, seen: map[uint32]topology.LSN{}}
+	for field := range strings.FieldsSeq(rest) {
+		var subscription uint32
+		var progress uint64
+		if _, err := fmt.Sscanf(field, "%d=%d", &subscription, &progress); err == nil {
+			r.seen[subscription] = topology.LSN(progress)
+		} else {
+			r.defaults = append(r.defaults, field)
+		}
+	}
+	return r, true
+}
+
+func isRecorded(m mark.Schema) bool {
+	_, is := recordOf(m)
+	return is
+}
+
+// lateTable is a marked table on the node that may have written late rows.
+type lateTable struct {
+	mark mark.Schema
+	// Its writes are late from that position of the node's log up to that time.
+	from  topology.LSN
+	until int64
+	// defaults is as in record.
+	defaults []string
+	// parts has its OID and those of its partitions, name its name unless it is dropped.
+	parts map[uint32]bool
+	name  topology.TableName
+	// lost are the rows to name; it has no table if there are none.
+	lost mark.Rows
+}
+
+// nameLosses does that for all marked tables. It comes before the links deliver: until then a link's slot has what no history may have.
+func (r *Run) nameLosses(ctx context.Context) error {
+	all, err := r.allMarks(ctx)
+	if err != nil {
+		return err
+	}
+	for node, marks := range all {
+		byAuthor := map[string][]mark.Schema{}
+		for _, m := range marks {
+			if m.Table != 0 && m.Column == 0 {
+				byAuthor[m.Author] = append(byAuthor[m.Author], m)
+			}
+		}
+		for author, marks := range byAuthor {
+			if err := r.nameLossesOf(ctx, node, author, marks); err != nil {
+				return postgres.Wrap(node, err)
+			}
+			if err := r.forget(ctx, node, marks); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *Run) nameLossesOf(ctx context.Context, node, author string, marks []mark.Schema) error {
+	_, sub, err := r.nodes.Subscription(author, node)
+	if err != nil {
+		return err
+	}
+	conn, err := r.open(ctx, node, db.TextSettings())
+	if err != nil {
+		return err
+	}
+	defer postgres.Hangup(conn)
+	tables, from := make([]*lateTable, len(marks)), ^topology.LSN(0)
+	for i, m := range marks {
+		if tables[i], err = readLateTable(ctx, conn, m, sub); err != nil {
+			return err
+		}
+		from = min(from, tables[i].from)
+	}
+	stream, err := r.lateLog(ctx, author, sub, from)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = stream.Close(context.WithoutCancel(ctx)) }() // all is read, or there is another error
+	if err := r.saveLate(ctx, node, stream, wal.NewCatalog(stream, conn), tables); err != nil {
+		return err
+	}
+	var names []string
+	for _, t := range tables {
+		if len(t.lost.Keys) > mostDoubts {
+			t.lost = mark.Rows{Table: t.lost.Table}
+		}
+		if t.lost.Table.Name != "" {
+			names = append(names, t.mark.Doubting(r.Servers[node].Database(), t.lost)...)
+		}
+	}
+	return createMarks(ctx, conn, names)
+}
+
+// lateTableSQL selects the name of table $1, which may be dropped, with its OID and with those of its partitions.
+const lateTableSQL = `SELECT nspname, relname, p.id FROM (SELECT relid::oid FROM pg_partition_tree($1::oid) UNION SELECT $1::oid) p(id)
+	LEFT JOIN pg_class c ON c.oid = $1::oid LEFT JOIN pg_namespace n ON n.oid = relnamespace`
+
+func readLateTable(ctx context.Context, conn *pgconn.PgConn, m mark.Schema, sub topology.Subscription) (*lateTable, error) {
+	made, _ := recordOf(m)
+	t := &lateTable{mark: m, from: made.seen[sub.ID], until: made.at, defaults: made.defaults, parts: map[uint32]bool{}}
+	got, err := db.Query(ctx, conn, lateTableSQL, fmt.Append(nil, m.Table))
+	for _, row := range got {
+		id, _ := strconv.ParseUint(string(row[2]), 10, 32) // it is an oid
+		t.name, t.parts[uint32(id)] = topology.TableName{Schema: string(row[0]), Name: string(row[1])}, true
+	}
+	return t, err
+}
+
+// lateLog opens the log of a subscription's provider as early as it can: its history, or what the subscription has yet to apply.
+func (r *Run) lateLog(ctx context.Context, subscriber string, sub topology.Subscription, from topology.LSN) (*wal.Stream, error) {
+	progress, err := r.Engine.Progress(ctx, subscriber, sub.Origin, false)
+	if err != nil {
+		return nil, err
+	}
+	if progress > from {
+		log, err := history.Open(r.Engine, r.Servers[sub.Provider], sub.Provider)(ctx, from)
+		switch {
+		case errors.Is(err, history.ErrNoSlot), errors.Is(err, history.ErrNoPublication):
+			r.nodes.Log.Warn("only what a link has yet to deliver shows whether a migration has missed rows", "node", sub.Provider, "error", err)
+		case err != nil || log.From <= progress:
+			return log.Stream, err
+		default:
+			_ = log.Stream.Close(ctx) // nothing was read
+		}
+	}
+	return r.links.Next(ctx, subscriber, sub, progress)
+}
+
+// saveLate saves the late rows that lose something, and notes those that are to be named.
+func (r *Run) saveLate(ctx context.Context, node string, stream *wal.Stream, catalog *wal.Catalog, tables []*lateTable) error {
+	var relations wal.PerRelation[wal.Present]
+	var saved []gate.Saved
+	for c, err := range wal.NewReader(stream).Changes(ctx) {
+		if err != nil {
+			return err
+		}
+		t := lateIn(tables, c)
+		if t == nil {
+			continue
+		}
+		now, known := relations.Of(c.Rel)
+		if !known {
+			if *now, err = catalog.Present(ctx, c.Rel); err != nil {
+				return err
+			}
+		}
+		saved = append(saved, t.judge(node, c, now)...)
+		if len(saved) >= valuesAtOnce {
+			if err := r.nodes.Repair.Save(ctx, saved); err != nil {
+				return err
+			}
+			saved = nil
+		}
+	}
+	if len(saved) == 0 {
+		return nil
+	}
+	return r.nodes.Repair.Save(ctx, saved)
+}
+
+// lateIn returns the mark that says most about a change; nil if that is late for none.
+func lateIn(tables []*lateTable, c *wal.Change) (found *lateTable) {
+	for _, t := range tables {
+		if evidence := t.mark.Meaning.Evidence; t.isLate(c) && (found == nil || evidence == unmatched || evidence == moved && found.mark.Meaning.Evidence != unmatched) {
+			found = t
+		}
+	}
+	return found
+}
+
+// isLate is also true for a write of the table that had this one's name then.
+func (t *lateTable) isLate(c *wal.Change) bool {
+	return c.Rel != nil && c.Tx.Origin == "" && c.Tx.CommitLSN >= t.from && c.Tx.Time <= t.until && (c.Rel.Table == t.name || t.parts[c.Rel.ID])
+}
+
+// judge returns the row of a late change if that is to be saved. An UPDATE sends a dropped column whether or not it has changed it, so
+// only an INSERT with another value than the default shows that a client still uses it.
+func (t *lateTable) judge(node string, c *wal.Change, now *wal.Present) []gate.Saved {
+	whole := t.mark.Meaning.Evidence == unmatched || now.Replaced || c.New != nil && (now.Dropped || now.Unclear != nil)
+	part, used := false, false
+	for i, d := range c.New {
+		if now.Rel.Columns[i].Dropped && d.Kind == wal.DatumText {
+			part, used = true, used || c.Kind == wal.MsgInsert && !slices.Contains(t.defaults, digest(d.Value()))
+		}
+	}
+	if !whole && !part {
+		return nil
+	}
+	s := savedChange(c)
+	s.Node, s.Author = t.mark.Author, node
+	if whole || t.mark.Meaning.Evidence == moved || used {
+		if t.lost.Table.Name == "" {
+			t.lost = mark.Rows{Table: s.Table, Columns: s.KeyColumns}
+		}
+		if len(t.lost.Keys) <= mostDoubts && len(s.Key) == len(t.lost.Columns) {
+			t.lost.Keys = append(t.lost.Keys, s.Key)
+		}
+	}
+	return []gate.Saved{s}
+}
+
+// savedChange is the row of a change under its logged names. Of a DELETE it has the key.
+func savedChange(c *wal.Change) gate.Saved {
+	s := gate.Saved{Table: c.Rel.Table, Fate: gate.Discarded, Reason: reasonOldShape, At: keyset.Time(c.Tx.Time), SavedAt: time.Now()}
+	row := c.New
+	if row == nil {
+		row = c.Old
+	}
+	for i, column := range c.Rel.Columns {
+		if column.Key {
+			s.KeyColumns, s.Key = append(s.KeyColumns, column.Name), append(s.Key, string(row[i].Text))
+		}
+		if row[i].Kind != wal.DatumUnchanged && c.New != nil {
+			s.Columns, s.Values = append(s.Columns, column.Name), append(s.Values, row[i].Value())
+		}
+	}
+	return s
+}
+
+// lost is the fault for the marks that name such rows of one table. Nothing shows when they are seen to, so only a person ends it.
+func (r *Run) lost(node string, marks []mark.Schema) *topology.Fault {
+	first, _ := marks[0].Doubts()
+	var keys []keyset.Key
+	unnamed := false
+	for _, m := range marks {
+		rows, _ := m.Doubts()
+		unnamed = unnamed || len(rows.Columns) == 0
+		for _, k := range rows.Keys {
+			keys = append(keys, k)
+		}
+	}
+	rows := rowsWith(first.Columns, keys)
+	if unnamed {
+		rows = "rows"
+	}
+	return &topology.Fault{
+		Code: CodeUnconverted, Node: node, Hint: r.acceptance(node, marks[0]),
+		Err: fmt.Errorf("%s wrote %s of %s that a migration on %s has not seen and could not convert, and they are saved as they were written, with the reason %s",
+			node, rows, first.Table, marks[0].Author, reasonOldShape),
+	}
+}

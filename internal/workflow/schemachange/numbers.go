@@ -1,0 +1,119 @@
+package schemachange
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/config"
+	"healer/executor"
+	"healer/internal/data/migration/agreed"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/data/sequences"
+	"healer/topology"
+)
+
+// newSequences are those that the author has made, and that the lane gives to its node.
+func newSequences(l agreed.Lane) (out []*catalog.Object) {
+	old, made, numbered := map[catalog.ID]bool{}, map[catalog.ID]bool{}, map[catalog.ID]bool{}
+	for _, o := range l.Author.Was.Objects {
+		old[o.ID] = o.Kind == catalog.Sequence
+	}
+	for _, c := range at(l.Changes, ddl.Shape) {
+		if c.To != nil {
+			made[c.To.ID] = true
+		}
+	}
+	for _, c := range at(l.Changes, ddl.Shape, ddl.Build) {
+		if c.Op == ddl.Create && c.To.Kind == catalog.Table || addsIdentity(c) {
+			numbered[c.To.ID] = true
+		}
+	}
+	has := map[string]bool{}
+	for _, o := range l.Follower.Now.Objects {
+		if o.Kind == catalog.Sequence {
+			has[o.Key()] = true
+		}
+	}
+	for _, o := range l.Author.Now.Objects {
+		if o.Kind != catalog.Sequence || old[o.ID] {
+			continue
+		}
+		// That of an identity has no change of its own, and the node may have an older one with its name.
+		if made[o.ID] || o.Has(catalog.OfIdentity) && (!has[o.Key()] || numbered[o.Parent] || numbered[o.Up.Parent]) {
+			out = append(out, o)
+		}
+	}
+	return out
+}
+
+// addsIdentity reports whether a change gives a column an identity, and so makes its sequence.
+func addsIdentity(c ddl.Change) bool {
+	return c.Op == ddl.Alter && c.To != nil && c.To.Kind == catalog.Column && len(c.SQL) > 0 && strings.Contains(c.SQL[0], " AS IDENTITY")
+}
+
+func (r *Run) readShared(ctx context.Context, q *catalog.Object) (sequences.Shared, error) {
+	return sequences.ReadShared(ctx, r.Servers[r.Work.Author], topology.TableName{Schema: q.Within(catalog.Schema).Name, Name: q.Name}, len(r.Config.Nodes))
+}
+
+// reserve has the author's new sequences leave numbers for the others, before these get them. An author that has followed
+// another node first gets the values that it is to pass on.
+func (r *Run) reserve(ctx context.Context, author string) (executor.Result, error) {
+	if err := r.fill(ctx, author); err != nil {
+		return executor.Result{}, err
+	}
+	if r.Config.Writers == config.WritersPrimary {
+		return executor.Result{Evidence: "sequences stay as they are"}, nil
+	}
+	done := map[catalog.ID]bool{}
+	for _, l := range r.Work.Lanes {
+		for _, q := range newSequences(l) {
+			if done[q.ID] {
+				continue
+			}
+			done[q.ID] = true
+			shared, err := r.readShared(ctx, q)
+			if sql := shared.MakeRoom(); err == nil && sql != nil {
+				err = r.apart(ctx, author, ddl.Change{Owner: q.Owner(), SQL: sql})
+			}
+			if err != nil {
+				return executor.Result{}, err
+			}
+		}
+	}
+	return executor.Result{Evidence: fmt.Sprintf("%d new sequences", len(done))}, nil
+}
+
+// numbering gives new sequences numbers of the node's own, or the author's position if only the primary is written to.
+func (r *Run) numbering(ctx context.Context, node string, all []*catalog.Object) (out []ddl.Change, _ error) {
+	names := slices.Sorted(slices.Values(r.Config.Names()))
+	for _, q := range all {
+		shared, err := r.readShared(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		sql := shared.Alike()
+		if r.Config.Writers != config.WritersPrimary {
+			sql = shared.Beside(slices.Index(names, node) - slices.Index(names, r.Work.Author))
+		}
+		out = append(out, ddl.Change{Owner: q.Owner(), SQL: []string{sql}})
+	}
+	return out, nil
+}
+
+// buildNumbered runs a change of the stage Build. An identity that it adds has the node's own numbers before a client sees it.
+func (r *Run) buildNumbered(ctx context.Context, l agreed.Lane, c ddl.Change) error {
+	if addsIdentity(c) {
+		own := slices.DeleteFunc(newSequences(l), func(q *catalog.Object) bool { return q.Parent != c.To.ID })
+		numbering, err := r.numbering(ctx, l.Node, own)
+		if err != nil {
+			return err
+		}
+		for _, n := range numbering {
+			c.SQL = slices.Concat(c.SQL, n.SQL)
+		}
+	}
+	return r.apart(ctx, l.Node, c)
+}

@@ -1,0 +1,171 @@
+package schemachange
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/owner"
+	"healer/postgres"
+	"healer/topology"
+)
+
+const (
+	// lockWait is how long a statement waits for a lock, and so how long clients queue behind it.
+	lockWait = 250 * time.Millisecond
+	// lockTries is how often a transaction is tried before the run gives up and says so.
+	lockTries = 30
+)
+
+// session opens one for statements on a node. Like an apply worker it fires no triggers, and no event triggers: what these
+// did on the author arrives by itself.
+func (r *Run) session(ctx context.Context, node string) (*pgconn.PgConn, error) {
+	return r.open(ctx, node, append(ddl.Settings(), db.Set("session_replication_role", "replica")))
+}
+
+func (r *Run) open(ctx context.Context, node string, settings []db.Setting) (*pgconn.PgConn, error) {
+	conn, err := r.nodes.Session(ctx, node)
+	if err != nil {
+		return nil, err
+	}
+	if err := db.Configure(ctx, conn, settings); err != nil {
+		postgres.Hangup(conn)
+		return nil, postgres.Wrap(node, err)
+	}
+	return conn, nil
+}
+
+// transact runs do in a transaction, and tries again if a lock is not granted at once. Each try has a new session, so that
+// nothing lasts that the owners' functions have set.
+func (r *Run) transact(ctx context.Context, node string, do func(*pgconn.PgConn) error) error {
+	return patiently(ctx, func() error {
+		conn, err := r.session(ctx, node)
+		if err != nil {
+			return err
+		}
+		defer postgres.Hangup(conn)
+		if err = conn.Exec(ctx, fmt.Sprintf("BEGIN; SET LOCAL lock_timeout = %d", lockWait.Milliseconds())).Close(); err == nil {
+			err = do(conn)
+		}
+		if err == nil {
+			err = conn.Exec(ctx, "COMMIT").Close()
+		}
+		return postgres.Wrap(node, err)
+	})
+}
+
+// patiently tries again while another session has a lock or an origin.
+func patiently(ctx context.Context, try func() error) error {
+	for tries := 1; ; tries++ {
+		err := try()
+		if !postgres.Is(err, "55P03", "40P01", "55006") || tries == lockTries || postgres.Pause(ctx, time.Duration(min(tries, 4))*lockWait) != nil {
+			return err
+		}
+	}
+}
+
+// asOwners runs changes in the session's transaction, each as its owner.
+func asOwners(ctx context.Context, conn *pgconn.PgConn, node string, changes []ddl.Change) error {
+	for _, b := range batches(changes) {
+		var err error
+		if b.givesAway {
+			err = conn.Exec(ctx, strings.Join(b.sql, "; ")).Close()
+		} else {
+			_, err = owner.Run(ctx, conn, b.owner, b.sql...)
+		}
+		if err != nil {
+			return refused(node, b.owner, conn, err)
+		}
+	}
+	return nil
+}
+
+// batch is consecutive statements of one owner.
+type batch struct {
+	owner string
+	// givesAway is set for those that make it the owner. They need the rights of the old one too, and call no function,
+	// so Healer runs them under its own name.
+	givesAway bool
+	sql       []string
+}
+
+func batches(changes []ddl.Change) (out []batch) {
+	for _, c := range changes {
+		moves := c.From != nil && c.To != nil && c.From.Settings[catalog.Owner] != c.To.Settings[catalog.Owner]
+		for _, sql := range c.SQL {
+			away := moves && strings.HasPrefix(sql, "ALTER ") && strings.HasSuffix(sql, " OWNER TO "+postgres.Ident(c.To.Owner()))
+			if n := len(out) - 1; n < 0 || out[n].owner != c.Owner || out[n].givesAway != away {
+				out = append(out, batch{owner: c.Owner, givesAway: away})
+			}
+			out[len(out)-1].sql = append(out[len(out)-1].sql, sql)
+		}
+	}
+	return out
+}
+
+// alone runs a change that cannot be in a transaction: it builds or drops an index concurrently. Its locks keep no reader or
+// writer waiting.
+func (r *Run) alone(ctx context.Context, node string, c ddl.Change) error {
+	if err := r.rehearse(ctx, node, c); err != nil {
+		return err
+	}
+	conn, err := r.session(ctx, node)
+	if err != nil {
+		return err
+	}
+	defer postgres.Hangup(conn)
+	if err := owner.RunAlone(ctx, conn, c.Owner, c.SQL...); err != nil {
+		return refused(node, c.Owner, conn, err)
+	}
+	return nil
+}
+
+// apart runs one change by itself.
+func (r *Run) apart(ctx context.Context, node string, c ddl.Change) error {
+	if c.Alone {
+		return r.alone(ctx, node, c)
+	}
+	return r.transact(ctx, node, func(conn *pgconn.PgConn) error { return r.carry(ctx, conn, node, []ddl.Change{c}) })
+}
+
+// The codes of faults for statements that a node refuses.
+const (
+	// CodeRights: Healer's role may not become the owner.
+	CodeRights = "schema_rights"
+	// CodeRefused: any other reason.
+	CodeRefused = "schema_refused"
+)
+
+// refused gives the error of a statement its remedy, unless it may pass by itself.
+func refused(node, role string, conn *pgconn.PgConn, err error) error {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || conn.IsClosed() || topology.ClassOf(postgres.Wrap(node, err)) == topology.Transient {
+		return postgres.Wrap(node, err)
+	}
+	if pg.Routine == "call_string_check_hook" && pg.Where == "" { // SET ROLE
+		return &topology.Fault{
+			Code: CodeRights, Node: node, Err: fmt.Errorf("Healer cannot run statements as %s, who owns the object: %w", role, err), //nolint:staticcheck // a name
+			Hint: fmt.Sprintf("on %s, create that role if it is missing, and: GRANT %s TO <Healer's role> WITH SET TRUE; or make the change by hand", node, postgres.Ident(role)),
+		}
+	}
+	if pg.Where != "" {
+		err = fmt.Errorf("%w, in %.500s", err, statementOf(pg.Where))
+	}
+	return &topology.Fault{
+		Code: CodeRefused, Node: node, Err: fmt.Errorf("as %s: %w", role, err),
+		Hint: "remove the cause, or make the change on " + node + " by hand: healer schema diff shows the statements",
+	}
+}
+
+// statementOf takes the statement out of the context of an error.
+func statementOf(where string) string {
+	statement, _, _ := strings.Cut(where, "\nPL/pgSQL function pg_temp")
+	return strings.Join(strings.Fields(statement), " ")
+}

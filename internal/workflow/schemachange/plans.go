@@ -1,0 +1,130 @@
+package schemachange
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"healer/events"
+	"healer/internal/data/migration/agreed"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/workflow/linkheal"
+	"healer/planner"
+	"healer/topology"
+)
+
+// Planned is a plan with the work that it stands for.
+type Planned struct {
+	planner.Case
+	Work agreed.Work
+}
+
+// Plans makes the plans for a decision, in their order. If changes are left to a person, the last is empty and names
+// them in its refusal. It is pure.
+func Plans(w planner.World, d agreed.Decision, q agreed.Question) (out []Planned) {
+	sound := slices.DeleteFunc(slices.Clone(q.Sound), func(node string) bool { return q.Now[node].Schema == nil })
+	begun := planner.SchemaBegun(w.Observation, sound)
+	plan := func(work agreed.Work) {
+		s := planner.SchemaWork{Sound: sound, Rows: d.Unfinished || begun}
+		for _, l := range work.Lanes {
+			s.Rows = s.Rows || concernRows(l.Changes)
+			s.Followers = append(s.Followers, planner.SchemaFollower{
+				Node: l.Node, Shape: statements(l.Changes, ddl.Prepare, ddl.Shape), Build: statements(l.Changes, ddl.Build), Drop: statements(l.Changes, ddl.Drop),
+			})
+		}
+		t := s.Trigger(work.Author)
+		if fresh := unfinished(q); len(work.Lanes) == 0 && len(fresh) > 0 && InDoubt(q) != nil {
+			// A plan that names rows in doubt pauses for minutes, for which a new change must not wait.
+			t.Incarnation = events.Hash(append(fresh, t.Incarnation)...)
+		}
+		out = append(out, Planned{w.SchemaCase(t), work})
+	}
+	for _, work := range d.Works {
+		plan(work)
+	}
+	if begun || d.Unfinished && len(out) == 0 {
+		plan(agreed.Work{Author: sound[0], Schema: q.Now[sound[0]].Schema})
+	}
+	if len(d.Left) > 0 {
+		c := w.SchemaCase(planner.SchemaWork{}.Trigger(d.Left[0].Author))
+		c.Refusal = refusal(d.Left)
+		out = append(out, Planned{Case: c})
+	}
+	return out
+}
+
+// unfinished lists the transactions whose marks a plan can deal with now.
+func unfinished(q agreed.Question) (out []string) {
+	for _, node := range q.Sound {
+		for _, m := range q.Now[node].Marks {
+			if !isDoubt(m) && slices.Contains(q.Sound, m.Peer) {
+				out = append(out, fmt.Sprint(node, " ", m.XID))
+			}
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(out)))
+}
+
+// Outdated reports whether a link between sound nodes has stopped at a shape that is gone. No difference and no mark shows that
+// work, which is that of an unfinished plan.
+func Outdated(w planner.World, q agreed.Question) bool {
+	return slices.ContainsFunc(w.Flows, func(f topology.Flow) bool {
+		n, _ := w.Observation.Node(f.Subscriber)
+		sub, _ := n.From(f.Provider)
+		sound := func(node string) bool { return slices.Contains(q.Sound, node) && q.Now[node].Schema != nil }
+		return linkheal.Outdated(f) && f.Cause.LSN >= sub.Progress && sound(f.Provider) && sound(f.Subscriber)
+	})
+}
+
+// Awaited reports whether a node answers that is likely to follow soon: its agent is restarting, it is not judged yet, or its
+// schema has not been read. A plan without it leaves the links to it stopped, and what it writes meanwhile in doubt.
+func Awaited(w planner.World, q agreed.Question) bool {
+	followers, _ := w.SchemaRoles()
+	return slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
+		if slices.Contains(followers, n.Name) {
+			return q.Now[n.Name].Schema == nil
+		}
+		judged := []planner.State{planner.StateUp, planner.StateReturning, planner.StateFailed}
+		return n.Reachable && !slices.Contains(judged, w.State(n.Name)) && !slices.Contains(w.Orders.Policy.Maintenance, n.Name)
+	})
+}
+
+func statements(all []ddl.Change, stages ...ddl.Stage) (out []string) {
+	for _, c := range at(all, stages...) {
+		out = append(out, c.SQL...)
+	}
+	return out
+}
+
+// concernRows reports whether one of the changes may decide if a replicated row can be applied.
+func concernRows(all []ddl.Change) bool {
+	kinds := []catalog.Kind{catalog.Schema, catalog.Table, catalog.Column, catalog.Constraint, catalog.Attachment}
+	return slices.ContainsFunc(all, func(c ddl.Change) bool {
+		return slices.Contains(kinds, c.Object().Kind) || len(c.Along) > 0 || c.Op == ddl.Rename && c.Object().Kind == catalog.EnumValue
+	})
+}
+
+// CodeManual is the reason of a refusal that names changes which are left to a person.
+const CodeManual = "schema_manual"
+
+// refusal names the first changes that are left to a person.
+func refusal(left []agreed.Left) *planner.Refusal {
+	const most, longest = 4, 300
+	var parts []string
+	for _, l := range left[:min(len(left), most)] {
+		part := fmt.Sprintf("%s of %s is not made on %s: %s", l.Change, l.Author, l.Node, l.Problem)
+		if sql := strings.Join(strings.Fields(strings.Join(l.SQL, "; ")), " "); sql != "" {
+			part += fmt.Sprintf(" (%.*s)", longest, sql)
+		}
+		parts = append(parts, part)
+	}
+	if len(left) > most {
+		parts = append(parts, fmt.Sprintf("and %d more", len(left)-most))
+	}
+	remedy := "healer schema diff shows the statements: make the nodes equal by hand"
+	if slices.ContainsFunc(left, func(l agreed.Left) bool { return l.Stage != ddl.Manual }) {
+		remedy += "; if the drops are meant: healer schema sync --dry-run"
+	}
+	return &planner.Refusal{Reason: CodeManual, Node: left[0].Node, Why: strings.Join(parts, "; "), Remedy: remedy}
+}

@@ -1,0 +1,177 @@
+package schemachange
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/history"
+	"healer/internal/data/server/schema"
+	"healer/internal/data/server/wal"
+	"healer/postgres"
+)
+
+// inFlight is how long before the change a transaction may have been committed that was waiting for its lock.
+const inFlight = time.Second
+
+// tracing reads the traces of a column on its source.
+type tracing struct {
+	*columnCopies
+	traces
+	// at is the time of the change there.
+	at int64
+}
+
+// write is a version of a row in the source's history.
+type write struct {
+	version
+	xid uint32
+	// copied is set for a repair. reshaped is set if the column had its present name and type: the migration may write before and after.
+	copied, reshaped, inserted bool
+}
+
+// note adds a write to the trace of its row, if it came after the change.
+func (t *tracing) note(w write) {
+	own := w.by.Author == t.source.node && !w.copied
+	later := int32(w.xid-t.since) > 0 //nolint:gosec // xids wrap around
+	switch {
+	case w.by.Author == db.Deployment:
+	case own && (w.by.At > t.at || w.by.At == t.at && w.reshaped), !own && (later || w.reshaped && w.by.At > t.at-inFlight.Microseconds()):
+		first, as := t.traces[w.key.ID()] == nil, t.roleOf(w)
+		row := t.of(w.key)
+		row.born = row.born || first && w.inserted && (as == isSource || as == hasFollowed || as == hasCast)
+		row.note(w.by.Author, as, label(w.value))
+	}
+}
+
+// roleOf goes by the marks. A node keeps one for each other until both have followed, so the plan of the last to follow has all.
+func (t *tracing) roleOf(w write) role {
+	node := w.by.Author
+	has := func(c *columnCopy) bool { return c.node == node || c.mark.Author == node }
+	switch f := t.followed(node); {
+	case w.copied:
+		return isCopied
+	case node == t.source.node:
+		return isSource
+	case f != nil && w.by.At < f.at:
+		return hasOldShape
+	case f != nil && f.unchecked[w.key.ID()]:
+		return hasCast
+	case slices.ContainsFunc(t.marked, has), slices.ContainsFunc(t.others, has):
+		return hasFollowed
+	}
+	return isAbsent
+}
+
+// trace reads the source's history, and the rows that it does not have.
+func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error) {
+	t, source := &tracing{columnCopies: c, traces: traces{}}, c.source
+	if t.at, err = commitTime(ctx, source.to, c.since); err != nil {
+		return nil, postgres.Wrap(source.node, err)
+	}
+	if standIn := c.followed(source.node); standIn != nil && standIn.mark.XID == c.since {
+		t.at = standIn.at
+	}
+	if err := r.traceHistory(ctx, t); ctx.Err() != nil {
+		return nil, ctx.Err()
+	} else if err != nil {
+		r.nodes.Log.Warn("only the last write of each row shows whether it has a value of the old shape", "table", source.table.Name, "column", source.Name, "error", err)
+		clear(t.traces)
+	}
+	return t, r.eachVersion(ctx, source, c.since, func(all []*version) {
+		for _, v := range all {
+			if row := t.of(v.key); row.last != label(v.value) {
+				row.note(v.by.Author, t.roleOf(write{version: *v}), label(v.value))
+			}
+		}
+	})
+}
+
+// logged is where a relation of the history has the column and its key; binding is nil if it has not.
+type logged struct {
+	binding *wal.Binding
+	column  int
+	order   []int
+}
+
+func (r *Run) traceHistory(ctx context.Context, t *tracing) error {
+	source := t.source
+	n, err := r.nodes.Observed(source.node)
+	if err != nil {
+		return err
+	}
+	conn, err := r.open(ctx, source.node, db.TextSettings())
+	if err != nil {
+		return err
+	}
+	defer postgres.Hangup(conn)
+	parts, err := db.Query(ctx, conn, "SELECT relid::oid, atttypid FROM "+partsSQL+" p, pg_attribute WHERE attrelid = $1::regclass AND attname = $2",
+		[]byte(source.table.SQL()), []byte(source.Name))
+	if err != nil {
+		return err
+	}
+	log, err := history.Open(r.Engine, r.Servers[source.node], source.node)(ctx, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // all is read, or there is another error
+	tables, authors := wal.NewCatalog(log.Stream, conn), n.Authors()
+	var relations wal.PerRelation[logged]
+	for c, err := range wal.NewReader(log.Stream).Changes(ctx) {
+		if err != nil {
+			return err
+		}
+		if c.New == nil {
+			continue
+		}
+		rel, known := relations.Of(c.Rel)
+		if !known && slices.ContainsFunc(parts, func(id [][]byte) bool { return string(id[0]) == fmt.Sprint(c.Rel.ID) }) {
+			if *rel, err = source.bind(ctx, tables, c.Rel); err != nil {
+				return err
+			}
+		}
+		by := keyset.Stamp{At: c.Tx.Time, Author: source.node}
+		if c.Tx.Origin != "" {
+			by.Author = db.Author(authors, c.Tx.Origin)
+		}
+		if key, value, ok := rel.read(c.New); ok {
+			as := c.Rel.Columns[rel.column]
+			t.note(write{
+				version: version{key: key, value: value, by: by}, xid: c.Tx.XID, inserted: c.Kind == wal.MsgInsert,
+				copied: strings.HasPrefix(c.Tx.Origin, db.RepairPrefix), reshaped: as.Name == source.Name && fmt.Sprint(as.Type) == string(parts[0][1]),
+			})
+		}
+	}
+	return nil
+}
+
+func (c *columnCopy) bind(ctx context.Context, tables *wal.Catalog, rel *wal.Relation) (logged, error) {
+	now, b, err := tables.Bind(ctx, rel)
+	if err != nil || b == nil {
+		return logged{}, err
+	}
+	want, have := schema.KeyNames(c.table.Keys[0].Columns), schema.KeyNames(b.Key)
+	column := slices.Index(now.Rel.Names(), c.Name)
+	if column < 0 || !slices.Equal(slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(have))) {
+		return logged{}, nil
+	}
+	return logged{b, column, keyset.Permutation(want, have)}, nil
+}
+
+func (l logged) read(row wal.Tuple) (key keyset.Key, value []byte, ok bool) {
+	if l.binding == nil || row[l.column].Kind == wal.DatumUnchanged {
+		return nil, nil, false
+	}
+	found, ok := l.binding.KeyOf(row)
+	if !ok {
+		return nil, nil, false
+	}
+	if row[l.column].Kind == wal.DatumText {
+		value = append([]byte{}, row[l.column].Text...)
+	}
+	return permuted(found, l.order), value, true
+}

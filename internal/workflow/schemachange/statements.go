@@ -1,0 +1,179 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/executor"
+	"healer/internal/data/migration/agreed"
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/data/migration/dropped"
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// shape creates, renames and alters in one transaction. Its sequences have their own numbers before a client sees them.
+// Then it fills the new columns.
+func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
+	if err := r.fill(ctx, node); err != nil { // what an earlier run has left knows the table by its present names
+		return executor.Result{}, err
+	}
+	l, err := r.lane(ctx, node)
+	if err == nil {
+		err = r.refuseSwaps(ctx, node, at(l.Changes, ddl.Shape))
+	}
+	if err != nil {
+		return executor.Result{}, err
+	}
+	for _, c := range at(l.Changes, ddl.Prepare) {
+		if err := r.prepare(ctx, node, c); err != nil {
+			return executor.Result{}, err
+		}
+	}
+	err = r.reshape(ctx, l, false)
+	if rest, ok := r.postponing(l, err); ok {
+		if l, err = rest, r.fill(ctx, node); err == nil {
+			err = r.reshape(ctx, l, false)
+		}
+	}
+	if uncastable(err) {
+		if err = r.fill(ctx, node); err == nil {
+			err = r.reshape(ctx, l, true)
+		}
+	}
+	if err = cmp.Or(err, r.fill(ctx, node)); err != nil { // after a failure that removes what was fetched
+		return executor.Result{}, err
+	}
+	return made(at(l.Changes, ddl.Prepare, ddl.Shape)), nil
+}
+
+// prepare adds or renames enum values. Changes in flight may have an old name.
+func (r *Run) prepare(ctx context.Context, node string, c ddl.Change) error {
+	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
+		if err := r.carry(ctx, conn, node, []ddl.Change{c}); err != nil {
+			return err
+		}
+		return r.mark(ctx, conn, node, []ddl.Change{c})
+	})
+}
+
+// reshape is the transaction of shape. With byKey, converted columns get the author's values at once, in place of a cast.
+func (r *Run) reshape(ctx context.Context, l agreed.Lane, byKey bool) error {
+	changes := at(l.Changes, ddl.Shape)
+	numbering, err := r.numbering(ctx, l.Node, newSequences(l))
+	if err != nil || len(changes) == 0 {
+		return err
+	}
+	columns, err := r.computed(ctx, l.Node, changes)
+	if err == nil && byKey {
+		err = r.inPlaceOfCasts(ctx, columns)
+	}
+	if err != nil {
+		return err
+	}
+	saving, err := r.saveUncast(ctx, l, columns)
+	if err != nil {
+		return err
+	}
+	for i, c := range columns {
+		if c.filled() {
+			changes = withIdentity(changes, c.To, l)
+			if err := r.stage(ctx, l.Node, i, c); err != nil {
+				return err
+			}
+		}
+	}
+	return r.transact(ctx, l.Node, func(conn *pgconn.PgConn) (err error) {
+		if err := saving.Finish(ctx, conn); err != nil {
+			return err
+		}
+		if err := r.carry(ctx, conn, l.Node, slices.Concat(converting(changes, columns), numbering)); err != nil {
+			return err
+		}
+		marks := make([]mark.Schema, len(columns))
+		for i, c := range columns {
+			if marks[i], err = r.expect(ctx, conn, l.Node, c); err != nil {
+				return err
+			}
+		}
+		return r.mark(ctx, conn, l.Node, changes, marks...)
+	})
+}
+
+// build makes indexes and constraints. One that the rows violate does not keep the others from being made.
+func (r *Run) build(ctx context.Context, node string) (executor.Result, error) {
+	l, err := r.lane(ctx, node)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	var done []ddl.Change
+	var first error
+	failed := map[*catalog.Object]bool{}
+	for _, c := range at(l.Changes, ddl.Build) {
+		if failed[c.Object()] {
+			continue
+		}
+		err := r.buildNumbered(ctx, l, c)
+		if err == nil {
+			done = append(done, c)
+			continue
+		}
+		if len(c.Otherwise) > 0 {
+			err = errors.Join(err, r.apart(ctx, node, ddl.Change{Owner: c.Owner, Alone: c.Alone, SQL: c.Otherwise}))
+		}
+		if topology.ClassOf(err) != topology.Permanent || ctx.Err() != nil {
+			return executor.Result{}, err
+		}
+		failed[c.Object()], first = true, cmp.Or(first, err)
+	}
+	return made(done), first
+}
+
+// drop saves the rows that would be lost, and then drops in one transaction, which first saves what was written meanwhile.
+func (r *Run) drop(ctx context.Context, node string) (executor.Result, error) {
+	l, err := r.lane(ctx, node)
+	changes := at(l.Changes, ddl.Drop)
+	if err == nil && len(changes) > 0 {
+		err = r.saveAndDrop(ctx, node, l.Follower, changes)
+	}
+	if err != nil {
+		return executor.Result{}, err
+	}
+	r.mu.Lock()
+	r.dropped[node] = true
+	r.mu.Unlock()
+	return made(changes), nil
+}
+
+// save saves what changes of the stage Drop destroy.
+func (r *Run) save(ctx context.Context, node string, schemas ddl.Side, changes []ddl.Change) (*dropped.Saving, error) {
+	reader, err := r.session(ctx, node)
+	if err != nil {
+		return nil, err
+	}
+	defer postgres.Hangup(reader)
+	saving, err := dropped.Save(ctx, reader, r.nodes.Repair, node, schemas, changes)
+	return saving, postgres.Wrap(node, err)
+}
+
+func (r *Run) saveAndDrop(ctx context.Context, node string, schemas ddl.Side, changes []ddl.Change) error {
+	saving, err := r.save(ctx, node, schemas, changes)
+	if err != nil {
+		return err
+	}
+	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
+		if err := saving.Finish(ctx, conn); err != nil {
+			return err
+		}
+		if err := asOwners(ctx, conn, node, changes); err != nil {
+			return err
+		}
+		return r.mark(ctx, conn, node, changes)
+	})
+}

@@ -1,0 +1,78 @@
+package schemachange
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/ddl"
+	"healer/internal/data/server/owner"
+	"healer/topology"
+)
+
+// CodeUntrusted is the code of the fault for a change that would give a role Healer's rights on a node.
+const CodeUntrusted = "schema_untrusted"
+
+// carry is asOwners for changes that may bring code to a node. Comparisons, repairs and replays would run that as Healer, so
+// it is an error, after which the transaction must not commit. The node's own catalogs decide, because the author's may have
+// changed again, and because a statement may have done more than it says.
+func (r *Run) carry(ctx context.Context, conn *pgconn.PgConn, node string, changes []ddl.Change) error {
+	before, err := owner.ReadCode(ctx, conn, r.Config.Schema.Trust)
+	if err != nil {
+		return err
+	}
+	if err := asOwners(ctx, conn, node, changes); err != nil {
+		return err
+	}
+	after, err := owner.ReadCode(ctx, conn, r.Config.Schema.Trust)
+	known := map[[2]string]bool{}
+	for _, code := range before {
+		known[[2]string{code.Role, code.ID}] = true
+	}
+	for _, code := range after {
+		// No catalog says what a function calls.
+		redefined := slices.ContainsFunc(changes, func(c ddl.Change) bool {
+			return c.To != nil && c.To.Kind == catalog.Function && c.To.Owner() == code.Role
+		})
+		parsed := code.Temporary && slices.ContainsFunc(changes, func(c ddl.Change) bool { return slices.ContainsFunc(c.SQL, owner.HasUserConstant) })
+		if redefined || parsed || !known[[2]string{code.Role, code.ID}] {
+			return untrusted(node, code)
+		}
+	}
+	return err
+}
+
+func untrusted(node string, code owner.Code) error {
+	return &topology.Fault{
+		Code: CodeUntrusted, Node: node,
+		Err:  fmt.Errorf("the change could give Healer's rights to the role %s: table %s runs %s as whoever reads or writes it", code.Role, code.Table, code.What),
+		Hint: fmt.Sprintf("if that role may have them, add %q to schema.trust; or make the change by hand: healer schema diff shows the statements", code.Role),
+	}
+}
+
+const identifier = `(?:"(?:[^"]|"")+"|\w+)`
+
+// building matches a statement that builds an index concurrently.
+var building = regexp.MustCompile(`(?s)^(CREATE (?:UNIQUE )?INDEX) CONCURRENTLY ` + identifier + ` ON (` + identifier + `\.(` + identifier + `))( USING .*)$`)
+
+// rehearse finds out, on an empty copy of the table, whether an index that is to be built concurrently may be carried.
+func (r *Run) rehearse(ctx context.Context, node string, c ddl.Change) error {
+	trial := ddl.Change{Owner: c.Owner}
+	for _, sql := range c.SQL {
+		if m := building.FindStringSubmatch(sql); m != nil {
+			create, qualified, table, rest := m[1], m[2], m[3], m[4]
+			trial.SQL = append(trial.SQL, "CREATE TEMPORARY TABLE "+table+" (LIKE "+qualified+") ON COMMIT DROP", create+" ON pg_temp."+table+rest)
+		} else if !strings.HasPrefix(sql, "DROP INDEX ") {
+			return topology.Faultf(topology.Permanent, CodeRefused, "%s cannot be tried beforehand", sql)
+		}
+	}
+	if len(trial.SQL) == 0 {
+		return nil
+	}
+	return r.transact(ctx, node, func(conn *pgconn.PgConn) error { return r.carry(ctx, conn, node, []ddl.Change{trial}) })
+}

@@ -1,0 +1,290 @@
+package schemachange
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"healer/executor"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/keyset"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// values gives each marked column the values of its source. An author may have followed another node itself, so there is a pass
+// for each.
+func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
+	for _, node := range r.Sound {
+		if err := cmp.Or(r.fill(ctx, node), r.doubtCasts(ctx, node)); err != nil {
+			return executor.Result{}, err
+		}
+	}
+	marks, err := r.settledMarks(ctx)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	marked, err := r.markedColumns(ctx, marks)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	var gap error
+	if len(marked) > 0 {
+		gap = r.openGap(ctx)
+	}
+	if gap != nil && len(r.Work.Lanes) == 0 {
+		return executor.Result{}, gap
+	}
+	columns, authors := byColumn(marked)
+	var replaced int64
+	for range authors {
+		for _, column := range columns {
+			set, err := r.unify(ctx, column, slices.Concat(columns...))
+			if replaced += set; err != nil {
+				return executor.Result{}, err
+			}
+		}
+	}
+	if err := r.unmark(ctx, marks, func(m mark.Schema) bool { return m.Column != 0 && gap == nil }); err != nil { // the rows of a gap need another pass
+		return executor.Result{}, err
+	}
+	return executor.Result{Evidence: fmt.Sprintf("%d values were replaced", replaced), Figures: map[string]int64{executor.FigureRepaired: replaced}}, nil
+}
+
+// openGap is an error while only some of the sound nodes have the last transactions of another. A recovery replays them in
+// the shape in which they were written, and cannot verify them before they have got their values.
+func (r *Run) openGap(ctx context.Context) error {
+	if len(r.Sound) == len(r.Config.Nodes) {
+		return nil
+	}
+	now, err := r.nodes.Now(ctx)
+	if err != nil {
+		return err
+	}
+	for _, absent := range r.Config.Names() {
+		positions := map[topology.LSN]bool{}
+		for _, node := range r.Sound {
+			if _, sub, err := now.Subscription(node, absent); err == nil && !slices.Contains(r.Sound, absent) {
+				positions[sub.Progress] = true
+			}
+		}
+		if len(positions) > 1 {
+			return topology.Faultf(topology.Conflict, "gap_open", "computed values are copied again when all nodes have the last transactions of %s", absent)
+		}
+	}
+	return nil
+}
+
+// byColumn groups marked columns by their names and authors, and counts the authors. Of a node that has changed a column twice, it
+// keeps the later mark.
+func byColumn(marked []*columnCopy) (out [][]*columnCopy, authors int) {
+	seen := map[string]bool{}
+	for _, c := range marked {
+		seen[c.mark.Author] = true
+		at := slices.IndexFunc(out, func(all []*columnCopy) bool {
+			return all[0].table.Name == c.table.Name && all[0].Name == c.Name && all[0].mark.Author == c.mark.Author
+		})
+		if at < 0 {
+			at, out = len(out), append(out, nil)
+		}
+		if i := slices.IndexFunc(out[at], func(o *columnCopy) bool { return o.node == c.node }); i >= 0 {
+			c.supersede(out[at][i])
+			out[at] = slices.Delete(out[at], i, i+1)
+		}
+		out[at] = append(out[at], c)
+	}
+	return out, len(seen)
+}
+
+// unify gives one column the same values on all nodes: it sets stale ones right, copies the source's, and marks the rows in doubt.
+// marked are its copies that have followed one author, all are those of any column.
+func (r *Run) unify(ctx context.Context, marked, all []*columnCopy) (int64, error) {
+	c, err := r.openCopies(ctx, marked)
+	defer c.close()
+	if err != nil || c.source == nil || len(c.followers) == 0 {
+		return 0, err
+	}
+	c.marked = slices.DeleteFunc(all, func(m *columnCopy) bool { return m.table.Name != marked[0].table.Name || m.Name != marked[0].Name })
+	var traced *tracing
+	if c.renamed() {
+		if traced, err = r.setRight(ctx, c); err != nil {
+			return c.replaced, err
+		}
+	}
+	for _, f := range c.followers {
+		if err := r.copyValues(ctx, c, f); err != nil {
+			return c.replaced, err
+		}
+	}
+	if traced == nil && c.changesMeaning() { // only now it is known where clients may have passed a cast on
+		traced, err = r.judged(ctx, c)
+	}
+	if err == nil && traced != nil {
+		err = r.doubtRest(ctx, traced)
+	}
+	if err != nil {
+		return c.replaced, err
+	}
+	for _, m := range marked {
+		m.first = false
+	}
+	return c.replaced, r.markDoubts(ctx, c)
+}
+
+// copyValues replaces a column's values in the rows that a follower has now. The source has these versions or later ones after
+// a barrier. Later versions have the column on all nodes, so replication makes them equal, unless it leaves the value out.
+func (r *Run) copyValues(ctx context.Context, c *columnCopies, f *columnCopy) error {
+	got, err := db.Query(ctx, f.to, `SELECT pg_snapshot_xmax(s)::xid, ARRAY(SELECT pg_snapshot_xip(s)::xid) FROM pg_current_snapshot() s`)
+	if err != nil {
+		return postgres.Wrap(f.node, err)
+	}
+	if err := r.barrier(ctx); err != nil {
+		return err
+	}
+	older := fmt.Sprintf("age(t.xmin) > age('%s'::xid) AND t.xmin <> ALL ('%s'::xid[])", got[0][0], got[0][1])
+	keys, err := r.differing(ctx, c.source, f)
+	if err == nil && f.first && onlyCast(f.mark.Meaning) { // a row may be equal because a client has passed its cast on
+		err = r.eachVersion(ctx, f, f.mark.XID, f.noteUnchecked)
+	}
+	if err != nil {
+		return err
+	}
+	var later []laterRow
+	for batch := range slices.Chunk(keys, valuesAtOnce) {
+		has, wanted, err := c.pair(ctx, f, batch, older)
+		if err != nil {
+			return err
+		}
+		for i, v := range has {
+			if v != nil && !v.chosen && max(len(v.value), len(wanted[i].value)) > alwaysInline && label(v.value) != label(wanted[i].value) {
+				later = append(later, laterRow{v.key, digest(v.value), digest(wanted[i].value)})
+			}
+		}
+		if err := r.copyDiffering(ctx, c, f, has, wanted, older); err != nil {
+			return err
+		}
+	}
+	return r.copyUnsent(ctx, c, f, later)
+}
+
+// differing returns the keys of the rows that two nodes have with different values in a column, or write too often to tell.
+func (r *Run) differing(ctx context.Context, source, f *columnCopy) (keys []keyset.Key, _ error) {
+	key := schema.KeyNames(f.table.Keys[0].Columns)
+	if slices.Contains(key, f.Name) {
+		return nil, nil
+	}
+	var mu sync.Mutex
+	options := rowsync.Options{
+		Cluster: r.Config.Cluster, Source: source.node, Barrier: r.barrier, Rounds: 2,
+		Found: func(set bykey.RowSet, row bykey.Divergence) {
+			mu.Lock()
+			defer mu.Unlock()
+			if order := keyset.Permutation(key, set.KeyColumns); order != nil {
+				keys = append(keys, permuted(row.Key, order))
+			}
+		},
+	}
+	spec := rowsync.Spec{Name: f.table.Name, Columns: append(slices.Clone(key), f.Name)}
+	found, err := rowsync.Run(ctx, r.nodes.Group(source.node, f.node), rowsync.Tables(spec), rowsync.Mode{Permit: r.nodes.Repair, Options: options})
+	if err != nil {
+		return nil, err
+	}
+	return keys, rowsync.Outcome{Skipped: found.Skipped}.Err()
+}
+
+// pair reads rows on the source and then on a follower, where they are chosen if they meet a condition. has is nil for a row that either lacks.
+func (c *columnCopies) pair(ctx context.Context, f *columnCopy, keys []keyset.Key, condition string) (has, wanted []*version, err error) {
+	if wanted, err = c.source.versions(ctx, keys, "true"); err != nil {
+		return nil, nil, err
+	}
+	has, err = f.versions(ctx, keys, condition)
+	for i := range has {
+		if wanted[i] == nil {
+			has[i] = nil
+		}
+	}
+	return has, wanted, err
+}
+
+// alwaysInline is a length up to which no value is stored out of line: it is no longer than the pointer to it would be.
+const alwaysInline = 18
+
+// laterRow is one that was written during the copy, with the digests of its values on the follower and on the source.
+type laterRow struct {
+	key         keyset.Key
+	has, wanted string
+}
+
+// copyUnsent copies those of the values that a barrier changes on neither node. An UPDATE does not carry a value that is stored
+// out of line, if it leaves that alone.
+func (r *Run) copyUnsent(ctx context.Context, c *columnCopies, f *columnCopy, rows []laterRow) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	if err := r.barrier(ctx); err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(rows, valuesAtOnce) {
+		keys := make([]keyset.Key, len(batch))
+		for i, row := range batch {
+			keys[i] = row.key
+		}
+		has, wanted, err := c.pair(ctx, f, keys, "true")
+		if err != nil {
+			return err
+		}
+		for i, row := range batch {
+			if has[i] == nil || digest(has[i].value) != row.has || digest(wanted[i].value) != row.wanted {
+				has[i] = nil
+			}
+		}
+		if err := r.copyDiffering(ctx, c, f, has, wanted, "true"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyDiffering gives a follower's versions the source's values, in the rows that still meet a condition.
+func (r *Run) copyDiffering(ctx context.Context, c *columnCopies, f *columnCopy, has, wanted []*version, condition string) error {
+	f.noteUnchecked(has)
+	var differing []replacement
+	for i, v := range has {
+		if v != nil && c.differs(v, wanted[i]) {
+			differing = append(differing, replacement{v, wanted[i].value, v.value != nil && (v.written || !f.savedWhole())})
+		}
+	}
+	n, err := r.replace(ctx, f, differing, condition, reasonComputed)
+	if c.replaced += n; err != nil || int(n) == len(differing) {
+		return err
+	}
+	var keys []keyset.Key // a client has been quicker at some of them
+	for _, d := range differing {
+		keys = append(keys, d.key)
+	}
+	has, err = f.versions(ctx, keys, "true")
+	f.noteUnchecked(has)
+	return err
+}
+
+// noteUnchecked notes those of a follower's versions that were written while the row may have had only a cast.
+func (c *columnCopy) noteUnchecked(all []*version) {
+	for _, v := range all {
+		if v != nil && v.written && c.first && onlyCast(c.mark.Meaning) {
+			c.unchecked[v.key.ID()] = true
+		}
+	}
+}
+
+// differs reports whether a follower's version is to get the source's value.
+func (c *columnCopies) differs(has, wanted *version) bool {
+	// In a conflict the nodes have different writes, and each keeps its own value.
+	conflict := has.written && wanted.by.Author != c.source.node && wanted.by.Author != db.Deployment && wanted.by.At != has.by.At
+	return has.chosen && !conflict && label(has.value) != label(wanted.value)
+}

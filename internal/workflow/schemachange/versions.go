@@ -1,0 +1,101 @@
+package schemachange
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"healer/internal/data/keyset"
+	"healer/internal/data/repair/gate"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/schema"
+	"healer/postgres"
+)
+
+// version is a row's value on a node.
+type version struct {
+	key   keyset.Key
+	value []byte
+	by    keyset.Stamp
+	// written is set if a client has written the row since the node followed, chosen if it meets a condition.
+	written, chosen bool
+}
+
+// eachVersion passes, in batches, the rows of a node that were written after the transaction since.
+func (r *Run) eachVersion(ctx context.Context, c *columnCopy, since uint32, do func([]*version)) error {
+	query := selectValues(c.table, c.Name, db.StampOf("t")) + " WHERE NOT " + storedBy(since)
+	return r.fetch(ctx, c.node, query, func(rows db.Rows) error {
+		all := make([]*version, len(rows))
+		for i, row := range rows {
+			end := len(row) - 1
+			all[i] = &version{key: keyOf(row[1:end]), value: row[0], by: db.ParseStamp(string(row[end]), c.authors), written: true}
+		}
+		do(all)
+		return nil
+	})
+}
+
+// versions returns nil for a row that is not there.
+func (c *columnCopy) versions(ctx context.Context, keys []keyset.Key, condition string) (out []*version, _ error) {
+	var got db.Rows
+	err := patiently(ctx, func() (err error) {
+		got, err = lookUp(ctx, c.to, c.table, keys, "t."+schema.QuoteIdent(c.Name), db.StampOf("t"), "NOT "+storedBy(c.mark.XID), condition)
+		return postgres.Wrap(c.node, err)
+	})
+	out = make([]*version, len(got))
+	for i, row := range got {
+		if row != nil {
+			out[i] = &version{keys[i], row[0], db.ParseStamp(string(row[1]), c.authors), db.IsTrue(row[2]), db.IsTrue(row[3])}
+		}
+	}
+	return out, err
+}
+
+// The reasons for which values are saved.
+const (
+	// reasonOldShape: it was written for the column's old meaning.
+	reasonOldShape = "old_shape"
+	// reasonComputed: the node has computed another than the author.
+	reasonComputed = "computed"
+)
+
+// replacement is the value that a version gets. The old one is saved if keep is set: else it is NULL, or was saved with its column.
+type replacement struct {
+	*version
+	with []byte
+	keep bool
+}
+
+// replace writes those of the rows that still have their value, and meet a condition. It checks no foreign key: the two sides of one
+// get the author's values in turn, and disagree in between. The watch over constraints names what is broken in the end.
+func (r *Run) replace(ctx context.Context, c *columnCopy, all []replacement, condition, reason string) (int64, error) {
+	if len(all) == 0 {
+		return 0, nil
+	}
+	key := schema.KeyNames(c.table.Keys[0].Columns)
+	columns := append(slices.Clone(key), c.Name)
+	var rows db.Rows
+	var saved []gate.Saved
+	for _, v := range all {
+		rows = append(rows, slices.Concat([][]byte{v.with}, v.key.Values(), [][]byte{v.value}))
+		if !v.keep {
+			continue
+		}
+		saved = append(saved, gate.Saved{
+			Table: c.table.Name, KeyColumns: key, Key: v.key, Node: c.node, Fate: gate.Overwritten, Reason: reason, Author: v.by.Author, At: v.by.Time(),
+			Columns: columns, Values: append(v.key.Values(), v.value), SavedAt: time.Now(), Compared: columns, Stands: schema.Digest(append(v.key.Values(), v.with)),
+		})
+	}
+	// The rows do not count towards the size of a repair: a conversion changes all of them, and a hold would leave it half done.
+	if err := r.nodes.Repair.Admit(ctx, gate.Intent{Table: c.table.Name, Nodes: []string{c.node}, Rows: len(rows)}); err != nil {
+		return 0, err
+	}
+	if len(saved) > 0 {
+		if err := r.nodes.Repair.Save(ctx, saved); err != nil {
+			return 0, err
+		}
+	}
+	still := fmt.Sprintf("%s AND t.%s::text IS NOT DISTINCT FROM v.was::%s::text", condition, schema.QuoteIdent(c.Name), c.Type)
+	return c.write(ctx, c.update(rows, still, "was"))
+}
