@@ -8,21 +8,19 @@ import (
 	"healer/topology"
 )
 
-// PeerView is what was read from a peer. It may be stale: a peer keeps what it has
-// flushed, so a stale view only shows less progress than there is.
+// PeerView is what was read from a peer. It is safe to use when stale: a peer never loses what it has flushed, so a stale view
+// can only understate its progress.
 type PeerView struct {
 	Name string
-	// Reachable is false when the peer could not be read; then only Problem
-	// means anything.
+	// Reachable is false if the peer could not be read. Only Problem is valid then.
 	Reachable bool
 	Problem   string
-	// Progress has, for each node the peer subscribes to, the last commit LSN
-	// of it that the peer has applied and flushed: pg_replication_origin_progress
-	// with flush, since apply workers commit asynchronously and a crash takes
-	// back what was not flushed.
+	// Progress has, for each provider of the peer, the last commit LSN that the peer has applied and flushed
+	// (pg_replication_origin_progress with flush). Only flushed progress counts, because apply workers commit asynchronously
+	// and a crash loses the rest.
 	Progress map[string]topology.LSN
-	// Gaps lists the origins of which the peer has an open gap mark. Until it
-	// is dropped, a resumed recovery reads the whole gap again.
+	// Gaps lists the origins for which the peer has a gap mark. Until that mark is removed, a resumed recovery
+	// reads the whole gap again.
 	Gaps []string
 }
 
@@ -33,9 +31,9 @@ type ActionKind string
 const (
 	// Hold: leave the slot where it is.
 	Hold ActionKind = "hold"
-	// Create: make the seed.
+	// Create: create the seed, which is a recovery slot under a provisional name.
 	Create ActionKind = "create"
-	// Promote: give the seed its real name, or finish doing so.
+	// Promote: turn the seed into the recovery slot, or finish doing so.
 	Promote ActionKind = "promote"
 	// Advance: move the recovery slot to To.
 	Advance ActionKind = "advance"
@@ -48,26 +46,24 @@ type Action struct {
 	// Slot and To are set for Advance.
 	Slot string
 	To   topology.LSN
-	// Why says what keeps the slot from the newest point; empty when nothing
-	// does.
+	// Why says what prevents the slot from advancing to the newest point; empty if nothing does.
 	Why string
 }
 
 // Decide says what to do about the slot that this node keeps for the peer.
 //
-// Invariant: with S this node, T the peer and P the position of T's recovery
-// slot, for each transaction of F (F not S, F not T) whose commit record lies
-// before P in the log of S, T's flushed progress of F is at least its origin
-// LSN. Advance keeps it: the target is a Point all of whose Progress T has
-// flushed. Promote establishes it: a seed takes its position at its creation,
-// and a covered point at or after that position covers all that lies before it.
-// Both stay true however late they are carried out, because flushed progress
-// does not shrink.
+// Invariant: the peer has flushed every transaction of a third node whose commit record in this node's WAL precedes the
+// position of the peer's recovery slot.
+//   - Advance preserves it, because the slot moves to a Point whose Progress the peer has flushed for every origin.
+//   - Promote establishes it. A seed is promoted only when the peer has flushed a Point at or after the seed's position, which
+//     covers everything before the seed.
 //
-// A disabled subscription of S counts like any other: its transactions are in
-// the log. While a peer is unreachable, its slot is not moved and no seed is made
-// for it: that could not be promoted, and a later one serves as well. No seed is
-// made on a node whose own last sample failed: it may lack what a slot needs.
+// Both actions remain safe however late they are carried out, because flushed progress never decreases.
+//
+// A disabled subscription of this node counts like any other, because its transactions are in the WAL. While a
+// peer is unreachable, its slot is not advanced and no seed is created for it: that seed could not be promoted,
+// and a later one is just as good. Nor is a seed created if the last sample of this node failed, because the
+// node may not meet the prerequisites for a slot.
 func Decide(h *History, peer PeerView, slots []topology.Slot) Action {
 	kept, hasKept := find(slots, topology.SlotRecovery, peer.Name)
 	seed, hasSeed := find(slots, topology.SlotSeed, peer.Name)
@@ -91,14 +87,14 @@ func Decide(h *History, peer PeerView, slots []topology.Slot) Action {
 	case !covered:
 		return hold(lacks)
 	case hasKept:
-		return decideKept(kept, point, lacks, hold)
+		return decideRecoverySlot(kept, point, lacks, hold)
 	default:
 		return decideSeed(seed, point, lacks, hold)
 	}
 }
 
-// decideKept never moves a slot backwards, and never one that is in use.
-func decideKept(kept topology.Slot, point Point, lacks string, hold func(string) Action) Action {
+// decideRecoverySlot never moves a slot backwards, and never moves one that is in use.
+func decideRecoverySlot(kept topology.Slot, point Point, lacks string, hold func(string) Action) Action {
 	switch {
 	case kept.Confirmed == 0:
 		return hold("the slot is being made")
@@ -122,8 +118,7 @@ func decideSeed(seed topology.Slot, point Point, lacks string, hold func(string)
 	return Action{Kind: Promote, Peer: seed.To, Why: lacks}
 }
 
-// find returns the peer's slot of that kind. A lost slot does not count: its WAL
-// is gone, so it can never be copied.
+// find returns the peer's slot of that kind. It ignores an invalidated slot, which cannot be copied because its WAL is gone.
 func find(slots []topology.Slot, kind topology.SlotKind, peer string) (topology.Slot, bool) {
 	i := slices.IndexFunc(slots, func(s topology.Slot) bool {
 		return s.Kind == kind && s.To == peer && s.WALStatus != walLost

@@ -1,13 +1,12 @@
-// Package keeper makes the recovery slots of one node and moves them forward,
-// never past a gap.
+// Package keeper creates the recovery slots of one node and advances them. A recovery slot is an inactive logical slot that
+// retains the WAL which a peer would need if a third node were lost.
 //
-// It promises that at any instant every foreign transaction which lies before
-// a recovery slot's position in this node's log is flushed on the peer the slot
-// is kept for; so a copy of the slot decodes whatever that peer may lack. While a
-// node cannot be read, slots stay where they are: that costs disk space, never data.
+// It guarantees that, at any instant, the peer has flushed every transaction of a third node that precedes the slot's position
+// in this node's WAL. So a copy of the slot can decode whatever the peer may lack. While a node cannot be read, slots are not
+// advanced, which costs disk space but never data.
 //
-// It also keeps the history slot, which trails the present by a Window.
+// It also maintains the history slot, which retains the node's recent WAL for a Window of time.
 //
-// The decisions (History, Decide, Window) are pure; Keeper runs them. It imports only
-// topology and planner; the caller supplies the Store.
+// The decisions (History, Decide, Window) are pure functions, and Keeper carries them out. The package imports only topology
+// and planner; the caller supplies the Store that talks to the servers.
 package keeper

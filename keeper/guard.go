@@ -5,7 +5,7 @@ import (
 	"healer/topology"
 )
 
-// The planner decides which slots are given up; these names stand for its.
+// The planner decides which slots of a lost node are dropped. These names forward to it.
 type (
 	// GuardLimits is planner.GuardLimits.
 	GuardLimits = planner.GuardLimits

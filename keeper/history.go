@@ -10,39 +10,35 @@ import (
 
 // Sample is one reading of the node that keeps the slots.
 type Sample struct {
-	// Identity changes when the server restarts or is replaced: positions from
-	// before and after that are not combined.
+	// Identity changes when the server is restarted or replaced. Samples from before and after such a change are not combined.
 	Identity topology.Identity
 	// Flushed is the node's flushed LSN. It is read before Progress.
 	Flushed topology.LSN
-	// Progress has, for each node this one subscribes to, the last commit LSN
-	// of it that was applied here, flushed or not. A disabled subscription
-	// counts: what it brought while it was enabled is in the log.
+	// Progress has, for each provider of this node, the last commit LSN applied here, whether flushed or not. Disabled
+	// subscriptions are included, because what they applied earlier is in the WAL.
 	Progress map[string]topology.LSN
-	// Unknown lists the subscriptions whose provider is not known. While there
-	// are any, Progress does not cover every foreign transaction.
+	// Unknown lists the subscriptions whose provider is unknown. If there are any, Progress does not account
+	// for all replicated transactions.
 	Unknown []string
-	// Proven has the life in which each other node was last readmitted, rebuilt or checked after a promotion, as far as
-	// that is known.
+	// Proven has, for each other node, the server instance that was last readmitted, rebuilt or checked after a
+	// promotion, if known.
 	Proven map[string]topology.Identity
-	// Slots are the node's, if the store has read them already.
+	// Slots are the node's slots, if the Store has already read them.
 	Slots []topology.Slot
 }
 
-// Point is a position in the node's log: each foreign transaction whose commit
-// record lies before At came from a node in Progress, and its origin LSN is at
-// most that node's entry.
+// Point relates a position in this node's WAL to its replication progress. Every replicated transaction whose commit record
+// precedes At came from a node in Progress, and its origin LSN is at most that node's entry.
 type Point struct {
 	At       topology.LSN
 	Progress map[string]topology.LSN
 }
 
-// History holds the points of one node, newest last, in bounded space: when it
-// is full, the older half keeps every second point. It is not safe for
-// concurrent use.
+// History holds the points of one node, newest last. Its size is bounded: when it is full, every second point of the older half
+// is dropped. It is not safe for concurrent use.
 //
-// Invariants: At grows strictly and no origin's Progress ever shrinks from one
-// point to the next. So what covers a point covers all points before it.
+// Invariants: At increases strictly, and no origin's Progress decreases from one point to the next. So a peer that has
+// everything before one point also has everything before the earlier ones.
 type History struct {
 	limit  int
 	prev   *Sample
@@ -56,12 +52,12 @@ func NewHistory(limit int) *History {
 	return &History{limit: max(limit, 4), floor: map[string]topology.LSN{}, proven: map[string]topology.Identity{}}
 }
 
-// Observe takes the next sample. From the second on, each makes a point: the
-// flushed LSN of the sample before it, with the progress of this one.
+// Observe adds a sample. Each sample after the first yields a point, made of the previous sample's flushed LSN
+// and this sample's progress.
 //
-// The pair is taken from two samples because a commit record reaches the log
-// before the progress reaches memory. A record flushed at the previous sample
-// has had a whole interval for that, hence samples must lie an interval apart.
+// Two samples are needed because PostgreSQL writes a commit record to the WAL before it updates the origin's progress in shared
+// memory. For a record that was flushed at the previous sample, that update has had a whole interval to happen. So the caller
+// must leave an interval between samples.
 func (h *History) Observe(now Sample) {
 	prev := h.prev
 	if prev != nil && (prev.Identity != now.Identity || now.Flushed < prev.Flushed) {
@@ -69,8 +65,8 @@ func (h *History) Observe(now Sample) {
 		prev = nil
 	}
 	h.prev = &now
-	h.renumber(now)
-	h.raise(now.Progress)
+	h.resetReadmitted(now)
+	h.raiseFloor(now.Progress)
 	if prev == nil || len(now.Unknown) > 0 {
 		return
 	}
@@ -81,15 +77,15 @@ func (h *History) Observe(now Sample) {
 	h.thin()
 }
 
-// Interrupt forgets the last sample, because reading the node failed: the next
-// sample starts a new pair. Points stay valid.
+// Interrupt discards the last sample after a failure to read the node, so that the next sample starts a new
+// pair. Existing points stay valid.
 func (h *History) Interrupt() { h.prev = nil }
 
 // current reports whether the last reading of the node succeeded.
 func (h *History) current() bool { return h.prev != nil }
 
-// restart forgets the points from before a restart of the server. What a peer must
-// have at least is forgotten only when it is another server.
+// restart discards the points from before a server restart. The progress required of the peers (floor) is discarded only if the
+// server was replaced by another one.
 func (h *History) restart(otherServer bool) {
 	h.prev, h.points = nil, nil
 	if otherServer {
@@ -97,19 +93,18 @@ func (h *History) restart(otherServer bool) {
 	}
 }
 
-// raise keeps the highest progress seen of each origin. A progress that shrinks
-// or vanishes (the subscription was dropped or made anew, the server crashed)
-// does not take its transactions out of the log, so the demand on the peers
-// stays as it was.
-func (h *History) raise(progress map[string]topology.LSN) {
+// raiseFloor records the highest progress ever seen for each origin. Progress can decrease or disappear, when a
+// subscription is dropped or recreated or the server crashes. Its transactions are still in the WAL then, so
+// the peers must still reach the old value.
+func (h *History) raiseFloor(progress map[string]topology.LSN) {
 	for origin, lsn := range progress {
 		h.floor[origin] = max(h.floor[origin], lsn)
 	}
 }
 
-// renumber forgets the positions of a node that was readmitted or rebuilt. All have its rows then, and its new log may
-// take years to reach the old positions.
-func (h *History) renumber(now Sample) {
+// resetReadmitted discards the LSNs of a node that was readmitted or rebuilt. All nodes have its rows by then, and its new WAL
+// might take years to reach the old LSNs.
+func (h *History) resetReadmitted(now Sample) {
 	for origin, life := range now.Proven {
 		if life.Known() && h.proven[origin] != life && now.Progress[origin] < h.floor[origin] {
 			h.floor[origin], h.points = 0, nil
@@ -132,9 +127,8 @@ func (h *History) thin() {
 	h.points = kept
 }
 
-// Newest returns the newest position known to lie before every transaction of
-// origin that a node with the given progress of it lacks, and false when no
-// such position is known. A clone may skip everything before it.
+// Newest returns the newest position in this node's WAL that is known to precede all of origin's transactions after the given
+// progress, or false if there is none. A clone may skip everything before that position.
 func (h *History) Newest(origin string, progress topology.LSN) (topology.LSN, bool) {
 	for _, p := range slices.Backward(h.points) {
 		if r, ok := p.Progress[origin]; ok && r <= progress {
@@ -144,9 +138,8 @@ func (h *History) Newest(origin string, progress topology.LSN) (topology.LSN, bo
 	return 0, false
 }
 
-// Covered returns the newest point before which the peer lacks nothing, and
-// false when there is none. lacks says what it lacks of the newest point of
-// all; it is empty when that one is covered.
+// Covered returns the newest point before which the peer has every transaction, or false if there is none. lacks describes what
+// the peer is missing to reach the latest point; it is empty if the peer has reached it.
 func (h *History) Covered(peer PeerView) (p Point, ok bool, lacks string) {
 	for _, p := range slices.Backward(h.points) {
 		missing := lacking(p, peer)
@@ -160,9 +153,8 @@ func (h *History) Covered(peer PeerView) (p Point, ok bool, lacks string) {
 	return Point{}, false, lacks
 }
 
-// lacking names the first origin, by name, of which the peer may lack a
-// transaction that lies before the point. The peer's own transactions are not
-// foreign to it.
+// lacking describes the first origin, in name order, for which the peer may be missing a transaction that precedes the point.
+// The peer's own transactions are ignored.
 func lacking(p Point, peer PeerView) string {
 	for _, origin := range slices.Sorted(maps.Keys(p.Progress)) {
 		need := p.Progress[origin]

@@ -12,9 +12,8 @@ import (
 	"healer/topology"
 )
 
-// Keeper keeps the slots of one node: a sampler reads the node itself, and for each
-// peer a slotLoop reads the peer, decides, and acts on the peer's slot. A loop that
-// waits for a slow peer, or for a slot to be made, does not delay the others.
+// Keeper maintains the slots of one node. One goroutine samples the node itself, and for each peer a slotLoop reads that peer
+// and acts on its slot. So waiting for a slow peer, or for the creation of a slot, does not delay the other slots.
 type Keeper struct {
 	node     string
 	store    Store
@@ -24,13 +23,12 @@ type Keeper struct {
 	onEvent  func(Event)
 	log      *slog.Logger
 	loops    []*slotLoop
-	trail    *trailLoop
+	trail    *historySlotLoop
 
 	stop context.CancelFunc
 	done sync.WaitGroup
 
-	// snapshotAt is the flushed LSN at the last standby snapshot. Both belong
-	// to the sampler alone.
+	// snapshotAt is the flushed LSN at the last standby snapshot. Only the sampling goroutine uses these two fields.
 	snapshotAt     topology.LSN
 	snapshotFailed bool
 
@@ -39,9 +37,9 @@ type Keeper struct {
 	flushed topology.LSN
 	slots   []topology.Slot
 	problem string
-	// spans are noted by the trailLoop.
-	spans spans
-	// quiet is how many samples in a row have found nothing new in the log.
+	// longTxns are recorded by the historySlotLoop.
+	longTxns longTxns
+	// quiet counts the consecutive samples that found no new WAL.
 	quiet int
 	// shared is when slots last became failover slots.
 	shared time.Time
@@ -50,7 +48,7 @@ type Keeper struct {
 }
 
 const (
-	// quietSamples are how many equal samples make a node quiet, quietPause is then the pause.
+	// After quietSamples samples without new WAL, the node counts as idle, and the loops run only every quietPause.
 	quietSamples = 10
 	quietPause   = beat.Slow
 )
@@ -78,7 +76,7 @@ func New(o Options) (*Keeper, error) {
 		k.loops = append(k.loops, &slotLoop{k: k, peer: p, status: PeerStatus{Peer: p, Phase: Hold, Why: "not read yet"}})
 	}
 	if o.Trail != nil {
-		k.trail = &trailLoop{k: k, store: o.Trail, window: o.Window}
+		k.trail = &historySlotLoop{k: k, store: o.Trail, window: o.Window}
 	}
 	return k, nil
 }
@@ -105,8 +103,8 @@ func (k *Keeper) Stop() {
 	k.done.Wait()
 }
 
-// Wake ends the long pauses after failures. It is for a server that has just come back: a promoted standby
-// keeps no log until it has a slot.
+// Wake ends any back-off after failures. Call it when the server has just come back, because a promoted standby
+// retains no WAL until it has a slot.
 func (k *Keeper) Wake() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -114,18 +112,16 @@ func (k *Keeper) Wake() {
 	k.woken = make(chan struct{})
 }
 
-// Newest returns the newest position of the node's log known to lie before
-// every transaction of origin that a node with the given progress of it lacks,
-// and false when none is known.
+// Newest returns the newest position in this node's WAL that is known to precede all of origin's transactions after the given
+// progress, or false if there is none.
 func (k *Keeper) Newest(origin string, progress topology.LSN) (topology.LSN, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.history.Newest(origin, progress)
 }
 
-// loop calls tick until ctx ends, with a whole interval between the end of one
-// call and the begin of the next: History relies on samples an interval apart.
-// After failures the pause doubles up to the limit.
+// loop calls tick until ctx ends. It waits a whole interval between the end of one call and the start of the next, because
+// History needs its samples that far apart. After each failure the pause doubles, up to Limits.Backoff.
 func (k *Keeper) loop(ctx context.Context, tick func(context.Context) error) {
 	pause := k.interval
 	for {
@@ -160,7 +156,7 @@ func (k *Keeper) pause() time.Duration {
 	return k.interval
 }
 
-// sample reads the node once and remembers the point it makes.
+// sample reads the node once and adds the result to the history.
 func (k *Keeper) sample(ctx context.Context) error {
 	read, cancel := context.WithTimeout(ctx, k.limits.Read)
 	defer cancel()
@@ -222,9 +218,8 @@ func (k *Keeper) sampled(s Sample, err error) {
 	}
 }
 
-// logSnapshot writes a standby snapshot once enough WAL has come since the
-// last, so that the next moves can take restart_lsn along. Without it slots
-// still move and clones only read more, so a failure stops nothing.
+// logSnapshot writes a standby snapshot once enough WAL has been written since the last one, so that restart_lsn can follow
+// when slots are advanced. A failure is not fatal: slots still advance, and clones just read more WAL.
 func (k *Keeper) logSnapshot(ctx context.Context, flushed topology.LSN) {
 	if flushed >= k.snapshotAt && int64(flushed-k.snapshotAt) < k.limits.SnapshotBytes { //nolint:gosec // a distance
 		return
@@ -238,20 +233,20 @@ func (k *Keeper) logSnapshot(ctx context.Context, flushed topology.LSN) {
 	k.snapshotFailed = err != nil
 }
 
-// longTransactions are those that slots cross in one move.
-func (k *Keeper) longTransactions() []span {
+// longTransactions returns the WAL ranges of long transactions, which a slot should cross in a single advance.
+func (k *Keeper) longTransactions() []longTxn {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.spans.current(time.Now())
+	return k.longTxns.current(time.Now())
 }
 
-// noteSpans takes a reading of the node.
-func (k *Keeper) noteSpans(ctx context.Context, t topology.Trail) {
+// trackLongTxns updates the long transactions from a reading of the node.
+func (k *Keeper) trackLongTxns(ctx context.Context, t topology.Trail) {
 	k.mu.Lock()
-	ended := k.spans.note(t, time.Now())
+	ended := k.longTxns.note(t, time.Now())
 	k.mu.Unlock()
 	if ended {
-		_ = bounded(ctx, k.limits.Read, "log a snapshot", k.store.StandbySnapshot) // without it the transaction is read once more
+		_ = bounded(ctx, k.limits.Read, "log a snapshot", k.store.StandbySnapshot) // on failure, the transaction is only decoded once more
 	}
 }
 

@@ -17,37 +17,36 @@ type slotLoop struct {
 	mu     sync.Mutex
 	status PeerStatus
 
-	// problem and risk are what was last reported, so that each is reported
-	// once. Only the loop's own goroutine uses them, and those below.
+	// problem and risk are what was last reported, so that each is reported only once. These fields and the following ones are
+	// used only by the loop's own goroutine.
 	problem string
 	risk    string
-	// at is the slot's position when it was last checked, or 0 if there was something to do;
-	// moved is when the last move began.
+	// at is the slot's position at the last check, or 0 if that check found something to do. moved is when the
+	// last advance began.
 	at             topology.LSN
 	checked, moved time.Time
-	// waits is set if it stays there although the peer would let it move.
+	// waits is set if the slot is being held back although the peer's progress would allow an advance.
 	waits bool
 }
 
-// recheckEvery is how often a slot is checked that need not be moved. The samples show sooner
-// when it is dropped, and the peer is read before each move.
+// recheckEvery is how often a slot is checked when it needs no advance. That can be rare, because the samples reveal a dropped
+// slot sooner, and the peer is read before every advance anyway.
 const recheckEvery = time.Minute
 
 // skip reports whether a tick has nothing to do. That saves most queries of an idle mesh.
 func (l *slotLoop) skip() bool {
 	since := time.Since(l.checked)
-	return l.at != 0 && !l.k.missing(l.peer) && (l.recent(l.at) && since < recheckEvery || l.waits && since < spanLook)
+	return l.at != 0 && !l.k.missing(l.peer) && (l.recent(l.at) && since < recheckEvery || l.waits && since < longTxnPoll)
 }
 
-// recent reports whether a slot at that position need not be moved yet.
+// recent reports whether a slot at that position is close enough to the end of the WAL to need no advance yet.
 func (l *slotLoop) recent(at topology.LSN) bool {
 	limits, flushed := l.k.limits, l.k.flushedNow()
 	return at >= flushed || int64(flushed-at) < limits.MoveBytes && time.Since(l.moved) < l.k.moveAfter() //nolint:gosec // a distance
 }
 
-// tick reads the peer and the slots, decides, and acts. It reads the slots
-// after the peer and just before it acts, so it never acts on what it has
-// already done.
+// tick reads the peer and the slots, decides, and acts. It reads the slots last, just before it acts, so it never acts on a
+// state from before its previous action.
 func (l *slotLoop) tick(ctx context.Context) error {
 	if l.skip() {
 		return nil
@@ -81,7 +80,8 @@ func (l *slotLoop) tick(ctx context.Context) error {
 	return err
 }
 
-// shorten ends a move where the slot is still needed, and not within a long transaction.
+// shorten limits an advance so that the slot keeps the WAL that another reader still needs, and does not stop
+// inside a long transaction.
 func (l *slotLoop) shorten(a Action, kept topology.Slot) Action {
 	if l.k.needed != nil {
 		a.To = l.k.needed(a.Slot, a.To)
@@ -92,8 +92,7 @@ func (l *slotLoop) shorten(a Action, kept topology.Slot) Action {
 	return a
 }
 
-// read returns an error only when the own node cannot be read. If the peer cannot,
-// the view says so.
+// read returns an error only if this node cannot be read. An unreachable peer is reported in the view.
 func (l *slotLoop) read(ctx context.Context) (PeerView, []topology.Slot, error) {
 	view, err := within(ctx, l.k.limits.Read, func(ctx context.Context) (PeerView, error) {
 		return l.k.store.PeerProgress(ctx, l.peer)
@@ -117,8 +116,8 @@ func (l *slotLoop) act(ctx context.Context, a Action, slots []topology.Slot) err
 			return store.CreateSeed(ctx, l.peer)
 		})
 	case Promote:
-		// A node with its recovery slots counts as healthy, so its history begins first. A failure is logged, and
-		// must not keep the recovery slot from being made.
+		// A node counts as healthy once it has its recovery slots, so create the history slot first. If that fails, the error
+		// is logged, and the recovery slot is promoted anyway.
 		if _, kept := find(slots, topology.SlotHistory, ""); !kept && l.k.trail != nil {
 			_ = l.k.trail.check(ctx)
 		}
@@ -128,7 +127,7 @@ func (l *slotLoop) act(ctx context.Context, a Action, slots []topology.Slot) err
 			return err
 		}
 		if l.k.trail != nil {
-			_ = l.k.trail.check(ctx) // which makes it a failover slot
+			_ = l.k.trail.check(ctx) // this turns the new slot into a failover slot
 		}
 		l.created(ctx, slots)
 		return nil
@@ -138,7 +137,7 @@ func (l *slotLoop) act(ctx context.Context, a Action, slots []topology.Slot) err
 			return store.Advance(ctx, a.Slot, a.To)
 		})
 		if err != nil {
-			l.moved = time.Time{} // it is still to be moved
+			l.moved = time.Time{} // so that the next tick tries again
 		}
 		return err
 	}
@@ -163,8 +162,8 @@ func (l *slotLoop) created(ctx context.Context, before []topology.Slot) {
 	l.k.onEvent(Event{Kind: Created, Peer: l.peer, Slot: slot})
 }
 
-// watchRisk reports a slot that fills the disk or loses its WAL. It repeats a report of
-// retained WAL only after the slot has retained less than half of the limit.
+// watchRisk reports a slot that retains too much WAL or is losing WAL that it needs. A warning about retained WAL is repeated
+// only after the amount has dropped below half of the limit.
 func (l *slotLoop) watchRisk(slots []topology.Slot) {
 	var worst topology.Slot
 	found := false

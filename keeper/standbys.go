@@ -8,39 +8,40 @@ import (
 	"healer/topology"
 )
 
-// exchange follows how much of what this node and a peer have sent each other is on all standbys of that peer.
-// The rest must stay in the history, because a promoted standby would lack it.
-type exchange struct {
-	// safe is the position in this node's log before which the standbys have everything.
+// standbyProgress tracks how much of the replication between this node and a peer has reached all physical standbys of that
+// peer. The history slot must retain the rest, because a promoted standby would lack it.
+type standbyProgress struct {
+	// safe is the position in this node's WAL before which the peer's standbys have everything.
 	safe topology.LSN
-	// next becomes safe once they have flushed the peer's log up to awaited; that is 0 if nothing is awaited.
+	// next becomes the new safe once the standbys have flushed the peer's WAL up to awaited. awaited is 0 if
+	// nothing is pending.
 	next, awaited topology.LSN
 }
 
-// note adds a reading of the peer, before which it had confirmed this node's log up to confirmed.
-func (e *exchange) note(confirmed topology.LSN, s topology.Standbys) {
+// note adds a reading of the peer's standbys. confirmed is how far the peer had confirmed this node's WAL before that reading.
+func (e *standbyProgress) note(confirmed topology.LSN, s topology.Standbys) {
 	if e.awaited != 0 && s.Flushed >= e.awaited {
 		e.safe, e.awaited = e.next, 0
 	}
 	switch {
 	case s.Flushed >= s.End:
 		e.safe, e.awaited = confirmed, 0
-	case e.awaited == 0 || s.End < e.awaited: // or the peer's log has gone back
+	case e.awaited == 0 || s.End < e.awaited: // the second case: the peer was rewound
 		e.next, e.awaited = confirmed, s.End
 	}
 }
 
-// onStandbys returns the position, at most wanted, before which no standby of any peer needs this node's log.
-func (l *trailLoop) onStandbys(ctx context.Context, t topology.Trail, wanted topology.LSN) topology.LSN {
+// onStandbys returns the position, at most wanted, before which no standby of any peer needs this node's WAL.
+func (l *historySlotLoop) onStandbys(ctx context.Context, t topology.Trail, wanted topology.LSN) topology.LSN {
 	ctx, cancel := context.WithTimeout(ctx, l.k.limits.Read)
 	defer cancel()
 	free := wanted
 	for _, loop := range l.k.loops {
-		e := l.past.exchanges[loop.peer]
+		e := l.windowState.standbys[loop.peer]
 		if e.safe >= wanted {
 			continue
 		}
-		// A peer that does not answer may be failing over: what was known of it stands.
+		// A peer that does not answer may be failing over, so keep its last known position.
 		if s, err := l.store.Standbys(ctx, loop.peer); err == nil {
 			if s.Flushed == 0 {
 				continue
@@ -50,19 +51,20 @@ func (l *trailLoop) onStandbys(ctx context.Context, t topology.Trail, wanted top
 				confirmed = feed.Confirmed
 			}
 			e.note(confirmed, s)
-			l.past.exchanges[loop.peer] = e
+			l.windowState.standbys[loop.peer] = e
 		}
 		free = min(free, e.safe)
 	}
 	return free
 }
 
-// hurryFor is how long recovery slots follow the log closely after they have become failover slots.
-const hurryFor = 10 * time.Second
+// closeFollowFor is how long recovery slots are advanced without delay after they have become failover slots.
+const closeFollowFor = 10 * time.Second
 
-// share makes the slots failover slots. A standby takes over a slot only once that has passed a snapshot of
-// running transactions which is as new as the standby's own state, so one is logged, and the slots hurry there.
-func (l *trailLoop) share(ctx context.Context, slots []string) error {
+// makeFailoverSlots turns the slots into failover slots. A standby synchronizes a slot only after the slot has passed a
+// snapshot of running transactions that is at least as new as the standby's own state. So a snapshot is logged, and the slots
+// are advanced promptly for a while.
+func (l *historySlotLoop) makeFailoverSlots(ctx context.Context, slots []string) error {
 	if len(slots) == 0 {
 		return nil
 	}
@@ -80,11 +82,11 @@ func (l *trailLoop) share(ctx context.Context, slots []string) error {
 	return l.k.store.StandbySnapshot(ctx)
 }
 
-// moveAfter is how long a recovery slot may stay a little behind.
+// moveAfter returns how long to put off the advance of a recovery slot that is only slightly behind.
 func (k *Keeper) moveAfter() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if time.Since(k.shared) < hurryFor {
+	if time.Since(k.shared) < closeFollowFor {
 		return 0
 	}
 	return k.limits.MoveAfter

@@ -11,7 +11,7 @@ import (
 // Status is the keeper's state, for an operator.
 type Status struct {
 	Node string `json:"node"`
-	// Problem says why the node itself cannot be judged; empty when it can.
+	// Problem says why this node's own state cannot be determined; empty if it can.
 	Problem string       `json:"problem,omitempty"`
 	Flushed topology.LSN `json:"flushed"`
 	// Peers is sorted by name.
@@ -26,7 +26,7 @@ type PeerStatus struct {
 	Slot topology.Slot `json:"slot"`
 	// Phase is what was decided last.
 	Phase ActionKind `json:"phase"`
-	// Why says what keeps the slot from moving on; empty when nothing does.
+	// Why says what prevents the slot from advancing; empty if nothing does.
 	Why string `json:"why,omitempty"`
 }
 

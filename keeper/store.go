@@ -12,28 +12,23 @@ import (
 // several goroutines; each call gets a context with a time limit and must
 // return soon after that ends.
 type Store interface {
-	// Sample reads the keeping node: its flushed LSN first, then its progress.
+	// Sample reads this node: first its flushed LSN, then its replication progress.
 	Sample(ctx context.Context) (Sample, error)
 	// PeerProgress reads the peer's flushed progress and its gap marks. An
 	// error means that the peer cannot be read now.
 	PeerProgress(ctx context.Context, peer string) (PeerView, error)
-	// Slots lists the keeping node's slots.
+	// Slots lists this node's slots.
 	Slots(ctx context.Context) ([]topology.Slot, error)
-	// CreateSeed makes the seed for the peer on the keeping node, in place of
-	// a lost one. PostgreSQL waits for every running transaction meanwhile, so
-	// this may take as long as the longest of them; when ctx ends nothing may
-	// be left behind.
+	// CreateSeed creates the seed slot for the peer on this node, replacing an invalidated one. PostgreSQL waits for all
+	// running transactions, so this may take as long as the longest of them. If ctx ends, nothing may be left behind.
 	CreateSeed(ctx context.Context, peer string) error
-	// Promote copies the peer's seed to the real name unless a recovery slot
-	// that is not lost has it, and then drops the seed. It may be repeated.
+	// Promote copies the peer's seed to the name of the recovery slot, unless a valid slot of that name exists, and then drops
+	// the seed. It is idempotent.
 	Promote(ctx context.Context, peer string) error
-	// Advance moves the slot forward. It may fail for a slot that is further on
-	// already or in use by a session: it is called again.
+	// Advance moves the slot forward. It may fail if the slot is already further ahead or in use; the keeper then tries again.
 	Advance(ctx context.Context, slot string, to topology.LSN) error
-	// StandbySnapshot writes a snapshot of the running transactions to the
-	// keeping node's log (pg_log_standby_snapshot), without which restart_lsn
-	// of the slots stays up to 15 s behind. Does nothing where the server
-	// cannot do it.
+	// StandbySnapshot writes a snapshot of the running transactions to this node's WAL (pg_log_standby_snapshot). Without it,
+	// the restart_lsn of the slots lags by up to 15 s. It does nothing if the server does not support it.
 	StandbySnapshot(ctx context.Context) error
 }
 
@@ -48,17 +43,14 @@ type Limits struct {
 	Advance time.Duration
 	// Backoff is the longest pause after repeated failures; default 5 s.
 	Backoff time.Duration
-	// A slot is moved at once when it is MoveBytes of WAL behind, and after MoveAfter when
-	// it is less; default 8 MiB, which a clone reads in some 60 ms, and 10 s. Each move
-	// decodes the WAL in between.
+	// A slot is advanced at once when it is MoveBytes of WAL behind, and otherwise after MoveAfter. The defaults are 8 MiB,
+	// which a clone reads in about 60 ms, and 10 s. Each advance decodes the WAL that it passes.
 	MoveBytes int64
 	MoveAfter time.Duration
-	// WarnBytes is the WAL retained by one slot from which it is at risk;
-	// default 1 GiB.
+	// WarnBytes is the amount of retained WAL at which a slot is reported as at risk; default 1 GiB.
 	WarnBytes int64
-	// SnapshotBytes is how much WAL is written between two standby snapshots;
-	// default 1 MiB. Every reader of the log writes files for each, and an idle
-	// server's log must not grow.
+	// SnapshotBytes is how much WAL must be written between two standby snapshots; default 1 MiB. Snapshots are not logged more
+	// often because logical decoding writes files for each one, and an idle server's WAL must not grow.
 	SnapshotBytes int64
 	// History is how many points are remembered; default 2048.
 	History int
@@ -96,7 +88,7 @@ const (
 	AtRisk EventKind = "at_risk"
 )
 
-// Event is reported once for each time that it becomes true.
+// Event reports a change of a slot's state. It is sent once per change.
 type Event struct {
 	Kind EventKind
 	Peer string
@@ -111,10 +103,11 @@ type Options struct {
 	Node  string
 	Peers []string
 	Store Store
-	// Trail keeps the history slot, Window behind the present; with nil that slot is left alone.
+	// Trail is used to keep the history slot a Window behind the end of the WAL. If it is nil, that slot is left alone.
 	Trail  TrailStore
 	Window Window
-	// Needed, if set, returns how far a recovery slot may go towards a position: somebody else may still read through it.
+	// Needed, if set, returns how far a recovery slot may advance towards a position. It lets other readers of
+	// the slot hold it back.
 	Needed func(slot string, to topology.LSN) topology.LSN
 	// Interval is the pause between two ticks; default 200 ms. It is longer while the node
 	// writes nothing.

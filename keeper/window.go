@@ -7,66 +7,67 @@ import (
 	"healer/topology"
 )
 
-// Window is how far the history slot trails the present.
+// Window says how much recent WAL the history slot retains.
 type Window struct {
-	// Keep is the time; with 0 there is no history slot.
+	// Keep is how long WAL is retained. With 0 there is no history slot.
 	Keep time.Duration
-	// MaxBytes is the WAL that it may hold back, which comes before Keep.
+	// MaxBytes is the most WAL that the slot may retain. It takes precedence over Keep.
 	MaxBytes int64
 }
 
 const (
-	// segmentBytes is the usual size of a WAL file: a shorter move frees no disk space.
+	// segmentBytes is the usual size of a WAL segment. A shorter advance frees no disk space.
 	segmentBytes = 16 << 20
-	// strideBytes is the longest move, so that each ends in time however far the slot is behind.
-	strideBytes = 256 << 20
-	// leastBytes is the smallest limit, whatever the server keeps.
-	leastBytes = 1 << 20
-	// perWindow is how many milestones are noted during Keep, mostMilestones how many are remembered.
-	perWindow      = 64
-	mostMilestones = 1024
+	// maxAdvanceBytes limits a single advance, so that it finishes in time however far behind the slot is.
+	maxAdvanceBytes = 256 << 20
+	// minLimitBytes is the lowest retention limit, whatever max_slot_wal_keep_size is.
+	minLimitBytes = 1 << 20
+	// perWindow is how many milestones are recorded during Keep. maxMilestones is how many are remembered.
+	perWindow     = 64
+	maxMilestones = 1024
 )
 
-// limit is the WAL that the slot may hold back on that server: at most half of what would invalidate it.
+// limit returns how much WAL the slot may retain on that server: at most half of the amount that would invalidate it.
 func (w Window) limit(t topology.Trail) topology.LSN {
 	limit := w.MaxBytes
 	if t.KeepBytes >= 0 {
 		limit = min(limit, t.KeepBytes/2)
 	}
-	return topology.LSN(max(limit, leastBytes))
+	return topology.LSN(max(limit, minLimitBytes))
 }
 
-// step is the shortest move that is worth making.
+// step returns the shortest advance that is worth making.
 func (w Window) step(t topology.Trail) topology.LSN { return min(segmentBytes, w.limit(t)/8) }
 
-// shortest is step, except for an old failover slot. A standby takes a slot over only when it has passed the
-// position at which the standby first saw it, which on a quiet node would be never.
-func (w Window) shortest(t topology.Trail) topology.LSN {
+// minAdvance is like step, but allows any advance for a failover slot that has not moved for long. A standby
+// synchronizes a slot only after the slot has passed the position at which the standby first saw it, and on an
+// idle node that would never happen.
+func (w Window) minAdvance(t topology.Trail) topology.LSN {
 	if t.Limit != 0 && t.Now.At.Sub(t.Marked.At)/2 >= w.Keep {
 		return 1
 	}
 	return w.step(t)
 }
 
-// past is what the keeper remembers of the present life of its server.
-type past struct {
+// windowState is what the keeper remembers for the history slot since the server was started.
+type windowState struct {
 	startedAt int64
-	// calm is since when no node has been in trouble.
-	calm time.Time
-	// milestones are in the order of the log.
+	// healthySince is the last time that a node was lost, recovering or rejoining.
+	healthySince time.Time
+	// milestones are in WAL order.
 	milestones []topology.Milestone
-	// exchanges are by peer.
-	exchanges map[string]exchange
-	spans     []span
+	// standbys has the progress of each peer's standbys.
+	standbys map[string]standbyProgress
+	longTxns []longTxn
 }
 
-// note adds a reading; troubled says whether a node was in trouble since the last one.
-func (p *past) note(w Window, t topology.Trail, troubled bool) {
+// note adds a reading. troubled says whether a node has been lost, recovering or rejoining since the previous one.
+func (p *windowState) note(w Window, t topology.Trail, troubled bool) {
 	if p.startedAt != t.StartedAt {
-		*p = past{startedAt: t.StartedAt, calm: t.Now.At, exchanges: map[string]exchange{}}
+		*p = windowState{startedAt: t.StartedAt, healthySince: t.Now.At, standbys: map[string]standbyProgress{}}
 	}
 	if troubled {
-		p.calm = t.Now.At
+		p.healthySince = t.Now.At
 	}
 	p.milestones = slices.DeleteFunc(p.milestones, func(m topology.Milestone) bool { return m.LSN < t.Marked.LSN })
 	if n := len(p.milestones); n > 0 {
@@ -75,12 +76,12 @@ func (p *past) note(w Window, t topology.Trail, troubled bool) {
 			return
 		}
 	}
-	p.milestones = append(p.milestones[max(0, len(p.milestones)+1-mostMilestones):], t.Now)
+	p.milestones = append(p.milestones[max(0, len(p.milestones)+1-maxMilestones):], t.Now)
 }
 
-// expired returns the position before which the log is no longer wanted; 0 if all of it is.
-func (p *past) expired(keep time.Duration, now time.Time) (at topology.LSN) {
-	if now.Sub(p.calm) < keep {
+// expired returns the position before which the WAL is older than keep; 0 if all of it must be retained.
+func (p *windowState) expired(keep time.Duration, now time.Time) (at topology.LSN) {
+	if now.Sub(p.healthySince) < keep {
 		return 0
 	}
 	for _, m := range p.milestones {
@@ -91,8 +92,8 @@ func (p *past) expired(keep time.Duration, now time.Time) (at topology.LSN) {
 	return at
 }
 
-// dating returns the earliest milestone that holds for a slot at that position.
-func (p *past) dating(at topology.LSN, t topology.Trail) topology.Milestone {
+// milestoneFor returns the earliest milestone that is valid for a slot at that position.
+func (p *windowState) milestoneFor(at topology.LSN, t topology.Trail) topology.Milestone {
 	if t.Marked.LSN >= at {
 		return t.Marked
 	}
@@ -102,10 +103,10 @@ func (p *past) dating(at topology.LSN, t topology.Trail) topology.Milestone {
 	return t.Now
 }
 
-// trailAction is what to do about the history slot, in the order of the fields.
-type trailAction struct {
+// historySlotAction says what to do about the history slot. The actions are taken in the order of the fields.
+type historySlotAction struct {
 	drop bool
-	// mark is what the mark has to say; zero if there must be none.
+	// mark is the milestone to store in the history mark; zero to remove the mark.
 	mark   topology.Milestone
 	create bool
 	// to is where to move the slot; 0 leaves it.
@@ -117,26 +118,26 @@ func historySlot(t topology.Trail) (topology.Slot, bool) {
 	return topology.NodeState{Slots: t.Slots}.Slot(topology.SlotHistory, "", "")
 }
 
-// decide decides about the history slot, which need not keep the log before unwanted. The mark never lies before
-// where the slot is moved.
-func (w Window) decide(p *past, t topology.Trail, unwanted topology.LSN) trailAction {
+// decide says what to do about the history slot, which need not retain the WAL before unwanted. The LSN in the mark is never
+// before the slot's new position.
+func (w Window) decide(p *windowState, t topology.Trail, unwanted topology.LSN) historySlotAction {
 	_, exists := historySlot(t)
 	slot, usable := find(t.Readable, topology.SlotHistory, "")
 	switch {
 	case w.Keep <= 0 || !t.Room || len(t.Readable) == 0 && t.Marked.LSN == 0:
-		return trailAction{drop: exists}
+		return historySlotAction{drop: exists}
 	case !usable && t.Marked.LSN != 0:
-		// A promoted or restored server has the mark without the slot, and must not wait for its recovery slots.
-		// The mark stays true: it dates only a slot that has not passed it.
-		return trailAction{drop: exists, mark: t.Marked, create: true}
+		// A promoted or restored server has the mark but no slot. Create the slot without waiting for the recovery slots. The
+		// mark stays valid, because it is used only for a slot that has not passed it.
+		return historySlotAction{drop: exists, mark: t.Marked, create: true}
 	case !usable:
-		return trailAction{drop: exists, mark: t.Now, create: true}
+		return historySlotAction{drop: exists, mark: t.Now, create: true}
 	}
-	excess := w.excess(slot, t)
-	to := min(max(unwanted, excess), slot.Confirmed+strideBytes, t.Now.LSN)
-	for _, s := range p.spans {
+	excess := w.sizeLimitTarget(slot, t)
+	to := min(max(unwanted, excess), slot.Confirmed+maxAdvanceBytes, t.Now.LSN)
+	for _, s := range p.longTxns {
 		if s.holds(to) && s.to != 0 && excess > s.from {
-			to = s.to // nothing less keeps the limit
+			to = s.to // a shorter advance would exceed the size limit
 		} else if s.holds(to) {
 			to = s.from
 		}
@@ -144,17 +145,18 @@ func (w Window) decide(p *past, t topology.Trail, unwanted topology.LSN) trailAc
 	if t.Limit != 0 {
 		to = min(to, t.Limit)
 	}
-	if to < slot.Confirmed+w.shortest(t) {
+	if to < slot.Confirmed+w.minAdvance(t) {
 		to = 0
 	}
-	return trailAction{mark: p.dating(max(to, slot.Confirmed), t), to: to}
+	return historySlotAction{mark: p.milestoneFor(max(to, slot.Confirmed), t), to: to}
 }
 
-// excess returns where the limit of bytes wants the slot, 0 if it may stay. It is moved at seven eighths of the
-// limit, to three quarters.
-func (w Window) excess(slot topology.Slot, t topology.Trail) topology.LSN {
+// sizeLimitTarget returns where the slot must move to stay within the size limit; 0 if it may stay. When it retains 7/8 of the
+// limit, it is advanced until it retains 3/4.
+func (w Window) sizeLimitTarget(slot topology.Slot, t topology.Trail) topology.LSN {
 	limit, holds := w.limit(t), slot.Confirmed
-	// An open transaction keeps the restart position of every slot back: to move this one would free nothing.
+	// Count from restart_lsn only if another slot's is further ahead. Otherwise an open transaction holds back all slots, and
+	// advancing this one would free nothing.
 	if slices.ContainsFunc(t.Slots, func(s topology.Slot) bool { return s.Restart >= slot.Restart+w.step(t) }) {
 		holds = slot.Restart
 	}

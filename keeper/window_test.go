@@ -14,38 +14,38 @@ func TestWindow(t *testing.T) {
 	}
 	// The slot is at first, and the node was read at each of the three.
 	first, second, third := stone(1000, 0), stone(1020, 10), stone(1100, 30)
-	stays := trailAction{mark: first}
+	stays := historySlotAction{mark: first}
 	for name, c := range map[string]struct {
 		now      topology.Milestone
 		troubled topology.Milestone
 		off      bool
 		change   func(*topology.Trail)
-		want     trailAction
+		want     historySlotAction
 	}{
 		"within both limits":       {now: stone(1200, 69), want: stays},
-		"too old":                  {now: stone(1200, 70), want: trailAction{mark: second, to: second.LSN}},
-		"too little to free":       {now: stone(1200, 70), change: func(t *topology.Trail) { t.Slots[0].Confirmed, t.Marked = 1010*mib, second }, want: trailAction{mark: second}},
+		"too old":                  {now: stone(1200, 70), want: historySlotAction{mark: second, to: second.LSN}},
+		"too little to free":       {now: stone(1200, 70), change: func(t *topology.Trail) { t.Slots[0].Confirmed, t.Marked = 1010*mib, second }, want: historySlotAction{mark: second}},
 		"in trouble":               {now: stone(1200, 500), troubled: stone(1200, 500), want: stays},
 		"soon after trouble":       {now: stone(1200, 89), troubled: third, want: stays},
-		"an hour after trouble":    {now: stone(1200, 90), troubled: third, want: trailAction{mark: third, to: third.LSN}},
+		"an hour after trouble":    {now: stone(1200, 90), troubled: third, want: historySlotAction{mark: third, to: third.LSN}},
 		"after a restart":          {now: stone(1200, 500), change: func(t *topology.Trail) { t.StartedAt++ }, want: stays},
-		"too large, in trouble":    {now: stone(1230, 40), troubled: stone(1230, 40), want: trailAction{mark: third, to: 1038 * mib}},
-		"far behind":               {now: stone(9000, 40), want: trailAction{mark: stone(9000, 40), to: 1256 * mib}},
-		"the server keeps less":    {now: stone(1100, 40), change: func(t *topology.Trail) { t.KeepBytes = 128 * mib }, want: trailAction{mark: third, to: 1052 * mib}},
+		"too large, in trouble":    {now: stone(1230, 40), troubled: stone(1230, 40), want: historySlotAction{mark: third, to: 1038 * mib}},
+		"far behind":               {now: stone(9000, 40), want: historySlotAction{mark: stone(9000, 40), to: 1256 * mib}},
+		"the server keeps less":    {now: stone(1100, 40), change: func(t *topology.Trail) { t.KeepBytes = 128 * mib }, want: historySlotAction{mark: third, to: 1052 * mib}},
 		"a long transaction runs":  {now: stone(1100, 40), change: func(t *topology.Trail) { t.Slots[0].Restart, t.Slots[1].Restart = mib, mib }, want: stays},
-		"a long transaction ended": {now: stone(1100, 40), change: func(t *topology.Trail) { t.Slots[0].Restart = mib }, want: trailAction{mark: second, to: 1016 * mib}},
-		"moved by hand":            {now: stone(1100, 40), change: func(t *topology.Trail) { t.Slots[0].Confirmed = 1050 * mib }, want: trailAction{mark: third}},
-		"dropped":                  {now: third, change: func(t *topology.Trail) { t.Slots, t.Readable = t.Slots[1:], t.Slots[1:] }, want: trailAction{mark: first, create: true}},
-		"lost":                     {now: third, change: func(t *topology.Trail) { t.Slots[0].WALStatus, t.Readable = walLost, t.Slots[1:] }, want: trailAction{drop: true, mark: first, create: true}},
+		"a long transaction ended": {now: stone(1100, 40), change: func(t *topology.Trail) { t.Slots[0].Restart = mib }, want: historySlotAction{mark: second, to: 1016 * mib}},
+		"moved by hand":            {now: stone(1100, 40), change: func(t *topology.Trail) { t.Slots[0].Confirmed = 1050 * mib }, want: historySlotAction{mark: third}},
+		"dropped":                  {now: third, change: func(t *topology.Trail) { t.Slots, t.Readable = t.Slots[1:], t.Slots[1:] }, want: historySlotAction{mark: first, create: true}},
+		"lost":                     {now: third, change: func(t *topology.Trail) { t.Slots[0].WALStatus, t.Readable = walLost, t.Slots[1:] }, want: historySlotAction{drop: true, mark: first, create: true}},
 		"nothing to copy":          {now: third, change: func(t *topology.Trail) { t.Slots, t.Readable, t.Marked = nil, nil, topology.Milestone{} }},
 		"the first": {now: third, change: func(t *topology.Trail) {
 			t.Slots, t.Readable, t.Marked = t.Slots[1:], t.Slots[1:], topology.Milestone{}
-		}, want: trailAction{mark: third, create: true}},
-		"promoted without slots": {now: third, change: func(t *topology.Trail) { t.Slots, t.Readable = nil, nil }, want: trailAction{mark: first, create: true}},
-		"an old failover slot":   {now: stone(1100, 150), change: func(t *topology.Trail) { t.Slots[0].Confirmed, t.Marked, t.Limit = 1099*mib, third, 2000*mib }, want: trailAction{mark: third, to: third.LSN}},
-		"a standby is awaited":   {now: stone(9000, 40), change: func(t *topology.Trail) { t.Limit = 1018 * mib }, want: trailAction{mark: second, to: 1018 * mib}},
-		"no room":                {now: third, change: func(t *topology.Trail) { t.Room = false }, want: trailAction{drop: true}},
-		"turned off":             {now: third, off: true, want: trailAction{drop: true}},
+		}, want: historySlotAction{mark: third, create: true}},
+		"promoted without slots": {now: third, change: func(t *topology.Trail) { t.Slots, t.Readable = nil, nil }, want: historySlotAction{mark: first, create: true}},
+		"an old failover slot":   {now: stone(1100, 150), change: func(t *topology.Trail) { t.Slots[0].Confirmed, t.Marked, t.Limit = 1099*mib, third, 2000*mib }, want: historySlotAction{mark: third, to: third.LSN}},
+		"a standby is awaited":   {now: stone(9000, 40), change: func(t *topology.Trail) { t.Limit = 1018 * mib }, want: historySlotAction{mark: second, to: 1018 * mib}},
+		"no room":                {now: third, change: func(t *topology.Trail) { t.Room = false }, want: historySlotAction{drop: true}},
+		"turned off":             {now: third, off: true, want: historySlotAction{drop: true}},
 	} {
 		w := Window{Keep: time.Hour, MaxBytes: 256 * mib}
 		if c.off {
@@ -56,7 +56,7 @@ func TestWindow(t *testing.T) {
 			{Kind: topology.SlotRecovery, To: "n2", Confirmed: c.now.LSN, Restart: c.now.LSN},
 		}
 		trail := topology.Trail{Slots: slots, Readable: slots, Marked: first, StartedAt: 1, KeepBytes: -1, Room: true}
-		var p past
+		var p windowState
 		for i, now := range []topology.Milestone{first, second, third, c.now} {
 			if trail.Now = now; i == 3 && c.change != nil {
 				c.change(&trail)
@@ -71,7 +71,7 @@ func TestWindow(t *testing.T) {
 
 func TestExchange(t *testing.T) {
 	t.Parallel()
-	var e exchange
+	var e standbyProgress
 	for _, c := range []struct {
 		name                          string
 		confirmed, end, flushed, safe topology.LSN

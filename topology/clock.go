@@ -2,9 +2,9 @@ package topology
 
 import "time"
 
-// ClockReading is the time on a server, from which it takes its commit timestamps.
+// ClockReading is a reading of a server's clock, the one that its commit timestamps come from.
 type ClockReading struct {
 	Time time.Time
-	// Sent and Received are by the reader's clock: the server's was read at some moment between them.
+	// Sent and Received are the times of the query and its reply on the caller's clock. The server read its own in between.
 	Sent, Received time.Time
 }

@@ -6,56 +6,56 @@ import (
 	"time"
 )
 
-// ConflictKind says how two writes of a row met.
+// ConflictKind says in what way two writes to a row conflicted.
 type ConflictKind string
 
-// Conflict actions: what became of the write that came in.
+// Conflict actions: what happened to the incoming write.
 const (
-	// ActionApplied: it took the place of what was there.
+	// ActionApplied: it replaced the local row.
 	ActionApplied = "applied"
-	// ActionKept: what was there stayed.
+	// ActionKept: the local row was kept.
 	ActionKept = "kept"
-	// ActionSkipped: there was no row to write, and none was made.
+	// ActionSkipped: the row was missing, and was not inserted.
 	ActionSkipped = "skipped"
-	// ActionAdded: it brought back a row that was not there.
+	// ActionAdded: the row was missing, and was inserted again.
 	ActionAdded = "added"
-	// ActionDeleted: it removed the row that was there.
+	// ActionDeleted: it deleted the local row.
 	ActionDeleted = "deleted"
-	// ActionStopped: the recovery stopped before it.
+	// ActionStopped: the recovery stopped without applying it.
 	ActionStopped = "stopped"
 )
 
-// RowWrite is who wrote a version of a row, and when.
+// RowWrite says which node wrote a version of a row, and when.
 type RowWrite struct {
-	// Node is the author, if it is known and one of the mesh.
+	// Node is the node that first committed the write, if it is known and belongs to the mesh.
 	Node string `json:"node,omitempty"`
 	// At is the commit timestamp, if the server still has it.
 	At time.Time `json:"at,omitzero"`
 }
 
-// RowConflict is a write that came to a node and met another there.
+// RowConflict is an incoming write that conflicted with another write on a node.
 type RowConflict struct {
 	Kind  ConflictKind `json:"kind"`
 	Table string       `json:"table"`
-	// Key is that of the row.
+	// Key identifies the row.
 	Key map[string]string `json:"key"`
-	// OtherKey is that of another row that was in the way, as with a unique value.
+	// OtherKey identifies a second row that blocked the write, for example because it has the same unique value.
 	OtherKey map[string]string `json:"other_key,omitempty"`
-	// Node is where they met.
+	// Node is where the conflict occurred.
 	Node string `json:"node"`
-	// Remote is the lost node's write, or in a comparison the one that won.
+	// Remote is the lost node's write. In a comparison of rows, it is the write that won.
 	Remote RowWrite `json:"remote"`
-	// Local is the write that was there.
+	// Local is the write that the node already had.
 	Local *RowWrite `json:"local,omitempty"`
-	// LSN is the lost node's transaction.
+	// LSN identifies the lost node's transaction.
 	LSN LSN `json:"lsn,omitempty"`
-	// Constraint is the one in the way.
+	// Constraint is the constraint that the write would have violated.
 	Constraint string `json:"constraint,omitempty"`
 	// Action is what was done.
 	Action string `json:"action"`
 }
 
-// ConflictCount counts conflicts that ended alike.
+// ConflictCount counts the conflicts with the same table, kind and action.
 type ConflictCount struct {
 	Table  string       `json:"table"`
 	Kind   ConflictKind `json:"kind"`
@@ -63,7 +63,7 @@ type ConflictCount struct {
 	Count  int64        `json:"count"`
 }
 
-// ListedConflicts is how many conflicts a log lists; it counts all.
+// ListedConflicts is the maximum number of conflicts that a ConflictLog lists in detail. It still counts all of them.
 const ListedConflicts = 1000
 
 // ConflictLog counts conflicts and lists the first of them. The zero value is
@@ -71,7 +71,7 @@ const ListedConflicts = 1000
 type ConflictLog struct {
 	// Counts are sorted by table, kind and action.
 	Counts []ConflictCount `json:"counts"`
-	// Rows are the first ListedConflicts in the order in which they were met.
+	// Rows are the first conflicts in detail, at most 1,000, in the order in which they occurred.
 	Rows []RowConflict `json:"rows"`
 }
 
@@ -83,7 +83,7 @@ func (l *ConflictLog) Add(c RowConflict) {
 	}
 }
 
-// Merge adds what another log has, behind what is there.
+// Merge appends the conflicts of another ConflictLog.
 func (l *ConflictLog) Merge(o ConflictLog) {
 	for _, c := range o.Counts {
 		l.count(c)
@@ -91,7 +91,7 @@ func (l *ConflictLog) Merge(o ConflictLog) {
 	l.Rows = append(l.Rows, o.Rows[:min(len(o.Rows), ListedConflicts-len(l.Rows))]...)
 }
 
-// Total is how many conflicts were met.
+// Total returns the number of conflicts, listed or not.
 func (l *ConflictLog) Total() (n int64) {
 	for _, c := range l.Counts {
 		n += c.Count
@@ -99,7 +99,7 @@ func (l *ConflictLog) Total() (n int64) {
 	return n
 }
 
-// First returns the log with at most n conflicts listed.
+// First returns a copy that lists at most n conflicts.
 func (l *ConflictLog) First(n int) ConflictLog {
 	return ConflictLog{Counts: slices.Clone(l.Counts), Rows: slices.Clone(l.Rows[:min(n, len(l.Rows))])}
 }

@@ -1,8 +1,7 @@
-// Package topology is the vocabulary of Healer: the nodes of a mesh, their log
-// positions, subscriptions, slots, marks, and the Observation that puts them
-// together.
+// Package topology defines the types that all of Healer shares: the nodes of a mesh, their LSNs, subscriptions, slots and
+// marks, and the Observation that combines them. A mark is a durable note that Healer keeps on a server, as the name of an
+// unused replication origin.
 //
-// It promises plain values: no I/O, no clock, no goroutine, nothing that can
-// fail except parsing. Every other package may import it; it imports only the
-// standard library and must never import anything of this module.
+// These are plain values: the package does no I/O, reads no clock and starts no goroutine, and only parsing can fail. Any
+// package may import it, so it must import only the standard library.
 package topology

@@ -7,54 +7,55 @@ import (
 	"strings"
 )
 
-// DuplicateState says how far two rows with one unique value are settled.
+// DuplicateState says how far Healer has got in resolving two rows that have the same unique value.
 type DuplicateState string
 
-// The states. If the marks of two rows disagree, the one that is listed first counts.
+// The states. If nodes have marks with different states for the same two rows, the state listed first takes precedence.
 const (
-	// DuplicateMerging: the first row gives way to the second, which gets its children.
+	// DuplicateMerging: the rows are being combined. The first is removed, and rows that reference it are moved to the second.
 	DuplicateMerging DuplicateState = "merging"
-	// DuplicateMerged: that is done on the nodes that took part. Another one may still bring children.
+	// DuplicateMerged: the rows are combined on the nodes that took part. A node that was down may still send
+	// rows that reference the first.
 	DuplicateMerged DuplicateState = "merged"
-	// DuplicateOpen: a node has left out one of the rows, and they have to be looked at.
+	// DuplicateOpen: a node has skipped one of the rows, and Healer has not decided between them yet.
 	DuplicateOpen DuplicateState = "open"
-	// DuplicateAsked: a person has to choose.
+	// DuplicateAsked: an operator has to choose between the rows.
 	DuplicateAsked DuplicateState = "asked"
-	// DuplicateWaiting: only a node that is away has one of the rows.
+	// DuplicateWaiting: one of the rows exists only on a node that is down.
 	DuplicateWaiting DuplicateState = "waiting"
-	// DuplicateComparing: they no longer collide, and are still to be made equal on all nodes.
+	// DuplicateComparing: the rows no longer collide, but still have to be made equal on all nodes.
 	DuplicateComparing DuplicateState = "comparing"
 )
 
-// Duplicate is the durable mark of two rows with different keys and one unique value. Until it is settled each node keeps
-// the row that it has, and replication goes on.
+// Duplicate is the durable mark for two rows that have different keys and the same unique value. Until the duplicate is
+// resolved, each node keeps the row that it has, and replication continues.
 type Duplicate struct {
 	State DuplicateState `json:"state"`
 	Table TableName      `json:"table"`
-	// Columns are those of the Keys. Nodes are those that have brought each row.
+	// Columns are the key columns, and Keys their values in each row. Nodes are the nodes that the two rows came from.
 	Columns []string    `json:"columns"`
 	Keys    [2][]string `json:"keys"`
 	Nodes   [2]string   `json:"nodes"`
 	// Unique has the columns or expressions in which the rows collide.
 	Unique string `json:"unique,omitempty"`
-	// Referenced has, in a merge, the values of both rows in the other columns that foreign keys refer to.
+	// Referenced is set while the rows are combined. It has both rows' values in the other columns that foreign keys reference.
 	Referenced map[string][2]string `json:"referenced,omitempty"`
-	// Ordered is set in a merge that an operator or the cluster file has asked for.
+	// Ordered is set if an operator or the configuration file has asked for the rows to be combined.
 	Ordered bool `json:"ordered,omitempty"`
-	// Since is, in a merge, when the first row was last written, in microseconds since 2000. The second row takes a later
-	// write of the first, unless this is 0.
+	// Since is set while the rows are combined: the time of the last write to the first row, in microseconds since 2000. A
+	// later write to the first row is applied to the second, unless this is 0.
 	Since int64 `json:"since,omitempty"`
-	// Mark is empty unless it was read from a server.
+	// Mark is the name of the mark, if this value was read from a server.
 	Mark string `json:"mark,omitempty"`
 }
 
-// ID is the same for all marks of the two rows.
+// ID identifies the pair of rows. All marks for that pair have the same ID.
 func (d Duplicate) ID() string {
 	a, b := fmt.Sprintf("%q", d.Keys[0]), fmt.Sprintf("%q", d.Keys[1])
 	return fmt.Sprintf("%q %q %s %s", d.Table.Schema, d.Table.Name, min(a, b), max(a, b))
 }
 
-// Apart reports whether the nodes are meant to differ in the two rows.
+// Apart reports whether the nodes are, for now, expected to differ in these two rows.
 func (d Duplicate) Apart() bool { return d.State != DuplicateMerged && d.State != DuplicateComparing }
 
 // String names the rows.
@@ -65,7 +66,7 @@ func (d Duplicate) String() string {
 	return fmt.Sprintf("rows %s and %s in %s have the same (%s)", row(0), row(1), d.Table, d.Unique)
 }
 
-// Duplicates returns one mark for each two rows, of those on the nodes that were read.
+// Duplicates returns one mark for each pair of duplicate rows, from the nodes that could be read.
 func (o Observation) Duplicates() []Duplicate {
 	var all []Duplicate
 	for _, n := range o.Nodes {
@@ -74,7 +75,7 @@ func (o Observation) Duplicates() []Duplicate {
 	return LeadingDuplicates(all)
 }
 
-// LeadingDuplicates returns, sorted, the mark that counts for each two rows.
+// LeadingDuplicates returns, for each pair of rows, the mark that takes precedence. The result is sorted.
 func LeadingDuplicates(marks []Duplicate) []Duplicate {
 	order := []DuplicateState{DuplicateMerging, DuplicateMerged, DuplicateOpen, DuplicateAsked, DuplicateWaiting, DuplicateComparing}
 	type ranked struct {
@@ -101,5 +102,5 @@ func LeadingDuplicates(marks []Duplicate) []Duplicate {
 	return out
 }
 
-// Undecided reports whether the subscription has not got past a duplicate about which Healer has had to ask.
+// Undecided reports whether the subscription is still stopped at a duplicate that an operator has to resolve.
 func (s Subscription) Undecided() bool { return s.Asked > s.Progress }

@@ -1,7 +1,7 @@
 package topology
 
-// ClientEncoding is the encoding in which rows are read from and written to a database with that
-// encoding. SQL_ASCII stores any bytes, and would refuse to exchange them as UTF-8.
+// ClientEncoding returns the client_encoding for reading and writing rows of a database with the given encoding. A SQL_ASCII
+// database stores arbitrary bytes, and would reject those that are not valid UTF-8.
 func ClientEncoding(server string) string {
 	if server == "SQL_ASCII" {
 		return server

@@ -6,20 +6,18 @@ import (
 	"strings"
 )
 
-// Class says what a failed action may hope for when it is tried again.
+// Class says whether it makes sense to retry a failed action.
 type Class int
 
 const (
-	// Permanent errors stay until somebody changes something: trying again
-	// at once is useless. It is the zero value, so an error that nobody has
-	// classified is never retried blindly.
+	// Permanent errors persist until somebody changes something, so an immediate retry is useless. It is the zero value, so
+	// that an unclassified error is never retried blindly.
 	Permanent Class = iota
-	// Transient errors pass by themselves: a lost connection, a server that
-	// starts up, a slot still held by a session that is ending.
+	// Transient errors go away without intervention: a lost connection, a server that is starting up, a slot still held by a
+	// session that is ending.
 	Transient
-	// Conflict means that another actor holds what the action needs, such as
-	// the recovery lock of an origin. The actor that is in possession goes
-	// on; this one observes again before it does anything.
+	// Conflict means that another agent or command holds something that the action needs, such as the recovery lock of an
+	// origin. The holder continues. The caller must observe the mesh again before it does anything else.
 	Conflict
 )
 
@@ -35,16 +33,15 @@ func (c Class) String() string {
 	}
 }
 
-// Fault is an error with what an operator needs beside it: its class, a stable
-// code, and the remedy.
+// Fault is an error with the details that an operator needs: its class, a stable code, and the remedy.
 type Fault struct {
 	Class Class
 	// Code is a stable, machine-readable name such as "lock_held" or an
 	// SQLSTATE such as "57P03".
 	Code string
-	// Node is the server on which it happened; empty when it is not of one.
+	// Node is the server on which the error occurred; empty if it concerns no particular server.
 	Node string
-	// Hint is the remedy in the imperative, a command where there is one.
+	// Hint is the remedy, as an instruction or a command.
 	Hint string
 	// Err is the cause.
 	Err error
@@ -91,7 +88,7 @@ func WithoutHint(text, hint string) string {
 	return strings.ReplaceAll(text, " ("+hint+")", "")
 }
 
-// Explained returns the text of an error and, apart from it, its remedy if it has one.
+// Explained splits an error into its text and its remedy, if it has one.
 func Explained(err error) (text, hint string) {
 	if f, ok := errors.AsType[*Fault](err); ok {
 		hint = f.Hint

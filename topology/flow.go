@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// FlowState says whether changes get from one node to another.
+// FlowState says whether changes are being replicated from one node to another.
 type FlowState string
 
 // The states of a link.
@@ -18,7 +18,7 @@ const (
 	FlowStalled FlowState = "stalled"
 	// FlowFailing: the apply worker cannot connect, or ends with an error each time it starts.
 	FlowFailing FlowState = "failing"
-	// FlowRelayed: the subscription does not work, and Healer carries the changes through a third node.
+	// FlowRelayed: the subscription does not work, and Healer relays the changes through a third node.
 	FlowRelayed FlowState = "relayed"
 )
 
@@ -42,15 +42,15 @@ const (
 	CauseLogin CauseKind = "login_refused"
 	// CauseLock: the apply worker waits for a lock.
 	CauseLock CauseKind = "lock"
-	// CauseSenderHung: the provider's walsender is there, but sends nothing.
+	// CauseSenderHung: the provider's walsender is running, but sends nothing.
 	CauseSenderHung CauseKind = "walsender_hung"
-	// CauseWorkerHung: the subscriber's apply worker is there, but applies nothing.
+	// CauseWorkerHung: the subscriber's apply worker is running, but applies nothing.
 	CauseWorkerHung CauseKind = "worker_hung"
 	// CauseNoWorker: the subscriber may not start another apply worker.
 	CauseNoWorker CauseKind = "no_worker"
 	// CauseStandby: one of the two nodes waits for its physical standby.
 	CauseStandby CauseKind = "standby_behind"
-	// CauseApplyError: the apply worker connects, and ends at an error that is not known yet.
+	// CauseApplyError: the apply worker connects, and exits with an error that has not been identified yet.
 	CauseApplyError CauseKind = "apply_error"
 	// CauseUnknown: nothing that was read explains it.
 	CauseUnknown CauseKind = "unknown"
@@ -59,7 +59,7 @@ const (
 // Cause is what has stopped a link.
 type Cause struct {
 	Kind CauseKind `json:"kind"`
-	// Detail says it in a sentence.
+	// Detail describes the cause in one sentence.
 	Detail string `json:"detail"`
 	// Remedy says what to do, with the SQL or the command.
 	Remedy string `json:"remedy,omitempty"`
@@ -67,22 +67,22 @@ type Cause struct {
 	Table string `json:"table,omitempty"`
 	// Key is the duplicate value, as in (id)=(7).
 	Key string `json:"key,omitempty"`
-	// Constraint is the one that the duplicate violates.
+	// Constraint is the constraint that the duplicate violates.
 	Constraint string `json:"constraint,omitempty"`
 	// LSN is the provider's transaction that cannot be applied.
 	LSN LSN `json:"lsn,omitempty"`
-	// PID is the process in the way: the holder of the lock, or the one that hangs.
+	// PID is the process that blocks the link: the holder of the lock, or the process that hangs.
 	PID int `json:"pid,omitempty"`
 }
 
-// Flow is the state of one direction between two nodes. Only a link that is meant to deliver has
-// one: not a link that is fenced or that a person has disabled, nor one of a node that is lost.
+// Flow is the state of replication from one node to another. Only links that should be replicating have one, so there is none
+// if the link is fenced, an operator has disabled it, or one of its nodes is lost.
 type Flow struct {
 	Provider     string    `json:"provider"`
 	Subscriber   string    `json:"subscriber"`
 	Subscription string    `json:"subscription"`
 	State        FlowState `json:"state"`
-	// Since is when a stopped link was last seen to move, and since when changes wait on a lagging one.
+	// Since is when a stopped link last made progress or, for a lagging link, when changes began to queue up.
 	Since time.Time `json:"since,omitzero"`
 	// Via is the third node of a relayed link.
 	Via string `json:"via,omitempty"`
@@ -90,7 +90,7 @@ type Flow struct {
 	Cause Cause `json:"cause,omitzero"`
 }
 
-// Problem says of a stopped link what is wrong at its subscriber.
+// Problem describes a stopped link from the point of view of its subscriber.
 func (f Flow) Problem() string {
 	return fmt.Sprintf("subscription %s is %s, and nothing arrives from %s (%s): %s", f.Subscription, f.State, f.Provider, f.Cause.Kind, f.Cause.Detail)
 }

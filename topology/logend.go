@@ -5,37 +5,36 @@ import (
 	"time"
 )
 
-// LogEnd is how far a node is known to have flushed its log
-// (pg_current_wal_flush_lsn).
+// LogEnd is the last known end of a node's flushed WAL (pg_current_wal_flush_lsn).
 type LogEnd struct {
-	// Identity is the server's whose log it is.
+	// Identity identifies the server that wrote this WAL.
 	Identity Identity `json:"identity"`
 	Flushed  LSN      `json:"flushed"`
-	// At is when it was read, by the clock of whoever keeps it.
+	// At is when the position was read, by the clock of the agent that holds this value.
 	At time.Time `json:"at"`
 }
 
-// SameLog reports whether both are positions in one log: one server's, on one
-// timeline. Positions of other logs cannot be compared.
+// SameLog reports whether both positions are in the WAL of the same server and timeline. Otherwise they cannot be compared.
 func (e LogEnd) SameLog(o LogEnd) bool {
 	return e.Identity.SystemID == o.Identity.SystemID && e.Identity.Timeline == o.Identity.Timeline
 }
 
-// Unsent is what a lost node had written and no survivor is known to have.
+// Unsent describes what a lost node had written that no survivor is known to have received.
 type Unsent struct {
-	// UnsentBytes is how many bytes of the lost node's log no survivor is known to have:
-	// at most, as not all of it is replicated.
+	// UnsentBytes is the amount of the lost node's WAL that no survivor is known to have received. It is an upper bound,
+	// because not all WAL is replicated.
 	UnsentBytes *int64 `json:"unsent_bytes,omitempty"`
 	// UnsentUnknown is why UnsentBytes is not known.
 	UnsentUnknown string `json:"unsent_unknown,omitempty"`
-	// UnsentAsOf is when the end of the lost node's log was last read.
+	// UnsentAsOf is when the end of the lost node's WAL was last read.
 	UnsentAsOf time.Time `json:"unsent_as_of,omitzero"`
-	// AcknowledgedKept is set if the node's commits waited for other nodes, and enough of these are fenced that a survivor has each
-	// commit which a client was told of, unless that client had set synchronous_commit to local or off.
+	// AcknowledgedKept is set if the node used quorum commit and enough of the quorum's members are fenced off
+	// from it. Every commit that was acknowledged to a client is then on a survivor, unless that client had set
+	// synchronous_commit to local or off.
 	AcknowledgedKept bool `json:"acknowledged_kept,omitempty"`
 }
 
-// UnsentText says it of a node to an operator; empty where nobody asked.
+// UnsentText describes the unsent WAL of a node for an operator. It is empty if the amount was never computed.
 func (u Unsent) UnsentText(node string) string {
 	asOf := ""
 	if !u.UnsentAsOf.IsZero() {

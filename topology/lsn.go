@@ -6,10 +6,9 @@ import (
 	"strings"
 )
 
-// LSN is a position in one server's write-ahead log, in bytes from its
-// beginning. LSNs of different servers are not comparable: an origin LSN is a
-// position in the origin's log, a slot's position one in the log of the server
-// that holds the slot. Zero means "none" (PostgreSQL's InvalidXLogRecPtr).
+// LSN is a byte position in one server's WAL. LSNs of different servers are not comparable: an origin LSN refers to the
+// origin's WAL, and a slot's position to the WAL of the server that has the slot. Zero means "none" (PostgreSQL's
+// InvalidXLogRecPtr).
 type LSN uint64
 
 // ParseLSN reads PostgreSQL's text form of pg_lsn: two hexadecimal numbers of

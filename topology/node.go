@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Identity tells one server from another, and one life of it from the next.
+// Identity identifies a server instance: one start of one server, on one timeline.
 type Identity struct {
 	// SystemID is pg_control_system().system_identifier.
 	SystemID uint64 `json:"system_id,string"`
@@ -20,8 +20,7 @@ type Identity struct {
 // Known reports whether the identity was read from a server at all.
 func (id Identity) Known() bool { return id.SystemID != 0 }
 
-// Fork is one line of a timeline history: at SwitchLSN the server left
-// Timeline for the next one.
+// Fork is one line of a timeline history file: at SwitchLSN the server switched from Timeline to the next timeline.
 type Fork struct {
 	Timeline  uint32 `json:"timeline"`
 	SwitchLSN LSN    `json:"switch_lsn"`
@@ -74,52 +73,52 @@ type Subscription struct {
 	// applied (pg_replication_origin_status.remote_lsn); 0 when none yet.
 	Progress LSN         `json:"progress"`
 	Worker   WorkerState `json:"worker"`
-	// Writer is the id that the apply worker's commits have instead of that of Origin,
-	// and that no origin has; 0 when there is no such.
+	// Writer is the origin ID that the apply worker writes into its commit records, if that is not the ID of any replication
+	// origin (as with Spock). Otherwise it is 0.
 	Writer uint32 `json:"writer,omitempty"`
-	// Enable is the SQL by which an operator enables it, in the words of its engine.
+	// Enable is the SQL with which an operator can enable the subscription. It depends on the engine.
 	Enable string `json:"-"`
-	// Halted is set when PostgreSQL is known to have disabled it at an error, and nobody
-	// else: also the end of the provider is one (disable_on_error).
+	// Halted is set if the subscription is known to have been disabled by PostgreSQL after an error (disable_on_error), and not
+	// by anybody else. Losing the provider counts as such an error.
 	Halted bool `json:"halted,omitempty"`
-	// Copied is the LSN of the provider up to which the first copies of all tables have
-	// everything; 0 when there were none. It counts as long as Progress is 0.
+	// Copied is the provider's LSN up to which the initial copies of all tables are complete; 0 if there were no initial
+	// copies. It stands in for Progress while that is 0.
 	Copied LSN `json:"copied,omitempty"`
-	// Replayed is where in the node's own log the last transaction of the provider was that the
-	// server found there after a crash, if the provider sends such transactions again; else 0.
+	// Replayed is set after a crash, if the provider then resends transactions that were already applied. It is the position,
+	// in this node's own WAL, of the provider's last transaction that crash recovery found. Otherwise it is 0.
 	Replayed LSN `json:"replayed,omitempty"`
-	// Skipped is set when it is known to have skipped a transaction of its provider: then
-	// Progress lies beyond rows that were never there.
+	// Skipped is set if the subscription is known to have skipped a transaction of its provider. Progress then covers changes
+	// that were never applied.
 	Skipped bool `json:"skipped,omitempty"`
-	// Takeover is set while Healer has disabled it to heal its link.
+	// Takeover is set while Healer has disabled the subscription in order to heal the link.
 	Takeover Takeover `json:"takeover,omitzero"`
-	// Asked is not 0 if it has stopped at a question, which is open until Progress reaches this.
+	// Asked is non-zero if the subscription has stopped at a duplicate that an operator has to resolve. The question stays open
+	// until Progress reaches this LSN.
 	Asked LSN `json:"asked,omitempty"`
-	// Application is the application_name in its connection string, if that has one and can be read. SynchronousCommit is its
-	// option of that name, if the engine has one.
+	// Application is the application_name in the subscription's connection string, if it has one and can be read.
+	// SynchronousCommit is the subscription's synchronous_commit option, if the engine has one.
 	Application       string `json:"-"`
 	SynchronousCommit string `json:"-"`
 }
 
-// SlotKind says what a replication slot is to Healer.
+// SlotKind says what a replication slot is used for.
 type SlotKind string
 
 // The kinds of slots.
 const (
 	// SlotMesh feeds a subscription of the mesh.
 	SlotMesh SlotKind = "mesh"
-	// SlotRecovery is a recovery slot: it holds its node's WAL until To has
-	// every foreign transaction in it.
+	// SlotRecovery is a recovery slot. It retains its node's WAL until the peer (To) has all transactions of
+	// other nodes that this WAL contains.
 	SlotRecovery SlotKind = "recovery"
-	// SlotSeed is a recovery slot in the making: To is not yet known to have
-	// every foreign transaction that lies before it.
+	// SlotSeed is a new recovery slot that cannot be relied on yet: the peer (To) is not known to have all transactions of
+	// other nodes that precede the slot's position.
 	SlotSeed SlotKind = "seed"
 	// SlotClone is the copy of a recovery slot that one recovery uses.
 	SlotClone SlotKind = "clone"
-	// SlotHistory trails the present, so that its node's log shows what was written lately. It is
-	// kept for no peer.
+	// SlotHistory is kept some time behind the end of the WAL, so that recent changes can be decoded. It belongs to no peer.
 	SlotHistory SlotKind = "history"
-	// SlotForeign is somebody else's: Healer never touches it.
+	// SlotForeign belongs to somebody else. Healer never touches it.
 	SlotForeign SlotKind = "foreign"
 )
 
@@ -128,9 +127,9 @@ type Slot struct {
 	Name   string   `json:"name"`
 	Kind   SlotKind `json:"kind"`
 	Plugin string   `json:"plugin"`
-	// To is the peer that it is kept for.
+	// To is the peer for which the slot is kept.
 	To string `json:"to,omitempty"`
-	// Origin is, for a clone, the lost node whose gap it carries.
+	// Origin is set for a clone: the lost node whose transactions are replayed through it.
 	Origin string `json:"origin,omitempty"`
 	Active bool   `json:"active"`
 	// Confirmed is confirmed_flush_lsn.
@@ -139,47 +138,44 @@ type Slot struct {
 	Restart LSN `json:"restart"`
 	// WALStatus is wal_status: reserved, extended, unreserved or lost.
 	WALStatus string `json:"wal_status"`
-	// RetainedBytes is the WAL that it holds back.
+	// RetainedBytes is the amount of WAL that the slot retains.
 	RetainedBytes int64 `json:"retained_bytes"`
 }
 
-// Fence is the durable mark that Healer disabled a subscription, so that just
-// what was fenced can be unfenced later, by anyone.
+// Fence is the durable mark that Healer has disabled a subscription to a lost node. It lets any agent later enable exactly the
+// subscriptions that Healer disabled.
 type Fence struct {
 	// Subscription is the name of the subscription that was disabled.
 	Subscription string `json:"subscription"`
 	// Origin is the lost node the subscription reads from.
 	Origin string `json:"origin"`
-	// Identity is what was known of the lost node at that time; the node that
-	// returns must be the same.
+	// Identity is the lost node's identity as known when the fence was made. The node that returns must match it.
 	Identity Identity `json:"identity"`
-	// Mark is the name of the marker itself, for whoever removes it.
+	// Mark is the name of the mark itself, needed to remove it.
 	Mark string `json:"mark"`
-	// Made is the transaction that made the mark (xmin of its row), as far as it
-	// was read from the catalog: a fence that was lifted and put up again has the
-	// same name.
+	// Made is the transaction that created the mark (the xmin of its catalog row), if that was read. It distinguishes a fence
+	// from an earlier one that was removed, which has the same name.
 	Made uint32 `json:"made,omitempty"`
-	// Shared is what the last transaction of Origin that this node has applied says of the
-	// server that is back. It is read for a plan only, where Identity is not known.
+	// Shared says whether the returned server has the last transaction of Origin that this node applied. It is read only for a
+	// plan, and only if Identity is unknown.
 	Shared Shared `json:"shared,omitempty"`
 }
 
-// Shared says whether a server has committed what another node has applied as its last
-// transaction. Both have its commit timestamp, to the microsecond.
+// Shared says whether a server has committed the last transaction that another node applied from it. If so, both have the same
+// commit timestamp, to the microsecond.
 type Shared string
 
-// What may be found out about it; empty where nobody looked.
+// The possible results. The value is empty if the check was not made.
 const (
 	SharedFound   Shared = "found"
 	SharedMissing Shared = "missing"
-	// SharedForgotten: the commit timestamps of one of the two do not reach back that far.
+	// SharedForgotten: one of the two servers no longer has commit timestamps that old.
 	SharedForgotten Shared = "forgotten"
 )
 
-// GapMark is the durable mark of a recovery under way on a laggard: it is set
-// before the first transaction is carried across and removed when the laggard
-// is verified. It makes a recovery resumable by an agent that knows nothing:
-// the gap is (From, To] however much of it has been applied since.
+// GapMark is the durable mark on a laggard that a recovery is in progress. It is created before the first transaction is
+// replayed, and removed once the laggard is verified. It lets any agent resume the recovery: the gap is (From, To], however
+// much of it has been applied since.
 type GapMark struct {
 	Origin string `json:"origin"`
 	From   LSN    `json:"from"`
@@ -187,43 +183,42 @@ type GapMark struct {
 	Mark   string `json:"mark"`
 }
 
-// Bar is the durable mark that a node must not be taken back as it is. What was
-// wrong with it may not show any more when it is looked at the next time.
+// Bar is the durable mark that a node must not rejoin in its current state. A mark is needed because the problem may no longer
+// be visible the next time that the node is checked.
 type Bar struct {
-	// Node is the node that is barred, Identity what it was at that time.
+	// Node is the barred node, and Identity its identity when it was barred.
 	Node     string   `json:"node"`
 	Identity Identity `json:"identity"`
-	// Reason is the code of the refusal that stands for good, or BarRebuild or BarReadmit.
+	// Reason is the code of a permanent refusal, or BarRebuild or BarReadmit.
 	Reason string `json:"reason"`
 	Mark   string `json:"mark"`
 }
 
-// BarRebuild is the reason of a bar while a node is being rebuilt: its tables
-// are not complete. BarReadmit is that of one whose rows are being made equal to the
-// others' so that it is taken back as it is.
+// BarRebuild is the reason for a bar while the node is being rebuilt and its tables are incomplete. BarReadmit is the reason
+// while it is being readmitted, that is, while its rows are reconciled with those of the other nodes.
 const (
 	BarRebuild = "rebuild_unfinished"
 	BarReadmit = "readmit_unfinished"
 )
 
-// Owed is the durable mark that a gap of Origin was carried while Node was not there
-// to be compared with. What Node had done to those rows may have reached a survivor that
-// lacked them then, and skipped it. So the rows are compared with Node when it is back.
-// With Node as its own Origin it says that Node is let in with its gap open: what it brings
-// meets what others have made of these rows since. An engine whose nodes apply transactions again
-// after a crash gets such a mark then too.
+// Owed is the durable mark of a pending comparison of rows with Node.
+//
+// It is made when a gap of Origin was replayed while Node was down. Node may have changed rows of that gap, and a survivor that
+// did not have the rows yet would have skipped those changes. So the rows are compared when Node is back.
+//
+// If Origin equals Node, the node was allowed to rejoin with its gap still open, so its transactions may conflict with what
+// others have done to the same rows since. Such a mark is also made after a crash, with an engine that then applies
+// transactions a second time.
 type Owed struct {
 	Node   string `json:"node"`
 	Origin string `json:"origin"`
 	Mark   string `json:"mark"`
-	// Rows is the part of the mark that names the rows, if it is not all of all tables that have to
-	// be compared.
+	// Rows is the part of the mark that names the rows to compare. If it is empty, all tables are compared in full.
 	Rows string `json:"rows,omitempty"`
 }
 
-// WhyOwed says of the node why its rows are still to be compared, when the marks have
-// these origins. The node's own mark is made where rows of its gap were repaired, and where
-// it was let in with that gap open, or has applied transactions again.
+// WhyOwed explains why rows still have to be compared with a node, given the origins of its Owed marks. The node itself is
+// among the origins if rows of its gap were repaired, if it rejoined with that gap open, or if it applied transactions twice.
 func WhyOwed(node string, origins []string) string {
 	var others, why []string
 	for _, o := range origins {
@@ -240,9 +235,10 @@ func WhyOwed(node string, origins []string) string {
 	return strings.Join(why, ", and ")
 }
 
-// WhyAhead says which of the nodes receives the changes of one that another of them is fenced off from, for it
-// was subscribed anew since; empty if none does. Their rows cannot be compared: what one lacks may be deleted.
-// The same holds for a node that gets changes through a relay, which compares their rows itself.
+// WhyAhead explains why the rows of these nodes cannot be compared now, or returns "" if they can. That is the case if one node
+// receives changes from an origin that another is fenced off from, because its subscription was created after the fence: a row
+// that is missing on one node may then have been deleted. It is also the case if a node receives changes through a relay, which
+// does its own comparisons.
 func WhyAhead(nodes []NodeState) string {
 	for _, n := range nodes {
 		for _, sub := range n.Subscriptions {
@@ -271,21 +267,20 @@ type Finding struct {
 	Detail string `json:"detail"`
 	// Remedy is the SQL, setting or command that fixes it.
 	Remedy string `json:"remedy"`
-	// Blocking findings make the node unready: no recovery uses it.
+	// Blocking is set if the finding prevents the node from taking part in a recovery.
 	Blocking bool `json:"blocking"`
 }
 
-// The codes of findings about the links between nodes: one does not subscribe to another,
-// somebody has disabled its subscription, or nobody knows whether one of its subscriptions
-// reads from there.
+// The codes of findings about links: a node does not subscribe to another, somebody has disabled its subscription, or the
+// provider of one of its subscriptions is unknown.
 const (
 	FindingLinkMissing  = "link_missing"
 	FindingLinkDisabled = "subscription_disabled"
 	FindingLinkUnknown  = "provider_unknown"
 )
 
-// FindingUnreceived is the code of the finding that the changes of some tables do not pass a link.
+// FindingUnreceived is the code of the finding that a link does not replicate some tables.
 const FindingUnreceived = "table_unreceived"
 
-// FindingSlotUnread is the code of the finding that a slot holds back WAL for nobody.
+// FindingSlotUnread is the code of the finding that a slot retains WAL but has no consumer.
 const FindingSlotUnread = "slot_unread"

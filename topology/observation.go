@@ -2,24 +2,23 @@ package topology
 
 import "slices"
 
-// NodeState is what was read from one server at one time. When Reachable is
-// false only Name and Problem mean anything: silence is not evidence.
+// NodeState is what was read from one server at one time. If Reachable is false, only Name and Problem are valid. The other
+// fields are then unknown, not empty.
 type NodeState struct {
 	Name      string `json:"name"`
 	Reachable bool   `json:"reachable"`
 	// Problem says why the node could not be read.
 	Problem string `json:"problem,omitempty"`
 
-	// Engine is what replicates on the node, as the cluster's file calls it; empty when it
-	// is PostgreSQL's own or not known.
+	// Engine is the node's replication engine, as named in the configuration file; empty for native replication or if unknown.
 	Engine string `json:"engine,omitempty"`
 
-	// Database is current_database(): the names of slots and marks carry it,
-	// because a server's databases share them.
+	// Database is current_database(). The names of slots and marks include it, because all databases of a
+	// server share one namespace for them.
 	Database string `json:"database"`
 
 	Identity Identity `json:"identity"`
-	// Proven is the last life of the server that is marked as lacking nothing; zero if none is.
+	// Proven is the last server instance that is marked as having lost no transactions; zero if there is none.
 	Proven Identity `json:"proven,omitzero"`
 	// Forks is the server's timeline history, oldest first; empty on
 	// timeline 1.
@@ -30,11 +29,9 @@ type NodeState struct {
 	InRecovery bool `json:"in_recovery"`
 	// Flushed is pg_current_wal_flush_lsn().
 	Flushed LSN `json:"flushed"`
-	// Checkpoint is where the record of the server's latest checkpoint begins
-	// (pg_control_checkpoint().checkpoint_lsn). A server that starts on the timeline on
-	// which it ended has one at the end of the log that it found: of its shutdown, or of
-	// its recovery (xlog.c, StartupXLOG). So nothing of the log of its earlier lives is
-	// behind any checkpoint of this one.
+	// Checkpoint is the start of the server's latest checkpoint record (pg_control_checkpoint().checkpoint_lsn). A server that
+	// restarts on the same timeline has a shutdown or end-of-recovery checkpoint at the end of the WAL that it found (xlog.c,
+	// StartupXLOG). So all WAL from before the restart precedes this position.
 	Checkpoint LSN `json:"checkpoint,omitempty"`
 	// Clock is zero if it was not read.
 	Clock ClockReading `json:"-"`
@@ -50,7 +47,7 @@ type NodeState struct {
 	Bars          []Bar          `json:"bars,omitempty"`
 	Owed          []Owed         `json:"owed,omitempty"`
 	Duplicates    []Duplicate    `json:"duplicates,omitempty"`
-	// Applying are the origins of which a recovery holds the apply lock here.
+	// Applying lists the origins for which a recovery currently holds the apply lock on this node.
 	Applying []string  `json:"applying,omitempty"`
 	Findings []Finding `json:"findings,omitempty"`
 	// Schema is nil unless it was read for a plan.
@@ -66,8 +63,8 @@ func (n NodeState) From(provider string) (Subscription, bool) {
 	return n.Subscriptions[i], true
 }
 
-// Authors are the nodes whose transactions the node applies, by what its commits have:
-// the names of replication origins, and WriterName of ids that are none.
+// Authors maps the origin names in the node's commit records to the nodes that first committed those transactions. The keys are
+// names of replication origins, or a WriterName for IDs that have no replication origin.
 func (n NodeState) Authors() map[string]string {
 	m := make(map[string]string, len(n.Subscriptions))
 	for _, s := range n.Subscriptions {
@@ -100,8 +97,8 @@ func (n NodeState) GapOf(origin string) (GapMark, bool) {
 	return n.Gaps[i], true
 }
 
-// BarOf returns the mark by which this node bars another from coming back; where there are
-// more, that of a rebuild under way, else that of a readmission.
+// BarOf returns the mark on this node that bars another node from rejoining. If there are several, that of a rebuild takes
+// precedence, then that of a readmission.
 func (n NodeState) BarOf(node string) (bar Bar, found bool) {
 	rank := func(b Bar) int { return slices.Index([]string{BarReadmit, BarRebuild}, b.Reason) }
 	for _, b := range n.Bars {
@@ -112,7 +109,7 @@ func (n NodeState) BarOf(node string) (bar Bar, found bool) {
 	return bar, found
 }
 
-// OwedTo returns the marks that rows have still to be compared with the node.
+// OwedTo returns the marks of pending comparisons with the given node.
 func (n NodeState) OwedTo(node string) (out []Owed) {
 	for _, o := range n.Owed {
 		if o.Node == node {
@@ -139,13 +136,13 @@ func (n NodeState) LacksSlot(name string) bool {
 	return !slices.ContainsFunc(n.Slots, func(s Slot) bool { return s.Name == name && s.WALStatus != "lost" })
 }
 
-// ProvidersKnown reports whether it is known which node each subscription reads from.
+// ProvidersKnown reports whether the provider of each subscription is known.
 func (n NodeState) ProvidersKnown() bool {
 	return !slices.ContainsFunc(n.Subscriptions, func(s Subscription) bool { return s.Provider == "" })
 }
 
-// UnknownTo returns a subscription whose provider is unknown, if the node is not known to read from provider: it
-// may be the one to it.
+// UnknownTo returns a subscription that might read from provider: one whose provider is unknown, if the node has no known
+// subscription to provider.
 func (n NodeState) UnknownTo(provider string) (Subscription, bool) {
 	i := slices.IndexFunc(n.Subscriptions, func(s Subscription) bool { return s.Provider == "" })
 	if _, reads := n.From(provider); reads || i < 0 || n.Name == provider {
@@ -154,8 +151,8 @@ func (n NodeState) UnknownTo(provider string) (Subscription, bool) {
 	return n.Subscriptions[i], true
 }
 
-// Unread returns the finding for which the node's subscriptions were not read: that it has
-// none here says nothing.
+// Unread returns the finding that prevented the node's subscriptions from being read. If there is one, an empty Subscriptions
+// does not mean that the node has none.
 func (n NodeState) Unread() (Finding, bool) {
 	i := slices.IndexFunc(n.Findings, func(f Finding) bool {
 		return f.Blocking && slices.Contains([]string{"version", "engine_missing", "engine_unread"}, f.Code)
@@ -175,15 +172,15 @@ func (n NodeState) Blocked() (Finding, bool) {
 	return n.Findings[i], true
 }
 
-// Observation is one reading of the whole mesh. The nodes were not read at one
-// instant; what a decision needs to hold still must be fenced first.
+// Observation is one reading of the whole mesh. The nodes are not read at the same instant, so a decision that needs stable
+// progress values must fence the subscriptions first.
 type Observation struct {
 	Cluster string `json:"cluster"`
 	// Nodes has one entry for each configured node, sorted by name.
 	Nodes []NodeState `json:"nodes"`
 }
 
-// ProvidersKnown reports whether all nodes' are.
+// ProvidersKnown reports whether the providers of all subscriptions on all nodes are known.
 func (o Observation) ProvidersKnown() bool {
 	return !slices.ContainsFunc(o.Nodes, func(n NodeState) bool { return !n.ProvidersKnown() })
 }
@@ -197,8 +194,7 @@ func (o Observation) Node(name string) (NodeState, bool) {
 	return o.Nodes[i], true
 }
 
-// Rebuilding reports whether a mark says that the node's tables are being filled, or made
-// equal to the others'.
+// Rebuilding reports whether the node is marked as being rebuilt or readmitted.
 func (o Observation) Rebuilding(node string) bool {
 	return o.Barred(node, BarRebuild) || o.Barred(node, BarReadmit)
 }
@@ -220,47 +216,43 @@ func (o Observation) Names() []string {
 	return names
 }
 
-// Memory is what must be remembered of a node while it lives, because it
-// cannot be read any more once the node is lost.
+// Memory is what an agent records about a node while it is up, because it cannot be read once the node is lost.
 type Memory struct {
-	// Identity is the last that was read from the node.
+	// Identity is the last identity that was read from the node.
 	Identity Identity `json:"identity"`
 	// Flushed is the last flushed LSN that was read from the node.
 	Flushed LSN `json:"flushed"`
-	// End is the furthest that is known of the node's log, from whomever.
+	// End is the furthest known end of the node's WAL, whichever agent reported it.
 	End LogEnd `json:"end,omitzero"`
-	// Confirmed has, for each peer, the highest position of the node's log up
-	// to which that peer has confirmed every transaction
-	// (confirmed_flush_lsn of the node's slot for the peer). It bounds the
-	// gap of a peer that has never applied a transaction of the node.
+	// Confirmed has, for each peer, the highest confirmed_flush_lsn seen on the node's slot for that peer. It is the lower
+	// bound of the gap for a peer that has never applied a transaction of the node.
 	Confirmed map[string]LSN `json:"confirmed"`
-	// Applied has, for each peer, what it had applied of the node by the end of the
-	// life in Identity at the latest. Only where a subscription has an oid is it known
-	// to be the same one later.
+	// Applied has, for each peer, a position in the node's WAL that the peer had applied while the server instance in Identity
+	// was still running. It is kept only for subscriptions with an OID, because only these can be recognised later.
 	Applied map[string]Applied `json:"applied,omitempty"`
-	// Rewound is what showed that the node has lost what others have applied of it; nil
-	// when nothing did.
+	// Rewound is the evidence that the node has lost transactions which others have applied; nil if there is none.
 	Rewound *Rewound `json:"rewound,omitempty"`
-	// Quorum is the last that was seen; zero if the node's commits waited for no other node.
+	// Quorum is the node's last seen quorum commit setting; zero if its commits did not wait for other nodes.
 	Quorum Quorum `json:"quorum,omitzero"`
-	// Proof is the last check of the node. It is not stored: Identity stays the old one until a check is passed.
+	// Proof is the result of the last check for lost transactions. It need not be stored, because Identity keeps its old value
+	// until a check has passed.
 	Proof Proof `json:"-"`
 }
 
-// Quorum says that a node acknowledges a commit only when so many of the Members have it.
+// Quorum says that a node acknowledges a commit only when Needed of the Members have it.
 type Quorum struct {
 	Needed  int      `json:"needed"`
 	Members []string `json:"members"`
-	// Since is the position in the node's WAL at which this was first seen. Earlier commits may have waited for other members, or for
-	// none. It is 0 once enough Members have confirmed it.
+	// Since is the position in the node's WAL at which this setting was first seen. Earlier commits may have waited for other
+	// members, or for none. It becomes 0 once enough Members have confirmed that position.
 	Since LSN `json:"since,omitzero"`
-	// Waived is set if an operator has let the node commit on its own since it was seen.
+	// Waived is set if an operator has since allowed the node to commit without the quorum.
 	Waived bool `json:"waived,omitempty"`
 }
 
-// Server is who the node was by all that is known; not known when nobody has read it. What
-// its own agent has told after it came back under the name counts only while nothing else
-// is known, so it says nothing about a return.
+// Server returns the best known identity of the node, which is unknown if no agent has ever read it. The identity that the
+// node's own agent reported (End) is only a fallback: it may be that of a server that came back under the same name, so it
+// proves nothing about a returned node.
 func (m Memory) Server() Identity {
 	if m.Identity.Known() {
 		return m.Identity
@@ -268,20 +260,20 @@ func (m Memory) Server() Identity {
 	return m.End.Identity
 }
 
-// Applied is a position in a node's log up to which a subscription to it has applied it.
+// Applied is the position up to which a subscription has applied a node's WAL.
 type Applied struct {
 	// Subscription is the oid of the subscription.
 	Subscription uint32 `json:"subscription"`
 	LSN          LSN    `json:"lsn"`
 }
 
-// Rewound says that a server went on from an older state of itself: it uses LSNs again
-// that others have already applied as other transactions.
+// Rewound is the evidence that a server was restarted from an older state. It then reuses LSNs that other nodes have already
+// applied as different transactions.
 type Rewound struct {
-	// Identity is the server's, as it was then.
+	// Identity is the server's identity when this was detected.
 	Identity Identity `json:"identity"`
-	// Why says it to an operator.
+	// Why explains the evidence to an operator.
 	Why string `json:"why"`
-	// Readers are, by node, the subscriptions that had applied what is gone.
+	// Readers has, by node, the OID of each subscription that had applied the lost transactions.
 	Readers map[string]uint32 `json:"readers"`
 }

@@ -1,15 +1,15 @@
 package topology
 
-// Proof is what a check has found of a server that was restarted or promoted: whether it has all that
-// others have applied of it, and all that it had confirmed to them.
+// Proof is the result of checking a restarted or promoted server for lost transactions. It must have all of its own
+// transactions that other nodes have applied, and all of theirs that it had confirmed.
 type Proof struct {
-	// Of is the life of the server that was checked.
+	// Of is the server instance that was checked.
 	Of Identity
-	// Promoted is set if it is on a new timeline. Then what cannot be shown to be there counts as lost.
+	// Promoted is set if the server is on a new timeline. A transaction then counts as lost unless it is shown to be there.
 	Promoted bool
-	// Lacks says to an operator what is lost; empty if nothing is.
+	// Lacks describes for an operator what was lost; empty if nothing was.
 	Lacks string
-	// Unasked are the nodes that could not be read: the proof says nothing of them.
+	// Unasked are the nodes that could not be read. The check does not cover them.
 	Unasked []string
 }
 

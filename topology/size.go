@@ -2,9 +2,8 @@ package topology
 
 import "fmt"
 
-// SizeText says a number of bytes for a person who may have to compare it with another:
-// in the largest unit of which there is one, and from a kibibyte on exactly as well, such
-// as "1.5 KiB (1536 bytes)".
+// SizeText formats a number of bytes in the largest unit that fits. From 1 KiB up it adds the exact number, so that two sizes
+// can be compared: "1.5 KiB (1536 bytes)".
 func SizeText[N ~int64 | ~uint64](n N) string {
 	unit, v := "", float64(n)
 	for _, u := range []string{"KiB", "MiB", "GiB", "TiB"} {

@@ -3,8 +3,7 @@ package topology
 // Column is a column of a table on one node.
 type Column struct {
 	Name string `json:"name"`
-	// Type is the type as SQL names it, Category PostgreSQL's one-letter
-	// class of it (pg_type.typcategory): N for numbers, S for strings, ...
+	// Type is the SQL name of the type. Category is pg_type.typcategory: N for numbers, S for strings, and so on.
 	Type     string `json:"type"`
 	Category string `json:"category"`
 }
@@ -14,8 +13,7 @@ type Table struct {
 	TableName
 	// Missing is true when the node has no such table.
 	Missing bool `json:"missing,omitempty"`
-	// Columns are those that changes of the table carry: generated ones are
-	// not among them.
+	// Columns are the columns that are replicated, so generated columns are not included.
 	Columns []Column `json:"columns"`
 }
 
@@ -29,22 +27,19 @@ func (t Table) Column(name string) (Column, bool) {
 	return Column{}, false
 }
 
-// Schema is what a recovery of Origin has to know of a node's tables. It is
-// read for a plan, and not with every observation.
+// Schema is what a recovery of Origin needs to know about a node's tables. It is read only for a plan, not in
+// every observation.
 type Schema struct {
 	Origin string `json:"origin"`
-	// Receives are the tables that the node receives from Origin, and those
-	// that it would receive if it had them, because others do through the
-	// same publications.
+	// Receives are the tables that the node replicates from Origin. It includes tables that the node does not have, but that
+	// other nodes receive through the same publications.
 	Receives []Table `json:"receives"`
-	// Publishes has, by peer, the tables that the node's log can be decoded
-	// with for that peer.
+	// Publishes has, for each peer, the tables whose changes can be decoded from the node's WAL for that peer.
 	Publishes map[string][]Table `json:"publishes"`
-	// Younger has, by the name of a recovery slot or clone, the tables that
-	// joined their publication when the slot may have stood before that
-	// already: changes from before they joined decode to nothing.
+	// Younger has, by the name of a recovery slot or clone, the tables that may have been added to their publication after the
+	// slot's position. Decoding silently omits changes made before a table was added.
 	Younger map[string][]TableName `json:"younger,omitempty"`
-	// Queued is set when DDL comes in Origin's log, in its place among the changes: what
-	// the node lacks of a table may come with the gap.
+	// Queued is set if Origin replicates DDL in order with its row changes. A table or column that the node lacks may then be
+	// created by the gap itself.
 	Queued bool `json:"queued,omitempty"`
 }

@@ -5,28 +5,28 @@ import (
 	"slices"
 )
 
-// Takeover is the durable mark that Healer has disabled a subscription between live nodes, to deliver
-// the provider's transactions itself. Any agent can finish that work.
+// Takeover is the durable mark that Healer has disabled a subscription between two running nodes, in order to apply the
+// provider's transactions itself. Any agent can finish that work.
 type Takeover struct {
 	// Cause is what had stopped the link.
 	Cause CauseKind `json:"cause"`
-	// From is the subscription's progress at that time. A relay moves it past the rows that it has compared.
+	// From is the subscription's progress at the takeover. A relay advances it as it compares the relayed rows.
 	From LSN `json:"from"`
-	// Via is the node from whose log the transactions are relayed; empty if they come from the provider's.
+	// Via is the third node from whose WAL the transactions are relayed; empty if they are read from the provider.
 	Via string `json:"via,omitempty"`
 }
 
-// TakenOver reports whether Healer delivers in place of the subscription's worker.
+// TakenOver reports whether Healer applies the provider's transactions instead of the subscription's apply worker.
 func (s Subscription) TakenOver() bool { return s.Takeover.Cause != "" }
 
-// Relayed reports whether Healer does so from the log of a third node. The subscription is then enabled now and
-// then, to try whether it reaches its provider.
+// Relayed reports whether Healer applies them from the WAL of a third node. The subscription is then enabled from time to time,
+// to test whether it can reach its provider again.
 func (s Subscription) Relayed() bool { return s.Takeover.Via != "" }
 
 // RelayLock is the key of the advisory lock that a round of a relay holds on the subscriber.
 func RelayLock(provider string) int64 { return RecoveryLock("relay\x00" + provider) }
 
-// RelayedFlow is the link of a subscription that is relayed.
+// RelayedFlow returns the Flow of a relayed subscription.
 func (s Subscription) RelayedFlow(subscriber string) Flow {
 	return Flow{
 		Provider: s.Provider, Subscriber: subscriber, Subscription: s.Name, State: FlowRelayed, Via: s.Takeover.Via,

@@ -2,39 +2,41 @@ package topology
 
 import "time"
 
-// Milestone ties a server's log to its clock: whatever it commits after At lies after LSN.
+// Milestone relates a server's WAL to its clock: every transaction that it commits after the time At lies after LSN.
 type Milestone struct {
 	LSN LSN
 	At  time.Time
 }
 
-// Trail is what a node keeps of its log.
+// Trail describes how much WAL a node retains, and through which slots.
 type Trail struct {
-	// Slots are all of the database. Readable are those of Healer's through a copy of which the log can be
-	// read, the one that reaches back furthest first.
+	// Slots are all slots of the database. Readable are Healer's slots that can be copied in order to decode
+	// the WAL, oldest position first.
 	Slots, Readable []Slot
-	// Marked is what the history mark says, zero without one. Now is the present, which no slot has passed.
+	// Marked is the milestone stored in the history mark; zero if there is no mark. Now is the current WAL position and time,
+	// which no slot has passed.
 	Marked, Now Milestone
-	// StartedAt is that of the server's Identity.
+	// StartedAt is the server's Identity.StartedAt.
 	StartedAt int64
 	// KeepBytes is max_slot_wal_keep_size, negative if there is no limit.
 	KeepBytes int64
-	// Room is set if the history slot and a reader of it take no slot that a recovery may need.
+	// Room is set if there are enough free slots for the history slot and one copy of it, beyond those that a
+	// recovery may need.
 	Room bool
-	// Unshared are the recovery and history slots that the node's standbys could synchronize if they were
-	// failover slots.
+	// Unshared are the recovery and history slots that are not failover slots yet, so the node's standbys do
+	// not synchronize them.
 	Unshared []string
-	// Limit is how far the history slot can be moved without waiting for a standby; 0 if it is no failover slot.
+	// Limit is how far the history slot can be advanced without waiting for a standby; 0 if it is not a failover slot.
 	Limit LSN
-	// Replayed is where the server ended its recovery, as at a promotion; 0 if it started without one.
+	// Replayed is the LSN at which the server finished recovery, for example at a promotion; 0 if it started without recovery.
 	Replayed LSN
 	// Oldest is the ID of the oldest open transaction that has written; 0 if there is none.
 	Oldest uint32
 }
 
-// Standbys is how far the physical standbys of a node are.
+// Standbys is the replication progress of a node's physical standbys.
 type Standbys struct {
-	// End is the node's own flushed position, Flushed that of the standby furthest behind: 0 if it has none.
+	// End is the node's own flush LSN. Flushed is that of the standby furthest behind, or 0 if the node has no standby.
 	End, Flushed LSN
 }
 

@@ -24,7 +24,7 @@ func TestSlotsCrossALongTransactionInOneMove(t *testing.T) {
 		"another follows": {[]uint32{7, 7, 7, 7, 7, 7, 8, 8, 8, 8, 8, 8}, time.Second, []topology.LSN{10, 20, 30, 40, 50, 80, 90, 100, 110}},
 		"it does not end": {[]uint32{7, 7, 7, 7, 7, 7, 7, 7, 7}, longestWait / 3, []topology.LSN{10, 20, 30, 40, 50, 80, 90}},
 	} {
-		var s spans
+		var s longTxns
 		var moves []topology.LSN
 		at, now := topology.LSN(0), time.Unix(0, 0)
 		for i, oldest := range c.oldest {
@@ -44,7 +44,7 @@ func TestSlotsCrossALongTransactionInOneMove(t *testing.T) {
 func TestNoSlotWaitsForAServerThatIsNotRead(t *testing.T) {
 	t.Parallel()
 	opened := time.Unix(0, 0)
-	s := spans{all: []span{{from: 100, opened: opened}}}
+	s := longTxns{all: []longTxn{{from: 100, opened: opened}}}
 	if to := nextStop(s.current(opened.Add(time.Hour)), 100, 900); to != 900 {
 		t.Errorf("it moves to %d", to)
 	}
@@ -64,7 +64,7 @@ func TestHistoryAndALongTransaction(t *testing.T) {
 	} {
 		slots := []topology.Slot{{Kind: topology.SlotHistory, Confirmed: c.at * mib, Restart: c.at * mib}}
 		trail := topology.Trail{Slots: slots, Readable: slots, KeepBytes: -1, Room: true, Now: topology.Milestone{LSN: c.now * mib}}
-		if got := w.decide(&past{spans: []span{{from: 100 * mib, to: c.end * mib}}}, trail, 0).to / mib; got != c.want {
+		if got := w.decide(&windowState{longTxns: []longTxn{{from: 100 * mib, to: c.end * mib}}}, trail, 0).to / mib; got != c.want {
 			t.Errorf("%s: to %d MiB, want %d", name, got, c.want)
 		}
 	}

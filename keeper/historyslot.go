@@ -13,49 +13,50 @@ import (
 
 // TrailStore is what the keeper needs, beside Store, to keep the history slot.
 type TrailStore interface {
-	// Trail reads the keeping node.
+	// Trail reads this node's slots and WAL position.
 	Trail(ctx context.Context) (topology.Trail, error)
-	// Troubled reports whether a node is lost, or its recovery or return unfinished. It asks no server.
+	// Troubled reports whether any node is lost, or has an unfinished recovery or rejoin. It does not query a server.
 	Troubled() bool
 	// CreateHistory makes the slot; DropHistory drops it.
 	CreateHistory(ctx context.Context) error
 	DropHistory(ctx context.Context, slot string) error
 	// MarkHistory replaces the mark; a zero milestone removes it.
 	MarkHistory(ctx context.Context, m topology.Milestone) error
-	// SetFailover makes one of Trail.Unshared a failover slot.
+	// SetFailover turns a slot from Trail.Unshared into a failover slot.
 	SetFailover(ctx context.Context, slot string) error
-	// Standbys reads how far the standbys of a peer are.
+	// Standbys reads the progress of a peer's physical standbys.
 	Standbys(ctx context.Context, peer string) (topology.Standbys, error)
 }
 
-// trailLoop keeps the history slot, and lets standbys synchronize it and the recovery slots.
-type trailLoop struct {
+// historySlotLoop maintains the history slot. It also makes the history and recovery slots failover slots, so
+// that standbys can synchronize them.
+type historySlotLoop struct {
 	k      *Keeper
 	store  TrailStore
 	window Window
 
-	// mu is held during a check, which a slotLoop may ask for too.
-	mu       sync.Mutex
-	past     past
-	troubled bool
-	problem  string
-	// last is the last reading, checked its time: zero if it left something to do.
+	// mu is held during a check, because a slotLoop may also run one.
+	mu          sync.Mutex
+	windowState windowState
+	troubled    bool
+	problem     string
+	// last is the last reading. checked is its time, or zero if that check had something to do.
 	last    topology.Trail
 	checked time.Time
 }
 
-func (l *trailLoop) tick(ctx context.Context) error {
+func (l *historySlotLoop) tick(ctx context.Context) error {
 	if !l.due() {
 		return nil
 	}
 	return l.check(ctx)
 }
 
-// due reports whether a check may find something to do. It goes by the samples, so an idle node is asked once a
-// minute.
-func (l *trailLoop) due() bool {
+// due reports whether a check might find something to do. It decides from the keeper's samples, so an idle node
+// is queried only once a minute.
+func (l *historySlotLoop) due() bool {
 	l.k.mu.Lock()
-	flushed, slots, unsampled, long := l.k.flushed, l.k.slots, l.k.problem != "", l.k.spans.unfinished()
+	flushed, slots, unsampled, long := l.k.flushed, l.k.slots, l.k.problem != "", l.k.longTxns.unfinished()
 	l.k.mu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,7 +66,7 @@ func (l *trailLoop) due() bool {
 		return since >= l.k.limits.Backoff
 	}
 	same := slices.EqualFunc(slots, l.last.Slots, func(a, b topology.Slot) bool { return a.Name == b.Name && a.WALStatus == b.WALStatus })
-	if !same || since >= recheckEvery || long && since >= spanLook {
+	if !same || since >= recheckEvery || long && since >= longTxnPoll {
 		return true
 	}
 	slot, kept := find(l.last.Readable, topology.SlotHistory, "")
@@ -75,19 +76,19 @@ func (l *trailLoop) due() bool {
 }
 
 // check reads the node, decides, and acts.
-func (l *trailLoop) check(ctx context.Context) error {
+func (l *historySlotLoop) check(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.checked = time.Time{}
 	t, err := within(ctx, l.k.limits.Read, l.store.Trail)
 	if err == nil {
-		l.past.note(l.window, t, l.troubled || l.store.Troubled())
-		l.k.noteSpans(ctx, t)
-		l.last, l.troubled, l.past.spans = t, false, l.k.longTransactions()
-		if a := l.window.decide(&l.past, t, l.unwanted(ctx, t)); a == (trailAction{mark: t.Marked}) && len(t.Unshared) == 0 {
+		l.windowState.note(l.window, t, l.troubled || l.store.Troubled())
+		l.k.trackLongTxns(ctx, t)
+		l.last, l.troubled, l.windowState.longTxns = t, false, l.k.longTransactions()
+		if a := l.window.decide(&l.windowState, t, l.discardableBefore(ctx, t)); a == (historySlotAction{mark: t.Marked}) && len(t.Unshared) == 0 {
 			l.checked = time.Now()
 		} else {
-			err = errors.Join(l.share(ctx, t.Unshared), l.act(ctx, a, t))
+			err = errors.Join(l.makeFailoverSlots(ctx, t.Unshared), l.act(ctx, a, t))
 		}
 	}
 	if ctx.Err() == nil {
@@ -96,17 +97,17 @@ func (l *trailLoop) check(ctx context.Context) error {
 	return err
 }
 
-// unwanted returns the position before which the log is too old and on the standbys of all peers; 0 if that is not
-// worth a move.
-func (l *trailLoop) unwanted(ctx context.Context, t topology.Trail) topology.LSN {
+// discardableBefore returns the position before which the WAL has expired and is not needed by any peer's standbys. It returns
+// 0 if that position is too close to be worth an advance.
+func (l *historySlotLoop) discardableBefore(ctx context.Context, t topology.Trail) topology.LSN {
 	slot, kept := find(t.Readable, topology.SlotHistory, "")
-	if expired := l.past.expired(l.window.Keep, t.Now.At); kept && expired >= slot.Confirmed+l.window.shortest(t) {
+	if expired := l.windowState.expired(l.window.Keep, t.Now.At); kept && expired >= slot.Confirmed+l.window.minAdvance(t) {
 		return l.onStandbys(ctx, t, expired)
 	}
 	return 0
 }
 
-func (l *trailLoop) act(ctx context.Context, a trailAction, t topology.Trail) error {
+func (l *historySlotLoop) act(ctx context.Context, a historySlotAction, t topology.Trail) error {
 	ctx, cancel := context.WithTimeout(ctx, l.k.limits.Advance)
 	defer cancel()
 	slot, _ := historySlot(t)
@@ -130,9 +131,9 @@ func (l *trailLoop) act(ctx context.Context, a trailAction, t topology.Trail) er
 	if a.to == 0 {
 		return nil
 	}
-	// A move takes restart_lsn only to about where the slot was before, so it is the second that frees the WAL.
+	// An advance moves restart_lsn only to about the slot's previous position, so a second advance is needed to free the WAL.
 	stops := []topology.LSN{a.to - 1, a.to}
-	if first := nextStop(l.past.spans, slot.Confirmed, a.to-1); first > slot.Confirmed && first < a.to-1 {
+	if first := nextStop(l.windowState.longTxns, slot.Confirmed, a.to-1); first > slot.Confirmed && first < a.to-1 {
 		stops = slices.Insert(stops, 0, first)
 	}
 	for _, to := range stops {
@@ -143,8 +144,8 @@ func (l *trailLoop) act(ctx context.Context, a trailAction, t topology.Trail) er
 	return nil
 }
 
-// logChange logs when the slot ceases to be kept, and when it is kept again.
-func (l *trailLoop) logChange(t topology.Trail, err error) {
+// logChange logs when maintaining the slot starts to fail, and when it works again.
+func (l *historySlotLoop) logChange(t topology.Trail, err error) {
 	was := l.problem
 	l.problem = ""
 	switch {
