@@ -6,22 +6,22 @@ import (
 	"healer/topology"
 )
 
-// makeAdd plans how a new server becomes a node. It is filled like a rebuilt one, behind the same bar. The plan is
-// empty if the server is a node already.
+// makeAdd plans how a new server becomes a node. As in a rebuild, the server is barred and then filled from another node. The
+// plan is empty if the server is already a node.
 func makeAdd(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Refusal) {
 	m := memberOf(t, obs)
-	refusal := firstRefusal(m.othersAnswer, m.prepared, m.another)
+	refusal := firstRefusal(m.checkOthersReachable, m.checkPrerequisites, m.checkDistinctDatabase)
 	if refusal != nil || m.joined() {
 		return p, refusal
 	}
-	if refusal = firstRefusal(m.newcomer, m.quiet, m.meshed); refusal != nil {
+	if refusal = firstRefusal(m.checkNeverJoined, m.checkNoOtherRecovery, m.checkFullMesh); refusal != nil {
 		return p, refusal
 	}
 	return m.fromSource(p)
 }
 
-// prepared refuses unless the server and all nodes have their settings and privileges.
-func (m member) prepared() *Refusal {
+// checkPrerequisites refuses unless the new server and all nodes have the required settings and privileges.
+func (m member) checkPrerequisites() *Refusal {
 	if !m.Reachable {
 		return unanswering(m.NodeState, "start a server at its DSN, with an empty database of that name and Healer's role")
 	}
@@ -33,8 +33,8 @@ func (m member) prepared() *Refusal {
 	return nil
 }
 
-// another refuses a second name for one of the nodes.
-func (m member) another() *Refusal {
+// checkDistinctDatabase refuses if the new node's DSN leads to the database of an existing node.
+func (m member) checkDistinctDatabase() *Refusal {
 	for _, n := range m.others {
 		if m.Identity.Known() && n.Identity == m.Identity && n.Database == m.Database {
 			return refuse(NotNew, m.Name, "correct its DSN", "the DSN of %s leads to the database of %s", m.Name, n.Name)
@@ -43,7 +43,7 @@ func (m member) another() *Refusal {
 	return nil
 }
 
-// joined reports whether the node and all others read from each other, and nothing keeps it out.
+// joined reports whether the node replicates in both directions with all others, and is neither fenced nor barred.
 func (m member) joined() bool {
 	return !World{Observation: m.obs}.Fenced(m.Name) && !slices.ContainsFunc(m.others, func(n topology.NodeState) bool {
 		to, _ := m.From(n.Name)
@@ -52,8 +52,9 @@ func (m member) joined() bool {
 	})
 }
 
-// newcomer refuses a node that has taken part before: the others may have different transactions of it.
-func (m member) newcomer() *Refusal {
+// checkNeverJoined refuses a node that has been part of the mesh before, because the others may not all have
+// the same transactions from it.
+func (m member) checkNeverJoined() *Refusal {
 	if m.obs.Barred(m.Name, topology.BarRebuild) {
 		return nil
 	}
@@ -67,14 +68,14 @@ func (m member) newcomer() *Refusal {
 	return nil
 }
 
-// meshed refuses unless the others are a complete mesh.
-func (m member) meshed() *Refusal {
+// checkFullMesh refuses unless all other nodes subscribe to each other.
+func (m member) checkFullMesh() *Refusal {
 	for _, n := range m.others {
 		for _, p := range m.others {
 			if m.obs.Barred(p.Name, topology.BarRebuild) {
 				return refuse(RebuildUnfinished, p.Name, "let that command end, or run it again", "%s is being added or rebuilt, and not complete yet", p.Name).wait(true)
 			}
-			if refusal := barred(p, m.others); refusal != nil {
+			if refusal := checkBars(p, m.others); refusal != nil {
 				return refusal
 			}
 			if _, reads := n.From(p.Name); !reads && p.Name != n.Name {

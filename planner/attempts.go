@@ -2,8 +2,8 @@ package planner
 
 import "time"
 
-// The pauses after runs that did not succeed. Where a new plan may succeed, it is tried soon; where
-// an operator has to act first, late, in case nobody reports that it is done.
+// The back-off after a failed run. If a new plan may succeed, it is retried soon. If an operator has to act first, it is
+// retried much later, in case the operator fixes the cause without telling Healer.
 const (
 	soonest     = 250 * time.Millisecond
 	soonLimit   = 30 * time.Second
@@ -12,10 +12,10 @@ const (
 	backoffBase = 2
 )
 
-// Attempts limits how often a plan that failed is tried again, by the plan's id.
+// Attempts holds the back-off of failed plans, by plan ID.
 type Attempts map[string]Attempt
 
-// Attempt is when the next run may begin.
+// Attempt is the current back-off of a plan, and the earliest time for its next run.
 type Attempt struct {
 	Pause time.Duration
 	Next  time.Time

@@ -7,18 +7,20 @@ import (
 	"healer/topology"
 )
 
-// Backlog waits for a node that is away, for whatever reason. That will apply the others' backlogs side by side, in
-// any order, and they apply its own late. Where these began can only be read before that, so it is marked.
+// Backlog is a request to mark where the changes begin that are queued for a node that is down, for whatever reason. When the
+// node returns, it applies the backlogs of all its providers in parallel and in no defined order, and they apply its own
+// changes late. So rows must be compared afterwards, and the starting position can only be read beforehand.
 type Backlog struct {
-	// On gets the mark. Node has confirmed its log up to From, which is 0 if the slot is not known.
+	// On is the provider, which gets the mark. Node has confirmed On's WAL up to From, which is 0 if the slot is unknown.
 	Node, On string
 	From     topology.LSN
-	// Delayed is set if the node is not away, and only its link from On has fallen behind.
+	// Delayed is set if Node is up, and only its link from On is lagging.
 	Delayed bool
 }
 
-// backlogs are marked by each node's own agent, because the one that acts may be busy until the node is back. A pause or
-// maintenance delays only the comparison. Nothing is done about a node that no agent has ever read.
+// backlogs returns the backlogs that this agent should mark. Each agent marks its own node, because the acting
+// agent may be busy until the lost node is back. A pause or maintenance delays only the comparison, not the
+// mark. A node that no agent has ever read is ignored.
 func (w World) backlogs(acts bool) (out []Backlog) {
 	for _, away := range w.Lost() {
 		if w.Orders.Policy.Mode != ModeAuto || w.Observation.Rebuilding(away) || !w.Memory[away].Server().Known() {
@@ -35,52 +37,53 @@ func (w World) backlogs(acts bool) (out []Backlog) {
 	return append(out, w.delays(acts)...)
 }
 
-// marksBacklogs reports whether this agent marks them on a node.
+// marksBacklogs reports whether this agent is responsible for marking backlogs on the node.
 func (w World) marksBacklogs(n topology.NodeState, acts bool) bool {
 	_, blocked := n.Blocked()
 	mine := n.Name == w.Self || acts && !slices.Contains(w.Agents, n.Name)
 	return mine && !blocked && !n.InRecovery && w.Alive(n.Name)
 }
 
-// delays are the backlogs of links that have fallen behind, whatever holds them up. The subscriber will apply old changes
-// over newer ones, and has skipped changes of rows that it lacks.
+// delays returns the backlogs of lagging links, whatever the cause. The subscriber will apply old changes over newer ones, and
+// may have skipped changes to rows that it does not have yet.
 func (w World) delays(acts bool) (out []Backlog) {
 	for _, link := range w.Behind {
 		from, _ := w.Observation.Node(link.Provider)
 		slot, kept := from.Slot(topology.SlotMesh, link.Subscriber, "")
-		if w.Orders.Policy.Mode == ModeAuto && kept && slot.WALStatus != "lost" && w.exchanges(link) && w.marksBacklogs(from, acts) &&
-			!slices.ContainsFunc(from.OwedTo(link.Subscriber), isBacklog) && !w.onlyBusy(link) {
+		if w.Orders.Policy.Mode == ModeAuto && kept && slot.WALStatus != "lost" && w.bothEndsInMesh(link) && w.marksBacklogs(from, acts) &&
+			!slices.ContainsFunc(from.OwedTo(link.Subscriber), isBacklog) && !w.singleWriterLag(link) {
 			out = append(out, Backlog{Node: link.Subscriber, On: link.Provider, From: slot.Confirmed, Delayed: true})
 		}
 	}
 	return out
 }
 
-// onlyBusy reports whether a link that is behind is at work on the changes of a single writer, as in a batch job. Behind one that
-// has stopped, writes may wait that nobody sees.
-func (w World) onlyBusy(link Direction) bool {
+// singleWriterLag reports whether a lagging link is still making progress and only one node is writing, as in a batch job. A
+// stopped link does not qualify, because writes that nobody can see may be queued behind it.
+func (w World) singleWriterLag(link Direction) bool {
 	flow, judged := w.Flows.Of(link.Provider, link.Subscriber)
 	return judged && !flow.State.Stopped() && slices.Contains(w.InOrder, link)
 }
 
-// exchanges reports whether both ends of a link take part in the mesh. Other links are the business of a plan.
-func (w World) exchanges(link Direction) bool {
+// bothEndsInMesh reports whether both nodes of a link are healthy members of the mesh. Other links are handled by a plan.
+func (w World) bothEndsInMesh(link Direction) bool {
 	return !slices.ContainsFunc([]string{link.Provider, link.Subscriber}, func(node string) bool {
 		return !w.Alive(node) || w.Fenced(node) || w.Replaced(node) || w.Unproven(node) || w.Observation.Rebuilding(node)
 	})
 }
 
-// caughtUp reports whether the backlog of a link that was behind can be compared: it has moved, and no link would hold
-// up a barrier. Until then nothing is planned, so that a plan never waits for what only a person can mend.
+// caughtUp reports whether the rows in the backlog of a lagging link can be compared: the link has made
+// progress, and no link would block the wait for replication. Nothing is planned before that, so that no plan
+// waits for something that only an operator can fix.
 func (w World) caughtUp(on topology.NodeState, o topology.Owed) bool {
 	from, _ := o.Backlog()
 	if slot, kept := on.Slot(topology.SlotMesh, o.Node, ""); kept && slot.Confirmed == from {
-		return false // an agent that has just started knows of no lag
+		return false // no progress since the mark; an agent that has just started would not see the lag in w.Behind
 	}
 	for _, to := range w.Observation.Nodes {
 		for _, sub := range to.Subscriptions {
 			link := Direction{sub.Provider, to.Name}
-			if (!sub.Enabled || slices.Contains(w.Behind, link)) && w.exchanges(link) {
+			if (!sub.Enabled || slices.Contains(w.Behind, link)) && w.bothEndsInMesh(link) {
 				return false
 			}
 		}
@@ -95,8 +98,8 @@ func isBacklog(o topology.Owed) bool {
 
 func wasAway(o topology.Owed) bool { return isBacklog(o) && !o.Delayed() }
 
-// backlogHeld refuses to compare the rows of backlogs while a person holds one back: a row that is put in its
-// place now would stop the apply worker later.
+// backlogHeld refuses to compare the rows of backlogs while a subscription between the nodes is disabled. A row inserted by a
+// repair now would make its apply worker fail later.
 func backlogHeld(node string, with []topology.NodeState) *Refusal {
 	if !slices.ContainsFunc(with, func(n topology.NodeState) bool { return slices.ContainsFunc(n.OwedTo(node), isBacklog) }) {
 		return nil

@@ -6,19 +6,19 @@ import (
 	"healer/topology"
 )
 
-// Chores are what an agent does without a plan, whether it is the one that acts or not.
+// Chores are the tasks that an agent does without a plan, even if it is not the acting agent.
 type Chores struct {
-	// GiveUp are slots of its own node to drop, NearLimit those to warn of.
+	// GiveUp are the slots to drop on the agent's own node. NearLimit are the slots to warn about.
 	GiveUp, NearLimit []SlotRelease
-	// Resume are subscriptions of its own node to enable.
+	// Resume are the subscriptions to enable on the agent's own node.
 	Resume []Resumption
-	// Crashes are to be remembered as dealt with.
+	// Crashes are to be recorded as handled.
 	Crashes []Crash
-	// Checks are to be begun, unless they are under way. Each agent makes its own.
+	// Checks are the checks for lost transactions to start, unless they are already running. Each agent runs its own.
 	Checks []Check
-	// Proven are the nodes to mark as that.
+	// Proven are the nodes to mark as having passed that check.
 	Proven []string
-	// Upgraded are the nodes whose server is to be accepted after a pg_upgrade. Nothing is planned for them before.
+	// Upgraded are the nodes whose new server is to be accepted after pg_upgrade. Nothing is planned for them until then.
 	Upgraded []string
 	// Backlogs are to be marked.
 	Backlogs []Backlog
@@ -31,35 +31,35 @@ func (w World) chores(acts bool) Chores {
 	}
 }
 
-// mayMend reports whether agents may change something on the node without being asked.
-func (w World) mayMend(node string) bool {
+// mayActOn reports whether agents may change something on the node without being asked.
+func (w World) mayActOn(node string) bool {
 	pol := w.Orders.For(node, w.Observation)
 	return pol.Mode == ModeAuto && !pol.Paused && !slices.Contains(pol.Maintenance, node)
 }
 
-// Resumption enables a subscription that an extension has disabled at an error. PostgreSQL's apply
-// workers retry by themselves; Spock stops at the first change of a missing row, which may only be late.
+// Resumption is a request to enable a subscription that a replication extension has disabled after an error. PostgreSQL's own
+// apply workers retry automatically, but Spock stops at the first change to a missing row, even if that row is merely late.
 type Resumption struct {
 	Subscription topology.Subscription
-	// Bring is set if the rows that it misses are not just late, and are put there first.
+	// Bring is set if the missing rows are not merely late, and must be copied to the node first.
 	Bring bool
 }
 
-// Tried is its entry in Notes.Resumes: the pauses between attempts at the same position grow.
+// Tried returns the key in Notes.Resumes for the back-off between attempts at the same position.
 func (r Resumption) Tried() string {
 	return "enable " + r.Subscription.Name + " at " + r.Subscription.Progress.String()
 }
 
-// Brought is its entry in Notes.Resumes once rows were put there: the next ones that it misses are
-// probably not late either.
+// Brought returns the key in Notes.Resumes that records that rows had to be copied. The next missing rows are
+// then probably not merely late either.
 func (r Resumption) Brought() string { return "rows missed by " + r.Subscription.Name }
 
 func (w World) toResume() (out []Resumption) {
 	own, _ := w.Observation.Node(w.Self)
-	if own.Engine == "" || !w.mayMend(w.Self) {
+	if own.Engine == "" || !w.mayActOn(w.Self) {
 		return nil
 	}
-	// Rows come from the provider, which may lack a change of a node that is away.
+	// Missing rows are copied from the provider, which may lack changes of a node that is down.
 	away := slices.ContainsFunc(w.Observation.Names(), func(n string) bool { return !w.Alive(n) || w.Fenced(n) })
 	for _, sub := range own.Subscriptions {
 		r, tries := Resumption{Subscription: sub}, w.Notes.Resumes
@@ -71,25 +71,25 @@ func (w World) toResume() (out []Resumption) {
 	return out
 }
 
-// Crash is one after which a subscription gets transactions again that it had applied: deleted rows
-// come back with them, and newer ones are deleted. So all rows are compared with the node.
+// Crash is a server crash after which a subscription receives transactions that it had already applied. That brings back
+// deleted rows and deletes newer ones, so all rows must be compared with the node.
 type Crash struct {
 	Node         string
 	Subscription topology.Subscription
-	// Mark is set if the comparison has first to be marked on the provider. The agent that acts does
-	// that. The others remember the crash when they see the mark, so as not to repeat it in their turn.
+	// Mark is set if the comparison still has to be marked on the provider, which the acting agent does. The other agents
+	// record the crash when they see the mark, so that they do not handle it again when they become the acting agent.
 	Mark bool
 }
 
-// Key is its entry in World.Replayed.
+// Key returns the crash's key in World.Replayed.
 func (c Crash) Key() string { return c.Node + " " + c.Subscription.Name }
 
 func (w World) crashes(acts bool) (out []Crash) {
 	for _, n := range w.Observation.Nodes {
 		for _, sub := range n.Subscriptions {
-			c := Crash{Node: n.Name, Subscription: sub, Mark: !owedWhole(w.Observation, n.Name)}
+			c := Crash{Node: n.Name, Subscription: sub, Mark: !fullComparisonPending(w.Observation, n.Name)}
 			fresh := sub.Replayed != 0 && sub.Replayed != w.Replayed[c.Key()]
-			if fresh && w.Alive(n.Name) && w.Alive(sub.Provider) && (!c.Mark || acts && w.mayMend(n.Name)) {
+			if fresh && w.Alive(n.Name) && w.Alive(sub.Provider) && (!c.Mark || acts && w.mayActOn(n.Name)) {
 				out = append(out, c)
 			}
 		}
@@ -97,8 +97,8 @@ func (w World) crashes(acts bool) (out []Crash) {
 	return out
 }
 
-// owedWhole reports whether a mark has all rows compared with the node for its own sake.
-func owedWhole(obs topology.Observation, node string) bool {
+// fullComparisonPending reports whether a mark requires all rows to be compared with the node because of its own loss or crash.
+func fullComparisonPending(obs topology.Observation, node string) bool {
 	return slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		return slices.ContainsFunc(n.OwedTo(node), func(o topology.Owed) bool { return o.Origin == node && o.Rows == "" })
 	})

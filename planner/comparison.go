@@ -9,8 +9,7 @@ import (
 	"healer/topology"
 )
 
-// pendingOrigins are the lost nodes whose gaps have rows still to be compared with the node,
-// sorted.
+// pendingOrigins returns, sorted, the origins whose gaps contain rows that still have to be compared with the node.
 func pendingOrigins(node string, read []topology.NodeState) (origins []string) {
 	for _, n := range read {
 		for _, o := range n.OwedTo(node) {
@@ -21,7 +20,7 @@ func pendingOrigins(node string, read []topology.NodeState) (origins []string) {
 	return slices.Compact(origins)
 }
 
-// toCompare says which rows the marks ask to compare with a node.
+// toCompare describes which rows the marks require to be compared with a node.
 func toCompare(node string, read []topology.NodeState) string {
 	for _, n := range read {
 		if slices.ContainsFunc(n.OwedTo(node), func(o topology.Owed) bool { return o.Rows == "" }) {
@@ -31,46 +30,46 @@ func toCompare(node string, read []topology.NodeState) string {
 	return "the rows in question"
 }
 
-// compareWith plans to compare the rows that are owed to a node that takes part again. First every gap must
-// be closed: a survivor that lacks transactions of a lost node gets them in their order.
-func compareWith(p Plan, f topology.NodeState, t Trigger, read []topology.NodeState, pending []string) (Plan, *Refusal) {
-	with := takingPart(f, read)
-	// The marks on a node that is fenced off count once it takes part. A comparison without it would find
-	// nothing to do, and be planned over and over in front of that node's rejoin.
-	if !slices.ContainsFunc(with, func(n topology.NodeState) bool { return n.Name != f.Name && len(n.OwedTo(f.Name)) > 0 }) {
+// compareWith plans the pending comparisons with a node that has rejoined. All gaps must be closed first, so that a laggard
+// gets the lost node's transactions in their original order.
+func compareWith(p Plan, subject topology.NodeState, t Trigger, read []topology.NodeState, pending []string) (Plan, *Refusal) {
+	with := takingPart(subject, read)
+	// Ignore the marks on a fenced node until it has rejoined. A comparison without that node would find nothing to do, and
+	// would be planned again and again ahead of its rejoin.
+	if !slices.ContainsFunc(with, func(n topology.NodeState) bool { return n.Name != subject.Name && len(n.OwedTo(subject.Name)) > 0 }) {
 		return p, nil
 	}
-	if open := cmp.Or(unequal(with, t.Lost), topology.WhyAhead(with)); open != "" {
-		return p, refuse(ComparisonWaits, f.Name, "see the refusal of the recovery in: healer status",
-			"the rows of the gap of %s are to be compared with %s, and another recovery comes first: %s", strings.Join(pending, ", "), f.Name, open).wait(true)
+	if open := cmp.Or(whyProgressDiffers(with, t.Lost), topology.WhyAhead(with)); open != "" {
+		return p, refuse(ComparisonWaits, subject.Name, "see the refusal of the recovery in: healer status",
+			"the rows of the gap of %s are to be compared with %s, and another recovery comes first: %s", strings.Join(pending, ", "), subject.Name, open).wait(true)
 	}
-	if origin, found := unsubscribed(f, pending, with); found {
-		return p, refuse(ComparisonWaits, f.Name, "once "+origin+" is back, make the subscription: healer doctor has the statement. Or take it out of the cluster: healer node drop "+origin+" --dry-run",
-			"the rows of the gap of %s are to be compared with %s, which does not subscribe to %s: it has not received what that has deleted", strings.Join(pending, ", "), f.Name, origin).wait(true)
+	if origin, found := unsubscribed(subject, pending, with); found {
+		return p, refuse(ComparisonWaits, subject.Name, "once "+origin+" is back, make the subscription: healer doctor has the statement. Or take it out of the cluster: healer node drop "+origin+" --dry-run",
+			"the rows of the gap of %s are to be compared with %s, which does not subscribe to %s: it has not received what that has deleted", strings.Join(pending, ", "), subject.Name, origin).wait(true)
 	}
-	if held := backlogHeld(f.Name, with); held != nil {
+	if held := backlogHeld(subject.Name, with); held != nil {
 		return p, held
 	}
 	for _, n := range with {
-		if n.Name != f.Name {
+		if n.Name != subject.Name {
 			p.Survivors = append(p.Survivors, n.Name)
 		}
 	}
 	if len(p.Survivors) == 0 {
 		return p, nil
 	}
-	p.add(StepCompare, f.Name, "", nil, f.Name+" "+topology.WhyOwed(f.Name, pending)+": rows may differ",
-		fmt.Sprintf("%s of %s and %s are equal", toCompare(f.Name, read), f.Name, strings.Join(p.Survivors, ", ")))
+	p.add(StepCompare, subject.Name, "", nil, subject.Name+" "+topology.WhyOwed(subject.Name, pending)+": rows may differ",
+		fmt.Sprintf("%s of %s and %s are equal", toCompare(subject.Name, read), subject.Name, strings.Join(p.Survivors, ", ")))
 	return p, nil
 }
 
-// unsubscribed returns one of the origins that the node does not read from, although others do. Its rows that the
-// others lack are not known to be deleted then, and would come back.
-func unsubscribed(f topology.NodeState, origins []string, with []topology.NodeState) (origin string, found bool) {
+// unsubscribed returns an origin that other nodes subscribe to but this node does not. Rows that only this node has might then
+// have been deleted by that origin, and a repair would bring them back.
+func unsubscribed(subject topology.NodeState, origins []string, with []topology.NodeState) (origin string, found bool) {
 	at := slices.IndexFunc(origins, func(origin string) bool {
-		_, reads := f.From(origin)
-		_, unknown := f.UnknownTo(origin)
-		return !reads && !unknown && origin != f.Name && slices.ContainsFunc(with, func(n topology.NodeState) bool {
+		_, reads := subject.From(origin)
+		_, unknown := subject.UnknownTo(origin)
+		return !reads && !unknown && origin != subject.Name && slices.ContainsFunc(with, func(n topology.NodeState) bool {
 			_, reads := n.From(origin)
 			return reads
 		})
@@ -81,15 +80,15 @@ func unsubscribed(f topology.NodeState, origins []string, with []topology.NodeSt
 	return origins[at], true
 }
 
-// compares reports whether the plan compares rows with a node that has been let in before.
+// compares reports whether the plan compares rows with a node that has already rejoined.
 func (p Plan) compares() bool {
 	return slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Kind == StepCompare })
 }
 
-// takingPart are the primaries that replicate with each other: none of them is fenced off from
-// another. Sorted.
-func takingPart(f topology.NodeState, read []topology.NodeState) (out []topology.NodeState) {
-	all := append(slices.Clone(read), f)
+// takingPart returns, sorted, the nodes that replicate with each other. It omits standbys and nodes that are
+// fenced or being rebuilt.
+func takingPart(subject topology.NodeState, read []topology.NodeState) (out []topology.NodeState) {
+	all := append(slices.Clone(read), subject)
 	for _, n := range all {
 		off := slices.ContainsFunc(all, func(o topology.NodeState) bool {
 			_, fenced := o.FenceOf(n.Name)
@@ -103,9 +102,9 @@ func takingPart(f topology.NodeState, read []topology.NodeState) (out []topology
 	return out
 }
 
-// unequal says why the nodes do not have the same transactions of a lost or fenced-off node; empty
-// if they do.
-func unequal(with []topology.NodeState, lost []string) string {
+// whyProgressDiffers explains why the nodes may not have the same transactions from a lost or fenced node. It
+// returns "" if they do.
+func whyProgressDiffers(with []topology.NodeState, lost []string) string {
 	off := slices.Clone(lost)
 	for _, n := range with {
 		for _, g := range n.Gaps {

@@ -2,7 +2,7 @@ package planner
 
 import "healer/topology"
 
-// Reading is what has to be read from the servers before a plan can be made.
+// Reading names additional data that must be read from the servers before a plan can be made.
 type Reading string
 
 // The readings.
@@ -10,22 +10,21 @@ const (
 	// ReadIdentity: whether a returned node has the last transactions that the survivors applied of
 	// it. Needed where a fence does not name the server.
 	ReadIdentity Reading = "identity"
-	// ReadTables: the replicated tables, and who has locked them. What cannot be decoded or applied
-	// is refused before anything is carried.
+	// ReadTables: the replicated tables, and the locks on them. A gap that cannot be decoded or applied is then
+	// refused before anything is replayed.
 	ReadTables Reading = "tables"
 	// ReadContents: whether the database of a returned node is empty. Needed before agents rebuild it.
 	ReadContents Reading = "contents"
 )
 
-// Seen is an observation with what was read in addition, because a plan needed it.
+// Seen is an observation plus the additional data that was read for a plan.
 type Seen struct {
 	topology.Observation
-	// Identity, Tables and Contents are true once that was read.
+	// Identity, Tables and Contents say which of the readings have been done.
 	Identity, Tables, Contents bool
 	// Empty is set if the node's database is proved to have no data.
 	Empty bool
-	// Locked refuses a plan for which a table could not be read because another session has locked
-	// it.
+	// Locked is the refusal if a table could not be read because another session has locked it.
 	Locked *Refusal
 }
 

@@ -10,18 +10,17 @@ import (
 
 // Decision is what an agent does in one pass.
 type Decision struct {
-	// Acts is whether this agent carries out what follows. If not, another agent does, and this one
-	// only shows it.
+	// Acts says whether this is the acting agent, which carries out the plans. Other agents only display them.
 	Acts bool
-	// Admit are the nodes that have returned and take part again.
+	// Admit are the returned nodes that are part of the mesh again.
 	Admit []string
-	// Over are the nodes whose cancelled recovery is over, because they take part again.
+	// Over are the nodes whose cancelled recovery no longer matters, because they are part of the mesh again.
 	Over []string
 	// Cases are the nodes to plan for, losses first.
 	Cases []Case
-	// Links are the stopped links to plan for. Their plans run beside those of Cases.
+	// Links are the stopped links to plan for. Their plans run concurrently with those of Cases.
 	Links []Case
-	// Chores come before them.
+	// Chores are done before any plan.
 	Chores Chores
 	// Notes are for the next pass.
 	Notes Notes
@@ -30,21 +29,21 @@ type Decision struct {
 // Case is what is decided about one node.
 type Case struct {
 	Trigger Trigger
-	// Read is what has to be read first; then Decide is called again.
+	// Read is additional data that the caller must read before it calls Decide again.
 	Read Reading
-	// Release is what a cancelled recovery has left, to be removed first.
+	// Release are the leftovers of a cancelled recovery, which must be removed first.
 	Release []Leftover
 	// Unfinished is the rejoin that was refused because the node's recovery is not complete. Plan
 	// is then that recovery, although the node is alive.
 	Unfinished *Refused
 	Plan       Plan
 	Refusal    *Refusal
-	// Bar are the nodes that have to mark the node as refused before anything is run.
+	// Bar are the nodes that must get a mark barring this node, before anything is run.
 	Bar []string
 	// Run is set when the plan is to be run now.
 	Run bool
-	// Readmission is set if agents may take the refused node back by merging rows, or by filling an empty one.
-	// Readmit is set when that plan is to be run now.
+	// Readmission is set if agents may bring the refused node back, by reconciling its rows with the others' or by rebuilding
+	// it if it is empty. Readmit is set if that plan is to be run now.
 	Readmission *Readmission
 	Readmit     bool
 }
@@ -55,7 +54,7 @@ type Refused struct {
 	Refusal *Refusal
 }
 
-// Decide says what is to be done now. An agent observes, decides, and does it.
+// Decide says what an agent should do now. In each pass, an agent observes the mesh, calls Decide, and acts on the result.
 func Decide(w World) Decision {
 	w.Notes = w.Notes.after(w)
 	d := Decision{Acts: w.acts(), Admit: w.admissible(), Notes: w.Notes}
@@ -66,7 +65,7 @@ func Decide(w World) Decision {
 		}
 	}
 	w.Orders.Cancelled = slices.DeleteFunc(slices.Clone(w.Orders.Cancelled), func(node string) bool { return slices.Contains(d.Over, node) })
-	for _, t := range w.inTurn() {
+	for _, t := range w.orderedTriggers() {
 		if !slices.Contains(d.Chores.Upgraded, t.Node) {
 			d.Cases = append(d.Cases, w.decide(t, d.Acts))
 		}
@@ -74,9 +73,9 @@ func Decide(w World) Decision {
 	return d
 }
 
-// inTurn lists the triggers, of each kind those last whose plan has just failed or is not over: it
-// may wait for what another plan does.
-func (w World) inTurn() []Trigger {
+// orderedTriggers lists the triggers, recoveries first. Within each group, plans that have just failed or did not finish come
+// last, because they may be waiting for another plan.
+func (w World) orderedTriggers() []Trigger {
 	all := w.Triggers()
 	turn := func(t Trigger) int {
 		n := 0
@@ -92,7 +91,8 @@ func (w World) inTurn() []Trigger {
 	return all
 }
 
-// decide decides about one trigger. An agent that does not act reads only whether a node is empty.
+// decide makes the Case for one trigger. For an agent that is not acting, the only additional reading is
+// whether a node is empty.
 func (w World) decide(t Trigger, acts bool) Case {
 	c := Case{Trigger: w.Notes.complete(t, w.HoldDown, w.Now)}
 	c.Trigger.Next = w.Next()
@@ -106,11 +106,11 @@ func (w World) decide(t Trigger, acts bool) Case {
 	if c.Read == "" && c.Refusal != nil && c.Refusal.Reason == RecoveryUnfinished {
 		c = w.recoverFirst(c, acts)
 	}
-	if n, _ := w.Observation.Node(t.Node); w.needsMerge(t.Node) {
-		c.Refusal = cutOff(n, w.Observation)
+	if n, _ := w.Observation.Node(t.Node); w.needsReadmission(t.Node) {
+		c.Refusal = checkLinkSlots(n, w.Observation)
 	}
 	if c.Read == "" {
-		c.Readmission, c.Read = w.refill(c.Trigger, c.Refusal)
+		c.Readmission, c.Read = w.planEmptyRebuild(c.Trigger, c.Refusal)
 	}
 	if c.Readmission == nil && c.Read != ReadContents {
 		c.Readmission = w.readmission(c.Trigger, c.Refusal)
@@ -132,8 +132,8 @@ func (w World) decide(t Trigger, acts bool) Case {
 	return c
 }
 
-// recoverFirst turns a rejoin into the recovery that it waits for. If the tables that were read for that refuse it for good,
-// the rejoin is decided again with them: the node may have to send its transactions itself.
+// recoverFirst replaces a rejoin with the recovery that it is waiting for. If the tables read for that recovery show that it
+// can never succeed, the rejoin is decided again with those tables: the returned node may have to send the transactions itself.
 func (w World) recoverFirst(rejoin Case, acts bool) Case {
 	c := rejoin
 	c.Unfinished, c.Trigger.Kind = &Refused{c.Plan, c.Refusal}, Recovery
@@ -149,8 +149,8 @@ func (w World) recoverFirst(rejoin Case, acts bool) Case {
 	return rejoin
 }
 
-// plan plans for a trigger with what operators have approved. They approve a shape; a plan that has
-// begun is finished even if its shape has changed.
+// plan makes the plan for a trigger, taking operators' approvals into account. An approval is for one Plan.Shape, but a plan
+// that has begun is finished even if its shape has changed.
 func (w World) plan(t Trigger, acts bool) (Plan, *Refusal, Reading) {
 	pol := w.Orders.For(t.Node, w.Observation)
 	p, refusal, read := w.consider(t, pol, acts)
@@ -171,8 +171,8 @@ func (w World) plan(t Trigger, acts bool) (Plan, *Refusal, Reading) {
 	}
 }
 
-// consider makes the plan from what was read for it so far. Before the survivors are fenced off a
-// plan is an estimate, and nothing is read for it that could delay the fences.
+// consider makes the plan from the data read so far. Until the survivors are fenced off, a plan is only an estimate, and no
+// reading is requested that could delay the fencing.
 func (w World) consider(t Trigger, pol Policy, acts bool) (Plan, *Refusal, Reading) {
 	seen, ok := w.Seen[t.PlanID(w.Observation.Cluster)]
 	if !ok {
@@ -185,7 +185,7 @@ func (w World) consider(t Trigger, pol Policy, acts bool) (Plan, *Refusal, Readi
 	return p, refusal, read
 }
 
-// Plan is what this agent would plan for the trigger, from what was observed alone.
+// Plan returns what this agent would plan for the trigger, without requesting any additional reading.
 func (w World) Plan(t Trigger) (Plan, *Refusal) {
 	p, refusal, _ := w.plan(t, false)
 	return p, refusal
@@ -197,14 +197,13 @@ type Leftover struct {
 	// Clone is a slot's name; empty for a gap mark, which ends at To.
 	Clone string
 	To    topology.LSN
-	// Carried is how far the gap was carried without its rows being compared; 0 if nothing was
-	// carried.
+	// Carried is how far the gap was replayed without its rows being compared; 0 if nothing was replayed.
 	From, Carried topology.LSN
 }
 
-// leftovers are the clones and marks of a cancelled recovery that have to be removed. If a part of
-// a gap was carried and the node is still lost, the mark stays: only it says which rows the next
-// recovery has to compare. kept describes those.
+// leftovers returns the clones and gap marks of a cancelled recovery that must be removed. If part of a gap was replayed and
+// the node is still lost, the mark stays, because it is the only record of which rows the next recovery must compare. kept
+// describes those marks.
 func leftovers(t Trigger, obs topology.Observation) (release []Leftover, kept string) {
 	var parts []string
 	for _, n := range obs.Nodes {
@@ -235,9 +234,8 @@ func leftovers(t Trigger, obs topology.Observation) (release []Leftover, kept st
 	return release, strings.Join(parts, "; ")
 }
 
-// toBar are the nodes that have to mark a node as refused for good. Without the mark it would look
-// like the lost node again once its log has grown, and the fences would be lifted. So the mark is
-// made before anybody is fenced off from it.
+// toBar returns the nodes that must get a mark permanently barring a rewound node. Without the mark, the node would look intact
+// again once its WAL has grown, and the fences would be removed. So the mark is made before any node is fenced off from it.
 func toBar(t Trigger, p Plan, r *Refusal, obs topology.Observation) (nodes []string) {
 	refused := r != nil && p.Kind == Rejoin && r.Reason == BehindWatermark
 	if !refused && Rewound(p.Node, obs, t.Memory) == nil {

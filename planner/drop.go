@@ -7,14 +7,15 @@ import (
 	"healer/topology"
 )
 
-// makeDrop plans the removal of all that the survivors keep for a lost node. The plan is empty if nothing is left.
+// makeDrop plans the removal of the slots, subscriptions and marks that the survivors keep for a lost node. The
+// plan is empty if none are left.
 func makeDrop(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Refusal) {
 	m := memberOf(t, obs)
-	healed := func() *Refusal { return m.healed("give up what is listed with --force") }
-	if refusal := firstRefusal(m.gone, m.majority, healed); refusal != nil {
+	healed := func() *Refusal { return m.checkRecovered("give up what is listed with --force") }
+	if refusal := firstRefusal(m.checkDown, m.checkMajority, healed); refusal != nil {
 		return p, refusal
 	}
-	p.Survivors, p.Fenced, p.Unverified = m.peers(), true, m.unhealed()
+	p.Survivors, p.Fenced, p.Unverified = m.peers(), true, m.whyNotRecovered()
 	for _, n := range m.others {
 		m.objectsOn(&p, n)
 	}
@@ -34,8 +35,8 @@ func makeDrop(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Ref
 	return p, nil
 }
 
-// gone refuses a node that is up, according to its server or any agent.
-func (m member) gone() *Refusal {
+// checkDown refuses a node whose server answers, or that any agent considers up.
+func (m member) checkDown() *Refusal {
 	if m.Reachable {
 		return refuse(NodeAlive, m.Name, "stop the server for good first; to empty and fill it again: healer node rebuild "+m.Name+" --dry-run",
 			"%s answers: a live node is not dropped", m.Name)
@@ -48,8 +49,8 @@ func (m member) gone() *Refusal {
 	return nil
 }
 
-// objectsOn adds a survivor's objects in the order of removal: first what retains WAL, and the marks last, so that
-// a remaining subscription is still fenced off.
+// objectsOn adds a survivor's objects to the plan in the order of removal. Slots come first, because they retain WAL. Marks
+// come last, so that a subscription stays fenced for as long as it exists.
 func (m member) objectsOn(p *Plan, n topology.NodeState) {
 	m.slotsOn(p, n, func(s topology.Slot) bool {
 		return s.To == m.Name || s.Kind == topology.SlotClone && s.Origin == m.Name

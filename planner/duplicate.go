@@ -7,13 +7,13 @@ import (
 	"healer/topology"
 )
 
-// StepSettle applies the backlogs of links that duplicates have stopped, decides each duplicate, compares
-// these rows on all nodes, and hands the links back to their subscriptions. It is one step, because the
-// comparison may find further links that stop at the same rows.
+// StepSettle heals links that duplicates have stopped. It applies their backlogs, resolves each duplicate, compares those rows
+// on all nodes, and hands the links back to their subscriptions. This is a single step because the comparison may find further
+// links that have stopped at the same rows.
 const StepSettle StepKind = "settle"
 
-// settleDuplicates plans for all links that have stopped at a duplicate: each conflict stops several.
-func settleDuplicates(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
+// planDuplicates makes one plan for all links that have stopped at a duplicate, because one duplicate stops several links.
+func planDuplicates(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	p.Survivors = slices.DeleteFunc(p.Survivors, func(node string) bool { return len(fencedOff(node, obs)) > 0 })
 	for _, end := range endsOf(p.Links) {
 		if !slices.Contains(p.Survivors, end) {
@@ -21,7 +21,7 @@ func settleDuplicates(p Plan, t Trigger, obs topology.Observation, pol Policy) (
 		}
 	}
 	if len(p.Links) == 0 {
-		return settleMarked(p, pol)
+		return planMarkedDuplicates(p, pol)
 	}
 	stays := "the later one"
 	if t.Asked.Keep != "" {
@@ -31,8 +31,8 @@ func settleDuplicates(p Plan, t Trigger, obs topology.Observation, pol Policy) (
 	return p, nil
 }
 
-// settleMarked plans for the duplicates that are marked. That writes to all nodes.
-func settleMarked(p Plan, pol Policy) (Plan, *Refusal) {
+// planMarkedDuplicates plans for duplicates that are marked but stop no link. Resolving them writes to all nodes.
+func planMarkedDuplicates(p Plan, pol Policy) (Plan, *Refusal) {
 	for _, node := range p.Survivors {
 		if slices.Contains(pol.Maintenance, node) {
 			return p, refuse(Maintained, node, "healer node maintenance "+node+" --end", "duplicate rows are to be settled, but %s is in maintenance", node).wait(true)
@@ -42,14 +42,15 @@ func settleMarked(p Plan, pol Policy) (Plan, *Refusal) {
 	return p, nil
 }
 
-// withMarked adds a trigger without links if marked duplicates can be settled, and no other plan is about to do that.
-func (w World) withMarked(triggers []Trigger) []Trigger {
-	due := slices.DeleteFunc(w.Observation.Duplicates(), func(d topology.Duplicate) bool { return !w.settles(d) })
+// withDuplicateTrigger adds a trigger without links if marked duplicates can be resolved now and no other plan
+// is about to do so.
+func (w World) withDuplicateTrigger(triggers []Trigger) []Trigger {
+	due := slices.DeleteFunc(w.Observation.Duplicates(), func(d topology.Duplicate) bool { return !w.duplicateNeedsWork(d) })
 	if len(due) == 0 || len(triggers) > 0 || len(w.Flows.Stopped()) > 0 {
 		return triggers
 	}
 	with := slices.DeleteFunc(slices.Clone(w.Observation.Nodes), func(n topology.NodeState) bool { return w.absent(n.Name) })
-	if len(with) == 0 || unequal(with, w.Lost()) != "" || topology.WhyAhead(with) != "" || !w.deliver(with) {
+	if len(with) == 0 || whyProgressDiffers(with, w.Lost()) != "" || topology.WhyAhead(with) != "" || !w.allReplicating(with) {
 		return triggers
 	}
 	var marks []string
@@ -59,8 +60,8 @@ func (w World) withMarked(triggers []Trigger) []Trigger {
 	return []Trigger{{Kind: Link, Node: with[0].Name, Incarnation: "duplicates " + events.Hash(marks...), Lost: w.Lost()}}
 }
 
-// ChoiceCase plans as healer link heal --keep does, for the questions with that id. The choice is its own approval, and
-// does not depend on links.heal. A pause of any node applies, because all are written to.
+// ChoiceCase plans how to apply an operator's answer to the duplicate questions with that ID, like healer link heal --keep. The
+// answer counts as approval, and links.heal is ignored. A pause of any node applies, because all nodes are written to.
 func (w World) ChoiceCase(keep, id string) Case {
 	t := Trigger{Kind: Link, Node: keep, Lost: w.Lost()}
 	if stopped := LinkTriggers(slices.DeleteFunc(w.Flows.Stopped(), w.leftToNodePlan), w.Observation, t.Lost); len(stopped) > 0 {
@@ -75,8 +76,9 @@ func (w World) ChoiceCase(keep, id string) Case {
 	return c
 }
 
-// settles reports whether an agent has work with two marked rows now. A merge that has begun is finished whatever links.heal says.
-func (w World) settles(d topology.Duplicate) bool {
+// duplicateNeedsWork reports whether an agent can do something about a marked duplicate now. Once combining two rows has begun,
+// it is finished regardless of links.heal.
+func (w World) duplicateNeedsWork(d topology.Duplicate) bool {
 	switch d.State {
 	case topology.DuplicateMerging, topology.DuplicateComparing:
 		return true
@@ -91,14 +93,14 @@ func (w World) settles(d topology.Duplicate) bool {
 	}
 }
 
-// absent reports whether a node of the cluster takes no part now.
+// absent reports whether a configured node is currently out of the mesh.
 func (w World) absent(node string) bool {
 	n, known := w.Observation.Node(node)
 	return known && (!n.Reachable || n.InRecovery || slices.Contains(w.Lost(), node) || w.Fenced(node) || w.Observation.Rebuilding(node))
 }
 
-// deliver reports whether changes pass between the nodes, and none of them waits for a plan of its own.
-func (w World) deliver(nodes []topology.NodeState) bool {
+// allReplicating reports whether the subscriptions between the nodes are enabled, and no node is waiting for a plan of its own.
+func (w World) allReplicating(nodes []topology.NodeState) bool {
 	return !slices.ContainsFunc(nodes, func(n topology.NodeState) bool {
 		return w.State(n.Name) != StateUp || w.Replaced(n.Name) || w.Unproven(n.Name) ||
 			slices.ContainsFunc(n.Subscriptions, func(s topology.Subscription) bool { return !s.Enabled && !w.absent(s.Provider) })

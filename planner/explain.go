@@ -5,8 +5,7 @@ import (
 	"strings"
 )
 
-// Explain is the plan as text for an operator: its subject, the facts behind it, and its steps in
-// order with what each waits for.
+// Explain formats the plan for an operator: its subject, the facts behind it, and its steps in order with their dependencies.
 func Explain(p Plan) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s in cluster %s\n", p.title(), p.Cluster)

@@ -11,36 +11,35 @@ import (
 
 // GuardLimits say when the slots that hold back WAL for a lost node are dropped.
 type GuardLimits struct {
-	// MaxBytes is the WAL that one slot may hold back for a lost node; with 0
-	// only the Disk limits it.
+	// MaxBytes is how much WAL one slot may retain for a lost node. With 0, only the free space in Disk limits it.
 	MaxBytes int64
 	// After is how long the node must have been lost.
 	After time.Duration
-	// Mesh allows slots that are not Healer's own: those that the lost node's
-	// subscriptions read from.
+	// Mesh also allows dropping slots that Healer did not create: those of the lost node's own subscriptions.
 	Mesh bool
-	// Disk sets the limit where MaxBytes does not.
+	// Disk determines the limit if MaxBytes is 0.
 	Disk Disk
 }
 
 // Disk is the file system with the WAL of the agent's own node; zero if it is not watched.
 type Disk struct {
-	// FreeBytes is what the server can still write there, MaxWALBytes its max_wal_size.
+	// FreeBytes is the space still available to the server. MaxWALBytes is its max_wal_size.
 	FreeBytes, MaxWALBytes int64
 }
 
-// leastLimit keeps a disk that is full for another reason from costing a node its slots for nothing.
-const leastLimit = 64 << 20
+// minSlotLimit is the lowest limit. If the disk is full for another reason, dropping a slot that retains so
+// little would not help.
+const minSlotLimit = 64 << 20
 
-// limit is the WAL that a slot may hold back; 0 is without limit. Of the room that the disk has for it, a fifth stays free.
-// WAL is only removed by the next checkpoint, and a busy server may write for two more, so three times max_wal_size stay free too,
-// unless that is more than half.
+// limit returns how much WAL a slot may retain; 0 means no limit. A fifth of the disk space available to the slot is kept free.
+// WAL is removed only at the next checkpoint, and a busy server may write two more checkpoints' worth, so the reserve is at
+// least three times max_wal_size, but no more than half of the space.
 func (l GuardLimits) limit(s topology.Slot) int64 {
 	if l.MaxBytes > 0 || l.Disk == (Disk{}) {
 		return l.MaxBytes
 	}
 	room := l.Disk.FreeBytes + s.RetainedBytes
-	return max(room-max(room/5, min(3*l.Disk.MaxWALBytes, room/2)), leastLimit)
+	return max(room-max(room/5, min(3*l.Disk.MaxWALBytes, room/2)), minSlotLimit)
 }
 
 // Absence describes the nodes that are lost.
@@ -88,7 +87,7 @@ func SlotReleases(l GuardLimits, a Absence, slots []topology.Slot, own func(name
 	return out
 }
 
-// toGiveUp are the slots of the agent's own node that would fill its disk for a lost node.
+// toGiveUp returns the slots on the agent's own node that would fill its disk with WAL for a lost node.
 func (w World) toGiveUp() []SlotRelease {
 	own, _ := w.Observation.Node(w.Self)
 	if !own.Reachable || w.Orders.Policy.Mode != ModeAuto {
@@ -99,8 +98,8 @@ func (w World) toGiveUp() []SlotRelease {
 	})
 }
 
-// nearLimit are the slots from which nodes that are away would read on, and that hold back half of what they may. It needs no
-// verdict: without a majority nothing is given up, and the warning is all there is.
+// nearLimit returns the mesh slots of absent nodes that retain at least half of the limit. The node need not be declared lost:
+// without a majority no slot is dropped, and this warning is all that the operator gets.
 func (w World) nearLimit() (out []SlotRelease) {
 	own, _ := w.Observation.Node(w.Self)
 	for _, s := range own.Slots {
@@ -111,8 +110,8 @@ func (w World) nearLimit() (out []SlotRelease) {
 	return out
 }
 
-// absence counts a node that answers again as lost for as long as it is kept out. One in maintenance is expected back, so
-// only a disk that runs full takes its slots.
+// absence says how long each node has been lost. A node that answers again still counts as lost while it is fenced or barred. A
+// node in maintenance is expected back, so its slots are dropped only if the disk is filling up.
 func (w World) absence() Absence {
 	out, alive, pol := Absence{For: map[string]time.Duration{}}, 0, w.Orders.Policy
 	for _, n := range w.Observation.Nodes {

@@ -15,32 +15,31 @@ const (
 	LinkMissing Reason = topology.FindingLinkMissing
 	// NotAsked: it lags behind, and an operator asked to heal another one only.
 	NotAsked Reason = "not_asked"
-	// NotCompared: its gap mark goes, and nobody is left to compare its rows with.
+	// NotCompared: its gap mark is removed, but no node is left to compare its rows with.
 	NotCompared Reason = "not_compared"
 	// Unaccounted: the plan does not say what becomes of it.
 	Unaccounted Reason = "unaccounted"
 )
 
-// account lists in the plan of a recovery every configured node that is neither lost nor healed and
-// compared. It derives them from the observation and the plan, not from how the survivors were
-// chosen, so that a mistake there shows.
+// listLeftOut adds to a recovery plan every configured node that is not lost, yet is not healed and compared.
+// It derives them from the observation and the finished plan, independently of how the survivors were chosen,
+// so that a mistake in that choice becomes visible.
 //
-// A node that is being rebuilt counts as lost: its tables are not complete. Witnesses have no
-// server and are not nodes.
-func (p Plan) account(t Trigger, obs topology.Observation) Plan {
+// A node that is being rebuilt counts as lost, because its tables are incomplete. Witnesses have no server and are not nodes.
+func (p Plan) listLeftOut(t Trigger, obs topology.Observation) Plan {
 	for _, n := range obs.Nodes {
 		if n.Name == p.Node || slices.Contains(t.Lost, n.Name) || rebuilding(n.Name, obs.Nodes) {
 			continue
 		}
-		if reason, why, remedy := p.omits(n, obs); reason != "" {
+		if reason, why, remedy := p.whyLeftOut(n, obs); reason != "" {
 			p.LeftOut = append(p.LeftOut, events.LeftOut{Node: n.Name, Reason: string(reason), Why: why, Remedy: remedy})
 		}
 	}
 	return p
 }
 
-// omits says why the plan leaves out a node that is not lost; the reason is empty if it does not.
-func (p Plan) omits(n topology.NodeState, obs topology.Observation) (reason Reason, why, remedy string) {
+// whyLeftOut explains why the plan leaves out a node that is not lost. The reason is empty if the plan includes the node.
+func (p Plan) whyLeftOut(n topology.NodeState, obs topology.Observation) (reason Reason, why, remedy string) {
 	u, uncompared := p.uncompared(n.Name)
 	_, reads := n.From(p.Node)
 	switch {
@@ -54,28 +53,27 @@ func (p Plan) omits(n topology.NodeState, obs topology.Observation) (reason Reas
 	case !n.Reachable:
 		return NodeUnreachable, fmt.Sprintf("%s is not judged lost, but it cannot be read (%s): it is healed once it answers", n.Name, n.Problem),
 			"see " + n.Name + " in: healer status"
-	case n.InRecovery && p.mirrors(n, obs):
+	case n.InRecovery && p.isStandbyOfSurvivor(n, obs):
 		return "", "", ""
 	case n.InRecovery:
 		return InRecovery, fmt.Sprintf("%s is a standby of a server that takes no part: what its primary has of %s is not known", n.Name, p.Node),
 			"on " + n.Name + ": SELECT pg_promote(), or name its primary in the cluster file"
 	case !reads:
-		return LinkMissing, fmt.Sprintf("%s does not subscribe to %s, and may lack what others have of %s", n.Name, p.Node, p.Node), p.equalise(n.Name, obs)
+		return LinkMissing, fmt.Sprintf("%s does not subscribe to %s, and may lack what others have of %s", n.Name, p.Node, p.Node), p.repairRemedy(n.Name, obs)
 	}
 	return Unaccounted, "the plan does not say what becomes of " + n.Name, "healer verify compares the tables of the nodes that are left"
 }
 
-// mirrors reports whether the standby has what a survivor has, because that is its primary.
-func (p Plan) mirrors(standby topology.NodeState, obs topology.Observation) bool {
+// isStandbyOfSurvivor reports whether the node is a physical standby of a survivor, and so gets whatever that survivor has.
+func (p Plan) isStandbyOfSurvivor(standby topology.NodeState, obs topology.Observation) bool {
 	return slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		return slices.Contains(p.Survivors, n.Name) && standby.Identity.Known() && n.Identity.SystemID == standby.Identity.SystemID
 	})
 }
 
-// equalise is the command that gives a node the rows of the survivors and removes those that the
-// lost node had deleted. The source is a survivor that reads from the node, so it has the node's
-// own rows.
-func (p Plan) equalise(node string, obs topology.Observation) string {
+// repairRemedy returns the command that gives a node the survivors' rows and removes those that the lost node had deleted. It
+// names as the source a survivor that subscribes to the node, and so has the node's own rows too.
+func (p Plan) repairRemedy(node string, obs topology.Observation) string {
 	if len(p.Survivors) == 0 {
 		return "healer verify compares the tables of the nodes that are left"
 	}

@@ -10,10 +10,10 @@ import (
 	"healer/topology"
 )
 
-// nodePlanFirst is how long a stopped link is left to a recovery or a rejoin that is under way.
+// nodePlanFirst is how long a running recovery or rejoin gets to fix a stopped link before a link plan takes over.
 const nodePlanFirst = 30 * time.Second
 
-// linkCure is how links with one cause are healed.
+// linkCure says how links that have stopped for a given cause are healed.
 type linkCure struct {
 	// plan adds the steps to a plan that has its Links and Survivors.
 	plan func(Plan, Trigger, topology.Observation, Policy) (Plan, *Refusal)
@@ -21,15 +21,15 @@ type linkCure struct {
 	together bool
 }
 
-// linkCures has the causes that Healer can remove. The others are only reported, with their remedy.
+// linkCures lists the causes that Healer can fix. Other causes are only reported, with their remedy.
 func linkCures() map[topology.CauseKind]linkCure {
 	return map[topology.CauseKind]linkCure{
-		topology.CauseDuplicateKey: {plan: settleDuplicates, together: true},
+		topology.CauseDuplicateKey: {plan: planDuplicates, together: true},
 	}
 }
 
-// LinkTriggers lists what to plan for: the links that Healer has taken over, and the stopped ones whose
-// cause it can remove. A link with an end that cannot be read is left to the recovery of that node.
+// LinkTriggers lists the links to plan for: those that Healer has taken over, and stopped links whose cause it can fix. If
+// either node of a link cannot be read, the link is left to that node's recovery.
 func LinkTriggers(flows topology.Flows, obs topology.Observation, lost []string) (out []Trigger) {
 	cures := linkCures()
 	for _, n := range obs.Nodes {
@@ -54,7 +54,7 @@ func LinkTriggers(flows topology.Flows, obs topology.Observation, lost []string)
 // stoppedLink returns the link of a subscription and where it has stopped; false if it has not.
 func stoppedLink(flows topology.Flows, n topology.NodeState, sub topology.Subscription) (topology.Flow, topology.LSN, bool) {
 	f, _ := flows.Of(sub.Provider, n.Name)
-	if held(sub) && f.Cause.Kind == sub.Takeover.Cause {
+	if pausedAtQuestion(sub) && f.Cause.Kind == sub.Takeover.Cause {
 		return f, sub.Takeover.From, true
 	}
 	if sub.TakenOver() {
@@ -68,18 +68,18 @@ func stoppedLink(flows topology.Flows, n topology.NodeState, sub topology.Subscr
 	return f, sub.Progress, f.State.Stopped() && !fenced && !passed
 }
 
-// held reports whether an attempt has ended at a question, and has left the link taken over. To go on needs the same
-// permission as to begin.
-func held(sub topology.Subscription) bool {
+// pausedAtQuestion reports whether an attempt to heal the link ended with a question for the operator, and left the link taken
+// over. Continuing then needs the same permission as starting.
+func pausedAtQuestion(sub topology.Subscription) bool {
 	return sub.TakenOver() && sub.Undecided() && sub.Progress > sub.Takeover.From
 }
 
-// linksBegun reports whether Healer has taken over one of the links, and is not done with it for now.
+// linksBegun reports whether Healer has taken over one of the links and is still working on it.
 func linksBegun(links topology.Flows, obs topology.Observation) bool {
 	return slices.ContainsFunc(links, func(f topology.Flow) bool {
 		n, _ := obs.Node(f.Subscriber)
 		sub, _ := n.From(f.Provider)
-		return sub.TakenOver() && !held(sub)
+		return sub.TakenOver() && !pausedAtQuestion(sub)
 	})
 }
 
@@ -149,14 +149,14 @@ func (p Plan) title() string {
 	return fmt.Sprintf("%s of %s", p.Kind, p.Node)
 }
 
-// linkCases decides about the stopped links. What has begun is finished whatever links.heal says, because
-// its subscriptions are disabled until then.
+// linkCases decides about the stopped links. Healing that has begun is finished regardless of links.heal, because the
+// subscriptions stay disabled until then.
 func (w World) linkCases(acts bool) (out []Case) {
 	var flows topology.Flows
 	if w.Orders.Policy.HealLinks {
 		flows = slices.DeleteFunc(w.Flows.Stopped(), w.leftToNodePlan)
 	}
-	for _, t := range w.withMarked(LinkTriggers(flows, w.Observation, w.Lost())) {
+	for _, t := range w.withDuplicateTrigger(LinkTriggers(flows, w.Observation, w.Lost())) {
 		reported := !w.Orders.Policy.HealLinks && len(t.Links) > 0 && !linksBegun(t.Links, w.Observation)
 		if reported || slices.ContainsFunc(t.Links, w.heldByRejoin) {
 			continue
@@ -169,22 +169,22 @@ func (w World) linkCases(acts bool) (out []Case) {
 	return out
 }
 
-// heldByRejoin reports whether a link is taken over by the rejoin of its provider, which still has fences to remove. Its mark
-// is that of a duplicate, so that an agent of any release finishes the work once the last fence is gone.
+// heldByRejoin reports whether a link was taken over by its provider's rejoin, which still has fences to remove. The rejoin
+// uses the same mark as a duplicate does, so that an agent of any release can finish the work once the last fence is gone.
 func (w World) heldByRejoin(f topology.Flow) bool {
 	return w.State(f.Provider) == StateReturning && len(fencedOff(f.Provider, w.Observation)) > 0 && linksBegun(topology.Flows{f}, w.Observation)
 }
 
-// leftToNodePlan reports whether a link may have stopped because of what happened to a node. The log of a
-// server that was replaced must not be applied. A recovery or a rejoin removes the rows that it has put in
-// the way itself, and is given time for that.
+// leftToNodePlan reports whether a link may have stopped because of a node's failure or return, and should not be healed now.
+// The WAL of a replaced server must not be applied. And a recovery or rejoin is given time to remove the blocking rows that it
+// has itself introduced.
 func (w World) leftToNodePlan(f topology.Flow) bool {
 	for _, end := range []string{f.Provider, f.Subscriber} {
 		if state := w.State(end); state != StateUp && state != StateReturning || w.Replaced(end) || w.Unproven(end) {
 			return true
 		}
 	}
-	if w.Fenced(f.Subscriber) && term.WasDeposed(w.Observation, f.Subscriber) { // a row in the way may be one that does not count
+	if w.Fenced(f.Subscriber) && term.WasDeposed(w.Observation, f.Subscriber) { // the blocking row may be from a transaction that will be undone
 		return true
 	}
 	busy := slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
@@ -193,7 +193,7 @@ func (w World) leftToNodePlan(f topology.Flow) bool {
 	return busy && w.Now.Sub(f.Since) < nodePlanFirst
 }
 
-// linkPolicy is what operators allow for the links: an order about either end applies.
+// linkPolicy returns what operators allow for the links. A pause of either end applies.
 func (w World) linkPolicy(t Trigger) Policy {
 	pol, id := w.Orders.Policy, t.PlanID(w.Observation.Cluster)
 	if linksBegun(t.Links, w.Observation) {

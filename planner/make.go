@@ -7,20 +7,18 @@ import (
 	"healer/topology"
 )
 
-// Make decides what is to be done about the trigger, given what was observed
-// and what the policy allows. It returns one of
+// Make decides what to do about the trigger, given the observation and the policy. It returns one of:
+//   - a plan with steps;
+//   - an empty plan, if the mesh is already in the desired state;
+//   - a refusal. The plan then has no steps, unless the policy refused it or the node was never seen. In those cases the steps
+//     show what would have been done.
 //
-//   - a plan with steps,
-//   - an empty plan: the mesh is already as the plan would leave it,
-//   - a refusal. The plan is then without steps, except when it is the policy
-//     that refuses, or a node that was never seen: it shows what would have been done.
-//
-// The plan always has its id, so that a refusal can be reported under that recovery.
+// The plan always has its ID, so that a refusal can be reported under it.
 func Make(t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	p := Plan{
 		ID: t.PlanID(obs.Cluster), Kind: t.Kind,
 		Cluster: obs.Cluster, Node: t.Node, Incarnation: t.Incarnation, Links: t.Links,
-		// Empty and not nil: the JSON has lists.
+		// Empty rather than nil, so that the JSON has [] and not null.
 		Survivors: []string{}, Lanes: []Lane{}, Steps: []Step{},
 	}
 	makers := map[Kind]func(Plan, Trigger, topology.Observation, Policy) (Plan, *Refusal){
@@ -40,7 +38,7 @@ func Make(t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 		return p, refusal
 	}
 	if t.Kind == Recovery {
-		made = made.account(t, obs)
+		made = made.listLeftOut(t, obs)
 	}
 	if made.Empty() {
 		return made, nil
@@ -48,14 +46,14 @@ func Make(t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	if refusal := pol.permit(made); refusal != nil {
 		return made, refusal
 	}
-	return made, t.unseen(obs, pol)
+	return made, t.checkNeverSeen(obs, pol)
 }
 
-// unseen refuses to begin the recovery of a node that no agent has ever read, unless an operator
-// has approved it. Without a recovery nothing is lost: replication goes on where it stopped once
-// the node is back. Carrying its gap takes fences, and then nobody could tell whether the same
-// server returns. A recovery that has begun is finished.
-func (t Trigger) unseen(obs topology.Observation, pol Policy) *Refusal {
+// checkNeverSeen refuses to start the recovery of a node that no agent has ever read, unless an operator has
+// approved it. Nothing is lost without a recovery: replication resumes where it stopped when the node is back.
+// A recovery would fence the node, and nobody could then verify that the server which returns is the same one.
+// A recovery that has already begun is finished.
+func (t Trigger) checkNeverSeen(obs topology.Observation, pol Policy) *Refusal {
 	begun := slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		_, fence := n.FenceOf(t.Node)
 		_, gap := n.GapOf(t.Node)
@@ -70,9 +68,8 @@ func (t Trigger) unseen(obs topology.Observation, pol Policy) *Refusal {
 		t.Node).wait(true)
 }
 
-// PlanID is the id of the plan that the trigger asks for: the same for every agent and every
-// attempt. Each event of an id is published once, so what an earlier loss has left to do has an id
-// of its own.
+// PlanID returns the ID of the trigger's plan, which is the same for every agent and every attempt. Each event is published
+// only once per ID, so work left over from an earlier loss gets an ID of its own.
 func (t Trigger) PlanID(cluster string) string {
 	words := []string{cluster, string(t.Kind), t.Node, t.Incarnation}
 	if t.Leftover != "" {
@@ -81,8 +78,8 @@ func (t Trigger) PlanID(cluster string) string {
 	return events.Hash(words...)
 }
 
-// Shape tells apart plans with the same id that do different things: an operator approves a shape.
-// Log positions are not in it, because they grow until the survivors are fenced off.
+// Shape distinguishes plans that have the same ID but do different things. An operator's approval is for one shape. LSNs are
+// not part of it, because they keep growing until the survivors are fenced off.
 func (p Plan) Shape() string {
 	words := []string{p.ID, p.Source}
 	words = append(words, p.Survivors...)
@@ -129,7 +126,7 @@ func (pol Policy) permit(p Plan) *Refusal {
 	}
 }
 
-// quorate reports whether alive of all configured nodes are enough to heal; live witnesses count.
+// quorate reports whether alive out of all configured nodes are enough for a recovery. Witnesses count too.
 func (pol Policy) quorate(alive, all int) bool {
 	alive, all = alive+pol.WitnessesAlive, all+pol.Witnesses
 	// With an operator's approval half is enough.

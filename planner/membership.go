@@ -11,19 +11,19 @@ import (
 
 // Request is what an operator's command adds to the trigger of a readmission, a rebuild or a drop.
 type Request struct {
-	// Force waives the verified recovery, and readmits a node that looks sound.
+	// Force skips the requirement of a verified recovery, and readmits a node even if it looks intact.
 	Force bool
 	// From is the survivor that a rebuild copies; empty for any.
 	From string
-	// Keep is the node whose row stays where a duplicate has stopped a link; empty for the later row.
+	// Keep is the node whose row wins where a duplicate has stopped a link; if empty, the later row wins.
 	Keep string
-	// Slots are slots of survivors from which the node used to read, as NODE/SLOT.
+	// Slots are slots on survivors that the node used to read from, as NODE/SLOT.
 	Slots []string
 	// Marks has, for a drop, the names of each survivor's marks about the node.
 	Marks map[string][]string
-	// Verdicts has what the agents that answer think of the node, by agent.
+	// Verdicts has the node's state according to each agent that answered.
 	Verdicts map[string]State
-	// Refused is why agents do not take the node back. They remember what a command cannot read.
+	// Refused is why the agents do not let the node rejoin. They remember facts that a command cannot read from the servers.
 	Refused *Refusal
 }
 
@@ -41,8 +41,7 @@ const (
 	ObjectMark         = "mark"
 )
 
-// member is a node whose place in the mesh is to change. It has the preconditions that readmission, rebuild and
-// drop share.
+// member is a node that is to be added, readmitted, rebuilt or dropped. Its methods check the preconditions of those plans.
 type member struct {
 	topology.NodeState
 	t      Trigger
@@ -68,7 +67,7 @@ func firstRefusal(checks ...func() *Refusal) *Refusal {
 	return nil
 }
 
-// then appends a step that follows the last one.
+// then appends a step that depends on the previous one.
 func (p *Plan) then(k StepKind, node, target, then string, args ...any) {
 	var after []string
 	before := "nothing is changed yet"
@@ -78,8 +77,8 @@ func (p *Plan) then(k StepKind, node, target, then string, args ...any) {
 	p.add(k, node, target, after, before, fmt.Sprintf(then, args...))
 }
 
-// othersAnswer refuses unless every other node can be read.
-func (m member) othersAnswer() *Refusal {
+// checkOthersReachable refuses unless every other node can be read.
+func (m member) checkOthersReachable() *Refusal {
 	for _, n := range m.others {
 		if !n.Reachable {
 			return unanswering(n, "see that the server runs and accepts the DSN")
@@ -88,15 +87,16 @@ func (m member) othersAnswer() *Refusal {
 	return nil
 }
 
-// unanswering has only the last line of the driver's error, which lists all attempts.
+// unanswering is the refusal for an unreachable node. It keeps only the last line of the driver's error, which
+// lists every attempt.
 func unanswering(n topology.NodeState, remedy string) *Refusal {
 	problem := strings.TrimSpace(n.Problem)
 	problem = strings.TrimSpace(problem[strings.LastIndex(problem, "\n")+1:])
 	return refuse(NodeUnreachable, n.Name, remedy, "%s cannot be read: %s", n.Name, problem).wait(true)
 }
 
-// fit refuses a server that cannot take part; start is the remedy if it does not answer.
-func (m member) fit(start string) func() *Refusal {
+// checkUsable returns a check that refuses a server which cannot take part. start is the remedy if the server does not answer.
+func (m member) checkUsable(start string) func() *Refusal {
 	return func() *Refusal {
 		if !m.Reachable {
 			return unanswering(m.NodeState, start)
@@ -105,15 +105,15 @@ func (m member) fit(start string) func() *Refusal {
 	}
 }
 
-// majority refuses unless more than half of the configured nodes can be read.
-func (m member) majority() *Refusal {
+// checkMajority refuses unless more than half of the configured nodes can be read.
+func (m member) checkMajority() *Refusal {
 	alive := 0
 	for _, n := range m.obs.Nodes {
 		if n.Reachable && !n.InRecovery {
 			alive++
 		}
 	}
-	// Half is enough against a node that was never completed: a single server can give up its first peer.
+	// Half is enough to drop a node whose initial copy never finished, so that a single server can give up on its first peer.
 	if 2*alive > len(m.obs.Nodes) || alive == len(m.others) && !m.Reachable && m.obs.Barred(m.Name, topology.BarRebuild) {
 		return nil
 	}
@@ -121,8 +121,8 @@ func (m member) majority() *Refusal {
 		"%d of %d configured nodes can be read: what destroys something needs the majority", alive, len(m.obs.Nodes)).wait(true)
 }
 
-// quiet refuses while another node is fenced off, or has an open gap.
-func (m member) quiet() *Refusal {
+// checkNoOtherRecovery refuses while some other node is fenced, or a gap of it is open.
+func (m member) checkNoOtherRecovery() *Refusal {
 	for _, n := range m.others {
 		for _, origin := range marked(n) {
 			if origin != m.Name && !m.leftPaused(n, origin) {
@@ -134,7 +134,7 @@ func (m member) quiet() *Refusal {
 	return nil
 }
 
-// marked are the origins of a node's fences and gaps.
+// marked returns the origins for which the node has a fence or a gap mark.
 func marked(n topology.NodeState) (origins []string) {
 	for _, f := range n.Fences {
 		origins = append(origins, f.Origin)
@@ -145,7 +145,7 @@ func marked(n topology.NodeState) (origins []string) {
 	return origins
 }
 
-// leftPaused reports whether n's fence of origin can only be from a rebuild that was killed during its snapshot.
+// leftPaused reports whether n's fence of origin must be left over from a rebuild that was killed while it took its snapshot.
 func (m member) leftPaused(n topology.NodeState, origin string) bool {
 	o, _ := m.obs.Node(origin)
 	_, fenced := n.FenceOf(origin)
@@ -178,10 +178,10 @@ func (m member) source() (string, *Refusal) {
 	return "", refuse(NoSource, "", "healer node list", "no survivor has everything: %s", missing)
 }
 
-// unhealed says why the node's recovery is not verified; empty if it is. The waived reasons do not count, neither
-// as a refusal of that recovery nor for leaving a survivor out of it.
-func (m member) unhealed(waived ...Reason) string {
-	if r := m.othersAnswer(); r != nil {
+// whyNotRecovered explains why the node's recovery is not verified, or returns "" if it is. The waived reasons are ignored,
+// whether they refuse the recovery or leave a survivor out of it.
+func (m member) whyNotRecovered(waived ...Reason) string {
+	if r := m.checkOthersReachable(); r != nil {
 		return r.Why
 	}
 	p, r := Make(Trigger{Kind: Recovery, Node: m.Name, Lost: []string{m.Name}}, m.obs, Policy{Mode: ModeAuto})
@@ -210,9 +210,10 @@ func (m member) forgottenBy(survivor string) bool {
 	return n.Reachable && !reads && !feeds
 }
 
-// healed refuses unless the node's recovery is verified, or an operator forces the plan; forced is what that means.
-func (m member) healed(forced string, waived ...Reason) *Refusal {
-	why := m.unhealed(waived...)
+// checkRecovered refuses unless the node's recovery is verified or an operator forces the plan. forced
+// describes the effect of forcing it.
+func (m member) checkRecovered(forced string, waived ...Reason) *Refusal {
+	why := m.whyNotRecovered(waived...)
 	if why == "" || m.t.Asked.Force {
 		return nil
 	}
@@ -220,8 +221,8 @@ func (m member) healed(forced string, waived ...Reason) *Refusal {
 		"there is no verified recovery of %s: %s", m.Name, why)
 }
 
-// slotsOn adds a survivor's slots to the plan: to Removes those that belong to the node or were named by the
-// operator, to Idle those that may have been the node's.
+// slotsOn adds a survivor's slots to the plan. Those that belong to the node or were named by the operator go to Removes.
+// Unused slots that might have been the node's go to Idle.
 func (m member) slotsOn(p *Plan, n topology.NodeState, belongs func(topology.Slot) bool) {
 	for _, s := range n.Slots {
 		switch o := (Object{n.Name, ObjectSlot, s.Name}); {

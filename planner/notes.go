@@ -9,32 +9,32 @@ import (
 	"healer/topology"
 )
 
-// Notes are what one pass keeps for the next one: since when something is so, and what has failed.
-// No plan depends on them alone, so an agent that lost them can continue.
+// Notes are what one pass of the agent's loop keeps for the next: since when certain conditions have held, and which plans have
+// failed. No plan depends on them alone, so an agent that has lost them can continue.
 type Notes struct {
-	// Silent is since when each node that is not lost has not answered.
+	// Silent has, for each unreachable node that is not declared lost, when it stopped answering.
 	Silent map[string]time.Time
-	// States are the nodes' states in the last pass; Back is when each was last taken back.
+	// States are the nodes' states in the last pass. Back is when each node last rejoined.
 	States map[string]State
 	Back   map[string]time.Time
-	// Fenced has, by node, the survivors that were fenced off from it in the last pass, with no
-	// apply worker left, and their fences.
+	// Fenced has, for each node, the fences of the survivors that were fenced off from it in the last pass and
+	// had no apply worker left.
 	Fenced map[string]map[string]topology.Fence
-	// Sighted has, by returned node and by survivor that was fenced off from it then, the end of
-	// the node's log as it was first read.
+	// Sighted has, for each returned node and each survivor that was fenced off from it, the first reading of
+	// the node after its return.
 	Sighted map[string]map[string]Sighting
 	// Lost are the nodes that were lost in the last pass.
 	Lost     []string
 	Attempts Attempts
-	// LostSince is when the passes first found each of Lost so.
+	// LostSince is when each node in Lost was first seen as lost.
 	LostSince map[string]time.Time
-	// Bare is since when each node has answered without having a subscription.
+	// Bare has, for each node that answers but has no subscriptions, when that began.
 	Bare map[string]time.Time
 	// Resumes are the attempts to enable subscriptions; see Resumption.
 	Resumes Attempts
 }
 
-// after adds what this pass has found.
+// after returns the notes updated with what this pass has found.
 func (n Notes) after(w World) Notes {
 	lost := w.Lost()
 	out := Notes{
@@ -77,8 +77,7 @@ func (n Notes) after(w World) Notes {
 	return out
 }
 
-// fencedOff are the readable survivors that are fenced off from the node, with no apply worker
-// left, and their fences.
+// fencedOff returns the fences of the readable survivors that are fenced off from the node and have no apply worker left.
 func fencedOff(node string, obs topology.Observation) map[string]topology.Fence {
 	out := map[string]topology.Fence{}
 	for _, n := range obs.Nodes {
@@ -91,14 +90,13 @@ func fencedOff(node string, obs topology.Observation) map[string]topology.Fence 
 	return out
 }
 
-// firstReadings adds the end of a returned node's log as it was first read while a survivor was
-// fenced off from it. Nobody reads from the survivor's slot then, so the slot must not be beyond
-// that position later.
-//
-// The fence must be known from the pass before, because the nodes of one observation are read in
-// parallel. That a slot is gone counts at once: whoever makes it again does so behind what the
-// survivor lacks. A reading belongs to one fence: once that is lifted, the slot moves. Nothing is
-// kept of another server, or of one in an older state. Nil if there is nothing new.
+// firstReadings records the end of a returned node's WAL, as first read while a survivor was fenced off from it. Nobody reads
+// from that survivor's slot during the fence, so a slot that is later found beyond this position was recreated or moved. It
+// returns nil if there is nothing new.
+//   - The fence must be known from the previous pass, because the nodes of one observation are read in parallel.
+//   - A missing slot is recorded at once, because a recreated slot would start after transactions that the survivor lacks.
+//   - A reading is valid for one fence only, because the slot advances once the fence is removed.
+//   - Nothing is recorded for a different server, or for one restored to an older state.
 func (n Notes) firstReadings(w World, node topology.NodeState, fenced map[string]topology.Fence) map[string]Sighting {
 	state, was := w.State(node.Name), w.Memory[node.Name]
 	same := node.Reachable && !node.InRecovery && (!was.Identity.Known() || node.Identity.SystemID == was.Identity.SystemID) && node.Flushed >= was.Flushed
@@ -139,8 +137,8 @@ func hasSlotFor(node topology.NodeState, survivor string, obs topology.Observati
 // healed without it.
 const silentAfter = 10 * time.Second
 
-// complete adds to a trigger what only several passes show. A node that is lost again within hold
-// of its return has to wait.
+// complete adds to a trigger the facts that take several passes to establish. If the node is lost again within hold of its
+// rejoin, its recovery has to wait.
 func (n Notes) complete(t Trigger, hold time.Duration, now time.Time) Trigger {
 	for node, since := range n.Silent {
 		if now.Sub(since) >= silentAfter {

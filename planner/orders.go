@@ -9,7 +9,7 @@ import (
 
 // Orders are what operators have asked for.
 type Orders struct {
-	// Policy holds for all nodes.
+	// Policy applies to all nodes.
 	Policy Policy
 	// Paused are the nodes whose recoveries must not begin; an empty name stands for all.
 	Paused []string
@@ -19,13 +19,13 @@ type Orders struct {
 	Approved map[string][]string
 	// MaintainedUntil has, by node, when its last maintenance ends or has ended.
 	MaintainedUntil map[string]time.Time
-	// QuorumWaived lets commits go on without a quorum.
+	// QuorumWaived allows commits to proceed without a quorum.
 	QuorumWaived bool
-	// Retry means that everything that failed is tried again now: its cause was dealt with.
+	// Retry says that the cause of earlier failures was fixed, so all failed plans are retried now.
 	Retry bool
 }
 
-// For is what is allowed for a node. A pause lets a recovery finish that has carried something.
+// For returns the policy for a node. A pause does not stop a recovery that has already marked a gap.
 func (o Orders) For(node string, obs topology.Observation) Policy {
 	pol := o.Policy
 	paused := slices.Contains(o.Paused, "") || slices.Contains(o.Paused, node)
@@ -34,8 +34,7 @@ func (o Orders) For(node string, obs topology.Observation) Policy {
 	return pol
 }
 
-// begun reports whether a survivor has an open gap of the node or, with fences, is fenced off from
-// it.
+// begun reports whether a survivor has an open gap of the node. If fences is set, a fence counts too.
 func begun(obs topology.Observation, node string, fences bool) bool {
 	return slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		_, gap := n.GapOf(node)
@@ -44,8 +43,8 @@ func begun(obs topology.Observation, node string, fences bool) bool {
 	})
 }
 
-// Begun is the policy for a plan that already runs: new orders apply to the next run. A
-// cancellation ends the run itself.
+// Begun returns the policy for a plan that is already running. New orders apply only to the next run, except for a
+// cancellation, which ends the run directly.
 func (o Orders) Begun(p Plan) Policy {
 	pol := o.Policy
 	pol.Maintenance, pol.Approved = nil, []string{p.ID}

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// fits refuses a source or target that is not part of the recovery. Before the survivors are fenced
-// off a source may still catch up.
+// fits refuses a requested source or target that is not a survivor, and a source that is below the watermark. That source may
+// still catch up until the survivors are fenced off.
 func (o Part) fits(p Plan, all []survivor) *Refusal {
 	var ahead, names []string
 	for _, s := range all {
@@ -30,8 +30,7 @@ func (o Part) fits(p Plan, all []survivor) *Refusal {
 		s.Name, p.Node, s.sub.Progress, p.Watermark).wait(!p.Fenced)
 }
 
-// targets are the laggards to heal. The others are only fenced off, and not compared, because they
-// lack the gap.
+// targets returns the laggards to heal. The other laggards are fenced off but not compared, because they still lack their gap.
 func (o Part) targets(p Plan, laggards []survivor) (Plan, []survivor) {
 	if o.Target == "" {
 		return p, laggards
@@ -48,8 +47,8 @@ func (o Part) targets(p Plan, laggards []survivor) (Plan, []survivor) {
 	return p, heal
 }
 
-// sources are the survivors to carry from. If the chosen source has a gap of its own, left by an
-// earlier recovery, any survivor may heal it.
+// sources returns the survivors that may serve as the source. If the requested source has a gap of its own from an earlier
+// recovery, any survivor may serve for that gap.
 func (o Part) sources(ranked []survivor, target survivor) []survivor {
 	if o.Source == "" || o.Source == target.Name {
 		return ranked

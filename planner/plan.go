@@ -14,17 +14,17 @@ type Kind string
 const (
 	// Recovery makes the survivors equal after the loss of a node.
 	Recovery Kind = "recovery"
-	// Rejoin takes a returned node back.
+	// Rejoin lets a node that has returned intact replicate again.
 	Rejoin Kind = "rejoin"
-	// Readmit takes back a node with another history, by merging its rows and the others'.
+	// Readmit brings back a node whose history has diverged, by reconciling its rows with those of the other nodes.
 	Readmit Kind = "readmit"
-	// Rebuild fills a node from a survivor, and takes it back.
+	// Rebuild refills a node with a copy from a survivor, and lets it replicate again.
 	Rebuild Kind = "rebuild"
 	// Add fills a new server from a node, and links it with all nodes.
 	Add Kind = "add"
 	// Drop removes a lost node from the survivors for good.
 	Drop Kind = "drop"
-	// Link heals stopped links between live nodes. Its Node is the subscriber of the first.
+	// Link heals stopped links between running nodes. The plan's Node is the subscriber of the first link.
 	Link Kind = "link"
 )
 
@@ -35,7 +35,7 @@ type StepKind string
 const (
 	// Fence: drain, disable and mark Node's subscription to the lost node.
 	StepFence StepKind = "fence"
-	// Observe: read the mesh again, now that progress stands still, and plan the rest from that.
+	// Observe: read the mesh again, now that progress no longer changes, and plan the remaining steps from that.
 	StepObserve StepKind = "observe"
 	// Clone: mark the gap on Target and copy the recovery slot of Node.
 	StepClone StepKind = "clone"
@@ -44,8 +44,8 @@ const (
 	StepAdvance StepKind = "advance"
 	// Subscribe: stream the clone and apply the gap on Target.
 	StepSubscribe StepKind = "subscribe"
-	// Rows: mark the gap on Target, compare whole tables with Node and the others, and make the
-	// rows equal, because no log has the transactions.
+	// Rows: mark the gap on Target, compare whole tables with Node and the other survivors, and repair the differences. It is
+	// used when the transactions are no longer in any WAL.
 	StepRows StepKind = "rows"
 	// Verify: compare every row that the gaps touched on every survivor.
 	StepVerify StepKind = "verify"
@@ -59,24 +59,24 @@ const (
 	// Drain: wait until Node and the returned node have each applied what the
 	// other had committed.
 	StepDrain StepKind = "drain"
-	// Compare: compare all tables with Node, which may have changed rows of gaps that were carried
-	// while it was away, and make the rows equal.
+	// Compare: compare all tables with Node and repair the differences. Node may have changed rows of gaps that
+	// were replayed while it was down.
 	StepCompare StepKind = "compare"
 )
 
-// The further kinds of steps of a readmission, a rebuild and a drop. These plans also check, fence, unfence, compare,
-// verify, drain and release: Step.Then says what that means there.
+// Additional kinds of steps, for a readmission, a rebuild or a drop. These plans also use check, fence, unfence, compare,
+// verify, drain and release; Step.Then says what each means in that plan.
 const (
-	// Bar: mark Node on all survivors as not to be taken back by a rejoin.
+	// Bar: mark on all survivors that Node must not rejoin automatically.
 	StepBar StepKind = "bar"
 	// Stop: disable Node's own subscriptions.
 	StepStop StepKind = "stop"
-	// Reserve and Sequences: set Node's sequences beyond the rows, before and after these are made equal.
+	// Reserve and Sequences: advance Node's sequences past the values in use, before and after the rows are made equal.
 	StepReserve   StepKind = "reserve"
 	StepSequences StepKind = "sequences"
-	// Survey: find out what differs and whether a person has to choose, without writing a row.
+	// Survey: find the differences, and whether an operator has to choose between rows. It writes nothing.
 	StepSurvey StepKind = "survey"
-	// Join lets Node read from the survivors, Back lets them read from Node.
+	// Join subscribes Node to the survivors. Back subscribes the survivors to Node.
 	StepJoin StepKind = "join"
 	StepBack StepKind = "back"
 
@@ -86,7 +86,7 @@ const (
 	StepSchema StepKind = "schema"
 	// Slots: make a slot for Node on each survivor but the source.
 	StepSlots StepKind = "slots"
-	// Copy: copy a snapshot of the source, and let Node read on from there.
+	// Copy: copy a snapshot of the source, and start Node's subscriptions where the snapshot ends.
 	StepCopy StepKind = "copy"
 	// CatchUp: wait until Node has applied what the survivors had committed.
 	StepCatchUp StepKind = "catch_up"
@@ -102,9 +102,10 @@ type Step struct {
 	// ID is the same for the same step of the same plan, whichever agent makes it.
 	ID   string   `json:"id"`
 	Kind StepKind `json:"kind"`
-	// Node is the server acted on; in a lane, the source.
+	// Node is the server that the step acts on. In the steps that replay a gap, it is the source.
 	Node string `json:"node"`
-	// Target is the laggard, in a lane's steps; the provider, where a rebuild unfences; else empty.
+	// Target is the laggard in the steps that replay a gap, and the provider in the unfence step of a rebuild.
+	// Otherwise it is empty.
 	Target string `json:"target,omitempty"`
 	// After lists the steps that must be done before this one.
 	After []string `json:"after,omitempty"`
@@ -113,11 +114,12 @@ type Step struct {
 	Then   string `json:"then"`
 }
 
-// Lane is the healing of one laggard. Lanes run side by side.
+// Lane describes how one laggard gets its gap: from which source, through which slot, and which range of LSNs. The gaps of
+// different laggards are replayed in parallel.
 type Lane struct {
 	Target string `json:"target"`
 	Source string `json:"source"`
-	// Rows is true when rows are carried instead of transactions: then there is no slot.
+	// Rows is true if rows are copied instead of replaying transactions. No slot is used then.
 	Rows bool `json:"rows,omitempty"`
 	// Slot is the recovery slot on Source that is cloned; Clone is the copy.
 	Slot  string `json:"slot"`
@@ -134,14 +136,14 @@ type Plan struct {
 	ID      string `json:"id"`
 	Kind    Kind   `json:"kind"`
 	Cluster string `json:"cluster"`
-	// Node is the lost or returned node, Incarnation the life in which it was lost.
+	// Node is the lost or returned node. Incarnation identifies the server instance that was lost.
 	Node        string `json:"node"`
 	Incarnation string `json:"incarnation"`
 	// Survivors are the nodes that take part, sorted.
 	Survivors []string `json:"survivors"`
 	// Readers are, for a rejoin, all nodes that read from Node once the plan is done, sorted.
 	Readers []string `json:"readers,omitempty"`
-	// Because is why a recovery or a readmission is planned for a node that is alive; empty if it is lost.
+	// Because says why a recovery or readmission is planned for a node that is up; empty if the node is lost.
 	Because string `json:"because,omitempty"`
 	// Fenced is true when every survivor was fenced off already, so that Watermark, Source and
 	// Lanes are final and not an estimate.
@@ -149,8 +151,8 @@ type Plan struct {
 	Watermark topology.LSN `json:"watermark"`
 	Source    string       `json:"source,omitempty"`
 	Lanes     []Lane       `json:"lanes"`
-	// LeftOut are, for a recovery, all nodes that are not lost and that it does not heal and
-	// compare, with the reason. Those in Absent, Left and Uncompared are among them.
+	// LeftOut lists, with reasons, the nodes that are not lost but that a recovery does not heal and compare. It includes those
+	// in Absent, Left and Uncompared.
 	LeftOut []events.LeftOut `json:"left_out,omitempty"`
 	// Absent are nodes that are not lost and could not be read: they are
 	// healed once they can be.
@@ -160,31 +162,29 @@ type Plan struct {
 	// Uncompared are the survivors whose gap marks are released without a comparison, because no
 	// node is left to compare with.
 	Uncompared []Uncompared `json:"uncompared,omitempty"`
-	// Unsettled are nodes that were lost as well, may still be alive, and are not fenced off yet.
-	// No survivor waits for what they committed. So the gap marks stay, and the rows are compared
-	// again when that is decided.
+	// Unsettled are other lost nodes that are not fenced yet and may in fact be up. No survivor waits for their commits, so the
+	// gap marks stay, and the rows are compared again once those nodes are fenced or turn out to be up.
 	Unsettled []string `json:"unsettled,omitempty"`
-	// Unsent is, for a recovery, the part of the lost node's log that no survivor has.
+	// Unsent is, for a recovery, the part of the lost node's WAL that no survivor has.
 	topology.Unsent
 	Steps []Step `json:"steps"`
-	// Foreseen is, while Fenced is false, why nothing could be carried as it looks now. The
-	// survivors are fenced off all the same: the gap may close meanwhile, and what returns has to
-	// be checked.
+	// Foreseen is set while Fenced is false, if the gap looks impossible to replay. The survivors are fenced off anyway,
+	// because the gap may close in the meantime, and the node has to be checked when it returns.
 	Foreseen *Refusal `json:"foreseen,omitempty"`
 
 	// Links are those that a plan of kind Link heals. All have the same kind of cause.
 	Links topology.Flows `json:"links,omitempty"`
-	// Relays are the links of a round of relaying. Its Survivors are the nodes on which it compares rows.
+	// Relays are the links in one round of a Relay plan. Survivors are then the nodes on which the round compares rows.
 	Relays []RelayedLink `json:"-"`
 
 	// Resumed is true for a rebuild whose rows an earlier run has copied.
 	Resumed bool `json:"resumed,omitempty"`
-	// Removes is what a drop or a rebuild removes from the survivors. Idle are slots without a reader that it
-	// leaves, because nothing shows that they were the node's.
+	// Removes is what a drop or a rebuild removes from the survivors. Idle are unused slots that it leaves in place, because
+	// nothing proves that they belonged to the node.
 	Removes []Object `json:"-"`
 	Idle    []Object `json:"-"`
-	// Unverified is, for a forced drop, what is missing of the node's recovery. Forfeits is what survivors then
-	// lack for good; the caller counts that in their logs.
+	// Unverified says, for a forced drop, why the node's recovery is incomplete. Forfeits is what survivors will then lack
+	// permanently; the caller computes it from their WAL.
 	Unverified string        `json:"unverified,omitempty"`
 	Forfeits   []events.Lost `json:"forfeits,omitempty"`
 }

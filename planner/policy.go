@@ -11,19 +11,18 @@ type Trigger struct {
 	Kind Kind
 	// Node is the node that was lost or has returned.
 	Node string
-	// Incarnation names the life of Node in which it was lost. With Node, Kind and Leftover it
-	// decides the plan's id.
+	// Incarnation identifies the server instance of Node that was lost. Together with Node, Kind and Leftover
+	// it determines the plan's ID.
 	Incarnation string
-	// Leftover is set when the node is alive in Incarnation, and an earlier loss has left something
-	// to do: it names the losses.
+	// Leftover is set if the node is up, but earlier losses have left work to do. It names those losses.
 	Leftover string
-	// Lost are the nodes that the detector judges lost now. For a node that is neither lost nor
-	// reachable the planner waits: silence is not evidence.
+	// Lost are the nodes that the detector currently considers lost. If a node is unreachable but not lost, the planner waits,
+	// because it cannot know what that node has.
 	Lost []string
 	// Memory is what was read of Node while it was alive; zero if nothing was.
 	Memory topology.Memory
-	// Unseen is true when no agent has ever read Node: it was lost before they were installed, so
-	// no fence can name its server.
+	// Unseen is true if no agent has ever read Node, because it was lost before they were installed. A fence
+	// then cannot record its identity.
 	Unseen bool
 	// Silent are nodes that are not judged lost, but could not be read for so long that the others
 	// are healed without them.
@@ -31,13 +30,12 @@ type Trigger struct {
 	// Next are lost nodes whose own recovery follows this one, and begins by fencing all survivors
 	// off from them.
 	Next []string
-	// Held is until when a recovery has to wait because the node came back only a moment ago; else
-	// empty.
+	// Held is set if the node rejoined only a moment ago. It is the time until which its recovery has to wait.
 	Held string
-	// Sighted has, by survivor, what was first read of Node after its return, while that survivor
-	// was fenced off from it. Empty where no agent remembers.
+	// Sighted has, for each survivor that was fenced off from Node, the first reading of Node after its return. It is empty if
+	// no agent remembers one.
 	Sighted map[string]Sighting
-	// Asked is zero for a recovery and a rejoin.
+	// Asked has the options of an operator's command. It is zero for a recovery and a rejoin.
 	Asked Request
 	// Links are the stopped links, for a trigger of kind Link. Incarnation then says where the first has stopped.
 	Links topology.Flows
@@ -45,18 +43,17 @@ type Trigger struct {
 	Schema *SchemaWork
 }
 
-// Sighting is how a returned node was first read while one fence was in place. It is void once that
-// fence is lifted, even if there is a new one.
+// Sighting is the first reading of a returned node while a particular fence was in place. It is invalid once that fence is
+// removed, even if a new one replaces it.
 type Sighting struct {
 	// Mark and Made identify the fence.
 	Mark string `json:"mark"`
 	Made uint32 `json:"made"`
 	// End is the node's flushed LSN.
 	End topology.LSN `json:"end"`
-	// System is the node's system identifier; 0 where only the server that the fence names was
-	// read.
+	// System is the node's system identifier; 0 if the reading is known to be of the server that the fence names.
 	System uint64 `json:"system,omitempty"`
-	// SlotGone is set once the slot for the survivor was not there.
+	// SlotGone is set if the survivor's slot on the node was missing at any reading.
 	SlotGone bool `json:"slot_gone,omitempty"`
 }
 
@@ -97,7 +94,7 @@ type Policy struct {
 	Mode Mode
 	// Quorum is QuorumMajority when empty.
 	Quorum Quorum
-	// Capped is why Mode is less than the operator asked for; else empty.
+	// Capped says why Mode is more restrictive than configured; empty if it is not.
 	Capped string
 	// Witnesses are members without a server; WitnessesAlive of them are alive. They count for the
 	// quorum.
@@ -110,10 +107,10 @@ type Policy struct {
 	Cancelled bool
 	// Approved are the ids of the plans that an operator has approved in ModeAdvise.
 	Approved []string
-	// Rows allows rows to be carried where no log has the transactions; else that is refused.
+	// Rows allows copying rows when the transactions are no longer in any WAL. Otherwise such a recovery is refused.
 	Rows bool
-	// Readmit allows a node that lacks transactions which others have of it to be taken back by making
-	// all rows equal; else that is left to an operator.
+	// Readmit lets agents readmit a node that has lost transactions which others have applied, by making all rows equal.
+	// Otherwise that is left to an operator.
 	Readmit bool
 	// Rebuild lets agents fill a member whose database has been empty for RebuildAfter; else that is left to an operator.
 	Rebuild      bool
@@ -124,9 +121,9 @@ type Policy struct {
 	Only Part
 }
 
-// Part limits a recovery. All survivors are fenced off all the same.
+// Part limits a recovery to one source or one target. All survivors are still fenced off.
 type Part struct {
-	// Source is the survivor to carry from; empty for any.
+	// Source is the survivor to read the gap from; empty for any.
 	Source string
 	// Target is the survivor to heal; empty for every laggard.
 	Target string

@@ -6,22 +6,23 @@ import (
 	"healer/topology"
 )
 
-// Promotion is a node that may give the sequence numbers of its lost rows again.
+// Promotion is a promoted or restored node whose sequences may hand out values again that its lost rows already used.
 type Promotion struct {
 	Node string
-	// Withheld says why operators do not let agents advance its sequences now; empty if they do.
+	// Withheld says why agents are not allowed to advance its sequences now; empty if they are.
 	Withheld string
 }
 
-// Promotions returns the promoted and restored nodes whose sequences this agent has to advance, and the servers
-// that need nothing, by node. settled is what it returned before, with the servers added that were dealt with since.
+// Promotions returns the promoted and restored nodes whose sequences this agent has to advance. It also
+// returns, by node, the server instances that need nothing more. The caller passes that map back in the next
+// call, after adding the servers that it has handled.
 //
-// No quorum and no verdict is awaited: every moment counts, and a sequence that is advanced in vain only skips
-// numbers. The node's own agent acts, or else the first one.
-func Promotions(w World, settled map[string]Settled) (due []Promotion, now map[string]Settled) {
+// It waits for neither a quorum nor a verdict: every moment counts, and advancing a sequence unnecessarily only skips some
+// values. The node's own agent is responsible or, if that is down, the first agent by name.
+func Promotions(w World, done map[string]Settled) (due []Promotion, now map[string]Settled) {
 	now = map[string]Settled{}
 	for _, n := range w.Observation.Nodes {
-		was := settled[n.Name]
+		was := done[n.Name]
 		now[n.Name] = was
 		if !n.Reachable || n.InRecovery || was.Advanced && was.Server == n.Identity {
 			continue
@@ -39,15 +40,15 @@ func Promotions(w World, settled map[string]Settled) (due []Promotion, now map[s
 	return due, now
 }
 
-// Settled is the last life of a node's server whose sequences needed nothing more.
+// Settled records the last server instance of a node whose sequences needed no further action.
 type Settled struct {
 	Server topology.Identity
 	// Advanced is set if this agent has advanced them.
 	Advanced bool
 }
 
-// wentBack reports whether the node is a copy of an earlier state of itself. Another server is not: its rebuild
-// sets its sequences.
+// wentBack reports whether the node is an earlier state of the same server. A different server does not count, because its
+// rebuild sets its sequences.
 func (w World) wentBack(n topology.NodeState, was topology.Identity) bool {
 	before, barred := []topology.Identity{was}, false
 	for _, peer := range w.Observation.Nodes {

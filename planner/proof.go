@@ -8,96 +8,97 @@ import (
 	"healer/topology"
 )
 
-// Check asks for a topology.Proof. Positions alone do not show what a new life of a server lacks: its log
-// grows over what it has lost, and its apply workers go on behind what the old life had confirmed.
+// Check is a request to check a restarted server for lost transactions, which yields a topology.Proof. LSNs
+// alone cannot show such a loss: the server's new WAL reuses the lost positions, and its apply workers resume
+// after what it had confirmed before the restart.
 type Check struct {
 	Node string
-	// Of is the server's present life, Timeline the one on which it last took part.
+	// Of is the current server instance. Timeline is the timeline on which the node was last part of the mesh.
 	Of       topology.Identity
 	Timeline uint32
-	// Seen is the last that is known of its log on that timeline; it may be zero.
+	// Seen is the last known end of its WAL on that timeline; it may be zero.
 	Seen topology.LogEnd
 }
 
 // Promoted reports whether the server has left its timeline since.
 func (c Check) Promoted() bool { return c.Timeline != c.Of.Timeline }
 
-// CheckOf returns the check of a node; false if its present life is known to be sound, or cannot be checked.
-// A server of which nothing is known is taken to come from timeline 1.
+// CheckOf returns the check that a node needs, or false if its current server instance is known to be intact or cannot be
+// checked. A server about which nothing is known is assumed to come from timeline 1.
 func CheckOf(node string, obs topology.Observation, m topology.Memory) (Check, bool) {
-	f, _ := obs.Node(node)
-	if !f.Reachable || f.InRecovery || !f.Identity.Known() || f.Proven == f.Identity || obs.Rebuilding(node) {
+	server, _ := obs.Node(node)
+	if !server.Reachable || server.InRecovery || !server.Identity.Known() || server.Proven == server.Identity || obs.Rebuilding(node) {
 		return Check{}, false
 	}
 	was := m.Identity
 	for _, n := range obs.Nodes {
-		if fence, _ := n.FenceOf(node); fence.Identity.Known() && (!was.Known() || fence.Identity.Timeline != f.Identity.Timeline) {
+		if fence, _ := n.FenceOf(node); fence.Identity.Known() && (!was.Known() || fence.Identity.Timeline != server.Identity.Timeline) {
 			was = fence.Identity
 		}
 	}
-	if was == f.Identity || was.Known() && was.SystemID != f.Identity.SystemID {
+	if was == server.Identity || was.Known() && was.SystemID != server.Identity.SystemID {
 		return Check{}, false
 	}
-	c := Check{Node: node, Of: f.Identity, Timeline: cmp.Or(max(was.Timeline, f.Proven.Timeline), 1)}
+	c := Check{Node: node, Of: server.Identity, Timeline: cmp.Or(max(was.Timeline, server.Proven.Timeline), 1)}
 	if m.End.Identity.Timeline == c.Timeline {
 		c.Seen = m.End
 	}
 	return c, true
 }
 
-// proofOf returns the proof of the node's present life; zero without one, or if it was taken back since.
-func proofOf(f topology.NodeState, m topology.Memory) topology.Proof {
-	if !f.Identity.Known() || m.Proof.Of != f.Identity || f.Proven == f.Identity {
+// proofOf returns the result of the check of the current server instance. It is zero if there is none, or if the node has since
+// been marked as proven.
+func proofOf(server topology.NodeState, m topology.Memory) topology.Proof {
+	if !server.Identity.Known() || m.Proof.Of != server.Identity || server.Proven == server.Identity {
 		return topology.Proof{}
 	}
 	return m.Proof
 }
 
-// disproved refuses a promoted server that has failed its check, or lacks a slot from which somebody still
-// tries to read.
-func disproved(f topology.NodeState, obs topology.Observation, m topology.Memory) *Refusal {
-	proof := proofOf(f, m)
+// checkPromoted refuses a promoted server that has failed its check, or that lacks the slot of an enabled subscription.
+func checkPromoted(server topology.NodeState, obs topology.Observation, m topology.Memory) *Refusal {
+	proof := proofOf(server, m)
 	if !proof.Promoted {
 		return nil
 	}
 	if proof.Lacks != "" {
-		return refuse(TimelineForked, f.Name, Reunite(f), "%s was promoted to timeline %d, and %s", f.Name, f.Identity.Timeline, proof.Lacks)
+		return refuse(TimelineForked, server.Name, Reunite(server), "%s was promoted to timeline %d, and %s", server.Name, server.Identity.Timeline, proof.Lacks)
 	}
-	for _, r := range readersOf(f.Name, obs) {
-		if refusal := promotedWithout(f, r); refusal != nil && r.sub.Enabled {
+	for _, r := range readersOf(server.Name, obs) {
+		if refusal := promotedWithout(server, r); refusal != nil && r.sub.Enabled {
 			return refusal
 		}
 	}
 	return nil
 }
 
-// check returns the check that an agent needs of a node. One that starts on a mesh takes it as it is, unless a
-// mark shows that something has happened.
+// check returns the check that this agent needs for a node. An agent that has just started trusts the nodes as they are, unless
+// a mark shows that something has happened.
 func (w World) check(node string) (Check, bool) {
-	f, _ := w.Observation.Node(node)
+	server, _ := w.Observation.Node(node)
 	m := w.Memory[node]
 	c, needed := CheckOf(node, w.Observation, m)
 	named := slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
 		fence, _ := n.FenceOf(node)
 		return fence.Identity.Known()
 	})
-	return c, needed && (m.Identity.Known() || named || f.Proven.Known() && c.Promoted())
+	return c, needed && (m.Identity.Known() || named || server.Proven.Known() && c.Promoted())
 }
 
-// unchecked reports whether the node has to wait for its check before it takes part.
+// unchecked reports whether the node must wait for its check before it takes part in the mesh.
 func (w World) unchecked(node string) bool {
 	c, needed := w.check(node)
 	return needed && w.Memory[node].Proof.Of != c.Of
 }
 
-// Unproven reports whether the check of the node's present life is not complete. A promoted one takes part
-// once it was compared with the nodes that answer, but is proven only when it was with all.
+// Unproven reports whether the check of the node's current server instance is incomplete. A promoted node may take part once it
+// has been compared with the reachable nodes, but is proven only after a comparison with all nodes.
 func (w World) Unproven(node string) bool {
 	c, needed := w.check(node)
 	return needed && (w.unchecked(node) || c.Promoted() && len(w.Memory[node].Proof.Unasked) > 0)
 }
 
-// Doubt is the finding of a promoted node that is unproven; false for any other.
+// Doubt returns the finding for a promoted node that is still unproven, and false for any other node.
 func (w World) Doubt(node string) (topology.Finding, bool) {
 	c, _ := w.check(node)
 	out := topology.Finding{
@@ -110,29 +111,30 @@ func (w World) Doubt(node string) (topology.Finding, bool) {
 	return out, c.Promoted() && w.Unproven(node)
 }
 
-// checks are those to make now: the first of a life, and another once a node answers that did not.
+// checks returns the checks to run now: the first one after a server start, and another when a node that was
+// unreachable answers again.
 func (w World) checks() (out []Check) {
-	for _, f := range w.Observation.Nodes {
-		back := slices.ContainsFunc(w.Memory[f.Name].Proof.Unasked, func(peer string) bool {
+	for _, server := range w.Observation.Nodes {
+		back := slices.ContainsFunc(w.Memory[server.Name].Proof.Unasked, func(peer string) bool {
 			n, _ := w.Observation.Node(peer)
-			_, reads := f.From(peer)
+			_, reads := server.From(peer)
 			return n.Reachable && !n.InRecovery || !reads
 		})
-		if c, _ := w.check(f.Name); w.Unproven(f.Name) && !w.Replaced(f.Name) && (w.unchecked(f.Name) || back) {
+		if c, _ := w.check(server.Name); w.Unproven(server.Name) && !w.Replaced(server.Name) && (w.unchecked(server.Name) || back) {
 			out = append(out, c)
 		}
 	}
 	return out
 }
 
-// proven are the promoted nodes that have passed their check and take part. A mark says so to agents that come
-// too late for the evidence.
+// proven returns the promoted nodes that have passed their check and are part of the mesh. They get a mark, for agents that
+// start after the evidence is gone.
 func (w World) proven() (out []string) {
-	for _, f := range w.Observation.Nodes {
-		proof := proofOf(f, w.Memory[f.Name])
-		pol := w.Orders.For(f.Name, w.Observation)
-		if proof.Promoted && len(proof.Unasked) == 0 && !w.Fenced(f.Name) && !w.Replaced(f.Name) && pol.Mode != ModeObserve && !pol.Paused {
-			out = append(out, f.Name)
+	for _, server := range w.Observation.Nodes {
+		proof := proofOf(server, w.Memory[server.Name])
+		pol := w.Orders.For(server.Name, w.Observation)
+		if proof.Promoted && len(proof.Unasked) == 0 && !w.Fenced(server.Name) && !w.Replaced(server.Name) && pol.Mode != ModeObserve && !pol.Paused {
+			out = append(out, server.Name)
 		}
 	}
 	return out

@@ -7,23 +7,23 @@ import (
 	"healer/topology"
 )
 
-// makeReadmit plans how a node is taken back whose log does not continue what the others have applied of it. The
-// plan is empty if a rejoin will do.
+// makeReadmit plans how to bring back a node whose WAL has diverged from what the others have applied from it. The plan is
+// empty if a rejoin is enough.
 //
 // Invariants:
-//   - the node is barred before anything else changes, and until all rows are equal. So a run that is
-//     killed leaves a refused node, and the next one begins anew;
-//   - no row is written before the survey has found that nobody has to choose.
+//   - The node is barred before anything else changes, and until all rows are equal. So a killed run leaves the node barred,
+//     and the next run starts from the beginning.
+//   - No row is written until the survey has found that no operator has to choose between rows.
 func makeReadmit(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	m := memberOf(t, obs)
-	refusal := firstRefusal(m.othersAnswer, m.fit("start it first"), m.whole, m.sameSystem)
+	refusal := firstRefusal(m.checkOthersReachable, m.checkUsable("start it first"), m.checkTablesComplete, m.checkSameSystem)
 	if refusal != nil {
 		return p, refusal
 	}
-	if p.Because, refusal = m.parted(pol); p.Because == "" {
+	if p.Because, refusal = m.divergence(pol); p.Because == "" {
 		return p, refusal
 	}
-	if refusal = firstRefusal(m.noneLost, m.majority, m.related, m.quiet, m.mergeable); refusal != nil {
+	if refusal = firstRefusal(m.checkNoneLost, m.checkMajority, m.checkProvidersKnown, m.checkNoOtherRecovery, m.checkReconcilable); refusal != nil {
 		return p, refusal
 	}
 	if p.Source, refusal = m.source(); refusal != nil {
@@ -45,9 +45,9 @@ func makeReadmit(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan,
 	return p, nil
 }
 
-// parted says why the node's rows have to be merged. If that is empty, a rejoin will do, or it is refused for a
-// reason that a merge does not remove.
-func (m member) parted(pol Policy) (string, *Refusal) {
+// divergence explains why the node's rows must be reconciled with the others'. The explanation is empty if a rejoin is enough,
+// or if the rejoin is refused for a reason that reconciling would not fix.
+func (m member) divergence(pol Policy) (string, *Refusal) {
 	t, asked := m.t, m.t.Asked
 	t.Kind = Rejoin
 	_, r := makeRejoin(Plan{Kind: Rejoin, Node: m.Name}, t, m.obs, pol)
@@ -55,7 +55,7 @@ func (m member) parted(pol Policy) (string, *Refusal) {
 		r = asked.Refused
 	}
 	if r == nil {
-		r = cutOff(m.NodeState, m.obs)
+		r = checkLinkSlots(m.NodeState, m.obs)
 	}
 	switch {
 	case r.Parted():
@@ -72,8 +72,8 @@ func (m member) parted(pol Policy) (string, *Refusal) {
 	return "an operator has asked to merge the rows of " + m.Name + " with the others'", nil
 }
 
-// whole refuses a node whose tables were being filled: what they lack would seem to be deleted.
-func (m member) whole() *Refusal {
+// checkTablesComplete refuses a node with an unfinished rebuild, because its missing rows would be taken for deletions.
+func (m member) checkTablesComplete() *Refusal {
 	if !m.obs.Barred(m.Name, topology.BarRebuild) {
 		return nil
 	}
@@ -81,8 +81,8 @@ func (m member) whole() *Refusal {
 		"the rebuild of %s was not finished, so its tables are not complete", m.Name)
 }
 
-// sameSystem refuses another server, which shares no history with the survivors. Not even force waives that.
-func (m member) sameSystem() *Refusal {
+// checkSameSystem refuses a different server, which shares no history with the survivors. Request.Force does not override this.
+func (m member) checkSameSystem() *Refusal {
 	for _, n := range m.others {
 		fence, _ := n.FenceOf(m.Name)
 		if was := fence.Identity; was.Known() && m.Identity.Known() && was.SystemID != m.Identity.SystemID {
@@ -93,17 +93,17 @@ func (m member) sameSystem() *Refusal {
 	return nil
 }
 
-// noneLost refuses while a node is judged lost, even one that answers: its recovery comes first.
-func (m member) noneLost() *Refusal {
+// checkNoneLost refuses while any node is declared lost, even if it answers, because its recovery comes first.
+func (m member) checkNoneLost() *Refusal {
 	if len(m.t.Lost) == 0 {
 		return nil
 	}
 	return refuse(NodeLost, m.t.Lost[0], "healer status", "%s is still judged lost", m.t.Lost[0]).wait(true)
 }
 
-// related refuses while it is not known from whom a subscription reads that may be the node's, or lead to
-// it: it would go on beside the new one.
-func (m member) related() *Refusal {
+// checkProvidersKnown refuses while a subscription with an unknown provider might be a link to or from the node. It would keep
+// running alongside the new subscription.
+func (m member) checkProvidersKnown() *Refusal {
 	for _, n := range m.obs.Nodes {
 		for _, p := range m.obs.Names() {
 			if _, unknown := n.UnknownTo(p); unknown && (p == m.Name || n.Name == m.Name) {
@@ -116,26 +116,27 @@ func (m member) related() *Refusal {
 	return nil
 }
 
-// mergeable refuses while the survivors have different transactions of the node. An earlier run has found that
-// they have not, and may have let them read from it again. What a survivor lacks because it does not read from
-// the node, the merge gives it. So it does for a node that only lacks a slot, which nobody has fenced off.
-func (m member) mergeable() *Refusal {
+// checkReconcilable refuses while the survivors differ in which of the node's transactions they have. There are exceptions:
+//   - An earlier run has already passed this check, and may have subscribed the survivors to the node again.
+//   - A survivor does not subscribe to the node. Reconciling gives it the missing rows.
+//   - The node only lacks a slot and is not fenced. Reconciling covers that too.
+func (m member) checkReconcilable() *Refusal {
 	live := !(World{Observation: m.obs}).Fenced(m.Name) && HistoryDiverged(m.Name, m.obs, m.t.Memory) == nil
-	if m.obs.Rebuilding(m.Name) || live && cutOff(m.NodeState, m.obs) != nil {
-		return nil //nolint:nilerr // that refusal is the reason for the merge
+	if m.obs.Rebuilding(m.Name) || live && checkLinkSlots(m.NodeState, m.obs) != nil {
+		return nil //nolint:nilerr // that refusal is the very reason for the readmission
 	}
-	return m.healed("merge the rows all the same: healer node readmit "+m.Name+" --force --dry-run", SoleSurvivor, LinkMissing)
+	return m.checkRecovered("merge the rows all the same: healer node readmit "+m.Name+" --force --dry-run", SoleSurvivor, LinkMissing)
 }
 
-// Readmission is how agents would take back a node whose rejoin is refused.
+// Readmission is the plan by which agents would bring back a node whose rejoin is refused.
 type Readmission struct {
 	Trigger Trigger
 	Plan    Plan
 	Refusal *Refusal
 }
 
-// readmission plans it, given the refusal of a trigger; nil if agents do not readmit the node. Each start of the
-// server has a plan of its own, because it may have gone back again without being judged lost.
+// readmission plans the readmission after a rejoin was refused; nil if agents do not readmit the node. Each start of the server
+// gets its own plan ID, because the server may have been rewound again without being declared lost.
 func (w World) readmission(t Trigger, refused *Refusal) *Readmission {
 	if t.Kind != Rejoin || !refused.Parted() || !w.Orders.Policy.Readmit {
 		return nil
@@ -151,8 +152,8 @@ func (w World) readmission(t Trigger, refused *Refusal) *Readmission {
 	return r
 }
 
-// Shown is the refusal that operators see, with the plan that their orders have to name. That is the readmission if
-// it waits for them; any other obstacle to it is added to the reason why the node is refused.
+// Shown returns the refusal to show to operators, and the plan that their orders must name. If the readmission is waiting for
+// an operator, that is the readmission. Any other obstacle to it is appended to the reason for the refused rejoin.
 func (c Case) Shown() (Plan, *Refusal) {
 	r := c.Readmission
 	switch {

@@ -7,8 +7,8 @@ import (
 	"healer/topology"
 )
 
-// The reasons of refusals. Refusal.Wait says whether the cause may go away by itself: the same one
-// may be temporary before the survivors are fenced off, and final after it.
+// The reasons for refusals. Refusal.Wait says whether the cause may go away by itself. The same reason can be temporary before
+// the survivors are fenced off, and final afterwards.
 const (
 	// The trigger.
 	KindUnknown Reason = "kind_unknown"
@@ -16,7 +16,7 @@ const (
 	NodeAlive   Reason = "node_alive"
 	NodeLost    Reason = "node_lost"
 
-	// The moment.
+	// The timing.
 	RecoveryRunning   Reason = "recovery_running"
 	RecentlyRecovered Reason = "recently_recovered"
 	NeverSeen         Reason = "never_seen"
@@ -84,8 +84,8 @@ const (
 	Maintained   Reason = "in_maintenance"
 )
 
-// Parted reports whether the node's log does not continue what the others have applied of it, though it
-// is the same server. Then its rows and the others' can be made equal.
+// Parted reports whether the node is the same server, but replication cannot simply resume from what the others have applied
+// from it. A readmission can then reconcile the rows.
 func (r *Refusal) Parted() bool {
 	return r != nil && slices.Contains([]Reason{TimelineForked, BehindWatermark, RejoinSlotMissing, RejoinSlotLost, SlotRecreated, ReadmitUnfinished}, r.Reason)
 }

@@ -6,21 +6,22 @@ import (
 	"healer/topology"
 )
 
-// makeRebuild plans how a node is filled from a survivor and taken back.
+// makeRebuild plans how to refill a node from a survivor and bring it back.
 //
 // Invariants:
-//   - no survivor reads from the node before its tables are complete;
-//   - a barred node that reads from all others has complete tables. So it is stopped before it is barred.
+//   - No survivor subscribes to the node before its tables are complete.
+//   - If a barred node has enabled subscriptions to all others, its tables are complete. That is why its subscriptions are
+//     disabled before it is barred.
 func makeRebuild(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Refusal) {
 	m := memberOf(t, obs)
-	refusal := firstRefusal(m.othersAnswer, m.fit("start an empty server at its DSN, with the database that this names"), m.majority, m.quiet, m.replaceable)
+	refusal := firstRefusal(m.checkOthersReachable, m.checkUsable("start an empty server at its DSN, with the database that this names"), m.checkMajority, m.checkNoOtherRecovery, m.checkReplaceable)
 	if refusal != nil {
 		return p, refusal
 	}
 	return m.fromSource(p)
 }
 
-// fromSource has the steps that fill the node from a survivor and link it with all.
+// fromSource adds the steps that fill the node from a survivor and link it with all other nodes.
 func (m member) fromSource(p Plan) (_ Plan, refusal *Refusal) {
 	if p.Source, refusal = m.source(); refusal != nil {
 		return p, refusal
@@ -36,7 +37,7 @@ func (m member) fromSource(p Plan) (_ Plan, refusal *Refusal) {
 		}
 	}
 	if p.Kind == Add {
-		p.Idle = nil // none of them has fed a new node
+		p.Idle = nil // no existing slot can belong to a new node
 	}
 	if p.Resumed {
 		p.Removes = nil
@@ -55,7 +56,7 @@ func (m member) fromSource(p Plan) (_ Plan, refusal *Refusal) {
 	return p, nil
 }
 
-// fill adds the steps up to complete tables.
+// fill adds the steps that end with the node's tables being complete.
 func (p *Plan) fill() {
 	p.stop()
 	p.bar()
@@ -66,13 +67,13 @@ func (p *Plan) fill() {
 	p.then(StepCopy, p.Node, "", "%s has a snapshot of %s, and reads from all survivors from where that ends", p.Node, p.Source)
 }
 
-// replaceable refuses while the survivors have different transactions of the node: without the subscriptions
-// nobody would know who lacks what.
-func (m member) replaceable() *Refusal {
+// checkReplaceable refuses while the survivors differ in which of the node's transactions they have. Once the subscriptions are
+// dropped, nobody could tell which survivor lacks what.
+func (m member) checkReplaceable() *Refusal {
 	if m.obs.Barred(m.Name, topology.BarRebuild) {
 		return nil
 	}
-	return m.healed("give up what only some survivors have with --force", SoleSurvivor)
+	return m.checkRecovered("give up what only some survivors have with --force", SoleSurvivor)
 }
 
 // filled reports whether an earlier run has copied all rows to this server.

@@ -10,14 +10,13 @@ import (
 // makeRecovery plans what to do about the loss of a node.
 //
 // Invariants of the plan:
-//   - no step acts on a lost node, or on one that could not be read;
-//   - progress counts only behind fences: until all are in place, Fenced is
-//     false and everything after the observe step is an estimate;
-//   - a lane carries (From, To], and To never exceeds what its source applied;
-//   - a gap mark is released only after a verify step that covers its rows, and not
-//     while a node that it left out may still be alive;
-//   - when every survivor is fenced and holds the watermark, and no gap mark
-//     and no clone is left, the plan is empty.
+//   - No step acts on a lost node, or on one that could not be read.
+//   - Progress is reliable only once all survivors are fenced off. Until then Fenced is false, and everything after the observe
+//     step is an estimate.
+//   - Each replay covers (From, To], and To never exceeds what its source has applied.
+//   - A gap mark is removed only after a verify step has covered its rows, and not while a node that was left
+//     out may still be up.
+//   - The plan is empty if every survivor is fenced off and at the watermark, and no gap mark or clone is left.
 func makeRecovery(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	nodes, refusal := alive(t, obs, t.Silent)
 	if refusal != nil {
@@ -28,9 +27,9 @@ func makeRecovery(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan
 		return p, refusal
 	}
 	lost := slices.Contains(t.Lost, t.Node)
-	f, _ := obs.Node(t.Node)
-	out := excluded(f, nodes, obs, t.Memory)
-	replaced := out != nil && !out.Wait // it is alive, but the server that the others were reading from is lost
+	origin, _ := obs.Node(t.Node)
+	out := checkExcluded(origin, nodes, obs, t.Memory)
+	replaced := out != nil && !out.Wait // the node is up, but not as the server that the others were replicating from
 	if refusal := checkSurvivors(t, obs, pol, nodes, all, replaced); refusal != nil {
 		return p, refusal
 	}
@@ -43,13 +42,13 @@ func makeRecovery(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan
 	p.Fenced = !slices.ContainsFunc(all, func(s survivor) bool { return !s.fenced })
 	for _, s := range all {
 		p.Survivors = append(p.Survivors, s.Name)
-		// The highest applied position, not a confirmed one: no transaction may end at that, so
-		// nobody could carry it.
+		// Use the highest applied position. A confirmed position need not be the end of a transaction, so no
+		// replay could reach it.
 		p.Watermark = max(p.Watermark, s.sub.Progress)
 	}
 	if replaced {
 		p.Because = out.Why
-		t.Held = "" // what it sends must not be applied any more
+		t.Held = "" // fence at once: its changes must no longer be applied
 	} else {
 		p.Unsent = Unsent(t.Node, t.Lost, obs, t.Memory)
 	}
@@ -62,8 +61,8 @@ func makeRecovery(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan
 	if len(nodes) == 1 && lost {
 		return soleSurvivor(p, nodes, all)
 	}
-	p.Unsettled = unsettled(t, all)
-	healed, markOnly, obstacle := planLanes(p, all, pol)
+	p.Unsettled = lostButUnfenced(t, all)
+	healed, markOnly, obstacle := planGaps(p, all, pol)
 	if obstacle == nil {
 		healed.Uncompared = uncompared(healed, markOnly)
 		return recoverySteps(healed, all, releases(healed, nodes, markOnly)), nil
@@ -75,9 +74,9 @@ func makeRecovery(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan
 	return recoverySteps(p, all, nil), nil
 }
 
-// uncompared are the survivors without a lane whose rows the lanes of others do not cover. A
-// survivor that got no transaction has none to compare. It may have got rows in place of
-// transactions: progress moves only after all of them, so the mark does not show that.
+// uncompared returns the survivors with a gap mark and no replay, whose rows no other replay covers. A survivor that received
+// no transaction is listed too, because rows may have been copied to it instead. The mark does not show that, since progress
+// moves only after all rows are copied.
 func uncompared(p Plan, markOnly []survivor) (out []Uncompared) {
 	for _, s := range markOnly {
 		u := Uncompared{Node: s.Name, Remedy: "healer verify compares the tables of the nodes that are left; healer verify --repair --dry-run shows what would make them equal"}
@@ -96,10 +95,10 @@ func uncompared(p Plan, markOnly []survivor) (out []Uncompared) {
 	return out
 }
 
-// unsettled are the lost nodes that a survivor would still read from if they were alive, and whose
-// own recovery is about to end that. A laggard may have received and skipped their changes to rows
-// of the gap, and the source may get these changes only if they are alive.
-func unsettled(t Trigger, all []survivor) []string {
+// lostButUnfenced returns the other lost nodes that a survivor still subscribes to, and whose own recovery is about to fence
+// them. A laggard may have received and skipped their changes to rows of the gap, and the source will get those changes only if
+// the nodes turn out to be up.
+func lostButUnfenced(t Trigger, all []survivor) []string {
 	var out []string
 	for _, name := range t.Next {
 		open := slices.ContainsFunc(all, func(s survivor) bool {
@@ -114,9 +113,8 @@ func unsettled(t Trigger, all []survivor) []string {
 	return out
 }
 
-// soleSurvivor plans for the only node that is left: there is nothing to carry. It is fenced off
-// all the same, so that the node that returns has to prove that it is the same server. A gap mark
-// waits until there is a node to compare with.
+// soleSurvivor plans for the only remaining node, so there is nothing to replay. The lost node is fenced anyway, so that it
+// must prove its identity when it returns. A gap mark stays until there is a node to compare with.
 func soleSurvivor(p Plan, nodes []topology.NodeState, all []survivor) (Plan, *Refusal) {
 	if p.Fenced && slices.ContainsFunc(all, func(s survivor) bool { return s.mark != nil }) {
 		return p, refuse(SoleSurvivor, nodes[0].Name, "start the other nodes, then: healer status",
@@ -146,9 +144,8 @@ func checkSurvivors(t Trigger, obs topology.Observation, pol Policy, nodes []top
 	lost := slices.Contains(t.Lost, t.Node)
 	marked := slices.ContainsFunc(all, func(s survivor) bool { return s.mark != nil })
 	open := slices.ContainsFunc(all, func(s survivor) bool { return !s.fenced })
-	// A recovery goes on when the node comes back in the middle of it: behind the fences that
-	// changes nothing, and the rows of the gap are compared before the node brings newer ones.
-	// Without fences or marks there is no recovery to finish.
+	// If the node comes back during its recovery, the recovery continues: the node is fenced, so nothing changes, and the rows
+	// of the gap are compared before it sends newer changes. Without fences or marks there is no recovery to finish.
 	if !lost && !replaced && !marked && (open || len(all) == 0) {
 		return refuse(NodeAlive, t.Node, "healer status", "%s is not judged lost: there is nothing to recover", t.Node)
 	}

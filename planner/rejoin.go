@@ -8,14 +8,13 @@ import (
 	"healer/topology"
 )
 
-// makeRejoin plans how a node that has returned is taken back.
+// makeRejoin plans how to let a returned node replicate again.
 //
 // Invariants:
-//   - only subscriptions that carry a mark are unfenced;
-//   - none is, unless the node continues the very log that the survivors have
-//     read: same system, no fork below what they applied, nothing of that gone;
-//   - the rows that a gap touched are compared before the node brings newer
-//     ones, as long as a recovery is able to do that.
+//   - Only subscriptions with a fence mark are enabled.
+//   - None is enabled unless the node continues the same WAL that the survivors were reading: the same system identifier, no
+//     timeline switch below what they have applied, and none of that lost.
+//   - The rows that a gap touched are compared before the node sends newer changes, provided that a recovery can do so.
 func makeRejoin(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	if slices.Contains(t.Lost, t.Node) {
 		return p, refuse(NodeLost, t.Node, "healer status", "%s is still judged lost", t.Node).wait(true)
@@ -26,7 +25,7 @@ func makeRejoin(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, 
 			read = append(read, n)
 		}
 	}
-	f, _ := obs.Node(t.Node)
+	server, _ := obs.Node(t.Node)
 	fenced := fencedSurvivors(t.Node, read)
 	for _, s := range fenced {
 		p.Survivors = append(p.Survivors, s.Name)
@@ -34,11 +33,11 @@ func makeRejoin(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, 
 			p.Watermark = max(p.Watermark, s.sub.Progress)
 		}
 	}
-	if out := excluded(f, read, obs, t.Memory); out != nil {
+	if out := checkExcluded(server, read, obs, t.Memory); out != nil {
 		if out.Wait {
 			return p, out
 		}
-		for _, first := range []*Refusal{fenceFirst(out, f, read), finished(p, t, obs, pol, read, fenced)} {
+		for _, first := range []*Refusal{fenceFirst(out, server, read), checkRecoveryFinished(p, t, obs, pol, read, fenced)} {
 			if first != nil {
 				return p, first
 			}
@@ -56,49 +55,48 @@ func makeRejoin(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, 
 	p.Fenced = true
 	p.Readers = readers(read)
 	checks := []func() *Refusal{
-		func() *Refusal { return ready(f) },
-		func() *Refusal { return sameNode(f, t, fenced, read) },
-		func() *Refusal { return sameHistory(f, t.Memory, fenced, p.Watermark) },
-		func() *Refusal { return checkSlots(f, fenced, t.Sighted) },
-		func() *Refusal { return finished(p, t, obs, pol, read, fenced) },
+		func() *Refusal { return ready(server) },
+		func() *Refusal { return sameNode(server, t, fenced, read) },
+		func() *Refusal { return sameHistory(server, t.Memory, fenced, p.Watermark) },
+		func() *Refusal { return checkSlots(server, fenced, t.Sighted) },
+		func() *Refusal { return checkRecoveryFinished(p, t, obs, pol, read, fenced) },
 	}
 	for _, check := range checks {
 		if refusal := check(); refusal != nil {
 			return p, refusal
 		}
 	}
-	p = rejoinSteps(p, f, fenced, rel)
+	p = rejoinSteps(p, server, fenced, rel)
 	if len(fenced) > 0 || len(pending) == 0 {
 		return p, nil
 	}
-	return compareWith(p, f, t, read, pending)
+	return compareWith(p, server, t, read, pending)
 }
 
-// barred refuses a node that a mark bars: it is being rebuilt, or has lost transactions that the
-// survivors have. The latter would not show once its log has grown past them.
-func barred(f topology.NodeState, read []topology.NodeState) *Refusal {
+// checkBars refuses a node that is barred by a mark: it is being rebuilt or readmitted, or has lost transactions that the
+// survivors have. Without the mark, such a loss would be invisible once the node's WAL has grown past those transactions.
+func checkBars(server topology.NodeState, read []topology.NodeState) *Refusal {
 	for _, n := range read {
-		bar, ok := n.BarOf(f.Name)
+		bar, ok := n.BarOf(server.Name)
 		switch {
 		case !ok:
 		case bar.Reason == topology.BarRebuild:
-			return refuse(RebuildUnfinished, f.Name, rebuild(f),
-				"%s is being rebuilt, and not complete yet", f.Name).wait(true)
+			return refuse(RebuildUnfinished, server.Name, rebuild(server),
+				"%s is being rebuilt, and not complete yet", server.Name).wait(true)
 		case bar.Reason == topology.BarReadmit:
-			return refuse(ReadmitUnfinished, f.Name, "healer node readmit "+f.Name+" --dry-run",
-				"%s is being taken back, and its rows are not yet equal to the others'", f.Name).wait(true)
-		case f.Identity.SystemID == bar.Identity.SystemID:
-			return refuse(Reason(bar.Reason), f.Name, Reunite(f),
+			return refuse(ReadmitUnfinished, server.Name, "healer node readmit "+server.Name+" --dry-run",
+				"%s is being taken back, and its rows are not yet equal to the others'", server.Name).wait(true)
+		case server.Identity.SystemID == bar.Identity.SystemID:
+			return refuse(Reason(bar.Reason), server.Name, Reunite(server),
 				"%s was refused as %s before, which %s keeps marked until it is readmitted, rebuilt or dropped: what it has written since does not bring back what it lost",
-				f.Name, bar.Reason, n.Name)
+				server.Name, bar.Reason, n.Name)
 		}
 	}
 	return nil
 }
 
-// fencedSurvivors returns the nodes with a fence mark of origin, even if the subscription is gone
-// or was enabled by hand. Then only the mark is left to remove, and the progress is not used,
-// because it may still move.
+// fencedSurvivors returns the nodes that have a fence mark for origin, even if the subscription was dropped or enabled by hand.
+// In that case only the mark remains to be removed, and callers ignore the progress, because it may still change.
 func fencedSurvivors(origin string, nodes []topology.NodeState) []survivor {
 	var out []survivor
 	for _, n := range nodes {
@@ -131,17 +129,17 @@ func readers(read []topology.NodeState) (names []string) {
 }
 
 // ready refuses a node that cannot take part yet.
-func ready(f topology.NodeState) *Refusal {
-	if !f.Reachable {
-		return refuse(NodeUnreachable, f.Name, "see "+f.Name+" in: healer status",
-			"%s is back but cannot be read (%s)", f.Name, f.Problem).wait(true)
+func ready(server topology.NodeState) *Refusal {
+	if !server.Reachable {
+		return refuse(NodeUnreachable, server.Name, "see "+server.Name+" in: healer status",
+			"%s is back but cannot be read (%s)", server.Name, server.Problem).wait(true)
 	}
-	if f.InRecovery {
-		return refuse(InRecovery, f.Name, "on "+f.Name+": SELECT pg_promote()",
-			"%s came back as a standby", f.Name).wait(true)
+	if server.InRecovery {
+		return refuse(InRecovery, server.Name, "on "+server.Name+": SELECT pg_promote()",
+			"%s came back as a standby", server.Name).wait(true)
 	}
-	if b, ok := f.Blocked(); ok {
-		return refuse(NodeNotReady, f.Name, b.Remedy, "%s came back but cannot take part: %s (%s)", f.Name, b.Detail, b.Code)
+	if b, ok := server.Blocked(); ok {
+		return refuse(NodeNotReady, server.Name, b.Remedy, "%s came back but cannot take part: %s (%s)", server.Name, b.Detail, b.Code)
 	}
 	return nil
 }
@@ -154,53 +152,52 @@ func expected(s survivor, origin string, m topology.Memory) topology.Identity {
 	return m.Identity
 }
 
-// sameNode refuses a server that is not the one the survivors read from. Where a fence does not
-// name it, the node's slots are checked first: they are needed whatever other evidence there is.
-func sameNode(f topology.NodeState, t Trigger, fenced []survivor, read []topology.NodeState) *Refusal {
-	if !f.Identity.Known() {
-		return refuse(IdentityUnknown, f.Name, "see "+f.Name+" in: healer status",
-			"the system identifier of %s cannot be read", f.Name).wait(true)
+// sameNode refuses a server other than the one that the survivors were replicating from. If a fence does not record the
+// identity, the node's slots are checked first, because they are required whatever the other evidence says.
+func sameNode(server topology.NodeState, t Trigger, fenced []survivor, read []topology.NodeState) *Refusal {
+	if !server.Identity.Known() {
+		return refuse(IdentityUnknown, server.Name, "see "+server.Name+" in: healer status",
+			"the system identifier of %s cannot be read", server.Name).wait(true)
 	}
 	for _, s := range fenced {
-		want := expected(s, f.Name, t.Memory)
+		want := expected(s, server.Name, t.Memory)
 		if !want.Known() {
-			for _, refusal := range []*Refusal{checkSlots(f, []survivor{s}, t.Sighted), unproven(f, s, read)} {
+			for _, refusal := range []*Refusal{checkSlots(server, []survivor{s}, t.Sighted), checkSigns(server, s, read)} {
 				if refusal != nil {
 					return refusal
 				}
 			}
 			continue
 		}
-		if want.SystemID != f.Identity.SystemID {
-			return refuse(IdentityChanged, f.Name, rebuild(f),
+		if want.SystemID != server.Identity.SystemID {
+			return refuse(IdentityChanged, server.Name, rebuild(server),
 				"%s came back with system identifier %d, but %s was reading from %d: it is another server and its LSNs mean nothing here",
-				f.Name, f.Identity.SystemID, s.Name, want.SystemID)
+				server.Name, server.Identity.SystemID, s.Name, want.SystemID)
 		}
 	}
 	return nil
 }
 
-// sameHistory refuses a server whose timeline does not contain what the survivors have applied of
-// it: it would use those LSNs again for other transactions, and the survivors would skip these.
-// Losses on the same timeline are found by Rewound.
-func sameHistory(f topology.NodeState, m topology.Memory, fenced []survivor, w topology.LSN) *Refusal {
-	remedy := Reunite(f)
+// sameHistory refuses a server whose timeline history does not include what the survivors have applied from it. It would reuse
+// those LSNs for new transactions, which the survivors would skip. Rewound detects losses on the same timeline.
+func sameHistory(server topology.NodeState, m topology.Memory, fenced []survivor, w topology.LSN) *Refusal {
+	remedy := Reunite(server)
 	for _, s := range fenced {
-		want := expected(s, f.Name, m)
+		want := expected(s, server.Name, m)
 		was := want.Timeline
-		if !want.Known() || was == f.Identity.Timeline { // what it shares with the survivor is in its history
+		if !want.Known() || was == server.Identity.Timeline { // no timeline switch to check
 			continue
 		}
-		left, ok := leftAt(f.Forks, was)
+		left, ok := leftAt(server.Forks, was)
 		if !ok {
-			return refuse(TimelineForked, f.Name, remedy,
+			return refuse(TimelineForked, server.Name, remedy,
 				"%s came back on timeline %d, which does not descend from timeline %d that %s was reading",
-				f.Name, f.Identity.Timeline, was, s.Name)
+				server.Name, server.Identity.Timeline, was, s.Name)
 		}
 		if left < w {
-			return refuse(TimelineForked, f.Name, remedy,
+			return refuse(TimelineForked, server.Name, remedy,
 				"%s left timeline %d at %s, below %s up to which the survivors have applied it: they hold transactions it has lost",
-				f.Name, was, left, w)
+				server.Name, was, left, w)
 		}
 	}
 	return nil
@@ -216,44 +213,45 @@ func leftAt(forks []topology.Fork, timeline uint32) (topology.LSN, bool) {
 	return 0, false
 }
 
-// checkSlots refuses if a slot between the node and a survivor is gone, in either direction: the
-// WAL that it kept cannot be sent any more. So it waits until it is known what the node reads from.
-func checkSlots(f topology.NodeState, fenced []survivor, sightings map[string]Sighting) *Refusal {
+// checkSlots refuses if a slot between the node and a survivor is gone, in either direction, because the WAL that it retained
+// can no longer be sent. While the providers of the node's subscriptions are unknown, it waits.
+func checkSlots(server topology.NodeState, fenced []survivor, sightings map[string]Sighting) *Refusal {
 	for _, s := range fenced {
 		if s.sub.Name != "" {
-			if r := checkSlot(f, f, s.sub, s.Name); r != nil {
+			if r := checkSlot(server, server, s.sub, s.Name); r != nil {
 				return r
 			}
-			if r := slotMoved(f, s, sightings[s.Name]); r != nil {
+			if r := slotMoved(server, s, sightings[s.Name]); r != nil {
 				return r
 			}
 		}
-		if back, ok := f.From(s.Name); ok {
-			if r := checkSlot(f, s.NodeState, back, f.Name); r != nil {
+		if back, ok := server.From(s.Name); ok {
+			if r := checkSlot(server, s.NodeState, back, server.Name); r != nil {
 				return r
 			}
-		} else if _, _, unknown := subscriptionTo(f, s.Name); unknown != nil {
+		} else if _, _, unknown := subscriptionTo(server, s.Name); unknown != nil {
 			return unknown
 		}
 	}
 	return nil
 }
 
-// slotMoved refuses if a slot for a survivor was made again or moved since the node is back: it
-// skips what lies between, which the survivor would never notice. Nobody reads from the slot while
-// the survivor is fenced off. So its restart LSN must be below the end of the node's log as first
-// read after the return, and its confirmed LSN not above it. Readings made behind an earlier fence
-// do not count. A slot that was gone behind the same fence was made again, wherever it is.
-func slotMoved(f topology.NodeState, s survivor, seen Sighting) *Refusal {
-	slot, ok := slotFor(f, s.sub, s.Name)
-	fence, _ := s.FenceOf(f.Name)
-	if !ok || seen.End == 0 || !seen.Behind(fence) || !seen.of(f.Identity) ||
+// slotMoved refuses if a survivor's slot was recreated or advanced after the node's return. The survivor would silently miss
+// the transactions in between.
+//
+// Nobody reads from the slot while the survivor is fenced off. So its restart_lsn must be below the end of the node's WAL as
+// first read after the return, and its confirmed_flush_lsn must not be above it. Readings made during an earlier fence are
+// ignored. A slot that was missing at any time during this fence has been recreated, whatever its position.
+func slotMoved(server topology.NodeState, s survivor, seen Sighting) *Refusal {
+	slot, ok := slotFor(server, s.sub, s.Name)
+	fence, _ := s.FenceOf(server.Name)
+	if !ok || seen.End == 0 || !seen.Behind(fence) || !seen.of(server.Identity) ||
 		(!seen.SlotGone && slot.Restart < seen.End && slot.Confirmed <= seen.End) {
 		return nil
 	}
-	return refuse(SlotRecreated, f.Name, Reunite(f),
+	return refuse(SlotRecreated, server.Name, Reunite(server),
 		"slot %s on %s, which feeds subscription %s of %s, was made again or moved after %s was back at %s: what %s had not received before is skipped",
-		slot.Name, f.Name, s.sub.Name, s.Name, f.Name, seen.End, s.Name)
+		slot.Name, server.Name, s.sub.Name, s.Name, server.Name, seen.End, s.Name)
 }
 
 // slotFor finds the slot on provider from which to's subscription reads.
@@ -270,29 +268,29 @@ func slotFor(provider topology.NodeState, sub topology.Subscription, to string) 
 	return provider.Slots[i], true
 }
 
-// checkSlot checks the slot on provider from which to's subscription reads. Whichever direction is
-// broken, the returned node f is the one to rebuild.
-func checkSlot(f, provider topology.NodeState, sub topology.Subscription, to string) *Refusal {
+// checkSlot checks the slot on provider from which to's subscription reads. Whichever direction is broken, the
+// remedy names the returned server.
+func checkSlot(server, provider topology.NodeState, sub topology.Subscription, to string) *Refusal {
 	slot, ok := slotFor(provider, sub, to)
 	switch {
 	case !ok:
-		return refuse(RejoinSlotMissing, provider.Name, Reunite(f),
+		return refuse(RejoinSlotMissing, provider.Name, Reunite(server),
 			"slot %q on %s, which feeds subscription %s of %s, is gone: what it held back cannot be sent any more",
 			sub.Slot, provider.Name, sub.Name, to)
 	case !usable(slot):
-		return refuse(RejoinSlotLost, provider.Name, Reunite(f),
+		return refuse(RejoinSlotLost, provider.Name, Reunite(server),
 			"slot %s on %s, which feeds subscription %s of %s, has lost its WAL",
 			slot.Name, provider.Name, sub.Name, to)
 	}
 	return nil
 }
 
-// finished refuses while a recovery of the node is not complete. The caller then runs that
-// recovery, although the node is alive. If it is refused for good and no transaction has been
-// carried yet, the node itself is the best source, and is taken back.
+// checkRecoveryFinished refuses while a recovery of the node is incomplete. The caller then runs that recovery, although the
+// node is up. If the recovery is refused permanently and nothing has been replayed yet, the node may rejoin, because it is
+// itself the best source for the missing transactions.
 //
-// A gap mark counts on any node, because the fence may have been removed by hand.
-func finished(p Plan, t Trigger, obs topology.Observation, pol Policy, read []topology.NodeState, fenced []survivor) *Refusal {
+// A gap mark counts even on a node without a fence, because the fence may have been removed by hand.
+func checkRecoveryFinished(p Plan, t Trigger, obs topology.Observation, pol Policy, read []topology.NodeState, fenced []survivor) *Refusal {
 	open := ""
 	for _, s := range fenced {
 		if open == "" && s.sub.Name != "" && !s.sub.Enabled && s.sub.Progress < p.Watermark {
@@ -304,7 +302,7 @@ func finished(p Plan, t Trigger, obs topology.Observation, pol Policy, read []to
 	if marked {
 		open = fmt.Sprintf("the rows carried to %s are not verified", read[at].Name)
 	}
-	// A cancelled recovery will not go on, and the node itself has what is missing.
+	// A cancelled recovery will not continue, and the returned node can send the missing transactions itself.
 	if open == "" || (pol.Cancelled && !marked) {
 		return nil
 	}
@@ -322,8 +320,8 @@ func finished(p Plan, t Trigger, obs topology.Observation, pol Policy, read []to
 }
 
 // rejoinSteps lists the steps of a rejoin that was not refused.
-func rejoinSteps(p Plan, f topology.NodeState, fenced []survivor, rel []released) Plan {
-	var settled []string
+func rejoinSteps(p Plan, server topology.NodeState, fenced []survivor, rel []released) Plan {
+	var done []string
 	if len(fenced) > 0 {
 		checked := p.add(StepCheck, p.Node, "", nil,
 			p.Node+" looks like the server that the survivors know",
@@ -332,9 +330,9 @@ func rejoinSteps(p Plan, f topology.NodeState, fenced []survivor, rel []released
 			opened := p.add(StepUnfence, s.Name, "", []string{checked},
 				fmt.Sprintf("%s is fenced off from %s, marked", s.Name, p.Node),
 				fmt.Sprintf("%s reads from %s again and carries no fence mark of it", s.Name, p.Node))
-			settled = append(settled, opened)
-			if drains(f, s) {
-				settled = append(settled, p.add(StepDrain, s.Name, "", []string{opened},
+			done = append(done, opened)
+			if drains(server, s) {
+				done = append(done, p.add(StepDrain, s.Name, "", []string{opened},
 					fmt.Sprintf("%s and %s each lack something that the other has", s.Name, p.Node),
 					fmt.Sprintf("each has applied what the other had committed when %s was taken back", p.Node)))
 			}
@@ -342,18 +340,18 @@ func rejoinSteps(p Plan, f topology.NodeState, fenced []survivor, rel []released
 	}
 	slices.SortFunc(rel, func(a, b released) int { return strings.Compare(a.node+"\x00"+a.target, b.node+"\x00"+b.target) })
 	for _, r := range rel {
-		p.add(StepRelease, r.node, r.target, settled,
+		p.add(StepRelease, r.node, r.target, done,
 			"the clone is of an earlier run, and no recovery of "+p.Node+" is open",
 			fmt.Sprintf("no clone for %s is left on %s", r.target, r.node))
 	}
 	return p
 }
 
-// drains reports whether both directions replicate once s is unfenced. The other one does not while
-// the node has fenced s off too, as after a split into equal halves; that ends with the rejoin of
-// s.
-func drains(f topology.NodeState, s survivor) bool {
-	back, ok := f.From(s.Name)
-	_, fenced := f.FenceOf(s.Name)
+// drains reports whether both directions will replicate once the survivor's fence is removed. The reverse
+// direction does not while the returned node is itself fenced off from the survivor, as after a network split
+// into equal halves. The survivor's own rejoin ends that.
+func drains(server topology.NodeState, s survivor) bool {
+	back, ok := server.From(s.Name)
+	_, fenced := server.FenceOf(s.Name)
 	return s.sub.Name != "" && (!ok || back.Enabled || back.TakenOver() || back.Halted && !fenced)
 }

@@ -7,16 +7,16 @@ import (
 	"healer/topology"
 )
 
-// Relay is the kind of plan that carries the transactions of live nodes through the log of a third one. Each plan
-// is one round: it carries what that node has by then.
+// Relay is the kind of plan that replicates between two running nodes through the WAL of a third node. Each plan is one round,
+// which replays what the third node has received so far.
 const Relay Kind = "relay"
 
 const (
 	// tryEvery is how often a relayed subscription tries to reach its provider.
 	tryEvery = 15 * time.Second
-	// maxFailures is after how many failed rounds in a row a link is given back to its subscription.
+	// maxFailures is the number of consecutive failed rounds after which a link is handed back to its subscription.
 	maxFailures = 3
-	// maxUncompared is how much WAL a relay keeps so as to compare rows in a later round.
+	// maxUncompared is how much WAL a relay may retain in order to put off comparing rows until a later round.
 	maxUncompared = 64 << 20
 )
 
@@ -25,24 +25,25 @@ type Direction struct{ Provider, Subscriber string }
 
 func (d Direction) String() string { return d.Provider + " -> " + d.Subscriber }
 
-// RelayedLink is what a round does for one link. Its lane leads from the third node to the subscriber.
+// RelayedLink is what a round does for one link. In its Lane, Source is the third node and Target the subscriber.
 type RelayedLink struct {
 	Provider string `json:"provider"`
 	Lane
-	// Begin is why the relay begins; empty if it goes on.
+	// Begin is the cause for which the relay starts; empty in later rounds.
 	Begin topology.CauseKind `json:"begin,omitempty"`
-	// Carry is false if the third node cannot serve any more.
+	// Carry is false if the third node can no longer relay the link.
 	Carry bool `json:"carry"`
 	// Renew replaces the subscription's slot on the provider, Confirm moves it forward.
 	Renew   bool `json:"renew,omitempty"`
 	Confirm bool `json:"confirm,omitempty"`
-	// Follows is set if duplicates between provider and subscriber would show on the third node first.
+	// Follows is set if the third node also receives the subscriber's changes, so that a duplicate between provider and
+	// subscriber would appear there first.
 	Follows bool `json:"follows,omitempty"`
-	// Try ends the relay if the subscription reaches its provider, End in any case.
+	// Try ends the relay if the subscription can reach its provider again. End ends it unconditionally.
 	Try bool `json:"try,omitempty"`
 	End bool `json:"end,omitempty"`
-	// Owe marks the tables for a later comparison if this round cannot compare their rows. Otherwise the next
-	// round reads them again.
+	// Owe marks the tables for a later comparison if this round cannot compare their rows. Without it, the next
+	// round decodes the same WAL again.
 	Owe bool `json:"owe,omitempty"`
 }
 
@@ -71,10 +72,10 @@ type Relaying struct {
 // Relaying decides which links are relayed now.
 //
 // Invariants:
-//   - nothing of a provider is relayed, and no subscription to it enabled, while it is lost, fenced off or in doubt;
-//   - the third node reads the same publications from the provider itself;
-//   - a relay that may not or cannot go on is ended, so that its subscription does not stay disabled;
-//   - rows are compared only if a barrier can pass every link of the mesh.
+//   - While a provider is lost, fenced or not yet checked, nothing of it is relayed and no subscription to it is enabled.
+//   - The third node subscribes directly to the same publications of the provider.
+//   - A relay that may not or cannot continue is ended, so that its subscription does not stay disabled.
+//   - Rows are compared only if every link of the mesh delivers, so that a wait for replication can finish.
 func (w World) Relaying(q RelayRequest) Relaying {
 	r := relayer{World: w, q: q, out: &Relaying{Refused: map[Direction]*Refusal{}}}
 	p := Plan{Kind: Relay, Cluster: w.Observation.Cluster, Fenced: true, Survivors: []string{}, Lanes: []Lane{}, Steps: []Step{}}
@@ -83,7 +84,7 @@ func (w World) Relaying(q RelayRequest) Relaying {
 			p.Relays = append(p.Relays, l)
 		}
 	}
-	if len(p.Relays) > 0 && r.whole(p.Relays) {
+	if len(p.Relays) > 0 && r.meshComplete(p.Relays) {
 		p.Survivors = w.Observation.Names()
 	}
 	if !slices.ContainsFunc(p.Relays, func(l RelayedLink) bool { return r.due(l, len(p.Survivors) > 0) }) {
@@ -93,41 +94,41 @@ func (w World) Relaying(q RelayRequest) Relaying {
 	return *r.out
 }
 
-// relayer makes one decision.
+// relayer holds the input and the result of one call of Relaying.
 type relayer struct {
 	World
 	q   RelayRequest
 	out *Relaying
 }
 
-// ends are the two nodes of a link.
-type ends struct {
+// linkEnds are the two nodes of a link.
+type linkEnds struct {
 	Direction
 	provider topology.NodeState
 	target   survivor
 }
 
 // slotGone reports whether the subscription's slot is known to be dropped or invalidated.
-func (e ends) slotGone() bool {
+func (e linkEnds) slotGone() bool {
 	slot, there := slotFor(e.provider, e.target.sub, e.Subscriber)
 	_, unread := e.provider.Unread()
 	return e.provider.Reachable && !e.provider.InRecovery && !unread && (!there || !usable(slot))
 }
 
 // linksOf lists the links whose subscribers could be read.
-func linksOf(obs topology.Observation) (out []ends) {
+func linksOf(obs topology.Observation) (out []linkEnds) {
 	for _, p := range obs.Nodes {
 		for _, n := range obs.Nodes {
 			if sub, reads, _ := subscriptionTo(n, p.Name); reads && !n.InRecovery {
-				out = append(out, ends{Direction{p.Name, n.Name}, p, survivor{NodeState: n, sub: sub}})
+				out = append(out, linkEnds{Direction{p.Name, n.Name}, p, survivor{NodeState: n, sub: sub}})
 			}
 		}
 	}
 	return out
 }
 
-// RouteIsBack reports whether a round would begin to relay a link that has a route again. Its tables take a while to
-// read, and the verdict about a link comes after the observation.
+// RouteIsBack reports whether the round would start to relay a link that has meanwhile recovered its connection. That can
+// happen because reading the tables takes a while, and the link's state is determined after the observation.
 func (w World) RouteIsBack(p Plan) bool {
 	return slices.ContainsFunc(p.Relays, func(l RelayedLink) bool {
 		flow, _ := w.Flows.Of(l.Provider, l.Target)
@@ -135,7 +136,7 @@ func (w World) RouteIsBack(p Plan) bool {
 	})
 }
 
-// MayRelay is false while a link is the business of a recovery, a rejoin or a readmission.
+// MayRelay returns false while a recovery, rejoin or readmission is responsible for the link.
 func (w World) MayRelay(d Direction) bool {
 	doubtful := func(node string) bool {
 		return slices.Contains(w.Lost(), node) || w.Replaced(node) || w.unchecked(node)
@@ -144,10 +145,10 @@ func (w World) MayRelay(d Direction) bool {
 	return !doubtful(d.Provider) && !doubtful(d.Subscriber) && !w.Fenced(d.Provider) && !barred
 }
 
-// decide returns what a round does for the link; false if it does nothing, or is another agent's.
-func (r relayer) decide(e ends) (RelayedLink, bool) {
+// decide returns what a round does for the link; false if there is nothing to do, or another agent is responsible.
+func (r relayer) decide(e linkEnds) (RelayedLink, bool) {
 	if e.target.sub.Relayed() && r.MayRelay(e.Direction) {
-		return r.goOn(e)
+		return r.nextRound(e)
 	}
 	cause := r.cause(e)
 	if cause == "" || !r.Orders.Policy.HealLinks && !r.q.ByHand || !r.MayRelay(e.Direction) {
@@ -171,13 +172,13 @@ func (r relayer) decide(e ends) (RelayedLink, bool) {
 }
 
 // cause is why a link needs a relay; empty if it does not.
-func (r relayer) cause(e ends) topology.CauseKind {
+func (r relayer) cause(e linkEnds) topology.CauseKind {
 	flow, _ := r.Flows.Of(e.Provider, e.Subscriber)
 	_, there := slotFor(e.provider, e.target.sub, e.Subscriber)
 	switch sub := e.target.sub; {
 	case !sub.Enabled && !sub.Halted, sub.TakenOver(), !slices.Contains([]State{StateUp, StateReturning}, r.State(e.Provider)), !r.Alive(e.Subscriber), r.Fenced(e.Subscriber):
 		return ""
-	case e.slotGone() && (there || flow.State.Stopped() || r.q.ByHand): // a missing one may just be being made
+	case e.slotGone() && (there || flow.State.Stopped() || r.q.ByHand): // a missing slot may just be in creation
 		return topology.CauseSlotLost
 	case flow.State.Stopped() && flow.Cause.Kind == topology.CauseNoRoute:
 		return topology.CauseNoRoute
@@ -185,13 +186,13 @@ func (r relayer) cause(e ends) topology.CauseKind {
 	return ""
 }
 
-// goOn plans the next round of a relay, which is the last if it may not or cannot go on.
-func (r relayer) goOn(e ends) (RelayedLink, bool) {
+// nextRound plans the next round of a running relay. It is the last round if the relay may not or cannot continue.
+func (r relayer) nextRound(e linkEnds) (RelayedLink, bool) {
 	sub, note := e.target.sub, r.q.Notes[e.Direction]
 	via, _ := r.Observation.Node(sub.Takeover.Via)
 	via.Name = sub.Takeover.Via // it may have been dropped from the cluster
 	l, in := r.through(e, via)
-	if slices.ContainsFunc(via.Subscriptions, func(s topology.Subscription) bool { return s.TakenOver() && !s.Relayed() && !held(s) }) {
+	if slices.ContainsFunc(via.Subscriptions, func(s topology.Subscription) bool { return s.TakenOver() && !s.Relayed() && !pausedAtQuestion(s) }) {
 		return l, false // that link is healed first
 	}
 	l.From = sub.Takeover.From
@@ -205,8 +206,8 @@ func (r relayer) goOn(e ends) (RelayedLink, bool) {
 	return l, mine && (r.q.ByHand || r.Orders.Policy.Mode != ModeObserve) && !r.Now.Before(note.Rest)
 }
 
-// runs reports whether this agent runs the rounds of a link. That of the third node does, for it reaches both ends.
-// The subscriber's can still carry, and any other may try.
+// runs reports whether this agent runs the rounds of a link. The third node's agent is preferred, because it can reach both
+// ends. Next is the subscriber's agent, which can still replay. Otherwise the acting agent tries.
 func (r relayer) runs(l RelayedLink) bool {
 	for _, name := range []string{l.Source, l.Target} {
 		if slices.Contains(r.Agents, name) && !r.q.ByHand {
@@ -223,10 +224,10 @@ func (r relayer) due(l RelayedLink, compares bool) bool {
 	return l.Begin != "" || l.Try || l.To > max(l.From, sub.Progress) || compares && l.To > l.From
 }
 
-// whole reports whether all nodes take part, and each link either delivers or is carried by this round.
-func (r relayer) whole(round []RelayedLink) bool {
+// meshComplete reports whether all nodes take part, and every link either works or is relayed by this round.
+func (r relayer) meshComplete(round []RelayedLink) bool {
 	links, nodes := linksOf(r.Observation), len(r.Observation.Nodes)
-	return r.allTakePart() && len(links) == nodes*(nodes-1) && !slices.ContainsFunc(links, func(e ends) bool {
+	return r.allTakePart() && len(links) == nodes*(nodes-1) && !slices.ContainsFunc(links, func(e linkEnds) bool {
 		flow, _ := r.Flows.Of(e.Provider, e.Subscriber)
 		carried := slices.ContainsFunc(round, func(l RelayedLink) bool { return l.Carry && l.Direction() == e.Direction })
 		return !carried && (!e.target.sub.Enabled || e.target.sub.Relayed() || flow.State.Stopped())
@@ -249,10 +250,10 @@ func (w World) relayEnds() (nodes []string) {
 	return nodes
 }
 
-// RelayNotes are what an agent remembers of the links that it has relayed. They only set the pace.
+// RelayNotes are what an agent remembers about the links that it has relayed. They affect only the timing of rounds.
 type RelayNotes map[Direction]RelayNote
 
-// RelayNote is that of one link.
+// RelayNote is what an agent remembers about one link.
 type RelayNote struct {
 	// Tried is when the subscription last tried to connect. No round begins before Rest.
 	Tried, Rest time.Time
@@ -273,7 +274,7 @@ func (n RelayNotes) Ran(l RelayedLink, ended bool, failure *Refusal, now time.Ti
 		note.Stopped, note.Rest = failure, now.Add(min(time.Duration(note.Failures)*2*time.Second, soonLimit))
 	case ended && !l.Carry && note.Stopped != nil:
 		note.Failures, note.Rest = 0, now.Add(soonLimit)
-	case ended: // the link may still be known as stopped
+	case ended: // pause, because the link may still be reported as stopped
 		note = RelayNote{Rest: now.Add(laterFirst)}
 	default:
 		note.Failures, note.Stopped = 0, nil

@@ -11,13 +11,13 @@ import (
 // The kinds of steps that only a relay has. In all its steps Node is the provider of a link, and Target the
 // subscriber.
 const (
-	// StepConfirm: the subscription's slot on the provider begins after what was carried.
+	// StepConfirm: move the subscription's slot on the provider past the relayed transactions.
 	StepConfirm StepKind = "confirm"
 	// StepHandOver: enable the subscription, and disable it again unless it reaches its provider.
 	StepHandOver StepKind = "hand_over"
 )
 
-// steps lists the steps of a round. Its links are carried side by side, and their rows compared together.
+// steps lists the steps of a round. Its links are replayed in parallel, and their rows are compared together.
 func (r relayer) steps(p Plan) Plan {
 	if len(p.Relays) == 0 {
 		return r.withoutRound(p)
@@ -45,7 +45,7 @@ func (r relayer) steps(p Plan) Plan {
 	return p
 }
 
-// PlanID is the id of the rounds whose first link this is.
+// PlanID returns the plan ID of the rounds in which this is the first link.
 func (d Direction) PlanID(cluster string) string {
 	return events.Hash(cluster, string(Relay), d.Provider, d.Subscriber)
 }
@@ -74,7 +74,7 @@ func (p *Plan) relaySteps(l RelayedLink) string {
 	return after[0]
 }
 
-// withoutRound plans to drop a clone on the agent's own node whose relay has ended while that node was away.
+// withoutRound plans to drop a clone on the agent's own node that is left from a relay which ended while the node was down.
 func (r relayer) withoutRound(p Plan) Plan {
 	own, _ := r.Observation.Node(r.Self)
 	for _, e := range linksOf(r.Observation) {

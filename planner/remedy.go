@@ -2,8 +2,8 @@ package planner
 
 import "healer/topology"
 
-// rebuild is the remedy where no node has the missing transactions any more. A node's Engine is empty with
-// PostgreSQL's own replication: only there can Healer fill a node.
+// rebuild returns the remedy for when no node has the missing transactions any more. Healer can rebuild a node only with native
+// replication, for which Engine is empty.
 func rebuild(n topology.NodeState) string {
 	if n.Engine != "" {
 		return "healer node drop " + n.Name + " --dry-run, and make the node anew with " + n.Engine
@@ -11,13 +11,13 @@ func rebuild(n topology.NodeState) string {
 	return "healer node rebuild " + n.Name + " --dry-run"
 }
 
-// readmit is the remedy where nothing proves which server it is, but an operator may know.
+// readmit returns the remedy for when the server's identity cannot be proven, but an operator may know it.
 func readmit(n topology.NodeState) string {
 	return "healer node readmit " + n.Name + " --dry-run (shows the evidence; you decide whether it is the same server); or " + rebuild(n)
 }
 
-// Reunite is the remedy where the node's log does not continue what the others have applied of it. Only
-// this, a rebuild or a drop removes the mark that bars it.
+// Reunite returns the remedy for a node whose WAL has diverged from what the others have applied from it. Only a readmission, a
+// rebuild or a drop removes the mark that bars it.
 func Reunite(n topology.NodeState) string {
 	return "healer node readmit " + n.Name + " --dry-run (its rows and the others' would be made equal); or " + replace(n)
 }
@@ -30,7 +30,7 @@ func replace(n topology.NodeState) string {
 	return rebuild(n) + " --wipe (a survivor's rows would take the place of its own); or stop its server for good, and: healer node drop " + n.Name + " --dry-run"
 }
 
-// byRows is the remedy where the log is gone and the rows are still there.
+// byRows returns the remedy for when the WAL is gone, but the source still has the rows.
 func byRows(origin string, target topology.NodeState) string {
 	return "healer recovery run --failed " + origin + " --rows --dry-run shows how its rows can be carried in place of its transactions; or " + rebuild(target)
 }

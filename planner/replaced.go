@@ -14,107 +14,110 @@ func Unlike(node string, obs topology.Observation, m topology.Memory) *Refusal {
 	return HistoryDiverged(node, obs, m)
 }
 
-// HistoryDiverged refuses a node that answers but is not the one that others were reading from: it was
-// replaced, or restored from an older state, and came back before anybody was fenced off from it.
-// It goes by what agents remember and what others have applied; what is unknown is no evidence.
+// HistoryDiverged refuses a node that answers, but is not the server that the others were replicating from: it was replaced or
+// restored from an older state, and came back before it was fenced. It relies on what agents remember and what other nodes have
+// applied. Missing information never causes a refusal.
 //
-// The end of the node's log must have been read after the others' progress, as in an observation of
-// the whole mesh.
+// The end of the node's WAL must have been read after the progress of the others, as it is in an observation of the whole mesh.
 func HistoryDiverged(node string, obs topology.Observation, m topology.Memory) *Refusal {
-	f, _ := obs.Node(node)
-	if !f.Reachable || f.InRecovery || !f.Identity.Known() || rebuilding(node, obs.Nodes) {
+	server, _ := obs.Node(node)
+	if !server.Reachable || server.InRecovery || !server.Identity.Known() || rebuilding(node, obs.Nodes) {
 		return nil
 	}
-	if refusal := forked(f, obs, m); refusal != nil {
+	if refusal := checkFork(server, obs, m); refusal != nil {
 		return refusal
 	}
 	if r := Rewound(node, obs, m); r != nil {
-		return refuse(BehindWatermark, node, Reunite(f), "%s", r.Why)
+		return refuse(BehindWatermark, node, Reunite(server), "%s", r.Why)
 	}
-	return disproved(f, obs, m)
+	return checkPromoted(server, obs, m)
 }
 
-// forked refuses another server, and a timeline that lacks what was applied of the one before, or the
-// slots of the others. Only
-// readers with the same subscription as then count.
-func forked(f topology.NodeState, obs topology.Observation, m topology.Memory) *Refusal {
+// checkFork refuses a different server, and a new timeline that lacks transactions which subscribers have applied, or lacks
+// their slots. Only subscribers that still have the remembered subscription are considered.
+func checkFork(server topology.NodeState, obs topology.Observation, m topology.Memory) *Refusal {
 	was := m.Identity
-	if succeeds(f, was) {
+	if isSuccessorOf(server, was) {
 		return nil
 	}
-	for _, r := range sameReaders(f.Name, obs, m) {
+	for _, r := range sameReaders(server.Name, obs, m) {
 		has := m.Applied[r.Name].LSN
-		if was.SystemID != f.Identity.SystemID {
-			return refuse(IdentityChanged, f.Name, anotherServer(f, obs, m),
+		if was.SystemID != server.Identity.SystemID {
+			return refuse(IdentityChanged, server.Name, anotherServer(server, obs, m),
 				"%s has system identifier %d, but %s was reading from %d: it is another server and its LSNs mean nothing here",
-				f.Name, f.Identity.SystemID, r.Name, was.SystemID)
+				server.Name, server.Identity.SystemID, r.Name, was.SystemID)
 		}
-		if was.Timeline == f.Identity.Timeline {
+		if was.Timeline == server.Identity.Timeline {
 			continue
 		}
-		left, ok := leftAt(f.Forks, was.Timeline)
+		left, ok := leftAt(server.Forks, was.Timeline)
 		switch {
 		case ok && left < has:
-			return refuse(TimelineForked, f.Name, Reunite(f),
+			return refuse(TimelineForked, server.Name, Reunite(server),
 				"%s left timeline %d at %s, below %s up to which %s has applied it: that holds transactions it has lost",
-				f.Name, was.Timeline, left, has, r.Name)
-		case !ok && (len(f.Forks) > 0 || f.Identity.Timeline < was.Timeline): // else its history was not read
-			return refuse(TimelineForked, f.Name, Reunite(f),
+				server.Name, was.Timeline, left, has, r.Name)
+		case !ok && (len(server.Forks) > 0 || server.Identity.Timeline < was.Timeline): // otherwise the timeline history was not read
+			return refuse(TimelineForked, server.Name, Reunite(server),
 				"%s is on timeline %d, which does not descend from timeline %d that %s was reading",
-				f.Name, f.Identity.Timeline, was.Timeline, r.Name)
+				server.Name, server.Identity.Timeline, was.Timeline, r.Name)
 		}
-		if refusal := promotedWithout(f, r); refusal != nil {
+		if refusal := promotedWithout(server, r); refusal != nil {
 			return refusal
 		}
 	}
 	return nil
 }
 
-// promotedWithout refuses a promoted server that lacks a reader's slot: before 17 a standby has no logical slots.
-func promotedWithout(f topology.NodeState, r survivor) *Refusal {
-	if _, there := slotFor(f, r.sub, r.Name); there {
+// promotedWithout refuses a promoted server that lacks a subscriber's slot. Before PostgreSQL 17, logical slots are not
+// synchronized to standbys.
+func promotedWithout(server topology.NodeState, r survivor) *Refusal {
+	if _, there := slotFor(server, r.sub, r.Name); there {
 		return nil
 	}
-	return refuse(RejoinSlotMissing, f.Name, Reunite(f),
+	return refuse(RejoinSlotMissing, server.Name, Reunite(server),
 		"%s was promoted without slot %q, which feeds subscription %s of %s: what it has written before the slot is made again would be skipped",
-		f.Name, r.sub.Slot, r.sub.Name, r.Name)
+		server.Name, r.sub.Slot, r.sub.Name, r.Name)
 }
 
-// Rewound returns the evidence that the node's log ends, or its present life began, before what
-// others have applied of it, or that it has failed its check on the same timeline; nil if there is none.
-// The log grows past that, so earlier evidence is
-// remembered. It holds for the same server while a node reads from it by the same subscription.
+// Rewound returns the evidence that the node has lost transactions on the same timeline, or nil if there is
+// none. The evidence is one of:
+//   - its WAL ends before what others have applied from it;
+//   - it was started from a checkpoint before that position;
+//   - it has failed its check for lost transactions.
+//
+// Growing WAL soon hides the evidence, so earlier evidence is remembered. That stays valid for the same server as long as one
+// of the affected subscriptions exists.
 func Rewound(node string, obs topology.Observation, m topology.Memory) *topology.Rewound {
-	f, _ := obs.Node(node)
-	if !f.Reachable || f.InRecovery || !f.Identity.Known() || rebuilding(node, obs.Nodes) || readmitting(node, obs.Nodes) {
+	server, _ := obs.Node(node)
+	if !server.Reachable || server.InRecovery || !server.Identity.Known() || rebuilding(node, obs.Nodes) || readmitting(node, obs.Nodes) {
 		return nil
 	}
 	all := readersOf(node, obs)
-	if r := m.Rewound; r != nil && r.Identity.SystemID == f.Identity.SystemID && f.Proven != f.Identity &&
+	if r := m.Rewound; r != nil && r.Identity.SystemID == server.Identity.SystemID && server.Proven != server.Identity &&
 		slices.ContainsFunc(all, func(s survivor) bool { id, ok := r.Readers[s.Name]; return ok && id == s.sub.ID }) {
 		return r
 	}
-	out := topology.Rewound{Identity: f.Identity, Readers: map[string]uint32{}}
+	out := topology.Rewound{Identity: server.Identity, Readers: map[string]uint32{}}
 	find := func(why *Refusal, s survivor) {
 		out.Why, out.Readers[s.Name] = why.Why, s.sub.ID
 	}
-	proof := proofOf(f, m)
+	proof := proofOf(server, m)
 	for _, s := range all {
 		if proof.Lacks != "" && !proof.Promoted {
 			find(refuse(BehindWatermark, node, "", "%s %s: it was restored from an older state", node, proof.Lacks), s)
 		}
-		if f.Flushed != 0 && s.sub.Progress > f.Flushed && !fencedFromAnother(f, s, m) {
+		if server.Flushed != 0 && s.sub.Progress > server.Flushed && !fencedFromAnother(server, s, m) {
 			find(refuse(BehindWatermark, node, "",
 				"the log of %s ends at %s, below %s up to which %s has applied it: it was restored from an older state",
-				node, f.Flushed, s.sub.Progress, s.Name), s)
+				node, server.Flushed, s.sub.Progress, s.Name), s)
 		}
 	}
-	began := f.Checkpoint != 0 && m.Identity.Timeline == f.Identity.Timeline && m.Identity.StartedAt != f.Identity.StartedAt
+	began := server.Checkpoint != 0 && m.Identity.Timeline == server.Identity.Timeline && m.Identity.StartedAt != server.Identity.StartedAt
 	for _, s := range sameReaders(node, obs, m) {
-		if has := m.Applied[s.Name].LSN; began && m.Identity.SystemID == f.Identity.SystemID && f.Checkpoint < has {
+		if has := m.Applied[s.Name].LSN; began && m.Identity.SystemID == server.Identity.SystemID && server.Checkpoint < has {
 			find(refuse(BehindWatermark, node, "",
 				"%s was started with a log that ended before %s, below %s up to which %s had applied it: it was restored from an older state",
-				node, f.Checkpoint, has, s.Name), s)
+				node, server.Checkpoint, has, s.Name), s)
 		}
 	}
 	if len(out.Readers) == 0 {
@@ -123,8 +126,8 @@ func Rewound(node string, obs topology.Observation, m topology.Memory) *topology
 	return &out
 }
 
-// readmitting reports whether a mark bars the node until all rows are equal. What was known of its log before that
-// does not count any more.
+// readmitting reports whether the node is barred until its readmission is complete. Earlier knowledge about its
+// WAL no longer applies then.
 func readmitting(node string, nodes []topology.NodeState) bool {
 	return slices.ContainsFunc(nodes, func(n topology.NodeState) bool {
 		bar, ok := n.BarOf(node)
@@ -132,17 +135,17 @@ func readmitting(node string, nodes []topology.NodeState) bool {
 	})
 }
 
-// fencedFromAnother reports whether the survivor's fence names another server or timeline: then the
-// mark decides about the node.
-func fencedFromAnother(f topology.NodeState, s survivor, m topology.Memory) bool {
-	if _, fenced := s.FenceOf(f.Name); !fenced {
+// fencedFromAnother reports whether the survivor's fence names a different server or timeline. The check against that mark then
+// decides about the node.
+func fencedFromAnother(server topology.NodeState, s survivor, m topology.Memory) bool {
+	if _, fenced := s.FenceOf(server.Name); !fenced {
 		return false
 	}
-	was := expected(s, f.Name, m)
-	return was.Known() && (was.SystemID != f.Identity.SystemID || was.Timeline != f.Identity.Timeline)
+	was := expected(s, server.Name, m)
+	return was.Known() && (was.SystemID != server.Identity.SystemID || was.Timeline != server.Identity.Timeline)
 }
 
-// readersOf are the nodes that read from the node and could be read themselves.
+// readersOf returns the reachable nodes that subscribe to the node.
 func readersOf(node string, obs topology.Observation) (out []survivor) {
 	for _, n := range obs.Nodes {
 		if sub, ok := n.From(node); ok && n.Name != node && n.Reachable && !n.InRecovery && !rebuilding(n.Name, obs.Nodes) {
@@ -152,8 +155,8 @@ func readersOf(node string, obs topology.Observation) (out []survivor) {
 	return out
 }
 
-// sameReaders are those that read from the remembered server by the same subscription as then: its
-// oid is the same, and its progress has not gone back.
+// sameReaders returns the subscribers that still use the subscription remembered in m: its OID is the same, and
+// its progress has not decreased.
 func sameReaders(node string, obs topology.Observation, m topology.Memory) []survivor {
 	if !m.Identity.Known() {
 		return nil
@@ -164,9 +167,9 @@ func sameReaders(node string, obs topology.Observation, m topology.Memory) []sur
 	})
 }
 
-// AppliedOf returns what the others have provably applied of a node's log, from two observations of
-// the whole mesh. Their progress in the first counts if the node is in the same life in the second:
-// else it might belong to the next life.
+// AppliedOf returns what the other nodes have provably applied from a node's WAL, given two successive observations. Their
+// progress in the first counts only if the second shows the same server instance. Otherwise the progress might refer to WAL
+// written after a restart.
 func AppliedOf(node string, first, second topology.Observation) map[string]topology.Applied {
 	was, _ := first.Node(node)
 	now, _ := second.Node(node)
@@ -175,15 +178,15 @@ func AppliedOf(node string, first, second topology.Observation) map[string]topol
 	}
 	out := map[string]topology.Applied{}
 	for _, s := range readersOf(node, first) {
-		if s.Engine == "" && s.sub.ID != 0 { // an extension gives a subscription made anew the same id
+		if s.Engine == "" && s.sub.ID != 0 { // with an extension, a recreated subscription has the same ID
 			out[s.Name] = topology.Applied{Subscription: s.sub.ID, LSN: s.sub.Progress}
 		}
 	}
 	return out
 }
 
-// MergeApplied adds to what is remembered of one log. Within one subscription the positions only
-// grow.
+// MergeApplied updates the remembered progress of a node's subscribers. For the same subscription, the position
+// never decreases.
 func MergeApplied(old, now map[string]topology.Applied) map[string]topology.Applied {
 	if len(old) == 0 {
 		return now
@@ -198,27 +201,26 @@ func MergeApplied(old, now map[string]topology.Applied) map[string]topology.Appl
 	return out
 }
 
-// excluded refuses for good a node that nobody may read from as it is: a mark bars it, or it
-// differs from the node that was there before.
-func excluded(f topology.NodeState, read []topology.NodeState, obs topology.Observation, m topology.Memory) *Refusal {
-	if refusal := barred(f, read); refusal != nil {
+// checkExcluded refuses a node that nobody may replicate from in its current state: it is barred, or its history has diverged.
+func checkExcluded(server topology.NodeState, read []topology.NodeState, obs topology.Observation, m topology.Memory) *Refusal {
+	if refusal := checkBars(server, read); refusal != nil {
 		return refusal
 	}
-	return HistoryDiverged(f.Name, obs, m)
+	return HistoryDiverged(server.Name, obs, m)
 }
 
-// fenceFirst refuses the return of an excluded node while others still read from it: they are
-// fenced off first, and their gap is carried as after a loss. If a subscription is enabled despite
-// its fence mark, an operator has enabled it.
-func fenceFirst(out *Refusal, f topology.NodeState, read []topology.NodeState) *Refusal {
-	if !f.Reachable || f.InRecovery {
+// fenceFirst refuses the rejoin of an excluded node while others still replicate from it. They must first be fenced off and
+// have their gaps replayed, as after a loss. A subscription that is enabled despite its fence mark is ignored, because an
+// operator has enabled it.
+func fenceFirst(out *Refusal, server topology.NodeState, read []topology.NodeState) *Refusal {
+	if !server.Reachable || server.InRecovery {
 		return nil
 	}
 	for _, n := range read {
-		sub, reads := n.From(f.Name)
-		if _, fenced := n.FenceOf(f.Name); reads && (sub.Enabled || sub.Relayed()) && !fenced && !n.InRecovery {
-			return refuse(RecoveryUnfinished, f.Name, "see the refusal of the recovery in: healer status",
-				"%s still reads from %s and is fenced off first: %s", n.Name, f.Name, out.Why).wait(true)
+		sub, reads := n.From(server.Name)
+		if _, fenced := n.FenceOf(server.Name); reads && (sub.Enabled || sub.Relayed()) && !fenced && !n.InRecovery {
+			return refuse(RecoveryUnfinished, server.Name, "see the refusal of the recovery in: healer status",
+				"%s still reads from %s and is fenced off first: %s", n.Name, server.Name, out.Why).wait(true)
 		}
 	}
 	return nil

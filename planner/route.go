@@ -18,15 +18,14 @@ type obstacle struct {
 	remedy string
 }
 
-// logless reports whether only the log is missing: the source has the rows, and replicates their
-// table. A table that the source does not publish is not replicated, so comparing it would prove
-// nothing.
-func (o obstacle) logless() bool {
+// onlyWALMissing reports whether the source lacks only the WAL: it has the rows, and replicates their table. A table that the
+// source does not publish does not qualify, because comparing an unreplicated table would prove nothing.
+func (o obstacle) onlyWALMissing() bool {
 	return slices.Contains([]Reason{SlotMissing, SlotLost, SlotYounger, PublicationYounger}, o.reason)
 }
 
-// route says how target can read origin's transactions from the log of s: through the clone that an
-// earlier run left, or a copy of the recovery slot. The obstacle is nil if it can.
+// route says how target can get origin's transactions from the WAL of the source s: through a clone left by an earlier run, or
+// through a new copy of the recovery slot. The obstacle is nil if that is possible.
 func route(origin string, s, target survivor) (Lane, *obstacle) {
 	slot, hasSlot := s.Slot(topology.SlotRecovery, target.Name, "")
 	clone, hasClone := s.Slot(topology.SlotClone, target.Name, origin)
@@ -41,8 +40,7 @@ func route(origin string, s, target survivor) (Lane, *obstacle) {
 	if hasClone {
 		lane.Clone = clone.Name
 	}
-	// An existing clone is used, unless the slot is behind it: then the clone was moved, and is
-	// made anew.
+	// Reuse an existing clone, unless it is ahead of the recovery slot. Then it has been advanced, and is recreated.
 	read := lane.Slot
 	switch {
 	case hasClone && usable(clone) && (!hasSlot || !usable(slot) || clone.Confirmed <= slot.Confirmed):
@@ -51,13 +49,13 @@ func route(origin string, s, target survivor) (Lane, *obstacle) {
 	default:
 		return lane, noSlot(origin, s, target.NodeState, hasSlot || hasClone)
 	}
-	return lane, decodes(origin, s, target, read)
+	return lane, checkDecodable(origin, s, target, read)
 }
 
 // usable reports whether the slot's WAL is still there.
 func usable(s topology.Slot) bool { return s.WALStatus != "lost" }
 
-// noSlot says why s has no log to read from.
+// noSlot explains why the source has no slot to read the gap from.
 func noSlot(origin string, s survivor, target topology.NodeState, lost bool) *obstacle {
 	remedy := "healer slots list shows them; when the gap does not close, " + byRows(origin, target)
 	if lost {
@@ -72,10 +70,10 @@ func noSlot(origin string, s survivor, target topology.NodeState, lost bool) *ob
 	return &obstacle{SlotMissing, s.Name, s.Name + " has no recovery slot for it: its WAL may be gone", remedy}
 }
 
-// decodes compares the tables that s publishes with those of target. If they were not read, the
-// recovery finds differences on its way.
-func decodes(origin string, s, target survivor, slot string) *obstacle {
-	if !reads(s, origin) || !reads(target, origin) {
+// checkDecodable compares the tables that the source publishes with those of target. If the tables were not read, it finds no
+// obstacle, and any difference shows up during the replay.
+func checkDecodable(origin string, s, target survivor, slot string) *obstacle {
+	if !hasSchemaFor(s, origin) || !hasSchemaFor(target, origin) {
 		return nil
 	}
 	published, younger := map[topology.TableName]topology.Table{}, map[topology.TableName]bool{}
@@ -127,12 +125,14 @@ func decodes(origin string, s, target survivor, slot string) *obstacle {
 	}
 }
 
-// reads reports whether the node's tables were read for a plan about origin.
-func reads(s survivor, origin string) bool { return s.Schema != nil && s.Schema.Origin == origin }
+// hasSchemaFor reports whether the node's tables were read for a plan about origin.
+func hasSchemaFor(s survivor, origin string) bool {
+	return s.Schema != nil && s.Schema.Origin == origin
+}
 
-// differs lists why target cannot apply changes of the table as the source publishes it. Values
-// travel as text, so most types accept each other's values. Only types of different categories are
-// reported, and never strings or user-defined types.
+// differs lists the reasons why target cannot apply changes to the table as the source publishes it. Values are
+// sent as text, so most types accept each other's values. Only types of different categories are reported, and
+// never string, enum or user-defined types.
 func differs(source, target string, from, to topology.Table) []string {
 	if to.Missing {
 		return []string{fmt.Sprintf("%s has no table %s", target, to.TableName)}

@@ -9,33 +9,34 @@ import (
 	"healer/topology"
 )
 
-// Schema carries the schema changes of its Node to the others.
+// Schema is the kind of plan that applies the schema changes made on its Node to the other nodes.
 const Schema Kind = "schema"
 
-// The further kinds of steps of such a plan, which also has reserve, schema, catch_up, copy, remove and release.
+// Additional kinds of steps for a Schema plan, which also uses reserve, schema, catch_up, copy, remove and release.
 const (
-	// StepValues gives new and converted columns the values that they have on the node that made them.
+	// StepValues copies the values of new and converted columns from the node on which the change was made.
 	StepValues StepKind = "values"
-	// StepBuild makes the indexes and constraints of Node's tables, once their rows have arrived.
+	// StepBuild creates the indexes and constraints on Node's tables, once their rows have arrived.
 	StepBuild StepKind = "build"
 )
 
 // SchemaWork is what there is to do about the schema changes of one node.
 type SchemaWork struct {
 	Followers []SchemaFollower
-	// Sound are the nodes whose links take part.
+	// Sound are the healthy nodes, whose links the plan covers.
 	Sound []string
-	// Rows is set if tables change or have changed so that their links and rows have to be looked after.
+	// Rows is set if the table changes also require work on links and rows.
 	Rows bool
 }
 
-// SchemaFollower is a node with the statements that it lacks, by the step that runs them.
+// SchemaFollower is a node with the statements that it still has to run, grouped by step.
 type SchemaFollower struct {
 	Node               string
 	Shape, Build, Drop []string
 }
 
-// Trigger asks for the plan. Other work makes another plan, so an approval holds for these statements alone.
+// Trigger returns the trigger for the plan. Different work gives a different plan ID, so an approval covers
+// only these statements.
 func (s SchemaWork) Trigger(author string) Trigger {
 	words := slices.Clone(s.Sound)
 	for _, f := range s.Followers {
@@ -44,9 +45,9 @@ func (s SchemaWork) Trigger(author string) Trigger {
 	return Trigger{Kind: Schema, Node: author, Incarnation: events.Hash(words...), Schema: &s}
 }
 
-// SchemaRoles returns the nodes that may get schema changes, and of these the sound ones, which may also be their
-// authors. What a node lacks that is fenced off or has another history is no drop. A node without subscriptions is neither:
-// it has been taken out of the mesh, or somebody is restoring it.
+// SchemaRoles returns the nodes that may receive schema changes (followers), and those of them that changes may also be copied
+// from (sound). A node that is fenced or has diverged is not sound, because an object that it lacks must not be taken for a
+// DROP. A node without subscriptions is in neither list: it has been removed from the mesh, or is being restored.
 func (w World) SchemaRoles() (followers, sound []string) {
 	for _, n := range w.Observation.Nodes {
 		_, blocked := n.Blocked()
@@ -65,8 +66,8 @@ func (w World) SchemaRoles() (followers, sound []string) {
 	return followers, sound
 }
 
-// SchemaCase plans for a trigger of kind Schema. A pause of any node that takes part applies. Links that were taken over
-// are handed back in any case, and what is left when all statements have run needs no further approval.
+// SchemaCase plans for a trigger of kind Schema. A pause of any node involved applies, except that links which were taken over
+// are always handed back. Once all statements have run, the remaining work needs no further approval.
 func (w World) SchemaCase(t Trigger) Case {
 	pol, id := w.Orders.Policy, t.PlanID(w.Observation.Cluster)
 	pol.Paused = slices.ContainsFunc(w.Orders.Paused, func(node string) bool { return node == "" || slices.Contains(t.Schema.nodes(), node) })
@@ -82,7 +83,7 @@ func (w World) SchemaCase(t Trigger) Case {
 	return c
 }
 
-// SchemaBegun reports whether such a plan has taken over a link between the nodes.
+// SchemaBegun reports whether a Schema plan has taken over a link between the nodes.
 func SchemaBegun(obs topology.Observation, nodes []string) bool {
 	return slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		return slices.Contains(nodes, n.Name) && slices.ContainsFunc(n.Subscriptions, func(sub topology.Subscription) bool {
@@ -137,15 +138,15 @@ func makeSchema(p Plan, t Trigger, _ topology.Observation, _ Policy) (Plan, *Ref
 	return p, nil
 }
 
-// mostListed is how many bytes of SQL a step shows: plans travel in events.
-const mostListed = 2000
+// maxListedBytes limits the SQL shown in a step, because plans are published in events.
+const maxListedBytes = 2000
 
-// listed is the first statements, one to a line.
+// listed formats as many statements as fit, one per line.
 func listed(statements []string) string {
 	var lines []string
 	size := 0
 	for i, sql := range statements {
-		if size += len(sql); size > mostListed {
+		if size += len(sql); size > maxListedBytes {
 			lines = append(lines, fmt.Sprintf("and %d more statements: healer schema diff shows all", len(statements)-i))
 			break
 		}

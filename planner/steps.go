@@ -19,8 +19,8 @@ func (p *Plan) add(k StepKind, node, target string, after []string, before, then
 	return id
 }
 
-// recoverySteps lists the steps of a recovery whose lanes are decided. There are none if all
-// survivors are fenced off and nothing is to be healed or released.
+// recoverySteps lists the steps of a recovery once its sources and gaps are chosen. There are no steps if all survivors are
+// fenced off and there is nothing to replay or release.
 func recoverySteps(p Plan, all []survivor, rel []released) Plan {
 	if p.Fenced && len(p.Lanes) == 0 && len(rel) == 0 {
 		return p
@@ -37,7 +37,7 @@ func recoverySteps(p Plan, all []survivor, rel []released) Plan {
 	subscribed := map[string]string{}
 	var lanes []string
 	for _, l := range p.Lanes {
-		id := p.laneSteps(l, observed)
+		id := p.gapSteps(l, observed)
 		subscribed[l.Target] = id
 		lanes = append(lanes, id)
 	}
@@ -58,8 +58,8 @@ func recoverySteps(p Plan, all []survivor, rel []released) Plan {
 	return p
 }
 
-// verifiedText is what holds after the verify step. Rows that replace transactions were compared
-// when they were carried.
+// verifiedText returns the postcondition of the verify step. Rows that were copied instead of replayed have already been
+// compared while copying.
 func verifiedText(p Plan) string {
 	if !slices.ContainsFunc(p.Lanes, func(l Lane) bool { return !l.Rows }) {
 		return "every laggard counts as having the watermark"
@@ -67,7 +67,7 @@ func verifiedText(p Plan) string {
 	return "every row the gaps touched is equal on all survivors"
 }
 
-// releaseText describes the release of a lane, of a gap mark alone, or of a clone alone.
+// releaseText describes a release step, which removes a clone, a gap mark, or both.
 func releaseText(p Plan, r released) (before, then string) {
 	if r.node == r.target {
 		then = fmt.Sprintf("no gap mark is left on %s", r.target)
@@ -92,8 +92,8 @@ func (p Plan) uncompared(node string) (Uncompared, bool) {
 	return p.Uncompared[i], true
 }
 
-// laneSteps adds one lane's steps and returns the id of the last one.
-func (p *Plan) laneSteps(l Lane, after string) string {
+// gapSteps adds the steps that give one laggard its gap, and returns the ID of the last one.
+func (p *Plan) gapSteps(l Lane, after string) string {
 	if l.Rows {
 		return p.add(StepRows, l.Source, l.Target, []string{after},
 			fmt.Sprintf("no log on %s has the transactions that %s lacks, but its tables have their rows", l.Source, l.Target),
@@ -110,8 +110,8 @@ func (p *Plan) laneSteps(l Lane, after string) string {
 		fmt.Sprintf("%s has applied %s up to %s, each transaction once and in order", l.Target, p.Node, l.To))
 }
 
-// Without is the plan after target can no longer be healed: its lane is gone, and it is not a
-// survivor any more. The steps stay, so that ids and dependencies remain valid.
+// Without returns the plan after healing target has failed: target is removed from Lanes and Survivors. The steps stay, so that
+// IDs and dependencies remain valid.
 func (p Plan) Without(target string) Plan {
 	lanes, left := []Lane{}, []string{}
 	for _, l := range p.Lanes {
@@ -128,7 +128,7 @@ func (p Plan) Without(target string) Plan {
 	return p
 }
 
-// Lane returns the lane that heals target.
+// Lane returns how target gets its gap, or false if the plan has no gap for it.
 func (p Plan) Lane(target string) (Lane, bool) {
 	for _, l := range p.Lanes {
 		if l.Target == target {

@@ -11,20 +11,20 @@ import (
 type survivor struct {
 	topology.NodeState
 	sub topology.Subscription
-	// fenced: the mark is there, the subscription is disabled and no apply worker is left, so
-	// progress stands still.
+	// fenced is set if the fence mark exists, the subscription is disabled and its apply worker has exited, so
+	// that progress cannot change.
 	fenced bool
 	// mark is the gap mark of an unverified recovery; nil when there is none.
 	mark *topology.GapMark
-	// holds is the LSN up to which this node has everything of the lost one. known is false if
-	// nothing shows that: then the recovery slot for it shows where its gap begins.
+	// holds is the LSN up to which this node has all transactions of the lost node. known is false if that cannot be
+	// determined; the recovery slot kept for this node then shows where its gap begins.
 	holds topology.LSN
 	known bool
 }
 
-// alive returns the nodes that are neither lost nor the trigger's. It refuses if one cannot be
-// read, because that may have the newest transactions, or lack them. Those in without are left out
-// instead, and healed once they can be read.
+// alive returns the nodes that are neither lost nor the subject of the trigger. It refuses if one of them cannot be read,
+// because that node may have the newest transactions, or lack them. Unreachable nodes listed in without are skipped instead,
+// and healed once they answer.
 func alive(t Trigger, obs topology.Observation, without []string) ([]topology.NodeState, *Refusal) {
 	var out []topology.NodeState
 	for _, n := range obs.Nodes {
@@ -41,15 +41,15 @@ func alive(t Trigger, obs topology.Observation, without []string) ([]topology.No
 	return out, nil
 }
 
-// survivors are the live nodes that take part in a plan for the trigger's node: primaries that
-// subscribe to it. What another one lacks is unknown; the plan lists it as left out.
+// survivors returns the nodes that take part in a plan for the trigger's node: those that subscribe to it and are not standbys.
+// For any other node it is unknown what it lacks, and the plan lists it as left out.
 func survivors(t Trigger, nodes []topology.NodeState) ([]survivor, *Refusal) {
 	var out []survivor
 	for _, n := range nodes {
 		if n.InRecovery || rebuilding(n.Name, nodes) {
 			continue
 		}
-		if refusal := versioned(n); refusal != nil {
+		if refusal := checkReadable(n); refusal != nil {
 			return nil, refusal
 		}
 		sub, ok, refusal := subscriptionTo(n, t.Node)
@@ -74,24 +74,23 @@ func survivors(t Trigger, nodes []topology.NodeState) ([]survivor, *Refusal) {
 		if g, ok := n.GapOf(t.Node); ok {
 			s.mark = &g
 		}
-		s.holds, s.known = holds(s, t.Memory)
+		s.holds, s.known = appliedUpTo(s, t.Memory)
 		out = append(out, s)
 	}
 	slices.SortFunc(out, func(a, b survivor) int { return strings.Compare(a.Name, b.Name) })
 	return out, nil
 }
 
-// versioned refuses a mesh with a server whose subscriptions cannot be read: it would seem to have
-// none.
-func versioned(n topology.NodeState) *Refusal {
+// checkReadable refuses if a server's subscriptions cannot be read, because it would appear to have none.
+func checkReadable(n topology.NodeState) *Refusal {
 	if f, ok := n.Unread(); ok {
 		return refuse(VersionUnfit, n.Name, f.Remedy, "%s: %s", n.Name, f.Detail)
 	}
 	return nil
 }
 
-// rebuilding reports whether a mark says that the node's tables are being filled: they are not
-// complete, and come from its source.
+// rebuilding reports whether the node is marked as being rebuilt or readmitted. Its tables are then incomplete,
+// and are filled from its source.
 func rebuilding(node string, nodes []topology.NodeState) bool {
 	return topology.Observation{Nodes: nodes}.Rebuilding(node)
 }
@@ -129,10 +128,9 @@ func hasFence(n topology.NodeState, origin, subscription string) bool {
 	})
 }
 
-// holds returns the LSN up to which s has everything of the lost node: its progress or, if it has
-// not applied a transaction yet, the beginning of its gap mark, or what it had copied or confirmed
-// to the lost node.
-func holds(s survivor, m topology.Memory) (topology.LSN, bool) {
+// appliedUpTo returns the LSN up to which a survivor has all transactions of the lost node. That is its progress. If it has not
+// applied any transaction yet, it is the start of its gap mark, or else the position that it had copied or confirmed.
+func appliedUpTo(s survivor, m topology.Memory) (topology.LSN, bool) {
 	switch {
 	case s.sub.Progress > 0:
 		return s.sub.Progress, true

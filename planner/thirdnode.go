@@ -8,15 +8,15 @@ import (
 	"healer/topology"
 )
 
-// begin plans the first round of a relay, through the first node by name that can serve.
-func (r relayer) begin(e ends, cause topology.CauseKind) (RelayedLink, *Refusal) {
+// begin plans the first round of a relay, through the first suitable node in name order.
+func (r relayer) begin(e linkEnds, cause topology.CauseKind) (RelayedLink, *Refusal) {
 	if e.target.Engine != "" {
 		return RelayedLink{}, r.noRelay(e, "links of "+e.target.Engine+" are not relayed")
 	}
 	if f, blocked := e.target.Blocked(); blocked {
 		return RelayedLink{}, refuse(NodeNotReady, e.Subscriber, f.Remedy, "%s cannot take part: %s (%s)", e.Subscriber, f.Detail, f.Code)
 	}
-	from, known := holds(e.target, r.Memory[e.Provider])
+	from, known := appliedUpTo(e.target, r.Memory[e.Provider])
 	if slot, _ := slotFor(e.provider, e.target.sub, e.Subscriber); e.target.sub.Progress == 0 && slot.Confirmed != 0 {
 		from, known = max(from, slot.Confirmed), true
 	}
@@ -42,9 +42,9 @@ func (r relayer) begin(e ends, cause topology.CauseKind) (RelayedLink, *Refusal)
 	return RelayedLink{}, r.noRelay(e, cmp.Or(strings.Join(whys, "; "), "there is no third node")).wait(wait)
 }
 
-// through says how a link is relayed through a node, or why it cannot be. The obstacle is NodeNotReady if it may
-// go away.
-func (r relayer) through(e ends, via topology.NodeState) (RelayedLink, *obstacle) {
+// through says how a link can be relayed through a node, or why it cannot. An obstacle that may be temporary
+// has the reason NodeNotReady.
+func (r relayer) through(e linkEnds, via topology.NodeState) (RelayedLink, *obstacle) {
 	sub, reads, _ := subscriptionTo(via, e.Provider)
 	source := survivor{NodeState: via, sub: sub}
 	lane, in := route(e.Provider, source, e.target)
@@ -63,7 +63,7 @@ func (r relayer) through(e ends, via topology.NodeState) (RelayedLink, *obstacle
 	case !via.Reachable, via.InRecovery, blocked, r.Fenced(via.Name), r.Replaced(via.Name), r.unchecked(via.Name):
 		l.Slot, l.Clone = "", ""
 		in = &obstacle{reason: NodeNotReady, why: via.Name + " does not take part now"}
-	case reads && (ends{Direction{e.Provider, via.Name}, e.provider, source}).slotGone():
+	case reads && (linkEnds{Direction{e.Provider, via.Name}, e.provider, source}).slotGone():
 		in = &obstacle{why: "the slot of " + via.Name + " on " + e.Provider + " is gone too"}
 	case !reads, !sub.Enabled, sub.Relayed():
 		in = &obstacle{reason: NodeNotReady, why: via.Name + " does not read from " + e.Provider}
@@ -75,14 +75,14 @@ func (r relayer) through(e ends, via topology.NodeState) (RelayedLink, *obstacle
 	return l, in
 }
 
-// fits reports whether the tables are known to be decodable on the third node, and to be there on the subscriber.
-func (r relayer) fits(e ends, l RelayedLink) bool {
+// fits reports whether the tables are known to be decodable on the third node, and to exist on the subscriber.
+func (r relayer) fits(e linkEnds, l RelayedLink) bool {
 	obs, read := r.q.Inspected[e.Provider]
 	if !read {
 		r.out.Inspect = append(r.out.Inspect, e.Provider)
 		return false
 	}
-	if l.To <= e.target.sub.Progress { // what a node publishes is read only if it has something to carry
+	if l.To <= e.target.sub.Progress { // a node's published tables are read only if it has something to relay
 		return true
 	}
 	via, _ := obs.Node(l.Source)
@@ -98,8 +98,9 @@ func (r relayer) fits(e ends, l RelayedLink) bool {
 	return false
 }
 
-// forbidden applies mode, pause and maintenance. A relay is a long series of plans, so none can be approved.
-func (r relayer) forbidden(e ends, via string) *Refusal {
+// forbidden refuses if the mode, a pause or maintenance does not allow the relay. Mode advise does not, because a relay is a
+// long series of plans that cannot be approved one by one.
+func (r relayer) forbidden(e linkEnds, via string) *Refusal {
 	if r.q.ByHand {
 		return nil
 	}
@@ -118,55 +119,57 @@ func (r relayer) forbidden(e ends, via string) *Refusal {
 	return nil
 }
 
-func (r relayer) noRelay(e ends, why string) *Refusal {
+func (r relayer) noRelay(e linkEnds, why string) *Refusal {
 	const format = "no third node can pass on the transactions of %s to %s: %s"
 	if !e.slotGone() {
 		return refuse(NoRelay, e.Subscriber, "restore the route from "+e.Subscriber+" to "+e.Provider+": the subscription then catches up by itself",
 			format, e.Provider, e.Subscriber, why)
 	}
-	node := toMerge(e, r.Observation)
+	node := endToReadmit(e, r.Observation)
 	return refuse(NoRelay, node, "make new slots and merge the rows: healer node readmit "+node+" --dry-run", format, e.Provider, e.Subscriber, why)
 }
 
-// slotless lists the links from or to a node that try to read from a slot that is gone.
-func slotless(node string, obs topology.Observation) []ends {
-	return slices.DeleteFunc(linksOf(obs), func(e ends) bool {
+// linksWithoutSlot lists the links from or to a node whose subscription tries to read from a slot that is gone.
+func linksWithoutSlot(node string, obs topology.Observation) []linkEnds {
+	return slices.DeleteFunc(linksOf(obs), func(e linkEnds) bool {
 		return e.Provider != node && e.Subscriber != node || !e.target.sub.Enabled && !e.target.sub.Halted || !e.slotGone()
 	})
 }
 
-// toMerge picks the end of a link without a slot whose readmission mends more: it gets new slots in both directions.
-func toMerge(e ends, obs topology.Observation) string {
-	if len(slotless(e.Provider, obs)) > len(slotless(e.Subscriber, obs)) {
+// endToReadmit chooses which end of a link without a slot to readmit. A readmitted node gets new slots in both directions, so
+// it picks the end that has more such links.
+func endToReadmit(e linkEnds, obs topology.Observation) string {
+	if len(linksWithoutSlot(e.Provider, obs)) > len(linksWithoutSlot(e.Subscriber, obs)) {
 		return e.Provider
 	}
 	return e.Subscriber
 }
 
-// needsMerge reports whether agents readmit a node because no log makes up for a lost slot of one of its links.
-func (w World) needsMerge(node string) bool {
+// needsReadmission reports whether agents should readmit a node because one of its links has lost its slot and
+// cannot be relayed.
+func (w World) needsReadmission(node string) bool {
 	if pol := w.Orders.Policy; !pol.HealLinks || !pol.Readmit || len(w.Flows.Stopped()) == 0 || !w.allTakePart() {
 		return false
 	}
 	refused := w.Relaying(RelayRequest{}).Refused
-	return slices.ContainsFunc(slotless(node, w.Observation), func(e ends) bool {
+	return slices.ContainsFunc(linksWithoutSlot(node, w.Observation), func(e linkEnds) bool {
 		r := refused[e.Direction]
 		return r != nil && r.Reason == NoRelay && !r.Wait && r.Node == node
 	})
 }
 
-// cutOff is why a node that takes part has to be readmitted all the same; nil if its links have their slots.
-func cutOff(f topology.NodeState, obs topology.Observation) *Refusal {
-	gone := slotless(f.Name, obs)
+// checkLinkSlots returns why a node that is part of the mesh needs a readmission anyway; nil if all its links have their slots.
+func checkLinkSlots(server topology.NodeState, obs topology.Observation) *Refusal {
+	gone := linksWithoutSlot(server.Name, obs)
 	if len(gone) == 0 {
 		return nil
 	}
-	return checkSlot(f, gone[0].provider, gone[0].target.sub, gone[0].Subscriber)
+	return checkSlot(server, gone[0].provider, gone[0].target.sub, gone[0].Subscriber)
 }
 
-// ProgressBeyondRelay returns, by provider, what a peer has on disk that this agent cannot read because their link
-// is relayed: what it has confirmed to the slots of the nodes that do answer. Without that the recovery slot for the
-// peer would hold back WAL as long as the relay lasts. It is false for any other peer, and during any recovery.
+// ProgressBeyondRelay returns, by provider, the flushed progress of a peer that this agent cannot reach because their link is
+// relayed. It uses what the peer has confirmed to its slots on the reachable nodes. Without this, the peer's recovery slot
+// would retain WAL for as long as the relay lasts. It returns false for any other peer, and during any recovery.
 func (w World) ProgressBeyondRelay(peer string) (map[string]topology.LSN, bool) {
 	own, _ := w.Observation.Node(w.Self)
 	there, _ := w.Observation.Node(peer)

@@ -13,61 +13,61 @@ type State string
 
 // The states that matter here. In any other state nothing is done about a node.
 const (
-	// StateUp: it takes part.
+	// StateUp: the node is part of the mesh.
 	StateUp State = "up"
 	// StateFailed: it is lost.
 	StateFailed State = "failed"
 	// StateLeft: it was taken down on purpose.
 	StateLeft State = "left"
-	// StateReturning: it answers again after a failure, and does not take part yet.
+	// StateReturning: it answers again after a failure, but has not rejoined yet.
 	StateReturning State = "returning"
 )
 
-// Life is the verdict about one node.
+// Life is the detector's verdict about one node.
 type Life struct {
 	Node  string
 	State State
-	// Incarnation names the life of the node that this is about.
+	// Incarnation identifies the server instance that the verdict is about.
 	Incarnation string
 }
 
-// World is all that a pass of an agent decides on. It has only values: the same world gives the
+// World is the complete input for one pass of an agent. It contains only values, so the same World gives the
 // same decision on every agent.
 type World struct {
-	// Self is the agent that decides, Agents are those of live nodes.
+	// Self is the agent that decides. Agents are those of the nodes that are up.
 	Self   string
 	Agents []string
-	// Lives has an entry for each node. It is read after the nodes were observed, so that no plan
-	// relies on a life that has ended meanwhile.
+	// Lives has the verdict for each node. It is read after the observation, so that no plan relies on a server instance that
+	// has ended in the meantime.
 	Lives       []Life
 	Observation topology.Observation
-	// Flows say of each link that is meant to deliver whether it does, and if not, why.
+	// Flows say, for each link that should be replicating, whether it is, and if not, why.
 	Flows topology.Flows
 	// Behind are the links on which changes have waited for some seconds, for whatever reason.
 	Behind []Direction
-	// InOrder are those of them whose backlog need not be marked: nothing shows a second writer, without which no change can
-	// overtake another, and the continuous comparison repairs what it finds all the same.
+	// InOrder are the links in Behind whose backlog need not be marked. Only one node is seen to write, so no change can
+	// overtake another, and the continuous comparison would repair any difference anyway.
 	InOrder []Direction
-	// Memory is what this agent remembers of each node from when it took part.
+	// Memory is what this agent remembers about each node from when it was part of the mesh.
 	Memory map[string]topology.Memory
 	// Orders are what operators allow.
 	Orders Orders
 	// HoldDown is how long a node that is lost again right after its return has to wait.
 	HoldDown time.Duration
-	// Guard says when slots for a lost node are given up.
+	// Guard says when the slots for a lost node are dropped.
 	Guard GuardLimits
-	// Replayed has, by Crash.Key, the last crash that was dealt with, as in topology.Subscription.
+	// Replayed has, by Crash.Key, the topology.Subscription.Replayed value of the last crash that was handled.
 	Replayed map[string]topology.LSN
 	// Refused are the nodes with a current refusal.
 	Refused []string
-	// Stopped has, by the plan's id, the faults at which readmissions have stopped for a person's choice. Running
-	// them again would only read all tables again.
+	// Stopped has, by plan ID, the errors of readmissions that are waiting for an operator's choice. They are not retried,
+	// because that would only scan all tables again.
 	Stopped map[string]Refusal
-	// LinkAttempts are those of the plans for links, which end between passes.
+	// LinkAttempts is the back-off of link plans. It is separate from Notes because these plans finish between passes.
 	LinkAttempts Attempts
-	// Seen has, by the plan's id, what was read because an earlier decision of this pass needed it.
+	// Seen has, by plan ID, the additional data that an earlier call of Decide in this pass asked for.
 	Seen map[string]Seen
-	// Notes are those of the pass before.
+	// Notes are those of the previous pass.
 	Notes Notes
 	Now   time.Time
 }
@@ -101,13 +101,13 @@ func (w World) Lost() []string {
 	return out
 }
 
-// Replaced reports whether a node that answers is not the one that others were reading from, fenced
-// off or not.
+// Replaced reports whether a node answers but is not the server that the others were replicating from, whether
+// or not it is fenced.
 func (w World) Replaced(node string) bool {
 	return HistoryDiverged(node, w.Observation, w.Memory[node]) != nil
 }
 
-// Fenced reports whether a readable node has a fence, a gap mark or a bar of this one.
+// Fenced reports whether any reachable node has a fence, a gap mark or a bar for this node.
 func (w World) Fenced(node string) bool {
 	return slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
 		_, fence := n.FenceOf(node)
@@ -117,8 +117,8 @@ func (w World) Fenced(node string) bool {
 	})
 }
 
-// ComparisonPending reports whether rows have still to be compared with the node. The backlog of a link counts once it is
-// applied.
+// ComparisonPending reports whether rows still have to be compared with the node. The backlog of a lagging link counts only
+// once it has been applied.
 func (w World) ComparisonPending(node string) bool {
 	return slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
 		return slices.ContainsFunc(n.OwedTo(node), func(o topology.Owed) bool { return !o.Delayed() || w.caughtUp(n, o) })
@@ -145,10 +145,9 @@ func (w World) Unsent() map[string]topology.Unsent {
 	return out
 }
 
-// acts reports whether this agent acts: the first by name. Those of lost or replaced nodes come
-// last, because their memory may have gone back with the server, and those at the ends of a relayed link
-// before them. Two agents that see different
-// members may both act; then the lock on the laggard decides.
+// acts reports whether this is the acting agent, which is the first by name. Agents at the ends of a relayed link rank after
+// the others. Agents of lost or replaced nodes rank last, because their stored state may have been rewound with the server. Two
+// agents that see different members may both act; the lock on the laggard then lets only one proceed.
 func (w World) acts() bool {
 	lost := w.Lost()
 	for _, n := range w.Observation.Nodes {
@@ -171,8 +170,8 @@ func (w World) acts() bool {
 	return len(order) > 0 && order[0] == w.Self
 }
 
-// admissible lists the returned nodes that nobody is fenced off from, or will be: they are part of
-// the mesh again, or have always been.
+// admissible lists the returned nodes that are not fenced and will not need to be. They have rejoined the mesh,
+// or never left it.
 func (w World) admissible() []string {
 	if !w.Readable() {
 		return nil
@@ -187,9 +186,8 @@ func (w World) admissible() []string {
 	return out
 }
 
-// Triggers lists what to plan for, losses first: a returned node may wait until the survivors are
-// equal. A node that was replaced before anybody was fenced off from it gets a rejoin, which is
-// refused.
+// Triggers lists what to plan for. Losses come first, because a returned node may have to wait until the survivors are equal. A
+// node that was replaced before it was fenced gets a rejoin, which is then refused.
 func (w World) Triggers() []Trigger {
 	lost := w.Lost()
 	var losses, returns []Trigger
@@ -201,7 +199,7 @@ func (w World) Triggers() []Trigger {
 			t.Unseen = !t.Memory.Server().Known()
 			losses = append(losses, t)
 		case (l.State == StateReturning || l.State == StateUp) && w.Fenced(l.Node),
-			l.State == StateUp && w.ComparisonPending(l.Node), w.Replaced(l.Node), w.needsMerge(l.Node):
+			l.State == StateUp && w.ComparisonPending(l.Node), w.Replaced(l.Node), w.needsReadmission(l.Node):
 			t.Kind = Rejoin
 			if l.State != StateReturning {
 				t.Leftover = w.earlierLosses(l.Node)
@@ -212,15 +210,16 @@ func (w World) Triggers() []Trigger {
 	return append(losses, returns...)
 }
 
-// earlierLosses names the losses that have left something to do for a live node: its own, and those
-// of others. There may be several in one life, and several crashes without a loss.
+// earlierLosses returns a string that identifies the past incidents which have left work to do for a running
+// node: its own losses and those of other nodes. One server instance can see several of them, and there can be
+// several crashes without a loss.
 func (w World) earlierLosses(node string) string {
 	of := []string{node}
 	crashed := false
 	for _, n := range w.Observation.Nodes {
 		for _, o := range n.OwedTo(node) {
 			crashed = crashed || o.Origin == node
-			if o.Delayed() { // each delay is a matter of its own
+			if o.Delayed() { // each delay is a separate incident
 				of = append(of, n.Name+o.Rows)
 			}
 			i := slices.IndexFunc(w.Lives, func(l Life) bool { return l.Node == o.Origin })
@@ -239,9 +238,8 @@ func (w World) earlierLosses(node string) string {
 	return strings.Join(of, " ")
 }
 
-// Next are the lost nodes whose own recovery is about to fence the survivors off from them:
-// allowed, not refused, and not just failed. Others are left out, because waiting for them might
-// never end.
+// Next returns the lost nodes that are about to be fenced by their own recovery: it is allowed, not refused, and has not just
+// failed. Other lost nodes are omitted, because a wait for them might never end.
 func (w World) Next() (nodes []string) {
 	for _, t := range w.Triggers() {
 		pol := w.Orders.For(t.Node, w.Observation)

@@ -8,11 +8,12 @@ import (
 	"healer/topology"
 )
 
-// refill plans the rebuild of a member that has come back empty, given the refusal of a trigger; nil if agents do not rebuild
-// the node.
+// planEmptyRebuild plans the rebuild of a node that has come back with an empty database, after its rejoin was refused. It
+// returns nil if agents do not rebuild the node.
 //
-// Invariant: they begin only with a database that is proved to be empty, and go on only with one that they have found so.
-func (w World) refill(t Trigger, refused *Refusal) (*Readmission, Reading) {
+// Invariant: agents start a rebuild only on a database that is proven to be empty, and resume one only on a
+// database that they had found empty.
+func (w World) planEmptyRebuild(t Trigger, refused *Refusal) (*Readmission, Reading) {
 	if t.Kind != Rejoin || refused == nil || !w.Orders.Policy.Rebuild {
 		return nil, ""
 	}
@@ -38,7 +39,8 @@ func (w World) refill(t Trigger, refused *Refusal) (*Readmission, Reading) {
 	return r, ""
 }
 
-// WasFoundEmpty reports whether agents have begun to rebuild the server that answers for a node. Its rows are then theirs.
+// WasFoundEmpty reports whether agents have begun to rebuild the server that now answers for a node. Any rows
+// in it then come from that rebuild.
 func WasFoundEmpty(node string, obs topology.Observation) bool {
 	self, _ := obs.Node(node)
 	return slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
@@ -48,7 +50,8 @@ func WasFoundEmpty(node string, obs topology.Observation) bool {
 	})
 }
 
-// wasNativeMember reports whether a survivor has a subscription of PostgreSQL's own to the node. One that is being added has none.
+// wasNativeMember reports whether a survivor has a native subscription to the node. That is not the case for a
+// node that is being added.
 func (m member) wasNativeMember() bool {
 	return slices.ContainsFunc(m.others, func(n topology.NodeState) bool {
 		_, reads := n.From(m.Name)

@@ -8,9 +8,9 @@ import (
 	"healer/topology"
 )
 
-// planLanes chooses the sources and fills in p.Source and p.Lanes. It also returns the survivors
-// whose gap mark needs no lane of its own, because the lanes of others cover all its rows.
-func planLanes(p Plan, all []survivor, pol Policy) (Plan, []survivor, *Refusal) {
+// planGaps chooses a source for each laggard, and fills in p.Source and p.Lanes. It also returns the survivors that have a gap
+// mark but need no replay, because the replays to other laggards cover all rows of that gap.
+func planGaps(p Plan, all []survivor, pol Policy) (Plan, []survivor, *Refusal) {
 	var laggards, markOnly []survivor
 	for _, s := range all {
 		// A marked survivor is a laggard whatever its progress is: the rows
@@ -27,13 +27,12 @@ func planLanes(p Plan, all []survivor, pol Policy) (Plan, []survivor, *Refusal) 
 			from = min(from, target.mark.From)
 		}
 		if from >= to {
-			// Only the one survivor that has the watermark gets here, when the source of its gap
-			// was lost: nobody else has a part of that gap. Those that lack it have lanes from this
-			// survivor over all of it.
+			// This happens only to the single survivor at the watermark, when the source of its earlier gap has been lost: no
+			// other node has any part of that gap. The others get all of it from this survivor.
 			markOnly = append(markOnly, target)
 			continue
 		}
-		lane, refusal := planLane(p, pol.Only.sources(ranked, target), target, from, to, pol.Rows)
+		lane, refusal := planGap(p, pol.Only.sources(ranked, target), target, from, to, pol.Rows)
 		if refusal != nil {
 			return p, nil, unknownStart(p, target, refusal)
 		}
@@ -45,9 +44,9 @@ func planLanes(p Plan, all []survivor, pol Policy) (Plan, []survivor, *Refusal) 
 	return p, markOnly, nil
 }
 
-// unknownStart refuses a lane whose laggard has applied nothing of the lost node, if no agent
-// remembers what it had confirmed. Then only a recovery slot shows where the gap begins: it never
-// passes a transaction that its peer lacks.
+// unknownStart refines the refusal for a laggard that has applied nothing from the lost node, if no agent
+// remembers what it had confirmed. Only a recovery slot could then show where the gap begins, because such a
+// slot never passes a transaction that its peer lacks.
 func unknownStart(p Plan, target survivor, why *Refusal) *Refusal {
 	if target.known || !slices.Contains([]Reason{SlotMissing, SlotLost, SlotYounger}, why.Reason) {
 		return why
@@ -57,8 +56,8 @@ func unknownStart(p Plan, target survivor, why *Refusal) *Refusal {
 		target.Name, p.Node, why.Why)
 }
 
-// rank orders the survivors as sources: by progress; then by how many laggards they can serve; then
-// those without a gap mark first; then by name.
+// rank orders the survivors by their suitability as a source: highest progress first, then those that can serve more laggards,
+// then those without a gap mark, then by name.
 func rank(p Plan, all, laggards []survivor) []survivor {
 	serves := func(s survivor) (n int) {
 		for _, t := range laggards {
@@ -99,9 +98,9 @@ func newestOf(ranked []survivor, target string) topology.LSN {
 	return 0
 }
 
-// planLane picks the first source in rank that has everything up to to and a slot to read it from.
-// If there is none, the rows of the first that lacks only the log may replace it.
-func planLane(p Plan, ranked []survivor, target survivor, from, to topology.LSN, rows bool) (Lane, *Refusal) {
+// planGap picks the best-ranked source that has the whole gap and a slot to read it from. If there is none and rows is set,
+// it falls back to copying rows from the first source that lacks only the WAL.
+func planGap(p Plan, ranked []survivor, target survivor, from, to topology.LSN, rows bool) (Lane, *Refusal) {
 	var first *Refusal
 	var instead *Lane
 	for _, s := range ranked {
@@ -113,9 +112,9 @@ func planLane(p Plan, ranked []survivor, target survivor, from, to topology.LSN,
 			lane.From, lane.To = from, to
 			return lane, nil
 		}
-		if rows && instead == nil && in.logless() {
+		if rows && instead == nil && in.onlyWALMissing() {
 			// The tables have to match as for transactions.
-			if in = decodes(p.Node, s, target, ""); in == nil {
+			if in = checkDecodable(p.Node, s, target, ""); in == nil {
 				instead = &Lane{Target: target.Name, Source: s.Name, Rows: true, From: from, To: to}
 				continue
 			}
@@ -131,11 +130,11 @@ func planLane(p Plan, ranked []survivor, target survivor, from, to topology.LSN,
 	return Lane{}, first
 }
 
-// released is a clone to drop on node, and a gap mark to drop on target if the target takes part.
+// released names a clone to drop on node, and a gap mark to remove on target if target takes part in the plan.
 type released struct{ node, target string }
 
-// releases lists what has to be removed in the end: the lanes' clones and marks, marks without a
-// lane, and the clones that earlier runs left anywhere, even for a node that is lost by now.
+// releases lists what to remove at the end of a recovery: the clones and marks of its replays, gap marks that needed no replay,
+// and clones left by earlier runs, even those for a node that has been lost since.
 func releases(p Plan, nodes []topology.NodeState, markOnly []survivor) []released {
 	// A laggard that this plan does not heal keeps its clone.
 	out := slices.DeleteFunc(clones(p.Node, nodes), func(r released) bool { return slices.Contains(p.Left, r.target) })
