@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// askAgain is how soon a member is asked again whose answer may be older than the
-// node's end. The time doubles with each try.
+// askAgain is the initial delay before asking a member again whose last answer from a node may predate that node's failure. The
+// delay doubles with each try.
 const askAgain = 10 * time.Millisecond
 
 // asking keeps when each member was last asked.
@@ -23,10 +23,9 @@ type asked struct {
 	busy  bool // the last try has not ended yet
 }
 
-// begin reports whether it is time to ask the member, and notes that it is being
-// asked. A member is asked once every interval. One whose answer may be older than the
-// node's end is asked more often at first, because its agent may be ending as well and
-// still accept connections; again is then the time until the next try, else zero.
+// begin reports whether it is time to ask the member, and records the attempt. A member is normally asked once per interval. If
+// its answer may predate the node's failure, it is asked more often at first, because its agent may be dying too and still
+// accept connections. again is then the delay until the next try, and otherwise zero.
 func (a *asking) begin(doubt Doubt, now time.Time, every time.Duration) (again time.Duration, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -53,16 +52,15 @@ func (a *asking) begin(doubt Doubt, now time.Time, every time.Duration) (again t
 	return again, true
 }
 
-// end notes that the member was asked.
+// end records that the attempt has finished.
 func (a *asking) end(member string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.members[member].busy = false
 }
 
-// ask sends this agent's evidence to a member over a connection. The member then
-// probes the node again and sends the result at once. If the connection is refused,
-// the member's agent is gone, and nobody needs to wait for it.
+// ask sends this agent's evidence to a member over a connection, which makes the member probe the node again and report at
+// once. If the connection is refused, the member's agent is gone, and nobody needs to wait for its report.
 func (d *Detector) ask(ctx context.Context, doubt Doubt) {
 	began := d.opts.Now()
 	again, ok := d.asking.begin(doubt, began, d.opts.Timing.ProbeInterval)
@@ -73,7 +71,7 @@ func (d *Detector) ask(ctx context.Context, doubt Doubt) {
 	own := d.judge.Own(began)
 	d.mu.Unlock()
 	d.done.Go(func() {
-		err := d.tell(ctx, doubt.Member, own)
+		err := d.sendTo(ctx, doubt.Member, own)
 		d.asking.end(doubt.Member)
 		switch {
 		case errors.Is(err, ErrAgentGone):
@@ -91,10 +89,10 @@ func (d *Detector) ask(ctx context.Context, doubt Doubt) {
 	})
 }
 
-func (d *Detector) tell(ctx context.Context, member string, own []Evidence) error {
+func (d *Detector) sendTo(ctx context.Context, member string, own []Evidence) error {
 	timing := d.opts.Timing
 	if beside, ok := d.loops[member]; ok {
-		timing = beside.fitted() // an agent is as far away as its server
+		timing = beside.adaptedTiming() // the round trip to an agent is that to its server
 	}
 	ctx, cancel := context.WithTimeout(ctx, timing.ProbeTimeout)
 	defer cancel()

@@ -2,18 +2,16 @@ package detector
 
 import "healer/events"
 
-// Kind is what a condition means for the question whether a node lives.
+// Kind says what a condition implies about whether a node is up.
 type Kind string
 
 // The kinds of evidence.
 const (
-	// Positive evidence shows that the server is gone: something answered in
-	// its place, saying so.
+	// Positive evidence shows that the server is down: its host responded, for example by refusing the connection.
 	Positive Kind = "positive"
-	// Silent evidence is the lack of an answer. It must last before it counts.
+	// Silent evidence is the lack of an answer. It counts only after it has lasted for some time.
 	Silent Kind = "silent"
-	// Refuting evidence shows that the server lives: it answered, if only with
-	// an error.
+	// Refuting evidence shows that the server is up: it answered, even if only with an error.
 	Refuting Kind = "refuting"
 	// Neutral evidence says nothing about the server.
 	Neutral Kind = "neutral"
@@ -57,21 +55,18 @@ const (
 // Meaning is one row of the table of conditions.
 type Meaning struct {
 	Condition Condition
-	// Kind is what the condition means as evidence. What is concluded and not
-	// found is no evidence: its kind is Neutral.
+	// Kind is the condition's meaning as evidence. Conditions that an agent derives, rather than observes, are Neutral.
 	Kind     Kind
 	Severity events.Severity
-	// Finding marks a condition that is reported to the operator even while the
-	// node lives.
+	// Finding is set if the condition is reported to the operator even while the node is up.
 	Finding bool
 	// Text completes the sentence "the observer saw that ...".
 	Text string
-	// Leads says what follows from it.
+	// Leads describes the consequence of the condition.
 	Leads string
 }
 
-// Conditions returns the table of all conditions, in the order in which a
-// verdict prefers to name them: the strongest evidence first.
+// Conditions returns the table of all conditions, strongest evidence first. A verdict names the first one that applies.
 func Conditions() []Meaning {
 	const (
 		atOnce  = "failed, as soon as a majority of the configured members say so and nobody has an answer"
@@ -119,8 +114,8 @@ func newTable() table {
 	return t
 }
 
-// kind is what e means. The table of this agent decides; a condition that only
-// a newer agent knows keeps the kind its observer gave it.
+// kind returns the Kind of a piece of evidence according to this agent's table. A condition that only a newer agent knows keeps
+// the Kind that its observer gave it.
 func (t table) kind(e Evidence) Kind {
 	if m, ok := t[e.Condition]; ok {
 		return m.Kind

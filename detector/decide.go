@@ -15,16 +15,14 @@ type tally struct {
 	refuting []record
 	// accusing is positive evidence and silence of any length.
 	accusing []record
-	// counted are the accusations that make a failure: positive evidence and
-	// silence that has lasted.
+	// counted are the accusations that count towards a failure: positive evidence, and silence that has lasted long enough.
 	counted  []record
 	positive int
-	// leave is the announcement of the node's own agent that it leaves; its
-	// Seq is zero when there is none.
+	// leave is the announcement of a planned stop by the node's own agent. Its Seq is zero if there is none.
 	leave record
 }
 
-// tally sorts the records of n at now.
+// tally classifies the evidence about a node at the given time.
 func (j *Judge) tally(n *node, now time.Time) tally {
 	var t tally
 	for _, o := range slices.Sorted(maps.Keys(n.records)) {
@@ -50,7 +48,7 @@ func (j *Judge) tally(n *node, now time.Time) tally {
 			t.positive++
 		case Silent:
 			t.accusing = append(t.accusing, r)
-			if j.lasted(r.Evidence) {
+			if j.silenceCounts(r.Evidence) {
 				t.counted = append(t.counted, r)
 			}
 		case Neutral:
@@ -59,16 +57,17 @@ func (j *Judge) tally(n *node, now time.Time) tally {
 	return t
 }
 
-// isolated reports whether another member gets no answer from any node but its own, as behind a firewall that drops
-// what comes in, while a majority reaches one of these. Its reports may still arrive, but its server is of no use to them.
+// isolated reports whether another member can reach no node but its own, while a majority can reach one of
+// those nodes. That happens behind a firewall that drops incoming packets. The member's reports may still
+// arrive, but its server is useless to the others.
 func (j *Judge) isolated(member string, now time.Time) bool {
 	if member == j.self {
 		return false
 	}
 	for _, other := range j.members {
 		r := j.nodes[other].records[member]
-		// A distant member's first attempts time out, until it knows its round trips.
-		lasted := j.lasted(r.Evidence) && (r.Identity.Known() || r.Lasted >= j.rules.StartupGrace)
+		// A distant member's first probes time out, until it has measured its round trips.
+		lasted := j.silenceCounts(r.Evidence) && (r.Identity.Known() || r.Lasted >= j.rules.StartupGrace)
 		if other != member && (r.Kind != Silent || !j.fresh(r, now) || !lasted) {
 			return false
 		}
@@ -86,11 +85,11 @@ func (j *Judge) answers(node string, now time.Time) (n int) {
 	return n
 }
 
-// suspicious reports whether a member accuses the node and nobody had an answer
-// since. A single unanswered probe is no accusation: the next may succeed.
+// suspicious reports whether a member accuses the node and nobody has had an answer since. A single unanswered probe is not
+// enough, because the next may succeed.
 func (j *Judge) suspicious(t tally) bool {
 	return slices.ContainsFunc(t.accusing, func(a record) bool {
-		return (a.Kind == Positive || a.Lasted >= j.rules.over(a.RoundTrip).SuspectAfter) && !slices.ContainsFunc(t.refuting, func(r record) bool {
+		return (a.Kind == Positive || a.Lasted >= j.rules.forRoundTrip(a.RoundTrip).SuspectAfter) && !slices.ContainsFunc(t.refuting, func(r record) bool {
 			return !r.at.Before(a.lastAnswer())
 		})
 	})
@@ -103,8 +102,7 @@ func (t tally) answeredSince(since time.Time) bool {
 	return slices.ContainsFunc(t.refuting, func(r record) bool { return r.at.After(since) })
 }
 
-// accusedSince returns since when at least need members accuse the node, and false
-// when fewer do.
+// accusedSince returns the time since which at least need members have been accusing the node, or false if fewer do.
 func (t tally) accusedSince(need int) (time.Time, bool) {
 	var at []time.Time
 	for _, r := range t.counted {
@@ -117,7 +115,7 @@ func (t tally) accusedSince(need int) (time.Time, bool) {
 	return at[need-1], true
 }
 
-// unansweredSince is since when at least need members, which accuse the node, have had no answer.
+// unansweredSince returns the time since which at least need of the accusing members have had no answer.
 func (t tally) unansweredSince(need int) time.Time {
 	var at []time.Time
 	for _, r := range t.counted {
@@ -127,11 +125,11 @@ func (t tally) unansweredSince(need int) time.Time {
 	return at[need-1]
 }
 
-// refuted reports whether somebody has a live answer. While fewer than need members
-// accuse the node, any fresh answer counts. Once enough do, an answer counts that
-// came after they began; an older one only until there was time to repeat it. An
-// agent that is gone cannot repeat its answer: that counts only if it was sent after
-// the accusations began.
+// refuted reports whether some member has an answer from the node that outweighs the accusations.
+//   - While fewer than need members accuse the node, any fresh answer counts.
+//   - Once enough do, an answer counts if it came after the accusations began. An older answer counts only until its observer
+//     has had time to repeat it.
+//   - An agent that is gone cannot repeat its answer, so that counts only if it was sent after the accusations began.
 func (j *Judge) refuted(t tally, need int, now time.Time) bool {
 	since, enough := t.accusedSince(need)
 	return slices.ContainsFunc(t.refuting, func(r record) bool {
@@ -141,7 +139,7 @@ func (j *Judge) refuted(t tally, need int, now time.Time) bool {
 		case j.observerGone(r):
 			return r.at.After(since.Add(maxTransit)) && now.Sub(r.at) < j.rules.RefuteWithin
 		default:
-			return r.at.After(since) || now.Sub(since) < j.rules.over(r.RoundTrip).RefuteWithin
+			return r.at.After(since) || now.Sub(since) < j.rules.forRoundTrip(r.RoundTrip).RefuteWithin
 		}
 	})
 }
@@ -150,22 +148,22 @@ func (j *Judge) refuted(t tally, need int, now time.Time) bool {
 // this evidence.
 func (j *Judge) observerGone(r record) bool { return j.gone[r.Observer].After(r.at) }
 
-// maxTransit is how long evidence may take to arrive. It is dated by its arrival, so it
-// may be that much older than it seems.
+// maxTransit is how long evidence may take to arrive. Evidence is timestamped on arrival, so it may be this
+// much older than it appears.
 const maxTransit = 50 * time.Millisecond
 
-// Doubt is a member whose answer keeps a node from being judged failed.
+// Doubt names a member whose report of an answer prevents a node from being declared failed.
 type Doubt struct {
 	Member string
-	// At is when its answer arrived, if that may have been sent before enough
-	// others began to accuse the node; else zero.
+	// At is when the report arrived, if it may have been sent before enough other members began to accuse the
+	// node. Otherwise it is zero.
 	At time.Time
 }
 
-// doubts returns the other members whose answers keep a node from being judged
-// failed that enough members accuse. They are asked whether they still have one.
+// doubts returns the other members whose answers prevent a failure verdict although enough members accuse the node. They will
+// be asked to probe it again.
 func (j *Judge) doubts(t tally) []Doubt {
-	since, enough := t.accusedSince(j.need(t))
+	since, enough := t.accusedSince(j.votesNeeded(t))
 	if !enough {
 		return nil
 	}
@@ -183,8 +181,8 @@ func (j *Judge) doubts(t tally) []Doubt {
 	return out
 }
 
-// need is how many members must accuse, and be heard, for a failure.
-func (j *Judge) need(t tally) int {
+// votesNeeded returns how many members must accuse a node, and be in contact with this agent, for it to be declared failed.
+func (j *Judge) votesNeeded(t tally) int {
 	half := (len(j.voters) + 1) / 2
 	if j.rules.Quorum == QuorumHalf && t.positive >= half {
 		return half
@@ -223,8 +221,8 @@ func (j *Judge) Evaluate(now time.Time) []Verdict {
 	var changed []Verdict
 	for _, m := range j.members {
 		n := j.nodes[m]
-		j.learn(n, now)
-		v := j.conclude(n, now)
+		j.adoptPeerConclusions(n, now)
+		v := j.nextVerdict(n, now)
 		if v.same(n.verdict) {
 			v.At = n.verdict.At
 		} else {
@@ -235,10 +233,10 @@ func (j *Judge) Evaluate(now time.Time) []Verdict {
 	return changed
 }
 
-// learn takes over what other members concluded: the greatest episode, and that the
-// node failed in it. That alone is no verdict of a failure; but an agent that missed
-// the failure then waits for the node's admission like the others.
-func (j *Judge) learn(n *node, now time.Time) {
+// adoptPeerConclusions takes from other members' evidence the highest episode, and whether the node failed in
+// it. That alone does not make this agent declare a failure. But an agent that missed the failure then waits
+// for the node's admission like the others.
+func (j *Judge) adoptPeerConclusions(n *node, now time.Time) {
 	before, wasOpen, wasLost := n.episode, n.open, n.lost
 	for _, r := range n.records {
 		if r.Episode > n.episode {
@@ -249,8 +247,8 @@ func (j *Judge) learn(n *node, now time.Time) {
 		if r.Observer == j.self || r.Failed == nil || r.Episode != n.episode {
 			continue
 		}
-		// Agents that judged it failed at the same time may have had different
-		// identities of it. All choose the same one, and so name one incarnation.
+		// Agents that declared the failure at the same time may have known different identities of the node. All pick the same
+		// one, so that they agree on the incarnation.
 		if !n.open {
 			n.open, n.openedAt, n.lost = true, now, *r.Failed
 			n.addFailure(now)
@@ -259,7 +257,7 @@ func (j *Judge) learn(n *node, now time.Time) {
 		}
 	}
 	if n.episode != before || n.open != wasOpen || n.lost != wasLost {
-		j.restamp(n)
+		j.reissue(n)
 	}
 }
 
@@ -270,8 +268,8 @@ func lessIdentity(a, b topology.Identity) bool {
 		cmp.Compare(a.Timeline, b.Timeline)) < 0
 }
 
-// conclude is the state machine of one node.
-func (j *Judge) conclude(n *node, now time.Time) Verdict {
+// nextVerdict is the state machine of one node.
+func (j *Judge) nextVerdict(n *node, now time.Time) Verdict {
 	t := j.tally(n, now)
 	j.trackStability(n, t, now)
 	j.updateUnwatched(n, t, now)
@@ -283,49 +281,48 @@ func (j *Judge) conclude(n *node, now time.Time) Verdict {
 		if !n.left {
 			n.left, n.leftIn = true, n.episode
 		}
-		return j.verdict(n, t, LifeLeft, obstacle{}, now)
+		return j.verdict(n, t, LifeLeft, abstention{}, now)
 	}
 	if n.left {
 		n.left = false
 		if n.episode <= n.leftIn {
 			n.begin(n.leftIn + 1)
-			j.restamp(n)
+			j.reissue(n)
 		}
 		life = LifeUnknown
 	}
-	accused, why := j.weigh(n, t, now)
+	accused, why := j.checkAccusations(n, t, now)
 	n.doubts = nil
 	if !accused && life != LifeFailed && life != LifeReturning {
 		n.doubts = j.doubts(t)
 	}
 	switch {
-	case accused && why == (obstacle{}):
+	case accused && why == (abstention{}):
 		j.fail(n, life, now)
-		return j.verdict(n, t, LifeFailed, obstacle{}, now)
+		return j.verdict(n, t, LifeFailed, abstention{}, now)
 	case accused && (life == LifeFailed || life == LifeReturning):
-		return j.verdict(n, t, life, obstacle{}, now)
+		return j.verdict(n, t, life, abstention{}, now)
 	case accused:
 		return j.verdict(n, t, LifeSuspected, why, now)
 	case n.open && life != LifeReturning && t.answeredSince(n.openedAt) && j.held(n, now):
 		n.answered = true
-		return j.verdict(n, t, LifeFailed, obstacle{}, now)
+		return j.verdict(n, t, LifeFailed, abstention{}, now)
 	case n.open && t.answeredSince(n.openedAt):
-		return j.verdict(n, t, LifeReturning, obstacle{}, now)
+		return j.verdict(n, t, LifeReturning, abstention{}, now)
 	case life == LifeFailed || life == LifeReturning:
-		return j.verdict(n, t, life, obstacle{}, now)
+		return j.verdict(n, t, life, abstention{}, now)
 	case j.suspicious(t):
-		return j.verdict(n, t, LifeSuspected, obstacle{}, now)
+		return j.verdict(n, t, LifeSuspected, abstention{}, now)
 	case len(t.refuting) > 0 && !n.open:
-		return j.verdict(n, t, LifeUp, obstacle{}, now)
+		return j.verdict(n, t, LifeUp, abstention{}, now)
 	default:
-		return j.verdict(n, t, life, obstacle{}, now)
+		return j.verdict(n, t, life, abstention{}, now)
 	}
 }
 
-// leaves reports whether n left as planned: its agent announced that, and its server
-// ends with the agent. A failure before the announcement stays a failure. If the
-// server still answers after LeaveGrace, only the agent left, and the server is
-// watched as before.
+// leaves reports whether the node was stopped as planned: its agent announced that, and its server stopped too. A failure
+// before the announcement remains a failure. If the server still answers after LeaveGrace, only the agent has stopped, and the
+// server is watched as before.
 func (j *Judge) leaves(n *node, t tally) bool {
 	if t.leave.Seq == 0 || n.open {
 		return false
@@ -336,18 +333,17 @@ func (j *Judge) leaves(n *node, t tally) bool {
 	return n.outlived != t.leave.Seq
 }
 
-// weigh reports whether n is accused of having failed and, if so, why this agent may
-// not conclude that it has; no obstacle means that it may. One live answer, whichever
-// member has it, refutes the accusations.
-func (j *Judge) weigh(n *node, t tally, now time.Time) (accused bool, why obstacle) {
-	need, heard := j.need(t), j.contacts(now)
+// checkAccusations reports whether the node is accused of having failed and, if so, why this agent must abstain from declaring
+// the failure. A zero abstention means that it may declare it. A single current answer, to any member, refutes the accusations.
+func (j *Judge) checkAccusations(n *node, t tally, now time.Time) (accused bool, why abstention) {
+	need, heard := j.votesNeeded(t), j.contacts(now)
 	switch {
 	case len(t.counted) == 0 || j.refuted(t, need, now):
-		return false, obstacle{}
+		return false, abstention{}
 	case heard < need:
 		return true, cutOff(heard, len(j.voters), need)
 	case len(t.counted) < need:
-		return false, obstacle{}
+		return false, abstention{}
 	case j.resumed(now):
 		return true, paused()
 	case j.maintained(n, now):
@@ -357,7 +353,7 @@ func (j *Judge) weigh(n *node, t tally, now time.Time) (accused bool, why obstac
 	case now.Sub(t.unansweredSince(need)) < j.rules.FailoverGrace:
 		return true, failingOver(j.rules.FailoverGrace)
 	default:
-		return true, obstacle{}
+		return true, abstention{}
 	}
 }
 
@@ -367,9 +363,8 @@ func (j *Judge) maintained(n *node, now time.Time) bool {
 	return ok && now.Before(s.Until)
 }
 
-// fail notes that n failed. A node that was returning fails again, in a new episode,
-// because this is another outage. One that was held down was not back yet: it stays in
-// its episode, and is held down for longer.
+// fail records a failure of the node. If the node was returning, this is a new outage and starts a new episode. If it was held
+// down for flapping, it had not returned yet, so it stays in its episode and is held down for longer.
 func (j *Judge) fail(n *node, before Life, now time.Time) {
 	switch {
 	case n.open && before == LifeReturning:
@@ -383,7 +378,7 @@ func (j *Judge) fail(n *node, before Life, now time.Time) {
 	}
 	n.addFailure(now)
 	n.open, n.openedAt, n.lost = true, now, n.identity()
-	j.restamp(n)
+	j.reissue(n)
 }
 
 // identity is the latest identity that any member has read from the node. After a

@@ -16,8 +16,7 @@ type Detector struct {
 	opts Options
 	log  *slog.Logger
 
-	// mu guards judge. It is held for memory work only: never across a
-	// probe, a send or a delivery.
+	// mu guards judge. It is never held across a probe, a send or a delivery.
 	mu    sync.Mutex
 	judge *Judge
 
@@ -25,7 +24,7 @@ type Detector struct {
 	loops  map[string]*probeLoop
 	asking asking
 
-	// wake makes the loop evaluate at once. agents are those that lived when it last did.
+	// wake makes the loop evaluate at once. agents are the agents that were running at the last evaluation.
 	wake     chan struct{}
 	agents   []string
 	watchers watchers
@@ -43,8 +42,7 @@ func New(opts Options) (*Detector, error) {
 		opts.Now = time.Now
 	}
 	opts.Timing = opts.Timing.withDefaults()
-	// An agent that lives repeats its answer every interval, which may take half
-	// an interval to arrive.
+	// A running agent repeats its evidence every interval, and that may take half an interval to arrive.
 	opts.Rules.RefuteWithin = orDefault(opts.Rules.RefuteWithin, opts.Timing.ProbeInterval*3/2)
 	// The loop below evaluates every interval; a loaded machine may be late for
 	// one or two.
@@ -60,12 +58,11 @@ func New(opts Options) (*Detector, error) {
 	return d, nil
 }
 
-// probeLead is how long before each refresh of the evidence the probes are sent, so that the answers
-// to one round of them have arrived.
+// probeLead is how long before each refresh of the evidence the probes are sent, so that their answers arrive in time for it.
 const probeLead = 25 * time.Millisecond
 
-// Start begins to gossip, probe and judge. It fails only when the gossip cannot
-// listen. What it starts lives until Stop or Leave, not until ctx ends.
+// Start begins to gossip, probe and judge. It fails only if the gossip cannot listen. The goroutines run until
+// Stop or Leave, even if ctx ends.
 func (d *Detector) Start(ctx context.Context) error {
 	if err := d.opts.Gossip.Start(ctx, inbox{d}); err != nil {
 		return err
@@ -83,8 +80,8 @@ func (d *Detector) Start(ctx context.Context) error {
 // agent is gone and go on watching the node itself.
 func (d *Detector) Stop(ctx context.Context) error { return d.stop(ctx, false) }
 
-// Leave announces that the node is leaving as planned, then stops. If the server is
-// gone already it announces nothing, so that the others judge the node.
+// Leave announces a planned stop of the node, and then stops the detector. If the server is already down, it announces nothing,
+// so that the others can declare a failure.
 func (d *Detector) Leave(ctx context.Context) error { return d.stop(ctx, true) }
 
 func (d *Detector) stop(ctx context.Context, leave bool) error {
@@ -113,7 +110,7 @@ func (d *Detector) probeOwnServer(ctx context.Context) {
 	if !ok {
 		return // a witness
 	}
-	timing := d.loops[d.opts.Self].fitted()
+	timing := d.loops[d.opts.Self].adaptedTiming()
 	ctx, cancel := context.WithTimeout(ctx, timing.ProbeTimeout)
 	defer cancel()
 	session, err := prober.Connect(ctx, timing.firstDial(), func() {})
@@ -147,11 +144,11 @@ func (d *Detector) Watch(ctx context.Context) <-chan Verdict {
 	return d.watchers.add(ctx, d.judge.Verdicts())
 }
 
-// Agents returns the names of the members whose agents live, sorted.
+// Agents returns the sorted names of the members whose agents are running.
 func (d *Detector) Agents() []string { return d.opts.Gossip.Agents() }
 
-// Admit takes a returning node back, once no fence of it remains anywhere. All
-// agents are notified. It returns false when the node is not returning here.
+// Admit marks a returning node as up, and notifies all agents. Call it once no fence of the node remains anywhere. It returns
+// false if this agent does not see the node as returning.
 func (d *Detector) Admit(node string) bool {
 	d.mu.Lock()
 	ok := d.judge.Admit(node)
@@ -179,8 +176,8 @@ func (d *Detector) evaluateSoon() {
 	}
 }
 
-// loop evaluates whenever something has arrived, and at least every interval:
-// evidence expires, and silence lasts longer, without any message.
+// loop evaluates whenever new evidence has arrived, and at least once per interval, because evidence expires and silence grows
+// longer even without messages.
 func (d *Detector) loop(ctx context.Context) {
 	every := d.opts.Timing.ProbeInterval // the others repeat their evidence at the same moments
 	refresh := time.NewTimer(beat.Until(time.Now(), every))
@@ -190,17 +187,17 @@ func (d *Detector) loop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-d.wake:
-			d.conclude(ctx, false)
+			d.evaluate(ctx, false)
 		case <-refresh.C:
-			d.conclude(ctx, true)
+			d.evaluate(ctx, true)
 			refresh.Reset(beat.Until(time.Now(), every))
 		}
 	}
 }
 
-// conclude judges all nodes, sends this agent's new evidence, or all of it when
-// refresh is set, and passes on the verdicts that have changed.
-func (d *Detector) conclude(ctx context.Context, refresh bool) {
+// evaluate judges all nodes, sends this agent's new evidence (all of it if refresh is set), and publishes the
+// verdicts that have changed.
+func (d *Detector) evaluate(ctx context.Context, refresh bool) {
 	agents := d.opts.Gossip.Agents()
 	if !slices.Equal(agents, d.agents) && d.opts.OnAgents != nil {
 		d.opts.OnAgents()

@@ -18,8 +18,8 @@ func (n *node) addFailure(now time.Time) {
 	n.answered = false
 }
 
-// trackStability updates since when the node answers and nobody accuses it, and
-// drops the failures that are older than the window.
+// trackStability updates the time since which the node has been answering without being accused, and forgets
+// failures older than the flap window.
 func (j *Judge) trackStability(n *node, t tally, now time.Time) {
 	n.failures = slices.DeleteFunc(n.failures, func(at time.Time) bool { return now.Sub(at) > j.rules.FlapWindow })
 	switch {
@@ -30,9 +30,8 @@ func (j *Judge) trackStability(n *node, t tally, now time.Time) {
 	}
 }
 
-// holdDown is how long the node must answer without a break before it is taken
-// back; zero while it is not flapping. The longest hold-down of all agents counts,
-// because an agent that was down has missed failures.
+// holdDown returns how long the node must answer continuously before it may rejoin; zero unless it is flapping. The longest
+// hold-down of any agent applies, because an agent that was down has missed failures.
 func (j *Judge) holdDown(n *node, now time.Time) time.Duration {
 	d := j.ownHoldDown(n)
 	for _, r := range n.records {
@@ -58,7 +57,7 @@ func (j *Judge) ownHoldDown(n *node) time.Duration {
 	return min(d, j.rules.HoldDownMax)
 }
 
-// held reports whether the node must answer for longer before it is taken back.
+// held reports whether the node must keep answering for longer before it may rejoin.
 func (j *Judge) held(n *node, now time.Time) bool {
 	d := j.holdDown(n, now)
 	return d > 0 && (n.stableSince.IsZero() || now.Sub(n.stableSince) < d)

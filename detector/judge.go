@@ -27,8 +27,8 @@ type Judge struct {
 	nodes     map[string]*node
 	// heard is when each member last sent this agent a message.
 	heard map[string]time.Time
-	// agents are the living agents as gossip sees them; nil until it has reported
-	// them for the first time. known are those that lived at any time.
+	// agents are the running agents according to gossip; nil until its first report. known are the agents that
+	// have ever been seen running.
 	agents, known map[string]bool
 	// gone is when each member's agent was last found to be gone.
 	gone map[string]time.Time
@@ -53,32 +53,30 @@ type node struct {
 	probedAt    time.Time
 
 	episode uint64
-	// open: the node failed in this episode and was not admitted since; lost
-	// is the identity that failed, openedAt when this agent concluded or
-	// learned it.
+	// open is set if the node failed in this episode and has not been admitted since. lost is then the identity that failed,
+	// and openedAt when this agent declared or learned of the failure.
 	open     bool
 	lost     topology.Identity
 	openedAt time.Time
-	// left: its agent announced a leave when the episode was leftIn.
+	// left is set if the node's agent has announced a planned stop, in the episode leftIn.
 	left   bool
 	leftIn uint64
-	// outlived is the Seq of the announced leave that the server has outlived.
+	// outlived is the Seq of an announced stop after which the server kept running.
 	outlived uint64
 
-	// failures are those within the flap window, stableSince is since when the node
-	// answers and nobody accuses it, and answered is set when it has answered since
-	// its last failure.
+	// failures are the failures within the flap window. stableSince is when the node began to answer without being accused.
+	// answered is set if it has answered since its last failure.
 	failures    []time.Time
 	stableSince time.Time
 	answered    bool
 
-	// missing is since when its agent is gone, unwatched is set after a while of that.
+	// missing is when the node's agent disappeared. unwatched is set once it has been missing for a while.
 	missing   time.Time
 	unwatched bool
 
 	urgent  bool
 	verdict Verdict
-	// alarm: a member began to accuse it since Alarms was last called.
+	// alarm is set if a member has begun to accuse the node since the last call of Alarms.
 	alarm bool
 	// doubts are the members whose answers keep it from being judged failed.
 	doubts []Doubt
@@ -102,7 +100,7 @@ func NewJudge(self string, members []string, rules Rules, prior map[string]Prior
 			name: m, records: map[string]record{}, prior: p.Identity, episode: p.Episode,
 			failures: slices.Clone(p.Failures),
 		}
-		// It is known that it failed, not whether it is still down: that is judged again.
+		// The earlier failure is remembered, but whether the node is still down is judged anew.
 		if p.Failed {
 			n.open, n.lost, n.openedAt = true, p.Identity, now
 		}
@@ -133,7 +131,7 @@ func (j *Judge) Report(subject string, f Finding, now time.Time) {
 		e.IdentityAge = now.Sub(n.identityAt)
 	}
 	e.Kind = j.table.kind(e)
-	n.trackSilence(e.Kind, now, j.rules.over(e.RoundTrip).EvidenceTTL)
+	n.trackSilence(e.Kind, now, j.rules.forRoundTrip(e.RoundTrip).EvidenceTTL)
 	if e.Kind == Silent && f.Silent > 0 {
 		n.silentSince = now.Add(-f.Silent)
 	}
@@ -144,15 +142,14 @@ func (j *Judge) Report(subject string, f Finding, now time.Time) {
 		e.Held = now.Sub(n.goneSince)
 	}
 	old, had := n.records[j.self]
-	nowCounts := e.Kind == Silent && !j.lasted(old.Evidence) && j.lasted(e)
+	nowCounts := e.Kind == Silent && !j.silenceCounts(old.Evidence) && j.silenceCounts(e)
 	n.urgent = n.urgent || !had || old.Condition != e.Condition || old.Identity != e.Identity || nowCounts || f.Asked
 	j.changed = j.changed || n.urgent || e.accuses()
-	j.sign(n, e, now)
+	j.storeOwn(n, e, now)
 }
 
-// trackSilence updates since when the subject has given no live answer. After a gap
-// in the probes, such as a pause of this process, it starts again: nobody knows what
-// the subject did meanwhile.
+// trackSilence updates the time since which the subject has not answered. After a break in the probes, such as a pause of this
+// process, the count restarts, because the subject's state during the break is unknown.
 func (n *node) trackSilence(k Kind, now time.Time, ttl time.Duration) {
 	switch {
 	case k == Refuting || k == Neutral:
@@ -169,8 +166,8 @@ func (n *node) trackSilence(k Kind, now time.Time, ttl time.Duration) {
 	n.probedAt = now
 }
 
-// sign numbers e, adds what this agent has concluded about the subject, and stores it.
-func (j *Judge) sign(n *node, e Evidence, at time.Time) {
+// storeOwn gives the evidence a sequence number, adds this agent's conclusions about the subject, and stores it.
+func (j *Judge) storeOwn(n *node, e Evidence, at time.Time) {
 	j.seq++
 	e.Seq, e.Episode, e.Failed = j.seq, n.episode, nil
 	if n.open {
@@ -185,11 +182,10 @@ func (j *Judge) sign(n *node, e Evidence, at time.Time) {
 	n.note(e.Kind, e.Identity)
 }
 
-// restamp renews this agent's evidence about n after its own conclusion has
-// changed. The age of the evidence stays the same.
-func (j *Judge) restamp(n *node) {
+// reissue renews this agent's evidence about a node after its conclusions have changed. The age of the evidence stays the same.
+func (j *Judge) reissue(n *node) {
 	if r, ok := n.records[j.self]; ok {
-		j.sign(n, r.Evidence, r.at)
+		j.storeOwn(n, r.Evidence, r.at)
 		n.urgent = true
 	}
 }
@@ -199,9 +195,8 @@ func (n *node) note(k Kind, id topology.Identity) {
 	n.seen = n.seen || k == Refuting || id.Known()
 }
 
-// Merge takes evidence that reached this agent at now. It reports whether the
-// piece was new: older and repeated pieces change nothing, and neither do pieces
-// by or about somebody who is not a configured member.
+// Merge adds evidence that reached this agent at the given time, and reports whether it was new. Older and repeated evidence is
+// ignored, as is evidence from or about anything but a configured member.
 func (j *Judge) Merge(e Evidence, now time.Time) bool {
 	j.advance(now)
 	n, ok := j.nodes[e.Subject]
@@ -224,7 +219,7 @@ func (j *Judge) Merge(e Evidence, now time.Time) bool {
 	case had && old.Seq > e.Seq:
 		return false
 	case had && old.Seq == e.Seq:
-		// A copy that took longer to arrive seems younger than it is.
+		// Keep the earlier time, because a copy that took longer to arrive appears younger than it is.
 		if at.Before(old.at) {
 			old.at = at
 			n.records[e.Observer] = old
@@ -257,9 +252,8 @@ func (j *Judge) Alarms() []string {
 	return out
 }
 
-// Doubts returns the members whose answers alone keep this agent from judging a
-// node failed that enough others accuse. They are to be asked again, which also
-// shows whether their agents are gone. A member may be named twice.
+// Doubts returns the members whose answers are all that prevents this agent from declaring a node failed. They should be asked
+// again, which also shows whether their agents are still running. A member may be listed twice.
 func (j *Judge) Doubts() []Doubt {
 	var out []Doubt
 	for _, m := range j.members {
@@ -276,7 +270,7 @@ func (j *Judge) AgentGone(member string, at time.Time) {
 	}
 }
 
-// Heard notes that a member or a witness has sent this agent a message itself.
+// Heard records that a member or witness has sent a message directly to this agent.
 func (j *Judge) Heard(member string, at time.Time) {
 	j.advance(at)
 	if slices.Contains(j.voters, member) && at.After(j.heard[member]) {
@@ -284,7 +278,7 @@ func (j *Judge) Heard(member string, at time.Time) {
 	}
 }
 
-// Agents notes which agents live, as gossip sees them.
+// Agents records which agents are running, according to gossip.
 func (j *Judge) Agents(alive []string) {
 	j.agents = make(map[string]bool, len(alive))
 	for _, a := range alive {
@@ -292,27 +286,25 @@ func (j *Judge) Agents(alive []string) {
 	}
 }
 
-// Suspension is why and until when no failure of a node is concluded.
+// Suspension says why, and until when, a node must not be declared failed.
 type Suspension struct {
 	Until time.Time
 	// Text is for a person: who has suspended it, and why.
 	Text string
 }
 
-// Suspend sets the nodes of which no failure is to be concluded, in place of those
-// set before. A node that has failed already stays failed.
+// Suspend replaces the set of nodes that must not be declared failed. A node that has already failed stays failed.
 func (j *Judge) Suspend(nodes map[string]Suspension) { j.suspended = nodes }
 
-// Admit takes a returning node back: it is up, in a new episode. The caller must
-// have checked that no fence of it remains. It returns false, and changes nothing,
-// when the node is not returning, or is held down.
+// Admit marks a returning node as up, in a new episode. The caller must have checked that no fence of it remains. It returns
+// false, and changes nothing, if the node is not returning or is held down.
 func (j *Judge) Admit(name string) bool {
 	n, ok := j.nodes[name]
 	if !ok || !n.open || n.verdict.Life != LifeReturning || n.verdict.Held {
 		return false
 	}
 	n.begin(n.episode + 1)
-	j.restamp(n)
+	j.reissue(n)
 	return true
 }
 
@@ -321,10 +313,9 @@ func (n *node) begin(episode uint64) {
 	n.episode, n.open, n.lost = episode, false, topology.Identity{}
 }
 
-// Farewell returns the evidence that announces this agent's planned leave. A witness
-// has none, because no server ends with it. There is none either when the server went
-// before the agent, unless it is shutting down in order: that may have been a failure,
-// and then the others must recover what the server had not sent.
+// Farewell returns the evidence that announces this agent's planned stop. A witness has none, because it has no server. There
+// is also none if the server went down before the agent, unless it is shutting down cleanly: that may have been a crash, and
+// the others must then run a recovery.
 func (j *Judge) Farewell(now time.Time) []Evidence {
 	n, ok := j.nodes[j.self]
 	if !ok {
@@ -339,7 +330,7 @@ func (j *Judge) Farewell(now time.Time) []Evidence {
 	if e.Identity.Known() {
 		e.IdentityAge = now.Sub(n.identityAt)
 	}
-	j.sign(n, e, now)
+	j.storeOwn(n, e, now)
 	return []Evidence{n.records[j.self].Evidence}
 }
 

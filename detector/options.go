@@ -9,7 +9,7 @@ import (
 	"healer/topology"
 )
 
-// Quorum is how many accusations make a failure.
+// Quorum says how many members must accuse a node for it to be declared failed.
 type Quorum string
 
 // The quorums.
@@ -23,28 +23,25 @@ const (
 // Rules configure the Judge.
 type Rules struct {
 	Quorum Quorum
-	// SilentAfter is how long silence must last before it accuses.
+	// SilentAfter is how long silence must last to count as an accusation.
 	SilentAfter time.Duration
 	// SuspectAfter is how long silence must last to make a node suspected.
 	SuspectAfter time.Duration
 	// EvidenceTTL is how long evidence counts unless it is refreshed.
 	EvidenceTTL time.Duration
-	// StartupGrace is how long after the start of the agent a node that was
-	// never seen alive cannot fail.
+	// StartupGrace is how long after the agent's start a node that was never seen up cannot be declared failed.
 	StartupGrace time.Duration
-	// FailoverGrace is how long nobody must have had an answer before a node fails: until
-	// then it may be failing over to a standby of its own. Zero is no time.
+	// FailoverGrace is how long a node must have been unreachable for everybody before it is declared failed, to give it time
+	// to fail over to its own standby. Zero means no delay.
 	FailoverGrace time.Duration
-	// RefuteWithin is how soon after enough members began to accuse a node
-	// somebody must have had an answer to refute them. An agent that dies
-	// together with its server leaves a last answer behind, which is older than
-	// the failure.
+	// RefuteWithin is how soon a member must get a new answer from a node, after enough members began to accuse
+	// it, in order to refute them. The limit is needed because an agent that dies with its server leaves behind
+	// a last answer from before the failure.
 	RefuteWithin time.Duration
 	// Witnesses are members without a server: they probe and vote.
 	Witnesses []string
-	// FlapAfter failures within FlapWindow make a node flap. It is then taken
-	// back only when it has answered without a break for HoldDown, which
-	// doubles with every further failure up to HoldDownMax.
+	// A node is flapping after FlapAfter failures within FlapWindow. It may then rejoin only after answering continuously for
+	// HoldDown, which doubles with each further failure up to HoldDownMax.
 	FlapAfter             int
 	FlapWindow            time.Duration
 	HoldDown, HoldDownMax time.Duration
@@ -52,11 +49,10 @@ type Rules struct {
 	// before it concludes that it was paused. It is longer than the interval
 	// between evaluations.
 	PauseAfter time.Duration
-	// UnwatchedAfter is how long a node's agent must be gone beside a living
-	// server before the node is unwatched.
+	// UnwatchedAfter is how long a node's agent must be down, while its server is up, for the node to be reported as unwatched.
 	UnwatchedAfter time.Duration
-	// LeaveGrace is how long after its agent's announced leave a server may
-	// still answer and then end without that being a failure.
+	// LeaveGrace is how long a server may keep answering after its agent announced a planned stop, and still
+	// have its shutdown count as planned.
 	LeaveGrace time.Duration
 	// Fixed are the limits that do not grow with the round trips.
 	Fixed Fixed
@@ -70,21 +66,19 @@ type Timing struct {
 	// ProbeTimeout is how long a node may take to answer before the probe
 	// counts as unanswered. The probe itself goes on: see ProbeAbandon.
 	ProbeTimeout time.Duration
-	// ProbeAbandon is how long an unanswered probe is kept before its session
-	// is given up for a new one. It doubles up to ten times its value while
-	// the server accepts connections without answering, because every
-	// connection given up is one more that a hung server must process.
+	// ProbeAbandon is how long to wait for an unanswered probe before its session is abandoned for a new one. While the server
+	// accepts connections without answering, it doubles up to ten times its value, because each abandoned connection adds to
+	// the load of a hung server.
 	ProbeAbandon time.Duration
 }
 
-// Prior is what an agent keeps about a node over its own restart.
+// Prior is what an agent remembers about a node across its own restart.
 type Prior struct {
 	Identity topology.Identity `json:"identity,omitzero"`
 	Episode  uint64            `json:"episode"`
-	// Failed is set when the node failed in this episode and was not taken back:
-	// Identity is then the one that was lost.
+	// Failed is set if the node failed in this episode and has not rejoined. Identity is then that of the lost server.
 	Failed bool `json:"failed,omitempty"`
-	// Failures are the latest of the node, which show whether it flaps.
+	// Failures are the times of the node's latest failures, used to detect flapping.
 	Failures []time.Time `json:"failures,omitempty"`
 }
 

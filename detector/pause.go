@@ -2,10 +2,9 @@ package detector
 
 import "time"
 
-// After a pause (the agent was stopped by a signal, or its machine suspended) stale
-// messages wait in the agent's sockets. It dates them by their arrival, so it might
-// judge a node failed that was restarted minutes ago. Therefore it concludes no
-// failure until all that it read right after the pause has expired.
+// After a pause (the agent was stopped by a signal, or its machine was suspended), stale messages are waiting in the agent's
+// sockets. Messages are timestamped on arrival, so the agent might declare a node failed that was restarted minutes ago. It
+// therefore declares no failure until everything that it read right after the pause has expired.
 
 // advance sets the time to now, and detects pauses of this agent. It also compares
 // the wall clock, because the monotonic one stops while a machine is suspended. If
@@ -30,9 +29,8 @@ func (j *Judge) resumed(now time.Time) bool {
 	return !j.resumedAt.IsZero() && now.Sub(j.resumedAt) < j.longestTTL()+j.rules.PauseAfter
 }
 
-// updateUnwatched updates whether the node is unwatched: its server lives, and its
-// agent has been missing for a while. It stays unwatched, even if others suspect the
-// server, until the agent is back or the node has failed or left.
+// updateUnwatched updates whether the node is unwatched: its server is up, but its agent has been missing for a while. It stays
+// unwatched, even if the server becomes suspected, until the agent is back or the node has failed or left.
 func (j *Judge) updateUnwatched(n *node, t tally, now time.Time) {
 	if j.agents == nil || j.agents[n.name] || n.name == j.self {
 		n.missing, n.unwatched = time.Time{}, false

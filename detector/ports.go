@@ -11,10 +11,9 @@ import (
 
 // Prober reaches one node. It is used by one goroutine at a time.
 type Prober interface {
-	// Connect opens a session within ctx, and the connection for it within
-	// dial. It calls accepted once the server's host has accepted the connection:
-	// a server that does not answer after that is hung, before that its host is
-	// silent. Its error carries a *ProbeError.
+	// Connect opens a session within ctx, and allows the time dial for establishing the connection. It calls
+	// accepted once the server's host has accepted the connection. A timeout after that means Hung, and before
+	// that HostSilent. Its error wraps a *ProbeError.
 	Connect(ctx context.Context, dial time.Duration, accepted func()) (Session, error)
 }
 
@@ -25,13 +24,11 @@ type Session interface {
 	Identity() topology.Identity
 	// Ping asks the server for an answer.
 	Ping(ctx context.Context) error
-	// Unanswered says what an unanswered Ping shows: Hung when the server's host
-	// has acknowledged it, HostSilent when not even that. It may be called during
-	// a Ping.
+	// Unanswered classifies an unanswered Ping: Hung if the server's host has acknowledged the packet, and HostSilent if not.
+	// It may be called during a Ping.
 	Unanswered() Condition
-	// Wait watches the idle session. It returns nil at the given time, or when
-	// ctx ends, and the session can be used further; or an error at once when the
-	// session ends.
+	// Wait watches the idle session. It returns nil at the given time or when ctx ends, and the session remains usable. If the
+	// session ends, it returns an error at once.
 	Wait(ctx context.Context, until time.Time) error
 	// Close closes the session without waiting for the server.
 	Close()
@@ -58,7 +55,7 @@ func findingOf(err error) Finding {
 	return Finding{Condition: Unclassified, Detail: err.Error()}
 }
 
-// Gossip carries evidence between the agents and knows which of them live.
+// Gossip carries evidence between the agents, and knows which of them are running.
 type Gossip interface {
 	// Start begins to listen and to join the other members, and goes on
 	// trying. It fails only when it cannot listen.
@@ -66,11 +63,10 @@ type Gossip interface {
 	// Send gives evidence to every member, best effort, without waiting for
 	// any of them. Urgent evidence is repeated, because messages may get lost.
 	Send(evidence []Evidence, urgent bool)
-	// Tell gives evidence to one member over a connection, within ctx. Its
-	// error is ErrAgentGone when that shows that no agent listens there.
+	// Tell sends evidence to one member over a connection, within ctx. It returns ErrAgentGone if no agent
+	// listens at the member's address.
 	Tell(ctx context.Context, member string, evidence []Evidence) error
-	// Agents returns the names of the members whose agents live, itself
-	// included, sorted.
+	// Agents returns the sorted names of the members whose agents are running, including this one.
 	Agents() []string
 	// Stop sends the given last evidence, if any, and ends what Start began. It
 	// returns within ctx.

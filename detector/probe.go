@@ -15,14 +15,14 @@ import (
 // loaded with further connections, and its first answer is seen at once.
 type probeLoop struct {
 	prober Prober
-	// timing and rules are those for a server nearby: see fitted.
+	// timing and rules are the values for a nearby server; see adaptedTiming.
 	timing  Timing
 	rules   Rules
 	report  func(Finding)
 	kinds   table
 	silence silence
 
-	// mu guards what probeNow and fitted use.
+	// mu guards the fields that probeNow and adaptedTiming use.
 	mu    sync.Mutex
 	trips roundTrips
 	asked bool
@@ -37,26 +37,25 @@ func newProbeLoop(prober Prober, timing Timing, rules Rules, report func(Finding
 	}
 }
 
-// fitted returns the timing for the round trips that were measured.
-func (p *probeLoop) fitted() Timing {
+// adaptedTiming returns the timing, adapted to the measured round trips.
+func (p *probeLoop) adaptedTiming() Timing {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.timing.over(p.trips.usual, p.rules)
+	return p.timing.forRoundTrip(p.trips.usual, p.rules)
 }
 
 // tick is the time between two checks of a probe that waits.
 func (t Timing) tick() time.Duration { return max(t.ProbeInterval/2, time.Millisecond) }
 
-// silence measures for how long a server has given no answer while this process
-// ran. A late check means that the process was stalled, and may have an answer that
-// it has not read: that time counts as one tick.
+// silence measures how long a server has not answered while this process was running. A late check means that the process was
+// stalled and may have an unread answer, so that period counts as only one tick.
 type silence struct {
 	tick time.Duration
 	last time.Time // zero while the server answers
 	sum  time.Duration
 }
 
-// begin starts the measurement unless it runs.
+// begin starts the measurement, unless it is already running.
 func (s *silence) begin(now time.Time) {
 	if s.last.IsZero() {
 		s.last, s.sum = now, 0
@@ -79,8 +78,8 @@ func (s *silence) pass(now time.Time) (passed time.Duration, stalled bool) {
 
 func (s *silence) end() { s.last, s.sum = time.Time{}, 0 }
 
-// retryCutOff is how soon a server is tried again that ended a session and then cut off
-// the next connection. The time doubles with each try, up to the interval.
+// retryCutOff is the initial delay before reconnecting to a server that ended a session and then closed the next connection
+// too. The delay doubles with each try, up to the probe interval.
 const retryCutOff = 10 * time.Millisecond
 
 // run probes until ctx ends.
@@ -116,7 +115,7 @@ func (p *probeLoop) run(ctx context.Context) {
 		cutOff = 0
 		p.pingSession(ctx, session)
 		session.Close()
-		fitted := p.fitted()
+		fitted := p.adaptedTiming()
 		abandon, dial, lost = fitted.ProbeAbandon, fitted.firstDial(), true
 		// Connect again at once, which shows whether the server is gone or
 		// only the session. But a server that ends one session after another
@@ -135,14 +134,14 @@ func closeSession(s Session) {
 	}
 }
 
-// firstDial is how long the first dialing may take: well within the probe's
-// timeout, so that a retransmission by the kernel is not waited for.
+// firstDial returns the timeout for the first connection attempt. It is well within the probe timeout, so that the probe does
+// not wait for a retransmission by the kernel.
 func (t Timing) firstDial() time.Duration { return t.ProbeTimeout * 4 / 5 }
 
-// nextTimeouts says how long the next unanswered connect is kept, and how long its
-// dialing may take: a host may be far away.
+// nextTimeouts returns the timeouts for the next attempt to connect, after one has failed with the given condition. The dial
+// timeout grows because the host may be far away.
 func (p *probeLoop) nextTimeouts(abandon, dial time.Duration, c Condition) (nextAbandon, nextDial time.Duration) {
-	t := p.fitted()
+	t := p.adaptedTiming()
 	switch c {
 	case Hung:
 		return min(2*abandon, 10*t.ProbeAbandon), dial
@@ -167,7 +166,7 @@ func (p *probeLoop) connect(ctx context.Context, abandon, dial time.Duration) (S
 		}
 		return HostSilent
 	}
-	r := pending(ctx, p, abandon, unanswered, func(ctx context.Context) result {
+	r := runProbe(ctx, p, abandon, unanswered, func(ctx context.Context) result {
 		began := time.Now()
 		s, err := p.prober.Connect(ctx, dial, func() {
 			if accepted.Swap(true) {
@@ -205,7 +204,7 @@ func (p *probeLoop) pingSession(ctx context.Context, s Session) {
 // ping probes once, and measures how long the answer takes.
 func (p *probeLoop) ping(ctx context.Context, s Session) error {
 	began := p.begin()
-	if err := pending(ctx, p, p.fitted().ProbeAbandon, s.Unanswered, s.Ping); err != nil {
+	if err := runProbe(ctx, p, p.adaptedTiming().ProbeAbandon, s.Unanswered, s.Ping); err != nil {
 		return err
 	}
 	p.mu.Lock()
@@ -271,15 +270,14 @@ func (p *probeLoop) reportFinding(f Finding) {
 	p.report(f)
 }
 
-// pending runs op, which must end when its context does, for at most abandon.
-// From the probe timeout on it reports at every tick that there is no answer. It
-// returns only when op has.
-func pending[T any](ctx context.Context, p *probeLoop, abandon time.Duration, unanswered func() Condition, op func(context.Context) T) T {
+// runProbe runs op for at most abandon; op must return when its context ends. Once the probe timeout has passed, it reports the
+// lack of an answer at every tick. It returns only after op has returned.
+func runProbe[T any](ctx context.Context, p *probeLoop, abandon time.Duration, unanswered func() Condition, op func(context.Context) T) T {
 	ctx, cancel := context.WithTimeout(ctx, abandon)
 	defer cancel()
 	p.silence.begin(time.Now())
-	// An answer usually comes well before the first tick: only if it does not, a
-	// goroutine is needed that counts.
+	// An answer usually comes well before the first tick, so the goroutine that counts the silence is started
+	// only if it does not.
 	done, ended := make(chan struct{}), make(chan struct{})
 	late := time.AfterFunc(p.silence.tick, func() {
 		defer close(ended)
@@ -307,7 +305,7 @@ func (p *probeLoop) countSilence(done <-chan struct{}, unanswered func() Conditi
 			return
 		default:
 		}
-		if timeout := p.fitted().ProbeTimeout; !stalled && waited >= timeout {
+		if timeout := p.adaptedTiming().ProbeTimeout; !stalled && waited >= timeout {
 			p.reportFinding(Finding{Condition: unanswered(), Detail: "no answer within " + timeout.Round(time.Millisecond).String()})
 		}
 		select {

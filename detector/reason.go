@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// obstacle is why no failure is concluded although the node is accused; the zero
-// value is none. Its condition is empty when the table has no row for it.
-type obstacle struct {
+// abstention says why an accused node is not declared failed; the zero value means that there is no such reason. condition is
+// empty if the table of conditions has no row for the reason.
+type abstention struct {
 	condition Condition
 	text      string
 }
 
-// verdict puts the conclusion into words.
-func (j *Judge) verdict(n *node, t tally, life Life, o obstacle, now time.Time) Verdict {
+// verdict builds the Verdict for a node, with its explanation.
+func (j *Judge) verdict(n *node, t tally, life Life, o abstention, now time.Time) Verdict {
 	v := Verdict{
-		Node: n.name, Life: life, Abstained: o != (obstacle{}), Findings: j.findings(n, t, o, now),
+		Node: n.name, Life: life, Abstained: o != (abstention{}), Findings: j.findings(n, t, o, now),
 		Episode: n.episode, Identity: n.identity(), Open: n.open, At: now,
 		Evidence:   make([]Evidence, 0, len(t.fresh)),
 		Maintained: j.maintained(n, now), Unwatched: n.unwatched && !n.open && life != LifeLeft, AgentSince: n.records[n.name].AgentSince,
@@ -48,8 +48,7 @@ func (j *Judge) condition(n *node, t tally, life Life) Condition {
 	case life == LifeLeft:
 		return Leaving
 	case life == LifeFailed && n.verdict.Life == LifeFailed:
-		// The cause stays the one that decided, whatever the evidence does
-		// while the node is down.
+		// Keep the condition that led to the failure, however the evidence changes while the node is down.
 		return n.verdict.Condition
 	case (life == LifeFailed || life == LifeSuspected) && len(t.accusing) > 0:
 		return slices.MinFunc(t.accusing, byRank).Condition
@@ -61,7 +60,7 @@ func (j *Judge) condition(n *node, t tally, life Life) Condition {
 }
 
 // findings are the conditions that are reported to the operator, in the table's order.
-func (j *Judge) findings(n *node, t tally, o obstacle, now time.Time) []Condition {
+func (j *Judge) findings(n *node, t tally, o abstention, now time.Time) []Condition {
 	found := map[Condition]bool{
 		AgentGone:   !n.missing.IsZero() && j.agentExpected(n, now) && (t.leave.Seq == 0 || n.unwatched),
 		Partitioned: j.partitioned(t, now),
@@ -82,10 +81,9 @@ func (j *Judge) findings(n *node, t tally, o obstacle, now time.Time) []Conditio
 	return out
 }
 
-// partitioned reports whether some members have had no answer for a while which
-// others have.
+// partitioned reports whether some members get answers from the node while others have had none for a while.
 func (j *Judge) partitioned(t tally, now time.Time) bool {
-	return j.refuted(t, j.need(t), now) && slices.ContainsFunc(t.counted, func(r record) bool { return j.lasted(r.Evidence) })
+	return j.refuted(t, j.votesNeeded(t), now) && slices.ContainsFunc(t.counted, func(r record) bool { return j.silenceCounts(r.Evidence) })
 }
 
 // reason says who saw what. It has no durations in it, so that it stays the
@@ -108,7 +106,7 @@ func (j *Judge) reason(t tally, v Verdict) string {
 	}
 	if len(t.accusing) > 0 {
 		parts = append(parts, fmt.Sprintf("%s (%d of %d members, %d needed)",
-			j.accusations(t.accusing), len(t.counted), len(j.voters), j.need(t)))
+			j.accusations(t.accusing), len(t.counted), len(j.voters), j.votesNeeded(t)))
 	}
 	if len(parts) == 0 {
 		return "the evidence says nothing about it"
@@ -140,30 +138,29 @@ func observers(rs []record) string {
 	return strings.Join(names, ", ")
 }
 
-// cutOff and the functions below say why no failure is concluded. Their texts do not
-// change with time.
-func cutOff(heard, members, need int) obstacle {
+// cutOff and the functions below make the abstentions. Their texts do not change with time.
+func cutOff(heard, members, need int) abstention {
 	text := fmt.Sprintf("this agent abstains: it is in contact with %d of %d members, itself included, and needs %d", heard, members, need)
 	if members == 2 {
 		text += ", which two members cannot have when one is gone: add a witness"
 	}
-	return obstacle{Minority, text}
+	return abstention{Minority, text}
 }
 
-func paused() obstacle {
-	return obstacle{Resumed, "this agent abstains: it was paused, and its reports may be stale"}
+func paused() abstention {
+	return abstention{Resumed, "this agent abstains: it was paused, and its reports may be stale"}
 }
 
-func maintenance(s Suspension) obstacle {
-	return obstacle{Maintained, "no failure is concluded until " + s.Until.UTC().Format(time.RFC3339) + ": " + s.Text}
+func maintenance(s Suspension) abstention {
+	return abstention{Maintained, "no failure is concluded until " + s.Until.UTC().Format(time.RFC3339) + ": " + s.Text}
 }
 
-func tooEarly(grace time.Duration) obstacle {
-	return obstacle{text: fmt.Sprintf("this agent abstains: no agent has seen the node up, and the startup grace of %s is not over", grace)}
+func tooEarly(grace time.Duration) abstention {
+	return abstention{text: fmt.Sprintf("this agent abstains: no agent has seen the node up, and the startup grace of %s is not over", grace)}
 }
 
-func failingOver(grace time.Duration) obstacle {
-	return obstacle{text: fmt.Sprintf("it may be failing over to a standby of its own: no failure is concluded within %s", grace)}
+func failingOver(grace time.Duration) abstention {
+	return abstention{text: fmt.Sprintf("it may be failing over to a standby of its own: no failure is concluded within %s", grace)}
 }
 
 func heldReason(v Verdict) string {

@@ -13,9 +13,9 @@ type RoundTrip struct {
 	Variation time.Duration `json:"variation,omitempty"`
 }
 
-// roundTrips keeps the times of the latest probes of one server. Unlike TCP's moving averages
-// (RFC 6298), medians ignore single slow answers. Those come from a retransmission, or from a server
-// or agent that stood still, and must not delay the verdict when the server stands still for good.
+// roundTrips keeps the durations of the latest probes of one server. Unlike TCP's moving averages (RFC 6298), medians ignore
+// isolated slow answers. Those come from a retransmission or a brief stall of the server or agent, and must not delay the
+// verdict when the server really hangs.
 type roundTrips struct {
 	latest [15]time.Duration
 	count  int
@@ -35,9 +35,9 @@ func (r *roundTrips) add(took time.Duration) {
 	r.usual.Variation = median(times)
 }
 
-// guess notes the time that the host took to accept a connection. It stands in until a probe was
-// answered, because even the first session takes several round trips to open. It is no sample: it
-// includes the lookup of the name, and a proxy nearby accepts at once.
+// guess uses the time that the host took to accept a connection as an estimate until a probe has been answered, because even
+// the first session takes several round trips to open. It is not kept as a sample: it includes the name lookup, and a nearby
+// proxy accepts at once.
 func (r *roundTrips) guess(took time.Duration) {
 	if r.count == 0 {
 		r.usual = RoundTrip{Time: took, Variation: took / 2} // as RFC 6298 begins
@@ -50,14 +50,14 @@ func median(times []time.Duration) time.Duration {
 	return times[(len(times)-1)/2]
 }
 
-// How many round trips each limit allows for. TCP repeats a lost packet after a round trip and at
-// least 200 ms, and doubles that time with each further loss. Where those 200 ms matter, the limits
-// of a local network are the longer ones.
+// How many round trips each limit allows for. TCP retransmits a lost packet after one round trip, but at least
+// 200 ms, and doubles that time with each further loss. Where the 200 ms dominate, the default limits for a
+// local network are longer anyway.
 const (
-	// tripsToAnswer: a probe, of which one packet is lost.
+	// tripsToAnswer allows for a probe with one lost packet.
 	tripsToAnswer = 4
-	// tripsOfSilence: a new session, which takes up to nine with TLS and a password, and one loss;
-	// or a probe that is lost twice. Evidence lives as long, so that it outlasts a probe that waits.
+	// tripsOfSilence allows for a new session (up to nine round trips with TLS and a password) with one lost packet, or for a
+	// probe that is lost twice. Evidence stays valid equally long, so that it outlasts a waiting probe.
 	tripsOfSilence = 12
 	// tripsToAbandon: a new session with several losses.
 	tripsToAbandon = 24
@@ -65,8 +65,7 @@ const (
 	tripsToRefute = 3
 )
 
-// longestTrip bounds what is taken for a round trip, so that neither an overloaded server nor a wrong
-// report can put verdicts off for long.
+// longestTrip caps the round-trip time, so that neither an overloaded server nor a wrong report can delay verdicts for long.
 const longestTrip = 2 * time.Second
 
 // allow returns the time for so many round trips, and no less than floor.
@@ -75,16 +74,16 @@ func (r RoundTrip) allow(trips int, floor time.Duration) time.Duration {
 	return max(floor, time.Duration(trips)*bounded(bounded(r.Time)+2*bounded(r.Variation)))
 }
 
-// Fixed says which limits stay as they are given. The others are the least that applies: they grow
-// with the round trip between an observer and a server.
+// Fixed says which limits are used exactly as configured. The others are minimums, and grow with the round trip between an
+// observer and a server.
 type Fixed struct {
-	// ProbeTimeout is that of Timing, the others are those of Rules. SuspectAfter goes with SilentAfter.
+	// ProbeTimeout refers to the field of Timing, the others to those of Rules. SilentAfter also covers SuspectAfter.
 	ProbeTimeout, SilentAfter, EvidenceTTL bool
 }
 
-// over returns the rules for evidence that was found over such a round trip. The evidence carries
-// it, so all agents apply the same limits to one piece.
-func (r Rules) over(trip RoundTrip) Rules {
+// forRoundTrip returns the rules adapted to a round-trip time. Evidence includes its round-trip time, so all
+// agents apply the same limits to it.
+func (r Rules) forRoundTrip(trip RoundTrip) Rules {
 	if silent := trip.allow(tripsOfSilence, r.SilentAfter); !r.Fixed.SilentAfter && silent > r.SilentAfter {
 		r.SilentAfter, r.SuspectAfter = silent, max(r.SuspectAfter, silent*3/4)
 	}
@@ -95,35 +94,35 @@ func (r Rules) over(trip RoundTrip) Rules {
 	return r
 }
 
-// over returns the timing of probes over such a round trip.
-func (t Timing) over(trip RoundTrip, rules Rules) Timing {
+// forRoundTrip returns the timing adapted to a round-trip time.
+func (t Timing) forRoundTrip(trip RoundTrip, rules Rules) Timing {
 	t.ProbeAbandon = trip.allow(tripsToAbandon, t.ProbeAbandon)
 	if rules.Fixed.ProbeTimeout {
 		return t
 	}
 	// A probe that waits reports nothing before its timeout, which must therefore stay well within
 	// the limits that are fixed.
-	rules = rules.over(trip)
+	rules = rules.forRoundTrip(trip)
 	room := min(rules.SilentAfter, rules.EvidenceTTL-t.ProbeInterval) / 2
 	t.ProbeTimeout = max(t.ProbeTimeout, min(trip.allow(tripsToAnswer, 0), room))
 	return t
 }
 
-// Path is the way from a member to a node's server.
+// Path is the network path from a member to a node's server.
 type Path struct {
 	Observer, Subject string
 	RoundTrip         RoundTrip
-	// SilentAfter is how long the observer must be without an answer before that accuses the node.
+	// SilentAfter is how long the observer must go without an answer before it accuses the node.
 	SilentAfter time.Duration
 }
 
-// Paths returns those whose round trips are in fresh evidence, sorted by observer and subject.
+// Paths returns the paths for which fresh evidence has a round-trip time, sorted by observer and subject.
 func (j *Judge) Paths(now time.Time) []Path {
 	var out []Path
 	for _, o := range j.voters {
 		for _, m := range j.members {
 			if r := j.nodes[m].records[o]; r.RoundTrip.Time > 0 && j.fresh(r, now) {
-				out = append(out, Path{o, m, r.RoundTrip, j.rules.over(r.RoundTrip).SilentAfter})
+				out = append(out, Path{o, m, r.RoundTrip, j.rules.forRoundTrip(r.RoundTrip).SilentAfter})
 			}
 		}
 	}
@@ -132,18 +131,20 @@ func (j *Judge) Paths(now time.Time) []Path {
 
 // fresh reports whether the record still counts.
 func (j *Judge) fresh(r record, now time.Time) bool {
-	return now.Sub(r.at) <= j.rules.over(r.RoundTrip).EvidenceTTL
+	return now.Sub(r.at) <= j.rules.forRoundTrip(r.RoundTrip).EvidenceTTL
 }
 
-// lasted reports whether the observer has had no answer for long enough to accuse the node.
-func (j *Judge) lasted(e Evidence) bool { return e.Lasted >= j.rules.over(e.RoundTrip).SilentAfter }
+// silenceCounts reports whether the observer has had no answer for long enough to accuse the node.
+func (j *Judge) silenceCounts(e Evidence) bool {
+	return e.Lasted >= j.rules.forRoundTrip(e.RoundTrip).SilentAfter
+}
 
-// longestTTL is how long the most durable of the present evidence counts.
+// longestTTL returns the longest validity of any current evidence.
 func (j *Judge) longestTTL() time.Duration {
 	longest := j.rules.EvidenceTTL
 	for _, n := range j.nodes {
 		for _, r := range n.records {
-			longest = max(longest, j.rules.over(r.RoundTrip).EvidenceTTL)
+			longest = max(longest, j.rules.forRoundTrip(r.RoundTrip).EvidenceTTL)
 		}
 	}
 	return longest

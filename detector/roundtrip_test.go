@@ -56,8 +56,8 @@ func TestLimitsFitTheRoundTrip(t *testing.T) {
 		"absurd":              {RoundTrip{math.MaxInt64, math.MaxInt64}, Fixed{}, limits{8 * time.Second, 18 * time.Second, 24 * time.Second, 24 * time.Second}},
 	} {
 		given := Rules{Fixed: c.fixed}.withDefaults()
-		r := given.over(c.trip)
-		if got := (limits{DefaultTiming().over(c.trip, given).ProbeTimeout, r.SuspectAfter, r.SilentAfter, r.EvidenceTTL}); got != c.want {
+		r := given.forRoundTrip(c.trip)
+		if got := (limits{DefaultTiming().forRoundTrip(c.trip, given).ProbeTimeout, r.SuspectAfter, r.SilentAfter, r.EvidenceTTL}); got != c.want {
 			t.Errorf("%s: %v: want %v", name, got, c.want)
 		}
 	}

@@ -8,10 +8,10 @@ import (
 	"healer/topology"
 )
 
-// Life is what is concluded about a node.
+// Life is the state of a node according to a verdict.
 type Life string
 
-// The lives of a node: unknown, up, suspected, failed or left, returning, up.
+// The states, in their usual order: unknown, up, suspected, failed or left, returning, and up again.
 const (
 	// LifeUnknown: nobody has had an answer from it since this agent started.
 	LifeUnknown Life = "unknown"
@@ -35,19 +35,18 @@ type Verdict struct {
 	Life Life   `json:"life"`
 	// Reason is for a person: who saw what, and what is missing.
 	Reason string `json:"reason"`
-	// Condition is the strongest condition in the evidence that decided.
+	// Condition is the strongest condition in the evidence that led to the verdict.
 	Condition Condition `json:"condition,omitempty"`
 	// Abstained is set when the accusations suffice but this agent may not judge:
 	// it hears too few members, or nobody has seen the node alive and the grace
 	// after the start is not over.
 	Abstained bool `json:"abstained,omitempty"`
-	// Findings are conditions to report although the node may well live.
+	// Findings are conditions to report even if the node is up.
 	Findings []Condition `json:"findings,omitempty"`
 	// Evidence is the fresh evidence about the node, sorted by observer.
 	Evidence []Evidence `json:"evidence"`
-	// Incarnation names the incarnation of the node, equal on all agents: see the
-	// function. While the node is failed or returning it stays the one that was
-	// lost.
+	// Incarnation identifies the server instance, and is the same on all agents; see the function Incarnation. While the node
+	// is failed or returning, it is that of the lost instance.
 	Incarnation string `json:"incarnation"`
 	Episode     uint64 `json:"episode"`
 	// Identity is the node's last known one; while it is failed or returning, the
@@ -56,18 +55,15 @@ type Verdict struct {
 	// Maintained is set while an operator has suspended the verdicts about the
 	// node.
 	Maintained bool `json:"maintenance,omitempty"`
-	// Unwatched is set when the node's server lives but its agent has been gone for
-	// a while. AgentSince is when that agent, or the present one, started, in µs
-	// since 1970; 0 when it is not known.
+	// Unwatched is set if the node's server is up but its agent has been down for a while. AgentSince is when the node's latest
+	// agent started, in µs since 1970; 0 if unknown.
 	Unwatched  bool  `json:"unwatched,omitempty"`
 	AgentSince int64 `json:"agent_since,omitempty"`
-	// Open is set from the node's failure until it is taken back, whatever its Life:
-	// an agent that was restarted meanwhile remembers the failure, but judges anew
-	// whether the node lives.
+	// Open is set from the node's failure until it is admitted, whatever its Life. An agent that was restarted in between
+	// remembers the failure, but judges anew whether the node is up.
 	Open bool `json:"-"`
-	// Failures are those within the flap window. From Rules.FlapAfter on the node
-	// is flapping: HoldDown is how long it must answer without a break before
-	// it is taken back, and Held is set until it has.
+	// Failures are the failures within the flap window. With Rules.FlapAfter or more, the node is flapping: it must answer
+	// continuously for HoldDown before it may rejoin, and Held is set until it has.
 	Failures []time.Time   `json:"failures,omitempty"`
 	HoldDown time.Duration `json:"hold_down,omitempty"`
 	Held     bool          `json:"held,omitempty"`
@@ -75,14 +71,14 @@ type Verdict struct {
 	At time.Time `json:"at"`
 }
 
-// Prior returns what this agent keeps about the node over its own restart.
+// Prior returns what this agent remembers about the node across its own restart.
 func (v Verdict) Prior() Prior {
 	return Prior{Identity: v.Identity, Episode: v.Episode, Failed: v.Open, Failures: v.Failures}
 }
 
-// Incarnation names one incarnation of a node: the start of its postmaster in µs,
-// base 36, a dot, and the episode. A postmaster that was lost and is back without a
-// restart has the same start, but another episode.
+// Incarnation returns the name of one uninterrupted period of a node being up: the postmaster's start time in
+// µs (base 36), a dot, and the episode. A postmaster that was declared lost and comes back without a restart
+// has the same start time, but a new episode.
 func Incarnation(id topology.Identity, episode uint64) string {
 	return strconv.FormatInt(id.StartedAt, 36) + "." + strconv.FormatUint(episode, 10)
 }

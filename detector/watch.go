@@ -6,8 +6,7 @@ import (
 	"sync"
 )
 
-// maxBacklog is how many verdicts wait for a slow reader before those are dropped
-// that newer ones have replaced.
+// maxBacklog is how many verdicts may queue up for a slow reader. Beyond that, only the latest verdict for each node is kept.
 const maxBacklog = 256
 
 // watchers hands verdicts to readers of any speed.

@@ -12,19 +12,19 @@ import (
 	"healer/topology"
 )
 
-// What makes two events one (events.Fact.Detail), by kind:
+// Events with the same events.Fact.Detail are duplicates, and are published once. The detail is, by kind of event:
 //
-//	planned    estimate, or a hash of the final plan: agents that see the same
-//	           mesh publish one event, and a changed plan is another one
-//	started    the run: each run that changes anything is visible
-//	step       the step and "done", whoever did it or found it done; for a step
-//	           that was not done, the step, its state and the run
-//	verified   the watermark and the targets: what was verified, not by whom
-//	incomplete the same, and the nodes left out with their reasons
-//	rejoined   who reads from the node now: of two runs of one plan, the later may
-//	           find half of it done; one that finds all of it done publishes nothing
-//	refused    reason and node
-//	failed, cancelled   the run
+//	planned     "estimate", or a hash of the final plan. Agents that see the same mesh publish
+//	            one event, and a changed plan is a new event.
+//	started     the run, so that each run that changes anything is visible.
+//	step        the step and "done", whoever did it or found it done. For a step that was
+//	            not done: the step, its state and the run.
+//	verified    the watermark and the targets, regardless of which agent verified them.
+//	incomplete  the same, plus the nodes that were left out and their reasons.
+//	rejoined    the nodes that now subscribe to the returned node. Of two runs of one plan, the
+//	            later may find half of it done; one that finds all of it done publishes nothing.
+//	refused     the reason and the node.
+//	failed, cancelled   the run.
 
 // announcePlan publishes recovery.planned.
 func (r *run) announcePlan(p planner.Plan) {
@@ -65,17 +65,16 @@ func planned(p planner.Plan) events.Planned {
 	return data
 }
 
-// announceStart publishes recovery.started, once a step has done or at least
-// tried something. A run that only checks, or finds that another coordinator does
-// the work, has started nothing.
+// announceStart publishes recovery.started once a step has changed something, or at least tried to. A run that only checks, or
+// finds that another agent is doing the work, has not started anything.
 func (r *run) announceStart() {
 	r.started.Do(func() {
-		r.publish(events.RecoveryStarted, events.Started{Plan: string(r.head.Kind), Node: r.head.Node, Run: r.id}, r.id)
+		r.publish(events.RecoveryStarted, events.Started{Plan: string(r.initial.Kind), Node: r.initial.Node, Run: r.id}, r.id)
 	})
 }
 
-// announceStep publishes recovery.step, but not for a step that another coordinator
-// does: this agent finds that again in each pass.
+// announceStep publishes recovery.step. It skips a step that another agent is doing, because this agent would
+// report that again in every pass.
 func (r *run) announceStep(o StepOutcome) {
 	if o.State == StepYielded {
 		return
@@ -90,14 +89,14 @@ func (r *run) announceStep(o StepOutcome) {
 		detail = []string{o.Step.ID, string(o.State), r.id}
 		data.Error, data.Hint = text(o.Err), hintOf(o.Err)
 	} else if o.Step.Kind == planner.StepCompare && o.State == StepDone {
-		// Each healed link leaves another comparison with the same node, and these plans have one id.
+		// Each healed link leads to another comparison with the same node, and all those plans have the same ID.
 		detail = append(detail, r.id)
 	}
 	r.publish(events.RecoveryStep, data, detail...)
 }
 
-// announceVerified publishes the result as soon as it is verified, before the
-// release: an agent that finishes the release after a crash cannot know it any more.
+// announceVerified publishes the result right after the verify step, before the release. An agent that finishes the release
+// after a crash would no longer know the result.
 func (r *run) announceVerified() {
 	if len(r.plan.Lanes) == 0 {
 		return
@@ -173,11 +172,11 @@ func uncompared(p planner.Plan) (out []events.Uncompared) {
 	return out
 }
 
-// announceRejoined publishes node.rejoined if this run has removed a fence. If not, another
-// agent has taken the node back and publishes the event, maybe for another plan; or there
-// was only something left to drop or to compare.
+// announceRejoined publishes node.rejoined if this run has removed a fence. Otherwise either another agent did so and publishes
+// the event, possibly for another plan, or the run only had leftovers to drop or rows to compare.
 //
-// Only one run completes a readmission or a rebuild. Subscribers tell these from a rejoin by the field run.
+// A readmission or rebuild is completed by exactly one run. Consumers can distinguish it from a rejoin by the
+// event's run field.
 func (r *run) announceRejoined(o Outcome) {
 	data := events.Rejoined{
 		Node: o.Plan.Node, Survivors: o.Plan.Readers,
@@ -196,7 +195,7 @@ func (r *run) announceRejoined(o Outcome) {
 // planner that stopped the run.
 func (r *run) announceFailed(o Outcome) {
 	if refusal, ok := errors.AsType[*planner.Refusal](o.Err); ok {
-		r.publish(events.RecoveryRefused, refused(r.head.Kind, refusal), string(refusal.Reason), refusal.Node)
+		r.publish(events.RecoveryRefused, refused(r.initial.Kind, refusal), string(refusal.Reason), refusal.Node)
 		return
 	}
 	r.publish(events.RecoveryFailed, r.failure(o), r.id)
@@ -238,7 +237,7 @@ func (r *run) failure(o Outcome) events.Failed {
 	return data
 }
 
-// Conflicts merges the conflicts of the steps.
+// Conflicts returns the conflicts of all steps together.
 func Conflicts(steps []StepOutcome) (all topology.ConflictLog) {
 	for _, s := range steps {
 		if s.Conflicts != nil {
@@ -248,8 +247,8 @@ func Conflicts(steps []StepOutcome) (all topology.ConflictLog) {
 	return all
 }
 
-// How many conflicts an event has: it must stay far below the 64 KiB that any broker
-// accepts. The journal has them all.
+// Limits on the conflicts in one event, which must stay well below the 64 KiB that every broker accepts. The
+// journal has all conflicts.
 const (
 	maxEventCounts = 50
 	maxEventRows   = 5
@@ -277,7 +276,7 @@ func (r *run) publish(k events.Kind, data any, detail ...string) {
 	if !r.alive() {
 		return
 	}
-	e, err := events.New(fact(r.head, k, detail...), r.cfg.Agent, r.cfg.Now(), data)
+	e, err := events.New(fact(r.initial, k, detail...), r.cfg.Agent, r.cfg.Now(), data)
 	if err == nil {
 		err = r.cfg.Publisher.Publish(e)
 	}
@@ -286,7 +285,7 @@ func (r *run) publish(k events.Kind, data any, detail ...string) {
 	}
 }
 
-// all lists the outcomes there are by now.
+// all returns the step outcomes so far.
 func (r *run) all() []StepOutcome {
 	out := append([]StepOutcome(nil), r.past...)
 	for _, s := range r.plan.Steps {
@@ -336,7 +335,7 @@ func span(steps []StepOutcome) time.Duration {
 	return last.Sub(first)
 }
 
-// text is an error as events and the journal have it.
+// text formats an error for events and the journal.
 func text(err error) string {
 	if err == nil {
 		return ""
@@ -344,8 +343,7 @@ func text(err error) string {
 	return clip(err.Error())
 }
 
-// clip makes one line of bounded length of a text, so that an event which names
-// thousands of keys is still one that can be sent.
+// clip turns a text into one line of limited length, so that an event can be sent even if its error names thousands of keys.
 func clip(t string) string {
 	const most = 4000
 	t = strings.ReplaceAll(t, "\n", "; ")

@@ -49,7 +49,7 @@ func TestEachComparisonIsAnEvent(t *testing.T) {
 		var told board
 		e := &Executor{cfg: Config{Agent: "n1", Publisher: &told}.complete()}
 		for _, id := range []string{"first", "second"} {
-			r := &run{Executor: e, id: id, log: e.cfg.Logger, head: planner.Plan{ID: "plan", Cluster: "app", Kind: planner.Rejoin, Node: "n2"}}
+			r := &run{Executor: e, id: id, log: e.cfg.Logger, initial: planner.Plan{ID: "plan", Cluster: "app", Kind: planner.Rejoin, Node: "n2"}}
 			r.announceStep(StepOutcome{Step: planner.Step{ID: "step", Kind: kind}, State: StepDone})
 		}
 		if len(told.events) != 2 {

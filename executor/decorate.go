@@ -6,8 +6,8 @@ import (
 	"healer/planner"
 )
 
-// timed fills in when a step began and how long it took.
-func (r *run) timed(next action) action {
+// withTiming records when a step began and how long it took.
+func (r *run) withTiming(next action) action {
 	return func(ctx context.Context, p planner.Plan, s planner.Step) StepOutcome {
 		began := r.cfg.Now()
 		out := next(ctx, p, s)
@@ -16,8 +16,8 @@ func (r *run) timed(next action) action {
 	}
 }
 
-// journaled notes the intent before a step and the outcome after it.
-func (r *run) journaled(next action) action {
+// withJournal writes a journal entry before a step and another with its outcome.
+func (r *run) withJournal(next action) action {
 	return func(ctx context.Context, p planner.Plan, s planner.Step) StepOutcome {
 		r.note(Entry{Event: EntryIntent, Step: &s})
 		out := next(ctx, p, s)
@@ -26,8 +26,8 @@ func (r *run) journaled(next action) action {
 	}
 }
 
-// announced publishes how a step ended, and logs it.
-func (r *run) announced(next action) action {
+// withEvents logs and publishes the outcome of a step.
+func (r *run) withEvents(next action) action {
 	return func(ctx context.Context, p planner.Plan, s planner.Step) StepOutcome {
 		out := next(ctx, p, s)
 		log := r.log.With("step", s.Kind, "on", s.Node, "target", s.Target, "state", out.State, "took", out.Duration)

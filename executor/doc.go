@@ -1,12 +1,10 @@
-// Package executor runs plans: it takes a plan's steps in order, those that do
-// not depend on each other side by side, and for each asks whether it is done
-// already before it acts.
+// Package executor runs plans. It runs the steps in dependency order, independent ones in parallel, and checks before each step
+// whether it is already done.
 //
-// It promises that a run can be killed at any instant and repeated by anyone:
-// nothing here remembers what was done, the handlers' Check reads it from the
-// catalogs. The journal and the events only report a run; they decide nothing. Run
+// A run can be killed at any instant and repeated by any agent. The executor keeps no record of completed work: each handler's
+// Check reads that from the catalogs. The journal and the events only report on a run, and the executor never reads them. Run
 // leaves no goroutine behind.
 //
-// It must never import a database driver, a broker, or the packages that do the
-// work: the caller supplies the handlers.
+// The package must never import a database driver, a broker, or the packages that do the work. The caller
+// supplies the handlers.
 package executor

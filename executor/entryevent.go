@@ -35,8 +35,8 @@ func (p Publishing) Record(entries ...Entry) error {
 	return errors.Join(errs...)
 }
 
-// entryEvent is the event of an entry. If that is too large, it gets fewer conflicts,
-// and at last no plan: the local journal has the complete entry.
+// entryEvent converts a journal entry to an event. If the event is too large, it drops conflicts, and then the plan. The local
+// journal still has the complete entry.
 func entryEvent(cluster string, e Entry) (events.Event, error) {
 	f := events.Fact{
 		Cluster: cluster, Kind: events.JournalEntry, Node: e.Node, Incarnation: e.Incarnation, Recovery: e.Recovery,

@@ -16,36 +16,32 @@ import (
 
 // Handler does the work of one kind of step.
 //
-// Its methods are given the plan as it stands: once a lane has failed, the plan
-// holds neither that lane nor its target among the survivors. Errors are
-// classified by topology.ClassOf; an unclassified error is permanent. A method
-// must return soon after its context ended.
+// Its methods get the current plan: once healing a laggard has failed, that laggard is in neither Lanes nor Survivors. Errors
+// are classified by topology.ClassOf, so an unclassified error is permanent. A method must return soon after its context ends.
 type Handler interface {
 	// Check reads from the catalogs whether the step is done already. The
 	// evidence says what was read, for the journal.
 	Check(ctx context.Context, p planner.Plan, s planner.Step) (done bool, evidence string, err error)
-	// Apply does the step. It may be called again after an error, and after a
-	// crash at any point of an earlier call.
+	// Apply does the step. It may be called again after an error, or after a crash at any point of an earlier call.
 	//
-	// A release drops the clone on s.Node; the gap mark on s.Target only when
-	// the target is among the plan's survivors, because the clone of a target
-	// that is lost is dropped as well.
+	// A release step drops the clone on s.Node. It removes the gap mark on s.Target only if the target is among the plan's
+	// survivors, because there are also release steps for the clones of lost targets.
 	Apply(ctx context.Context, p planner.Plan, s planner.Step) (Result, error)
 }
 
 // Result describes what a step has done.
 type Result struct {
 	Evidence string
-	// Figures are counts under the Figure names; others are passed on.
+	// Figures are counters. Those named by the Figure constants are summed up, and others are passed on unchanged.
 	Figures map[string]int64
-	// Conflicts are those that the step met and what it did about them. They
-	// are used also when Apply returns an error. Nil: none.
+	// Conflicts are the conflicts that the step encountered, and how it resolved them; nil if there were none. They are
+	// reported even if Apply returns an error.
 	Conflicts *topology.ConflictLog
 }
 
 // The figures that the outcome of a recovery is summed up from.
 const (
-	// FigureMissing: transactions in the lane's gap, applied now or earlier.
+	// FigureMissing: transactions in the laggard's gap, whether applied now or earlier.
 	FigureMissing = "missing"
 	// FigureTransactions: transactions applied on the target by this step.
 	FigureTransactions = "transactions"
@@ -69,7 +65,7 @@ type Replanner interface {
 type Config struct {
 	// Agent is the node whose agent runs plans.
 	Agent string
-	// Handlers is the table of verbs; StepObserve is the executor's own.
+	// Handlers has the handler for each kind of step. The executor does StepObserve itself.
 	Handlers  map[planner.StepKind]Handler
 	Replanner Replanner
 	Publisher events.Publisher
@@ -92,8 +88,8 @@ type Config struct {
 	Failpoint func(At, planner.Step) error
 }
 
-// DefaultDeadlines is how long each kind of step may take, over all of its
-// attempts. They end steps that hang; Config.Lost shows which nodes have died.
+// DefaultDeadlines returns how long each kind of step may take, over all of its attempts. The deadlines end steps that hang.
+// Dead nodes are detected through Config.Lost instead.
 func DefaultDeadlines() map[planner.StepKind]time.Duration {
 	return map[planner.StepKind]time.Duration{
 		planner.StepFence:     2 * time.Minute,
@@ -111,8 +107,8 @@ func DefaultDeadlines() map[planner.StepKind]time.Duration {
 	}
 }
 
-// rechecked are the kinds of steps whose result Check can read from the catalogs. They
-// count as done only when it does so after Apply.
+// rechecked returns the kinds of steps whose result is visible in the catalogs. They count as done only if
+// Check confirms that after Apply.
 func rechecked() map[planner.StepKind]bool {
 	return map[planner.StepKind]bool{
 		planner.StepFence: true, planner.StepClone: true, planner.StepRelease: true, planner.StepUnfence: true,
@@ -144,7 +140,7 @@ func New(cfg Config) (*Executor, error) {
 	return &Executor{cfg: cfg.complete(), recheck: rechecked()}, nil
 }
 
-// complete fills in what may be left out.
+// complete fills in defaults for the optional fields.
 func (cfg Config) complete() Config {
 	if cfg.Journal == nil {
 		cfg.Journal = noJournal{}

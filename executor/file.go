@@ -27,17 +27,16 @@ const (
 // being the newest.
 const journalName = "journal.jsonl"
 
-// Journal is a Recorder in local files: one JSON object a line. Record writes a group
-// to the file, and a goroutine syncs that to the disk. Only reports to people use it.
-// It is safe for concurrent use, by one process.
+// Journal is a Recorder that writes local files with one JSON object per line. Record writes the entries, and a goroutine syncs
+// them to disk. The journal is used only for reports. It is safe for concurrent use within one process.
 type Journal struct {
 	dir      string
 	maxBytes int64
 	keep     int
 
 	mu sync.Mutex
-	// file is nil when the journal is closed, or when it could not be opened
-	// again after a rotation: then the next group tries.
+	// file is nil if the journal is closed, or could not be reopened after a rotation. In that case the next
+	// Record tries again.
 	file   *os.File
 	size   int64
 	closed bool
@@ -113,7 +112,7 @@ func (j *Journal) open() error {
 		_, err = f.Seek(size, io.SeekStart)
 	}
 	if err == nil {
-		err = atomicfile.SyncDir(j.dir) // the file's name must last as well
+		err = atomicfile.SyncDir(j.dir) // make the directory entry durable too
 	}
 	if err != nil {
 		return errors.Join(err, f.Close())

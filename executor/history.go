@@ -8,7 +8,7 @@ import (
 	"healer/topology"
 )
 
-// Past is one run as the journal has it.
+// Past is one run, as recorded in the journal.
 type Past struct {
 	Recovery    string       `json:"recovery"`
 	Run         string       `json:"run"`
@@ -19,9 +19,9 @@ type Past struct {
 	// Plan is the last one that the run used.
 	Plan    planner.Plan `json:"plan"`
 	Started time.Time    `json:"started"`
-	// Duration is in nanoseconds; 0 while there is no end.
+	// Duration is in nanoseconds; 0 if no end is recorded.
 	Duration time.Duration `json:"duration"`
-	// State is empty when the run has no end: it is under way, or was killed.
+	// State is empty if no end is recorded: the run is in progress, or was killed.
 	State  State      `json:"state"`
 	Error  string     `json:"error,omitempty"`
 	Hint   string     `json:"hint,omitempty"`
@@ -60,8 +60,8 @@ func (j *Journal) History() ([]Past, error) {
 	return Replay(entries), err
 }
 
-// Replay groups entries into runs, oldest first, whatever their order and however often
-// each is there. A run whose beginning is missing has what the other entries say.
+// Replay groups journal entries into runs, oldest first. The entries may be in any order and may be repeated. If the first
+// entries of a run are missing, it is reconstructed from the rest.
 func Replay(entries []Entry) []Past {
 	var order []string
 	runs := map[string][]Entry{}

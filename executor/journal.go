@@ -30,14 +30,14 @@ const (
 // Entry is one line of the journal.
 type Entry struct {
 	Event EntryKind `json:"event"`
-	// Seq numbers the entries of a run from 1 on; 0 in those of older versions.
+	// Seq numbers the entries of a run, starting with 1. It is 0 in entries written by older versions.
 	Seq int `json:"seq,omitempty"`
 	// At is when it was written, by the clock of this server.
 	At       time.Time `json:"at"`
 	Run      string    `json:"run"`
 	Recovery string    `json:"recovery"`
 	Agent    string    `json:"agent"`
-	// Node is the lost or returned node, Incarnation the one that was lost.
+	// Node is the lost or returned node. Incarnation identifies the server instance that was lost.
 	Node        string `json:"node,omitempty"`
 	Incarnation string `json:"incarnation,omitempty"`
 
@@ -50,8 +50,7 @@ type Entry struct {
 	Duration time.Duration    `json:"duration,omitempty"`
 	Evidence string           `json:"evidence,omitempty"`
 	Figures  map[string]int64 `json:"figures,omitempty"`
-	// Conflicts are all that were counted, and the first
-	// topology.ListedConflicts of them.
+	// Conflicts has the counts of all conflicts, and the details of the first 1,000.
 	Conflicts *topology.ConflictLog `json:"conflicts,omitempty"`
 	Error     string                `json:"error,omitempty"`
 	Hint      string                `json:"hint,omitempty"`
@@ -82,12 +81,12 @@ func (r *run) note(e Entry) {
 	if !r.alive() {
 		return
 	}
-	// The order of the numbers is that of the records.
+	// Hold the lock while recording, so that entries are written in the order of their numbers.
 	r.noteMu.Lock()
 	defer r.noteMu.Unlock()
 	r.seq++
-	e.Seq, e.At, e.Run, e.Recovery, e.Agent = r.seq, r.cfg.Now().UTC(), r.id, r.head.ID, r.cfg.Agent
-	e.Node, e.Incarnation = r.head.Node, r.head.Incarnation
+	e.Seq, e.At, e.Run, e.Recovery, e.Agent = r.seq, r.cfg.Now().UTC(), r.id, r.initial.ID, r.cfg.Agent
+	e.Node, e.Incarnation = r.initial.Node, r.initial.Incarnation
 	if err := r.cfg.Journal.Record(e); err != nil {
 		r.log.Error("journal is not written", "err", err)
 	}

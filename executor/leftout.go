@@ -13,10 +13,9 @@ import (
 	"healer/topology"
 )
 
-// leftOut returns the nodes that are not lost and that this run has not healed and compared:
-// those that the final plan leaves out, and the laggards whose lanes have failed. While there
-// is one the recovery is not verified. That is decided once, so that the event, the journal
-// and the outcome agree.
+// leftOut returns the nodes that are not lost but that this run has not healed and compared: those that the final plan leaves
+// out, and the laggards whose replay failed. If there are any, the recovery is not verified. The result is computed only once,
+// so that the event, the journal and the outcome agree.
 func (r *run) leftOut() []events.LeftOut {
 	if r.left == nil {
 		lost := r.cfg.Lost()
@@ -28,8 +27,8 @@ func (r *run) leftOut() []events.LeftOut {
 	return r.left
 }
 
-// stopped is the laggard whose lane ended at that step, as a node that was left out.
-func stopped(o StepOutcome) events.LeftOut {
+// failedLaggard describes the target of a failed step as a node that was left out.
+func failedLaggard(o StepOutcome) events.LeftOut {
 	l := events.LeftOut{
 		Node: o.Step.Target, Reason: codeOf(o.Err), Why: text(o.Err), Remedy: hintOf(o.Err),
 	}
@@ -55,9 +54,8 @@ func Unverified(left []events.LeftOut) error {
 	}
 }
 
-// announceResult publishes the result of a recovery: recovery.verified, or
-// recovery.incomplete when it has left out a node. Two results with the same what are one
-// event.
+// announceResult publishes the result of a recovery: recovery.verified, or recovery.incomplete if a node was left out. Results
+// with the same values in what are published only once.
 func (r *run) announceResult(data events.Verified, what ...string) {
 	left := r.leftOut()
 	if len(left) == 0 {
@@ -68,10 +66,10 @@ func (r *run) announceResult(data events.Verified, what ...string) {
 	r.publish(events.RecoveryIncomplete, out, what...)
 }
 
-// Settled is the event that corrects the last result of a recovery when that does not hold
-// any more and its plan has nothing to do: a node that it had left out was lost meanwhile, or
-// was healed by another coordinator; or one that was lost then is back, and nobody knows what
-// it lacks. The transactions stay as they were reported; the conflicts are not repeated.
+// Settled returns an event that corrects the last result of a recovery, when that result is out of date and the
+// plan has nothing left to do. That happens if a node that was left out has since been lost or healed by
+// another agent, or if a node that was lost then is back and it is unknown what it lacks. The transaction
+// counts stay as reported, and the conflicts are not repeated.
 func Settled(agent string, at time.Time, p planner.Plan, last events.Event) (events.Event, error) {
 	var data events.Verified
 	if err := json.Unmarshal(last.Data, &data); err != nil {
@@ -87,8 +85,8 @@ func Settled(agent string, at time.Time, p planner.Plan, last events.Event) (eve
 	return events.New(fact(p, events.RecoveryIncomplete, what...), agent, at, out)
 }
 
-// incomplete adds the nodes that the recovery has left out to the event's data, and to what,
-// which makes two such events one.
+// incomplete adds the nodes that the recovery left out to the event's data, and to what, the key by which
+// events are deduplicated.
 func incomplete(data events.Verified, p planner.Plan, left []events.LeftOut, what []string) (events.Incomplete, []string) {
 	data.Uncompared = uncompared(p)
 	for _, l := range left {

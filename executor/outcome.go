@@ -8,9 +8,8 @@ import (
 	"healer/topology"
 )
 
-// ErrCancelled is the cause with which an operator's cancellation ends the
-// context of a run (context.WithCancelCause). If a context ends for another
-// reason, the agent stops and another one goes on: then no event is published.
+// ErrCancelled is the cause (see context.WithCancelCause) with which an operator's cancellation ends the context of a run. Any
+// other cause means that the agent is stopping and another will continue, so no event is published.
 var ErrCancelled = errors.New("cancelled by an operator")
 
 // State is how a run ended.
@@ -22,8 +21,7 @@ const (
 	Nothing State = "nothing"
 	// Verified: the recovery is complete, and all nodes that are not lost are equal.
 	Verified State = "verified"
-	// Incomplete: all that the plan had to do is done, and a node that is not lost was
-	// left out of it; Err says which, and why.
+	// Incomplete: all steps are done, but a node that is not lost was left out. Err says which, and why.
 	Incomplete State = "incomplete"
 	// Rejoined: the returned node is part of the mesh again.
 	Rejoined State = "rejoined"
@@ -33,8 +31,7 @@ const (
 	Healed State = "healed"
 	// Failed: something is left to do; Err says why.
 	Failed State = "failed"
-	// Yielded: another coordinator does a part of it, or another plan comes first;
-	// all the rest is done.
+	// Yielded: another agent is doing part of the plan, or another plan must run first. All other steps are done.
 	Yielded State = "yielded"
 	// Cancelled: the run's context ended.
 	Cancelled State = "cancelled"
@@ -53,7 +50,7 @@ const (
 	StepAlready StepState = "already"
 	// StepFailed: it could not be done.
 	StepFailed StepState = "failed"
-	// StepYielded: another coordinator is doing it, or another plan comes first.
+	// StepYielded: another agent is doing it, or another plan must run first.
 	StepYielded StepState = "yielded"
 	// StepCancelled: the run was cancelled meanwhile.
 	StepCancelled StepState = "cancelled"
@@ -84,8 +81,7 @@ type Outcome struct {
 	State State
 	// Run names the run in the journal and in events.
 	Run string
-	// Plan is the plan as it was after the observe step, without the lanes that
-	// failed.
+	// Plan is the plan after the observe step, without the laggards whose replay failed.
 	Plan planner.Plan
 	// Err is the first permanent error, or else the first error. A
 	// *planner.Refusal is in its chain when the observe step found that the

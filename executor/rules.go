@@ -6,15 +6,15 @@ import (
 	"healer/planner"
 )
 
-// rules are all that the executor does differently for a kind of plan. They follow from the plan and not from the
-// Config, because any Executor may be given any plan.
+// rules describe how the executor treats a kind of plan. They are derived from the plan rather than from the Config, because
+// any Executor may be given any plan.
 type rules struct {
 	// success is the state of a run that has done all steps.
 	success State
 	// needsNode is set if every step but a release needs the plan's node.
 	needsNode bool
-	// joinsAnew is set if the plan links its node to all others from new slots. Every step then needs all nodes, and
-	// only one run completes the plan.
+	// joinsAnew is set if the plan links its node to all others through new slots. Every step then needs all nodes, and exactly
+	// one run completes the plan.
 	joinsAnew bool
 }
 
@@ -33,8 +33,7 @@ func rulesOf(k planner.Kind) rules {
 	}
 }
 
-// actsOn lists the servers that a step needs. A release may be for a target that is
-// lost: then it needs only the server that has the clone.
+// actsOn lists the servers that a step needs. A release for a lost target needs only the server that has the clone.
 func (r rules) actsOn(p planner.Plan, s planner.Step) []string {
 	if r.joinsAnew {
 		return append([]string{p.Node}, p.Survivors...)

@@ -15,21 +15,20 @@ import (
 	"healer/topology"
 )
 
-// maxRounds bounds how often one run fences survivors that turn up at the
-// observe step. If more turn up after that, the run fails.
+// maxRounds limits how often one run fences additional survivors that appear at the observe step. If more
+// appear after that, the run fails.
 const maxRounds = 5
 
-// run is one execution of a plan. The loop in steps owns everything but what
-// the mutex guards; the goroutines of steps get values.
+// run is one execution of a plan. Except for the fields that a mutex guards, only the loop in steps uses it.
+// The goroutines of steps get copies.
 type run struct {
 	*Executor
 	id    string
 	log   *slog.Logger
 	rules rules
-	// head is the plan as it was given: what does not change of it may be read
-	// by every step.
-	head planner.Plan
-	// plan is the plan as it stands; its Steps are what is to be done.
+	// initial is the plan that Run was given. It never changes, so every step may read it.
+	initial planner.Plan
+	// plan is the current plan.
 	plan planner.Plan
 	// past are outcomes of steps that the plan no longer has.
 	past []StepOutcome
@@ -37,7 +36,7 @@ type run struct {
 	// busy are the ids of running steps.
 	busy   map[string]bool
 	rounds int
-	// failed are the laggards whose lanes have failed.
+	// failed are the laggards whose replay has failed.
 	failed []events.LeftOut
 	// left is the result of leftOut; nil before its first call.
 	left []events.LeftOut
@@ -57,19 +56,16 @@ type run struct {
 	dead error
 }
 
-// Run runs the plan. Steps start when all they depend on is done; those that do not
-// depend on each other run side by side.
+// Run runs the plan. A step starts when all steps that it depends on are done, so independent steps run in parallel.
 //
-// A lane that fails, or that another coordinator works on, does not stop the
-// others: they are verified and released without it. Its gap mark and its clone
-// stay, so the next plan continues where it stopped. Any other failure ends what
-// depends on it.
+// If the replay to one laggard fails, or another agent is doing it, the other laggards are still verified and
+// released. That laggard's gap mark and clone stay, so the next plan continues where this one stopped. Any
+// other failure blocks the steps that depend on it.
 //
-// Run returns when every goroutine it started has ended, also when the context
-// ends.
+// Run returns only after all its goroutines have ended, even if the context is cancelled.
 func (e *Executor) Run(parent context.Context, p planner.Plan) Outcome {
 	r := &run{
-		Executor: e, id: e.cfg.NewRun(), rules: rulesOf(p.Kind), head: p, plan: p,
+		Executor: e, id: e.cfg.NewRun(), rules: rulesOf(p.Kind), initial: p, plan: p,
 		out: map[string]StepOutcome{}, busy: map[string]bool{},
 	}
 	r.log = e.cfg.Logger.With("recovery", p.ID, "run", r.id, "node", p.Node)
@@ -84,7 +80,7 @@ func (e *Executor) Run(parent context.Context, p planner.Plan) Outcome {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	r.cancel = cancel
-	r.do = r.announced(r.journaled(r.timed(r.retried(r.watched(r.once)))))
+	r.do = r.withEvents(r.withJournal(r.withTiming(r.withRetries(r.abortOnLoss(r.tryOnce)))))
 
 	r.note(Entry{Event: EntryBegin, Plan: &p})
 	r.announcePlan(p)
@@ -96,7 +92,7 @@ func (e *Executor) Run(parent context.Context, p planner.Plan) Outcome {
 	return o
 }
 
-// steps is the loop: start what is ready, wait for one to end, again.
+// steps is the main loop: it starts the steps that are ready, waits for one to end, and repeats.
 func (r *run) steps(ctx context.Context) {
 	var g errgroup.Group
 	ended := make(chan StepOutcome)
@@ -151,8 +147,8 @@ const (
 	turnNever
 )
 
-// turn says whether a step may start. The verify step waits for all lanes, and starts
-// if at least one of them has succeeded.
+// turn says whether a step may start. The verify step waits for the replays to all laggards, and starts if at
+// least one of them has succeeded.
 func (r *run) turn(s planner.Step) turn {
 	good, bad, open := 0, 0, 0
 	for _, id := range s.After {
@@ -188,17 +184,17 @@ func (r *run) finish(o StepOutcome) {
 	r.out[o.Step.ID] = o
 	switch {
 	case o.State.ok() && o.Step.Kind == planner.StepObserve:
-		r.swap()
+		r.adoptNewPlan()
 	case o.State.ok() && o.Step.Kind == planner.StepVerify:
 		r.announceVerified()
 	case !o.State.ok() && o.Step.Target != "" && o.Step.Kind != planner.StepRelease:
-		r.failed = append(r.failed, stopped(o))
+		r.failed = append(r.failed, failedLaggard(o))
 		r.plan = r.plan.Without(o.Step.Target)
 	}
 }
 
-// observe makes a new plan. If a fence does not hold that this run has set, it is
-// tried again, because an apply worker may not have ended yet.
+// observe makes a new plan. If a fence set by this run is not effective yet, the error is transient and the step is retried,
+// because the apply worker may not have exited.
 func (r *run) observe(ctx context.Context, p planner.Plan) (StepState, Result, error) {
 	next, refusal, err := r.cfg.Replanner.Replan(ctx, p)
 	if err != nil {
@@ -207,7 +203,7 @@ func (r *run) observe(ctx context.Context, p planner.Plan) (StepState, Result, e
 	if refusal != nil {
 		f := &topology.Fault{Code: string(refusal.Reason), Node: refusal.Node, Hint: refusal.Remedy, Err: refusal}
 		switch {
-		// The next pass finds these as well, and the status shows them while they last.
+		// Yield instead of retrying: the next pass finds these conditions too, and the status shows them while they last.
 		case refusal.Reason == planner.RecoveryRunning, refusal.Reason == planner.TableLocked:
 			f.Class = topology.Conflict
 		case refusal.Wait:
@@ -236,10 +232,10 @@ func newFences(p, next planner.Plan) bool {
 	})
 }
 
-// swap replaces the plan by the observed one. Steps that are done stay done. If the
-// new plan has to fence further survivors, they still made progress when it was made:
-// they are fenced first, and then the observe step runs again.
-func (r *run) swap() {
+// adoptNewPlan replaces the plan with the one from the observe step. Completed steps stay completed. If the new
+// plan fences additional survivors, their progress was still changing when it was made, so they are fenced
+// first and the observe step runs again.
+func (r *run) adoptNewPlan() {
 	r.mu.Lock()
 	next := *r.next
 	r.mu.Unlock()
@@ -286,7 +282,7 @@ func (r *run) outcome(parent context.Context) Outcome {
 		if so.State == StepFailed && topology.ClassOf(so.Err) == topology.Transient {
 			o.Replan = true
 		}
-		if w := weight(so); w > worst {
+		if w := errorRank(so); w > worst {
 			worst, o.Err = w, so.Err
 		}
 	}
@@ -305,9 +301,9 @@ func (r *run) outcome(parent context.Context) Outcome {
 	return o
 }
 
-// weight orders errors by importance for an operator: permanent ones, transient ones,
-// and then those of steps that did not fail.
-func weight(o StepOutcome) int {
+// errorRank ranks errors by their importance to an operator: permanent ones highest, then transient ones, then those of steps
+// that were cancelled or yielded.
+func errorRank(o StepOutcome) int {
 	switch {
 	case o.Err == nil:
 		return 0

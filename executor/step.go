@@ -32,7 +32,7 @@ const (
 	CodeDeadline = "deadline"
 	// CodeNotDone: Apply reported success, but Check says that it is not done.
 	CodeNotDone = "not_done"
-	// CodeNotFenced: a fence of this run does not hold.
+	// CodeNotFenced: a fence set by this run is not effective.
 	CodeNotFenced = "not_fenced"
 	// CodeWrongPlan: the replanner returned a plan with another id.
 	CodeWrongPlan = "wrong_plan"
@@ -49,9 +49,9 @@ type attempt func(ctx context.Context, p planner.Plan, s planner.Step) (StepStat
 // action is a step with all of its tries.
 type action func(ctx context.Context, p planner.Plan, s planner.Step) StepOutcome
 
-// once checks whether the step is done, does it, and checks it again if the catalogs
-// show the result.
-func (r *run) once(ctx context.Context, p planner.Plan, s planner.Step) (StepState, Result, error) {
+// tryOnce checks whether the step is already done, and otherwise does it. If the result is visible in the
+// catalogs, it checks again afterwards.
+func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (StepState, Result, error) {
 	if s.Kind == planner.StepObserve {
 		return r.observe(ctx, p)
 	}
@@ -96,9 +96,9 @@ func (r *run) once(ctx context.Context, p planner.Plan, s planner.Step) (StepSta
 	return StepDone, res, nil
 }
 
-// watched ends the attempt when a node it acts on is judged lost: otherwise a host that
-// does not answer any more would block it until the deadline.
-func (r *run) watched(next attempt) attempt {
+// abortOnLoss ends the attempt when a node that it acts on is declared lost. Otherwise an unresponsive host
+// would block it until the deadline.
+func (r *run) abortOnLoss(next attempt) attempt {
 	return func(ctx context.Context, p planner.Plan, s planner.Step) (StepState, Result, error) {
 		if f := r.lostOf(p, s); f != nil {
 			return "", Result{}, f
@@ -153,7 +153,7 @@ func UntilLost(ctx context.Context, every time.Duration, lost func() error) (wai
 	return waiting, func() { cancel(nil); <-stopped }
 }
 
-// lostOf names a lost node among those the step acts on.
+// lostOf returns a fault if one of the nodes that the step acts on is lost.
 func (r *run) lostOf(p planner.Plan, s planner.Step) *topology.Fault {
 	lost := r.cfg.Lost()
 	for _, n := range r.rules.actsOn(p, s) {
@@ -171,9 +171,8 @@ func (r *run) lostOf(p planner.Plan, s planner.Step) *topology.Fault {
 	return nil
 }
 
-// retried repeats the attempt while its errors are transient and the step's
-// deadline allows it.
-func (r *run) retried(next attempt) action {
+// withRetries repeats the attempt while its errors are transient and the step's deadline allows it.
+func (r *run) withRetries(next attempt) action {
 	return func(parent context.Context, p planner.Plan, s planner.Step) StepOutcome {
 		out := StepOutcome{Step: s}
 		ctx, cancel := r.bounded(parent, s.Kind)
@@ -201,12 +200,12 @@ func (r *run) retried(next attempt) action {
 		if err == nil {
 			return out
 		}
-		out.State, out.Err = judge(parent, ctx, s, last)
+		out.State, out.Err = classifyFailure(parent, ctx, s, last)
 		return out
 	}
 }
 
-// bounded ends at the deadline of that kind of step, if it has one.
+// bounded returns a context that ends at the deadline for that kind of step, if there is one.
 func (r *run) bounded(ctx context.Context, k planner.StepKind) (context.Context, context.CancelFunc) {
 	if limit, has := r.cfg.Deadlines[k]; has {
 		return context.WithTimeout(ctx, limit)
@@ -214,8 +213,8 @@ func (r *run) bounded(ctx context.Context, k planner.StepKind) (context.Context,
 	return context.WithCancel(ctx)
 }
 
-// pause is the wait between two attempts: from about 100 ms to about 5 s, each
-// randomized by half, so that two agents do not retry at the same times.
+// pause returns the back-off between attempts: from about 100 ms to about 5 s, randomized by ±50% so that two
+// agents do not retry in step.
 func pause() backoff.BackOff {
 	b := backoff.NewExponentialBackOff()
 	b.InitialInterval = 100 * time.Millisecond
@@ -224,13 +223,13 @@ func pause() backoff.BackOff {
 	return b
 }
 
-// retryable reports whether another attempt may help. It does not against a lost node.
+// retryable reports whether another attempt may help. It cannot if a node is lost.
 func retryable(err error) bool {
 	return topology.ClassOf(err) == topology.Transient && codeOf(err) != CodeNodeLost
 }
 
-// judge returns the state and the error of a step whose last attempt has failed.
-func judge(parent, step context.Context, s planner.Step, last error) (StepState, error) {
+// classifyFailure returns the state and the error of a step whose last attempt has failed.
+func classifyFailure(parent, step context.Context, s planner.Step, last error) (StepState, error) {
 	switch {
 	case parent.Err() != nil:
 		return StepCancelled, fmt.Errorf("%w: %w", context.Cause(parent), last)
