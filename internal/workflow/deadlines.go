@@ -8,7 +8,7 @@ import (
 	"healer/planner"
 )
 
-// deadlines returns the cluster file's time limits by kind of step.
+// deadlines returns the configured time limit for each kind of step.
 func deadlines(r config.Recovery) map[planner.StepKind]time.Duration {
 	short := r.StepTimeout
 	return map[planner.StepKind]time.Duration{

@@ -1,9 +1,9 @@
-// Package workflow carries out plans on the servers. Run is the only way to do that, for agents and commands alike.
+// Package workflow carries out plans on the servers. Agents and commands alike do that only through Run.
 //
-// Each kind of plan is a package below this one, with its own state, handlers and rules: recovery, rejoin, link, relay,
-// deploy and member. They share step (nodes and sessions), gap (the replay of missing transactions) and wait (every wait for
-// replication).
+// Each kind of plan has a subpackage with its own state, handlers and rules: recovery, rejoin, linkheal, relay,
+// schemachange and member. They share the packages step (nodes and sessions), gap (replaying missing
+// transactions) and wait (waiting for replication).
 //
-// Whatever a run holds open ends with it or with the process, and every step can be repeated by another agent after a
-// crash at any point. A step never decides what to do: the planner does.
+// Sessions and locks end with the run or with the process, and another agent can repeat any step after a crash at any point.
+// Steps never decide what to do; the planner does.
 package workflow

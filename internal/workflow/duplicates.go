@@ -8,7 +8,8 @@ import (
 	"healer/topology"
 )
 
-// Foresee returns what a plan of kind planner.Link would decide about duplicates that rows may reference. It changes nothing.
+// Foresee returns how a plan of kind planner.Link would resolve the duplicates that other rows may reference.
+// It changes nothing.
 func Foresee(ctx context.Context, env Env, job Job) ([]duplicate.Verdict, error) {
 	return open(env, job).link().Foresee(ctx, job.Plan)
 }

@@ -30,12 +30,12 @@ func Plan(ctx context.Context, e Inspector, t planner.Trigger, obs topology.Obse
 	}
 }
 
-// Read adds to seen what the planner needs for a plan about the node. If a table is locked, it does
-// not wait, but sets a refusal that may go away by itself.
+// Read adds to seen the data that the planner has asked for about the node. It does not wait for a locked table, but sets a
+// temporary refusal instead.
 func Read(ctx context.Context, e Inspector, seen planner.Seen, node string, read planner.Reading) (planner.Seen, error) {
 	if read == planner.ReadContents {
 		empty, err := e.Empty(ctx, node)
-		seen.Contents, seen.Empty = true, empty && err == nil // what cannot be read, as during a restore, is not proved
+		seen.Contents, seen.Empty = true, empty && err == nil // an unreadable database, as during a restore, does not count as empty
 		return seen, nil
 	}
 	if read == planner.ReadIdentity {

@@ -8,14 +8,14 @@ import (
 	"healer/planner"
 )
 
-// Rehearse returns the refusal with which the steps of a recovery would stop before they carry anything; nil if there
-// is none. It changes nothing, and reads neither the log nor rows.
+// Rehearse is a dry run of a recovery. It returns the refusal that would stop the steps before they replay anything, or nil. It
+// changes nothing, and reads neither WAL nor rows.
 func Rehearse(ctx context.Context, env Env, job Job) (*planner.Refusal, error) {
 	return open(env, job).recovery().Rehearse(ctx, job.Plan)
 }
 
-// Inspect checks what an observation does not show of the preconditions of add, readmit or rebuild. With survey, it also
-// finds out what a readmission would do to the rows. It changes nothing.
+// Inspect checks those preconditions of add, readmit or rebuild that an observation does not cover. With survey, it also
+// determines what a readmission would do to the rows. It changes nothing.
 func Inspect(ctx context.Context, env Env, job Job, survey bool) (member.Report, error) {
 	r := open(env, job)
 	w := r.member()

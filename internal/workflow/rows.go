@@ -10,11 +10,11 @@ import (
 	"healer/topology"
 )
 
-// Rows has a recovery carry its gaps as rows, also where a slot still has the transactions.
+// Rows makes a recovery close its gaps by copying rows, even if a slot still has the transactions.
 type Rows struct {
 	// Among are the survivors that take part.
 	Among []string
-	// Repair admits what is written, and Compare makes the comparisons.
+	// Repair authorizes the writes and saves the replaced rows. Compare runs the comparisons.
 	Repair  *repairs.Repair
 	Compare recovery.Comparer
 }
@@ -26,7 +26,8 @@ func (r *Rows) Job(lost string, obs topology.Observation) (Job, *planner.Refusal
 	return Job{Plan: p, Trigger: t, Observation: obs, Rows: r}, refusal
 }
 
-// plan shows the planner only the nodes that take part, and no slot to read transactions from.
+// plan calls the planner with an observation reduced to the participating nodes, and without the slots that
+// transactions could be read from.
 func (r *Rows) plan(t planner.Trigger, obs topology.Observation) (planner.Plan, *planner.Refusal) {
 	t.Lost = []string{t.Node}
 	obs.Nodes = slices.DeleteFunc(slices.Clone(obs.Nodes), func(n topology.NodeState) bool {
@@ -40,8 +41,7 @@ func (r *Rows) plan(t planner.Trigger, obs topology.Observation) (planner.Plan, 
 	return planner.Make(t, obs, planner.Policy{Mode: planner.ModeAuto, Rows: true})
 }
 
-// CompareTables makes the comparison with which the job would begin, and nothing else. It changes only what the Compare
-// of its Rows does.
+// CompareTables runs only the comparison with which the job would begin. It changes nothing beyond what job.Rows.Compare does.
 func CompareTables(ctx context.Context, env Env, job Job) error {
 	return open(env, job).recovery().CompareTables(ctx, job.Plan)
 }

@@ -33,29 +33,29 @@ import (
 // closeLimit is the time limit for closing a run's sessions.
 const closeLimit = 5 * time.Second
 
-// Env is what an agent or a command runs plans with.
+// Env is the environment in which an agent or a command runs plans.
 type Env struct {
 	Config  *config.Config
 	Engine  *engine.Engine
 	Servers map[string]*postgres.Server
 	Repairs *repairs.Gate
-	// Name is that of the agent or the command, in events and in the journal.
+	// Name identifies the agent or the command in events and in the journal.
 	Name string
 
-	// The others may be left out. Without a Publisher and a Journal nothing is published or recorded.
+	// The remaining fields are optional. Without a Publisher and a Journal, nothing is published or recorded.
 	Publisher events.Publisher
 	Journal   executor.Recorder
 	Log       *slog.Logger
 	// Lost returns the nodes that are judged lost by now.
 	Lost func() []string
-	// Paused is that of wait.Waiter. Commands are not paused.
+	// Paused is passed to wait.Waiter. Commands leave it nil, because a pause does not apply to them.
 	Paused func(node string) bool
-	// Primary returns the node that has that role now; empty if none has.
+	// Primary returns the current primary; empty if there is none.
 	Primary func() string
-	// SpillDir and SafePoint are those of gap.Options.
+	// SpillDir and SafePoint are passed to gap.Options.
 	SpillDir  string
 	SafePoint func(source, origin string, from topology.LSN) (topology.LSN, bool)
-	// Failpoint is that of executor.Config.
+	// Failpoint is passed to executor.Config.
 	Failpoint func(executor.At, planner.Step) error
 }
 
@@ -64,32 +64,33 @@ type Job struct {
 	Plan        planner.Plan
 	Trigger     planner.Trigger
 	Observation topology.Observation
-	// Policy returns what the operator allows by now. Recoveries and rejoins need it, because they plan again.
+	// Policy returns what operators currently allow. Recoveries and rejoins need it, because they plan again during the run.
 	Policy func() planner.Policy
 
-	// The others may be left out. Next returns the present value of Trigger.Next.
+	// The remaining fields are optional. Next returns the current value of Trigger.Next.
 	Next func() []string
-	// KeepIn limits the Keep of a plan for links to these tables.
+	// KeepIn limits the operator's choice in a link plan (Trigger.Asked.Keep) to these tables.
 	KeepIn []topology.TableName
-	// Blocked is told every second what holds up the run; nil if nothing does, and at the end.
+	// Blocked is called every second with whatever is blocking the run. It gets nil if nothing is, and at the end.
 	Blocked func(*planner.Refusal)
-	// Earlier is the Uncompared of the last run of the same recovery. Run closes them, or returns them again.
+	// Earlier is Outcome.Uncompared from the previous run of the same recovery. Run closes these key sets, or
+	// returns them again.
 	Earlier []*keyset.Touched
 	// Member has an operator's choices for add, readmit and rebuild.
 	Member member.Choices
-	// Schema is the work of a plan of that kind.
+	// Schema is the work for a plan of kind planner.Schema.
 	Schema agreed.Work
-	// Rows limits a recovery to some survivors and has it carry rows, not transactions.
+	// Rows limits a recovery to some survivors, and makes it copy rows instead of replaying transactions.
 	Rows *Rows
 }
 
 // Outcome is how a run went.
 type Outcome struct {
 	executor.Outcome
-	// Saved says where the versions of rows are that the run has replaced; nil if there are none.
+	// Saved says where the row versions that the run replaced are saved; nil if there are none.
 	Saved *topology.Repair
-	// Uncompared are the rows that a recovery has removed to unblock workers, and has not compared yet. Its next run
-	// needs them, because no log has them. They are in memory.
+	// Uncompared are the keys of rows that a recovery removed to unblock apply workers, and has not compared yet. They exist
+	// only in memory, and the next run needs them because no WAL has them.
 	Uncompared []*keyset.Touched
 	// Relayed is what a round of a relay has done for each of its links.
 	Relayed map[planner.Direction]relay.Result
@@ -99,8 +100,8 @@ type Outcome struct {
 	Unclean error
 }
 
-// Run carries out a plan of any kind, and returns when all its sessions have ended. If it cannot begin because another
-// run has the node, the state is Yielded.
+// Run carries out a plan of any kind, and returns when all its sessions have ended. The state is Yielded if it cannot start
+// because another run has locked the node.
 func Run(ctx context.Context, env Env, job Job) Outcome {
 	r := open(env, job)
 	r.waiter.Remember(job.Earlier...)
@@ -123,7 +124,7 @@ func Run(ctx context.Context, env Env, job Job) Outcome {
 	return out
 }
 
-// run has the parts that the kinds of plans are made of.
+// run holds the components that all kinds of plans use.
 type run struct {
 	Env
 	job        Job
@@ -132,7 +133,7 @@ type run struct {
 	waiter     *wait.Waiter
 }
 
-// open asks no server.
+// open assembles a run. It does not contact any server.
 func open(env Env, job Job) *run {
 	p := job.Plan
 	if env.Log == nil {
@@ -153,7 +154,7 @@ func open(env Env, job Job) *run {
 	case planner.Relay:
 		purpose = repairs.Purpose{Work: permit.Link, Node: p.Node}
 		o.Conflicts = betweenLiveNodes(o.Conflicts)
-	case planner.Add, planner.Rebuild: // they repair only duplicates, and the node that is filled
+	case planner.Add, planner.Rebuild: // these repair only duplicates and the node being filled
 		purpose.Work = permit.Link
 	case planner.Readmit, planner.Schema:
 		o.Conflicts = betweenLiveNodes(o.Conflicts)
@@ -169,7 +170,7 @@ func open(env Env, job Job) *run {
 	return r
 }
 
-// betweenLiveNodes is the resolution where neither side is local or remote.
+// betweenLiveNodes returns the conflict resolution to use between running nodes, where "local" and "remote" have no meaning.
 func betweenLiveNodes(c conflict.Resolution) conflict.Resolution {
 	if c == conflict.Stop {
 		return c
@@ -212,7 +213,7 @@ func (r *run) rejoin() *rejoin.Run {
 	if r.deliversUnsent() {
 		w.Unsent = r.duplicates
 	}
-	if r.keepsOneHistory() {
+	if r.handlesDeposedTail() {
 		w.Terms = &rejoin.Terms{
 			Links: r.duplicates, OneWriter: r.Config.Writers == config.WritersPrimary, ByColumn: len(r.Config.ByColumn) > 0, Primary: r.Primary,
 		}
@@ -220,13 +221,15 @@ func (r *run) rejoin() *rejoin.Run {
 	return w
 }
 
-// deliversUnsent reports whether the run itself applies what a returned node had not sent.
+// deliversUnsent reports whether the run, instead of the apply workers, applies the transactions that a
+// returned node had not sent.
 func (r *run) deliversUnsent() bool {
 	return r.job.Plan.Kind == planner.Rejoin && r.Config.Profile == config.HandsOff
 }
 
-// keepsOneHistory reports whether the run decides by transaction what counts of a deposed primary's last commits.
-func (r *run) keepsOneHistory() bool {
+// handlesDeposedTail reports whether the run decides, transaction by transaction, which unsent commits of a
+// former primary to keep.
+func (r *run) handlesDeposedTail() bool {
 	return r.deliversUnsent() || r.job.Plan.Kind == planner.Rejoin && r.Config.Writers == config.WritersPrimary
 }
 
@@ -244,7 +247,7 @@ func (r *run) gaps() *gap.Replayer {
 	})
 }
 
-// Replan implements executor.Replanner. The run goes by the new observation from then on.
+// Replan implements executor.Replanner. The run uses the new observation from then on.
 func (r *run) Replan(ctx context.Context, _ planner.Plan) (planner.Plan, *planner.Refusal, error) {
 	t := r.job.Trigger
 	if t.Lost = r.Lost(); r.job.Next != nil {
@@ -285,7 +288,7 @@ func (r *run) execute(ctx context.Context, w step.Workflow) executor.Outcome {
 }
 
 func (r *run) executor(handlers map[planner.StepKind]executor.Handler, rules step.Rules) (*executor.Executor, error) {
-	cfg := executor.Config{Agent: r.Name, Handlers: handlers, Replanner: r, Publisher: unpublished{}, Failpoint: r.Failpoint}
+	cfg := executor.Config{Agent: r.Name, Handlers: handlers, Replanner: r, Publisher: noPublisher{}, Failpoint: r.Failpoint}
 	if !rules.Quiet {
 		cfg.Journal, cfg.Logger, cfg.Lost = r.Journal, r.Log, r.Lost
 		if r.Publisher != nil {
@@ -297,28 +300,28 @@ func (r *run) executor(handlers map[planner.StepKind]executor.Handler, rules ste
 		if r.deliversUnsent() {
 			cfg.Deadlines[planner.StepUnfence] += rejoin.UnsentLimit
 		}
-		if r.keepsOneHistory() && term.WasDeposed(r.job.Observation, r.job.Plan.Node) { // it applies a backlog, and compares rows
+		if r.handlesDeposedTail() && term.WasDeposed(r.job.Observation, r.job.Plan.Node) { // it applies a backlog, and compares rows
 			cfg.Deadlines[planner.StepUnfence] += r.Config.Recovery.SubscribeTimeout
 		}
 	}
 	if !rules.Retry {
 		return executor.NewOnce(cfg)
 	}
-	for kind := range executor.DefaultDeadlines() { // New wants those of a recovery and of a rejoin, whatever the plan
+	for kind := range executor.DefaultDeadlines() { // executor.New requires handlers for all recovery and rejoin steps
 		if handlers[kind] == nil {
-			handlers[kind] = step.Apply(foreignStep)
+			handlers[kind] = step.Apply(unsupportedStep)
 		}
 	}
 	return executor.New(cfg)
 }
 
-func foreignStep(_ context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
+func unsupportedStep(_ context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 	return executor.Result{}, topology.Faultf(topology.Permanent, "unknown_step", "a plan of kind %s has no step %s", p.Kind, s.Kind)
 }
 
-type unpublished struct{}
+type noPublisher struct{}
 
-func (unpublished) Publish(events.Event) error { return nil }
+func (noPublisher) Publish(events.Event) error { return nil }
 
 func (r *run) close(ctx context.Context, w step.Workflow) error {
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeLimit)

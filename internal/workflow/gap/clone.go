@@ -10,7 +10,7 @@ import (
 	"healer/topology"
 )
 
-// Clone reads the laggard's clone from the source.
+// Clone returns the current state of the slot copy that the source has for this laggard.
 func (r *Replayer) Clone(ctx context.Context, l *Laggard) (topology.Slot, bool, error) {
 	source, err := r.Observe(ctx, l.Source)
 	if err != nil {
@@ -78,8 +78,8 @@ func (r *Replayer) Released(ctx context.Context, p planner.Plan, s planner.Step)
 	return true, "no clone and no gap mark is left", nil
 }
 
-// Release drops the clone on s.Node, and then the gap mark on s.Target if that takes part: while there is a mark, the
-// recovery counts as unfinished.
+// Release drops the clone on s.Node, and then removes the gap mark on s.Target if that is a survivor. The mark goes last,
+// because the recovery counts as unfinished while it exists.
 func (r *Replayer) Release(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 	source, err := r.Observe(ctx, s.Node)
 	if err != nil {
@@ -95,8 +95,8 @@ func (r *Replayer) Release(ctx context.Context, p planner.Plan, s planner.Step) 
 	if !slices.Contains(p.Survivors, s.Target) {
 		return executor.Result{Evidence: evidence}, nil
 	}
-	// The plan has dealt with a mark that reaches to the watermark, and with one that an earlier run has left and whose
-	// source is gone. One that reaches further was made by another agent.
+	// Remove a mark that extends to the watermark, or one left by an earlier run whose source is gone. A mark that extends
+	// further was made by another agent, and stays.
 	target, _ := r.Observation().Node(s.Target)
 	seen, _ := target.GapOf(p.Node)
 	if err := r.engine.UnmarkGap(ctx, s.Target, p.Node, max(p.Watermark, seen.To)); err != nil {

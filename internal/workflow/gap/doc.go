@@ -1,3 +1,4 @@
-// Package gap applies on a laggard the transactions of one node that it lacks, from the WAL of another node that has
-// them. A recovery does so for a lost node, a relay for one that the laggard cannot reach.
+// Package gap replays a gap: the transactions of one node (the origin) that another node (the laggard, or target) lacks. It
+// reads them from the WAL of a third node (the source), through a copy of a recovery slot (the clone). A recovery does this for
+// a lost origin, and a relay for an origin that the laggard cannot reach.
 package gap

@@ -14,9 +14,9 @@ import (
 	"healer/topology"
 )
 
-// lingering is how long a server may take to notice that this run's apply session is dead. Until
-// then the lock is still ours, not another agent's.
-const lingering = 15 * time.Second
+// sessionLinger is how long a server may take to notice that one of this run's sessions has died. Until then, a lock that is
+// still held is assumed to be ours and not another agent's.
+const sessionLinger = 15 * time.Second
 
 // Laggard is what a run keeps for one laggard: the apply session, which holds the lock, and the touched keys. Only one
 // step at a time changes it.
@@ -27,13 +27,13 @@ type Laggard struct {
 	session *apply.Session
 	lostAt  time.Time
 	touched *keyset.Touched
-	// equal is true if the gap was carried as rows, and this run has found them equal.
+	// equal is true if the gap was closed by copying rows, and this run has found them equal.
 	equal bool
-	// conflicts are those of all attempts: each transaction is applied only once.
+	// conflicts accumulates over all attempts, because each transaction is applied only once.
 	conflicts topology.ConflictLog
 }
 
-// Progress is how far the apply session has got; false if there is none.
+// Progress returns the origin LSN that the apply session has reached; false if there is no session.
 func (l *Laggard) Progress() (topology.LSN, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -66,7 +66,7 @@ func (l *Laggard) Equal() bool {
 	return l.equal
 }
 
-// SetEqual records that the gap was carried as rows, and that these were found equal.
+// SetEqual records that the gap was closed by copying rows, and that they were found equal.
 func (l *Laggard) SetEqual() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -107,9 +107,9 @@ func (r *Replayer) Acquire(ctx context.Context, p planner.Plan, l *Laggard) (*ap
 	return session, nil
 }
 
-// lockFault tells another agent's lock from that of the session that this run has lost.
+// lockFault makes a lock conflict transient if the lock is probably still held by this run's own broken session.
 func (l *Laggard) lockFault(err error) error {
-	if topology.ClassOf(err) != topology.Conflict || l.lostAt.IsZero() || time.Since(l.lostAt) > lingering {
+	if topology.ClassOf(err) != topology.Conflict || l.lostAt.IsZero() || time.Since(l.lostAt) > sessionLinger {
 		return err
 	}
 	return &topology.Fault{

@@ -12,9 +12,8 @@ import (
 	"healer/topology"
 )
 
-// sieve opens the filter for rows that the lost node does not send to the target; nil if there is
-// none.
-func (r *Replayer) sieve(ctx context.Context, p planner.Plan, l *Laggard) (*replay.Sieve, error) {
+// rowFilter opens the filter for rows that the origin would not have sent to the target; nil if there are no row filters.
+func (r *Replayer) rowFilter(ctx context.Context, p planner.Plan, l *Laggard) (*replay.Sieve, error) {
 	filters, err := r.engine.Filters(ctx, l.Source, l.Target, p.Node)
 	if err != nil || len(filters) == 0 {
 		return nil, err
@@ -30,9 +29,9 @@ func (r *Replayer) sieve(ctx context.Context, p planner.Plan, l *Laggard) (*repl
 	return s, nil
 }
 
-// applyMessage does on the target what a logical message in the gap asks for, or stops the
-// recovery: nothing that the lost node sent is skipped. A mark says that a person has done it
-// instead: one for each such message of a transaction, which stops counts.
+// applyMessage carries out on the target what a logical message in the gap asks for. If it cannot, it stops the recovery, so
+// that nothing the lost node sent is skipped. An operator can then do the work by hand and confirm that with a mark. Each such
+// message needs its own mark, so stops counts them per transaction.
 func (r *Replayer) applyMessage(ctx context.Context, p planner.Plan, l *Laggard, lsn topology.LSN, row map[string]string, stops map[topology.LSN]int) error {
 	c, err := r.engine.Command(ctx, l.Target, p.Node, row)
 	if err != nil {
@@ -66,9 +65,8 @@ func (r *Replayer) applyMessage(ctx context.Context, p planner.Plan, l *Laggard,
 // ddlLockTimeout limits the wait for a table of the laggard that another session has locked.
 const ddlLockTimeout = "SET LOCAL lock_timeout = '10s'"
 
-// applyDDL changes the target's tables as the lost node did at this point of the gap, and makes a
-// mark of that in the same transaction. The replay then starts again, because it has read the old
-// definitions.
+// applyDDL runs on the target the DDL that the lost node ran at this point of the gap, and records that with a mark in the same
+// transaction. The replay must then restart, because it has read the old table definitions.
 func (r *Replayer) applyDDL(ctx context.Context, p planner.Plan, l *Laggard, c engine.Command, mark string) error {
 	// The apply session may have locked the table, for earlier changes of the same transaction.
 	l.Broken(ctx)

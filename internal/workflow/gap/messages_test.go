@@ -42,7 +42,7 @@ func TestUnreadableFilter(t *testing.T) {
 	}
 	t.Cleanup(server.Close)
 	r := New(filtering{}, step.NewNodes(nil, step.Options{Servers: map[string]step.Server{"n2": ended{server}}}, topology.Observation{}), Options{})
-	sieve, err := r.sieve(t.Context(), planner.Plan{Node: "n1"}, &Laggard{Lane: planner.Lane{Source: "n2", Target: "n3"}})
+	sieve, err := r.rowFilter(t.Context(), planner.Plan{Node: "n1"}, &Laggard{Lane: planner.Lane{Source: "n2", Target: "n3"}})
 	if err == nil {
 		t.Errorf("%v and no error", sieve)
 	}

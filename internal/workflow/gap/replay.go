@@ -35,10 +35,10 @@ type Engine interface {
 
 // Options configure a Replayer.
 type Options struct {
-	// SafePoint returns the newest position of source's log known to lie before the gap of a
-	// laggard that has applied origin up to from; false if none is known. It may be nil.
+	// SafePoint returns the newest position in source's WAL that is known to precede the gap of a laggard which has applied
+	// origin up to from; false if none is known. It may be nil.
 	SafePoint func(source, origin string, from topology.LSN) (topology.LSN, bool)
-	// DDL allows a run to repeat on a laggard the replicated DDL of the gap.
+	// DDL allows a run to execute the replicated DDL in a gap on the laggard.
 	DDL bool
 	// SpillDir is the directory for the touched keys of a large gap; if empty, they stay in memory.
 	SpillDir string
@@ -46,14 +46,14 @@ type Options struct {
 	Repeated bool
 }
 
-// Replayer replays gaps. The plan that its methods are given names the origin of the gap, and the survivors.
+// Replayer replays gaps. Its methods take the plan, whose Node is the origin of the gap.
 type Replayer struct {
 	*step.Nodes
 	engine  Engine
 	options Options
 }
 
-// New asks no server.
+// New makes a Replayer without contacting any server.
 func New(e Engine, nodes *step.Nodes, o Options) *Replayer {
 	return &Replayer{Nodes: nodes, engine: e, options: o}
 }
@@ -93,7 +93,7 @@ type replaying struct {
 	r       *Replayer
 	plan    planner.Plan
 	laggard *Laggard
-	// stream is the one that is read now, with these publications.
+	// stream is the stream currently being read, with these publications.
 	stream       *wal.Stream
 	publications []string
 	// stops counts, for each transaction of that stream, the messages that need a mark.
@@ -116,10 +116,11 @@ func (c *replaying) Again(ctx context.Context) (*wal.Stream, error) {
 	return again, err
 }
 
-// gapOf reads from both nodes what describes the laggard's gap. The caller closes the gap, also after an error.
+// gapOf reads the description of the laggard's gap from the source and the target. The caller must call
+// closeGap, even after an error.
 func (r *Replayer) gapOf(ctx context.Context, p planner.Plan, l *Laggard) (replay.Gap, error) {
-	books := &replay.Books{Far: r.Repair.Far(l.Source)}
-	gap := replay.Gap{Origin: p.Node, Source: l.Source, Floor: l.From, Watermark: l.To, Books: books, Spill: keyset.Spill{Dir: r.options.SpillDir}}
+	timestampCheck := &replay.Books{Far: r.Repair.Far(l.Source)}
+	gap := replay.Gap{Origin: p.Node, Source: l.Source, Floor: l.From, Watermark: l.To, Books: timestampCheck, Spill: keyset.Spill{Dir: r.options.SpillDir}}
 	source, sub, err := r.Subscription(l.Source, p.Node)
 	if err != nil {
 		return gap, err
@@ -132,16 +133,16 @@ func (r *Replayer) gapOf(ctx context.Context, p planner.Plan, l *Laggard) (repla
 			tables, err = r.Received(ctx, p.Node, append(r.Alive(p.Survivors), l.Target)...)
 			return err
 		},
-		func() (err error) { gap.Sift, err = r.sieve(ctx, p, l); return err },
-		func() (err error) { books.Received, err = r.engine.Tables(ctx, l.Source, sub); return err },
+		func() (err error) { gap.Sift, err = r.rowFilter(ctx, p, l); return err },
+		func() (err error) { timestampCheck.Received, err = r.engine.Tables(ctx, l.Source, sub); return err },
 		func() (err error) {
-			books.Publications, err = r.engine.Publications(ctx, l.Source, l.Target, p.Node)
+			timestampCheck.Publications, err = r.engine.Publications(ctx, l.Source, l.Target, p.Node)
 			return err
 		},
-		func() (err error) { books.Conn, err = r.Session(ctx, l.Source); return err },
+		func() (err error) { timestampCheck.Conn, err = r.Session(ctx, l.Source); return err },
 		func() (err error) { gap.Queue, err = r.engine.Queue(ctx, l.Target); return err },
 		func() (err error) { gap.Repeats, err = r.engine.Repeats(ctx, l.Source); return err },
-		// No message is at position 0: that mark stands for the migrations.
+		// No message has LSN 0, so the mark for that position is used to confirm migrations.
 		func() (err error) {
 			gap.Migrated, confirms, err = r.engine.DoneAfter(ctx, l.Target, p.Node, 0, 0)
 			return err
@@ -160,7 +161,7 @@ func closeGap(ctx context.Context, gap replay.Gap) {
 
 // reopen opens the clone again, once its walsender has noticed that the previous stream ended.
 func (r *Replayer) reopen(ctx context.Context, p planner.Plan, l *Laggard, publications []string) (*wal.Stream, error) {
-	limit := time.Now().Add(lingering)
+	limit := time.Now().Add(sessionLinger)
 	for {
 		stream, err := r.stream(ctx, p, l, publications)
 		if !postgres.Is(err, "55006") || time.Now().After(limit) {

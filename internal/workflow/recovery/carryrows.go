@@ -12,7 +12,7 @@ import (
 // Comparer is rowsync.Run, or calls it with further options.
 type Comparer func(context.Context, *mesh.Group, rowsync.Scope, rowsync.Mode) (rowsync.Outcome, error)
 
-// CompareTables makes the comparison by which the plan's first laggard gets its gap as rows, and nothing else.
+// CompareTables runs only the comparison that would copy rows to the plan's first laggard.
 func (r *Run) CompareTables(ctx context.Context, p planner.Plan) error {
 	_, _, err := r.compareTables(ctx, p, &gap.Laggard{Lane: p.Lanes[0]})
 	return err

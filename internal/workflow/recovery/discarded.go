@@ -24,9 +24,9 @@ const (
 	discardRounds = 5
 )
 
-// repairDiscarded compares and repairs the rows of survivors' transactions that others have discarded since the gap began.
-// Spock does so with all of a transaction that changes one row of the gap, and then with those that build on it. It
-// returns how many transactions these were, and how many rows it has repaired.
+// repairDiscarded compares and repairs the rows of transactions that one survivor committed and another has discarded since the
+// gap began. Spock discards a whole transaction if it changes a row of the gap, and then the transactions that depend on it. It
+// returns the number of such transactions, and of repaired rows.
 func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*keyset.Touched) (transactions int, repaired int64, _ error) {
 	began, known := keyset.GapBegan(p.Node, touched)
 	if !known {
@@ -58,7 +58,8 @@ func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*ke
 	}
 }
 
-// compareDiscarded leaves transactions unresolved, and so reported, that may have written tables which it has left alone.
+// compareDiscarded compares and repairs the rows of the discarded transactions. If it had to skip a table, the transactions
+// stay unresolved, so that they are still reported.
 func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []string, found []subtables.Discarded) (repaired int64, _ error) {
 	g, err := r.Comparable(nodes)
 	if err != nil {

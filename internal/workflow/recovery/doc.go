@@ -1,3 +1,3 @@
-// Package recovery has the steps of the plan for a lost node: it fences the survivors off from it, gives each laggard
-// the transactions that it lacks, and compares the rows that these have touched.
+// Package recovery implements the steps of the plan for a lost node. It disables the survivors' subscriptions to that node
+// (fencing), replays on each laggard the transactions that it lacks, and compares the rows that those transactions touched.
 package recovery

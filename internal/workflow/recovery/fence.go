@@ -11,8 +11,8 @@ import (
 	"healer/topology"
 )
 
-// checkFence: the subscription is disabled, its worker is gone, and the mark is there. Without a
-// mark an operator has disabled it; Apply leaves that alone too.
+// checkFence reports the step as done if the subscription is disabled, its apply worker has exited, and the fence mark exists.
+// A disabled subscription without a mark was disabled by an operator, and applyFence leaves it alone too.
 func (r *Run) checkFence(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
 	n, err := r.Observe(ctx, s.Node)
 	if err != nil {

@@ -10,13 +10,12 @@ import (
 	"healer/topology"
 )
 
-// markComparisons marks, before a gap counts as closed, the nodes with which its rows could not be
-// compared because they are away. Such a node may have changed rows that a laggard lacked and
-// therefore skipped, and no log has these changes any more. Laggard and source both get the mark,
-// because one of them may be lost as well.
+// markComparisons marks pending comparisons with the nodes that were down while the gap's rows were compared. It runs before
+// the gap counts as closed. Such a node may have changed rows that a laggard did not have yet, so the laggard skipped the
+// changes, and no WAL has them any more. Both laggard and source get the mark, in case one of them is lost too.
 //
-// A survivor that is fenced off itself gets one because the comparison left out some of its rows. For
-// the lost node see step.MarkUnsent.
+// A survivor that is itself fenced also gets a pending comparison, because some of its rows were left out. For
+// the lost node, see step.MarkUnsent.
 func (r *Run) markComparisons(ctx context.Context, p planner.Plan, target string) error {
 	lane, _ := p.Lane(target)
 	if keys := r.touched(target); keys != nil && keys.Len() == 0 {
@@ -46,7 +45,7 @@ func (r *Run) touched(target string) *keyset.Touched {
 	return l.Touched()
 }
 
-// away are the nodes that the target reads from and that took no part, without the lost one.
+// away returns the target's providers that took no part in the recovery, other than the lost node.
 func (r *Run) away(p planner.Plan, target string) (out []string) {
 	obs := r.Observation()
 	t, _ := obs.Node(target)
@@ -59,9 +58,9 @@ func (r *Run) away(p planner.Plan, target string) (out []string) {
 	return out
 }
 
-// markTables marks on a node that the tables in which the gap of target has touched rows have to be
-// compared with another, or all tables if it is not known which these are. A node that was away may have
-// given such a row another key, which no survivor has seen: so it is the whole table.
+// markTables marks on node that the tables touched by target's gap must be compared with other, or all tables
+// if the touched ones are unknown. Whole tables are marked, because the absent node may have changed a row's
+// key without any survivor seeing it.
 func (r *Run) markTables(ctx context.Context, target, node, other, origin string) error {
 	if r.touched(target) == nil {
 		return r.engine.Owe(ctx, node, other, origin)

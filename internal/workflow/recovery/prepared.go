@@ -12,10 +12,10 @@ import (
 	"healer/topology"
 )
 
-// prepared refuses a gap that begins or ends within a prepared transaction of the lost node. If
-// only the source has it, the target's progress would pass the PREPARE, and COMMIT PREPARED would
-// find nothing. If only the target has it, it has locked rows that the gap writes.
-func (r *Run) prepared(ctx context.Context, p planner.Plan, l *gap.Laggard) error {
+// checkPreparedXacts refuses a gap that begins or ends between a PREPARE TRANSACTION of the lost node and its commit. If only
+// the source has the prepared transaction, the target's progress would pass the PREPARE, and COMMIT PREPARED would later find
+// nothing. If only the target has it, it holds locks on rows that the gap writes.
+func (r *Run) checkPreparedXacts(ctx context.Context, p planner.Plan, l *gap.Laggard) error {
 	var held [2]preparedOn
 	err := parallel.Each([]string{l.Source, l.Target}, func(i int, node string) error {
 		_, sub, err := r.Subscription(node, p.Node)
@@ -49,7 +49,7 @@ type preparedOn struct {
 	xids         []string
 }
 
-// without are those that the other survivor does not have.
+// without returns the prepared transactions that the other survivor does not have.
 func (d preparedOn) without(o preparedOn) preparedOn {
 	d.xids = slices.DeleteFunc(slices.Clone(d.xids), func(x string) bool { return slices.Contains(o.xids, x) })
 	return d
@@ -58,8 +58,8 @@ func (d preparedOn) without(o preparedOn) preparedOn {
 // maxRemedies is how many statements a hint has.
 const maxRemedies = 5
 
-// by returns the statements that end them. An apply worker names a transaction by its subscription
-// and the transaction id on the publisher.
+// by returns the statements that end these prepared transactions. An apply worker builds the GID from its subscription's OID
+// and the transaction ID on the publisher.
 func (d preparedOn) by(statement, besides string) []string {
 	var out []string
 	for _, x := range d.xids[:min(len(d.xids), maxRemedies)] {

@@ -11,13 +11,13 @@ import (
 	"healer/topology"
 )
 
-// proven makes sure that a survivor has what its progress says, before others get it or its gap
-// mark is removed. PostgreSQL moves the progress even if a session ends right before COMMIT and the
-// transaction aborts. If another survivor has the transaction, it is carried again. If its source
-// is gone, only the node itself can tell.
-func (r *Run) proven(ctx context.Context, p planner.Plan, node string) error {
+// checkProgressCommitted verifies that a survivor has really committed the transaction that its progress points to, before it
+// serves as a source or its gap mark is removed. PostgreSQL advances the progress even if the session ends just before COMMIT
+// and the transaction aborts. If another survivor has the transaction, it is replayed again. If the source is gone, the node
+// itself has to be checked.
+func (r *Run) checkProgressCommitted(ctx context.Context, p planner.Plan, node string) error {
 	state, sub, err := r.Subscription(node, p.Node)
-	if err != nil || !r.doubtful(p, node) {
+	if err != nil || !r.progressInDoubt(p, node) {
 		return err
 	}
 	conn, err := r.Session(ctx, node)
@@ -42,9 +42,9 @@ func (r *Run) proven(ctx context.Context, p planner.Plan, node string) error {
 	}
 }
 
-// doubtful reports whether an unfinished recovery has carried transactions to the node, and no
-// other survivor has them for certain.
-func (r *Run) doubtful(p planner.Plan, node string) bool {
+// progressInDoubt reports whether an unfinished recovery has replayed transactions on the node that no other
+// survivor is certain to have.
+func (r *Run) progressInDoubt(p planner.Plan, node string) bool {
 	obs := r.Observation()
 	carried := func(name string) (topology.LSN, bool) {
 		n, _ := obs.Node(name)

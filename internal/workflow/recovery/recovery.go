@@ -34,13 +34,13 @@ type Engine interface {
 
 // Options configure a Run.
 type Options struct {
-	// Server is the server that was lost, for the fences; zero if nobody knows.
+	// Server is the identity of the lost server, which is recorded in the fences; zero if unknown.
 	Server topology.Identity
 	// DrainLimit bounds the wait for an apply worker to finish what it has received.
 	DrainLimit time.Duration
-	// Rows allows a gap to be carried as rows if its source's log turns out not to have it.
+	// Rows allows closing a gap by copying rows if the source's WAL turns out not to have the transactions.
 	Rows bool
-	// Compare carries a gap as rows; nil means rowsync.Run.
+	// Compare runs the comparison that copies those rows; nil means rowsync.Run.
 	Compare Comparer
 }
 
@@ -54,23 +54,23 @@ type Run struct {
 
 	// toFence has, by survivor, the subscription that is to be fenced next.
 	toFence sync.Map
-	// comparing is held while rows are carried: each comparison covers all tables of all nodes, so
-	// the next one finds most rows equal.
+	// comparing serializes the copying of rows. Each comparison covers all tables on all nodes, so the next one
+	// finds most rows equal.
 	comparing sync.Mutex
 	// unblocking is held while touched keys are read to unblock workers.
 	unblocking sync.Mutex
 
 	mu       sync.Mutex
 	laggards map[string]*gap.Laggard
-	// found are the conflicts of all comparisons: what one has repaired is equal in the next.
+	// found accumulates the conflicts of all comparisons, because a row that one has repaired is equal in the next.
 	found topology.ConflictLog
 	// compared are the tables whose rows were compared on the survivors.
 	compared []topology.TableName
-	// without are the survivors that were lost while a replay waited for all.
+	// without are the survivors that were lost while a replay was waiting for all survivors to catch up.
 	without map[string]bool
 }
 
-// New asks no server. The run has to be closed.
+// New makes a Run without contacting any server. The caller must close it.
 func New(e Engine, gaps *gap.Replayer, waiter *wait.Waiter, o Options) *Run {
 	if o.Compare == nil {
 		o.Compare = rowsync.Run
@@ -81,8 +81,8 @@ func New(e Engine, gaps *gap.Replayer, waiter *wait.Waiter, o Options) *Run {
 	}
 }
 
-// Handlers implements step.Workflow. Verify is never done before: nothing durable records it but the absence of a gap
-// mark, and then the plan has no such step.
+// Handlers implements step.Workflow. The verify step has no Check: its only durable record is the absence of a gap mark, and in
+// that case the plan has no verify step.
 func (r *Run) Handlers() map[planner.StepKind]executor.Handler {
 	writing := func(apply step.Apply) step.Apply { return r.WithSaved(r.waiter.WithResolved(apply)) }
 	return map[planner.StepKind]executor.Handler{
@@ -111,7 +111,7 @@ func (r *Run) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// laggardOf returns the state of a step's laggard, with its lane in the current plan.
+// laggardOf returns the state of the step's target, updated with its source and gap from the current plan.
 func (r *Run) laggardOf(p planner.Plan, s planner.Step) (*gap.Laggard, error) {
 	for _, pl := range p.Lanes {
 		if pl.Target != s.Target {

@@ -9,8 +9,8 @@ import (
 	"healer/topology"
 )
 
-// Rehearse returns the refusal with which the steps of a plan would stop before they carry anything; nil
-// if there is none. It changes nothing, and reads neither the log nor rows.
+// Rehearse is a dry run. It returns the refusal that would stop the plan's steps before they replay anything, or nil. It
+// changes nothing, and reads neither WAL nor rows.
 func (r *Run) Rehearse(ctx context.Context, p planner.Plan) (*planner.Refusal, error) {
 	if p.Foreseen != nil {
 		return p.Foreseen, nil
@@ -31,7 +31,7 @@ func (r *Run) rehearse(ctx context.Context, p planner.Plan, l *gap.Laggard) erro
 	if _, err := r.Resolution(ctx, p.Survivors); err != nil {
 		return err
 	}
-	if err := r.prepared(ctx, p, l); err != nil {
+	if err := r.checkPreparedXacts(ctx, p, l); err != nil {
 		return err
 	}
 	if !l.Rows {

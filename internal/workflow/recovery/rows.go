@@ -22,8 +22,7 @@ import (
 	"healer/topology"
 )
 
-// checkRows: done only if this run has compared the rows itself, because nothing durable records
-// it.
+// checkRows reports the step as done only if this run has compared the rows itself, because there is no durable record of that.
 func (r *Run) checkRows(_ context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
 	l, err := r.laggardOf(p, s)
 	if err != nil {
@@ -35,26 +34,26 @@ func (r *Run) checkRows(_ context.Context, p planner.Plan, s planner.Step) (bool
 	return true, fmt.Sprintf("the rows of %s are those of %s, up to %s", l.Target, l.Source, l.To), nil
 }
 
-// applyRows carries a gap as rows. The apply session holds the lock and the origin throughout. Only
-// when the whole tables have been compared and are equal does one commit move the target's
-// progress.
+// applyRows closes a gap by copying rows instead of replaying transactions. The apply session holds the lock
+// and the replication origin throughout. Only when all tables have been compared and are equal does a single
+// commit advance the target's progress.
 //
-// If it is killed before that, some rows are written, but mark and progress still show an open gap,
-// and a later replay finds rows that are already as it wants them. If it is killed after that, the
-// mark has the rows compared again.
+// If the run is killed before that commit, some rows are written, but the mark and the progress still show an
+// open gap, and a later replay finds those rows already in their final state. If it is killed afterwards, the
+// gap mark causes the rows to be compared again.
 func (r *Run) applyRows(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 	l, err := r.laggardOf(p, s)
 	if err != nil {
 		return executor.Result{}, err
 	}
-	if err := r.proven(ctx, p, l.Source); err != nil {
+	if err := r.checkProgressCommitted(ctx, p, l.Source); err != nil {
 		return executor.Result{}, err
 	}
 	session, err := r.gaps.Acquire(ctx, p, l)
 	if err != nil {
 		return executor.Result{}, err
 	}
-	if err := r.prepared(ctx, p, l); err != nil {
+	if err := r.checkPreparedXacts(ctx, p, l); err != nil {
 		return executor.Result{}, err
 	}
 	if _, err := r.engine.MarkGap(ctx, l.Target, p.Node, l.From, l.To); err != nil {
@@ -91,8 +90,8 @@ func (r *Run) applyRows(ctx context.Context, p planner.Plan, s planner.Step) (ex
 	return res, nil
 }
 
-// asRows is the plan with that target's lane carried as rows, because its source's log does not
-// have the gap.
+// asRows returns the plan changed so that target gets rows instead of transactions, because the source's WAL
+// does not have the gap.
 func asRows(p planner.Plan, target string) planner.Plan {
 	p.Lanes = slices.Clone(p.Lanes)
 	for i := range p.Lanes {
@@ -101,14 +100,15 @@ func asRows(p planner.Plan, target string) planner.Plan {
 	return p
 }
 
-// rowsScope is what is compared to carry a gap as rows.
+// rowsScope is what has to be compared to close a gap by copying rows.
 type rowsScope struct {
 	group   *mesh.Group
 	specs   []rowsync.Spec
 	deleted *bykey.Deletion
 }
 
-// scopeOfRows refuses a gap that rows cannot replace. It changes nothing, so a dry run calls it too.
+// scopeOfRows determines what to compare, and refuses a gap that cannot be closed by copying rows. It changes
+// nothing, so a dry run calls it too.
 func (r *Run) scopeOfRows(ctx context.Context, p planner.Plan, l *gap.Laggard) (rowsScope, error) {
 	var nodes []string
 	for _, name := range p.Survivors {
@@ -129,7 +129,7 @@ func (r *Run) scopeOfRows(ctx context.Context, p planner.Plan, l *gap.Laggard) (
 	if err != nil {
 		return rowsScope{}, err
 	}
-	if err := r.covered(ctx, p, l, specs); err != nil {
+	if err := r.checkTablesComparable(ctx, p, l, specs); err != nil {
 		return rowsScope{}, err
 	}
 	deleted, err := r.deletion(ctx, p, l)
@@ -160,8 +160,7 @@ func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *gap.Laggard)
 	return res.Report, deleted, postgres.Wrap(l.Target, err)
 }
 
-// noDeltaColumns refuses a node with columns to which changes are added instead of replacing the
-// value.
+// noDeltaColumns refuses a node with delta-apply columns, where a change is added to the value instead of replacing it.
 func noDeltaColumns(n topology.NodeState) error {
 	i := slices.IndexFunc(n.Findings, func(f topology.Finding) bool { return f.Code == engine.UncarriedTables })
 	if i < 0 {
@@ -173,10 +172,10 @@ func noDeltaColumns(n topology.NodeState) error {
 	}
 }
 
-// covered refuses a gap that a comparison cannot show: a table that the target gets from the lost
-// node, and that source and target do not replicate completely. Its rows may differ on purpose, so
-// the changes of the gap would be lost.
-func (r *Run) covered(ctx context.Context, p planner.Plan, l *gap.Laggard, specs []rowsync.Spec) error {
+// checkTablesComparable refuses if the target receives a table from the lost node that source and target do not
+// replicate in full with each other. Such a table may differ by design, so a comparison cannot find the gap's
+// changes, and they would be lost.
+func (r *Run) checkTablesComparable(ctx context.Context, p planner.Plan, l *gap.Laggard, specs []rowsync.Spec) error {
 	received, err := r.Received(ctx, p.Node, append(slices.Clip(p.Survivors), l.Target)...)
 	if err != nil {
 		return err
@@ -201,9 +200,9 @@ func (r *Run) covered(ctx context.Context, p planner.Plan, l *gap.Laggard, specs
 	}
 }
 
-// deletion returns which rows the source lacks because the lost node deleted them: those last
-// written before the first gap began that is carried as rows. It is nil if that time is not known
-// any more, and an error if the source does not know when it got the gap.
+// deletion returns the rule for recognising rows that the source lacks because the lost node deleted them: rows last written
+// before the start of the earliest gap that is closed by copying rows. It returns nil if that time is no longer known, and an
+// error if the source has no commit timestamps for the gap.
 func (r *Run) deletion(ctx context.Context, p planner.Plan, l *gap.Laggard) (*bykey.Deletion, error) {
 	var since time.Time
 	for _, lane := range p.Lanes {
@@ -236,23 +235,23 @@ func (r *Run) deletion(ctx context.Context, p planner.Plan, l *gap.Laggard) (*by
 	return &bykey.Deletion{Holder: l.Source, Author: p.Node, At: since.Add(time.Microsecond)}, nil
 }
 
-// rowsEvidence describes what was carried.
+// rowsEvidence describes what was copied.
 func rowsEvidence(p planner.Plan, l *gap.Laggard, report rowsync.Report, deleted *bykey.Deletion, from topology.LSN) string {
 	written, gone := report.LastBy(p.Node)
-	said := fmt.Sprintf("ROWS, NOT TRANSACTIONS, from %s to %s, progress %s -> %s: %d rows compared, %d differed, %d repaired; of those listed %s wrote %d last and deleted %d; "+
+	evidence := fmt.Sprintf("ROWS, NOT TRANSACTIONS, from %s to %s, progress %s -> %s: %d rows compared, %d differed, %d repaired; of those listed %s wrote %d last and deleted %d; "+
 		"states in between, and the order and the bounds of its transactions, are lost",
 		l.Source, l.Target, from, l.To, report.Rows, report.Differing, report.Repaired, p.Node, written, gone)
 	if deleted == nil {
-		said += "; when the gap began is not known any more"
+		evidence += "; when the gap began is not known any more"
 	}
 	if report.Assumed > 0 {
-		said += fmt.Sprintf("; %d rows were repaired on an assumption, because no WAL shows what happened to them", report.Assumed)
+		evidence += fmt.Sprintf("; %d rows were repaired on an assumption, because no WAL shows what happened to them", report.Assumed)
 	}
-	return said
+	return evidence
 }
 
-// notEqual is the error if a comparison could not make all rows equal: nothing counts as carried,
-// and the fence and the mark stay.
+// notEqual returns the error for a comparison that could not make all rows equal. The gap then stays open, and
+// the fence and the gap mark remain.
 func notEqual(p planner.Plan, l *gap.Laggard, report rowsync.Report) error {
 	if report.Undecided > 0 {
 		return report.UndecidedRows("--origin " + p.Node)

@@ -15,8 +15,8 @@ import (
 	"healer/topology"
 )
 
-// checkClone: this run holds the lock, the gap is marked and the clone exists. Apply finds out
-// whether the clone of an earlier run can still be used.
+// checkClone reports the step as done if this run holds the lock, the gap is marked and the clone exists. Whether a clone from
+// an earlier run is still usable is left to applyClone.
 func (r *Run) checkClone(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
 	l, err := r.laggardOf(p, s)
 	if err != nil {
@@ -40,17 +40,17 @@ func (r *Run) checkClone(ctx context.Context, p planner.Plan, s planner.Step) (b
 	return true, fmt.Sprintf("clone %s at %s, gap marked from %s to %s", slot.Name, slot.Confirmed, mark.From, mark.To), nil
 }
 
-// applyClone takes the lock first, so that only one of two agents makes anything, and marks the gap
-// before the first transaction is carried.
+// applyClone takes the lock first, so that only one of two competing agents creates anything. It marks the gap before the first
+// transaction is replayed.
 func (r *Run) applyClone(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 	l, err := r.laggardOf(p, s)
 	if err != nil {
 		return executor.Result{}, err
 	}
-	if err := r.proven(ctx, p, l.Source); err != nil {
+	if err := r.checkProgressCommitted(ctx, p, l.Source); err != nil {
 		return executor.Result{}, err
 	}
-	if err := parallel.All(func() error { _, err := r.gaps.Acquire(ctx, p, l); return err }, func() error { return r.prepared(ctx, p, l) }); err != nil {
+	if err := parallel.All(func() error { _, err := r.gaps.Acquire(ctx, p, l); return err }, func() error { return r.checkPreparedXacts(ctx, p, l) }); err != nil {
 		return executor.Result{}, err
 	}
 	mark, err := r.engine.MarkGap(ctx, l.Target, p.Node, l.From, l.To)
@@ -81,8 +81,8 @@ func (r *Run) applyAdvance(ctx context.Context, p planner.Plan, s planner.Step) 
 	return r.gaps.Advance(ctx, p, l)
 }
 
-// checkSubscribe: done only if this run has replayed the gap itself, because the verification needs
-// the touched keys.
+// checkSubscribe reports the step as done only if this run has replayed the gap itself, because the verify step
+// needs the touched keys.
 func (r *Run) checkSubscribe(_ context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
 	l, err := r.laggardOf(p, s)
 	if err != nil {
@@ -104,10 +104,10 @@ func (r *Run) applySubscribe(ctx context.Context, p planner.Plan, s planner.Step
 	if err != nil {
 		return executor.Result{}, err
 	}
-	r.waiter.SetCarrying(l.Target, true)
+	r.waiter.SetReplaying(l.Target, true)
 	report, touched, err := r.gaps.Replay(ctx, p, l, session, r.survivors(p, l))
 	if topology.ClassOf(err) != topology.Transient { // else it is tried again
-		r.waiter.SetCarrying(l.Target, false)
+		r.waiter.SetReplaying(l.Target, false)
 	}
 	conflicts := l.AddConflicts(report.Conflicts)
 	if f, ok := errors.AsType[*topology.Fault](err); ok && (f.Code == replay.MissingTransactions || f.Code == replay.MigrationUnclear) && r.options.Rows {
@@ -118,7 +118,7 @@ func (r *Run) applySubscribe(ctx context.Context, p planner.Plan, s planner.Step
 		// The error may have ended the session: the next attempt opens a new one, and starts from
 		// the progress that it reads.
 		l.Broken(context.WithoutCancel(ctx))
-		// Only the part of the gap before the obstacle is known, and it stays applied.
+		// Report only the part of the gap before the error. That part stays applied.
 		return executor.Result{Conflicts: conflicts, Figures: map[string]int64{
 			executor.FigureMissing: report.Earlier + report.Applied, executor.FigureTransactions: report.Applied, "rows": report.Rows, "bytes": report.Bytes,
 		}}, err
@@ -141,7 +141,7 @@ func (r *Run) applySubscribe(ctx context.Context, p planner.Plan, s planner.Step
 	}, nil
 }
 
-// leftOut says how many changes of which tables were not carried.
+// leftOut describes how many changes to which tables were not replayed.
 func leftOut(report apply.Report) string {
 	var counts []string
 	for _, t := range report.Tables {
@@ -158,8 +158,8 @@ func leftOut(report apply.Report) string {
 // applyRelease marks what is left to compare before the gap counts as closed.
 func (r *Run) applyRelease(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 	if s.Node == s.Target {
-		// No node is left to compare it with, so the gap was not carried again.
-		if err := r.proven(ctx, p, s.Node); err != nil {
+		// There is no node left to compare with, so the gap was not replayed again.
+		if err := r.checkProgressCommitted(ctx, p, s.Node); err != nil {
 			return executor.Result{}, err
 		}
 	}

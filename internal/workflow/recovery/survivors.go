@@ -25,8 +25,8 @@ func (r *Run) withoutLost(p planner.Plan) planner.Plan {
 	return p
 }
 
-// awaitCaughtUp waits until each survivor has applied what the others had committed, and returns the end
-// of the source's log then. If one of them is lost meanwhile, the wait starts again without it.
+// awaitCaughtUp waits until each survivor has applied what the others had committed, and then returns the end of the source's
+// WAL. If a survivor is lost in the meantime, the wait restarts without it.
 func (r *Run) awaitCaughtUp(ctx context.Context, await func(context.Context, []engine.Pair) error, p planner.Plan, source string) (topology.LSN, error) {
 	for {
 		now := r.withoutLost(p)
@@ -65,9 +65,9 @@ func (r *Run) leaveOut(all, waited planner.Plan) {
 	}
 }
 
-// waitedForAll refuses to end a recovery if a survivor was left out of a wait. That one may still be
-// alive, and what it had committed may reach some survivors, while others have skipped it because
-// they lacked the rows. So the mark stays, and the planner decides later.
+// waitedForAll refuses to finish a recovery if a survivor was dropped from a wait. That node may still be up. Its commits may
+// then reach some survivors, while others have skipped them because they lacked the rows. So the gap mark stays, and the
+// planner decides later.
 func (r *Run) waitedForAll(node string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -81,9 +81,9 @@ func (r *Run) waitedForAll(node string) error {
 	}
 }
 
-// complete refuses a comparison if a survivor that was left out takes part in it or is alive after
-// all: nobody has waited for its changes.
-func (r *Run) complete(p planner.Plan) error {
+// checkNoSurvivorSkipped refuses a comparison if a survivor that was dropped from a wait takes part in it or has turned out to
+// be up, because nobody has waited for its changes.
+func (r *Run) checkNoSurvivorSkipped(p planner.Plan) error {
 	lost := r.Lost()
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -69,15 +69,15 @@ func TestWaitGoesOnWithoutTheLost(t *testing.T) {
 		if err != nil || at != 7 || !slices.Equal(e.passed, want) {
 			t.Errorf("at %v, %v; waited for %v, want %v", at, err, e.passed, want)
 		}
-		if err := r.complete(p); topology.ClassOf(err) != topology.Transient {
+		if err := r.checkNoSurvivorSkipped(p); topology.ClassOf(err) != topology.Transient {
 			t.Errorf("it may be compared with n4, which was not waited for: %v", err)
 		}
 		p = p.Without("n4")
-		if err := r.complete(p); err != nil {
+		if err := r.checkNoSurvivorSkipped(p); err != nil {
 			t.Errorf("without n4: %v", err)
 		}
 		lost.Store(&[]string{"n1"})
-		if err := r.complete(p); topology.ClassOf(err) != topology.Transient {
+		if err := r.checkNoSurvivorSkipped(p); topology.ClassOf(err) != topology.Transient {
 			t.Errorf("it may be compared although n4 lives: %v", err)
 		}
 		// n4 may prove to be alive, compared or not: the gap stays marked, with its clone.

@@ -35,8 +35,8 @@ func compareOwed(ctx context.Context, l workflowtest.Lab, t *testing.T, rows int
 	r := rejoin.New(l.Engine, gaps, waiter, nil)
 	compare := r.Handlers()[planner.StepCompare]
 	p := planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n1", Survivors: []string{"n2", "n3"}, Readers: []string{"n2", "n3"}}
-	if done, said, err := compare.Check(ctx, p, planner.Step{}); err != nil || done {
-		t.Fatalf("n1 counts as equal: %s (%v)", said, err)
+	if done, evidence, err := compare.Check(ctx, p, planner.Step{}); err != nil || done {
+		t.Fatalf("n1 counts as equal: %s (%v)", evidence, err)
 	}
 	res, err := compare.Apply(ctx, p, planner.Step{})
 	l.Must(err)

@@ -17,10 +17,10 @@ import (
 	"healer/topology"
 )
 
-// applyVerify checks that the survivors are equal: first their progress on disk, then, behind a
-// barrier, the rows that the gaps touched.
+// applyVerify checks that the survivors are equal. It checks their flushed progress, waits for replication between them, and
+// compares the rows that the gaps touched.
 func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (executor.Result, error) {
-	if err := r.complete(p); err != nil {
+	if err := r.checkNoSurvivorSkipped(p); err != nil {
 		return executor.Result{}, err
 	}
 	if err := r.atWatermark(ctx, p); err != nil {
@@ -33,11 +33,11 @@ func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (
 		}
 	}
 	if len(touched) == 0 && len(r.waiter.Removed()) == 0 {
-		said := "no row was touched"
+		evidence := "no row was touched"
 		if slices.ContainsFunc(p.Lanes, func(l planner.Lane) bool { return l.Rows }) {
-			said = "the rows were compared when they were carried"
+			evidence = "the rows were compared when they were carried"
 		}
-		return executor.Result{Evidence: fmt.Sprintf("every survivor is at %s and %s", p.Watermark, said)}, nil
+		return executor.Result{Evidence: fmt.Sprintf("every survivor is at %s and %s", p.Watermark, evidence)}, nil
 	}
 	report, err := r.compare(ctx, p, touched)
 	r.noteCompared(append(touched, r.waiter.Removed()...))
@@ -49,14 +49,14 @@ func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (
 		return executor.Result{Conflicts: &conflicts}, err
 	}
 	_, _ = r.waiter.ForgetRemoved() // they have been compared
-	said := fmt.Sprintf("every survivor is at %s; %d touched rows compared on %d nodes, %d differed, %d repaired",
+	evidence := fmt.Sprintf("every survivor is at %s; %d touched rows compared on %d nodes, %d differed, %d repaired",
 		p.Watermark, report.Rows, len(p.Survivors), report.Differing, report.Repaired)
 	discarded, repaired, err := r.repairDiscarded(ctx, p, touched)
 	if discarded > 0 {
-		said += fmt.Sprintf("; %d more repaired of %d transactions that survivors had discarded", repaired, discarded)
+		evidence += fmt.Sprintf("; %d more repaired of %d transactions that survivors had discarded", repaired, discarded)
 	}
 	return executor.Result{
-		Evidence:  said,
+		Evidence:  evidence,
 		Conflicts: &conflicts,
 		Figures: map[string]int64{
 			executor.FigureCompared: report.Rows,
@@ -122,7 +122,7 @@ func (r *Run) compareOnce(ctx context.Context, p planner.Plan, touched []*keyset
 	res, err := rowsync.Run(ctx, r.Group(p.Survivors...), rowsync.Gap(touched, received, r.FencedOff(p.Survivors)), rowsync.Mode{
 		Permit: r.Repair, Conflicts: resolution, Options: rowsync.Options{
 			Repair: true, Repairing: step.MarkUnsent(r.engine, p),
-			// Rows may block a worker even after the gap was carried.
+			// Rows may block an apply worker even after the gap has been replayed.
 			Barrier: func(ctx context.Context) error { return w.Run(ctx, step.Mutual(p.Survivors), touched) },
 		},
 	})

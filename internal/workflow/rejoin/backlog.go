@@ -16,14 +16,14 @@ import (
 	"healer/topology"
 )
 
-// backlog is the part of a node's log that another one got late.
+// backlog is the part of a node's WAL that another node (late) applied late.
 type backlog struct {
 	of   topology.NodeState
 	late string
 	from topology.LSN
 }
 
-// backlogs are those that are marked for any of the nodes.
+// backlogs returns the backlogs that are marked for any of the nodes.
 func backlogs(nodes []string, obs topology.Observation) (out []backlog) {
 	for _, n := range obs.Nodes {
 		for _, o := range n.Owed {
@@ -35,8 +35,8 @@ func backlogs(nodes []string, obs topology.Observation) (out []backlog) {
 	return out
 }
 
-// withBacklogs adds to specs the rows that the backlogs may have left different, once these are applied. If a log does
-// not show them, all tables are compared.
+// withBacklogs waits until the backlogs are applied, and adds to specs the rows that they may have left different. If those
+// rows cannot be read from the WAL, it returns all tables.
 func (r *Run) withBacklogs(ctx context.Context, specs, replicated []rowsync.Spec, marked []backlog, applied bykey.Barrier) (_ []rowsync.Spec, all bool, _ error) {
 	if err := awaitBacklogs(ctx, applied); err != nil {
 		return nil, false, err
@@ -65,7 +65,8 @@ func (r *Run) withBacklogs(ctx context.Context, specs, replicated []rowsync.Spec
 	return replicated, true, nil
 }
 
-// backlogLimit is how long one run waits for backlogs. A link may be stopped for long, and other plans must get their turn.
+// backlogLimit is how long one run waits for backlogs. A link may be stopped for a long time, and other plans
+// must be able to run.
 const backlogLimit = time.Minute
 
 func awaitBacklogs(ctx context.Context, applied bykey.Barrier) error {
@@ -74,7 +75,7 @@ func awaitBacklogs(ctx context.Context, applied bykey.Barrier) error {
 	})(ctx)
 }
 
-// onlyDelayed reports whether all marks for the nodes are of links that had fallen behind.
+// onlyDelayed reports whether all marks for the nodes are for lagging links, rather than for nodes that were down.
 func onlyDelayed(nodes []string, obs topology.Observation) bool {
 	return !slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		return slices.ContainsFunc(n.Owed, func(o topology.Owed) bool { return slices.Contains(nodes, o.Node) && !o.Delayed() })
@@ -84,8 +85,9 @@ func onlyDelayed(nodes []string, obs topology.Observation) bool {
 // delayLimit is how long the comparison after a delay waits for a link that falls behind again.
 const delayLimit = 15 * time.Second
 
-// plainly is a barrier that only waits. No loss has stopped a worker here, so whether one is unblocked is up to links.heal.
-func plainly(g *mesh.Group) bykey.Barrier {
+// waitOnlyBarrier returns a barrier that waits without unblocking apply workers. No node was lost here, so
+// unblocking them is up to links.heal.
+func waitOnlyBarrier(g *mesh.Group) bykey.Barrier {
 	return func(ctx context.Context) error {
 		limited, cancel := context.WithTimeout(ctx, delayLimit)
 		defer cancel()
@@ -96,10 +98,10 @@ func plainly(g *mesh.Group) bykey.Barrier {
 	}
 }
 
-// caughtUp reports whether a comparison has done all that it can. The tables that marks name must be equal. In those that
-// only a backlog has added, a row may be written too often to compare it: that replaces what the backlog left. And without
-// a key nothing can be repaired.
-func caughtUp(report rowsync.Report, named []rowsync.Spec) bool {
+// comparisonDone reports whether a comparison has achieved all that it can. Tables that marks name explicitly must be equal.
+// Tables that were added only because of a backlog may have rows that change too often to compare, since those writes replace
+// whatever the backlog left. They may also differ if they have no key, since such tables cannot be repaired.
+func comparisonDone(report rowsync.Report, named []rowsync.Spec) bool {
 	return !slices.ContainsFunc(report.Tables, func(t rowsync.Table) bool {
 		differs := t.Differing > t.Repaired || t.Unexplored > 0
 		if t.Problem != "" || differs && t.Method != rowsync.Multiset {

@@ -24,7 +24,7 @@ import (
 // PostgreSQL starts a worker that fails again after wal_retrieve_retry_interval, by default five seconds.
 const providerLimit = 20 * time.Second
 
-// checkCompare: no node has a mark for a pending comparison.
+// checkCompare reports the step as done if no survivor has a mark for a pending comparison with the node.
 func (r *Run) checkCompare(ctx context.Context, p planner.Plan, _ planner.Step) (bool, string, error) {
 	for _, name := range p.Survivors {
 		n, err := r.Observe(ctx, name)
@@ -35,8 +35,8 @@ func (r *Run) checkCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 	return true, "no comparison with " + p.Node + " is pending", nil
 }
 
-// applyCompare compares the rows that the marks ask for on the nodes that take part. When they are equal
-// it removes the marks for any of them. If it is killed, the marks remain and it is repeated.
+// applyCompare compares and repairs the rows that the marks name, on all participating nodes. Once the rows are equal, it
+// removes the marks for all those nodes. If the run is killed, the marks remain and the comparison is repeated.
 func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) (executor.Result, error) {
 	nodes := append([]string{p.Node}, p.Survivors...)
 	var c comparison
@@ -63,7 +63,7 @@ func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 	if err := step.StillCopying(found); err != nil { // that may take hours, and other plans must get their turn
 		return res, &topology.Fault{Class: topology.Conflict, Code: string(planner.ComparisonWaits), Err: err}
 	}
-	if !caughtUp(found.Report, c.named) {
+	if !comparisonDone(found.Report, c.named) {
 		return res, unequalRows(p, found.Report)
 	}
 	if err := r.forgetMarks(ctx, nodes, c.group.Seen); err != nil {
@@ -72,11 +72,12 @@ func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 	return res, r.forgetTails(ctx, nodes, c.group.Seen)
 }
 
-// comparison is what the marks of one observation ask for.
+// comparison describes the comparison that the marks in one observation require.
 type comparison struct {
 	group *mesh.Group
 	mode  rowsync.Mode
-	// specs are the rows to compare, named those of them that marks name themselves. all is set if specs are all tables.
+	// specs are the rows to compare, and named those of them that the marks name explicitly. all is set if
+	// specs covers all tables.
 	specs, named []rowsync.Spec
 	all          bool
 }
@@ -102,7 +103,7 @@ func (r *Run) comparison(ctx context.Context, p planner.Plan, nodes []string) (c
 		Guard:   func(ctx context.Context) error { return r.checkCompared(ctx, nodes) },
 	}}
 	if onlyDelayed(nodes, c.group.Seen) {
-		c.mode.Barrier = plainly(c.group)
+		c.mode.Barrier = waitOnlyBarrier(c.group)
 	}
 	replicated := rowsync.Specs(tables)
 	c.named, c.all = pending(nodes, c.group.Seen, replicated)
@@ -128,7 +129,7 @@ func (r *Run) forgetMarks(ctx context.Context, nodes []string, obs topology.Obse
 	return nil
 }
 
-// compared says what a comparison was of.
+// compared describes what was compared.
 func compared(specs []rowsync.Spec, all bool) string {
 	if all {
 		return "all tables"
@@ -142,8 +143,8 @@ func compared(specs []rowsync.Spec, all bool) string {
 	return cmp.Or(strings.Join(names, ", "), "no row was written by two nodes")
 }
 
-// awaitProviders observes the nodes until it is known which of them each reads from, for at most providerLimit. A worker
-// that fails at once never shows it, so rows in its way are removed meanwhile.
+// awaitProviders observes the nodes until the provider of each subscription is known, for at most providerLimit. An apply
+// worker that fails immediately never reveals its provider, so rows that block workers are removed in the meantime.
 func (r *Run) awaitProviders(ctx context.Context, p planner.Plan, nodes []string) error {
 	known := func(topology.Observation) bool { return r.Group(nodes...).UnknownProvider() == nil }
 	if obs, err := r.waiter.Refresh(ctx); err != nil || known(obs) {
@@ -156,7 +157,7 @@ func (r *Run) awaitProviders(ctx context.Context, p planner.Plan, nodes []string
 			return obs
 		}, known)
 		return ctx.Err()
-	}, func(ctx context.Context) { w.Look(ctx, nil) })
+	}, func(ctx context.Context) { w.Poll(ctx, nil) })
 }
 
 // checkCompared fails if the rows of the nodes cannot be compared any more.

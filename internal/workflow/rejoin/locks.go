@@ -14,10 +14,9 @@ import (
 	"healer/topology"
 )
 
-// blockRecoveries keeps recoveries of a returned node out of all its future readers until the run
-// ends, and makes sure that none is open there. Another agent's recovery, begun before the node was
-// back, marks its gap under the same lock. Neither its source nor its laggard may be unfenced
-// meanwhile.
+// blockRecoveries locks out recoveries of the returned node on all its future readers until the run ends, and checks that none
+// is in progress. A recovery that another agent started before the node was back marks its gap under the same lock. Neither its
+// source nor its laggard may be unfenced while it runs.
 func (r *Run) blockRecoveries(ctx context.Context, p planner.Plan) error {
 	for _, node := range p.Readers {
 		if err := r.locks.Take(ctx, r.Nodes, node, func(conn *pgconn.PgConn) error { return apply.KeepOut(ctx, conn, node, p.Node) }); err != nil {
@@ -40,8 +39,8 @@ func (r *Run) blockRecoveries(ctx context.Context, p planner.Plan) error {
 	return nil
 }
 
-// lockRejoin makes this run the only one that takes the node back, until it ends. Agents that see
-// different states may begin at the same time, and each would publish events.
+// lockRejoin makes this the only run that rejoins the node, until it ends. Otherwise agents that see different states could
+// start at the same time, and each would publish events.
 func (r *Run) lockRejoin(ctx context.Context, p planner.Plan) error {
 	if err := r.locks.Release(ctx); err != nil {
 		return err
@@ -53,12 +52,12 @@ func (r *Run) lockRejoin(ctx context.Context, p planner.Plan) error {
 	return nil
 }
 
-// relayPoll is how often a rejoin looks whether the link that it waits for is relayed.
+// relayPoll is how often a rejoin checks whether the link that it is waiting for is being relayed.
 const relayPoll = 3 * time.Second
 
-// admitRelay gives up a rejoin's locks if the reader's link comes to be relayed before end is called: the relay
-// needs the recovery lock, and the rejoin waits for the relay. None begins until all fences are removed, so the
-// locks have served their purpose by then.
+// admitRelay releases the rejoin's locks if the reader's link starts being relayed before end is called. That avoids a
+// deadlock: the relay needs the recovery lock, and the rejoin waits for the relay. No relay starts until all fences are
+// removed, so the locks are no longer needed by then.
 func (r *Run) admitRelay(ctx context.Context, p planner.Plan, reader string) (end func()) {
 	_, end = executor.UntilLost(ctx, relayPoll, func() error {
 		n, _ := r.Observe(ctx, reader) // one that does not answer has no subscriptions

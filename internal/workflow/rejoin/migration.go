@@ -13,12 +13,13 @@ import (
 	"healer/topology"
 )
 
-// codeMigrationLeftOut is the code of the fault with which a deposed primary stays fenced off.
+// codeMigrationLeftOut is the fault code when a deposed primary stays fenced because of a migration that only it has.
 const codeMigrationLeftOut = "migration_left_out"
 
-// awaitMigration fails while the node has something of these statements that the source lacks. Once the fences are gone, agents
-// would carry that from the catalogs, without the rows that tell the application and its migration tool about it.
-func (t *settling) awaitMigration(ctx context.Context, statements []journal.Record) error {
+// awaitMigration fails while these statements have left a schema change on the node that the source lacks. Once
+// the fences are removed, agents would copy that change from the catalogs, but without the rows that record it
+// for the application and its migration tool.
+func (t *tailAttempt) awaitMigration(ctx context.Context, statements []journal.Record) error {
 	if len(statements) == 0 {
 		return nil
 	}
@@ -48,7 +49,8 @@ func (t *settling) awaitMigration(ctx context.Context, statements []journal.Reco
 	return nil
 }
 
-// explains reports whether a statement may have caused a difference: it names the object, or the table of one that counts for the status.
+// explains reports whether a statement may have caused a schema difference: it names the object or, for a difference that
+// affects the status, the object's table.
 func explains(r journal.Record, d ddl.Difference) bool {
 	names := func(o *catalog.Object) bool {
 		return o != nil && regexp.MustCompile(`(?i)(^|\W)`+regexp.QuoteMeta(o.Name)+`($|\W)`).MatchString(r.SQL)

@@ -11,9 +11,8 @@ import (
 	"healer/topology"
 )
 
-// pending are the tables that the marks ask to compare, each with the rows that they name. All is true if
-// these are all tables: a mark does not say which, or names one that is not replicated under that name
-// any more.
+// pending returns the tables and rows that the marks require to be compared. all is true if that means all tables, because a
+// mark names no table, or names one that is no longer replicated under that name.
 func pending(nodes []string, obs topology.Observation, specs []rowsync.Spec) (out []rowsync.Spec, all bool) {
 	for _, n := range obs.Nodes {
 		for _, o := range n.Owed {
@@ -34,17 +33,16 @@ func pending(nodes []string, obs topology.Observation, specs []rowsync.Spec) (ou
 	return out, false
 }
 
-// comparesAll reports whether all rows will be compared with a node that is taken back.
+// comparesAll reports whether all rows will be compared with the rejoining node.
 func (r *Run) comparesAll(node string) bool {
 	return r.everyRow.Load() || slices.ContainsFunc(r.Observation().Nodes, func(n topology.NodeState) bool {
 		return slices.ContainsFunc(n.OwedTo(node), func(o topology.Owed) bool { return o.Rows == "" })
 	})
 }
 
-// markOwnComparison marks a reader whose gap of the returned node could not be carried. The node
-// sends those transactions now, but the others may have changed the rows already, and the reader
-// has received these changes. Any reader is marked if the node may have applied transactions of
-// others twice after a crash.
+// markOwnComparison marks a full comparison with the returned node on a reader whose gap could not be replayed. The node will
+// now send those transactions itself, but the reader may already have received later changes to the same rows from other nodes.
+// Every reader is marked if the node may have applied transactions twice after a crash.
 func (r *Run) markOwnComparison(ctx context.Context, p planner.Plan, reader topology.NodeState) error {
 	repeats, err := r.engine.Repeats(ctx, p.Node)
 	if err != nil {

@@ -38,30 +38,30 @@ type Engine interface {
 // Run is the state of one run of a plan of kind planner.Rejoin.
 type Run struct {
 	*step.Nodes
-	// Unsent, if set, applies what the node had not sent in place of PostgreSQL's own apply workers.
+	// Unsent, if set, applies the node's unsent transactions instead of leaving them to PostgreSQL's apply workers.
 	Unsent *linkheal.Resolver
-	// Terms, if set, keeps what a deposed primary had not sent out of the history that clients have gone on with.
+	// Terms, if set, prevents the unsent transactions of a deposed primary from overriding what clients have written since.
 	Terms *Terms
 
 	engine  Engine
 	gaps    *gap.Replayer
 	waiter  *wait.Waiter
 	planner executor.Replanner
-	// locks keep out recoveries of the node, and other agents that would take it back.
+	// locks keep out recoveries of the node, and rejoins by other agents.
 	locks step.Locks
 	// everyRow is true once this run has marked all rows for a comparison with the node.
 	everyRow atomic.Bool
-	// delivering lets the readers take turns at Unsent, which admits one attempt at a time, and at a tail.
+	// delivering serializes the readers' use of Unsent, which allows one attempt at a time, and their work on a tail.
 	delivering sync.Mutex
 }
 
-// New asks no server. The run has to be closed.
+// New makes a Run without contacting any server. The caller must close it.
 func New(e Engine, gaps *gap.Replayer, waiter *wait.Waiter, planner executor.Replanner) *Run {
 	return &Run{Nodes: gaps.Nodes, engine: e, gaps: gaps, waiter: waiter, planner: planner}
 }
 
-// Handlers implements step.Workflow. A returned node is always checked right before the fences are removed, and nothing
-// records that a drain was passed.
+// Handlers implements step.Workflow. The check and drain steps run every time: a returned node must be checked right before the
+// fences are removed, and a completed drain leaves no record.
 func (r *Run) Handlers() map[planner.StepKind]executor.Handler {
 	writing := func(apply step.Apply) step.Apply { return r.WithSaved(r.waiter.WithResolved(apply)) }
 	return map[planner.StepKind]executor.Handler{
@@ -79,8 +79,8 @@ func (*Run) Rules() step.Rules { return step.Rules{Retry: true, Deadlines: true}
 // Close implements step.Workflow.
 func (r *Run) Close(ctx context.Context) error { return r.locks.Release(ctx) }
 
-// applyIdentity plans the rejoin again from a fresh observation; the planner refuses whatever is
-// wrong with the node. From then on no recovery begins, and no other agent takes the node back.
+// applyIdentity plans the rejoin again from a fresh observation, so that the planner refuses if anything is wrong with the
+// node. It takes locks that keep out recoveries, and rejoins by other agents, for the rest of the run.
 func (r *Run) applyIdentity(ctx context.Context, p planner.Plan, _ planner.Step) (executor.Result, error) {
 	if err := r.lockRejoin(ctx, p); err != nil {
 		return executor.Result{}, err
@@ -90,7 +90,7 @@ func (r *Run) applyIdentity(ctx context.Context, p planner.Plan, _ planner.Step)
 		return executor.Result{}, err
 	}
 	if refusal != nil {
-		return executor.Result{}, notNow(refusal)
+		return executor.Result{}, refusalError(refusal)
 	}
 	if err := r.blockRecoveries(ctx, p); err != nil {
 		return executor.Result{}, err
@@ -105,9 +105,9 @@ func (r *Run) applyIdentity(ctx context.Context, p planner.Plan, _ planner.Step)
 	}, nil
 }
 
-// notNow makes an error of the refusal of a rejoin that has begun. If the cause may go away, the
-// run ends instead of waiting: this agent itself may have to finish a recovery first.
-func notNow(r *planner.Refusal) error {
+// refusalError converts the refusal of a running rejoin to an error. If the cause is temporary, the run yields instead of
+// retrying, because this same agent may have to finish a recovery first.
+func refusalError(r *planner.Refusal) error {
 	class := topology.Permanent
 	if r.Wait {
 		class = topology.Conflict
@@ -115,7 +115,7 @@ func notNow(r *planner.Refusal) error {
 	return &topology.Fault{Class: class, Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: r}
 }
 
-// checkUnfence: no mark is left. Without a mark the subscription is not Healer's business.
+// checkUnfence reports the step as done if the fence mark is gone. Healer does not touch a subscription without that mark.
 func (r *Run) checkUnfence(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
 	n, err := r.Observe(ctx, s.Node)
 	if err != nil {
@@ -154,7 +154,8 @@ func (r *Run) applyUnfence(ctx context.Context, p planner.Plan, s planner.Step) 
 	return res, err
 }
 
-// stoppedByFence returns a reader's subscription to the node if that is one of PostgreSQL's own, and a fence keeps it disabled.
+// stoppedByFence returns a reader's subscription to the node, and whether it is a native subscription that a
+// fence has disabled.
 func stoppedByFence(reader topology.NodeState, node string) (topology.Subscription, bool) {
 	fence, _ := reader.FenceOf(node)
 	sub, _ := reader.From(node)
@@ -184,15 +185,15 @@ func (r *Run) applyDrain(ctx context.Context, p planner.Plan, s planner.Step) (e
 	return executor.Result{Evidence: fmt.Sprintf("%s and %s have each applied what the other had committed", p.Node, s.Node)}, nil
 }
 
-// drain waits until the returned node and one that reads from it have applied what the other had
-// committed. A row of a gap may block that, if the node had deleted it and written it again.
+// drain waits until the returned node and one of its readers have each applied what the other had committed. A row replayed
+// from a gap may block that, if the node had deleted and reinserted it.
 func (r *Run) drain(ctx context.Context, p planner.Plan, reader string) error {
 	p.Survivors = []string{p.Node, reader}
 	return r.waiter.Barrier(r.waitOptions(p), step.Mutual(p.Survivors))(ctx)
 }
 
-// waitOptions let the writes of all readers count. The node does not send again what was removed, so the rows are
-// marked first for a comparison with it, unless all are compared anyway.
+// waitOptions returns options for a wait that considers the writes of all readers. The returned node will not resend a row that
+// the wait removes, so such rows are first marked for a comparison with it, unless all rows will be compared anyway.
 func (r *Run) waitOptions(p planner.Plan) wait.Options {
 	p.Survivors = slices.Compact(slices.Sorted(slices.Values(slices.Concat([]string{p.Node}, p.Readers, p.Survivors))))
 	return wait.Options{Nodes: p.Survivors, Unblock: r.waiter.AllWrites(p.Survivors, func(ctx context.Context, rows bykey.RowSet) error {

@@ -20,13 +20,15 @@ import (
 	"healer/topology"
 )
 
-// All that is done about a tail is done behind the fences. They keep it from the apply workers and from every comparison, and
-// keep the slots from which it can be read again. So whatever fails, the next run goes on from the marks.
+// A tail is the transactions that a deposed primary had committed but not sent. All work on it happens while the node is still
+// fenced. The fences keep the tail away from apply workers and comparisons, and preserve the slots from which it can be decoded
+// again. So after any failure, the next run can continue from the marks.
 
-// mostExtensions is how often one run goes on with a tail that has grown.
-const mostExtensions = 3
+// maxExtensions is how often one run continues with a tail that has grown in the meantime.
+const maxExtensions = 3
 
-// passTail takes a reader past the tails of the returned node, and says what it has decided for that.
+// passTail decides about the returned node's tail if necessary, and advances a reader past it. It returns a
+// description of the decision.
 func (r *Run) passTail(ctx context.Context, p planner.Plan, reader string) (said string, err error) {
 	r.delivering.Lock()
 	defer r.delivering.Unlock()
@@ -38,18 +40,19 @@ func (r *Run) passTail(ctx context.Context, p planner.Plan, reader string) (said
 	if err != nil {
 		return "", err
 	}
-	if undecided(obs, p.Node, marks) || len(marks) > 0 && !marks[len(marks)-1].takenBack {
-		t := &settling{Run: r, plan: p, marks: marks}
-		err := t.settle(ctx)
-		if said, marks = t.said(), t.marks; err != nil {
+	if undecided(obs, p.Node, marks) || len(marks) > 0 && !marks[len(marks)-1].undone {
+		t := &tailAttempt{Run: r, plan: p, marks: marks}
+		err := t.process(ctx)
+		if said, marks = t.evidence(), t.marks; err != nil {
 			return said, err
 		}
 	}
-	return said, r.follow(ctx, reader, p.Node, marks)
+	return said, r.advanceReader(ctx, reader, p.Node, marks)
 }
 
-// undecided reports whether the node was deposed after the last decision about a tail of it. A decision ends beyond the term
-// that it is about, and every reader passes that end before it gets anything of a later term.
+// undecided reports whether the node was deposed again after the last decision about its tail. LSNs are enough
+// to tell: a decision extends beyond the end of the term that it concerns, and every reader passes that point
+// before it receives anything from a later term.
 func undecided(obs topology.Observation, node string, marks []tailMark) bool {
 	return slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		return slices.ContainsFunc(n.OwedTo(node), func(o topology.Owed) bool {
@@ -59,8 +62,9 @@ func undecided(obs topology.Observation, node string, marks []tailMark) bool {
 	})
 }
 
-// follow gives a reader the transactions that count, and moves its origin past those that are taken back.
-func (r *Run) follow(ctx context.Context, reader, node string, marks []tailMark) error {
+// advanceReader applies the kept transactions on a reader, and advances its replication origin past those that
+// have been undone.
+func (r *Run) advanceReader(ctx context.Context, reader, node string, marks []tailMark) error {
 	n, sub, err := r.Subscription(reader, node)
 	if err != nil || len(marks) == 0 || sub.Progress >= marks[len(marks)-1].Until {
 		return err
@@ -71,7 +75,7 @@ func (r *Run) follow(ctx context.Context, reader, node string, marks []tailMark)
 				err = r.Terms.Links.ApplyUntil(ctx, s, sub, m.From)
 			}
 			to := m.From
-			if m.takenBack {
+			if m.undone {
 				to = m.Until
 			}
 			if err == nil && s.Progress() < to {
@@ -82,7 +86,7 @@ func (r *Run) follow(ctx context.Context, reader, node string, marks []tailMark)
 	})
 }
 
-// inSession calls do with the origin of a subscription, which is free again afterwards.
+// inSession calls do in an apply session that holds the subscription's replication origin, and releases the origin afterwards.
 func (r *Run) inSession(ctx context.Context, n topology.NodeState, sub topology.Subscription, do func(*apply.Session) error) error {
 	s, err := r.Terms.Links.Session(ctx, n, sub)
 	if err != nil {
@@ -95,13 +99,14 @@ func (r *Run) inSession(ctx context.Context, n topology.NodeState, sub topology.
 	return postgres.Wrap(n.Name, err)
 }
 
-// settling is one attempt at a tail.
-type settling struct {
+// tailAttempt is one attempt to decide about a tail and carry out the decision.
+type tailAttempt struct {
 	*Run
 	plan planner.Plan
-	// marks are those of the node, the last of them about this tail once it is decided.
+	// marks are the node's tail marks. Once this tail is decided, the last of them is its mark.
 	marks []tailMark
-	// readers are fenced off from the node. The source is the one whose rows decide, and sub its subscription to the node.
+	// readers are the nodes that are fenced off from the deposed primary. source is the reader whose rows are authoritative,
+	// and sub its subscription to that node.
 	readers []topology.NodeState
 	source  topology.NodeState
 	sub     topology.Subscription
@@ -114,25 +119,25 @@ type settling struct {
 	restored int64
 }
 
-func (t *settling) last() tailMark { return t.marks[len(t.marks)-1] }
+func (t *tailAttempt) last() tailMark { return t.marks[len(t.marks)-1] }
 
-func (t *settling) settle(ctx context.Context) (err error) {
+func (t *tailAttempt) process(ctx context.Context) (err error) {
 	if err := t.open(ctx); err != nil {
 		return err
 	}
 	defer postgres.Hangup(t.log.Conn)
-	if t.decided = len(t.marks) == 0 || t.last().takenBack; t.decided {
+	if t.decided = len(t.marks) == 0 || t.last().undone; t.decided {
 		if err := t.decide(ctx); err != nil {
 			return err
 		}
 	}
 	for _, n := range t.readers {
-		if err := t.follow(ctx, n.Name, t.plan.Node, t.marks); err != nil {
+		if err := t.advanceReader(ctx, n.Name, t.plan.Node, t.marks); err != nil {
 			return err
 		}
 	}
-	for range mostExtensions {
-		if err := t.takeBack(ctx); err != nil {
+	for range maxExtensions {
+		if err := t.undoTail(ctx); err != nil {
 			return err
 		}
 		grown, err := t.extend(ctx)
@@ -140,7 +145,7 @@ func (t *settling) settle(ctx context.Context) (err error) {
 			return err
 		}
 		if !grown {
-			return t.remark(ctx, tailMark{Span: t.last().Span, takenBack: true})
+			return t.replaceMark(ctx, tailMark{Span: t.last().Span, undone: true})
 		}
 	}
 	return &topology.Fault{
@@ -150,7 +155,7 @@ func (t *settling) settle(ctx context.Context) (err error) {
 }
 
 // open chooses the source, and connects to the node.
-func (t *settling) open(ctx context.Context) error {
+func (t *tailAttempt) open(ctx context.Context) error {
 	obs, node := t.Observation(), t.plan.Node
 	var names []string
 	for _, n := range obs.Nodes {
@@ -158,7 +163,7 @@ func (t *settling) open(ctx context.Context) error {
 			t.readers, names = append(t.readers, n), append(names, n.Name)
 		}
 	}
-	// The rows of a node that is fenced off have transactions that it has not sent, and that may yet be left out.
+	// A fenced node cannot be the source: its rows include unsent transactions of its own, which may yet be undone.
 	away := t.FencedOff(obs.Names())
 	source := sourceAmong(slices.DeleteFunc(names, func(n string) bool { return slices.Contains(away, n) }), obs, t.Terms.Primary())
 	if source == "" {
@@ -180,9 +185,10 @@ func (t *settling) open(ctx context.Context) error {
 	return postgres.Wrap(node, err)
 }
 
-// decide applies on the source what counts, saves the rest, and then marks that. If it is killed before the mark, the
-// source is ahead of the other readers, and what it has applied is no longer of the tail.
-func (t *settling) decide(ctx context.Context) (err error) {
+// decide applies on the source the transactions that can be kept, saves the rest, and then records the decision
+// in a mark. If the run is killed before the mark, the source is simply ahead of the other readers, and what it
+// has applied is no longer part of the tail.
+func (t *tailAttempt) decide(ctx context.Context) (err error) {
 	var m tailMark
 	for _, n := range t.readers {
 		sub, _ := n.From(t.plan.Node)
@@ -211,10 +217,10 @@ func (t *settling) decide(ctx context.Context) (err error) {
 	return t.replaceTailMarks(ctx, t.plan.Node, nil, m)
 }
 
-// apply returns where the transactions begin that do not count.
-func (t *settling) apply(ctx context.Context, span tail.Span) (cut topology.LSN, _ error) {
+// apply applies transactions of the tail on the source until one cannot be kept, and returns the LSN where the rest begins.
+func (t *tailAttempt) apply(ctx context.Context, span tail.Span) (cut topology.LSN, _ error) {
 	earlier := append(slices.Clone(t.marks), tailMark{Span: tail.Span{From: span.From, Until: span.From}})
-	if err := t.follow(ctx, t.source.Name, t.plan.Node, earlier); err != nil {
+	if err := t.advanceReader(ctx, t.source.Name, t.plan.Node, earlier); err != nil {
 		return 0, err
 	}
 	since, err := t.since(ctx)
@@ -240,8 +246,9 @@ func (t *settling) apply(ctx context.Context, span tail.Span) (cut topology.LSN,
 	return cut, err
 }
 
-// since returns conflict.Tail.Since: when the backlog for the node begins, on the readers that have marked that.
-func (t *settling) since(ctx context.Context) (int64, error) {
+// since returns the value for conflict.Tail.Since: the time at which the node's backlog begins, on the readers
+// that have a mark for it.
+func (t *tailAttempt) since(ctx context.Context) (int64, error) {
 	since := int64(math.MaxInt64)
 	for _, n := range t.readers {
 		for _, o := range n.OwedTo(t.plan.Node) {
@@ -249,7 +256,7 @@ func (t *settling) since(ctx context.Context) (int64, error) {
 			if !deposed {
 				continue
 			}
-			now, err := t.engine.Clock(ctx, n.Name) // what is written from now on may not be in the log that is read
+			now, err := t.engine.Clock(ctx, n.Name) // later writes may not be in the WAL that is read
 			if err != nil {
 				return 0, err
 			}
@@ -269,7 +276,7 @@ func (t *settling) since(ctx context.Context) (int64, error) {
 	return since, nil
 }
 
-func (t *settling) save(ctx context.Context, span tail.Span) error {
+func (t *tailAttempt) save(ctx context.Context, span tail.Span) error {
 	n, err := t.log.Save(ctx, span, t.Repair)
 	if err != nil {
 		return postgres.Wrap(t.plan.Node, err)
@@ -282,8 +289,9 @@ func (t *settling) save(ctx context.Context, span tail.Span) error {
 	return nil
 }
 
-// extend leaves out what clients have committed on the node since the decision, where only the primary may write.
-func (t *settling) extend(ctx context.Context) (grown bool, _ error) {
+// extend adds to the discarded part of the tail whatever clients have committed on the node since the decision. It applies only
+// with writers: primary.
+func (t *tailAttempt) extend(ctx context.Context) (grown bool, _ error) {
 	if !t.Terms.OneWriter {
 		return false, nil
 	}
@@ -296,18 +304,18 @@ func (t *settling) extend(ctx context.Context) (grown bool, _ error) {
 		return false, err
 	}
 	m.Until = now
-	return true, t.remark(ctx, m)
+	return true, t.replaceMark(ctx, m)
 }
 
-// remark replaces the mark of this tail.
-func (t *settling) remark(ctx context.Context, m tailMark) error {
+// replaceMark replaces the mark of this tail.
+func (t *tailAttempt) replaceMark(ctx context.Context, m tailMark) error {
 	old := t.last()
 	t.marks[len(t.marks)-1] = m
 	return t.replaceTailMarks(ctx, t.plan.Node, []tailMark{old}, m)
 }
 
-// said is the evidence of the step.
-func (t *settling) said() string {
+// evidence describes the outcome, for the step's report.
+func (t *tailAttempt) evidence() string {
 	said := fmt.Sprintf("of the transactions that the deposed primary %s had not sent, %d applied and %d left out", t.plan.Node, t.applied.Transactions, t.leftOut.Transactions)
 	if !t.decided {
 		said = fmt.Sprintf("an earlier run has decided which of the transactions count that the deposed primary %s had not sent", t.plan.Node)

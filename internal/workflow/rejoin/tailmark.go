@@ -14,12 +14,12 @@ import (
 	"healer/topology"
 )
 
-// tailMark is the decision about a tail: the transactions of the span are saved and left out, and earlier ones count. It is on
-// the deposed node itself, the one node that every rejoin can read.
+// tailMark records the decision about a tail: the transactions in the span are saved and discarded, and earlier ones are kept.
+// It is stored on the deposed node itself, the only node that every rejoin can read.
 type tailMark struct {
 	tail.Span
-	// takenBack is set once the node's rows have nothing of the span any more.
-	takenBack bool
+	// undone is set once the changes in the span have been reverted on the node.
+	undone bool
 }
 
 const (
@@ -32,13 +32,13 @@ func (m tailMark) leavesOut() bool { return m.From < m.Until }
 
 func (m tailMark) name(prefix string) string {
 	state := tailSaved
-	if m.takenBack {
+	if m.undone {
 		state = tailUndone
 	}
 	return prefix + fmt.Sprintf(tailFormat, uint64(m.From), uint64(m.Until), state)
 }
 
-// onTailMarks runs a statement on the node, which sql makes from the prefix of its marks.
+// onTailMarks runs a statement on the node. sql builds the statement from the name prefix of the node's tail marks.
 func (r *Run) onTailMarks(ctx context.Context, node string, sql func(prefix string) string) (db.Rows, error) {
 	conn, err := r.Session(ctx, node)
 	if err != nil {
@@ -52,7 +52,7 @@ func (r *Run) onTailMarks(ctx context.Context, node string, sql func(prefix stri
 	return results[len(results)-1].Rows, nil
 }
 
-// tailMarks returns those of the node, the oldest first. There are several if a reader has been away for several terms.
+// tailMarks returns the node's tail marks, oldest first. There are several if a reader has been down for several terms.
 func (r *Run) tailMarks(ctx context.Context, node string) (out []tailMark, _ error) {
 	rows, err := r.onTailMarks(ctx, node, func(prefix string) string {
 		return fmt.Sprintf("SELECT pg_catalog.substr(roname, pg_catalog.length(%[1]s) + 1) FROM pg_catalog.pg_replication_origin WHERE pg_catalog.starts_with(roname, %[1]s)",
@@ -84,7 +84,8 @@ func (r *Run) replaceTailMarks(ctx context.Context, node string, removed []tailM
 	return err
 }
 
-// forgetTails removes the marks of tails after a comparison of these nodes, if they are all: then none has still to pass a tail.
+// forgetTails removes the tail marks after a comparison, provided that it included all nodes. No node then has
+// a tail left to pass.
 func (r *Run) forgetTails(ctx context.Context, nodes []string, obs topology.Observation) error {
 	if r.Terms == nil || slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool { return !slices.Contains(nodes, n.Name) }) {
 		return nil

@@ -11,19 +11,20 @@ import (
 	"healer/topology"
 )
 
-// Terms is what a rejoin needs to keep the history that the primaries have written.
+// Terms is what a rejoin needs to preserve the history written by successive primaries. A term is one node's
+// time as the primary.
 type Terms struct {
 	Links *linkheal.Resolver
 	// OneWriter is set if clients may write only on the primary.
 	OneWriter bool
 	// ByColumn is set if the conflicts of some tables are merged by column.
 	ByColumn bool
-	// Primary returns the node that has the role now; empty if none has.
+	// Primary returns the current primary; empty if there is none.
 	Primary func() string
 }
 
-// sourceAmong chooses the node whose rows are those of that history: a settled one, best of all the primary. One that was
-// only behind stands in if no other is left. It is empty if all were deposed.
+// sourceAmong chooses the node whose rows are authoritative. It prefers nodes that have applied all terms in order, and among
+// those the primary. If there is none, it takes a node that was merely lagging. It returns "" if all nodes were deposed.
 func sourceAmong(nodes []string, obs topology.Observation, primary string) string {
 	for _, unfit := range []func(topology.Observation, string) bool{term.Unsettled, term.WasDeposed} {
 		fit := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return unfit(obs, n) })
@@ -37,10 +38,10 @@ func sourceAmong(nodes []string, obs topology.Observation, primary string) strin
 	return ""
 }
 
-// compareAfterTerms makes the comparison. In the tables in which a node may have rows of another history, those of the source
-// stand; evidence decides in the others.
+// compareAfterTerms runs the comparison. In tables where a node may have rows from discarded or misordered transactions, the
+// source's version wins. In the other tables, evidence decides as usual.
 func (r *Run) compareAfterTerms(ctx context.Context, c comparison) (rowsync.Outcome, error) {
-	source, tables, err := r.overruled(ctx, c)
+	source, tables, err := r.authoritativeTables(ctx, c)
 	if err != nil {
 		return rowsync.Outcome{}, err
 	}
@@ -55,7 +56,7 @@ func (r *Run) compareAfterTerms(ctx context.Context, c comparison) (rowsync.Outc
 	mode.Permit, mode.Source, mode.Copies = repairs.Restoring{Repair: r.Repair}, source, true
 	restored := slices.DeleteFunc(slices.Clone(c.specs), func(s rowsync.Spec) bool { return !bySource(s) })
 	first, err := rowsync.Run(ctx, c.group, rowsync.Tables(restored...), mode)
-	if err != nil || len(rest) == 0 || !caughtUp(first.Report, c.named) {
+	if err != nil || len(rest) == 0 || !comparisonDone(first.Report, c.named) {
 		return first, err
 	}
 	second, err := rowsync.Run(ctx, c.group, rowsync.Tables(rest...), c.mode)
@@ -64,13 +65,14 @@ func (r *Run) compareAfterTerms(ctx context.Context, c comparison) (rowsync.Outc
 	return second, err
 }
 
-// overruled returns the source of a comparison, and the tables in which it decides; none if it has no source.
-func (r *Run) overruled(ctx context.Context, c comparison) (source string, tables []rowsync.Spec, _ error) {
+// authoritativeTables returns the source for a comparison, and the tables in which its rows win. There are no
+// such tables without a source.
+func (r *Run) authoritativeTables(ctx context.Context, c comparison) (source string, tables []rowsync.Spec, _ error) {
 	if r.Terms == nil {
 		return "", nil, nil
 	}
 	obs, nodes := c.group.Seen, c.group.Names()
-	exposed, marks, err := r.exposed(ctx, nodes, obs)
+	exposed, marks, err := r.mayHaveTail(ctx, nodes, obs)
 	if err != nil {
 		return "", nil, err
 	}
@@ -85,9 +87,9 @@ func (r *Run) overruled(ctx context.Context, c comparison) (source string, table
 	return source, tables, nil
 }
 
-// exposed returns those of the nodes whose apply workers may have got transactions that are left out, with the marks that
-// name the tables; see markOthers.
-func (r *Run) exposed(ctx context.Context, nodes []string, obs topology.Observation) (exposed []string, marks []topology.Owed, _ error) {
+// mayHaveTail returns those of the nodes whose apply workers may have received discarded transactions, and the marks that name
+// the affected tables; see markOthers.
+func (r *Run) mayHaveTail(ctx context.Context, nodes []string, obs topology.Observation) (exposed []string, marks []topology.Owed, _ error) {
 	for _, origin := range nodes {
 		var owed []topology.Owed
 		for _, n := range obs.Nodes {

@@ -12,11 +12,12 @@ import (
 	"healer/topology"
 )
 
-// UnsentLimit is how long a rejoin applies what the returned node had not sent. The subscriptions get the rest.
+// UnsentLimit is how long a rejoin spends applying the returned node's unsent transactions. The subscriptions apply the rest.
 const UnsentLimit = time.Minute
 
-// deliverUnsent turns a reader's fence into a link that is taken over, and heals that: an apply worker would write what
-// the node had not sent over newer rows, and clients would build on it. If the run is killed, the healing of links goes on.
+// deliverUnsent replaces a reader's fence with a takeover of the link, and applies the node's unsent transactions as link
+// healing does. An apply worker would write them over newer rows, and clients would then build on the stale values. If the run
+// is killed, the regular healing of links continues the work.
 func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, sub topology.Subscription, fence topology.Fence) (executor.Result, error) {
 	limited, cancel := context.WithTimeout(ctx, UnsentLimit)
 	defer cancel()
@@ -43,8 +44,8 @@ func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, 
 	return out, r.handBack(ctx, p.Node, reader, limited.Err() != nil)
 }
 
-// handBack leaves the link to its subscription. Nobody knows which rows an attempt has contested that was cut short, or
-// whether its last transaction has committed, so then all are compared.
+// handBack returns the link to its subscription. After an interrupted attempt it is unknown which rows had conflicts, or
+// whether the last transaction committed, so all rows are marked for comparison.
 func (r *Run) handBack(ctx context.Context, node, reader string, late bool) error {
 	n, err := r.Observe(ctx, reader)
 	sub, _ := n.From(node)

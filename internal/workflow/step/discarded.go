@@ -15,17 +15,18 @@ import (
 	"healer/topology"
 )
 
-// Discards compares the rows of transactions that nodes of a group have discarded.
+// Discards compares the rows written by transactions that some nodes of a group discarded instead of applying
+// them, as Spock can.
 type Discards struct {
 	Group  *mesh.Group
 	Repair *repairs.Repair
-	// Options say whether the rows are repaired. Those that may differ on purpose never are.
+	// Options say whether the rows are repaired. Rows that may differ by design are never repaired.
 	Options rowsync.Options
 	// Equal reports whether a whole table was found equal after the transactions were discarded. It may be nil.
 	Equal func(topology.TableName) bool
 }
 
-// Compare compares the rows, but for those that may differ on purpose.
+// Compare compares the rows, except in tables that may differ by design.
 func (d Discards) Compare(ctx context.Context, found []subtables.Discarded) (rowsync.Outcome, error) {
 	specs, err := d.rows(ctx, found)
 	if err != nil {
@@ -34,7 +35,8 @@ func (d Discards) Compare(ctx context.Context, found []subtables.Discarded) (row
 	return d.run(ctx, specs, true)
 }
 
-// Settle is Compare for all rows. It fails unless they are equal in the end, and returns how many it has repaired.
+// Settle is like Compare, but also checks the tables that may differ by design, without repairing them. It fails unless all
+// rows are equal in the end, and returns how many it has repaired.
 func (d Discards) Settle(ctx context.Context, found []subtables.Discarded) (repaired int64, _ error) {
 	specs, err := d.rows(ctx, found)
 	if err != nil {
@@ -51,20 +53,21 @@ func (d Discards) Settle(ctx context.Context, found []subtables.Discarded) (repa
 	return res.Repaired, cmp.Or(err, unequal(partial))
 }
 
-// unequal does not count a row that is written too often to be compared: each write either replaces it, or is
-// discarded in turn.
+// unequal returns an error if rows differ. It ignores rows that change too often to be compared, because each further write
+// either replaces the row or is itself discarded.
 func unequal(res rowsync.Outcome) error {
 	res.Unsettled = rowsync.Found{}
 	return res.Err()
 }
 
-// run compares either the tables whose rows have to be equal, or, without writing, any.
-func (d Discards) run(ctx context.Context, specs []rowsync.Spec, purposeful bool) (rowsync.Outcome, error) {
+// run compares the tables. With onlyMustMatch it skips those that may differ by design. Without, it compares
+// all of them and repairs nothing.
+func (d Discards) run(ctx context.Context, specs []rowsync.Spec, onlyMustMatch bool) (rowsync.Outcome, error) {
 	if len(specs) == 0 {
 		return rowsync.Outcome{}, nil
 	}
 	mode := rowsync.Mode{Permit: d.Repair, Options: d.Options}
-	mode.Purposeful, mode.Repair, mode.Strict = purposeful, mode.Repair && purposeful, d.Repair.Automatic()
+	mode.Purposeful, mode.Repair, mode.Strict = onlyMustMatch, mode.Repair && onlyMustMatch, d.Repair.Automatic()
 	return rowsync.Run(ctx, d.Group, rowsync.Tables(specs...), mode)
 }
 
@@ -86,14 +89,15 @@ func (d Discards) rows(ctx context.Context, found []subtables.Discarded) ([]rows
 	return d.writtenBy(ctx, commits, rowsync.Specs(tables)), nil
 }
 
-// commit names a transaction by its author and its commit timestamp, in microseconds since 1970.
+// commit identifies a transaction by its origin and its commit timestamp, in microseconds since 1970.
 type commit struct {
 	author string
 	at     int64
 }
 
-// writtenBy returns the rows of these transactions, or all tables unless their authors' logs name the rows of each. How
-// much of one the exception log has depends on settings and release.
+// writtenBy returns the rows that these transactions wrote, according to the WAL of their origins. If that does
+// not cover every transaction, it returns all tables. Spock's exception log is not used, because how much it
+// records depends on settings and version.
 func (d Discards) writtenBy(ctx context.Context, commits map[commit]bool, replicated []rowsync.Spec) (specs []rowsync.Spec) {
 	authors, unseen := map[string]bool{}, maps.Clone(commits)
 	for c := range commits {

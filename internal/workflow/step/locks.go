@@ -30,7 +30,7 @@ func (l *Locks) Take(ctx context.Context, nodes *Nodes, node string, take func(*
 	return nil
 }
 
-// Release unlocks before it ends the sessions, because a server may notice their end only later.
+// Release unlocks explicitly before it closes the sessions, because a server may notice a closed session only later.
 func (l *Locks) Release(ctx context.Context) error {
 	l.mu.Lock()
 	held := l.held

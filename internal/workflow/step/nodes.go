@@ -40,17 +40,16 @@ type Server interface {
 // Options are the same for all steps of a run.
 type Options struct {
 	Servers map[string]Server
-	// Repair admits what the run changes by its own decision, and saves what that replaces.
+	// Repair authorizes the writes that the run makes on its own initiative, and saves the rows that they replace.
 	Repair *repairs.Repair
 	// Lost returns the nodes that are judged lost by now.
 	Lost func() []string
-	// Conflicts is how conflicts are resolved where the engine itself does nothing about them.
+	// Conflicts says how conflicts are resolved if the replication engine does not resolve them itself.
 	Conflicts conflict.Resolution
 	Log       *slog.Logger
 }
 
-// Nodes are the nodes of a run: the observation that its steps go by, and the way to their servers. It is safe for
-// concurrent use.
+// Nodes gives the steps of a run their shared observation, and access to the servers. It is safe for concurrent use.
 type Nodes struct {
 	Options
 	engine Engine
@@ -64,14 +63,14 @@ func NewNodes(e Engine, o Options, obs topology.Observation) *Nodes {
 	return &Nodes{Options: o, engine: e, obs: obs}
 }
 
-// Observation is the one that the run goes by.
+// Observation returns the run's current observation.
 func (r *Nodes) Observation() topology.Observation {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.obs
 }
 
-// Refresh observes all nodes but the lost ones. The run goes by that from then on.
+// Refresh observes all nodes except the lost ones, and makes that the run's observation.
 func (r *Nodes) Refresh(ctx context.Context) (topology.Observation, error) {
 	now, err := r.Now(ctx)
 	if err == nil {
@@ -82,12 +81,12 @@ func (r *Nodes) Refresh(ctx context.Context) (topology.Observation, error) {
 	return now.obs, err
 }
 
-// Now returns the same nodes with a new observation, and leaves the run's as it is.
+// Now returns a copy with a new observation. The run's own observation is not changed.
 func (r *Nodes) Now(ctx context.Context) (*Nodes, error) {
 	return NewNodes(r.engine, r.Options, r.engine.ObserveAll(ctx, r.Lost()...)), ctx.Err()
 }
 
-// Group returns these nodes of the run's observation, with the links between them. It asks no server.
+// Group returns the given nodes from the run's observation, with the links between them. It does not contact any server.
 func (r *Nodes) Group(nodes ...string) *mesh.Group {
 	return mesh.New(r.engine, r.Servers).Group(r.Observation(), nodes...)
 }
@@ -98,8 +97,8 @@ func (r *Nodes) Alive(nodes []string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(lost, n) })
 }
 
-// FencedOff returns those of the nodes that another of them is fenced off from, because they are back and not
-// admitted yet. Their own changes will come through replication.
+// FencedOff returns those of the nodes that are fenced by another of them, because they have returned but not yet rejoined.
+// Their own changes will arrive later through replication.
 func (r *Nodes) FencedOff(nodes []string) (out []string) {
 	obs := r.Observation()
 	for _, s := range nodes {
@@ -135,10 +134,9 @@ func (r *Nodes) Observed(node string) (topology.NodeState, error) {
 	return n, nil
 }
 
-// Received returns the tables that each of the nodes replicates from provider. They include tables that another
-// node receives through the same publications and that this one does not know. Either the table
-// is missing here, which must be reported, or it is new, and the subscription cannot be refreshed
-// while the provider is lost.
+// Received returns the tables that each of the nodes replicates from provider. This includes tables that are unknown to the
+// node's subscription, but that another node receives through the same publications. Such a table is either missing on the
+// node, which must be reported, or new, and the subscription cannot be refreshed while the provider is lost.
 func (r *Nodes) Received(ctx context.Context, provider string, nodes ...string) (map[string][]topology.TableName, error) {
 	subs := map[string]topology.Subscription{}
 	for _, node := range nodes {
@@ -151,8 +149,8 @@ func (r *Nodes) Received(ctx context.Context, provider string, nodes ...string) 
 	return r.engine.ReceivedBy(ctx, subs)
 }
 
-// Resolution is how conflicts between two writes of one row are resolved: as the apply workers of the nodes
-// do it or, if they do nothing, as the cluster file says.
+// Resolution returns how conflicting writes to a row are resolved: the way the nodes' apply workers do it or, if they do not
+// resolve conflicts, as the configuration file says.
 func (r *Nodes) Resolution(ctx context.Context, nodes []string) (conflict.Resolution, error) {
 	said, err := r.engine.Conflicts(ctx, r.Alive(nodes)...)
 	if err != nil || said == "" {

@@ -24,12 +24,12 @@ type Marker interface {
 	OweRows(ctx context.Context, node, other, origin string, rows mark.Rows) error
 }
 
-// MarkUnsent returns a function that marks, before rows are repaired or removed, that they have to be compared with
-// the plan's node, because it is not sent what Healer writes. Laggards and sources all get the marks, because one of
-// them may be lost as well.
+// MarkUnsent returns a function to call before rows are repaired or removed. It marks them for a later
+// comparison with the plan's node, because Healer's writes are not replicated to that node. All laggards and
+// sources get the marks, in case one of them is lost too.
 func MarkUnsent(e Marker, p planner.Plan) func(context.Context, bykey.RowSet) error {
 	return func(ctx context.Context, set bykey.RowSet) error {
-		return MarkForComparison(ctx, e, carriers(p), p.Node, set)
+		return MarkForComparison(ctx, e, markHolders(p), p.Node, set)
 	}
 }
 
@@ -50,9 +50,9 @@ func MarkForComparison(ctx context.Context, e Marker, on []string, lost string, 
 	return nil
 }
 
-// carriers are the survivors that keep the marks of a recovery: its sources and laggards, or all if
-// nothing is carried. One that is lost by now cannot be marked.
-func carriers(p planner.Plan) (out []string) {
+// markHolders returns the survivors that store the marks of a recovery: its sources and laggards, or all survivors if nothing
+// is replayed. Nodes that have been lost since are omitted.
+func markHolders(p planner.Plan) (out []string) {
 	for _, l := range p.Lanes {
 		out = append(out, l.Source, l.Target)
 	}
@@ -91,7 +91,7 @@ func AddRows(to []rowsync.Spec, spec rowsync.Spec, rows mark.Rows) []rowsync.Spe
 	return to
 }
 
-// RowsOfTail names the rows that a part of a log has changed.
+// RowsOfTail returns the rows of a table that were changed in a range of WAL.
 func RowsOfTail(table topology.TableName, t *evidence.TailTable) mark.Rows {
 	rows := mark.Rows{Table: table}
 	if !t.Unnamed {
@@ -123,8 +123,8 @@ func Differing(report rowsync.Report) (string, topology.Class) {
 	return strings.Join(bad, "; "), class
 }
 
-// Comparable returns the group of these nodes with the links that deliver, or will again without a person. It fails
-// while a link may be missing, because a table might then be compared without one of its nodes.
+// Comparable returns the group of these nodes, with the links that work or will resume without an operator. It fails while a
+// link may be unknown, because a table might then be compared without one of its nodes.
 func (r *Nodes) Comparable(nodes []string) (*mesh.Group, error) {
 	g := r.Group(nodes...)
 	if err := cmp.Or(g.Unreachable(), g.UnknownProvider()); err != nil {
@@ -135,8 +135,8 @@ func (r *Nodes) Comparable(nodes []string) (*mesh.Group, error) {
 	}), nil
 }
 
-// StillCopying returns the fault, which passes by itself, of the first table that a comparison has left out because
-// its initial copy is not finished.
+// StillCopying returns a transient fault for the first table that a comparison skipped because its initial copy
+// is not finished.
 func StillCopying(res rowsync.Outcome) error {
 	for _, s := range res.Skipped {
 		if s.Kind == rowsync.SkippedCopying {
@@ -146,8 +146,7 @@ func StillCopying(res rowsync.Outcome) error {
 	return nil
 }
 
-// CompleteTables lists the tables of a group for work that cannot do without any of them: it fails while one is
-// being copied.
+// CompleteTables lists the tables of a group, for work that needs all of them. It fails while any table is in its initial copy.
 func CompleteTables(ctx context.Context, g *mesh.Group) ([]rowsync.Spec, error) {
 	tables, err := g.Tables(ctx)
 	for _, t := range tables {

@@ -22,17 +22,18 @@ type Rules struct {
 	// Retry repeats a step after a transient error. It is off where steps build on the snapshots and sessions
 	// of earlier ones.
 	Retry bool
-	// Deadlines gives each step the time limit of the cluster file. It is off where steps take as long as the
-	// tables are large.
+	// Deadlines gives each step its configured time limit. It is off for plans whose duration depends on the
+	// size of the tables.
 	Deadlines bool
 	// Quiet keeps the run out of the events and the history, and opens no connections in advance.
 	Quiet bool
-	// Lock, if not nil, comes before the first step, so that an agent which finds another at work leaves no run
-	// in the history.
+	// Lock, if not nil, is called before the first step. So an agent that finds another agent at work leaves no
+	// run in the history.
 	Lock func(ctx context.Context) error
 }
 
-// Apply does a step. It is also the handler of one that nothing durable records, and that every run does.
+// Apply is a function that does a step. On its own, it is the handler for a step that leaves no durable record,
+// and so is done by every run.
 type Apply func(context.Context, planner.Plan, planner.Step) (executor.Result, error)
 
 // Check implements executor.Handler.
@@ -60,7 +61,7 @@ func (c checked) Check(ctx context.Context, p planner.Plan, s planner.Step) (boo
 	return c.check(ctx, p, s)
 }
 
-// WithSaved adds to the evidence of a step where the versions are that the run has replaced so far.
+// WithSaved wraps a step so that its evidence says where the row versions that the run has replaced are saved.
 func (r *Nodes) WithSaved(apply Apply) Apply {
 	return func(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 		res, err := apply(ctx, p, s)

@@ -1,6 +1,7 @@
-// Package wait is how every plan waits for replication. A wait gets a stopped link going again where it can:
-//
-//   - It removes rows that the plan itself may have put in the way, if the plan says among which nodes.
-//   - It resolves duplicates by the rules of package link. One that needs a person's choice ends the wait at once.
-//   - It enables subscriptions that PostgreSQL has disabled at such an error.
+// Package wait implements how plans wait for replication to catch up. While it waits, it polls for failing apply workers and
+// restarts stopped links where it can:
+//   - It removes blocking rows that the plan itself may have introduced, if the plan allows that (Options.Unblock).
+//   - It resolves duplicates by the rules of package linkheal. A duplicate that needs an operator's choice ends
+//     the wait at once.
+//   - It enables subscriptions that PostgreSQL disabled after such an error.
 package wait

@@ -16,9 +16,9 @@ import (
 	"healer/topology"
 )
 
-// An apply worker is reported after this many failures over this time, without a pause that long.
-// It tries again after wal_retrieve_retry_interval, by default five seconds; meanwhile a recovery
-// may have removed the rows that block it.
+// An apply worker is reported once it has failed minFailures times over at least minFailing, with no break as long as maxPause.
+// It is not reported sooner because it retries after wal_retrieve_retry_interval (5 s by default), and a recovery may have
+// removed the blocking rows by then.
 const (
 	minFailures = 3
 	minFailing  = 10 * time.Second
@@ -40,8 +40,7 @@ type failureCounter interface {
 	ApplyFailures(ctx context.Context) (map[string]int64, error)
 }
 
-// countFailures returns how often each worker has failed, for the servers that answer. It asks them
-// side by side.
+// countFailures queries the servers in parallel, and returns the failure count of each apply worker on those that answer.
 func countFailures(ctx context.Context, servers map[string]failureCounter) map[worker]int64 {
 	ctx, cancel := context.WithTimeout(ctx, countLimit)
 	defer cancel()
@@ -50,7 +49,7 @@ func countFailures(ctx context.Context, servers map[string]failureCounter) map[w
 	var asking sync.WaitGroup
 	for node, server := range servers {
 		asking.Go(func() {
-			counts, _ := server.ApplyFailures(ctx) // a silent node is asked again
+			counts, _ := server.ApplyFailures(ctx) // a node that does not answer is asked again next time
 			mu.Lock()
 			defer mu.Unlock()
 			for subscription, n := range counts {
@@ -66,14 +65,14 @@ func countFailures(ctx context.Context, servers map[string]failureCounter) map[w
 type failing map[worker]*failures
 
 type failures struct {
-	// first is how often it had failed before, last how often by now.
+	// first is the worker's failure count at the start, and last its current count.
 	first, last int64
-	// began is when that was first read, since when the last new failure was.
+	// began is when first was read, and since when the count last increased.
 	began, since time.Time
 }
 
-// look returns the refusal for a worker that keeps failing; nil if none does.
-func (f failing) look(ctx context.Context, servers []Server, lacks Lacks) (found *planner.Refusal) {
+// poll returns the refusal for an apply worker that keeps failing; nil if there is none.
+func (f failing) poll(ctx context.Context, servers []Server, lacks Lacks) (found *planner.Refusal) {
 	counters := map[string]failureCounter{}
 	for _, s := range servers {
 		counters[s.Name()] = s
@@ -84,7 +83,7 @@ func (f failing) look(ctx context.Context, servers []Server, lacks Lacks) (found
 			continue
 		}
 		what := lacks(ctx, w.node, w.subscription)
-		if strings.Contains(what, ddl.AsidePrefix) { // the deployment that has put it aside applies these changes, or says why not
+		if strings.Contains(what, ddl.AsidePrefix) { // the schema plan that renamed the object will apply these changes, or report why not
 			continue
 		}
 		if what != "" {
@@ -119,8 +118,8 @@ func (f failing) seen(w worker, n int64, now time.Time) *planner.Refusal {
 	}
 }
 
-// Refresh is that of step.Nodes, and also records how often workers have failed by now, as the start value of the
-// run's waits.
+// Refresh is like step.Nodes.Refresh. It also records the failure counts of the apply workers, as the baseline
+// for the run's waits.
 func (r *Waiter) Refresh(ctx context.Context) (topology.Observation, error) {
 	nodes := r.Alive(slices.Sorted(maps.Keys(r.Servers)))
 	wanted, end := context.WithCancelCause(ctx)
@@ -134,7 +133,7 @@ func (r *Waiter) Refresh(ctx context.Context) (topology.Observation, error) {
 	})
 	obs, err := r.Nodes.Refresh(ctx)
 	if slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool { return !n.Reachable && slices.Contains(nodes, n.Name) }) {
-		end(postgres.ErrUnwanted) // a silent node delays nobody
+		end(postgres.ErrUnwanted) // do not wait for the counts of an unreachable node
 	}
 	return obs, err
 }
@@ -157,7 +156,7 @@ func (r *Waiter) applyFailures(ctx context.Context, nodes []string) map[worker]i
 	return countFailures(ctx, servers)
 }
 
-// failing are the workers that have failed since the last look.
+// failing returns the apply workers that have failed since the last poll.
 func (f *Wait) failing(ctx context.Context, survivors []string) (out []worker) {
 	for w, n := range f.r.applyFailures(ctx, survivors) {
 		if before, known := f.failures[w]; known && n > before {

@@ -93,16 +93,16 @@ func TestFailingWorkersOfAnySurvivor(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	r := New(nil, step.NewNodes(nil, step.Options{Servers: servers}, topology.Observation{}), nil)
-	look := func() []worker { return r.Begin(Options{}).failing(ctx, m.Names()) }
+	poll := func() []worker { return r.Begin(Options{}).failing(ctx, m.Names()) }
 	want := worker{"n3", "sub_n3_from_n2"}
-	look() // the counts at the beginning of the run
-	if got := look(); got != nil {
+	poll() // the counts at the beginning of the run
+	if got := poll(); got != nil {
 		t.Errorf("%v fail, and did before the run", got)
 	}
 	exec("n3", `alter subscription sub_n3_from_n2 enable`)
 	var got []worker
 	for got == nil && ctx.Err() == nil {
-		got = look()
+		got = poll()
 	}
 	if !slices.Equal(got, []worker{want}) {
 		t.Errorf("%v fail, want %v", got, want)
@@ -125,7 +125,7 @@ func TestNobodyIsToldToCreateAColumnOfHealers(t *testing.T) {
 	t.Parallel()
 	for column, named := range map[string]bool{"note": true, "healer_aside_16428_3": false} {
 		f := failing{worker{"n1", "sub"}: {began: time.Now().Add(-time.Minute), since: time.Now()}}
-		r := f.look(t.Context(), []Server{counting{failures: 5}}, func(context.Context, string, string) string { return "column " + column + " of public.t" })
+		r := f.poll(t.Context(), []Server{counting{failures: 5}}, func(context.Context, string, string) string { return "column " + column + " of public.t" })
 		if (r != nil) != named {
 			t.Errorf("%s: %+v", column, r)
 		}

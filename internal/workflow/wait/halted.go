@@ -9,43 +9,41 @@ import (
 	"healer/topology"
 )
 
-// maxLooks is after how many looks without success a wait for a halted subscription ends.
-const maxLooks = 5
+// maxPolls is the number of unsuccessful polls after which the wait for a disabled subscription fails.
+const maxPolls = 5
 
-// barrier is the engine's, while looks remove what blocks apply workers.
+// barrier runs the engine's barrier, and keeps waiting when a subscription gets disabled, so that polls can unblock it.
 //
-// With disable_on_error, PostgreSQL disables a subscription at the first failure of its worker. A
-// look enables it after it has removed a row, and once without, because a broken connection
-// may have been the cause. If that does not help, the wait ends with an error that names the
-// subscription, which stays disabled.
+// With disable_on_error, PostgreSQL disables a subscription at the first failure of its apply worker. A poll enables it again
+// after removing a blocking row, and once even without that, in case the cause was a broken connection. If that does not help,
+// the wait ends with an error that names the subscription, which stays disabled.
 func (r *Waiter) barrier(ctx context.Context, pairs []engine.Pair) error {
-	return linkheal.AwaitEnabled(ctx, r.engine.Barrier, pairs, r.halt)
+	return linkheal.AwaitEnabled(ctx, r.engine.Barrier, pairs, r.recordHalted)
 }
 
 // halted is a subscription that PostgreSQL has disabled during a wait.
 type halted struct {
 	// disabled is true until it is enabled again.
 	disabled bool
-	// looks counts the looks since a row was last removed for it, or since it last made progress.
-	looks int
-	// misses is true if a row is missing, and none in the way; at is its progress then.
+	// polls counts the polls since a row was last removed for the subscription, or since it last made progress.
+	polls int
+	// misses is true if the worker failed because of a missing row rather than a blocking one. at is its progress at that time.
 	misses bool
 	at     topology.LSN
 }
 
-// halt registers a subscription that PostgreSQL has disabled. It returns true if it was
-// looked at too often without success.
-func (r *Waiter) halt(by *engine.Halted) (vain bool) {
+// recordHalted records a subscription that PostgreSQL has disabled. It returns true after maxPolls unsuccessful polls.
+func (r *Waiter) recordHalted(by *engine.Halted) (giveUp bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	w := worker{by.Node, by.Subscription}
 	h := r.halted[w]
 	h.disabled, h.misses = true, by.Engine != ""
-	if h.misses && (r.carrying[w.node] || by.At > h.at) {
-		h.looks, h.at = 0, by.At
+	if h.misses && (r.replaying[w.node] || by.At > h.at) {
+		h.polls, h.at = 0, by.At
 	}
 	r.halted[w] = h
-	return h.looks >= maxLooks
+	return h.polls >= maxPolls
 }
 
 // withHalted adds the halted subscriptions of the survivors to those whose workers fail.
@@ -61,55 +59,55 @@ func (r *Waiter) withHalted(survivors []string, failing []worker) []worker {
 	return failing
 }
 
-// blockedByRow leaves out the workers that miss a row: for them nothing must be removed.
+// blockedByRow omits the workers that failed because of a missing row. No row must be removed for those.
 func (r *Waiter) blockedByRow(workers []worker) []worker {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(workers), func(w worker) bool { return r.halted[w].misses })
 }
 
-// SetCarrying records whether a laggard is still getting its gap. Spock's workers fail at changes
-// of missing rows, so until the laggard has its gap, enabling the subscription does not help.
-func (r *Waiter) SetCarrying(node string, still bool) {
+// SetReplaying records whether a laggard's gap is still being replayed. Spock's apply workers fail on changes to missing rows,
+// so enabling the subscription does not help until the replay is done.
+func (r *Waiter) SetReplaying(node string, still bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.carrying[node] = still
+	r.replaying[node] = still
 }
 
-// resume enables the halted subscriptions of the workers on nodes where rows were removed, and each
-// one at its first look.
+// resume enables the workers' disabled subscriptions: on nodes where rows were just removed, and otherwise only
+// at the first poll.
 func (r *Waiter) resume(ctx context.Context, workers []worker, removed map[string]int) {
 	for _, w := range workers {
-		if removed[w.node] == 0 && !r.firstLook(w) {
+		if removed[w.node] == 0 && !r.firstPoll(w) {
 			continue
 		}
 		done, err := r.engine.Resume(ctx, w.node, w.subscription)
 		if err != nil || !done {
-			continue // tried again at the next look
+			continue // tried again at the next poll
 		}
 		r.Log.Warn("a subscription that PostgreSQL had disabled at an error is enabled again", "node", w.node, "subscription", w.subscription)
 		r.mu.Lock()
 		h := r.halted[w]
 		h.disabled = false
 		if removed[w.node] > 0 {
-			h.looks = 1
+			h.polls = 1
 		}
 		r.halted[w] = h
 		r.mu.Unlock()
 	}
 }
 
-// firstLook counts a look that has removed nothing; true for the first.
-func (r *Waiter) firstLook(w worker) bool {
+// firstPoll counts a poll that removed no row, and reports whether it is the first such poll.
+func (r *Waiter) firstPoll(w worker) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h := r.halted[w]
-	if !h.disabled || h.misses && r.carrying[w.node] {
+	if !h.disabled || h.misses && r.replaying[w.node] {
 		return false
 	}
-	h.looks++
+	h.polls++
 	r.halted[w] = h
-	return h.looks == 1
+	return h.polls == 1
 }
 
 // enabled forgets that the subscriptions of these links were halted.

@@ -16,30 +16,30 @@ func TestWorkerThatMissesRowsWaitsForTheGap(t *testing.T) {
 	at := func(lsn topology.LSN) *engine.Halted {
 		return &engine.Halted{Node: w.node, Subscription: w.subscription, Engine: "spock", At: lsn}
 	}
-	// looks calls firstLook n times, and counts how often the subscription would be enabled.
-	looks := func(n int) (enabled int) {
+	// polls calls firstPoll n times, and counts how often the subscription would be enabled.
+	polls := func(n int) (enabled int) {
 		for range n {
-			if r.firstLook(w) {
+			if r.firstPoll(w) {
 				enabled++
 			}
 		}
 		return enabled
 	}
-	r.SetCarrying("n3", true)
-	if r.halt(at(1)) || looks(2*maxLooks) != 0 || r.halt(at(1)) {
+	r.SetReplaying("n3", true)
+	if r.recordHalted(at(1)) || polls(2*maxPolls) != 0 || r.recordHalted(at(1)) {
 		t.Error("it is enabled, or the wait ends, while n3 lacks the gap")
 	}
 	if in := r.blockedByRow([]worker{w, {"n2", "from_n3"}}); len(in) != 1 || in[0].node != "n2" {
 		t.Errorf("rows are removed for %v, want only for n2", in)
 	}
-	r.SetCarrying("n3", false)
-	if r.halt(at(1)) || looks(2*maxLooks) != 1 {
+	r.SetReplaying("n3", false)
+	if r.recordHalted(at(1)) || polls(2*maxPolls) != 1 {
 		t.Error("with the gap it is not enabled once")
 	}
-	if r.halt(at(2)) || looks(2*maxLooks) != 1 {
+	if r.recordHalted(at(2)) || polls(2*maxPolls) != 1 {
 		t.Error("after some progress it is not enabled again")
 	}
-	if !r.halt(at(2)) {
+	if !r.recordHalted(at(2)) {
 		t.Error("it makes no progress, and the wait does not end")
 	}
 }

@@ -15,11 +15,11 @@ import (
 	"healer/topology"
 )
 
-// nextLimit is the time limit for reading from the log what a worker fails at.
-const nextLimit = 20 * time.Second
+// decodeLimit is the time limit for decoding the transaction on which an apply worker fails.
+const decodeLimit = 20 * time.Second
 
-// Scope is what rows are removed by: a session to each node whose writes count, the lost node if there is one, and how
-// conflicts are resolved.
+// Scope is what is needed to remove blocking rows: a session to each node whose writes must be considered, the lost node if
+// there is one, and how conflicts are resolved.
 type Scope struct {
 	Peers      []bykey.Peer
 	Lost       string
@@ -82,10 +82,10 @@ func sum(counts map[string]int) (all int) {
 	return all
 }
 
-// unblock reads from its slot what the worker fails at, and removes or replaces the rows in its
-// way; the next comparison includes them. It returns how many.
+// unblock decodes the transaction on which the worker fails from its slot, and removes or replaces the rows that block it. It
+// returns their number. The next comparison includes these rows.
 func (r *Waiter) unblock(ctx context.Context, survivors []string, w worker, in Scope) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, nextLimit)
+	ctx, cancel := context.WithTimeout(ctx, decodeLimit)
 	defer cancel()
 	node, err := r.Observed(w.node)
 	if err != nil {
@@ -96,7 +96,7 @@ func (r *Waiter) unblock(ctx context.Context, survivors []string, w worker, in S
 		return 0, nil
 	}
 	sub := node.Subscriptions[at]
-	sub.Provider = r.feeder(node, sub)
+	sub.Provider = r.guessProvider(node, sub)
 	if !slices.Contains(survivors, sub.Provider) {
 		return 0, nil
 	}
@@ -122,10 +122,10 @@ func (r *Waiter) unblock(ctx context.Context, survivors []string, w worker, in S
 	return removed.Len(), postgres.Wrap(w.node, err)
 }
 
-// feeder returns the node that the subscription reads from, or "" if that is unknown. The session of
-// a worker that fails at once proves nothing. Then it is the only node that may have the slot. If
-// that is wrong no harm is done: rows that are removed are compared afterwards.
-func (r *Waiter) feeder(reader topology.NodeState, sub topology.Subscription) string {
+// guessProvider returns the subscription's provider, or "" if it cannot be determined. A worker that fails immediately does not
+// stay connected long enough to show its provider. In that case, the provider is taken to be the only node that may have the
+// slot. A wrong guess is harmless, because removed rows are compared afterwards.
+func (r *Waiter) guessProvider(reader topology.NodeState, sub topology.Subscription) string {
 	if sub.Provider != "" {
 		return sub.Provider
 	}
@@ -143,7 +143,7 @@ func (r *Waiter) feeder(reader topology.NodeState, sub topology.Subscription) st
 	return with[0]
 }
 
-// Remember keeps rows that were removed although no gap is known to have touched them, until they are compared.
+// Remember records removed rows that no gap is known to have touched, so that they get compared.
 func (r *Waiter) Remember(rows ...*keyset.Touched) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -166,8 +166,8 @@ func (r *Waiter) TakeRemoved() []*keyset.Touched {
 	return left
 }
 
-// ForgetRemoved frees the remembered rows, and reports whether there were any: a comparison under way may have
-// passed them already.
+// ForgetRemoved frees the remembered rows, and reports whether there were any. If so, a comparison that ran in the meantime may
+// have missed their removal.
 func (r *Waiter) ForgetRemoved() (bool, error) {
 	removed := r.TakeRemoved()
 	var errs []error

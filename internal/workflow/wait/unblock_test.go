@@ -35,7 +35,7 @@ func TestFeederOfAFailingWorker(t *testing.T) {
 				c.sub.Slot = "s"
 			}
 			r := New(nil, step.NewNodes(nil, step.Options{}, topology.Observation{Nodes: append([]topology.NodeState{c.reader}, c.others...)}), nil)
-			if got := r.feeder(c.reader, c.sub); got != c.want {
+			if got := r.guessProvider(c.reader, c.sub); got != c.want {
 				t.Errorf("it reads from %q, want %q", got, c.want)
 			}
 		})

@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	// begunEvery is how often a wait looks for links that a killed run has left taken over.
-	begunEvery = 5 * time.Second
-	// turnPause is how long a wait leaves duplicates to another session before it looks again.
-	turnPause = 200 * time.Millisecond
+	// takeoverPoll is how often a wait checks for links that a killed run has left taken over.
+	takeoverPoll = 5 * time.Second
+	// lockRetryPause is how long to pause when another session is resolving the duplicates.
+	lockRetryPause = 200 * time.Millisecond
 )
 
 // Engine is what waits need of the mesh. *engine.Engine satisfies it.
@@ -40,8 +40,8 @@ type Engine interface {
 // Waiter is what the waits of one run share. It is safe for concurrent use.
 type Waiter struct {
 	*step.Nodes
-	// Paused reports whether operators have paused the healing of a node. As the planner does, a wait then begins no
-	// resolution on its links. It may be nil.
+	// Paused reports whether operators have paused the healing of a node. Like the planner, a wait then starts no resolution of
+	// duplicates on that node's links. It may be nil.
 	Paused func(node string) bool
 
 	engine     Engine
@@ -51,22 +51,22 @@ type Waiter struct {
 	resolving sync.RWMutex
 
 	mu sync.Mutex
-	// failures is how often each apply worker had failed at the last look.
+	// failures has the failure count of each apply worker at the last poll.
 	failures map[worker]int64
 	halted   map[worker]halted
-	// carrying are the laggards that do not have their gap yet.
-	carrying map[string]bool
-	// removed are the rows of Remember.
+	// replaying are the laggards whose gap is still being replayed.
+	replaying map[string]bool
+	// removed are the rows passed to Remember.
 	removed []*keyset.Touched
 	// resolved are the duplicates that no step has reported yet.
 	resolved topology.ConflictLog
 }
 
-// New asks no server. ForgetRemoved frees what the run's waits have left.
+// New makes a Waiter without contacting any server. Call ForgetRemoved at the end of the run.
 func New(e Engine, nodes *step.Nodes, duplicates *linkheal.Resolver) *Waiter {
 	return &Waiter{
 		Nodes: nodes, engine: e, duplicates: duplicates,
-		failures: map[worker]int64{}, halted: map[worker]halted{}, carrying: map[string]bool{},
+		failures: map[worker]int64{}, halted: map[worker]halted{}, replaying: map[string]bool{},
 	}
 }
 
@@ -74,12 +74,13 @@ func New(e Engine, nodes *step.Nodes, duplicates *linkheal.Resolver) *Waiter {
 type Options struct {
 	// Nodes are those whose apply workers are watched, and whose rows decide a duplicate.
 	Nodes []string
-	// Unblock opens the sessions by which outdated rows are removed; nil if the plan brings no such rows. On an error
-	// it returns those that are open. The plan has to compare what was removed.
+	// Unblock opens the sessions for removing outdated rows; nil if the plan cannot introduce such rows. On an error it returns
+	// the sessions that are already open. The plan must compare the removed rows afterwards.
 	Unblock func(context.Context) (Scope, error)
-	// CompareLater is that of linkheal.Options.
+	// CompareLater is passed to linkheal.Options.
 	CompareLater bool
-	// Copy, if not empty, is one of the Nodes that is being filled from Source. Its rows decide nothing.
+	// Copy, if not empty, is the one of the Nodes that is being filled from Source. Its rows are ignored in
+	// resolving duplicates.
 	Copy, Source string
 	// Limit, if not 0, bounds the wait, but does not break off the resolution of a duplicate.
 	Limit time.Duration
@@ -87,16 +88,16 @@ type Options struct {
 	GiveUp []Server
 }
 
-// Wait is one wait, or several that follow each other. Look may be called beside Await.
+// Wait is one wait, or several in sequence. Poll may be called concurrently with Await.
 type Wait struct {
 	r       *Waiter
 	options Options
-	// failures are the counts at the last look. They begin with the run's: a worker that failed
-	// before the wait may pause for seconds.
+	// failures are the failure counts at the last poll. They start from the run's counts, because a worker that failed just
+	// before the wait may not retry for several seconds.
 	failures map[worker]int64
-	// lookedForBegun is when it last looked for links that are taken over.
-	lookedForBegun time.Time
-	// justRemoved is set if the last look has removed rows.
+	// takeoversPolled is when the wait last checked for links that are taken over.
+	takeoversPolled time.Time
+	// justRemoved is set if the last poll removed rows.
 	justRemoved bool
 	removed     atomic.Int64
 	// awaited is what Await waits for; nil at other times.
@@ -108,16 +109,16 @@ type awaited struct {
 	interrupt context.CancelCauseFunc
 }
 
-// stoppedLinks is the cause with which a look interrupts Await.
+// stoppedLinks is the cause with which Poll interrupts Await.
 type stoppedLinks []linkheal.Stopped
 
 func (stoppedLinks) Error() string { return "links have stopped at a duplicate" }
 
-// Begin asks no server.
+// Begin makes a Wait without contacting any server.
 func (r *Waiter) Begin(o Options) *Wait {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return &Wait{r: r, options: o, failures: maps.Clone(r.failures), lookedForBegun: time.Now()}
+	return &Wait{r: r, options: o, failures: maps.Clone(r.failures), takeoversPolled: time.Now()}
 }
 
 // Barrier returns a function that waits for the pairs. It may be called by several goroutines at once.
@@ -125,17 +126,17 @@ func (r *Waiter) Barrier(o Options, pairs []engine.Pair) bykey.Barrier {
 	return func(ctx context.Context) error { return r.Begin(o).Run(ctx, pairs, nil) }
 }
 
-// Run is Await with looks meanwhile.
+// Run calls Await, and calls Poll periodically until that returns.
 func (f *Wait) Run(ctx context.Context, pairs []engine.Pair, touched []*keyset.Touched) error {
 	return unblock.Meanwhile(ctx,
 		func(ctx context.Context) error { return f.Await(ctx, pairs) },
-		func(ctx context.Context) { f.Look(ctx, touched) })
+		func(ctx context.Context) { f.Poll(ctx, touched) })
 }
 
-// Await returns when each pair's To has applied what its From had committed. It resolves the duplicates that Look
-// finds on these links meanwhile.
+// Await returns when, for each pair, To has applied everything that From had committed. It resolves any duplicates that Poll
+// finds on these links in the meantime.
 func (f *Wait) Await(ctx context.Context, pairs []engine.Pair) error {
-	// Only a resolution renews the limit: another session may keep its turn for long.
+	// Only a successful resolution restarts the time limit, because another session may hold the lock for a long time.
 	for since := time.Now(); ; {
 		err := f.untilStopped(ctx, pairs, since)
 		links, stopped := errors.AsType[stoppedLinks](err)
@@ -145,7 +146,7 @@ func (f *Wait) Await(ctx context.Context, pairs []engine.Pair) error {
 		if err = f.resolve(ctx, links); err == nil {
 			since = time.Now()
 		} else if topology.ClassOf(err) == topology.Conflict {
-			err = postgres.Pause(ctx, turnPause)
+			err = postgres.Pause(ctx, lockRetryPause)
 		}
 		if err != nil {
 			return err
@@ -153,12 +154,12 @@ func (f *Wait) Await(ctx context.Context, pairs []engine.Pair) error {
 	}
 }
 
-// AwaitOnly is Await for a caller that decides about duplicates itself, if the wait does not end in time.
+// AwaitOnly is like Await, but resolves no duplicates. The caller handles them itself if the wait does not end in time.
 func (f *Wait) AwaitOnly(ctx context.Context, pairs []engine.Pair) error {
 	return f.r.barrier(ctx, pairs)
 }
 
-// untilStopped is the barrier, or the cause for which it was interrupted. The limit counts from since.
+// untilStopped runs the barrier. If that is interrupted, it returns the cause. The time limit counts from since.
 func (f *Wait) untilStopped(ctx context.Context, pairs []engine.Pair, since time.Time) error {
 	watched, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
@@ -187,34 +188,35 @@ func (f *Wait) untilStopped(ctx context.Context, pairs []engine.Pair, since time
 	return err
 }
 
-// Look deals with the apply workers that have failed since the last look. touched are keys that a gap has written.
-// What cannot be read is tried again at the next look.
-func (f *Wait) Look(ctx context.Context, touched []*keyset.Touched) {
+// Poll handles the apply workers that have failed since the last poll. touched are the keys that a gap has written. Anything
+// that cannot be read is retried at the next poll.
+func (f *Wait) Poll(ctx context.Context, touched []*keyset.Touched) {
 	if !f.r.resolving.TryRLock() {
 		return
 	}
 	defer f.r.resolving.RUnlock()
 	nodes := f.r.Alive(f.options.Nodes)
 	workers := f.r.withHalted(nodes, f.failing(ctx, nodes))
-	inTheWay := f.r.blockedByRow(workers)
+	blocked := f.r.blockedByRow(workers)
 	var removed map[string]int
 	var err error
-	if len(inTheWay) > 0 && f.options.Unblock != nil {
-		removed, err = f.remove(ctx, nodes, inTheWay, touched)
+	if len(blocked) > 0 && f.options.Unblock != nil {
+		removed, err = f.remove(ctx, nodes, blocked, touched)
 		f.removed.Add(int64(sum(removed)))
 	}
-	// A failure that is seen right after a removal may be from before it. And a removal that operators have held back
-	// must not happen by another way.
+	// Do not resolve duplicates right after a removal, because the failure may predate it. Nor if a removal is waiting for an
+	// operator's approval, because resolving would remove the row anyway.
 	stale := f.justRemoved
-	if f.justRemoved = sum(removed) > 0; f.justRemoved || stale || permit.Withheld(err) || !f.interruptAtDuplicates(ctx, inTheWay) {
+	if f.justRemoved = sum(removed) > 0; f.justRemoved || stale || permit.Withheld(err) || !f.interruptAtDuplicates(ctx, blocked) {
 		f.r.resume(ctx, workers, removed)
 	}
 }
 
-// Removed returns how many rows the looks have tried to remove.
+// Removed returns how many rows the polls have tried to remove.
 func (f *Wait) Removed() int { return int(f.removed.Load()) }
 
-// interruptAtDuplicates reports whether it has given Await links to heal.
+// interruptAtDuplicates interrupts Await if links have stopped at a duplicate, so that Await heals them. It
+// reports whether it did.
 func (f *Wait) interruptAtDuplicates(ctx context.Context, failing []worker) bool {
 	now := f.awaited.Load()
 	if now == nil {
@@ -228,8 +230,8 @@ func (f *Wait) interruptAtDuplicates(ctx context.Context, failing []worker) bool
 	if len(suspects) > 0 {
 		links = f.r.duplicates.Blocked(ctx, suspects)
 	}
-	if len(links) == 0 && time.Since(f.lookedForBegun) >= begunEvery {
-		links, f.lookedForBegun = f.r.duplicates.Begun(ctx, now.pairs), time.Now()
+	if len(links) == 0 && time.Since(f.takeoversPolled) >= takeoverPoll {
+		links, f.takeoversPolled = f.r.duplicates.Begun(ctx, now.pairs), time.Now()
 	}
 	if len(links) > 0 {
 		now.interrupt(links)
@@ -237,8 +239,9 @@ func (f *Wait) interruptAtDuplicates(ctx context.Context, failing []worker) bool
 	return len(links) > 0
 }
 
-// resolve heals the links. The rows of a copy have the commit timestamps of the copying, which say nothing about when
-// they were written. So the other nodes decide among themselves first, and the copy then follows its source.
+// resolve heals the links. The rows on a node that is being filled have the commit timestamps of the copy, which say nothing
+// about when they were originally written. So the other nodes resolve the duplicate among themselves first, and that node then
+// takes the version of its source.
 func (f *Wait) resolve(ctx context.Context, links []linkheal.Stopped) error {
 	o := f.options
 	others := slices.DeleteFunc(slices.Clone(o.Nodes), func(n string) bool { return n == o.Copy })
@@ -271,7 +274,7 @@ func (r *Waiter) resolve(ctx context.Context, links []linkheal.Stopped, o linkhe
 	return err
 }
 
-// WithResolved adds the duplicates that were resolved while a step waited to its conflicts.
+// WithResolved wraps a step so that its conflicts include the duplicates that were resolved while it waited.
 func (r *Waiter) WithResolved(apply step.Apply) step.Apply {
 	return func(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 		res, err := apply(ctx, p, s)

@@ -11,27 +11,25 @@ import (
 	"healer/topology"
 )
 
-// lockPoll is how often Watch looks.
+// lockPoll is how often Watch polls the servers.
 const lockPoll = time.Second
 
-// Server reports a lock that is waited for, and failures of apply workers. *postgres.Server
-// satisfies it.
+// Server reports lock waits and the failures of apply workers. *postgres.Server satisfies it.
 type Server interface {
 	Name() string
 	Waiting(ctx context.Context) (*topology.Fault, error)
 	ApplyFailures(ctx context.Context) (map[string]int64, error)
 }
 
-// Lacks is engine.Engine's Lacking.
+// Lacks names the object that a subscription's node is missing. It is the type of engine.Engine.Lacking.
 type Lacks func(ctx context.Context, node, subscription string) string
 
-// Watch reports, every second, what holds up a run that acts on the servers; nil if nothing
-// does, and at the end. It ends when the returned function is called.
+// Watch calls report every second with whatever is blocking a run on the servers. It passes nil if nothing is, and at the end.
+// It stops when the returned function is called.
 //
-// That is another session's lock, which only a person can judge, or an apply worker that keeps
-// failing, for which only the server's log has the reason. The run continues by itself once that is
-// over. lacks names what is missing on the node, the most common cause; it is empty if the cause is
-// another one.
+// A run can be blocked by another session's lock, which only an operator can judge, or by an apply worker that keeps failing,
+// for a reason that only the server log shows. The run continues by itself once the cause is gone. lacks names an object that
+// is missing on the node, which is the most common cause, or returns "".
 func Watch(ctx context.Context, servers []Server, lacks Lacks, report func(*planner.Refusal)) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
@@ -45,8 +43,8 @@ func Watch(ctx context.Context, servers []Server, lacks Lacks, report func(*plan
 				return
 			case <-tick.C:
 			}
-			found := heldUp(ctx, servers)
-			if failed := fails.look(ctx, servers, lacks); found == nil {
+			found := firstLockWait(ctx, servers)
+			if failed := fails.poll(ctx, servers, lacks); found == nil {
 				found = failed
 			}
 			if ctx.Err() == nil {
@@ -61,8 +59,8 @@ func Watch(ctx context.Context, servers []Server, lacks Lacks, report func(*plan
 	}
 }
 
-// heldUp is the first lock that is waited for. Servers that do not answer are skipped.
-func heldUp(ctx context.Context, servers []Server) *planner.Refusal {
+// firstLockWait returns the refusal for the first lock wait on any server. Servers that do not answer are skipped.
+func firstLockWait(ctx context.Context, servers []Server) *planner.Refusal {
 	for _, s := range servers {
 		if f, err := s.Waiting(ctx); err == nil && f != nil {
 			return Locked(f)

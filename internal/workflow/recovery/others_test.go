@@ -18,7 +18,7 @@ func TestWaitingReplaySeesRowsOfOthers(t *testing.T) {
 		}
 	}
 	own, first, second := r.laggards["n3"], r.laggards["n4"].Touched(), r.laggards["n5"].Touched()
-	all, done := r.carried(own)
+	all, done := r.otherTouchedKeys(own)
 	if len(all) != 2 || !slices.Contains(all, first) || !slices.Contains(all, second) {
 		t.Errorf("the rows of %d laggards, want those of the two others", len(all))
 	}
@@ -28,7 +28,7 @@ func TestWaitingReplaySeesRowsOfOthers(t *testing.T) {
 	done()
 
 	_, used := r.laggards["n5"].Borrow()
-	if all, done = r.carried(own); len(all) != 1 || all[0] != first {
+	if all, done = r.otherTouchedKeys(own); len(all) != 1 || all[0] != first {
 		t.Errorf("the rows of %d laggards, want those of the one that is not in use", len(all))
 	}
 	done()

@@ -15,7 +15,7 @@ import (
 	"healer/topology"
 )
 
-// survivors are the other nodes, for the replay of one laggard's gap.
+// survivors gives the replay of one laggard's gap access to the other survivors. It implements gap.Others.
 type survivors struct {
 	r       *Run
 	plan    planner.Plan
@@ -23,12 +23,13 @@ type survivors struct {
 	wait    *wait.Wait
 }
 
-// survivors compares no duplicates while they wait: laggards may still lack their gaps.
+// survivors returns the gap.Others for a laggard. Its waits postpone the comparison of duplicates, because
+// laggards may still lack their gaps.
 func (r *Run) survivors(p planner.Plan, l *gap.Laggard) *survivors {
 	return &survivors{r, p, l, r.waiter.Begin(wait.Options{Nodes: p.Survivors, Unblock: r.unblockScope(p), CompareLater: true})}
 }
 
-// unblockScope is an Unblock of wait.Options: the writes of the survivors count.
+// unblockScope returns a wait.Options.Unblock that considers the writes of all survivors.
 func (r *Run) unblockScope(p planner.Plan) func(context.Context) (wait.Scope, error) {
 	return func(ctx context.Context) (s wait.Scope, err error) {
 		s.Lost = p.Node
@@ -40,10 +41,11 @@ func (r *Run) unblockScope(p planner.Plan) func(context.Context) (wait.Scope, er
 	}
 }
 
-// Settle implements gap.Others. In the middle of the gap it is called because a row of the gap has met another one with
-// its unique value. The replay decides that itself, by the recovery's policy, which may differ from that for links.
+// Settle implements gap.Others: it waits until the survivors have applied each other's commits. A call in the middle of the gap
+// means that a row of the gap has hit a unique violation. The wait then resolves no duplicates, because the replay does that by
+// the recovery's policy, which may differ from the policy for links.
 func (c *survivors) Settle(ctx context.Context) (topology.LSN, error) {
-	c.r.waiter.SetCarrying(c.laggard.Target, false)
+	c.r.waiter.SetReplaying(c.laggard.Target, false)
 	await := c.wait.Await
 	if at, _ := c.laggard.Progress(); at < c.laggard.To {
 		await = c.wait.AwaitOnly
@@ -51,15 +53,15 @@ func (c *survivors) Settle(ctx context.Context) (topology.LSN, error) {
 	return c.r.awaitCaughtUp(ctx, await, c.plan, c.laggard.Source)
 }
 
-// Free implements gap.Others. The failing worker may be on a laggard whose own replay has finished
-// and no longer waits.
+// Free implements gap.Others: it unblocks failing apply workers. It uses the keys of all laggards, because the failing worker
+// may be on a laggard whose own replay has finished and no longer polls.
 func (c *survivors) Free(ctx context.Context, touched *keyset.Touched) {
 	// Only one replay at a time may read touched keys.
 	c.r.unblocking.Lock()
 	defer c.r.unblocking.Unlock()
-	all, done := c.r.carried(c.laggard)
+	all, done := c.r.otherTouchedKeys(c.laggard)
 	defer done()
-	c.wait.Look(ctx, append(all, touched))
+	c.wait.Poll(ctx, append(all, touched))
 }
 
 // Concede implements gap.Others.
@@ -73,9 +75,9 @@ func (c *survivors) Concede(ctx context.Context, row unblock.Concession) (bool, 
 	return unblock.Concede(ctx, peers, c.laggard.Target, row)
 }
 
-// carried are the touched keys of the other laggards that have their gap. They do not change until
-// done is called. One that is in use is included at the next look.
-func (r *Run) carried(besides *gap.Laggard) (all []*keyset.Touched, done func()) {
+// otherTouchedKeys returns the touched keys of the other laggards whose replay has finished. They do not change until done is
+// called. Keys that are in use now are skipped, and included at the next poll.
+func (r *Run) otherTouchedKeys(besides *gap.Laggard) (all []*keyset.Touched, done func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var borrowed []func()
@@ -111,15 +113,15 @@ func (r *Run) peers(ctx context.Context, p planner.Plan) (peers []bykey.Peer, er
 		peer.Apart = slices.Contains(apart, peer.Node)
 		peer.Removing = step.MarkUnsent(r.engine, p)
 		if peer.Apart {
-			peer.Removing = r.takeFrom(peer.Node, peer.Removing)
+			peer.Removing = r.rememberRemoved(peer.Node, peer.Removing)
 		}
 	}
 	return peers, nil
 }
 
-// takeFrom remembers rows that are removed from a node that others are fenced off from: else it would seem to
-// have deleted them.
-func (r *Run) takeFrom(node string, then func(context.Context, bykey.RowSet) error) func(context.Context, bykey.RowSet) error {
+// rememberRemoved records the rows that Healer removes from a fenced node. Otherwise that node would appear to
+// have deleted them itself.
+func (r *Run) rememberRemoved(node string, then func(context.Context, bykey.RowSet) error) func(context.Context, bykey.RowSet) error {
 	return func(ctx context.Context, rows bykey.RowSet) error {
 		r.waiter.Remember(unblock.Taken(node, rows))
 		return then(ctx, rows)

@@ -23,25 +23,27 @@ import (
 )
 
 const (
-	// mostPasses is how often one run compares the rows of a tail.
-	mostPasses = 4
-	// mostMarked is about as many rows of a table as marks can name.
-	mostMarked = 2000
-	// stoppedLimit is how long the node's apply workers may stay stopped, although no row of the tail is in their way.
+	// maxPasses is how often one run may compare the rows of a tail.
+	maxPasses = 4
+	// maxMarkedRows is roughly how many rows of one table can be named in marks.
+	maxMarkedRows = 2000
+	// stoppedLimit is how long to wait for the node's apply workers when they are stopped by something other
+	// than a row of the tail.
 	stoppedLimit = 20 * time.Second
 )
 
-// takingBack gives the deposed node the source's version of each row that is left out.
-type takingBack struct {
-	*settling
+// tailUndo reverts the discarded transactions on the deposed node, by giving it the source's version of each affected row.
+type tailUndo struct {
+	*tailAttempt
 	gate  repairs.Restoring
 	specs []rowsync.Spec
-	// cleared is set once the rows are removed that may stop the node's apply workers, stuck if these stay stopped all the same.
+	// cleared is set once the rows that might block the node's apply workers are removed. stuck is set if the
+	// workers stay stopped anyway.
 	cleared, stuck bool
 }
 
-// takeBack returns when the node has nothing of the transactions that are left out.
-func (t *settling) takeBack(ctx context.Context) error {
+// undoTail returns when no change of the discarded transactions is left on the node.
+func (t *tailAttempt) undoTail(ctx context.Context) error {
 	if !t.last().leavesOut() {
 		return nil
 	}
@@ -57,9 +59,9 @@ func (t *settling) takeBack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b := &takingBack{settling: t, gate: repairs.Restoring{Repair: t.Repair}}
+	b := &tailUndo{tailAttempt: t, gate: repairs.Restoring{Repair: t.Repair}}
 	for _, s := range rowsync.Specs(tables) {
-		if set := rows[s.Name]; set != nil && !mesh.OmitsRows(s.Omits) { // else its rows may differ on purpose
+		if set := rows[s.Name]; set != nil && !mesh.OmitsRows(s.Omits) { // otherwise the table may differ by design
 			s.KeyColumns, s.Keys, s.Omits = set.KeyColumns, set.Keys, nil
 			b.specs = append(b.specs, s)
 		}
@@ -67,8 +69,8 @@ func (t *settling) takeBack(ctx context.Context) error {
 	return b.restore(ctx, g)
 }
 
-// leftOutRows returns the rows to restore, once no migration stands in the way.
-func (t *settling) leftOutRows(ctx context.Context) (map[topology.TableName]*bykey.RowSet, error) {
+// leftOutRows returns the rows to restore. It fails while an unsent migration prevents that.
+func (t *tailAttempt) leftOutRows(ctx context.Context) (map[topology.TableName]*bykey.RowSet, error) {
 	migration, err := t.log.Migration(ctx, t.last().Span)
 	if err != nil {
 		return nil, postgres.Wrap(t.plan.Node, err)
@@ -84,8 +86,9 @@ func (t *settling) leftOutRows(ctx context.Context) (map[topology.TableName]*byk
 	return rows, postgres.Wrap(t.plan.Node, err)
 }
 
-// markOthers has the rows compared with each node that is not known to be fenced off: its apply worker may get the tail.
-func (t *settling) markOthers(ctx context.Context, rows map[topology.TableName]*bykey.RowSet) error {
+// markOthers marks the rows for a comparison with each node that is not known to be fenced off, because its
+// apply worker may receive the tail.
+func (t *tailAttempt) markOthers(ctx context.Context, rows map[topology.TableName]*bykey.RowSet) error {
 	for _, other := range t.Observation().Nodes {
 		_, reads := other.From(t.plan.Node)
 		if _, stopped := stoppedByFence(other, t.plan.Node); stopped || other.Reachable && !reads {
@@ -102,10 +105,10 @@ func (t *settling) markOthers(ctx context.Context, rows map[topology.TableName]*
 	return nil
 }
 
-// markOf names rows, or their table if marks could not name so many.
+// markOf returns the mark for a set of rows, or for their whole table if there are too many.
 func markOf(set *bykey.RowSet) mark.Rows {
 	rows := mark.Rows{Table: set.Table}
-	if len(set.Keys) <= mostMarked {
+	if len(set.Keys) <= maxMarkedRows {
 		rows.Columns = set.KeyColumns
 		for _, key := range set.Keys {
 			rows.Keys = append(rows.Keys, key)
@@ -114,8 +117,9 @@ func markOf(set *bykey.RowSet) mark.Rows {
 	return rows
 }
 
-// restore compares until a pass has found all rows equal or made them so, and nothing else has changed them meanwhile.
-func (b *takingBack) restore(ctx context.Context, g *mesh.Group) (err error) {
+// restore repeats the comparison until a pass has found or made all rows equal, and nothing else has changed
+// them in the meantime.
+func (b *tailUndo) restore(ctx context.Context, g *mesh.Group) (err error) {
 	if len(b.specs) == 0 {
 		return nil
 	}
@@ -127,13 +131,13 @@ func (b *takingBack) restore(ctx context.Context, g *mesh.Group) (err error) {
 	if err := b.await(ctx); err != nil {
 		return err
 	}
-	for range mostPasses {
+	for range maxPasses {
 		cleared, busy := b.cleared, map[topology.TableName]*bykey.RowSet{}
 		found, failed := rowsync.Run(ctx, g, rowsync.Tables(b.specs...), b.mode(busy))
 		if b.restored += found.Repaired; failed != nil {
 			return postgres.Wrap(b.plan.Node, failed)
 		}
-		if err := b.supply(ctx, busy); err != nil {
+		if err := b.copyBusyRows(ctx, busy); err != nil {
 			return err
 		}
 		found.Unsettled = rowsync.Found{} // the source's next write replaces such a row
@@ -147,8 +151,9 @@ func (b *takingBack) restore(ctx context.Context, g *mesh.Group) (err error) {
 	return fmt.Errorf("take back what %s had not sent: %w", b.plan.Node, err)
 }
 
-// mode notes in busy the rows that the node lacks, and that are written too often to be compared.
-func (b *takingBack) mode(busy map[topology.TableName]*bykey.RowSet) rowsync.Mode {
+// mode returns the options for the comparison. It collects in busy the rows that the node lacks and that change
+// too often to be compared.
+func (b *tailUndo) mode(busy map[topology.TableName]*bykey.RowSet) rowsync.Mode {
 	return rowsync.Mode{Permit: b.gate, Options: rowsync.Options{
 		Cluster: b.plan.Cluster, Repair: true, Source: b.source.Name, Copies: true, Barrier: b.await,
 		Guard: func(ctx context.Context) error { return b.checkCompared(ctx, []string{b.plan.Node, b.source.Name}) },
@@ -165,7 +170,7 @@ func (b *takingBack) mode(busy map[topology.TableName]*bykey.RowSet) rowsync.Mod
 	}}
 }
 
-func (b *takingBack) supply(ctx context.Context, busy map[topology.TableName]*bykey.RowSet) error {
+func (b *tailUndo) copyBusyRows(ctx context.Context, busy map[topology.TableName]*bykey.RowSet) error {
 	if len(busy) == 0 {
 		return nil
 	}
@@ -180,7 +185,7 @@ func (b *takingBack) supply(ctx context.Context, busy map[topology.TableName]*by
 }
 
 // linksTo are the links from the readers to some nodes.
-func (t *settling) linksTo(nodes ...string) []engine.Pair {
+func (t *tailAttempt) linksTo(nodes ...string) []engine.Pair {
 	all := []string{t.plan.Node}
 	for _, n := range t.readers {
 		all = append(all, n.Name)
@@ -192,11 +197,12 @@ func (t *settling) linksTo(nodes ...string) []engine.Pair {
 
 var errStopped = errors.New("an apply worker has stopped")
 
-// await is the barrier: the node and the source have applied what the readers had committed.
+// await is the barrier for the comparison: it waits until the node and the source have applied what the readers had committed.
 //
-// Rows of the tail that stop the node's workers have to go before anything decides a duplicate by its timestamps. A backlog
-// that stays stopped may need a plan that waits for the rejoin, as after a migration. Then the rows are restored ahead of it.
-func (b *takingBack) await(ctx context.Context) error {
+// Rows of the tail that block the node's apply workers must be removed before any duplicate is resolved by timestamp. If the
+// backlog still stays stopped, as after a migration, it may need a plan that is itself waiting for the rejoin. The rows are
+// then restored without waiting for the backlog.
+func (b *tailUndo) await(ctx context.Context) error {
 	links, options := b.linksTo(b.plan.Node, b.source.Name), b.waitOptions(b.plan)
 	if options.CompareLater = true; !b.cleared {
 		err := b.untilStopped(ctx, 0, func(ctx context.Context) error { return b.engine.Barrier(ctx, links) })
@@ -217,8 +223,9 @@ func (b *takingBack) await(ctx context.Context) error {
 	return b.engine.Barrier(ctx, b.linksTo(b.source.Name))
 }
 
-// untilStopped waits, and fails with errStopped if a link to the node has no worker and has not moved for so long.
-func (b *takingBack) untilStopped(ctx context.Context, limit time.Duration, wait bykey.Barrier) error {
+// untilStopped runs wait, and fails with errStopped if a link to the node has no apply worker and has made no
+// progress for the time limit.
+func (b *tailUndo) untilStopped(ctx context.Context, limit time.Duration, wait bykey.Barrier) error {
 	watched, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	type position struct {
@@ -245,7 +252,7 @@ func (b *takingBack) untilStopped(ctx context.Context, limit time.Duration, wait
 	return err
 }
 
-func (b *takingBack) clear(ctx context.Context) error {
+func (b *tailUndo) clear(ctx context.Context) error {
 	peers, err := b.Peers(ctx, []string{b.plan.Node})
 	defer step.ClosePeers(ctx, peers)
 	if err != nil {
