@@ -2,11 +2,13 @@ package wal
 
 import "slices"
 
-// The log lists a table's columns in the order of their attribute numbers, but without the numbers.
-// PostgreSQL never reuses a number, keeps an entry for a dropped column, and adds columns at the end. So
-// the logged columns are the first attributes, less those that were dropped by then or are not sent.
+// This file matches the columns of a decoded change to the table's current pg_attribute rows.
+//
+// A Relation message lists the columns in attnum order, but without the numbers. PostgreSQL never reuses an attnum, keeps the
+// row of a dropped column, and adds new columns at the end. So the logged columns are a prefix of the current attributes, minus
+// those that were already dropped or are not published.
 
-// era says when an attribute was last altered, relative to a change in the log.
+// era says whether an attribute was last altered before or after a given change in the WAL.
 type era byte
 
 const (
@@ -15,34 +17,35 @@ const (
 	eraAfter
 )
 
-// attribute is a row of pg_attribute as it is now.
+// attribute is a current row of pg_attribute.
 type attribute struct {
 	name    string
 	typ     uint32
 	dropped bool
-	// optional is set if the log may omit it: it is generated, or not in a column list.
+	// optional is set if the stream may omit the column, because it is generated or not in the publication's column list.
 	optional bool
 	altered  Alteration
 	era      era
 }
 
-// canBe reports whether the attribute may have been logged as that column.
+// canBe reports whether the attribute may be the logged column c.
 func (a attribute) canBe(c RelColumn) bool {
 	return a.era != eraBefore || !a.dropped && a.name == c.Name
 }
 
-// canLack reports whether the attribute may have existed without being among the columns.
-func (a attribute) canLack(columns []RelColumn) bool {
+// canBeMissing reports whether the attribute may have existed at the time of the change although it is not
+// among the logged columns.
+func (a attribute) canBeMissing(columns []RelColumn) bool {
 	if a.era == eraBefore {
 		return a.dropped || !slices.ContainsFunc(columns, func(c RelColumn) bool { return c.Name == a.name })
 	}
 	return a.optional || a.dropped && a.era == eraUnknown
 }
 
-// align returns the attribute of each logged column; false unless there is exactly one possibility.
+// align returns the attribute for each logged column. It returns false unless exactly one assignment is possible.
 func align(columns []RelColumn, attrs []attribute) ([]attribute, bool) {
 	ways := alignments(columns, attrs)
-	if ways[0][0] == 0 { // it may have been generated then, or outside a column list
+	if ways[0][0] == 0 { // any column may have been generated or unpublished at that time
 		attrs = slices.Clone(attrs)
 		for i := range attrs {
 			attrs[i].optional = true
@@ -55,7 +58,7 @@ func align(columns []RelColumn, attrs []attribute) ([]attribute, bool) {
 	out := make([]attribute, 0, len(columns))
 	for i, a := range attrs {
 		if c := len(out); c < len(columns) && a.canBe(columns[c]) && ways[i+1][c+1] > 0 {
-			if a.yields(columns[c], attrs[i+1:]) {
+			if a.laterMatchesBetter(columns[c], attrs[i+1:]) {
 				return nil, false
 			}
 			out = append(out, a)
@@ -64,13 +67,14 @@ func align(columns []RelColumn, attrs []attribute) ([]attribute, bool) {
 	return out, true
 }
 
-// yields reports that the attribute has neither name nor type of the column, while a later one has both.
-func (a attribute) yields(c RelColumn, later []attribute) bool {
+// laterMatchesBetter reports whether the attribute has neither the name nor the type of the column, while a
+// later attribute has both.
+func (a attribute) laterMatchesBetter(c RelColumn, later []attribute) bool {
 	return !a.dropped && a.name != c.Name && a.typ != c.Type &&
 		slices.ContainsFunc(later, func(o attribute) bool { return o.name == c.Name && o.typ == c.Type })
 }
 
-// alignments counts, up to two, the ways in which attrs[a:] can have been logged as columns[c:].
+// alignments returns a table whose entry [a][c] counts the ways to assign attrs[a:] to columns[c:]. Counts are capped at two.
 func alignments(columns []RelColumn, attrs []attribute) [][]byte {
 	ways := make([][]byte, len(attrs)+1)
 	for a := range ways {
@@ -79,7 +83,7 @@ func alignments(columns []RelColumn, attrs []attribute) [][]byte {
 	ways[len(attrs)][len(columns)] = 1
 	addedSince := true
 	for a, attr := range slices.Backward(attrs) {
-		if attr.canLack(columns) {
+		if attr.canBeMissing(columns) {
 			copy(ways[a], ways[a+1])
 		}
 		if addedSince = addedSince && attr.era != eraBefore; addedSince {

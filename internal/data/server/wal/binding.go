@@ -10,30 +10,29 @@ import (
 	"healer/topology"
 )
 
-// Binding connects a table in S's stream with the same table on T.
+// Binding maps a relation in the source's stream to the same table on the target.
 type Binding struct {
 	Rel *Relation
 	Tab *schema.Table
-	// Key is the index of T that identifies a row; KeyAt has the position of
-	// each of its columns in a tuple of the stream.
+	// Key has the columns of the target's index that identifies a row. KeyAt has the position of each of them
+	// in a tuple of the stream.
 	Key   []schema.KeyColumn
 	KeyAt []int
 	// Updates is set when old rows include the key, so that UPDATE and DELETE can find
 	// their row.
 	Updates bool
-	// Whole is set when no index identifies a row on T or S. Then the key is the whole
-	// row as sent, and T may have the same row several times.
+	// Whole is set when neither the target nor the source has an index that identifies a row. The whole row, as sent, then
+	// serves as the key, and the target may have several identical rows.
 	Whole bool
-	// Columns has T's column for each column of the stream. Generated ones are included,
-	// but never written; a dropped one counts as generated.
+	// Columns has the target's column for each column of the stream. Generated columns are included but never written, and a
+	// dropped column is treated as generated.
 	Columns []schema.Column
-	// touched has the table's keys in the set touchedIn; see note.
+	// touched caches the table's entry in the key set touchedIn; see Note.
 	touched   *keyset.Table
 	touchedIn *keyset.Touched
 }
 
-// Bind finds T's table for a relation, or returns a Fault that says why it cannot be
-// used.
+// Bind maps a relation to the target's table, or returns a Fault that says why the changes cannot be applied to that table.
 func Bind(node string, rel *Relation, tab *schema.Table) (*Binding, error) {
 	stop := func(code, hint, format string, args ...any) error {
 		return &topology.Fault{
@@ -65,9 +64,8 @@ func Bind(node string, rel *Relation, tab *schema.Table) (*Binding, error) {
 	return b, nil
 }
 
-// ChooseKey selects the first index whose columns are all in the replica identity, so
-// that old rows include them. If there is none, it selects one whose columns are at least
-// sent: enough for inserts.
+// ChooseKey selects the first index whose columns are all in the replica identity, so that old rows include them. Failing that,
+// it selects an index whose columns are all in the stream, which is enough for INSERTs.
 func (b *Binding) ChooseKey() bool {
 	for _, identity := range []bool{true, false} {
 		for _, k := range b.Tab.Keys {
@@ -80,8 +78,8 @@ func (b *Binding) ChooseKey() bool {
 	return false
 }
 
-// chooseRow uses all columns as the key, for a table that has no key on S either, or
-// whose old rows are sent in full.
+// chooseRow uses all columns as the key of a table that has none on the target. That is possible if the table has no key on the
+// source either, or has REPLICA IDENTITY FULL there.
 func (b *Binding) chooseRow() bool {
 	keyed := slices.ContainsFunc(b.Rel.Columns, func(c RelColumn) bool { return c.Key })
 	if len(b.Tab.Keys) > 0 || (keyed && b.Rel.Identity != IdentityFull) {
@@ -97,8 +95,8 @@ func (b *Binding) chooseRow() bool {
 	return true
 }
 
-// Positions returns where a tuple of the stream has the columns of a key; nil if it lacks
-// one, or, with identity, if old rows lack one.
+// Positions returns the positions of the key's columns in a tuple of the stream. It returns nil if one of them is not in the
+// stream or, when identity is set, not in the replica identity.
 func (b *Binding) Positions(key []schema.KeyColumn, identity bool) []int {
 	at := make([]int, len(key))
 	for i, k := range key {
@@ -135,7 +133,7 @@ func (r *Relation) NoteColumns(tab *keyset.Table) {
 	}
 }
 
-// KeyColumns names the key's columns.
+// KeyColumns returns the names of the key's columns.
 func (b *Binding) KeyColumns() []string {
 	names := make([]string, len(b.Key))
 	for i, k := range b.Key {
@@ -144,7 +142,7 @@ func (b *Binding) KeyColumns() []string {
 	return names
 }
 
-// KeyOf returns the key in a row of the stream; false when it is incomplete.
+// KeyOf extracts the key from a row of the stream. It returns false if the row lacks a key value.
 func (b *Binding) KeyOf(row Tuple) (keyset.Key, bool) {
 	id, ok := b.AppendKey(nil, row)
 	if !ok {
@@ -153,7 +151,7 @@ func (b *Binding) KeyOf(row Tuple) (keyset.Key, bool) {
 	return keyset.DecodeKey(string(id)), true
 }
 
-// AppendKey appends the encoded key of a row; see Key.encode.
+// AppendKey appends the encoded key of a row to id; see keyset.Key.Encode. It returns false if the row lacks a key value.
 func (b *Binding) AppendKey(id []byte, row Tuple) ([]byte, bool) {
 	for _, at := range b.KeyAt {
 		if at >= len(row) {

@@ -14,51 +14,52 @@ import (
 	"healer/topology"
 )
 
-// Catalog tells what the tables and columns in a node's log are called there now. The log has the names
-// from the time of each change; a table keeps only its OID, and a column its attribute number.
+// Catalog looks up the current names of the tables and columns in a node's WAL, on that same node. Decoded changes carry the
+// names from the time of the change; only a table's OID and a column's attnum survive a rename.
 type Catalog struct {
 	stream *Stream
 	conn   *pgconn.PgConn
-	// commits has the positions in the log of the alterations that were looked up.
+	// commits caches the commit LSN of each alteration that was looked up.
 	commits map[Alteration]topology.LSN
-	// ahead has the result of presentSQL for the tables that have certain names.
+	// ahead holds prefetched results of presentSQL, by table name.
 	ahead schema.Ahead[db.Rows]
 }
 
-// NewCatalog takes a stream, and a session on its node with db.TextSettings. Only the goroutine that
+// NewCatalog takes a stream, and a session on the same node that is configured with db.TextSettings. Only the goroutine that
 // reads the stream may use the Catalog.
 func NewCatalog(stream *Stream, conn *pgconn.PgConn) *Catalog {
 	return &Catalog{stream: stream, conn: conn, commits: map[Alteration]topology.LSN{}}
 }
 
-// Expect names the tables that Present may be asked for, so that it need not ask a distant server for each.
+// Expect announces the tables that Present may be called for, so that they can be prefetched together from a distant server.
 func (c *Catalog) Expect(tables []topology.TableName) { c.ahead.Expected = tables }
 
-// Alteration is the transaction that last wrote a row of the catalogs.
+// Alteration identifies the transaction that last wrote a system catalog row.
 type Alteration struct {
 	// At is its commit timestamp in microseconds since 2000, Origin the id of its replication origin;
 	// both are 0 if they are not known.
 	XID, At, Origin int64
 }
 
-// Present is a relation of the log as it is now.
+// Present describes the current state of a relation that appears in the WAL.
 type Present struct {
-	// Rel has the present names, at the positions of the log's tuples.
+	// Rel has the current names, with the columns in the order of the logged tuples.
 	Rel *Relation
 	// Dropped is set if the table no longer exists; Rel then is as it was logged.
 	Dropped bool
-	// Replaced is set if another table has the logged name now.
+	// Replaced is set if the logged name now belongs to another table.
 	Replaced bool
-	// Columns are all that the table has now.
+	// Columns lists all of the table's current columns.
 	Columns []string
-	// Unclear is why the columns cannot be identified. Then only the table's name in Rel is the present one.
+	// Unclear explains why the logged columns cannot be matched to the current ones. If it is set, only the table
+	// name in Rel is current.
 	Unclear error
-	// By are the alterations of what has lost or got one of the logged names.
+	// By lists the alterations of the tables and columns that have lost or taken over one of the logged names.
 	By []Alteration
 }
 
-// Present identifies a relation. It must be called while the stream is at a change of that relation. The
-// result holds until the stream describes the relation again, or the table is altered.
+// Present looks up the current state of a relation. It must be called while the stream is at a change of that relation. The
+// result is valid until the stream sends a new Relation message for it, or the table is altered.
 func (c *Catalog) Present(ctx context.Context, logged *Relation) (Present, error) {
 	p, ok, err := c.unaltered(ctx, logged)
 	if err == nil && !ok {
@@ -70,8 +71,8 @@ func (c *Catalog) Present(ctx context.Context, logged *Relation) (Present, error
 	return p, nil
 }
 
-// Bind is Present, with the table of the same node under its present name. The binding is nil if the table is gone or its
-// columns are unclear, and has no Key if none of the table's keys is among the logged columns.
+// Bind calls Present, and binds the relation to the table's current definition on the same node. The binding is nil if the
+// table was dropped or its columns cannot be matched. It has no Key if the logged columns cover none of the table's keys.
 func (c *Catalog) Bind(ctx context.Context, logged *Relation) (Present, *Binding, error) {
 	now, err := c.Present(ctx, logged)
 	if err != nil || now.Dropped || now.Unclear != nil {
@@ -89,8 +90,8 @@ func (c *Catalog) Bind(ctx context.Context, logged *Relation) (Present, *Binding
 	return now, b, nil
 }
 
-// unaltered is Present from what was read ahead, if that shows the table as it was logged. It may be older than
-// the change, so it proves nothing else.
+// unaltered answers Present from the prefetched catalog rows, but only if they show the table exactly as it was logged. The
+// rows may be older than the change, so no other conclusion can be drawn from them.
 func (c *Catalog) unaltered(ctx context.Context, logged *Relation) (p Present, ok bool, err error) {
 	if c.ahead.Expected == nil {
 		return p, false, nil
@@ -120,21 +121,21 @@ func (c *Catalog) altered(ctx context.Context, logged *Relation) (Present, error
 	return p, err
 }
 
-// asLogged reports that the columns can only be the attributes that have their names.
+// asLogged reports whether the only possible assignment maps each logged column to the attribute of the same name.
 func asLogged(columns []RelColumn, attrs []attribute) bool {
 	found, ok := align(columns, attrs)
 	return ok && slices.EqualFunc(found, columns, func(a attribute, c RelColumn) bool { return a.name == c.Name })
 }
 
-// identify gives the columns their present names.
+// identify gives the logged columns in p their current names.
 func (c *Catalog) identify(ctx context.Context, attrs []attribute, p *Present) error {
 	columns := p.Rel.Columns
-	if err := c.unlisted(ctx, p.Rel.ID, attrs); err != nil {
+	if err := c.markSpockOmitted(ctx, p.Rel.ID, attrs); err != nil {
 		return err
 	}
 	found, ok := align(columns, attrs)
 	if !ok {
-		err := c.order(ctx, attrs)
+		err := c.orderAlterations(ctx, attrs)
 		if _, refused := errors.AsType[*pgconn.PgError](err); err != nil && (!refused || c.conn.IsClosed()) {
 			return err
 		}
@@ -152,9 +153,10 @@ func (c *Catalog) identify(ctx context.Context, attrs []attribute, p *Present) e
 	return nil
 }
 
-// presentSQL selects the table that has a name, and table $3, by default that one, with its attributes. A table's
-// row type is renamed with it, but not written by TRUNCATE or a rewrite. An attribute is older than the change if it
-// was written before the slot's catalog_xmin $4, or with the system columns, when the table was created.
+// presentSQL selects the table with a given name, and the table with OID $3 (by default the same one) with its attributes. A
+// rename is dated by the table's row type, which is renamed with the table but not touched by TRUNCATE or a rewrite. An
+// attribute is older than the change if it was written before the slot's catalog_xmin $4, or together with the system columns,
+// that is, by CREATE TABLE.
 func presentSQL() string {
 	return `SELECT c.oid, n.nspname, c.relname, a.attname, a.attisdropped,
 	a.attgenerated <> '' OR EXISTS (SELECT FROM pg_publication_rel r WHERE r.prrelid = c.oid AND a.attnum <> ALL (r.prattrs::int2[]) OFFSET 0),
@@ -171,14 +173,14 @@ ORDER BY a.attnum`
 
 // read runs presentSQL for each of the names; id may be nil.
 func (c *Catalog) read(ctx context.Context, names []topology.TableName, id []byte) ([]db.Rows, error) {
-	got, err := schema.AskTables(ctx, c.conn, names, schema.ForTables(presentSQL(), names, id, c.stream.horizon))
+	got, err := schema.AskTables(ctx, c.conn, names, schema.ForTables(presentSQL(), names, id, c.stream.catalogXmin))
 	if err != nil {
 		return nil, err
 	}
 	return got[0], nil
 }
 
-// parse returns what has become of the table, and its attributes.
+// parse converts the result of presentSQL into the table's current state and its attributes.
 func (c *Catalog) parse(logged *Relation, got db.Rows) (p Present, attrs []attribute, err error) {
 	rel := *logged
 	rel.Columns = slices.Clone(rel.Columns)
@@ -198,7 +200,7 @@ func (c *Catalog) parse(logged *Relation, got db.Rows) (p Present, attrs []attri
 		if name := (topology.TableName{Schema: string(r[1]), Name: string(r[2])}); name != p.Rel.Table {
 			p.Rel.Table, p.By = name, append(p.By, named)
 		}
-		if a.typ = uint32(typ); db.IsTrue(r[6]) || db.IsTrue(r[7]) && a.altered.XID != int64(c.stream.xid) { //nolint:gosec // an oid
+		if a.typ = uint32(typ); db.IsTrue(r[6]) || db.IsTrue(r[7]) && a.altered.XID != int64(c.stream.xid) { //nolint:gosec // an OID
 			a.era = eraBefore
 		}
 		if !a.dropped {
@@ -209,8 +211,9 @@ func (c *Catalog) parse(logged *Relation, got db.Rows) (p Present, attrs []attri
 	return p, attrs, nil
 }
 
-// unlisted marks the attributes that Spock's output plugin may omit; its column lists are in no publication.
-func (c *Catalog) unlisted(ctx context.Context, table uint32, attrs []attribute) error {
+// markSpockOmitted marks the attributes that Spock's output plugin may omit. Spock keeps its column lists
+// outside of publications.
+func (c *Catalog) markSpockOmitted(ctx context.Context, table uint32, attrs []attribute) error {
 	if c.stream.opts.Format == nil {
 		return nil
 	}
@@ -228,7 +231,7 @@ WHERE a.attrelid = $1::oid AND a.attname::text <> ALL (t.set_att_list)`, number(
 
 func number(n uint32) []byte { return strconv.AppendUint(nil, uint64(n), 10) }
 
-// TypeArray has the types of a relation's columns, as a parameter of the type oid[].
+// TypeArray formats the types of a relation's columns as a query parameter of type oid[].
 func TypeArray(rel *Relation) []byte {
 	types := make([]string, len(rel.Columns))
 	for i, c := range rel.Columns {

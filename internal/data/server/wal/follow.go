@@ -12,41 +12,43 @@ import (
 	"healer/topology"
 )
 
-// A stream never confirms a position (see receiver.status), so its slot keeps all WAL. A slot cannot be advanced while it
-// is streamed, and a walsender streams logically only once. So a stream without an end moves to a new connection from
-// time to time, with a copy of its slot that is advanced first.
+// A stream never confirms a position (see receiver.status), so its slot retains all WAL. A slot cannot be advanced while it is
+// being streamed, and a walsender can start logical streaming only once. To release WAL, an endless stream is therefore renewed
+// from time to time: it moves to a new connection, with a copy of its slot that has been advanced.
 
-// renewBytes is after how much WAL it does so.
+// renewBytes is the amount of WAL after which a stream is renewed.
 const renewBytes = 128 << 20
 
 // Connect opens a connection with replication=database.
 type Connect func(context.Context) (*pgconn.PgConn, error)
 
-// following is the state of a stream without an end.
-type following struct {
+// followState is the extra state of an endless stream.
+type followState struct {
 	connect Connect
 	passed  func(topology.LSN)
 	// every is renewBytes, except in tests.
 	every topology.LSN
-	// gathering is that of the stream's options, for other goroutines.
+	// gathering is a copy of StreamOptions.gathering that other goroutines may read.
 	gathering *gathering
 }
 
-// renewal is where a connection that begins at a position is replaced. One that gathers says that itself.
-func (f *following) renewal(at, atLeast topology.LSN) topology.LSN {
+// renewal returns the LSN at which to replace a connection that starts at the given LSN. A stream opened by Gather sets that
+// point later, in receiver.gather.
+func (f *followState) renewal(at, atLeast topology.LSN) topology.LSN {
 	if f.gathering != nil {
 		return endless
 	}
 	return at + max(f.every, atLeast)
 }
 
-// Follow is OpenNext without an end, and releases the WAL that it has read. It returns where the stream begins: at from,
-// or where the slot is if that is further on. passed gets each position up to which every message was returned.
+// Follow is like OpenNext, but the stream has no end and releases the WAL that it has read. It returns the LSN at which
+// the stream starts: from, or the slot's position if that is later. passed is called with each LSN up to which all
+// messages have been returned.
 func Follow(ctx context.Context, connect Connect, from topology.LSN, opts StreamOptions, passed func(topology.LSN)) (*Stream, topology.LSN, error) {
-	return follow(ctx, &following{connect: connect, passed: passed, every: renewBytes, gathering: opts.gathering}, from, opts)
+	return follow(ctx, &followState{connect: connect, passed: passed, every: renewBytes, gathering: opts.gathering}, from, opts)
 }
 
-func follow(ctx context.Context, f *following, from topology.LSN, opts StreamOptions) (*Stream, topology.LSN, error) {
+func follow(ctx context.Context, f *followState, from topology.LSN, opts StreamOptions) (*Stream, topology.LSN, error) {
 	conn, err := f.connect(ctx)
 	if err != nil {
 		return nil, 0, err
@@ -60,7 +62,7 @@ func follow(ctx context.Context, f *following, from topology.LSN, opts StreamOpt
 	return s, begins, nil
 }
 
-// renew continues a stream that has reached its end for now. That is always between two transactions.
+// renew continues a stream that has reached its renewal point, which always lies between two transactions.
 func (s *Stream) renew(ctx context.Context) error {
 	at := max(s.until, s.passed)
 	conn, err := s.follows.connect(ctx)
@@ -68,22 +70,22 @@ func (s *Stream) renew(ctx context.Context) error {
 		return fmt.Errorf("renew the stream of %s: %w", s.opts.Node, err)
 	}
 	if s.open != nil {
-		return errors.Join(s.outlast(ctx, conn), conn.Close(context.WithoutCancel(ctx)))
+		return errors.Join(s.postponeRenewal(ctx, conn), conn.Close(context.WithoutCancel(ctx)))
 	}
 	next, err := s.moveTo(ctx, conn, at)
 	if err != nil {
 		return errors.Join(err, conn.Close(context.WithoutCancel(ctx)))
 	}
-	// A walsender decodes everything from restart_lsn again, which a long transaction holds back. Reading at least as
-	// much before the next renewal keeps the total cost linear.
+	// A new walsender decodes everything from restart_lsn again, and a long transaction holds restart_lsn back. Reading at
+	// least that much WAL before the next renewal keeps the total cost linear.
 	s.walsender, s.cur, s.until = next, chunk{}, s.follows.renewal(at, at-next.restart)
-	Fetch(s) // the old connection may have taken a request that it did not serve
+	Fetch(s) // the old connection may have consumed a fetch request without serving it
 	return nil
 }
 
-// outlast puts the renewal off until after the open transaction. Before that it would free no WAL, and the next walsender would
-// decode all of the transaction again.
-func (s *Stream) outlast(ctx context.Context, conn *pgconn.PgConn) error {
+// postponeRenewal delays the renewal until the long transaction has ended. An earlier renewal would release no WAL, and the new
+// walsender would decode the whole transaction again.
+func (s *Stream) postponeRenewal(ctx context.Context, conn *pgconn.PgConn) error {
 	got, err := conn.Exec(ctx, `SELECT `+oldestSQL+`, pg_catalog.pg_current_wal_flush_lsn()`).ReadAll()
 	if err != nil {
 		return fmt.Errorf("renew the stream of %s: %w", s.opts.Node, err)
@@ -96,13 +98,13 @@ func (s *Stream) outlast(ctx context.Context, conn *pgconn.PgConn) error {
 	return err
 }
 
-// moveTo ends the stream's connection, and streams on conn from a position.
+// moveTo closes the stream's connection, and starts streaming on conn from the given LSN.
 func (s *Stream) moveTo(ctx context.Context, conn *pgconn.PgConn, at topology.LSN) (_ *walsender, err error) {
 	opts := s.opts
 	if opts.Slot, err = temporarySlot(ctx, conn, opts); err != nil {
 		return nil, err
 	}
-	_ = s.Close(ctx) // the socket is closed whatever the error, and the old slot ends with it
+	_ = s.Close(ctx) // the socket is closed even on error, and the old temporary slot is dropped with it
 	if err := advance(ctx, conn, opts, at); err != nil {
 		return nil, err
 	}
@@ -110,8 +112,8 @@ func (s *Stream) moveTo(ctx context.Context, conn *pgconn.PgConn, at topology.LS
 	return startReplication(ctx, conn, opts)
 }
 
-// advance moves the session's slot. One call moves restart_lsn only to the first candidate after the position that was
-// confirmed before (LogicalIncreaseRestartDecodingForSlot in logical.c).
+// advance moves the session's slot. It calls pg_replication_slot_advance twice, because one call moves restart_lsn only to the
+// first candidate after the previously confirmed position (LogicalIncreaseRestartDecodingForSlot in logical.c).
 func advance(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, to topology.LSN) error {
 	once := "SELECT pg_catalog.pg_replication_slot_advance(" + db.QuoteLiteral(opts.Slot) + ", '" + to.String() + "');"
 	if err := conn.Exec(ctx, once+once).Close(); err != nil {

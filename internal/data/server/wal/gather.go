@@ -11,28 +11,32 @@ import (
 	"healer/topology"
 )
 
-// A walsender wakes at every commit of its server, and sends each message by itself. With small transactions that costs
-// ten times as much as to decode them. So a stream whose reader is in no hurry lets them gather, and fetches them by SQL.
+// A walsender wakes up at every commit and sends each message separately. For small transactions that costs ten times as much
+// as decoding them. So when the reader is in no hurry, the stream lets transactions accumulate ("gather") and fetches them in
+// batches, with pg_logical_slot_get_binary_changes.
 
 const (
-	// gatherFor is how long transactions gather if nobody asks for them: the slot keeps their WAL.
+	// gatherFor is the longest time between two fetches if nobody calls Fetch. The slot retains the WAL meanwhile.
 	gatherFor = 30 * time.Second
-	// fetchBytes is the most WAL that one fetch reads. The server stores all of a result before it sends any.
+	// fetchBytes limits the WAL that one fetch reads, because the server materializes the whole result
+	// before it sends any of it.
 	fetchBytes = 256 << 20
-	// heldBackBytes is how far an open transaction may hold restart_lsn back: every fetch decodes from there.
+	// heldBackBytes is how far an open transaction may hold back restart_lsn before the stream switches to streaming. Every
+	// fetch decodes from restart_lsn.
 	heldBackBytes = 32 << 20
-	// beyondBytes is how far beyond a long transaction a stream is renewed: restart_lsn can only move to a standby snapshot.
+	// beyondBytes is how far past the end of a long transaction a stream is renewed, because restart_lsn can only move to a
+	// running-transactions record (a standby snapshot).
 	beyondBytes = 16 << 20
-	// mostFetches is how many one session makes. Before the minor releases of February 2025 each leaks some memory.
+	// mostFetches limits the fetches in one session. Before the minor releases of February 2025, each one leaks server memory.
 	mostFetches = 360
-	// fetchLimit bounds one fetch.
+	// fetchLimit is the timeout of one fetch.
 	fetchLimit = 2 * time.Minute
-	// endless is the end of a stream that need not be renewed.
+	// endless is the renewal point of a stream that need not be renewed.
 	endless = topology.LSN(math.MaxUint64)
 )
 
-// Gather is Follow for a reader that calls Fetch when it wants to catch up. Where fetching would be dearer than
-// streaming, it streams until the next renewal. With a Format it always streams: only a walsender speaks that.
+// Gather is like Follow, for a reader that calls Fetch whenever it wants to catch up. When fetching would cost more than
+// streaming, it streams until the next renewal. With a Format it always streams, because only a walsender provides that format.
 func Gather(ctx context.Context, connect Connect, from topology.LSN, opts StreamOptions, passed func(topology.LSN)) (*Stream, topology.LSN, error) {
 	if opts.Format == nil {
 		opts.gathering = &gathering{asked: make(chan struct{}, 1), heldBack: heldBackBytes, beyond: beyondBytes, fetches: mostFetches}
@@ -40,7 +44,7 @@ func Gather(ctx context.Context, connect Connect, from topology.LSN, opts Stream
 	return Follow(ctx, connect, from, opts, passed)
 }
 
-// gathering is what the connections of one stream share.
+// gathering is the state shared by the successive connections of a stream opened by Gather.
 type gathering struct {
 	asked chan struct{}
 	// heldBack, beyond and fetches are heldBackBytes, beyondBytes and mostFetches, except in tests.
@@ -48,7 +52,8 @@ type gathering struct {
 	fetches          int
 }
 
-// Fetch has a stream of Gather read on to the present end of the log; others do that anyway. Any goroutine may call it.
+// Fetch makes a stream opened by Gather read up to the current end of the WAL. Other streams do that anyway, and ignore the
+// call. Any goroutine may call it.
 func Fetch(s *Stream) {
 	if s.follows == nil || s.follows.gathering == nil {
 		return
@@ -62,7 +67,7 @@ func Fetch(s *Stream) {
 // Streams reports whether the server sends a stream's transactions as they are committed.
 func Streams(s *Stream) bool { return s.until != endless }
 
-// gather fetches whenever it is asked to. It returns nil when it has begun to stream instead.
+// gather fetches on request, or after gatherFor. It returns nil once it has switched to streaming.
 func (r *receiver) gather(ctx context.Context) error {
 	w, g := r.from, r.from.opts.gathering
 	at, before := max(w.opts.from, w.confirmed), w.confirmed
@@ -78,7 +83,7 @@ func (r *receiver) gather(ctx context.Context) error {
 		case <-g.asked:
 		case <-time.After(gatherFor):
 		}
-		now, err := w.look(ctx)
+		now, err := w.readSlot(ctx)
 		switch {
 		case err != nil:
 			return err
@@ -88,7 +93,7 @@ func (r *receiver) gather(ctx context.Context) error {
 			r.out.until, r.out.open = max(at+(at-now.restart), now.end+g.beyond), now.oldest
 			return errors.Join(r.deliver(ctx), w.stream(ctx, at))
 		default:
-			r.out.horizon = now.horizon
+			r.out.catalogXmin = now.catalogXmin
 			if err := r.fetch(ctx, now.end); err != nil {
 				return err
 			}
@@ -101,19 +106,19 @@ func (r *receiver) gather(ctx context.Context) error {
 			return err
 		}
 	}
-	<-ctx.Done() // the stream is renewed
+	<-ctx.Done() // wait until the stream is renewed
 	return ctx.Err()
 }
 
-// slotNow is a slot's catalog_xmin and restart_lsn, the end of the log, and the oldest open transaction if there is one.
-type slotNow struct {
-	horizon, oldest []byte
-	restart, end    topology.LSN
+// slotState holds a slot's catalog_xmin and restart_lsn, the end of the WAL, and the oldest open transaction, if any.
+type slotState struct {
+	catalogXmin, oldest []byte
+	restart, end        topology.LSN
 }
 
 const oldestSQL = `(SELECT backend_xid FROM pg_catalog.pg_stat_activity WHERE backend_xid IS NOT NULL ORDER BY pg_catalog.age(backend_xid) DESC LIMIT 1)`
 
-func (w *walsender) look(ctx context.Context) (now slotNow, err error) {
+func (w *walsender) readSlot(ctx context.Context) (now slotState, err error) {
 	ctx, cancel := context.WithTimeout(ctx, w.opts.silence)
 	defer cancel()
 	got, err := w.conn.Exec(ctx, `SELECT catalog_xmin, restart_lsn, pg_catalog.pg_current_wal_flush_lsn(), `+oldestSQL+`
@@ -127,16 +132,17 @@ FROM pg_catalog.pg_replication_slots WHERE restart_lsn IS NOT NULL AND slot_name
 	slot := got[0].Rows[0]
 	restart, badRestart := topology.ParseLSN(string(slot[1]))
 	end, badEnd := topology.ParseLSN(string(slot[2]))
-	return slotNow{slot[0], slot[3], restart, end}, errors.Join(badRestart, badEnd)
+	return slotState{slot[0], slot[3], restart, end}, errors.Join(badRestart, badEnd)
 }
 
-// fetch reads the transactions that are committed up to a position, and moves the slot there.
+// fetch reads the transactions committed up to an LSN, and advances the slot to it.
 func (r *receiver) fetch(ctx context.Context, until topology.LSN) error {
 	ctx, cancel := context.WithTimeout(ctx, fetchLimit)
 	defer cancel()
 	opts := r.from.opts
-	// A replication connection takes only simple queries, whose results are text: COPY spares both ends the hexadecimal digits.
-	_, err := r.from.conn.CopyTo(ctx, &copied{take: func(message []byte) error {
+	// A replication connection accepts only simple queries, whose results are text. Binary COPY avoids
+	// hex-encoding the messages.
+	_, err := r.from.conn.CopyTo(ctx, &copyWriter{take: func(message []byte) error {
 		r.out.data = append(r.out.data, message...)
 		if r.out.ends = append(r.out.ends, len(r.out.data)); r.out.full() {
 			return r.deliver(ctx)
@@ -150,13 +156,14 @@ func (r *receiver) fetch(ctx context.Context, until topology.LSN) error {
 	return nil
 }
 
-// copied takes the output of a binary COPY of one column. The server sends each row by itself, the first with the header.
-type copied struct {
+// copyWriter parses the output of a binary COPY of one column. The server sends one row per message, and the
+// header with the first row.
+type copyWriter struct {
 	take  func(value []byte) error
 	begun bool
 }
 
-func (c *copied) Write(row []byte) (int, error) {
+func (c *copyWriter) Write(row []byte) (int, error) {
 	const signatureAndFlags, trailer = 15, math.MaxUint16
 	w := wire{b: row}
 	if !c.begun {
@@ -177,11 +184,11 @@ func (c *copied) Write(row []byte) (int, error) {
 	return len(row), c.take(value)
 }
 
-// deliver is handOver for a server that expects no status updates.
+// deliver is like handOver, but sends no status updates: the server is not streaming and expects none.
 func (r *receiver) deliver(ctx context.Context) error {
 	select {
 	case r.from.chunks <- r.out:
-		r.renew()
+		r.newChunk()
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

@@ -9,15 +9,14 @@ import (
 	"healer/topology"
 )
 
-// Whether a column was altered before or after a change is shown neither by transaction ids, which are
-// given out before the table's lock, nor by commit timestamps, which come from different nodes. Only the
-// order of the commits shows it. pgoutput omits transactions without row changes, so the log is decoded
-// once more, by test_decoding.
+// Deciding whether a column was altered before or after a change needs the commit order. Transaction ids do not show it,
+// because they are assigned before the table is locked. Commit timestamps do not either, because they come from different
+// nodes. pgoutput omits transactions without row changes, such as DDL, so the WAL is decoded a second time with test_decoding.
 
-// order finds out which attributes were altered before the transaction that is being read, and which after it.
-func (c *Catalog) order(ctx context.Context, attrs []attribute) error {
+// orderAlterations determines which attributes were altered before the transaction that is being read, and which after it.
+func (c *Catalog) orderAlterations(ctx context.Context, attrs []attribute) error {
 	if c.stream.follows != nil {
-		return nil // to decode all that the slot keeps would hold up the stream
+		return nil // decoding all WAL that the slot retains would stall the stream
 	}
 	var wanted []Alteration
 	for _, a := range attrs {
@@ -31,7 +30,7 @@ func (c *Catalog) order(ctx context.Context, attrs []attribute) error {
 	for i, a := range attrs {
 		end, known := c.commits[a.altered]
 		switch {
-		case a.era != eraUnknown || !known || a.altered.At == c.stream.time: // or by this very transaction
+		case a.era != eraUnknown || !known || a.altered.At == c.stream.time: // the last test: altered by this same transaction
 		case end <= c.stream.commit:
 			attrs[i].era = eraBefore
 		default:
@@ -41,8 +40,8 @@ func (c *Catalog) order(ctx context.Context, attrs []attribute) error {
 	return nil
 }
 
-// commitsSQL selects where transactions end in the log, 0/0 if that is before the slot. A subtransaction
-// is found by its commit timestamp.
+// commitsSQL selects the end LSN of each given transaction, or 0/0 if it ended before the slot's position. A subtransaction is
+// matched by its commit timestamp.
 const commitsSQL = `WITH c AS MATERIALIZED (
 	SELECT lsn, xid, substring(encode(data, 'escape') FROM '\(at (.*)\)')::timestamptz AS at
 	FROM pg_logical_slot_peek_binary_changes($1, NULL, NULL, 'include-timestamp', 'on') WHERE substr(data, 1, 7) = 'COMMIT '
@@ -50,7 +49,7 @@ const commitsSQL = `WITH c AS MATERIALIZED (
 SELECT coalesce((SELECT c.lsn FROM c WHERE c.xid = w.id OR c.at = w.at ORDER BY c.xid = w.id DESC, c.lsn LIMIT 1), '0/0')
 FROM unnest($2::xid[], $3::timestamptz[]) WITH ORDINALITY AS w(id, at, i) ORDER BY w.i`
 
-// locate adds alterations to commits.
+// locate finds the commit LSNs of alterations, and caches them in commits.
 func (c *Catalog) locate(ctx context.Context, wanted []Alteration) error {
 	if len(wanted) == 0 {
 		return nil
@@ -59,7 +58,7 @@ func (c *Catalog) locate(ctx context.Context, wanted []Alteration) error {
 	for i, w := range wanted {
 		ids[i], times[i] = strconv.FormatInt(w.XID, 10), db.Timestamp(w.At)
 	}
-	// Only what is flushed is decoded, and a migration may have been committed asynchronously.
+	// Force a WAL flush: only flushed WAL is decoded, and a migration may have been committed asynchronously.
 	if _, err := db.Query(ctx, c.conn, `SELECT set_config('synchronous_commit', 'local', true), pg_logical_emit_message(true, 'healer', '')`); err != nil {
 		return err
 	}
@@ -69,7 +68,7 @@ func (c *Catalog) locate(ctx context.Context, wanted []Alteration) error {
 	}
 	got, err := db.Query(ctx, c.conn, commitsSQL, slot, db.TextArray(ids), db.TextArray(times))
 	if err != nil {
-		return err // which has dropped the temporary slot
+		return err // the error has already dropped the temporary slot
 	}
 	_, err = db.Query(ctx, c.conn, `SELECT pg_drop_replication_slot($1)`, slot)
 	for i, r := range got {

@@ -20,12 +20,12 @@ type Source interface {
 // Transaction is a committed transaction in a node's WAL.
 type Transaction struct {
 	XID uint32
-	// CommitLSN is where its commit record begins. EndLSN is where that ends, and is known only at MsgCommit.
+	// CommitLSN is the start of its commit record. EndLSN is the end of that record, and is only known at MsgCommit.
 	CommitLSN, EndLSN topology.LSN
 	// Time is its commit timestamp, in microseconds since 2000-01-01 UTC.
 	Time int64
-	// Origin is the replication origin under which it was applied, and OriginLSN its position there. Origin is empty
-	// for a transaction of the node's own, and if the origin was dropped.
+	// Origin is the replication origin under which it was applied, and OriginLSN its commit LSN on the origin node. Origin is
+	// empty for a local transaction, and also if the replication origin has been dropped.
 	Origin    string
 	OriginLSN topology.LSN
 }
@@ -34,35 +34,38 @@ type Transaction struct {
 type Change struct {
 	Kind MsgKind
 	Tx   Transaction
-	// Rel is the table of a row as it was logged; a Catalog tells what it is called now. The pointer stays the same
-	// until the WAL describes the table again.
+	// Rel is the row's table as it was logged; use a Catalog for its current name. The pointer stays the same until the stream
+	// sends a new Relation message for the table.
 	Rel *Relation
-	// Old is the key ('K') or the whole old row ('O') as OldKind says; nil when the key did not change. Both rows have a
-	// value for each column of Rel.
+	// Old is the old key or the whole old row, depending on OldKind ('K' or 'O'). It is nil if the key did not change. Old and
+	// New have a value for each column of Rel.
 	Old, New Tuple
 	OldKind  byte
-	// Raw is the message, from which the change can be decoded again.
+	// Raw is the undecoded message, from which the change can be decoded again.
 	Raw []byte
 	// Truncated are the tables of a TRUNCATE. RestartIdentity is set if it resets the sequences that columns own.
 	Truncated       []*Relation
 	RestartIdentity bool
-	// Effect is set if the node has made the change because a record of the journal said so: it lies between the INSERT and the
-	// DELETE of that record. No client has made it, and each node that gets the record makes it by itself.
+	// Effect is set if the change is a side effect of a recorded schema change: it lies between the INSERT and the
+	// DELETE of a record in Healer's DDL journal table. No client made it, and every node that receives the record
+	// makes the same change itself.
 	Effect bool
 }
 
-// Journal reports whether it is the INSERT or the DELETE of a record, which is a schema change and no row.
+// Journal reports whether the change is the INSERT or DELETE of a record in the DDL journal table. Such a change represents a
+// schema change, not user data.
 func (c *Change) Journal() bool { return c.Rel != nil && c.Rel.Table == schema.Journal() }
 
-// Reader turns the messages of a stream into changes that know their transaction and their table.
+// Reader turns the messages of a stream into changes, each with its transaction and its table.
 type Reader struct {
 	from      Source
 	relations map[uint32]*Relation
 	change    Change
-	// message is the last one that was read. held is set if it was read only to see that it names no origin.
+	// message is the last message read. held is set if it was read ahead, in search of an Origin message, and is
+	// still to be processed.
 	message Message
 	held    bool
-	// inRecord is set between the INSERT and the DELETE of a record.
+	// inRecord is set between the INSERT and the DELETE of a journal record.
 	inRecord bool
 }
 
@@ -71,13 +74,13 @@ func NewReader(from Source) *Reader {
 	return &Reader{from: from, relations: map[uint32]*Relation{}}
 }
 
-// Changes yields the changes in the order of their commits, up to the end of the stream or an error. Each is valid until
-// the next, and a row allocates nothing. A further call continues where the last one has stopped.
+// Changes yields the changes in commit order, until the stream ends or fails. Each change is valid only until the next one, so
+// that rows need no allocation. A later call continues where the previous one stopped.
 func (r *Reader) Changes(ctx context.Context) iter.Seq2[*Change, error] {
 	return func(yield func(*Change, error) bool) {
 		for {
 			err := r.next(ctx)
-			if err != nil && err != io.EOF { //nolint:errorlint // a wrapped one is a broken connection
+			if err != nil && err != io.EOF { //nolint:errorlint // a wrapped EOF means a broken connection
 				yield(nil, err)
 			}
 			if err != nil || !yield(&r.change, nil) {
@@ -164,8 +167,8 @@ func (r *Reader) relation(id uint32) (*Relation, error) {
 	return nil, r.from.Malformed(fmt.Errorf("a change of relation %d, which was not described", id))
 }
 
-// PerRelation keeps what the user of a Reader has found out about each table, until the WAL describes that table
-// again. The zero value is empty.
+// PerRelation caches a value for each table, for the user of a Reader. An entry expires when the stream sends a new Relation
+// message for the table. The zero value is an empty cache.
 type PerRelation[T any] struct{ entries map[uint32]*described[T] }
 
 type described[T any] struct {
@@ -173,7 +176,7 @@ type described[T any] struct {
 	value T
 }
 
-// Of returns the value for a relation of a Change. If it is not known, it is the zero value, for the caller to fill in.
+// Of returns the cached value for the relation of a Change. If there is none, it adds a zero value for the caller to fill in.
 func (p *PerRelation[T]) Of(rel *Relation) (value *T, known bool) {
 	if e := p.entries[rel.ID]; e != nil && e.rel == rel {
 		return &e.value, true

@@ -18,26 +18,25 @@ import (
 )
 
 const (
-	// minRead is how many bytes are worth a read, and readPause how long the reader waits
-	// for that many.
+	// After reading fewer than minRead bytes, the receiver sleeps for readPause so that more data can accumulate.
 	minRead   = 128 << 10
 	readPause = 3 * time.Millisecond
 	// checkEvery is how many messages are read between two checks of the clock.
 	checkEvery = 256
 )
 
-// narrowBytes is how much a narrow stream has on its way.
+// narrowBytes is the size of the socket's receive buffer after Narrow.
 const narrowBytes = 32 << 10
 
-// Narrow makes the connection accept little while the stream is not read. Messages then gather in the server's socket,
-// instead of crossing the network in a packet each. It limits the rate to narrowBytes in a round trip.
+// Narrow shrinks the socket's receive buffer. While the stream is not being read, messages then accumulate in the server's
+// socket instead of crossing the network in one packet each. This limits the throughput to narrowBytes per round trip.
 func (s *Stream) Narrow() {
 	conn := s.conn.Conn()
 	if secured, ok := conn.(*tls.Conn); ok {
 		conn = secured.NetConn()
 	}
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		_ = tcp.SetReadBuffer(narrowBytes) // it only saves time
+		_ = tcp.SetReadBuffer(narrowBytes) // only an optimization
 	}
 }
 
@@ -58,15 +57,16 @@ type receiver struct {
 	from     *walsender
 	out      chunk
 	received topology.LSN
-	// lastMessage is about when the last message came, gotMessage is set when another has
-	// come since; deadline is the read deadline that is set.
+	// lastMessage is roughly when the last message arrived, and gotMessage is set if another has arrived since. deadline is the
+	// current read deadline.
 	lastMessage, deadline time.Time
 	gotMessage            bool
 	// lastStatus is when the server was last sent a status update.
 	lastStatus time.Time
 	// taken is how many bytes were read without a pause.
 	taken int
-	// buffered is how much of a message had come when a read last timed out: a large one may take long.
+	// buffered is how much of a message had arrived at the last read timeout. A large message may take long, so
+	// growth counts as activity.
 	buffered int
 }
 
@@ -79,8 +79,7 @@ func (r *receiver) run(ctx context.Context) error {
 	}
 	conn := r.from.conn
 	r.lastMessage, r.lastStatus = time.Now(), time.Now()
-	// Reading with a context costs a goroutine for each message; a deadline that is moved
-	// to now when the context ends costs nothing.
+	// Reading with a context would start a goroutine for each message. It is cheaper to expire the read deadline when ctx ends.
 	stop := context.AfterFunc(ctx, func() { _ = conn.Conn().SetReadDeadline(time.Now()) })
 	defer stop()
 	for n := 0; ; n++ {
@@ -110,10 +109,9 @@ func (r *receiver) run(ctx context.Context) error {
 	}
 }
 
-// beforeRead is called when the read buffer is empty. It hands the applier what there is.
-// The source writes message by message, and reading each one as it comes would be the
-// main cost, so after a small read the reader waits for more. Not so with TLS: there a read
-// returns one record, which is one message, however many have arrived.
+// beforeRead is called when the read buffer is empty, and passes the collected messages to the consumer. The server writes one
+// message at a time, and a system call for each would dominate the cost, so after a small read it pauses until more has
+// arrived. Pausing does not help with TLS, where a read returns one record, and so one message, however many have arrived.
 func (r *receiver) beforeRead(ctx context.Context) error {
 	if len(r.out.ends) > 0 && len(r.from.chunks) == 0 {
 		if err := r.handOver(ctx); err != nil {
@@ -141,8 +139,8 @@ func (r *receiver) noteMessage() {
 	}
 }
 
-// extendDeadline sets the read deadline to one and a half times keepaliveAfter from now,
-// unless it is still further away than keepaliveAfter: so it is not set for each message.
+// extendDeadline moves the read deadline to 1.5 times keepaliveAfter from now. It does nothing while the deadline is more than
+// keepaliveAfter away, so that it is not set for every message.
 func (r *receiver) extendDeadline() {
 	now := time.Now()
 	if r.deadline.Sub(now) > keepaliveAfter {
@@ -169,7 +167,7 @@ func (r *receiver) requestKeepalive() error {
 	return r.status(true)
 }
 
-// handle takes one message of the replication protocol.
+// handle processes one message of the replication protocol.
 func (r *receiver) handle(ctx context.Context, msg pgproto3.BackendMessage) error {
 	switch msg := msg.(type) {
 	case *pgproto3.CopyData:
@@ -196,7 +194,7 @@ func (r *receiver) copyData(ctx context.Context, b []byte) error {
 		if err != nil {
 			return err
 		}
-		// The server's position is what it has decoded and sent.
+		// The server has decoded and sent everything up to this position.
 		r.received = max(r.received, topology.LSN(k.ServerWALEnd))
 		r.out.passed = topology.LSN(k.ServerWALEnd)
 		if k.ReplyRequested {
@@ -244,9 +242,9 @@ func (r *receiver) add(ctx context.Context, data []byte) error {
 	return r.handOver(ctx)
 }
 
-// handOver waits for the applier, and meanwhile sends the server status updates: T may
-// keep the applier waiting for longer than wal_sender_timeout. It also does so if no single wait is
-// long, because the server's request for one may be queued behind minutes of changes.
+// handOver passes the chunk to the consumer, and sends status updates to the server while it waits: the target may block the
+// consumer for longer than wal_sender_timeout. It also sends them regularly when no single wait is long, because the server's
+// request for one may be queued behind minutes of changes.
 func (r *receiver) handOver(ctx context.Context) error {
 	if time.Since(r.lastStatus) > keepaliveAfter {
 		if err := r.status(false); err != nil {
@@ -255,7 +253,7 @@ func (r *receiver) handOver(ctx context.Context) error {
 	}
 	select {
 	case r.from.chunks <- r.out:
-		r.renew()
+		r.newChunk()
 		return nil
 	default:
 	}
@@ -264,7 +262,7 @@ func (r *receiver) handOver(ctx context.Context) error {
 	for {
 		select {
 		case r.from.chunks <- r.out:
-			r.renew()
+			r.newChunk()
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
@@ -278,9 +276,8 @@ func (r *receiver) handOver(ctx context.Context) error {
 	}
 }
 
-// renew begins another chunk. It reuses the memory of a chunk that was read, unless a
-// large value has made that one too big.
-func (r *receiver) renew() {
+// newChunk starts the next chunk. It reuses the memory of a consumed chunk, unless a large value has made that chunk too big.
+func (r *receiver) newChunk() {
 	r.out = chunk{}
 	select {
 	case old := <-r.from.spare:
@@ -291,12 +288,12 @@ func (r *receiver) renew() {
 	}
 }
 
-// status sends a standby status update. Its flush position is always invalid: a walsender that has reported one is a
-// candidate for synchronous_standby_names = '*' (SyncRepGetCandidateStandbys in syncrep.c), and would then confirm
-// commits that no other server has, or hold them up. So a stream never moves its slot. A server that is shut down
+// status sends a standby status update, always with an invalid flush position. A walsender that has reported a valid one is a
+// candidate for synchronous_standby_names = '*' (SyncRepGetCandidateStandbys in syncrep.c), and Healer would then confirm
+// commits that no other server has, or delay them. As a result, a stream never advances its slot. A server that shuts down
 // waits for the write position instead (WalSndDone in walsender.c).
 //
-// The message is built here because pglogrepl replaces a flush position of 0 by the write position.
+// The message is built here because pglogrepl replaces a flush position of 0 with the write position.
 func (r *receiver) status(replyRequested bool) error {
 	buf := make([]byte, 0, 34)
 	buf = append(buf, pglogrepl.StandbyStatusUpdateByteID)

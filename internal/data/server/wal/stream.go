@@ -24,8 +24,8 @@ const (
 	keepaliveAfter = time.Second
 	// silenceTimeout is how long either end of a stream waits for the other; see senderTimeoutSQL.
 	silenceTimeout = 30 * time.Second
-	// chunkBytes and chunkMessages limit what the reader hands over at once, chunksAhead
-	// how far it reads ahead of the applier.
+	// chunkBytes and chunkMessages limit the size of a chunk. chunksAhead is how many chunks the receiver may read
+	// ahead of the consumer.
 	chunkBytes    = 256 << 10
 	chunkMessages = 4096
 	chunksAhead   = 4
@@ -33,17 +33,17 @@ const (
 
 // StreamOptions says what to stream.
 type StreamOptions struct {
-	// Node is S, for messages.
+	// Node is the name of the source, for error messages.
 	Node string
-	// Slot is the clone's name. Its position is never confirmed, so the same clone can be
-	// streamed again from its start.
+	// Slot is the slot to read; in a recovery, the clone of a recovery slot. No position is ever confirmed, so the same slot
+	// can be streamed again from its start.
 	Slot string
-	// Publications are S's, covering the tables T subscribes to from F.
+	// Publications are publications on the source that cover the tables which the target receives from the origin.
 	Publications []string
-	// Until is the LSN of S up to which the gap may lie: S's flushed LSN once
-	// the survivors were fenced.
+	// Until is the source's LSN at which the stream ends. In a recovery it is the source's flush LSN after the survivors were
+	// fenced, so that the whole gap lies before it.
 	Until topology.LSN
-	// Format translates the stream of the clone's output plugin; nil means pgoutput.
+	// Format translates the stream of the slot's output plugin; nil means pgoutput.
 	Format Format
 	// from is where the stream begins; 0 is the position that the slot has confirmed.
 	from topology.LSN
@@ -55,27 +55,28 @@ type StreamOptions struct {
 
 // Format translates the stream of another output plugin to pgoutput, for one stream at a time.
 type Format interface {
-	// Options are the options of START_REPLICATION, instead of Publications. It is called each time that streaming
-	// starts, and the messages that follow are those of a new walsender.
+	// Options returns the options of START_REPLICATION, which replace Publications. It is called each time streaming starts;
+	// the messages that follow come from a new walsender.
 	Options() []string
 	// Translate calls emit with the pgoutput messages that are equivalent to a message of
 	// the stream. Each is valid only during the call.
 	Translate(message []byte, emit func(pgoutput []byte) error) error
 }
 
-// Stream is S's WAL from the clone's position, decoded. A goroutine of its own reads it,
-// and answers the server while the applier waits for T; Close waits for that goroutine.
+// Stream is the source's decoded WAL, starting at the slot's position. A separate goroutine reads it, and keeps answering the
+// server while the consumer waits for the target. Close waits for that goroutine.
 type Stream struct {
 	*walsender
 	// follows is nil for a stream that has an end; see Follow.
-	follows *following
+	follows *followState
 
 	cur chunk
 	dec Decoder
 	// until is where the stream ends for its consumer; passed is the position that the
 	// server has reported.
 	until, passed topology.LSN
-	// open is the long transaction for which a stream of Gather has begun to stream, until it is known to have ended.
+	// open is the id of the long transaction that made a Gather stream switch to streaming. It is cleared when that transaction
+	// is known to have ended.
 	open []byte
 	// xid, commit and time are from the BEGIN of the transaction that is being read.
 	xid    uint32
@@ -89,28 +90,28 @@ type walsender struct {
 	conn   *pgconn.PgConn
 	cancel context.CancelFunc
 	chunks chan chunk
-	// spare returns chunks that were read, to be filled again.
+	// spare returns consumed chunks to the receiver for reuse.
 	spare chan chunk
 	done  chan struct{}
 
-	// horizon is the slot's catalog_xmin when streaming began: older transactions had ended before it.
-	horizon []byte
+	// catalogXmin is the slot's catalog_xmin when streaming began. All older transactions had ended before the slot's position.
+	catalogXmin []byte
 	// restart and confirmed are the slot's restart_lsn and confirmed_flush_lsn then.
 	restart, confirmed topology.LSN
 }
 
-// chunk is a run of messages in one buffer; ends is where each stops.
+// chunk is a sequence of messages in one buffer; ends has the end offset of each.
 type chunk struct {
 	data []byte
 	ends []int
 	next int
 	// passed is the server's position after the messages; 0 if it has not reported one.
 	passed topology.LSN
-	// err ends the stream after the messages.
+	// err, if set, ends the stream after the messages.
 	err error
-	// until, horizon and open, if they are set, replace those of the stream before the messages.
-	until         topology.LSN
-	horizon, open []byte
+	// until, catalogXmin and open, if set, replace the stream's values before the messages are returned.
+	until             topology.LSN
+	catalogXmin, open []byte
 }
 
 func (c *chunk) full() bool { return len(c.data) >= chunkBytes || len(c.ends) >= chunkMessages }
@@ -124,9 +125,8 @@ func (c *chunk) message() []byte {
 	return c.data[start:c.ends[c.next]]
 }
 
-// OpenStream starts streaming the clone on a connection opened with
-// replication=database. From then on the connection belongs to the stream, and
-// Close closes it.
+// OpenStream starts streaming the slot on a connection opened with replication=database. The stream takes ownership of the
+// connection, and Close closes it.
 func OpenStream(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions) (*Stream, error) {
 	w, err := startReplication(ctx, conn, opts)
 	if err != nil {
@@ -135,10 +135,10 @@ func OpenStream(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions) (*
 	return &Stream{walsender: w, until: opts.Until}, nil
 }
 
-// senderTimeoutSQL limits the session's wal_sender_timeout to so many milliseconds. A walsender that works through a
-// large transaction of which it sends nothing looks at our requests only after half of that time
-// (WalSndUpdateProgress in walsender.c), so with a long one it would seem dead. With 0 it does answer, but a shutdown
-// would wait for ever for a Healer that is frozen.
+// senderTimeoutSQL caps the session's wal_sender_timeout at the given milliseconds. While a walsender decodes a large
+// transaction of which it sends nothing, it answers keepalive requests only after half of that timeout (WalSndUpdateProgress in
+// walsender.c), so with a long timeout it would appear dead. With 0 it does answer, but a server shutdown would wait forever
+// for a frozen Healer process.
 const senderTimeoutSQL = `SELECT pg_catalog.set_config(name, least(nullif(setting::int, 0), %d)::text, false)
 FROM pg_catalog.pg_settings WHERE name = 'wal_sender_timeout'`
 
@@ -163,8 +163,8 @@ func startReplication(ctx context.Context, conn *pgconn.PgConn, opts StreamOptio
 	return w, nil
 }
 
-// stream is the only place where Healer starts streaming, as receiver.status is the only one where it reports a position.
-// From 0/0 means the position that the slot has confirmed, which is a clone's start.
+// stream is the only place where Healer starts streaming, just as receiver.status is the only place where it reports a
+// position. Starting from 0/0 means starting at the slot's confirmed position.
 func (w *walsender) stream(ctx context.Context, from topology.LSN) error {
 	err := pglogrepl.StartReplication(ctx, w.conn, schema.QuoteIdent(w.opts.Slot), pglogrepl.LSN(from),
 		pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: w.opts.args(db.Major(w.conn))})
@@ -181,24 +181,24 @@ func (w *walsender) prepare(ctx context.Context) error {
 	got, err := w.conn.Exec(ctx, db.Configuring(w.conn, settings).SQL+"; "+fmt.Sprintf(senderTimeoutSQL, w.opts.silence.Milliseconds())+
 		`; SELECT catalog_xmin, coalesce(restart_lsn, '0/0'), coalesce(confirmed_flush_lsn, '0/0')
 FROM pg_catalog.pg_replication_slots WHERE slot_name = `+db.QuoteLiteral(w.opts.Slot)).ReadAll()
-	if err != nil || len(got[2].Rows) == 0 { // START_REPLICATION says that the slot is missing
+	if err != nil || len(got[2].Rows) == 0 { // if the slot is missing, START_REPLICATION will report that
 		return err
 	}
 	slot := got[2].Rows[0]
 	restart, badRestart := topology.ParseLSN(string(slot[1]))
 	confirmed, badConfirmed := topology.ParseLSN(string(slot[2]))
-	w.horizon, w.restart, w.confirmed = slot[0], restart, confirmed
+	w.catalogXmin, w.restart, w.confirmed = slot[0], restart, confirmed
 	return errors.Join(badRestart, badConfirmed)
 }
 
-// args are the options for the output plugin of a server of that major version.
+// args returns the output plugin options for a server of the given major version.
 func (o StreamOptions) args(major int) []string {
 	if o.Format != nil {
 		return o.Format.Options()
 	}
 	args := []string{
 		"proto_version '1'",
-		// Not quoteLiteral: the replication grammar knows no E'' strings.
+		// Not db.QuoteLiteral: the replication command grammar has no E'' strings.
 		"publication_names '" + strings.ReplaceAll(quoteIdents(o.Publications), "'", "''") + "'",
 	}
 	if major >= 16 { // earlier versions have no such option and always send all origins
@@ -207,7 +207,7 @@ func (o StreamOptions) args(major int) []string {
 	return args
 }
 
-// Malformed is the error of a stream that cannot be read.
+// Malformed wraps err in the Fault for a stream that cannot be decoded.
 func (s *Stream) Malformed(err error) error { return malformed(s.opts.Node, err) }
 
 func malformed(node string, err error) error {
@@ -217,7 +217,7 @@ func malformed(node string, err error) error {
 	}
 }
 
-// Slot is the name of the slot that is read: for OpenNext that of its copy.
+// Slot returns the name of the slot that is being read. After OpenNext, that is the temporary copy.
 func (s *Stream) Slot() string { return s.opts.Slot }
 
 // Close ends the stream and its connection and waits for the reader.
@@ -234,7 +234,7 @@ func (s *Stream) Close(ctx context.Context) error {
 // when every transaction committed before the end has been returned.
 func (s *Stream) Next(ctx context.Context) (Message, error) {
 	m, err := s.next(ctx)
-	for s.follows != nil && err == io.EOF { //nolint:errorlint // a wrapped one is a broken connection
+	for s.follows != nil && err == io.EOF { //nolint:errorlint // a wrapped EOF means a broken connection
 		if err = s.renew(ctx); err != nil {
 			s.cur = chunk{err: err}
 		}
@@ -260,8 +260,8 @@ func (s *Stream) next(ctx context.Context) (Message, error) {
 		}
 		select {
 		case s.cur = <-s.chunks:
-			if s.until = cmp.Or(s.cur.until, s.until); s.cur.horizon != nil {
-				s.horizon = s.cur.horizon
+			if s.until = cmp.Or(s.cur.until, s.until); s.cur.catalogXmin != nil {
+				s.catalogXmin = s.cur.catalogXmin
 			}
 			if s.cur.open != nil {
 				s.open = s.cur.open
@@ -275,9 +275,8 @@ func (s *Stream) next(ctx context.Context) (Message, error) {
 	if err != nil {
 		return Message{}, s.Malformed(err)
 	}
-	// A transaction whose commit record is at or after the end is not wanted, nor any
-	// later one: they come in commit order. The message stays in the chunk, in case the
-	// end moves.
+	// Transactions arrive in commit order, so the first one that commits at or after the end finishes the stream. Its message
+	// stays in the chunk, in case Extend moves the end.
 	if m.Kind == MsgBegin && m.LSN >= s.until {
 		return Message{}, io.EOF
 	}
@@ -289,7 +288,7 @@ func (s *Stream) next(ctx context.Context) (Message, error) {
 	return m, nil
 }
 
-// recycle lets the reader fill the chunk again.
+// recycle returns the current chunk to the receiver for reuse.
 func (s *Stream) recycle() {
 	select {
 	case s.spare <- s.cur:
@@ -298,10 +297,10 @@ func (s *Stream) recycle() {
 	s.cur = chunk{}
 }
 
-// Extend moves the end of the stream, only forward; next then continues.
+// Extend moves the end of the stream forward, never backward. Next then continues, even after io.EOF.
 func (s *Stream) Extend(until topology.LSN) { s.until = max(s.until, until) }
 
-// quoteIdents renders names as publication_names wants them.
+// quoteIdents formats names for the option publication_names.
 func quoteIdents(names []string) string {
 	quoted := make([]string, len(names))
 	for i, n := range names {
@@ -310,10 +309,9 @@ func quoteIdents(names []string) string {
 	return strings.Join(quoted, ",")
 }
 
-// OpenNext streams what comes next, after from, for the reader of a slot that has
-// stopped. It does not use the slot itself, but a temporary copy that ends with the
-// session. The connection is one for OpenStream, and opts.Slot is the reader's slot; without
-// one the stream begins now.
+// OpenNext streams the changes after from that the stopped consumer of opts.Slot would receive next. It leaves that slot alone
+// and reads a temporary copy, which is dropped with the session. If opts.Slot is empty, the stream starts at the current end of
+// the WAL. The connection is as for OpenStream.
 func OpenNext(ctx context.Context, conn *pgconn.PgConn, from topology.LSN, opts StreamOptions) (_ *Stream, err error) {
 	if opts.Slot, err = temporarySlot(ctx, conn, opts); err != nil {
 		return nil, err

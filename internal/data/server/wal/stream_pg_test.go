@@ -72,7 +72,7 @@ func (p provider) follow(every topology.LSN) <-chan int {
 	connect := func(ctx context.Context) (*pgconn.PgConn, error) {
 		return pgconn.Connect(ctx, p.server.DSN()+" replication=database")
 	}
-	s, _, err := follow(p.Context(), &following{connect: connect, passed: func(topology.LSN) {}, every: every}, 0,
+	s, _, err := follow(p.Context(), &followState{connect: connect, passed: func(topology.LSN) {}, every: every}, 0,
 		StreamOptions{Node: "n1", Publications: []string{"p"}})
 	p.must(err)
 	return p.inserted(s)

@@ -9,9 +9,9 @@ import (
 	"healer/topology"
 )
 
-// The messages of pgoutput, protocol version 1. They are not parsed by pglogrepl, because
-// it trusts the lengths in a message: it indexes and allocates by them. It also copies
-// each value byte by byte, while the values here are slices of the message.
+// This file parses pgoutput messages, protocol version 1. pglogrepl is not used for that, because it indexes and allocates
+// by the lengths in a message without checking them. It also copies each value byte by byte, whereas the values here are
+// slices of the message.
 
 // DatumKind is how a column's value is sent.
 type DatumKind byte
@@ -31,7 +31,7 @@ type Datum struct {
 	Text []byte
 }
 
-// Value returns a copy of the text, which outlasts the message; nil if there is none.
+// Value returns a copy of the text that stays valid after the message; nil for NULL or an unchanged value.
 func (d Datum) Value() []byte {
 	if d.Kind != DatumText {
 		return nil
@@ -48,7 +48,7 @@ const IdentityFull = 'f'
 // WholeOldRow is the OldKind of a change that has all of the old row, and not only its key.
 const WholeOldRow = 'O'
 
-// Relation is a table as S described it in the stream.
+// Relation is a table as the source described it in the stream.
 type Relation struct {
 	ID    uint32
 	Table topology.TableName
@@ -64,8 +64,7 @@ type RelColumn struct {
 	Key bool
 	// Type is the OID of its type.
 	Type uint32
-	// Dropped is set by a Catalog for a column that no longer exists. Its Name then is none that a
-	// table has.
+	// Dropped is set by a Catalog for a column that no longer exists. Name is then a placeholder that matches no real column.
 	Dropped bool
 }
 
@@ -104,12 +103,12 @@ const (
 // Message is one decoded message; which fields are set depends on its kind.
 type Message struct {
 	Kind MsgKind
-	// LSN is the commit record's LSN for begin, the end of the transaction for
-	// commit, F's commit LSN for origin.
+	// LSN is the start of the commit record in a Begin message, the end of the transaction in a Commit message, and the commit
+	// LSN on the origin node in an Origin message.
 	LSN topology.LSN
 	// Time is the commit's time, in microseconds since 2000-01-01 UTC.
 	Time int64
-	// XID is the transaction's id on S, for begin.
+	// XID is the transaction's id on the source, in a Begin message.
 	XID    uint32
 	Origin string
 	Rel    *Relation
@@ -118,8 +117,7 @@ type Message struct {
 	RelIDs []uint32
 	// Restart is set when a truncate resets the sequences that columns own.
 	Restart bool
-	// Old is the key ('K') or the whole old row ('O') as OldKind says; nil
-	// when the key did not change.
+	// Old is the old key or the whole old row, depending on OldKind ('K' or 'O'). It is nil if the key did not change.
 	Old, New Tuple
 	OldKind  byte
 	// Raw is the message as it was read from the stream; it is not overwritten.
@@ -193,8 +191,7 @@ func (w *wire) cstring(what string) []byte {
 // tuple reads a row into buf, which it may grow.
 func (w *wire) tuple(buf Tuple) Tuple {
 	n := int(w.uint16("column count"))
-	// Every column takes at least one byte: a larger count is wrong, and must not
-	// determine an allocation.
+	// Every column takes at least one byte. A larger count is corrupt, and must not be used to size an allocation.
 	if n > len(w.b) {
 		w.fail("row")
 		return nil
@@ -280,8 +277,7 @@ func (d *Decoder) Decode(b []byte) (Message, error) {
 	case MsgTruncate:
 		m.RelIDs, m.Restart = w.truncated()
 	case MsgType, MsgMessage:
-		// T has its own types, and logical messages are not rows: both are ignored on
-		// purpose.
+		// Ignored on purpose: the target has its own types, and logical messages are not rows.
 	default:
 		return Message{}, fmt.Errorf("pgoutput message of unknown kind %q", b[0])
 	}
