@@ -17,9 +17,8 @@ import (
 	"healer/topology"
 )
 
-// applier sends transactions to T through a pipeline. There is one Sync, at the end of a
-// batch: after an error the server ignores everything up to the Sync, so no transaction
-// runs after one that failed.
+// applier applies changes row by row, through a pipeline. Each batch has a single Sync, at its end. After an error the server
+// ignores everything up to the Sync, so no transaction runs after one that failed.
 type applier struct {
 	s      *Session
 	report *Report
@@ -34,46 +33,48 @@ type applier struct {
 	// open is set while a BEGIN, but not yet its COMMIT, has been sent.
 	open bool
 	lsn  topology.LSN
-	// micros is F's commit timestamp, at its text.
+	// micros is the transaction's commit timestamp on the origin, and at is the same as text.
 	micros int64
 	at     []byte
 
 	// missed are the changes of the batch that changed no row; see tally.go.
 	missed []op
-	// pending are the conflicts of the transaction whose COMMIT is not answered yet.
+	// pending holds the conflicts of the transaction whose COMMIT has not been confirmed yet.
 	pending topology.ConflictLog
-	// shape is reused.
+	// shape is a reusable buffer for Change.Shape.
 	shape []byte
 	count int
-	// clashes are the conflicts with other rows that have the same unique value.
+	// clashes is what earlier passes have learned about unique violations; see clash.go.
 	clashes *Clashes
 	indexes schema.Indexes
-	// uncommitted has the rows that the open transaction has written under keys which are set aside.
+	// uncommitted holds the rows that the open transaction has written under keys that the Referee has set aside.
 	uncommitted map[string]bool
 }
 
-// op is a statement that is not answered yet.
+// op is a statement whose result has not been read yet.
 type op struct {
-	Kind  wal.MsgKind // msgBegin and msgCommit for the statements around a transaction
+	Kind  wal.MsgKind // MsgBegin and MsgCommit for the statements around a transaction
 	Table *Table
 	key   keyset.Key
 	// To is the new key of a row whose key changes.
 	To   keyset.Key
 	lsn  topology.LSN
 	step truncateStep
-	// At is F's commit timestamp.
+	// At is the commit timestamp on the origin.
 	At int64
 
 	st     *Statement
 	params [][]byte
-	// over is the write that the change has won against; saved is set if it has lost, and was saved.
+	// over is the local write that the change overwrites after winning a conflict. saved is set if the change
+	// lost and has been saved.
 	over  *keyset.Stamp
 	saved bool
-	// leftOut is set if it was decided that it is not applied.
+	// leftOut is set if the change is to be skipped.
 	leftOut bool
-	// obstacle is set if that is because of a row with its unique value.
+	// obstacle is set if it is skipped because another row has the same unique value.
 	obstacle *Obstacle
-	// checks have to follow the change in its transaction; asserts is set for the statement of such a check.
+	// checks are foreign key checks to run after the change, in the same transaction. asserts is set if
+	// this op is such a check.
 	checks  []integrity.Check
 	asserts *integrity.Check
 }
@@ -88,14 +89,14 @@ func newApplier(s *Session, report *Report, known *Clashes) *applier {
 		nothing: Statement{sql: "SELECT WHERE false"},
 	}
 	if known.Referee != nil || s.RecordsAll {
-		// A transaction of which all is left out still needs a commit record: it shows that T has had it.
+		// A transaction whose changes are all skipped still needs a commit record, as evidence that the
+		// target has processed it.
 		a.setup.sql += ", pg_catalog.pg_current_xact_id()"
 	}
 	return a
 }
 
-// start sets the transaction of the following changes. Nothing is sent before the first
-// of them.
+// start sets the transaction to which the following changes belong. Nothing is sent until the first of them.
 func (a *applier) start(lsn topology.LSN, micros int64) {
 	a.lsn, a.micros, a.at = lsn, micros, []byte(db.Timestamp(micros))
 }
@@ -111,7 +112,7 @@ func (a *applier) change(ctx context.Context, c *Change, key keyset.Key) error {
 		a.add(op{Kind: wal.MsgBegin, lsn: a.lsn, st: &a.begin})
 	}
 	a.add(a.op(c, key, st))
-	if c.Kind == wal.MsgTruncate { // the next changes meet other rows
+	if c.Kind == wal.MsgTruncate { // the conflicts of later changes must be decided against the truncated table
 		return a.drain(ctx)
 	}
 	return a.keepFlowing(ctx)
@@ -142,12 +143,11 @@ func (a *applier) op(c *Change, key keyset.Key, st *Statement) op {
 	return o
 }
 
-// finish sends the COMMIT; the transaction is durable only after reach.
+// finish sends the COMMIT. The transaction is durable only after Session.Reach.
 //
-// The origin's position is set right before the COMMIT and not at the beginning, because
-// PostgreSQL moves the session's origin even when a transaction aborts. So a session that
-// ends before that leaves the position of the previous transaction. Only an end between
-// the two statements leaves a wrong position; see progress.go.
+// The origin LSN is set right before the COMMIT and not after BEGIN, because PostgreSQL advances the session's replication
+// origin even when a transaction aborts. A session that ends earlier thus leaves the progress at the previous transaction. The
+// progress is wrong only if the session ends between these two statements; see progress.go.
 func (a *applier) finish(ctx context.Context) error {
 	if !a.open {
 		return nil
@@ -188,14 +188,13 @@ func (a *applier) statementFor(c *Change) (*Statement, error) {
 	return st, nil
 }
 
-// drain ends the batch: it sends it, waits for all answers and counts them. It may be
-// called within a transaction, which stays open.
+// drain sends the batch, waits for all results and counts them. It may be called within a transaction, which stays open.
 func (a *applier) drain(ctx context.Context) error {
 	ops := a.ops
 	if a.ops, a.bytes = a.ops[:0], 0; len(ops) == 0 {
 		return nil
 	}
-	if err := a.meet(ctx, ops); err != nil {
+	if err := a.resolveConflicts(ctx, ops); err != nil {
 		return a.fail(ctx, err)
 	}
 	if err := a.send(ctx, withChecks(ops), a.answer); err != nil {
@@ -204,8 +203,8 @@ func (a *applier) drain(ctx context.Context) error {
 	return a.classify(ctx)
 }
 
-// send runs the statements in one round trip, and passes on each answer up to the first error. A statement that
-// is new to the session is prepared right before its first use, so that its refusal is that of the change.
+// send runs the statements in one round trip, and passes each result to answered, up to the first error. A new statement is
+// prepared right before its first use, so that a failure to prepare it is attributed to the right change.
 func (a *applier) send(ctx context.Context, ops []op, answered func(op, pgconn.CommandTag) error) error {
 	pipe := a.s.conn.StartPipeline(ctx)
 	names, prepares := map[*Statement]string{}, make([]bool, len(ops))
@@ -243,7 +242,7 @@ func (a *applier) send(ctx context.Context, ops []op, answered func(op, pgconn.C
 	return err
 }
 
-// next reads the next answer of a pipeline, which has to be of that type.
+// next reads the next result of a pipeline, which must be of the given type.
 func next[T any](pipe *pgconn.Pipeline) (T, error) {
 	got, err := pipe.GetResults()
 	answer, ok := got.(T)
@@ -265,7 +264,7 @@ func result(pipe *pgconn.Pipeline, o op, answered func(op, pgconn.CommandTag) er
 	return answered(o, tag)
 }
 
-// fail aborts the transaction, and explains why T refused the change.
+// fail aborts the transaction, and explains why the target refused the change.
 func (a *applier) fail(ctx context.Context, err error) error {
 	aborted := a.abort(ctx)
 	var refused *refusedError
@@ -288,7 +287,7 @@ func (a *applier) abort(ctx context.Context) error {
 	return a.s.restoreProgress(ctx)
 }
 
-// answer counts the answer to one statement.
+// answer records the result of one statement.
 func (a *applier) answer(o op, tag pgconn.CommandTag) error {
 	switch o.Kind {
 	case wal.MsgBegin:
@@ -306,7 +305,7 @@ func (a *applier) answer(o op, tag pgconn.CommandTag) error {
 	return nil
 }
 
-// explain turns T's refusal of a change into a Fault; other errors pass.
+// explain turns the target's rejection of a change into a Fault. Other errors are only wrapped.
 func (a *applier) explain(o op, err error) error {
 	if o.asserts != nil {
 		if err = o.asserts.Explain(err); integrity.Violated(err) {
@@ -320,8 +319,8 @@ func (a *applier) explain(o op, err error) error {
 	if pg == nil || o.Table == nil || len(pg.Code) != 5 {
 		return a.s.wrap(fmt.Errorf("transaction %s: %w", o.lsn, err))
 	}
-	if a.clashes.unruled(o, pg) {
-		return ErrUnruled
+	if a.clashes.failedUndecided(o, pg) {
+		return ErrUndecided
 	}
 	if kind, was, ok := stopped(o, pg); ok {
 		return a.stop(o, kind, was)

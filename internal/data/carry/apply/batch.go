@@ -9,7 +9,7 @@ import (
 	"healer/topology"
 )
 
-// entry is a change that a batch can apply again from its message, which is in raw.
+// entry is one change in a batch. Its message is kept in batch.raw, so that it can be applied again row by row.
 type entry struct {
 	shape    *shape
 	from, to int
@@ -19,14 +19,13 @@ type entry struct {
 type commit struct {
 	lsn topology.LSN
 	at  int64
-	// same is its number among consecutive transactions with the same time; see
-	// progress.go.
+	// same is its position among consecutive transactions with the same commit timestamp; see progress.go.
 	same int
-	// end is the number of entries up to its end, copied the number of COPYs.
+	// end is the number of entries, and copied the number of COPYs, in the batch up to the end of this transaction.
 	end, copied int
 }
 
-// batch is what one call applies: whole transactions, or part of one.
+// batch is what one call to the target applies: either several whole transactions, or part of a large one.
 type batch struct {
 	entries []entry
 	raw     []byte
@@ -35,8 +34,8 @@ type batch struct {
 	// values, the number of its changes, and the LSN and time of the transaction.
 	codes, starts, counts, lsns, ats []byte
 	steps                            int
-	// columns has the values of single changes by their position, and single is their
-	// size; values has all others, one after the other.
+	// columns holds the values of single-row steps, one array for each column position, and single is their total size. values
+	// holds all other values, concatenated.
 	columns []elements
 	single  int
 	values  []byte
@@ -49,7 +48,7 @@ type batch struct {
 	tx runs
 }
 
-// elements are the elements of an array, which some steps leave NULL.
+// elements is the text of an array with one element per step. Steps that set none get NULL.
 type elements struct {
 	text  []byte
 	count int
@@ -131,7 +130,7 @@ func (b *batch) endPart(p *program, at int64) {
 	b.close(p, at)
 }
 
-// close turns the runs of the transaction into steps.
+// close turns the runs of the transaction into steps of the program.
 func (b *batch) close(p *program, at int64) {
 	for i := range b.tx.runs {
 		f := many
@@ -190,7 +189,7 @@ func appendLSN(b []byte, lsn topology.LSN) []byte {
 	return strconv.AppendUint(b, uint64(lsn)&0xffffffff, 16)
 }
 
-// params are the parameters of loadSQL, for a program with so many columns.
+// params returns the parameters of loadSQL, for a program with the given number of column arrays.
 func (b *batch) params(columns int) [][]byte {
 	out := make([][]byte, 0, 6+columns)
 	for _, elements := range [][]byte{b.codes, b.starts, b.counts, b.lsns, b.ats, b.values} {
@@ -243,7 +242,7 @@ func AppendElement(b []byte, d wal.Datum) []byte {
 	return append(b, '"')
 }
 
-// special finds the first byte that an element escapes.
+// special returns the index of the first byte that must be escaped in an array element, or -1.
 func special(text []byte) int {
 	if len(text) > 32 {
 		quote := bytes.IndexByte(text, '"')

@@ -11,12 +11,11 @@ import (
 )
 
 const (
-	// callWait is how long a batch may wait for more changes while T has nothing to do.
+	// callWait is how long a batch may wait for more changes while the target has nothing to do.
 	callWait = 5 * time.Millisecond
-	// These limit a part of a transaction; partRows holds for each minPartBytes. Each part is a
-	// subtransaction, so that it can be rolled back when it has a conflict. There should
-	// be few of them: from sixty-four on every snapshot on T has to look into
-	// pg_subtrans.
+	// A large transaction is sent in parts, which these constants limit; a part may have partRows rows for each minPartBytes.
+	// Each part is a subtransaction, so that it can be rolled back if it has a conflict. Parts should be few: from 64
+	// subtransactions on, every snapshot on the target has to consult pg_subtrans.
 	minPartBytes = 1 << 20
 	maxPartBytes = 4 << 20
 	partRows     = 64 << 10
@@ -25,21 +24,21 @@ const (
 	maxPenalty = 4096
 )
 
-// Calls applies changes by programs, and what a program cannot apply row by row.
+// Calls applies a stream of changes on the target. It collects them into batches and applies each batch in one call, by a
+// program (program.go) or by COPY (copying.go). Whatever cannot be applied that way is applied row by row.
 type Calls struct {
 	*applier
 
 	program *program
-	// noPrograms is set when T allows no DO block, or a Referee has to see every change.
+	// noPrograms is set when the target allows no DO block, or a Referee has to see every change.
 	noPrograms bool
 
 	cur, spare *batch
 	since      time.Time
 	inFlight   *call
 
-	// byRow is set while the transaction is applied row by row. The next skip
-	// transactions will be too, because a program failed; penalty is how many it will be
-	// after the next failure.
+	// byRow is set while the current transaction is applied row by row. After a program has failed, the next skip transactions
+	// are applied that way too. penalty is the value that skip gets at the next failure.
 	byRow         bool
 	skip, penalty int
 	// part limits the next part of a transaction; failed counts the parts that failed.
@@ -52,8 +51,7 @@ type Calls struct {
 	aborted bool
 }
 
-// New prepares the session for the changes of a pass over the gap. The report counts them;
-// known are the clashes of earlier passes.
+// New prepares the session for one pass over the gap. Changes are counted in report. known holds the clashes of earlier passes.
 func New(s *Session, report *Report, known *Clashes) *Calls {
 	a := newApplier(s, report, known)
 	return &Calls{
@@ -62,8 +60,8 @@ func New(s *Session, report *Report, known *Clashes) *Calls {
 	}
 }
 
-// Table is Session.Table during a pass. The catalog is read in the session that applies, so that has to
-// finish first.
+// Table is Session.Table for use during a pass. The catalog is read on the connection that applies the changes, so pending
+// changes are applied first.
 func (c *Calls) Table(ctx context.Context, name topology.TableName) (*schema.Table, error) {
 	if !c.s.knows(name) {
 		if err := c.Drain(ctx); err != nil {
@@ -73,7 +71,7 @@ func (c *Calls) Table(ctx context.Context, name topology.TableName) (*schema.Tab
 	return c.s.Table(ctx, name)
 }
 
-// Subscribed reports whether the subscription whose origin the session has is ready for a table.
+// Subscribed reports whether a table is ready in the subscription whose replication origin the session holds.
 func (c *Calls) Subscribed(ctx context.Context, name topology.TableName) (bool, error) {
 	if err := c.Drain(ctx); err != nil {
 		return false, err
@@ -87,8 +85,7 @@ func (c *Calls) Subscribed(ctx context.Context, name topology.TableName) (bool, 
 	return len(got) > 0, nil
 }
 
-// Start begins a transaction; same is its number among consecutive ones with the same
-// time.
+// Start begins a transaction. same is its position among consecutive transactions with the same commit timestamp.
 func (c *Calls) Start(lsn topology.LSN, micros int64, same int) {
 	c.tx = commit{lsn: lsn, at: micros, same: same}
 	c.part, c.failed = c.partBytes, 0
@@ -133,14 +130,14 @@ func (c *Calls) gather(ctx context.Context, ch *Change, s *shape) error {
 	if c.cur.size() < c.part && len(c.cur.entries) < partRows*(c.part/minPartBytes) {
 		return nil
 	}
-	// Complete transactions first; what remains is the beginning of a long one.
+	// Send the complete transactions first. What remains is the beginning of a large one.
 	if len(c.cur.commits) > 0 {
 		return c.submit(ctx)
 	}
 	return c.submitPart(ctx)
 }
 
-// EndAt corrects the position of the transaction before Finish: a node's own log has it only at the end.
+// EndAt corrects the transaction's LSN before Finish. When a node's own WAL is read, that LSN is only known at the commit.
 func (c *Calls) EndAt(lsn topology.LSN) { c.tx.lsn = lsn }
 
 // Finish ends the transaction.
@@ -186,9 +183,8 @@ func (c *Calls) drained(ctx context.Context) error {
 		if c.inFlight == nil {
 			return nil
 		}
-		// Only what T has confirmed counts, and the error that ended the replay was
-		// already returned. This answer is awaited only so that the connection is no
-		// longer in use.
+		// The error that ended the replay has already been returned, and only commits that the target has confirmed count. Wait
+		// for this result only to free the connection.
 		late := <-c.inFlight.done
 		c.inFlight = nil
 		_ = late
@@ -220,16 +216,15 @@ func (c *Calls) rowByRow(ctx context.Context) error {
 	return err
 }
 
-// startRows tells the row-by-row applier which transaction it is in. The position alone does not tell: after EndAt, the next
-// transaction has the same one if its commit record follows at once.
+// startRows tells the row-by-row applier which transaction it is in. The LSN alone does not identify it: after EndAt, the next
+// transaction has the same LSN if its commit record follows immediately.
 func (c *Calls) startRows() {
 	if c.applier.lsn != c.tx.lsn || c.applier.micros != c.tx.at {
 		c.applier.start(c.tx.lsn, c.tx.at)
 	}
 }
 
-// flushBatches waits for the complete transactions before the present one, which is
-// applied row by row from here.
+// flushBatches applies the complete transactions that precede the current one, which is applied row by row from here on.
 func (c *Calls) flushBatches(ctx context.Context) error {
 	if c.byRow && c.inFlight == nil && len(c.cur.entries) == 0 {
 		return nil
@@ -243,7 +238,7 @@ func (c *Calls) flushBatches(ctx context.Context) error {
 	return c.wait(ctx)
 }
 
-// shape returns the change's part of the program, nil if it has none.
+// shape returns the program's shape for the change, or nil if no program can apply it.
 func (c *Calls) shape(ch *Change) *shape {
 	c.applier.shape = ch.Shape(c.applier.shape)
 	if s, ok := ch.Table.shapes[string(c.applier.shape)]; ok {

@@ -23,31 +23,29 @@ type Change struct {
 	Old, New wal.Tuple
 	// Moved is set when an UPDATE changes the row's key, and so carries the old row.
 	Moved bool
-	// step is the part of a TRUNCATE; see truncate.go.
+	// step is the statement of a TRUNCATE that this change represents; see truncate.go.
 	step truncateStep
-	// Raw is the message of the change, from which it can be decoded again; nil if it has
-	// none.
+	// Raw is the undecoded message, from which the change can be decoded again; nil if there is none.
 	Raw []byte
 }
 
-// Table is a table of T, with the statements by which it is changed.
+// Table is a table on the target, with the statements that change it.
 type Table struct {
 	*wal.Binding
-	// statements has the prepared statement of each shape, and of each check by its SQL.
+	// statements caches prepared statements: those for changes by their shape, and those for checks by their SQL.
 	statements map[string]*Statement
-	// shapes has the shapes for programs, nil for those that no program applies; see
-	// program.go.
+	// shapes caches the program's shapes, with nil for those that no program can apply; see program.go.
 	shapes map[string]*shape
-	// free is set when the key is the only unique constraint, so that changes of
-	// different rows can be applied in any order; see batch.go.
-	free bool
-	// guard is nil until a duplicate is decided; see parents.go.
+	// anyOrder is set when the key is the only unique constraint, so that changes to different rows can be applied in
+	// any order; see runs.go.
+	anyOrder bool
+	// guard checks foreign keys. It is nil until it is first needed; see parents.go.
 	guard *integrity.Guard
 }
 
 // NewTable returns the table for the changes of a relation.
 func NewTable(b *wal.Binding) *Table {
-	return &Table{Binding: b, statements: map[string]*Statement{}, free: b.Tab.Bulk.AnyOrder}
+	return &Table{Binding: b, statements: map[string]*Statement{}, anyOrder: b.Tab.Bulk.AnyOrder}
 }
 
 // Key returns the row's key before the change; nil when there is none.
@@ -66,7 +64,7 @@ func (c *Change) Key() keyset.Key {
 // MovedTo returns the key after an UPDATE; values that were not sent are unchanged.
 func (c *Change) MovedTo() (keyset.Key, bool) { return c.Table.KeyOf(c.After()) }
 
-// After returns the row after a change, as far as its key needs it.
+// After returns the row after the change, with enough values filled in to extract its key.
 func (c *Change) After() wal.Tuple {
 	if !c.Table.Whole || c.Old == nil {
 		return c.New
@@ -80,27 +78,26 @@ func (c *Change) After() wal.Tuple {
 	return row
 }
 
-// Statement is the prepared statement of a shape: a kind of change and the columns it
-// sets.
+// Statement is the prepared statement for one shape, that is, one kind of change with one set of written columns.
 type Statement struct {
 	sql string
 	// Params are the values that it takes from the change.
 	Params []Param
-	// After these come F's commit timestamp if stamped is set, and then, if guarded is set, the xmin of a
-	// row that may be overwritten in any case, or NULL.
+	// Up to two more parameters follow. If stamped is set: the commit timestamp on the origin. Then, if guarded is set: the
+	// xmin of a row version that may be overwritten regardless of conflicts, or NULL.
 	stamped, guarded bool
 	// desc is nil until the statement is prepared in the session.
 	desc *pgconn.StatementDescription
 }
 
-// Param is a value of the new row or of the old one.
+// Param refers to the value at position At in the new row or, if Old is set, in the old row.
 type Param struct {
 	Old bool
 	At  int
 }
 
-// Shape returns, in buf, a name for the statement that a change needs: its kind, whether
-// the key may change, and for each column whether it is written.
+// Shape builds in buf the cache key of the statement that a change needs. It encodes the kind of change, whether the key may
+// change, and which columns are written.
 func (c *Change) Shape(buf []byte) []byte {
 	buf = append(buf[:0], byte(c.Kind))
 	if c.Moved {
@@ -131,10 +128,9 @@ func (c *Change) Shape(buf []byte) []byte {
 	return buf
 }
 
-// adds reports whether an UPDATE adds its difference to the stream's column i. If the old
-// value was not logged, the column takes the new one, as in Spock (build_delta_tuple in
-// src/spock_apply_heap.c). Where the existing row is later and stays, the comparison
-// replaces it with the source's row, which has both changes.
+// adds reports whether an UPDATE applies column i of the stream as a delta (Spock's delta_apply), by adding new minus old. If
+// the old value was not logged, the column gets the new value, as in Spock (build_delta_tuple in src/spock_apply_heap.c). If
+// the existing row is newer and is kept, the later comparison replaces it with the source's row, which has both changes.
 func (c *Change) adds(i int) bool {
 	return c.Kind == wal.MsgUpdate && c.Table.Columns[i].DeltaApply && i < len(c.Old) && c.Old[i].Kind == wal.DatumText &&
 		c.writes(i) && c.New[i].Kind == wal.DatumText
@@ -168,21 +164,21 @@ func (s *Statement) param(old bool, at int) string {
 	return "$" + strconv.Itoa(len(s.Params))
 }
 
-// over adds the condition under which the change may overwrite the existing row.
+// over returns the condition under which the change may overwrite the existing row, and notes the parameters that it needs.
 func (s *Statement) over(kind wal.MsgKind, r Rule) string {
-	n, plain := len(s.Params)+1, r.byLostNode()
+	n, plain := len(s.Params)+1, r.byOrigin()
 	if s.guarded, s.stamped = true, kind != wal.MsgInsert; s.stamped {
 		n, plain = n+1, r.later(n)
 	}
 	xmin := "$" + strconv.Itoa(n) + "::xid"
 	condition := "(" + plain + " OR t.xmin = " + xmin + ")"
 	if r.refereed && kind == wal.MsgInsert {
-		condition = orUnruled(condition, xmin)
+		condition = orFailUndecided(condition, xmin)
 	}
 	return r.orStop(condition)
 }
 
-// conditions joins conditions after a word.
+// conditions joins conditions with AND, and prefixes a keyword.
 func conditions(word, first string, more ...string) string {
 	return word + strings.Join(append([]string{first}, more...), " AND ")
 }
@@ -215,8 +211,8 @@ func (c *Change) insert(r Rule) *Statement {
 	}
 	// If an identity column is the only column, an existing row is the same row.
 	action := "NOTHING"
-	// Without a replica identity PostgreSQL refuses to update a row if updates are
-	// published. The row stays, and Verify compares it.
+	// Without a replica identity, PostgreSQL refuses to update a table that publishes updates. The existing row is kept, and
+	// Verify compares it later.
 	if len(sets) > 0 && c.Table.Tab.HasReplicaIdentity {
 		action = "UPDATE SET " + strings.Join(sets, ", ") + conditions(" WHERE ", s.over(c.Kind, r), guards...)
 	}
@@ -251,8 +247,8 @@ func (c *Change) update(r Rule) *Statement {
 		sets = append(sets, schema.QuoteIdent(col.Name)+" = "+value)
 	}
 	if len(sets) == 0 {
-		// No column can be set, but the row still gets F's commit timestamp, which later
-		// writes are compared with.
+		// There is no column to set, but the row must still get the origin's commit timestamp, against which
+		// later writes are compared.
 		name, ok := c.Table.Tab.Writable()
 		if !ok {
 			return s
@@ -269,12 +265,11 @@ func (c *Change) delete(r Rule) *Statement {
 	return s
 }
 
-// guard adds the conditions to an UPDATE or DELETE. If conflicts stop the replay, an UPDATE
-// that finds no row fails.
+// guard adds the WHERE clause to an UPDATE or DELETE. Under the policy Stop, an UPDATE that finds no row raises an error.
 func (s *Statement) guard(sql string, c *Change, r Rule, guards []string) {
 	key := strings.Join(append(c.where(s), guards...), " AND ")
 	s.sql = sql + " WHERE " + key
-	if !c.Table.Whole { // after another node's change it is a different row
+	if !c.Table.Whole { // without a key, a row that another node has changed no longer matches anyway
 		s.sql += conditions(" AND ", s.over(c.Kind, r))
 	}
 	if r.resolution == conflict.Stop && c.Kind == wal.MsgUpdate {
@@ -297,8 +292,8 @@ func (c *Change) where(s *Statement) []string {
 	return out
 }
 
-// identityGuard makes the statement fail, by a cast that is invalid, if F changed a
-// GENERATED ALWAYS identity column: no UPDATE can do the same.
+// identityGuard makes the statement fail, by an invalid cast, if the origin changed a GENERATED ALWAYS identity column. No
+// UPDATE can reproduce that change.
 func identityGuard(name, value string) string {
 	col := "t." + schema.QuoteIdent(name)
 	return "CASE WHEN " + col + " IS NOT DISTINCT FROM " + value +

@@ -16,24 +16,23 @@ import (
 	"healer/topology"
 )
 
-// A clash is a change of F that gives a row a unique value which another row of T has.
-// The Resolution decides which of the two rows is deleted.
+// A clash is a unique violation: a change from the origin gives a row a unique value that a different row on the target already
+// has. The conflict policy (Resolution) decides which of the two rows is deleted.
 //
-// First the survivors exchange their changes, because the other row may already be
-// deleted elsewhere. If T's own applications wrote it, the workers of the other survivors
-// are blocked by the same violation: they have F's row and cannot apply T's. Then F's row
-// is deleted there. If it has won, the comparison restores it. A row that loses is never deleted
-// from under its children; see parents.go.
+// Before that, the survivors must exchange their changes, because another node may already have deleted the target's row. If
+// the target's own clients wrote that row, the apply workers of the other survivors are blocked by the same violation: they
+// have the origin's row and cannot apply the target's. The origin's row is then deleted on those survivors, and the later
+// comparison restores it if it was the winner. A losing row is never deleted while other rows reference it; see parents.go.
 //
-// All this needs a transaction on T that has not begun. So the replay ends, and reads the
-// gap again, this time row by row in the tables with clashes.
+// None of this can be done while a transaction is open on the target. So the pass ends, and the next pass over the gap applies
+// changes one at a time in the tables that have clashes.
 
 // maxClashes limits how many rows may block one change: at most one for each unique
 // index.
 const maxClashes = 64
 
-// Clash is a unique violation as an error. If it cannot be resolved, the operator gets the
-// Fault, and the report the Conflict.
+// Clash is the error for a constraint violation on the target, usually a unique violation. If it cannot be resolved, Fault is
+// returned to the operator and Conflict is added to the report.
 type Clash struct {
 	Op       op
 	pg       *pgconn.PgError
@@ -45,7 +44,7 @@ type Clash struct {
 func (c *Clash) Error() string { return c.Fault.Error() }
 func (c *Clash) Unwrap() error { return c.Fault }
 
-// Row returns the key that F's row was to get.
+// Row returns the key that the origin's row would have after the change.
 func (c *Clash) Row() keyset.Key {
 	if c.Op.To != nil {
 		return c.Op.To
@@ -71,28 +70,28 @@ func clashID(b *Table, key, other keyset.Key) string {
 type Clashes struct {
 	// Tables are the tables with clashes: their changes are applied one by one.
 	Tables map[topology.TableName]bool
-	// Settled are the pairs that T may decide, because the other survivors can no longer
-	// be blocked by them. After a complete exchange this holds for all other rows written
-	// up to Until, by T's clock.
-	Settled map[string]bool
-	Until   int64
-	// Removed is called when another row of T was deleted for a write of F, Rejected when
-	// F's row was left out because of another.
+	// Decidable holds the pairs of rows that the target may resolve, because they can no longer block the other
+	// survivors. After the survivors have exchanged all changes, the same is true of every local row written up to
+	// Until, by the target's clock.
+	Decidable map[string]bool
+	Until     int64
+	// Removed is called when a row on the target was deleted in favor of a change. Rejected is called when a change was skipped
+	// in favor of a row on the target.
 	Removed  func(c *Change, other keyset.Key)
 	Rejected func(c *Change, key, other keyset.Key, lost keyset.LostClash)
-	// Referee is nil if F is lost.
+	// Referee decides duplicates while the origin is alive. It is nil if the origin is lost.
 	Referee Referee
 	// resolved counts the clashes by table. screener is nil until a table is screened; see screen.go.
 	resolved map[topology.TableName]int
 	screener Screener
-	// restarts counts ErrUnruled by table.
+	// restarts counts, by table, the passes that ended with ErrUndecided.
 	restarts map[topology.TableName]int
 }
 
-// NewClashes is for the first pass.
+// NewClashes returns the empty state for the first pass.
 func NewClashes() *Clashes {
 	return &Clashes{
-		Tables: map[topology.TableName]bool{}, Settled: map[string]bool{}, resolved: map[topology.TableName]int{},
+		Tables: map[topology.TableName]bool{}, Decidable: map[string]bool{}, resolved: map[topology.TableName]int{},
 		Removed: func(*Change, keyset.Key) {}, Rejected: func(*Change, keyset.Key, keyset.Key, keyset.LostClash) {},
 		restarts: map[topology.TableName]int{},
 	}
@@ -102,7 +101,7 @@ func NewClashes() *Clashes {
 func (c *Clashes) in(b *Table) bool { return len(c.Tables) > 0 && c.Tables[b.Tab.Name] }
 
 func (c *Clashes) ready(b *Table, key keyset.Key, other *schema.OtherRow) bool {
-	return c.Settled[clashID(b, key, other.ID)] || (c.Until != 0 && other.By.At <= c.Until)
+	return c.Decidable[clashID(b, key, other.ID)] || (c.Until != 0 && other.By.At <= c.Until)
 }
 
 // applyAlone applies one change on its own, and resolves its clashes.
@@ -116,7 +115,7 @@ func (a *applier) applyAlone(ctx context.Context, c *Change, key keyset.Key) err
 	}
 	exec := func(sql string) error { return a.s.conn.Exec(ctx, sql).Close() }
 	ops := []op{a.op(c, key, st)}
-	if err := a.meet(ctx, ops); err != nil {
+	if err := a.resolveConflicts(ctx, ops); err != nil {
 		return a.fail(ctx, err)
 	}
 	o := &ops[0]
@@ -140,8 +139,8 @@ func (a *applier) applyAlone(ctx context.Context, c *Change, key keyset.Key) err
 			return a.classify(ctx)
 		}
 		done, err := a.resolveClash(ctx, c, *o, refused)
-		if errors.Is(err, ErrUnruled) {
-			err = a.meet(ctx, ops)
+		if errors.Is(err, ErrUndecided) {
+			err = a.resolveConflicts(ctx, ops)
 		}
 		if err != nil {
 			return a.fail(ctx, err)
@@ -153,11 +152,11 @@ func (a *applier) applyAlone(ctx context.Context, c *Change, key keyset.Key) err
 	return a.fail(ctx, a.s.wrap(fmt.Errorf("transaction %s: more than %d rows block one", o.lsn, maxClashes)))
 }
 
-// resolveClash resolves a clash within the transaction: it deletes the other row, or
-// leaves out F's change and returns true. Any other error is returned, ErrUnruled with the change rolled back.
+// resolveClash resolves a clash within the transaction. It either deletes the blocking row, or skips the change and returns
+// true. Other errors are returned as they are; for ErrUndecided, the change has been rolled back.
 func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) (left bool, _ error) {
 	var refused *refusedError
-	if !errors.As(err, &refused) && !errors.Is(err, ErrUnruled) {
+	if !errors.As(err, &refused) && !errors.Is(err, ErrUndecided) {
 		return false, err
 	}
 	if rerr := a.s.conn.Exec(ctx, "ROLLBACK TO healer_row; RELEASE healer_row").Close(); rerr != nil {
@@ -166,12 +165,12 @@ func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) 
 	if refused == nil {
 		return false, err
 	}
-	other := a.holder(ctx, o, refused.pg)
+	other := a.blockingRow(ctx, o, refused.pg)
 	write := keyset.Stamp{At: o.At, Author: a.s.Target.Origin}
 	var r Ruling
-	deferred, err := a.putOff(ctx, &Clash{Op: o, pg: refused.pg, Other: other})
+	deferred, err := a.deferDuplicate(ctx, &Clash{Op: o, pg: refused.pg, Other: other})
 	if err == nil && !deferred {
-		r, err = a.ruleOnClash(ctx, refused, other)
+		r, err = a.decideClash(ctx, refused, other)
 	}
 	if err != nil {
 		return false, err
@@ -186,7 +185,7 @@ func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) 
 	if !r.Wins {
 		met.Action = topology.ActionKept
 		var lost []loser
-		if r.Why != conflict.Deferred { // else F is alive, and keeps its row
+		if r.Why != conflict.Deferred { // a deferred row needs no saving: the origin is alive and keeps it
 			lost = []loser{{op: &o, key: o.key, fate: gate.Discarded, why: conflict.UniqueValue}}
 		}
 		if err := a.save(ctx, o.Table, lost); err != nil {
@@ -223,14 +222,14 @@ func (a *applier) remove(ctx context.Context, o op, other *schema.OtherRow) erro
 	return nil
 }
 
-// holder returns the row because of which a change was refused, with the time of its last real write; nil if
-// there is none, or it cannot be read.
-func (a *applier) holder(ctx context.Context, o op, pg *pgconn.PgError) *schema.OtherRow {
+// blockingRow returns the row that made a change violate a constraint, with the time of its last real write. It returns nil if
+// there is no such row, or it cannot be read.
+func (a *applier) blockingRow(ctx context.Context, o op, pg *pgconn.PgError) *schema.OtherRow {
 	other := a.indexes.Holder(ctx, a.s.conn, a.s.authors, o.Table.Key, pg)
-	if other == nil || other.Own || o.Table.Whole || a.clashes.Referee != nil { // a Referee dates the rows that it has to
+	if other == nil || other.Own || o.Table.Whole || a.clashes.Referee != nil { // a Referee looks up write times itself when it needs them
 		return other
 	}
-	row, err := a.s.witness().DateOther(ctx, o.Table.Tab, o.Table.Key, other)
+	row, err := a.s.evidenceNode().DateOther(ctx, o.Table.Tab, o.Table.Key, other)
 	if err != nil {
 		return nil
 	}

@@ -15,33 +15,30 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// Long runs of inserted rows are written by COPY, which costs T two thirds of the
-// statements of a program. A call is then one query string of many statements, followed
-// at once by the rows of all its COPYs, which the server reads in order. An error ends
-// the query string, as it ends a program, and the server ignores the remaining rows; see
-// "COPY Operations" in PostgreSQL's description of the message flow.
+// Long runs of inserted rows are written by COPY, which costs the target two thirds of what a program does. A call is then one
+// query string with many statements, followed immediately by the data of all its COPYs, which the server reads in order. An
+// error aborts the query string, just as it aborts a program, and the server ignores the remaining data; see "COPY Operations"
+// in the "Message Flow" chapter of PostgreSQL's manual.
 
 const (
 	// copyFrom is the number of rows from which a COPY is worthwhile.
 	copyFrom = 64
-	// copyRows is how many rows a COPY has, unless there are more than copyMany. The
-	// server keeps a slot for each of the first thousand rows, and its search for one
-	// grows with their number: one COPY of a thousand rows takes twice as long as five of
-	// two hundred.
+	// A run of up to copyMany rows is split into COPYs of copyRows rows. The server allocates a tuple slot for each of the
+	// first thousand rows, and each allocation gets slower as their number grows: one COPY of a thousand rows takes twice as
+	// long as five of two hundred.
 	copyRows = 200
 	copyMany = 5000
-	// copyBuffer is how many bytes of the rows one message has.
+	// copyBuffer is the maximum size of one CopyData message.
 	copyBuffer = 64 << 10
 )
 
-// copied is a COPY of a batch, whose rows are in the batch's copies.
+// copied is one COPY in a batch. Its data is batch.copies[from:to].
 type copied struct {
 	shape    *shape
 	from, to int
 }
 
-// copies reports whether all that was collected of the transaction can be written by
-// COPY.
+// copies reports whether everything collected for the transaction so far can be written by COPY.
 func (t *runs) copies() bool {
 	for i := range t.runs {
 		if r := &t.runs[i]; !r.shape.copies || r.count < copyFrom {
@@ -68,8 +65,8 @@ func (b *batch) copyRuns() {
 	b.tx.reset()
 }
 
-// appendCopy converts array elements to at most so many rows of COPY's text format, and
-// returns the remaining elements.
+// appendCopy converts array elements into at most the given number of rows in COPY's text format, and returns
+// the remaining elements.
 func appendCopy(out, elements []byte, width, most int) (all, rest []byte) {
 	for column := 1; len(elements) > 0 && most > 0; column++ {
 		if elements[0] == '"' {
@@ -101,7 +98,7 @@ func appendCopyValue(out, text []byte) (row, rest []byte) {
 		switch c {
 		case '"':
 			return out, text[i+1:]
-		case '\\': // this one escapes; a backslash in the value is doubled in COPY
+		case '\\': // an array escape; a backslash in the value itself is doubled in COPY
 			i++
 			if text[i] == '\\' {
 				out = append(out, '\\')
@@ -173,8 +170,8 @@ func (c *Calls) runCopies(ctx context.Context, f *call, begin bool) error {
 	return err
 }
 
-// sendCopies sends the query and all rows without waiting for the server, which sends
-// only a short message for each statement before it has read them.
+// sendCopies sends the query and all data without reading results. That cannot deadlock, because until it has read all data the
+// server sends only a short message for each statement.
 func (c *Calls) sendCopies(ctx context.Context, b *batch, sql string) error {
 	conn := c.s.conn
 	stop := context.AfterFunc(ctx, func() { _ = conn.Conn().SetWriteDeadline(time.Now()) })

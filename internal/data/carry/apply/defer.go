@@ -13,10 +13,11 @@ import (
 	"healer/topology"
 )
 
-// Where duplicates are merged, a gap does not decide between two rows that others may reference. Its change is left out,
-// and the rows are marked to be settled among the live nodes.
+// If the configuration asks for duplicates to be combined, a replay does not choose between two rows that other rows may
+// reference. It defers the decision: it skips the change, and marks both rows so that the live nodes resolve them later.
 
-// docket returns T's if duplicates are merged, which they are only on PostgreSQL's own replication; else nil.
+// docket returns the target's register of deferred duplicates. It returns nil unless duplicates are combined, which is only
+// supported with native logical replication.
 func (s *Session) docket() gate.Docket {
 	if d, is := s.Target.Gate.(gate.Docket); is && d.Defers() && strings.HasPrefix(s.Target.OriginName, "pg_") {
 		return d
@@ -24,8 +25,9 @@ func (s *Session) docket() gate.Docket {
 	return nil
 }
 
-// Marked returns the mark for a row that from has sent, and another with its unique value on a node. It is false unless these
-// are two committed rows, of which all columns are replicated.
+// Marked returns the mark for a duplicate: the row with the given key, sent by node from, and the row other, which has
+// the same unique value on node on. It returns false unless these are two distinct committed rows and all of their
+// columns are replicated.
 func Marked(b *wal.Binding, key keyset.Key, from string, other *schema.OtherRow, on string) (topology.Duplicate, bool) {
 	return topology.Duplicate{
 		Table: b.Rel.Table, Columns: b.KeyColumns(), Keys: [2][]string{key, other.ID},
@@ -38,7 +40,7 @@ func sendsAll(b *wal.Binding) bool {
 	return !slices.ContainsFunc(b.Tab.Stored(), func(c string) bool { return !slices.Contains(b.Rel.Names(), c) })
 }
 
-// Deferrable reports whether the clash is one of those.
+// Deferrable reports whether the clash may be deferred: duplicates are combined, and foreign keys reference the table.
 func (c *Clash) Deferrable(ctx context.Context, s *Session) (bool, error) {
 	if s.docket() == nil || !c.Duplicate() {
 		return false, nil
@@ -50,8 +52,9 @@ func (c *Clash) Deferrable(ctx context.Context, s *Session) (bool, error) {
 	return len(guard.Incoming) > 0, nil
 }
 
-// putOff marks the rows of such a clash, and reports whether it has. A Referee does that itself.
-func (a *applier) putOff(ctx context.Context, c *Clash) (bool, error) {
+// deferDuplicate marks the two rows of a deferrable clash, and reports whether it did. With a Referee it does nothing, because
+// the Referee marks them.
+func (a *applier) deferDuplicate(ctx context.Context, c *Clash) (bool, error) {
 	if a.clashes.Referee != nil {
 		return false, nil
 	}

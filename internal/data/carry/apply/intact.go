@@ -22,23 +22,23 @@ import (
 )
 
 const (
-	// intactLimit is for how long a transaction may keep rows locked. It is looked at after intactChunk changes.
+	// intactLimit is how long a transaction may keep rows locked. It is checked after every intactChunk changes.
 	intactLimit = time.Second
 	intactChunk = 250
-	// A client that holds a row is about to write it, so there is little to wait for.
+	// The lock timeout is short: a client that has locked a row is about to write it, which rules out the transaction anyway.
 	intactBegin = "BEGIN; SET LOCAL lock_timeout = '250ms'; SET LOCAL statement_timeout = '1s'"
 )
 
-// Intact applies transactions of F as they were made, or not at all. So it replaces only versions that F has replaced too,
-// and has nothing to save.
+// Intact applies each transaction of the origin either exactly as it was made, or not at all. It therefore replaces only row
+// versions that the origin replaced too, and has no losing versions to save.
 type Intact struct {
 	applier *applier
 	rule    conflict.Tail
-	// deferrable says of each table that was used whether it has a constraint that only a trigger checks.
+	// deferrable records, for each table used so far, whether it has a deferrable constraint. Only a trigger checks those.
 	deferrable map[*Table]bool
 }
 
-// NewIntact asks no server.
+// NewIntact returns an Intact for the session. It does not contact the server.
 func NewIntact(s *Session, rule conflict.Tail) *Intact {
 	return &Intact{applier: newApplier(s, &Report{}, NewClashes()), rule: rule, deferrable: map[*Table]bool{}}
 }
@@ -48,8 +48,8 @@ type obstacle conflict.Obstacle
 
 func (o obstacle) Error() string { return string(o) }
 
-// Try commits the changes of a transaction that ends at that position and has that timestamp, or says what is against it.
-// The rows are locked while they are judged, so no client of T can come in between.
+// Try applies and commits one transaction with the given end LSN and commit timestamp, or returns the obstacle that prevents
+// it. The rows are locked while they are checked, so no client of the target can change them in between.
 func (w *Intact) Try(ctx context.Context, end topology.LSN, micros int64, changes []Change) (conflict.Obstacle, error) {
 	a := w.applier
 	a.start(end, micros)
@@ -68,7 +68,7 @@ func (w *Intact) Try(ctx context.Context, end topology.LSN, micros int64, change
 	return conflict.Obstacle(why), a.abort(ctx)
 }
 
-// refusal is the server's message, without the values in its detail: it ends up in events.
+// refusal returns the server's message without its DETAIL, because the text ends up in events and must not contain row values.
 func refusal(err error) string {
 	if pg, is := errors.AsType[*pgconn.PgError](err); is {
 		return pg.Message
@@ -104,7 +104,7 @@ func (w *Intact) try(ctx context.Context, changes []Change) error {
 	if err := w.checkReferences(ctx, rows); err != nil {
 		return err
 	}
-	// In one message, because an abort in between would move the origin too.
+	// Send both in one message: an abort between them would advance the replication origin too.
 	return conn.Exec(ctx, fmt.Sprintf("SELECT pg_catalog.pg_replication_origin_xact_setup('%s', '%s'); COMMIT", w.applier.lsn, w.applier.at)).Close()
 }
 
@@ -127,11 +127,11 @@ func (w *Intact) prepare(ctx context.Context, t *Table) (err error) {
 	return err
 }
 
-// lock reads and locks the rows, and has them judged.
+// lock reads and locks the rows, and checks them against the rule.
 func (w *Intact) lock(ctx context.Context, rows *netRows) error {
 	var tx conflict.TailTransaction
 	for _, t := range rows.tables {
-		if t.Whole { // a change finds an equal row, or fails
+		if t.Whole { // without a key, the change either finds an identical row or fails
 			continue
 		}
 		if err := w.lockIn(ctx, t, rows.of[t]); err != nil {
@@ -165,7 +165,7 @@ func (w *Intact) lockIn(ctx context.Context, t *Table, rows []*netRow) error {
 	return err
 }
 
-// write makes changes, of which each has to change one row.
+// write applies changes, each of which must affect exactly one row.
 func (w *Intact) write(ctx context.Context, changes []Change, rows *netRows) error {
 	a, ops := w.applier, make([]op, len(changes))
 	for i := range changes {

@@ -9,7 +9,7 @@ import (
 	"healer/internal/data/server/wal"
 )
 
-// netRows has what a whole transaction does to each of its rows.
+// netRows holds the net effect of a whole transaction on each of its rows.
 type netRows struct {
 	tables []*Table
 	of     map[*Table][]*netRow
@@ -35,7 +35,7 @@ func rowsOf(changes []Change) *netRows {
 	return rows
 }
 
-// follow adds a change. A row that gets another key counts as deleted and inserted.
+// follow adds a change. A row whose key changes counts as deleted and inserted.
 func (n *netRows) follow(c *Change) {
 	if c.Table.Whole {
 		n.add(c.Table, &netRow{Write: integrity.Write{Old: c.Table.sent(c.Old), New: c.Table.sent(c.After())}})
@@ -43,7 +43,7 @@ func (n *netRows) follow(c *Change) {
 	}
 	row := n.find(c.Table, c.Key(), c.Kind != wal.MsgInsert)
 	after := c.Table.sent(c.New)
-	if row.New != nil && after != nil { // with the TOAST values of earlier changes
+	if row.New != nil && after != nil { // keep the unchanged TOAST values from earlier changes
 		maps.Copy(row.New, after)
 		after = row.New
 	}
@@ -71,7 +71,7 @@ func (n *netRows) add(t *Table, row *netRow) {
 	n.of[t] = append(n.of[t], row)
 }
 
-// sent returns the values that a row of the stream has; nil if there is no row.
+// sent returns the values in a row of the stream by column name, without unchanged TOAST values; nil if there is no row.
 func (b *Table) sent(row wal.Tuple) integrity.Row {
 	if row == nil {
 		return nil

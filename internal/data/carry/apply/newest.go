@@ -8,8 +8,7 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// CommitsAt returns those of the commit timestamps at which T has committed a transaction
-// of F.
+// CommitsAt returns those of the given commit timestamps for which the target has committed a transaction from the origin.
 func (s *Session) CommitsAt(ctx context.Context, times []string) (map[int64]bool, error) {
 	out := map[int64]bool{}
 	if len(times) == 0 {
@@ -24,15 +23,15 @@ func (s *Session) CommitsAt(ctx context.Context, times []string) (map[int64]bool
 		if err := db.Numbers(r, &at, &origin); err != nil {
 			return nil, s.wrap(err)
 		}
-		if slices.Contains(s.originIDs, uint32(origin)) { //nolint:gosec // an oid
+		if slices.Contains(s.originIDs, uint32(origin)) { //nolint:gosec // an OID
 			out[at] = true
 		}
 	}
 	return out, nil
 }
 
-// newestSQL selects the time of the newest commit under some origins. It ignores commits
-// before the origin was created, and the times that Reach invents.
+// newestSQL selects the time of the newest commit under the given replication origins. It ignores commits from before the
+// replication origin was created, and the artificial timestamps that Reach writes.
 const newestSQL = `SELECT (extract(epoch FROM (z.w).timestamp) * 1000000 - 946684800000000)::bigint
 FROM (
 	SELECT pg_catalog.pg_xact_commit_timestamp_origin((x.id %% 4294967296)::text::xid) AS w
@@ -45,8 +44,8 @@ FROM (
 	) x WHERE x.id %% 4294967296 >= 3 OFFSET 0
 ) z WHERE (z.w).roident IN (%s) AND (z.w).timestamp > '2010-01-01 00:00+00' LIMIT 1`
 
-// Newest returns the commit timestamp of the last transaction of F that T has applied
-// under its present origin; false when there is none.
+// Newest returns the commit timestamp of the origin's last transaction that the target has applied under its current
+// replication origin; false if there is none.
 func (s *Session) Newest(ctx context.Context) (at int64, known bool, err error) {
 	got, err := db.Query(ctx, s.conn, fmt.Sprintf(newestSQL, db.FarXIDs, db.OidList(s.originIDs)), []byte(s.Target.OriginName))
 	if err != nil {

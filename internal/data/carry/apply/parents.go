@@ -15,10 +15,11 @@ import (
 	"healer/topology"
 )
 
-// A change of F is applied as an apply worker would, without a look at foreign keys. But where a worker would stop at
-// a duplicate, it is Healer that decides to delete or overwrite a row of T, and that row may have children.
+// Changes are applied without checking foreign keys, as an apply worker does. But where an apply worker would stop at a
+// duplicate key, Healer itself decides to delete or overwrite a row on the target. This file ensures that such a decision does
+// not orphan the rows that reference that row (its children).
 
-// guard returns the table's, and reads its foreign keys the first time.
+// guard returns the table's foreign key guard, and reads the foreign keys on first use.
 func (s *Session) guard(ctx context.Context, b *Table) (_ *integrity.Guard, err error) {
 	if b.guard == nil {
 		b.guard, err = integrity.Open(ctx, s.conn, s.Target.Node, b.Tab, b.Key, b.Whole)
@@ -26,19 +27,19 @@ func (s *Session) guard(ctx context.Context, b *Table) (_ *integrity.Guard, err 
 	return b.guard, err
 }
 
-// displacement is a row of T whose place a change is to take.
+// displacement is a row on the target that a change is about to replace.
 type displacement struct {
 	loser
-	// inherits is set if the change's row may have the children of T's: it is another version of that row, or an
-	// operator has chosen it.
+	// inherits is set if the incoming row may take over the children of the existing one: it is another version of the same
+	// row, or an operator has chosen it.
 	inherits bool
-	// named is set if duplicates are merged and both have a key that no sequence gave. Then it may too, unless they look like
-	// two things.
+	// named is set if duplicates are combined and the key is a natural one, not from a sequence. The incoming row may then take
+	// over the children too, unless the two rows appear to be different entities.
 	named bool
 }
 
-// children returns the displacements that would take a parent from rows of T, and what each of them does to the
-// table. The rows stay locked if a transaction is open.
+// children returns the foreign key violations that the displacements would cause, and the write that each displacement amounts
+// to. The rows stay locked if a transaction is open.
 func (a *applier) children(ctx context.Context, b *Table, all []displacement) (integrity.Violations, []integrity.Write, error) {
 	guard, err := a.s.guard(ctx, b)
 	if err != nil || len(guard.Incoming) == 0 {
@@ -52,11 +53,11 @@ func (a *applier) children(ctx context.Context, b *Table, all []displacement) (i
 	if err != nil {
 		return nil, nil, err
 	}
-	named, err := a.oneThing(ctx, b, all, local)
+	named, err := a.sameEntity(ctx, b, all, local)
 	if err != nil {
 		return nil, nil, err
 	}
-	var outgoing []string // the change's own parents are not Healer's decision
+	var outgoing []string // the change's own references are the origin's responsibility, not Healer's
 	for _, f := range guard.Outgoing {
 		outgoing = append(outgoing, f.Name)
 	}
@@ -72,8 +73,8 @@ func (a *applier) children(ctx context.Context, b *Table, all []displacement) (i
 	return found, writes, err
 }
 
-// lockChildless locks the row that a change is to remove, until the end of the transaction. It fails if the row has
-// children, unless an operator has chosen the change's row and that has their key.
+// lockChildless locks the row that a change is about to remove, until the end of the transaction. It fails if the row has
+// children, unless an operator has chosen the incoming row and that row has the key which they reference.
 func (a *applier) lockChildless(ctx context.Context, o op, other *schema.OtherRow, chosen bool) error {
 	found, _, err := a.children(ctx, o.Table, []displacement{{loser: loser{op: &o, key: other.ID}, inherits: chosen}})
 	if err != nil {
@@ -85,9 +86,9 @@ func (a *applier) lockChildless(ctx context.Context, o op, other *schema.OtherRo
 	return nil
 }
 
-// keepParents stops the INSERTs that would overwrite a row which others reference. Those that it lets pass get checks
-// for their transaction.
-func (a *applier) keepParents(ctx context.Context, b *Table, ops []*op, rows []conflict.Version, rulings map[*op]Ruling) error {
+// protectParents stops INSERTs that would overwrite a row which other rows reference. To the INSERTs that it allows, it adds
+// checks that run in the same transaction.
+func (a *applier) protectParents(ctx context.Context, b *Table, ops []*op, rows []conflict.Version, decisions map[*op]Ruling) error {
 	if !strings.HasPrefix(a.s.Target.OriginName, "pg_") {
 		return nil // the apply workers of pglogical and Spock overwrite such a row themselves
 	}
@@ -96,8 +97,8 @@ func (a *applier) keepParents(ctx context.Context, b *Table, ops []*op, rows []c
 		if o.Kind != wal.MsgInsert || !rows[i].Present {
 			continue
 		}
-		r, asked := rulings[o]
-		if meeting, _ := a.meets(o, rows[i]); r.Wins || !asked && meeting == conflict.Overwrites {
+		r, asked := decisions[o]
+		if meeting, _ := a.decideByPolicy(o, rows[i]); r.Wins || !asked && meeting == conflict.Overwrites {
 			named, err := a.s.namedByKey(ctx, b, rows[i])
 			if err != nil {
 				return postgres.Wrap(a.s.Target.Node, err)
@@ -112,15 +113,15 @@ func (a *applier) keepParents(ctx context.Context, b *Table, ops []*op, rows []c
 	found, writes, err := a.children(ctx, b, all)
 	for i, w := range writes {
 		if o := all[i].op; found[i] != nil {
-			rulings[o] = Ruling{Stop: a.s.referenced(*o, found[i], a.clashes.Referee != nil)}
+			decisions[o] = Ruling{Stop: a.s.referenced(*o, found[i], a.clashes.Referee != nil)}
 		} else {
 			o.checks = b.guard.Checks([]integrity.Write{w})
 		}
 	}
-	return postgres.Wrap(a.s.Target.Node, err) // a bare error of the server would be left to the change itself
+	return postgres.Wrap(a.s.Target.Node, err) // wrapped, because resolveGroups ignores a plain server error
 }
 
-// namedByKey reports whether duplicates are merged, and no sequence can have given a row its key.
+// namedByKey reports whether duplicates are combined and the row's key cannot have come from a sequence.
 func (s *Session) namedByKey(ctx context.Context, b *Table, row conflict.Version) (bool, error) {
 	if s.docket() == nil || row.Sequence != "" {
 		return false, nil
@@ -133,8 +134,9 @@ func (s *Session) namedByKey(ctx context.Context, b *Table, row conflict.Version
 	return !numbered, err
 }
 
-// oneThing reports of each displacement whether its key names one thing. local has the rows of T.
-func (a *applier) oneThing(ctx context.Context, b *Table, all []displacement, local []gate.Saved) ([]bool, error) {
+// sameEntity reports for each displacement whether the two rows with its key represent the same entity. local
+// holds the target's rows.
+func (a *applier) sameEntity(ctx context.Context, b *Table, all []displacement, local []gate.Saved) ([]bool, error) {
 	out := make([]bool, len(all))
 	var asked []int
 	var pairs []integrity.Namesakes
@@ -161,7 +163,7 @@ func (a *applier) oneThing(ctx context.Context, b *Table, all []displacement, lo
 	return out, err
 }
 
-// withChecks puts the checks of changes behind them.
+// withChecks inserts the checks of each change right after it.
 func withChecks(ops []op) []op {
 	for i := len(ops) - 1; i >= 0; i-- {
 		var checks []op
@@ -178,7 +180,7 @@ func withChecks(ops []op) []op {
 	return ops
 }
 
-// referenced is the fault for a change that would take the place of a row with children. live is set if F is alive.
+// referenced returns the Fault for a change that would replace a row with children. live is set if the origin is alive.
 func (s *Session) referenced(o op, why error, live bool) error {
 	fault := &topology.Fault{
 		Class: topology.Permanent, Code: "duplicate_undecided", Node: s.Target.Node,
@@ -191,7 +193,7 @@ func (s *Session) referenced(o op, why error, live bool) error {
 	return fault
 }
 
-// Removable returns an error if the other row of a clash has children on T, and so cannot give way.
+// Removable returns an error if the blocking row of a clash has children on the target, and so cannot be deleted.
 func (c *Clash) Removable(ctx context.Context, s *Session) error {
 	guard, err := s.guard(ctx, c.Op.Table)
 	if err != nil {

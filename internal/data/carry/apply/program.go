@@ -9,51 +9,46 @@ import (
 	"healer/internal/data/server/wal"
 )
 
-// A program applies many transactions in one call. The server spends more on the messages
-// of a statement than on the row it writes. So the row changes of a batch are sent as
-// arrays (codes and values), and a DO block applies them one after the other, with a
-// COMMIT for each transaction. Runs of similar changes become one statement. The arrays
-// are settings of the session, because a DO block has no parameters.
+// A program is a generated DO block that applies many transactions in one call. The server spends more time on a statement's
+// protocol messages than on the row that it writes. So the row changes of a batch are sent as arrays of operation codes and
+// values, and the block applies them in order, with a COMMIT after each transaction. A run of similar changes becomes one
+// statement. The arrays are passed in session settings, because a DO block has no parameters.
 //
-// PL/pgSQL prepares each of its expressions anew in each transaction, which for a
-// transaction of one row costs as much as the row. So the block has as few expressions as
-// possible: the loop's query assigns the variables and casts the values, and is prepared
-// once in a call.
+// PL/pgSQL prepares each expression again in every transaction, which for a one-row transaction costs as much as the
+// row. So the block has as few expressions as possible: the loop's query, which is prepared once per call, assigns the
+// variables and casts the values.
 //
-// The query reads the arrays with unnest, because a subscript searches the array from its
-// beginning each time.
+// The query reads the arrays with unnest, because each subscript would scan the array from its beginning.
 //
-// A temporary procedure would be prepared once, but the server drops it when the session
-// ends, in a transaction that would then be the newest under the origin without being
-// F's; see progress.go.
+// A temporary procedure would be prepared only once. But the server drops it when the session ends, and that transaction would
+// be the newest under the replication origin without being one of the origin node's; see progress.go.
 //
-// The program applies only what needs no decision: new rows, and changes of rows that the
-// rule lets F overwrite. Anything else raises an error that aborts the transaction. It is
-// then applied again row by row, where conflicts are decided and counted.
+// A program applies only changes that need no decision: new rows, and changes to rows that the Rule allows it to overwrite.
+// Anything else raises an error that aborts the transaction. The transaction is then applied again row by row, which
+// decides and counts conflicts.
 
 const (
 	// maxShapes limits the shapes of a program; changes of further shapes are applied row
 	// by row.
 	maxShapes = 48
-	// maxVariables limits the values that the loop assigns, and maxColumns those of a
-	// change. Larger shapes read their values from the array.
+	// maxVariables limits the total number of variables that the loop assigns, and maxColumns the number for one shape. Shapes
+	// beyond these limits read their values from the array.
 	maxVariables = 48
 	maxColumns   = 16
 )
 
-// form says how a run of similar changes belongs to its transaction.
+// form says how a run of similar changes relates to its transaction.
 type form int
 
 const (
-	// solo is a transaction's only change, single is one change among others, many is a
-	// run.
+	// solo is a transaction's only change, single is one change among others, and many is a run of several changes.
 	solo form = iota
 	single
 	many
 	forms
 )
 
-// shape is a kind of change with the columns that it writes, as part of a program.
+// shape is one kind of change with one set of written columns, as a program applies it.
 type shape struct {
 	id     int
 	kind   wal.MsgKind
@@ -62,29 +57,29 @@ type shape struct {
 	rule   Rule
 	params []Param
 	types  []string
-	// inline shapes have variables of their own.
+	// inline is set if the shape has its own variables.
 	inline bool
-	// copies is set when rows of the shape can go by COPY.
+	// copies is set if rows of this shape can be written by COPY.
 	copies bool
-	// codes are the codes of the shape's arms; 0 where there is none yet.
+	// codes has the operation code of the shape's arm for each form; 0 if there is none yet.
 	codes [forms]int
 }
 
-// arm is the part of the program that handles one code.
+// arm is the branch of the program that handles one operation code.
 type arm struct {
 	shape *shape
 	form  form
 }
 
-// program is a DO block that gets new arms as the gap shows new shapes.
+// program is the DO block. It gains arms as new shapes appear in the gap.
 type program struct {
 	shapes []*shape
 	// arms are indexed by their code; the first ends a transaction.
 	arms      []arm
 	variables int
-	// columns is how many arrays the values of single changes take.
+	// columns is the number of arrays needed for the values of single changes.
 	columns int
-	// text is empty when an arm was added since it was rendered.
+	// text caches the rendered block. Adding an arm clears it.
 	text string
 }
 
@@ -146,8 +141,8 @@ func (p *program) add(c *Change, r Rule) *shape {
 	return s
 }
 
-// programSQL renders a change. value renders each value, and is always called in the same
-// order; from is an additional row source.
+// programSQL renders the statement for a change. value renders each value, and is always called in the same order. from is an
+// additional FROM item, or empty.
 func (c *Change) programSQL(r Rule, from string, value func(old bool, i int, typ string) string) string {
 	var names, values, sets []string
 	overriding := ""
@@ -186,9 +181,9 @@ func (c *Change) programSQL(r Rule, from string, value func(old bool, i int, typ
 	return "UPDATE " + c.Table.Tab.Only() + " AS t SET " + strings.Join(sets, ", ") + from + " WHERE " + strings.Join(where, " AND ")
 }
 
-// variable names the loop's variable for a value; plain reports whether it has the
-// value's type. Others are text and are cast where they are used, because a variable of a
-// domain type may not accept NULL, which it has while the loop handles other shapes.
+// variable returns the name of the loop variable for a value; plain reports whether the variable has the value's own type.
+// Other variables are text and are cast where they are used: a domain type may reject NULL, which a variable holds while the
+// loop handles other shapes.
 func (s *shape) variable(i int) (name string, plain bool) {
 	return "healer_" + strconv.Itoa(s.id) + "_" + strconv.Itoa(i), !strings.Contains(s.types[i], ".")
 }
@@ -242,8 +237,7 @@ func (a arm) body() string {
 	return sql
 }
 
-// branch renders the selection of an arm by binary search, because each comparison is an
-// expression.
+// branch renders a binary search for the arm, because every comparison is another expression to prepare.
 func branch(b *strings.Builder, arms []arm, first int) {
 	if len(arms) == 1 {
 		b.WriteString(arms[0].body())
@@ -307,7 +301,7 @@ LOOP `)
 	return p.text
 }
 
-// loadSQL stores the program's arrays in the session's settings. It does not select them: they would be sent back.
+// loadSQL stores the program's arrays in session settings. IS NULL keeps set_config from sending them back.
 func (p *program) loadSQL() string {
 	names := []string{"ops", "starts", "counts", "lsns", "ats", "values"}
 	for i := range p.columns {

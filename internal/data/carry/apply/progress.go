@@ -9,28 +9,25 @@ import (
 	"healer/topology"
 )
 
-// PostgreSQL moves a session's origin to the position that was set for a transaction not
-// only when it commits but also when it aborts. So if an apply session ended between
-// setting the position and the COMMIT, T's progress covers a transaction that T does not
-// have. That can only be the one whose LSN the progress is. T's commit timestamps show
-// whether it was committed: for each transaction id they have the origin, and the time,
-// which is F's commit timestamp.
+// PostgreSQL advances a session's replication origin to the LSN that was set for a transaction not only at commit, but also
+// at abort. So if an apply session ends between setting the LSN and the COMMIT, the target's progress covers a transaction
+// that the target does not have. This can only affect the transaction whose LSN equals the progress. The target's commit
+// timestamps show whether it was committed: for each transaction id they record the replication origin, and the commit
+// timestamp from the origin node.
 
-// reachedTime returns the commit timestamp, in microseconds, of the empty transaction
-// that moves the progress to lsn. It encodes lsn, because F's newest transaction on T may
-// come from an earlier recovery, which proves nothing about this one. No real transaction
-// of F has such a time: lsn is used as microseconds since the beginning of 2000.
+// reachedTime returns the artificial commit timestamp of the empty transaction that moves the progress to lsn: the LSN, read as
+// microseconds since 2000. No real transaction has such a timestamp. It encodes the LSN because the newest transaction under
+// the replication origin may come from an earlier recovery, which proves nothing about this one.
 func reachedTime(lsn topology.LSN) int64 {
-	return int64(lsn) //nolint:gosec // no log uses half of the range of LSNs
+	return int64(lsn) //nolint:gosec // no server gets through half of the LSN range
 }
 
 // doubtRange is how many transaction ids are searched, newest first.
 const doubtRange = 20_000_000
 
-// Committed reports whether T has really committed the transaction at its progress. It
-// looks at the newest n transactions that T committed for F under the origin itself, not
-// under that of repairs: all must have the commit timestamp. n is 1 unless F committed
-// several transactions within one microsecond.
+// Committed reports whether the target has really committed the transaction at its progress. The newest n transactions under
+// the replication origin (not counting repairs) must all have the given commit timestamp. n is 1 unless the origin node
+// committed several transactions within one microsecond.
 func (s *Session) Committed(ctx context.Context, micros int64, n int) (bool, error) {
 	// A function in the select list is evaluated only until the LIMIT is reached. The
 	// OFFSETs keep the subqueries separate, because ids below 3 cause an error.
@@ -65,8 +62,8 @@ FROM (
 	return len(got) == n, nil
 }
 
-// unproven distinguishes a server on which F has never committed (nil) from one on which
-// the last commit is too old to be found (a Fault).
+// unproven is called when no commit from the origin was found. It returns nil if the target has never committed one, and a
+// Fault if the last one may be too old to be found.
 func (s *Session) unproven(ctx context.Context) error {
 	got, err := db.Query(ctx, s.conn, fmt.Sprintf(
 		`SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::bigint > %d`, doubtRange))
@@ -84,10 +81,9 @@ func (s *Session) unproven(ctx context.Context) error {
 	}
 }
 
-// Proven reports whether T alone shows that it has the transaction at its progress: no
-// transaction was aborted since the newest that T committed for F, so no abort can have
-// moved the progress. An abort by T's own applications makes it false too; then another
-// survivor's log, which a Replay reads, has to decide.
+// Proven reports whether the target alone can prove that it has the transaction at its progress. It can if no transaction has
+// aborted since its newest commit from the origin, because then no abort can have moved the progress. An abort by the target's
+// own clients also makes the result false. Another survivor's WAL, which Replay reads, must then decide.
 func (s *Session) Proven(ctx context.Context) (bool, error) {
 	const query = `
 SELECT coalesce(bool_and(pg_catalog.pg_xact_status(a.id::text::xid8) IS DISTINCT FROM 'aborted'), true), count(DISTINCT c.id) > 0

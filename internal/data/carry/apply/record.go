@@ -13,8 +13,8 @@ import (
 	"healer/topology"
 )
 
-// Record makes the schema change that a row of the journal describes, after all changes before it and in their transaction.
-// Tables that were bound before must not be used afterwards.
+// Record applies the schema change that a row of the DDL journal describes, after all preceding changes and in the same
+// transaction. Tables that were bound before must not be used afterwards.
 func (c *Calls) Record(ctx context.Context, row wal.Tuple) error {
 	if err := c.rowByRow(ctx); err != nil {
 		return c.noteError(err)
@@ -38,8 +38,8 @@ func (a *applier) record(ctx context.Context, row wal.Tuple) error {
 	return nil
 }
 
-// record inserts the row, whose trigger does the work, and deletes it again. So what the trigger writes lies between the two in
-// T's WAL, as with an apply worker.
+// record inserts the journal row, whose trigger runs the DDL, and deletes it again. Whatever the trigger writes thus lies
+// between the INSERT and the DELETE in the target's WAL, as it does with an apply worker.
 func (s *Session) record(ctx context.Context, row wal.Tuple) error {
 	s.ForgetTables()
 	table, batch := schema.QuoteTable(schema.Journal()), &pgconn.Batch{}
@@ -48,7 +48,7 @@ func (s *Session) record(ctx context.Context, row wal.Tuple) error {
 	return s.conn.ExecBatch(ctx, batch).Close()
 }
 
-// explainRecord turns T's refusal into a Fault, unless it is about locks, resources or the connection.
+// explainRecord turns the target's refusal into a Fault, unless it is about locks, resources or the connection.
 func (a *applier) explainRecord(err error) error {
 	pg, refused := errors.AsType[*pgconn.PgError](err)
 	if !refused || len(pg.Code) != 5 || pg.Code == "55P03" || slices.Contains([]string{"08", "40", "53", "57"}, pg.Code[:2]) {

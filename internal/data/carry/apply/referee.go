@@ -10,32 +10,35 @@ import (
 	"healer/internal/data/server/wal"
 )
 
-// Referee decides duplicates in place of the Resolution if F is alive. F may have changed or deleted its row
-// since, and meets T's row in the other direction. So the change alone does not show what should stand.
+// Referee decides duplicates, in place of the conflict policy, while the origin is alive. The change alone does not show
+// which row should be kept: the origin may have changed or deleted its row since, and it runs into the target's row on the
+// link in the other direction.
 type Referee interface {
-	// Keys rules on INSERTs of keys that T has.
+	// Keys decides INSERTs whose keys already exist on the target.
 	Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) ([]Ruling, error)
-	// Unique rules on a change, committed at that time, that gives the row with that key a unique value of another row of T.
+	// Unique decides a change, committed at the given time, that gives the row with the given key a unique value which the
+	// target's row other already has.
 	Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *schema.OtherRow) (Ruling, error)
-	// SetAside records that T's row with this key is not the one that F means by it, and Aside reports that.
+	// SetAside records that the target's row with this key is a different row from the origin's. Aside reports
+	// whether that was recorded.
 	SetAside(b *wal.Binding, key keyset.Key)
 	Aside(b *wal.Binding, key keyset.Key) bool
-	// Contest records a row that may now differ between the nodes. deleted is nil unless F has deleted it.
+	// Contest records a row that may now differ between the nodes. deleted is nil unless the origin has deleted the row.
 	Contest(b *wal.Binding, key keyset.Key, deleted *keyset.Stamp)
 }
 
 // Ruling is a Referee's decision.
 type Ruling struct {
-	// Wins is set if F's row takes the place of T's. Otherwise the change is left out.
+	// Wins is set if the origin's row replaces the target's. Otherwise the change is skipped.
 	Wins bool
 	Why  conflict.Reason
-	// Stop ends the replay before the change's transaction.
+	// Stop, if set, ends the replay with this error before the change's transaction.
 	Stop error
 }
 
-// rulings has those about the changes that meet a duplicate: the Referee's, if there is one, and a Stop for each that
-// would take a parent from its children.
-func (a *applier) rulings(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) (map[*op]Ruling, error) {
+// decisions returns the decisions about changes that hit a duplicate key: those of the Referee, if there is one, and a Stop for
+// each change that would orphan child rows.
+func (a *applier) decisions(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) (map[*op]Ruling, error) {
 	var asked []*op
 	var keys []keyset.Key
 	freed := map[string]bool{} // keys that an earlier change of the batch deletes
@@ -45,7 +48,7 @@ func (a *applier) rulings(ctx context.Context, b *Table, ops []*op, rows []confl
 		case o.Kind == wal.MsgInsert:
 			asked, keys = append(asked, o), append(keys, o.key)
 		case o.Kind == wal.MsgDelete && rows[i].Stamp.Author == a.s.Target.Origin:
-			meeting, _ := a.meets(o, rows[i])
+			meeting, _ := a.decideByPolicy(o, rows[i])
 			freed[o.key.ID()] = meeting == conflict.Follows
 		}
 	}
@@ -59,14 +62,14 @@ func (a *applier) rulings(ctx context.Context, b *Table, ops []*op, rows []confl
 			out[asked[i]] = r
 		}
 	}
-	return out, a.keepParents(ctx, b, ops, rows, out)
+	return out, a.protectParents(ctx, b, ops, rows, out)
 }
 
-// ruled is meets, unless the Referee has a say. The later changes of a row that has lost are left out with
-// it: they must not hit the winner.
-func (a *applier) ruled(o *op, row conflict.Version, rulings map[*op]Ruling) (conflict.Meeting, conflict.Reason, error) {
+// decide is decideByPolicy, unless a decision or the Referee overrides it. Once a row has lost, its later changes are skipped
+// too, so that they do not modify the winning row.
+func (a *applier) decide(o *op, row conflict.Version, decisions map[*op]Ruling) (conflict.Meeting, conflict.Reason, error) {
 	ref := a.clashes.Referee
-	r, asked := rulings[o]
+	r, asked := decisions[o]
 	switch {
 	case r.Stop != nil:
 		return conflict.Stops, r.Why, r.Stop
@@ -82,11 +85,12 @@ func (a *applier) ruled(o *op, row conflict.Version, rulings map[*op]Ruling) (co
 		}
 		return conflict.Yields, conflict.ByPolicy, nil
 	}
-	meeting, why := a.meets(o, row)
+	meeting, why := a.decideByPolicy(o, row)
 	return meeting, why, nil
 }
 
-// noteAuthor records whose row has the key after a change. If it is F's, no commit timestamp shows that yet.
+// noteAuthor records whether the key belongs to the origin's row or the target's after a change. The transaction is still open,
+// so no commit timestamp shows that yet.
 func (a *applier) noteAuthor(o op, written int64) {
 	ref, key := a.clashes.Referee, o.key
 	if ref == nil || o.leftOut || o.Table.Whole {
@@ -96,7 +100,7 @@ func (a *applier) noteAuthor(o op, written int64) {
 		key = o.To
 	}
 	switch {
-	case written == 0 && o.Kind == wal.MsgInsert: // T's row has stayed, as when a client has updated it since the ruling
+	case written == 0 && o.Kind == wal.MsgInsert: // the target's row was kept, e.g. because a client updated it after the decision
 		ref.SetAside(o.Table.Binding, key)
 	case written > 0 && o.Kind != wal.MsgDelete && ref.Aside(o.Table.Binding, key):
 		a.uncommitted[rowID(o.Table, key)] = true
@@ -107,7 +111,7 @@ func rowID(b *Table, key keyset.Key) string {
 	return keyset.Key{b.Tab.Name.Schema, b.Tab.Name.Name, schema.Spelling(b.Key, key).Encode()}.Encode()
 }
 
-// statement returns what is sent for a change. One that is left out changes no row.
+// statement returns the statement and parameters to send for a change. A skipped change gets a statement that does nothing.
 func (a *applier) statement(o op) (*Statement, [][]byte) {
 	if o.leftOut {
 		return &a.nothing, nil
@@ -115,9 +119,9 @@ func (a *applier) statement(o op) (*Statement, [][]byte) {
 	return o.st, o.params
 }
 
-// ruleOnClash decides whether F's row takes the place of another with its unique value. If that cannot be
-// decided now, the error is the refusal.
-func (a *applier) ruleOnClash(ctx context.Context, refused *refusedError, other *schema.OtherRow) (Ruling, error) {
+// decideClash decides whether the origin's row replaces another row with the same unique value. If that cannot be decided now,
+// it returns refused as the error.
+func (a *applier) decideClash(ctx context.Context, refused *refusedError, other *schema.OtherRow) (Ruling, error) {
 	o, ref := refused.o, a.clashes.Referee
 	if ref == nil && resolvable(o, refused.pg, other) && a.clashes.ready(o.Table, o.key, other) {
 		if !a.rule.resolution.Wins(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}, other.By) {
@@ -147,7 +151,7 @@ func (a *applier) ruleOnClash(ctx context.Context, refused *refusedError, other 
 	if o.To != nil && !r.Wins {
 		ref.SetAside(o.Table.Binding, o.To)
 	}
-	a.contest(o)
+	a.reportContested(o)
 	return r, nil
 }
 
@@ -156,13 +160,13 @@ func (c *Clash) Duplicate() bool {
 	return c.pg.Code == db.UniqueViolation && c.Other != nil && !c.Op.Table.Whole && c.Op.Kind != wal.MsgTruncate
 }
 
-// Invalid reports whether a row with a key is refused for its own values.
+// Invalid reports whether a row with a key was rejected for its own values, by NOT NULL or a CHECK constraint.
 func (c *Clash) Invalid() bool {
 	return (c.pg.Code == db.NotNullViolation || c.pg.Code == db.CheckViolation) && !c.Op.Table.Whole
 }
 
-// contest tells the Referee, if there is one, of a change that has met a conflict.
-func (a *applier) contest(o op) {
+// reportContested reports a change that had a conflict to the Referee, if there is one.
+func (a *applier) reportContested(o op) {
 	ref := a.clashes.Referee
 	if ref == nil {
 		return

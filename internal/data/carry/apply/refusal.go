@@ -11,11 +11,11 @@ import (
 	"healer/topology"
 )
 
-// A constraint of T that refuses a change of the gap stops the replay with a Fault that
-// names both rows. Violations of unique constraints can often be resolved; see clash.go.
+// When a constraint on the target rejects a change, the replay stops with a Fault that names both rows. Unique violations can
+// often be resolved instead; see clash.go.
 
-// refusedError means that a constraint of T refused a change. The blocking row can be
-// read only after the transaction was aborted.
+// refusedError means that a constraint on the target rejected a change. The blocking row can only be read after the
+// transaction has been rolled back.
 type refusedError struct {
 	o  op
 	pg *pgconn.PgError
@@ -37,7 +37,7 @@ func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
 	if pg.ConstraintName == "" && pg.ColumnName != "" {
 		name = "NOT NULL of column " + pg.ColumnName
 	}
-	other := a.holder(ctx, o, pg)
+	other := a.blockingRow(ctx, o, pg)
 	if other != nil {
 		c.OtherKey = other.Key
 		c.Local = &topology.RowWrite{Node: other.By.Author, At: other.By.Time()}

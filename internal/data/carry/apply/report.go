@@ -8,29 +8,29 @@ import (
 
 // Report is what a replay did.
 type Report struct {
-	// From and To are T's progress before and after.
+	// From and To are the target's progress before and after.
 	From topology.LSN `json:"from"`
 	To   topology.LSN `json:"to"`
-	// Transactions counts the transactions of the gap in the stream that change T's
-	// tables; Applied counts those applied by this attempt, not by an earlier one.
+	// Transactions counts the transactions in the gap that change the target's tables. Applied counts those that
+	// this attempt has applied.
 	Transactions int64 `json:"transactions"`
 	Applied      int64 `json:"applied"`
-	// Earlier counts those that T had before this attempt.
+	// Earlier counts the transactions that the target already had before this attempt.
 	Earlier int64 `json:"earlier,omitempty"`
 	// Keys says where the touched keys are: "memory", or "disk" if there were too many.
 	Keys string `json:"keys"`
-	// Rows counts the row changes applied now, conflicts among them.
+	// Rows counts the row changes applied by this attempt, including those that had a conflict.
 	Rows int64 `json:"rows"`
-	// Bytes is the size of the row changes applied now, as pgoutput messages.
+	// Bytes is the size of these row changes, as pgoutput messages.
 	Bytes int64 `json:"bytes"`
-	// Tables has the tables with changes applied now, sorted by name.
+	// Tables lists the tables that this attempt has changed, sorted by name.
 	Tables []TableReport `json:"tables,omitempty"`
-	// Conflicts are those of the transactions applied now, and the one that
-	// stopped the replay if one did.
+	// Conflicts lists the conflicts in the transactions that this attempt has applied, and the conflict that
+	// stopped the replay, if any.
 	Conflicts topology.ConflictLog `json:"conflicts"`
 }
 
-// Anew resets what each pass over the gap counts for itself.
+// Anew resets the counters that every pass over the gap recounts from the start.
 func (r *Report) Anew() {
 	r.Transactions, r.Earlier = 0, 0
 	for i := range r.Tables {
@@ -46,12 +46,11 @@ type TableReport struct {
 	Deletes int64  `json:"deletes"`
 	// Truncates counts the TRUNCATEs, each of which deletes only rows that are not newer.
 	Truncates int64 `json:"truncates,omitempty"`
-	// LeftOut counts changes of the gap that T does not replicate from F, or whose table
-	// was dropped on both S and T. They are not among Rows.
+	// LeftOut counts the changes that were skipped because the target does not replicate the table from the origin, or because
+	// it was dropped on both source and target. They are not included in Rows.
 	LeftOut int64 `json:"left_out,omitempty"`
-	// Conflicts counts by kind; kinds that did not occur are left out. Whether a row was
-	// missing or newer is determined by T's state at the end of the batch with the
-	// conflict.
+	// Conflicts counts by kind; kinds that did not occur are left out. Whether a row was missing or newer is determined by the
+	// target's state at the end of the batch with the conflict.
 	Conflicts map[topology.ConflictKind]int64 `json:"conflicts,omitempty"`
 }
 

@@ -8,29 +8,28 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// stopMark begins the error message with which a statement fails under Stop. The stamp of
-// the conflicting row follows, or absentMark.
+// Under the policy Stop, a statement reports a conflict by failing with an error message that contains stopMark. The stamp of
+// the conflicting row follows it, or absentMark if the row is missing.
 const (
 	stopMark   = "healer_conflict "
 	absentMark = "absent"
 )
 
-// Rule renders the conditions under which F's change replaces the row t without a decision, because
-// there is no conflict; for the others see meet.go.
+// Rule renders the SQL conditions under which a change may overwrite the existing row t because there is no conflict. For
+// conflicts, see conflicts.go.
 type Rule struct {
 	resolution conflict.Resolution
-	// refereed is set if a Referee has to rule on each row that an INSERT meets.
+	// refereed is set if a Referee must decide about every existing row that an INSERT hits.
 	refereed bool
-	// LostOrigins are the origins of F's own writes on T, TieWinners those of nodes that
-	// win against F when timestamps are equal.
+	// LostOrigins are the ids of the target's replication origins for writes by the origin node. TieWinners are those for nodes
+	// that win against the origin node when commit timestamps are equal.
 	LostOrigins, TieWinners []uint32
 }
 
-// emptied renders the condition for a TRUNCATE to delete the row t. No policy deletes
-// later rows.
-func (r Rule) emptied(n int) string { return r.orStop(r.later(n)) }
+// truncateCondition renders the condition under which a TRUNCATE deletes the row t. No policy deletes newer rows.
+func (r Rule) truncateCondition(n int) string { return r.orStop(r.later(n)) }
 
-// orStop makes the statement fail under Stop, by an invalid cast, where the condition does not hold.
+// orStop wraps a condition so that, under the policy Stop, the statement fails by an invalid cast where the condition is false.
 func (r Rule) orStop(condition string) string {
 	if r.resolution != conflict.Stop {
 		return condition
@@ -38,8 +37,8 @@ func (r Rule) orStop(condition string) string {
 	return "CASE WHEN " + condition + " THEN true ELSE (" + db.QuoteLiteral(stopMark) + " || " + db.StampOf("t") + ")::boolean END"
 }
 
-// byLostNode renders the condition that F wrote the row t, or that its origin is unknown.
-func (r Rule) byLostNode() string {
+// byOrigin renders the condition that the origin node wrote the row t, or that its writer is unknown.
+func (r Rule) byOrigin() string {
 	writer := db.StoredUnder
 	if len(r.LostOrigins) == 0 {
 		return writer + " IS NULL"
@@ -47,10 +46,9 @@ func (r Rule) byLostNode() string {
 	return "coalesce(" + writer + " IN (" + db.OidList(r.LostOrigins) + "), true)"
 }
 
-// later renders the condition that F's change is later than the row t: by commit
-// timestamp, then by node name. A row without a known commit timestamp was written by
-// this very transaction or long ago, and is overwritten: hence the coalesce. For a row of
-// F's own, the usual case, the function is called only once.
+// later renders the condition that the change is newer than the row t, by commit timestamp and then by node name. A row without
+// a known commit timestamp was written either by this transaction or long ago, and is overwritten; hence the coalesce. In the
+// usual case, a row that the origin wrote, the timestamp function is called only once.
 func (r Rule) later(n int) string {
 	writer, at := db.StoredUnder, db.StoredAt
 	ts := "$" + strconv.Itoa(n) + "::timestamptz"

@@ -15,22 +15,21 @@ type run struct {
 	ends []int
 }
 
-// runs are the runs of a transaction, or of part of it. Changes of different rows can be
-// applied in any order: a change joins an earlier run of its shape, unless its row was
-// changed after that run. In a table with further unique constraints besides the key the
-// order is kept.
+// runs holds the runs of a transaction, or of part of one. Changes to different rows can be applied in any order, so a change
+// joins an earlier run of the same shape unless its row was changed after that run. The order is preserved in tables that have
+// unique constraints besides the key.
 type runs struct {
 	runs []run
 	// bytes is the size of their values.
 	bytes int
 	rows  rowSet
 	seed  maphash.Seed
-	// closed is how many runs take no further changes.
+	// closed is the number of leading runs that accept no more changes.
 	closed int
 }
 
-// keptRows is for how many rows of a run of inserts the hashes are stored: enough for
-// later changes in a short transaction.
+// keptRows is the number of rows in a run of INSERTs whose hashes are stored. That is enough to handle later changes to
+// them in a short transaction.
 const (
 	keptRows = 64
 	// lookBack is how many runs back a change searches for one of its shape.
@@ -71,7 +70,7 @@ func (t *runs) find(c *Change, s *shape) int {
 	}
 	row := c.rowHash(t.seed)
 	first := max(t.rows.get(row)+1, t.closed, last-lookBack)
-	if !s.b.free {
+	if !s.b.anyOrder {
 		first = max(first, last)
 	}
 	at := last
@@ -89,7 +88,7 @@ func (t *runs) find(c *Change, s *shape) int {
 func (t *runs) begin(s *shape) int {
 	n := len(t.runs)
 	if n < cap(t.runs) {
-		t.runs = t.runs[:n+1] // with the buffer of an earlier one
+		t.runs = t.runs[:n+1] // reuse the buffers of an earlier run
 		t.runs[n] = run{shape: s, values: t.runs[n].values[:0], ends: t.runs[n].ends[:0]}
 	} else {
 		t.runs = append(t.runs, run{shape: s})
@@ -117,11 +116,11 @@ func bits64(h uint64) uint64 {
 	return h ^ h>>29
 }
 
-// rowSet has the last run that changed each row, by the row's hash.
+// rowSet is a hash table that maps a row's hash to the last run that changed the row.
 type rowSet struct {
 	slots []rowSlot
 	used  int
-	// round marks the slots in use: slots with another round are free.
+	// round is the current generation. Slots of any other generation are free, which makes reset cheap.
 	round uint32
 }
 
@@ -140,7 +139,7 @@ func (s *rowSet) reset() {
 
 // slot returns the slot of a row, or a free one.
 func (s *rowSet) slot(row uint64) *rowSlot {
-	mask := uint64(len(s.slots) - 1) //nolint:gosec // there are some
+	mask := uint64(len(s.slots) - 1) //nolint:gosec // slots is not empty
 	for i := bits64(row) & mask; ; i = (i + 1) & mask {
 		if e := &s.slots[i]; e.round != s.round || e.row == row {
 			return e

@@ -19,7 +19,7 @@ func TestRunsDoWhatTheirChangesDo(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		shapes := map[string]*shape{}
 		for id := uint32(1); id <= 2; id++ {
-			b := &Table{Binding: &wal.Binding{Rel: &wal.Relation{ID: id}, KeyAt: []int{0}}, free: rapid.Bool().Draw(t, "free")}
+			b := &Table{Binding: &wal.Binding{Rel: &wal.Relation{ID: id}, KeyAt: []int{0}}, anyOrder: rapid.Bool().Draw(t, "free")}
 			for _, kind := range []wal.MsgKind{wal.MsgInsert, wal.MsgUpdate, wal.MsgDelete} {
 				s := &shape{kind: kind, b: b, params: []Param{{At: 0}, {At: 1}}}
 				if kind == wal.MsgDelete {
@@ -85,7 +85,7 @@ func perform(t *rapid.T, set *runs) map[string]string {
 
 // TestRunsOfAFewRows has a transaction whose changes alternate.
 func TestRunsOfAFewRows(t *testing.T) {
-	b := &Table{Binding: &wal.Binding{Rel: &wal.Relation{ID: 1}, KeyAt: []int{0}}, free: true}
+	b := &Table{Binding: &wal.Binding{Rel: &wal.Relation{ID: 1}, KeyAt: []int{0}}, anyOrder: true}
 	insert := &shape{kind: wal.MsgInsert, b: b, params: []Param{{At: 0}}}
 	remove := &shape{kind: wal.MsgDelete, b: b, params: []Param{{Old: true, At: 0}}}
 	set := runs{seed: maphash.MakeSeed()}
@@ -97,7 +97,7 @@ func TestRunsOfAFewRows(t *testing.T) {
 	if len(set.runs) != 2 || set.runs[0].count != 10 || set.runs[1].count != 10 {
 		t.Errorf("changes of different rows became %d runs", len(set.runs))
 	}
-	b.free = false
+	b.anyOrder = false
 	set.reset()
 	for i := range 10 {
 		row := wal.Tuple{{Kind: wal.DatumText, Text: fmt.Append(nil, i)}}

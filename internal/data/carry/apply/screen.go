@@ -14,38 +14,39 @@ import (
 	"healer/topology"
 )
 
-// A clash costs some ten round trips when changes are applied one by one. So a table that has many goes back to batches,
-// in which the INSERTs that would clash are found beforehand, and put off together. If a clash is met all the same, the
-// table is applied one by one for good.
+// Resolving one clash costs about ten round trips when changes are applied one at a time. So a table with many clashes goes
+// back to batches, which are screened: the INSERTs that would clash are found in advance and deferred together. If a clash
+// still occurs, the table's changes are applied one at a time for the rest of the replay.
 
 // screenAfter is the number of clashes in a table from which its batches are screened.
 const screenAfter = 8
 
-// Screener is a Referee that can put off many duplicates at once.
+// Screener is a Referee that can defer many duplicates at once.
 type Screener interface {
-	// Screens reports whether it does so in a table.
+	// Screens reports whether it can do so for the table.
 	Screens(table topology.TableName) bool
-	// Screen looks in the session that applies for rows with the unique values of new ones, marks them, and returns what is in the
-	// way of each; nil for a row that is to be inserted.
+	// Screen uses the applying session to find existing rows with the same unique values as the new rows, and marks them as
+	// duplicates. It returns the blocking row for each new row, or nil where the new row can be inserted.
 	Screen(ctx context.Context, conn *pgconn.PgConn, b *wal.Binding, rows []NewRow) ([]*Obstacle, error)
 }
 
-// NewRow is an INSERT of a key that T lacks.
+// NewRow is an INSERT of a key that the target lacks.
 type NewRow struct {
 	Key    keyset.Key
 	Values integrity.Row
-	// Changed reports whether the batch writes T's row with another key first, so that it may not be in the way any more.
+	// Changed reports whether the batch writes the target's row with the key other before this INSERT. If so, that row
+	// may no longer block it.
 	Changed func(other keyset.Key) bool
 }
 
-// Obstacle is a row of T because of which an INSERT is left out.
+// Obstacle is an existing row on the target that causes an INSERT to be skipped.
 type Obstacle struct {
 	Key   keyset.Key
 	By    keyset.Stamp
 	Index string
 }
 
-// count counts a clash that was resolved on its own.
+// count counts a clash that was resolved individually, and turns on screening for the table once there are enough.
 func (c *Clashes) count(b *Table) {
 	name := b.Tab.Name
 	c.resolved[name]++
@@ -59,7 +60,8 @@ func (c *Clashes) screens(b *Table) bool {
 	return c.screener != nil && c.resolved[b.Tab.Name] >= screenAfter && !c.in(b)
 }
 
-// screen leaves out the INSERTs among the changes of a table that the Referee puts off. rows are those with their keys.
+// screen skips those INSERTs among a table's changes that the Referee defers. rows are the existing rows
+// with the changes' keys.
 func (a *applier) screen(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) error {
 	if !a.clashes.screens(b) {
 		return nil
@@ -88,7 +90,7 @@ func (a *applier) screen(ctx context.Context, b *Table, ops []*op, rows []confli
 	return err
 }
 
-// screened describes the conflict of an INSERT that was left out so.
+// screened describes the conflict of an INSERT that screen has skipped.
 func (a *applier) screened(o op) topology.RowConflict {
 	c := a.conflict(o, InsertUnique, &o.obstacle.By, topology.ActionKept)
 	c.OtherKey, c.Constraint = schema.NamedKey(o.Table.Key, o.obstacle.Key, false), o.obstacle.Index

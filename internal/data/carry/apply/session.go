@@ -19,59 +19,55 @@ import (
 	"healer/topology"
 )
 
-// Target is the laggard, and how F's transactions are applied there.
+// Target describes the node that is written, and how the origin's transactions are applied there.
 type Target struct {
-	// Node is T.
+	// Node is the name of the target node.
 	Node string
-	// Origin is F.
+	// Origin is the name of the node that first committed the transactions.
 	Origin string
-	// OriginName is the name of T's replication origin for F.
+	// OriginName is the name of the target's replication origin for that node.
 	OriginName string
-	// Authors maps the names of T's replication origins to nodes, to tell who wrote a row
-	// of T. T's own writes have no origin. An id that is in commits but belongs to no
-	// origin is named by topology.WriterName.
+	// Authors maps the names of the target's replication origins to nodes, to determine which node wrote a row. The
+	// target's own writes have no replication origin. An id that appears in commits but belongs to no replication origin is
+	// named by topology.WriterName.
 	Authors map[string]string
-	// Conflicts decides between a change of F and another node's write of the same row.
+	// Conflicts is the policy that decides between a change from the origin and another node's write to the same row.
 	Conflicts conflict.Resolution
-	// Gate saves the losing side of each conflict. Without one a conflict is an error, except through package
-	// rescue: that saves nothing then.
+	// Gate saves the losing side of each conflict. If it is nil, a conflict is an error, except in sessions opened through
+	// package rescue, which then save nothing.
 	Gate gate.Gate
-	// History is T's log, which tells its writes from what a table rewrite has stored. It may be nil.
+	// History is the target's recent WAL, used to distinguish real writes from rows stored by a table rewrite. It may be nil.
 	History *evidence.History
-	// Settling is set if the caller holds the lock of a settlement of duplicates. Then the session does without
-	// the recovery lock, which a rejoin holds while it waits for that very link.
+	// Settling is set if the caller holds the lock for resolving duplicates. The session then does not take the recovery lock,
+	// because a rejoin holds that lock while it waits for the same link.
 	Settling bool
-	// Far is set if a round trip to T takes longer than the work on a batch of the usual size.
+	// Far is set if a round trip to the target takes longer than applying a batch of the usual size.
 	Far bool
 }
 
-// Session is the right to apply F's transactions on T. It is one database session: when
-// its connection ends, the server releases the lock and the origin, and aborts the open
-// transaction.
+// Session holds the exclusive right to apply the origin's transactions on the target. It is one database session: when the
+// connection ends, the server releases the advisory lock and the replication origin, and aborts any open transaction.
 type Session struct {
 	Target Target
-	// RecordsAll gives a commit record also to a transaction that changes nothing. A later replay from a log that
-	// begins after it would otherwise take it for missing.
+	// RecordsAll forces a commit record even for a transaction that changes nothing. Otherwise a later replay, from WAL that
+	// starts after that transaction, would consider it missing.
 	RecordsAll bool
 	conn       *pgconn.PgConn
 	progress   topology.LSN
-	// originIDs are the ids under which F's transactions are applied on T: that of T's
-	// origin for F, and ids without an origin. LostOrigins are all of T's origins whose
-	// writes are F's. TieWinners are the origins of nodes that win against F when commit
-	// timestamps are equal.
+	// originIDs are the ids under which the origin node's transactions are applied: that of its replication origin, and writer
+	// ids that have no replication origin. lostOrigins and tieWinners are as in Rule.
 	originIDs, lostOrigins, tieWinners []uint32
-	// authors maps the ids of all of T's origins to nodes.
+	// authors maps the ids of all replication origins on the target to nodes.
 	authors map[uint32]string
-	// tables are those that were used, ahead others that were read with them.
+	// tables caches the definitions of the tables used so far. ahead holds prefetched ones.
 	tables map[topology.TableName]*schema.Table
 	ahead  schema.Ahead[*schema.Table]
 }
 
-// NewSession takes the recovery lock of the origin and the origin itself in the session
-// of conn, and reads T's progress. From then on the connection belongs to the session; if
-// NewSession fails, it closes the connection. The error is a Fault of class Conflict and
-// code "lock_held" when another session has the lock or the origin, and "origin_missing"
-// when T has no such origin.
+// NewSession takes the recovery lock and the replication origin for target.Origin in the session of conn, and reads the
+// target's progress. The Session takes ownership of the connection; if NewSession fails, it closes it. The error is a Fault of
+// class Conflict and code "lock_held" if another session holds the lock or the replication origin, and has the code
+// "origin_missing" if the replication origin does not exist.
 func NewSession(ctx context.Context, conn *pgconn.PgConn, target Target) (*Session, error) {
 	s := &Session{Target: target, conn: conn, tables: map[topology.TableName]*schema.Table{}}
 	if err := s.acquire(ctx); err != nil {
@@ -81,19 +77,20 @@ func NewSession(ctx context.Context, conn *pgconn.PgConn, target Target) (*Sessi
 	return s, nil
 }
 
-// acquireSQL takes the origin $1 and selects its progress. It selects NULL if the condition does not hold.
+// acquireSQL sets up the replication origin $1 for the session and selects its progress, or NULL if the
+// lock condition is false.
 const acquireSQL = `SELECT CASE WHEN %s THEN pg_catalog.concat(pg_catalog.pg_replication_origin_session_setup($1),
 	coalesce(pg_catalog.pg_replication_origin_session_progress(false), '0/0')) END, pg_catalog.pg_replication_origin_oid($1)`
 
-// acquire takes the lock and the origin, and reads T's origins and progress.
+// acquire takes the lock and the replication origin, and reads the progress and the list of replication origins.
 func (s *Session) acquire(ctx context.Context) (err error) {
 	locks := fmt.Sprintf("pg_catalog.pg_try_advisory_lock('%d'::bigint)", topology.RecoveryLock(s.Target.Origin))
 	if s.Target.Settling {
 		locks = "true"
 	}
 	got := db.Ask(ctx, s.conn,
-		// Durability comes with the flush at the end; until then a crash of T loses the
-		// progress together with the rows.
+		// Commits become durable with the flush at the end. If the target crashes before that, it loses the progress
+		// together with the rows.
 		db.Configuring(s.conn, append(db.WriterSettings(), db.Set("synchronous_commit", "off"))),
 		db.Statement{SQL: fmt.Sprintf(acquireSQL, locks), Params: [][]byte{[]byte(s.Target.OriginName)}},
 		db.Statement{SQL: db.OriginsQuery})
@@ -114,9 +111,9 @@ func (s *Session) acquire(ctx context.Context) (err error) {
 	return s.classifyOrigins(origins.Rows, taken.Rows[0][1])
 }
 
-// KeepOut takes the recovery lock of an origin on a node in shared mode, until the
-// session of conn ends. Meanwhile no Session can be opened there; while a Session is
-// open, KeepOut fails with a Fault of class Conflict and code "lock_held".
+// KeepOut takes the recovery lock for an origin on a node in shared mode, until the session of conn ends. That prevents
+// any Session for the origin from being opened there. If one is already open, KeepOut fails with a Fault of class
+// Conflict and code "lock_held".
 func KeepOut(ctx context.Context, conn *pgconn.PgConn, node, origin string) error {
 	if _, err := db.Query(ctx, conn, `SELECT pg_catalog.set_config('application_name', $1, false)`, []byte(topology.RejoinSession)); err != nil {
 		return fmt.Errorf("%s: recovery lock: %w", node, err)
@@ -124,9 +121,8 @@ func KeepOut(ctx context.Context, conn *pgconn.PgConn, node, origin string) erro
 	return lock(ctx, conn, "pg_try_advisory_lock_shared", node, origin)
 }
 
-// TakeBack takes the node's own recovery lock on the node itself, in exclusive mode,
-// until the session of conn ends. No recovery of the node needs the lock there, so it
-// ensures that only one agent at a time readmits the node.
+// TakeBack takes a node's recovery lock on that node itself, in exclusive mode, until the session of conn ends. A recovery
+// never takes the lock there, so it serves to let only one agent at a time bring the node back.
 func TakeBack(ctx context.Context, conn *pgconn.PgConn, node string) error {
 	if _, err := db.Query(ctx, conn, `SELECT pg_catalog.set_config('application_name', $1, false)`, []byte(topology.RejoinSession)); err != nil {
 		return fmt.Errorf("%s: recovery lock: %w", node, err)
@@ -149,14 +145,14 @@ func lockedByOther(node, origin string) error {
 	return lockHeld(node, errors.New("another session holds the recovery lock of "+origin))
 }
 
-// Expect names the tables that Table may be asked for.
+// Expect announces the tables that Table may be called for, so that they can be prefetched together from a distant target.
 func (s *Session) Expect(tables []topology.TableName) {
 	if s.Target.Far {
 		s.ahead.Expected = tables
 	}
 }
 
-// Table reads a table of T, once.
+// Table returns the definition of a table on the target, and caches it.
 func (s *Session) Table(ctx context.Context, name topology.TableName) (*schema.Table, error) {
 	if s.knows(name) {
 		return s.tables[name], nil
@@ -171,7 +167,7 @@ func (s *Session) Table(ctx context.Context, name topology.TableName) (*schema.T
 	return t, nil
 }
 
-// knows reports that Table need not use the connection.
+// knows reports whether Table can answer without using the connection.
 func (s *Session) knows(name topology.TableName) bool {
 	if _, used := s.tables[name]; used {
 		return true
@@ -183,7 +179,7 @@ func (s *Session) knows(name topology.TableName) bool {
 	return read
 }
 
-// Renamed is schema.Renamed on T.
+// Renamed is schema.Renamed on the target.
 func (s *Session) Renamed(ctx context.Context, since int64) ([]topology.TableName, error) {
 	names, err := schema.Renamed(ctx, s.conn, since)
 	if err != nil {
@@ -192,14 +188,14 @@ func (s *Session) Renamed(ctx context.Context, since int64) ([]topology.TableNam
 	return names, nil
 }
 
-// ForgetTables has Table read them again.
+// ForgetTables clears the cache of table definitions.
 func (s *Session) ForgetTables() {
 	clear(s.tables)
 	s.ahead = schema.Ahead[*schema.Table]{Expected: s.ahead.Expected}
 }
 
-// Forget drops the prepared statements: the next pass over the gap uses the same names. It forgets the tables too, which a
-// transaction may have altered that was rolled back.
+// Forget deallocates the prepared statements, because the next pass over the gap reuses their names. It also clears the cached
+// tables, which may reflect DDL that was rolled back.
 func (s *Session) Forget(ctx context.Context) error {
 	s.ForgetTables()
 	if err := db.Deallocate(ctx, s.conn); err != nil {
@@ -208,7 +204,7 @@ func (s *Session) Forget(ctx context.Context) error {
 	return nil
 }
 
-// Now returns the time of T's clock, in microseconds since 2000.
+// Now returns the time of the target's clock, in microseconds since 2000.
 func (s *Session) Now(ctx context.Context) (int64, error) {
 	micros, err := db.Now(ctx, s.conn)
 	if err != nil {
@@ -217,13 +213,13 @@ func (s *Session) Now(ctx context.Context) (int64, error) {
 	return micros, nil
 }
 
-// Progress is the last commit LSN of F which T has applied.
+// Progress returns the commit LSN of the origin's last transaction that the target has applied.
 func (s *Session) Progress() topology.LSN { return s.progress }
 
-// Close releases the lock and the origin by ending the database session.
+// Close releases the lock and the replication origin by ending the database session.
 func (s *Session) Close(ctx context.Context) error { return s.conn.Close(ctx) }
 
-// originFault explains why the origin cannot be taken.
+// originFault explains why the replication origin cannot be set up.
 func (s *Session) originFault(err error) error {
 	var pg *pgconn.PgError
 	switch {
@@ -258,7 +254,8 @@ func (s *Session) readProgress(ctx context.Context) (topology.LSN, error) {
 	return topology.ParseLSN(string(got[0][0]))
 }
 
-// classifyOrigins classifies T's origins by how their rows compare with a change of F; own is the id of the one for F.
+// classifyOrigins sorts the target's replication origins into originIDs, lostOrigins and tieWinners. own is the id of the
+// session's replication origin.
 func (s *Session) classifyOrigins(origins db.Rows, own []byte) error {
 	authors, err := db.ParseAuthors(origins, s.Target.Node, s.Target.Authors)
 	if err != nil {
@@ -288,17 +285,16 @@ func (s *Session) classifyOrigins(origins db.Rows, own []byte) error {
 	return nil
 }
 
-// Reach moves T's progress to the watermark and makes all of it durable, with an empty
-// transaction, as the server's own apply worker would. The transaction needs an id to
-// write a commit record, because that record carries the origin's position. Its
-// synchronous commit flushes everything before it.
+// Reach moves the target's progress to the watermark, and makes everything applied so far durable. It commits an empty
+// transaction, as an apply worker would. That transaction needs an id in order to write a commit record, which carries the
+// origin LSN. Its synchronous commit flushes all earlier WAL.
 func (s *Session) Reach(ctx context.Context, watermark topology.LSN) error {
 	return s.reach(ctx, watermark, reachedTime(max(watermark, s.progress)))
 }
 
-// Stand is Reach for a T that got F's rows, but not F's transactions. The empty
-// transaction has the commit timestamp of the last of them and so represents it: a later
-// search for what T has of F finds it there.
+// Stand is Reach for a target that received the origin's rows instead of its transactions. The empty transaction gets the
+// commit timestamp of the last of these transactions and so represents it: a later search for the origin's last applied
+// transaction finds this one.
 func (s *Session) Stand(ctx context.Context, watermark topology.LSN, last time.Time) error {
 	if last.IsZero() {
 		return s.Reach(ctx, watermark)
@@ -333,15 +329,14 @@ COMMIT;
 	return nil
 }
 
-// restoreProgress corrects T's progress after a transaction was aborted whose position
-// had already been set: PostgreSQL moves the origin even then. The answers of the server
-// show what was committed.
+// restoreProgress moves the replication origin back after a transaction aborted with its origin LSN already set, because
+// PostgreSQL advances it even then. The right value is s.progress, the last commit that the server has confirmed.
 func (s *Session) restoreProgress(ctx context.Context) error {
 	got, err := s.readProgress(ctx)
 	if err != nil || got == s.progress {
 		return err
 	}
-	// No other session can take the origin in between, because of the lock.
+	// The advisory lock keeps other sessions from taking the replication origin in between.
 	sql := fmt.Sprintf(`SELECT pg_catalog.pg_replication_origin_session_reset();
 SELECT pg_catalog.pg_replication_origin_advance(%s, '%s');
 SELECT pg_catalog.pg_replication_origin_session_setup(%s)`,
@@ -352,13 +347,14 @@ SELECT pg_catalog.pg_replication_origin_session_setup(%s)`,
 	return nil
 }
 
-// Rewind puts T's progress back, so that a transaction which was aborted is applied again.
+// Rewind moves the target's progress back, so that an aborted transaction is applied again.
 func (s *Session) Rewind(ctx context.Context, to topology.LSN) error {
 	s.progress = to
 	return s.restoreProgress(ctx)
 }
 
-// Leave aborts an open transaction and frees the origin for an apply worker. Close does not wait for that.
+// Leave rolls back any open transaction and releases the replication origin for an apply worker. Unlike Close, it
+// waits until that is done.
 func (s *Session) Leave(ctx context.Context) error {
 	sql := "SELECT pg_catalog.pg_replication_origin_session_reset()"
 	if s.conn.TxStatus() != 'I' {

@@ -16,25 +16,23 @@ import (
 	"healer/topology"
 )
 
-// The conflicts that a change of the gap can have on T. The Resolution decides them.
+// The kinds of conflict that a change can have on the target. The conflict policy (Resolution) decides them.
 const (
-	// InsertExists: F inserted a row that another node has written on T.
+	// InsertExists: the origin inserted a row that another node has written on the target.
 	InsertExists topology.ConflictKind = "insert_exists"
-	// UpdateMissing: F updated a row that T lacks. Only the other survivors' rows can
-	// show what it should be, so Verify decides.
+	// UpdateMissing: the origin updated a row that the target lacks. Only the other survivors' rows can show what it should
+	// be, so Verify decides.
 	UpdateMissing topology.ConflictKind = "update_missing"
-	// UpdateNewer: F updated a row that another node wrote later.
+	// UpdateNewer: the origin updated a row that another node wrote later.
 	UpdateNewer topology.ConflictKind = "update_newer"
-	// DeleteMissing: F deleted a row that T lacks.
+	// DeleteMissing: the origin deleted a row that the target lacks.
 	DeleteMissing topology.ConflictKind = "delete_missing"
-	// DeleteNewer: F deleted a row that another node wrote later.
+	// DeleteNewer: the origin deleted a row that another node wrote later.
 	DeleteNewer topology.ConflictKind = "delete_newer"
-	// InsertUnique and UpdateUnique: F's row has a unique value that another row of T
-	// has.
+	// InsertUnique and UpdateUnique: the origin's row has a unique value that another row on the target has.
 	InsertUnique topology.ConflictKind = "insert_unique"
 	UpdateUnique topology.ConflictKind = "update_unique"
-	// ConstraintViolated: a constraint of T refuses F's row, and Healer cannot resolve
-	// it.
+	// ConstraintViolated: a constraint on the target refuses the origin's row, and Healer cannot resolve it.
 	ConstraintViolated topology.ConflictKind = "constraint_violated"
 )
 
@@ -68,7 +66,7 @@ func (a *applier) tally(o op, written int64) {
 	}
 	a.noteAuthor(o, written)
 	if written == 0 || o.over != nil {
-		a.contest(o)
+		a.reportContested(o)
 	}
 	if written == 0 {
 		a.missed = append(a.missed, o)
@@ -99,8 +97,8 @@ func (a *applier) reportPending() {
 	a.pending = topology.ConflictLog{}
 }
 
-// classify determines, for the changes that wrote nothing, whether the row is missing or
-// another node's, by T's state at the end of the batch.
+// classify determines why each change in missed wrote nothing: the row is either missing or was written by another node. It
+// uses the target's state at the end of the batch.
 func (a *applier) classify(ctx context.Context) error {
 	found, err := a.keptRows(ctx)
 	if err != nil {
@@ -113,7 +111,7 @@ func (a *applier) classify(ctx context.Context) error {
 			c = a.screened(o)
 		} else if was == nil {
 			c.Kind = missing(o.Kind)
-			if o.Kind != wal.MsgInsert { // or it was deleted since
+			if o.Kind != wal.MsgInsert { // an INSERT did hit a row, which has been deleted since
 				c.Action = topology.ActionSkipped
 			}
 		}
@@ -128,11 +126,11 @@ func (a *applier) classify(ctx context.Context) error {
 	return nil
 }
 
-// keptRows reads the stamps of the rows that the missed changes have left as they were. If such a row was
-// written only after the conflicts of the batch were decided, the change is saved now.
+// keptRows reads the stamps of the rows that the missed changes did not modify. If such a row was written only after the
+// batch's conflicts were decided, the losing change is saved now.
 func (a *applier) keptRows(ctx context.Context) (map[*op]*keyset.Stamp, error) {
 	found := map[*op]*keyset.Stamp{}
-	// Without a key, a row equal to the old one would have been changed.
+	// Tables without a key need no check: a row equal to the old one would have been changed.
 	for _, met := range a.versions(ctx, byTable(a.missed)) {
 		ops, rows := met.ops, met.rows
 		if met.err != nil {
@@ -154,8 +152,8 @@ func (a *applier) keptRows(ctx context.Context) (map[*op]*keyset.Stamp, error) {
 	return found, nil
 }
 
-// stopped parses the error with which a statement under Stop reports a conflict; was is
-// empty when there was no row.
+// stopped parses the error by which a statement reports a conflict under the policy Stop. was is the existing row's stamp, or
+// empty if there was no row.
 func stopped(o op, err *pgconn.PgError) (kind topology.ConflictKind, was string, ok bool) {
 	_, was, ok = strings.Cut(err.Message, `"`+stopMark)
 	was, _, end := strings.Cut(was, `"`)

@@ -7,15 +7,13 @@ import (
 	"healer/internal/data/server/wal"
 )
 
-// A TRUNCATE of the gap comes late to T: T's applications, and other nodes, have written
-// rows since. So it deletes only rows that are not newer, by last update wins. S applied
-// the TRUNCATE to all rows, and may have lost newer ones: the whole table counts as
-// touched, and Verify restores them. No policy lets a TRUNCATE delete newer rows; under
-// Stop they stop the replay.
+// A TRUNCATE in the gap reaches the target late, and its clients or other nodes may have written rows since. So it is applied
+// as a DELETE of the rows that are not newer (last update wins). The source truncated the whole table and may have lost newer
+// rows, so the whole table counts as touched and Verify restores them. No policy lets a TRUNCATE delete newer rows; under the
+// policy Stop, they stop the replay.
 //
-// PostgreSQL refuses to delete rows of a table that publishes deletions and has no
-// replica identity. Such a table is locked and truncated, provided that it has no newer
-// row.
+// PostgreSQL refuses a DELETE on a table that publishes deletes and has no replica identity. Such a table is locked and
+// truncated instead, provided that it has no newer row.
 
 // truncateStep is one statement of a TRUNCATE.
 type truncateStep byte
@@ -23,8 +21,7 @@ type truncateStep byte
 const (
 	// truncateDelete deletes the rows that are not newer.
 	truncateDelete truncateStep = iota + 1
-	// truncateLock, truncateGuard and truncateAll replace it where rows cannot be
-	// deleted.
+	// truncateLock, truncateGuard and truncateAll replace truncateDelete for a table that does not allow DELETE.
 	truncateLock
 	truncateGuard
 	truncateAll
@@ -75,6 +72,6 @@ func (c *Change) truncate(r Rule) *Statement {
 			b.String() + "SET LOCAL search_path = ''; END IF; END"
 		return &Statement{sql: "DO " + db.QuoteLiteral(body)}
 	default:
-		return &Statement{stamped: true, sql: "DELETE FROM " + table + " AS t WHERE " + r.emptied(1)}
+		return &Statement{stamped: true, sql: "DELETE FROM " + table + " AS t WHERE " + r.truncateCondition(1)}
 	}
 }

@@ -12,35 +12,36 @@ import (
 	"healer/topology"
 )
 
-// A replay can also stand in for an apply worker that has stopped at a duplicate. Then F is alive and is
-// its own source: the gap is the transactions without an origin in F's log.
+// A replay can also do the work of an apply worker that has stopped at a duplicate. The origin is then alive and is its own
+// source: the transactions to apply (the backlog) are its local ones, which have no replication origin.
 
-// ownLog is a pass over a backlog. It filters the stream for a replay, which applies the changes.
-type ownLog struct {
+// backlogPass is one pass over a backlog. It selects changes from the stream, and the embedded replay applies them.
+type backlogPass struct {
 	*replay
 	backlog *duplicate.Backlog
 	session *apply.Session
 	calls   *apply.Calls
-	// reshaper is nil unless the gap is Migrated.
+	// reshaper is nil unless Gap.Migrated is set.
 	reshaper *reshaper
-	doomed   *doomed
+	dropped  *droppedObjects
 	invalid  invalidRows
 	retyped  wal.PerRelation[retyped]
 	// unsubscribed has the tables whose changes are ignored.
 	unsubscribed map[topology.TableName]bool
-	// end is that of the last transaction that was read, void that of the last of which a migration has left nothing to apply.
-	end, void topology.LSN
+	// end is the end LSN of the last transaction read. emptyEnd is that of the last transaction which, because of a migration,
+	// had nothing left to apply.
+	end, emptyEnd topology.LSN
 }
 
-// ReplayBacklog applies a backlog on T, up to the end of a stream of F's log that open begins at a
-// position. Of the gap it uses Origin, Tables and Authors; if it is Migrated, also Books.Conn, a session on F with
-// db.TextSettings, to apply the changes in the shape that their tables have now. Errors and the report are those of Replay; the
-// rows that may differ afterwards are in the backlog's Settlement.
+// ReplayBacklog applies a backlog on the target. open must return a stream of the origin's WAL from the given LSN, which is
+// read to its end. Of gap it uses Origin, Tables and Authors. If gap.Migrated is set, changes are converted to the current
+// table definitions, and gap.Books.Conn must be a session on the origin with db.TextSettings. Errors and the report are as for
+// Replay. Rows that may differ afterwards are recorded in the backlog's Settlement.
 func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Backlog, gap Gap, open func(context.Context, topology.LSN) (*wal.Stream, error)) (apply.Report, error) {
 	report, clashes := apply.Report{From: s.Progress()}, apply.NewClashes()
 	gap.Source, clashes.Referee = gap.Origin, backlog
-	var void topology.LSN
-	var doomed doomed
+	var emptyEnd topology.LSN
+	var dropped droppedObjects
 	invalid := invalidRows{}
 	err := errAgain
 	for errors.Is(err, errAgain) {
@@ -48,20 +49,20 @@ func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Bac
 		if stream, err = open(ctx, backlog.Read); err != nil {
 			break
 		}
-		l := &ownLog{backlog: backlog, session: s, doomed: &doomed, invalid: invalid, unsubscribed: map[topology.TableName]bool{}}
+		l := &backlogPass{backlog: backlog, session: s, dropped: &dropped, invalid: invalid, unsubscribed: map[topology.TableName]bool{}}
 		err = l.pass(ctx, stream, gap, &report, clashes)
-		void = max(void, l.void)
-		_ = stream.Close(context.WithoutCancel(ctx)) // it was only read
+		emptyEnd = max(emptyEnd, l.emptyEnd)
+		_ = stream.Close(context.WithoutCancel(ctx)) // nothing was written, so the error does not matter
 	}
-	// An apply worker would fail at a void transaction, so the progress has to pass it.
-	if report.To = s.Progress(); err == nil && (report.Applied > 0 || void > report.To) {
-		report.To = max(report.To, void)
+	// An apply worker would fail at a transaction that a migration has emptied, so the progress must move past it.
+	if report.To = s.Progress(); err == nil && (report.Applied > 0 || emptyEnd > report.To) {
+		report.To = max(report.To, emptyEnd)
 		err = s.Reach(ctx, report.To)
 	}
 	return report, err
 }
 
-func (l *ownLog) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *apply.Report, clashes *apply.Clashes) (err error) {
+func (l *backlogPass) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *apply.Report, clashes *apply.Clashes) (err error) {
 	if err := l.session.Forget(ctx); err != nil {
 		return err
 	}
@@ -78,7 +79,7 @@ func (l *ownLog) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *
 	} else if l.session.Progress() > l.applied {
 		l.backlog.Read = l.session.Progress()
 	}
-	if errors.Is(err, apply.ErrUnruled) {
+	if errors.Is(err, apply.ErrUndecided) {
 		return errAgain
 	}
 	c, clashed := errors.AsType[*apply.Clash](err)
@@ -90,7 +91,7 @@ func (l *ownLog) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *
 		l.backlog.Contest(c.Op.Table.Binding, c.Row(), nil)
 		return errAgain
 	}
-	if l.doomed.giveUp(err) {
+	if l.dropped.giveUp(err) {
 		return cmp.Or(l.calls.Abort(ctx), errAgain)
 	}
 	if f, is := errors.AsType[*topology.Fault](err); is && clashed && gap.Migrated && c.Invalid() {
@@ -99,7 +100,7 @@ func (l *ownLog) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *
 	return err
 }
 
-func (l *ownLog) take(ctx context.Context, m *wal.Change) error {
+func (l *backlogPass) take(ctx context.Context, m *wal.Change) error {
 	if m.Effect {
 		return nil
 	}
@@ -108,7 +109,7 @@ func (l *ownLog) take(ctx context.Context, m *wal.Change) error {
 		return l.record(ctx, m)
 	}
 	switch m.Kind {
-	case wal.MsgBegin: // the progress is where a commit record ends, and the next one may begin
+	case wal.MsgBegin: // >= below: the progress is the end of a commit record, where the next one may start
 		own := m.Tx.Origin == ""
 		l.tx = transaction{
 			lsn: m.Tx.CommitLSN, time: m.Tx.Time, origin: m.Tx.Origin,
@@ -120,15 +121,15 @@ func (l *ownLog) take(ctx context.Context, m *wal.Change) error {
 		}
 		return l.foreign(ctx, m)
 	case wal.MsgTruncate:
-		return l.emptied(ctx, m)
+		return l.truncateOwn(ctx, m)
 	case wal.MsgCommit:
 		return l.commit(ctx, m.Tx.EndLSN)
 	}
 	return nil
 }
 
-// own applies a change of F, unless an earlier run has.
-func (l *ownLog) own(ctx context.Context, m *wal.Change) error {
+// own applies a local change of the origin, unless an earlier run has applied it.
+func (l *backlogPass) own(ctx context.Context, m *wal.Change) error {
 	b, err := l.subscribed(ctx, m.Rel)
 	if err != nil || b == nil {
 		return err
@@ -152,9 +153,9 @@ func (l *ownLog) own(ctx context.Context, m *wal.Change) error {
 	return l.calls.Change(ctx, c)
 }
 
-// subscribed is binding. Like an apply worker it ignores a table that the subscription does not know, but
-// stops at one that T lacks.
-func (l *ownLog) subscribed(ctx context.Context, rel *wal.Relation) (*apply.Table, error) {
+// subscribed is binding for a backlog. Like an apply worker, it ignores a table that is not in the subscription, but fails if
+// the table does not exist on the target.
+func (l *backlogPass) subscribed(ctx context.Context, rel *wal.Relation) (*apply.Table, error) {
 	f := l.relation(rel)
 	if err := l.reshape(ctx, f); err != nil {
 		return nil, err
@@ -173,14 +174,14 @@ func (l *ownLog) subscribed(ctx context.Context, rel *wal.Relation) (*apply.Tabl
 	return nil, err
 }
 
-// confirmUnsubscribed fails if a table that the gap does not list is subscribed after all: a schema change has renamed it on T since
-// the list was read. To ignore it would lose its changes.
-func (l *ownLog) confirmUnsubscribed(ctx context.Context, f *relation) error {
+// confirmUnsubscribed fails if a table that is not in Gap.Tables turns out to be subscribed. That happens if it was renamed on
+// the target after the list was read, and ignoring it would lose its changes.
+func (l *backlogPass) confirmUnsubscribed(ctx context.Context, f *relation) error {
 	name := f.named.Table
 	if l.journaled() || l.tables[name] || l.unsubscribed[name] || f.now != nil && f.now.Dropped {
 		return nil
 	}
-	if _, err := l.catalog(ctx, name); err != nil { // a rename after this finds the table missing
+	if _, err := l.catalog(ctx, name); err != nil { // caches the table: a later rename makes it count as missing
 		return err
 	}
 	subscribed, err := l.calls.Subscribed(ctx, name)
@@ -190,8 +191,8 @@ func (l *ownLog) confirmUnsubscribed(ctx context.Context, f *relation) error {
 	return err
 }
 
-// foreign watches what F has received.
-func (l *ownLog) foreign(ctx context.Context, m *wal.Change) error {
+// foreign handles a change that the origin received from another node. It is not applied, only reported to the backlog.
+func (l *backlogPass) foreign(ctx context.Context, m *wal.Change) error {
 	f := l.relation(m.Rel)
 	if err := l.reshape(ctx, f); err != nil || !l.backlog.Inserted(f.named.Table) {
 		return err
@@ -210,15 +211,15 @@ func (l *ownLog) foreign(ctx context.Context, m *wal.Change) error {
 	if err != nil || !l.backlog.Follows(c) {
 		return err
 	}
-	if err := l.calls.Drain(ctx); err != nil { // F's earlier changes of the row are decided first
+	if err := l.calls.Drain(ctx); err != nil { // decide the origin's earlier changes to the row first
 		return err
 	}
 	l.backlog.Foreign(c, l.stamp())
 	return nil
 }
 
-// emptied applies a TRUNCATE of F. It spares later rows, so the tables have to be compared.
-func (l *ownLog) emptied(ctx context.Context, m *wal.Change) error {
+// truncateOwn applies a TRUNCATE by the origin. Newer rows on the target are kept, so the tables must be compared afterwards.
+func (l *backlogPass) truncateOwn(ctx context.Context, m *wal.Change) error {
 	if !l.tx.inGap {
 		return nil
 	}
@@ -240,13 +241,13 @@ func (l *ownLog) emptied(ctx context.Context, m *wal.Change) error {
 	return l.truncate(ctx, m)
 }
 
-// commit ends a transaction. The last one of an earlier run may have been aborted after it had moved the
-// progress; then the progress is put back.
-func (l *ownLog) commit(ctx context.Context, end topology.LSN) error {
+// commit ends a transaction. The last transaction of an earlier run may have aborted after it moved the progress. In that case
+// the progress is moved back, and the backlog is read again.
+func (l *backlogPass) commit(ctx context.Context, end topology.LSN) error {
 	switch l.end = end; {
 	case !l.tx.touched:
 		if l.tx.apply && l.reshaper != nil {
-			l.void = end
+			l.emptyEnd = end
 		}
 		return nil
 	case l.tx.apply:
@@ -267,6 +268,6 @@ func (l *ownLog) commit(ctx context.Context, end topology.LSN) error {
 	return nil
 }
 
-func (l *ownLog) stamp() keyset.Stamp {
+func (l *backlogPass) stamp() keyset.Stamp {
 	return keyset.Stamp{At: l.tx.time, Author: l.gap.author(l.tx.origin)}
 }

@@ -15,25 +15,25 @@ import (
 	"healer/topology"
 )
 
-// What a replay does about clashes between its passes over the gap: see package apply for
-// what a clash is.
+// This file handles clashes (unique violations between two different rows) between passes over the gap. See clash.go in package
+// apply for the overall procedure.
 
 // clashWait is how long the survivors may take to exchange their changes before they
 // count as blocked. Their workers retry every five seconds by default
 // (wal_retrieve_retry_interval).
 const clashWait = 15 * time.Second
 
-// memory is what a replay remembers between its passes.
-type memory struct {
+// passMemory is what a replay remembers from one pass to the next.
+type passMemory struct {
 	*apply.Clashes
-	// outcomes are the results of clashes in transactions that T has.
-	outcomes map[moment]*outcome
-	// complete is set when a pass has shown that the log has the whole gap.
+	// outcomes holds the results of clashes in transactions that the target has already committed.
+	outcomes map[changeID]*outcome
+	// complete is set once a pass has shown that the stream contains the whole gap.
 	complete bool
 }
 
-// clashed prepares the next pass over the gap. It returns false if that cannot help, with
-// the error that ends the replay.
+// clashed prepares another pass over the gap after a clash. It returns false if another pass cannot help, possibly with
+// a more specific error.
 func (r *replay) clashed(ctx context.Context, s *apply.Session, c *apply.Clash) (bool, error) {
 	known := r.known
 	if name := c.Op.Table.Tab.Name; r.gap.Again != nil && !known.Tables[name] {
@@ -42,7 +42,7 @@ func (r *replay) clashed(ctx context.Context, s *apply.Session, c *apply.Clash) 
 			return err == nil, err
 		}
 	}
-	if s.Target.Conflicts == conflict.Stop || r.gap.Again == nil || !c.Resolvable() || known.Settled[c.ID()] {
+	if s.Target.Conflicts == conflict.Stop || r.gap.Again == nil || !c.Resolvable() || known.Decidable[c.ID()] {
 		r.report.Conflicts.Add(c.Conflict)
 		return false, nil
 	}
@@ -53,7 +53,7 @@ func (r *replay) clashed(ctx context.Context, s *apply.Session, c *apply.Clash) 
 	}
 	stuck := r.exchange(ctx)
 	if stuck == nil {
-		known.Until, known.Settled[c.ID()] = until, true
+		known.Until, known.Decidable[c.ID()] = until, true
 		return true, nil
 	}
 	if ctx.Err() != nil {
@@ -64,7 +64,7 @@ func (r *replay) clashed(ctx context.Context, s *apply.Session, c *apply.Clash) 
 		done, err = r.concede(ctx, s, c)
 	}
 	if done && err == nil {
-		known.Settled[c.ID()] = true
+		known.Decidable[c.ID()] = true
 		return true, nil
 	}
 	r.report.Conflicts.Add(c.Conflict)
@@ -75,7 +75,8 @@ func (r *replay) clashed(ctx context.Context, s *apply.Session, c *apply.Clash) 
 	}, err)
 }
 
-// concede takes F's row from the other survivors. If it has won it is to come back, so the other row must be free to go.
+// concede removes the origin's row from the other survivors, to unblock their apply workers. If that row is the winner it will
+// be restored later, so the target's row must be removable.
 func (r *replay) concede(ctx context.Context, s *apply.Session, c *apply.Clash) (bool, error) {
 	row := r.concession(s, c)
 	if row.Wins {
@@ -102,12 +103,12 @@ func (r *replay) exchange(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(r.gap.ClashWait, clashWait))
 	defer cancel()
-	_, err := r.awaitSettled(ctx)
+	_, err := r.awaitExchange(ctx)
 	return err
 }
 
-// awaitSettled calls Settle, and meanwhile Free to remove rows that may block it.
-func (r *replay) awaitSettled(ctx context.Context) (until topology.LSN, err error) {
+// awaitExchange calls Gap.Settle. While that waits, it calls Gap.Free to remove rows that may be blocking apply workers.
+func (r *replay) awaitExchange(ctx context.Context) (until topology.LSN, err error) {
 	if r.gap.Free == nil {
 		return r.gap.Settle(ctx)
 	}
@@ -117,55 +118,55 @@ func (r *replay) awaitSettled(ctx context.Context) (until topology.LSN, err erro
 	return until, err
 }
 
-// moment identifies a change of the gap.
-type moment struct {
+// changeID identifies a change in the gap, by its transaction and its position in it.
+type changeID struct {
 	lsn topology.LSN
 	n   int
 }
 
-// outcome is the result of a change's clash: the other rows that were deleted for it, or
-// the row because of which it was left out.
+// outcome is the result of a change's clash: either the rows that were deleted in its favor, or the winning row that
+// caused it to be skipped.
 type outcome struct {
 	removed  []keyset.Key
 	rejected *keyset.LostClash
 	winner   keyset.Key
 }
 
-// displaced records that a row of T was deleted for a write of F.
+// displaced records that a row on the target was deleted in favor of a change.
 func (r *replay) displaced(c *apply.Change, other keyset.Key) {
 	o := r.outcome()
 	o.removed = append(o.removed, other)
-	r.ended(c, nil, &outcome{removed: []keyset.Key{other}})
+	r.noteOutcome(c, nil, &outcome{removed: []keyset.Key{other}})
 }
 
-// rejected records that a change of F was left out because of another row.
+// rejected records that a change was skipped in favor of a row on the target.
 func (r *replay) rejected(c *apply.Change, key, other keyset.Key, lost keyset.LostClash) {
 	o := r.outcome()
 	o.rejected, o.winner = &lost, other
-	r.ended(c, key, &outcome{rejected: &lost, winner: other})
+	r.noteOutcome(c, key, &outcome{rejected: &lost, winner: other})
 }
 
 func (r *replay) outcome() *outcome {
-	at := moment{r.tx.lsn, r.tx.changes}
+	at := changeID{r.tx.lsn, r.tx.changes}
 	if r.known.outcomes[at] == nil {
 		r.known.outcomes[at] = &outcome{}
 	}
 	return r.known.outcomes[at]
 }
 
-// remember repeats the outcome of a clash that an earlier pass has applied.
-func (r *replay) remember(c *apply.Change) {
+// repeatOutcome records again the keys affected by a clash that an earlier pass has resolved.
+func (r *replay) repeatOutcome(c *apply.Change) {
 	if r.tx.apply || r.known == nil || len(r.known.outcomes) == 0 {
 		return
 	}
-	if o := r.known.outcomes[moment{r.tx.lsn, r.tx.changes}]; o != nil {
-		r.ended(c, c.Key(), o)
+	if o := r.known.outcomes[changeID{r.tx.lsn, r.tx.changes}]; o != nil {
+		r.noteOutcome(c, c.Key(), o)
 	}
 }
 
-// ended records the keys that a clash affects: all survivors should have the row that
-// won, and a row that could not get its new key keeps the old one.
-func (r *replay) ended(c *apply.Change, key keyset.Key, o *outcome) {
+// noteOutcome adds the keys affected by a clash to the touched set. All survivors should end up with the winning row, and a row
+// that could not get its new key keeps the old one.
+func (r *replay) noteOutcome(c *apply.Change, key keyset.Key, o *outcome) {
 	t, columns := c.Table.Rel.Table, c.Table.KeyColumns()
 	for _, other := range o.removed {
 		r.touched.Add(t, columns, other, "").Deleted(keyset.Stamp{At: r.tx.time, Author: r.gap.Origin})

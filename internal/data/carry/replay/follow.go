@@ -11,25 +11,26 @@ import (
 	"healer/topology"
 )
 
-// The codes of faults for tables that were altered since a change of the gap.
+// The fault codes for tables that were altered after a change in the gap.
 const (
-	// MigrationUnfinished: nothing shows that T and S have had the same migrations.
+	// MigrationUnfinished: there is no evidence that the target and the source have run the same migrations.
 	MigrationUnfinished = "migration_unfinished"
-	// MigrationUnclear: the change cannot be expressed in the table's present columns.
+	// MigrationUnclear: the change cannot be expressed in the table's current columns.
 	MigrationUnclear = "migration_unclear"
 )
 
-// follower follows the relations of the log through migrations.
+// follower tracks the relations in the WAL through renames and drops that happened after a change was logged.
 type follower struct {
 	source  *wal.Catalog
 	laggard *apply.Session
-	// unfinished is returned at the end of the log, unless DDL in the gap has stopped the pass before.
+	// unfinished is returned at the end of the stream, unless DDL in the gap stops the pass earlier.
 	unfinished error
-	// incomplete is returned instead of committing a transaction of which a change was passed over.
+	// incomplete is returned instead of committing a transaction in which a change was skipped.
 	incomplete error
 }
 
-// use is what a replay does with a change.
+// use is what a replay does with a change: it watches changes outside the gap, notes the keys of those that the target already
+// has, and applies the rest.
 type use byte
 
 const (
@@ -52,7 +53,7 @@ func (f *relation) migrated() bool {
 	return f.now.Dropped || f.now.Unclear != nil || len(f.now.By) > 0
 }
 
-// follow gives a relation the names under which T has it.
+// follow finds the names that a relation and its columns have on the target.
 func (r *replay) follow(ctx context.Context, f *relation) error {
 	if r.follower == nil || f.rel.Table == r.gap.Queue {
 		return nil
@@ -64,9 +65,10 @@ func (r *replay) follow(ctx context.Context, f *relation) error {
 		}
 		f.now = &now
 	}
-	// Entering a transaction that an earlier attempt has ended at may show that it is still to be applied.
+	// Entering the transaction at which an earlier attempt ended may reveal that it still has to be applied. The
+	// relation is then placed again.
 	for {
-		if err := r.place(ctx, f); err != nil || !f.aside || !r.tx.inGap || r.tx.touched {
+		if err := r.place(ctx, f); err != nil || !f.skipped || !r.tx.inGap || r.tx.touched {
 			return err
 		}
 		if err := r.enter(ctx); err != nil {
@@ -75,13 +77,13 @@ func (r *replay) follow(ctx context.Context, f *relation) error {
 	}
 }
 
-// place decides where the changes of a relation go.
+// place decides to which table and columns on the target a relation's changes go, or that they are skipped.
 func (r *replay) place(ctx context.Context, f *relation) error {
 	use := r.tx.use()
 	if f.placed >= use {
 		return nil
 	}
-	f.placed, f.aside = use, false
+	f.placed, f.skipped = use, false
 	f.named = f.now.Rel
 	if f.migrated() || f.table == nil {
 		f.table, f.bound = nil, false
@@ -102,15 +104,15 @@ func (r *replay) place(ctx context.Context, f *relation) error {
 	}
 	doubt := m.doubt()
 	switch queued := r.gap.Queue.Name != ""; {
-	case queued && use == applied && m.awaitsDDL(r.account.originIDs):
+	case queued && use == applied && m.awaitsDDL(r.check.originIDs):
 		f.named, r.follower.unfinished = f.rel, r.unfinished(f, "it was altered on "+r.gap.Source)
 	case doubt == "" && m.unclear() == nil:
 		r.adopt(m)
 	case use == watched && r.touched.Tables[f.now.Rel.Table] == nil:
 		f.ignore()
-	case queued: // T may be between two steps of a migration in the gap
+	case queued: // the target may be between two steps of a migration in the gap
 		f.ignore()
-		f.aside, r.follower.unfinished = true, r.obstacle(m, doubt)
+		f.skipped, r.follower.unfinished = true, r.obstacle(m, doubt)
 		if use == applied {
 			r.follower.incomplete = r.follower.unfinished
 		}
@@ -120,7 +122,7 @@ func (r *replay) place(ctx context.Context, f *relation) error {
 	return nil
 }
 
-// adopt uses the present names.
+// adopt maps the relation to its current names on the source.
 func (r *replay) adopt(m migration) {
 	if m.now.Dropped {
 		m.ignore()
@@ -133,16 +135,16 @@ func (r *replay) adopt(m migration) {
 	}
 }
 
-// compareColumns includes columns in the comparison that were added after the gap touched the table: T
-// has skipped the updates that filled them.
+// compareColumns adds to the later comparison the columns that were added after the gap touched the table. The target has
+// skipped the UPDATEs that filled them.
 func (r *replay) compareColumns(rel *wal.Relation) {
 	if tab := r.touched.Tables[rel.Table]; tab != nil {
 		rel.NoteColumns(tab)
 	}
 }
 
-// compareWhole has all rows of a table compared that took the place of another one: each node may have
-// filled it from its own copy, T without the gap.
+// compareWhole schedules all rows of a table for comparison. A table that replaced another one needs that: each node may have
+// filled it from its own copy of the old table, which on the target lacked the gap.
 func (r *replay) compareWhole(tab *schema.Table) {
 	rel := &wal.Relation{Table: tab.Name, Identity: wal.IdentityFull}
 	for _, c := range tab.Columns {
@@ -153,7 +155,7 @@ func (r *replay) compareWhole(tab *schema.Table) {
 	}
 }
 
-// migration reads T's side of a relation.
+// migration reads the target's tables for a relation, to compare them with the source's.
 func (r *replay) migration(ctx context.Context, f *relation) (m migration, err error) {
 	m = migration{relation: f, source: r.gap.Source, node: r.node, at: r.tx.time, confirmed: r.gap.Migrated || !r.tx.inGap}
 	if m.old, err = r.catalog(ctx, f.rel.Table); err != nil {
@@ -162,7 +164,7 @@ func (r *replay) migration(ctx context.Context, f *relation) (m migration, err e
 	if m.tab, err = r.catalog(ctx, f.now.Rel.Table); err != nil || m.tab == nil || m.tab.Named <= m.at || m.confirmed {
 		return m, err
 	}
-	// T's catalog is read in the session that applies.
+	// The target's catalog is read on the connection that applies changes, so these must finish first.
 	if err := r.target.Drain(ctx); err != nil {
 		return m, err
 	}
@@ -175,7 +177,7 @@ func (r *replay) migration(ctx context.Context, f *relation) (m migration, err e
 	return m, err
 }
 
-// obstacle is the fault for a relation that cannot be placed.
+// obstacle returns the Fault for a relation that cannot be mapped to a table on the target.
 func (r *replay) obstacle(m migration, doubt string) error {
 	if doubt != "" {
 		return r.unfinished(m.relation, doubt)

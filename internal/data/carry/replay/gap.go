@@ -13,71 +13,67 @@ import (
 
 // Gap says which transactions are to be applied on the laggard.
 type Gap struct {
-	// Origin is F, the lost node.
+	// Origin is the lost node, which first committed the transactions.
 	Origin string
-	// Source is S, the node whose WAL is read.
+	// Source is the survivor whose WAL is read.
 	Source string
-	// SourceOrigin is the name of S's replication origin for F, as it is in the ORIGIN
-	// messages of the stream.
+	// SourceOrigin is the name of the source's replication origin for the lost node, as it appears in the
+	// stream's Origin messages.
 	SourceOrigin string
-	// Floor and Watermark limit the gap, as LSNs of F: Floor < lsn <= Watermark. Floor is
-	// T's progress when the gap was first seen, not its present progress, so that the
-	// keys of earlier attempts count as touched too.
+	// Floor and Watermark bound the gap, as LSNs on the origin: Floor < lsn <= Watermark. Floor is the target's progress when
+	// the gap was first seen, not its current progress, so that keys written by earlier attempts count as touched too.
 	Floor, Watermark topology.LSN
-	// Tables are the tables that T subscribes to from F; changes of others are left out.
+	// Tables lists the tables that the target receives from the origin. Changes to other tables are skipped.
 	Tables []topology.TableName
-	// Sift applies the row filters between F and T; nil when there are none.
+	// Sift applies the row filters between the origin and the target; nil when there are none.
 	Sift *Sieve
-	// Queue is the table in which an engine stores its messages; empty when there is
-	// none. Take is called for messages in the gap that T has not received; its error
-	// ends the replay.
+	// Queue is the table in which the engine stores its messages, such as replicated DDL; empty if there is none. Take is
+	// called for each message in the gap that the target has not received. An error from it ends the replay.
 	Queue topology.TableName
-	// Mesh is asked for all that a replay needs of the other survivors. It replaces the
-	// functions Take, Settle, Free, Again and Concede, of which any may be set without it.
+	// Mesh provides everything that a replay needs from the other survivors. If set, it replaces the functions Take, Settle,
+	// Free, Again and Concede. Without it, any of them may be set individually.
 	Mesh Mesh
 	Take func(ctx context.Context, lsn topology.LSN, message map[string]string) error
-	// Authors maps the names of S's replication origins to nodes, to tell who made a
-	// DELETE in S's WAL. A transaction without an origin is S's own.
+	// Authors maps the names of the source's replication origins to nodes, to determine which node made a DELETE in the
+	// source's WAL. A transaction without a replication origin is the source's own.
 	Authors map[string]string
-	// Settle is called when T has the gap. It waits until every survivor has applied what
-	// the others had committed (a Barrier), and returns S's flushed LSN after that. T may
-	// have skipped changes up to there because it lacked the rows of the gap, so the
-	// stream is read on to that LSN, for deletions and changed keys. If it is nil, the
-	// stream ends at its Until, and Verify has to find the rest in the peers' History.
+	// Settle is called once the target has applied the gap. It waits until every survivor has applied what the others had
+	// committed (a Barrier), and returns the source's flush LSN at that point. Up to there the target may have skipped changes
+	// because it lacked the gap's rows, so the stream is read on to that LSN in search of deletions and key changes. If Settle
+	// is nil, the stream ends at its Until, and Verify must find the rest in the peers' History.
 	Settle func(ctx context.Context) (topology.LSN, error)
-	// Free is called repeatedly while Settle waits, with the touched keys. It may call
-	// the function Free when apply workers of survivors keep failing. If it is nil,
-	// nothing helps them.
+	// Free is called repeatedly, with the touched keys, while Settle waits. It may call unblock.Free (rescue.Free) when
+	// survivors' apply workers keep failing. If it is nil, these workers are not unblocked.
 	Free func(ctx context.Context, touched *keyset.Touched)
-	// Again closes the present stream, and opens another one of the same clone from its
-	// beginning. It is needed when a row of the gap has a unique value that another row
-	// of T has; if it is nil, that is a Fault "constraint_violated".
+	// Again closes the current stream, and opens a new one from the start of the same slot. It is needed when a row in the gap
+	// has the same unique value as another row on the target. If it is nil, that is a Fault "constraint_violated".
 	Again func(ctx context.Context) (*wal.Stream, error)
-	// Concede calls the function Concede with connections to all survivors. It is needed
-	// when their workers are blocked by such a row; if it is nil, that is a Fault.
+	// Concede calls unblock.Concede (rescue.Concede) with connections to all survivors. It is needed when such a row blocks
+	// their apply workers. If it is nil, that is a Fault.
 	Concede func(ctx context.Context, c unblock.Concession) (bool, error)
 	// ClashWait is how long the survivors may take to exchange their changes before they
 	// count as blocked: 15 seconds by default.
 	ClashWait time.Duration
-	// Books are checked against the stream: a transaction that S has but the stream does
-	// not show is a Fault MissingTransactions, before anything after it is applied. If it
-	// is nil, the stream is assumed to be complete, and its tables not to have been altered since.
+	// Books gives access to the source's commit timestamps, against which the stream is checked. A transaction that the source
+	// has but the stream lacks causes a Fault MissingTransactions, before any later one is applied. If Books is nil, the stream
+	// is assumed to be complete, and its tables are assumed to be unaltered.
 	Books *Books
-	// Migrated is set when an operator has confirmed that S and T have had the same migrations.
-	// Confirm is the statement that does so, for the hint of a Fault MigrationUnfinished.
+	// Migrated is set if an operator has confirmed that the source and the target have run the same migrations. Confirm is the
+	// statement that gives this confirmation; it is shown in the hint of a Fault MigrationUnfinished.
 	Migrated bool
 	Confirm  string
-	// Dropping is what F still has and is about to drop. A backlog is applied without it where T has dropped it already.
+	// Dropping lists the tables and columns that the origin still has but is about to drop. If the target has already dropped
+	// one, a backlog skips the changes to it.
 	Dropping []Dropping
-	// Repeats is set when S applies once more, after a crash, what it had applied last. LSNs of F
-	// that come again with newer commit timestamps were used twice all the same.
+	// Repeats is set if the source's engine applies its last transactions a second time after a crash. A repeated origin LSN is
+	// then harmless, unless it comes with a newer commit timestamp, which means that the origin has reused it.
 	Repeats bool
 	// Spill says where the touched keys of a large gap are stored.
 	Spill keyset.Spill
 }
 
-// Mesh is what a replay asks of its caller, who can reach all survivors. Gap says what each
-// of the functions does.
+// Mesh is the set of operations that a replay needs from its caller, which can reach all survivors. The fields of the same
+// names in Gap describe them.
 type Mesh interface {
 	Take(ctx context.Context, lsn topology.LSN, message map[string]string) error
 	Settle(ctx context.Context) (topology.LSN, error)
@@ -94,13 +90,12 @@ func (g Gap) complete() Gap {
 	return g
 }
 
-// has reports whether a transaction is one of the gap.
+// has reports whether a transaction belongs to the gap.
 func (g Gap) has(origin string, lsn topology.LSN) bool {
 	return origin == g.SourceOrigin && origin != "" && lsn > g.Floor && lsn <= g.Watermark
 }
 
-// author returns the node that wrote a transaction of S's WAL; empty when its origin is
-// outside the mesh.
+// author returns the node that first committed a transaction in the source's WAL; empty if that node is outside the mesh.
 func (g Gap) author(origin string) string {
 	switch origin {
 	case "":

@@ -9,22 +9,23 @@ import (
 	"healer/topology"
 )
 
-// migration compares what became of a relation on S with T's tables. Between nodes only names connect
-// tables and columns. So where a name has passed to another table or column on S, it must have on T too.
+// migration compares what has happened to a relation on the source with the tables on the target. Tables and columns
+// are matched between nodes only by name. So if a name has moved to another table or column on the source, it must have
+// moved on the target too.
 type migration struct {
 	*relation
 	source, node string
-	// old is T's table with the logged name, tab that with the present one; nil if there is none.
+	// old is the target's table with the logged name, and tab its table with the source's current name. Either may be nil.
 	old, tab *schema.Table
-	// swapped is a table that seems to have exchanged names with tab on T alone.
+	// swapped is a table that seems to have exchanged names with tab on the target alone.
 	swapped topology.TableName
 	// at is the commit timestamp of the change.
 	at int64
-	// confirmed is set if equal names on S and T need no evidence.
+	// confirmed is set if equal names on source and target may be trusted without further evidence.
 	confirmed bool
 }
 
-// doubt says why T may not have had the same migrations as S; empty if nothing suggests that.
+// doubt explains why the target may not have run the same migrations as the source. It is empty if nothing suggests that.
 func (m migration) doubt() string {
 	if lacks := m.lacks(); lacks != "" || m.confirmed {
 		return lacks
@@ -40,7 +41,7 @@ func (m migration) doubt() string {
 	return m.doubtColumns()
 }
 
-// lacks names a part of the migration that T certainly has not had.
+// lacks describes a part of the migration that the target has certainly not run; empty if there is none.
 func (m migration) lacks() string {
 	switch {
 	case m.now.Dropped && !m.now.Replaced && m.old != nil:
@@ -77,7 +78,7 @@ func (m migration) doubtColumns() string {
 	return ""
 }
 
-// crossed returns a name that comes before the given one in one list, and after it in the other.
+// crossed returns a name that precedes the given name in one list and follows it in the other.
 func crossed[T comparable](name T, here, there []T) (other T, ok bool) {
 	a, b := slices.Index(here, name), slices.Index(there, name)
 	if a < 0 || b < 0 {
@@ -91,7 +92,7 @@ func crossed[T comparable](name T, here, there []T) (other T, ok bool) {
 	return other, false
 }
 
-// unclear is why the changes cannot be expressed in the present columns.
+// unclear explains why the changes cannot be expressed in the current columns; nil if they can.
 func (m migration) unclear() error {
 	for i, c := range m.now.Rel.Columns {
 		if c.Dropped && c.Key && m.rel.Identity != wal.IdentityFull {
@@ -101,18 +102,19 @@ func (m migration) unclear() error {
 	return m.now.Unclear
 }
 
-// awaitsDDL reports that T's table is still as it was logged, with an engine that replicates DDL: the
-// migration is further on in the gap. lost are the origins under which S has applied F's transactions.
+// awaitsDDL reports, for an engine that replicates DDL, whether the target's table is still as it was logged
+// because the migration comes later in the gap. lost lists the replication origins under which the source applied
+// the origin node's transactions.
 func (m migration) awaitsDDL(lost []uint32) bool {
 	later := slices.ContainsFunc(m.now.By, func(a wal.Alteration) bool {
-		return a.At > m.at && slices.Contains(lost, uint32(a.Origin)) //nolint:gosec // an oid
+		return a.At > m.at && slices.Contains(lost, uint32(a.Origin)) //nolint:gosec // an OID
 	})
 	_, err := wal.Bind(m.node, m.rel, m.old)
 	return err == nil && (later || m.lacks() != "")
 }
 
-// forTarget has the names for T. A column that only S has dropped so far still gets its values: it may be
-// NOT NULL.
+// forTarget returns the relation with the names to use on the target. A column that only the source has dropped so far still
+// receives its values, because it may be NOT NULL.
 func (m migration) forTarget() *wal.Relation {
 	rel := *m.now.Rel
 	rel.Columns = slices.Clone(rel.Columns)
@@ -120,7 +122,7 @@ func (m migration) forTarget() *wal.Relation {
 		if !rel.Columns[i].Dropped || m.tab == nil || slices.Contains(m.now.Columns, was.Name) {
 			continue
 		}
-		// Without a key rows are compared by all their columns, which S must have too.
+		// Not for a table without a key: its rows are compared by all columns, which the source must have too.
 		if _, has := m.tab.Column(was.Name); has && len(m.tab.Keys) > 0 {
 			rel.Columns[i] = was
 		}

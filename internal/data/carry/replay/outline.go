@@ -9,10 +9,10 @@ import (
 	"healer/topology"
 )
 
-// Outline is a change in a node's log, without its values.
+// Outline summarizes a change in a node's WAL, without the row's values.
 type Outline struct {
-	// At is the commit timestamp of its transaction. Origin is the replication origin under which that was
-	// applied; empty for one of the node's own, and if the origin was dropped.
+	// At is the transaction's commit timestamp. Origin is the replication origin under which it was applied. It is empty for a
+	// local transaction, and also if the replication origin has been dropped.
 	At     time.Time
 	Origin string
 	Table  topology.TableName
@@ -22,8 +22,8 @@ type Outline struct {
 	Seeks bool
 }
 
-// Outlines reads a stream up to a position. It calls visit with each change of the wanted transactions,
-// until that returns false.
+// Outlines reads a stream up to an LSN. It calls visit for each change of the transactions that wanted accepts,
+// until visit returns false.
 func Outlines(ctx context.Context, s *wal.Stream, until topology.LSN, wanted func(at time.Time) bool, visit func(Outline) bool) error {
 	want := false
 	for c, err := range wal.NewReader(s).Changes(ctx) {

@@ -16,10 +16,10 @@ import (
 	"healer/topology"
 )
 
-// retypedSQL selects those columns $2 of table $1 whose type has changed since they were logged with the types $3, or is an enum,
-// whose values may have been renamed. With each comes the cast, if the new type may not read the old text (1.50 is no integer, and
-// 5 no boolean), and whether it may still refuse a value. Strings and numbers that were numbers do not, and types whose input may run
-// a user's code are not tried.
+// retypedSQL selects those of the columns $2 of table $1 whose type is no longer the logged one ($3), or is an enum, whose
+// labels may have been renamed. For each it returns a cast, if the new type may not accept the old text (1.50 is not an
+// integer, nor 5 a boolean), and whether the type may still reject a value. That is false for string types and for changes
+// between numeric types. It is also false for types whose input function may run user code, which are never probed.
 const retypedSQL = `SELECT w.at - 1, format_type(y.oid, NULL), y.typname,
 	CASE WHEN w.was <> y.oid AND k.oid < 16384 AND (y.typcategory = 'B' OR y.typcategory = 'N' AND w.was <> ALL ('{int2,int4,int8}'::regtype[]))
 		THEN format('::%s::%s::text', format_type(w.was, -1), format_type(y.oid, -1)) END,
@@ -29,19 +29,20 @@ JOIN pg_type y ON y.oid = a.atttypid LEFT JOIN pg_type o ON o.oid = w.was LEFT J
 LEFT JOIN pg_cast k ON (k.castsource, k.casttarget) = (w.was, y.oid)
 WHERE w.was <> y.oid OR e.oid IS NOT NULL`
 
-// retyped has the columns of a relation that have got another type on both nodes, by their positions.
+// retyped describes the columns of a relation whose type has changed on both nodes, by column position.
 type retyped struct {
-	// casts are SQL. strict has the present types that may refuse an old value.
+	// casts holds SQL cast expressions. strict holds the current types that may reject an old value.
 	casts, strict map[int]string
-	// valid has some answers to whether such a type reads a value. It spares each row of an enum a round trip.
+	// valid caches whether such a type accepts a value. For an enum, that saves a round trip for each row.
 	valid map[typedText]bool
-	// table is that on F, with its key; nil unless values may have to be taken from there.
+	// table and key are the table's definition and key on the origin. They are nil unless values may have
+	// to be read from there.
 	table *schema.Table
 	key   []schema.KeyColumn
 }
 
-// invalidRows are those that a check or NOT NULL of T has refused, by table and key. F has written them before it had that
-// constraint, and may have corrected them since.
+// invalidRows holds, by table and key, the rows that a CHECK or NOT NULL constraint on the target has rejected. The origin
+// wrote them before it had that constraint, and may have corrected them since.
 type invalidRows map[topology.TableName]map[string]bool
 
 // add reports whether the row is new.
@@ -57,11 +58,11 @@ func (all invalidRows) add(c *apply.Clash) bool {
 
 type typedText struct{ typ, text string }
 
-// mostAnswers limits retyped.valid, and longestAnswered its values.
-const mostAnswers, longestAnswered = 1000, 256
+// maxCached limits the number of entries in retyped.valid, and maxCachedLength the length of a cached value.
+const maxCached, maxCachedLength = 1000, 256
 
-// presentChange returns a change of F in the shape that its table has now; nil if nothing is left of it.
-func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Change) (_ *wal.Change, err error) {
+// presentChange converts a change to the table's current definition. It returns nil if nothing remains to be applied.
+func (l *backlogPass) presentChange(ctx context.Context, b *apply.Table, m *wal.Change) (_ *wal.Change, err error) {
 	if l.reshaper == nil {
 		return m, nil
 	}
@@ -71,7 +72,7 @@ func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Chang
 	}
 	m = l.reshaper.widened(m)
 	invalid := l.invalid[b.Rel.Table]
-	takes := len(r.strict)+len(invalid)+len(unfilled(b, m.New)) > 0
+	takes := len(r.strict)+len(invalid)+len(refusedNulls(b, m.New)) > 0
 	if err == nil && takes && r.table == nil {
 		err = r.readKey(ctx, l.reshaper.conn, b)
 	}
@@ -88,8 +89,8 @@ func (l *ownLog) presentChange(ctx context.Context, b *apply.Table, m *wal.Chang
 	return m, nil
 }
 
-// unfilled returns the positions at which a row has a NULL that T refuses.
-func unfilled(b *apply.Table, row wal.Tuple) (out []int) {
+// refusedNulls returns the positions at which a row has NULL in a column that is NOT NULL on the target.
+func refusedNulls(b *apply.Table, row wal.Tuple) (out []int) {
 	for at, d := range row {
 		if d.Kind != wal.DatumNull {
 			continue
@@ -105,7 +106,7 @@ func readRetyped(ctx context.Context, conn *pgconn.PgConn, b *apply.Table, logge
 	r := retyped{casts: map[int]string{}, strict: map[int]string{}, valid: map[typedText]bool{}}
 	got, err := db.Query(ctx, conn, retypedSQL, strconv.AppendUint(nil, uint64(logged.ID), 10), db.TextArray(b.Rel.Names()), wal.TypeArray(logged))
 	for _, row := range got {
-		at, _ := strconv.Atoi(string(row[0])) // the server has counted it
+		at, _ := strconv.Atoi(string(row[0])) // the server has generated this number
 		c, _ := b.Tab.Column(b.Rel.Columns[at].Name)
 		typ, builtin := string(row[1]), c.BuiltinType == string(row[2])
 		if builtin && row[3] != nil {
@@ -125,7 +126,7 @@ func (r *retyped) readKey(ctx context.Context, conn *pgconn.PgConn, b *apply.Tab
 	return err
 }
 
-// cast casts values as the table's other rows were.
+// cast converts values with the same cast that converted the table's existing rows.
 func (r *retyped) cast(ctx context.Context, conn *pgconn.PgConn, rows ...wal.Tuple) error {
 	var values []*wal.Datum
 	var statements []db.Statement
@@ -150,18 +151,19 @@ func datumOf(text []byte) wal.Datum {
 	return wal.Datum{Kind: wal.DatumText, Text: text}
 }
 
-// takeRefused replaces the values that their columns cannot read at all, as after USING CASE ('paid' is no integer) or RENAME
-// VALUE or SET NOT NULL, and all values of an invalid row. F has converted its own rows by now, so they are taken from there. If F no longer has
-// the row, an UPDATE leaves these columns alone, and nothing is left of an INSERT.
+// takeRefused replaces values that the current column cannot accept at all, for example after ALTER TYPE ... USING CASE ('paid'
+// is not an integer), RENAME VALUE or SET NOT NULL. For a row in invalid, it replaces all non-key values. The origin has
+// converted its own rows by now, so the values are read from there. If the origin no longer has the row, an UPDATE leaves these
+// columns unchanged and an INSERT is skipped.
 func (r *retyped) takeRefused(ctx context.Context, on *reshaper, b *apply.Table, m *wal.Change, invalid map[string]bool) (*wal.Change, error) {
 	if r.key == nil || m.New == nil {
 		return m, nil
 	}
 	key, keyed := b.KeyOf(m.New)
 	refused, err := r.refused(ctx, on.conn, m.New)
-	refused = append(refused, unfilled(b, m.New)...)
+	refused = append(refused, refusedNulls(b, m.New)...)
 	if keyed && invalid[key.ID()] {
-		refused = beside(b)
+		refused = nonKeyColumns(b)
 	}
 	refused = slices.DeleteFunc(refused, func(at int) bool { return !slices.Contains(r.table.Stored(), b.Rel.Columns[at].Name) })
 	if err != nil || !keyed || len(refused) == 0 {
@@ -184,8 +186,8 @@ func (r *retyped) takeRefused(ctx context.Context, on *reshaper, b *apply.Table,
 	return m, err
 }
 
-// beside returns the positions of the columns that are not of the key.
-func beside(b *apply.Table) (out []int) {
+// nonKeyColumns returns the positions of the columns that are not part of the key.
+func nonKeyColumns(b *apply.Table) (out []int) {
 	for at := range b.Rel.Columns {
 		if !slices.Contains(b.KeyAt, at) {
 			out = append(out, at)
@@ -194,7 +196,7 @@ func beside(b *apply.Table) (out []int) {
 	return out
 }
 
-// refused returns the positions of such values.
+// refused returns the positions of the values that their columns' current types reject.
 func (r *retyped) refused(ctx context.Context, conn *pgconn.PgConn, row wal.Tuple) (out []int, _ error) {
 	var asked []int
 	var statements []db.Statement
@@ -212,7 +214,7 @@ func (r *retyped) refused(ctx context.Context, conn *pgconn.PgConn, row wal.Tupl
 	got, err := db.AskAll(ctx, conn, statements...)
 	for i, answer := range got {
 		at, valid := asked[i], db.IsTrue(answer[0][0])
-		if len(r.valid) < mostAnswers && len(row[at].Text) <= longestAnswered {
+		if len(r.valid) < maxCached && len(row[at].Text) <= maxCachedLength {
 			r.valid[typedText{r.strict[at], string(row[at].Text)}] = valid
 		}
 		if !valid {

@@ -12,14 +12,15 @@ import (
 	"healer/topology"
 )
 
-// Where T receives the journal, schema changes are among the changes of the gap. T's tables then pass through the shapes that the
-// log describes, so a change is applied under its logged names unless T's table has been altered since. The keys of such a change
-// may mean nothing in the end: its table is compared as a whole instead.
+// If the target subscribes to Healer's DDL journal, the gap contains schema changes (records) in order with the row changes.
+// The target's tables then go through the same definitions as those in the WAL, so a change is applied under its logged names,
+// unless the target's table has been altered since. The keys of such a change may be meaningless after later DDL; its table is
+// then compared in full instead.
 
-// journaled reports whether T receives the journal.
+// journaled reports whether the target subscribes to the DDL journal.
 func (r *replay) journaled() bool { return r.tables[schema.Journal()] }
 
-// record handles a row of the journal.
+// record handles a row of the DDL journal.
 func (r *replay) record(ctx context.Context, m *wal.Change) error {
 	if m.Kind != wal.MsgInsert || !r.journaled() {
 		return nil
@@ -36,7 +37,7 @@ func (r *replay) record(ctx context.Context, m *wal.Change) error {
 	return r.target.Record(ctx, m.New)
 }
 
-// learn adds a table to T's if a record has subscribed T to it, or has given it that name.
+// learn adds a table to the set of subscribed tables if a journal record has added it to the subscription or renamed it.
 func (r *replay) learn(ctx context.Context, name topology.TableName) error {
 	if r.tables[name] || !r.journaled() || !r.recorded && !r.tx.apply {
 		return nil
@@ -46,7 +47,7 @@ func (r *replay) learn(ctx context.Context, name topology.TableName) error {
 	return err
 }
 
-// asLogged reports that T has not had what was done to the table since the change.
+// asLogged reports whether the target's table is still as it was logged: later alterations have not reached the target yet.
 func (m migration) asLogged() bool {
 	if _, err := wal.Bind(m.node, m.rel, m.old); err != nil {
 		return false
@@ -54,47 +55,52 @@ func (m migration) asLogged() bool {
 	return m.lacks() != "" || m.old.Named <= m.at && !slices.ContainsFunc(m.old.Columns, func(c schema.Column) bool { return c.Altered > m.at })
 }
 
-// placeAsLogged is place for a relation that has other names on S now, or that T's table may be ahead of. It reports whether that is done.
+// placeAsLogged does the work of place when the target subscribes to the journal. It handles a relation that has
+// since been renamed on the source, or whose table on the target may already be further altered. It reports whether
+// it has placed the relation.
 func (r *replay) placeAsLogged(m migration) bool {
 	switch f := m.relation; {
 	case !r.journaled():
 		return false
 	case r.tx.apply && m.asLogged():
 		if f.named = f.rel; f.migrated() {
-			r.forgoKeys(f)
+			r.compareWithoutKeys(f)
 		}
 		return true
 	case !r.tx.apply && f.migrated() && (r.tx.inGap || m.doubt() != "" || m.unclear() != nil):
-		r.setAside(f)
+		r.skipRelation(f)
 		return true
 	}
 	return false
 }
 
-// setAside passes over changes that T need not apply, and that are in another shape than its table.
-func (r *replay) setAside(f *relation) {
+// skipRelation skips changes that the target need not apply and that no longer match its table's definition.
+func (r *replay) skipRelation(f *relation) {
 	f.ignore()
-	if f.aside = true; r.tx.inGap || r.touched.Tables[f.named.Table] != nil {
-		r.forgoKeys(f)
+	if f.skipped = true; r.tx.inGap || r.touched.Tables[f.named.Table] != nil {
+		r.compareWithoutKeys(f)
 	}
 }
 
-// outdated reports whether a change that T need not apply has failed only because records have given its table another shape.
+// outdated reports whether err can be ignored: the target need not apply the change, and it failed only because journal records
+// have altered the table since.
 func (r *replay) outdated(err error) bool {
 	f, is := errors.AsType[*topology.Fault](err)
 	return is && r.journaled() && !r.tx.apply && slices.Contains([]string{"table_missing", "column_missing", "no_usable_key"}, f.Code)
 }
 
-// resolve finds out, before anything is passed over, whether T really has the transaction at which an earlier attempt has ended.
-func (r *replay) resolve(ctx context.Context) error {
+// verifyLastApplied checks, before any of its changes is skipped, whether the target really committed the transaction at which
+// an earlier attempt ended.
+func (r *replay) verifyLastApplied(ctx context.Context) error {
 	if r.tx.inGap && r.tx.lsn == r.applied && r.journaled() {
 		return r.enter(ctx)
 	}
 	return nil
 }
 
-// forgoKeys has what has become of a relation compared as a whole.
-func (r *replay) forgoKeys(f *relation) {
+// compareWithoutKeys schedules the relation's table, under whichever name it has now, for a full comparison
+// instead of one by key.
+func (r *replay) compareWithoutKeys(f *relation) {
 	f.unkeyed = true
 	if f.now == nil || f.now.Replaced {
 		r.whole[f.rel.Table] = true
@@ -104,20 +110,21 @@ func (r *replay) forgoKeys(f *relation) {
 	}
 }
 
-// checkKey forgoes the keys of a table that has got another one within the gap.
+// checkKey schedules a full comparison for a table whose key has changed within the gap.
 func (r *replay) checkKey(f *relation, b *apply.Table) {
 	if noted := r.touched.Tables[f.named.Table]; r.recorded && noted != nil && (noted.Whole != b.Whole || !slices.Equal(noted.Columns, b.KeyColumns())) {
-		r.forgoKeys(f)
+		r.compareWithoutKeys(f)
 	}
 }
 
-// reviseKeys replaces the keys that schema changes have made useless, when T has had all of these.
+// reviseKeys runs after the target has applied all schema changes. Where these have invalidated a table's touched keys, it
+// schedules a full comparison instead.
 func (r *replay) reviseKeys(ctx context.Context, s *apply.Session) error {
 	if r.recorded {
 		s.ForgetTables()
 		for name := range r.touched.Tables {
 			if _, listed := r.whole[name]; !listed {
-				r.whole[name] = false // its keys may still hold
+				r.whole[name] = false // its keys may still be valid
 			}
 		}
 	}
@@ -136,7 +143,7 @@ func (r *replay) reviseKeys(ctx context.Context, s *apply.Session) error {
 	return nil
 }
 
-// keysHold reports whether the touched keys of a table still name its rows.
+// keysHold reports whether the touched keys of a table still identify its rows.
 func (r *replay) keysHold(tab *schema.Table) bool {
 	noted, since := r.touched.Tables[tab.Name], r.touched.Origins[r.gap.Origin].First
 	if noted.Whole && (len(tab.Keys) > 0 || len(noted.Columns) != len(tab.Stored())) || !noted.Whole && tab.KeyOn(noted.Columns) == nil {

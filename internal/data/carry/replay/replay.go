@@ -14,8 +14,7 @@ import (
 
 // target applies changes; apply.Calls is the real implementation.
 type target interface {
-	// Start begins a transaction; same is its number among consecutive ones with the same
-	// time.
+	// Start begins a transaction. same is its position among consecutive transactions with the same commit timestamp.
 	Start(lsn topology.LSN, micros int64, same int)
 	Change(ctx context.Context, c *apply.Change) error
 	Record(ctx context.Context, row wal.Tuple) error
@@ -24,19 +23,17 @@ type target interface {
 	Drain(ctx context.Context) error
 }
 
-// Replay applies the gap on T. It reads the stream to its end, applies, in F's order, the
-// transactions of the gap that T's progress does not cover yet, and moves T's progress
-// durably to the watermark. Touched has the keys of the whole gap, including those that
-// an earlier attempt applied.
+// Replay applies the gap on the target. It reads the stream to its end, applies in commit order those transactions of the gap
+// that lie beyond the target's progress, and durably moves the progress to the watermark. The returned Touched has the keys of
+// the whole gap, including those that an earlier attempt applied.
 //
-// After an error T has the first part of the gap, up to its progress: a new session and a
-// new stream of the same clone continue from there. A permanent Fault means that they
-// would fail in the same way until its remedy is applied. The report covers only this
-// attempt, and is valid with an error too.
+// After an error the target has the first part of the gap, up to its progress, and a new session with a new stream of the same
+// slot continues from there. A permanent Fault means that a retry would fail in the same way until the remedy is applied. The
+// report covers only this attempt, and is valid after an error too.
 func Replay(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap) (apply.Report, *keyset.Touched, error) {
 	gap = gap.complete()
 	report := apply.Report{From: s.Progress(), To: s.Progress()}
-	known := &memory{Clashes: apply.NewClashes(), outcomes: map[moment]*outcome{}}
+	known := &passMemory{Clashes: apply.NewClashes(), outcomes: map[changeID]*outcome{}}
 	for {
 		touched, err := pass(ctx, s, stream, gap, &report, known)
 		report.To = s.Progress()
@@ -53,20 +50,20 @@ func Replay(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap) 
 	}
 }
 
-// errAgain ends a pass over the gap that needs another one.
+// errAgain ends a pass over the gap and asks for another one.
 var errAgain = errors.New("the gap is read again")
 
 // pass reads the gap once.
-func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, report *apply.Report, known *memory) (_ *keyset.Touched, err error) {
+func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, report *apply.Report, known *passMemory) (_ *keyset.Touched, err error) {
 	to := apply.New(s, report, known.Clashes)
 	s.Expect(gap.Tables)
 	r := newReplay(gap, s.Target.Node, s.Progress(), to, to.Table)
 	r.committed = s.Committed
 	if s.Progress() > report.From {
-		// T has answered that commit in an earlier pass. If it changed no row, it has left no timestamp to look for.
+		// The target confirmed that commit in an earlier pass. If it changed no row, there is no commit timestamp to look for.
 		r.committed = func(context.Context, int64, int) (bool, error) { return true, nil }
 	}
-	if r.account, err = newAccount(ctx, s, gap, known.complete); err != nil {
+	if r.check, err = newCommitTimestampCheck(ctx, s, gap, known.complete); err != nil {
 		return nil, err
 	}
 	if gap.Books != nil {
@@ -84,13 +81,13 @@ func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, re
 	err = r.run(ctx, changes)
 	report.Bytes += r.volume.reached(s.Progress())
 	if err == nil {
-		err = r.closeAccount(ctx, known)
+		err = r.finishCheck(ctx, known)
 	}
 	if err == nil {
 		err = s.Reach(ctx, gap.Watermark)
 	}
 	if err == nil && gap.Settle != nil {
-		err = r.settle(ctx, stream, changes)
+		err = r.readUntilExchanged(ctx, stream, changes)
 	}
 	if err == nil {
 		err = r.reviseKeys(ctx, s)
@@ -114,10 +111,10 @@ func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, re
 	return nil, errors.Join(err, r.touched.Close())
 }
 
-// closeAccount checks at the end of the log that nothing is missing. If the gap was only
-// counted so far, it is read again.
-func (r *replay) closeAccount(ctx context.Context, known *memory) error {
-	again, err := r.account.close(ctx, r.gap, r.last)
+// finishCheck verifies at the end of the stream that no transaction is missing. If this pass only counted the transactions, it
+// asks for another pass.
+func (r *replay) finishCheck(ctx context.Context, known *passMemory) error {
+	again, err := r.check.close(ctx, r.gap, r.last)
 	if err != nil || !again {
 		return err
 	}
@@ -128,42 +125,41 @@ func (r *replay) closeAccount(ctx context.Context, known *memory) error {
 	return errAgain
 }
 
-// replay filters the stream. It does no I/O of its own.
+// replay is the state of one pass: it selects the changes to apply from the stream. It does no I/O of its own.
 type replay struct {
 	gap     Gap
 	node    string
-	applied topology.LSN // T's progress when the replay began
+	applied topology.LSN // the target's progress when the replay began
 	tables  map[topology.TableName]bool
 	target  target
 	catalog func(context.Context, topology.TableName) (*schema.Table, error)
-	// committed reports whether T really has a transaction.
+	// committed reports whether the target really has a transaction.
 	committed func(ctx context.Context, micros int64, n int) (bool, error)
-	// progress returns T's progress according to its answers; volume counts the bytes
-	// sent to it.
+	// progress returns the progress that the target has confirmed. volume counts the bytes sent to it.
 	progress func() topology.LSN
 	volume   volume
 	report   *apply.Report
 	touched  *keyset.Touched
-	known    *memory
-	// account is nil without Books. counting is set while the gap is read only to count
-	// its transactions, and nothing is applied.
-	account  *account
+	known    *passMemory
+	// check is nil without Gap.Books. counting is set while the gap is read only to count its transactions,
+	// and nothing is applied.
+	check    *commitTimestampCheck
 	counting bool
 
 	// follower is nil without Books.
 	follower  *follower
 	relations wal.PerRelation[relation]
-	// latest has the last binding of each of T's tables.
+	// latest has the last binding of each of the target's tables.
 	latest map[topology.TableName]*apply.Table
-	// recorded is set once the log has shown a record. The tables that are true in whole are compared without their keys.
+	// recorded is set once the stream has contained a journal record. Tables that map to true in whole are
+	// compared in full, not by key.
 	recorded bool
 	whole    map[topology.TableName]bool
-	// last is the last origin LSN of F in the stream.
+	// last is the origin LSN of the origin's last transaction in the stream so far.
 	last topology.LSN
-	// newest is the latest commit timestamp among them.
+	// newest is the latest commit timestamp among the origin's transactions so far.
 	newest int64
-	// same counts consecutive transactions of the gap that change T's tables and have the
-	// commit timestamp lastTime.
+	// same counts consecutive transactions of the gap that change the target's tables and have the commit timestamp lastTime.
 	same     int
 	lastTime int64
 	tx       transaction
@@ -172,25 +168,25 @@ type replay struct {
 	oldID, newID []byte
 }
 
-// relation is a table as the log has last described it, and where its changes go.
+// relation is a table as the stream last described it, and the table on the target that receives its changes.
 type relation struct {
-	// rel is as it was logged; named has the names under which T has it.
+	// rel has the logged names, and named the names on the target.
 	rel, named *wal.Relation
-	// table is T's, once bound is set; nil if T does not replicate it.
+	// table is the target's table, valid once bound is set. It is nil if the target does not replicate the table.
 	table *apply.Table
 	bound bool
 
-	// now is what became of it on S; see follow.go.
+	// now is the table's current state on the source; see follow.go.
 	now *wal.Present
-	// placed is the use for which it was named.
+	// placed is the use for which place has last mapped it.
 	placed use
-	// aside is set if its changes are passed over in this pass.
-	aside bool
-	// unkeyed is set if the keys of its changes are not noted; see records.go.
+	// skipped is set if its changes are skipped in this pass.
+	skipped bool
+	// unkeyed is set if the keys of its changes are not recorded; see records.go.
 	unkeyed bool
 }
 
-// ignore keeps the relation's changes from T.
+// ignore keeps the relation's changes from being applied.
 func (f *relation) ignore() { f.table, f.bound = nil, true }
 
 func (r *replay) relation(logged *wal.Relation) *relation {
@@ -201,16 +197,16 @@ func (r *replay) relation(logged *wal.Relation) *relation {
 	return f
 }
 
-// transaction is the one that is being read.
+// transaction is the state of the transaction that is being read.
 type transaction struct {
 	lsn    topology.LSN
 	time   int64
 	origin string
-	// inGap is set for a transaction of the gap, apply if it is also after T's progress.
+	// inGap is set for a transaction in the gap. apply is set if it also lies beyond the target's progress.
 	inGap, apply bool
-	// certain is set if apply needs no check against T's commits.
+	// certain is set if apply need not be verified against the target's commit timestamps.
 	certain bool
-	// touched is set by the first change of one of T's tables; changes counts them.
+	// touched is set by the first change of one of the target's tables; changes counts them.
 	touched bool
 	changes int
 	bytes   int64
@@ -251,10 +247,10 @@ func (r *replay) read(ctx context.Context, from *wal.Reader, handle func(context
 	return r.follower.unfinished
 }
 
-// settle reads on to the point up to which T may have skipped changes because it lacked
-// the gap.
-func (r *replay) settle(ctx context.Context, stream *wal.Stream, from *wal.Reader) error {
-	until, err := r.awaitSettled(ctx)
+// readUntilExchanged waits until the survivors have exchanged their changes, and reads the stream on to that point. Up to
+// there, the target may have skipped changes because it lacked the gap's rows.
+func (r *replay) readUntilExchanged(ctx context.Context, stream *wal.Stream, from *wal.Reader) error {
+	until, err := r.awaitExchange(ctx)
 	if err != nil {
 		return fmt.Errorf("settle %s: %w", r.node, err)
 	}
@@ -273,7 +269,7 @@ func (r *replay) handle(ctx context.Context, m *wal.Change) error {
 	case m.Kind == wal.MsgCommit:
 		return r.commit(ctx)
 	}
-	if err := r.resolve(ctx); err != nil {
+	if err := r.verifyLastApplied(ctx); err != nil {
 		return err
 	}
 	if m.Kind == wal.MsgTruncate {
@@ -307,12 +303,12 @@ func (r *replay) commit(ctx context.Context) error {
 // classify decides whether a transaction is in the gap, and whether it is applied.
 func (r *replay) classify(ctx context.Context, tx wal.Transaction) error {
 	r.tx = transaction{lsn: tx.OriginLSN, time: tx.Time, origin: tx.Origin}
-	r.account.saw(tx.XID)
+	r.check.saw(tx.XID)
 	if tx.Origin == "" || tx.Origin != r.gap.SourceOrigin {
 		return nil
 	}
 	if tx.OriginLSN <= r.last && r.gap.Repeats && r.tx.time <= r.newest {
-		return nil // it was read before, and carried then
+		return nil // a repetition: it was handled at its first appearance
 	}
 	if tx.OriginLSN <= r.last {
 		return &topology.Fault{
@@ -325,26 +321,26 @@ func (r *replay) classify(ctx context.Context, tx wal.Transaction) error {
 	r.last, r.newest = tx.OriginLSN, max(r.newest, r.tx.time)
 	r.tx.inGap = r.gap.has(tx.Origin, tx.OriginLSN)
 	r.tx.apply = r.tx.inGap && tx.OriginLSN > r.applied
-	if r.account == nil || tx.OriginLSN > r.gap.Watermark {
+	if r.check == nil || tx.OriginLSN > r.gap.Watermark {
 		return nil
 	}
-	if r.tx.inGap && r.account.first == 0 {
-		// The query for T runs in the session that applies.
+	if r.tx.inGap && r.check.first == 0 {
+		// The check queries the target on the connection that applies changes, so these must finish first.
 		if err := r.target.Drain(ctx); err != nil {
 			return err
 		}
 	}
-	all, err := r.account.admits(ctx, r.gap, tx.XID, tx.OriginLSN)
+	all, err := r.check.admits(ctx, r.gap, tx.XID, tx.OriginLSN)
 	r.counting = !all
 	return err
 }
 
-// binding returns how a relation is applied, nil when T does not replicate it.
+// binding returns the target's table for a relation, or nil if the target does not replicate it.
 func (r *replay) binding(ctx context.Context, f *relation) (*apply.Table, error) {
-	if f.bound && (!f.aside || !r.tx.apply || r.follower != nil) {
+	if f.bound && (!f.skipped || !r.tx.apply || r.follower != nil) {
 		return f.table, nil
 	}
-	f.aside = false
+	f.skipped = false
 	if err := r.learn(ctx, f.named.Table); err != nil {
 		return nil, err
 	}
@@ -353,7 +349,7 @@ func (r *replay) binding(ctx context.Context, f *relation) (*apply.Table, error)
 	}
 	b, err := r.bind(ctx, f.named)
 	if r.outdated(err) {
-		r.setAside(f)
+		r.skipRelation(f)
 		return nil, nil
 	}
 	if err != nil {
@@ -364,14 +360,14 @@ func (r *replay) binding(ctx context.Context, f *relation) (*apply.Table, error)
 	return b, nil
 }
 
-// bind binds a relation to T's table. The log often describes one again although nothing has changed, for
-// example for each of its partitions.
+// bind binds a relation to the target's table. It reuses the last binding if it can, because the stream often repeats an
+// unchanged Relation message, for example for each partition.
 func (r *replay) bind(ctx context.Context, rel *wal.Relation) (*apply.Table, error) {
 	if before := r.latest[rel.Table]; before != nil {
 		if before.Rel.SameAs(rel) {
 			return before, nil
 		}
-		// Conflicts are decided by binding, so a batch must not have a row under two.
+		// Conflicts are decided per binding, so one batch must not contain the same row under two bindings.
 		if err := r.target.Drain(ctx); err != nil {
 			return nil, err
 		}
@@ -398,8 +394,8 @@ func (r *replay) enter(ctx context.Context) error {
 	return r.begin(ctx)
 }
 
-// begin starts a transaction. If an earlier attempt ended at this one, it first checks
-// whether T has really committed it.
+// begin starts a transaction. If an earlier attempt ended at this one, it first checks whether the target
+// has really committed it.
 func (r *replay) begin(ctx context.Context) error {
 	if r.same++; r.tx.time != r.lastTime {
 		r.same, r.lastTime = 1, r.tx.time

@@ -14,34 +14,35 @@ import (
 	"healer/topology"
 )
 
-// reshaper gives the changes of a backlog the shape that their tables have on F now. An apply worker cannot: it
-// knows only the names from the time of each change.
+// reshaper converts the changes of a backlog to the definitions that their tables now have on the origin. An apply worker
+// cannot do that, because it only knows the names from the time of each change.
 type reshaper struct {
 	source *wal.Catalog
 	conn   *pgconn.PgConn
-	// added has, for each relation, the values that F's rows have got in the columns that were added since.
+	// added holds, for each relation, the values that the origin's existing rows received in columns that were added later.
 	added wal.PerRelation[wal.Tuple]
 }
 
-// Dropping is a table, or with Column one of its columns.
+// Dropping names a table that is about to be dropped or, if Column is set, one of its columns.
 type Dropping struct {
 	Table  topology.TableName
 	Column string
-	// Heir is the name that the column has given up, if the one that has it now has the same values.
+	// Heir is the column's former name, if that name now belongs to a replacement column with the same values.
 	Heir string
 }
 
-func (l *ownLog) drops(table topology.TableName, column string) bool {
+func (l *backlogPass) drops(table topology.TableName, column string) bool {
 	return slices.ContainsFunc(l.gap.Dropping, func(d Dropping) bool { return d.Table == table && d.Column == column })
 }
 
-// doomed is about the tables and columns that F has dropped, and T is about to. Their changes are applied, so that T saves
-// their last values. But F may have altered them before it dropped them, which no catalog shows any more: once T has refused
-// a change, they are left out.
-type doomed struct{ met, leftOut bool }
+// droppedObjects tracks changes to tables and columns that the origin has dropped and the target is about to drop.
+// These changes are normally applied, so that the target saves the final values. But the origin may have altered the
+// objects before it dropped them, which no catalog shows any more. So once the target has rejected a change, changes to
+// the dropped objects are skipped.
+type droppedObjects struct{ met, leftOut bool }
 
-// giveUp reports whether a pass that has ended so is to be repeated without them.
-func (d *doomed) giveUp(err error) bool {
+// giveUp reports whether a pass that ended with err should be repeated without the changes to dropped objects.
+func (d *droppedObjects) giveUp(err error) bool {
 	if f, ok := errors.AsType[*topology.Fault](err); !ok || f.Class != topology.Permanent || !d.met || d.leftOut {
 		return false
 	}
@@ -49,17 +50,18 @@ func (d *doomed) giveUp(err error) bool {
 	return true
 }
 
-// forgoes reports whether T does without the changes of something that F has dropped.
-func (l *ownLog) forgoes(table topology.TableName, column string) bool {
+// skipsDropped reports whether the target skips changes to the given table or column because the origin has dropped it.
+func (l *backlogPass) skipsDropped(table topology.TableName, column string) bool {
 	if !l.drops(table, column) {
 		return false
 	}
-	l.doomed.met = true
-	return l.doomed.leftOut
+	l.dropped.met = true
+	return l.dropped.leftOut
 }
 
-// addedSQL selects the columns of table $1 that gave existing rows a value, without a rewrite, when they were added.
-// A partitioned table has that value in its partitions. If $2 is set, those that gave them NULL follow: a backfill may have come since.
+// addedSQL selects the columns of table $1 that were added with a default and without a rewrite, with the value that existing
+// rows received. A partitioned table stores that value in its partitions. If $2 is set, it also selects the columns that gave
+// existing rows NULL, because they may have been backfilled since.
 const addedSQL = `SELECT attname, atttypid, min((attmissingval::text::text[])[1]) FROM pg_attribute
 WHERE attrelid = ANY (ARRAY(SELECT relid::oid FROM pg_partition_tree($1::oid)) || $1::oid) AND atthasmissing AND NOT attisdropped AND attgenerated = ''
 GROUP BY attname, atttypid HAVING count(DISTINCT attmissingval::text) = 1
@@ -67,8 +69,9 @@ UNION ALL SELECT attname, atttypid, NULL FROM pg_attribute WHERE $2 AND attrelid
 	AND NOT EXISTS (SELECT FROM pg_publication_rel WHERE prattrs IS NOT NULL AND prrelid IN (attrelid, pg_partition_root(attrelid)))
 ORDER BY 3, 1`
 
-// reshape names a relation as T has it. Where T has not had F's migration, the logged names stay.
-func (l *ownLog) reshape(ctx context.Context, f *relation) error {
+// reshape maps a relation to the names on the target. If the target has not run the origin's migration, the
+// logged names are kept.
+func (l *backlogPass) reshape(ctx context.Context, f *relation) error {
 	if l.reshaper == nil || f.now != nil {
 		return nil
 	}
@@ -81,10 +84,10 @@ func (l *ownLog) reshape(ctx context.Context, f *relation) error {
 	if err != nil {
 		return err
 	}
-	l.passKeyOn(m)
+	l.moveKeyToHeir(m)
 	l.leaveOutDropping(m)
 	switch {
-	case now.Dropped && (now.Replaced && !(l.journaled() && m.asLogged()) || m.old == nil || l.forgoes(now.Rel.Table, "")):
+	case now.Dropped && (now.Replaced && !(l.journaled() && m.asLogged()) || m.old == nil || l.skipsDropped(now.Rel.Table, "")):
 		f.ignore()
 		return nil
 	case m.lacks() != "", l.journaled() && len(l.gap.Dropping) == 0 && f.migrated() && m.asLogged():
@@ -98,16 +101,16 @@ func (l *ownLog) reshape(ctx context.Context, f *relation) error {
 	}
 	f.named = m.forTarget()
 	for i, c := range now.Rel.Columns {
-		if c.Dropped && !f.named.Columns[i].Dropped && l.forgoes(now.Rel.Table, f.named.Columns[i].Name) {
+		if c.Dropped && !f.named.Columns[i].Dropped && l.skipsDropped(now.Rel.Table, f.named.Columns[i].Name) {
 			f.named.Columns[i] = c
 		}
 	}
 	return l.reshaper.readAdded(ctx, m)
 }
 
-// passKeyOn has the values of a key column go to its heir, as when an integer key is replaced by a wider copy. The log identifies
-// rows only by the old column.
-func (l *ownLog) passKeyOn(m migration) {
+// moveKeyToHeir sends the values of a dropped key column to its replacement, as when an integer key is replaced by a bigint
+// copy. The WAL identifies rows only by the old column.
+func (l *backlogPass) moveKeyToHeir(m migration) {
 	now := m.now.Rel
 	for i, logged := range m.rel.Columns {
 		gone := now.Columns[i].Dropped || l.drops(now.Table, now.Columns[i].Name)
@@ -123,8 +126,8 @@ func (l *ownLog) passKeyOn(m migration) {
 	}
 }
 
-// leaveOutDropping takes what F is about to drop for dropped, if T has dropped it.
-func (l *ownLog) leaveOutDropping(m migration) {
+// leaveOutDropping treats a table or column that the origin is about to drop as dropped, if the target has already dropped it.
+func (l *backlogPass) leaveOutDropping(m migration) {
 	rel := m.now.Rel
 	if m.tab == nil {
 		if l.drops(rel.Table, "") {
@@ -139,7 +142,8 @@ func (l *ownLog) leaveOutDropping(m migration) {
 	}
 }
 
-// readAdded appends to a relation the columns that F has added since. They may be NOT NULL and have no default by now.
+// readAdded appends to a relation the columns that the origin has added since the change. They need values, because by now they
+// may be NOT NULL without a default.
 func (r *reshaper) readAdded(ctx context.Context, m migration) error {
 	if m.tab == nil {
 		return nil
@@ -158,13 +162,13 @@ func (r *reshaper) readAdded(ctx context.Context, m migration) error {
 		if err := db.Numbers(row[1:2], &typ); err != nil {
 			return err
 		}
-		m.named.Columns = append(m.named.Columns, wal.RelColumn{Name: name, Type: uint32(typ), Key: m.rel.Identity == wal.IdentityFull}) //nolint:gosec // an oid
+		m.named.Columns = append(m.named.Columns, wal.RelColumn{Name: name, Type: uint32(typ), Key: m.rel.Identity == wal.IdentityFull}) //nolint:gosec // an OID
 		*values = append(*values, datumOf(row[2]))
 	}
 	return nil
 }
 
-// widened is the change with the columns of readAdded. An UPDATE leaves them as they are on T.
+// widened returns the change extended by the columns from readAdded. An UPDATE leaves these columns unchanged on the target.
 func (r *reshaper) widened(m *wal.Change) *wal.Change {
 	values, _ := r.added.Of(m.Rel)
 	if len(*values) == 0 {

@@ -9,8 +9,7 @@ import (
 	"healer/internal/data/server/wal"
 )
 
-// carry handles a change of the gap: it records the keys, and applies the change unless T
-// has it already.
+// carry handles a change of the gap: it records the keys, and applies the change unless the target has it already.
 func (r *replay) carry(ctx context.Context, f *relation, m *wal.Change) error {
 	b, err := r.binding(ctx, f)
 	if err != nil {
@@ -22,7 +21,7 @@ func (r *replay) carry(ctx context.Context, f *relation, m *wal.Change) error {
 	}
 	c, id, err := r.change(b, m)
 	if r.outdated(err) {
-		r.setAside(f)
+		r.skipRelation(f)
 		return nil
 	}
 	if err != nil {
@@ -42,7 +41,7 @@ func (r *replay) carry(ctx context.Context, f *relation, m *wal.Change) error {
 	}
 	r.tx.changes++
 	r.tx.bytes += int64(len(m.Raw))
-	r.remember(c)
+	r.repeatOutcome(c)
 	if r.touched.Err != nil || !r.tx.apply {
 		return r.touched.Err
 	}
@@ -68,7 +67,7 @@ func (r *replay) touch(c *apply.Change, id []byte) {
 	note(id, false)
 }
 
-// queued passes on an engine's message in the gap that T has not received.
+// queued passes a message from the engine's queue to Gap.Take, if it is in the gap and the target has not received it.
 func (r *replay) queued(ctx context.Context, rel *wal.Relation, m *wal.Change) error {
 	if m.Kind != wal.MsgInsert || !r.tx.apply || r.gap.Take == nil {
 		return nil
@@ -85,7 +84,7 @@ func (r *replay) queued(ctx context.Context, rel *wal.Relation, m *wal.Change) e
 	return r.gap.Take(ctx, r.tx.lsn, row)
 }
 
-// leftOut counts a change of the gap to a table that T does not replicate from F.
+// leftOut counts a change of the gap to a table that the target does not replicate from the origin.
 func (r *replay) leftOut(f *relation) {
 	if r.tx.inGap && !f.unkeyed {
 		r.report.Table(f.named.Table.String()).LeftOut++
@@ -138,10 +137,9 @@ func (r *replay) identityKey(c *apply.Change) error {
 	return nil
 }
 
-// watch handles a change that is not in the gap. If it deletes a row of the gap, that is
-// recorded, so that Verify can distinguish a deleted row from a lost one. If it changes
-// the row's key, the new key is recorded as well: T may have skipped the change because
-// it lacked the row.
+// watch handles a change that is not in the gap. If it deletes a row of the gap, that is recorded, so that Verify can
+// distinguish a deleted row from a lost one. If it changes the row's key, the new key is recorded as well: the target may have
+// skipped the change because it lacked the row.
 func (r *replay) watch(ctx context.Context, f *relation, m *wal.Change) error {
 	rel := f.named
 	if m.Kind == wal.MsgInsert || m.OldKind == 0 || r.touched.Tables[rel.Table] == nil {
@@ -169,8 +167,8 @@ func (r *replay) watch(ctx context.Context, f *relation, m *wal.Change) error {
 	return r.touched.Err
 }
 
-// truncate applies a TRUNCATE of the gap to T's tables. Of any other TRUNCATE it records
-// that it may have deleted rows of the gap.
+// truncate applies a TRUNCATE in the gap to the target's tables. For any other TRUNCATE, it only records that rows of the gap
+// may have been deleted.
 func (r *replay) truncate(ctx context.Context, m *wal.Change) error {
 	by := keyset.Stamp{At: r.tx.time, Author: r.gap.author(r.tx.origin)}
 	for _, rel := range m.Truncated {

@@ -15,9 +15,9 @@ import (
 	"healer/topology"
 )
 
-// Sieve evaluates the row filters between F and T, because the source's log has all rows:
-// for a new row its values, for a deleted one what the log has of it, as pglogical does.
-// A filter that is NULL excludes the row.
+// Sieve evaluates the row filters between the origin and the target, which is necessary because the source's WAL has all rows.
+// As in pglogical, a filter is applied to the new row or, for a DELETE, to the logged part of the old row. A filter that
+// evaluates to NULL excludes the row.
 type Sieve struct {
 	node    string
 	conn    *pgconn.PgConn
@@ -33,7 +33,7 @@ func NewSieve(ctx context.Context, node string, conn *pgconn.PgConn, filters map
 	return s, db.Configure(ctx, conn, db.TextSettings())
 }
 
-// Close closes the connection; the Sieve may be nil.
+// Close closes the connection. It may be called on a nil Sieve.
 func (s *Sieve) Close(ctx context.Context) error {
 	if s == nil {
 		return nil
@@ -50,7 +50,7 @@ func (s *Sieve) filter(t topology.TableName) (string, bool) {
 	return f, ok
 }
 
-// passes reports whether F sends the changed row to T.
+// passes reports whether the origin sends the changed row to the target.
 func (s *Sieve) passes(ctx context.Context, c *apply.Change) (bool, error) {
 	filter, ok := s.filter(c.Table.Rel.Table)
 	if !ok {
@@ -82,7 +82,7 @@ func (s *Sieve) passes(ctx context.Context, c *apply.Change) (bool, error) {
 	return db.IsTrue(res.Rows[0][0]), nil
 }
 
-// statement prepares the filter, over the columns that the stream has of the table.
+// statement prepares the filter as a query whose parameters are the table's columns in the stream.
 func (s *Sieve) statement(ctx context.Context, c *apply.Change, filter string) (*pgconn.StatementDescription, error) {
 	columns := make([]string, len(c.Table.Columns))
 	for i, col := range c.Table.Columns {
@@ -99,8 +99,8 @@ func (s *Sieve) statement(ctx context.Context, c *apply.Change, filter string) (
 	return desc, err
 }
 
-// fault stops the replay, because it is unknown whether T gets the row. Connection errors
-// are returned as they are, to be tried again.
+// fault returns the error that stops the replay when a filter cannot be evaluated. A connection error does not become a Fault,
+// so that it is retried.
 func (s *Sieve) fault(c *apply.Change, filter string, err error) error {
 	if s.conn.IsClosed() {
 		return fmt.Errorf("row filter on %s: %w", s.node, err)

@@ -6,8 +6,8 @@ import (
 	"healer/topology"
 )
 
-// volume counts the bytes of transactions once T has them. Those that were sent but not
-// yet confirmed wait in the queue.
+// volume counts the bytes of the transactions that the target has committed. Transactions that were sent but not yet
+// confirmed wait in the queue.
 type volume struct{ queue []sized }
 
 type sized struct {
@@ -22,8 +22,7 @@ func (v *volume) sent(lsn topology.LSN, bytes int64) {
 	}
 }
 
-// reached removes the transactions from the queue that T's progress covers, and returns
-// their size.
+// reached removes the transactions from the queue that the target's progress covers, and returns their size.
 func (v *volume) reached(progress topology.LSN) (bytes int64) {
 	n := 0
 	for ; n < len(v.queue) && v.queue[n].lsn <= progress; n++ {

@@ -18,8 +18,7 @@ func (s xidSet) has(xid uint32) bool {
 	return page != nil && page[xid>>6&(1<<10-1)]&(1<<(xid&63)) != 0
 }
 
-// xidRange is a range of transaction ids including both ends, with the epoch added, so
-// that they grow past wraparounds.
+// xidRange is an inclusive range of transaction ids. They include the epoch, so they keep growing across wraparounds.
 type xidRange struct{ from, to int64 }
 
 // absent returns the ids of a range that are not in the set.

@@ -11,19 +11,20 @@ import (
 	"healer/topology"
 )
 
-// Applied is how much of a tail counts.
+// Applied says how much of a tail was accepted and applied.
 type Applied struct {
 	Transactions int
-	// Obstacle is what was against the next transaction; empty if there is none.
+	// Obstacle is the reason why the next transaction was rejected; empty if none was.
 	Obstacle conflict.Obstacle
 }
 
 var errLeftOut = errors.New("a transaction is left out")
 
-// Apply applies the transactions from the session's progress up to a position, and stops at the first that does not count.
-// The progress then says where that begins, and is on disk. tables are those that the session's node subscribes to.
+// Apply applies the transactions from the session's progress up to until, and stops at the first one that the rule rejects.
+// The progress, which is flushed to disk, then marks where the rejected part begins. tables lists the tables that the
+// session's node subscribes to.
 func (l Log) Apply(ctx context.Context, s *apply.Session, rule conflict.Tail, tables []topology.TableName, until topology.LSN) (Applied, error) {
-	a := &applying{session: s, intact: apply.NewIntact(s, rule), rule: rule, subscribed: tables}
+	a := &tailApplier{session: s, intact: apply.NewIntact(s, rule), rule: rule, subscribed: tables}
 	err := l.each(ctx, Span{s.Progress(), until}, func(_ *wal.Stream, m *wal.Change) error {
 		if err := a.take(ctx, m); err != nil || a.Obstacle == "" {
 			return err
@@ -39,8 +40,8 @@ func (l Log) Apply(ctx context.Context, s *apply.Session, rule conflict.Tail, ta
 	return a.Applied, err
 }
 
-// applying collects one transaction at a time.
-type applying struct {
+// tailApplier collects and applies one transaction at a time.
+type tailApplier struct {
 	Applied
 	session    *apply.Session
 	intact     *apply.Intact
@@ -52,7 +53,7 @@ type applying struct {
 	changes []apply.Change
 }
 
-func (a *applying) take(ctx context.Context, m *wal.Change) (err error) {
+func (a *tailApplier) take(ctx context.Context, m *wal.Change) (err error) {
 	switch m.Kind {
 	case wal.MsgBegin:
 		a.tx, a.changes = conflict.TailTransaction{}, nil
@@ -72,7 +73,7 @@ func (a *applying) take(ctx context.Context, m *wal.Change) (err error) {
 	return err
 }
 
-func (a *applying) collect(ctx context.Context, m *wal.Change) error {
+func (a *tailApplier) collect(ctx context.Context, m *wal.Change) error {
 	t, err := a.table(ctx, m.Rel)
 	if err != nil {
 		return err
@@ -91,13 +92,13 @@ func (a *applying) collect(ctx context.Context, m *wal.Change) error {
 	return nil
 }
 
-// table returns the table that takes the changes of a relation as they are; nil if there is none.
-func (a *applying) table(ctx context.Context, rel *wal.Relation) (*apply.Table, error) {
+// table returns the target's table if the relation's changes fit it without conversion, and nil otherwise.
+func (a *tailApplier) table(ctx context.Context, rel *wal.Relation) (*apply.Table, error) {
 	t, known := a.tables.Of(rel)
 	if known || !slices.Contains(a.subscribed, rel.Table) {
 		return *t, nil
 	}
-	// The WAL may describe a table again within a transaction, whose rows have to be known as those of one table.
+	// The stream may repeat a Relation message within a transaction. Reuse the table, so that its rows are tracked together.
 	if at := slices.IndexFunc(a.changes, func(c apply.Change) bool { return c.Table.Rel.SameAs(rel) }); at >= 0 {
 		*t = a.changes[at].Table
 		return *t, nil
@@ -109,7 +110,7 @@ func (a *applying) table(ctx context.Context, rel *wal.Relation) (*apply.Table, 
 	return *t, err
 }
 
-// changeOf copies a change; false if no statement can make it in the table.
+// changeOf copies a change. It returns false if no statement can apply the change to the table.
 func changeOf(t *apply.Table, m *wal.Change) (apply.Change, bool) {
 	c := apply.Change{Kind: m.Kind, Table: t, Old: copyOf(m.Old), New: copyOf(m.New)}
 	if t == nil || m.Kind != wal.MsgInsert && (!t.Updates || t.Whole && m.OldKind != wal.WholeOldRow) || c.Key() == nil {

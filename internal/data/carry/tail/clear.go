@@ -16,19 +16,19 @@ import (
 // clearedAtOnce is how many rows are removed together.
 const clearedAtOnce = 4000
 
-// Clear removes from the deposed node the rows of a span that may stop its apply workers: those under a new key, and those
-// that may have another new unique value. The caller then restores all rows of the span, and only in the tables that it
-// names. Until then, children may lack their parents.
+// Clear deletes from the deposed node those rows written in a span that may stop its apply workers: rows with a new key, and
+// rows that may have another new unique value. It only touches tables for which restored returns true. The caller must then
+// restore all rows of the span in these tables; until then, foreign keys may be violated.
 //
-// It also removes all its rows of tables that are merged by column. A merge would find their changes in the node's log, even
-// if the row has been overwritten since, but looks no further back than a repair.
+// In tables whose conflicts are merged by column, it deletes all rows of the span. Otherwise a merge would find the rejected
+// changes in the node's WAL, even if the row has been overwritten since. A merge never looks back past a repair.
 func (l Log) Clear(ctx context.Context, span Span, on bykey.Peer, restored func(topology.TableName) bool) (err error) {
 	v, err := bykey.Join(ctx, []bykey.Peer{on}, keyset.New(), bykey.Policy{})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, v.Release(ctx)) }()
-	c := clearing{Verifier: v, node: l.Node, opened: map[*wal.Binding]*bykey.Compared{}, rows: map[*bykey.Compared]map[string]bool{}}
+	c := rowRemover{Verifier: v, node: l.Node, opened: map[*wal.Binding]*bykey.Compared{}, rows: map[*bykey.Compared]map[string]bool{}}
 	err = l.changes(ctx, span, func(t *table, m *wal.Change) error {
 		found, left := t.keys(m)
 		if left == nil || !restored(t.Table) {
@@ -47,24 +47,24 @@ func (l Log) Clear(ctx context.Context, span Span, on bykey.Peer, restored func(
 	return c.flush(ctx)
 }
 
-type clearing struct {
+type rowRemover struct {
 	*bykey.Verifier
 	node   string
 	opened map[*wal.Binding]*bykey.Compared
-	// rows are the encoded keys that wait to be removed, count how many, and since is their earliest write.
+	// rows holds the encoded keys that are waiting to be deleted, count is their number, and since is their earliest write.
 	rows  map[*bykey.Compared]map[string]bool
 	count int
 	since int64
 }
 
-func (c *clearing) open(ctx context.Context, b *wal.Binding) (_ *bykey.Compared, err error) {
+func (c *rowRemover) open(ctx context.Context, b *wal.Binding) (_ *bykey.Compared, err error) {
 	if c.opened[b] == nil {
 		c.opened[b], err = c.Open(ctx, b.Tab.Name, b.KeyColumns())
 	}
 	return c.opened[b], err
 }
 
-func (c *clearing) add(ctx context.Context, t *bykey.Compared, key keyset.Key, at int64) error {
+func (c *rowRemover) add(ctx context.Context, t *bykey.Compared, key keyset.Key, at int64) error {
 	if c.rows[t] == nil {
 		c.rows[t] = map[string]bool{}
 	}
@@ -77,7 +77,7 @@ func (c *clearing) add(ctx context.Context, t *bykey.Compared, key keyset.Key, a
 	return c.flush(ctx)
 }
 
-func (c *clearing) flush(ctx context.Context) error {
+func (c *rowRemover) flush(ctx context.Context) error {
 	for t, keys := range c.rows {
 		if err := c.remove(ctx, t, keys); err != nil {
 			return err
@@ -88,12 +88,12 @@ func (c *clearing) flush(ctx context.Context) error {
 	return nil
 }
 
-// written reports whether a version may be one of the span, and was not restored or overwritten since.
-func (c *clearing) written(by keyset.Stamp) bool {
+// written reports whether a row version may come from the span, and so has not been restored or overwritten since.
+func (c *rowRemover) written(by keyset.Stamp) bool {
 	return by.At == keyset.Unknown || by.Author == c.node && by.At >= c.since
 }
 
-func (c *clearing) remove(ctx context.Context, compared *bykey.Compared, keys map[string]bool) error {
+func (c *rowRemover) remove(ctx context.Context, compared *bykey.Compared, keys map[string]bool) error {
 	var all []*bykey.Suspect
 	for id := range keys {
 		all = append(all, &bykey.Suspect{Table: compared, Key: keyset.DecodeKey(id), Touch: &keyset.Row{}})
@@ -101,18 +101,18 @@ func (c *clearing) remove(ctx context.Context, compared *bykey.Compared, keys ma
 	if err := c.Read(ctx, all); err != nil {
 		return err
 	}
-	var going []*bykey.Ruling
+	var removals []*bykey.Ruling
 	for _, s := range all {
 		if has := s.Versions[0]; has.Present && (c.written(has.Stamp) || compared.MergesColumns()) {
 			s.Dated = s.Versions
-			going = append(going, &bykey.Ruling{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: keyset.Stamp{At: c.since, Author: c.node}}, Returns: true})
+			removals = append(removals, &bykey.Ruling{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: keyset.Stamp{At: c.since, Author: c.node}}, Returns: true})
 		}
 	}
-	return c.Remove(ctx, compared, going, 0)
+	return c.Remove(ctx, compared, removals, 0)
 }
 
-// Supply gives the deposed node rows that it lacks, and that the source writes too often for a comparison. Its apply workers
-// skip these updates only as long as there is no row; afterwards the next one makes it equal.
+// Supply inserts on the deposed node rows that it lacks and that the source updates too often for a comparison to finish. The
+// node's apply workers skip these updates only while the row is missing. Once it exists, the next update makes it equal.
 func Supply(ctx context.Context, source, to bykey.Peer, rows bykey.RowSet) (err error) {
 	v, err := bykey.Join(ctx, []bykey.Peer{source, to}, keyset.New(), bykey.Policy{})
 	if err != nil {
@@ -124,7 +124,7 @@ func Supply(ctx context.Context, source, to bykey.Peer, rows bykey.RowSet) (err 
 		return err
 	}
 	from, on := t.On[slices.Index(t.Names, source.Node)], t.On[slices.Index(t.Names, to.Node)]
-	// The row gets the earliest time there is, so that it wins against no other version.
+	// The row gets the earliest possible commit timestamp, so that it loses against every other version.
 	by := keyset.Stamp{At: 1, Author: source.Node}
 	return schema.ReadRows(ctx, from.Conn, from.Tab, from.Key, rows.Keys, t.Columns, func(_ int, _ string, values [][]byte) error {
 		return v.Lend(ctx, on, by, t.Columns, values)

@@ -1,6 +1,7 @@
-// Package tail deals with the tail of a deposed primary: the transactions that it had committed, and that no survivor had
-// when clients went on with its successor. It reads them from that node's WAL, applies on the primary those that
-// conflict.Tail lets count, saves the others, and names their rows, so that a comparison can take them back.
+// Package tail handles the tail of a deposed primary: the transactions that it had committed but no survivor had
+// received when clients moved to its successor. The package reads them from the deposed node's WAL, and applies on the
+// new primary those that conflict.Tail accepts. It saves the rejected ones and lists their rows, so that a comparison
+// can undo them on the deposed node.
 //
-// Memory is limited, whatever the size of a tail.
+// Memory use is bounded, whatever the size of the tail.
 package tail

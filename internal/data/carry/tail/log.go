@@ -11,25 +11,25 @@ import (
 	"healer/topology"
 )
 
-// Log is the WAL of the deposed node.
+// Log gives access to the WAL of the deposed node.
 type Log struct {
 	Node string
-	// Open streams it between two positions.
+	// Open streams the WAL between two LSNs.
 	Open func(ctx context.Context, from, until topology.LSN) (*wal.Stream, error)
 	// Conn is a session on the node, with db.TextSettings.
 	Conn *pgconn.PgConn
 }
 
-// Span has the node's own transactions whose commit records begin at From or later, and before Until.
+// Span selects the node's local transactions whose commit records start in [From, Until).
 type Span struct{ From, Until topology.LSN }
 
-// each passes on the messages of a span, until take fails.
+// each calls take for each message in a span, until take fails.
 func (l Log) each(ctx context.Context, span Span, take func(*wal.Stream, *wal.Change) error) error {
 	stream, err := l.Open(ctx, span.From, span.Until)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = stream.Close(context.WithoutCancel(ctx)) }() // it was only read
+	defer func() { _ = stream.Close(context.WithoutCancel(ctx)) }() // nothing was written, so the error does not matter
 	for m, err := range wal.NewReader(stream).Changes(ctx) {
 		if err == nil && m.Tx.Origin == "" && m.Tx.CommitLSN >= span.From {
 			err = take(stream, m)
@@ -41,14 +41,14 @@ func (l Log) each(ctx context.Context, span Span, take func(*wal.Stream, *wal.Ch
 	return nil
 }
 
-// table is a table of the WAL, under the names that the node has for it and its columns now.
+// table is a relation in the WAL, with the current names of the table and its columns on the node.
 type table struct {
 	*wal.Relation
-	// bound is nil if the table is gone, or its rows cannot be named any more.
+	// bound is nil if the table was dropped, or its rows can no longer be identified.
 	bound *wal.Binding
 }
 
-// keys returns the keys under which a change has found its row and has left it; none unless the table has a key.
+// keys returns the row's key before (found) and after (left) a change. Both are nil if the table has no key.
 func (t *table) keys(m *wal.Change) (found, left keyset.Key) {
 	if t.bound == nil || t.bound.Whole {
 		return nil, nil
@@ -57,13 +57,13 @@ func (t *table) keys(m *wal.Change) (found, left keyset.Key) {
 	if m.New == nil {
 		return found, nil
 	}
-	if left, _ = t.bound.KeyOf(m.New); left == nil { // a key in TOAST storage that stays
+	if left, _ = t.bound.KeyOf(m.New); left == nil { // the key is an unchanged TOAST value
 		left = found
 	}
 	return found, left
 }
 
-// changes passes on the row changes of a span, and a TRUNCATE once for each of its tables.
+// changes calls take for each row change in a span, and once for each table of a TRUNCATE.
 func (l Log) changes(ctx context.Context, span Span, take func(*table, *wal.Change) error) error {
 	var catalog *wal.Catalog
 	var tables wal.PerRelation[table]

@@ -12,18 +12,18 @@ import (
 	"healer/topology"
 )
 
-// Migration is what the recorded schema changes of a span have done to the deposed node. Restoring rows does not take that back.
+// Migration describes the effect of a span's recorded schema changes on the deposed node. Restoring rows does not undo it.
 type Migration struct {
-	// Statements are those that must not reach the other nodes by themselves: they have converted values, or rows that are left out
-	// came with them or after them, such as the ledger of a migration tool.
+	// Statements lists the DDL that must not reach the other nodes without the rest of the tail. Either it converted values, or
+	// rejected rows were written with it or after it, such as those in a migration tool's version table.
 	Statements []journal.Record
-	// Converted are the tables whose rows they have changed without a trace in the WAL.
+	// Converted lists the tables whose rows these statements changed without row changes in the WAL.
 	Converted []topology.TableName
 }
 
-// Migration reads that of a span.
+// Migration reads the schema changes in a span.
 func (l Log) Migration(ctx context.Context, span Span) (found Migration, _ error) {
-	// A tail may be long, so it is read once more only on a node that records.
+	// A tail may be long, so it is read again only if the node has the DDL journal.
 	if got, err := db.Query(ctx, l.Conn, "SELECT 1 FROM pg_namespace WHERE nspname = $1", []byte(schema.Journal().Schema)); err != nil || len(got) == 0 {
 		return found, err
 	}

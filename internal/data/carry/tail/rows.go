@@ -10,27 +10,27 @@ import (
 	"healer/topology"
 )
 
-// mostNamed limits the keys in memory. Beyond it, tables count as a whole.
-const mostNamed = 200_000
+// maxKeys limits the number of keys in memory. Beyond it, whole tables are listed instead of keys.
+const maxKeys = 200_000
 
-// Rows returns the rows that a span has written or deleted. A set without Keys stands for all rows of its table: it has no
-// key, was truncated, or has too many of them.
+// Rows returns the rows that a span has written or deleted. A set without Keys means the whole table, which is used if the
+// table has no key, was truncated, or has too many changed rows.
 func (l Log) Rows(ctx context.Context, span Span) (map[topology.TableName]*bykey.RowSet, error) {
-	n := naming{sets: map[topology.TableName]*bykey.RowSet{}, known: map[*bykey.RowSet]map[string]bool{}}
+	n := rowCollector{sets: map[topology.TableName]*bykey.RowSet{}, known: map[*bykey.RowSet]map[string]bool{}}
 	return n.sets, l.changes(ctx, span, func(t *table, m *wal.Change) error {
 		n.add(t, m)
 		return nil
 	})
 }
 
-type naming struct {
+type rowCollector struct {
 	sets map[topology.TableName]*bykey.RowSet
-	// known has the keys of each set that names its rows.
+	// known holds the encoded keys of each set that still lists individual rows.
 	known map[*bykey.RowSet]map[string]bool
 	keys  int
 }
 
-func (n *naming) add(t *table, m *wal.Change) {
+func (n *rowCollector) add(t *table, m *wal.Change) {
 	found, left := t.keys(m)
 	set := n.sets[t.Table]
 	if set == nil {
@@ -43,7 +43,7 @@ func (n *naming) add(t *table, m *wal.Change) {
 	if known == nil {
 		return
 	}
-	if found == nil && left == nil || n.keys >= mostNamed || !slices.Equal(set.KeyColumns, t.bound.KeyColumns()) {
+	if found == nil && left == nil || n.keys >= maxKeys || !slices.Equal(set.KeyColumns, t.bound.KeyColumns()) {
 		n.keys, set.KeyColumns, set.Keys = n.keys-len(known), nil, nil
 		delete(n.known, set)
 		return

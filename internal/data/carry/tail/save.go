@@ -10,14 +10,15 @@ import (
 	"healer/internal/data/server/wal"
 )
 
-// savedAtOnce limits the bytes of changes that are in memory to be saved; each counts savedOverhead more than its message.
+// savedAtOnce limits the bytes of changes that are buffered before they are saved. Each change counts as the size of its
+// message plus savedOverhead.
 const savedAtOnce, savedOverhead = 8 << 20, 400
 
-// Count is how much a span has.
+// Count is the size of a span.
 type Count struct{ Transactions, Changes int }
 
-// Save saves every change of a span, in order. The changes of one transaction have the same time. A TRUNCATE names no rows,
-// and is only counted.
+// Save saves every change in a span, in order. All changes of one transaction get the same timestamp. A TRUNCATE has no
+// rows, and is only counted.
 func (l Log) Save(ctx context.Context, span Span, to gate.Gate) (n Count, err error) {
 	now, err := db.Now(ctx, l.Conn)
 	if err != nil {
@@ -52,7 +53,8 @@ func (l Log) Save(ctx context.Context, span Span, to gate.Gate) (n Count, err er
 	return n, flush()
 }
 
-// versions describes what a change has left: the lack of the row that it has deleted or given another key, and the new row.
+// versions returns the records to save for a change: one for the absence of the old row, if it was deleted or its key changed,
+// and one for the new row.
 func (t *table) versions(m *wal.Change) (out []gate.Saved) {
 	var written gate.Saved
 	if m.New != nil {
@@ -70,7 +72,7 @@ func (t *table) versions(m *wal.Change) (out []gate.Saved) {
 	return out
 }
 
-// version has the values of a row. Those that an UPDATE has not sent again are taken from the old row, if that has them.
+// version builds the saved record of a row. Unchanged TOAST values are taken from the old row, if it has them.
 func (t *table) version(row, old wal.Tuple, fate gate.Fate) gate.Saved {
 	v := gate.Saved{Table: t.Table, Fate: fate}
 	for i, d := range row {

@@ -11,14 +11,14 @@ import (
 	"healer/internal/data/server/wal"
 )
 
-// call is a batch that T is applying.
+// call is a batch that the target is applying.
 type call struct {
 	b    *batch
 	part bool
 	done chan error
 }
 
-// busy reports whether T is still working on a call.
+// busy reports whether the target is still working on a call.
 func (c *Calls) busy() bool { return c.inFlight != nil && len(c.inFlight.done) == 0 }
 
 // submit sends the complete transactions of the batch; an incomplete one stays.
@@ -55,9 +55,9 @@ func (c *Calls) submitPart(ctx context.Context) error {
 	return c.launch(ctx, &call{b: b, part: true})
 }
 
-// launch sends a batch to T while the next one is collected.
+// launch sends a batch to the target while the next one is collected.
 func (c *Calls) launch(ctx context.Context, f *call) error {
-	// Changes sent row by row come first.
+	// Changes that were queued row by row must be applied first.
 	if err := c.applier.drain(ctx); err != nil {
 		return err
 	}
@@ -82,7 +82,8 @@ func (c *Calls) launch(ctx context.Context, f *call) error {
 func (c *Calls) run(ctx context.Context, load db.Statement, program string, part, begin bool) error {
 	conn := c.s.conn
 	if !part {
-		// A program that commits cannot share a pipeline, and must not run with the arrays of the last call.
+		// A DO block that commits cannot run in a pipeline with other statements. If loading fails, it must not run on the
+		// previous call's arrays.
 		if _, err := conn.ExecParams(ctx, load.SQL, load.Params, nil, nil, nil).Close(); err != nil {
 			return err
 		}
@@ -123,7 +124,7 @@ func (c *Calls) wait(ctx context.Context) error {
 	return c.redo(ctx, f, err)
 }
 
-// redo applies row by row what a program could not apply, or what is too little for one.
+// redo applies a batch row by row, because its program failed or because the batch is too small to be worth one.
 func (c *Calls) redo(ctx context.Context, f *call, failure error) error {
 	defer func() { c.recycle(f.b) }()
 	if f.part {
@@ -178,9 +179,8 @@ func (c *Calls) redoRows(ctx context.Context, b *batch, from, to int) error {
 	return nil
 }
 
-// committed returns how many transactions of a failed call T has, and corrects the
-// session's progress. The last one may have been aborted after its position was set; see
-// progress.go.
+// committed returns how many transactions of a failed call the target has committed, and corrects the session's progress. The
+// last one may have aborted after its origin LSN was set; see progress.go.
 func (c *Calls) committed(ctx context.Context, b *batch) (int, error) {
 	last, err := c.s.readProgress(ctx)
 	if err != nil {

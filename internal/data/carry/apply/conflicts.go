@@ -18,36 +18,38 @@ import (
 	"healer/topology"
 )
 
-// By itself a statement changes only a row with which there is no conflict. So before a batch is sent, the
-// rows that it will meet are read, each conflict is decided, and its losing side is saved. A change that
-// wins then names the one version that it may overwrite.
+// This file resolves conflicts between a change and the existing version of its row.
+//
+// By default, a statement only changes a row with which it has no conflict. So before a batch is sent, the rows that it will
+// affect are read, each conflict is decided, and the losing side is saved. A winning change is then given the xmin of the one
+// row version that it may overwrite.
 
-// meet decides the conflicts of changes that are about to be sent.
-func (a *applier) meet(ctx context.Context, ops []op) error {
+// resolveConflicts decides the conflicts of changes that are about to be sent.
+func (a *applier) resolveConflicts(ctx context.Context, ops []op) error {
 	groups := byTable(ops)
 	if a.clashes.Referee == nil {
-		return a.meetAll(ctx, groups)
+		return a.resolveGroups(ctx, groups)
 	}
-	for i := range groups { // a Referee waits for other nodes, so rows are read right before their turn
-		if err := a.meetAll(ctx, groups[i:i+1]); err != nil {
+	for i := range groups { // a Referee waits for other nodes, so each table's rows are read as late as possible
+		if err := a.resolveGroups(ctx, groups[i:i+1]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (a *applier) meetAll(ctx context.Context, groups [][]*op) error {
+func (a *applier) resolveGroups(ctx context.Context, groups [][]*op) error {
 	for _, met := range a.versions(ctx, groups) {
 		some, err := met.ops, met.err
 		if err == nil {
-			err = a.meetIn(ctx, some[0].Table, some, met.rows)
+			err = a.resolveTable(ctx, some[0].Table, some, met.rows)
 		}
 		if _, named := errors.AsType[*topology.Fault](err); named {
 			return err
 		}
 		if _, refused := errors.AsType[*pgconn.PgError](err); refused && a.clashes.Referee == nil {
 			if !a.s.conn.IsClosed() && a.s.conn.TxStatus() == 'I' {
-				continue // the change fails in the same way, after the transactions before it
+				continue // the change itself will fail in the same way, after the earlier transactions are applied
 			}
 			return a.explain(*some[0], err)
 		}
@@ -58,7 +60,7 @@ func (a *applier) meetAll(ctx context.Context, groups [][]*op) error {
 	return nil
 }
 
-// byTable groups the changes of rows that have a key.
+// byTable groups the row changes by table. It leaves out TRUNCATEs and tables without a key.
 func byTable(ops []op) (out [][]*op) {
 	at := map[*Table]int{}
 	for i := range ops {
@@ -74,14 +76,14 @@ func byTable(ops []op) (out [][]*op) {
 	return out
 }
 
-func (a *applier) meetIn(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) error {
-	if err := a.date(ctx, b, ops, rows); err != nil {
+func (a *applier) resolveTable(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) error {
+	if err := a.dateRows(ctx, b, ops, rows); err != nil {
 		return err
 	}
 	if err := a.refuseSharedNumbers(ctx, b, ops, rows); err != nil {
 		return err
 	}
-	rulings, err := a.rulings(ctx, b, ops, rows)
+	decisions, err := a.decisions(ctx, b, ops, rows)
 	if err != nil {
 		return err
 	}
@@ -90,12 +92,12 @@ func (a *applier) meetIn(ctx context.Context, b *Table, ops []*op, rows []confli
 	}
 	var losers []loser
 	permits := map[*op]string{}
-	taken := map[string]bool{} // rows that are F's by then, or gone
+	taken := map[string]bool{} // rows that an earlier change in the batch overwrites or deletes
 	for i, o := range ops {
 		if !rows[i].Present || taken[o.key.ID()] {
 			continue
 		}
-		meeting, why, err := a.ruled(o, rows[i], rulings)
+		meeting, why, err := a.decide(o, rows[i], decisions)
 		if err != nil {
 			return err
 		}
@@ -123,31 +125,32 @@ func (a *applier) meetIn(ctx context.Context, b *Table, ops []*op, rows []confli
 	return nil
 }
 
-func (a *applier) meets(o *op, row conflict.Version) (conflict.Meeting, conflict.Reason) {
+func (a *applier) decideByPolicy(o *op, row conflict.Version) (conflict.Meeting, conflict.Reason) {
 	return a.rule.resolution.Meets(o.Kind == wal.MsgInsert, keyset.Stamp{At: o.At, Author: a.s.Target.Origin}, row)
 }
 
-// date dates those rows of the changes whose commit timestamps suggest a conflict.
-func (a *applier) date(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) error {
+// dateRows finds the time of the last real write for rows whose commit timestamps suggest a conflict. A table rewrite may have
+// given them a later timestamp.
+func (a *applier) dateRows(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) error {
 	var keys []keyset.Key
 	var doubted []*conflict.Version
 	for i, o := range ops {
-		if meeting, _ := a.meets(o, rows[i]); rows[i].Present && meeting != conflict.Follows && rows[i].Stamp.At != keyset.Unknown {
+		if meeting, _ := a.decideByPolicy(o, rows[i]); rows[i].Present && meeting != conflict.Follows && rows[i].Stamp.At != keyset.Unknown {
 			keys, doubted = append(keys, o.key), append(doubted, &rows[i])
 		}
 	}
-	return a.s.witness().Date(ctx, b.Tab, b.Key, keys, doubted)
+	return a.s.evidenceNode().Date(ctx, b.Tab, b.Key, keys, doubted)
 }
 
-// met are the changes of one table with their rows, or why these could not be read.
+// met holds the changes to one table with the existing versions of their rows, or the error from reading those.
 type met struct {
 	ops  []*op
 	rows []conflict.Version
 	err  error
 }
 
-// versions reads the rows of groups of changes with their bare commit timestamps, in one round trip. If an
-// error has aborted the transaction, it is the only result: nothing more can be asked.
+// versions reads the existing rows for groups of changes, with their raw commit timestamps, in one round trip. If an error
+// aborts the transaction, only that error is returned, because no further query can succeed.
 func (a *applier) versions(ctx context.Context, groups [][]*op) []met {
 	statements := make([]db.Statement, len(groups))
 	for g, ops := range groups {
@@ -169,11 +172,11 @@ func (a *applier) versions(ctx context.Context, groups [][]*op) []met {
 	return out
 }
 
-func (s *Session) witness() evidence.Node {
+func (s *Session) evidenceNode() evidence.Node {
 	return evidence.Node{Name: s.Target.Node, Conn: s.conn, Authors: s.Target.Authors, History: s.Target.History}
 }
 
-// loser is the losing side of a change's conflict: the change itself if it is discarded, else the row.
+// loser is the losing side of a conflict: the change if its fate is Discarded, otherwise the existing row.
 type loser struct {
 	op   *op
 	key  keyset.Key
@@ -182,11 +185,11 @@ type loser struct {
 	row  conflict.Version
 }
 
-// savedAtOnce limits the rows of T that are in memory to be saved.
+// savedAtOnce limits how many of the target's rows are held in memory while they are saved.
 const savedAtOnce = 1000
 
-// save makes a durable copy of each loser. A DELETE that is discarded has no version to save, but an undo
-// has to know if it has withdrawn the earlier ones.
+// save makes a durable copy of each loser. A discarded DELETE has no row to save. It is recorded only if it withdraws earlier
+// discarded changes, because an undo must know that.
 func (a *applier) save(ctx context.Context, b *Table, all []loser) error {
 	if a.s.Target.Gate == gate.Unchecked() {
 		return nil
@@ -212,7 +215,7 @@ func (a *applier) save(ctx context.Context, b *Table, all []loser) error {
 	return nil
 }
 
-// contents reads T's rows with the keys of the losers, and T's clock after that.
+// contents reads the target's rows with the keys of the losers, and then the target's clock.
 func (a *applier) contents(ctx context.Context, b *Table, losers []loser) (local []gate.Saved, now int64, err error) {
 	keys, columns := make([]keyset.Key, len(losers)), b.Tab.Stored()
 	for i, l := range losers {
@@ -236,15 +239,15 @@ func (a *applier) contents(ctx context.Context, b *Table, losers []loser) (local
 	return local, now, err
 }
 
-// version describes a loser; local has the contents of T's row, if there is one.
+// version builds the saved record of a loser. local has the contents of the target's row, if there is one.
 func (a *applier) version(l loser, local gate.Saved, now int64) gate.Saved {
 	sent, by := l.op.sent(), l.row.Write()
-	out, stands := local, sent
+	out, kept := local, sent
 	switch {
 	case l.fate == gate.Discarded:
-		out, stands, by = sent, local, keyset.Stamp{At: l.op.At, Author: a.s.Target.Origin}
+		out, kept, by = sent, local, keyset.Stamp{At: l.op.At, Author: a.s.Target.Origin}
 	case l.fate == gate.Deleted || l.op.Kind == wal.MsgDelete || l.op.To != nil:
-		l.fate, stands, sent.Columns = gate.Deleted, gate.Saved{}, slices.DeleteFunc(l.op.Table.Rel.Names(), func(c string) bool {
+		l.fate, kept, sent.Columns = gate.Deleted, gate.Saved{}, slices.DeleteFunc(l.op.Table.Rel.Names(), func(c string) bool {
 			return !slices.Contains(local.Columns, c)
 		})
 	}
@@ -252,8 +255,8 @@ func (a *applier) version(l loser, local gate.Saved, now int64) gate.Saved {
 	out.Table, out.KeyColumns, out.Key, out.Node, out.Compared = b.Tab.Name, b.KeyColumns(), l.key, a.s.Target.Node, sent.Columns
 	out.Fate, out.Reason, out.Author, out.At = l.fate, string(l.why), by.Author, by.Time()
 	out.SavedAt = keyset.Time(max(now, l.op.At, l.row.Write().At))
-	if stands.Values != nil {
-		out.Stands = schema.Digest(stands.ValuesOf(out.Compared))
+	if kept.Values != nil {
+		out.Stands = schema.Digest(kept.ValuesOf(out.Compared))
 	}
 	return out
 }

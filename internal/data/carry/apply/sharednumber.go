@@ -14,8 +14,8 @@ import (
 	"healer/topology"
 )
 
-// refuseSharedNumbers stops, as an apply worker would, at an INSERT that meets another row with the same number of a
-// sequence. To leave it out would not do: the row's later changes would hit the other one.
+// refuseSharedNumbers stops the replay, as an apply worker would, at an INSERT that hits a different row with the same
+// sequence-generated key. Skipping the INSERT would be wrong, because the row's later changes would modify the other row.
 func (a *applier) refuseSharedNumbers(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) error {
 	var met []loser
 	var keys []keyset.Key
@@ -28,7 +28,7 @@ func (a *applier) refuseSharedNumbers(ctx context.Context, b *Table, ops []*op, 
 	if len(met) == 0 {
 		return nil
 	}
-	if err := a.s.witness().Consult(ctx, b.Tab, b.Key, keys, versions); err != nil {
+	if err := a.s.evidenceNode().Consult(ctx, b.Tab, b.Key, keys, versions); err != nil {
 		return err
 	}
 	local, _, err := a.contents(ctx, b, met)
@@ -37,7 +37,7 @@ func (a *applier) refuseSharedNumbers(ctx context.Context, b *Table, ops []*op, 
 	}
 	for i, l := range met {
 		n, shared := a.sharedNumber(l.op, *versions[i], local[i])
-		// An earlier change of the key deletes the row first, or has met it itself.
+		// Only the first change to the key counts: an earlier one has either deleted the row or hit it already.
 		if shared && l.op == ops[slices.IndexFunc(ops, func(o *op) bool { return slices.Equal(o.key, l.key) })] {
 			node := a.s.Target.Node
 			return &topology.Fault{
@@ -49,7 +49,8 @@ func (a *applier) refuseSharedNumbers(ctx context.Context, b *Table, ops []*op, 
 	return nil
 }
 
-// sharedNumber compares the row of an INSERT with the one that it meets, which has these contents.
+// sharedNumber reports whether an INSERT and the existing row, with the given contents, are different rows with
+// the same sequence value.
 func (a *applier) sharedNumber(o *op, row conflict.Version, contents gate.Saved) (conflict.SharedNumber, bool) {
 	if contents.Values == nil {
 		return conflict.SharedNumber{}, false

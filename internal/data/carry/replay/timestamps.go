@@ -13,82 +13,82 @@ import (
 	"healer/topology"
 )
 
-// Books give access to the source's commit timestamps, which show, without its log, which
-// transactions of F it has: a time and an origin for each transaction id. A replay checks
-// the log against them, because a slot that somebody has moved forward silently shows
-// less than there is.
+// Books gives a replay access to the source's commit timestamps. They record a time and a replication origin for each
+// transaction id, and so show which of the origin's transactions the source has, independently of its WAL. A replay checks the
+// stream against them, because a slot that somebody has advanced silently omits transactions.
 type Books struct {
-	// Conn is a session on S; the caller closes it.
+	// Conn is a session on the source; the caller closes it.
 	Conn *pgconn.PgConn
-	// Received are the tables that S replicates from F, Publications those with which its
-	// log is decoded; none if another output plugin decodes it.
+	// Received lists the tables that the source replicates from the origin. Publications lists the publications used to decode
+	// its WAL; it is empty if the output plugin is not pgoutput.
 	Received     []topology.TableName
 	Publications []string
-	// Far is as in Target, for S.
+	// Far is set if round trips to the source are slow; see apply.Target.Far.
 	Far bool
 }
 
 const (
-	// sureMicros is later than all times that Reach invents, and earlier than any time of
-	// a node's clock: 2010, in microseconds since 2000.
-	sureMicros = 315_619_200_000_000
-	// pageXids is how many ids one statement reads at most.
+	// realTimeFloor is the year 2010, in microseconds since 2000. The artificial commit timestamps written by Reach are
+	// earlier, and all real ones are later.
+	realTimeFloor = 315_619_200_000_000
+	// pageXids limits the number of transaction ids that one statement reads.
 	pageXids = 1 << 16
 )
 
-// books are Books in use.
-type books struct {
+// commitTimestamps queries the source's commit timestamps for transactions from the origin.
+type commitTimestamps struct {
 	Books
 	node string
-	// originIDs are the ids under which S has F's transactions.
+	// originIDs are the replication origin ids under which the source has applied the origin node's transactions.
 	originIDs []uint32
-	// next is the next transaction id, life how many ids were used since S created its
-	// origin for F. Transactions before that with the same origin id are not F's.
-	next, life int64
-	// strict is set when the log shows all that S receives from F.
+	// next is the next transaction id. originAge is the age, in transaction ids, of the source's replication origin for the
+	// origin node. Older transactions with the same replication origin id belong to some other node.
+	next, originAge int64
+	// strict is set if the publications cover everything that the source receives from the origin.
 	strict bool
 }
 
 // committed is a transaction according to the commit timestamps: its id and its time.
 type committed struct{ xid, at int64 }
 
-func (b Books) open(ctx context.Context, g Gap) (*books, error) {
-	out := &books{Books: b, node: g.Source}
+func (b Books) open(ctx context.Context, g Gap) (*commitTimestamps, error) {
+	out := &commitTimestamps{Books: b, node: g.Source}
 	for id, node := range db.Writers(g.Authors) {
 		if node == g.Origin {
 			out.originIDs = append(out.originIDs, id)
 		}
 	}
 	got, err := db.AskAll(ctx, b.Conn, db.Configuring(b.Conn, append(db.TextSettings(), db.Set("jit", "off"))),
-		db.Statement{SQL: lifeSQL, Params: [][]byte{[]byte(g.SourceOrigin)}}, b.showsAll(g))
+		db.Statement{SQL: originAgeSQL, Params: [][]byte{[]byte(g.SourceOrigin)}}, b.showsAll(g))
 	if err != nil {
 		return nil, out.wrap(err)
 	}
-	life, all := got[1], got[2]
-	if len(life) == 0 {
+	originAge, all := got[1], got[2]
+	if len(originAge) == 0 {
 		return nil, out.wrap(fmt.Errorf("there is no origin %s", g.SourceOrigin))
 	}
 	var id int64
-	if err := db.Numbers(life[0], &id, &out.next, &out.life); err != nil {
+	if err := db.Numbers(originAge[0], &id, &out.next, &out.originAge); err != nil {
 		return nil, out.wrap(err)
 	}
-	out.originIDs, out.strict = append(out.originIDs, uint32(id)), db.IsTrue(all[0][0]) //nolint:gosec // an oid
+	out.originIDs, out.strict = append(out.originIDs, uint32(id)), db.IsTrue(all[0][0]) //nolint:gosec // an OID
 	return out, nil
 }
 
-func (b *books) wrap(err error) error { return fmt.Errorf("commit timestamps of %s: %w", b.node, err) }
+func (b *commitTimestamps) wrap(err error) error {
+	return fmt.Errorf("commit timestamps of %s: %w", b.node, err)
+}
 
-// lifeSQL selects an origin's id, the next transaction id, and how many ids ago the
-// origin was created. If that row was frozen long ago, its xmin may seem to be in the
-// future.
-const lifeSQL = `SELECT o.roident, s.next, CASE WHEN age(o.xmin) > 0 THEN age(o.xmin) ELSE 2147483647 END
+// originAgeSQL selects a replication origin's id, the next transaction id, and the age of the replication origin in transaction
+// ids. If its catalog row was frozen long ago, its xmin may appear to be in the future.
+const originAgeSQL = `SELECT o.roident, s.next, CASE WHEN age(o.xmin) > 0 THEN age(o.xmin) ELSE 2147483647 END
 FROM pg_catalog.pg_replication_origin o,
 	(SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::bigint AS next) s
 WHERE o.roname = $1`
 
-// showsAll selects whether the log shows all that S has of F: then a transaction that it
-// does not show is missing. An engine with a queue of its own has transactions that
-// cannot be checked.
+// showsAll returns a query for whether the publications cover everything that the source receives from the origin. If they do,
+// any transaction that is not in the stream is missing. The answer is false for an engine with a message queue, some of whose
+// transactions cannot be checked.
 func (b Books) showsAll(g Gap) db.Statement {
 	if len(b.Publications) == 0 || g.Queue.Name != "" {
 		return db.Statement{SQL: "SELECT false"}
@@ -105,9 +105,9 @@ EXCEPT SELECT t.schemaname::text, t.tablename::text FROM pg_catalog.pg_publicati
 	}
 }
 
-// pageSQL selects, from ranges of transaction ids, F's commits later than a time; those
-// with the same time are one row. A row without an id means that there is a commit that
-// is not later. Reading the origin costs three times as much as reading the time.
+// pageSQL selects the origin's commits that lie in the given ranges of transaction ids and are later than $3, one row per
+// timestamp. A row with a NULL id means that there is also a commit that is not later. The timestamp is tested first, because
+// reading the replication origin costs three times as much.
 const pageSQL = `WITH x AS MATERIALIZED (
 	SELECT g AS id, pg_catalog.pg_xact_commit_timestamp((g %% 4294967296)::text::xid) AS at
 	FROM unnest($1::bigint[], $2::bigint[]) AS r(a, b), LATERAL pg_catalog.generate_series(r.a, r.b) AS g
@@ -122,9 +122,8 @@ const pageSQL = `WITH x AS MATERIALIZED (
 SELECT min(id), (extract(epoch FROM at) * 1000000 - 946684800000000)::bigint FROM w WHERE origin IN (%[1]s) GROUP BY at
 UNION ALL (SELECT NULL, 0 FROM o WHERE origin IN (%[1]s) LIMIT 1)`
 
-// page returns the commits of F in the ranges that are later than a time, and whether
-// there are older ones.
-func (b *books) page(ctx context.Context, ranges []xidRange, since int64) (newer []committed, older bool, err error) {
+// page returns the origin's commits in the ranges that are later than since, and whether there are also older ones.
+func (b *commitTimestamps) page(ctx context.Context, ranges []xidRange, since int64) (newer []committed, older bool, err error) {
 	if len(ranges) == 0 {
 		return nil, false, nil
 	}
@@ -132,7 +131,7 @@ func (b *books) page(ctx context.Context, ranges []xidRange, since int64) (newer
 	for i, r := range ranges {
 		from[i], to[i] = strconv.FormatInt(r.from, 10), strconv.FormatInt(r.to, 10)
 	}
-	got, err := db.Query(ctx, b.Conn, fmt.Sprintf(pageSQL, db.OidList(b.originIDs)), db.TextArray(from), db.TextArray(to), []byte(db.Timestamp(max(since, sureMicros))))
+	got, err := db.Query(ctx, b.Conn, fmt.Sprintf(pageSQL, db.OidList(b.originIDs)), db.TextArray(from), db.TextArray(to), []byte(db.Timestamp(max(since, realTimeFloor))))
 	if err != nil {
 		return nil, false, b.wrap(err)
 	}
@@ -150,11 +149,10 @@ func (b *books) page(ctx context.Context, ranges []xidRange, since int64) (newer
 	return newer, older, nil
 }
 
-// before returns F's commits later than since that began before the transaction and are
-// not in the set, newest first. It searches back to a commit that is not later, at most
-// limit ids.
-func (b *books) before(ctx context.Context, xid int64, seen xidSet, since, limit int64) (out []committed, err error) {
-	end := max(b.next-b.life, xid-limit, 3)
+// before returns the origin's commits that have a lower id than xid, are later than since, and are not in seen. It searches
+// backwards, through at most limit ids, and stops at a commit that is not later than since.
+func (b *commitTimestamps) before(ctx context.Context, xid int64, seen xidSet, since, limit int64) (out []committed, err error) {
+	end := max(b.next-b.originAge, xid-limit, 3)
 	for size := int64(1 << 9); xid > end; size = min(size*4, pageXids) {
 		from := max(xid-size, end)
 		newer, older, err := b.page(ctx, seen.absent(from, xid-1), since)
@@ -170,10 +168,10 @@ func (b *books) before(ctx context.Context, xid int64, seen xidSet, since, limit
 	return out, nil
 }
 
-// hidden returns F's commits between two transactions that are not in the set.
-func (b *books) hidden(ctx context.Context, from, to int64, seen xidSet) (out []committed, err error) {
+// missingBetween returns the origin's commits with ids in [from, to] that are not in seen.
+func (b *commitTimestamps) missingBetween(ctx context.Context, from, to int64, seen xidSet) (out []committed, err error) {
 	for ; from <= to; from += pageXids {
-		newer, _, err := b.page(ctx, seen.absent(from, min(from+pageXids-1, to)), sureMicros)
+		newer, _, err := b.page(ctx, seen.absent(from, min(from+pageXids-1, to)), realTimeFloor)
 		if err != nil {
 			return nil, err
 		}
@@ -182,17 +180,16 @@ func (b *books) hidden(ctx context.Context, from, to int64, seen xidSet) (out []
 	return out, nil
 }
 
-// full returns the transaction id with its epoch: the newest with these 32 bits.
-func (b *books) full(xid uint32) int64 {
+// full adds the epoch to a 32-bit transaction id, choosing the newest match.
+func (b *commitTimestamps) full(xid uint32) int64 {
 	return b.next - int64(uint32(b.next)-xid) //nolint:gosec // ids have 32 bits
 }
 
-// keptXidsSQL selects transactions of the apply worker itself, which are not F's. It
-// writes under F's origin that a table has been copied, and, once after that, that it
-// receives prepared transactions. Their time is that of the last transaction applied or,
-// if there is none, of the worker's clock. A row without an LSN is no such note: F's own
-// CREATE TABLE has made it.
-const keptXidsSQL = `WITH s AS (
+// workerXidsSQL selects transactions that the apply worker has committed under the replication origin for its own bookkeeping.
+// It records that a table's initial copy is finished and, once after that, that two_phase is enabled. These commits have the
+// timestamp of the last applied transaction or, if there is none, the worker's current time. A pg_subscription_rel row without
+// an LSN is not bookkeeping: a replicated CREATE TABLE from the origin wrote it.
+const workerXidsSQL = `WITH s AS (
 	SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::bigint AS next
 ), r AS (
 	SELECT s.next - age(r.xmin) AS id, r.srsublsn FROM pg_catalog.pg_subscription_rel r, s WHERE age(r.xmin) > 0
@@ -205,10 +202,10 @@ SELECT id FROM r WHERE srsublsn IS NOT NULL UNION ALL
 	FROM t, LATERAL pg_catalog.generate_series(t.since, least(t.next - 1, t.since + 100000)) AS g WHERE g %% 4294967296 >= 3 OFFSET 0) y
 WHERE y.origin IN (%s) LIMIT 1)`
 
-// fromRecovery reports whether S may have received the transactions by a recovery, which
-// ends with a commit at a time that Reach invents. In a recovery a transaction that lost
-// to newer rows is committed without a change.
-func (b *books) fromRecovery(ctx context.Context, of []committed) (bool, error) {
+// fromRecovery reports whether the source may have received the transactions through a recovery, which is recognized by the
+// artificial commit timestamp that Reach writes at its end. In a recovery, a transaction that loses all its conflicts commits
+// without changing a row, and so is not in the stream.
+func (b *commitTimestamps) fromRecovery(ctx context.Context, of []committed) (bool, error) {
 	got, err := db.Query(ctx, b.Conn, `SELECT EXISTS (SELECT FROM pg_catalog.generate_series($1::bigint, $2::bigint - 1) AS g
 WHERE CASE WHEN g % 4294967296 >= 3 THEN pg_catalog.pg_xact_commit_timestamp((g % 4294967296)::text::xid) < '2010-01-01 00:00+00' END)`,
 		strconv.AppendInt(nil, slices.MinFunc(of, func(x, y committed) int { return int(x.xid - y.xid) }).xid, 10), strconv.AppendInt(nil, b.next, 10))
@@ -218,9 +215,8 @@ WHERE CASE WHEN g % 4294967296 >= 3 THEN pg_catalog.pg_xact_commit_timestamp((g 
 	return db.IsTrue(got[0][0]), nil
 }
 
-// wroteRows reports whether a table of S has rows last written by one of the
-// transactions.
-func (b *books) wroteRows(ctx context.Context, tables []topology.TableName, of []committed) (bool, error) {
+// wroteRows reports whether a table of the source has rows last written by one of the transactions.
+func (b *commitTimestamps) wroteRows(ctx context.Context, tables []topology.TableName, of []committed) (bool, error) {
 	ids := make([]string, len(of))
 	for i, c := range of {
 		ids[i] = strconv.FormatInt(c.xid%(1<<32), 10)

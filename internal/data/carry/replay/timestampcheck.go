@@ -13,55 +13,55 @@ import (
 	"healer/topology"
 )
 
-// MissingTransactions is the code of the fault for transactions of the lost node that a
-// source has, but its log does not show.
+// MissingTransactions is the fault code used when the source has applied transactions of the lost node that do not
+// appear in its decoded WAL.
 const MissingTransactions = "transactions_missing"
 
-// explainLimit is for how many missing transactions an innocent reason is looked for:
-// more than a few have none.
+// explainLimit limits the number of missing transactions for which a harmless explanation is sought. If many are
+// missing, there is none.
 const explainLimit = 10_000
 
-// account checks S's log against the transactions of F that S has. The log has them in
-// F's order and without interruption. So if it shows a transaction of F from before the
-// gap, it has the whole gap. Otherwise the log may begin anywhere, and S's commit
-// timestamps show whether S has earlier transactions that T lacks. Every transaction
-// between the first and the last must be in the log.
-type account struct {
-	*books
+// commitTimestampCheck verifies that the source's decoded WAL contains every transaction of the gap, by comparing it with the
+// source's commit timestamps.
+//
+// The WAL has the origin's transactions in order and without holes. So if the stream includes one from before the gap, it
+// starts early enough. Otherwise it may start anywhere, and the commit timestamps show whether the source has earlier
+// transactions that the target lacks. In addition, every transaction between the first and the last must be in the stream.
+type commitTimestampCheck struct {
+	*commitTimestamps
 	session *apply.Session
 	seen    xidSet
-	// first and last are the ids of the gap's first and last transactions on S, 0 if none
-	// was read yet. complete is set when nothing is missing before the first.
+	// first and last are the source's ids of the first and last transactions of the gap; 0 until one has been read. complete is
+	// set once it is known that nothing is missing before first.
 	first, last int64
 	complete    bool
 	// earlier are transactions that seem to be missing before the first.
 	earlier []committed
 }
 
-// newAccount creates the account for a pass; nil without Books.
-func newAccount(ctx context.Context, s *apply.Session, g Gap, whole bool) (*account, error) {
+// newCommitTimestampCheck returns the check for one pass, or nil if Gap.Books is not set.
+func newCommitTimestampCheck(ctx context.Context, s *apply.Session, g Gap, whole bool) (*commitTimestampCheck, error) {
 	if g.Books == nil {
-		return nil, nil //nolint:nilnil // no account is a valid result
+		return nil, nil //nolint:nilnil // nil means that nothing is checked
 	}
 	b, err := g.Books.open(ctx, g)
 	if err != nil {
 		return nil, err
 	}
-	return &account{books: b, session: s, seen: xidSet{}, complete: whole}, nil
+	return &commitTimestampCheck{commitTimestamps: b, session: s, seen: xidSet{}, complete: whole}, nil
 }
 
-// saw records the id on S of any transaction in the log.
-func (a *account) saw(xid uint32) {
+// saw records the source's id of a transaction in the stream, whatever its origin.
+func (a *commitTimestampCheck) saw(xid uint32) {
 	if a != nil {
 		a.seen.add(xid)
 	}
 }
 
-// admits records a transaction of F, and reports whether it may be applied now. It may
-// not if it is the first of the gap and earlier ones seem to be missing. Then the log has
-// to be read to its end first, because a large transaction begins long before it is
-// committed.
-func (a *account) admits(ctx context.Context, g Gap, xid uint32, lsn topology.LSN) (bool, error) {
+// admits records a transaction from the origin, and reports whether it may be applied now. It may not if earlier transactions
+// of the gap appear to be missing. The stream must then be read to its end first: a large transaction gets its id long before
+// it commits, so it may still turn up.
+func (a *commitTimestampCheck) admits(ctx context.Context, g Gap, xid uint32, lsn topology.LSN) (bool, error) {
 	if a == nil {
 		return true, nil
 	}
@@ -75,7 +75,7 @@ func (a *account) admits(ctx context.Context, g Gap, xid uint32, lsn topology.LS
 		}
 		since, known, err := a.session.Newest(ctx)
 		if err != nil || !known {
-			return true, err // T has nothing to compare with
+			return true, err // the target has no earlier commit to compare with
 		}
 		if a.earlier, err = a.before(ctx, id, a.seen, since, db.NearXIDs); err != nil {
 			return false, err
@@ -87,10 +87,9 @@ func (a *account) admits(ctx context.Context, g Gap, xid uint32, lsn topology.LS
 	return len(a.earlier) == 0, nil
 }
 
-// close completes the check at the end of the log. It returns a Fault if S has
-// transactions of the gap that the log does not show, and reports whether the gap has to
-// be read again to be applied.
-func (a *account) close(ctx context.Context, g Gap, last topology.LSN) (again bool, err error) {
+// close completes the check at the end of the stream. It returns a Fault if the source has transactions of the gap that were
+// not in the stream. again is set if this pass only counted transactions, so that another pass must apply them.
+func (a *commitTimestampCheck) close(ctx context.Context, g Gap, last topology.LSN) (again bool, err error) {
 	if a == nil {
 		return false, nil
 	}
@@ -101,7 +100,7 @@ func (a *account) close(ctx context.Context, g Gap, last topology.LSN) (again bo
 			return false, err
 		}
 		if !known {
-			since = sureMicros
+			since = realTimeFloor
 		}
 		if a.earlier, err = a.before(ctx, a.next, a.seen, since, db.FarXIDs); err != nil {
 			return false, err
@@ -120,15 +119,15 @@ func (a *account) close(ctx context.Context, g Gap, last topology.LSN) (again bo
 	if last < g.Watermark {
 		to = a.next - 1
 	}
-	left, err := a.hidden(ctx, a.first, to, a.seen)
+	left, err := a.missingBetween(ctx, a.first, to, a.seen)
 	if err != nil {
 		return false, err
 	}
 	return false, a.explain(ctx, g, left, "they changed no row there, or their tables are not published")
 }
 
-// explain returns a Fault if any of the transactions is one of F's that T lacks.
-func (a *account) explain(ctx context.Context, g Gap, left []committed, why string) error {
+// explain returns a Fault if any of the given transactions comes from the origin and is missing on the target.
+func (a *commitTimestampCheck) explain(ctx context.Context, g Gap, left []committed, why string) error {
 	if len(left) == 0 {
 		return nil
 	}
@@ -160,20 +159,20 @@ func (a *account) explain(ctx context.Context, g Gap, left []committed, why stri
 	}
 }
 
-// tables returns T's tables that S sends without a row filter: rows that a filter
-// excludes do not belong on T.
-func (a *account) tables(g Gap) []topology.TableName {
+// tables returns the target's tables that the source also receives, except those with a row filter: rows that a filter excludes
+// are not expected on the target.
+func (a *commitTimestampCheck) tables(g Gap) []topology.TableName {
 	return slices.DeleteFunc(slices.Clone(g.Tables), func(t topology.TableName) bool {
 		_, sifted := g.Sift.filter(t)
 		return sifted || !slices.Contains(a.Received, t)
 	})
 }
 
-// unexplained leaves out what is not a separate transaction of F, or is on T already:
-// parts of a larger transaction, which have its time, and notes of the apply worker.
-func (a *account) unexplained(ctx context.Context, g Gap, left []committed) ([]committed, error) {
+// unexplained removes the harmless entries from left: transactions that the target already has, subtransactions (which share
+// their parent's commit timestamp), and the apply worker's own catalog updates.
+func (a *commitTimestampCheck) unexplained(ctx context.Context, g Gap, left []committed) ([]committed, error) {
 	kept := map[int64]bool{}
-	got, err := db.Query(ctx, a.Conn, fmt.Sprintf(keptXidsSQL, db.OidList(a.originIDs)), strconv.AppendInt(nil, a.life, 10), []byte(g.SourceOrigin))
+	got, err := db.Query(ctx, a.Conn, fmt.Sprintf(workerXidsSQL, db.OidList(a.originIDs)), strconv.AppendInt(nil, a.originAge, 10), []byte(g.SourceOrigin))
 	if err != nil {
 		return nil, a.wrap(err)
 	}
@@ -198,8 +197,9 @@ func (a *account) unexplained(ctx context.Context, g Gap, left []committed) ([]c
 	}), nil
 }
 
-// parents returns the first of F's transactions on S for each of the times.
-func (a *account) parents(ctx context.Context, left []committed) (map[int64]int64, error) {
+// parents returns, for each commit timestamp in left, the source's lowest transaction id from the origin with that timestamp.
+// That is the top-level transaction.
+func (a *commitTimestampCheck) parents(ctx context.Context, left []committed) (map[int64]int64, error) {
 	out := map[int64]int64{}
 	if len(left) == 0 {
 		return out, nil
@@ -213,7 +213,7 @@ func (a *account) parents(ctx context.Context, left []committed) (map[int64]int6
 		if err := db.Numbers(r, &at, &origin, &id); err != nil {
 			return nil, a.wrap(err)
 		}
-		if top, ok := out[at]; slices.Contains(a.originIDs, uint32(origin)) && (!ok || id < top) { //nolint:gosec // an oid
+		if top, ok := out[at]; slices.Contains(a.originIDs, uint32(origin)) && (!ok || id < top) { //nolint:gosec // an OID
 			out[at] = id
 		}
 	}

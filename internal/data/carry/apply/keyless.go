@@ -7,15 +7,13 @@ import (
 	"healer/internal/data/server/wal"
 )
 
-// A table without a key may have several equal rows, and it does not matter which of them
-// is changed. F's UPDATE or DELETE changes one row that is equal to the old row in all
-// columns, as in PostgreSQL's apply worker. No last update wins here: after another
-// node's change it is a different row.
+// A table without a key may have several identical rows, and it does not matter which of them is changed. As in PostgreSQL's
+// apply worker, an UPDATE or DELETE changes one row that equals the old row in all columns. Last update wins does not apply: a
+// row that another node has changed is simply a different row.
 
-// wholeRow renders the condition for one row that is equal to the old one. It compares
-// texts, as they are sent: that distinguishes NULL from the empty string, works for every
-// type, and different values have different texts. The equalities before it allow the use
-// of an index.
+// wholeRow renders the condition that selects one row equal to the old row. It compares the rows as text, as they are sent:
+// that works for every type, distinguishes NULL from the empty string, and never confuses different values. The per-column
+// equalities in front of that allow an index to be used.
 func (c *Change) wholeRow(s *Statement) string {
 	conds := make([]string, 0, len(c.Table.Key)+1)
 	mine, theirs := make([]string, len(c.Table.Key)), make([]string, len(c.Table.Key))
