@@ -9,10 +9,9 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// What packages bykey and conflict offer.
+// This file re-exports the comparison of rows from packages bykey and conflict.
 
-// Resolution decides between two writes of one row that were made without knowledge of
-// each other.
+// Resolution is a policy that decides between two concurrent writes to the same row.
 type Resolution = conflict.Resolution
 
 // The resolutions.
@@ -20,22 +19,21 @@ const (
 	// LastUpdateWins keeps the write with the later commit timestamp, and if they are
 	// equal, that of the node with the greater name.
 	LastUpdateWins = conflict.LastUpdateWins
-	// ApplyRemote prefers the lost node's writes, except to a survivor's write that was
-	// made over them.
+	// ApplyRemote prefers the lost node's write, unless a survivor has received that write and then overwritten it.
 	ApplyRemote = conflict.ApplyRemote
 	// KeepLocal prefers the survivors' writes to the lost node's.
 	KeepLocal = conflict.KeepLocal
-	// FirstUpdateWins keeps the write with the earlier commit timestamp, except to a
-	// survivor's write that was made over it.
+	// FirstUpdateWins keeps the write with the earlier commit timestamp, unless a survivor has received that write
+	// and then overwritten it.
 	FirstUpdateWins = conflict.FirstUpdateWins
-	// Stop resolves nothing.
+	// Stop resolves no conflict, and stops with an error instead.
 	Stop = conflict.Stop
 )
 
 // Peer is a survivor to compare.
 type Peer = bykey.Peer
 
-// Policy bounds a verification.
+// Policy holds the limits and options of a verification.
 type Policy = bykey.Policy
 
 // Barrier returns when every survivor has applied what every other survivor had committed
@@ -63,14 +61,14 @@ func CompareRows(ctx context.Context, peers []Peer, set RowSet, barrier Barrier,
 	return bykey.CompareRows(ctx, gated(peers), set, barrier, policy)
 }
 
-// CompareSets is CompareRows for rows of several tables, of which most are expected to be equal. They share round trips
-// and barriers, and an error concerns them all. No two sets may have the same table, and none Deleted or a Fork.
+// CompareSets is CompareRows for rows of several tables, most of which are expected to be equal. The sets share round trips and
+// barriers, and an error applies to all of them. No two sets may have the same table, and none may set Deleted or Fork.
 func CompareSets(ctx context.Context, peers []Peer, sets []RowSet, barrier Barrier, policy Policy) ([][]Divergence, error) {
 	return bykey.CompareSets(ctx, gated(peers), sets, barrier, policy)
 }
 
-// Unequal reads the rows of such sets once, and returns for each set the keys of those that are not equal now. It
-// judges nothing, and needs no barrier.
+// Unequal reads the rows of the sets once, and returns for each set the keys of the rows that differ right now. It makes no
+// decisions, and needs no barrier.
 func Unequal(ctx context.Context, peers []Peer, sets []RowSet, policy Policy) ([][]Key, error) {
 	return bykey.Unequal(ctx, peers, sets, policy)
 }
@@ -78,14 +76,14 @@ func Unequal(ctx context.Context, peers []Peer, sets []RowSet, policy Policy) ([
 // ReadVersions reads rows on one node: a version for each of the keys.
 type ReadVersions = bykey.ReadVersions
 
-// CompareVersions is CompareRows for rows that are read in another way than by SQL, on nodes by name. It
-// repairs nothing.
+// CompareVersions is CompareRows for rows that are not read by SQL; nodes maps each node's name to its read
+// function. It repairs nothing.
 func CompareVersions(ctx context.Context, nodes map[string]ReadVersions, set RowSet, barrier Barrier, policy Policy) ([]Divergence, error) {
 	return bykey.CompareVersions(ctx, nodes, set, barrier, policy)
 }
 
-// Decide returns what CompareRows does with a row of which the peers, sorted by name, have these versions: the node
-// whose version wins, empty if the row is deleted, and those on which it is repaired.
+// Decide returns what CompareRows would do with a row, given its version on each peer, sorted by peer name. winner is the node
+// whose version wins, or empty if the row is deleted. losers are the nodes on which it is repaired.
 func Decide(versions []RowVersion, deleted []Deletion) (winner string, losers []string) {
 	return bykey.Decide(versions, deleted)
 }
@@ -107,7 +105,7 @@ type RowState = bykey.RowState
 
 // The states of a divergent row.
 const (
-	// RowDiffers: the same versions differed before and after a barrier, or two if a row is missing.
+	// RowDiffers: the same versions differed before and after a barrier (two barriers if the row is missing on a node).
 	RowDiffers = bykey.RowDiffers
 	// RowRepaired: it differed, and is equal now.
 	RowRepaired = bykey.RowRepaired
@@ -124,21 +122,21 @@ const (
 	// FoundDeleted: the node has a row that was deleted, or too many copies.
 	FoundDeleted = bykey.FoundDeleted
 	FoundClash   = bykey.FoundClash
-	// FoundUndecided: nothing shows which version stands.
+	// FoundUndecided: there is no evidence of which version is right.
 	FoundUndecided = bykey.FoundUndecided
 )
 
-// Deletion is knowledge that replaces a lost log, about rows that Holder lacks and others
-// have.
+// Deletion says which rows count as deleted when Holder lacks them and other nodes have them. It substitutes for WAL that
+// is no longer available.
 type Deletion = bykey.Deletion
 
-// DeletedByAuthors says that a row was deleted if the node that wrote it last lacks it.
+// DeletedByAuthors returns Deletions by which a row counts as deleted if the node that last wrote it no longer has it.
 func DeletedByAuthors(nodes []string) (out []Deletion) {
 	return bykey.DeletedByAuthors(nodes)
 }
 
-// Unstamped is the fault for a holder without commit timestamps for the rows it has
-// received of a lost node since that time.
+// Unstamped returns the Fault for a node (holder) that no longer has commit timestamps for the rows that it has received from a
+// lost node since the given time.
 func Unstamped(holder, lost string, since time.Time, remedy string) error {
 	return bykey.Unstamped(holder, lost, since, remedy)
 }

@@ -6,11 +6,10 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// Fork is what is known about a table with two histories: that of a node which was promoted or restored, and that of
-// the others.
+// Fork describes a table whose history has diverged between a promoted or restored node and the other nodes.
 type Fork = conflict.Fork
 
-// KeptSide is the reason with which the rows are saved that the choice of a side has changed.
+// KeptSide is the reason recorded for rows that were replaced because one side's history was chosen.
 const KeptSide = conflict.KeptSide
 
 // Side is one of the two histories.
@@ -22,13 +21,13 @@ const (
 	Survivors = conflict.Survivors
 )
 
-// Ledger knows which transactions each side has had.
+// Ledger records which transactions each side has applied.
 type Ledger = conflict.Ledger
 
-// Changes says what has become of a row since a fork.
+// Changes says how a row has changed since a fork.
 type Changes = conflict.Changes
 
-// Tail has the rows that some transactions of a log have written or deleted.
+// Tail holds the rows that certain transactions in a node's WAL have written or deleted.
 type Tail = evidence.Tail
 
 // TailTable has the changes of one table.

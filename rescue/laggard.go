@@ -10,16 +10,16 @@ import (
 	"healer/internal/data/repair/gate"
 )
 
-// What package apply offers, and the keys of what it has written.
+// This file re-exports package apply, and the sets of written keys from package keyset.
 
-// Target is the laggard, and how F's transactions are applied there.
+// Target describes the node that is written, and how the origin's transactions are applied there.
 type Target = apply.Target
 
-// Session is the right to apply F's transactions on T.
+// Session holds the exclusive right to apply the origin's transactions on the target.
 type Session = apply.Session
 
-// NewSession takes the recovery lock of the origin and the origin itself in the session
-// of conn, and reads T's progress.
+// NewSession takes the recovery lock and the replication origin for target.Origin in the session of conn, and reads
+// the target's progress.
 func NewSession(ctx context.Context, conn *pgconn.PgConn, target Target) (*Session, error) {
 	if target.Gate == nil {
 		target.Gate = gate.Unchecked()
@@ -27,14 +27,14 @@ func NewSession(ctx context.Context, conn *pgconn.PgConn, target Target) (*Sessi
 	return apply.NewSession(ctx, conn, target)
 }
 
-// KeepOut takes the recovery lock of an origin on a node in shared mode, until the
-// session of conn ends.
+// KeepOut takes the recovery lock for an origin on a node in shared mode, until the session of conn ends. That prevents any
+// Session for the origin from being opened there.
 func KeepOut(ctx context.Context, conn *pgconn.PgConn, node, origin string) error {
 	return apply.KeepOut(ctx, conn, node, origin)
 }
 
-// TakeBack takes the node's own recovery lock on the node itself, in exclusive mode,
-// until the session of conn ends.
+// TakeBack takes a node's recovery lock on that node itself, in exclusive mode, until the session of conn ends. It lets only
+// one caller at a time bring the node back.
 func TakeBack(ctx context.Context, conn *pgconn.PgConn, node string) error {
 	return apply.TakeBack(ctx, conn, node)
 }
@@ -45,24 +45,22 @@ type Report = apply.Report
 // TableReport counts what a replay did to one table.
 type TableReport = apply.TableReport
 
-// The conflicts that a change of the gap can have on T. The Resolution decides them.
+// The kinds of conflict that a change can have on the target. The conflict policy (Resolution) decides them.
 const (
-	// InsertExists: F inserted a row that another node has written on T.
+	// InsertExists: the origin inserted a row that another node has written on the target.
 	InsertExists = apply.InsertExists
-	// UpdateMissing: F updated a row that T lacks.
+	// UpdateMissing: the origin updated a row that the target lacks.
 	UpdateMissing = apply.UpdateMissing
-	// UpdateNewer: F updated a row that another node wrote later.
+	// UpdateNewer: the origin updated a row that another node wrote later.
 	UpdateNewer = apply.UpdateNewer
-	// DeleteMissing: F deleted a row that T lacks.
+	// DeleteMissing: the origin deleted a row that the target lacks.
 	DeleteMissing = apply.DeleteMissing
-	// DeleteNewer: F deleted a row that another node wrote later.
+	// DeleteNewer: the origin deleted a row that another node wrote later.
 	DeleteNewer = apply.DeleteNewer
-	// InsertUnique and UpdateUnique: F's row has a unique value that another row of T
-	// has.
+	// InsertUnique and UpdateUnique: the origin's row has a unique value that another row on the target has.
 	InsertUnique = apply.InsertUnique
 	UpdateUnique = apply.UpdateUnique
-	// ConstraintViolated: a constraint of T refuses F's row, and Healer cannot resolve
-	// it.
+	// ConstraintViolated: a constraint on the target refuses the origin's row, and Healer cannot resolve it.
 	ConstraintViolated = apply.ConstraintViolated
 )
 
@@ -74,8 +72,8 @@ func WholeKey(values [][]byte) Key {
 	return keyset.WholeKey(values)
 }
 
-// Touched is the set of the rows that gaps have written, with the deletions of those rows
-// that the sources' WAL has shown.
+// Touched is the set of rows that gaps have written, together with any deletions of these rows that were
+// seen in the sources' WAL.
 type Touched = keyset.Touched
 
 // Spill says where touched keys are stored when they need too much memory.

@@ -10,7 +10,7 @@ import (
 	"healer/topology"
 )
 
-// What package wal offers, and the rows that a node writes.
+// This file re-exports package wal, and the tracking of a node's writes from package bykey.
 
 // StreamOptions says what to stream.
 type StreamOptions = wal.StreamOptions
@@ -18,49 +18,49 @@ type StreamOptions = wal.StreamOptions
 // Format translates the stream of another output plugin to pgoutput, for one stream.
 type Format = wal.Format
 
-// Stream is S's WAL from the clone's position, decoded.
+// Stream is the source's decoded WAL, starting at the slot's position.
 type Stream = wal.Stream
 
-// OpenStream starts streaming the clone on a connection opened with replication=database.
+// OpenStream starts streaming a slot on a connection opened with replication=database.
 func OpenStream(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions) (*Stream, error) {
 	return wal.OpenStream(ctx, conn, opts)
 }
 
-// OpenNext streams what comes next, after from, for the reader of a slot that has
-// stopped.
+// OpenNext streams the changes after from that the stopped consumer of a slot would receive next. It reads a
+// temporary copy of the slot.
 func OpenNext(ctx context.Context, conn *pgconn.PgConn, from topology.LSN, opts StreamOptions) (*Stream, error) {
 	return wal.OpenNext(ctx, conn, from, opts)
 }
 
-// Writes reads from a node's log which rows its own transactions write, as they are
-// committed.
+// Writes follows a node's WAL, and collects the rows that its local transactions write.
 type Writes = bykey.Writes
 
-// Wrote is what a node's log shows of its last write of a row.
+// Wrote describes a node's last write to a row, as seen in its WAL.
 type Wrote = bykey.Wrote
 
 // Pending has the keys of rows that were written and not compared yet.
 type Pending = bykey.Pending
 
-// NewPending returns one that keeps at most limit rows.
+// NewPending returns a Pending that holds at most limit rows.
 func NewPending(limit int) *Pending { return bykey.NewPending(limit) }
 
-// OpenWrites reads what the node writes after a position of its log. To release WAL, it replaces the replication
-// connection from time to time by one with the same configuration.
+// OpenWrites starts following the node's writes after the LSN from. To release WAL, it periodically replaces the replication
+// connection by a new one with the same configuration.
 func OpenWrites(
 	ctx context.Context, replication, sql *pgconn.PgConn, from topology.LSN, opts StreamOptions, limit int, foreign func(origin string) bool,
 ) (_ *Writes, begins topology.LSN, err error) {
 	return bykey.OpenWrites(ctx, andOthersLike(replication), sql, from, opts, limit, foreign)
 }
 
-// andOthersLike returns the connection first, and then new ones with its configuration.
+// andOthersLike returns a Connect that returns first on its first call, and then opens new connections with
+// the same configuration.
 func andOthersLike(first *pgconn.PgConn) wal.Connect {
 	var config *pgconn.Config
 	return func(ctx context.Context) (*pgconn.PgConn, error) {
 		if config != nil {
 			return pgconn.ConnectConfig(ctx, config)
 		}
-		parts, err := first.Hijack() // nothing else gives the configuration
+		parts, err := first.Hijack() // the only way to get a connection's configuration
 		if err != nil {
 			return nil, err
 		}

@@ -13,12 +13,13 @@ import (
 	"healer/topology"
 )
 
-// Evidence for repairs, the gate that they pass, and their undoing.
+// This file re-exports what repairs need: the evidence for them, the gate that authorizes them, and undo.
 
-// Gate is asked before rows are changed by Healer's own decision, and gets the versions that go.
+// Gate authorizes the changes that Healer makes to rows by its own decision, and saves the versions that they replace.
 type Gate = gate.Gate
 
-// gated returns the peers with a gate each. For callers of this package, having none means that every write is admitted.
+// gated returns a copy of peers in which each has a Gate. A peer without one uses that of another peer. If none has one,
+// all writes are allowed.
 func gated(peers []Peer) []Peer {
 	common := gate.Unchecked()
 	for _, p := range peers {
@@ -38,10 +39,10 @@ func gated(peers []Peer) []Peer {
 // Intent is a repair of some rows of one table that is about to begin.
 type Intent = gate.Intent
 
-// Saved is a version of a row that gives way.
+// Saved is a row version that was replaced or discarded.
 type Saved = gate.Saved
 
-// Fate is what becomes of a saved version.
+// Fate says what happened to a saved version.
 type Fate = gate.Fate
 
 // The fates.
@@ -50,32 +51,32 @@ const (
 	Deleted     = gate.Deleted
 	// Discarded is a change of a gap that lost a conflict, and was not applied.
 	Discarded = gate.Discarded
-	// Added is no version, but the lack of one.
+	// Added records that the row did not exist before.
 	Added = gate.Added
 )
 
-// Log is a stretch of a node's WAL that ends at the present.
+// Log is a range of a node's WAL that extends to its current end.
 type Log = evidence.Log
 
-// OpenLog opens a node's log at a position, or as early as it can.
+// OpenLog opens a node's WAL at an LSN, or at the earliest one that is still available.
 type OpenLog = evidence.OpenLog
 
-// History has the last change of each row in a node's log, which it reads when it is first needed.
+// History holds the last change to each row in a node's WAL. It reads the WAL on first use.
 type History = evidence.History
 
-// NewHistory returns the history of the log that open reads; connect opens a session on the same node.
+// NewHistory returns the history of the WAL that open reads; connect opens a session on the same node.
 func NewHistory(open OpenLog, connect func(context.Context) (*pgconn.PgConn, error)) *History {
 	return evidence.NewHistory(open, connect)
 }
 
-// Reason says why a version of a row stands, or why that is not known.
+// Reason says why a version of a row wins, or why that cannot be decided.
 type Reason = conflict.Reason
 
-// RowsUndecided is the code of the fault for rows of which nothing shows which version stands.
+// RowsUndecided is the fault code for differing rows with no evidence of which version is right.
 const RowsUndecided = bykey.RowsUndecided
 
-// Undecided is the fault for so many undecided rows, with examples. flags are those with which healer verify
-// compares the same nodes.
+// Undecided returns the Fault for count undecided rows, with examples. flags are the flags that make healer verify
+// compare the same nodes.
 func Undecided(count int, examples []string, flags string) *topology.Fault {
 	return bykey.Undecided(count, examples, flags)
 }
@@ -83,7 +84,7 @@ func Undecided(count int, examples []string, flags string) *topology.Fault {
 // Scope returns the flags that restrict healer verify to some nodes and tables.
 func Scope(nodes, tables []string) string { return bykey.Scope(nodes, tables) }
 
-// Describe says why a row is undecided, and what each node has of it.
+// Describe explains why a row is undecided, and which version each node has.
 func Describe(why Reason, versions []RowVersion) string { return bykey.Describe(why, versions) }
 
 // Undone is the result of an undo for one row.
@@ -100,13 +101,14 @@ const (
 	UndoRefused      = bykey.UndoRefused
 )
 
-// Undo writes saved versions of one table on all peers, unless their rows were written since. All versions
-// of a row have to come in one call, in the order in which they were saved.
+// Undo restores saved versions of one table on all peers, except for rows that have been written since. All versions of a row
+// must be passed in one call, in the order in which they were saved.
 func Undo(ctx context.Context, peers []Peer, saved []Saved, dryRun bool) ([]Undone, error) {
 	return bykey.Undo(ctx, gated(peers), saved, dryRun)
 }
 
-// Revert is Undo for changes that should never have been applied: the versions keep their authors and times.
+// Revert is Undo for changes that should never have been applied: the restored versions keep their original origins
+// and commit timestamps.
 func Revert(ctx context.Context, peers []Peer, saved []Saved) ([]Undone, error) {
 	return bykey.Revert(ctx, gated(peers), saved)
 }

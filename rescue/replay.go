@@ -11,24 +11,25 @@ import (
 	"healer/topology"
 )
 
-// What packages replay and duplicate offer.
+// This file re-exports packages replay and duplicate.
 
 // Gap says which transactions are to be applied on the laggard.
 type Gap = replay.Gap
 
-// Mesh is what a replay asks of its caller, who can reach all survivors.
+// Mesh is the set of operations that a replay needs from its caller, which can reach all survivors.
 type Mesh = replay.Mesh
 
-// Books give access to the source's commit timestamps, against which a replay checks the WAL.
+// Books gives a replay access to the source's commit timestamps, so that it can check that no transaction is
+// missing from the stream.
 type Books = replay.Books
 
 // The codes of a replay's faults.
 const (
-	// MissingTransactions: the source has transactions of the lost node that its WAL does not show.
+	// MissingTransactions: the source has applied transactions of the lost node that do not appear in its decoded WAL.
 	MissingTransactions = replay.MissingTransactions
-	// MigrationUnfinished: nothing shows that laggard and source have had the same migrations.
+	// MigrationUnfinished: there is no evidence that the target and the source have run the same migrations.
 	MigrationUnfinished = replay.MigrationUnfinished
-	// MigrationUnclear: a change cannot be expressed in the table's present columns.
+	// MigrationUnclear: a change cannot be expressed in the table's current columns.
 	MigrationUnclear = replay.MigrationUnclear
 )
 
@@ -48,11 +49,11 @@ func NewSieve(ctx context.Context, node string, conn *pgconn.PgConn, filters map
 	return replay.NewSieve(ctx, node, conn, filters)
 }
 
-// Outline is a change in a node's log, without its values.
+// Outline summarizes a change in a node's WAL, without the row's values.
 type Outline = replay.Outline
 
-// Outlines reads a stream up to a position. It calls visit with each change of the wanted transactions,
-// until that returns false.
+// Outlines reads a stream up to an LSN. It calls visit for each change of the transactions that wanted accepts,
+// until visit returns false.
 func Outlines(ctx context.Context, s *Stream, until topology.LSN, wanted func(at time.Time) bool, visit func(Outline) bool) error {
 	return replay.Outlines(ctx, s, until, wanted, visit)
 }
@@ -60,17 +61,17 @@ func Outlines(ctx context.Context, s *Stream, until topology.LSN, wanted func(at
 // Duplicate is an incoming row with a key or a unique value that another row of the subscriber has.
 type Duplicate = duplicate.Duplicate
 
-// FindDuplicate returns the first duplicate among the provider's own transactions in next; nil if there is
+// FindDuplicate returns the first duplicate among the provider's local transactions in the stream next, or nil if there is
 // none. It writes nothing.
 func FindDuplicate(ctx context.Context, node string, conn *pgconn.PgConn, tables []topology.TableName, next *Stream) (*Duplicate, error) {
 	return duplicate.Find(ctx, node, conn, tables, next)
 }
 
-// Settlement decides the duplicates that have stopped links between live nodes.
+// Settlement resolves the duplicates that have stopped replication between live nodes.
 type Settlement = duplicate.Settlement
 
-// NewSettlement keeps out other settlements until the peers' connections are closed. keep is the node
-// whose rows stay; empty if the policy decides.
+// NewSettlement takes a lock that excludes any other Settlement until the peers' connections are closed. keep is the node whose
+// rows win; if it is empty, the policy decides.
 func NewSettlement(ctx context.Context, peers []Peer, policy Resolution, keep string) (*Settlement, error) {
 	return duplicate.NewSettlement(ctx, gated(peers), policy, keep)
 }
@@ -78,8 +79,8 @@ func NewSettlement(ctx context.Context, peers []Peer, policy Resolution, keep st
 // Backlog is what a live provider has committed and one subscriber lacks.
 type Backlog = duplicate.Backlog
 
-// ReplayBacklog applies a backlog on the subscriber, up to the end of a stream of the provider's log that
-// open begins at a position. Of the gap it uses Origin, Tables and Authors.
+// ReplayBacklog applies a backlog on the subscriber. open must return a stream of the provider's WAL from the given LSN, which
+// is read to its end. Of gap it uses Origin, Tables and Authors.
 func ReplayBacklog(ctx context.Context, s *Session, backlog *Backlog, gap Gap, open func(context.Context, topology.LSN) (*Stream, error)) (Report, error) {
 	return replay.ReplayBacklog(ctx, s, backlog, gap, open)
 }

@@ -6,7 +6,7 @@ import (
 	"healer/internal/data/unique/unblock"
 )
 
-// What package unblock offers.
+// This file re-exports package unblock, which gets failing apply workers going again.
 
 // Blocked is a survivor whose apply worker fails, and the transaction at which it fails.
 type Blocked = unblock.Blocked
@@ -23,18 +23,18 @@ func Free(ctx context.Context, peers []Peer, failing []string, touched *Touched,
 	return unblock.Free(ctx, gated(peers), failing, touched, lost, conflicts)
 }
 
-// Taken returns rows as removed from a survivor to unblock an apply worker, for Verify.
+// Taken returns a Touched for Verify, in which the rows are recorded as removed from a survivor to unblock an apply worker.
 func Taken(node string, rows RowSet) *Touched {
 	return unblock.Taken(node, rows)
 }
 
-// Meanwhile calls wait, and look repeatedly until wait returns.
+// Meanwhile calls wait, and keeps calling look until wait returns.
 func Meanwhile(ctx context.Context, wait func(context.Context) error, look func(context.Context)) error {
 	return unblock.Meanwhile(ctx, wait, look)
 }
 
-// Concession is a row of the gap that is to be deleted or replaced on the survivors that
-// have it, because it stops their workers from applying another row of the laggard.
+// Concession is a row from the gap that must be deleted or replaced on the survivors that have it, because it keeps their apply
+// workers from applying a different row written by the laggard.
 type Concession = unblock.Concession
 
 // Concede deletes a row of the gap on the survivors that have it, or replaces it by the
@@ -43,11 +43,10 @@ func Concede(ctx context.Context, peers []Peer, laggard string, c Concession) (d
 	return unblock.Concede(ctx, gated(peers), laggard, c)
 }
 
-// LentRow is a row that an apply worker was to update, and that does not exist.
+// LentRow is a row that an apply worker tried to update but did not find.
 type LentRow = unblock.LentRow
 
-// Lend puts rows on a node that its apply worker has to update and does not find, so that
-// it goes on.
+// Lend inserts the rows that a node's apply worker needs to update but cannot find, so that the worker can continue.
 func Lend(ctx context.Context, to Peer, author string, lent []LentRow) (err error) {
 	return unblock.Lend(ctx, gated([]Peer{to})[0], author, lent)
 }
