@@ -8,7 +8,7 @@ import (
 	"healer/topology"
 )
 
-// bars returns the marks among the names that bar a node.
+// bars returns the Bar marks among the names.
 func bars(database string, names []string) []topology.Bar {
 	var out []topology.Bar
 	for _, name := range names {
@@ -19,8 +19,8 @@ func bars(database string, names []string) []topology.Bar {
 	return out
 }
 
-// Bar creates on the node the mark that another must not be readmitted. It replaces an
-// older one with the same reason, and can be repeated.
+// Bar creates a mark on node that keeps other from rejoining. It replaces an older mark with the same
+// reason, and is idempotent.
 func (e *Engine) Bar(ctx context.Context, node, other, reason string, id topology.Identity) error {
 	s, err := e.server(node)
 	if err != nil {

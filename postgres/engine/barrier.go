@@ -15,21 +15,19 @@ import (
 	"healer/topology"
 )
 
-// lookEvery is how often Barrier checks whether a subscription that it waits for is still
-// enabled.
-const lookEvery = 500 * time.Millisecond
+// enabledCheckEvery is how often Barrier checks whether a subscription that it waits for is still enabled.
+const enabledCheckEvery = 500 * time.Millisecond
 
-// patience is how many times as long as its pauses a long wait has lasted, as that for a batch job.
-const patience = 50
+// pauseDivisor slows down polling during a long wait, such as for a batch job: the pause grows to the time waited so far
+// divided by this number.
+const pauseDivisor = 50
 
 // Pair is one direction of replication.
 type Pair struct{ From, To string }
 
-// Barrier returns when each pair's To has applied everything that its From had committed
-// when Barrier was called. Pairs that Healer has fenced are left out. One that somebody
-// else has disabled, before or meanwhile, can never catch up, so it is a fault
-// ("subscription_disabled", or CodeHalted if PostgreSQL did it). Only ctx limits the
-// wait.
+// Barrier waits until, for each pair, To has applied everything that From had committed when Barrier was called. Pairs that
+// Healer has fenced are ignored. A subscription that somebody else disables, before or during the wait, can never catch up, so
+// that is a Fault ("subscription_disabled", or CodeHalted if PostgreSQL disabled it). Only ctx limits the wait.
 func (e *Engine) Barrier(ctx context.Context, pairs []Pair) error {
 	open, err := e.open(ctx, pairs)
 	if err != nil {
@@ -52,22 +50,22 @@ func (e *Engine) Barrier(ctx context.Context, pairs []Pair) error {
 	return group.Wait()
 }
 
-// passage is a pair with its subscription.
-type passage struct {
+// awaitedLink is a pair that Barrier waits for, with its subscription.
+type awaitedLink struct {
 	Pair
 	sub Subscription
 }
 
-// open reads the pairs' subscriptions side by side, and leaves out the fenced ones. Its error is that of the
-// first pair that has one.
-func (e *Engine) open(ctx context.Context, pairs []Pair) ([]passage, error) {
-	all, passes := make([]passage, len(pairs)), make([]bool, len(pairs))
+// open reads the pairs' subscriptions in parallel, and returns those that are not fenced. If several reads fail, it returns the
+// error of the first pair.
+func (e *Engine) open(ctx context.Context, pairs []Pair) ([]awaitedLink, error) {
+	all, passes := make([]awaitedLink, len(pairs)), make([]bool, len(pairs))
 	err := parallel.Each(pairs, func(i int, p Pair) (err error) {
 		all[i].Pair = p
-		all[i].sub, passes[i], err = e.passable(ctx, p)
+		all[i].sub, passes[i], err = e.awaitable(ctx, p)
 		return err
 	})
-	var open []passage
+	var open []awaitedLink
 	for i := range all {
 		if passes[i] {
 			open = append(open, all[i])
@@ -76,10 +74,10 @@ func (e *Engine) open(ctx context.Context, pairs []Pair) ([]passage, error) {
 	return open, err
 }
 
-// passable reads the pair's subscription; false when it is fenced. One that Healer has taken over
-// will be enabled again, and is waited for.
-func (e *Engine) passable(ctx context.Context, p Pair) (Subscription, bool, error) {
-	s, sub, err := e.reading(ctx, p.To, p.From)
+// awaitable reads the pair's subscription, and returns false if it is fenced. A subscription that Healer has taken over will be
+// enabled again, so it is waited for.
+func (e *Engine) awaitable(ctx context.Context, p Pair) (Subscription, bool, error) {
+	s, sub, err := e.subscriptionTo(ctx, p.To, p.From)
 	if err != nil || sub.Enabled {
 		return sub, err == nil, err
 	}
@@ -115,25 +113,24 @@ func disabledByHealer(ctx context.Context, s *postgres.Server, oid uint32) (fenc
 	return false, taken, nil
 }
 
-// appliedSQL selects the position that the subscriber reports. What it has flushed it has
-// applied; the walsender's replay_lsn is further, but visible only to a role that may
-// read statistics.
+// appliedSQL selects the LSN that the subscriber has reported as applied. The slot's confirmed_flush_lsn is a lower bound. The
+// walsender's replay_lsn is further ahead, but only visible to a role that may read statistics.
 const appliedSQL = `SELECT to_jsonb(greatest(
 	(SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = $1),
 	(SELECT r.replay_lsn FROM pg_stat_replication r JOIN pg_replication_slots s ON s.active_pid = r.pid WHERE s.slot_name = $1),
 	'0/0'::pg_lsn))`
 
-// awaitApplied waits until p.To has applied p.From's log up to lsn. The subscriber's own
-// progress ends at the last transaction that changed one of its tables; the position that
-// it confirms to its walsender goes further.
-func (e *Engine) awaitApplied(ctx context.Context, p passage, lsn topology.LSN) error {
+// awaitApplied waits until p.To has applied p.From's WAL up to lsn. It polls the provider, because the subscriber's own
+// progress stops at the last transaction that changed one of its tables, whereas the LSN that it confirms to the
+// walsender keeps advancing.
+func (e *Engine) awaitApplied(ctx context.Context, p awaitedLink, lsn topology.LSN) error {
 	from, err := e.server(p.From)
 	if err != nil {
 		return err
 	}
 	began := time.Now()
-	look := began.Add(lookEvery)
-	for pause := pollEvery / 2; ; pause = min(2*pause, max(5*pollEvery, min(time.Since(began)/patience, time.Second))) {
+	look := began.Add(enabledCheckEvery)
+	for pause := pollEvery / 2; ; pause = min(2*pause, max(5*pollEvery, min(time.Since(began)/pauseDivisor, time.Second))) {
 		var applied topology.LSN
 		if err := from.JSON(ctx, &applied, appliedSQL, p.sub.Slot); err != nil {
 			return err
@@ -145,11 +142,11 @@ func (e *Engine) awaitApplied(ctx context.Context, p passage, lsn topology.LSN) 
 			// Other errors are ignored: this only checks whether the subscription is
 			// enabled.
 			var fault *topology.Fault
-			_, open, err := e.passable(ctx, p.Pair)
+			_, open, err := e.awaitable(ctx, p.Pair)
 			if errors.As(err, &fault) && fault.Class == topology.Permanent || err == nil && !open {
 				return err
 			}
-			look = time.Now().Add(max(lookEvery, 5*pause))
+			look = time.Now().Add(max(enabledCheckEvery, 5*pause))
 		}
 		if err := postgres.Pause(ctx, pause); err != nil {
 			return fmt.Errorf("%s has applied %s up to %v, not yet to %v: %w", p.To, p.From, applied, lsn, err)

@@ -10,8 +10,7 @@ import (
 	"healer/topology"
 )
 
-// base is what any role can read from any server: its identity and settings, and what
-// else the role may read.
+// base is the information that any role can read from any server: its identity, its settings, and the role's own privileges.
 type base struct {
 	Version    int               `json:"version"`
 	SystemID   uint64            `json:"system_id,string"`
@@ -32,12 +31,12 @@ type base struct {
 	// StandbyNames and FlushesOften are as in topology.NodeState.
 	StandbyNames string `json:"standby_names"`
 	FlushesOften bool   `json:"flushes_often"`
-	// Subscribes is set when the database has subscriptions of PostgreSQL's own.
+	// Subscribes is set if the database has native subscriptions.
 	Subscribes bool     `json:"subscribes"`
 	Extensions []string `json:"extensions"`
-	// Functions has those that Healer needs, with the arguments that they have in this version.
+	// Functions says whether the role may execute each function that Healer needs, by its signature in this server version.
 	Functions map[string]bool `json:"functions"`
-	// LacksRDS is set if the server has grants.RDSReplication, and the role is no member of it.
+	// LacksRDS is set if the server has the role grants.RDSReplication, and Healer's role is not a member of it.
 	LacksRDS bool `json:"lacks_rds"`
 	// Now is the server's time in microseconds, at some moment between sent and received.
 	Now            int64 `json:"now"`
@@ -49,14 +48,14 @@ func (b base) identity() topology.Identity {
 }
 
 func (b base) clock() topology.ClockReading {
-	return topology.ClockReading{Time: moment(b.Now), Sent: b.sent, Received: b.received}
+	return topology.ClockReading{Time: fromMicros(b.Now), Sent: b.sent, Received: b.received}
 }
 
 // Grants are the privileges that determine which catalogs a query can use.
 type Grants struct {
 	Progress bool // pg_show_replication_origin_status
 	ConnInfo bool // pg_subscription.subconninfo
-	Altered  bool // pg_subscription.xmin, and commit timestamps are kept
+	Altered  bool // pg_subscription.xmin, with track_commit_timestamp on
 }
 
 func (b base) grants() Grants {
@@ -65,16 +64,15 @@ func (b base) grants() Grants {
 
 func (b base) has(extension string) bool { return slices.Contains(b.Extensions, extension) }
 
-// started is the postmaster's start in microseconds: exact, so that every agent gets the
-// same number.
-const started = `(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint`
+// startedAtSQL is the postmaster's start time in microseconds. It is exact, so that every agent gets the same number.
+const startedAtSQL = `(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint`
 
-// The timeline is taken from the current WAL file: the control file has a new one only
+// baseSQL takes the timeline from the name of the current WAL file, because the control file shows a new timeline only
 // after its first checkpoint.
 const baseSQL = `SELECT jsonb_build_object(
 	'version', current_setting('server_version_num')::int,
 	'system_id', (SELECT system_identifier::text FROM pg_control_system()),
-	'started_at', ` + started + `,
+	'started_at', ` + startedAtSQL + `,
 	'now', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint,
 	'database', current_database(),
 	'in_recovery', pg_is_in_recovery(),
@@ -102,7 +100,7 @@ const baseSQL = `SELECT jsonb_build_object(
 		FROM pg_proc p WHERE p.proname = ANY ($2::text[]::name[]) AND p.pronamespace = 'pg_catalog'::regnamespace)
 ) FROM pg_roles r WHERE r.rolname = current_user`
 
-// readBase reads the base, and more queries after it in the same round trip.
+// readBase reads the base, and runs further queries in the same round trip.
 func readBase(ctx context.Context, s *postgres.Server, more ...postgres.Query) (base, error) {
 	b := base{sent: time.Now()}
 	err := s.Batch(ctx, append([]postgres.Query{{SQL: baseSQL, Args: []any{settingNames(), needed.FunctionNames()}, Into: &b}}, more...)...)
@@ -117,7 +115,7 @@ func readBase(ctx context.Context, s *postgres.Server, more ...postgres.Query) (
 	return b, err
 }
 
-// maySlotsSQL fails if the role may not use slots, which managed services allow without the attribute
-// REPLICATION. No slot can have this name, and the server checks the privilege before anything else.
+// maySlotsSQL fails if the role may not use replication slots. Managed services allow that without the REPLICATION attribute,
+// so it has to be tried. It is harmless: no slot can have this name, and the server checks the privilege first.
 const maySlotsSQL = `DO $$ BEGIN PERFORM pg_drop_replication_slot('healer: only a check of the privilege');
 	EXCEPTION WHEN undefined_object OR invalid_name OR object_not_in_prerequisite_state THEN NULL; END $$`

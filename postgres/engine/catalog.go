@@ -10,30 +10,30 @@ import (
 	"healer/topology"
 )
 
-// catalog is what is read about the mesh from one server, in one snapshot.
+// catalog is one server's replication state, read in one snapshot.
 type catalog struct {
 	Subscriptions []Subscription  `json:"subscriptions"`
 	Slots         []topology.Slot `json:"slots"`
 	Marks         []string        `json:"marks"`
-	// Made has the transaction that created each mark.
+	// Made maps each mark to the id of the transaction that created it.
 	Made         map[string]uint32 `json:"made"`
 	SlotsUsed    int               `json:"slots_used"`
 	SlotsLasting int               `json:"slots_lasting"`
 	SendersUsed  int               `json:"senders_used"`
 	OriginsUsed  int               `json:"origins_used"`
-	// Neighbours counts the recovery slots of other databases, whose recoveries run at the same time.
+	// Neighbours counts the recovery slots of the server's other databases, whose recoveries would run at the same time.
 	Neighbours int `json:"neighbours"`
-	// Oldest is the oldest transaction that has written, if it has been open for long.
+	// Oldest is the oldest transaction that has written anything, if it has been open for a long time.
 	Oldest *openTransaction `json:"oldest"`
 }
 
 // Subscription is a subscription in the catalogs of its node, with its workers.
 type Subscription struct {
 	Name string `json:"name"`
-	// ID is its id in the catalogs, which does not change with its name: an oid.
+	// ID is its OID in the catalogs, which survives a rename.
 	ID      uint32 `json:"id"`
 	Enabled bool   `json:"enabled"`
-	// Slot is the slot's name at the provider, Origin that of the replication origin here.
+	// Slot is the name of its slot on the provider, and Origin that of its replication origin on this node.
 	Slot   string `json:"slot"`
 	Origin string `json:"origin"`
 	// Writer is as in topology.Subscription.
@@ -48,12 +48,11 @@ type Subscription struct {
 	Owned bool `json:"owned"`
 	// ConnInfo is its connection string, empty if that cannot be read.
 	ConnInfo string `json:"conninfo"`
-	// Peer is the provider's id in the catalogs, as Linked.Self there; 0 if they have
-	// none.
+	// Peer is the provider's id in the engine's catalogs (Linked.Self on the provider); 0 if the engine has no such ids.
 	Peer     uint32       `json:"peer"`
 	Progress topology.LSN `json:"progress"`
-	// Received is the position of the provider's log that the worker has received; 0 if
-	// there is none or the engine does not report it.
+	// Received is the provider's LSN up to which the worker has received WAL; 0 if there is no worker or the
+	// engine does not report it.
 	Received topology.LSN `json:"received"`
 	// Unready counts the tables whose initial copy is not finished.
 	Unready int `json:"unready"`
@@ -63,8 +62,8 @@ type Subscription struct {
 	// Skips is set if it will skip a transaction, or has done so since it was last
 	// altered.
 	Skips bool `json:"skips"`
-	// DisableOnError is set if PostgreSQL disables it at the first error, Failures is how
-	// often its apply worker has failed since the server's statistics began.
+	// DisableOnError is set if PostgreSQL disables it at the first error. Failures counts its apply worker's errors since the
+	// server's statistics were last reset.
 	DisableOnError bool  `json:"disable_on_error"`
 	Failures       int64 `json:"failures"`
 	// Halted is set if the catalogs show that the engine itself has disabled it because
@@ -75,31 +74,30 @@ type Subscription struct {
 
 // Worker is a process that works for a subscription.
 type Worker struct {
-	// Leader is the apply worker itself, not one that copies a table or helps with a
-	// streamed transaction.
+	// Leader is set for the main apply worker, as opposed to a tablesync or parallel apply worker.
 	Leader bool   `json:"leader"`
 	Sync   bool   `json:"sync"`
 	Wait   string `json:"wait"`
-	// Open is set while it is in a transaction whose end it has not received.
+	// Open is set while the worker is in a transaction whose commit it has not received.
 	Open bool `json:"open"`
-	// Quiet is for how many seconds it has received nothing.
+	// Quiet is the number of seconds since it last received a message.
 	Quiet float64 `json:"quiet"`
 	// Heard changes with each message that it receives; empty if the engine does not show that.
 	Heard string `json:"heard"`
 	PID   int    `json:"pid"`
 }
 
-// quietFor is for how many seconds a worker must have received nothing before the rest of
-// its transaction is given up, when its provider is lost.
+// quietFor is the number of seconds without a message after which a worker, whose provider is lost, is assumed never to receive
+// the rest of its transaction.
 const quietFor = 1
 
-// stranded reports that the worker has part of a transaction, with its locks, and the
-// rest does not come: its provider's host has vanished, or its walsender hangs.
+// stranded reports whether the worker is stuck in the middle of a transaction, holding its locks, because the rest does not
+// arrive. That happens when the provider's host has vanished or its walsender hangs.
 func (w Worker) stranded(d Dialect) bool {
 	return w.Open && w.Quiet >= quietFor && d.Rests(w.Wait) == Listening
 }
 
-// State returns what the workers do.
+// State summarizes what the subscription's workers are doing.
 func (s Subscription) State(d Dialect) topology.WorkerState {
 	state := topology.WorkerNone
 	for _, w := range s.Workers {
@@ -113,9 +111,8 @@ func (s Subscription) State(d Dialect) topology.WorkerState {
 	return state
 }
 
-// Stopped reports that a disabled subscription can apply nothing more. A worker that
-// helps with a streamed transaction does not have its end while the apply worker waits
-// for messages, and ends with it.
+// Stopped reports whether a disabled subscription can no longer apply anything. Parallel apply workers do not count: while the
+// leader waits for messages they cannot have received their commit, and they exit with the leader.
 func (s Subscription) Stopped(d Dialect) bool {
 	led := len(s.Workers) == 0
 	for _, w := range s.Workers {
@@ -127,8 +124,7 @@ func (s Subscription) Stopped(d Dialect) bool {
 	return led
 }
 
-// stranded reports that the only worker that may still apply gets no more of its
-// transaction.
+// stranded reports whether the only worker that could still apply anything is stuck in an incomplete transaction.
 func (s Subscription) stranded(d Dialect) bool {
 	return s.Stopped(d) && slices.ContainsFunc(s.Workers, func(w Worker) bool { return w.stranded(d) })
 }
@@ -174,17 +170,17 @@ func (e *Engine) byID(ctx context.Context, s *postgres.Server, id uint32) (Subsc
 	return Subscription{}, false, err
 }
 
-// reading reads the node's subscription to the provider again.
-func (e *Engine) reading(ctx context.Context, node, provider string) (*postgres.Server, Subscription, error) {
-	s, subs, err := e.readings(ctx, node, provider)
+// subscriptionTo reads the current state of the node's subscription to the provider.
+func (e *Engine) subscriptionTo(ctx context.Context, node, provider string) (*postgres.Server, Subscription, error) {
+	s, subs, err := e.subscriptionsTo(ctx, node, provider)
 	if err != nil {
 		return nil, Subscription{}, err
 	}
 	return s, subs[0], nil
 }
 
-// readings is reading for several providers.
-func (e *Engine) readings(ctx context.Context, node string, providers ...string) (s *postgres.Server, out []Subscription, err error) {
+// subscriptionsTo is subscriptionTo for several providers.
+func (e *Engine) subscriptionsTo(ctx context.Context, node string, providers ...string) (s *postgres.Server, out []Subscription, err error) {
 	if s, err = e.server(node); err != nil {
 		return nil, nil, err
 	}

@@ -11,12 +11,12 @@ import (
 
 // Redirected is a Dialect that can give a subscription another connection string.
 type Redirected interface {
-	// Redirect is the SQL for that.
+	// Redirect returns the SQL that does so.
 	Redirect(name, dsn string) string
 }
 
-// LockCause names the lock for which a process of the node waits, and its holder; false if it waits
-// for none.
+// LockCause describes the lock that a process on the node is waiting for, and its holder. It returns false if the process is
+// not waiting for a lock.
 func (e *Engine) LockCause(ctx context.Context, node string, pid int) (topology.Cause, bool) {
 	s, err := e.server(node)
 	if err != nil {
@@ -25,8 +25,8 @@ func (e *Engine) LockCause(ctx context.Context, node string, pid int) (topology.
 	return s.LockCause(ctx, pid)
 }
 
-// LoginCause says why the provider refuses the login of the node's subscription; false if nothing
-// shows that it does.
+// LoginCause explains why the provider rejects the connection of the node's subscription. It returns false if
+// there is no sign of that.
 func (e *Engine) LoginCause(ctx context.Context, node, provider string) (topology.Cause, bool) {
 	l, err := e.linkEnds(ctx, node, provider)
 	if err != nil {
@@ -58,7 +58,7 @@ func (e *Engine) LoginCause(ctx context.Context, node, provider string) (topolog
 
 const sendersFullSQL = `SELECT to_jsonb(count(*) >= current_setting('max_wal_senders')::int) FROM pg_stat_activity WHERE backend_type = 'walsender'`
 
-// withPlaceholders replaces the secrets of a connection string by words for an operator to fill in.
+// withPlaceholders replaces the secrets in a connection string with placeholders for an operator to fill in.
 func withPlaceholders(info conninfo.Params) conninfo.Params {
 	for _, key := range conninfo.Secrets() {
 		if info.Get(key) != "" {
@@ -68,7 +68,7 @@ func withPlaceholders(info conninfo.Params) conninfo.Params {
 	return info.With("password", "NEW_PASSWORD")
 }
 
-// linkEnds are the servers of a link, with its subscription.
+// linkEnds holds the two servers of a link, and its subscription.
 type linkEnds struct {
 	from, to *postgres.Server
 	dialect  Dialect
@@ -76,7 +76,7 @@ type linkEnds struct {
 }
 
 func (e *Engine) linkEnds(ctx context.Context, node, provider string) (l linkEnds, err error) {
-	if l.to, l.sub, err = e.reading(ctx, node, provider); err != nil {
+	if l.to, l.sub, err = e.subscriptionTo(ctx, node, provider); err != nil {
 		return l, err
 	}
 	from, t, err := e.at(ctx, provider)

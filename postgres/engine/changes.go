@@ -2,8 +2,8 @@ package engine
 
 import "context"
 
-// changesSQL counts the changes of the catalogs that decide which tables a node publishes and receives. Others change
-// too, such as pg_attribute, but never alone. If the server does not count, the end of its log stands for that: it
+// changesSQL counts the writes to the catalogs that determine which tables a node publishes and receives. Other catalogs, such
+// as pg_attribute, change too, but never on their own. With track_counts off it returns the WAL insert position instead, which
 // moves with every change.
 const changesSQL = `SELECT to_jsonb(CASE WHEN current_setting('track_counts')::boolean THEN (
 	SELECT sum(pg_stat_get_tuples_inserted(c) + pg_stat_get_tuples_updated(c) + pg_stat_get_tuples_deleted(c))::bigint
@@ -12,9 +12,9 @@ const changesSQL = `SELECT to_jsonb(CASE WHEN current_setting('track_counts')::b
 		'spock.replication_set_table']) name) AS t(c))
 	ELSE pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint END)`
 
-// CatalogChanges returns, for each node that can be read, a number that differs once a definition of a table has
-// changed, or what is replicated of it; some seconds later, because PostgreSQL counts late. To read it costs much less
-// than to read the definitions.
+// CatalogChanges returns, for each readable node, a number that changes whenever a table's definition or its
+// replication changes. It may lag by some seconds, because PostgreSQL updates its statistics late. It is much cheaper
+// to read than the definitions.
 func (e *Engine) CatalogChanges(ctx context.Context) map[string]int64 {
 	return readNodes(ctx, e.log, e.names, func(ctx context.Context, name string) (count int64, err error) {
 		err = e.servers[name].JSON(ctx, &count, changesSQL)

@@ -7,9 +7,8 @@ import (
 	"healer/postgres"
 )
 
-// FirstCommit returns the first transaction after a slot's position whose commit
-// timestamp is when or later, like postgres.Server, but with the output plugin for the
-// node's log.
+// FirstCommit returns the first transaction after a slot's position whose commit timestamp is at or after when. It is like
+// postgres.Server.FirstCommit, but uses the output plugin of the node's engine.
 func (e *Engine) FirstCommit(ctx context.Context, node, slot string, when time.Time) (postgres.Commit, bool, error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -18,7 +17,7 @@ func (e *Engine) FirstCommit(ctx context.Context, node, slot string, when time.T
 	if t.plugged() == nil {
 		return s.FirstCommit(ctx, slot, when)
 	}
-	reading, err := t.reading(ctx, s)
+	reading, err := t.readFormatInfo(ctx, s)
 	if err != nil {
 		return postgres.Commit{}, false, err
 	}

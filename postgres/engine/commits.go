@@ -8,31 +8,33 @@ import (
 	"healer/topology"
 )
 
-// Commit is a transaction of which a server has the commit timestamp. Author and time are the same on every node
-// that has applied it. One that changed no row when it was applied leaves no timestamp.
+// Commit is a transaction for which a server has a commit timestamp. Author and At are the same on every node that has applied
+// it. A transaction that changed no row when it was applied leaves no timestamp.
 type Commit struct {
 	XID uint64
 	// At is in microseconds since 1970.
 	At int64
-	// Author is the node that wrote it; empty for an origin that is no node's.
+	// Author is the node that first committed it; empty if its replication origin belongs to no node.
 	Author string
-	// Repair is set if Healer has only copied rows of that transaction, maybe not all.
+	// Repair is set if Healer has only copied rows of that transaction, and possibly not all of them.
 	Repair bool
 }
 
 // Commits are a server's newest transactions, in the order of their ids.
 type Commits struct {
 	List []Commit
-	// Next is the first id that was not looked at. Exhausted is set if no older timestamps can be read.
+	// Next is the first transaction id that was not examined. Exhausted is set if no older timestamps can be read.
 	Next      uint64
 	Exhausted bool
-	// Made has, by name, the transactions among these that have made replication origins and marks.
+	// Made maps the names of replication origins and marks to the transactions that created them, if these are
+	// in the examined range.
 	Made map[string]uint64
 }
 
-// commitsSQL packs the commits among the newest $1 transaction ids. It leaves out the times that recoveries invent,
-// and transactions that have only made a mark or an apply worker's note about a table. An origin's id is not derived
-// from age(), which counts from a later id than the snapshot's while clients write.
+// commitsSQL returns the commits among the newest $1 transaction ids, packed into a bytea. It omits the artificial
+// timestamps that recoveries write, and transactions that only created a mark or updated pg_subscription_rel. The id of the
+// transaction that created a replication origin is not computed with age(), because while clients are writing, age() counts
+// from a later id than the snapshot's.
 const commitsSQL = `SELECT s.next, s.first >= s.next - $1::bigint,
 	(SELECT string_agg(int8send(x) || timestamptz_send(c.timestamp) || oidsend(c.roident), '' ORDER BY x)
 		FROM generate_series(greatest(s.first, s.next - $1), s.next - 1) x, LATERAL pg_xact_commit_timestamp_origin((x % 4294967296)::text::xid) c
@@ -42,16 +44,16 @@ const commitsSQL = `SELECT s.next, s.first >= s.next - $1::bigint,
 		'made', CASE WHEN age(o.xmin) > 0 AND made.id >= greatest(s.first, s.next - $1) AND pg_xact_commit_timestamp(o.xmin) IS NOT NULL
 			THEN made.id END)), '[]')
 		FROM pg_replication_origin o, LATERAL (SELECT s.next - (s.next - o.xmin::text::bigint) % 4294967296) made(id))
-	FROM ` + stamped + ` s`
+	FROM ` + stampedRangeSQL + ` s`
 
 const (
-	// packedCommit is the length of a commit in that query.
+	// packedCommit is the size in bytes of one commit in the result of commitsSQL.
 	packedCommit = 20
-	// year2000 is where PostgreSQL's time begins, in microseconds since 1970.
+	// year2000 is PostgreSQL's timestamp epoch, in microseconds since 1970.
 	year2000 = 946_684_800_000_000
 )
 
-// Commits reads the commit timestamps of so many of a node's newest transaction ids, five million at most.
+// Commits reads the commit timestamps of the given number of a node's newest transaction ids, at most five million.
 func (e *Engine) Commits(ctx context.Context, n topology.NodeState, newest int64) (Commits, error) {
 	s, err := e.server(n.Name)
 	if err != nil {

@@ -9,8 +9,7 @@ import (
 	"healer/topology"
 )
 
-// pendingComparisons returns the marks among the names that rows still have to be
-// compared with a node.
+// pendingComparisons returns the Owed marks among the names. Each says that rows must still be compared with a node.
 func pendingComparisons(database string, names []string) []topology.Owed {
 	var out []topology.Owed
 	for _, name := range names {
@@ -21,8 +20,8 @@ func pendingComparisons(database string, names []string) []topology.Owed {
 	return out
 }
 
-// Owe creates on the node the mark that all rows still have to be compared with another node,
-// because of a gap of origin. It can be repeated.
+// Owe marks on node that all rows must still be compared with other, because of a gap in origin's
+// transactions. It is idempotent.
 func (e *Engine) Owe(ctx context.Context, node, other, origin string) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -33,8 +32,8 @@ func (e *Engine) Owe(ctx context.Context, node, other, origin string) error {
 	})
 }
 
-// OweBacklog marks on the node that another one is away, and has confirmed its log up to from. An earlier such
-// mark stands.
+// OweBacklog marks on node that the node away is down, and has confirmed node's WAL up to from. Rows written after that must be
+// compared when it returns. If there already is such a mark, the older one is kept.
 func (e *Engine) OweBacklog(ctx context.Context, node, away string, from topology.LSN) error {
 	return e.oweFrom(ctx, node, away, topology.BacklogRows, from)
 }
@@ -67,11 +66,11 @@ func markOnce(ctx context.Context, tx postgres.Tx, name string) error {
 	return postgres.CreateMark(ctx, tx, name)
 }
 
-// The most marks for the rows of one table, and of all. Beyond that the whole table is owed, and
-// then all tables.
+// These limit the marks that list rows. Beyond maxMarksPerTable the whole table is marked for comparison, and beyond
+// maxMarksPerNode all tables are.
 const (
-	mostForTable = 64
-	mostForNode  = 128
+	maxMarksPerTable = 64
+	maxMarksPerNode  = 128
 )
 
 // OweRows is Owe for some rows of one table only.
@@ -86,7 +85,7 @@ func (e *Engine) OweRows(ctx context.Context, node, other, origin string, rows m
 			return err
 		}
 		want := missingMarks(s.Database(), other, origin, rows, have)
-		if len(have)+len(want) > mostForNode {
+		if len(have)+len(want) > maxMarksPerNode {
 			return markPending(ctx, tx, s, other, origin)
 		}
 		for _, name := range want {
@@ -98,7 +97,7 @@ func (e *Engine) OweRows(ctx context.Context, node, other, origin string, rows m
 	})
 }
 
-// missingMarks are the marks to make for the rows beside those that there are.
+// missingMarks returns the marks that must be created for the rows, in addition to the existing ones in have.
 func missingMarks(database, other, origin string, rows mark.Rows, have []string) []string {
 	whole := mark.OwedRows(database, other, origin, mark.Rows{Table: rows.Table})
 	if slices.Contains(have, whole[0]) {
@@ -112,7 +111,7 @@ func missingMarks(database, other, origin string, rows mark.Rows, have []string)
 		}
 	}
 	names := slices.DeleteFunc(mark.OwedRows(database, other, origin, rows), func(n string) bool { return slices.Contains(have, n) })
-	if ofTable+len(names) > mostForTable {
+	if ofTable+len(names) > maxMarksPerTable {
 		return whole
 	}
 	return names

@@ -9,26 +9,26 @@ import (
 	"healer/topology"
 )
 
-// Continuing is a Dialect whose subscriptions can read on from a new slot, also from a lower position than
-// before: nothing but the progress of their origins says where they are.
+// Continuing is a Dialect whose subscriptions can continue from a new slot, even at a lower LSN than before, because their
+// position is stored only in their replication origin.
 type Continuing interface {
-	// Copies is a query for the number of tables of subscription $1 that still wait for a position of the
-	// provider's log since their initial copy, as JSON. In a log that was begun anew it may never come, and until
-	// then their changes are skipped.
+	// Copies returns a query, with a JSON result, for the number of tables of subscription $1 that have been copied but are
+	// still waiting for the worker to reach a certain LSN of the provider. If the provider's WAL has restarted at a lower LSN,
+	// that may never happen, and their changes are skipped meanwhile.
 	Copies() string
 }
 
-// Remade is a Dialect whose subscriptions can do so too, once they are made anew: they remember more.
+// Remade is a Dialect whose subscriptions keep more state, and so must be recreated before they can continue from a new slot.
 type Remade interface {
-	// Remake is a statement that makes a subscription anew, with its settings. The new one is disabled and waits
-	// for no copy, and its slot is gone.
+	// Remake returns a statement that recreates a subscription with the same settings. The new subscription is disabled, waits
+	// for no initial copy, and has no slot.
 	Remake(name string) string
 }
 
-// MayContinue reports whether Continue is enough to let the node read from the provider: it has a
-// subscription with every table that the provider sends.
+// MayContinue reports whether Continue is enough to resume replication from the provider: the node must have a subscription
+// that includes every table that the provider sends.
 func (e *Engine) MayContinue(ctx context.Context, node, provider string) (bool, error) {
-	s, sub, err := e.reading(ctx, node, provider)
+	s, sub, err := e.subscriptionTo(ctx, node, provider)
 	var fault *topology.Fault
 	if errors.As(err, &fault) && fault.Code == "no_subscription" {
 		return false, nil
@@ -59,13 +59,13 @@ func (e *Engine) MayContinue(ctx context.Context, node, provider string) (bool, 
 	return err == nil && len(without(sent.tableNames(), known.Ready)) == 0, err
 }
 
-// RenewSlot makes a new slot at the provider in place of the one from which the node's subscription reads.
+// RenewSlot drops and recreates, on the provider, the slot from which the node's subscription reads.
 func (e *Engine) RenewSlot(ctx context.Context, provider, node string) (topology.Slot, error) {
 	from, there, err := e.at(ctx, provider)
 	if err != nil {
 		return topology.Slot{}, err
 	}
-	s, sub, err := e.reading(ctx, node, provider)
+	s, sub, err := e.subscriptionTo(ctx, node, provider)
 	if err != nil {
 		return topology.Slot{}, err
 	}
@@ -79,14 +79,14 @@ func (e *Engine) RenewSlot(ctx context.Context, provider, node string) (topology
 		if err != nil {
 			return topology.Slot{}, err
 		}
-		// The worker asks for prepared transactions only while that is pending. Afterwards the slot has to know.
+		// The worker requests two_phase only while that setting is pending. Once it is enabled, the slot itself must have it.
 		options.TwoPhase, options.Failover = set.TwoPhase == "e", set.Failover && there.version >= 170000
 	}
 	if d, must := t.Dialect.(Remade); must {
 		if err := s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error { return t.replace(ctx, tx, sub.Name, d.Remake(sub.Name)) }); err != nil {
 			return topology.Slot{}, err
 		}
-		// Until its slot is there, nothing but the name may show which one it is.
+		// Until its slot exists, the new subscription may be identifiable only by its name.
 		if sub, err = e.named(ctx, s, sub.Name); err != nil {
 			return topology.Slot{}, err
 		}
@@ -101,14 +101,14 @@ func (e *Engine) RenewSlot(ctx context.Context, provider, node string) (topology
 	return slot, err
 }
 
-// Continue enables a subscription that is disabled, and removes its fence marks: all changes of the provider up
-// to from are there already, whatever its progress was before.
+// Continue sets a disabled subscription's progress to from, whatever it was before, enables the subscription and removes its
+// fence marks. The node must already have all of the provider's changes up to from.
 func (e *Engine) Continue(ctx context.Context, node string, sub topology.Subscription, from topology.LSN) error {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
 		return err
 	}
-	// Not in the transaction, because a rollback would not reset the position.
+	// Outside the transaction, because a rollback would not undo it.
 	if err := s.Exec(ctx, "SELECT pg_replication_origin_advance($1, $2::pg_lsn)", sub.Origin, from.String()); err != nil {
 		return err
 	}

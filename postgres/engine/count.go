@@ -7,9 +7,8 @@ import (
 	"healer/topology"
 )
 
-// countSQL counts the transactions of an origin in a slot's WAL by the message that
-// pgoutput sends for each of them: 'O', the LSN at the origin in 64 bits, the origin's
-// name, a zero byte. Peeking does not move the slot.
+// countSQL counts a replication origin's transactions in a slot's WAL, by the Origin message that pgoutput sends for each: 'O',
+// the 64-bit origin LSN, the origin's name, and a zero byte. Peeking does not advance the slot.
 const countSQL = `SELECT count(*) FROM (
 	SELECT ('x' || encode(substring(data FROM 2 FOR 8), 'hex'))::bit(64)::bigint AS lsn,
 		substring(data FROM 10 FOR length(data) - 10) AS origin
@@ -18,9 +17,8 @@ const countSQL = `SELECT count(*) FROM (
 	WHERE get_byte(data, 0) = ascii('O')) m
 	WHERE origin = convert_to($3, 'SQL_ASCII') AND lsn > $4`
 
-// CountForeign counts the transactions after from that the node has received from the
-// subscription's provider and that are still in the WAL of its recovery slot, as far as
-// they change tables in Healer's publications on the node.
+// CountForeign counts the transactions after from that the node has received from the subscription's provider and that its
+// recovery slot still retains. Only transactions that change tables in Healer's publications on the node are counted.
 func (e *Engine) CountForeign(ctx context.Context, node, slot string, sub topology.Subscription, from topology.LSN) (int64, error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {

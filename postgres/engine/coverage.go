@@ -10,21 +10,24 @@ import (
 	"healer/topology"
 )
 
-// Coverage says how to decode a stretch of a node's log, and what that shows.
+// Coverage says how to decode a range of a node's WAL, and which tables the result covers.
 type Coverage struct {
-	// Publications are publications or replication sets; none if the stretch cannot be decoded.
+	// Publications lists the publications or replication sets to decode with. It is empty if the range cannot be decoded.
 	Publications []string
-	// Entered has the tables of which every insert, update, delete and truncate is shown under their present
-	// name, and since when by the node's clock: zero if since before the stretch.
+	// Entered lists the tables for which every INSERT, UPDATE, DELETE and TRUNCATE is decoded under the table's current name.
+	// The value says since when, by the node's clock, and is zero if that was before the range.
 	Entered map[topology.TableName]time.Time
 }
 
-// Enrolling is a Plugged that says when tables entered its replication sets.
+// Enrolling is a Plugged dialect that can report when tables were added to its replication sets.
 type Enrolling interface {
-	// Members is a query with a row for each table of the sets in parameter 1, or of all if that is NULL. Its
-	// columns are the set's name; the table's oid; whether all its changes are sent; its column list as text, if
-	// sets must agree in that; the transactions that made it so, as xid[]; and the one that made the set, if older
-	// WAL cannot be decoded with it.
+	// Members returns a query with one row for each table of the sets in $1, or of all sets if $1 is NULL. Its columns are:
+	//   - the set's name;
+	//   - the table's OID;
+	//   - whether all of the table's changes are sent;
+	//   - its column list as text, if the sets must agree on it;
+	//   - the transactions that established this state, as xid[];
+	//   - the transaction that created the set, if older WAL cannot be decoded with the set.
 	Members() string
 }
 
@@ -43,11 +46,12 @@ const publicationMembers = `SELECT p.pubname, t.relid,
 	FROM (SELECT xmin, * FROM pg_publication WHERE $1::text[] IS NULL OR pubname = ANY ($1::text[]) OFFSET 0) p,
 		pg_get_publication_tables(p.pubname::text) t`
 
-// coverageSQL dates the members by those of their transactions that may have ended after the position of slot $2.
+// coverageSQL finds out since when each table has been a member, from those of its transactions that may have committed after
+// the position of slot $2.
 //
-// The row type of a table is made and renamed with it, and unlike its row of pg_class is left alone by a rewrite.
-// The stream of a partitioned table shows neither that a partition is attached nor that one is truncated. A
-// transaction that was replicated has its author's time, so the node's next own commit dates it.
+// A table's creation or rename is dated by its row type, which unlike its pg_class row is not touched by a rewrite. For a
+// partitioned table, attaching or truncating a partition counts too, because the stream shows neither. A replicated transaction
+// carries the origin's commit timestamp, so it is dated by the node's next local commit instead.
 const coverageSQL = `WITH horizon AS MATERIALIZED (
 		SELECT coalesce(max(age(catalog_xmin)), 2147483647) AS age FROM pg_replication_slots WHERE slot_name = $2
 	), members AS MATERIALIZED (
@@ -74,17 +78,17 @@ const coverageSQL = `WITH horizon AS MATERIALIZED (
 type member struct {
 	topology.TableName
 	Set, Columns string
-	// Above are the tables that it is a partition of.
+	// Above lists the partitioned tables that are its ancestors.
 	OID   uint32
 	Above []uint32
-	// Whole is set if all its changes are sent, Young if the set may be younger than the slot.
+	// Whole is set if all of its changes are sent. Young is set if the set may have been created after the slot's position.
 	Whole, Young bool
-	// XIDs are the recent transactions since which that is so.
+	// XIDs lists the recent transactions that established this state.
 	XIDs []string
 }
 
-// Coverage finds out how to decode the node's log after from, through a copy of that slot. It asks no other node.
-// A publication that is too young for that is left out.
+// Coverage determines how to decode the node's WAL after from, through a copy of the given slot. It contacts no other node. A
+// publication that was created too late to decode this range is omitted.
 func (e *Engine) Coverage(ctx context.Context, node, slot string, from topology.LSN) (Coverage, error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -107,8 +111,8 @@ func (e *Engine) Coverage(ctx context.Context, node, slot string, from topology.
 	return Coverage{Publications: sets, Entered: entered(chosen, got.Times)}, err
 }
 
-// meshSets returns the node's publications or sets that have the replicated tables; nil, for all, if no
-// subscriber was observed.
+// meshSets returns the node's publications or replication sets that contain the replicated tables. If no subscriber has been
+// observed yet, it returns nil, which means all of them.
 func (e *Engine) meshSets(node string, t nodeDialect) []string {
 	if !t.Decodable() && t.plugged() == nil {
 		return []string{pubAll, pubInserts}
@@ -125,8 +129,8 @@ func (e *Engine) meshSets(node string, t nodeDialect) []string {
 	return sets
 }
 
-// decodable picks, from members that are grouped by set, the sets with which one stream can be read: pgoutput
-// refuses two column lists for one table.
+// decodable selects the sets that can be used together in one stream: pgoutput rejects two different column lists for one
+// table. The members in all must be grouped by set.
 func decodable(ctx context.Context, s *postgres.Server, slot string, from topology.LSN, all []member) (sets []string, chosen []member, err error) {
 	columns := map[uint32]string{}
 	differs := func(m member) bool {
@@ -157,7 +161,8 @@ func decodable(ctx context.Context, s *postgres.Server, slot string, from topolo
 	return sets, chosen, nil
 }
 
-// entered returns Coverage.Entered. A partition goes by another name if a table above it is published too.
+// entered computes Coverage.Entered. It omits a partition if one of its ancestors is published too, because its changes then
+// appear under the ancestor's name.
 func entered(members []member, times map[string]int64) map[topology.TableName]time.Time {
 	sent := make(map[uint32]bool, len(members))
 	for _, m := range members {
@@ -172,8 +177,8 @@ func entered(members []member, times map[string]int64) map[topology.TableName]ti
 		for _, xid := range m.XIDs {
 			last = max(last, times[xid])
 		}
-		if other, known := out[m.TableName]; !known || moment(last).Before(other) {
-			out[m.TableName] = moment(last)
+		if other, known := out[m.TableName]; !known || fromMicros(last).Before(other) {
+			out[m.TableName] = fromMicros(last)
 		}
 	}
 	return out

@@ -8,10 +8,10 @@ import (
 	"healer/topology"
 )
 
-// Discarding is a Dialect whose apply workers may leave out a transaction that fails, and go on.
+// Discarding is a Dialect whose apply workers may discard a failing transaction and continue.
 type Discarding interface {
-	// Discards is a query for the commit timestamps of those that subscription $1 has left out, wholly or in part, from
-	// the time $2 on: a JSON array. Times are in microseconds since 1970.
+	// Discards returns a query for the commit timestamps of the transactions that subscription $1 has wholly or partly
+	// discarded since the time $2, as a JSON array. Times are in microseconds since 1970.
 	Discards() string
 }
 
@@ -25,13 +25,13 @@ func (e *Engine) Discards(ctx context.Context, node string, sub topology.Subscri
 	return at, err
 }
 
-// resolving is a Discarding that can note that some of these transactions need no more attention.
+// resolving is a Discarding dialect that can record discarded transactions as resolved.
 type resolving interface {
 	ResolveDiscards(name string, commits []int64) string
 }
 
-// ResolveDiscards notes on the node that the rows of transactions, as Discards names them, are equal: it does not
-// return them any more.
+// ResolveDiscards records on the node that the rows of the given discarded transactions are now equal, so that Discards
+// no longer returns them.
 func (e *Engine) ResolveDiscards(ctx context.Context, node string, sub topology.Subscription, commits []int64) error {
 	s, t, err := e.at(ctx, node)
 	d, may := t.Dialect.(resolving)
@@ -42,7 +42,7 @@ func (e *Engine) ResolveDiscards(ctx context.Context, node string, sub topology.
 		_, err := tx.Exec(ctx, d.ResolveDiscards(sub.Name, commits))
 		return err
 	}
-	if err = s.Tx(ctx, []string{postgres.LockWait}, resolve); postgres.Is(err, "23505") { // another session has just noted some
+	if err = s.Tx(ctx, []string{postgres.LockWait}, resolve); postgres.Is(err, "23505") { // another session has just recorded some of them
 		err = s.Tx(ctx, []string{postgres.LockWait}, resolve)
 	}
 	return err

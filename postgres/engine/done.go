@@ -10,13 +10,13 @@ import (
 	"healer/topology"
 )
 
-// Done reports whether somebody has marked on the node that the request of a message in
-// the lost node's transaction was done there by hand, and returns the mark's name.
+// Done reports whether an operator has confirmed, by a mark on the node, having carried out a queued message from the lost
+// node's transaction by hand. It also returns the mark's name.
 func (e *Engine) Done(ctx context.Context, node, lost string, lsn topology.LSN) (done bool, name string, err error) {
 	return e.DoneAfter(ctx, node, lost, lsn, 0)
 }
 
-// DoneAfter is Done for a message that follows so many other such messages in its transaction.
+// DoneAfter is Done for a message that follows the given number of other such messages in the same transaction.
 func (e *Engine) DoneAfter(ctx context.Context, node, lost string, lsn topology.LSN, earlier int) (done bool, name string, err error) {
 	s, err := e.server(node)
 	if err != nil {
@@ -33,7 +33,7 @@ func (e *Engine) DoneAfter(ctx context.Context, node, lost string, lsn topology.
 	return slices.Contains(all, name), name, nil
 }
 
-// forgetDone removes those marks: their gap has been recovered.
+// forgetDone removes the Done marks for a lost node, once its gap has been recovered.
 func forgetDone(ctx context.Context, s *postgres.Server, lost string) error {
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
 		have, err := postgres.LockMarks(ctx, tx, mark.DonesOf(s.Database(), lost))

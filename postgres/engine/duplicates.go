@@ -9,11 +9,11 @@ import (
 	"healer/topology"
 )
 
-// mostDuplicates limits the marks of duplicates on a node, because every observation reads them.
-const mostDuplicates = 5000
+// maxDuplicates limits the number of duplicate marks on a node, because every observation reads them all.
+const maxDuplicates = 5000
 
-// aboutRows stands for the node that the mark of a duplicate is about: it stays when either is dropped. No node has a space
-// in its name.
+// aboutRows is the placeholder that markSubject returns for a duplicate mark. Such a mark belongs to no single node, and must
+// survive when either node is dropped. A real node name cannot contain a space.
 const aboutRows = "two rows"
 
 func duplicatesAmong(database string, names []string) (out []topology.Duplicate) {
@@ -36,15 +36,15 @@ func askedAt(database string, subscription uint32, names []string) (at topology.
 
 // Duplicates reads a node's marks of duplicates.
 func (e *Engine) Duplicates(ctx context.Context, node string) ([]topology.Duplicate, error) {
-	return with(e, node, func(s *postgres.Server) ([]topology.Duplicate, error) {
+	return withServer(e, node, func(s *postgres.Server) ([]topology.Duplicate, error) {
 		var names []string
 		err := s.JSON(ctx, &names, "SELECT "+postgres.MarksJSON)
 		return duplicatesAmong(s.Database(), names), err
 	})
 }
 
-// openDuplicatesSQL creates those of the marks $1 whose rows have none that begins with their $2 or $3, unless more than $5
-// would then begin with $4.
+// openDuplicatesSQL creates the marks in $1, except for rows that already have an open ($2) or asked ($3) mark. It creates
+// none, and returns false, if more than $5 marks would then have the prefix $4.
 const openDuplicatesSQL = `WITH have AS (
 	SELECT left(roname, length(roname) - length(split_part(roname, ':', -1))) AS head FROM pg_replication_origin WHERE starts_with(roname, $4)
 ), missing AS (
@@ -53,10 +53,10 @@ const openDuplicatesSQL = `WITH have AS (
 SELECT to_jsonb(CASE WHEN count(*) = 0 THEN true WHEN count(*) + (SELECT count(*) FROM have) > $5 THEN false
 	ELSE (SELECT count(pg_replication_origin_create(name)) > 0 FROM missing) END) FROM missing`
 
-// OpenDuplicates marks pairs of rows on a node that is about to leave out one of each. It returns false, and marks none, if
-// no mark can name one of them, or there are too many.
+// OpenDuplicates marks pairs of duplicate rows on a node that is about to skip one row of each pair. It returns false, and
+// marks none, if a pair cannot be encoded in a mark or there would be too many marks.
 func (e *Engine) OpenDuplicates(ctx context.Context, node string, pairs []topology.Duplicate) (bool, error) {
-	return with(e, node, func(s *postgres.Server) (marked bool, err error) {
+	return withServer(e, node, func(s *postgres.Server) (marked bool, err error) {
 		var names, open, asked []string
 		for _, d := range pairs {
 			d.State = topology.DuplicateOpen
@@ -67,16 +67,16 @@ func (e *Engine) OpenDuplicates(ctx context.Context, node string, pairs []topolo
 			names, open = append(names, name), append(open, mark.DuplicateIn(s.Database(), d, d.State))
 			asked = append(asked, mark.DuplicateIn(s.Database(), d, topology.DuplicateAsked))
 		}
-		// The commit that leaves a row out comes later in the log, so this one need not be flushed.
+		// This commit need not be flushed, because the commit that skips the row comes later in the WAL.
 		settings := postgres.Query{SQL: "SELECT set_config('synchronous_commit', 'off', true), set_config('lock_timeout', '2s', true)"}
 		all := mark.DuplicatesOf(s.Database())
-		create := postgres.Query{SQL: openDuplicatesSQL, Args: []any{names, open, asked, all, mostDuplicates}, Into: &marked}
+		create := postgres.Query{SQL: openDuplicatesSQL, Args: []any{names, open, asked, all, maxDuplicates}, Into: &marked}
 		err = s.Batch(ctx, settings, postgres.LockedMarks(all, nil)[0], create)
 		return marked, err
 	})
 }
 
-// MarkDuplicates makes marks and removes others in one transaction. It can be repeated.
+// MarkDuplicates creates some duplicate marks and removes others, in one transaction. It is idempotent.
 func (e *Engine) MarkDuplicates(ctx context.Context, node string, made, removed []topology.Duplicate) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -97,7 +97,8 @@ func (e *Engine) MarkDuplicates(ctx context.Context, node string, made, removed 
 	return replaceMarks(ctx, s, mark.DuplicatesOf(s.Database()), wanted, func(name string) bool { return slices.Contains(unwanted, name) })
 }
 
-// MarkAsked marks that the subscription stays stopped at a question until its progress reaches at. With 0 it removes the mark.
+// MarkAsked marks that the subscription is stopped at a duplicate that an operator must decide, until its progress reaches at.
+// If at is 0, it removes the mark.
 func (e *Engine) MarkAsked(ctx context.Context, node string, sub topology.Subscription, at topology.LSN) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -110,7 +111,7 @@ func (e *Engine) MarkAsked(ctx context.Context, node string, sub topology.Subscr
 	return replaceMarks(ctx, s, mark.AskedOf(s.Database(), sub.ID), wanted, func(string) bool { return true })
 }
 
-// replaceMarks makes the wanted marks, and removes those others with the prefix that are outdated.
+// replaceMarks creates the wanted marks, and removes the other marks with the prefix for which outdated returns true.
 func replaceMarks(ctx context.Context, s *postgres.Server, prefix string, wanted []string, outdated func(string) bool) error {
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
 		have, err := postgres.LockMarks(ctx, tx, prefix)

@@ -6,8 +6,9 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// emptySQL goes by the files, which have a page as soon as any transaction has written a row. So it needs no privilege, and neither
-// row security nor an open transaction hides anything. Extensions and Healer fill their own tables on each node.
+// emptySQL looks at relation sizes, which are nonzero as soon as any transaction has written a row. So it needs no
+// privileges, and neither row security nor an open transaction can hide data. It ignores the tables of extensions and of
+// Healer, which are filled on every node.
 const emptySQL = `SELECT to_jsonb(NOT EXISTS (SELECT FROM pg_largeobject_metadata) AND NOT EXISTS (
 	SELECT FROM (SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 		WHERE c.oid >= 16384 AND c.relkind IN ('r', 'm') AND c.relpersistence <> 't' AND n.nspname <> '` + schema.JournalSchema + `'

@@ -14,8 +14,8 @@ import (
 
 // Options configure an Engine.
 type Options struct {
-	// Dialects are the engines that the nodes may run, PostgreSQL's own first. If there
-	// are several, each node's catalogs decide.
+	// Dialects lists the engines that the nodes may run, with native replication first. If there are several, each
+	// node's catalogs decide.
 	Dialects []Dialect
 	// Cluster is the cluster's name, for observations.
 	Cluster string
@@ -25,19 +25,17 @@ type Options struct {
 	// Providers is what Providers returned before the last restart, so that a
 	// subscription's provider is known although it is down.
 	Providers map[string]string
-	// Feeds is what Feeds returned before the last restart, so that a slot of the mesh is
-	// recognised although its subscriber is down.
+	// Feeds is what Feeds returned before the last restart, so that a subscription's slot is recognized even while
+	// its subscriber is down.
 	Feeds map[string]map[string]string
-	// Failures is what Failures returned before the last restart, so that a subscription
-	// which PostgreSQL has disabled meanwhile is not taken for one that was disabled by
-	// hand.
+	// Failures is what Failures returned before the last restart, so that a subscription which PostgreSQL has disabled in the
+	// meantime is not mistaken for one that an operator disabled.
 	Failures map[string]map[uint32]int64
 	// Log receives messages for operators; required.
 	Log *slog.Logger
 }
 
-// Engine does for planner, executor and keeper what they need from a mesh. It is safe for
-// concurrent use.
+// Engine reads and changes a mesh on behalf of planner, executor and keeper. It is safe for concurrent use.
 type Engine struct {
 	dialects []Dialect
 	cluster  string
@@ -48,7 +46,7 @@ type Engine struct {
 	providers *providers
 
 	mu sync.Mutex
-	// feeds has, by provider and slot, the subscriber: these slots are the mesh's.
+	// feeds maps a provider and a slot name to the subscriber that reads the slot. These are the mesh's own slots.
 	feeds map[string]map[string]string
 	// subscribed has the publications or replication sets of each subscription that was observed.
 	subscribed map[Pair][]string
@@ -56,18 +54,18 @@ type Engine struct {
 	confirmations map[[2]string]confirmation
 	// nodeDialects has the engine of each node; Observe fills it.
 	nodeDialects map[string]nodeDialect
-	// baselines has, by node, the reading that glances build on.
+	// baselines holds each node's last full observation, on which Glance builds.
 	baselines map[string]baseline
-	// forks has, by node, the history of its last known timeline.
+	// forks caches each node's timeline history.
 	forks map[string]history
-	// shared has the results of comparing a node with a returned one.
+	// shared caches whether a returned node has the last transaction that a survivor applied from it; see Recognise.
 	shared map[string]topology.Shared
 	// pooled has, by node, whether a connection pooler answers, and for which start of
 	// the server that was checked.
 	pooled map[string]pooled
-	// failures has, by node and subscription, how often its workers had failed when it
-	// was last seen enabled, negative and one less since PostgreSQL has disabled it. risen has higher
-	// counts that were seen once while it was enabled.
+	// failures holds, by node and subscription, the apply error count from when the subscription was last seen enabled.
+	// Once PostgreSQL has disabled it, the entry is -count-1. risen holds higher counts that have been seen only once while
+	// it was enabled; see halted.
 	failures map[string]map[uint32]int64
 	risen    map[failing]int64
 }

@@ -43,16 +43,16 @@ func TestMergeIsAUnion(t *testing.T) {
 		{TableName: a, Publication: "x", Filter: "k > 1", Insert: true},
 		{TableName: a, Publication: "y", Filter: "k < 0", Delete: true},
 	}
-	got, ok := p.merge()
+	got, ok := p.union()
 	want := shape{TableName: a, Publication: "x", Filter: "(k > 1) OR (k < 0)", Insert: true, Delete: true}
 	if !ok || !cmp.Equal(got, want) {
 		t.Errorf("%+v %v", got, ok)
 	}
 	p = append(p, shape{TableName: a, Publication: "z", Update: true})
-	if got, _ := p.merge(); got.Filter != "" || !got.Update {
+	if got, _ := p.union(); got.Filter != "" || !got.Update {
 		t.Errorf("%+v", got)
 	}
-	if _, ok := published(nil).merge(); ok {
+	if _, ok := published(nil).union(); ok {
 		t.Error("a table nobody publishes")
 	}
 }

@@ -12,22 +12,20 @@ import (
 	"healer/topology"
 )
 
-// EnsurePublication creates the publications that are needed to decode the node's WAL for
-// any peer, and returns whether it changed one: older WAL is decoded with the
-// publications as they were.
+// EnsurePublication creates the publications that are needed to decode the node's WAL for any peer. It reports whether it
+// changed one, which matters because older WAL is decoded with the publications as they were at the time.
 //
-// If the publications that the peers subscribe to publish every table as the other
-// providers do, none is created. Otherwise `healer` has exactly the replicated tables,
-// with the row filters and column lists of their providers, and `healer_inserts` those
-// without a replica identity here. While a peer or another provider cannot be read, no
-// table is removed. If providers publish a table differently, so that one publication
-// cannot serve for both, that is a fault ("publications_differ").
+// It creates none if the publications that the peers subscribe to already publish every table in the same way as the other
+// providers do. Otherwise `healer` contains exactly the replicated tables, with their providers' row filters and column lists,
+// and `healer_inserts` contains those that have no replica identity on this node. While a peer or another provider cannot be
+// read, no table is removed. If providers publish a table so differently that one publication cannot match both, it returns a
+// Fault ("publications_differ").
 func (e *Engine) EnsurePublication(ctx context.Context, node string) (changed bool, err error) {
 	changed, _, err = e.CheckPublication(ctx, node)
 	return changed, err
 }
 
-// CheckPublication does the same, and reports whether all nodes could be read for that.
+// CheckPublication is EnsurePublication, but also reports whether all nodes could be read.
 func (e *Engine) CheckPublication(ctx context.Context, node string) (changed, complete bool, err error) {
 	s, err := e.server(node)
 	if err != nil {
@@ -35,7 +33,7 @@ func (e *Engine) CheckPublication(ctx context.Context, node string) (changed, co
 	}
 	t, err := e.dialectOf(ctx, s)
 	if err != nil || t.plugged() != nil {
-		return false, err == nil, err // the log is decoded with its sets
+		return false, err == nil, err // this engine decodes with its own replication sets
 	}
 	want, complete, err := e.neededBy(ctx, node, !t.Decodable() && len(e.names) == 2)
 	if err != nil {
@@ -70,13 +68,13 @@ func (e *Engine) CheckPublication(ctx context.Context, node string) (changed, co
 // neededTables are the tables of a node that peers receive from other providers.
 type neededTables struct {
 	tables map[topology.TableName]shape
-	// served is true if the node's own publications of the mesh are sufficient.
+	// served is true if the node's existing publications for its peers are sufficient.
 	served bool
 }
 
-// neededBy collects how every peer receives the tables of its other providers. complete
-// is false if a node could not be read. With own, the node counts as a provider too: where there is no other, its log
-// is still decoded for its history and for continuous comparison.
+// neededBy collects how each peer receives tables from its other providers. complete is false if a node could not be read. If
+// own is set, the node itself counts as a provider too: even with no other provider, its WAL is decoded for its history and for
+// the continuous comparison.
 func (e *Engine) neededBy(ctx context.Context, node string, own bool) (w neededTables, complete bool, err error) {
 	w = neededTables{tables: make(map[topology.TableName]shape), served: true}
 	complete = true
@@ -107,7 +105,7 @@ func (e *Engine) neededBy(ctx context.Context, node string, own bool) (w neededT
 
 // addNeeded adds what peer receives from author.
 func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, author string) error {
-	p, from, err := e.reading(ctx, peer, author)
+	p, from, err := e.subscriptionTo(ctx, peer, author)
 	if err != nil {
 		return err
 	}
@@ -119,7 +117,7 @@ func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, aut
 	if err != nil {
 		return err
 	}
-	_, via, err := e.reading(ctx, peer, node)
+	_, via, err := e.subscriptionTo(ctx, peer, node)
 	if err != nil {
 		return err
 	}
@@ -139,7 +137,7 @@ func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, aut
 		}
 	}
 	for _, t := range need {
-		shape, ok := theirs[t].merge()
+		shape, ok := theirs[t].union()
 		if !ok {
 			continue // no longer published
 		}
@@ -156,7 +154,7 @@ func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, aut
 			}
 		}
 		w.tables[t] = shape
-		here, ok := ours[t].merge()
+		here, ok := ours[t].union()
 		if !ok || !d.Decodable() || !whole(here) || !whole(shape) || here.Truncate != shape.Truncate {
 			w.served = false
 		}
@@ -164,14 +162,14 @@ func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, aut
 	return nil
 }
 
-// sameRows reports that both publish the same rows and columns.
+// sameRows reports whether both publish the same rows and columns.
 func (s shape) sameRows(o shape) bool {
 	return s.Filter == o.Filter && s.Sifted == o.Sifted && slices.Equal(s.Columns, o.Columns)
 }
 
-// merge returns how a subscriber to several publications receives a table, from its entries in them: each row that
-// matches any of the filters.
-func (p published) merge() (all shape, found bool) {
+// union combines a table's entries in several publications into what a subscriber to all of them receives: every operation that
+// any of them publishes, and every row that matches any of the filters.
+func (p published) union() (all shape, found bool) {
 	for i, s := range p {
 		if i == 0 {
 			all = s
@@ -189,9 +187,9 @@ func (p published) merge() (all shape, found bool) {
 	return all, len(p) > 0
 }
 
-// lists returns which table belongs in which publication. A filter or a column list must
-// only use columns of the replica identity, or updates would fail here. The other
-// provider publishes like this, so if the identity is the same here, that holds.
+// lists assigns each table to one of Healer's two publications. A publication of updates must have a row filter and column list
+// that are compatible with the replica identity, or UPDATEs on this node would fail. The other provider already publishes the
+// table that way, so it is safe if the replica identity is the same here.
 func (w neededTables) lists(ctx context.Context, tx postgres.Tx, have published, complete bool) (map[string][]shape, error) {
 	here, err := readIdentities(ctx, tx, slices.Collect(maps.Keys(w.tables)))
 	if err != nil {

@@ -2,18 +2,18 @@ package engine
 
 import "strings"
 
-// What the engines that are extensions have in common: Spock is derived from pglogical.
+// This file has what pglogical and Spock share. Spock is derived from pglogical.
 
-// connecting represents a worker that has not reported any activity yet.
+// connecting is the pseudo wait event of a worker that has not reported any activity yet.
 const connecting = "connecting"
 
-// WaitOfExtension is an expression for the wait event of process a of pg_stat_activity,
-// for RestOfExtension.
+// WaitOfExtension is an SQL expression for the wait event of the pg_stat_activity row with alias a, as
+// RestOfExtension expects it.
 const WaitOfExtension = `CASE WHEN a.state IS NULL THEN '` + connecting + `' ELSE coalesce(a.wait_event, '') END`
 
-// RestOfExtension recognises the wait event of an apply worker's main loop, which
-// processes all that has arrived before it waits. While it connects, the client library
-// has no wait event, so a worker that has not reported any activity counts as connecting.
+// RestOfExtension maps an apply worker's wait event to its state. The main loop processes everything that has arrived
+// before it waits in the event "Extension". libpq reports no wait event while it connects, so a worker that has not
+// reported any activity counts as connecting.
 func RestOfExtension(event string) Rest {
 	switch event {
 	case "Extension":
@@ -24,8 +24,8 @@ func RestOfExtension(event string) Rest {
 	return Working
 }
 
-// AuthorBySlot parses the name of an origin: the slot's name, followed by eight
-// hexadecimal digits if it belongs to the copy of a table.
+// AuthorBySlot finds the subscription for the name of a replication origin. That name is the slot's name, followed by eight
+// hexadecimal digits if it is used for a table's initial copy.
 func AuthorBySlot(origin string, subs []Subscription) (uint32, bool) {
 	for _, s := range subs {
 		rest, ok := strings.CutPrefix(origin, s.Origin)

@@ -14,25 +14,22 @@ import (
 )
 
 const (
-	// pollEvery is how often a worker is polled: SQL cannot wait until it is idle or has
-	// ended.
+	// pollEvery is the interval at which a worker is polled. SQL offers no way to wait until it is idle or has exited.
 	pollEvery = 20 * time.Millisecond
-	// stopLimit is how long a disabled worker may take to stop if ctx has no deadline: it
-	// finishes its transaction.
+	// stopLimit is how long the worker of a disabled subscription may take to finish its transaction and exit,
+	// unless ctx ends earlier.
 	stopLimit = 30 * time.Second
-	// idleFor and strandedFor are the numbers of consecutive readings after which a
-	// worker counts as idle, or as one that gets no more of its transaction: a host that
-	// wakes up has first to process what has arrived meanwhile.
+	// A worker counts as idle after idleFor consecutive polls, and as stranded in an incomplete transaction after strandedFor.
+	// One poll is not enough: a host that resumes after a pause must first process what has arrived meanwhile.
 	idleFor, strandedFor = 2, 10
 )
 
-// Drain waits until what the subscription has received is applied: its worker has ended,
-// or is idle in two consecutive readings. It returns the last state, which after limit
-// may be a busy worker; that is no error. A worker that has only part of a transaction
-// and gets no more of it counts as busy, but is not waited for: nobody can apply part of
-// a transaction, and a node that has all of it is a source for the others. Some received
-// data may still be lost: PostgreSQL's worker discards what it has not begun to apply if,
-// between transactions, it cannot send a status to its provider.
+// Drain waits until the subscription has applied what it has received: its worker has exited, or is idle in two consecutive
+// polls. It returns the last state seen. After limit that may be "busy", which is not an error.
+//
+// A worker that is stranded in an incomplete transaction counts as busy, but is not waited for. Part of a transaction cannot be
+// applied, and any node that has all of it can serve as the source. Some received data may still be lost: PostgreSQL's worker
+// discards what it has not started to apply if, between transactions, it fails to send a status update to its provider.
 func (e *Engine) Drain(ctx context.Context, node string, sub topology.Subscription, limit time.Duration) (topology.WorkerState, error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -55,7 +52,7 @@ func (e *Engine) Drain(ctx context.Context, node string, sub topology.Subscripti
 	}
 }
 
-// consecutive counts consecutive readings in which something holds.
+// consecutive increments a count of consecutive polls if the condition holds, and otherwise resets it.
 func consecutive(before int, holds bool) int {
 	if holds {
 		return before + 1
@@ -63,19 +60,16 @@ func consecutive(before int, holds bool) int {
 	return 0
 }
 
-// Fence disables the subscription to the lost node sub.Provider, creates the fence mark
-// in the same transaction, and waits until nothing of the subscription can apply any
-// more. It can be repeated.
+// Fence disables the subscription to the lost node sub.Provider, creates the fence mark in the same transaction, and waits
+// until the subscription can no longer apply anything. It is idempotent.
 //
-// A subscription that somebody else has disabled stays as it is, without a mark, and is
-// returned as a fence without a Mark: its progress does not change either, and Unfence
-// will leave it disabled. If its owner enables it meanwhile, that does no harm: its
-// worker and a recovery cannot use the origin at the same time. A subscription that
-// PostgreSQL has disabled, because the connection to the lost node ended, is fenced
-// normally.
+// A subscription that somebody else has disabled is left as it is, and is returned as a fence without a Mark. Its progress
+// cannot change either, and Unfence will leave it disabled. If its owner enables it meanwhile, no harm is done, because its
+// worker and a recovery cannot use the replication origin at the same time. A subscription that PostgreSQL has disabled,
+// because the connection to the lost node broke, is fenced normally.
 //
-// If a worker does not stop in time because it waits for a lock, Fence returns a
-// transient fault "worker_running"; the subscription is then disabled and marked.
+// If a worker does not stop in time because it is waiting for a lock, Fence returns a transient Fault "worker_running". The
+// subscription is then already disabled and marked.
 func (e *Engine) Fence(ctx context.Context, node string, sub topology.Subscription, lost topology.Identity) (topology.Fence, error) {
 	s, err := e.server(node)
 	if err != nil {
@@ -104,10 +98,11 @@ func (e *Engine) Fence(ctx context.Context, node string, sub topology.Subscripti
 	if err := e.awaitStop(ctx, s, t, sub.ID); err != nil {
 		return fence, err
 	}
-	return fence, t.settle(ctx, s, sub.ID)
+	return fence, t.syncOrigin(ctx, s, sub.ID)
 }
 
-// disable runs the transaction of Fence. Who has disabled a subscription is only asked if somebody has.
+// disable runs the transaction of Fence. Only if the subscription is already disabled does it check who did that, and it
+// retries if that was PostgreSQL.
 func (e *Engine) disable(ctx context.Context, s *postgres.Server, t nodeDialect, sub topology.Subscription, lost topology.Identity) (fence topology.Fence, err error) {
 	for halted := false; ; {
 		err = s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) (err error) {
@@ -130,10 +125,9 @@ func (e *Engine) disable(ctx context.Context, s *postgres.Server, t nodeDialect,
 // disconnectLimit limits disconnectWorker.
 const disconnectLimit = 2 * time.Second
 
-// disconnectWorker ends the connection of the subscription's worker at its provider, if
-// that is still alive, and waits until the worker has ended. Spock up to 5.0.11 loses the
-// transaction in which its worker is told to stop, but not one in which the connection
-// breaks. If the provider cannot be reached, the connection is broken anyway.
+// disconnectWorker terminates the subscription's walsender on the provider, if the provider is still alive, and waits until the
+// apply worker has exited. Spock up to 5.0.11 loses the current transaction if its worker is told to stop, but not if the
+// connection breaks. If the provider is unreachable, the connection is broken anyway.
 func (e *Engine) disconnectWorker(ctx context.Context, s *postgres.Server, t nodeDialect, sub topology.Subscription) {
 	ctx, cancel := context.WithTimeout(ctx, disconnectLimit)
 	defer cancel()
@@ -176,7 +170,7 @@ func fenceTx(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeDial
 				Err:  fmt.Errorf("subscription %q is fenced off from %s, not %s", now.name, m.Fence.Origin, sub.Provider),
 			}
 		}
-		// An existing mark is kept: it was made when the loss was new.
+		// Keep an existing mark: it has the identity that was known when the node was lost.
 		fence.Identity, fence.Mark, marked = m.Fence.Identity, name, true
 	}
 	var statements []string
@@ -188,7 +182,7 @@ func fenceTx(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeDial
 			return fence, err
 		}
 		fence.Mark = mark.Fence(s.Database(), sub.ID, sub.Provider, lost)
-		fence.Identity.StartedAt = 0 // as the mark has it
+		fence.Identity.StartedAt = 0 // the mark does not store it
 		statements = append(statements, "SELECT pg_catalog.pg_replication_origin_create("+postgres.Literal(fence.Mark)+")")
 	}
 	if now.enabled {
@@ -245,13 +239,13 @@ func (e *Engine) Unfence(ctx context.Context, node string, fence topology.Fence)
 	})
 }
 
-// Name adds the identity of the lost server to a fence mark that has none, as given by an
-// operator. If the mark is gone or has one, that is no error.
+// Name adds the lost server's identity, as confirmed by an operator, to a fence mark that has none. It does nothing if the mark
+// is gone or already has one.
 func (e *Engine) Name(ctx context.Context, node string, fence topology.Fence, lost topology.Identity) error {
 	return e.rename(ctx, node, fence, lost, false)
 }
 
-// rename is Name; with replace, also for a fence that names a server already.
+// rename implements Name. With replace, it also overwrites an identity that the mark already has.
 func (e *Engine) rename(ctx context.Context, node string, fence topology.Fence, lost topology.Identity, replace bool) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -273,11 +267,10 @@ func (e *Engine) rename(ctx context.Context, node string, fence topology.Fence, 
 	})
 }
 
-// awaitStop waits until a disabled subscription has no worker: a worker checks its
-// subscription before each transaction. Two kinds of workers are terminated. One that is
-// still connecting to a provider that does not answer has received nothing, but holds the
-// origin, which the recovery needs, until TCP gives up. One that waits for the rest of a
-// transaction holds its locks too, until wal_receiver_timeout.
+// awaitStop waits until a disabled subscription has no worker; a worker rereads its subscription before each transaction. Two
+// kinds of worker would take too long and are terminated. One that is still connecting to an unresponsive provider has received
+// nothing, but holds the replication origin, which the recovery needs, until TCP times out. One that is waiting for the rest of
+// a transaction also holds that transaction's locks, until wal_receiver_timeout.
 func (e *Engine) awaitStop(ctx context.Context, s *postgres.Server, t nodeDialect, id uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, stopLimit)
 	defer cancel()

@@ -24,7 +24,7 @@ func settingNames() []string {
 // findings returns the prerequisites that the server does not meet. Those that would make
 // a recovery impossible or wrong are Blocking.
 func findings(d Dialect, b base, c catalog, n topology.NodeState, peers int) []topology.Finding {
-	out := slices.Concat(settings(b), privileges(b), room(b, c, n, peers), historyRoom(b, c, n, peers), subscriptionFindings(d, c, n), c.Oldest.findings())
+	out := slices.Concat(settings(b), privileges(b), capacityFindings(b, c, n, peers), historyCapacityFindings(b, c, n, peers), subscriptionFindings(d, c, n), c.Oldest.findings())
 	if b.InRecovery {
 		out = append(out, topology.Finding{
 			Code: "in_recovery", Blocking: true, Detail: "the server is a standby",
@@ -89,10 +89,9 @@ func privileges(b base) []topology.Finding {
 	return out
 }
 
-// room compares the free resources with what a recovery may need in addition: a recovery
-// slot and a clone for each peer, a walsender for each clone, and an origin for the
-// repairs of each author.
-func room(b base, c catalog, n topology.NodeState, peers int) []topology.Finding {
+// capacityFindings checks that the server has the free resources that a recovery may need: a recovery slot and a clone for each
+// peer, a walsender for each clone, and a replication origin for repairs with each node's rows.
+func capacityFindings(b base, c catalog, n topology.NodeState, peers int) []topology.Finding {
 	slots, clones := 2*peers+c.Neighbours, peers+c.Neighbours
 	for _, s := range n.Slots {
 		switch s.Kind {
@@ -106,7 +105,7 @@ func room(b base, c catalog, n topology.NodeState, peers int) []topology.Finding
 	}
 	originSetting := "max_active_replication_origins"
 	if _, ok := b.Settings[originSetting]; !ok {
-		originSetting = "max_replication_slots" // before 18 it counts both
+		originSetting = "max_replication_slots" // before PostgreSQL 18 this setting limits both
 	}
 	var out []topology.Finding
 	need := func(code, setting string, used, need int) {
@@ -131,7 +130,7 @@ func subscriptionFindings(d Dialect, c catalog, n topology.NodeState) []topology
 		known := n.Subscriptions[i].Provider != ""
 		out = append(out, d.Findings(s, known)...)
 		if known && !n.Subscriptions[i].TakenOver() {
-			out = append(out, running(d, s, n)...)
+			out = append(out, disabledFindings(d, s, n)...)
 		}
 		if n.Subscriptions[i].Skipped {
 			out = append(out, skippedFinding(c, n, s))
@@ -147,8 +146,8 @@ func subscriptionFindings(d Dialect, c catalog, n topology.NodeState) []topology
 	return out
 }
 
-// skippedFinding reports a subscription that has skipped a transaction, or is about to,
-// until an operator confirms that the rows are there.
+// skippedFinding reports a subscription that has skipped a transaction, or is about to. The finding remains until an operator
+// confirms that the rows are present.
 func skippedFinding(c catalog, n topology.NodeState, s Subscription) topology.Finding {
 	forget := "ALTER SUBSCRIPTION " + postgres.Ident(s.Name) + " SKIP (lsn = NONE)"
 	for _, name := range c.Marks {
@@ -163,8 +162,8 @@ func skippedFinding(c catalog, n topology.NodeState, s Subscription) topology.Fi
 	}
 }
 
-// running reports why a subscription receives nothing, or will stop at the first error.
-func running(d Dialect, s Subscription, n topology.NodeState) []topology.Finding {
+// disabledFindings reports a subscription that is disabled, or that will be disabled at its first error.
+func disabledFindings(d Dialect, s Subscription, n topology.NodeState) []topology.Finding {
 	if slices.ContainsFunc(n.Fences, func(f topology.Fence) bool { return f.Subscription == s.Name }) {
 		return nil
 	}

@@ -11,11 +11,13 @@ import (
 	"healer/topology"
 )
 
-// glanceFor is how long glances may build on one reading. It delays what they do not show, such as settings and privileges.
+// glanceFor is how long Glance may reuse a full observation. Changes that Glance does not see, such as to settings and
+// privileges, are noticed up to this much later.
 const glanceFor = 10 * time.Second
 
-// Glance observes nodes for a caller that expects only their positions to have moved, at a fraction of the cost. A node is read in
-// full unless it has the same workers, subscriptions, slots and marks as at its last full reading, and that is recent.
+// Glance is a much cheaper way to observe nodes, for a caller that expects only their LSNs to have changed. It
+// falls back to Observe for a node whose workers, subscriptions, slots or marks differ from its last full
+// observation, or if that is not recent.
 func (e *Engine) Glance(ctx context.Context, nodes ...string) topology.Observation {
 	o := topology.Observation{Cluster: e.cluster, Nodes: make([]topology.NodeState, len(nodes))}
 	var wg sync.WaitGroup
@@ -33,16 +35,17 @@ func (e *Engine) Glance(ctx context.Context, nodes ...string) topology.Observati
 	return e.completed(ctx, o)
 }
 
-// baseline is a full reading of a node whose subscriptions all work.
+// baseline is a full observation of a node whose subscriptions are all running.
 type baseline struct {
 	state topology.NodeState
 	marks []string
-	// workers are the process IDs, in order, by subscription.
+	// workers has the sorted process ids of each subscription's workers.
 	workers map[uint32][]int
 }
 
-// keepBaseline keeps a reading for glances, or has the node read in full until it is in order again. An extension has its
-// workers and their errors in catalogs of its own.
+// keepBaseline stores an observation for Glance. If the node is not in a normal state, it drops the baseline instead,
+// so that the node is read in full. Nodes with pglogical or Spock never get one, because these keep workers and errors
+// in their own catalogs.
 func (e *Engine) keepBaseline(t nodeDialect, n topology.NodeState, c catalog) {
 	b := baseline{state: n, marks: c.Marks, workers: map[uint32][]int{}}
 	b.state.Subscriptions, b.state.Slots, b.state.Findings = slices.Clone(n.Subscriptions), slices.Clone(n.Slots), slices.Clone(n.Findings)
@@ -61,12 +64,12 @@ func (e *Engine) keepBaseline(t nodeDialect, n topology.NodeState, c catalog) {
 	}
 }
 
-// glimpse is what a glance reads.
-type glimpse struct {
+// glanceResult is the result of glanceSQL.
+type glanceResult struct {
 	StartedAt int64        `json:"started_at"`
 	Now       int64        `json:"now"`
 	Flushed   topology.LSN `json:"flushed"`
-	// Progress is by origin.
+	// Progress is keyed by the name of the replication origin.
 	Progress map[string]topology.LSN `json:"progress"`
 	Slots    []topology.Slot         `json:"slots"`
 	Marks    []string                `json:"marks"`
@@ -74,25 +77,25 @@ type glimpse struct {
 	Workers map[uint32][]int `json:"workers"`
 }
 
-// It leaves out pg_stat_activity, for which the server copies the state of all its processes.
-const glanceSQL = `SELECT jsonb_build_object('started_at', ` + started + `,
+// glanceSQL avoids pg_stat_activity, because reading that view makes the server copy the state of all its processes.
+const glanceSQL = `SELECT jsonb_build_object('started_at', ` + startedAtSQL + `,
 	'now', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint, 'flushed', pg_current_wal_flush_lsn(),
 	'progress', (SELECT jsonb_object_agg(external_id, remote_lsn) FROM pg_show_replication_origin_status() WHERE external_id IS NOT NULL),
 	'slots', ` + postgres.SlotsJSON + `, 'marks', ` + postgres.MarksJSON + `,
 	'workers', (SELECT jsonb_object_agg(s.oid, ARRAY(SELECT pid FROM pg_stat_get_subscription(NULL) WHERE subid = s.oid AND s.subenabled))
 		FROM pg_subscription s WHERE s.subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())))`
 
-// glance returns the node's baseline with the present positions; false if more than these may have changed.
+// glance returns the node's baseline, updated with the current LSNs. It returns false if anything else may have changed.
 func (e *Engine) glance(ctx context.Context, node string) (topology.NodeState, bool) {
 	e.mu.Lock()
 	b, kept := e.baselines[node]
 	e.mu.Unlock()
-	var g glimpse
+	var g glanceResult
 	n, sent := b.state, time.Now()
 	if !kept || sent.Sub(n.Clock.Sent) >= glanceFor || e.servers[node].JSON(ctx, &g, glanceSQL) != nil || !b.holdsFor(g) {
 		return topology.NodeState{}, false
 	}
-	n.Clock = topology.ClockReading{Time: moment(g.Now), Sent: sent, Received: time.Now()}
+	n.Clock = topology.ClockReading{Time: fromMicros(g.Now), Sent: sent, Received: time.Now()}
 	n.Flushed, n.Slots, n.Subscriptions, n.Findings = g.Flushed, g.Slots, slices.Clone(n.Subscriptions), slices.Clone(n.Findings)
 	for i, sub := range n.Subscriptions {
 		n.Subscriptions[i].Progress = g.Progress[sub.Origin]
@@ -102,7 +105,7 @@ func (e *Engine) glance(ctx context.Context, node string) (topology.NodeState, b
 	return n, true
 }
 
-func (b baseline) holdsFor(g glimpse) bool {
+func (b baseline) holdsFor(g glanceResult) bool {
 	sameSlot := func(was, now topology.Slot) bool { return was.Name == now.Name && was.WALStatus == now.WALStatus }
 	sameWorkers := func(was, now []int) bool { return slices.Equal(was, slices.Sorted(slices.Values(now))) }
 	return g.StartedAt == b.state.Identity.StartedAt && slices.Equal(g.Marks, b.marks) &&

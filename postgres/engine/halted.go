@@ -11,18 +11,17 @@ import (
 	"healer/topology"
 )
 
-// CodeHalted is the fault of waiting for a subscription that PostgreSQL
-// (disable_on_error) or an extension has disabled because of an error. Its cause is a
-// *Halted.
+// CodeHalted is the fault code for waiting on a subscription that PostgreSQL (disable_on_error) or an extension has disabled
+// because of an error. The Fault wraps a *Halted.
 const CodeHalted = "disabled_on_error"
 
 // Halted identifies a subscription that its engine has disabled because of an error.
 type Halted struct {
 	Node, Subscription string
-	// Engine is an extension's name; empty for PostgreSQL's own replication. The workers
-	// of extensions fail at rows that are missing, PostgreSQL's at rows that exist.
+	// Engine is the extension's name, or empty for native replication. The extensions' workers fail on missing rows, and
+	// PostgreSQL's on rows that already exist.
 	Engine string
-	// At is what was applied before the error.
+	// At is the subscription's progress before the error.
 	At topology.LSN
 }
 
@@ -41,17 +40,16 @@ func (h *Halted) fault(d Dialect) *topology.Fault {
 	}
 }
 
-// failing is a subscription, by its node and oid.
+// failing identifies a subscription by its node and OID.
 type failing struct {
 	node string
 	id   uint32
 }
 
-// halted reports whether PostgreSQL has disabled a subscription, and not an operator: its
-// workers have failed since it was last seen enabled, and the first failure disables it,
-// even if only the connection to the provider broke. The catalogs do not distinguish the
-// two, so for a subscription that was never seen enabled it is unknown. An extension may
-// log it.
+// halted reports whether a subscription was disabled by PostgreSQL and not by an operator. The catalogs do not record that, so
+// it is inferred: the subscription has disable_on_error, and its error count has risen since it was last seen enabled. Any
+// error disables it, even a broken connection. The answer is unknown for a subscription that was never seen enabled, unless an
+// extension has recorded the reason.
 func (e *Engine) halted(node string, s Subscription) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -60,8 +58,8 @@ func (e *Engine) halted(node string, s Subscription) bool {
 		if e.failures[node] == nil {
 			e.failures[node] = make(map[uint32]int64)
 		}
-		// The failure may be counted already while the statement still sees the subscription enabled, which
-		// the failure disables: a higher count is believed only if it is seen again.
+		// The query may see the new error count while its snapshot still shows the subscription enabled. So a higher count is
+		// accepted as the new baseline only when it is seen twice.
 		of := failing{node, s.ID}
 		if known && s.DisableOnError && s.Failures > max(before, -before-1) && e.risen[of] != s.Failures {
 			e.risen[of] = s.Failures
@@ -72,17 +70,17 @@ func (e *Engine) halted(node string, s Subscription) bool {
 		return false
 	}
 	if s.Failures < before {
-		before = 0 // the server has lost its counts in a crash
+		before = 0 // a crash has reset the server's statistics
 	}
 	if known && s.DisableOnError && s.Failures > before {
-		e.failures[node][s.ID] = -s.Failures - 1 // it stays so after a crash of the server too
+		e.failures[node][s.ID] = -s.Failures - 1 // negative, so that the answer survives a reset of the statistics
 		return true
 	}
 	return s.Halted
 }
 
-// Failures returns, by node and subscription, how often its workers had failed when it
-// was last seen enabled, for New after a restart.
+// Failures returns, by node and subscription, the apply error count from when the subscription was last seen enabled. Pass it
+// to New after a restart.
 func (e *Engine) Failures() map[string]map[uint32]int64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -93,8 +91,8 @@ func (e *Engine) Failures() map[string]map[uint32]int64 {
 	return out
 }
 
-// PresumeHalted is for a command, which has not seen the subscriptions enabled. From now on one with
-// disable_on_error counts as disabled by PostgreSQL if its worker has ever failed.
+// PresumeHalted is for one-off commands, which have never seen the subscriptions enabled. After the call, a disabled
+// subscription with disable_on_error counts as disabled by PostgreSQL if its worker has ever failed.
 func (e *Engine) PresumeHalted(obs topology.Observation) {
 	for _, n := range obs.Nodes {
 		for _, sub := range n.Subscriptions {
@@ -105,8 +103,8 @@ func (e *Engine) PresumeHalted(obs topology.Observation) {
 	}
 }
 
-// countedWithin is how long a worker may take to end after it has disabled its
-// subscription: only then does the server count its failure.
+// countedWithin is how long a worker may take to exit after it has disabled its subscription. The server
+// counts the error only then.
 const countedWithin = time.Second
 
 // readHalted reads a subscription again, and whether PostgreSQL has disabled it.
@@ -179,8 +177,8 @@ func resume(ctx context.Context, s *postgres.Server, t nodeDialect, id uint32) (
 	return done && err == nil, err
 }
 
-// Missed returns the rows because of which an extension has disabled a subscription: they do not
-// exist on the node. There are none if it has done so for another reason.
+// Missed returns the missing rows that made an extension disable a subscription. It returns none if the subscription was
+// disabled for another reason.
 func (e *Engine) Missed(ctx context.Context, node, subscription string) (rows []MissedRow, err error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -192,8 +190,8 @@ func (e *Engine) Missed(ctx context.Context, node, subscription string) (rows []
 	return rows, err
 }
 
-// concurrentlyUpdated reports that a worker has disabled the subscription while it was to be altered:
-// the catalogs are not locked against that.
+// concurrentlyUpdated reports whether altering a subscription failed because its worker disabled it at the same time. No
+// lock prevents that race.
 func concurrentlyUpdated(err error) bool {
 	return postgres.Is(err, "XX000") && strings.Contains(err.Error(), "tuple concurrently updated")
 }

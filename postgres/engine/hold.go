@@ -22,8 +22,9 @@ const holdBody = `BEGIN
 	END IF;
 END`
 
-// hold is TakeOver for the link from a new primary, whose clients wait for it. It takes one round trip: nobody needs the
-// origin, and a worker reads its subscription anew before each transaction, so its end is not waited for.
+// hold is TakeOver for the subscription to a new primary, which clients are waiting for, so it takes only one round trip.
+// It does not wait for the worker to exit: nobody needs the replication origin, and a worker rereads its subscription
+// before each transaction.
 func hold(ctx context.Context, s *postgres.Server, t nodeDialect, sub topology.Subscription) (topology.Takeover, error) {
 	m := mark.Takeover{Takeover: topology.Takeover{Cause: term.Held, From: sub.Progress}, Subscription: sub.ID, Provider: sub.Provider}
 	fences, takeovers := mark.FencesOf(s.Database(), sub.ID), mark.TakeoversOf(s.Database(), sub.ID)

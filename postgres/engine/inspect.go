@@ -13,17 +13,16 @@ import (
 	"healer/topology"
 )
 
-// Inspect adds to the observation what a recovery of the origin needs to know of the
-// tables of its subscribers, and who is running such a recovery now. It is only used for
-// a plan, because it takes some statements on each node. An error means that something is
-// unknown, and nothing must be planned without it.
+// Inspect adds to the observation what is needed to plan a recovery of origin: the tables of its subscribers, and which of them
+// already have such a recovery running. It takes several statements on each node, so it is called only for planning. An error
+// means that something is unknown, and that no plan may be made.
 func (e *Engine) Inspect(ctx context.Context, obs topology.Observation, origin string) (topology.Observation, error) {
 	obs.Nodes = slices.Clone(obs.Nodes)
 	views := make([]*tableView, len(obs.Nodes))
 	err := e.eachReader(ctx, obs, origin, func(ctx context.Context, i int, s *postgres.Server, sub topology.Subscription) error {
 		names := []string{}
-		if serves(obs, obs.Nodes[i].Name, origin) {
-			names = served(obs, obs.Nodes[i].Name)
+		if mayBeSource(obs, obs.Nodes[i].Name, origin) {
+			names = candidatePublications(obs, obs.Nodes[i].Name)
 		}
 		t, err := e.dialectOf(ctx, s)
 		if err != nil {
@@ -63,9 +62,8 @@ func (e *Engine) Inspect(ctx context.Context, obs topology.Observation, origin s
 	return obs, e.findDiscarded(ctx, obs, origin)
 }
 
-// findDiscarded adds a finding to a node that cannot be a source of the origin's
-// transactions: it has discarded some after the position of a laggard, and counts them as
-// applied.
+// findDiscarded adds a blocking finding to each node that cannot be a source for the origin's transactions, because it has
+// discarded some that a laggard needs while counting them as applied.
 func (e *Engine) findDiscarded(ctx context.Context, obs topology.Observation, origin string) error {
 	return e.eachReader(ctx, obs, origin, func(ctx context.Context, i int, s *postgres.Server, sub topology.Subscription) error {
 		t, err := e.dialectOf(ctx, s)
@@ -73,7 +71,7 @@ func (e *Engine) findDiscarded(ctx context.Context, obs topology.Observation, or
 			return err
 		}
 		n := &obs.Nodes[i]
-		if !serves(obs, n.Name, origin) {
+		if !mayBeSource(obs, n.Name, origin) {
 			return nil
 		}
 		var micros int64
@@ -81,7 +79,7 @@ func (e *Engine) findDiscarded(ctx context.Context, obs topology.Observation, or
 			return err
 		}
 		since, err := e.oldestCommit(ctx, obs, n.Name, origin)
-		if at := moment(micros); err == nil && at.After(since) {
+		if at := fromMicros(micros); err == nil && at.After(since) {
 			n.Findings = append(slices.Clone(n.Findings), topology.Finding{
 				Code: "transactions_discarded", Blocking: true,
 				Detail: fmt.Sprintf("subscription %q has discarded a transaction of %s committed at %s: it has less than its progress says", sub.Name, origin, at),
@@ -92,13 +90,12 @@ func (e *Engine) findDiscarded(ctx context.Context, obs topology.Observation, or
 	})
 }
 
-// UncarriedTables is the code of the finding with tables for which rows cannot replace
-// the transactions of a gap: changes add to a column, which no comparison of rows shows.
+// UncarriedTables is the code of the finding that lists tables for which copying rows cannot substitute for replaying a gap.
+// Their changes are applied as deltas to a column, which comparing rows cannot reconstruct.
 const UncarriedTables = "uncarried_tables"
 
-// oldestCommit returns the earliest among the commit timestamps of the origin's last
-// transaction on the nodes that lag behind the node; zero if one of them does not know
-// it.
+// oldestCommit looks at the nodes that lag behind node, and returns the earliest commit timestamp among their last transactions
+// from origin. It returns zero if one of them does not know that timestamp.
 func (e *Engine) oldestCommit(ctx context.Context, obs topology.Observation, node, origin string) (time.Time, error) {
 	ahead, _ := obs.Node(node)
 	own, _ := ahead.From(origin)
@@ -120,8 +117,7 @@ func (e *Engine) oldestCommit(ctx context.Context, obs topology.Observation, nod
 	return oldest, nil
 }
 
-// eachReader runs fn at the same time for each node of the observation that subscribes to
-// the origin.
+// eachReader runs fn in parallel for each reachable node in the observation that subscribes to origin.
 func (e *Engine) eachReader(
 	ctx context.Context, obs topology.Observation, origin string,
 	fn func(ctx context.Context, i int, s *postgres.Server, sub topology.Subscription) error,
@@ -141,10 +137,9 @@ func (e *Engine) eachReader(
 	return group.Wait()
 }
 
-// serves reports whether the node may be a source. The publications of other nodes are
-// not read: that waits for locks on their tables, which may be the very reason for a
-// laggard's lag.
-func serves(obs topology.Observation, node, origin string) bool {
+// mayBeSource reports whether the node may be a source, that is, whether another node lags behind it or has an open gap. Only
+// such nodes have their publications read. Reading them waits for table locks, which may be exactly why a laggard is behind.
+func mayBeSource(obs topology.Observation, node, origin string) bool {
 	n, _ := obs.Node(node)
 	own, _ := n.From(origin)
 	for _, other := range obs.Nodes {
@@ -157,9 +152,9 @@ func serves(obs topology.Observation, node, origin string) bool {
 	return false
 }
 
-// served returns the publications with which a node's log may be decoded: Healer's own,
-// and those that its peers subscribe to.
-func served(obs topology.Observation, node string) []string {
+// candidatePublications returns the publications with which a node's WAL may be decoded: Healer's own, and those that
+// its peers subscribe to.
+func candidatePublications(obs topology.Observation, node string) []string {
 	names := []string{pubAll, pubInserts}
 	for _, n := range obs.Nodes {
 		if sub, ok := n.From(node); ok {
@@ -170,27 +165,25 @@ func served(obs topology.Observation, node string) []string {
 	return slices.Compact(names)
 }
 
-// tableView is what one node's catalogs have about the tables, in one snapshot, so that
-// its ages are comparable.
+// tableView is one node's catalog information about its tables. It is read in one snapshot, so that its
+// transaction ages are comparable.
 type tableView struct {
 	sub topology.Subscription
-	// Ready and Known are the tables of the subscription: those whose initial copy is
-	// finished, and all.
+	// Known lists all tables of the subscription, and Ready those whose initial copy is finished.
 	Ready []topology.TableName `json:"ready"`
 	Known []topology.TableName `json:"known"`
 	// Columns describes the Ready ones.
 	Columns []topology.Table `json:"columns"`
-	// Published is how the publications publish.
+	// Published has an entry for each table of each publication.
 	Published published `json:"published"`
 	// Slots has the age of each slot's catalog_xmin.
 	Slots map[string]int64 `json:"slots"`
-	// Publications has the age of each publication; Now is the transaction id from which ages count.
+	// Publications has the age of each publication. Now is the transaction id to which all ages are relative.
 	Publications map[string]int64 `json:"publications"`
 	Now          int64            `json:"now"`
 	// decoded has the entries of Published with which each slot is decoded.
 	decoded map[string]published
-	// plugged is set if the log is decoded with the replication sets themselves, which
-	// are then in Published.
+	// plugged is set if the WAL is decoded with the replication sets themselves, which are then in Published.
 	plugged bool
 	// Held is true while a session has the recovery lock.
 	Held bool `json:"held"`
@@ -228,8 +221,8 @@ func (e *Engine) readTables(ctx context.Context, s *postgres.Server, id uint32, 
 	return v, err
 }
 
-// receives describes the tables that the node receives, and those that others receive through
-// the same publications but its subscription does not know.
+// receives describes the tables that the node receives. It includes tables that other nodes receive through the same
+// publications, but that are missing from this node's subscription.
 func (v *tableView) receives(ctx context.Context, s *postgres.Server, all []*tableView) ([]topology.Table, error) {
 	var unknown []topology.TableName
 	for _, other := range all {
@@ -243,7 +236,8 @@ func (v *tableView) receives(ctx context.Context, s *postgres.Server, all []*tab
 	return readColumns(ctx, s, slices.Concat(v.Ready, unknown))
 }
 
-// columnsSQL describes the tables whose schemas and names it gets. Any other list of them can stand between its parts.
+// columnsSQL describes the tables with the schemas $1 and names $2. Other queries put a different table list between
+// columnsOf and columnsJoin.
 const columnsSQL = columnsOf + ` unnest($1::text[], $2::text[]) ` + columnsJoin
 
 const columnsOf = `SELECT coalesce(jsonb_agg(jsonb_build_object(
@@ -266,8 +260,8 @@ func readColumns(ctx context.Context, s *postgres.Server, names []topology.Table
 	return out, err
 }
 
-// publishes sets, for each peer that subscribes to the origin too, with which tables the
-// node's log can be decoded, by the same rule as Publications.
+// publishes records in n.Schema, for each peer that also subscribes to origin, which tables can be decoded from the node's WAL.
+// It chooses publications by the same rule as Engine.Publications.
 func (v *tableView) publishes(obs topology.Observation, n topology.NodeState, origin string) {
 	n.Schema.Publishes, n.Schema.Younger = map[string][]topology.Table{}, map[string][]topology.TableName{}
 	v.decoded = map[string]published{}
@@ -291,7 +285,8 @@ func (v *tableView) publishes(obs topology.Observation, n topology.NodeState, or
 	}
 }
 
-// needs names the tables that the node's log has to show for a peer. Records that the peer lacks may have renamed or dropped some of its own.
+// needs returns the tables that must be decodable from the node's WAL for a peer. If the peer receives the DDL journal, tables
+// that this node lacks are omitted: schema changes that the peer has not applied yet may have renamed or dropped them.
 func (v *tableView) needs(peer topology.NodeState) []topology.TableName {
 	names := namesOf(peer.Schema.Receives)
 	if slices.Contains(names, schema.Journal()) {
@@ -308,7 +303,7 @@ func namesOf(tables []topology.Table) []topology.TableName {
 	return names
 }
 
-// tables merges the entries of each table.
+// tables combines the entries of each table.
 func (p published) tables() []topology.Table {
 	var out []topology.Table
 	index := map[topology.TableName]int{}
@@ -327,10 +322,9 @@ func (p published) tables() []topology.Table {
 	return out
 }
 
-// younger returns the tables that were published later than a slot whose catalog_xmin has
-// that age. All transactions before catalog_xmin had ended at the slot's position: a
-// table added by one of them can be decoded from there. One that was added by a later
-// transaction may have been added after the slot's position or before it.
+// younger returns the tables that may have been published after the position of a slot whose catalog_xmin has the given age.
+// All transactions older than catalog_xmin had ended at the slot's position, so a table that one of them added can be decoded
+// from there. A newer transaction may have committed before or after that position.
 func (p published) younger(slot int64) []topology.TableName {
 	oldest := map[topology.TableName]int64{}
 	for _, s := range p {

@@ -10,11 +10,11 @@ import (
 	"healer/topology"
 )
 
-// Link is how a subscription reads from its provider.
+// Link holds the settings with which a subscription reads from its provider.
 type Link struct {
-	// Name and Slot are the subscription's and its slot's at the provider.
+	// Name is the subscription's name, and Slot the name of its slot on the provider.
 	Name, Slot string
-	// ConnInfo may contain a password: it is never shown.
+	// ConnInfo may contain a password, and must never be shown.
 	ConnInfo     string
 	Publications []string
 	// Owner is the role that owns the subscription and applies its changes; empty for the
@@ -24,10 +24,10 @@ type Link struct {
 	Options []string
 }
 
-// LinkOf returns how the node's subscription to the provider reads from it; false if
-// there is none. ConnInfo is empty if Healer's role may not read it.
+// LinkOf returns the settings of the node's subscription to the provider; false if there is none. ConnInfo is empty if
+// Healer's role may not read it.
 func (e *Engine) LinkOf(ctx context.Context, node, provider string) (Link, bool, error) {
-	s, sub, err := e.reading(ctx, node, provider)
+	s, sub, err := e.subscriptionTo(ctx, node, provider)
 	var fault *topology.Fault
 	if errors.As(err, &fault) && fault.Code == "no_subscription" {
 		return Link{}, false, nil
@@ -76,7 +76,7 @@ func (e *Engine) Published(ctx context.Context, node string, publications []stri
 	return lines.replicas(), err
 }
 
-// replicas merges the entries of each table.
+// replicas combines the entries of each table.
 func (p published) replicas() (out []Replica) {
 	lines := p.byTable()
 	for _, l := range p {
@@ -90,10 +90,9 @@ func (p published) replicas() (out []Replica) {
 	return out
 }
 
-// Join creates the subscription, disabled, without a slot and without an initial copy,
-// and sets its progress: all changes of the provider up to from are there already. It
-// returns the subscription's oid. With replace, the subscription with that oid is dropped
-// in the same transaction, with its fence marks.
+// Join creates a disabled subscription, without creating a slot or copying data, and sets its progress to from. The node must
+// already have all of the provider's changes up to there. It returns the subscription's OID. If replace is not 0, the
+// subscription with that OID is dropped in the same transaction, with its fence marks.
 func (e *Engine) Join(ctx context.Context, node string, l Link, from topology.LSN, replace uint32) (id uint32, err error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -118,7 +117,7 @@ func (e *Engine) Join(ctx context.Context, node string, l Link, from topology.LS
 	if err != nil || from == 0 {
 		return sub.ID, err
 	}
-	// Not in the transaction, because a rollback would not reset the position.
+	// Outside the transaction, because a rollback would not undo it.
 	return sub.ID, s.Exec(ctx, "SELECT pg_replication_origin_advance($1, $2::pg_lsn)", sub.Origin, from.String())
 }
 
@@ -135,7 +134,7 @@ func (e *Engine) named(ctx context.Context, s *postgres.Server, name string) (Su
 	return subs[at], nil
 }
 
-// Enable enables the subscription with that oid.
+// Enable enables the subscription with that OID.
 func (e *Engine) Enable(ctx context.Context, node string, id uint32) error {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -150,8 +149,8 @@ func (e *Engine) Enable(ctx context.Context, node string, id uint32) error {
 	})
 }
 
-// Disable disables a subscription without a mark: only its caller will enable it again.
-// It returns when nothing of it can apply any more.
+// Disable disables a subscription without creating a mark, so only the caller will enable it again. It returns when the
+// subscription can no longer apply anything.
 func (e *Engine) Disable(ctx context.Context, node string, id uint32) error {
 	s, t, err := e.at(ctx, node)
 	if err != nil {

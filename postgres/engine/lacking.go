@@ -15,7 +15,7 @@ import (
 // Lacking returns a table or column that the provider of a subscription sends but the
 // node lacks, which makes its apply worker fail; empty if none is known.
 func (e *Engine) Lacking(ctx context.Context, node, subscription string) string {
-	subs, err := with(e, node, func(s *postgres.Server) ([]Subscription, error) { return e.subscriptions(ctx, s) })
+	subs, err := withServer(e, node, func(s *postgres.Server) ([]Subscription, error) { return e.subscriptions(ctx, s) })
 	i := slices.IndexFunc(subs, func(sub Subscription) bool { return sub.Name == subscription })
 	if err != nil || i < 0 {
 		return ""
@@ -30,7 +30,7 @@ func (e *Engine) Lacking(ctx context.Context, node, subscription string) string 
 	return ""
 }
 
-// lacksShown limits the tables that a cause names. The next ones are named when these are mended.
+// lacksShown limits the number of tables that a cause lists. Further tables are listed once these are fixed.
 const lacksShown = 5
 
 // SchemaCause names the tables and columns that the provider sends but the node lacks, with the SQL
@@ -53,7 +53,7 @@ func (e *Engine) SchemaCause(ctx context.Context, node, provider string) (topolo
 		sql = append(sql, l.dialect.Enable(l.sub.Name))
 	}
 	if l.dialect.Decodable() && slices.ContainsFunc(lacks, func(t lack) bool { return t.whole }) {
-		// Without this the worker would go on, and skip the table's rows.
+		// Without this, the worker would continue and silently skip the table's rows.
 		sql = append(sql, "ALTER SUBSCRIPTION "+postgres.Ident(l.sub.Name)+" REFRESH PUBLICATION WITH (copy_data = false)")
 	}
 	remedy := "finish the migration there or, if nothing was renamed, run on " + node + ": " + strings.Join(sql, "; ")
@@ -63,7 +63,7 @@ func (e *Engine) SchemaCause(ctx context.Context, node, provider string) (topolo
 	return topology.Cause{Kind: topology.CauseSchema, Table: lacks[0].String(), Detail: node + " has no " + strings.Join(what, " and no "), Remedy: remedy}, true
 }
 
-// lack is what a subscriber lacks of a table, as the provider defines it.
+// lack describes a table, or some of its columns, that a subscriber lacks, as the provider defines them.
 type lack struct {
 	topology.TableName
 	Owner   string          `json:"owner"`
@@ -79,13 +79,14 @@ type lackingColumn struct {
 	Type    string `json:"type"`
 	Default string `json:"default"`
 	NotNull bool   `json:"not_null"`
-	// Filled is the constant that the rows got which the table had when the column was added. Without one they
-	// got NULL, or the table was Rewritten since, which forgets the constant.
+	// Filled is the constant that existing rows received when the column was added. If it is empty, they received NULL, or the
+	// table has been Rewritten since, which discards the constant (attmissingval).
 	Filled    string `json:"filled"`
 	Rewritten bool   `json:"rewritten"`
 }
 
-// lackSQL looks at all partitions for what their older rows have got: one that was made later has none.
+// lackSQL reads the provider's definitions of tables. It searches all partitions for the value that older rows received,
+// because a partition that was created later does not store it.
 const lackSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', t.schema, 'name', t.name, 'owner', pg_get_userbyid(c.relowner),
 		'key', (SELECT pg_get_constraintdef(k.oid) FROM pg_constraint k WHERE k.conrelid = c.oid AND k.contype = 'p'),
 		'columns', (SELECT jsonb_agg(jsonb_build_object('name', a.attname, 'not_null', a.attnotnull, 'default', pg_get_expr(d.adbin, c.oid),
@@ -102,13 +103,13 @@ const lackSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', t.schema
 	FROM unnest($1::text[], $2::text[]) AS t(schema, name)
 	JOIN pg_namespace n ON n.nspname = t.schema JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name`
 
-// rootsSQL selects the partitioned table of those tables that are partitions, by the number of each.
+// rootsSQL selects the root of each given table that is a partition, keyed by the table's index in the list.
 const rootsSQL = `SELECT coalesce(jsonb_object_agg(t.i - 1, jsonb_build_object('schema', rn.nspname, 'name', r.relname)), '{}')
 	FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS t(schema, name, i)
 	JOIN pg_namespace n ON n.nspname = t.schema JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name AND c.relispartition
 	JOIN pg_class r ON r.oid = pg_partition_root(c.oid) JOIN pg_namespace rn ON rn.oid = r.relnamespace`
 
-// byRoot puts the subscriber's partitioned tables in place of their partitions, to which no column can be added.
+// byRoot replaces partitions with their root tables on the subscriber, because a column cannot be added to a partition.
 func byRoot(ctx context.Context, subscriber *postgres.Server, all []lack) (out []lack) {
 	var schemas, names []string
 	for _, t := range all {
@@ -135,7 +136,7 @@ func (e *Engine) schemaLacks(ctx context.Context, l linkEnds) (out []lack) {
 		return nil
 	}
 	sent := lines.byTable()
-	here, err := narrower(ctx, l, slices.Collect(maps.Keys(sent)))
+	here, err := incompleteTables(ctx, l, slices.Collect(maps.Keys(sent)))
 	if err != nil || len(here) == 0 {
 		return nil
 	}
@@ -161,9 +162,9 @@ func (e *Engine) schemaLacks(ctx context.Context, l linkEnds) (out []lack) {
 	return byRoot(ctx, l.to, out)
 }
 
-// narrower returns those of the subscriber's tables that are missing, or lack a column of the provider's. To define all
-// would take long.
-func narrower(ctx context.Context, l linkEnds, tables []topology.TableName) (map[topology.TableName]topology.Table, error) {
+// incompleteTables returns those of the tables that are missing on the subscriber or lack one of the provider's columns. It
+// narrows down the list, because reading the full definition of every table would be slow.
+func incompleteTables(ctx context.Context, l linkEnds, tables []topology.TableName) (map[topology.TableName]topology.Table, error) {
 	has, err := readColumns(ctx, l.to, tables)
 	if err != nil {
 		return nil, err
@@ -189,15 +190,16 @@ func (t lack) what() string {
 	return "column " + t.Columns[0].Name + " of " + t.String()
 }
 
-// fillable reports whether sql gives the rows that the subscriber has the values that they got on the provider. A
-// column that has no default, and may be NULL, is taken to have begun as NULL.
+// fillable reports whether the statements from sql give the subscriber's existing rows the same values that they received on
+// the provider. A nullable column without a default is assumed to have started as NULL.
 func (t lack) fillable() bool {
 	return t.whole || !slices.ContainsFunc(t.Columns, func(c lackingColumn) bool {
 		return c.Filled == "" && c.Rewritten && (c.Default != "" || c.NotNull)
 	})
 }
 
-// definition defines the column with that default. Without one it may be NULL, as the existing rows will be.
+// definition renders the column with the given default. Without a default the column is nullable, because the
+// existing rows will have NULL.
 func (c lackingColumn) definition(value string) string {
 	sql := postgres.Ident(c.Name) + " " + c.Type
 	if value == "" {
@@ -209,7 +211,8 @@ func (c lackingColumn) definition(value string) string {
 	return sql
 }
 
-// addColumns fills the existing rows as the provider's were, and then sets the defaults that it has now.
+// addColumns renders SQL that adds the columns, fills the existing rows with the values that they received on the provider, and
+// then sets the provider's current defaults.
 func (t lack) addColumns(table string) string {
 	var adds, defaults []string
 	for _, c := range t.Columns {

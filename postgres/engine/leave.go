@@ -9,8 +9,8 @@ import (
 	"healer/topology"
 )
 
-// DropSubscription drops a subscription with its fence marks in one transaction, but not
-// the slot at its provider, which may be gone. A missing subscription is no error.
+// DropSubscription drops a subscription with its fence marks in one transaction, but not the slot at its provider, which may be
+// gone. A missing subscription is not an error.
 func (e *Engine) DropSubscription(ctx context.Context, node string, id uint32) error {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -36,13 +36,14 @@ func dropSubscription(ctx context.Context, tx postgres.Tx, s *postgres.Server, t
 	return dropMarksOf(ctx, tx, s, id, marks)
 }
 
-// Forgetting is a Dialect in which progress would outlive its subscription.
+// Forgetting is a Dialect that keeps a subscription's progress even after the subscription is dropped.
 type Forgetting interface {
-	// Forget is a statement that removes it for good.
+	// Forget returns a statement that removes the stored progress permanently.
 	Forget(name string) string
 }
 
-// replace runs a statement that drops a subscription, or makes it anew: the provider may begin another log.
+// replace runs a statement that drops or recreates a subscription. It first removes the stored progress, because the provider's
+// WAL may restart at a lower LSN.
 func (t nodeDialect) replace(ctx context.Context, tx postgres.Tx, name, statement string) error {
 	if d, must := t.Dialect.(Forgetting); must {
 		if err := postgres.DDL(ctx, tx, d.Forget(name)); err != nil {
@@ -52,7 +53,7 @@ func (t nodeDialect) replace(ctx context.Context, tx postgres.Tx, name, statemen
 	return postgres.DDL(ctx, tx, statement)
 }
 
-// dropMarksOf drops those of the marks that fence the subscription off, and the one that it has skipped something.
+// dropMarksOf drops the subscription's fence marks among marks, and its Skipped mark.
 func dropMarksOf(ctx context.Context, tx postgres.Tx, s *postgres.Server, id uint32, marks []string) error {
 	skipped, err := postgres.LockMarks(ctx, tx, mark.SkippedOf(s.Database(), id))
 	if err != nil {
@@ -70,8 +71,8 @@ func dropMarksOf(ctx context.Context, tx postgres.Tx, s *postgres.Server, id uin
 	return nil
 }
 
-// MarksOf returns the marks and origins of Healer's on the node that are about another
-// node: fences, gaps, bars, pending comparisons, and the origin of its repaired rows.
+// MarksOf returns Healer's marks and replication origins on node that concern other, such as fences, gaps, bars, pending
+// comparisons, and the replication origin for repairs with its rows.
 func (e *Engine) MarksOf(ctx context.Context, node, other string) ([]string, error) {
 	s, err := e.server(node)
 	if err != nil {
@@ -82,15 +83,15 @@ func (e *Engine) MarksOf(ctx context.Context, node, other string) ([]string, err
 		return nil, err
 	}
 	for _, name := range all {
-		if about(s.Database(), name) == other {
+		if markSubject(s.Database(), name) == other {
 			out = append(out, name)
 		}
 	}
 	return out, nil
 }
 
-// about returns the node that a mark of the database is about.
-func about(database, name string) string {
+// markSubject returns the node that a mark of the database concerns.
+func markSubject(database, name string) string {
 	if f, ok := mark.ParseFence(database, name); ok {
 		return f.Fence.Origin
 	}
@@ -137,13 +138,13 @@ func about(database, name string) string {
 	return author
 }
 
-// ForgetMark drops one of MarksOf; a missing one is no error.
+// ForgetMark drops one of the marks that MarksOf returns. A missing mark is not an error.
 func (e *Engine) ForgetMark(ctx context.Context, node, other, name string) error {
 	s, err := e.server(node)
 	if err != nil {
 		return err
 	}
-	if about(s.Database(), name) != other {
+	if markSubject(s.Database(), name) != other {
 		return topology.Faultf(topology.Permanent, "not_ours", "%s: %q is no mark about %s", node, name, other)
 	}
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
@@ -155,9 +156,8 @@ func (e *Engine) ForgetMark(ctx context.Context, node, other, name string) error
 	})
 }
 
-// DropMeshSlot drops a slot that serves another node's subscription, whatever its name:
-// the caller is responsible for that. A missing one is no error; one that is in use is a
-// transient fault when ctx ends.
+// DropMeshSlot drops the slot of another node's subscription. It does not check the name; that is the caller's responsibility.
+// A missing slot is not an error. A slot that is still in use when ctx ends causes a transient Fault.
 func (e *Engine) DropMeshSlot(ctx context.Context, node, name string) error {
 	s, err := e.server(node)
 	if err != nil {

@@ -13,8 +13,7 @@ import (
 	"healer/topology"
 )
 
-// reading has what one node reports of links: its subscriptions, and the slots from which
-// others read.
+// reading is one node's view of its links: its subscriptions, and the slots from which other nodes read.
 type reading struct {
 	System        uint64         `json:"system_id,string"`
 	Self          uint32         `json:"self"`
@@ -23,8 +22,8 @@ type reading struct {
 	Subscriptions []Subscription `json:"subscriptions"`
 }
 
-// linksSQL is the query for it. Slots with another output plugin than the mesh's serve no
-// subscription.
+// linksSQL returns the query for a reading. It ignores slots whose output plugin is not the mesh's, because no
+// subscription uses them.
 func (t nodeDialect) linksSQL() string {
 	return `SELECT jsonb_build_object(
 	'system_id', (SELECT system_identifier::text FROM pg_control_system()),
@@ -49,9 +48,8 @@ func (e *Engine) readLinks(ctx context.Context, s *postgres.Server) (reading, er
 	return r, err
 }
 
-// survey reads all nodes twice, the second time when the first has ended on all: a
-// worker's received position lies between its provider's positions before and after. It
-// also returns the keys of the subscriptions.
+// survey reads all nodes twice, and starts the second round only after the first has finished everywhere. A worker's received
+// LSN thus lies between its provider's LSNs in the two rounds. It also returns the key of each subscription.
 func (p *providers) survey(ctx context.Context) ([]links.Node, map[links.End]string) {
 	nodes, keys := p.places(), make(map[links.End]string)
 	first := p.readAll(ctx, slices.Sorted(maps.Keys(p.servers)))
@@ -72,7 +70,7 @@ func (p *providers) survey(ctx context.Context) ([]links.Node, map[links.End]str
 	return nodes, keys
 }
 
-// places returns the nodes before anything was read from them.
+// places returns the configured nodes with only their names and addresses.
 func (p *providers) places() []links.Node {
 	var nodes []links.Node
 	for _, name := range slices.Sorted(maps.Keys(p.servers)) {
@@ -84,8 +82,7 @@ func (p *providers) places() []links.Node {
 	return nodes
 }
 
-// slotsOf returns the slots of the first reading, with what their sessions have sent by
-// the second.
+// slotsOf returns the slots of the first reading, with the LSN that their walsenders had sent by the second.
 func slotsOf(first, second reading) []links.Slot {
 	out := slices.Clone(first.Slots)
 	for i := range out {
@@ -117,7 +114,7 @@ func (p *providers) readAll(ctx context.Context, names []string) map[string]read
 	return readNodes(ctx, p.log, names, func(ctx context.Context, name string) (reading, error) { return p.read(ctx, p.servers[name]) })
 }
 
-// readNodes reads nodes at the same time. Nodes that do not answer are left out.
+// readNodes reads nodes in parallel. Nodes that do not answer are left out.
 func readNodes[T any](ctx context.Context, log *slog.Logger, names []string, read func(ctx context.Context, name string) (T, error)) map[string]T {
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()

@@ -15,7 +15,8 @@ type found struct {
 	enabled bool
 }
 
-// lookup reads a subscription by its id, because its name may have changed. The queries before are sent with it.
+// lookup reads a subscription by its id, because its name may have changed. The queries in before are sent first,
+// in the same round trip.
 func lookup(ctx context.Context, tx postgres.Tx, t nodeDialect, id uint32, before ...postgres.Query) (found, error) {
 	var rows []struct {
 		Name    string `json:"name"`
@@ -37,8 +38,8 @@ type locked struct {
 	taken    bool
 }
 
-// lockSubscription locks these marks against other writers until the end of the transaction, and then reads them
-// and the subscription.
+// lockSubscription locks the subscription's fence and takeover marks against other writers until the end of the transaction,
+// and then reads them and the subscription.
 func lockSubscription(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeDialect, id uint32) (now locked, err error) {
 	var takeovers []string
 	sub, err := lookup(ctx, tx, t, id, slices.Concat(

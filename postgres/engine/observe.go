@@ -34,12 +34,10 @@ func (e *Engine) Observe(ctx context.Context, node string) topology.NodeState {
 	return state
 }
 
-// ObserveAll reads all nodes at the same time, so that it takes as long as the slowest,
-// and so that the subscriber of every slot is known. Nodes that are known to be lost are
-// not read: a vanished host would delay the recovery of the others until the connection
-// attempt times out. The end of a node's log is not read earlier than the other nodes'
-// progress: so if another node has applied more than its Flushed, the node has lost that
-// part.
+// ObserveAll reads all nodes in parallel, so it takes as long as the slowest one, and the subscriber of every slot is known
+// afterwards. Nodes listed in lost are not read, because a vanished host would delay the recovery until the connection attempt
+// times out. A node's Flushed is never older than the other nodes' progress. So if another node has applied more than Flushed,
+// the node has lost that part of its WAL.
 func (e *Engine) ObserveAll(ctx context.Context, lost ...string) topology.Observation {
 	o := topology.Observation{Cluster: e.cluster, Nodes: make([]topology.NodeState, len(e.names))}
 	var wg sync.WaitGroup
@@ -54,23 +52,21 @@ func (e *Engine) ObserveAll(ctx context.Context, lost ...string) topology.Observ
 	return e.completed(ctx, o)
 }
 
-// completed adds what only the readings of all nodes together show.
+// completed adds the information that can only be derived from the states of all nodes together.
 func (e *Engine) completed(ctx context.Context, o topology.Observation) topology.Observation {
 	for _, n := range o.Nodes {
 		if n.Reachable {
 			e.classify(n.Name, n.Slots)
 		}
 	}
-	e.markBare(o)
+	e.correctEmptyNodes(o)
 	e.readEnds(ctx, o)
 	return o
 }
 
-// readEnds reads the ends of logs again after all nodes were read: of nodes that are
-// fenced off, and of those whose log seems to end before what others have applied. Nodes
-// continue to write, and others to apply that: with an end read too early, the node would
-// seem to have lost what it had sent. A node whose end can no longer be read is not
-// reachable.
+// readEnds reads the flush LSN again, after all nodes have been read, for nodes that are fenced off or whose WAL appears to end
+// before what others have applied. Nodes keep writing and replicating during an observation, so with a flush LSN read too
+// early, a node would appear to have lost WAL that it had sent. A node for which this read fails counts as unreachable.
 func (e *Engine) readEnds(ctx context.Context, o topology.Observation) {
 	var again []int
 	for i, n := range o.Nodes {
@@ -98,8 +94,7 @@ func (e *Engine) readEnds(ctx context.Context, o topology.Observation) {
 	wg.Wait()
 }
 
-// LogEnd reads the flushed end of the log of an observed node. It fails if the server was
-// restarted since.
+// LogEnd reads the WAL flush LSN of an observed node. It fails if the server has been restarted since the observation.
 func (e *Engine) LogEnd(ctx context.Context, n topology.NodeState) (topology.LSN, error) {
 	ctx, cancel := context.WithTimeout(ctx, observeLimit)
 	defer cancel()
@@ -111,15 +106,14 @@ func (e *Engine) LogEnd(ctx context.Context, n topology.NodeState) (topology.LSN
 		StartedAt int64        `json:"started_at"`
 		Flushed   topology.LSN `json:"flushed"`
 	}
-	err = s.JSON(ctx, &now, `SELECT jsonb_build_object('started_at', `+started+`, 'flushed', pg_current_wal_flush_lsn())`)
+	err = s.JSON(ctx, &now, `SELECT jsonb_build_object('started_at', `+startedAtSQL+`, 'flushed', pg_current_wal_flush_lsn())`)
 	if err == nil && now.StartedAt != n.Identity.StartedAt {
 		err = fmt.Errorf("%s: the server was restarted while it was read", n.Name)
 	}
 	return now.Flushed, err
 }
 
-// MemoryOf returns what has to be remembered of an observed node; of an unreachable one
-// that is nothing.
+// MemoryOf returns what must be remembered about an observed node. For an unreachable node, the result is empty.
 func MemoryOf(n topology.NodeState) topology.Memory {
 	m := topology.Memory{Identity: n.Identity, Flushed: n.Flushed, Confirmed: make(map[string]topology.LSN)}
 	for _, s := range n.Slots {
@@ -171,14 +165,14 @@ func (e *Engine) observe(ctx context.Context, node string) (topology.NodeState, 
 	n.Proven, n.Duplicates = proven(s.Database(), node, c.Marks), duplicatesAmong(s.Database(), c.Marks)
 	e.providers.learn(ctx, node, c.Subscriptions, n.Fences)
 	n.Subscriptions = e.exported(t, node, s.Database(), c.Subscriptions, c.Marks)
-	e.feed(node, n.Subscriptions)
+	e.recordFeeds(node, n.Subscriptions)
 	n.Slots = c.Slots
 	e.classify(node, n.Slots)
 	e.recordConfirmed(node, n.Slots)
 	n.Findings = append(findings(t, b, c, n, len(e.names)-1), t.survey(ctx, s)...)
 	if pooled {
 		n.Findings = slices.Insert(n.Findings, 0, poolerFinding(s))
-		return n, nil // it has no replication connections, which reading the history needs
+		return n, nil // reading the timeline history needs a replication connection, which a pooler lacks
 	}
 	forks, err := e.history(ctx, s, n.Identity)
 	if err != nil {
@@ -189,8 +183,8 @@ func (e *Engine) observe(ctx context.Context, node string) (topology.NodeState, 
 	return n, nil
 }
 
-// readNode reads a node's base, and returns the function that reads its catalog. Which statement does that depends
-// on the base. It is nearly always the same as the last time, so that one is sent along.
+// readNode reads a node's base, and returns a function that reads its catalog. The catalog query depends on the base, but is
+// nearly always the same as last time. So the last one is sent along with the base query, to save a round trip.
 func (e *Engine) readNode(ctx context.Context, s *postgres.Server) (b base, readCatalog func(nodeDialect) (catalog, error), err error) {
 	var sent string
 	var answer catalog
@@ -213,7 +207,8 @@ func (e *Engine) readNode(ctx context.Context, s *postgres.Server) (b base, read
 	return b, readCatalog, err
 }
 
-// refusesStatement reports that a statement names what does not exist, or what the role may not use.
+// refusesStatement reports whether a statement failed because it refers to something that does not exist or
+// that the role may not use.
 func refusesStatement(err error) bool {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && (strings.HasPrefix(pg.Code, "42") || pg.Code == "3F000" || pg.Code == "55000")
@@ -243,8 +238,8 @@ func (e *Engine) exported(d Dialect, node, database string, subs []Subscription,
 	return out
 }
 
-// marksOf returns the marks of this database. The Subscription of a fence is found by its
-// oid, because it may have been renamed; it has no name if it was dropped.
+// marksOf returns the fence and gap marks of this database. A fence's subscription is looked up by OID, because it may have
+// been renamed. Its name is empty if it was dropped.
 func marksOf(database string, c catalog) ([]topology.Fence, []topology.GapMark) {
 	fences, gaps := []topology.Fence{}, []topology.GapMark{}
 	for _, name := range c.Marks {
@@ -286,12 +281,12 @@ func (t nodeDialect) unsupported(b base) *topology.Finding {
 	return nil
 }
 
-// catalogsDiffer reports that an extension's catalogs lack something that was used.
+// catalogsDiffer reports whether a query failed because the extension's catalogs lack something that Healer expects.
 func (t nodeDialect) catalogsDiffer(err error) bool {
 	return t.Extension() != "" && postgres.Is(err, "42703", "42P01", "42883", "42804", "3F000")
 }
 
-// unknownCatalogs returns the finding for such catalogs.
+// unknownCatalogs returns the finding for an extension whose catalogs Healer does not understand.
 func (t nodeDialect) unknownCatalogs(ctx context.Context, s *postgres.Server, cause error) topology.Finding {
 	version := "of an unknown version"
 	_ = s.JSON(ctx, &version, `SELECT to_jsonb(extversion) FROM pg_extension WHERE extname = $1`, t.Extension())
@@ -326,11 +321,11 @@ func (e *Engine) Slots(ctx context.Context, node string) ([]topology.Slot, error
 
 // Gaps reads a node's gap marks.
 func (e *Engine) Gaps(ctx context.Context, node string) ([]topology.GapMark, error) {
-	return with(e, node, func(s *postgres.Server) ([]topology.GapMark, error) { return s.Gaps(ctx) })
+	return withServer(e, node, func(s *postgres.Server) ([]topology.GapMark, error) { return s.Gaps(ctx) })
 }
 
-// with runs fn on a node's server.
-func with[T any](e *Engine, node string, fn func(*postgres.Server) (T, error)) (T, error) {
+// withServer runs fn on a node's server.
+func withServer[T any](e *Engine, node string, fn func(*postgres.Server) (T, error)) (T, error) {
 	s, err := e.server(node)
 	if err != nil {
 		var zero T

@@ -8,15 +8,15 @@ import (
 	"healer/topology"
 )
 
-// oldestSQL finds a transaction that keeps logical slots from being made: the server waits for all that
-// have written, in whichever database.
+// oldestSQL finds a long transaction that blocks the creation of logical slots. Creating one waits for every transaction that
+// has written, in any database.
 const oldestSQL = `(SELECT jsonb_build_object('pid', pid, 'gid', gid, 'role', role, 'database', database,
 			'since', (extract(epoch FROM since) * 1000000)::bigint)
 		FROM (SELECT pid, '', usename, datname, xact_start FROM pg_stat_activity WHERE backend_xid IS NOT NULL AND backend_type = 'client backend'
 			UNION ALL SELECT 0, gid, owner, database, prepared FROM pg_prepared_xacts) t(pid, gid, role, database, since)
 		WHERE since < now() - interval '30 seconds' ORDER BY since LIMIT 1)`
 
-// openTransaction is that of a session, or a prepared one if PID is 0.
+// openTransaction is a session's open transaction or, if PID is 0, a prepared transaction.
 type openTransaction struct {
 	PID      int    `json:"pid"`
 	GID      string `json:"gid"`
@@ -36,7 +36,7 @@ func (t *openTransaction) findings() []topology.Finding {
 	return []topology.Finding{{
 		Code: "long_transaction",
 		Detail: fmt.Sprintf("%s (role %s, database %s) has been open since %s: no replication slot can be made until it ends, so healing may have to wait",
-			who, t.Role, t.Database, moment(t.Since).UTC().Format(time.DateTime+"Z")),
+			who, t.Role, t.Database, fromMicros(t.Since).UTC().Format(time.DateTime+"Z")),
 		Remedy: "let it finish or, to roll it back: " + end,
 	}}
 }

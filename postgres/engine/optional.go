@@ -7,13 +7,12 @@ import (
 	"healer/topology"
 )
 
-// Optional methods of a Dialect. One that is written elsewhere may lack them.
+// This file has the optional interfaces of a Dialect. A Dialect written outside this module need not implement them.
 
 // Linked is a Dialect that says how subscriptions and slots are matched.
 type Linked interface {
-	// Self is an expression for the node's own id in the catalogs of the mesh, a number;
-	// 0 where there is none. Output is the output plugin of the slots that serve
-	// subscriptions.
+	// Self returns an SQL expression for the node's own numeric id in the engine's catalogs, or 0 if it has none. Output
+	// returns the output plugin of the slots that subscriptions read.
 	Self() string
 	Output() string
 }
@@ -30,22 +29,22 @@ type Resolved interface {
 	Resolve(name string) string
 }
 
-// Repeating is a Dialect whose apply workers receive transactions again that the node had applied
-// before it crashed, and stop at one that does not fit what was written since.
+// Repeating is a Dialect whose apply workers, after a crash of the node, receive transactions again that they had already
+// applied. They stop at one that conflicts with what was written since.
 type Repeating interface {
-	// SkipRepeated is a query that has a disabled subscription skip the transaction at which it has
-	// stopped, if the node certainly had applied it before.
+	// SkipRepeated returns a query that makes a disabled subscription skip the transaction at which it stopped, if the node has
+	// certainly applied that transaction before.
 	SkipRepeated(name string) string
 }
 
 // Missing is a Dialect whose apply workers stop at an UPDATE of a row that does not exist.
 type Missing interface {
-	// Missed is a query for the rows that the worker of a disabled subscription has missed when it
-	// stopped last, as JSON: a list of MissedRow.
+	// Missed returns a query for the rows that the worker of a disabled subscription failed to find when it last stopped, as a
+	// JSON array of MissedRow.
 	Missed(name string) string
 }
 
-// MissedRow is a row that an apply worker was to update.
+// MissedRow is a row that an apply worker tried to update but did not find.
 type MissedRow struct {
 	topology.TableName
 	// Columns are those of its primary key, Key their values.

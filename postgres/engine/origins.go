@@ -18,17 +18,16 @@ import (
 // SourceOrigin returns the name of the replication origin under which the node applies
 // the provider's transactions.
 func (e *Engine) SourceOrigin(ctx context.Context, node, provider string) (string, error) {
-	_, sub, err := e.reading(ctx, node, provider)
+	_, sub, err := e.subscriptionTo(ctx, node, provider)
 	if err != nil {
 		return "", err
 	}
 	return sub.Origin, nil
 }
 
-// OriginMap returns the author of rows for each replication origin of the node, by
-// roident. Rows from a table's initial copy count as the provider's; a repaired row has
-// the author whose version won. Origins that belong to no node are left out; the node's
-// own rows have roident 0.
+// OriginMap maps the roident of each replication origin on the node to the node whose rows are written under it. Rows from a
+// table's initial copy count as the provider's, and a repaired row as that of the node whose version won. Replication origins
+// that belong to no node are omitted. The node's own rows have roident 0.
 func (e *Engine) OriginMap(ctx context.Context, node string) (map[uint32]string, error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -71,7 +70,7 @@ const tablesSQL = `SELECT jsonb_build_object('ready', coalesce(jsonb_agg(t ORDER
 		'unready', coalesce(jsonb_agg(t ORDER BY r.schema, r.name) FILTER (WHERE r.ready IS NOT TRUE), '[]'))
 	FROM (%s) AS r, jsonb_build_object('schema', r.schema, 'name', r.name) t`
 
-// subscribed are the tables of a subscription, by whether their initial copy is finished.
+// subscribed lists the tables of a subscription, split by whether their initial copy is finished.
 type subscribed struct {
 	Ready   []topology.TableName `json:"ready"`
 	Unready []topology.TableName `json:"unready"`
@@ -90,10 +89,9 @@ func (e *Engine) Tables(ctx context.Context, node string, sub topology.Subscript
 	return tables.Ready, err
 }
 
-// Unknown returns the tables that other receives through its subscription, but that
-// node's subscription to the same publications of the same provider does not know: node
-// lacks them, or they were published too late for it. If the publications differ, nothing
-// is known about that.
+// Unknown returns the tables that other receives, but that are missing from node's subscription to the same
+// publications of the same provider. Either node lacks them, or they were published after its last refresh. If the
+// publications differ, it returns nothing.
 func (e *Engine) Unknown(ctx context.Context, node string, sub topology.Subscription, other string, theirs topology.Subscription) ([]topology.TableName, error) {
 	if !samePublications(sub.Publications, theirs.Publications) {
 		return nil, nil
@@ -106,8 +104,8 @@ func (e *Engine) Unknown(ctx context.Context, node string, sub topology.Subscrip
 	return own.unknown(got), err
 }
 
-// ReceivedBy returns, for each node with its subscription to one provider, its Tables and those that are Unknown to
-// it among the others'. It reads all nodes at the same time.
+// ReceivedBy takes each node's subscription to one provider. For each node it returns its Tables, plus the other nodes' tables
+// that are Unknown to it. It reads all nodes in parallel.
 func (e *Engine) ReceivedBy(ctx context.Context, subs map[string]topology.Subscription) (map[string][]topology.TableName, error) {
 	nodes := slices.Sorted(maps.Keys(subs))
 	tables := make([]subscribed, len(nodes))
@@ -138,15 +136,15 @@ func samePublications(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-// receives returns the tables that a peer receives from an author, and those that it
-// would receive if it had them, judging by what node receives.
+// receives returns the tables that peer receives from author, plus those that it would receive if it had them, judging
+// by what node receives.
 func (e *Engine) receives(ctx context.Context, peer *postgres.Server, from Subscription, node, author string) ([]topology.TableName, error) {
 	has, err := e.tablesOf(ctx, peer, from.ID)
 	if err != nil {
 		return nil, err
 	}
 	need := has.Ready
-	s, own, err := e.reading(ctx, node, author)
+	s, own, err := e.subscriptionTo(ctx, node, author)
 	var fault *topology.Fault
 	switch {
 	case errors.As(err, &fault) && fault.Code == "no_subscription":
@@ -157,14 +155,14 @@ func (e *Engine) receives(ctx context.Context, peer *postgres.Server, from Subsc
 		return need, nil
 	}
 	here, err := e.tablesOf(ctx, s, own.ID)
-	if slices.Contains(need, schema.Journal()) { // records that the peer lacks may have renamed or dropped the others
+	if slices.Contains(need, schema.Journal()) { // DDL that the peer has not applied may have renamed or dropped the others
 		need = without(need, without(need, here.Ready))
 	}
 	return append(need, has.unknown(here.Ready)...), err
 }
 
 func (e *Engine) tablesOn(ctx context.Context, node string, id uint32) (subscribed, error) {
-	return with(e, node, func(s *postgres.Server) (subscribed, error) { return e.tablesOf(ctx, s, id) })
+	return withServer(e, node, func(s *postgres.Server) (subscribed, error) { return e.tablesOf(ctx, s, id) })
 }
 
 // tablesOf reads the tables of a subscription.

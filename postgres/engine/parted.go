@@ -10,48 +10,47 @@ import (
 	"healer/topology"
 )
 
-// Parting says when the histories of a node and of the others parted, by their commit
-// timestamps: the node was promoted, or restored, without its last transactions, or its
-// slots are gone.
+// Parting says, by commit timestamps, when a node's history diverged from that of the other nodes. That happens when the node
+// is promoted or restored without its last transactions, or loses its slots.
 type Parting struct {
-	// Lacks is the time of the first transaction that others have and the node lacks, zero if it
-	// has all. Before that it has had every row, so it has deleted the ones that are missing.
-	// Wrote is the time of the node's first own transaction since then, zero if there is none:
-	// the others have had every row that it wrote before.
+	// Lacks is the time of the first transaction that the others have and the node lacks; zero if it has all. The node has
+	// received every older row, so if one of these is missing, the node has deleted it. Wrote is the time of the node's first
+	// local transaction after the divergence; zero if there is none. The others have received every row that it wrote before.
 	Lacks, Wrote time.Time
-	// Alone is the time of the node's first own transaction after the last that others have, whatever was committed at
-	// once with that one.
+	// Alone is the time of the node's first local transaction after the last one that the others have. Unlike Wrote, it ignores
+	// transactions that committed concurrently with that last one.
 	Alone time.Time
-	// Sent are the times since Wrote of the node's transactions that others have had all the same:
-	// what is committed at once may have its times in another order. They are sorted.
+	// Sent lists, sorted, the times at or after Wrote of the node's transactions that the others did receive. These exist
+	// because concurrent commits can have their timestamps out of order.
 	Sent []time.Time
 	// LacksUnknown and WroteUnknown are set if commit timestamps do not reach back that far.
 	LacksUnknown, WroteUnknown bool
 }
 
-// repairsOf begins a subquery for the origin under which an author's rows are repaired. They keep their times.
+// repairsOf starts a subquery for the replication origin under which a node's rows are repaired. Repaired rows keep
+// their commit timestamps.
 const repairsOf = `(SELECT roident FROM pg_replication_origin WHERE roname = 'healer:repair:' || `
 
-// appliedAtSQL selects when the transactions were committed that a node has applied under an
-// origin, or was given as rows of node $3, among its newest five million.
-// It leaves out the times that recoveries invent, and
-// the apply worker's own notes about tables (pg_subscription_rel; a recorded CREATE TABLE
-// writes a row without an LSN there). All are there if the origin is younger than the oldest of these transactions.
+// appliedAtSQL selects the commit timestamps of the transactions that a node has applied under a replication origin, or has
+// received as repaired rows of node $3, among its newest five million. It omits the artificial timestamps that recoveries
+// write, and the apply worker's own updates of pg_subscription_rel (a row without an LSN there comes from a replicated CREATE
+// TABLE, and does count). The list is complete ("all") if the replication origin was created within the examined range.
 const appliedAtSQL = `SELECT jsonb_build_object('times', (
-		SELECT coalesce(jsonb_agg(DISTINCT (extract(epoch FROM c.timestamp) * 1000000)::bigint), '[]')` + stamps + `
+		SELECT coalesce(jsonb_agg(DISTINCT (extract(epoch FROM c.timestamp) * 1000000)::bigint), '[]')` + stampsSQL + `
 		AND c.roident IN ((SELECT roident FROM pg_replication_origin WHERE roname = $1), $2::bigint::oid, ` + repairsOf + `$3)) AND c.timestamp > '2010-01-01 00:00+00'
 		AND x % 4294967296 NOT IN (SELECT xmin::text::bigint FROM pg_subscription_rel WHERE srsublsn IS NOT NULL)
 	), 'all', coalesce((SELECT age(o.xmin) > 0 AND s.first <= s.next - age(o.xmin)
-		FROM ` + stamped + ` s, pg_replication_origin o WHERE o.roname = $1), false))`
+		FROM ` + stampedRangeSQL + ` s, pg_replication_origin o WHERE o.roname = $1), false))`
 
-// applied are the times of the transactions that a node has applied of another; All is set if there
-// were no earlier ones.
+// applied holds the commit timestamps of the transactions that one node has applied from another. All is set if
+// there are no earlier ones.
 type applied struct {
 	Times []int64
 	All   bool
 }
 
-// since leaves out the times before that one, if there is one: nothing is unknown then.
+// since drops the times before equal, unless that is 0. The list then counts as complete, because the nodes
+// were equal at that time.
 func (a *applied) since(equal int64) {
 	if equal != 0 {
 		a.All = true
@@ -59,20 +58,20 @@ func (a *applied) since(equal int64) {
 	}
 }
 
-// lacksSQL compares such times with the commits of a node: those under an origin, or its own
-// without one. It returns the first that the node lacks, and the first that it has.
+// lacksSQL looks for the times $1 among a node's commits under the replication origin $2, or among its local commits if $2 is
+// empty. It returns the earliest time that the node lacks, and the earliest that it has.
 const lacksSQL = `WITH mine AS MATERIALIZED (
-		SELECT DISTINCT (extract(epoch FROM c.timestamp) * 1000000)::bigint AS at` + stamps + `
+		SELECT DISTINCT (extract(epoch FROM c.timestamp) * 1000000)::bigint AS at` + stampsSQL + `
 		AND c.roident IN (CASE WHEN $2 = '' THEN 0::oid ELSE (SELECT roident FROM pg_replication_origin WHERE roname = $2) END, $3::bigint::oid, ` + repairsOf + `$4)))
 	SELECT jsonb_build_object('lacks', coalesce(min(t.at) FILTER (WHERE mine.at IS NULL), 0), 'has', coalesce(min(t.at) FILTER (WHERE mine.at IS NOT NULL), 0))
 	FROM unnest($1::bigint[]) AS t(at) LEFT JOIN mine ON mine.at = t.at`
 
-// wroteSQL selects a node's first own commit that is not among the times, of those after the last
-// that is. Later is what has a greater id or a later time: a transaction may end long after others
-// that began after it, and a clock may be behind. What is committed at once may have its times in
-// another order, so the second before counts as well. The transaction of the history mark has written no row.
+// wroteSQL selects a node's first local commit that is not among the sent times $1 and comes after the last one that is.
+// "After" means a higher transaction id or a later timestamp, because a transaction may commit long after others that began
+// later, and a clock may be behind. Concurrent commits can have their timestamps out of order, so the preceding second counts
+// too. The transaction that created the history mark is ignored, because it wrote no row.
 const wroteSQL = `WITH mine AS MATERIALIZED (
-		SELECT x, (extract(epoch FROM c.timestamp) * 1000000)::bigint AS at` + stamps + ` AND c.roident = 0
+		SELECT x, (extract(epoch FROM c.timestamp) * 1000000)::bigint AS at` + stampsSQL + ` AND c.roident = 0
 		AND (extract(epoch FROM c.timestamp) * 1000000)::bigint >= $2
 		AND x % 4294967296 NOT IN (SELECT xmin::text::bigint FROM pg_replication_origin WHERE roname LIKE 'healer:history:%')
 	), sent AS MATERIALIZED (
@@ -85,9 +84,9 @@ const wroteSQL = `WITH mine AS MATERIALIZED (
 		'alone', coalesce(min(mine.at) FILTER (WHERE sent.at IS NULL AND (last.x IS NULL OR mine.at > last.at)), 0))
 	FROM last LEFT JOIN mine ON true LEFT JOIN sent ON sent.at = mine.at`
 
-// MarkEqual marks on a node that it had the same rows as all others at a time, and that whatever was committed
-// since is replicated. It replaces an older mark. The mark is on that node alone: if the node is restored or
-// promoted without it, what it says does not hold.
+// MarkEqual marks on a node that it had the same rows as all others at the given time, and that all later commits are
+// replicated. It replaces an older mark. The mark is stored only on that node, because what it says is not true of a backup or
+// standby that lacks it.
 func (e *Engine) MarkEqual(ctx context.Context, node string, since time.Time) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -107,7 +106,7 @@ func (e *Engine) MarkEqual(ctx context.Context, node string, since time.Time) er
 	})
 }
 
-// EqualSince returns the time of the node's mark, in microseconds; 0 if it has none.
+// EqualSince returns the time in the node's Equal mark, in microseconds since 1970; 0 if it has none.
 func (e *Engine) EqualSince(ctx context.Context, n topology.NodeState) (last int64, err error) {
 	marks, err := e.Marks(ctx, n.Name)
 	for _, m := range marks {
@@ -118,13 +117,13 @@ func (e *Engine) EqualSince(ctx context.Context, n topology.NodeState) (last int
 	return last, err
 }
 
-// Parted compares what a node has committed with what the others, which have each other's
-// transactions, have applied. Nobody may apply anything of the node, nor the node of others.
+// Parted finds the divergence by comparing a node's commits with what the other nodes have applied. The others must have each
+// other's transactions, and replication between the node and the others must be stopped in both directions.
 //
-// A transaction is looked for where a third node has applied it: its author may have others that
-// are not replicated. So with two nodes it is unknown what the node lacks of the other.
+// Transactions are looked up on a third node that has applied them, because their origin may also have commits that are not
+// replicated. So with only two nodes, it is unknown what the node lacks of the other's transactions.
 //
-// What was committed before the node was last taken back does not count: it got those changes as rows.
+// Commits from before the node was last readmitted or rebuilt do not count, because it received those changes as rows.
 //
 // Deprecated: times alone do not show which side has changed a row. Use Commits.
 func (e *Engine) Parted(ctx context.Context, obs topology.Observation, node string) (Parting, error) {
@@ -159,7 +158,7 @@ func (e *Engine) Parted(ctx context.Context, obs topology.Observation, node stri
 			if err != nil {
 				return Parting{}, err
 			}
-			// If nothing older is shared, what is missing may be older than what was read.
+			// Unless an older transaction is shared, the first missing one may be older than the examined range.
 			known = known && (got.All || has != 0 && has == earliest(has, first))
 			if lacks = earliest(lacks, first); sub.Provider == node {
 				tail = earliest(tail, first)
@@ -177,24 +176,24 @@ func (e *Engine) Parted(ctx context.Context, obs topology.Observation, node stri
 		return Parting{}, err
 	}
 	if own.Alone != 0 {
-		// What it committed before a transaction that others have was sent too, or wrote no replicated row.
+		// Whatever it committed before a transaction that the others have was either sent too, or wrote no replicated row.
 		own.Alone = max(own.Alone, tail)
 	}
-	p := Parting{Wrote: moment(own.Wrote), Alone: moment(own.Alone), LacksUnknown: !known, WroteUnknown: !known && !own.Shared}
+	p := Parting{Wrote: fromMicros(own.Wrote), Alone: fromMicros(own.Alone), LacksUnknown: !known, WroteUnknown: !known && !own.Shared}
 	if known {
-		p.Lacks = moment(lacks)
+		p.Lacks = fromMicros(lacks)
 	}
 	slices.Sort(sent)
 	for _, at := range slices.Compact(sent) {
 		if own.Wrote != 0 && at >= own.Wrote {
-			p.Sent = append(p.Sent, moment(at))
+			p.Sent = append(p.Sent, fromMicros(at))
 		}
 	}
 	return p, nil
 }
 
-// appliedAt reads what a node has of a subscription's provider. If that is the returned node, it includes the
-// rows that an earlier readmission has brought: a backup may be older than that.
+// appliedAt reads the commit timestamps that a node has applied from a subscription's provider. If the provider is the returned
+// node, it includes rows copied by an earlier readmission, because the restored backup may be older than that.
 func (e *Engine) appliedAt(ctx context.Context, node string, sub topology.Subscription, returned string) (got applied, err error) {
 	if sub.Provider != returned {
 		returned = ""
@@ -204,7 +203,7 @@ func (e *Engine) appliedAt(ctx context.Context, node string, sub topology.Subscr
 	return got, err
 }
 
-// earliest returns the earlier of two times, of which 0 is none.
+// earliest returns the earlier of two times, ignoring a time of 0.
 func earliest(a, b int64) int64 {
 	if a == 0 || b == 0 {
 		return max(a, b)
@@ -212,24 +211,24 @@ func earliest(a, b int64) int64 {
 	return min(a, b)
 }
 
-// lacks returns the first of the times at which the node has no transaction of the subscription,
-// or no own one if it has no origin, and the first at which it has one.
+// lacks returns the earliest of the times for which the node has no transaction from the subscription, and the earliest for
+// which it has one. If the subscription has no Origin, it looks at the node's local transactions instead.
 func (e *Engine) lacks(ctx context.Context, node string, of topology.Subscription, times []int64) (first, has int64, err error) {
 	var got struct{ Lacks, Has int64 }
 	err = e.slow(ctx, node, &got, lacksSQL, times, of.Origin, writer(of), node)
 	return got.Lacks, got.Has, err
 }
 
-// committingSQL selects when the oldest transaction began that may still write.
+// committingSQL selects the start time of the oldest open transaction that has written, or the current time if there is none.
 const committingSQL = `SELECT to_jsonb((extract(epoch FROM least(clock_timestamp(), min(xact_start))) * 1000000)::bigint)
 	FROM pg_stat_activity WHERE backend_xid IS NOT NULL AND pid <> pg_backend_pid()`
 
-// Committed returns a time before which all of the node's own transactions have been committed and
-// can be seen: one that still runs, or waits for a standby, gets a later commit timestamp.
+// Committed returns a time such that all of the node's local transactions with an earlier commit timestamp are already visible.
+// A transaction that is still running, or waiting for a standby, has a later timestamp.
 func (e *Engine) Committed(ctx context.Context, node string) (time.Time, error) {
-	return with(e, node, func(s *postgres.Server) (time.Time, error) {
+	return withServer(e, node, func(s *postgres.Server) (time.Time, error) {
 		var micros int64
 		err := s.JSON(ctx, &micros, committingSQL)
-		return moment(micros), err
+		return fromMicros(micros), err
 	})
 }

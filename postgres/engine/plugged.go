@@ -10,43 +10,40 @@ import (
 	"healer/topology"
 )
 
-// Plugged is a Dialect whose logs are decoded by its own output plugin and replication
-// sets, because pgoutput sends no origins there. It also determines the progress of a
-// subscription itself, more precisely than its origin.
+// Plugged is a Dialect whose WAL is decoded with the engine's own output plugin and replication sets, because pgoutput does
+// not send replication origins on its servers. It also tracks a subscription's progress itself, more precisely than the
+// replication origin does.
 type Plugged interface {
 	Dialect
 
 	// Plugin is the output plugin's name.
 	Plugin() string
-	// Reading is a query for what Format needs to know of a node: a JSON value.
+	// Reading returns a query for the information about a node that Format needs, as a JSON value.
 	Reading() string
-	// Format returns the format of a stream of the node's log with the changes of the
-	// tables in those sets.
+	// Format returns the Format for streaming, from the node's WAL, the changes to the tables in the given sets.
 	Format(reading []byte, sets []string) (Format, error)
-	// Counting is a query for the number of transactions with changes after slot $1,
-	// decoded with the options $2, that have the origin named $3 and a position after $4
-	// there. CountOptions returns the options for those sets.
+	// Counting returns a query that decodes slot $1 with the options $2, and counts the transactions with changes that have the
+	// replication origin named $3 and an origin LSN after $4. CountOptions returns the options for the given sets.
 	Counting() string
 	CountOptions(reading []byte, sets []string) ([]string, error)
-	// Adopts returns the name of a slot that the engine itself keeps for recoveries,
-	// which can be copied as a seed.
+	// Adopts returns the name of a slot that the engine itself keeps for recoveries. Healer can copy it as a seed slot.
 	Adopts(database string) string
 
-	// Progress is a query for the position that the node has applied under the origin
-	// named $1, as JSON. With $2 that is also on disk.
+	// Progress returns a query for the LSN that the node has applied under the replication origin named $1, as JSON. If $2 is
+	// true, only flushed progress counts.
 	Progress() string
-	// Settle is a query that moves the origin of the disabled subscription $1 to what has
-	// been applied: a JSON boolean that says whether it did.
+	// Settle returns a query that advances the replication origin of the disabled subscription $1 to what has really been
+	// applied. Its result is a JSON boolean that says whether the origin moved.
 	Settle() string
-	// Halt ends the worker of a disabled subscription; it cannot run in a transaction.
+	// Halt returns a statement that stops the worker of a disabled subscription. It cannot run in a transaction.
 	Halt(name string) string
 	// Discarded is a query for the newest commit timestamp of the transactions that
 	// subscription $1 has counted as applied without applying them: a JSON number of
 	// microseconds since 1970; 0 if there are none.
 	Discarded() string
 
-	// Survey is a query for the data of further findings, a JSON value; Surveyed returns
-	// these findings.
+	// Survey returns a query, with a JSON result, for the data behind the engine's own findings. Surveyed turns
+	// that result into findings.
 	Survey() string
 	Surveyed(answer []byte) ([]topology.Finding, error)
 }
@@ -59,7 +56,7 @@ type Format interface {
 	Translate(message []byte, emit func(pgoutput []byte) error) error
 }
 
-// plugged returns nil for a dialect whose logs pgoutput decodes.
+// plugged returns the dialect as a Plugged, or nil if its WAL is decoded with pgoutput.
 func (t nodeDialect) plugged() Plugged {
 	p, _ := t.Dialect.(Plugged)
 	return p
@@ -73,7 +70,7 @@ func (t nodeDialect) plugin() string {
 	return plugin
 }
 
-// progress returns what a node has applied under an origin.
+// progress returns the LSN that a node has applied under a replication origin.
 func (t nodeDialect) progress(ctx context.Context, s *postgres.Server, origin string, flush bool) (topology.LSN, error) {
 	p := t.plugged()
 	if p == nil {
@@ -84,9 +81,9 @@ func (t nodeDialect) progress(ctx context.Context, s *postgres.Server, origin st
 	return lsn, err
 }
 
-// settle moves the origin of a disabled subscription durably to what has been applied:
-// the next session that uses the origin begins there.
-func (t nodeDialect) settle(ctx context.Context, s *postgres.Server, id uint32) error {
+// syncOrigin durably advances the replication origin of a disabled subscription to what has really been applied, because the
+// next session that uses the origin starts there.
+func (t nodeDialect) syncOrigin(ctx context.Context, s *postgres.Server, id uint32) error {
 	p := t.plugged()
 	if p == nil {
 		return nil
@@ -99,8 +96,8 @@ func (t nodeDialect) settle(ctx context.Context, s *postgres.Server, id uint32) 
 	return err
 }
 
-// reading reads from a node what is needed to decode its log.
-func (t nodeDialect) reading(ctx context.Context, s *postgres.Server) ([]byte, error) {
+// readFormatInfo reads from a node the information needed to decode its WAL.
+func (t nodeDialect) readFormatInfo(ctx context.Context, s *postgres.Server) ([]byte, error) {
 	var raw json.RawMessage
 	err := s.JSON(ctx, &raw, t.plugged().Reading())
 	return raw, err
@@ -132,8 +129,8 @@ func (t nodeDialect) survey(ctx context.Context, s *postgres.Server) []topology.
 	return out
 }
 
-// Format returns the format of the stream of the source's log from which the target gets
-// what it lacks of the lost node; nil if pgoutput sends it, with Publications.
+// Format returns the Format of the source's stream from which the target gets the lost node's missing transactions. It returns
+// nil if the stream uses pgoutput, with the publications from Publications.
 func (e *Engine) Format(ctx context.Context, source, target, lost string) (Format, error) {
 	s, err := e.server(source)
 	if err != nil {
@@ -143,31 +140,31 @@ func (e *Engine) Format(ctx context.Context, source, target, lost string) (Forma
 	if err != nil || t.plugged() == nil {
 		return nil, err
 	}
-	_, sub, err := e.reading(ctx, target, lost)
+	_, sub, err := e.subscriptionTo(ctx, target, lost)
 	if err != nil {
 		return nil, err
 	}
-	reading, err := t.reading(ctx, s)
+	reading, err := t.readFormatInfo(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	return t.plugged().Format(reading, sub.Publications)
 }
 
-// Repeats reports whether the node, after a crash, applies once more what it had applied last:
-// the progress of its subscriptions is not restored with the rows.
+// Repeats reports whether the node applies its last transactions a second time after a crash, because its engine does not
+// restore a subscription's progress together with the rows.
 func (e *Engine) Repeats(ctx context.Context, node string) (bool, error) {
 	_, t, err := e.at(ctx, node)
 	return err == nil && t.plugged() != nil, err
 }
 
-// sets returns the source's sets for decoding its log for the target: those that the
-// target subscribes to at the lost node, provided that they have all the tables here too.
+// sets returns the replication sets with which to decode the source's WAL for the target. These are the sets that the target
+// subscribes to on the lost node, provided that they contain all needed tables on the source too.
 func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]string, error) {
 	if err := e.sameSets(ctx, source, target, lost); err != nil {
 		return nil, err
 	}
-	t, from, err := e.reading(ctx, target, lost)
+	t, from, err := e.subscriptionTo(ctx, target, lost)
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +176,7 @@ func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]strin
 	if err != nil {
 		return nil, err
 	}
-	out, err := with(e, source, func(s *postgres.Server) ([]topology.Table, error) {
+	out, err := withServer(e, source, func(s *postgres.Server) ([]topology.Table, error) {
 		return readColumns(ctx, s, missing(lines, need, anyShape))
 	})
 	if err != nil {
@@ -198,7 +195,7 @@ func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]strin
 
 // countPlugged is CountForeign for a dialect with its own output plugin.
 func (t nodeDialect) countPlugged(ctx context.Context, s *postgres.Server, slot string, sub topology.Subscription, from topology.LSN) (int64, error) {
-	reading, err := t.reading(ctx, s)
+	reading, err := t.readFormatInfo(ctx, s)
 	if err != nil {
 		return 0, err
 	}

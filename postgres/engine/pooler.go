@@ -7,7 +7,7 @@ import (
 	"healer/topology"
 )
 
-// pooled says whether a connection pooler answered since that start of the server.
+// pooled caches whether a connection pooler was detected, and for which start of the server.
 type pooled struct {
 	startedAt int64
 	yes       bool

@@ -11,19 +11,19 @@ import (
 
 // FlushedLSN returns the node's flushed position.
 func (e *Engine) FlushedLSN(ctx context.Context, node string) (topology.LSN, error) {
-	return with(e, node, func(s *postgres.Server) (topology.LSN, error) { return s.FlushedLSN(ctx) })
+	return withServer(e, node, func(s *postgres.Server) (topology.LSN, error) { return s.FlushedLSN(ctx) })
 }
 
 // Flush makes the node flush all it has written and applied, and returns a flushed
 // position after that.
 func (e *Engine) Flush(ctx context.Context, node string) (topology.LSN, error) {
-	return with(e, node, func(s *postgres.Server) (topology.LSN, error) { return s.Flush(ctx) })
+	return withServer(e, node, func(s *postgres.Server) (topology.LSN, error) { return s.Flush(ctx) })
 }
 
 // Progress returns what the node has applied of the origin with that name; with flush,
 // what is also on its disk.
 func (e *Engine) Progress(ctx context.Context, node, origin string, flush bool) (topology.LSN, error) {
-	return with(e, node, func(s *postgres.Server) (topology.LSN, error) {
+	return withServer(e, node, func(s *postgres.Server) (topology.LSN, error) {
 		t, err := e.dialectOf(ctx, s)
 		if err != nil {
 			return 0, err
@@ -32,9 +32,9 @@ func (e *Engine) Progress(ctx context.Context, node, origin string, flush bool) 
 	})
 }
 
-// ProgressAll returns the node's flushed progress for each provider, or what it has
-// confirmed to the provider if progress does not begin with a transaction. Subscriptions
-// with an unknown provider are left out.
+// ProgressAll returns the node's flushed progress for each provider. For an engine whose progress starts at the slot's position
+// (see Dialect.Primed), it returns the LSN that the node has confirmed to the provider if that is higher. Subscriptions with an
+// unknown provider are omitted.
 func (e *Engine) ProgressAll(ctx context.Context, node string) (map[string]topology.LSN, error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -61,12 +61,11 @@ func (e *Engine) ProgressAll(ctx context.Context, node string) (map[string]topol
 	return all, nil
 }
 
-// confirmation is the position that a node has confirmed to a provider as on its disk,
-// and the node's lowest progress since.
+// confirmation holds the LSN that a node has confirmed to a provider as flushed, and the node's progress when it was last read.
 type confirmation struct{ lsn, progress topology.LSN }
 
-// recordConfirmed records the positions that a provider's slots have as confirmed. They
-// remain valid whatever happens to the provider.
+// recordConfirmed records the confirmed_flush_lsn of a provider's slots. These values remain valid whatever
+// happens to the provider.
 func (e *Engine) recordConfirmed(provider string, slots []topology.Slot) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -79,8 +78,8 @@ func (e *Engine) recordConfirmed(provider string, slots []topology.Slot) {
 	}
 }
 
-// confirmed returns the position that the node has confirmed to the provider. If the
-// node's progress has gone back, its data is older, and the position is no longer valid.
+// confirmed returns the LSN that the node has confirmed to the provider. If the node's progress has moved backwards, the node
+// has lost data, and the confirmation is discarded.
 func (e *Engine) confirmed(node, provider string, progress topology.LSN) topology.LSN {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -97,11 +96,11 @@ func (e *Engine) confirmed(node, provider string, progress topology.LSN) topolog
 
 // MarkGap is postgres.Server.MarkGap on the node.
 func (e *Engine) MarkGap(ctx context.Context, node, origin string, from, to topology.LSN) (topology.GapMark, error) {
-	return with(e, node, func(s *postgres.Server) (topology.GapMark, error) { return s.MarkGap(ctx, origin, from, to) })
+	return withServer(e, node, func(s *postgres.Server) (topology.GapMark, error) { return s.MarkGap(ctx, origin, from, to) })
 }
 
-// UnmarkGap removes the mark of the origin's gap up to to, see postgres.Server, and the
-// marks about what was done in it by hand.
+// UnmarkGap removes the mark of the origin's gap that extends to the given LSN (see postgres.Server.UnmarkGap),
+// and the gap's Done marks.
 func (e *Engine) UnmarkGap(ctx context.Context, node, origin string, to topology.LSN) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -113,9 +112,8 @@ func (e *Engine) UnmarkGap(ctx context.Context, node, origin string, to topology
 	return forgetDone(ctx, s, origin)
 }
 
-// Prepared returns the provider's ids of its prepared transactions that the node holds
-// for the subscription and whose end it has not received; only subscriptions with
-// two_phase have any.
+// Prepared returns the transactions that the subscription has prepared on the node, and whose COMMIT or ROLLBACK PREPARED it
+// has not received, by their ids on the provider. Only subscriptions with two_phase have any.
 func (e *Engine) Prepared(ctx context.Context, node string, sub topology.Subscription) ([]string, error) {
 	s, err := e.server(node)
 	if err != nil {
@@ -138,8 +136,8 @@ const lastCommitSQL = `SELECT to_jsonb(coalesce((extract(epoch FROM max(c.timest
 		LATERAL pg_xact_commit_timestamp_origin((x % 4294967296)::text::xid) c
 	WHERE x % 4294967296 >= 3 AND c.roident IN ((SELECT roident FROM pg_replication_origin WHERE roname = $1), $2::bigint::oid)`
 
-// writer returns the second id under which the subscription's transactions are committed,
-// besides that of its origin.
+// writer returns the second id, besides that of its replication origin, under which the subscription's transactions are
+// committed; nil if there is none.
 func writer(sub topology.Subscription) any {
 	if sub.Writer == 0 {
 		return nil
@@ -147,9 +145,9 @@ func writer(sub topology.Subscription) any {
 	return int64(sub.Writer)
 }
 
-// recent is how many of a node's newest transactions are searched for the last one of a
-// provider, and longAgo how many if that may be hours old.
-const recent, longAgo = 500_000, 5_000_000
+// recentXIDs is how many of a node's newest transactions are searched for the last one from a provider. oldXIDs is used instead
+// when that transaction may be hours old.
+const recentXIDs, oldXIDs = 500_000, 5_000_000
 
 // LastCommit returns the commit timestamp of the provider's last transaction that the
 // node has applied, if it is among the newest half million here; else zero.
@@ -158,39 +156,38 @@ func (e *Engine) LastCommit(ctx context.Context, node string, sub topology.Subsc
 	if err != nil {
 		return time.Time{}, err
 	}
-	return lastCommit(ctx, s, sub, recent)
+	return lastCommit(ctx, s, sub, recentXIDs)
 }
 
 func lastCommit(ctx context.Context, s *postgres.Server, sub topology.Subscription, among int) (time.Time, error) {
 	var micros int64
 	err := slow(ctx, s, &micros, lastCommitSQL, sub.Origin, writer(sub), among)
-	return moment(micros), err
+	return fromMicros(micros), err
 }
 
-// stamped is the range of a node's newest five million transactions that still have a commit
-// timestamp, as a subquery: first and next. If the last checkpoint names no oldest one, timestamps were turned on after it.
-const stamped = `(SELECT n.next, greatest(n.next - 5000000, 3,
+// stampedRangeSQL is a subquery for the range [first, next) of a node's transaction ids that still have a commit
+// timestamp, limited to the newest five million. If the last checkpoint has no oldest_commit_ts_xid, commit timestamps
+// were turned on after it.
+const stampedRangeSQL = `(SELECT n.next, greatest(n.next - 5000000, 3,
 		CASE WHEN n.oldest >= 3 THEN n.next - (n.next % 4294967296 - n.oldest + 4294967296) % 4294967296 ELSE 3 END) AS first
 	FROM (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS next,
 		(SELECT coalesce(nullif(oldest_commit_ts_xid::text, '0'), split_part(next_xid, ':', 2))::bigint FROM pg_control_checkpoint()) AS oldest) n)`
 
-// stamps selects their commit timestamps c, as the middle part of a query.
-const stamps = `
-	FROM ` + stamped + ` s, generate_series(s.first, s.next - 1) x,
+// stampsSQL is the FROM and WHERE part of a query over that range, with the transaction id as x and its commit timestamp as c.
+const stampsSQL = `
+	FROM ` + stampedRangeSQL + ` s, generate_series(s.first, s.next - 1) x,
 		LATERAL pg_xact_commit_timestamp_origin((x % 4294967296)::text::xid) c
 	WHERE x % 4294967296 >= 3`
 
-// stampedSQL searches for a transaction of an origin with a commit timestamp that is not
-// later than a time, among those that still have one, and at most the newest five
-// million. Older transactions have none according to the control file, as of the last
-// checkpoint, or because the function returns NULL.
-const stampedSQL = `SELECT to_jsonb(EXISTS (SELECT` + stamps + ` AND c.roident IN ((SELECT roident FROM pg_replication_origin WHERE roname = $1), $3::bigint::oid)
+// stampedSQL searches that range for a transaction of a replication origin with a commit timestamp at or before $2.
+// Older transactions have no timestamp, either according to the control file as of the last checkpoint, or because the
+// function returns NULL.
+const stampedSQL = `SELECT to_jsonb(EXISTS (SELECT` + stampsSQL + ` AND c.roident IN ((SELECT roident FROM pg_replication_origin WHERE roname = $1), $3::bigint::oid)
 		AND (extract(epoch FROM c.timestamp) * 1000000)::bigint <= $2))`
 
-// Stamped reports whether the node has the commit timestamps of all that it applied of
-// the provider after a time. It does if it has that of an earlier transaction, because it
-// applies them in order and forgets the oldest first. A row whose timestamp is forgotten
-// would lose to any older write that has one.
+// Stamped reports whether the node still has the commit timestamps of everything that it has applied from the provider after
+// since. It does if it has the timestamp of an earlier transaction, because it applies transactions in order and discards the
+// oldest timestamps first. This matters because a row without a timestamp would lose to any older write that has one.
 func (e *Engine) Stamped(ctx context.Context, node string, sub topology.Subscription, since time.Time) (known bool, err error) {
 	err = e.slow(ctx, node, &known, stampedSQL, sub.Origin, since.UnixMicro(), writer(sub))
 	return known, err

@@ -12,7 +12,7 @@ import (
 	"healer/topology"
 )
 
-// MarkProven marks on a node that this life of its server lacks nothing. It replaces an older mark.
+// MarkProven marks on a node that the current run of its server has lost no transactions. It replaces an older mark.
 func (e *Engine) MarkProven(ctx context.Context, node string, id topology.Identity) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -33,7 +33,7 @@ func (e *Engine) MarkProven(ctx context.Context, node string, id topology.Identi
 	})
 }
 
-// proven returns the life that the node's mark names; zero without one.
+// proven returns the server identity in the node's Proven mark; zero if there is none.
 func proven(database, node string, marks []string) topology.Identity {
 	for _, name := range marks {
 		if of, id, ok := mark.ParseProven(database, name); ok && of == node {
@@ -43,22 +43,22 @@ func proven(database, node string, marks []string) topology.Identity {
 	return topology.Identity{}
 }
 
-// Both functions keep their values from the end of the recovery until the server stops.
+// The two pg_last_* functions in replayedSQL keep their values from the end of PostgreSQL's recovery until the server stops.
 const replayedSQL = `SELECT to_jsonb(CASE WHEN pg_last_wal_replay_lsn() <= $1::pg_lsn
-	THEN greatest((extract(epoch FROM pg_last_xact_replay_timestamp()) * 1000000)::bigint, ` + started + `) ELSE 0 END)`
+	THEN greatest((extract(epoch FROM pg_last_xact_replay_timestamp()) * 1000000)::bigint, ` + startedAtSQL + `) ELSE 0 END)`
 
-// ForkedAt returns a time between the node's last commit before it left a timeline at that position, and its
-// first one after that; zero if the server was restarted since.
+// ForkedAt returns a time between the node's last commit before it switched timelines at the LSN fork, and its first commit
+// after that. It returns zero if the server has been restarted since.
 func (e *Engine) ForkedAt(ctx context.Context, node string, fork topology.LSN) (time.Time, error) {
-	return with(e, node, func(s *postgres.Server) (time.Time, error) {
+	return withServer(e, node, func(s *postgres.Server) (time.Time, error) {
 		var micros int64
 		err := s.JSON(ctx, &micros, replayedSQL, fork.String())
-		return moment(micros), err
+		return fromMicros(micros), err
 	})
 }
 
-// HasRow reports whether the node has a row with these values, of which nil is NULL, and whether it was
-// written by transaction xid or an older one.
+// HasRow reports whether the node has a row with the given values (nil means NULL), and whether that row was written by
+// transaction xid or an older one.
 func (e *Engine) HasRow(ctx context.Context, node string, table topology.TableName, key map[string]*string, xid uint64) (has, old bool, err error) {
 	s, err := e.server(node)
 	if err != nil {

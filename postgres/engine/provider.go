@@ -16,22 +16,19 @@ import (
 )
 
 const (
-	// readLimit limits one reading of all nodes. A scan takes two, and a host that does
-	// not answer delays it by that time.
+	// readLimit is the timeout for reading all nodes once. A scan reads them twice, and an unresponsive host
+	// delays it by this time.
 	readLimit = 1500 * time.Millisecond
-	// firstAnswer is how long an observation waits for the provider of a new subscription
-	// that is otherwise unknown: for one scan.
+	// firstAnswer is how long an observation waits to learn the provider of a new subscription: the duration of one scan.
 	firstAnswer = 2 * readLimit
-	// scanAgain is the pause before the next scan if there is a subscription whose
-	// provider is not proved. It grows up to scanOften while a provider is unknown, else
-	// up to scanSeldom.
+	// scanAgain is the initial pause between scans while some subscription's provider is not proved. The pause grows up to
+	// scanOften while a provider is entirely unknown, and otherwise up to scanSeldom.
 	scanAgain, scanOften, scanSeldom = 250 * time.Millisecond, 5 * time.Second, time.Minute
 )
 
-// providers knows which node each subscription reads from. A scan reads all nodes, and
-// package links determines the providers from that. If it finds none, a fence mark of
-// Healer's has the provider that was known when it was made. Otherwise the provider is
-// unknown.
+// providers tracks which node each subscription reads from. A scan reads all nodes, and package links derives the providers
+// from the result. If that finds no provider, a fence mark on the subscription names the one that was known when it was fenced.
+// Otherwise the provider is unknown.
 type providers struct {
 	servers map[string]*postgres.Server
 	read    func(context.Context, *postgres.Server) (reading, error)
@@ -41,8 +38,8 @@ type providers struct {
 	scans   sync.WaitGroup
 
 	mu sync.Mutex
-	// known has the proved providers, also from before a restart; found has the result of
-	// the last scan for each subscription, also if it is empty.
+	// known holds the proved providers, including those from before a restart. found holds the last scan's result for each
+	// subscription, even if it is empty.
 	known, found map[string]links.Memory
 	fenced       map[string]string
 	// nodes are the nodes as of the last scan.
@@ -82,15 +79,15 @@ func (p *providers) of(node string, s Subscription) string {
 	return p.fenced[fenceKey(node, s.ID)]
 }
 
-// export returns what has to be remembered; the rest can be found again.
+// export returns the proved providers, to be stored across restarts. Everything else can be found again.
 func (p *providers) export() map[string]string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return remembered(p.known)
 }
 
-// learn records a node's subscriptions and scans, in the background, for providers that
-// are not proved. It waits a moment for new ones that are otherwise unknown.
+// learn records a node's subscriptions, and starts a background scan if one is due. It waits briefly for the providers of new
+// subscriptions that are still unknown.
 func (p *providers) learn(ctx context.Context, node string, subs []Subscription, fences []topology.Fence) {
 	p.note(node, subs, fences)
 	p.await(ctx, node, subs)
@@ -134,8 +131,8 @@ func (p *providers) refresh(ctx context.Context, node string, subs []Subscriptio
 	}
 }
 
-// matchAddresses uses the connection strings of subscriptions that no scan has covered in
-// time, as on a busy host. The next scan checks the result.
+// matchAddresses falls back on connection strings for subscriptions that no scan has covered in time, as can happen on a busy
+// host. The next scan verifies the result.
 func (p *providers) matchAddresses(node string, subs []Subscription) {
 	if !p.anyNew(node, subs) {
 		return
@@ -197,7 +194,7 @@ func (p *providers) note(node string, subs []Subscription, fences []topology.Fen
 	here := make(map[string]bool)
 	for _, s := range subs {
 		if s.ConnInfo == "" {
-			return // its connection string is unknown, and so is what has changed
+			return // without the connection string, there is no way to know which entries are stale
 		}
 		here[key(node, s)] = true
 	}
@@ -273,7 +270,7 @@ func (p *providers) match(nodes []links.Node, keys map[links.End]string) {
 	p.next = time.Now().Add(p.pause)
 }
 
-// notRead reports whether a node of that name was not read.
+// notRead reports whether the scan failed to read the named node.
 func notRead(nodes []links.Node, name string) bool {
 	return slices.ContainsFunc(nodes, func(n links.Node) bool { return n.Name == name && !n.Read })
 }

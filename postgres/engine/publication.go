@@ -18,11 +18,10 @@ const (
 	pubInserts = "healer_inserts"
 )
 
-// Publications returns the publications for decoding the source's WAL, so that they
-// include every table which target receives from lost. These are Healer's own if they
-// cover the tables, because they are made for cases that the mesh's do not cover.
-// Otherwise they are those of the source that target subscribes to, if they publish the
-// complete tables. If neither do, it returns a fault ("no_publication").
+// Publications returns the publications with which to decode the source's WAL, so that it includes every table that target
+// receives from lost. Healer's own are preferred if they cover these tables, because they exist for the cases that the mesh's
+// publications do not cover. Otherwise it returns the source's publications that target subscribes to, if they publish these
+// tables completely. If neither will do, it returns a Fault ("no_publication").
 func (e *Engine) Publications(ctx context.Context, source, target, lost string) ([]string, error) {
 	s, d, err := e.at(ctx, source)
 	if err != nil {
@@ -31,7 +30,7 @@ func (e *Engine) Publications(ctx context.Context, source, target, lost string) 
 	if d.plugged() != nil {
 		return e.sets(ctx, source, target, lost)
 	}
-	t, subs, err := e.readings(ctx, target, lost, source)
+	t, subs, err := e.subscriptionsTo(ctx, target, lost, source)
 	if err != nil {
 		return nil, err
 	}
@@ -68,31 +67,30 @@ func (e *Engine) Publications(ctx context.Context, source, target, lost string) 
 // published has an entry for each table of each publication.
 type published []shape
 
-// shape is how one publication publishes one table.
+// shape describes how one publication publishes one table.
 type shape struct {
 	topology.TableName
 	Publication string `json:"publication"`
 	// Filter is the row filter's expression; empty when there is none.
 	Filter string `json:"filter"`
-	// Sifted is a row filter that no publication has, but that the replay applies.
+	// Sifted is the row filter of a replication set. No publication contains it; the replay applies it instead.
 	Sifted string `json:"-"`
 	// Columns are the columns published, in order; empty when all are.
 	Columns []string `json:"columns"`
-	// Identity is the replica identity of the table on this node: the key's columns, "*"
-	// for all, empty for none. briefSQL has it only where a filter or a column list depends on it.
+	// Identity is the table's replica identity on this node: the key's columns, "*" for FULL, or empty for none. briefSQL reads
+	// it only for tables with a row filter or a column list.
 	Identity string `json:"identity"`
 	Insert   bool   `json:"insert"`
 	Update   bool   `json:"update"`
 	Delete   bool   `json:"delete"`
 	Truncate bool   `json:"truncate"`
-	// Typed are all published columns.
+	// Typed lists all published columns with their types.
 	Typed []topology.Column `json:"typed"`
-	// Age is how many transactions ago it was last changed to be published like this;
-	// arbitrary if that was long ago.
+	// Age is how many transactions ago the table began to be published in this way. It is arbitrary if that was long ago.
 	Age int64 `json:"age"`
 }
 
-// whole reports that all rows and columns of the table are published.
+// whole reports whether all rows and columns of the table are published.
 func whole(s shape) bool {
 	return s.Filter == "" && len(s.Columns) == 0 && s.Insert && s.Update && s.Delete
 }
@@ -164,8 +162,9 @@ const IdentitySQL = `(SELECT CASE WHEN min(i.key) = max(i.key) AND count(i.key) 
 		JOIN pg_class leaf ON leaf.oid = part.oid
 	) i)`
 
-// fromTheStartSQL holds for row r of pg_publication_rel if no change of another node can have come before it: the transaction that
-// has created the table has written it, or a record of the journal has, under a subscription's origin.
+// fromTheStartSQL is true for row r of pg_publication_rel if the table was published before any change from another node could
+// reach it. That is the case if the row was written by the transaction that created the table, or by a replicated DDL journal
+// record, under a subscription's replication origin.
 const fromTheStartSQL = `CASE WHEN current_setting('track_commit_timestamp')::boolean THEN (
 	SELECT w.timestamp = (SELECT pg_xact_commit_timestamp(a.xmin) FROM pg_attribute a WHERE a.attrelid = r.prrelid AND a.attnum = -1)
 		OR w.roident IN (SELECT roident FROM pg_replication_origin WHERE starts_with(roname, 'pg_'))
@@ -185,10 +184,9 @@ const publishedAgeSQL = `least(CASE WHEN age(p.xmin) < 0 THEN 2147483647 ELSE ag
 			WHERE s.pnpubid = p.oid AND s.pnnspid = c.relnamespace
 		) ages) END)`
 
-// PublishedSQL is the query for how the publications named in parameter 1 publish, with
-// an entry for each table of each. pg_publication_tables has what a publication really
-// publishes: the root of a partitioned table or its partitions, and each table of schemas
-// and of FOR ALL TABLES.
+// PublishedSQL is a query that describes the publications named in $1, with an entry for each table of each. It uses
+// pg_publication_tables, which shows what is really published: either the root of a partitioned table or its partitions, and
+// the individual tables of FOR TABLES IN SCHEMA and FOR ALL TABLES.
 const PublishedSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object(
 		'schema', t.schemaname, 'name', t.tablename, 'publication', t.pubname,
 		'filter', coalesce(t.rowfilter, ''),
@@ -207,17 +205,17 @@ const PublishedSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object(
 	JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
 	WHERE t.pubname = ANY ($1)`
 
-// listsSQL is whether the publication of row t of pg_publication_tables has any column list.
+// listsSQL is true if the publication of row t of pg_publication_tables has a column list for any table.
 const listsSQL = `t.pubname IN (SELECT pubname FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid WHERE r.prattrs IS NOT NULL)`
 
-// listedSQL is the columns of that row, unless they are all that the table stores.
+// listedSQL selects the published columns of that row, or NULL if all stored columns are published.
 const listedSQL = `CASE WHEN ` + listsSQL + ` THEN (
 	SELECT t.attnames FROM pg_namespace n JOIN pg_class c ON c.relnamespace = n.oid JOIN pg_attribute a ON a.attrelid = c.oid
 	WHERE n.nspname = t.schemaname AND c.relname = t.tablename AND a.attnum > 0
 		AND NOT a.attisdropped AND a.attgenerated = '' AND NOT a.attname = ANY (t.attnames) LIMIT 1) END`
 
-// briefSQL is PublishedSQL without what takes most of its time: types, age, and the identity of a table that is published
-// without a row filter or a column list.
+// briefSQL is PublishedSQL without its most expensive parts: column types, ages, and the replica identity of tables that have
+// no row filter or column list.
 const briefSQL = `SELECT coalesce(json_agg(s), '[]') FROM (
 	SELECT t.schemaname AS schema, t.tablename AS name, t.pubname AS publication, t.rowfilter AS filter, ` + listedSQL + ` AS columns,
 		CASE WHEN t.rowfilter IS NOT NULL OR ` + listsSQL + ` THEN (SELECT ` + IdentitySQL + `

@@ -6,23 +6,23 @@ import (
 	"healer/topology"
 )
 
-// Pulse is what the replication processes of a node are doing at one moment. It tells more than an
-// observation, and is read only while a link does not move.
+// Pulse is a snapshot of what a node's replication processes are doing. It is more detailed than an observation, and is read
+// only while a link makes no progress.
 type Pulse struct {
-	// Inserted is the end of the node's log, with what is not flushed yet.
+	// Inserted is the node's WAL insert LSN, which includes WAL that is not flushed yet.
 	Inserted topology.LSN `json:"inserted"`
-	// Senders are by the name of their slot, Appliers by that of their subscription.
+	// Senders is keyed by slot name, and Appliers by subscription name.
 	Senders  map[string]Sender  `json:"senders"`
 	Appliers map[string]Applier `json:"-"`
 }
 
 // Sender is the provider's end of a link.
 type Sender struct {
-	// PID is the walsender's; 0 if there is none. Wait is its wait event in lower case, since
-	// releases spell it differently.
+	// PID is the walsender's process id; 0 if there is none. Wait is its wait event, in lower case because the capitalization
+	// differs between PostgreSQL versions.
 	PID  int    `json:"pid"`
 	Wait string `json:"wait"`
-	// Sent is how far it has read the log, Written how far the subscriber says it has received it.
+	// Sent is the LSN up to which it has read the WAL. Written is the LSN that the subscriber has reported as received.
 	Sent    topology.LSN `json:"sent"`
 	Written topology.LSN `json:"written"`
 	// Replied changes with each reply of the subscriber that it has processed.
@@ -33,32 +33,33 @@ type Sender struct {
 
 // Applier is the subscriber's end of a link.
 type Applier struct {
-	// PID is the apply worker's; 0 if there is none. Wait is its wait event, Rest what that means.
+	// PID is the apply worker's process id; 0 if there is none. Wait is its wait event, and Rest the state that this implies.
 	PID  int
 	Wait string
 	Rest Rest
 	// Heard is as in Worker.
 	Heard string
-	// Open: it has begun a transaction. Busy: it or one of its helpers computes, reads or writes.
+	// Open: it has begun a transaction. Busy: it or another worker of the subscription is computing or doing I/O.
 	Open, Busy bool
 	// Overdue: it has waited for longer than wal_receiver_timeout, which should have ended it.
 	Overdue bool
-	// Copying: an extension makes the first copy of the tables, before it streams.
+	// Copying: pglogical or Spock is making the initial copy of the tables, and is not streaming yet.
 	Copying bool
-	// Migrating: it or one of its helpers runs a recorded schema change, which may write nothing for a long time.
+	// Migrating: it or another worker of the subscription is running a recorded schema change, which may write
+	// nothing for a long time.
 	Migrating bool
-	// Locked is the worker that waits for another session's lock; 0 if none does.
+	// Locked is the process id of a worker that is waiting for another session's lock; 0 if there is none.
 	Locked int
 	// NoRoom: max_logical_replication_workers or max_worker_processes allows no further worker.
 	NoRoom bool
 }
 
-// background is what the server's background processes do.
+// background describes what the server's background processes are doing.
 type background struct {
 	Processes map[int]struct {
 		Class   string `json:"class"`
 		Writing bool   `json:"writing"`
-		// Migrating is told by the name that the trigger of the journal gives to its session.
+		// Migrating is recognized by the application_name that the DDL journal's trigger sets.
 		Migrating bool `json:"migrating"`
 	} `json:"processes"`
 	// Timeout is wal_receiver_timeout in seconds.
@@ -79,7 +80,8 @@ const pulseFields = `'inserted', pg_current_wal_insert_lsn(),
 	'no_room', (SELECT count(pid) >= current_setting('max_logical_replication_workers')::int FROM pg_stat_subscription)
 		OR (SELECT count(*) >= current_setting('max_worker_processes')::int FROM pg_stat_activity WHERE backend_type <> ALL (` + noWorkers + `))`
 
-// noWorkers are the kinds of processes that max_worker_processes does not count. Workers name their own.
+// noWorkers lists the backend types that do not count against max_worker_processes. Background workers choose their own type
+// names, so they cannot be listed.
 const noWorkers = `'{client backend, autovacuum launcher, autovacuum worker, background writer, checkpointer, walwriter, walsender,
 	walreceiver, startup, archiver, walsummarizer, slotsync worker, io worker}'`
 
@@ -121,7 +123,7 @@ func (b background) applier(d Dialect, sub Subscription) Applier {
 		a.Migrating = a.Migrating || p.Migrating
 		switch p.Class {
 		case "Lock":
-			if w.Wait != "applytransaction" { // by that lock a leader and its helper wait for each other
+			if w.Wait != "applytransaction" { // a leader and its parallel apply worker wait for each other on this lock
 				a.Locked = w.PID
 			}
 		case "", "IO", "LWLock", "Timeout":

@@ -9,10 +9,10 @@ import (
 	"healer/postgres"
 )
 
-// What the message queues of the engines have in common.
+// This file has the handling of queue messages that pglogical and Spock share.
 
-// Concerns reports whether a message for some sets reaches subscribers of others. A
-// message without sets reaches all.
+// Concerns reports whether a message addressed to the replication sets in text, an array literal, reaches a subscriber of sets.
+// A message without sets reaches everyone.
 func Concerns(text string, sets []string) bool {
 	named, err := names(text)
 	return err != nil || len(named) == 0 || slices.ContainsFunc(named, func(s string) bool { return slices.Contains(sets, s) })
@@ -50,8 +50,8 @@ func names(text string) ([]string, error) {
 	return out, nil
 }
 
-// SetSequence parses a message that sets a sequence. It sets the sequence only forward,
-// because it may have another node's later value.
+// SetSequence returns the Command for a message that sets a sequence. The command only moves the sequence forward, because it
+// may already have a later value from another node.
 func SetSequence(message string) Command {
 	var m struct {
 		Schema string `json:"schema_name"`

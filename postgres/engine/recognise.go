@@ -9,17 +9,16 @@ import (
 	"healer/topology"
 )
 
-// committedSQL searches for a transaction with exactly this commit timestamp. Only if
-// older transactions are known does its absence mean anything.
+// committedSQL searches for a transaction with exactly the commit timestamp $1. Its absence only means something if the server
+// still has older timestamps.
 const committedSQL = `SELECT to_jsonb(CASE
 		WHEN bool_or((extract(epoch FROM c.timestamp) * 1000000)::bigint = $1) THEN '` + string(topology.SharedFound) + `'
 		WHEN bool_or((extract(epoch FROM c.timestamp) * 1000000)::bigint < $1) THEN '` + string(topology.SharedMissing) + `'
-		ELSE '` + string(topology.SharedForgotten) + `' END::text)` + stamps
+		ELSE '` + string(topology.SharedForgotten) + `' END::text)` + stampsSQL
 
-// Recognise handles fences that do not name the lost server. For each it adds whether the
-// node that is back has committed the last transaction that the survivor has applied of
-// it. The node itself is read again after all others, so that what they report about it
-// applies to its present state.
+// Recognise identifies a returned node for fences that do not record the lost server's identity. For each such fence it notes
+// whether the returned server has committed the last transaction that the survivor applied from the node. The node itself is
+// read again afterwards, so that the results apply to its current state.
 func (e *Engine) Recognise(ctx context.Context, obs topology.Observation, node string) (topology.Observation, error) {
 	obs.Nodes = slices.Clone(obs.Nodes)
 	back, _ := obs.Node(node)
@@ -38,14 +37,13 @@ func (e *Engine) Recognise(ctx context.Context, obs topology.Observation, node s
 	}
 	if i := slices.IndexFunc(obs.Nodes, func(n topology.NodeState) bool { return n.Name == node }); i >= 0 {
 		obs.Nodes[i] = e.Observe(ctx, node)
-		e.markBare(obs)
+		e.correctEmptyNodes(obs)
 	}
 	return obs, ctx.Err()
 }
 
-// shares searches the server that is back for the last transaction that survivor n has
-// applied of it. That is expensive and the result does not change, so each is searched
-// for once.
+// shares searches the returned server for the last transaction that survivor n has applied from it. The search is expensive and
+// its result does not change, so it is cached.
 func (e *Engine) shares(ctx context.Context, n topology.NodeState, sub topology.Subscription, back topology.NodeState) (topology.Shared, error) {
 	key := fmt.Sprint(n.Name, sub.ID, sub.Origin, sub.Progress, back.Name, back.Identity)
 	e.mu.Lock()
@@ -72,7 +70,7 @@ func (e *Engine) shares(ctx context.Context, n topology.NodeState, sub topology.
 }
 
 func shared(ctx context.Context, survivor *postgres.Server, sub topology.Subscription, back *postgres.Server) (topology.Shared, error) {
-	last, err := lastCommit(ctx, survivor, sub, longAgo)
+	last, err := lastCommit(ctx, survivor, sub, oldXIDs)
 	if err != nil {
 		return "", err
 	}

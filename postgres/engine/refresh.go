@@ -14,18 +14,18 @@ const offeredSQL = `SELECT coalesce(jsonb_agg(DISTINCT jsonb_build_object('schem
 	FROM pg_get_publication_tables(VARIADIC (SELECT array_agg(pubname::text) FROM pg_publication WHERE pubname = ANY ($1))) t
 	JOIN pg_class c ON c.oid = t.relid JOIN pg_namespace n ON n.oid = c.relnamespace`
 
-// unsubscribedSQL lists the tables that subscription $1 does not have, or has got since the mark $2 was made.
+// unsubscribedSQL lists the tables that are not in subscription $1, or were added to it after the mark $2 was created.
 const unsubscribedSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nspname, 'name', c.relname)), '[]')
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384 AND coalesce((
 		SELECT age(r.xmin) BETWEEN 0 AND (SELECT coalesce(max(age(o.xmin)), -1) FROM pg_replication_origin o WHERE o.roname = $2)
 		FROM pg_subscription_rel r WHERE r.srrelid = c.oid AND r.srsubid = $1::bigint::oid), true)`
 
-// Unreceived returns, sorted, the node's tables whose changes on the provider do not reach it, without any error. With
-// PostgreSQL's own replication they are published, but the subscription was not refreshed for them, or Refresh is not
-// finished. With an extension they are in the node's replication sets, and not in the provider's.
+// Unreceived returns, sorted, the node's tables that silently receive no changes from the provider. With native replication,
+// these are published, but the subscription has not been refreshed for them, or Refresh has not finished. With pglogical or
+// Spock, they are in the node's replication sets but not in the provider's.
 func (e *Engine) Unreceived(ctx context.Context, node, provider string) ([]topology.TableName, error) {
-	s, sub, err := e.reading(ctx, node, provider)
+	s, sub, err := e.subscriptionTo(ctx, node, provider)
 	if err != nil {
 		return nil, err
 	}
@@ -43,10 +43,10 @@ func (e *Engine) Unreceived(ctx context.Context, node, provider string) ([]topol
 	return slices.Compact(out), err
 }
 
-// Absent returns, sorted, the tables that the provider publishes to the node, and that do not exist there. It finds none
-// with an extension.
+// Absent returns, sorted, the tables that the provider publishes to the node but that do not exist there. With pglogical or
+// Spock it returns none.
 func (e *Engine) Absent(ctx context.Context, node, provider string) ([]topology.TableName, error) {
-	s, sub, err := e.reading(ctx, node, provider)
+	s, sub, err := e.subscriptionTo(ctx, node, provider)
 	if err != nil {
 		return nil, err
 	}
@@ -84,10 +84,10 @@ func (e *Engine) unsent(ctx context.Context, node, provider string, sets []strin
 	return without(ours.tableNames(), theirs.tableNames()), nil
 }
 
-// Refresh has a subscription of PostgreSQL's own receive all that is published, from now on. It copies nothing: in a mesh
-// each row would come from every provider. A mark keeps the new tables among the Unreceived until Refreshed.
+// Refresh makes a native subscription receive all published tables from now on. It copies no data, because in a mesh each row
+// would arrive from every provider. A mark keeps the new tables listed by Unreceived until Refreshed is called.
 func (e *Engine) Refresh(ctx context.Context, node, provider string) error {
-	s, sub, err := e.reading(ctx, node, provider)
+	s, sub, err := e.subscriptionTo(ctx, node, provider)
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (e *Engine) Refresh(ctx context.Context, node, provider string) error {
 	return postgres.Wrap(node, err)
 }
 
-// Refreshed notes that the node has the rows that it had missed before Refresh.
+// Refreshed records that the node now has the rows that it missed before Refresh.
 func (e *Engine) Refreshed(ctx context.Context, node, provider string) error {
 	s, err := e.server(node)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"healer/topology"
 )
 
-// MoveRelay records that what was relayed up to from need not be read again.
+// MoveRelay records in the takeover mark that the transactions relayed up to from need not be read again.
 func (e *Engine) MoveRelay(ctx context.Context, node string, sub topology.Subscription, from topology.LSN) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -37,9 +37,9 @@ func takeoverChanged(node string, sub topology.Subscription) error {
 	return topology.Faultf(topology.Conflict, "link_changed", "%s: another plan has taken over subscription %q", node, sub.Name)
 }
 
-// yieldRelay ends a relay in the transaction that fences its subscription. What was carried and not compared
-// becomes an open gap, which the recovery finishes like one of its own.
-func yieldRelay(ctx context.Context, tx postgres.Tx, s *postgres.Server, sub topology.Subscription, m mark.Takeover) error {
+// endRelayForFence ends a relay, within the transaction that fences its subscription. Transactions that were relayed but not
+// yet compared become an open gap, which the recovery then finishes like any other.
+func endRelayForFence(ctx context.Context, tx postgres.Tx, s *postgres.Server, sub topology.Subscription, m mark.Takeover) error {
 	var idle bool
 	var progress string
 	if err := tx.QueryRow(ctx, `SELECT pg_try_advisory_xact_lock($1), coalesce(pg_replication_origin_progress($2, true), '0/0')::text`,
@@ -73,12 +73,12 @@ func (e *Engine) Connects(ctx context.Context, node string, sub topology.Subscri
 	}
 }
 
-// WhyNoRelay says why via's log may lack something that node would get from the provider itself; empty if it has
-// all. A relay moves the node's progress, so the provider would never send that.
+// WhyNoRelay explains why via's WAL may lack something that node would receive directly from the provider; empty if it has
+// everything. This matters because a relay advances the node's progress, so the provider would never send the missing part.
 func (e *Engine) WhyNoRelay(ctx context.Context, provider, node, via string) (string, error) {
 	var tables [2][]topology.TableName
 	for i, name := range []string{node, via} {
-		s, sub, err := e.reading(ctx, name, provider)
+		s, sub, err := e.subscriptionTo(ctx, name, provider)
 		if err != nil {
 			return "", err
 		}
@@ -102,9 +102,9 @@ func (e *Engine) WhyNoRelay(ctx context.Context, provider, node, via string) (st
 	return "", nil
 }
 
-// ConfirmRelayed moves the subscription's slot on its provider to lsn, as its worker would: the subscriber must
-// have everything before that on disk. It returns false while a walsender that has lost its subscriber still holds
-// the slot. That one is ended if Healer's role may do so; otherwise it ends after wal_sender_timeout.
+// ConfirmRelayed advances the subscription's slot on its provider to lsn, as its apply worker would. The subscriber must have
+// flushed everything before lsn. It returns false while a walsender that has lost its subscriber still holds the slot. That
+// walsender is terminated if Healer's role may do so, and otherwise exits after wal_sender_timeout.
 func (e *Engine) ConfirmRelayed(ctx context.Context, sub topology.Subscription, lsn topology.LSN) (bool, error) {
 	s, err := e.server(sub.Provider)
 	if err != nil {
@@ -120,8 +120,8 @@ func (e *Engine) ConfirmRelayed(ctx context.Context, sub topology.Subscription, 
 	return err == nil, err
 }
 
-// MatchFailover makes the subscription's slot a failover slot if the subscription asks for one. A copy of a slot is
-// none. The slot must not be in use.
+// MatchFailover makes the subscription's slot a failover slot if the subscription has that option. A copied slot does not
+// inherit it. The slot must not be in use.
 func (e *Engine) MatchFailover(ctx context.Context, node string, sub topology.Subscription) error {
 	s, t, err1 := e.at(ctx, node)
 	provider, there, err2 := e.at(ctx, sub.Provider)

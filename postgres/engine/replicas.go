@@ -8,29 +8,28 @@ import (
 	"healer/topology"
 )
 
-// Replica is how a node receives a table from another.
+// Replica describes how a node receives a table from another node.
 type Replica struct {
 	topology.TableName
 	// Columns are the columns that are sent; nil means all that are stored.
 	Columns []string
 	// Filter is the row filter, with unqualified columns; empty means all rows.
 	Filter string
-	// Omits are the operations that are not sent: then the nodes' rows differ on purpose.
+	// Omits lists the operations that are not published. If there are any, the nodes' rows may differ on purpose.
 	Omits []string
 }
 
-// Replicas returns the tables that the node receives from the provider, with their
-// columns and filters: several publications of one table send everything that any of them
-// sends.
+// Replicas returns the tables that the node receives from the provider, with their columns and row filters. If a table is in
+// several publications, the node receives the union of what they send.
 func (e *Engine) Replicas(ctx context.Context, node, provider string) ([]Replica, error) {
 	ready, _, err := e.Subscribed(ctx, node, provider)
 	return ready, err
 }
 
-// Subscribed returns Replicas and Unready from one reading, so that a table whose initial copy ends meanwhile is in
-// one of them.
+// Subscribed returns the results of Replicas and Unready from a single read, so that a table whose initial copy finishes
+// meanwhile is not missed by both.
 func (e *Engine) Subscribed(ctx context.Context, node, provider string) (ready []Replica, copying []topology.TableName, err error) {
-	s, sub, err := e.reading(ctx, node, provider)
+	s, sub, err := e.subscriptionTo(ctx, node, provider)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -73,7 +72,7 @@ func (e *Engine) Received(ctx context.Context, node string) (out []topology.Tabl
 
 // Unready returns the tables whose initial copy from the provider is not finished.
 func (e *Engine) Unready(ctx context.Context, node, provider string) ([]topology.TableName, error) {
-	s, sub, err := e.reading(ctx, node, provider)
+	s, sub, err := e.subscriptionTo(ctx, node, provider)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +80,8 @@ func (e *Engine) Unready(ctx context.Context, node, provider string) ([]topology
 	return tables.Unready, err
 }
 
-// replica merges the entries, which are all of that table; false if there is none: it is no longer published.
+// replica combines the entries, which must all be for the named table. It returns false if there are none, which means that the
+// table is no longer published.
 func (p published) replica(name topology.TableName) (Replica, bool) {
 	r := Replica{TableName: name}
 	var filters []string

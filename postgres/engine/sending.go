@@ -10,9 +10,9 @@ import (
 	"healer/topology"
 )
 
-// Sending returns what the node's log has to be decoded with to read its own transactions as the others
-// receive them: the publications or replication sets that they subscribe to. Where pgoutput decodes the log
-// of an engine without publications, these are Healer's own, once they have all tables.
+// Sending returns the publications or replication sets with which to decode the node's local transactions as the other nodes
+// receive them: those that the others subscribe to. If the engine has no publications but is decoded with pgoutput, it returns
+// Healer's own, once they contain all tables.
 func (e *Engine) Sending(ctx context.Context, node string) (publications []string, err error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -22,7 +22,7 @@ func (e *Engine) Sending(ctx context.Context, node string) (publications []strin
 		if peer == node {
 			continue
 		}
-		_, sub, err := e.reading(ctx, peer, node)
+		_, sub, err := e.subscriptionTo(ctx, peer, node)
 		if err != nil {
 			return nil, err
 		}
@@ -59,9 +59,9 @@ func (e *Engine) ownPublications(ctx context.Context, s *postgres.Server, sets [
 	return ours.names(), nil
 }
 
-// Decoded returns the publications with which pgoutput decodes the node's log, and what they have of each table:
-// those through which others read from it or, of an engine without publications, Healer's own, which may lack
-// tables.
+// Decoded returns the publications with which pgoutput decodes the node's WAL, and how they publish each table. These
+// are the publications in read, which other nodes subscribe to. For an engine without publications they are Healer's
+// own, which may lack some tables.
 func (e *Engine) Decoded(ctx context.Context, node string, read []string) (publications []string, tables []Replica, err error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -81,14 +81,14 @@ func (e *Engine) Decoded(ctx context.Context, node string, read []string) (publi
 	return publications, lines.replicas(), err
 }
 
-// Written returns the format of the stream of a node's log with those publications or replication sets; nil if
-// pgoutput sends it.
+// Written returns the Format for streaming a node's WAL with the given publications or replication sets; nil if
+// the stream uses pgoutput.
 func (e *Engine) Written(ctx context.Context, node string, publications []string) (Format, error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil || t.plugged() == nil {
 		return nil, err
 	}
-	reading, err := t.reading(ctx, s)
+	reading, err := t.readFormatInfo(ctx, s)
 	if err != nil {
 		return nil, err
 	}

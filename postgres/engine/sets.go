@@ -9,14 +9,14 @@ import (
 	"healer/topology"
 )
 
-// sameSets refuses a source that receives less from the lost node than the target: it
-// cannot provide the rest.
+// sameSets fails if the source subscribes to fewer of the lost node's sets than the target does, because it
+// could not provide the rest.
 func (e *Engine) sameSets(ctx context.Context, source, target, lost string) error {
-	_, theirs, err := e.reading(ctx, target, lost)
+	_, theirs, err := e.subscriptionTo(ctx, target, lost)
 	if err != nil {
 		return err
 	}
-	_, own, err := e.reading(ctx, source, lost)
+	_, own, err := e.subscriptionTo(ctx, source, lost)
 	if err != nil {
 		return err
 	}
@@ -32,9 +32,8 @@ func (e *Engine) sameSets(ctx context.Context, source, target, lost string) erro
 	return nil
 }
 
-// Filters returns the row filters between the lost node and the target, if the source's
-// log is decoded without them. They are taken from the source's own sets, because the
-// lost node cannot be read.
+// Filters returns the row filters between the lost node and the target, if the source's WAL is decoded without them. They are
+// taken from the source's own sets, because the lost node cannot be read.
 func (e *Engine) Filters(ctx context.Context, source, target, lost string) (map[topology.TableName]string, error) {
 	s, err := e.server(source)
 	if err != nil {
@@ -44,7 +43,7 @@ func (e *Engine) Filters(ctx context.Context, source, target, lost string) (map[
 	if err != nil || t.Decodable() || t.plugged() != nil {
 		return nil, err
 	}
-	_, sub, err := e.reading(ctx, target, lost)
+	_, sub, err := e.subscriptionTo(ctx, target, lost)
 	if err != nil {
 		return nil, err
 	}
@@ -61,10 +60,10 @@ func (e *Engine) Filters(ctx context.Context, source, target, lost string) (map[
 	return out, nil
 }
 
-// Queue returns the table through which the node's provider sends messages that are not
-// row changes; zero if there is none. It must be neither changed nor compared.
+// Queue returns the table through which the node's provider sends messages other than row changes; zero if there is none. This
+// table must be neither changed nor compared.
 func (e *Engine) Queue(ctx context.Context, node string) (topology.TableName, error) {
-	return with(e, node, func(s *postgres.Server) (topology.TableName, error) {
+	return withServer(e, node, func(s *postgres.Server) (topology.TableName, error) {
 		t, err := e.dialectOf(ctx, s)
 		if err != nil {
 			return topology.TableName{}, err
@@ -76,7 +75,7 @@ func (e *Engine) Queue(ctx context.Context, node string) (topology.TableName, er
 // Command returns what a row of the queue, received from the provider, asks the node to
 // do.
 func (e *Engine) Command(ctx context.Context, node, provider string, row map[string]string) (Command, error) {
-	s, sub, err := e.reading(ctx, node, provider)
+	s, sub, err := e.subscriptionTo(ctx, node, provider)
 	if err != nil {
 		return Command{}, err
 	}

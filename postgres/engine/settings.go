@@ -11,8 +11,8 @@ import (
 	"healer/topology"
 )
 
-// subscriptionSettings are the options of a subscription, as columns of pg_subscription:
-// a later release has more of them.
+// subscriptionSettings holds a subscription's options, as columns of pg_subscription. Older PostgreSQL
+// versions lack some of them.
 type subscriptionSettings struct {
 	Owner            string `json:"owner"`
 	Binary           bool   `json:"subbinary"`
@@ -32,7 +32,8 @@ type subscriptionSettings struct {
 const readableColumnsSQL = `SELECT to_jsonb(string_agg(quote_ident(attname), ', ')) FROM pg_attribute
 	WHERE attrelid = 'pg_subscription'::regclass AND attnum > 0 AND attname <> 'subconninfo' AND has_column_privilege(attrelid, attnum, 'SELECT')`
 
-// settingsOf asks for the columns first: they differ between releases, and a whole row needs the right to read subconninfo.
+// settingsOf reads a subscription's options. It first looks up the readable columns, because they differ between versions, and
+// selecting the whole row needs the privilege to read subconninfo.
 func settingsOf(ctx context.Context, s *postgres.Server, id uint32) (set subscriptionSettings, err error) {
 	var columns string
 	if err := s.JSON(ctx, &columns, readableColumnsSQL); err != nil {
@@ -43,7 +44,7 @@ func settingsOf(ctx context.Context, s *postgres.Server, id uint32) (set subscri
 	return set, err
 }
 
-// options returns those that differ from the defaults of some release.
+// options returns the CREATE SUBSCRIPTION options whose values differ from the default in some PostgreSQL version.
 func (s subscriptionSettings) options() []string {
 	out := []string{"streaming = " + map[string]string{"t": "on", "p": "parallel"}[s.Streaming]}
 	if s.Streaming == "f" || s.Streaming == "" {
@@ -71,9 +72,9 @@ func (s subscriptionSettings) options() []string {
 	return out
 }
 
-// superusers reports whether PostgreSQL lets only a superuser create the subscription:
-// for other roles the connection string must have a password. One that is hidden is taken to have it.
-func (l Link) superusers() bool {
+// needsSuperuser reports whether only a superuser may create the subscription. Other roles must have a password in the
+// connection string. A connection string that cannot be read is assumed to have one.
+func (l Link) needsSuperuser() bool {
 	info, err := conninfo.ParseStored(l.ConnInfo)
 	return slices.Contains(l.Options, "password_required = false") || l.ConnInfo != "" && (err != nil || info.Get("password") == "")
 }
@@ -84,8 +85,8 @@ type role struct {
 	Me    string `json:"me"`
 	Super bool   `json:"super"`
 	Owner bool   `json:"owner"`
-	// Sets is set if Healer's role may become the owner, Creates if it may create
-	// subscriptions, Database if it may do so in this database.
+	// Sets is true if Healer's role may SET ROLE to the owner, Creates if it has pg_create_subscription, and Database if it has
+	// CREATE on this database.
 	Sets     bool `json:"sets"`
 	Creates  bool `json:"creates"`
 	Database bool `json:"database"`
@@ -96,9 +97,8 @@ const roleSQL = `SELECT jsonb_build_object('me', current_user, 'super', m.rolsup
 	'database', has_database_privilege(current_database(), 'CREATE'))
 	FROM pg_roles m LEFT JOIN pg_roles o ON o.rolname = $1 WHERE m.rolname = current_user`
 
-// MayJoin returns an error if Join could not create the subscription on the node with its
-// owner, or if the owner could not apply changes of these tables, with the GRANT that
-// fixes it. Missing tables are ignored.
+// MayJoin checks that Join could create the subscription on the node with its owner, and that the owner could apply changes to
+// the given tables. If not, the error includes the GRANT that fixes it. Missing tables are ignored.
 func (e *Engine) MayJoin(ctx context.Context, node string, l Link, tables []topology.TableName) error {
 	s, err := e.server(node)
 	if err != nil || l.Owner == "" {
@@ -129,7 +129,7 @@ func (r role) missing(database string, l Link) (out []string) {
 		return nil
 	}
 	me, owner := postgres.Ident(r.Me), postgres.Ident(l.Owner)
-	if l.superusers() {
+	if l.needsSuperuser() {
 		return []string{"ALTER ROLE " + me + " SUPERUSER, because the subscription connects without a password"}
 	}
 	if !r.Creates {
@@ -144,11 +144,9 @@ func (r role) missing(database string, l Link) (out []string) {
 	return out
 }
 
-// deniedSQL selects tables whose changes an apply worker cannot apply. It becomes the
-// table's owner, or, with run_as_owner, needs the privileges itself
-// (SwitchToUntrustedUser and TargetPrivilegesCheck in PostgreSQL's worker). The
-// parameters are the subscription's owner, run_as_owner, and the tables' schemas and
-// names.
+// deniedSQL selects the tables to which an apply worker may not apply changes. The worker switches to the table's owner or,
+// with run_as_owner, needs the privileges itself (SwitchToUntrustedUser and TargetPrivilegesCheck in PostgreSQL's worker). The
+// parameters are the subscription's owner, run_as_owner, and the tables' schemas and names.
 const deniedSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nspname, 'name', c.relname, 'owner', pg_get_userbyid(c.relowner))
 		ORDER BY n.nspname, c.relname), '[]')
 	FROM unnest($3::text[], $4::text[]) AS t(schema, name) JOIN pg_namespace n ON n.nspname = t.schema
@@ -182,12 +180,11 @@ func (e *Engine) applies(ctx context.Context, s *postgres.Server, subscription, 
 	}
 }
 
-// Applies returns an error if a subscription runs but cannot apply changes, because its
-// owner lacks the privileges. Otherwise only the log would show that, at the first
-// change.
+// Applies returns an error if a subscription runs but cannot apply changes, because its owner lacks the privileges. Without
+// this check, the problem would only show in the server log, at the first change.
 func (e *Engine) Applies(ctx context.Context, pairs []Pair) error {
 	for _, p := range pairs {
-		s, sub, err := e.reading(ctx, p.To, p.From)
+		s, sub, err := e.subscriptionTo(ctx, p.To, p.From)
 		if err != nil {
 			return err
 		}

@@ -6,9 +6,9 @@ import (
 	"healer/topology"
 )
 
-// feed records which slots of which providers serve the node. It remembers a slot until the node reads from that
-// provider through another: an empty server in the node's place cannot tell which slots the old one has left.
-func (e *Engine) feed(node string, subs []topology.Subscription) {
+// recordFeeds records which slot on each provider serves the node. A slot is remembered until the node reads from that provider
+// through another one, because an empty replacement server does not know which slots the old one left behind.
+func (e *Engine) recordFeeds(node string, subs []topology.Subscription) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, s := range subs {
@@ -28,8 +28,8 @@ func (e *Engine) feed(node string, subs []topology.Subscription) {
 	}
 }
 
-// Feeds returns, by provider and slot, the subscriber, for New after a restart: when that
-// node is lost, no other has this information.
+// Feeds returns the subscriber of each slot, by provider and slot name. Pass it to New after a restart: once a subscriber is
+// lost, no other node has this information.
 func (e *Engine) Feeds() map[string]map[string]string {
 	e.mu.Lock()
 	defer e.mu.Unlock()

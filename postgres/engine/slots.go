@@ -14,9 +14,8 @@ const (
 	lost = "lost"
 )
 
-// CreateSeed creates the seed slot for the peer, and replaces a lost one. The server
-// first waits for every running transaction; if ctx ends before that, no slot remains. An
-// existing seed is kept.
+// CreateSeed creates the peer's seed slot, which becomes its recovery slot through Promote. An existing seed is kept, unless it
+// has lost its WAL. The server first waits for all running transactions; if ctx ends before that, no slot remains.
 func (e *Engine) CreateSeed(ctx context.Context, node, peer string) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -39,11 +38,11 @@ func (e *Engine) CreateSeed(ctx context.Context, node, peer string) error {
 	if adopted, err := t.adopt(ctx, s, name); adopted || err != nil {
 		return err
 	}
-	return allowTaken(s.CreateSlot(ctx, name, t.plugin()))
+	return ignoreExists(s.CreateSlot(ctx, name, t.plugin()))
 }
 
-// adopt creates a seed from the slot that the engine itself keeps for recoveries, if
-// there is one that still has its WAL: it reaches back further than a new one.
+// adopt creates a seed by copying the slot that the engine itself keeps for recoveries, if there is one that still has its WAL.
+// Such a copy reaches further back than a new slot.
 func (t nodeDialect) adopt(ctx context.Context, s *postgres.Server, seed string) (bool, error) {
 	p := t.plugged()
 	if p == nil {
@@ -53,7 +52,7 @@ func (t nodeDialect) adopt(ctx context.Context, s *postgres.Server, seed string)
 	if err != nil || !ok || slot.Plugin == "" || slot.Restart == 0 || slot.Confirmed == 0 || slot.WALStatus == lost {
 		return false, err
 	}
-	return true, allowTaken(s.CopySlot(ctx, slot.Name, seed, p.Plugin()))
+	return true, ignoreExists(s.CopySlot(ctx, slot.Name, seed, p.Plugin()))
 }
 
 // Promote copies the peer's seed to the recovery slot's name, unless that exists and is
@@ -81,18 +80,17 @@ func (e *Engine) Promote(ctx context.Context, node, peer string) error {
 		if err != nil {
 			return err
 		}
-		if err := allowTaken(s.CopySlot(ctx, seed, name, t.plugin())); err != nil {
+		if err := ignoreExists(s.CopySlot(ctx, seed, name, t.plugin())); err != nil {
 			return err
 		}
 	}
 	return s.DropSlot(ctx, seed, false)
 }
 
-// CloneSlot copies a recovery slot for one recovery, with the engine's plugin. An
-// existing clone is kept if it has everything that a copy would have. If it is further
-// than the slot, an earlier recovery or somebody has moved it, and it is created again.
-// If the recovery slot no longer exists, the clone is kept, and the replay will find out
-// whether it has the whole gap. It fails if the clone's WAL is lost ("slot_lost").
+// CloneSlot copies a recovery slot for use in one recovery, with the engine's output plugin. An existing clone is kept if it
+// retains everything that a new copy would. If it is ahead of the recovery slot, an earlier recovery or a person has advanced
+// it, and it is recreated. If the recovery slot no longer exists, the clone is kept, and the replay will detect whether it has
+// the whole gap. CloneSlot fails with "slot_lost" if the clone's WAL has been removed.
 func (e *Engine) CloneSlot(ctx context.Context, node, src, dst string) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -124,7 +122,7 @@ func (e *Engine) CloneSlot(ctx context.Context, node, src, dst string) error {
 	if err != nil {
 		return err
 	}
-	err = allowTaken(s.CopySlot(ctx, src, dst, t.plugin()))
+	err = ignoreExists(s.CopySlot(ctx, src, dst, t.plugin()))
 	if postgres.Is(err, "55000") {
 		if from, ok, lookErr := s.Slot(ctx, src); lookErr == nil && ok && from.WALStatus == lost {
 			return slotLost(node, src)
@@ -133,8 +131,8 @@ func (e *Engine) CloneSlot(ctx context.Context, node, src, dst string) error {
 	return err
 }
 
-// AdvanceSlot moves a recovery or history slot, seed or clone forward to lsn and returns its
-// position. It never moves a slot backwards, nor a slot of the mesh.
+// AdvanceSlot advances a recovery slot, history slot, seed or clone to lsn, and returns its new position. It never moves a slot
+// backwards, and refuses slots that do not have one of Healer's names.
 func (e *Engine) AdvanceSlot(ctx context.Context, node, name string, lsn topology.LSN) (topology.LSN, error) {
 	s, err := e.server(node)
 	if err != nil {
@@ -146,9 +144,8 @@ func (e *Engine) AdvanceSlot(ctx context.Context, node, name string, lsn topolog
 	return s.AdvanceSlot(ctx, name, lsn)
 }
 
-// DropSlot drops a recovery or history slot, seed or clone; a missing one is no error. A session of
-// Healer's that still streams a clone is ended. It refuses slots with other names
-// ("not_ours").
+// DropSlot drops a recovery slot, history slot, seed or clone. A missing slot is not an error. If one of Healer's sessions is
+// still streaming a clone, it is terminated. Slots with other names are refused ("not_ours").
 func (e *Engine) DropSlot(ctx context.Context, node, name string) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -161,9 +158,8 @@ func (e *Engine) DropSlot(ctx context.Context, node, name string) error {
 	return s.DropSlot(ctx, name, slot.Kind == topology.SlotClone)
 }
 
-// StandbySnapshot writes a snapshot of the running transactions to the node's log, so
-// that slots can move their restart_lsn forward. Before 16 only the server itself can do
-// that: every 15 seconds while it has writes.
+// StandbySnapshot logs a snapshot of the running transactions on the node, so that slots can advance their restart_lsn. Before
+// PostgreSQL 16 it does nothing: there only the server itself can log one, every 15 seconds while there are writes.
 func (e *Engine) StandbySnapshot(ctx context.Context, node string) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -176,8 +172,8 @@ func (e *Engine) StandbySnapshot(ctx context.Context, node string) error {
 	return s.StandbySnapshot(ctx)
 }
 
-// allowTaken ignores the error that the slot exists: another agent was faster.
-func allowTaken(err error) error {
+// ignoreExists ignores the error that the slot already exists, which means that another agent was faster.
+func ignoreExists(err error) error {
 	if postgres.Is(err, "42710") {
 		return nil
 	}

@@ -5,17 +5,17 @@ import (
 	"slices"
 )
 
-// Storage is what the catalogs show of changes to a table's rows that no output plugin sends.
+// Storage holds the catalog state that reveals changes to a table's rows which logical decoding does not show.
 type Storage struct {
-	// Files are those of the table or its partitions. A rewrite or a TRUNCATE replaces one.
+	// Files lists the relfilenodes of the table or its partitions. A rewrite or a TRUNCATE replaces one.
 	Files []uint32 `json:"files,omitempty"`
-	// Attached are the partitions that were tables of their own before, and so may have brought rows.
+	// Attached lists the partitions that were standalone tables before, and so may have brought rows with them.
 	Attached []uint32 `json:"attached,omitempty"`
-	// Filled are the columns that were added with a default, which the node has computed for all rows.
+	// Filled lists the columns that were added with a default, which the node has computed for all existing rows.
 	Filled []string `json:"filled,omitempty"`
 }
 
-// Since says how rows may have changed since an earlier reading; empty if nothing shows that.
+// Since describes how rows may have changed since the earlier state was; empty if there is no sign of a change.
 func (s Storage) Since(was Storage) string {
 	switch {
 	case !subset(was.Files, s.Files):
@@ -32,7 +32,7 @@ func subset[T comparable](some, all []T) bool {
 	return slices.Equal(some, all) || !slices.ContainsFunc(some, func(v T) bool { return !slices.Contains(all, v) })
 }
 
-// storageSQL locks no table. A row type is as old as its table.
+// storageSQL locks no table. It dates a table's creation by its row type.
 const storageSQL = `SELECT coalesce(jsonb_object_agg((SELECT n.nspname || '.' || c.relname
 			FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = t.oid),
 		jsonb_build_object('files', t.files, 'attached', t.attached, 'filled', t.filled)), '{}')

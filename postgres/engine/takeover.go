@@ -11,14 +11,14 @@ import (
 	"healer/topology"
 )
 
-// TakeOver disables a subscription to a live node and marks it in the same transaction, then waits until
-// its worker has ended. It can be repeated, and returns the first mark. It refuses a subscription that is
-// fenced, or that a person has disabled.
+// TakeOver disables a subscription to a live node, so that Healer can heal the link. It marks the subscription in the same
+// transaction, and waits until its worker has exited. It is idempotent, and returns the existing mark if there is one. It
+// refuses a subscription that is fenced, or that a person has disabled.
 func (e *Engine) TakeOver(ctx context.Context, node string, sub topology.Subscription, cause topology.CauseKind) (topology.Takeover, error) {
 	return e.TakeOverAs(ctx, node, sub, topology.Takeover{Cause: cause})
 }
 
-// TakeOverAs is TakeOver with that mark, which begins no earlier than the subscription's progress.
+// TakeOverAs is TakeOver with the given mark. The mark's From is raised to the subscription's progress if it is lower.
 func (e *Engine) TakeOverAs(ctx context.Context, node string, sub topology.Subscription, as topology.Takeover) (topology.Takeover, error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -59,7 +59,7 @@ func takeOverTx(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeD
 		}
 	case marked && m.Via != as.Via:
 		err = takeoverChanged(s.Name(), sub)
-	case marked && now.enabled: // its slot has moved on, and no longer shows what Healer has applied
+	case marked && now.enabled: // someone enabled it, so its slot has advanced past what Healer applied
 		err = markPending(ctx, tx, s, m.Provider, m.Provider)
 	case marked:
 	case !now.enabled && !sub.Halted:
@@ -93,7 +93,7 @@ func (e *Engine) TakeOverFenced(ctx context.Context, node string, sub topology.S
 		if err := postgres.DropMark(ctx, tx, fence.Mark); err != nil || !now.exists || now.enabled {
 			return err
 		}
-		// Agents of every release go on with a link that has this cause.
+		// Agents of every release continue a takeover that has this cause.
 		as := topology.Takeover{Cause: topology.CauseDuplicateKey, From: sub.Progress}
 		return postgres.CreateMark(ctx, tx, mark.Takeover{Takeover: as, Subscription: sub.ID, Provider: fence.Origin}.Name(s.Database()))
 	})
@@ -108,7 +108,7 @@ func (e *Engine) HandBack(ctx context.Context, node string, sub topology.Subscri
 	}
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
 		m, marked, err := lockTakeover(ctx, tx, s, sub.ID)
-		if err != nil || !marked || term.Holds(sub) != (m.Cause == term.Held) { // a hold and the healing of a link end only their own
+		if err != nil || !marked || term.Holds(sub) != (m.Cause == term.Held) { // a hold and a link healing each release only their own mark
 			return err
 		}
 		if err := postgres.DropMark(ctx, tx, m.Name(s.Database())); err != nil {
@@ -128,12 +128,13 @@ func lockTakeover(ctx context.Context, tx postgres.Tx, s *postgres.Server, id ui
 	return m, marked, err
 }
 
-// abandonTakeover makes way for a fence. Nobody knows any more which rows the unfinished work has left
-// different, so all are compared when the provider is back. Those of a relay are known, and a hold has changed none.
+// abandonTakeover ends a takeover so that the subscription can be fenced. It is no longer known which rows the unfinished work
+// has left different, so all rows are compared when the provider returns. There are two exceptions: a relay's rows are known,
+// and a hold has changed none.
 func abandonTakeover(ctx context.Context, tx postgres.Tx, s *postgres.Server, sub topology.Subscription, m mark.Takeover) (err error) {
 	switch {
 	case m.Via != "":
-		err = yieldRelay(ctx, tx, s, sub, m)
+		err = endRelayForFence(ctx, tx, s, sub, m)
 	case m.Cause != term.Held:
 		err = markPending(ctx, tx, s, m.Provider, m.Provider)
 	}
@@ -143,7 +144,8 @@ func abandonTakeover(ctx context.Context, tx postgres.Tx, s *postgres.Server, su
 	return postgres.DropMark(ctx, tx, m.Name(s.Database()))
 }
 
-// unreplayableSQL selects why an apply worker would not simply apply the provider's own committed transactions.
+// unreplayableSQL selects the reason, if any, why a subscription's worker does more than apply the provider's local
+// committed transactions.
 const unreplayableSQL = `SELECT to_jsonb(coalesce((SELECT CASE
 	WHEN s.subtwophasestate = 'e' THEN 'it has two_phase'
 	WHEN s.suborigin <> 'none' THEN 'it has origin = any'
@@ -151,10 +153,10 @@ const unreplayableSQL = `SELECT to_jsonb(coalesce((SELECT CASE
 	WHEN EXISTS (SELECT FROM pg_subscription_rel r WHERE r.srsubid = s.oid AND r.srsubstate <> 'r') THEN 'it is still copying tables'
 	END FROM pg_subscription s WHERE s.oid::bigint = $1), ''))`
 
-// Replayable returns the tables of one of PostgreSQL's own subscriptions, or a fault if Healer cannot do
-// what its worker would do with the provider's log.
+// Replayable returns the tables of a native subscription, or a Fault if Healer cannot reproduce what its apply worker would do
+// with the provider's WAL.
 func (e *Engine) Replayable(ctx context.Context, node string, sub topology.Subscription) ([]topology.TableName, error) {
-	why, err := with(e, node, func(s *postgres.Server) (why string, err error) {
+	why, err := withServer(e, node, func(s *postgres.Server) (why string, err error) {
 		err = s.JSON(ctx, &why, unreplayableSQL, int64(sub.ID))
 		return why, err
 	})

@@ -12,15 +12,15 @@ import (
 	"healer/topology"
 )
 
-// history is a timeline history, and the server's identity when it was read: after a
-// restart another timeline may have the same number.
+// history is a timeline history, with the server's identity at the time it was read. The identity is needed because, after a
+// restart, a different timeline may have the same number.
 type history struct {
 	of    topology.Identity
 	forks []topology.Fork
 }
 
-// history returns where the server left its earlier timelines. It is read once after each
-// start of the server, with a replication command that any role with REPLICATION may use.
+// history returns the LSNs at which the server left its earlier timelines. They are read once after each start of the server,
+// with a replication command that any role with REPLICATION may use.
 func (e *Engine) history(ctx context.Context, s *postgres.Server, id topology.Identity) ([]topology.Fork, error) {
 	if id.Timeline <= 1 {
 		return nil, nil

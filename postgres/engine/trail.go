@@ -12,9 +12,10 @@ import (
 	"healer/topology"
 )
 
-// The arguments are evaluated in their order, which makes a milestone of the last two.
+// trailSQL relies on its arguments being evaluated in order: 'flushed' is read before 'at', so the two form a
+// valid topology.Milestone.
 const trailSQL = `SELECT jsonb_build_object('slots', ` + postgres.SlotsJSON + `, 'marks', ` + postgres.MarksJSON + `,
-	'started', ` + started + `, 'keep', pg_size_bytes(current_setting('max_slot_wal_keep_size')),
+	'started', ` + startedAtSQL + `, 'keep', pg_size_bytes(current_setting('max_slot_wal_keep_size')),
 	'free', current_setting('max_replication_slots')::int - ` + lastingSlots + `,
 	'unshared', (SELECT jsonb_agg(slot_name) FROM pg_replication_slots s WHERE NOT temporary AND NOT ` + postgres.IsFailover + `
 		AND EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary)),
@@ -27,7 +28,7 @@ const trailSQL = `SELECT jsonb_build_object('slots', ` + postgres.SlotsJSON + `,
 // lastingSlots counts the server's slots without the temporary ones, which come and go.
 const lastingSlots = `(SELECT count(*) FROM pg_replication_slots WHERE ` + postgres.Kept + `)`
 
-// Trail reads what the node keeps of its log. It fails on a standby.
+// Trail reads how much of its WAL the node retains for Healer, and in which slots. It fails on a standby.
 func (e *Engine) Trail(ctx context.Context, node string) (topology.Trail, error) {
 	s, d, err := e.at(ctx, node)
 	if err != nil {
@@ -47,7 +48,7 @@ func (e *Engine) Trail(ctx context.Context, node string) (topology.Trail, error)
 	e.classify(node, got.Slots)
 	t := topology.Trail{
 		Slots: got.Slots, Readable: readable(got.Slots, d.plugin()), KeepBytes: got.Keep, StartedAt: got.Started,
-		Now: topology.Milestone{LSN: got.Flushed, At: moment(got.At)}, Room: got.Free >= slotsWithHistory(got.Slots, len(e.names)-1),
+		Now: topology.Milestone{LSN: got.Flushed, At: fromMicros(got.At)}, Room: got.Free >= slotsWithHistory(got.Slots, len(e.names)-1),
 		Limit: got.Limit, Replayed: got.Replayed, Oldest: got.Oldest,
 	}
 	for _, slot := range t.Readable {
@@ -72,11 +73,11 @@ func readable(slots []topology.Slot, plugin string) []topology.Slot {
 	return out
 }
 
-// logReaders is how many temporary slots are left free beside the history slot: one for a repair that reads
-// the log, and one for the continuous comparison.
+// logReaders is the number of slots to leave free for temporary use besides the history slot: one for a repair that reads the
+// WAL, and one for the continuous comparison.
 const logReaders = 2
 
-// slotsWithHistory is how many more slots than these a node needs for recoveries and for its history.
+// slotsWithHistory returns how many slots a node needs for recoveries and its history, in addition to the existing ones.
 func slotsWithHistory(slots []topology.Slot, peers int) int {
 	need := 2*peers + 1 + logReaders
 	for _, s := range slots {
@@ -87,8 +88,8 @@ func slotsWithHistory(slots []topology.Slot, peers int) int {
 	return need
 }
 
-// historyRoom returns the findings of a server that cannot keep or read its history beside a recovery.
-func historyRoom(b base, c catalog, n topology.NodeState, peers int) (out []topology.Finding) {
+// historyCapacityFindings reports a server that has too few slots or walsenders to keep or read its history during a recovery.
+func historyCapacityFindings(b base, c catalog, n topology.NodeState, peers int) (out []topology.Finding) {
 	want := func(setting string, need int, otherwise string) {
 		if limit, err := strconv.Atoi(b.Settings[setting]); err == nil && limit < need {
 			out = append(out, topology.Finding{
@@ -109,7 +110,7 @@ func historyRoom(b base, c catalog, n topology.NodeState, peers int) (out []topo
 	return out
 }
 
-// heldSQL finds the slot that an agent has held on the server since it was a standby.
+// heldSQL finds the temporary slot that an agent has held on the server since it was a standby.
 const heldSQL = `SELECT to_jsonb(coalesce(min(slot_name::text), '')) FROM pg_replication_slots
 	WHERE temporary AND database = current_database() AND confirmed_flush_lsn IS NOT NULL AND wal_status <> 'lost'
 		AND slot_name ~ '^` + postgres.StandbySlotPrefix + `[0-9]+$'`
@@ -131,13 +132,14 @@ func (e *Engine) CreateHistory(ctx context.Context, node string) error {
 		return err
 	}
 	if from := cmp.Or(held, historySource(t).Name); from != "" {
-		return allowTaken(s.CopySlot(ctx, from, name, d.plugin()))
+		return ignoreExists(s.CopySlot(ctx, from, name, d.plugin()))
 	}
-	return allowTaken(s.CreateSlot(ctx, name, d.plugin()))
+	return ignoreExists(s.CreateSlot(ctx, name, d.plugin()))
 }
 
-// historySource picks the newest slot that has all that was written since a promotion, or else the newest of
-// Healer's; zero if there is none. An older one may begin before the publications that decode it.
+// historySource chooses the slot to copy as the history slot: the newest one that retains everything written since a
+// promotion, or else Healer's newest one; zero if there is none. An older slot may start before the publications that
+// decode it were created.
 func historySource(t topology.Trail) (from topology.Slot) {
 	for _, s := range t.Slots {
 		whole := s.Kind != topology.SlotForeign && s.WALStatus != lost && s.Restart != 0
@@ -158,7 +160,7 @@ func (e *Engine) MarkHistory(ctx context.Context, node string, m topology.Milest
 		return err
 	}
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
-		// Also that of another node, whose copy this server may be.
+		// This includes marks for other nodes, because this server may be a copy of one.
 		have, err := postgres.LockMarks(ctx, tx, mark.HistoriesOf(s.Database()))
 		if err != nil {
 			return err

@@ -9,7 +9,7 @@ import (
 	"healer/topology"
 )
 
-// Mark is a mark or origin of Healer's in a node's database, and the node it is about.
+// Mark is one of Healer's marks or replication origins in a node's database, with the node that it concerns.
 type Mark struct {
 	Name, About string
 	// Fence is set if a subscription is disabled because of it: Unfence removes it.
@@ -29,7 +29,7 @@ func (e *Engine) Marks(ctx context.Context, node string) ([]Mark, error) {
 	}
 	var out []Mark
 	for _, name := range all {
-		if other := about(s.Database(), name); other != "" {
+		if other := markSubject(s.Database(), name); other != "" {
 			_, fence := mark.ParseFence(s.Database(), name)
 			out = append(out, Mark{Name: name, About: other, Fence: fence})
 		}
@@ -60,7 +60,7 @@ func (e *Engine) OwnPublications(ctx context.Context, node string) ([]string, er
 	return names, s.JSON(ctx, &names, ownPublicationsSQL, []string{pubAll, pubInserts})
 }
 
-// DropPublication drops one of OwnPublications; a missing one is no error.
+// DropPublication drops one of OwnPublications; a missing one is not an error.
 func (e *Engine) DropPublication(ctx context.Context, node, name string) error {
 	s, err := e.server(node)
 	if err != nil {

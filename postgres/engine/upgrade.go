@@ -7,13 +7,14 @@ import (
 	"healer/topology"
 )
 
-// A server with the slot of a standby has none: a temporary slot would not survive a switchover.
+// blockingSQL selects the logical slots that may block pg_upgrade. It selects none on a server with a standby's slot, because a
+// temporary replacement would not survive a switchover.
 const blockingSQL = `SELECT coalesce(jsonb_agg(slot_name), '[]') FROM pg_replication_slots
 	WHERE NOT temporary AND wal_status <> 'lost' AND confirmed_flush_lsn IS NOT NULL
 		AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary)`
 
-// UpgradeBlockers returns the node's recovery and history slots that have to become temporary for pg_upgrade. That
-// refuses a server with a slot that has not passed all changes, and these trail on purpose.
+// UpgradeBlockers returns the node's recovery and history slots that must be made temporary for pg_upgrade. pg_upgrade refuses
+// a server with a slot that has not consumed all changes, and these slots lag on purpose.
 func (e *Engine) UpgradeBlockers(ctx context.Context, node string) (names []string, _ error) {
 	s, err := e.server(node)
 	if err == nil {
@@ -25,8 +26,8 @@ func (e *Engine) UpgradeBlockers(ctx context.Context, node string) (names []stri
 	}), err
 }
 
-// AcceptUpgrade marks a server that went through pg_upgrade as the node's own, and all its rows as still to be
-// compared. It can be repeated: the mark that ends the matter comes last.
+// AcceptUpgrade accepts a server that has been through pg_upgrade as the same node, and marks all its rows for comparison. It
+// is safe to repeat, because the Proven mark, which completes the operation, is created last.
 func (e *Engine) AcceptUpgrade(ctx context.Context, obs topology.Observation, node string) error {
 	upgraded, _ := obs.Node(node)
 	for _, n := range obs.Nodes {

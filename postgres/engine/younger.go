@@ -8,9 +8,9 @@ import (
 	"healer/topology"
 )
 
-// beforeGapSQL selects those of the transactions $5 that were committed before a gap began. The gap's first
-// transaction is the first from id $3 on with the origin $1 or $2 that is later than $4. An id is given out
-// before the commit, and the times are from two clocks, so both must agree.
+// beforeGapSQL selects those of the transactions $5 that committed before a gap began. The gap's first transaction is the first
+// one from id $3 on that has the replication origin $1 or $2 and is later than $4. Both the id and the timestamp must be lower,
+// because neither is reliable alone: ids are assigned before the commit, and the timestamps come from two clocks.
 const beforeGapSQL = `SELECT coalesce(jsonb_agg(j), '[]') FROM unnest($5::bigint[]) j, (
 		SELECT x.id, c.timestamp AS at
 		FROM (SELECT generate_series($3::bigint, pg_snapshot_xmax(pg_current_snapshot())::text::bigint - 1) AS id) x,
@@ -19,8 +19,8 @@ const beforeGapSQL = `SELECT coalesce(jsonb_agg(j), '[]') FROM unnest($5::bigint
 		AND c.timestamp > $4::timestamptz LIMIT 1) gap
 	WHERE j < gap.id AND pg_xact_commit_timestamp((j % 4294967296)::text::xid) < gap.at`
 
-// clearYounger removes the tables from Schema.Younger that were published after the slot's position, but
-// before the gap: what cannot be decoded of them the laggards have.
+// clearYounger removes from Schema.Younger the tables that were published after the slot's position but before the gap. The
+// laggards already have those of their changes that cannot be decoded.
 func (e *Engine) clearYounger(ctx context.Context, obs topology.Observation, origin string, views []*tableView) error {
 	return e.eachReader(ctx, obs, origin, func(ctx context.Context, i int, s *postgres.Server, sub topology.Subscription) error {
 		n, v := obs.Nodes[i], views[i]
@@ -44,7 +44,7 @@ func (e *Engine) clearYounger(ctx context.Context, obs topology.Observation, ori
 			}
 			n.Schema.Younger[slot] = slices.DeleteFunc(tables, func(t topology.TableName) bool {
 				return slices.ContainsFunc(lines[t], func(l shape) bool {
-					// pgoutput fails at a part of the log that is older than the publication itself.
+					// pgoutput fails on WAL that is older than the publication itself.
 					return slices.Contains(before, v.Now-l.Age) && (v.plugged || v.Publications[l.Publication] > age)
 				})
 			})

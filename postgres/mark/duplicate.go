@@ -12,31 +12,33 @@ import (
 	"healer/topology"
 )
 
-// DuplicatesOf is the prefix of the marks of duplicates in one database.
+// DuplicatesOf returns the prefix of all duplicate marks in a database.
 func DuplicatesOf(database string) string { return Prefix + "duplicate:" + database + ":" }
 
-// DuplicateIn is the prefix of the marks of the same two rows in a state.
+// DuplicateIn returns the prefix of the marks for one pair of duplicate rows in the given state.
 func DuplicateIn(database string, d topology.Duplicate, state topology.DuplicateState) string {
 	sum := sha256.Sum256([]byte(d.ID()))
 	return fmt.Sprintf("%s%x:%s:", DuplicatesOf(database), sum[:8], state)
 }
 
-// packedFields lists what the last part of such a mark has. It is an array, to leave room for the keys.
+// packedFields lists the fields that are encoded in the last part of a duplicate mark. They form a JSON array instead of an
+// object, to leave more room for the keys.
 func packedFields(d *topology.Duplicate) []any {
 	return []any{&d.Table.Schema, &d.Table.Name, &d.Columns, &d.Keys, &d.Nodes, &d.Unique, &d.Referenced, &d.Ordered, &d.Since}
 }
 
-// Duplicate names the mark of two rows. It is false if that would be too long in any state, or a key is not in UTF-8.
+// Duplicate returns the name of the mark for two duplicate rows. It returns false if the name would be too long in any state,
+// or a key is not valid UTF-8.
 func Duplicate(database string, d topology.Duplicate) (string, bool) {
 	text, err := json.Marshal(packedFields(&d))
 	packed := base64.RawURLEncoding.EncodeToString(text)
 	name := DuplicateIn(database, d, d.State) + packed
 	back, _ := ParseDuplicate(database, name)
-	fits := len(DuplicateIn(database, d, topology.DuplicateComparing))+len(packed) <= longest
+	fits := len(DuplicateIn(database, d, topology.DuplicateComparing))+len(packed) <= maxNameLength
 	return name, err == nil && fits && reflect.DeepEqual(back.Keys, d.Keys) && reflect.DeepEqual(back.Referenced, d.Referenced)
 }
 
-// ParseDuplicate parses such a mark of the database.
+// ParseDuplicate parses a duplicate mark of the given database.
 func ParseDuplicate(database, name string) (topology.Duplicate, bool) {
 	rest, ok := strings.CutPrefix(name, DuplicatesOf(database))
 	parts := strings.Split(rest, ":")
@@ -51,26 +53,26 @@ func ParseDuplicate(database, name string) (topology.Duplicate, bool) {
 	return d, len(d.Columns) > 0 && len(d.Keys[0]) == len(d.Columns) && len(d.Keys[1]) == len(d.Columns)
 }
 
-// Asked is the mark that a subscription has stopped at a duplicate about which Healer has had to ask. It is void once the
+// Asked marks a subscription that is stopped at a duplicate until an operator decides it. The mark no longer applies once the
 // subscription's progress has reached At.
 type Asked struct {
-	// Subscription is an oid.
+	// Subscription is an OID.
 	Subscription uint32
 	Provider     string
 	At           topology.LSN
 }
 
-// Name names the mark.
+// Name returns the mark's name in the given database.
 func (a Asked) Name(database string) string {
 	return fmt.Sprintf("%s%s:%x", AskedOf(database, a.Subscription), a.Provider, uint64(a.At))
 }
 
-// AskedOf is the prefix of those marks of one subscription.
+// AskedOf returns the prefix of a subscription's Asked marks.
 func AskedOf(database string, subscription uint32) string {
 	return fmt.Sprintf("%sasked:%s:%d:", Prefix, database, subscription)
 }
 
-// ParseAsked parses such a mark of the database.
+// ParseAsked parses an Asked mark of the given database.
 func ParseAsked(database, name string) (Asked, bool) {
 	rest, ok := strings.CutPrefix(name, Prefix+"asked:"+database+":")
 	parts := strings.Split(rest, ":")

@@ -9,16 +9,16 @@ import (
 	"healer/topology"
 )
 
-// History names the mark that dates a position of the node's log: a slot that has not passed it has every
-// commit since that time, which is in microseconds since 1970.
+// History returns the name of the mark that ties an LSN of the node's WAL to a time: a slot at or before that LSN can decode
+// every commit since that time. The time is stored in microseconds since 1970.
 func History(database, node string, m topology.Milestone) string {
 	return fmt.Sprintf("%s%s:%x:%d", HistoriesOf(database), node, uint64(m.LSN), m.At.UnixMicro())
 }
 
-// HistoriesOf is the prefix of those marks of one database.
+// HistoriesOf returns the prefix of a database's History marks.
 func HistoriesOf(database string) string { return Prefix + "history:" + database + ":" }
 
-// ParseHistory parses such a mark of the database.
+// ParseHistory parses a History mark of the given database.
 func ParseHistory(database, name string) (node string, m topology.Milestone, ok bool) {
 	rest, ok := strings.CutPrefix(name, HistoriesOf(database))
 	rest, at, _ := cutLast(rest)

@@ -1,13 +1,12 @@
-// Package mark names the durable marks that Healer leaves on a server.
+// Package mark builds and parses the names of marks, the durable notes that Healer keeps on a server.
 //
-// A mark is a replication origin through which nothing is replayed: a row of
-// pg_replication_origin. Such a row is crash-safe, can be created and dropped in one
-// transaction with other catalog changes, and is never replicated itself (a table would
-// be, under FOR ALL TABLES). The databases of a server share the origins, so a mark's
-// name includes its database.
+// A mark is a replication origin that is never used for replication: just a row in pg_replication_origin, whose name carries
+// the information. Such a row is crash-safe, can be created and dropped in one transaction with other catalog changes, and is
+// never replicated itself (a table would be, under FOR ALL TABLES). All databases of a server share the replication origins, so
+// a mark's name includes its database.
 //
-// Parse functions reverse the naming for every database and node name, and accept no
-// other name as a mark. The package imports topology only.
+// The Parse functions invert the naming for every database and node name, and reject all other names. Of Healer's packages,
+// this one imports only topology.
 package mark
 
 import (
@@ -19,11 +18,11 @@ import (
 	"healer/topology"
 )
 
-// Prefix begins the name of every origin of Healer's.
+// Prefix starts the name of every replication origin that Healer creates.
 const Prefix = "healer:"
 
-// Fence names the mark that Healer has disabled the subscription with that oid, which
-// reads from the lost node.
+// Fence returns the name of the mark which records that Healer has disabled the subscription with the given OID,
+// because its provider is lost.
 func Fence(database string, subscription uint32, lost string, id topology.Identity) string {
 	return fmt.Sprintf("%sfence:%s:%d:%s:%d:%d", Prefix, database, subscription, lost, id.SystemID, id.Timeline)
 }
@@ -33,7 +32,7 @@ func FencesOf(database string, subscription uint32) string {
 	return fmt.Sprintf("%sfence:%s:%d:", Prefix, database, subscription)
 }
 
-// Gap names the mark of a recovery in progress of (from, to] of the lost node.
+// Gap returns the name of the mark for a recovery in progress, which replays the lost node's LSNs in (from, to].
 func Gap(database, lost string, from, to topology.LSN) string {
 	return fmt.Sprintf("%s%x:%x", GapsOf(database, lost), uint64(from), uint64(to))
 }
@@ -43,17 +42,17 @@ func GapsOf(database, lost string) string {
 	return Prefix + "gap:" + database + ":" + lost + ":"
 }
 
-// Bar names the mark that a node must not be readmitted, and why.
+// Bar returns the name of the mark that keeps a node from rejoining, for the given reason.
 func Bar(database, node, reason string, id topology.Identity) string {
 	return fmt.Sprintf("%s%s:%d:%d", BarsOf(database, node), reason, id.SystemID, id.Timeline)
 }
 
-// BarsOf is the prefix of the bars of one node.
+// BarsOf returns the prefix of the Bar marks about one node.
 func BarsOf(database, node string) string {
 	return Prefix + "bar:" + database + ":" + node + ":"
 }
 
-// ParseBar parses a bar of the database.
+// ParseBar parses a Bar mark of the given database.
 func ParseBar(database, name string) (topology.Bar, bool) {
 	rest, ok := strings.CutPrefix(name, Prefix+"bar:"+database+":")
 	if !ok {
@@ -73,30 +72,30 @@ func ParseBar(database, name string) (topology.Bar, bool) {
 	}, true
 }
 
-// Owed names the mark that all rows still have to be compared with a node, because of a gap of
-// origin.
+// Owed returns the name of the mark for a pending comparison: all rows must still be compared with node, because of a gap in
+// origin's transactions.
 func Owed(database, node, origin string) string {
 	return Prefix + "owed:" + database + ":" + node + ":" + origin
 }
 
-// ParseOwed parses such a mark of the database, or one of OwedRows.
+// ParseOwed parses an Owed or OwedRows mark of the given database.
 func ParseOwed(database, name string) (topology.Owed, bool) {
 	rest, ok := strings.CutPrefix(name, Prefix+"owed:"+database+":")
 	node, last, _ := cutLast(rest)
-	origin, packed, _ := strings.Cut(last, ofRows)
+	origin, packed, _ := strings.Cut(last, rowsSeparator)
 	return topology.Owed{Node: node, Origin: origin, Mark: name, Rows: packed}, ok && node != "" && origin != ""
 }
 
-// Equal names the mark that a node had the same rows as all others, and whatever was committed since then
-// was replicated. The time is in microseconds since 1970.
+// Equal returns the name of the mark which records that a node had the same rows as all others at the given time, and that all
+// later commits were replicated. The time is stored in microseconds since 1970.
 func Equal(database, node string, since time.Time) string {
 	return fmt.Sprintf("%s%d", EqualsOf(database, node), since.UnixMicro())
 }
 
-// EqualsOf is the prefix of those marks of one node.
+// EqualsOf returns the prefix of a node's Equal marks.
 func EqualsOf(database, node string) string { return Prefix + "equal:" + database + ":" + node + ":" }
 
-// ParseEqual parses such a mark of the database.
+// ParseEqual parses an Equal mark of the given database.
 func ParseEqual(database, name string) (node string, since time.Time, ok bool) {
 	rest, ok := strings.CutPrefix(name, Prefix+"equal:"+database+":")
 	node, at, _ := cutLast(rest)
@@ -104,27 +103,27 @@ func ParseEqual(database, name string) (node string, since time.Time, ok bool) {
 	return node, time.UnixMicro(micros), ok && err == nil && node != ""
 }
 
-// Done names the mark that somebody has done by hand on a node what a message in the lost
-// node's transaction asks for, because no recovery does it.
+// Done returns the name of the mark by which an operator confirms having carried out a queued message by hand. The message is
+// in the lost node's transaction at lsn, and asks for something that a recovery does not do.
 func Done(database, lost string, lsn topology.LSN) string {
 	return fmt.Sprintf("%s%x", DonesOf(database, lost), uint64(lsn))
 }
 
-// DonesOf is the prefix of those marks of one lost node.
+// DonesOf returns the prefix of the Done marks for one lost node.
 func DonesOf(database, lost string) string { return Prefix + "done:" + database + ":" + lost + ":" }
 
-// Skipped names the mark that the subscription with that oid has skipped a transaction of the
-// node that it reads from.
+// Skipped returns the name of the mark which records that the subscription with the given OID has skipped one of its
+// provider's transactions.
 func Skipped(database string, subscription uint32, provider string) string {
 	return fmt.Sprintf("%s%s", SkippedOf(database, subscription), provider)
 }
 
-// SkippedOf is the prefix of those marks of one subscription.
+// SkippedOf returns the prefix of a subscription's Skipped marks.
 func SkippedOf(database string, subscription uint32) string {
 	return fmt.Sprintf("%sskipped:%s:%d:", Prefix, database, subscription)
 }
 
-// ParseSkipped parses such a mark of the database.
+// ParseSkipped parses a Skipped mark of the given database.
 func ParseSkipped(database, name string) (subscription uint32, provider string, ok bool) {
 	rest, ok := strings.CutPrefix(name, Prefix+"skipped:"+database+":")
 	if !ok {
@@ -135,24 +134,23 @@ func ParseSkipped(database, name string) (subscription uint32, provider string, 
 	return uint32(oid), provider, ok && err == nil && provider != ""
 }
 
-// Refresh names the mark that the subscription to a provider is being refreshed: the tables that it has got since
-// may lack rows.
+// Refresh returns the name of the mark which records that the subscription to a provider is being refreshed. Tables that were
+// added to the subscription after the mark may lack rows.
 func Refresh(database, provider string) string {
 	return Prefix + "refresh:" + database + ":" + provider
 }
 
-// ParseRefresh parses such a mark of the database.
+// ParseRefresh parses a Refresh mark of the given database.
 func ParseRefresh(database, name string) (provider string, ok bool) {
 	provider, ok = strings.CutPrefix(name, Refresh(database, ""))
 	return provider, ok && provider != ""
 }
 
-// Repair names the origin under which repairs with the author's rows are written. It is
-// no mark: sessions use it.
+// Repair returns the name of the replication origin under which repairs write rows that came from the given node. It is not a
+// mark, because sessions really use it.
 func Repair(author string) string { return Prefix + "repair:" + author }
 
-// FenceMark is a parsed fence mark: the fence without the subscription's name, and the
-// subscription's oid.
+// FenceMark is a parsed fence mark: the fence without the subscription's name, and the subscription's OID.
 type FenceMark struct {
 	Fence        topology.Fence
 	Subscription uint32
@@ -205,7 +203,7 @@ func ParseGap(database, name string) (topology.GapMark, bool) {
 	return topology.GapMark{Origin: node, From: topology.LSN(from), To: topology.LSN(to), Mark: name}, true
 }
 
-// ParseRepair returns the author of a repair origin.
+// ParseRepair returns the node in the name of a Repair replication origin.
 func ParseRepair(name string) (author string, ok bool) {
 	author, ok = strings.CutPrefix(name, Prefix+"repair:")
 	return author, ok && author != ""

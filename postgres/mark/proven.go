@@ -8,16 +8,17 @@ import (
 	"healer/topology"
 )
 
-// Proven names the mark that a life of the node's server lacks nothing of its earlier ones. A standby or
-// backup has the mark too, but is another life.
+// Proven returns the name of the mark which records that one run of the node's server, identified by system identifier,
+// timeline and start time, has lost none of the node's earlier transactions. A standby or a restored backup contains the mark
+// too, but does not match its identity.
 func Proven(database, node string, id topology.Identity) string {
 	return fmt.Sprintf("%s%s:%d:%d:%d", ProvensOf(database), node, id.SystemID, id.Timeline, id.StartedAt)
 }
 
-// ProvensOf is the prefix of those marks of one database.
+// ProvensOf returns the prefix of a database's Proven marks.
 func ProvensOf(database string) string { return Prefix + "proven:" + database + ":" }
 
-// ParseProven parses such a mark of the database.
+// ParseProven parses a Proven mark of the given database.
 func ParseProven(database, name string) (node string, id topology.Identity, ok bool) {
 	rest, ok := strings.CutPrefix(name, ProvensOf(database))
 	rest, started, _ := cutLast(rest)

@@ -14,42 +14,42 @@ import (
 	"healer/topology"
 )
 
-// longest is how many bytes the name of a mark may have: PostgreSQL 18 takes 512.
-const longest = 500
+// maxNameLength limits the length of a mark's name, in bytes. PostgreSQL 18 accepts 512.
+const maxNameLength = 500
 
-// Rows are rows of one table, named by their keys: the text of the values in the order of Columns.
-// Without keys the whole table is meant.
+// Rows identifies rows of one table by their keys. A key is the text of its values, in the order of Columns. Without keys, it
+// means the whole table.
 type Rows struct {
 	Table   topology.TableName `json:"table"`
 	Columns []string           `json:"columns,omitempty"`
 	Keys    [][]string         `json:"keys,omitempty"`
 }
 
-// ofRows separates the packed rows from the mark that means all rows. A version that does not know
-// marks for some rows takes all of it for the name of an origin, and compares all rows.
-const ofRows = "="
+// rowsSeparator separates an Owed mark's name from the encoded rows. A release that does not know marks for individual rows
+// reads the suffix as part of the origin's name, and compares all rows.
+const rowsSeparator = "="
 
-// OwedRowsOf is the prefix of the marks that some rows still have to be compared with a node,
-// because of a gap of origin.
+// OwedRowsOf returns the prefix of the marks for individual rows that must still be compared with node, because of a gap in
+// origin's transactions.
 func OwedRowsOf(database, node, origin string) string {
-	return Owed(database, node, origin) + ofRows
+	return Owed(database, node, origin) + rowsSeparator
 }
 
-// OwedRows names such marks for the rows: as many as it takes to name them all. If a key is too long
-// for a name, or not in UTF-8, as in a database without an encoding, the whole table is owed.
+// OwedRows returns the names of as many marks as are needed to list the rows. The whole table is marked instead if a key is too
+// long for a name, or is not valid UTF-8, as can happen in a SQL_ASCII database.
 func OwedRows(database, node, origin string, rows Rows) []string {
-	return newPacker(OwedRowsOf(database, node, origin)).names(rows.legible())
+	return newPacker(OwedRowsOf(database, node, origin)).names(rows.validUTF8())
 }
 
-// legible returns the whole table if a key is not in UTF-8.
-func (r Rows) legible() Rows {
+// validUTF8 returns r if all keys are valid UTF-8, and otherwise the whole table.
+func (r Rows) validUTF8() Rows {
 	if slices.ContainsFunc(r.Keys, func(k []string) bool { return !utf8.ValidString(strings.Join(k, "")) }) {
 		return Rows{Table: r.Table}
 	}
 	return r
 }
 
-// packer makes names with rows.
+// packer compresses and encodes rows into mark names.
 type packer struct {
 	prefix string
 	out    bytes.Buffer
@@ -60,7 +60,7 @@ func newPacker(prefix string) *packer {
 	p := &packer{prefix: prefix}
 	to, err := flate.NewWriter(&p.out, flate.DefaultCompression)
 	if err != nil {
-		panic(err) // there is this level
+		panic(err) // the compression level is valid
 	}
 	p.to = to
 	return p
@@ -71,7 +71,7 @@ func (p *packer) names(rows Rows) (names []string) {
 	name := p.name(rows)
 	half := len(rows.Keys) / 2
 	switch {
-	case len(name) <= longest || len(rows.Keys) == 0:
+	case len(name) <= maxNameLength || len(rows.Keys) == 0:
 		return []string{name}
 	case half == 0:
 		return p.names(Rows{Table: rows.Table})
@@ -86,13 +86,13 @@ func (p *packer) name(rows Rows) string {
 	p.out.Reset()
 	p.to.Reset(&p.out)
 	if err := errors.Join(json.NewEncoder(p.to).Encode(rows), p.to.Close()); err != nil {
-		panic(err) // a buffer takes everything, and so does JSON with strings
+		panic(err) // neither writing to a buffer nor encoding strings can fail
 	}
 	return p.prefix + base64.RawURLEncoding.EncodeToString(p.out.Bytes())
 }
 
-// RowsOf returns the rows that a mark names. It is false if the mark names none, or not in a way that
-// this version knows: then all rows of all tables are meant.
+// RowsOf returns the rows that a mark lists. It returns false if the mark lists none, or uses an encoding that this release
+// does not know. The mark then applies to all rows of all tables.
 func RowsOf(o topology.Owed) (rows Rows, ok bool) {
 	packed, err := base64.RawURLEncoding.DecodeString(o.Rows)
 	if err != nil || len(packed) == 0 {

@@ -22,7 +22,7 @@ func TestOwedRowsRoundTrip(t *testing.T) {
 		want := Rows{Table: topology.TableName{Schema: "my schema", Name: `t:"1"`}, Columns: columns, Keys: keys}
 		named := map[string]bool{}
 		for _, name := range OwedRows("app:x", "n3", "n1", want) {
-			if len(name) > longest || !strings.HasPrefix(name, OwedRowsOf("app:x", "n3", "n1")) {
+			if len(name) > maxNameLength || !strings.HasPrefix(name, OwedRowsOf("app:x", "n3", "n1")) {
 				t.Fatalf("%d bytes: %q", len(name), name)
 			}
 			o, ok := ParseOwed("app:x", name)

@@ -8,44 +8,46 @@ import (
 	"healer/topology"
 )
 
-// Schema is the mark that Healer has changed a node's schema, and that its links with Peer are not finished yet: changes
-// may be in flight in the old shape, and new tables may not be replicated.
+// Schema marks that Healer has changed a node's schema and has not yet finished the links with Peer: changes in the old table
+// layout may still be in flight, and new tables may not be replicated yet.
 type Schema struct {
 	Peer string
 	// XID is the transaction that made the change.
 	XID uint32
-	// Table and Column are the OID and the number of a column whose values have to be those on Author; else zero.
+	// Table (an OID) and Column (an attnum) identify a column whose values must be copied from the node Author. They are
+	// zero if there is none.
 	Table  uint32
 	Column int16
 	Author string
-	// Meaning is set if rows of the old shape have had values of another meaning under the column's name.
+	// Meaning is set if a column of the same name held values with a different meaning in the old layout.
 	Meaning Meaning
-	// doubts has packed rows instead, whose values in the column may be such ones.
+	// doubts is set instead in a mark made by Doubting. It encodes the rows that may still hold such an old
+	// value in the column.
 	doubts string
 }
 
-// Meaning says how a column's values follow from those of the old shape.
+// Meaning says how a column's values are derived from those in the old table layout.
 type Meaning struct {
-	// Since is the transaction that changed it on the author.
+	// Since is the id of the transaction that changed the column on the node Author.
 	Since uint32
-	// From is the number of the column that had its name before, or 0.
+	// From is the attnum of the column that previously had this name, or 0.
 	From int16
-	// Evidence and Conversion are what is known about it, in the terms of package deploy.
+	// Evidence and Conversion record what is known about the change, as defined by package schemachange.
 	Evidence, Conversion string
 }
 
 const schemaFormat = "%d/%d/%d/%q/%q/%d/%d/%q/%q/"
 
-// schemasOf is the prefix of those marks.
+// schemasOf returns the prefix of a database's Schema marks.
 func schemasOf(database string) string { return Prefix + "schema:" + database + ":" }
 
-// Name is the mark's name in the database.
+// Name returns the mark's name in the given database.
 func (s Schema) Name(database string) string {
 	m := s.Meaning
 	return schemasOf(database) + fmt.Sprintf(schemaFormat, s.XID, s.Table, s.Column, s.Peer, s.Author, m.Since, m.From, m.Evidence, m.Conversion) + s.doubts
 }
 
-// ParseSchema parses such a mark of the database.
+// ParseSchema parses a Schema mark of the given database.
 func ParseSchema(database, name string) (s Schema, ok bool) {
 	rest, ok := strings.CutPrefix(name, schemasOf(database))
 	m := &s.Meaning
@@ -59,15 +61,16 @@ func (s Schema) Compare(o Schema) int {
 	return cmp.Or(cmp.Compare(s.Table, o.Table), cmp.Compare(s.Column, o.Column), cmp.Compare(s.XID, o.XID), cmp.Compare(s.Meaning.Conversion, o.Meaning.Conversion))
 }
 
-// DoubtsOf is the prefix of the marks for a column's rows in doubt.
+// DoubtsOf returns the prefix of the marks that list a column's rows in doubt, which may still hold a value
+// with the old meaning.
 func DoubtsOf(database string, table uint32, column int16) string {
 	return fmt.Sprintf("%s0/%d/%d/", schemasOf(database), table, column)
 }
 
-// Doubting names the marks that rows are in doubt in the column of s: as many as it takes.
+// Doubting returns the names of as many marks as are needed to list rows as in doubt for the column of s.
 func (s Schema) Doubting(database string, rows Rows) []string {
-	return newPacker(Schema{Peer: s.Peer, Table: s.Table, Column: s.Column, Author: s.Author}.Name(database)).names(rows.legible())
+	return newPacker(Schema{Peer: s.Peer, Table: s.Table, Column: s.Column, Author: s.Author}.Name(database)).names(rows.validUTF8())
 }
 
-// Doubts returns the rows of such a mark.
+// Doubts returns the rows listed in a mark made by Doubting.
 func (s Schema) Doubts() (Rows, bool) { return RowsOf(topology.Owed{Rows: s.doubts}) }

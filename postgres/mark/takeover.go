@@ -8,25 +8,25 @@ import (
 	"healer/topology"
 )
 
-// Takeover is the mark that Healer has disabled a subscription to heal its link.
+// Takeover marks a subscription that Healer has disabled in order to heal its link.
 type Takeover struct {
 	topology.Takeover
-	// Subscription is an oid.
+	// Subscription is an OID.
 	Subscription uint32
 	Provider     string
 }
 
-// Name names the mark.
+// Name returns the mark's name in the given database.
 func (t Takeover) Name(database string) string {
 	return strings.TrimSuffix(fmt.Sprintf("%s%s:%s:%x:%s", TakeoversOf(database, t.Subscription), t.Provider, t.Cause, uint64(t.From), t.Via), ":")
 }
 
-// TakeoversOf is the prefix of those marks of one subscription.
+// TakeoversOf returns the prefix of a subscription's Takeover marks.
 func TakeoversOf(database string, subscription uint32) string {
 	return fmt.Sprintf("%slink:%s:%d:", Prefix, database, subscription)
 }
 
-// ParseTakeover parses such a mark of the database.
+// ParseTakeover parses a Takeover mark of the given database.
 func ParseTakeover(database, name string) (Takeover, bool) {
 	rest, ok := strings.CutPrefix(name, Prefix+"link:"+database+":")
 	parts := strings.Split(rest, ":")
@@ -44,7 +44,7 @@ func ParseTakeover(database, name string) (Takeover, bool) {
 	}, err1 == nil && err2 == nil
 }
 
-// FindTakeover returns the mark of a subscription among the names.
+// FindTakeover returns the subscription's Takeover mark, if it is among the names.
 func FindTakeover(database string, subscription uint32, names []string) (Takeover, bool) {
 	for _, name := range names {
 		if t, ok := ParseTakeover(database, name); ok && t.Subscription == subscription {

@@ -6,9 +6,9 @@ import (
 	"healer/topology"
 )
 
-// markBare corrects the engine of an empty server in the mesh of an extension. By its own catalogs it
-// seems to use PostgreSQL's replication, and would get remedies that do not work in this mesh.
-func (e *Engine) markBare(o topology.Observation) {
+// correctEmptyNodes corrects the engine of an empty server in a mesh that uses pglogical or Spock. Judged by its own catalogs,
+// the server appears to use native replication, and would be given remedies that do not work in this mesh.
+func (e *Engine) correctEmptyNodes(o topology.Observation) {
 	replicates := func(engine string) bool {
 		return slices.ContainsFunc(o.Nodes, func(n topology.NodeState) bool { return n.Engine == engine && len(n.Subscriptions) > 0 })
 	}

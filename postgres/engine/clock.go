@@ -8,8 +8,8 @@ import (
 	"healer/postgres"
 )
 
-// moment is a time as queries return it: in microseconds since 1970, 0 if there is none.
-func moment(micros int64) time.Time {
+// fromMicros converts a query result in microseconds since 1970 to a time. 0 becomes the zero time.
+func fromMicros(micros int64) time.Time {
 	if micros == 0 {
 		return time.Time{}
 	}
@@ -18,7 +18,7 @@ func moment(micros int64) time.Time {
 
 // Clock returns the time on the node's server, from which it takes its commit timestamps.
 func (e *Engine) Clock(ctx context.Context, node string) (time.Time, error) {
-	return with(e, node, func(s *postgres.Server) (time.Time, error) { return s.Clock(ctx) })
+	return withServer(e, node, func(s *postgres.Server) (time.Time, error) { return s.Clock(ctx) })
 }
 
 // slow runs a query that may take long, and decodes its JSON.

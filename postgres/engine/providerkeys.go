@@ -11,14 +11,13 @@ import (
 	"healer/postgres/links"
 )
 
-// key identifies a subscription and where its connection string leads, so that one which
-// is altered to read from elsewhere gets a new key. It contains no password, because it
-// is written to disk.
+// key identifies a subscription together with the address in its connection string, so that a subscription which is redirected
+// gets a new key. The key contains no password, because it is written to disk.
 func key(node string, s Subscription) string {
 	return fmt.Sprintf("%s/%d/%s@%s", node, s.ID, s.Name, leadsTo(s.ConnInfo))
 }
 
-// leadsTo returns a hash of where a connection string leads.
+// leadsTo returns a hash of the address and database in a connection string.
 func leadsTo(dsn string) string {
 	info, err := conninfo.ParseStored(dsn)
 	if dsn == "" || err != nil {
@@ -41,8 +40,8 @@ func leadsTo(dsn string) string {
 
 func fenceKey(node string, oid uint32) string { return fmt.Sprintf("%s/%d", node, oid) }
 
-// remembered encodes which node each subscription reads from. A proved entry has the
-// provider's system identifier after its key.
+// remembered encodes each subscription's provider for storage. For a proved entry, the provider's system identifier
+// is appended to the key.
 func remembered(known map[string]links.Memory) map[string]string {
 	out := make(map[string]string, len(known))
 	for k, m := range known {
@@ -54,8 +53,8 @@ func remembered(known map[string]links.Memory) map[string]string {
 	return out
 }
 
-// recalled decodes that, also as written by earlier releases. Those had connected to the
-// connection string from the agent's host, and have no system identifier.
+// recalled decodes the result of remembered. It also accepts entries from earlier releases, which found providers by connecting
+// from the agent's host, and stored no system identifier.
 func recalled(written map[string]string) map[string]links.Memory {
 	out := make(map[string]links.Memory, len(written))
 	for k, provider := range written {
