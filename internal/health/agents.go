@@ -15,8 +15,9 @@ import (
 	"healer/topology"
 )
 
-// agents are the problems between agents: one whose gossip the others do not receive, and addresses
-// that mean another host on each machine. The former is unknown if no agent answers.
+// agents checks the communication between agents. It reports agents that cannot be queried or whose gossip the others do not
+// receive, and addresses such as localhost that mean a different host on each machine. Gossip cannot be checked if no agent
+// answers.
 func agents(f Facts) []Finding {
 	var out []Finding
 	add := func(name string, p Finding) { out = append(out, f.ofAgent(name, p)) }
@@ -72,7 +73,8 @@ func agents(f Facts) []Finding {
 	return out
 }
 
-// noAgents reports that none answers although some have run, as their slots show. Before the first start that is no problem.
+// noAgents reports that no agent answers although their slots show that agents have run. Before the first start that is not a
+// problem.
 func noAgents(f Facts) []Finding {
 	ran := slices.ContainsFunc(f.Observation.Nodes, func(n topology.NodeState) bool {
 		return slices.ContainsFunc(n.Slots, func(s topology.Slot) bool { return s.Kind == topology.SlotRecovery || s.Kind == topology.SlotHistory })
@@ -87,7 +89,7 @@ func noAgents(f Facts) []Finding {
 	}}
 }
 
-// awaitedOperator reports a critical status. Only agents know of open questions, held repairs and failed plans.
+// awaitedOperator reports that an agent's status is critical. Only agents know of open questions, held repairs and failed plans.
 func awaitedOperator(f Facts) []Finding {
 	for _, m := range f.Config.Members() {
 		if s := f.Agents[m.Name]; s.State == api.Critical && len(s.Reasons) > 0 {
@@ -100,7 +102,7 @@ func awaitedOperator(f Facts) []Finding {
 	return nil
 }
 
-// ofAgent makes p a finding of the agent of a node, or of a witness.
+// ofAgent attributes finding p to the agent of a node, or to a witness.
 func (f Facts) ofAgent(name string, p Finding) Finding {
 	if _, node := f.Observation.Node(name); node {
 		p.Node = name
@@ -127,10 +129,10 @@ func receives(s api.Status, name string) (heard bool, why string) {
 			return w.AgentAlive, why
 		}
 	}
-	return true, "" // its file does not have the member
+	return true, "" // the member is not in that agent's configuration file
 }
 
-// local are the agents with addresses that are local to every host, if others have different ones.
+// local returns the members whose gossip address is local to each host, such as localhost, unless that is true of all members.
 func local(members []config.Witness) []config.Witness {
 	elsewhere := func(m config.Witness) bool {
 		host, _, err := net.SplitHostPort(m.Gossip)
@@ -142,7 +144,8 @@ func local(members []config.Witness) []config.Witness {
 	return slices.DeleteFunc(slices.Clone(members), elsewhere)
 }
 
-// agentFiles reports agents that run with other nodes than this file has: they read theirs when they start or reload.
+// agentFiles reports agents whose list of nodes differs from this configuration file. Agents read their file only at start and on
+// reload.
 func agentFiles(f Facts) (out []Finding) {
 	for _, agent := range slices.Sorted(maps.Keys(f.Agents)) {
 		var known []string

@@ -8,10 +8,10 @@ import (
 	"healer/topology"
 )
 
-// Check judges one aspect of a cluster. It does no I/O and reads no clock.
+// Check examines one aspect of a cluster. It does no I/O and does not read the clock.
 type Check func(Facts) []Finding
 
-// audience says who is shown the findings of a check.
+// audience says where a check's findings are shown: in the status, by healer doctor, or both.
 type audience int
 
 const (
@@ -24,8 +24,8 @@ type entry struct {
 	shownBy audience
 }
 
-// table lists all checks. The status leaves out those whose facts only a survey reads, and those
-// that it has fields of its own for, such as whether a node is reachable.
+// table lists all checks. The status omits the checks whose facts only package survey reads, and those for which it has its own
+// fields, such as whether a node is reachable.
 func table() []entry {
 	return []entry{
 		{eachNode(reachable), doctor},
@@ -92,8 +92,8 @@ func table() []entry {
 	}
 }
 
-// Examine returns what healer doctor reports: for each node the most severe first, then what concerns
-// the whole cluster.
+// Examine returns the findings that healer doctor reports: those of each node, most severe first, and then those of the whole
+// cluster.
 func Examine(f Facts) []Finding {
 	out, names := run(f, doctor), append(f.Observation.Names(), "")
 	slices.SortStableFunc(out, func(a, b Finding) int {
@@ -121,7 +121,7 @@ func run(f Facts, a audience) []Finding {
 	return out
 }
 
-// eachNode makes a Check of a function that judges one node.
+// eachNode turns a function that examines one node into a Check.
 func eachNode(check func(Facts, topology.NodeState) []Finding) Check {
 	return func(f Facts) (out []Finding) {
 		for _, n := range f.Observation.Nodes {

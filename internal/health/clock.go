@@ -9,7 +9,7 @@ import (
 	"healer/topology"
 )
 
-// Clocks has readings of the servers' clocks that were taken together, by node.
+// Clocks has readings of the servers' clocks, by node, all taken at about the same time.
 type Clocks map[string]topology.ClockReading
 
 // ClocksOf returns the readings of an observation.
@@ -23,14 +23,14 @@ func ClocksOf(obs topology.Observation) Clocks {
 	return out
 }
 
-// Readings that took slowerBy longer than the last ones replace them only after keepClocks.
+// New readings that took more than slowerBy longer than the previous ones replace those only after keepClocks.
 const (
 	slowerBy   = 100 * time.Millisecond
 	keepClocks = 30 * time.Second
 )
 
-// Update returns the newer readings, unless they are much less precise: one slow answer proves no skew, and
-// must not end the report of one.
+// Update returns the newer readings, unless they are much less precise. A slow answer is too imprecise to prove a skew, and so
+// would otherwise clear the finding for a skew that still exists.
 func (c Clocks) Update(newer Clocks) Clocks {
 	slower := false
 	for node, now := range newer {
@@ -46,15 +46,15 @@ func (c Clocks) Update(newer Clocks) Clocks {
 	return newer
 }
 
-// lead returns by how much a's clock is ahead of b's, at least and at most. Each was read at an unknown moment
-// between sending and receiving, so delays only widen the range. Only durations of this machine's clock count.
+// lead returns the minimum and maximum by which a's clock is ahead of b's. Each clock was read at an unknown moment between
+// sending and receiving, so network delays only widen the range. The local clock is only used to measure durations.
 func lead(a, b topology.ClockReading) (least, most time.Duration) {
 	apart := a.Time.Sub(b.Time)
 	return apart - a.Received.Sub(b.Sent), apart - a.Sent.Sub(b.Received)
 }
 
-// clockSkew reports the two clocks that are furthest apart, if that is certainly more than the limit.
-// Commit timestamps decide conflicts.
+// clockSkew reports the two clocks that are furthest apart, if they certainly differ by more than the limit. Skew matters because
+// conflicts are resolved by commit timestamp.
 func clockSkew(limit time.Duration) Check {
 	return func(f Facts) (out []Finding) {
 		worst, nodes := limit, slices.Sorted(maps.Keys(f.Clocks))

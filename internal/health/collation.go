@@ -9,19 +9,19 @@ import (
 	"healer/topology"
 )
 
-// CollationMismatch is a collation of which the operating system provides another version than the catalog
-// has recorded. Indexes that were built in the old order may miss rows and admit duplicates.
+// CollationMismatch is a collation whose version in the operating system differs from the one recorded in the catalog. Indexes
+// that were built with the old sort order may miss rows and accept duplicates.
 type CollationMismatch struct {
 	// Name is qualified and quoted; empty for the database's default collation.
 	Name     string `json:"name"`
 	Recorded string `json:"recorded"`
 	// Actual is empty if the provider reports no version.
 	Actual string `json:"actual"`
-	// Indexes are all that use it, qualified and quoted; those of the default collation are not listed.
+	// Indexes are the indexes that use the collation, qualified and quoted. They are not listed for the default collation.
 	Indexes []string `json:"indexes"`
 }
 
-// indexesNamed is how many indexes a remedy names. For more it rebuilds all of the database.
+// indexesNamed is the maximum number of indexes that a remedy lists. With more, it recommends REINDEX DATABASE.
 const indexesNamed = 5
 
 func collationVersions(f Facts, n topology.NodeState) (out []Finding) {

@@ -9,10 +9,10 @@ import (
 	"healer/topology"
 )
 
-// spellTable is the remedy for a name in the cluster's file that is no table's.
+// spellTable is the remedy for a table name in the configuration file that matches no table.
 const spellTable = "write the name with its schema and in its own case, as psql's \\dt *.* shows it"
 
-// byColumnTables checks that the node's WAL shows which columns a write changes in the tables of conflicts.by_column.
+// byColumnTables checks that, for the tables in conflicts.by_column, the node's WAL shows which columns each write changes.
 func byColumnTables(f Facts, n topology.NodeState) (out []Finding) {
 	server, surveyed := f.Servers[n.Name]
 	if !surveyed || server.Err != nil {
@@ -47,7 +47,7 @@ func byColumnTables(f Facts, n topology.NodeState) (out []Finding) {
 	return out
 }
 
-// byColumnInEffect checks that somebody merges the rows of these tables.
+// byColumnInEffect checks that the engine and the other settings allow the rows of those tables to be merged.
 func byColumnInEffect(f Facts) []Finding {
 	unused := func(why, remedy string) []Finding {
 		return []Finding{{Code: "by_column_unused", Severity: Warning, Detail: "conflicts.by_column is set, but " + why, Remedy: remedy}}

@@ -1,10 +1,9 @@
-// Package health has the checks of a cluster, as one table of pure functions from Facts to Findings. The
-// status of an agent, and with it the console, shows some of them; healer doctor shows all.
+// Package health has the health checks of a cluster, as one table of pure functions from Facts to Findings. An agent's status,
+// and so the console, shows some of them; healer doctor shows nearly all.
 //
-// Three kinds of findings are made where the planner can import them, and the table passes them on, so
-// that a refusal, the status and the doctor say the same: the prerequisites that the engine finds in an
-// observation, planner.HistoryDiverged, and the doubt about a promoted node. api.Assess sums a status up
-// into a state.
+// Three kinds of findings are produced elsewhere, so that the planner can import them: the prerequisites that the engine checks
+// in an observation, planner.HistoryDiverged, and the suspicion that a promoted node has lost transactions. The table passes them
+// on, so that a refusal, the status and the doctor all say the same. api.Assess summarises a status as one state.
 //
 // Package survey reads the facts that an observation lacks. Package flow watches links over time.
 package health

@@ -8,43 +8,43 @@ import (
 	"healer/internal/data/sequences"
 	"healer/internal/data/server/owner"
 	"healer/internal/data/server/schema"
-	"healer/internal/subtables"
+	"healer/internal/subscribed"
 	"healer/planner"
 	"healer/topology"
 )
 
-// Facts are what is known of a cluster. What was not read is zero, and leads to no finding.
+// Facts are what is known about a cluster. Anything that was not read has its zero value, and causes no finding.
 type Facts struct {
-	// World is the planner's input. A command has only its Observation and Now.
+	// World is the planner's input. A command fills in only its Observation and Now.
 	planner.World
 	Config config.Config
 	// Clocks has a reading of each server's clock, by node.
 	Clocks Clocks
 	// Collations has the version mismatches, by node.
 	Collations map[string][]CollationMismatch
-	// Unreceived are the tables whose changes do not pass a link.
-	Unreceived []subtables.Unreceived
-	// Schemas is what is amiss with the schemas: for the status, what is new and has lasted.
+	// Unreceived are the tables whose changes are not replicated over some link.
+	Unreceived []subscribed.Unreceived
+	// Schemas has the schema problems. For the status, it has only those that are new and have persisted.
 	Schemas drift.Report
-	// Watched has what the agent of each node has found over time.
+	// Watched has the findings of each node's agent from watching over time.
 	Watched map[string][]topology.Finding
-	// Discarded are the transactions that Spock has left out, until their rows are found equal.
-	Discarded []subtables.Discarded
+	// Discarded are the transactions that Spock has discarded. They are listed until their rows are found equal.
+	Discarded []subscribed.Discarded
 	// Tolerated are the links whose subscription may be missing or unknown for now.
 	Tolerated map[planner.Direction]bool
 
-	// The rest is read for healer doctor only.
+	// The remaining fields are read only for healer doctor.
 
 	// Servers has the survey of each reachable node.
 	Servers map[string]Server
-	// Agents has the status of each agent that answers, Refused why one that runs cannot be asked.
+	// Agents has the status of each agent that answers. Refused has the error for each agent that runs but cannot be queried.
 	Agents  map[string]api.Status
 	Refused map[string]error
-	// Offers are what is published to each subscription.
-	Offers []subtables.Offer
+	// Offers describe what is published to each subscription.
+	Offers []subscribed.Offer
 	// SchemasErr is why Schemas may be incomplete.
 	SchemasErr error
-	// SharedSequences give the same numbers on two nodes.
+	// SharedSequences are the sequences that generate the same values on two nodes.
 	SharedSequences []sequences.Collision
 	// UnreceivedErr and SequencesErr are why Unreceived and SharedSequences may be incomplete.
 	UnreceivedErr, SequencesErr error
@@ -56,40 +56,42 @@ type Facts struct {
 type Server struct {
 	// Keyless are the published tables without a replica identity.
 	Keyless []KeylessTable `json:"keyless"`
-	// Partial are the publications that leave out kinds of changes.
+	// Partial are the publications that omit some kinds of changes.
 	Partial []PartialPublication `json:"partial"`
-	// RowSecurity are the replicated tables whose policies apply to Role, which is Healer's, as to their owner.
+	// RowSecurity are the replicated tables whose policies apply even to their owner, and so to Role, which is Healer's role.
 	RowSecurity []string `json:"row_security"`
 	Role        string   `json:"role"`
 	// Patroni is true if Patroni manages the server, Standby if a standby streams from it.
 	Patroni bool `json:"patroni"`
 	Standby bool `json:"standby"`
-	// Features may not work between major versions.
+	// Features are the objects that may not work between major versions.
 	Features Features `json:"features"`
-	// ByColumn are the tables of conflicts.by_column that it has, with their partitions, and Merge those of conflicts.merge.
+	// ByColumn are the tables of conflicts.by_column that exist on the node, with their partitions. Merge is the same for
+	// conflicts.merge.
 	ByColumn []schema.Listed `json:"-"`
 	Merge    []schema.Listed `json:"-"`
-	// KeyGrants are what the role lacks to check foreign keys.
+	// KeyGrants are the grants that Healer's role needs in order to check foreign keys, and lacks.
 	KeyGrants []string `json:"key_grants"`
-	// Hosts are the primary and then the other servers of a dsn with several hosts.
+	// Hosts are the servers of a dsn with several hosts, the primary first.
 	Hosts []Host `json:"-"`
-	// SequenceGrants are what the role lacks to advance the sequences, if there is a standby.
+	// SequenceGrants are the missing grants for advancing sequences. They are read if there is a standby.
 	SequenceGrants []string `json:"-"`
-	// SchemaGrants are what it lacks to carry schema changes, if agents are to do that.
+	// SchemaGrants are the missing grants for applying schema changes. They are read if agents are configured to do that.
 	SchemaGrants []string `json:"-"`
-	// Journal is what it has of the event triggers, if the file asks for them.
+	// Journal is the state of the event triggers, if the configuration asks for them.
 	Journal *journal.State `json:"-"`
-	// CannotSubscribe is why it could not make the node's subscriptions anew, if agents are to readmit nodes.
+	// CannotSubscribe is why Healer's role could not recreate the node's subscriptions. It is read if agents are configured to
+	// readmit nodes.
 	CannotSubscribe *topology.Fault `json:"-"`
-	// Primary is what the role of the primary needs, under the profile or with writers: primary.
+	// Primary is what the server lacks for moving the primary role. It is read with profile: hands_off or writers: primary.
 	Primary PrimaryNeeds `json:"-"`
-	// Commits is read where commits wait for other nodes, or are meant to.
+	// Commits is read if commits wait for other nodes, or are configured to.
 	Commits Commits `json:"-"`
-	// Code is what it would run for roles with fewer rights. Creators are such roles that may create tables, if agents carry
-	// schema changes as a superuser.
+	// Code is the code of less privileged roles that would run with Healer's privileges. Creators are the less privileged roles
+	// that may create tables; they are read if agents apply schema changes as a superuser.
 	Code     []owner.Code `json:"-"`
 	Creators []string     `json:"-"`
-	// Untrusted are the roles whose schema changes agents carry, except those that bring their code.
+	// Untrusted are the roles whose schema changes agents apply only if they do not install that role's code.
 	Untrusted []string `json:"-"`
 	// Err is why the survey of the node is incomplete.
 	Err error `json:"-"`

@@ -10,9 +10,9 @@ import (
 type Severity string
 
 const (
-	// Blocking means that a recovery that needs the node is refused or impossible.
+	// Blocking means that a recovery which needs the node would be refused or impossible.
 	Blocking Severity = "blocking"
-	// Warning means that it works now, but may not when it is needed.
+	// Warning means that things work now, but may fail when they are needed.
 	Warning Severity = "warning"
 	// Info is what an operator should know.
 	Info Severity = "info"
@@ -22,13 +22,13 @@ func (s Severity) rank() int { return slices.Index([]Severity{Blocking, Warning,
 
 // Finding is a problem with its remedy, in the form that healer doctor prints as JSON.
 type Finding struct {
-	// Node is empty if it concerns the whole cluster.
+	// Node is empty if the finding concerns the whole cluster.
 	Node     string   `json:"node,omitempty"`
 	Code     string   `json:"code"`
 	Severity Severity `json:"severity"`
 	Detail   string   `json:"detail"`
 	Remedy   string   `json:"remedy"`
-	// unready is topology.Finding.Blocking: the node takes part in no recovery at all.
+	// unready is topology.Finding.Blocking: the node cannot take part in any recovery.
 	unready bool
 }
 

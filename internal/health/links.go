@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"healer/internal/subtables"
+	"healer/internal/subscribed"
 	"healer/topology"
 )
 
@@ -23,7 +23,7 @@ func applyWorkers(f Facts, n topology.NodeState) (out []Finding) {
 				Detail: fmt.Sprintf("%s is fenced off from %s until that is taken back", n.Name, peer.Name),
 				Remedy: "healer status says what it waits for",
 			})
-		case !sub.Enabled: // the engine reports it
+		case !sub.Enabled: // the engine reports disabled subscriptions
 		case stopped:
 			out = append(out, Finding{Node: n.Name, Code: "link_stopped", Severity: Blocking, Detail: flow.Problem(), Remedy: flow.Cause.Remedy})
 		case sub.Worker == topology.WorkerNone:
@@ -37,7 +37,7 @@ func applyWorkers(f Facts, n topology.NodeState) (out []Finding) {
 	return out
 }
 
-// stopped returns a link if an agent has found that it delivers nothing. One observation cannot show that.
+// stopped returns a link's flow if an agent has found that the link delivers nothing. A single observation cannot show that.
 func (f Facts) stopped(provider, subscriber string) (topology.Flow, bool) {
 	for _, name := range slices.Sorted(maps.Keys(f.Agents)) {
 		if flow, ok := f.Agents[name].Links.Stopped().Of(provider, subscriber); ok {
@@ -55,7 +55,7 @@ func workers(n topology.NodeState) string {
 	return "max_worker_processes"
 }
 
-// feedingSlots: the slot of each subscription exists and has its WAL.
+// feedingSlots checks that each subscription's slot exists and has not lost its WAL.
 func feedingSlots(f Facts, n topology.NodeState) []Finding {
 	var out []Finding
 	for _, sub := range n.Subscriptions {
@@ -85,7 +85,7 @@ func feedingSlots(f Facts, n topology.NodeState) []Finding {
 // newSlot is the remedy for a subscription without a usable slot.
 func newSlot(n, provider topology.NodeState) string {
 	switch {
-	case len(provider.Subscriptions) == 0: // an empty server has taken its place
+	case len(provider.Subscriptions) == 0: // the provider was replaced by an empty server
 		return rebuild(provider)
 	case n.Engine != "":
 		return rebuild(n)
@@ -94,10 +94,10 @@ func newSlot(n, provider topology.NodeState) string {
 	}
 }
 
-// rebuild is the remedy for a node that has lost changes for good.
+// rebuild is the remedy for a node that has permanently lost changes.
 func rebuild(n topology.NodeState) string {
 	if n.Engine == "" {
 		return "healer node rebuild " + n.Name + " --dry-run"
 	}
-	return "fill " + n.Name + " anew from another node: " + subtables.ByHand(n, "...")
+	return "fill " + n.Name + " anew from another node: " + subscribed.ByHand(n, "...")
 }

@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// manyConflicts is from how many conflicts in an hour a table is not just unlucky.
+// manyConflicts is the number of conflicts per hour from which a table is reported.
 const manyConflicts = 20
 
-// lostUpdates are tables whose rows are often written on several nodes at once, such as counters and job queues. Healer
-// makes the nodes equal, but no order of the writes keeps what both have meant.
+// lostUpdates reports tables whose rows are often written on several nodes at once, such as counters and job queues. Healer makes
+// the nodes equal, but whichever write wins, the other one is lost.
 func lostUpdates(f Facts) (out []Finding) {
 	counts := map[string]int64{}
 	for _, s := range f.Agents {

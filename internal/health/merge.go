@@ -25,7 +25,7 @@ func mergeTables(f Facts, n topology.NodeState) (out []Finding) {
 	return out
 }
 
-// mergeInEffect checks that no other key turns that list off.
+// mergeInEffect checks that conflicts.duplicates does not disable conflicts.merge.
 func mergeInEffect(f Facts) []Finding {
 	if len(f.Config.Merge) == 0 || f.Config.Duplicates != config.StopAtDuplicates {
 		return nil

@@ -11,12 +11,12 @@ import (
 
 // Features are objects that may not work between servers of different major versions.
 type Features struct {
-	// Failover and Binary are subscriptions with those options, Generated publications that send
-	// stored generated columns.
+	// Failover and Binary are the subscriptions with those options. Generated are the publications that send stored generated
+	// columns.
 	Failover  []string `json:"failover"`
 	Binary    []string `json:"binary"`
 	Generated []string `json:"generated"`
-	// Columns are published columns whose type has more values in later versions.
+	// Columns are the published columns whose type accepts more values in later versions.
 	Columns []Column `json:"columns"`
 }
 
@@ -27,14 +27,14 @@ type Column struct {
 	Type  string `json:"type"`
 }
 
-// grown is a type with values that earlier versions cannot read.
+// extendedType is a type that has gained values which earlier versions cannot read.
 type grown struct {
 	since  int
 	values string
 	remedy string
 }
 
-// grownTypes are those in the tested versions, according to their release notes.
+// extendedTypes lists such types in the tested versions, according to the release notes.
 func grownTypes() map[string]grown {
 	return map[string]grown{
 		"interval": {since: 17, values: "infinity", remedy: "ALTER TABLE %[1]s ADD CHECK (isfinite(%[2]s)) on the newer servers"},
@@ -42,8 +42,8 @@ func grownTypes() map[string]grown {
 	}
 }
 
-// mixedMajors reports what cannot work between this server and other major versions. Extensions have none
-// of these options.
+// mixedMajors reports features that cannot work between this server and nodes with other major versions. It skips pglogical and
+// Spock, which have none of these options.
 func mixedMajors(f Facts, n topology.NodeState) []Finding {
 	major := n.Version / 10000
 	newest, oldest := major, major
@@ -90,7 +90,7 @@ func mixedMajors(f Facts, n topology.NodeState) []Finding {
 	return append(out, unread(n, x.Columns, major, newest)...)
 }
 
-// unread are the columns into which newer servers may write values that this one cannot read.
+// unreadableValues reports the columns in which newer servers may write values that this server cannot read.
 func unread(n topology.NodeState, columns []Column, major, newest int) []Finding {
 	var out []Finding
 	for name, typ := range grownTypes() {

@@ -8,7 +8,7 @@ import (
 	"healer/topology"
 )
 
-// schemaRights checks that agents can carry schema changes to the node.
+// schemaRights checks that agents have the privileges to apply schema changes on the node.
 func schemaRights(f Facts, n topology.NodeState) []Finding {
 	lacking := f.Servers[n.Name].SchemaGrants
 	if len(lacking) == 0 {
@@ -21,7 +21,7 @@ func schemaRights(f Facts, n topology.NodeState) []Finding {
 	}}
 }
 
-// readmitRights checks that agents can make the node's subscriptions anew when they readmit one of its peers.
+// readmitRights checks that agents can recreate the node's subscriptions when they readmit one of its peers.
 func readmitRights(f Facts, n topology.NodeState) []Finding {
 	why := f.Servers[n.Name].CannotSubscribe
 	if why == nil {
@@ -33,7 +33,7 @@ func readmitRights(f Facts, n topology.NodeState) []Finding {
 	}}
 }
 
-// ownersCode warns of the tables through which a role can get Healer's rights.
+// ownersCode warns of tables through which a role could gain Healer's privileges.
 func ownersCode(f Facts, n topology.NodeState) []Finding {
 	all := f.Servers[n.Name].Code
 	if len(all) == 0 {
@@ -49,7 +49,8 @@ func ownersCode(f Facts, n topology.NodeState) []Finding {
 	}}
 }
 
-// untrustedOwners raises schema.trust before a migration stops at it. It leaves out the roles for which another finding does.
+// untrustedOwners points out schema.trust before a migration fails because of it. It omits roles that another finding already
+// mentions.
 func untrustedOwners(f Facts) []Finding {
 	var roles, named []string
 	for _, s := range f.Servers {
@@ -70,7 +71,8 @@ func untrustedOwners(f Facts) []Finding {
 	}}
 }
 
-// superuserCarries warns that every role that can create a table becomes the owner of a replicated one.
+// superuserCarries warns if Healer applies schema changes as a superuser. Every role that can create a table then becomes the
+// owner of a replicated table, and could use that to become a superuser.
 func superuserCarries(f Facts, n topology.NodeState) []Finding {
 	roles := f.Servers[n.Name].Creators
 	if len(roles) == 0 {

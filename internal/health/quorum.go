@@ -13,23 +13,24 @@ import (
 	"healer/topology"
 )
 
-// Commits is what the promise of a quorum depends on, on one server.
+// Commits holds the facts about one server on which the guarantee of quorum commit depends.
 type Commits struct {
-	// Owned says why Healer must not set synchronous_standby_names. Grants are the statements that its role lacks for that.
+	// Owned says why Healer must not set synchronous_standby_names. Grants are the statements that would give its role the
+	// missing privileges for setting it.
 	Owned  string   `json:"-"`
 	Grants []string `json:"grants"`
 	// NoFsync is set if fsync is off.
 	NoFsync bool     `json:"no_fsync"`
 	OptOuts []OptOut `json:"opt_outs"`
-	// Tables are unlogged or in no publication. Databases are the server's others.
+	// Tables are the unlogged and unpublished tables. Databases are the server's other databases.
 	Tables       []string `json:"tables"`
 	LargeObjects bool     `json:"large_objects"`
 	Databases    []string `json:"databases"`
 }
 
-// OptOut is a default of synchronous_commit with which a commit does not wait until another node has it.
+// OptOut is a default for synchronous_commit under which a commit does not wait until another node has it.
 type OptOut struct {
-	// Of is what has it, in the words of ALTER, such as DATABASE app.
+	// Of is where the default is set, in the syntax of ALTER, such as DATABASE app.
 	Of    string `json:"of"`
 	Value string `json:"value"`
 }
@@ -39,7 +40,8 @@ func QuorumRequired(cfg *config.Config, orders planner.Orders) bool {
 	return cfg.Commit == config.CommitQuorum && len(cfg.Nodes) > 1 && !orders.QuorumWaived
 }
 
-// noQuorum leaves out a node that others are fenced off from: it has no clients, and the status says why.
+// noQuorum reports a node whose commits are waiting because too few nodes can confirm them. It skips a fenced node, which has no
+// clients and whose status already says why.
 func noQuorum(f Facts, n topology.NodeState) []Finding {
 	why := quorum.Lacking(n, f.Observation, f.Flows, f.Lost())
 	if why == "" || f.Fenced(n.Name) {
@@ -52,7 +54,8 @@ func noQuorum(f Facts, n topology.NodeState) []Finding {
 	return []Finding{{Node: n.Name, Code: harm.NoQuorum, Severity: Blocking, Detail: why, Remedy: remedy}}
 }
 
-// quorumUnset: the node's agent sets it within seconds, or reports why it cannot.
+// quorumUnset reports a node whose commits should wait for other nodes but do not. Normally its agent sets
+// synchronous_standby_names within seconds, or reports why it cannot.
 func quorumUnset(f Facts, n topology.NodeState) []Finding {
 	if !QuorumRequired(&f.Config, f.Orders) || !n.Reachable || f.Fenced(n.Name) || quorum.Of(n, f.Observation).Needed > 0 {
 		return nil
@@ -63,7 +66,7 @@ func quorumUnset(f Facts, n topology.NodeState) []Finding {
 	}}
 }
 
-// quorumOffered says why the node's agent cannot do as commit: quorum asks. The node takes no clients then.
+// quorumOffered reports why the node's agent cannot provide commit: quorum. The node then accepts no clients.
 func quorumOffered(f Facts, n topology.NodeState) (out []Finding) {
 	if f.Config.Commit != config.CommitQuorum {
 		return nil
@@ -88,7 +91,7 @@ func quorumOffered(f Facts, n topology.NodeState) (out []Finding) {
 	return out
 }
 
-// quorumWeakened names the ways in which a commit is acknowledged that no survivor may have.
+// quorumWeakened reports settings under which a commit can be acknowledged although no survivor may have it.
 func quorumWeakened(f Facts, n topology.NodeState) (out []Finding) {
 	add := func(remedy, format string, args ...any) {
 		out = append(out, Finding{Node: n.Name, Code: "quorum_weakened", Severity: Warning, Detail: fmt.Sprintf(format, args...), Remedy: remedy})
@@ -122,7 +125,8 @@ func quorumWeakened(f Facts, n topology.NodeState) (out []Finding) {
 	return out
 }
 
-// quorumSlowed: with synchronous_commit = off an apply worker notices its flush only after wal_writer_delay.
+// quorumSlowed reports confirming subscriptions with synchronous_commit = off, whose apply workers notice a flush only after
+// wal_writer_delay.
 func quorumSlowed(f Facts, n topology.NodeState) []Finding {
 	var names, sql []string
 	for _, sub := range n.Subscriptions {
@@ -141,7 +145,7 @@ func quorumSlowed(f Facts, n topology.NodeState) []Finding {
 	}}
 }
 
-// quorumUncovered names what a subscription confirms without getting a copy of it.
+// quorumUncovered reports data whose commits a subscription confirms without receiving a copy.
 func quorumUncovered(f Facts, n topology.NodeState) []Finding {
 	const named = 5
 	c := f.Servers[n.Name].Commits

@@ -2,7 +2,7 @@ package health
 
 import "healer/topology"
 
-// schemas checks that a node has the schema of the others, and writes to no table that is not replicated.
+// schemas checks that a node has the same schema as the others, and does not write to tables that are not replicated.
 func schemas(f Facts, n topology.NodeState) []Finding {
 	return ofNode(n, Warning, f.Schemas.Findings(n.Name)...)
 }

@@ -14,7 +14,7 @@ import (
 	"healer/internal/setup/listen"
 )
 
-// openEndpoints are the agents' endpoints that other hosts can reach, and that the file leaves unprotected.
+// openEndpoints reports the agents' endpoints that other hosts can reach and that the configuration leaves unprotected.
 func openEndpoints(f Facts) []Finding {
 	c := &f.Config
 	gossip := exposed(c, func(m config.Witness) []string { return []string{m.Gossip} })
@@ -43,14 +43,14 @@ func openEndpoints(f Facts) []Finding {
 	return out
 }
 
-// exposed lists those of the agents' addresses that are not confined to loopback.
+// exposed lists the agents' addresses that are not restricted to loopback.
 func exposed(c *config.Config, addresses func(config.Witness) []string) string {
 	var out []string
 	for _, m := range c.Members() {
 		for _, addr := range addresses(m) {
 			host, port, err := net.SplitHostPort(addr)
 			switch {
-			case err != nil: // it has no such endpoint
+			case err != nil: // the member has no such endpoint
 			case !listen.Local(host):
 				out = append(out, addr)
 			case m.Listen != "" && !listen.Local(m.Listen):
@@ -61,8 +61,8 @@ func exposed(c *config.Config, addresses func(config.Witness) []string) string {
 	return strings.Join(out, ", ")
 }
 
-// certificates are those that are due for renewal: the ones that agents report, and the ones for which
-// a command has refused an agent's answer.
+// certificates reports certificates that are due for renewal: those that agents report, and those that this command rejected when
+// it connected to an agent.
 func certificates(f Facts) []Finding {
 	var out []Finding
 	for _, m := range f.Config.Members() {

@@ -33,12 +33,12 @@ func untestedVersion(_ Facts, n topology.NodeState) []Finding {
 	}}
 }
 
-// prerequisites are the findings of the engine. The planner refuses a node with a blocking one.
+// prerequisites passes on the engine's findings. The planner refuses a node that has a blocking one.
 func prerequisites(f Facts, n topology.NodeState) (out []Finding) {
 	for _, found := range n.Findings {
 		switch {
 		case f.Config.History.Waives(found):
-		case found.Code == "max_slot_wal_keep_size" && f.Config.Profile == config.HandsOff: // agents mend what it costs
+		case found.Code == "max_slot_wal_keep_size" && f.Config.Profile == config.HandsOff: // agents repair a slot that the limit invalidates
 		case found.Blocking:
 			out = append(out, ofNode(n, Blocking, found)...)
 		default:
@@ -48,7 +48,7 @@ func prerequisites(f Facts, n topology.NodeState) (out []Finding) {
 	return out
 }
 
-// unlimitedWAL warns of a server that would keep WAL for a lost node until its disk is full. Only its agent can tell.
+// unlimitedWAL warns of a server that would retain WAL for a lost node until its disk is full. Only its agent can detect that.
 func unlimitedWAL(f Facts, n topology.NodeState) []Finding {
 	why := f.Agents[n.Name].WALUnlimited
 	if why == "" {
@@ -61,8 +61,8 @@ func unlimitedWAL(f Facts, n topology.NodeState) []Finding {
 	}}
 }
 
-// rewound is the planner's refusal of a node that has lost transactions which others have applied. The node
-// stays ready: until it is fenced off, it takes part in the recoveries of others.
+// rewound passes on the planner's refusal of a node that has lost transactions which other nodes have applied. The node does not
+// count as unready: until it is fenced, it takes part in the recoveries of other nodes.
 func rewound(f Facts, n topology.NodeState) []Finding {
 	r := planner.HistoryDiverged(n.Name, f.Observation, f.Memory[n.Name])
 	if r == nil {
@@ -71,7 +71,7 @@ func rewound(f Facts, n topology.NodeState) []Finding {
 	return []Finding{{Node: n.Name, Code: string(r.Reason), Severity: Blocking, Detail: r.Why, Remedy: r.Remedy}}
 }
 
-// unproven reports a promoted node that may turn out to be rewound.
+// unproven reports a promoted node that may turn out to have lost transactions.
 func unproven(f Facts, n topology.NodeState) []Finding {
 	if doubt, is := f.Doubt(n.Name); is && rewound(f, n) == nil {
 		return ofNode(n, Warning, doubt)
@@ -94,7 +94,7 @@ func clusterSize(f Facts) []Finding {
 	return nil
 }
 
-// noProfile mentions the key to those whose file is older than it.
+// noProfile suggests the key profile if the configuration file lacks it, as older files do.
 func noProfile(f Facts) []Finding {
 	if f.Config.Profile != "" {
 		return nil
@@ -106,7 +106,7 @@ func noProfile(f Facts) []Finding {
 	}}
 }
 
-// unsurveyed reports a node of which not all facts could be read.
+// unsurveyed reports a node on which some facts could not be read.
 func unsurveyed(f Facts, n topology.NodeState) []Finding {
 	err := f.Servers[n.Name].Err
 	if err == nil {

@@ -14,14 +14,14 @@ import (
 
 // Host is one of the servers in a node's dsn.
 type Host struct {
-	// Problem is why it could not be read.
+	// Problem is why the server could not be read.
 	Address, Problem string
-	// System is its system identifier, Started the start of its postmaster.
+	// System is its system identifier, and Started the start time of its postmaster.
 	System, Started string
 	Standby         bool
-	// Settings lacks those that the version does not have, or the role may not read.
+	// Settings omits the settings that this version does not have or the role may not read.
 	Settings map[string]string
-	// NoDatabase is set if primary_conninfo is known to name none.
+	// NoDatabase is set if primary_conninfo is known to have no dbname.
 	NoDatabase bool
 	Slots      []HostSlot
 }
@@ -32,19 +32,19 @@ type HostSlot struct {
 	Failover, Synced, Lost bool
 }
 
-// capacities must be as high on a standby as on its primary. PostgreSQL itself sees to that for max_wal_senders
-// and max_worker_processes.
+// capacities are the settings that must be at least as high on a standby as on its primary. PostgreSQL itself enforces that for
+// max_wal_senders and max_worker_processes.
 func capacities() []string {
 	return []string{"max_replication_slots", "max_active_replication_origins", "max_logical_replication_workers"}
 }
 
-// HostSettings names the settings that a Host has to be read with.
+// HostSettings returns the names of the settings that must be read into Host.Settings.
 func HostSettings() []string {
 	return append(capacities(), "wal_level", "track_commit_timestamp", "shared_preload_libraries", "max_slot_wal_keep_size",
 		"idle_replication_slot_timeout", "sync_replication_slots", "hot_standby_feedback", "primary_slot_name", "synchronized_standby_slots")
 }
 
-// failover checks that the file and Patroni are prepared for a promotion.
+// failover checks that the configuration and Patroni are prepared for a promotion.
 func failover(f Facts, n topology.NodeState) (out []Finding) {
 	x := f.Servers[n.Name]
 	if x.Standby && f.Config.Recovery.Readmit != config.ReadmitByAgents {
@@ -64,7 +64,7 @@ func failover(f Facts, n topology.NodeState) (out []Finding) {
 	return out
 }
 
-// ignored are the entries for a node in Patroni's ignore_slots.
+// ignored returns the entries that a node needs in Patroni's ignore_slots.
 func ignored(n topology.NodeState) string {
 	plugins := engines.Plugins(n.Engine)
 	out := make([]string, len(plugins))
@@ -74,7 +74,8 @@ func ignored(n topology.NodeState) string {
 	return strings.Join(out, ", ")
 }
 
-// standbys: each of them could take the primary's place. None of this blocks a recovery today.
+// standbys checks that each of the node's standbys could replace its primary. None of these findings blocks a recovery before a
+// failover.
 func standbys(f Facts, n topology.NodeState) (out []Finding) {
 	x := f.Servers[n.Name]
 	if len(x.SequenceGrants) > 0 {
@@ -114,7 +115,7 @@ func (c *standbyCheck) add(s Severity, code, detail, remedy string) {
 	c.found = append(c.found, Finding{Node: c.node.Name, Code: code, Severity: s, Detail: "server " + c.Address + " " + detail, Remedy: remedy})
 }
 
-// The ways to make a setting count.
+// The ways to make a changed setting take effect.
 const reload, restart = "reload", "restart"
 
 func (c *standbyCheck) want(name, value, then, why string) {
@@ -143,7 +144,8 @@ func (c *standbyCheck) settings() {
 	}
 }
 
-// synchronization: from PostgreSQL 17 on the standby can have the slots that the other nodes read from.
+// synchronization checks slot synchronization. From PostgreSQL 17 on, a standby can keep copies of the slots that the other nodes
+// read from.
 func (c *standbyCheck) synchronization() {
 	const lacks = "it does not get the slots that the other nodes read from, so every failover needs a readmission"
 	own := c.Settings["primary_slot_name"]
@@ -196,7 +198,7 @@ func (c *standbyCheck) missingSlots() {
 	}
 }
 
-// leftSlots: a former primary still has Healer's slots, unless it was rewound.
+// leftSlots reports Healer's slots on a former primary, which keeps them unless it was rewound.
 func (c *standbyCheck) leftSlots() {
 	for _, s := range c.node.Slots {
 		if here, has := c.slot(s.Name); has && !here.Synced && (s.Kind == topology.SlotRecovery || s.Kind == topology.SlotHistory) {

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/subtables"
+	"healer/internal/subscribed"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
 )
 
-// Unsubscribed returns the links of which no subscription is known. It leaves out those that Healer has fenced
-// off, those of a node that is being rebuilt, and those to a node whose subscriptions were not read.
+// Unsubscribed returns the links for which no subscription is known. It omits links that Healer has fenced, those of a node that
+// is being rebuilt, and those to a node whose subscriptions could not be read.
 func Unsubscribed(obs topology.Observation) (out []planner.Direction) {
 	for _, n := range obs.Nodes {
 		if _, unread := n.Unread(); unread || !n.Reachable || obs.Rebuilding(n.Name) {
@@ -28,7 +28,7 @@ func Unsubscribed(obs topology.Observation) (out []planner.Direction) {
 	return out
 }
 
-// unsubscribed lists the nodes from which the node should read, and is not known to.
+// unsubscribed lists the providers to which the node should have a subscription but has no known one.
 func (f Facts) unsubscribed(node string) (providers []string) {
 	for _, link := range Unsubscribed(f.Observation) {
 		if link.Subscriber == node && !f.Tolerated[link] {
@@ -55,7 +55,7 @@ func subscriptions(f Facts, n topology.NodeState) (out []Finding) {
 	return out
 }
 
-// foreignSubscriptions reports subscriptions with an unknown provider that no node of the cluster can be.
+// foreignSubscriptions reports subscriptions whose provider is unknown and cannot be a node of the cluster.
 func foreignSubscriptions(f Facts, n topology.NodeState) []Finding {
 	if len(f.unsubscribed(n.Name)) > 0 {
 		return nil
@@ -76,18 +76,18 @@ func unknownProviders(n topology.NodeState, s Severity, consequence string) (out
 	return out
 }
 
-// subscribe is the remedy for a missing subscription. A new one begins with new commits, so what
-// was missed has to be compared. A slot left by the old one retains WAL on the peer, and blocks its
+// subscribe returns the remedy for a missing subscription. A new subscription only receives new commits, so the rows must be
+// compared to find what was missed. A slot left by the old subscription must be dropped, because it retains WAL and occupies the
 // name.
 func subscribe(n, peer topology.NodeState, obs topology.Observation) string {
 	name := n.Name + "_from_" + peer.Name
 	compare := "then, for what " + n.Name + " has missed: healer verify --repair --dry-run"
-	// A source deletes everywhere what it lacks, and a node that nobody reads from may be new and empty.
+	// --source deletes on all nodes the rows that the source lacks, and a node that nobody subscribes to may be new and empty.
 	if slices.ContainsFunc(obs.Nodes, func(o topology.NodeState) bool { _, reads := o.From(peer.Name); return reads }) {
 		compare += " --source " + peer.Name
 	}
 	if n.Engine != "" {
-		return subtables.ByHand(n, name) + "; " + compare
+		return subscribed.ByHand(n, name) + "; " + compare
 	}
 	for _, o := range []topology.NodeState{n, peer} {
 		if len(obs.Nodes) > 2 && isNew(o, obs) {
@@ -111,7 +111,7 @@ func subscribe(n, peer topology.NodeState, obs topology.Observation) string {
 	return strings.Join(steps, "; ")
 }
 
-// isNew reports whether the node alone has no link at all.
+// isNew reports whether this node, and only this one, has no links at all.
 func isNew(n topology.NodeState, obs topology.Observation) bool {
 	return n.Reachable && !slices.ContainsFunc(obs.Nodes, func(o topology.NodeState) bool {
 		_, reads := o.From(n.Name)

@@ -6,26 +6,26 @@ import (
 	"strings"
 
 	"healer/internal/data/sequences"
-	"healer/internal/subtables"
+	"healer/internal/subscribed"
 	"healer/postgres"
 	"healer/topology"
 )
 
-// KeylessTable is a published table whose replica identity, default or nothing, identifies no row.
+// KeylessTable is a published table that has no usable replica identity: it is NOTHING, or DEFAULT without a primary key.
 type KeylessTable struct {
 	Table    string `json:"table"`
 	Identity string `json:"identity"`
 }
 
-// PartialPublication leaves out kinds of changes, which are named as in its option publish.
+// PartialPublication is a publication that omits some kinds of changes. LeavesOut names them as the option publish does.
 type PartialPublication struct {
 	Publication string `json:"publication"`
 	LeavesOut   string `json:"leaves_out"`
 }
 
-// unreceivedTables checks that every table passes every link to the node.
+// unreceivedTables checks that each of the node's subscriptions receives every table.
 func unreceivedTables(f Facts, n topology.NodeState) []Finding {
-	return ofNode(n, Warning, subtables.FindingsOf(n.Name, f.Unreceived)...)
+	return ofNode(n, Warning, subscribed.FindingsOf(n.Name, f.Unreceived)...)
 }
 
 func replicaIdentities(f Facts, n topology.NodeState) (out []Finding) {
@@ -71,7 +71,8 @@ func sharedSequences(f Facts) (out []Finding) {
 	return out
 }
 
-// forcedRowSecurity: Healer has to see and write every row, and owning a table does not suffice then.
+// forcedRowSecurity reports tables with FORCE ROW LEVEL SECURITY. Healer must see and write every row, and having the owner's
+// privileges is then not enough.
 func forcedRowSecurity(f Facts, n topology.NodeState) []Finding {
 	s := f.Servers[n.Name]
 	if len(s.RowSecurity) == 0 {

@@ -8,7 +8,8 @@ import (
 	"healer/topology"
 )
 
-// noTriggersKey mentions the key to those whose file is older than it, or lacks what it takes to act.
+// noTriggersKey suggests ddl_triggers if the configuration file lacks that key, as older files do, or lacks schema.heal: auto,
+// without which it has no effect.
 func noTriggersKey(f Facts) []Finding {
 	s := f.Config.Schema
 	if s.Triggers && s.Heal == config.HealSchema || slices.ContainsFunc(f.Observation.Nodes, func(n topology.NodeState) bool { return n.Engine != "" }) {
@@ -26,7 +27,7 @@ func noTriggersKey(f Facts) []Finding {
 	}}
 }
 
-// triggers checks that the node records its schema changes, where the file asks for that.
+// triggers checks that the node records its schema changes, if the configuration asks for that.
 func triggers(f Facts, n topology.NodeState) []Finding {
 	s := f.Servers[n.Name].Journal
 	if s == nil {
@@ -54,7 +55,7 @@ func triggers(f Facts, n topology.NodeState) []Finding {
 	return []Finding{found}
 }
 
-// allHaveTriggers is false if another finding explains why no node records.
+// allHaveTriggers reports whether all nodes have the event triggers. If not, another finding explains why no node records.
 func allHaveTriggers(f Facts) bool {
 	return !slices.ContainsFunc(f.Observation.Nodes, func(n topology.NodeState) bool {
 		s := f.Servers[n.Name].Journal

@@ -9,9 +9,9 @@ import (
 	"healer/topology"
 )
 
-// unreadSlots has a finding for each logical slot of the node that has no reader, is not one of those that agents
-// keep, and belongs to no node's subscription. There are none while a node is not known to subscribe to this
-// one, or is being joined anew: the slot may be its own.
+// unreadSlots reports each logical slot on the node that is inactive, is not one that agents maintain, and belongs to no node's
+// subscription. It reports nothing while some node has no known subscription to this one or is being rebuilt, because the slot
+// may belong to that node.
 func unreadSlots(f Facts, n topology.NodeState) (out []Finding) {
 	obs := f.Observation
 	var used []string
@@ -25,7 +25,7 @@ func unreadSlots(f Facts, n topology.NodeState) (out []Finding) {
 			}
 		}
 	}
-	// A node that was just added has its subscriptions and recovery slots before every agent's file has it.
+	// A newly added node has subscriptions and recovery slots before it is in every agent's configuration file.
 	stranger := slices.ContainsFunc(n.Subscriptions, func(sub topology.Subscription) bool { return sub.Provider == "" })
 	for _, s := range n.Slots {
 		if stranger && strings.HasPrefix(s.Name, "spock_") && strings.Contains(s.Name, "_recovery_") {

@@ -8,12 +8,12 @@ import (
 	"healer/topology"
 )
 
-// watched passes on what the node's agent has found by watching it over time: the packages constraints and delivery.
+// watched passes on what the node's agent has found by watching over time; see the packages constraints and delivery.
 func watched(f Facts, n topology.NodeState) []Finding {
 	return ofNode(n, Blocking, f.Watched[n.Name]...)
 }
 
-// watchedByAgent is watched for a command, which has to ask the agent.
+// watchedByAgent is like watched, but for a command, which gets the findings from the agent's status.
 func watchedByAgent(f Facts, n topology.NodeState) (out []Finding) {
 	for _, own := range f.Agents[n.Name].Nodes {
 		if own.Name == n.Name {
@@ -23,7 +23,8 @@ func watchedByAgent(f Facts, n topology.NodeState) (out []Finding) {
 	return out
 }
 
-// withheldTables warns of what agents take for a table that is replicated one way, or have not seen.
+// withheldTables warns of tables that a publication omits, if agents have not reported them: they assume that such a table is
+// replicated one way on purpose, or have not seen it.
 func withheldTables(f Facts, n topology.NodeState) (out []Finding) {
 	if slices.ContainsFunc(watchedByAgent(f, n), func(x Finding) bool { return x.Code == harm.TableWithheld }) {
 		return nil

@@ -9,25 +9,26 @@ import (
 	"healer/topology"
 )
 
-// PrimaryNeeds is what a server lacks for the role of the primary to move, and for the others to be read-only.
+// PrimaryNeeds is what a server lacks for the primary role to move, and for nodes other than the primary to be read-only.
 type PrimaryNeeds struct {
-	// Grants are the statements that Healer's role lacks.
+	// Grants are the statements that would give Healer's role its missing privileges.
 	Grants []string `json:"grants"`
 	// NoAlterSystem is set if allow_alter_system is off.
 	NoAlterSystem bool `json:"no_alter_system"`
-	// Databases are the others that would be read-only too.
+	// Databases are the server's other databases, which would become read-only too.
 	Databases []string `json:"databases"`
-	// Triggers are those that an apply worker would fire in a read-only transaction.
+	// Triggers are the triggers that an apply worker would fire in a read-only transaction.
 	Triggers []ReplicaTrigger `json:"triggers"`
 }
 
-// ReplicaTrigger is a trigger that fires for a subscription of Owner.
+// ReplicaTrigger is a trigger that fires in the apply worker of a subscription owned by Owner.
 type ReplicaTrigger struct {
 	Name  string `json:"name"`
 	Owner string `json:"owner"`
 }
 
-// primaryRights: without them a handover is less safe, and with writers: primary it cannot be made.
+// primaryRights checks the privileges for moving the primary role. Without them a handover is less safe, and with writers:
+// primary it is impossible.
 func primaryRights(f Facts, n topology.NodeState) (out []Finding) {
 	needs := f.Servers[n.Name].Primary
 	if len(needs.Grants) > 0 {
@@ -51,7 +52,7 @@ func primaryRights(f Facts, n topology.NodeState) (out []Finding) {
 	return out
 }
 
-// readOnlyDatabases: ALTER SYSTEM knows no databases.
+// readOnlyDatabases warns that the server's other databases become read-only too, because ALTER SYSTEM affects all databases.
 func readOnlyDatabases(f Facts, n topology.NodeState) []Finding {
 	others := f.Servers[n.Name].Primary.Databases
 	if len(others) == 0 {
@@ -67,7 +68,8 @@ func readOnlyDatabases(f Facts, n topology.NodeState) []Finding {
 	}}
 }
 
-// readOnlyTriggers: an apply worker writes in spite of the setting, but the statements of a trigger do not.
+// readOnlyTriggers warns of triggers that would stop replication on a read-only node. An apply worker writes despite
+// default_transaction_read_only, but the statements in a trigger do not.
 func readOnlyTriggers(f Facts, n topology.NodeState) []Finding {
 	var names, sql []string
 	for _, t := range f.Servers[n.Name].Primary.Triggers {

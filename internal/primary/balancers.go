@@ -6,37 +6,37 @@ import (
 	"time"
 )
 
-// Balancers keeps who asks for the primary, how often, and what they were told. Its zero value is ready, and it is
-// safe for concurrent use.
+// Balancers tracks the load balancers that run health checks for the primary: how often each one asks, and which answers it got.
+// The zero value is ready to use, and it is safe for concurrent use.
 type Balancers struct {
 	mu             sync.Mutex
 	askers         map[string]checks
 	asked, cleaned time.Time
 }
 
-// checks are those of one balancer.
+// checks is the recent history of one load balancer's health checks.
 type checks struct {
 	last time.Time
-	// pauses are those before the last two.
+	// pauses are the intervals that preceded the last two checks, the latest first.
 	pauses [2]time.Duration
-	// passed is how many have passed since it last took the node to be down, failed how many have failed in a row.
+	// passed counts the successful checks since the balancer last considered the node down; failed counts consecutive failures.
 	passed, failed int
-	// elsewhere is set if it has said with its last check that it sends clients to another node.
+	// elsewhere is set if the balancer reported in its last check that it sends clients to another node.
 	elsewhere bool
 }
 
 const (
-	// Anybody may ask, so only so many are kept, and only while they keep asking.
+	// Anybody can send a health check, so the number of tracked balancers is limited, and idle ones are forgotten.
 	maxBalancers = 1024
 	forgetAfter  = 30 * time.Second
-	// A balancer may believe only so many failed checks, and repeats them within that time.
+	// A balancer may need failedChecks failures before it marks a node down. It repeats a failed check within repeatWithin.
 	failedChecks = 3
 	repeatWithin = 300 * time.Millisecond
-	// usualPause stands in until a balancer's pause is known: it may ask a node less often once that is up.
+	// usualPause is the assumed check interval until the real one is known: a balancer may check less often once a node is up.
 	usualPause = time.Second
 )
 
-// Told notes the answer to a check.
+// Told records the answer that a balancer was given to a health check.
 func (b *Balancers) Told(who string, primary bool, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -61,7 +61,7 @@ func (b *Balancers) Told(who string, primary bool, now time.Time) {
 	b.askers[who] = c
 }
 
-// Said notes whether a balancer, with the check that was just Told, has another node up.
+// Said records whether the balancer reported another node as up, in the check that was just passed to Told.
 func (b *Balancers) Said(who string, elsewhere bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -71,12 +71,13 @@ func (b *Balancers) Said(who string, elsewhere bool) {
 	}
 }
 
-// Elsewhere reports whether a balancer still sends clients to another node, as far as balancers say so.
+// Elsewhere reports whether a balancer still sends clients to another node. It only knows of balancers that report this.
 func (b *Balancers) Elsewhere(now time.Time) bool {
 	return b.some(func(c checks) bool { return c.elsewhere && now.Sub(c.last) < 2*max(c.pauses[0], usualPause) })
 }
 
-// Follow reports whether somebody keeps asking, as a person does not: then clients follow the role.
+// Follow reports whether some caller checks repeatedly, like a load balancer and unlike a person. If so, clients will follow the
+// primary when it moves.
 func (b *Balancers) Follow(now time.Time) bool {
 	return b.some(func(c checks) bool { return c.pauses[1] > 0 && now.Sub(c.last) < forgetAfter })
 }
@@ -92,15 +93,15 @@ func (b *Balancers) some(is func(checks) bool) bool {
 	return false
 }
 
-// Any reports whether somebody has asked lately.
+// Any reports whether there has been a health check recently.
 func (b *Balancers) Any(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return !b.asked.IsZero() && now.Sub(b.asked) < forgetAfter
 }
 
-// Misled reports whether a balancer still sends clients here. One that has asked only once or twice, or has
-// missed a check, is taken to be a person or gone.
+// Misled reports whether a balancer still sends clients to this node. A caller that has checked only once or twice is assumed to
+// be a person, and one that has missed a check to have stopped.
 func (b *Balancers) Misled(now time.Time) bool {
 	return b.some(func(c checks) bool {
 		next := 2 * min(c.pauses[0], c.pauses[1])

@@ -8,16 +8,16 @@ import (
 	"healer/topology"
 )
 
-// Lack is what stands between a node and all transactions of some origins.
+// Lack describes why a node may not have all transactions of some origins yet.
 type Lack struct {
-	// Live are the origins that still send to the node: a barrier settles what it lacks of them.
+	// Live are the origins that still replicate to the node. Waiting for replication (a barrier) supplies what it lacks of them.
 	Live []string
-	// Why is set if it may lack transactions of another origin that a survivor has.
+	// Why is set if the node may lack transactions of one of the other origins that a survivor has.
 	Why string
 }
 
-// Lacks compares a node with the origins themselves, or with the survivors of those that are lost. The nodes
-// were not read at one instant, so it takes two readings without a Why to be sure.
+// Lacks checks whether a node has all transactions of the given origins. It compares the node with each origin, or with the
+// survivors if the origin is lost. The nodes are not read at one instant, so only two readings without a Why are conclusive.
 func Lacks(w planner.World, node string, origins []string) (l Lack) {
 	n, _ := w.Observation.Node(node)
 	if !n.Reachable {
@@ -33,7 +33,7 @@ func Lacks(w planner.World, node string, origins []string) (l Lack) {
 	return l
 }
 
-// Sends reports whether the origin can be read, and the node is meant to apply what it writes.
+// Sends reports whether the origin is reachable and the node is supposed to be replicating from it.
 func Sends(w planner.World, origin string, to topology.NodeState) bool {
 	o, _ := w.Observation.Node(origin)
 	_, fenced := to.FenceOf(origin)
@@ -66,12 +66,12 @@ func lacksLost(w planner.World, n topology.NodeState, origin string) string {
 	return ""
 }
 
-// away reports whether a node that cannot be read is no survivor.
+// away reports whether an unreachable node is lost or in maintenance, and so does not count as a survivor.
 func away(w planner.World, node string) bool {
 	return slices.Contains(w.Lost(), node) || slices.Contains(w.Orders.Policy.Maintenance, node)
 }
 
-// holds is the LSN up to which the node has everything of the origin.
+// appliedUpTo returns the LSN up to which the node has all transactions of the origin.
 func holds(w planner.World, n topology.NodeState, origin string) topology.LSN {
 	sub, _ := n.From(origin)
 	if _, open := n.GapOf(origin); open || sub.Progress > 0 {
@@ -80,8 +80,8 @@ func holds(w planner.World, n topology.NodeState, origin string) topology.LSN {
 	return max(sub.Copied, w.Memory[origin].Confirmed[n.Name])
 }
 
-// Ahead returns the first of the candidates that is nearer to having all transactions of the origins than the node:
-// not behind it with any, and further with one. It is empty if there is none.
+// Ahead returns the first candidate that has more of the origins' transactions than the node: it is ahead for at least one origin
+// and behind for none. The result is empty if there is no such candidate.
 func Ahead(w planner.World, node string, origins, candidates []string) string {
 	n, _ := w.Observation.Node(node)
 	for _, name := range candidates {

@@ -17,10 +17,11 @@ type Options struct {
 	Rules election.Rules
 	// Interval is the time between the agent's regular messages, which carry the ballots.
 	Interval time.Duration
-	// Saved is what Save was last given.
+	// Saved is the value that was last passed to Save.
 	Saved election.Memory
 	Save  func(election.Memory) error
-	// Sense answers from memory. dead are the nodes whose servers have closed their sessions and refuse new ones.
+	// Sense returns the election's inputs without any I/O. dead are the nodes whose servers have closed their sessions and refuse
+	// new ones.
 	Sense func() (s election.Senses, dead []string)
 	// Send sends the ballot to all members now.
 	Send func()
@@ -36,17 +37,17 @@ type Member struct {
 	opts Options
 	wake chan struct{}
 
-	// mu is held for memory work only. The time is read under it, so that it never goes back for the election.
+	// mu is never held during I/O. The time is read while holding it, so the election never sees time go backwards.
 	mu       sync.Mutex
 	election *election.Election
 	shown    election.View
 	changed  chan struct{}
 	calling  map[string]bool
-	// unsaved is why the memory could not be saved.
+	// unsaved is the error from the last attempt to save the election's Memory.
 	unsaved error
 }
 
-// NewMember makes a Member that only listens until Run.
+// NewMember returns a Member that only receives ballots until Run is called.
 func NewMember(o Options) *Member {
 	run := rand.Uint32() | 1 //nolint:gosec // no secret; never the zero of an unknown run
 	return &Member{
@@ -78,7 +79,7 @@ func (m *Member) Hear(member string, raw json.RawMessage) {
 	}
 }
 
-// Wake says that what Sense returns may have changed.
+// Wake tells the member that the result of Sense may have changed.
 func (m *Member) Wake() {
 	select {
 	case m.wake <- struct{}{}:
@@ -93,21 +94,22 @@ func (m *Member) View() election.View {
 	return m.election.View(time.Now())
 }
 
-// Unsaved returns why this member cannot vote anew; nil if it can.
+// Unsaved returns the error that prevents this member from saving, and so from changing, its vote; nil if there is none.
 func (m *Member) Unsaved() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.unsaved
 }
 
-// Changed is closed when the role next moves on. Take it before the View.
+// Changed returns a channel that is closed when the holder of the role or its stage next changes. Call it before View, so that no
+// change is missed.
 func (m *Member) Changed() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.changed
 }
 
-// Do calls one of the election's methods for the holder of the role.
+// Do runs f with the election locked. The holder of the role uses it to call methods such as Serve and Yield.
 func (m *Member) Do(f func(e *election.Election)) {
 	m.mu.Lock()
 	f(m.election)
@@ -115,7 +117,7 @@ func (m *Member) Do(f func(e *election.Election)) {
 	m.Wake()
 }
 
-// Run takes part until ctx ends.
+// Run takes part in the election until ctx ends.
 func (m *Member) Run(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
@@ -144,7 +146,7 @@ func (m *Member) Run(ctx context.Context) {
 	}
 }
 
-// decide steps until all is saved, or cannot be.
+// decide steps the election and saves its Memory, until nothing is left to save or saving fails.
 func (m *Member) decide(s election.Senses) {
 	for {
 		m.mu.Lock()
@@ -170,7 +172,7 @@ func (m *Member) decide(s election.Senses) {
 	}
 }
 
-// conclude tells the watchers of a change. doubted are those of the dead nodes whose agents are to be called.
+// conclude notifies watchers if the view has changed. doubted are the dead nodes whose agents should now be probed.
 func (m *Member) conclude(dead []string) (due bool, patience time.Duration, doubted []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -192,7 +194,7 @@ func (m *Member) conclude(dead []string) (due bool, patience time.Duration, doub
 	return m.election.Due(now), patience, doubted
 }
 
-// call finds out whether the agent of a dead server has died with it. Then nobody has to wait for its lease.
+// probeAgent checks whether the agent of a dead server has died too. If so, nobody has to wait for its lease to expire.
 func (m *Member) call(ctx context.Context, node string) {
 	began := time.Now()
 	gone := m.opts.Refuses(ctx, node)
@@ -205,7 +207,8 @@ func (m *Member) call(ctx context.Context, node string) {
 	}
 }
 
-// silent returns the members whose votes are to be renewed without them, unless that is under way.
+// silent returns the members whose votes should be renewed by checking that their agents have stopped. It skips those for which a
+// check is already running.
 func (m *Member) silent() (members []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -217,7 +220,7 @@ func (m *Member) silent() (members []string) {
 	return members
 }
 
-// renew keeps the vote of a member whose agent has stopped.
+// renew extends a member's vote if its agent has stopped.
 func (m *Member) renew(ctx context.Context, member string) {
 	began := time.Now()
 	limited, cancel := context.WithTimeout(ctx, m.opts.Rules.Lease)

@@ -9,11 +9,13 @@ import (
 	"healer/topology"
 )
 
-// Every node has to apply one primary's transactions before those of the next. A successor marks each node that has not
-// reached the end of the previous term, and holds its link. The mark is removed when the node is seen at that end with
-// nothing of the new term, or else by a comparison of its rows. So a hold that fails or is given up harms nothing.
+// Every node must apply one primary's transactions before those of the next primary. So a new primary (the successor) creates a
+// mark for each node that has not reached the end of the previous term, and holds that node's link: it disables the node's
+// subscription to the successor. The mark is removed when the node is seen to have reached the end of the old term without having
+// applied anything of the new one. Otherwise it is removed after the node's rows have been compared, so it is safe for a hold to
+// fail or to be abandoned.
 
-// unknownEnd is the End in the mark of a node that cannot be read. No progress reaches it.
+// unknownEnd is the End in the mark for an unreachable node. No replication progress ever reaches it.
 const unknownEnd = topology.LSN(math.MaxUint64)
 
 // Link is a node's subscription.
@@ -22,15 +24,15 @@ type Link struct {
 	Subscription topology.Subscription
 }
 
-// Mark is a mark that concerns Node, on another node.
+// Mark is a mark about Node that is stored on another node, On.
 type Mark struct {
 	On, Node string
 	// Rows is as in topology.Owed.
 	Rows string
 }
 
-// Unfenced returns the subscriptions that could still receive transactions of origins which are lost. Until they are
-// fenced, the terms of these origins have no fixed end.
+// Unfenced returns the subscriptions that could still receive transactions from those of the origins that are lost. Until these
+// subscriptions are fenced, the terms of those origins have no fixed end.
 func Unfenced(w planner.World, origins []string) (links []Link) {
 	for _, origin := range origins {
 		if o, _ := w.Observation.Node(origin); o.Reachable || w.State(origin) == planner.StateUp {
@@ -45,8 +47,8 @@ func Unfenced(w planner.World, origins []string) (links []Link) {
 	return links
 }
 
-// EndTerms returns what a successor has to mark and to hold before it serves. In this world it has all that its
-// predecessors have sent to any survivor.
+// EndTerms returns the marks that a new primary must create, and the links that it must hold, before it serves. w must show the
+// successor with every transaction that its predecessors have sent to any survivor.
 func EndTerms(w planner.World, successor string, predecessors []string) (marks []Mark, holds []Link) {
 	own, _ := w.Observation.Node(successor)
 	for _, old := range predecessors {
@@ -63,7 +65,8 @@ func EndTerms(w planner.World, successor string, predecessors []string) (marks [
 				continue
 			}
 			marks = append(marks, behind(w, n, b)...)
-			// The rejoin of a node that is fenced off would wait for the held link, and the recovery that ends the hold for the rejoin.
+			// Do not hold a fenced node's link: its rejoin would wait for the link, while the recovery that ends the hold waits
+			// for the rejoin.
 			sub, can := holdable(n, successor)
 			if can && !w.Fenced(n.Name) && !slices.ContainsFunc(holds, func(l Link) bool { return l.Node == n.Name }) {
 				holds = append(holds, Link{n.Name, sub})
@@ -73,7 +76,8 @@ func EndTerms(w planner.World, successor string, predecessors []string) (marks [
 	return marks, holds
 }
 
-// behind returns the marks for a node that has not reached the end of a term. One that stays away needs them only once.
+// behind returns the marks for a node that has not reached the end of a term. A node that stays unreachable over several terms is
+// marked only once.
 func behind(w planner.World, n topology.NodeState, b term.Behind) []Mark {
 	if !n.Reachable {
 		b.End = unknownEnd
@@ -82,13 +86,13 @@ func behind(w planner.World, n topology.NodeState, b term.Behind) []Mark {
 		if slices.ContainsFunc(on.OwedTo(n.Name), func(o topology.Owed) bool { was, _ := term.ParseBehind(o); return was.End == unknownEnd }) {
 			return ""
 		}
-		slot, _ := on.Slot(topology.SlotRecovery, n.Name, "") // it lies before all of other nodes that n lacks
+		slot, _ := on.Slot(topology.SlotRecovery, n.Name, "") // this slot is before every transaction of other nodes that n lacks
 		b.From = slot.Confirmed
 		return b.Rows()
 	})
 }
 
-// onOthers has a mark about the node on each other one that can have it, since any of them may be lost next.
+// onOthers returns a mark about the node for every other node that can store one, because any of them may be lost next.
 func onOthers(w planner.World, node string, rows func(on topology.NodeState) string) (marks []Mark) {
 	for _, on := range w.Observation.Nodes {
 		if on.Name == node || !on.Reachable || on.InRecovery || w.Observation.Rebuilding(on.Name) {
@@ -101,9 +105,9 @@ func onOthers(w planner.World, node string, rows func(on topology.NodeState) str
 	return marks
 }
 
-// holdable returns the node's subscription to the successor, if that may be disabled for a moment. Spock can lose the
-// transaction in which its worker is stopped, a subscription that is altered forgets that it has skipped one, and two holds
-// on one node could wait for each other.
+// holdable returns the node's subscription to the successor, and whether it is safe to disable it briefly. It is not safe with an
+// extension (Spock can lose the transaction during which its worker is stopped), after a skipped transaction (altering the
+// subscription loses the evidence of the skip), or if the node has another hold (the two could wait for each other).
 func holdable(n topology.NodeState, successor string) (topology.Subscription, bool) {
 	sub, _ := n.From(successor)
 	return sub, n.Engine == "" && !n.InRecovery && sub.Enabled && !sub.TakenOver() && !sub.Skipped && !slices.ContainsFunc(n.Subscriptions, term.Holds)
@@ -116,18 +120,18 @@ func reached(w planner.World, n topology.NodeState, b term.Behind) bool {
 	return max(holds(w, n, b.Predecessor), slot.Confirmed) >= b.End
 }
 
-// Order is how far the nodes are that were behind when a term began.
+// Order describes the progress of the nodes that were behind when a new term began.
 type Order struct {
-	// Proven are the marks of those that have applied the terms in order.
+	// Proven are the marks of the nodes that are proven to have applied the terms in order.
 	Proven []Mark
-	// Released are the held links that wait for nothing any more, Held the others.
+	// Released are the held links that can be enabled again; Held are those that must keep waiting.
 	Released, Held []Link
 	// Open is set if a later reading may prove more.
 	Open bool
 }
 
-// JudgeOrder compares two readings, because a node's positions are not read at one instant: it has to be at the end of the
-// old term in the first, and still before the new one in the second.
+// JudgeOrder decides which nodes have applied the terms in order. It needs two readings, because a node's positions are not read
+// at one instant: the node must be at the end of the old term in the first, and still before the new term in the second.
 func JudgeOrder(before, now planner.World) (o Order) {
 	waits := map[[2]string]bool{}
 	for _, on := range now.Observation.Nodes {
@@ -151,7 +155,7 @@ func JudgeOrder(before, now planner.World) (o Order) {
 			earlier, _ := was.From(sub.Provider)
 			switch {
 			case !term.Holds(sub):
-			case waits[[2]string{n.Name, sub.Provider}] || !term.Holds(earlier): // its marks may have been read before they were made
+			case waits[[2]string{n.Name, sub.Provider}] || !term.Holds(earlier): // the marks may have been read before those for this hold existed
 				o.Held = append(o.Held, Link{n.Name, sub})
 			default:
 				o.Released = append(o.Released, Link{n.Name, sub})
@@ -164,7 +168,7 @@ func JudgeOrder(before, now planner.World) (o Order) {
 // Idle reports whether there is nothing to do, and nothing to wait for.
 func (o Order) Idle() bool { return !o.Open && len(o.Proven)+len(o.Released)+len(o.Held) == 0 }
 
-// Unsettled returns why a node is not writable although it is in the mesh; empty if no term that has ended concerns it.
+// Unsettled returns why a change of primary keeps the node from being writable although it is in the mesh; empty if none does.
 func Unsettled(obs topology.Observation, node string) string {
 	switch {
 	case term.WasDeposed(obs, node):

@@ -9,18 +9,18 @@ import (
 	"healer/topology"
 )
 
-// Sight is what an agent's detector says at one moment.
+// Sight is a snapshot of what an agent's failure detector knows.
 type Sight struct {
 	Self     string
 	Verdicts []detector.Verdict
-	// Agents are the members whose agents live, Witnesses all that the file has.
+	// Agents are the members whose agents are alive. Witnesses are all witnesses in the configuration file.
 	Agents, Witnesses []string
-	// Patience is how long the own server may be silent where no verdict follows: without a majority, or
-	// during detection.failover_grace.
+	// Patience is how long the agent's own server may be silent when the detector cannot declare it failed, that is, without a
+	// majority or during detection.failover_grace.
 	Patience time.Duration
 }
 
-// own returns the verdict about a node, and what this agent itself has found there.
+// own returns the verdict about a node, and this agent's own evidence about it.
 func (s Sight) own(node string) (v detector.Verdict, e detector.Evidence) {
 	if i := slices.IndexFunc(s.Verdicts, func(v detector.Verdict) bool { return v.Node == node }); i >= 0 {
 		v = s.Verdicts[i]
@@ -31,14 +31,14 @@ func (s Sight) own(node string) (v detector.Verdict, e detector.Evidence) {
 	return v, e
 }
 
-// Server is the life of this agent's own server that last answered it.
+// Server returns the identity that this agent's own server had when it last answered.
 func (s Sight) Server() topology.Identity {
 	_, e := s.own(s.Self)
 	return e.Identity
 }
 
-// Unwell returns why the agent's node takes no writes, as far as the detector shows it; empty if it may. A
-// mere suspicion is no reason: clients would be cut off at every hiccup.
+// Unwell returns why, according to the detector, the agent's node must not accept writes; empty if it may. Being suspected is not
+// enough, or clients would be disconnected at every brief delay.
 func (s Sight) Unwell() string {
 	v, e := s.own(s.Self)
 	switch {
@@ -58,7 +58,8 @@ func (s Sight) Unwell() string {
 	return ""
 }
 
-// cutOff reports whether a majority of the members is silent. Those that refuse connections fence nobody.
+// cutOff reports whether a majority of the members is silent. Members that refuse connections do not count: they are down, and so
+// cannot fence this node.
 func (s Sight) cutOff() bool {
 	silent := 0
 	for _, w := range s.Witnesses {
@@ -94,14 +95,14 @@ func (s Sight) Unanswered() (nodes []string) {
 	return nodes
 }
 
-// Absent reports whether the others may have gone on without this agent's node.
+// Absent reports whether the other nodes may have continued without this agent's node.
 func (s Sight) Absent() bool {
 	v, _ := s.own(s.Self)
 	return v.Open || s.cutOff()
 }
 
-// Dead are the nodes whose servers have ended this agent's session, and refuse a new one. A firewall
-// that drops packets, or rejects them by ICMP, ends no session.
+// Dead are the nodes whose servers have closed this agent's session and refuse a new one. A firewall that drops packets or
+// rejects them by ICMP does not close a session, so it is not mistaken for this.
 func (s Sight) Dead() (nodes []string) {
 	for _, v := range s.Verdicts {
 		if _, e := s.own(v.Node); e.Condition == detector.PostmasterGone && v.Life != detector.LifeUp {
@@ -111,7 +112,7 @@ func (s Sight) Dead() (nodes []string) {
 	return nodes
 }
 
-// Outside returns why a node is not part of the mesh, by the marks on all nodes; empty if it is.
+// Outside returns why a node is not part of the mesh, judging by the marks on all nodes; empty if it is part of it.
 func Outside(w planner.World, node string) string {
 	n, _ := w.Observation.Node(node)
 	_, doubted := w.Doubt(node)
@@ -133,9 +134,9 @@ func Outside(w planner.World, node string) string {
 	return ""
 }
 
-// pausedForSnapshot reports whether all that stands against a node is the fence of one that fills another. That source
-// fences all its peers for a moment, to make its snapshot. They have missed nothing, and must keep their clients. If
-// the node was lost instead, its verdict says so.
+// pausedForSnapshot reports whether the only fence against a node is on the source of a rebuild. That source briefly fences all
+// its peers to take its snapshot. The peers have missed nothing, and must keep their clients. If the node was really lost, the
+// detector's verdict shows that.
 func pausedForSnapshot(obs topology.Observation, node string) bool {
 	sources := 0
 	for _, n := range obs.Nodes {
@@ -153,8 +154,8 @@ func pausedForSnapshot(obs topology.Observation, node string) bool {
 	return sources == 1
 }
 
-// Lag returns how many bytes of another node's WAL the node has not applied, at most, and that node. Of one that
-// cannot be read, it counts what others have.
+// Lag returns the largest number of WAL bytes that the node has yet to apply from any one origin, and that origin. For an origin
+// that is unreachable or fenced, the lag is measured against the node that has most of its transactions.
 func Lag(obs topology.Observation, node string) (bytes uint64, origin string) {
 	n, _ := obs.Node(node)
 	for _, o := range obs.Nodes {
@@ -174,7 +175,7 @@ func Lag(obs topology.Observation, node string) (bytes uint64, origin string) {
 	return bytes, origin
 }
 
-// furthest is the highest progress for the origin, and a node that has it.
+// furthest returns the highest replication progress for the origin, and a node that has reached it.
 func furthest(nodes []topology.NodeState, origin string) (lsn topology.LSN, node string) {
 	for _, n := range nodes {
 		if sub, _ := n.From(origin); sub.Progress > lsn {

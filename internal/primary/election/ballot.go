@@ -6,22 +6,22 @@ import (
 	"time"
 )
 
-// Stage is how far a node is with the role.
+// Stage is how far a node has got in becoming the primary.
 type Stage int
 
-// The stages.
+// The stages, in order.
 const (
-	// Following: it does not want the role.
+	// Following: the node is not a candidate.
 	Following Stage = iota
-	// Claiming: it asks for votes.
+	// Claiming: the node is a candidate and asks for votes.
 	Claiming
-	// Elected: it has a majority, but is not for clients yet, or not any more.
+	// Elected: the node has a majority, but does not accept clients yet, or no longer does.
 	Elected
-	// Serving: it is the primary.
+	// Serving: the node is the primary and accepts clients.
 	Serving
 )
 
-// Term is one node's time in the role. Of those that come to serve, a later one has a greater Number.
+// Term is one node's time as the primary. Among terms that reach Serving, a later one has a greater Number.
 type Term struct {
 	Number uint64 `json:"n"`
 	Node   string `json:"of"`
@@ -31,53 +31,55 @@ func (t Term) after(o Term) bool {
 	return cmp.Or(cmp.Compare(t.Number, o.Number), cmp.Compare(t.Node, o.Node)) > 0
 }
 
-// Stamp names one ballot of a member.
+// Stamp identifies one ballot of a member.
 type Stamp struct {
-	// Run tells the member's processes apart. At is the time since that one started, and grows with each ballot.
+	// Run identifies the member's process, and changes with a restart. At is the time since that process started, and grows with
+	// each ballot.
 	Run uint32        `json:"run"`
 	At  time.Duration `json:"at"`
 }
 
-// Ballot is all that a member has to say. It replaces the earlier ones, so any may be lost.
+// Ballot is the message that members exchange. It carries the sender's complete state and supersedes its earlier ballots, so
+// losing one is harmless.
 type Ballot struct {
 	Stamp
-	// Term is the latest that the member has saved.
+	// Term is the latest term that the sender has saved to disk.
 	Term Term `json:"term,omitzero"`
-	// Fit is set if it could take the role.
+	// Fit is set if the sender's node is eligible to be the primary.
 	Fit   bool  `json:"fit,omitempty"`
 	Stage Stage `json:"stage,omitempty"`
-	// Lease is how long a promise for this ballot has to last. Urgent asks for an answer at once.
+	// Lease is how long a vote given in answer to this ballot must be honoured. Urgent asks for an immediate answer.
 	Lease  time.Duration `json:"lease,omitempty"`
 	Urgent bool          `json:"urgent,omitempty"`
-	// Settled is set by a primary whose predecessors nobody has to remember any more.
+	// Settled is set by a primary that has caught up with its predecessors, so that members can forget them (see Vote.Earlier).
 	Settled bool `json:"settled,omitempty"`
-	// Successor is the node to which it has just handed the role.
+	// Successor is the node to which the sender has just handed over the primary role.
 	Successor string `json:"successor,omitempty"`
-	// Why is what keeps an elected node from serving.
+	// Why is the reason why an elected node does not serve yet.
 	Why  string `json:"why,omitempty"`
 	Vote *Vote  `json:"vote,omitempty"`
 }
 
-// Vote is a promise to a node, in answer to one of its ballots.
+// Vote is a member's promise to vote for no other node. It answers the candidate's ballot that Stamp identifies.
 type Vote struct {
 	For string `json:"for"`
 	Stamp
-	// Earlier are the other nodes that the member has voted for since a primary was settled.
+	// Earlier are the other nodes that the member has voted for since a primary last announced Ballot.Settled.
 	Earlier []string `json:"earlier,omitempty"`
-	// Blank is set while the member may have made a promise that it does not remember.
+	// Blank is set while the member may be bound by a vote that it has forgotten, because it started without its saved Memory.
 	Blank bool `json:"blank,omitempty"`
 }
 
-// Memory is what a member has to keep over a restart. It changes only with the role.
+// Memory is the state that a member must keep across a restart. It changes only when the primary role moves.
 type Memory struct {
-	// Term is the latest that it knows of, Served the latest that it has seen serving.
+	// Term is the latest term that the member knows of, Served the latest one in which it has seen a node serve.
 	Term   Term `json:"term"`
 	Served Term `json:"served"`
-	// For is the node that it has last voted for, Lease for how long, Earlier as in Vote.
+	// For is the node that the member last voted for, and Lease the duration of that vote. Earlier is as in Vote.
 	For     string        `json:"for,omitempty"`
 	Lease   time.Duration `json:"lease,omitempty"`
 	Earlier []string      `json:"earlier,omitempty"`
-	// Complete is set once every promise that the member may have forgotten has run out.
+	// Complete is set once every vote that the member may have forgotten has expired.
 	Complete bool `json:"complete,omitempty"`
 }
 
@@ -86,7 +88,7 @@ func (m Memory) equal(o Memory) bool {
 		slices.Equal(m.Earlier, o.Earlier)
 }
 
-// others returns the names, sorted, each once, without the one given and the empty one.
+// others returns the names sorted and without duplicates, leaving out than and the empty name.
 func others(than string, names ...string) []string {
 	out := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == than || n == "" })
 	slices.Sort(out)

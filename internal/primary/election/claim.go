@@ -5,21 +5,22 @@ import (
 	"time"
 )
 
-// claim is a node's bid for the role, and its time in it.
+// claim is this node's candidacy for the primary role and, if it wins, its state as the primary.
 type claim struct {
 	stage Stage
-	// began is since when it lacks a majority. Votes for ballots up to after do not count: they were released.
+	// began is when the node started to ask for a majority. Votes for ballots stamped at or before after do not count, because
+	// the node has released them.
 	began time.Time
 	after time.Duration
 	votes map[string]counted
-	// win, owed, handed and why are as in View. ready is set once the caller lets it serve.
+	// win, owed, handed and why are as in View. ready is set once the caller allows the node to serve.
 	win           uint64
 	owed          []string
 	why           string
 	handed, ready bool
 }
 
-// counted is a vote, with the term that its member had saved.
+// counted is a received vote, with the term that the voter had saved.
 type counted struct {
 	Vote
 	term Term
@@ -31,13 +32,13 @@ func (c *claim) count(member string, v Vote, term Term) {
 	}
 }
 
-// enter begins anew, without any votes.
+// enter moves to the given stage and discards all votes.
 func (e *Election) enter(stage Stage, now time.Time) {
 	e.claim = claim{stage: stage, began: now, after: e.stamp.At, votes: map[string]counted{}, win: e.claim.win}
 }
 
-// fit reports whether this node could take the role. One that hears no majority could not, and its
-// claim would only bind those that hear it.
+// fit reports whether this node is eligible to be the primary. A node that cannot hear a majority is not: its claim could not
+// win, and would only tie up the votes of the members that hear it.
 func (e *Election) fit(now time.Time) bool {
 	return e.senses.Fit && !now.Before(e.restUntil) && e.voters(now) >= e.rules.majority()
 }
@@ -50,10 +51,10 @@ func (e *Election) eligible(node string, now time.Time) bool {
 	return e.fresh(h, now) && h.Fit && !slices.Contains(e.senses.Down, node)
 }
 
-// stand makes or drops this node's claim.
+// updateClaim makes this node a candidate, or ends its candidacy.
 func (e *Election) stand(now time.Time) {
 	if e.claim.stage == Claiming && now.Sub(e.claim.began) > 2*e.rules.Lease {
-		e.restUntil, e.successor = now.Add(e.rules.Lease), "" // perhaps another is heard by more
+		e.restUntil, e.successor = now.Add(e.rules.Lease), "" // perhaps another node can reach more members
 	}
 	wants := e.fit(now) && (e.claim.stage >= Elected || e.next(now))
 	switch {
@@ -64,7 +65,7 @@ func (e *Election) stand(now time.Time) {
 	}
 }
 
-// next reports whether it is this node's turn.
+// isNextInLine reports whether it is this node's turn to claim the role.
 func (e *Election) next(now time.Time) bool {
 	if name, _ := e.holder(now); name != "" {
 		return false
@@ -74,16 +75,16 @@ func (e *Election) next(now time.Time) bool {
 	if first < 0 || line[first] != e.rules.Self {
 		return false
 	}
-	// Agents start one after the other.
+	// Agents do not all start at once, so wait for the preferred node during the grace period.
 	early := e.heldAt.IsZero() && now.Sub(e.started) < e.rules.Grace
 	return !early || line[0] == e.rules.Self || slices.Contains(e.senses.Down, line[0])
 }
 
-// validity is how long a vote counts for the node, after the ballot that it answers.
+// validity is how long the candidate counts a vote, from the time when it sent the ballot that the vote answers.
 func (e *Election) validity() time.Duration { return e.rules.Lease * 4 / 5 }
 
-// heldUntil is how long the votes make a majority. A blank vote may break an earlier promise, so it counts only
-// if all members agree: then none of them holds the role by that promise.
+// heldUntil is the time until which the votes form a majority. A blank vote may break a forgotten promise, so it counts only if
+// all members vote for this node: then no other member can be primary on the strength of that promise.
 func (e *Election) heldUntil() time.Time {
 	var all, firm []time.Duration
 	for _, v := range e.claim.votes {
@@ -99,7 +100,7 @@ func (e *Election) heldUntil() time.Time {
 	return e.started.Add(at + e.validity())
 }
 
-// latest is the latest time that so many of the stamps reach; 0 if there are fewer.
+// latest returns the n-th latest of the stamps, or 0 if there are fewer than n.
 func latest(stamps []time.Duration, n int) time.Duration {
 	if len(stamps) < n {
 		return 0
@@ -108,16 +109,16 @@ func latest(stamps []time.Duration, n int) time.Duration {
 	return stamps[len(stamps)-n]
 }
 
-// pressed reports whether the node cannot wait for the members' regular messages.
+// needsVotesNow reports whether the node cannot wait for the members' regular messages.
 func (e *Election) pressed(now time.Time) bool {
 	return e.claim.stage == Claiming || !now.Before(e.renewAt()) || !e.termKnown()
 }
 
-// renewAt is when the node asks for votes. At rest they are never that old: a claim and its answer each wait
-// for a regular message, a fifth of the lease at most.
+// renewAt is when the node explicitly asks for fresh votes. Normally votes never get that old: a claim and its answer each travel
+// with the next regular message, which takes at most a fifth of the lease.
 func (e *Election) renewAt() time.Time { return e.heldUntil().Add(-e.rules.Lease / 3) }
 
-// termKnown reports whether a majority has saved this node's term, so that the next one gets a greater number.
+// termKnown reports whether a majority has saved this node's term, which guarantees that the next term gets a greater number.
 func (e *Election) termKnown() bool {
 	n := 0
 	for _, v := range e.claim.votes {
@@ -128,7 +129,7 @@ func (e *Election) termKnown() bool {
 	return n >= e.rules.majority()
 }
 
-// tally counts the node's own vote, and moves it on as far as the votes allow.
+// tally counts the node's own vote, and advances the node's stage as far as the votes allow.
 func (e *Election) tally(now time.Time) {
 	c := &e.claim
 	if v := e.cast(); v != nil && v.For == e.rules.Self {
@@ -146,7 +147,7 @@ func (e *Election) tally(now time.Time) {
 	}
 }
 
-// win begins the node's time in the role. If no other has had it in between, its term goes on.
+// win makes this node Elected. It starts a new term, unless the latest term is already this node's.
 func (e *Election) win(now time.Time) {
 	c, self := &e.claim, e.rules.Self
 	owed := []string{e.memory.Term.Node}
@@ -162,7 +163,8 @@ func (e *Election) win(now time.Time) {
 	}
 }
 
-// holds reports whether the node still holds the role by that win. What was decided for an earlier one is void.
+// holds reports whether the node still holds the role through the given win (View.Win). Calls that refer to an earlier win are
+// ignored.
 func (e *Election) holds(win uint64) bool { return e.claim.stage >= Elected && e.claim.win == win }
 
 // Serve lets the node serve from the next Step on.
@@ -172,22 +174,22 @@ func (e *Election) Serve(win uint64) {
 	}
 }
 
-// Explain says what the elected node waits for.
+// Explain records what the elected node is waiting for.
 func (e *Election) Explain(win uint64, why string) {
 	if e.holds(win) && !e.withdrawn {
 		e.claim.why = why
 	}
 }
 
-// Settle says that no later primary has to wait for this one's predecessors.
+// Settle records that later primaries no longer need to catch up with this one's predecessors.
 func (e *Election) Settle(win uint64) {
 	if e.holds(win) && e.claim.stage == Serving {
 		e.claim.owed, e.memory.Earlier = nil, nil
 	}
 }
 
-// Withdraw keeps the node from serving, at once, while it keeps the role. That lasts until Resume or Yield, even
-// if the lease runs out and is won again.
+// Withdraw immediately stops the node from serving, although it keeps the role. This lasts until Resume or Yield, even if the
+// lease expires and is won again.
 func (e *Election) Withdraw(why string) {
 	e.withdrawn, e.claim.why, e.claim.stage = true, why, min(e.claim.stage, Elected)
 }
@@ -195,7 +197,7 @@ func (e *Election) Withdraw(why string) {
 // Resume ends a withdrawal.
 func (e *Election) Resume() { e.withdrawn = false }
 
-// Yield gives the role up, to the successor if one is named and fit.
+// Yield gives up the role. It passes to the successor if one is named and is eligible.
 func (e *Election) Yield(successor string, now time.Time) {
 	e.enter(Following, now)
 	e.successor, e.restUntil, e.withdrawn = successor, now.Add(e.rules.Lease), false

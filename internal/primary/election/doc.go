@@ -1,17 +1,18 @@
-// Package election decides which node is the primary: the one that clients use for tables that need a
-// single writer. It is pure: callers pass the time, carry the ballots and save the memory.
+// Package election decides which node is the primary: the one that clients use for tables that need a single writer. It is pure:
+// callers pass in the time, transport the ballots and save the Memory.
 //
-// It promises that no two members hold the role at the same moment, whatever messages are lost, delayed,
-// repeated or reordered, and whichever members are paused or restarted, also without their memory.
+// It guarantees that no two members hold the role at the same moment, even if messages are lost, delayed, repeated or reordered,
+// and even if members are paused or restarted, with or without their saved Memory.
 //
-// A member promises its vote to one node at a time, for a lease that it counts from when it has received
-// the node's claim. The node holds the role while a majority's promises last, which it counts from when it
-// has sent that claim, and only for four fifths of the lease. So the one assumption about time is that no
-// member's monotonic clock runs a quarter faster than another's. Wall clocks may differ freely.
+// A member promises its vote to one candidate at a time, for a lease that starts when it receives the candidate's claim. The
+// candidate holds the role while it has the votes of a majority. It counts each vote from the earlier moment when it sent the
+// claim, and only for four fifths of the lease. So the only assumption about time is that no member's monotonic clock runs 25%
+// faster than another's. Wall clocks may differ freely.
 //
-// A promise ends early when the node drops its claim, or when the caller reports that its agent is Gone. It is renewed
-// without a message while the member's agent is found Stopped, so that dead agents alone do not take the role away.
+// A promise ends early when the candidate drops its claim, or when the caller reports that the candidate's agent is Gone. A vote
+// is renewed without a message as long as the voter's agent is found to be Stopped, so the primary does not lose its role merely
+// because other agents have died.
 //
-// Members also remember whom they have voted for. Any two majorities share a member, so a winner learns of
-// every node that may have taken writes as the primary, and is told to catch up with them first.
+// Members also remember whom they have voted for. Any two majorities share a member, so a winner learns of every node that may
+// have accepted writes as the primary, and is told to catch up with those nodes first.
 package election

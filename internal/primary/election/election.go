@@ -5,49 +5,49 @@ import (
 	"time"
 )
 
-// Rules are the same for all members, but for Self.
+// Rules are the election's settings. Apart from Self, they are the same for all members.
 type Rules struct {
 	Self string
-	// Nodes may take the role, the preferred ones first. Witnesses only vote.
+	// Nodes can become the primary, and are listed in order of preference. Witnesses only vote.
 	Nodes, Witnesses []string
 	Lease            time.Duration
-	// Grace is how long after its start a member leaves the role to the node that is expected to have it.
+	// Grace is how long a member that has just started waits for the expected primary before it claims the role itself.
 	Grace time.Duration
 }
 
 func (r Rules) members() int  { return len(r.Nodes) + len(r.Witnesses) }
 func (r Rules) majority() int { return r.members()/2 + 1 }
 
-// Senses are what a member knows from outside the election.
+// Senses are the inputs that a member gets from outside the election.
 type Senses struct {
-	// Fit is set if its own node may take writes.
+	// Fit is set if the member's own node may accept writes.
 	Fit bool
-	// Down are the nodes that are not worth waiting for.
+	// Down are the nodes that are known to be down, and so are not worth waiting for.
 	Down []string
 }
 
-// Election is one member's part in it. It is not safe for concurrent use.
+// Election is one member's state in the election. It is not safe for concurrent use.
 type Election struct {
 	rules Rules
-	// stamp is that of the last ballot. last is the latest time that was given.
+	// stamp is that of the last ballot sent. last is the latest time that the caller has passed in.
 	stamp         Stamp
 	started, last time.Time
 	// listening is the time of the first Step.
 	listening time.Time
-	// memory is what has to be saved, saved what is.
+	// memory is the current state, saved the copy that is on disk.
 	memory, saved Memory
 	heard         map[string]heard
 	senses        Senses
 	promise       promise
 	claim         claim
 	withdrawn     bool
-	// successor is the node that this one has handed the role to. It does not claim it before restUntil,
-	// or until another serves.
+	// successor is the node to which this one has handed over the role. This node does not claim the role again until restUntil,
+	// or until another node serves.
 	successor string
 	restUntil time.Time
 	// heldAt is when some node was last seen to hold the role.
 	heldAt time.Time
-	// told is the last ballot, toldAt its time. asked is set if somebody waits for the next.
+	// sent is the last ballot and sentAt its time. asked is set if another member is waiting for the next ballot.
 	told   Ballot
 	toldAt time.Time
 	asked  bool
@@ -59,7 +59,7 @@ type heard struct {
 	at time.Time
 }
 
-// New begins a member's part with what it has saved. run must differ from that of its earlier processes.
+// New starts a member from its saved Memory. run must differ from the values that the member's earlier processes used.
 func New(rules Rules, saved Memory, run uint32, now time.Time) *Election {
 	e := &Election{rules: rules, stamp: Stamp{Run: run}, started: now, last: now, memory: saved, saved: saved, heard: map[string]heard{}}
 	if saved.For != "" && saved.For != rules.Self {
@@ -69,8 +69,8 @@ func New(rules Rules, saved Memory, run uint32, now time.Time) *Election {
 	return e
 }
 
-// advance ends what has run out. The monotonic clock stands still while a machine is suspended, so
-// if the wall clock has got ahead of it, the votes may be older than they seem.
+// advance moves to the given time and gives up the role if the votes have expired. The monotonic clock stops while a machine is
+// suspended, so if the wall clock has got ahead of it, the votes may be older than they seem and are discarded.
 func (e *Election) advance(now time.Time) {
 	slept := now.Round(0).Sub(e.last.Round(0)) - now.Sub(e.last)
 	if slept > e.rules.Lease/10 && e.claim.stage != Following {
@@ -82,8 +82,8 @@ func (e *Election) advance(now time.Time) {
 	}
 }
 
-// Hear takes a member's ballot. It reports whether Step has to be called soon: one that only repeats the
-// previous ballot can wait.
+// Hear processes another member's ballot. It reports whether Step must be called soon, which is not the case if the ballot only
+// repeats the previous one.
 func (e *Election) Hear(from string, b Ballot, now time.Time) bool {
 	e.advance(now)
 	was, had := e.heard[from]
@@ -104,7 +104,7 @@ func (e *Election) Hear(from string, b Ballot, now time.Time) bool {
 	return news
 }
 
-// learn takes over what a ballot says of terms.
+// learnTerm updates this member's knowledge of terms from a ballot.
 func (e *Election) learn(from string, b Ballot, now time.Time) {
 	if b.Term.after(e.memory.Term) {
 		e.memory.Term = b.Term
@@ -123,9 +123,9 @@ func (e *Election) learn(from string, b Ballot, now time.Time) {
 	}
 }
 
-// Gone reports that no agent of the node was running at some moment after the given time. A process that
-// starts later has no votes, so the promise to the node binds no longer, unless it has been heard since:
-// then Gone returns false.
+// Gone tells the election that the node had no running agent at some moment after since. An agent that starts later has no votes,
+// so a promise to that node is no longer binding. If a ballot has arrived from the node in the meantime, Gone changes nothing and
+// returns false.
 func (e *Election) Gone(node string, since time.Time) bool {
 	if !e.heard[node].at.Before(since) {
 		return false
@@ -137,7 +137,7 @@ func (e *Election) Gone(node string, since time.Time) bool {
 	return true
 }
 
-// Awaits reports whether the member would act if it knew that the node's agent is gone.
+// Awaits reports whether this member is held up by the node, so that it would act if it knew that the node's agent is Gone.
 func (e *Election) Awaits(node string, now time.Time) bool {
 	h := e.heard[node]
 	return e.promise.to == node && e.promise.binds(now) || e.fresh(h, now) && h.Stage != Following
@@ -147,7 +147,8 @@ func (e *Election) fresh(h heard, now time.Time) bool {
 	return !h.at.IsZero() && now.Sub(h.at) < e.rules.Lease
 }
 
-// Step decides. It is first called when the agent accepts connections. After it the caller saves what is Unsaved, before it steps again.
+// Step makes the member's decisions. Call it for the first time when the agent accepts connections. After each Step the caller
+// must save what is Unsaved before it calls Step again.
 func (e *Election) Step(s Senses, now time.Time) {
 	e.advance(now)
 	e.listen(now)
@@ -158,13 +159,13 @@ func (e *Election) Step(s Senses, now time.Time) {
 	e.tally(now)
 }
 
-// Unsaved returns the memory, and whether it has to be saved. A vote counts only once it is.
+// Unsaved returns the Memory, and whether it needs to be saved. A vote is cast only after it has been saved.
 func (e *Election) Unsaved() (Memory, bool) { return e.memory, !e.memory.equal(e.saved) }
 
-// Saved notes that this is on disk.
+// Saved records that m is now on disk.
 func (e *Election) Saved(m Memory) { e.saved = m }
 
-// Ballot returns what the member has to tell the others now.
+// Ballot returns the ballot to send to the other members now.
 func (e *Election) Ballot(now time.Time) Ballot {
 	e.advance(now)
 	e.stamp.At = max(now.Sub(e.started), e.stamp.At+1)
@@ -174,7 +175,7 @@ func (e *Election) Ballot(now time.Time) Ballot {
 
 func (e *Election) ballot(now time.Time) Ballot {
 	b := Ballot{Stamp: e.stamp, Term: e.saved.Term, Fit: e.fit(now), Stage: e.claim.stage}
-	if e.promise.to != e.rules.Self { // nobody else counts that, and room in a datagram is short
+	if e.promise.to != e.rules.Self { // only this node counts its own vote, and space in a datagram is scarce
 		b.Vote = e.cast()
 	}
 	if now.Before(e.restUntil) {
@@ -195,14 +196,14 @@ func (e *Election) ballot(now time.Time) Ballot {
 // Repeat is how often a node repeats a claim for which it lacks votes.
 const Repeat = 50 * time.Millisecond
 
-// Due reports whether a ballot has to be sent now. Otherwise it can wait for the caller's next regular message,
-// which has to follow within a fifth of the lease.
+// Due reports whether a ballot must be sent now. Otherwise it can wait for the caller's next regular message, which must follow
+// within a fifth of the lease.
 func (e *Election) Due(now time.Time) bool {
 	b := e.ballot(now)
 	return e.asked || !b.repeats(e.told) || b.Urgent && now.Sub(e.toldAt) >= Repeat/2
 }
 
-// Patience is how long Step can wait if nothing is heard.
+// Patience is how long the next Step can wait if no ballot arrives.
 func (e *Election) Patience(now time.Time) time.Duration {
 	_, h := e.holder(now)
 	switch {
@@ -216,7 +217,7 @@ func (e *Election) Patience(now time.Time) time.Duration {
 	return e.rules.Lease / 2
 }
 
-// repeats reports whether the ballot differs from an earlier one only in what cannot be urgent.
+// repeats reports whether the ballot equals an earlier one in all fields that call for a prompt reaction.
 func (b Ballot) repeats(was Ballot) bool {
 	same := b.Vote == nil && was.Vote == nil ||
 		b.Vote != nil && was.Vote != nil && b.Vote.For == was.Vote.For && b.Vote.Run == was.Vote.Run && b.Vote.Blank == was.Vote.Blank
@@ -225,25 +226,25 @@ func (b Ballot) repeats(was Ballot) bool {
 
 // View is the election as a member sees it.
 type View struct {
-	// Node is the one that is Elected or Serving; empty if none is known to be. Why is as in Ballot.
+	// Node is the node that is Elected or Serving; empty if none is known. Why is as in Ballot.
 	Node  string
 	Stage Stage
 	Why   string
 	// Term and Served are as in Memory.
 	Term, Served Term
-	// Voters is how many members take part, of which Needed make a majority. Fit are the nodes that could take the
-	// role, the preferred ones first.
+	// Voters is the number of members that take part, and Needed the size of a majority. Fit are the nodes that are eligible to
+	// be the primary, in order of preference.
 	Voters, Needed int
 	Fit            []string
-	// Win numbers the elections that this member has won; 0 unless it holds the role. Owed are the nodes whose
-	// transactions it must have before it serves.
+	// Win counts the elections that this member has won; it is 0 unless the member holds the role. Owed are the earlier primaries
+	// whose transactions it must have before it serves.
 	Win  uint64
 	Owed []string
-	// Handed is set if its predecessor has given it the role, and so has seen its own clients off.
+	// Handed is set if the previous primary handed over the role, and so has already disconnected its own clients.
 	Handed bool
 }
 
-// View returns it as of now. Stage is Serving, with this member's name, only while it may say so to clients.
+// View returns the current state. It shows this member as Serving only while the member may tell clients that it is the primary.
 func (e *Election) View(now time.Time) View {
 	e.advance(now)
 	v := View{Term: e.memory.Term, Served: e.memory.Served, Voters: e.voters(now), Needed: e.rules.majority()}
@@ -262,7 +263,7 @@ func (e *Election) View(now time.Time) View {
 	return v
 }
 
-// holder is the other node that says that it holds the role; of two, the one with the later term.
+// holder returns the other node that says it holds the role. If two do, it returns the one with the later term.
 func (e *Election) holder(now time.Time) (name string, h heard) {
 	for _, n := range e.rules.Nodes {
 		if o := e.heard[n]; e.fresh(o, now) && o.Stage >= Elected && (name == "" || o.Term.after(h.Term)) {
@@ -272,7 +273,7 @@ func (e *Election) holder(now time.Time) (name string, h heard) {
 	return name, h
 }
 
-// voters counts this member, those that it has heard lately, and those that have Stopped with a vote for it.
+// voters counts this member, the members that it has heard from recently, and those that have Stopped after voting for it.
 func (e *Election) voters(now time.Time) int {
 	n := 1
 	for name, h := range e.heard {

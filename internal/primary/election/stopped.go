@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// A member whose agent does not run votes for nobody, and an agent that starts keeps its last promise for a whole lease.
-// So to find an agent stopped is as good as its vote, provided that its previous vote has not run out in between.
+// A member whose agent is not running votes for nobody, and an agent that starts honours its last promise for a whole lease. So
+// finding that an agent is stopped is as good as receiving its vote again, provided that its previous vote has not expired.
 
-// Silent returns the members whose votes this node needs to keep the role, and that have ceased to send them. The
-// caller finds out whether they have Stopped.
+// Silent returns the members that have stopped sending votes although this node needs those votes to keep the role. The caller
+// then checks whether they have Stopped.
 func (e *Election) Silent(now time.Time) (members []string) {
 	if e.claim.stage < Elected {
 		return nil
@@ -31,7 +31,7 @@ func (e *Election) Silent(now time.Time) (members []string) {
 	return members
 }
 
-// Stopped reports that no agent of the member was running at some moment between since and now. That renews its vote.
+// Stopped tells the election that the member had no running agent at some moment between since and now. This renews its vote.
 func (e *Election) Stopped(member string, since, now time.Time) {
 	e.advance(now)
 	if v, voted := e.claim.votes[member]; voted && e.claim.stage >= Elected && e.counts(v, now) {
@@ -44,8 +44,8 @@ func (e *Election) counts(v counted, now time.Time) bool {
 	return now.Before(e.started.Add(v.At + e.validity()))
 }
 
-// listen begins the lease for which a starting agent keeps its last promise. Before the first Step others may still have
-// found it stopped.
+// listen starts the lease during which a restarted agent honours its last promise. The lease starts at the first Step, because
+// until then other members may have found this agent stopped.
 func (e *Election) listen(now time.Time) {
 	if !e.listening.IsZero() {
 		return

@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// promise is a member's word that it votes for no other node.
+// promise is this member's commitment to vote for one node and no other.
 type promise struct {
 	to string
-	// stamp is the latest claim that it answers; zero after a restart.
+	// stamp identifies the latest claim that the promise answers; it is zero after a restart.
 	stamp Stamp
-	// until is its end. floor is the end of what was promised to other processes of the node, which this one
-	// cannot release.
+	// until is when the promise expires. floor is when the promises made to earlier processes of the same node expire: its
+	// current process cannot release those.
 	until, floor time.Time
 	lease        time.Duration
 }
 
 func (p *promise) binds(now time.Time) bool { return now.Before(p.until) }
 
-// follow renews the promise for a ballot of its node that arrived at the given time, or releases it.
+// follow renews or releases the promise, according to a ballot from the promised node that arrived at the given time.
 func (p *promise) follow(b Ballot, arrived time.Time) {
 	switch same := b.Run == p.stamp.Run; {
 	case same && b.At <= p.stamp.At:
@@ -36,7 +36,7 @@ func (p *promise) follow(b Ballot, arrived time.Time) {
 	}
 }
 
-// vote makes a promise, if the member is free to.
+// vote promises this member's vote to a node, unless an earlier promise is still binding.
 func (e *Election) vote(now time.Time) {
 	self := e.rules.Self
 	if e.promise.to == self && e.claim.stage == Following {
@@ -56,8 +56,7 @@ func (e *Election) vote(now time.Time) {
 	m.Lease = max(m.Lease, e.promise.lease)
 }
 
-// favourite is the node to vote for, of those that claim the role: this one, one that has a majority
-// already, or else the first in line.
+// favourite chooses among the candidates: this node itself, else one that already has a majority, else the first in line.
 func (e *Election) favourite(now time.Time) string {
 	if e.claim.stage != Following {
 		return e.rules.Self
@@ -73,7 +72,7 @@ func (e *Election) favourite(now time.Time) string {
 	return ""
 }
 
-// cast returns the vote that the member may give: only one that it would remember after a crash.
+// cast returns the vote that the member may send. It is nil until the vote is saved, because it must survive a crash.
 func (e *Election) cast() *Vote {
 	p := e.promise
 	if p.to == "" || p.to != e.saved.For || p.to != e.memory.For || p.lease > e.saved.Lease {
@@ -82,8 +81,8 @@ func (e *Election) cast() *Vote {
 	return &Vote{For: p.to, Stamp: p.stamp, Earlier: e.memory.Earlier, Blank: !e.memory.Complete}
 }
 
-// line has the nodes in the order in which they get the role: a named successor, the one that had it
-// last, then by preference. A node may be in it twice.
+// line lists the nodes in the order in which they get the role: a named successor, then the last primary, then all nodes by
+// preference. A node may be listed twice.
 func (e *Election) line(now time.Time) []string {
 	var out []string
 	if now.Before(e.restUntil) {

@@ -1,5 +1,6 @@
-// Package quorum knows what synchronous_standby_names promises when it lists subscriptions of the mesh: which survivors have to be
-// read so that one of them has every acknowledged commit, and whether a node's commits can be confirmed now. It is pure.
+// Package quorum interprets synchronous_standby_names when it lists subscriptions of the mesh. It works out which survivors must
+// be read to be sure that one of them has every acknowledged commit, and whether a node's commits can currently be confirmed. It
+// is pure.
 package quorum
 
 import (
@@ -10,7 +11,8 @@ import (
 	"strings"
 )
 
-// Names is a value of synchronous_standby_names. FIRST and ANY promise the same here: Needed of them have each acknowledged commit.
+// Names is a parsed value of synchronous_standby_names. FIRST and ANY are not distinguished, because both guarantee that Needed
+// of the listed standbys have each acknowledged commit.
 type Names struct {
 	Needed int
 	List   []string
@@ -41,7 +43,7 @@ func Parse(setting string) (n Names) {
 	return n
 }
 
-// String is the value for ANY; empty without names.
+// String formats the value with ANY. It is empty if the list is.
 func (n Names) String() string {
 	if len(n.List) == 0 {
 		return ""
@@ -57,7 +59,7 @@ func (n Names) has(application string) bool {
 	return slices.ContainsFunc(n.List, func(name string) bool { return matches(name, application) })
 }
 
-// matches is the server's rule for a name of the list and the application_name of a connection.
+// matches reports whether a listed name matches a connection's application_name, by the server's rule.
 func matches(name, application string) bool {
 	return name == "*" || strings.EqualFold(name, application)
 }

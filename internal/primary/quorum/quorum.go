@@ -9,19 +9,19 @@ import (
 	"healer/topology"
 )
 
-// NativeOnly is why Healer does not manage the setting for an extension.
+// NativeOnly is the reason why Healer does not manage the setting when an extension does the replication.
 const NativeOnly = "it is offered only with PostgreSQL's own replication"
 
 // link is a peer that can confirm a node's commits.
 type link struct {
 	peer string
 	slot topology.Slot
-	// application is the name under which it connects. While the peer cannot be read that is a guess: the name of its slot.
+	// application is the peer's application_name. If the peer is unreachable, the slot's name is used and guessed is set.
 	application string
 	guessed     bool
 }
 
-// links are those of the peers for which a node has a slot, in the order of the nodes.
+// links returns a link for each peer that has a slot on the node, in the order of the nodes.
 func links(n topology.NodeState, obs topology.Observation) (out []link) {
 	for _, peer := range obs.Nodes {
 		slot, has := n.Slot(topology.SlotMesh, peer.Name, "")
@@ -32,7 +32,7 @@ func links(n topology.NodeState, obs topology.Observation) (out []link) {
 	return out
 }
 
-// Strangers are the names in a node's setting that stand for no subscription of the mesh, such as those of physical standbys.
+// Strangers returns the names in a node's setting that match no subscription of the mesh, such as those of physical standbys.
 func Strangers(n topology.NodeState, obs topology.Observation) []string {
 	all := links(n, obs)
 	return slices.DeleteFunc(Parse(n.StandbyNames).List, func(name string) bool {
@@ -45,13 +45,14 @@ func Counts(n topology.NodeState, peer string, obs topology.Observation) bool {
 	return slices.ContainsFunc(links(n, obs), func(l link) bool { return l.peer == peer && Parse(n.StandbyNames).has(l.application) })
 }
 
-// Meant reports whether a node's setting lists any subscription of the mesh.
+// Meant reports whether a node's setting lists at least one subscription of the mesh.
 func Meant(n topology.NodeState, obs topology.Observation) bool {
 	return slices.ContainsFunc(obs.Names(), func(peer string) bool { return Counts(n, peer, obs) })
 }
 
-// Of returns what a node's setting promises of the mesh; the zero value if nothing. Each stranger may stand in for one peer. But a
-// peer that cannot be read may be such a stranger.
+// Of returns how many of which peers are guaranteed to have the node's acknowledged commits; the zero value if none is. Each of
+// the Strangers can confirm a commit in place of a peer, and so lowers the number. But if a peer is unreachable, so that its
+// application_name is unknown, one such name is assumed to be that peer's.
 func Of(n topology.NodeState, obs topology.Observation) (q topology.Quorum) {
 	names, strangers := Parse(n.StandbyNames), len(Strangers(n, obs))
 	for _, l := range links(n, obs) {
@@ -69,8 +70,8 @@ func Of(n topology.NodeState, obs topology.Observation) (q topology.Quorum) {
 	return q
 }
 
-// Remember is what to keep of a node's quorum for the time when it is lost, given what was kept before. A new list promises nothing of
-// earlier commits until enough of its members have caught up with them.
+// Remember returns the quorum to store for a node, for use once the node is lost. was is the value stored before. After the list
+// changes, it guarantees nothing about earlier commits until enough of its members have caught up with them.
 func Remember(was topology.Quorum, n topology.NodeState, obs topology.Observation) topology.Quorum {
 	q := Of(n, obs)
 	if q.Since = was.Since; was.Waived || was.Needed != q.Needed || !slices.Equal(was.Members, q.Members) {
@@ -86,7 +87,7 @@ func Remember(was topology.Quorum, n topology.NodeState, obs topology.Observatio
 	return q
 }
 
-// caughtUp reports whether a member that can be read has the commits of a lost node from before its list was set.
+// caughtUp reports whether a reachable member has the commits that the lost node made before its current list was set.
 func caughtUp(q topology.Quorum, lost string, obs topology.Observation) bool {
 	return q.Since == 0 || slices.ContainsFunc(q.Members, func(name string) bool {
 		n, _ := obs.Node(name)
@@ -95,7 +96,8 @@ func caughtUp(q topology.Quorum, lost string, obs topology.Observation) bool {
 	})
 }
 
-// Wanted is the setting by which a node and the peers that confirm are a majority. A peer that is being filled is no copy yet.
+// Wanted returns the setting under which the node and the confirming peers together form a majority. A peer that is being rebuilt
+// does not count, because it has no complete copy yet.
 func Wanted(n topology.NodeState, obs topology.Observation) (names Names) {
 	strangers := Strangers(n, obs)
 	peers := 0
@@ -104,7 +106,7 @@ func Wanted(n topology.NodeState, obs topology.Observation) (names Names) {
 			continue
 		}
 		name := l.application
-		if l.guessed && len(strangers) > 0 && !slices.Contains(Parse(n.StandbyNames).List, name) { // it is listed by the name that it had
+		if l.guessed && len(strangers) > 0 && !slices.Contains(Parse(n.StandbyNames).List, name) { // keep the name under which it was listed
 			name, strangers = strangers[0], strangers[1:]
 		}
 		if peers++; !slices.Contains(names.List, name) {
@@ -115,8 +117,9 @@ func Wanted(n topology.NodeState, obs topology.Observation) (names Names) {
 	return names
 }
 
-// Unread returns the members that may have an acknowledged commit of a lost node which none of the others has; none if the others are
-// enough. A member counts once it is fenced, because it can confirm nothing more then, and what it has is known.
+// Unread returns the members that must still be read because they may be the only ones with an acknowledged commit of the lost
+// node. It returns none if the members already read are enough. A member counts as read once it is fenced: it then cannot confirm
+// anything more, so its position is final.
 func Unread(q topology.Quorum, lost string, obs topology.Observation) []string {
 	unread := slices.DeleteFunc(slices.Clone(q.Members), func(name string) bool {
 		n, _ := obs.Node(name)
@@ -135,8 +138,9 @@ func Kept(q topology.Quorum, lost string, obs topology.Observation) bool {
 	return q.Needed > 0 && !q.Waived && caughtUp(q, lost, obs) && len(Unread(q, lost, obs)) == 0
 }
 
-// Awaited says for whom the successor of a lost node has to wait; empty if for nobody. last is that node's quorum as it was last
-// seen. It may have been set since, so a survivor's own is assumed of it too.
+// Awaited describes the nodes that the successor of a lost node must wait for; empty if there are none. last is the lost node's
+// quorum when it was last seen. The setting may have changed since, so each survivor's quorum is also checked as if it were the
+// lost node's.
 func Awaited(last topology.Quorum, lost string, obs topology.Observation) string {
 	candidates := []topology.Quorum{last}
 	for _, n := range obs.Nodes {
@@ -155,8 +159,8 @@ func Awaited(last topology.Quorum, lost string, obs topology.Observation) string
 	return ""
 }
 
-// Lacking says why the commits of a node wait; empty if they do not. A worker that restarts, or a link that Healer applies for a moment,
-// is no reason. failed are the nodes that are judged lost.
+// Lacking explains why a node's commits are waiting for confirmation; empty if they are not. A restarting apply worker, or a link
+// whose changes Healer briefly applies itself, does not count. failed are the nodes that have been declared lost.
 func Lacking(n topology.NodeState, obs topology.Observation, flows topology.Flows, failed []string) string {
 	q := Of(n, obs)
 	var missing []string

@@ -1,7 +1,8 @@
-// Package term records where the term of a primary has ended, for the nodes that this still concerns. It is pure.
+// Package term defines the marks that record where a primary's term ended, for the nodes that are still affected by the change of
+// primary. It is pure.
 //
-// A successor makes these marks before it serves. Each is the mark of a backlog (topology.Owed), so the node that it
-// names is compared with the others when it takes part, and that removes it. Until then the node is not writable.
+// A new primary creates these marks before it serves. Each is a backlog mark (topology.Owed), so the node that it names is
+// compared with the others when it takes part again, which removes the mark. Until then that node is not writable.
 package term
 
 import (
@@ -11,30 +12,31 @@ import (
 	"healer/topology"
 )
 
-// The first characters of Owed.Rows. topology.Owed.Backlog knows them too.
+// The prefixes of Owed.Rows for the two kinds of marks. topology.Owed.Backlog depends on them too.
 const (
 	deposedRows = "!"
 	behindRows  = "^"
 )
 
-// Held is the cause in the mark of a link from a new primary that is disabled until its subscriber has applied the previous term.
+// Held is the cause that is recorded for a subscription to a new primary while it is disabled, waiting for the subscriber to
+// apply the rest of the previous term.
 const Held topology.CauseKind = "earlier_term"
 
-// Holds reports whether the subscription is disabled for that.
+// Holds reports whether the subscription is disabled with the cause Held.
 func Holds(sub topology.Subscription) bool { return sub.Takeover.Cause == Held }
 
-// Deposed is the mark of a primary that was lost, and has a successor. What it has committed after End is its tail:
-// clients have gone on without that.
+// Deposed is the mark for a primary that was lost and has a successor. The transactions that it committed after End are its tail:
+// clients have continued on the successor without them.
 type Deposed struct {
-	// From is where the backlog for the deposed node begins, in the WAL of the node with the mark.
+	// From is where the deposed node's backlog begins, in the WAL of the node that stores the mark.
 	From topology.LSN
 	End  topology.LSN
 }
 
-// Rows is the mark's Owed.Rows.
+// Rows encodes the mark for Owed.Rows.
 func (d Deposed) Rows() string { return fmt.Sprintf("%s%s,%s", deposedRows, d.From, d.End) }
 
-// ParseDeposed parses such a mark.
+// ParseDeposed decodes a Deposed mark.
 func ParseDeposed(o topology.Owed) (d Deposed, ok bool) {
 	parts, ok := fields(o, deposedRows, 2)
 	if !ok {
@@ -46,19 +48,19 @@ func ParseDeposed(o topology.Owed) (d Deposed, ok bool) {
 
 // Behind is the mark of a node that had not applied all of one primary's term when the next term began.
 type Behind struct {
-	// From lies before all that the node had not applied, in the WAL of the node with the mark.
+	// From is a position before everything that the node had not applied, in the WAL of the node that stores the mark.
 	From topology.LSN
-	// Predecessor's term has ended at End of its WAL, and that of Successor has begun after Start of its own.
+	// Predecessor's term ended at End in its own WAL. Successor's term began after Start in its own WAL.
 	Predecessor, Successor string
 	End, Start             topology.LSN
 }
 
-// Rows is the mark's Owed.Rows.
+// Rows encodes the mark for Owed.Rows.
 func (b Behind) Rows() string {
 	return fmt.Sprintf("%s%s,%s,%s,%s,%s", behindRows, b.From, b.Predecessor, b.End, b.Successor, b.Start)
 }
 
-// ParseBehind parses such a mark.
+// ParseBehind decodes a Behind mark.
 func ParseBehind(o topology.Owed) (b Behind, ok bool) {
 	parts, ok := fields(o, behindRows, 5)
 	if !ok {
@@ -81,13 +83,13 @@ func parse(into *topology.LSN, text string) bool {
 	return err == nil
 }
 
-// WasDeposed reports whether a readable node has the mark that this one was deposed.
+// WasDeposed reports whether any reachable node has a Deposed mark for this node.
 func WasDeposed(obs topology.Observation, node string) bool {
 	return marked(obs, node, ParseDeposed)
 }
 
-// Unsettled reports whether the node's rows may be other than those of the primaries' history: it was deposed, or may have
-// applied two terms out of order, and has not been compared since. It is never the source of a repair.
+// Unsettled reports whether the node's rows may differ from what the primaries wrote: it was deposed, or may have applied two
+// terms out of order, and has not been compared since. Such a node is never the source of a repair.
 func Unsettled(obs topology.Observation, node string) bool {
 	return WasDeposed(obs, node) || marked(obs, node, ParseBehind)
 }
@@ -103,20 +105,20 @@ func marked[T any](obs topology.Observation, node string, parse func(topology.Ow
 	return false
 }
 
-// TailsOf is the prefix of the marks on a deposed primary that say which of its transactions are left out.
+// TailsOf returns the prefix of the marks, stored on a deposed primary, that record which of its transactions are left out.
 func TailsOf(database, node string) string { return tailMarks + database + ":" + node + ":" }
 
 const tailMarks = "healer:tail:"
 
-// ParseTail returns the node of such a mark of the database.
+// ParseTail returns the node that a TailsOf mark of the database refers to.
 func ParseTail(database, name string) (node string, ok bool) {
 	rest, ok := strings.CutPrefix(name, tailMarks+database+":")
 	node, _, _ = strings.Cut(rest, ":")
-	return node, ok && strings.Count(rest, ":") == 3 // with more, the database's name goes on
+	return node, ok && strings.Count(rest, ":") == 3 // more colons mean another database, whose name has this one as a prefix
 }
 
-// ReadOnlyMark names the mark that default_transaction_read_only in a server's postgresql.auto.conf is Healer's.
+// ReadOnlyMark names the mark which records that Healer set default_transaction_read_only in postgresql.auto.conf.
 func ReadOnlyMark(database string) string { return "healer:readonly:" + database + ":" }
 
-// QuorumMark names the mark that synchronous_standby_names in that file is Healer's.
+// QuorumMark names the mark which records that Healer set synchronous_standby_names in postgresql.auto.conf.
 func QuorumMark(database string) string { return "healer:quorum:" + database + ":" }

@@ -15,23 +15,26 @@ import (
 	"healer/postgres"
 )
 
-// A migration may add a column and fill it with an UPDATE. That reaches a follower only after the column, and a client that updates
-// a row there in between would send the column's first value to all nodes, as the later write. So such values are staged too.
+// A migration may add a column and then fill it with an UPDATE (a backfill). The UPDATE reaches a target only after the column
+// exists there. A client that updates a row on the target in between would replicate the column's initial value to all nodes, and
+// win as the later write. So backfilled values are staged in advance too; see fill.go.
 
-// samplePages is how much of a table is searched for them: the links wait meanwhile, and a backfill writes many pages.
+// samplePages is how many pages of a table are sampled to detect a backfill. The links wait meanwhile, and a sample is enough
+// because a backfill writes many pages.
 const samplePages = 8192
 
 // partsSQL selects table $1 and its partitions.
 const partsSQL = `(SELECT relid FROM pg_partition_tree($1::regclass) UNION SELECT $1::regclass)`
 
-// shareSQL selects the percentage of table $1 that has $2 pages.
+// shareSQL selects what percentage of table $1 is $2 pages.
 const shareSQL = `SELECT least(100, 100.0 * $2::int * current_setting('block_size')::int / greatest(sum(pg_relation_size(relid)), 1)) FROM ` + partsSQL + ` p`
 
-// publishedSQL selects whether column $2 of table $1 is replicated in all rows.
+// publishedSQL selects whether column $2 of table $1 is published without a row filter.
 const publishedSQL = `SELECT EXISTS (SELECT FROM pg_publication_tables WHERE $2::name = ANY (attnames) AND rowfilter IS NULL
 	AND to_regclass(format('%I.%I', schemaname, tablename)) IN ` + partsSQL + `)`
 
-// backfills reports, for each change, whether it is backfilled. The author is asked once for all followers.
+// backfills reports, for each change, whether it adds a column that the origin has backfilled. The answers are cached, so the
+// origin is queried once for all targets.
 func (r *Run) backfills(ctx context.Context, changes []ddl.Change) (out []bool, err error) {
 	r.sampling.Lock()
 	defer r.sampling.Unlock()
@@ -58,7 +61,7 @@ func (r *Run) backfills(ctx context.Context, changes []ddl.Change) (out []bool, 
 	return out, nil
 }
 
-// backfilled reports whether a new column is replicated, and rows have got other values in it on the author since.
+// backfilled reports whether a new column is published, and has been updated in some rows on the origin since it was added.
 func (r *Run) backfilled(ctx context.Context, from *pgconn.PgConn, c ddl.Change) (bool, error) {
 	tab, err := schema.ReadTable(ctx, from, c.To.Table())
 	if err != nil || tab == nil || len(tab.Keys) == 0 {
@@ -71,14 +74,14 @@ func (r *Run) backfilled(ctx context.Context, from *pgconn.PgConn, c ddl.Change)
 	if err == nil && db.IsTrue(got[0][0]) {
 		got, err = db.Query(ctx, from, publishedSQL, []byte(tab.SQL()), []byte(c.To.Name))
 	}
-	if err = postgres.Wrap(r.Work.Author, err); postgres.Is(err, "42501") { // the column itself needs no right to read the rows
+	if err = postgres.Wrap(r.Work.Author, err); postgres.Is(err, "42501") { // adding the column does not require SELECT on the table
 		return false, nil
 	}
 	return err == nil && db.IsTrue(got[0][0]), err
 }
 
-// writtenSince is the condition that the row t has another value in a new column than it got with it. A cast to text might
-// be a function of the type's owner.
+// writtenSince is the SQL condition that row t has a value in a new column other than the initial one. It avoids a cast to text,
+// which could call a function of the type's owner.
 func writtenSince(c ddl.Change) string {
 	column := "t." + schema.QuoteIdent(c.To.Name)
 	if c.Fill == "" {
@@ -87,5 +90,5 @@ func writtenSince(c ddl.Change) string {
 	return fmt.Sprintf("(num_nulls(%s) > 0 OR format('%%s', %[1]s) <> %s)", column, c.Fill)
 }
 
-// firstValue is what a new column has in the rows that are there, as SQL.
+// firstValue returns the initial value of a new column in existing rows, as SQL.
 func firstValue(c ddl.Change) string { return cmp.Or(c.Fill, "NULL") }

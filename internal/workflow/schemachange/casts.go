@@ -19,7 +19,7 @@ import (
 	"healer/topology"
 )
 
-// saveUncast saves the converted columns whose old values cannot be told from the new ones, as if they were dropped.
+// saveUncast saves, as if they were dropped, the converted columns whose old values cannot be recovered from the new ones.
 func (r *Run) saveUncast(ctx context.Context, l agreed.Lane, columns []*computedColumn) (*dropped.Saving, error) {
 	var lost []ddl.Change
 	for _, c := range columns {
@@ -45,20 +45,21 @@ func (r *Run) saveUncast(ctx context.Context, l agreed.Lane, columns []*computed
 	return r.save(ctx, l.Node, l.Follower, lost)
 }
 
-// uncastable reports whether a node has refused a cast, or a value for its new type, which the author's USING may have dealt with.
+// uncastable reports whether a node rejected a cast, or a value for the new type. The origin's USING expression may have handled
+// that case.
 func uncastable(err error) bool {
 	pg, is := errors.AsType[*pgconn.PgError](err)
 	// cannot_coerce, invalid_text_representation, numeric_value_out_of_range, invalid_datetime_format, datetime_field_overflow
 	return is && slices.Contains([]string{"42846", "22P02", "22003", "22007", "22008"}, pg.Code)
 }
 
-// mostInPlaceOfCast is how many of the author's values one statement can hold.
+// mostInPlaceOfCast is the maximum number of the origin's values that one statement may contain.
 const mostInPlaceOfCast = 500_000
 
-// inPlaceOfCasts gives the converted columns a USING that looks up the author's value by the key. A row that the author lacks
-// gets NULL. Tables that are too large for that keep their casts.
+// inPlaceOfCasts replaces the casts of converted columns with a USING expression that looks up the origin's value by key. A row
+// that the origin lacks gets NULL. Tables that are too large for this keep their casts.
 func (r *Run) inPlaceOfCasts(ctx context.Context, columns []*computedColumn) error {
-	// With the settings of the statement, a key has the same text there.
+	// Use the same settings as the ALTER statement, so that keys have the same text form on both nodes.
 	author, err := r.open(ctx, r.Work.Author, append(ddl.Settings(), shortLocks(), db.Set("row_security", "off")))
 	if err != nil {
 		return err
@@ -86,7 +87,7 @@ func (r *Run) inPlaceOfCasts(ctx context.Context, columns []*computedColumn) err
 	return nil
 }
 
-// converting returns the changes with the USING of those columns that have one.
+// converting returns the changes with the USING expressions from inPlaceOfCasts filled in.
 func converting(changes []ddl.Change, columns []*computedColumn) []ddl.Change {
 	changes = slices.Clone(changes)
 	for _, c := range columns {
@@ -98,8 +99,8 @@ func converting(changes []ddl.Change, columns []*computedColumn) []ddl.Change {
 	return changes
 }
 
-// keepsValues reports whether a cast needs no trial: that between integers keeps a value or refuses it, and so does one through
-// the text that a user's type is read from.
+// keepsValues reports whether a cast is known to be lossless without testing it. A cast between integer types either preserves a
+// value or fails, and so does one from a user-defined type to text, or to an enum.
 func keepsValues(c ddl.Change, author *catalog.Snapshot) bool {
 	from, to := c.From.Facts[catalog.BareType], c.To.Facts[catalog.BareType]
 	integers := []string{"smallint", "integer", "bigint"}
@@ -107,16 +108,17 @@ func keepsValues(c ddl.Change, author *catalog.Snapshot) bool {
 		slices.ContainsFunc(author.Objects, func(o *catalog.Object) bool { return o.Kind == catalog.Enum && slices.Contains(c.To.Needs, o.ID) })
 }
 
-// builtIn reports whether a type is one of pg_catalog. A cast to or from another may run its owner's code.
+// builtIn reports whether a type is in pg_catalog. A cast to or from any other type may run its owner's code.
 func builtIn(name string) bool { return !strings.Contains(name, ".") }
 
-// typeOf is that of a column with its modifier.
+// typeOf returns a column's type with its modifier, but without its collation.
 func typeOf(column *catalog.Object) string {
 	name, _, _ := strings.Cut(column.Facts[catalog.Type], " COLLATE ")
 	return name
 }
 
-// losesValues reports whether a value does not come back from its new type, or whether that cannot be tried.
+// losesValues reports whether some value does not survive a round trip through the new type. It also returns true if that cannot
+// be tested.
 func (r *Run) losesValues(ctx context.Context, node string, c ddl.Change) (bool, error) {
 	to := typeOf(c.To)
 	if !builtIn(to) || !builtIn(typeOf(c.From)) {
@@ -135,7 +137,7 @@ func (r *Run) losesValues(ctx context.Context, node string, c ddl.Change) (bool,
 	return err == nil && db.IsTrue(got[0][0]), postgres.Wrap(node, err)
 }
 
-// rejected reports whether the server has refused a query for good, as for a value that a type does not take.
+// rejected reports whether the server rejected a query with a permanent error, such as an invalid value for a type.
 func rejected(err error) bool {
 	_, answered := errors.AsType[*pgconn.PgError](err)
 	return answered && topology.ClassOf(postgres.Wrap("", err)) == topology.Permanent

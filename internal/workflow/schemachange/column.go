@@ -27,8 +27,8 @@ func selectValues(tab *schema.Table, column string, more ...string) string {
 	return "SELECT " + strings.Join(append([]string{names}, more...), ", ") + " FROM " + tab.Only() + " t"
 }
 
-// fetch passes the result of a query in batches. The node puts it aside first: if the table stayed locked meanwhile, the next
-// migration would wait for Healer, and the clients for that.
+// fetch runs a query and calls do with the result in batches. It uses a WITH HOLD cursor, so the table is not locked while the
+// rows are transferred. Otherwise the next migration would wait for Healer, and clients would queue behind that migration.
 func (r *Run) fetch(ctx context.Context, node, query string, do func(db.Rows) error) error {
 	from, err := r.reader(ctx, node)
 	if err != nil {
@@ -49,7 +49,7 @@ func (r *Run) fetch(ctx context.Context, node, query string, do func(db.Rows) er
 	}
 }
 
-// reader opens a session that sees all rows, and does not queue for a lock.
+// reader opens a session that has row security off and waits only briefly for locks.
 func (r *Run) reader(ctx context.Context, node string) (*pgconn.PgConn, error) {
 	return r.open(ctx, node, append(db.TextSettings(), shortLocks(), db.Set("row_security", "off")))
 }
@@ -58,21 +58,23 @@ func shortLocks() db.Setting {
 	return db.Set("lock_timeout", strconv.FormatInt(lockWait.Milliseconds(), 10))
 }
 
-// markedColumn is the column of a mark, with a session on its node.
+// markedColumn is the column that a mark refers to, with a session on its node.
 type markedColumn struct {
 	schema.Column
 	to    *pgconn.PgConn
 	node  string
 	table *schema.Table
 	owner owner.Table
-	// writing is set once the session has its origin.
+	// writing is set once the session's replication origin is set up.
 	writing bool
-	// identity is set for an identity column. byDefault is what a new row gets, as SQL; empty for NULL.
+	// identity is set for an identity column. byDefault is the value for a new row, as SQL; empty for NULL.
 	identity  bool
 	byDefault string
-	// first is set for a backfill: the value of the rows that have not got theirs, as SQL. Rows that keep it are not staged.
+	// first is set for a backfill. It is the column's initial value, as SQL. Rows that keep this value on the origin are not
+	// staged.
 	first string
-	// settled is set if replication does the rest once the staged values are written, so that the column need not be read again.
+	// finalAfterFill is set if replication does the rest once the staged values are written, so the column need not be compared
+	// afterwards.
 	settled bool
 }
 
@@ -82,7 +84,7 @@ const columnSQL = `SELECT n.nspname, c.relname, a.attname, a.attidentity <> '', 
 	FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace
 	LEFT JOIN pg_attrdef d ON (d.adrelid, d.adnum) = (a.attrelid, a.attnum) WHERE a.attrelid = $1::oid AND a.attnum = $2::int2 AND NOT a.attisdropped`
 
-// readColumn returns nil if the column or the key of its table is gone.
+// readColumn describes a marked column. It returns nil if the column or its table's key no longer exists.
 func readColumn(ctx context.Context, conn *pgconn.PgConn, node string, m mark.Schema) (*markedColumn, error) {
 	got, err := db.Query(ctx, conn, columnSQL, strconv.AppendUint(nil, uint64(m.Table), 10), strconv.AppendInt(nil, int64(m.Column), 10))
 	if err != nil || len(got) == 0 {
@@ -98,7 +100,7 @@ func readColumn(ctx context.Context, conn *pgconn.PgConn, node string, m mark.Sc
 	return c, err
 }
 
-// openColumn is readColumn with a session for writing, which the caller ends.
+// openColumn is readColumn on a new session for writing. The caller must close the session.
 func (r *Run) openColumn(ctx context.Context, node string, m mark.Schema) (*markedColumn, error) {
 	conn, err := r.open(ctx, node, append(db.WriterSettings(), shortLocks()))
 	if err != nil {
@@ -112,7 +114,8 @@ func (r *Run) openColumn(ctx context.Context, node string, m mark.Schema) (*mark
 	return c, nil
 }
 
-// beginWriting gives the session the origin of deployments. What it writes is not replicated, and decides no conflict.
+// beginWriting sets up the replication origin that Healer uses for schema changes. The session's writes are then not replicated,
+// and are ignored when conflicts are resolved.
 func (c *markedColumn) beginWriting(ctx context.Context) error {
 	sql := fmt.Sprintf(`SELECT pg_replication_origin_create(%[1]s) WHERE pg_replication_origin_oid(%[1]s) IS NULL;
 		SELECT pg_replication_origin_session_setup(%[1]s)`, db.QuoteLiteral(mark.Repair(db.Deployment)))
@@ -137,8 +140,8 @@ func (c *markedColumn) write(ctx context.Context, sql string) (n int64, _ error)
 	return n, err
 }
 
-// update writes rows of selectValues where the value differs, and the row t meets a condition. That may use further fields of
-// the rows v, which more names.
+// update returns a statement that writes rows from selectValues into the table, where the value differs and row t meets the
+// condition. The condition may use extra fields of the input rows v; more gives their names.
 func (c *markedColumn) update(rows db.Rows, condition string, more ...string) string {
 	name := schema.QuoteIdent(c.Name)
 	keys, sameKey := joinByKey(c.table)
@@ -146,7 +149,7 @@ func (c *markedColumn) update(rows db.Rows, condition string, more ...string) st
 		c.table.Only(), name, c.Type, unnested(rows), strings.Join(slices.Concat([]string{"value"}, keys, more), ", "), sameKey, condition)
 }
 
-// joinByKey names the fields of v that have a key as texts, and returns the condition that it is that of the row t.
+// joinByKey returns names for the text fields of v that hold a key, and the condition that joins them to row t.
 func joinByKey(tab *schema.Table) (fields []string, condition string) {
 	var all []string
 	for i, k := range tab.Keys[0].Columns {
@@ -156,7 +159,8 @@ func joinByKey(tab *schema.Table) (fields []string, condition string) {
 	return fields, strings.Join(all, " AND ")
 }
 
-// lookUp evaluates expressions for the rows t with these keys. The result has their places, and nil for a row that is not there.
+// lookUp evaluates expressions for the rows t with these keys. The result is in the order of the keys, with nil for a missing
+// row.
 func lookUp(ctx context.Context, conn *pgconn.PgConn, tab *schema.Table, keys []keyset.Key, what ...string) (db.Rows, error) {
 	out := make(db.Rows, len(keys))
 	fields, sameKey := joinByKey(tab)
@@ -196,7 +200,7 @@ func permuted(key keyset.Key, order []int) (out keyset.Key) {
 	return out
 }
 
-// unnested is a table of texts, for FROM.
+// unnested returns the rows as a FROM item with text columns.
 func unnested(rows db.Rows) string {
 	var arrays []string
 	for _, a := range db.ColumnArrays(rows) {

@@ -16,24 +16,26 @@ import (
 	"healer/topology"
 )
 
-// computedColumn is a change after which a column's values may not be the author's.
+// computedColumn is a change after which a column's values on the target may differ from those on the origin.
 type computedColumn struct {
 	ddl.Change
-	// helper is the schema with those of a new column, and key what identifies their rows. Both are empty if there is no key.
+	// helper is the schema that holds the staged values of a new column, and key has the columns that identify their rows. Both
+	// are empty if the table has no key.
 	helper string
 	key    []schema.KeyColumn
-	// backfill is set if the values are those of UPDATEs, which are on their way.
+	// backfill is set if the values come from UPDATEs that have yet to be replicated.
 	backfill bool
-	// meaning is set if rows of the old shape have other values under its name.
+	// meaning is set if rows in the old shape have values with a different meaning under this column's name.
 	meaning *meaning
-	// using is set if it takes the place of the cast.
+	// using is the USING expression that replaces the cast; empty if the cast is kept.
 	using string
 }
 
-// filled reports whether it adds a column whose values the rows that are there have to get.
+// filled reports whether the change adds a column whose values must be copied into the existing rows.
 func (c *computedColumn) filled() bool { return c.Op == ddl.Create && c.FromAuthor || c.backfill }
 
-// computed finds them. An author that has itself got a column from Healer has not rewritten the table, but has a mark.
+// computed finds the computed columns among the changes. If the origin itself got a column from Healer, it did not rewrite the
+// table, so its mark is used as evidence instead.
 func (r *Run) computed(ctx context.Context, node string, changes []ddl.Change) (out []*computedColumn, _ error) {
 	author := r.Servers[r.Work.Author]
 	marks, err := agreed.Marks(ctx, author)
@@ -50,7 +52,7 @@ func (r *Run) computed(ctx context.Context, node string, changes []ddl.Change) (
 	}
 	for i, c := range changes {
 		c.FromAuthor = c.FromAuthor || addsColumn(c) && slices.ContainsFunc(marks, func(m mark.Schema) bool { return m.Table == c.To.ID.OID && m.Column == c.To.ID.Sub })
-		if c.FromAuthor && c.Op == ddl.Create { // rows that are on their way to an empty table get its default
+		if c.FromAuthor && c.Op == ddl.Create { // in an empty table, the rows still being replicated will get the default
 			sql := fmt.Sprintf("SELECT EXISTS (SELECT FROM %s WHERE num_nonnulls(%s) > 0) OR %t AND NOT EXISTS (SELECT FROM %[1]s)",
 				schema.QuoteTable(c.To.Table()), schema.QuoteIdent(c.To.Name), c.Varies)
 			if err := author.Slow(ctx, sql, nil, &c.FromAuthor); err != nil {
@@ -65,13 +67,13 @@ func (r *Run) computed(ctx context.Context, node string, changes []ddl.Change) (
 	return out, nil
 }
 
-// addsColumn reports whether a change adds one that is NULL in the rows that are there.
+// addsColumn reports whether a change adds a column that is NULL in existing rows.
 func addsColumn(c ddl.Change) bool {
 	return c.Op == ddl.Create && c.To.Kind == catalog.Column && c.Fill == ""
 }
 
-// expect returns the mark for a computed column, in the transaction that has made it; one without a Table if there is nothing to
-// copy later.
+// prepareMark returns the mark for a computed column, and adds the fill triggers if needed. It runs in the transaction that
+// changed the column. The mark has no Table if there is nothing to copy later.
 func (r *Run) expect(ctx context.Context, conn *pgconn.PgConn, node string, c *computedColumn) (m mark.Schema, _ error) {
 	tab, err := schema.ReadTable(ctx, conn, c.To.Table())
 	if err != nil || tab == nil {
@@ -84,14 +86,14 @@ func (r *Run) expect(ctx context.Context, conn *pgconn.PgConn, node string, c *c
 	}
 	column, _ := tab.Column(c.To.Name)
 	sameKey := len(tab.Keys) > 0 && slices.EqualFunc(tab.Keys[0].Columns, c.key, func(a, b schema.KeyColumn) bool { return a.Name == b.Name })
-	c.backfill = c.backfill && sameKey // else the UPDATEs have to do
+	c.backfill = c.backfill && sameKey // otherwise rely on the replicated UPDATEs
 	switch {
 	case c.filled() && !sameKey && db.IsTrue(got[0][2]):
 		return m, &topology.Fault{
 			Code: CodeRefused, Node: node, Err: fmt.Errorf("%s: its values cannot be copied into a table without a key", c),
 			Hint: "make the change on " + node + " by hand, and copy the rows from " + r.Work.Author + ": healer schema diff shows the statements",
 		}
-	case c.filled() && !sameKey, len(tab.Keys) == 0, c.Op == ddl.Alter && column.GeneratedAlways: // the last cannot have had a USING
+	case c.filled() && !sameKey, len(tab.Keys) == 0, c.Op == ddl.Alter && column.GeneratedAlways: // a GENERATED ALWAYS column cannot have had a USING
 		return m, nil
 	}
 	var table, number int64

@@ -17,33 +17,35 @@ import (
 type columnCopy struct {
 	*markedColumn
 	mark mark.Schema
-	// at is when the node followed. first is set until its writes of the old shape have been looked for on the source.
+	// at is when the node applied the schema change. first is set until the source has been searched for the node's old-shape
+	// writes.
 	at    int64
 	first bool
-	// twice is set if it has changed its meaning again before that was done.
+	// twice is set if the column changed its meaning again before that search.
 	twice bool
-	// authors are those of the node's origins.
+	// authors maps the node's replication origin IDs to node names.
 	authors map[uint32]string
-	// unchecked has the keys of the rows that were written there before their cast had given way to the source's value.
+	// unchecked has the keys of the rows that were written on this node before the source's value replaced the result of the
+	// cast.
 	unchecked map[string]bool
 }
 
-// columnCopies is a column on the node whose values stand, and on those that get them.
+// columnCopies is one column on the source, whose values are authoritative, and on the targets that get those values.
 type columnCopies struct {
 	source    *columnCopy
 	followers []*columnCopy
-	// others have got the new shape in another way. Stale values reach them too.
+	// others are the nodes that got the new shape in another way. Stale values reach them too.
 	others []*columnCopy
-	// since is the transaction that changed its meaning on the source.
+	// since is the transaction that changed the column's meaning on the source.
 	since uint32
-	// marked has the column on all nodes that have followed, whomever. These copies have no session.
+	// marked has the column on every node that has applied the change, from whichever origin. These copies have no session.
 	marked []*columnCopy
-	// replaced counts values. doubts has the rows whose value may be of the old shape.
+	// replaced counts the replaced values. doubts has the rows whose value may have the old meaning.
 	replaced int64
 	doubts   map[string]doubt
 }
 
-// sourceOf is the node whose values a marked column gets: its author, or while that is away, the first node.
+// sourceOf returns the node whose values a marked column gets: its origin or, while that is away, the first sound node.
 func (r *Run) sourceOf(m mark.Schema) string {
 	if slices.Contains(r.Sound, m.Author) {
 		return m.Author
@@ -51,7 +53,7 @@ func (r *Run) sourceOf(m mark.Schema) string {
 	return r.Sound[0]
 }
 
-// markedColumns describes those of all nodes. They have no session.
+// markedColumns describes the marked columns of all nodes. The results have no open session.
 func (r *Run) markedColumns(ctx context.Context, marks marksOfNodes) (out []*columnCopy, _ error) {
 	for _, node := range r.Sound {
 		columns := map[mark.Schema]bool{}
@@ -75,13 +77,13 @@ func (r *Run) markedColumns(ctx context.Context, marks marksOfNodes) (out []*col
 	return out, nil
 }
 
-// openCopy is openColumn with what is needed to tell the writers of its rows.
+// openCopy is openColumn plus what is needed to find out which node wrote each row.
 func (r *Run) openCopy(ctx context.Context, node string, m mark.Schema) (_ *columnCopy, err error) {
 	c := &columnCopy{mark: m, unchecked: map[string]bool{}}
 	if c.markedColumn, err = r.openColumn(ctx, node, m); err != nil || c.markedColumn == nil {
 		return nil, err
 	}
-	if made, is := recordOf(m); is { // its commit has the author's time
+	if made, is := recordOf(m); is { // its commit timestamp is the origin's, so use the time in the mark
 		c.at = made.at
 	} else if m.XID != 0 {
 		c.at, err = commitTime(ctx, c.to, m.XID)
@@ -104,16 +106,18 @@ func (r *Run) authors(ctx context.Context, node string, conn *pgconn.PgConn) (ma
 	return db.ReadAuthors(ctx, conn, node, n.Authors())
 }
 
-// openCopies opens sessions for a column, which close ends. It has no source if that no longer has the column.
+// openCopies opens the sessions for one column on all nodes; call close to end them. The source is nil if it no longer has the
+// column.
 func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCopies, err error) {
-	// A node that has followed long ago may still have a mark for one that is away.
+	// A node that applied the change long ago may still have a mark for a node that is away.
 	like := marked[max(0, slices.IndexFunc(marked, func(m *columnCopy) bool { return m.first }))]
 	source := r.sourceOf(like.mark)
 	c = &columnCopies{since: like.mark.Meaning.Since, doubts: map[string]doubt{}}
 	on := func(node string) int {
 		return slices.IndexFunc(marked, func(m *columnCopy) bool { return m.node == node })
 	}
-	// A source that stands in for the author has changed the column when it followed. Without its mark nothing says when.
+	// A source that substitutes for the origin changed the column when it applied the change. Only its own mark says when that
+	// was.
 	dated := source == like.mark.Author
 	if i := on(source); i >= 0 {
 		c.since, dated = marked[i].mark.XID, true
@@ -130,7 +134,7 @@ func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCo
 			f.first, f.twice, c.followers = m.first && dated, m.twice, append(c.followers, f)
 		}
 	}
-	if c.source, err = r.openByName(ctx, source, like); err != nil || c.source == nil { // unless it has just changed again, it is about to be dropped
+	if c.source, err = r.openByName(ctx, source, like); err != nil || c.source == nil { // if its schema has not just changed again, the column is about to be dropped
 		return c, cmp.Or(err, r.overtaken(ctx))
 	}
 	for _, node := range r.Sound {
@@ -148,7 +152,7 @@ func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCo
 	return c, nil
 }
 
-// openByName is openCopy on a node without a mark. It returns nil if that has no such column of that type.
+// openByName is openCopy for a node without a mark. It returns nil if the node has no column with that name and type.
 func (r *Run) openByName(ctx context.Context, node string, like *columnCopy) (*columnCopy, error) {
 	var there []mark.Schema
 	err := r.Servers[node].JSON(ctx, &there, `SELECT coalesce(jsonb_agg(jsonb_build_object('table', attrelid::bigint, 'column', attnum)), '[]')
@@ -164,7 +168,7 @@ func (r *Run) openByName(ctx context.Context, node string, like *columnCopy) (*c
 	return c, err
 }
 
-// followed returns the column on a node that has got its meaning from another; nil if no mark shows that.
+// followed returns the column on a node that got the change of meaning from another node; nil if no mark shows that.
 func (c *columnCopies) followed(node string) *columnCopy {
 	all := slices.Concat(c.followers, c.marked)
 	if i := slices.IndexFunc(all, func(f *columnCopy) bool { return f.node == node && f.mark.Meaning.Evidence != "" }); i >= 0 {
@@ -185,12 +189,12 @@ func (c *columnCopies) close() {
 	}
 }
 
-// changesMeaning reports whether writes of the old shape are to be looked for.
+// changesMeaning reports whether old-shape writes must be searched for.
 func (c *columnCopies) changesMeaning() bool {
 	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool { return f.first && f.mark.Meaning.Evidence != "" })
 }
 
-// renamed reports whether a follower has the right values for these.
+// renamed reports whether some target has the correct values for its own old-shape writes.
 func (c *columnCopies) renamed() bool {
 	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool { return f.first && f.renamed() })
 }
@@ -199,13 +203,13 @@ func (c *columnCopy) renamed() bool {
 	return (c.mark.Meaning.Evidence == renamed || c.mark.Meaning.Evidence == converted) && !c.twice
 }
 
-// supersede has a column that has changed again stand for its earlier change too.
+// supersede makes the mark of a column that has changed again cover its earlier change too.
 func (c *columnCopy) supersede(earlier *columnCopy) {
 	now, was := &c.mark.Meaning, earlier.mark.Meaning
 	if !isRecorded(c.mark) || !isRecorded(earlier.mark) {
 		return
 	}
-	if earlier.first != c.first { // only the later change is still to be looked after: the earlier mark is for a node that is away
+	if earlier.first != c.first { // only the later change needs work: the earlier mark is for a node that is away
 		return
 	}
 	c.twice = earlier.twice || now.Evidence != "" && was.Since != now.Since
@@ -215,12 +219,12 @@ func (c *columnCopy) supersede(earlier *columnCopy) {
 	}
 }
 
-// onlyCast reports whether the node has cast values that the author has converted in an unknown way.
+// onlyCast reports whether the node has merely cast values that the origin converted in an unknown way.
 func onlyCast(m mark.Meaning) bool {
 	return !slices.Contains([]string{"", renamed, converted, shipped}, m.Evidence) && m.From == 0
 }
 
-// savedWhole reports whether the node's old values were saved with their column.
+// savedWhole reports whether the node's old values were already saved with the whole column.
 func (c *columnCopy) savedWhole() bool {
 	return c.mark.Meaning.Evidence == unknownSaved || c.mark.Meaning.Evidence == partlySaved
 }

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// lookEvery is how often the links are looked at that have not delivered yet.
+	// lookEvery is how often the links that have not caught up are checked.
 	lookEvery = time.Second
-	// restartWithin is how long an apply worker gets to try again by itself: wal_retrieve_retry_interval is 5 seconds.
+	// restartWithin is how long an apply worker is given to retry by itself. wal_retrieve_retry_interval defaults to 5 seconds.
 	restartWithin = 7 * time.Second
 )
 
@@ -34,14 +34,15 @@ func (r *Run) catchUp(ctx context.Context, _ string) (executor.Result, error) {
 	}, err
 }
 
-// barrier is deliver for a comparison. It begins none of its own: that would be of the same rows, with barriers in turn.
+// barrier is deliver for use within a comparison. It starts no comparison of its own, which would cover the same rows and need
+// barriers in turn.
 func (r *Run) barrier(ctx context.Context) error {
 	_, err := r.deliver(ctx, true)
 	return err
 }
 
-// deliver returns when the sound nodes have applied what the others had committed. Where an apply worker fails, Healer
-// applies the waiting transactions in their present shape, and counts them.
+// deliver waits until the sound nodes have applied everything that the others had committed. If an apply worker fails, Healer
+// applies the pending transactions itself, adapted to the current table definitions. The result counts those transactions.
 func (r *Run) deliver(ctx context.Context, compareLater bool) (applied int64, _ error) {
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
@@ -69,7 +70,7 @@ func (r *Run) deliver(ctx context.Context, compareLater bool) (applied int64, _ 
 			var res executor.Result
 			res, err = r.resolve(ctx, stopped, compareLater)
 			if applied += res.Figures[executor.FigureTransactions]; postgres.Is(err, "lock_held") {
-				continue // the healing of duplicates ends at the first change of another shape
+				continue // the plan that resolves duplicates stops at the first row of another shape
 			}
 		}
 		if err != nil {
@@ -90,13 +91,14 @@ func (r *Run) resolve(ctx context.Context, stopped []linkheal.Stopped, compareLa
 	return r.links.Resolve(ctx, stopped, linkheal.Options{Nodes: r.Sound, Migrated: true, Dropping: dropping, CompareLater: compareLater})
 }
 
-// passage is the end of the wait for one link.
+// linkResult is the outcome of waiting for one link.
 type passage struct {
 	engine.Pair
 	err error
 }
 
-// await waits for each link by itself. One that PostgreSQL has disabled at an error is left to stopped.
+// await waits for each link separately. It sends no result for a link that PostgreSQL has disabled after an error: stopped finds
+// those.
 func (r *Run) await(ctx context.Context, links []engine.Pair) <-chan passage {
 	passed := make(chan passage, len(links))
 	go parallel.Errors(slices.Clone(links), func(_ int, p engine.Pair) error {
@@ -108,8 +110,8 @@ func (r *Run) await(ctx context.Context, links []engine.Pair) <-chan passage {
 	return passed
 }
 
-// stopped returns those of the links that Healer has to apply: the ones that an earlier run or the healing of duplicates has
-// taken over or that PostgreSQL has disabled, and if failing is set, those without a worker.
+// stopped returns the links whose changes Healer must apply itself. These are the links that an earlier run or the resolution of
+// duplicates has taken over, those that PostgreSQL has disabled and, if failing is set, those without an apply worker.
 func (r *Run) stopped(ctx context.Context, links []engine.Pair, failing bool) (out []linkheal.Stopped, _ error) {
 	now, err := r.nodes.Now(ctx)
 	if err != nil {
@@ -129,7 +131,8 @@ func (r *Run) stopped(ctx context.Context, links []engine.Pair, failing bool) (o
 	return out, nil
 }
 
-// reshapes reports whether the work has changes after which no apply worker gets on by itself. An earlier run may have made them.
+// reshapes reports whether the work includes changes after which apply workers cannot continue by themselves. A work without
+// targets counts too, because an earlier run may have made such changes.
 func (r *Run) reshapes() bool {
 	for _, l := range r.Work.Lanes {
 		if slices.ContainsFunc(l.Changes, func(c ddl.Change) bool {

@@ -1,7 +1,11 @@
-// Package schemachange has the steps of a plan of kind planner.Schema, which carries one node's schema changes to the others.
+// Package schemachange has the steps of a plan of kind planner.Schema, which repeats the schema changes of one node (the origin)
+// on the others (the targets). The steps are reserve, schema, catch_up, copy, values, build, remove and release; see
+// Run.Handlers.
 //
-// What is still to be made follows from the schemas. What they do not show is in marks, which are committed with the
-// statements: that links and rows have to be looked after. So any agent can finish what another has begun.
+// The statements that are still needed are derived from the schemas. The work that schemas do not show, on links and rows, is
+// recorded in marks that are committed together with the statements. So any agent can finish what another has begun.
+//
+// In this package, a row is in the "old shape" if it was written under the table definition from before the change.
 package schemachange
 
 import (
@@ -30,14 +34,14 @@ import (
 	"healer/topology"
 )
 
-// Options are what a run works with.
+// Options are the inputs of a run.
 type Options struct {
 	Config  *config.Config
 	Engine  *engine.Engine
 	Servers map[string]*postgres.Server
 	Plan    planner.Plan
 	Work    agreed.Work
-	// Sound are those of planner.SchemaWork.
+	// Sound are the nodes whose links work, as in planner.SchemaWork.
 	Sound []string
 }
 
@@ -49,27 +53,27 @@ type Run struct {
 	locks step.Locks
 
 	mu sync.Mutex
-	// reached has the schemas of the followers as they were read last, which makes the next reading cheap.
+	// reached has the last schema read from each target, which makes the next reading cheap.
 	reached map[string]*catalog.Snapshot
-	// dropped has the nodes whose step remove is done.
+	// dropped has the nodes on which the step remove is done.
 	dropped map[string]bool
 
-	// postponed is set if a node has done without a type or a key of the stage Shape.
+	// postponed is set if a type change or a new key of the stage Shape was postponed on some node.
 	postponed atomic.Bool
 
 	sampling sync.Mutex
-	// sampled says which of the author's new columns are backfilled.
+	// sampled says which of the origin's new columns are backfilled.
 	sampled map[catalog.ID]bool
 }
 
-// New asks no server.
+// New prepares a run without contacting any server.
 func New(nodes *step.Nodes, links *linkheal.Resolver, o Options) *Run {
 	return &Run{
 		Options: o, nodes: nodes, links: links, reached: map[string]*catalog.Snapshot{}, dropped: map[string]bool{}, sampled: map[catalog.ID]bool{},
 	}
 }
 
-// Handlers implements step.Workflow. Each step finds out by itself what is left of it.
+// Handlers implements step.Workflow. Each step works out for itself what remains to be done.
 func (r *Run) Handlers() map[planner.StepKind]executor.Handler {
 	all := map[planner.StepKind]executor.Handler{}
 	for kind, do := range map[planner.StepKind]func(context.Context, string) (executor.Result, error){
@@ -95,7 +99,7 @@ func (r *Run) Rules() step.Rules { return step.Rules{Lock: r.begin} }
 // Close implements step.Workflow.
 func (r *Run) Close(ctx context.Context) error { return r.locks.Release(ctx) }
 
-// lock keeps other runs from the nodes. All take them in the same order.
+// lock takes an advisory lock on each node, to exclude other runs. All runs take the locks in the same order.
 func (r *Run) lock(ctx context.Context) error {
 	for _, node := range slices.Sorted(slices.Values(r.Plan.Servers())) {
 		err := r.locks.Take(ctx, r.nodes, node, func(conn *pgconn.PgConn) error {
@@ -112,12 +116,13 @@ func (r *Run) lock(ctx context.Context) error {
 	return nil
 }
 
-// overtaken is an error if the deployment has gone on since the plan was made. That explains a failure, and needs a new plan.
+// checkOriginUnchanged returns an error if the origin's schema has changed again since the plan was made. That would explain a
+// failure, and calls for a new plan.
 func (r *Run) overtaken(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, busyWithin)
 	defer cancel()
 	if now, err := r.read(ctx, r.Work.Author, r.Work.Schema); err != nil || !ddl.Changed(ddl.Side{Was: r.Work.Schema, Now: now}) {
-		return nil // nothing shows it
+		return nil // no evidence of a change
 	}
 	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s has changed again, and the next plan goes on from there", r.Work.Author)
 }
@@ -129,7 +134,7 @@ func (r *Run) read(ctx context.Context, node string, earlier *catalog.Snapshot) 
 	return Read(ctx, r.Servers[node], r.Config.Schema.Local, earlier)
 }
 
-// Read reads a node's schema without what is local on purpose. For earlier see catalog.Read.
+// Read reads a node's schema without the objects that match the local patterns. For earlier, see catalog.Read.
 func Read(ctx context.Context, s *postgres.Server, local []string, earlier *catalog.Snapshot) (*catalog.Snapshot, error) {
 	conn, err := s.Session(ctx)
 	if err != nil {
@@ -149,12 +154,12 @@ func Read(ctx context.Context, s *postgres.Server, local []string, earlier *cata
 	}
 }
 
-// laneOf is what a node lacked when the plan was made.
+// plannedWork returns what a node lacked when the plan was made.
 func (r *Run) laneOf(node string) agreed.Lane {
 	return r.Work.Lanes[slices.IndexFunc(r.Work.Lanes, func(l agreed.Lane) bool { return l.Node == node })]
 }
 
-// lane is what a node lacks by now.
+// remainingWork returns what a node still lacks now.
 func (r *Run) lane(ctx context.Context, node string) (agreed.Lane, error) {
 	l := r.laneOf(node)
 	r.mu.Lock()

@@ -19,13 +19,14 @@ import (
 	"healer/topology"
 )
 
-// A row is in doubt if its value may be of the old shape, and nothing shows the right one. Marks on the source have its key and a
-// digest of that value, and keep the plan unfinished until the row has another value, or somebody drops them.
+// A row is in doubt if its value may have the column's old meaning and the correct value is unknown. Marks on the source store
+// the row's key and a digest of that value. They keep the plan unfinished until the row gets another value or an operator drops
+// them.
 
-// CodeUnconverted is the code of the fault that names such rows.
+// CodeUnconverted is the code of the fault that lists such rows.
 const CodeUnconverted = "schema_unconverted"
 
-// mostDoubts is how many rows of a column the marks name. If there are more, they stand for the whole table.
+// mostDoubts is the maximum number of rows that the marks list for a column. With more, the marks refer to the whole table.
 const mostDoubts = 5000
 
 func isDoubt(m mark.Schema) bool {
@@ -33,7 +34,8 @@ func isDoubt(m mark.Schema) bool {
 	return has
 }
 
-// InDoubt is what the marks alone say about such rows; nil if there are none. An agent shows it until a run has named the rows.
+// InDoubt describes the rows in doubt from the marks alone; nil if there are none. An agent shows this until a run has listed the
+// rows.
 func InDoubt(q agreed.Question) *planner.Refusal {
 	for _, node := range q.Sound {
 		for _, m := range q.Now[node].Marks {
@@ -53,13 +55,13 @@ func InDoubt(q agreed.Question) *planner.Refusal {
 
 func digest(value []byte) string { return fmt.Sprintf("%.4x", sha256.Sum256([]byte(label(value)))) }
 
-// doubt is such a row. If it awaits a node that is absent, it is judged again when that follows.
+// doubt is a row in doubt. If awaits names an absent node, the row is judged again when that node applies the change.
 type doubt struct {
 	key    keyset.Key
 	awaits string
 }
 
-// markDoubts marks the rows in doubt, in place of those that have awaited one of the followers.
+// markDoubts creates the marks for the rows in doubt. They replace the marks that were waiting for one of the current targets.
 func (r *Run) markDoubts(ctx context.Context, c *columnCopies) error {
 	source := c.source
 	marks, err := agreed.Marks(ctx, r.Servers[source.node])
@@ -87,8 +89,8 @@ func (r *Run) markDoubts(ctx context.Context, c *columnCopies) error {
 	return err
 }
 
-// doubtCasts marks the whole of each column that a node has only cast, if its author was lost before the values were copied. The
-// mark outlasts that of the column, which goes if the author is dropped.
+// doubtCasts marks a whole column as in doubt if the node has only cast it and the origin was lost before its values were copied.
+// This mark outlives the column's own mark, which is removed if the origin is dropped from the cluster.
 func (r *Run) doubtCasts(ctx context.Context, node string) error {
 	marks, err := agreed.Marks(ctx, r.Servers[node])
 	for _, m := range marks {
@@ -109,7 +111,7 @@ func (r *Run) doubtColumn(ctx context.Context, node string, m mark.Schema) error
 	return postgres.Wrap(node, createMarks(ctx, c.to, m.Doubting(r.Servers[node].Database(), mark.Rows{Table: c.table.Name})))
 }
 
-// forgetCasts removes that mark from a follower that has got the author's values after all.
+// forgetCasts removes the mark of doubtCasts from a target that has received the origin's values after all.
 func (r *Run) forgetCasts(ctx context.Context, f *columnCopy, author string) error {
 	marks, err := agreed.Marks(ctx, r.Servers[f.node])
 	if err != nil {
@@ -138,7 +140,7 @@ func (r *Run) markRows(ctx context.Context, source *columnCopy, m mark.Schema, k
 	return postgres.Wrap(source.node, createMarks(ctx, source.to, m.Doubting(r.Servers[source.node].Database(), rows)))
 }
 
-// doubtsLeft removes the marks whose rows are settled, and returns a fault that names the others.
+// doubtsLeft removes the marks whose rows are no longer in doubt, and returns a fault that lists the remaining rows.
 func (r *Run) doubtsLeft(ctx context.Context) error {
 	var all *topology.Fault
 	for _, node := range r.Sound {
@@ -170,7 +172,7 @@ func (r *Run) doubtsLeft(ctx context.Context) error {
 	return all
 }
 
-// doubtsIn does so for one column. The fault is nil if no row is left, and its hint is only what ends the report.
+// doubtsIn is doubtsLeft for one column. The fault is nil if no row is left. Its hint has only the statement from dismissHint.
 func (r *Run) doubtsIn(ctx context.Context, node string, marks []mark.Schema) (*topology.Fault, error) {
 	if marks[0].Column == 0 {
 		return r.lost(node, marks), nil
@@ -206,7 +208,7 @@ func (r *Run) doubtsIn(ctx context.Context, node string, marks []mark.Schema) (*
 	return r.unconverted(c, marks, left, unnamed), nil
 }
 
-// unchanged returns those of the rows in doubt that still have their value.
+// unchanged returns the rows in doubt that still have the doubtful value.
 func (c *markedColumn) unchanged(ctx context.Context, rows mark.Rows) (left []keyset.Key, _ error) {
 	last := len(rows.Columns) - 1
 	var keys []keyset.Key
@@ -238,7 +240,7 @@ func (r *Run) unconverted(c *markedColumn, marks []mark.Schema, keys []keyset.Ke
 	}
 }
 
-// rowsWith names the first rows.
+// rowsWith formats the keys of the first rows for a message.
 func rowsWith(columns []string, keys []keyset.Key) string {
 	const most = 200
 	var named []string
@@ -253,7 +255,7 @@ func rowsWith(columns []string, keys []keyset.Key) string {
 	return rows
 }
 
-// acceptance is what ends the report of the rows that a mark and its like name.
+// dismissHint returns the statement with which an operator removes all marks for rows in doubt in m's table and column.
 func (r *Run) acceptance(node string, m mark.Schema) string {
 	prefix := mark.DoubtsOf(r.Servers[node].Database(), m.Table, m.Column)
 	return fmt.Sprintf("on %s: SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin WHERE starts_with(roname, %s)", node, db.QuoteLiteral(prefix))

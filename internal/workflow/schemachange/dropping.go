@@ -15,14 +15,14 @@ import (
 	"healer/topology"
 )
 
-// drops reports whether the followers have tables or columns that the author has not.
+// drops reports whether the work drops tables or columns on any target.
 func (r *Run) drops() bool {
 	return slices.ContainsFunc(r.Work.Lanes, func(l agreed.Lane) bool {
 		return slices.ContainsFunc(l.Changes, func(c ddl.Change) bool { return len(c.Gone()) > 0 })
 	})
 }
 
-// dropping lists these.
+// dropping lists the tables and columns that the work drops.
 func (r *Run) dropping(ctx context.Context) (out []replay.Dropping, _ error) {
 	for _, l := range r.Work.Lanes {
 		for _, c := range l.Changes {
@@ -39,8 +39,9 @@ func (r *Run) dropping(ctx context.Context) (out []replay.Dropping, _ error) {
 	return out, nil
 }
 
-// heir returns the name that a column has had to give up on the lane's node, if the column that has it now is a copy. All rows
-// from before have to show that: later ones get the old column's default.
+// successorColumn handles a dropped column that had to give up its name on the target. It returns that name if the column which
+// now has it is a copy of the old one. This is checked on all rows from before the change; later rows get the old column's
+// default.
 func (r *Run) heir(ctx context.Context, l agreed.Lane, old *catalog.Object, d replay.Dropping) (string, error) {
 	at := slices.IndexFunc(l.Follower.Was.Objects, func(o *catalog.Object) bool { return old != nil && o.ID == old.ID })
 	if d.Column == "" || at < 0 || l.Follower.Was.Objects[at].Name == d.Column {
@@ -68,7 +69,7 @@ func (r *Run) heir(ctx context.Context, l agreed.Lane, old *catalog.Object, d re
 	return name, nil
 }
 
-// labelOf is label in SQL, where it calls no cast of a user's.
+// labelOf is the SQL equivalent of label. It calls no user-defined cast.
 func labelOf(value string) string {
 	return fmt.Sprintf("CASE WHEN num_nulls(%s) > 0 THEN 'n' ELSE format('v%%s', %[1]s) END", value)
 }

@@ -18,11 +18,13 @@ import (
 	"healer/postgres/mark"
 )
 
-// A new column gets the author's values while clients go on. It is added empty, and a client's UPDATE of such a row would send
-// NULL to all nodes. So stage first puts the values into a helper schema on the node, watch adds a trigger that takes
-// them from there, and fill writes the other rows and removes the helper.
+// A new column gets the origin's values while clients keep working. The column is added empty, so a client's UPDATE of an
+// unfilled row would replicate NULL to all nodes. To prevent that, stage first copies the values into a helper schema on the
+// target, and addFillTriggers adds a trigger that takes a row's value from there when it is updated. Then fill writes the
+// remaining rows and drops the helper schema.
 
-// stage fetches the values of the nth computed column. Their table is unlogged, because no publication has such a table.
+// stage copies the origin's values of the nth computed column into a helper table. That table is unlogged, so that it is not
+// published.
 func (r *Run) stage(ctx context.Context, node string, nth int, c *computedColumn) error {
 	from, err := r.reader(ctx, r.Work.Author)
 	if err != nil {
@@ -40,7 +42,7 @@ func (r *Run) stage(ctx context.Context, node string, nth int, c *computedColumn
 	}
 	create := fmt.Sprintf(`CREATE SCHEMA %s; CREATE UNLOGGED TABLE %[1]s.staged (value text, %s text COLLATE "C")`, c.helper, strings.Join(keys, ` text COLLATE "C", `))
 	values := selectValues(tab, c.To.Name)
-	if c.backfill { // comments outlast the run, and a crash
+	if c.backfill { // stored as comments, which survive the run and a crash
 		create += fmt.Sprintf("; COMMENT ON TABLE %s.staged IS %s; COMMENT ON COLUMN %[1]s.staged.value IS 'varies: %[3]t'", c.helper, db.QuoteLiteral(firstValue(c.Change)), c.Varies)
 		values += " WHERE " + writtenSince(c.Change)
 	}
@@ -57,8 +59,8 @@ func (r *Run) stage(ctx context.Context, node string, nth int, c *computedColumn
 	})
 }
 
-// withIdentity has a new identity column number new rows from the start, and not only from the stage Build. For that it must
-// be NOT NULL, so the rows that are there have 0 until they are filled.
+// withIdentity makes a new identity column number new rows immediately, instead of only from the stage Build on. That requires
+// NOT NULL, so existing rows have 0 until they are filled.
 func withIdentity(changes []ddl.Change, column *catalog.Object, l agreed.Lane) []ddl.Change {
 	identity := slices.IndexFunc(l.Changes, func(c ddl.Change) bool { return c.Stage == ddl.Build && c.To == column && addsIdentity(c) })
 	adding := slices.IndexFunc(changes, func(c ddl.Change) bool { return c.To == column && addsColumn(c) })
@@ -76,10 +78,10 @@ func withIdentity(changes []ddl.Change, column *catalog.Object, l agreed.Lane) [
 	return changes
 }
 
-// helperOf names the helper schema of a column. The names of its triggers begin with that.
+// helperOf returns the name of a column's helper schema, which is also the prefix of its triggers' names.
 func helperOf(m mark.Schema) string { return fmt.Sprint(catalog.FillHelper, m.Table, "_", m.Column) }
 
-// unfilled is the condition that a row has not got its value.
+// unfilled is the SQL condition that a row has not received its value yet.
 func (c *markedColumn) unfilled(row string) string {
 	column := row + "." + schema.QuoteIdent(c.Name)
 	switch {
@@ -93,7 +95,7 @@ func (c *markedColumn) unfilled(row string) string {
 
 func (c *markedColumn) beginsWithConstant() bool { return c.first != "" && c.first != "NULL" }
 
-// readHelper finds out whether the column's helper is that of a backfill. A row that it lacks then stays as it is.
+// readHelper finds out whether the column's helper table is for a backfill. If so, rows that are not staged are left unchanged.
 func (c *markedColumn) readHelper(ctx context.Context, helper string) error {
 	got, err := db.Query(ctx, c.to, `SELECT obj_description($1::regclass, 'pg_class'), col_description($1::regclass, 1) = 'varies: false'`, []byte(helper+".staged"))
 	if err != nil {
@@ -105,7 +107,7 @@ func (c *markedColumn) readHelper(ctx context.Context, helper string) error {
 	return nil
 }
 
-// watch adds the triggers, in the transaction that has added the column.
+// addFillTriggers adds the triggers, in the transaction that added the column.
 func (r *Run) watch(ctx context.Context, conn *pgconn.PgConn, node string, column *computedColumn, m mark.Schema) error {
 	c, err := readColumn(ctx, conn, node, m)
 	if err != nil || c == nil {
@@ -125,9 +127,10 @@ func (r *Run) watch(ctx context.Context, conn *pgconn.PgConn, node string, colum
 	return nil
 }
 
-// triggers give a row its value when a client updates it. A row that the author did not have yet gets the default, as it
-// does there. Where the author takes no NULL, one that a client has read a moment ago and writes back is replaced too. Otherwise
-// a row that any node sets back to its first value is staged with that, lest it is taken for unfilled again.
+// triggers returns the statements for the triggers that fill a row when a client updates it. A row that the origin did not have
+// yet gets the default, as it does on the origin. If the column is NOT NULL on the origin, a NULL that a client has just read and
+// writes back is replaced too. Otherwise, when any node sets a row back to the initial value, that value is also staged, so that
+// the row is not mistaken for unfilled and overwritten.
 func (c *markedColumn) triggers(helper string, required bool) []string {
 	name := schema.QuoteIdent(c.Name)
 	body := fmt.Sprintf("DECLARE v text; BEGIN SELECT s.value INTO v FROM %s.staged s WHERE %s; IF FOUND THEN NEW.%s := v::%s; ", helper, c.isStaged("OLD"), name, c.Type)
@@ -138,7 +141,8 @@ func (c *markedColumn) triggers(helper string, required bool) []string {
 	if required && !c.beginsWithConstant() {
 		return c.trigger(helper, "fill", c.unfilled("NEW"), body)
 	}
-	// This one fires in Healer's sessions too, so the condition, which may call a cast of the owner, is within its function.
+	// This trigger also fires in Healer's sessions. Its condition may call a cast of the owner, so it must be inside the SECURITY
+	// DEFINER function.
 	reset := fmt.Sprintf("BEGIN IF %s AND (%s) IS NOT TRUE THEN UPDATE %s.staged s SET value = NEW.%s::text WHERE %s; END IF; RETURN NEW; END",
 		c.unfilled("NEW"), c.unfilled("OLD"), helper, name, c.isStaged("OLD"))
 	return slices.Concat(
@@ -148,10 +152,10 @@ func (c *markedColumn) triggers(helper string, required bool) []string {
 	)
 }
 
-// trigger makes one that runs before an UPDATE, and its function.
+// trigger returns the statements that create a BEFORE UPDATE trigger and its function.
 func (c *markedColumn) trigger(helper, name, when, body string) []string {
 	settings := "SET search_path = pg_catalog, pg_temp"
-	for _, s := range db.TextSettings() { // for the keys to be spelled as the author did
+	for _, s := range db.TextSettings() { // so that keys have the same text form as on the origin
 		if s.Name != "search_path" && s.Name != "statement_timeout" {
 			settings += " SET " + s.Name + " = " + db.QuoteLiteral(s.Value)
 		}
@@ -162,7 +166,7 @@ func (c *markedColumn) trigger(helper, name, when, body string) []string {
 	}
 }
 
-// isStaged is the condition that the staged row s is that of a row.
+// isStaged is the SQL condition that the staged row s belongs to the given row.
 func (c *markedColumn) isStaged(row string) string {
 	var all []string
 	for i, k := range c.table.Keys[0].Columns {
@@ -171,11 +175,12 @@ func (c *markedColumn) isStaged(row string) string {
 	return strings.Join(all, " AND ")
 }
 
-// helpersSQL selects the helper schemas, whose names begin with $1. Another role's schema of such a name is none.
+// helpersSQL selects the helper schemas, whose names begin with $1. It ignores such a schema if its owner lacks Healer's
+// privileges.
 const helpersSQL = `SELECT coalesce(jsonb_agg(nspname ORDER BY nspname), '[]') FROM pg_namespace
 	WHERE nspname ~ ('^' || $1 || '[a-z0-9_]+$') AND pg_has_role(nspowner, current_user, 'MEMBER')`
 
-// fill finishes the new columns of a node, whichever run has added them, and removes all helpers. It needs no other node.
+// fill finishes filling a node's new columns, whichever run added them, and drops all helper schemas. It needs no other node.
 func (r *Run) fill(ctx context.Context, node string) error {
 	var helpers []string
 	if err := r.Servers[node].JSON(ctx, &helpers, helpersSQL, catalog.FillHelper); err != nil || len(helpers) == 0 {
@@ -198,7 +203,7 @@ func (r *Run) fill(ctx context.Context, node string) error {
 	return nil
 }
 
-// fillColumn gets the marks of one column, one for each peer.
+// fillColumn fills one column. marks are that column's marks, one for each peer.
 func (r *Run) fillColumn(ctx context.Context, node string, marks []mark.Schema) error {
 	m := marks[0]
 	c, err := r.openColumn(ctx, node, m)
@@ -223,7 +228,7 @@ func (r *Run) fillColumn(ctx context.Context, node string, marks []mark.Schema) 
 	if c.byDefault == "" {
 		return nil
 	}
-	// The rows are all found before the first is locked.
+	// Find all rows first, before any is locked.
 	_, err = c.write(ctx, fmt.Sprintf(`UPDATE %s t SET %s = DEFAULT WHERE ctid = ANY (ARRAY(SELECT ctid FROM %[1]s t WHERE %[3]s))
 		AND %[3]s AND NOT EXISTS (SELECT FROM %[4]s s WHERE %[5]s)`, c.table.Only(), schema.QuoteIdent(c.Name), c.unfilled("t"), staged, c.isStaged("t")))
 	return err

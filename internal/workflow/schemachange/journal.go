@@ -10,7 +10,7 @@ import (
 	"healer/topology"
 )
 
-// Journal is what the cluster's file asks of the event triggers on the observed nodes.
+// Journal returns the setup of the event triggers that the configuration file asks for on the observed nodes.
 func Journal(c *config.Config, servers map[string]*postgres.Server, obs topology.Observation) journal.Mesh {
 	native := !slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool { return n.Engine != "" })
 	m := journal.Mesh{

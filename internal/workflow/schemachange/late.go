@@ -21,23 +21,24 @@ import (
 	"healer/topology"
 )
 
-// A node that makes a recorded change leaves marks by itself: see sql/65-late.sql in the package journal. Those for a column go the way
-// of all marked columns. Those for a whole table say that its late rows may lose something which no expression converts. A row is late
-// if the node wrote it before it made the change, and the author had not got it when it did. Such rows are saved and named.
+// A node that applies a recorded change creates marks by itself: see sql/65-late.sql in package journal. Marks for a column are
+// handled like those of any marked column. A mark for a whole table means that its late rows may lose data that no expression can
+// convert. A row is late if the node wrote it before applying the change, and the origin had not received it when it made the
+// change. Such rows are saved and reported.
 
-// What the mark for a table says, besides that a column or a name is gone.
+// The evidence in a mark for a table, when more has happened than that a column or a name is gone.
 const (
-	// moved: the migration may have put the values of a dropped column somewhere else.
+	// moved: the migration may have copied the values of a dropped column elsewhere.
 	moved = "moved"
-	// unmatched: it has converted a key, or a table without one, so nothing finds a late row on the other nodes.
+	// unmatched: the migration converted a key, or a table without a key, so a late row cannot be found on the other nodes.
 	unmatched = "unmatched"
 )
 
-// record is what the event triggers put into Meaning.Conversion.
+// record is the data that the event triggers store in Meaning.Conversion.
 type record struct {
-	// at is when the node made the change, by its own clock.
+	// at is when the node applied the change, by its own clock.
 	at int64
-	// seen is how far each subscription of the author had got then.
+	// seen is the progress of each of the origin's subscriptions when it made the change.
 	seen map[uint32]topology.LSN
 	// defaults has the digests of the dropped columns' defaults.
 	defaults []string
@@ -46,7 +47,7 @@ type record struct {
 func recordOf(m mark.Schema) (r record, ok bool) {
 	first, rest, _ := strings.Cut(m.Meaning.Conversion, " ")
 	at, err := strconv.ParseInt(first, 10, 64)
-	// Earlier versions had factors there.
+	// Earlier versions of Healer stored conversion factors in this field.
 	if err != nil || m.Column != 0 && !slices.Contains([]string{"", converted, shipped}, m.Meaning.Evidence) {
 		return r, false
 	}
@@ -71,19 +72,20 @@ func isRecorded(m mark.Schema) bool {
 // lateTable is a marked table on the node that may have written late rows.
 type lateTable struct {
 	mark mark.Schema
-	// Its writes are late from that position of the node's log up to that time.
+	// The node's writes are late from the LSN from in its WAL up to the commit timestamp until.
 	from  topology.LSN
 	until int64
 	// defaults is as in record.
 	defaults []string
-	// parts has its OID and those of its partitions, name its name unless it is dropped.
+	// parts has the OIDs of the table and its partitions. name is its name, unless it has been dropped.
 	parts map[uint32]bool
 	name  topology.TableName
-	// lost are the rows to name; it has no table if there are none.
+	// lost are the rows to report. Its Table is empty if there are none.
 	lost mark.Rows
 }
 
-// nameLosses does that for all marked tables. It comes before the links deliver: until then a link's slot has what no history may have.
+// reportLateRows saves the late rows of all marked tables, and creates the marks that report them. It must run before the links
+// catch up: until then a link's slot retains WAL that the history slot may not have.
 func (r *Run) nameLosses(ctx context.Context) error {
 	all, err := r.allMarks(ctx)
 	if err != nil {
@@ -129,7 +131,7 @@ func (r *Run) nameLossesOf(ctx context.Context, node, author string, marks []mar
 	if err != nil {
 		return err
 	}
-	defer func() { _ = stream.Close(context.WithoutCancel(ctx)) }() // all is read, or there is another error
+	defer func() { _ = stream.Close(context.WithoutCancel(ctx)) }() // everything was read, or there is another error
 	if err := r.saveLate(ctx, node, stream, wal.NewCatalog(stream, conn), tables); err != nil {
 		return err
 	}
@@ -160,7 +162,8 @@ func readLateTable(ctx context.Context, conn *pgconn.PgConn, m mark.Schema, sub 
 	return t, err
 }
 
-// lateLog opens the log of a subscription's provider as early as it can: its history, or what the subscription has yet to apply.
+// openLateWAL opens the WAL of a subscription's provider from as early as possible: through the history slot, or else from what
+// the subscription has yet to apply.
 func (r *Run) lateLog(ctx context.Context, subscriber string, sub topology.Subscription, from topology.LSN) (*wal.Stream, error) {
 	progress, err := r.Engine.Progress(ctx, subscriber, sub.Origin, false)
 	if err != nil {
@@ -180,7 +183,7 @@ func (r *Run) lateLog(ctx context.Context, subscriber string, sub topology.Subsc
 	return r.links.Next(ctx, subscriber, sub, progress)
 }
 
-// saveLate saves the late rows that lose something, and notes those that are to be named.
+// saveLate saves the late rows that lose data, and records which of them to report.
 func (r *Run) saveLate(ctx context.Context, node string, stream *wal.Stream, catalog *wal.Catalog, tables []*lateTable) error {
 	var relations wal.PerRelation[wal.Present]
 	var saved []gate.Saved
@@ -212,7 +215,7 @@ func (r *Run) saveLate(ctx context.Context, node string, stream *wal.Stream, cat
 	return r.nodes.Repair.Save(ctx, saved)
 }
 
-// lateIn returns the mark that says most about a change; nil if that is late for none.
+// lateIn returns the marked table for which a change is late, preferring the most serious evidence; nil if there is none.
 func lateIn(tables []*lateTable, c *wal.Change) (found *lateTable) {
 	for _, t := range tables {
 		if evidence := t.mark.Meaning.Evidence; t.isLate(c) && (found == nil || evidence == unmatched || evidence == moved && found.mark.Meaning.Evidence != unmatched) {
@@ -222,13 +225,13 @@ func lateIn(tables []*lateTable, c *wal.Change) (found *lateTable) {
 	return found
 }
 
-// isLate is also true for a write of the table that had this one's name then.
+// isLate reports whether a change is a late write to this table, or to the table that had its name at the time.
 func (t *lateTable) isLate(c *wal.Change) bool {
 	return c.Rel != nil && c.Tx.Origin == "" && c.Tx.CommitLSN >= t.from && c.Tx.Time <= t.until && (c.Rel.Table == t.name || t.parts[c.Rel.ID])
 }
 
-// judge returns the row of a late change if that is to be saved. An UPDATE sends a dropped column whether or not it has changed it, so
-// only an INSERT with another value than the default shows that a client still uses it.
+// judge returns the row of a late change if it must be saved. An UPDATE sends a dropped column whether or not it changed it, so
+// only an INSERT with a non-default value shows that a client still uses the column.
 func (t *lateTable) judge(node string, c *wal.Change, now *wal.Present) []gate.Saved {
 	whole := t.mark.Meaning.Evidence == unmatched || now.Replaced || c.New != nil && (now.Dropped || now.Unclear != nil)
 	part, used := false, false
@@ -253,7 +256,7 @@ func (t *lateTable) judge(node string, c *wal.Change, now *wal.Present) []gate.S
 	return []gate.Saved{s}
 }
 
-// savedChange is the row of a change under its logged names. Of a DELETE it has the key.
+// savedChange returns a change's row for saving, with the table and column names from the WAL. For a DELETE it has only the key.
 func savedChange(c *wal.Change) gate.Saved {
 	s := gate.Saved{Table: c.Rel.Table, Fate: gate.Discarded, Reason: reasonOldShape, At: keyset.Time(c.Tx.Time), SavedAt: time.Now()}
 	row := c.New
@@ -271,7 +274,8 @@ func savedChange(c *wal.Change) gate.Saved {
 	return s
 }
 
-// lost is the fault for the marks that name such rows of one table. Nothing shows when they are seen to, so only a person ends it.
+// lost returns the fault for the marks that report the late rows of one table. Healer cannot detect that they have been dealt
+// with, so only an operator can clear it.
 func (r *Run) lost(node string, marks []mark.Schema) *topology.Fault {
 	first, _ := marks[0].Doubts()
 	var keys []keyset.Key

@@ -13,8 +13,8 @@ import (
 	"healer/postgres/mark"
 )
 
-// mark leaves the marks for changes in their transaction. There is one for each peer, because one that is away is looked
-// after when it is back.
+// mark creates the marks for changes, in the transaction that makes them. There is one mark for each peer, so that a peer which
+// is away can be handled when it returns.
 func (r *Run) mark(ctx context.Context, conn *pgconn.PgConn, node string, changes []ddl.Change, columns ...mark.Schema) error {
 	if !concernRows(changes) {
 		return nil
@@ -44,13 +44,14 @@ func createMarks(ctx context.Context, conn *pgconn.PgConn, names []string) error
 	return err
 }
 
-// marks returns those of a node that can be dealt with now, without those for rows in doubt.
+// marks returns a node's marks that can be handled now, excluding those for rows in doubt.
 func (r *Run) marks(ctx context.Context, node string) ([]mark.Schema, error) {
 	all, err := agreed.Marks(ctx, r.Servers[node])
 	return slices.DeleteFunc(all, func(m mark.Schema) bool { return !slices.Contains(r.Sound, m.Peer) || isDoubt(m) }), err
 }
 
-// marksOfNodes has the marks at one moment. A recorded change may add others at any time, so a step removes only those that it has read.
+// marksOfNodes is a snapshot of all nodes' marks. A recorded change can add more at any time, so a step removes only the marks
+// that it has read.
 type marksOfNodes map[string][]mark.Schema
 
 func (r *Run) allMarks(ctx context.Context) (_ marksOfNodes, err error) {
@@ -63,8 +64,8 @@ func (r *Run) allMarks(ctx context.Context) (_ marksOfNodes, err error) {
 	return all, nil
 }
 
-// settledMarks returns the marks when every recorded change that has left one for a column has reached all sound nodes. Without its mark,
-// a node would be taken to have had the new shape all along.
+// stableMarks waits until every recorded change that left a column mark has reached all sound nodes, and then returns the marks.
+// A node without its mark would be assumed to have had the new shape all along.
 func (r *Run) settledMarks(ctx context.Context) (marksOfNodes, error) {
 	for known := map[uint32]bool{}; ; {
 		all, err := r.allMarks(ctx)
@@ -85,7 +86,7 @@ func (r *Run) settledMarks(ctx context.Context) (marksOfNodes, error) {
 	}
 }
 
-// unmark removes those of the marks that done selects.
+// unmark removes the marks for which done returns true.
 func (r *Run) unmark(ctx context.Context, all marksOfNodes, done func(mark.Schema) bool) error {
 	for node, marks := range all {
 		if err := r.forget(ctx, node, slices.DeleteFunc(slices.Clone(marks), func(m mark.Schema) bool { return !done(m) })); err != nil {
@@ -104,8 +105,8 @@ func (r *Run) forget(ctx context.Context, node string, marks []mark.Schema) erro
 	return nil
 }
 
-// release lets the last changes of the old shape arrive, refreshes what had to wait for a drop, and removes the marks. It
-// fails for as long as rows are in doubt.
+// release waits for the last old-shape changes, refreshes the subscriptions that had to wait for a drop, and removes the marks.
+// It fails as long as any rows are in doubt.
 func (r *Run) release(ctx context.Context, author string) (executor.Result, error) {
 	marks, err := r.allMarks(ctx)
 	if err != nil {

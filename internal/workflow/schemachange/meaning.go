@@ -17,35 +17,40 @@ import (
 	"healer/topology"
 )
 
-// A column may keep its name and change its meaning: it is converted, or another column takes the name. PostgreSQL sends whole
-// rows and matches columns by name, so until a node follows, its writes put old values into the author's new column. No catalog
-// has a USING or a backfill, and other rows do not prove what these would have made of one more. So the followers get the author's
-// values, and the step values names the rows of the old shape: see stale.go. Only after a rename their writers have the right ones.
+// A column can keep its name but change its meaning: its values are converted, or another column takes over the name. PostgreSQL
+// replicates whole rows and matches columns by name, so until a node has applied the change, its writes put old-style values into
+// the origin's new column.
+//
+// The catalogs record neither a USING expression nor a backfill, and the results for other rows do not prove what the result for
+// one more row would be. So the targets get the origin's values, and the step values reports the rows that were written in the
+// old shape: see stale.go. Only after a rename does the node that wrote such a row have its correct value.
 
-// What a follower's mark says about such a column.
+// The evidence that a target's mark has about such a column.
 const (
-	// renamed: an existing column has taken the name, so the follower's own rows have the right values.
+	// renamed: an existing column took over the name, so the target's own rows have the correct values.
 	renamed = "renamed"
-	// unknownKept: nothing shows the conversion, and the follower's change has destroyed no old value.
+	// unknownKept: the conversion is unknown, and the change on the target destroyed no old value.
 	unknownKept = "kept"
-	// unknownSaved: likewise, but the old values were saved with their column.
+	// unknownSaved: the conversion is unknown, and the old values were saved with the whole column.
 	unknownSaved = "none"
-	// converted: the follower has run the author's statement, so its own rows have the right values. The event triggers write it.
+	// converted: the target ran the origin's statement, so its own rows have the correct values. The event triggers write this.
 	converted = "converted"
-	// shipped: likewise, but the author's values have then replaced those of the follower, even in rows that its clients had changed.
+	// shipped: like converted, but the origin's values then replaced the target's, even in rows that the target's clients had
+	// changed.
 	shipped = "shipped"
-	// partlySaved is what earlier versions wrote for that if they had inferred a part. Whatever else they wrote reads as unknownKept.
+	// partlySaved is what earlier versions wrote instead of unknownSaved if they had inferred part of the conversion. Any other
+	// value that they wrote is treated as unknownKept.
 	partlySaved = "part"
 )
 
-// meaning is how a column has changed.
+// meaning describes how a column's meaning has changed.
 type meaning struct {
 	mark.Meaning
-	// there is its table on the author.
+	// there is the column's table on the origin.
 	there *schema.Table
 }
 
-// meanings returns, for each change of the stage Shape, that of the column whose meaning it changes, or nil.
+// meanings returns, for each change of the stage Shape, how it changes a column's meaning; nil if it does not.
 func (r *Run) meanings(ctx context.Context, node string, changes []ddl.Change) ([]*meaning, error) {
 	out := make([]*meaning, len(changes))
 	for i, c := range changes {
@@ -61,8 +66,8 @@ func (r *Run) meanings(ctx context.Context, node string, changes []ddl.Change) (
 	return out, nil
 }
 
-// predecessor returns the follower's column whose values are sent under the name that a change gives a new meaning; nil if it
-// does not. If another column takes the name of one that stays, that concerns both.
+// predecessor returns the target's column whose values are replicated under the name to which c gives a new meaning; nil if c
+// gives no name a new meaning. If a column takes the name of another one that is kept, both columns are affected.
 func predecessor(c ddl.Change, changes []ddl.Change) *catalog.Object {
 	if c.To == nil || c.To.Kind != catalog.Column || c.To.Has(catalog.Variety) || c.To.Settings[catalog.Identity] != "" {
 		return nil
@@ -89,7 +94,7 @@ func predecessor(c ddl.Change, changes []ddl.Change) *catalog.Object {
 	return nil
 }
 
-// meaningOf returns nil if the rows cannot be found by a key. old is the follower's column.
+// meaningOf describes one change of meaning; old is the target's column. It returns nil if the rows cannot be found by a key.
 func (r *Run) meaningOf(ctx context.Context, node string, c ddl.Change, old *catalog.Object) (_ *meaning, err error) {
 	author, err := r.reader(ctx, r.Work.Author)
 	if err != nil {
@@ -123,7 +128,7 @@ func (r *Run) readTable(ctx context.Context, node string, name topology.TableNam
 	return tab, postgres.Wrap(node, err)
 }
 
-// keyWithout counts the columns of a table's key; 0 if it has none, or if that includes the column.
+// keyWithout returns the number of columns in a table's key; 0 if there is no key, or if the key includes the given column.
 func keyWithout(tab *schema.Table, column string) int {
 	if tab == nil || len(tab.Keys) == 0 || slices.Contains(schema.KeyNames(tab.Keys[0].Columns), column) {
 		return 0
@@ -131,7 +136,8 @@ func keyWithout(tab *schema.Table, column string) int {
 	return len(tab.Keys[0].Columns)
 }
 
-// numberOnAuthor is that of the column which has changed there: the converted one, or the one that has given up its name.
+// numberOnOrigin returns the attnum of the column that changed on the origin: the converted one, or the one that gave up its
+// name.
 func (r *Run) numberOnAuthor(node string, c ddl.Change, old *catalog.Object) int16 {
 	for _, o := range r.laneOf(node).Author.Was.Objects {
 		if c.Op != ddl.Alter && o.ID.OID == c.To.ID.OID && o.Kind == catalog.Column && o.Name == old.Name {
@@ -141,9 +147,9 @@ func (r *Run) numberOnAuthor(node string, c ddl.Change, old *catalog.Object) int
 	return c.To.ID.Sub
 }
 
-// changedSQL selects the transactions that have given a column of table $1 its meaning, and that have last rewritten the table. The
-// catalogs have only the last one that altered each of their rows, so the oldest comes closest. $2 is the number of the column or
-// of the one that had its name, and $3 is set if that took a rewrite.
+// changedSQL selects two transactions: the one that gave a column of table $1 its meaning, and the one that last rewrote the
+// table. A catalog row only shows the last transaction that updated it, so the oldest xmin is the best estimate. $2 is the attnum
+// of the column, or of the one that had its name. $3 is true if the change needed a rewrite.
 const changedSQL = `WITH leaves AS (SELECT oid FROM pg_class WHERE relkind = 'r' AND oid IN ` + partsSQL + `), rewrite AS (
 	SELECT xmin AS x FROM pg_class WHERE oid IN (TABLE leaves UNION SELECT indexrelid FROM pg_index WHERE indrelid IN (TABLE leaves))
 	ORDER BY age(xmin) < 0, age(xmin) DESC LIMIT 1
@@ -152,7 +158,7 @@ const changedSQL = `WITH leaves AS (SELECT oid FROM pg_class WHERE relkind = 'r'
 	ORDER BY age(x) DESC LIMIT 1)
 SELECT s.x, coalesce((SELECT x FROM rewrite WHERE age(x) BETWEEN 0 AND age(s.x)), s.x) FROM since s`
 
-// readChange returns the first of these, and the condition that no client has written the row t since.
+// readChange returns the transaction that changed the column, and the SQL condition that no client has written row t since.
 func readChange(ctx context.Context, conn *pgconn.PgConn, tab *schema.Table, number int16, rewritten bool) (since uint32, untouched string, _ error) {
 	got, err := db.Query(ctx, conn, changedSQL, []byte(tab.SQL()), fmt.Append(nil, number), fmt.Append(nil, rewritten))
 	if err != nil || len(got) == 0 {
@@ -163,18 +169,19 @@ func readChange(ctx context.Context, conn *pgconn.PgConn, tab *schema.Table, num
 	return uint32(first), storedBy(uint32(last)), err //nolint:gosec // xids
 }
 
-// storedBy is the condition that the row t was stored by a transaction or before it, or by a deployment.
+// storedBy is the SQL condition that row t was stored by the given transaction, by an earlier one, or by one of Healer's schema
+// changes.
 func storedBy(xid uint32) string {
 	return fmt.Sprintf(`(age(t.xmin) >= age('%d'::xid) OR age(t.xmin) < 0 OR (%s = %s OR %s = (SELECT roident FROM pg_replication_origin WHERE roname = %s)) IS TRUE)`,
 		xid, db.StoredAt, committed(xid), db.StoredUnder, db.QuoteLiteral(mark.Repair(db.Deployment)))
 }
 
-// committed is the time of a transaction; NULL for none.
+// committed returns the SQL for a transaction's commit timestamp, which is NULL for xid 0.
 func committed(xid uint32) string {
 	return fmt.Sprintf("pg_xact_commit_timestamp(nullif('%d', '0')::xid)", xid)
 }
 
-// commitTime is that of a transaction; 0 if the server no longer knows.
+// commitTime returns a transaction's commit timestamp; 0 if the server no longer has it.
 func commitTime(ctx context.Context, conn *pgconn.PgConn, xid uint32) (int64, error) {
 	got, err := db.Query(ctx, conn, "SELECT "+db.StampOf("t")+" FROM (SELECT nullif($1, '0')::xid AS xmin) t", fmt.Append(nil, xid))
 	if err != nil {

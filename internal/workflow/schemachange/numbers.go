@@ -15,7 +15,7 @@ import (
 	"healer/topology"
 )
 
-// newSequences are those that the author has made, and that the lane gives to its node.
+// newSequences returns the sequences that the origin has created and that this work creates on the target.
 func newSequences(l agreed.Lane) (out []*catalog.Object) {
 	old, made, numbered := map[catalog.ID]bool{}, map[catalog.ID]bool{}, map[catalog.ID]bool{}
 	for _, o := range l.Author.Was.Objects {
@@ -41,7 +41,7 @@ func newSequences(l agreed.Lane) (out []*catalog.Object) {
 		if o.Kind != catalog.Sequence || old[o.ID] {
 			continue
 		}
-		// That of an identity has no change of its own, and the node may have an older one with its name.
+		// An identity sequence has no change of its own, and the target may have an older one with the same name.
 		if made[o.ID] || o.Has(catalog.OfIdentity) && (!has[o.Key()] || numbered[o.Parent] || numbered[o.Up.Parent]) {
 			out = append(out, o)
 		}
@@ -49,7 +49,7 @@ func newSequences(l agreed.Lane) (out []*catalog.Object) {
 	return out
 }
 
-// addsIdentity reports whether a change gives a column an identity, and so makes its sequence.
+// addsIdentity reports whether a change adds an identity to a column, and so creates its sequence.
 func addsIdentity(c ddl.Change) bool {
 	return c.Op == ddl.Alter && c.To != nil && c.To.Kind == catalog.Column && len(c.SQL) > 0 && strings.Contains(c.SQL[0], " AS IDENTITY")
 }
@@ -58,8 +58,8 @@ func (r *Run) readShared(ctx context.Context, q *catalog.Object) (sequences.Shar
 	return sequences.ReadShared(ctx, r.Servers[r.Work.Author], topology.TableName{Schema: q.Within(catalog.Schema).Name, Name: q.Name}, len(r.Config.Nodes))
 }
 
-// reserve has the author's new sequences leave numbers for the others, before these get them. An author that has followed
-// another node first gets the values that it is to pass on.
+// reserve alters the origin's new sequences to leave values free for the other nodes, before those nodes get the sequences. If
+// the origin is still filling columns from another node's change, that is finished first, because it must pass those values on.
 func (r *Run) reserve(ctx context.Context, author string) (executor.Result, error) {
 	if err := r.fill(ctx, author); err != nil {
 		return executor.Result{}, err
@@ -86,7 +86,8 @@ func (r *Run) reserve(ctx context.Context, author string) (executor.Result, erro
 	return executor.Result{Evidence: fmt.Sprintf("%d new sequences", len(done))}, nil
 }
 
-// numbering gives new sequences numbers of the node's own, or the author's position if only the primary is written to.
+// numbering returns the changes that give the node its own values in new sequences. If only the primary is written to, they copy
+// the origin's position instead.
 func (r *Run) numbering(ctx context.Context, node string, all []*catalog.Object) (out []ddl.Change, _ error) {
 	names := slices.Sorted(slices.Values(r.Config.Names()))
 	for _, q := range all {
@@ -103,7 +104,8 @@ func (r *Run) numbering(ctx context.Context, node string, all []*catalog.Object)
 	return out, nil
 }
 
-// buildNumbered runs a change of the stage Build. An identity that it adds has the node's own numbers before a client sees it.
+// buildNumbered runs a change of the stage Build. If it adds an identity, the sequence gets the node's own values before any
+// client can use it.
 func (r *Run) buildNumbered(ctx context.Context, l agreed.Lane, c ddl.Change) error {
 	if addsIdentity(c) {
 		own := slices.DeleteFunc(newSequences(l), func(q *catalog.Object) bool { return q.Parent != c.To.ID })

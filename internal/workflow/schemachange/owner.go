@@ -20,12 +20,12 @@ import (
 const (
 	// lockWait is how long a statement waits for a lock, and so how long clients queue behind it.
 	lockWait = 250 * time.Millisecond
-	// lockTries is how often a transaction is tried before the run gives up and says so.
+	// lockTries is how many times a transaction is tried before the run fails.
 	lockTries = 30
 )
 
-// session opens one for statements on a node. Like an apply worker it fires no triggers, and no event triggers: what these
-// did on the author arrives by itself.
+// session opens a session for running DDL on a node. Like an apply worker, it fires neither triggers nor event triggers, because
+// their effects on the origin are replicated anyway.
 func (r *Run) session(ctx context.Context, node string) (*pgconn.PgConn, error) {
 	return r.open(ctx, node, append(ddl.Settings(), db.Set("session_replication_role", "replica")))
 }
@@ -42,8 +42,8 @@ func (r *Run) open(ctx context.Context, node string, settings []db.Setting) (*pg
 	return conn, nil
 }
 
-// transact runs do in a transaction, and tries again if a lock is not granted at once. Each try has a new session, so that
-// nothing lasts that the owners' functions have set.
+// transact runs do in a transaction, and retries if a lock is not granted quickly. Each attempt uses a new session, so that
+// nothing set by the owners' functions survives.
 func (r *Run) transact(ctx context.Context, node string, do func(*pgconn.PgConn) error) error {
 	return patiently(ctx, func() error {
 		conn, err := r.session(ctx, node)
@@ -61,7 +61,7 @@ func (r *Run) transact(ctx context.Context, node string, do func(*pgconn.PgConn)
 	})
 }
 
-// patiently tries again while another session has a lock or an origin.
+// retryOnLock retries while another session holds a lock or a replication origin that is needed.
 func patiently(ctx context.Context, try func() error) error {
 	for tries := 1; ; tries++ {
 		err := try()
@@ -87,11 +87,11 @@ func asOwners(ctx context.Context, conn *pgconn.PgConn, node string, changes []d
 	return nil
 }
 
-// batch is consecutive statements of one owner.
+// batch is a run of consecutive statements with the same owner.
 type batch struct {
 	owner string
-	// givesAway is set for those that make it the owner. They need the rights of the old one too, and call no function,
-	// so Healer runs them under its own name.
+	// givesAway is set for ALTER ... OWNER TO statements. They need the privileges of both the old and the new owner, and call no
+	// function, so Healer runs them as its own role.
 	givesAway bool
 	sql       []string
 }
@@ -110,8 +110,8 @@ func batches(changes []ddl.Change) (out []batch) {
 	return out
 }
 
-// alone runs a change that cannot be in a transaction: it builds or drops an index concurrently. Its locks keep no reader or
-// writer waiting.
+// alone runs a change that cannot be in a transaction block: CREATE or DROP INDEX CONCURRENTLY. Its locks block neither readers
+// nor writers.
 func (r *Run) alone(ctx context.Context, node string, c ddl.Change) error {
 	if err := r.rehearse(ctx, node, c); err != nil {
 		return err
@@ -127,7 +127,7 @@ func (r *Run) alone(ctx context.Context, node string, c ddl.Change) error {
 	return nil
 }
 
-// apart runs one change by itself.
+// runSeparately runs one change in its own transaction, or outside any if it is Alone.
 func (r *Run) apart(ctx context.Context, node string, c ddl.Change) error {
 	if c.Alone {
 		return r.alone(ctx, node, c)
@@ -135,15 +135,15 @@ func (r *Run) apart(ctx context.Context, node string, c ddl.Change) error {
 	return r.transact(ctx, node, func(conn *pgconn.PgConn) error { return r.carry(ctx, conn, node, []ddl.Change{c}) })
 }
 
-// The codes of faults for statements that a node refuses.
+// The fault codes for statements that a node rejects.
 const (
-	// CodeRights: Healer's role may not become the owner.
+	// CodeRights: Healer's role may not SET ROLE to the owner.
 	CodeRights = "schema_rights"
 	// CodeRefused: any other reason.
 	CodeRefused = "schema_refused"
 )
 
-// refused gives the error of a statement its remedy, unless it may pass by itself.
+// refused turns a statement's error into a fault with a remedy, unless the error is transient.
 func refused(node, role string, conn *pgconn.PgConn, err error) error {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok || conn.IsClosed() || topology.ClassOf(postgres.Wrap(node, err)) == topology.Transient {
@@ -164,7 +164,7 @@ func refused(node, role string, conn *pgconn.PgConn, err error) error {
 	}
 }
 
-// statementOf takes the statement out of the context of an error.
+// statementOf extracts the statement from an error's CONTEXT.
 func statementOf(where string) string {
 	statement, _, _ := strings.Cut(where, "\nPL/pgSQL function pg_temp")
 	return strings.Join(strings.Fields(statement), " ")

@@ -14,14 +14,14 @@ import (
 	"healer/topology"
 )
 
-// Planned is a plan with the work that it stands for.
+// Planned is a plan together with the work that it carries out.
 type Planned struct {
 	planner.Case
 	Work agreed.Work
 }
 
-// Plans makes the plans for a decision, in their order. If changes are left to a person, the last is empty and names
-// them in its refusal. It is pure.
+// Plans makes the plans for a decision, in order. If any changes are left to an operator, the last plan is empty and its refusal
+// lists them. Plans is pure.
 func Plans(w planner.World, d agreed.Decision, q agreed.Question) (out []Planned) {
 	sound := slices.DeleteFunc(slices.Clone(q.Sound), func(node string) bool { return q.Now[node].Schema == nil })
 	begun := planner.SchemaBegun(w.Observation, sound)
@@ -35,7 +35,8 @@ func Plans(w planner.World, d agreed.Decision, q agreed.Question) (out []Planned
 		}
 		t := s.Trigger(work.Author)
 		if fresh := unfinished(q); len(work.Lanes) == 0 && len(fresh) > 0 && InDoubt(q) != nil {
-			// A plan that names rows in doubt pauses for minutes, for which a new change must not wait.
+			// A plan that reports rows in doubt backs off for minutes. Give new work another identity, so that it does not have
+			// to wait for that.
 			t.Incarnation = events.Hash(append(fresh, t.Incarnation)...)
 		}
 		out = append(out, Planned{w.SchemaCase(t), work})
@@ -54,7 +55,7 @@ func Plans(w planner.World, d agreed.Decision, q agreed.Question) (out []Planned
 	return out
 }
 
-// unfinished lists the transactions whose marks a plan can deal with now.
+// unfinished lists the transactions whose marks a plan can handle now.
 func unfinished(q agreed.Question) (out []string) {
 	for _, node := range q.Sound {
 		for _, m := range q.Now[node].Marks {
@@ -66,8 +67,8 @@ func unfinished(q agreed.Question) (out []string) {
 	return slices.Compact(slices.Sorted(slices.Values(out)))
 }
 
-// Outdated reports whether a link between sound nodes has stopped at a shape that is gone. No difference and no mark shows that
-// work, which is that of an unfinished plan.
+// Outdated reports whether a link between sound nodes has stopped at a row in a shape that no node has any more. That needs the
+// same work as an unfinished plan, although no schema difference and no mark shows it.
 func Outdated(w planner.World, q agreed.Question) bool {
 	return slices.ContainsFunc(w.Flows, func(f topology.Flow) bool {
 		n, _ := w.Observation.Node(f.Subscriber)
@@ -77,8 +78,9 @@ func Outdated(w planner.World, q agreed.Question) bool {
 	})
 }
 
-// Awaited reports whether a node answers that is likely to follow soon: its agent is restarting, it is not judged yet, or its
-// schema has not been read. A plan without it leaves the links to it stopped, and what it writes meanwhile in doubt.
+// Awaited reports whether a reachable node is likely to become a target soon: its agent is restarting, the detector has no
+// verdict on it yet, or its schema has not been read. A plan without that node would leave the links to it stopped, and the rows
+// that it writes meanwhile in doubt.
 func Awaited(w planner.World, q agreed.Question) bool {
 	followers, _ := w.SchemaRoles()
 	return slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
@@ -97,7 +99,7 @@ func statements(all []ddl.Change, stages ...ddl.Stage) (out []string) {
 	return out
 }
 
-// concernRows reports whether one of the changes may decide if a replicated row can be applied.
+// concernRows reports whether any of the changes can affect whether a replicated row can be applied.
 func concernRows(all []ddl.Change) bool {
 	kinds := []catalog.Kind{catalog.Schema, catalog.Table, catalog.Column, catalog.Constraint, catalog.Attachment}
 	return slices.ContainsFunc(all, func(c ddl.Change) bool {
@@ -105,10 +107,10 @@ func concernRows(all []ddl.Change) bool {
 	})
 }
 
-// CodeManual is the reason of a refusal that names changes which are left to a person.
+// CodeManual is the reason of a refusal that lists changes which are left to an operator.
 const CodeManual = "schema_manual"
 
-// refusal names the first changes that are left to a person.
+// refusal lists the first few changes that are left to an operator.
 func refusal(left []agreed.Left) *planner.Refusal {
 	const most, longest = 4, 300
 	var parts []string

@@ -17,15 +17,16 @@ import (
 	"healer/topology"
 )
 
-// postponing returns the lane without what the node's rows have refused with that error: a partition, a type or a key. The transaction
-// that has moved or corrected these rows may be waiting for the rest. It reports whether there is such a rest.
+// postponing removes from the work the changes that the target's rows violated, as shown by err: attaching a partition, a type
+// change or a new key. The transaction that moved or corrected those rows may be unable to replicate until the other changes are
+// made. ok is set if something was removed and something remains.
 func (r *Run) postponing(l agreed.Lane, err error) (_ agreed.Lane, ok bool) {
 	before, needed := len(at(l.Changes, ddl.Shape)), false
 	switch pg, is := errors.AsType[*pgconn.PgError](err); {
 	case !is:
 	case pg.Code == db.CheckViolation && pg.ConstraintName == "" && strings.Contains(pg.Where, " ATTACH PARTITION "):
 		l.Changes = slices.DeleteFunc(slices.Clone(l.Changes), func(c ddl.Change) bool { return c.Op == ddl.Create && c.To.Kind == catalog.Attachment })
-	case strings.HasPrefix(pg.Code, "22"), strings.HasPrefix(pg.Code, "23"): // of data, and of constraints
+	case strings.HasPrefix(pg.Code, "22"), strings.HasPrefix(pg.Code, "23"): // data exception, integrity constraint violation
 		l, needed = l.First(), true
 	}
 	left := len(at(l.Changes, ddl.Shape))
@@ -35,8 +36,9 @@ func (r *Run) postponing(l agreed.Lane, err error) (_ agreed.Lane, ok bool) {
 	return l, ok
 }
 
-// unlessPostponed runs a step. After a type or a key was postponed, the run only lets rows arrive: the stages Build and Drop may need what
-// is missing, and so may the later of the changes in flight.
+// unlessPostponed runs a step. Once a type change or a key has been postponed, the run only lets rows arrive and then asks for a
+// new plan. The stages Build and Drop may depend on the postponed change, and so may the later rows that are still being
+// replicated.
 func (r *Run) unlessPostponed(ctx context.Context, s planner.Step, do func(context.Context, string) (executor.Result, error)) (executor.Result, error) {
 	if !r.postponed.Load() || s.Kind == planner.StepSchema {
 		return do(ctx, s.Node)

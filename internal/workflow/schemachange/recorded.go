@@ -16,20 +16,21 @@ import (
 	"healer/topology"
 )
 
-// A node that has not applied a recorded migration yet looks like one that lacks a change. To carry that from the catalogs would
-// make it twice, and lose what only its statements know.
+// A node that has not applied a recorded migration yet looks like a node that lacks a change. Repeating that change from the
+// catalogs would make it twice, and would lose information that only the original statements have.
 
-// stuckAfter is how long a link may fail for lack of an object before its records are given up. The object may be on its way from a
-// third node, and a worker tries again every five seconds.
+// stuckAfter is how long a link may fail for lack of an object before its journal records are skipped. The object may still
+// arrive from a third node, and an apply worker retries every five seconds.
 const stuckAfter = 12 * time.Second
 
-// Records finds out which nodes have recorded schema changes coming.
+// Records finds out which nodes are still going to receive recorded schema changes.
 type Records struct {
 	Finder  linkheal.Finder
 	Servers map[string]*postgres.Server
 }
 
-// Ask completes a question, whose schemas were read before. They count only if they are still the same afterwards.
+// Ask fills in Behind and Stuck. The schemas in q were read earlier, so the result is only valid if they are still unchanged
+// afterwards.
 func (r Records) Ask(ctx context.Context, w planner.World, q agreed.Question) agreed.Question {
 	q.Behind, q.Stuck = map[agreed.Pair]bool{}, map[string][]string{}
 	var mu sync.Mutex
@@ -50,8 +51,8 @@ func (r Records) Ask(ctx context.Context, w planner.World, q agreed.Question) ag
 	return q
 }
 
-// awaitedBy reports whether a node may lack records that an author has, and lists those behind a link that is stuck. What
-// cannot be read counts as coming.
+// awaitedBy returns a function that reports whether the node may lack records that a given origin has, and the records that wait
+// behind a stuck link. If something cannot be read, it assumes that records are coming.
 func (r Records) awaitedBy(ctx context.Context, w planner.World, n topology.NodeState, confirmed bool) (behind func(author topology.NodeState) bool, stuck []string) {
 	state, err := journal.Read(ctx, r.Servers[n.Name])
 	coming := err != nil
@@ -63,7 +64,7 @@ func (r Records) awaitedBy(ctx context.Context, w planner.World, n topology.Node
 		case coming || !slices.Contains(state.Subscriptions, sub.Name):
 		case !provider.Reachable || fenced:
 			cut = append(cut, sub)
-		case w.Fenced(n.Name) && provider.LacksSlot(sub.Slot): // its records have gone with the WAL
+		case w.Fenced(n.Name) && provider.LacksSlot(sub.Slot): // the records were lost with the slot's WAL
 		default:
 			giveUp := isStuck(w, n.Name, sub, confirmed)
 			for record, err := range r.Finder.Records(ctx, n.Name, sub) {
@@ -75,20 +76,20 @@ func (r Records) awaitedBy(ctx context.Context, w planner.World, n topology.Node
 		}
 	}
 	return func(author topology.NodeState) bool {
-		return coming || slices.ContainsFunc(cut, func(sub topology.Subscription) bool { // a recovery brings the rest
+		return coming || slices.ContainsFunc(cut, func(sub topology.Subscription) bool { // a recovery will bring the rest
 			theirs, _ := author.From(sub.Provider)
 			return theirs.Progress > sub.Progress
 		})
 	}, stuck
 }
 
-// isStuck reports whether a link has stopped at a change that needs something which was never recorded.
+// isStuck reports whether a link has stopped at a change that depends on something which was never recorded.
 func isStuck(w planner.World, node string, sub topology.Subscription, confirmed bool) bool {
 	f, _ := w.Flows.Of(sub.Provider, node)
 	return f.State.Stopped() && f.Cause.Kind == topology.CauseSchema && !linkheal.Outdated(f) && (confirmed || w.Now.Sub(f.Since) >= stuckAfter)
 }
 
-// begin takes the locks, and has the followers do without the records whose changes the plan makes.
+// begin takes the locks, and makes the targets skip the journal records whose changes this plan makes.
 func (r *Run) begin(ctx context.Context) error {
 	if err := r.lock(ctx); err != nil {
 		return err

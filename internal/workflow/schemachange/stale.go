@@ -15,26 +15,28 @@ import (
 	"healer/postgres"
 )
 
-// inFlight is how long before the change a transaction may have been committed that was waiting for its lock.
+// inFlight is how long before the schema change the commit timestamp of a transaction may lie that was waiting for the change's
+// lock.
 const inFlight = time.Second
 
-// tracing reads the traces of a column on its source.
+// tracing builds the traces of one column from its source.
 type tracing struct {
 	*columnCopies
 	traces
-	// at is the time of the change there.
+	// at is when the column changed on the source.
 	at int64
 }
 
-// write is a version of a row in the source's history.
+// write is a row version found in the source's WAL.
 type write struct {
 	version
 	xid uint32
-	// copied is set for a repair. reshaped is set if the column had its present name and type: the migration may write before and after.
+	// copied is set if a repair wrote it. reshaped is set if the column already had its current name and type: the migration's
+	// transaction may write rows both before and after the change.
 	copied, reshaped, inserted bool
 }
 
-// note adds a write to the trace of its row, if it came after the change.
+// note adds a write to its row's trace, if it came after the schema change.
 func (t *tracing) note(w write) {
 	own := w.by.Author == t.source.node && !w.copied
 	later := int32(w.xid-t.since) > 0 //nolint:gosec // xids wrap around
@@ -48,7 +50,8 @@ func (t *tracing) note(w write) {
 	}
 }
 
-// roleOf goes by the marks. A node keeps one for each other until both have followed, so the plan of the last to follow has all.
+// roleOf classifies a write using the marks. A node keeps a mark for each other node until both have applied the change, so the
+// plan for the last node sees the marks of all.
 func (t *tracing) roleOf(w write) role {
 	node := w.by.Author
 	has := func(c *columnCopy) bool { return c.node == node || c.mark.Author == node }
@@ -67,7 +70,7 @@ func (t *tracing) roleOf(w write) role {
 	return isAbsent
 }
 
-// trace reads the source's history, and the rows that it does not have.
+// trace reads the writes since the change from the source's WAL, and then from the table for any that the WAL did not cover.
 func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error) {
 	t, source := &tracing{columnCopies: c, traces: traces{}}, c.source
 	if t.at, err = commitTime(ctx, source.to, c.since); err != nil {
@@ -91,7 +94,7 @@ func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error
 	})
 }
 
-// logged is where a relation of the history has the column and its key; binding is nil if it has not.
+// walColumn locates the column and the key in a relation from the WAL. binding is nil if the relation does not have them.
 type logged struct {
 	binding *wal.Binding
 	column  int
@@ -118,7 +121,7 @@ func (r *Run) traceHistory(ctx context.Context, t *tracing) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // all is read, or there is another error
+	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // everything was read, or there is another error
 	tables, authors := wal.NewCatalog(log.Stream, conn), n.Authors()
 	var relations wal.PerRelation[logged]
 	for c, err := range wal.NewReader(log.Stream).Changes(ctx) {

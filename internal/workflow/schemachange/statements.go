@@ -18,10 +18,10 @@ import (
 	"healer/topology"
 )
 
-// shape creates, renames and alters in one transaction. Its sequences have their own numbers before a client sees them.
-// Then it fills the new columns.
+// shape creates, renames and alters objects in one transaction, and then fills the new columns. New sequences get the node's own
+// values before any client can use them.
 func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
-	if err := r.fill(ctx, node); err != nil { // what an earlier run has left knows the table by its present names
+	if err := r.fill(ctx, node); err != nil { // first, because an earlier run's triggers use the current names
 		return executor.Result{}, err
 	}
 	l, err := r.lane(ctx, node)
@@ -47,13 +47,13 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 			err = r.reshape(ctx, l, true)
 		}
 	}
-	if err = cmp.Or(err, r.fill(ctx, node)); err != nil { // after a failure that removes what was fetched
+	if err = cmp.Or(err, r.fill(ctx, node)); err != nil { // after a failure, this drops the staged values
 		return executor.Result{}, err
 	}
 	return made(at(l.Changes, ddl.Prepare, ddl.Shape)), nil
 }
 
-// prepare adds or renames enum values. Changes in flight may have an old name.
+// prepare adds or renames enum values. It leaves marks, because rows that are still being replicated may use an old label.
 func (r *Run) prepare(ctx context.Context, node string, c ddl.Change) error {
 	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
 		if err := r.carry(ctx, conn, node, []ddl.Change{c}); err != nil {
@@ -63,7 +63,7 @@ func (r *Run) prepare(ctx context.Context, node string, c ddl.Change) error {
 	})
 }
 
-// reshape is the transaction of shape. With byKey, converted columns get the author's values at once, in place of a cast.
+// reshape runs the transaction of shape. If byKey is set, converted columns get the origin's values directly instead of a cast.
 func (r *Run) reshape(ctx context.Context, l agreed.Lane, byKey bool) error {
 	changes := at(l.Changes, ddl.Shape)
 	numbering, err := r.numbering(ctx, l.Node, newSequences(l))
@@ -106,7 +106,7 @@ func (r *Run) reshape(ctx context.Context, l agreed.Lane, byKey bool) error {
 	})
 }
 
-// build makes indexes and constraints. One that the rows violate does not keep the others from being made.
+// build creates indexes and constraints. If the rows violate one of them, the others are still created.
 func (r *Run) build(ctx context.Context, node string) (executor.Result, error) {
 	l, err := r.lane(ctx, node)
 	if err != nil {
@@ -135,7 +135,8 @@ func (r *Run) build(ctx context.Context, node string) (executor.Result, error) {
 	return made(done), first
 }
 
-// drop saves the rows that would be lost, and then drops in one transaction, which first saves what was written meanwhile.
+// drop saves the rows that would be lost. It then runs the drops in one transaction, which first saves any rows written in the
+// meantime.
 func (r *Run) drop(ctx context.Context, node string) (executor.Result, error) {
 	l, err := r.lane(ctx, node)
 	changes := at(l.Changes, ddl.Drop)
@@ -151,7 +152,7 @@ func (r *Run) drop(ctx context.Context, node string) (executor.Result, error) {
 	return made(changes), nil
 }
 
-// save saves what changes of the stage Drop destroy.
+// save saves the data that changes of the stage Drop destroy.
 func (r *Run) save(ctx context.Context, node string, schemas ddl.Side, changes []ddl.Change) (*dropped.Saving, error) {
 	reader, err := r.session(ctx, node)
 	if err != nil {

@@ -13,12 +13,13 @@ import (
 	"healer/topology"
 )
 
-// hadRowsSQL reports whether a table had rows when it took the name of table $1. Only a rename and the like alter a table's row type.
+// hadRowsSQL selects whether a table already had rows when it took over the name of table $1. The time of the rename is taken
+// from the xmin of $1's row type, which little else updates.
 const hadRowsSQL = `SELECT EXISTS (SELECT FROM %s t
 	WHERE age(t.xmin) >= (SELECT age(xmin) FROM pg_type WHERE typrelid = $1::regclass))`
 
-// refuseSwaps fails if a new table has taken the place of another with rows already in it. A follower gets a new table's rows only
-// after its name, so clients there would find the table empty, and write what follows from that.
+// refuseSwaps fails if a new table that already had rows has replaced another under its name. A target gets the new table first
+// and its rows only later, so clients there would find it empty and could make wrong writes as a result.
 func (r *Run) refuseSwaps(ctx context.Context, node string, changes []ddl.Change) error {
 	for _, retired := range changes {
 		if r.Work.Confirmed || retired.Op != ddl.Rename || retired.From.Kind != catalog.Table {

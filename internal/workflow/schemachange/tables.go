@@ -15,17 +15,17 @@ import (
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
 	"healer/internal/data/server/schema"
-	"healer/internal/subtables"
+	"healer/internal/subscribed"
 	"healer/postgres"
 	"healer/topology"
 )
 
-// madeSQL selects the tables that the transactions $1 have created. A system column is never altered.
+// madeSQL selects the tables that the transactions $1 created. It uses the xmin of a system column, which is never altered.
 const madeSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nspname, 'name', c.relname)), '[]')
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = -1
 	WHERE c.relkind IN ('r', 'p') AND c.oid >= 16384 AND a.xmin::text = ANY ($1)`
 
-// newTables are those that Healer has created on some node, and that are not finished.
+// newTables returns the tables that Healer has created on some node and that still have marks.
 func (r *Run) newTables(ctx context.Context) (all []topology.TableName, _ error) {
 	for _, node := range r.Sound {
 		marks, err := r.marks(ctx, node)
@@ -46,16 +46,17 @@ func (r *Run) newTables(ctx context.Context) (all []topology.TableName, _ error)
 	return slices.Compact(all), nil
 }
 
-// roundsBeforeDrops is how often rows are read that keep changing, while drops are still to come.
+// roundsBeforeDrops is how many times rows that keep changing are compared while drops are still pending.
 const roundsBeforeDrops = 5
 
-// copy leaves the rows that keep changing to the step release, if there are drops. Until these are made, the links to the author
-// stop at each change of the old shape, so it is too far behind for such rows ever to be seen equal.
+// copy is the step that replicates new tables. If drops are pending, it leaves rows that keep changing to the step release. Until
+// the drops are made, the links to the origin stop at every old-shape row, so the origin lags too much for such rows to compare
+// equal.
 func (r *Run) copy(ctx context.Context, _ string) (executor.Result, error) {
 	return r.copyTables(ctx, r.drops())
 }
 
-// copyTables publishes the new tables on all nodes, subscribes to them, and brings over the rows that they have by then.
+// copyTables publishes the new tables on all nodes, subscribes to them, and copies the rows that they already have.
 func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result, error) {
 	tables, err := r.newTables(ctx)
 	if err != nil || len(tables) == 0 {
@@ -72,13 +73,14 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 	if err := r.publish(ctx, group.Nodes, tables); err != nil {
 		return executor.Result{}, err
 	}
-	missed, err := subtables.ReadUnreceived(ctx, r.Engine, group.Nodes)
+	missed, err := subscribed.ReadUnreceived(ctx, r.Engine, group.Nodes)
 	all := len(missed)
 	if missed = slices.DeleteFunc(missed, r.awaitsDrop); err != nil || len(missed) == 0 {
 		return executor.Result{Evidence: "the new tables are received"}, err
 	}
-	// A table that Healer has made was empty, so its rows were written there: none is a restored or an older version of another.
-	onlyNew := !slices.ContainsFunc(missed, func(u subtables.Unreceived) bool {
+	// A table that Healer created started empty, so its rows were really written there: none is a restored or older version of
+	// another.
+	onlyNew := !slices.ContainsFunc(missed, func(u subscribed.Unreceived) bool {
 		return slices.ContainsFunc(u.Tables, func(t topology.TableName) bool { return !slices.Contains(tables, t) })
 	})
 	options := rowsync.Options{Cluster: r.Config.Cluster, Repair: true, Copies: onlyNew, Barrier: r.barrier}
@@ -86,7 +88,7 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 	if beforeDrops {
 		options.Rounds = roundsBeforeDrops
 	}
-	report, err := subtables.Refresh{Engine: r.Engine, Group: group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: r.permit(onlyNew), Options: options})
+	report, err := subscribed.Refresh{Engine: r.Engine, Group: group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: r.permit(onlyNew), Options: options})
 	later := len(missed) < all || beforeDrops && report.Unsettled > 0
 	if err == nil && report.Result != rowsync.Equal && !later {
 		err = &topology.Fault{
@@ -99,9 +101,9 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 	}, err
 }
 
-// awaitsDrop reports whether a link's provider has a table that its subscriber has dropped. PostgreSQL refuses to refresh it
-// until the provider has dropped that too.
-func (r *Run) awaitsDrop(u subtables.Unreceived) bool {
+// awaitsDrop reports whether a link's provider still has a table that its subscriber has dropped. PostgreSQL refuses to refresh
+// the subscription until the provider has dropped the table too.
+func (r *Run) awaitsDrop(u subscribed.Unreceived) bool {
 	drops := func(node string) bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -112,7 +114,7 @@ func (r *Run) awaitsDrop(u subtables.Unreceived) bool {
 	return drops(u.From) && !drops(u.To)
 }
 
-// publish has each node publish the tables to each other one.
+// publish makes each node publish the tables to every other node.
 func (r *Run) publish(ctx context.Context, nodes []topology.NodeState, tables []topology.TableName) error {
 	var names []string
 	for _, t := range tables {
@@ -136,9 +138,9 @@ func (r *Run) publish(ctx context.Context, nodes []topology.NodeState, tables []
 	return nil
 }
 
-// publishSQL selects the statements that add those of the tables $2 to one of the publications $1 that none of them has; the one
-// that publishes most. A partition goes with its root. PostgreSQL refuses UPDATE and DELETE on a published table without
-// a replica identity, so such a table gets one first.
+// publishSQL selects the statements that publish those of the tables $2 that are in none of the publications $1. They are added
+// to the publication that publishes the most. A partition is published through its root. PostgreSQL rejects UPDATE and DELETE on
+// a published table without a replica identity, so such a table gets REPLICA IDENTITY FULL first.
 const publishSQL = `WITH published AS MATERIALIZED (
 	SELECT t.relid FROM pg_get_publication_tables(VARIADIC (SELECT array_agg(pubname::text) FROM pg_publication WHERE pubname = ANY ($1))) t
 	UNION SELECT prrelid FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE pubname = ANY ($1)
@@ -157,7 +159,8 @@ SELECT coalesce(jsonb_agg(sql ORDER BY turn, sql), '[]') FROM (
 	WHERE changes AND c.relkind = 'r' AND c.relreplident <> 'f' AND pg_get_replica_identity_index(c.oid) IS NULL
 	UNION SELECT 2, format('ALTER PUBLICATION %I ADD TABLE ONLY %s', pubname, root::regclass) FROM wanted, chosen) s(turn, sql)`
 
-// publishOn does so with Healer's own rights, which include those of the owners: these statements call no function.
+// publishOn publishes the tables on one node. It runs as Healer's role, which has the owners' privileges. That is safe because
+// these statements call no function.
 func (r *Run) publishOn(ctx context.Context, node string, publications, tables []string) error {
 	var all []string
 	if err := r.Servers[node].JSONOfTables(ctx, &all, publishSQL, publications, tables); err != nil || len(all) == 0 {
@@ -178,13 +181,14 @@ func (r *Run) publishOn(ctx context.Context, node string, publications, tables [
 	})
 }
 
-// duelling lets a repair choose between two rows with one unique value.
+// duplicateResolver is a Permit that lets a repair choose between two rows with the same unique value.
 type duelling struct{ rowsync.Permit }
 
 func (duelling) Duels() bool { return true }
 
-// permit allows that in new tables, if the cluster file leaves duplicates to Healer. While a foreign key is still to be built,
-// nothing shows a follower that the row which would go has children.
+// permit returns the Permit for copying rows. It allows resolving duplicates in new tables, if the configuration leaves
+// duplicates to Healer. It does not while a foreign key is still to be built, because a target could not see that the losing row
+// is referenced.
 func (r *Run) permit(onlyNew bool) rowsync.Permit {
 	unbuilt := slices.ContainsFunc(r.Work.Lanes, func(l agreed.Lane) bool {
 		return slices.ContainsFunc(at(l.Changes, ddl.Build), func(c ddl.Change) bool {

@@ -7,10 +7,10 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// A value is stale if a node has written it in the old shape, and it has reached a column with the new meaning. It stays so
-// wherever it is, and whoever writes the row again without changing it.
+// A value is stale if a node wrote it in the old shape and it has arrived in a column with the new meaning. It remains stale
+// wherever it is replicated, even if another node updates the row without changing the value.
 
-// label is a value as a text that is never NULL.
+// label encodes a value as a string that also distinguishes NULL.
 func label(value []byte) string {
 	if value == nil {
 		return "n"
@@ -18,47 +18,49 @@ func label(value []byte) string {
 	return "v" + string(value)
 }
 
-// trace is what has happened to one row's value on the source since the change. Values are labels.
+// trace is the history of one row's value on the source since the schema change. Values are stored as labels.
 type trace struct {
 	key keyset.Key
-	// born is set if the row was inserted in the new shape, so that it has never had an old value.
+	// insertedAfter is set if the row was inserted in the new shape, so it never had an old value.
 	born bool
-	// stale has the values of the old meaning, of which writer has sent the last. fresh has those of the new one.
+	// stale has the values with the old meaning, and writer is the node that sent the last of them. fresh has those with the new
+	// meaning.
 	stale, fresh map[string]bool
 	writer       string
-	// entangled is set if the row was written in the old shape after a value that may be fresh, which followers may then have
-	// converted once more. suspect has the values that may have either meaning, and the stale ones without a right one.
+	// mayBeConvertedTwice is set if the row was written in the old shape after a possibly fresh value, which targets may then
+	// have converted again. suspect has the values that could have either meaning, and the stale values whose correct value is
+	// unknown.
 	entangled bool
 	suspect   map[string]bool
-	// copied is set if a repair has brought a suspect value. awaits is an absent node that has sent one.
+	// copied is set if a repair wrote a suspect value. awaits is an absent node that sent one.
 	copied bool
 	awaits string
-	// right has what the wrong values are to become, as far as that is known.
+	// right maps stale values to their correct values, as far as those are known.
 	right map[string][]byte
-	// writers have all written the row, and last is the latest value.
+	// writers are all nodes that have written the row, and last is its latest value.
 	writers map[string]bool
 	last    string
 }
 
-// role is that of a node at the time of a write.
+// role is a node's state with respect to the schema change at the time of a write.
 type role int
 
 const (
 	isSource role = iota
 	hasOldShape
 	hasFollowed
-	// hasCast: the node has followed, but its row may have had only a cast of the old value yet.
+	// hasCast: the node has applied the change, but its row may still have had a mere cast of the old value.
 	hasCast
-	// isAbsent: the node takes no part, so nothing shows whether it had followed.
+	// isAbsent: the node is not part of this plan, so it is unknown whether it had applied the change.
 	isAbsent
-	// isCopied: a repair has copied the node's write from any other, before or after that had converted it.
+	// isCopied: a repair copied the node's write from some other node, which may or may not have converted it already.
 	isCopied
 )
 
-// traces has those of a column, by key.
+// traces has the traces of one column, by row key.
 type traces map[string]*trace
 
-// of returns that of a row, which it adds if there is none.
+// of returns a row's trace, creating it if necessary.
 func (all traces) of(key keyset.Key) *trace {
 	if all[key.ID()] == nil {
 		all[key.ID()] = &trace{
@@ -72,14 +74,14 @@ func (all traces) where(such func(*trace) bool) []*trace {
 	return slices.DeleteFunc(slices.Collect(maps.Values(all)), func(t *trace) bool { return !such(t) })
 }
 
-// note adds a write, in the order in which the source has stored them.
+// note adds a write. Writes must be added in the order in which the source stored them.
 func (t *trace) note(node string, as role, value string) {
 	switch {
 	case as == hasOldShape:
-		if t.entangled = t.entangled || len(t.fresh) > 0 || t.suspect[value]; !t.fresh[value] { // else it has only sent back what it had got
+		if t.entangled = t.entangled || len(t.fresh) > 0 || t.suspect[value]; !t.fresh[value] { // a fresh value was only echoed back
 			t.stale[value], t.writer = true, node
 		}
-	case t.stale[value] && (as != isSource || !t.fresh[t.last]), t.fresh[value], t.suspect[value]: // it is passed on
+	case t.stale[value] && (as != isSource || !t.fresh[t.last]), t.fresh[value], t.suspect[value]: // a known value was written again
 	case as == isAbsent:
 		t.suspect[value], t.awaits = true, node
 	case as == isCopied:

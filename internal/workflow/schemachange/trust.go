@@ -18,9 +18,9 @@ import (
 // CodeUntrusted is the code of the fault for a change that would give a role Healer's rights on a node.
 const CodeUntrusted = "schema_untrusted"
 
-// carry is asOwners for changes that may bring code to a node. Comparisons, repairs and replays would run that as Healer, so
-// it is an error, after which the transaction must not commit. The node's own catalogs decide, because the author's may have
-// changed again, and because a statement may have done more than it says.
+// runChecked is asOwners for changes that may install code on a node. Comparisons, repairs and replays would run such code with
+// Healer's privileges, so runChecked returns an error if any appears, and the transaction must then not commit. The check uses
+// the target's own catalogs, because the origin's may have changed again and a statement may do more than it appears to.
 func (r *Run) carry(ctx context.Context, conn *pgconn.PgConn, node string, changes []ddl.Change) error {
 	before, err := owner.ReadCode(ctx, conn, r.Config.Schema.Trust)
 	if err != nil {
@@ -35,7 +35,7 @@ func (r *Run) carry(ctx context.Context, conn *pgconn.PgConn, node string, chang
 		known[[2]string{code.Role, code.ID}] = true
 	}
 	for _, code := range after {
-		// No catalog says what a function calls.
+		// The catalogs do not record what a function calls, so any changed function of that role counts.
 		redefined := slices.ContainsFunc(changes, func(c ddl.Change) bool {
 			return c.To != nil && c.To.Kind == catalog.Function && c.To.Owner() == code.Role
 		})
@@ -60,7 +60,7 @@ const identifier = `(?:"(?:[^"]|"")+"|\w+)`
 // building matches a statement that builds an index concurrently.
 var building = regexp.MustCompile(`(?s)^(CREATE (?:UNIQUE )?INDEX) CONCURRENTLY ` + identifier + ` ON (` + identifier + `\.(` + identifier + `))( USING .*)$`)
 
-// rehearse finds out, on an empty copy of the table, whether an index that is to be built concurrently may be carried.
+// tryIndexOnEmptyCopy checks, on an empty copy of the table, that an index to be built concurrently would pass runChecked.
 func (r *Run) rehearse(ctx context.Context, node string, c ddl.Change) error {
 	trial := ddl.Change{Owner: c.Owner}
 	for _, sql := range c.SQL {

@@ -18,8 +18,8 @@ import (
 	"healer/topology"
 )
 
-// values gives each marked column the values of its source. An author may have followed another node itself, so there is a pass
-// for each.
+// values is the step that gives each marked column the values of its source. An origin may itself have got the column from
+// another node, so there is one pass for each origin.
 func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	for _, node := range r.Sound {
 		if err := cmp.Or(r.fill(ctx, node), r.doubtCasts(ctx, node)); err != nil {
@@ -51,14 +51,14 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 			}
 		}
 	}
-	if err := r.unmark(ctx, marks, func(m mark.Schema) bool { return m.Column != 0 && gap == nil }); err != nil { // the rows of a gap need another pass
+	if err := r.unmark(ctx, marks, func(m mark.Schema) bool { return m.Column != 0 && gap == nil }); err != nil { // an open gap's rows need another pass
 		return executor.Result{}, err
 	}
 	return executor.Result{Evidence: fmt.Sprintf("%d values were replaced", replaced), Figures: map[string]int64{executor.FigureRepaired: replaced}}, nil
 }
 
-// openGap is an error while only some of the sound nodes have the last transactions of another. A recovery replays them in
-// the shape in which they were written, and cannot verify them before they have got their values.
+// openGap returns an error while only some of the sound nodes have the last transactions of an absent node. A recovery replays
+// those in the shape in which they were written, and cannot verify them until they have received their new values.
 func (r *Run) openGap(ctx context.Context) error {
 	if len(r.Sound) == len(r.Config.Nodes) {
 		return nil
@@ -81,8 +81,8 @@ func (r *Run) openGap(ctx context.Context) error {
 	return nil
 }
 
-// byColumn groups marked columns by their names and authors, and counts the authors. Of a node that has changed a column twice, it
-// keeps the later mark.
+// byColumn groups marked columns by name and origin, and counts the origins. If a node has changed a column twice, the later mark
+// is kept.
 func byColumn(marked []*columnCopy) (out [][]*columnCopy, authors int) {
 	seen := map[string]bool{}
 	for _, c := range marked {
@@ -102,8 +102,8 @@ func byColumn(marked []*columnCopy) (out [][]*columnCopy, authors int) {
 	return out, len(seen)
 }
 
-// unify gives one column the same values on all nodes: it sets stale ones right, copies the source's, and marks the rows in doubt.
-// marked are its copies that have followed one author, all are those of any column.
+// syncColumn gives one column the same values on all nodes: it corrects stale values, copies the source's values, and marks the
+// rows in doubt. marked are the column's copies that have the same origin; all are the copies of all marked columns.
 func (r *Run) unify(ctx context.Context, marked, all []*columnCopy) (int64, error) {
 	c, err := r.openCopies(ctx, marked)
 	defer c.close()
@@ -122,7 +122,7 @@ func (r *Run) unify(ctx context.Context, marked, all []*columnCopy) (int64, erro
 			return c.replaced, err
 		}
 	}
-	if traced == nil && c.changesMeaning() { // only now it is known where clients may have passed a cast on
+	if traced == nil && c.changesMeaning() { // only now is it known where clients may have replicated a cast value
 		traced, err = r.judged(ctx, c)
 	}
 	if err == nil && traced != nil {
@@ -137,8 +137,9 @@ func (r *Run) unify(ctx context.Context, marked, all []*columnCopy) (int64, erro
 	return c.replaced, r.markDoubts(ctx, c)
 }
 
-// copyValues replaces a column's values in the rows that a follower has now. The source has these versions or later ones after
-// a barrier. Later versions have the column on all nodes, so replication makes them equal, unless it leaves the value out.
+// copyValues replaces a column's values in the row versions that a target has now. After a barrier, the source has these versions
+// or later ones. Later versions include the column on all nodes, so replication makes them equal, except for TOAST values: see
+// copyUnsent.
 func (r *Run) copyValues(ctx context.Context, c *columnCopies, f *columnCopy) error {
 	got, err := db.Query(ctx, f.to, `SELECT pg_snapshot_xmax(s)::xid, ARRAY(SELECT pg_snapshot_xip(s)::xid) FROM pg_current_snapshot() s`)
 	if err != nil {
@@ -149,7 +150,7 @@ func (r *Run) copyValues(ctx context.Context, c *columnCopies, f *columnCopy) er
 	}
 	older := fmt.Sprintf("age(t.xmin) > age('%s'::xid) AND t.xmin <> ALL ('%s'::xid[])", got[0][0], got[0][1])
 	keys, err := r.differing(ctx, c.source, f)
-	if err == nil && f.first && onlyCast(f.mark.Meaning) { // a row may be equal because a client has passed its cast on
+	if err == nil && f.first && onlyCast(f.mark.Meaning) { // a row may be equal only because a client replicated its cast value
 		err = r.eachVersion(ctx, f, f.mark.XID, f.noteUnchecked)
 	}
 	if err != nil {
@@ -173,7 +174,8 @@ func (r *Run) copyValues(ctx context.Context, c *columnCopies, f *columnCopy) er
 	return r.copyUnsent(ctx, c, f, later)
 }
 
-// differing returns the keys of the rows that two nodes have with different values in a column, or write too often to tell.
+// differing returns the keys of the rows whose values in the column differ between two nodes, or that change too often to
+// compare.
 func (r *Run) differing(ctx context.Context, source, f *columnCopy) (keys []keyset.Key, _ error) {
 	key := schema.KeyNames(f.table.Keys[0].Columns)
 	if slices.Contains(key, f.Name) {
@@ -198,7 +200,8 @@ func (r *Run) differing(ctx context.Context, source, f *columnCopy) (keys []keys
 	return keys, rowsync.Outcome{Skipped: found.Skipped}.Err()
 }
 
-// pair reads rows on the source and then on a follower, where they are chosen if they meet a condition. has is nil for a row that either lacks.
+// pair reads rows on the source and then on a target, where chosen is set if they meet the condition. has is nil for a row that
+// either node lacks.
 func (c *columnCopies) pair(ctx context.Context, f *columnCopy, keys []keyset.Key, condition string) (has, wanted []*version, err error) {
 	if wanted, err = c.source.versions(ctx, keys, "true"); err != nil {
 		return nil, nil, err
@@ -212,17 +215,17 @@ func (c *columnCopies) pair(ctx context.Context, f *columnCopy, keys []keyset.Ke
 	return has, wanted, err
 }
 
-// alwaysInline is a length up to which no value is stored out of line: it is no longer than the pointer to it would be.
+// alwaysInline is the length up to which a value is never stored out of line, because a TOAST pointer would be just as long.
 const alwaysInline = 18
 
-// laterRow is one that was written during the copy, with the digests of its values on the follower and on the source.
+// laterRow is a row that was written during the copy, with the digests of its values on the target and on the source.
 type laterRow struct {
 	key         keyset.Key
 	has, wanted string
 }
 
-// copyUnsent copies those of the values that a barrier changes on neither node. An UPDATE does not carry a value that is stored
-// out of line, if it leaves that alone.
+// copyUnsent copies the values that still differ, unchanged on both nodes, after a barrier. This is needed because an UPDATE does
+// not replicate an out-of-line (TOAST) value that it does not change.
 func (r *Run) copyUnsent(ctx context.Context, c *columnCopies, f *columnCopy, rows []laterRow) error {
 	if len(rows) == 0 {
 		return nil
@@ -251,7 +254,7 @@ func (r *Run) copyUnsent(ctx context.Context, c *columnCopies, f *columnCopy, ro
 	return nil
 }
 
-// copyDiffering gives a follower's versions the source's values, in the rows that still meet a condition.
+// copyDiffering writes the source's values into the target's rows, where they still meet the condition.
 func (r *Run) copyDiffering(ctx context.Context, c *columnCopies, f *columnCopy, has, wanted []*version, condition string) error {
 	f.noteUnchecked(has)
 	var differing []replacement
@@ -264,7 +267,7 @@ func (r *Run) copyDiffering(ctx context.Context, c *columnCopies, f *columnCopy,
 	if c.replaced += n; err != nil || int(n) == len(differing) {
 		return err
 	}
-	var keys []keyset.Key // a client has been quicker at some of them
+	var keys []keyset.Key // a client has updated some of the rows first
 	for _, d := range differing {
 		keys = append(keys, d.key)
 	}
@@ -273,7 +276,7 @@ func (r *Run) copyDiffering(ctx context.Context, c *columnCopies, f *columnCopy,
 	return err
 }
 
-// noteUnchecked notes those of a follower's versions that were written while the row may have had only a cast.
+// noteUnchecked records which of a target's rows were written while they may still have had a mere cast value.
 func (c *columnCopy) noteUnchecked(all []*version) {
 	for _, v := range all {
 		if v != nil && v.written && c.first && onlyCast(c.mark.Meaning) {
@@ -282,9 +285,9 @@ func (c *columnCopy) noteUnchecked(all []*version) {
 	}
 }
 
-// differs reports whether a follower's version is to get the source's value.
+// differs reports whether a target's row should get the source's value.
 func (c *columnCopies) differs(has, wanted *version) bool {
-	// In a conflict the nodes have different writes, and each keeps its own value.
+	// In a conflict the nodes have different writes of the row, and each keeps its own value.
 	conflict := has.written && wanted.by.Author != c.source.node && wanted.by.Author != db.Deployment && wanted.by.At != has.by.At
 	return has.chosen && !conflict && label(has.value) != label(wanted.value)
 }

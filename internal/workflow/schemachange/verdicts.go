@@ -10,10 +10,10 @@ import (
 	"healer/postgres"
 )
 
-// staleRounds is how often stale values are replaced that clients keep passing on.
+// staleRounds is the maximum number of passes that replace stale values, which clients may keep writing back.
 const staleRounds = 4
 
-// judged traces a column when all has arrived that was written so far, and settles its stale values.
+// traceAndJudge waits for replication, traces a column, and determines the correct values for its stale ones.
 func (r *Run) judged(ctx context.Context, c *columnCopies) (*tracing, error) {
 	if err := r.barrier(ctx); err != nil {
 		return nil, err
@@ -25,7 +25,7 @@ func (r *Run) judged(ctx context.Context, c *columnCopies) (*tracing, error) {
 	return t, t.judge(ctx)
 }
 
-// setRight replaces the stale values on all nodes, where the right ones are known.
+// correctStale replaces the stale values on all nodes, where the correct values are known.
 func (r *Run) setRight(ctx context.Context, c *columnCopies) (*tracing, error) {
 	t, err := r.judged(ctx, c)
 	if err != nil {
@@ -46,7 +46,8 @@ func (r *Run) setRight(ctx context.Context, c *columnCopies) (*tracing, error) {
 	return t, nil
 }
 
-// doubtRest notes the rows that still have a stale or suspect value, when followers have no other one left to pass on.
+// doubtRest records the rows that still have a stale or suspect value. It runs once the targets have no other value left to
+// replicate.
 func (r *Run) doubtRest(ctx context.Context, t *tracing) error {
 	rows := t.where(func(row *trace) bool { return len(row.right)+len(row.suspect) > 0 })
 	if len(rows) == 0 {
@@ -55,7 +56,7 @@ func (r *Run) doubtRest(ctx context.Context, t *tracing) error {
 	if err := r.barrier(ctx); err != nil {
 		return err
 	}
-	// A second conversion has made another value of a stale one, and no history shows which.
+	// A second conversion has turned a stale value into another one, which the WAL does not show.
 	twice := slices.ContainsFunc(t.followers, func(f *columnCopy) bool { return f.twice })
 	now, err := t.source.versions(ctx, keysOf(rows), "true")
 	for i, v := range now {
@@ -66,7 +67,7 @@ func (r *Run) doubtRest(ctx context.Context, t *tracing) error {
 	return err
 }
 
-// doubts reports whether a value of the row may be of the old meaning.
+// doubts reports whether a value of the row may have the old meaning.
 func (t *trace) doubts(value string) bool {
 	if right, known := t.right[value]; known {
 		return label(right) != value
@@ -97,8 +98,9 @@ func (r *Run) replaceStale(ctx context.Context, c *columnCopies, on *columnCopy,
 	return nil
 }
 
-// judge asks the followers about the rows that they have written in the old shape, or may have converted twice, and about those
-// that repairs have copied. One that has followed in an earlier plan has the source's values by now, and knows nothing more.
+// judge looks up on each target the rows that it wrote in the old shape, that it may have converted twice, or that repairs have
+// copied. It skips targets that applied the change in an earlier plan: they have the source's values by now, and so no further
+// evidence.
 func (t *tracing) judge(ctx context.Context) error {
 	asked := slices.DeleteFunc(slices.Clone(t.followers), func(f *columnCopy) bool { return !f.first })
 	for _, f := range asked {
@@ -122,7 +124,7 @@ func (t *tracing) judge(ctx context.Context) error {
 	return nil
 }
 
-// settle gives the row's stale values the right one, or else makes them suspect.
+// setRightValue records the correct value for the row's stale values or, if it is unknown, marks them as suspect.
 func (t *trace) settle(right []byte, known bool) {
 	for value := range t.stale {
 		switch _, settled := t.right[value]; {
@@ -136,13 +138,13 @@ func (t *trace) settle(right []byte, known bool) {
 	}
 }
 
-// weigh takes into account the value that the row has had on a follower since the rename.
+// checkAgainstTarget updates the suspect values, given the value that the row has had on a target since the rename.
 func (t *trace) weigh(value string) {
 	switch {
 	case t.stale[value]:
 	case t.entangled && !t.fresh[value]:
 		t.suspect[value] = true
-	case t.copied && !t.entangled: // the repair has brought the same
+	case t.copied && !t.entangled: // the repair wrote this same value
 		delete(t.suspect, value)
 	}
 }
@@ -154,14 +156,16 @@ func keysOf(rows []*trace) (keys []keyset.Key) {
 	return keys
 }
 
-// testimony is a row on a follower.
+// targetRow is a row's current state on a target.
 type testimony struct {
-	// value is in the column. written is set if it was stored since the node followed, foreign if that was for another node.
+	// value is the column's value. written is set if the row was stored after the node applied the change, and foreign if that
+	// write came from another node.
 	value            []byte
 	written, foreign bool
 }
 
-// testimony returns nil for a row that is gone, and for all unless the node's own values are right: a cast proves nothing.
+// targetRows reads the rows with these keys. An entry is nil if the row is gone. All are nil unless the node's own values are
+// known to be correct, because the result of a cast proves nothing.
 func (c *columnCopy) testimony(ctx context.Context, keys []keyset.Key) ([]*testimony, error) {
 	out := make([]*testimony, len(keys))
 	if !c.renamed() {
@@ -176,7 +180,7 @@ func (c *columnCopy) testimony(ctx context.Context, keys []keyset.Key) ([]*testi
 	return out, err
 }
 
-// verdict is the right value of a row with a stale one, if the follower has it.
+// rightValue returns the correct value for a row with a stale one, if the target has it.
 func (t *trace) verdict(said *testimony) (right []byte, known bool) {
 	if said == nil {
 		return nil, false
@@ -185,5 +189,5 @@ func (t *trace) verdict(said *testimony) (right []byte, known bool) {
 	if t.entangled {
 		return said.value, t.fresh[value]
 	}
-	return said.value, !t.stale[value] || len(t.writers) == 1 && !said.foreign // else a stale value has come back to it
+	return said.value, !t.stale[value] || len(t.writers) == 1 && !said.foreign // otherwise a stale value was replicated back
 }

@@ -18,11 +18,12 @@ type version struct {
 	key   keyset.Key
 	value []byte
 	by    keyset.Stamp
-	// written is set if a client has written the row since the node followed, chosen if it meets a condition.
+	// written is set if a client has written the row since the node applied the change. chosen is set if the row meets the
+	// caller's condition.
 	written, chosen bool
 }
 
-// eachVersion passes, in batches, the rows of a node that were written after the transaction since.
+// eachVersion calls do, in batches, with a node's rows that were written after the transaction since.
 func (r *Run) eachVersion(ctx context.Context, c *columnCopy, since uint32, do func([]*version)) error {
 	query := selectValues(c.table, c.Name, db.StampOf("t")) + " WHERE NOT " + storedBy(since)
 	return r.fetch(ctx, c.node, query, func(rows db.Rows) error {
@@ -36,7 +37,7 @@ func (r *Run) eachVersion(ctx context.Context, c *columnCopy, since uint32, do f
 	})
 }
 
-// versions returns nil for a row that is not there.
+// versions reads the rows with these keys. An entry is nil if the row does not exist.
 func (c *columnCopy) versions(ctx context.Context, keys []keyset.Key, condition string) (out []*version, _ error) {
 	var got db.Rows
 	err := patiently(ctx, func() (err error) {
@@ -54,21 +55,23 @@ func (c *columnCopy) versions(ctx context.Context, keys []keyset.Key, condition 
 
 // The reasons for which values are saved.
 const (
-	// reasonOldShape: it was written for the column's old meaning.
+	// reasonOldShape: the value was written for the column's old meaning.
 	reasonOldShape = "old_shape"
-	// reasonComputed: the node has computed another than the author.
+	// reasonComputed: the node computed a different value than the origin.
 	reasonComputed = "computed"
 )
 
-// replacement is the value that a version gets. The old one is saved if keep is set: else it is NULL, or was saved with its column.
+// replacement is the new value for a row version. The old value is saved if keep is set; otherwise it is NULL, or was already
+// saved with the whole column.
 type replacement struct {
 	*version
 	with []byte
 	keep bool
 }
 
-// replace writes those of the rows that still have their value, and meet a condition. It checks no foreign key: the two sides of one
-// get the author's values in turn, and disagree in between. The watch over constraints names what is broken in the end.
+// replace writes the rows that still have their old value and meet the condition. It does not check foreign keys, because the two
+// sides of one get the origin's values one after the other and disagree in between. The constraint watcher reports anything that
+// is still broken at the end.
 func (r *Run) replace(ctx context.Context, c *columnCopy, all []replacement, condition, reason string) (int64, error) {
 	if len(all) == 0 {
 		return 0, nil
@@ -87,7 +90,8 @@ func (r *Run) replace(ctx context.Context, c *columnCopy, all []replacement, con
 			Columns: columns, Values: append(v.key.Values(), v.value), SavedAt: time.Now(), Compared: columns, Stands: schema.Digest(append(v.key.Values(), v.with)),
 		})
 	}
-	// The rows do not count towards the size of a repair: a conversion changes all of them, and a hold would leave it half done.
+	// These rows do not count towards the size limit of a repair: a conversion changes all rows, and stopping for approval would
+	// leave it half done.
 	if err := r.nodes.Repair.Admit(ctx, gate.Intent{Table: c.table.Name, Nodes: []string{c.node}, Rows: len(rows)}); err != nil {
 		return 0, err
 	}

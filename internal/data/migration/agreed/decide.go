@@ -10,70 +10,73 @@ import (
 	"healer/postgres/mark"
 )
 
-// Work is what the other nodes lack of one node's changes.
+// Work is one node's schema changes that other nodes still lack. That node is the origin, and the others are the targets.
 type Work struct {
 	Author string
-	// Schema is the author's. The work stays the same if that is changed again meanwhile.
+	// Schema is the origin's schema. The Work stays the same even if the origin changes its schema again.
 	Schema *catalog.Snapshot
 	Lanes  []Lane
-	// Confirmed is that of the Question.
+	// Confirmed is copied from the Question.
 	Confirmed bool
 }
 
-// Lane is the part of the work for one node.
+// Lane is the part of a Work that concerns one target node.
 type Lane struct {
 	Node string
-	// Changes are those that can be made now.
+	// Changes are the changes that can be made now.
 	Changes []ddl.Change
-	// Author and Follower are what they follow from.
+	// The schemas of the origin and of the target, from which Changes were planned.
 	Author, Follower ddl.Side
 
-	// Replaces has the records that the node does without, because these changes include theirs.
+	// Replaces has the IDs of the journal records that the target skips, because Changes already include their effect.
 	Replaces []string
 
-	// withheld has the scopes that are left to a person.
+	// withheld has the scopes (see scope) whose changes are left to an operator.
 	withheld map[string]bool
-	// shapeOnly is set for a node whose links do not work, so that no rows arrive there.
+	// shapeOnly is set for a node whose links are down. No rows arrive there, so only the stages up to ddl.Shape are applied.
 	shapeOnly bool
 }
 
-// Left is a change that is left to a person.
+// Left is a change that Healer does not make, and leaves to an operator.
 type Left struct {
 	Author, Node string
-	// Change has the Problem.
+	// Change.Problem has the reason.
 	ddl.Change
 }
 
-// Decision is what follows from the nodes' schemas.
+// Decision says which schema changes must be applied where.
 type Decision struct {
-	// Works are in the order in which they should be done. Each changes what the others have to do.
+	// Works are in the order in which they should be done. Doing one can change what is left of the others.
 	Works []Work
-	// Left has what does not count for the status only if the Question is Confirmed: an operator who asks is told of all.
+	// Left includes minor changes, which do not affect the status, only if the Question is Confirmed: an operator who asks
+	// explicitly sees everything.
 	Left []Left
-	// Unfinished is set if a plan has left links or rows of sound nodes to be looked after.
+	// Unfinished is set if an earlier plan has left marks between sound nodes, so that links or rows still need attention.
 	Unfinished bool
 }
 
-// Question is what a Decision is made from. Only the Sound nodes can be authors.
+// Question is the input for a Decision. Sound are the nodes whose links work; only they can be the origin of a change.
 type Question struct {
 	Now   map[string]Reading
 	Sound []string
-	// Confirmed is an operator's word. It allows the drops that look like a mistake or a restore, and a table that is empty for a while.
+	// Confirmed is set if an operator has asked for the changes. It allows drops that look like a mistake or a restore, and a
+	// table swap that leaves the table empty for a while.
 	Confirmed bool
-	// Behind has the nodes that may yet get recorded changes which a peer has. They follow none of its changes meanwhile.
+	// Behind has the pairs in which Node may still receive journal records that Peer already has. Until then, none of Peer's
+	// changes are applied to Node from the catalogs.
 	Behind map[Pair]bool
-	// Stuck has, by node, the records that wait behind a link which only a plan can get going.
+	// Stuck has, for each node, the journal records that wait behind a stopped link which only a plan can restart.
 	Stuck map[string][]string
 }
 
-// mayFollow reports whether a difference between two nodes can be carried from the catalogs. An author that is partway through the
-// node's own migrations has a schema that the node has left behind: to follow it would undo them.
+// mayFollow reports whether the origin's changes may be applied to the node from the catalogs. They may not if the origin is only
+// partway through applying the node's own migrations: its schema is then outdated, and copying it would undo them.
 func (q Question) mayFollow(node, author string) bool {
 	trails := func(a, b string) bool { return q.Behind[Pair{a, b}] || len(q.Stuck[a]) > 0 }
 	return !q.Behind[Pair{node, author}] && (!trails(author, node) || trails(node, author))
 }
 
-// Decide says who follows whom. Learn has to have had the readings.
+// Decide works out which nodes need which changes of other nodes. The readings in q must have been passed to Learn first.
 func (m *Memory) Decide(q Question) (d Decision) {
 	for _, author := range q.Sound {
 		r, read := q.Now[author]
@@ -90,8 +93,9 @@ func (m *Memory) Decide(q Question) (d Decision) {
 	return d
 }
 
-// workOf plans for each follower. What is in conflict with one of them goes to none. If drops look like a mistake or a restore,
-// nothing goes to any: the views, functions, types and sequences have had the same fate as the tables.
+// workOf plans the origin's changes for each target. A change that conflicts with one target is applied to none. If table drops
+// look like a mistake or a restore, nothing at all is applied, because the same has happened to the views, functions, types and
+// sequences.
 func (m *Memory) workOf(author string, q Question) (w Work, left []Left) {
 	w = Work{Author: author, Schema: q.Now[author].Schema, Confirmed: q.Confirmed}
 	withheld := map[string]bool{}
@@ -123,10 +127,11 @@ func (m *Memory) workOf(author string, q Question) (w Work, left []Left) {
 	return w, left
 }
 
-// fewTables is how many tables a deployment may drop, even if they are most of the database.
+// fewTables is how many tables a migration may drop without confirmation, even if they are most of the database.
 const fewTables = 2
 
-// problems are the changes that cannot be made, and unless they are confirmed, the drops that a restore would cause.
+// problems returns the changes that cannot be made. Unless confirmed is set, it adds the table drops that look like a restore or
+// a mistake.
 func (l Lane) problems(confirmed bool) (out []ddl.Change) {
 	made := map[string]bool{}
 	var drops []ddl.Change
@@ -161,11 +166,11 @@ func (l Lane) problems(confirmed bool) (out []ddl.Change) {
 	return out
 }
 
-// subject is the table that a change is about, or else its object.
+// subject returns the key of the table that a change concerns, or else of its object.
 func subject(c ddl.Change) string { return cmp.Or(c.Object().Within(catalog.Table), c.Object()).Key() }
 
-// scope is what a conflict over a change holds up. One over a comment or a grant must not hold up the table's migrations, because
-// the status would not say why.
+// scope returns the key of what a conflict over the change blocks. A conflict over a comment or a grant must not block the
+// table's migrations, because the status does not show such conflicts and so would not explain the delay.
 func scope(c ddl.Change) string {
 	if c.Matters() {
 		return subject(c)
@@ -179,7 +184,7 @@ func (l Lane) allowed(all []ddl.Change) []ddl.Change {
 	})
 }
 
-// Again is the lane for a newer schema of its node.
+// Again plans the changes again for a newer schema of the target.
 func (l Lane) Again(now *catalog.Snapshot) Lane {
 	if now.Sign != l.Follower.Now.Sign {
 		l.Follower.Now = now
@@ -188,15 +193,15 @@ func (l Lane) Again(now *catalog.Snapshot) Lane {
 	return l
 }
 
-// First is the lane with the changes of ddl.First.
+// First returns a copy that has only the changes of ddl.First.
 func (l Lane) First() Lane {
 	l.Changes = l.allowed(ddl.First(l.Author, l.Follower))
 	return l
 }
 
-// order puts those authors last that have to follow another: what they have may be outdated. Before them come those that have
-// got a column's values from another, which knows more about them. Among equals the one comes first whose agreement is newest,
-// because a node that was away knows least.
+// order sorts the works. Origins that themselves need another node's changes come last, because their schema may be outdated.
+// Before them come origins that copied a column's values from another node, because that node knows more about the values. Ties
+// go to the origin with the most recent agreement, because a node that was away knows least.
 func (m *Memory) order(works []Work, q Question) {
 	follows, copied, newest := map[string]int{}, map[string]int{}, map[string]int64{}
 	for _, w := range works {

@@ -6,33 +6,34 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// ground is a schema that the file has in full. The bases of its database are stored as edits of it, so that the cost of
-// saving them is that of the change.
+// fullSnapshot is a schema that the file stores in full. All bases of the same database are stored as deltas from it, so the cost
+// of saving them is proportional to the change.
 type ground struct {
 	schema *catalog.Snapshot
 	packed []byte
-	// places has the index of each object.
+	// indexOf has each object's index in schema.Objects.
 	places map[catalog.ID]int
 }
 
-// edit makes a schema of a ground.
+// delta holds the differences between a schema and a fullSnapshot.
 type edit struct {
-	// Schema has no objects.
+	// Schema has the snapshot's own fields, without any objects.
 	Schema *catalog.Snapshot `json:"schema"`
 	Pieces []piece           `json:"pieces"`
 }
 
-// piece is an Object, or else those of the ground in the range From:To.
+// segment is either one Object, or the objects in the range From:To of the fullSnapshot.
 type piece struct {
 	Object *catalog.Object `json:"object,omitempty"`
 	From   int             `json:"from,omitempty"`
 	To     int             `json:"to,omitempty"`
 }
 
-// objectsPerPiece is how many objects a schema must have for each piece of its edit, or it gets a new ground.
+// objectsPerSegment limits the size of a delta. If it has more than one segment for this many objects, the schema is stored in
+// full again.
 const objectsPerPiece = 20
 
-// fitting returns a ground for a schema: g, which may be nil, if little has changed since.
+// reuseOrReplace returns g if s differs little from it, and otherwise a new fullSnapshot of s. g may be nil.
 func (g *ground) fitting(s *catalog.Snapshot) (*ground, error) {
 	if g != nil && len(g.editFor(s).Pieces) <= 1+len(s.Objects)/objectsPerPiece {
 		return g, nil
@@ -61,7 +62,7 @@ func (g *ground) editFor(s *catalog.Snapshot) *edit {
 	return e
 }
 
-// apply returns nil if the edit is not one of that ground.
+// apply reconstructs the schema. It returns nil if the delta does not fit the given snapshot.
 func (e *edit) apply(ground *catalog.Snapshot) *catalog.Snapshot {
 	if e == nil || ground == nil {
 		return ground

@@ -18,7 +18,7 @@ import (
 	"healer/internal/file/atomicfile"
 )
 
-// stored is the content of the file, a stream of JSON values: first this one, then each of its Schemas.
+// stored is the file's header. The file is a stream of JSON values: this one, followed by each of its Schemas.
 type stored struct {
 	Witnesses map[string]Witness  `json:"witnesses"`
 	Bases     []storedBase        `json:"bases"`
@@ -31,17 +31,17 @@ type storedBase struct {
 	Turn int64  `json:"turn"`
 	// Whole is as in base.
 	Whole string `json:"whole,omitempty"`
-	// The base is this one of the schemas after the Edit, if there is any.
+	// The base is Schemas[Schema], with the delta applied if there is one.
 	Schema int   `json:"schema"`
 	Edit   *edit `json:"edit,omitempty"`
-	// Seen is another edit of that schema, if the base is open.
+	// Seen is base.seen as a delta from the same schema. It is only set if the base is open.
 	Seen *edit `json:"seen,omitempty"`
 }
 
-// File is where the agent with that data directory keeps its Memory.
+// File returns the path at which an agent with that data directory stores its Memory.
 func File(dataDir string) string { return filepath.Join(dataDir, "agreed-schema.json.gz") }
 
-// Open reads a memory. Without a file it is empty, and so it is with an error.
+// Open reads a Memory from its file. The Memory is empty if the file does not exist, and also if an error is returned.
 func Open(path string) (*Memory, error) {
 	s, err := read(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -107,7 +107,8 @@ func (m *Memory) Save(path string) error {
 	return err
 }
 
-// encode packs anew only the grounds that no longer fit the latest base of their database.
+// encode returns the file's content. It compresses a full snapshot again only if the old one differs too much from the latest
+// base of its database.
 func (m *Memory) encode() ([]byte, error) {
 	s, grounds := stored{Witnesses: m.witnesses}, map[string]*ground{}
 	var order []*ground
@@ -133,7 +134,7 @@ func (m *Memory) encode() ([]byte, error) {
 	return append(first, packed...), err
 }
 
-// pack returns a value as a member of a gzip file.
+// pack encodes a value as JSON in a gzip member. Such members can be concatenated into one file.
 func pack(value any) ([]byte, error) {
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)

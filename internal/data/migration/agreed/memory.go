@@ -9,38 +9,38 @@ import (
 	"healer/internal/data/migration/ddl"
 )
 
-// Memory has, for each two nodes, their schemas when they last agreed. So a node that is away, or a conflict between two,
-// holds up no others. It is for one goroutine.
+// Memory holds, for each pair of nodes, the schema that each of the two had when they last agreed: its base. Because this is kept
+// by pair, an absent node or a conflict between two nodes does not block the others. It is not safe for concurrent use.
 type Memory struct {
 	witnesses map[string]Witness
 	bases     map[Pair]base
-	// turn counts the agreements. unsaved is set if the file lacks one, or a witness.
+	// turn counts the agreements. unsaved is set if there is anything that has not been written to the file.
 	turn    int64
 	unsaved bool
-	// grounds has, by database, the schemas that the file has in full.
+	// fullSnapshots has, for each database, the schema that the file stores in full.
 	grounds map[string]*ground
 }
 
-// Pair is a node, as seen from a peer.
+// Pair is an ordered pair of nodes. As a key of bases, it stands for Node's side of its agreement with Peer.
 type Pair struct{ Node, Peer string }
 
-// base is the node's schema at an agreement.
+// base is a node's schema at its last agreement with a peer.
 type base struct {
 	schema *catalog.Snapshot
 	turn   int64
 	// seen is the node's schema when the base was last advanced; nil if that is not known.
 	seen *catalog.Snapshot
-	// whole is the sign of the node's schema when the two last agreed in everything; empty if that is not known.
+	// whole is the hash (Sign) of the node's schema when the two last agreed completely; empty if that is not known.
 	whole string
 }
 
-// New returns a memory of nothing.
+// New returns an empty Memory.
 func New() *Memory { return &Memory{witnesses: map[string]Witness{}, bases: map[Pair]base{}} }
 
 // Empty reports whether no agreement is remembered.
 func (m *Memory) Empty() bool { return len(m.bases) == 0 }
 
-// Forget makes the next reading of a node its first.
+// Forget discards everything about a node, so that its next reading is treated as its first.
 func (m *Memory) Forget(node string) {
 	before := len(m.bases)
 	delete(m.witnesses, node)
@@ -48,7 +48,8 @@ func (m *Memory) Forget(node string) {
 	m.unsaved = m.unsaved || len(m.bases) != before
 }
 
-// Learn takes in readings. What differs between two nodes at first sight is nobody's change, and is never carried.
+// Learn updates the Memory from new readings. Differences that exist when two nodes are first seen together are attributed to
+// neither node, and are never applied to the other.
 func (m *Memory) Learn(now map[string]Reading) {
 	nodes := slices.Sorted(maps.Keys(now))
 	for _, node := range nodes {
@@ -61,8 +62,9 @@ func (m *Memory) Learn(now map[string]Reading) {
 	}
 }
 
-// settle advances the bases of two nodes. If one has followed while the other went on, they have agreed in between, although
-// nobody saw it. Without that the follower would be taken for the author of what the other has rolled back.
+// updateBases advances the bases of two nodes. If one node caught up while the other made further changes, the two agreed at some
+// moment that was not observed, and that agreement is recorded first. Otherwise, if the origin has rolled a change back, the node
+// that had copied it would be mistaken for its origin.
 func (m *Memory) settle(a, b string, nowA, nowB *catalog.Snapshot) {
 	switch ofA, ofB := m.bases[Pair{a, b}], m.bases[Pair{b, a}]; {
 	case ofA.seen == nil || ofB.seen == nil:
@@ -77,10 +79,10 @@ func (m *Memory) settle(a, b string, nowA, nowB *catalog.Snapshot) {
 	m.advance(a, b, nowA, nowB)
 }
 
-// open reports whether one of the two nodes lacked a change of the other when they were last seen.
+// open reports whether one of the two nodes lacked a change of the other when they were last read.
 func (b base) open() bool { return b.seen != nil && b.seen != b.schema }
 
-// followed reports whether a node has by now got changes that it lacked when it and their author were last seen.
+// followed reports whether the node has now applied changes that it lacked when it and their origin were last read.
 func (b base) followed(author base, now *catalog.Snapshot) bool {
 	lacks := func(s *catalog.Snapshot) int {
 		return len(ddl.Plan(ddl.Side{Was: author.schema, Now: author.seen}, ddl.Side{Was: b.schema, Now: s}))
@@ -103,18 +105,19 @@ func (m *Memory) advance(a, b string, nowA, nowB *catalog.Snapshot) {
 	m.unsaved = true
 }
 
-// left reports whether the node's schema has changed since the two agreed in everything.
+// changedSinceAgreement reports whether the node's schema has changed since the two last agreed completely.
 func (b base) left(now *catalog.Snapshot) bool { return b.whole != "" && b.whole != now.Sign }
 
-// mispaired reports whether two nodes have one schema, although by their bases one has dropped a table of the other. They were then
-// read at different points of the same migrations, and a table was taken for the one that later replaced it.
+// mispaired reports whether two nodes have equal schemas although, according to their bases, one has dropped a table that the
+// other has. That happens if they were read at different points of the same migrations, so that a table was mistaken for the one
+// that later replaced it.
 func mispaired(a, b ddl.Side) bool {
 	loses := func(c ddl.Change) bool { return c.Conflict || c.Destructive && c.Object().Kind == catalog.Table }
 	return a.Was != a.Now && slices.ContainsFunc(append(ddl.Plan(a, b), ddl.Plan(b, a)...), loses) &&
 		len(ddl.Differences(map[string]*catalog.Snapshot{"a": a.Now, "b": b.Now})) == 0
 }
 
-// follow makes sure that the node's bases are earlier states of the database that it is now.
+// checkContinuity makes sure that the node's bases are earlier states of its current database, and resets them if they are not.
 func (m *Memory) follow(node string, r Reading) {
 	for p, was := range m.bases {
 		switch {
@@ -128,8 +131,9 @@ func (m *Memory) follow(node string, r Reading) {
 	m.witnesses[node], m.unsaved = r.Witness, true
 }
 
-// rewind starts anew from the schema of a node that has gone back, so that nothing of it counts as its own change. If it
-// only lacks objects, these count as new on the peer. If it has others, one may be an old name of what it lacks.
+// rewind resets the base of a node that was restored or promoted, so that the regression does not count as its own change. If the
+// node only lacks objects, these are treated as new on the peer, and so are created again. That is not done if it also has
+// unknown objects, because one of them may be a missing object under its old name.
 func (m *Memory) rewind(p Pair, now *catalog.Snapshot) {
 	own, other := m.bases[p], Pair{p.Peer, p.Node}
 	had, has := keys(own.schema), keys(now)
@@ -142,7 +146,8 @@ func (m *Memory) rewind(p Pair, now *catalog.Snapshot) {
 	m.bases[other] = peer
 }
 
-// Assume has whatever a node lacks count as new on the author. It is an operator's word in place of a memory.
+// Assume replaces the Memory on an operator's instruction: everything that the origin has and another node lacks counts as new on
+// the origin.
 func (m *Memory) Assume(author string, now map[string]Reading) {
 	m.bases = map[Pair]base{}
 	for node, r := range now {

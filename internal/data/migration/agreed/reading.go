@@ -1,5 +1,6 @@
-// Package agreed remembers the schemas on which each two nodes last agreed, and decides from that who has changed what,
-// and who has to follow. Only Check and the file of a Memory do I/O.
+// Package agreed remembers, for each pair of nodes, the schemas that they had when they last agreed. From that it decides on
+// which node a schema change was made (the origin) and which nodes still need it (the targets), much as version control uses a
+// common ancestor. Only Check, Marks, Open and Save do I/O.
 package agreed
 
 import (
@@ -12,27 +13,30 @@ import (
 	"healer/postgres/mark"
 )
 
-// Reading is a node's schema, with what was read after it.
+// Reading is a node's schema, together with what Check read after it.
 type Reading struct {
 	Schema *catalog.Snapshot
-	// Continues is set if the server has all that it had at the last Witness. If not, it was restored or promoted.
+	// Continues is set if the server still has everything that it had at the previous reading. If not, it was restored or
+	// promoted.
 	Continues bool
 	Witness   Witness
-	// Marks are those of plans that are not finished.
+	// Marks are the node's marks for unfinished schema plans.
 	Marks []mark.Schema
 }
 
-// Witness is a moment in the history of a database. A copy from before that moment has given the transaction's id to
-// another one or to none, and a database that was restored from a dump has other subscriptions.
+// Witness identifies a moment in a database's history, so that a restore can be detected later. A physical copy from before that
+// moment has a different commit timestamp for the transaction ID, or none. A database restored from a dump has different
+// subscription OIDs.
 type Witness struct {
-	// XID was the last transaction to commit, at Committed; both are empty if none had since the server Started.
+	// XID is the last committed transaction and Committed its commit timestamp. Both are empty if nothing had been committed
+	// since the server Started.
 	XID           string  `json:"xid"`
 	Committed     string  `json:"committed"`
 	Started       string  `json:"started"`
 	Subscriptions []int64 `json:"subscriptions"`
 }
 
-// RenewWitness is how often a Witness has to be taken: VACUUM removes old commit timestamps.
+// RenewWitness is how often Check must be called even if nothing changes, because VACUUM removes old commit timestamps.
 const RenewWitness = time.Hour
 
 const checkSQL = `WITH s AS (
@@ -46,8 +50,8 @@ FROM s, pg_last_committed_xact() x`
 // ErrOutdated means that a node's schema has changed since it was read.
 var ErrOutdated = errors.New("the schema has just changed")
 
-// Check completes the reading of a node. The schema has to be its present one: an older one would pass for the state
-// to which the node was restored, and what is missing then for a drop.
+// Check completes the reading of a node. schema must be its current schema, or Check returns ErrOutdated. An older schema could
+// be mistaken for the state to which the node was restored, and the objects missing after the restore for drops.
 func (m *Memory) Check(ctx context.Context, s *postgres.Server, schema *catalog.Snapshot) (Reading, error) {
 	was := m.witnesses[s.Name()]
 	r := Reading{Schema: schema}
@@ -68,7 +72,7 @@ func (m *Memory) Check(ctx context.Context, s *postgres.Server, schema *catalog.
 	return r, err
 }
 
-// Marks reads those of a node.
+// Marks reads a node's schema marks.
 func Marks(ctx context.Context, s *postgres.Server) (out []mark.Schema, _ error) {
 	var names []string
 	err := s.JSON(ctx, &names, "SELECT "+postgres.MarksJSON)

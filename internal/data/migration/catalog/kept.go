@@ -7,20 +7,21 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// To print the parts of tables is most of the cost of a reading. So they are kept from the last reading, unless their own
-// rows in the catalogs were written since, or something was renamed that their definitions might name.
+// Most of the time of reading a schema goes into printing the definitions of table parts: columns, indexes, constraints and so
+// on. So these are reused from the previous reading, unless their catalog rows have been written since, or something that their
+// definitions might mention has been renamed.
 
-// stamps say from what the parts of tables were printed.
+// stamps are hashes of the catalog contents from which the parts of tables were printed.
 type stamps struct {
-	// relations has a hash of the rows that describe the parts of each table and view.
+	// relations has, for each table and view, a hash of the catalog rows that describe its parts.
 	relations map[uint32]string
-	// names has a hash of each name that a definition can have in it.
+	// names has a hash of every name that can appear in a definition.
 	names map[ID]int64
 }
 
-// reading is what the next one goes on from.
+// reading is what one Read keeps so that the next one can reuse it.
 type reading struct {
-	// whole also has what Without leaves out.
+	// whole is the complete snapshot, including the objects that Without removes.
 	whole *Snapshot
 	stamps
 }
@@ -45,8 +46,9 @@ func relationStampsQuery() string {
 WHERE relation IN (SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm') AND relnamespace IN ` + userSchemas + ") GROUP BY relation"
 }
 
-// namesQuery leaves out row types and arrays, which are named after something else. A constant of a composite type is
-// printed with all attributes, and a column's storage as far as it departs from that of its type.
+// namesQuery selects a hash of each name. It omits row types and array types, whose names follow from other objects. The hash
+// also covers a composite type's number of attributes, because its constants are printed with all of them, and a type's storage,
+// because a column's storage is printed only if it differs from that.
 func namesQuery() string {
 	const users = "oid >= " + firstUserOID
 	rows := []string{
@@ -81,8 +83,8 @@ func (p *parser) stamps(relations, names db.Rows) stamps {
 	return s
 }
 
-// renamed reports whether something has another name now. What is gone does not count: PostgreSQL has dropped or changed
-// whatever named it.
+// renamed reports whether any object has been renamed. Dropped objects do not count, because PostgreSQL has also dropped or
+// changed whatever referred to them.
 func (s stamps) renamed(now stamps) bool {
 	for id, name := range s.names {
 		if present, exists := now.names[id]; exists && present != name {
@@ -92,7 +94,7 @@ func (s stamps) renamed(now stamps) bool {
 	return false
 }
 
-// keep returns copies of the parts that would be printed as they were, and says of which relations they have to be printed.
+// keep returns copies of the table parts that are still up to date, and selects the relations whose parts must be read again.
 func (r *reading) keep(now stamps) (parts []*Object, stale selection) {
 	if r == nil || r.renamed(now) {
 		return nil, everything
@@ -103,7 +105,7 @@ func (r *reading) keep(now stamps) (parts []*Object, stale selection) {
 		case o.Kind == Table:
 			kept[o.ID.OID] = r.relations[o.ID.OID] == now.relations[o.ID.OID]
 		case o.Kind == Rule, o.Kind == Policy && strings.Contains(o.Definition, "SELECT"):
-			delete(kept, o.Parent.OID) // a query is printed differently when the tables in it get columns
+			delete(kept, o.Parent.OID) // a query is printed differently once its tables get new columns
 		}
 	}
 	for _, o := range r.whole.Objects {
@@ -123,7 +125,7 @@ func (r *reading) keep(now stamps) (parts []*Object, stale selection) {
 	}
 }
 
-// selection returns the condition that the parts of the relation with some OID are read.
+// selection returns an SQL condition that is true if a relation's parts must be read. relation is an expression for its OID.
 type selection func(relation string) string
 
 func everything(string) string { return " true" }

@@ -7,7 +7,7 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// The OIDs of catalogs, which are the same on every server.
+// The OIDs of system catalogs, which are the same on every server.
 const (
 	classOfRelations = 1259
 	classOfSequences = 2224
@@ -20,11 +20,11 @@ type dependency struct {
 	how    byte
 }
 
-// graph is pg_depend, which also knows of things that are no objects here.
+// graph is the content of pg_depend. It includes entries that are not represented as an Object.
 type graph struct {
 	objects map[ID]*Object
-	// partOf leads from such a thing towards its object: from an array type to its element, from a row type to its
-	// table, from the rule of a view to that, from an index to its constraint, from a member to its extension.
+	// partOf maps such an entry to what it belongs to: an array type to its element type, a row type to its table, a view's rule
+	// to the view, an index to its constraint, an extension member to the extension.
 	partOf       map[ID]ID
 	dependencies []dependency
 }
@@ -45,7 +45,7 @@ func (p *parser) graph(s *Snapshot, rows db.Rows) graph {
 	return g
 }
 
-// object returns the object that has the ID, or that it is a part of; nil if there is none.
+// object returns the Object with that ID, or the one that the ID is a part of; nil if there is none.
 func (g graph) object(id ID) *Object {
 	const deepest = 8
 	for range deepest {
@@ -84,7 +84,7 @@ func (g graph) addNeeds() {
 	}
 }
 
-// dependent returns the object whose definition has a dependency; nil if that is none of an object.
+// dependent returns the Object whose definition causes the dependency; nil if there is none.
 func (g graph) dependent(d dependency) *Object {
 	o := g.objects[d.of]
 	switch {
@@ -95,7 +95,7 @@ func (g graph) dependent(d dependency) *Object {
 	case o != nil && o.Kind == Sequence && d.how == 'a':
 		return g.objects[ID{Class: classOfSequences, OID: d.of.OID}]
 	case o != nil && o.Kind == Table && d.on.Class == classOfRelations:
-		return nil // its Attachment has that
+		return nil // the dependency belongs to the table's Attachment
 	}
 	return o
 }

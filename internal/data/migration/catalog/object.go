@@ -1,5 +1,5 @@
-// Package catalog reads the whole schema of a database as a flat list of objects, and tells cheaply whether it has
-// changed. The server prints the definitions. Package ddl compares the lists.
+// Package catalog reads the whole schema of a database as a flat list of objects, and detects cheaply whether it has changed. The
+// definitions are SQL as printed by the server. Package ddl compares the lists.
 package catalog
 
 import (
@@ -12,10 +12,10 @@ import (
 	"healer/topology"
 )
 
-// Kind is the kind of an object, in the words of a message.
+// Kind is the kind of an object, spelled as it appears in messages.
 type Kind string
 
-// The kinds. What can change independently is an object of its own.
+// The kinds of objects. Anything that can change independently is an object of its own.
 const (
 	Schema           Kind = "schema"
 	Extension        Kind = "extension"
@@ -36,61 +36,62 @@ const (
 	Policy           Kind = "policy"
 	Rule             Kind = "rule"
 	Statistics       Kind = "statistics"
-	// Default is the default of its parent, a column.
+	// Default is the default expression of a column, which is its parent.
 	Default Kind = "default"
-	// Attachment makes its parent, a table or an index, a partition of another.
+	// Attachment is the fact that its parent, a table or an index, is attached as a partition of another.
 	Attachment Kind = "partition"
-	// OwnedBy ties its parent, a sequence, to a column.
+	// OwnedBy is the OWNED BY link from its parent, a sequence, to a column.
 	OwnedBy Kind = "owning column"
-	// Other is seen and compared, but cannot be made: an aggregate, an operator, a foreign table. Its name says what it is.
+	// Other is an object that is read and compared but that Healer cannot create, such as an aggregate, an operator or a foreign
+	// table. Its name includes its type.
 	Other Kind = "other"
 )
 
-// ID identifies an object on its server for as long as it exists, under any name.
+// ID identifies an object on its server for as long as it exists, even if it is renamed.
 type ID struct {
-	// Class is the OID of its catalog, Sub the number of a column.
+	// Class is the OID of the object's system catalog, and Sub the attnum of a column, as in pg_depend.
 	Class uint32 `json:"c"`
 	OID   uint32 `json:"o"`
 	Sub   int16  `json:"s,omitempty"`
 }
 
-// Object is a part of a schema. It is not changed once it is read: snapshots share it.
+// Object is one element of a schema. It must not be modified after it is read, because snapshots share it.
 type Object struct {
 	ID   ID   `json:"id"`
 	Kind Kind `json:"kind"`
-	// Parent is what its name is unique in: a table for a column or an index, a schema for a table.
+	// Parent is the object within which the name is unique: a table for a column or an index, a schema for a table.
 	Parent ID `json:"parent,omitzero"`
 	// Name is empty for a Default, an Attachment and an OwnedBy. Args are the types of a function's arguments.
 	Name string `json:"name,omitempty"`
 	Args string `json:"args,omitempty"`
-	// Definition is SQL as the server prints it; for a column it begins with the type. It changes when something
-	// that it names is renamed. Shape, a hash of the stored form, does not, but it means nothing on another server.
+	// Definition is SQL as the server prints it; for a column it begins with the type. It changes when an object that it mentions
+	// is renamed. Shape is a hash of the stored form: a rename does not change it, but it cannot be compared between servers.
 	Definition string `json:"definition,omitempty"`
 	Shape      string `json:"shape,omitempty"`
-	// Settings are compared. Facts are not: they help to make the object elsewhere.
+	// Settings are compared between nodes. Facts are not: they only help to create the object on another node.
 	Settings map[Setting]string `json:"settings,omitempty"`
 	Facts    map[Fact]string    `json:"facts,omitempty"`
-	// Needs are the objects besides its parent that it cannot exist without.
+	// Needs are the objects that this one depends on, other than its parent.
 	Needs []ID `json:"needs,omitempty"`
 
-	// Up is the object that Parent identifies; nil at the top.
+	// Up is the object that Parent identifies; nil for a top-level object.
 	Up *Object `json:"-"`
-	// attachedTo is the relation that pg_inherits names for an Attachment.
+	// attachedTo is, for an Attachment, the parent relation in pg_inherits.
 	attachedTo ID
 }
 
-// Setting is a property that can be altered by itself. Its usual value is the empty one.
+// Setting is a property that can be altered on its own. The empty string stands for its default.
 type Setting string
 
 // The settings.
 const (
 	Owner   Setting = "owner"
 	Comment Setting = "comment"
-	// Grants is a JSON object from roles, "" for PUBLIC, to lists of privileges; one with a star may be passed on.
+	// Grants is a JSON object that maps roles ("" for PUBLIC) to lists of privileges. A trailing * means WITH GRANT OPTION.
 	Grants Setting = "grants"
 	// Options is a JSON list of storage parameters, each as name=value.
 	Options Setting = "options"
-	// ReplicaIdentity is FULL, NOTHING or USING INDEX for a table. The last is also set for that index or its constraint.
+	// ReplicaIdentity is FULL, NOTHING or USING INDEX for a table. USING INDEX is also set on that index or its constraint.
 	ReplicaIdentity  Setting = "replica identity"
 	Unlogged         Setting = "unlogged"
 	RowSecurity      Setting = "row security"
@@ -104,12 +105,12 @@ const (
 	DomainDefault    Setting = "default"
 	// Firing is DISABLE, ENABLE REPLICA or ENABLE ALWAYS.
 	Firing Setting = "firing"
-	// NotValid marks a constraint that is not validated, and an index whose build has not ended.
+	// NotValid marks a constraint that is not validated, or an index whose build has not finished.
 	NotValid    Setting = "not valid"
 	Unpopulated Setting = "unpopulated"
 )
 
-// Fact is a property that may differ between equal schemas, or that follows from the definition.
+// Fact is a property that is not compared, because it may differ between equal schemas or follows from the definition.
 type Fact string
 
 // The facts.
@@ -118,39 +119,40 @@ const (
 	Variety Fact = "variety"
 	// Partitioned marks a partitioned table. Its definition is the partition key.
 	Partitioned Fact = "partitioned"
-	// Inherited marks a column or constraint that comes from the parent of a partition.
+	// Inherited marks a column or constraint that is inherited from a parent table.
 	Inherited Fact = "inherited"
-	// Type is that of a column with its collation, BareType the same without modifier and collation.
+	// Type is a column's type with its collation. BareType is the type without modifier and collation.
 	Type     Fact = "type"
 	BareType Fact = "bare type"
-	// Missing is the value of a column in rows that are older than it, as the text of an array of one.
+	// Missing is attmissingval, the value of a column in rows that predate it, as the text of a one-element array.
 	Missing Fact = "missing"
-	// NotNullName is the name that the constraint has since PostgreSQL 18.
+	// NotNullName is the name of the NOT NULL constraint, from PostgreSQL 18 on.
 	NotNullName Fact = "not null name"
-	// File changes when a table is rewritten.
+	// File is the table's relfilenode, which changes when the table is rewritten.
 	File Fact = "file"
-	// Numbers has the clauses for a sequence's start, increment, bounds, cache and cycle, which differ by design.
+	// Numbers has a sequence's START, INCREMENT, MINVALUE, MAXVALUE, CACHE and CYCLE clauses, which differ between nodes by
+	// design.
 	Numbers Fact = "numbers"
 	// OfIdentity marks the sequence of an identity column.
 	OfIdentity Fact = "of identity"
-	// IndexDefinition is CREATE INDEX for the index of a constraint.
+	// IndexDefinition is the CREATE INDEX statement for a constraint's index.
 	IndexDefinition Fact = "index"
 	// Signature is what CREATE OR REPLACE cannot change: a function's arguments and result, a view's columns.
 	Signature Fact = "signature"
 	// Creator is the owner of an extension, which cannot be altered.
 	Creator Fact = "creator"
-	// Tables is a JSON list of those that belong to an extension, each an object with schema and table.
+	// Tables lists the tables that belong to an extension, as a JSON array of objects with the keys schema and table.
 	Tables Fact = "tables"
 )
 
-// Equal reports whether two objects of one server are the same in all that is stored of them.
+// Equal reports whether two objects from the same server are equal in all stored fields.
 func (o *Object) Equal(other *Object) bool {
 	return o == other || o.ID == other.ID && o.Kind == other.Kind && o.Parent == other.Parent && o.Name == other.Name && o.Args == other.Args &&
 		o.Definition == other.Definition && o.Shape == other.Shape && slices.Equal(o.Needs, other.Needs) &&
 		equalMaps(o.Settings, other.Settings) && equalMaps(o.Facts, other.Facts)
 }
 
-// equalMaps is quick for a map that two objects share, as most do with their next reading.
+// equalMaps has a fast path for identical maps, which is the common case: most objects share theirs with their next reading.
 func equalMaps[K comparable](a, b map[K]string) bool {
 	return reflect.ValueOf(a).UnsafePointer() == reflect.ValueOf(b).UnsafePointer() || maps.Equal(a, b)
 }
@@ -191,7 +193,7 @@ func (o *Object) Owner() string {
 // Path is the object's name after those of its ancestors, unquoted: public.orders.note.
 func (o *Object) Path() string { return o.path(func(s string) string { return s }) }
 
-// Key identifies the object by name, on any server.
+// Key identifies the object by kind and name, so it can be compared between servers.
 func (o *Object) Key() string { return string(o.Kind) + " " + o.path(schema.QuoteIdent) }
 
 func (o *Object) path(quote func(string) string) string {

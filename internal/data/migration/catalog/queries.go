@@ -6,18 +6,18 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// Each query selects class, oid, sub, parent_class, parent and parent_sub, then kind, name, definition and shape. A further
-// column is a setting, or a fact if its name begins with a plus. They run with an empty search path, and on every
-// supported version: what is newer is read through to_jsonb.
+// Each query selects class, oid, sub, parent_class, parent and parent_sub, then kind, name, definition and shape. Any further
+// column is a Setting, or a Fact if its name begins with "+". The queries run with an empty search_path. They must work on every
+// supported version, so newer catalog columns are read through to_jsonb.
 
 const (
-	// userSchemas leaves out those of the server, which include the temporary ones, and those of Healer and the engines.
+	// userSchemas selects all schemas except PostgreSQL's (including temporary ones), Healer's, and those of pglogical and Spock.
 	userSchemas = `(SELECT oid FROM pg_namespace WHERE nspname !~ '^(pg_|` + FillHelper + `)' AND nspname NOT IN ('information_schema', 'pglogical', 'spock', '` + schema.JournalSchema + `'))`
-	// firstUserOID is the lowest that initdb does not assign.
+	// firstUserOID is the lowest OID that initdb does not assign.
 	firstUserOID = "16384"
-	// NotNullHelper begins the names of the check constraints that stand in for NOT NULL while it is validated.
+	// NotNullHelper is the name prefix of the temporary check constraints that are validated before SET NOT NULL.
 	NotNullHelper = "healer_not_null_"
-	// FillHelper begins the names of the schemas and triggers that exist while a new column is filled.
+	// FillHelper is the name prefix of the schemas and triggers that exist while a new column is being filled.
 	FillHelper = "healer_fill_"
 )
 
@@ -27,7 +27,7 @@ func inSchema(class, oid, namespace string) string {
 	return ident(class, oid) + ident("pg_namespace", namespace)
 }
 
-// own is the condition that an object is in a user's schema, and no part of an extension or of another object.
+// isUserObject is the SQL condition that an object is in a user schema, and is not part of an extension or of another object.
 func own(class, oid, namespace string) string {
 	return namespace + " IN " + userSchemas + " AND NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = '" + class +
 		"'::regclass AND d.objid = " + oid + " AND d.objsubid = 0 AND d.deptype IN ('e', 'i'))"
@@ -37,7 +37,8 @@ func shape(values string) string { return "hashtextextended(ROW(" + values + "):
 
 func owner(role string) string { return ", pg_get_userbyid(" + role + ") AS owner" }
 
-// grants leaves out the owner's own privileges. All of a table's are ALL, since PostgreSQL 17 has one more.
+// grants selects an object's privileges, without the owner's own. The full set of table privileges is reduced to ALL, so that
+// versions compare equal: PostgreSQL 17 added MAINTAIN.
 func grants(acl, role string) string {
 	return `, CASE WHEN ` + acl + ` IS NOT NULL THEN (SELECT jsonb_object_agg(CASE g.grantee WHEN 0 THEN '' ELSE pg_get_userbyid(g.grantee) END,
 	CASE WHEN g.list - 'MAINTAIN' = '["DELETE", "INSERT", "REFERENCES", "SELECT", "TRIGGER", "TRUNCATE", "UPDATE"]' THEN '["ALL"]'
@@ -67,7 +68,7 @@ func objectQueries(stale selection) []string {
 	return append(append(typeQueries(), relationQueries(stale)...), partQueries(stale)...)
 }
 
-// typeQueries select what is neither a relation nor a part of one.
+// typeQueries select the objects that are neither relations nor parts of one.
 func typeQueries() []string {
 	types := inSchema("pg_type", "t.oid", "t.typnamespace")
 	ofType := owner("t.typowner") + grants("coalesce(t.typacl, acldefault('T', t.typowner))", "t.typowner") +
@@ -104,7 +105,7 @@ FROM pg_extension e WHERE e.extname NOT IN ('plpgsql', 'pglogical', 'spock') ORD
 	}
 }
 
-// otherQuery selects what is only named. Such an object is at the top, because its name has its schema.
+// otherQuery selects the objects of kind Other. They have no parent, because their names are schema-qualified.
 func otherQuery() string {
 	var parts []string
 	for _, c := range [][3]string{
@@ -129,8 +130,8 @@ WHERE NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = o.class AND d.objid 
 pg_identify_object(o.class, o.oid, 0) i WHERE i.schema IS NULL OR i.schema !~ '^pg_' ORDER BY 8`
 }
 
-// relationQueries select tables, views, sequences and columns. Since PostgreSQL 17 the identity of a partition's column is only
-// that of its parent.
+// relationQueries select tables, views, sequences and columns. From PostgreSQL 17 on, a partition's column only mirrors the
+// identity property of its parent, so it is left out.
 func relationQueries(stale selection) []string {
 	relations := inSchema("pg_class", "c.oid", "c.relnamespace")
 	common := owner("c.relowner") + grants("c.relacl", "c.relowner") + options("c.reloptions")
@@ -174,9 +175,9 @@ WHERE a.attgenerated = '' AND c.relkind IN ('r', 'p') AND c.relnamespace IN ` + 
 	}
 }
 
-// partQueries select what else belongs to a relation. Constraints and triggers that the server adds by itself are left out,
-// and so are the short-lived ones of Healer and of pg_repack. That of pg_repack writes to a table which only its node has: on
-// another it would make every write fail.
+// partQueries select the remaining parts of relations. They omit constraints and triggers that the server adds by itself, and the
+// temporary ones of Healer and pg_repack. pg_repack's trigger writes to a table that exists only on its own node, so copying it
+// to another node would make every write there fail.
 func partQueries(stale selection) []string {
 	of := func(class, oid string) string { return ident(class, oid) + ident("pg_class", "c.oid") }
 	visible := " c.relnamespace IN " + userSchemas + " AND" + stale("c.oid")
@@ -219,7 +220,7 @@ WHERE` + visible + ` AND NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = 
 }
 
 const (
-	// The comments of extensions come with them, and differ between their versions.
+	// An extension's comment is installed with it and differs between its versions, so it is left out.
 	commentsQuery = `SELECT classoid, objoid, objsubid, description FROM pg_description
 WHERE (objoid >= ` + firstUserOID + ` OR classoid = 'pg_namespace'::regclass) AND classoid <> 'pg_extension'::regclass`
 	dependenciesQuery = `SELECT classid, objid, objsubid, refclassid, refobjid, refobjsubid, deptype FROM pg_depend

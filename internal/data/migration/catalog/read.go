@@ -15,11 +15,11 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// ErrBusy means that the schema is being changed, and can be read when that has been committed.
+// ErrBusy means that the schema is being changed, and can be read once that change has been committed.
 var ErrBusy = errors.New("the schema is being changed")
 
-// Read reads the schema with the rights of any role, in a session that is in no transaction. An earlier snapshot of the
-// server, which may be nil, makes that cheaper: it is printed again only as far as it has changed.
+// Read reads the schema. Any role may do that; the session must not be in a transaction. earlier is a previous snapshot of the
+// same server, or nil. With it, only the definitions that may have changed are printed again.
 func Read(ctx context.Context, conn *pgconn.PgConn, earlier *Snapshot) (*Snapshot, error) {
 	s, err := read(ctx, conn, earlier)
 	if !conn.IsClosed() && conn.TxStatus() != 'I' {
@@ -57,8 +57,8 @@ func read(ctx context.Context, conn *pgconn.PgConn, earlier *Snapshot) (*Snapsho
 	var p parser
 	s.read = &reading{whole: s, stamps: p.stamps(got[0].Rows, got[1].Rows)}
 	kept, stale := last.keep(s.read.stamps)
-	// The functions that print definitions see the catalogs as they are now, not as the transaction does. So the
-	// sign is read again afterwards.
+	// The pg_get_*def functions see the current catalogs, not the transaction's snapshot. So read the schema's hash again
+	// afterwards, to detect concurrent DDL.
 	queries := slices.Concat([]string{commentsQuery, dependenciesQuery}, objectQueries(stale))
 	if got, err = selected(ctx, conn, append(queries, "COMMIT", localSettings()+"SELECT "+Sign())...); err != nil {
 		return nil, err
@@ -73,14 +73,14 @@ func read(ctx context.Context, conn *pgconn.PgConn, earlier *Snapshot) (*Snapsho
 	return s, p.err
 }
 
-// selected runs statements in one round trip, and returns the results of those that select.
+// selected runs statements in one round trip, and returns the results of the SELECTs among them.
 func selected(ctx context.Context, conn *pgconn.PgConn, statements ...string) ([]*pgconn.Result, error) {
 	results, err := conn.Exec(ctx, strings.Join(statements, ";\n")).ReadAll()
 	return slices.DeleteFunc(results, func(r *pgconn.Result) bool { return !r.CommandTag.Select() }), err
 }
 
-// localSettings make every server print alike. To print a definition locks its table: that wait ends long before a
-// migration could be chosen as the victim of a deadlock.
+// localSettings make all servers print definitions in the same way. Printing a definition locks its table, so lock_timeout is set
+// low enough that the wait ends long before a migration could be chosen as a deadlock victim.
 func localSettings() string {
 	var b strings.Builder
 	for _, s := range append(db.TextSettings(), db.Set("lock_timeout", "200ms"), db.Set("jit", "off"), db.Set("max_parallel_workers_per_gather", "0"),
@@ -90,7 +90,7 @@ func localSettings() string {
 	return b.String()
 }
 
-// metDDL reports whether a lock was not granted, or an object went away while it was printed.
+// hitConcurrentDDL reports whether a lock was not granted, or an object was dropped while it was being printed.
 func metDDL(err error) bool {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && slices.Contains([]string{"55P03", "40P01", "XX000", "42P01", "42704"}, pg.Code)
@@ -104,7 +104,7 @@ func parseServer(server, sign [][]byte) (s *Snapshot, err error) {
 	return s, err
 }
 
-// parser keeps the first error.
+// parser converts query results, and remembers the first error.
 type parser struct{ err error }
 
 func (p *parser) number(text []byte, bits int) int64 {
@@ -130,7 +130,7 @@ func (p *parser) objects(results []*pgconn.Result) (all []*Object) {
 	return all
 }
 
-// addComments leaves the maps of settings as they are: objects share them.
+// addComments sets the objects' comments. It copies a Settings map before changing it, because objects share these maps.
 func (p *parser) addComments(s *Snapshot, rows db.Rows) {
 	comments := make(map[ID]string, len(rows))
 	for _, row := range rows {

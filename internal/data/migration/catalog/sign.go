@@ -3,15 +3,16 @@ package catalog
 import "strings"
 
 const (
-	// written is a hash of the transaction that has written a row.
+	// xminHash is a hash of the ID of the transaction that wrote a catalog row.
 	written = "hashint8extended(xmin::text::bigint, 0)"
 	// userRelations and userColumns are conditions for rows of pg_class and of pg_attribute.
 	userRelations = "oid >= " + firstUserOID + " AND relpersistence <> 't' AND relnamespace <> 'pg_toast'::regnamespace"
 	userColumns   = "attnum > 0 AND attrelid IN (SELECT oid FROM pg_class WHERE oid >= " + firstUserOID + " AND relpersistence <> 't' AND relkind IN ('r', 'p', 'v', 'm', 'c', 'f'))"
 )
 
-// signed lists the catalogs that a snapshot depends on. For each it has what is hashed of a row, and which rows count.
-// TRUNCATE and VACUUM FULL write a table's row in pg_class without changing the schema, so there it is not xmin.
+// hashedCatalogs lists the catalogs that a snapshot depends on. Each entry has the catalog's name, the hash expression for a row,
+// and the condition for the rows that count. pg_class is hashed by content instead of by xmin, because TRUNCATE and VACUUM FULL
+// update it without changing the schema.
 func signed() [][3]string {
 	const (
 		users   = "oid >= " + firstUserOID
@@ -44,8 +45,8 @@ func signed() [][3]string {
 	return all
 }
 
-// Sign is an expression for a hash that changes with the schema, at once. It scans the catalogs, but prints nothing and
-// locks no table. Temporary tables, ANALYZE and TRUNCATE leave it as it is.
+// Sign returns an SQL expression for a hash of the schema, which changes as soon as the schema does. It scans the catalogs, but
+// prints no definition and locks no table. Temporary tables, ANALYZE and TRUNCATE do not affect it.
 func Sign() string {
 	parts := []string{"(SELECT system_identifier FROM pg_control_system())", "(SELECT sum(" + shape("oid, rolname") + ") FROM pg_roles)"}
 	for _, c := range signed() {
@@ -54,9 +55,9 @@ func Sign() string {
 	return "md5(ROW(" + strings.Join(parts, ", ") + ")::text)"
 }
 
-// Activity is an expression whose cost does not depend on the size of the schema: how many rows of the catalogs the
-// statistics have seen written. While it stays the same there is little reason to ask for the Sign. A session reports
-// its writes when it ends or within ten seconds of becoming idle, and never without track_counts.
+// Activity returns an SQL expression for the number of catalog rows written, according to the cumulative statistics. Its cost
+// does not depend on the size of the schema, and while it stays the same there is little reason to compute Sign. It can lag: a
+// session reports its writes when it ends or within ten seconds of becoming idle, and never if track_counts is off.
 func Activity() string {
 	names := []string{"pg_authid", "pg_publication", "pg_publication_rel", "pg_publication_namespace"}
 	for _, c := range signed() {

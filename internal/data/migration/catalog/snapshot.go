@@ -7,20 +7,20 @@ import (
 	"strings"
 )
 
-// Snapshot is the schema of a database at one moment. It has nothing that is temporary, that belongs to an extension, or
-// that describes replication.
+// Snapshot is the schema of a database at one moment. It excludes temporary objects, members of extensions, and objects that
+// configure replication.
 type Snapshot struct {
-	// Database is the system identifier and the OID of the database. IDs of different databases are unrelated.
+	// Database consists of the system identifier and the database's OID. Object IDs from different databases are unrelated.
 	Database string `json:"database"`
 	Major    int    `json:"major"`
-	// Sign is the value of the expression Sign at that moment.
+	// Sign is the hash of the schema at that moment; see the function Sign.
 	Sign string `json:"sign"`
-	// Objects come after their parents; columns and enum values are in their order.
+	// Objects lists parents before their children. Columns and enum values are in their declared order.
 	Objects []*Object `json:"objects"`
 	// DefaultGrantees are the roles that ALTER DEFAULT PRIVILEGES names; "" is PUBLIC.
 	DefaultGrantees []string `json:"default_grantees,omitempty"`
 
-	// read is nil unless it comes from a server.
+	// read is nil unless the snapshot was read from a server.
 	read *reading
 }
 
@@ -35,7 +35,7 @@ func (s *Snapshot) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// share lets objects use the same maps where they are equal, which those of most columns are.
+// share saves memory by letting objects with equal Settings or Facts use the same map. That applies to most columns.
 func share(objects []*Object) {
 	settings, facts := map[string]map[Setting]string{}, map[string]map[Fact]string{}
 	for _, o := range objects {
@@ -57,7 +57,8 @@ func shared[K ~string](seen map[string]map[K]string, m map[K]string) map[K]strin
 	return seen[key.String()]
 }
 
-// With returns a snapshot like s of copies of other objects. One whose parent is not among them is left out.
+// With returns a copy of s that contains copies of the given objects instead of its own. An object whose parent is not among them
+// is left out.
 func (s *Snapshot) With(objects []*Object) *Snapshot {
 	out := *s
 	out.Objects, out.read = make([]*Object, len(objects)), nil
@@ -69,7 +70,7 @@ func (s *Snapshot) With(objects []*Object) *Snapshot {
 	return &out
 }
 
-// link sets each object's Up, puts it after its parent, and leaves out those that have lost theirs.
+// link sets each object's Up, orders it after its parent, and removes objects whose parent is missing.
 func (s *Snapshot) link() {
 	children := map[ID][]*Object{}
 	for _, o := range s.Objects {
@@ -91,8 +92,8 @@ func (s *Snapshot) link() {
 	add(ID{}, nil)
 }
 
-// Without returns the snapshot without the objects that a pattern names, what belongs to them, and the sequences that
-// their columns own.
+// Without returns the snapshot without the objects that match a pattern, their children, and the sequences owned by their
+// columns.
 func (s *Snapshot) Without(patterns []string) *Snapshot {
 	if len(patterns) == 0 {
 		return s
@@ -111,8 +112,8 @@ func (s *Snapshot) Without(patterns []string) *Snapshot {
 	return out
 }
 
-// isNamed reports whether a pattern matches the object's path. An index is also known as schema.index, and a function
-// without its arguments.
+// isNamed reports whether a pattern matches the object's path. An index also matches as schema.index, and a function without its
+// arguments.
 func (o *Object) isNamed(patterns []string) bool {
 	return Matches(patterns, o.Path()) || (o.Kind == Index || o.Kind == Function) && Matches(patterns, o.Within(Schema).Name+"."+o.Name)
 }

@@ -9,14 +9,13 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// build creates an index or a constraint. On a table that has rows it does so without keeping writers waiting, where
-// PostgreSQL has a way.
+// build creates an index or a constraint. On a table with rows it avoids blocking writers, wherever PostgreSQL allows that.
 func (p *planner) build(m *match) {
 	table, variety := m.up, m.want.Facts[catalog.Variety]
 	plain := Change{Stage: m.stage, Op: Create, SQL: p.creating(m)}
 	switch {
 	case m.is(catalog.Constraint) && m.want.Has(catalog.Inherited) && variety == "c" && p.stays(table):
-		m.stage = Build // with that of the parent
+		m.stage = Build // it is created along with the parent's constraint
 		return
 	case m.want.Settings[catalog.NotValid] != "":
 		if m.want.Has(catalog.Inherited) && variety == "f" && p.stays(table) {
@@ -24,7 +23,7 @@ func (p *planner) build(m *match) {
 			return
 		}
 		if plain.SQL[0] += " NOT VALID"; !table.isMade() && !p.joins(table) {
-			plain.Stage, m.stage = Build, Build // changes in flight may violate it
+			plain.Stage, m.stage = Build, Build // rows that are still being replicated may violate it
 		}
 	case m.stage == Shape && (table.isMade() || p.joins(table) || p.isUrgentKey(m)) && !p.ready[m] && p.leftOver(m) == "":
 		plain.Rewrites = !table.isMade()
@@ -70,7 +69,7 @@ func (m *match) validating() string {
 	return "ALTER " + m.up.target() + " VALIDATE CONSTRAINT " + m.ref()
 }
 
-// leftOver returns the name of the invalid index that an interrupted build has left; empty if there is none.
+// leftOver returns the name of the invalid index that an interrupted build has left behind; empty if there is none.
 func (p *planner) leftOver(m *match) string {
 	if m.up.have != nil && slices.ContainsFunc(p.invalid, func(o *catalog.Object) bool { return o.Name == m.want.Name && o.Parent == m.up.have.ID }) {
 		return m.within(catalog.Schema).ref() + "." + schema.QuoteIdent(m.name)
@@ -78,8 +77,8 @@ func (p *planner) leftOver(m *match) string {
 	return ""
 }
 
-// isUrgentKey reports whether a new index identifies the rows of its table. Updates cannot be made or applied without
-// it, so it is built at once, unless its columns have yet to get their values and the table loses no key.
+// isUrgentKey reports whether a new index is its table's replica identity and must be built at once, because updates cannot be
+// made or applied without it. It can wait if its columns have no values yet and the table keeps its old key.
 func (p *planner) isUrgentKey(m *match) bool {
 	if !m.isMade() || !isKey(m, p.ofWant) {
 		return false
@@ -98,7 +97,7 @@ func isKey(m *match, in index) bool {
 	return o.Settings[catalog.ReplicaIdentity] != "" || o.Facts[catalog.Variety] == "p" && in.pick(m.up).Settings[catalog.ReplicaIdentity] == ""
 }
 
-// droppedKey returns the replica identity that a table loses on the follower; nil if there is none.
+// droppedKey returns the replica identity index or constraint that a table loses on the target; nil if there is none.
 func (p *planner) droppedKey(table *match) *match {
 	for _, m := range p.below[table] {
 		if (m.fate == remove || m.fate == rebuild) && isKey(m, p.ofHave) {

@@ -1,5 +1,5 @@
-// Package ddl compares snapshots of schemas, and says with which statements, in which order, one node gets what was
-// changed on another. It is pure.
+// Package ddl compares schema snapshots, and generates the ordered statements that repeat the changes made on one node (the
+// origin) on another (the target). It is pure.
 package ddl
 
 import (
@@ -8,7 +8,7 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// Side is one node: its schema when it last agreed with the other, and now.
+// Side is one node's schema at two times: when it last agreed with the other node (its base), and now.
 type Side struct {
 	Was *catalog.Snapshot `json:"was"`
 	Now *catalog.Snapshot `json:"now"`
@@ -17,19 +17,19 @@ type Side struct {
 // Stage says when a change is made, and in which transaction.
 type Stage int
 
-// The stages, in their order. Between Shape and Build a node accepts rows of the old and of the new shape, so that is the
-// time to let changes in flight arrive.
+// The stages, in order. Between Shape and Build a node accepts rows in both the old and the new table layout, so that is when the
+// rows that are still being replicated should arrive.
 const (
-	// Prepare adds and renames enum values, which cannot be used before they are committed. Each change is a transaction.
+	// Prepare adds and renames enum values, which cannot be used until they are committed. Each change is its own transaction.
 	Prepare Stage = iota
-	// Shape is one transaction, which renames, creates and alters.
+	// Shape renames, creates and alters objects, in one transaction.
 	Shape
-	// Build reads the rows of existing tables, for indexes and constraints, without keeping writers waiting. Each
-	// change is a transaction, unless it is Alone.
+	// Build creates the indexes and constraints that need a scan of existing tables, without blocking writers. Each change is its
+	// own transaction, unless it is Alone.
 	Build
-	// Drop is one transaction, which drops tables and columns, and what they have needed.
+	// Drop drops tables, columns and the objects that they depended on, in one transaction.
 	Drop
-	// Manual changes are not to be made: they have a Problem.
+	// Manual changes must not be run: they have a Problem, and are left to an operator.
 	Manual
 )
 
@@ -44,43 +44,43 @@ const (
 	Remove Op = "drop"
 )
 
-// Change is a step on the node that follows. An object may need several.
+// Change is one step on the target. An object may need several.
 type Change struct {
 	Stage Stage
 	Op    Op
-	// From is the object on the node that follows, To on the author. One of them may be nil.
+	// From is the object on the target, and To the object on the origin. One of them may be nil.
 	From, To *catalog.Object
-	// SQL names objects as they are called when its turn comes. It needs a session with Settings.
+	// SQL uses the names that objects have by the time it runs. It needs a session with Settings.
 	SQL []string
-	// Otherwise cleans up if that fails. The further changes of the object are then not to be tried.
+	// Otherwise cleans up if SQL fails. The remaining changes to the object must then be skipped.
 	Otherwise []string
-	// Owner is the role that may run it.
+	// Owner is the role as which the change is run.
 	Owner string
-	// Alone is set if it cannot run in a transaction.
+	// Alone is set if the change cannot run inside a transaction block.
 	Alone bool
-	// Destructive is set if it drops a table or a column with data. Dropped says how that is called by then.
+	// Destructive is set if the change drops a table or a column with data. Dropped has its name at the time of the drop.
 	Destructive bool
 	Dropped     Dropped
-	// Along is what goes besides: a partitioned table, the tables of an extension, or a column in the partitions and
-	// children of its table.
+	// Along is what else disappears: a partitioned table, the tables of an extension, or the same column in the table's
+	// partitions and inheritance children.
 	Along []Dropped
-	// Rewrites is set if it keeps the table locked for as long as it takes to read or write all rows.
+	// Rewrites is set if the change keeps the table locked while it scans or rewrites all rows.
 	Rewrites bool
-	// FromAuthor is set if the values that the column gets in existing rows may not be those on the author.
+	// FromAuthor is set if the values that existing rows get in the column may differ from those on the origin.
 	FromAuthor bool
-	// Varies is set if a row that another node writes without the new column may not get the same value in it everywhere.
+	// Varies is set if a row that another node writes without the new column may get different values in it on different nodes.
 	Varies bool
 	// Fill is the constant that a new column gets in existing rows, as SQL; empty for NULL.
 	Fill string
-	// Problem says why it is left to a person. Conflict is set if that is because both nodes have changed the object.
+	// Problem says why the change is left to an operator. Conflict is set if the reason is that both nodes changed the object.
 	Problem  string
 	Conflict bool
 }
 
-// Dropped is a table, or with Column one of its columns.
+// Dropped names a table or, if Column is set, one of its columns.
 type Dropped struct{ Schema, Table, Column string }
 
-// Gone lists the tables and columns that no longer exist after it.
+// Gone lists the tables and columns that no longer exist after the change.
 func (c Change) Gone() []Dropped {
 	if c.Destructive {
 		return append([]Dropped{c.Dropped}, c.Along...)
@@ -88,7 +88,7 @@ func (c Change) Gone() []Dropped {
 	return c.Along
 }
 
-// Object is the object as the author has it, or else the one that is dropped.
+// Object returns the origin's version of the object, or the target's if the object is dropped.
 func (c Change) Object() *catalog.Object { return cmp.Or(c.To, c.From) }
 
 // String describes the change for an operator: "create column public.orders.note".

@@ -20,7 +20,7 @@ func (m *match) alteringOnly() string {
 	return "ALTER TABLE ONLY " + m.up.ref() + " ALTER COLUMN " + m.ref()
 }
 
-// columnClause defines a column in a table without rows.
+// columnClause returns the column definition for a table without rows.
 func (p *planner) columnClause(m *match) string {
 	clause := schema.QuoteIdent(m.want.Name) + " " + m.want.Definition
 	if m.want.Settings[catalog.NotNull] != "" {
@@ -48,7 +48,7 @@ func (p *planner) identityClause(m *match) string {
 	return clause
 }
 
-// afterIdentity returns what has to follow a statement with the identity clauses of these columns.
+// afterIdentity returns the statements that must follow one that contains the identity clauses of these columns.
 func (p *planner) afterIdentity(columns ...*match) (sql []string) {
 	for _, c := range columns {
 		if s := p.child(c, catalog.Sequence, p.ofWant); s != nil {
@@ -59,8 +59,8 @@ func (p *planner) afterIdentity(columns ...*match) (sql []string) {
 	return sql
 }
 
-// addColumn adds a column to an existing table without writing its rows, and reports whether it has its NOT NULL
-// already. The author's default may have changed since, so old rows get the value that they got there.
+// addColumn adds a column to an existing table without rewriting it, and reports whether that has also taken care of NOT NULL.
+// Existing rows get the value that they got on the origin, not the origin's current default, which may have changed since.
 func (p *planner) addColumn(m *match) (notNull bool) {
 	if p.inherits(m) {
 		parent := p.parentColumn(m)
@@ -80,19 +80,19 @@ func (p *planner) addColumn(m *match) (notNull bool) {
 	return c.Fill != ""
 }
 
-// varies reports whether a row that arrives without a new column gets another value than the rows that were there. If it
-// can get none, Healer applies it with theirs.
+// varies reports whether a row that arrives without the new column would get a different value than the existing rows. If such a
+// row cannot get any value, Healer applies it with the value of the existing rows.
 func (p *planner) varies(column *match, fill string) bool {
 	d := p.child(column, catalog.Default, p.ofWant)
 	if d == nil {
-		// A time may be that of now(), which gave later ones until that default was dropped.
+		// A time value may come from DEFAULT now(), which gave later rows later times until that default was dropped.
 		isTime := strings.HasPrefix(column.want.Facts[catalog.BareType], "time") || column.want.Facts[catalog.BareType] == "date"
 		return column.want.Settings[catalog.Identity] != "" || fill != "" && (column.want.Settings[catalog.NotNull] == "" || isTime)
 	}
 	return literal(strings.TrimSuffix(d.want.Definition, "::"+column.want.Facts[catalog.BareType])) != fill
 }
 
-// literal spells a constant as fill does. Any other expression stays as it is.
+// literal quotes a constant in the same way as fill. Other expressions are returned unchanged.
 func literal(expression string) string {
 	if _, err := strconv.ParseFloat(expression, 64); err == nil {
 		return db.QuoteLiteral(expression)
@@ -103,7 +103,7 @@ func literal(expression string) string {
 	return expression
 }
 
-// fill returns the constant that a new column has in the rows that are older; empty if the author does not keep one.
+// fill returns the constant that a new column has in the rows that predate it; empty if the origin has no attmissingval for it.
 func (p *planner) fill(m *match) string {
 	for _, partition := range p.partitions[m.up] {
 		if c := p.column(partition, m.want.Name); c != nil && p.fill(c) != "" {
@@ -121,7 +121,7 @@ func (p *planner) fill(m *match) string {
 	return db.QuoteLiteral(value)
 }
 
-// rewritten reports whether the author may have computed new values for the rows of a table.
+// rewritten reports whether the origin may have computed new values for the rows of a table.
 func (p *planner) rewritten(table *match) bool {
 	return table.have != nil && (table.was == nil || p.author.byName || table.was.Facts[catalog.File] != table.want.Facts[catalog.File]) ||
 		slices.ContainsFunc(p.partitions[table], p.rewritten)
@@ -155,8 +155,8 @@ func (p *planner) redefineColumn(m *match) Change {
 	return c
 }
 
-// retyping casts to the type without its modifier, because an explicit cast would cut a value that is too long. Between
-// types of a user there is seldom a cast, but through text there always is.
+// retyping returns the ALTER COLUMN TYPE statement. It casts to the type without its modifier, because an explicit cast would
+// silently truncate a value that is too long. User-defined types are cast through text, because a direct cast rarely exists.
 func retyping(m *match) string {
 	sql := m.altering() + " TYPE " + m.want.Facts[catalog.Type]
 	from, to := m.have.Facts[catalog.BareType], m.want.Facts[catalog.BareType]
@@ -169,7 +169,7 @@ func retyping(m *match) string {
 	return sql + " USING " + m.ref() + "::" + to
 }
 
-// Converting returns a change of a column's type with another USING, which is made from the cast that it has.
+// Converting returns a copy of a column type change with a different USING expression, which using derives from the current one.
 func (c Change) Converting(using func(cast string) string) Change {
 	column := schema.QuoteIdent(c.To.Name)
 	clause := " ALTER COLUMN " + column + " TYPE " + c.To.Facts[catalog.Type]
@@ -185,7 +185,7 @@ func (c Change) Converting(using func(cast string) string) Change {
 // sized matches the types whose size can grow without a rewrite.
 var sized = regexp.MustCompile(`^(text|character varying|numeric|bit varying)(?:\((\d+)(,\d+)?\))?( COLLATE .*)?$`)
 
-// widens reports whether every value of one column is one of the other as it is stored.
+// widens reports whether every stored value of the first column is already valid in the second, so that no rewrite is needed.
 func widens(from, to *catalog.Object) bool {
 	a, b := sized.FindStringSubmatch(from.Facts[catalog.Type]), sized.FindStringSubmatch(to.Facts[catalog.Type])
 	isText := func(name string) bool { return name == "text" || name == "character varying" }
@@ -197,7 +197,7 @@ func widens(from, to *catalog.Object) bool {
 	return b[2] == "" || unlimited == nil && was <= is && a[3] == b[3]
 }
 
-// requiredStage says when a column can have its NOT NULL, and with it an identity.
+// requiredStage returns the stage in which a column can become NOT NULL, and so can get an identity.
 func (p *planner) requiredStage(m *match) Stage {
 	switch {
 	case m.up.fate == create, m.have != nil && m.have.Settings[catalog.NotNull] != "", p.joins(m.up),
@@ -207,7 +207,7 @@ func (p *planner) requiredStage(m *match) Stage {
 	return Build
 }
 
-// require makes a column NOT NULL. A valid check constraint spares that statement its scan.
+// require makes a column NOT NULL. Where possible it validates a check constraint first, so that SET NOT NULL needs no scan.
 func (p *planner) require(m *match) {
 	set := m.altering() + " SET NOT NULL"
 	if name := p.notNullName(m); name != "" && !p.inherits(m) {
@@ -220,7 +220,7 @@ func (p *planner) require(m *match) {
 		p.emit(m, Change{Stage: Shape, Op: Alter, SQL: []string{set}, Rewrites: true})
 		return
 	}
-	// The helper has the same name whichever node is the author, so that any run removes what another has left.
+	// The helper constraint has the same name whichever node is the origin, so any run removes one that another run left behind.
 	table, helper := "ALTER TABLE "+m.up.ref(), fmt.Sprintf("%s%08x", catalog.NotNullHelper, crc32.ChecksumIEEE([]byte(m.want.Key())))
 	remove := table + " DROP CONSTRAINT IF EXISTS " + helper
 	for _, c := range []Change{

@@ -9,19 +9,19 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// fate is what happens to the definition of an object on the follower.
+// action is what happens to an object's definition on the target.
 type fate int
 
 const (
 	keep fate = iota
 	create
-	// redefine alters it in place, rebuild drops it and makes it again.
+	// redefine alters the object in place; rebuild drops it and creates it again.
 	redefine
 	rebuild
 	remove
 )
 
-// AsidePrefix begins the name of an object that has made room for another.
+// AsidePrefix is the prefix of the temporary name that an object gets to free its name for another.
 const AsidePrefix = "healer_aside_"
 
 func (m *match) pending() bool {
@@ -37,7 +37,7 @@ func (m *match) clash(how string) {
 	m.conflict = true
 }
 
-// decide finds what the author has changed and the follower lacks. Parents are decided before their children.
+// decide finds what the origin has changed in an object and the target still lacks. Parents are decided before their children.
 func (p *planner) decide(m *match) {
 	switch {
 	case m.want != nil && m.have != nil:
@@ -70,13 +70,13 @@ func (p *planner) decideMissing(m *match) {
 	}
 }
 
-// remade reports whether the author has dropped an index or a constraint and made it again. The follower is without it
-// between the stages Shape and Build.
+// remade reports whether the origin has dropped and recreated an index or a constraint. The target lacks it between the stages
+// Shape and Build.
 func (p *planner) remade(m *match) bool {
 	return m.is(catalog.Index, catalog.Constraint, catalog.Attachment) && (m.was.ID != m.want.ID && !p.author.byName || p.redefined(m))
 }
 
-// goesWithDropped reports whether the object needs one that the follower has dropped.
+// needsDropped reports whether the object depends on one that the target has dropped.
 func (p *planner) goesWithDropped(m *match) bool {
 	return slices.ContainsFunc(m.want.Needs, func(id catalog.ID) bool { n := p.ofWant.match[id]; return n != nil && n.had != nil && n.have == nil })
 }
@@ -89,7 +89,7 @@ func (p *planner) decideDropped(m *match) {
 	case m.had == nil, up != nil && up.fate == remove && !m.is(catalog.Table, catalog.Column):
 		m.fate = remove
 	case m.is(catalog.Index, catalog.Constraint) && m.had.ID != m.have.ID && (p.differs(m.had, m.have, p.ofHad, p.ofHave) || p.needsAnother(m)):
-		// The other direction builds it.
+		// The plan for the opposite direction creates it.
 	case p.altered(m.had, m.have, p.ofHad, p.ofHave, p.follower):
 		m.clash("it was dropped on one node and changed on the other")
 	case m.is(catalog.EnumValue):
@@ -99,13 +99,15 @@ func (p *planner) decideDropped(m *match) {
 	}
 }
 
-// needsAnother reports whether an object of the follower needs one that it did not, as a foreign key does whose key was replaced.
+// needsAnother reports whether an object on the target has gained a dependency, like a foreign key whose referenced key was
+// replaced.
 func (p *planner) needsAnother(m *match) bool {
 	before := p.ofHad.needs(m)
 	return slices.ContainsFunc(p.ofHave.needs(m), func(n *match) bool { return !slices.Contains(before, n) })
 }
 
-// altered reports whether somebody has renamed or redefined an object itself, and not that of the parent table.
+// altered reports whether the object itself was renamed or redefined. A change that is inherited from the parent table does not
+// count.
 func (p *planner) altered(before, after *catalog.Object, ofBefore, ofAfter index, h history) bool {
 	if before.Has(catalog.Inherited) {
 		return false
@@ -118,7 +120,7 @@ func (p *planner) redefined(m *match) bool {
 	return (p.author.byName || m.was.Shape != m.want.Shape) && p.differs(m.was, m.want, p.ofWas, p.ofWant)
 }
 
-// differs reports whether two definitions differ in their words, or in what a name stands for.
+// differs reports whether two definitions differ in their text, or in the object that a name in them refers to.
 func (p *planner) differs(a, b *catalog.Object, ofA, ofB index) bool {
 	return !sameWords(a, b, p.oldViews) || rebound(a, b, ofA, ofB)
 }
@@ -130,12 +132,12 @@ func sameWords(a, b *catalog.Object, oldViews bool) bool {
 	if !oldViews || !slices.Contains([]catalog.Kind{catalog.View, catalog.MaterializedView, catalog.Rule, catalog.Function, catalog.Policy}, a.Kind) {
 		return false
 	}
-	// PostgreSQL 15 qualifies the columns of a query on one table.
+	// PostgreSQL 15 prints qualified column names even in a query on a single table.
 	qualifier := regexp.MustCompile(`("([^"]|"")+"|\w+)\.`)
 	return samePrint(qualifier.ReplaceAllString(a.Definition, ""), qualifier.ReplaceAllString(b.Definition, ""))
 }
 
-// rebound reports whether the two need different objects of one name.
+// rebound reports whether a and b depend on different objects that have the same name.
 func rebound(a, b *catalog.Object, ofA, ofB index) bool {
 	for _, i := range a.Needs {
 		x := ofA.match[i]
@@ -198,7 +200,7 @@ func (p *planner) decideSettings(m *match) {
 			m.settings = append(m.settings, s)
 		case m.was != nil && sameSetting(s, m.was.Settings[s], want):
 		case remade && unfinished(s, want, have) && (m.had == nil || m.had.ID != m.have.ID):
-			// It is the author that is not done with it.
+			// It is the origin that has not finished building the object.
 		case m.was == nil || m.had == nil || !sameSetting(s, m.had.Settings[s], have) && !sameSetting(s, m.was.Settings[s], have):
 			m.clash("the two nodes have set its " + string(s) + " differently")
 			return
@@ -210,7 +212,7 @@ func (p *planner) decideSettings(m *match) {
 	}
 }
 
-// unfinished reports whether a setting is as on a new object that the stage Build has yet to complete.
+// unfinished reports whether a setting has the value of a new object that the stage Build has not completed yet.
 func unfinished(s catalog.Setting, have, want string) bool {
 	switch s {
 	case catalog.NotValid, catalog.Unpopulated:
@@ -221,7 +223,7 @@ func unfinished(s catalog.Setting, have, want string) bool {
 	return false
 }
 
-// settingsOf lists the settings that one of the objects has, in the order in which they are to be made.
+// settingsOf lists the settings that either object has, in the order in which they must be applied.
 func settingsOf(a, b *catalog.Object) []catalog.Setting {
 	return slices.DeleteFunc([]catalog.Setting{
 		catalog.Owner, catalog.Unlogged, catalog.Options, catalog.NotValid, catalog.DomainDefault, catalog.NotNull, catalog.Identity,

@@ -10,7 +10,7 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// define creates and alters objects, each after those that it needs.
+// define creates and alters objects, each after those that it depends on.
 func (p *planner) define() {
 	type ranked struct {
 		*match
@@ -23,7 +23,7 @@ func (p *planner) define() {
 		}
 		depth := p.depth(m)
 		if m.is(catalog.Attachment) || m.isForeignKey() {
-			depth = -depth // the parent adopts what its partitions have
+			depth = -depth // partitions first: the parent then adopts their objects
 		}
 		all = append(all, ranked{m, p.rank(m), depth})
 	}
@@ -33,8 +33,8 @@ func (p *planner) define() {
 	}
 }
 
-// rank orders what pg_depend does not. A partition is complete before it is attached, or the server would add the
-// missing indexes and constraints under names of its own. A foreign key needs a complete index.
+// rank adds the ordering that pg_depend does not give. A partition must be complete before it is attached, or the server would
+// add the missing indexes and constraints under names of its own choice. A foreign key needs a complete index.
 func (p *planner) rank(m *match) int {
 	kinds := []catalog.Kind{
 		catalog.Schema, catalog.Extension, catalog.Collation, catalog.Enum, catalog.Domain, catalog.Composite, catalog.Table, catalog.Column,
@@ -50,7 +50,7 @@ func (p *planner) rank(m *match) int {
 	return rank
 }
 
-// joins reports whether a table is attached in this plan.
+// isBeingAttached reports whether this plan attaches the table as a partition.
 func (p *planner) joins(table *match) bool {
 	a := p.child(table, catalog.Attachment, p.ofWant)
 	return a != nil && a.isMade()
@@ -93,7 +93,7 @@ func (p *planner) prerequisites(m *match) []*match {
 			all = append(all, c)
 		}
 	}
-	if m.is(catalog.Column) && m.fate == create && m.up.fate != create { // in their order
+	if m.is(catalog.Column) && m.fate == create && m.up.fate != create { // keep the order of the columns
 		if columns := p.columns(m.up); columns[0] != m {
 			all = append(all, columns[slices.Index(columns, m)-1])
 		}
@@ -105,7 +105,7 @@ func (p *planner) columns(table *match) []*match {
 	return slices.DeleteFunc(slices.Clone(p.below[table]), func(c *match) bool { return !c.is(catalog.Column) || c.want == nil })
 }
 
-// column returns the column of a table that has a name on the author; nil if there is none.
+// column returns the table's column that has this name on the origin; nil if there is none.
 func (p *planner) column(table *match, name string) *match {
 	for _, c := range p.columns(table) {
 		if c.want.Name == name {
@@ -115,7 +115,7 @@ func (p *planner) column(table *match, name string) *match {
 	return nil
 }
 
-// parentColumn returns the column that one of a partition is inherited from.
+// parentColumn returns the column that a partition's column is inherited from.
 func (p *planner) parentColumn(m *match) *match {
 	if parent := p.attachedTo(p.child(m.up, catalog.Attachment, p.ofWant), p.ofWant); parent != nil {
 		return p.column(parent, m.want.Name)
@@ -123,7 +123,7 @@ func (p *planner) parentColumn(m *match) *match {
 	return nil
 }
 
-// make creates an object, and gives it the settings that its first statement does not.
+// make creates an object, and then applies the settings that the CREATE statement does not cover.
 func (p *planner) make(m *match) {
 	born := &catalog.Object{Settings: map[catalog.Setting]string{}}
 	has := func(all ...catalog.Setting) {
@@ -158,7 +158,7 @@ func (p *planner) make(m *match) {
 	p.adjust(m, settingsOf(born, m.want), born)
 }
 
-// makingUp gives a table that is about to be attached the columns that its parent has only until the stage Drop.
+// addLingeringColumns gives a table that is about to be attached the columns that its parent keeps until the stage Drop.
 func (p *planner) makingUp(attachment *match) (sql []string) {
 	parent := p.attachedTo(attachment, p.ofWant)
 	if parent == nil {
@@ -182,7 +182,7 @@ func (p *planner) redefine(m *match) {
 	case catalog.Extension:
 		c.SQL = []string{"ALTER " + m.target() + " SET SCHEMA " + m.want.Definition}
 	case catalog.View:
-		// Without its options it would lose them.
+		// CREATE OR REPLACE VIEW resets any options that it does not repeat.
 		c.SQL = []string{"CREATE OR REPLACE " + m.target() + withOptions(m.have) + " AS\n" + m.want.Definition}
 	default:
 		c.SQL = []string{m.want.Definition}

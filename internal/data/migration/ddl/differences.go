@@ -10,20 +10,21 @@ import (
 
 // Difference is an object that some nodes lack, or that is not the same on all.
 type Difference struct {
-	// Object is the version of the first node that has one, and On has that of each.
+	// Object is the version on the first node that has the object. On has each node's version.
 	Object *catalog.Object
 	On     map[string]*catalog.Object
-	// Groups are the nodes that have the same version. Missing are those that have its parent, but not it.
+	// Groups are the sets of nodes that have the same version. Missing are the nodes that have the object's parent but not the
+	// object.
 	Groups  [][]string
 	Missing []string
-	// Aspects are the settings in which the groups differ, after "definition" if they do in that.
+	// Aspects are the settings in which the groups differ, preceded by Definition if their definitions differ.
 	Aspects []catalog.Setting
 }
 
-// Definition is the aspect of a difference that is no setting.
+// Definition is the aspect for a difference in the definition itself, as opposed to a setting.
 const Definition catalog.Setting = "definition"
 
-// Differences compares the schemas of several nodes by name. What belongs to a missing object is not listed.
+// Differences compares the schemas of several nodes by name. The children of a missing object are not listed.
 func Differences(schemas map[string]*catalog.Snapshot) (out []Difference) {
 	type entry struct {
 		up *entry
@@ -64,13 +65,13 @@ func Differences(schemas map[string]*catalog.Snapshot) (out []Difference) {
 	return out
 }
 
-// Matters reports whether a difference counts for the status: it can change what the nodes accept or return. Owners, grants,
-// comments, tuning, extensions that nothing uses and the objects that Healer only names are left to doctor.
+// Matters reports whether a difference affects the status, because it can change what the nodes accept or return. Differences in
+// owners, grants, comments, tuning, unused extensions and objects of kind catalog.Other are only shown by doctor.
 func (d *Difference) Matters() bool {
 	return !isMinorKind(d.Object) && (len(d.Missing) > 0 || slices.ContainsFunc(d.Aspects, isMajor))
 }
 
-// Matters reports whether what is left if the change is not made is a Difference that matters.
+// Matters reports whether omitting the change would leave a Difference that matters.
 func (c Change) Matters() bool { return matters(c.From, c.To) }
 
 // matters is Matters for two versions of an object, of which one may be nil.

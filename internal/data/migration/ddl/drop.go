@@ -10,7 +10,7 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// dependentsFirst calls drop for the chosen objects, each after those that need it.
+// dependentsFirst calls drop for the chosen objects, each after those that depend on it.
 func (p *planner) dependentsFirst(chosen func(*match) bool, drop func(*match)) {
 	seen := map[*match]bool{}
 	var visit func(*match)
@@ -21,7 +21,7 @@ func (p *planner) dependentsFirst(chosen func(*match) bool, drop func(*match)) {
 		seen[m] = true
 		for _, d := range p.dependents[m] {
 			for d.up != nil && d.up != m && d.up.fate == remove && !d.up.is(catalog.Schema) && !p.early[d] {
-				d = d.up // it goes with that
+				d = d.up // it is dropped along with its parent
 			}
 			if chosen(d) {
 				visit(d)
@@ -53,7 +53,7 @@ func (p *planner) dropEarly() {
 				p.emit(m, Change{Stage: Shape, Op: Alter, SQL: []string{m.altering() + " DROP IDENTITY"}})
 			}
 		case m.fate == remove && m.up.fate != remove && m.have.Settings[catalog.NotNull] != "" && !p.inherits(m) && !p.keepsDefault(m):
-			// Rows of the new shape have no value for it.
+			// Rows in the new layout have no value for this column.
 			p.emit(m, Change{Stage: Shape, Op: Alter, SQL: []string{m.altering() + " DROP NOT NULL"}})
 			continue
 		}
@@ -63,7 +63,8 @@ func (p *planner) dropEarly() {
 	}
 }
 
-// freeNotNullName renames the NOT NULL constraint of a column that is to be dropped, if that of another is to get its name.
+// freeNotNullName renames the NOT NULL constraint of a column that will be dropped, if another column's constraint needs the
+// name.
 func (p *planner) freeNotNullName(column *match) {
 	name := column.have.Facts[catalog.NotNullName]
 	if name != "" && slices.ContainsFunc(p.below[column.up], func(c *match) bool { return c.want != nil && c.want.Facts[catalog.NotNullName] == name }) {
@@ -72,18 +73,18 @@ func (p *planner) freeNotNullName(column *match) {
 	}
 }
 
-// keepsDefault reports whether a column that is to be dropped has a value in all new rows, whichever partition they are in.
+// keepsDefault reports whether a column that will be dropped still gets a default in all new rows, in whichever partition.
 func (p *planner) keepsDefault(column *match) bool {
 	d := p.child(column, catalog.Default, p.ofHave)
 	return d != nil && !p.early[d] && !column.up.have.Has(catalog.Partitioned)
 }
 
-// lingering returns the columns that a table has until the stage Drop.
+// lingering returns the columns that a table keeps only until the stage Drop.
 func (p *planner) lingering(table *match) []*match {
 	return slices.DeleteFunc(slices.Clone(p.below[table]), func(c *match) bool { return !c.is(catalog.Column) || c.fate != remove || p.early[c] })
 }
 
-// presentType is that of a column on the follower, where the type may have been renamed by now.
+// presentType returns a column's type on the target, under the name that the type has by now.
 func (p *planner) presentType(column *match) string {
 	name := column.have.Facts[catalog.Type]
 	for _, n := range p.ofHave.needs(column) {
@@ -97,7 +98,7 @@ func (p *planner) presentType(column *match) string {
 	return name
 }
 
-// goesAlong reports whether the server drops an object of a partition together with that of the parent.
+// dropsImplicitly reports whether the server drops a partition's object automatically with the parent's object.
 func (p *planner) goesAlong(m *match) bool {
 	if m.is(catalog.Column) && !p.early[m] && p.joins(m.up) {
 		parent := p.attachedTo(p.child(m.up, catalog.Attachment, p.ofWant), p.ofWant)
@@ -125,11 +126,11 @@ func (p *planner) dropLate() {
 				}
 			}
 		}
-		if m.have.Has(catalog.Partitioned) { // its name is that of the changes, if it is published through the root
+		if m.have.Has(catalog.Partitioned) { // with publish_via_partition_root, replicated rows carry this name
 			c.Along = []Dropped{{Schema: m.up.name, Table: m.name}}
 		}
 		if m.have.Has(catalog.Tables) {
-			_ = json.Unmarshal([]byte(m.have.Facts[catalog.Tables]), &c.Along) // the server has written it
+			_ = json.Unmarshal([]byte(m.have.Facts[catalog.Tables]), &c.Along) // the server generated this JSON
 		}
 		if a := p.child(m, catalog.Attachment, p.ofHave); m.is(catalog.Table) && p.stays(m) && p.isReferenced(p.attachedTo(a, p.ofHave)) {
 			c.SQL = append(p.dropping(a), c.SQL...)
@@ -138,7 +139,7 @@ func (p *planner) dropLate() {
 	})
 }
 
-// droppedWithParents returns the tables that lose a column together with their parent, by the name that it has so far.
+// droppedWithParents returns the tables that lose a column together with their parent, keyed by the column's current name.
 func (p *planner) droppedWithParents() map[string][]*match {
 	out := map[string][]*match{}
 	for _, m := range p.all {
@@ -149,7 +150,7 @@ func (p *planner) droppedWithParents() map[string][]*match {
 	return out
 }
 
-// joining returns the new partitions of a table, at any depth. They have its dropped columns for a while: see makingUp.
+// joining returns the table's new partitions, at any depth. They temporarily have its dropped columns: see addLingeringColumns.
 func (p *planner) joining(table *match) (out []*match) {
 	for _, t := range p.partitions[table] {
 		if out = append(out, p.joining(t)...); p.joins(t) {
@@ -159,7 +160,8 @@ func (p *planner) joining(table *match) (out []*match) {
 	return out
 }
 
-// isReferenced reports whether a foreign key refers to a table. Its partitions can then only be dropped once they are detached.
+// isReferenced reports whether a foreign key references a table. If so, its partitions must be detached before they can be
+// dropped.
 func (p *planner) isReferenced(table *match) bool {
 	return slices.ContainsFunc(p.below[table], func(c *match) bool {
 		return slices.ContainsFunc(p.dependents[c], func(d *match) bool { return d.isForeignKey() && d.up != table })

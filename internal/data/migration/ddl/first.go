@@ -6,9 +6,9 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// First returns the stage Shape without the changes that a follower's rows may refuse, which are new types and new keys, and
-// without what needs these. The transaction that has corrected the rows on the author may be waiting for the rest. It returns nil
-// if the rest cannot be made by itself.
+// First returns the stage Shape without the changes that the target's rows may violate (type changes and new keys), and without
+// the changes that depend on those. This is useful because the transaction that corrected the rows on the origin may be unable to
+// replicate until the remaining changes are made. First returns nil if they cannot be made on their own.
 func First(author, follower Side) []Change {
 	refusals := func(all []Change) int {
 		return len(slices.DeleteFunc(slices.Clone(all), func(c Change) bool { return c.Stage != Manual }))
@@ -50,7 +50,7 @@ func (p *planner) postpone() {
 	}
 }
 
-// keepKey has a table go on to identify its rows as it does.
+// keepKey makes a table keep its current replica identity.
 func (p *planner) keepKey(table *match, held map[*match]bool) {
 	table.settings = slices.DeleteFunc(table.settings, func(s catalog.Setting) bool { return s == catalog.ReplicaIdentity })
 	old := p.droppedKey(table)

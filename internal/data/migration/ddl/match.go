@@ -7,28 +7,28 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// match is one object in four snapshots: as it was on the author and as that wants it, as the follower had it and has it.
-// Each may be nil.
+// match is one object in four snapshots. was and want are the origin's base and current version; had and have are the target's
+// base and current version. Any of them may be nil.
 type match struct {
 	was, want, had, have *catalog.Object
 
 	fate fate
-	// settings are those to alter; moved is set if the object gets another name or schema.
+	// settings are the settings to alter. moved is set if the object gets another name or schema.
 	settings []catalog.Setting
 	moved    bool
-	// problem says why nothing is done.
+	// problem says why the object is left to an operator.
 	problem  string
 	conflict bool
-	// unsettled is set if nothing is to be done, although the nodes do not agree yet.
+	// waitsForOrigin is set if the target has nothing to do although the nodes do not agree yet.
 	unsettled bool
 
-	// up, name and owner follow the object on the follower through the statements.
+	// up, name and owner track the object's parent, name and owner on the target as the statements are generated.
 	up          *match
 	name, owner string
 	renamed     bool
-	// stage is when it will be as wanted.
+	// stage is the stage in which the object reaches its wanted state.
 	stage Stage
-	// decided and visited are set by the walks that take parents and prerequisites first.
+	// decided and visited are set by the traversals that handle parents and prerequisites first.
 	decided, visited bool
 }
 
@@ -36,14 +36,14 @@ func (m *match) object() *catalog.Object { return cmp.Or(m.want, m.have, m.was, 
 
 func (m *match) is(kinds ...catalog.Kind) bool { return slices.Contains(kinds, m.object().Kind) }
 
-// history says what each object of a node has become.
+// history maps each object in a node's base to its current version.
 type history struct {
-	// byName is set if the IDs of the two snapshots are unrelated.
+	// byName is set if the IDs in the two snapshots are unrelated, so that objects must be matched by name.
 	byName bool
 	next   map[catalog.ID]*catalog.Object
 }
 
-// label is the name of an object within its parent, on any server.
+// label is the name of an object within its parent. It can be compared between servers.
 type label[P comparable] struct {
 	parent     P
 	kind       catalog.Kind
@@ -52,12 +52,12 @@ type label[P comparable] struct {
 
 func labelOf[P comparable](parent P, o *catalog.Object) label[P] {
 	if o.Has(catalog.OfIdentity) {
-		return label[P]{parent: parent, kind: o.Kind} // a column has one, under whatever name
+		return label[P]{parent: parent, kind: o.Kind} // a column has only one identity sequence, whatever its name
 	}
 	return label[P]{parent, o.Kind, o.Name, o.Args}
 }
 
-// holdsData reports whether an object that is dropped and made again is another one: it has rows or a value, or
+// holdsData reports whether dropping and recreating the object yields a different object, because it has rows or a value, or
 // columns use it as their type.
 func holdsData(o *catalog.Object) bool {
 	switch o.Kind {
@@ -71,12 +71,12 @@ func isInvalidIndex(o *catalog.Object) bool {
 	return o != nil && o.Kind == catalog.Index && o.Settings[catalog.NotValid] != ""
 }
 
-// usable leaves out indexes whose build has not ended: until then they count as absent.
+// usable returns the objects without the indexes whose build has not finished. Those count as absent.
 func usable(s *catalog.Snapshot) []*catalog.Object {
 	return slices.DeleteFunc(slices.Clone(s.Objects), func(o *catalog.Object) bool { return isInvalidIndex(o) || isInvalidIndex(o.Up) })
 }
 
-// follow finds objects by their IDs, and those that were only made again by their names.
+// traceObjects matches old objects with current ones by ID, or by name if they were recreated and hold no data.
 func follow(was, now []*catalog.Object, byName bool) history {
 	h := history{byName: byName, next: make(map[catalog.ID]*catalog.Object, len(was))}
 	fresh := make(map[catalog.ID]*catalog.Object, len(now))
@@ -111,13 +111,13 @@ func follow(was, now []*catalog.Object, byName bool) history {
 	return h
 }
 
-// index finds the objects of one of the four snapshots.
+// index looks up the matches for one of the four snapshots.
 type index struct {
 	match map[catalog.ID]*match
 	pick  func(*match) *catalog.Object
 }
 
-// needs returns what the object needs in that snapshot, beginning with its parent.
+// needs returns the object's dependencies in that snapshot, starting with its parent.
 func (x index) needs(m *match) (all []*match) {
 	if o := x.pick(m); o != nil {
 		for _, id := range append([]catalog.ID{o.Parent}, o.Needs...) {
@@ -129,12 +129,12 @@ func (x index) needs(m *match) (all []*match) {
 	return all
 }
 
-// matching has the objects of two nodes.
+// matching has the matched objects of two nodes.
 type matching struct {
 	all                          []*match
 	ofWas, ofWant, ofHad, ofHave index
 	author, follower             history
-	// oldViews is set if a snapshot is of PostgreSQL 15 and another is not: views are printed differently since.
+	// oldViews is set if some snapshots are from PostgreSQL 15 and some from a later version, which prints views differently.
 	oldViews bool
 }
 
@@ -160,7 +160,7 @@ func (x *matching) add(m *match) *match {
 	return m
 }
 
-// matchBases pairs what the nodes had when they agreed, by name. A base that Settle has made can have a name twice.
+// matchBases pairs the objects of the two bases by name. A base that Settle has built can contain a name twice.
 func (x *matching) matchBases(was, had []*catalog.Object) {
 	waiting := make(map[label[*match]][]*match, len(was))
 	for _, o := range was {
@@ -185,7 +185,7 @@ func (x *matching) matchBases(was, had []*catalog.Object) {
 	}
 }
 
-// matchPresent pairs by name what only one node had, or none: it was made on each.
+// matchPresent pairs by name the current objects that are in only one base or in neither, because each node created its own.
 func (x *matching) matchPresent(want, have []*catalog.Object) {
 	lacking := map[label[*match]]*match{}
 	for _, o := range want {

@@ -11,10 +11,11 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// slot is a name that only one object can have.
+// nameSlot is a name that only one object can have at a time.
 type slot = label[*match]
 
-// slots returns the names that an object takes up in a snapshot. Relations share those of a schema, and so do types.
+// nameSlots returns the names that an object occupies in a snapshot. All relations in a schema share one namespace, and so do all
+// types.
 func slots(m *match, in index) []slot {
 	o := in.pick(m)
 	own := slot{in.match[o.Parent], o.Kind, o.Name, o.Args}
@@ -37,7 +38,7 @@ func slots(m *match, in index) []slot {
 	return []slot{own}
 }
 
-// freeNames finds the objects whose names others are to get. It reports whether it had to refuse a change.
+// freeNames finds the objects whose names other objects need. It reports whether it had to refuse a change.
 func (p *planner) freeNames() (refused bool) {
 	clear(p.displaced)
 	holders := make(map[slot]*match, len(p.all))
@@ -60,7 +61,7 @@ func (p *planner) freeNames() (refused bool) {
 			case h.is(catalog.Index) && samePrint(h.have.Definition, m.want.Facts[catalog.IndexDefinition]):
 				p.ready[m] = true
 			case m.is(catalog.Index) && samePrint(m.want.Definition, h.have.Facts[catalog.IndexDefinition]):
-				m.fate, m.unsettled = keep, true // the author has yet to add the constraint
+				m.fate, m.unsettled = keep, true // the origin has yet to add the constraint
 			case m.problem == "":
 				m.clash(h.have.String() + " has that name on the other node")
 				refused = true
@@ -79,7 +80,7 @@ func (p *planner) prepare() {
 		values := p.below[enum]
 		from := len(p.out)
 		p.renameAll(values, Prepare)
-		for len(p.out) > from+1 { // in one transaction, since they may be swapped
+		for len(p.out) > from+1 { // combine into one transaction, because values may be swapped
 			p.out[from].SQL = append(p.out[from].SQL, p.out[from+1].SQL...)
 			p.out = slices.Delete(p.out, from+1, from+2)
 		}
@@ -100,7 +101,7 @@ func (p *planner) rename() {
 	all := slices.DeleteFunc(slices.Clone(p.all), func(m *match) bool {
 		return m.is(catalog.EnumValue) || !m.moved && !p.displaced[m] && !(m.is(catalog.Schema) && m.fate == create)
 	})
-	// The arguments of functions are spelled with the names that types have now.
+	// Rename functions first: their argument lists use the current names of the types.
 	rank := map[catalog.Kind]int{catalog.Function: -1}
 	slices.SortStableFunc(all, func(a, b *match) int { return cmp.Compare(rank[a.object().Kind], rank[b.object().Kind]) })
 	p.renameAll(all, Shape)
@@ -114,8 +115,8 @@ func (p *planner) rename() {
 	}
 }
 
-// firstName returns the name under which a sequence is created, and what gives it its own then. PostgreSQL creates no
-// sequence with the name of a type, although the two can come to share one.
+// firstName returns the name under which to create a sequence, and the statements that then give it its final name. PostgreSQL
+// refuses to create a sequence with the name of a type, although a rename can give them the same name.
 func (p *planner) firstName(sequence *match) (first string, then []string) {
 	in := sequence.within(catalog.Schema)
 	if !p.types[slot{parent: in, name: sequence.name}] {
@@ -125,7 +126,7 @@ func (p *planner) firstName(sequence *match) (first string, then []string) {
 	return first, []string{"ALTER SEQUENCE " + first + " RENAME TO " + schema.QuoteIdent(sequence.name)}
 }
 
-// renameAll moves what is in the way aside first, so that names can be swapped.
+// renameAll renames objects. It first gives those that are in the way a temporary name, so that names can be swapped.
 func (p *planner) renameAll(all []*match, stage Stage) {
 	to := func(m *match, name string) {
 		if m.name != name && !p.inherits(m) {
@@ -135,7 +136,7 @@ func (p *planner) renameAll(all []*match, stage Stage) {
 	}
 	for _, m := range all {
 		if p.displaced[m] || m.moved && m.up != p.wantedUp(m) && m.name != m.want.Name {
-			id := cmp.Or(m.was, m.have).ID // the author's, so that all followers have the same name
+			id := cmp.Or(m.was, m.have).ID // prefer the origin's ID, so that all targets use the same name
 			to(m, fmt.Sprintf("%s%d_%d", AsidePrefix, id.OID, id.Sub))
 		}
 	}
@@ -160,13 +161,13 @@ func (p *planner) renameAll(all []*match, stage Stage) {
 	}
 }
 
-// isOwned reports whether it is a sequence that goes with its table to another schema or owner.
+// isOwned reports whether the object is an owned sequence, which follows its table to another schema or owner.
 func (p *planner) isOwned(m *match) bool {
 	by := p.child(m, catalog.OwnedBy, p.ofHave)
 	return by != nil && !p.early[by]
 }
 
-// ref is the object's present name, as SQL.
+// ref returns the object's current name, as SQL.
 func (m *match) ref() string {
 	name := schema.QuoteIdent(m.name)
 	switch o := m.object(); o.Kind {
@@ -181,7 +182,7 @@ func (m *match) ref() string {
 	return m.within(catalog.Schema).ref() + "." + name
 }
 
-// target is the object as ALTER, DROP and COMMENT ON name it.
+// sqlName returns the object as ALTER, DROP and COMMENT ON refer to it, with its kind.
 func (m *match) target() string {
 	switch m.object().Kind {
 	case catalog.Enum:

@@ -6,18 +6,20 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// unit is an object in a schema with its parts, or an object at the top by itself, under one name in four snapshots.
+// unit groups what has one name in the four snapshots: an object in a schema together with its parts, or a top-level object
+// alone.
 type unit struct {
-	// versions are those that the author had and has, and those that the follower had and has.
+	// versions are the unit's objects in the origin's base and current schema, then in the target's base and current schema.
 	versions [4][]*catalog.Object
-	// needs and users lead to other units. Those that only have a foreign key to it are its referrers: no change goes on through that.
+	// needs are the units that this one depends on, and users those that depend on it. referrers only have a foreign key to it; a
+	// change does not propagate through those.
 	needs, users, referrers []*unit
-	// twice is set if a snapshot has two of the name.
+	// twice is set if a snapshot has two objects with this name.
 	twice          bool
 	affected, kept bool
 }
 
-// quiet reports whether neither node has changed it, and both define it alike.
+// unchanged reports whether neither node has changed the unit, and both have the same definition.
 func (u *unit) quiet() bool {
 	was, want, had, have := u.versions[0], u.versions[1], u.versions[2], u.versions[3]
 	return !u.twice && slices.EqualFunc(was, want, (*catalog.Object).Equal) && slices.EqualFunc(had, have, (*catalog.Object).Equal) &&
@@ -26,7 +28,7 @@ func (u *unit) quiet() bool {
 		})
 }
 
-// affect keeps a unit that may have to be changed, and those that may have to make way for that.
+// affect keeps a unit that may need a change, and the dependent units that may have to be dropped and recreated for it.
 func (u *unit) affect() {
 	if u.affected {
 		return
@@ -51,8 +53,8 @@ func (u *unit) keep() {
 	}
 }
 
-// narrow leaves out of two sides what a plan in either direction neither changes nor looks at, so that planning costs little
-// in a large schema. It also returns what it has left out of each side's present schema.
+// narrow removes from two sides everything that a plan in either direction would neither change nor look at, so that planning
+// stays cheap in a large schema. It also returns the objects that it removed from each side's current schema.
 func narrow(a, b Side) (narrowA, narrowB Side, restA, restB []*catalog.Object) {
 	if a.Was.Database != a.Now.Database || b.Was.Database != b.Now.Database {
 		return a, b, nil, nil
@@ -65,7 +67,7 @@ func narrow(a, b Side) (narrowA, narrowB Side, restA, restB []*catalog.Object) {
 		if !u.quiet() {
 			u.affect()
 		} else if kind := u.versions[0][0].Kind; kind == catalog.Enum || kind == catalog.Domain {
-			u.keep() // a new sequence may have its name
+			u.keep() // a new sequence may have the same name
 		}
 	}
 	var kept, rest [4][]*catalog.Object
@@ -111,9 +113,9 @@ func unitsOf(schemas [4]*catalog.Snapshot) (all map[label[string]]*unit, spans [
 	return all, spans
 }
 
-// relate connects the units as one node's objects need each other, before and now.
+// relate links the units according to the dependencies between one node's objects, in its base and now.
 func relate(before, now []span) {
-	key := func(id catalog.ID) uint64 { return uint64(id.Class)<<32 | uint64(id.OID) } // a column goes by its table
+	key := func(id catalog.ID) uint64 { return uint64(id.Class)<<32 | uint64(id.OID) } // a column counts as its table
 	spans := slices.Concat(before, now)
 	home := make(map[uint64]span, 2*len(now))
 	for _, s := range spans {
@@ -131,7 +133,7 @@ func relate(before, now []span) {
 			switch {
 			case o.Kind != catalog.Constraint || o.Facts[catalog.Variety] != "f":
 				other.unit.users = append(other.unit.users, s.unit)
-			case other.objects[0].Has(catalog.Partitioned): // it decides how a partition is dropped
+			case other.objects[0].Has(catalog.Partitioned): // the foreign key affects how a partition is dropped
 				other.unit.needs = append(other.unit.needs, s.unit)
 			default:
 				other.unit.referrers = append(other.unit.referrers, s.unit)

@@ -8,14 +8,14 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// Settings are those of a session that runs the statements of changes.
+// Settings returns the settings for a session that runs the statements of changes.
 func Settings() []db.Setting {
 	return append(db.TextSettings(), db.Set("standard_conforming_strings", "on"), db.Set("check_function_bodies", "off"))
 }
 
-// Plan returns what the follower still needs of the changes that the author has made, in their order. Differences that
-// are older than the two bases are left alone. After any of the transactions it can be called again with the follower's
-// new schema, and returns the rest. Called for the opposite direction, it does not take that half-done state for a change.
+// Plan returns, in order, the changes that the origin has made and the target still needs. Differences that predate the two bases
+// are left alone. After any of the resulting transactions, Plan can be called again with the target's new schema to get the rest.
+// A call for the opposite direction does not mistake that intermediate state for a change made on the target.
 func Plan(author, follower Side) []Change {
 	if author.Was == author.Now {
 		return nil
@@ -24,7 +24,7 @@ func Plan(author, follower Side) []Change {
 	return newPlanner(author, follower, false).changes()
 }
 
-// Compare returns what makes one schema equal to another. It goes by names, so it sees no renames.
+// Compare returns the changes that make have equal to want. It matches objects by name, so it does not detect renames.
 func Compare(have, want *catalog.Snapshot) []Change {
 	return newPlanner(Side{have, want}, Side{have, have}, true).changes()
 }
@@ -34,19 +34,19 @@ func Changed(s Side) bool { return len(Plan(s, Side{s.Was, s.Was})) > 0 }
 
 type planner struct {
 	*matching
-	// target is the follower's present schema.
+	// targetSchema is the target's current schema.
 	target *catalog.Snapshot
-	// invalid has its indexes whose build has not ended.
+	// invalid has the target's indexes whose build has not finished.
 	invalid []*catalog.Object
-	// below has the children of each object on either node, dependents what needs it on the follower.
+	// below has each object's children on either node. dependents has the objects that depend on it on the target.
 	below, dependents map[*match][]*match
-	// partitions has those of each table on the author.
+	// partitions has each table's partitions on the origin.
 	partitions map[*match][]*match
-	// early has what is dropped at the beginning of the stage Shape.
+	// early has the objects that are dropped at the start of the stage Shape.
 	early map[*match]bool
-	// displaced has what must give up its name, ready the indexes that were built for a constraint that is yet to be added.
+	// displaced has the objects that must give up their names. ready has the constraints whose index is already built.
 	displaced, ready map[*match]bool
-	// types has the names of enums and domains, once all is renamed.
+	// types has the names of enums and domains after all renames.
 	types map[slot]bool
 	out   []Change
 }
@@ -57,7 +57,7 @@ func newPlanner(author, follower Side, byName bool) *planner {
 	return p
 }
 
-// decided returns a planner that has yet to resolve what follows from the fates of the objects.
+// decided returns a planner that has chosen an action for each object, but has not yet resolved the consequences.
 func decided(author, follower Side, byName bool) *planner {
 	p := &planner{
 		matching: matchAll(author, follower, byName), target: follower.Now,
@@ -81,7 +81,7 @@ func decided(author, follower Side, byName bool) *planner {
 	return p
 }
 
-// connect puts the objects into the author's order, and finds their relatives.
+// connect sorts the objects into the origin's order, and finds their children, dependents and partitions.
 func (p *planner) connect(want *catalog.Snapshot) {
 	ordered := make([]*match, 0, len(p.all))
 	for _, o := range want.Objects {
@@ -113,7 +113,7 @@ func (p *planner) wantedUp(m *match) *match {
 	return p.ofWant.match[m.want.Parent]
 }
 
-// child returns the child of a kind of which there is one at most, as a snapshot has it.
+// child returns an object's child of the given kind in a snapshot. It is for kinds of which there is at most one.
 func (p *planner) child(m *match, kind catalog.Kind, in index) *match {
 	for _, c := range p.below[m] {
 		if o := in.pick(c); o != nil && o.Kind == kind {
@@ -123,7 +123,7 @@ func (p *planner) child(m *match, kind catalog.Kind, in index) *match {
 	return nil
 }
 
-// attachedTo returns the parent that an Attachment names in a snapshot; nil for anything else.
+// attachedTo returns the partitioned parent that an Attachment names in a snapshot; nil for any other object.
 func (p *planner) attachedTo(m *match, in index) *match {
 	if m == nil || in.pick(m) == nil || !m.is(catalog.Attachment) || len(in.pick(m).Needs) == 0 {
 		return nil
@@ -131,14 +131,14 @@ func (p *planner) attachedTo(m *match, in index) *match {
 	return in.match[in.pick(m).Needs[0]]
 }
 
-// stays reports whether a table remains the partition that it is on the follower, so that what is done to its parent
-// reaches it.
+// staysAttached reports whether a table is a partition on the target and remains one, so that changes to its parent cascade to
+// it.
 func (p *planner) stays(table *match) bool {
 	a := p.child(table, catalog.Attachment, p.ofHave)
 	return a != nil && !p.early[a]
 }
 
-// inherits reports whether a column or a check constraint is changed together with that of the parent table.
+// inherits reports whether a column or check constraint is changed automatically with that of the parent table.
 func (p *planner) inherits(m *match) bool {
 	o := cmp.Or(m.have, m.want)
 	if !o.Has(catalog.Inherited) || m.is(catalog.Constraint) && o.Facts[catalog.Variety] != "c" {
@@ -147,7 +147,7 @@ func (p *planner) inherits(m *match) bool {
 	return p.stays(m.up) || p.child(m.up, catalog.Other, p.ofHave) != nil
 }
 
-// depth is how many partitioned tables are above the table of an object on the author.
+// depth returns the nesting level of an object's table in its partition tree on the origin.
 func (p *planner) depth(m *match) (n int) {
 	for t := m.within(catalog.Table); t != nil; n++ {
 		t = p.attachedTo(p.child(t, catalog.Attachment, p.ofWant), p.ofWant)
@@ -162,7 +162,7 @@ func (m *match) within(kinds ...catalog.Kind) *match {
 	return m
 }
 
-// changes writes the statements. Their order is that of the stages, so names are those of their time.
+// changes generates the statements. It does so in stage order, so each statement uses the names that are valid when it runs.
 func (p *planner) changes() []Change {
 	p.prepare()
 	p.dropEarly()
@@ -170,7 +170,7 @@ func (p *planner) changes() []Change {
 	p.define()
 	p.dropLate()
 	for _, m := range p.all {
-		// The problem of a parent stands for those of its parts, unless it is one that the status passes over.
+		// A parent's problem covers those of its parts, unless it is too minor to appear in the status.
 		if m.problem != "" && (m.up == nil || m.up.problem == "" || !matters(m.up.have, m.up.want)) {
 			p.out = append(p.out, p.manual(m))
 		}
@@ -179,7 +179,7 @@ func (p *planner) changes() []Change {
 	return p.out
 }
 
-// emit adds a change that has statements.
+// emit adds a change, unless it has no statements.
 func (p *planner) emit(m *match, c Change) {
 	if len(c.SQL) == 0 {
 		return
@@ -191,7 +191,7 @@ func (p *planner) emit(m *match, c Change) {
 	p.out = append(p.out, c)
 }
 
-// manual describes a change that is left to a person, with the SQL that would give the follower the author's version.
+// manual describes a change that is left to an operator, with the SQL that would give the target the origin's version.
 func (p *planner) manual(m *match) Change {
 	c := Change{Stage: Manual, Op: Alter, From: m.have, To: m.want, Problem: m.problem, Conflict: m.conflict, Owner: m.object().Owner()}
 	switch {

@@ -9,11 +9,12 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// PostgreSQL prints some expressions otherwise once it has parsed its own print of them. So a node that has followed, or was
-// filled from a dump, has other words for the author's definition. To compare two prints, the steps that the parser takes are
-// taken here on both. Each keeps the meaning, so definitions that differ stay apart. What is stored and run is the server's text.
+// PostgreSQL prints some expressions differently after it has parsed its own output. So a node that received a definition from
+// Healer or from a dump prints it differently than the origin. To compare two printed definitions, this file applies the parser's
+// transformations to both. Each transformation preserves the meaning, so different definitions stay different. This is only used
+// for comparing: the server's own text is what gets stored and run.
 
-// samePrint reports whether two texts that a server has printed are prints of one definition.
+// samePrint reports whether two texts printed by a server represent the same definition.
 func samePrint(a, b string) bool {
 	if a == b {
 		return true
@@ -28,7 +29,7 @@ func sameSetting(s catalog.Setting, a, b string) bool {
 	return a == b || s == catalog.DomainDefault && samePrint(a, b)
 }
 
-// term is a token, or an opening bracket with all up to the closing one.
+// term is a token, or an opening bracket with everything up to the closing one.
 type term struct {
 	text  string
 	inner terms
@@ -40,7 +41,7 @@ func (ts terms) equal(other terms) bool {
 	return slices.EqualFunc(ts, other, func(a, b term) bool { return a.text == b.text && a.inner.equal(b.inner) })
 }
 
-// at returns the text of a term; it is empty beyond both ends.
+// at returns the text of term i; empty if i is out of range.
 func (ts terms) at(i int) string {
 	if i < 0 || i >= len(ts) {
 		return ""
@@ -52,10 +53,10 @@ func (ts terms) has(texts ...string) bool {
 	return slices.ContainsFunc(ts, func(t term) bool { return slices.Contains(texts, t.text) })
 }
 
-// token matches a constant, a name, an operator, the tag that opens the source of a function, or else one character.
+// token matches a constant, a name, an operator, the dollar quote that opens a function body, or else one character.
 var token = regexp.MustCompile(`^(?s:'(?:[^']|'')*'|"(?:[^"]|"")*"|\$[a-z]*\$|\d[\w.]*|\w+|::|[-+*/<>=~!@#%^&|?` + "`" + `]+|.)`)
 
-// nextToken returns the token that a text begins with. The source of a function is one, since the server keeps it as written.
+// nextToken returns the first token of a text. A function body is a single token, because the server stores it as written.
 func nextToken(text string) string {
 	t := token.FindString(text)
 	if len(t) > 1 && t[0] == '$' {
@@ -91,7 +92,7 @@ func parsePrint(text string) (_ terms, ok bool) {
 	}
 }
 
-// flattened turns (a AND b) AND c into a AND b AND c, and likewise for OR. BETWEEN and comparisons of rows leave such nests.
+// flattened turns (a AND b) AND c into a AND b AND c, and likewise for OR. BETWEEN and row comparisons produce such nesting.
 func (ts terms) flattened() terms {
 	op := ts.at(1)
 	other := map[string]string{"AND": "OR", "OR": "AND"}[op]
@@ -101,7 +102,7 @@ func (ts terms) flattened() terms {
 	return slices.Concat(ts[0].inner, ts[1:])
 }
 
-// reparsed rewrites what is cast among the terms of one pair of brackets.
+// reparsed normalises the casts among the terms within one pair of brackets.
 func (ts terms) reparsed() (out terms) {
 	for i := 0; i < len(ts); i++ {
 		if ts[i].text != "::" {
@@ -113,7 +114,7 @@ func (ts terms) reparsed() (out terms) {
 		if pushed, ok := out.castInside(to); ok {
 			out = pushed
 		} else {
-			// A constant in a column without a name gets that of its type.
+			// An unnamed output column that is a constant is named after its type. Ignore that alias.
 			if isConstant(out.at(len(out)-1)) && ts.at(end) == "AS" && len(to) > 0 && strings.Trim(ts.at(end+1), `"`) == to.columnName() {
 				end += 2
 			}
@@ -126,7 +127,7 @@ func (ts terms) reparsed() (out terms) {
 
 func isConstant(text string) bool { return text == "NULL" || strings.HasPrefix(text, "'") }
 
-// typeName returns the type that the terms begin with. The server prints types in lower case, and key words in upper case.
+// typeName returns the type name at the start of the terms. The server prints types in lower case and keywords in upper case.
 func (ts terms) typeName() terms {
 	for i, t := range ts {
 		switch c := t.text[0]; {
@@ -139,7 +140,7 @@ func (ts terms) typeName() terms {
 	return ts
 }
 
-// columnName is what the parser calls a column that is a constant of this type.
+// columnName returns the name that the parser gives an output column that is a constant of this type.
 func (ts terms) columnName() string {
 	var words []string
 	for _, t := range ts {
@@ -157,8 +158,8 @@ func (ts terms) columnName() string {
 	}[name], name)
 }
 
-// castInside moves a cast of the ARRAY that the terms end with to its elements: (ARRAY[a, b])::text[] becomes
-// ARRAY[(a)::text, (b)::text]. That is what becomes of IN on a varchar.
+// castInside moves the cast of a trailing ARRAY to its elements: (ARRAY[a, b])::text[] becomes ARRAY[(a)::text, (b)::text]. The
+// parser does this to IN lists on a varchar.
 func (ts terms) castInside(to terms) (_ terms, ok bool) {
 	n := len(ts)
 	if len(to) < 2 || to.at(len(to)-1) != "[" {
@@ -181,8 +182,8 @@ func (ts terms) castInside(to terms) (_ terms, ok bool) {
 
 func (ts terms) isArray() bool { return len(ts) == 2 && ts.at(0) == "ARRAY" && ts.at(1) == "[" }
 
-// castElements casts each element of an ARRAY. It fails unless one shows that they are no arrays themselves, as columns may
-// be: those would be cast to an array, which is something else.
+// castElements casts each element of an ARRAY. It fails unless at least one element is provably a scalar: column references could
+// be arrays themselves, and would then need a cast to the array type.
 func (ts terms) castElements(to terms, enclose bool) (_ terms, ok bool) {
 	var out terms
 	for _, e := range ts[1].inner.elements() {

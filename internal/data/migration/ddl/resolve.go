@@ -7,8 +7,8 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// resolve draws the consequences of the decisions: what is in the way is dropped and made again, and what needs
-// something that cannot be had is left to a person too.
+// resolve works out the consequences of the decisions. Objects that block a change are dropped and recreated, and changes that
+// depend on something unavailable are also left to an operator.
 func (p *planner) resolve() {
 	if !slices.ContainsFunc(p.all, (*match).pending) {
 		return
@@ -23,7 +23,7 @@ func (p *planner) resolve() {
 	}
 }
 
-// clearWay finds what is dropped early. It reports whether it had to refuse a change.
+// findEarlyDrops finds the objects to drop at the start of the stage Shape. It reports whether it had to refuse a change.
 func (p *planner) clearWay() (refused bool) {
 	clear(p.early)
 	for _, m := range p.all {
@@ -58,20 +58,20 @@ func (p *planner) clearWay() (refused bool) {
 	return refused
 }
 
-// goesFirst reports whether an object is dropped at the beginning. Tables and columns stay until the changes in flight
-// have arrived, and with them what they need.
+// mustDropEarly reports whether a removed object is dropped at the start. Tables and columns, and the objects that they depend
+// on, are kept until the rows that are still being replicated have arrived.
 func (p *planner) goesFirst(m *match) bool {
 	switch {
 	case m.is(catalog.Column):
-		return m.have.Has(catalog.Variety) && m.up.fate != remove // generated
+		return m.have.Has(catalog.Variety) && m.up.fate != remove // a generated column
 	case holdsData(m.have), m.is(catalog.Schema, catalog.Extension, catalog.EnumValue, catalog.Other), m.have.Has(catalog.OfIdentity):
 		return false
 	case m.is(catalog.OwnedBy):
-		return true // or the column would take the sequence along while others need it
+		return true // or dropping the column would drop a sequence that others need
 	case m.is(catalog.Function):
 		return !p.servesData(m)
 	case m.is(catalog.Attachment) && m.up.is(catalog.Table) && m.up.fate == remove:
-		parent := p.attachedTo(m, p.ofHave) // its bounds may be needed
+		parent := p.attachedTo(m, p.ofHave) // a new partition may need its bounds
 		return slices.ContainsFunc(p.partitions[parent], func(t *match) bool { return p.child(t, catalog.Attachment, p.ofWant).fate != keep })
 	}
 	return m.up == nil || m.up.fate != remove || m.is(catalog.View, catalog.MaterializedView, catalog.Statistics) || m.isForeignKey() && !m.have.Has(catalog.Inherited)
@@ -81,15 +81,15 @@ func (m *match) isForeignKey() bool {
 	return m.is(catalog.Constraint) && m.object().Facts[catalog.Variety] == "f"
 }
 
-// servesData reports whether a table, a column or a type needs a function, directly or not.
+// neededByData reports whether a table, a column or a type depends on a function, directly or indirectly.
 func (p *planner) servesData(m *match) bool {
 	return slices.ContainsFunc(p.dependents[m], func(d *match) bool {
 		return holdsData(d.have) || d.is(catalog.Function) && p.servesData(d)
 	})
 }
 
-// gather adds objects and all that depend on them. It returns one that cannot be dropped for that: it has data, or the
-// author could not supply it again.
+// gather adds the roots and all their dependents to found. If one of them cannot be dropped, because it holds data or cannot be
+// recreated from the origin, gather returns it.
 func (p *planner) gather(roots []*match, found map[*match]bool) (obstacle *match) {
 	for _, m := range roots {
 		if found[m] || p.early[m] {
@@ -102,7 +102,7 @@ func (p *planner) gather(roots []*match, found map[*match]bool) (obstacle *match
 		found[m] = true
 		next := p.dependents[m]
 		if parent := p.attachedTo(m, p.ofHave); parent != nil && !parent.is(catalog.Table) && (found[parent] || p.early[parent]) && !p.leaves(m.up.up) {
-			next = append(slices.Clone(next), m.up) // the index of a partition goes with that of its parent
+			next = append(slices.Clone(next), m.up) // a partition's index is dropped with the parent's index
 		}
 		if obstacle := p.gather(next, found); obstacle != nil {
 			return obstacle
@@ -111,13 +111,13 @@ func (p *planner) gather(roots []*match, found map[*match]bool) (obstacle *match
 	return nil
 }
 
-// leaves reports whether a table is detached.
+// isBeingDetached reports whether this plan detaches the table from its parent.
 func (p *planner) leaves(table *match) bool {
 	a := p.child(table, catalog.Attachment, p.ofHave)
 	return a != nil && (a.fate == rebuild || a.fate == remove && p.goesFirst(a))
 }
 
-// strandedBy returns something that stays as it is and keeps an object from being dropped.
+// blockerOfDrop returns a dependent object that is being kept and so prevents m from being dropped; nil if there is none.
 func (p *planner) strandedBy(m *match) *match {
 	for _, d := range p.dependents[m] {
 		goesAlong := d.up == m || d.up == m.up && d.is(catalog.Index, catalog.Constraint) || d.is(catalog.Statistics, catalog.OwnedBy) || d.up != nil && d.up.fate == remove
@@ -128,7 +128,7 @@ func (p *planner) strandedBy(m *match) *match {
 	return nil
 }
 
-// checkNeeds refuses what needs an object that the follower will not have. It reports whether there was any.
+// checkNeeds refuses the changes that depend on an object that the target will not have. It reports whether there were any.
 func (p *planner) checkNeeds() (refused bool) {
 	for _, m := range p.all {
 		if m.want == nil || m.fate == keep && !m.moved {

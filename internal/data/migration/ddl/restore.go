@@ -6,8 +6,8 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// Excerpt returns a Side on which the gone objects that the roots need, and the roots themselves, were made. It has nothing
-// else but what they refer to. As the author of a Plan it brings them back, on any node.
+// Excerpt returns a Side on which the roots, and the dropped (gone) objects that they depend on, appear as newly created. Apart
+// from these it only contains the objects that they refer to. Used as the origin of a Plan, it recreates them on any node.
 func Excerpt(s *catalog.Snapshot, roots []*catalog.Object, gone func(*catalog.Object) bool) Side {
 	objects, children := map[catalog.ID]*catalog.Object{}, map[catalog.ID][]*catalog.Object{}
 	for _, o := range s.Objects {
@@ -39,7 +39,7 @@ func Excerpt(s *catalog.Snapshot, roots []*catalog.Object, gone func(*catalog.Ob
 	return Side{Now: s.With(all), Was: s.With(slices.DeleteFunc(all, gone))}
 }
 
-// Foresee returns the schema that a node would have with the objects of an excerpt that it lacks.
+// Foresee returns the schema that a node would have after the excerpt's missing objects were created.
 func Foresee(now *catalog.Snapshot, excerpt Side) *catalog.Snapshot {
 	has := make(map[string]catalog.ID, len(now.Objects))
 	for _, o := range now.Objects {

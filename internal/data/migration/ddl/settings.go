@@ -12,7 +12,7 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// adjust alters the settings in which an object, as it is by then, differs from the author's.
+// adjust alters the settings in which the object differs from the origin's version. is has its state at that point of the plan.
 func (p *planner) adjust(m *match, settings []catalog.Setting, is *catalog.Object) {
 	for _, s := range settings {
 		want := m.want.Settings[s]
@@ -44,7 +44,7 @@ func (p *planner) adjust(m *match, settings []catalog.Setting, is *catalog.Objec
 	}
 }
 
-// setting returns the statements that give an object the author's value of a setting.
+// setting returns the statements that give an object the origin's value of a setting.
 func (p *planner) setting(m *match, s catalog.Setting, is *catalog.Object) []string {
 	want := m.want.Settings[s]
 	either := func(set, unset string) string {
@@ -104,7 +104,8 @@ func (p *planner) setting(m *match, s catalog.Setting, is *catalog.Object) []str
 	return []string{sql}
 }
 
-// replicaIdentity sets that of a table. Where it is an index, that has the statement.
+// replicaIdentity returns the statement that sets a table's replica identity. For USING INDEX it belongs to the index's match,
+// not to the table's.
 func replicaIdentity(m *match) string {
 	want := m.want.Settings[catalog.ReplicaIdentity]
 	switch {
@@ -116,7 +117,7 @@ func replicaIdentity(m *match) string {
 	return ""
 }
 
-// decode reads a setting that the server has written as JSON. An empty one is the zero value.
+// decode parses a setting that the server generated as JSON. An empty setting yields the zero value.
 func decode[T any](text string) (v T) {
 	_ = json.Unmarshal([]byte(text), &v)
 	return v
@@ -147,7 +148,7 @@ func optionsSetting(m *match, is *catalog.Object) (sql []string) {
 
 type privileges = map[string][]string
 
-// grantsAtBirth returns what a new object may have been granted by default, on the follower.
+// initialGrants returns the privileges that a new object may get on the target, by default or from ALTER DEFAULT PRIVILEGES.
 func (p *planner) grantsAtBirth(m *match) string {
 	if !m.is(catalog.Schema, catalog.Table, catalog.View, catalog.MaterializedView, catalog.Sequence, catalog.Function, catalog.Enum, catalog.Domain, catalog.Composite) {
 		return ""
@@ -164,7 +165,7 @@ func (p *planner) grantsAtBirth(m *match) string {
 	if len(p.target.DefaultGrantees) > 0 && all[""] != nil {
 		all[""] = []string{"unknown"}
 	}
-	text, _ := json.Marshal(all) // strings cannot fail
+	text, _ := json.Marshal(all) // cannot fail for strings
 	return string(text)
 }
 
@@ -203,7 +204,7 @@ func granting(m *match, has, wants string) (sql []string) {
 	return sql
 }
 
-// privilegeChanges revokes no more than it must, because what is revoked on a table is revoked on its columns too.
+// privilegeChanges revokes as little as possible, because revoking a privilege on a table also revokes it on the columns.
 func privilegeChanges(have, want []string) (revoke, grant []string) {
 	if slices.ContainsFunc(have, func(name string) bool { return name == "unknown" || strings.HasPrefix(name, "ALL") }) {
 		return []string{"ALL"}, want

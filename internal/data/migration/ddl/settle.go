@@ -8,8 +8,8 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// Settle returns new bases for two nodes: the present schema of each, except for the objects of which one still needs
-// a change of the other. If there are none, they are a.Now and b.Now themselves.
+// Settle returns new bases for two nodes. Each is the node's current schema, except that an object keeps its old version if
+// either node still needs the other's change to it. If there is no such object, the results are the pointers a.Now and b.Now.
 func Settle(a, b Side) (wasA, wasB *catalog.Snapshot) {
 	if a.Was == a.Now && b.Was == b.Now {
 		return a.Now, b.Now
@@ -22,7 +22,7 @@ func Settle(a, b Side) (wasA, wasB *catalog.Snapshot) {
 	return ofA.snapshot(a, restA), ofB.snapshot(b, restB)
 }
 
-// settle chooses the objects of the bases, and reports whether one of the nodes still needs a change.
+// chooseBaseObjects selects the objects for the new bases, and reports whether either node still needs a change.
 func settle(a, b Side) (ofA, ofB base, open bool) {
 	forth, back := newPlanner(a, b, false), newPlanner(b, a, false)
 	for _, m := range forth.all {
@@ -45,7 +45,7 @@ func settle(a, b Side) (ofA, ofB base, open bool) {
 	return ofA, ofB, open
 }
 
-// counterpart finds the object of a planner for the opposite direction.
+// counterpart returns this planner's match for m, which comes from the planner for the opposite direction.
 func (p *planner) counterpart(m *match) *match {
 	find := func(o *catalog.Object, in index) *match {
 		if o == nil {
@@ -56,11 +56,11 @@ func (p *planner) counterpart(m *match) *match {
 	return cmp.Or(find(m.want, p.ofHave), find(m.have, p.ofWant), find(m.was, p.ofHad), find(m.had, p.ofWas))
 }
 
-// isBegun marks in a base what begun has returned.
+// isBegun marks the objects in a base that begun returned.
 const isBegun catalog.Fact = "begun"
 
-// begun returns an object that both nodes have made as it is on the one that is not done with it. Without a base, that
-// one would be taken for its author if the other dropped it meanwhile.
+// begun returns the base versions of an object that both nodes have created but one has not finished building. Both get the
+// settings of the unfinished one. Without a base, that node would be mistaken for the object's origin if the other dropped it.
 func begun(m *match) (a, b *catalog.Object) {
 	x, y := *m.want, *m.have
 	if m.pending() {
@@ -71,7 +71,8 @@ func begun(m *match) (a, b *catalog.Object) {
 	return withFact(x, isBegun, "yes"), withFact(y, isBegun, "yes")
 }
 
-// notRewritten returns a table with the file that it had. By that the values of its open columns are known to be new.
+// notRewritten returns the table with its previous relfilenode, so that later plans still see that its pending columns have new
+// values.
 func notRewritten(now, before *catalog.Object) *catalog.Object {
 	if now == nil || before == nil {
 		return now
@@ -86,7 +87,7 @@ func withFact(o catalog.Object, f catalog.Fact, value string) *catalog.Object {
 	return &o
 }
 
-// base collects old and present objects of one node.
+// base collects the old and current objects that make up one node's new base.
 type base struct {
 	objects []*catalog.Object
 	parents []*match
@@ -107,7 +108,7 @@ func (b *base) add(m *match, o *catalog.Object, before, now index, old bool) {
 	b.objects, b.parents, b.ids[m] = append(b.objects, &c), append(b.parents, now.match[o.Parent]), o.ID
 }
 
-// snapshot gives each object the ID of the version of its parent that was chosen, and adds the rest of the schema.
+// snapshot builds the base. It points each object at the chosen version of its parent, and adds the rest of the schema.
 func (b *base) snapshot(s Side, rest []*catalog.Object) *catalog.Snapshot {
 	for i, o := range b.objects {
 		if id, ok := b.ids[b.parents[i]]; ok {

@@ -1,5 +1,5 @@
-// Package drift finds where the schemas of the nodes differ, and the tables that take writes and are not replicated. A
-// command reads them once; an agent watches them, and tells what is new from what it has found at first sight.
+// Package drift finds differences between the nodes' schemas, and tables that are written to but not replicated. A command reads
+// them once. An agent watches them continuously, and distinguishes new ones from those that existed when it first looked.
 package drift
 
 import (
@@ -19,7 +19,7 @@ const (
 	CodeUnpublished = "table_unpublished"
 )
 
-// Report is what is amiss with the schemas.
+// Report lists the problems found in the schemas.
 type Report struct {
 	Differences []ddl.Difference
 	Unpublished []Unpublished
@@ -28,17 +28,17 @@ type Report struct {
 // Unpublished is a table that no node publishes.
 type Unpublished struct {
 	Table topology.TableName
-	// Written are the nodes whose statistics have seen a write to it.
+	// Written are the nodes whose statistics show writes to the table.
 	Written []string
-	// Remedy publishes it.
+	// Remedy is the instruction for publishing the table.
 	Remedy string
 }
 
-// named is how many objects a finding names.
+// named is the maximum number of objects that a finding lists.
 const named = 5
 
-// Findings returns those of a node. A difference is that of the nodes that lack the object, or else of those that do not
-// have the version of most.
+// Findings returns the findings for one node. A difference is attributed to the nodes that lack the object, or else to those
+// whose version differs from the most common one.
 func (r Report) Findings(node string) (out []topology.Finding) {
 	var differences, tables []string
 	for _, d := range r.Differences {
@@ -77,7 +77,7 @@ func some(all []string, separator string) string {
 	return text
 }
 
-// describe says how a node departs from the others; it is empty if the difference is none of that node.
+// describe says how a node differs from the others. It is empty if the difference is not attributed to that node.
 func describe(d ddl.Difference, node string) string {
 	if slices.Contains(d.Missing, node) {
 		return fmt.Sprintf("%s is only on %s", d.Object, strings.Join(slices.Sorted(maps.Keys(d.On)), ", "))

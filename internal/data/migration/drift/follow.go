@@ -8,28 +8,29 @@ import (
 	"healer/topology"
 )
 
-// A node whose log does not grow is asked nothing. One that is written is asked for the activity of its catalogs, which
-// costs the same for any schema; for the sign when that has changed; and for the schema when the sign has.
+// Nodes are polled in steps of increasing cost. A node whose WAL does not grow is not queried at all. Otherwise catalog.Activity
+// is read, which costs the same for any schema. If that has changed, the schema's hash (catalog.Sign) is read, and if the hash
+// has changed, the schema itself.
 const (
-	// signEvery is how often the sign is read although the statistics have seen nothing, since they are late. Its
-	// scan may take one part in signShare of the time for that, and one in activeShare after activity, such as that of
-	// temporary tables. A reading of the schema may take one in readShare.
+	// signEvery is how often the hash is read even if the statistics show no activity, because statistics lag. The other three
+	// values limit the load: these periodic reads may take 1/signShare of the time, reads of the hash after catalog activity
+	// (such as temporary tables) 1/activeShare, and reads of the schema 1/readShare.
 	signEvery   = 30 * time.Second
 	signShare   = 1000
 	activeShare = 50
 	readShare   = 4
-	// longestPause bounds the pauses after activity: a server may have been slow for other reasons.
+	// longestPause caps the pauses that result from those limits, because a server may have been slow for unrelated reasons.
 	longestPause = 5 * time.Second
-	// idleEvery is how often a node is asked whose log seems not to grow.
+	// idleEvery is how often a node is queried even if its WAL does not seem to grow.
 	idleEvery = 5 * time.Minute
-	// unpublishedEvery is how often the writes to new tables that are not published are looked for.
+	// unpublishedEvery is how often new unpublished tables are checked for writes.
 	unpublishedEvery = 10 * time.Second
 )
 
-// follower keeps what was read of one node up to date.
+// nodeTracker keeps the state of one node up to date.
 type follower struct {
 	state
-	// identity, end and pulse are as they were just before the sign was last read.
+	// identity, end and pulse are the values from just before the schema's hash was last read.
 	identity topology.Identity
 	end      topology.LSN
 	pulse    pulse
@@ -41,27 +42,27 @@ type follower struct {
 
 type pulse struct {
 	Activity int64 `json:"activity"`
-	// Transactions stays the same while none ends.
+	// Transactions is pg_current_snapshot(), which stays the same until a transaction ends.
 	Transactions string `json:"transactions"`
 }
 
 func (s Source) pulse(ctx context.Context, node string) (p pulse, err error) {
-	ctx, cancel := context.WithTimeout(ctx, longestPause) // a server that hangs holds up the round
+	ctx, cancel := context.WithTimeout(ctx, longestPause) // a hanging server would block the whole round
 	defer cancel()
 	err = s.Servers[node].JSON(ctx, &p, "SELECT jsonb_build_object('activity', "+catalog.Activity()+", 'transactions', pg_current_snapshot()::text)")
 	return p, err
 }
 
-// round is what one look at the nodes goes by.
+// round has the parameters for one poll of all nodes.
 type round struct {
 	Source
 	obs   topology.Observation
 	every time.Duration
-	// force reads the sign whatever else says, relist the unpublished tables from time to time.
+	// force reads the schema's hash unconditionally. relist reads the unpublished tables periodically.
 	force, relist bool
 }
 
-// look brings the state up to date, as far as that is due. It reports whether it has read any of it again.
+// look updates the state if that is due. It reports whether it has read any part of the state again.
 func (f *follower) look(ctx context.Context, r round, n topology.NodeState, end topology.LSN) (read bool, err error) {
 	now := time.Now()
 	force := r.force || f.schema == nil || n.Identity != f.identity

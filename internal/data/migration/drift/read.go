@@ -15,17 +15,17 @@ import (
 	"healer/topology"
 )
 
-// busyTries is how often a schema is read that keeps changing meanwhile.
+// busyTries is how many times Schema tries to read a schema that keeps changing.
 const busyTries = 3
 
-// Source is where schemas are read.
+// Source reads schemas from the servers.
 type Source struct {
 	Servers map[string]*postgres.Server
-	// Local has the patterns of what is left out.
+	// Local has the patterns of schema.local: objects that match are left out.
 	Local []string
 }
 
-// Schema reads that of one node. For earlier see catalog.Read.
+// Schema reads the schema of one node. For earlier, see catalog.Read.
 func (s Source) Schema(ctx context.Context, node string, earlier *catalog.Snapshot) (*catalog.Snapshot, error) {
 	conn, err := s.Servers[node].Session(ctx)
 	if err != nil {
@@ -43,10 +43,10 @@ func (s Source) Schema(ctx context.Context, node string, earlier *catalog.Snapsh
 	}
 }
 
-// readLimit is how long a node may take, for the largest schemas.
+// readLimit is the timeout for reading one node. It must be enough for the largest schemas.
 const readLimit = time.Minute
 
-// Read compares the nodes of an observation that can be compared. With an error the report is of the others.
+// Read compares the Comparable nodes of an observation. If some cannot be read, it returns an error and a report on the others.
 func (s Source) Read(ctx context.Context, obs topology.Observation) (Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
@@ -67,7 +67,7 @@ func (s Source) Read(ctx context.Context, obs topology.Observation) (Report, err
 	return Report{Differences: ddl.Differences(schemasOf(read)), Unpublished: publishedNowhere(read)}, errors.Join(errs...)
 }
 
-// Comparable are the nodes that are up, and are not being filled.
+// Comparable returns the nodes that are reachable, not in recovery, and not being rebuilt.
 func Comparable(obs topology.Observation) []topology.NodeState {
 	return slices.DeleteFunc(slices.Clone(obs.Nodes), func(n topology.NodeState) bool { return !n.Reachable || n.InRecovery || obs.Rebuilding(n.Name) })
 }
@@ -75,7 +75,7 @@ func Comparable(obs topology.Observation) []topology.NodeState {
 // state is what was read of a node.
 type state struct {
 	schema *catalog.Snapshot
-	// unpublished is nil if it is not known what the node has to publish.
+	// unpublished is nil if it is not known which publications of the node the mesh uses.
 	unpublished map[uint32]unpublished
 }
 
@@ -94,7 +94,8 @@ type unpublished struct {
 	remedy  func(topology.TableName) string
 }
 
-// unpublishedSQL ends with a NOT, and needs the rest of the condition that the table c is unpublished. It does not ask pg_publication_tables, which locks.
+// unpublishedSQL ends with NOT; the caller appends the rest of the condition that table c is unpublished. It avoids
+// pg_publication_tables, which takes locks.
 const unpublishedSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('oid', c.oid::bigint,
 	'written', pg_stat_get_tuples_inserted(c.oid) + pg_stat_get_tuples_updated(c.oid) + pg_stat_get_tuples_deleted(c.oid) > 0)), '[]')
 FROM pg_class c WHERE c.oid >= 16384 AND c.relkind = 'r' AND c.relpersistence = 'p' AND NOT `
@@ -105,8 +106,8 @@ const inPublications = `EXISTS (SELECT FROM pg_publication WHERE pubname = ANY (
 		UNION SELECT oid FROM pg_class WHERE relkind IN ('r', 'p') AND relnamespace IN (SELECT pnnspid FROM pg_publication_namespace WHERE pnpubid IN (TABLE p))
 		UNION SELECT inhrelid FROM pg_inherits JOIN t ON inhparent = t.oid) TABLE t)`
 
-// unpublished reads the tables of a node that are in none of the publications that others subscribe to, or in no
-// replication set, by their OIDs.
+// unpublished returns, by OID, a node's tables that are in none of the publications that others subscribe to, or in no
+// replication set.
 func (s Source) unpublished(ctx context.Context, obs topology.Observation, n topology.NodeState) (map[uint32]unpublished, error) {
 	publications, known := publicationsOf(obs, n)
 	if !known {
@@ -130,7 +131,7 @@ func (s Source) unpublished(ctx context.Context, obs topology.Observation, n top
 	return out, nil
 }
 
-// publicationsOf returns those of a node that others subscribe to. They are not known if none does.
+// publicationsOf returns the node's publications that other nodes subscribe to. known is false if no node subscribes to it.
 func publicationsOf(obs topology.Observation, n topology.NodeState) (all []string, known bool) {
 	for _, other := range obs.Nodes {
 		if sub, ok := other.From(n.Name); ok {
@@ -149,7 +150,7 @@ func publishing(engine string, publications []string, table topology.TableName) 
 	return "on every node: SELECT " + add + "('default', " + postgres.Literal(name) + "); then: healer verify --repair --dry-run"
 }
 
-// publishedNowhere lists the tables that every node which has them leaves unpublished, whether or not they are written.
+// publishedNowhere lists the tables that are unpublished on every node that has them, whether or not they are written to.
 func publishedNowhere(states map[string]state) (out []Unpublished) {
 	found, published := map[topology.TableName]int{}, map[topology.TableName]bool{}
 	for _, node := range slices.Sorted(maps.Keys(states)) {

@@ -10,20 +10,20 @@ import (
 	"healer/topology"
 )
 
-// lasting is how long something must be amiss to count: a deployment that goes from node to node takes a while.
+// minAge is how long a problem must persist before it is reported, because a migration that is run node by node takes a while.
 const lasting = 30 * time.Second
 
-// Sight is what an agent has found when it first saw two nodes together. That does not count for the status, or a
-// mesh with harmless differences would turn unhealthy by an upgrade of Healer. It is stored as JSON.
+// Sight is the baseline: the problems that already existed when the agent first saw each pair of nodes together. They do not
+// affect the status, or else upgrading Healer would turn a mesh with harmless differences unhealthy. It is stored as JSON.
 type Sight struct {
-	// Differences has those of each pair of nodes that were seen together, each under two names.
+	// Differences has the differences of each pair of nodes that have been seen together. Each is listed under two aliases.
 	Differences map[string][]string `json:"differences"`
-	// Unpublished are the tables that no node published; nil until that was known.
+	// Unpublished are the tables that no node published; nil until they have been read.
 	Unpublished []string `json:"unpublished"`
 }
 
-// aliases identify the difference of two nodes by its name, which outlasts a REINDEX, and by its IDs, which outlast a
-// rename. They are nil if these two do not differ.
+// aliases identifies a difference between two nodes in two ways: by name, which survives a REINDEX, and by object IDs, which
+// survive a rename. It returns nil if these two nodes do not differ.
 func aliases(d ddl.Difference, a, b string) []string {
 	x, y := d.On[a], d.On[b]
 	switch {
@@ -37,7 +37,7 @@ func aliases(d ddl.Difference, a, b string) []string {
 	return nil
 }
 
-// sift returns the differences that are new, and forgets the old ones that are gone.
+// newDifferences returns the differences that are not in the baseline, and removes from the baseline those that no longer exist.
 func (s *Sight) sift(nodes []string, all []ddl.Difference) (fresh []ddl.Difference) {
 	all = slices.DeleteFunc(slices.Clone(all), func(d ddl.Difference) bool { return !d.Matters() })
 	isNew := make([]bool, len(all))
@@ -68,7 +68,8 @@ func (s *Sight) sift(nodes []string, all []ddl.Difference) (fresh []ddl.Differen
 	return fresh
 }
 
-// siftTables returns the unpublished tables that are new. It forgets none unless all nodes were read.
+// newUnpublished returns the unpublished tables that are not in the baseline. It removes tables from the baseline only if all
+// nodes were read.
 func (s *Sight) siftTables(all []Unpublished, complete bool) (fresh []Unpublished) {
 	known, still := setOf(s.Unpublished), []string{}
 	for _, u := range all {
@@ -92,7 +93,7 @@ func setOf(names []string) map[string]bool {
 	return set
 }
 
-// ages knows since when each thing is amiss.
+// ages records when each problem was first seen.
 type ages struct {
 	differences map[string]time.Time
 	tables      map[topology.TableName]time.Time
@@ -115,7 +116,7 @@ func (a ages) next(r Report, now time.Time) ages {
 	return next
 }
 
-// lasted leaves of a report what has been amiss for long enough.
+// lasted returns the problems of a report that have existed for at least minAge.
 func (a ages) lasted(r Report, now time.Time) Report {
 	return Report{
 		Differences: slices.DeleteFunc(slices.Clone(r.Differences), func(d ddl.Difference) bool { return now.Sub(a.differences[d.Object.Key()]) < lasting }),

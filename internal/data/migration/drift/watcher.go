@@ -18,23 +18,24 @@ import (
 // Options configure a Watcher.
 type Options struct {
 	Source
-	// Observation returns the latest one, End where a node's log is known to end.
+	// Observation returns the latest observation, and End the last known end of a node's WAL.
 	Observation func() topology.Observation
 	End         func(node string) topology.LSN
-	// Every is the least time between two questions to a node that is written.
+	// Every is the minimum time between two queries to a node that is being written to.
 	Every time.Duration
-	// Sight is what Store was last given.
+	// Sight is the value that was last passed to Store.
 	Sight Sight
 	Store func(Sight)
 	Log   *slog.Logger
 }
 
-// Watcher keeps the schemas of all nodes, and what is newly amiss with them. It is safe for concurrent use.
+// Watcher keeps the current schemas of all nodes, and the problems that have appeared since the baseline. It is safe for
+// concurrent use.
 type Watcher struct {
 	o       Options
 	changed chan struct{}
 
-	// looking is held for a round, and guards what follows it.
+	// looking is held during a round, and guards the three fields below it.
 	looking   sync.Mutex
 	followers map[string]*follower
 	compared  map[string]*catalog.Snapshot
@@ -46,7 +47,7 @@ type Watcher struct {
 	ages   ages
 }
 
-// NewWatcher returns one that has read nothing yet.
+// NewWatcher returns a Watcher that has not read anything yet.
 func NewWatcher(o Options) *Watcher {
 	w := &Watcher{
 		o: o, changed: make(chan struct{}, 1), followers: map[string]*follower{}, failures: map[string]string{}, latest: map[string]*catalog.Snapshot{},
@@ -71,21 +72,21 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// Refresh returns when Latest has every change that was committed before, on the nodes that can be read.
+// Refresh returns once Latest includes every change that was committed before the call, on all nodes that can be read.
 func (w *Watcher) Refresh(ctx context.Context) { w.look(ctx, true) }
 
-// Latest returns the schema of each node as it was last read, without what is local. The snapshot of a node stays
-// the same one while its schema does.
+// Latest returns the last schema read from each node, without the objects in schema.local. A node's pointer stays the same until
+// its schema changes.
 func (w *Watcher) Latest() map[string]*catalog.Snapshot {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return maps.Clone(w.latest)
 }
 
-// Changed gets a value when Latest has changed. It is for one reader.
+// Changed receives a value when Latest has changed. It supports only one reader.
 func (w *Watcher) Changed() <-chan struct{} { return w.changed }
 
-// Lasting returns what is amiss, was not at first sight, and has been for a while.
+// Lasting returns the problems that are not in the baseline and have existed for at least minAge.
 func (w *Watcher) Lasting(now time.Time) Report {
 	w.mu.Lock()
 	defer w.mu.Unlock()

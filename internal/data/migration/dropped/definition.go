@@ -1,4 +1,4 @@
-// Package dropped saves a table or a column, with its definition, before a schema change drops it, and brings it back.
+// Package dropped saves the rows and definition of a table or a column before a schema change drops it, and can restore them.
 package dropped
 
 import (
@@ -10,32 +10,33 @@ import (
 	"healer/topology"
 )
 
-// Fate is that of the saved rows. They are no versions that a repair has replaced.
+// Fate labels the rows that this package saves, to distinguish them from row versions that a repair replaced.
 const Fate gate.Fate = "dropped"
 
-// The reasons of saved rows. Each reading of a table ends with a row that has its definition.
+// The reasons recorded with saved rows. Each scan of a table ends with one extra row that holds its definition.
 const (
 	ofTable      = "table"
 	ofColumns    = "column"
 	ofDefinition = "definition"
 )
 
-// definition is a table, or the columns of one that are dropped together.
+// definition describes a dropped table, or the columns of one table that are dropped together.
 type definition struct {
-	// Columns are those that are dropped; none if it is the table.
+	// Columns are the dropped columns; empty if the whole table is dropped.
 	Columns []string `json:"columns,omitempty"`
-	// Key identifies a row. If it is empty, all of Read does for a table, and the other columns do for a column.
+	// Key has the columns that identify a row, and Read those that are saved. Without a Key, a row is identified by all of Read
+	// if the table is dropped, and by the remaining columns if only columns are.
 	Key  []string `json:"key,omitempty"`
 	Read []string `json:"read"`
-	// Needed makes it again as it was just before the drop. Rest has what an earlier stage had taken from it, such as
-	// indexes and foreign keys, under the names of before the deployment.
+	// Needed recreates the table or columns as they were just before the drop. Rest has what an earlier stage had already
+	// removed, such as indexes and foreign keys, under the names from before the migration.
 	Needed ddl.Side `json:"needed"`
 	Rest   ddl.Side `json:"rest"`
 
 	table topology.TableName
 }
 
-// definitions describes what the changes drop on a node, whose schema is as just before them.
+// definitions describes what the changes drop on a node. node.Now must be its schema just before the changes.
 func definitions(node ddl.Side, changes []ddl.Change) (out []definition) {
 	gone, roots := map[catalog.ID]bool{}, map[*catalog.Object][]*catalog.Object{}
 	var tables []*catalog.Object
@@ -61,7 +62,7 @@ func definitions(node ddl.Side, changes []ddl.Change) (out []definition) {
 	return out
 }
 
-// describe finds the columns to read.
+// describe finds the key and the columns to save.
 func (d *definition) describe(s *catalog.Snapshot, table *catalog.Object, roots []*catalog.Object) {
 	var columns []*catalog.Object
 	var key []catalog.ID
@@ -82,7 +83,7 @@ func (d *definition) describe(s *catalog.Snapshot, table *catalog.Object, roots 
 			d.Columns = append(d.Columns, c.Name)
 		}
 	}
-	if len(d.Key) < len(key) { // a part of it is generated
+	if len(d.Key) < len(key) { // a key column is generated
 		d.Key = nil
 	}
 	for _, c := range columns {
@@ -92,8 +93,8 @@ func (d *definition) describe(s *catalog.Snapshot, table *catalog.Object, roots 
 	}
 }
 
-// rest is an excerpt of the schema before the deployment, with the indexes and constraints on dropped columns, and the
-// ties of their sequences. It is empty for what has had to give up its name.
+// rest returns an excerpt of the schema before the migration, with the indexes and constraints on the dropped columns and the
+// OWNED BY links of their sequences. It omits tables and columns that had to give up their names.
 func rest(node ddl.Side, roots []*catalog.Object, isGone func(*catalog.Object) bool) ddl.Side {
 	var from []*catalog.Object
 	part := map[catalog.ID]bool{}

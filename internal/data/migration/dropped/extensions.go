@@ -14,13 +14,14 @@ import (
 	"healer/topology"
 )
 
-// withTables returns the changes that drop an extension which has tables.
+// withTables returns the changes that drop an extension which owns tables.
 func withTables(changes []ddl.Change) []ddl.Change {
 	return slices.DeleteFunc(slices.Clone(changes), func(c ddl.Change) bool { return len(c.Along) == 0 || c.From.Kind != catalog.Extension })
 }
 
-// admitExtensions asks for approval if a table of a dropped extension has rows. They could not be brought back: only the
-// extension's own script makes its tables, and it may fill them too. With lock, none gets a row until the transaction ends.
+// admitExtensions asks for approval if a table of a dropped extension has rows. Those rows could not be restored, because only
+// the extension's script creates its tables, and the script may also fill them. If lock is set, the tables are locked against
+// writes until the transaction ends.
 func (s *Saving) admitExtensions(ctx context.Context, conn *pgconn.PgConn, lock bool) error {
 	for _, c := range s.extensions {
 		for _, t := range c.Along {

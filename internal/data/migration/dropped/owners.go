@@ -26,7 +26,8 @@ func (t *target) as(ctx context.Context, role string, statements ...string) (int
 	return t.run(ctx, ddl.Change{Owner: role, SQL: statements})
 }
 
-// run does so for a change. An index that cannot be built concurrently with the owner's rights alone keeps writers waiting.
+// run runs a change as its owner, and returns how many rows it wrote. If an index cannot safely be built concurrently with only
+// the owner's privileges, it is built in the ordinary way, which blocks writers.
 func (t *target) run(ctx context.Context, c ddl.Change) (int64, error) {
 	switch above, err := t.isAbove(ctx, c.Owner); {
 	case err != nil:
@@ -41,7 +42,8 @@ func (t *target) run(ctx context.Context, c ddl.Change) (int64, error) {
 	return 0, owner.RunAlone(ctx, t.conn, c.Owner, c.SQL...)
 }
 
-// isAbove reports whether Healer cannot become a role that has Healer's rights anyway, such as a superuser.
+// mustRunDirectly reports whether the role already has Healer's privileges, as a superuser does, but Healer cannot SET ROLE to
+// it.
 func (t *target) isAbove(ctx context.Context, role string) (bool, error) {
 	got, err := db.Query(ctx, t.conn, `SELECT pg_has_role($1::name, current_user, 'MEMBER') AND NOT pg_has_role($1::name, 'SET')`, []byte(role))
 	return err == nil && db.IsTrue(got[0][0]), err

@@ -14,8 +14,8 @@ import (
 	"healer/topology"
 )
 
-// parents are the partitioned tables that are dropped. They take all their partitions along, also those that the plan has not
-// seen: one that is local on purpose, or newer than the plan.
+// parents are the partitioned tables being dropped. Dropping one drops all its partitions, including any that the plan does not
+// know of because they are listed in schema.local or were created after the plan.
 type parents struct {
 	tables []topology.TableName
 	// planned are the OIDs of all tables that the plan drops.
@@ -35,11 +35,12 @@ func parentsOf(changes []ddl.Change) (p parents) {
 	return p
 }
 
-// unplannedSQL names a partition of table $1 that stores rows, and is not among the tables $2.
+// unplannedSQL selects a partition of table $1 that stores rows and is not among the tables $2.
 const unplannedSQL = `SELECT t.relid::text FROM pg_partition_tree($1::regclass) t JOIN pg_class c ON c.oid = t.relid
 WHERE c.relkind = 'r' AND c.oid <> ALL ($2::oid[]) LIMIT 1`
 
-// check refuses if a partition would be dropped without being saved. With lock, none can be added until the transaction ends.
+// check fails if a partition would be dropped without being saved. If lock is set, no partition can be added until the
+// transaction ends.
 func (p parents) check(ctx context.Context, conn *pgconn.PgConn, node string, lock bool) error {
 	for _, table := range p.tables {
 		name := schema.QuoteTable(table)

@@ -21,39 +21,39 @@ import (
 	"healer/topology"
 )
 
-// Restored is a table, or columns of one, that came back.
+// Restored describes a table, or columns of one, that was restored.
 type Restored struct {
 	What string `json:"what"`
-	// SQL has made it. Saved is how many rows were saved, Rows how many were written: the others are there
-	// already, have a value, or are gone.
+	// SQL has the statements that recreated it. Saved is the number of saved rows, and Rows the number written back. The other
+	// rows already existed, already had a value, or have been deleted.
 	SQL   []string `json:"sql"`
 	Saved int64    `json:"saved"`
 	Rows  int64    `json:"rows"`
-	// Lacks says which of its indexes, constraints and triggers could not be made.
+	// Lacks lists the indexes, constraints and triggers that could not be recreated.
 	Lacks []string `json:"lacks,omitempty"`
 }
 
-// target is the node on which tables come back.
+// target is the node on which tables are restored.
 type target struct {
 	conn   *pgconn.PgConn
 	dryRun bool
-	// foreseen is the schema that it would have by now, in a dry run.
+	// foreseen is, in a dry run, the schema that the node would have by now.
 	foreseen *catalog.Snapshot
 }
 
-// restoring is the work on one table.
+// restoring is the state of restoring one table.
 type restoring struct {
 	definition
 	Restored
 	*target
 	file *saved.File
-	// at is the time of the last complete reading.
+	// at is the time of the last complete scan that was saved.
 	at time.Time
 }
 
-// Restore brings back on one node what a repair has saved of these tables before a drop, each in a transaction. To the other
-// nodes that is a deployment like any other. It changes no value that is there: where the table or the column
-// exists again, it adds the rows that are missing, or fills in NULLs. With an error it returns what was restored.
+// Restore restores on one node what was saved of these tables before a drop, each table in its own transaction. The other nodes
+// receive that like any other migration. Existing values are never changed: if the table or column exists again, Restore only
+// adds missing rows or fills in NULLs. With an error, it still returns what was restored.
 func Restore(ctx context.Context, conn *pgconn.PgConn, file *saved.File, tables []topology.TableName, dryRun bool) (out []Restored, failed error) {
 	if err := db.Configure(ctx, conn, slices.Concat(db.WriterSettings(), ddl.Settings(), []db.Setting{db.Set("lock_timeout", "5s")})); err != nil {
 		return nil, err
@@ -72,14 +72,14 @@ func Restore(ctx context.Context, conn *pgconn.PgConn, file *saved.File, tables 
 			failed = errors.Join(failed, fmt.Errorf("restore %s: %w", name, err))
 		}
 	}
-	for _, r := range done { // foreign keys need the other tables
+	for _, r := range done { // only now, because foreign keys need the other tables
 		failed = errors.Join(failed, r.complete(ctx))
 		out = append(out, r.Restored)
 	}
 	return out, failed
 }
 
-// open finds the last definition of a table; What stays empty if there is none.
+// open loads the last saved definition of a table. What stays empty if there is none.
 func (r *restoring) open(name topology.TableName) error {
 	return r.file.Each(name, func(s gate.Saved) error {
 		if !IsDefinition(s) {
@@ -92,7 +92,7 @@ func (r *restoring) open(name topology.TableName) error {
 	})
 }
 
-// plan returns what the node lacks of an excerpt, and its schema before that is made.
+// plan returns the changes that create what the node lacks of an excerpt, and the node's schema before those changes.
 func (t *target) plan(ctx context.Context, made ddl.Side) (_ []ddl.Change, now *catalog.Snapshot, err error) {
 	if now = t.foreseen; now == nil {
 		if now, err = catalog.Read(ctx, t.conn, nil); err != nil {
@@ -113,7 +113,7 @@ func (r *restoring) bringBack(ctx context.Context) (err error) {
 	var before, after []ddl.Change
 	for _, c := range changes {
 		switch {
-		case c.Conflict: // it was made again in another way, and may take the values all the same
+		case c.Conflict: // it was recreated differently, but may still accept the values
 		case c.Problem != "":
 			return fmt.Errorf("%s: %s", c, c.Problem)
 		case c.Op != ddl.Create && c.From != nil:
@@ -131,7 +131,7 @@ func (r *restoring) bringBack(ctx context.Context) (err error) {
 	}
 	defer func() {
 		if err != nil {
-			_ = r.conn.Exec(context.WithoutCancel(ctx), "ROLLBACK").Close() // or the session is gone
+			_ = r.conn.Exec(context.WithoutCancel(ctx), "ROLLBACK").Close() // if this fails, the session is gone
 		}
 	}()
 	if err := r.conn.Exec(ctx, "BEGIN").Close(); err != nil {
@@ -147,14 +147,14 @@ func (r *restoring) bringBack(ctx context.Context) (err error) {
 	if err := r.load(ctx, table, now); err != nil {
 		return err
 	}
-	// An identity column gets its sequence only after its values.
+	// Add identities and advance sequences only after the values are loaded.
 	if err := r.make(ctx, append(after, ddl.Change{Owner: table.Role, SQL: table.Writing(r.advancing()...)})...); err != nil {
 		return err
 	}
 	return r.conn.Exec(ctx, "COMMIT").Close()
 }
 
-// each passes the last version of each row, in batches. Rows without a key are all of one reading.
+// each calls do with the last saved version of each row, in batches. Without a key, only the rows of the last scan are used.
 func (r *restoring) each(do func([]gate.Saved) error) error {
 	return r.file.ByRow(r.table, func(versions []gate.Saved) error {
 		var rows []gate.Saved
@@ -174,8 +174,8 @@ func (r *restoring) each(do func([]gate.Saved) error) error {
 	})
 }
 
-// complete adds what an earlier stage of the deployment had dropped, as far as the rows allow. A column does not get its
-// NOT NULL back, because the application no longer fills it.
+// complete recreates what an earlier stage of the migration had dropped, as far as the rows allow. A column does not get its NOT
+// NULL back, because the application no longer fills it.
 func (r *restoring) complete(ctx context.Context) error {
 	changes, _, err := r.plan(ctx, r.Rest)
 	var failed *catalog.Object
@@ -198,7 +198,7 @@ func (r *restoring) complete(ctx context.Context) error {
 	return err
 }
 
-// load writes the rows. They pass a temporary table with the types that the columns have now.
+// load writes the saved rows. They go through a temporary table that has the columns' current types.
 func (r *restoring) load(ctx context.Context, table owner.Table, before *catalog.Snapshot) (err error) {
 	create := "CREATE TEMPORARY TABLE saved ON COMMIT DROP AS SELECT " + schema.ColumnList(r.Read) + " FROM " + schema.QuoteTable(r.table) + " t WITH NO DATA"
 	if _, err := r.as(ctx, table.Role, table.Writing(create)...); err != nil {
@@ -223,7 +223,7 @@ func (r *restoring) load(ctx context.Context, table owner.Table, before *catalog
 	return err
 }
 
-// records is the text of an array of rows. It quotes every value, because what is not quoted and empty is NULL.
+// records formats the rows as an array literal. It quotes every value, because an empty unquoted field means NULL.
 func records(rows []gate.Saved, columns []string) string {
 	escape, all := strings.NewReplacer(`"`, `""`, `\`, `\\`), make([]string, len(rows))
 	for i, row := range rows {

@@ -20,38 +20,38 @@ import (
 )
 
 const (
-	// mostRows is how many rows of a table are saved at most: the drop looks at each once more while clients wait.
+	// mostRows is the maximum number of rows saved for a table. The dropping transaction scans them again while clients wait.
 	mostRows = 1_000_000
-	// rowOverhead is about what a saved row takes besides its values.
+	// rowOverhead is the approximate size of a saved row without its values.
 	rowOverhead = 160
-	// batchBytes is how much is held before it is written.
+	// batchBytes is how much is buffered before it is written.
 	batchBytes = 8 << 20
 )
 
-// Keeper is a repair.
+// Keeper stores saved rows. A repair implements it.
 type Keeper interface {
 	Save(ctx context.Context, versions []gate.Saved) error
-	// Room is how many bytes one node's rows may take.
+	// Room returns how many bytes one node's saved rows may take.
 	Room() (int64, error)
 	// AdmitUnsaved returns nil if an operator has approved a drop whose rows cannot be saved.
 	AdmitUnsaved(what, why string) error
 }
 
-// Saving is the rows of what one node is about to drop.
+// Saving is the state of saving the rows that one node is about to drop.
 type Saving struct {
 	keeper  Keeper
 	node    string
 	tables  []definition
 	parents parents
-	// extensions are the drops of those that have tables.
+	// extensions are the changes that drop an extension with tables.
 	extensions []ddl.Change
-	// since is the oldest transaction whose writes may not have been read.
+	// since is the oldest transaction whose writes Save may have missed.
 	since string
 }
 
-// Save saves what the changes of the stage Drop destroy, without keeping any client waiting. The session has
-// db.TextSettings and is in no transaction; the node's schema is as just before that stage. What is too large is an
-// error until an operator has approved; then only its definition is saved.
+// Save saves the data that the changes of the stage Drop destroy, without blocking clients. The session must have db.TextSettings
+// and must not be in a transaction, and schemas.Now must be the node's schema just before that stage. A table that is too large
+// causes an error until an operator approves the drop; then only its definition is saved.
 func Save(ctx context.Context, conn *pgconn.PgConn, k Keeper, node string, schemas ddl.Side, changes []ddl.Change) (*Saving, error) {
 	s, all := &Saving{keeper: k, node: node, parents: parentsOf(changes), extensions: withTables(changes)}, definitions(schemas, changes)
 	if err := s.parents.check(ctx, conn, node, false); err != nil {
@@ -63,7 +63,7 @@ func Save(ctx context.Context, conn *pgconn.PgConn, k Keeper, node string, schem
 	if len(all) == 0 {
 		return s, nil
 	}
-	// With row security off, a policy that would hide rows is an error.
+	// With row_security off, a policy that would hide rows causes an error instead.
 	got, err := conn.Exec(ctx, "SET row_security = off; SET lock_timeout = '5s'; SELECT pg_snapshot_xmin(pg_current_snapshot())::xid").ReadAll()
 	if err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func (s *Saving) admit(ctx context.Context, conn *pgconn.PgConn, all []definitio
 	return unsaved, refusal
 }
 
-// Finish locks the tables, and saves the rows that were written since Save. It is called in the transaction that drops.
+// Finish locks the tables, and saves the rows that were written since Save. Call it in the transaction that does the drop.
 func (s *Saving) Finish(ctx context.Context, conn *pgconn.PgConn) error {
 	if err := s.parents.check(ctx, conn, s.node, true); err != nil {
 		return err
@@ -125,7 +125,7 @@ func (s *Saving) Finish(ctx context.Context, conn *pgconn.PgConn) error {
 			"SELECT EXISTS (SELECT FROM "+d.from()+" WHERE "+written+")").ReadAll()
 		switch {
 		case err != nil || !db.IsTrue(got[2].Rows[0][0]):
-		case d.Key == nil: // nothing says which rows these have replaced
+		case d.Key == nil: // no key says which saved rows these replace, so save all again
 			err = s.read(ctx, conn, d, "true")
 		default:
 			err = s.read(ctx, conn, d, written)
@@ -151,7 +151,7 @@ func (d definition) String() string {
 	return "column " + d.table.String() + "." + strings.Join(d.Columns, ", ")
 }
 
-// read saves the rows that meet a condition. They all have the time of the definition that follows them.
+// read saves the rows that meet a condition, followed by the definition. All get the same timestamp.
 func (s *Saving) read(ctx context.Context, conn *pgconn.PgConn, d definition, condition string) (err error) {
 	like := gate.Saved{Table: d.table, KeyColumns: d.Key, Node: s.node, Fate: Fate, Reason: ofTable, Columns: d.Read, SavedAt: time.Now()}
 	if d.Columns != nil {
@@ -179,7 +179,7 @@ func (s *Saving) read(ctx context.Context, conn *pgconn.PgConn, d definition, co
 	return s.end(ctx, d, like.SavedAt, batch...)
 }
 
-// end saves the last rows of a reading, and the definition.
+// end saves the last rows of a scan, and the definition.
 func (s *Saving) end(ctx context.Context, d definition, at time.Time, rows ...gate.Saved) error {
 	text, err := json.Marshal(d)
 	if err != nil {
@@ -191,5 +191,6 @@ func (s *Saving) end(ctx context.Context, d definition, at time.Time, rows ...ga
 	}))
 }
 
-// IsDefinition reports whether a saved row has the definition of what was dropped, which is not meant to be read by people.
+// IsDefinition reports whether a saved row holds the definition of what was dropped. Such a row is not meant to be shown to
+// people.
 func IsDefinition(s gate.Saved) bool { return s.Fate == Fate && s.Reason == ofDefinition }

@@ -10,7 +10,7 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// columns returns those that are brought back.
+// columns returns the columns to restore.
 func (d definition) columns() []*catalog.Object {
 	return slices.DeleteFunc(slices.Clone(d.Needed.Now.Objects), func(o *catalog.Object) bool {
 		return o.Kind != catalog.Column || o.Table() != d.table || d.Columns != nil && !slices.Contains(d.Columns, o.Name)
@@ -25,7 +25,8 @@ func each(names []string, format, separator string) string {
 	return strings.Join(parts, separator)
 }
 
-// writing moves the rows from the table saved. existed has the keys of the objects that were there before.
+// writing returns the statement that copies the rows from pg_temp.saved. existed has the keys of the objects that existed before
+// the restore.
 func (d definition) writing(existed map[string]bool) string {
 	table := schema.QuoteTable(d.table)
 	if d.Columns == nil {
@@ -51,17 +52,18 @@ func (d definition) writing(existed map[string]bool) string {
 	return "UPDATE " + table + " t SET " + strings.Join(set, ", ") + " FROM pg_temp.saved s WHERE " + sameRow(key) + " AND (" + strings.Join(needed, " OR ") + ")"
 }
 
-// sameRow compares texts, which every type has, and which need no operator from the search path.
+// sameRow compares keys as text, which works for every type and needs no operator from the search_path.
 func sameRow(key []string) string {
 	return "ROW(" + each(key, "t.%s", ", ") + ")::text = ROW(" + each(key, "s.%s", ", ") + ")::text"
 }
 
-// advanceSQL moves the sequence %[1]s forward to the first of its numbers that is no less than any in the column %[2]s of %[3]s.
+// advanceSQL advances the sequence %[1]s to the first value in its series that is at least the maximum of column %[2]s in table
+// %[3]s.
 const advanceSQL = `SELECT setval(seqrelid, least(seqstart + ceil((most - seqstart) / seqincrement) * seqincrement, seqmax)::bigint)
 FROM pg_sequence, LATERAL (SELECT max(t.%[2]s)::numeric FROM %[3]s t WHERE t.%[2]s <= seqmax) m(most)
 WHERE seqrelid = to_regclass(%[1]s) AND seqincrement > 0 AND most >= coalesce(pg_sequence_last_value(seqrelid), seqstart)`
 
-// advancing moves the sequences that were dropped too past the rows.
+// advancing returns the statements that advance the recreated sequences past the restored values.
 func (d definition) advancing() (sql []string) {
 	stayed := map[catalog.ID]bool{}
 	for _, o := range d.Needed.Was.Objects {
@@ -83,7 +85,7 @@ func (d definition) advancing() (sql []string) {
 	return sql
 }
 
-// defaulting gives a column that must have a value its default in the rows that are newer than the drop.
+// defaulting returns the statements that give a NOT NULL column its default in the rows that were inserted after the drop.
 func (d definition) defaulting(existed map[string]bool) (sql []string) {
 	for _, c := range d.columns() {
 		if name := schema.QuoteIdent(c.Name); d.Columns != nil && !existed[c.Key()] && c.Settings[catalog.NotNull] != "" {

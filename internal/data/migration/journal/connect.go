@@ -14,24 +14,26 @@ import (
 	"healer/topology"
 )
 
-// CodeMissing is that of the fault for a node that lacks the objects, which Healer's role may not install.
+// CodeMissing is the fault code for a node that lacks the journal's objects when Healer's role may not install them.
 const CodeMissing = "ddl_triggers_missing"
 
-// Mesh is the nodes whose schema changes are to be replicated.
+// Mesh is the set of nodes whose schema changes are to be replicated.
 type Mesh struct {
-	// Nodes are all of them, also those that cannot be reached.
+	// Nodes are all nodes, including unreachable ones.
 	Nodes   []topology.NodeState
 	Servers map[string]*postgres.Server
-	// Settings are what the nodes are to have.
+	// Settings are the settings that the nodes should have.
 	Settings Settings
 	// ReadOnly is set if all nodes but the primary are read-only.
 	ReadOnly bool
 }
 
-// Connect does what is left to do for the nodes to have the Settings, and reports whether there was anything. It installs the objects,
-// publishes the journal and subscribes to it. Each stage is finished on all nodes before the next begins, because a record stops
-// the link to a node that lacks the table, and is lost on one that does not subscribe to it. So recording begins only when all
-// nodes can be reached. Once it has begun, those that can are kept up to date.
+// Connect brings the nodes to the wanted Settings, and reports whether it had to do anything. It installs the objects, publishes
+// the journal table and subscribes to it.
+//
+// Each stage is finished on all nodes before the next begins, because a record would stop the link to a node that lacks the
+// table, and would be lost on a node that does not subscribe to it. So recording starts only when all nodes are reachable. Once
+// it has started, the reachable nodes are kept up to date.
 func (m Mesh) Connect(ctx context.Context) (changed bool, _ error) {
 	nodes, states, err := m.read(ctx)
 	if err != nil {
@@ -61,10 +63,10 @@ func (m Mesh) Connect(ctx context.Context) (changed bool, _ error) {
 	return changed, nil
 }
 
-// stage says what a node in some state has to do.
+// stage returns the statements that a node in the given state must run.
 type stage func(topology.NodeState, State) ([]call, error)
 
-// advance takes a node through a stage, brings its state up to date, and reports whether there was anything to do.
+// advance runs a stage on a node, updates its state, and reports whether there was anything to do.
 func (m Mesh) advance(ctx context.Context, next stage, n topology.NodeState, s *State) (bool, error) {
 	calls, err := next(n, *s)
 	if err != nil || len(calls) == 0 {
@@ -76,7 +78,7 @@ func (m Mesh) advance(ctx context.Context, next stage, n topology.NodeState, s *
 	return true, err
 }
 
-// read asks the nodes that can be changed.
+// read reads the state of the nodes that are reachable and not in recovery.
 func (m Mesh) read(ctx context.Context) ([]topology.NodeState, []State, error) {
 	nodes := slices.DeleteFunc(slices.Clone(m.Nodes), func(n topology.NodeState) bool { return !n.Reachable || n.InRecovery })
 	slices.SortFunc(nodes, func(a, b topology.NodeState) int { return strings.Compare(a.Name, b.Name) })
@@ -87,8 +89,8 @@ func (m Mesh) read(ctx context.Context) ([]topology.NodeState, []State, error) {
 	})
 }
 
-// places gives each node a place of its own. A node that records keeps the one that it has, so that agents which do not know of
-// a new node yet agree with those that do.
+// places assigns each node a distinct place (see State.Place). A node that already records keeps its place, so that agents reach
+// the same result whether or not they know of a new node yet.
 func (m Mesh) places(nodes []topology.NodeState, states []State) map[string]int {
 	places, taken := map[string]int{}, map[int]bool{}
 	for i, s := range states {
@@ -109,7 +111,7 @@ func (m Mesh) places(nodes []topology.NodeState, states []State) map[string]int 
 	return places
 }
 
-// named adds the nodes that cannot be reached to the places, with those that they have had, or else with none that a node can have.
+// named adds the unreachable nodes to places. Each gets the place that it had before, or else -1.
 func (m Mesh) named(places map[string]int, states []State) map[string]int {
 	all, taken := maps.Clone(places), slices.Collect(maps.Values(places))
 	for _, n := range m.Nodes {
@@ -132,7 +134,7 @@ type call struct {
 	args []any
 }
 
-// run makes each call in a transaction of its own. The lock keeps two agents apart.
+// run executes each call in its own transaction. An advisory lock keeps two agents from doing so at once.
 func run(ctx context.Context, s *postgres.Server, calls []call) error {
 	for _, c := range calls {
 		err := s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
@@ -178,7 +180,7 @@ func (m Mesh) publish(n topology.NodeState, s State) (calls []call, _ error) {
 	return calls, nil
 }
 
-// publishIn publishes the journal for a peer that subscribes to these publications.
+// publishIn publishes the journal for a peer that subscribes to the given publications.
 func (s State) publishIn(publications []string) []call {
 	if slices.ContainsFunc(publications, func(p string) bool { return slices.Contains(s.Publications, p) }) {
 		return nil
@@ -195,7 +197,7 @@ func (m Mesh) subscribe(n topology.NodeState, s State) ([]call, error) {
 	return append(calls, s.receiveBy(names)...), nil
 }
 
-// subscriptions are those by which a node reads from the others.
+// subscriptions returns the names of a node's subscriptions to the other nodes.
 func (m Mesh) subscriptions(n topology.NodeState) (names []string) {
 	for _, peer := range m.Nodes {
 		if sub, reads := n.From(peer.Name); reads {
@@ -205,7 +207,7 @@ func (m Mesh) subscriptions(n topology.NodeState) (names []string) {
 	return names
 }
 
-// exempt lets the workers of these subscriptions run commands on a read-only node, from their next start.
+// exempt allows the apply workers of these subscriptions to run DDL on a read-only node, once they have restarted.
 func (m Mesh) exempt(s State, names []string) []call {
 	if !m.ReadOnly || !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(s.ReadOnly, name) }) {
 		return nil
@@ -213,7 +215,8 @@ func (m Mesh) exempt(s State, names []string) []call {
 	return []call{{"SELECT healer_ddl.exempt_workers($1::text[]::name[])", []any{names}}}
 }
 
-// receiveBy has these subscriptions receive the journal. They must be all of the mesh, because the journal's owner has to suit each.
+// receiveBy makes these subscriptions receive the journal. names must include all of the node's subscriptions in the mesh,
+// because the journal table's owner must be a role that every one of them can use.
 func (s State) receiveBy(names []string) []call {
 	if !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(s.Subscriptions, name) }) {
 		return nil

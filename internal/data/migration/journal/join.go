@@ -10,8 +10,9 @@ import (
 	"healer/topology"
 )
 
-// FirstOwner is the role that has owned a subscription before it was given to one whose workers may write on a read-only node.
-// A new subscription is made for that role, because a new server lacks the other until Mesh.Receive has run.
+// FirstOwner returns the role that owned a subscription before Healer transferred it to a role whose apply workers may write on a
+// read-only node. New subscriptions are created for the original role, because a new server does not have the other one until
+// Mesh.Receive has run.
 func FirstOwner(owner string) string { return strings.TrimPrefix(owner, "healer_apply_") }
 
 // MayInstall returns a fault if a node lacks the objects and Healer's role cannot install them.
@@ -23,8 +24,8 @@ func MayInstall(ctx context.Context, s *postgres.Server) error {
 	return err
 }
 
-// Admit prepares a node that is about to be linked with a mesh that publishes the journal. It gets the objects, a place and the
-// settings of the source, and publishes the journal for peers that will subscribe to each of these sets of publications.
+// Admit prepares a node that is about to join a mesh which publishes the journal. The node gets the objects, a place and the
+// source's settings. It also publishes the journal in each of the given sets of publications, to which peers will subscribe.
 func (m Mesh) Admit(ctx context.Context, node, source string, sets [][]string) error {
 	nodes, states, err := m.read(ctx)
 	if err != nil {
@@ -38,7 +39,7 @@ func (m Mesh) Admit(ctx context.Context, node, source string, sets [][]string) e
 		return fmt.Errorf("%s or %s does not take writes", node, source)
 	}
 	m.Settings = states[model].Settings
-	// The node comes last, because it may be a copy of a peer, which keeps its place.
+	// Put the node last: it may be a copy of a peer and have the same place, which the peer must keep.
 	last := len(nodes) - 1
 	nodes[own], nodes[last], states[own], states[last] = nodes[last], nodes[own], states[last], states[own]
 	places := m.places(nodes, states)
@@ -58,7 +59,8 @@ func (m Mesh) Admit(ctx context.Context, node, source string, sets [][]string) e
 	return nil
 }
 
-// Receive has a subscription of a node carry out records. It must not be enabled yet, and may be newer than m.Nodes.
+// Receive makes a node's subscription apply journal records. The subscription must not be enabled yet, and need not appear in
+// m.Nodes.
 func (m Mesh) Receive(ctx context.Context, n topology.NodeState, subscription string) error {
 	s, err := Read(ctx, m.Servers[n.Name])
 	if err != nil {

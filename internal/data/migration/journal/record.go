@@ -12,28 +12,29 @@ import (
 	"healer/topology"
 )
 
-// Record is a row of the journal, as far as agents look into it.
+// Record is a row of the journal table, with the fields that agents need.
 type Record struct {
 	ID string `json:"-"`
-	// Commit is where the commit record of its transaction begins.
+	// Commit is the LSN at which the commit record of its transaction begins.
 	Commit topology.LSN `json:"-"`
 	Kind   string       `json:"kind"`
 	SQL    string       `json:"sql"`
-	// Table is the replicated table that it is about, if any, and Sequence likewise.
+	// Table and Sequence name the replicated table or the sequence that the record concerns, if any.
 	Table    string `json:"table"`
 	Sequence string `json:"sequence"`
-	// Converted has the columns whose values a statement converts, with their types before.
+	// Converted maps the columns whose values the statement converts to their previous types.
 	Converted map[string]string `json:"converted"`
 }
 
-// ParseRecord takes the columns of a row. What it cannot read stays empty: the id is all that is needed to skip a record.
+// ParseRecord decodes the columns of a journal row. Fields that cannot be decoded stay empty, because the ID is enough to skip a
+// record.
 func ParseRecord(id, content []byte, commit topology.LSN) Record {
 	r := Record{ID: string(id), Commit: commit}
 	_ = json.Unmarshal(content, &r)
 	return r
 }
 
-// String is a line for an operator. Of a statement that may have a password it has only the first words.
+// String describes the record in one line for an operator. A statement that may contain a password is cut to its first words.
 func (r Record) String() string {
 	const longest = 200
 	words := strings.Fields(r.SQL)
@@ -46,21 +47,22 @@ func (r Record) String() string {
 	return fmt.Sprintf("%.*s", longest, strings.Join(words, " "))
 }
 
-// Skip is the statement by which a node does without the record.
+// Skip returns the statement that makes a node skip the record.
 func (r Record) Skip() string { return "SELECT healer_ddl.skip(" + db.QuoteLiteral(r.ID) + ")" }
 
-// Skip has a node do without records.
+// Skip makes a node skip the records with these IDs.
 func Skip(ctx context.Context, s *postgres.Server, ids []string) error {
 	return s.Exec(ctx, "SELECT healer_ddl.skip(id::uuid) FROM unnest($1::text[]) id", ids)
 }
 
-// Failure says at which record a node has last failed, and why; 0 if at none. It has to outlast the rollback, so it is the value of a
-// sequence: the first 32 bits of the record's id, and below them the five characters of the SQLSTATE, in six bits each.
+// Failure says which record last failed on a node, and why; 0 if none has. It must survive the rollback, so it is stored as the
+// value of a sequence. The high bits are the first 32 bits of the record's ID, and the low bits the five characters of the
+// SQLSTATE, six bits each.
 type Failure int64
 
 const codeBits, codeLength = 6, 5
 
-// Of reports whether it is the failure of that record.
+// Of reports whether the failure concerns that record.
 func (f Failure) Of(r Record) bool {
 	return strings.HasPrefix(r.ID, fmt.Sprintf("%08x", int64(f)>>(codeBits*codeLength)))
 }
@@ -74,16 +76,16 @@ func (f Failure) Code() string {
 	return string(code)
 }
 
-// TooSlow reports whether the record's transaction takes so long that the provider ends the connection meanwhile. An apply worker
-// answers no keepalive during a statement. Healer's own sessions do, so one of these has to apply the transaction.
+// TooSlow reports whether the record's transaction takes so long that the provider times the connection out. An apply worker does
+// not answer keepalives during a statement. Healer's own sessions do, so Healer must apply this transaction itself.
 func (f Failure) TooSlow() bool { return f.Code() == "HL001" }
 
-// LacksObject reports whether the statement has failed because the node's schema is not the one that its author had.
+// LacksObject reports whether the statement failed because the node's schema differs from the one that the origin had.
 func (f Failure) LacksObject() bool {
 	return f.Code() == "3F000" || strings.HasPrefix(f.Code(), "42") && f.Code() != "42501"
 }
 
-// Remedy says what to do on the node.
+// Remedy tells the operator what to do on the node.
 func (f Failure) Remedy(node string) string {
 	switch code := f.Code(); {
 	case strings.HasPrefix(code, "22"), strings.HasPrefix(code, "23"):

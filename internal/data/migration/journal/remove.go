@@ -9,8 +9,8 @@ import (
 	"healer/topology"
 )
 
-// Stop switches recording off, and returns when the transactions that have written a record have ended. It reports whether any
-// node publishes the journal.
+// Stop turns recording off, and waits until the transactions that have written a record have ended. It reports whether any node
+// publishes the journal.
 func (m Mesh) Stop(ctx context.Context) (published bool, _ error) {
 	m.Settings = Settings{}
 	if _, err := m.Connect(ctx); err != nil {
@@ -29,8 +29,9 @@ func (m Mesh) Stop(ctx context.Context) (published bool, _ error) {
 	})
 }
 
-// Remove drops the objects on a node, and gives its subscriptions back to their first owners. A record that arrives later stops
-// its link for good, so Stop comes first, and all links must have delivered what was committed before.
+// Remove drops the journal's objects on a node, and returns its subscriptions to their original owners. A record that arrives
+// afterwards would stop its link permanently. So call Stop first, and wait until all links have delivered what was committed
+// before that.
 func Remove(ctx context.Context, s *postgres.Server) error {
 	state, err := Read(ctx, s)
 	if err != nil || !state.Installed() {

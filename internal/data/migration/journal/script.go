@@ -1,9 +1,9 @@
 // Package journal replicates schema changes in order with the rows.
 //
-// Event triggers write each DDL command into the table healer_ddl.journal and delete it again, so that it stays only in the WAL of its
-// transaction. The table is published like any other. On the other nodes a trigger on it runs the command, inside the apply worker
-// or whatever session applies the transaction in its place. All that is SQL, in the directory sql, and works without an agent. The Go
-// code installs it and connects it to the mesh.
+// Event triggers insert each DDL command into the table healer_ddl.journal and delete it again, so the record exists only in the
+// WAL of its transaction. The table is published like any other. On the other nodes, a trigger on the table runs the command,
+// inside the apply worker or whichever session applies the transaction instead. All of this is written in SQL, in the directory
+// sql, and works without an agent. The Go code installs it and connects it to the mesh.
 package journal
 
 import (
@@ -19,7 +19,7 @@ import (
 //go:embed sql/*.sql
 var files embed.FS
 
-// source is the body of a PL/pgSQL block: the files in the order of their names.
+// source concatenates the SQL files in name order. The result is the body of a PL/pgSQL block.
 func source() string {
 	var all strings.Builder
 	names, _ := fs.Glob(files, "sql/*.sql") // the pattern is valid
@@ -30,10 +30,12 @@ func source() string {
 	return all.String()
 }
 
-// Version identifies the objects that Script installs.
+// Version identifies the objects that Script installs. It is a hash of the SQL files, so any edit, even of a comment, makes
+// installed copies outdated and requires a superuser to install them again.
 func Version() string { return fmt.Sprintf("%.6x", sha256.Sum256([]byte(source()))) }
 
-// scriptSQL installs the source %[3]s, of version %[2]s, for the role %[1]s. The event triggers go first, so that none fires for it.
+// scriptSQL installs the source %[3]s, of version %[2]s, for the role %[1]s. It first drops the event triggers, so that they do
+// not fire for the installation itself.
 const scriptSQL = `DO $healer$
 DECLARE
 	agent name := %[1]s;
@@ -59,9 +61,9 @@ CREATE SCHEMA IF NOT EXISTS healer_ddl;
 CREATE OR REPLACE FUNCTION healer_ddl.version() RETURNS text LANGUAGE sql STABLE AS $$SELECT '%[2]s'$$;
 %[3]sEND $healer$`
 
-// Script is the statement by which a superuser installs or upgrades the objects in a database, and lets Healer's role connect them.
-// They record nothing until Mesh.Connect has run. It does nothing where an extension replicates.
+// Script returns the statement with which a superuser installs or upgrades the objects in a database, and allows Healer's role to
+// connect them. Nothing is recorded until Mesh.Connect has run. The statement does nothing where pglogical or Spock is installed.
 func Script(role string) string { return script(db.QuoteLiteral(role)) }
 
-// script takes an SQL expression for the role.
+// script is Script with the role given as an SQL expression.
 func script(role string) string { return fmt.Sprintf(scriptSQL, role, Version(), source()) }

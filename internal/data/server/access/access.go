@@ -1,5 +1,5 @@
-// Package access controls what clients can do on one node's server: it ends their sessions, makes the server read-only
-// or writable for them, and finds out whether it takes their writes.
+// Package access controls what clients can do on one node's server. It terminates their sessions, makes the server read-only or
+// writable for them, checks whether it accepts their writes, and manages synchronous_standby_names.
 package access
 
 import (
@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// setting is the one that makes a server read-only for clients. Apply workers and Healer's sessions ignore it.
+	// setting makes a server read-only for clients. Apply workers and Healer's sessions ignore it.
 	setting = "default_transaction_read_only"
-	// poll is how often a server is asked for something that takes it a moment.
+	// poll is the interval at which a server is polled while waiting for a quick operation.
 	poll = 3 * time.Millisecond
 )
 
@@ -31,10 +31,10 @@ type Server struct {
 	dsn string
 }
 
-// New asks no server. dsn is the one that s was opened with.
+// New wraps s without contacting the server. dsn is the connection string that s was opened with.
 func New(s *postgres.Server, dsn string) Server { return Server{s, dsn} }
 
-// asClient opens a session that has a setting as a client gets it. Healer's other sessions override it.
+// asClient opens a session in which the named setting has the value that a client would get. Healer's other sessions override it.
 func (s Server) asClient(ctx context.Context, name string) (*pgx.Conn, error) {
 	params, err := conninfo.ParseStored(s.dsn)
 	if err != nil {

@@ -13,25 +13,25 @@ import (
 
 // Switch makes a server read-only or writable for clients. It is not safe for concurrent use.
 //
-// A server has to start read-only, because it may have been deposed while it was down. So postgresql.auto.conf always
-// says on, and a server is writable only in memory: it loads off, and then the file is changed back without a reload.
-// Somebody else's reload therefore makes it read-only, until Writable is called again.
+// A server must start read-only, because it may have been deposed while it was down. So postgresql.auto.conf always has
+// default_transaction_read_only = on, and a server is writable only in memory: Switch writes off, reloads, and then writes on
+// again without a reload. A reload by anybody else therefore makes the server read-only until Writable is called again.
 type Switch struct {
 	server Server
 	conn   *pgx.Conn
-	// readOnly is what was last set, and loaded is when conn had read the files by then; zero if nothing was set.
+	// readOnly is the value that was last set. loaded is conn's pg_conf_load_time() at that point; zero if nothing was set.
 	readOnly bool
 	loaded   time.Time
-	// unarmed is since when the file says off; zero if it does not.
+	// fileOffSince is when the setting in postgresql.auto.conf was changed to off; zero while it is on.
 	unarmed time.Time
-	// stale are the process ids of sessions that had not loaded off by the time that the file was changed back.
+	// stale are the process IDs of sessions that had not reloaded the value off when the file was changed back to on.
 	stale []int
 }
 
-// Switch returns the server's. It has to be closed.
+// Switch returns a Switch for the server. The caller must close it.
 func (s Server) Switch() *Switch { return &Switch{server: s} }
 
-// Close ends its session, and leaves the server as it is.
+// Close ends the Switch's session, and leaves the server as it is.
 func (w *Switch) Close() {
 	if w.conn != nil {
 		postgres.Hangup(w.conn.PgConn())
@@ -39,12 +39,12 @@ func (w *Switch) Close() {
 	w.conn, w.loaded = nil, time.Time{}
 }
 
-// ReadOnly returns when each transaction that begins is read-only by default. It costs one short query if that is so already.
+// ReadOnly returns once every new transaction is read-only by default. If that is already so, it costs one short query.
 func (w *Switch) ReadOnly(ctx context.Context) error {
 	return w.closeAfter(w.makeReadOnly(ctx))
 }
 
-// IsReadOnly reports whether the last call has made it so.
+// IsReadOnly reports whether the last call left the server read-only.
 func (w *Switch) IsReadOnly() bool { return w.readOnly && !w.loaded.IsZero() }
 
 func (w *Switch) makeReadOnly(ctx context.Context) error {
@@ -58,9 +58,10 @@ func (w *Switch) makeReadOnly(ctx context.Context) error {
 	return nil
 }
 
-// Writable returns when new sessions can write. A session reads the files only at its next statement, so older ones
-// get that much time for one. Those that take longer would stay read-only, and are ended when they are idle. Call it
-// again and again for that, and because of reloads. gone are the process ids of such sessions that are gone since.
+// Writable returns once new sessions can write. An existing session reloads the configuration only at its next statement, and is
+// given patience to run one. Sessions that take longer would stay read-only, so they are terminated when they are idle. Call
+// Writable regularly, both for this and to undo reloads by others. gone are the process IDs of such sessions that have ended
+// since the last call.
 func (w *Switch) Writable(ctx context.Context, patience time.Duration) (gone []int, err error) {
 	if err = w.makeWritable(ctx, patience); err != nil || len(w.stale) == 0 {
 		return nil, w.closeAfter(err)
@@ -85,7 +86,7 @@ func (w *Switch) makeWritable(ctx context.Context, patience time.Duration) error
 	return err
 }
 
-// closeAfter forgets what is known of a server that has failed: it may start again.
+// closeAfter discards the cached state after an error, because the server may be restarting.
 func (w *Switch) closeAfter(err error) error {
 	if err != nil {
 		w.Close()
@@ -93,7 +94,7 @@ func (w *Switch) closeAfter(err error) error {
 	return postgres.Wrap(w.server.Name(), err)
 }
 
-// holds reports whether the server is as it was last set to be, and has not read its files since.
+// holds reports whether readOnly is the value that was last set, and the server has not reloaded its configuration since.
 func (w *Switch) holds(ctx context.Context, readOnly bool) (_ bool, err error) {
 	if w.conn == nil {
 		if w.conn, err = w.server.asClient(ctx, setting); err != nil {
@@ -109,10 +110,10 @@ func (w *Switch) loadTime(ctx context.Context) (at time.Time, err error) {
 	return at, err
 }
 
-// loadedSQL selects whether the server's own value is $2. That of a role or a database hides it.
+// loadedSQL selects whether the server-wide value is $2. It is false if a role or database setting hides that value.
 const loadedSQL = `SELECT setting::boolean = $2 AND source IN ('default', 'configuration file'), pg_conf_load_time() FROM pg_settings WHERE name = $1`
 
-// load writes the setting, and has the server load it unless it has that value.
+// load writes the setting and reloads the configuration, unless the server already has that value.
 func (w *Switch) load(ctx context.Context, readOnly bool) error {
 	var has bool
 	var before time.Time
@@ -145,7 +146,7 @@ func (w *Switch) write(ctx context.Context, readOnly bool) error {
 	return w.server.Exec(ctx, "ALTER SYSTEM SET "+setting+" = "+map[bool]string{true: "on", false: "off"}[readOnly])
 }
 
-// reload returns when the postmaster has read the files, and has told the sessions to.
+// reload returns once the postmaster has reloaded the configuration files and signalled the sessions.
 func (w *Switch) reload(ctx context.Context) error {
 	err := w.server.Exec(ctx, "SELECT pg_reload_conf()")
 	for before := w.loaded; err == nil; err = postgres.Pause(ctx, poll) {
@@ -159,11 +160,11 @@ func (w *Switch) reload(ctx context.Context) error {
 // staleSQL selects the sessions that have had no statement since the reload at $1.
 const staleSQL = `SELECT coalesce(jsonb_agg(pid), '[]') FROM (` + clientsSQL + `) clients WHERE coalesce(query_start, backend_start) <= $1::timestamptz`
 
-// endStaleSQL ends those of the sessions $1 that are idle, and selects the others.
+// endStaleSQL terminates the idle sessions among $1, and selects the others.
 const endStaleSQL = `SELECT coalesce(jsonb_agg(pid), '[]') FROM (SELECT * FROM (` + clientsSQL + `) clients WHERE pid = ANY ($1::int[]) AND ` + mayEnd + ` OFFSET 0) stale
 	WHERE CASE WHEN state = 'idle' THEN NOT pg_terminate_backend(pid) ELSE true END`
 
-// arm changes the file back, once all sessions have read it or the time for that is over.
+// restoreFile sets the file back to on, once all sessions have reloaded it or the wait for that is overdue.
 func (w *Switch) arm(ctx context.Context, overdue bool) error {
 	var stale []int
 	if err := w.server.JSON(ctx, &stale, staleSQL, w.loaded); err != nil || len(stale) > 0 && !overdue {
@@ -176,14 +177,14 @@ func (w *Switch) arm(ctx context.Context, overdue bool) error {
 	return nil
 }
 
-// Switched reports whether a Switch has ever set the server, and nobody has released it since.
+// Switched reports whether a Switch has changed the server's setting and Release has not been called since.
 func Switched(ctx context.Context, s *postgres.Server) (bool, error) {
 	var marks []string
 	err := s.JSON(ctx, &marks, "SELECT "+postgres.MarksJSON)
 	return slices.Contains(marks, term.ReadOnlyMark(s.Database())), err
 }
 
-// Release takes back what a Switch has set, if one has. It can be repeated.
+// Release undoes the setting of a Switch, if there is one. It is idempotent.
 func Release(ctx context.Context, s *postgres.Server) error {
 	if switched, err := Switched(ctx, s); !switched {
 		return err

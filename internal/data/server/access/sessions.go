@@ -7,7 +7,7 @@ import (
 	"healer/postgres"
 )
 
-// Sessions is what a server's clients are doing.
+// Sessions summarises what a server's clients are doing.
 type Sessions struct {
 	// Now is the server's time.
 	Now time.Time `json:"now"`
@@ -22,7 +22,7 @@ const sessionsSQL = `SELECT jsonb_build_object('now', clock_timestamp(),
 	'busy', coalesce(bool_or(state <> 'idle' OR state_change > now() - interval '100 ms'), false))
 FROM (` + clientsSQL + `) clients`
 
-// Sessions reads them. A zero time stands for now.
+// Sessions reads the state of the clients' sessions. If before is zero, the current time is used.
 func (s Server) Sessions(ctx context.Context, before time.Time) (out Sessions, err error) {
 	var limit *time.Time
 	if !before.IsZero() {
@@ -32,7 +32,8 @@ func (s Server) Sessions(ctx context.Context, before time.Time) (out Sessions, e
 	return out, err
 }
 
-// mayEnd is pg_terminate_backend's rule for a row of pg_stat_activity. To break it would be an error, and spare the other sessions.
+// mayEnd tests a row of pg_stat_activity with the permission rule of pg_terminate_backend. Without it, one forbidden session
+// would raise an error and the remaining sessions would not be terminated.
 const mayEnd = `(current_setting('is_superuser')::boolean OR NOT coalesce((SELECT rolsuper FROM pg_roles WHERE oid = usesysid), true)
 	AND (pg_has_role('pg_signal_backend', 'USAGE') OR pg_has_role(usesysid, 'USAGE')))`
 
@@ -42,8 +43,8 @@ const endSQL = `SELECT jsonb_build_object('now', now(), 'ending', count(*) FILTE
 FROM (SELECT pid, CASE WHEN ` + mayEnd + ` THEN pg_terminate_backend(pid) END AS signalled FROM (` + clientsSQL + `) clients
 	WHERE backend_start <= coalesce($1::timestamptz, now()) OFFSET 0) old`
 
-// EndSessions ends the sessions that clients have now, and returns when they are gone: one that was committing has
-// finished that. spared are the process ids of those that Healer's role may not end.
+// EndSessions terminates the clients' current sessions and waits until they are gone, so any commit in progress has finished.
+// spared are the process IDs of the sessions that Healer's role may not terminate.
 func (s Server) EndSessions(ctx context.Context) (spared []int, err error) {
 	var before *time.Time
 	for {
@@ -64,7 +65,8 @@ func (s Server) EndSessions(ctx context.Context) (spared []int, err error) {
 	}
 }
 
-// Agents counts the agents that watch the server, whether they can be heard or not: each has one session for its probes.
+// Agents counts the agents that monitor the server, including those that gossip cannot reach: each keeps one session for its
+// probes.
 func (s Server) Agents(ctx context.Context) (n int, err error) {
 	err = s.JSON(ctx, &n, `SELECT to_jsonb(count(*)) FROM pg_stat_activity WHERE application_name = 'healer probe' AND datname = current_database()`)
 	return n, err

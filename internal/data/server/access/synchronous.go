@@ -11,15 +11,15 @@ import (
 	"healer/topology"
 )
 
-// Reload has a server read its files.
+// Reload makes a server reload its configuration files.
 type Reload func(context.Context) error
 
-// PlainReload is that of a server without a Switch.
+// PlainReload returns the Reload for a server without a Switch.
 func PlainReload(s *postgres.Server) Reload {
 	return func(ctx context.Context) error { return s.Exec(ctx, "SELECT pg_reload_conf()") }
 }
 
-// Reload is that of a server whose clients must stay as writable as they are. Writable has to be called afterwards, as always.
+// Reload reloads the configuration without making a writable server read-only. As always, Writable must be called afterwards.
 func (w *Switch) Reload(ctx context.Context) error {
 	if w.loaded.IsZero() || w.readOnly {
 		return PlainReload(w.server.Server)(ctx)
@@ -27,10 +27,10 @@ func (w *Switch) Reload(ctx context.Context) error {
 	return w.closeAfter(w.reloadWritable(ctx))
 }
 
-// waitingSQL selects the sessions whose commit waits for a confirmation, in any database.
+// waitingSQL selects the sessions, in any database, whose commit is waiting for synchronous replication.
 const waitingSQL = `SELECT * FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND backend_type = 'client backend'`
 
-// SetStandbyNames makes a server's commits wait for these subscriptions, if any, and marks the setting as Healer's.
+// SetStandbyNames sets synchronous_standby_names, which may be empty, and records in a mark that Healer has set it.
 func SetStandbyNames(ctx context.Context, s *postgres.Server, names string, reload Reload) error {
 	mark := term.QuorumMark(s.Database())
 	if _, err := s.MarkFirst(ctx, mark, mark); err != nil {
@@ -46,14 +46,14 @@ func SetStandbyNames(ctx context.Context, s *postgres.Server, names string, relo
 	return reload(ctx)
 }
 
-// SetsStandbyNames reports whether the setting is Healer's.
+// SetsStandbyNames reports whether Healer has set synchronous_standby_names.
 func SetsStandbyNames(ctx context.Context, s *postgres.Server) (bool, error) {
 	var marks []string
 	err := s.JSON(ctx, &marks, "SELECT "+postgres.MarksJSON)
 	return slices.Contains(marks, term.QuorumMark(s.Database())), err
 }
 
-// ResetStandbyNames takes back what SetStandbyNames has set, if anything.
+// ResetStandbyNames undoes SetStandbyNames, if that was called.
 func ResetStandbyNames(ctx context.Context, s *postgres.Server, reload Reload) error {
 	if ours, err := SetsStandbyNames(ctx, s); !ours {
 		return err
@@ -64,8 +64,8 @@ func ResetStandbyNames(ctx context.Context, s *postgres.Server, reload Reload) e
 	return dropMark(ctx, s, term.QuorumMark(s.Database()))
 }
 
-// stopWaiting empties the setting. PostgreSQL would then tell the clients that are waiting "committed", although no other node has
-// their transactions. So their sessions are ended first, which tells them nothing.
+// stopWaiting clears the setting. PostgreSQL would then report success to the clients whose commits are waiting, although no
+// other node has their transactions. So their sessions are terminated first, and they get no acknowledgement.
 func stopWaiting(ctx context.Context, s *postgres.Server, alter string, reload Reload) error {
 	if err := endWaits(ctx, s); err != nil {
 		return err
@@ -76,11 +76,11 @@ func stopWaiting(ctx context.Context, s *postgres.Server, alter string, reload R
 	return reload(ctx)
 }
 
-// confirmedWithin is how long a commit is given to be confirmed, and its session to end after that.
+// confirmedWithin is how long to wait for a commit to be confirmed, and then again for its terminated session to end.
 const confirmedWithin = 500 * time.Millisecond
 
-// endWaits returns when each commit that is waiting now has been confirmed, or its session has ended. Where commits are being
-// confirmed, it ends no session.
+// endWaits returns once every commit that is waiting now has been confirmed or its session has been terminated. It terminates no
+// session if the commits are confirmed in time.
 func endWaits(ctx context.Context, s *postgres.Server) error {
 	began, err := s.Clock(ctx)
 	if err != nil {
@@ -100,7 +100,7 @@ func endWaits(ctx context.Context, s *postgres.Server) error {
 		"and Healer's role may not end them: end them as a superuser, with pg_terminate_backend", pids)
 }
 
-// stillWaiting returns the sessions whose commit began before that time, and is not over within confirmedWithin.
+// stillWaiting returns the sessions whose commit began before the given time and does not finish within confirmedWithin.
 func stillWaiting(ctx context.Context, s *postgres.Server, before time.Time) (pids []int, err error) {
 	for end := time.Now().Add(confirmedWithin); err == nil; err = postgres.Pause(ctx, poll) {
 		err = s.JSON(ctx, &pids, "SELECT coalesce(jsonb_agg(pid), '[]') FROM ("+waitingSQL+" AND query_start <= $1::timestamptz) waiting", before)
@@ -111,8 +111,8 @@ func stillWaiting(ctx context.Context, s *postgres.Server, before time.Time) (pi
 	return pids, err
 }
 
-// EndWaitingMigrations ends the sessions that have changed a table's definition and wait for the confirmation of that commit. Until
-// then no other session sees the change, so it cannot be carried to the nodes whose confirmation it lacks.
+// EndWaitingMigrations terminates the sessions that have changed a table's definition and are waiting for that commit to be
+// confirmed. While they wait, no other session sees the change, so it cannot be applied on the nodes that have yet to confirm it.
 func EndWaitingMigrations(ctx context.Context, s *postgres.Server) (pids []int, err error) {
 	err = s.JSON(ctx, &pids, `SELECT coalesce(jsonb_agg(pid), '[]') FROM (`+waitingSQL+` AND `+mayEnd+` AND datname = current_database()
 		AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'relation' AND mode = 'AccessExclusiveLock' AND granted) OFFSET 0) waiting
@@ -120,22 +120,24 @@ func EndWaitingMigrations(ctx context.Context, s *postgres.Server) (pids []int, 
 	return pids, err
 }
 
-// ConfirmAtOnce has a subscription flush each commit and say so. By default its worker notices a flush only after wal_writer_delay.
+// ConfirmAtOnce makes a subscription flush and confirm each commit immediately. By default the apply worker notices a flush only
+// after wal_writer_delay.
 func ConfirmAtOnce(ctx context.Context, s *postgres.Server, subscription string) error {
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
 		return postgres.DDL(ctx, tx, "ALTER SUBSCRIPTION "+postgres.Ident(subscription)+" SET (synchronous_commit = local)")
 	})
 }
 
-// foreignSQL selects why Healer must leave the setting alone, or NULL. Patroni writes its own, also an empty one.
+// foreignSQL selects why Healer must leave the setting alone, or an empty string. Patroni always writes its own value, even an
+// empty one.
 const foreignSQL = `SELECT to_jsonb(CASE
 	WHEN EXISTS (SELECT FROM pg_stat_activity WHERE application_name LIKE 'Patroni%') THEN 'Patroni manages the server, and owns that setting'
 	WHEN source = 'command line' THEN 'it is given on the server''s command line'
 	WHEN current_setting('allow_alter_system', true) = 'off' THEN 'allow_alter_system is off'
 	ELSE '' END) FROM pg_settings WHERE name = 'synchronous_standby_names'`
 
-// StandbyNamesOwned says why Healer cannot set a server's synchronous_standby_names; empty if nothing shows that. strangers are the
-// names in it that are no subscriptions of the mesh: Healer removes only those that it has put there.
+// StandbyNamesOwned returns why Healer cannot set a server's synchronous_standby_names; empty if no reason is found. strangers
+// are the listed names that are not subscriptions of the mesh. Healer removes those only if it set the list itself.
 func StandbyNamesOwned(ctx context.Context, s *postgres.Server, strangers []string) (why string, err error) {
 	if err = s.JSON(ctx, &why, foreignSQL); err != nil || why != "" || len(strangers) == 0 {
 		return why, err
@@ -146,7 +148,8 @@ func StandbyNamesOwned(ctx context.Context, s *postgres.Server, strangers []stri
 	return "it lists " + strings.Join(strangers, ", ") + ", which is no subscription of the mesh", nil
 }
 
-// SynchronousCommit returns the server's own value of that setting; empty if that of the database or of Healer's role hides it.
+// SynchronousCommit returns the server-wide synchronous_commit; empty if a setting for the database or for Healer's role hides
+// it.
 func (s Server) SynchronousCommit(ctx context.Context) (value string, err error) {
 	conn, err := s.asClient(ctx, "synchronous_commit")
 	if err != nil {

@@ -9,26 +9,28 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// Code is something of a role's choice that PostgreSQL runs with Healer's rights when Healer writes a table, or only reads it:
-// the planner calls the functions in an index whose arguments are constant.
+// Code is a function, operator or rule that another role controls, and that PostgreSQL would run with Healer's privileges when
+// Healer writes a table. Reading the table can be enough: the planner evaluates calls with constant arguments in index
+// expressions.
 type Code struct {
 	Role string `json:"role"`
-	// ID identifies it on its server, What names it for an operator: "function public.f(integer)".
+	// ID identifies the code on its server. What describes it for an operator: "function public.f(integer)".
 	ID   string `json:"id"`
 	What string `json:"what"`
-	// Table has the name of the table, with its schema unless it is Temporary.
+	// Table is the table's name, schema-qualified unless the table is Temporary.
 	Table     string `json:"table"`
 	Temporary bool   `json:"temporary"`
 }
 
-// PlainSQL selects the roles that do not have Healer's rights anyway, and are not among the trusted ones, $1.
+// PlainSQL selects the roles that do not already have Healer's privileges and are not among the trusted roles, $1.
 const PlainSQL = `SELECT oid FROM pg_roles WHERE rolname <> ALL (coalesce($1::text[], '{}')) AND NOT pg_has_role(oid, current_user, 'MEMBER')`
 
-// CodeSQL selects the Code of those roles as JSON. It locks no table.
+// CodeSQL selects, as JSON, the Code of the roles that PlainSQL selects. It locks no table.
 //
-// A role's code is a function or an operator that it owns, a rule, or its call of another's function that may do more than
-// compute a value: query_to_xml runs any statement, and an input function the checks of any domain. pg_depend does not have the
-// built-in ones, so the stored expressions are searched. From there it is followed through types to tables and their parents.
+// A role's code is a function or operator that it owns, a rule, or its call of another role's function that can do more than
+// compute a value: query_to_xml runs any statement, and a type input function runs the checks of any domain. pg_depend omits
+// dependencies on built-in functions, so the stored expression trees are searched instead. Each use is then followed through
+// types to the affected tables and their parents.
 const CodeSQL = `WITH RECURSIVE plain AS (` + PlainSQL + `
 ), expression(class, id, rel, typ, tree) AS (
 	SELECT tableoid, oid, conrelid, contypid, conbin::text FROM pg_constraint WHERE conbin IS NOT NULL
@@ -64,7 +66,7 @@ SELECT coalesce(jsonb_agg(jsonb_build_object('role', pg_get_userbyid(r.role), 'i
 FROM reached r JOIN pg_class c ON (c.tableoid, c.oid) = (r.class, r.id)
 WHERE c.relkind IN ('r', 'p') AND (c.relpersistence <> 't' OR c.relnamespace = pg_my_temp_schema())`
 
-// ReadCode returns what the session sees of it, including that in its own temporary tables.
+// ReadCode returns the Code that the session can see, including that of its own temporary tables.
 func ReadCode(ctx context.Context, conn *pgconn.PgConn, trusted []string) (all []Code, _ error) {
 	got, err := db.Query(ctx, conn, CodeSQL, db.TextArray(trusted))
 	if err != nil {

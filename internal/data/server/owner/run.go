@@ -1,5 +1,5 @@
-// Package owner keeps the owners of tables from getting Healer's rights. It runs statements as an owner, and finds the code
-// that runs with the rights of whoever else reads or writes a table.
+// Package owner prevents table owners from gaining Healer's privileges. It runs statements as a table's owner, and finds the code
+// that would run with the privileges of whoever else reads or writes a table.
 package owner
 
 import (
@@ -14,10 +14,12 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// runSQL runs the statements %[2]s as the role %[1]s. After SET ROLE alone, a function that they call, such as one in a
-// default, could get Healer's rights by RESET ROLE. Within a SECURITY DEFINER function PostgreSQL forbids that. Nothing of
-// the owner's may run when the function has ended: no cursor is kept for the commit, no deferred trigger is waiting, no
-// function of that name takes its place, and later statements mean what they say.
+// runSQL runs the statements %[2]s as the role %[1]s. With SET ROLE alone, a function that they call, for example in a default,
+// could regain Healer's privileges with RESET ROLE. PostgreSQL forbids that inside a SECURITY DEFINER function, so one is used.
+//
+// None of the owner's code may run after that function returns. So the script closes cursors (the commit would run a held one),
+// fails if a deferred trigger may be pending, drops the function (the owner could have replaced it), and restores search_path and
+// client_encoding (they determine what later statements mean).
 const runSQL = `SET LOCAL ROLE %[1]s; SET search_path = pg_catalog, pg_temp;
 CREATE FUNCTION pg_temp.healer_as_owner(statements pg_catalog.text[]) RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER AS $$
 DECLARE statement pg_catalog.text; n bigint; total bigint := 0;
@@ -36,8 +38,8 @@ DO $$ BEGIN
  END IF;
 END $$`
 
-// Run runs statements as a role, and returns how many rows they have written. They are part of the session's transaction, or
-// else one of their own. The session has session_replication_role = replica.
+// Run runs statements as a role, and returns how many rows they wrote. They join the session's transaction if there is one, and
+// otherwise form their own. The session must have session_replication_role = replica.
 func Run(ctx context.Context, conn *pgconn.PgConn, role string, statements ...string) (rows int64, _ error) {
 	got, err := conn.Exec(ctx, fmt.Sprintf(runSQL,
 		schema.QuoteIdent(role), db.QuoteLiteral(string(db.TextArray(statements))), db.QuoteLiteral(conn.ParameterStatus("client_encoding")))).ReadAll()
@@ -48,8 +50,8 @@ func Run(ctx context.Context, conn *pgconn.PgConn, role string, statements ...st
 	return rows, err
 }
 
-// RunAlone runs statements that build or drop an index concurrently, which no function can. PostgreSQL itself changes to the
-// table's owner for the functions in an index, and forbids RESET ROLE; but see HasUserConstant.
+// RunAlone runs statements that create or drop an index concurrently, which is impossible inside a function. PostgreSQL itself
+// switches to the table's owner for the functions in an index, and forbids RESET ROLE there; but see HasUserConstant.
 func RunAlone(ctx context.Context, conn *pgconn.PgConn, role string, statements ...string) (err error) {
 	for _, sql := range append([]string{"SET ROLE " + schema.QuoteIdent(role)}, statements...) {
 		if err = conn.Exec(ctx, sql).Close(); err != nil {
@@ -63,20 +65,21 @@ func RunAlone(ctx context.Context, conn *pgconn.PgConn, role string, statements 
 	return err
 }
 
-// HasUserConstant reports whether a definition, as the server prints it, may have a constant of a type that is not built in.
-// The parser runs the checks of the domains in it, before CREATE INDEX has changed to the table's owner.
+// HasUserConstant reports whether a definition, as the server prints it, may contain a constant of a user-defined type. The
+// parser runs the domain checks for such a constant before CREATE INDEX has switched to the table's owner.
 func HasUserConstant(sql string) bool { return userConstant.MatchString(sql) }
 
 var userConstant = regexp.MustCompile(`'::("|\w+\.)`)
 
-// Table is one whose rows are written as its owner.
+// Table holds what is needed to write a table's rows as its owner.
 type Table struct {
 	Role string
-	// lift lets the owner write as an apply worker does, restore ends that. Both lock the table.
+	// lift removes the restrictions that an apply worker would not have (forced row security, GENERATED ALWAYS), and restore puts
+	// them back. Both lock the table.
 	lift, restore []string
 }
 
-// ReadTable finds out what it takes to write all rows of a table, and to update the columns.
+// ReadTable finds out what the owner needs in order to write all rows of a table and to update the given columns.
 func ReadTable(ctx context.Context, conn *pgconn.PgConn, tab *schema.Table, updated ...string) (t Table, _ error) {
 	got, err := db.Query(ctx, conn, `SELECT r.rolname, c.relforcerowsecurity AND c.relrowsecurity AND NOT (r.rolsuper OR r.rolbypassrls)
 		FROM pg_class c JOIN pg_roles r ON r.oid = c.relowner WHERE c.oid = $1::regclass`, []byte(tab.SQL()))
@@ -97,7 +100,7 @@ func ReadTable(ctx context.Context, conn *pgconn.PgConn, tab *schema.Table, upda
 	return t, nil
 }
 
-// Writing returns what the owner has to run for statements that write its rows.
+// Writing wraps statements that write the table's rows in those that lift and restore its restrictions.
 func (t Table) Writing(statements ...string) []string {
 	return slices.Concat(t.lift, statements, t.restore)
 }

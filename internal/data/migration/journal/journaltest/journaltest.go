@@ -1,4 +1,4 @@
-// Package journaltest switches the event triggers on in a mesh for tests, and compares the nodes.
+// Package journaltest enables the event triggers in a test mesh, and compares the nodes.
 package journaltest
 
 import (
@@ -19,8 +19,8 @@ import (
 	"healer/postgres/native"
 )
 
-// Connect does what an agent does that logs in as a role, with these settings, on all nodes or only those that are named.
-// It returns the mesh as it was observed.
+// Connect sets up the journal as an agent would that logs in as role, on all nodes or only on the named ones. It returns the
+// observed mesh.
 func Connect(l pgtest.Lab, role string, s journal.Settings, readOnly bool, only ...string) journal.Mesh {
 	l.Helper()
 	servers := map[string]*postgres.Server{}
@@ -44,7 +44,7 @@ func Connect(l pgtest.Lab, role string, s journal.Settings, readOnly bool, only 
 // ownLines matches the lines of a dump that differ between nodes by design.
 var ownLines = regexp.MustCompile(`(?m)^(--|\\|    (START WITH|(NO )?M(IN|AX)VALUE)).*\n`)
 
-// Schema is that of a node as pg_dump prints it.
+// Schema returns a node's schema as pg_dump prints it.
 func Schema(l pgtest.Lab, node string) string {
 	l.Helper()
 	program := filepath.Join(l.Text(node, "SELECT setting FROM pg_config WHERE name = 'BINDIR'"), "pg_dump")
@@ -57,13 +57,13 @@ func Schema(l pgtest.Lab, node string) string {
 const rowsSQL = `SELECT coalesce(string_agg(format('SELECT %L || r_::text FROM ONLY %s r_', oid::regclass || ' ', oid::regclass), ' UNION ALL '), 'SELECT ''''')
 	FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'm') AND relpersistence = 'p' AND relispopulated`
 
-// Rows are those of a node, one to a line.
+// Rows returns a node's rows, one per line.
 func Rows(l pgtest.Lab, node string) string {
 	l.Helper()
 	return l.Text(node, fmt.Sprintf(`SELECT coalesce(string_agg(r, E'\n' ORDER BY r), '') FROM (%s) all_rows(r)`, l.Text(node, rowsSQL)))
 }
 
-// Alike fails the test unless the other nodes have the schema and the rows of one.
+// Alike fails the test unless all nodes have the same schema and rows as model.
 func Alike(l pgtest.Lab, model string) {
 	l.Helper()
 	all := func(node string) []string { return strings.Split(Schema(l, node)+Rows(l, node), "\n") }
