@@ -8,7 +8,7 @@ import (
 	"healer/internal/data/sequences"
 	"healer/internal/data/server/owner"
 	"healer/internal/data/server/schema"
-	"healer/internal/subscribed"
+	"healer/internal/subtables"
 	"healer/planner"
 	"healer/topology"
 )
@@ -23,13 +23,13 @@ type Facts struct {
 	// Collations has the version mismatches, by node.
 	Collations map[string][]CollationMismatch
 	// Unreceived are the tables whose changes are not replicated over some link.
-	Unreceived []subscribed.Unreceived
+	Unreceived []subtables.Unreceived
 	// Schemas has the schema problems. For the status, it has only those that are new and have persisted.
 	Schemas drift.Report
 	// Watched has the findings of each node's agent from watching over time.
 	Watched map[string][]topology.Finding
 	// Discarded are the transactions that Spock has discarded. They are listed until their rows are found equal.
-	Discarded []subscribed.Discarded
+	Discarded []subtables.Discarded
 	// Tolerated are the links whose subscription may be missing or unknown for now.
 	Tolerated map[planner.Direction]bool
 
@@ -41,7 +41,7 @@ type Facts struct {
 	Agents  map[string]api.Status
 	Refused map[string]error
 	// Offers describe what is published to each subscription.
-	Offers []subscribed.Offer
+	Offers []subtables.Offer
 	// SchemasErr is why Schemas may be incomplete.
 	SchemasErr error
 	// SharedSequences are the sequences that generate the same values on two nodes.

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"healer/internal/subscribed"
+	"healer/internal/subtables"
 	"healer/topology"
 )
 
@@ -99,5 +99,5 @@ func rebuild(n topology.NodeState) string {
 	if n.Engine == "" {
 		return "healer node rebuild " + n.Name + " --dry-run"
 	}
-	return "fill " + n.Name + " anew from another node: " + subscribed.ByHand(n, "...")
+	return "fill " + n.Name + " anew from another node: " + subtables.ByHand(n, "...")
 }

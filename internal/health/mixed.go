@@ -28,15 +28,15 @@ type Column struct {
 }
 
 // extendedType is a type that has gained values which earlier versions cannot read.
-type grown struct {
+type extendedType struct {
 	since  int
 	values string
 	remedy string
 }
 
 // extendedTypes lists such types in the tested versions, according to the release notes.
-func grownTypes() map[string]grown {
-	return map[string]grown{
+func extendedTypes() map[string]extendedType {
+	return map[string]extendedType{
 		"interval": {since: 17, values: "infinity", remedy: "ALTER TABLE %[1]s ADD CHECK (isfinite(%[2]s)) on the newer servers"},
 		"jsonpath": {since: 17, values: ".bigint() and other methods", remedy: "keep them out of %[2]s of %[1]s"},
 	}
@@ -87,13 +87,13 @@ func mixedMajors(f Facts, n topology.NodeState) []Finding {
 			})
 		}
 	}
-	return append(out, unread(n, x.Columns, major, newest)...)
+	return append(out, unreadableValues(n, x.Columns, major, newest)...)
 }
 
 // unreadableValues reports the columns in which newer servers may write values that this server cannot read.
-func unread(n topology.NodeState, columns []Column, major, newest int) []Finding {
+func unreadableValues(n topology.NodeState, columns []Column, major, newest int) []Finding {
 	var out []Finding
-	for name, typ := range grownTypes() {
+	for name, typ := range extendedTypes() {
 		if major >= typ.since || newest < typ.since {
 			continue
 		}

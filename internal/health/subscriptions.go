@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/subscribed"
+	"healer/internal/subtables"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -87,7 +87,7 @@ func subscribe(n, peer topology.NodeState, obs topology.Observation) string {
 		compare += " --source " + peer.Name
 	}
 	if n.Engine != "" {
-		return subscribed.ByHand(n, name) + "; " + compare
+		return subtables.ByHand(n, name) + "; " + compare
 	}
 	for _, o := range []topology.NodeState{n, peer} {
 		if len(obs.Nodes) > 2 && isNew(o, obs) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"healer/internal/data/sequences"
-	"healer/internal/subscribed"
+	"healer/internal/subtables"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -25,7 +25,7 @@ type PartialPublication struct {
 
 // unreceivedTables checks that each of the node's subscriptions receives every table.
 func unreceivedTables(f Facts, n topology.NodeState) []Finding {
-	return ofNode(n, Warning, subscribed.FindingsOf(n.Name, f.Unreceived)...)
+	return ofNode(n, Warning, subtables.FindingsOf(n.Name, f.Unreceived)...)
 }
 
 func replicaIdentities(f Facts, n topology.NodeState) (out []Finding) {

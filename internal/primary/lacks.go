@@ -60,7 +60,7 @@ func lacksLost(w planner.World, n topology.NodeState, origin string) string {
 			survivors = append(survivors, s)
 		}
 	}
-	if lsn, source := furthest(survivors, origin); lsn > holds(w, n, origin) {
+	if lsn, source := furthest(survivors, origin); lsn > appliedUpTo(w, n, origin) {
 		return fmt.Sprintf("%s lacks transactions of %s that %s has, up to %s", n.Name, origin, source, lsn)
 	}
 	return ""
@@ -72,7 +72,7 @@ func away(w planner.World, node string) bool {
 }
 
 // appliedUpTo returns the LSN up to which the node has all transactions of the origin.
-func holds(w planner.World, n topology.NodeState, origin string) topology.LSN {
+func appliedUpTo(w planner.World, n topology.NodeState, origin string) topology.LSN {
 	sub, _ := n.From(origin)
 	if _, open := n.GapOf(origin); open || sub.Progress > 0 {
 		return sub.Progress
@@ -88,7 +88,7 @@ func Ahead(w planner.World, node string, origins, candidates []string) string {
 		c, _ := w.Observation.Node(name)
 		further, behind := false, !c.Reachable || name == node
 		for _, origin := range origins {
-			own, its := holds(w, n, origin), holds(w, c, origin)
+			own, its := appliedUpTo(w, n, origin), appliedUpTo(w, c, origin)
 			further = further || origin == name || its > own
 			behind = behind || origin != name && its < own
 		}

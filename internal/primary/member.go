@@ -137,7 +137,7 @@ func (m *Member) Run(ctx context.Context) {
 			m.opts.Send()
 		}
 		for _, node := range doubted {
-			calls.Go(func() { m.call(ctx, node) })
+			calls.Go(func() { m.probeAgent(ctx, node) })
 		}
 		for _, member := range m.silent() {
 			calls.Go(func() { m.renew(ctx, member) })
@@ -195,7 +195,7 @@ func (m *Member) conclude(dead []string) (due bool, patience time.Duration, doub
 }
 
 // probeAgent checks whether the agent of a dead server has died too. If so, nobody has to wait for its lease to expire.
-func (m *Member) call(ctx context.Context, node string) {
+func (m *Member) probeAgent(ctx context.Context, node string) {
 	began := time.Now()
 	gone := m.opts.Refuses(ctx, node)
 	m.mu.Lock()

@@ -117,7 +117,7 @@ func holdable(n topology.NodeState, successor string) (topology.Subscription, bo
 func reached(w planner.World, n topology.NodeState, b term.Behind) bool {
 	old, _ := w.Observation.Node(b.Predecessor)
 	slot, _ := old.Slot(topology.SlotMesh, n.Name, "")
-	return max(holds(w, n, b.Predecessor), slot.Confirmed) >= b.End
+	return max(appliedUpTo(w, n, b.Predecessor), slot.Confirmed) >= b.End
 }
 
 // Order describes the progress of the nodes that were behind when a new term began.

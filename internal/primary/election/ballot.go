@@ -51,8 +51,8 @@ type Ballot struct {
 	// Lease is how long a vote given in answer to this ballot must be honoured. Urgent asks for an immediate answer.
 	Lease  time.Duration `json:"lease,omitempty"`
 	Urgent bool          `json:"urgent,omitempty"`
-	// Settled is set by a primary that has caught up with its predecessors, so that members can forget them (see Vote.Earlier).
-	Settled bool `json:"settled,omitempty"`
+	// CaughtUp is set by a primary that has caught up with its predecessors, so that members can forget them (see Vote.Earlier).
+	CaughtUp bool `json:"settled,omitempty"`
 	// Successor is the node to which the sender has just handed over the primary role.
 	Successor string `json:"successor,omitempty"`
 	// Why is the reason why an elected node does not serve yet.
@@ -64,7 +64,7 @@ type Ballot struct {
 type Vote struct {
 	For string `json:"for"`
 	Stamp
-	// Earlier are the other nodes that the member has voted for since a primary last announced Ballot.Settled.
+	// Earlier are the other nodes that the member has voted for since a primary last announced Ballot.CaughtUp.
 	Earlier []string `json:"earlier,omitempty"`
 	// Blank is set while the member may be bound by a vote that it has forgotten, because it started without its saved Memory.
 	Blank bool `json:"blank,omitempty"`

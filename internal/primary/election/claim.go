@@ -52,11 +52,11 @@ func (e *Election) eligible(node string, now time.Time) bool {
 }
 
 // updateClaim makes this node a candidate, or ends its candidacy.
-func (e *Election) stand(now time.Time) {
+func (e *Election) updateClaim(now time.Time) {
 	if e.claim.stage == Claiming && now.Sub(e.claim.began) > 2*e.rules.Lease {
 		e.restUntil, e.successor = now.Add(e.rules.Lease), "" // perhaps another node can reach more members
 	}
-	wants := e.fit(now) && (e.claim.stage >= Elected || e.next(now))
+	wants := e.fit(now) && (e.claim.stage >= Elected || e.isNextInLine(now))
 	switch {
 	case wants && e.claim.stage == Following:
 		e.enter(Claiming, now)
@@ -66,7 +66,7 @@ func (e *Election) stand(now time.Time) {
 }
 
 // isNextInLine reports whether it is this node's turn to claim the role.
-func (e *Election) next(now time.Time) bool {
+func (e *Election) isNextInLine(now time.Time) bool {
 	if name, _ := e.holder(now); name != "" {
 		return false
 	}
@@ -110,7 +110,7 @@ func latest(stamps []time.Duration, n int) time.Duration {
 }
 
 // needsVotesNow reports whether the node cannot wait for the members' regular messages.
-func (e *Election) pressed(now time.Time) bool {
+func (e *Election) needsVotesNow(now time.Time) bool {
 	return e.claim.stage == Claiming || !now.Before(e.renewAt()) || !e.termKnown()
 }
 

@@ -48,8 +48,8 @@ type Election struct {
 	// heldAt is when some node was last seen to hold the role.
 	heldAt time.Time
 	// sent is the last ballot and sentAt its time. asked is set if another member is waiting for the next ballot.
-	told   Ballot
-	toldAt time.Time
+	sent   Ballot
+	sentAt time.Time
 	asked  bool
 }
 
@@ -93,7 +93,7 @@ func (e *Election) Hear(from string, b Ballot, now time.Time) bool {
 	}
 	news := !e.fresh(was, now) || !b.repeats(was.Ballot) || b.Urgent || e.claim.stage == Claiming
 	e.heard[from] = heard{b, now}
-	e.learn(from, b, now)
+	e.learnTerm(from, b, now)
 	if from == e.promise.to {
 		e.promise.follow(b, now)
 		e.asked = e.asked || b.Urgent
@@ -105,7 +105,7 @@ func (e *Election) Hear(from string, b Ballot, now time.Time) bool {
 }
 
 // learnTerm updates this member's knowledge of terms from a ballot.
-func (e *Election) learn(from string, b Ballot, now time.Time) {
+func (e *Election) learnTerm(from string, b Ballot, now time.Time) {
 	if b.Term.after(e.memory.Term) {
 		e.memory.Term = b.Term
 		if e.claim.stage >= Elected {
@@ -117,7 +117,7 @@ func (e *Election) learn(from string, b Ballot, now time.Time) {
 	}
 	if b.Stage == Serving && b.Term == e.memory.Term {
 		e.memory.Served, e.restUntil = b.Term, time.Time{}
-		if b.Settled && e.memory.For == from {
+		if b.CaughtUp && e.memory.For == from {
 			e.memory.Earlier = nil
 		}
 	}
@@ -154,7 +154,7 @@ func (e *Election) Step(s Senses, now time.Time) {
 	e.listen(now)
 	e.senses = s
 	e.memory.Complete = e.memory.Complete || now.Sub(e.listening) >= e.rules.Lease
-	e.stand(now)
+	e.updateClaim(now)
 	e.vote(now)
 	e.tally(now)
 }
@@ -169,8 +169,8 @@ func (e *Election) Saved(m Memory) { e.saved = m }
 func (e *Election) Ballot(now time.Time) Ballot {
 	e.advance(now)
 	e.stamp.At = max(now.Sub(e.started), e.stamp.At+1)
-	e.told, e.toldAt, e.asked = e.ballot(now), now, false
-	return e.told
+	e.sent, e.sentAt, e.asked = e.ballot(now), now, false
+	return e.sent
 }
 
 func (e *Election) ballot(now time.Time) Ballot {
@@ -182,13 +182,13 @@ func (e *Election) ballot(now time.Time) Ballot {
 		b.Successor = e.successor
 	}
 	if b.Stage != Following {
-		b.Lease, b.Urgent = e.rules.Lease, e.pressed(now)
+		b.Lease, b.Urgent = e.rules.Lease, e.needsVotesNow(now)
 	}
 	switch b.Stage {
 	case Elected:
 		b.Why = e.claim.why
 	case Serving:
-		b.Settled = len(e.claim.owed) == 0
+		b.CaughtUp = len(e.claim.owed) == 0
 	}
 	return b
 }
@@ -200,14 +200,14 @@ const Repeat = 50 * time.Millisecond
 // within a fifth of the lease.
 func (e *Election) Due(now time.Time) bool {
 	b := e.ballot(now)
-	return e.asked || !b.repeats(e.told) || b.Urgent && now.Sub(e.toldAt) >= Repeat/2
+	return e.asked || !b.repeats(e.sent) || b.Urgent && now.Sub(e.sentAt) >= Repeat/2
 }
 
 // Patience is how long the next Step can wait if no ballot arrives.
 func (e *Election) Patience(now time.Time) time.Duration {
 	_, h := e.holder(now)
 	switch {
-	case e.claim.stage != Following && e.pressed(now):
+	case e.claim.stage != Following && e.needsVotesNow(now):
 		return Repeat
 	case e.claim.stage != Following:
 		return e.renewAt().Sub(now)

@@ -23,7 +23,7 @@ import (
 func (r *Run) saveUncast(ctx context.Context, l agreed.Lane, columns []*computedColumn) (*dropped.Saving, error) {
 	var lost []ddl.Change
 	for _, c := range columns {
-		if !c.FromAuthor || c.Op != ddl.Alter {
+		if !c.FromOrigin || c.Op != ddl.Alter {
 			continue
 		}
 		loses := c.using != ""
@@ -42,7 +42,7 @@ func (r *Run) saveUncast(ctx context.Context, l agreed.Lane, columns []*computed
 			c.meaning.Evidence = unknownSaved
 		}
 	}
-	return r.save(ctx, l.Node, l.Follower, lost)
+	return r.save(ctx, l.Node, l.Target, lost)
 }
 
 // uncastable reports whether a node rejected a cast, or a value for the new type. The origin's USING expression may have handled
@@ -60,11 +60,11 @@ const mostInPlaceOfCast = 500_000
 // that the origin lacks gets NULL. Tables that are too large for this keep their casts.
 func (r *Run) inPlaceOfCasts(ctx context.Context, columns []*computedColumn) error {
 	// Use the same settings as the ALTER statement, so that keys have the same text form on both nodes.
-	author, err := r.open(ctx, r.Work.Author, append(ddl.Settings(), shortLocks(), db.Set("row_security", "off")))
+	origin, err := r.open(ctx, r.Work.Author, append(ddl.Settings(), shortLocks(), db.Set("row_security", "off")))
 	if err != nil {
 		return err
 	}
-	defer postgres.Hangup(author)
+	defer postgres.Hangup(origin)
 	for _, c := range columns {
 		if c.meaning == nil || c.Op != ddl.Alter {
 			continue
@@ -74,7 +74,7 @@ func (r *Run) inPlaceOfCasts(ctx context.Context, columns []*computedColumn) err
 			names = append(names, k.SQL())
 		}
 		key := "ROW(" + strings.Join(names, ", ") + ")::text"
-		got, err := db.Query(ctx, author, fmt.Sprintf(`SELECT coalesce(json_object_agg(k, v), '{}') FROM (
+		got, err := db.Query(ctx, origin, fmt.Sprintf(`SELECT coalesce(json_object_agg(k, v), '{}') FROM (
 			SELECT %s, CASE WHEN num_nulls(%s) = 0 THEN format('%%s', %[2]s) END FROM %s LIMIT %d + 1) t(k, v) HAVING count(*) <= %[4]d`,
 			key, schema.QuoteIdent(c.To.Name), c.meaning.there.Only(), mostInPlaceOfCast))
 		if err != nil {
@@ -92,7 +92,7 @@ func converting(changes []ddl.Change, columns []*computedColumn) []ddl.Change {
 	changes = slices.Clone(changes)
 	for _, c := range columns {
 		if c.using != "" {
-			at := slices.IndexFunc(changes, func(o ddl.Change) bool { return o.To == c.To && o.Op == ddl.Alter && o.FromAuthor })
+			at := slices.IndexFunc(changes, func(o ddl.Change) bool { return o.To == c.To && o.Op == ddl.Alter && o.FromOrigin })
 			changes[at] = c.Converting(func(string) string { return c.using })
 		}
 	}
@@ -101,11 +101,11 @@ func converting(changes []ddl.Change, columns []*computedColumn) []ddl.Change {
 
 // keepsValues reports whether a cast is known to be lossless without testing it. A cast between integer types either preserves a
 // value or fails, and so does one from a user-defined type to text, or to an enum.
-func keepsValues(c ddl.Change, author *catalog.Snapshot) bool {
+func keepsValues(c ddl.Change, origin *catalog.Snapshot) bool {
 	from, to := c.From.Facts[catalog.BareType], c.To.Facts[catalog.BareType]
 	integers := []string{"smallint", "integer", "bigint"}
 	return slices.Contains(integers, from) && slices.Contains(integers, to) || !builtIn(from) && to == "text" ||
-		slices.ContainsFunc(author.Objects, func(o *catalog.Object) bool { return o.Kind == catalog.Enum && slices.Contains(c.To.Needs, o.ID) })
+		slices.ContainsFunc(origin.Objects, func(o *catalog.Object) bool { return o.Kind == catalog.Enum && slices.Contains(c.To.Needs, o.ID) })
 }
 
 // builtIn reports whether a type is in pg_catalog. A cast to or from any other type may run its owner's code.

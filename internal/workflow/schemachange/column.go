@@ -75,7 +75,7 @@ type markedColumn struct {
 	first string
 	// finalAfterFill is set if replication does the rest once the staged values are written, so the column need not be compared
 	// afterwards.
-	settled bool
+	finalAfterFill bool
 }
 
 // columnSQL describes column $2 of table $1.
@@ -119,7 +119,7 @@ func (r *Run) openColumn(ctx context.Context, node string, m mark.Schema) (*mark
 func (c *markedColumn) beginWriting(ctx context.Context) error {
 	sql := fmt.Sprintf(`SELECT pg_replication_origin_create(%[1]s) WHERE pg_replication_origin_oid(%[1]s) IS NULL;
 		SELECT pg_replication_origin_session_setup(%[1]s)`, db.QuoteLiteral(mark.Repair(db.Deployment)))
-	err := patiently(ctx, func() error { return postgres.Wrap(c.node, c.to.Exec(ctx, sql).Close()) })
+	err := retryOnLock(ctx, func() error { return postgres.Wrap(c.node, c.to.Exec(ctx, sql).Close()) })
 	c.writing = err == nil
 	return err
 }
@@ -131,7 +131,7 @@ func (c *markedColumn) write(ctx context.Context, sql string) (n int64, _ error)
 			return 0, err
 		}
 	}
-	err := patiently(ctx, func() (err error) {
+	err := retryOnLock(ctx, func() (err error) {
 		if n, err = owner.Run(ctx, c.to, c.owner.Role, c.owner.Writing(sql)...); err != nil {
 			return refused(c.node, c.owner.Role, c.to, err)
 		}

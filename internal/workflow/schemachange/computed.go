@@ -32,13 +32,13 @@ type computedColumn struct {
 }
 
 // filled reports whether the change adds a column whose values must be copied into the existing rows.
-func (c *computedColumn) filled() bool { return c.Op == ddl.Create && c.FromAuthor || c.backfill }
+func (c *computedColumn) filled() bool { return c.Op == ddl.Create && c.FromOrigin || c.backfill }
 
 // computed finds the computed columns among the changes. If the origin itself got a column from Healer, it did not rewrite the
 // table, so its mark is used as evidence instead.
 func (r *Run) computed(ctx context.Context, node string, changes []ddl.Change) (out []*computedColumn, _ error) {
-	author := r.Servers[r.Work.Author]
-	marks, err := agreed.Marks(ctx, author)
+	origin := r.Servers[r.Work.Author]
+	marks, err := agreed.Marks(ctx, origin)
 	if err != nil {
 		return nil, err
 	}
@@ -51,16 +51,16 @@ func (r *Run) computed(ctx context.Context, node string, changes []ddl.Change) (
 		return nil, err
 	}
 	for i, c := range changes {
-		c.FromAuthor = c.FromAuthor || addsColumn(c) && slices.ContainsFunc(marks, func(m mark.Schema) bool { return m.Table == c.To.ID.OID && m.Column == c.To.ID.Sub })
-		if c.FromAuthor && c.Op == ddl.Create { // in an empty table, the rows still being replicated will get the default
+		c.FromOrigin = c.FromOrigin || addsColumn(c) && slices.ContainsFunc(marks, func(m mark.Schema) bool { return m.Table == c.To.ID.OID && m.Column == c.To.ID.Sub })
+		if c.FromOrigin && c.Op == ddl.Create { // in an empty table, the rows still being replicated will get the default
 			sql := fmt.Sprintf("SELECT EXISTS (SELECT FROM %s WHERE num_nonnulls(%s) > 0) OR %t AND NOT EXISTS (SELECT FROM %[1]s)",
 				schema.QuoteTable(c.To.Table()), schema.QuoteIdent(c.To.Name), c.Varies)
-			if err := author.Slow(ctx, sql, nil, &c.FromAuthor); err != nil {
+			if err := origin.Slow(ctx, sql, nil, &c.FromOrigin); err != nil {
 				return nil, err
 			}
 		}
-		column := &computedColumn{Change: c, backfill: !c.FromAuthor && backfills[i], meaning: meanings[i]}
-		if c.FromAuthor || c.Varies || column.backfill || column.meaning != nil {
+		column := &computedColumn{Change: c, backfill: !c.FromOrigin && backfills[i], meaning: meanings[i]}
+		if c.FromOrigin || c.Varies || column.backfill || column.meaning != nil {
 			out = append(out, column)
 		}
 	}
@@ -74,7 +74,7 @@ func addsColumn(c ddl.Change) bool {
 
 // prepareMark returns the mark for a computed column, and adds the fill triggers if needed. It runs in the transaction that
 // changed the column. The mark has no Table if there is nothing to copy later.
-func (r *Run) expect(ctx context.Context, conn *pgconn.PgConn, node string, c *computedColumn) (m mark.Schema, _ error) {
+func (r *Run) prepareMark(ctx context.Context, conn *pgconn.PgConn, node string, c *computedColumn) (m mark.Schema, _ error) {
 	tab, err := schema.ReadTable(ctx, conn, c.To.Table())
 	if err != nil || tab == nil {
 		return m, err
@@ -107,5 +107,5 @@ func (r *Run) expect(ctx context.Context, conn *pgconn.PgConn, node string, c *c
 	if !c.filled() {
 		return m, nil
 	}
-	return m, r.watch(ctx, conn, node, c, m)
+	return m, r.addFillTriggers(ctx, conn, node, c, m)
 }

@@ -32,8 +32,8 @@ type columnCopy struct {
 
 // columnCopies is one column on the source, whose values are authoritative, and on the targets that get those values.
 type columnCopies struct {
-	source    *columnCopy
-	followers []*columnCopy
+	source  *columnCopy
+	targets []*columnCopy
 	// others are the nodes that got the new shape in another way. Stale values reach them too.
 	others []*columnCopy
 	// since is the transaction that changed the column's meaning on the source.
@@ -131,11 +131,11 @@ func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCo
 			return c, err
 		}
 		if f != nil {
-			f.first, f.twice, c.followers = m.first && dated, m.twice, append(c.followers, f)
+			f.first, f.twice, c.targets = m.first && dated, m.twice, append(c.targets, f)
 		}
 	}
 	if c.source, err = r.openByName(ctx, source, like); err != nil || c.source == nil { // if its schema has not just changed again, the column is about to be dropped
-		return c, cmp.Or(err, r.overtaken(ctx))
+		return c, cmp.Or(err, r.checkOriginUnchanged(ctx))
 	}
 	for _, node := range r.Sound {
 		if node == source || on(node) >= 0 || !c.renamed() {
@@ -170,7 +170,7 @@ func (r *Run) openByName(ctx context.Context, node string, like *columnCopy) (*c
 
 // followed returns the column on a node that got the change of meaning from another node; nil if no mark shows that.
 func (c *columnCopies) followed(node string) *columnCopy {
-	all := slices.Concat(c.followers, c.marked)
+	all := slices.Concat(c.targets, c.marked)
 	if i := slices.IndexFunc(all, func(f *columnCopy) bool { return f.node == node && f.mark.Meaning.Evidence != "" }); i >= 0 {
 		return all[i]
 	}
@@ -178,7 +178,7 @@ func (c *columnCopies) followed(node string) *columnCopy {
 }
 
 func (c *columnCopies) all() []*columnCopy {
-	return slices.Concat([]*columnCopy{c.source}, c.followers, c.others)
+	return slices.Concat([]*columnCopy{c.source}, c.targets, c.others)
 }
 
 func (c *columnCopies) close() {
@@ -191,12 +191,12 @@ func (c *columnCopies) close() {
 
 // changesMeaning reports whether old-shape writes must be searched for.
 func (c *columnCopies) changesMeaning() bool {
-	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool { return f.first && f.mark.Meaning.Evidence != "" })
+	return slices.ContainsFunc(c.targets, func(f *columnCopy) bool { return f.first && f.mark.Meaning.Evidence != "" })
 }
 
 // renamed reports whether some target has the correct values for its own old-shape writes.
 func (c *columnCopies) renamed() bool {
-	return slices.ContainsFunc(c.followers, func(f *columnCopy) bool { return f.first && f.renamed() })
+	return slices.ContainsFunc(c.targets, func(f *columnCopy) bool { return f.first && f.renamed() })
 }
 
 func (c *columnCopy) renamed() bool {

@@ -25,7 +25,7 @@ const (
 )
 
 func (r *Run) catchUp(ctx context.Context, _ string) (executor.Result, error) {
-	if err := r.nameLosses(ctx); err != nil {
+	if err := r.reportLateRows(ctx); err != nil {
 		return executor.Result{}, err
 	}
 	applied, err := r.deliver(ctx, false)
@@ -64,7 +64,7 @@ func (r *Run) deliver(ctx context.Context, compareLater bool) (applied int64, _ 
 		}
 		stopped, err := r.stopped(ctx, open, r.reshapes() || time.Since(began) > restartWithin)
 		if looks++; err == nil && (len(stopped) > 0 || looks%10 == 0) {
-			err = r.overtaken(ctx)
+			err = r.checkOriginUnchanged(ctx)
 		}
 		if err == nil && len(stopped) > 0 {
 			var res executor.Result
@@ -92,18 +92,18 @@ func (r *Run) resolve(ctx context.Context, stopped []linkheal.Stopped, compareLa
 }
 
 // linkResult is the outcome of waiting for one link.
-type passage struct {
+type linkResult struct {
 	engine.Pair
 	err error
 }
 
 // await waits for each link separately. It sends no result for a link that PostgreSQL has disabled after an error: stopped finds
 // those.
-func (r *Run) await(ctx context.Context, links []engine.Pair) <-chan passage {
-	passed := make(chan passage, len(links))
+func (r *Run) await(ctx context.Context, links []engine.Pair) <-chan linkResult {
+	passed := make(chan linkResult, len(links))
 	go parallel.Errors(slices.Clone(links), func(_ int, p engine.Pair) error {
 		if err := r.Engine.Barrier(ctx, []engine.Pair{p}); !postgres.Is(err, engine.CodeHalted) {
-			passed <- passage{p, err}
+			passed <- linkResult{p, err}
 		}
 		return nil
 	})

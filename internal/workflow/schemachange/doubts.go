@@ -68,7 +68,7 @@ func (r *Run) markDoubts(ctx context.Context, c *columnCopies) error {
 	if err == nil {
 		err = r.forget(ctx, source.node, slices.DeleteFunc(marks, func(m mark.Schema) bool {
 			return !isDoubt(m) || m.Table != source.mark.Table || m.Column != source.mark.Column ||
-				!slices.ContainsFunc(c.followers, func(f *columnCopy) bool { return f.first && f.node == m.Author })
+				!slices.ContainsFunc(c.targets, func(f *columnCopy) bool { return f.first && f.node == m.Author })
 		}))
 	}
 	byNode := map[string][]keyset.Key{}
@@ -76,14 +76,14 @@ func (r *Run) markDoubts(ctx context.Context, c *columnCopies) error {
 		node := cmp.Or(d.awaits, source.node)
 		byNode[node] = append(byNode[node], d.key)
 	}
-	for _, f := range c.followers {
+	for _, f := range c.targets {
 		if err == nil && f.first {
 			err = r.forgetCasts(ctx, f, source.node)
 		}
 	}
 	for node, keys := range byNode {
 		if err == nil {
-			err = r.markRows(ctx, source, mark.Schema{Peer: c.followers[0].node, Table: source.mark.Table, Column: source.mark.Column, Author: node}, keys)
+			err = r.markRows(ctx, source, mark.Schema{Peer: c.targets[0].node, Table: source.mark.Table, Column: source.mark.Column, Author: node}, keys)
 		}
 	}
 	return err
@@ -112,13 +112,13 @@ func (r *Run) doubtColumn(ctx context.Context, node string, m mark.Schema) error
 }
 
 // forgetCasts removes the mark of doubtCasts from a target that has received the origin's values after all.
-func (r *Run) forgetCasts(ctx context.Context, f *columnCopy, author string) error {
+func (r *Run) forgetCasts(ctx context.Context, f *columnCopy, origin string) error {
 	marks, err := agreed.Marks(ctx, r.Servers[f.node])
 	if err != nil {
 		return err
 	}
 	return r.forget(ctx, f.node, slices.DeleteFunc(marks, func(m mark.Schema) bool {
-		return !isDoubt(m) || m.Table != f.mark.Table || m.Column != f.mark.Column || m.Peer != f.node || m.Author != author
+		return !isDoubt(m) || m.Table != f.mark.Table || m.Column != f.mark.Column || m.Peer != f.node || m.Author != origin
 	}))
 }
 
@@ -186,7 +186,7 @@ func (r *Run) doubtsIn(ctx context.Context, node string, marks []mark.Schema) (*
 	}
 	defer postgres.Hangup(c.to)
 	var left []keyset.Key
-	var settled []mark.Schema
+	var resolved []mark.Schema
 	unnamed := false
 	for _, m := range marks {
 		rows, _ := m.Doubts()
@@ -199,10 +199,10 @@ func (r *Run) doubtsIn(ctx context.Context, node string, marks []mark.Schema) (*
 			return nil, postgres.Wrap(node, err)
 		}
 		if left = append(left, keys...); len(keys) == 0 {
-			settled = append(settled, m)
+			resolved = append(resolved, m)
 		}
 	}
-	if err := r.forget(ctx, node, settled); err != nil || len(left) == 0 && !unnamed {
+	if err := r.forget(ctx, node, resolved); err != nil || len(left) == 0 && !unnamed {
 		return nil, err
 	}
 	return r.unconverted(c, marks, left, unnamed), nil
@@ -236,7 +236,7 @@ func (r *Run) unconverted(c *markedColumn, marks []mark.Schema, keys []keyset.Ke
 	return &topology.Fault{
 		Code: CodeUnconverted, Node: c.node,
 		Err:  fmt.Errorf("column %s of %s has changed its meaning while other nodes wrote the table, and may have values of the old one in %s", c.Name, c.table.Name, rows),
-		Hint: r.acceptance(c.node, marks[0]),
+		Hint: r.dismissHint(c.node, marks[0]),
 	}
 }
 
@@ -256,7 +256,7 @@ func rowsWith(columns []string, keys []keyset.Key) string {
 }
 
 // dismissHint returns the statement with which an operator removes all marks for rows in doubt in m's table and column.
-func (r *Run) acceptance(node string, m mark.Schema) string {
+func (r *Run) dismissHint(node string, m mark.Schema) string {
 	prefix := mark.DoubtsOf(r.Servers[node].Database(), m.Table, m.Column)
 	return fmt.Sprintf("on %s: SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin WHERE starts_with(roname, %s)", node, db.QuoteLiteral(prefix))
 }

@@ -29,7 +29,7 @@ func (r *Run) dropping(ctx context.Context) (out []replay.Dropping, _ error) {
 			for _, gone := range c.Gone() {
 				d := replay.Dropping{Table: topology.TableName{Schema: gone.Schema, Name: gone.Table}, Column: gone.Column}
 				var err error
-				if d.Heir, err = r.heir(ctx, l, c.From, d); err != nil {
+				if d.Heir, err = r.successorColumn(ctx, l, c.From, d); err != nil {
 					return nil, postgres.Wrap(l.Node, err)
 				}
 				out = append(out, d)
@@ -42,12 +42,12 @@ func (r *Run) dropping(ctx context.Context) (out []replay.Dropping, _ error) {
 // successorColumn handles a dropped column that had to give up its name on the target. It returns that name if the column which
 // now has it is a copy of the old one. This is checked on all rows from before the change; later rows get the old column's
 // default.
-func (r *Run) heir(ctx context.Context, l agreed.Lane, old *catalog.Object, d replay.Dropping) (string, error) {
-	at := slices.IndexFunc(l.Follower.Was.Objects, func(o *catalog.Object) bool { return old != nil && o.ID == old.ID })
-	if d.Column == "" || at < 0 || l.Follower.Was.Objects[at].Name == d.Column {
+func (r *Run) successorColumn(ctx context.Context, l agreed.Lane, old *catalog.Object, d replay.Dropping) (string, error) {
+	at := slices.IndexFunc(l.Target.Was.Objects, func(o *catalog.Object) bool { return old != nil && o.ID == old.ID })
+	if d.Column == "" || at < 0 || l.Target.Was.Objects[at].Name == d.Column {
 		return "", nil
 	}
-	name := l.Follower.Was.Objects[at].Name
+	name := l.Target.Was.Objects[at].Name
 	conn, err := r.reader(ctx, l.Node)
 	if err != nil {
 		return "", err

@@ -68,7 +68,7 @@ func withIdentity(changes []ddl.Change, column *catalog.Object, l agreed.Lane) [
 		return changes
 	}
 	required := " DEFAULT 0 NOT NULL"
-	if name := column.Facts[catalog.NotNullName]; name != "" && l.Follower.Now.Major >= 18 {
+	if name := column.Facts[catalog.NotNullName]; name != "" && l.Target.Now.Major >= 18 {
 		required = " DEFAULT 0 CONSTRAINT " + schema.QuoteIdent(name) + " NOT NULL"
 	}
 	add := &changes[adding]
@@ -102,13 +102,13 @@ func (c *markedColumn) readHelper(ctx context.Context, helper string) error {
 		return postgres.Wrap(c.node, err)
 	}
 	if c.first = string(got[0][0]); c.first != "" {
-		c.byDefault, c.settled = "", db.IsTrue(got[0][1])
+		c.byDefault, c.finalAfterFill = "", db.IsTrue(got[0][1])
 	}
 	return nil
 }
 
 // addFillTriggers adds the triggers, in the transaction that added the column.
-func (r *Run) watch(ctx context.Context, conn *pgconn.PgConn, node string, column *computedColumn, m mark.Schema) error {
+func (r *Run) addFillTriggers(ctx context.Context, conn *pgconn.PgConn, node string, column *computedColumn, m mark.Schema) error {
 	c, err := readColumn(ctx, conn, node, m)
 	if err != nil || c == nil {
 		return err
@@ -222,7 +222,7 @@ func (r *Run) fillColumn(ctx context.Context, node string, marks []mark.Schema) 
 	}); err != nil {
 		return err
 	}
-	if c.settled && m.Meaning == (mark.Meaning{}) {
+	if c.finalAfterFill && m.Meaning == (mark.Meaning{}) {
 		return r.forget(ctx, node, marks)
 	}
 	if c.byDefault == "" {

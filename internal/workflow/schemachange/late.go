@@ -86,20 +86,20 @@ type lateTable struct {
 
 // reportLateRows saves the late rows of all marked tables, and creates the marks that report them. It must run before the links
 // catch up: until then a link's slot retains WAL that the history slot may not have.
-func (r *Run) nameLosses(ctx context.Context) error {
+func (r *Run) reportLateRows(ctx context.Context) error {
 	all, err := r.allMarks(ctx)
 	if err != nil {
 		return err
 	}
 	for node, marks := range all {
-		byAuthor := map[string][]mark.Schema{}
+		byOrigin := map[string][]mark.Schema{}
 		for _, m := range marks {
 			if m.Table != 0 && m.Column == 0 {
-				byAuthor[m.Author] = append(byAuthor[m.Author], m)
+				byOrigin[m.Author] = append(byOrigin[m.Author], m)
 			}
 		}
-		for author, marks := range byAuthor {
-			if err := r.nameLossesOf(ctx, node, author, marks); err != nil {
+		for origin, marks := range byOrigin {
+			if err := r.reportLateRowsOf(ctx, node, origin, marks); err != nil {
 				return postgres.Wrap(node, err)
 			}
 			if err := r.forget(ctx, node, marks); err != nil {
@@ -110,8 +110,8 @@ func (r *Run) nameLosses(ctx context.Context) error {
 	return nil
 }
 
-func (r *Run) nameLossesOf(ctx context.Context, node, author string, marks []mark.Schema) error {
-	_, sub, err := r.nodes.Subscription(author, node)
+func (r *Run) reportLateRowsOf(ctx context.Context, node, origin string, marks []mark.Schema) error {
+	_, sub, err := r.nodes.Subscription(origin, node)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (r *Run) nameLossesOf(ctx context.Context, node, author string, marks []mar
 		}
 		from = min(from, tables[i].from)
 	}
-	stream, err := r.lateLog(ctx, author, sub, from)
+	stream, err := r.openLateWAL(ctx, origin, sub, from)
 	if err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func readLateTable(ctx context.Context, conn *pgconn.PgConn, m mark.Schema, sub 
 
 // openLateWAL opens the WAL of a subscription's provider from as early as possible: through the history slot, or else from what
 // the subscription has yet to apply.
-func (r *Run) lateLog(ctx context.Context, subscriber string, sub topology.Subscription, from topology.LSN) (*wal.Stream, error) {
+func (r *Run) openLateWAL(ctx context.Context, subscriber string, sub topology.Subscription, from topology.LSN) (*wal.Stream, error) {
 	progress, err := r.Engine.Progress(ctx, subscriber, sub.Origin, false)
 	if err != nil {
 		return nil, err
@@ -292,7 +292,7 @@ func (r *Run) lost(node string, marks []mark.Schema) *topology.Fault {
 		rows = "rows"
 	}
 	return &topology.Fault{
-		Code: CodeUnconverted, Node: node, Hint: r.acceptance(node, marks[0]),
+		Code: CodeUnconverted, Node: node, Hint: r.dismissHint(node, marks[0]),
 		Err: fmt.Errorf("%s wrote %s of %s that a migration on %s has not seen and could not convert, and they are saved as they were written, with the reason %s",
 			node, rows, first.Table, marks[0].Author, reasonOldShape),
 	}

@@ -66,7 +66,7 @@ func (r *Run) allMarks(ctx context.Context) (_ marksOfNodes, err error) {
 
 // stableMarks waits until every recorded change that left a column mark has reached all sound nodes, and then returns the marks.
 // A node without its mark would be assumed to have had the new shape all along.
-func (r *Run) settledMarks(ctx context.Context) (marksOfNodes, error) {
+func (r *Run) stableMarks(ctx context.Context) (marksOfNodes, error) {
 	for known := map[uint32]bool{}; ; {
 		all, err := r.allMarks(ctx)
 		before := len(known)
@@ -107,12 +107,12 @@ func (r *Run) forget(ctx context.Context, node string, marks []mark.Schema) erro
 
 // release waits for the last old-shape changes, refreshes the subscriptions that had to wait for a drop, and removes the marks.
 // It fails as long as any rows are in doubt.
-func (r *Run) release(ctx context.Context, author string) (executor.Result, error) {
+func (r *Run) release(ctx context.Context, origin string) (executor.Result, error) {
 	marks, err := r.allMarks(ctx)
 	if err != nil {
 		return executor.Result{}, err
 	}
-	res, err := r.catchUp(ctx, author)
+	res, err := r.catchUp(ctx, origin)
 	if err == nil && r.drops() {
 		_, err = r.copyTables(ctx, false)
 	}

@@ -72,7 +72,7 @@ func predecessor(c ddl.Change, changes []ddl.Change) *catalog.Object {
 	if c.To == nil || c.To.Kind != catalog.Column || c.To.Has(catalog.Variety) || c.To.Settings[catalog.Identity] != "" {
 		return nil
 	}
-	converts := func(o ddl.Change) bool { return o.To == c.To && o.Op == ddl.Alter && o.FromAuthor }
+	converts := func(o ddl.Change) bool { return o.To == c.To && o.Op == ddl.Alter && o.FromOrigin }
 	takes := func(heir, old ddl.Change) bool {
 		return heir.To != nil && heir.To.Kind == catalog.Column && old.Op == ddl.Rename && old.From.Kind == catalog.Column && old.From != heir.From &&
 			old.From.Name == heir.To.Name && old.From.Table() == heir.To.Table()
@@ -96,13 +96,13 @@ func predecessor(c ddl.Change, changes []ddl.Change) *catalog.Object {
 
 // meaningOf describes one change of meaning; old is the target's column. It returns nil if the rows cannot be found by a key.
 func (r *Run) meaningOf(ctx context.Context, node string, c ddl.Change, old *catalog.Object) (_ *meaning, err error) {
-	author, err := r.reader(ctx, r.Work.Author)
+	origin, err := r.reader(ctx, r.Work.Author)
 	if err != nil {
 		return nil, err
 	}
-	defer postgres.Hangup(author)
+	defer postgres.Hangup(origin)
 	m := &meaning{Meaning: mark.Meaning{Evidence: unknownKept}}
-	if m.there, err = schema.ReadTable(ctx, author, c.To.Table()); err != nil {
+	if m.there, err = schema.ReadTable(ctx, origin, c.To.Table()); err != nil {
 		return nil, postgres.Wrap(r.Work.Author, err)
 	}
 	here, err := r.readTable(ctx, node, old.Table())
@@ -114,7 +114,7 @@ func (r *Run) meaningOf(ctx context.Context, node string, c ddl.Change, old *cat
 	} else if c.Op == ddl.Create {
 		m.From = old.ID.Sub
 	}
-	m.Since, _, err = readChange(ctx, author, m.there, r.numberOnAuthor(node, c, old), c.Op == ddl.Alter)
+	m.Since, _, err = readChange(ctx, origin, m.there, r.numberOnOrigin(node, c, old), c.Op == ddl.Alter)
 	return m, postgres.Wrap(r.Work.Author, err)
 }
 
@@ -138,8 +138,8 @@ func keyWithout(tab *schema.Table, column string) int {
 
 // numberOnOrigin returns the attnum of the column that changed on the origin: the converted one, or the one that gave up its
 // name.
-func (r *Run) numberOnAuthor(node string, c ddl.Change, old *catalog.Object) int16 {
-	for _, o := range r.laneOf(node).Author.Was.Objects {
+func (r *Run) numberOnOrigin(node string, c ddl.Change, old *catalog.Object) int16 {
+	for _, o := range r.plannedWork(node).Author.Was.Objects {
 		if c.Op != ddl.Alter && o.ID.OID == c.To.ID.OID && o.Kind == catalog.Column && o.Name == old.Name {
 			return o.ID.Sub
 		}

@@ -32,7 +32,7 @@ func newSequences(l agreed.Lane) (out []*catalog.Object) {
 		}
 	}
 	has := map[string]bool{}
-	for _, o := range l.Follower.Now.Objects {
+	for _, o := range l.Target.Now.Objects {
 		if o.Kind == catalog.Sequence {
 			has[o.Key()] = true
 		}
@@ -60,8 +60,8 @@ func (r *Run) readShared(ctx context.Context, q *catalog.Object) (sequences.Shar
 
 // reserve alters the origin's new sequences to leave values free for the other nodes, before those nodes get the sequences. If
 // the origin is still filling columns from another node's change, that is finished first, because it must pass those values on.
-func (r *Run) reserve(ctx context.Context, author string) (executor.Result, error) {
-	if err := r.fill(ctx, author); err != nil {
+func (r *Run) reserve(ctx context.Context, origin string) (executor.Result, error) {
+	if err := r.fill(ctx, origin); err != nil {
 		return executor.Result{}, err
 	}
 	if r.Config.Writers == config.WritersPrimary {
@@ -76,7 +76,7 @@ func (r *Run) reserve(ctx context.Context, author string) (executor.Result, erro
 			done[q.ID] = true
 			shared, err := r.readShared(ctx, q)
 			if sql := shared.MakeRoom(); err == nil && sql != nil {
-				err = r.apart(ctx, author, ddl.Change{Owner: q.Owner(), SQL: sql})
+				err = r.runSeparately(ctx, origin, ddl.Change{Owner: q.Owner(), SQL: sql})
 			}
 			if err != nil {
 				return executor.Result{}, err
@@ -117,5 +117,5 @@ func (r *Run) buildNumbered(ctx context.Context, l agreed.Lane, c ddl.Change) er
 			c.SQL = slices.Concat(c.SQL, n.SQL)
 		}
 	}
-	return r.apart(ctx, l.Node, c)
+	return r.runSeparately(ctx, l.Node, c)
 }

@@ -45,7 +45,7 @@ func (r *Run) open(ctx context.Context, node string, settings []db.Setting) (*pg
 // transact runs do in a transaction, and retries if a lock is not granted quickly. Each attempt uses a new session, so that
 // nothing set by the owners' functions survives.
 func (r *Run) transact(ctx context.Context, node string, do func(*pgconn.PgConn) error) error {
-	return patiently(ctx, func() error {
+	return retryOnLock(ctx, func() error {
 		conn, err := r.session(ctx, node)
 		if err != nil {
 			return err
@@ -62,7 +62,7 @@ func (r *Run) transact(ctx context.Context, node string, do func(*pgconn.PgConn)
 }
 
 // retryOnLock retries while another session holds a lock or a replication origin that is needed.
-func patiently(ctx context.Context, try func() error) error {
+func retryOnLock(ctx context.Context, try func() error) error {
 	for tries := 1; ; tries++ {
 		err := try()
 		if !postgres.Is(err, "55P03", "40P01", "55006") || tries == lockTries || postgres.Pause(ctx, time.Duration(min(tries, 4))*lockWait) != nil {
@@ -113,7 +113,7 @@ func batches(changes []ddl.Change) (out []batch) {
 // alone runs a change that cannot be in a transaction block: CREATE or DROP INDEX CONCURRENTLY. Its locks block neither readers
 // nor writers.
 func (r *Run) alone(ctx context.Context, node string, c ddl.Change) error {
-	if err := r.rehearse(ctx, node, c); err != nil {
+	if err := r.tryIndexOnEmptyCopy(ctx, node, c); err != nil {
 		return err
 	}
 	conn, err := r.session(ctx, node)
@@ -128,11 +128,11 @@ func (r *Run) alone(ctx context.Context, node string, c ddl.Change) error {
 }
 
 // runSeparately runs one change in its own transaction, or outside any if it is Alone.
-func (r *Run) apart(ctx context.Context, node string, c ddl.Change) error {
+func (r *Run) runSeparately(ctx context.Context, node string, c ddl.Change) error {
 	if c.Alone {
 		return r.alone(ctx, node, c)
 	}
-	return r.transact(ctx, node, func(conn *pgconn.PgConn) error { return r.carry(ctx, conn, node, []ddl.Change{c}) })
+	return r.transact(ctx, node, func(conn *pgconn.PgConn) error { return r.runChecked(ctx, conn, node, []ddl.Change{c}) })
 }
 
 // The fault codes for statements that a node rejects.

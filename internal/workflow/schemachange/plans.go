@@ -82,9 +82,9 @@ func Outdated(w planner.World, q agreed.Question) bool {
 // verdict on it yet, or its schema has not been read. A plan without that node would leave the links to it stopped, and the rows
 // that it writes meanwhile in doubt.
 func Awaited(w planner.World, q agreed.Question) bool {
-	followers, _ := w.SchemaRoles()
+	targets, _ := w.SchemaRoles()
 	return slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
-		if slices.Contains(followers, n.Name) {
+		if slices.Contains(targets, n.Name) {
 			return q.Now[n.Name].Schema == nil
 		}
 		judged := []planner.State{planner.StateUp, planner.StateReturning, planner.StateFailed}

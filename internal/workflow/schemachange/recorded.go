@@ -39,10 +39,10 @@ func (r Records) Ask(ctx context.Context, w planner.World, q agreed.Question) ag
 		behind, stuck := r.awaitedBy(ctx, w, n, q.Confirmed)
 		mu.Lock()
 		defer mu.Unlock()
-		for _, author := range q.Sound {
-			a, _ := w.Observation.Node(author)
-			if author != node && behind(a) {
-				q.Behind[agreed.Pair{Node: node, Peer: author}] = true
+		for _, origin := range q.Sound {
+			a, _ := w.Observation.Node(origin)
+			if origin != node && behind(a) {
+				q.Behind[agreed.Pair{Node: node, Peer: origin}] = true
 			}
 		}
 		q.Stuck[node] = stuck
@@ -53,7 +53,7 @@ func (r Records) Ask(ctx context.Context, w planner.World, q agreed.Question) ag
 
 // awaitedBy returns a function that reports whether the node may lack records that a given origin has, and the records that wait
 // behind a stuck link. If something cannot be read, it assumes that records are coming.
-func (r Records) awaitedBy(ctx context.Context, w planner.World, n topology.NodeState, confirmed bool) (behind func(author topology.NodeState) bool, stuck []string) {
+func (r Records) awaitedBy(ctx context.Context, w planner.World, n topology.NodeState, confirmed bool) (behind func(origin topology.NodeState) bool, stuck []string) {
 	state, err := journal.Read(ctx, r.Servers[n.Name])
 	coming := err != nil
 	var cut []topology.Subscription
@@ -75,9 +75,9 @@ func (r Records) awaitedBy(ctx context.Context, w planner.World, n topology.Node
 			}
 		}
 	}
-	return func(author topology.NodeState) bool {
+	return func(origin topology.NodeState) bool {
 		return coming || slices.ContainsFunc(cut, func(sub topology.Subscription) bool { // a recovery will bring the rest
-			theirs, _ := author.From(sub.Provider)
+			theirs, _ := origin.From(sub.Provider)
 			return theirs.Progress > sub.Progress
 		})
 	}, stuck

@@ -45,7 +45,7 @@ func (t *tracing) note(w write) {
 	case own && (w.by.At > t.at || w.by.At == t.at && w.reshaped), !own && (later || w.reshaped && w.by.At > t.at-inFlight.Microseconds()):
 		first, as := t.traces[w.key.ID()] == nil, t.roleOf(w)
 		row := t.of(w.key)
-		row.born = row.born || first && w.inserted && (as == isSource || as == hasFollowed || as == hasCast)
+		row.insertedAfter = row.insertedAfter || first && w.inserted && (as == isSource || as == hasFollowed || as == hasCast)
 		row.note(w.by.Author, as, label(w.value))
 	}
 }
@@ -95,7 +95,7 @@ func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error
 }
 
 // walColumn locates the column and the key in a relation from the WAL. binding is nil if the relation does not have them.
-type logged struct {
+type walColumn struct {
 	binding *wal.Binding
 	column  int
 	order   []int
@@ -123,7 +123,7 @@ func (r *Run) traceHistory(ctx context.Context, t *tracing) error {
 	}
 	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // everything was read, or there is another error
 	tables, authors := wal.NewCatalog(log.Stream, conn), n.Authors()
-	var relations wal.PerRelation[logged]
+	var relations wal.PerRelation[walColumn]
 	for c, err := range wal.NewReader(log.Stream).Changes(ctx) {
 		if err != nil {
 			return err
@@ -152,20 +152,20 @@ func (r *Run) traceHistory(ctx context.Context, t *tracing) error {
 	return nil
 }
 
-func (c *columnCopy) bind(ctx context.Context, tables *wal.Catalog, rel *wal.Relation) (logged, error) {
+func (c *columnCopy) bind(ctx context.Context, tables *wal.Catalog, rel *wal.Relation) (walColumn, error) {
 	now, b, err := tables.Bind(ctx, rel)
 	if err != nil || b == nil {
-		return logged{}, err
+		return walColumn{}, err
 	}
 	want, have := schema.KeyNames(c.table.Keys[0].Columns), schema.KeyNames(b.Key)
 	column := slices.Index(now.Rel.Names(), c.Name)
 	if column < 0 || !slices.Equal(slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(have))) {
-		return logged{}, nil
+		return walColumn{}, nil
 	}
-	return logged{b, column, keyset.Permutation(want, have)}, nil
+	return walColumn{b, column, keyset.Permutation(want, have)}, nil
 }
 
-func (l logged) read(row wal.Tuple) (key keyset.Key, value []byte, ok bool) {
+func (l walColumn) read(row wal.Tuple) (key keyset.Key, value []byte, ok bool) {
 	if l.binding == nil || row[l.column].Kind == wal.DatumUnchanged {
 		return nil, nil, false
 	}

@@ -24,7 +24,7 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 	if err := r.fill(ctx, node); err != nil { // first, because an earlier run's triggers use the current names
 		return executor.Result{}, err
 	}
-	l, err := r.lane(ctx, node)
+	l, err := r.remainingWork(ctx, node)
 	if err == nil {
 		err = r.refuseSwaps(ctx, node, at(l.Changes, ddl.Shape))
 	}
@@ -56,7 +56,7 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 // prepare adds or renames enum values. It leaves marks, because rows that are still being replicated may use an old label.
 func (r *Run) prepare(ctx context.Context, node string, c ddl.Change) error {
 	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
-		if err := r.carry(ctx, conn, node, []ddl.Change{c}); err != nil {
+		if err := r.runChecked(ctx, conn, node, []ddl.Change{c}); err != nil {
 			return err
 		}
 		return r.mark(ctx, conn, node, []ddl.Change{c})
@@ -93,12 +93,12 @@ func (r *Run) reshape(ctx context.Context, l agreed.Lane, byKey bool) error {
 		if err := saving.Finish(ctx, conn); err != nil {
 			return err
 		}
-		if err := r.carry(ctx, conn, l.Node, slices.Concat(converting(changes, columns), numbering)); err != nil {
+		if err := r.runChecked(ctx, conn, l.Node, slices.Concat(converting(changes, columns), numbering)); err != nil {
 			return err
 		}
 		marks := make([]mark.Schema, len(columns))
 		for i, c := range columns {
-			if marks[i], err = r.expect(ctx, conn, l.Node, c); err != nil {
+			if marks[i], err = r.prepareMark(ctx, conn, l.Node, c); err != nil {
 				return err
 			}
 		}
@@ -108,7 +108,7 @@ func (r *Run) reshape(ctx context.Context, l agreed.Lane, byKey bool) error {
 
 // build creates indexes and constraints. If the rows violate one of them, the others are still created.
 func (r *Run) build(ctx context.Context, node string) (executor.Result, error) {
-	l, err := r.lane(ctx, node)
+	l, err := r.remainingWork(ctx, node)
 	if err != nil {
 		return executor.Result{}, err
 	}
@@ -125,7 +125,7 @@ func (r *Run) build(ctx context.Context, node string) (executor.Result, error) {
 			continue
 		}
 		if len(c.Otherwise) > 0 {
-			err = errors.Join(err, r.apart(ctx, node, ddl.Change{Owner: c.Owner, Alone: c.Alone, SQL: c.Otherwise}))
+			err = errors.Join(err, r.runSeparately(ctx, node, ddl.Change{Owner: c.Owner, Alone: c.Alone, SQL: c.Otherwise}))
 		}
 		if topology.ClassOf(err) != topology.Permanent || ctx.Err() != nil {
 			return executor.Result{}, err
@@ -138,10 +138,10 @@ func (r *Run) build(ctx context.Context, node string) (executor.Result, error) {
 // drop saves the rows that would be lost. It then runs the drops in one transaction, which first saves any rows written in the
 // meantime.
 func (r *Run) drop(ctx context.Context, node string) (executor.Result, error) {
-	l, err := r.lane(ctx, node)
+	l, err := r.remainingWork(ctx, node)
 	changes := at(l.Changes, ddl.Drop)
 	if err == nil && len(changes) > 0 {
-		err = r.saveAndDrop(ctx, node, l.Follower, changes)
+		err = r.saveAndDrop(ctx, node, l.Target, changes)
 	}
 	if err != nil {
 		return executor.Result{}, err

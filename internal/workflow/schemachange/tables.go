@@ -15,7 +15,7 @@ import (
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
 	"healer/internal/data/server/schema"
-	"healer/internal/subscribed"
+	"healer/internal/subtables"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -73,14 +73,14 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 	if err := r.publish(ctx, group.Nodes, tables); err != nil {
 		return executor.Result{}, err
 	}
-	missed, err := subscribed.ReadUnreceived(ctx, r.Engine, group.Nodes)
+	missed, err := subtables.ReadUnreceived(ctx, r.Engine, group.Nodes)
 	all := len(missed)
 	if missed = slices.DeleteFunc(missed, r.awaitsDrop); err != nil || len(missed) == 0 {
 		return executor.Result{Evidence: "the new tables are received"}, err
 	}
 	// A table that Healer created started empty, so its rows were really written there: none is a restored or older version of
 	// another.
-	onlyNew := !slices.ContainsFunc(missed, func(u subscribed.Unreceived) bool {
+	onlyNew := !slices.ContainsFunc(missed, func(u subtables.Unreceived) bool {
 		return slices.ContainsFunc(u.Tables, func(t topology.TableName) bool { return !slices.Contains(tables, t) })
 	})
 	options := rowsync.Options{Cluster: r.Config.Cluster, Repair: true, Copies: onlyNew, Barrier: r.barrier}
@@ -88,7 +88,7 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 	if beforeDrops {
 		options.Rounds = roundsBeforeDrops
 	}
-	report, err := subscribed.Refresh{Engine: r.Engine, Group: group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: r.permit(onlyNew), Options: options})
+	report, err := subtables.Refresh{Engine: r.Engine, Group: group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: r.permit(onlyNew), Options: options})
 	later := len(missed) < all || beforeDrops && report.Unsettled > 0
 	if err == nil && report.Result != rowsync.Equal && !later {
 		err = &topology.Fault{
@@ -103,7 +103,7 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 
 // awaitsDrop reports whether a link's provider still has a table that its subscriber has dropped. PostgreSQL refuses to refresh
 // the subscription until the provider has dropped the table too.
-func (r *Run) awaitsDrop(u subscribed.Unreceived) bool {
+func (r *Run) awaitsDrop(u subtables.Unreceived) bool {
 	drops := func(node string) bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -182,9 +182,9 @@ func (r *Run) publishOn(ctx context.Context, node string, publications, tables [
 }
 
 // duplicateResolver is a Permit that lets a repair choose between two rows with the same unique value.
-type duelling struct{ rowsync.Permit }
+type duplicateResolver struct{ rowsync.Permit }
 
-func (duelling) Duels() bool { return true }
+func (duplicateResolver) Duels() bool { return true }
 
 // permit returns the Permit for copying rows. It allows resolving duplicates in new tables, if the configuration leaves
 // duplicates to Healer. It does not while a foreign key is still to be built, because a target could not see that the losing row
@@ -196,7 +196,7 @@ func (r *Run) permit(onlyNew bool) rowsync.Permit {
 		})
 	})
 	if onlyNew && !unbuilt && r.nodes.Repair.Defers() {
-		return duelling{r.nodes.Repair}
+		return duplicateResolver{r.nodes.Repair}
 	}
 	return r.nodes.Repair
 }

@@ -22,7 +22,7 @@ func label(value []byte) string {
 type trace struct {
 	key keyset.Key
 	// insertedAfter is set if the row was inserted in the new shape, so it never had an old value.
-	born bool
+	insertedAfter bool
 	// stale has the values with the old meaning, and writer is the node that sent the last of them. fresh has those with the new
 	// meaning.
 	stale, fresh map[string]bool
@@ -30,8 +30,8 @@ type trace struct {
 	// mayBeConvertedTwice is set if the row was written in the old shape after a possibly fresh value, which targets may then
 	// have converted again. suspect has the values that could have either meaning, and the stale values whose correct value is
 	// unknown.
-	entangled bool
-	suspect   map[string]bool
+	mayBeConvertedTwice bool
+	suspect             map[string]bool
 	// copied is set if a repair wrote a suspect value. awaits is an absent node that sent one.
 	copied bool
 	awaits string
@@ -78,7 +78,7 @@ func (all traces) where(such func(*trace) bool) []*trace {
 func (t *trace) note(node string, as role, value string) {
 	switch {
 	case as == hasOldShape:
-		if t.entangled = t.entangled || len(t.fresh) > 0 || t.suspect[value]; !t.fresh[value] { // a fresh value was only echoed back
+		if t.mayBeConvertedTwice = t.mayBeConvertedTwice || len(t.fresh) > 0 || t.suspect[value]; !t.fresh[value] { // a fresh value was only echoed back
 			t.stale[value], t.writer = true, node
 		}
 	case t.stale[value] && (as != isSource || !t.fresh[t.last]), t.fresh[value], t.suspect[value]: // a known value was written again
@@ -86,7 +86,7 @@ func (t *trace) note(node string, as role, value string) {
 		t.suspect[value], t.awaits = true, node
 	case as == isCopied:
 		t.suspect[value], t.copied = true, true
-	case as == hasCast && !t.born, (as == hasCast || as == hasFollowed) && (t.entangled || t.awaits != ""):
+	case as == hasCast && !t.insertedAfter, (as == hasCast || as == hasFollowed) && (t.mayBeConvertedTwice || t.awaits != ""):
 		t.suspect[value] = true
 	default:
 		delete(t.stale, value)

@@ -21,7 +21,7 @@ const CodeUntrusted = "schema_untrusted"
 // runChecked is asOwners for changes that may install code on a node. Comparisons, repairs and replays would run such code with
 // Healer's privileges, so runChecked returns an error if any appears, and the transaction must then not commit. The check uses
 // the target's own catalogs, because the origin's may have changed again and a statement may do more than it appears to.
-func (r *Run) carry(ctx context.Context, conn *pgconn.PgConn, node string, changes []ddl.Change) error {
+func (r *Run) runChecked(ctx context.Context, conn *pgconn.PgConn, node string, changes []ddl.Change) error {
 	before, err := owner.ReadCode(ctx, conn, r.Config.Schema.Trust)
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ const identifier = `(?:"(?:[^"]|"")+"|\w+)`
 var building = regexp.MustCompile(`(?s)^(CREATE (?:UNIQUE )?INDEX) CONCURRENTLY ` + identifier + ` ON (` + identifier + `\.(` + identifier + `))( USING .*)$`)
 
 // tryIndexOnEmptyCopy checks, on an empty copy of the table, that an index to be built concurrently would pass runChecked.
-func (r *Run) rehearse(ctx context.Context, node string, c ddl.Change) error {
+func (r *Run) tryIndexOnEmptyCopy(ctx context.Context, node string, c ddl.Change) error {
 	trial := ddl.Change{Owner: c.Owner}
 	for _, sql := range c.SQL {
 		if m := building.FindStringSubmatch(sql); m != nil {
@@ -74,5 +74,5 @@ func (r *Run) rehearse(ctx context.Context, node string, c ddl.Change) error {
 	if len(trial.SQL) == 0 {
 		return nil
 	}
-	return r.transact(ctx, node, func(conn *pgconn.PgConn) error { return r.carry(ctx, conn, node, []ddl.Change{trial}) })
+	return r.transact(ctx, node, func(conn *pgconn.PgConn) error { return r.runChecked(ctx, conn, node, []ddl.Change{trial}) })
 }

@@ -26,7 +26,7 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 			return executor.Result{}, err
 		}
 	}
-	marks, err := r.settledMarks(ctx)
+	marks, err := r.stableMarks(ctx)
 	if err != nil {
 		return executor.Result{}, err
 	}
@@ -45,7 +45,7 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	var replaced int64
 	for range authors {
 		for _, column := range columns {
-			set, err := r.unify(ctx, column, slices.Concat(columns...))
+			set, err := r.syncColumn(ctx, column, slices.Concat(columns...))
 			if replaced += set; err != nil {
 				return executor.Result{}, err
 			}
@@ -104,26 +104,26 @@ func byColumn(marked []*columnCopy) (out [][]*columnCopy, authors int) {
 
 // syncColumn gives one column the same values on all nodes: it corrects stale values, copies the source's values, and marks the
 // rows in doubt. marked are the column's copies that have the same origin; all are the copies of all marked columns.
-func (r *Run) unify(ctx context.Context, marked, all []*columnCopy) (int64, error) {
+func (r *Run) syncColumn(ctx context.Context, marked, all []*columnCopy) (int64, error) {
 	c, err := r.openCopies(ctx, marked)
 	defer c.close()
-	if err != nil || c.source == nil || len(c.followers) == 0 {
+	if err != nil || c.source == nil || len(c.targets) == 0 {
 		return 0, err
 	}
 	c.marked = slices.DeleteFunc(all, func(m *columnCopy) bool { return m.table.Name != marked[0].table.Name || m.Name != marked[0].Name })
 	var traced *tracing
 	if c.renamed() {
-		if traced, err = r.setRight(ctx, c); err != nil {
+		if traced, err = r.correctStale(ctx, c); err != nil {
 			return c.replaced, err
 		}
 	}
-	for _, f := range c.followers {
+	for _, f := range c.targets {
 		if err := r.copyValues(ctx, c, f); err != nil {
 			return c.replaced, err
 		}
 	}
 	if traced == nil && c.changesMeaning() { // only now is it known where clients may have replicated a cast value
-		traced, err = r.judged(ctx, c)
+		traced, err = r.traceAndJudge(ctx, c)
 	}
 	if err == nil && traced != nil {
 		err = r.doubtRest(ctx, traced)

@@ -40,7 +40,7 @@ func (r *Run) eachVersion(ctx context.Context, c *columnCopy, since uint32, do f
 // versions reads the rows with these keys. An entry is nil if the row does not exist.
 func (c *columnCopy) versions(ctx context.Context, keys []keyset.Key, condition string) (out []*version, _ error) {
 	var got db.Rows
-	err := patiently(ctx, func() (err error) {
+	err := retryOnLock(ctx, func() (err error) {
 		got, err = lookUp(ctx, c.to, c.table, keys, "t."+schema.QuoteIdent(c.Name), db.StampOf("t"), "NOT "+storedBy(c.mark.XID), condition)
 		return postgres.Wrap(c.node, err)
 	})

@@ -26,7 +26,7 @@ type Lane struct {
 	// Changes are the changes that can be made now.
 	Changes []ddl.Change
 	// The schemas of the origin and of the target, from which Changes were planned.
-	Author, Follower ddl.Side
+	Author, Target ddl.Side
 
 	// Replaces has the IDs of the journal records that the target skips, because Changes already include their effect.
 	Replaces []string
@@ -71,20 +71,20 @@ type Question struct {
 
 // mayFollow reports whether the origin's changes may be applied to the node from the catalogs. They may not if the origin is only
 // partway through applying the node's own migrations: its schema is then outdated, and copying it would undo them.
-func (q Question) mayFollow(node, author string) bool {
+func (q Question) mayFollow(node, origin string) bool {
 	trails := func(a, b string) bool { return q.Behind[Pair{a, b}] || len(q.Stuck[a]) > 0 }
-	return !q.Behind[Pair{node, author}] && (!trails(author, node) || trails(node, author))
+	return !q.Behind[Pair{node, origin}] && (!trails(origin, node) || trails(node, origin))
 }
 
 // Decide works out which nodes need which changes of other nodes. The readings in q must have been passed to Learn first.
 func (m *Memory) Decide(q Question) (d Decision) {
-	for _, author := range q.Sound {
-		r, read := q.Now[author]
+	for _, origin := range q.Sound {
+		r, read := q.Now[origin]
 		if !read {
 			continue
 		}
 		d.Unfinished = d.Unfinished || slices.ContainsFunc(r.Marks, func(s mark.Schema) bool { return slices.Contains(q.Sound, s.Peer) })
-		w, left := m.workOf(author, q)
+		w, left := m.workOf(origin, q)
 		if d.Left = append(d.Left, left...); len(w.Lanes) > 0 {
 			d.Works = append(d.Works, w)
 		}
@@ -96,22 +96,22 @@ func (m *Memory) Decide(q Question) (d Decision) {
 // workOf plans the origin's changes for each target. A change that conflicts with one target is applied to none. If table drops
 // look like a mistake or a restore, nothing at all is applied, because the same has happened to the views, functions, types and
 // sequences.
-func (m *Memory) workOf(author string, q Question) (w Work, left []Left) {
-	w = Work{Author: author, Schema: q.Now[author].Schema, Confirmed: q.Confirmed}
+func (m *Memory) workOf(origin string, q Question) (w Work, left []Left) {
+	w = Work{Author: origin, Schema: q.Now[origin].Schema, Confirmed: q.Confirmed}
 	withheld := map[string]bool{}
 	for _, node := range slices.Sorted(maps.Keys(q.Now)) {
 		l := Lane{
 			Node: node, withheld: withheld, shapeOnly: !slices.Contains(q.Sound, node), Replaces: q.Stuck[node],
-			Author:   ddl.Side{Was: m.bases[Pair{author, node}].schema, Now: w.Schema},
-			Follower: ddl.Side{Was: m.bases[Pair{node, author}].schema, Now: q.Now[node].Schema},
+			Author: ddl.Side{Was: m.bases[Pair{origin, node}].schema, Now: w.Schema},
+			Target: ddl.Side{Was: m.bases[Pair{node, origin}].schema, Now: q.Now[node].Schema},
 		}
-		if l.Author.Was == nil || l.Author.Was.Sign == w.Schema.Sign || !q.mayFollow(node, author) {
+		if l.Author.Was == nil || l.Author.Was.Sign == w.Schema.Sign || !q.mayFollow(node, origin) {
 			continue
 		}
-		l.Changes = ddl.Plan(l.Author, l.Follower)
+		l.Changes = ddl.Plan(l.Author, l.Target)
 		for _, c := range l.problems(q.Confirmed) {
 			if c.Matters() || q.Confirmed {
-				left = append(left, Left{author, node, c})
+				left = append(left, Left{origin, node, c})
 			}
 			withheld[scope(c)] = withheld[scope(c)] || c.Conflict
 		}
@@ -147,7 +147,7 @@ func (l Lane) problems(confirmed bool) (out []ddl.Change) {
 		}
 	}
 	tables := 0
-	for _, o := range l.Follower.Now.Objects {
+	for _, o := range l.Target.Now.Objects {
 		if o.Kind == catalog.Table {
 			tables++
 		}
@@ -186,16 +186,16 @@ func (l Lane) allowed(all []ddl.Change) []ddl.Change {
 
 // Again plans the changes again for a newer schema of the target.
 func (l Lane) Again(now *catalog.Snapshot) Lane {
-	if now.Sign != l.Follower.Now.Sign {
-		l.Follower.Now = now
-		l.Changes = l.allowed(ddl.Plan(l.Author, l.Follower))
+	if now.Sign != l.Target.Now.Sign {
+		l.Target.Now = now
+		l.Changes = l.allowed(ddl.Plan(l.Author, l.Target))
 	}
 	return l
 }
 
 // First returns a copy that has only the changes of ddl.First.
 func (l Lane) First() Lane {
-	l.Changes = l.allowed(ddl.First(l.Author, l.Follower))
+	l.Changes = l.allowed(ddl.First(l.Author, l.Target))
 	return l
 }
 

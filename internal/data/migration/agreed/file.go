@@ -20,7 +20,7 @@ import (
 
 // stored is the file's header. The file is a stream of JSON values: this one, followed by each of its Schemas.
 type stored struct {
-	Witnesses map[string]Witness  `json:"witnesses"`
+	Bookmarks map[string]Bookmark `json:"witnesses"`
 	Bases     []storedBase        `json:"bases"`
 	Schemas   []*catalog.Snapshot `json:"schemas,omitempty"`
 }
@@ -32,10 +32,10 @@ type storedBase struct {
 	// Whole is as in base.
 	Whole string `json:"whole,omitempty"`
 	// The base is Schemas[Schema], with the delta applied if there is one.
-	Schema int   `json:"schema"`
-	Edit   *edit `json:"edit,omitempty"`
+	Schema int    `json:"schema"`
+	Delta  *delta `json:"edit,omitempty"`
 	// Seen is base.seen as a delta from the same schema. It is only set if the base is open.
-	Seen *edit `json:"seen,omitempty"`
+	Seen *delta `json:"seen,omitempty"`
 }
 
 // File returns the path at which an agent with that data directory stores its Memory.
@@ -51,12 +51,12 @@ func Open(path string) (*Memory, error) {
 		return New(), fmt.Errorf("%s: %w", path, err)
 	}
 	m := New()
-	maps.Copy(m.witnesses, s.Witnesses)
+	maps.Copy(m.bookmarks, s.Bookmarks)
 	for _, b := range s.Bases {
 		whole := slices.ContainsFunc(s.Bases, func(o storedBase) bool { return o.Node == b.Peer && o.Peer == b.Node })
 		var schema, seen *catalog.Snapshot
 		if b.Schema >= 0 && b.Schema < len(s.Schemas) {
-			if schema = b.Edit.apply(s.Schemas[b.Schema]); b.Seen != nil {
+			if schema = b.Delta.apply(s.Schemas[b.Schema]); b.Seen != nil {
 				seen = b.Seen.apply(s.Schemas[b.Schema])
 			}
 		}
@@ -110,26 +110,26 @@ func (m *Memory) Save(path string) error {
 // encode returns the file's content. It compresses a full snapshot again only if the old one differs too much from the latest
 // base of its database.
 func (m *Memory) encode() ([]byte, error) {
-	s, grounds := stored{Witnesses: m.witnesses}, map[string]*ground{}
-	var order []*ground
+	s, fullSnapshots := stored{Bookmarks: m.bookmarks}, map[string]*fullSnapshot{}
+	var order []*fullSnapshot
 	var packed []byte
 	for _, p := range slices.SortedFunc(maps.Keys(m.bases), func(a, b Pair) int { return cmp.Compare(m.bases[b].turn, m.bases[a].turn) }) {
 		b := m.bases[p]
-		g := grounds[b.schema.Database]
+		g := fullSnapshots[b.schema.Database]
 		if g == nil {
 			var err error
-			if g, err = m.grounds[b.schema.Database].fitting(b.schema); err != nil {
+			if g, err = m.fullSnapshots[b.schema.Database].reuseOrReplace(b.schema); err != nil {
 				return nil, err
 			}
-			grounds[b.schema.Database], order, packed = g, append(order, g), append(packed, g.packed...)
+			fullSnapshots[b.schema.Database], order, packed = g, append(order, g), append(packed, g.packed...)
 		}
-		stored := storedBase{Node: p.Node, Peer: p.Peer, Turn: b.turn, Whole: b.whole, Schema: slices.Index(order, g), Edit: g.editFor(b.schema)}
+		stored := storedBase{Node: p.Node, Peer: p.Peer, Turn: b.turn, Whole: b.whole, Schema: slices.Index(order, g), Delta: g.deltaFor(b.schema)}
 		if b.open() {
-			stored.Seen = g.editFor(b.seen)
+			stored.Seen = g.deltaFor(b.seen)
 		}
 		s.Bases = append(s.Bases, stored)
 	}
-	m.grounds = grounds
+	m.fullSnapshots = fullSnapshots
 	first, err := pack(s)
 	return append(first, packed...), err
 }

@@ -12,13 +12,13 @@ import (
 // Memory holds, for each pair of nodes, the schema that each of the two had when they last agreed: its base. Because this is kept
 // by pair, an absent node or a conflict between two nodes does not block the others. It is not safe for concurrent use.
 type Memory struct {
-	witnesses map[string]Witness
+	bookmarks map[string]Bookmark
 	bases     map[Pair]base
 	// turn counts the agreements. unsaved is set if there is anything that has not been written to the file.
 	turn    int64
 	unsaved bool
 	// fullSnapshots has, for each database, the schema that the file stores in full.
-	grounds map[string]*ground
+	fullSnapshots map[string]*fullSnapshot
 }
 
 // Pair is an ordered pair of nodes. As a key of bases, it stands for Node's side of its agreement with Peer.
@@ -35,7 +35,7 @@ type base struct {
 }
 
 // New returns an empty Memory.
-func New() *Memory { return &Memory{witnesses: map[string]Witness{}, bases: map[Pair]base{}} }
+func New() *Memory { return &Memory{bookmarks: map[string]Bookmark{}, bases: map[Pair]base{}} }
 
 // Empty reports whether no agreement is remembered.
 func (m *Memory) Empty() bool { return len(m.bases) == 0 }
@@ -43,7 +43,7 @@ func (m *Memory) Empty() bool { return len(m.bases) == 0 }
 // Forget discards everything about a node, so that its next reading is treated as its first.
 func (m *Memory) Forget(node string) {
 	before := len(m.bases)
-	delete(m.witnesses, node)
+	delete(m.bookmarks, node)
 	maps.DeleteFunc(m.bases, func(p Pair, _ base) bool { return p.Node == node || p.Peer == node })
 	m.unsaved = m.unsaved || len(m.bases) != before
 }
@@ -53,11 +53,11 @@ func (m *Memory) Forget(node string) {
 func (m *Memory) Learn(now map[string]Reading) {
 	nodes := slices.Sorted(maps.Keys(now))
 	for _, node := range nodes {
-		m.follow(node, now[node])
+		m.checkContinuity(node, now[node])
 	}
 	for i, a := range nodes {
 		for _, b := range nodes[i+1:] {
-			m.settle(a, b, now[a].Schema, now[b].Schema)
+			m.updateBases(a, b, now[a].Schema, now[b].Schema)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func (m *Memory) Learn(now map[string]Reading) {
 // updateBases advances the bases of two nodes. If one node caught up while the other made further changes, the two agreed at some
 // moment that was not observed, and that agreement is recorded first. Otherwise, if the origin has rolled a change back, the node
 // that had copied it would be mistaken for its origin.
-func (m *Memory) settle(a, b string, nowA, nowB *catalog.Snapshot) {
+func (m *Memory) updateBases(a, b string, nowA, nowB *catalog.Snapshot) {
 	switch ofA, ofB := m.bases[Pair{a, b}], m.bases[Pair{b, a}]; {
 	case ofA.seen == nil || ofB.seen == nil:
 	case ofA.seen.Sign == nowA.Sign && ofB.seen.Sign == nowB.Sign:
@@ -83,17 +83,17 @@ func (m *Memory) settle(a, b string, nowA, nowB *catalog.Snapshot) {
 func (b base) open() bool { return b.seen != nil && b.seen != b.schema }
 
 // followed reports whether the node has now applied changes that it lacked when it and their origin were last read.
-func (b base) followed(author base, now *catalog.Snapshot) bool {
+func (b base) followed(origin base, now *catalog.Snapshot) bool {
 	lacks := func(s *catalog.Snapshot) int {
-		return len(ddl.Plan(ddl.Side{Was: author.schema, Now: author.seen}, ddl.Side{Was: b.schema, Now: s}))
+		return len(ddl.Plan(ddl.Side{Was: origin.schema, Now: origin.seen}, ddl.Side{Was: b.schema, Now: s}))
 	}
 	return b.open() && lacks(now) < lacks(b.seen)
 }
 
 func (m *Memory) advance(a, b string, nowA, nowB *catalog.Snapshot) {
 	ofA, ofB := m.bases[Pair{a, b}], m.bases[Pair{b, a}]
-	wasA, wasB := ddl.Settle(ddl.Side{Was: cmp.Or(ofA.schema, nowA), Now: nowA}, ddl.Side{Was: cmp.Or(ofB.schema, nowB), Now: nowB})
-	if ofA.left(nowA) && ofB.left(nowB) && mispaired(ddl.Side{Was: wasA, Now: nowA}, ddl.Side{Was: wasB, Now: nowB}) {
+	wasA, wasB := ddl.NewBases(ddl.Side{Was: cmp.Or(ofA.schema, nowA), Now: nowA}, ddl.Side{Was: cmp.Or(ofB.schema, nowB), Now: nowB})
+	if ofA.changedSinceAgreement(nowA) && ofB.changedSinceAgreement(nowB) && mispaired(ddl.Side{Was: wasA, Now: nowA}, ddl.Side{Was: wasB, Now: nowB}) {
 		wasA, wasB = nowA, nowB
 	}
 	turn := ofA.turn
@@ -106,7 +106,9 @@ func (m *Memory) advance(a, b string, nowA, nowB *catalog.Snapshot) {
 }
 
 // changedSinceAgreement reports whether the node's schema has changed since the two last agreed completely.
-func (b base) left(now *catalog.Snapshot) bool { return b.whole != "" && b.whole != now.Sign }
+func (b base) changedSinceAgreement(now *catalog.Snapshot) bool {
+	return b.whole != "" && b.whole != now.Sign
+}
 
 // mispaired reports whether two nodes have equal schemas although, according to their bases, one has dropped a table that the
 // other has. That happens if they were read at different points of the same migrations, so that a table was mistaken for the one
@@ -118,7 +120,7 @@ func mispaired(a, b ddl.Side) bool {
 }
 
 // checkContinuity makes sure that the node's bases are earlier states of its current database, and resets them if they are not.
-func (m *Memory) follow(node string, r Reading) {
+func (m *Memory) checkContinuity(node string, r Reading) {
 	for p, was := range m.bases {
 		switch {
 		case p.Node != node:
@@ -128,7 +130,7 @@ func (m *Memory) follow(node string, r Reading) {
 			m.rewind(p, r.Schema)
 		}
 	}
-	m.witnesses[node], m.unsaved = r.Witness, true
+	m.bookmarks[node], m.unsaved = r.Bookmark, true
 }
 
 // rewind resets the base of a node that was restored or promoted, so that the regression does not count as its own change. If the
@@ -148,13 +150,13 @@ func (m *Memory) rewind(p Pair, now *catalog.Snapshot) {
 
 // Assume replaces the Memory on an operator's instruction: everything that the origin has and another node lacks counts as new on
 // the origin.
-func (m *Memory) Assume(author string, now map[string]Reading) {
+func (m *Memory) Assume(origin string, now map[string]Reading) {
 	m.bases = map[Pair]base{}
 	for node, r := range now {
-		if node != author {
+		if node != origin {
 			has := keys(r.Schema)
-			m.bases[Pair{node, author}] = base{schema: r.Schema}
-			m.bases[Pair{author, node}] = base{schema: without(now[author].Schema, func(key string) bool { return !has[key] })}
+			m.bases[Pair{node, origin}] = base{schema: r.Schema}
+			m.bases[Pair{origin, node}] = base{schema: without(now[origin].Schema, func(key string) bool { return !has[key] })}
 		}
 	}
 }

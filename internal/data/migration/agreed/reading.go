@@ -19,15 +19,15 @@ type Reading struct {
 	// Continues is set if the server still has everything that it had at the previous reading. If not, it was restored or
 	// promoted.
 	Continues bool
-	Witness   Witness
+	Bookmark  Bookmark `json:"witness"`
 	// Marks are the node's marks for unfinished schema plans.
 	Marks []mark.Schema
 }
 
-// Witness identifies a moment in a database's history, so that a restore can be detected later. A physical copy from before that
+// Bookmark identifies a moment in a database's history, so that a restore can be detected later. A physical copy from before that
 // moment has a different commit timestamp for the transaction ID, or none. A database restored from a dump has different
 // subscription OIDs.
-type Witness struct {
+type Bookmark struct {
 	// XID is the last committed transaction and Committed its commit timestamp. Both are empty if nothing had been committed
 	// since the server Started.
 	XID           string  `json:"xid"`
@@ -53,11 +53,11 @@ var ErrOutdated = errors.New("the schema has just changed")
 // Check completes the reading of a node. schema must be its current schema, or Check returns ErrOutdated. An older schema could
 // be mistaken for the state to which the node was restored, and the objects missing after the restore for drops.
 func (m *Memory) Check(ctx context.Context, s *postgres.Server, schema *catalog.Snapshot) (Reading, error) {
-	was := m.witnesses[s.Name()]
+	was := m.bookmarks[s.Name()]
 	r := Reading{Schema: schema}
 	err := s.JSON(ctx, &r, checkSQL, was.XID, was.Committed, was.Started, append([]int64{}, was.Subscriptions...))
-	if r.Continues && r.Witness.XID == "" {
-		r.Witness.XID, r.Witness.Committed = was.XID, was.Committed
+	if r.Continues && r.Bookmark.XID == "" {
+		r.Bookmark.XID, r.Bookmark.Committed = was.XID, was.Committed
 	}
 	if err == nil {
 		r.Marks, err = Marks(ctx, s)

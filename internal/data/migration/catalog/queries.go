@@ -28,7 +28,7 @@ func inSchema(class, oid, namespace string) string {
 }
 
 // isUserObject is the SQL condition that an object is in a user schema, and is not part of an extension or of another object.
-func own(class, oid, namespace string) string {
+func isUserObject(class, oid, namespace string) string {
 	return namespace + " IN " + userSchemas + " AND NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = '" + class +
 		"'::regclass AND d.objid = " + oid + " AND d.objsubid = 0 AND d.deptype IN ('e', 'i'))"
 }
@@ -72,10 +72,10 @@ func objectQueries(stale selection) []string {
 func typeQueries() []string {
 	types := inSchema("pg_type", "t.oid", "t.typnamespace")
 	ofType := owner("t.typowner") + grants("coalesce(t.typacl, acldefault('T', t.typowner))", "t.typowner") +
-		" FROM pg_type t WHERE " + own("pg_type", "t.oid", "t.typnamespace")
+		" FROM pg_type t WHERE " + isUserObject("pg_type", "t.oid", "t.typnamespace")
 	return []string{
 		"SELECT " + ident("pg_namespace", "n.oid") + "0, 0, 0, 'schema', n.nspname, '', ''" + owner("n.nspowner") + grants("n.nspacl", "n.nspowner") +
-			" FROM pg_namespace n WHERE " + own("pg_namespace", "n.oid", "n.oid") + " ORDER BY n.nspname",
+			" FROM pg_namespace n WHERE " + isUserObject("pg_namespace", "n.oid", "n.oid") + " ORDER BY n.nspname",
 		"SELECT " + ident("pg_extension", "e.oid") + `0, 0, 0, 'extension', e.extname, e.extnamespace::regnamespace::text, e.extnamespace,
 	pg_get_userbyid(e.extowner) AS "+creator", (
 		SELECT jsonb_agg(jsonb_build_object('schema', n.nspname, 'table', c.relname) ORDER BY n.nspname, c.relname)
@@ -86,7 +86,7 @@ FROM pg_extension e WHERE e.extname NOT IN ('plpgsql', 'pglogical', 'spock') ORD
 	'provider = ' || CASE c.collprovider WHEN 'i' THEN 'icu' WHEN 'b' THEN 'builtin' ELSE 'libc' END,
 	'locale = ' || quote_literal(coalesce(j ->> 'colllocale', j ->> 'colliculocale')), 'rules = ' || quote_literal(j ->> 'collicurules'),
 	'lc_collate = ' || quote_literal(c.collcollate), 'lc_ctype = ' || quote_literal(c.collctype), 'deterministic = ' || c.collisdeterministic), c.oid` +
-			owner("c.collowner") + " FROM pg_collation c, to_jsonb(c) j WHERE c.oid >= " + firstUserOID + " AND " + own("pg_collation", "c.oid", "c.collnamespace"),
+			owner("c.collowner") + " FROM pg_collation c, to_jsonb(c) j WHERE c.oid >= " + firstUserOID + " AND " + isUserObject("pg_collation", "c.oid", "c.collnamespace"),
 		"SELECT " + types + "'enum', t.typname, '', ''" + ofType + " AND t.typtype = 'e' ORDER BY t.typname",
 		"SELECT " + ident("pg_enum", "e.oid") + ident("pg_type", "e.enumtypid") + "'enum value', e.enumlabel, '', '' FROM pg_enum e ORDER BY e.enumsortorder",
 		"SELECT " + types + "'domain', t.typname, format_type(t.typbasetype, t.typtypmod) || " +
@@ -100,7 +100,7 @@ FROM pg_extension e WHERE e.extname NOT IN ('plpgsql', 'pglogical', 'spock') ORD
 			shape("to_jsonb(p) - '{proname,pronamespace,proowner,proacl}'::text[]") + `, oidvectortypes(p.proargtypes) AS args, p.prokind AS "+variety",
 	concat(pg_get_function_identity_arguments(p.oid), ' ', p.pronargdefaults, ' ', p.prokind, ' ', pg_get_function_result(p.oid)) AS "+signature"` +
 			owner("p.proowner") + grants("coalesce(p.proacl, acldefault('f', p.proowner))", "p.proowner") +
-			" FROM pg_proc p WHERE p.oid >= " + firstUserOID + " AND p.prokind <> 'a' AND " + own("pg_proc", "p.oid", "p.pronamespace") + " ORDER BY p.proname, p.oid",
+			" FROM pg_proc p WHERE p.oid >= " + firstUserOID + " AND p.prokind <> 'a' AND " + isUserObject("pg_proc", "p.oid", "p.pronamespace") + " ORDER BY p.proname, p.oid",
 		otherQuery(),
 	}
 }
@@ -135,7 +135,7 @@ pg_identify_object(o.class, o.oid, 0) i WHERE i.schema IS NULL OR i.schema !~ '^
 func relationQueries(stale selection) []string {
 	relations := inSchema("pg_class", "c.oid", "c.relnamespace")
 	common := owner("c.relowner") + grants("c.relacl", "c.relowner") + options("c.reloptions")
-	mine := own("pg_class", "c.oid", "c.relnamespace")
+	mine := isUserObject("pg_class", "c.oid", "c.relnamespace")
 	ofColumn := ` JOIN pg_depend d ON d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.refclassid = d.classid AND d.refobjsubid > 0`
 	numbers := `, format('INCREMENT %s MINVALUE %s MAXVALUE %s START %s CACHE %s %sCYCLE', s.seqincrement, s.seqmin, s.seqmax, s.seqstart, s.seqcache,
 	CASE WHEN NOT s.seqcycle THEN 'NO ' END) AS "+numbers"`

@@ -28,7 +28,7 @@ func Read(ctx context.Context, conn *pgconn.PgConn, earlier *Snapshot) (*Snapsho
 	switch {
 	case err == nil, errors.Is(err, ErrBusy):
 		return s, err
-	case metDDL(err):
+	case hitConcurrentDDL(err):
 		return nil, fmt.Errorf("%w: %w", ErrBusy, err)
 	}
 	return nil, fmt.Errorf("read the schema: %w", err)
@@ -91,7 +91,7 @@ func localSettings() string {
 }
 
 // hitConcurrentDDL reports whether a lock was not granted, or an object was dropped while it was being printed.
-func metDDL(err error) bool {
+func hitConcurrentDDL(err error) bool {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && slices.Contains([]string{"55P03", "40P01", "XX000", "42P01", "42704"}, pg.Code)
 }

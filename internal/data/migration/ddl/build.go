@@ -14,18 +14,18 @@ func (p *planner) build(m *match) {
 	table, variety := m.up, m.want.Facts[catalog.Variety]
 	plain := Change{Stage: m.stage, Op: Create, SQL: p.creating(m)}
 	switch {
-	case m.is(catalog.Constraint) && m.want.Has(catalog.Inherited) && variety == "c" && p.stays(table):
+	case m.is(catalog.Constraint) && m.want.Has(catalog.Inherited) && variety == "c" && p.staysAttached(table):
 		m.stage = Build // it is created along with the parent's constraint
 		return
 	case m.want.Settings[catalog.NotValid] != "":
-		if m.want.Has(catalog.Inherited) && variety == "f" && p.stays(table) {
+		if m.want.Has(catalog.Inherited) && variety == "f" && p.staysAttached(table) {
 			m.stage = Build
 			return
 		}
-		if plain.SQL[0] += " NOT VALID"; !table.isMade() && !p.joins(table) {
+		if plain.SQL[0] += " NOT VALID"; !table.isMade() && !p.isBeingAttached(table) {
 			plain.Stage, m.stage = Build, Build // rows that are still being replicated may violate it
 		}
-	case m.stage == Shape && (table.isMade() || p.joins(table) || p.isUrgentKey(m)) && !p.ready[m] && p.leftOver(m) == "":
+	case m.stage == Shape && (table.isMade() || p.isBeingAttached(table) || p.isUrgentKey(m)) && !p.ready[m] && p.leftOver(m) == "":
 		plain.Rewrites = !table.isMade()
 	case table.want.Has(catalog.Partitioned) && variety != "c", variety == "x", strings.Contains(m.want.Definition, " WITHOUT OVERLAPS)"):
 		plain.Stage, m.stage, plain.Rewrites = Build, Build, !table.want.Has(catalog.Partitioned)
@@ -66,7 +66,7 @@ func (p *planner) buildOnline(m *match) {
 }
 
 func (m *match) validating() string {
-	return "ALTER " + m.up.target() + " VALIDATE CONSTRAINT " + m.ref()
+	return "ALTER " + m.up.sqlName() + " VALIDATE CONSTRAINT " + m.ref()
 }
 
 // leftOver returns the name of the invalid index that an interrupted build has left behind; empty if there is none.
@@ -100,7 +100,7 @@ func isKey(m *match, in index) bool {
 // droppedKey returns the replica identity index or constraint that a table loses on the target; nil if there is none.
 func (p *planner) droppedKey(table *match) *match {
 	for _, m := range p.below[table] {
-		if (m.fate == remove || m.fate == rebuild) && isKey(m, p.ofHave) {
+		if (m.action == remove || m.action == rebuild) && isKey(m, p.ofHave) {
 			return m
 		}
 	}

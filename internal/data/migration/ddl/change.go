@@ -66,8 +66,8 @@ type Change struct {
 	Along []Dropped
 	// Rewrites is set if the change keeps the table locked while it scans or rewrites all rows.
 	Rewrites bool
-	// FromAuthor is set if the values that existing rows get in the column may differ from those on the origin.
-	FromAuthor bool
+	// FromOrigin is set if the values that existing rows get in the column may differ from those on the origin.
+	FromOrigin bool
 	// Varies is set if a row that another node writes without the new column may get different values in it on different nodes.
 	Varies bool
 	// Fill is the constant that a new column gets in existing rows, as SQL; empty for NULL.

@@ -33,7 +33,7 @@ func (p *planner) columnClause(m *match) string {
 }
 
 func (p *planner) notNullName(m *match) string {
-	if name := m.want.Facts[catalog.NotNullName]; name != "" && p.target.Major >= 18 {
+	if name := m.want.Facts[catalog.NotNullName]; name != "" && p.targetSchema.Major >= 18 {
 		return " CONSTRAINT " + schema.QuoteIdent(name)
 	}
 	return ""
@@ -67,7 +67,7 @@ func (p *planner) addColumn(m *match) (notNull bool) {
 		return parent == nil || parent.want.Settings[catalog.NotNull] != ""
 	}
 	c := Change{Stage: m.stage, Op: Create, Fill: p.fill(m), Rewrites: m.want.Facts[catalog.Variety] == "s"}
-	c.FromAuthor = c.Fill == "" && !m.want.Has(catalog.Variety) && p.rewritten(m.up)
+	c.FromOrigin = c.Fill == "" && !m.want.Has(catalog.Variety) && p.rewritten(m.up)
 	c.Varies = p.varies(m, c.Fill)
 	c.SQL = []string{"ALTER TABLE " + m.up.ref() + " ADD COLUMN " + m.ref() + " " + m.want.Definition}
 	if c.Fill != "" {
@@ -123,7 +123,7 @@ func (p *planner) fill(m *match) string {
 
 // rewritten reports whether the origin may have computed new values for the rows of a table.
 func (p *planner) rewritten(table *match) bool {
-	return table.have != nil && (table.was == nil || p.author.byName || table.was.Facts[catalog.File] != table.want.Facts[catalog.File]) ||
+	return table.have != nil && (table.was == nil || p.origin.byName || table.was.Facts[catalog.File] != table.want.Facts[catalog.File]) ||
 		slices.ContainsFunc(p.partitions[table], p.rewritten)
 }
 
@@ -147,9 +147,9 @@ func (p *planner) redefineColumn(m *match) Change {
 	if p.retyped(m) {
 		c.SQL = append(c.SQL, retyping(m))
 		c.Rewrites = !widens(m.have, m.want)
-		c.FromAuthor = !generated && p.rewritten(m.up)
+		c.FromOrigin = !generated && p.rewritten(m.up)
 	}
-	if generated && !samePrint(expression(m.have), expression(m.want)) && p.target.Major >= 17 {
+	if generated && !samePrint(expression(m.have), expression(m.want)) && p.targetSchema.Major >= 17 {
 		c.SQL, c.Rewrites = append(c.SQL, m.altering()+" SET EXPRESSION AS "+expression(m.want)), true
 	}
 	return c
@@ -200,7 +200,7 @@ func widens(from, to *catalog.Object) bool {
 // requiredStage returns the stage in which a column can become NOT NULL, and so can get an identity.
 func (p *planner) requiredStage(m *match) Stage {
 	switch {
-	case m.up.fate == create, m.have != nil && m.have.Settings[catalog.NotNull] != "", p.joins(m.up),
+	case m.up.action == create, m.have != nil && m.have.Settings[catalog.NotNull] != "", p.isBeingAttached(m.up),
 		slices.ContainsFunc(p.below[m.up], func(k *match) bool { return p.isUrgentKey(k) && slices.Contains(p.ofWant.needs(k), m) }):
 		return m.stage
 	}

@@ -10,10 +10,10 @@ import (
 )
 
 // action is what happens to an object's definition on the target.
-type fate int
+type action int
 
 const (
-	keep fate = iota
+	keep action = iota
 	create
 	// redefine alters the object in place; rebuild drops it and creates it again.
 	redefine
@@ -25,11 +25,11 @@ const (
 const AsidePrefix = "healer_aside_"
 
 func (m *match) pending() bool {
-	return m.fate != keep || m.moved || len(m.settings) > 0 || m.problem != "" || m.unsettled
+	return m.action != keep || m.moved || len(m.settings) > 0 || m.problem != "" || m.waitsForOrigin
 }
 
 func (m *match) refuse(problem string) {
-	m.fate, m.moved, m.settings, m.problem = keep, false, nil, problem
+	m.action, m.moved, m.settings, m.problem = keep, false, nil, problem
 }
 
 func (m *match) clash(how string) {
@@ -48,10 +48,10 @@ func (p *planner) decide(m *match) {
 		p.decideMissing(m)
 	case m.have != nil && m.was != nil:
 		p.decideDropped(m)
-	case m.have != nil && m.had == nil && m.is(catalog.Column) && !m.have.Has(catalog.Inherited) && p.ofHave.match[m.have.Parent].fate == remove:
+	case m.have != nil && m.had == nil && m.is(catalog.Column) && !m.have.Has(catalog.Inherited) && p.ofHave.match[m.have.Parent].action == remove:
 		p.ofHave.match[m.have.Parent].clash("it was dropped on one node and got a column on the other")
 	}
-	if m.is(catalog.Other) && m.pending() && !m.conflict && (m.up == nil || m.up.fate != remove) {
+	if m.is(catalog.Other) && m.pending() && !m.conflict && (m.up == nil || m.up.action != remove) {
 		m.refuse("Healer does not carry objects of this kind")
 	}
 }
@@ -59,13 +59,13 @@ func (p *planner) decide(m *match) {
 func (p *planner) decideMissing(m *match) {
 	up := p.ofWant.match[m.want.Parent]
 	switch {
-	case up != nil && up.have == nil && up.fate != create:
+	case up != nil && up.have == nil && up.action != create:
 		if m.was == nil && (up.problem != "" || up.had != nil && m.is(catalog.Column, catalog.Table) && !m.want.Has(catalog.Inherited)) {
 			m.refuse("it belongs to " + up.want.String() + ", which the other node lacks")
 		}
-	case m.was == nil, up != nil && up.fate == create, m.had != nil && p.remade(m):
-		m.fate = create
-	case m.had != nil && !p.goesWithDropped(m) && p.altered(m.was, m.want, p.ofWas, p.ofWant, p.author):
+	case m.was == nil, up != nil && up.action == create, m.had != nil && p.remade(m):
+		m.action = create
+	case m.had != nil && !p.needsDropped(m) && p.altered(m.was, m.want, p.ofWas, p.ofWant, p.origin):
 		m.clash("it was changed on one node and dropped on the other")
 	}
 }
@@ -73,29 +73,29 @@ func (p *planner) decideMissing(m *match) {
 // remade reports whether the origin has dropped and recreated an index or a constraint. The target lacks it between the stages
 // Shape and Build.
 func (p *planner) remade(m *match) bool {
-	return m.is(catalog.Index, catalog.Constraint, catalog.Attachment) && (m.was.ID != m.want.ID && !p.author.byName || p.redefined(m))
+	return m.is(catalog.Index, catalog.Constraint, catalog.Attachment) && (m.was.ID != m.want.ID && !p.origin.byName || p.redefined(m))
 }
 
 // needsDropped reports whether the object depends on one that the target has dropped.
-func (p *planner) goesWithDropped(m *match) bool {
+func (p *planner) needsDropped(m *match) bool {
 	return slices.ContainsFunc(m.want.Needs, func(id catalog.ID) bool { n := p.ofWant.match[id]; return n != nil && n.had != nil && n.have == nil })
 }
 
 func (p *planner) decideDropped(m *match) {
 	up := p.ofHave.match[m.have.Parent]
 	switch {
-	case up != nil && up.want == nil && up.fate != remove:
+	case up != nil && up.want == nil && up.action != remove:
 		m.problem = up.problem
-	case m.had == nil, up != nil && up.fate == remove && !m.is(catalog.Table, catalog.Column):
-		m.fate = remove
+	case m.had == nil, up != nil && up.action == remove && !m.is(catalog.Table, catalog.Column):
+		m.action = remove
 	case m.is(catalog.Index, catalog.Constraint) && m.had.ID != m.have.ID && (p.differs(m.had, m.have, p.ofHad, p.ofHave) || p.needsAnother(m)):
 		// The plan for the opposite direction creates it.
-	case p.altered(m.had, m.have, p.ofHad, p.ofHave, p.follower):
+	case p.altered(m.had, m.have, p.ofHad, p.ofHave, p.target):
 		m.clash("it was dropped on one node and changed on the other")
 	case m.is(catalog.EnumValue):
 		m.refuse("PostgreSQL cannot remove a value from an enum")
 	default:
-		m.fate = remove
+		m.action = remove
 	}
 }
 
@@ -117,7 +117,7 @@ func (p *planner) altered(before, after *catalog.Object, ofBefore, ofAfter index
 }
 
 func (p *planner) redefined(m *match) bool {
-	return (p.author.byName || m.was.Shape != m.want.Shape) && p.differs(m.was, m.want, p.ofWas, p.ofWant)
+	return (p.origin.byName || m.was.Shape != m.want.Shape) && p.differs(m.was, m.want, p.ofWas, p.ofWant)
 }
 
 // differs reports whether two definitions differ in their text, or in the object that a name in them refers to.
@@ -156,7 +156,7 @@ func (p *planner) decideDefinition(m *match) {
 		return
 	}
 	if m.was == nil || m.had == nil ||
-		(p.follower.byName || m.had.Shape != m.have.Shape) && p.differs(m.had, m.have, p.ofHad, p.ofHave) {
+		(p.target.byName || m.had.Shape != m.have.Shape) && p.differs(m.had, m.have, p.ofHad, p.ofHave) {
 		m.clash("the two nodes have defined it differently")
 		return
 	}
@@ -168,9 +168,9 @@ func (p *planner) decideDefinition(m *match) {
 		m.refuse("PostgreSQL cannot make an existing column a generated one")
 	case m.is(catalog.Column, catalog.Sequence, catalog.Extension, catalog.Other),
 		m.is(catalog.View) && strings.HasPrefix(want, have), m.is(catalog.Function) && samePrint(want, have):
-		m.fate = redefine
+		m.action = redefine
 	default:
-		m.fate = rebuild
+		m.action = rebuild
 	}
 }
 
@@ -193,7 +193,7 @@ func (p *planner) decideSettings(m *match) {
 	}
 	for _, s := range settingsOf(m.have, m.want) {
 		have, want := m.have.Settings[s], m.want.Settings[s]
-		remade := m.was == nil || m.was.ID != m.want.ID && !p.author.byName
+		remade := m.was == nil || m.was.ID != m.want.ID && !p.origin.byName
 		switch {
 		case sameSetting(s, have, want):
 		case remade && unfinished(s, have, want) && (m.had == nil || m.had.ID != m.have.ID):
@@ -205,7 +205,7 @@ func (p *planner) decideSettings(m *match) {
 			m.clash("the two nodes have set its " + string(s) + " differently")
 			return
 		case s == catalog.NotValid && want != "":
-			m.fate = rebuild
+			m.action = rebuild
 		default:
 			m.settings = append(m.settings, s)
 		}

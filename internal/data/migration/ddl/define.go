@@ -44,19 +44,19 @@ func (p *planner) rank(m *match) int {
 	switch {
 	case m.is(catalog.Attachment) && !m.up.is(catalog.Table):
 		return len(kinds)
-	case rank < 0, m.isForeignKey() && !(m.want.Has(catalog.Inherited) && p.joins(m.up)):
+	case rank < 0, m.isForeignKey() && !(m.want.Has(catalog.Inherited) && p.isBeingAttached(m.up)):
 		return len(kinds) + 1
 	}
 	return rank
 }
 
 // isBeingAttached reports whether this plan attaches the table as a partition.
-func (p *planner) joins(table *match) bool {
+func (p *planner) isBeingAttached(table *match) bool {
 	a := p.child(table, catalog.Attachment, p.ofWant)
 	return a != nil && a.isMade()
 }
 
-func (m *match) isMade() bool { return m.fate == create || m.fate == rebuild }
+func (m *match) isMade() bool { return m.action == create || m.action == rebuild }
 
 func (p *planner) visit(m *match) {
 	if m.visited || m.want == nil {
@@ -65,7 +65,7 @@ func (p *planner) visit(m *match) {
 	m.visited, m.stage = true, Shape
 	for _, n := range p.prerequisites(m) {
 		p.visit(n)
-		if m.isMade() || m.fate == redefine {
+		if m.isMade() || m.action == redefine {
 			m.stage = max(m.stage, n.stage)
 		}
 	}
@@ -73,7 +73,7 @@ func (p *planner) visit(m *match) {
 	case m.problem != "":
 	case m.isMade():
 		p.make(m)
-	case m.fate == redefine:
+	case m.action == redefine:
 		p.redefine(m)
 		p.adjust(m, m.settings, m.have)
 	default:
@@ -83,17 +83,17 @@ func (p *planner) visit(m *match) {
 
 func (p *planner) prerequisites(m *match) []*match {
 	all := p.ofWant.needs(m)
-	if m.is(catalog.Table) && m.fate == create {
+	if m.is(catalog.Table) && m.action == create {
 		for _, c := range p.columns(m) {
 			all = append(all, slices.DeleteFunc(p.ofWant.needs(c), func(n *match) bool { return n == m || n.up == m })...)
 		}
 	}
-	if m.is(catalog.Column) && m.want.Has(catalog.Inherited) && p.stays(m.up) {
+	if m.is(catalog.Column) && m.want.Has(catalog.Inherited) && p.staysAttached(m.up) {
 		if c := p.parentColumn(m); c != nil {
 			all = append(all, c)
 		}
 	}
-	if m.is(catalog.Column) && m.fate == create && m.up.fate != create { // keep the order of the columns
+	if m.is(catalog.Column) && m.action == create && m.up.action != create { // keep the order of the columns
 		if columns := p.columns(m.up); columns[0] != m {
 			all = append(all, columns[slices.Index(columns, m)-1])
 		}
@@ -125,10 +125,10 @@ func (p *planner) parentColumn(m *match) *match {
 
 // make creates an object, and then applies the settings that the CREATE statement does not cover.
 func (p *planner) make(m *match) {
-	born := &catalog.Object{Settings: map[catalog.Setting]string{}}
+	initial := &catalog.Object{Settings: map[catalog.Setting]string{}}
 	has := func(all ...catalog.Setting) {
 		for _, s := range all {
-			born.Settings[s] = m.want.Settings[s]
+			initial.Settings[s] = m.want.Settings[s]
 		}
 	}
 	has(catalog.Owner, catalog.Unlogged, catalog.NotValid)
@@ -136,7 +136,7 @@ func (p *planner) make(m *match) {
 	case m.is(catalog.EnumValue):
 	case m.want.Has(catalog.OfIdentity):
 		m.stage = p.requiredStage(m.up)
-	case m.is(catalog.Column) && m.up.fate == create:
+	case m.is(catalog.Column) && m.up.action == create:
 		has(catalog.NotNull, catalog.Identity)
 	case m.is(catalog.Column):
 		if p.addColumn(m) {
@@ -145,21 +145,21 @@ func (p *planner) make(m *match) {
 	case m.is(catalog.Index, catalog.Constraint):
 		p.build(m)
 	default:
-		sql := append(p.makingUp(m), p.creating(m)...)
+		sql := append(p.addLingeringColumns(m), p.creating(m)...)
 		if m.owner != "" {
-			sql = append(sql, p.setting(m, catalog.Owner, born)...)
+			sql = append(sql, p.setting(m, catalog.Owner, initial)...)
 		}
 		if m.is(catalog.MaterializedView) {
-			born.Settings[catalog.Unpopulated] = "yes"
+			initial.Settings[catalog.Unpopulated] = "yes"
 		}
 		p.emit(m, Change{Stage: m.stage, Op: Create, SQL: sql, Rewrites: m.is(catalog.Attachment) && m.up.is(catalog.Table) && m.up.have != nil})
 	}
-	born.Settings[catalog.Grants] = p.grantsAtBirth(m)
-	p.adjust(m, settingsOf(born, m.want), born)
+	initial.Settings[catalog.Grants] = p.initialGrants(m)
+	p.adjust(m, settingsOf(initial, m.want), initial)
 }
 
 // addLingeringColumns gives a table that is about to be attached the columns that its parent keeps until the stage Drop.
-func (p *planner) makingUp(attachment *match) (sql []string) {
+func (p *planner) addLingeringColumns(attachment *match) (sql []string) {
 	parent := p.attachedTo(attachment, p.ofWant)
 	if parent == nil {
 		return nil
@@ -178,12 +178,12 @@ func (p *planner) redefine(m *match) {
 	case catalog.Column:
 		c = p.redefineColumn(m)
 	case catalog.Sequence:
-		c.SQL = []string{"ALTER " + m.target() + " AS " + m.want.Definition}
+		c.SQL = []string{"ALTER " + m.sqlName() + " AS " + m.want.Definition}
 	case catalog.Extension:
-		c.SQL = []string{"ALTER " + m.target() + " SET SCHEMA " + m.want.Definition}
+		c.SQL = []string{"ALTER " + m.sqlName() + " SET SCHEMA " + m.want.Definition}
 	case catalog.View:
 		// CREATE OR REPLACE VIEW resets any options that it does not repeat.
-		c.SQL = []string{"CREATE OR REPLACE " + m.target() + withOptions(m.have) + " AS\n" + m.want.Definition}
+		c.SQL = []string{"CREATE OR REPLACE " + m.sqlName() + withOptions(m.have) + " AS\n" + m.want.Definition}
 	default:
 		c.SQL = []string{m.want.Definition}
 	}
@@ -202,43 +202,43 @@ func (p *planner) creating(m *match) []string {
 	case catalog.Other:
 		return nil
 	case catalog.Schema:
-		sql = "CREATE " + m.target()
+		sql = "CREATE " + m.sqlName()
 	case catalog.Extension:
-		sql = "CREATE " + m.target() + " SCHEMA " + def
+		sql = "CREATE " + m.sqlName() + " SCHEMA " + def
 	case catalog.Collation:
-		sql = "CREATE " + m.target() + " (" + def + ")"
+		sql = "CREATE " + m.sqlName() + " (" + def + ")"
 	case catalog.Composite:
-		sql = "CREATE " + m.target() + " AS (" + def + ")"
+		sql = "CREATE " + m.sqlName() + " AS (" + def + ")"
 	case catalog.Domain:
-		sql = "CREATE " + m.target() + " AS " + def
+		sql = "CREATE " + m.sqlName() + " AS " + def
 	case catalog.Enum:
 		var values []string
 		for _, v := range p.below[m] {
 			values = append(values, db.QuoteLiteral(v.object().Name))
 		}
-		sql = "CREATE " + m.target() + " AS ENUM (" + strings.Join(values, ", ") + ")"
+		sql = "CREATE " + m.sqlName() + " AS ENUM (" + strings.Join(values, ", ") + ")"
 	case catalog.EnumValue:
-		sql = "ALTER " + m.up.target() + " ADD VALUE " + db.QuoteLiteral(m.name)
+		sql = "ALTER " + m.up.sqlName() + " ADD VALUE " + db.QuoteLiteral(m.name)
 	case catalog.Sequence:
 		var name string
 		name, then = p.firstName(m)
 		sql = "CREATE " + unlogged + "SEQUENCE " + name + " AS " + def + " " + m.want.Facts[catalog.Numbers]
 	case catalog.OwnedBy:
-		sql = "ALTER " + m.up.target() + " OWNED BY " + def
+		sql = "ALTER " + m.up.sqlName() + " OWNED BY " + def
 	case catalog.Table:
-		sql, then = "CREATE "+unlogged+m.target()+p.tableBody(m), p.afterIdentity(p.columns(m)...)
+		sql, then = "CREATE "+unlogged+m.sqlName()+p.tableBody(m), p.afterIdentity(p.columns(m)...)
 	case catalog.Column:
 		sql, then = "ALTER TABLE "+m.up.ref()+" ADD COLUMN "+p.columnClause(m), p.afterIdentity(m)
 	case catalog.Default:
 		sql = m.up.alteringOnly() + " SET DEFAULT " + def
 	case catalog.View:
-		sql = "CREATE " + m.target() + " AS\n" + def
+		sql = "CREATE " + m.sqlName() + " AS\n" + def
 	case catalog.MaterializedView:
-		sql = "CREATE " + m.target() + " AS\n" + def + "\nWITH NO DATA"
+		sql = "CREATE " + m.sqlName() + " AS\n" + def + "\nWITH NO DATA"
 	case catalog.Constraint:
 		sql = m.adding(def)
 	case catalog.Policy:
-		sql = "CREATE " + m.target() + " " + def
+		sql = "CREATE " + m.sqlName() + " " + def
 	case catalog.Attachment:
 		if sql = "ALTER INDEX " + def; m.up.is(catalog.Table) {
 			sql = "ALTER TABLE " + def
@@ -262,7 +262,7 @@ func (p *planner) tableBody(m *match) string {
 }
 
 func (m *match) adding(constraint string) string {
-	table := m.up.target()
+	table := m.up.sqlName()
 	if m.want.Has(catalog.IndexDefinition) {
 		table = "TABLE ONLY " + m.up.ref()
 	}

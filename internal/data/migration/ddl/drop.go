@@ -20,7 +20,7 @@ func (p *planner) dependentsFirst(chosen func(*match) bool, drop func(*match)) {
 		}
 		seen[m] = true
 		for _, d := range p.dependents[m] {
-			for d.up != nil && d.up != m && d.up.fate == remove && !d.up.is(catalog.Schema) && !p.early[d] {
+			for d.up != nil && d.up != m && d.up.action == remove && !d.up.is(catalog.Schema) && !p.early[d] {
 				d = d.up // it is dropped along with its parent
 			}
 			if chosen(d) {
@@ -39,7 +39,7 @@ func (p *planner) dependentsFirst(chosen func(*match) bool, drop func(*match)) {
 func (p *planner) dropEarly() {
 	detached := func(m *match) bool { return p.early[m] && m.is(catalog.Attachment) && m.up.is(catalog.Table) }
 	drop := func(m *match) {
-		if !p.goesAlong(m) {
+		if !p.dropsImplicitly(m) {
 			p.emit(m, Change{Stage: Shape, Op: Remove, SQL: p.dropping(m)})
 		}
 	}
@@ -52,12 +52,12 @@ func (p *planner) dropEarly() {
 			if slices.Contains(m.settings, catalog.Identity) && m.want.Settings[catalog.Identity] == "" {
 				p.emit(m, Change{Stage: Shape, Op: Alter, SQL: []string{m.altering() + " DROP IDENTITY"}})
 			}
-		case m.fate == remove && m.up.fate != remove && m.have.Settings[catalog.NotNull] != "" && !p.inherits(m) && !p.keepsDefault(m):
+		case m.action == remove && m.up.action != remove && m.have.Settings[catalog.NotNull] != "" && !p.inherits(m) && !p.keepsDefault(m):
 			// Rows in the new layout have no value for this column.
 			p.emit(m, Change{Stage: Shape, Op: Alter, SQL: []string{m.altering() + " DROP NOT NULL"}})
 			continue
 		}
-		if m.is(catalog.Column) && m.fate == remove && !p.early[m] && !p.inherits(m) {
+		if m.is(catalog.Column) && m.action == remove && !p.early[m] && !p.inherits(m) {
 			p.freeNotNullName(m)
 		}
 	}
@@ -81,7 +81,7 @@ func (p *planner) keepsDefault(column *match) bool {
 
 // lingering returns the columns that a table keeps only until the stage Drop.
 func (p *planner) lingering(table *match) []*match {
-	return slices.DeleteFunc(slices.Clone(p.below[table]), func(c *match) bool { return !c.is(catalog.Column) || c.fate != remove || p.early[c] })
+	return slices.DeleteFunc(slices.Clone(p.below[table]), func(c *match) bool { return !c.is(catalog.Column) || c.action != remove || p.early[c] })
 }
 
 // presentType returns a column's type on the target, under the name that the type has by now.
@@ -99,21 +99,21 @@ func (p *planner) presentType(column *match) string {
 }
 
 // dropsImplicitly reports whether the server drops a partition's object automatically with the parent's object.
-func (p *planner) goesAlong(m *match) bool {
-	if m.is(catalog.Column) && !p.early[m] && p.joins(m.up) {
+func (p *planner) dropsImplicitly(m *match) bool {
+	if m.is(catalog.Column) && !p.early[m] && p.isBeingAttached(m.up) {
 		parent := p.attachedTo(p.child(m.up, catalog.Attachment, p.ofWant), p.ofWant)
 		return slices.ContainsFunc(p.lingering(parent), func(c *match) bool { return c.name == m.name })
 	}
 	if m.is(catalog.Index, catalog.Constraint, catalog.Column) {
-		return p.stays(m.up) && (m.have.Has(catalog.Inherited) || p.child(m, catalog.Attachment, p.ofHave) != nil) || p.inherits(m)
+		return p.staysAttached(m.up) && (m.have.Has(catalog.Inherited) || p.child(m, catalog.Attachment, p.ofHave) != nil) || p.inherits(m)
 	}
 	return false
 }
 
 func (p *planner) dropLate() {
 	inherited := p.droppedWithParents()
-	p.dependentsFirst(func(m *match) bool { return m.fate == remove && !p.early[m] }, func(m *match) {
-		if m.up != nil && m.up.fate == remove && !m.up.is(catalog.Schema) || m.have.Has(catalog.OfIdentity) || p.goesAlong(m) {
+	p.dependentsFirst(func(m *match) bool { return m.action == remove && !p.early[m] }, func(m *match) {
+		if m.up != nil && m.up.action == remove && !m.up.is(catalog.Schema) || m.have.Has(catalog.OfIdentity) || p.dropsImplicitly(m) {
 			return
 		}
 		c := Change{Stage: Drop, Op: Remove, SQL: p.dropping(m)}
@@ -132,7 +132,7 @@ func (p *planner) dropLate() {
 		if m.have.Has(catalog.Tables) {
 			_ = json.Unmarshal([]byte(m.have.Facts[catalog.Tables]), &c.Along) // the server generated this JSON
 		}
-		if a := p.child(m, catalog.Attachment, p.ofHave); m.is(catalog.Table) && p.stays(m) && p.isReferenced(p.attachedTo(a, p.ofHave)) {
+		if a := p.child(m, catalog.Attachment, p.ofHave); m.is(catalog.Table) && p.staysAttached(m) && p.isReferenced(p.attachedTo(a, p.ofHave)) {
 			c.SQL = append(p.dropping(a), c.SQL...)
 		}
 		p.emit(m, c)
@@ -143,7 +143,7 @@ func (p *planner) dropLate() {
 func (p *planner) droppedWithParents() map[string][]*match {
 	out := map[string][]*match{}
 	for _, m := range p.all {
-		if m.fate == remove && m.is(catalog.Column) && !p.early[m] && p.inherits(m) {
+		if m.action == remove && m.is(catalog.Column) && !p.early[m] && p.inherits(m) {
 			out[m.have.Name] = append(out[m.have.Name], m.up)
 		}
 	}
@@ -153,7 +153,7 @@ func (p *planner) droppedWithParents() map[string][]*match {
 // joining returns the table's new partitions, at any depth. They temporarily have its dropped columns: see addLingeringColumns.
 func (p *planner) joining(table *match) (out []*match) {
 	for _, t := range p.partitions[table] {
-		if out = append(out, p.joining(t)...); p.joins(t) {
+		if out = append(out, p.joining(t)...); p.isBeingAttached(t) {
 			out = append(out, t)
 		}
 	}
@@ -176,11 +176,11 @@ func (p *planner) dropping(m *match) []string {
 	case catalog.Column:
 		sql = "ALTER TABLE " + m.up.ref() + " DROP COLUMN " + m.ref()
 	case catalog.Constraint:
-		sql = "ALTER " + m.up.target() + " DROP CONSTRAINT " + m.ref()
+		sql = "ALTER " + m.up.sqlName() + " DROP CONSTRAINT " + m.ref()
 	case catalog.Default:
 		sql = m.up.alteringOnly() + " DROP DEFAULT"
 	case catalog.OwnedBy:
-		sql = "ALTER " + m.up.target() + " OWNED BY NONE"
+		sql = "ALTER " + m.up.sqlName() + " OWNED BY NONE"
 	case catalog.Attachment:
 		parent := p.attachedTo(m, p.ofHave)
 		if parent == nil || !parent.is(catalog.Table) {
@@ -188,7 +188,7 @@ func (p *planner) dropping(m *match) []string {
 		}
 		sql = "ALTER TABLE " + parent.ref() + " DETACH PARTITION " + m.up.ref()
 	default:
-		sql = "DROP " + m.target()
+		sql = "DROP " + m.sqlName()
 	}
 	return []string{sql}
 }

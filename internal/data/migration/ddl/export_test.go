@@ -3,11 +3,11 @@ package ddl
 import "healer/internal/data/migration/catalog"
 
 // PlanWhole is Plan with all objects in view.
-func PlanWhole(author, follower Side) []Change { return newPlanner(author, follower, false).changes() }
+func PlanWhole(origin, target Side) []Change { return newPlanner(origin, target, false).changes() }
 
-// SettleWhole is Settle with all objects in view.
+// SettleWhole is NewBases with all objects in view.
 func SettleWhole(a, b Side) (wasA, wasB *catalog.Snapshot) {
-	ofA, ofB, open := settle(a, b)
+	ofA, ofB, open := chooseBaseObjects(a, b)
 	if !open {
 		return a.Now, b.Now
 	}

@@ -9,13 +9,13 @@ import (
 // First returns the stage Shape without the changes that the target's rows may violate (type changes and new keys), and without
 // the changes that depend on those. This is useful because the transaction that corrected the rows on the origin may be unable to
 // replicate until the remaining changes are made. First returns nil if they cannot be made on their own.
-func First(author, follower Side) []Change {
+func First(origin, target Side) []Change {
 	refusals := func(all []Change) int {
 		return len(slices.DeleteFunc(slices.Clone(all), func(c Change) bool { return c.Stage != Manual }))
 	}
-	whole := Plan(author, follower)
-	author, follower, _, _ = narrow(author, follower)
-	p := decided(author, follower, false)
+	whole := Plan(origin, target)
+	origin, target, _, _ = narrow(origin, target)
+	p := decided(origin, target, false)
 	p.postpone()
 	p.resolve()
 	rest := p.changes()
@@ -29,7 +29,7 @@ func (p *planner) postpone() {
 	held := map[*match]bool{}
 	for _, m := range p.all {
 		switch {
-		case m.is(catalog.Column) && m.fate == redefine && p.retyped(m) && !widens(m.have, m.want):
+		case m.is(catalog.Column) && m.action == redefine && p.retyped(m) && !widens(m.have, m.want):
 			held[m] = true
 		case p.isUrgentKey(m) && m.up.have != nil:
 			held[m] = true
@@ -39,13 +39,13 @@ func (p *planner) postpone() {
 	for again := true; again; {
 		again = false
 		for _, m := range p.all {
-			if !held[m] && m.fate != keep && slices.ContainsFunc(p.ofWant.needs(m), func(n *match) bool { return held[n] }) {
+			if !held[m] && m.action != keep && slices.ContainsFunc(p.ofWant.needs(m), func(n *match) bool { return held[n] }) {
 				held[m], again = true, true
 			}
 		}
 	}
 	for m := range held {
-		m.fate = keep
+		m.action = keep
 		m.settings = slices.DeleteFunc(m.settings, func(s catalog.Setting) bool { return s != catalog.NotNull || m.want.Settings[s] != "" })
 	}
 }
@@ -61,7 +61,7 @@ func (p *planner) keepKey(table *match, held map[*match]bool) {
 	for _, column := range p.ofHave.needs(old) {
 		if column.is(catalog.Column) {
 			column.settings = slices.DeleteFunc(column.settings, func(s catalog.Setting) bool { return s == catalog.NotNull })
-			if column.fate == remove {
+			if column.action == remove {
 				held[column] = true
 			}
 		}

@@ -12,7 +12,7 @@ import (
 type match struct {
 	was, want, had, have *catalog.Object
 
-	fate fate
+	action action
 	// settings are the settings to alter. moved is set if the object gets another name or schema.
 	settings []catalog.Setting
 	moved    bool
@@ -20,7 +20,7 @@ type match struct {
 	problem  string
 	conflict bool
 	// waitsForOrigin is set if the target has nothing to do although the nodes do not agree yet.
-	unsettled bool
+	waitsForOrigin bool
 
 	// up, name and owner track the object's parent, name and owner on the target as the statements are generated.
 	up          *match
@@ -77,7 +77,7 @@ func usable(s *catalog.Snapshot) []*catalog.Object {
 }
 
 // traceObjects matches old objects with current ones by ID, or by name if they were recreated and hold no data.
-func follow(was, now []*catalog.Object, byName bool) history {
+func traceObjects(was, now []*catalog.Object, byName bool) history {
 	h := history{byName: byName, next: make(map[catalog.ID]*catalog.Object, len(was))}
 	fresh := make(map[catalog.ID]*catalog.Object, len(now))
 	for _, o := range now {
@@ -133,21 +133,21 @@ func (x index) needs(m *match) (all []*match) {
 type matching struct {
 	all                          []*match
 	ofWas, ofWant, ofHad, ofHave index
-	author, follower             history
+	origin, target               history
 	// oldViews is set if some snapshots are from PostgreSQL 15 and some from a later version, which prints views differently.
 	oldViews bool
 }
 
-func matchAll(author, follower Side, byName bool) *matching {
-	was, want, had, have := usable(author.Was), usable(author.Now), usable(follower.Was), usable(follower.Now)
-	majors := []int{author.Was.Major, author.Now.Major, follower.Was.Major, follower.Now.Major}
+func matchAll(origin, target Side, byName bool) *matching {
+	was, want, had, have := usable(origin.Was), usable(origin.Now), usable(target.Was), usable(target.Now)
+	majors := []int{origin.Was.Major, origin.Now.Major, target.Was.Major, target.Now.Major}
 	x := &matching{
 		ofWas:    index{make(map[catalog.ID]*match, len(was)), func(m *match) *catalog.Object { return m.was }},
 		ofWant:   index{make(map[catalog.ID]*match, len(want)), func(m *match) *catalog.Object { return m.want }},
 		ofHad:    index{make(map[catalog.ID]*match, len(had)), func(m *match) *catalog.Object { return m.had }},
 		ofHave:   index{make(map[catalog.ID]*match, len(have)), func(m *match) *catalog.Object { return m.have }},
-		author:   follow(was, want, byName || author.Was.Database != author.Now.Database),
-		follower: follow(had, have, follower.Was.Database != follower.Now.Database),
+		origin:   traceObjects(was, want, byName || origin.Was.Database != origin.Now.Database),
+		target:   traceObjects(had, have, target.Was.Database != target.Now.Database),
 		oldViews: slices.Min(majors) < 16 && slices.Max(majors) >= 16,
 	}
 	x.matchBases(was, had)
@@ -160,11 +160,11 @@ func (x *matching) add(m *match) *match {
 	return m
 }
 
-// matchBases pairs the objects of the two bases by name. A base that Settle has built can contain a name twice.
+// matchBases pairs the objects of the two bases by name. A base that NewBases has built can contain a name twice.
 func (x *matching) matchBases(was, had []*catalog.Object) {
 	waiting := make(map[label[*match]][]*match, len(was))
 	for _, o := range was {
-		m := x.add(&match{was: o, want: x.author.next[o.ID]})
+		m := x.add(&match{was: o, want: x.origin.next[o.ID]})
 		if x.ofWas.match[o.ID] = m; m.want != nil {
 			x.ofWant.match[m.want.ID] = m
 		}
@@ -178,7 +178,7 @@ func (x *matching) matchBases(was, had []*catalog.Object) {
 		} else {
 			m = x.add(&match{})
 		}
-		m.had, m.have = o, x.follower.next[o.ID]
+		m.had, m.have = o, x.target.next[o.ID]
 		if x.ofHad.match[o.ID] = m; m.have != nil {
 			x.ofHave.match[m.have.ID] = m
 		}

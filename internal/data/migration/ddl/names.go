@@ -12,56 +12,56 @@ import (
 )
 
 // nameSlot is a name that only one object can have at a time.
-type slot = label[*match]
+type nameSlot = label[*match]
 
 // nameSlots returns the names that an object occupies in a snapshot. All relations in a schema share one namespace, and so do all
 // types.
-func slots(m *match, in index) []slot {
+func nameSlots(m *match, in index) []nameSlot {
 	o := in.pick(m)
-	own := slot{in.match[o.Parent], o.Kind, o.Name, o.Args}
-	as := func(kind catalog.Kind) slot {
-		return slot{parent: in.match[o.Within(catalog.Schema).ID], kind: kind, name: o.Name}
+	own := nameSlot{in.match[o.Parent], o.Kind, o.Name, o.Args}
+	as := func(kind catalog.Kind) nameSlot {
+		return nameSlot{parent: in.match[o.Within(catalog.Schema).ID], kind: kind, name: o.Name}
 	}
 	switch o.Kind {
 	case catalog.Default, catalog.Attachment, catalog.OwnedBy, catalog.Other:
 		return nil
 	case catalog.Table, catalog.View, catalog.MaterializedView, catalog.Composite:
-		return []slot{as(catalog.Table), as(catalog.Composite)}
+		return []nameSlot{as(catalog.Table), as(catalog.Composite)}
 	case catalog.Sequence, catalog.Index:
-		return []slot{as(catalog.Table)}
+		return []nameSlot{as(catalog.Table)}
 	case catalog.Enum, catalog.Domain:
-		return []slot{as(catalog.Composite)}
+		return []nameSlot{as(catalog.Composite)}
 	}
 	if o.Has(catalog.IndexDefinition) {
-		return []slot{own, as(catalog.Table)}
+		return []nameSlot{own, as(catalog.Table)}
 	}
-	return []slot{own}
+	return []nameSlot{own}
 }
 
 // freeNames finds the objects whose names other objects need. It reports whether it had to refuse a change.
 func (p *planner) freeNames() (refused bool) {
 	clear(p.displaced)
-	holders := make(map[slot]*match, len(p.all))
+	holders := make(map[nameSlot]*match, len(p.all))
 	for _, m := range p.all {
 		if m.have != nil && !p.early[m] {
-			for _, s := range slots(m, p.ofHave) {
+			for _, s := range nameSlots(m, p.ofHave) {
 				holders[s] = m
 			}
 		}
 	}
 	for _, m := range p.all {
-		if m.want == nil || m.fate != create && !m.moved && !p.early[m] {
+		if m.want == nil || m.action != create && !m.moved && !p.early[m] {
 			continue
 		}
-		for _, s := range slots(m, p.ofWant) {
+		for _, s := range nameSlots(m, p.ofWant) {
 			switch h := holders[s]; {
 			case h == nil, h == m:
-			case h.fate == remove || h.moved || h.want != nil && h.up != nil && h.up.moved && !slices.Contains(slots(h, p.ofWant), s):
+			case h.action == remove || h.moved || h.want != nil && h.up != nil && h.up.moved && !slices.Contains(nameSlots(h, p.ofWant), s):
 				p.displaced[h] = true
 			case h.is(catalog.Index) && samePrint(h.have.Definition, m.want.Facts[catalog.IndexDefinition]):
 				p.ready[m] = true
 			case m.is(catalog.Index) && samePrint(m.want.Definition, h.have.Facts[catalog.IndexDefinition]):
-				m.fate, m.unsettled = keep, true // the origin has yet to add the constraint
+				m.action, m.waitsForOrigin = keep, true // the origin has yet to add the constraint
 			case m.problem == "":
 				m.clash(h.have.String() + " has that name on the other node")
 				refused = true
@@ -85,7 +85,7 @@ func (p *planner) prepare() {
 			p.out = slices.Delete(p.out, from+1, from+2)
 		}
 		for i, m := range values {
-			if m.fate != create {
+			if m.action != create {
 				continue
 			}
 			sql := p.creating(m)
@@ -99,18 +99,18 @@ func (p *planner) prepare() {
 
 func (p *planner) rename() {
 	all := slices.DeleteFunc(slices.Clone(p.all), func(m *match) bool {
-		return m.is(catalog.EnumValue) || !m.moved && !p.displaced[m] && !(m.is(catalog.Schema) && m.fate == create)
+		return m.is(catalog.EnumValue) || !m.moved && !p.displaced[m] && !(m.is(catalog.Schema) && m.action == create)
 	})
 	// Rename functions first: their argument lists use the current names of the types.
 	rank := map[catalog.Kind]int{catalog.Function: -1}
 	slices.SortStableFunc(all, func(a, b *match) int { return cmp.Compare(rank[a.object().Kind], rank[b.object().Kind]) })
 	p.renameAll(all, Shape)
 	for _, m := range p.all {
-		if m.want != nil && (p.early[m] || m.fate == create) {
+		if m.want != nil && (p.early[m] || m.action == create) {
 			m.up, m.name, m.owner = p.wantedUp(m), m.want.Name, m.want.Settings[catalog.Owner]
 		}
 		if m.renamed = true; m.is(catalog.Enum, catalog.Domain) {
-			p.types[slot{parent: m.up, name: m.name}] = true
+			p.types[nameSlot{parent: m.up, name: m.name}] = true
 		}
 	}
 }
@@ -119,7 +119,7 @@ func (p *planner) rename() {
 // refuses to create a sequence with the name of a type, although a rename can give them the same name.
 func (p *planner) firstName(sequence *match) (first string, then []string) {
 	in := sequence.within(catalog.Schema)
-	if !p.types[slot{parent: in, name: sequence.name}] {
+	if !p.types[nameSlot{parent: in, name: sequence.name}] {
 		return sequence.ref(), nil
 	}
 	first = fmt.Sprintf("%s.%snew_%d", in.ref(), AsidePrefix, sequence.want.ID.OID)
@@ -141,7 +141,7 @@ func (p *planner) renameAll(all []*match, stage Stage) {
 		}
 	}
 	for _, m := range all {
-		if m.is(catalog.Schema) && m.fate == create {
+		if m.is(catalog.Schema) && m.action == create {
 			p.visit(m)
 		}
 	}
@@ -150,7 +150,7 @@ func (p *planner) renameAll(all []*match, stage Stage) {
 			continue
 		}
 		if !p.isOwned(m) {
-			p.emit(m, Change{Stage: stage, Op: Rename, SQL: []string{"ALTER " + m.target() + " SET SCHEMA " + p.wantedUp(m).ref()}})
+			p.emit(m, Change{Stage: stage, Op: Rename, SQL: []string{"ALTER " + m.sqlName() + " SET SCHEMA " + p.wantedUp(m).ref()}})
 		}
 		m.up = p.wantedUp(m)
 	}
@@ -183,7 +183,7 @@ func (m *match) ref() string {
 }
 
 // sqlName returns the object as ALTER, DROP and COMMENT ON refer to it, with its kind.
-func (m *match) target() string {
+func (m *match) sqlName() string {
 	switch m.object().Kind {
 	case catalog.Enum:
 		return "TYPE " + m.ref()
@@ -193,7 +193,7 @@ func (m *match) target() string {
 		return "COLUMN " + m.up.ref() + "." + m.ref()
 	case catalog.Constraint, catalog.Trigger, catalog.Policy, catalog.Rule:
 		if m.up.is(catalog.Domain) {
-			return "CONSTRAINT " + m.ref() + " ON " + m.up.target()
+			return "CONSTRAINT " + m.ref() + " ON " + m.up.sqlName()
 		}
 		return strings.ToUpper(string(m.object().Kind)) + " " + m.ref() + " ON " + m.up.ref()
 	}
@@ -203,9 +203,9 @@ func (m *match) target() string {
 func (m *match) renaming(name string) string {
 	switch {
 	case m.is(catalog.EnumValue):
-		return "ALTER " + m.up.target() + " RENAME VALUE " + db.QuoteLiteral(m.name) + " TO " + db.QuoteLiteral(name)
+		return "ALTER " + m.up.sqlName() + " RENAME VALUE " + db.QuoteLiteral(m.name) + " TO " + db.QuoteLiteral(name)
 	case m.is(catalog.Column, catalog.Constraint):
-		return "ALTER " + m.up.target() + " RENAME " + strings.ToUpper(string(m.object().Kind)) + " " + m.ref() + " TO " + schema.QuoteIdent(name)
+		return "ALTER " + m.up.sqlName() + " RENAME " + strings.ToUpper(string(m.object().Kind)) + " " + m.ref() + " TO " + schema.QuoteIdent(name)
 	}
-	return "ALTER " + m.target() + " RENAME TO " + schema.QuoteIdent(name)
+	return "ALTER " + m.sqlName() + " RENAME TO " + schema.QuoteIdent(name)
 }

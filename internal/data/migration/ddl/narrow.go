@@ -20,7 +20,7 @@ type unit struct {
 }
 
 // unchanged reports whether neither node has changed the unit, and both have the same definition.
-func (u *unit) quiet() bool {
+func (u *unit) unchanged() bool {
 	was, want, had, have := u.versions[0], u.versions[1], u.versions[2], u.versions[3]
 	return !u.twice && slices.EqualFunc(was, want, (*catalog.Object).Equal) && slices.EqualFunc(had, have, (*catalog.Object).Equal) &&
 		slices.EqualFunc(want, have, func(a, b *catalog.Object) bool {
@@ -64,7 +64,7 @@ func narrow(a, b Side) (narrowA, narrowB Side, restA, restB []*catalog.Object) {
 	relate(spans[0], spans[1])
 	relate(spans[2], spans[3])
 	for _, u := range all {
-		if !u.quiet() {
+		if !u.unchanged() {
 			u.affect()
 		} else if kind := u.versions[0][0].Kind; kind == catalog.Enum || kind == catalog.Domain {
 			u.keep() // a new sequence may have the same name

@@ -117,7 +117,7 @@ func (p pair) plan(author, follower ddl.Side) []ddl.Change {
 	sorted := func(a, b *catalog.Snapshot) [2][]string {
 		return [2][]string{slices.Sorted(slices.Values(lines(a))), slices.Sorted(slices.Values(lines(b)))}
 	}
-	if diff := cmp.Diff(sorted(ddl.SettleWhole(author, follower)), sorted(ddl.Settle(author, follower))); diff != "" {
+	if diff := cmp.Diff(sorted(ddl.SettleWhole(author, follower)), sorted(ddl.NewBases(author, follower))); diff != "" {
 		p.t.Fatalf("the bases differ (-with all objects in view +without):\n%s", diff)
 	}
 	return plan
@@ -209,7 +209,7 @@ func (p pair) carry(interrupted func() bool) []ddl.Change {
 	p.t.Helper()
 	author := p.a.side()
 	present := p.b.side()
-	author.Was, present.Was = ddl.Settle(author, present) // as an agent does with each reading
+	author.Was, present.Was = ddl.NewBases(author, present) // as an agent does with each reading
 	p.a.was, p.b.was = author.Was, present.Was
 	first := p.plan(author, present)
 	for plan, restarts := first, 0; len(plan) > 0; {
@@ -224,7 +224,7 @@ func (p pair) carry(interrupted func() bool) []ddl.Change {
 			p.t.Fatalf("the follower is taken for an author:\n%s\nafter a part of:\n%s", script(back), script(first))
 		}
 		if restarts++; restarts%2 == 0 {
-			p.a.was, p.b.was = ddl.Settle(author, follower)
+			p.a.was, p.b.was = ddl.NewBases(author, follower)
 			author.Was, follower.Was = p.a.was, p.b.was
 		}
 		done := len(plan) == 0
@@ -236,7 +236,7 @@ func (p pair) carry(interrupted func() bool) []ddl.Change {
 	if rest := ddl.Compare(follower.Now, author.Now); len(rest) > 0 {
 		p.t.Fatalf("the schemas differ:\n%s\nafter:\n%s", script(rest), script(first))
 	}
-	if p.a.was, p.b.was = ddl.Settle(author, follower); p.a.was != author.Now || p.b.was != follower.Now {
+	if p.a.was, p.b.was = ddl.NewBases(author, follower); p.a.was != author.Now || p.b.was != follower.Now {
 		p.t.Fatalf("the nodes do not agree after:\n%s", script(first))
 	}
 	return first

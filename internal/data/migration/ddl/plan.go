@@ -16,12 +16,12 @@ func Settings() []db.Setting {
 // Plan returns, in order, the changes that the origin has made and the target still needs. Differences that predate the two bases
 // are left alone. After any of the resulting transactions, Plan can be called again with the target's new schema to get the rest.
 // A call for the opposite direction does not mistake that intermediate state for a change made on the target.
-func Plan(author, follower Side) []Change {
-	if author.Was == author.Now {
+func Plan(origin, target Side) []Change {
+	if origin.Was == origin.Now {
 		return nil
 	}
-	author, follower, _, _ = narrow(author, follower)
-	return newPlanner(author, follower, false).changes()
+	origin, target, _, _ = narrow(origin, target)
+	return newPlanner(origin, target, false).changes()
 }
 
 // Compare returns the changes that make have equal to want. It matches objects by name, so it does not detect renames.
@@ -35,7 +35,7 @@ func Changed(s Side) bool { return len(Plan(s, Side{s.Was, s.Was})) > 0 }
 type planner struct {
 	*matching
 	// targetSchema is the target's current schema.
-	target *catalog.Snapshot
+	targetSchema *catalog.Snapshot
 	// invalid has the target's indexes whose build has not finished.
 	invalid []*catalog.Object
 	// below has each object's children on either node. dependents has the objects that depend on it on the target.
@@ -47,25 +47,25 @@ type planner struct {
 	// displaced has the objects that must give up their names. ready has the constraints whose index is already built.
 	displaced, ready map[*match]bool
 	// types has the names of enums and domains after all renames.
-	types map[slot]bool
+	types map[nameSlot]bool
 	out   []Change
 }
 
-func newPlanner(author, follower Side, byName bool) *planner {
-	p := decided(author, follower, byName)
+func newPlanner(origin, target Side, byName bool) *planner {
+	p := decided(origin, target, byName)
 	p.resolve()
 	return p
 }
 
 // decided returns a planner that has chosen an action for each object, but has not yet resolved the consequences.
-func decided(author, follower Side, byName bool) *planner {
+func decided(origin, target Side, byName bool) *planner {
 	p := &planner{
-		matching: matchAll(author, follower, byName), target: follower.Now,
+		matching: matchAll(origin, target, byName), targetSchema: target.Now,
 		below: map[*match][]*match{}, dependents: map[*match][]*match{}, partitions: map[*match][]*match{},
-		early: map[*match]bool{}, displaced: map[*match]bool{}, ready: map[*match]bool{}, types: map[slot]bool{},
+		early: map[*match]bool{}, displaced: map[*match]bool{}, ready: map[*match]bool{}, types: map[nameSlot]bool{},
 	}
-	p.invalid = slices.DeleteFunc(slices.Clone(follower.Now.Objects), func(o *catalog.Object) bool { return !isInvalidIndex(o) })
-	p.connect(author.Now)
+	p.invalid = slices.DeleteFunc(slices.Clone(target.Now.Objects), func(o *catalog.Object) bool { return !isInvalidIndex(o) })
+	p.connect(origin.Now)
 	var decide func(*match)
 	decide = func(m *match) {
 		if m != nil && !m.decided {
@@ -133,7 +133,7 @@ func (p *planner) attachedTo(m *match, in index) *match {
 
 // staysAttached reports whether a table is a partition on the target and remains one, so that changes to its parent cascade to
 // it.
-func (p *planner) stays(table *match) bool {
+func (p *planner) staysAttached(table *match) bool {
 	a := p.child(table, catalog.Attachment, p.ofHave)
 	return a != nil && !p.early[a]
 }
@@ -144,7 +144,7 @@ func (p *planner) inherits(m *match) bool {
 	if !o.Has(catalog.Inherited) || m.is(catalog.Constraint) && o.Facts[catalog.Variety] != "c" {
 		return false
 	}
-	return p.stays(m.up) || p.child(m.up, catalog.Other, p.ofHave) != nil
+	return p.staysAttached(m.up) || p.child(m.up, catalog.Other, p.ofHave) != nil
 }
 
 // depth returns the nesting level of an object's table in its partition tree on the origin.

@@ -29,7 +29,7 @@ func (d deployment) check(t *testing.T, p pair) {
 	plan := p.carry(always)
 	text := script(plan)
 	for _, c := range plan {
-		for word, is := range map[string]bool{"destructive": c.Destructive, "rewrites": c.Rewrites, "from the author": c.FromAuthor, "varies": c.Varies} {
+		for word, is := range map[string]bool{"destructive": c.Destructive, "rewrites": c.Rewrites, "from the author": c.FromOrigin, "varies": c.Varies} {
 			if is {
 				text += word + "\n"
 			}
@@ -139,7 +139,7 @@ func TestMigrations(t *testing.T) {
 				if slices.Sort(got); strings.Join(got, ", ") != c.want {
 					t.Fatalf("got %q, want %q", got, c.want)
 				}
-				a.Was, b.Was = ddl.Settle(a, b)
+				a.Was, b.Was = ddl.NewBases(a, b)
 			}
 		})
 	}

@@ -57,20 +57,20 @@ func (p *planner) setting(m *match, s catalog.Setting, is *catalog.Object) []str
 	switch s {
 	case catalog.Owner:
 		if !p.isOwned(m) {
-			sql = "ALTER " + m.target() + " OWNER TO " + schema.QuoteIdent(want)
+			sql = "ALTER " + m.sqlName() + " OWNER TO " + schema.QuoteIdent(want)
 		}
 	case catalog.Comment:
-		sql = "COMMENT ON " + m.target() + " IS " + either(db.QuoteLiteral(want), "NULL")
+		sql = "COMMENT ON " + m.sqlName() + " IS " + either(db.QuoteLiteral(want), "NULL")
 	case catalog.Grants:
 		return granting(m, is.Settings[s], want)
 	case catalog.Options:
 		return optionsSetting(m, is)
 	case catalog.Unlogged:
-		sql = "ALTER " + m.target() + " SET " + either("UNLOGGED", "LOGGED")
+		sql = "ALTER " + m.sqlName() + " SET " + either("UNLOGGED", "LOGGED")
 	case catalog.RowSecurity:
-		sql = "ALTER " + m.target() + either(" ENABLE", " DISABLE") + " ROW LEVEL SECURITY"
+		sql = "ALTER " + m.sqlName() + either(" ENABLE", " DISABLE") + " ROW LEVEL SECURITY"
 	case catalog.ForceRowSecurity:
-		sql = "ALTER " + m.target() + either("", " NO") + " FORCE ROW LEVEL SECURITY"
+		sql = "ALTER " + m.sqlName() + either("", " NO") + " FORCE ROW LEVEL SECURITY"
 	case catalog.ReplicaIdentity:
 		sql = replicaIdentity(m)
 	case catalog.Firing:
@@ -78,11 +78,11 @@ func (p *planner) setting(m *match, s catalog.Setting, is *catalog.Object) []str
 	case catalog.NotValid:
 		sql = either("", m.validating())
 	case catalog.Unpopulated:
-		sql = "REFRESH " + m.target() + either(" WITH NO DATA", "")
+		sql = "REFRESH " + m.sqlName() + either(" WITH NO DATA", "")
 	case catalog.DomainDefault:
-		sql = "ALTER " + m.target() + either(" SET DEFAULT "+want, " DROP DEFAULT")
+		sql = "ALTER " + m.sqlName() + either(" SET DEFAULT "+want, " DROP DEFAULT")
 	case catalog.NotNull:
-		if sql = "ALTER " + m.target(); m.is(catalog.Column) {
+		if sql = "ALTER " + m.sqlName(); m.is(catalog.Column) {
 			sql = m.altering()
 		}
 		sql += either(" SET", " DROP") + " NOT NULL"
@@ -110,9 +110,9 @@ func replicaIdentity(m *match) string {
 	want := m.want.Settings[catalog.ReplicaIdentity]
 	switch {
 	case m.is(catalog.Table) && want != "USING INDEX":
-		return "ALTER " + m.target() + " REPLICA IDENTITY " + cmp.Or(want, "DEFAULT")
+		return "ALTER " + m.sqlName() + " REPLICA IDENTITY " + cmp.Or(want, "DEFAULT")
 	case !m.is(catalog.Table) && want != "":
-		return "ALTER " + m.up.target() + " REPLICA IDENTITY USING INDEX " + schema.QuoteIdent(m.name)
+		return "ALTER " + m.up.sqlName() + " REPLICA IDENTITY USING INDEX " + schema.QuoteIdent(m.name)
 	}
 	return ""
 }
@@ -138,10 +138,10 @@ func withOptions(o *catalog.Object) string {
 func optionsSetting(m *match, is *catalog.Object) (sql []string) {
 	for _, option := range decode[[]string](is.Settings[catalog.Options]) {
 		name, _, _ := strings.Cut(option, "=")
-		sql = append(sql, "ALTER "+m.target()+" RESET ("+schema.QuoteIdent(name)+")")
+		sql = append(sql, "ALTER "+m.sqlName()+" RESET ("+schema.QuoteIdent(name)+")")
 	}
 	if list, ok := strings.CutPrefix(withOptions(m.want), " WITH"); ok {
-		sql = append(sql, "ALTER "+m.target()+" SET"+list)
+		sql = append(sql, "ALTER "+m.sqlName()+" SET"+list)
 	}
 	return sql
 }
@@ -149,7 +149,7 @@ func optionsSetting(m *match, is *catalog.Object) (sql []string) {
 type privileges = map[string][]string
 
 // initialGrants returns the privileges that a new object may get on the target, by default or from ALTER DEFAULT PRIVILEGES.
-func (p *planner) grantsAtBirth(m *match) string {
+func (p *planner) initialGrants(m *match) string {
 	if !m.is(catalog.Schema, catalog.Table, catalog.View, catalog.MaterializedView, catalog.Sequence, catalog.Function, catalog.Enum, catalog.Domain, catalog.Composite) {
 		return ""
 	}
@@ -159,10 +159,10 @@ func (p *planner) grantsAtBirth(m *match) string {
 	} else if m.is(catalog.Enum, catalog.Domain, catalog.Composite) {
 		all[""] = []string{"USAGE"}
 	}
-	for _, role := range p.target.DefaultGrantees {
+	for _, role := range p.targetSchema.DefaultGrantees {
 		all[role] = []string{"unknown"}
 	}
-	if len(p.target.DefaultGrantees) > 0 && all[""] != nil {
+	if len(p.targetSchema.DefaultGrantees) > 0 && all[""] != nil {
 		all[""] = []string{"unknown"}
 	}
 	text, _ := json.Marshal(all) // cannot fail for strings
@@ -172,7 +172,7 @@ func (p *planner) grantsAtBirth(m *match) string {
 // granting sets the privileges of each role for which they differ. The owner's own are left alone.
 func granting(m *match, has, wants string) (sql []string) {
 	have, want := decode[privileges](has), decode[privileges](wants)
-	on, column := m.target(), ""
+	on, column := m.sqlName(), ""
 	switch {
 	case m.is(catalog.Column):
 		on, column = "TABLE "+m.up.ref(), " ("+m.ref()+")"

@@ -36,10 +36,10 @@ type Watcher struct {
 	changed chan struct{}
 
 	// looking is held during a round, and guards the three fields below it.
-	looking   sync.Mutex
-	followers map[string]*follower
-	compared  map[string]*catalog.Snapshot
-	failures  map[string]string
+	looking  sync.Mutex
+	trackers map[string]*nodeTracker
+	compared map[string]*catalog.Snapshot
+	failures map[string]string
 
 	mu     sync.Mutex
 	latest map[string]*catalog.Snapshot
@@ -50,10 +50,10 @@ type Watcher struct {
 // NewWatcher returns a Watcher that has not read anything yet.
 func NewWatcher(o Options) *Watcher {
 	w := &Watcher{
-		o: o, changed: make(chan struct{}, 1), followers: map[string]*follower{}, failures: map[string]string{}, latest: map[string]*catalog.Snapshot{},
+		o: o, changed: make(chan struct{}, 1), trackers: map[string]*nodeTracker{}, failures: map[string]string{}, latest: map[string]*catalog.Snapshot{},
 	}
 	for node := range o.Servers {
-		w.followers[node] = &follower{}
+		w.trackers[node] = &nodeTracker{}
 	}
 	return w
 }
@@ -100,7 +100,7 @@ func (w *Watcher) look(ctx context.Context, force bool) {
 	nodes := Comparable(r.obs)
 	read := make([]bool, len(nodes))
 	errs := parallel.Errors(nodes, func(i int, n topology.NodeState) (err error) {
-		read[i], err = w.followers[n.Name].look(ctx, r, n, w.o.End(n.Name))
+		read[i], err = w.trackers[n.Name].look(ctx, r, n, w.o.End(n.Name))
 		return err
 	})
 	if ctx.Err() != nil {
@@ -112,7 +112,7 @@ func (w *Watcher) look(ctx context.Context, force bool) {
 			w.failures[n.Name] = errs[i].Error()
 			w.o.Log.Info("the schema is not read", "node", n.Name, "error", errs[i])
 		}
-		states[n.Name] = w.followers[n.Name].state
+		states[n.Name] = w.trackers[n.Name].state
 	}
 	if slices.Contains(read, true) || !maps.Equal(schemasOf(states), w.compared) {
 		w.judge(states)
@@ -122,7 +122,7 @@ func (w *Watcher) look(ctx context.Context, force bool) {
 func (w *Watcher) judge(states map[string]state) {
 	fresh, sight, schemas := w.fresh, w.o.Sight, schemasOf(states)
 	if !maps.Equal(schemas, w.compared) {
-		fresh.Differences, w.compared = sight.sift(slices.Sorted(maps.Keys(schemas)), ddl.Differences(schemas)), schemas
+		fresh.Differences, w.compared = sight.newDifferences(slices.Sorted(maps.Keys(schemas)), ddl.Differences(schemas)), schemas
 	}
 	listed := 0
 	for _, s := range states {
@@ -131,7 +131,7 @@ func (w *Watcher) judge(states map[string]state) {
 		}
 	}
 	if listed > 0 {
-		fresh.Unpublished = sight.siftTables(publishedNowhere(states), listed == len(w.followers))
+		fresh.Unpublished = sight.newUnpublished(publishedNowhere(states), listed == len(w.trackers))
 	}
 	if !reflect.DeepEqual(sight, w.o.Sight) {
 		w.o.Sight = sight

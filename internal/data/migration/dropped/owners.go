@@ -29,7 +29,7 @@ func (t *target) as(ctx context.Context, role string, statements ...string) (int
 // run runs a change as its owner, and returns how many rows it wrote. If an index cannot safely be built concurrently with only
 // the owner's privileges, it is built in the ordinary way, which blocks writers.
 func (t *target) run(ctx context.Context, c ddl.Change) (int64, error) {
-	switch above, err := t.isAbove(ctx, c.Owner); {
+	switch above, err := t.mustRunDirectly(ctx, c.Owner); {
 	case err != nil:
 		return 0, err
 	case above:
@@ -44,7 +44,7 @@ func (t *target) run(ctx context.Context, c ddl.Change) (int64, error) {
 
 // mustRunDirectly reports whether the role already has Healer's privileges, as a superuser does, but Healer cannot SET ROLE to
 // it.
-func (t *target) isAbove(ctx context.Context, role string) (bool, error) {
+func (t *target) mustRunDirectly(ctx context.Context, role string) (bool, error) {
 	got, err := db.Query(ctx, t.conn, `SELECT pg_has_role($1::name, current_user, 'MEMBER') AND NOT pg_has_role($1::name, 'SET')`, []byte(role))
 	return err == nil && db.IsTrue(got[0][0]), err
 }

@@ -64,7 +64,7 @@ func Restore(ctx context.Context, conn *pgconn.PgConn, file *saved.File, tables 
 		r := &restoring{target: target, file: file}
 		err := r.open(name)
 		if err == nil && r.What != "" {
-			if err = r.bringBack(ctx); err == nil {
+			if err = r.restoreTable(ctx); err == nil {
 				done = append(done, r)
 			}
 		}
@@ -105,7 +105,7 @@ func (t *target) plan(ctx context.Context, made ddl.Side) (_ []ddl.Change, now *
 	return ddl.Plan(made, ddl.Side{Was: now, Now: now}), now, nil
 }
 
-func (r *restoring) bringBack(ctx context.Context) (err error) {
+func (r *restoring) restoreTable(ctx context.Context) (err error) {
 	changes, now, err := r.plan(ctx, r.Needed)
 	if err != nil {
 		return err

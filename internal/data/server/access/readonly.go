@@ -23,7 +23,7 @@ type Switch struct {
 	readOnly bool
 	loaded   time.Time
 	// fileOffSince is when the setting in postgresql.auto.conf was changed to off; zero while it is on.
-	unarmed time.Time
+	fileOffSince time.Time
 	// stale are the process IDs of sessions that had not reloaded the value off when the file was changed back to on.
 	stale []int
 }
@@ -54,7 +54,7 @@ func (w *Switch) makeReadOnly(ctx context.Context) error {
 	if err := w.load(ctx, true); err != nil {
 		return err
 	}
-	w.unarmed, w.stale = time.Time{}, nil
+	w.fileOffSince, w.stale = time.Time{}, nil
 	return nil
 }
 
@@ -77,11 +77,11 @@ func (w *Switch) Writable(ctx context.Context, patience time.Duration) (gone []i
 func (w *Switch) makeWritable(ctx context.Context, patience time.Duration) error {
 	holds, err := w.holds(ctx, false)
 	if err == nil && !holds {
-		w.unarmed = time.Now()
+		w.fileOffSince = time.Now()
 		err = w.load(ctx, false)
 	}
-	if err == nil && !w.unarmed.IsZero() {
-		err = w.arm(ctx, time.Since(w.unarmed) >= patience)
+	if err == nil && !w.fileOffSince.IsZero() {
+		err = w.restoreFile(ctx, time.Since(w.fileOffSince) >= patience)
 	}
 	return err
 }
@@ -125,7 +125,7 @@ func (w *Switch) load(ctx context.Context, readOnly bool) error {
 		return err
 	}
 	if w.readOnly, w.loaded = readOnly, before; has {
-		w.unarmed = time.Time{}
+		w.fileOffSince = time.Time{}
 		return w.write(ctx, true)
 	}
 	if err := w.write(ctx, readOnly); err != nil {
@@ -135,7 +135,7 @@ func (w *Switch) load(ctx context.Context, readOnly bool) error {
 }
 
 func (w *Switch) reloadWritable(ctx context.Context) error {
-	w.unarmed = time.Now()
+	w.fileOffSince = time.Now()
 	if err := w.write(ctx, false); err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ const endStaleSQL = `SELECT coalesce(jsonb_agg(pid), '[]') FROM (SELECT * FROM (
 	WHERE CASE WHEN state = 'idle' THEN NOT pg_terminate_backend(pid) ELSE true END`
 
 // restoreFile sets the file back to on, once all sessions have reloaded it or the wait for that is overdue.
-func (w *Switch) arm(ctx context.Context, overdue bool) error {
+func (w *Switch) restoreFile(ctx context.Context, overdue bool) error {
 	var stale []int
 	if err := w.server.JSON(ctx, &stale, staleSQL, w.loaded); err != nil || len(stale) > 0 && !overdue {
 		return err
@@ -173,7 +173,7 @@ func (w *Switch) arm(ctx context.Context, overdue bool) error {
 	if err := w.write(ctx, true); err != nil {
 		return err
 	}
-	w.unarmed, w.stale = time.Time{}, stale
+	w.fileOffSince, w.stale = time.Time{}, stale
 	return nil
 }
 

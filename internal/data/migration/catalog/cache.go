@@ -40,7 +40,7 @@ func relationStampsQuery() string {
 		{"pg_attribute WHERE attnum > 0", "attrelid"},
 		{"(SELECT indrelid, c.xmin FROM pg_index JOIN pg_class c ON c.oid = indexrelid) i", "indrelid"},
 	} {
-		rows = append(rows, "SELECT "+c[1]+", "+written+" FROM "+c[0])
+		rows = append(rows, "SELECT "+c[1]+", "+xminHash+" FROM "+c[0])
 	}
 	return "SELECT relation, sum(hash) FROM (" + strings.Join(rows, " UNION ALL ") + `) r(relation, hash)
 WHERE relation IN (SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm') AND relnamespace IN ` + userSchemas + ") GROUP BY relation"

@@ -36,7 +36,7 @@ func TestOnlyNewDifferencesCount(t *testing.T) {
 		{"both are gone", withIndexes("u"), withIndexes("u"), ""},
 		{"the first is back", withIndexes("u", "a4"), withIndexes("u"), "index public.u.a is only on n1"},
 	} {
-		r := Report{Differences: sight.sift([]string{"n1", "n2"}, ddl.Differences(map[string]*catalog.Snapshot{"n1": step.n1, "n2": step.n2}))}
+		r := Report{Differences: sight.newDifferences([]string{"n1", "n2"}, ddl.Differences(map[string]*catalog.Snapshot{"n1": step.n1, "n2": step.n2}))}
 		got := ""
 		for _, f := range append(r.Findings("n1"), r.Findings("n2")...) {
 			got += strings.TrimPrefix(f.Detail, "the schema differs: ")
@@ -52,13 +52,13 @@ func TestOnlyLastingTablesCount(t *testing.T) {
 		return Unpublished{Table: topology.TableName{Schema: "public", Name: name}, Written: []string{"n1"}}
 	}
 	var sight Sight
-	sight.siftTables([]Unpublished{table("old")}, true)
-	r, began := Report{Unpublished: sight.siftTables([]Unpublished{table("old"), table("new")}, true)}, time.Now()
-	since := ages{}.next(r, began).next(r, began.Add(lasting/2))
-	if early := since.lasted(r, began.Add(lasting-time.Second)).Findings("n1"); len(early) > 0 {
+	sight.newUnpublished([]Unpublished{table("old")}, true)
+	r, began := Report{Unpublished: sight.newUnpublished([]Unpublished{table("old"), table("new")}, true)}, time.Now()
+	since := ages{}.next(r, began).next(r, began.Add(minAge/2))
+	if early := since.lasted(r, began.Add(minAge-time.Second)).Findings("n1"); len(early) > 0 {
 		t.Errorf("too early: %v", early)
 	}
-	if late := since.lasted(r, began.Add(lasting)).Findings("n1"); len(late) != 1 || !strings.Contains(late[0].Detail, "to public.new, which") {
+	if late := since.lasted(r, began.Add(minAge)).Findings("n1"); len(late) != 1 || !strings.Contains(late[0].Detail, "to public.new, which") {
 		t.Errorf("findings are %v", late)
 	}
 }

@@ -14,7 +14,7 @@ import (
 const staleRounds = 4
 
 // traceAndJudge waits for replication, traces a column, and determines the correct values for its stale ones.
-func (r *Run) judged(ctx context.Context, c *columnCopies) (*tracing, error) {
+func (r *Run) traceAndJudge(ctx context.Context, c *columnCopies) (*tracing, error) {
 	if err := r.barrier(ctx); err != nil {
 		return nil, err
 	}
@@ -26,8 +26,8 @@ func (r *Run) judged(ctx context.Context, c *columnCopies) (*tracing, error) {
 }
 
 // correctStale replaces the stale values on all nodes, where the correct values are known.
-func (r *Run) setRight(ctx context.Context, c *columnCopies) (*tracing, error) {
-	t, err := r.judged(ctx, c)
+func (r *Run) correctStale(ctx context.Context, c *columnCopies) (*tracing, error) {
+	t, err := r.traceAndJudge(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (r *Run) doubtRest(ctx context.Context, t *tracing) error {
 		return err
 	}
 	// A second conversion has turned a stale value into another one, which the WAL does not show.
-	twice := slices.ContainsFunc(t.followers, func(f *columnCopy) bool { return f.twice })
+	twice := slices.ContainsFunc(t.targets, func(f *columnCopy) bool { return f.twice })
 	now, err := t.source.versions(ctx, keysOf(rows), "true")
 	for i, v := range now {
 		if v != nil && (twice || rows[i].doubts(label(v.value))) {
@@ -102,22 +102,24 @@ func (r *Run) replaceStale(ctx context.Context, c *columnCopies, on *columnCopy,
 // copied. It skips targets that applied the change in an earlier plan: they have the source's values by now, and so no further
 // evidence.
 func (t *tracing) judge(ctx context.Context) error {
-	asked := slices.DeleteFunc(slices.Clone(t.followers), func(f *columnCopy) bool { return !f.first })
+	asked := slices.DeleteFunc(slices.Clone(t.targets), func(f *columnCopy) bool { return !f.first })
 	for _, f := range asked {
 		answers := func(row *trace) bool {
 			return row.writer == f.node || row.writers[f.node] && !slices.ContainsFunc(asked, func(o *columnCopy) bool { return o.node == row.writer })
 		}
-		rows := t.where(func(row *trace) bool { return row.entangled || row.copied || len(row.stale) > 0 && answers(row) })
-		said, err := f.testimony(ctx, keysOf(rows))
+		rows := t.where(func(row *trace) bool {
+			return row.mayBeConvertedTwice || row.copied || len(row.stale) > 0 && answers(row)
+		})
+		said, err := f.targetRows(ctx, keysOf(rows))
 		if err != nil {
 			return postgres.Wrap(f.node, err)
 		}
 		for i, row := range rows {
 			if answers(row) {
-				row.settle(row.verdict(said[i]))
+				row.setRightValue(row.rightValue(said[i]))
 			}
 			if said[i] != nil && !said[i].written {
-				row.weigh(label(said[i].value))
+				row.checkAgainstTarget(label(said[i].value))
 			}
 		}
 	}
@@ -125,10 +127,10 @@ func (t *tracing) judge(ctx context.Context) error {
 }
 
 // setRightValue records the correct value for the row's stale values or, if it is unknown, marks them as suspect.
-func (t *trace) settle(right []byte, known bool) {
+func (t *trace) setRightValue(right []byte, known bool) {
 	for value := range t.stale {
-		switch _, settled := t.right[value]; {
-		case settled:
+		switch _, resolved := t.right[value]; {
+		case resolved:
 		case known:
 			t.right[value] = right
 			delete(t.suspect, label(right))
@@ -139,12 +141,12 @@ func (t *trace) settle(right []byte, known bool) {
 }
 
 // checkAgainstTarget updates the suspect values, given the value that the row has had on a target since the rename.
-func (t *trace) weigh(value string) {
+func (t *trace) checkAgainstTarget(value string) {
 	switch {
 	case t.stale[value]:
-	case t.entangled && !t.fresh[value]:
+	case t.mayBeConvertedTwice && !t.fresh[value]:
 		t.suspect[value] = true
-	case t.copied && !t.entangled: // the repair wrote this same value
+	case t.copied && !t.mayBeConvertedTwice: // the repair wrote this same value
 		delete(t.suspect, value)
 	}
 }
@@ -157,7 +159,7 @@ func keysOf(rows []*trace) (keys []keyset.Key) {
 }
 
 // targetRow is a row's current state on a target.
-type testimony struct {
+type targetRow struct {
 	// value is the column's value. written is set if the row was stored after the node applied the change, and foreign if that
 	// write came from another node.
 	value            []byte
@@ -166,27 +168,27 @@ type testimony struct {
 
 // targetRows reads the rows with these keys. An entry is nil if the row is gone. All are nil unless the node's own values are
 // known to be correct, because the result of a cast proves nothing.
-func (c *columnCopy) testimony(ctx context.Context, keys []keyset.Key) ([]*testimony, error) {
-	out := make([]*testimony, len(keys))
+func (c *columnCopy) targetRows(ctx context.Context, keys []keyset.Key) ([]*targetRow, error) {
+	out := make([]*targetRow, len(keys))
 	if !c.renamed() {
 		return out, nil
 	}
 	got, err := lookUp(ctx, c.to, c.table, keys, "t."+schema.QuoteIdent(c.Name), "NOT "+storedBy(c.mark.XID), db.StoredUnder+" <> 0")
 	for i, row := range got {
 		if row != nil {
-			out[i] = &testimony{value: row[0], written: db.IsTrue(row[1]), foreign: db.IsTrue(row[1]) && db.IsTrue(row[2])}
+			out[i] = &targetRow{value: row[0], written: db.IsTrue(row[1]), foreign: db.IsTrue(row[1]) && db.IsTrue(row[2])}
 		}
 	}
 	return out, err
 }
 
 // rightValue returns the correct value for a row with a stale one, if the target has it.
-func (t *trace) verdict(said *testimony) (right []byte, known bool) {
+func (t *trace) rightValue(said *targetRow) (right []byte, known bool) {
 	if said == nil {
 		return nil, false
 	}
 	value := label(said.value)
-	if t.entangled {
+	if t.mayBeConvertedTwice {
 		return said.value, t.fresh[value]
 	}
 	return said.value, !t.stale[value] || len(t.writers) == 1 && !said.foreign // otherwise a stale value was replicated back

@@ -83,8 +83,8 @@ func (r *Run) Handlers() map[planner.StepKind]executor.Handler {
 		all[kind] = r.nodes.WithSaved(func(ctx context.Context, _ planner.Plan, s planner.Step) (executor.Result, error) {
 			res, err := r.unlessPostponed(ctx, s, do)
 			if err != nil && ctx.Err() == nil && topology.ClassOf(err) != topology.Conflict {
-				if overtaken := r.overtaken(ctx); overtaken != nil {
-					return res, overtaken
+				if changed := r.checkOriginUnchanged(ctx); changed != nil {
+					return res, changed
 				}
 			}
 			return res, err
@@ -118,7 +118,7 @@ func (r *Run) lock(ctx context.Context) error {
 
 // checkOriginUnchanged returns an error if the origin's schema has changed again since the plan was made. That would explain a
 // failure, and calls for a new plan.
-func (r *Run) overtaken(ctx context.Context) error {
+func (r *Run) checkOriginUnchanged(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, busyWithin)
 	defer cancel()
 	if now, err := r.read(ctx, r.Work.Author, r.Work.Schema); err != nil || !ddl.Changed(ddl.Side{Was: r.Work.Schema, Now: now}) {
@@ -155,21 +155,21 @@ func Read(ctx context.Context, s *postgres.Server, local []string, earlier *cata
 }
 
 // plannedWork returns what a node lacked when the plan was made.
-func (r *Run) laneOf(node string) agreed.Lane {
+func (r *Run) plannedWork(node string) agreed.Lane {
 	return r.Work.Lanes[slices.IndexFunc(r.Work.Lanes, func(l agreed.Lane) bool { return l.Node == node })]
 }
 
 // remainingWork returns what a node still lacks now.
-func (r *Run) lane(ctx context.Context, node string) (agreed.Lane, error) {
-	l := r.laneOf(node)
+func (r *Run) remainingWork(ctx context.Context, node string) (agreed.Lane, error) {
+	l := r.plannedWork(node)
 	r.mu.Lock()
-	earlier := cmp.Or(r.reached[node], l.Follower.Now)
+	earlier := cmp.Or(r.reached[node], l.Target.Now)
 	r.mu.Unlock()
 	now, err := r.read(ctx, node, earlier)
 	if err != nil {
 		return l, err
 	}
-	if now.Database != l.Follower.Now.Database {
+	if now.Database != l.Target.Now.Database {
 		return l, topology.Faultf(topology.Conflict, "schema_changed", "%s is another database than the plan was made for", node)
 	}
 	r.mu.Lock()

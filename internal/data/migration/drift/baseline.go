@@ -11,7 +11,7 @@ import (
 )
 
 // minAge is how long a problem must persist before it is reported, because a migration that is run node by node takes a while.
-const lasting = 30 * time.Second
+const minAge = 30 * time.Second
 
 // Sight is the baseline: the problems that already existed when the agent first saw each pair of nodes together. They do not
 // affect the status, or else upgrading Healer would turn a mesh with harmless differences unhealthy. It is stored as JSON.
@@ -38,7 +38,7 @@ func aliases(d ddl.Difference, a, b string) []string {
 }
 
 // newDifferences returns the differences that are not in the baseline, and removes from the baseline those that no longer exist.
-func (s *Sight) sift(nodes []string, all []ddl.Difference) (fresh []ddl.Difference) {
+func (s *Sight) newDifferences(nodes []string, all []ddl.Difference) (fresh []ddl.Difference) {
 	all = slices.DeleteFunc(slices.Clone(all), func(d ddl.Difference) bool { return !d.Matters() })
 	isNew := make([]bool, len(all))
 	s.Differences = maps.Clone(s.Differences)
@@ -70,7 +70,7 @@ func (s *Sight) sift(nodes []string, all []ddl.Difference) (fresh []ddl.Differen
 
 // newUnpublished returns the unpublished tables that are not in the baseline. It removes tables from the baseline only if all
 // nodes were read.
-func (s *Sight) siftTables(all []Unpublished, complete bool) (fresh []Unpublished) {
+func (s *Sight) newUnpublished(all []Unpublished, complete bool) (fresh []Unpublished) {
 	known, still := setOf(s.Unpublished), []string{}
 	for _, u := range all {
 		if s.Unpublished == nil || known[u.Table.String()] {
@@ -119,7 +119,7 @@ func (a ages) next(r Report, now time.Time) ages {
 // lasted returns the problems of a report that have existed for at least minAge.
 func (a ages) lasted(r Report, now time.Time) Report {
 	return Report{
-		Differences: slices.DeleteFunc(slices.Clone(r.Differences), func(d ddl.Difference) bool { return now.Sub(a.differences[d.Object.Key()]) < lasting }),
-		Unpublished: slices.DeleteFunc(slices.Clone(r.Unpublished), func(u Unpublished) bool { return now.Sub(a.tables[u.Table]) < lasting }),
+		Differences: slices.DeleteFunc(slices.Clone(r.Differences), func(d ddl.Difference) bool { return now.Sub(a.differences[d.Object.Key()]) < minAge }),
+		Unpublished: slices.DeleteFunc(slices.Clone(r.Unpublished), func(u Unpublished) bool { return now.Sub(a.tables[u.Table]) < minAge }),
 	}
 }

@@ -28,7 +28,7 @@ const (
 )
 
 // nodeTracker keeps the state of one node up to date.
-type follower struct {
+type nodeTracker struct {
 	state
 	// identity, end and pulse are the values from just before the schema's hash was last read.
 	identity topology.Identity
@@ -63,7 +63,7 @@ type round struct {
 }
 
 // look updates the state if that is due. It reports whether it has read any part of the state again.
-func (f *follower) look(ctx context.Context, r round, n topology.NodeState, end topology.LSN) (read bool, err error) {
+func (f *nodeTracker) look(ctx context.Context, r round, n topology.NodeState, end topology.LSN) (read bool, err error) {
 	now := time.Now()
 	force := r.force || f.schema == nil || n.Identity != f.identity
 	grown := end != f.end || now.Sub(f.asked) > idleEvery
@@ -103,7 +103,7 @@ func (f *follower) look(ctx context.Context, r round, n topology.NodeState, end 
 	return read, nil
 }
 
-func (f *follower) readIfChanged(ctx context.Context, r round, node string) (read bool, err error) {
+func (f *nodeTracker) readIfChanged(ctx context.Context, r round, node string) (read bool, err error) {
 	began := time.Now()
 	if f.schema != nil {
 		var sign string

@@ -8,22 +8,22 @@ import (
 
 // fullSnapshot is a schema that the file stores in full. All bases of the same database are stored as deltas from it, so the cost
 // of saving them is proportional to the change.
-type ground struct {
+type fullSnapshot struct {
 	schema *catalog.Snapshot
 	packed []byte
 	// indexOf has each object's index in schema.Objects.
-	places map[catalog.ID]int
+	indexOf map[catalog.ID]int
 }
 
 // delta holds the differences between a schema and a fullSnapshot.
-type edit struct {
+type delta struct {
 	// Schema has the snapshot's own fields, without any objects.
-	Schema *catalog.Snapshot `json:"schema"`
-	Pieces []piece           `json:"pieces"`
+	Schema   *catalog.Snapshot `json:"schema"`
+	Segments []segment         `json:"pieces"`
 }
 
 // segment is either one Object, or the objects in the range From:To of the fullSnapshot.
-type piece struct {
+type segment struct {
 	Object *catalog.Object `json:"object,omitempty"`
 	From   int             `json:"from,omitempty"`
 	To     int             `json:"to,omitempty"`
@@ -31,48 +31,48 @@ type piece struct {
 
 // objectsPerSegment limits the size of a delta. If it has more than one segment for this many objects, the schema is stored in
 // full again.
-const objectsPerPiece = 20
+const objectsPerSegment = 20
 
 // reuseOrReplace returns g if s differs little from it, and otherwise a new fullSnapshot of s. g may be nil.
-func (g *ground) fitting(s *catalog.Snapshot) (*ground, error) {
-	if g != nil && len(g.editFor(s).Pieces) <= 1+len(s.Objects)/objectsPerPiece {
+func (g *fullSnapshot) reuseOrReplace(s *catalog.Snapshot) (*fullSnapshot, error) {
+	if g != nil && len(g.deltaFor(s).Segments) <= 1+len(s.Objects)/objectsPerSegment {
 		return g, nil
 	}
-	places := make(map[catalog.ID]int, len(s.Objects))
+	indexOf := make(map[catalog.ID]int, len(s.Objects))
 	for i, o := range s.Objects {
-		places[o.ID] = i
+		indexOf[o.ID] = i
 	}
 	packed, err := pack(s)
-	return &ground{schema: s, packed: packed, places: places}, err
+	return &fullSnapshot{schema: s, packed: packed, indexOf: indexOf}, err
 }
 
-func (g *ground) editFor(s *catalog.Snapshot) *edit {
-	e := &edit{Schema: s.With(nil)}
+func (g *fullSnapshot) deltaFor(s *catalog.Snapshot) *delta {
+	e := &delta{Schema: s.With(nil)}
 	for _, o := range s.Objects {
-		i, known := g.places[o.ID]
-		switch last := len(e.Pieces) - 1; {
+		i, known := g.indexOf[o.ID]
+		switch last := len(e.Segments) - 1; {
 		case !known || !g.schema.Objects[i].Equal(o):
-			e.Pieces = append(e.Pieces, piece{Object: o})
-		case last >= 0 && e.Pieces[last].Object == nil && e.Pieces[last].To == i:
-			e.Pieces[last].To++
+			e.Segments = append(e.Segments, segment{Object: o})
+		case last >= 0 && e.Segments[last].Object == nil && e.Segments[last].To == i:
+			e.Segments[last].To++
 		default:
-			e.Pieces = append(e.Pieces, piece{From: i, To: i + 1})
+			e.Segments = append(e.Segments, segment{From: i, To: i + 1})
 		}
 	}
 	return e
 }
 
 // apply reconstructs the schema. It returns nil if the delta does not fit the given snapshot.
-func (e *edit) apply(ground *catalog.Snapshot) *catalog.Snapshot {
-	if e == nil || ground == nil {
-		return ground
+func (e *delta) apply(full *catalog.Snapshot) *catalog.Snapshot {
+	if e == nil || full == nil {
+		return full
 	}
-	if e.Schema == nil || slices.ContainsFunc(e.Pieces, func(p piece) bool { return p.From < 0 || p.From > p.To || p.To > len(ground.Objects) }) {
+	if e.Schema == nil || slices.ContainsFunc(e.Segments, func(p segment) bool { return p.From < 0 || p.From > p.To || p.To > len(full.Objects) }) {
 		return nil
 	}
 	var objects []*catalog.Object
-	for _, p := range e.Pieces {
-		if objects = append(objects, ground.Objects[p.From:p.To]...); p.Object != nil {
+	for _, p := range e.Segments {
+		if objects = append(objects, full.Objects[p.From:p.To]...); p.Object != nil {
 			objects = append(objects, p.Object)
 		}
 	}

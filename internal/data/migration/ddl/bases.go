@@ -8,14 +8,14 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// Settle returns new bases for two nodes. Each is the node's current schema, except that an object keeps its old version if
+// NewBases returns new bases for two nodes. Each is the node's current schema, except that an object keeps its old version if
 // either node still needs the other's change to it. If there is no such object, the results are the pointers a.Now and b.Now.
-func Settle(a, b Side) (wasA, wasB *catalog.Snapshot) {
+func NewBases(a, b Side) (wasA, wasB *catalog.Snapshot) {
 	if a.Was == a.Now && b.Was == b.Now {
 		return a.Now, b.Now
 	}
 	narrowA, narrowB, restA, restB := narrow(a, b)
-	ofA, ofB, open := settle(narrowA, narrowB)
+	ofA, ofB, open := chooseBaseObjects(narrowA, narrowB)
 	if !open {
 		return a.Now, b.Now
 	}
@@ -23,7 +23,7 @@ func Settle(a, b Side) (wasA, wasB *catalog.Snapshot) {
 }
 
 // chooseBaseObjects selects the objects for the new bases, and reports whether either node still needs a change.
-func settle(a, b Side) (ofA, ofB base, open bool) {
+func chooseBaseObjects(a, b Side) (ofA, ofB base, open bool) {
 	forth, back := newPlanner(a, b, false), newPlanner(b, a, false)
 	for _, m := range forth.all {
 		other := back.counterpart(m)
