@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"healer/config"
+	"healer/internal/agent/schedule"
 	"healer/internal/data/migration/agreed"
 	"healer/planner"
 )
@@ -30,7 +31,7 @@ func (s *scheduler) awaitShapes(w planner.World, d planner.Decision) {
 		node := c.Trigger.Node
 		return c.Readmit && c.Refusal.Parted() && c.Refusal.Node != node && slices.Contains(followers, node) && !slices.Contains(ready, node)
 	})
-	if s.toShapes.lasts(w.Now, i >= 0 && s.cfg.Schema.Heal == config.HealSchema) {
+	if s.table.Yields(schedule.Readmission, schedule.SchemaBehind, i >= 0 && s.cfg.Schema.Heal == config.HealSchema, w.Now) {
 		d.Cases[i].Readmit = false
 	}
 }

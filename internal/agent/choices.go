@@ -12,13 +12,11 @@ import (
 	"healer/control"
 	"healer/events"
 	"healer/executor"
+	"healer/internal/agent/schedule"
 	"healer/internal/workflow"
 	"healer/planner"
 	"healer/topology"
 )
-
-// choiceLimit is how long an operator's choice waits for its turn.
-const choiceLimit = 2 * time.Minute
 
 // choice is a set of open questions that one run of healer link heal --keep answers.
 type choice struct {
@@ -93,8 +91,9 @@ func (c *controller) keep(r api.SteerRequest, now time.Time) (steered, error) {
 	if refusal := w.ChoiceCase(r.Node, r.Choice).Refusal; refusal != nil {
 		return steered{}, steering(string(refusal.Reason), refusal.Remedy, "%s", refusal.Why)
 	}
+	expires := now.Add(schedule.MaxWait(schedule.OperatorChoice, schedule.RunningLinkPlan)).UTC()
 	return steered{
-		[]control.Entry{{Kind: control.Choice, Subject: control.Plan{Node: r.Node, ID: r.Choice}.Subject(), Until: now.Add(choiceLimit).UTC()}},
+		[]control.Entry{{Kind: control.Choice, Subject: control.Plan{Node: r.Node, ID: r.Choice}.Subject(), Until: expires}},
 		fmt.Sprintf("chosen: in %s the rows of %s stay, and the others are saved", cmp.Or(open.Table, "all tables"), r.Node),
 	}, nil
 }

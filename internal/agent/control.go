@@ -130,7 +130,7 @@ func (c *controller) Maintenance(ctx context.Context, r api.MaintenanceRequest) 
 		e.At = now.UTC()
 		return e, nil
 	}
-	if !r.End && c.role.member.View().Node == r.Node && !c.role.schemaCarried(ctx, r.Node, deploymentLimit) {
+	if !r.End && c.role.member.View().Node == r.Node && !c.role.schemaCarried(ctx, r.Node, schedule.Handover) {
 		return control.Entry{}, steering("successor_behind", "try again when `healer status` no longer shows it",
 			"a schema change of the primary %s is still being carried to the other nodes, which its maintenance would stop", r.Node)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"healer/config"
 	"healer/executor"
+	"healer/internal/agent/schedule"
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/drift"
@@ -20,11 +21,8 @@ import (
 )
 
 const (
-	// stillFor is how long a node's schema must not have changed before the others follow: a deployment has many
-	// statements, and a script may be about to run the same on each node. stillWithin bounds that wait.
-	stillFor, stillWithin = 2 * time.Second, 5 * time.Second
-	// awaitWithin is how long they wait for a node that answers and cannot follow yet. A planned stop is over after ten seconds.
-	awaitWithin = 15 * time.Second
+	// stillFor is how long after the last change of a schema the DDL counts as ongoing; see schedule.OngoingDDL.
+	stillFor = 2 * time.Second
 	// marksEvery is how often marks are read while there are any: another agent may have removed them.
 	marksEvery = 5 * time.Second
 	// checkLimit bounds the reading of one node.
@@ -105,10 +103,10 @@ func (d *deployments) pass(ctx context.Context) (soon bool) {
 	} else if d.waiting.IsZero() {
 		d.waiting = w.Now
 	}
-	if len(plans) > 0 && w.Now.Sub(d.changed) < stillFor && (!wanted || w.Now.Sub(d.waiting) < stillWithin) {
+	if len(plans) > 0 && w.Now.Sub(d.changed) < stillFor && (!wanted || d.yields(schedule.OngoingDDL, w.Now)) {
 		return true
 	}
-	if wanted && len(plans[0].Work.Lanes) > 0 && w.Now.Sub(d.waiting) < awaitWithin && schemachange.Awaited(w, d.question) {
+	if wanted && len(plans[0].Work.Lanes) > 0 && d.yields(schedule.NodeNotReady, w.Now) && schemachange.Awaited(w, d.question) {
 		return true
 	}
 	for _, p := range plans {
@@ -121,6 +119,11 @@ func (d *deployments) pass(ctx context.Context) (soon bool) {
 		}
 	}
 	return wanted || !known
+}
+
+// yields reports whether the plan that is ready to run would still wait for that obstacle.
+func (d *deployments) yields(to schedule.Obstacle, now time.Time) bool {
+	return schedule.Yields(schedule.SchemaPlan, to, now.Sub(d.waiting))
 }
 
 // learn reads the nodes of which something is new, and decides again if there are any. It returns false if a schema was
@@ -189,7 +192,7 @@ func (d *deployments) plans(w planner.World, decision agreed.Decision) []schemac
 func (d *deployments) carryOut(ctx context.Context, w planner.World, p schemachange.Planned) {
 	// The author may go on: what it had is carried all the same, lest a long deployment is never followed.
 	var mayGoOn string
-	if w.Now.Sub(d.waiting) >= stillWithin {
+	if !d.yields(schedule.OngoingDDL, w.Now) {
 		mayGoOn = p.Work.Author
 	}
 	if d.outdated(ctx, mayGoOn) {
@@ -221,12 +224,17 @@ func (d *deployments) check(ctx context.Context, node string, schema *catalog.Sn
 	return r, err
 }
 
-// yieldToDeployment puts off the plans that only compare rows or settle duplicates. They would fail at tables of another shape, and
-// the deployment settles the duplicates on its way. What has begun or takes a node back goes on: the deployment may wait for it.
-func yieldToDeployment(obs topology.Observation, d planner.Decision) {
+// postponeComparisonPlans keeps the plans that only compare rows from running in this pass. Other plans for nodes still run,
+// because the schema change may be waiting for them.
+func postponeComparisonPlans(d planner.Decision) {
 	for i, c := range d.Cases {
 		d.Cases[i].Run = c.Run && slices.ContainsFunc(c.Plan.Steps, func(s planner.Step) bool { return s.Kind != planner.StepCompare })
 	}
+}
+
+// postponeNewLinkPlans keeps link plans from starting in this pass. A plan that has already taken over a subscription still
+// runs, because the schema change may be waiting for that link.
+func postponeNewLinkPlans(obs topology.Observation, d planner.Decision) {
 	for i, c := range d.Links {
 		d.Links[i].Run = c.Run && slices.ContainsFunc(c.Plan.Links, func(f topology.Flow) bool {
 			n, _ := obs.Node(f.Subscriber)

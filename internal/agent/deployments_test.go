@@ -23,7 +23,8 @@ func TestWhatYieldsToADeployment(t *testing.T) {
 		Cases: []planner.Case{running(planner.StepCompare), running(planner.StepUnfence, planner.StepCompare)},
 		Links: []planner.Case{from("n2"), from("n3")},
 	}
-	yieldToDeployment(topology.Observation{Nodes: []topology.NodeState{{Name: "n1", Subscriptions: []topology.Subscription{
+	postponeComparisonPlans(d)
+	postponeNewLinkPlans(topology.Observation{Nodes: []topology.NodeState{{Name: "n1", Subscriptions: []topology.Subscription{
 		{Provider: "n2"}, {Provider: "n3", Takeover: topology.Takeover{Cause: topology.CauseDuplicateKey}},
 	}}}}, d)
 	if d.Cases[0].Run || !d.Cases[1].Run {

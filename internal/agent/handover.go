@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/api"
+	"healer/internal/agent/schedule"
 	"healer/internal/primary"
 	"healer/internal/primary/election"
 	"healer/postgres"
@@ -17,9 +18,6 @@ import (
 const (
 	// lagLimit is how long a successor may take to catch up before the primary withdraws.
 	lagLimit = 2 * time.Second
-	// deploymentLimit is how long it waits before that for a schema change to be carried. An agent that stops has no caller
-	// to answer, and cannot refuse.
-	deploymentLimit, stoppingLimit = 8 * time.Second, 30 * time.Second
 	// quietLimit is how long a handover waits for sessions that stay busy after the load balancers have let go:
 	// they may belong to clients that write on any node.
 	quietLimit = 400 * time.Millisecond
@@ -154,7 +152,7 @@ func (r *role) handOver(ctx context.Context, to string, regardless bool) (time.T
 	}
 	serving := v.Stage == election.Serving
 	if serving && to != "" && !regardless {
-		if !r.schemaCarried(ctx, r.node, deploymentLimit) {
+		if !r.schemaCarried(ctx, r.node, schedule.Handover) {
 			return time.Time{}, steering("successor_behind", "try again when `healer status` no longer shows it",
 				"a schema change is still being carried to the other nodes, so %s stays the primary", r.node)
 		}
@@ -185,8 +183,8 @@ func (r *role) handOver(ctx context.Context, to string, regardless bool) (time.T
 }
 
 // schemaCarried reports whether a node's schema changes reach the others within the limit, if clients would miss them.
-func (r *role) schemaCarried(ctx context.Context, node string, limit time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (r *role) schemaCarried(ctx context.Context, node string, waiting schedule.Work) bool {
+	ctx, cancel := context.WithTimeout(ctx, schedule.MaxWait(waiting, schedule.SchemaAhead))
 	defer cancel()
 	return !r.followed() || r.awaitCarried(ctx, []string{node}, func() {})
 }
@@ -285,7 +283,7 @@ func (r *role) awaitMoved(ctx context.Context, node string, limit time.Duration)
 // finishDeployment keeps a primary's agent from stopping while its schema changes are being carried: nobody carries those of
 // a node that has left, and its successor would wait for them.
 func (r *role) finishDeployment(ctx context.Context) {
-	if r.member.View().Win != 0 && r.successor("") != "" && !r.schemaCarried(context.WithoutCancel(ctx), r.node, stoppingLimit) {
+	if r.member.View().Win != 0 && r.successor("") != "" && !r.schemaCarried(context.WithoutCancel(ctx), r.node, schedule.Shutdown) {
 		r.log.Warn("this agent stops although a schema change of the primary has not reached all nodes")
 	}
 }

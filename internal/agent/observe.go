@@ -31,8 +31,6 @@ type observer struct {
 	disk   walDisk
 	// before is the observation of the last pass; only learn uses it.
 	before topology.Observation
-	// The continuous comparison yields to a pending one, and to a schema change.
-	toComparison, toDeployment yielding
 }
 
 // start starts the loops that follow verdicts and observations. The scheduler sets the pace of the latter.

@@ -40,8 +40,7 @@ type scheduler struct {
 	relayTotals map[planner.Direction]*relayTotal
 
 	// inShape is from the loop of schema changes, for which a readmission yields.
-	inShape  atomic.Pointer[[]string]
-	toShapes yielding
+	inShape atomic.Pointer[[]string]
 
 	// rearmed makes the next pass retry at once what has failed.
 	rearmed atomic.Bool
@@ -136,8 +135,11 @@ func (s *scheduler) act(ctx context.Context, w planner.World, d planner.Decision
 	}
 	s.chores.do(ctx, w, d)
 	s.acts.Store(d.Acts)
-	if s.observer.deploying() {
-		yieldToDeployment(w.Observation, d)
+	if s.observer.yieldsToSchemaChange(schedule.ComparisonPlan) {
+		postponeComparisonPlans(d)
+	}
+	if s.observer.yieldsToSchemaChange(schedule.NewLinkPlan) {
+		postponeNewLinkPlans(w.Observation, d)
 	}
 	s.awaitShapes(w, d)
 	s.healLinks(ctx, w, d)

@@ -8,6 +8,7 @@ import (
 
 	"healer/events"
 	"healer/executor"
+	"healer/internal/agent/schedule"
 	"healer/internal/workflow"
 	"healer/internal/workflow/relay"
 	"healer/planner"
@@ -71,9 +72,10 @@ func (s *scheduler) runRound(ctx context.Context, w planner.World, p planner.Pla
 // disturbed is an error if a node was lost or fenced off since a round was planned.
 func (s *scheduler) disturbed(planned planner.World, p planner.Plan) error {
 	now := s.observer.last()
-	if slices.ContainsFunc(now.Lost(), func(n string) bool { return !slices.Contains(planned.Lost(), n) }) ||
+	loss := slices.ContainsFunc(now.Lost(), func(n string) bool { return !slices.Contains(planned.Lost(), n) }) ||
 		slices.ContainsFunc(p.Survivors, now.Fenced) ||
-		slices.ContainsFunc(p.Relays, func(l planner.RelayedLink) bool { return !now.MayRelay(l.Direction()) }) {
+		slices.ContainsFunc(p.Relays, func(l planner.RelayedLink) bool { return !now.MayRelay(l.Direction()) })
+	if s.table.Yields(schedule.RelayRound, schedule.NewNodeLoss, loss, now.Now) {
 		return errors.New("the plan for a node comes first")
 	}
 	return nil

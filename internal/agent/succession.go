@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/agent/schedule"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/primary"
 	"healer/internal/primary/election"
@@ -23,8 +24,6 @@ const (
 	nodeLimit = 2 * time.Second
 	// balancersLimit is how long load balancers may take to mark the old primary down: three checks that time out.
 	balancersLimit = 5 * time.Second
-	// schemaLimit is how long it waits for a schema change to be carried. One that is stuck must not cost the cluster its primary.
-	schemaLimit = time.Minute
 )
 
 // succession is what an elected node does before it serves. Switchover, failover, maintenance and a stopping agent all
@@ -203,7 +202,7 @@ func (s *succession) predecessors(w planner.World) (live, lost []string) {
 
 // awaitSchema waits until the predecessors' schema changes are carried. It reports whether there were any.
 func (s *succession) awaitSchema(ctx context.Context, w planner.World) (waited bool) {
-	ctx, cancel := context.WithTimeout(ctx, schemaLimit)
+	ctx, cancel := context.WithTimeout(ctx, schedule.MaxWait(schedule.Succession, schedule.SchemaAhead))
 	defer cancel()
 	live, _ := s.predecessors(w)
 	if !s.awaitCarried(ctx, live, func() { waited = true; s.explain("a schema change is still being carried to it") }) {

@@ -3,8 +3,10 @@ package agent
 import (
 	"context"
 	"slices"
+	"time"
 
 	"healer/config"
+	"healer/internal/agent/schedule"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/compare/verification"
@@ -40,7 +42,8 @@ func (c *comparer) watchConstraints(o *observer, observed func() (*mesh.Group, b
 		Server: c.servers[c.node], Followed: c.followed, Report: o.facts.shared.from("constraints"), Log: c.log.With("component", "constraints"),
 		Mesh: func() (*mesh.Group, bool) {
 			g, comparing := observed()
-			return g, comparing && !slices.ContainsFunc(g.Nodes, subtables.Copying)
+			copying := slices.ContainsFunc(g.Nodes, subtables.Copying)
+			return g, comparing && !o.table.Yields(schedule.ConstraintCheck, schedule.InitialCopy, copying, time.Now())
 		},
 		Replicated: func(ctx context.Context) ([]topology.TableName, error) { return c.engine.Received(ctx, c.node) },
 	}
@@ -52,7 +55,7 @@ func (c *comparer) watchDelivery(o *observer, observed func() (*mesh.Group, bool
 	once := &verification.Once{Cluster: c.cfg.Cluster, Mesh: c.comparedMesh(o), Repair: c.cfg.Verification.Repair == config.RepairRows}
 	opts := delivery.Options{
 		Server: c.servers[c.node], Mesh: observed, Catalogs: o.view.catalogs.Load, Replicas: c.engine.Replicas, Compare: once.Compare,
-		Migrating:  o.deploying,
+		Migrating:  func() bool { return o.yieldsToSchemaChange(schedule.DeliveryReport) },
 		Unreceived: func() []subtables.Unreceived { return o.facts.of(o.last()).Unreceived },
 		History:    logs.Open(c.engine, c.servers[c.node], c.node),
 		Permit:     func() rowsync.Permit { return c.repairs.Begin(repairs.Purpose{Work: permit.Drift}) },

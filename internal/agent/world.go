@@ -3,11 +3,11 @@ package agent
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"healer/config"
 	"healer/detector"
+	"healer/internal/agent/schedule"
 	"healer/internal/primary"
 	"healer/internal/primary/quorum"
 	"healer/planner"
@@ -107,46 +107,35 @@ func (o *observer) comparableNow(ctx context.Context) (topology.Observation, str
 // sound reports whether a node takes part in the mesh.
 func (o *observer) sound(node string) bool { return takesPart(o.last(), node) }
 
-// yieldFor is how long the continuous comparison leaves rows to a plan. That may wait for a person.
-const yieldFor = time.Minute
-
-// yielding is the time for which it has done so. It is safe for concurrent use.
-type yielding struct{ since atomic.Pointer[time.Time] }
-
-// lasts reports whether it goes on: there is a reason, and has not been for too long.
-func (y *yielding) lasts(now time.Time, reason bool) bool {
-	if !reason {
-		y.since.Store(nil)
-		return false
-	}
-	y.since.CompareAndSwap(nil, &now)
-	since := y.since.Load()
-	return since != nil && now.Sub(*since) < yieldFor
-}
-
-// yieldsToPlan reports whether a plan is about to repair rows that would be found to differ. The rows of a backlog are
-// decided in the same way by whichever repairs them first.
-func (o *observer) yieldsToPlan(w planner.World) bool {
-	alone := func(mark topology.Owed) bool {
+// comparisonPending reports whether a plan is about to repair rows that a background check would find different. A backlog
+// does not count if background checks repair rows too, because both would choose the same version of each row.
+func (o *observer) comparisonPending(w planner.World) bool {
+	needsPlan := func(mark topology.Owed) bool {
 		_, backlog := mark.Backlog()
 		return w.ComparisonPending(mark.Node) && (!backlog || o.cfg.Verification.Repair != config.RepairRows)
 	}
-	return o.toComparison.lasts(w.Now, slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool { return slices.ContainsFunc(n.Owed, alone) }))
+	return slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool { return slices.ContainsFunc(n.Owed, needsPlan) })
 }
 
-// deploying reports whether comparisons yield to a schema change. Meanwhile new tables lack rows and columns their values, which
-// is not worth a report. It is the gate that keeps repairs off a changing table, for however long that takes.
-func (o *observer) deploying() bool { return o.toDeployment.lasts(time.Now(), o.table.Deploying()) }
+// yieldsToSchemaChange reports whether this kind of work has to wait for a schema change now.
+func (o *observer) yieldsToSchemaChange(work schedule.Work) bool {
+	return o.table.Yields(work, schedule.SchemaChange, o.table.Deploying(), time.Now())
+}
 
+// whetherComparable returns obs, and the reason why background checks cannot compare rows now; empty if they can.
 func (o *observer) whetherComparable(obs topology.Observation) (topology.Observation, string) {
 	w := o.world(obs)
-	deploying := o.deploying()
+	yields := func(to schedule.Obstacle, present bool) bool {
+		return o.table.Yields(schedule.BackgroundCheck, to, present, w.Now)
+	}
+	schemaChange := o.yieldsToSchemaChange(schedule.BackgroundCheck) // always asked, so that its timer stays up to date
 	switch {
 	case len(obs.Nodes) == 0 || !w.Readable():
 		return obs, "not all nodes can be read"
-	case slices.ContainsFunc(obs.Names(), func(node string) bool { return !takesPart(w, node) }), o.yieldsToPlan(w):
+	case yields(schedule.NodeOutOfMesh, slices.ContainsFunc(obs.Names(), func(node string) bool { return !takesPart(w, node) })),
+		yields(schedule.PendingComparison, o.comparisonPending(w)):
 		return obs, "a node is lost, fenced off or not compared yet"
-	case deploying:
+	case schemaChange:
 		return obs, "a schema change is being carried to all nodes"
 	}
 	// A link that is not known would leave a node out, and the others' rows would count as equal everywhere.

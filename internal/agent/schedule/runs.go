@@ -15,6 +15,7 @@ import (
 type run struct {
 	plan   planner.Plan
 	cancel context.CancelCauseFunc
+	began  time.Time
 }
 
 // Begin registers a run, which Cancel ends by calling cancel. It returns false if the plan has failed since it was
@@ -23,19 +24,34 @@ func (t *Table) Begin(p planner.Plan, cancel context.CancelCauseFunc, now time.T
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.row(queueOf(p.Kind), p.ID, p.Node)
-	if now.Before(r.attempt.Next) || slices.ContainsFunc(t.of(r.queue), func(other *row) bool { return other.excludes(p) }) {
+	if now.Before(r.attempt.Next) || r.running != nil {
 		return false
 	}
-	r.running = &run{plan: p, cancel: cancel}
+	for _, other := range t.rows {
+		if to, is := other.obstacleFor(p); is && Yields(workOf(p.Kind), to, now.Sub(other.running.began)) {
+			return false
+		}
+	}
+	r.running = &run{plan: p, cancel: cancel, began: now}
 	return true
 }
 
-// excludes reports whether a plan of the same queue has to wait for the row's run.
-func (r *row) excludes(p planner.Plan) bool {
-	if r.running == nil {
-		return false
+// workOf returns the kind of work under which Exclusions lists plans of this kind.
+func workOf(kind planner.Kind) Work {
+	return map[queue]Work{nodes: NodePlan, links: LinkPlan, schemas: SchemaPlan}[queueOf(kind)]
+}
+
+// obstacleFor returns the obstacle that the row's running plan is for p, if it is one.
+func (r *row) obstacleFor(p planner.Plan) (_ Obstacle, is bool) {
+	switch {
+	case r.running == nil:
+		return "", false
+	case r.queue == nodes:
+		return RunningNodePlan, true
+	case r.queue == schemas:
+		return RunningSchemaPlan, true
 	}
-	return r.queue == nodes || r.plan == p.ID || slices.ContainsFunc(p.Links, func(f topology.Flow) bool {
+	return RunningLinkPlan, slices.ContainsFunc(p.Links, func(f topology.Flow) bool {
 		_, shared := r.running.plan.Links.Of(f.Provider, f.Subscriber)
 		return shared
 	})

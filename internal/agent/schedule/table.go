@@ -75,11 +75,16 @@ type Table struct {
 	cases map[queue][]planner.Case
 	// marked is that of DecidedSchemas.
 	marked *planner.Refusal
+	// obstacles has the time since when each obstacle has been present; see Table.Yields.
+	obstacles map[Obstacle]time.Time
 }
 
 // New returns an empty table.
 func New(cluster string, needsChoice func(code string) bool) *Table {
-	return &Table{cluster: cluster, needsChoice: needsChoice, rows: map[key]*row{}, cases: map[queue][]planner.Case{}}
+	return &Table{
+		cluster: cluster, needsChoice: needsChoice,
+		rows: map[key]*row{}, cases: map[queue][]planner.Case{}, obstacles: map[Obstacle]time.Time{},
+	}
 }
 
 // row returns the row of a plan, and makes it if there is none.
