@@ -10,7 +10,7 @@ import (
 	"healer/planner"
 )
 
-// inShape are the nodes whose schema was read, and lacks no change that can be carried to it.
+// nodesWithCurrentSchema returns the nodes whose schema has been read and lacks no change that Healer could apply to it.
 func inShape(q agreed.Question, d agreed.Decision) []string {
 	return slices.DeleteFunc(slices.Collect(maps.Keys(q.Now)), func(node string) bool {
 		return slices.ContainsFunc(d.Works, func(w agreed.Work) bool {
@@ -19,8 +19,9 @@ func inShape(q agreed.Question, d agreed.Decision) []string {
 	})
 }
 
-// awaitShapes puts off the readmission of a node whose slots were given up, until it has the schema changes that went with
-// them. Once it is barred it gets none, and its rows could not be compared.
+// postponeReadmission delays the readmission of a node whose replication slots were dropped during its absence, until it has
+// received the schema changes that it missed. A readmission first bars the node, and a barred node gets no schema changes, so
+// its rows could not be compared.
 func (s *scheduler) awaitShapes(w planner.World, d planner.Decision) {
 	var ready []string
 	if nodes := s.inShape.Load(); nodes != nil {

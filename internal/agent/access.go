@@ -14,7 +14,7 @@ import (
 	"healer/topology"
 )
 
-// openAPI makes the server that shows the agent's state and takes operators' commands.
+// openAPI creates the HTTP server that shows the agent's state and receives operators' commands.
 func (a *Agent) openAPI(context.Context, Options) (err error) {
 	token, err := tokenIn("api.token_file", a.cfg.API.TokenFile)
 	if err != nil {
@@ -37,15 +37,15 @@ func (a *Agent) openAPI(context.Context, Options) (err error) {
 	return err
 }
 
-// serve lets the API listen. It answers for as long as the work runs.
+// serve starts the API. On shutdown the API is closed after the jobs, so it answers for as long as they run.
 func (a *Agent) serve(ctx context.Context, _ Options) error {
 	a.onClose("API", a.api.Stop)
 	a.onClose("work", a.closeWork)
 	return a.api.Start(ctx)
 }
 
-// tokenIn is the token in the file of that key. The file is read each time, so that it may be replaced
-// while the agent runs.
+// tokenIn returns a function that reads a token from file. key is the configuration key, for error messages. The file is read
+// on every call, so it can be replaced while the agent runs.
 func tokenIn(key, file string) (api.TokenSource, error) {
 	read := func() (string, error) {
 		if file == "" {
@@ -62,7 +62,7 @@ func tokenIn(key, file string) (api.TokenSource, error) {
 	return read, nil
 }
 
-// apiTLS is nil if the API is served without TLS.
+// apiTLS returns the API's TLS settings, or nil if it is served without TLS.
 func (a *Agent) apiTLS() (*api.TLS, error) {
 	t := a.cfg.API.TLS
 	if !t.On() {
@@ -82,7 +82,7 @@ func (a *Agent) apiTLS() (*api.TLS, error) {
 	}, nil
 }
 
-// certificate opens the TLS files of an endpoint, and from then on reports their state.
+// certificate opens the TLS files of an endpoint, and adds them to the certificates that the status shows.
 func (a *Agent) certificate(endpoint string, f tlsfile.Files) (*tlsfile.Source, error) {
 	src, err := tlsfile.Open(f)
 	if err != nil {
@@ -101,7 +101,7 @@ type endpointCertificate struct {
 	src      *tlsfile.Source
 }
 
-// status is the state of its files.
+// status returns the certificate's expiry, and any problem with its files.
 func (d endpointCertificate) status() api.Certificate {
 	s := d.src.Status()
 	out := api.Certificate{Door: d.endpoint, NotAfter: s.NotAfter}

@@ -25,41 +25,41 @@ import (
 	"healer/postgres/engine"
 )
 
-// stopLimit is the time limit for closing each part.
+// stopLimit is how long each component may take to close.
 const stopLimit = 5 * time.Second
 
 // Options configure an agent.
 type Options struct {
 	Config *config.Config
-	// Node is the name of the node whose agent this is.
+	// Node is the name of the node that this agent runs for.
 	Node string
-	// Witness is true if the agent has no server: then Node names a witness.
+	// Witness is true if the agent has no database and only votes. Node is then the name of the witness.
 	Witness bool
 	// DataDir is the agent's own directory; it is created if missing.
 	DataDir string
 	// Version is shown in the status.
 	Version string
-	// Reload delivers the file when it has been read again.
+	// Reload delivers the configuration each time its file has been read again.
 	Reload <-chan *config.Config
-	// Others asks the agents for their statuses, by name; hooks with a service need it.
+	// Others fetches the status of each agent, keyed by name. Hooks that notify an alerting service need it.
 	Others func(context.Context, *config.Config) map[string]api.Status
-	// Tracing is where the spans of recoveries go.
+	// Tracing says where to send the traces of recoveries.
 	Tracing tracing.Settings
 	Log     *slog.Logger
 }
 
-// Agent opens the parts of an agent, connects them and closes them.
+// Agent opens the components of an agent, connects them and closes them.
 type Agent struct {
-	// The file of env is the one that the agent was opened with. That of its work may be newer.
+	// env has the configuration that the agent was opened with. After a reload, work may have a newer one.
 	*env
 	parts
-	self    config.Witness // where others find this agent
+	self    config.Witness // the addresses at which other agents reach this one
 	host    listen.Host
 	places  places
 	version string
 
 	dir     *dataDir
-	spill   string // for the touched keys of large gaps
+	spill   string // directory for the row keys of gaps that are too large for memory
 	memory  *memory
 	journal *executor.Journal
 	tracer  *tracing.Tracer
@@ -69,30 +69,30 @@ type Agent struct {
 	gossip   *gossip.Gossip
 	detector *detector.Detector
 	api      *api.Server
-	// certificates are those that this agent presents; complete before the API serves.
+	// certificates are the TLS certificates that this agent presents. The list is complete before the API starts.
 	certificates []endpointCertificate
 
-	// These are needed before the detector runs, which the other jobs depend on.
+	// These are created before the detector starts, because it uses them. All other jobs are created after the detector.
 	passes   *passes
 	control  *control.Store
 	reporter *reporter
 	role     *role
 
-	// view and lags are what observations have shown. The role goes by them, so they outlast the work.
+	// view and lags hold the results of observations. They survive a reload, because role keeps using them.
 	view    *view
 	lags    *lags
 	working atomic.Pointer[work]
 
-	// fatal gets the error that ends the agent.
+	// fatal receives the error that stops the agent.
 	fatal chan error
 }
 
-// parts closes what was opened, the latest first.
+// parts tracks opened components, so that they can be closed in reverse order.
 type parts struct {
 	closers []closer
 }
 
-// closer closes one part.
+// closer closes one component.
 type closer struct {
 	part string
 	end  func(context.Context) error
@@ -114,7 +114,7 @@ func Run(ctx context.Context, o Options) error {
 	a.log.Info("agent is running", "witness", a.witness, "cluster", a.cfg.Cluster, "mode", a.cfg.Mode, "api", a.api.Addr(), "version", a.version)
 	var running atomic.Pointer[Agent]
 	running.Store(a)
-	// The detector is asked, because everything else depends on it.
+	// The liveness check calls the detector, because everything else depends on it.
 	end := superviseUntilEnd(ctx, a.log, func() { running.Load().detector.Verdicts() })
 	for err == nil && ctx.Err() == nil {
 		select {
@@ -143,7 +143,7 @@ func superviseUntilEnd(ctx context.Context, log *slog.Logger, alive func()) (end
 	}
 }
 
-// open opens every part. If one cannot be opened, it closes the others again.
+// open opens every component. If one fails to open, it closes those that were opened before.
 func open(ctx context.Context, o Options) (_ *Agent, err error) {
 	self, err := ownEntry(o)
 	if err != nil {
@@ -172,12 +172,12 @@ func inOrder(ctx context.Context, o Options, steps ...func(context.Context, Opti
 	return nil
 }
 
-// onClose adds a part to be closed before those that were opened earlier.
+// onClose registers a component, which will be closed before all that were registered earlier.
 func (p *parts) onClose(part string, end func(context.Context) error) {
 	p.closers = append([]closer{{part, end}}, p.closers...)
 }
 
-// close closes every part within its time limit.
+// close closes every component, allowing each stopLimit.
 func (p *parts) close(log *slog.Logger) error {
 	var errs []error
 	for _, c := range p.closers {
@@ -246,7 +246,7 @@ func (a *Agent) openServers(context.Context, Options) error {
 	return nil
 }
 
-// openControl reads the operators' orders that this agent has stored.
+// openControl loads the operators' orders that this agent has stored.
 func (a *Agent) openControl(context.Context, Options) error {
 	path := a.dir.file("control.json")
 	var saved []control.Entry

@@ -14,18 +14,20 @@ import (
 	"healer/postgres"
 )
 
-// carried is what the loop of deployments has last found, for a handover that must not leave a schema change behind.
+// schemaProgress is what the schemaSync loop last found. A handover reads it to wait until the primary's schema changes have
+// reached the other nodes.
 type carried struct {
 	mu sync.Mutex
-	// pending is set while there is a plan to carry a change. One that is refused waits for a person, and does not count.
+	// pending is true while there is a plan to apply a schema change. A refused plan does not count, because it waits for an
+	// operator.
 	pending bool
-	// signs has, by node, the sign of the last schema of which nothing was left to carry.
+	// signs has, for each node, the hash of its schema (catalog.Sign) at the last time that no change was pending.
 	signs map[string]string
-	// passes counts those that have decided.
+	// passes counts the passes that have reached a decision.
 	passes int
 }
 
-// noteCarried takes in the plans of a pass. Unless they are complete, more may follow.
+// noteProgress records the plans of a pass. If complete is false, more plans may follow, so changes count as pending.
 func (d *deployments) noteCarried(plans []schemachange.Planned, complete bool) {
 	c := &d.carried
 	c.mu.Lock()
@@ -48,8 +50,8 @@ func (c *carried) read() (pending bool, signs map[string]string, passes int) {
 	return c.pending, maps.Clone(c.signs), c.passes
 }
 
-// awaitCarried reports whether all that agents carry of the nodes' present schemas is on the other nodes before ctx ends. It
-// calls waiting if that is not so at once.
+// awaitSchemasReplicated waits until the current schemas of the given nodes have reached the other nodes, as far as agents
+// replicate them. It returns false if ctx ends first. It calls waiting each time that it has to wait.
 func (d *deployments) awaitCarried(ctx context.Context, nodes []string, waiting func()) bool {
 	if d.cfg.Schema.Heal != config.HealSchema || d.witness {
 		return true
@@ -67,8 +69,8 @@ func (d *deployments) awaitCarried(ctx context.Context, nodes []string, waiting 
 	}
 }
 
-// changedSince reports whether one of the nodes has another schema than that of its sign. Changes of a node that takes no
-// part in deployments, or is under maintenance, would be waited for in vain.
+// changedSince reports whether the schema of one of the nodes no longer has the hash in signs. It ignores nodes that take no
+// part in schema plans or are under maintenance, because their changes would never be applied elsewhere.
 func (d *deployments) changedSince(ctx context.Context, nodes []string, signs map[string]string, decided bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
 	defer cancel()
@@ -77,7 +79,7 @@ func (d *deployments) changedSince(ctx context.Context, nodes []string, signs ma
 		var sign string
 		if was, known := signs[node]; (known || !decided) && !slices.Contains(maintained, node) {
 			err := d.servers[node].JSON(ctx, &sign, "SELECT to_jsonb("+catalog.Sign()+")")
-			changed[i] = err == nil && sign != was // nothing is carried from a node that does not answer
+			changed[i] = err == nil && sign != was // changes of an unreachable node cannot be replicated
 		}
 		return nil
 	})

@@ -13,7 +13,7 @@ import (
 	"healer/topology"
 )
 
-// A node that catches up is read again after a twentieth of the time that it has taken so far, within these limits.
+// While a node catches up, the pause between two checks is a twentieth of the time waited so far, within these limits.
 const (
 	catchUpSoonest = 15 * time.Millisecond
 	catchUpLatest  = 2 * time.Second
@@ -22,16 +22,19 @@ const (
 // catchUpGoal says what a node has to catch up with.
 type catchUpGoal struct {
 	origins func(planner.World) []string
-	// waiting is told why the node has not caught up.
+	// waiting is called with the reason why the node has not caught up yet.
 	waiting func(w planner.World, why string)
-	// acknowledged is set if the node has to get every commit that a lost origin has acknowledged, and not only what survivors have.
+	// If acknowledged is set, the node needs every commit that a lost origin has acknowledged to its clients, and not only
+	// those that the survivors have.
 	acknowledged bool
-	// prepare, unless nil, is called with each reading. If it has acted, what was found before counts no more.
+	// prepare, if not nil, is called with each observation. If it reports that it has changed something, earlier observations
+	// no longer count.
 	prepare func(ctx context.Context, w planner.World) (acted bool, err error)
 }
 
-// await returns when this agent's node has every transaction of the origins that they or any survivor have, with
-// the reading that shows it. Only ctx or an error of prepare ends it otherwise.
+// await waits until this agent's node has applied every transaction of the origins that is available from the origins
+// themselves or from any survivor. It returns the observation that shows this. It fails only if ctx ends or prepare returns an
+// error.
 func (wr *writable) await(ctx context.Context, goal catchUpGoal) (planner.World, error) {
 	var b barrier
 	defer b.stop()
@@ -78,11 +81,11 @@ func (g catchUpGoal) prepared(ctx context.Context, w planner.World) (acted bool,
 	return g.prepare(ctx, w)
 }
 
-// barrier waits in the background for a node to apply what others had written when it began.
+// barrier waits in the background until a node has applied everything that other nodes had committed when the wait began.
 type barrier struct {
 	task
 	from []string
-	// err is the outcome once it has ended, failure the code of the previous attempt's fault.
+	// err is the result once the wait has ended. failure is the error code of the previous attempt.
 	err     error
 	failure string
 }
@@ -105,7 +108,8 @@ func (b *barrier) begin(ctx context.Context, e *engine.Engine, from []string, to
 
 func (b *barrier) passed() bool { return !b.running() && b.err == nil }
 
-// why names only the code of a fault, because anybody may read it.
+// why describes what the barrier waits for. It includes only the code of an error and not its message, because the text is
+// served without authentication.
 func (b *barrier) why(to string) string {
 	why := to + " has not applied all that " + strings.Join(b.from, " and ") + " wrote"
 	if b.failure != "" {
@@ -114,7 +118,7 @@ func (b *barrier) why(to string) string {
 	return why
 }
 
-// wait waits for so long, or until the barrier is passed.
+// wait returns after d, or as soon as the barrier has been passed.
 func (b *barrier) wait(ctx context.Context, d time.Duration) {
 	limit := time.NewTimer(d)
 	defer limit.Stop()
@@ -136,7 +140,7 @@ func (b *barrier) wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// task is a goroutine that its owner may stop. The zero value has none.
+// task is a goroutine that can be stopped and restarted. The zero value is not running.
 type task struct {
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -162,7 +166,7 @@ func (t *task) running() bool {
 	}
 }
 
-// stop returns when it has ended.
+// stop cancels the goroutine and waits for it to end.
 func (t *task) stop() {
 	if t.done != nil {
 		t.cancel()

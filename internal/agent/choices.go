@@ -18,20 +18,22 @@ import (
 	"healer/topology"
 )
 
-// choice is a set of open questions that one run of healer link heal --keep answers.
+// choice is a set of open questions about duplicates that an operator can answer together, as with healer link heal --keep.
 type choice struct {
 	api.Choice
-	// tables is that run's --table.
+	// tables corresponds to the --table flag of that command.
 	tables []topology.TableName
 }
 
-// choices are those that are open: one for each table, and one for all tables if a link is stopped, because its mark names none.
+// choices are the open choices. There is one for each table with questions. If a question has stopped a link, there is also one
+// that covers all tables, because the mark on the subscription does not name the table.
 type choices struct {
 	ofTable map[topology.TableName]*choice
 	ofLinks *choice
 }
 
-// choicesIn names each choice after its questions, so that an answer never applies to those that its giver has not seen.
+// choicesIn returns the open choices. The id of each is a hash of its questions, so an answer can never apply to questions that
+// the operator has not seen.
 func choicesIn(obs topology.Observation) choices {
 	all, whole := choices{ofTable: map[topology.TableName]*choice{}}, &choice{}
 	for _, d := range askedIn(obs) {
@@ -57,7 +59,7 @@ func (c *choice) add(question string, nodes ...string) {
 	c.Nodes = slices.Compact(slices.Sorted(slices.Values(append(c.Nodes, nodes...))))
 }
 
-// named returns nil if no such choice is open.
+// named returns the open choice with that id, or nil.
 func (all choices) named(id string) *choice {
 	for _, c := range all.ofTable {
 		if c.ID == id {
@@ -70,7 +72,7 @@ func (all choices) named(id string) *choice {
 	return nil
 }
 
-// keep takes an operator's choice of the node whose rows stay.
+// keep handles an operator's command that says which node's rows to keep.
 func (c *controller) keep(r api.SteerRequest, now time.Time) (steered, error) {
 	if r.Node == "" || r.Choice == "" {
 		return steered{}, steering("bad_request", "the status has the choices with its refusals", "give both `node` and `choice`")
@@ -98,7 +100,8 @@ func (c *controller) keep(r api.SteerRequest, now time.Time) (steered, error) {
 	}, nil
 }
 
-// answerQuestions begins the runs for operators' choices. One whose questions have changed meanwhile expires.
+// answerQuestions starts a run for the first operator's choice that can run now. A choice whose questions have changed in the
+// meantime never runs, and expires.
 func (s *scheduler) answerQuestions(ctx context.Context, w planner.World) {
 	for _, e := range s.orders.control.Active(w.Now) {
 		if e.Kind != control.Choice {
@@ -106,7 +109,8 @@ func (s *scheduler) answerQuestions(ctx context.Context, w planner.World) {
 		}
 		chosen := control.PlanOf(e.Subject)
 		open, c := choicesIn(w.Observation).named(chosen.ID), w.ChoiceCase(chosen.Node, chosen.ID)
-		// After each attempt it takes a while until a link is found stopped again.
+		// A choice for stopped links may have no links yet: after each attempt it takes a while to see that a link has stopped
+		// again.
 		if open == nil || open.tables == nil && len(c.Plan.Links) == 0 || !c.Run || ctx.Err() != nil || !s.table.Begin(c.Plan, nil, w.Now) {
 			continue
 		}
@@ -117,7 +121,7 @@ func (s *scheduler) answerQuestions(ctx context.Context, w planner.World) {
 	}
 }
 
-// runChoice ends the order with its run, unless another attempt may get further.
+// runChoice runs the plan for a choice. It then ends the operator's order, unless another attempt may get further.
 func (s *scheduler) runChoice(ctx context.Context, e control.Entry, job workflow.Job) {
 	s.log.Info("an operator has chosen whose rows stay", "node", job.Trigger.Asked.Keep, "tables", job.KeepIn, "by", e.By, "reason", e.Reason)
 	out := workflow.Run(ctx, s.runEnv, job)

@@ -11,7 +11,7 @@ import (
 	"healer/planner"
 )
 
-// chores does the small things that a pass decides beside plans.
+// chores does the small tasks that the planner asks for in addition to plans.
 type chores struct {
 	*env
 	memory   *memory
@@ -19,11 +19,12 @@ type chores struct {
 	reporter *reporter
 	repairs  *repairs.Gate
 	slots    *slotGuard
-	// proving has the nodes whose check is under way, marking the backlogs that are being marked.
+	// checking has the nodes that are being checked for lost transactions, and marking the backlogs whose mark is being
+	// written. They keep the same task from being started twice.
 	proving, marking sync.Map
 }
 
-// do does what was decided beside plans. What fails is decided again at the next pass.
+// do carries out the chores of a decision. If one fails, the planner asks for it again in the next pass.
 func (c *chores) do(ctx context.Context, w planner.World, d planner.Decision) {
 	c.slots.do(ctx, w, d.Chores)
 	for _, r := range d.Chores.Resume {
@@ -33,7 +34,7 @@ func (c *chores) do(ctx context.Context, w planner.World, d planner.Decision) {
 		c.noteCrash(ctx, crash)
 	}
 	for _, backlog := range d.Chores.Backlogs {
-		c.background.Go(func() { c.markBacklog(ctx, backlog) }) // no fence waits for it
+		c.background.Go(func() { c.markBacklog(ctx, backlog) }) // in the background, so that it delays no fence
 	}
 	for _, check := range d.Chores.Checks {
 		c.prove(ctx, check, w.Lost())
@@ -53,7 +54,7 @@ func (c *chores) do(ctx context.Context, w planner.World, d planner.Decision) {
 	}
 }
 
-// markBacklog notes on a node where its backlog for another begins.
+// markBacklog records on a provider the LSN from which a subscriber that is absent or lagging has not confirmed its WAL.
 func (c *chores) markBacklog(ctx context.Context, of planner.Backlog) {
 	if _, busy := c.marking.LoadOrStore(of.On+" "+of.Node, true); busy {
 		return
@@ -68,9 +69,9 @@ func (c *chores) markBacklog(ctx context.Context, of planner.Backlog) {
 	}
 }
 
-// resumeHalted enables a subscription of this node.
+// resumeHalted enables a subscription of this node that the replication extension has disabled after an error.
 func (c *chores) resumeHalted(ctx context.Context, w planner.World, r planner.Resumption, tried planner.Attempts) {
-	tried.Failed(r.Tried(), false, w.Now) // until it makes progress
+	tried.Failed(r.Tried(), false, w.Now) // counts as failed until the subscription advances
 	var done bool
 	var err error
 	if r.Bring {
@@ -84,7 +85,8 @@ func (c *chores) resumeHalted(ctx context.Context, w planner.World, r planner.Re
 	}
 }
 
-// noteCrash remembers a crash once its comparison is marked.
+// noteCrash handles a crash after which a subscriber receives transactions a second time. It marks the node for a comparison if
+// needed, and only then remembers the crash as handled.
 func (c *chores) noteCrash(ctx context.Context, crash planner.Crash) {
 	if provider := crash.Subscription.Provider; crash.Mark {
 		if err := c.engine.Owe(ctx, provider, crash.Node, crash.Node); err != nil {
@@ -97,7 +99,8 @@ func (c *chores) noteCrash(ctx context.Context, crash planner.Crash) {
 	c.memory.learnCrash(crash)
 }
 
-// prove begins a check, unless one of the node is under way. It may read logs, for which no recovery has to wait.
+// checkLostTransactions starts checking whether a node has lost transactions, unless such a check is running. The check may
+// have to read WAL, so it runs in the background where it delays no recovery.
 func (c *chores) prove(ctx context.Context, check planner.Check, lost []string) {
 	if _, busy := c.proving.LoadOrStore(check.Node, true); busy {
 		return

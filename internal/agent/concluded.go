@@ -11,7 +11,7 @@ import (
 	"healer/planner"
 )
 
-// conclusions are the last verified or incomplete events of recoveries, by recovery id.
+// conclusions holds the last recovery.verified or recovery.incomplete event of each recovery, by recovery id.
 type conclusions struct {
 	mu   sync.Mutex
 	last map[string]events.Event
@@ -30,10 +30,11 @@ func (c *conclusions) take(e events.Event) {
 	c.last[e.Recovery] = e
 }
 
-// outdated returns a recovery's last event if an empty plan shows that it is not true any more. An
-// incomplete recovery is verified once no node is left out, unless rows could not be compared: no
-// plan shows these any more. A verified one is incomplete if a node is alive that does not read
-// from the lost one: it had been lost as well.
+// outdated returns a recovery's last event if p, a plan with nothing left to do, shows that the event is no longer true:
+//   - An incomplete recovery becomes verified once no node is left out. The exception is one that could not compare some rows,
+//     because later plans do not show those.
+//   - A verified recovery becomes incomplete if a running node has no subscription to the lost node. That node had been lost
+//     too when the recovery ran.
 func (c *conclusions) outdated(p planner.Plan) (last events.Event, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,8 +62,8 @@ func (h *history) correctConclusion(p planner.Plan) {
 	}
 }
 
-// correct shows the outcome of a recovery according to an event, if that is the last recovery: what
-// correctConclusion publishes belongs to no run.
+// correct updates the outcome of the last recovery from an event. This is needed because the events of correctConclusion belong
+// to no run, and so are in no journal.
 func (h *history) correct(e events.Event) {
 	if e.Kind() != events.RecoveryVerified && e.Kind() != events.RecoveryIncomplete {
 		return

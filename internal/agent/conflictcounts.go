@@ -10,7 +10,8 @@ import (
 	"healer/topology"
 )
 
-// conflictCounts has the conflicts of the agent's node by table. The zero value is empty, and safe for concurrent use.
+// conflictCounts counts the conflicts of the agent's node by table. The zero value is ready to use, and it is safe for
+// concurrent use.
 type conflictCounts struct {
 	mu     sync.Mutex
 	tables map[topology.TableName]*conflictCount
@@ -18,7 +19,7 @@ type conflictCounts struct {
 
 type conflictCount struct {
 	total int64
-	// minutes has those of the last hour, by the minute since 1970.
+	// minutes has the counts of the last hour, keyed by Unix time in minutes.
 	minutes map[int64]int64
 }
 
@@ -37,13 +38,13 @@ func (c *conflictCounts) add(counts map[topology.TableName]int64, now time.Time)
 	}
 }
 
-// lastHour returns minutes without the older ones.
+// lastHour removes the counts that are older than an hour, and returns the rest.
 func (c *conflictCount) lastHour(now time.Time) map[int64]int64 {
 	maps.DeleteFunc(c.minutes, func(minute, _ int64) bool { return minute <= now.Add(-time.Hour).Unix()/60 })
 	return c.minutes
 }
 
-// shown returns the counts as the status has them.
+// shown returns the counts for the status.
 func (c *conflictCounts) shown(node string, now time.Time) (out []api.TableConflicts) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -18,10 +18,11 @@ import (
 	"healer/topology"
 )
 
-// maxMaintenance is the longest maintenance: until it ends, the loss of the node is not healed.
+// maxMaintenance is the longest maintenance allowed. There is a limit because the loss of a node is not healed during its
+// maintenance.
 const maxMaintenance = 7 * 24 * time.Hour
 
-// controller takes operators' commands, shares them with the other agents and applies them.
+// controller receives operators' commands, stores them as orders, shares those with the other agents, and applies them.
 type controller struct {
 	*env
 	control   *control.Store
@@ -66,7 +67,7 @@ func (c *controller) applyOrders(ctx context.Context) {
 	}
 }
 
-// applyOrder does what an order asks of this agent at once.
+// applyOrder does what a new order requires immediately. All other effects follow when the planner next reads the orders.
 func (c *controller) applyOrder(e control.Entry) {
 	switch {
 	case e.Kind == control.Cancellation && !e.Ended:
@@ -79,7 +80,7 @@ func (c *controller) applyOrder(e control.Entry) {
 		c.scheduler.rearmed.Store(true)
 		c.table.RetrySchemas()
 		c.comparer.retryRepairs()
-	case e.Kind == control.QuorumWaiver: // also one that has ended while this agent was down
+	case e.Kind == control.QuorumWaiver: // even an ended waiver, which this agent may have missed while it was down
 		c.observer.memory.waiveQuorums()
 	case (e.Kind == control.Pause || e.Kind == control.Maintenance) && e.Ended:
 		c.comparer.retryRepairs()
@@ -145,11 +146,13 @@ func (c *controller) Maintenance(ctx context.Context, r api.MaintenanceRequest) 
 	return set, nil
 }
 
+// commandFault returns the error with which an operator's command is rejected.
 func steering(code, hint, format string, args ...any) error {
 	return &topology.Fault{Class: topology.Permanent, Code: code, Hint: hint, Err: fmt.Errorf(format, args...)}
 }
 
-// awaitUpgradable gives the node's agent a moment to make its slots temporary: a script stops the server as soon as it has its answer.
+// awaitUpgradable waits briefly for the node's agent to make its slots temporary, as pg_upgrade requires. A script may stop the
+// server as soon as the maintenance command returns.
 func (c *controller) awaitUpgradable(ctx context.Context, node string) {
 	ctx, cancel := context.WithTimeout(ctx, upgradableWithin)
 	defer cancel()

@@ -13,8 +13,8 @@ import (
 	"healer/topology"
 )
 
-// dataDir is an agent's own directory: its owner, a lock against a second agent, and the files of
-// the bus, the journal and the memory.
+// dataDir is an agent's data directory. It holds agent.json, a lock file that keeps a second agent out, and the files of the
+// event bus, the journal and the memory.
 type dataDir struct {
 	path string
 	lock *os.File
@@ -26,8 +26,7 @@ type owner struct {
 	Node    string `json:"node"`
 }
 
-// openDataDir creates or reuses an agent's directory. One that belongs to another agent, or is in
-// use, is not changed.
+// openDataDir creates or reuses an agent's data directory. It fails if the directory belongs to another agent or is in use.
 func openDataDir(path, cluster, node string) (*dataDir, error) {
 	if err := atomicfile.MkdirAll(path); err != nil {
 		return nil, dirFault("data_dir", "give --data-dir a directory that this user may write", err)
@@ -54,8 +53,8 @@ func openDataDir(path, cluster, node string) (*dataDir, error) {
 	return d, nil
 }
 
-// keepPrivate makes the directory accessible to its user alone, because events, the journal and
-// operators' orders are private.
+// keepPrivate makes the directory accessible only to its owner, because events, the journal and operators' orders are
+// confidential.
 func keepPrivate(path string) error {
 	info, err := os.Stat(path)
 	if err != nil || info.Mode().Perm()&0o077 == 0 {
@@ -111,8 +110,8 @@ func readJSON(path string, into any) error {
 	return nil
 }
 
-// writeJSON replaces the file atomically and durably: a crash leaves the old or the new content,
-// and the new one once it has returned.
+// writeJSON replaces a file atomically and durably. A crash leaves either the old or the new content, and always the new
+// content once writeJSON has returned.
 func writeJSON(path string, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {

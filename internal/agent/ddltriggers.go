@@ -11,13 +11,15 @@ import (
 	"healer/topology"
 )
 
-// How often the event triggers are looked at while the nodes and their subscriptions stay the same: after a failure, and else.
+// While the nodes and their subscriptions are unchanged, the event triggers are checked every triggersChecked, or
+// triggersRetried after a failure.
 const (
 	triggersRetried = 5 * time.Second
 	triggersChecked = time.Minute
 )
 
-// keepTriggers has the agent that acts connect the journal of schema changes, or switch it off, as the cluster's file says.
+// keepTriggers installs or disables the event triggers that record schema changes, according to the configuration file. Only
+// the acting agent does so.
 func (d *deployments) keepTriggers(ctx context.Context) {
 	var seen, reported string
 	var again time.Time
@@ -51,7 +53,7 @@ func (d *deployments) keepTriggers(ctx context.Context) {
 	}
 }
 
-// subscribed sums up the nodes that can be reached and their subscriptions.
+// subscriptionSummary returns a string that changes whenever a node's reachability, identity or subscriptions change.
 func subscribed(obs topology.Observation) string {
 	var b strings.Builder
 	for _, n := range obs.Nodes {

@@ -21,38 +21,39 @@ import (
 )
 
 const (
-	// stillFor is how long after the last change of a schema the DDL counts as ongoing; see schedule.OngoingDDL.
+	// ddlQuietPeriod is how long after the last change of a schema the DDL counts as ongoing; see schedule.OngoingDDL.
 	stillFor = 2 * time.Second
-	// marksEvery is how often marks are read while there are any: another agent may have removed them.
+	// marksEvery is how often a node's marks are read again while it has any, because another agent may have removed them.
 	marksEvery = 5 * time.Second
-	// checkLimit bounds the reading of one node.
+	// checkLimit is the timeout for reading one node.
 	checkLimit = 10 * time.Second
 )
 
-// deployments remembers the agreed schema, and runs the plans that carry one node's changes to the others. It has a loop of
-// its own, because a recovery or a rejoin may be waiting for such a change.
+// schemaSync remembers the schema that the nodes last agreed on, and runs the plans that apply one node's schema changes on the
+// others. It has its own loop, because a recovery or a rejoin may be waiting for such a change.
 type deployments struct {
 	*scheduler
 	schemas *drift.Watcher
 	file    string
 	agreed  *agreed.Memory
 
-	// read has the nodes that may follow; question and decision are the last ones.
+	// read has the last reading of each node that may receive schema changes. question and decision are the last input and
+	// result of agreed.Decide.
 	read     map[string]checked
 	question agreed.Question
 	decision agreed.Decision
-	// sifted is nil until it is known which changes of that decision were recorded.
+	// filtered is that decision without the changes recorded by event triggers. It is nil until those are known.
 	sifted *sifted
 	finder linkheal.Finder
-	// changed is when a schema was last seen to change, waiting since when a plan waits for that to end.
+	// changed is when a schema change was last seen. waiting is since when a plan has been ready to run; zero if none is.
 	changed, waiting time.Time
 
 	carried carried
-	// stale has the schemas read at once.
+	// A signal on stale makes the loop read the schemas immediately.
 	stale chan struct{}
 }
 
-// checked is a reading, with the state of the node for which it holds.
+// checked is a cached reading of a node. It is valid while the node's schema hash and server identity still match state.
 type checked struct {
 	agreed.Reading
 	state string
@@ -86,7 +87,8 @@ func (d *deployments) run(ctx context.Context) {
 	}
 }
 
-// pass decides, and runs the first plan that is due. It reports whether the next pass should not wait for news.
+// pass makes the schema plans and runs the first one that is due. It returns true if the next pass should follow shortly,
+// without waiting for a new observation.
 func (d *deployments) pass(ctx context.Context) (soon bool) {
 	w := d.observer.last()
 	if !d.learn(ctx, w) {
@@ -126,8 +128,8 @@ func (d *deployments) yields(to schedule.Obstacle, now time.Time) bool {
 	return schedule.Yields(schedule.SchemaPlan, to, now.Sub(d.waiting))
 }
 
-// learn reads the nodes of which something is new, and decides again if there are any. It returns false if a schema was
-// outdated.
+// learn reads the nodes whose schema, identity or marks may have changed, and decides again if anything has. It returns false
+// if a cached schema turned out to be outdated.
 func (d *deployments) learn(ctx context.Context, w planner.World) bool {
 	followers, sound := w.SchemaRoles()
 	latest, now := d.schemas.Latest(), map[string]agreed.Reading{}
@@ -142,7 +144,7 @@ func (d *deployments) learn(ctx context.Context, w planner.World) bool {
 		was, state := d.read[n.Name], fmt.Sprint(latest[n.Name].Sign, n.Identity)
 		age := w.Now.Sub(was.at)
 		if was.state == state && age < agreed.RenewWitness && (len(was.Marks) == 0 || age < marksEvery) {
-			was.Continues = true // the memory has had it
+			was.Continues = true // d.agreed has already seen this reading
 			read[n.Name], now[n.Name] = was, was.Reading
 			continue
 		}
@@ -172,11 +174,12 @@ func (d *deployments) learn(ctx context.Context, w planner.World) bool {
 	return true
 }
 
-// plans makes the plans of a decision, and shows them. Without schema.heal: auto only links are handed back.
+// plans turns a decision into plans and registers them for the status. Unless schema.heal is auto, the only work planned is to
+// hand subscriptions back to their apply workers.
 func (d *deployments) plans(w planner.World, decision agreed.Decision) []schemachange.Planned {
 	if d.cfg.Schema.Heal != config.HealSchema {
 		decision = agreed.Decision{}
-	} else if w.Orders.Policy.Mode == planner.ModeAuto { // a plan without statements asks for no approval
+	} else if w.Orders.Policy.Mode == planner.ModeAuto { // a plan without statements cannot ask for approval
 		decision.Unfinished = decision.Unfinished || schemachange.Outdated(w, d.question)
 	}
 	plans := schemachange.Plans(w, decision, d.question)
@@ -188,9 +191,10 @@ func (d *deployments) plans(w planner.World, decision agreed.Decision) []schemac
 	return plans
 }
 
-// carryOut runs a plan, unless a schema has changed since it was made.
+// runPlan runs a plan, unless a schema has changed since the plan was made.
 func (d *deployments) carryOut(ctx context.Context, w planner.World, p schemachange.Planned) {
-	// The author may go on: what it had is carried all the same, lest a long deployment is never followed.
+	// After the maximum wait, further DDL on the origin no longer invalidates the plan. Otherwise the other nodes would receive
+	// nothing for as long as a migration keeps running.
 	var mayGoOn string
 	if !d.yields(schedule.OngoingDDL, w.Now) {
 		mayGoOn = p.Work.Author

@@ -19,34 +19,36 @@ import (
 )
 
 const (
-	// discardsEvery is the least pause between two readings of the exception logs, and between two comparisons.
+	// discardsEvery is the minimum pause between two readings of Spock's exception logs, and between two comparisons.
 	discardsEvery = 5 * time.Second
-	// discardsPause is how many times as long as a comparison took lies before the next one. While the rows stay
-	// different the pause doubles, discardsDoublings times at most.
+	// After a comparison, wait discardsPause times as long as it took. While the rows stay different, double the pause after
+	// each comparison, at most discardsDoublings times.
 	discardsPause, discardsDoublings = 10, 4
-	// discardsBarrier bounds each wait for replication.
+	// discardsBarrier is the timeout each time that a comparison waits for replication to catch up.
 	discardsBarrier = time.Minute
 )
 
-// discards watches for transactions that Spock has discarded. Every agent reports them, until the one that acts has found
-// their rows equal, or made them so.
+// discards watches for transactions that Spock has discarded instead of applying them. Every agent reports them until the
+// acting agent has found the affected rows equal, or has repaired them.
 type discards struct {
 	*env
 	observer *observer
 	repairs  *repairs.Gate
 	acts     func() bool
 
-	// applied is the progress at which the logs were last read completely: a discarded transaction moves it too.
+	// applied is each subscription's progress when the exception logs were last read completely. Discarding a transaction also
+	// advances the progress, so the logs need not be read while it is unchanged.
 	applied map[string]topology.LSN
 	since   subtables.Since
 	open    []subtables.Discarded
-	// due is when rows may be compared again, failures how often in a row they were not equal, and problem why.
+	// due is the earliest time for the next comparison. failures counts the comparisons that have failed in a row, and problem
+	// is the last one's error.
 	due      time.Time
 	failures int
 	problem  string
 }
 
-// run asks no server of another engine, and none of a mesh at rest.
+// run is the loop. It sends no query unless the mesh uses Spock, and none while the mesh is idle.
 func (d *discards) run(ctx context.Context) {
 	for {
 		newer := d.observer.view.newer()
@@ -73,7 +75,7 @@ func (d *discards) read(ctx context.Context, obs topology.Observation) {
 		return
 	}
 	found, err := subtables.ReadDiscarded(ctx, d.engine, obs.Nodes, d.since)
-	if err != nil { // silence is not evidence
+	if err != nil { // keep the earlier findings of links that could not be read
 		d.log.Debug("the exception logs are not read", "error", err)
 		d.applied, found = nil, slices.Concat(found, d.others(found))
 	} else {
@@ -87,7 +89,7 @@ func (d *discards) read(ctx context.Context, obs topology.Observation) {
 	d.show(found)
 }
 
-// others returns what was open on other links than these.
+// others returns the earlier findings for all links except the given ones.
 func (d *discards) others(than []subtables.Discarded) []subtables.Discarded {
 	return slices.DeleteFunc(slices.Clone(d.open), func(was subtables.Discarded) bool {
 		return slices.ContainsFunc(than, func(now subtables.Discarded) bool { return now.Pair == was.Pair })
@@ -95,13 +97,14 @@ func (d *discards) others(than []subtables.Discarded) []subtables.Discarded {
 }
 
 func (d *discards) show(open []subtables.Discarded) {
-	if d.open = open; len(open) == 0 && d.failures > 0 { // somebody else has made them equal
+	if d.open = open; len(open) == 0 && d.failures > 0 { // another agent or an operator has repaired the rows
 		d.due, d.failures = time.Time{}, 0
 	}
 	d.observer.facts.setDiscarded(open)
 }
 
-// settle compares the rows if that is due. In mode observe the result is not written down, so every agent needs its own.
+// compareIfDue compares the affected rows if a comparison is due. Normally only the acting agent does so. In mode observe the
+// result is not stored on the servers, so every agent has to compare for itself.
 func (d *discards) settle(ctx context.Context) {
 	observes, began := d.cfg.Mode == config.ModeObserve, time.Now()
 	if len(d.open) == 0 || began.Before(d.due) || !observes && !d.acts() {

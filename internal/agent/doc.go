@@ -1,15 +1,19 @@
-// Package agent runs one agent. Agent opens the parts in order, connects them, and closes them in reverse
-// order. The work is done by these:
-//   - observer reads the mesh, and assembles the planner's input
-//   - scheduler decides and runs plans, by the table of package schedule; chores does the rest of a decision
-//   - localNode keeps the slots and publications of the agent's own node
-//   - comparer compares rows while nothing is lost
-//   - controller takes operators' commands; orders says what they allow
-//   - reporter publishes events; history and statusSource answer the API
+// Package agent implements the healer agent process, which runs beside each PostgreSQL server. Agent opens its components in
+// order, connects them, and closes them in reverse order. The main components are:
+//   - observer reads the state of all nodes and builds the planner's input.
+//   - scheduler asks the planner what to do and runs the plans. chores does the small tasks that need no plan.
+//   - schemaSync applies one node's schema changes on the others.
+//   - localNode maintains the replication slots and publications of the agent's own node.
+//   - comparer compares rows in the background while all nodes are healthy.
+//   - role takes part in the election of the primary, hands the role over, and answers load balancers.
+//   - controller receives operators' commands, and orders reports what operators currently allow.
+//   - reporter publishes events. history and statusSource provide the API's answers.
 //
-// The reconcile loop is level-triggered: each pass observes the mesh, asks the planner and runs the plan,
-// whatever happened before. So an agent may start in the middle of anything and continue. No
-// decision depends on events or the journal. Some do depend on the memory (memory.json), which keeps
-// what cannot be read from a lost node: without it the planner may refuse, and may not notice that a
-// node was restored to an older state.
+// Which of their loops waits for which is listed in schedule.Exclusions.
+//
+// The reconcile loop is level-triggered: each pass observes the mesh, asks the planner and runs the plan, regardless of what
+// happened before. An agent can therefore be started at any point of a recovery and continue it. The content of a plan never
+// depends on events or on the journal. Events from other agents only delay or stop the retry of a plan that has failed there;
+// see schedule.Table.Follow. Some decisions do depend on memory.json, which stores what can no longer be read once a node is
+// lost. Without that file the planner may refuse to act, and may not notice that a node was restored to an older state.
 package agent

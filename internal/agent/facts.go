@@ -18,14 +18,14 @@ import (
 	"healer/topology"
 )
 
-// How long a node's collations are not read again while its server runs on: their libraries change only with a
-// restart. After a mismatch or an error it is sooner, so that the status follows the remedy.
+// A node's collations are read again only every collationsEvery, because collation libraries change only when the server
+// restarts. After a mismatch or an error the pause is collationsRecheck, so that the status soon shows a fix.
 const (
 	collationsEvery   = 5 * time.Minute
 	collationsRecheck = 5 * time.Second
 )
 
-// facts keeps what the checks of health need beyond the last observation.
+// facts holds what the health checks need in addition to the last observation.
 type facts struct {
 	survey  survey.Survey
 	shared  *sharedFindings
@@ -33,19 +33,20 @@ type facts struct {
 	log     *slog.Logger
 
 	mu sync.Mutex
-	// brokenSince has the links whose subscription is missing or unknown.
+	// brokenSince has, for each link whose subscription is missing or unidentified, the time when that was first seen.
 	brokenSince map[planner.Direction]time.Time
 	clocks      health.Clocks
 	collations  map[string][]health.CollationMismatch
 	unreceived  []subtables.Unreceived
 	discarded   []subtables.Discarded
 
-	// unreceivedAgain is when to read them although no catalog has changed; zero if all was well. Only their reader uses it.
+	// unreceivedAgain is when to read unreceived again even if no catalog has changed. It is zero if the last reading found no
+	// problem. Only readUnreceived uses it.
 	unreceivedAgain time.Time
 }
 
-// of returns the facts of a world. A subscription that was just made, or is just being read, is tolerated, and so
-// is one from or to a node that is not up.
+// of returns the input for the health checks. A missing subscription is tolerated for a moment, because it may just have been
+// created or not been identified yet. It is also tolerated while either of its nodes is down.
 func (f *facts) of(w planner.World) health.Facts {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -65,7 +66,7 @@ func (f *facts) of(w planner.World) health.Facts {
 	}
 }
 
-// record takes in an observation.
+// record updates the facts from an observation.
 func (f *facts) record(obs topology.Observation, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -76,7 +77,7 @@ func (f *facts) record(obs topology.Observation, now time.Time) {
 	f.brokenSince, f.clocks = since, f.clocks.Update(health.ClocksOf(obs))
 }
 
-// watchCollations reads a node's collations after each start of its server, and seldom in between.
+// watchCollations reads a node's collations after each start of its server, and occasionally in between.
 func (f *facts) watchCollations(ctx context.Context, v *view, node string) {
 	var readOf topology.Identity
 	var again time.Time
@@ -93,7 +94,7 @@ func (f *facts) watchCollations(ctx context.Context, v *view, node string) {
 	}
 }
 
-// readCollations returns when to read them again.
+// readCollations reads a node's collations, and returns when they should be read again.
 func (f *facts) readCollations(ctx context.Context, n topology.NodeState) (again time.Time) {
 	began := time.Now()
 	found, err := f.survey.Collations(ctx, n)
@@ -113,7 +114,8 @@ func (f *facts) readCollations(ctx context.Context, n topology.NodeState) (again
 	return began.Add(collationsEvery)
 }
 
-// readUnreceived reads the tables that do not pass a link: after a change of the catalogs, and for as long as there are any.
+// readUnreceived finds the tables that a subscription does not receive. It reads them after a catalog has changed, and
+// repeatedly for as long as there are such tables.
 func (f *facts) readUnreceived(ctx context.Context, obs topology.Observation, changed bool) {
 	began := time.Now()
 	if !changed && (f.unreceivedAgain.IsZero() || began.Before(f.unreceivedAgain)) {
@@ -125,7 +127,7 @@ func (f *facts) readUnreceived(ctx context.Context, obs topology.Observation, ch
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, was := range f.unreceived { // silence is not evidence
+	for _, was := range f.unreceived { // after an error, keep the earlier findings
 		if err != nil && !slices.ContainsFunc(found, func(now subtables.Unreceived) bool { return now.Pair == was.Pair }) {
 			found = append(found, was)
 		}

@@ -7,5 +7,5 @@ import (
 	"healer/planner"
 )
 
-// failpoint is nil: agents are killed only in tests, which are built with the tag failpoints.
+// failpoint returns nil in normal builds. Tests that kill an agent at a chosen step use the build tag failpoints.
 func failpoint() func(executor.At, planner.Step) error { return nil }

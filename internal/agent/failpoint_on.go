@@ -13,17 +13,17 @@ import (
 	"healer/planner"
 )
 
-// envFailpoint names a file in which a test writes where the next agent is to die: a boundary and a
-// kind of step, such as "after_apply clone". The boundary "inside" is a while after before_apply; a
-// third word says how long. With "hold" in front the agent waits there instead, until the test
-// removes the file with the suffix ".hit"; with "tell" it continues at once.
+// envFailpoint is the environment variable that names a control file. In that file a test writes where the next agent should
+// die: a step boundary and a kind of step, such as "after_apply clone". The boundary "inside" means some time after
+// before_apply, and a third word gives the delay. With the prefix "hold" the agent does not die, but waits until the test
+// removes the file with the suffix ".hit". With the prefix "tell" it only creates that file and continues.
 const envFailpoint = "HEALER_FAILPOINT"
 
 // holdPoll is how often a waiting agent checks for that file.
 const holdPoll = time.Millisecond
 
-// failpoint kills the process, as SIGKILL does, at the boundary that the file names, or shows the
-// test that it is there. The first agent that renames the file does so.
+// failpoint returns the callback that kills the process with SIGKILL, or signals the test, at the boundary named in the control
+// file. Only the first agent that manages to rename the file does so.
 func failpoint() func(executor.At, planner.Step) error {
 	path := os.Getenv(envFailpoint)
 	return func(at executor.At, s planner.Step) error {

@@ -10,11 +10,11 @@ import (
 	"healer/topology"
 )
 
-// conflictShown is how long the status shows a second agent after its last message.
+// conflictShown is how long after its last message the status still shows a second agent with this agent's name.
 const conflictShown = time.Minute
 
-// onConflict reports a second agent with this one's name. The refused one of the two ends, because
-// it could only do harm.
+// onConflict is called when two agents use the same name. If this agent is the one that gossip has refused, it stops, because
+// it could only do harm. Otherwise it publishes an event.
 func (a *Agent) onConflict(k gossip.Conflict) {
 	if a.gossip.Status().Refused {
 		a.fail(&topology.Fault{
@@ -32,7 +32,7 @@ func (a *Agent) onConflict(k gossip.Conflict) {
 	})
 }
 
-// fail ends the agent with an error. Only the first one counts.
+// fail stops the agent with an error. Only the first error is kept.
 func (a *Agent) fail(err error) {
 	select {
 	case a.fatal <- err:
@@ -40,7 +40,7 @@ func (a *Agent) fail(err error) {
 	}
 }
 
-// gossipOf is the state of gossip as the API shows it.
+// gossipOf converts the state of gossip for the API.
 func gossipOf(g gossip.Status, now time.Time) api.Gossip {
 	out := api.Gossip{Encrypted: g.Encrypted, Keys: g.Keys, KeyProblem: g.KeyProblem}
 	for _, m := range g.Missing {

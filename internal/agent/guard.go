@@ -16,24 +16,26 @@ import (
 )
 
 const (
-	// reloadPoll is how often the primary's agent looks whether a reload has made its server read-only.
+	// reloadPoll is how often the primary's agent checks whether a configuration reload has made its server read-only again.
 	reloadPoll = 100 * time.Millisecond
-	// reloadPatience is how long its sessions then have for their next statement, before they are ended.
+	// reloadPatience is how long sessions then have to pick up the reload that makes the server writable again, which they do
+	// at their next statement. After that they are terminated.
 	reloadPatience = time.Second
 )
 
-// guard keeps clients from writing on the agent's own server while it is not the primary. With writers: primary it makes the
-// server read-only then. In any case it ends their sessions when the role is lost, because the successor may not reach them.
+// guard keeps clients from writing to the agent's own server while it is not the primary. With writers: primary it makes the
+// server read-only for that time. It also terminates client sessions when the node loses the role, because the new primary's
+// agent may be unable to reach this server.
 type guard struct {
 	*role
-	// opening is the win for which the server is made writable just before it serves, opened the last one for which that
-	// was tried.
+	// opening is the election win (election.View.Win) for which the server has to be made writable, just before it starts
+	// serving. opened is the last win for which that was attempted.
 	opening, opened atomic.Uint64
-	// served is set while the server may have clients that came for the primary.
+	// served is true while the server may still have clients that connected to it as the primary.
 	served atomic.Bool
 
 	mu sync.Mutex
-	// readOnly is nil unless only the primary writes. lapsed is since when the lease has run out; zero if it has not.
+	// readOnly is nil except with writers: primary. lapsed is when the lease expired; zero if it has not.
 	readOnly *access.Switch
 	lapsed   time.Time
 }
@@ -56,7 +58,8 @@ func (e *env) server(node string) access.Server {
 	return access.New(e.servers[node], n.DSN)
 }
 
-// run keeps the server in step with the role until ctx ends. It leaves it as it is then: a stopped agent closes no server.
+// run keeps the server read-only or writable according to the role, until ctx ends. It then leaves the server as it is, so
+// stopping an agent never makes its server read-only.
 func (g *guard) run(ctx context.Context) {
 	if g.readOnly != nil {
 		defer g.readOnly.Close()
@@ -81,7 +84,7 @@ func (g *guard) open(ctx context.Context, win uint64) {
 	g.apply(ctx)
 }
 
-// close follows a withdrawal, and reports whether the server is read-only now.
+// close is called after the node has withdrawn as the primary. It reports whether the server is now read-only.
 func (g *guard) close(ctx context.Context) bool {
 	g.opening.Store(0)
 	g.apply(ctx)
@@ -90,7 +93,7 @@ func (g *guard) close(ctx context.Context) bool {
 	return g.readOnly != nil && g.readOnly.IsReadOnly()
 }
 
-// reload has the server read its files, and leaves it as writable as it is.
+// reload makes the server reload its configuration files without changing whether it is writable.
 func (g *guard) reload(ctx context.Context) error {
 	if g.readOnly == nil {
 		return access.PlainReload(g.servers[g.node])(ctx)
@@ -100,10 +103,11 @@ func (g *guard) reload(ctx context.Context) error {
 	return g.readOnly.Reload(ctx)
 }
 
-// ready reports whether the server has been made writable for that win, if it has to be.
+// ready reports whether the server has been made writable for that election win, or does not need to be.
 func (g *guard) ready(win uint64) bool { return g.readOnly == nil || g.opened.Load() == win }
 
-// apply does what the role asks for now, and reports whether it should be called again soon.
+// apply makes the server read-only or writable according to the current role. It reports whether it should be called again
+// soon.
 func (g *guard) apply(ctx context.Context) (soon bool) {
 	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
 	defer cancel()
@@ -113,7 +117,7 @@ func (g *guard) apply(ctx context.Context) (soon bool) {
 	case v.Win != 0 && (v.Stage == election.Serving || g.opening.Load() == v.Win):
 		patience := reloadPatience
 		if g.lapsed = (time.Time{}); !g.served.Swap(true) {
-			patience = 0 // its sessions came to read, and it must not start writable after a crash
+			patience = 0 // existing sessions only connected to read, and the server must not start writable after a crash
 		}
 		g.set(ctx, func() error { return g.makeWritable(ctx, patience) })
 		g.opened.Store(v.Win)
@@ -137,8 +141,8 @@ func (g *guard) makeWritable(ctx context.Context, patience time.Duration) error 
 	return err
 }
 
-// mayReturn reports whether the lease has run out so recently that no other node can be elected yet. Clients need not
-// notice a lapse that short.
+// leaseJustExpired reports whether the lease has expired so recently that no other node can have been elected yet. The node may
+// get the role back, and clients need not notice such a short interruption.
 func (g *guard) mayReturn() bool {
 	if g.lapsed.IsZero() && g.served.Load() {
 		g.lapsed = time.Now()
@@ -146,7 +150,8 @@ func (g *guard) mayReturn() bool {
 	return time.Since(g.lapsed) < g.lease()/5
 }
 
-// set changes the server's setting, if there is one to keep. A server that is down is the detector's matter.
+// set runs change if the guard manages the read-only setting, and reports permanent errors as a finding. It ignores a server
+// that is down, because the detector reports that.
 func (g *guard) set(ctx context.Context, change func() error) {
 	if g.readOnly == nil {
 		return
@@ -163,13 +168,14 @@ func (g *guard) set(ctx context.Context, change func() error) {
 	}
 }
 
-// endsSessions reports whether the file lets agents end the sessions of an old primary's clients.
+// endsSessions reports whether the configuration allows agents to terminate client sessions on a former primary.
 func (r *role) endsSessions() bool {
 	cfg := r.writable.observer().cfg
 	return r.onlyPrimaryWrites() || cfg.Profile == config.HandsOff && cfg.Mode == config.ModeAuto
 }
 
-// endSessions ends those of a node. It gives the ones that it may not end some time for their transactions.
+// endSessions terminates the client sessions on a node. If it lacks the privilege for some, it waits up to primary.drain for
+// their write transactions to finish.
 func (r *role) endSessions(ctx context.Context, node string) error {
 	limited, cancel := context.WithTimeout(ctx, r.cfg.Primary.Drain)
 	defer cancel()

@@ -16,20 +16,20 @@ import (
 )
 
 const (
-	// lagLimit is how long a successor may take to catch up before the primary withdraws.
+	// lagLimit is how long the successor may take to catch up before a handover. If it takes longer, the handover is refused.
 	lagLimit = 2 * time.Second
-	// quietLimit is how long a handover waits for sessions that stay busy after the load balancers have let go:
-	// they may belong to clients that write on any node.
+	// quietLimit is how long a handover waits for sessions that are still busy after the load balancers have stopped sending
+	// clients. It is short, because such sessions may belong to clients that write on any node.
 	quietLimit = 400 * time.Millisecond
-	// handoverLimit bounds the whole, so that the API can answer.
+	// handoverLimit is the timeout of a whole handover, so that the API request gets an answer in time.
 	handoverLimit = 12 * time.Second
-	// forcedFor is how long an operator's --force waits for this node to be elected.
+	// forcedFor is how long an operator's --force stays valid while this node waits to be elected.
 	forcedFor = 15 * time.Second
-	// handoverPoll is how often a handover looks at what it waits for.
+	// handoverPoll is the polling interval of the waits during a handover.
 	handoverPoll = 10 * time.Millisecond
 )
 
-// Switchover hands the role to another node, as the API asks.
+// Switchover handles the API request to make another node the primary.
 func (r *role) Switchover(ctx context.Context, req api.SwitchoverRequest) (api.Switched, error) {
 	ctx, cancel := context.WithTimeout(ctx, handoverLimit)
 	defer cancel()
@@ -72,7 +72,7 @@ func (r *role) notHolder(v election.View) error {
 	return steering("agent_elsewhere", remedy, "there is no primary: %s", why)
 }
 
-// force lets this node serve without the transactions that it lacks. It does not let a node back into the mesh.
+// force allows this node to become the primary although it lacks transactions. It fails for a node that is outside the mesh.
 func (r *role) force(dryRun bool) error {
 	s := r.writable.sight()
 	why := s.Unwell()
@@ -126,7 +126,8 @@ func (r *role) switchTo(ctx context.Context, out api.Switched, force bool) (api.
 	return out, err
 }
 
-// successor is the wanted node if it can take the role from this one, or else, if none is wanted, the first that can.
+// successor returns wanted if that node can take over as the primary. If wanted is empty, it returns the first node that can.
+// It returns "" if there is none.
 func (r *role) successor(wanted string) string {
 	for _, n := range r.member.View().Fit {
 		if n != r.node && (wanted == "" || wanted == n) {
@@ -136,9 +137,9 @@ func (r *role) successor(wanted string) string {
 	return ""
 }
 
-// handOver withdraws, waits until the clients have left, and gives the role up. The successor then waits for
-// their last writes itself. Unless it has to go on, a handover that could lose an update or take long is refused, and
-// this node stays the primary. It returns when the node withdrew.
+// handOver stops advertising this node as the primary, waits for its clients to leave, and gives up the role. The successor
+// then waits until it has applied their last writes. Unless regardless is set, a handover that could lose an update or take
+// long is refused, and this node stays the primary. The result is the time at which the node stopped advertising itself.
 func (r *role) handOver(ctx context.Context, to string, regardless bool) (time.Time, error) {
 	select {
 	case r.moving <- struct{}{}:
@@ -175,21 +176,22 @@ func (r *role) handOver(ctx context.Context, to string, regardless bool) (time.T
 		}
 	}
 	if to != "" {
-		r.guard.served.Store(false) // the successor ends the sessions that are left
+		r.guard.served.Store(false) // the successor terminates the remaining sessions
 	}
 	r.member.Do(func(e *election.Election) { e.Yield(to, time.Now()) })
 	r.log.Info("the role of the primary is handed over", "to", to, "drained", time.Since(withdrawn))
 	return withdrawn, nil
 }
 
-// schemaCarried reports whether a node's schema changes reach the others within the limit, if clients would miss them.
+// schemaReplicated waits for a node's schema changes to reach the others, for as long as schedule.Exclusions allows the waiting
+// work, and reports whether they did. It does not wait if no clients depend on the primary.
 func (r *role) schemaCarried(ctx context.Context, node string, waiting schedule.Work) bool {
 	ctx, cancel := context.WithTimeout(ctx, schedule.MaxWait(waiting, schedule.SchemaAhead))
 	defer cancel()
 	return !r.followed() || r.awaitCarried(ctx, []string{node}, func() {})
 }
 
-// follows returns a fault unless the node applies this one's writes promptly.
+// checkKeepsUp returns an error unless the given node applies this node's writes within lagLimit.
 func (r *role) follows(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, lagLimit)
 	defer cancel()
@@ -200,8 +202,9 @@ func (r *role) follows(ctx context.Context, node string) error {
 	return nil
 }
 
-// drain waits until every load balancer has been told, the transactions that were writing then have ended, and
-// the server is quiet. Load balancers do not matter if it is read-only by now, nor busy sessions if the successor will end them.
+// drain waits until every load balancer has seen that this node is no longer the primary, the write transactions that were open
+// at that time have ended, and the server is idle. It need not wait for load balancers if the server is already read-only, or
+// for busy sessions if the successor will terminate them.
 func (r *role) drain(ctx context.Context, readOnly bool) error {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Primary.Drain)
 	defer cancel()
@@ -237,7 +240,7 @@ func (r *role) drain(ctx context.Context, readOnly bool) error {
 	}
 }
 
-// awaitPrimary waits until the node serves.
+// awaitPrimary waits until the given node serves as the primary.
 func (r *role) awaitPrimary(ctx context.Context, node string) error {
 	var v election.View
 	if until(ctx, handoverLimit, func() bool { v = r.member.View(); return v.Stage == election.Serving }) && v.Node == node {
@@ -250,7 +253,7 @@ func (r *role) awaitPrimary(ctx context.Context, node string) error {
 	return steering("no_primary", remedy, "there is no primary yet: %s", why)
 }
 
-// resign hands the role over because this node cannot keep it, if possible to a node that follows it promptly.
+// resign gives up the role because this node cannot keep it. It prefers a successor that is not lagging.
 func (r *role) resign(ctx context.Context, why string) {
 	to := r.successor("")
 	if v := r.member.View(); v.Stage == election.Serving && to != "" && r.follows(ctx, to) != nil {
@@ -263,11 +266,12 @@ func (r *role) resign(ctx context.Context, why string) {
 	}
 }
 
-// asked reports whether anybody may miss the primary.
+// primaryInUse reports whether anybody might notice that there is no primary: writers is primary, or a health check has asked
+// recently.
 func (r *role) asked() bool { return r.onlyPrimaryWrites() || r.balancers.Any(time.Now()) }
 
-// awaitMoved waits until the node does not hold the role, and another serves if one can. That is worth only a
-// moment where nobody asks for the primary.
+// awaitMoved waits until the given node is no longer the primary and, if another node can take over, that one serves. If nobody
+// uses the primary, it waits a second at most.
 func (r *role) awaitMoved(ctx context.Context, node string, limit time.Duration) {
 	if !r.asked() {
 		limit = min(limit, time.Second)
@@ -280,17 +284,17 @@ func (r *role) awaitMoved(ctx context.Context, node string, limit time.Duration)
 	})
 }
 
-// finishDeployment keeps a primary's agent from stopping while its schema changes are being carried: nobody carries those of
-// a node that has left, and its successor would wait for them.
+// finishSchemaChange delays the shutdown of the primary's agent while the primary's schema changes are being applied elsewhere.
+// No agent replicates the schema changes of a node whose agent has left, and the successor would wait for them in vain.
 func (r *role) finishDeployment(ctx context.Context) {
 	if r.member.View().Win != 0 && r.successor("") != "" && !r.schemaCarried(context.WithoutCancel(ctx), r.node, schedule.Shutdown) {
 		r.log.Warn("this agent stops although a schema change of the primary has not reached all nodes")
 	}
 }
 
-// leave hands the role over before the agent stops, and tells the others not to count on it. If they are stopping
-// too, nobody takes the role, and it stays with this node. So it does while the lease lasts if no load balancer
-// would miss this agent.
+// leave hands over the role before the agent stops, and announces that this node is no longer a candidate. If the other agents
+// are stopping too, none takes the role and it stays with this node. If no load balancer would notice the agent's absence, the
+// node also keeps the role until its lease expires.
 func (r *role) leave(ctx context.Context) {
 	if r.member.View().Win != 0 {
 		if !r.asked() || r.successor("") == "" {
@@ -305,7 +309,7 @@ func (r *role) leave(ctx context.Context) {
 	r.gossip.SendBallot()
 }
 
-// until reports whether the condition, which is read from memory, comes to hold within the limit.
+// until polls holds, which must not do I/O, and reports whether it became true within the limit.
 func until(ctx context.Context, limit time.Duration, holds func() bool) bool {
 	for end := time.Now().Add(limit); !holds(); {
 		if time.Now().After(end) || postgres.Pause(ctx, handoverPoll) != nil {

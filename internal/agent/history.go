@@ -13,14 +13,14 @@ import (
 	"healer/topology"
 )
 
-// history has the runs of all agents, and the one that the status shows as the last.
+// history tracks the runs of all agents, including the current and the last recovery for the status.
 type history struct {
 	*env
-	// starts returns when the other living agents were started.
+	// starts returns the start time of each other running agent.
 	starts   func() map[string]time.Time
 	table    *schedule.Table
 	reporter *reporter
-	// journal is this agent's own, journals has what the event stream has of all.
+	// journal has this agent's own runs. journals has the runs of all agents, as received from the event stream.
 	journal     *executor.Journal
 	journals    *journals
 	conclusions conclusions
@@ -29,7 +29,7 @@ type history struct {
 	current, latest *api.Recovery
 }
 
-// recall shows the latest recovery that this agent ran before it was restarted.
+// recall restores from the journal the last recovery that this agent ran before its restart.
 func (h *history) recall() {
 	runs, err := h.journal.History()
 	if err != nil {
@@ -40,7 +40,7 @@ func (h *history) recall() {
 	}
 }
 
-// follow takes in an event of the stream.
+// follow updates the history from an event of the stream.
 func (h *history) follow(e events.Event) {
 	if e.Kind() != events.JournalEntry {
 		h.conclusions.take(e)
@@ -51,7 +51,7 @@ func (h *history) follow(e events.Event) {
 	}
 }
 
-// shown returns the run under way and the last one, of any agent; nil if there is none.
+// shown returns the current and the last run of any agent. Either may be nil.
 func (h *history) shown() (current, last *api.Recovery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -62,36 +62,36 @@ func (h *history) shown() (current, last *api.Recovery) {
 	return current, h.latest
 }
 
-// running sets the recovery under way; nil when it has ended.
+// running sets the recovery that this agent is running, or nil when it has ended.
 func (h *history) running(r *api.Recovery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.current = r
 }
 
-// ended sets the last recovery, unless a later one is known: an agent's own outcome and its event
-// arrive in any order.
+// ended sets the last recovery, unless a later one is already known. The outcome of a local run and the events of the stream
+// can arrive in any order.
 func (h *history) ended(r api.Recovery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !schedule.OfNode(planner.Kind(r.Kind)) {
-		return // the links' states and the refusals show it
+		return // the status shows these as link states and refusals
 	}
 	if r.State == api.RecoveryVerified && (r.Kind == string(planner.Rejoin) || r.Kind != string(planner.Recovery) && !h.unfinished(r.Node)) {
-		return // the nodes' states show it; the recovery before it is more important
+		return // the node's state shows this; keep showing the earlier recovery
 	}
 	if h.latest == nil || !r.Started.Before(h.latest.Started) {
 		h.latest = &r
 	}
 }
 
-// unfinished reports whether the last recovery is a plan for that node which did not get to its end.
+// unfinished reports whether the last recovery was for that node, and failed or was cancelled.
 func (h *history) unfinished(node string) bool {
 	return h.latest != nil && h.latest.Node == node && (h.latest.State == api.RecoveryFailed || h.latest.State == api.RecoveryCancelled)
 }
 
-// amend changes how the last recovery ended, if it is that one: no run of it shows that a node was
-// lost or came back after its end.
+// amend corrects the outcome of the last recovery, if it has the given id. This is needed when a node is lost or returns after
+// the recovery has ended, which no run records.
 func (h *history) amend(recovery string, unverified error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -107,8 +107,8 @@ func (h *history) amend(recovery string, unverified error) {
 	h.latest = &r
 }
 
-// recoveryOf is a run's outcome as the status shows it. A run that yielded is shown by the other
-// agent.
+// recoveryOf converts a run's outcome for the status. It returns false for outcomes that are not shown, such as that of a run
+// which gave way to another agent.
 func recoveryOf(p planner.Plan, out executor.Outcome) (api.Recovery, bool) {
 	states := map[executor.State]string{
 		executor.Verified: api.RecoveryVerified, executor.Rejoined: api.RecoveryVerified,

@@ -16,7 +16,7 @@ import (
 	"healer/planner"
 )
 
-// jobs are the parts that do an agent's work.
+// jobs are the components that observe and heal the mesh. A configuration reload replaces them.
 type jobs struct {
 	table      *schedule.Table
 	observer   *observer
@@ -27,11 +27,11 @@ type jobs struct {
 	controller *controller
 	saved      *savedRepairs
 	checks     selfChecks
-	// deployments has no loop on a witness.
+	// The loop of schemaSync does not run on a witness.
 	deployments *deployments
 }
 
-// openJobs makes them. None of them runs yet.
+// openJobs creates the jobs without starting them.
 func (w *work) openJobs(context.Context, Options) error {
 	dir, err := filepath.Abs(w.dir.path)
 	if err != nil {
@@ -82,7 +82,7 @@ func (w *work) newScheduler(j *jobs, gate *repairs.Gate) *scheduler {
 	}
 }
 
-// newStatusSource has to be called when all certificates are open.
+// newStatusSource must be called after all TLS certificates have been opened.
 func (w *work) newStatusSource() *statusSource {
 	j := w.jobs
 	return &statusSource{
@@ -92,7 +92,7 @@ func (w *work) newStatusSource() *statusSource {
 	}
 }
 
-// startJobs starts the keeper and the loops.
+// startJobs starts the slot keeper and all loops.
 func (w *work) startJobs(ctx context.Context, o Options) error {
 	j := w.jobs
 	if err := j.local.startKeeper(ctx, j.comparer.unverified); err != nil {
@@ -124,7 +124,7 @@ func (w *work) startJobs(ctx context.Context, o Options) error {
 	return nil
 }
 
-// follow gives the jobs the events of all agents, from the start of the stream.
+// follow passes the events of all agents to the jobs, beginning at the start of the event stream.
 func (w *work) follow(ctx context.Context) {
 	stop, err := w.bus.Subscribe(ctx, events.Filter{Kinds: ">", From: events.FromStart()}, func(e events.Event) {
 		w.jobs.history.follow(e)

@@ -10,11 +10,11 @@ import (
 // maxRuns is how many runs of all agents are kept, in addition to this agent's own journal.
 const maxRuns = 500
 
-// journals has the journal of every agent's runs, as received from the event stream.
+// journals holds the journal entries of all agents' runs, as received from the event stream.
 type journals struct {
 	mu      sync.Mutex
 	entries map[string][]executor.Entry
-	// order are the runs in the order of their first entries.
+	// order lists the runs in the order in which their first entries arrived.
 	order []string
 }
 
@@ -52,7 +52,7 @@ func (b *journals) all() []executor.Entry {
 	return out
 }
 
-// unended returns the entries of the runs that have no end.
+// unended returns the entries of the runs for which no end has been recorded.
 func (b *journals) unended() (out []executor.Entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

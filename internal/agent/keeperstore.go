@@ -13,51 +13,51 @@ import (
 	"healer/topology"
 )
 
-// keeperStore is the keeper's access to the servers.
+// keeperStore implements keeper.Store: it gives the slot keeper its access to the servers.
 type keeperStore struct {
 	engine *engine.Engine
 	node   string
 	// peers are the other nodes of the cluster.
 	peers []string
 	view  *view
-	// ends gets the end of the node's log from each sample.
+	// ends receives the node's flushed LSN from each sample.
 	ends *logEnds
-	// last is the last reading of the node; only the sampler uses it.
+	// last is the last reading of the node. Only Sample uses it.
 	last *seen
-	// unverified is the position from which on the node's log has still to be read for the
-	// comparison of rows; 0 if it is not read.
+	// unverified returns the LSN from which the continuous comparison still has to read the node's WAL; 0 if that comparison is
+	// off.
 	unverified func() topology.LSN
-	// held is the slot that stays there.
+	// held is the slot that is kept at that LSN.
 	held string
-	// world is what the agent knows by its last observation.
+	// world returns the planner's input for the last observation.
 	world func() planner.World
 }
 
-// seen is a reading of a node, with its time.
+// nodeReading is the state of a node, and the time when it was read.
 type seen struct {
 	node topology.NodeState
 	at   time.Time
-	// twice is true if two readings found the same end of the log. A commit reaches the log before
-	// the progress reaches memory, so only the second one is sure to show both.
+	// twice is true if two readings in a row found the same flushed LSN. A commit reaches the WAL before the replication
+	// origin's progress is updated in shared memory, so only the second reading is sure to show both.
 	twice bool
-	// proven is as in the keeper.Sample that it was taken for.
+	// proven is the keeper.Sample.Proven of the sample for which the node was read.
 	proven map[string]topology.Identity
 }
 
-// seenFor is how long a reading is reused while the node flushes nothing: settings, which are not
-// in the log, may change meanwhile.
+// readingLifetime is how long a reading is reused while the node flushes no WAL. It is limited because settings can change
+// without any WAL being written.
 const seenFor = 10 * time.Second
 
-// settled reports whether only new WAL could change the next sample: nothing is missing, and every
-// provider is known.
+// readingReusable reports whether the last reading stays valid until the node writes more WAL: it is recent and confirmed, the
+// node is ready, and the provider of every subscription is known.
 func (k keeperStore) settled() bool {
 	n := k.last.node
 	_, blocked := n.Blocked()
 	return k.last.twice && n.Reachable && !n.InRecovery && !blocked && time.Since(k.last.at) < seenFor && len(k.unknown(n)) == 0
 }
 
-// unknown are the subscriptions whose provider is not known yet. Once every other node is the
-// provider of some subscription, the rest read from outside the cluster.
+// unknown returns the subscriptions whose provider has not been identified yet. Once every other node is the provider of some
+// subscription, it returns none, because the rest must read from outside the cluster.
 func (k keeperStore) unknown(n topology.NodeState) []string {
 	var names []string
 	providers := map[string]bool{}
@@ -73,8 +73,8 @@ func (k keeperStore) unknown(n topology.NodeState) []string {
 	return names
 }
 
-// observe reads the node, unless its log has not grown since the last reading: then nothing was
-// applied either. It returns when the log was seen to end there.
+// observe reads the node. It reuses the last reading if the node's WAL has not grown since, because then nothing was applied
+// either. It also returns the time at which the flushed LSN was read.
 func (k keeperStore) observe(ctx context.Context, proven map[string]topology.Identity) (topology.NodeState, time.Time) {
 	before := k.last.node
 	n, at, shared := k.observed()
@@ -84,7 +84,7 @@ func (k keeperStore) observe(ctx context.Context, proven map[string]topology.Ide
 		}
 		shared = false
 	}
-	if !shared || !maps.Equal(proven, k.last.proven) { // a new life needs a reading that began after it was known
+	if !shared || !maps.Equal(proven, k.last.proven) { // after a peer's restart, the reading must start after that became known
 		n = k.read(ctx)
 		at = time.Now()
 	}
@@ -100,21 +100,21 @@ func (k keeperStore) read(ctx context.Context) topology.NodeState {
 	return k.engine.Observe(ctx, k.node)
 }
 
-// samplesApart is the least time between the end of a sample and the begin of a reading that serves as the next: the
+// samplesApart is the minimum time between the end of one sample and the start of the reading for the next. It equals the
 // keeper's default interval. See keeper.History.Observe.
 const samplesApart = 200 * time.Millisecond
 
-// observed returns the node as the reconcile loop has last read it, and whether that can serve as the next sample. While
-// nodes are written, that loop reads them every second or two.
+// observed returns the reconcile loop's last reading of the node, and whether it can serve as the next sample. While there are
+// writes, that loop reads all nodes every second or two.
 func (k keeperStore) observed() (_ topology.NodeState, at time.Time, serves bool) {
 	obs, at := k.view.snapshot()
 	n, _ := obs.Node(k.node)
 	return n, at, n.Reachable && n.Clock.Sent.Sub(k.last.at) >= samplesApart && time.Since(at) <= activePause
 }
 
-// Sample implements keeper.Store. Nothing is made on a server that lacks a prerequisite.
+// Sample implements keeper.Store. It fails for a server that lacks a prerequisite, so that no slot is created there.
 func (k keeperStore) Sample(ctx context.Context) (keeper.Sample, error) {
-	proven := k.proven() // first, so that the progress is of these lives
+	proven := k.proven() // read first, so that the progress belongs to these identities
 	n, at := k.observe(ctx, proven)
 	if !n.Reachable {
 		return keeper.Sample{}, fmt.Errorf("cannot read %s: %s", k.node, n.Problem)
@@ -132,7 +132,8 @@ func (k keeperStore) Sample(ctx context.Context) (keeper.Sample, error) {
 	return s, nil
 }
 
-// proven leaves out a mark of an earlier life, such as a restored backup has.
+// proven returns the identity of each node that is marked as checked for lost transactions. It ignores a mark that was made for
+// an earlier identity, such as one restored from a backup.
 func (k keeperStore) proven() map[string]topology.Identity {
 	out := map[string]topology.Identity{}
 	for _, n := range k.view.observation().Nodes {
@@ -168,8 +169,8 @@ func (k keeperStore) Slots(ctx context.Context) ([]topology.Slot, error) {
 	return k.engine.Slots(ctx, k.node)
 }
 
-// CreateSeed implements keeper.Store. The publications come first: one that is younger than the
-// slot's WAL cannot decode it.
+// CreateSeed implements keeper.Store. It creates the publications first, because WAL that is older than a publication cannot be
+// decoded with it.
 func (k keeperStore) CreateSeed(ctx context.Context, peer string) error {
 	if _, err := k.engine.EnsurePublication(ctx, k.node); err != nil {
 		return err
@@ -188,7 +189,8 @@ func (k keeperStore) Advance(ctx context.Context, slot string, to topology.LSN) 
 	return err
 }
 
-// needed keeps the slot back at which the comparison of rows begins after a restart.
+// needed limits how far a slot is advanced. It holds one slot back at the LSN where the continuous comparison would resume
+// after a restart.
 func (k keeperStore) needed(slot string, to topology.LSN) topology.LSN {
 	if at := k.unverified(); at != 0 && at < to && to-at < unverifiedLimit && slot == k.held {
 		return at
@@ -196,7 +198,7 @@ func (k keeperStore) needed(slot string, to topology.LSN) topology.LSN {
 	return to
 }
 
-// unverifiedLimit bounds how much more WAL a slot keeps for the comparison of rows.
+// unverifiedLimit is the most WAL that a slot additionally retains for the continuous comparison.
 const unverifiedLimit = 256 << 20
 
 // StandbySnapshot implements keeper.Store.

@@ -9,26 +9,25 @@ import (
 	"healer/topology"
 )
 
-// keptSamples is how many samples of an origin's log are kept: enough for a lag of a month with an
-// error of a twentieth.
+// keptSamples is how many flushed LSNs are kept for each origin. That is enough to measure a lag of a month to within 5%.
 const keptSamples = 512
 
-// lags measures for how long each node has been behind each origin. It uses only positions that
-// this agent has read, with times of its own monotonic clock.
+// lags measures, as a duration, how far each node lags behind each origin. It uses only LSNs that this agent has read and its
+// own monotonic clock, so the servers' clocks do not matter.
 type lags struct {
 	mu      sync.Mutex
 	origins map[string]*originLog
 }
 
-// originLog is how an origin's log has grown, and how far the others have applied it.
+// originWAL tracks how an origin's WAL has grown, and how far the other nodes have applied it.
 type originLog struct {
 	log topology.LogEnd
-	// ends are the origin's flushed positions and when each was first seen, oldest first; read is
-	// the time of the last reading.
+	// ends are the origin's flushed LSNs with the time when each was first seen, oldest first. read is the time of the last
+	// reading. reached is the highest LSN that each node has applied or confirmed.
 	ends    []endSeen
 	read    time.Time
 	reached map[string]topology.LSN
-	// applied has the last transaction of the origin's that each node has applied, and wrote is when one of these last changed.
+	// applied is the LSN of the origin's last transaction that each node has applied. wrote is when one of these last advanced.
 	applied map[string]topology.LSN
 	wrote   time.Time
 }
@@ -40,8 +39,8 @@ type endSeen struct {
 
 func newLags() *lags { return &lags{origins: map[string]*originLog{}} }
 
-// record records an observation of the mesh. It skips nodes that are fenced off, because they may
-// be other servers.
+// record adds an observation. It ignores the WAL position of a fenced node, because a different server may be answering under
+// that name.
 func (l *lags) record(obs topology.Observation, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -70,8 +69,8 @@ func (c *originLog) noteApplied(node string, progress topology.LSN, now time.Tim
 	c.applied[node] = max(before, progress)
 }
 
-// grow records the end of an origin's log, and what the others have confirmed to its slots. The
-// latter also moves if nothing is written that is replicated.
+// grow records an origin's flushed LSN and the confirmed LSNs of its slots. Unlike a subscriber's progress, the confirmed LSN
+// also advances when the origin writes only WAL that is not replicated.
 func (l *lags) grow(origin topology.NodeState, now time.Time) {
 	if !origin.Reachable || origin.InRecovery || origin.Flushed == 0 {
 		return
@@ -94,8 +93,8 @@ func (l *lags) grow(origin topology.NodeState, now time.Time) {
 	}
 }
 
-// thin drops the least useful sample if there are too many: the one whose neighbours are closest
-// together for their age.
+// thin drops the least useful sample if there are too many: the one whose neighbours are closest together relative to their
+// age.
 func (c *originLog) thin() {
 	if len(c.ends) <= keptSamples {
 		return
@@ -110,9 +109,9 @@ func (c *originLog) thin() {
 	c.ends = slices.Delete(c.ends, at, at+1)
 }
 
-// of returns how long before its last reading the origin's log went beyond the node's position; it
-// may be longer if that was so at the first reading. It is unknown if no position of the node was
-// seen.
+// of returns a node's lag behind an origin: the time from when the origin's WAL first passed the node's position until the last
+// reading. The true lag may be longer if the node was already behind at the first reading. known is false if no position of the
+// node has been seen.
 func (l *lags) of(origin, node string) (lag time.Duration, known bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -127,13 +126,13 @@ func (l *lags) of(origin, node string) (lag time.Duration, known bool) {
 	return c.read.Sub(c.ends[i].at), true
 }
 
-// behindAfter is from what lag on a link counts as behind. On a sound link positions are confirmed within a second.
+// behindAfter is the lag at which a link counts as behind. On a healthy link, LSNs are confirmed within a second.
 const behindAfter = 5 * time.Second
 
 // walPage is XLOG_BLCKSZ.
 const walPage = 8192
 
-// behind returns the links of an observation on which changes have waited for that long.
+// behind returns the links that lag by behindAfter or more.
 func (l *lags) behind(obs topology.Observation) (links []planner.Direction) {
 	for _, to := range obs.Nodes {
 		for _, sub := range to.Subscriptions {
@@ -145,7 +144,7 @@ func (l *lags) behind(obs topology.Observation) (links []planner.Direction) {
 	return links
 }
 
-// ofOneWriter returns those of the links on which changes have waited only while at most one node was seen to write.
+// ofOneWriter returns those of the lagging links during whose lag at most one node was seen to write.
 func (l *lags) ofOneWriter(behind []planner.Direction, now time.Time) []planner.Direction {
 	return slices.DeleteFunc(slices.Clone(behind), func(link planner.Direction) bool {
 		lag, _ := l.of(link.Provider, link.Subscriber)
@@ -164,8 +163,8 @@ func (l *lags) writersSince(since time.Time) (n int) {
 	return n
 }
 
-// flows reports whether a link is not known to be behind. The WAL writer flushes whole pages, and nobody can confirm a
-// position in the middle of a record.
+// flows reports whether a link keeps up, as far as is known. It ignores flushed LSNs at a page boundary: the WAL writer flushes
+// whole pages, so such an LSN may be in the middle of a record, where no subscriber can confirm it.
 func (l *lags) flows(origin, node string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -175,7 +174,7 @@ func (l *lags) flows(origin, node string) bool {
 	})
 }
 
-// confirmed returns how far the node is known to have the origin's log; 0 if it is not.
+// confirmed returns the highest LSN of the origin that the node has applied or confirmed; 0 if unknown.
 func (l *lags) confirmed(origin, node string) topology.LSN {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -9,12 +9,12 @@ import (
 	"healer/topology"
 )
 
-// leftRows are the rows, by lost node, that runs of its recovery have removed to unblock apply
-// workers and have not compared. The next run finds the keys of the gap in the log again, but not
-// these. They are few, and comparing one again does no harm.
+// uncomparedRows has, for each lost node, the rows that runs of its recovery have removed to unblock apply workers and have not
+// compared yet. The next run finds the keys of the gap in the WAL again, but not these keys, so they are passed on in memory.
+// There are few of them, and comparing one twice does no harm.
 type leftRows map[string][]*keyset.Touched
 
-// take returns the rows that earlier runs have left.
+// take removes and returns the rows that earlier runs have left uncompared.
 func (l leftRows) take(p planner.Plan) []*keyset.Touched {
 	if p.Kind != planner.Recovery {
 		return nil
@@ -24,8 +24,8 @@ func (l leftRows) take(p planner.Plan) []*keyset.Touched {
 	return rows
 }
 
-// keep stores the rows that a run has left, unless it has failed because of them: their table may
-// be gone or have another key.
+// keep stores the rows that a run has left uncompared. It drops them if they may have caused the run to fail, because their
+// table is gone or has a different key.
 func (l leftRows) keep(p planner.Plan, out workflow.Outcome) {
 	f, failed := errors.AsType[*topology.Fault](out.Err)
 	if p.Kind != planner.Recovery || failed && (f.Code == "table_missing" || f.Code == "key_differs") {

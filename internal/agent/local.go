@@ -8,17 +8,17 @@ import (
 	"healer/topology"
 )
 
-// localNode looks after the slots and publications of the agent's own node.
+// localNode maintains the replication slots and publications of the agent's own node.
 type localNode struct {
 	*env
 	observer *observer
 	reporter *reporter
-	// keeper is nil where nothing is made on the node.
+	// keeper is nil in mode observe and on a witness.
 	keeper *keeper.Keeper
 }
 
-// startKeeper starts the keeper of this node's recovery slots. In mode observe nothing is made on
-// any server, and a witness has no node.
+// startKeeper starts the keeper of this node's recovery slots. It does nothing in mode observe, where Healer creates nothing on
+// any server, or on a witness, which has no server.
 func (l *localNode) startKeeper(ctx context.Context, unverified func() topology.LSN) (err error) {
 	if l.cfg.Mode == config.ModeObserve || l.witness {
 		return nil
@@ -41,7 +41,8 @@ func (l *localNode) startKeeper(ctx context.Context, unverified func() topology.
 	return nil
 }
 
-// safePoint asks the keeper, which knows only this node's history.
+// safePoint returns keeper.Newest: how far a slot on the source can be advanced without passing a transaction of the origin
+// after from. The keeper knows this only if the source is the agent's own node.
 func (l *localNode) safePoint(source, origin string, from topology.LSN) (topology.LSN, bool) {
 	if source != l.node || l.keeper == nil {
 		return 0, false
@@ -49,7 +50,7 @@ func (l *localNode) safePoint(source, origin string, from topology.LSN) (topolog
 	return l.keeper.Newest(origin, from)
 }
 
-// wakeKeeper has the slots looked at now.
+// wakeKeeper makes the keeper check the slots immediately.
 func (l *localNode) wakeKeeper() {
 	if l.keeper != nil {
 		l.keeper.Wake()
@@ -63,7 +64,7 @@ func (l *localNode) stopKeeper(context.Context) error {
 	return nil
 }
 
-// start starts the loops beside the keeper.
+// start starts the loops that run in addition to the keeper.
 func (l *localNode) start(ctx context.Context) {
 	l.background.Go(func() { l.keepPublications(ctx) })
 	if l.keeper != nil {

@@ -8,18 +8,17 @@ import (
 	"healer/topology"
 )
 
-// logEnds has the latest known end of each node's log. It implements gossip.Logs, so none of its
-// methods may block.
+// walEnds holds the latest known flushed LSN of each node. It implements gossip.Logs, so none of its methods may block.
 //
-// Reports of agents count only for the log that is known. Only a reading of the server, with nobody
-// fenced off from it, shows that another one has taken its place. So the last report about a lost
-// node stays, whatever returns under its name.
+// Reports from other agents are accepted only if they continue the WAL that is already known. Only a direct reading of a server
+// that is not fenced can establish that a different server has taken over a node's name. So the last report about a lost node
+// is kept, whichever server returns under its name.
 type logEnds struct {
 	mu sync.Mutex
 	// own is this agent's last reading of its own node.
 	own   topology.LogEnd
 	known map[string]topology.LogEnd
-	// grown is called when a node's log has grown; it must not block.
+	// grown is called when a node's WAL has grown. It must not block.
 	grown func()
 }
 
@@ -43,15 +42,15 @@ func (l *logEnds) All() map[string]topology.LogEnd {
 	return maps.Clone(l.known)
 }
 
-// of returns the end of a node's log; zero if unknown.
+// of returns the end of a node's WAL; zero if unknown.
 func (l *logEnds) of(node string) topology.LogEnd {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.known[node]
 }
 
-// positions are the ends of all nodes' logs; nil if one of the nodes was not readable, or has no end that
-// is known. While they stay the same, nobody has changed a table.
+// positions returns the flushed LSN of every node, or nil if a node was unreachable or its LSN is unknown. While the result
+// stays the same, no table has been changed.
 func (l *logEnds) positions(obs topology.Observation) map[string]topology.LSN {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -66,8 +65,8 @@ func (l *logEnds) positions(obs topology.Observation) map[string]topology.LSN {
 	return out
 }
 
-// Hear implements gossip.Logs. Within one life of a server the log only grows. A later life counts
-// if it continues after the earlier one. An earlier one, which others may still report, never
+// Hear implements gossip.Logs. Between two restarts of a server, its flushed LSN only grows. A report from after a restart is
+// accepted if it continues the earlier WAL. A report from before the restart, which other agents may still be passing on, never
 // replaces a later one.
 func (l *logEnds) Hear(node string, end topology.LogEnd) {
 	l.mu.Lock()

@@ -7,7 +7,7 @@ import (
 	"healer/topology"
 )
 
-// ownEntry returns this agent's entry in the cluster file: a node or a witness.
+// ownEntry returns this agent's entry in the configuration file, which is either a node or a witness.
 func ownEntry(o Options) (config.Witness, error) {
 	n, isNode := o.Config.Node(o.Node)
 	w, isWitness := o.Config.Witness(o.Node)

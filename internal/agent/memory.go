@@ -14,12 +14,12 @@ import (
 	"healer/topology"
 )
 
-// memory keeps, across restarts of the agent, what cannot be read from a node once it is lost. It
-// is an aid: the planner refuses where it needs something that is unknown.
+// memory stores, across restarts of the agent, what can no longer be read once a node is lost. Healer can work without it: the
+// planner refuses to act when it needs a fact that is unknown.
 type memory struct {
 	path string
 	log  *slog.Logger
-	// ends are the ends of the nodes' logs, which other agents report at any time.
+	// ends has the nodes' flushed LSNs, which other agents may report at any time.
 	ends *logEnds
 
 	mu    sync.Mutex
@@ -31,23 +31,22 @@ type memory struct {
 // remembered is the content of memory.json.
 type remembered struct {
 	Nodes map[string]topology.Memory `json:"nodes"`
-	// Providers has the provider of each subscription for which it was found. The keys are the
-	// engine's.
+	// Providers has the provider of each subscription, where it has been identified. The engine defines the keys.
 	Providers map[string]string `json:"providers"`
 	// Feeds has, by provider and slot, the subscriber that reads from the slot.
 	Feeds map[string]map[string]string `json:"feeds,omitempty"`
 	// Failures has, by node and subscription, how often its workers had failed when it was last
 	// seen enabled.
 	Failures map[string]map[uint32]int64 `json:"failures,omitempty"`
-	// Replayed has, by node and subscription, the last crash for which the node was marked for a
-	// comparison, as in topology.Subscription.
+	// Replayed has, by node and subscription, the last crash for which the node was marked for a comparison. See
+	// topology.Subscription.Replayed.
 	Replayed map[string]topology.LSN `json:"replayed,omitempty"`
-	// Lives are the detector's: each node's identity and episode.
+	// Lives is the detector's state: each node's identity and episode.
 	Lives map[string]detector.Prior `json:"lives"`
-	// Sightings has, by returned node and by survivor that was fenced off from it then, the end of
-	// the node's log as it was first read.
+	// Sightings has the end of a returned node's WAL when it was first read after its return. It is keyed by that node, and by
+	// each survivor that had fenced it at the time.
 	Sightings map[string]map[string]planner.Sighting `json:"sightings,omitempty"`
-	// Ends has the end of each node's log, as far as it is known.
+	// Ends has the last known flushed LSN of each node.
 	Ends map[string]topology.LogEnd `json:"ends,omitempty"`
 }
 
@@ -89,8 +88,8 @@ func (m *memory) nodes(names []string) map[string]topology.Memory {
 	return out
 }
 
-// learn updates what is remembered of a node. Positions only grow within one identity, so a late
-// reading never replaces a newer one.
+// learn updates what is remembered of a node. For one system identifier LSNs only grow, so a delayed reading never replaces a
+// newer one.
 func (m *memory) learn(name string, now topology.Memory) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -124,9 +123,9 @@ func (m *memory) learnProof(name string, proof topology.Proof) {
 	m.state.Nodes[name] = known
 }
 
-// updateRewound records for each node that was read the evidence that it continues from an older
-// state, before its log grows past that. The record is removed if the node is another one, or no
-// node reads from it as before.
+// updateRewound records the evidence that a node has been reset to an older state. That has to be stored, because the evidence
+// disappears once the node's WAL has grown past its former end. The record is removed when the node is a different server, or
+// when no node subscribes to it as before.
 func (m *memory) updateRewound(w planner.World) {
 	for _, n := range w.Observation.Nodes {
 		was := m.node(n.Name)
@@ -145,7 +144,7 @@ func (m *memory) updateRewound(w planner.World) {
 	}
 }
 
-// providers returns a copy of the resolved subscriptions.
+// providers returns a copy of the known provider of each subscription.
 func (m *memory) providers() map[string]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -179,7 +178,7 @@ func (m *memory) learnFeeds(now map[string]map[string]string) {
 	m.dirty = true
 }
 
-// failures returns a copy of how often the workers of subscriptions had failed.
+// failures returns a copy of the failure counts of the subscriptions' workers.
 func (m *memory) failures() map[string]map[uint32]int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -196,7 +195,7 @@ func (m *memory) learnFailures(now map[string]map[uint32]int64) {
 	m.dirty = true
 }
 
-// crashes returns those that were dealt with; the map is not changed afterwards.
+// crashes returns the crashes that have been handled. The returned map is never modified afterwards.
 func (m *memory) crashes() map[string]topology.LSN {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -214,7 +213,7 @@ func (m *memory) learnCrash(c planner.Crash) {
 	m.state.Replayed, m.dirty = now, true
 }
 
-// lives returns a copy of what the detector knew.
+// lives returns a copy of the detector's stored state.
 func (m *memory) lives() map[string]detector.Prior {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -238,7 +237,7 @@ func (m *memory) sightings() map[string]map[string]planner.Sighting {
 	return m.state.Sightings
 }
 
-// learnSightings stores them; they are not changed afterwards.
+// learnSightings stores the first readings of returned nodes. The caller must not modify the map afterwards.
 func (m *memory) learnSightings(now map[string]map[string]planner.Sighting) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -270,7 +269,7 @@ func (m *memory) save() {
 	m.dirty, m.saved = false, time.Now()
 }
 
-// savedBefore reports whether the file is at least that old.
+// savedBefore reports whether the last save was at least age ago.
 func (m *memory) savedBefore(age time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

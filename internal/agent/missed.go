@@ -20,35 +20,38 @@ import (
 	"healer/topology"
 )
 
-// missedLimit bounds each part of resumeMissed, which other work of the agent waits for.
+// missedLimit is the timeout for each stage of resumeMissed. It is short, because the reconcile loop is blocked meanwhile.
 const missedLimit = 10 * time.Second
 
-// appliedPoll is how often a subscription is looked at until it has passed a transaction.
+// appliedPoll is the polling interval while waiting for a subscription to apply a transaction.
 const appliedPoll = 10 * time.Millisecond
 
-// missed are rows that the apply worker of a subscription to provider has to update and does not find.
+// missed holds the rows that an apply worker on node has to update but cannot find. provider is the provider of its
+// subscription.
 type missed struct {
 	node, provider string
 	rows           []engine.MissedRow
-	// group is the node and the provider, with sessions that are held until release.
+	// group consists of the node and the provider. Its sessions stay open until release is called.
 	group   *mesh.Group
 	release func()
 	repair  *repairs.Repair
-	// tables are those that the two replicate; nil until they are needed.
+	// tables are the tables that the two nodes replicate; nil until they are needed.
 	tables []mesh.Table
-	// lacked is a time at which the provider lacked the rows that were lent, although it had every
-	// change that was committed before.
+	// placeholders are the rows that are inserted only temporarily. lacked is a time at which the provider did not have them,
+	// although it had applied every change committed before that time.
 	lacked time.Time
 	lent   []engine.MissedRow
 }
 
-// resumeMissed enables a subscription whose apply worker does not find a row that is not just late.
-// After a crash Spock may have deleted it with a DELETE that it applied again: then the provider has
-// the row, and it is copied. Where the provider lacks it too, it was deleted: it is put there for the
-// one transaction, which does everything else that it has to do, and is removed at once.
+// resumeMissed enables a subscription whose apply worker has stopped at a missing row, where the row is not merely delayed.
+// There are two cases:
+//   - The provider has the row. After a crash, Spock may have applied an old DELETE a second time. The row is copied from the
+//     provider.
+//   - The provider lacks the row too, so it really was deleted. A placeholder is inserted, so that the rest of the transaction
+//     can be applied, and is removed immediately afterwards.
 //
-// The provider must first have every change that the node may have applied. All rows are compared
-// afterwards, because this may be interrupted.
+// Before that, the provider must have applied every change that this node may have applied. All rows are compared afterwards,
+// because the procedure may be interrupted.
 func (c *chores) resumeMissed(ctx context.Context, w planner.World, r planner.Resumption, tried planner.Attempts) (done bool, err error) {
 	sub := r.Subscription
 	resume := func() (bool, error) { return c.engine.Resume(ctx, c.node, sub.Name) }
@@ -57,11 +60,11 @@ func (c *chores) resumeMissed(ctx context.Context, w planner.World, r planner.Re
 		return resume()
 	}
 	defer func() { m.release() }()
-	// Also if ctx has ended: nobody else knows that the rows are only lent.
+	// Remove the placeholders even if ctx has ended, because nothing else knows that they are temporary.
 	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*missedLimit)
 	defer cancel()
 	if err := c.bring(ctx, w, m); err != nil {
-		err = errors.Join(err, m.takeBack(removing)) // some may be there
+		err = errors.Join(err, m.takeBack(removing)) // some may have been inserted
 		done, again := resume()
 		return done, errors.Join(err, again)
 	}
@@ -76,8 +79,7 @@ func (c *chores) resumeMissed(ctx context.Context, w planner.World, r planner.Re
 	return done, errors.Join(err, m.takeBack(removing))
 }
 
-// awaitPassed returns when the subscription has passed the transaction at which it had stopped, or does
-// not do so in time.
+// awaitPassed waits, for at most missedLimit, until the subscription has applied the transaction at which it had stopped.
 func (c *chores) awaitPassed(ctx context.Context, sub topology.Subscription) {
 	ctx, cancel := context.WithTimeout(ctx, missedLimit)
 	defer cancel()
@@ -89,7 +91,7 @@ func (c *chores) awaitPassed(ctx context.Context, sub topology.Subscription) {
 	}
 }
 
-// bring copies the missed rows from the provider, and lends those that it lacks.
+// provideMissedRows copies the missing rows from the provider, and inserts placeholders for those that the provider lacks too.
 func (c *chores) bring(ctx context.Context, w planner.World, m *missed) error {
 	ctx, cancel := context.WithTimeout(ctx, missedLimit)
 	defer cancel()
@@ -127,8 +129,8 @@ func (c *chores) bring(ctx context.Context, w planner.World, m *missed) error {
 	return unblock.Lend(ctx, m.repair.Peer(group.Nodes[0], conns[0]), m.provider, lent)
 }
 
-// copy puts the rows on the node that the provider has. lent are those that both lack. A row that has
-// reached the node meanwhile may be deleted on the provider, and must not come back there.
+// copy copies to the node the missing rows that the provider has, and collects in m.placeholders those that both lack. It never
+// copies in the other direction: a row that has reached the node in the meantime may have been deleted on the provider.
 func (m *missed) copy(ctx context.Context) error {
 	for _, row := range m.rows {
 		set := bykey.RowSet{Table: row.TableName, KeyColumns: row.Columns, Keys: []keyset.Key{row.Key}}
@@ -157,8 +159,9 @@ func (m *missed) lacks(row rowsync.Difference) bool {
 	return slices.ContainsFunc(row.Versions, func(v rowsync.Version) bool { return v.Node == m.node && v.Copies == 0 })
 }
 
-// supply writes a row together with the parents that the node lacks, and theirs in turn. The provider has had every
-// deletion that the node may have applied, so a parent that it still has is to exist.
+// supply copies a row to the node, together with all rows that it references, directly or indirectly, and that the node lacks.
+// The provider has applied every deletion that the node may have applied, so a referenced row that the provider still has
+// should exist.
 func (m *missed) supply(ctx context.Context, row bykey.RowSet) error {
 	conns, _, err := m.group.Sessions(ctx) // they are held
 	if err != nil {
@@ -190,7 +193,8 @@ func (m *missed) supply(ctx context.Context, row bykey.RowSet) error {
 	return m.write(ctx, all...)
 }
 
-// wants reports whether the node lacks a parent that replication should have given it, and gives that its columns.
+// wants reports whether the node lacks a referenced row that it should have received by replication. It also fills in
+// parent.Columns.
 func (m *missed) wants(ctx context.Context, parent *bykey.RowSet) (_ bool, err error) {
 	if m.tables == nil {
 		if m.tables, err = m.group.Tables(ctx); err != nil {
@@ -206,8 +210,8 @@ func (m *missed) wants(ctx context.Context, parent *bykey.RowSet) (_ bool, err e
 	return len(differing) > 0 && m.lacks(differing[0]) && differing[0].Winner == m.provider, err
 }
 
-// compare returns the rows that were not equal on the two nodes. It waits for no barrier: nothing passes the
-// subscription, which is disabled.
+// compare returns the rows that differ between the two nodes, and with repair also repairs them. It does not wait for
+// replication to catch up, because the subscription is disabled.
 func (m *missed) compare(ctx context.Context, repair bool, sets ...bykey.RowSet) ([]rowsync.Difference, error) {
 	res, err := rowsync.Run(ctx, m.group, rowsync.Rows(nil, sets...), rowsync.Mode{
 		Permit: m.repair, Options: rowsync.Options{Repair: repair, Barrier: func(context.Context) error { return nil }},
@@ -215,7 +219,7 @@ func (m *missed) compare(ctx context.Context, repair bool, sets ...bykey.RowSet)
 	return res.Report.Differences, err
 }
 
-// write repairs rows. It fails if a constraint refuses one.
+// write repairs rows. It fails if one of them violates a constraint.
 func (m *missed) write(ctx context.Context, sets ...bykey.RowSet) error {
 	found, err := m.compare(ctx, true, sets...)
 	if at := slices.IndexFunc(found, func(d rowsync.Difference) bool { return d.Problem != "" }); err == nil && at >= 0 {
@@ -224,7 +228,8 @@ func (m *missed) write(ctx context.Context, sets ...bykey.RowSet) error {
 	return err
 }
 
-// takeBack removes the lent rows, unless the provider has them by now. One that others reference stays, with an error.
+// removePlaceholders deletes the placeholder rows, except those that the provider has in the meantime. If other rows reference
+// a placeholder, it is kept and an error is returned.
 func (m *missed) takeBack(ctx context.Context) (failed error) {
 	for _, row := range m.lent {
 		err := m.write(ctx, bykey.RowSet{

@@ -14,7 +14,7 @@ import (
 	"healer/topology"
 )
 
-// observer reads the mesh, and keeps what readings show over time.
+// observer reads the state of all nodes, and tracks what successive observations show.
 type observer struct {
 	*env
 	detector *detector.Detector
@@ -29,11 +29,11 @@ type observer struct {
 	facts  *facts
 	flows  *flow.Monitor
 	disk   walDisk
-	// before is the observation of the last pass; only learn uses it.
+	// before is the observation of the previous pass. Only learn uses it.
 	before topology.Observation
 }
 
-// start starts the loops that follow verdicts and observations. The scheduler sets the pace of the latter.
+// start starts the loops that react to new verdicts and observations. The scheduler determines how often the mesh is observed.
 func (o *observer) start(ctx context.Context, ownChanged func()) {
 	o.background.Go(func() { o.watchVerdicts(ctx, ownChanged) })
 	o.background.Go(func() { o.watchFlows(ctx) })
@@ -48,11 +48,11 @@ func (o *observer) start(ctx context.Context, ownChanged func()) {
 // observe reads the mesh.
 func (o *observer) observe(ctx context.Context) topology.Observation { return o.read(ctx, false) }
 
-// glance reads a steady mesh.
+// glance reads the mesh cheaply, on the assumption that only LSNs have changed.
 func (o *observer) glance(ctx context.Context) topology.Observation { return o.read(ctx, true) }
 
-// read makes an observation. A server that hangs would delay that for seconds, so if a node is judged
-// failed meanwhile, it starts again without that node.
+// read makes an observation. A hanging server would delay it for seconds, so if the detector declares a node failed in the
+// meantime, read starts again without that node.
 func (o *observer) read(ctx context.Context, glance bool) (obs topology.Observation) {
 	for again := true; again; again = again && ctx.Err() == nil {
 		lost := failed(o.detector.Verdicts())
@@ -75,8 +75,8 @@ func (o *observer) read(ctx context.Context, glance bool) (obs topology.Observat
 	return obs
 }
 
-// unlessLost calls read, and cancels it if a node is judged failed that is not in lost. It reports
-// whether one was.
+// unlessLost calls read, and cancels it if the detector declares a node failed that is not in lost. It reports whether that
+// happened.
 func unlessLost(ctx context.Context, lost []string, watch func(context.Context) <-chan detector.Verdict, read func(context.Context) topology.Observation) (topology.Observation, bool) {
 	limited, giveUp := context.WithCancelCause(ctx)
 	var late atomic.Bool
@@ -96,7 +96,7 @@ func unlessLost(ctx context.Context, lost []string, watch func(context.Context) 
 	return obs, late.Load()
 }
 
-// failed lists the nodes that are judged failed.
+// failed returns the nodes that the detector has declared failed.
 func failed(verdicts []detector.Verdict) []string {
 	var out []string
 	for _, v := range verdicts {
@@ -107,12 +107,11 @@ func failed(verdicts []detector.Verdict) []string {
 	return out
 }
 
-// fresh has the mesh observed again for a status request, unless it just was, and waits for that a
-// moment.
+// fresh is called for a status request. Unless the last observation is recent, it requests a new one and waits briefly for it.
 func (o *observer) fresh(ctx context.Context) {
 	newer := o.view.newer()
 	if o.view.steady.Load() {
-		o.passes.soon() // who asks again gets what glances do not show
+		o.passes.soon() // a full observation, so that the next request sees what a glance omits
 	}
 	if at := o.view.observedAt(); at.IsZero() || time.Since(at) < 3*activePause/2 {
 		return
@@ -127,8 +126,8 @@ func (o *observer) fresh(ctx context.Context) {
 	}
 }
 
-// watchFlows judges the links after each observation. It has a loop of its own, so that the search
-// for a cause never delays a recovery.
+// watchFlows checks after each observation whether each link delivers changes. It has its own loop, so that diagnosing a
+// stopped link never delays a recovery.
 func (o *observer) watchFlows(ctx context.Context) {
 	for {
 		newer := o.view.newer()
@@ -139,7 +138,8 @@ func (o *observer) watchFlows(ctx context.Context) {
 		if o.flows.Watchful() {
 			o.passes.soon()
 		}
-		// Passes may follow each other at once, and pulses so close together would show no work.
+		// Passes can follow each other immediately, and two samples that close together would show no progress on a working
+		// link.
 		if postgres.Pause(ctx, activePause/2) != nil {
 			return
 		}

@@ -13,19 +13,20 @@ import (
 )
 
 const (
-	// holdWithin is how long a successor tries to hold a link. Its clients wait meanwhile.
+	// holdWithin is how long a new primary tries to pause a link. It is short, because clients are waiting meanwhile.
 	holdWithin = 500 * time.Millisecond
-	// holdLimit is how long a link stays held while its subscriber applies nothing of any node.
+	// holdLimit is how long a link stays paused if its subscriber applies nothing from any node.
 	holdLimit = 10 * time.Second
 )
 
-// order holds the links of nodes that are behind when a term begins, and lets them go on. Each agent does the latter, so
-// that no hold depends on the one that made it.
+// termOrder makes each node apply the old primary's transactions before the new primary's. When a term begins, it holds
+// (pauses) the links from the new primary to nodes that are still behind the old one, and releases them once those nodes have
+// caught up. Every agent releases links, so that none stays paused if the agent that paused it dies.
 type order struct {
 	*env
 	observer func() *observer
 	passes   *passes
-	// due makes run read the mesh without waiting for the reconcile loop.
+	// A signal on due makes run observe the mesh without waiting for the reconcile loop.
 	due chan struct{}
 }
 
@@ -40,7 +41,7 @@ func (o *order) hold(ctx context.Context, links []primary.Link) {
 	signal(o.due)
 }
 
-// run follows the nodes that are behind, until ctx ends.
+// run watches the nodes that are behind the previous primary, until ctx ends.
 func (o *order) run(ctx context.Context) {
 	for {
 		select {
@@ -56,7 +57,7 @@ func (o *order) run(ctx context.Context) {
 	}
 }
 
-// follow reads the mesh again and again while a link is held.
+// follow observes the mesh repeatedly for as long as a link is held, and releases each link when its subscriber has caught up.
 func (o *order) follow(ctx context.Context, before planner.World) {
 	moved := time.Now()
 	for began := moved; postgres.Pause(ctx, min(max(time.Since(began)/4, catchUpSoonest), activePause)) == nil; {
@@ -76,7 +77,8 @@ func (o *order) follow(ctx context.Context, before planner.World) {
 	}
 }
 
-// carryOut removes marks before it releases links: afterwards nothing can be proven any more. What fails is tried again.
+// apply removes the marks of nodes that are proven to have applied the terms in order, and then releases links. It has to be in
+// that sequence, because the order cannot be proven after a release. Whatever fails is retried after the next observation.
 func (o *order) carryOut(ctx context.Context, judged primary.Order) {
 	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
 	defer cancel()
@@ -105,7 +107,7 @@ func advanced(before, now topology.Observation, held []primary.Link) bool {
 	return false
 }
 
-// signal wakes the reader of a channel with room for one value, unless it is woken already.
+// signal sends on a channel with a buffer of one, unless a signal is already pending.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

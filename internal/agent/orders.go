@@ -11,14 +11,14 @@ import (
 	"healer/planner"
 )
 
-// orders are what operators allow: by the cluster's file, and by the commands that are in force.
+// orders reports what operators allow, according to the configuration file and the commands that are in force.
 type orders struct {
 	*env
 	control  *control.Store
 	detector *detector.Detector
 }
 
-// current returns them as the planner takes them.
+// current returns the orders as input for the planner.
 func (ord *orders) current() planner.Orders {
 	o := planner.Orders{Policy: ord.policy(), Approved: map[string][]string{}, MaintainedUntil: map[string]time.Time{}}
 	for _, e := range ord.control.Entries() {
@@ -41,7 +41,7 @@ func (ord *orders) current() planner.Orders {
 	return o
 }
 
-// suspended are the nodes in maintenance.
+// suspended returns the nodes that are under maintenance.
 func suspended(store *control.Store) map[string]detector.Suspension {
 	out := map[string]detector.Suspension{}
 	for _, e := range store.Active(time.Now()) {
@@ -64,17 +64,17 @@ func maintenanceText(e control.Entry) string {
 	return text
 }
 
-// cappedText is why two nodes without a witness are not healed without an operator.
+// adviceOnlyText explains why a cluster of two nodes without a witness is not healed automatically.
 const cappedText = "two nodes without a witness cannot tell a lost node from a lost network link"
 
-// capped reports whether the file asks for more than the cluster allows: the verdict of one of two
-// nodes is not a majority. With quorum half the operator has accepted that.
+// adviceOnly reports whether mode auto has to be reduced to advise, because one of two nodes without a witness is not a
+// majority. An operator can accept that risk with detection.quorum: half.
 func (ord *orders) capped() bool {
 	return len(ord.cfg.Nodes) == 2 && len(ord.cfg.Witnesses) == 0 && ord.cfg.Detection.Quorum == config.QuorumMajority &&
 		ord.cfg.Mode == config.ModeAuto
 }
 
-// policy is what the operators allow at present.
+// policy returns what operators currently allow.
 func (ord *orders) policy() planner.Policy {
 	p := planner.Policy{
 		Mode: planner.Mode(ord.cfg.Mode), Quorum: planner.Quorum(ord.cfg.Detection.Quorum),
@@ -94,7 +94,7 @@ func (ord *orders) policy() planner.Policy {
 	return p
 }
 
-// maintained are the nodes under maintenance, sorted.
+// maintained returns the nodes under maintenance, sorted.
 func (ord *orders) maintained() []string { return slices.Sorted(maps.Keys(suspended(ord.control))) }
 
 // paused reports whether the healing of the node, or of all, is paused.
@@ -117,8 +117,8 @@ func (ord *orders) cancellations(node string) []control.Entry {
 	return out
 }
 
-// endCancellations ends the cancellations for nodes that take part again: they do not apply to the
-// next loss.
+// endCancellations ends the cancellations for nodes that are back in the mesh, so that they do not apply to the next loss of
+// the node.
 func (ord *orders) endCancellations(nodes []string) {
 	for _, node := range nodes {
 		for _, e := range ord.cancellations(node) {

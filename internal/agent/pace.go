@@ -12,49 +12,49 @@ import (
 )
 
 const (
-	// activePause is the pause between passes while anything changes. It is the longest delay of
-	// what no verdict reports.
+	// activePause is the pause between passes while anything is changing. It is also the longest delay in noticing a change
+	// that the detector does not report.
 	activePause = time.Second
-	// restPause is the pause if nothing changes. It delays only what neither a verdict nor a node's
-	// log shows, such as a dropped slot or a stopped worker.
+	// restPause is the pause between passes on an idle mesh. It only delays noticing changes that neither the detector nor a
+	// node's WAL shows, such as a dropped slot or a stopped worker.
 	restPause = 10 * time.Second
 	// restAfter is how long nothing must have changed before restPause applies.
 	restAfter = 15 * time.Second
-	// steadyAfter is how long a mesh must have been written, with nothing else changing, to count as steady.
+	// steadyAfter is how long a mesh must have had writes, and no other change, to count as steady.
 	steadyAfter = 4 * time.Second
-	// comparedPause is the pause on a steady mesh whose rows are compared continuously. That covers the short delays of
-	// a link which it may hide.
+	// comparedPause is the pause on a steady mesh whose rows are compared continuously. The longer pause may hide a short delay
+	// of a link, but the comparison catches any difference that results.
 	comparedPause = 2 * time.Second
 	// freshWait is how long a status request waits for a new observation.
 	freshWait = 300 * time.Millisecond
 )
 
-// pace decides how soon the mesh is observed again, and how closely. Only the reconcile loop uses it.
+// pace decides how soon the mesh is observed again, and in how much detail. Only the reconcile loop uses it.
 type pace struct {
 	// steadyPause is the pause on a steady mesh.
 	steadyPause time.Duration
 
 	shape string
-	// since is when the shape last changed, stirred when the mesh was last seen to be idle or not in order.
+	// since is when the result of shapeOf last changed. unsteadyAt is when the mesh was last seen idle, lagging or unhealthy.
 	since, stirred time.Time
 	before         topology.Observation
 }
 
-// gait is how the loop goes on.
+// cadence says when and how the reconcile loop observes next.
 type gait struct {
 	pause time.Duration
-	// steady is set if the mesh is written, and all its links keep up. Then a glance shows what changes, and it is
-	// no news that a log grows.
+	// steady is true if the mesh has writes and all links keep up. A glance is then enough, and growing WAL does not trigger an
+	// early pass.
 	steady bool
 }
 
-// after is the gait after a pass that has found this.
+// after returns the cadence that follows a pass with this result.
 func (p *pace) after(w planner.World) gait {
 	if now := shapeOf(w); now != p.shape {
 		p.shape, p.since, p.stirred = now, w.Now, w.Now
 	}
-	// New progress has to be observed twice: before that, the provider could go back behind it
-	// unnoticed.
+	// After progress has advanced, the mesh has to be observed once more before it counts as idle. Until then, the provider
+	// could be reset to before that LSN without this being noticed.
 	moved := !maps.Equal(appliedOf(w.Observation), appliedOf(p.before))
 	if !moved || !atRest(w) || !keepsUp(w, p.before) {
 		p.stirred = w.Now
@@ -69,7 +69,7 @@ func (p *pace) after(w planner.World) gait {
 	return gait{pause: activePause}
 }
 
-// keepsUp reports whether each node has by now what the others had written at an earlier observation.
+// keepsUp reports whether each node now has everything that the others had written at the earlier observation.
 func keepsUp(w planner.World, before topology.Observation) bool {
 	for _, from := range w.Observation.Nodes {
 		was, _ := before.Node(from.Name)
@@ -84,8 +84,7 @@ func keepsUp(w planner.World, before topology.Observation) bool {
 	return true
 }
 
-// atRest reports whether every node takes part, none was replaced, and nothing of any loss is left
-// to do.
+// atRest reports whether every node takes part in the mesh, and no comparison is pending.
 func atRest(w planner.World) bool {
 	for _, n := range w.Observation.Nodes {
 		if !takesPart(w, n.Name) || w.ComparisonPending(n.Name) {
@@ -95,12 +94,12 @@ func atRest(w planner.World) bool {
 	return true
 }
 
-// takesPart reports whether the node is alive, is the one that the others know, and exchanges changes with them.
+// takesPart reports whether a node is up, is the same server that the others know, and replicates with them.
 func takesPart(w planner.World, node string) bool {
 	return w.Alive(node) && !w.Fenced(node) && !w.Replaced(node) && !w.Unproven(node)
 }
 
-// appliedOf is the progress of each subscription.
+// appliedOf returns the progress of each subscription.
 func appliedOf(obs topology.Observation) map[string]topology.LSN {
 	out := map[string]topology.LSN{}
 	for _, n := range obs.Nodes {
@@ -111,7 +110,7 @@ func appliedOf(obs topology.Observation) map[string]topology.LSN {
 	return out
 }
 
-// shapeOf is the observation without positions, which always move.
+// shapeOf summarises an observation without the LSNs, which change all the time.
 func shapeOf(w planner.World) string {
 	var b strings.Builder
 	for _, n := range w.Observation.Nodes {
@@ -126,20 +125,20 @@ func shapeOf(w planner.World) string {
 	return b.String()
 }
 
-// passes lets other parts of the agent call for a pass of the reconcile loop.
+// passes lets other components request a pass of the reconcile loop.
 type passes struct{ atOnce, early, grown chan struct{} }
 
 func newPasses() *passes {
 	return &passes{atOnce: make(chan struct{}, 1), early: make(chan struct{}, 1), grown: make(chan struct{}, 1)}
 }
 
-// now begins the next pass at once; several calls make one pass.
+// now starts the next pass immediately. Several calls in a row result in one pass.
 func (p *passes) now() { ring(p.atOnce) }
 
-// soon makes the next pass begin within activePause of the last one, and read the mesh in full.
+// soon makes the next pass start within activePause of the last one, with a full observation.
 func (p *passes) soon() { ring(p.early) }
 
-// written is soon, unless the mesh is steady.
+// written is called when a node's WAL has grown. It acts like soon, unless the mesh is steady.
 func (p *passes) written() { ring(p.grown) }
 
 func ring(bell chan<- struct{}) {
@@ -149,8 +148,8 @@ func ring(bell chan<- struct{}) {
 	}
 }
 
-// await waits until the next pass has to begin, given the start of the last one, or until ctx ends. It reports whether
-// a glance is enough for that pass.
+// await waits until the next pass is due or ctx ends. began is the start of the last pass. It reports whether a glance is
+// enough for the next pass.
 func (p *passes) await(ctx context.Context, began time.Time, g gait) (glance bool) {
 	next := time.NewTimer(g.pause - time.Since(began))
 	defer next.Stop()

@@ -16,12 +16,12 @@ import (
 	"healer/postgres/probe"
 )
 
-// lastEvents is how long a stopping agent waits for the stream to take its last events. If all
-// agents stop at the same time nobody takes them, and the outbox keeps them for the next start.
+// lastEvents is how long a stopping agent waits for the stream to accept its last events. If all agents stop at the same time,
+// no stream is available, and the events stay in the outbox until the next start.
 const lastEvents = time.Second
 
-// openEvents starts the embedded NATS server, unless there is an external one, and connects to it.
-// It does not wait for a cluster or a stream.
+// openEvents starts the embedded NATS server, unless an external one is configured, and connects to NATS. It does not wait for
+// the NATS cluster or the stream to be ready.
 func (a *Agent) openEvents(ctx context.Context, _ Options) (err error) {
 	dial := broker.Dial(a.cfg, "healer-"+a.node)
 	dial.Log = a.log
@@ -99,8 +99,8 @@ func (a *Agent) openBroker(ctx context.Context) error {
 	return nil
 }
 
-// brokers are the addresses at which the embedded NATS servers connect to each other. With an
-// external NATS there are as many empty ones as nodes.
+// brokers returns the addresses at which the embedded NATS servers connect to each other. With an external NATS it returns one
+// empty string for each node.
 func (a *Agent) brokers() []string {
 	var routes []string
 	for i, m := range a.cfg.Members() {
@@ -154,8 +154,7 @@ func (a *Agent) openDetector(ctx context.Context, _ Options) error {
 	if err := a.detector.Start(ctx); err != nil {
 		return err
 	}
-	// An agent that is stopped on purpose announces it. Otherwise its peers would count a silent
-	// member.
+	// An agent announces a planned stop. Otherwise the other agents would count it as a member that has gone silent.
 	a.onClose("detector", a.detector.Leave)
 	return nil
 }
@@ -163,7 +162,7 @@ func (a *Agent) openDetector(ctx context.Context, _ Options) error {
 // eventSource gives the API its streams of events from the bus.
 type eventSource struct{ bus events.Subscriber }
 
-// Events implements api.EventSource. Each reader has its own subscription, which waits for it.
+// Events implements api.EventSource. Each reader gets its own subscription, which blocks until the reader takes the next event.
 func (s eventSource) Events(ctx context.Context, f events.Filter) (<-chan events.Event, error) {
 	out := make(chan events.Event)
 	stop, err := s.bus.Subscribe(ctx, f, func(e events.Event) {

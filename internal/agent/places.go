@@ -8,13 +8,13 @@ import (
 	"healer/internal/setup/listen"
 )
 
-// places are the addresses at which the agent listens. The file has the addresses for the others;
-// on the agent's own host they may differ.
+// listenAddrs are the addresses at which the agent listens. They may differ from the addresses in the configuration file, which
+// are those that other hosts connect to.
 type places struct {
 	gossip, api, client, route listen.Place
 }
 
-// openPlaces finds the addresses to listen at, before any port is opened.
+// resolveListenAddrs determines the addresses to listen at, before any port is opened.
 func (a *Agent) openPlaces(ctx context.Context, _ Options) error {
 	m := listen.Member{Name: a.node}
 	if a.self.Listen != "" {

@@ -10,7 +10,7 @@ import (
 	"healer/postgres/engine"
 )
 
-// Plans implements api.PlanSource. It uses the last observation and asks no server.
+// Plans implements api.PlanSource. It uses the last observation and queries no server.
 func (c *controller) Plans(_ context.Context, failed string) ([]api.Plan, error) {
 	w := c.observer.last()
 	if failed == "" {
@@ -45,7 +45,7 @@ func (c *controller) withAwaited(plans []api.Plan) []api.Plan {
 	return plans
 }
 
-// supposed is the trigger for the loss of a node, whether it is lost or not.
+// assumedLoss returns the trigger for the recovery of a node, as if the node were lost now.
 func (c *controller) supposed(w planner.World, failed string) planner.Trigger {
 	lost := []string{failed}
 	for _, t := range w.Triggers() {

@@ -21,7 +21,8 @@ import (
 	"healer/internal/primary/election"
 )
 
-// role answers load balancers, and does what the election asks of this agent's node.
+// role is the agent's part in having one primary. It takes part in the election, acts on its result for the agent's own node,
+// and answers the health checks of load balancers.
 type role struct {
 	*env
 	control  *control.Store
@@ -29,7 +30,7 @@ type role struct {
 	member   *primary.Member
 	guard    *guard
 	passes   *passes
-	// These are set by connect. jobs returns those of the agent's present work.
+	// These are set by connectRole. jobs returns the current jobs, which a reload may replace.
 	gossip   *gossip.Gossip
 	writable *writable
 	order    *order
@@ -38,29 +39,30 @@ type role struct {
 	balancers primary.Balancers
 	sequences *sequences.Follower
 	checks    selfChecks
-	// refusing is as in refusal. servedAt is when a primary was last seen to serve, or else when the agent started.
+	// refusing is the value of writeRefusal. servedAt is when a primary was last seen serving, or else when the agent started.
 	refusing atomic.Pointer[string]
 	servedAt atomic.Pointer[time.Time]
-	// lacking is as in noQuorum.
+	// lacking is the value of noQuorum.
 	lacking atomic.Pointer[string]
-	// due makes lead look anew, and moving is taken for a handover.
+	// A signal on due makes lead check the role again. moving is a semaphore that allows one handover at a time.
 	due, moving chan struct{}
-	// forcedAt is when an operator last let this node serve as it is; nil if never.
+	// forcedAt is when an operator last forced this node to become the primary; nil if there is no such order.
 	forcedAt atomic.Pointer[time.Time]
 	stopping atomic.Bool
 	// announced is the latest term that is known to have served.
 	announced atomic.Pointer[election.Term]
 }
 
-// lease is how long a vote for the primary lasts.
+// lease returns how long a vote for the primary is valid.
 func (e *env) lease() time.Duration {
 	return max(e.cfg.Detection.EvidenceTTL, e.cfg.Detection.SilentAfter)
 }
 
-// followed reports whether clients depend on the role. Otherwise it is only elected, and changes nothing on the servers.
+// hasClients reports whether clients depend on which node is the primary. If not, a primary is still elected, but nothing is
+// changed on the servers for it.
 func (r *role) followed() bool { return r.onlyPrimaryWrites() || r.balancers.Follow(time.Now()) }
 
-// line has all nodes in the order in which they get the role.
+// nodesByPreference returns all nodes in the order in which they are preferred as the primary.
 func (r *role) line() []string {
 	order := slices.Clone(r.cfg.Primary.Prefer)
 	for _, n := range r.cfg.Nodes {
@@ -71,7 +73,7 @@ func (r *role) line() []string {
 	return order
 }
 
-// openRole prepares the agent's part in the election, which gossip needs from its start.
+// openRole creates the agent's member of the election. It runs before gossip starts, because gossip carries the ballots.
 func (a *Agent) openRole(context.Context, Options) error {
 	path, d := a.dir.file("primary.json"), a.cfg.Detection
 	var saved election.Memory
@@ -96,7 +98,7 @@ func (a *Agent) openRole(context.Context, Options) error {
 	return nil
 }
 
-// connectRole connects it with the parts that were opened since.
+// connectRole connects the role with the components that were opened after it.
 func (a *Agent) connectRole(context.Context, Options) error {
 	r := a.role
 	r.gossip, r.jobs = a.gossip, func() *jobs { return a.working.Load().jobs }
@@ -106,7 +108,8 @@ func (a *Agent) connectRole(context.Context, Options) error {
 	return nil
 }
 
-// startRole starts its loops. They outlive ctx, because an agent that is stopped hands the role over first.
+// startRole starts the role's loops. They keep running after ctx has ended, because a stopping agent first has to hand over the
+// role.
 func (a *Agent) startRole(ctx context.Context, _ Options) error {
 	r := a.role
 	all := []func(context.Context){r.member.Run}
@@ -136,7 +139,7 @@ func (r *role) maintained() bool {
 	return on
 }
 
-// whyLeave returns why the node should not have clients although it is in the mesh; empty if it may.
+// whyLeave returns why the node should have no clients although it is in the mesh; empty if it may have them.
 func (r *role) whyLeave() string {
 	if r.maintained() {
 		return "it is under maintenance"
@@ -144,11 +147,12 @@ func (r *role) whyLeave() string {
 	return r.refusal()
 }
 
-// mustResign reports whether the holder of the role has to give it up. A server that refuses writes keeps it while no other
-// node could take it, so that its clients can still read.
+// mustResign reports whether this node, if it is the primary, has to give up the role. A server that rejects writes keeps the
+// role while no other node could take it, so that its clients can still read.
 func (r *role) mustResign() bool { return r.maintained() || r.refusal() != "" && r.successor("") != "" }
 
-// whyNotWritable is empty if the node takes writes. A primary that has to leave does so when it has handed the role over.
+// whyNotWritable returns why clients should not write to this node; empty if they may. A primary that has to resign stays
+// writable until it has handed over the role.
 func (r *role) whyNotWritable(s primary.Sight, v election.View) string {
 	if v.Win != 0 {
 		return r.writable.whyNot(s)
@@ -160,6 +164,8 @@ func (r *role) whyNotWritable(s primary.Sight, v election.View) string {
 	return why
 }
 
+// sense gives the election its input: whether this node could be the primary, which nodes are down, and which are certainly
+// dead.
 func (r *role) sense() (election.Senses, []string) {
 	s, v := r.writable.sight(), r.member.View()
 	if v.Win != 0 && r.mustResign() {
@@ -175,12 +181,14 @@ func (r *role) sense() (election.Senses, []string) {
 	return senses, s.Dead()
 }
 
+// agentGone reports whether connections to a member's agent are refused.
 func (r *role) refuses(ctx context.Context, node string) bool {
 	return errors.Is(r.gossip.Tell(ctx, node, nil), detector.ErrAgentGone)
 }
 
-// stopped reports whether a member's agent is certain not to run. A firewall may refuse connections too, so no agent that
-// this one does not hear may be watching that member's server, or the own one in the case of a witness.
+// stopped reports whether a member's agent is certainly not running. A refused connection is not proof, because a firewall can
+// cause it too. So stopped also counts the agents' probe sessions on that member's server, or on the own server if the member
+// is a witness. There must be no more of them than there are agents that this one can hear.
 func (r *role) stopped(ctx context.Context, member string) bool {
 	if r.cfg.Primary.WaitForLease || !r.refuses(ctx, member) {
 		return false
@@ -195,10 +203,11 @@ func (r *role) stopped(ctx context.Context, member string) bool {
 
 func (r *role) lookAgain() { signal(r.due) }
 
-// Said takes what a load balancer has said with its check.
+// Said records whether a load balancer has reported, with its health check, that it considers another node up.
 func (r *role) Said(by string, elsewhere bool) { r.balancers.Said(by, elsewhere) }
 
-// Check answers /writable and /primary: why the node is not for the clients of a load balancer, or empty.
+// Check answers the health checks /writable and /primary. It returns why a load balancer should not send clients to this node;
+// empty if it should.
 func (r *role) Check(by string, asPrimary bool, maxLag *uint64) string {
 	why := cmp.Or(r.whyNotWritable(r.writable.sight(), r.member.View()), r.noQuorum())
 	if why == "" && maxLag != nil {
@@ -210,7 +219,7 @@ func (r *role) Check(by string, asPrimary bool, maxLag *uint64) string {
 	if !asPrimary {
 		return why
 	}
-	// The lease is looked at last, so that the answer is as young as it can be.
+	// Check the lease last, so that the answer is as recent as possible.
 	switch v := r.member.View(); {
 	case why != "":
 	case v.Stage != election.Serving:
@@ -227,7 +236,7 @@ func (r *role) Check(by string, asPrimary bool, maxLag *uint64) string {
 	return why
 }
 
-// vacancy says why there is no primary, and what to do about it.
+// whyNoPrimary explains why there is no primary, and what to do about it.
 func (r *role) vacancy(v election.View) (why, remedy string) {
 	switch {
 	case v.Stage == election.Elected && v.Why != "":
@@ -249,7 +258,7 @@ func (r *role) vacancy(v election.View) (why, remedy string) {
 	return "an election is under way", "wait a few seconds"
 }
 
-// status is the role as the API shows it.
+// status returns the state of the role for the API.
 func (r *role) status() *api.Primary {
 	v := r.member.View()
 	p := &api.Primary{Term: v.Served.Number, Candidates: v.Fit, NotWritable: r.whyNotWritable(r.writable.sight(), v)}
@@ -263,7 +272,8 @@ func (r *role) status() *api.Primary {
 	return p
 }
 
-// lead does what follows from holding the role, until ctx ends.
+// lead reacts to the election until ctx ends. It starts the succession when this node is elected, and resigns when the node can
+// no longer be the primary.
 func (r *role) lead(ctx context.Context) {
 	var succeeding, leaving task
 	defer succeeding.stop()

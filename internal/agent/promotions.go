@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// sequencesLimit bounds one attempt to advance a node's sequences.
+	// sequencesLimit is the timeout of one attempt to advance a node's sequences.
 	sequencesLimit = 5 * time.Minute
-	// sequenceAttempts is how often that is tried while a sequence or a peer fails: each attempt skips numbers of
-	// the other sequences again. sequencesAgain is the pause between two.
+	// sequenceAttempts is the maximum number of attempts while a sequence or a peer fails. It is small, because each attempt
+	// also skips numbers in all other sequences. sequencesAgain is the pause between attempts.
 	sequenceAttempts = 3
 	sequencesAgain   = 5 * time.Second
 )
 
-// promotions advances the sequences of promoted and restored nodes. It runs beside the reconcile loop, which may be
-// busy with the recovery of that very node.
+// promotions advances the sequences of nodes that were promoted from a standby or restored from a backup. It has its own loop,
+// because the reconcile loop may be busy with the recovery of that same node.
 type promotions struct {
 	*env
 	observer *observer
@@ -28,14 +28,14 @@ type promotions struct {
 	tried    map[topology.Identity]sequenceTries
 }
 
-// sequenceTries is what has become of the sequences of one life of a server so far.
+// sequenceTries records the attempts made for one server identity.
 type sequenceTries struct {
 	count    int
 	last     time.Time
 	withheld string
 }
 
-// newPromotions must be called before the first pass, which replaces what the agent remembers.
+// newPromotions must be called before the first pass, because that pass overwrites the server identities in the agent's memory.
 func newPromotions(o *observer) *promotions {
 	p := &promotions{env: o.env, observer: o, settled: map[string]planner.Settled{}, tried: map[topology.Identity]sequenceTries{}}
 	for node, m := range o.memory.nodes(o.cfg.Names()) {
@@ -44,7 +44,7 @@ func newPromotions(o *observer) *promotions {
 	return p
 }
 
-// run decides after each observation, until ctx ends.
+// run checks for promoted nodes after each observation, until ctx ends.
 func (p *promotions) run(ctx context.Context) {
 	for {
 		newer := p.observer.view.newer()
@@ -78,7 +78,7 @@ func (p *promotions) handle(ctx context.Context, n topology.NodeState, withheld 
 	p.tried[n.Identity] = t
 }
 
-// advance reports whether nothing is left that another attempt could do.
+// advance advances a node's sequences. It returns false if another attempt is needed.
 func (p *promotions) advance(ctx context.Context, n topology.NodeState) bool {
 	limited, cancel := context.WithTimeout(ctx, sequencesLimit)
 	defer cancel()

@@ -8,25 +8,25 @@ import (
 	"healer/topology"
 )
 
-// publicationsEvery is how often the node's publications are checked, and unchangedPublications how often while no
-// definition changes: a check reads from every node how it publishes to each other, which takes the servers seconds for
-// ten thousand tables. While some node cannot be read, incompletePause times as long as the check took lies between two.
+// The node's publications are checked every publicationsEvery, but only every unchangedPublications while no catalog changes. A
+// check reads what every node publishes to every other, which takes seconds with ten thousand tables. If a check was
+// incomplete, the agent waits recheckFactor times as long as that check took before the next one.
 const (
 	publicationsEvery     = 10 * time.Second
 	unchangedPublications = 5 * time.Minute
 	incompletePause       = 20
 )
 
-// publicationCheck is when the node's publications have to be checked again although nothing has changed, and what was
-// known at the last check: where the nodes' logs ended, nil if that was not known of all, and the state of their catalogs.
+// publicationCheck records the last check of the publications. again is when the next one is due even if nothing changes. ends
+// has the nodes' flushed LSNs at the last check, or nil if one was unknown. changes has the change counters of their catalogs.
 type publicationCheck struct {
 	again   time.Time
 	ends    map[string]topology.LSN
 	changes map[string]int64
 }
 
-// due reports whether a check may find anything new, and notes that it is made. It asks for the state of the catalogs
-// only if something was written.
+// due reports whether a check may find anything new, and assumes that the caller then makes it. Until the next check is due
+// anyway, it queries the catalogs' change counters only if WAL was written.
 func (c *publicationCheck) due(ends map[string]topology.LSN, changes func() map[string]int64) bool {
 	early := time.Now().Before(c.again)
 	if early && ends != nil && maps.Equal(ends, c.ends) {
@@ -41,9 +41,8 @@ func (c *publicationCheck) due(ends map[string]topology.LSN, changes func() map[
 	return due
 }
 
-// keepPublications adds new replicated tables to the node's publications. Changes of a table from
-// before that cannot be decoded, which the planner takes into account. It also looks for tables that a
-// subscription misses.
+// keepPublications adds newly replicated tables to the node's publications. Changes made to a table before it was added cannot
+// be decoded, which the planner takes into account. The loop also looks for tables that a subscription does not receive.
 func (l *localNode) keepPublications(ctx context.Context) {
 	tick := time.NewTicker(publicationsEvery)
 	defer tick.Stop()

@@ -28,7 +28,7 @@ func (rep *reporter) report(f events.Fact, data any) {
 	rep.publish(e, err)
 }
 
-// publish gives an event to the bus. Nothing depends on its delivery.
+// publish hands an event to the bus, or logs err. No caller waits for the delivery.
 func (rep *reporter) publish(e events.Event, err error) {
 	if err == nil {
 		err = rep.Publish(e)
@@ -44,7 +44,7 @@ func (rep *reporter) Publish(e events.Event) error {
 	return rep.bus.Publish(e)
 }
 
-// publishRefusal publishes why a plan does not run; in mode advise also the plan.
+// publishRefusal publishes why a plan does not run. If the plan only waits for approval, it publishes the plan too.
 func (rep *reporter) publishRefusal(p planner.Plan, r *planner.Refusal) {
 	if r.Reason == planner.ModeAdvises {
 		e, err := executor.Advised(rep.node, time.Now(), p)
@@ -65,7 +65,8 @@ func (rep *reporter) reportHeld(h topology.HeldRepair) {
 	rep.report(events.Fact{Cluster: rep.cfg.Cluster, Kind: events.RepairHeld, Node: cmp.Or(h.Node, rep.node), Detail: []string{h.ID, h.Since.Format(time.RFC3339Nano)}}, h)
 }
 
-// reportFlow publishes a change. Every agent that reads both nodes does, and the stream keeps one.
+// reportFlow publishes that a link has stopped or works again. Every agent that can read both nodes does so, and the stream
+// removes the duplicates.
 func (rep *reporter) reportFlow(c flow.Change) {
 	f := c.Flow
 	log := rep.log.With("provider", f.Provider, "subscriber", f.Subscriber, "subscription", f.Subscription)
@@ -79,7 +80,8 @@ func (rep *reporter) reportFlow(c flow.Change) {
 	rep.report(fact, f)
 }
 
-// publishOrder publishes an order. Every agent does, and the time of the order makes it one event.
+// publishOrder publishes an operator's order. Every agent does so, but the event's id is derived from the time of the order, so
+// the stream keeps only one.
 func (rep *reporter) publishOrder(e control.Entry) {
 	f := events.Fact{Cluster: rep.cfg.Cluster, Node: e.Subject, Detail: []string{e.At.Format(time.RFC3339Nano), e.By}}
 	switch e.Kind {
@@ -96,7 +98,7 @@ func (rep *reporter) publishOrder(e control.Entry) {
 	rep.report(f, orderData(e))
 }
 
-// orderEvent is the kind of event for the beginning or the end of a pause or a waiver.
+// orderEvent returns the kind of event for the start or the end of a pause or a quorum waiver.
 func orderEvent(kind control.Kind, ended bool) events.Kind {
 	begins, ends := events.ControlPaused, events.ControlResumed
 	if kind == control.QuorumWaiver {
@@ -123,7 +125,7 @@ func (rep *reporter) slotEvent(e keeper.Event) {
 	}, events.Slot{Node: rep.node, For: e.Peer, Slot: e.Slot, Why: e.Why})
 }
 
-// judged is a verdict in the form of events.
+// judged converts a verdict to an event payload.
 func judged(v detector.Verdict) events.Judged {
 	out := events.Judged{
 		Node: v.Node, Life: string(v.Life), Reason: v.Reason, Condition: string(v.Condition),
@@ -144,7 +146,7 @@ func judged(v detector.Verdict) events.Judged {
 	return out
 }
 
-// orderData is an order in the form of events.
+// orderData converts an order to an event payload.
 func orderData(e control.Entry) events.Said {
 	return events.Said{
 		Kind: string(e.Kind), Subject: e.Subject, At: e.At, Until: e.Until, By: e.By, Reason: e.Reason, Ended: e.Ended,

@@ -17,18 +17,20 @@ import (
 )
 
 const (
-	// questionsEvery is how often open questions are looked at. With many, that takes a tenth of the time at most.
+	// questionsEvery is the minimum pause between two reviews of the open questions. If a review is slow, the pause is ten
+	// times as long as it took.
 	questionsEvery = 5 * time.Second
-	// questionsLimit bounds one look.
+	// questionsLimit is the timeout of one review.
 	questionsLimit = time.Minute
-	// shownQuestions is how many the status lists.
+	// shownQuestions is the maximum number of questions in the status.
 	shownQuestions = 100
 
 	undecided = "duplicate_undecided"
 )
 
-// watchQuestions publishes the questions about duplicates, and reopens those that applications have answered, by changing or
-// deleting a row. Without questions it asks no server.
+// watchQuestions publishes the questions about duplicates that need an operator's choice. If an application has made a question
+// unnecessary by changing or deleting one of the rows, it hands the duplicate back to automatic resolution. While there are no
+// questions it queries no server.
 func (s *scheduler) watchQuestions(ctx context.Context) {
 	published := map[string]bool{}
 	for pause := questionsEvery; ; {
@@ -52,12 +54,13 @@ func askedIn(obs topology.Observation) []topology.Duplicate {
 	return slices.DeleteFunc(obs.Duplicates(), func(d topology.Duplicate) bool { return d.State != topology.DuplicateAsked })
 }
 
-// planOfQuestion gives a question the same id on every agent, so that the stream has it once.
+// planOfQuestion returns a pseudo plan for a question's event. Its id is the same on every agent, so that the stream stores the
+// event only once.
 func planOfQuestion(cluster string, d topology.Duplicate) planner.Plan {
 	return planner.Plan{ID: events.Hash(cluster, d.ID()), Kind: planner.Link, Cluster: cluster, Node: d.Nodes[1]}
 }
 
-// publishQuestions publishes those that are new, and returns the IDs of all.
+// publishQuestions publishes the new questions, and returns which of the current duplicates have been published.
 func (s *scheduler) publishQuestions(obs topology.Observation, published map[string]bool) map[string]bool {
 	open := map[string]bool{}
 	for _, n := range obs.Nodes {
@@ -108,7 +111,7 @@ func (s *scheduler) reviewQuestions(ctx context.Context, w planner.World) error 
 	return s.engine.MarkDuplicates(ctx, p.Survivors[0], answered, nil)
 }
 
-// forgetPassed removes the marks of questions at which links are no longer stopped.
+// forgetPassed removes the marks of questions from subscriptions that have since got past the duplicate.
 func (s *scheduler) forgetPassed(ctx context.Context, obs topology.Observation) error {
 	for _, n := range obs.Nodes {
 		for _, sub := range n.Subscriptions {
@@ -123,8 +126,8 @@ func (s *scheduler) forgetPassed(ctx context.Context, obs topology.Observation) 
 	return nil
 }
 
-// refusalsOf returns those of the plans, and what the servers' marks say about duplicates. So every agent shows a question, also
-// between two attempts and right after its start.
+// refusalsOf returns the refusals of plans, and the questions about duplicates that are marked on the servers. Using the marks
+// lets every agent show a question, even between two attempts or right after its start.
 func refusalsOf(table *schedule.Table, obs topology.Observation) []api.Refusal {
 	refusals := table.Refusals()
 	if !slices.ContainsFunc(refusals, func(r api.Refusal) bool { return r.Reason == undecided }) {
@@ -139,7 +142,8 @@ func refusalsOf(table *schedule.Table, obs topology.Observation) []api.Refusal {
 	return append(refusals, markedRows(obs, open)...)
 }
 
-// stoppedAtQuestions are the links that a question has stopped. last, if not nil, says which.
+// stoppedAtQuestions returns a refusal for each link that is stopped at an open question. If last is not nil, it is returned
+// instead, because it names the rows.
 func stoppedAtQuestions(obs topology.Observation, last *api.Refusal) (out []api.Refusal) {
 	for _, n := range obs.Nodes {
 		for _, sub := range n.Subscriptions {
@@ -158,7 +162,7 @@ func stoppedAtQuestions(obs topology.Observation, last *api.Refusal) (out []api.
 	return out
 }
 
-// markedRows are the questions that stop no link, and the merges under way.
+// markedRows returns refusals for the questions that stop no link, and for the duplicates that are still being combined.
 func markedRows(obs topology.Observation, open choices) (refusals []api.Refusal) {
 	const list = "healer link heal --dry-run"
 	all, asked := obs.Duplicates(), askedIn(obs)

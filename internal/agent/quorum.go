@@ -19,8 +19,9 @@ import (
 	"healer/topology"
 )
 
-// unconfirmed says for whom the successor of some nodes has to wait, lest it serves without an acknowledged commit; empty if for
-// nobody. One that still sends is waited for in any case.
+// unconfirmed says which nodes the successor of the lost nodes has to wait for, so that it does not serve without a commit that
+// was acknowledged to a client. It is empty if there are none. Predecessors that still send their WAL need not be passed,
+// because the successor always waits for them.
 func unconfirmed(w planner.World, lost []string) string {
 	for _, origin := range lost {
 		if why := quorum.Awaited(w.Memory[origin].Quorum, origin, w.Observation); why != "" {
@@ -30,7 +31,7 @@ func unconfirmed(w planner.World, lost []string) string {
 	return ""
 }
 
-// predecessorsOf are the earlier primaries whose transactions a node has to get before it serves.
+// predecessorsOf returns the earlier primaries whose transactions a node needs before it may serve.
 func predecessorsOf(node string, v election.View) []string {
 	origins := slices.Clone(v.Owed)
 	if len(origins) == 0 {
@@ -58,7 +59,7 @@ func (r *role) noneWritable(v election.View) (why, remedy string) {
 	return "no node is writable", "ask each agent why: GET /writable"
 }
 
-// noQuorum says why the commits of the own node wait; empty if they do not.
+// noQuorum says why commits on the agent's own node would block; empty if they would not.
 func (r *role) noQuorum() string {
 	if why := r.lacking.Load(); why != nil {
 		return *why
@@ -66,7 +67,7 @@ func (r *role) noQuorum() string {
 	return ""
 }
 
-// keepQuorum follows the own server's synchronous_standby_names until ctx ends, and with commit: quorum sets it.
+// keepQuorum watches synchronous_standby_names on the agent's own server until ctx ends. With commit: quorum it also sets it.
 func (r *role) keepQuorum(ctx context.Context) {
 	k := quorumKeeper{role: r}
 	for {
@@ -84,15 +85,16 @@ func (r *role) keepQuorum(ctx context.Context) {
 	}
 }
 
-// quorumKeeper is the state of that loop.
+// quorumKeeper holds the state of keepQuorum.
 type quorumKeeper struct {
 	*role
-	// released is the life of the server of which it is known that Healer has set nothing.
+	// released is the identity of the server on which Healer's setting is known to have been removed.
 	released topology.Identity
-	// set is the last value that was set, at setAt. An observation may be older than that.
+	// set is the value that was last set, and setAt the time. The last observation may be older than that.
 	set   string
 	setAt time.Time
-	// unset is why the node takes no clients although its commits would not hang; empty if it may.
+	// unset says why the node must take no clients although its commits would not block: the required quorum is not configured
+	// yet. It is empty otherwise.
 	unset string
 }
 
@@ -113,7 +115,7 @@ func (k *quorumKeeper) look(ctx context.Context, cfg *config.Config, w planner.W
 	if why != "" && mayHeal(w) {
 		k.freeMigrations(ctx, w)
 	}
-	// A list that is changed at once costs the node none of its clients.
+	// Update the setting before publishing the state again, so that the node keeps its clients if the update succeeds at once.
 	err := k.keep(ctx, cfg, w, own)
 	if k.unset = ""; unset && (err != nil || quorum.Wanted(own, w.Observation).Needed == 0) {
 		k.unset = notSet
@@ -131,7 +133,7 @@ func (k *quorumKeeper) look(ctx context.Context, cfg *config.Config, w planner.W
 	}
 }
 
-// say tells the election and the endpoints why commits wait.
+// setWaitReason publishes to the election and the health checks why commits would block.
 func (k *quorumKeeper) say(why string) {
 	why = cmp.Or(why, k.unset)
 	if was := k.lacking.Swap(&why); was == nil || *was != why {
@@ -139,7 +141,7 @@ func (k *quorumKeeper) say(why string) {
 	}
 }
 
-// keep makes the server as the file and the operators say.
+// keep changes the server's settings to match the configuration file and the operators' orders.
 func (k *quorumKeeper) keep(ctx context.Context, cfg *config.Config, w planner.World, own topology.NodeState) error {
 	s := k.servers[k.node]
 	if cfg.Commit != config.CommitQuorum {
@@ -163,7 +165,7 @@ func (k *quorumKeeper) keep(ctx context.Context, cfg *config.Config, w planner.W
 			k.passes.soon()
 		}
 	}
-	// Where a quorum is required the list is never emptied: commits have to wait while no other node can confirm them.
+	// If a quorum is required, the list is never emptied: commits must block while no other node can confirm them.
 	if want := quorum.Wanted(own, w.Observation).String(); !health.QuorumRequired(cfg, w.Orders) {
 		errs = append(errs, k.setNames(ctx, w, own, ""))
 	} else if want != "" {
@@ -195,8 +197,9 @@ func (k *quorumKeeper) setNames(ctx context.Context, w planner.World, own topolo
 	return nil
 }
 
-// freeMigrations ends the deadlock of a migration that was not recorded: its rows stop the links, so it is never confirmed, and
-// until then the catalogs do not show what the other nodes lack.
+// endStuckMigrations breaks the deadlock caused by a migration that the event triggers did not record. Its rows stop the links,
+// so no subscriber confirms its commit. Until the commit is confirmed, the catalogs do not show the change, so Healer cannot
+// apply it on the subscribers. Terminating the waiting session makes the change visible.
 func (k *quorumKeeper) freeMigrations(ctx context.Context, w planner.World) {
 	stuck := false
 	for _, f := range w.Flows.Stopped() {

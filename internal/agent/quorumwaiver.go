@@ -9,7 +9,8 @@ import (
 	"healer/control"
 )
 
-// waiveQuorum is the only way in which commits go on without a quorum. Each agent then empties the list of its own server.
+// waiveQuorum handles the operator's order to let commits proceed without a quorum, which Healer never decides by itself. Each
+// agent then empties synchronous_standby_names on its own server.
 func (c *controller) waiveQuorum(r api.SteerRequest, now time.Time) (steered, error) {
 	length := time.Duration(r.For)
 	switch {
@@ -38,7 +39,7 @@ func (c *controller) requireQuorum(_ api.SteerRequest, now time.Time) (steered, 
 	return steered{[]control.Entry{{Kind: control.QuorumWaiver, Ended: true}}, "commits wait for a quorum again"}, nil
 }
 
-// waiveQuorums records that each node may have acknowledged commits on its own.
+// waiveQuorums records that each node may have acknowledged commits that no other node has.
 func (m *memory) waiveQuorums() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -14,12 +14,12 @@ import (
 	"healer/planner"
 )
 
-// releaseLimit bounds the removal of what a cancelled recovery has left: a session that is not
-// Healer's may hold it.
+// releaseLimit is the timeout for removing the slots and marks of a cancelled recovery. Another program's session may be
+// holding them.
 const releaseLimit = 10 * time.Second
 
-// scheduler decides which plans run, and runs them. It has three loops, because the plan for a node may wait
-// for a stopped or a relayed link.
+// scheduler decides which plans run, and runs them. Links and relays are served by separate loops, because the plan for a node
+// may be waiting for a stopped or relayed link.
 type scheduler struct {
 	*env
 	observer *observer
@@ -30,21 +30,22 @@ type scheduler struct {
 	history  *history
 	chores   *chores
 	repairs  *repairs.Gate
-	// runEnv is what plans run with, replacedRows the file in which a readmission lists what it replaces.
+	// runEnv is the environment in which plans run. replacedRows is the file in which a readmission lists the rows that it
+	// replaces.
 	runEnv       workflow.Env
 	replacedRows string
 
-	// notes and left are used by the reconcile loop only, relayTotals by that of relays.
+	// notes and uncompared are used only by the reconcile loop, and relayTotals only by the relay loop.
 	notes       planner.Notes
 	left        leftRows
 	relayTotals map[planner.Direction]*relayTotal
 
-	// inShape is from the loop of schema changes, for which a readmission yields.
+	// schemaCurrent lists the nodes that lack no schema change. schemaSync sets it, and postponeReadmission reads it.
 	inShape atomic.Pointer[[]string]
 
-	// rearmed makes the next pass retry at once what has failed.
+	// retryNow makes the next pass retry failed plans without waiting for their back-off.
 	rearmed atomic.Bool
-	// passing is true during a pass, acts if this is the agent that acts.
+	// inPass is true while a pass runs. acts is true if this is the agent that runs plans for the cluster.
 	passing, acts atomic.Bool
 }
 
@@ -56,7 +57,7 @@ func (s *scheduler) start(ctx context.Context) {
 	s.background.Go(func() { s.watchQuestions(ctx) })
 }
 
-// reconcile runs passes until ctx ends. A new verdict begins the next one at once.
+// reconcile runs passes until ctx ends. A new verdict of the detector starts the next pass immediately.
 func (s *scheduler) reconcile(ctx context.Context) {
 	p := pace{steadyPause: activePause}
 	if s.cfg.Verification.Mode == config.VerifyContinuously {
@@ -72,12 +73,13 @@ func (s *scheduler) reconcile(ctx context.Context) {
 	}
 }
 
-// pass observes, decides and acts once. It returns the world that it decided on.
+// pass observes, decides and acts once, and returns the planner's input. If glance is set, it first tries the cheaper
+// engine.Glance.
 func (s *scheduler) pass(ctx context.Context, glance bool) (w planner.World) {
 	if glance {
 		w = s.observer.world(s.observer.glance(ctx))
 	}
-	if glance = glance && atRest(w); !glance { // no plan for a node rests on a glance
+	if glance = glance && atRest(w); !glance { // plans for nodes need a full observation
 		w = s.observer.world(s.observer.observe(ctx))
 	}
 	if ctx.Err() != nil {
@@ -89,18 +91,18 @@ func (s *scheduler) pass(ctx context.Context, glance bool) (w planner.World) {
 	d := s.decide(ctx, &w)
 	s.notes = d.Notes
 	s.observer.memory.learnSightings(d.Notes.Sighted)
-	if !glance || s.observer.memory.savedBefore(restPause) { // a glance has only moved positions
-		s.observer.memory.save() // before a run, which may take hours
+	if !glance || s.observer.memory.savedBefore(restPause) { // after a glance only LSNs have changed
+		s.observer.memory.save() // save now, because a run may take hours
 	}
 	s.act(ctx, w, d)
 	return w
 }
 
-// decide decides, and reads what a decision needs, until nothing is missing or there is a plan to
-// run.
+// decide calls the planner. Whenever the planner asks for more details about a node, decide reads them and calls it again,
+// until nothing is missing or a plan is ready to run.
 func (s *scheduler) decide(ctx context.Context, w *planner.World) planner.Decision {
 	w.Seen = map[string]planner.Seen{}
-	unread := map[string]bool{} // the plans for which reading has failed
+	unread := map[string]bool{} // ids of the plans whose details could not be read
 	for {
 		d := planner.Decide(*w)
 		i := slices.IndexFunc(d.Cases, func(c planner.Case) bool {
@@ -125,8 +127,8 @@ func (s *scheduler) decide(ctx context.Context, w *planner.World) planner.Decisi
 	}
 }
 
-// act carries out a decision. After a run the next pass begins, because the rest must be decided
-// anew.
+// act carries out a decision. It runs at most one plan for a node and then starts the next pass, because the run makes the rest
+// of the decision outdated.
 func (s *scheduler) act(ctx context.Context, w planner.World, d planner.Decision) {
 	for _, node := range d.Admit {
 		if s.observer.detector.Admit(node) {
@@ -145,7 +147,7 @@ func (s *scheduler) act(ctx context.Context, w planner.World, d planner.Decision
 	s.healLinks(ctx, w, d)
 	s.table.DecidedNodes(d)
 	if !d.Acts {
-		for _, c := range d.Cases { // every agent shows it, also without NATS
+		for _, c := range d.Cases { // so that every agent shows refusals, even without NATS
 			p, refusal := c.Shown()
 			s.table.RefuseQuietly(p, refusal, w.Now)
 		}
@@ -161,7 +163,7 @@ func (s *scheduler) act(ctx context.Context, w planner.World, d planner.Decision
 	}
 }
 
-// handle carries out the decision about one node. It returns true if that has changed the mesh.
+// handle carries out the decision about one node. It returns true if it may have changed the mesh.
 func (s *scheduler) handle(ctx context.Context, w planner.World, c planner.Case) bool {
 	if len(c.Release) > 0 {
 		return s.release(ctx, c)
@@ -174,7 +176,7 @@ func (s *scheduler) handle(ctx context.Context, w planner.World, c planner.Case)
 	}
 	s.refuse(c.Shown())
 	if !s.bar(ctx, w, c) {
-		return false // the marks must exist before anybody is fenced off
+		return false // the node must be barred before any subscription is fenced
 	}
 	if c.Refusal == nil && c.Plan.Empty() {
 		s.history.correctConclusion(c.Plan)
@@ -188,7 +190,7 @@ func (s *scheduler) handle(ctx context.Context, w planner.World, c planner.Case)
 	return c.Run || c.Readmit
 }
 
-// bar marks a node as refused, on the nodes that the decision names.
+// bar records on the nodes named in the decision that a node must not rejoin. It reports whether all marks were written.
 func (s *scheduler) bar(ctx context.Context, w planner.World, c planner.Case) (all bool) {
 	all = true
 	node, _ := w.Observation.Node(c.Plan.Node)
@@ -202,8 +204,8 @@ func (s *scheduler) bar(ctx context.Context, w planner.World, c planner.Case) (a
 	return all
 }
 
-// release removes what a cancelled recovery has left. The next pass repeats what fails, for example
-// because a session of the cancelled run still holds it.
+// release removes the slots and marks that a cancelled recovery has left behind. A removal can fail, for example because a
+// session of the cancelled run still uses the slot. The next pass then tries again.
 func (s *scheduler) release(ctx context.Context, c planner.Case) (done bool) {
 	ctx, cancel := context.WithTimeout(ctx, releaseLimit)
 	defer cancel()
@@ -231,8 +233,9 @@ func (s *scheduler) release(ctx context.Context, c planner.Case) (done bool) {
 	return done
 }
 
-// look keeps the view up to date while a pass is busy with a run, and so the providers of new
-// subscriptions. It also heals links, which that run may be waiting for, and guards the disk.
+// observeDuringRun keeps observing the mesh while a pass is busy running a plan, so that the view and the providers of new
+// subscriptions stay up to date. It also heals links, which that plan may be waiting for, and keeps slots from filling the
+// disk.
 func (s *scheduler) look(ctx context.Context) {
 	for {
 		select {
@@ -249,14 +252,14 @@ func (s *scheduler) look(ctx context.Context) {
 	}
 }
 
-// refuse records the current refusal, and publishes a new one.
+// refuse records why a plan cannot run (nil if it can), and publishes the refusal if it is new.
 func (s *scheduler) refuse(p planner.Plan, r *planner.Refusal) {
 	if s.table.Refuse(p, r, time.Now()) {
 		s.reporter.publishRefusal(p, r)
 	}
 }
 
-// endHolds ends the holds and approvals of plans that have nothing left to do.
+// endHolds removes the held repairs and the repair approvals of plans that have nothing left to do.
 func (s *scheduler) endHolds(w planner.World, d planner.Decision) {
 	err := s.repairs.PlansOver(func(node string) bool {
 		i := slices.IndexFunc(d.Cases, func(c planner.Case) bool { return c.Trigger.Node == node })

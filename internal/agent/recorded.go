@@ -9,18 +9,21 @@ import (
 	"healer/planner"
 )
 
-// recordsEvery is how long an answer holds while a node has recorded schema changes coming. It reads the WAL of each link.
+// recordsEvery is how long the result of unrecorded is cached while recorded schema changes are still on their way to a node.
+// Computing it reads the WAL of each link.
 const recordsEvery = 3 * time.Second
 
-// sifted is the last decision without the changes that are on their way as records.
+// filteredDecision is the last decision without the schema changes that event triggers have recorded. Those arrive by
+// replication and need no plan.
 type sifted struct {
 	decision agreed.Decision
-	// until is when to ask again; zero if only news can change the answer.
+	// until is when the result expires. If it is zero, the result is valid until a schema or a mark changes.
 	until time.Time
 }
 
-// unrecorded returns what is left to carry from the catalogs, and false if that is not known yet. Most differences are those of
-// a migration that arrives within a moment, so it does not ask before the schemas have been still for a while.
+// unrecorded returns the schema changes that need a plan because no event trigger has recorded them, or false if that is not
+// known yet. Most differences come from a recorded migration that arrives within moments, so it queries the servers only after
+// the schemas have been unchanged for ddlQuietPeriod.
 func (d *deployments) unrecorded(ctx context.Context, w planner.World) (agreed.Decision, bool) {
 	if !d.cfg.Schema.Triggers || len(d.decision.Works)+len(d.decision.Left) == 0 {
 		return d.decision, true
@@ -45,7 +48,8 @@ func (d *deployments) unrecorded(ctx context.Context, w planner.World) (agreed.D
 	return d.sifted.decision, true
 }
 
-// outdated reads the schemas again, and reports whether one is not that of the last question. That of the node except does not count.
+// outdated reads the schemas again, and reports whether one has changed since the last decision. It ignores changes on the node
+// named by except.
 func (d *deployments) outdated(ctx context.Context, except string) bool {
 	d.schemas.Refresh(ctx)
 	latest := d.schemas.Latest()

@@ -10,8 +10,8 @@ import (
 	"healer/topology"
 )
 
-// Recoveries implements api.RecoverySource. It uses this agent's journal and the event stream,
-// which has the runs of other agents and entries that were rotated away here.
+// Recoveries implements api.RecoverySource. It combines this agent's journal with the event stream, which also has the runs of
+// other agents, and entries that were rotated out of the local journal.
 func (h *history) Recoveries(context.Context) ([]api.Run, error) {
 	entries, err := h.journal.Entries()
 	past := executor.Replay(append(entries, h.journals.all()...))
@@ -26,8 +26,8 @@ func (h *history) Recoveries(context.Context) ([]api.Run, error) {
 	return runs, err
 }
 
-// underWay reports whether a run without an end may still end. The journal does not show whether
-// its agent was killed, and perhaps started again.
+// underWay reports whether a run without a recorded end is still running. The journal alone cannot show that, because the run's
+// agent may have been killed and perhaps restarted.
 func (h *history) underWay(p executor.Past) bool {
 	if p.Agent != h.node {
 		started, lives := h.starts()[p.Agent]
@@ -36,8 +36,8 @@ func (h *history) underWay(p executor.Past) bool {
 	return h.table.Running(p.Recovery)
 }
 
-// elsewhere returns the plan for a node that another agent is running; nil if there is none. The states of the links
-// show the plans for these.
+// elsewhere returns the plan that another agent is running, or nil. It ignores plans for links and relays, which the status
+// shows as link states.
 func (h *history) elsewhere() *api.Recovery {
 	for _, p := range executor.Replay(h.journals.unended()) {
 		if p.Agent != h.node && p.Kind != "" && p.Kind != planner.Link && p.Kind != planner.Relay && h.underWay(p) {
@@ -47,7 +47,7 @@ func (h *history) elsewhere() *api.Recovery {
 	return nil
 }
 
-// runOf converts a run from the journal for the API. One without an end is under way or was killed.
+// runOf converts a run from the journal for the API. A run without a recorded end is either still running or was killed.
 func runOf(p executor.Past) api.Run {
 	out := outcomeOf(p)
 	r, ended := recoveryOf(p.Plan, out)
@@ -80,7 +80,7 @@ func runOf(p executor.Past) api.Run {
 	return run
 }
 
-// show shows a run of the journal as the last recovery, once it has ended.
+// show makes a run from the journal the last recovery in the status, if it has ended.
 func (h *history) show(p executor.Past) {
 	if r, ok := recoveryOf(p.Plan, outcomeOf(p)); ok {
 		r.ID = p.Recovery
@@ -88,7 +88,7 @@ func (h *history) show(p executor.Past) {
 	}
 }
 
-// showEnd shows the run that an entry of any agent's journal ends.
+// showEnd calls show if the entry, which may come from any agent, ends a run.
 func (h *history) showEnd(e executor.Entry) {
 	if e.Event != executor.EntryEnd {
 		return
@@ -98,7 +98,7 @@ func (h *history) showEnd(e executor.Entry) {
 	}
 }
 
-// outcomeOf is a run's outcome according to the journal.
+// outcomeOf returns a run's outcome according to the journal.
 func outcomeOf(p executor.Past) executor.Outcome {
 	out := executor.Outcome{State: p.State, Plan: p.Plan, Started: p.Started, Duration: p.Duration}
 	if p.Error != "" {

@@ -16,20 +16,20 @@ import (
 )
 
 const (
-	// roundPoll is how often a round checks whether it has to make way for a recovery.
+	// roundPoll is how often a running round checks whether it has to stop for a recovery.
 	roundPoll = 100 * time.Millisecond
-	// inspectLimit bounds the reading of tables before a relay begins.
+	// inspectLimit is the timeout for inspecting the tables before a relay starts.
 	inspectLimit = 30 * time.Second
 )
 
-// relayTotal is what this agent's rounds of a relay have done.
+// relayTotal adds up the work of the rounds that this agent has run for one relay.
 type relayTotal struct {
 	events.Healed
 	began time.Time
 }
 
-// relay decides about relays after each observation, and runs their rounds. It has a loop of its own, because
-// recoveries and comparisons wait for relayed links like for any other.
+// relay decides after each observation which links to forward through a third node, and runs one round for them. It has its own
+// loop, because recoveries and comparisons wait for a relayed link to catch up just as for any other link.
 func (s *scheduler) relay(ctx context.Context) {
 	for {
 		select {
@@ -69,7 +69,7 @@ func (s *scheduler) runRound(ctx context.Context, w planner.World, p planner.Pla
 	}
 }
 
-// disturbed is an error if a node was lost or fenced off since a round was planned.
+// checkNoNewLoss returns an error if the round has to stop because a node was lost or fenced after the round was planned.
 func (s *scheduler) disturbed(planned planner.World, p planner.Plan) error {
 	now := s.observer.last()
 	loss := slices.ContainsFunc(now.Lost(), func(n string) bool { return !slices.Contains(planned.Lost(), n) }) ||
@@ -81,7 +81,7 @@ func (s *scheduler) disturbed(planned planner.World, p planner.Plan) error {
 	return nil
 }
 
-// concludeRound notes how a round went for a link, and publishes the beginning and the end of its relay.
+// concludeRound records the result of a round for one link, and publishes an event when its relay starts or ends.
 func (s *scheduler) concludeRound(l planner.RelayedLink, flow topology.Flow, res relay.Result, out executor.Outcome) {
 	d := l.Direction()
 	if res.Done || res.Failure != nil {
@@ -112,7 +112,7 @@ func (s *scheduler) concludeRound(l planner.RelayedLink, flow topology.Flow, res
 	}
 }
 
-// refuseRelays records the refusals, and publishes the new ones that need a person.
+// refuseRelays records why links cannot be relayed, and publishes the new refusals that need an operator.
 func (s *scheduler) refuseRelays(refused map[planner.Direction]*planner.Refusal, now time.Time) {
 	for _, d := range s.table.RefuseRelays(refused, now) {
 		p, r := planner.Plan{ID: d.PlanID(s.cfg.Cluster), Kind: planner.Link, Cluster: s.cfg.Cluster, Node: d.Subscriber}, refused[d]

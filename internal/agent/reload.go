@@ -11,8 +11,9 @@ import (
 	"healer/internal/agent/hooks"
 )
 
-// reload returns the agent with another file. A file with which the agent cannot run leaves it with the one
-// that it has: a typing error must not cost the cluster an agent. There is an error only if that fails too.
+// reload applies a new configuration and returns the agent to use from now on. If the agent cannot run with the new
+// configuration, it continues with the old one, so that a typo does not take an agent down. reload returns an error only if
+// that fails too.
 func (a *Agent) reload(ctx context.Context, o Options, next *config.Config) (*Agent, error) {
 	before := o
 	before.Config, o.Config = a.working.Load().cfg, next
@@ -31,7 +32,7 @@ func (a *Agent) reload(ctx context.Context, o Options, next *config.Config) (*Ag
 		start = a.renewWork
 	}
 	if err := stop(); err != nil {
-		return nil, errors.Join(err, a.close(a.log)) // a part may still run, and must not run twice
+		return nil, errors.Join(err, a.close(a.log)) // a component may still be running, and must not run twice
 	}
 	fresh, err := start(ctx, o)
 	if err == nil {
@@ -45,7 +46,7 @@ func (a *Agent) reload(ctx context.Context, o Options, next *config.Config) (*Ag
 	return fresh, nil
 }
 
-// renewWork gives the agent new work after the old was closed.
+// renewWork creates and starts new hooks and jobs after the old ones were closed.
 func (a *Agent) renewWork(ctx context.Context, o Options) (*Agent, error) {
 	if err := inOrder(ctx, o, a.openWork, a.startWork); err != nil {
 		return nil, errors.Join(err, a.closeWork(ctx))
@@ -53,10 +54,10 @@ func (a *Agent) renewWork(ctx context.Context, o Options) (*Agent, error) {
 	return a, nil
 }
 
-// onlyWorkDiffers reports whether gossip, the election, NATS and the API can go on with the next file. A key that is
-// not named here restarts them.
+// onlyWorkDiffers reports whether gossip, the election, NATS and the API can keep running with the next configuration. A change
+// of any key that is not listed here restarts them.
 func onlyWorkDiffers(c config.Config, next *config.Config) bool {
-	if !slices.Equal(hooks.Names(c.Hooks), hooks.Names(next.Hooks)) { // NATS keeps readers away from these
+	if !slices.Equal(hooks.Names(c.Hooks), hooks.Names(next.Hooks)) { // the NATS server's permissions depend on these names
 		return false
 	}
 	c.Mode, c.Profile, c.Hooks = next.Mode, next.Profile, next.Hooks
@@ -76,5 +77,5 @@ func reloadable(now *config.Config, o Options) error {
 	if _, err := ownEntry(o); err != nil {
 		return err
 	}
-	return hooks.Check(o.Config.Hooks) // closing the agent would move the primary for nothing
+	return hooks.Check(o.Config.Hooks) // check now: closing the agent first would move the primary needlessly
 }

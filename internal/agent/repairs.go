@@ -14,7 +14,7 @@ import (
 	"healer/topology"
 )
 
-// listedRepairs is how many repairs an answer has.
+// listedRepairs is the maximum number of repairs in an API response.
 const listedRepairs = 200
 
 // savedRepairs lists and prunes the rows that this agent has saved before it replaced them.
@@ -40,7 +40,7 @@ func (s *savedRepairs) Repairs(_ context.Context, id string) api.Repairs {
 	return out
 }
 
-// pruneRepairs removes saved rows when their time is over, until ctx ends.
+// pruneRepairs removes saved rows whose retention has expired, once an hour until ctx ends.
 func (s *savedRepairs) pruneRepairs(ctx context.Context) {
 	for next := true; next; next = postgres.Pause(ctx, time.Hour) == nil {
 		if err := s.repairs.Store().Prune(); err != nil {

@@ -15,15 +15,17 @@ import (
 )
 
 const (
-	// readmitCatchUp limits each wait of a readmission for replication.
+	// readmitCatchUp is the timeout each time that a readmission waits for replication to catch up.
 	readmitCatchUp = time.Hour
-	// readmitLockWait is short, because the loop stands still meanwhile.
+	// readmitLockWait is how long a readmission waits for its advisory lock. It is short, because the reconcile loop is blocked
+	// meanwhile.
 	readmitLockWait = 100 * time.Millisecond
 	// rebuildJobs and rebuildPause are the defaults of healer node rebuild.
 	rebuildJobs, rebuildPause = 2, 10 * time.Second
 )
 
-// errSuspended ends a readmission, which may take hours and can begin anew at any time.
+// errSuspended interrupts a readmission. Unlike a recovery it is not left to finish, because it may take hours and can safely
+// start over.
 var errSuspended = errors.New("an operator has paused healing, or begun a maintenance")
 
 // runForNode carries out the plan for a lost or returned node.
@@ -33,12 +35,12 @@ func (s *scheduler) runForNode(ctx context.Context, obs topology.Observation, c 
 	s.left.keep(c.Plan, s.execute(ctx, job))
 }
 
-// job is a plan that has begun: new orders apply to the next run.
+// job wraps a plan for workflow.Run. Its policy treats the plan as already started, so new orders only affect the next run.
 func (s *scheduler) job(t planner.Trigger, p planner.Plan, obs topology.Observation) workflow.Job {
 	return workflow.Job{Plan: p, Trigger: t, Observation: obs, Policy: func() planner.Policy { return s.orders.current().Begun(p) }}
 }
 
-// next are the lost nodes whose recovery follows the one under way.
+// next returns the lost nodes whose recovery will follow the one that is running.
 func (s *scheduler) next() []string {
 	w := s.observer.last()
 	w.Notes = s.notes
@@ -46,7 +48,8 @@ func (s *scheduler) next() []string {
 	return w.Next()
 }
 
-// readmit runs the plan that takes a refused node back by merging its rows and the others', or by filling an empty one.
+// readmit runs the plan that brings a refused node back, either by reconciling its rows with those of the other nodes or, if it
+// is empty, by rebuilding it.
 func (s *scheduler) readmit(ctx context.Context, obs topology.Observation, r *planner.Readmission) {
 	p := r.Plan
 	job := s.job(r.Trigger, p, obs)
@@ -78,7 +81,7 @@ func (s *scheduler) stillAllowed(node string) error {
 	return nil
 }
 
-// execute runs the plan for a node so that the status shows it, and an operator can cancel it.
+// execute runs a plan for a node, and registers the run so that the status shows it and an operator can cancel it.
 func (s *scheduler) execute(ctx context.Context, job workflow.Job) workflow.Outcome {
 	p := job.Plan
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -86,7 +89,7 @@ func (s *scheduler) execute(ctx context.Context, job workflow.Job) workflow.Outc
 	if !s.table.Begin(p, cancel, time.Now()) {
 		return workflow.Outcome{Outcome: executor.Outcome{State: executor.Yielded, Plan: p}, Uncompared: job.Earlier}
 	}
-	if s.orders.cancelled(p.Node) { // just before the run was registered
+	if s.orders.cancelled(p.Node) { // the cancellation arrived just before Begin
 		s.table.Cancel(p.Node)
 	}
 	s.history.running(&api.Recovery{ID: p.ID, Kind: string(p.Kind), Node: p.Node, State: api.RecoveryRunning, Source: p.Source, Started: time.Now()})
@@ -100,7 +103,7 @@ func (s *scheduler) execute(ctx context.Context, job workflow.Job) workflow.Outc
 	return out
 }
 
-// healLinks carries out the decision about links, without waiting for the runs.
+// healLinks starts the plans for stopped links in the background.
 func (s *scheduler) healLinks(ctx context.Context, w planner.World, d planner.Decision) {
 	s.table.DecidedLinks(w, d)
 	s.answerQuestions(ctx, w)

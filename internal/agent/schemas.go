@@ -10,13 +10,15 @@ import (
 	"healer/topology"
 )
 
-// How often a node that is written is asked whether its catalogs are: to report a change, and to carry it.
+// How often a node with write activity is checked for catalog changes: schemasReported if differences are only reported, and
+// schemasHealed if they are also healed.
 const (
 	schemasReported = 10 * time.Second
 	schemasHealed   = 2 * time.Second
 )
 
-// newSchemaWatcher makes the watcher of the nodes' schemas. If its file is lost, what differs then is found at first sight.
+// newSchemaWatcher creates the watcher that finds differences between the nodes' schemas. The file at path stores the known
+// differences. If it is lost, the differences that exist at that time count as old ones.
 func newSchemaWatcher(o *observer, path string) *drift.Watcher {
 	var sight drift.Sight
 	if err := readJSON(path, &sight); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -16,20 +16,22 @@ import (
 	"healer/topology"
 )
 
-// How often an agent tries a new login on each server, and its disk. What has failed is tried again sooner.
+// How often an agent tests a new login to each server, and a write to its disk. A failed check is repeated after recheckAfter.
 const (
 	loginEvery   = 30 * time.Second
 	diskEvery    = 10 * time.Second
 	recheckAfter = 5 * time.Second
 )
 
-// selfChecks has what would hinder this agent when it is needed, and does not show while it only watches.
+// selfChecks collects problems that would keep this agent from acting in an incident, but that go unnoticed while it only
+// observes.
 type selfChecks struct {
 	mu    sync.Mutex
 	found map[string]topology.Finding
 }
 
-// set records the result of a check, the zero Finding if it has passed.
+// set records the result of a check, which is the zero Finding if it has passed. It reports whether the result's code has
+// changed.
 func (c *selfChecks) set(check string, f topology.Finding) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,8 +86,8 @@ func checkDisk(agent, dir string) topology.Finding {
 	}
 }
 
-// checkLogin opens a new session, as a recovery does: those that are open outlive a changed password.
-// A server that is down or busy is the detector's matter.
+// checkLogin opens a new session, as a recovery would. Existing sessions prove nothing, because they survive a password change.
+// It ignores a server that is down or busy, which the detector reports.
 func checkLogin(ctx context.Context, agent string, s *postgres.Server) topology.Finding {
 	ctx, cancel := context.WithTimeout(ctx, loginEvery)
 	defer cancel()

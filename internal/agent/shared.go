@@ -11,19 +11,19 @@ import (
 	"healer/topology"
 )
 
-// remindAfter is when findings that have not changed are published again: the stream forgets old events.
+// remindAfter is how often unchanged findings are published again, because the stream discards old events.
 const remindAfter = 24 * time.Hour
 
-// sharedFindings are what only the agent of a node finds out about it. Each event has all that its agent has, so the
-// last one is enough for the others to show them.
+// sharedFindings distributes the findings that only a node's own agent can make. Each event contains all current findings of
+// its agent, so the other agents need only the latest event to show them.
 type sharedFindings struct {
 	cluster, node string
 	report        func(events.Fact, any)
 
 	mu sync.Mutex
-	// own has this agent's findings by the watch that has made them.
+	// own has this agent's findings, keyed by the watch that made them.
 	own map[string][]topology.Finding
-	// told has the last event of each agent, this one included.
+	// published has the latest event of each agent, including this one.
 	told map[string]events.Findings
 }
 
@@ -33,7 +33,7 @@ func newSharedFindings(e *env, r *reporter) *sharedFindings {
 	}
 }
 
-// from returns the function by which a watch gives all its findings, after each of its rounds.
+// from returns the callback with which a watch reports all of its findings after each round.
 func (s *sharedFindings) from(watch string) func([]topology.Finding) {
 	return func(found []topology.Finding) {
 		s.mu.Lock()
@@ -43,7 +43,7 @@ func (s *sharedFindings) from(watch string) func([]topology.Finding) {
 	}
 }
 
-// tell publishes the agent's findings unless the others have them.
+// publish publishes this agent's findings if they have changed, or if a reminder is due.
 func (s *sharedFindings) tell(now time.Time) {
 	last, open := s.told[s.node], s.open()
 	if slices.Equal(open, last.Open) && (len(open) == 0 || now.Sub(last.At) < remindAfter) {
@@ -68,7 +68,8 @@ func (s *sharedFindings) open() []topology.Finding {
 	return out
 }
 
-// follow takes in an event of the stream. One of an earlier process of this agent is corrected after the next round.
+// follow records the findings in an event of the stream. If the event is from before this agent's restart, the next round of a
+// watch corrects it.
 func (s *sharedFindings) follow(e events.Event) {
 	var data events.Findings
 	if e.Kind() != events.FindingRaised && e.Kind() != events.FindingCleared || json.Unmarshal(e.Data, &data) != nil {

@@ -12,18 +12,19 @@ import (
 	"healer/topology"
 )
 
-// slotGuard keeps the slots for nodes that are away from filling the disk of the agent's own server.
+// slotGuard keeps the replication slots of absent nodes from filling the disk of the agent's own server.
 type slotGuard struct {
 	*env
 	reporter *reporter
 	checks   *selfChecks
 
 	mu sync.Mutex
-	// warned are the slots that were last near their limit.
+	// warned are the slots that were near their WAL limit in the last pass.
 	warned []string
 }
 
-// do warns of slots, and gives up others. What fails is decided again at the next pass.
+// do warns about slots near their limit and drops those that the planner has given up. If a drop fails, the planner asks for it
+// again in the next pass.
 func (g *slotGuard) do(ctx context.Context, w planner.World, c planner.Chores) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -8,7 +8,8 @@ import (
 	"healer/topology"
 )
 
-// followStandbys starts a follower for each server in the node's dsn, if it has several.
+// followStandbys maintains the node's slots on its physical standbys. It starts a standby.Follower for each server in the
+// node's dsn, if the dsn lists several.
 func (l *localNode) followStandbys(ctx context.Context) {
 	n, _ := l.cfg.Node(l.node)
 	members, err := postgres.OpenMembers(l.node, n.DSN)

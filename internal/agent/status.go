@@ -19,7 +19,7 @@ import (
 	"healer/topology"
 )
 
-// statusSource assembles the status from what the parts of the agent know.
+// statusSource builds the status from the state of the agent's components.
 type statusSource struct {
 	*env
 	version  string
@@ -52,7 +52,8 @@ func (src *statusSource) Status(ctx context.Context) api.Status {
 		Slots: slotsOf(obs, src.cfg.Slots.WarnBytes, src.cfg.History.MaxBytes), Progress: progressOf(obs, src.observer.lags),
 		Feeds: feedsOf(obs), Providers: src.observer.memory.providers(), HeldRepairs: src.repairs.Held(),
 	}
-	s.Control = slices.DeleteFunc(s.Control, func(e control.Entry) bool { return e.Kind == control.RepairHold }) // no operator's order
+	// Holds are not operators' orders.
+	s.Control = slices.DeleteFunc(s.Control, func(e control.Entry) bool { return e.Kind == control.RepairHold })
 	_, s.Paused = src.control.Get(control.Pause, "", time.Now())
 	agents, builds, w := src.detector.Agents(), src.gossip.Builds(), src.observer.world(obs)
 	s.Links, s.Nodes = w.Flows.WithRelayed(obs), src.nodes(w, agents, builds)
@@ -68,7 +69,7 @@ func (src *statusSource) Status(ctx context.Context) api.Status {
 	return s
 }
 
-// nodes describes each node. agents are those that live, builds their versions.
+// nodes describes each node. agents are the running agents, and builds their versions.
 func (src *statusSource) nodes(w planner.World, agents []string, builds map[string]string) (out []api.Node) {
 	obs, unsent, findings := w.Observation, w.Unsent(), health.ByNode(src.observer.facts.of(w))
 	for _, v := range src.detector.Verdicts() {
@@ -103,14 +104,14 @@ func (src *statusSource) addOwn(s *api.Status) {
 	}
 }
 
-// withOthers returns a function for the statuses of all agents that answer, in the order of the file.
+// withOthers returns a function that fetches the status of every agent that answers, in the order of the configuration file.
 func (src *statusSource) withOthers(ask func(context.Context, *config.Config) map[string]api.Status) func(context.Context) []api.Status {
 	const limit = 3 * time.Second
 	return func(ctx context.Context) (all []api.Status) {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		answers := ask(ctx, src.cfg)
-		answers[src.node] = src.Status(ctx) // its API may be what is broken
+		answers[src.node] = src.Status(ctx) // directly, because this agent's API may be what is broken
 		for _, m := range src.cfg.Members() {
 			if s, ok := answers[m.Name]; ok {
 				all = append(all, s)
@@ -120,7 +121,7 @@ func (src *statusSource) withOthers(ask func(context.Context, *config.Config) ma
 	}
 }
 
-// witnessesOf are the witnesses as the status shows them.
+// witnessesOf describes the witnesses for the status.
 func witnessesOf(names, alive []string, builds map[string]string) []api.Witness {
 	var out []api.Witness
 	for _, n := range names {
@@ -129,7 +130,7 @@ func witnessesOf(names, alive []string, builds map[string]string) []api.Witness 
 	return out
 }
 
-// conditionsOf are the conditions that the detector found at a node, for operators.
+// conditionsOf describes the conditions that the detector has found on a node.
 func conditionsOf(v detector.Verdict) []api.Condition {
 	var out []api.Condition
 	for _, m := range detector.Conditions() {
@@ -140,7 +141,7 @@ func conditionsOf(v detector.Verdict) []api.Condition {
 	return out
 }
 
-// roundTripsOf are the detector's paths as the API shows them.
+// roundTripsOf converts the detector's round-trip times for the API.
 func roundTripsOf(paths []detector.Path) (out []api.RoundTrip) {
 	shown := func(d time.Duration) api.Duration { return api.Duration(d.Round(time.Microsecond)) }
 	for _, p := range paths {
@@ -152,7 +153,7 @@ func roundTripsOf(paths []detector.Path) (out []api.RoundTrip) {
 	return out
 }
 
-// uncompared are the nodes whose gaps were carried while this one was away.
+// uncompared returns the origins whose gaps were replayed while this node was away, so that its rows still have to be compared.
 func uncompared(node string, obs topology.Observation) (origins []string) {
 	for _, n := range obs.Nodes {
 		for _, o := range n.OwedTo(node) {
@@ -224,7 +225,7 @@ func feedsOf(obs topology.Observation) []api.Feed {
 	return rows
 }
 
-// slotsOf lists the slots. A history slot is not at risk within its window.
+// slotsOf lists the slots. A history slot does not count as at risk while it retains no more than window bytes.
 func slotsOf(obs topology.Observation, warn, window int64) []api.Slot {
 	rows := []api.Slot{}
 	for _, n := range obs.Nodes {

@@ -17,11 +17,11 @@ import (
 // orderLimit is how long an approval or an acknowledgement is valid.
 const orderLimit = 24 * time.Hour
 
-// maxPause is the longest pause with a given end.
+// maxPause is the longest duration that can be given for a pause.
 const maxPause = 30 * 24 * time.Hour
 
-// steered is the result of a command: the orders for all agents, of which the answer shows the
-// last, and a text.
+// commandResult is the result of an operator's command: the orders to share with all agents, and a message for the operator.
+// The API response includes the last of the orders.
 type steered struct {
 	entries []control.Entry
 	answer  string
@@ -189,7 +189,7 @@ func (c *controller) acknowledge(r api.SteerRequest, now time.Time) (steered, er
 	return out, nil
 }
 
-// recoveryOfNode is the id of the plan that a node needs; empty if it needs none.
+// recoveryOfNode returns the id of the plan that a node needs; empty if it needs none.
 func (c *controller) recoveryOfNode(node string) string {
 	for _, t := range c.observer.last().Triggers() {
 		if t.Node == node {
@@ -222,9 +222,9 @@ func (c *controller) planned(id string) (planner.Plan, *planner.Refusal, bool) {
 	return planner.Plan{}, nil, false
 }
 
-// lastRun is the latest run of a recovery, by any agent.
+// lastRun returns the latest run of a recovery on any agent, or nil.
 func (c *controller) lastRun(id string) *api.Run {
-	runs, _ := c.history.Recoveries(context.Background()) // what can be read is enough
+	runs, _ := c.history.Recoveries(context.Background()) // a partly readable journal is good enough
 	for _, r := range slices.Backward(runs) {
 		if r.ID == id {
 			return &r
@@ -233,7 +233,7 @@ func (c *controller) lastRun(id string) *api.Run {
 	return nil
 }
 
-// known refuses a node that is not in the file; an empty name stands for all.
+// known returns an error if the node is not in the configuration file. An empty name means all nodes, and is accepted.
 func (c *controller) known(node string) error {
 	if node == "" || slices.Contains(c.cfg.Names(), node) {
 		return nil

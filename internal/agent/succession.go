@@ -20,20 +20,22 @@ import (
 )
 
 const (
-	// nodeLimit is how long a successor waits for one request to another node. It is repeated, or done without.
+	// nodeLimit is the timeout of one request to a node during a change of the primary. After a timeout the request is retried
+	// or skipped.
 	nodeLimit = 2 * time.Second
-	// balancersLimit is how long load balancers may take to mark the old primary down: three checks that time out.
+	// balancersLimit is how long load balancers may take to mark the old primary as down. It allows for three health checks
+	// that time out.
 	balancersLimit = 5 * time.Second
 )
 
-// succession is what an elected node does before it serves. Switchover, failover, maintenance and a stopping agent all
-// lead here: it ends the sessions of its predecessors, fixes the ends of their terms, gets there itself with schema and
-// sequences, and marks the nodes that are not there yet.
+// succession is what a newly elected primary does before it serves. A switchover, a failover, a maintenance and the shutdown of
+// an agent all lead here. The new primary terminates the client sessions on its predecessors, fixes the LSN at which each of
+// their terms ends, catches up to that LSN including schema and sequences, and marks the nodes that have not caught up yet.
 type succession struct {
 	*role
 	view  election.View
 	began time.Time
-	// closed has the lives of the predecessors' servers whose sessions it has ended.
+	// closed has the identity of each predecessor's server whose client sessions have been terminated.
 	closed map[string]topology.Identity
 }
 
@@ -41,10 +43,11 @@ func (r *role) newSuccession(v election.View) *succession {
 	return &succession{role: r, view: v, began: time.Now(), closed: map[string]topology.Identity{}}
 }
 
-// needed reports whether there is more to do than to catch up. A term that goes on after a lapse of the lease has had its succession.
+// needed reports whether the full succession is needed, or catching up is enough. The latter is the case if no clients depend
+// on the primary, or if this node only resumes its own term after its lease had expired.
 func (s *succession) needed() bool { return s.followed() && s.view.Served != s.view.Term }
 
-// succeed lets the elected node serve, unless a better one turns up meanwhile.
+// succeed runs the succession and then lets the elected node serve, unless the role goes to a better candidate in the meantime.
 func (r *role) succeed(ctx context.Context, v election.View) {
 	s := r.newSuccession(v)
 	for {
@@ -75,7 +78,7 @@ func (s *succession) takeOver(ctx context.Context) error {
 	goal.prepare = s.prepare
 	w, err := s.writable.await(ctx, goal)
 	if err == nil && s.awaitSchema(ctx, w) {
-		s.began = time.Now() // no other node could have served sooner
+		s.began = time.Now() // restart the timer: no other node could have served sooner
 		w, err = s.writable.await(ctx, goal)
 	}
 	if err != nil || !mayHeal(w) {
@@ -89,12 +92,12 @@ func (s *succession) takeOver(ctx context.Context) error {
 	return s.begin(ctx, w)
 }
 
-// begin does what is left when the node has all that it will get of its predecessors.
+// begin takes the last steps of the succession, once the node has every transaction that it will get from its predecessors.
 func (s *succession) begin(ctx context.Context, w planner.World) error {
 	return parallel.All(func() error { return s.takeSequences(ctx, w) }, func() error { return s.endTerms(ctx, w) })
 }
 
-// succeedAsItIs is succeed at an operator's order: it tries each step once, and waits for no transaction.
+// succeedForced is succeed for a forced switchover. It tries each step once, and waits for no transaction.
 func (r *role) succeedAsItIs(ctx context.Context, v election.View) {
 	if s := r.newSuccession(v); s.needed() {
 		limited, cancel := context.WithTimeout(ctx, balancersLimit+nodeLimit)
@@ -114,7 +117,7 @@ func (r *role) succeedAsItIs(ctx context.Context, v election.View) {
 	}
 }
 
-// mayHeal reports whether agents may change the servers without being asked.
+// mayHeal reports whether agents may change the servers on their own: the mode is auto and nothing is paused.
 func mayHeal(w planner.World) bool {
 	return w.Orders.Policy.Mode == planner.ModeAuto && len(w.Orders.Paused) == 0
 }
@@ -131,15 +134,17 @@ func (s *succession) waiting(w planner.World, why string) {
 	}
 }
 
-// yieldsTo is the node that should have the role because this one lacks transactions; empty if there is none.
+// yieldsTo returns the node that should become the primary instead, because this one lacks transactions; empty if there is
+// none.
 func (s *succession) yieldsTo(w planner.World) string {
 	return s.better(w, s.view.Owed, time.Since(s.began))
 }
 
-// prepare keeps the predecessors from adding to their terms: those that answer lose their clients, and the others are fenced.
+// prepare keeps the predecessors from adding transactions to their terms. It terminates the client sessions on those that are
+// reachable, and fences the others.
 func (s *succession) prepare(ctx context.Context, w planner.World) (acted bool, err error) {
 	if primary.Lacks(w, s.node, s.view.Owed).Why != "" && s.yieldsTo(w) != "" {
-		return false, nil // that node does it
+		return false, nil // the better candidate will do it
 	}
 	var open []topology.NodeState
 	for _, name := range s.view.Owed {
@@ -160,8 +165,8 @@ func (s *succession) prepare(ctx context.Context, w planner.World) (acted bool, 
 	return len(open)+len(unfenced) > 0, parallel.Each(unfenced, func(_ int, l primary.Link) error { return s.fence(ctx, w, l) })
 }
 
-// closeOld keeps new clients from a predecessor, and ends the sessions of those that it has. One that has handed the role
-// over has seen to the former.
+// shutOutClients keeps new clients away from a predecessor, and terminates its existing client sessions. A predecessor that has
+// handed over the role has already done the first part.
 func (s *succession) closeOld(ctx context.Context, node string) error {
 	switch {
 	case s.view.Handed:
@@ -172,7 +177,7 @@ func (s *succession) closeOld(ctx context.Context, node string) error {
 		defer old.Close()
 		if err := old.ReadOnly(limited); err != nil && topology.ClassOf(err) != topology.Permanent {
 			return err
-		} // its own agent reports a lack of rights
+		} // missing privileges are reported by that node's own agent
 	default:
 		s.explain("a load balancer still sends clients to " + node)
 		until(ctx, balancersLimit, func() bool { return !s.balancers.Elsewhere(time.Now()) })
@@ -180,7 +185,8 @@ func (s *succession) closeOld(ctx context.Context, node string) error {
 	return s.endSessions(ctx, node)
 }
 
-// fence does what the recovery of a lost predecessor begins with. That may come later, as for a node that is flapping.
+// fence drains and disables a subscription to a lost predecessor. The recovery of that node would do the same, but may start
+// too late, for example if the node is flapping.
 func (s *succession) fence(ctx context.Context, w planner.World, l primary.Link) error {
 	limit := s.writable.observer().cfg.Recovery.DrainTimeout
 	ctx, cancel := context.WithTimeout(ctx, limit+nodeLimit)
@@ -194,13 +200,13 @@ func (s *succession) fence(ctx context.Context, w planner.World, l primary.Link)
 	return err
 }
 
-// predecessors tells those whose servers still send to this node from the others.
+// predecessors splits the earlier primaries into those that still send WAL to this node and those that do not.
 func (s *succession) predecessors(w planner.World) (live, lost []string) {
 	live = primary.Lacks(w, s.node, s.view.Owed).Live
 	return live, slices.DeleteFunc(slices.Clone(s.view.Owed), func(n string) bool { return slices.Contains(live, n) })
 }
 
-// awaitSchema waits until the predecessors' schema changes are carried. It reports whether there were any.
+// awaitSchema waits until the predecessors' schema changes have reached the other nodes. It reports whether it had to wait.
 func (s *succession) awaitSchema(ctx context.Context, w planner.World) (waited bool) {
 	ctx, cancel := context.WithTimeout(ctx, schedule.MaxWait(schedule.Succession, schedule.SchemaAhead))
 	defer cancel()
@@ -211,7 +217,8 @@ func (s *succession) awaitSchema(ctx context.Context, w planner.World) (waited b
 	return waited
 }
 
-// awaitCarried reports whether the schema changes that the nodes have by now are carried before ctx ends.
+// awaitSchemasReplicated waits until the current schema changes of the given nodes have reached the others. It returns false if
+// ctx ends first.
 func (r *role) awaitCarried(ctx context.Context, nodes []string, waiting func()) bool {
 	return r.jobs().deployments.awaitCarried(ctx, nodes, waiting)
 }
@@ -225,8 +232,8 @@ func (s *succession) takeSequences(ctx context.Context, w planner.World) error {
 	return err
 }
 
-// endTerms makes the marks and holds for the other nodes. Only the marks on this node are needed: the others are copies,
-// and a node whose link is not held is compared.
+// endTerms marks the nodes that are behind the previous primary, and holds their links from this node. Only the marks on this
+// node must succeed. The marks on other nodes are copies, and a node whose link could not be held is compared later.
 func (s *succession) endTerms(ctx context.Context, w planner.World) error {
 	marks, holds := primary.EndTerms(w, s.node, s.view.Owed)
 	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
@@ -249,8 +256,9 @@ func markName(on *postgres.Server, m primary.Mark) string {
 	return mark.OwedRowsOf(on.Database(), m.Node, m.Node) + m.Rows
 }
 
-// better returns a node that is further with the origins than this one, and should have the role instead; empty if
-// none should. One that could serve at once after a loss gets it at once, unless the file prefers this one.
+// betterCandidate returns a node that has applied more from the origins than this one and should become the primary instead;
+// empty if there is none. This node normally gets two leases to catch up first. After a loss, a node that could serve
+// immediately is returned without that wait, unless this node is listed in primary.prefer.
 func (r *role) better(w planner.World, origins []string, waited time.Duration) string {
 	other := primary.Ahead(w, r.node, origins, r.member.View().Fit)
 	if other == "" || waited >= 2*r.lease() {
@@ -263,7 +271,8 @@ func (r *role) better(w planner.World, origins []string, waited time.Duration) s
 	return other
 }
 
-// settle tells the election when no later primary has to wait for this one's predecessors any more.
+// releasePredecessors waits until all running nodes have applied the predecessors' transactions. It then informs the election
+// that later primaries need not wait for those predecessors.
 func (r *role) settle(ctx context.Context, v election.View) {
 	for served := time.Now(); ; {
 		select {
@@ -278,8 +287,8 @@ func (r *role) settle(ctx context.Context, v election.View) {
 	}
 }
 
-// spread reports whether every live node has what the origins had written by that time. One that is not
-// live has to catch up before it is writable again.
+// appliedEverywhere reports whether every node that has not failed has applied what the origins had written by the given time.
+// Failed nodes can be ignored, because they must catch up before they become writable again.
 func (r *role) spread(origins []string, by time.Time) bool {
 	o := r.writable.observer()
 	w := o.last()

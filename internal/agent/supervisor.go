@@ -9,12 +9,12 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// The service manager is told by systemd's protocol (sd_notify(3)) that the process is ready, alive or
-// stopping. Without a service manager nothing is done.
+// This file uses systemd's protocol, sd_notify(3), to report that the process is ready, alive or stopping. Without a service
+// manager it does nothing.
 
-// supervised reports that the process is ready, then regularly that it is alive, in time for the
-// watchdog (WatchdogSec), and when ctx ends, that it stops. It returns then. It calls alive before
-// each report: while that blocks there is none, and the service manager restarts the process.
+// supervised reports that the process is ready, and then keeps the watchdog (WatchdogSec) satisfied until ctx ends, when it
+// reports that the process is stopping. It calls alive before each watchdog notification. If alive blocks, no notification is
+// sent, and the service manager restarts the process.
 func supervised(ctx context.Context, log *slog.Logger, alive func()) {
 	notified := notifyManager(log, daemon.SdNotifyReady)
 	defer notifyManager(log, daemon.SdNotifyStopping)
@@ -39,12 +39,12 @@ func supervised(ctx context.Context, log *slog.Logger, alive func()) {
 	}
 }
 
-// showStatus sets the line that the service manager shows of the process.
+// showStatus sets the status line that the service manager shows for the process.
 func showStatus(log *slog.Logger, format string, args ...any) {
 	notifyManager(log, "STATUS="+fmt.Sprintf(format, args...))
 }
 
-// notifyManager reports whether there is a service manager.
+// notifyManager sends a notification, and reports whether there is a service manager to receive it.
 func notifyManager(log *slog.Logger, state string) bool {
 	notified, err := daemon.SdNotify(false, state)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"healer/topology"
 )
 
-// trailStore is the keeper's access to the history slot: a keeper.TrailStore.
+// historySlotStore implements keeper.TrailStore: it gives the keeper its access to the history slot.
 type trailStore struct {
 	engine  *engine.Engine
 	servers map[string]*postgres.Server
@@ -24,7 +24,8 @@ func (s trailStore) Trail(ctx context.Context) (topology.Trail, error) {
 	return s.engine.Trail(ctx, s.node)
 }
 
-// Troubled counts refusals too: during a pause a node may wait for its readmission without any fence.
+// Troubled reports whether any node is down or needs healing. Refusals count too, because during a pause a node may be waiting
+// for its readmission without being fenced.
 func (s trailStore) Troubled() bool {
 	w := planner.World{Observation: s.view.observation()}
 	s.table.Inform(&w)

@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// swapLimit bounds one change of the node's slots between persistent and temporary.
+	// swapLimit is the timeout for converting the node's slots from persistent to temporary, or back.
 	swapLimit = 2 * time.Minute
-	// upgradableWithin is how long the answer to an order of maintenance waits for that change.
+	// upgradableWithin is how long the maintenance command waits for that conversion before it answers.
 	upgradableWithin = 2 * time.Second
 )
 
-// keepUpgradable keeps Healer's slots on this node temporary during its maintenance, until ctx ends. They serve
-// recoveries as long as the server runs, and are not in the way of pg_upgrade once it is stopped.
+// keepUpgradable makes Healer's slots on this node temporary during its maintenance, and persistent again afterwards. Temporary
+// slots still serve recoveries while the server runs, but disappear when it stops, so they do not block pg_upgrade.
 func (l *localNode) keepUpgradable(ctx context.Context) {
 	temporary, failed := false, false
 	for {

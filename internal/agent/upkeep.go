@@ -13,10 +13,11 @@ import (
 	"healer/topology"
 )
 
-// refusalEvery is how often a server on which transactions fail is asked whether it takes writes at all.
+// refusalEvery is how often a server on which transactions fail is tested for whether it accepts writes at all.
 const refusalEvery = 5 * time.Second
 
-// followSequences reads the primary's sequences while clients follow the role, until ctx ends: it may be lost at any moment.
+// followSequences keeps reading the primary's sequences while clients depend on the role, until ctx ends. The primary may be
+// lost at any moment, and its successor must not hand out the same numbers again.
 func (r *role) followSequences(ctx context.Context) {
 	var watching task
 	defer watching.stop()
@@ -42,7 +43,8 @@ func (r *role) followSequences(ctx context.Context) {
 	}
 }
 
-// watchRefusals finds out whether the own server refuses all writes, until ctx ends. It answers probes all the same.
+// watchWriteRefusal checks whether the agent's own server rejects all writes, until ctx ends. The detector does not notice
+// that, because such a server still answers probes.
 func (r *role) watchRefusals(ctx context.Context) {
 	for was := int64(0); postgres.Pause(ctx, refusalEvery) == nil; {
 		if !r.followed() {
@@ -53,7 +55,8 @@ func (r *role) watchRefusals(ctx context.Context) {
 	}
 }
 
-// checkRefusal asks only if transactions have failed since the count of rollbacks was taken, and returns the next one.
+// checkWriteRefusal tests whether the server accepts writes, but only if its count of rollbacks differs from was, or if it
+// rejected writes before. It returns the count for the next call.
 func (r *role) checkRefusal(ctx context.Context, was int64) int64 {
 	ctx, cancel := context.WithTimeout(ctx, refusalEvery)
 	defer cancel()
@@ -85,7 +88,7 @@ func (r *role) setRefusal(why string) {
 	}
 }
 
-// refusal is why the own server takes no writes; empty if it does.
+// writeRefusal returns why the agent's own server rejects writes; empty if it accepts them.
 func (r *role) refusal() string {
 	if why := r.refusing.Load(); why != nil {
 		return *why
@@ -93,8 +96,9 @@ func (r *role) refusal() string {
 	return ""
 }
 
-// releaseServer makes the own server writable if writers: primary has left it read-only. It looks again whenever the role
-// moves, because an agent that still has the key closes its predecessor.
+// releaseServer makes the agent's own server writable if an earlier configuration with writers: primary has left it read-only.
+// It checks again whenever the primary changes, because an agent that still has the old configuration makes its predecessor
+// read-only.
 func (r *role) releaseServer(ctx context.Context) {
 	for {
 		changed := r.member.Changed()
@@ -102,7 +106,7 @@ func (r *role) releaseServer(ctx context.Context) {
 		var newer <-chan struct{}
 		o := r.writable.observer()
 		if next, obs := o.view.newer(), o.view.observation(); len(obs.Nodes) == 0 || planner.WasFoundEmpty(r.node, obs) {
-			newer = next // a rebuild may be keeping clients away
+			newer = next // wait: a rebuild may have made the server read-only
 		} else if o.cfg.Mode != config.ModeObserve {
 			if err := access.Release(ctx, r.servers[r.node]); err != nil {
 				r.log.Debug("whether the server was left read-only is not known", "error", err)

@@ -18,8 +18,8 @@ type nodeEvent struct {
 	detail []string
 }
 
-// watchVerdicts publishes the events of each new verdict, and begins a pass when a node's state has
-// changed. It calls ownChanged when that of the agent's node has.
+// watchVerdicts publishes the events for each new verdict of the detector, and starts a pass when a node's state has changed.
+// It calls ownChanged when the state or identity of the agent's own node has changed.
 func (o *observer) watchVerdicts(ctx context.Context, ownChanged func()) {
 	published := map[string]detector.Verdict{}
 	for v := range o.detector.Watch(ctx) {
@@ -37,7 +37,7 @@ func (o *observer) watchVerdicts(ctx context.Context, ownChanged func()) {
 			published[v.Node] = kept
 		}
 		if was.Identity != v.Identity {
-			o.passes.now() // a short restart may not change the state, but continue from an older state
+			o.passes.now() // a quick restart may not change the verdict, but may have lost WAL
 		}
 		if v.Node == o.node && (was.Life != v.Life || was.Identity != v.Identity) {
 			ownChanged()
@@ -62,7 +62,7 @@ func statesLine(of map[string]detector.Verdict) string {
 // published.
 func quiet(v detector.Verdict) bool { return v.Maintained && v.Life == detector.LifeSuspected }
 
-// nodeEvents are the events that follow from a verdict after the one before it.
+// nodeEvents returns the events for the change from one verdict to the next.
 func nodeEvents(was, now detector.Verdict) []nodeEvent {
 	var out []nodeEvent
 	if kind, ok := kindOf(was.Life, now.Life); ok && !quiet(now) {
@@ -76,7 +76,7 @@ func nodeEvents(was, now detector.Verdict) []nodeEvent {
 		out = append(out, nodeEvent{events.NodeUnwatched, []string{agentLife(now)}})
 	case was.Unwatched && !now.Unwatched && now.Life != detector.LifeFailed && now.Life != detector.LifeLeft,
 		was.Life == detector.LifeLeft && now.Life != detector.LifeLeft && now.AgentSince != was.AgentSince:
-		// The previous life of the agent: not all agents know of the new one yet.
+		// Identify the event by the agent's previous start time, because not all agents know the new one yet.
 		out = append(out, nodeEvent{events.NodeWatched, []string{agentLife(was)}})
 	}
 	return out
@@ -84,7 +84,7 @@ func nodeEvents(was, now detector.Verdict) []nodeEvent {
 
 func agentLife(v detector.Verdict) string { return strconv.FormatInt(v.AgentSince, 36) }
 
-// kindOf is the event for a change of state.
+// kindOf returns the kind of event for a change of a node's state, if there is one.
 func kindOf(was, now detector.Life) (events.Kind, bool) {
 	if was == now {
 		return "", false

@@ -19,13 +19,14 @@ import (
 	"healer/topology"
 )
 
-// comparer compares rows while nothing is lost.
+// comparer compares rows between the nodes in the background, while no node is lost.
 type comparer struct {
 	*env
 	dir      *dataDir
 	repairs  *repairs.Gate
 	reporter *reporter
-	// verifier compares what is written, whole the tables, and ledger has the rows that differ; nil if that is off.
+	// verifier continuously compares the rows that are written, and whole compares entire tables. ledger lists the rows that
+	// differ. Each is nil if the configuration does not need it.
 	verifier *verification.Verifier
 	whole    *verification.Whole
 	ledger   *verification.Ledger
@@ -34,8 +35,7 @@ type comparer struct {
 	watches   watches
 }
 
-// open makes what compares rows while nothing is lost, as far as the cluster's file asks
-// for it.
+// open creates the watches, and the comparisons that the configuration file enables.
 func (c *comparer) open(o *observer, acts func() bool) {
 	c.openWatches(o)
 	v := c.cfg.Verification
@@ -47,7 +47,7 @@ func (c *comparer) open(o *observer, acts func() bool) {
 	writes := verification.Options{
 		Node: c.node, Slot: c.heldSlot(), Mesh: mesh, Log: log, Repair: v.Repair == config.RepairRows, Interval: v.Interval, RowsPerSecond: v.MaxRowsPerSecond,
 	}
-	writes.Restore = writes.Repair && c.cfg.Recovery.Conflicts == config.LastUpdateWins // another policy lets older writes stand
+	writes.Restore = writes.Repair && c.cfg.Recovery.Conflicts == config.LastUpdateWins // with other policies an older write may win
 	writes.Save = kept(c, "verification.json", &writes.Saved)
 	c.ledger = verification.NewLedger(writes.Saved.Differing,
 		func(d verification.Difference) { c.reportDivergence(events.DivergenceFound, d) },
@@ -67,7 +67,8 @@ func (c *comparer) open(o *observer, acts func() bool) {
 	}
 }
 
-// kept reads a file of the data directory, and returns how to write it. What it has is only an aid.
+// openStateFile reads a file of the data directory into saved, and returns a function that writes the file. Errors are only
+// logged, because the comparisons also work without their saved state.
 func kept[T any](c *comparer, name string, saved *T) func(T) {
 	path := c.dir.file(name)
 	if err := readJSON(path, saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -80,8 +81,8 @@ func kept[T any](c *comparer, name string, saved *T) func(T) {
 	}
 }
 
-// unverified is the position from which on the log of the agent's node has still to be compared; 0 if
-// that is off.
+// unverified returns the LSN from which the WAL of the agent's node has still to be compared; 0 if the continuous comparison is
+// off.
 func (c *comparer) unverified() topology.LSN {
 	if c.verifier == nil {
 		return 0
@@ -89,12 +90,12 @@ func (c *comparer) unverified() topology.LSN {
 	return c.verifier.Place()
 }
 
-// keyShown limits the text of a key in events.
+// keyShown is the maximum length of a row's key in events.
 const keyShown = 256
 
 func (c *comparer) reportDivergence(kind events.Kind, d verification.Difference) {
 	if kind == events.DivergenceFound && d.Mended && d.Cause != verification.NotSent && c.cfg.Profile == config.HandsOff {
-		return // a critical event would call a person for an everyday conflict
+		return // a critical event would page somebody for an ordinary conflict
 	}
 	data := events.Divergence{
 		Table: d.Table.String(), Schema: d.Table.Schema, Name: d.Table.Name, Key: keyText(d.Row), Since: d.Since, Equal: d.Equal, Cause: d.Cause, Undecided: d.Undecided,
@@ -114,7 +115,7 @@ func (c *comparer) reportDivergence(kind events.Kind, d verification.Difference)
 func keyText(r verification.Row) string {
 	parts := make([]string, len(r.Key))
 	for i, v := range r.Key {
-		if parts[i] = v; i < len(r.Columns) { // else it is the row itself, in a table without a key
+		if parts[i] = v; i < len(r.Columns) { // otherwise the table has no key, and v is the whole row
 			parts[i] = r.Columns[i] + "=" + v
 		}
 	}
@@ -125,7 +126,7 @@ func keyText(r verification.Row) string {
 	return text
 }
 
-// followDivergence takes what other agents have found.
+// followDivergence updates the ledger with the differences that other agents have found or repaired.
 func (c *comparer) followDivergence(e events.Event) {
 	kind := e.Kind()
 	if c.ledger == nil || kind != events.DivergenceFound && kind != events.DivergenceRepaired {
@@ -138,7 +139,7 @@ func (c *comparer) followDivergence(e events.Event) {
 	row := verification.Row{Table: topology.TableName{Schema: d.Schema, Name: d.Name}, Columns: d.KeyColumns, Key: d.KeyValues}
 	if kind == events.DivergenceRepaired {
 		if d.Equal.IsZero() {
-			d.Equal = e.Time // of an agent of an earlier version
+			d.Equal = e.Time // agents of earlier versions do not set it
 		}
 		c.ledger.Unlearn(row, d.Equal)
 		return
@@ -152,10 +153,10 @@ func (c *comparer) followDivergence(e events.Event) {
 	}
 }
 
-// listed is how many rows the status has.
+// listed is the maximum number of differing rows in the status.
 const listed = 20
 
-// verificationOf is the status of the comparison; nil if it is off.
+// verificationOf returns the status of the comparisons; nil if they are off.
 func (c *comparer) verificationOf() *api.Verification {
 	if c.ledger == nil {
 		return nil
@@ -192,7 +193,7 @@ func (c *comparer) verificationOf() *api.Verification {
 	return out
 }
 
-// retryRepairs has the rows that differ compared again soon, because their repair may be allowed now.
+// retryRepairs schedules the differing rows for another comparison soon, because their repair may now be allowed.
 func (c *comparer) retryRepairs() {
 	if c.verifier != nil {
 		c.verifier.Retry()
@@ -202,7 +203,7 @@ func (c *comparer) retryRepairs() {
 	}
 }
 
-// tableEqual ends the holds and approvals of a table of which no row differs any more.
+// tableEqual removes the held repairs and the repair approvals of a table in which no row differs any more.
 func (c *comparer) tableEqual(table topology.TableName, whole bool) {
 	if err := c.repairs.TableEqual(table, whole); err != nil {
 		c.log.Warn("cannot end the hold of a repair", "table", table, "error", err)

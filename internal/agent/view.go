@@ -8,16 +8,16 @@ import (
 	"healer/topology"
 )
 
-// view has the last observation, for the loops and the API.
+// view holds the last observation for the loops and the API.
 type view struct {
 	mu  sync.Mutex
 	obs topology.Observation
 	at  time.Time
-	// next is closed by the next observation.
+	// next is closed when the next observation is stored.
 	next chan struct{}
 	// catalogs counts how often the catalogs were found to have changed.
 	catalogs atomic.Int64
-	// steady is as in the gait after the last pass.
+	// steady is cadence.steady as of the last pass.
 	steady atomic.Bool
 }
 
@@ -39,7 +39,7 @@ func (v *view) observedAt() time.Time {
 	return v.at
 }
 
-// newer is closed when the mesh has been read again.
+// newer returns a channel that is closed when the mesh has been observed again.
 func (v *view) newer() <-chan struct{} {
 	v.mu.Lock()
 	defer v.mu.Unlock()

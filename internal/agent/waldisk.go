@@ -11,26 +11,26 @@ import (
 	"healer/topology"
 )
 
-// walSettingsEvery is how often the server is asked where its WAL is, and how much of it lies between checkpoints.
+// walSettingsEvery is how often the server's data_directory and WAL size limits are read.
 const walSettingsEvery = 30 * time.Second
 
-// walSettingsSQL has no directory unless the role may read that setting.
+// walSettingsSQL reads those settings. The directory is null if the role may not read data_directory.
 const walSettingsSQL = `SELECT jsonb_build_object('directory', (SELECT setting FROM pg_settings WHERE name = 'data_directory'),
 	'max_wal', pg_size_bytes(current_setting('max_wal_size')), 'limited', current_setting('max_slot_wal_keep_size') <> '-1')`
 
 type walSettings struct {
 	Directory string `json:"directory"`
 	MaxWAL    int64  `json:"max_wal"`
-	// Limited is set if PostgreSQL itself limits the WAL of slots.
+	// Limited is true if max_slot_wal_keep_size limits the WAL that slots retain.
 	Limited bool `json:"limited"`
 }
 
-// walDisk follows the room for the WAL of the agent's own server. It is safe for concurrent use.
+// walDisk tracks the free disk space for the WAL of the agent's own server. It is safe for concurrent use.
 type walDisk struct{ last atomic.Pointer[walReading] }
 
 type walReading struct {
 	planner.Disk
-	// unlimited is why nothing limits the WAL for a lost node; empty if something does.
+	// unlimited says why nothing limits the WAL that is retained for a lost node; empty if there is a limit.
 	unlimited string
 }
 
@@ -41,7 +41,8 @@ func (d *walDisk) reading() walReading {
 	return walReading{}
 }
 
-// watchDisk reads the disk after each observation. A file system that hangs holds up only this loop.
+// watchDisk reads the free space after each observation. It has its own loop, so that a hanging file system blocks nothing
+// else.
 func (o *observer) watchDisk(ctx context.Context) {
 	var settings walSettings
 	var readOf topology.Identity
@@ -71,7 +72,7 @@ func (o *observer) readWALSettings(ctx context.Context) (s walSettings, err erro
 	return s, err
 }
 
-// read returns nil if the server has not been asked yet.
+// read measures the free space. It returns nil if the server's settings have not been read yet.
 func (s walSettings) read(of topology.Identity) *walReading {
 	if !of.Known() {
 		return nil

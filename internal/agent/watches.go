@@ -20,7 +20,8 @@ import (
 	"healer/topology"
 )
 
-// watches check the outcome of replication for the agent's node, whatever the cluster's file says. They are nil on a witness.
+// watches check the results of replication for the agent's own node: that changes arrive, and that no constraint is violated.
+// They always run, regardless of the configuration, except on a witness, where they are nil.
 type watches struct {
 	constraints *constraints.Watch
 	delivery    *delivery.Watch
@@ -65,7 +66,8 @@ func (c *comparer) watchDelivery(o *observer, observed func() (*mesh.Group, bool
 	return delivery.New(opts)
 }
 
-// followed reports whether the rows that the node writes to a table are compared, and so come to checkCompared.
+// comparedContinuously reports whether the continuous comparison covers a table, so that the rows written to it reach
+// checkCompared.
 func (c *comparer) followed(table topology.TableName) bool {
 	if c.verifier == nil {
 		return false
@@ -81,7 +83,8 @@ func (c *comparer) checkCompared(_ context.Context, _ *mesh.Group, sets []bykey.
 	return nil
 }
 
-// oweWhole has a table compared and checked in full, because it is not known which of its rows were written.
+// scheduleFullCheck has a whole table compared and its constraints checked, because it is unknown which of its rows were
+// written.
 func (c *comparer) oweWhole(table topology.TableName, why string) {
 	c.whole.Owe(table, why)
 	c.watches.constraints.Unknown(table)
@@ -94,7 +97,7 @@ func (c *comparer) startWatches(ctx context.Context) {
 	}
 }
 
-// comparedMesh is the mesh as comparisons see it.
+// comparedMesh gives the comparisons their access to the nodes.
 func (c *comparer) comparedMesh(o *observer) verification.Mesh {
 	m := verification.Mesh{Engine: c.engine, Repairs: c.repairs, Servers: map[string]verification.Server{}, Last: o.comparable, Fresh: o.comparableNow}
 	m.Flows, m.Sound = o.lags.flows, o.sound

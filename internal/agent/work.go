@@ -9,8 +9,8 @@ import (
 	"healer/internal/agent/hooks"
 )
 
-// work is what an agent does by the rules of its file: its hooks and its jobs. A reload can replace it while gossip,
-// the election and the API go on.
+// work is the part of an agent that a configuration reload can replace: its hooks and its jobs. Gossip, the election and the
+// API keep running during such a reload.
 type work struct {
 	*Agent
 	*env
@@ -22,7 +22,7 @@ type work struct {
 	status *statusSource
 }
 
-// openWork makes the work for a file, and lets the API answer from it. Its jobs do not run yet.
+// openWork creates the hooks and jobs for a configuration, and makes the API answer from them. It does not start the jobs.
 func (a *Agent) openWork(ctx context.Context, o Options) error {
 	w := &work{Agent: a, env: &env{cfg: o.Config, node: a.node, witness: a.witness, log: a.log, servers: a.servers, engine: a.engine}}
 	w.orders = &orders{env: w.env, control: a.control, detector: a.detector}
@@ -40,10 +40,10 @@ func (a *Agent) startWork(ctx context.Context, o Options) error {
 
 func (a *Agent) closeWork(context.Context) error { return a.working.Load().close(a.log) }
 
-// served is the agent as its API sees it, whichever work it has.
+// apiSource is the agent as the API server sees it. It forwards each call to the current work, which a reload may replace.
 type served struct {
 	agent *Agent
-	// The API serves /writable, /primary and the switchover because its source has their methods.
+	// The API serves /writable, /primary and switchovers only if its source has the methods of role.
 	*role
 }
 

@@ -15,7 +15,8 @@ import (
 	"healer/topology"
 )
 
-// world is the planner's input for an observation. The detector's verdicts are read after it.
+// world builds the planner's input from an observation. The detector's verdicts are read now, so they are newer than the
+// observation.
 func (o *observer) world(obs topology.Observation) planner.World {
 	w := planner.World{
 		Self: o.node, Agents: o.healers(), Lives: o.lives(), Observation: obs, Memory: o.memory.nodes(o.cfg.Names()),
@@ -33,20 +34,20 @@ func (o *observer) world(obs topology.Observation) planner.World {
 	return w
 }
 
-// last is the world of the last observation.
+// last returns the planner's input for the most recent observation.
 func (o *observer) last() planner.World { return o.world(o.view.observation()) }
 
-// readNow is the world of a new reading, which does not wait for the nodes that have not answered their probes.
+// readNow observes the mesh again and returns the planner's input. It skips nodes that have not answered their probes.
 func (o *observer) readNow(ctx context.Context) planner.World {
 	return o.world(o.engine.ObserveAll(ctx, o.sight().Unanswered()...))
 }
 
-// sight is what the detector says now.
+// sight returns the detector's current view of nodes and agents.
 func (o *observer) sight() primary.Sight {
 	return primary.Sight{Self: o.node, Verdicts: o.detector.Verdicts(), Agents: o.detector.Agents(), Witnesses: o.cfg.WitnessNames(), Patience: o.lease()}
 }
 
-// healers are the live agents that may act: those of nodes.
+// nodeAgents returns the running agents that may run plans, which is all but the witnesses.
 func (o *observer) healers() []string {
 	return slices.DeleteFunc(o.detector.Agents(), func(name string) bool {
 		_, ok := o.cfg.Node(name)
@@ -54,7 +55,7 @@ func (o *observer) healers() []string {
 	})
 }
 
-// lives are the detector's verdicts, as far as plans depend on them.
+// lives returns the part of the detector's verdicts that plans depend on.
 func (o *observer) lives() (out []planner.Life) {
 	for _, v := range o.detector.Verdicts() {
 		out = append(out, planner.Life{Node: v.Node, State: planner.State(v.Life), Incarnation: v.Incarnation})
@@ -62,13 +63,14 @@ func (o *observer) lives() (out []planner.Life) {
 	return out
 }
 
-// lost are the nodes that are judged lost now.
+// lost returns the nodes that currently count as lost.
 func (o *observer) lost() []string {
 	return planner.World{Lives: o.lives(), Observation: o.view.observation()}.Lost()
 }
 
-// learn remembers what a pass has read of nodes that are part of the mesh. It skips nodes that are
-// lost, returning, fenced off, replaced or unproven: they may be other servers under the same name.
+// learn stores in memory what a pass has read from the nodes that are part of the mesh. It skips nodes that are lost,
+// returning, fenced, replaced or not yet checked for lost transactions, because a different server may be answering under such
+// a name.
 func (o *observer) learn(w planner.World) {
 	o.memory.updateRewound(w)
 	if w.Readable() {
@@ -94,17 +96,17 @@ func (o *observer) learn(w planner.World) {
 	o.memory.learnFailures(o.engine.Failures())
 }
 
-// comparable returns the last observation, and why the nodes' rows cannot be compared now.
+// comparable returns the last observation, and the reason why rows cannot be compared now; empty if they can.
 func (o *observer) comparable() (topology.Observation, string) {
 	return o.whetherComparable(o.view.observation())
 }
 
-// comparableNow reads the mesh anew for that.
+// comparableNow is like comparable, but observes the mesh again first.
 func (o *observer) comparableNow(ctx context.Context) (topology.Observation, string) {
 	return o.whetherComparable(o.observe(ctx))
 }
 
-// sound reports whether a node takes part in the mesh.
+// inMesh reports whether a node takes part in the mesh, according to the last observation.
 func (o *observer) sound(node string) bool { return takesPart(o.last(), node) }
 
 // comparisonPending reports whether a plan is about to repair rows that a background check would find different. A backlog
@@ -138,7 +140,8 @@ func (o *observer) whetherComparable(obs topology.Observation) (topology.Observa
 	case schemaChange:
 		return obs, "a schema change is being carried to all nodes"
 	}
-	// A link that is not known would leave a node out, and the others' rows would count as equal everywhere.
+	// If the provider of a subscription is unknown, the comparison would leave a node out and wrongly report rows as equal on
+	// all nodes.
 	for _, to := range obs.Nodes {
 		for _, from := range obs.Nodes {
 			if sub, unknown := to.UnknownTo(from.Name); unknown {

@@ -17,28 +17,28 @@ import (
 )
 
 const (
-	// usualLag is how far behind a node may be when its agent first sees it, without having to catch up.
+	// usualLag is how many bytes a node may lag when its agent starts for the first time, and still count as caught up.
 	usualLag = 1 << 20
-	// longCatchUp is how long catching up may take before it is repeated for what was written meanwhile.
+	// If catching up takes longer than longCatchUp, it is repeated to cover what was written in the meantime.
 	longCatchUp = 2 * time.Second
 )
 
-// writable knows whether the agent's node may take writes. A node has to catch up once after each absence or
-// restart. From then on it stays writable however much it lags: each load balancer has its own limit for that.
+// writable tracks whether the agent's node may accept writes. After each absence or restart, a node has to catch up once. From
+// then on it stays writable however far it lags, because each load balancer can set its own limit for lag.
 type writable struct {
 	*env
-	// observer returns that of the agent's present work.
+	// observer returns the current observer, which a reload may replace.
 	observer func() *observer
-	// file keeps caughtUp, so that a stopped link does not take a node from its clients when its agent restarts.
+	// file stores caughtUp. Without it, a node with a stopped link would lose its clients whenever its agent restarts.
 	file string
-	// changed is called when the answer may have changed, and again makes follow look anew.
+	// changed is called when the result of whyNot may have changed. A signal on again makes follow check again.
 	changed func()
 	again   chan struct{}
 
 	mu sync.Mutex
-	// outside is why the last observation has the node outside of the mesh, behind why it has not caught up.
+	// outside says why the node is outside the mesh according to the last observation. behind says why it has not caught up.
 	outside, behind string
-	// caughtUp is the life of the server that has caught up, and was not absent since.
+	// caughtUp is the identity of the server, if it has caught up and has not been absent since.
 	caughtUp topology.Identity
 }
 
@@ -48,7 +48,7 @@ func newWritable(e *env, o func() *observer, file string, changed func()) *writa
 
 func (wr *writable) sight() primary.Sight { return wr.observer().sight() }
 
-// whyNot returns why the node takes no writes, maintenance aside; empty if it does.
+// whyNot returns why the node must not accept writes; empty if it may. It does not consider maintenance.
 func (wr *writable) whyNot(s primary.Sight) string {
 	if wr.witness {
 		return "it is a witness"
@@ -66,7 +66,7 @@ func (wr *writable) whyNot(s primary.Sight) string {
 	return cmp.Or(wr.behind, "it is catching up")
 }
 
-// lagging returns why the node is further behind than that; empty if it is not.
+// lagging describes the node's lag if it is more than limit bytes; empty otherwise.
 func (wr *writable) lagging(limit uint64) string {
 	if lag, origin := primary.Lag(wr.observer().view.observation(), wr.node); lag > limit {
 		return fmt.Sprintf("it is %d bytes behind %s", lag, origin)
@@ -74,7 +74,7 @@ func (wr *writable) lagging(limit uint64) string {
 	return ""
 }
 
-// follow keeps the answer up to date until ctx ends.
+// follow keeps the state up to date until ctx ends.
 func (wr *writable) follow(ctx context.Context) {
 	verdicts := wr.observer().detector.Watch(ctx)
 	var catching task
@@ -119,7 +119,8 @@ func (wr *writable) recall(w planner.World, own topology.NodeState) {
 	wr.save(topology.Identity{})
 }
 
-// judge takes an observation, and reports whether the node has nothing left to do but to catch up.
+// judge updates the state from an observation. It reports whether catching up is the only thing that keeps the node from being
+// writable.
 func (wr *writable) judge(w planner.World, s primary.Sight) bool {
 	outside := primary.Outside(w, wr.node)
 	if outside != "" || s.Absent() {
@@ -131,7 +132,7 @@ func (wr *writable) judge(w planner.World, s primary.Sight) bool {
 	return outside == "" && s.Unwell() == "" && s.Server().Known() && wr.caughtUp != s.Server()
 }
 
-// catchUp waits until the server has what the live nodes have written.
+// catchUp waits until the server has applied what the running nodes have written.
 func (wr *writable) catchUp(ctx context.Context, server topology.Identity) {
 	waiting := func(_ planner.World, why string) {
 		wr.mu.Lock()
@@ -148,7 +149,7 @@ func (wr *writable) catchUp(ctx context.Context, server topology.Identity) {
 			last = took
 			continue
 		}
-		// This reading is newer than that of the reconcile loop, and may show that it is not back after all.
+		// This observation is newer than the reconcile loop's, and may show that the node is outside the mesh after all.
 		if primary.Outside(w, wr.node) == "" {
 			wr.setCaughtUp(server)
 			return
@@ -159,7 +160,7 @@ func (wr *writable) catchUp(ctx context.Context, server topology.Identity) {
 	}
 }
 
-// providers are the nodes whose writes this one is meant to receive now.
+// providers returns the nodes whose writes this node should currently be receiving.
 func (wr *writable) providers(w planner.World) []string {
 	own, _ := w.Observation.Node(wr.node)
 	unanswered := wr.sight().Unanswered()

@@ -1,4 +1,4 @@
-// Package disk finds out whether files can be written, and how much room a server has for its WAL.
+// Package disk checks whether a directory is writable, and how much free space a server has for its WAL.
 package disk
 
 import (
@@ -8,15 +8,15 @@ import (
 	"os"
 )
 
-// room is how much has to fit: a disk with a few free blocks is full again at once.
+// room is the size of the test file. A smaller one could succeed on a disk that has only a few free blocks left.
 const room = 256 << 10
 
-// Writable returns why nothing can be stored in a directory. It writes a file, because the free space
-// says nothing of quotas, inodes, or a file system that has turned read-only.
+// Writable returns an error if no file can be written to the directory. It writes a test file, because the free space alone
+// does not reveal quotas, a lack of inodes, or a file system that has become read-only.
 func Writable(dir string) error {
 	f, err := os.CreateTemp(dir, ".probe-*")
 	if err == nil {
-		removed := os.Remove(f.Name()) // first, so that a kill leaves nothing behind
+		removed := os.Remove(f.Name()) // remove it first, so that nothing is left if the process is killed
 		_, err = f.Write(make([]byte, room))
 		err = cmp.Or(err, f.Close(), removed)
 	}

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// FreeForWAL returns how many bytes a server can still write to the pg_wal of its data directory. It fails unless that
-// directory on this host is the one of the primary with this system identifier: another server may have the same path.
+// FreeForWAL returns how many bytes are free for pg_wal in a server's data directory. It fails unless the directory on this
+// host belongs to a primary with the given system identifier, because a different server may use the same path.
 func FreeForWAL(dataDir string, systemID uint64) (int64, error) {
 	found, err := systemOf(dataDir)
 	if err != nil {
@@ -26,7 +26,7 @@ func FreeForWAL(dataDir string, systemID uint64) (int64, error) {
 	return int64(fs.Bavail * uint64(fs.Bsize)), nil //nolint:gosec // no disk has 8 EiB
 }
 
-// systemOf reads the system identifier, with which the control file begins.
+// systemOf reads the system identifier from the start of pg_control.
 func systemOf(dataDir string) (id uint64, _ error) {
 	f, err := os.Open(filepath.Join(dataDir, "global", "pg_control"))
 	if err != nil {

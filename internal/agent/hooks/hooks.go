@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// tries is how often a hook is tried with an event, over about three minutes.
+	// tries is the maximum number of attempts for one event. They are spread over about three minutes.
 	tries = 8
-	// parallel is how many runs of one hook an agent has at the same time.
+	// parallel is the maximum number of concurrent runs of one hook on an agent.
 	parallel = 4
 )
 
@@ -74,7 +74,7 @@ func Start(ctx context.Context, o Options) (*Hooks, error) {
 	return h, nil
 }
 
-// Check returns the error with which Start would fail for a program or a secret.
+// Check returns the error that Start would return for an unusable program or secret, without starting anything.
 func Check(all []config.Hook) error {
 	_, err := open(Options{Hooks: all, Log: slog.New(slog.DiscardHandler)})
 	return err
@@ -104,7 +104,7 @@ func Names(all []config.Hook) []string {
 	return out
 }
 
-// nameOf is the same on all agents, and changes with the hook.
+// nameOf returns a name that is the same on all agents, and changes when the hook's configuration does.
 func nameOf(c config.Hook) string {
 	return "hook-" + events.Hash(append([]string{c.On, c.Webhook, c.SecretFile, c.Timeout.String()}, c.Exec...)...)
 }
@@ -129,14 +129,14 @@ func (k *hook) open(c config.Hook, agent string) (err error) {
 	return err
 }
 
-// Stop cancels running hooks, which other agents then run, and waits for them.
+// Stop cancels the running hooks and waits for them to end. Other agents then run them again.
 func (h *Hooks) Stop() {
 	for _, stop := range h.stops {
 		stop()
 	}
 }
 
-// Status returns the state of the hooks, in the order of the file.
+// Status returns the state of the hooks, in the order of the configuration file.
 func (h *Hooks) Status() []api.Hook {
 	var out []api.Hook
 	for _, k := range h.all {
@@ -147,7 +147,7 @@ func (h *Hooks) Status() []api.Hook {
 	return out
 }
 
-// hook is one hook with its figures. It has a runner, or a service and its incident.
+// hook is one configured hook with its counters. It has either a runner, or a service and an incident.
 type hook struct {
 	on       string
 	runner   runner
@@ -162,7 +162,7 @@ type hook struct {
 // handle runs the hook for an event.
 func (k *hook) handle(ctx context.Context, e events.Event, try int) error {
 	if e.Kind() == events.JournalEntry && k.on != string(events.JournalEntry) {
-		return nil // only a hook for this very kind gets these
+		return nil // journal entries go only to hooks that name their kind exactly
 	}
 	k.count(func(s *api.Hook) { s.Running++ })
 	began := time.Now()
@@ -204,7 +204,7 @@ func (k *hook) count(f func(*api.Hook)) {
 // maxShown is how much of a failed hook's output or answer is shown.
 const maxShown = 400
 
-// shorten returns one line of at most so many bytes.
+// shorten turns s into a single line of at most most bytes.
 func shorten(s string, most int) string {
 	s = strings.Join(strings.FieldsFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }), " ")
 	if len(s) > most {

@@ -10,43 +10,47 @@ import (
 )
 
 const (
-	// calm is how long a cause must be gone before it is over, so that one which comes and goes is told once.
+	// resolveAfter is how long a cause must be absent before it counts as resolved, so that a flapping cause is reported only
+	// once.
 	calm = 10 * time.Second
-	// standInAfter is how long the other agents leave a message to the one whose turn it is. That may be unable to reach the service,
-	// or be restarted again and again.
+	// takeOverAfter is how long the other agents wait for the designated sender before they send a message themselves. The
+	// sender may be unable to reach the service, or be restarting over and over.
 	standInAfter = 30 * time.Second
 )
 
-// notice is what a service is to be told.
+// notice is the content of one message to a service.
 type notice struct {
 	Cluster string
 	// Since is when the incident began.
 	Since time.Time
-	// Open are the alerts after this notice, Raised those of them that are new or told again, Ended those that are over.
+	// Open are the alerts that are open after this notice. Raised are those among them that are new or are being sent again.
+	// Ended are the alerts that have been resolved.
 	Open, Raised, Ended []api.Alert
-	// Reasons are all that hold now, the worst first.
+	// Reasons are all current reasons why the cluster is unhealthy, the worst first.
 	Reasons []api.Reason
 }
 
 func (n notice) resolved() bool { return len(n.Open) == 0 }
 
-// incident follows the cluster's reasons for one hook. It does no I/O and reads no clock.
+// incident tracks, for one hook, why the cluster is unhealthy and what the service has been sent. It does no I/O and reads no
+// clock.
 type incident struct {
 	config.Hook
-	// told is the last message of any agent.
+	// lastSent is the last message that any agent has sent.
 	told api.Told
-	// sure is set while this agent has sent that message and kept the turn. Otherwise an agent may have died just after a message of
-	// which nobody has learned, so all that is open is told again.
+	// sure is true if this agent has sent that message and has been the designated sender ever since. Otherwise another agent
+	// may have sent a later message and died before anybody learned of it, so all open alerts are sent again.
 	sure bool
-	// unheard is set while no other agent has learned of this one's last message.
+	// unheard is true until another agent has learned of this agent's last message.
 	unheard bool
 
 	reasons []api.Reason
-	// began has since when each cause has held without a break; for a state, since when the cluster has been at least so bad, or well.
+	// began has, for each cause, the time since which it has been present without a break. It also has an entry for each state:
+	// since when the cluster has been at least that bad, or has been healthy.
 	began map[string]time.Time
-	// seen has when each cause of an open alert last held.
+	// seen has, for each cause of an open alert, the time when it was last present.
 	seen map[string]time.Time
-	// waiting is since when a message has been left to another agent.
+	// waiting is since when a message has been due but left to another agent.
 	waiting time.Time
 }
 
@@ -54,10 +58,10 @@ func rank(s api.State) int {
 	return map[api.State]int{api.Unknown: 1, api.Degraded: 1, api.Critical: 2}[s]
 }
 
-// causeOf makes a new cause of one that turns critical.
+// causeOf returns the key of a reason's cause. It includes the severity, so a cause that turns critical counts as a new one.
 func causeOf(r api.Reason) string { return severity(r.State) + "/" + r.Cause }
 
-// observe notes the reasons that hold now, the worst first, and forgets the causes that are over.
+// observe records the current reasons, which are sorted worst first, and forgets the causes that have been resolved.
 func (in *incident) observe(now time.Time, reasons []api.Reason) {
 	in.reasons = reasons
 	holding := map[string]time.Time{}
@@ -73,7 +77,7 @@ func (in *incident) observe(now time.Time, reasons []api.Reason) {
 	}
 	in.began = holding
 
-	seen, alerts := map[string]time.Time{}, slices.Clone(in.told.Alerts) // the status has the old ones
+	seen, alerts := map[string]time.Time{}, slices.Clone(in.told.Alerts) // a copy, because the status still refers to the old slice
 	for i, a := range alerts {
 		alerts[i].Causes = slices.DeleteFunc(slices.Clone(a.Causes), func(cause string) bool {
 			if _, holds := holding[cause]; holds {
@@ -86,7 +90,7 @@ func (in *incident) observe(now time.Time, reasons []api.Reason) {
 	in.seen, in.told.Alerts = seen, alerts
 }
 
-// concerning are the reasons that are bad enough for the hook.
+// concerning returns the reasons that are severe enough for this hook.
 func (in *incident) concerning() []api.Reason {
 	return slices.DeleteFunc(slices.Clone(in.reasons), func(r api.Reason) bool { return rank(r.State) < rank(api.State(in.From)) })
 }
@@ -96,7 +100,8 @@ func (in *incident) lasted(now time.Time, what string, d time.Duration) bool {
 	return holds && now.Sub(since) >= d
 }
 
-// due returns the message for an agent whose turn it is or is not. repeat is for a service that forgets what it is not told again.
+// due returns the next message, and whether this agent should send it now. turn is true if this agent is the designated sender.
+// If repeat is not 0, open alerts are sent again at that interval, for a service that expires them otherwise.
 func (in *incident) due(now time.Time, turn bool, repeat time.Duration) (notice, bool) {
 	in.sure = in.sure && turn
 	n, due := in.news(now, turn && !in.sure)
@@ -109,7 +114,7 @@ func (in *incident) due(now time.Time, turn bool, repeat time.Duration) (notice,
 	return n, now.Sub(in.waiting) >= standInAfter
 }
 
-// news is what has changed since the last message; with again, also what has not.
+// news returns a notice with the changes since the last message. With again it also includes the unchanged alerts.
 func (in *incident) news(now time.Time, again bool) (n notice, some bool) {
 	n = notice{Since: in.told.Since, Open: in.told.Alerts, Reasons: in.reasons}
 	if _, well := in.began[string(api.Healthy)]; well {
@@ -135,14 +140,15 @@ func (in *incident) news(now time.Time, again bool) (n notice, some bool) {
 			n.Since = a.Since
 		}
 	}
-	if len(open) == 0 { // other causes have taken over, and the last alert stands for them until they have lasted
+	if len(open) == 0 { // only new causes remain: keep the last alert open until they have lasted long enough for their own
 		return n, false
 	}
 	n.Open, n.Ended = open, ended
 	return n, len(n.Raised)+len(n.Ended) > 0
 }
 
-// nextAlert has the causes that were not told. It is raised when one of them has lasted, or a state that is worse than what was told.
+// nextAlert builds an alert from the causes that have not been sent yet. It is raised once one of these causes has lasted for
+// the hook's After, or the cluster has been in a worse state than the one sent for that long.
 func (in *incident) nextAlert(now time.Time) (a api.Alert, raised bool) {
 	untold := slices.DeleteFunc(in.concerning(), func(r api.Reason) bool {
 		return slices.ContainsFunc(in.told.Alerts, func(told api.Alert) bool { return slices.Contains(told.Causes, causeOf(r)) })
@@ -163,7 +169,7 @@ func (in *incident) nextAlert(now time.Time) (a api.Alert, raised bool) {
 			a.Causes = append(a.Causes, causeOf(r))
 		}
 	}
-	// A name is not used twice: an alert that the agents have lost track of would mute the next one.
+	// Never reuse a name. An open alert that the agents have lost track of would suppress a new one with the same name.
 	for at := a.Since; len(in.told.Alerts) > 0 && (a.Name == "" || hasAlert(in.told.Alerts, a.Name)); at = at.Add(time.Second) {
 		a.Name = at.UTC().Format("20060102T150405Z")
 	}
@@ -184,7 +190,8 @@ func worstOf(alerts []api.Alert) api.State {
 	return worst
 }
 
-// sent notes a message. Its time orders it after those of other agents, whatever their clocks say.
+// sent records a message. The recorded time is always later than that of the previous message, even if the agents' clocks
+// differ.
 func (in *incident) sent(now time.Time, n notice) {
 	if !now.After(in.told.At) {
 		now = in.told.At.Add(time.Millisecond)
@@ -193,7 +200,8 @@ func (in *incident) sent(now time.Time, n notice) {
 	in.sure, in.unheard, in.waiting = true, true, time.Time{}
 }
 
-// learn takes over a later message of another agent. If that did not know of this one's, as after a partition, the alerts of both stay.
+// learn adopts another agent's message if it is newer. If that agent did not know of this agent's last message, as after a
+// network partition, the alerts of both are kept.
 func (in *incident) learn(t api.Told) {
 	if t.At.Equal(in.told.At) {
 		in.unheard = false
@@ -201,7 +209,7 @@ func (in *incident) learn(t api.Told) {
 	if !t.At.After(in.told.At) {
 		return
 	}
-	if len(t.Alerts) == 0 && rank(t.State) > 0 { // of an agent of an earlier version
+	if len(t.Alerts) == 0 && rank(t.State) > 0 { // sent by an agent of an earlier version
 		t.Alerts = []api.Alert{{State: t.State, Since: t.Since}}
 	}
 	for _, own := range in.told.Alerts {

@@ -8,12 +8,12 @@ import (
 	"healer/api"
 )
 
-// notifyEvery is the time between two looks at the cluster, and between two tries of a message.
+// notifyEvery is how often the cluster's status is checked, and how often a failed message is retried.
 const notifyEvery = 5 * time.Second
 
-// Notify tells the services of incidents, until ctx ends. statuses returns those of the agents that
-// answer, this one included, in the order of the file. The first of them that has the hook sends; the
-// others learn from its status what it has sent, so that they can take over.
+// Notify reports incidents to the alerting services until ctx ends. statuses returns the status of each agent that answers,
+// including this one, in the order of the configuration file. The first agent that has a hook is its designated sender. The
+// others read from that agent's status what it has sent, so that they can take over.
 func (h *Hooks) Notify(ctx context.Context, statuses func(context.Context) []api.Status) {
 	if !slices.ContainsFunc(h.all, func(k *hook) bool { return k.service != nil }) {
 		return
@@ -48,7 +48,8 @@ func (h *Hooks) notify(ctx context.Context, now time.Time, all []api.Status, rea
 	}
 }
 
-// reasonsOf has each cause that some agent knows of, in the words of the first one, and the worst first.
+// reasonsOf returns the reasons for every cause that any agent knows of, the worst first. For each cause it uses the wording of
+// the first agent that reports it.
 func reasonsOf(all []api.Status) (out []api.Reason) {
 	by := map[string]string{}
 	for _, s := range all {
@@ -62,7 +63,7 @@ func reasonsOf(all []api.Status) (out []api.Reason) {
 	return out
 }
 
-// learn reads what the other agents have sent, and returns the one whose turn it is.
+// learn reads what the other agents have sent, and returns the designated sender.
 func (k *hook) learn(self string, all []api.Status) (sender string) {
 	for _, s := range slices.Backward(all) {
 		if i := slices.IndexFunc(s.Hooks, func(other api.Hook) bool { return other.Name == k.Name }); i >= 0 {
@@ -74,7 +75,7 @@ func (k *hook) learn(self string, all []api.Status) (sender string) {
 	return sender
 }
 
-// tell sends a message. One that fails stays due.
+// send sends a message. If that fails, the message remains due.
 func (k *hook) tell(ctx context.Context, n notice, now time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, k.service.Timeout)
 	defer cancel()

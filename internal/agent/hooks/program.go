@@ -13,8 +13,8 @@ import (
 	"healer/events"
 )
 
-// outputDelay is how long the output of a killed program may stay open, held by children outside
-// its process group.
+// outputDelay is how long to wait for the output of a killed program to be closed. Children outside its process group may keep
+// it open.
 const outputDelay = time.Second
 
 // maxOutput is how much of a hook's output is kept.
@@ -75,7 +75,7 @@ func (p *program) run(ctx context.Context, e events.Event, try int) error {
 // head keeps the beginning of what is written to it.
 type head struct{ b []byte }
 
-// Write implements io.Writer; it takes everything.
+// Write implements io.Writer. It never fails, and discards what exceeds maxOutput.
 func (h *head) Write(p []byte) (int, error) {
 	h.b = append(h.b, p[:min(len(p), maxOutput-len(h.b))]...)
 	return len(p), nil

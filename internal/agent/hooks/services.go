@@ -22,8 +22,8 @@ const (
 	maxReasons, maxReason, maxRemedy = 5, 450, 300
 	// maxSummary is PagerDuty's limit.
 	maxSummary = 1024
-	// alertRepeat is how often Alertmanager gets an alert again. It takes one that has not come for its
-	// resolve_timeout, five minutes by default, as resolved.
+	// alertRepeat is how often open alerts are sent to Alertmanager again. It considers an alert resolved if it has not
+	// received it within resolve_timeout, five minutes by default.
 	alertRepeat = time.Minute
 )
 
@@ -39,7 +39,7 @@ func newService(c config.Hook) (*service, error) {
 	return s, err
 }
 
-// secret is read for each request, so that it may be replaced.
+// secret reads the secret from its file. That happens for each request, so the file can be replaced at any time.
 func (s *service) secret() (string, error) {
 	if s.SecretFile == "" {
 		return "", nil
@@ -71,7 +71,7 @@ func (s *service) tell(ctx context.Context, n notice, now time.Time) error {
 	switch {
 	case s.Service == config.PagerDuty:
 		messages = pagerDutyEvents(n, secret)
-	case len(n.Open)+len(n.Ended) == 0: // only PagerDuty would keep an incident that the agents do not know of
+	case len(n.Open)+len(n.Ended) == 0: // nothing to send: only PagerDuty keeps forgotten incidents open
 	case s.Service == config.Slack:
 		to, messages = secret, []any{slackMessage(n, now)}
 	default:
@@ -91,7 +91,8 @@ func (s *service) tell(ctx context.Context, n notice, now time.Time) error {
 	return nil
 }
 
-// lines are the reasons for people. Those of the alert come first, and of these one for each cause, with a remedy if there is one.
+// lines formats the reasons for people to read. The reasons of the given alert come first. Within each group, one reason for
+// each cause comes before the rest, preferably one with a remedy.
 func (n notice) lines(a api.Alert) (out []string) {
 	lead := map[string]api.Reason{}
 	for _, r := range n.Reasons {
@@ -126,7 +127,8 @@ func (n notice) title(s api.State) string {
 	return fmt.Sprintf("PostgreSQL cluster %s is %s", n.Cluster, s)
 }
 
-// slackMessage is plain text. Without the three escapes a row's key could be a link, or mention everybody.
+// slackMessage builds a plain-text message. It escapes &, < and >, because otherwise a row's key could become a link or mention
+// a whole channel.
 func slackMessage(n notice, now time.Time) any {
 	text := fmt.Sprintf("Resolved: the incident of PostgreSQL cluster %s is over after %s.", n.Cluster, now.Sub(n.Since).Round(time.Second))
 	if !n.resolved() {
@@ -152,7 +154,8 @@ func severity(s api.State) string {
 	return "warning"
 }
 
-// pagerDutyEvents are those of the Events API v2. Each alert has its own key: PagerDuty pages nobody for one that is open.
+// pagerDutyEvents builds the events for PagerDuty's Events API v2. Each alert has its own dedup_key, because PagerDuty pages
+// nobody for a key that is already open.
 func pagerDutyEvents(n notice, routingKey string) (out []any) {
 	event := func(a api.Alert, action string) map[string]any {
 		return map[string]any{"routing_key": routingKey, "dedup_key": strings.TrimSuffix("healer/"+n.Cluster+"/"+a.Name, "/"), "event_action": action}
@@ -168,13 +171,13 @@ func pagerDutyEvents(n notice, routingKey string) (out []any) {
 	for _, a := range n.Ended {
 		out = append(out, event(a, "resolve"))
 	}
-	if len(n.Open)+len(n.Ended) == 0 { // an agent may have left one open that nobody knows of
+	if len(n.Open)+len(n.Ended) == 0 { // an agent may have left an incident open without the others knowing
 		out = append(out, event(api.Alert{}, "resolve"))
 	}
 	return out
 }
 
-// alerts are for Alertmanager's API v2, where labels identify an alert.
+// alerts builds the request body for Alertmanager's API v2, in which the labels identify an alert.
 func alerts(n notice, now time.Time) (out []map[string]any) {
 	alert := func(a api.Alert) map[string]any {
 		labels := map[string]string{"alertname": "HealerIncident", "cluster": n.Cluster, "severity": severity(a.State)}
@@ -185,7 +188,7 @@ func alerts(n notice, now time.Time) (out []map[string]any) {
 	}
 	for _, a := range n.Ended {
 		ended := alert(a)
-		if ended["endsAt"] = now.UTC(); now.Before(a.Since) { // by the clock of another agent
+		if ended["endsAt"] = now.UTC(); now.Before(a.Since) { // a.Since may come from another agent's clock
 			ended["endsAt"] = a.Since.UTC()
 		}
 		out = append(out, ended)

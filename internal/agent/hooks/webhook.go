@@ -19,7 +19,7 @@ import (
 	"healer/internal/file/secretfile"
 )
 
-// minSecret is the least length of a secret in bytes, according to Standard Webhooks.
+// minSecret is the minimum length of a secret in bytes, according to Standard Webhooks.
 const minSecret = 24
 
 // webhook is a hook that posts to a URL, signed according to https://www.standardwebhooks.com.
@@ -39,7 +39,7 @@ func newWebhook(url, secrets string) (*webhook, error) {
 func newClient() *http.Client {
 	return &http.Client{
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true},
-		// A body is signed for one receiver or has its key, so redirects are not followed.
+		// Redirects are not followed, because a body is signed for one receiver or contains that receiver's key.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }
@@ -81,7 +81,7 @@ func post(ctx context.Context, client *http.Client, url string, header http.Head
 	return fmt.Errorf("the receiver answers %s: %s", res.Status, shorten(string(answer), maxShown))
 }
 
-// unnamed removes the URL from an error, because its path may be a secret.
+// withoutURL removes the URL from an error, because its path may be a secret.
 func unnamed(err error) error {
 	if u := (*url.Error)(nil); errors.As(err, &u) {
 		return u.Err
@@ -89,8 +89,8 @@ func unnamed(err error) error {
 	return err
 }
 
-// signatures are those of all keys, so that the receiver may have the old or the new one during a
-// change.
+// signatures signs the message with every key, so that the receiver can use either the old or the new one during a key
+// rotation.
 func signatures(keys [][]byte, id, at string, body []byte) string {
 	var all []string
 	for _, k := range keys {
@@ -102,7 +102,7 @@ func signatures(keys [][]byte, id, at string, body []byte) string {
 	return strings.Join(all, " ")
 }
 
-// readSecrets reads a file with one secret a line; one that begins with whsec_ is base64.
+// readSecrets reads a file with one secret on each line. A secret that begins with whsec_ is base64-encoded.
 func readSecrets(path string) ([][]byte, error) {
 	text, err := secretfile.Read(path)
 	if err != nil {

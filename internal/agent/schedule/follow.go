@@ -9,8 +9,11 @@ import (
 	"healer/planner"
 )
 
-// Follow takes in an event of the stream: other agents may have read tables that self has not, and what has
-// stopped their runs would stop its own. An agent that has missed an event finds out by one run.
+// Follow updates the table from an event of the stream. self is the name of this agent.
+//
+// Another agent may have inspected tables that this one has not, so its refusals are shown here too. A failure that needs an
+// operator would also stop a run on this agent, so Follow takes over its stop and back-off. If an event is missed, this agent
+// finds out the same by running the plan once.
 func (t *Table) Follow(e events.Event, self string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -48,13 +51,13 @@ func (t *Table) failed(e events.Event, d events.Failed, own bool) {
 		if !known {
 			r.backOff(false, e.Time)
 		}
-		if !known || !own { // a later run may name fewer rows
+		if !known || !own { // keep the first message: a later run may name fewer rows
 			r.stop = &planner.Refusal{Reason: planner.Reason(d.Reason), Node: d.On, Why: d.Error, Remedy: d.Hint}
 		}
 	}
 }
 
-// dropReported forgets what other agents have published about a node.
+// dropReported forgets the refusals that other agents have published for a node.
 func (t *Table) dropReported(node string) {
 	for _, r := range t.ofNode(node) {
 		r.reported = nil

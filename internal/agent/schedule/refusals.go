@@ -10,37 +10,36 @@ import (
 	"healer/planner"
 )
 
-// Patience is how long an obstacle that may go away by itself must last before it is reported: most
-// are gone after one or two observations.
+// Patience is how long a temporary problem must last before it is reported. Most are gone after one or two observations.
 const Patience = 3 * time.Second
 
-// notice is since when a plan is refused for one cause, and whether that was published.
+// notice tracks since when a plan has been refused for the same cause, and whether that refusal has been published.
 type notice struct {
 	cause     cause
 	since     time.Time
 	published bool
 }
 
-// cause tells refusals apart; the text of one may change without it being news.
+// cause identifies a refusal. It leaves out the message, which may change without the refusal being a new one.
 type cause struct {
 	reason      planner.Reason
 	node, shape string
 }
 
-// about begins a new notice, unless it has that cause.
+// about resets the notice if the cause has changed.
 func (n *notice) about(c cause, now time.Time) {
 	if n.cause != c {
 		*n = notice{cause: c, since: now}
 	}
 }
 
-// publish reports true the first time.
+// publish marks the notice as published, and returns true if it was not before.
 func (n *notice) publish() (first bool) {
 	first, n.published = !n.published, true
 	return first
 }
 
-// Shown is a plan's refusal as the API shows it.
+// Shown converts a plan's refusal for the API.
 func Shown(p planner.Plan, r planner.Refusal) *api.Refusal {
 	out := &api.Refusal{Subject: p.Node, Reason: string(r.Reason), Node: r.Node, Why: r.Why, Remedy: r.Remedy, Wait: r.Wait, Recovery: p.ID}
 	if r.Reason == planner.ModeAdvises {
@@ -49,12 +48,12 @@ func Shown(p planner.Plan, r planner.Refusal) *api.Refusal {
 	return out
 }
 
-// Refuse records what the acting agent has found to refuse a plan; nil if nothing does. It reports whether the
-// refusal has to be published now.
+// Refuse records why the acting agent refuses to run a plan; refusal is nil if it does not. It reports whether the refusal has
+// to be published now.
 func (t *Table) Refuse(p planner.Plan, refusal *planner.Refusal, now time.Time) (publish bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !OfNode(p.Kind) { // Links has its refusal
+	if !OfNode(p.Kind) { // Table.Links provides these refusals
 		if refusal == nil {
 			return false
 		}
@@ -62,7 +61,7 @@ func (t *Table) Refuse(p planner.Plan, refusal *planner.Refusal, now time.Time) 
 		r.notice.about(cause{reason: refusal.Reason}, now)
 		return r.notice.publish()
 	}
-	t.dropReported(p.Node) // this agent has read more
+	t.dropReported(p.Node) // this agent's own result is more recent
 	r := t.refuseNode(p, refusal, now)
 	if refusal == nil || refusal.Wait && !byPolicy(refusal.Reason) && now.Sub(r.notice.since) < Patience {
 		return false
@@ -70,9 +69,9 @@ func (t *Table) Refuse(p planner.Plan, refusal *planner.Refusal, now time.Time) 
 	return r.notice.publish()
 }
 
-// RefuseQuietly records the refusal of a node that this agent would publish if it were the one that acts.
-// Without one, the refusal of another agent stays, because that may have read the tables, unless
-// there is nothing to do.
+// RefuseQuietly records, on an agent that is not the acting one, the refusal that it would publish for a node. If refusal is
+// nil, a refusal published by another agent is kept, because that agent may have inspected the tables. That one is dropped only
+// once the plan has nothing to do.
 func (t *Table) RefuseQuietly(p planner.Plan, refusal *planner.Refusal, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -81,7 +80,7 @@ func (t *Table) RefuseQuietly(p planner.Plan, refusal *planner.Refusal, now time
 	}
 }
 
-// refuseNode replaces the refusal of a node, which has at most one, whichever of its plans is refused.
+// refuseNode replaces the refusal of a node. A node has at most one refusal, across all of its plans.
 func (t *Table) refuseNode(p planner.Plan, refusal *planner.Refusal, now time.Time) *row {
 	var was notice
 	for _, other := range t.ofNode(p.Node) {
@@ -96,12 +95,12 @@ func (t *Table) refuseNode(p planner.Plan, refusal *planner.Refusal, now time.Ti
 	return r
 }
 
-// byPolicy reports whether an operator has to act: such a refusal does not go away by itself.
+// byPolicy reports whether a refusal comes from the mode or from an operator's order, and so lasts until an operator acts.
 func byPolicy(r planner.Reason) bool {
 	return r == planner.ModeAdvises || r == planner.ModeObserves || r == planner.IsPaused || r == planner.WasCancelled
 }
 
-// RefuseRelays replaces the refusals of relays. It returns the directions of the new ones that need a person.
+// RefuseRelays replaces the refusals of all relays. It returns the links whose refusal is new and needs an operator.
 func (t *Table) RefuseRelays(refused map[planner.Direction]*planner.Refusal, now time.Time) (publish []planner.Direction) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -113,7 +112,7 @@ func (t *Table) RefuseRelays(refused map[planner.Direction]*planner.Refusal, now
 	for d, refusal := range refused {
 		r := t.relayRow(d)
 		r.refusal = Shown(planner.Plan{Node: d.Subscriber}, *refusal)
-		r.refusal.Plan = "" // no order can name a relay
+		r.refusal.Plan = "" // relays cannot be approved
 		if r.notice.about(cause{reason: refusal.Reason}, now); !refusal.Wait && r.notice.publish() {
 			publish = append(publish, d)
 		}
@@ -121,7 +120,7 @@ func (t *Table) RefuseRelays(refused map[planner.Direction]*planner.Refusal, now
 	return publish
 }
 
-// Refusals returns the current ones: of nodes, of links and of relays.
+// Refusals returns all current refusals: first those of nodes, then of links and schemas, then of relays.
 func (t *Table) Refusals() []api.Refusal {
 	out := t.refusalsOf(nodes)
 	for _, c := range t.Links() {
@@ -150,5 +149,6 @@ func (t *Table) refusalsOf(q queue) []api.Refusal {
 	return out
 }
 
-// OfNode reports whether plans of the kind are about a node that is lost, or joins the others.
+// OfNode reports whether plans of this kind are about a node that is lost or is joining the mesh, as opposed to links or
+// schemas.
 func OfNode(k planner.Kind) bool { return k != planner.Link && k != planner.Schema }

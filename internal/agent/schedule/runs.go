@@ -11,15 +11,15 @@ import (
 	"healer/topology"
 )
 
-// run is a plan under way on this agent.
+// run is a plan that this agent is running.
 type run struct {
 	plan   planner.Plan
 	cancel context.CancelCauseFunc
 	began  time.Time
 }
 
-// Begin registers a run, which Cancel ends by calling cancel. It returns false if the plan has failed since it was
-// decided, or has to wait for another run. Ended has to follow otherwise.
+// Begin registers the start of a run. Cancel will stop the run by calling cancel. Begin returns false if the plan is still in
+// its back-off, or has to wait for another run. If it returns true, the caller must call Ended afterwards.
 func (t *Table) Begin(p planner.Plan, cancel context.CancelCauseFunc, now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -69,7 +69,7 @@ func (t *Table) Running(plan string) bool {
 	return false
 }
 
-// Cancel ends the recovery or readmission of a node if it runs here. It does not end a rejoin.
+// Cancel stops the recovery or readmission of a node if this agent is running it. A rejoin is not stopped.
 func (t *Table) Cancel(node string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -96,7 +96,7 @@ func (t *Table) Ended(p planner.Plan, out executor.Outcome, now time.Time) {
 		if fault != nil {
 			t.readmissionFailed(p.ID, p.Node, fault.Code, fault.Hint)
 		}
-		out.Replan = false // not at once: each run may read all tables
+		out.Replan = false // use the long back-off: each run may read all tables
 		r.nodeEnded(out, now)
 	default:
 		r.nodeEnded(out, now)
@@ -108,7 +108,7 @@ func (r *row) nodeEnded(out executor.Outcome, now time.Time) {
 	case executor.Verified, executor.Incomplete, executor.Rejoined, executor.Nothing:
 		r.attempt = planner.Attempt{}
 		if len(out.Plan.Unsettled) > 0 {
-			r.backOff(true, now) // it is not over: another recovery comes first
+			r.backOff(true, now) // not finished: another node's recovery has to run first
 		}
 	case executor.Failed:
 		r.backOff(out.Replan, now)
@@ -118,7 +118,8 @@ func (r *row) nodeEnded(out executor.Outcome, now time.Time) {
 	}
 }
 
-// linkEnded pauses even after a success, because a pass may be deciding on what it has read before.
+// linkEnded records the end of a link plan. It sets a short back-off even after a success, because a pass may still be deciding
+// from an observation made before the run ended.
 func (r *row) linkEnded(out executor.Outcome, fault *topology.Fault, now time.Time) {
 	if out.State == executor.Healed {
 		r.attempt = planner.Attempt{}
@@ -130,14 +131,16 @@ func (r *row) linkEnded(out executor.Outcome, fault *topology.Fault, now time.Ti
 	}
 }
 
-// backOff lengthens the pause before the next run: a little if a new plan may soon succeed.
+// backOff increases the pause before the next run. With soon it uses the short back-off, for failures that a new plan may not
+// have.
 func (r *row) backOff(soon bool, now time.Time) {
 	attempts := planner.Attempts{r.plan: r.attempt}
 	attempts.Failed(r.plan, soon, now)
 	r.attempt = attempts[r.plan]
 }
 
-// readmissionFailed stops the plan if it waits for a person's choice: another run would only read all tables again.
+// readmissionFailed stops further attempts if the readmission needs an operator's decision. Another run would only read all
+// tables again and fail in the same way.
 func (t *Table) readmissionFailed(plan, node, code, hint string) {
 	if t.needsChoice(code) {
 		t.row(nodes, plan, node).stop = &planner.Refusal{Reason: planner.Reason(code), Node: node, Remedy: hint}
@@ -163,7 +166,7 @@ func (t *Table) relayRow(d planner.Direction) *row {
 	return r
 }
 
-// RelayNotes returns what the planner paces relays by.
+// RelayNotes returns the results of earlier rounds, from which the planner decides when each relay runs next.
 func (t *Table) RelayNotes() planner.RelayNotes {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -174,7 +177,7 @@ func (t *Table) RelayNotes() planner.RelayNotes {
 	return out
 }
 
-// RoundEnded records a round for one link: whether it has ended the relay, or why it has failed.
+// RoundEnded records the result of a round for one link: whether the relay is over, or why the round failed.
 func (t *Table) RoundEnded(l planner.RelayedLink, ended bool, failure *planner.Refusal, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -9,8 +9,9 @@ import (
 	"healer/topology"
 )
 
-// DecidedSchemas takes in the plans for schema changes, and forgets those that are over: other work is another plan.
-// marked is a fault that the servers' marks show, or nil. It stands for the first plan's until a run of that has ended.
+// DecidedSchemas records the current schema plans and forgets all others. A plan's id changes with its content, so an old plan
+// is not needed again. marked is a problem that the marks on the servers show, or nil. It is shown for the first plan as long
+// as that plan has no refusal or failure of its own.
 func (t *Table) DecidedSchemas(cases []planner.Case, marked *planner.Refusal) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -25,21 +26,21 @@ func (t *Table) DecidedSchemas(cases []planner.Case, marked *planner.Refusal) {
 	}
 }
 
-// Deploying reports whether a schema change that concerns rows is under way or about to begin, on whichever agent.
+// SchemaChanging reports whether a schema change that affects rows is running or about to start, on any agent.
 func (t *Table) Deploying() bool {
 	return slices.ContainsFunc(t.Links(), func(c planner.Case) bool {
 		return c.Refusal == nil && c.Trigger.Schema != nil && c.Trigger.Schema.Rows
 	})
 }
 
-// Due reports whether the pause after the plan's last run is over.
+// Due reports whether the back-off after the plan's last run is over.
 func (t *Table) Due(p planner.Plan, now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return !now.Before(t.row(queueOf(p.Kind), p.ID, p.Node).attempt.Next)
 }
 
-// RetrySchemas ends the pauses after their failures.
+// RetrySchemas clears the back-off of all schema plans.
 func (t *Table) RetrySchemas() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -48,7 +49,8 @@ func (t *Table) RetrySchemas() {
 	}
 }
 
-// schemaEnded is linkEnded, but shows any failure: a lock that is never granted keeps the nodes apart like any other cause.
+// schemaEnded is like linkEnded, but also shows failures that will be retried soon. For example, a lock that is never granted
+// leaves the schemas different just as a permanent error does.
 func (r *row) schemaEnded(out executor.Outcome, fault *topology.Fault, now time.Time) {
 	r.linkEnded(out, fault, now)
 	if out.State == executor.Failed && fault != nil && fault.Err != nil {

@@ -7,8 +7,8 @@ import (
 	"healer/planner"
 )
 
-// LastStop returns the latest fault with that reason at which a plan for links has stopped, also if the plan is not wanted now;
-// nil if none is remembered.
+// LastStop returns the most recent failure with the given reason that has stopped a link plan, even if that plan is not
+// currently wanted. It returns nil if there is none.
 func (t *Table) LastStop(reason planner.Reason) *api.Refusal {
 	t.mu.Lock()
 	defer t.mu.Unlock()

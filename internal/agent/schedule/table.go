@@ -1,6 +1,8 @@
-// Package schedule has an agent's one table of plans: which are wanted, which run, when one that has failed is
-// tried again, and what refuses it. It reads no clock and does no I/O. Nothing in it is stored: an agent that
-// starts anew finds it out again with one run.
+// Package schedule decides when an agent's work may run. Exclusions lists which kinds of work wait for each other. Table tracks
+// the agent's plans: which are needed, which are running, when a failed one may be retried, and why one is refused.
+//
+// The package reads no clock and does no I/O. Nothing is persisted: a restarted agent recovers this state by running each plan
+// once.
 package schedule
 
 import (
@@ -13,18 +15,17 @@ import (
 	"healer/planner"
 )
 
-// queue is a group of plans that is decided together. The queues run side by side: a recovery may be waiting for a
-// stopped or relayed link, and must not itself wait for the plans of other links.
+// queue is a group of plans that the planner decides on together. Which plans may run at the same time is listed in Exclusions.
 type queue int
 
 const (
-	// nodes are recoveries, rejoins and readmissions. They run one after the other.
+	// nodes is the queue of recoveries, rejoins, readmissions and rebuilds.
 	nodes queue = iota
-	// links are the plans for stopped links. They run at the same time, unless they share a link.
+	// links is the queue of plans for stopped links.
 	links
-	// relays are the directions that pass through a third node. One round serves all of them.
+	// relays is the queue of links that are forwarded through a third node. One round serves all of them.
 	relays
-	// schemas are the plans for schema changes. They run one after the other.
+	// schemas is the queue of plans for schema changes.
 	schemas
 )
 
@@ -47,33 +48,34 @@ type key struct {
 // row is what is known about one plan.
 type row struct {
 	key
-	// node is what the plan is for; for a link, a subscriber.
+	// node is the node that the plan is for. For a link plan it is a subscriber.
 	node string
-	// wanted is set while the last decision asks for it.
+	// wanted is true if the planner's last decision included this plan.
 	wanted  bool
 	running *run
 	attempt planner.Attempt
-	// stop is the fault at which its last run, by any agent, has stopped for a person.
+	// stop is the failure that ended the plan's last run, on any agent, and that needs an operator.
 	stop *planner.Refusal
-	// refusal is this agent's own. reported is the last one that another agent has published.
+	// refusal is this agent's own reason for not running the plan. reported is the last reason that another agent has
+	// published.
 	refusal, reported *api.Refusal
 	notice            notice
-	// direction and relay are set for relays only, whose pace the planner sets.
+	// direction and relay are set only for relays. They have no back-off here, because the planner decides when they run.
 	direction planner.Direction
 	relay     planner.RelayNote
 }
 
-// Table is safe for concurrent use.
+// Table holds the state of an agent's plans. It is safe for concurrent use.
 type Table struct {
 	cluster string
-	// needsChoice reports whether a readmission that fails with a code waits for a person.
+	// needsChoice reports whether a readmission that has failed with this error code needs an operator's decision.
 	needsChoice func(code string) bool
 
 	mu   sync.Mutex
 	rows map[key]*row
-	// cases are those of the last decision about each queue.
+	// cases has the planner's last decision for each queue.
 	cases map[queue][]planner.Case
-	// marked is that of DecidedSchemas.
+	// marked is the last value passed to DecidedSchemas.
 	marked *planner.Refusal
 	// obstacles has the time since when each obstacle has been present; see Table.Yields.
 	obstacles map[Obstacle]time.Time
@@ -87,7 +89,7 @@ func New(cluster string, needsChoice func(code string) bool) *Table {
 	}
 }
 
-// row returns the row of a plan, and makes it if there is none.
+// row returns the row of a plan, and creates it if necessary.
 func (t *Table) row(q queue, plan, node string) *row {
 	k := key{q, plan}
 	if t.rows[k] == nil {
@@ -106,7 +108,7 @@ func (t *Table) ofNode(node string) []*row {
 	return slices.DeleteFunc(t.of(nodes), func(r *row) bool { return r.node != node })
 }
 
-// Inform gives the planner the attempts and refusals that it decides on.
+// Inform adds the back-offs, stops and refusals to the planner's input.
 func (t *Table) Inform(w *planner.World) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -131,8 +133,8 @@ func (t *Table) attempts(q queue) planner.Attempts {
 	return out
 }
 
-// DecidedNodes takes in what a pass has decided about nodes. The refusals of nodes that need no plan end, and so
-// does each back-off that the planner has lifted.
+// DecidedNodes records the planner's decision about nodes. It clears the refusals of nodes that no longer need a plan, and the
+// back-offs that the planner has lifted.
 func (t *Table) DecidedNodes(d planner.Decision) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -154,7 +156,7 @@ func (t *Table) DecidedNodes(d planner.Decision) {
 // plansOf lists the ids of the plans that a case may lead to.
 func (t *Table) plansOf(c planner.Case) []string {
 	recovery := c.Trigger
-	recovery.Kind = planner.Recovery // before a node is taken back its recovery may have to be finished
+	recovery.Kind = planner.Recovery // a returned node's recovery may have to be finished first
 	ids := []string{c.Trigger.PlanID(t.cluster), recovery.PlanID(t.cluster)}
 	if c.Unfinished != nil {
 		ids = append(ids, c.Unfinished.Plan.ID)
@@ -165,11 +167,11 @@ func (t *Table) plansOf(c planner.Case) []string {
 	return ids
 }
 
-// forgetLinkAfter is how long the failures of a link's plan are remembered once it is not wanted. After each
-// attempt it takes a while until the link is found stopped again.
+// forgetLinkAfter is how long the failures of a link plan are remembered after the plan is no longer wanted. They cannot be
+// forgotten at once, because after each attempt it takes a while to see that the link has stopped again.
 const forgetLinkAfter = 5 * time.Minute
 
-// DecidedLinks takes in what was decided about links, and forgets the plans that are over.
+// DecidedLinks records the planner's decision about links, and forgets plans that have not been wanted for some time.
 func (t *Table) DecidedLinks(w planner.World, d planner.Decision) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -190,8 +192,8 @@ func (t *Table) DecidedLinks(w planner.World, d planner.Decision) {
 	}
 }
 
-// Links returns the cases of the last decision about links, and then those about schemas, each with what refuses it or has
-// stopped its last run.
+// Links returns the planner's last cases for links, followed by those for schemas. Each has its refusal, or else the failure
+// that stopped its last run.
 func (t *Table) Links() []planner.Case {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -207,8 +209,8 @@ func (t *Table) Links() []planner.Case {
 	return out
 }
 
-// Readmission is what the last pass has planned for a refused node; nil if nothing. One observation may not show
-// why the node is refused.
+// Readmission returns the readmission that the last pass has planned for a refused node, or nil. Callers cannot simply plan it
+// again, because a single observation may not show why the node is refused.
 func (t *Table) Readmission(node string) *planner.Readmission {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,7 +1,7 @@
-// Package tracing sends recoveries to a collector of OpenTelemetry traces: a trace for each
-// recovery, with a span for each run and each step. It uses the journal, so the spans agree with
-// `healer recovery show`, and the environment variables of OpenTelemetry's specification.
+// Package tracing exports recoveries to an OpenTelemetry collector: one trace for each recovery, with a span for each run and
+// each step. The spans are built from journal entries, so they agree with `healer recovery show`. The package is configured by
+// OpenTelemetry's standard environment variables.
 //
-// It never delays a recovery, and the end of the agent only briefly. What a collector does not
-// accept in time is dropped and logged.
+// Tracing never delays a recovery, and delays the agent's shutdown only briefly. Spans that the collector does not accept in
+// time are dropped, and a warning is logged.
 package tracing

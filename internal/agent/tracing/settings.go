@@ -28,9 +28,8 @@ const (
 	envDisabled = "OTEL_SDK_DISABLED"
 )
 
-// FromEnviron reads the settings from OpenTelemetry's environment variables. Without an endpoint
-// nothing is sent. An error names the variable and the remedy, and the value only if it cannot be
-// secret.
+// FromEnviron reads the settings from OpenTelemetry's environment variables. Without an endpoint nothing is sent. An error
+// names the variable and the remedy. It includes the value only if that cannot be a secret.
 func FromEnviron(get func(string) string) (Settings, error) {
 	s := Settings{URL: get(envTraces), Service: get(envService), Headers: http.Header{}}
 	name := envTraces

@@ -20,7 +20,7 @@ import (
 const (
 	// waiting is how many runs may wait for a slow collector; more are dropped.
 	waiting = 64
-	// patience is for how long one run is tried to be sent.
+	// patience is how long sending one run is retried.
 	patience = 30 * time.Second
 	// perTry is the time limit of one request.
 	perTry = 5 * time.Second
@@ -48,8 +48,8 @@ type Tracer struct {
 	done   sync.WaitGroup
 }
 
-// Start makes a Tracer that sends until Stop. It is nil if no endpoint is set: a nil Tracer ignores
-// everything.
+// Start returns a Tracer that sends spans until Stop is called. It returns nil if no endpoint is set. A nil Tracer ignores all
+// calls.
 func Start(ctx context.Context, o Options) *Tracer {
 	if o.URL == "" {
 		return nil
@@ -133,7 +133,8 @@ func (t *Tracer) send(ctx context.Context, spans []span) error {
 	return err
 }
 
-// post sends once. Only the answers that the specification names are worth another try.
+// post makes one attempt to send the spans. Of the HTTP errors, only those that the OTLP specification lists as retryable are
+// retried.
 func (t *Tracer) post(ctx context.Context, body []byte) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, t.opts.URL, bytes.NewReader(body))
 	if err != nil {
