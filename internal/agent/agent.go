@@ -53,10 +53,10 @@ type Agent struct {
 	// env has the configuration that the agent was opened with. After a reload, work may have a newer one.
 	*env
 	parts
-	self    config.Witness // the addresses at which other agents reach this one
-	host    listen.Host
-	places  places
-	version string
+	self        config.Witness // the addresses at which other agents reach this one
+	host        listen.Host
+	listenAddrs listenAddrs
+	version     string
 
 	dir     *dataDir
 	spill   string // directory for the row keys of gaps that are too large for memory
@@ -102,14 +102,14 @@ type closer struct {
 // cannot start; later problems are shown in its status instead.
 func Run(ctx context.Context, o Options) error {
 	if len(o.Config.Nodes) == 1 {
-		return steering("single_node", "add a second one first: healer node add NAME --dsn DSN --dry-run", "cluster %s has only one node", o.Config.Cluster)
+		return commandFault("single_node", "add a second one first: healer node add NAME --dsn DSN --dry-run", "cluster %s has only one node", o.Config.Cluster)
 	}
 	a, err := open(ctx, o)
 	if err != nil {
 		return err
 	}
-	if a.working.Load().orders.capped() {
-		a.log.Warn("plans are shown and not run", "why", cappedText, "remedy", "add a witness to the cluster file")
+	if a.working.Load().orders.adviceOnly() {
+		a.log.Warn("plans are shown and not run", "why", adviceOnlyText, "remedy", "add a witness to the cluster file")
 	}
 	a.log.Info("agent is running", "witness", a.witness, "cluster", a.cfg.Cluster, "mode", a.cfg.Mode, "api", a.api.Addr(), "version", a.version)
 	var running atomic.Pointer[Agent]
@@ -159,7 +159,7 @@ func open(ctx context.Context, o Options) (_ *Agent, err error) {
 		}
 	}()
 	return a, inOrder(ctx, o,
-		a.openPlaces, a.openDir, a.openControl, a.openServers, a.openEvents, a.openRole, a.openDetector, a.connectRole,
+		a.resolveListenAddrs, a.openDir, a.openControl, a.openServers, a.openEvents, a.openRole, a.openDetector, a.connectRole,
 		a.openAPI, a.openWork, a.serve, a.startWork, a.startRole)
 }
 

@@ -73,28 +73,28 @@ func (all choices) named(id string) *choice {
 }
 
 // keep handles an operator's command that says which node's rows to keep.
-func (c *controller) keep(r api.SteerRequest, now time.Time) (steered, error) {
+func (c *controller) keep(r api.SteerRequest, now time.Time) (commandResult, error) {
 	if r.Node == "" || r.Choice == "" {
-		return steered{}, steering("bad_request", "the status has the choices with its refusals", "give both `node` and `choice`")
+		return commandResult{}, commandFault("bad_request", "the status has the choices with its refusals", "give both `node` and `choice`")
 	}
 	w := c.observer.last()
 	open := choicesIn(w.Observation).named(r.Choice)
 	switch {
 	case open == nil:
-		return steered{}, steering("questions_changed", "look at the questions as they are now", "the open questions have changed, or are answered")
+		return commandResult{}, commandFault("questions_changed", "look at the questions as they are now", "the open questions have changed, or are answered")
 	case !slices.Contains(open.Nodes, r.Node):
-		return steered{}, steering("bad_request", "name one of "+strings.Join(open.Nodes, ", "), "the questions are not about rows of %q", r.Node)
+		return commandResult{}, commandFault("bad_request", "name one of "+strings.Join(open.Nodes, ", "), "the questions are not about rows of %q", r.Node)
 	}
 	for _, e := range c.control.Active(now) {
 		if earlier := control.PlanOf(e.Subject); e.Kind == control.Choice && earlier.ID == r.Choice && earlier.Node != r.Node {
-			return steered{}, steering("already_chosen", "see `healer status`", "the rows of %s have been chosen already", earlier.Node)
+			return commandResult{}, commandFault("already_chosen", "see `healer status`", "the rows of %s have been chosen already", earlier.Node)
 		}
 	}
 	if refusal := w.ChoiceCase(r.Node, r.Choice).Refusal; refusal != nil {
-		return steered{}, steering(string(refusal.Reason), refusal.Remedy, "%s", refusal.Why)
+		return commandResult{}, commandFault(string(refusal.Reason), refusal.Remedy, "%s", refusal.Why)
 	}
 	expires := now.Add(schedule.MaxWait(schedule.OperatorChoice, schedule.RunningLinkPlan)).UTC()
-	return steered{
+	return commandResult{
 		[]control.Entry{{Kind: control.Choice, Subject: control.Plan{Node: r.Node, ID: r.Choice}.Subject(), Until: expires}},
 		fmt.Sprintf("chosen: in %s the rows of %s stay, and the others are saved", cmp.Or(open.Table, "all tables"), r.Node),
 	}, nil

@@ -21,7 +21,7 @@ type chores struct {
 	slots    *slotGuard
 	// checking has the nodes that are being checked for lost transactions, and marking the backlogs whose mark is being
 	// written. They keep the same task from being started twice.
-	proving, marking sync.Map
+	checking, marking sync.Map
 }
 
 // do carries out the chores of a decision. If one fails, the planner asks for it again in the next pass.
@@ -37,7 +37,7 @@ func (c *chores) do(ctx context.Context, w planner.World, d planner.Decision) {
 		c.background.Go(func() { c.markBacklog(ctx, backlog) }) // in the background, so that it delays no fence
 	}
 	for _, check := range d.Chores.Checks {
-		c.prove(ctx, check, w.Lost())
+		c.checkLostTransactions(ctx, check, w.Lost())
 	}
 	for _, node := range d.Chores.Upgraded {
 		if err := c.engine.AcceptUpgrade(ctx, w.Observation, node); err != nil {
@@ -101,12 +101,12 @@ func (c *chores) noteCrash(ctx context.Context, crash planner.Crash) {
 
 // checkLostTransactions starts checking whether a node has lost transactions, unless such a check is running. The check may
 // have to read WAL, so it runs in the background where it delays no recovery.
-func (c *chores) prove(ctx context.Context, check planner.Check, lost []string) {
-	if _, busy := c.proving.LoadOrStore(check.Node, true); busy {
+func (c *chores) checkLostTransactions(ctx context.Context, check planner.Check, lost []string) {
+	if _, busy := c.checking.LoadOrStore(check.Node, true); busy {
 		return
 	}
 	c.background.Go(func() {
-		defer c.proving.Delete(check.Node)
+		defer c.checking.Delete(check.Node)
 		began := time.Now()
 		proof, err := lineage.Mesh{Engine: c.engine, Servers: c.servers}.Prove(ctx, check, lost)
 		if err != nil {

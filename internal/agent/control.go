@@ -74,10 +74,10 @@ func (c *controller) applyOrder(e control.Entry) {
 		c.table.Cancel(control.PlanOf(e.Subject).Node)
 	case e.Kind == control.Acknowledgement:
 		c.table.Acknowledge(control.PlanOf(e.Subject).Node)
-		c.scheduler.rearmed.Store(true)
+		c.scheduler.retryNow.Store(true)
 		c.table.RetrySchemas()
 	case e.Kind == control.RepairApproval && !e.Ended:
-		c.scheduler.rearmed.Store(true)
+		c.scheduler.retryNow.Store(true)
 		c.table.RetrySchemas()
 		c.comparer.retryRepairs()
 	case e.Kind == control.QuorumWaiver: // even an ended waiver, which this agent may have missed while it was down
@@ -111,17 +111,17 @@ func (c *controller) Maintenance(ctx context.Context, r api.MaintenanceRequest) 
 	now, length := time.Now(), time.Duration(r.For)
 	switch {
 	case !slices.Contains(c.cfg.Names(), r.Node):
-		return control.Entry{}, steering("node_unknown", fmt.Sprintf("name one of %s", strings.Join(c.cfg.Names(), ", ")),
+		return control.Entry{}, commandFault("node_unknown", fmt.Sprintf("name one of %s", strings.Join(c.cfg.Names(), ", ")),
 			"node %q is not in the file of cluster %s", r.Node, c.cfg.Cluster)
 	case r.End && length != 0:
-		return control.Entry{}, steering("bad_request", "leave one of the two out", "`for` and `end` do not go together")
+		return control.Entry{}, commandFault("bad_request", "leave one of the two out", "`for` and `end` do not go together")
 	case !r.End && (length < time.Second || length > maxMaintenance):
-		return control.Entry{}, steering("bad_request", fmt.Sprintf("give it between 1s and %s", maxMaintenance),
+		return control.Entry{}, commandFault("bad_request", fmt.Sprintf("give it between 1s and %s", maxMaintenance),
 			"a maintenance of %s is too short or too long", length)
 	}
 	e := control.Entry{Kind: control.Maintenance, Subject: r.Node, By: r.By, Reason: r.Reason, Ended: r.End}
 	if _, on := c.control.Get(e.Kind, e.Subject, now); r.End && !on {
-		return control.Entry{}, steering("not_in_maintenance", "`healer status` shows what is in force",
+		return control.Entry{}, commandFault("not_in_maintenance", "`healer status` shows what is in force",
 			"node %s is not under maintenance", r.Node)
 	}
 	if !r.End {
@@ -131,13 +131,13 @@ func (c *controller) Maintenance(ctx context.Context, r api.MaintenanceRequest) 
 		e.At = now.UTC()
 		return e, nil
 	}
-	if !r.End && c.role.member.View().Node == r.Node && !c.role.schemaCarried(ctx, r.Node, schedule.Handover) {
-		return control.Entry{}, steering("successor_behind", "try again when `healer status` no longer shows it",
+	if !r.End && c.role.member.View().Node == r.Node && !c.role.schemaReplicated(ctx, r.Node, schedule.Handover) {
+		return control.Entry{}, commandFault("successor_behind", "try again when `healer status` no longer shows it",
 			"a schema change of the primary %s is still being carried to the other nodes, which its maintenance would stop", r.Node)
 	}
 	set, err := c.control.Set(e, now)
 	if err != nil {
-		return control.Entry{}, steering("not_saved", "correct the request, or see that the agent can write to its data directory", "%w", err)
+		return control.Entry{}, commandFault("not_saved", "correct the request, or see that the agent can write to its data directory", "%w", err)
 	}
 	if !r.End {
 		c.role.awaitMoved(ctx, r.Node, handoverLimit)
@@ -147,7 +147,7 @@ func (c *controller) Maintenance(ctx context.Context, r api.MaintenanceRequest) 
 }
 
 // commandFault returns the error with which an operator's command is rejected.
-func steering(code, hint, format string, args ...any) error {
+func commandFault(code, hint, format string, args ...any) error {
 	return &topology.Fault{Class: topology.Permanent, Code: code, Hint: hint, Err: fmt.Errorf(format, args...)}
 }
 

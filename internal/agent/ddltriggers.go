@@ -20,7 +20,7 @@ const (
 
 // keepTriggers installs or disables the event triggers that record schema changes, according to the configuration file. Only
 // the acting agent does so.
-func (d *deployments) keepTriggers(ctx context.Context) {
+func (d *schemaSync) keepTriggers(ctx context.Context) {
 	var seen, reported string
 	var again time.Time
 	for {
@@ -30,7 +30,7 @@ func (d *deployments) keepTriggers(ctx context.Context) {
 		case <-d.observer.view.newer():
 		}
 		w := d.observer.last()
-		now := subscribed(w.Observation)
+		now := subscriptionSummary(w.Observation)
 		if !d.acts.Load() || w.Orders.Policy.Mode == planner.ModeObserve || len(w.Orders.Paused) > 0 || now == seen && time.Now().Before(again) {
 			continue
 		}
@@ -54,7 +54,7 @@ func (d *deployments) keepTriggers(ctx context.Context) {
 }
 
 // subscriptionSummary returns a string that changes whenever a node's reachability, identity or subscriptions change.
-func subscribed(obs topology.Observation) string {
+func subscriptionSummary(obs topology.Observation) string {
 	var b strings.Builder
 	for _, n := range obs.Nodes {
 		fmt.Fprint(&b, n.Name, n.Reachable, n.InRecovery, n.Identity)

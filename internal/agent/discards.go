@@ -55,8 +55,8 @@ func (d *discards) run(ctx context.Context) {
 		if obs := d.observer.view.observation(); slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool { return n.Engine == spock.Name }) {
 			began := time.Now()
 			d.read(ctx, obs)
-			pause := max(discardsEvery, incompletePause*time.Since(began))
-			d.settle(ctx)
+			pause := max(discardsEvery, recheckFactor*time.Since(began))
+			d.compareIfDue(ctx)
 			if postgres.Pause(ctx, min(pause, discardsBarrier/2)) != nil {
 				return
 			}
@@ -105,7 +105,7 @@ func (d *discards) show(open []subtables.Discarded) {
 
 // compareIfDue compares the affected rows if a comparison is due. Normally only the acting agent does so. In mode observe the
 // result is not stored on the servers, so every agent has to compare for itself.
-func (d *discards) settle(ctx context.Context) {
+func (d *discards) compareIfDue(ctx context.Context) {
 	observes, began := d.cfg.Mode == config.ModeObserve, time.Now()
 	if len(d.open) == 0 || began.Before(d.due) || !observes && !d.acts() {
 		return

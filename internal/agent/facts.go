@@ -98,7 +98,7 @@ func (f *facts) watchCollations(ctx context.Context, v *view, node string) {
 func (f *facts) readCollations(ctx context.Context, n topology.NodeState) (again time.Time) {
 	began := time.Now()
 	found, err := f.survey.Collations(ctx, n)
-	soon := began.Add(max(collationsRecheck, incompletePause*time.Since(began)))
+	soon := began.Add(max(collationsRecheck, recheckFactor*time.Since(began)))
 	if err != nil {
 		f.log.Debug("collations are not read", "node", n.Name, "error", err)
 		return soon
@@ -123,7 +123,7 @@ func (f *facts) readUnreceived(ctx context.Context, obs topology.Observation, ch
 	}
 	found, err := subtables.ReadUnreceived(ctx, f.survey.Engine, obs.Nodes)
 	if f.unreceivedAgain = (time.Time{}); err != nil || len(found) > 0 {
-		f.unreceivedAgain = began.Add(incompletePause * time.Since(began))
+		f.unreceivedAgain = began.Add(recheckFactor * time.Since(began))
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -19,7 +19,7 @@ const (
 	// reloadPoll is how often the primary's agent checks whether a configuration reload has made its server read-only again.
 	reloadPoll = 100 * time.Millisecond
 	// reloadPatience is how long sessions then have to pick up the reload that makes the server writable again, which they do
-	// at their next statement. After that they are terminated.
+	// at their next statement. After that they are terminated as soon as they are idle.
 	reloadPatience = time.Second
 )
 
@@ -122,11 +122,11 @@ func (g *guard) apply(ctx context.Context) (soon bool) {
 		g.set(ctx, func() error { return g.makeWritable(ctx, patience) })
 		g.opened.Store(v.Win)
 		return g.readOnly != nil
-	case v.Node == "" && g.mayReturn():
+	case v.Node == "" && g.leaseJustExpired():
 		return true
 	default:
 		g.set(ctx, func() error { return g.readOnly.ReadOnly(ctx) })
-		if v.Win == 0 && g.served.Load() && (!g.followed() || !g.endsSessions() || g.endSessions(ctx, g.node) == nil) {
+		if v.Win == 0 && g.served.Load() && (!g.hasClients() || !g.endsSessions() || g.endSessions(ctx, g.node) == nil) {
 			g.served.Store(false)
 		}
 		return false
@@ -143,7 +143,7 @@ func (g *guard) makeWritable(ctx context.Context, patience time.Duration) error 
 
 // leaseJustExpired reports whether the lease has expired so recently that no other node can have been elected yet. The node may
 // get the role back, and clients need not notice such a short interruption.
-func (g *guard) mayReturn() bool {
+func (g *guard) leaseJustExpired() bool {
 	if g.lapsed.IsZero() && g.served.Load() {
 		g.lapsed = time.Now()
 	}

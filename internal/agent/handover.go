@@ -40,9 +40,9 @@ func (r *role) Switchover(ctx context.Context, req api.SwitchoverRequest) (api.S
 	}
 	switch _, known := r.cfg.Node(req.Node); {
 	case req.Node != "" && !known:
-		return out, steering("node_unknown", "name one of "+strings.Join(r.cfg.Names(), ", "), "node %q is not in the file of cluster %s", req.Node, r.cfg.Cluster)
+		return out, commandFault("node_unknown", "name one of "+strings.Join(r.cfg.Names(), ", "), "node %q is not in the file of cluster %s", req.Node, r.cfg.Cluster)
 	case req.Force && req.Node == "":
-		return out, steering("bad_request", "name the node that is to be the primary", "`force` needs a node")
+		return out, commandFault("bad_request", "name the node that is to be the primary", "`force` needs a node")
 	case out.From != "" && out.From == req.Node:
 		return out, nil
 	}
@@ -66,10 +66,10 @@ func (r *role) Switchover(ctx context.Context, req api.SwitchoverRequest) (api.S
 
 func (r *role) notHolder(v election.View) error {
 	if v.Node != "" {
-		return steering("agent_elsewhere", "ask the agent of "+v.Node, "%s has the role of the primary", v.Node)
+		return commandFault("agent_elsewhere", "ask the agent of "+v.Node, "%s has the role of the primary", v.Node)
 	}
-	why, remedy := r.vacancy(v)
-	return steering("agent_elsewhere", remedy, "there is no primary: %s", why)
+	why, remedy := r.whyNoPrimary(v)
+	return commandFault("agent_elsewhere", remedy, "there is no primary: %s", why)
 }
 
 // force allows this node to become the primary although it lacks transactions. It fails for a node that is outside the mesh.
@@ -83,10 +83,10 @@ func (r *role) force(dryRun bool) error {
 		why = "it is under maintenance"
 	}
 	if why != "" {
-		return steering("not_writable", "name another node, or see `healer status`", "%s cannot be the primary: %s", r.node, why)
+		return commandFault("not_writable", "name another node, or see `healer status`", "%s cannot be the primary: %s", r.node, why)
 	}
 	if why = r.noQuorum(); why != "" {
-		return steering("no_quorum", "bring back a node, or see docs/quorum.md#go-on-without-a-quorum", "%s cannot be the primary: %s", r.node, why)
+		return commandFault("no_quorum", "bring back a node, or see docs/quorum.md#go-on-without-a-quorum", "%s cannot be the primary: %s", r.node, why)
 	}
 	if !dryRun {
 		r.forcedAt.Store(new(time.Now()))
@@ -108,12 +108,12 @@ func (r *role) switchTo(ctx context.Context, out api.Switched, force bool) (api.
 	to := r.successor(out.To)
 	switch {
 	case to == "" && out.To == r.node:
-		why, remedy := r.vacancy(r.member.View())
-		return out, steering("no_primary", remedy, "%s", why)
+		why, remedy := r.whyNoPrimary(r.member.View())
+		return out, commandFault("no_primary", remedy, "%s", why)
 	case to == "" && out.To != "":
-		return out, steering("not_writable", "ask its agent why: GET /writable", "%s is not writable, or its agent takes no part in the election", out.To)
+		return out, commandFault("not_writable", "ask its agent why: GET /writable", "%s is not writable, or its agent takes no part in the election", out.To)
 	case to == "":
-		return out, steering("not_writable", "see `healer status`", "no other node is writable")
+		return out, commandFault("not_writable", "see `healer status`", "no other node is writable")
 	}
 	if out.To = to; out.DryRun {
 		return out, nil
@@ -153,11 +153,11 @@ func (r *role) handOver(ctx context.Context, to string, regardless bool) (time.T
 	}
 	serving := v.Stage == election.Serving
 	if serving && to != "" && !regardless {
-		if !r.schemaCarried(ctx, r.node, schedule.Handover) {
-			return time.Time{}, steering("successor_behind", "try again when `healer status` no longer shows it",
+		if !r.schemaReplicated(ctx, r.node, schedule.Handover) {
+			return time.Time{}, commandFault("successor_behind", "try again when `healer status` no longer shows it",
 				"a schema change is still being carried to the other nodes, so %s stays the primary", r.node)
 		}
-		if err := r.follows(ctx, to); err != nil {
+		if err := r.checkKeepsUp(ctx, to); err != nil {
 			return time.Time{}, err
 		}
 	}
@@ -185,18 +185,18 @@ func (r *role) handOver(ctx context.Context, to string, regardless bool) (time.T
 
 // schemaReplicated waits for a node's schema changes to reach the others, for as long as schedule.Exclusions allows the waiting
 // work, and reports whether they did. It does not wait if no clients depend on the primary.
-func (r *role) schemaCarried(ctx context.Context, node string, waiting schedule.Work) bool {
+func (r *role) schemaReplicated(ctx context.Context, node string, waiting schedule.Work) bool {
 	ctx, cancel := context.WithTimeout(ctx, schedule.MaxWait(waiting, schedule.SchemaAhead))
 	defer cancel()
-	return !r.followed() || r.awaitCarried(ctx, []string{node}, func() {})
+	return !r.hasClients() || r.awaitSchemasReplicated(ctx, []string{node}, func() {})
 }
 
 // checkKeepsUp returns an error unless the given node applies this node's writes within lagLimit.
-func (r *role) follows(ctx context.Context, node string) error {
+func (r *role) checkKeepsUp(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, lagLimit)
 	defer cancel()
 	if err := r.engine.Barrier(ctx, []engine.Pair{{From: r.node, To: node}}); err != nil {
-		return steering("successor_behind", "see what holds up the replication with `healer status`, or name another node",
+		return commandFault("successor_behind", "see what holds up the replication with `healer status`, or name another node",
 			"%s has not caught up within %s, so %s stays the primary: %w", node, lagLimit, r.node, err)
 	}
 	return nil
@@ -209,10 +209,10 @@ func (r *role) drain(ctx context.Context, readOnly bool) error {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Primary.Drain)
 	defer cancel()
 	late := func(what string) error {
-		return steering("clients_remain", "try again, or raise `primary.drain`", "%s after %s, so %s stays the primary", what, r.cfg.Primary.Drain, r.node)
+		return commandFault("clients_remain", "try again, or raise `primary.drain`", "%s after %s, so %s stays the primary", what, r.cfg.Primary.Drain, r.node)
 	}
 	quiet := min(quietLimit, r.cfg.Primary.Drain/2)
-	if r.followed() && r.endsSessions() {
+	if r.hasClients() && r.endsSessions() {
 		quiet = 0
 	}
 	allTold := readOnly || until(ctx, r.cfg.Primary.Drain*3/4, func() bool { return !r.balancers.Misled(time.Now()) })
@@ -247,16 +247,16 @@ func (r *role) awaitPrimary(ctx context.Context, node string) error {
 		return nil
 	}
 	if v.Stage == election.Serving {
-		return steering("successor_behind", "see `healer status`", "%s has not taken the role: the primary is %s", node, v.Node)
+		return commandFault("successor_behind", "see `healer status`", "%s has not taken the role: the primary is %s", node, v.Node)
 	}
-	why, remedy := r.vacancy(v)
-	return steering("no_primary", remedy, "there is no primary yet: %s", why)
+	why, remedy := r.whyNoPrimary(v)
+	return commandFault("no_primary", remedy, "there is no primary yet: %s", why)
 }
 
 // resign gives up the role because this node cannot keep it. It prefers a successor that is not lagging.
 func (r *role) resign(ctx context.Context, why string) {
 	to := r.successor("")
-	if v := r.member.View(); v.Stage == election.Serving && to != "" && r.follows(ctx, to) != nil {
+	if v := r.member.View(); v.Stage == election.Serving && to != "" && r.checkKeepsUp(ctx, to) != nil {
 		if other := primary.Ahead(r.writable.observer().last(), to, []string{r.node}, slices.DeleteFunc(v.Fit, func(n string) bool { return n == r.node })); other != "" {
 			to = other
 		}
@@ -268,12 +268,12 @@ func (r *role) resign(ctx context.Context, why string) {
 
 // primaryInUse reports whether anybody might notice that there is no primary: writers is primary, or a health check has asked
 // recently.
-func (r *role) asked() bool { return r.onlyPrimaryWrites() || r.balancers.Any(time.Now()) }
+func (r *role) primaryInUse() bool { return r.onlyPrimaryWrites() || r.balancers.Any(time.Now()) }
 
 // awaitMoved waits until the given node is no longer the primary and, if another node can take over, that one serves. If nobody
 // uses the primary, it waits a second at most.
 func (r *role) awaitMoved(ctx context.Context, node string, limit time.Duration) {
-	if !r.asked() {
+	if !r.primaryInUse() {
 		limit = min(limit, time.Second)
 	}
 	r.member.Wake()
@@ -286,8 +286,8 @@ func (r *role) awaitMoved(ctx context.Context, node string, limit time.Duration)
 
 // finishSchemaChange delays the shutdown of the primary's agent while the primary's schema changes are being applied elsewhere.
 // No agent replicates the schema changes of a node whose agent has left, and the successor would wait for them in vain.
-func (r *role) finishDeployment(ctx context.Context) {
-	if r.member.View().Win != 0 && r.successor("") != "" && !r.schemaCarried(context.WithoutCancel(ctx), r.node, schedule.Shutdown) {
+func (r *role) finishSchemaChange(ctx context.Context) {
+	if r.member.View().Win != 0 && r.successor("") != "" && !r.schemaReplicated(context.WithoutCancel(ctx), r.node, schedule.Shutdown) {
 		r.log.Warn("this agent stops although a schema change of the primary has not reached all nodes")
 	}
 }
@@ -297,7 +297,7 @@ func (r *role) finishDeployment(ctx context.Context) {
 // node also keeps the role until its lease expires.
 func (r *role) leave(ctx context.Context) {
 	if r.member.View().Win != 0 {
-		if !r.asked() || r.successor("") == "" {
+		if !r.primaryInUse() || r.successor("") == "" {
 			return
 		}
 		r.resign(ctx, "its agent stops")

@@ -28,7 +28,7 @@ type jobs struct {
 	saved      *savedRepairs
 	checks     selfChecks
 	// The loop of schemaSync does not run on a witness.
-	deployments *deployments
+	schemaSync *schemaSync
 }
 
 // openJobs creates the jobs without starting them.
@@ -53,7 +53,7 @@ func (w *work) openJobs(context.Context, Options) error {
 	j.history.recall()
 	j.local = &localNode{env: w.env, observer: j.observer, reporter: w.reporter}
 	j.scheduler = w.newScheduler(j, gate)
-	j.deployments = newDeployments(j.scheduler, j.observer.facts.schemas, find, w.dir.path)
+	j.schemaSync = newSchemaSync(j.scheduler, j.observer.facts.schemas, find, w.dir.path)
 	j.comparer = &comparer{env: w.env, dir: w.dir, repairs: gate, reporter: w.reporter}
 	j.comparer.open(j.observer, j.scheduler.acts.Load)
 	j.controller = &controller{
@@ -78,7 +78,7 @@ func (w *work) newScheduler(j *jobs, gate *repairs.Gate) *scheduler {
 			Primary: func() string { return w.role.member.View().Node },
 		},
 		replacedRows: w.dir.file("replaced-rows.jsonl"),
-		notes:        planner.Notes{Sighted: w.memory.sightings()}, left: leftRows{}, relayTotals: map[planner.Direction]*relayTotal{},
+		notes:        planner.Notes{Sighted: w.memory.sightings()}, uncompared: uncomparedRows{}, relayTotals: map[planner.Direction]*relayTotal{},
 	}
 }
 
@@ -114,8 +114,8 @@ func (w *work) startJobs(ctx context.Context, o Options) error {
 	j.local.start(ctx)
 	if !w.witness {
 		w.background.Go(func() { j.observer.facts.schemas.Run(ctx) })
-		w.background.Go(func() { j.deployments.run(ctx) })
-		w.background.Go(func() { j.deployments.keepTriggers(ctx) })
+		w.background.Go(func() { j.schemaSync.run(ctx) })
+		w.background.Go(func() { j.schemaSync.keepTriggers(ctx) })
 	}
 	j.comparer.start(ctx)
 	discarded := &discards{env: w.env, observer: j.observer, repairs: j.saved.repairs, acts: j.scheduler.acts.Load}

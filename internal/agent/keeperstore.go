@@ -21,9 +21,9 @@ type keeperStore struct {
 	peers []string
 	view  *view
 	// ends receives the node's flushed LSN from each sample.
-	ends *logEnds
+	ends *walEnds
 	// last is the last reading of the node. Only Sample uses it.
-	last *seen
+	last *nodeReading
 	// unverified returns the LSN from which the continuous comparison still has to read the node's WAL; 0 if that comparison is
 	// off.
 	unverified func() topology.LSN
@@ -34,7 +34,7 @@ type keeperStore struct {
 }
 
 // nodeReading is the state of a node, and the time when it was read.
-type seen struct {
+type nodeReading struct {
 	node topology.NodeState
 	at   time.Time
 	// twice is true if two readings in a row found the same flushed LSN. A commit reaches the WAL before the replication
@@ -46,14 +46,14 @@ type seen struct {
 
 // readingLifetime is how long a reading is reused while the node flushes no WAL. It is limited because settings can change
 // without any WAL being written.
-const seenFor = 10 * time.Second
+const readingLifetime = 10 * time.Second
 
 // readingReusable reports whether the last reading stays valid until the node writes more WAL: it is recent and confirmed, the
 // node is ready, and the provider of every subscription is known.
-func (k keeperStore) settled() bool {
+func (k keeperStore) readingReusable() bool {
 	n := k.last.node
 	_, blocked := n.Blocked()
-	return k.last.twice && n.Reachable && !n.InRecovery && !blocked && time.Since(k.last.at) < seenFor && len(k.unknown(n)) == 0
+	return k.last.twice && n.Reachable && !n.InRecovery && !blocked && time.Since(k.last.at) < readingLifetime && len(k.unknown(n)) == 0
 }
 
 // unknown returns the subscriptions whose provider has not been identified yet. Once every other node is the provider of some
@@ -78,7 +78,7 @@ func (k keeperStore) unknown(n topology.NodeState) []string {
 func (k keeperStore) observe(ctx context.Context, proven map[string]topology.Identity) (topology.NodeState, time.Time) {
 	before := k.last.node
 	n, at, shared := k.observed()
-	if k.settled() {
+	if k.readingReusable() {
 		if end, err := k.engine.LogEnd(ctx, before); err == nil && end == before.Flushed {
 			return before, time.Now()
 		}
@@ -89,7 +89,7 @@ func (k keeperStore) observe(ctx context.Context, proven map[string]topology.Ide
 		at = time.Now()
 	}
 	same := before.Reachable && n.Reachable && before.Identity == n.Identity && before.Flushed == n.Flushed
-	*k.last = seen{n, at, same, proven}
+	*k.last = nodeReading{n, at, same, proven}
 	return n, at
 }
 

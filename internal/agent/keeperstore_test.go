@@ -57,7 +57,7 @@ func TestSampleFromTheLoop(t *testing.T) {
 				Name: "n1", Reachable: !c.unread, Identity: topology.Identity{SystemID: 1}, Flushed: 100, Clock: topology.ClockReading{Sent: ended},
 				Subscriptions: []topology.Subscription{{Provider: "n2", Progress: 7}},
 			}
-			k := keeperStore{node: "n1", view: newView(), ends: newLogEnds(nil), last: &seen{at: ended.Add(-c.began)}}
+			k := keeperStore{node: "n1", view: newView(), ends: newWALEnds(nil), last: &nodeReading{at: ended.Add(-c.began)}}
 			k.view.observed(topology.Observation{Nodes: []topology.NodeState{n}}, ended)
 			if _, _, serves := k.observed(); serves != c.serves {
 				t.Fatalf("%s: the reading serves: %t", name, serves)

@@ -16,11 +16,11 @@ const keptSamples = 512
 // own monotonic clock, so the servers' clocks do not matter.
 type lags struct {
 	mu      sync.Mutex
-	origins map[string]*originLog
+	origins map[string]*originWAL
 }
 
 // originWAL tracks how an origin's WAL has grown, and how far the other nodes have applied it.
-type originLog struct {
+type originWAL struct {
 	log topology.LogEnd
 	// ends are the origin's flushed LSNs with the time when each was first seen, oldest first. read is the time of the last
 	// reading. reached is the highest LSN that each node has applied or confirmed.
@@ -37,7 +37,7 @@ type endSeen struct {
 	at  time.Time
 }
 
-func newLags() *lags { return &lags{origins: map[string]*originLog{}} }
+func newLags() *lags { return &lags{origins: map[string]*originWAL{}} }
 
 // record adds an observation. It ignores the WAL position of a fenced node, because a different server may be answering under
 // that name.
@@ -61,7 +61,7 @@ func (l *lags) record(obs topology.Observation, now time.Time) {
 	}
 }
 
-func (c *originLog) noteApplied(node string, progress topology.LSN, now time.Time) {
+func (c *originWAL) noteApplied(node string, progress topology.LSN, now time.Time) {
 	before, known := c.applied[node]
 	if known && progress > before {
 		c.wrote = now
@@ -78,7 +78,7 @@ func (l *lags) grow(origin topology.NodeState, now time.Time) {
 	end := endOf(origin, now)
 	c := l.origins[origin.Name]
 	if c == nil || !c.log.SameLog(end) {
-		c = &originLog{reached: map[string]topology.LSN{}, applied: map[string]topology.LSN{}}
+		c = &originWAL{reached: map[string]topology.LSN{}, applied: map[string]topology.LSN{}}
 		l.origins[origin.Name] = c
 	}
 	c.log, c.read = end, now
@@ -95,7 +95,7 @@ func (l *lags) grow(origin topology.NodeState, now time.Time) {
 
 // thin drops the least useful sample if there are too many: the one whose neighbours are closest together relative to their
 // age.
-func (c *originLog) thin() {
+func (c *originWAL) thin() {
 	if len(c.ends) <= keptSamples {
 		return
 	}

@@ -20,7 +20,7 @@ type memory struct {
 	path string
 	log  *slog.Logger
 	// ends has the nodes' flushed LSNs, which other agents may report at any time.
-	ends *logEnds
+	ends *walEnds
 
 	mu    sync.Mutex
 	state remembered
@@ -65,7 +65,7 @@ func openMemory(path string, log *slog.Logger) (*memory, error) {
 	if m.state.Providers == nil {
 		m.state.Providers = map[string]string{}
 	}
-	m.ends = newLogEnds(m.state.Ends)
+	m.ends = newWALEnds(m.state.Ends)
 	return m, nil
 }
 

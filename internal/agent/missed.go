@@ -39,8 +39,8 @@ type missed struct {
 	tables []mesh.Table
 	// placeholders are the rows that are inserted only temporarily. lacked is a time at which the provider did not have them,
 	// although it had applied every change committed before that time.
-	lacked time.Time
-	lent   []engine.MissedRow
+	lacked       time.Time
+	placeholders []engine.MissedRow
 }
 
 // resumeMissed enables a subscription whose apply worker has stopped at a missing row, where the row is not merely delayed.
@@ -63,20 +63,20 @@ func (c *chores) resumeMissed(ctx context.Context, w planner.World, r planner.Re
 	// Remove the placeholders even if ctx has ended, because nothing else knows that they are temporary.
 	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*missedLimit)
 	defer cancel()
-	if err := c.bring(ctx, w, m); err != nil {
-		err = errors.Join(err, m.takeBack(removing)) // some may have been inserted
+	if err := c.provideMissedRows(ctx, w, m); err != nil {
+		err = errors.Join(err, m.removePlaceholders(removing)) // some may have been inserted
 		done, again := resume()
 		return done, errors.Join(err, again)
 	}
-	c.log.Warn("rows that an apply worker does not find are put there", "node", c.node, "subscription", sub.Name, "rows", len(m.rows), "deleted", len(m.lent))
+	c.log.Warn("rows that an apply worker does not find are put there", "node", c.node, "subscription", sub.Name, "rows", len(m.rows), "deleted", len(m.placeholders))
 	tried.Failed(r.Brought(), false, w.Now)
-	if done, err = resume(); len(m.lent) == 0 {
+	if done, err = resume(); len(m.placeholders) == 0 {
 		return done, err
 	}
 	if done {
 		c.awaitPassed(ctx, sub)
 	}
-	return done, errors.Join(err, m.takeBack(removing))
+	return done, errors.Join(err, m.removePlaceholders(removing))
 }
 
 // awaitPassed waits, for at most missedLimit, until the subscription has applied the transaction at which it had stopped.
@@ -92,7 +92,7 @@ func (c *chores) awaitPassed(ctx context.Context, sub topology.Subscription) {
 }
 
 // provideMissedRows copies the missing rows from the provider, and inserts placeholders for those that the provider lacks too.
-func (c *chores) bring(ctx context.Context, w planner.World, m *missed) error {
+func (c *chores) provideMissedRows(ctx context.Context, w planner.World, m *missed) error {
 	ctx, cancel := context.WithTimeout(ctx, missedLimit)
 	defer cancel()
 	group, release, err := mesh.New(c.engine, c.servers).Group(w.Observation, c.node, m.provider).Hold(ctx)
@@ -118,15 +118,15 @@ func (c *chores) bring(ctx context.Context, w planner.World, m *missed) error {
 	if err := m.copy(ctx); err != nil {
 		return err
 	}
-	lent := make([]unblock.LentRow, len(m.lent))
-	for i, row := range m.lent {
-		lent[i] = unblock.LentRow{Table: row.TableName, Values: row.Values, At: time.UnixMicro(row.At)}
+	placeholders := make([]unblock.LentRow, len(m.placeholders))
+	for i, row := range m.placeholders {
+		placeholders[i] = unblock.LentRow{Table: row.TableName, Values: row.Values, At: time.UnixMicro(row.At)}
 	}
 	conns, _, err := group.Sessions(ctx) // they are held
 	if err != nil {
 		return err
 	}
-	return unblock.Lend(ctx, m.repair.Peer(group.Nodes[0], conns[0]), m.provider, lent)
+	return unblock.Lend(ctx, m.repair.Peer(group.Nodes[0], conns[0]), m.provider, placeholders)
 }
 
 // copy copies to the node the missing rows that the provider has, and collects in m.placeholders those that both lack. It never
@@ -143,7 +143,7 @@ func (m *missed) copy(ctx context.Context) error {
 			if !slices.ContainsFunc(row.Columns, func(c string) bool {
 				return row.Values[c] == nil || *row.Values[c] != row.Key[slices.Index(row.Columns, c)]
 			}) {
-				m.lent = append(m.lent, row)
+				m.placeholders = append(m.placeholders, row)
 			}
 		case m.lacks(differing[0]):
 			if err := m.supply(ctx, set); err != nil {
@@ -230,8 +230,8 @@ func (m *missed) write(ctx context.Context, sets ...bykey.RowSet) error {
 
 // removePlaceholders deletes the placeholder rows, except those that the provider has in the meantime. If other rows reference
 // a placeholder, it is kept and an error is returned.
-func (m *missed) takeBack(ctx context.Context) (failed error) {
-	for _, row := range m.lent {
+func (m *missed) removePlaceholders(ctx context.Context) (failed error) {
+	for _, row := range m.placeholders {
 		err := m.write(ctx, bykey.RowSet{
 			Table: row.TableName, KeyColumns: row.Columns, Keys: []keyset.Key{row.Key},
 			Deleted: []bykey.Deletion{{Holder: m.provider, Author: m.provider, At: m.lacked}},

@@ -65,11 +65,11 @@ func maintenanceText(e control.Entry) string {
 }
 
 // adviceOnlyText explains why a cluster of two nodes without a witness is not healed automatically.
-const cappedText = "two nodes without a witness cannot tell a lost node from a lost network link"
+const adviceOnlyText = "two nodes without a witness cannot tell a lost node from a lost network link"
 
 // adviceOnly reports whether mode auto has to be reduced to advise, because one of two nodes without a witness is not a
 // majority. An operator can accept that risk with detection.quorum: half.
-func (ord *orders) capped() bool {
+func (ord *orders) adviceOnly() bool {
 	return len(ord.cfg.Nodes) == 2 && len(ord.cfg.Witnesses) == 0 && ord.cfg.Detection.Quorum == config.QuorumMajority &&
 		ord.cfg.Mode == config.ModeAuto
 }
@@ -82,8 +82,8 @@ func (ord *orders) policy() planner.Policy {
 		Readmit: ord.cfg.Recovery.Readmit == config.ReadmitByAgents, HealLinks: ord.cfg.HealsLinks(),
 		Rebuild: ord.cfg.Recovery.Rebuild == config.ReadmitByAgents, RebuildAfter: ord.cfg.Recovery.RebuildAfter,
 	}
-	if ord.capped() {
-		p.Mode, p.Capped = planner.ModeAdvise, cappedText
+	if ord.adviceOnly() {
+		p.Mode, p.Capped = planner.ModeAdvise, adviceOnlyText
 	}
 	for _, name := range ord.detector.Agents() {
 		if _, ok := ord.cfg.Witness(name); ok {

@@ -36,12 +36,12 @@ type pace struct {
 
 	shape string
 	// since is when the result of shapeOf last changed. unsteadyAt is when the mesh was last seen idle, lagging or unhealthy.
-	since, stirred time.Time
-	before         topology.Observation
+	since, unsteadyAt time.Time
+	before            topology.Observation
 }
 
 // cadence says when and how the reconcile loop observes next.
-type gait struct {
+type cadence struct {
 	pause time.Duration
 	// steady is true if the mesh has writes and all links keep up. A glance is then enough, and growing WAL does not trigger an
 	// early pass.
@@ -49,24 +49,24 @@ type gait struct {
 }
 
 // after returns the cadence that follows a pass with this result.
-func (p *pace) after(w planner.World) gait {
+func (p *pace) after(w planner.World) cadence {
 	if now := shapeOf(w); now != p.shape {
-		p.shape, p.since, p.stirred = now, w.Now, w.Now
+		p.shape, p.since, p.unsteadyAt = now, w.Now, w.Now
 	}
 	// After progress has advanced, the mesh has to be observed once more before it counts as idle. Until then, the provider
 	// could be reset to before that LSN without this being noticed.
 	moved := !maps.Equal(appliedOf(w.Observation), appliedOf(p.before))
 	if !moved || !atRest(w) || !keepsUp(w, p.before) {
-		p.stirred = w.Now
+		p.unsteadyAt = w.Now
 	}
 	p.before = w.Observation
 	switch {
-	case w.Now.Sub(p.stirred) >= steadyAfter:
-		return gait{pause: p.steadyPause, steady: true}
+	case w.Now.Sub(p.unsteadyAt) >= steadyAfter:
+		return cadence{pause: p.steadyPause, steady: true}
 	case !moved && atRest(w) && w.Now.Sub(p.since) >= restAfter:
-		return gait{pause: restPause}
+		return cadence{pause: restPause}
 	}
-	return gait{pause: activePause}
+	return cadence{pause: activePause}
 }
 
 // keepsUp reports whether each node now has everything that the others had written at the earlier observation.
@@ -133,24 +133,17 @@ func newPasses() *passes {
 }
 
 // now starts the next pass immediately. Several calls in a row result in one pass.
-func (p *passes) now() { ring(p.atOnce) }
+func (p *passes) now() { signal(p.atOnce) }
 
 // soon makes the next pass start within activePause of the last one, with a full observation.
-func (p *passes) soon() { ring(p.early) }
+func (p *passes) soon() { signal(p.early) }
 
 // written is called when a node's WAL has grown. It acts like soon, unless the mesh is steady.
-func (p *passes) written() { ring(p.grown) }
-
-func ring(bell chan<- struct{}) {
-	select {
-	case bell <- struct{}{}:
-	default:
-	}
-}
+func (p *passes) written() { signal(p.grown) }
 
 // await waits until the next pass is due or ctx ends. began is the start of the last pass. It reports whether a glance is
 // enough for the next pass.
-func (p *passes) await(ctx context.Context, began time.Time, g gait) (glance bool) {
+func (p *passes) await(ctx context.Context, began time.Time, g cadence) (glance bool) {
 	next := time.NewTimer(g.pause - time.Since(began))
 	defer next.Stop()
 	grown := p.grown
@@ -171,6 +164,6 @@ func (p *passes) await(ctx context.Context, began time.Time, g gait) (glance boo
 		if g.pause > activePause {
 			next.Reset(activePause - time.Since(began))
 		}
-		g = gait{pause: activePause}
+		g = cadence{pause: activePause}
 	}
 }

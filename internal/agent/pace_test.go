@@ -111,7 +111,7 @@ func TestSteadyPace(t *testing.T) {
 		w := written(now)
 		change(&w)
 		for _, w := range []planner.World{w, written(now.Add(activePause))} {
-			if got := p.after(w); got != (gait{pause: activePause}) {
+			if got := p.after(w); got != (cadence{pause: activePause}) {
 				t.Errorf("%s: the gait is %+v", name, got)
 			}
 		}
@@ -122,14 +122,14 @@ func TestSteadyPace(t *testing.T) {
 // never more often than a busy one.
 func TestAwait(t *testing.T) {
 	t.Parallel()
-	rest, work, steady := gait{pause: restPause}, gait{pause: activePause}, gait{pause: comparedPause, steady: true}
+	rest, work, steady := cadence{pause: restPause}, cadence{pause: activePause}, cadence{pause: comparedPause, steady: true}
 	soon, grown, often := (*passes).soon, (*passes).written, 100*time.Millisecond
 	for name, c := range map[string]struct {
-		gait   gait
-		call   func(*passes)
-		at     time.Duration // when it is called, repeatedly
-		want   time.Duration
-		glance bool
+		cadence cadence
+		call    func(*passes)
+		at      time.Duration // when it is called, repeatedly
+		want    time.Duration
+		glance  bool
 	}{
 		"at rest":                    {rest, nil, 0, restPause, false},
 		"at rest, called late":       {rest, soon, 4 * time.Second, 4 * time.Second, false},
@@ -166,7 +166,7 @@ func TestAwait(t *testing.T) {
 					}
 				})
 				began := time.Now()
-				if glance := p.await(ctx, began, c.gait); glance != c.glance || time.Since(began) != c.want {
+				if glance := p.await(ctx, began, c.cadence); glance != c.glance || time.Since(began) != c.want {
 					t.Errorf("the next pass began after %s, with a glance: %t; want %s, %t", time.Since(began), glance, c.want, c.glance)
 				}
 			})

@@ -88,7 +88,7 @@ func (a *Agent) openBroker(ctx context.Context) error {
 		}
 	}
 	a.broker, err = natsbus.StartServer(ctx, natsbus.ServerOptions{
-		Node: a.node, Cluster: a.cfg.Cluster, Client: a.places.client.Bind.String(), Route: a.places.route.Bind.String(),
+		Node: a.node, Cluster: a.cfg.Cluster, Client: a.listenAddrs.client.Bind.String(), Route: a.listenAddrs.route.Bind.String(),
 		ClientAt: a.self.NATS.Client, RouteAt: a.self.NATS.Cluster, Routes: routes, Members: members,
 		StoreDir: store, Doors: access, Log: a.log,
 	})
@@ -129,7 +129,7 @@ func (a *Agent) openDetector(ctx context.Context, _ Options) error {
 	var err error
 	a.gossip, err = gossip.New(gossip.Config{
 		Self: a.node, Cluster: a.cfg.Cluster, Members: peers, Build: a.version, ProbeInterval: d.Gossip.ProbeInterval,
-		Bind: a.places.gossip.Bind, Reached: a.places.gossip.Reached,
+		Bind: a.listenAddrs.gossip.Bind, Reached: a.listenAddrs.gossip.Reached,
 		ProbeTimeout: d.Gossip.ProbeTimeout, GossipInterval: d.Gossip.Interval,
 		KeyFile: a.cfg.Gossip.Keys, OnConflict: a.onConflict, Control: a.control, Logs: a.memory.ends, Ballots: a.role.member, Log: a.log,
 	})

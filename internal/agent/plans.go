@@ -29,7 +29,7 @@ func (c *controller) Plans(_ context.Context, failed string) ([]api.Plan, error)
 	if err := c.known(failed); err != nil {
 		return nil, err
 	}
-	return []api.Plan{planOf(w.Plan(c.supposed(w, failed)))}, nil
+	return []api.Plan{planOf(w.Plan(c.assumedLoss(w, failed)))}, nil
 }
 
 // withAwaited adds the other plans that wait for approval, such as the unfinished recovery of a node that has returned.
@@ -46,7 +46,7 @@ func (c *controller) withAwaited(plans []api.Plan) []api.Plan {
 }
 
 // assumedLoss returns the trigger for the recovery of a node, as if the node were lost now.
-func (c *controller) supposed(w planner.World, failed string) planner.Trigger {
+func (c *controller) assumedLoss(w planner.World, failed string) planner.Trigger {
 	lost := []string{failed}
 	for _, t := range w.Triggers() {
 		if t.Kind == planner.Recovery && t.Node == failed {

@@ -33,7 +33,7 @@ type role struct {
 	// These are set by connectRole. jobs returns the current jobs, which a reload may replace.
 	gossip   *gossip.Gossip
 	writable *writable
-	order    *order
+	order    *termOrder
 	jobs     func() *jobs
 
 	balancers primary.Balancers
@@ -60,10 +60,10 @@ func (e *env) lease() time.Duration {
 
 // hasClients reports whether clients depend on which node is the primary. If not, a primary is still elected, but nothing is
 // changed on the servers for it.
-func (r *role) followed() bool { return r.onlyPrimaryWrites() || r.balancers.Follow(time.Now()) }
+func (r *role) hasClients() bool { return r.onlyPrimaryWrites() || r.balancers.Follow(time.Now()) }
 
 // nodesByPreference returns all nodes in the order in which they are preferred as the primary.
-func (r *role) line() []string {
+func (r *role) nodesByPreference() []string {
 	order := slices.Clone(r.cfg.Primary.Prefer)
 	for _, n := range r.cfg.Nodes {
 		if !slices.Contains(order, n.Name) {
@@ -90,9 +90,9 @@ func (a *Agent) openRole(context.Context, Options) error {
 	r.servedAt.Store(new(time.Now()))
 	r.guard = newGuard(r, saved)
 	r.member = primary.NewMember(primary.Options{
-		Rules:    election.Rules{Self: a.node, Nodes: r.line(), Witnesses: a.cfg.WitnessNames(), Lease: r.lease(), Grace: d.StartupGrace},
+		Rules:    election.Rules{Self: a.node, Nodes: r.nodesByPreference(), Witnesses: a.cfg.WitnessNames(), Lease: r.lease(), Grace: d.StartupGrace},
 		Interval: d.ProbeInterval, Saved: saved, Save: func(m election.Memory) error { return writeJSON(path, m) },
-		Sense: r.sense, Send: func() { r.gossip.SendBallot() }, Refuses: r.refuses, Stopped: r.stopped, Log: a.log,
+		Sense: r.sense, Send: func() { r.gossip.SendBallot() }, Refuses: r.agentGone, Stopped: r.stopped, Log: a.log,
 	})
 	a.role = r
 	return nil
@@ -104,7 +104,7 @@ func (a *Agent) connectRole(context.Context, Options) error {
 	r.gossip, r.jobs = a.gossip, func() *jobs { return a.working.Load().jobs }
 	observing := func() *observer { return r.jobs().observer }
 	r.writable = newWritable(a.env, observing, a.dir.file("caught-up.json"), r.member.Wake)
-	r.order = &order{env: a.env, observer: observing, passes: a.passes, due: make(chan struct{}, 1)}
+	r.order = &termOrder{env: a.env, observer: observing, passes: a.passes, due: make(chan struct{}, 1)}
 	return nil
 }
 
@@ -114,7 +114,7 @@ func (a *Agent) startRole(ctx context.Context, _ Options) error {
 	r := a.role
 	all := []func(context.Context){r.member.Run}
 	if !a.witness {
-		all = append(all, r.writable.follow, r.lead, r.guard.run, r.order.run, r.followSequences, r.watchRefusals, r.keepQuorum)
+		all = append(all, r.writable.follow, r.lead, r.guard.run, r.order.run, r.followSequences, r.watchWriteRefusal, r.keepQuorum)
 	}
 	if !a.witness && !a.onlyPrimaryWrites() {
 		all = append(all, r.releaseServer)
@@ -130,7 +130,7 @@ func (a *Agent) startRole(ctx context.Context, _ Options) error {
 		}
 		return nil
 	})
-	a.onClose("deployment", func(ctx context.Context) error { r.finishDeployment(ctx); return nil })
+	a.onClose("deployment", func(ctx context.Context) error { r.finishSchemaChange(ctx); return nil })
 	return nil
 }
 
@@ -144,12 +144,14 @@ func (r *role) whyLeave() string {
 	if r.maintained() {
 		return "it is under maintenance"
 	}
-	return r.refusal()
+	return r.writeRefusal()
 }
 
 // mustResign reports whether this node, if it is the primary, has to give up the role. A server that rejects writes keeps the
 // role while no other node could take it, so that its clients can still read.
-func (r *role) mustResign() bool { return r.maintained() || r.refusal() != "" && r.successor("") != "" }
+func (r *role) mustResign() bool {
+	return r.maintained() || r.writeRefusal() != "" && r.successor("") != ""
+}
 
 // whyNotWritable returns why clients should not write to this node; empty if they may. A primary that has to resign stays
 // writable until it has handed over the role.
@@ -182,7 +184,7 @@ func (r *role) sense() (election.Senses, []string) {
 }
 
 // agentGone reports whether connections to a member's agent are refused.
-func (r *role) refuses(ctx context.Context, node string) bool {
+func (r *role) agentGone(ctx context.Context, node string) bool {
 	return errors.Is(r.gossip.Tell(ctx, node, nil), detector.ErrAgentGone)
 }
 
@@ -190,7 +192,7 @@ func (r *role) refuses(ctx context.Context, node string) bool {
 // cause it too. So stopped also counts the agents' probe sessions on that member's server, or on the own server if the member
 // is a witness. There must be no more of them than there are agents that this one can hear.
 func (r *role) stopped(ctx context.Context, member string) bool {
-	if r.cfg.Primary.WaitForLease || !r.refuses(ctx, member) {
+	if r.cfg.Primary.WaitForLease || !r.agentGone(ctx, member) {
 		return false
 	}
 	heard := slices.DeleteFunc(r.writable.sight().Agents, func(name string) bool { return name == member })
@@ -223,7 +225,7 @@ func (r *role) Check(by string, asPrimary bool, maxLag *uint64) string {
 	switch v := r.member.View(); {
 	case why != "":
 	case v.Stage != election.Serving:
-		why, _ = r.vacancy(v)
+		why, _ = r.whyNoPrimary(v)
 		why = "there is no primary: " + why
 	case v.Node != r.node:
 		why = "the primary is " + v.Node
@@ -237,7 +239,7 @@ func (r *role) Check(by string, asPrimary bool, maxLag *uint64) string {
 }
 
 // whyNoPrimary explains why there is no primary, and what to do about it.
-func (r *role) vacancy(v election.View) (why, remedy string) {
+func (r *role) whyNoPrimary(v election.View) (why, remedy string) {
 	switch {
 	case v.Stage == election.Elected && v.Why != "":
 		return v.Node + " is elected, but " + v.Why,
@@ -266,7 +268,7 @@ func (r *role) status() *api.Primary {
 		p.Node = v.Node
 		return p
 	}
-	if p.Why, p.Remedy = r.vacancy(v); r.followed() {
+	if p.Why, p.Remedy = r.whyNoPrimary(v); r.hasClients() {
 		p.Vacant = api.Duration(max(time.Since(*r.servedAt.Load()).Round(time.Millisecond), time.Millisecond))
 	}
 	return p
@@ -293,7 +295,7 @@ func (r *role) lead(ctx context.Context) {
 			leaving.start(ctx, func(ctx context.Context) { r.resign(ctx, r.whyLeave()) })
 		case r.forced() && len(v.Owed) > 0 && forced != v.Win:
 			forced = v.Win
-			succeeding.start(ctx, func(ctx context.Context) { r.succeedAsItIs(ctx, v) })
+			succeeding.start(ctx, func(ctx context.Context) { r.succeedForced(ctx, v) })
 		}
 		select {
 		case <-ctx.Done():
@@ -307,7 +309,7 @@ func (r *role) lead(ctx context.Context) {
 // announce publishes that this node has become the primary.
 func (r *role) announce(v election.View) {
 	was := r.announced.Swap(&v.Served)
-	if *was != v.Served && r.followed() {
+	if *was != v.Served && r.hasClients() {
 		r.passes.soon() // the new primary may have marked this node
 	}
 	if v.Served.Node != r.node || was.Node == r.node {

@@ -24,7 +24,7 @@ const (
 type promotions struct {
 	*env
 	observer *observer
-	settled  map[string]planner.Settled
+	handled  map[string]planner.Settled
 	tried    map[topology.Identity]sequenceTries
 }
 
@@ -37,9 +37,9 @@ type sequenceTries struct {
 
 // newPromotions must be called before the first pass, because that pass overwrites the server identities in the agent's memory.
 func newPromotions(o *observer) *promotions {
-	p := &promotions{env: o.env, observer: o, settled: map[string]planner.Settled{}, tried: map[topology.Identity]sequenceTries{}}
+	p := &promotions{env: o.env, observer: o, handled: map[string]planner.Settled{}, tried: map[topology.Identity]sequenceTries{}}
 	for node, m := range o.memory.nodes(o.cfg.Names()) {
-		p.settled[node] = planner.Settled{Server: m.Identity}
+		p.handled[node] = planner.Settled{Server: m.Identity}
 	}
 	return p
 }
@@ -50,7 +50,7 @@ func (p *promotions) run(ctx context.Context) {
 		newer := p.observer.view.newer()
 		if obs := p.observer.view.observation(); len(obs.Nodes) > 0 {
 			var due []planner.Promotion
-			due, p.settled = planner.Promotions(p.observer.world(obs), p.settled)
+			due, p.handled = planner.Promotions(p.observer.world(obs), p.handled)
 			for _, d := range due {
 				n, _ := obs.Node(d.Node)
 				p.handle(ctx, n, d.Withheld)
@@ -72,7 +72,7 @@ func (p *promotions) handle(ctx context.Context, n topology.NodeState, withheld 
 	if t.withheld = withheld; withheld == "" && time.Since(t.last) >= sequencesAgain {
 		done := p.advance(ctx, n)
 		if t.count, t.last = t.count+1, time.Now(); done || t.count >= sequenceAttempts {
-			p.settled[n.Name] = planner.Settled{Server: n.Identity, Advanced: true}
+			p.handled[n.Name] = planner.Settled{Server: n.Identity, Advanced: true}
 		}
 	}
 	p.tried[n.Identity] = t

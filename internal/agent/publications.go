@@ -14,7 +14,7 @@ import (
 const (
 	publicationsEvery     = 10 * time.Second
 	unchangedPublications = 5 * time.Minute
-	incompletePause       = 20
+	recheckFactor         = 20
 )
 
 // publicationCheck records the last check of the publications. again is when the next one is due even if nothing changes. ends
@@ -71,7 +71,7 @@ func (l *localNode) keepPublications(ctx context.Context) {
 		begun := time.Now()
 		changed, complete, err := l.engine.CheckPublication(ctx, l.node)
 		if !complete {
-			last.again = time.Now().Add(incompletePause * time.Since(begun))
+			last.again = time.Now().Add(recheckFactor * time.Since(begun))
 		}
 		problem := ""
 		if err != nil {

@@ -75,7 +75,7 @@ func (r *role) keepQuorum(ctx context.Context) {
 		newer := o.view.newer()
 		w := o.last()
 		if own, _ := w.Observation.Node(r.node); own.Reachable && !own.InRecovery {
-			k.look(ctx, o.cfg, w, own)
+			k.check(ctx, o.cfg, w, own)
 		}
 		select {
 		case <-ctx.Done():
@@ -100,27 +100,27 @@ type quorumKeeper struct {
 
 const notSet = "no other node is set to confirm its commits yet"
 
-func (k *quorumKeeper) look(ctx context.Context, cfg *config.Config, w planner.World, own topology.NodeState) {
+func (k *quorumKeeper) check(ctx context.Context, cfg *config.Config, w planner.World, own topology.NodeState) {
 	why := quorum.Lacking(own, w.Observation, w.Flows, w.Lost())
 	unset := health.QuorumRequired(cfg, w.Orders) && quorum.Of(own, w.Observation).Needed == 0
 	if unset && k.lacking.Load() == nil {
 		k.unset = notSet
 	}
-	k.say(why)
+	k.setWaitReason(why)
 	if cfg.Mode == config.ModeObserve {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkLimit)
 	defer cancel()
 	if why != "" && mayHeal(w) {
-		k.freeMigrations(ctx, w)
+		k.endStuckMigrations(ctx, w)
 	}
 	// Update the setting before publishing the state again, so that the node keeps its clients if the update succeeds at once.
 	err := k.keep(ctx, cfg, w, own)
 	if k.unset = ""; unset && (err != nil || quorum.Wanted(own, w.Observation).Needed == 0) {
 		k.unset = notSet
 	}
-	k.say(why)
+	k.setWaitReason(why)
 	var f topology.Finding
 	if err != nil && ctx.Err() == nil && topology.ClassOf(err) == topology.Permanent {
 		f = topology.Finding{
@@ -134,7 +134,7 @@ func (k *quorumKeeper) look(ctx context.Context, cfg *config.Config, w planner.W
 }
 
 // setWaitReason publishes to the election and the health checks why commits would block.
-func (k *quorumKeeper) say(why string) {
+func (k *quorumKeeper) setWaitReason(why string) {
 	why = cmp.Or(why, k.unset)
 	if was := k.lacking.Swap(&why); was == nil || *was != why {
 		k.member.Wake()
@@ -200,7 +200,7 @@ func (k *quorumKeeper) setNames(ctx context.Context, w planner.World, own topolo
 // endStuckMigrations breaks the deadlock caused by a migration that the event triggers did not record. Its rows stop the links,
 // so no subscriber confirms its commit. Until the commit is confirmed, the catalogs do not show the change, so Healer cannot
 // apply it on the subscribers. Terminating the waiting session makes the change visible.
-func (k *quorumKeeper) freeMigrations(ctx context.Context, w planner.World) {
+func (k *quorumKeeper) endStuckMigrations(ctx context.Context, w planner.World) {
 	stuck := false
 	for _, f := range w.Flows.Stopped() {
 		stuck = stuck || f.Provider == k.node && !linkheal.Outdated(f) && (f.Cause.Kind == topology.CauseSchema || f.Cause.Kind == topology.CauseApplyError)

@@ -11,16 +11,16 @@ import (
 
 // waiveQuorum handles the operator's order to let commits proceed without a quorum, which Healer never decides by itself. Each
 // agent then empties synchronous_standby_names on its own server.
-func (c *controller) waiveQuorum(r api.SteerRequest, now time.Time) (steered, error) {
+func (c *controller) waiveQuorum(r api.SteerRequest, now time.Time) (commandResult, error) {
 	length := time.Duration(r.For)
 	switch {
 	case r.Node != "":
-		return steered{}, steering("bad_request", "leave it out", "`node`: a waiver holds for all nodes")
+		return commandResult{}, commandFault("bad_request", "leave it out", "`node`: a waiver holds for all nodes")
 	case length != 0 && (length < time.Second || length > maxPause):
-		return steered{}, steering("bad_request", fmt.Sprintf("give it between 1s and %s, or leave it out", maxPause),
+		return commandResult{}, commandFault("bad_request", fmt.Sprintf("give it between 1s and %s, or leave it out", maxPause),
 			"`for`: a waiver of %s is too short or too long", length)
 	case c.cfg.Commit != config.CommitQuorum:
-		return steered{}, steering("commit_local", "if you have set synchronous_standby_names yourself, see docs/quorum.md#a-setting-of-your-own",
+		return commandResult{}, commandFault("commit_local", "if you have set synchronous_standby_names yourself, see docs/quorum.md#a-setting-of-your-own",
 			"commit is not quorum, so Healer does not change what commits wait for")
 	}
 	e, until := control.Entry{Kind: control.QuorumWaiver}, "`healer quorum require`"
@@ -28,15 +28,15 @@ func (c *controller) waiveQuorum(r api.SteerRequest, now time.Time) (steered, er
 		e.Until = now.Add(length).UTC()
 		until = e.Until.Format(time.RFC3339)
 	}
-	return steered{[]control.Entry{e}, "commits wait for no other node until " + until +
+	return commandResult{[]control.Entry{e}, "commits wait for no other node until " + until +
 		", so a node that dies may take acknowledged ones along; sessions that wait now are ended"}, nil
 }
 
-func (c *controller) requireQuorum(_ api.SteerRequest, now time.Time) (steered, error) {
+func (c *controller) requireQuorum(_ api.SteerRequest, now time.Time) (commandResult, error) {
 	if _, on := c.control.Get(control.QuorumWaiver, "", now); !on {
-		return steered{}, steering("not_waived", "`healer status` shows what is in force", "the quorum is not waived")
+		return commandResult{}, commandFault("not_waived", "`healer status` shows what is in force", "the quorum is not waived")
 	}
-	return steered{[]control.Entry{{Kind: control.QuorumWaiver, Ended: true}}, "commits wait for a quorum again"}, nil
+	return commandResult{[]control.Entry{{Kind: control.QuorumWaiver, Ended: true}}, "commits wait for a quorum again"}, nil
 }
 
 // waiveQuorums records that each node may have acknowledged commits that no other node has.

@@ -37,22 +37,22 @@ type scheduler struct {
 
 	// notes and uncompared are used only by the reconcile loop, and relayTotals only by the relay loop.
 	notes       planner.Notes
-	left        leftRows
+	uncompared  uncomparedRows
 	relayTotals map[planner.Direction]*relayTotal
 
 	// schemaCurrent lists the nodes that lack no schema change. schemaSync sets it, and postponeReadmission reads it.
-	inShape atomic.Pointer[[]string]
+	schemaCurrent atomic.Pointer[[]string]
 
 	// retryNow makes the next pass retry failed plans without waiting for their back-off.
-	rearmed atomic.Bool
+	retryNow atomic.Bool
 	// inPass is true while a pass runs. acts is true if this is the agent that runs plans for the cluster.
-	passing, acts atomic.Bool
+	inPass, acts atomic.Bool
 }
 
 // start starts the loops.
 func (s *scheduler) start(ctx context.Context) {
 	s.background.Go(func() { s.reconcile(ctx) })
-	s.background.Go(func() { s.look(ctx) })
+	s.background.Go(func() { s.observeDuringRun(ctx) })
 	s.background.Go(func() { s.relay(ctx) })
 	s.background.Go(func() { s.watchQuestions(ctx) })
 }
@@ -65,9 +65,9 @@ func (s *scheduler) reconcile(ctx context.Context) {
 	}
 	for glance := false; ctx.Err() == nil; {
 		began := time.Now()
-		s.passing.Store(true)
+		s.inPass.Store(true)
 		g := p.after(s.pass(ctx, glance))
-		s.passing.Store(false)
+		s.inPass.Store(false)
 		s.observer.view.steady.Store(g.steady)
 		glance = s.passes.await(ctx, began, g)
 	}
@@ -86,7 +86,7 @@ func (s *scheduler) pass(ctx context.Context, glance bool) (w planner.World) {
 		return w
 	}
 	s.observer.learn(w)
-	w.Memory, w.Notes, w.Orders.Retry = s.observer.memory.nodes(s.cfg.Names()), s.notes, s.rearmed.Swap(false)
+	w.Memory, w.Notes, w.Orders.Retry = s.observer.memory.nodes(s.cfg.Names()), s.notes, s.retryNow.Swap(false)
 	s.table.Inform(&w)
 	d := s.decide(ctx, &w)
 	s.notes = d.Notes
@@ -143,7 +143,7 @@ func (s *scheduler) act(ctx context.Context, w planner.World, d planner.Decision
 	if s.observer.yieldsToSchemaChange(schedule.NewLinkPlan) {
 		postponeNewLinkPlans(w.Observation, d)
 	}
-	s.awaitShapes(w, d)
+	s.postponeReadmission(w, d)
 	s.healLinks(ctx, w, d)
 	s.table.DecidedNodes(d)
 	if !d.Acts {
@@ -236,13 +236,13 @@ func (s *scheduler) release(ctx context.Context, c planner.Case) (done bool) {
 // observeDuringRun keeps observing the mesh while a pass is busy running a plan, so that the view and the providers of new
 // subscriptions stay up to date. It also heals links, which that plan may be waiting for, and keeps slots from filling the
 // disk.
-func (s *scheduler) look(ctx context.Context) {
+func (s *scheduler) observeDuringRun(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-beat.Next():
-			if s.passing.Load() && time.Since(s.observer.view.observedAt()) >= 3*activePause/2 {
+			if s.inPass.Load() && time.Since(s.observer.view.observedAt()) >= 3*activePause/2 {
 				w := s.observer.world(s.observer.observe(ctx))
 				d := planner.Decide(w)
 				s.chores.slots.do(ctx, w, d.Chores)

@@ -15,7 +15,7 @@ const recordsEvery = 3 * time.Second
 
 // filteredDecision is the last decision without the schema changes that event triggers have recorded. Those arrive by
 // replication and need no plan.
-type sifted struct {
+type filteredDecision struct {
 	decision agreed.Decision
 	// until is when the result expires. If it is zero, the result is valid until a schema or a mark changes.
 	until time.Time
@@ -24,15 +24,15 @@ type sifted struct {
 // unrecorded returns the schema changes that need a plan because no event trigger has recorded them, or false if that is not
 // known yet. Most differences come from a recorded migration that arrives within moments, so it queries the servers only after
 // the schemas have been unchanged for ddlQuietPeriod.
-func (d *deployments) unrecorded(ctx context.Context, w planner.World) (agreed.Decision, bool) {
+func (d *schemaSync) unrecorded(ctx context.Context, w planner.World) (agreed.Decision, bool) {
 	if !d.cfg.Schema.Triggers || len(d.decision.Works)+len(d.decision.Left) == 0 {
 		return d.decision, true
 	}
-	if s := d.sifted; s != nil && (s.until.IsZero() || w.Now.Before(s.until)) {
+	if s := d.filtered; s != nil && (s.until.IsZero() || w.Now.Before(s.until)) {
 		return s.decision, true
 	}
 	unknown := agreed.Decision{Unfinished: d.decision.Unfinished}
-	if time.Since(d.changed) < stillFor {
+	if time.Since(d.changed) < ddlQuietPeriod {
 		return unknown, false
 	}
 	limited, cancel := context.WithTimeout(ctx, checkLimit)
@@ -41,16 +41,16 @@ func (d *deployments) unrecorded(ctx context.Context, w planner.World) (agreed.D
 	if d.outdated(ctx, "") {
 		return unknown, false
 	}
-	d.sifted = &sifted{decision: d.agreed.Decide(q)}
+	d.filtered = &filteredDecision{decision: d.agreed.Decide(q)}
 	if len(q.Behind) > 0 || len(w.Flows.Stopped()) > 0 {
-		d.sifted.until = time.Now().Add(recordsEvery)
+		d.filtered.until = time.Now().Add(recordsEvery)
 	}
-	return d.sifted.decision, true
+	return d.filtered.decision, true
 }
 
 // outdated reads the schemas again, and reports whether one has changed since the last decision. It ignores changes on the node
 // named by except.
-func (d *deployments) outdated(ctx context.Context, except string) bool {
+func (d *schemaSync) outdated(ctx context.Context, except string) bool {
 	d.schemas.Refresh(ctx)
 	latest := d.schemas.Latest()
 	for node, r := range d.question.Now {

@@ -53,7 +53,7 @@ func (s *scheduler) relay(ctx context.Context) {
 }
 
 func (s *scheduler) runRound(ctx context.Context, w planner.World, p planner.Plan) {
-	undisturbed, end := executor.UntilLost(ctx, roundPoll, func() error { return s.disturbed(w, p) })
+	undisturbed, end := executor.UntilLost(ctx, roundPoll, func() error { return s.checkNoNewLoss(w, p) })
 	defer end()
 	out := workflow.Run(undisturbed, s.runEnv, workflow.Job{Plan: p, Observation: w.Observation})
 	for _, step := range out.Steps {
@@ -70,7 +70,7 @@ func (s *scheduler) runRound(ctx context.Context, w planner.World, p planner.Pla
 }
 
 // checkNoNewLoss returns an error if the round has to stop because a node was lost or fenced after the round was planned.
-func (s *scheduler) disturbed(planned planner.World, p planner.Plan) error {
+func (s *scheduler) checkNoNewLoss(planned planner.World, p planner.Plan) error {
 	now := s.observer.last()
 	loss := slices.ContainsFunc(now.Lost(), func(n string) bool { return !slices.Contains(planned.Lost(), n) }) ||
 		slices.ContainsFunc(p.Survivors, now.Fenced) ||

@@ -31,8 +31,8 @@ var errSuspended = errors.New("an operator has paused healing, or begun a mainte
 // runForNode carries out the plan for a lost or returned node.
 func (s *scheduler) runForNode(ctx context.Context, obs topology.Observation, c planner.Case) {
 	job := s.job(c.Trigger, c.Plan, obs)
-	job.Next, job.Earlier = s.next, s.left.take(c.Plan)
-	s.left.keep(c.Plan, s.execute(ctx, job))
+	job.Next, job.Earlier = s.next, s.uncompared.take(c.Plan)
+	s.uncompared.keep(c.Plan, s.execute(ctx, job))
 }
 
 // job wraps a plan for workflow.Run. Its policy treats the plan as already started, so new orders only affect the next run.

@@ -60,8 +60,8 @@ func (src *statusSource) Status(ctx context.Context) api.Status {
 	s.RoundTrips = roundTripsOf(src.detector.Paths())
 	s.Verification = src.comparer.verificationOf()
 	s.Witnesses = witnessesOf(src.cfg.WitnessNames(), agents, builds)
-	if src.orders.capped() {
-		s.Advice = cappedText
+	if src.orders.adviceOnly() {
+		s.Advice = adviceOnlyText
 	}
 	s.Primary = src.role.status()
 	src.addOwn(&s)

@@ -22,19 +22,19 @@ const maxPause = 30 * 24 * time.Hour
 
 // commandResult is the result of an operator's command: the orders to share with all agents, and a message for the operator.
 // The API response includes the last of the orders.
-type steered struct {
+type commandResult struct {
 	entries []control.Entry
 	answer  string
 }
 
 // Steer implements api.Steering.
 func (c *controller) Steer(_ context.Context, verb api.Verb, r api.SteerRequest) (control.Entry, string, error) {
-	do, ok := map[api.Verb]func(api.SteerRequest, time.Time) (steered, error){
+	do, ok := map[api.Verb]func(api.SteerRequest, time.Time) (commandResult, error){
 		api.Pause: c.pause, api.Resume: c.resume, api.Approve: c.approve, api.Cancel: c.cancel, api.Ack: c.acknowledge, api.Keep: c.keep,
 		api.WaiveQuorum: c.waiveQuorum, api.RequireQuorum: c.requireQuorum,
 	}[verb]
 	if !ok {
-		return control.Entry{}, "", steering("verb_unknown", "see `healer help`", "%q is not a command of an agent", verb)
+		return control.Entry{}, "", commandFault("verb_unknown", "see `healer help`", "%q is not a command of an agent", verb)
 	}
 	now := time.Now()
 	out, err := do(r, now)
@@ -50,19 +50,19 @@ func (c *controller) Steer(_ context.Context, verb api.Verb, r api.SteerRequest)
 			continue
 		}
 		if last, err = c.control.Set(e, now); err != nil {
-			return control.Entry{}, "", steering("not_saved", "correct the request, or see that the agent can write to its data directory", "%w", err)
+			return control.Entry{}, "", commandFault("not_saved", "correct the request, or see that the agent can write to its data directory", "%w", err)
 		}
 	}
 	return last, out.answer, nil
 }
 
-func (c *controller) pause(r api.SteerRequest, now time.Time) (steered, error) {
+func (c *controller) pause(r api.SteerRequest, now time.Time) (commandResult, error) {
 	length := time.Duration(r.For)
 	if err := c.known(r.Node); err != nil {
-		return steered{}, err
+		return commandResult{}, err
 	}
 	if length != 0 && (length < time.Second || length > maxPause) {
-		return steered{}, steering("bad_request", fmt.Sprintf("give it between 1s and %s, or leave it out to pause until it is resumed", maxPause),
+		return commandResult{}, commandFault("bad_request", fmt.Sprintf("give it between 1s and %s, or leave it out to pause until it is resumed", maxPause),
 			"`for`: a pause of %s is too short or too long", length)
 	}
 	e := control.Entry{Kind: control.Pause, Subject: r.Node}
@@ -71,12 +71,12 @@ func (c *controller) pause(r api.SteerRequest, now time.Time) (steered, error) {
 		e.Until = now.Add(length).UTC()
 		until = e.Until.Format(time.RFC3339)
 	}
-	return steered{[]control.Entry{e}, fmt.Sprintf("no recovery%s begins until %s; one that is under way finishes", of(r.Node), until)}, nil
+	return commandResult{[]control.Entry{e}, fmt.Sprintf("no recovery%s begins until %s; one that is under way finishes", of(r.Node), until)}, nil
 }
 
-func (c *controller) resume(r api.SteerRequest, now time.Time) (steered, error) {
+func (c *controller) resume(r api.SteerRequest, now time.Time) (commandResult, error) {
 	if err := c.known(r.Node); err != nil {
-		return steered{}, err
+		return commandResult{}, err
 	}
 	if _, on := c.control.Get(control.Pause, r.Node, now); !on {
 		hint := "`healer status` shows what is in force"
@@ -88,36 +88,36 @@ func (c *controller) resume(r api.SteerRequest, now time.Time) (steered, error) 
 				}
 			}
 		}
-		return steered{}, steering("not_paused", hint, "healing%s is not paused", of(r.Node))
+		return commandResult{}, commandFault("not_paused", hint, "healing%s is not paused", of(r.Node))
 	}
-	return steered{[]control.Entry{{Kind: control.Pause, Subject: r.Node, Ended: true}}, "recoveries" + of(r.Node) + " begin again"}, nil
+	return commandResult{[]control.Entry{{Kind: control.Pause, Subject: r.Node, Ended: true}}, "recoveries" + of(r.Node) + " begin again"}, nil
 }
 
-func (c *controller) approve(r api.SteerRequest, now time.Time) (steered, error) {
+func (c *controller) approve(r api.SteerRequest, now time.Time) (commandResult, error) {
 	if r.Repair != "" {
 		return c.approveRepair(r, now)
 	}
 	if mode := c.orders.policy().Mode; mode != planner.ModeAdvise {
-		return steered{}, steering("mode_"+string(mode), "approvals are for mode: advise", "in mode %s no plan waits for an approval", mode)
+		return commandResult{}, commandFault("mode_"+string(mode), "approvals are for mode: advise", "in mode %s no plan waits for an approval", mode)
 	}
 	p, refusal, ok := c.planned(r.Recovery)
 	switch {
 	case !ok:
-		return steered{}, unknownRecovery(r.Recovery)
+		return commandResult{}, unknownRecovery(r.Recovery)
 	case refusal != nil && refusal.Reason != planner.ModeAdvises:
-		return steered{}, steering(string(refusal.Reason), refusal.Remedy, "the %s of %s cannot be approved now: %s", p.Kind, p.Node, refusal.Why)
+		return commandResult{}, commandFault(string(refusal.Reason), refusal.Remedy, "the %s of %s cannot be approved now: %s", p.Kind, p.Node, refusal.Why)
 	case p.Empty():
-		return steered{}, steering("nothing_to_do", "see `healer status`", "the %s of %s has nothing to do", p.Kind, p.Node)
+		return commandResult{}, commandFault("nothing_to_do", "see `healer status`", "the %s of %s has nothing to do", p.Kind, p.Node)
 	case r.Plan != "" && r.Plan != p.Shape():
-		return steered{}, steering("plan_changed", fmt.Sprintf("approve it as it is now: healer recovery approve %s --plan %s", p.ID, p.Shape()),
+		return commandResult{}, commandFault("plan_changed", fmt.Sprintf("approve it as it is now: healer recovery approve %s --plan %s", p.ID, p.Shape()),
 			"the plan has changed since: %s", p.Summary())
 	}
-	return steered{[]control.Entry{{
+	return commandResult{[]control.Entry{{
 		Kind: control.Approval, Subject: control.Plan{Node: p.Node, ID: p.ID, Shape: p.Shape()}.Subject(), Until: now.Add(orderLimit).UTC(),
 	}}, "approved: " + p.Summary()}, nil
 }
 
-func (c *controller) cancel(r api.SteerRequest, _ time.Time) (steered, error) {
+func (c *controller) cancel(r api.SteerRequest, _ time.Time) (commandResult, error) {
 	node, kind, answer := "", "", ""
 	if past := c.lastRun(r.Recovery); past != nil {
 		node, kind = past.Node, past.Kind
@@ -128,40 +128,40 @@ func (c *controller) cancel(r api.SteerRequest, _ time.Time) (steered, error) {
 			answer = "the command stops if it still runs"
 		}
 		if past.State == api.RecoveryVerified {
-			return steered{}, steering("recovery_over", "see `healer recovery show "+r.Recovery+"`", "the %s of %s is over: it is verified", past.Kind, past.Node)
+			return commandResult{}, commandFault("recovery_over", "see `healer recovery show "+r.Recovery+"`", "the %s of %s is over: it is verified", past.Kind, past.Node)
 		}
 	}
 	if p, _, ok := c.planned(r.Recovery); ok {
 		node, kind = p.Node, string(p.Kind)
 	}
 	if kind == string(planner.Link) {
-		return steered{}, steering("bad_request", "`healer pause` keeps the next one from beginning",
+		return commandResult{}, commandFault("bad_request", "`healer pause` keeps the next one from beginning",
 			"the healing of a link cannot be cancelled: its subscription would stay disabled")
 	}
 	if kind == string(planner.Schema) {
-		return steered{}, steering("bad_request", "`healer pause` keeps the next one from beginning",
+		return commandResult{}, commandFault("bad_request", "`healer pause` keeps the next one from beginning",
 			"a schema change cannot be cancelled: the nodes would be left with different schemas")
 	}
 	if node == "" {
-		return steered{}, unknownRecovery(r.Recovery)
+		return commandResult{}, unknownRecovery(r.Recovery)
 	}
 	if answer == "" {
 		answer = "no run is under way"
 	}
-	return steered{
+	return commandResult{
 		[]control.Entry{{Kind: control.Cancellation, Subject: control.Plan{Node: node, ID: r.Recovery}.Subject()}},
 		fmt.Sprintf("%s; none begins until `healer recovery ack --failed %s`, or until %s takes part again", answer, node, node),
 	}, nil
 }
 
-func (c *controller) acknowledge(r api.SteerRequest, now time.Time) (steered, error) {
+func (c *controller) acknowledge(r api.SteerRequest, now time.Time) (commandResult, error) {
 	plan := control.Plan{Node: r.Node, ID: r.Recovery}
 	switch {
 	case (r.Node == "") == (r.Recovery == ""):
-		return steered{}, steering("bad_request", "give the recovery's id, or the node that was lost", "name one of `recovery` and `node`")
+		return commandResult{}, commandFault("bad_request", "give the recovery's id, or the node that was lost", "name one of `recovery` and `node`")
 	case r.Node != "":
 		if err := c.known(r.Node); err != nil {
-			return steered{}, err
+			return commandResult{}, err
 		}
 		plan.ID = c.recoveryOfNode(r.Node)
 	default:
@@ -172,15 +172,15 @@ func (c *controller) acknowledge(r api.SteerRequest, now time.Time) (steered, er
 		}
 	}
 	if plan.Node == "" {
-		return steered{}, unknownRecovery(r.Recovery)
+		return commandResult{}, unknownRecovery(r.Recovery)
 	}
-	var out steered
+	var out commandResult
 	for _, e := range c.orders.cancellations(plan.Node) {
 		plan.ID = control.PlanOf(e.Subject).ID
 		out.entries = append(out.entries, control.Entry{Kind: e.Kind, Subject: e.Subject, Ended: true})
 	}
 	if plan.ID == "" {
-		return steered{}, steering("nothing_to_acknowledge", "see `healer status`", "no recovery of %s has failed or was cancelled", plan.Node)
+		return commandResult{}, commandFault("nothing_to_acknowledge", "see `healer status`", "no recovery of %s has failed or was cancelled", plan.Node)
 	}
 	out.entries = append(out.entries, control.Entry{
 		Kind: control.Acknowledgement, Subject: plan.Subject(), Until: now.Add(orderLimit).UTC(),
@@ -238,7 +238,7 @@ func (c *controller) known(node string) error {
 	if node == "" || slices.Contains(c.cfg.Names(), node) {
 		return nil
 	}
-	return steering("node_unknown", "name one of "+strings.Join(c.cfg.Names(), ", "),
+	return commandFault("node_unknown", "name one of "+strings.Join(c.cfg.Names(), ", "),
 		"node %q is not in the file of cluster %s", node, c.cfg.Cluster)
 }
 
@@ -256,10 +256,10 @@ func unknownRecovery(id string) error {
 	}
 }
 
-func (c *controller) approveRepair(r api.SteerRequest, now time.Time) (steered, error) {
+func (c *controller) approveRepair(r api.SteerRequest, now time.Time) (commandResult, error) {
 	if r.Recovery != "" {
-		return steered{}, steering("bad_request", "leave one of the two out", "`repair` and `recovery` do not go together")
+		return commandResult{}, commandFault("bad_request", "leave one of the two out", "`repair` and `recovery` do not go together")
 	}
 	e, err := c.repairs.Approval(r.Repair, now)
-	return steered{[]control.Entry{e}, repairs.Approved}, err
+	return commandResult{[]control.Entry{e}, repairs.Approved}, err
 }

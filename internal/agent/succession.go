@@ -45,7 +45,7 @@ func (r *role) newSuccession(v election.View) *succession {
 
 // needed reports whether the full succession is needed, or catching up is enough. The latter is the case if no clients depend
 // on the primary, or if this node only resumes its own term after its lease had expired.
-func (s *succession) needed() bool { return s.followed() && s.view.Served != s.view.Term }
+func (s *succession) needed() bool { return s.hasClients() && s.view.Served != s.view.Term }
 
 // succeed runs the succession and then lets the elected node serve, unless the role goes to a better candidate in the meantime.
 func (r *role) succeed(ctx context.Context, v election.View) {
@@ -66,7 +66,7 @@ func (r *role) succeed(ctx context.Context, v election.View) {
 	r.guard.open(ctx, v.Win)
 	r.member.Do(func(e *election.Election) { e.Serve(v.Win) })
 	r.log.Info("this node has caught up with earlier primaries", "nodes", strings.Join(v.Owed, ","), "took", time.Since(s.began))
-	r.settle(ctx, v)
+	r.releasePredecessors(ctx, v)
 }
 
 func (s *succession) takeOver(ctx context.Context) error {
@@ -98,7 +98,7 @@ func (s *succession) begin(ctx context.Context, w planner.World) error {
 }
 
 // succeedForced is succeed for a forced switchover. It tries each step once, and waits for no transaction.
-func (r *role) succeedAsItIs(ctx context.Context, v election.View) {
+func (r *role) succeedForced(ctx context.Context, v election.View) {
 	if s := r.newSuccession(v); s.needed() {
 		limited, cancel := context.WithTimeout(ctx, balancersLimit+nodeLimit)
 		defer cancel()
@@ -137,7 +137,7 @@ func (s *succession) waiting(w planner.World, why string) {
 // yieldsTo returns the node that should become the primary instead, because this one lacks transactions; empty if there is
 // none.
 func (s *succession) yieldsTo(w planner.World) string {
-	return s.better(w, s.view.Owed, time.Since(s.began))
+	return s.betterCandidate(w, s.view.Owed, time.Since(s.began))
 }
 
 // prepare keeps the predecessors from adding transactions to their terms. It terminates the client sessions on those that are
@@ -156,7 +156,7 @@ func (s *succession) prepare(ctx context.Context, w planner.World) (acted bool, 
 	if mayHeal(w) {
 		unfenced = primary.Unfenced(w, s.view.Owed)
 	}
-	if err := parallel.Each(open, func(_ int, n topology.NodeState) error { return s.closeOld(ctx, n.Name) }); err != nil {
+	if err := parallel.Each(open, func(_ int, n topology.NodeState) error { return s.shutOutClients(ctx, n.Name) }); err != nil {
 		return true, err
 	}
 	for _, n := range open {
@@ -167,7 +167,7 @@ func (s *succession) prepare(ctx context.Context, w planner.World) (acted bool, 
 
 // shutOutClients keeps new clients away from a predecessor, and terminates its existing client sessions. A predecessor that has
 // handed over the role has already done the first part.
-func (s *succession) closeOld(ctx context.Context, node string) error {
+func (s *succession) shutOutClients(ctx context.Context, node string) error {
 	switch {
 	case s.view.Handed:
 	case s.onlyPrimaryWrites():
@@ -211,7 +211,7 @@ func (s *succession) awaitSchema(ctx context.Context, w planner.World) (waited b
 	ctx, cancel := context.WithTimeout(ctx, schedule.MaxWait(schedule.Succession, schedule.SchemaAhead))
 	defer cancel()
 	live, _ := s.predecessors(w)
-	if !s.awaitCarried(ctx, live, func() { waited = true; s.explain("a schema change is still being carried to it") }) {
+	if !s.awaitSchemasReplicated(ctx, live, func() { waited = true; s.explain("a schema change is still being carried to it") }) {
 		s.log.Warn("the new primary does not wait any longer for a schema change: see healer status")
 	}
 	return waited
@@ -219,8 +219,8 @@ func (s *succession) awaitSchema(ctx context.Context, w planner.World) (waited b
 
 // awaitSchemasReplicated waits until the current schema changes of the given nodes have reached the others. It returns false if
 // ctx ends first.
-func (r *role) awaitCarried(ctx context.Context, nodes []string, waiting func()) bool {
-	return r.jobs().deployments.awaitCarried(ctx, nodes, waiting)
+func (r *role) awaitSchemasReplicated(ctx context.Context, nodes []string, waiting func()) bool {
+	return r.jobs().schemaSync.awaitSchemasReplicated(ctx, nodes, waiting)
 }
 
 func (s *succession) takeSequences(ctx context.Context, w planner.World) error {
@@ -259,7 +259,7 @@ func markName(on *postgres.Server, m primary.Mark) string {
 // betterCandidate returns a node that has applied more from the origins than this one and should become the primary instead;
 // empty if there is none. This node normally gets two leases to catch up first. After a loss, a node that could serve
 // immediately is returned without that wait, unless this node is listed in primary.prefer.
-func (r *role) better(w planner.World, origins []string, waited time.Duration) string {
+func (r *role) betterCandidate(w planner.World, origins []string, waited time.Duration) string {
 	other := primary.Ahead(w, r.node, origins, r.member.View().Fit)
 	if other == "" || waited >= 2*r.lease() {
 		return other
@@ -273,14 +273,14 @@ func (r *role) better(w planner.World, origins []string, waited time.Duration) s
 
 // releasePredecessors waits until all running nodes have applied the predecessors' transactions. It then informs the election
 // that later primaries need not wait for those predecessors.
-func (r *role) settle(ctx context.Context, v election.View) {
+func (r *role) releasePredecessors(ctx context.Context, v election.View) {
 	for served := time.Now(); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.writable.observer().view.newer():
 		}
-		if r.spread(v.Owed, served) {
+		if r.appliedEverywhere(v.Owed, served) {
 			r.member.Do(func(e *election.Election) { e.Settle(v.Win) })
 			return
 		}
@@ -289,7 +289,7 @@ func (r *role) settle(ctx context.Context, v election.View) {
 
 // appliedEverywhere reports whether every node that has not failed has applied what the origins had written by the given time.
 // Failed nodes can be ignored, because they must catch up before they become writable again.
-func (r *role) spread(origins []string, by time.Time) bool {
+func (r *role) appliedEverywhere(origins []string, by time.Time) bool {
 	o := r.writable.observer()
 	w := o.last()
 	return !slices.ContainsFunc(r.peers(), func(peer string) bool {

@@ -48,7 +48,7 @@ func (c *comparer) open(o *observer, acts func() bool) {
 		Node: c.node, Slot: c.heldSlot(), Mesh: mesh, Log: log, Repair: v.Repair == config.RepairRows, Interval: v.Interval, RowsPerSecond: v.MaxRowsPerSecond,
 	}
 	writes.Restore = writes.Repair && c.cfg.Recovery.Conflicts == config.LastUpdateWins // with other policies an older write may win
-	writes.Save = kept(c, "verification.json", &writes.Saved)
+	writes.Save = openStateFile(c, "verification.json", &writes.Saved)
 	c.ledger = verification.NewLedger(writes.Saved.Differing,
 		func(d verification.Difference) { c.reportDivergence(events.DivergenceFound, d) },
 		func(d verification.Difference) { c.reportDivergence(events.DivergenceRepaired, d) })
@@ -58,10 +58,10 @@ func (c *comparer) open(o *observer, acts func() bool) {
 		Repair: writes.Repair, Rechecked: v.Mode == config.VerifyContinuously,
 		Ledger: c.ledger, Log: log,
 	}
-	whole.Save = kept(c, "compared.json", &whole.Saved)
+	whole.Save = openStateFile(c, "compared.json", &whole.Saved)
 	c.whole = verification.NewWhole(whole)
 	if v.Mode == config.VerifyContinuously {
-		writes.Ledger, writes.Owe, writes.Compared = c.ledger, c.oweWhole, c.checkCompared
+		writes.Ledger, writes.Owe, writes.Compared = c.ledger, c.scheduleFullCheck, c.checkCompared
 		writes.Conflicts = func(counts map[topology.TableName]int64) { c.conflicts.add(counts, time.Now()) }
 		c.verifier = verification.New(writes)
 	}
@@ -69,7 +69,7 @@ func (c *comparer) open(o *observer, acts func() bool) {
 
 // openStateFile reads a file of the data directory into saved, and returns a function that writes the file. Errors are only
 // logged, because the comparisons also work without their saved state.
-func kept[T any](c *comparer, name string, saved *T) func(T) {
+func openStateFile[T any](c *comparer, name string, saved *T) func(T) {
 	path := c.dir.file(name)
 	if err := readJSON(path, saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.log.Warn("rows are compared as if the agent were new", "error", err)

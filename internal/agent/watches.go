@@ -40,7 +40,7 @@ func (c *comparer) openWatches(o *observer) {
 
 func (c *comparer) watchConstraints(o *observer, observed func() (*mesh.Group, bool)) *constraints.Watch {
 	opts := constraints.Options{
-		Server: c.servers[c.node], Followed: c.followed, Report: o.facts.shared.from("constraints"), Log: c.log.With("component", "constraints"),
+		Server: c.servers[c.node], Followed: c.comparedContinuously, Report: o.facts.shared.from("constraints"), Log: c.log.With("component", "constraints"),
 		Mesh: func() (*mesh.Group, bool) {
 			g, comparing := observed()
 			copying := slices.ContainsFunc(g.Nodes, subtables.Copying)
@@ -48,7 +48,7 @@ func (c *comparer) watchConstraints(o *observer, observed func() (*mesh.Group, b
 		},
 		Replicated: func(ctx context.Context) ([]topology.TableName, error) { return c.engine.Received(ctx, c.node) },
 	}
-	opts.Save = kept(c, "constraints.json", &opts.Saved)
+	opts.Save = openStateFile(c, "constraints.json", &opts.Saved)
 	return constraints.New(opts)
 }
 
@@ -62,13 +62,13 @@ func (c *comparer) watchDelivery(o *observer, observed func() (*mesh.Group, bool
 		Permit:     func() rowsync.Permit { return c.repairs.Begin(repairs.Purpose{Work: permit.Drift}) },
 		Report:     o.facts.shared.from("delivery"), Log: c.log.With("component", "delivery"),
 	}
-	opts.Save = kept(c, "delivery.json", &opts.Saved)
+	opts.Save = openStateFile(c, "delivery.json", &opts.Saved)
 	return delivery.New(opts)
 }
 
 // comparedContinuously reports whether the continuous comparison covers a table, so that the rows written to it reach
 // checkCompared.
-func (c *comparer) followed(table topology.TableName) bool {
+func (c *comparer) comparedContinuously(table topology.TableName) bool {
 	if c.verifier == nil {
 		return false
 	}
@@ -85,7 +85,7 @@ func (c *comparer) checkCompared(_ context.Context, _ *mesh.Group, sets []bykey.
 
 // scheduleFullCheck has a whole table compared and its constraints checked, because it is unknown which of its rows were
 // written.
-func (c *comparer) oweWhole(table topology.TableName, why string) {
+func (c *comparer) scheduleFullCheck(table topology.TableName, why string) {
 	c.whole.Owe(table, why)
 	c.watches.constraints.Unknown(table)
 }
@@ -100,7 +100,7 @@ func (c *comparer) startWatches(ctx context.Context) {
 // comparedMesh gives the comparisons their access to the nodes.
 func (c *comparer) comparedMesh(o *observer) verification.Mesh {
 	m := verification.Mesh{Engine: c.engine, Repairs: c.repairs, Servers: map[string]verification.Server{}, Last: o.comparable, Fresh: o.comparableNow}
-	m.Flows, m.Sound = o.lags.flows, o.sound
+	m.Flows, m.Sound = o.lags.flows, o.inMesh
 	for name, s := range c.servers {
 		m.Servers[name] = s
 	}

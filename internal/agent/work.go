@@ -41,38 +41,38 @@ func (a *Agent) startWork(ctx context.Context, o Options) error {
 func (a *Agent) closeWork(context.Context) error { return a.working.Load().close(a.log) }
 
 // apiSource is the agent as the API server sees it. It forwards each call to the current work, which a reload may replace.
-type served struct {
+type apiSource struct {
 	agent *Agent
 	// The API serves /writable, /primary and switchovers only if its source has the methods of role.
 	*role
 }
 
 // Status implements api.Source.
-func (s served) Status(ctx context.Context) api.Status {
+func (s apiSource) Status(ctx context.Context) api.Status {
 	return s.agent.working.Load().status.Status(ctx)
 }
 
 // Recoveries implements api.RecoverySource.
-func (s served) Recoveries(ctx context.Context) ([]api.Run, error) {
+func (s apiSource) Recoveries(ctx context.Context) ([]api.Run, error) {
 	return s.jobs().history.Recoveries(ctx)
 }
 
 // Repairs implements api.RepairSource.
-func (s served) Repairs(ctx context.Context, id string) api.Repairs {
+func (s apiSource) Repairs(ctx context.Context, id string) api.Repairs {
 	return s.jobs().saved.Repairs(ctx, id)
 }
 
 // Plans implements api.PlanSource.
-func (s served) Plans(ctx context.Context, failed string) ([]api.Plan, error) {
+func (s apiSource) Plans(ctx context.Context, failed string) ([]api.Plan, error) {
 	return s.jobs().controller.Plans(ctx, failed)
 }
 
 // Maintenance implements api.Steering.
-func (s served) Maintenance(ctx context.Context, r api.MaintenanceRequest) (control.Entry, error) {
+func (s apiSource) Maintenance(ctx context.Context, r api.MaintenanceRequest) (control.Entry, error) {
 	return s.jobs().controller.Maintenance(ctx, r)
 }
 
 // Steer implements api.Steering.
-func (s served) Steer(ctx context.Context, verb api.Verb, r api.SteerRequest) (control.Entry, string, error) {
+func (s apiSource) Steer(ctx context.Context, verb api.Verb, r api.SteerRequest) (control.Entry, string, error) {
 	return s.jobs().controller.Steer(ctx, verb, r)
 }

@@ -19,7 +19,7 @@ import (
 // observation.
 func (o *observer) world(obs topology.Observation) planner.World {
 	w := planner.World{
-		Self: o.node, Agents: o.healers(), Lives: o.lives(), Observation: obs, Memory: o.memory.nodes(o.cfg.Names()),
+		Self: o.node, Agents: o.nodeAgents(), Lives: o.lives(), Observation: obs, Memory: o.memory.nodes(o.cfg.Names()),
 		Orders: o.orders.current(), HoldDown: o.cfg.Recovery.HoldDown, Now: time.Now(),
 		Guard: planner.GuardLimits{
 			MaxBytes: o.cfg.Slots.MaxBytes, After: o.cfg.Slots.ReleaseAfter, Mesh: o.cfg.Slots.ReleaseMeshSlots, Disk: o.disk.reading().Disk,
@@ -48,7 +48,7 @@ func (o *observer) sight() primary.Sight {
 }
 
 // nodeAgents returns the running agents that may run plans, which is all but the witnesses.
-func (o *observer) healers() []string {
+func (o *observer) nodeAgents() []string {
 	return slices.DeleteFunc(o.detector.Agents(), func(name string) bool {
 		_, ok := o.cfg.Node(name)
 		return !ok
@@ -107,7 +107,7 @@ func (o *observer) comparableNow(ctx context.Context) (topology.Observation, str
 }
 
 // inMesh reports whether a node takes part in the mesh, according to the last observation.
-func (o *observer) sound(node string) bool { return takesPart(o.last(), node) }
+func (o *observer) inMesh(node string) bool { return takesPart(o.last(), node) }
 
 // comparisonPending reports whether a plan is about to repair rows that a background check would find different. A backlog
 // does not count if background checks repair rows too, because both would choose the same version of each row.
@@ -121,7 +121,7 @@ func (o *observer) comparisonPending(w planner.World) bool {
 
 // yieldsToSchemaChange reports whether this kind of work has to wait for a schema change now.
 func (o *observer) yieldsToSchemaChange(work schedule.Work) bool {
-	return o.table.Yields(work, schedule.SchemaChange, o.table.Deploying(), time.Now())
+	return o.table.Yields(work, schedule.SchemaChange, o.table.SchemaChanging(), time.Now())
 }
 
 // whetherComparable returns obs, and the reason why background checks cannot compare rows now; empty if they can.

@@ -12,10 +12,10 @@ import (
 const (
 	// resolveAfter is how long a cause must be absent before it counts as resolved, so that a flapping cause is reported only
 	// once.
-	calm = 10 * time.Second
+	resolveAfter = 10 * time.Second
 	// takeOverAfter is how long the other agents wait for the designated sender before they send a message themselves. The
 	// sender may be unable to reach the service, or be restarting over and over.
-	standInAfter = 30 * time.Second
+	takeOverAfter = 30 * time.Second
 )
 
 // notice is the content of one message to a service.
@@ -37,7 +37,7 @@ func (n notice) resolved() bool { return len(n.Open) == 0 }
 type incident struct {
 	config.Hook
 	// lastSent is the last message that any agent has sent.
-	told api.Told
+	lastSent api.Told
 	// sure is true if this agent has sent that message and has been the designated sender ever since. Otherwise another agent
 	// may have sent a later message and died before anybody learned of it, so all open alerts are sent again.
 	sure bool
@@ -77,17 +77,17 @@ func (in *incident) observe(now time.Time, reasons []api.Reason) {
 	}
 	in.began = holding
 
-	seen, alerts := map[string]time.Time{}, slices.Clone(in.told.Alerts) // a copy, because the status still refers to the old slice
+	seen, alerts := map[string]time.Time{}, slices.Clone(in.lastSent.Alerts) // a copy, because the status still refers to the old slice
 	for i, a := range alerts {
 		alerts[i].Causes = slices.DeleteFunc(slices.Clone(a.Causes), func(cause string) bool {
 			if _, holds := holding[cause]; holds {
 				delete(in.seen, cause)
 			}
 			seen[cause] = cmp.Or(in.seen[cause], now)
-			return now.Sub(seen[cause]) > calm
+			return now.Sub(seen[cause]) > resolveAfter
 		})
 	}
-	in.seen, in.told.Alerts = seen, alerts
+	in.seen, in.lastSent.Alerts = seen, alerts
 }
 
 // concerning returns the reasons that are severe enough for this hook.
@@ -105,30 +105,30 @@ func (in *incident) lasted(now time.Time, what string, d time.Duration) bool {
 func (in *incident) due(now time.Time, turn bool, repeat time.Duration) (notice, bool) {
 	in.sure = in.sure && turn
 	n, due := in.news(now, turn && !in.sure)
-	due = due || !n.resolved() && repeat > 0 && now.Sub(in.told.At) >= repeat
+	due = due || !n.resolved() && repeat > 0 && now.Sub(in.lastSent.At) >= repeat
 	if turn || !due {
 		in.waiting = time.Time{}
 		return n, due
 	}
 	in.waiting = cmp.Or(in.waiting, now)
-	return n, now.Sub(in.waiting) >= standInAfter
+	return n, now.Sub(in.waiting) >= takeOverAfter
 }
 
 // news returns a notice with the changes since the last message. With again it also includes the unchanged alerts.
 func (in *incident) news(now time.Time, again bool) (n notice, some bool) {
-	n = notice{Since: in.told.Since, Open: in.told.Alerts, Reasons: in.reasons}
+	n = notice{Since: in.lastSent.Since, Open: in.lastSent.Alerts, Reasons: in.reasons}
 	if _, well := in.began[string(api.Healthy)]; well {
-		if !in.lasted(now, string(api.Healthy), calm) {
+		if !in.lasted(now, string(api.Healthy), resolveAfter) {
 			return n, false
 		}
-		n.Open, n.Ended = nil, in.told.Alerts
+		n.Open, n.Ended = nil, in.lastSent.Alerts
 		return n, again || len(n.Ended) > 0
 	}
 	if again && !in.lasted(now, string(api.Degraded), in.After) {
 		return n, false
 	}
 	var open, ended []api.Alert
-	for _, a := range in.told.Alerts {
+	for _, a := range in.lastSent.Alerts {
 		if len(a.Causes) == 0 {
 			ended = append(ended, a)
 		} else if open = append(open, a); again {
@@ -136,7 +136,7 @@ func (in *incident) news(now time.Time, again bool) (n notice, some bool) {
 		}
 	}
 	if a, raised := in.nextAlert(now); raised {
-		if open, n.Raised = append(open, a), append(n.Raised, a); len(in.told.Alerts) == 0 {
+		if open, n.Raised = append(open, a), append(n.Raised, a); len(in.lastSent.Alerts) == 0 {
 			n.Since = a.Since
 		}
 	}
@@ -151,12 +151,12 @@ func (in *incident) news(now time.Time, again bool) (n notice, some bool) {
 // the hook's After, or the cluster has been in a worse state than the one sent for that long.
 func (in *incident) nextAlert(now time.Time) (a api.Alert, raised bool) {
 	untold := slices.DeleteFunc(in.concerning(), func(r api.Reason) bool {
-		return slices.ContainsFunc(in.told.Alerts, func(told api.Alert) bool { return slices.Contains(told.Causes, causeOf(r)) })
+		return slices.ContainsFunc(in.lastSent.Alerts, func(told api.Alert) bool { return slices.Contains(told.Causes, causeOf(r)) })
 	})
 	for _, r := range untold {
 		state := map[bool]api.State{false: api.Degraded, true: api.Critical}[r.State == api.Critical]
 		since := in.began[causeOf(r)]
-		if rank(state) > rank(worstOf(in.told.Alerts)) {
+		if rank(state) > rank(worstOf(in.lastSent.Alerts)) {
 			since = in.began[string(state)]
 		}
 		if now.Sub(since) >= in.After {
@@ -170,7 +170,7 @@ func (in *incident) nextAlert(now time.Time) (a api.Alert, raised bool) {
 		}
 	}
 	// Never reuse a name. An open alert that the agents have lost track of would suppress a new one with the same name.
-	for at := a.Since; len(in.told.Alerts) > 0 && (a.Name == "" || hasAlert(in.told.Alerts, a.Name)); at = at.Add(time.Second) {
+	for at := a.Since; len(in.lastSent.Alerts) > 0 && (a.Name == "" || hasAlert(in.lastSent.Alerts, a.Name)); at = at.Add(time.Second) {
 		a.Name = at.UTC().Format("20060102T150405Z")
 	}
 	return a, raised
@@ -193,30 +193,30 @@ func worstOf(alerts []api.Alert) api.State {
 // sent records a message. The recorded time is always later than that of the previous message, even if the agents' clocks
 // differ.
 func (in *incident) sent(now time.Time, n notice) {
-	if !now.After(in.told.At) {
-		now = in.told.At.Add(time.Millisecond)
+	if !now.After(in.lastSent.At) {
+		now = in.lastSent.At.Add(time.Millisecond)
 	}
-	in.told = api.Told{State: worstOf(n.Open), Since: n.Since, At: now, Alerts: n.Open}
+	in.lastSent = api.Told{State: worstOf(n.Open), Since: n.Since, At: now, Alerts: n.Open}
 	in.sure, in.unheard, in.waiting = true, true, time.Time{}
 }
 
 // learn adopts another agent's message if it is newer. If that agent did not know of this agent's last message, as after a
 // network partition, the alerts of both are kept.
 func (in *incident) learn(t api.Told) {
-	if t.At.Equal(in.told.At) {
+	if t.At.Equal(in.lastSent.At) {
 		in.unheard = false
 	}
-	if !t.At.After(in.told.At) {
+	if !t.At.After(in.lastSent.At) {
 		return
 	}
 	if len(t.Alerts) == 0 && rank(t.State) > 0 { // sent by an agent of an earlier version
 		t.Alerts = []api.Alert{{State: t.State, Since: t.Since}}
 	}
-	for _, own := range in.told.Alerts {
+	for _, own := range in.lastSent.Alerts {
 		if in.unheard && !hasAlert(t.Alerts, own.Name) {
 			t.Alerts = append(slices.Clip(t.Alerts), own)
 			t.State, t.Since, t.At = worstOf(t.Alerts), cmp.Or(t.Since, own.Since), t.At.Add(time.Millisecond)
 		}
 	}
-	in.told, in.unheard = t, false
+	in.lastSent, in.unheard = t, false
 }

@@ -40,11 +40,11 @@ func (h *Hooks) notify(ctx context.Context, now time.Time, all []api.Status, rea
 		k.incident.observe(now, reasons)
 		if n, due := k.incident.due(now, sender == h.agent, k.service.repeat()); due {
 			n.Cluster = all[0].Cluster
-			k.tell(ctx, n, now)
+			k.send(ctx, n, now)
 		} else if sender != h.agent {
 			k.count(func(s *api.Hook) { s.Problem = "" })
 		}
-		k.count(func(s *api.Hook) { s.Told = k.incident.told })
+		k.count(func(s *api.Hook) { s.Told = k.incident.lastSent })
 	}
 }
 
@@ -76,10 +76,10 @@ func (k *hook) learn(self string, all []api.Status) (sender string) {
 }
 
 // send sends a message. If that fails, the message remains due.
-func (k *hook) tell(ctx context.Context, n notice, now time.Time) {
+func (k *hook) send(ctx context.Context, n notice, now time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, k.service.Timeout)
 	defer cancel()
-	if err := k.service.tell(ctx, n, now); err != nil {
+	if err := k.service.send(ctx, n, now); err != nil {
 		k.count(func(s *api.Hook) {
 			if s.Problem != err.Error() {
 				k.log.Warn("hook failed and is tried again", "state", worstOf(n.Open), "error", err)

@@ -61,7 +61,7 @@ func (s *service) repeat() time.Duration {
 	return 0
 }
 
-func (s *service) tell(ctx context.Context, n notice, now time.Time) error {
+func (s *service) send(ctx context.Context, n notice, now time.Time) error {
 	secret, err := s.secret()
 	if err != nil {
 		return err

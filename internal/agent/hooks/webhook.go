@@ -65,13 +65,13 @@ func (w *webhook) run(ctx context.Context, e events.Event, _ int) error {
 func post(ctx context.Context, client *http.Client, url string, header http.Header, body []byte) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
-		return unnamed(err)
+		return withoutURL(err)
 	}
 	req.Header = header
 	req.Header.Set("User-Agent", "healer")
 	res, err := client.Do(req)
 	if err != nil {
-		return unnamed(err)
+		return withoutURL(err)
 	}
 	defer func() { _ = res.Body.Close() }()
 	if res.StatusCode/100 == 2 {
@@ -82,7 +82,7 @@ func post(ctx context.Context, client *http.Client, url string, header http.Head
 }
 
 // withoutURL removes the URL from an error, because its path may be a secret.
-func unnamed(err error) error {
+func withoutURL(err error) error {
 	if u := (*url.Error)(nil); errors.As(err, &u) {
 		return u.Err
 	}

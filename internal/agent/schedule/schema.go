@@ -27,7 +27,7 @@ func (t *Table) DecidedSchemas(cases []planner.Case, marked *planner.Refusal) {
 }
 
 // SchemaChanging reports whether a schema change that affects rows is running or about to start, on any agent.
-func (t *Table) Deploying() bool {
+func (t *Table) SchemaChanging() bool {
 	return slices.ContainsFunc(t.Links(), func(c planner.Case) bool {
 		return c.Refusal == nil && c.Trigger.Schema != nil && c.Trigger.Schema.Rows
 	})

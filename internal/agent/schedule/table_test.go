@@ -296,16 +296,16 @@ func TestRowsInDoubtAreShownByEveryAgent(t *testing.T) {
 	}
 }
 
-func TestDeploying(t *testing.T) {
+func TestSchemaChanging(t *testing.T) {
 	t.Parallel()
 	table, plan := newTable(), planner.Plan{ID: "deployment", Kind: planner.Schema, Node: "n1"}
 	for _, rows := range []bool{false, true} {
 		table.DecidedSchemas([]planner.Case{{Plan: plan, Trigger: planner.SchemaWork{Rows: rows}.Trigger("n1")}}, nil)
-		if got := table.Deploying(); got != rows {
+		if got := table.SchemaChanging(); got != rows {
 			t.Errorf("a change that concerns rows (%t): %t", rows, got)
 		}
 	}
-	if table.Ended(plan, failure("refused", false), start); table.Deploying() {
+	if table.Ended(plan, failure("refused", false), start); table.SchemaChanging() {
 		t.Error("a plan that has stopped is under way")
 	}
 }

@@ -24,7 +24,7 @@ func (r *role) followSequences(ctx context.Context) {
 	warned := ""
 	for {
 		changed, v := r.member.Changed(), r.member.View()
-		if v.Stage == election.Serving && v.Node != r.node && r.followed() && !watching.running() && mayHeal(r.writable.observer().last()) {
+		if v.Stage == election.Serving && v.Node != r.node && r.hasClients() && !watching.running() && mayHeal(r.writable.observer().last()) {
 			watching.start(ctx, func(ctx context.Context) {
 				err := r.sequences.Watch(ctx, v.Node)
 				if err != nil && ctx.Err() == nil && topology.ClassOf(err) == topology.Permanent && err.Error() != warned {
@@ -45,24 +45,24 @@ func (r *role) followSequences(ctx context.Context) {
 
 // watchWriteRefusal checks whether the agent's own server rejects all writes, until ctx ends. The detector does not notice
 // that, because such a server still answers probes.
-func (r *role) watchRefusals(ctx context.Context) {
+func (r *role) watchWriteRefusal(ctx context.Context) {
 	for was := int64(0); postgres.Pause(ctx, refusalEvery) == nil; {
-		if !r.followed() {
-			r.setRefusal("")
+		if !r.hasClients() {
+			r.setWriteRefusal("")
 			continue
 		}
-		was = r.checkRefusal(ctx, was)
+		was = r.checkWriteRefusal(ctx, was)
 	}
 }
 
 // checkWriteRefusal tests whether the server accepts writes, but only if its count of rollbacks differs from was, or if it
 // rejected writes before. It returns the count for the next call.
-func (r *role) checkRefusal(ctx context.Context, was int64) int64 {
+func (r *role) checkWriteRefusal(ctx context.Context, was int64) int64 {
 	ctx, cancel := context.WithTimeout(ctx, refusalEvery)
 	defer cancel()
 	own := r.server(r.node)
 	rollbacks, err := own.Rollbacks(ctx)
-	if err != nil || rollbacks == was && r.refusal() == "" {
+	if err != nil || rollbacks == was && r.writeRefusal() == "" {
 		return was
 	}
 	why, err := own.Refusal(ctx, r.onlyPrimaryWrites())
@@ -70,11 +70,11 @@ func (r *role) checkRefusal(ctx context.Context, was int64) int64 {
 		r.log.Debug("whether the server takes writes was not found out", "error", err)
 		return was
 	}
-	r.setRefusal(why)
+	r.setWriteRefusal(why)
 	return rollbacks
 }
 
-func (r *role) setRefusal(why string) {
+func (r *role) setWriteRefusal(why string) {
 	var f topology.Finding
 	if r.refusing.Store(&why); why != "" {
 		f = topology.Finding{
@@ -89,7 +89,7 @@ func (r *role) setRefusal(why string) {
 }
 
 // writeRefusal returns why the agent's own server rejects writes; empty if it accepts them.
-func (r *role) refusal() string {
+func (r *role) writeRefusal() string {
 	if why := r.refusing.Load(); why != nil {
 		return *why
 	}

@@ -28,9 +28,9 @@ func (a *Agent) openAPI(context.Context, Options) (err error) {
 	if err != nil {
 		return err
 	}
-	s := served{a, a.role}
+	s := apiSource{a, a.role}
 	a.api, err = api.New(api.Options{
-		Addr: a.places.api.Bind.String(), Source: s, Recoveries: s, Plans: s, Repairs: s,
+		Addr: a.listenAddrs.api.Bind.String(), Source: s, Recoveries: s, Plans: s, Repairs: s,
 		Events: eventSource{a.bus}, Steering: s, Token: token, ReaderToken: reader, TLS: over, Log: a.log.With("component", "api"),
 		Collectors: []prometheus.Collector{a.reporter.tally},
 	})

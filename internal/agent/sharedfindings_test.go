@@ -13,7 +13,7 @@ func TestFindingsAreShared(t *testing.T) {
 	t.Parallel()
 	var stream []events.Event
 	start := func(node string) *sharedFindings {
-		s := &sharedFindings{cluster: "app", node: node, own: map[string][]topology.Finding{}, told: map[string]events.Findings{}}
+		s := &sharedFindings{cluster: "app", node: node, own: map[string][]topology.Finding{}, published: map[string]events.Findings{}}
 		s.report = func(f events.Fact, data any) {
 			e, err := events.New(f, node, time.Now(), data)
 			if err != nil {

@@ -26,7 +26,7 @@ func TestPlaces(t *testing.T) {
 	}
 	names := map[string]string{"db1": "127.0.1.1", "db2": "10.0.0.2"}
 	var log bytes.Buffer
-	open := func(name string) places {
+	open := func(name string) listenAddrs {
 		self, err := ownEntry(Options{Config: cfg, Node: name, Witness: name == "w1"})
 		if err != nil {
 			t.Fatal(err)
@@ -38,10 +38,10 @@ func TestPlaces(t *testing.T) {
 			Toward: func(context.Context, netip.Addr) (netip.Addr, error) { return netip.MustParseAddr("10.0.0.1"), nil },
 			Has:    func(context.Context, netip.Addr) error { return errors.New("it is another host's") },
 		}}
-		if err := a.openPlaces(t.Context(), Options{}); err != nil {
+		if err := a.resolveListenAddrs(t.Context(), Options{}); err != nil {
 			t.Fatal(err)
 		}
-		return a.places
+		return a.listenAddrs
 	}
 	at := func(p listen.Place) string { return p.Bind.String() + " " + p.Reached.String() }
 	got := open("n1")

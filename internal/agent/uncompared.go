@@ -12,10 +12,10 @@ import (
 // uncomparedRows has, for each lost node, the rows that runs of its recovery have removed to unblock apply workers and have not
 // compared yet. The next run finds the keys of the gap in the WAL again, but not these keys, so they are passed on in memory.
 // There are few of them, and comparing one twice does no harm.
-type leftRows map[string][]*keyset.Touched
+type uncomparedRows map[string][]*keyset.Touched
 
 // take removes and returns the rows that earlier runs have left uncompared.
-func (l leftRows) take(p planner.Plan) []*keyset.Touched {
+func (l uncomparedRows) take(p planner.Plan) []*keyset.Touched {
 	if p.Kind != planner.Recovery {
 		return nil
 	}
@@ -26,7 +26,7 @@ func (l leftRows) take(p planner.Plan) []*keyset.Touched {
 
 // keep stores the rows that a run has left uncompared. It drops them if they may have caused the run to fail, because their
 // table is gone or has a different key.
-func (l leftRows) keep(p planner.Plan, out workflow.Outcome) {
+func (l uncomparedRows) keep(p planner.Plan, out workflow.Outcome) {
 	f, failed := errors.AsType[*topology.Fault](out.Err)
 	if p.Kind != planner.Recovery || failed && (f.Code == "table_missing" || f.Code == "key_differs") {
 		return

@@ -22,7 +22,7 @@ const (
 // termOrder makes each node apply the old primary's transactions before the new primary's. When a term begins, it holds
 // (pauses) the links from the new primary to nodes that are still behind the old one, and releases them once those nodes have
 // caught up. Every agent releases links, so that none stays paused if the agent that paused it dies.
-type order struct {
+type termOrder struct {
 	*env
 	observer func() *observer
 	passes   *passes
@@ -30,7 +30,7 @@ type order struct {
 	due chan struct{}
 }
 
-func (o *order) hold(ctx context.Context, links []primary.Link) {
+func (o *termOrder) hold(ctx context.Context, links []primary.Link) {
 	ctx, cancel := context.WithTimeout(ctx, holdWithin)
 	defer cancel()
 	_ = parallel.Each(links, func(_ int, l primary.Link) error {
@@ -42,7 +42,7 @@ func (o *order) hold(ctx context.Context, links []primary.Link) {
 }
 
 // run watches the nodes that are behind the previous primary, until ctx ends.
-func (o *order) run(ctx context.Context) {
+func (o *termOrder) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -58,7 +58,7 @@ func (o *order) run(ctx context.Context) {
 }
 
 // follow observes the mesh repeatedly for as long as a link is held, and releases each link when its subscriber has caught up.
-func (o *order) follow(ctx context.Context, before planner.World) {
+func (o *termOrder) follow(ctx context.Context, before planner.World) {
 	moved := time.Now()
 	for began := moved; postgres.Pause(ctx, min(max(time.Since(began)/4, catchUpSoonest), activePause)) == nil; {
 		now := o.observer().readNow(ctx)
@@ -70,7 +70,7 @@ func (o *order) follow(ctx context.Context, before planner.World) {
 			o.log.Warn("a node does not catch up with the previous primary: it goes on with the next, and is compared afterwards")
 			judged.Released, judged.Held = append(judged.Released, judged.Held...), nil
 		}
-		if o.carryOut(ctx, judged); len(judged.Held) == 0 {
+		if o.apply(ctx, judged); len(judged.Held) == 0 {
 			return
 		}
 		before = now
@@ -79,7 +79,7 @@ func (o *order) follow(ctx context.Context, before planner.World) {
 
 // apply removes the marks of nodes that are proven to have applied the terms in order, and then releases links. It has to be in
 // that sequence, because the order cannot be proven after a release. Whatever fails is retried after the next observation.
-func (o *order) carryOut(ctx context.Context, judged primary.Order) {
+func (o *termOrder) apply(ctx context.Context, judged primary.Order) {
 	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
 	defer cancel()
 	_ = parallel.Each(judged.Proven, func(_ int, m primary.Mark) error {

@@ -22,7 +22,7 @@ import (
 
 const (
 	// ddlQuietPeriod is how long after the last change of a schema the DDL counts as ongoing; see schedule.OngoingDDL.
-	stillFor = 2 * time.Second
+	ddlQuietPeriod = 2 * time.Second
 	// marksEvery is how often a node's marks are read again while it has any, because another agent may have removed them.
 	marksEvery = 5 * time.Second
 	// checkLimit is the timeout for reading one node.
@@ -31,7 +31,7 @@ const (
 
 // schemaSync remembers the schema that the nodes last agreed on, and runs the plans that apply one node's schema changes on the
 // others. It has its own loop, because a recovery or a rejoin may be waiting for such a change.
-type deployments struct {
+type schemaSync struct {
 	*scheduler
 	schemas *drift.Watcher
 	file    string
@@ -43,12 +43,12 @@ type deployments struct {
 	question agreed.Question
 	decision agreed.Decision
 	// filtered is that decision without the changes recorded by event triggers. It is nil until those are known.
-	sifted *sifted
-	finder linkheal.Finder
+	filtered *filteredDecision
+	finder   linkheal.Finder
 	// changed is when a schema change was last seen. waiting is since when a plan has been ready to run; zero if none is.
 	changed, waiting time.Time
 
-	carried carried
+	progress schemaProgress
 	// A signal on stale makes the loop read the schemas immediately.
 	stale chan struct{}
 }
@@ -60,8 +60,8 @@ type checked struct {
 	at    time.Time
 }
 
-func newDeployments(s *scheduler, schemas *drift.Watcher, finder linkheal.Finder, dataDir string) *deployments {
-	d := &deployments{scheduler: s, schemas: schemas, finder: finder, file: agreed.File(dataDir), read: map[string]checked{}, stale: make(chan struct{}, 1)}
+func newSchemaSync(s *scheduler, schemas *drift.Watcher, finder linkheal.Finder, dataDir string) *schemaSync {
+	d := &schemaSync{scheduler: s, schemas: schemas, finder: finder, file: agreed.File(dataDir), read: map[string]checked{}, stale: make(chan struct{}, 1)}
 	var err error
 	if d.agreed, err = agreed.Open(d.file); err != nil {
 		s.log.Warn("the agreed schema is forgotten: what differs now is not carried", "error", err)
@@ -69,7 +69,7 @@ func newDeployments(s *scheduler, schemas *drift.Watcher, finder linkheal.Finder
 	return d
 }
 
-func (d *deployments) run(ctx context.Context) {
+func (d *schemaSync) run(ctx context.Context) {
 	for {
 		var soon <-chan time.Time
 		if d.pass(ctx) {
@@ -89,7 +89,7 @@ func (d *deployments) run(ctx context.Context) {
 
 // pass makes the schema plans and runs the first one that is due. It returns true if the next pass should follow shortly,
 // without waiting for a new observation.
-func (d *deployments) pass(ctx context.Context) (soon bool) {
+func (d *schemaSync) pass(ctx context.Context) (soon bool) {
 	w := d.observer.last()
 	if !d.learn(ctx, w) {
 		if d.schemas.Refresh(ctx); !d.learn(ctx, w) {
@@ -98,14 +98,14 @@ func (d *deployments) pass(ctx context.Context) (soon bool) {
 	}
 	decision, known := d.unrecorded(ctx, w)
 	plans := d.plans(w, decision)
-	d.noteCarried(plans, known)
+	d.noteProgress(plans, known)
 	wanted := slices.ContainsFunc(plans, func(p schemachange.Planned) bool { return p.Run })
 	if !wanted {
 		d.waiting = time.Time{}
 	} else if d.waiting.IsZero() {
 		d.waiting = w.Now
 	}
-	if len(plans) > 0 && w.Now.Sub(d.changed) < stillFor && (!wanted || d.yields(schedule.OngoingDDL, w.Now)) {
+	if len(plans) > 0 && w.Now.Sub(d.changed) < ddlQuietPeriod && (!wanted || d.yields(schedule.OngoingDDL, w.Now)) {
 		return true
 	}
 	if wanted && len(plans[0].Work.Lanes) > 0 && d.yields(schedule.NodeNotReady, w.Now) && schemachange.Awaited(w, d.question) {
@@ -116,7 +116,7 @@ func (d *deployments) pass(ctx context.Context) (soon bool) {
 			d.refuse(p.Plan, p.Refusal)
 		}
 		if p.Run && d.table.Due(p.Plan, w.Now) {
-			d.carryOut(ctx, w, p)
+			d.runPlan(ctx, w, p)
 			return true
 		}
 	}
@@ -124,13 +124,13 @@ func (d *deployments) pass(ctx context.Context) (soon bool) {
 }
 
 // yields reports whether the plan that is ready to run would still wait for that obstacle.
-func (d *deployments) yields(to schedule.Obstacle, now time.Time) bool {
+func (d *schemaSync) yields(to schedule.Obstacle, now time.Time) bool {
 	return schedule.Yields(schedule.SchemaPlan, to, now.Sub(d.waiting))
 }
 
 // learn reads the nodes whose schema, identity or marks may have changed, and decides again if anything has. It returns false
 // if a cached schema turned out to be outdated.
-func (d *deployments) learn(ctx context.Context, w planner.World) bool {
+func (d *schemaSync) learn(ctx context.Context, w planner.World) bool {
 	followers, sound := w.SchemaRoles()
 	latest, now := d.schemas.Latest(), map[string]agreed.Reading{}
 	news, read := !slices.Equal(sound, d.question.Sound), map[string]checked{}
@@ -168,15 +168,15 @@ func (d *deployments) learn(ctx context.Context, w planner.World) bool {
 			d.log.Warn("cannot save the agreed schema", "error", err)
 		}
 		d.question = agreed.Question{Now: now, Sound: sound}
-		d.decision, d.sifted = d.agreed.Decide(d.question), nil
-		d.inShape.Store(new(inShape(d.question, d.decision)))
+		d.decision, d.filtered = d.agreed.Decide(d.question), nil
+		d.schemaCurrent.Store(new(nodesWithCurrentSchema(d.question, d.decision)))
 	}
 	return true
 }
 
 // plans turns a decision into plans and registers them for the status. Unless schema.heal is auto, the only work planned is to
 // hand subscriptions back to their apply workers.
-func (d *deployments) plans(w planner.World, decision agreed.Decision) []schemachange.Planned {
+func (d *schemaSync) plans(w planner.World, decision agreed.Decision) []schemachange.Planned {
 	if d.cfg.Schema.Heal != config.HealSchema {
 		decision = agreed.Decision{}
 	} else if w.Orders.Policy.Mode == planner.ModeAuto { // a plan without statements cannot ask for approval
@@ -192,7 +192,7 @@ func (d *deployments) plans(w planner.World, decision agreed.Decision) []schemac
 }
 
 // runPlan runs a plan, unless a schema has changed since the plan was made.
-func (d *deployments) carryOut(ctx context.Context, w planner.World, p schemachange.Planned) {
+func (d *schemaSync) runPlan(ctx context.Context, w planner.World, p schemachange.Planned) {
 	// After the maximum wait, further DDL on the origin no longer invalidates the plan. Otherwise the other nodes would receive
 	// nothing for as long as a migration keeps running.
 	var mayGoOn string
@@ -212,13 +212,13 @@ func (d *deployments) carryOut(ctx context.Context, w planner.World, p schemacha
 	clear(d.read)
 	if out.State == executor.Healed {
 		d.waiting = time.Time{}
-		d.rearmed.Store(true)
+		d.retryNow.Store(true)
 	}
 	d.schemas.Refresh(ctx)
 	d.passes.now()
 }
 
-func (d *deployments) check(ctx context.Context, node string, schema *catalog.Snapshot) (agreed.Reading, error) {
+func (d *schemaSync) check(ctx context.Context, node string, schema *catalog.Snapshot) (agreed.Reading, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkLimit)
 	defer cancel()
 	r, err := d.agreed.Check(ctx, d.servers[node], schema)

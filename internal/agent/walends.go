@@ -13,7 +13,7 @@ import (
 // Reports from other agents are accepted only if they continue the WAL that is already known. Only a direct reading of a server
 // that is not fenced can establish that a different server has taken over a node's name. So the last report about a lost node
 // is kept, whichever server returns under its name.
-type logEnds struct {
+type walEnds struct {
 	mu sync.Mutex
 	// own is this agent's last reading of its own node.
 	own   topology.LogEnd
@@ -22,28 +22,28 @@ type logEnds struct {
 	grown func()
 }
 
-func newLogEnds(kept map[string]topology.LogEnd) *logEnds {
-	l := &logEnds{known: map[string]topology.LogEnd{}, grown: func() {}}
+func newWALEnds(kept map[string]topology.LogEnd) *walEnds {
+	l := &walEnds{known: map[string]topology.LogEnd{}, grown: func() {}}
 	maps.Copy(l.known, kept)
 	return l
 }
 
 // Own implements gossip.Logs.
-func (l *logEnds) Own() (topology.LogEnd, bool) {
+func (l *walEnds) Own() (topology.LogEnd, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.own, l.own.Flushed != 0
 }
 
 // All implements gossip.Logs.
-func (l *logEnds) All() map[string]topology.LogEnd {
+func (l *walEnds) All() map[string]topology.LogEnd {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return maps.Clone(l.known)
 }
 
 // of returns the end of a node's WAL; zero if unknown.
-func (l *logEnds) of(node string) topology.LogEnd {
+func (l *walEnds) of(node string) topology.LogEnd {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.known[node]
@@ -51,7 +51,7 @@ func (l *logEnds) of(node string) topology.LogEnd {
 
 // positions returns the flushed LSN of every node, or nil if a node was unreachable or its LSN is unknown. While the result
 // stays the same, no table has been changed.
-func (l *logEnds) positions(obs topology.Observation) map[string]topology.LSN {
+func (l *walEnds) positions(obs topology.Observation) map[string]topology.LSN {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	out := map[string]topology.LSN{}
@@ -68,13 +68,13 @@ func (l *logEnds) positions(obs topology.Observation) map[string]topology.LSN {
 // Hear implements gossip.Logs. Between two restarts of a server, its flushed LSN only grows. A report from after a restart is
 // accepted if it continues the earlier WAL. A report from before the restart, which other agents may still be passing on, never
 // replaces a later one.
-func (l *logEnds) Hear(node string, end topology.LogEnd) {
+func (l *walEnds) Hear(node string, end topology.LogEnd) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.update(node, end)
 }
 
-func (l *logEnds) update(node string, end topology.LogEnd) {
+func (l *walEnds) update(node string, end topology.LogEnd) {
 	known, had := l.known[node]
 	sameLife := known.Identity.StartedAt == end.Identity.StartedAt
 	switch {
@@ -91,7 +91,7 @@ func (l *logEnds) update(node string, end topology.LogEnd) {
 }
 
 // readOwn records a reading of this agent's own node.
-func (l *logEnds) readOwn(node string, n topology.NodeState, now time.Time) {
+func (l *walEnds) readOwn(node string, n topology.NodeState, now time.Time) {
 	if !n.Reachable || n.InRecovery {
 		return
 	}
@@ -102,7 +102,7 @@ func (l *logEnds) readOwn(node string, n topology.NodeState, now time.Time) {
 }
 
 // read records a reading of a node that is part of the mesh, so its identity is certain.
-func (l *logEnds) read(n topology.NodeState, now time.Time) {
+func (l *walEnds) read(n topology.NodeState, now time.Time) {
 	if n.InRecovery {
 		return
 	}

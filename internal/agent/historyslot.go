@@ -12,7 +12,7 @@ import (
 )
 
 // historySlotStore implements keeper.TrailStore: it gives the keeper its access to the history slot.
-type trailStore struct {
+type historySlotStore struct {
 	engine  *engine.Engine
 	servers map[string]*postgres.Server
 	node    string
@@ -20,13 +20,13 @@ type trailStore struct {
 	table   *schedule.Table
 }
 
-func (s trailStore) Trail(ctx context.Context) (topology.Trail, error) {
+func (s historySlotStore) Trail(ctx context.Context) (topology.Trail, error) {
 	return s.engine.Trail(ctx, s.node)
 }
 
 // Troubled reports whether any node is down or needs healing. Refusals count too, because during a pause a node may be waiting
 // for its readmission without being fenced.
-func (s trailStore) Troubled() bool {
+func (s historySlotStore) Troubled() bool {
 	w := planner.World{Observation: s.view.observation()}
 	s.table.Inform(&w)
 	return len(w.Refused) > 0 || slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
@@ -34,22 +34,22 @@ func (s trailStore) Troubled() bool {
 	})
 }
 
-func (s trailStore) CreateHistory(ctx context.Context) error {
+func (s historySlotStore) CreateHistory(ctx context.Context) error {
 	return s.engine.CreateHistory(ctx, s.node)
 }
 
-func (s trailStore) DropHistory(ctx context.Context, slot string) error {
+func (s historySlotStore) DropHistory(ctx context.Context, slot string) error {
 	return s.engine.DropSlot(ctx, s.node, slot)
 }
 
-func (s trailStore) MarkHistory(ctx context.Context, m topology.Milestone) error {
+func (s historySlotStore) MarkHistory(ctx context.Context, m topology.Milestone) error {
 	return s.engine.MarkHistory(ctx, s.node, m)
 }
 
-func (s trailStore) SetFailover(ctx context.Context, slot string) error {
+func (s historySlotStore) SetFailover(ctx context.Context, slot string) error {
 	return s.servers[s.node].SetFailover(ctx, slot)
 }
 
-func (s trailStore) Standbys(ctx context.Context, peer string) (topology.Standbys, error) {
+func (s historySlotStore) Standbys(ctx context.Context, peer string) (topology.Standbys, error) {
 	return s.servers[peer].Standbys(ctx)
 }

@@ -10,12 +10,12 @@ import (
 
 // listenAddrs are the addresses at which the agent listens. They may differ from the addresses in the configuration file, which
 // are those that other hosts connect to.
-type places struct {
+type listenAddrs struct {
 	gossip, api, client, route listen.Place
 }
 
 // resolveListenAddrs determines the addresses to listen at, before any port is opened.
-func (a *Agent) openPlaces(ctx context.Context, _ Options) error {
+func (a *Agent) resolveListenAddrs(ctx context.Context, _ Options) error {
 	m := listen.Member{Name: a.node}
 	if a.self.Listen != "" {
 		var err error
@@ -27,10 +27,10 @@ func (a *Agent) openPlaces(ctx context.Context, _ Options) error {
 		to *listen.Place
 		of func(config.Witness) string
 	}{
-		{&a.places.gossip, func(w config.Witness) string { return w.Gossip }},
-		{&a.places.api, func(w config.Witness) string { return w.API }},
-		{&a.places.client, func(w config.Witness) string { return w.NATS.Client }},
-		{&a.places.route, func(w config.Witness) string { return w.NATS.Cluster }},
+		{&a.listenAddrs.gossip, func(w config.Witness) string { return w.Gossip }},
+		{&a.listenAddrs.api, func(w config.Witness) string { return w.API }},
+		{&a.listenAddrs.client, func(w config.Witness) string { return w.NATS.Client }},
+		{&a.listenAddrs.route, func(w config.Witness) string { return w.NATS.Cluster }},
 	} {
 		addr := p.of(a.self)
 		if addr == "" {
@@ -47,9 +47,9 @@ func (a *Agent) openPlaces(ctx context.Context, _ Options) error {
 			return err
 		}
 	}
-	if a.places.gossip.Widened {
+	if a.listenAddrs.gossip.Widened {
 		a.log.Warn("the agent's own name is a loopback address on this host, so it listens on all addresses",
-			"address", a.self.Gossip, "found_at", a.places.gossip.Reached,
+			"address", a.self.Gossip, "found_at", a.listenAddrs.gossip.Reached,
 			"remedy", "to listen on one address only, give the name that address in this host's /etc/hosts too")
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 )
 
 // nodesWithCurrentSchema returns the nodes whose schema has been read and lacks no change that Healer could apply to it.
-func inShape(q agreed.Question, d agreed.Decision) []string {
+func nodesWithCurrentSchema(q agreed.Question, d agreed.Decision) []string {
 	return slices.DeleteFunc(slices.Collect(maps.Keys(q.Now)), func(node string) bool {
 		return slices.ContainsFunc(d.Works, func(w agreed.Work) bool {
 			return slices.ContainsFunc(w.Lanes, func(l agreed.Lane) bool { return l.Node == node })
@@ -22,9 +22,9 @@ func inShape(q agreed.Question, d agreed.Decision) []string {
 // postponeReadmission delays the readmission of a node whose replication slots were dropped during its absence, until it has
 // received the schema changes that it missed. A readmission first bars the node, and a barred node gets no schema changes, so
 // its rows could not be compared.
-func (s *scheduler) awaitShapes(w planner.World, d planner.Decision) {
+func (s *scheduler) postponeReadmission(w planner.World, d planner.Decision) {
 	var ready []string
-	if nodes := s.inShape.Load(); nodes != nil {
+	if nodes := s.schemaCurrent.Load(); nodes != nil {
 		ready = *nodes
 	}
 	followers, _ := w.SchemaRoles()

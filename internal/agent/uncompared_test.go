@@ -33,7 +33,7 @@ func TestRowsThatAreLeftAreForTheNextRun(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			l := leftRows{}
+			l := uncomparedRows{}
 			l.keep(planner.Plan{Kind: c.kind, Node: "n1"}, workflow.Outcome{Outcome: c.out, Uncompared: make([]*keyset.Touched, c.left)})
 			if got := l.take(planner.Plan{Kind: planner.Recovery, Node: "n2"}); len(got) > 0 {
 				t.Errorf("the recovery of another node gets %d", len(got))

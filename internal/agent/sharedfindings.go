@@ -24,12 +24,12 @@ type sharedFindings struct {
 	// own has this agent's findings, keyed by the watch that made them.
 	own map[string][]topology.Finding
 	// published has the latest event of each agent, including this one.
-	told map[string]events.Findings
+	published map[string]events.Findings
 }
 
 func newSharedFindings(e *env, r *reporter) *sharedFindings {
 	return &sharedFindings{
-		cluster: e.cfg.Cluster, node: e.node, report: r.report, own: map[string][]topology.Finding{}, told: map[string]events.Findings{},
+		cluster: e.cfg.Cluster, node: e.node, report: r.report, own: map[string][]topology.Finding{}, published: map[string]events.Findings{},
 	}
 }
 
@@ -39,13 +39,13 @@ func (s *sharedFindings) from(watch string) func([]topology.Finding) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.own[watch] = found
-		s.tell(time.Now().UTC())
+		s.publish(time.Now().UTC())
 	}
 }
 
 // publish publishes this agent's findings if they have changed, or if a reminder is due.
-func (s *sharedFindings) tell(now time.Time) {
-	last, open := s.told[s.node], s.open()
+func (s *sharedFindings) publish(now time.Time) {
+	last, open := s.published[s.node], s.open()
 	if slices.Equal(open, last.Open) && (len(open) == 0 || now.Sub(last.At) < remindAfter) {
 		return
 	}
@@ -56,8 +56,8 @@ func (s *sharedFindings) tell(now time.Time) {
 	if len(open) < len(last.Open) && !slices.ContainsFunc(open, func(f topology.Finding) bool { return !slices.Contains(last.Open, f) }) {
 		kind = events.FindingCleared
 	}
-	s.told[s.node] = events.Findings{Open: open, At: now}
-	s.report(events.Fact{Cluster: s.cluster, Kind: kind, Node: s.node, Detail: []string{now.Format(time.RFC3339Nano)}}, s.told[s.node])
+	s.published[s.node] = events.Findings{Open: open, At: now}
+	s.report(events.Fact{Cluster: s.cluster, Kind: kind, Node: s.node, Detail: []string{now.Format(time.RFC3339Nano)}}, s.published[s.node])
 }
 
 func (s *sharedFindings) open() []topology.Finding {
@@ -77,8 +77,8 @@ func (s *sharedFindings) follow(e events.Event) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if data.At.After(s.told[e.Subject].At) {
-		s.told[e.Subject] = data
+	if data.At.After(s.published[e.Subject].At) {
+		s.published[e.Subject] = data
 	}
 }
 
@@ -87,7 +87,7 @@ func (s *sharedFindings) byNode() map[string][]topology.Finding {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := map[string][]topology.Finding{}
-	for node, last := range s.told {
+	for node, last := range s.published {
 		out[node] = last.Open
 	}
 	out[s.node] = s.open()

@@ -16,7 +16,7 @@ import (
 
 // schemaProgress is what the schemaSync loop last found. A handover reads it to wait until the primary's schema changes have
 // reached the other nodes.
-type carried struct {
+type schemaProgress struct {
 	mu sync.Mutex
 	// pending is true while there is a plan to apply a schema change. A refused plan does not count, because it waits for an
 	// operator.
@@ -28,8 +28,8 @@ type carried struct {
 }
 
 // noteProgress records the plans of a pass. If complete is false, more plans may follow, so changes count as pending.
-func (d *deployments) noteCarried(plans []schemachange.Planned, complete bool) {
-	c := &d.carried
+func (d *schemaSync) noteProgress(plans []schemachange.Planned, complete bool) {
+	c := &d.progress
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.passes++
@@ -44,7 +44,7 @@ func (d *deployments) noteCarried(plans []schemachange.Planned, complete bool) {
 	}
 }
 
-func (c *carried) read() (pending bool, signs map[string]string, passes int) {
+func (c *schemaProgress) read() (pending bool, signs map[string]string, passes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.pending, maps.Clone(c.signs), c.passes
@@ -52,12 +52,12 @@ func (c *carried) read() (pending bool, signs map[string]string, passes int) {
 
 // awaitSchemasReplicated waits until the current schemas of the given nodes have reached the other nodes, as far as agents
 // replicate them. It returns false if ctx ends first. It calls waiting each time that it has to wait.
-func (d *deployments) awaitCarried(ctx context.Context, nodes []string, waiting func()) bool {
+func (d *schemaSync) awaitSchemasReplicated(ctx context.Context, nodes []string, waiting func()) bool {
 	if d.cfg.Schema.Heal != config.HealSchema || d.witness {
 		return true
 	}
 	for began := time.Now(); ; {
-		pending, signs, passes := d.carried.read()
+		pending, signs, passes := d.progress.read()
 		if !pending && !d.changedSince(ctx, nodes, signs, passes > 0) {
 			return true
 		}
@@ -71,7 +71,7 @@ func (d *deployments) awaitCarried(ctx context.Context, nodes []string, waiting 
 
 // changedSince reports whether the schema of one of the nodes no longer has the hash in signs. It ignores nodes that take no
 // part in schema plans or are under maintenance, because their changes would never be applied elsewhere.
-func (d *deployments) changedSince(ctx context.Context, nodes []string, signs map[string]string, decided bool) bool {
+func (d *schemaSync) changedSince(ctx context.Context, nodes []string, signs map[string]string, decided bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
 	defer cancel()
 	changed, maintained := make([]bool, len(nodes)), d.orders.maintained()

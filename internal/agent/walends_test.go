@@ -35,7 +35,7 @@ func TestLogEnds(t *testing.T) {
 		"nothing":                    {topology.LogEnd{}, held},
 		"a position of nobody's log": {topology.LogEnd{Flushed: 120, At: time.Unix(11, 0)}, held},
 	} {
-		l := newLogEnds(map[string]topology.LogEnd{"n1": held})
+		l := newWALEnds(map[string]topology.LogEnd{"n1": held})
 		l.Hear("n1", c.reported)
 		if d := cmp.Diff(c.want, l.of("n1")); d != "" {
 			t.Errorf("%s (-want +held):\n%s", name, d)
@@ -45,7 +45,7 @@ func TestLogEnds(t *testing.T) {
 		"another server is part of the mesh": {Name: "n1", Identity: topology.Identity{SystemID: 8, Timeline: 1, StartedAt: 3}, Flushed: 5},
 		"so is one restored from a backup":   {Name: "n1", Identity: topology.Identity{SystemID: 7, Timeline: 1, StartedAt: 3}, Flushed: 5},
 	} {
-		l := newLogEnds(map[string]topology.LogEnd{"n1": held})
+		l := newWALEnds(map[string]topology.LogEnd{"n1": held})
 		l.read(n, time.Unix(20, 0))
 		l.Hear("n1", held) // another agent has not read it yet
 		if got := l.of("n1"); got.Identity != n.Identity || got.Flushed != 5 {
@@ -58,7 +58,7 @@ func TestLogEnds(t *testing.T) {
 func TestLogEndsInAnyOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		l, furthest := newLogEnds(nil), topology.LSN(0)
+		l, furthest := newWALEnds(nil), topology.LSN(0)
 		for _, lsn := range rapid.SliceOf(rapid.Uint64Range(1, 50)).Draw(t, "reported") {
 			furthest = max(furthest, topology.LSN(lsn))
 			l.Hear("n1", end(7, 1, 1, topology.LSN(lsn), rapid.Int64Range(0, 9).Draw(t, "at")))
