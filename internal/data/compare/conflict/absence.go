@@ -2,22 +2,24 @@ package conflict
 
 import "healer/internal/data/keyset"
 
-// Return says why the returned node of a fork has other rows than the survivors.
+// Return says why the rows of a fork's returned node differ from those of the survivors.
 type Return uint8
 
 const (
-	// NotAway is a node that may have lost transactions, such as a promoted standby.
+	// NotAway means that the node may have lost transactions, as a promoted standby may.
 	NotAway Return = iota
-	// Away is one that has lost nothing, and of whose transactions the Ledger knows exactly which it has not sent.
+	// Away means that the node was only disconnected. It has lost nothing, and the Ledger knows exactly which of its
+	// transactions it has not sent.
 	Away
-	// Deposed is one that has lost nothing, and was the primary. Its successor has gone on without what it had not sent.
+	// Deposed means that the node has lost nothing, but was the primary. Its successor has continued without the node's unsent
+	// transactions.
 	Deposed
 )
 
-// overruled reports whether nothing counts that only the returned node has. f may be nil.
+// overruled reports whether all changes that only the returned node has are to be discarded. f may be nil.
 func (f *Fork) overruled() bool { return f != nil && f.Return == Deposed && f.Merged.IsZero() }
 
-// afterDeposal is the verdict for a row of a deposed primary.
+// afterDeposal returns the verdict for a row of a deposed primary: the survivors' version wins.
 func (s Situation) afterDeposal() (d Verdict, found bool) {
 	if !s.Fork.overruled() {
 		return d, false
@@ -28,25 +30,27 @@ func (s Situation) afterDeposal() (d Verdict, found bool) {
 	return d, false
 }
 
-// afterAbsence is the verdict for a row of a node that was only away, unless d rests on the times of both sides' changes. It needs
-// no log of the survivors: what the node's own does not explain, they have done.
+// afterAbsence returns the verdict for a row of a node that was only disconnected, unless d is already based on the times of
+// both sides' changes. It does not need the survivors' WAL: any difference that the returned node's own WAL does not explain
+// was made by the survivors.
 func (s Situation) afterAbsence(d Verdict, own, theirs int) (_ Verdict, found bool) {
 	f, o, t := s.Fork, s.Versions[own], s.Versions[theirs]
-	if f.Return == NotAway || !f.reaches(Returned, o) {
+	if f.Return == NotAway || !f.walCovers(Returned, o) {
 		return d, false
 	}
 	unchanged := f.unchangedOnReturned(o) || !o.Present && (o.Absence == Unexplained || f.knew(Survivors, o))
 	switch {
 	case t.Present && unchanged && d.Winner != theirs:
-		return s.stands(theirs, OnlyChange), true
+		return s.keepVersion(theirs, OnlyChange), true
 	case t.Present && unchanged:
 		if d.Reason.Assumed() {
 			d.Reason = NotReceived
 		}
 		return d, true
 	case o.Present && !t.Present && t.Absence == Unexplained && !f.missed(Survivors, o.Inserted) && (unchanged || !o.Loaded):
-		// They have had the row. If the node has updated it meanwhile, this is what replication would have come to in either order.
-		return s.goes(keyset.Stamp{At: s.afterAll(), Author: s.Names[theirs]}, OnlyChange), true
+		// The survivors had the row and deleted it. Even if the returned node has updated it since, replication would have
+		// ended with the row deleted, in either order.
+		return s.deleteRow(keyset.Stamp{At: s.afterLastWrite(), Author: s.Names[theirs]}, OnlyChange), true
 	}
 	return d, false
 }

@@ -6,32 +6,30 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// BlockedInsert is a row on a survivor that blocks an INSERT from the provider.
+// BlockedInsert describes a row on a survivor (Node) that makes an INSERT from Provider fail with a duplicate key.
 type BlockedInsert struct {
 	Node, Provider string
 	Others         []string
-	// Insert is the provider's write that inserts the row.
+	// Insert is the stamp of the provider's INSERT.
 	Insert keyset.Stamp
-	// Local is the survivor's version, Remote the provider's present one. Had is set when
-	// the provider has had Local at any time, Contested when the lost node wrote the row after the
-	// insert.
+	// Local is the survivor's version, and Remote the provider's current one. Had is set if the provider has had Local at some
+	// time. Contested is set if the lost node wrote the row after the INSERT.
 	Local, Remote  Version
 	Had, Contested bool
 }
 
-// hadBefore reports whether the provider has had the survivor's older row before its INSERT, or has settled the conflict of
-// the two in place. Otherwise it got that row only after its own had gone or got another key: the two are different rows,
-// and for link healing to keep apart.
+// hadBefore reports whether the provider had the survivor's older row before its INSERT, or has resolved the conflict between
+// the two by an update in place. Otherwise the provider received that row only after its own was deleted or got another key.
+// The two are then different rows, and link healing must keep both.
 func (m BlockedInsert) hadBefore() bool {
-	if born := m.Remote.Inserted; born.At != 0 { // the last in its log, so none that came before the INSERT
+	if born := m.Remote.Inserted; born.At != 0 { // the last INSERT in its WAL, so not older than the blocked one
 		return m.Had && (born.Author == m.Provider || born.After(m.Local.Stamp))
 	}
 	return m.Had && m.Remote.Write() != m.Local.Write()
 }
 
-// YieldsToInsert reports whether the survivor's row may be deleted to let the INSERT
-// succeed, and the stamp for that deletion, which never wins against the version that
-// stands.
+// YieldsToInsert reports whether the survivor's row may be deleted so that the INSERT can succeed. It also returns the stamp
+// for that deletion, chosen so that the deletion never wins against the winning version.
 func (r Resolution) YieldsToInsert(m BlockedInsert, lost string) (as keyset.Stamp, yes bool) {
 	has := m.Local
 	if !has.known() || m.Contested {
@@ -40,7 +38,7 @@ func (r Resolution) YieldsToInsert(m BlockedInsert, lost string) (as keyset.Stam
 	first := Version{Present: true, Digest: "comes", Stamp: m.Insert}
 	names := []string{m.Node, m.Provider}
 	if m.Insert.After(has.Stamp) {
-		// The provider had this version and could still insert the row, so it had deleted it.
+		// The provider had this version and could still insert the row, so it must have deleted the version first.
 		if !m.hadBefore() {
 			return keyset.Stamp{}, false
 		}
@@ -49,14 +47,14 @@ func (r Resolution) YieldsToInsert(m BlockedInsert, lost string) (as keyset.Stam
 			Touch: &keyset.Row{Holders: []string{m.Provider}}, Watched: true,
 		}, m.Node, lost)
 	}
-	// The INSERT shows that the provider had no row at that time. So its own version,
-	// which a comparison has copied here early, was written later and will come again.
+	// The INSERT shows that the provider had no such row at that time. So the provider's version, which a comparison has
+	// copied here ahead of replication, was written later and will arrive again.
 	if has.Stamp.Author == m.Provider && has.Stamp != m.Insert {
 		return m.Insert, true
 	}
-	// The version is a change of the inserted row. The provider must have it or a later
-	// one, and a survivor must have written it: one written by the lost node would be
-	// taken for deleted. Under Stop no comparison would restore it.
+	// The survivor's version is an update of the inserted row. It may be deleted only if the provider has it or a later one,
+	// and a survivor wrote it: a version written by the lost node would afterwards count as deleted. Under Stop no comparison
+	// would restore it.
 	stands := m.Remote
 	switch {
 	case has.Stamp == m.Insert:
@@ -80,15 +78,13 @@ func (r Resolution) YieldsToInsert(m BlockedInsert, lost string) (as keyset.Stam
 	return m.Insert, true
 }
 
-// YieldsToUnique reports whether a survivor's row may be deleted or replaced because the
-// provider gives its unique value to another row, and how: it is deleted if the provider
-// has deleted it, else replaced by the version that has won. The caller has checked that
-// the provider has had the survivor's version.
+// YieldsToUnique reports whether a survivor's row may be deleted or replaced because the provider gives its unique value to
+// another row. The verdict says how: the row is deleted if the provider has deleted it, and otherwise replaced by the winning
+// version. The caller must have checked that the provider has had the survivor's version.
 //
-// Nothing is lost, and no comparison has to restore anything: if the survivor had
-// received all that the provider did to this row, it would not have this version. The row
-// stays if the provider still has that very version, because then the survivor is ahead,
-// or if the lost node wrote it later, because the gap brings that.
+// This loses nothing, and no comparison has to restore anything: had the survivor received all of the provider's changes to
+// this row, it would no longer have this version. The row is kept if the provider still has the same version, because the
+// survivor is then ahead. It is also kept if the lost node wrote it later, because replaying the gap brings that write.
 func (r Resolution) YieldsToUnique(s Situation, node, provider, lost string) (d Verdict, yes bool) {
 	at, from := slices.Index(s.Names, node), slices.Index(s.Names, provider)
 	if at < 0 || from < 0 || !s.Versions[at].known() {
@@ -99,8 +95,8 @@ func (r Resolution) YieldsToUnique(s Situation, node, provider, lost string) (d 
 		return Verdict{}, false
 	}
 	if !theirs.Present {
-		// The provider's log gives the value to another row, so the provider had deleted this one by
-		// then, and after it was written.
+		// The provider's WAL gives the value to another row, so the provider must have deleted this row by then, and after its
+		// last write.
 		shown := *s.Touch
 		shown.Deleted(keyset.Stamp{At: has.At + 1, Author: provider})
 		s.Touch = &shown
@@ -113,15 +109,14 @@ func (r Resolution) YieldsToUnique(s Situation, node, provider, lost string) (d 
 	return d, !later && !d.Reason.Undecided() && r.sameWithout(s, at, d, d.By)
 }
 
-// BlocksApply reports whether a survivor's row may block changes that it has still to
-// receive, because the row has been deleted or written again since. It returns the stamp for
-// its removal: that of the deletion or, if the row will come back, that of the version
-// removed, so that the survivor's log never shows a deletion that wins.
+// BlocksApply reports whether a survivor's row may be removed because it can block changes that the survivor has yet to
+// receive: the row has since been deleted or written again elsewhere. It also returns the stamp for the removal. That is the
+// stamp of the deletion or, if the row will arrive again, that of the removed version, so that the survivor's WAL never shows
+// a deletion that would win.
 //
-// Nothing is lost: either a later version exists, not written by the lost node, or the
-// row is deleted everywhere. And the decision must be the same without this version,
-// whether or not a log shows its removal. If the best version is the lost node's, no
-// survivor sends it again, so the row stays.
+// This loses nothing: either a later version exists that the lost node did not write, or the row is deleted everywhere. The
+// verdict must also be the same without this version, whether or not any WAL shows its removal. If the winning version is the
+// lost node's, the row is kept, because no survivor would send it again.
 func (r Resolution) BlocksApply(s Situation, node, lost string) (by keyset.Stamp, yes bool) {
 	at := slices.Index(s.Names, node)
 	has := s.Versions[at]
@@ -144,8 +139,8 @@ func (r Resolution) BlocksApply(s Situation, node, lost string) (by keyset.Stamp
 	return by, true
 }
 
-// sameWithout reports whether the decision remains the same after a survivor's version
-// was deleted by that write, whether or not that is known.
+// sameWithout reports whether the verdict is still d once the version at index at has been deleted with the stamp by, both if
+// the WAL shows that deletion and if it does not.
 func (r Resolution) sameWithout(s Situation, at int, d Verdict, by keyset.Stamp) bool {
 	s.Versions = slices.Clone(s.Versions)
 	for _, s.Versions[at] = range []Version{{}, {Absence: Logged, Stamp: by}} {

@@ -6,13 +6,14 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// claim ranks a write. The higher rank wins; in the same rank the later write, or the
-// earlier one if first is set.
+// claim is the priority of a write in a conflict. The higher rank wins. Within a rank the later write wins, or the earlier one
+// if first is set.
 type claim struct {
 	rank int
 	keyset.Stamp
 	first bool
-	// as is the write by whose time it is ranked: itself or, by so many places behind, one that has followed it.
+	// as is the stamp by which the write is ordered. Normally that is its own. If its clock contradicts the proved order, it
+	// is the stamp of a write that followed it, and behind says how many places behind that write it ranks. See inOrder.
 	as     keyset.Stamp
 	behind int
 }
@@ -37,8 +38,8 @@ func (r Resolution) claimOf(rank int, s keyset.Stamp) claim {
 	return claim{rank: rank, Stamp: s, as: s, first: r == FirstUpdateWins}
 }
 
-// beats compares two existing versions. If both come from the same write, the one whose
-// survivor has received more wins. One of an unknown time loses against all others.
+// beats reports whether version i wins against version j; both exist. If they come from the same write, the one whose node has
+// received more wins. A version without a known time loses against all others.
 func (r Resolution) beats(s Situation, i, j int) bool {
 	a, b := r.claim(s, i), r.claim(s, j)
 	switch x, y := s.received(i), s.received(j); {
@@ -51,15 +52,13 @@ func (r Resolution) beats(s Situation, i, j int) bool {
 	}
 }
 
-// received ranks a survivor by how much of the data in its version it must have received.
+// received ranks a survivor by how likely its version of the row is to have all the right values.
 //
-// An UPDATE is sent without the TOASTed values that it did not change
-// (src/backend/replication/pgoutput/pgoutput.c, LOGICALREP_COLUMN_UNCHANGED), and the
-// node that applies it keeps its own. On a laggard, which lacks the gap and skipped
-// changes of its rows, these values may be old: then one write, with one author and one
-// time, has different contents. The source has the gap and all that followed, as the lost
-// node does, so it ranks first. The author of the write is next: it has what it wrote,
-// but may have written it as a laggard.
+// An UPDATE is sent without the TOASTed values that it did not change (src/backend/replication/pgoutput/pgoutput.c,
+// LOGICALREP_COLUMN_UNCHANGED), and the subscriber keeps its own. A laggard lacks the gap and has skipped changes to the gap's
+// rows, so its values may be outdated. The same write, with the same stamp, then has different contents on different nodes. A
+// source has the gap and everything after it, so it ranks first. The origin of the write comes next: it has what it wrote, but
+// may have been a laggard at the time.
 func (s Situation) received(i int) (rank int) {
 	if slices.Contains(s.Sources, s.Names[i]) {
 		rank = 2
@@ -78,12 +77,11 @@ func (r Resolution) claim(s Situation, i int) claim {
 	return r.inOrder(s, r.claimOf(r.rank(s, v, home >= 0 && s.Versions[home].Write() == v), v))
 }
 
-// rank ranks a write by its author. home is set if the version still exists on its
-// author's own node.
+// rank ranks a write by its origin, according to the policy. home is set if the version still exists on its origin.
 //
-// Under ApplyRemote and FirstUpdateWins every survivor has overwritten its rows with F's
-// changes. So a survivor that still has its own version wrote it after it had F's change:
-// that is no conflict. Of other nodes' versions this is not known.
+// Under ApplyRemote and FirstUpdateWins every survivor has overwritten its rows with the lost node's changes. So a survivor
+// that still has its own version wrote it after applying the lost node's change, which is no conflict. For versions that came
+// from other nodes this is not known.
 func (r Resolution) rank(s Situation, by keyset.Stamp, home bool) int {
 	remote := s.InGap(by)
 	switch r.OrDefault() {
@@ -97,7 +95,7 @@ func (r Resolution) rank(s Situation, by keyset.Stamp, home bool) int {
 	case FirstUpdateWins:
 		switch {
 		case home && !remote:
-			return 2 // it was written over the first one
+			return 2 // it was written on top of the first write
 		case by.At != keyset.Unknown:
 			return 1
 		}
@@ -109,8 +107,8 @@ func (r Resolution) rank(s Situation, by keyset.Stamp, home bool) int {
 	return 0
 }
 
-// Prefers reports whether a write wins against that of another row with the same unique
-// value. The situation is that of the first row.
+// Prefers reports whether write wins against other, the last write of another row with the same unique value. s is the
+// situation of the first row.
 func (r Resolution) Prefers(s Situation, write, other keyset.Stamp) bool {
 	return r.claimOf(r.rank(s, write, false), write).beats(r.claimOf(r.rank(s, other, false), other))
 }

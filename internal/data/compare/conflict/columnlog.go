@@ -6,20 +6,24 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// ColumnLog is what one node's WAL shows of the columns of a row. It is given the row's writes in the order of that WAL.
+// ColumnLog records what one node's WAL shows about the individual columns of a row. Its methods must be called for the row's
+// writes in WAL order.
 //
-// Only the WAL of a write's own node shows which columns it has changed. An apply worker finds the row by its primary key
-// and stores all values that it was sent, so there the old row is the subscriber's, and not the one that the client saw.
+// Only the WAL of a write's origin shows which columns the write changed. An apply worker finds the row by its primary key and
+// stores all the values that it was sent, so the old row in a subscriber's WAL is the subscriber's, not the one that the
+// client saw.
 type ColumnLog struct {
-	// had has the latest write of each author, without repairs. It is replaced and never changed, because writes keep it.
+	// had holds the latest write from each origin, not counting repairs. The slice is replaced and never modified, because
+	// rowWrite values share it.
 	had []keyset.Stamp
 	// latest is the greatest commit timestamp.
 	latest int64
-	// repaired is the greatest one that a repair has borne. The row has come from that write, whatever the node had before.
+	// repaired is the greatest commit timestamp of a repair. The row derives from the write with that timestamp, whatever the
+	// node had before.
 	repaired int64
 	// changes has the last change of each column that was made on the node itself.
 	changes []columnChange
-	// whole is the node's own last write that says nothing of single columns; nil if there is none.
+	// whole is the node's last own write that does not show which columns it changed; nil if there is none.
 	whole *rowWrite
 }
 
@@ -29,11 +33,11 @@ type ColumnValue struct {
 	Value  []byte
 }
 
-// rowWrite is a write with those that its node had before.
+// rowWrite is a write, together with the writes that its node had seen before it.
 type rowWrite struct {
 	keyset.Stamp
 	had []keyset.Stamp
-	// repaired is, for a client's UPDATE, that of the log before it.
+	// repaired is, for a client's UPDATE, the value of ColumnLog.repaired just before it.
 	repaired int64
 	repair   bool
 }
@@ -43,7 +47,7 @@ type columnChange struct {
 	by *rowWrite
 }
 
-// Received notes a write that came from elsewhere.
+// Received records a write that was replicated from another node.
 func (l *ColumnLog) Received(by keyset.Stamp) {
 	if l.latest = max(l.latest, by.At); !covers(l.had, by) {
 		others := slices.DeleteFunc(slices.Clone(l.had), func(s keyset.Stamp) bool { return s.Author == by.Author })
@@ -51,24 +55,26 @@ func (l *ColumnLog) Received(by keyset.Stamp) {
 	}
 }
 
-// Updated notes an UPDATE of one of the node's clients, with the values that differ from those in the old row.
+// Updated records an UPDATE by one of the node's own clients. changed holds the values that differ from the old row.
 func (l *ColumnLog) Updated(by keyset.Stamp, changed []ColumnValue) {
 	l.set(&rowWrite{Stamp: by, had: l.had, repaired: l.repaired}, changed)
 	l.Received(by)
 }
 
-// Repaired notes that Healer has stored a row by a decision about all its columns, which no earlier change may undo.
+// Repaired records a repair that decided all columns of the row. No earlier change may override it.
 func (l *ColumnLog) Repaired(by keyset.Stamp, row []ColumnValue) {
 	l.set(&rowWrite{Stamp: by, had: l.had, repair: true}, row)
 	l.Followed(by)
 }
 
-// Followed notes a repair that only follows the last writes. It changes no column: it may have been made without some node's log.
+// Followed records a repair that only copied the last known writes. It counts as changing no column, because it may have been
+// made without the WAL of some node.
 func (l *ColumnLog) Followed(by keyset.Stamp) {
 	l.latest, l.repaired = max(l.latest, by.At), max(l.repaired, by.At)
 }
 
-// Replaced notes any other write of one of the node's clients: an INSERT, a DELETE, or an UPDATE without its old row.
+// Replaced records any other write by one of the node's own clients: an INSERT, a DELETE, or an UPDATE that was logged without
+// the old row.
 func (l *ColumnLog) Replaced(by keyset.Stamp) {
 	l.whole, l.changes = &rowWrite{Stamp: by, had: l.had}, nil
 	l.Received(by)
@@ -88,7 +94,7 @@ func (l *ColumnLog) find(column string) int {
 	return slices.IndexFunc(l.changes, func(c columnChange) bool { return c.Column == column })
 }
 
-// Clone returns a copy that later writes do not change. That of nil is the log of a row without a write.
+// Clone returns a copy that later writes do not affect. For a nil receiver it returns an empty log.
 func (l *ColumnLog) Clone() *ColumnLog {
 	if l == nil {
 		return &ColumnLog{}
@@ -101,7 +107,7 @@ func (l *ColumnLog) Clone() *ColumnLog {
 // Latest is the greatest commit timestamp among the writes.
 func (l *ColumnLog) Latest() int64 { return l.latest }
 
-// Size estimates the bytes that it takes.
+// Size estimates the log's memory use in bytes.
 func (l *ColumnLog) Size() int {
 	const ofRow, ofChange = 256, 96
 	size := ofRow
@@ -111,13 +117,14 @@ func (l *ColumnLog) Size() int {
 	return size
 }
 
-// covers reports whether a node that had these writes had that one: a link keeps the order of its author's writes.
+// covers reports whether a node that has seen the writes in had must also have seen w. Replication delivers the writes of one
+// origin in order.
 func covers(had []keyset.Stamp, w keyset.Stamp) bool {
 	return slices.ContainsFunc(had, func(s keyset.Stamp) bool { return s.Author == w.Author && s.At >= w.At })
 }
 
-// follows reports whether a write was made after another one. A repair bears the stamp of an earlier write, and need not
-// reach every node. But it comes after a barrier, so whatever its node did not have was written later.
+// follows reports whether w is proved to have been made after o. A repair carries the stamp of an earlier write, and may not
+// reach every node. But it is made after a barrier, so any write that its node had not seen was made later.
 func (w *rowWrite) follows(o *rowWrite) bool {
 	unseen := func(s keyset.Stamp) bool { return !covers(o.had, s) }
 	switch {

@@ -7,26 +7,29 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// Columns are the contents of a row in a table whose conflicts are settled by column.
+// Columns holds the contents of a row in a table whose conflicts are resolved by column.
 type Columns struct {
 	Names []string
-	// Altered has, for each column, when it was last altered on any node. A value from before may mean something else now.
+	// Altered holds, for each column, the time of its last ALTER on any node. An older value may have a different meaning now.
 	Altered []int64
-	// Values has the texts of each of the situation's versions; nil is NULL.
+	// Values holds the column values, as text, of each of the situation's versions; nil is NULL.
 	Values [][][]byte
 }
 
-// Merged is a row that has to be written although it is not the last version.
+// Merged is a row assembled from the columns of several versions, which has to be written to the nodes.
 type Merged struct {
-	// Verdict has the last version as its Winner, which may be among the Losers too. Its stamp is just after that version's:
-	// so it wins against all that it was made of, loses against every later write, and is the same whoever makes it.
+	// Verdict names the last version as its Winner, although that node may also be among the Losers. Its stamp is one
+	// microsecond after that version's. So the merged row wins against all versions that it was made from, loses against every
+	// later write, and is the same whichever agent makes it.
 	Verdict
 	Values [][]byte
 }
 
-// MergeColumns gives each column the value of the last write that changed it; the others keep those of the last version.
-// The nodes may be equal and yet have lost a change. It reports false where Decide has the last word: if the last version
-// has every change, if the row is deleted, and if the logs do not show enough.
+// MergeColumns gives each column the value from the last write that changed it. Other columns keep the value of the last
+// version. A change may have been lost even if all nodes are equal.
+//
+// It returns false if the verdict of Decide applies instead: when the last version already has every change, when the row is
+// deleted, or when the WAL does not show enough.
 func (r Resolution) MergeColumns(s Situation, c Columns) (Merged, bool) {
 	last, found := r.lastVersion(s)
 	if !found {
@@ -56,19 +59,20 @@ func (r Resolution) MergeColumns(s Situation, c Columns) (Merged, bool) {
 	return m, open || slices.Contains(m.Losers, last)
 }
 
-// MayMerge reports whether the verdict about a row is only that of the last update, which a merge may still correct.
+// MayMerge reports whether the verdict for a row only picks the last update, so that a merge by column may still correct it.
 func (r Resolution) MayMerge(s Situation) bool {
 	_, found := r.lastVersion(s)
 	return found
 }
 
-// lastVersion returns the version that the last update has left, if the row stays and nobody has chosen another one.
+// lastVersion returns the index of the version from the last update, provided that the row is not deleted and no operator has
+// chosen another version.
 func (r Resolution) lastVersion(s Situation) (last int, found bool) {
 	if r.OrDefault() != LastUpdateWins || s.Duplicate || s.Touch.LostClash != nil {
 		return 0, false
 	}
 	switch d := r.Decide(s); {
-	case d.Reason == SameWrite: // an UPDATE is sent without the TOAST values that it left alone
+	case d.Reason == SameWrite: // an UPDATE is sent without unchanged TOAST values
 		last = slices.IndexFunc(s.Versions, present)
 		for _, i := range where(s.Versions, present) {
 			if r.beats(s, i, last) {
@@ -83,7 +87,7 @@ func (r Resolution) lastVersion(s Situation) (last int, found bool) {
 	return last, s.Versions[last].known()
 }
 
-// lastChanges returns, by their places, the columns whose last change is proved, with its value.
+// lastChanges returns the value of each column whose last change is proved, by the column's position.
 func (s Situation) lastChanges(c Columns) (changed map[int][]byte, known bool) {
 	var since int64
 	for _, v := range s.Versions {
@@ -95,7 +99,7 @@ func (s Situation) lastChanges(c Columns) (changed map[int][]byte, known bool) {
 	changed = map[int][]byte{}
 	wholes := s.wholeWrites(since)
 	for at, name := range c.Names {
-		// A change that not every log reaches back to may have been followed by one that none shows.
+		// Ignore a change that is older than some node's retained WAL: a later change may exist that no WAL shows.
 		change, found := s.lastChange(name)
 		if !found || change.by.At < max(since, c.Altered[at]) {
 			continue
@@ -110,8 +114,8 @@ func (s Situation) lastChanges(c Columns) (changed map[int][]byte, known bool) {
 	return changed, true
 }
 
-// wholeWrites returns the last writes since a time that may have changed any column. These include all of authors whose own
-// log is not there.
+// wholeWrites returns the last writes since the given time that may have changed any column. They include every write from an
+// origin whose own WAL is not available.
 func (s Situation) wholeWrites(since int64) (all []*rowWrite) {
 	for _, v := range s.Versions {
 		if w := v.Columns.whole; w != nil && w.At >= since {
@@ -126,8 +130,9 @@ func (s Situation) wholeWrites(since int64) (all []*rowWrite) {
 	return all
 }
 
-// outlasts reports whether a change was made after all these writes. That is not known if it is only later by the clock: it
-// may then be a change of another row with the same key. A node that has got the row from a repair need not have had them.
+// outlasts reports whether the column change w was made after all of these whole-row writes. If w is later only by the clock,
+// that is not known: w may have changed a different row with the same key. A node that got the row from a repair need not have
+// seen the writes.
 func (w *rowWrite) outlasts(wholes []*rowWrite) (counts, known bool) {
 	known = true
 	for _, whole := range wholes {
@@ -142,7 +147,8 @@ func (w *rowWrite) outlasts(wholes []*rowWrite) (counts, known bool) {
 	return known, known
 }
 
-// lastChange returns the latest of those changes of a column that no other has followed.
+// lastChange returns the last change of a column: the latest by the clock, among those that no other change is proved to have
+// followed.
 func (s Situation) lastChange(column string) (last columnChange, found bool) {
 	var all []columnChange
 	for _, v := range s.Versions {
@@ -159,10 +165,11 @@ func (s Situation) lastChange(column string) (last columnChange, found bool) {
 	return last, found
 }
 
-// Refused is what stands in place of a merged row that a constraint refuses: the last version. If no other node needs it, it
-// is written over itself, so that the logs show the decision. Else the change would come back whenever the constraint allows.
+// Refused returns what to write when a constraint rejects the merged row: the last version. If no other node needs that
+// version, it is written over itself, so that the WAL records the decision. Otherwise the rejected change would come back as
+// soon as the constraint allowed it.
 func (m Merged) Refused(s Situation, c Columns) Merged {
-	d := s.stands(m.Winner, ByPolicy)
+	d := s.keepVersion(m.Winner, ByPolicy)
 	if len(d.Losers) == 0 {
 		d.Losers = []int{m.Winner}
 	}

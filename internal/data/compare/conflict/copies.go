@@ -5,18 +5,18 @@ import (
 	"strconv"
 )
 
-// Copies is how often a node has a row of a table without a key. There the digest of a version is that
-// number, and its stamp that of the latest copy.
+// Copies returns how many copies of a row the node has, in a table without a key. For such a table the Digest of a version is
+// that number, and its Stamp is that of the latest copy.
 func (v Version) Copies() int {
 	n, err := strconv.Atoi(v.Digest)
 	if err != nil {
-		return 0 // it has none
+		return 0 // the node has no copy
 	}
 	return n
 }
 
-// Count is Decide for a table without a key. All nodes get the largest number of copies or, if a
-// deletion is later than these, the smallest.
+// Count is Decide for a table without a key. All nodes get the largest number of copies that any node has or, if there is a
+// later deletion, the smallest.
 func Count(s Situation) Verdict { return s.orChosen(count) }
 
 func count(s Situation) Verdict {
@@ -31,11 +31,11 @@ func count(s Situation) Verdict {
 		return undecided(TimeUnknown)
 	case !deletion.After(most.Stamp):
 	case least.Present:
-		d := s.stands(slices.Index(s.Versions, least), ByDeletion)
+		d := s.keepVersion(slices.Index(s.Versions, least), ByDeletion)
 		d.By = *deletion
 		return d
 	default:
-		return s.goes(*deletion, ByDeletion)
+		return s.deleteRow(*deletion, ByDeletion)
 	}
 	if gone, ok := s.deletedApart(); ok {
 		return gone
@@ -44,5 +44,5 @@ func count(s Situation) Verdict {
 	if s.Watched || s.newSinceParting(most, least) {
 		why = NotReceived
 	}
-	return s.stands(slices.Index(s.Versions, most), why)
+	return s.keepVersion(slices.Index(s.Versions, most), why)
 }

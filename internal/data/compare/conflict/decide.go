@@ -6,46 +6,47 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// Situation is all that a decision about one row depends on.
+// Situation holds all the inputs to the decision about one row.
 type Situation struct {
 	// Versions are the row's versions on the nodes in Names.
 	Versions []Version
 	Names    []string
-	// Touch is what the sources' logs have shown of the row during a recovery. Watched is set if they
-	// were read from the beginning of the gap to a barrier, so that they have every deletion.
+	// Touch is what the sources' WAL showed about the row during a recovery. Watched is set if that WAL was read from the
+	// start of the gap up to a barrier, so that Touch includes every deletion.
 	Touch   *keyset.Row
 	Watched bool
-	// Lost are the lost nodes with the commit timestamps of their gaps.
+	// Lost holds, for each lost node, the range of commit timestamps in its gap.
 	Lost map[string]keyset.Span
 	// Sources are the survivors that had the gap before the others.
 	Sources []string
-	// Partings say up to when nodes had the same rows.
+	// Partings say up to what time certain nodes had the same rows.
 	Partings []Parting
-	// Fork is set if the row has two histories. Lots then has, for a row without a key, each node's copies by the
-	// transactions that stored them.
+	// Fork is set if the row has two histories. For a row without a key, Lots then holds each node's copies, grouped by the
+	// transaction that stored them.
 	Fork *Fork
 	Lots [][]Version
 	// Duplicate is set if live nodes have inserted different rows with this key.
 	Duplicate bool
-	// Strict leaves undecided what only an assumption would decide.
+	// Strict leaves a row undecided if deciding it would take an assumption.
 	Strict bool
-	// Source is a node whose version stands in any case, Prefer one whose version stands where there is
-	// no evidence.
+	// Source names a node whose version always wins. Prefer names a node whose version wins when there is no evidence.
 	Source, Prefer string
-	// Kept is set if Source follows from the choice of a side of the fork. If that is empty, the row goes.
+	// Kept is set if Source results from an operator's choice of one side of the fork. If Source is then empty, the row is
+	// deleted.
 	Kept bool
 }
 
-// Decide determines how a row that differs becomes equal. The result does not depend on the order of the
-// nodes, so it is the same whichever agent decides.
+// Decide chooses the version that all nodes get for a row that differs. The result does not depend on the order of the nodes,
+// so every agent reaches the same verdict.
 //
-// A write or a deletion wins only if its time is known, and every version that it replaces is either
-// known to be older, or has a known time and loses by the policy. That a node lacks the row is no
-// evidence of anything. A write that is proved to have followed another is the later one, whatever their
-// times are. Different rows with one number of a sequence are undecided, also if a node is preferred.
-func (r Resolution) Decide(s Situation) Verdict { return s.orChosen(r.weigh) }
+// A write or deletion wins only if its time is known, and if every version that it replaces is either known to be older or has
+// a known time and loses under the policy. That a node lacks the row is not evidence by itself. A write that is proved to have
+// followed another is the later one, whatever the timestamps say. Different rows that got the same number from a sequence stay
+// undecided, even if Prefer is set.
+func (r Resolution) Decide(s Situation) Verdict { return s.orChosen(r.decideByHistory) }
 
-// Settled reports whether the decision needs no time of a write or deletion from the nodes' logs. See also Disputed.
+// Settled reports whether the row can be decided without looking up the time of a write or deletion in the nodes' WAL. See
+// also Disputed.
 func (r Resolution) Settled(s Situation) bool {
 	undated := slices.ContainsFunc(s.Versions, func(v Version) bool { return v.Present && !v.Dated() })
 	switch d := r.onEvidence(s); {
@@ -58,25 +59,25 @@ func (r Resolution) Settled(s Situation) bool {
 	}
 }
 
-// orChosen applies what the operator has said to a decision.
-func (s Situation) orChosen(weigh func(Situation) Verdict) Verdict {
+// orChosen returns the verdict of decide, unless an operator's choice or the Strict option overrides it.
+func (s Situation) orChosen(decide func(Situation) Verdict) Verdict {
 	switch at := slices.Index(s.Names, s.Source); {
 	case at >= 0 && s.Kept:
 		return s.chosen(at, KeptSide)
 	case at >= 0:
 		return s.chosen(at, Chosen)
 	case s.Kept:
-		return s.goes(keyset.Stamp{At: s.afterAll()}, KeptSide)
+		return s.deleteRow(keyset.Stamp{At: s.afterLastWrite()}, KeptSide)
 	}
 	if d, found := s.afterDeposal(); found {
 		return d
 	}
-	if _, shared := s.SharedNumber(); shared && !s.Duplicate { // link healing has asked about its duplicates
+	if _, shared := s.SharedNumber(); shared && !s.Duplicate { // link healing has already asked about a Duplicate
 		return undecided(SharedSequence)
 	}
-	d := weigh(s)
+	d := decide(s)
 	switch at := slices.Index(s.Names, s.Prefer); {
-	case at >= 0 && (d.Reason.Undecided() || d.Reason.Assumed() && s.Fork == nil): // else one side would lose all its new rows
+	case at >= 0 && (d.Reason.Undecided() || d.Reason.Assumed() && s.Fork == nil): // in a fork, one side would lose all its new rows
 		return s.chosen(at, Chosen)
 	case !s.Strict || !d.Reason.Assumed():
 		return d
@@ -87,24 +88,24 @@ func (s Situation) orChosen(weigh func(Situation) Verdict) Verdict {
 	}
 }
 
-// chosen lets one node's version win, or the absence of the row there.
+// chosen returns the verdict that all nodes follow the node at index at: they get its version, or delete the row if it has none.
 func (s Situation) chosen(at int, why Reason) Verdict {
 	if s.Versions[at].Present {
-		return s.stands(at, why)
+		return s.keepVersion(at, why)
 	}
-	return s.goes(keyset.Stamp{At: s.afterAll(), Author: s.Names[at]}, why)
+	return s.deleteRow(keyset.Stamp{At: s.afterLastWrite(), Author: s.Names[at]}, why)
 }
 
-// afterAll is a time just after the last known write among the versions.
-func (s Situation) afterAll() (at int64) {
+// afterLastWrite returns a time just after the last known write of any version.
+func (s Situation) afterLastWrite() (at int64) {
 	for _, v := range s.Versions {
 		at = max(at, v.Write().At)
 	}
 	return at + 1
 }
 
-// weigh decides by the times of writes and deletions, and then by when the nodes parted.
-func (r Resolution) weigh(s Situation) Verdict {
+// decideByHistory decides by the times of writes and deletions, and then by what is known about when the nodes diverged.
+func (r Resolution) decideByHistory(s Situation) Verdict {
 	d := r.onEvidence(s)
 	if s.Fork != nil && s.Fork.Merged.IsZero() {
 		return s.forked(d)
@@ -122,10 +123,10 @@ func (r Resolution) weigh(s Situation) Verdict {
 }
 
 func (r Resolution) onEvidence(s Situation) Verdict {
-	// A write that has lost its unique value to another row loses against all others.
+	// A version that has lost its unique value to another row loses against all other versions.
 	standing := where(s.Versions, func(v Version) bool { return v.Present && !s.Touch.Beaten(v.Write()) })
 	if len(standing) == 0 {
-		return s.goes(s.Touch.LostClash.To, UniqueValue)
+		return s.deleteRow(s.Touch.LostClash.To, UniqueValue)
 	}
 	best := standing[0]
 	for _, i := range standing[1:] {
@@ -135,7 +136,7 @@ func (r Resolution) onEvidence(s Situation) Verdict {
 	}
 	winner := s.Versions[best]
 	deletion, deleted := r.deletion(s)
-	if deleted = deleted && (!winner.Dated() || deletion.beats(r.claim(s, best)) || s.wentWithParent(winner, deletion.Stamp)); deleted {
+	if deleted = deleted && (!winner.Dated() || deletion.beats(r.claim(s, best)) || s.deletedWithParent(winner, deletion.Stamp)); deleted {
 		winner = Version{Stamp: deletion.Stamp}
 	} else {
 		winner.Stamp = winner.Write()
@@ -145,35 +146,35 @@ func (r Resolution) onEvidence(s Situation) Verdict {
 		return undecided(TimeUnknown)
 	}
 	if deleted {
-		return s.goes(deletion.Stamp, ByDeletion)
+		return s.deleteRow(deletion.Stamp, ByDeletion)
 	}
 	why := s.why(best, rivals)
 	if why.Undecided() {
 		return undecided(why)
 	}
-	return s.stands(best, why)
+	return s.keepVersion(best, why)
 }
 
-// OverridesDeletion reports whether a version stands although a log shows a deletion of the row. The caller then has to
-// find out whether it is an Orphan.
+// OverridesDeletion reports whether a version wins although some node's WAL shows a deletion of the row. The caller must then
+// find out whether that version is an Orphan.
 func (r Resolution) OverridesDeletion(s Situation) bool {
 	_, deleted := r.deletion(s)
 	return deleted && r.Decide(s).Winner >= 0
 }
 
-// wentWithParent reports whether a deletion stands against a later update, because the row's parent is gone too. To
-// keep the row would break a foreign key that PostgreSQL alone, which applies every deletion, would have left whole.
-func (s Situation) wentWithParent(winner Version, deletion keyset.Stamp) bool {
+// deletedWithParent reports whether a deletion wins against a later update because the row's parent was deleted too. Keeping
+// the row would violate a foreign key that plain replication, which applies every deletion, would have left intact.
+func (s Situation) deletedWithParent(winner Version, deletion keyset.Stamp) bool {
 	return !winner.Inserted.After(deletion) && !slices.ContainsFunc(s.Versions, func(v Version) bool { return v.Present && !v.Orphan })
 }
 
-// deletion returns the strongest deletion that a log shows, if a node lacks the row.
+// deletion returns the highest-ranking deletion that any WAL shows, provided that some node lacks the row.
 func (r Resolution) deletion(s Situation) (best claim, found bool) {
 	consider := func(by keyset.Stamp) {
 		switch at := slices.Index(s.Names, by.Author); {
 		case at < 0:
 		case s.Duplicate && s.Versions[at].Present:
-			return // that node has deleted one of the two rows, and got the other afterwards
+			return // that node deleted one of the two rows, and received the other afterwards
 		case s.Versions[at].Stamp == by && s.deletedOwnRow(at):
 			return
 		}
@@ -186,14 +187,14 @@ func (r Resolution) deletion(s Situation) (best claim, found bool) {
 		if !v.Present && s.Touch.Tombstone != nil {
 			consider(*s.Touch.Tombstone)
 		}
-		if v.Absence == Logged && !s.Touch.Beaten(v.Stamp) { // a change of the key that has lost deletes nothing
+		if v.Absence == Logged && !s.Touch.Beaten(v.Stamp) { // a key change that lost its conflict is no deletion
 			consider(v.Stamp)
 		}
 	}
 	return best, found
 }
 
-// why returns the weakest of the reasons for which the best version replaces the others.
+// why returns the weakest of the reasons for which the best version replaces each of the others.
 func (s Situation) why(best int, rivals []int) Reason {
 	var all []Reason
 	for _, i := range rivals {
@@ -210,7 +211,7 @@ func (s Situation) why(best int, rivals []int) Reason {
 	return UniqueValue
 }
 
-// replaces says why the best version may replace another one.
+// replaces returns the reason why the best version may replace version i.
 func (s Situation) replaces(best, i int) Reason {
 	switch a, b := s.Versions[best], s.Versions[i]; {
 	case a.Write() != b.Write():
@@ -222,14 +223,14 @@ func (s Situation) replaces(best, i int) Reason {
 	}
 }
 
-// restores says why the best version may be put on a node that lacks the row.
+// restores returns the reason why the best version may be inserted on node i, which lacks the row.
 func (s Situation) restores(best, i int) Reason {
 	switch row, lack := s.Versions[best], s.Versions[i]; {
 	case lack.Absence == Unlogged:
 		return DeletionUnknown
 	case lack.Absence == Logged:
 		return ByPolicy
-	case row.Dated() && lack.logs(row.Stamp.At), slices.Contains(s.Touch.Taken, s.Names[i]), s.newSinceParting(row, lack):
+	case row.Dated() && lack.walSince(row.Stamp.At), slices.Contains(s.Touch.Taken, s.Names[i]), s.newSinceParting(row, lack):
 		return NotReceived
 	case s.had(i, row.Write()), !row.Dated() && slices.Contains(s.Sources, s.Names[i]): // the gap may have deleted it
 		return DeletionUnknown
@@ -240,14 +241,14 @@ func (s Situation) restores(best, i int) Reason {
 	}
 }
 
-// had reports whether a survivor must have had a write of a gap, and nothing explains why it lacks the
-// row now: either the gap inserted the row, or the survivor is a source whose log has the write.
+// had reports whether survivor i must have applied a write of a gap, although nothing explains why it lacks the row now. That
+// is so if the gap inserted the row, or if the survivor is a source whose WAL contains the write.
 func (s Situation) had(i int, write keyset.Stamp) bool {
 	return s.InGap(write) && s.Touch.Tombstone == nil && s.Touch.LostClash == nil &&
 		(s.Touch.Inserted || slices.Contains(s.Touch.Holders, s.Names[i]))
 }
 
-// InGap reports whether a write is one of a lost node's gap.
+// InGap reports whether a write belongs to the gap of a lost node.
 func (s Situation) InGap(write keyset.Stamp) bool {
 	gap, lost := s.Lost[write.Author]
 	return lost && write.At >= gap.First && write.At <= gap.Last

@@ -1,25 +1,27 @@
 package conflict
 
-// Rival is one of two rows with the same key or unique value, as it is now.
+// Rival is the current state of one of two rows that have the same key or unique value.
 type Rival struct {
 	Version
 	// Kept is set if an operator has chosen this row.
 	Kept bool
-	// Referrer is a table with rows that reference it; empty if there is none.
+	// Referrer names a table that has rows which reference this row; empty if there is none.
 	Referrer string
-	// Vanishes is set if no row has its key once it has lost.
+	// Vanishes is set if no row would have this row's key any more if it lost.
 	Vanishes bool
-	// Shared is set if the two have got their key from a sequence.
+	// Shared is set if the two rows got their key from a sequence.
 	Shared SharedNumber
 }
 
-// OneThing is why a row is saved that has given way to one that is the same thing, or has got that row for its parent.
+// OneThing is the reason recorded for a saved row when two duplicates that describe the same thing are combined. It applies to
+// the row that was removed, and to the child rows that now reference the other one.
 const OneThing Reason = "merged"
 
-// Deferred is why a row is left out that stays on its provider, and is decided later.
+// Deferred is the reason recorded for a row that a subscriber skips. The row remains on its provider, and the duplicate is
+// resolved later.
 const Deferred Reason = "deferred"
 
-// Question is why a person has to choose between two rows.
+// Question is the reason why an operator has to choose between two rows.
 type Question string
 
 // The questions.
@@ -30,9 +32,9 @@ const (
 	AskReferenced Question = "referenced"
 )
 
-// Duel decides between two rows that live nodes have written. Each is remote for the other's node, so the
-// only policy that gives the same result on both is that the later write wins. The result does not depend
-// on the order of a and b.
+// Duel decides which of two duplicate rows, written on live nodes, is kept. Each row is remote from the point of view of the
+// other's node, so "the later write wins" is the only policy that gives the same result on both. The result does not depend on
+// the order of a and b.
 func (r Resolution) Duel(a, b Rival) (aWins bool, why Reason, ask Question) {
 	switch why = ByPolicy; {
 	case a.Kept != b.Kept:
@@ -50,14 +52,14 @@ func (r Resolution) Duel(a, b Rival) (aWins bool, why Reason, ask Question) {
 	if aWins {
 		loser = b
 	}
-	// An operator may give rows another parent, but not leave them without one.
+	// An operator's choice may give child rows another parent, but may not leave them without one.
 	if loser.Referrer != "" && (why != Chosen || loser.Vanishes) {
 		ask = AskReferenced
 	}
 	return aWins, why, ask
 }
 
-// later reports whether the version is known to be written after another.
+// later reports whether v is known to have been written after o.
 func (v Version) later(o Version) bool {
 	return v.Dated() && (o.before(v.Stamp.At) || o.Dated() && v.Stamp.After(o.Stamp))
 }

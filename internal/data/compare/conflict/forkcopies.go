@@ -6,25 +6,26 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// Tally is a number of copies that no node need have: both sides of a fork may have added some.
+// Tally is the number of copies that all nodes are to have of a row without a key. It may be more than any node has now,
+// because both sides of a fork may have added copies.
 type Tally struct {
 	Copies int
-	// From has, for each Side, its last write of a copy that the other side has missed. Copies are added under
-	// that stamp, by which a later comparison knows them.
+	// From holds, for each Side, its last write of a copy that the other side has missed. Copies are added with that stamp, so
+	// that a later comparison recognises them.
 	From [2]keyset.Stamp
 }
 
-// stock has the copies of a row on one side of a fork.
-type stock struct {
-	// all counts them, own those that the other side has missed, given those that came from it since.
+// sideCopies counts the copies of a row on one side of a fork.
+type sideCopies struct {
+	// all is the total. own are those that the other side has missed, and given those received from the other side since the fork.
 	all, own, given int
 	last            keyset.Stamp
-	// doubtful is set if the other side may not have had all of the rest.
+	// doubtful is set if the other side may never have had some of the remaining copies.
 	doubtful bool
 }
 
-// stock sorts the copies of a side; each of the lots was stored by one transaction.
-func (f *Fork) stock(side Side, lots []Version) (s stock) {
+// sideCopies classifies the copies on one side. Each element of lots is the copies stored by one transaction.
+func (f *Fork) sideCopies(side Side, lots []Version) (s sideCopies) {
 	for _, lot := range lots {
 		s.all += lot.Copies()
 		switch {
@@ -37,14 +38,14 @@ func (f *Fork) stock(side Side, lots []Version) (s stock) {
 		case !f.knew(side.Other(), lot):
 			s.doubtful = true
 		case side == Survivors && f.Merged.IsZero() && !f.Lacks.IsZero() && !lot.before(f.complete(Returned)):
-			s.doubtful = true // an UPDATE, perhaps, of a row that the returned node had missed
+			s.doubtful = true // possibly an UPDATE of a row that the returned node had missed
 		}
 	}
 	return s
 }
 
-// countForked gives both sides the copies that either has added, and of their common ones those that neither has
-// deleted. The result is the same once one side or both have been repaired.
+// countForked gives both sides the copies that either has added, plus those of their common copies that neither has deleted.
+// The result stays the same after one side or both have been repaired.
 func countForked(s Situation) Verdict {
 	f, at := s.Fork, [2]int{slices.Index(s.Names, s.Fork.Node), -1}
 	for i, v := range s.Versions {
@@ -52,10 +53,10 @@ func countForked(s Situation) Verdict {
 			at[Survivors] = i
 		}
 	}
-	o, t := f.stock(Returned, s.Lots[at[Returned]]), f.stock(Survivors, s.Lots[at[Survivors]])
-	// What one side has stored by a repair, or has outside its ledger, looks like its own on both.
-	twins := f.twins(s.Lots[at[Returned]], s.Lots[at[Survivors]])
-	o.own, t.own = o.own-twins, t.own-twins
+	o, t := f.sideCopies(Returned, s.Lots[at[Returned]]), f.sideCopies(Survivors, s.Lots[at[Survivors]])
+	// Copies that a repair has stored, or that the ledger does not cover, look on both sides as if that side had added them.
+	copiesOnBothSides := f.copiesOnBothSides(s.Lots[at[Returned]], s.Lots[at[Survivors]])
+	o.own, t.own = o.own-copiesOnBothSides, t.own-copiesOnBothSides
 	ours, theirs := o.all-o.own-min(o.given, t.own), t.all-t.own-min(t.given, o.own)
 	common, why := min(ours, theirs), OnlyChange
 	switch {
@@ -63,7 +64,7 @@ func countForked(s Situation) Verdict {
 		common, why = max(ours, theirs), NotReceived
 	case ours > theirs && o.doubtful, theirs > ours && t.doubtful:
 		common, why = max(ours, theirs), AssumedMissing
-	case !f.Merged.IsZero(), f.reaches(Survivors, s.Versions[at[Survivors]]), ours > theirs && f.Return != NotAway:
+	case !f.Merged.IsZero(), f.walCovers(Survivors, s.Versions[at[Survivors]]), ours > theirs && f.Return != NotAway:
 	case ours > theirs:
 		why = AssumedChange
 	default:
@@ -71,17 +72,18 @@ func countForked(s Situation) Verdict {
 	}
 	copies := common + o.own + t.own
 	if o.own == 0 || t.own == 0 {
-		copies = min(copies, max(o.all, t.all)) // an initial copy of the table has brought rows without their stamps
+		copies = min(copies, max(o.all, t.all)) // an initial table copy has brought rows without their stamps
 	}
 	return s.tally(Tally{Copies: copies, From: [2]keyset.Stamp{o.last, t.last}}, why)
 }
 
-// onlyInserted reports whether the log of a version's node shows that its side has removed no row since both were equal.
+// onlyInserted reports whether the WAL of v's node shows that its side has removed no row of the table since the two sides
+// were last equal.
 func (f *Fork) onlyInserted(side Side, v Version) bool {
 	return v.InsertsSince != 0 && v.InsertsSince <= max(f.complete(side.Other()), keyset.MicrosOrUnknown(f.Merged))
 }
 
-// ConfirmLots is Confirm for the copies of a row on each node.
+// ConfirmLots is Confirm for a row without a key. lots holds each node's copies, grouped by the transaction that stored them.
 func ConfirmLots(lots [][]Version) {
 	nodes := map[keyset.Stamp][]int{}
 	for at, all := range lots {
@@ -100,8 +102,8 @@ func ConfirmLots(lots [][]Version) {
 	}
 }
 
-// twins counts the copies that both sides have of a transaction which each seems to have missed.
-func (f *Fork) twins(ours, theirs []Version) (n int) {
+// copiesOnBothSides counts the copies that both sides have from transactions which, according to the ledger, both have missed.
+func (f *Fork) copiesOnBothSides(ours, theirs []Version) (n int) {
 	left := map[keyset.Stamp]int{}
 	for _, lot := range ours {
 		if lot.Dated() && f.missed(Returned, lot.Stamp) && f.missed(Survivors, lot.Stamp) {
@@ -116,10 +118,11 @@ func (f *Fork) twins(ours, theirs []Version) (n int) {
 	return n
 }
 
-// tally is the verdict for a number of copies. Its winner is a node that has as many, or else any that has the row.
+// tally returns the verdict that all nodes get t.Copies copies. The winner is a node that already has that many or, failing
+// that, any node that has the row.
 func (s Situation) tally(t Tally, why Reason) Verdict {
 	d := Verdict{
-		Winner: -1, By: keyset.Stamp{At: max(s.afterAll(), s.Fork.complete(Returned))}, Reason: why, Tally: &t,
+		Winner: -1, By: keyset.Stamp{At: max(s.afterLastWrite(), s.Fork.complete(Returned))}, Reason: why, Tally: &t,
 		Losers: where(s.Versions, func(v Version) bool { return v.Copies() != t.Copies }),
 	}
 	for i, v := range s.Versions {

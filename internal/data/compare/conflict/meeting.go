@@ -2,30 +2,30 @@ package conflict
 
 import "healer/internal/data/keyset"
 
-// Meeting is what becomes of a change of a gap that finds a row on the laggard.
+// Meeting is the outcome when a replayed change finds an existing row on the target.
 type Meeting uint8
 
 const (
-	// Follows is no conflict: the change was made on top of the row.
+	// Follows means that there is no conflict: the change was made on top of that row.
 	Follows Meeting = iota
 	// Overwrites is a conflict that the change wins.
 	Overwrites
-	// Yields is one that the row wins.
+	// Yields is a conflict that the existing row wins.
 	Yields
 	// Stops is a conflict under the policy Stop.
 	Stops
 )
 
-// Meets decides between a change of a gap and the laggard's row.
+// Meets decides between a replayed change and the row that the target already has.
 //
-// Only a write that is shown to be one holds a change back. Over a row of an unknown time the change is
-// applied, as PostgreSQL itself would have done. If that row was later after all, it has reached the source,
-// and the comparison brings it back. A row without any commit timestamp is the usual one in a table that is
-// seldom written, and no conflict for an UPDATE or DELETE.
+// A change is skipped only if the row's stamp is known to be that of a real write. If the row's time is unknown, the change is
+// applied, as PostgreSQL itself would do. Should that row have been the later one after all, it has also reached the source,
+// and the comparison restores it from there. Rows without any commit timestamp are normal in a table that is rarely written,
+// and do not conflict with an UPDATE or DELETE.
 func (r Resolution) Meets(insert bool, change keyset.Stamp, row Version) (Meeting, Reason) {
 	timeless := row.Stamp.At == keyset.Unknown && row.Dating == Exact
 	older := timeless || row.before(change.At) || row.Dated() && change.After(row.Stamp)
-	// A promoted standby may give out a key a second time, so an INSERT does not follow from its author's earlier row.
+	// A promoted standby may use a key a second time, so an INSERT is not a successor of an earlier row from the same origin.
 	again := insert && row.Dated() && row.Stamp.At < change.At
 	switch {
 	case row.Write().Author == change.Author && !again, !insert && older:
@@ -41,7 +41,8 @@ func (r Resolution) Meets(insert bool, change keyset.Stamp, row Version) (Meetin
 	}
 }
 
-// overwrites applies the policy to a conflict. A row that is only known to be older yields.
+// overwrites reports whether the change wins the conflict under the policy. It always wins against a row whose exact time is
+// unknown.
 func (r Resolution) overwrites(insert bool, change keyset.Stamp, row Version) bool {
 	switch {
 	case !row.Dated(), r == ApplyRemote, r == FirstUpdateWins && !insert:

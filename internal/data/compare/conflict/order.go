@@ -6,30 +6,31 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// RowLog is what one node's WAL shows of a row that several nodes have written, or one node while its clock went back.
+// RowLog is what one node's WAL shows about the order of a row's writes. It exists for rows that several nodes have written,
+// or that one node wrote while its clock went backwards.
 type RowLog struct {
-	// Writers are the authors of its changes.
+	// Writers are the origins of the row's changes.
 	Writers []string
 	Order   []Precedence
 }
 
-// Precedence says that the author of Later had Earlier when it wrote or deleted the row. Either its own WAL has the two
-// in that order, or both are its own, and another node has received them in that order.
+// Precedence is proof that the origin of Later had already seen Earlier when it wrote or deleted the row. Either the origin's
+// own WAL has the two in that order, or it made both writes and another node received them in that order.
 type Precedence struct {
 	Earlier, Later keyset.Stamp
-	// ByInsert is set if all that is known is that Earlier inserted the row which Later has changed. That proves the
-	// order only if the key has never had another row.
+	// ByInsert is set if the only evidence is that Earlier inserted the row which Later changed. That proves the order only if
+	// no other row has ever had the key.
 	ByInsert bool
 }
 
-// precedences are those of all nodes' logs that are proof.
+// precedences returns the precedences from all nodes' WAL that count as proof.
 func (s Situation) precedences() (out []Precedence) {
 	for _, v := range s.Versions {
 		if v.Log == nil {
 			continue
 		}
 		for _, p := range v.Log.Order {
-			// An author that is here has a log of its own, which knows better.
+			// If the origin is among the compared nodes, its own WAL is better evidence than ByInsert.
 			if !p.ByInsert || !slices.Contains(s.Names, p.Later.Author) && s.onlyRow(p.Earlier) {
 				out = append(out, p)
 			}
@@ -38,15 +39,15 @@ func (s Situation) precedences() (out []Precedence) {
 	return out
 }
 
-// onlyRow reports whether no log knows of a row with the key but the one that this write inserted.
+// onlyRow reports whether the row that this write inserted is the only one with its key in any node's WAL.
 func (s Situation) onlyRow(insert keyset.Stamp) bool {
 	return !slices.ContainsFunc(s.Versions, func(v Version) bool {
 		return v.Reinserted || v.Inserted.At != 0 && v.Inserted != insert
 	})
 }
 
-// followers returns the writes that are proved to have followed one, directly or through others; none if the logs
-// contradict each other.
+// followers returns the writes that are proved to have followed write, directly or transitively. It returns none if the nodes'
+// WAL is contradictory.
 func (s Situation) followers(write keyset.Stamp) []keyset.Stamp {
 	proofs := s.precedences()
 	if len(proofs) == 0 || write.Author == "" {
@@ -72,16 +73,17 @@ func (s Situation) followers(write keyset.Stamp) []keyset.Stamp {
 	return found[1:]
 }
 
-// earlierOfOneAuthor reports whether one node has made both writes, a before b. Its clock says so, unless that is known
-// to have gone back far enough for a to be the later one.
+// earlierOfOneAuthor reports whether a and b have the same origin, and a came first. The origin's clock is trusted, unless it
+// is known to have gone back so far that a could be the later write.
 func earlierOfOneAuthor(a, b keyset.Stamp, proofs []Precedence) bool {
 	return a.Author == b.Author && a.At < b.At && !slices.ContainsFunc(proofs, func(p Precedence) bool {
 		return p.Earlier.Author == a.Author && p.Later.Author == a.Author && p.Later.At <= a.At && b.At <= p.Earlier.At
 	})
 }
 
-// inOrder lowers the claim of a write whose clock puts it after one that has followed it, to just behind the first of
-// those. So claims still have one order, in which the writes that nothing has followed keep their places.
+// inOrder corrects the claim of a write whose timestamp is later than that of a write proved to have followed it. The claim is
+// moved to just behind the earliest such follower. Claims thus remain totally ordered, and writes without followers keep their
+// places.
 func (r Resolution) inOrder(s Situation, c claim) claim {
 	followers := s.followers(c.Stamp)
 	first := c.Stamp
@@ -100,8 +102,9 @@ func (r Resolution) inOrder(s Situation, c claim) claim {
 	return c
 }
 
-// Disputed reports whether the logs of all nodes have to be read, although the times decide: a write that would lose may
-// have followed the winner, or be of another row. Neither is so if a node that has had that write has the winner now.
+// Disputed reports whether the WAL of all nodes must be read even though the timestamps give a verdict. That is needed if a
+// losing write may have followed the winner, or may belong to a different row. Neither is possible if a node that had the
+// losing write now has the winner.
 func (r Resolution) Disputed(s Situation) bool {
 	if s.Source != "" || Equal(s.Versions) {
 		return false
@@ -121,7 +124,7 @@ func (r Resolution) Disputed(s Situation) bool {
 	})
 }
 
-// movedOn reports whether a node that has had a write is none of the verdict's losers.
+// movedOn reports whether some node that has had the write is not among the verdict's losers.
 func (s Situation) movedOn(write keyset.Stamp, d Verdict) bool {
 	for i, name := range s.Names {
 		had := name == write.Author || s.InGap(write) && slices.Contains(s.Touch.Holders, name)

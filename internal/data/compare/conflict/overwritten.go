@@ -6,11 +6,12 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// Overwritten reports whether a write that no node has any more is the last of the row. That takes three
-// writers, of which each node applies one of the earlier ones last, or two that have both inserted the row. The logs must
-// show that all nodes mean the same row, and that no write has followed this one, as one may have whose clock is behind.
+// Overwritten reports whether a write that no node has any more is nevertheless the row's last write. This can happen with
+// three writers, if each node applies one of the earlier writes last, or with two writers that both inserted the row. The WAL
+// must show that all nodes mean the same row, and that no write followed this one, as a write from a node with a slow clock
+// may have.
 func (s Situation) Overwritten(write keyset.Stamp) bool {
-	doubtful := func(v Version) bool { return !v.known() || !write.After(v.Stamp) || !v.logs(v.Stamp.At) }
+	doubtful := func(v Version) bool { return !v.known() || !write.After(v.Stamp) || !v.walSince(v.Stamp.At) }
 	missed := func(v Version) bool {
 		return slices.ContainsFunc(s.Versions, v.missedInsertOf) || v.Log == nil || !slices.Contains(v.Log.Writers, write.Author)
 	}
@@ -18,14 +19,14 @@ func (s Situation) Overwritten(write keyset.Stamp) bool {
 		(!slices.ContainsFunc(s.Versions, missed) || s.upserted(write))
 }
 
-// missedInsertOf reports whether the node's log lacks the INSERT that another has. The logs begin at different times, so
-// one that has none and begins after it has missed nothing.
+// missedInsertOf reports whether the WAL of v's node lacks the INSERT that the WAL of o's node has. Nodes retain WAL from
+// different times, so WAL that starts after the INSERT and has no INSERT of its own does not count as lacking it.
 func (v Version) missedInsertOf(o Version) bool {
-	return o.Inserted.At != 0 && v.Inserted != o.Inserted && (v.Inserted.At != 0 || v.logs(o.Inserted.At))
+	return o.Inserted.At != 0 && v.Inserted != o.Inserted && (v.Inserted.At != 0 || v.walSince(o.Inserted.At))
 }
 
-// upserted reports whether several nodes have inserted the row before a write, and none has deleted it. The healing of
-// their links has made it one row, and may have left that write out along with its INSERT.
+// upserted reports whether several nodes inserted the row before this write, and none has deleted it. Link healing has then
+// combined the inserts into one row, and may have skipped the write together with its INSERT.
 func (s Situation) upserted(write keyset.Stamp) bool {
 	several := false
 	for _, v := range s.Versions {
@@ -37,21 +38,22 @@ func (s Situation) upserted(write keyset.Stamp) bool {
 	return several
 }
 
-// atOnce is how far apart two writes may be, in microseconds, that count as made at the same time.
-const atOnce = 60_000_000
+// concurrentWithin is the greatest distance, in microseconds, between two writes that count as concurrent.
+const concurrentWithin = 60_000_000
 
-// Routine reports whether a verdict only puts writes in order that the nodes have applied in different orders: what it
-// replaces has come by replication, from another node than the winner. And the two were written at about the same time,
-// or the winner's own node has overwritten it with the older one.
+// Routine reports whether a verdict only resolves an ordinary conflict, in which the nodes applied the same writes in
+// different orders. Every replaced version must have arrived by replication, from another origin than the winner's. In
+// addition, either the writes were made at about the same time, or the winner's own origin has overwritten it with the older
+// write.
 //
-// It is not so after a write that bypassed replication, a skipped transaction or a restore: what these leave must not
-// spread without a limit.
+// A difference caused by a write that bypassed replication, a skipped transaction or a restore is not routine. Such repairs
+// stay subject to the size limit, so that the damage cannot spread to all nodes.
 func (s Situation) Routine(d Verdict) bool {
 	by := d.By
 	switch {
 	case by.Author == "" || s.Fork != nil:
 		return false
-	case d.Reason == ByColumn, d.Reason == ByPolicy && d.Winner == len(s.Versions): // only the logs had the row
+	case d.Reason == ByColumn, d.Reason == ByPolicy && d.Winner == len(s.Versions): // the row exists only in the WAL
 		return !slices.ContainsFunc(s.Versions, func(v Version) bool { return v.Present && !v.known() })
 	case d.Reason != ByPolicy && d.Reason != ByDeletion:
 		return false
@@ -63,7 +65,7 @@ func (s Situation) Routine(d Verdict) bool {
 		case !v.known() || v.Stamp.Author == by.Author || v.Stamp.Author == s.Names[i]:
 			return false
 		default:
-			overtaken, near = overtaken || s.Names[i] == by.Author, near && max(by.At-v.Stamp.At, v.Stamp.At-by.At) <= atOnce
+			overtaken, near = overtaken || s.Names[i] == by.Author, near && max(by.At-v.Stamp.At, v.Stamp.At-by.At) <= concurrentWithin
 		}
 	}
 	return overtaken || near

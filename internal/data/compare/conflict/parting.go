@@ -6,25 +6,25 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// Parting is what a caller knows where a log is gone: Holder has had every row that was written before
-// At, and since then changes of Author that the others lack. So if the others' version is older, the
-// difference is one of these changes.
+// Parting is what the caller knows about a time for which the WAL is gone. Holder had every row written before At, and has
+// since received changes from Author that the other nodes lack. So if their version is older than At, the difference is one of
+// those changes.
 type Parting struct {
 	Holder, Author string
-	// At is touch.Unknown if Holder has had the rows whenever they were written or, if there are Times,
-	// which are sorted, those that were written then.
+	// If At is keyset.Unknown, Holder had the rows regardless of when they were written or, if Times is set, the rows written
+	// at those times. Times is sorted.
 	At    int64
 	Times []int64
-	// Forked is when the nodes really parted, if At is earlier out of caution. Logs have to reach back to it.
+	// Forked is when the nodes really diverged, if At was set earlier to be safe. The WAL must go back to Forked.
 	Forked int64
-	// Of restricts it to rows that this node wrote last, All to rows that all these nodes have as Holder
-	// does.
+	// Of restricts the parting to rows last written by that node. All restricts it to rows on which all of these nodes agree
+	// with Holder.
 	Of  string
 	All []string
 }
 
-// explains returns the index of the holder if it has had every version that differs from its own, and
-// whether the logs of their nodes confirm that.
+// explains reports whether the holder has had every version that differs from its own, and returns the holder's index. why is
+// OnlyChange if the WAL of the other nodes confirms this, and otherwise AssumedChange.
 func (p Parting) explains(s Situation) (holder int, why Reason, ok bool) {
 	if holder = slices.Index(s.Names, p.Holder); holder < 0 {
 		return 0, "", false
@@ -41,7 +41,7 @@ func (p Parting) explains(s Situation) (holder int, why Reason, ok bool) {
 		if !p.covers(s.Versions[i]) || p.refuted(own, s.Versions[i]) {
 			return 0, "", false
 		}
-		if !s.Versions[i].logs(max(p.At, p.Forked)) {
+		if !s.Versions[i].walSince(max(p.At, p.Forked)) {
 			why = AssumedChange
 		}
 	}
@@ -61,27 +61,27 @@ func (p Parting) covers(v Version) bool {
 	}
 }
 
-// refuted reports whether the holder's own log knows better why it lacks a row: it never got it or, where
-// the parting has no time, lost it by a deletion of which the time is known.
+// refuted reports whether the holder's own WAL has a better explanation for why it lacks the row: it never received the row
+// or, if the parting has no time, the row was removed by a deletion whose time is known.
 func (p Parting) refuted(own, row Version) bool {
 	if own.Absence == Logged {
 		return p.At == keyset.Unknown
 	}
-	return !own.Present && own.Absence == Unexplained && row.Dated() && own.logs(row.Stamp.At)
+	return !own.Present && own.Absence == Unexplained && row.Dated() && own.walSince(row.Stamp.At)
 }
 
-// deletedApart is the verdict for a row that a node has had and lacks.
+// deletedApart returns the verdict to delete a row that, according to a Parting, a node once had and now lacks.
 func (s Situation) deletedApart() (d Verdict, found bool) {
 	for _, p := range s.Partings {
 		if i, why, ok := p.explains(s); ok && !s.Versions[i].Present && d.Reason != OnlyChange {
-			d, found = s.goes(keyset.Stamp{At: max(p.At, s.afterAll()), Author: p.Author}, why), true
+			d, found = s.deleteRow(keyset.Stamp{At: max(p.At, s.afterLastWrite()), Author: p.Author}, why), true
 		}
 	}
 	return d, found
 }
 
-// writtenApart is the verdict for versions whose order is not known: one stands if it alone may have
-// been written since the nodes parted.
+// writtenApart decides between versions whose order is unknown. A version wins if it is the only one that can have been
+// written since the nodes diverged.
 func (s Situation) writtenApart() Verdict {
 	d := undecided(TimeUnknown)
 	for _, p := range s.Partings {
@@ -92,14 +92,14 @@ func (s Situation) writtenApart() Verdict {
 		if d.Winner >= 0 && s.Versions[d.Winner].differs(s.Versions[i]) {
 			return undecided(TimeUnknown)
 		}
-		d = s.stands(i, why)
+		d = s.keepVersion(i, why)
 	}
 	return d
 }
 
-// newSinceParting reports whether a node lacks a row because that was written after the nodes had parted.
+// newSinceParting reports whether a node lacks a row because the row was written after the nodes diverged.
 func (s Situation) newSinceParting(row, lack Version) bool {
 	return slices.ContainsFunc(s.Partings, func(p Parting) bool {
-		return p.At != keyset.Unknown && !row.before(p.At) && (row.Dated() || lack.logs(max(p.At, p.Forked)))
+		return p.At != keyset.Unknown && !row.before(p.At) && (row.Dated() || lack.walSince(max(p.At, p.Forked)))
 	})
 }

@@ -2,16 +2,16 @@ package conflict
 
 import "healer/internal/data/keyset"
 
-// Resolution decides between two writes of one row that were made without knowledge of
-// each other. A change of F conflicts on T
-//   - as an INSERT with a row that another node wrote last: F had no such row;
-//   - as an UPDATE or DELETE with a row that another node wrote later (with equal commit
-//     timestamps, a node with a greater name): F had not received that write. A row that
-//     another node wrote earlier is no conflict: F has overwritten it;
-//   - as an UPDATE with a row that does not exist.
+// Resolution is the policy that decides between two writes of one row that were made without knowledge of each other. A change
+// that is replayed from a lost origin conflicts on the target in these cases:
+//   - An INSERT finds a row that another node wrote last: the origin had no such row.
+//   - An UPDATE or DELETE finds a row that another node wrote later (or, with equal commit timestamps, a node with a greater
+//     name): the origin had not received that write. A row that another node wrote earlier is no conflict, because the origin
+//     has overwritten it.
+//   - An UPDATE finds no row.
 //
-// The DELETE of a row that does not exist is counted too, but both sides agree. decide
-// applies the same policies to what differs after the gap has been applied.
+// A DELETE that finds no row is counted too, although both sides agree. Decide applies the same policies to rows that still
+// differ after the gap has been replayed.
 type Resolution string
 
 // The resolutions.
@@ -19,20 +19,18 @@ const (
 	// LastUpdateWins keeps the write with the later commit timestamp, and if they are
 	// equal, that of the node with the greater name. It is the default, also for "".
 	LastUpdateWins Resolution = "last_update_wins"
-	// ApplyRemote prefers the lost node's writes, except to a survivor's write that was
-	// made over them.
+	// ApplyRemote prefers the lost node's writes, unless a survivor has written on top of them.
 	ApplyRemote Resolution = "apply_remote"
 	// KeepLocal prefers the survivors' writes to the lost node's.
 	KeepLocal Resolution = "keep_local"
-	// FirstUpdateWins keeps the write with the earlier commit timestamp, except to a
-	// survivor's write that was made over it.
+	// FirstUpdateWins keeps the write with the earlier commit timestamp, unless a survivor has written on top of it.
 	FirstUpdateWins Resolution = "first_update_wins"
-	// Stop resolves nothing. A conflict is a permanent Fault "conflict_stopped", before
-	// its transaction is committed, and so is a difference that remains in the end.
+	// Stop resolves nothing. A conflict raises the permanent Fault "conflict_stopped" before its transaction is committed, and
+	// so does a row that still differs after the replay.
 	Stop Resolution = "stop"
 )
 
-// OrDefault is the resolution that counts.
+// OrDefault returns r, or LastUpdateWins if r is empty.
 func (r Resolution) OrDefault() Resolution {
 	if r == "" {
 		return LastUpdateWins
@@ -40,7 +38,7 @@ func (r Resolution) OrDefault() Resolution {
 	return r
 }
 
-// Wins reports whether F's write wins against another row with the same unique value.
+// Wins reports whether a replayed write wins against another row with the same unique value.
 func (r Resolution) Wins(write, other keyset.Stamp) bool {
 	switch r.OrDefault() {
 	case ApplyRemote:

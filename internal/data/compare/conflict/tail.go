@@ -2,7 +2,7 @@ package conflict
 
 import "healer/internal/data/keyset"
 
-// Obstacle says why a transaction that a deposed primary had not sent is left out; it is empty if nothing is against it.
+// Obstacle is the reason why an unsent transaction of a deposed primary is not applied; empty if it can be applied.
 type Obstacle string
 
 // The obstacles.
@@ -17,22 +17,23 @@ const (
 	Refused       Obstacle = "the primary refuses it"
 )
 
-// The most that one such transaction may change. Its rows stay locked on the primary until it commits.
+// The limits on the size of one such transaction. Its rows stay locked on the primary until it commits.
 const (
 	mostTailChanges = 5000
 	mostTailBytes   = 16 << 20
 )
 
-// Tail decides which of the transactions that a deposed primary had not sent still count. They are judged in the order of
-// their commits, and the first obstacle leaves out all the rest: no log shows what a transaction has read.
+// Tail decides which unsent transactions of a deposed primary can still be applied. They are judged in commit order. After the
+// first obstacle all later ones are discarded too, because the WAL does not show what a transaction has read, and so what it
+// depends on.
 type Tail struct {
 	// Node is the deposed primary.
 	Node string
-	// Since is the commit timestamp of the earliest write that Node may not have had when it was deposed.
+	// Since is the commit timestamp of the earliest write that Node may not have received when it was deposed.
 	Since int64
 }
 
-// TailTransaction is what is known of one of them.
+// TailTransaction describes one unsent transaction.
 type TailTransaction struct {
 	Changes, Bytes int
 	Truncates      bool
@@ -44,13 +45,14 @@ type TailTransaction struct {
 
 // TailRow is a row that a transaction writes.
 type TailRow struct {
-	// Existed is set if the transaction found the row, and did not make it.
+	// Existed is set if the row existed before the transaction.
 	Existed bool
-	// Now is the row on the primary, with its bare commit timestamp: a rewrite of the table counts as a write.
+	// Now is the row on the current primary. Its stamp is the raw commit timestamp, so a table rewrite counts as a write.
 	Now Version
 }
 
-// Judge returns what is against the transaction. That stays so whatever else becomes known of it.
+// Judge returns the obstacle to applying the transaction, if there is one. Further information about the transaction can never
+// remove an obstacle.
 func (t Tail) Judge(tx TailTransaction) Obstacle {
 	switch {
 	case tx.Truncates:
@@ -68,7 +70,7 @@ func (t Tail) Judge(tx TailTransaction) Obstacle {
 	return ""
 }
 
-// unseen reports whether the deposed primary may not have had a write. One without a timestamp is frozen, and so old.
+// unseen reports whether the deposed primary may have missed a write. A row without a timestamp is frozen, and therefore old.
 func (t Tail) unseen(write keyset.Stamp) bool {
 	return write.At != keyset.Unknown && write.Author != t.Node && write.At >= t.Since
 }

@@ -9,37 +9,37 @@ import (
 // Version is a row on one node, or its absence there.
 type Version struct {
 	Present bool
-	// Digest identifies the contents, Xmin the version on its server.
+	// Digest identifies the row's contents. Xmin identifies the row version on its server.
 	Digest, Xmin string
-	// Tuple is where the server has it.
+	// Tuple says where the server stores the row.
 	Tuple Tuple
-	// Stamp is the last write of the row as far as Dating vouches for it, or what Absence says.
+	// Stamp is the row's last write; Dating says how reliable it is. For a missing row, see Absence.
 	Stamp   keyset.Stamp
 	Dating  Dating
 	Absence Absence
-	// LogSince is a time from which the node's log has every change of the table; 0 if none is known.
+	// LogSince is the time from which the node's WAL contains every change to the table; 0 if it is unknown.
 	LogSince int64
-	// Inserted is the last INSERT of the key in that log or, with Moved, the UPDATE that gave it to the row; zero if
-	// the log has neither. Reinserted is set if the log shows that another row had the key before.
+	// Inserted is the last INSERT of the key in that WAL or, if Moved is set, the UPDATE that gave the row this key. It is
+	// zero if the WAL has neither. Reinserted is set if the WAL shows that another row had the key before.
 	Inserted          keyset.Stamp
 	Moved, Reinserted bool
-	// InsertsSince is, for a row without a key, a time from which that log has only INSERTs of its table; 0 if none is known.
+	// InsertsSince is, for a table without a key, the time from which that WAL has only INSERTs for the table; 0 if it is unknown.
 	InsertsSince int64
 	// Wrapped is set if the stamp is Unconfirmed only because transaction ids have wrapped around.
 	Wrapped bool
-	// Rewritten is set if the table was rewritten after the write, which may have converted values.
-	// Partial is set if the write left TOAST values as they were.
-	// Loaded is set if the node itself stored the row before it replicated the table.
+	// Rewritten is set if the table was rewritten after the write, which may have converted values. Partial is set if the
+	// write left TOAST values unchanged. Loaded is set if the node stored the row itself before it began to replicate the
+	// table.
 	Rewritten, Partial, Loaded bool
-	// RewrittenAt is the commit time of another node's transaction that has rewritten the table. It may also have written the row.
+	// RewrittenAt is the commit time of a transaction from another node that rewrote the table, and may also have written the row.
 	RewrittenAt int64
-	// Log is what the node's log shows of the order of the row's writes; nil if it shows nothing.
+	// Log is what the node's WAL shows about the order of the row's writes; nil if it shows nothing.
 	Log *RowLog
-	// Columns is what it shows of the row's columns from ColumnsSince on; nil unless the table is merged by column.
+	// Columns is what that WAL shows about the row's columns since ColumnsSince; nil unless the table is merged by column.
 	Columns      *ColumnLog
 	ColumnsSince int64
-	// Sequence names the sequence of a key column if, on this node, it has passed the row's number. InSeries is set if the
-	// number is also in its present residue class.
+	// Sequence names the sequence of a key column if, on this node, it has advanced past the row's number. InSeries is set if
+	// the sequence can also have produced that number with its current increment and offset.
 	Sequence string
 	InSeries bool
 	// Orphan is set if the node lacks a parent of the row, and no row there references it. See OverridesDeletion.
@@ -49,30 +49,30 @@ type Version struct {
 // Tuple names the table or partition that stores a version, and the transaction that stored it.
 type Tuple struct{ Relation, XID uint32 }
 
-// Dating says what the stamp of a row is worth. A commit timestamp is that of the transaction which
-// stored the row: that may also be a table rewrite or a restore, or, once transaction ids have wrapped
-// around, an unrelated one. All of these are later than the write.
+// Dating says how reliable the stamp of a row is. A row's commit timestamp is that of the transaction that stored it. Instead
+// of a real write, that may be a table rewrite, a restore or, after transaction ID wraparound, an unrelated transaction. All
+// of these are later than the real write.
 type Dating uint8
 
 const (
-	// Exact is the stamp of the row's last real write.
+	// Exact means that the stamp is that of the row's last real write.
 	Exact Dating = iota
-	// Unconfirmed is Exact if another node has the same stamp, which only replication can bring about.
-	// Otherwise it is AtLatest.
+	// Unconfirmed becomes Exact if another node has the same stamp, which only replication can cause. Until then it counts as
+	// AtLatest.
 	Unconfirmed
-	// AtLatest means that the last write was no later. With touch.Unknown it may have been at any time.
+	// AtLatest means that the stamp is only an upper bound for the last write. If the time is keyset.Unknown, there is no bound.
 	AtLatest
 )
 
-// Absence is what a node's log says of a row that the node lacks.
+// Absence is what a node's WAL shows about a row that the node lacks.
 type Absence uint8
 
 const (
-	// Unexplained means that the log was not read, or has no change of the row.
+	// Unexplained means that the WAL was not read, or contains no change to the row.
 	Unexplained Absence = iota
-	// Logged means that the last change is a deletion, which the version's Stamp is of.
+	// Logged means that the last change in the WAL is a deletion. The version's Stamp is that of the deletion.
 	Logged
-	// Unlogged means that the last change is a write: the row went in a way that the log does not show.
+	// Unlogged means that the last change in the WAL is a write, so the row was removed in a way that the WAL does not show.
 	Unlogged
 )
 
@@ -81,7 +81,7 @@ func Equal(versions []Version) bool {
 	return !slices.ContainsFunc(versions, versions[0].differs)
 }
 
-// Confirm makes those stamps exact that two nodes have.
+// Confirm marks a stamp as exact if two nodes have it.
 func Confirm(versions []Version) {
 	for i, v := range versions {
 		for j, o := range versions {
@@ -92,8 +92,8 @@ func Confirm(versions []Version) {
 	}
 }
 
-// ConfirmNew makes the stamps of a row exact that is in a table which has just been made. If versions differ whose key a
-// sequence may have given, they may be different rows, and no time decides between those.
+// ConfirmNew marks the stamps of a row in a newly created table as exact. It does nothing if the versions differ and their key
+// may come from a sequence: they may then be different rows, between which timestamps must not decide.
 func ConfirmNew(versions []Version) {
 	if slices.ContainsFunc(versions, func(v Version) bool {
 		return v.Sequence != "" && slices.ContainsFunc(versions, func(o Version) bool { return o.Present && o.differs(v) })
@@ -110,7 +110,7 @@ func ConfirmNew(versions []Version) {
 // Dated reports whether the row exists, and it is known when it was written.
 func (v Version) Dated() bool { return v.Present && v.Dating == Exact && v.Stamp.At != keyset.Unknown }
 
-// Write is the row's last write; of an unknown time and author unless it is Dated.
+// Write returns the stamp of the row's last write. Time and origin are unknown unless the version is Dated.
 func (v Version) Write() keyset.Stamp {
 	if !v.Dated() {
 		return keyset.Stamp{At: keyset.Unknown}
@@ -126,13 +126,13 @@ func (v Version) ChangedAfter(at int64) bool {
 	return (v.Dated() || v.Absence == Logged) && v.Stamp.At > at
 }
 
-// before reports whether the row was last written before that time. An unknown time is not an old one.
+// before reports whether the row is known to have been last written before that time. It is false if the time is unknown.
 func (v Version) before(at int64) bool { return v.Stamp.At != keyset.Unknown && v.Stamp.At < at }
 
-// logs reports whether the node's log has every change from that time on.
-func (v Version) logs(at int64) bool { return v.LogSince != 0 && v.LogSince <= at }
+// walSince reports whether the node's WAL contains every change from that time on.
+func (v Version) walSince(at int64) bool { return v.LogSince != 0 && v.LogSince <= at }
 
-// known reports whether the row exists, with a known author and time.
+// known reports whether the row exists, and the origin and time of its last write are known.
 func (v Version) known() bool { return v.Dated() && v.Stamp.Author != "" }
 
 func (v Version) differs(o Version) bool { return v.Present != o.Present || v.Digest != o.Digest }

@@ -14,17 +14,17 @@ import (
 	"healer/topology"
 )
 
-// mostColumnBytes limits what a History keeps of the changes of single columns.
+// mostColumnBytes limits the memory that a History uses for changes to individual columns.
 const mostColumnBytes = 64 << 20
 
-// columnHistory has the changes of single columns in one table, by the hash of the key.
+// columnHistory holds the changes to individual columns in one table, by the hash of the row's key.
 type columnHistory struct {
 	rows map[uint64]*conflict.ColumnLog
-	// since is the time before which some may be left out.
+	// since is the time from which the changes are complete.
 	since int64
 }
 
-// ByColumn returns the tables whose conflicts are settled by column, and of which the node logs whole old rows.
+// ByColumn returns the tables whose conflicts are resolved by column, and that have a key and REPLICA IDENTITY FULL on this node.
 func (n Node) ByColumn(ctx context.Context) (tables []topology.TableName, err error) {
 	if n.History == nil {
 		return nil, nil
@@ -38,7 +38,7 @@ func (n Node) ByColumn(ctx context.Context) (tables []topology.TableName, err er
 	return tables, err
 }
 
-// watchColumns finds the tables that are merged by column, before more of the log is read.
+// watchColumns looks up the tables that are merged by column. It is called before more WAL is read.
 func (h *History) watchColumns(ctx context.Context, conn *pgconn.PgConn) error {
 	listed, err := schema.ReadListed(ctx, conn, h.byColumn)
 	for _, l := range listed {
@@ -52,20 +52,20 @@ func (h *History) watchColumns(ctx context.Context, conn *pgconn.PgConn) error {
 	return err
 }
 
-// tell adds the log of a row to its version. c may be nil.
-func (c *columnHistory) tell(row uint64, v *conflict.Version) {
+// addTo copies the column log of a row into its version. c may be nil.
+func (c *columnHistory) addTo(row uint64, v *conflict.Version) {
 	if c != nil {
 		v.Columns, v.ColumnsSince = c.rows[row].Clone(), c.since
 	}
 }
 
-// recordColumns notes what the current transaction has done to a row. old is nil unless the log has all of the row as it
-// was under that key, now is nil if the key is gone.
+// recordColumns records what the current transaction did to the columns of a row. old is nil unless the WAL has the whole old
+// row with the same key. now is nil if no row has the key any more.
 func (r *reader) recordColumns(t *tableHistory, row uint64, old, now wal.Tuple) {
 	if t.columns == nil {
 		return
 	}
-	if r.tx.at == 0 { // nothing shows what it has followed
+	if r.tx.at == 0 { // without a commit time it cannot be ordered
 		r.forgetColumns(t.columns, r.latest)
 		return
 	}
@@ -95,7 +95,7 @@ func (r *reader) recordColumns(t *tableHistory, row uint64, old, now wal.Tuple) 
 	}
 }
 
-// valuesOf copies the wanted values of a new row. A TOAST value that was left alone is only in the old one.
+// valuesOf copies the wanted values of the new row. An unchanged TOAST value is taken from the old row.
 func valuesOf(rel *wal.Relation, old, now wal.Tuple, wanted func(int) bool) (out []conflict.ColumnValue) {
 	for i, d := range now {
 		if d.Kind == wal.DatumUnchanged && old != nil {
@@ -113,7 +113,7 @@ func valuesOf(rel *wal.Relation, old, now wal.Tuple, wanted func(int) bool) (out
 	return out
 }
 
-// shedColumns forgets the half of the rows that were written longest ago.
+// shedColumns frees memory by forgetting the least recently written half of the rows.
 func (h *History) shedColumns() {
 	var times []int64
 	for _, t := range h.tables {
@@ -129,7 +129,7 @@ func (h *History) shedColumns() {
 	}
 }
 
-// forgetColumns drops the rows that were last written up to a time. c may be nil.
+// forgetColumns drops the rows that were last written at or before until. c may be nil.
 func (h *History) forgetColumns(c *columnHistory, until int64) {
 	if c == nil {
 		return

@@ -27,7 +27,7 @@ func TestOldColumnsAreForgotten(t *testing.T) {
 	kept := 0
 	for row := range rows {
 		var v conflict.Version
-		table.columns.tell(uint64(row), &v) //nolint:gosec // not negative
+		table.columns.addTo(uint64(row), &v) //nolint:gosec // not negative
 		has, due := v.Columns.Size() > size, int64(row)+1 >= v.ColumnsSince
 		if has != due {
 			t.Errorf("row %d is kept: %t, although the log is complete from %d on", row, has, v.ColumnsSince)
@@ -68,7 +68,7 @@ func TestAChangeOverARepairFollowsTheInsert(t *testing.T) {
 
 		n1 := conflict.Version{Present: true, Stamp: crossing, LogSince: 1}
 		n2 := n1
-		table.columns.tell(1, &n1)
+		table.columns.addTo(1, &n1)
 		n2.Columns = &conflict.ColumnLog{}
 		n2.Columns.Replaced(inserted)
 		n2.Columns.Updated(crossing, []conflict.ColumnValue{{Column: "b", Value: []byte("n2")}})

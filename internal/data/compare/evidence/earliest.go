@@ -12,11 +12,12 @@ import (
 	"healer/topology"
 )
 
-// firstCommits is how many transactions Earliest looks at: timestamps are not quite in the order of the log.
+// firstCommits is how many transactions Earliest looks at, because commit timestamps are not strictly in WAL order.
 const firstCommits = 1000
 
-// Earliest returns the earliest commit timestamp among the first transactions after a position of the node's log that
-// count, by the name of their origin; math.MaxInt64 if there is none. It fails if the log does not reach back that far.
+// Earliest returns the earliest commit timestamp among the first transactions after the LSN from, or math.MaxInt64 if there
+// are none. counts selects transactions by the name of their replication origin. It fails if the node no longer has the WAL at
+// from.
 func (h *History) Earliest(ctx context.Context, node string, from topology.LSN, counts func(origin string) bool) (int64, error) {
 	first, err := h.commits(ctx, node, from, counts, firstCommits)
 	if err != nil {
@@ -25,7 +26,8 @@ func (h *History) Earliest(ctx context.Context, node string, from topology.LSN, 
 	return slices.Min(append(first, math.MaxInt64)), nil
 }
 
-// OwnCommits returns the timestamps of all that the node's own clients have committed after a position of its log. It fails like Earliest.
+// OwnCommits returns the commit timestamps of all transactions of the node's own clients after the LSN from. It fails if the
+// node no longer has the WAL at from.
 func (h *History) OwnCommits(ctx context.Context, node string, from topology.LSN) (out []time.Time, _ error) {
 	all, err := h.commits(ctx, node, from, func(origin string) bool { return origin == "" }, math.MaxInt)
 	for _, at := range all {

@@ -22,34 +22,33 @@ import (
 // Node is a server that is asked for evidence.
 type Node struct {
 	Name string
-	// Conn is a session with db.TextSettings, which is only read from; Authors maps the names of origins to nodes.
+	// Conn is a session with db.TextSettings, used only for reading. Authors maps replication origin names to node names.
 	Conn    *pgconn.PgConn
 	Authors map[string]string
-	// History is nil if the node's log is not to be read.
+	// History is nil if the node's WAL is not to be read.
 	History *History
-	// Seen is since when the versions in question are known to be there; zero means only now. A log that
-	// was read later is not opened again.
+	// Seen is when the versions in question were first read; zero means just now. If the WAL was read after that, it is not
+	// read again.
 	Seen time.Time
 }
 
-// mostRows limits the rows that a History remembers, at some 50 bytes each.
+// mostRows limits the number of rows that a History remembers, at about 50 bytes each.
 const mostRows = 4 << 20
 
-// History has the last change of each row in a node's log. The log is read when the first question is
-// asked, and after that only what was added to it. It holds no connection in between, and is safe for
-// concurrent use.
+// History remembers the last change to each row in a node's WAL. The WAL is read on first use, and incrementally after that. A
+// History holds no connection between calls, and is safe for concurrent use.
 type History struct {
 	open    OpenLog
 	connect func(context.Context) (*pgconn.PgConn, error)
 	seed    maphash.Seed
 	limit   int
-	// byColumn lists the tables of which the changes of single columns are kept, up to mostBytes.
+	// byColumn lists the tables for which changes to individual columns are kept, using at most mostBytes.
 	byColumn  []topology.TableName
 	mostBytes int
 
 	mu sync.Mutex
-	// until is the position up to which the log was read, 0 if it was not. problem is why it was not read
-	// to its end when it was last opened.
+	// opened is when the WAL was last opened, and until the LSN up to which it has been read (0 if it has not). problem is the
+	// error that ended the last reading early.
 	opened  time.Time
 	until   topology.LSN
 	problem error
@@ -58,15 +57,15 @@ type History struct {
 	rows    int
 	orders  int
 	authors []string
-	// bytes is the size of the tables' columns, latest the greatest commit timestamp that was read.
+	// bytes is the memory used by the column histories. latest is the greatest commit timestamp read so far.
 	bytes  int
 	latest int64
 }
 
 // tableHistory has the changes of one table, by the hash of the key.
 type tableHistory struct {
-	// logged is how the log has last described the table. Once that is identified, binding has its key, or
-	// is nil if it has none that the table still has.
+	// logged is the table's latest Relation message in the WAL. Once identified is set, binding holds the key of that
+	// relation, or is nil if the relation has no key that the table still has.
 	logged     *wal.Relation
 	identified bool
 	binding    *keyed
@@ -76,17 +75,17 @@ type tableHistory struct {
 	last map[uint64]change
 	// orders has an entry for those of the rows in last that need one.
 	orders map[uint64]*rowOrder
-	// columns is nil unless the table is merged by column.
+	// columns is nil unless the table's conflicts are resolved by column.
 	columns *columnHistory
 	// truncated is the last TRUNCATE, which is older than everything in last.
 	truncated *change
-	// gaps is set if changes were not recorded: then it means nothing that a row has none.
+	// gaps is set if some changes were not recorded. A missing entry in last then proves nothing.
 	gaps bool
-	// removed is the latest time of a change that is no INSERT.
+	// removed is the time of the latest change other than an INSERT.
 	removed int64
 }
 
-// change is a write or a deletion, and born the time at which the row got its key, if that is in the log. Authors are
+// change is a write or a deletion. born is the time at which the row got its key, if the WAL shows that. author and bornBy are
 // indexes into History.authors.
 type change struct {
 	at, born                          int64
@@ -94,17 +93,18 @@ type change struct {
 	deleted, inserted, partial, moved bool
 	// reborn is set if another row had the key before.
 	reborn bool
-	// unsent is as in a write. original is set if a client has inserted the row, and the log knows of no other with its key.
+	// unsent is the same as write.unsent. original is set if a client inserted the row, and the WAL shows no other row with
+	// its key.
 	unsent, original bool
 }
 
-// NewHistory returns the history of the log that open reads; connect opens a session on the same node. byColumn lists the
-// tables whose conflicts are settled by column.
+// NewHistory returns a History of the WAL that open reads. connect opens a session on the same node. byColumn lists the tables
+// whose conflicts are resolved by column.
 func NewHistory(open OpenLog, connect func(context.Context) (*pgconn.PgConn, error), byColumn ...topology.TableName) *History {
 	return &History{open: open, connect: connect, seed: maphash.MakeSeed(), limit: mostRows, byColumn: byColumn, mostBytes: mostColumnBytes}
 }
 
-// Problem is why the log could not be read the last time; nil if it could.
+// Problem returns the error from the last attempt to read the WAL, or nil.
 func (h *History) Problem() error {
 	if h == nil {
 		return nil
@@ -114,15 +114,15 @@ func (h *History) Problem() error {
 	return h.problem
 }
 
-// Consult adds what the node's log shows to versions that were vouched for; keys are those of their rows.
-// Without columns, it only says how far the log of the table reaches.
-// A log that cannot be read adds nothing, and is no error: see Problem.
+// Consult adds what the node's WAL shows to versions that have been through CheckTimestamps. keys are the keys of their rows.
+// If columns is nil, it only records how far back the WAL of the table goes. WAL that cannot be read adds nothing and is not
+// an error; see Problem.
 func (n Node) Consult(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
 	return n.consult(ctx, tab, columns, keys, versions, false)
 }
 
-// consult is Consult. If only the times are wanted, a log that already has these versions is not opened again: that takes
-// two new sessions and a slot, and the server decodes anew all that the slot keeps.
+// consult implements Consult. With timesOnly, the WAL is not opened again if the part already read contains these versions.
+// Opening it is expensive: it takes two new sessions and a slot, and the server decodes all the WAL that the slot retains.
 func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version, timesOnly bool) error {
 	h := n.History
 	if h == nil || len(keys) == 0 {
@@ -157,7 +157,7 @@ func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.K
 		c, found := t.last[row]
 		if columns != nil && legible {
 			v.Log = t.orders[row].log(h.authors)
-			t.columns.tell(row, v)
+			t.columns.addTo(row, v)
 		}
 		switch {
 		case columns == nil:
@@ -165,7 +165,7 @@ func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.K
 				v.InsertsSince = max(since, t.removed+1)
 			}
 		case !legible:
-		case found && t.gaps && c.born == 0 && v.Present: // its INSERT may be among what was forgotten
+		case found && t.gaps && c.born == 0 && v.Present: // its INSERT may be among the forgotten changes
 			h.changed(v, c, 0)
 		case found:
 			h.changed(v, c, since)
@@ -179,7 +179,7 @@ func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.K
 	return nil
 }
 
-// endsWith reports whether each of the versions bears the stamp of the last change of its row that was read.
+// endsWith reports whether every version has the stamp of the last change to its row that has been read from the WAL.
 func (h *History) endsWith(relation uint32, hash keyHash, keys []keyset.Key, versions []*conflict.Version) bool {
 	t := h.tables[relation]
 	if t == nil || !slices.Equal(t.key, hash.names) {
@@ -205,9 +205,9 @@ func (h *History) changed(v *conflict.Version, c change, since int64) {
 	case !v.Present:
 		v.Absence = conflict.Unlogged
 	case c.deleted:
-		return // it has come back in a way that the log does not show
+		return // the row has reappeared in a way that the WAL does not show
 	case v.Loaded && c.inserted && by == v.Stamp:
-		// The log has this INSERT like any other, but it has copied a row of unknown age.
+		// The WAL has this INSERT like any other, but it only loaded a row of unknown age.
 	case !v.Dated():
 		v.Rewritten, v.Partial = by.At != cmp.Or(v.RewrittenAt, v.Stamp.At), c.partial
 		v.Dating, v.Stamp = conflict.Exact, by
@@ -217,7 +217,7 @@ func (h *History) changed(v *conflict.Version, c change, since int64) {
 	}
 }
 
-// unchanged notes that the log has no change of a row.
+// unchanged records in v that the WAL contains no change to the row.
 func unchanged(v *conflict.Version, since int64) {
 	v.LogSince = since
 	if since != 0 && v.Present && !v.Dated() && (v.Stamp.At == keyset.Unknown || v.Stamp.At > since) {
@@ -247,7 +247,7 @@ func (h *History) note(t *tableHistory, row uint64, c change) {
 	h.restart(t, nil)
 }
 
-// restart forgets the changes of a table: they are void after a TRUNCATE, and otherwise lost.
+// restart forgets the changes to a table. After a TRUNCATE they no longer matter; otherwise the table is marked as having gaps.
 func (h *History) restart(t *tableHistory, truncated *change) {
 	if h.rows -= len(t.last); len(t.last) > 0 {
 		t.last = map[uint64]change{}
@@ -261,7 +261,7 @@ func (h *History) restart(t *tableHistory, truncated *change) {
 type keyHash struct {
 	seed    maphash.Seed
 	columns []schema.KeyColumn
-	// names are sorted; order has the place of each in a key.
+	// names are the sorted column names, and order holds the position of each within a key.
 	names []string
 	order []int
 }

@@ -13,7 +13,7 @@ import (
 	"healer/topology"
 )
 
-// OwnWrite names a row, and the commit timestamp of a transaction of the node's clients that has written it.
+// OwnWrite identifies a write by one of the node's own clients: the row's key and the commit timestamp.
 type OwnWrite struct {
 	Key keyset.Key
 	At  int64
@@ -21,10 +21,10 @@ type OwnWrite struct {
 	Rewritten bool
 }
 
-// Left reads the node's log from its beginning, and returns each row as the write has left it, by the names of the columns;
-// nil if the log lacks the write. A TOAST value that an UPDATE has left alone is that of an earlier change, and is missing if the
-// log has none since its column was last altered. For a column that was converted since, see inPresentShape.
-func (n Node) Left(ctx context.Context, table topology.TableName, columns []schema.KeyColumn, writes []OwnWrite) ([]map[string][]byte, error) {
+// RowsAfter reads all of the node's retained WAL, and returns each row as it was just after the given write, by column name. A
+// row is nil if the WAL lacks the write. A TOAST value that an UPDATE left unchanged is taken from an earlier change, and is
+// missing if the WAL has none since the column was last altered. For columns whose type has changed since, see inPresentShape.
+func (n Node) RowsAfter(ctx context.Context, table topology.TableName, columns []schema.KeyColumn, writes []OwnWrite) ([]map[string][]byte, error) {
 	hash := newKeyHash(n.History.seed, columns)
 	f := followed{table: table, key: hash.names, rows: map[uint64]*followedRow{}}
 	for _, w := range writes {
@@ -40,7 +40,7 @@ func (n Node) Left(ctx context.Context, table topology.TableName, columns []sche
 	return out, nil
 }
 
-// followed are rows of a table whose values are followed through a log, by the hashes of their keys.
+// followed holds the rows of a table whose values are tracked through the WAL, by the hash of their key.
 type followed struct {
 	table topology.TableName
 	key   []string
@@ -48,18 +48,19 @@ type followed struct {
 }
 
 type followedRow struct {
-	// at is the time of the write, left the row after it.
+	// at is the time of the wanted write, and left is the row just after it.
 	at   int64
 	left map[string][]byte
-	// known has the values after the last change, as far as later ones may rely on them.
+	// known holds the values after the last change from which later changes may take unchanged TOAST values.
 	known map[string][]byte
 	// last has all values of that change. leftIn and lastIn describe the table at the write and at the last change.
 	last           map[string][]byte
 	leftIn, lastIn *wal.Binding
 }
 
-// inPresentShape is left without the columns that may have been converted since: the log has their old values. If a later change has
-// brought the same one, the node has what the conversion has made of it. Otherwise nothing shows that, and the result is nil.
+// inPresentShape returns row.left without the columns that may have been converted to another type since, for which the WAL
+// has only the old values. That is safe if the row's last change has the same value in the column, because the node then has
+// the converted form of it. Otherwise the converted value is unknown, and the result is nil.
 func (row *followedRow) inPresentShape(rewritten bool) map[string][]byte {
 	out := maps.Clone(row.left)
 	for name, value := range row.left {
@@ -82,7 +83,7 @@ func typeOf(b *wal.Binding, column string) uint32 {
 	return 0
 }
 
-// sift implements collector.sift, and has nothing collected.
+// sift implements collector.sift. It tracks the rows, and tells the collector to keep nothing.
 func (f followed) sift(r *reader, t *tableHistory, key keyset.Key, m *wal.Change) (keyset.Key, bool) {
 	switch {
 	case t.name != f.table:
@@ -98,7 +99,7 @@ func (f followed) sift(r *reader, t *tableHistory, key keyset.Key, m *wal.Change
 	return nil, false
 }
 
-// change takes the new version of the row; nil if its key is gone.
+// change records the new version of the row, which is nil if no row has the key any more.
 func (row *followedRow) change(b *wal.Binding, version wal.Tuple, at int64, own bool) {
 	var values map[string][]byte
 	if version != nil {
@@ -116,7 +117,7 @@ func (row *followedRow) change(b *wal.Binding, version wal.Tuple, at int64, own 
 		row.left, row.leftIn = maps.Clone(values), b
 	}
 	row.last, row.lastIn = maps.Clone(values), b
-	maps.DeleteFunc(values, func(name string, _ []byte) bool { // the log does not show how a value was converted
+	maps.DeleteFunc(values, func(name string, _ []byte) bool { // the WAL does not show how a value was converted
 		column, _ := b.Tab.Column(name)
 		return at < column.Altered
 	})

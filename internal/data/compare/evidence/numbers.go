@@ -12,9 +12,9 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// sequencesSQL selects the sequences that have given a value and fill a column of the tables $1, or of those whose
-// partitions they are: the column owns them, or its default or that of its domain calls them. One that the role may not
-// read is taken to be at its end.
+// sequencesSQL selects the sequences that have been used and that fill a column of the tables $1, or of their partition
+// ancestors. A sequence fills a column if the column owns it, or if the default of the column or of its domain calls it. A
+// sequence that the role may not read is assumed to be at its end.
 const sequencesSQL = `SELECT * FROM (
 	SELECT DISTINCT a.attname, s.seqrelid::regclass::text AS name, s.seqincrement, s.seqstart, s.seqmin, s.seqmax, s.seqcycle::int,
 		CASE WHEN has_sequence_privilege(s.seqrelid, 'SELECT, USAGE') THEN pg_sequence_last_value(s.seqrelid)
@@ -35,7 +35,7 @@ const sequencesSQL = `SELECT * FROM (
 	OFFSET 0
 ) q WHERE last IS NOT NULL ORDER BY name`
 
-// sequence fills a column on one node. last is the last value that it has given.
+// sequence is a sequence that fills a column on one node. last is the last value that it has returned.
 type sequence struct {
 	column, name                     string
 	increment, start, min, max, last int64
@@ -55,8 +55,8 @@ func parseSequences(rows db.Rows) ([]sequence, error) {
 	return out, nil
 }
 
-// passed reports whether the sequence has come by a number since its start. That may have been moved to the node's offset
-// afterwards, by less than a step.
+// passed reports whether n lies between the sequence's start and its last value. The start may since have been moved to the
+// node's offset, so numbers less than one increment before it count too.
 func (q sequence) passed(n int64) bool {
 	from, to := q.start, q.last
 	if q.increment < 0 {
@@ -75,14 +75,14 @@ func (q sequence) passed(n int64) bool {
 	}
 }
 
-// inSeries reports whether a number is a whole number of steps from the sequence's position.
+// inSeries reports whether n is a whole number of increments away from the sequence's last value.
 func (q sequence) inSeries(n int64) bool {
 	d := new(big.Int).Sub(big.NewInt(q.last), big.NewInt(n))
 	return d.Rem(d, big.NewInt(q.increment)).Sign() == 0
 }
 
-// number notes in a version which of the sequences has passed a number of its key.
-func number(all []sequence, columns []schema.KeyColumn, key keyset.Key, v *conflict.Version) {
+// noteSequence records in v which of the sequences has advanced past a number in the row's key.
+func noteSequence(all []sequence, columns []schema.KeyColumn, key keyset.Key, v *conflict.Version) {
 	for _, q := range all {
 		at := slices.IndexFunc(columns, func(c schema.KeyColumn) bool { return c.Name == q.column })
 		if at < 0 || at >= len(key) || v.InSeries {

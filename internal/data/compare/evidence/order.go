@@ -7,28 +7,29 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// mostOrders limits the rows whose order of writes a History remembers, at some 150 bytes each. As many again are
-// admitted whose commit timestamps run backwards.
+// mostOrders limits the number of rows for which a History remembers the order of writes, at about 150 bytes each. Up to twice
+// as many are kept if their commit timestamps run backwards.
 const mostOrders = 1 << 17
 
-// rowOrder is what a log proves of the order in which one row was written. A row that only one node has written, with a
-// clock that went forward, has none.
+// rowOrder is what the WAL proves about the order of the writes to one row. It is not needed for a row that only one node has
+// written, with a clock that never went back.
 type rowOrder struct {
-	// seen has each author's write with the greatest commit timestamp.
+	// seen holds, for each origin, the write with the greatest commit timestamp.
 	seen []write
-	// proofs has one entry for each two authors: the last write of one that the other has followed, and the first
-	// write that did.
+	// proofs has one entry for each pair of origins: the last write from one that the other has followed, and the first write
+	// that followed it.
 	proofs []proof
 }
 
-// write is a change of a row; unsent is set if it did not come by a subscription or from a client of the node.
+// write is a change to a row. unsent is set if it came neither from a subscription nor from a client of the node, as with a
+// repair.
 type write struct {
 	at     int64
 	author int16
 	unsent bool
 }
 
-// proof is a conflict.Precedence.
+// proof is the compact form of a conflict.Precedence.
 type proof struct {
 	earlier, later write
 	byInsert       bool
@@ -36,7 +37,7 @@ type proof struct {
 
 func (c change) write() write { return write{c.at, c.author, c.unsent} }
 
-// record notes a change of a row, and what its place in the log proves.
+// record records a change to a row, and what its position in the WAL proves about the order of writes.
 func (r *reader) record(t *tableHistory, row uint64, c change) {
 	before, known := t.last[row]
 	if c.unsent = r.unsent; c.inserted {
@@ -52,7 +53,7 @@ func (r *reader) record(t *tableHistory, row uint64, c change) {
 	r.note(t, row, c)
 }
 
-// orderOf returns the order of a row that gets the change c; nil if it needs none, or there is no room.
+// orderOf returns the rowOrder of a row that receives the change c; nil if the row needs none, or the limit is reached.
 func (h *History) orderOf(t *tableHistory, row uint64, before, c change) *rowOrder {
 	backwards := c.at < before.at
 	needed := backwards && h.orders < 2*mostOrders || c.author != before.author && h.orders < mostOrders
@@ -66,11 +67,11 @@ func (h *History) orderOf(t *tableHistory, row uint64, before, c change) *rowOrd
 	return t.orders[row]
 }
 
-// add takes the next change in the log; local is set if its author is the log's node.
+// add records the row's next change in the WAL. local is set if the change originated on this node.
 //
-// A client of the node has written over all that came before. Of another node's change, the place proves little,
-// because concurrent writes arrive in any order: only that it follows that node's earlier ones, which came over the same
-// link, and the INSERT of the row that it changes. A repair bears the stamp of another write, and proves nothing.
+// A local write follows everything before it in the WAL. The position of a replicated change proves little, because concurrent
+// writes arrive in any order. It only follows the earlier changes from the same origin, which came over the same link, and the
+// INSERT of the row that it changes. A repair carries the stamp of another write, and proves nothing.
 func (o *rowOrder) add(c change, local bool) {
 	w := c.write()
 	if !c.unsent && c.at != 0 {
@@ -102,7 +103,7 @@ func (o *rowOrder) prove(p proof) {
 	}
 }
 
-// log names the authors; it is nil for a row without an order.
+// log converts o to a conflict.RowLog, with node names in place of indexes. It returns nil if o is nil.
 func (o *rowOrder) log(authors []string) *conflict.RowLog {
 	if o == nil {
 		return nil

@@ -11,14 +11,14 @@ import (
 	"healer/topology"
 )
 
-// Overlap reads the node's log from a position, and returns once each row whose changes another node may have applied in
-// another order: those that two nodes have changed, that got a new key, or that the late node has changed. Tables without
-// a key are left out. It fails if the log does not reach back that far.
+// Overlap reads the node's WAL from the LSN from, and returns the rows whose changes another node may have applied in a
+// different order, each once. These are the rows that two nodes have changed, that got a new key, or that the node named late
+// has changed. Tables without a key are left out. It fails if the node no longer has the WAL at from.
 func (h *History) Overlap(ctx context.Context, node string, authors map[string]string, from topology.LSN, late string) (map[topology.TableName]*TailTable, error) {
 	if h == nil || from == 0 {
 		return nil, fmt.Errorf("it is unknown where to read the history of %s", node)
 	}
-	// As evidence the whole log counts, so this part is not kept.
+	// Use a temporary History: h serves as evidence, and must cover all of the retained WAL.
 	part := NewHistory(func(ctx context.Context, _ topology.LSN) (Log, error) {
 		log, err := h.open(ctx, from)
 		if err == nil && log.From != from {
@@ -35,10 +35,10 @@ func (h *History) Overlap(ctx context.Context, node string, authors map[string]s
 	return c.Tables, part.readOn(ctx, Node{Name: node, Authors: authors}, c)
 }
 
-// fewRows is the limit of a History that nobody consults.
+// fewRows is the row limit for a temporary History that is never consulted.
 const fewRows = 1 << 16
 
-// overlap remembers who has changed each row first.
+// overlap remembers which origin changed each row first.
 type overlap struct {
 	late  string
 	first map[tableRow]int16
@@ -49,10 +49,10 @@ type tableRow struct {
 	row   uint64
 }
 
-// taken stands in place of the author of a row that is collected.
+// taken replaces the origin in overlap.first once the row has been collected.
 const taken = -1
 
-// sift implements collector.sift. What the mesh does not send is in no backlog.
+// sift implements collector.sift. It skips changes that are not replicated, because they cannot be part of a backlog.
 func (o overlap) sift(r *reader, t *tableHistory, key keyset.Key, m *wal.Change) (keyset.Key, bool) {
 	if r.unsent || t.binding == nil {
 		return nil, false

@@ -12,28 +12,28 @@ import (
 	"healer/internal/data/server/wal"
 )
 
-// reader adds one stretch of a log to a History.
+// reader adds one range of WAL to a History.
 type reader struct {
 	*History
 	node    Node
 	catalog *wal.Catalog
-	// tx has the time and the author of the transaction that is being read.
+	// tx holds the commit time and origin of the current transaction.
 	tx change
-	// unsent is set if that was written under an origin of no subscription, repair if that is one of Healer's.
-	// follows is set if that repair has decided nothing about single columns.
+	// unsent is set if the transaction has a replication origin that belongs to no subscription, and repair if that is one of
+	// Healer's repair origins. follows is set if that repair made no decision about individual columns; see db.RepairFollows.
 	unsent, repair, follows bool
 	tail                    *collector
 }
 
-// keyed is a relation of the log whose rows have a key.
+// keyed is a relation in the WAL whose rows have a key.
 type keyed struct {
 	*wal.Binding
 	hash keyHash
 }
 
-// readOn reads the log up to the present.
+// readOn reads the WAL from where the last reading ended up to the present.
 func (h *History) readOn(ctx context.Context, n Node, tail *collector) (err error) {
-	// To identify columns may take a commit and a slot, and the caller's session may be applying a gap.
+	// Use a new session: identifying columns may need a commit and a slot, and the caller's session may be replaying a gap.
 	if n.Conn, err = h.connect(ctx); err != nil {
 		return err
 	}
@@ -45,11 +45,11 @@ func (h *History) readOn(ctx context.Context, n Node, tail *collector) (err erro
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // all is read, or there is another error
+	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // everything was read, or there is another error
 	if h.until == 0 || log.From != h.until {
 		h.since, h.tables, h.rows, h.orders, h.bytes, h.latest = log.Since, map[uint32]*tableHistory{}, 0, 0, 0, 0
 	}
-	h.until = 0 // after an error all is read anew: a change that came twice would seem to follow later ones
+	h.until = 0 // after an error, start over: a change read twice would seem to follow later ones
 	if err := h.watchColumns(ctx, n.Conn); err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (r *reader) take(ctx context.Context, m *wal.Change) error {
 	return nil
 }
 
-// begin notes the time and the author of a transaction.
+// begin records the commit time and origin of a transaction.
 func (r *reader) begin(ctx context.Context, tx wal.Transaction) error {
 	r.tx, r.unsent = change{at: tx.Time, author: r.author(r.node.Name)}, false
 	if tx.Origin != "" {
@@ -101,7 +101,8 @@ func (r *reader) begin(ctx context.Context, tx wal.Transaction) error {
 	return nil
 }
 
-// described returns the history of a relation. A table is described anew after each TRUNCATE or ANALYZE, mostly as before.
+// described returns the history of a relation. The server sends a new Relation message after each TRUNCATE or ANALYZE, usually
+// with the same columns.
 func (r *reader) described(rel *wal.Relation) *tableHistory {
 	t := r.table(rel.ID)
 	if t.logged != rel {
@@ -113,7 +114,7 @@ func (r *reader) described(rel *wal.Relation) *tableHistory {
 func (r *reader) truncate(ctx context.Context, tables []*wal.Relation) error {
 	by := &change{at: r.tx.at, author: r.tx.author, deleted: true}
 	if r.authors[by.author] == "" {
-		by = nil // whoever empties a table on one node alone means to fill it again, not to empty all
+		by = nil // a table truncated on one node alone is about to be refilled; the others must keep their rows
 	}
 	for _, rel := range tables {
 		t := r.described(rel)
@@ -128,15 +129,17 @@ func (r *reader) truncate(ctx context.Context, tables []*wal.Relation) error {
 	return nil
 }
 
-// removal notes a change that is no INSERT. A repair bears the time of an earlier write, so it may have been at any time.
+// removal records the time of a change other than an INSERT. A repair carries the time of an earlier write, so its real time
+// is unknown.
 func (r *reader) removal(t *tableHistory) {
 	if t.removed = max(t.removed, r.tx.at); r.unsent || r.tx.at == 0 {
 		t.removed = math.MaxInt64 - 1
 	}
 }
 
-// lookUpTime dates a transaction of a session that has set up an origin, but no time: the log has none then,
-// and the commit timestamp is the server's own. It stays 0 if that is gone.
+// lookUpTime finds the commit time of a transaction whose session set a replication origin but no origin timestamp. The
+// decoded WAL then has no time, and the server's own commit timestamp is used. The time stays 0 if that is no longer
+// available.
 func (r *reader) lookUpTime(ctx context.Context, xid uint32) error {
 	got, err := db.Query(ctx, r.node.Conn, "SELECT "+db.StampOf("t")+" FROM (SELECT $1::xid AS xmin) t", fmt.Append(nil, xid))
 	if err == nil {
@@ -153,7 +156,7 @@ func (r *reader) author(name string) int16 {
 	return int16(i) //nolint:gosec // the nodes of a mesh
 }
 
-// row records a change: the old key is gone, unless it is the new one too.
+// row records an INSERT, UPDATE or DELETE. An UPDATE that changes the key also counts as a deletion of the old key.
 func (r *reader) row(t *tableHistory, m *wal.Change) {
 	var old, key keyset.Key
 	b := t.binding
@@ -198,7 +201,7 @@ func (r *reader) row(t *tableHistory, m *wal.Change) {
 	r.collect(t, key, m)
 }
 
-// identify finds the key among the logged columns of a table.
+// identify finds the table's key among the columns of its Relation message.
 func (r *reader) identify(ctx context.Context, t *tableHistory) error {
 	if t.identified {
 		return nil

@@ -11,9 +11,9 @@ import (
 	"healer/topology"
 )
 
-// Tail has the rows that some transactions of a log have written or deleted.
+// Tail holds the rows that selected transactions in the WAL have written or deleted.
 type Tail struct {
-	// Since returns the time from which the log has every change of a table; zero if there is none.
+	// Since returns the time from which the WAL contains every change to a table; zero if there is none.
 	Since  func(topology.TableName) time.Time
 	Tables map[topology.TableName]*TailTable
 }
@@ -22,27 +22,28 @@ type Tail struct {
 type TailTable struct {
 	KeyColumns []string
 	Changes    []TailChange
-	// Unnamed is set if other rows were changed too: the table has no key, was truncated, or had too many changes.
+	// Unnamed is set if rows were changed that Changes does not list: the table has no key, was truncated, or had too many
+	// changes.
 	Unnamed bool
 }
 
-// TailChange is a write or a deletion, by the transaction with that author and commit timestamp.
+// TailChange is a write or a deletion. Author and At are the origin and commit timestamp of its transaction.
 type TailChange struct {
 	Key      keyset.Key
 	Author   string
 	At       time.Time
 	Inserted bool
-	// Unsent is set if Healer or a session outside the mesh has made it.
+	// Unsent is set if the change is not replicated, because Healer or a session with its own replication origin made it.
 	Unsent bool
 	// Columns name the Values that were written, if these were asked for. Unchanged TOAST values are left out.
 	Columns []string
 	Values  [][]byte
 }
 
-// mostTail limits the changes in a Tail, at some 130 bytes each.
+// mostTail limits the number of changes in a Tail, at about 130 bytes each.
 const mostTail = 1 << 20
 
-// collector fills a Tail while a log is read. A nil one does nothing.
+// collector fills a Tail while WAL is read. A nil collector does nothing.
 type collector struct {
 	Tail
 	wanted  func(author string, at time.Time) bool
@@ -52,14 +53,14 @@ type collector struct {
 	sift func(r *reader, t *tableHistory, key keyset.Key, m *wal.Change) (keyset.Key, bool)
 }
 
-// Tail reads the node's log from its beginning, and returns the changes of the wanted transactions, and of all that
-// Healer or a session outside the mesh has made. authors maps the names of origins to nodes.
+// Tail reads all of the node's retained WAL. It returns the changes of the wanted transactions, and all changes that are not
+// replicated (see TailChange.Unsent). authors maps replication origin names to node names.
 func (h *History) Tail(ctx context.Context, node string, authors map[string]string, values bool, wanted func(author string, at time.Time) bool) (Tail, error) {
 	c := &collector{Tail: Tail{Tables: map[topology.TableName]*TailTable{}}, wanted: wanted, values: values}
 	return h.readAnew(ctx, Node{Name: node, Authors: authors}, c)
 }
 
-// readAnew gives a collector the whole log.
+// readAnew reads all of the retained WAL again, and passes it to a collector.
 func (h *History) readAnew(ctx context.Context, n Node, c *collector) (Tail, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -69,7 +70,7 @@ func (h *History) readAnew(ctx context.Context, n Node, c *collector) (Tail, err
 	return c.Tail, h.problem
 }
 
-// collect adds a change of the current transaction to the tail; without a key it may be one of any row.
+// collect adds a change of the current transaction to the tail. A nil key means that any row may have changed.
 func (r *reader) collect(t *tableHistory, key keyset.Key, m *wal.Change) {
 	c, author, at := r.tail, r.authors[r.tx.author], keyset.Time(r.tx.at)
 	if c == nil || !r.unsent && !c.wanted(author, at) {

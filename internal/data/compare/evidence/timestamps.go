@@ -12,20 +12,20 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// What can store a row without being a write of it. The catalogs do not name these transactions, but each
-// leaves a row there whose xmin is that transaction or, after more DDL, a later one.
+// The operations that store a row without being a real write to it. The catalogs do not list these transactions, but each
+// leaves a catalog row whose xmin is that transaction or, after further DDL, a later one.
 const (
-	// A rewrite gives the table and all its indexes new files, so the oldest of their rows in pg_class is
-	// no older than it. A table whose file is still named by its OID was never rewritten.
+	// A rewrite gives the table and all its indexes new files, so even the oldest of their pg_class rows is no older than the
+	// rewrite. A table whose relfilenode still equals its OID was never rewritten.
 	rewrite = iota
 	// pg_restore builds the indexes after it has loaded the rows.
 	restore
-	// Rows that are older than the table's subscriptions were loaded, or copied by these.
+	// Rows that are older than the table's subscriptions were loaded beforehand, or came with the initial copy.
 	load
 )
 
-// floorsSQL selects that row of the catalogs for each of the kinds and of the tables $1. An id that seems
-// to lie in the future is older than all others.
+// floorsSQL selects that catalog row for each kind of operation and each of the tables $1. A transaction ID that seems to lie
+// in the future has wrapped around, and is older than all others.
 const floorsSQL = `SELECT DISTINCT ON (c.oid, f.kind) c.oid, f.kind, f.x,
 	coalesce((extract(epoch FROM pg_xact_commit_timestamp(f.x)) * 1000000 - 946684800000000)::bigint, 0)
 FROM pg_class c, LATERAL (
@@ -37,9 +37,9 @@ FROM pg_class c, LATERAL (
 WHERE c.oid = ANY ($1::oid[])
 ORDER BY c.oid, f.kind, age(f.x) < 0 DESC, age(f.x) DESC`
 
-// serverSQL selects the next transaction id; whether an extension or the journal may run DDL under another node's origin;
-// and, if $1 asks for it, an early commit of the server's own that still has its timestamp. It looks at
-// the newest ids, and at older ones in steps of 2 %.
+// serverSQL selects three things: the next transaction ID; whether an extension or Healer's DDL journal may run DDL under
+// another node's replication origin; and, if $1 is true, the time of an early local commit that still has its timestamp. For
+// the last, it samples the newest transaction IDs one by one, and older ones in steps of 2%.
 const serverSQL = `SELECT s.next, EXISTS (SELECT FROM pg_extension WHERE extname IN ('spock', 'pglogical')
 	UNION ALL SELECT FROM pg_namespace WHERE nspname = 'healer_ddl')::int, coalesce((
 	SELECT (extract(epoch FROM min(c.timestamp)) * 1000000 - 946684800000000)::bigint
@@ -48,23 +48,23 @@ const serverSQL = `SELECT s.next, EXISTS (SELECT FROM pg_extension WHERE extname
 	WHERE c.roident = 0), 0)
 FROM (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS next) s`
 
-// floor is a transaction up to which rows may have been stored without being written.
+// floor is a transaction up to which rows may have been stored by a rewrite, restore or load instead of a real write.
 type floor struct{ kind, xid, at int64 }
 
-// catalogs is what a node's catalogs say about its commit timestamps.
+// catalogs holds what a node's catalogs show about the reliability of its commit timestamps.
 type catalogs struct {
 	node   string
 	floors map[uint32][]floor
-	// next is the next transaction id with its epoch. Transactions without a timestamp are older than
-	// those that have one, so they were committed before first; 0 if that is not known.
+	// next is the next transaction ID, with its epoch. first is the time of an early commit, or 0 if none is known.
+	// Transactions without a timestamp are older than all that have one, so they committed before first.
 	next, first int64
 	remoteDDL   bool
 	sequences   []sequence
 }
 
-// Vouch sets the Dating of versions whose stamps were read from their commit timestamps, and the Sequence that has
-// numbered them. columns and keys are those of their rows; nil in a table without a key.
-func (n Node) Vouch(ctx context.Context, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
+// CheckTimestamps uses the catalogs to set the Dating of versions whose stamps are raw commit timestamps. It also sets the
+// Sequence from which their keys came. columns and keys describe the keys of the rows, and are nil for a table without a key.
+func (n Node) CheckTimestamps(ctx context.Context, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
 	present := slices.DeleteFunc(slices.Clone(versions), func(v *conflict.Version) bool { return !v.Present })
 	if len(present) == 0 {
 		return nil
@@ -77,8 +77,8 @@ func (n Node) Vouch(ctx context.Context, columns []schema.KeyColumn, keys []keys
 		if !v.Present {
 			continue
 		}
-		if c.vouch(v); columns != nil {
-			number(c.sequences, columns, keys[i], v)
+		if c.checkTimestamp(v); columns != nil {
+			noteSequence(c.sequences, columns, keys[i], v)
 		}
 	}
 	return nil
@@ -117,7 +117,7 @@ func (n Node) readCatalogs(ctx context.Context, versions []*conflict.Version) (c
 	return c, err
 }
 
-func (c catalogs) vouch(v *conflict.Version) {
+func (c catalogs) checkTimestamp(v *conflict.Version) {
 	if v.Stamp.At == keyset.Unknown {
 		if v.Dating = conflict.AtLatest; c.first != 0 {
 			v.Stamp.At = c.first
@@ -128,8 +128,8 @@ func (c catalogs) vouch(v *conflict.Version) {
 		v.Dating, v.Stamp.Author = conflict.AtLatest, ""
 		return
 	}
-	// A frozen row keeps its xmin, and SQL does not show that it is frozen. Once ids are used a second
-	// time, any timestamp may be that of another transaction.
+	// A frozen row keeps its xmin, and SQL does not show that it is frozen. After wraparound, any row's timestamp may
+	// therefore belong to an unrelated transaction.
 	if c.next > math.MaxUint32 {
 		v.Dating, v.Wrapped = conflict.Unconfirmed, true
 	}
@@ -137,10 +137,10 @@ func (c catalogs) vouch(v *conflict.Version) {
 	floors := c.floors[v.Tuple.Relation]
 	rewritten := slices.ContainsFunc(floors, func(f floor) bool { return f.kind == rewrite })
 	for _, f := range floors {
-		// DDL that follows a rewrite may have got its id before it, so there the time counts too.
+		// DDL that committed after a rewrite may have got its transaction ID before it, so for rewrites compare the times too.
 		switch below := c.age(int64(v.Tuple.XID)) >= c.age(f.xid) || f.kind == rewrite && local && v.Stamp.At <= f.at; {
 		case !below:
-		case f.kind == restore && rewritten && f.xid == int64(v.Tuple.XID): // ALTER COLUMN TYPE has made the column's index again
+		case f.kind == restore && rewritten && f.xid == int64(v.Tuple.XID): // ALTER COLUMN TYPE has rebuilt the column's index
 		case f.kind == rewrite && c.remoteDDL:
 			// The rewrite may have the same stamp on all nodes, and have arrived after later writes.
 			if v.Dating = conflict.AtLatest; !local {
@@ -153,5 +153,5 @@ func (c catalogs) vouch(v *conflict.Version) {
 	}
 }
 
-// age is how many transaction ids were given out since one.
+// age returns how many transaction IDs have been assigned since xid.
 func (c catalogs) age(xid int64) int64 { return (c.next - xid) & math.MaxUint32 }

@@ -12,14 +12,14 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// VersionOf renders what ReadVersions needs of the row t with the key k, given expressions for the Xmin and
-// the Digest of its version.
+// VersionOf returns the select list that ReadVersions expects, for a row with the alias t and its key with the alias k. xmin
+// and digest are the SQL expressions for Version.Xmin and Version.Digest.
 func VersionOf(xmin, digest string) string {
 	return "k.i, t.tableoid, t.xmin, " + db.StampOf("t") + ", " + xmin + ", " + digest
 }
 
-// ReadVersions runs a query that selects VersionOf, and calls found with the index of each key that has a
-// row. The stamps are bare commit timestamps: they count only after Vouch.
+// ReadVersions runs a query that selects VersionOf, and calls found with the index of each key that has a row. The stamps are
+// raw commit timestamps, which must not be trusted before CheckTimestamps.
 func ReadVersions(ctx context.Context, conn *pgconn.PgConn, authors map[uint32]string, sql string, keys [][]byte, found func(int, conflict.Version)) error {
 	got, err := db.Query(ctx, conn, sql, keys...)
 	if err != nil {
@@ -50,9 +50,10 @@ func ParseVersions(got db.Rows, authors map[uint32]string, found func(int, confl
 	return nil
 }
 
-// Date is Vouch, and Consult for the versions that this leaves without their time: all, once transaction ids have wrapped around.
+// Date calls CheckTimestamps, and then Consult for the versions whose time is still uncertain. After transaction ID wraparound
+// that is all of them.
 func (n Node) Date(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version) error {
-	if err := n.Vouch(ctx, columns, keys, versions); err != nil {
+	if err := n.CheckTimestamps(ctx, columns, keys, versions); err != nil {
 		return err
 	}
 	var undated []*conflict.Version
@@ -65,7 +66,7 @@ func (n Node) Date(ctx context.Context, tab *schema.Table, columns []schema.KeyC
 	return n.consult(ctx, tab, columns, theirs, undated, true)
 }
 
-// DateOther is Date for a row that has a unique value which another one needs.
+// DateOther is Date for a row that holds a unique value which another row needs.
 func (n Node) DateOther(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, row *schema.OtherRow) (conflict.Version, error) {
 	xid, err := strconv.ParseUint(row.Xmin, 10, 32)
 	if err != nil {

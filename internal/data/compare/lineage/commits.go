@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// disorder is by how much the times of transactions that commit at once may be out of order.
+	// disorder is how far the commit timestamps of concurrent transactions may be out of order.
 	disorder = int64(time.Second / time.Microsecond)
-	// quiet is how many transactions before the anchor are searched for the last one of a provider.
+	// quiet is how many transactions before the anchor are searched for the last one from a provider.
 	quiet = 100_000
 )
 
 var errUndated = errors.New("its commit timestamps do not show when it left its timeline")
 
-// read collects the commit timestamps. The server's are read again in the end, so that they include all
-// that the peers have of its new life.
-func (l *look) read(ctx context.Context) error {
+// read collects the commit timestamps of the server and its peers. The server's are read again at the end, so that they
+// include every transaction that the peers have received from it since it started.
+func (l *attempt) read(ctx context.Context) error {
 	if err := l.date(ctx); err != nil {
 		return err
 	}
@@ -52,8 +52,8 @@ func (l *look) read(ctx context.Context) error {
 	return err
 }
 
-// date finds the times between which the server's old life ended.
-func (l *look) date(ctx context.Context) error {
+// date sets boundary and horizon, the times between which the server's previous life ended.
+func (l *attempt) date(ctx context.Context) error {
 	if !l.Promoted() {
 		l.boundary, l.horizon = l.Of.StartedAt, l.Of.StartedAt
 		return nil
@@ -81,7 +81,7 @@ func (l *look) date(ctx context.Context) error {
 	return err
 }
 
-func (l *look) readEqual(ctx context.Context) error {
+func (l *attempt) readEqual(ctx context.Context) error {
 	l.equal = map[string]int64{}
 	for _, n := range append([]topology.NodeState{l.self}, l.peers...) {
 		marks, err := l.Engine.Marks(ctx, n.Name)
@@ -97,8 +97,8 @@ func (l *look) readEqual(ctx context.Context) error {
 	return nil
 }
 
-// back reads more and more of a node's newest commits, until they are enough or there are no more.
-func (l *look) back(ctx context.Context, n topology.NodeState, enough func(engine.Commits) bool) (engine.Commits, error) {
+// back reads a node's newest commits, going further back each time, until enough is satisfied or no older ones are left.
+func (l *attempt) back(ctx context.Context, n topology.NodeState, enough func(engine.Commits) bool) (engine.Commits, error) {
 	for newest := int64(8192); ; newest *= 4 {
 		c, err := l.Engine.Commits(ctx, n, newest)
 		if err != nil || enough(c) || c.Exhausted {
@@ -107,12 +107,13 @@ func (l *look) back(ctx context.Context, n topology.NodeState, enough func(engin
 	}
 }
 
-// locate finds the anchor in the server's commits, and from when on each author's transactions may be lost. It
-// reports whether the commits reach back far enough for that.
+// locate finds the anchor among the server's commits, and for each origin the time from which transactions may be lost. It
+// reports whether the commits go back far enough for that.
 //
-// The server may have lagged behind a provider, so what it lacks may be older than the anchor. But so may be
-// what was skipped on purpose, or given to it as rows: after a mere restart that proves nothing.
-func (l *look) locate(own engine.Commits) bool {
+// A promoted server may have lagged behind a provider, so it may lack transactions that are older than the anchor. But so does
+// a server that skipped them on purpose, or got their rows from a repair. After a mere restart, such transactions therefore
+// prove nothing.
+func (l *attempt) locate(own engine.Commits) bool {
 	mine := by(own, l.Node)
 	l.anchor = last(mine, func(c engine.Commit) bool { return c.At <= l.boundary })
 	if l.anchor.XID == 0 {
@@ -134,14 +135,14 @@ func (l *look) locate(own engine.Commits) bool {
 	return enough
 }
 
-// missing are the times of an author's transactions that a peer has and the server has not, in the peer's order.
-// What the peer applied before one that the old life has is left out: that was no loss. passed is how many of
-// them come before one that the server has.
-func (l *look) missing(peer, author string) (times []int64, passed int) {
+// missing returns the commit times of the transactions from an origin that a peer has and the server lacks, in the peer's
+// order. It leaves out those that the peer applied before a transaction that the server had in its previous life, since they
+// cannot have been lost with it. passed is how many of the returned transactions precede one that the server has.
+func (l *attempt) missing(peer, author string) (times []int64, passed int) {
 	for _, c := range by(l.commits[peer], author) {
 		switch had, has := l.has[c.At]; {
 		case c.At <= l.since[author]:
-		case has && had.XID <= l.anchor.XID && peer != author: // an author's ids are not in the order of its commits
+		case has && had.XID <= l.anchor.XID && peer != author: // on the origin, transaction IDs are not in commit order
 			times, passed = nil, 0
 		case has:
 			passed = len(times)
@@ -152,8 +153,9 @@ func (l *look) missing(peer, author string) (times []int64, passed int) {
 	return times, passed
 }
 
-// remembers reports whether a peer's commits reach back to what may be lost of an author.
-func (l *look) remembers(peer topology.NodeState, author string) bool {
+// remembers reports whether a peer's commit timestamps go back far enough to cover all transactions from an origin that may be
+// lost.
+func (l *attempt) remembers(peer topology.NodeState, author string) bool {
 	c, since := l.commits[peer.Name], l.since[author]
 	if sub, reads := peer.From(author); reads && (sub.Progress == 0 || c.Made[sub.Origin] != 0) {
 		return true
@@ -165,7 +167,7 @@ func wroteBefore(c engine.Commits, author string, at int64) bool {
 	return slices.ContainsFunc(c.List, func(c engine.Commit) bool { return c.Author == author && !c.Repair && c.At <= at })
 }
 
-// by are an author's whole transactions.
+// by returns the commits that originated on a node, without repairs.
 func by(all engine.Commits, author string) (out []engine.Commit) {
 	for _, c := range all.List {
 		if c.Author == author && !c.Repair {

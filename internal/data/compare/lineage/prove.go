@@ -1,9 +1,10 @@
-// Package lineage finds out whether a server that was promoted or restarted continues the history that the other
-// nodes know of it: it must have every transaction that they have applied of it, and every one of theirs that it
-// had confirmed. A transaction is recognised by its commit timestamp, which is the same on all nodes.
+// Package lineage checks whether a server has lost transactions in a promotion or restart. The server must still have all of
+// its own transactions that other nodes have applied, and all of their transactions that it had confirmed to them. A
+// transaction is identified by its commit timestamp, which is the same on all nodes. The comments call the time before the
+// promotion or restart the server's previous life.
 //
-// A promoted server has to be shown to lack nothing. Any other is taken to lack nothing unless that is shown,
-// because nearly every start is an ordinary one.
+// A promoted server passes only with proof that it lacks nothing. A restarted server passes unless there is proof of a loss,
+// because nearly every restart is harmless.
 package lineage
 
 import (
@@ -21,19 +22,21 @@ import (
 )
 
 const (
-	// patience is how long a doubt about a promoted server is looked at again: nodes catch up, readers of a log end.
+	// patience is how long an inconclusive check of a promoted server is retried. Meanwhile nodes may catch up, and other
+	// readers of the WAL may finish.
 	patience = 10 * time.Second
-	// promotedLimit and restartedLimit bound one look.
+	// promotedLimit and restartedLimit are the timeouts of one attempt.
 	promotedLimit, restartedLimit = 2 * time.Minute, 15 * time.Second
 )
 
-// Mesh is where the evidence is read.
+// Mesh gives access to the servers from which the evidence is read.
 type Mesh struct {
 	Engine  *engine.Engine
 	Servers map[string]*postgres.Server
 }
 
-// verdict is what a look has found; zero if nothing is missing. Both texts have the node as their subject.
+// verdict is the result of an attempt: lacks describes a proved loss, and doubt a possible one. Both are empty if nothing is
+// missing, and are worded to follow the node's name.
 type verdict struct{ lacks, doubt string }
 
 func (v verdict) and(o verdict) verdict {
@@ -42,11 +45,11 @@ func (v verdict) and(o verdict) verdict {
 
 func doubt(format string, args ...any) verdict { return verdict{doubt: fmt.Sprintf(format, args...)} }
 
-// Prove makes a check, without asking the nodes that are lost. It fails only if ctx or that life of the server ends.
+// Prove runs a check, without querying the lost nodes. It fails only if ctx ends, or the server stops or restarts meanwhile.
 func (m Mesh) Prove(ctx context.Context, c planner.Check, lost []string) (topology.Proof, error) {
 	first := m.Engine.ObserveAll(ctx, lost...)
 	for began := time.Now(); ; {
-		l := newLook(m, c, first, m.Engine.ObserveAll(ctx, lost...))
+		l := newAttempt(m, c, first, m.Engine.ObserveAll(ctx, lost...))
 		v := l.run(ctx)
 		if now := m.Engine.Observe(ctx, c.Node); now.Identity != c.Of || l.self.Identity != c.Of {
 			return topology.Proof{}, &topology.Fault{
@@ -68,35 +71,35 @@ func (m Mesh) Prove(ctx context.Context, c planner.Check, lost []string) (topolo
 	}
 }
 
-// look is one attempt at a check.
-type look struct {
+// attempt is one attempt at a check.
+type attempt struct {
 	Mesh
 	planner.Check
-	// first was observed before self and peers. Its slots show all that the server's old life has confirmed.
+	// first was observed before self and peers, so its slots show everything that the server confirmed in its previous life.
 	first   topology.Observation
 	self    topology.NodeState
 	peers   []topology.NodeState
 	unasked []string
-	// hopeless is set if waiting removes no doubt.
+	// hopeless is set if retrying cannot remove the doubt.
 	hopeless bool
 
 	// fork is where a promoted server left its timeline.
 	fork topology.LSN
-	// Its own commits up to boundary are of its old life, and anchor is the last of them. What is lost was
-	// committed before horizon.
+	// The server's own commits up to boundary belong to its previous life, and anchor is the last of them. Any lost
+	// transaction was committed before horizon.
 	boundary, horizon int64
 	anchor            engine.Commit
-	// since has, by author, the time from which its transactions are looked for.
+	// since holds, for each origin, the time from which its transactions are checked.
 	since map[string]int64
-	// has are the server's commits, by time; commits are the peers'.
+	// has holds the server's commits by time, and commits holds those of each peer.
 	has     map[int64]engine.Commit
 	commits map[string]engine.Commits
-	// equal has, by node, the time up to which a readmission or rebuild has exchanged rows in place of transactions.
+	// equal holds, for each node, the time up to which a readmission or rebuild has copied rows instead of transactions.
 	equal map[string]int64
 }
 
-func newLook(m Mesh, c planner.Check, first, obs topology.Observation) *look {
-	l := &look{Mesh: m, Check: c, first: first}
+func newAttempt(m Mesh, c planner.Check, first, obs topology.Observation) *attempt {
+	l := &attempt{Mesh: m, Check: c, first: first}
 	l.self, _ = obs.Node(c.Node)
 	for _, n := range obs.Nodes {
 		was, _ := first.Node(n.Name)
@@ -111,7 +114,7 @@ func newLook(m Mesh, c planner.Check, first, obs topology.Observation) *look {
 	return l
 }
 
-func (l *look) run(ctx context.Context) (v verdict) {
+func (l *attempt) run(ctx context.Context) (v verdict) {
 	limit := restartedLimit
 	if l.Promoted() {
 		limit = promotedLimit
@@ -141,7 +144,7 @@ func slotOf(provider topology.NodeState, sub topology.Subscription) topology.Slo
 	return provider.Slots[i]
 }
 
-// unlinked is the verdict about a node that is not known to read from another.
+// unlinked returns the verdict for a node that has no known subscription to the provider.
 func unlinked(n topology.NodeState, provider string) verdict {
 	if sub, unknown := n.UnknownTo(provider); unknown {
 		return doubt("cannot be checked for lost transactions: nothing shows whether subscription %s of %s reads from %s", sub.Name, n.Name, provider)

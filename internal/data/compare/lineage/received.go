@@ -14,26 +14,27 @@ import (
 	"healer/topology"
 )
 
-// mostRows is how many rows are looked up to tell lost changes from those that found no row.
+// mostRows is how many rows are looked up to distinguish lost changes from changes that found no row when they were applied.
 const mostRows = 1000
 
 // inflow is what is known about the transactions that the server gets from one provider.
 type inflow struct {
 	provider topology.NodeState
 	sub      topology.Subscription
-	// confirmed is up to where the provider sends nothing again.
+	// confirmed is the LSN up to which the provider will not send anything again.
 	confirmed topology.LSN
-	// unmatched are the times of the provider's commits that the server has not. Most are harmless: they were
-	// not replicated, are still on their way, or changed no row when they were applied.
+	// unmatched holds the times of the provider's commits that the server lacks. Most are harmless: they are not replicated,
+	// are still in transit, or changed no row when they were applied.
 	unmatched []int64
-	// suspect are those that a third node has applied, and that may not be on their way.
+	// suspect holds those of them that a third node has applied, and that may not be in transit.
 	suspect map[int64]bool
-	// seconded is set if a third node receives the same, witnessed if it has all that was confirmed.
-	seconded, witnessed bool
+	// seconded is set if a third node subscribes to the same publications. thirdHasAll is set if such a node also has
+	// everything that the server had confirmed.
+	seconded, thirdHasAll bool
 }
 
-// received looks for transactions of a peer that the server had confirmed, and has lost.
-func (l *look) received(ctx context.Context, p topology.NodeState) verdict {
+// received looks for transactions from a peer that the server had confirmed and has lost.
+func (l *attempt) received(ctx context.Context, p topology.NodeState) verdict {
 	sub, reads := l.self.From(p.Name)
 	if !reads {
 		return unlinked(l.self, p.Name)
@@ -46,10 +47,10 @@ func (l *look) received(ctx context.Context, p topology.NodeState) verdict {
 		return verdict{}
 	}
 	for _, q := range l.peers {
-		l.hear(q, &in)
+		l.addThirdNode(q, &in)
 	}
 	if !l.Promoted() && in.seconded && len(in.suspect) == 0 {
-		return verdict{} // no log is read for an ordinary restart
+		return verdict{} // do not read WAL for an ordinary restart
 	}
 	v, begins, err := l.consult(ctx, in)
 	why := "the history of " + p.Name + " does not reach back that far"
@@ -62,8 +63,8 @@ func (l *look) received(ctx context.Context, p topology.NodeState) verdict {
 	return v
 }
 
-// hear adds what a third node has applied of the provider.
-func (l *look) hear(q topology.NodeState, in *inflow) {
+// addThirdNode adds to in what the node q has applied from the same provider.
+func (l *attempt) addThirdNode(q topology.NodeState, in *inflow) {
 	author := in.provider.Name
 	theirs, reads := q.From(author)
 	if !reads || !slices.Equal(slices.Sorted(slices.Values(theirs.Publications)), slices.Sorted(slices.Values(in.sub.Publications))) {
@@ -80,23 +81,23 @@ func (l *look) hear(q topology.NodeState, in *inflow) {
 	}
 	slot := slotOf(in.provider, theirs)
 	in.seconded = true
-	in.witnessed = in.witnessed ||
+	in.thirdHasAll = in.thirdHasAll ||
 		max(slot.Confirmed, theirs.Progress) >= in.confirmed && l.remembers(q, author) && l.equal[q.Name] < l.boundary
 }
 
-// covered reports whether nothing can be lost from before the beginning of the provider's log.
-func (l *look) covered(in inflow, begins int64) bool {
+// covered reports whether no transaction can have been lost before begins, the start of the provider's retained WAL.
+func (l *attempt) covered(in inflow, begins int64) bool {
 	for at := range in.suspect {
 		if at < begins {
 			return false
 		}
 	}
-	return in.witnessed || begins <= l.boundary ||
+	return in.thirdHasAll || begins <= l.boundary ||
 		l.remembers(in.provider, in.provider.Name) && !slices.ContainsFunc(in.unmatched, func(at int64) bool { return at < begins })
 }
 
-// consult judges the unmatched transactions by what the provider's log shows of them, from begins on.
-func (l *look) consult(ctx context.Context, in inflow) (v verdict, begins int64, err error) {
+// consult judges the unmatched transactions by their contents in the provider's WAL. It returns the time at which that WAL begins.
+func (l *attempt) consult(ctx context.Context, in inflow) (v verdict, begins int64, err error) {
 	tables, err := l.Engine.Replicas(ctx, l.Node, in.provider.Name)
 	if err != nil {
 		return v, 0, err
@@ -112,7 +113,7 @@ func (l *look) consult(ctx context.Context, in inflow) (v verdict, begins int64,
 		case all && rows < mostRows:
 			rows++
 			v = v.and(l.judge(ctx, in, o))
-		case v.doubt == "" && (all || in.suspect[o.At.UnixMicro()] || gets && !in.witnessed):
+		case v.doubt == "" && (all || in.suspect[o.At.UnixMicro()] || gets && !in.thirdHasAll):
 			v = doubt("may lack %s", in.describe(o))
 		}
 		return v.lacks == ""
@@ -120,10 +121,11 @@ func (l *look) consult(ctx context.Context, in inflow) (v verdict, begins int64,
 	return v, begins, err
 }
 
-// judge says what it means that the server has confirmed a change, and has no commit of its transaction. An UPDATE
-// or DELETE leaves none if it finds no row, and an inserted row may have come with the first copy of its table.
-func (l *look) judge(ctx context.Context, in inflow, o replay.Outline) verdict {
-	_, fenced := l.self.FenceOf(in.provider.Name) // then it may have been given rows instead
+// judge decides whether a change was lost, given that the server has confirmed it but has no commit for its transaction. That
+// can be harmless: an UPDATE or DELETE that finds no row leaves no commit, and an inserted row may have come with the table's
+// initial copy.
+func (l *attempt) judge(ctx context.Context, in inflow, o replay.Outline) verdict {
+	_, fenced := l.self.FenceOf(in.provider.Name) // then a repair may have copied the rows instead
 	at := o.At.UnixMicro()
 	certain := !fenced && !in.sub.Skipped && at > l.anchor.At && at < l.horizon
 	if o.Seeks || len(o.Key) > 0 {
@@ -148,12 +150,12 @@ func (in inflow) describe(o replay.Outline) string {
 	return fmt.Sprintf("what %s wrote to %s at %s, which it had confirmed and is not sent again", in.provider.Name, o.Table, when(o.At.UnixMicro()))
 }
 
-// readLog visits the changes of the transactions with those times in a peer's log, up to a position. It returns
-// since when the log is complete for one of the tables.
-func (l *look) readLog(
+// readLog reads a peer's WAL up to the LSN until, and calls visit for each change of the transactions with the given commit
+// times. It returns the earliest time from which the WAL is complete for one of the tables.
+func (l *attempt) readLog(
 	ctx context.Context, p topology.NodeState, until topology.LSN, tables []engine.Replica, times map[int64]bool, visit func(replay.Outline) bool,
 ) (begins int64, err error) {
-	// To open a log writes to it, which an agent that only observes, and so keeps none, must not.
+	// Opening the WAL also writes to it. An agent in mode observe, which keeps no slots, must not do that.
 	if !slices.ContainsFunc(p.Slots, func(s topology.Slot) bool { return s.Kind != topology.SlotMesh && s.Kind != topology.SlotForeign }) {
 		return 0, errors.New(p.Name + " keeps no history")
 	}

@@ -9,8 +9,8 @@ import (
 	"healer/topology"
 )
 
-// sent looks for transactions that a peer has applied of the server, and that the server has lost.
-func (l *look) sent(ctx context.Context, p topology.NodeState) verdict {
+// sent looks for the server's own transactions that a peer has applied and the server has lost.
+func (l *attempt) sent(ctx context.Context, p topology.NodeState) verdict {
 	sub, reads := p.From(l.Node)
 	if !reads {
 		return unlinked(p, l.Node)
@@ -36,9 +36,10 @@ func (l *look) sent(ctx context.Context, p topology.NodeState) verdict {
 	return verdict{lacks: fmt.Sprintf("lacks its own transaction of %s, which %s has applied", when(at), p.Name)}
 }
 
-// corroborated returns one of the times that a second peer has too, or at which the peer's log shows a changed row.
-// An apply worker also commits notes of its own under the provider's origin.
-func (l *look) corroborated(ctx context.Context, p topology.NodeState, sub topology.Subscription, times map[int64]bool) (at int64, ok bool) {
+// corroborated returns one of the times at which a second peer also has a commit, or at which the peer's WAL shows a changed
+// row. A commit alone is no proof, because an apply worker also commits its own bookkeeping under the provider's replication
+// origin.
+func (l *attempt) corroborated(ctx context.Context, p topology.NodeState, sub topology.Subscription, times map[int64]bool) (at int64, ok bool) {
 	for _, q := range l.peers {
 		theirs, _ := l.missing(q.Name, l.Node)
 		if i := slices.IndexFunc(theirs, func(at int64) bool { return times[at] }); i >= 0 && q.Name != p.Name {

@@ -10,11 +10,12 @@ import (
 	"healer/topology"
 )
 
-// A node that was away until its slots were given up has lost nothing. The survivors may have forgotten its last transactions
-// by now, but their progress still says which of them they have, and its own log has the rest.
+// A node that was disconnected for so long that its slots were dropped has lost nothing. The survivors may no longer have the
+// commit timestamps of its last transactions, but their replication progress still shows which of them they have, and the
+// node's own WAL contains the rest.
 
-// onlyAway returns up to where the survivors have the node's log, if that log goes on from there and the node is kept out
-// only because a slot for it is gone; else 0.
+// onlyAway returns the LSN up to which the survivors have the node's transactions, provided that its WAL continues from there
+// and it is kept out only because one of its slots is gone. Otherwise it returns 0.
 func onlyAway(node string, seen topology.Observation) (sent topology.LSN) {
 	self, _ := seen.Node(node)
 	if len(self.Forks) > 0 && self.Proven.Timeline != self.Identity.Timeline {
@@ -39,15 +40,17 @@ func onlyAway(node string, seen topology.Observation) (sent topology.LSN) {
 	return sent
 }
 
-// fencedFrom reports whether a survivor is fenced off from this very server and timeline, and has found no fault with it.
+// fencedFrom reports whether the survivor n is fenced off from this same server and timeline, and has not barred it for any
+// reason other than the readmission.
 func fencedFrom(n, self topology.NodeState) bool {
 	fence, _ := n.FenceOf(self.Name)
 	return fence.Identity.SystemID == self.Identity.SystemID && fence.Identity.Timeline == self.Identity.Timeline &&
 		!slices.ContainsFunc(n.Bars, func(b topology.Bar) bool { return b.Node == self.Name && b.Reason != topology.BarReadmit })
 }
 
-// readAbsence completes the ledger for a node that was only away. An operator who forces the merge knows otherwise.
-func (m *Merge) readAbsence(ctx context.Context, self topology.NodeState) error {
+// readAbsence completes the ledger for a node that was only disconnected. It does nothing with FullScan, by which an operator
+// says that more may have happened.
+func (m *Reconciliation) readAbsence(ctx context.Context, self topology.NodeState) error {
 	m.away = conflict.NotAway
 	sent := onlyAway(m.Node, m.seen)
 	if sent == 0 || m.FullScan {
@@ -68,12 +71,12 @@ func (m *Merge) readAbsence(ctx context.Context, self topology.NodeState) error 
 		m.note("%v", err)
 	}
 	if m.away != conflict.NotAway && m.Repair.Automatic() {
-		m.Keep = m.peers[0] // clients have gone on without its unsent rows, so those that no longer fit are saved and left out
+		m.Keep = m.peers[0] // clients have continued without its unsent rows, so save and discard those that conflict
 	}
 	return nil
 }
 
-// withUnsent tells the ledger that the survivors have all of the node's own transactions but these.
+// withUnsent tells the ledger that the survivors have all of the node's own transactions except these.
 func (l *ledger) withUnsent(commits []time.Time) {
 	var unsent []int64
 	for _, at := range commits {

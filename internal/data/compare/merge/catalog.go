@@ -14,8 +14,8 @@ import (
 	"healer/topology"
 )
 
-// catalog has the constraints of the replicated tables as the returned node has them, and a session on each node that
-// is asked for related rows.
+// catalog holds the constraints of the replicated tables, as read from the returned node, and a session on each node for
+// looking up related rows.
 type catalog struct {
 	node        string
 	lookups     rowsync.Lookups
@@ -23,7 +23,7 @@ type catalog struct {
 	uniques     []unique
 	references  []reference
 	foreignKeys map[topology.TableName]schema.ForeignKeys
-	// parents are the tables that foreign keys refer to, constrained all whose rows depend on other rows.
+	// parents holds the tables that foreign keys reference. constrained holds all tables whose rows depend on other rows.
 	parents, constrained map[topology.TableName]bool
 }
 
@@ -35,7 +35,7 @@ type unique struct {
 
 func (u unique) columns() []string { return schema.KeyNames(u.Columns) }
 
-// covers is the condition for the rows that the index has.
+// covers returns the SQL condition for the rows that the index contains.
 func (u unique) covers() string { return "(" + cmp.Or(u.Predicate, "true") + ")" }
 
 // reference is a foreign key, for one pair of partitions if its tables have any. On joins parent t and child c.
@@ -67,7 +67,7 @@ func (c *catalog) read(ctx context.Context, specs []rowsync.Spec) error {
 	c.tables, c.uniques = map[topology.TableName]schema.Table{}, nil
 	c.parents, c.constrained = map[topology.TableName]bool{}, map[topology.TableName]bool{}
 	for i, t := range tables {
-		if t == nil { // the comparison will say that it is missing
+		if t == nil { // the comparison will report it as missing
 			t = &schema.Table{Name: names[i]}
 		}
 		for _, u := range t.Uniques {
@@ -81,8 +81,8 @@ func (c *catalog) read(ctx context.Context, specs []rowsync.Spec) error {
 	return nil
 }
 
-// readReferences reads the foreign keys between the tables. One of a partitioned table binds its partitions, and one
-// of a partition the root under which that is published.
+// readReferences reads the foreign keys between the tables. A key on a partitioned table applies to its partitions, and a key
+// on a partition applies to the root through which the partition is published.
 func (c *catalog) readReferences(ctx context.Context, conn *pgconn.PgConn, names []topology.TableName) error {
 	keys, err := schema.ReadForeignKeys(ctx, conn, names)
 	if err != nil {
@@ -108,13 +108,13 @@ func (c *catalog) query(ctx context.Context, node, sql string, rows [][][]byte) 
 	return got, postgres.Wrap(node, err)
 }
 
-// from renders a table without those that inherit from it, which are replicated by themselves.
+// from returns the table for a FROM clause, without tables that inherit from it. Those are replicated separately.
 func (c *catalog) from(name topology.TableName) string {
 	t := schema.Table{Name: name, Partitioned: c.tables[name].Partitioned}
 	return t.Only()
 }
 
-// childrenFirst orders tables so that each comes before those that it references, as far as there is no circle.
+// childrenFirst orders tables so that each comes before those that it references, except within cycles.
 func (c *catalog) childrenFirst(specs []rowsync.Spec) (out []rowsync.Spec) {
 	keys := make([]schema.ForeignKeys, len(specs))
 	for i, s := range specs {

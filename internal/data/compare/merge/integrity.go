@@ -12,7 +12,7 @@ import (
 	"healer/topology"
 )
 
-// IntegrityAtRisk is the code of the fault for histories that do not fit together.
+// IntegrityAtRisk is the fault code for histories that cannot be reconciled without violating a constraint.
 const IntegrityAtRisk = "integrity_at_risk"
 
 // The kinds of hazards.
@@ -22,17 +22,18 @@ const (
 	duplicate   = "duplicate"
 )
 
-// hazard is a pair of rows that cannot both be as the merge would leave them: the version that a side has of a
-// child and its parent, or two rows with the same unique value.
+// hazard is a pair of rows that would be inconsistent after reconciling: one side's version of a child and its parent, or two
+// rows with the same unique value.
 type hazard struct {
 	kind, constraint string
 	row, other       rowID
 	side             conflict.Side
 }
 
-// check fails if a person has to choose. With a side to keep, it settles the hazards, and then those that follow from
-// that. This ends, because a row is chosen once and removed once, and one side's rows fit together.
-func (m *Merge) check(ctx context.Context) error {
+// check fails if an operator has to choose. If Keep names a side, it resolves the hazards in favour of that side, and then any
+// new hazards that result. This terminates, because each row is chosen at most once and removed at most once, and the rows of
+// one side are consistent with each other.
+func (m *Reconciliation) check(ctx context.Context) error {
 	defer m.forecast()
 	if err := m.undecided(); err != nil {
 		return err
@@ -47,17 +48,17 @@ func (m *Merge) check(ctx context.Context) error {
 		}
 		again = false
 		for _, h := range hazards {
-			again = m.settle(h) || again
+			again = m.resolveHazard(h) || again
 		}
-		if err := errors.Join(m.takeAlong(ctx, conflict.Returned), m.takeAlong(ctx, conflict.Survivors)); err != nil {
+		if err := errors.Join(m.extendChoice(ctx, conflict.Returned), m.extendChoice(ctx, conflict.Survivors)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// settle lets the kept side's rows stand in a hazard, and reports whether that changes anything.
-func (m *Merge) settle(h hazard) (changed bool) {
+// resolveHazard resolves a hazard in favour of the kept side, and reports whether that changed anything.
+func (m *Reconciliation) resolveHazard(h hazard) (changed bool) {
 	keep, first, other := m.sideOf(m.Keep), m.rows[h.row], m.rows[h.other]
 	changed = other.choose(keep)
 	switch {
@@ -66,15 +67,15 @@ func (m *Merge) settle(h hazard) (changed bool) {
 	case other.keeps(h.side) && other.remains():
 		return changed // the child has its parent back
 	case first.equal || h.side == keep:
-		return first.choose(neither) || changed // the kept side has a child of the parent that goes
+		return first.choose(neither) || changed // the kept side has a child of the parent that is removed
 	default:
 		return first.choose(keep) || changed
 	}
 }
 
-// takeAlong extends the choice along the foreign keys, as a side has them. What a cascade has deleted or changed then
-// comes back with its parent, and an undo finds all rows that belong together.
-func (m *Merge) takeAlong(ctx context.Context, side conflict.Side) error {
+// extendChoice extends the operator's choice along the foreign keys, as they are on one side. Rows that a cascade deleted or
+// changed then come back with their parent, and an undo finds all rows that belong together.
+func (m *Reconciliation) extendChoice(ctx context.Context, side conflict.Side) error {
 	var ties []related
 	differing := m.where(func(r *row) bool { return r.has[side] && (!r.equal || r.chosen) })
 	for _, ref := range m.catalog.references {
@@ -82,7 +83,7 @@ func (m *Merge) takeAlong(ctx context.Context, side conflict.Side) error {
 		if err != nil {
 			return err
 		}
-		// Only a parent that the other side does not have under the same value ties its children to this side.
+		// A parent ties its children to this side only if the other side does not have it with the same referenced values.
 		pairs, err := m.children(ctx, ref, side, slices.DeleteFunc(slices.Clone(differing[ref.Parent]), func(id rowID) bool {
 			return m.rows[id].has[side.Other()] && !m.rows[id].Reused && !moved[id]
 		}))
@@ -97,17 +98,17 @@ func (m *Merge) takeAlong(ctx context.Context, side conflict.Side) error {
 		for _, t := range ties {
 			switch parent, child := m.rows[t.of], m.rows[t.found]; {
 			case parent.chosen && !child.chosen && !child.equal:
-				child.stands, child.chosen, again = keep, true, true
+				child.winner, child.chosen, again = keep, true, true
 			case child.chosen && !parent.chosen && !parent.keeps(side) && !parent.overwritten:
-				parent.stands, parent.chosen, again = keep, true, true
+				parent.winner, parent.chosen, again = keep, true, true
 			}
 		}
 	}
 	return nil
 }
 
-// where returns some of the rows, by table.
-func (m *Merge) where(is func(*row) bool) map[topology.TableName][]rowID {
+// where returns the rows that satisfy is, by table.
+func (m *Reconciliation) where(is func(*row) bool) map[topology.TableName][]rowID {
 	out := map[topology.TableName][]rowID{}
 	for id, r := range m.rows {
 		if is(r) {
@@ -117,20 +118,20 @@ func (m *Merge) where(is func(*row) bool) map[topology.TableName][]rowID {
 	return out
 }
 
-// hazards looks at the rows that are related to the differing ones.
-func (m *Merge) hazards(ctx context.Context) (all []hazard, err error) {
+// hazards finds the hazards among the differing rows and the rows related to them.
+func (m *Reconciliation) hazards(ctx context.Context) (all []hazard, err error) {
 	m.addOverwritten()
-	if len(m.where(func(r *row) bool { return r.stands != conflict.Survivors || r.Reused })) == 0 {
-		return nil, nil // all get the survivors' rows
+	if len(m.where(func(r *row) bool { return r.winner != conflict.Survivors || r.Reused })) == 0 {
+		return nil, nil // all nodes get the survivors' rows
 	}
-	brought := m.where(func(r *row) bool { return r.stands == conflict.Returned && r.remains() && !r.equal })
+	brought := m.where(func(r *row) bool { return r.winner == conflict.Returned && r.remains() && !r.equal })
 	for _, u := range m.catalog.uniques {
 		pairs, err := m.rivals(ctx, u, brought[u.Table])
 		if err != nil {
 			return nil, err
 		}
 		for _, p := range pairs {
-			if rival := m.rows[p.found]; rival.stands == conflict.Survivors && !rival.equal {
+			if rival := m.rows[p.found]; rival.winner == conflict.Survivors && !rival.equal {
 				all = append(all, hazard{kind: duplicate, constraint: u.Name, row: p.of, other: p.found, side: conflict.Returned})
 			}
 		}
@@ -149,8 +150,8 @@ func (m *Merge) hazards(ctx context.Context) (all []hazard, err error) {
 	return all, nil
 }
 
-// abandoned finds the children on a side that would stay, while the parents that they have there give way.
-func (m *Merge) abandoned(ctx context.Context, ref reference, side conflict.Side, parents []rowID) (out []hazard, err error) {
+// abandoned finds the children on one side that would be kept while their parents on that side are deleted or replaced.
+func (m *Reconciliation) abandoned(ctx context.Context, ref reference, side conflict.Side, parents []rowID) (out []hazard, err error) {
 	byKey := m.keyOf(ref.Parent).is(ref.Referenced)
 	moved, err := m.differIn(ctx, ref, parents)
 	if err != nil {
@@ -166,8 +167,8 @@ func (m *Merge) abandoned(ctx context.Context, ref reference, side conflict.Side
 		}
 		switch {
 		case !child.keeps(side):
-		case child.equal && h.kind == otherParent && m.births.on(side.Other(), p.found): // it means the other side's parent
-		case child.equal && h.kind == orphan && !byKey && m.rows[p.of].stands != neither: // another row has the value there
+		case child.equal && h.kind == otherParent && m.insertsSinceFork.on(side.Other(), p.found): // it references the other side's parent
+		case child.equal && h.kind == orphan && !byKey && m.rows[p.of].winner != neither: // another row has the value there
 		default:
 			out = append(out, h)
 		}
@@ -175,7 +176,7 @@ func (m *Merge) abandoned(ctx context.Context, ref reference, side conflict.Side
 	return out, err
 }
 
-func (m *Merge) list(hazards []hazard) {
+func (m *Reconciliation) list(hazards []hazard) {
 	for _, h := range hazards {
 		if !m.listed[h] && len(m.listed) < mostListed {
 			m.listed[h] = true
@@ -186,7 +187,7 @@ func (m *Merge) list(hazards []hazard) {
 	}
 }
 
-func (m *Merge) atRisk(hazards int) error {
+func (m *Reconciliation) atRisk(hazards int) error {
 	var examples []string
 	for _, h := range m.report.Hazards[:min(len(m.report.Hazards), inFaults)] {
 		examples = append(examples, h.String())
@@ -199,8 +200,8 @@ func (m *Merge) atRisk(hazards int) error {
 	}
 }
 
-// forecast reports what writing the rows will do.
-func (m *Merge) forecast() {
+// forecast records in the report what writing the rows will do.
+func (m *Reconciliation) forecast() {
 	m.report.Partial = append(m.report.Partial[:m.partialDone], m.transactions.partial(m.rows, m.name)...)
 	m.report.Partial = m.report.Partial[:min(len(m.report.Partial), mostListed)]
 	m.report.Left = map[string]int{}
@@ -212,7 +213,7 @@ func (m *Merge) forecast() {
 	}
 	m.report.Planned = map[string]Planned{}
 	for id, r := range m.rows {
-		if r.reason.Undecided() && !r.chosen || r.equal && r.stands != neither {
+		if r.reason.Undecided() && !r.chosen || r.equal && r.winner != neither {
 			continue
 		}
 		table := id.table.String()

@@ -12,7 +12,7 @@ import (
 // never is later than all commit timestamps, which are microseconds since 1970 here.
 const never = math.MaxInt64
 
-// times are the commit timestamps that one side has of one author, sorted. From floor on, none is left out.
+// times holds the sorted commit timestamps of the transactions that one side has from one origin. It is complete from floor on.
 type times struct {
 	at    []int64
 	floor int64
@@ -29,13 +29,13 @@ func (t times) after(at int64) []int64 {
 	return t.at[i:]
 }
 
-// add takes the wanted ones among a node's commits of an author.
+// add adds the wanted commits from a node's list, for the given origin.
 func (t *times) add(node, author string, list []engine.Commit, wanted func(engine.Commit) bool) {
 	for _, c := range list {
 		if wanted(c) {
 			t.at = append(t.at, c.At)
 		}
-		// A transaction is applied after it was committed, and after the earlier ones of its author.
+		// A transaction is applied after it was committed, and after the earlier ones from its origin.
 		if !c.Repair && (c.Author == author || c.Author == node) {
 			t.floor = min(t.floor, c.At)
 		}
@@ -44,16 +44,16 @@ func (t *times) add(node, author string, list []engine.Commit, wanted func(engin
 	t.at = slices.Compact(t.at)
 }
 
-// ledger is the conflict.Ledger that the servers' commit timestamps give.
+// ledger implements conflict.Ledger from the servers' commit timestamps.
 type ledger struct {
 	node string
-	// received has, by author, what the returned node has committed or applied; sent what the others have of it.
+	// received holds, by origin, what the returned node has committed or applied. sent holds what the other nodes have from it.
 	received map[string]times
 	sent     times
-	// equal is when the node last had the same rows as all others, read when the timestamps were read. lacks and
-	// wrote are those of a conflict.Fork. 0 is unknown.
+	// equal is when the node last had the same rows as all others, and read is when the timestamps were read. lacks and wrote
+	// are conflict.Fork's Lacks and Wrote. 0 means unknown.
 	equal, read, lacks, wrote int64
-	// separate is set while neither side reads from the other.
+	// separate is set while neither side replicates from the other.
 	separate bool
 }
 

@@ -1,9 +1,10 @@
-// Package merge joins two histories of the same tables: that of a node which was promoted or restored without its
-// last transactions, and that of the other nodes. All of them may be written to meanwhile.
+// Package merge reconciles two histories of the same tables: that of a node which was promoted or restored without its last
+// transactions (the returned node), and that of the other nodes (the survivors). The point at which they diverge is the fork.
+// Clients may write to all nodes meanwhile.
 //
-// Its caller stops and starts the subscriptions: Survey and Apart come while the two sides do not read from each
-// other, Joined once they do again. A merge keeps nothing durable but saved rows. If it is interrupted, a new one
-// begins with Survey, and finds less to do.
+// The caller stops and starts the subscriptions. It calls Survey and Apart while the two sides do not replicate from each
+// other, and Joined once they do again. The only durable state is the saved rows. After an interruption, a new Reconciliation
+// starts again with Survey, and finds less to do.
 package merge
 
 import (
@@ -24,38 +25,38 @@ import (
 	"healer/topology"
 )
 
-// Options say what is merged.
+// Options describe what is reconciled.
 type Options struct {
-	// Node is the one with the other history.
+	// Node is the returned node.
 	Cluster, Node string
 	Engine        *engine.Engine
 	Servers       map[string]*postgres.Server
 	Repair        *repairs.Repair
-	// Tables are the replicated ones, Sends the publications through which each node is read.
+	// Tables are the replicated tables. Sends holds, for each node, the publications to which the others subscribe.
 	Tables []rowsync.Spec
 	Sends  map[string][]string
-	// Prefer is the node whose rows stand where there is no evidence. Keep is a node of the side whose rows stand
-	// where the two histories do not fit together. Both may be empty.
+	// Prefer names the node whose rows win when there is no evidence. Keep names a node of the side whose rows win where the
+	// two histories are incompatible. Both may be empty.
 	Prefer, Keep string
 	// Replaced is the file for the losing versions of rows that both sides have written.
 	Replaced string
-	// FullScan compares whole tables even where the logs name the rows.
+	// FullScan compares whole tables even if the WAL shows which rows were changed.
 	FullScan bool
-	// DryRun is set if nothing follows Survey. The sides may then still read from each other.
+	// DryRun is set if only Survey is called. The sides may then still be replicating from each other.
 	DryRun bool
-	// Barrier waits until changes have passed between pairs of the other nodes. CatchUp limits a wait for a log.
+	// Barrier waits until the given links between survivors have caught up. CatchUp limits each wait for WAL to be decoded.
 	Barrier func(context.Context, []engine.Pair) error
 	CatchUp time.Duration
 	// Watch shows the progress of a comparison until end is called. It may be nil.
 	Watch func() (progress func(rowsync.Progress), end func())
 }
 
-// Merge is one attempt. It has to be closed.
-type Merge struct {
+// Reconciliation is one attempt to reconcile the histories. The caller must close it.
+type Reconciliation struct {
 	Options
 	seen  topology.Observation
 	peers []string
-	// group is all nodes, with the links that deliver now. barrier waits for these.
+	// group is all nodes, with the links that currently replicate. barrier waits for those links.
 	group   *mesh.Group
 	barrier mesh.Barrier
 	report  Report
@@ -63,42 +64,43 @@ type Merge struct {
 	catalog *catalog
 	specs   map[topology.TableName]rowsync.Spec
 	keys    map[topology.TableName]tableKey
-	// receives has the tables that the node is subscribed to, behind those without a key of which some rows have been
-	// written too often to be merged.
+	// receives holds the tables to which the node subscribes. behind holds the tables without a key in which some rows were
+	// written too often to be reconciled.
 	receives, behind map[topology.TableName]bool
 
 	ledger *ledger
 	away   conflict.Return
-	// What was committed before since has been surveyed, what before merged is on both sides.
-	since, merged time.Time
-	// written is nil if the logs cannot be followed: then all tables are compared again.
+	// Everything committed before since has been surveyed, and everything before reconciledUntil is on both sides.
+	since, reconciledUntil time.Time
+	// written is nil if the nodes' WAL cannot be followed. Every pass then compares all tables.
 	written *written
 
-	// rows are those that differ and are still to be written, and equal ones that are related to them. doubts
-	// describes undecided ones.
+	// rows holds the differing rows that are still to be written, and equal rows related to them. doubts describes the
+	// undecided ones.
 	rows   map[rowID]*row
 	doubts map[rowID]string
 	// left are the rows that may differ on purpose.
-	left         map[rowID]bool
-	births       births
-	transactions transactions
-	// misled are the survivors that have applied a change of the node to a row that it never had.
+	left             map[rowID]bool
+	insertsSinceFork insertsSinceFork
+	transactions     transactions
+	// misled holds the survivors that have applied one of the node's changes to a row that the node never had; see misdirected.go.
 	misled map[string]bool
-	// listed are the report's hazards. partialDone is how many of its partial transactions are written.
+	// listed holds the hazards that are already in the report. partialDone is how many of the report's partial transactions
+	// belong to completed passes.
 	listed      map[hazard]bool
 	partialDone int
 }
 
-// New fails if the file for replaced rows could not be written. It asks no server.
-func New(o Options) (m *Merge, err error) {
+// New returns a Reconciliation, without querying any server. It fails if the file for replaced rows is not writable.
+func New(o Options) (m *Reconciliation, err error) {
 	if o.Watch == nil {
 		o.Watch = func() (func(rowsync.Progress), func()) { return nil, func() {} }
 	}
-	m = &Merge{
+	m = &Reconciliation{
 		Options: o, report: Report{Repaired: map[string]Change{}, Assumed: map[string]int{}},
 		catalog: &catalog{node: o.Node},
 		specs:   map[topology.TableName]rowsync.Spec{}, keys: map[topology.TableName]tableKey{}, behind: map[topology.TableName]bool{},
-		rows: map[rowID]*row{}, doubts: map[rowID]string{}, births: newBirths(), left: map[rowID]bool{},
+		rows: map[rowID]*row{}, doubts: map[rowID]string{}, insertsSinceFork: newInsertsSinceFork(), left: map[rowID]bool{},
 		transactions: transactions{}, misled: map[string]bool{}, listed: map[hazard]bool{},
 	}
 	for _, s := range o.Tables {
@@ -110,8 +112,8 @@ func New(o Options) (m *Merge, err error) {
 	return m, err
 }
 
-// Report is what was found and done so far, also after an error.
-func (m *Merge) Report() Report {
+// Report returns what has been found and done so far. It is valid after an error too.
+func (m *Reconciliation) Report() Report {
 	r := m.report
 	if saved := m.Repair.Saved(); saved != nil {
 		r.repair = saved.ID
@@ -120,7 +122,7 @@ func (m *Merge) Report() Report {
 }
 
 // Close ends the sessions.
-func (m *Merge) Close(ctx context.Context) error {
+func (m *Reconciliation) Close(ctx context.Context) error {
 	m.unfollow(ctx)
 	m.catalog.lookups.Close(ctx)
 	if m.DryRun {
@@ -129,10 +131,10 @@ func (m *Merge) Close(ctx context.Context) error {
 	return m.report.Replaced.close()
 }
 
-// Survey finds out what differs and which side stands, and changes no row. It fails with a permanent fault,
-// rows_undecided or integrity_at_risk, if a person has to choose; a dry run only reports that. seen must have been
-// read after the sides stopped reading from each other.
-func (m *Merge) Survey(ctx context.Context, seen topology.Observation) (err error) {
+// Survey finds out which rows differ and which side wins each, without changing any row. If an operator has to choose, it
+// fails with the permanent fault rows_undecided or integrity_at_risk; a dry run only reports that. seen must have been
+// observed after replication between the sides was stopped.
+func (m *Reconciliation) Survey(ctx context.Context, seen topology.Observation) (err error) {
 	m.seen, m.peers = seen, slices.DeleteFunc(seen.Names(), func(n string) bool { return n == m.Node })
 	m.group = mesh.New(m.Engine, m.Servers).Group(seen).Where(func(link engine.Pair, _ topology.Subscription) bool {
 		return link.From != m.Node && link.To != m.Node
@@ -166,8 +168,8 @@ func (m *Merge) Survey(ctx context.Context, seen topology.Observation) (err erro
 	return err
 }
 
-// begin reads what all passes go by.
-func (m *Merge) begin(ctx context.Context) (err error) {
+// begin reads the information that all passes need.
+func (m *Reconciliation) begin(ctx context.Context) (err error) {
 	if m.unfollow(ctx); !m.DryRun {
 		if err := m.tryToFollow(ctx); err != nil {
 			return err
@@ -176,7 +178,7 @@ func (m *Merge) begin(ctx context.Context) (err error) {
 	if m.since, err = m.committed(ctx); err != nil {
 		return err
 	}
-	// What one survivor has applied of another is looked for on the node.
+	// Let the survivors catch up with each other first: the node is checked for what one survivor has applied from another.
 	if err := m.barrier(ctx); err != nil {
 		return err
 	}
@@ -185,15 +187,16 @@ func (m *Merge) begin(ctx context.Context) (err error) {
 	return parallel.All(
 		func() error { return m.catalog.read(ctx, m.Tables) },
 		func() error { return m.subscribed(ctx) },
-		func() error { return m.part(ctx) },
+		func() error { return m.readLedger(ctx) },
 	)
 }
 
-// After a pass that took longer than quickPass, enough may have been written for another one, up to mostPasses.
+// If a pass took longer than quickPass, enough may have been written meanwhile to justify another, up to mostPasses in all.
 const quickPass, mostPasses = time.Second, 2
 
-// Apart makes the rows equal, and then those that were written meanwhile. It may fail like Survey.
-func (m *Merge) Apart(ctx context.Context) (err error) {
+// Apart repairs the differing rows while the sides are disconnected, and then the rows that were written meanwhile. It may
+// fail like Survey.
+func (m *Reconciliation) Apart(ctx context.Context) (err error) {
 	if err := m.revertMisdirected(ctx); err != nil {
 		return err
 	}
@@ -205,16 +208,16 @@ func (m *Merge) Apart(ctx context.Context) (err error) {
 		if err := m.pass(ctx, false); err != nil {
 			return err
 		}
-		if m.merged = m.since; time.Since(began) < quickPass {
+		if m.reconciledUntil = m.since; time.Since(began) < quickPass {
 			break
 		}
 	}
 	return nil
 }
 
-// Joined makes equal what was written since the last call of it or of Apart, while all nodes read from each other.
-// seen has the new subscriptions, and applied waits for all of them. It may fail like Survey.
-func (m *Merge) Joined(ctx context.Context, seen topology.Observation, applied mesh.Barrier) error {
+// Joined repairs the rows written since the last call of Apart or Joined, once all nodes replicate from each other again. seen
+// must include the new subscriptions, and applied must wait for all of them. It may fail like Survey.
+func (m *Reconciliation) Joined(ctx context.Context, seen topology.Observation, applied mesh.Barrier) error {
 	m.seen, m.group, m.barrier = seen, mesh.New(m.Engine, m.Servers).Group(seen), applied
 	m.ledger.separate = false
 	if err := applied(ctx); err != nil {
@@ -223,9 +226,9 @@ func (m *Merge) Joined(ctx context.Context, seen topology.Observation, applied m
 	return m.pass(ctx, true)
 }
 
-// pass surveys what was written since the last one, and writes all that is due if it fits together. Rows that depend on
-// no other row need no survey.
-func (m *Merge) pass(ctx context.Context, last bool) (err error) {
+// pass surveys the rows written since the last pass, and writes all pending repairs unless that would violate a constraint.
+// Rows that depend on no other row need no survey.
+func (m *Reconciliation) pass(ctx context.Context, last bool) (err error) {
 	defer func() {
 		if err != nil {
 			m.unfollow(ctx) // another attempt would not get these rows again
@@ -249,14 +252,14 @@ func (m *Merge) pass(ctx context.Context, last bool) (err error) {
 	return m.write(ctx, plain, last)
 }
 
-func (m *Merge) nodes() (out []rowsync.Node) {
+func (m *Reconciliation) nodes() (out []rowsync.Node) {
 	for _, n := range m.seen.Nodes {
 		out = append(out, m.Repair.Node(n, m.Servers[n.Name].Session))
 	}
 	return out
 }
 
-func (m *Merge) sideOf(node string) conflict.Side {
+func (m *Reconciliation) sideOf(node string) conflict.Side {
 	if node == m.Node {
 		return conflict.Returned
 	}
@@ -264,7 +267,7 @@ func (m *Merge) sideOf(node string) conflict.Side {
 }
 
 // nodeOf returns a node of a side that has the table; empty for neither.
-func (m *Merge) nodeOf(side conflict.Side, table topology.TableName) string {
+func (m *Reconciliation) nodeOf(side conflict.Side, table topology.TableName) string {
 	nodes := m.specs[table].Nodes
 	if i := slices.IndexFunc(nodes, func(n string) bool { return m.sideOf(n) == side }); i >= 0 {
 		return nodes[i]
@@ -272,16 +275,17 @@ func (m *Merge) nodeOf(side conflict.Side, table topology.TableName) string {
 	return ""
 }
 
-// holder returns a node that has a side's version of a row, or lacks the row as that side does; empty for neither.
-func (m *Merge) holder(id rowID, side conflict.Side) string {
+// holder returns a node that has a side's version of a row, or lacks the row as that side does. It returns "" for the side
+// neither.
+func (m *Reconciliation) holder(id rowID, side conflict.Side) string {
 	if r := m.rows[id]; side == conflict.Survivors && r.survivor != "" {
 		return r.survivor
 	}
 	return m.nodeOf(side, id.table)
 }
 
-// committed is a time before which everything committed on any node can be seen there.
-func (m *Merge) committed(ctx context.Context) (at time.Time, err error) {
+// committed returns a time such that every earlier commit on any node is already visible on that node.
+func (m *Reconciliation) committed(ctx context.Context) (at time.Time, err error) {
 	for _, n := range m.seen.Names() {
 		t, err := m.Engine.Committed(ctx, n)
 		if err != nil {
@@ -294,7 +298,7 @@ func (m *Merge) committed(ctx context.Context) (at time.Time, err error) {
 	return at, nil
 }
 
-func (m *Merge) note(format string, args ...any) {
+func (m *Reconciliation) note(format string, args ...any) {
 	if note := fmt.Sprintf(format, args...); !slices.Contains(m.report.Notes, note) {
 		m.report.Notes = append(m.report.Notes, note)
 	}

@@ -16,33 +16,35 @@ import (
 	"healer/topology"
 )
 
-// If the slots outlive a fork, the survivors read on until they are fenced off. They may skip the node's INSERT of a
-// key that it gives out a second time, and then apply its UPDATE or DELETE to their own row with that key.
+// If the slots survive a fork, the survivors keep replicating from the node until they are fenced off. When the node reuses a
+// key, they may skip its INSERT, and then apply its UPDATE or DELETE to their own, different row with that key. Such a change
+// is called misdirected.
 
-// reusedKey is the reason of a saved row that such a change has replaced.
+// reusedKey is the reason recorded for a saved row that a misdirected change has replaced.
 const reusedKey = "reused_key"
 
-// mishap is a row that was inserted without the node's knowledge.
-type mishap struct {
-	// right is its last version before a change of the node hit it, wrong the result of these changes.
+// misdirectedRow tracks a row that was inserted without the returned node's knowledge.
+type misdirectedRow struct {
+	// right is the row's last version before a misdirected change hit it, and wrong is the result of those changes.
 	right, wrong evidence.TailChange
 	hit          bool
-	// revertible is set if it is a new row of the node's lost tail, and nobody else has changed it since it was hit.
+	// revertible is set if the row was inserted by one of the node's lost transactions, and no other node has changed it since
+	// it was hit.
 	revertible bool
 }
 
-// misdirected returns, by key, the rows of a survivor's tail that changes of the node have hit by mistake.
-func (l *ledger) misdirected(t *evidence.TailTable) map[string]mishap {
-	out, changed := map[string]mishap{}, map[string]bool{}
+// misdirected returns, by key, the rows in a survivor's WAL since the fork that misdirected changes have hit.
+func (l *ledger) misdirected(t *evidence.TailTable) map[string]misdirectedRow {
+	out, changed := map[string]misdirectedRow{}, map[string]bool{}
 	for _, c := range t.Changes {
 		id := c.Key.ID()
 		row, tracked := out[id]
 		had, known := l.Had(conflict.Returned, c.Author, c.At)
 		switch {
-		case c.Unsent: // an earlier merge has dealt with it
+		case c.Unsent: // an earlier attempt has dealt with it
 			tracked = false
 		case c.Inserted && !row.hit:
-			row, tracked = mishap{right: c, wrong: c, revertible: c.Author == l.node && !changed[id]}, known && !had
+			row, tracked = misdirectedRow{right: c, wrong: c, revertible: c.Author == l.node && !changed[id]}, known && !had
 		case had && c.Author == l.node:
 			row.wrong, row.hit = applied(row.wrong, c), true
 		case row.hit:
@@ -55,12 +57,13 @@ func (l *ledger) misdirected(t *evidence.TailTable) map[string]mishap {
 			delete(out, id)
 		}
 	}
-	maps.DeleteFunc(out, func(_ string, row mishap) bool { return !row.hit })
+	maps.DeleteFunc(out, func(_ string, row misdirectedRow) bool { return !row.hit })
 	return out
 }
 
-// doubt adds the keys that a tail speaks against putting back: it shows another node's change, or a deletion in the lost tail.
-func (l *ledger) doubt(t *evidence.TailTable, found map[string]mishap, keys map[string]bool) {
+// doubt adds to keys the rows that must not be restored, because a survivor's WAL shows another node's change to them, or a
+// deletion by one of the lost transactions.
+func (l *ledger) doubt(t *evidence.TailTable, found map[string]misdirectedRow, keys map[string]bool) {
 	for _, c := range t.Changes {
 		had, _ := l.Had(conflict.Returned, c.Author, c.At)
 		if row := found[c.Key.ID()]; !row.revertible && (row.hit || c.Author != l.node || !had && c.Columns == nil) {
@@ -69,7 +72,7 @@ func (l *ledger) doubt(t *evidence.TailTable, found map[string]mishap, keys map[
 	}
 }
 
-// applied completes a change with the TOAST values that it has left as they were.
+// applied completes a change with the TOAST values that it left unchanged.
 func applied(before, c evidence.TailChange) evidence.TailChange {
 	for i, column := range before.Columns {
 		if c.Columns != nil && !slices.Contains(c.Columns, column) {
@@ -79,9 +82,9 @@ func applied(before, c evidence.TailChange) evidence.TailChange {
 	return c
 }
 
-// revertMisdirected gives the survivors these rows back from their logs, so that they are merged as if the fence had
-// come in time. Those that cannot be put back are saved.
-func (m *Merge) revertMisdirected(ctx context.Context) error {
+// revertMisdirected restores these rows on the survivors from their WAL, so that they are reconciled as if the fence had come
+// in time. Rows that cannot be restored are saved.
+func (m *Reconciliation) revertMisdirected(ctx context.Context) error {
 	if len(m.misled) == 0 {
 		return nil
 	}
@@ -97,7 +100,7 @@ func (m *Merge) revertMisdirected(ctx context.Context) error {
 	}
 	for _, s := range m.Tables {
 		nodes := slices.DeleteFunc(slices.Clone(survivors), func(n rowsync.Node) bool { return !slices.Contains(s.Nodes, n.Name) })
-		lost, versions := m.mishaps(s.Name, nodes, tails)
+		lost, versions := m.misdirectedRows(s.Name, nodes, tails)
 		reverted, err := m.revert(ctx, nodes, versions)
 		if err != nil {
 			return err
@@ -109,7 +112,7 @@ func (m *Merge) revertMisdirected(ctx context.Context) error {
 		}
 		if m.catalog.parents[s.Name] {
 			for id := range lost {
-				m.births.overwritten[rowID{s.Name, id}] = true
+				m.insertsSinceFork.overwritten[rowID{s.Name, id}] = true
 			}
 		}
 		if err := m.saveLost(ctx, s.Name, slices.Collect(maps.Values(lost))); err != nil {
@@ -119,9 +122,10 @@ func (m *Merge) revertMisdirected(ctx context.Context) error {
 	return nil
 }
 
-// mishaps returns the rows of a table that some node has lost, and what bykey.Revert needs of those that no log speaks
-// against: a client of another node may have deleted the row at the same time.
-func (m *Merge) mishaps(table topology.TableName, nodes []rowsync.Node, tails map[string]evidence.Tail) (lost map[string]gate.Saved, versions []gate.Saved) {
+// misdirectedRows returns the rows of a table that some survivor has lost to a misdirected change. It also returns the input
+// for bykey.Revert, for those rows that are safe to restore according to every survivor's WAL: a client on another node may
+// have deleted a row at the same time.
+func (m *Reconciliation) misdirectedRows(table topology.TableName, nodes []rowsync.Node, tails map[string]evidence.Tail) (lost map[string]gate.Saved, versions []gate.Saved) {
 	lost = map[string]gate.Saved{}
 	wrong, doubted, complete := map[string]gate.Saved{}, map[string]bool{}, true
 	for _, n := range nodes {
@@ -149,7 +153,7 @@ func (m *Merge) mishaps(table topology.TableName, nodes []rowsync.Node, tails ma
 	return lost, versions
 }
 
-func (m *Merge) revert(ctx context.Context, nodes []rowsync.Node, versions []gate.Saved) ([]bykey.Undone, error) {
+func (m *Reconciliation) revert(ctx context.Context, nodes []rowsync.Node, versions []gate.Saved) ([]bykey.Undone, error) {
 	if len(versions) == 0 {
 		return nil, nil
 	}
@@ -170,7 +174,7 @@ func (m *Merge) revert(ctx context.Context, nodes []rowsync.Node, versions []gat
 	return bykey.Revert(ctx, peers, versions)
 }
 
-func (m *Merge) saveLost(ctx context.Context, table topology.TableName, rows []gate.Saved) error {
+func (m *Reconciliation) saveLost(ctx context.Context, table topology.TableName, rows []gate.Saved) error {
 	if len(rows) == 0 {
 		return nil
 	}

@@ -9,11 +9,11 @@ import (
 	"healer/topology"
 )
 
-// records is what the servers remember of their recent transactions. From these it follows where the histories part.
+// records holds the servers' recent commit timestamps, from which the point of the fork is derived.
 //
-// A transaction that the returned node lacks need not lie behind the fork: it leaves no timestamp if it found no row
-// to change. And one that it has need not lie before it: the node reads on after its promotion. So the search begins
-// at an anchor, a commit of the node that is known to precede the fork.
+// A transaction that the returned node lacks need not be later than the fork, because one that found no row to change leaves
+// no timestamp. And one that it has need not be earlier, because the node keeps replicating after its promotion. So the search
+// starts at an anchor: a commit on the node that is known to precede the fork.
 type records struct {
 	node    string
 	seen    topology.Observation
@@ -24,7 +24,7 @@ type records struct {
 	equal, read int64
 }
 
-// ledger sorts the records, and finds the times at which the histories part.
+// ledger builds the ledger from the records, and finds the times at which the histories diverge.
 func (r records) ledger() *ledger {
 	l := &ledger{node: r.node, equal: r.equal, read: r.read, received: map[string]times{}, separate: r.separate()}
 	l.sent = r.applied(r.node, func(c engine.Commit) bool { return c.Author == r.node && !c.Repair })
@@ -35,7 +35,7 @@ func (r records) ledger() *ledger {
 	}
 	for _, author := range append(r.seen.Names(), "") {
 		t := times{floor: r.read}
-		// A repair since the fork is part of a merge that was interrupted, and may have copied half a transaction.
+		// A repair since the fork belongs to an interrupted attempt, which may have copied only half of a transaction.
 		t.add(r.node, cmp.Or(author, r.node), r.commits[r.node].List, func(c engine.Commit) bool {
 			return (c.Author == author || author == "") && (!c.Repair || c.XID < anchor.XID)
 		})
@@ -59,9 +59,9 @@ func (r records) separate() bool {
 	})
 }
 
-// witnesses are the survivors that have applied an author's transactions. The author itself has others too, which are
-// not replicated, and stands in only in a mesh of two.
-func (r records) witnesses(author string) (out []topology.NodeState) {
+// subscribersOf returns the survivors whose commits show which of an origin's transactions were replicated. The origin itself
+// also has transactions that are not replicated, so it is used only in a mesh of two nodes.
+func (r records) subscribersOf(author string) (out []topology.NodeState) {
 	for _, n := range r.seen.Nodes {
 		if n.Name != r.node && (n.Name != author || len(r.seen.Nodes) == 2) {
 			out = append(out, n)
@@ -70,17 +70,16 @@ func (r records) witnesses(author string) (out []topology.NodeState) {
 	return out
 }
 
-// applied returns the wanted commits of an author's witnesses.
+// applied returns the wanted commits of the nodes that subscribersOf returns for an origin.
 func (r records) applied(author string, wanted func(engine.Commit) bool) times {
 	t := times{floor: r.read}
-	for _, n := range r.witnesses(author) {
+	for _, n := range r.subscribersOf(author) {
 		t.add(n.Name, author, r.commits[n.Name].List, wanted)
 	}
 	return t
 }
 
-// lastShared returns the last own commit of the node that the others have, and that precedes the fork; zero if none is
-// known.
+// lastShared returns the node's last own commit that precedes the fork and that the other nodes have; zero if none is known.
 func (r records) lastShared(sent times) (last engine.Commit) {
 	mine := r.commits[r.node].List
 	isOwn := func(c engine.Commit) bool { return c.Author == r.node && !c.Repair }
@@ -110,11 +109,11 @@ func (r records) self() topology.NodeState {
 	return n
 }
 
-// forkLSN is where the node left the timeline that the others were reading; 0 if it never left one.
+// forkLSN returns where the node left the timeline from which the others were replicating; 0 if it never changed timeline.
 func (r records) forkLSN() topology.LSN {
 	forks := r.self().Forks
 	for i, f := range forks {
-		if i == len(forks)-1 || slices.ContainsFunc(r.witnesses(r.node), func(n topology.NodeState) bool {
+		if i == len(forks)-1 || slices.ContainsFunc(r.subscribersOf(r.node), func(n topology.NodeState) bool {
 			fence, fenced := n.FenceOf(r.node)
 			return fenced && fence.Identity.Timeline == f.Timeline
 		}) {
@@ -124,11 +123,11 @@ func (r records) forkLSN() topology.LSN {
 	return 0
 }
 
-// readers calls is for each survivor with its subscription to the node and the slot of that, which may be zero. It
-// reports whether that was true for one.
+// readers reports whether is returns true for any survivor's subscription to the node. It passes the subscription's slot too,
+// which is zero if it is missing.
 func (r records) readers(is func(topology.Subscription, topology.Slot) bool) bool {
 	slots := r.self().Slots
-	return slices.ContainsFunc(r.witnesses(r.node), func(n topology.NodeState) bool {
+	return slices.ContainsFunc(r.subscribersOf(r.node), func(n topology.NodeState) bool {
 		sub, _ := n.From(r.node)
 		if i := slices.IndexFunc(slots, func(s topology.Slot) bool { return s.Name == sub.Slot }); i >= 0 {
 			return is(sub, slots[i])
@@ -144,8 +143,8 @@ func (r records) mayHaveReadOn() bool {
 	})
 }
 
-// markedBefore returns the commit of the node's history mark if the old primary has made it, and the others had read
-// that far; else zero. Its XID is 0 if it is older than the records.
+// markedBefore returns the commit that created the node's history mark, if the old primary made it and the other nodes had
+// replicated up to it. Otherwise it returns zero. The XID is 0 if the commit is older than the records.
 func (r records) markedBefore() engine.Commit {
 	m := r.history
 	if m.LSN == 0 || m.LSN >= r.forkLSN() || r.readers(func(sub topology.Subscription, slot topology.Slot) bool {
@@ -156,10 +155,10 @@ func (r records) markedBefore() engine.Commit {
 	return engine.Commit{At: m.At.UnixMicro(), XID: r.commits[r.node].Made[mark.History(r.self().Database, r.node, m)]}
 }
 
-// lacks returns the time of the first transaction of an author that the node lacks because of the fork: never if it
-// has all, 0 if that is not known.
+// lacks returns the time of the first transaction from an origin that the node lacks because of the fork. It returns never if
+// the node has all of them, and 0 if that is unknown.
 func (r records) lacks(l *ledger, author string, anchor engine.Commit) int64 {
-	// The origin of a subscription that was made anew, as by an earlier readmission, is no longer anybody's.
+	// If a subscription was recreated, as by an earlier readmission, its old replication origin no longer maps to any node.
 	theirs := r.applied(author, func(c engine.Commit) bool { return c.Author == author || c.Author == "" && author == r.node })
 	mine, safe := l.received[author], int64(0)
 	for _, c := range r.commits[r.node].List {
@@ -178,9 +177,9 @@ func (r records) lacks(l *ledger, author string, anchor engine.Commit) int64 {
 	return first
 }
 
-// fromTheBeginning reports whether the records of a witness are older than its subscription to the author.
+// fromTheBeginning reports whether some survivor's records go back to before it subscribed to the origin.
 func (r records) fromTheBeginning(author string) bool {
-	return slices.ContainsFunc(r.witnesses(author), func(n topology.NodeState) bool {
+	return slices.ContainsFunc(r.subscribersOf(author), func(n topology.NodeState) bool {
 		sub, reads := n.From(author)
 		if !reads && n.Name == author {
 			sub, _ = n.From(r.node)
@@ -189,13 +188,13 @@ func (r records) fromTheBeginning(author string) bool {
 	})
 }
 
-// caughtUp reports whether the node has the last transaction that others have of an author.
+// caughtUp reports whether the node has the last transaction that other nodes have from an origin.
 func (r records) caughtUp(author string) bool {
 	own, _ := r.self().From(author)
 	if author == r.node {
 		own.Progress = r.forkLSN()
 	}
-	return !slices.ContainsFunc(r.witnesses(author), func(n topology.NodeState) bool {
+	return !slices.ContainsFunc(r.subscribersOf(author), func(n topology.NodeState) bool {
 		sub, reads := n.From(author)
 		return !reads || sub.Progress > own.Progress
 	})

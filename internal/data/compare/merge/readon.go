@@ -8,15 +8,16 @@ import (
 	"healer/topology"
 )
 
-// With failover slots the survivors read on from the promoted node until they are fenced off, each from its own position.
-// One that lagged skips the end of the lost tail and gets the node's new rows, so a survivor's version of a row may belong
-// to either history.
+// With failover slots the survivors keep replicating from the promoted node until they are fenced off, each from its own
+// position. A lagging survivor skips the last of the lost transactions, and receives the node's new rows. So a survivor's
+// version of a row may belong to either history.
 
-// sides are the versions of one row, sorted into the two histories.
+// sides holds the versions of one row, assigned to the two histories.
 type sides struct {
-	// own is the returned node's version. theirs is the latest of the survivors' history, or a survivor's lack of the row.
+	// own is the returned node's version. theirs is the latest version in the survivors' history, which may be that the row is
+	// missing.
 	own, theirs bykey.RowVersion
-	// copies are the survivors that have the node's own write, while another survivor does not.
+	// copies lists the survivors that have the returned node's write, while another survivor does not.
 	copies []string
 }
 
@@ -58,48 +59,49 @@ func (s sides) latest() conflict.Side {
 	return conflict.Survivors
 }
 
-// births is what the survivors' tails show of the INSERTs since the fork.
-type births struct {
-	// missed are the rows whose INSERT the returned node lacks, readOn those that a survivor has got from it.
+// insertsSinceFork holds what the survivors' WAL shows about the INSERTs since the fork.
+type insertsSinceFork struct {
+	// missed holds the rows whose INSERT the returned node lacks, and readOn those whose INSERT a survivor has received from it.
 	missed, readOn map[rowID]bool
-	// overwritten are missed parents that have been replaced by the node's rows with their keys, and cannot be put back.
+	// overwritten holds the missed parent rows that were replaced by the node's rows with the same keys, and cannot be restored.
 	overwritten map[rowID]bool
-	// unknown are the tables of which some survivor's tail does not name every row.
+	// unknown holds the tables for which some survivor's WAL does not identify every changed row.
 	unknown map[topology.TableName]bool
 }
 
-func newBirths() births {
-	return births{missed: map[rowID]bool{}, readOn: map[rowID]bool{}, overwritten: map[rowID]bool{}, unknown: map[topology.TableName]bool{}}
+func newInsertsSinceFork() insertsSinceFork {
+	return insertsSinceFork{missed: map[rowID]bool{}, readOn: map[rowID]bool{}, overwritten: map[rowID]bool{}, unknown: map[topology.TableName]bool{}}
 }
 
 // on reports whether a row that all nodes have was inserted on a side. It may have been on both.
-func (b births) on(side conflict.Side, id rowID) bool {
+func (b insertsSinceFork) on(side conflict.Side, id rowID) bool {
 	if side == conflict.Returned {
 		return b.readOn[id]
 	}
 	return b.missed[id] || !b.readOn[id]
 }
 
-// bornTwice reports whether the two sides' versions may be different rows, although a survivor has got the node's.
-func (m *Merge) bornTwice(id rowID, s sides) bool {
-	if m.births.missed[id] && m.births.readOn[id] {
+// insertedOnBothSides reports whether the two sides' versions may be different rows, even though a survivor has received the
+// node's version.
+func (m *Reconciliation) insertedOnBothSides(id rowID, s sides) bool {
+	if m.insertsSinceFork.missed[id] && m.insertsSinceFork.readOn[id] {
 		return true
 	}
-	return m.births.unknown[id.table] && len(s.copies) > 0 && s.theirs.At.Before(s.own.At) &&
+	return m.insertsSinceFork.unknown[id.table] && len(s.copies) > 0 && s.theirs.At.Before(s.own.At) &&
 		m.ledger.apart(conflict.Survivors, s.theirs.Author, s.theirs.At)
 }
 
-// addOverwritten enters the overwritten parents among the rows, equal as they may be, so that their children are looked at.
-func (m *Merge) addOverwritten() {
-	if !m.merged.IsZero() {
+// addOverwritten adds the overwritten parents to m.rows even if they are equal on all nodes, so that their children are checked.
+func (m *Reconciliation) addOverwritten() {
+	if !m.reconciledUntil.IsZero() {
 		return
 	}
-	for id := range m.births.overwritten {
+	for id := range m.insertsSinceFork.overwritten {
 		if m.rows[id] == nil {
-			m.rows[id] = &row{has: [2]bool{true, true}, stands: conflict.Returned}
+			m.rows[id] = &row{has: [2]bool{true, true}, winner: conflict.Returned}
 		}
 		if r := m.rows[id]; r.has[conflict.Returned] && r.has[conflict.Survivors] {
-			r.Reused, r.overwritten, r.equal, r.chosen, r.stands = true, true, false, false, conflict.Returned
+			r.Reused, r.overwritten, r.equal, r.chosen, r.winner = true, true, false, false, conflict.Returned
 		}
 	}
 }

@@ -15,17 +15,18 @@ import (
 	"healer/topology"
 )
 
-// lookupBatch is for how many rows one statement looks up related ones.
+// lookupBatch is the number of rows whose related rows one statement looks up.
 const lookupBatch = 20_000
 
-// tableKey says how the rows of a table are named: by these columns, which are all if it is whole.
+// tableKey holds the columns that identify the rows of a table. whole is set if the table has no key, and these are all its
+// columns.
 type tableKey struct {
 	columns []string
 	whole   bool
 }
 
 // keyOf returns the key by which a table was compared, or would be.
-func (m *Merge) keyOf(table topology.TableName) tableKey {
+func (m *Reconciliation) keyOf(table topology.TableName) tableKey {
 	if key, ok := m.keys[table]; ok {
 		return key
 	}
@@ -41,7 +42,7 @@ func (k tableKey) is(columns []string) bool {
 	return !k.whole && slices.Equal(slices.Sorted(slices.Values(columns)), slices.Sorted(slices.Values(k.columns)))
 }
 
-// list renders the key of a row for of.
+// list returns the select list for the key of a row; tableKey.of parses its result.
 func (k tableKey) list(alias string) string {
 	out := make([]string, len(k.columns))
 	for i, c := range k.columns {
@@ -70,8 +71,8 @@ func (k tableKey) values(key keyset.Key) (out [][]byte) {
 	return out
 }
 
-// ordinal numbers the rows of givenRows from 1. An index's expression names columns without their table, so these
-// names must be no table's.
+// ordinal is the alias of the column that numbers the rows of givenRows from 1. The aliases must differ from every column
+// name, because an index expression refers to columns without qualifying them.
 const ordinal = `"healer row"`
 
 func given(column int) string { return `"healer value ` + strconv.Itoa(column) + `"` }
@@ -86,7 +87,7 @@ func givenRows(columns int) string {
 }
 
 // matching renders the join of given values with the rows t that have them in an index.
-func (m *Merge) matching(u unique) string {
+func (m *Reconciliation) matching(u unique) string {
 	conds := []string{u.covers()}
 	for i, p := range u.Columns {
 		cond := "(" + p.SQL() + ") " + p.EqualityOperator + " " + given(i) + "::" + p.Type
@@ -99,7 +100,7 @@ func (m *Merge) matching(u unique) string {
 }
 
 // named renders the join of given keys with their rows t.
-func (m *Merge) named(table topology.TableName) string {
+func (m *Reconciliation) named(table topology.TableName) string {
 	key, def := m.keyOf(table), m.catalog.tables[table]
 	for _, u := range def.Uniques {
 		if !key.whole && u.Identifies && slices.Equal(schema.KeyNames(u.Columns), key.columns) {
@@ -114,14 +115,14 @@ func (m *Merge) named(table topology.TableName) string {
 	return givenRows(len(have)) + " JOIN " + m.catalog.from(table) + " t ON ROW(" + strings.Join(have, ", ") + ")::text = ROW(" + strings.Join(want, ", ") + ")::text"
 }
 
-// answer is a row of the result of a lookup, with the row that it was asked for.
+// answer is a result row of a lookup, with the row for which it was looked up.
 type answer struct {
 	of     rowID
 	values [][]byte
 }
 
 // lookUp selects columns on a node from a join of given values.
-func (m *Merge) lookUp(ctx context.Context, node, columns, from string, asked []answer) (out []answer, err error) {
+func (m *Reconciliation) lookUp(ctx context.Context, node, columns, from string, asked []answer) (out []answer, err error) {
 	for some := range slices.Chunk(asked, lookupBatch) {
 		rows := make([][][]byte, len(some))
 		for i, a := range some {
@@ -143,7 +144,7 @@ func (m *Merge) lookUp(ctx context.Context, node, columns, from string, asked []
 }
 
 // read selects columns from rows t of one table on a node; rest continues the FROM clause.
-func (m *Merge) read(ctx context.Context, node string, ids []rowID, columns, rest string) ([]answer, error) {
+func (m *Reconciliation) read(ctx context.Context, node string, ids []rowID, columns, rest string) ([]answer, error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
@@ -155,9 +156,9 @@ func (m *Merge) read(ctx context.Context, node string, ids []rowID, columns, res
 	return m.lookUp(ctx, node, columns, m.named(table)+rest, asked)
 }
 
-// onSide asks every node of a side that has both tables: a survivor that has read on from the returned node may lack the
-// end of the lost tail, which another one has.
-func (m *Merge) onSide(side conflict.Side, a, b topology.TableName, ask func(node string) ([]answer, error)) (all []answer, err error) {
+// onSide queries every node of a side that has both tables. One node is not enough: a survivor that kept replicating from the
+// returned node may lack the last of the lost transactions, which another survivor has.
+func (m *Reconciliation) onSide(side conflict.Side, a, b topology.TableName, ask func(node string) ([]answer, error)) (all []answer, err error) {
 	for _, n := range m.specs[a].Nodes {
 		if m.sideOf(n) != side || !slices.Contains(m.specs[b].Nodes, n) {
 			continue
@@ -171,11 +172,11 @@ func (m *Merge) onSide(side conflict.Side, a, b topology.TableName, ask func(nod
 	return all, nil
 }
 
-// related is a row that was found for another one. Both are among the merge's rows.
+// related pairs a row with another that was found for it. Both are in Reconciliation.rows.
 type related struct{ of, found rowID }
 
 // children returns the rows on a side that reference the parents.
-func (m *Merge) children(ctx context.Context, ref reference, side conflict.Side, parents []rowID) ([]related, error) {
+func (m *Reconciliation) children(ctx context.Context, ref reference, side conflict.Side, parents []rowID) ([]related, error) {
 	found, err := m.onSide(side, ref.Parent, ref.Child, func(node string) ([]answer, error) {
 		return m.read(ctx, node, parents, m.keyOf(ref.Child).list("c"), " JOIN "+m.catalog.from(ref.Child)+" c ON "+ref.On)
 	})
@@ -186,7 +187,7 @@ func (m *Merge) children(ctx context.Context, ref reference, side conflict.Side,
 }
 
 // rivals returns the survivors' rows that have the same unique values as other rows of the returned node.
-func (m *Merge) rivals(ctx context.Context, u unique, ids []rowID) ([]related, error) {
+func (m *Reconciliation) rivals(ctx context.Context, u unique, ids []rowID) ([]related, error) {
 	key := m.keyOf(u.Table)
 	if key.is(u.columns()) {
 		return nil, nil
@@ -209,7 +210,7 @@ func (m *Merge) rivals(ctx context.Context, u unique, ids []rowID) ([]related, e
 }
 
 // differIn returns the parents whose referenced columns are not the same on both sides.
-func (m *Merge) differIn(ctx context.Context, ref reference, parents []rowID) (map[rowID]bool, error) {
+func (m *Reconciliation) differIn(ctx context.Context, ref reference, parents []rowID) (map[rowID]bool, error) {
 	first, out := map[rowID][][]byte{}, map[rowID]bool{}
 	if m.keyOf(ref.Parent).is(ref.Referenced) {
 		return out, nil
@@ -226,9 +227,9 @@ func (m *Merge) differIn(ctx context.Context, ref reference, parents []rowID) (m
 	return out, nil
 }
 
-// relate takes answers for keys of a table, and judges those rows that the survey has not found: they are equal, or
-// were written since.
-func (m *Merge) relate(ctx context.Context, table topology.TableName, found []answer) (out []related, err error) {
+// relate turns answers that hold keys of a table into pairs of related rows. It surveys the rows that are not known yet: they
+// are either equal, or were written since the last survey.
+func (m *Reconciliation) relate(ctx context.Context, table topology.TableName, found []answer) (out []related, err error) {
 	key, spec, known := m.keyOf(table), m.specs[table], map[related]bool{}
 	for _, a := range found {
 		k := key.of(a.values)
@@ -247,7 +248,7 @@ func (m *Merge) relate(ctx context.Context, table topology.TableName, found []an
 	}
 	for _, r := range out {
 		if m.rows[r.found] == nil {
-			m.rows[r.found] = &row{has: [2]bool{true, true}, equal: true, stands: conflict.Survivors}
+			m.rows[r.found] = &row{has: [2]bool{true, true}, equal: true, winner: conflict.Survivors}
 		}
 	}
 	return out, nil

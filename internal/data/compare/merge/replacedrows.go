@@ -13,9 +13,9 @@ import (
 	"healer/topology"
 )
 
-// replacedRows is the file with the versions that had to give way to a later one of the same key, written on the
-// other side. Their contents are nowhere else, and nobody's business but the operator's: so they are in a
-// file of the user's own, and neither in logs nor in what the command prints.
+// replacedRows is the file for versions that lost to a later write of the same key on the other side. Their contents exist
+// nowhere else, and only the operator may see them. So they go into a file that only the user can read, and never into logs or
+// the command's output.
 type replacedRows struct {
 	File string `json:"file"`
 	Rows int    `json:"rows"`
@@ -26,7 +26,7 @@ type replacedRows struct {
 // replacedRow is a line of the file.
 type replacedRow struct {
 	Table string `json:"table"`
-	// Node had the version, Author wrote it.
+	// Node is the node that had the version, and Author its origin.
 	Node   string     `json:"node"`
 	Author string     `json:"author,omitempty"`
 	At     *time.Time `json:"at,omitempty"`
@@ -34,8 +34,7 @@ type replacedRow struct {
 	Row map[string]*string `json:"row"`
 }
 
-// openReplacedRows fails if the file could not be written, before anything is replaced. It is made for its first
-// row.
+// openReplacedRows checks that the file is writable, before anything is replaced. The file is only created with its first row.
 func openReplacedRows(path string) (*replacedRows, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {

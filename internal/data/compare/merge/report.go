@@ -11,17 +11,17 @@ import (
 	"healer/internal/data/compare/rowsync"
 )
 
-// A list has at most so many entries in a Report, in its text, and in the message of a fault.
+// The maximum number of list entries in a Report, in its text, and in the message of a fault.
 const mostListed, mostShown, inFaults = 10_000, 20, 3
 
-// Report is what a merge has found and done.
+// Report is what a Reconciliation has found and done.
 type Report struct {
-	// Lacks is when the first transaction was committed that the node lacked, Wrote when its own
-	// first one that the others lacked; empty if there is none, or it is not known.
+	// Lacks is the commit time of the first transaction that the node lacked. Wrote is that of the node's first transaction
+	// that the others lacked. Each is nil if there is none, or it is unknown.
 	Lacks *time.Time `json:"lacks_since,omitempty"`
 	Wrote *time.Time `json:"wrote_since,omitempty"`
-	// RowsCompared is how many rows the survey has read. FromLogs counts the tables of which these were only the rows
-	// that the logs name.
+	// RowsCompared is how many rows the survey has read. FromLogs counts the tables in which only the rows changed according
+	// to the WAL were read.
 	RowsCompared int64 `json:"rows_compared"`
 	FromLogs     int   `json:"tables_from_logs"`
 	// Planned is what a dry run expects, by table. Repaired is what was done, by node.
@@ -32,7 +32,7 @@ type Report struct {
 	Undecided map[string]int `json:"undecided,omitempty"`
 	Assumed   map[string]int `json:"assumed,omitempty"`
 	Left      map[string]int `json:"left_alone,omitempty"`
-	// Hazards are where the histories do not fit together. Chosen counts the rows that the choice of a side has changed.
+	// Hazards lists the places where the histories are incompatible. Chosen counts the rows that the choice of a side has changed.
 	Hazards []Hazard `json:"hazards,omitempty"`
 	Chosen  int      `json:"rows_chosen,omitempty"`
 	// Contested counts the rows that both sides have changed; Conflicts lists them, with the version that was kept.
@@ -91,7 +91,7 @@ func (r Row) String() string {
 	return r.Table + " (" + strings.Join(r.Key, ", ") + ")"
 }
 
-// Hazard is a row of Node that does not fit to what the merge would make of another one.
+// Hazard is a row on Node that would be inconsistent with another row after reconciling.
 type Hazard struct {
 	// Kind is other_parent, orphan or duplicate.
 	Kind       string `json:"kind"`
@@ -112,7 +112,7 @@ func (h Hazard) String() string {
 	}
 }
 
-// Partial is a transaction of which so many changes are Kept, and so many Lost. Rows names the first of the latter.
+// Partial is a transaction of which some changes are kept and others lost. Rows lists the first of the lost ones.
 type Partial struct {
 	Author string    `json:"author"`
 	At     time.Time `json:"at"`
@@ -178,7 +178,7 @@ func first[T any](b *strings.Builder, list []T, count int, what string, line fun
 	}
 }
 
-// Verdict says in a few words what a finished merge has shown.
+// Verdict summarises a finished reconciliation in a few words.
 func (r Report) Verdict() string {
 	said := fmt.Sprintf("%d rows compared", r.RowsCompared)
 	if r.FromLogs > 0 {
@@ -190,5 +190,5 @@ func (r Report) Verdict() string {
 	return said + ", all equal"
 }
 
-// Lossy reports whether versions of rows that clients had committed gave way to the other side's.
+// Lossy reports whether any row versions that clients had committed lost to those of the other side.
 func (r Report) Lossy() bool { return r.Contested+r.Chosen > 0 }

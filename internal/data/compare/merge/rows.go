@@ -27,41 +27,42 @@ func (a rowID) compare(b rowID) int {
 // compareKeys orders the IDs of keys. For whole numbers that is the order of an index, in which they are looked up fastest.
 func compareKeys(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) }
 
-// neither stands for a row that goes on both sides.
+// neither is the winning side of a row that is deleted on both sides.
 const neither = conflict.Survivors + 1
 
-// row is what the merge would make of a row.
+// row is the planned outcome for one row.
 type row struct {
 	conflict.Changes
 	// has is set for each side on which it exists. equal is set if it is the same on both.
 	has   [2]bool
 	equal bool
-	// stands is the side whose version, or lack of one, all get. chosen is set if that follows from an operator's choice.
-	stands conflict.Side
+	// winner is the side that all nodes follow, whether it has the row or not. chosen is set if that results from an
+	// operator's choice.
+	winner conflict.Side
 	chosen bool
 	reason conflict.Reason
-	// survivor has the survivors' version, or lacks the row like their side; empty if any of them will do.
+	// survivor names a survivor that has that side's version, or lacks the row as that side does; empty if any survivor will do.
 	survivor string
 	// overwritten is set if no survivor has their side's version any more, so that it cannot be chosen.
 	overwritten bool
 }
 
-// choose lets a side's version stand, and reports whether that changes anything.
+// choose makes a side win, and reports whether that changed anything.
 func (r *row) choose(side conflict.Side) (changed bool) {
-	if r.stands == neither || r.overwritten {
+	if r.winner == neither || r.overwritten {
 		return false
 	}
-	changed = r.stands != side || !r.chosen
-	r.stands, r.chosen = side, true
+	changed = r.winner != side || !r.chosen
+	r.winner, r.chosen = side, true
 	return changed
 }
 
-// remains reports whether the row exists after the merge.
-func (r *row) remains() bool { return r.stands != neither && r.has[r.stands] }
+// remains reports whether the row exists after reconciling.
+func (r *row) remains() bool { return r.winner != neither && r.has[r.winner] }
 
-// keeps reports whether the merge leaves a side's version as it is.
+// keeps reports whether reconciling leaves a side's version unchanged.
 func (r *row) keeps(side conflict.Side) bool {
-	return r.stands == side || r.equal && r.stands != neither
+	return r.winner == side || r.equal && r.winner != neither
 }
 
 // contested reports whether both sides have changed the row.
@@ -91,7 +92,7 @@ func (all *rowsByTable) add(table topology.TableName, columns []string, keys []k
 	}
 }
 
-// choose restricts the comparison of the tables to these rows, except for the whole ones.
+// choose restricts the specs to these rows, except for the tables in whole.
 func (all rowsByTable) choose(specs []rowsync.Spec, whole map[topology.TableName]bool) (out []rowsync.Spec) {
 	for _, s := range specs {
 		if whole[s.Name] {

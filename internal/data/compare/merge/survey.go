@@ -18,8 +18,8 @@ import (
 // apartRounds is how often a row that is being written is read again, unless this is its last comparison.
 const apartRounds = 4
 
-// survey judges rows, and changes none. What it finds replaces what was known of them.
-func (m *Merge) survey(ctx context.Context, specs []rowsync.Spec) (rowsync.Report, error) {
+// survey decides about rows without changing any. Its results replace what was known about them.
+func (m *Reconciliation) survey(ctx context.Context, specs []rowsync.Spec) (rowsync.Report, error) {
 	whole := map[topology.TableName]bool{}
 	for _, s := range specs {
 		whole[s.Name] = whole[s.Name] || s.Keys == nil
@@ -44,15 +44,15 @@ func (m *Merge) survey(ctx context.Context, specs []rowsync.Spec) (rowsync.Repor
 	return report, nil
 }
 
-// forget drops what is known of a row, but not a choice: a later survey may no longer see the reason for it.
-func (m *Merge) forget(id rowID) {
+// forget drops what is known about a row, unless it was chosen: a later survey may no longer see the reason for the choice.
+func (m *Reconciliation) forget(id rowID) {
 	if r := m.rows[id]; r != nil && !r.chosen {
 		delete(m.rows, id)
 	}
 }
 
 // compare runs a comparison with all that is known of the fork. A table that cannot be compared is an error.
-func (m *Merge) compare(ctx context.Context, specs []rowsync.Spec, o rowsync.Options) (rowsync.Report, error) {
+func (m *Reconciliation) compare(ctx context.Context, specs []rowsync.Spec, o rowsync.Options) (rowsync.Report, error) {
 	if len(specs) == 0 {
 		return rowsync.Report{Result: rowsync.Equal}, nil
 	}
@@ -65,7 +65,7 @@ func (m *Merge) compare(ctx context.Context, specs []rowsync.Spec, o rowsync.Opt
 	progress, end := m.Watch()
 	defer end()
 	o.Cluster, o.Copies, o.Once, o.Progress, o.Barrier = m.Cluster, true, m.written != nil, progress, m.barrier
-	o.Strict, o.Prefer, o.Deleted = m.Repair.Automatic(), m.Prefer, m.deletedSinceMerged()
+	o.Strict, o.Prefer, o.Deleted = m.Repair.Automatic(), m.Prefer, m.deletedSinceReconciled()
 	res, err := rowsync.Run(ctx, m.group, rowsync.Tables(specs...), rowsync.Mode{Permit: m.Repair, Options: o})
 	if err != nil || len(res.Skipped) == 0 {
 		return res.Report, err
@@ -81,36 +81,36 @@ func (m *Merge) compare(ctx context.Context, specs []rowsync.Spec, o rowsync.Opt
 }
 
 // fork is what is known about the two histories of a table.
-func (m *Merge) fork(table topology.TableName) *conflict.Fork {
+func (m *Reconciliation) fork(table topology.TableName) *conflict.Fork {
 	f := &conflict.Fork{Node: m.Node, Ledger: m.ledger, Wrote: moment(m.ledger.wrote), Referenced: m.catalog.parents[table]}
 	if m.receives[table] {
 		f.Lacks, f.Return = moment(m.ledger.lacks), m.away
 	}
 	if !m.behind[table] && (m.specs[table].Omits == nil || m.keyOf(table).whole) {
-		f.Merged = m.merged
+		f.Merged = m.reconciledUntil
 	}
 	return f
 }
 
-// deletedSinceMerged says that a row was deleted if it is missing somewhere after all nodes have had it.
-func (m *Merge) deletedSinceMerged() []bykey.Deletion {
-	if m.merged.IsZero() {
+// deletedSinceReconciled returns the rules that a row counts as deleted if it is missing somewhere after all nodes have had it.
+func (m *Reconciliation) deletedSinceReconciled() []bykey.Deletion {
+	if m.reconciledUntil.IsZero() {
 		return nil
 	}
 	out := bykey.DeletedByAuthors(m.seen.Names())
 	for _, n := range m.seen.Names() {
-		out = append(out, bykey.Deletion{Holder: n, Author: n, Whoever: true, At: m.merged.Add(-time.Microsecond)})
+		out = append(out, bykey.Deletion{Holder: n, Author: n, Whoever: true, At: m.reconciledUntil.Add(-time.Microsecond)})
 	}
 	return out
 }
 
 // found notes the verdict about a row.
-func (m *Merge) found(set bykey.RowSet, d bykey.Divergence) {
+func (m *Reconciliation) found(set bykey.RowSet, d bykey.Divergence) {
 	id, both := idOf(set.Table, d.Key), sidesOf(m.Node, d.Versions)
 	r := m.judged(id, d, both)
 	m.keys[set.Table] = tableKey{columns: set.KeyColumns, whole: set.Whole}
 	if old := m.rows[id]; old != nil && old.chosen {
-		r.stands, r.chosen, r.Reused = old.stands, true, old.Reused
+		r.winner, r.chosen, r.Reused = old.winner, true, old.Reused
 	}
 	if m.onPurpose(set, d, r) {
 		m.left[id] = true
@@ -129,35 +129,36 @@ func (m *Merge) found(set bykey.RowSet, d bykey.Divergence) {
 	}
 }
 
-// judged converts a verdict. A row that is written too often to get one will end up with its latest version.
-func (m *Merge) judged(id rowID, d bykey.Divergence, both sides) *row {
+// judged converts a verdict to a planned outcome. A row that is written too often to get a verdict will end up with its latest
+// version.
+func (m *Reconciliation) judged(id rowID, d bykey.Divergence, both sides) *row {
 	r := &row{Changes: d.Changes, reason: d.Reason, has: [2]bool{both.own.Present, both.theirs.Present}, survivor: both.theirs.Node}
-	if m.merged.IsZero() && r.has == [2]bool{true, true} {
+	if m.reconciledUntil.IsZero() && r.has == [2]bool{true, true} {
 		if d.State == bykey.RowUnsettled {
-			r.Reused = m.births.missed[id]
+			r.Reused = m.insertsSinceFork.missed[id]
 		}
-		if m.bornTwice(id, both) {
+		if m.insertedOnBothSides(id, both) {
 			r.Changes = conflict.Changes{By: [2]bool{true, true}, Reused: true}
 		}
 	}
 	switch {
 	case len(d.Losers) == 0:
-		r.stands = both.latest()
+		r.winner = both.latest()
 	case d.Winner != "":
-		r.stands = both.of(d.Winner)
+		r.winner = both.of(d.Winner)
 	case !r.has[conflict.Returned]:
-		r.stands = conflict.Returned
+		r.winner = conflict.Returned
 	case !r.has[conflict.Survivors]:
-		r.stands = conflict.Survivors
+		r.winner = conflict.Survivors
 	default:
-		r.stands = neither
+		r.winner = neither
 	}
 	return r
 }
 
-// onPurpose reports whether a row is left alone because its table is published without some operation. It is merged
-// only if replication would have brought the change.
-func (m *Merge) onPurpose(set bykey.RowSet, d bykey.Divergence, r *row) bool {
+// onPurpose reports whether a row is left alone because its table is published without some operation. Such a row is repaired
+// only if replication would have delivered the change.
+func (m *Reconciliation) onPurpose(set bykey.RowSet, d bykey.Divergence, r *row) bool {
 	omits := m.specs[set.Table].Omits
 	if len(omits) == 0 || set.Whole || d.State == bykey.RowUnsettled || r.chosen {
 		return false
@@ -165,7 +166,7 @@ func (m *Merge) onPurpose(set bykey.RowSet, d bykey.Divergence, r *row) bool {
 	operation := "UPDATE"
 	if !r.remains() {
 		operation = "DELETE"
-	} else if !r.has[r.stands.Other()] {
+	} else if !r.has[r.winner.Other()] {
 		operation = "INSERT"
 	}
 	if slices.ContainsFunc(omits, func(o string) bool { return strings.EqualFold(o, operation) }) {
@@ -174,11 +175,11 @@ func (m *Merge) onPurpose(set bykey.RowSet, d bykey.Divergence, r *row) bool {
 	if d.Reason.Undecided() {
 		return !r.By[conflict.Returned] && !r.By[conflict.Survivors] && r.has != [2]bool{true, true}
 	}
-	return r.stands != neither && !r.By[r.stands]
+	return r.winner != neither && !r.By[r.winner]
 }
 
 // undecided counts the rows about which a person has to decide, and returns the fault for them.
-func (m *Merge) undecided() error {
+func (m *Reconciliation) undecided() error {
 	var ids []rowID
 	m.report.Undecided = map[string]int{}
 	for id, r := range m.rows {
@@ -208,8 +209,8 @@ func (m *Merge) undecided() error {
 	return fault
 }
 
-// name is a row for people. The key of a table without one would show its contents.
-func (m *Merge) name(id rowID) Row {
+// name describes a row for the operator. For a table without a key it omits the key, which would reveal the row's contents.
+func (m *Reconciliation) name(id rowID) Row {
 	if m.keyOf(id.table).whole {
 		return Row{Table: id.table.String()}
 	}

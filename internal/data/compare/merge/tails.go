@@ -17,11 +17,11 @@ import (
 	"healer/topology"
 )
 
-// The commit timestamps of so many transaction ids are read at first, and at most.
+// The number of transaction IDs whose commit timestamps are read at first, and at most.
 const fewestIDs, mostIDs = 1 << 15, 1 << 21
 
-// part finds out which transactions each side has had. It looks further back until it sees where they parted.
-func (m *Merge) part(ctx context.Context) error {
+// readLedger finds out which transactions each side has. It reads further and further back until it finds where they diverged.
+func (m *Reconciliation) readLedger(ctx context.Context) error {
 	r := records{node: m.Node, seen: m.seen, read: m.since.UnixMicro(), commits: map[string]engine.Commits{}}
 	trail, err := m.Engine.Trail(ctx, m.Node)
 	if err != nil {
@@ -54,8 +54,9 @@ func (m *Merge) part(ctx context.Context) error {
 	return nil
 }
 
-// readTails reads from each node's history what it has changed since the fork. A node without one has no entry.
-func (m *Merge) readTails(ctx context.Context) (map[string]evidence.Tail, error) {
+// readTails reads each node's tail: its changes since the fork, from its retained WAL. A node whose WAL cannot be read has no
+// entry.
+func (m *Reconciliation) readTails(ctx context.Context) (map[string]evidence.Tail, error) {
 	var mu sync.Mutex
 	var g errgroup.Group
 	tails := map[string]evidence.Tail{}
@@ -79,9 +80,9 @@ func (m *Merge) readTails(ctx context.Context) (map[string]evidence.Tail, error)
 	return tails, g.Wait()
 }
 
-// sinceFork returns what may differ: of a table, only the rows in the tails if all its nodes' logs reach back to the
-// fork, and else all.
-func (m *Merge) sinceFork(ctx context.Context) ([]rowsync.Spec, error) {
+// sinceFork returns the rows that may differ. For a table, these are the rows in the tails if the WAL of all its nodes goes
+// back to the fork, and otherwise all rows.
+func (m *Reconciliation) sinceFork(ctx context.Context) ([]rowsync.Spec, error) {
 	tails, err := m.readTails(ctx)
 	if err != nil {
 		return nil, err
@@ -96,7 +97,7 @@ func (m *Merge) sinceFork(ctx context.Context) ([]rowsync.Spec, error) {
 				whole[s.Name] = true
 			}
 			if !named && n != m.Node {
-				m.births.unknown[s.Name] = true
+				m.insertsSinceFork.unknown[s.Name] = true
 			}
 			if t == nil || len(t.Changes) == 0 {
 				continue
@@ -114,7 +115,7 @@ func (m *Merge) sinceFork(ctx context.Context) ([]rowsync.Spec, error) {
 }
 
 // noteTail remembers which transactions have changed which rows, and returns their keys.
-func (m *Merge) noteTail(node string, table topology.TableName, t *evidence.TailTable) []keyset.Key {
+func (m *Reconciliation) noteTail(node string, table topology.TableName, t *evidence.TailTable) []keyset.Key {
 	keys := make([]keyset.Key, len(t.Changes))
 	for i, c := range t.Changes {
 		keys[i] = c.Key
@@ -126,16 +127,16 @@ func (m *Merge) noteTail(node string, table topology.TableName, t *evidence.Tail
 		switch {
 		case !c.Inserted || side == conflict.Returned:
 		case apart:
-			m.births.missed[id] = true
+			m.insertsSinceFork.missed[id] = true
 		case c.Author == m.Node && !c.Unsent:
-			m.births.readOn[id] = true
+			m.insertsSinceFork.readOn[id] = true
 		}
 	}
 	return keys
 }
 
-// reaches reports whether a node's log has every change of a table that the other side lacks.
-func (m *Merge) reaches(node string, tail evidence.Tail, table topology.TableName) bool {
+// reaches reports whether a node's WAL contains every change to a table that the other side lacks.
+func (m *Reconciliation) reaches(node string, tail evidence.Tail, table topology.TableName) bool {
 	if tail.Since == nil {
 		return false
 	}
@@ -146,9 +147,9 @@ func (m *Merge) reaches(node string, tail evidence.Tail, table topology.TableNam
 	return !since.IsZero() && since.UnixMicro() <= fork
 }
 
-// survivorsLevel reports whether all survivors have the same transactions of the node, and no comparison of all tables
-// with it is pending.
-func (m *Merge) survivorsLevel() bool {
+// survivorsLevel reports whether all survivors have the same transactions from the node, and no full comparison with it is
+// pending.
+func (m *Reconciliation) survivorsLevel() bool {
 	var progress []topology.LSN
 	for _, name := range m.peers {
 		n, _ := m.seen.Node(name)
@@ -161,9 +162,9 @@ func (m *Merge) survivorsLevel() bool {
 	return len(slices.Compact(progress)) == 1
 }
 
-// subscribed finds the tables that the node receives from all that it reads from. Of other tables it may lack rows
-// although it has had their transactions.
-func (m *Merge) subscribed(ctx context.Context) error {
+// subscribed finds the tables that the node receives from all its providers. In any other table it may lack rows even though
+// it has applied their transactions.
+func (m *Reconciliation) subscribed(ctx context.Context) error {
 	count, providers := map[topology.TableName]int{}, 0
 	for _, p := range mesh.New(m.Engine, m.Servers).Group(m.seen).Links {
 		if p.To != m.Node {

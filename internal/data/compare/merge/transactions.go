@@ -14,7 +14,8 @@ type transaction struct {
 	at     int64
 }
 
-// transactions has the rows that each has changed: all if its side's log is there, else those that it wrote last.
+// transactions holds the rows that each transaction has changed: all of them if its side's WAL is available, and otherwise
+// those that it wrote last.
 type transactions map[transaction][]rowID
 
 func (all transactions) wrote(side conflict.Side, author string, at time.Time, id rowID) {
@@ -22,7 +23,7 @@ func (all transactions) wrote(side conflict.Side, author string, at time.Time, i
 	all[t] = append(all[t], id)
 }
 
-// partial returns the transactions of which some changes stand, while others give way to the other side's.
+// partial returns the transactions of which some changes are kept while others lose to the other side.
 func (all transactions) partial(rows map[rowID]*row, name func(rowID) Row) (out []Partial) {
 	for t, ids := range all {
 		slices.SortFunc(ids, rowID.compare)

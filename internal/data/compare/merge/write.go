@@ -14,9 +14,9 @@ import (
 	"healer/topology"
 )
 
-// write repairs the rows that the survey has found, and more. Each is judged anew, as it may have been written since. Unless
-// this is the last time, rows that are written all the time are left for later.
-func (m *Merge) write(ctx context.Context, more []rowsync.Spec, last bool) error {
+// write repairs the rows that the survey has found, and those in more. Each row is decided again, because it may have been
+// written since. Unless last is set, rows that keep changing are left for a later pass.
+func (m *Reconciliation) write(ctx context.Context, more []rowsync.Spec, last bool) error {
 	whole := map[topology.TableName]bool{}
 	for _, s := range more {
 		whole[s.Name] = s.Keys == nil
@@ -53,9 +53,10 @@ func (m *Merge) write(ctx context.Context, more []rowsync.Spec, last bool) error
 	return m.equal(report, last)
 }
 
-// toWrite names the rows that differ. What an operator's choice removes comes first, children before their parents, and
-// then the rest, parents first. So no row gets another parent even if the merge is interrupted.
-func (m *Merge) toWrite() (out []rowsync.Spec) {
+// toWrite returns the differing rows in the order in which to repair them. Rows that an operator's choice removes come first,
+// children before parents. The rest follow, parents first. So no row ends up with the wrong parent, even after an
+// interruption.
+func (m *Reconciliation) toWrite() (out []rowsync.Spec) {
 	goes := func(r *row) bool { return r.chosen && !r.remains() }
 	removed, rest := m.where(goes), m.where(func(r *row) bool { return !goes(r) && !r.equal })
 	tables := m.catalog.childrenFirst(m.Tables)
@@ -75,8 +76,8 @@ func (m *Merge) toWrite() (out []rowsync.Spec) {
 	return out
 }
 
-// only restricts the comparison of a table to some rows, with the choices about them.
-func (m *Merge) only(s rowsync.Spec, ids []rowID) rowsync.Spec {
+// only restricts the comparison of a table to some rows, and passes on the operator's choices for them.
+func (m *Reconciliation) only(s rowsync.Spec, ids []rowID) rowsync.Spec {
 	key := m.keyOf(s.Name)
 	s.Fork, s.KeyColumns = m.fork(s.Name), key.columns
 	if s.Fork.Chosen = map[string]string{}; !key.whole {
@@ -86,7 +87,7 @@ func (m *Merge) only(s rowsync.Spec, ids []rowID) rowsync.Spec {
 	for _, id := range ids {
 		r := m.rows[id]
 		if r.chosen {
-			s.Fork.Chosen[id.key] = m.holder(id, r.stands)
+			s.Fork.Chosen[id.key] = m.holder(id, r.winner)
 		}
 		if r.chosen || !key.whole {
 			s.Keys = append(s.Keys, keyset.DecodeKey(id.key))
@@ -96,7 +97,7 @@ func (m *Merge) only(s rowsync.Spec, ids []rowID) rowsync.Spec {
 }
 
 // equal returns an error unless the repairs have made the rows equal.
-func (m *Merge) equal(report rowsync.Report, last bool) error {
+func (m *Reconciliation) equal(report rowsync.Report, last bool) error {
 	if left := report.Differing - report.Repaired; left > 0 {
 		err := fmt.Errorf("%d rows could not be made equal", left)
 		if i := slices.IndexFunc(report.Differences, func(d rowsync.Difference) bool { return d.State == string(bykey.RowDiffers) }); i >= 0 {
@@ -117,7 +118,7 @@ func (m *Merge) equal(report rowsync.Report, last bool) error {
 }
 
 // count adds a repaired row to the report.
-func (m *Merge) count(id rowID, set bykey.RowSet, d bykey.Divergence) {
+func (m *Reconciliation) count(id rowID, set bykey.RowSet, d bykey.Divergence) {
 	for _, v := range d.Versions {
 		if slices.Contains(d.Losers, v.Node) {
 			m.report.Repaired[v.Node] = m.report.Repaired[v.Node].with(v.Present, d.Winner != "")
@@ -138,9 +139,9 @@ func (m *Merge) count(id rowID, set bykey.RowSet, d bykey.Divergence) {
 }
 
 // clash reports whether two versions of a row were written on different sides, each without knowledge of the other.
-func (m *Merge) clash(a, b bykey.RowVersion) bool {
+func (m *Reconciliation) clash(a, b bykey.RowVersion) bool {
 	apart := func(v bykey.RowVersion) bool {
-		return v.At.After(m.merged) && !v.Undated && m.ledger.apart(m.sideOf(v.Node), v.Author, v.At)
+		return v.At.After(m.reconciledUntil) && !v.Undated && m.ledger.apart(m.sideOf(v.Node), v.Author, v.At)
 	}
 	return m.sideOf(a.Node) != m.sideOf(b.Node) && apart(a) && apart(b)
 }

@@ -18,23 +18,25 @@ import (
 	"healer/topology"
 )
 
-// written has the rows that were written on any node since the first comparison began, from the nodes'
-// logs. Whatever differs after that comparison is among them, so no table need be read again.
+// written follows the nodes' WAL to collect the rows written on any node since the first comparison started. Any row that
+// differs after that comparison is among them, so no table has to be read again.
 type written struct {
 	logs map[string]*bykey.Writes
-	// partly are tables that some node's log does not have, or not all of.
+	// partly holds the tables of which some node's decoded WAL does not show every change.
 	partly map[topology.TableName]bool
 }
 
-// mostWritten limits the rows of one node in memory. Tables with more are read again.
+// mostWritten limits the rows kept in memory for one node. A table that exceeds it is read in full again.
 const mostWritten = 500_000
 
-// slotPatience is how long a new slot waits for running transactions before it is asked what they are.
+// slotPatience is how long the creation of a slot waits for running transactions before Healer checks whether they are
+// prepared transactions.
 const slotPatience = 10 * time.Second
 
-// tryToFollow goes without the logs if they cannot be read. It fails if prepared transactions keep slots from being
-// made, as these would hold up the subscriptions' too. A standby may have some whose end only the old primary saw.
-func (m *Merge) tryToFollow(ctx context.Context) (err error) {
+// tryToFollow starts to follow the nodes' WAL, and continues without it if that fails. It returns an error only if prepared
+// transactions block the creation of slots, because they would block the subscriptions' slots too. A promoted standby may have
+// prepared transactions that were finished only on the old primary.
+func (m *Reconciliation) tryToFollow(ctx context.Context) (err error) {
 	for _, limit := range []time.Duration{slotPatience, m.CatchUp} {
 		limited, cancel := context.WithTimeout(ctx, limit)
 		m.written, err = m.follow(limited)
@@ -52,7 +54,7 @@ func (m *Merge) tryToFollow(ctx context.Context) (err error) {
 	return nil
 }
 
-func (m *Merge) nothingPrepared(ctx context.Context) error {
+func (m *Reconciliation) nothingPrepared(ctx context.Context) error {
 	for _, n := range m.seen.Names() {
 		var gids []string
 		if err := m.Servers[n].JSON(ctx, &gids, `SELECT to_jsonb(ARRAY(SELECT gid FROM pg_prepared_xacts WHERE prepared < now() - interval '5 s' ORDER BY prepared))`); err != nil {
@@ -68,8 +70,8 @@ func (m *Merge) nothingPrepared(ctx context.Context) error {
 	return nil
 }
 
-// follow begins to read the nodes' logs.
-func (m *Merge) follow(ctx context.Context) (*written, error) {
+// follow starts to read the nodes' WAL.
+func (m *Reconciliation) follow(ctx context.Context) (*written, error) {
 	w := &written{logs: map[string]*bykey.Writes{}, partly: map[topology.TableName]bool{}}
 	var mu sync.Mutex
 	err := parallel.Each(m.seen.Names(), func(_ int, node string) error {
@@ -94,7 +96,7 @@ func (m *Merge) follow(ctx context.Context) (*written, error) {
 	return w, nil
 }
 
-// notePartly notes the tables of which a node's log does not show every change.
+// notePartly records the tables of which a node's decoded WAL does not show every change.
 func (w *written) notePartly(node string, specs []rowsync.Spec, decoded []engine.Replica) {
 	complete := map[topology.TableName]bool{}
 	for _, t := range slices.Backward(decoded) {
@@ -107,12 +109,12 @@ func (w *written) notePartly(node string, specs []rowsync.Spec, decoded []engine
 	}
 }
 
-func (m *Merge) followOne(ctx context.Context, node string, publications []string) (*bykey.Writes, error) {
+func (m *Reconciliation) followOne(ctx context.Context, node string, publications []string) (*bykey.Writes, error) {
 	sql, err := m.Servers[node].Session(ctx)
 	if err != nil {
 		return nil, err
 	}
-	// What a node applies of others counts too: a trigger may have written more.
+	// Include the changes that a node applies from others, because a trigger may have written further rows.
 	w, _, err := bykey.OpenWrites(ctx, m.Servers[node].Replication, sql, 0, wal.StreamOptions{Node: node, Publications: publications}, mostWritten, nil)
 	if err != nil {
 		return nil, errors.Join(err, sql.Close(context.WithoutCancel(ctx)))
@@ -120,8 +122,8 @@ func (m *Merge) followOne(ctx context.Context, node string, publications []strin
 	return w, nil
 }
 
-// sinceThen are the tables with what was written since the last comparison.
-func (m *Merge) sinceThen(ctx context.Context) []rowsync.Spec {
+// sinceThen returns the tables and rows that were written since the last comparison.
+func (m *Reconciliation) sinceThen(ctx context.Context) []rowsync.Spec {
 	if m.written == nil {
 		return m.Tables
 	}
@@ -136,8 +138,8 @@ func (m *Merge) sinceThen(ctx context.Context) []rowsync.Spec {
 	return specs
 }
 
-// unfollow stops reading the logs.
-func (m *Merge) unfollow(ctx context.Context) {
+// unfollow stops reading the nodes' WAL.
+func (m *Reconciliation) unfollow(ctx context.Context) {
 	if m.written != nil {
 		m.written.close(ctx)
 		m.written = nil
@@ -152,8 +154,8 @@ func (w *written) close(ctx context.Context) {
 	w.logs = nil
 }
 
-// take returns what was written on any node up to now, since the last call: rows by their keys, and whole
-// tables where these are not known. With an error, nothing is known.
+// take returns what was written on any node since the last call: rows by key, and whole tables where the keys are unknown.
+// After an error, nothing is known.
 func (w *written) take(ctx context.Context, e *engine.Engine, specs []rowsync.Spec) ([]rowsync.Spec, error) {
 	var rows rowsByTable
 	whole := maps.Clone(w.partly)

@@ -15,8 +15,8 @@ import (
 // listed is how many rows of differing buckets are kept in memory at once.
 const listed = 100_000
 
-// bucketSums reads the rows that meet the conditions, and returns the sums of n buckets for each
-// node. seen, if set, gets the number of rows that each statement has read.
+// bucketSums reads the rows that meet the conditions, and returns the sums of n buckets for each node. If seen is set, it is
+// called with the number of rows that each statement has read.
 func (j *job) bucketSums(ctx context.Context, n buckets, seen func(at int, rows int64), conds func(*relation) []string, params ...[]byte) ([][]sum, error) {
 	all := make([][]sum, len(j.rels))
 	for i := range all {
@@ -44,14 +44,13 @@ func (j *job) bucketSums(ctx context.Context, n buckets, seen func(at int, rows 
 	return all, err
 }
 
-// allRows is no condition.
+// allRows returns no conditions, and so selects every row.
 func allRows(*relation) []string { return nil }
 
-// differingBuckets returns the buckets that differ, in groups small enough to be listed. First the
-// whole table is one bucket: that takes the servers a third less time, and most tables are equal even
-// while they are written. Then few wide buckets are summed. Only if those that differ have too many
-// rows are they divided; then none may be left, because the differing rows were still being
-// replicated.
+// differingBuckets returns the buckets that differ, in groups small enough to list in memory. It first treats the whole table
+// as one bucket, which takes the servers a third less time, and most tables are equal even while they are written. Next it
+// sums a few wide buckets, and splits those that differ only if they have too many rows. After that step no bucket may differ
+// any more, if the differences were just replication lag.
 func (j *job) differingBuckets(ctx context.Context) (groups [][]int, n buckets, alike bool, err error) {
 	if j.pass == 0 {
 		sums, err := j.bucketSums(ctx, 1, j.counted, allRows)
@@ -84,7 +83,7 @@ func (j *job) inBuckets(ctx context.Context) (alike bool, err error) {
 			return err
 		}
 		keys := found.differing()
-		if err := j.settle(ctx, keys); err != nil || j.known() {
+		if err := j.compareInBatches(ctx, keys); err != nil || j.known() {
 			return err
 		}
 		for _, key := range keys {
@@ -121,8 +120,7 @@ func (j *job) corrupt(key keyset.Key, how string) error {
 	}
 }
 
-// byBucket sums all buckets, and calls look with groups of those that differ. It returns true if
-// none did.
+// byBucket sums all buckets, and calls look for each group of buckets that differ. It returns true if none differed.
 func (j *job) byBucket(ctx context.Context, look func(group []int, n buckets) error) (alike bool, err error) {
 	groups, n, alike, err := j.differingBuckets(ctx)
 	if err != nil {
@@ -150,12 +148,12 @@ func (j *job) byBucket(ctx context.Context, look func(group []int, n buckets) er
 	return alike, nil
 }
 
-// settle compares the rows with these keys, in batches.
-func (j *job) settle(ctx context.Context, keys []keyset.Key) error {
+// compareInBatches compares the rows with these keys, and repairs them if asked to.
+func (j *job) compareInBatches(ctx context.Context, keys []keyset.Key) error {
 	for len(keys) > 0 && !j.enough() {
-		batch := settleBatch
+		batch := rowsPerBarrier
 		if !j.opts.Repair && j.opts.Found == nil {
-			// Smaller batches, to stop as soon as there are enough.
+			// Use smaller batches, to stop soon after MaxDifferences is reached.
 			batch = min(batch, j.opts.MaxDifferences)
 		}
 		n := min(batch, len(keys))
@@ -215,7 +213,7 @@ func (l *listing) add(node int, digest string, key keyset.Key) bool {
 	return true
 }
 
-// had has each node's digest for a key.
+// had returns the digests that the nodes have for a key, as one string.
 func (l *listing) had(id string) string {
 	all := make([]string, len(l.digests))
 	for i, d := range l.digests {

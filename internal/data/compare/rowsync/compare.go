@@ -14,23 +14,24 @@ import (
 	"healer/topology"
 )
 
-// run is a comparison.
+// run is one comparison, of any number of tables.
 type run struct {
 	opts     Options
 	nodes    []Node
 	rowConns *connSet
 	// readers read a table in parallel.
 	readers []*connSet
-	// defined has the tables' definitions on each node, as far as they could be read.
+	// defined holds, for each node, the table definitions that could be read.
 	defined []map[topology.TableName]*definition
 
-	// leastDense is from how many named rows on their table may be hashed. If it is 0 none is, because the keys may
-	// be spelled in any way.
+	// leastDense is the minimum number of keys for which hashing their table is considered. If it is 0, keys are always looked
+	// up, because the caller may spell them in any way.
 	leastDense int
-	// duels is the permit's Duels.
-	duels bool
+	// resolvesDuplicates is set if the permit lets a repair choose between two rows with the same unique value.
+	resolvesDuplicates bool
 
-	// jobs has one for each table. parents has those that each references; it is nil until a row is to be repaired.
+	// jobs has one entry for each table. parents maps each to the tables that it references, and is nil until a row is to be
+	// repaired.
 	jobs    []*job
 	parents map[*job][]*job
 
@@ -38,9 +39,8 @@ type run struct {
 	now       Progress
 }
 
-// Scan compares the tables on two nodes or more. If it returns an error, the comparison was not
-// completed, and the report has what was found until then. An error that concerns only one table is
-// that table's Problem in the report.
+// Scan compares the tables on two or more nodes. If it returns an error, the comparison is incomplete, and the report holds
+// what was found until then. An error that affects only one table is reported as that table's Problem instead.
 func Scan(ctx context.Context, nodes []Node, tables []Spec, opts Options) (Report, error) {
 	report, _, err := newRun(nodes, opts).scanTables(ctx, tables)
 	return report, err
@@ -58,10 +58,10 @@ func (r *run) scanTables(ctx context.Context, tables []Spec) (Report, []*job, er
 	}
 	jobs, err := r.prepare(ctx, tables)
 	if err == nil && slices.ContainsFunc(jobs, (*job).fit) {
-		// Rows may be equal only until something arrives that is on its way.
+		// Wait for replication first: rows may be equal only because a change has not arrived yet.
 		if err = r.barrier(ctx); err == nil {
 			r.glance(ctx, jobs)
-			thinOut(ctx, jobs)
+			dropEqualKeys(ctx, jobs)
 			r.sift(ctx, jobs)
 		}
 	}
@@ -88,7 +88,7 @@ func (r *run) scanTables(ctx context.Context, tables []Spec) (Report, []*job, er
 	return report, jobs, err
 }
 
-// newRun does not connect yet. Close it.
+// newRun returns a run that connects on first use. The caller must close it.
 func newRun(nodes []Node, opts Options) *run {
 	nodes = slices.SortedFunc(slices.Values(nodes), func(a, b Node) int { return strings.Compare(a.Name, b.Name) })
 	r := &run{opts: opts.complete(), nodes: nodes}
@@ -106,7 +106,7 @@ func (r *run) close(ctx context.Context) {
 	}
 }
 
-// withoutIndexes are settings for reading whole tables: an index may lack a row.
+// withoutIndexes returns the settings for reading whole tables. They avoid indexes, because a corrupt index may hide a row.
 func withoutIndexes() []string {
 	return []string{"enable_indexscan = off", "enable_indexonlyscan = off"}
 }
@@ -121,7 +121,7 @@ func (r *run) barrier(ctx context.Context) error {
 	return nil
 }
 
-// problem puts an error that concerns only this table into the report.
+// problem records an error that affects only this table in the report, and returns nil. It returns any other error.
 func (j *job) problem(err error) error {
 	if err == nil || !ofTable(err) {
 		return err
@@ -157,8 +157,8 @@ func (r *run) prepare(ctx context.Context, tables []Spec) ([]*job, error) {
 	return jobs, nil
 }
 
-// leaveAlone decides whether to compare a table of which some operation is not replicated. Without a
-// key there may be none but INSERT: then nobody has chosen that.
+// leaveAlone decides whether to skip a table for which some operation, such as DELETE, is not replicated. A table without a
+// key is never skipped: it may be limited to INSERT out of necessity rather than by choice.
 func (j *job) leaveAlone() {
 	if len(j.spec.Omits) == 0 || j.report.Problem != "" || j.report.Method == Multiset {
 		return

@@ -12,7 +12,7 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// connSet has one connection to each of some nodes; only one goroutine at a time uses each.
+// connSet holds one connection to each node. Each connection is used by one goroutine at a time.
 type connSet struct {
 	nodes   []Node
 	timeout time.Duration
@@ -58,8 +58,8 @@ func (c *connSet) ask(ctx context.Context, at int, sql string, params ...[]byte)
 	return got, nil
 }
 
-// script runs statements without parameters on one node in one round trip, up to the first that fails. It returns
-// the result of the last.
+// script runs statements without parameters on one node, in one round trip, and stops at the first that fails. It returns the
+// result of the last statement.
 func (c *connSet) script(ctx context.Context, at int, statements ...string) ([][][]byte, error) {
 	conn, err := c.conn(ctx, at)
 	if err != nil {
@@ -76,12 +76,12 @@ func (c *connSet) script(ctx context.Context, at int, statements ...string) ([][
 type statement struct {
 	sql    string
 	params [][]byte
-	// local is run before it, in its transaction; it may be empty.
+	// local is run first, in the same transaction. It may be empty.
 	local string
 }
 
-// askAll runs statements on one node, each in a transaction of its own but all in one round trip. The result of
-// one that fails is nil.
+// askAll runs statements on one node, each in its own transaction but all in one round trip. The result of a failed statement
+// is nil.
 func (c *connSet) askAll(ctx context.Context, at int, statements []statement) ([][][][]byte, error) {
 	conn, err := c.conn(ctx, at)
 	if err != nil {

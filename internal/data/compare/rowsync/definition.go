@@ -12,12 +12,12 @@ import (
 	"healer/topology"
 )
 
-// definition is a table on one node, with what decides how that server can hash its rows.
+// definition is a table's definition on one node, with the server properties that determine how its rows can be hashed.
 type definition struct {
 	*schema.Table
-	// Version is the server's.
+	// Version is the server's server_version_num.
 	Version int64
-	// Hashes differs between servers with other hash functions or another encoding.
+	// Hashes is a fingerprint of the server's hash functions and encoding.
 	Hashes string
 }
 
@@ -27,7 +27,8 @@ const serverSQL = `SELECT current_setting('server_version_num'), getdatabaseenco
 	'2001-02-03'::date, '04:05:06.789'::time, '2001-02-03 04:05:06.789'::timestamp, '2001-02-03 04:05:06.789+01'::timestamptz,
 	'01:02:03:04:05:06'::macaddr, '10.0.0.1/8'::inet, '-1234567.890'::numeric, 1.5::float4, -2.5::float8), 1)`
 
-// hashable is nil if the servers hash differently, because of other versions, architectures or encodings.
+// hashable returns the Hasher for these columns. It returns nil if the servers hash differently, because their versions,
+// architectures or encodings differ.
 func hashable(defs []*definition, columns []string) schema.Hasher {
 	oldest, tables := defs[0].Version, make([]*schema.Table, len(defs))
 	for i, d := range defs {
@@ -50,7 +51,7 @@ func define(ctx context.Context, conn *pgconn.PgConn, name topology.TableName) (
 	return all[name], err
 }
 
-// defineAll returns the definitions of the tables that exist; with an error, those that could be read.
+// defineAll returns the definitions of the tables that exist. On error it still returns those that could be read.
 func defineAll(ctx context.Context, conn *pgconn.PgConn, names []topology.TableName) (map[topology.TableName]*definition, error) {
 	request := schema.NewRequest(names, schema.WithKeys, schema.WithSize)
 	got := db.Ask(ctx, conn, append([]db.Statement{{SQL: serverSQL}}, request.Statements()...)...)
@@ -71,8 +72,8 @@ func defineAll(ctx context.Context, conn *pgconn.PgConn, names []topology.TableN
 	return all, err
 }
 
-// keys returns the columns of each index that identifies all rows, the primary key first. Rows that are older than a
-// constraint NOT VALID may have NULL in the replica identity.
+// keys returns the columns of each index that identifies all rows, the primary key first. It skips indexes with nullable
+// columns: even a replica identity may contain NULL, in rows that are older than a NOT VALID constraint.
 func (d *definition) keys() (out [][]string) {
 	for _, k := range d.Keys {
 		names := schema.KeyNames(k.Columns)
@@ -83,14 +84,14 @@ func (d *definition) keys() (out [][]string) {
 	return out
 }
 
-// has reports whether the table has such an index over just these columns.
+// has reports whether one of the table's keys consists of exactly these columns.
 func (d *definition) has(key []string) bool {
 	return slices.ContainsFunc(d.keys(), func(k []string) bool {
 		return len(k) == len(key) && !slices.ContainsFunc(key, func(name string) bool { return !slices.Contains(k, name) })
 	})
 }
 
-// altered reports whether a table that was read again has other columns, or could not be read.
+// altered reports whether now, a later reading of the table's definition, has different columns or is missing.
 func (d *definition) altered(now *schema.Table) bool {
 	return now == nil || !slices.EqualFunc(now.Columns, d.Columns, func(a, b schema.Column) bool {
 		return a.Name == b.Name && a.Generated == b.Generated && a.BuiltinType == b.BuiltinType && a.NotNull == b.NotNull

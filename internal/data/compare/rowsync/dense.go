@@ -8,25 +8,26 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// A server hashes a row in the order of storage some thirty times faster than a key is sent to it and looked up. So
-// where the keys to compare are a good part of their table, the table is hashed first, and only the keys of rows that
-// differ are looked up. That is all the hashes are used for: other rows that differ are neither reported nor repaired.
+// Hashing a row in a sequential scan is about thirty times faster than sending its key to the server and looking it up. So if
+// the keys to compare are a large part of their table ("dense"), the table is hashed first, and only the keys of differing
+// rows are looked up. The hashes serve only as a filter: differing rows with other keys are neither reported nor repaired.
 
 const (
-	// leastDense is the number of keys below which lookups take less time than the sessions for hashing. To a far
-	// node many more are sent in one round trip.
+	// leastDense is the number of keys below which lookups are faster than opening the sessions for hashing. The number is
+	// higher for a distant node, to which many more keys are sent in one round trip.
 	leastDense, leastDenseFar = 10_000, 100_000
-	// bytesPerKey is how much of a table is hashed, several times if rows differ, in the time of one lookup. The size
-	// is always known; the number of rows is not until the table has been analyzed, and a gap may have filled it.
+	// bytesPerKey is how many bytes of a table can be hashed in the time of one lookup, allowing for several passes if rows
+	// differ. Bytes are used because the size is always known. The row count is unknown until the table is analyzed, and a
+	// replayed gap may have just filled the table.
 	bytesPerKey = 1 << 10
-	// denseListed is how many rows of differing buckets are in memory at once. Each such group takes a pass over the
-	// table, and rowsPerKey rows are passed over in the time of one lookup.
+	// denseListed is how many rows of differing buckets are held in memory at once. Each such group costs one scan of the
+	// table, which passes over rowsPerKey rows in the time of one lookup.
 	denseListed, rowsPerKey = 25_000, 16
 	// mostUnequal limits the keys of differing rows in memory.
 	mostUnequal = 100_000
 )
 
-// leastDenseOn returns from how many keys on hashing is considered.
+// leastDenseOn returns the minimum number of keys for which hashing is considered on these nodes.
 func leastDenseOn(nodes []string, permit Permit) int {
 	if slices.ContainsFunc(nodes, permit.Far) {
 		return leastDenseFar
@@ -34,9 +35,9 @@ func leastDenseOn(nodes []string, permit Permit) int {
 	return leastDense
 }
 
-// mayDiffer returns a test that every key passes whose row is not the same on all nodes; nil if all have to be looked
-// up. keys is their number and columns are theirs, nil if they are whole rows. It gives no reason for what fails:
-// the lookups will.
+// mayDiffer hashes the table, and returns a filter that accepts at least every key whose row differs between the nodes. It
+// returns nil if all keys must be looked up. keys is the number of keys, and columns their columns (nil if they are whole
+// rows). It ignores errors, because the lookups will report them.
 func (j *job) mayDiffer(ctx context.Context, columns []string, keys int) func(keyset.Key) bool {
 	rows, bytes := j.estimate()
 	if j.leastDense == 0 || keys < j.leastDense || bytes > int64(keys)*bytesPerKey {
@@ -64,8 +65,8 @@ func (j *job) mayDiffer(ctx context.Context, columns []string, keys int) func(ke
 	return func(k keyset.Key) bool { return unequal[project(k, ofKey)] }
 }
 
-// unequalRows returns some values of the keys of all rows that differ; nil if that fails, if they are too many, or if
-// it takes more than so many passes.
+// unequalRows returns the keys of all differing rows, projected to the positions in values. It returns nil on error, if there
+// are too many, or if more than the given number of passes would be needed.
 func (j *job) unequalRows(ctx context.Context, values []int, passes int) map[string]bool {
 	sums, err := j.bucketSums(ctx, j.layout.buckets, nil, allRows)
 	if err != nil {
@@ -91,8 +92,8 @@ func (j *job) unequalRows(ctx context.Context, values []int, passes int) map[str
 	return unequal
 }
 
-// spelledAlike returns the positions, in the table's key and in columns, of the columns in which equal values have
-// equal texts. Only these tell that a row is not the one that a key would find: 7.5 finds 7.50.
+// spelledAlike returns the key columns in which equal values always have the same text, as positions in the table's key and in
+// columns. Only these columns can be compared as text to rule out a row: the key 7.5 also finds the row 7.50.
 func (j *job) spelledAlike(columns []string) (ofRow, ofKey []int) {
 	for i, name := range j.report.Key {
 		first, _ := j.rels[0].def.Column(name)
@@ -118,7 +119,7 @@ func oneSpelling(c schema.Column) bool {
 	return false
 }
 
-// project returns a comparable form of some values of a key.
+// project encodes the values at the given positions of a key as one string.
 func project(key keyset.Key, values []int) string {
 	var id []byte
 	for _, at := range values {
@@ -127,9 +128,9 @@ func project(key keyset.Key, values []int) string {
 	return string(id)
 }
 
-// thinOut leaves, of the named rows of each table, those that hashing does not show to be equal. Nearly all rows of a
-// fork differ.
-func thinOut(ctx context.Context, jobs []*job) {
+// dropEqualKeys removes from each table's list of keys those that hashing shows to be equal. It skips forks, in which nearly
+// all listed rows differ.
+func dropEqualKeys(ctx context.Context, jobs []*job) {
 	for _, j := range jobs {
 		if !j.fit() || j.spec.Fork != nil || !j.namesRows() {
 			continue

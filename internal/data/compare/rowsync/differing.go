@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// differing returns, sorted, the ids that do not have the same value on all nodes.
+// differing returns the IDs that do not have the same value on all nodes, sorted.
 func differing[V comparable](nodes []map[string]V) []string {
 	ids := map[string]struct{}{}
 	for i, n := range nodes {
@@ -20,7 +20,7 @@ func differing[V comparable](nodes []map[string]V) []string {
 	return slices.Sorted(maps.Keys(ids))
 }
 
-// suspects returns the buckets whose sums differ, in groups of at most limit rows or of one bucket.
+// suspects returns the buckets whose sums differ, in groups. A group has at most limit rows, unless it is a single bucket.
 func suspects(nodes [][]sum, limit int64) [][]int {
 	var groups [][]int
 	room := int64(0)

@@ -15,14 +15,14 @@ const (
 	glanceBytes = 4 << 20
 	// togetherBytes is about how much is read in one round trip. Progress is reported between them.
 	togetherBytes = 256 * glanceBytes
-	// glanceSettings are withoutIndexes for one transaction, in which a locked table does not hold up the others
-	// for long.
+	// glanceSettings applies withoutIndexes to one transaction, with a short lock timeout so that a locked table does not
+	// delay the others.
 	glanceSettings = `SELECT pg_catalog.set_config('lock_timeout', '1s', true),
 		pg_catalog.set_config('enable_indexscan', 'off', true), pg_catalog.set_config('enable_indexonlyscan', 'off', true)`
 )
 
-// readDefinitions reads the definitions of all tables on all nodes. What it cannot read is left to job.define,
-// which then knows the reason for each table.
+// readDefinitions reads the definitions of all tables on all nodes. It ignores errors: job.define reads any missing definition
+// again, and reports the error for that table.
 func (r *run) readDefinitions(ctx context.Context, tables []Spec) {
 	names := make([]topology.TableName, len(tables))
 	for i, t := range tables {
@@ -37,8 +37,8 @@ func (r *run) readDefinitions(ctx context.Context, tables []Spec) {
 	})
 }
 
-// glance compares small tables, many in one round trip, and marks those that are equal. It gives no reason for
-// what fails: the others are compared one by one.
+// glance is a quick first pass that compares many small tables in one round trip, and marks those that are equal. It ignores
+// errors, because all other tables are compared individually afterwards.
 func (r *run) glance(ctx context.Context, jobs []*job) {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return !j.fit() || !j.small() || j.equalMayChange() })
 	if len(jobs) < 2 || r.opts.Pause > 0 {
@@ -60,7 +60,7 @@ func (r *run) glance(ctx context.Context, jobs []*job) {
 	}
 }
 
-// together returns the first tables that are read in one round trip.
+// together returns as many of the first jobs as fit into one round trip.
 func together(jobs []*job) []*job {
 	var size int64
 	for i, j := range jobs {
@@ -78,7 +78,7 @@ func (j *job) small() bool {
 		!slices.ContainsFunc(j.rels, func(r *relation) bool { return r.def.Size.Bytes > glanceBytes })
 }
 
-// sumSmall returns the sum of each table on one node; nil if the node has it not, if that failed, or if the
+// sumSmall returns the sum of each table on one node. A sum is nil if the node lacks the table, the query failed, or the
 // table's columns were altered meanwhile.
 func sumSmall(ctx context.Context, conns *connSet, node int, jobs []*job) ([]*sum, error) {
 	var statements []statement
@@ -121,7 +121,7 @@ func sumSmall(ctx context.Context, conns *connSet, node int, jobs []*job) ([]*su
 	return sums, nil
 }
 
-// glanced ends the comparison if all nodes have the same sum.
+// glanced marks the table as equal if all nodes have the same sum.
 func (j *job) glanced(of func(node int) *sum) {
 	sums := make([]sum, len(j.index))
 	for at, node := range j.index {
@@ -140,7 +140,7 @@ func (j *job) glanced(of func(node int) *sum) {
 	j.report.Blocks, j.equal = 1, true
 }
 
-// equalMayChange reports whether the merge of a fork may have to change rows that are equal.
+// equalMayChange reports whether reconciling a fork may have to change rows that are equal on all nodes.
 func (j *job) equalMayChange() bool {
 	return j.spec.Fork != nil && (j.report.Method == Multiset || len(j.spec.Fork.Chosen) > 0)
 }

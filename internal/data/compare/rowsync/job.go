@@ -33,34 +33,34 @@ type job struct {
 	equal bool
 	// started is set once its comparison has begun, finished if that has not broken off.
 	started, finished bool
-	// sifted is set once the named rows have been read; unequal are those that were not equal then.
+	// sifted is set once sift has read the listed keys. unequal holds those whose rows differed then.
 	sifted  bool
 	unequal []keyset.Key
-	// pass counts how often the table was read before. explained has the rows that differed in the
-	// last pass and then proved equal, with each node's digest.
+	// pass counts the earlier passes over the table. explained holds the rows that differed in the last pass but then proved
+	// equal, with each node's digest.
 	pass      int
 	explained map[string]string
 	// deleted says which missing rows were deleted.
 	deleted []bykey.Deletion
-	// aside are rows whose repair a constraint has refused so far.
+	// aside holds the rows whose repair a constraint has rejected so far.
 	aside []keyset.Key
-	// dependent are rows that wait for those of other tables; see related.go.
+	// dependent holds the rows whose repair waits for rows of other tables; see related.go.
 	dependent []keyset.Key
-	// described has those of a keyless table by their IDs, as they were found.
+	// described holds, for a table without a key, the differences of the dependent rows as first found, by row ID.
 	described map[string]Difference
-	// left are recent rows that still differ: the scan of the table finds them once more.
+	// left holds recently written rows that still differ. The table scan finds them again, and must not report them twice.
 	left map[string]bool
 
 	mu sync.Mutex
-	// counts is set once the rows on each node are counted; given is how many each got before that.
+	// counts is set once the rows on each node have been counted. given is how many rows repairs added to each node before that.
 	counts bool
 	given  map[string]int64
 	report Table
 	rows   []Difference
 }
 
-// settleBatch is how many rows are compared behind one barrier.
-const settleBatch = 4000
+// rowsPerBarrier is how many rows are compared in one batch, which shares its barriers.
+const rowsPerBarrier = 4000
 
 // estimate returns the most rows and bytes that the table has on any node.
 func (j *job) estimate() (rows, bytes int64) {
@@ -70,13 +70,12 @@ func (j *job) estimate() (rows, bytes int64) {
 	return rows, bytes
 }
 
-// passes is how often a table is read if rows that differed were being written.
+// passes is the maximum number of passes over a table whose differing rows turn out to be in transit.
 const passes = 3
 
-// compare runs the table's method. Rows that differed at first and are equal now were still being
-// replicated. But an extra row on one node may have been written again meanwhile, and moved to a
-// bucket that was equal. So the table is read again until all buckets are equal or a difference is
-// found.
+// compare compares the table by its method. Rows that differed at first and are equal now were only being replicated. But an
+// extra row on one node may have been written again meanwhile, and so have moved to a bucket that was equal. The table is
+// therefore read again until all buckets are equal or a real difference is found.
 func (j *job) compare(ctx context.Context) error {
 	if keys, ok := j.named(); ok {
 		return j.compareNamed(ctx, keys)
@@ -140,7 +139,7 @@ func (j *job) unaltered(ctx context.Context) error {
 	})
 }
 
-// counted counts rows of one node.
+// counted adds to the number of rows read on one node.
 func (j *job) counted(at int, rows int64) {
 	if j.pass > 0 {
 		return
@@ -173,11 +172,11 @@ func (j *job) found(d Difference) {
 	}
 }
 
-// compareRows compares rows, and repairs them if asked to. Those that a constraint refuses are put aside:
-// the row in their way may be in a later batch.
+// compareRows compares rows, and repairs them if asked to. A row whose repair a constraint rejects is set aside, because the
+// row that blocks it may be in a later batch.
 func (j *job) compareRows(ctx context.Context, keys []keyset.Key) error {
 	keys = slices.DeleteFunc(slices.Clone(keys), func(k keyset.Key) bool { return j.left[k.ID()] })
-	rows, err := j.settleRows(ctx, j.rowSet(keys))
+	rows, err := j.compareSet(ctx, j.rowSet(keys))
 	for _, r := range rows {
 		if r.State == bykey.RowDiffers && len(j.opts.Since) > 0 && !j.counts {
 			j.left[r.Key.ID()] = true
@@ -194,15 +193,15 @@ func (j *job) compareRows(ctx context.Context, keys []keyset.Key) error {
 	return err
 }
 
-// mostAside limits how many rows that have exchanged unique values are repaired together.
+// mostAside limits how many rows that have swapped unique values are repaired together.
 const mostAside = 200_000
 
-// finish repairs the rows that were put aside, all at once, and checks that the result counts.
+// finish repairs the rows that were set aside, all together, and checks that the table was not altered during the comparison.
 func (j *job) finish(ctx context.Context) error {
-	if len(j.dependent) > 0 { // the row in their way may be one of these
+	if len(j.dependent) > 0 { // the row that blocks them may be a dependent one
 		j.dependent = append(j.dependent, j.aside...)
 	} else if len(j.aside) > 0 {
-		rows, err := j.settleRows(ctx, j.rowSet(j.aside))
+		rows, err := j.compareSet(ctx, j.rowSet(j.aside))
 		for _, r := range rows {
 			if !j.postpone(r) {
 				j.found(DifferenceOf(j.spec.Name, r))
@@ -219,7 +218,7 @@ func (j *job) rowSet(keys []keyset.Key) bykey.RowSet {
 	return bykey.RowSet{Table: j.spec.Name, KeyColumns: j.rels[0].key, Keys: keys, Columns: j.rels[0].columns, Deleted: j.deleted}
 }
 
-func (j *job) settleRows(ctx context.Context, set bykey.RowSet) ([]bykey.Divergence, error) {
+func (j *job) compareSet(ctx context.Context, set bykey.RowSet) ([]bykey.Divergence, error) {
 	if j.opts.Repair {
 		if err := j.parentsFirst(ctx); err != nil {
 			return nil, err
@@ -242,25 +241,25 @@ func (j *job) settleRows(ctx context.Context, set bykey.RowSet) ([]bykey.Diverge
 	return rows, err
 }
 
-// policy is that for rows of these tables.
+// policy returns the bykey.Policy for rows of these tables.
 func (r *run) policy(tables ...*job) bykey.Policy {
 	o := r.opts
 	policy := bykey.Policy{
-		Rounds: o.Rounds, Batch: settleBatch, ReportOnly: !o.Repair, Source: o.Source, Contested: o.Contested, Replaced: o.Replaced,
+		Rounds: o.Rounds, Batch: rowsPerBarrier, ReportOnly: !o.Repair, Source: o.Source, Contested: o.Contested, Replaced: o.Replaced,
 		Repairing: o.Repairing, Strict: o.Strict, Prefer: o.Prefer, NewTables: o.NewTables,
 	}
-	if r.duels && !slices.ContainsFunc(tables, (*job).parted) {
-		return bykey.WithDuels(policy)
+	if r.resolvesDuplicates && !slices.ContainsFunc(tables, (*job).mayDifferByDesign) {
+		return bykey.WithDuplicateResolution(policy)
 	}
 	return policy
 }
 
-// parted reports whether a node may have a row of the table that was never meant to reach the others.
-func (j *job) parted() bool {
+// mayDifferByDesign reports whether a node may have rows of the table that were never meant to reach the other nodes.
+func (j *job) mayDifferByDesign() bool {
 	return len(j.spec.Filters)+len(j.spec.Omits)+len(j.deleted) > 0 || j.spec.Fork != nil
 }
 
-// peers are the table's nodes, with connections that are used for all tables.
+// peers returns the table's nodes, with the connections that all tables share.
 func (j *job) peers(ctx context.Context) ([]bykey.Peer, error) {
 	var out []bykey.Peer
 	for _, n := range j.nodes {
@@ -274,7 +273,7 @@ func (j *job) peers(ctx context.Context) ([]bykey.Peer, error) {
 	return out, nil
 }
 
-// DifferenceOf converts the result for a row of a table.
+// DifferenceOf converts the result of package bykey for one row to a Difference.
 func DifferenceOf(table topology.TableName, r bykey.Divergence) Difference {
 	d := Difference{
 		Table: table.String(), Key: r.Key, State: string(r.State), Winner: r.Winner, Losers: r.Losers, Reason: r.Reason,
@@ -315,7 +314,7 @@ func ofTable(err error) bool {
 	if !errors.As(err, &pg) {
 		return false
 	}
-	// Server shutdown, lost connection, no resources.
+	// These classes affect the whole server: shutdown, lost connection, insufficient resources.
 	for _, class := range []string{"57P", "08", "53"} {
 		if strings.HasPrefix(pg.Code, class) {
 			return false

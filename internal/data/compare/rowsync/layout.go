@@ -12,10 +12,10 @@ const (
 	bucketRows = 64
 	minBuckets = 16
 	maxBuckets = 1 << 18
-	// wideBuckets is the number of buckets in the first pass: sums of more are slower.
+	// wideBuckets is the number of buckets in the first bucketed pass. Summing into more buckets is slower.
 	wideBuckets = 1 << 10
-	// chunkBlocks is the most blocks that a statement reads, chunkBytes about how many bytes. Each
-	// statement returns all buckets, so small ones would return as much as they read.
+	// A statement reads at most chunkBlocks blocks, and about chunkBytes bytes at most. Chunks are large because each
+	// statement returns all buckets: a small one would return as much as it reads.
 	chunkBlocks = 256
 	chunkBytes  = 512 << 20
 	// gentleBlocks replaces chunkBlocks if there is a pause between statements.

@@ -10,10 +10,10 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// Lookups has a session on each node that only reads, and in which values have the same text as in a comparison.
+// Lookups holds a read-only session on each node, in which values have the same text format as in a comparison.
 type Lookups struct{ conns *connSet }
 
-// NewLookups connects to a node when that is first asked.
+// NewLookups returns Lookups that connect to each node on first use.
 func NewLookups(nodes []Node) Lookups {
 	return Lookups{newConnSet(nodes, time.Hour, "lock_timeout = '1min'", "enable_seqscan = on", "enable_bitmapscan = on")}
 }
@@ -27,8 +27,8 @@ func (l Lookups) Conn(ctx context.Context, node string) (*pgconn.PgConn, error) 
 	return l.conns.conn(ctx, at)
 }
 
-// Query runs a statement whose parameters are one text[] for each column of some rows, of which there must be one at
-// least. NULL is nil, also in the result.
+// Query runs a statement with one text[] parameter for each column of rows, which must not be empty. NULL is nil, both in rows
+// and in the result.
 func (l Lookups) Query(ctx context.Context, node, sql string, rows [][][]byte) ([][][]byte, error) {
 	conn, err := l.Conn(ctx, node)
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Method is how the rows of a table are divided.
+// Method is how the rows of a table are assigned to buckets.
 type Method string
 
 // The methods; see the package's documentation.
@@ -33,8 +33,8 @@ func choose(key []string) (Method, string) {
 	return Buckets, ""
 }
 
-// sharedColumns returns, sorted, the wanted columns (nil: all) that every node stores, and those
-// that only some nodes store.
+// sharedColumns splits the wanted columns (nil means all) into those that every node stores and those that only some do, both
+// sorted.
 func sharedColumns(defs []*definition, wanted []string) (shared, odd []string) {
 	stored := map[string]int{}
 	for _, d := range defs {

@@ -13,14 +13,14 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// tally is how often a row occurs on a node. Copies of a row have no identity, so the sum of their
-// xmin shows whether they are still the same ones.
+// tally is how many copies of a row a node has. Copies have no identity, so the sum of their xmin values, in versions, shows
+// whether they are still the same ones.
 type tally struct {
 	copies   int64
 	versions int64
 }
 
-// reading has, by digest, how often rows occur on each node.
+// reading holds, for each node, the number of copies of each row, by digest.
 type reading struct {
 	tallies []map[string]tally
 	// texts has the rows as text.
@@ -86,7 +86,7 @@ func (r *reading) text(id string) string {
 	return ""
 }
 
-// suspects returns the digests of the rows whose numbers differ.
+// suspects returns the digests of the rows whose number of copies differs between the nodes.
 func (r *reading) suspects() []string {
 	ids := map[string]struct{}{}
 	for _, t := range r.tallies {
@@ -107,20 +107,21 @@ func (j *job) multiset(ctx context.Context) (alike bool, err error) {
 		if err := j.scan(ctx, sql, found.take, intArray(group)); err != nil {
 			return err
 		}
-		return j.settleCopies(ctx, found)
+		return j.confirmCopies(ctx, found)
 	})
 }
 
-// copyRounds is how often a table without a key is read again for rows that are being written: each
-// time all of it is read.
+// copyRounds is how many times a table without a key is read again for rows that are being written. Each round scans the whole
+// table.
 const copyRounds = 5
 
-// proof is how many barriers in a row the copies of a row have to outlast before they are a difference. One
-// is not enough: a copy may come and be deleted in between, and the DELETE still be on its way to the others.
-const proof = 2
+// confirmingBarriers is for how many consecutive barriers the copies of a row must stay unchanged to count as a difference.
+// One is not enough: a copy may arrive and be deleted in between, while the DELETE is still on its way to the other nodes.
+const confirmingBarriers = 2
 
-// settleCopies reads the suspects again behind barriers, until the same copies have differed for long enough.
-func (j *job) settleCopies(ctx context.Context, before *reading) error {
+// confirmCopies reads the suspect rows again after each barrier, until the same copies have differed for confirmingBarriers
+// rounds. It then reports or repairs them.
+func (j *job) confirmCopies(ctx context.Context, before *reading) error {
 	open := before.suspects()
 	outlasted := map[string]int{}
 	var differing []string
@@ -139,7 +140,7 @@ func (j *job) settleCopies(ctx context.Context, before *reading) error {
 			}
 			switch {
 			case !now.differs(id):
-			case outlasted[id] == proof:
+			case outlasted[id] == confirmingBarriers:
 				differing = append(differing, id)
 			default:
 				again = append(again, id)
@@ -156,7 +157,7 @@ func (j *job) settleCopies(ctx context.Context, before *reading) error {
 	return nil
 }
 
-// repairCopies records the rows whose numbers differ, and makes them equal if asked to.
+// repairCopies records the rows whose number of copies differs, and makes them equal if asked to.
 func (j *job) repairCopies(ctx context.Context, found *reading, ids []string) error {
 	if !j.opts.Repair && j.spec.Fork == nil || !j.opts.Copies || len(ids) == 0 {
 		for _, id := range ids {
@@ -164,7 +165,7 @@ func (j *job) repairCopies(ctx context.Context, found *reading, ids []string) er
 		}
 		return nil
 	}
-	for some := range slices.Chunk(ids, settleBatch) {
+	for some := range slices.Chunk(ids, rowsPerBarrier) {
 		set := bykey.RowSet{Table: j.spec.Name, KeyColumns: j.rels[0].columns, Whole: true, Deleted: j.deleted}
 		keys := map[string]keyset.Key{}
 		sql := func(r *relation, ch chunk) string { return r.wholeSQL(ch) }
@@ -183,16 +184,16 @@ func (j *job) repairCopies(ctx context.Context, found *reading, ids []string) er
 		if err != nil {
 			return err
 		}
-		if err := j.settleBag(ctx, set, found, some, keys); err != nil {
+		if err := j.repairKeyless(ctx, set, found, some, keys); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// settleBag repairs rows of a table without a key, and records the result. keys has the rows by their ids.
-func (j *job) settleBag(ctx context.Context, set bykey.RowSet, before *reading, ids []string, keys map[string]keyset.Key) error {
-	rows, err := j.settleRows(ctx, set)
+// repairKeyless repairs rows of a table without a key, and records the result. keys holds the rows by their IDs.
+func (j *job) repairKeyless(ctx context.Context, set bykey.RowSet, before *reading, ids []string, keys map[string]keyset.Key) error {
+	rows, err := j.compareSet(ctx, set)
 	if err != nil {
 		return err
 	}
@@ -211,7 +212,7 @@ func (j *job) settleBag(ctx context.Context, set bykey.RowSet, before *reading, 
 			d.Problem = r.Problem.Error()
 		}
 		if d.Reason = r.Reason; j.spec.Fork != nil && r.State != bykey.RowDiffers && after.differs(id) {
-			d.State = string(bykey.RowUnsettled) // more copies have come since
+			d.State = string(bykey.RowUnsettled) // more copies have arrived since
 		}
 		if !j.postponeCopies(r, d) {
 			j.found(d)
@@ -245,7 +246,7 @@ func (j *job) reread(ctx context.Context, ids []string) (*reading, error) {
 	return r, j.scan(ctx, sql, r.take, []byte("{"+strings.Join(ids, ",")+"}"))
 }
 
-// copies converts a difference in numbers.
+// copies returns the Difference for a row whose number of copies differs.
 func (j *job) copies(r *reading, id string, state bykey.RowState) Difference {
 	d := Difference{Table: j.spec.Name.String(), Row: r.text(id), State: string(state)}
 	for i, n := range j.nodes {

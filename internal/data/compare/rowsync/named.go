@@ -7,13 +7,13 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// namesRows reports whether the keys in the specification identify rows, and no row filter makes some of them differ
-// on purpose.
+// namesRows reports whether the Spec lists keys that identify rows, and the table has no row filter that makes some rows
+// differ on purpose.
 func (j *job) namesRows() bool {
 	return j.spec.Keys != nil && len(j.spec.Filters) == 0 && j.report.Method == Buckets && keyset.Permutation(j.report.Key, j.spec.KeyColumns) != nil
 }
 
-// named returns the only rows to compare, if the specification names them.
+// named returns the keys of the only rows to compare, if the Spec lists them.
 func (j *job) named() (keys []keyset.Key, ok bool) {
 	if !j.namesRows() {
 		return nil, false
@@ -29,15 +29,16 @@ func (j *job) named() (keys []keyset.Key, ok bool) {
 	return keys, true
 }
 
-// forkBatch is settleBatch for the rows of two histories. Nearly all of them differ, so each batch opens the nodes' logs.
+// forkBatch replaces rowsPerBarrier for the rows of a fork. It is larger because nearly all of them differ, so every batch has
+// to open the nodes' WAL.
 const forkBatch = 50_000
 
-// compareNamed compares some rows.
+// compareNamed compares only the rows with these keys.
 func (j *job) compareNamed(ctx context.Context, keys []keyset.Key) error {
 	if j.sifted {
 		keys = j.unequal
 	}
-	size := settleBatch
+	size := rowsPerBarrier
 	if j.spec.Fork != nil {
 		size = forkBatch
 	}

@@ -23,14 +23,14 @@ type Node struct {
 	Authors map[string]string
 	// Gate admits repairs and saves what they replace; see bykey.Peer.
 	Gate gate.Gate
-	// History is the node's log; see bykey.Peer.
+	// History is the node's retained WAL; see bykey.Peer.
 	History *evidence.History
 }
 
 // Spec is a table to compare.
 type Spec struct {
 	Name topology.TableName
-	// Nodes are the two or more that have the table; nil means all.
+	// Nodes lists the two or more nodes that have the table; nil means all.
 	Nodes []string
 	// Columns are the replicated columns; nil means all that every node stores.
 	Columns []string
@@ -42,11 +42,11 @@ type Spec struct {
 	Omits []string
 	// Problem is why the table cannot be compared; it is only reported.
 	Problem string
-	// Keys are the only rows to compare, named by the columns in KeyColumns; nil means all. All are
-	// compared too if the table has another key or row filters.
+	// Keys lists the only rows to compare, by the columns in KeyColumns; nil means all rows. The whole table is also compared
+	// if it has a different key, or row filters.
 	KeyColumns []string
 	Keys       []keyset.Key
-	// Fork is set if the table has two histories that are to be merged.
+	// Fork is set if the table has two histories that are to be reconciled.
 	Fork *conflict.Fork
 }
 
@@ -59,7 +59,7 @@ type Options struct {
 	BlockRows int
 	// Concurrency is how many statements read a table on each node in parallel: 2 by default.
 	Concurrency int
-	// Pause is the pause after each of them.
+	// Pause is how long to wait after each of these statements.
 	Pause time.Duration
 	// Exact makes the servers hash the text of every value with SHA-256, instead of using the hash
 	// functions of its type.
@@ -71,41 +71,40 @@ type Options struct {
 	MaxDifferences int
 	// Rounds is how often a row that is being written is read again: 20 by default, at least 2.
 	Rounds int
-	// Repair makes rows equal: by default the last update wins. Source names the node whose rows
-	// win instead. Contested leaves rows alone that different nodes have written.
+	// Repair makes differing rows equal. By default the last update wins; Source names a node whose rows win instead.
+	// Contested leaves a row unrepaired if different nodes wrote its versions.
 	Repair    bool
 	Source    string
 	Contested bool
-	// Strict leaves rows undecided that only an assumption would decide. Prefer is a node whose version
-	// of these, and of all other undecided rows, stands.
+	// Strict leaves a row undecided if deciding it would take an assumption. Prefer names a node whose version wins for these
+	// and all other undecided rows.
 	Strict bool
 	Prefer string
-	// Copies repairs tables without a key too: all nodes get as many copies of a row as the one with
-	// the most. Nobody may write them meanwhile but by inserting rows.
+	// Copies also repairs tables without a key: every node gets as many copies of a row as the node that has the most.
+	// Meanwhile clients may only insert into these tables.
 	Copies bool
-	// NewTables says that nothing was restored into the tables; see bykey.Policy. Of two rows with one key the
-	// later one stands, as if they had met on a link.
+	// NewTables says that nothing was restored into the tables; see bykey.Policy. Of two rows with the same key the later one
+	// wins, as it would if they had conflicted during replication.
 	NewTables bool
-	// Purposeful leaves tables alone whose rows may differ on purpose.
+	// Purposeful skips tables whose rows may differ on purpose, because some operation is not replicated; see Spec.Omits.
 	Purposeful bool
 	// Deleted says which missing rows were deleted; see bykey.RowSet.
 	Deleted []bykey.Deletion
-	// DeletedOf is asked for that again, for each table that differs, once it is known how many rows each
-	// node had before any was repaired.
+	// DeletedOf, if set, replaces Deleted for each table that differs. It is called with the number of rows that each node had
+	// before any repair.
 	DeletedOf func(ctx context.Context, table topology.TableName, rows map[string]int64) ([]bykey.Deletion, error)
-	// Since has, for some nodes, a time since which many rows may differ: those that the node has from
-	// then on are compared first. It needs commit timestamps.
+	// Since holds, for some nodes, a time after which many rows may differ. The rows that the node has stored since then are
+	// compared first. This needs commit timestamps.
 	Since map[string]time.Time
-	// Once reads each table once. Rows that are written meanwhile may then be missed: the caller knows
-	// them, and compares them later.
+	// Once reads each table only once. Rows that are written meanwhile may be missed, so the caller must track them and
+	// compare them later.
 	Once bool
-	// Repairing is called before rows are repaired, with their keys; its error ends the comparison. It may
-	// be nil.
+	// Repairing, if set, is called with the keys of rows before they are repaired. An error from it ends the comparison.
 	Repairing func(ctx context.Context, rows bykey.RowSet) error
 	// Replaced, if set, gets versions of rows that a repair is about to replace.
 	Replaced *bykey.Keeper
-	// Found, if set, gets every row that was judged and not equal, with the set that it was compared in; a row may come
-	// more than once. The search does not stop at MaxDifferences then.
+	// Found, if set, is called for every row that was found not to be equal, with the set in which it was compared. A row may
+	// be passed more than once. With Found, the search does not stop at MaxDifferences.
 	Found func(bykey.RowSet, bykey.Divergence)
 	// Barrier returns when every node has applied what the others had committed.
 	Barrier bykey.Barrier
@@ -134,7 +133,7 @@ func (o Options) complete() Options {
 			*d.field = d.value
 		}
 	}
-	o.Rounds = max(o.Rounds, proof)
+	o.Rounds = max(o.Rounds, confirmingBarriers)
 	if o.BlockTimeout <= 0 {
 		o.BlockTimeout = time.Minute
 	}

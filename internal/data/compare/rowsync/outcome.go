@@ -15,21 +15,21 @@ import (
 type Outcome struct {
 	// Rows is how many were compared, Repaired how many of them differed and were made equal.
 	Rows, Repaired int64
-	// Differing are rows that were shown to differ and still do, although it is known which version stands. Of the
-	// Undecided that is not known. Unsettled rows were written too often to be compared: nothing shows that they differ.
+	// Differing are rows that still differ although the winning version is known. Undecided are rows that differ and have no
+	// known winner. Unsettled rows were written too often to be compared, so nothing shows that they differ.
 	Differing, Undecided, Unsettled Found
 	// Skipped are the tables that were not compared, or not completely.
 	Skipped []Skipped
-	// Conflicts has, for Touched and Gap, an entry for each row on each node that was repaired or stays different.
+	// Conflicts has an entry for each row on each node that was repaired or still differs. It is set only for Touched and Gap.
 	Conflicts topology.ConflictLog
 	// Report has the details for each table, in the form that healer verify prints.
 	Report Report
 
-	// fault is that of a verification of touched rows.
+	// fault is the fault that bykey.VerifyTouched has reported, if any.
 	fault error
 }
 
-// Found are rows of one kind. Only the first of each table are Listed.
+// Found counts rows of one kind. Listed holds only the first ones of each table.
 type Found struct {
 	Count  int64
 	Listed []Difference
@@ -47,7 +47,7 @@ type SkipKind int
 
 // The reasons.
 const (
-	// SkippedFailed: the table could not be read or compared, which does not pass by itself.
+	// SkippedFailed: the table could not be read or compared, and waiting will not help.
 	SkippedFailed SkipKind = iota
 	// SkippedCopying: a node has not finished its initial copy.
 	SkippedCopying
@@ -55,7 +55,7 @@ const (
 	SkippedPartial
 )
 
-// explain tells a table that is being copied from one that has failed.
+// explain changes the reason to SkippedCopying if the table failed only because its initial copy is still running.
 func (s *Skipped) explain(ctx context.Context, g *mesh.Group) error {
 	why, err := g.Copying(ctx, s.Table)
 	if why != "" {
@@ -84,10 +84,10 @@ func outcomeOf(report Report) Outcome {
 	return res
 }
 
-// Diverged reports whether rows were shown to differ and still do, whether they are undecided or not.
+// Diverged reports whether any rows are known to differ still, including undecided ones.
 func (r Outcome) Diverged() bool { return r.Differing.Count+r.Undecided.Count > 0 }
 
-// Err is nil if all rows of the scope are equal now, but for tables that may differ on purpose. Otherwise it is a
+// Err returns nil if all rows in the scope are now equal, ignoring tables that may differ on purpose. Otherwise it returns a
 // Fault, which is transient if another attempt may succeed.
 func (r Outcome) Err() error {
 	skipped := func(kind SkipKind) int {

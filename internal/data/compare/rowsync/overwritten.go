@@ -8,8 +8,9 @@ import (
 	"healer/topology"
 )
 
-// Overwritten is rows whose last write may be on no node any more, so that they are wrong even where they are equal; see
-// bykey.RestoreOverwritten. on is as for Rows. It does nothing unless rows are repaired, and needs Options.Found.
+// Overwritten returns the Scope of rows whose last write may no longer be on any node, so that they are wrong even if all
+// nodes agree; see bykey.RestoreOverwritten. on is the same as for Rows. The scope does nothing without Options.Repair, and
+// needs Options.Found.
 func Overwritten(on func(topology.TableName) []string, rows bykey.Overwritten) Scope {
 	return overwrittenRows{someRows{on, []bykey.RowSet{rows.RowSet}}, rows}
 }

@@ -16,12 +16,11 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// mostRecent limits how many rows of a table are compared because they were written lately. The others
-// are found with the rest of the table.
+// mostRecent limits how many recently written rows of a table are compared by key. The others are found by the table scan.
 const mostRecent = 500_000
 
-// recent compares the rows that were written lately, by their keys. If thousands differ, nearly all
-// buckets do, and to look for the rows there takes many times as long.
+// recent compares recently written rows by key, before the table is hashed. If thousands of rows differ, nearly all buckets
+// do, and finding the rows through the buckets would take many times as long.
 func (j *job) recent(ctx context.Context) error {
 	if len(j.opts.Since) == 0 || j.report.Method == Multiset {
 		return nil
@@ -49,7 +48,7 @@ func (j *job) recent(ctx context.Context) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	return j.settle(ctx, union(found))
+	return j.compareInBatches(ctx, union(found))
 }
 
 // union returns each key once.
@@ -66,13 +65,13 @@ func union(lists [][]keyset.Key) (out []keyset.Key) {
 	return out
 }
 
-// recentSQL returns the keys of a chunk's rows that were written at a time or later.
+// recentSQL selects the keys of a chunk's rows that were written at or after since.
 func (r *relation) recentSQL(c chunk, since time.Time) string {
 	conds := append(c.conds(), storedSince(since))
 	return "SELECT " + schema.ColumnList(r.key) + " FROM " + r.from() + r.where(conds...)
 }
 
-// restored counts, for each node, the rows that it was given before the table was read.
+// restored tracks how many rows repairs have added to or removed from each node before the table's rows are counted.
 func (j *job) restored(d Difference) {
 	if j.counts || bykey.RowState(d.State) != bykey.RowRepaired {
 		return
@@ -103,8 +102,8 @@ func (j *job) whichDeleted(ctx context.Context, differs bool) (err error) {
 	return err
 }
 
-// addedOnBothSides judges the rows without a key that both sides of a fork have stored since: if each has added a
-// copy, their numbers are equal, but too low. Those that the fork has a choice for are judged with them.
+// addedOnBothSides decides about rows without a key that both sides of a fork have stored since the fork. If each side has
+// added a copy, the counts are equal but too low. Rows for which the fork has an operator's choice are decided here too.
 func (j *job) addedOnBothSides(ctx context.Context) error {
 	f := j.spec.Fork
 	if f == nil || j.report.Method != Multiset {
@@ -144,13 +143,13 @@ func (j *job) addedOnBothSides(ctx context.Context) error {
 			keys = append(keys, keyset.DecodeKey(id))
 		}
 	}
-	for some := range slices.Chunk(keys, settleBatch) {
-		rows, err := j.settleRows(ctx, bykey.RowSet{Table: j.spec.Name, KeyColumns: j.rels[0].columns, Keys: some, Whole: true})
+	for some := range slices.Chunk(keys, rowsPerBarrier) {
+		rows, err := j.compareSet(ctx, bykey.RowSet{Table: j.spec.Name, KeyColumns: j.rels[0].columns, Keys: some, Whole: true})
 		if err != nil {
 			return err
 		}
 		for _, r := range rows {
-			// Of an unsettled row the scan has said what is known.
+			// For a row that keeps changing, the table scan has already reported what is known.
 			if d := DifferenceOf(j.spec.Name, r); r.State != bykey.RowUnsettled && !j.postponeCopies(r, d) {
 				j.found(d)
 			}
@@ -159,7 +158,7 @@ func (j *job) addedOnBothSides(ctx context.Context) error {
 	return nil
 }
 
-// storedSince is the condition for rows with a commit timestamp from that time on.
+// storedSince returns the SQL condition that a row's commit timestamp is at or after since.
 func storedSince(since time.Time) string {
 	return "pg_catalog.pg_xact_commit_timestamp(t.xmin) >= '" + since.UTC().Format("2006-01-02 15:04:05.999999+00") + "'::timestamptz"
 }

@@ -11,9 +11,9 @@ import (
 	"healer/topology"
 )
 
-// Tables are compared one after the other, but a foreign key ties the repair of a row to rows of other tables. So the
-// parents of a table are repaired before it. What a foreign key refuses all the same, such as the deletion of a parent or
-// the rows of a cycle, is compared again at the end, in all tables together.
+// Tables are compared one at a time, but a foreign key makes the repair of a row depend on rows in other tables. So a table's
+// parents are repaired before it. Repairs that a foreign key still rejects, such as the deletion of a parent or the rows of a
+// cycle, are retried at the end for all tables together.
 
 // start compares the table, unless that has begun or is not needed.
 func (j *job) start(ctx context.Context) error {
@@ -26,7 +26,7 @@ func (j *job) start(ctx context.Context) error {
 	return err
 }
 
-// parentsFirst compares the tables that this one references. A merge brings its own order.
+// parentsFirst compares the tables that this one references. It skips forks, for which the caller determines the order.
 func (j *job) parentsFirst(ctx context.Context) error {
 	if len(j.jobs) < 2 || j.spec.Fork != nil {
 		return nil
@@ -44,7 +44,7 @@ func (j *job) parentsFirst(ctx context.Context) error {
 	return nil
 }
 
-// readParents reads on one node which of the tables that may still differ reference which.
+// readParents reads, on one node, the foreign keys between the tables that may still differ.
 func (r *run) readParents(ctx context.Context, at int) error {
 	open := slices.DeleteFunc(slices.Clone(r.jobs), func(j *job) bool { return !j.fit() || j.equal || j.finished })
 	if r.parents = map[*job][]*job{}; len(open) < 2 {
@@ -73,7 +73,7 @@ func (r *run) readParents(ctx context.Context, at int) error {
 // mostDependent limits the keys of a table that wait for the end of the comparison.
 const mostDependent = 5_000_000
 
-// postpone keeps a row for repairDependent if a foreign key has refused it.
+// postpone keeps a row for repairDependent if a foreign key has rejected its repair, and reports whether it did.
 func (j *job) postpone(row bykey.Divergence) bool {
 	if !integrity.Violated(row.Problem) || len(j.dependent) >= mostDependent {
 		return false
@@ -106,8 +106,8 @@ func (j *job) outcome(row bykey.Divergence) Difference {
 	return d
 }
 
-// repairDependent compares the postponed rows again. If they are too many for one go, it repeats that while they
-// become fewer.
+// repairDependent compares the postponed rows again. If there are too many for one batch, it repeats for as long as their
+// number shrinks.
 func (r *run) repairDependent(ctx context.Context) error {
 	for before := -1; ; {
 		var rest []portion
@@ -139,7 +139,7 @@ func (r *run) repairDependent(ctx context.Context) error {
 	}
 }
 
-// repairTogether compares rows of several tables in one go. Unless that is the last time, refused rows are postponed.
+// repairTogether compares rows of several tables in one batch. Rejected rows are postponed again, unless last is set.
 func (r *run) repairTogether(ctx context.Context, some []portion, last bool) error {
 	if err := r.opts.Guard(ctx); err != nil {
 		return err

@@ -32,26 +32,26 @@ type Report struct {
 	Result  Result    `json:"result"`
 	Started time.Time `json:"started"`
 	Seconds float64   `json:"seconds"`
-	// Rows is how many rows were compared: for each table, those of the node with the most.
+	// Rows is how many rows were compared. For each table it counts the node that has the most.
 	Rows int64 `json:"rows"`
 	// Differing counts the rows that differed, including those in Repaired.
 	Differing int64 `json:"differing"`
 	Repaired  int64 `json:"repaired"`
 	// Unsettled counts the rows that were written too often to be compared.
 	Unsettled int64 `json:"unsettled"`
-	// Undecided counts the differing rows of which nothing shows which version stands, Assumed those whose
-	// repair rests, or would rest, on an assumption.
+	// Undecided counts the differing rows for which nothing shows which version wins. Assumed counts those whose repair is, or
+	// would be, based on an assumption.
 	Undecided int64 `json:"undecided,omitempty"`
 	Assumed   int64 `json:"assumed,omitempty"`
 	// Partial is true if there are differences that are not in the list, or may be.
 	Partial bool    `json:"partial"`
 	Tables  []Table `json:"tables"`
-	// Differences are ordered by table, and by key within what was read at once.
+	// Differences are ordered by table, and by key within each batch.
 	Differences []Difference `json:"differences"`
 	Notes       []string     `json:"notes,omitempty"`
 }
 
-// LastBy counts the listed differences that a write of the node won, and those that a deletion won.
+// LastBy counts the listed differences in which a write from the given origin won, and those in which a deletion won.
 func (r Report) LastBy(author string) (written, deleted int) {
 	for _, d := range r.Differences {
 		i := slices.IndexFunc(d.Versions, func(v Version) bool { return v.Node == d.Winner })
@@ -84,8 +84,8 @@ type Table struct {
 	Key    []string `json:"key,omitempty"`
 	// Rows has the number of rows read on each node that has the table.
 	Rows map[string]int64 `json:"rows,omitempty"`
-	// Blocks is how many were compared, Unexplored how many of them differ and were not read row by
-	// row, because enough differences were found.
+	// Blocks is how many buckets were compared. Unexplored is how many of them differ but were not read row by row, because
+	// enough differences had been found.
 	Blocks     int64 `json:"blocks"`
 	Unexplored int64 `json:"unexplored,omitempty"`
 	Differing  int64 `json:"differing"`
@@ -114,7 +114,7 @@ type Difference struct {
 	// the row is deleted on the losers.
 	Winner string   `json:"winner,omitempty"`
 	Losers []string `json:"losers,omitempty"`
-	// Reason is why the winner stands. If the row is undecided there are no losers, and it says why.
+	// Reason says why the winner wins. For an undecided row there are no losers, and Reason says why it is undecided.
 	Reason conflict.Reason `json:"reason,omitempty"`
 	// Problem is why a repair was refused.
 	Problem string `json:"problem,omitempty"`
@@ -123,14 +123,14 @@ type Difference struct {
 // Version is a row on one node.
 type Version struct {
 	Node string `json:"node"`
-	// Copies is how often the row is there: with a key, 0 or 1.
+	// Copies is how many times the node has the row; 0 or 1 in a table with a key.
 	Copies int64 `json:"copies"`
 	// Digest identifies the content; it can only be compared for equality.
 	Digest string `json:"digest,omitempty"`
-	// Author is the node that wrote it, At the time; empty if unknown.
+	// Author and At are the origin and commit time of the row; empty if they are unknown.
 	Author string     `json:"author,omitempty"`
 	At     *time.Time `json:"at,omitempty"`
-	// Undated is true if these are not shown to be those of a write: it may have been earlier, and another node's.
+	// Undated is true if Author and At may not be those of a real write, which may have been earlier and from another node.
 	Undated bool `json:"undated,omitempty"`
 }
 
@@ -156,7 +156,7 @@ func (t *Table) count(d Difference) {
 	}
 }
 
-// list adds a row to the differences, unless the table has the most there.
+// list adds a row to the differences, unless most rows of its table are already listed.
 func (r *Report) list(t *Table, d Difference, most int) {
 	if t.Listed < int64(most) {
 		r.Differences = append(r.Differences, d)
@@ -217,11 +217,11 @@ func (d Difference) RowVersions() (out []bykey.RowVersion) {
 	return out
 }
 
-// undecidedShown is for how many rows UndecidedRows has the versions.
+// undecidedShown is the number of rows whose versions UndecidedRows describes.
 const undecidedShown = 3
 
-// UndecidedRows is the fault for a report that has some. flags are those with which healer verify settles
-// them; if empty, they name the report's nodes and the tables of these rows.
+// UndecidedRows returns the fault for a report with undecided rows. flags are the flags with which healer verify can resolve
+// them. If it is empty, flags for the report's nodes and the affected tables are used.
 func (r Report) UndecidedRows(flags string) *topology.Fault {
 	var examples []string
 	for _, d := range r.Differences {

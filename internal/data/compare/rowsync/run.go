@@ -26,19 +26,19 @@ type Permit interface {
 	Duels() bool
 }
 
-// Mode says whether rows are repaired, and how. Unless Options.Repair is set they are only reported.
+// Mode says whether and how rows are repaired. Unless Options.Repair is set, they are only reported.
 type Mode struct {
 	Permit Permit
-	// Options without a Barrier use the group's.
+	// If Options.Barrier is nil, the group's barrier is used.
 	Options
-	// Conflicts decides which version of a row wins: the last update by default. It, Duplicate and LockTimeout are
-	// for scopes of keys; see bykey.Policy.
+	// Conflicts decides which version of a row wins; by default the last update. Conflicts, Duplicate and LockTimeout apply
+	// only to scopes that consist of keys; see bykey.Policy.
 	Conflicts   conflict.Resolution
 	Duplicate   func(topology.TableName, keyset.Key) bool
 	LockTimeout time.Duration
 }
 
-// policy is the mode for rows that are looked up by their keys.
+// policy converts the mode to the policy for rows that are looked up by key.
 func (m Mode) policy() bykey.Policy {
 	return bykey.Policy{
 		Rounds: m.Rounds, ReportOnly: !m.Repair, Conflicts: m.Conflicts, Contested: m.Contested, Source: m.Source, Strict: m.Strict,
@@ -52,11 +52,11 @@ type Scope interface {
 	compare(ctx context.Context, g *mesh.Group, m Mode) (Outcome, error)
 }
 
-// Run compares the rows of a scope on the nodes of a group, and repairs them if the mode says so. It never writes
-// to a table that one of the nodes is still copying.
+// Run compares the rows of a scope on the nodes of a group, and repairs them if the mode says so. It never writes to a table
+// whose initial copy is still running on one of the nodes.
 //
-// An error means that the comparison broke off; the Outcome has what was found until then. Rows that differ are no
-// error: see Outcome.Err.
+// An error means that the comparison was cut short, and the Outcome holds what was found until then. Differing rows are not an
+// error; see Outcome.Err.
 func Run(ctx context.Context, g *mesh.Group, scope Scope, m Mode) (Outcome, error) {
 	if m.Barrier == nil {
 		m.Barrier = g.Barrier
@@ -68,7 +68,7 @@ func Run(ctx context.Context, g *mesh.Group, scope Scope, m Mode) (Outcome, erro
 // CodeCopying is the code of the fault for a table whose initial copy is not finished.
 const CodeCopying = "table_copying"
 
-// Copying is the fault for a table whose initial copy is not finished; why is its mesh.Table.Copying.
+// Copying returns the fault for a table whose initial copy is not finished. why is the value of mesh.Table.Copying.
 func Copying(table topology.TableName, why string) error {
 	return &topology.Fault{
 		Class: topology.Transient, Code: CodeCopying, Err: errors.New("table " + table.String() + ": " + why),
@@ -76,8 +76,8 @@ func Copying(table topology.TableName, why string) error {
 	}
 }
 
-// unlessCopying asks before each repair, because a scope need not come from the group's list of tables, and a copy
-// may have begun since that was read.
+// unlessCopying wraps a Repairing callback with a check that the table is not being copied. The check runs before each repair,
+// because a scope need not come from the group's list of tables, and a copy may have started since that list was read.
 func unlessCopying(g *mesh.Group, then func(context.Context, bykey.RowSet) error) func(context.Context, bykey.RowSet) error {
 	return func(ctx context.Context, rows bykey.RowSet) error {
 		switch why, err := g.Copying(ctx, rows.Table); {
@@ -92,7 +92,7 @@ func unlessCopying(g *mesh.Group, then func(context.Context, bykey.RowSet) error
 	}
 }
 
-// All is every table that the group replicates.
+// All returns the Scope of every table that the group replicates.
 func All() Scope { return allTables{} }
 
 type allTables struct{}
@@ -105,7 +105,7 @@ func (allTables) compare(ctx context.Context, g *mesh.Group, m Mode) (Outcome, e
 	return Tables(Specs(tables)...).compare(ctx, g, m)
 }
 
-// Specs returns what to compare of replicated tables. One that is being copied has that as its Problem.
+// Specs returns a Spec for each replicated table. For a table whose initial copy is still running, Problem says so.
 func Specs(tables []mesh.Table) []Spec {
 	specs := make([]Spec, len(tables))
 	for i, t := range tables {
@@ -114,7 +114,7 @@ func Specs(tables []mesh.Table) []Spec {
 	return specs
 }
 
-// Tables is some tables, or some rows of each; see Specs.
+// Tables returns the Scope of some tables, or of some rows in each; see Specs.
 func Tables(specs ...Spec) Scope { return someTables(specs) }
 
 type someTables []Spec
@@ -144,11 +144,11 @@ func runOf(g *mesh.Group, m Mode) *run {
 		nodes[i] = m.Permit.Node(n, func(ctx context.Context) (*pgconn.PgConn, error) { return g.Session(ctx, n.Name) })
 	}
 	r := newRun(nodes, m.Options)
-	r.leastDense, r.duels = leastDenseOn(g.Names(), m.Permit), m.Permit.Duels()
+	r.leastDense, r.resolvesDuplicates = leastDenseOn(g.Names(), m.Permit), m.Permit.Duels()
 	return r
 }
 
-// peersOf returns the group's nodes with a session each. The caller calls release, also after an error.
+// peersOf returns the group's nodes, each with a session. The caller must call release, even after an error.
 func peersOf(ctx context.Context, g *mesh.Group, permit Permit) (peers []bykey.Peer, release func(), err error) {
 	conns, release, err := g.Sessions(ctx)
 	if err != nil {
@@ -160,9 +160,9 @@ func peersOf(ctx context.Context, g *mesh.Group, permit Permit) (peers []bykey.P
 	return peers, release, nil
 }
 
-// Rows is exactly these rows, of which most are expected to be equal. on returns the nodes that have a table; nil
-// means all. No two sets may have the same table, and only a single one may have Deleted or a Fork. Options.Found
-// gets those that are not equal.
+// Rows returns the Scope of exactly these rows, most of which are expected to be equal. on returns the nodes that have a
+// table; if it is nil, all do. No two sets may name the same table, and Deleted or Fork may be set only if there is just one
+// set. Options.Found is called for the rows that are not equal.
 func Rows(on func(topology.TableName) []string, sets ...bykey.RowSet) Scope {
 	return someRows{on, sets}
 }
@@ -198,7 +198,7 @@ func (s someRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Outcome, 
 	return outcomeOf(report), err
 }
 
-// having returns the peers that have one of the tables, each with its own.
+// having returns the peers that have at least one of the tables, with Peer.Tables set to those that each has.
 func (s someRows) having(peers []bykey.Peer) (some []bykey.Peer) {
 	if s.on == nil {
 		return peers
@@ -220,7 +220,7 @@ func (s someRows) lookUp(ctx context.Context, peers []bykey.Peer, m Mode) ([][]b
 	if len(s.sets) != 1 || len(s.sets[0].Deleted) == 0 && s.sets[0].Fork == nil {
 		policy := m.policy()
 		if m.Permit.Duels() {
-			policy = bykey.WithDuels(policy)
+			policy = bykey.WithDuplicateResolution(policy)
 		}
 		if !m.Exact {
 			policy = bykey.WithHashes(policy)

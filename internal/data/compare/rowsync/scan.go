@@ -10,8 +10,8 @@ import (
 	"healer/internal/concurrent/parallel"
 )
 
-// scan reads the table in the order of storage on all nodes in parallel, and calls take with the
-// rows of each statement: one at a time for each node, but in parallel for different nodes.
+// scan reads the table in physical order on all nodes in parallel, and calls take with the rows of each statement. Calls for
+// one node are sequential, but calls for different nodes may be concurrent.
 func (j *job) scan(ctx context.Context, sql func(r *relation, ch chunk) string, take func(at int, rows [][][]byte) error, params ...[]byte) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for at, r := range j.rels {
@@ -65,9 +65,9 @@ func (j *job) read(ctx context.Context, at int, statements []string, take func(r
 	return g.Wait()
 }
 
-// share gives all readers of a node the snapshot of the first. The table is locked before that: in
-// a snapshot from before a rewrite it would be empty, on every node where DDL or TRUNCATE ran at
-// the same time.
+// share gives all readers of a node the snapshot of the first reader. The table is locked before the snapshot is taken. In a
+// snapshot from before a rewrite the table would look empty, possibly on all nodes if they ran the same DDL or TRUNCATE at
+// that moment.
 func share(ctx context.Context, readers []*connSet, node int, lock string) error {
 	const begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
 	first := []string{begin, lock}

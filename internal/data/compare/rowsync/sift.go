@@ -11,17 +11,17 @@ import (
 	"healer/topology"
 )
 
-// siftBatch is how many named rows are read in one go.
+// siftBatch is how many keys sift looks up in one batch.
 const siftBatch = 1 << 16
 
-// portion is some of the named rows of a table.
+// portion is a part of the keys to compare in one table.
 type portion struct {
 	*job
 	keys []keyset.Key
 }
 
-// sift reads the named rows of many tables in each round trip, so that only those that differ are left to compare
-// table by table. Like glance, it gives no reason for what fails. It leaves out the rows of a fork: nearly all differ.
+// sift is a quick first pass that looks up the listed keys of many tables in each round trip, so that only differing rows are
+// left to compare table by table. Like glance, it ignores errors. It skips forks, in which nearly all listed rows differ.
 func (r *run) sift(ctx context.Context, jobs []*job) {
 	var all []portion
 	taken := map[topology.TableName]bool{}
@@ -29,12 +29,12 @@ func (r *run) sift(ctx context.Context, jobs []*job) {
 		if !j.fit() || j.spec.Fork != nil || len(j.nodes) < len(r.nodes) {
 			continue
 		}
-		// A table that is named twice may have been repaired when its second turn comes.
+		// Sift a table only once if it is listed twice: it may have been repaired by the time its second job runs.
 		if keys, ok := j.named(); ok && !taken[j.spec.Name] {
 			all, taken[j.spec.Name] = append(all, portion{j, keys}), true
 		}
 	}
-	if len(all) == 0 || len(all) == 1 && len(all[0].keys) <= settleBatch {
+	if len(all) == 0 || len(all) == 1 && len(all[0].keys) <= rowsPerBarrier {
 		return
 	}
 	for rest := slices.Clone(all); len(rest) > 0; {
@@ -55,7 +55,7 @@ func (r *run) sift(ctx context.Context, jobs []*job) {
 	}
 }
 
-// nextPortions takes at most so many rows from the front.
+// nextPortions takes at most most keys from the front of all.
 func nextPortions(all []portion, most int) (some, rest []portion) {
 	for room := most; len(all) > 0 && room > 0; {
 		p := all[0]
@@ -68,7 +68,7 @@ func nextPortions(all []portion, most int) (some, rest []portion) {
 	return some, all
 }
 
-// siftPortions adds the rows that differ to those of their jobs.
+// siftPortions looks up the rows, and adds the keys of those that differ to job.unequal.
 func siftPortions(ctx context.Context, some []portion) error {
 	peers, err := some[0].peers(ctx)
 	if err != nil {
@@ -79,14 +79,15 @@ func siftPortions(ctx context.Context, some []portion) error {
 		sets[i] = p.rowSet(p.keys)
 		sets[i].Deleted = nil // it only matters for rows that differ
 	}
-	unequal, err := bykey.Unequal(ctx, peers, sets, bykey.Policy{ReportOnly: true, Batch: settleBatch})
+	unequal, err := bykey.Unequal(ctx, peers, sets, bykey.Policy{ReportOnly: true, Batch: rowsPerBarrier})
 	for i, keys := range unequal {
 		some[i].unequal = append(some[i].unequal, keys...)
 	}
 	return err
 }
 
-// unalteredOf reads the definitions again, and reports for a table whether it still has the same columns on all nodes.
+// unalteredOf reads the definitions again, and returns a function that reports whether a table still has the same columns on
+// all nodes.
 func (r *run) unalteredOf(ctx context.Context, all []portion) func(*job) bool {
 	names := make([]topology.TableName, len(all))
 	for i, p := range all {

@@ -18,7 +18,7 @@ type relation struct {
 	columns []string
 	key     []string
 	filter  string
-	// hashed is how the server hashes rows, the same on all nodes; if nil, it hashes their text.
+	// hashed builds the hash expression, which is the same on all nodes. If it is nil, the rows' text is hashed.
 	hashed schema.Hasher
 }
 
@@ -26,7 +26,7 @@ type relation struct {
 // own.
 func (r *relation) from() string { return r.def.Only() + " AS t" }
 
-// lock prevents only that the table is rewritten.
+// lock returns the statement for the weakest lock that prevents a rewrite of the table.
 func (r *relation) lock() string {
 	return "LOCK TABLE " + r.def.Only() + " IN ACCESS SHARE MODE"
 }
@@ -41,8 +41,8 @@ func digestOf(list string) string {
 	return "pg_catalog.sha256(pg_catalog.convert_to(ROW(" + list + ")::text, pg_catalog.pg_client_encoding()))"
 }
 
-// half is 8 bytes of a digest as a bigint, big-endian. The cast of PostgreSQL 18 does the same at
-// half the cost.
+// half returns SQL that reads 8 bytes of a digest as a big-endian bigint. On PostgreSQL 18 a direct cast does this at half the
+// cost.
 func (r *relation) half(digest string, at int) string {
 	part := fmt.Sprintf("pg_catalog.substr(%s, %d, 8)", digest, at)
 	if r.def.Version >= 180000 {
@@ -76,10 +76,9 @@ func session(ctx context.Context, conn *pgconn.PgConn, timeout time.Duration, mo
 		fmt.Sprintf("statement_timeout = %d", timeout.Milliseconds()),
 		fmt.Sprintf("lock_timeout = %d", timeout.Milliseconds()),
 		"idle_in_transaction_session_timeout = 0",
-		// Chunks are read by their pages. Old statistics of an empty table must not cause a scan of
-		// all of it for each.
+		// Chunks are read by page range. Outdated statistics of an empty table must not cause a full scan for each chunk.
 		"enable_seqscan = off", "enable_bitmapscan = off",
-		// The number of sessions limits the load.
+		// No parallel workers, so that the number of sessions alone determines the load.
 		"max_parallel_workers_per_gather = 0",
 	}, more...)
 	if err := conn.Exec(ctx, "SET "+strings.Join(settings, "; SET ")).Close(); err != nil {
@@ -95,7 +94,7 @@ type chunk struct {
 	last bool
 }
 
-// chunks divides a table into ranges of about so many rows.
+// chunks divides a table into page ranges of about the given number of rows.
 func (d *definition) chunks(rows int64) []chunk {
 	perPage := 20.0
 	if d.Size.Pages > 0 && d.Size.Rows > 0 {
@@ -118,12 +117,11 @@ func (c chunk) conds() []string {
 	return out
 }
 
-// buckets is a number of buckets, a power of two, to which rows are assigned by a hash. Halving it
-// joins whole buckets.
+// buckets is the number of buckets to which rows are assigned by hash. It is a power of two, so halving it joins whole buckets.
 type buckets int
 
-// of is the SQL expression of a row's bucket: by its key, or by the whole row. It uses the last
-// bytes of a digest, because the first ones are summed.
+// of returns the SQL expression for a row's bucket, computed from its key or, without one, from the whole row. It uses the
+// last bytes of the digest, because the first ones go into the sums.
 func (n buckets) of(r *relation) string {
 	by := r.key
 	if by == nil {
@@ -136,7 +134,7 @@ func (n buckets) of(r *relation) string {
 	return fmt.Sprintf("(%s & %d)", h, n-1)
 }
 
-// in selects the rows of some buckets: $1.
+// in returns the SQL condition that a row is in one of the buckets $1.
 func (n buckets) in(r *relation) string { return n.of(r) + " = ANY ($1::bigint[])" }
 
 // The seeds of the hashes for assigning rows to buckets and for the sums.
@@ -147,7 +145,7 @@ func (r *relation) bucketsSQL(c chunk, n buckets, conds ...string) string {
 	from := " FROM " + r.from() + r.where(append(c.conds(), conds...)...)
 	bucket, outer, group := n.of(r), "b", " GROUP BY 1"
 	if n == 1 {
-		bucket, outer, group = "0", "0", "" // grouping takes half as long as the hashes
+		bucket, outer, group = "0", "0", "" // GROUP BY would add half the cost of the hashing
 	}
 	if r.hashed != nil {
 		return "SELECT " + bucket + ", pg_catalog.count(*), pg_catalog.sum(" + r.hashed.Of(r.columns, sumSeed) + "), NULL" + from + group
@@ -178,8 +176,8 @@ func (r *relation) shortDigest() string {
 	return "pg_catalog.encode(pg_catalog.substr(" + r.digest() + ", 1, 16), 'hex')"
 }
 
-// copiesSQL counts the copies of each row: of those in some buckets or, if n is 0, of those with
-// some digests. The sum of the xmin identifies the versions.
+// copiesSQL counts the copies of each row in the buckets $1 or, if n is 0, of each row with one of the digests $1. The sum of
+// the xmin values identifies the set of copies.
 func (r *relation) copiesSQL(c chunk, n buckets) string {
 	short := r.shortDigest()
 	which := short + " = ANY ($1::text[])"

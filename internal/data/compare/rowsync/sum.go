@@ -26,7 +26,7 @@ func alike(sums []sum) bool {
 	return true
 }
 
-// most returns how many rows the node with the most has.
+// most returns the highest row count among the sums.
 func most(sums []sum) (rows int64) {
 	for _, s := range sums {
 		rows = max(rows, s.rows)

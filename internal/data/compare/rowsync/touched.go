@@ -13,12 +13,13 @@ import (
 	"healer/topology"
 )
 
-// Touched is the rows that Healer has applied changes to, with what it knows of their deletions; see bykey.Verify.
-// Tables that the group replicates only in part, or is still copying, are skipped.
+// Touched returns the Scope of the rows to which Healer has applied changes, including what it knows about their deletions;
+// see bykey.Verify. Tables that the group replicates only in part, or is still copying, are skipped.
 func Touched(keys ...*keyset.Touched) Scope { return touchedRows{keys: keys} }
 
-// Gap is Touched for the gap of a lost node, whose tables the survivors need not replicate among themselves. received
-// returns those that each survivor got from it. apart are survivors that are still fenced off; see bykey.Peer.
+// Gap is like Touched, for the gap of a lost node. The survivors need not replicate its tables among themselves: received
+// returns the tables that each survivor received from the lost node. apart lists the survivors that are still fenced off; see
+// bykey.Peer.
 func Gap(keys []*keyset.Touched, received func(context.Context) (map[string][]topology.TableName, error), apart []string) Scope {
 	return touchedRows{keys: keys, received: received, apart: apart}
 }
@@ -56,8 +57,8 @@ func (s touchedRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Outcom
 	return res, err
 }
 
-// hashing returns the sieve that hashes the tables in which the keys are dense. Their sizes are read while the
-// sessions for the lookups are opened, so a few keys of a large table wait for no further round trip.
+// hashing returns the bykey.Sieve that hashes tables with many touched keys; see dense.go. The table sizes are read while the
+// sessions for the lookups are being opened, so a few keys in a large table cost no extra round trip.
 func (s touchedRows) hashing(ctx context.Context, g *mesh.Group, m Mode) (_ bykey.Sieve, stop func()) {
 	m.Options = Options{BlockTimeout: m.LockTimeout}
 	r := runOf(g, m)
@@ -82,7 +83,7 @@ func (s touchedRows) hashing(ctx context.Context, g *mesh.Group, m Mode) (_ byke
 	return sieve, func() { sizing.Wait(); r.close(ctx) }
 }
 
-// largeTables returns those with at least so many keys.
+// largeTables returns the tables that have at least the given number of touched keys.
 func (s touchedRows) largeTables(least int) (large []Spec) {
 	counts := map[topology.TableName]int{}
 	for _, keys := range s.keys {
@@ -98,7 +99,7 @@ func (s touchedRows) largeTables(least int) (large []Spec) {
 	return large
 }
 
-// tables returns those to compare on each node, and the touched ones that are not compared.
+// tables returns the tables to compare on each node, and the touched tables that are skipped.
 func (s touchedRows) tables(ctx context.Context, g *mesh.Group) (on map[string][]topology.TableName, skipped []Skipped, err error) {
 	if s.received != nil {
 		on, err = s.received(ctx)
@@ -125,7 +126,7 @@ func (s touchedRows) tables(ctx context.Context, g *mesh.Group) (on map[string][
 	return on, skipped, err
 }
 
-// touchedReport completes a report with what a verification has found until it ended with err.
+// touchedReport fills in a report from the result and error of bykey.VerifyTouched.
 func touchedReport(report Report, found bykey.Verified, mostListed int, err error) Report {
 	for _, v := range found.Tables {
 		t := Table{Table: v.Table, Rows: sameCount(report.Nodes, v.Rows)}

@@ -11,19 +11,19 @@ import (
 	"healer/topology"
 )
 
-// batches are those of one round.
+// batches holds the state shared by the batches of one round.
 type batches struct {
 	v     *Verifier
 	group *mesh.Group
 	began time.Time
-	// done is how many rows were tried.
+	// done is how many rows have been attempted.
 	done int
-	// late is the error of the last barrier, failure the first one to report.
+	// late is the error of the last barrier, and failure the first error to report.
 	late, failure error
 }
 
-// compareAll compares the contested rows, and then the others for as long as a round may take; more is true if some are
-// left. It always takes some of the others, however long the contested ones have taken.
+// compareAll compares the contested rows, and then the other rows until the round's time is up. more is true if rows are left.
+// It always compares at least one batch of the other rows, however long the contested ones took.
 func (v *Verifier) compareAll(ctx context.Context, obs topology.Observation) (more bool, err error) {
 	b := &batches{v: v, group: v.o.Mesh.group(obs)}
 	if err := b.applied(ctx); err != nil {
@@ -45,7 +45,7 @@ func (v *Verifier) compareAll(ctx context.Context, obs topology.Observation) (mo
 	return false, b.failure
 }
 
-// applied is the barrier.
+// applied is the barrier: it waits until all nodes have applied each other's commits.
 func (b *batches) applied(ctx context.Context) error {
 	b.late = b.v.within(ctx, "not all nodes have applied what the others have written", func(ctx context.Context) error {
 		return b.v.await(ctx, b.group.Barrier)
@@ -53,7 +53,7 @@ func (b *batches) applied(ctx context.Context) error {
 	return b.late
 }
 
-// compare compares one batch, and keeps the rate. It returns false if the round cannot go on.
+// compare compares one batch, and then waits as the rate limit requires. It returns false if the round cannot continue.
 func (b *batches) compare(ctx context.Context, sets []bykey.RowSet, first []contested) bool {
 	v, on := b.v, b.v.kept
 	if err := v.compare(ctx, b.group.Seen, on, sets, b.applied); err == nil {
@@ -70,7 +70,7 @@ func (b *batches) compare(ctx context.Context, sets []bykey.RowSet, first []cont
 	return err == nil
 }
 
-// keepRate waits until the rate, if there is one, allows for these rows too.
+// keepRate adds these rows to the count, and waits as long as the rate limit, if any, requires.
 func (b *batches) keepRate(ctx context.Context, sets []bykey.RowSet) error {
 	rate := b.v.o.RowsPerSecond
 	if rate == 0 {

@@ -15,18 +15,19 @@ import (
 )
 
 const (
-	// generations is for how many passed rounds a write is remembered. The writes that others made at the same time
-	// arrive before the barrier of its round, and are read in the next.
+	// generations is for how many completed rounds a write is remembered. Concurrent writes by other nodes arrive before the
+	// barrier of its round, and are read from the WAL in the next round.
 	generations = 3
-	// mostRemembered limits the rows of a generation, mostContested the contested ones.
+	// mostRemembered limits the rows in one generation, and mostContested the number of contested rows.
 	mostRemembered, mostContested = 200_000, 100_000
-	// crossedFor is how long further writes of a crossed row count as crossed: they may carry on what was lost.
+	// crossedFor is how long further writes to a crossed row also count as crossed, because they may be based on a version
+	// that lost a change. A row is crossed when an older write from another node is applied over a later one.
 	crossedFor = 5 * time.Minute
-	// mostUnread is for how many rounds an overwritten write waits for a history that cannot be read.
+	// mostUnread is how many rounds the restoring of an overwritten write is retried while some node's WAL cannot be read.
 	mostUnread = 60
 )
 
-// contests finds in a node's log the rows that several nodes write. It is safe for concurrent use.
+// contests watches a node's WAL for contested rows, those that several nodes write. It is safe for concurrent use.
 type contests struct {
 	node string
 	seed maphash.Seed
@@ -34,7 +35,7 @@ type contests struct {
 	mu sync.Mutex
 	// newest has the last writes by the hash of table and key, the youngest generation first.
 	newest [generations]map[uint64]lastWrite
-	// crossed has when rows were last crossed.
+	// crossed holds the time at which each row was last crossed; see crossedFor.
 	crossed map[uint64]time.Time
 	tables  map[topology.TableName]*contestedTable
 	rows    int
@@ -42,10 +43,10 @@ type contests struct {
 	conflicts map[topology.TableName]int64
 }
 
-// lastWrite is the write of a row with the greatest commit timestamp, or the node's own if that came later.
+// lastWrite is the write to a row with the greatest commit timestamp, or the node's own write if that came later in the WAL.
 type lastWrite struct {
 	keyset.Stamp
-	// stored is set unless it was a DELETE, or the row was deleted or inserted since.
+	// stored is false if the write was a DELETE, or if the row has been deleted or inserted since.
 	stored bool
 }
 
@@ -56,20 +57,21 @@ type contestedTable struct {
 
 // contest is what is known of a row that several nodes write.
 type contest struct {
-	// crossed is as in bykey.Wrote. unsettled is set if the row was written too often to be compared.
-	crossed, unsettled bool
-	// overwritten is the commit timestamp of the node's own write, if an older UPDATE has replaced it and none has followed.
+	// crossed is the same as bykey.Wrote.Crossed. keptChanging is set if the row was written too often to be compared.
+	crossed, keptChanging bool
+	// overwritten is the commit timestamp of the node's own write, if an older UPDATE has replaced it and no further write has
+	// followed.
 	overwritten int64
-	// unread is in how many rounds in succession that write was not put back because a history could not be read.
+	// unread counts the consecutive rounds in which that write could not be restored because some node's WAL was unreadable.
 	unread int
-	// inPart is set if it was compared on some of the nodes, and has not changed since.
+	// inPart is set if the row was compared on a subset of the nodes, and has not changed since.
 	inPart bool
 }
 
-// owed reports whether the row has to be compared even if it is among no node's written rows.
-func (c contest) owed() bool { return c.crossed || c.unsettled }
+// owed reports whether the row must be compared even if it is not among any node's written rows.
+func (c contest) owed() bool { return c.crossed || c.keptChanging }
 
-// contested are rows of one table that were taken, with the times of overwritten writes by the IDs of their keys.
+// contested holds rows of one table that were taken for comparison. overwritten holds the times of overwritten writes, by key ID.
 type contested struct {
 	bykey.RowSet
 	overwritten map[string]int64
@@ -86,14 +88,15 @@ func newContests(node string) *contests {
 	return c
 }
 
-// forget is for a log that is read again: each write would seem to be older than the last one.
+// forget drops all remembered writes. It is needed before WAL is read a second time, when every write would seem older than
+// the last one.
 func (c *contests) forget() {
 	for range generations {
 		c.age()
 	}
 }
 
-// age begins a generation.
+// age starts a new generation, and drops the oldest.
 func (c *contests) age() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,7 +109,7 @@ func (c *contests) ageLocked() {
 	maps.DeleteFunc(c.crossed, func(_ uint64, at time.Time) bool { return time.Since(at) > crossedFor })
 }
 
-// reader returns what takes the changes of a log, whose origins have these authors.
+// reader returns the callback for the changes in the WAL. authors maps replication origin names to node names.
 func (c *contests) reader(authors map[string]string) func(bykey.Logged) {
 	return func(l bykey.Logged) {
 		by, repair := keyset.Stamp{At: l.Tx.Time, Author: c.node}, false
@@ -119,11 +122,11 @@ func (c *contests) reader(authors map[string]string) func(bykey.Logged) {
 	}
 }
 
-// note takes a change. One that is unsent was made by Healer, or under an origin of no node.
+// note records a change. unsent is set if it was made by Healer, or under a replication origin that belongs to no node.
 func (c *contests) note(l bykey.Logged, by keyset.Stamp, unsent bool) {
 	id := c.hash(l)
 	last, known := c.last(id)
-	if at := c.overwritten(l); at > last.At { // it may wait for longer than writes are remembered
+	if at := c.overwritten(l); at > last.At { // an overwritten write may wait longer than the generations last
 		last, known = lastWrite{keyset.Stamp{At: at, Author: c.node}, true}, true
 	}
 	own := by.Author == c.node && !unsent
@@ -146,7 +149,7 @@ func (c *contests) note(l bykey.Logged, by keyset.Stamp, unsent bool) {
 	}
 }
 
-// cross notes that a change was applied over a later write.
+// cross records that a change was applied over a later write.
 func (c *contests) cross(l bykey.Logged, id uint64, later lastWrite) {
 	if later.Author == c.node {
 		c.conflicts[l.Table]++
@@ -182,11 +185,11 @@ func (c *contests) overwritten(l bykey.Logged) int64 {
 	return 0
 }
 
-// change changes what is known of a contested row. One that is not yet is added if that is wanted and there is room;
-// otherwise it is compared with the other written rows.
+// change updates what is known about a contested row. A row that is not yet contested is added if add is set and there is
+// room. Otherwise it is simply compared with the other written rows.
 func (c *contests) change(table topology.TableName, columns []string, key []byte, add bool, how func(*contest)) {
 	t := c.tables[table]
-	if t != nil && !slices.Equal(t.columns, columns) { // its key was altered, so it is compared whole
+	if t != nil && !slices.Equal(t.columns, columns) { // the key was altered, so the whole table is compared
 		c.rows, t = c.rows-len(t.rows), nil
 		delete(c.tables, table)
 	}
@@ -209,17 +212,17 @@ func (c *contests) change(table topology.TableName, columns []string, key []byte
 	t.rows[string(key)] = row
 }
 
-// again has a row of a set come in the next round.
+// again schedules a row of a set for the next round.
 func (c *contests) again(set bykey.RowSet, key keyset.Key, how bykey.Wrote, overwritten int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.change(set.Table, set.KeyColumns, []byte(key.ID()), true, func(row *contest) {
-		row.unsettled, row.crossed, row.overwritten = true, row.crossed || how.Crossed, max(row.overwritten, overwritten)
+		row.keptChanging, row.crossed, row.overwritten = true, row.crossed || how.Crossed, max(row.overwritten, overwritten)
 	})
 }
 
-// postpone has the overwritten write of a row that was taken come in the next round, because a history could not be read.
-// It returns false if that was so too often.
+// postpone schedules the overwritten write of a taken row for the next round, because some node's WAL could not be read. It
+// returns false after mostUnread such rounds.
 func (c *contests) postpone(rows contested, key keyset.Key) bool {
 	id := key.ID()
 	unread := rows.unread[id] + 1
@@ -233,20 +236,20 @@ func (c *contests) postpone(rows contested, key keyset.Key) bool {
 	return true
 }
 
-// waiting is how many rows there are to take.
+// waiting returns the number of contested rows that can be taken.
 func (c *contests) waiting() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.rows
 }
 
-// take returns so many of the rows at most, and forgets them. Unless all are wanted, it drops those of which no more is known
-// than that this node and another have written them: these are among the rows of their last writer.
+// take removes and returns at most most contested rows. Unless all is set, it drops the rows of which it only knows that this
+// node and another wrote them: the last writer's agent compares those anyway.
 func (c *contests) take(most int, all bool) []contested {
 	return c.pick(most, func(row *contest) (picked, stays bool) { return all || row.owed(), false })
 }
 
-// takeForPart is take for a comparison on some of the nodes. Rows that are owed stay for one on all.
+// takeForPart is like take, for a comparison on a subset of the nodes. Rows that are owed stay, to be compared on all nodes later.
 func (c *contests) takeForPart(most int) []contested {
 	return c.pick(most, func(row *contest) (picked, stays bool) {
 		picked, row.inPart = !row.inPart, true
@@ -254,7 +257,7 @@ func (c *contests) takeForPart(most int) []contested {
 	})
 }
 
-// pick gives each table an equal share, and what a small one leaves to the others.
+// pick gives each table an equal share of most. What a small table does not use goes to the others.
 func (c *contests) pick(most int, choose func(*contest) (picked, stays bool)) (out []contested) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -303,7 +306,7 @@ func (c *contests) counted() map[topology.TableName]int64 {
 	return out
 }
 
-// wroteAt is what the log shows of a row of a set.
+// wroteAt returns what the WAL shows about row i of a set.
 func wroteAt(set bykey.RowSet, i int) bykey.Wrote {
 	if i >= 0 && i < len(set.Wrote) {
 		return set.Wrote[i]

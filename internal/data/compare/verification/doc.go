@@ -1,17 +1,16 @@
-// Package verification compares, all the time, the rows that a node writes with what the other nodes
-// have of them. So it finds rows that drift apart for any reason, such as conflicts that two nodes
-// have decided differently, or changes that were kept from being replicated.
+// Package verification implements continuous comparison. A Verifier follows one node's WAL, and compares each row that the
+// node writes with that row on the other nodes. It thus finds rows that drift apart for any reason, such as a conflict that
+// two nodes resolved differently, or a change that was not replicated.
 //
-// It promises that
+// It guarantees the following:
+//   - Its cost depends on how much is written, not on the size of the tables.
+//   - It reports a difference only if the same versions differ before and after a barrier (a wait until all nodes have applied
+//     each other's commits), or after two if the row is missing somewhere.
+//   - It writes no row unless repair is enabled, and does not retain WAL for long. If more is written than it may compare, it
+//     forgets rows and reports that.
+//   - Rows that several nodes write (contested rows) are compared first, and no single row, table or link blocks the others.
+//   - It resumes where it left off after a restart of the agent or the server.
 //
-//   - what it costs depends on what is written, not on the size of the tables;
-//   - a difference is reported only if the same versions differed before and after a barrier, or two
-//     if a row is missing;
-//   - it writes no row unless it is to repair, and keeps no WAL for long: if more is written than it may
-//     compare, it forgets rows, and says so;
-//   - rows that several nodes write go first, and no row, table or link holds up all of them;
-//   - it continues where it was after a restart of the agent or the server.
-//
-// Where it is not known which rows were written, Whole compares the table. Tables without a key, with row
-// filters or with operations that are not replicated are left to the comparisons of all tables.
+// If it is not known which rows of a table were written, the table is "owed" a full comparison, which Whole performs. Tables
+// without a key, with row filters, or with operations that are not replicated are covered only by full comparisons.
 package verification

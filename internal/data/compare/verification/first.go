@@ -11,13 +11,13 @@ import (
 	"healer/internal/data/repair/repairs/permit"
 )
 
-// takeContested returns the rows to compare first. While the comparison is behind, these are all that several nodes have
-// written. They leave half of a round to the others.
+// takeContested returns the rows to compare first. While the comparison is behind, that is every row that several nodes have
+// written. They fill at most half of a batch.
 func (v *Verifier) takeContested() []contested {
 	behind := v.unfinished || v.writes.Due() > v.room()
 	return slices.DeleteFunc(v.contests.take(v.room()/2, behind), func(rows contested) bool {
 		_, doubted := v.doubted[rows.Table]
-		if doubted { // it must not spoil the comparison of the others
+		if doubted { // its failure must not affect the other tables
 			v.writes.Add(rows.RowSet)
 			v.restoreLater([]contested{rows})
 		}
@@ -43,7 +43,8 @@ func (v *Verifier) restoreLater(all []contested) {
 	}
 }
 
-// restore puts back this node's writes of rows that were just compared, where they are the last and no node has them.
+// restore restores this node's overwritten writes to the rows that were just compared, if a write is the row's last and no
+// node has it any more.
 func (v *Verifier) restore(ctx context.Context, on sessions, all []contested) (failure error) {
 	for _, rows := range all {
 		spec, known := v.replicated.specs[rows.Table]
@@ -76,7 +77,7 @@ func (v *Verifier) restoreRows(ctx context.Context, on sessions, rows contested)
 				v.o.Log.Warn("the last write of a row cannot be put back", "table", set.Table, "key", d.Key, "error", d.Problem)
 			}
 		case bykey.RowDiffers:
-			v.contests.again(set, d.Key, bykey.Wrote{}, 0) // some nodes may have taken it
+			v.contests.again(set, d.Key, bykey.Wrote{}, 0) // some nodes may have accepted it
 			v.o.Log.Warn("the last write of a row cannot be put back", "table", set.Table, "key", d.Key, "error", d.Problem)
 		case bykey.RowRepaired:
 		}

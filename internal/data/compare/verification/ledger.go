@@ -14,8 +14,7 @@ import (
 	"healer/topology"
 )
 
-// Row names a row by its key. In a table without a key, Key is the row itself, and there are no
-// Columns.
+// Row identifies a row by its key. In a table without a key, Key is the row itself, and Columns is empty.
 type Row struct {
 	Table   topology.TableName `json:"table"`
 	Columns []string           `json:"columns"`
@@ -24,8 +23,8 @@ type Row struct {
 
 func (r Row) id() string { return r.Table.String() + " " + r.Key.ID() }
 
-// likeness is the same for all keys that may name one row, such as the one that an earlier version has stored. A row is
-// not called equal while one of its likeness differs.
+// likeness returns a string that is the same for all spellings of the row's key, such as one that an earlier release has
+// stored. A row is not reported as equal while a row with the same likeness differs.
 func (r Row) likeness() string { return r.Table.String() + " " + schema.AnySpelling(r.Key).ID() }
 
 // Difference is a row that is not the same on all nodes.
@@ -37,9 +36,9 @@ type Difference struct {
 	Cause string `json:"cause,omitempty"`
 	// Undecided is why agents that repair rows leave this one to an operator.
 	Undecided string `json:"undecided,omitempty"`
-	// Versions are the row on each node then; they are not kept over a restart.
+	// Versions holds the row as it was on each node at that time. It does not survive a restart.
 	Versions []bykey.RowVersion `json:"-"`
-	// Equal is when the row was equal again: it was read after that.
+	// Equal is when the row was found equal again: the reading that showed it started after this time.
 	Equal time.Time `json:"-"`
 	// Mended is set if it was repaired before it was reported.
 	Mended bool `json:"-"`
@@ -47,17 +46,17 @@ type Difference struct {
 	seen time.Time
 }
 
-// mostDiffering limits the rows that are known one by one.
+// mostDiffering limits the number of differing rows that are tracked individually.
 const mostDiffering = 1000
 
-// ManyDiffer is why a table is compared whole of which the ledger cannot take all rows that differ.
+// ManyDiffer is the reason for a full comparison of a table that has more differing rows than the ledger can hold.
 const ManyDiffer = "many of its rows differ"
 
-// Ledger has the rows that differ, whichever agent has found them, and reports those that this one has
-// found, and those that it has found to be equal again. It is safe for concurrent use.
+// Ledger tracks the rows that differ, whichever agent found them. It reports through callbacks when this agent finds a new
+// one, or finds one equal again. It is safe for concurrent use.
 type Ledger struct {
-	// Clean, if it is set before the first use, is called when no row of a table is known to differ any
-	// more; whole is true if all were just compared.
+	// Clean, if set before the first use, is called when no row of a table is known to differ any more. whole is true if the
+	// whole table was just compared.
 	Clean func(table topology.TableName, whole bool)
 	made  time.Time
 
@@ -65,7 +64,7 @@ type Ledger struct {
 
 	mu   sync.Mutex
 	rows map[string]Difference
-	// more are tables of which further rows differ.
+	// more holds the tables that have further differing rows, which are not tracked individually.
 	more map[topology.TableName]bool
 }
 
@@ -87,8 +86,8 @@ func (l *Ledger) Rows() (rows []Difference, more bool) {
 	}), len(l.more) > 0
 }
 
-// Learn takes a row that another agent has found to differ. It returns false if there is no room for it: then
-// the table has to be compared whole.
+// Learn records a row that another agent has found to differ. It returns false if there is no room, in which case the whole
+// table has to be compared.
 func (l *Ledger) Learn(d Difference) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -104,7 +103,7 @@ func (l *Ledger) Learn(d Difference) bool {
 	return true
 }
 
-// Unlearn takes a row that another agent has found to be equal at that time.
+// Unlearn removes a row that another agent found equal at the given time.
 func (l *Ledger) Unlearn(r Row, at time.Time) {
 	l.mu.Lock()
 	d, known := l.rows[r.id()]
@@ -112,7 +111,7 @@ func (l *Ledger) Unlearn(r Row, at time.Time) {
 		delete(l.rows, r.id())
 	}
 	l.mu.Unlock()
-	if known && at.After(l.made) { // at its start an agent hears all old events again
+	if known && at.After(l.made) { // a starting agent receives all old events again
 		l.noteClean(r.Table, false)
 	}
 }
@@ -139,7 +138,8 @@ func (l *Ledger) differs(row Row, versions []bykey.RowVersion, how bykey.Wrote, 
 	return !full
 }
 
-// repaired reports a row that was found to differ at that time, and is equal again. One that is known is left to same.
+// repaired reports a row that was found to differ at the given time and has been repaired. It ignores a row that is already in
+// the ledger, which same will report.
 func (l *Ledger) repaired(row Row, versions []bykey.RowVersion, how bykey.Wrote, found time.Time) {
 	l.mu.Lock()
 	_, known := l.rows[row.id()]
@@ -153,7 +153,7 @@ func (l *Ledger) repaired(row Row, versions []bykey.RowVersion, how bykey.Wrote,
 	l.equal(d)
 }
 
-// same notes that a row was equal when it was read, not before that time.
+// same records that a row was equal in a reading that started no earlier than read.
 func (l *Ledger) same(id string, read time.Time) {
 	l.mu.Lock()
 	d, known := l.rows[id]
@@ -186,8 +186,8 @@ func (l *Ledger) has(table topology.TableName) bool {
 	return l.more[table]
 }
 
-// whole notes the result for a whole table, whose reading began at that time: only these of its rows
-// differ, given by their likeness, and others if more is set.
+// whole records the result of comparing a whole table, starting at began. Only the rows in differing, given by their likeness,
+// differ; if more is set, further ones may.
 func (l *Ledger) whole(table topology.TableName, began time.Time, differing map[string]bool, more bool) {
 	l.mu.Lock()
 	delete(l.more, table)
@@ -196,7 +196,7 @@ func (l *Ledger) whole(table topology.TableName, began time.Time, differing map[
 	}
 	l.mu.Unlock()
 	if more {
-		return // a row that is not listed may differ still
+		return // a row that is not listed may still differ
 	}
 	rows, _ := l.Rows()
 	for _, d := range rows {

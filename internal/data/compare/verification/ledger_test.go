@@ -102,11 +102,11 @@ func TestStoredKeyOfEarlierVersion(t *testing.T) {
 	stored := Difference{Row: Row{Table: table, Columns: columns, Key: keyset.Key{"true", "10.0.0.1/32", "a"}}}
 	equal := 0
 	w := NewWhole(WholeOptions{Ledger: NewLedger([]Difference{stored}, func(Difference) {}, func(Difference) { equal++ })})
-	w.settle(table, rowsync.Table{Key: columns, Differing: 1, Listed: 1}, []rowsync.Difference{{Key: keyset.Key{"t", "10.0.0.1", "a  "}}}, time.Now())
+	w.recordResults(table, rowsync.Table{Key: columns, Differing: 1, Listed: 1}, []rowsync.Difference{{Key: keyset.Key{"t", "10.0.0.1", "a  "}}}, time.Now())
 	if equal != 0 {
 		t.Fatal("a row that still differs was reported as repaired")
 	}
-	w.settle(table, rowsync.Table{Key: columns}, nil, time.Now())
+	w.recordResults(table, rowsync.Table{Key: columns}, nil, time.Now())
 	if rows, _ := w.o.Ledger.Rows(); equal != 2 || len(rows) != 0 {
 		t.Errorf("after the repair, %d keys were reported as equal and %d are left; want both and none", equal, len(rows))
 	}

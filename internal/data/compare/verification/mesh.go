@@ -20,7 +20,7 @@ import (
 	"healer/topology"
 )
 
-// Engine is what is asked of the mesh. postgres/engine satisfies it.
+// Engine is what this package needs from the mesh. postgres/engine satisfies it.
 type Engine interface {
 	mesh.Engine
 	Sending(ctx context.Context, node string) (publications []string, err error)
@@ -41,19 +41,19 @@ type Mesh struct {
 	Servers map[string]Server
 	// Repairs admits repairs, and saves what they replace.
 	Repairs *repairs.Gate
-	// Last returns the last observation, and why the rows cannot be compared now, if so; Fresh does
-	// the same after reading the mesh anew.
+	// Last returns the latest observation and, if rows cannot be compared now, the reason. Fresh does the same with a new
+	// observation.
 	Last  func() (obs topology.Observation, obstacle string)
 	Fresh func(ctx context.Context) (obs topology.Observation, obstacle string)
-	// Flows, if set, reports whether a node gets the changes of another without delay, and Sound whether a node takes part in
-	// the mesh.
+	// Flows, if set, reports whether one node receives another's changes without delay. Sound reports whether a node is an
+	// active member of the mesh.
 	Flows func(from, to string) bool
 	Sound func(node string) bool
 	// instead, if set, is read instead of the Servers.
 	instead store
 }
 
-// store reads the nodes, and repairs among some of them, by default all.
+// store returns access to the nodes, for repairs among the given ones; by default among all.
 func (m Mesh) store(among ...string) store {
 	if m.instead != nil {
 		return m.instead
@@ -61,7 +61,7 @@ func (m Mesh) store(among ...string) store {
 	return servers{m.Servers, m.Repairs.Begin(repairs.Purpose{Work: permit.Drift, Among: among})}
 }
 
-// only returns some rows of a set.
+// only returns the rows of a set for which keep is true.
 func only(set bykey.RowSet, keep func(keyset.Key) bool) bykey.RowSet {
 	all := set
 	set.Keys, set.Wrote = nil, nil
@@ -73,7 +73,7 @@ func only(set bykey.RowSet, keep func(keyset.Key) bool) bykey.RowSet {
 	return set
 }
 
-// admit asks the gate before rows are read once more for a repair.
+// admit asks the gate for permission before the rows are read again for a repair.
 func (m Mesh) admit(ctx context.Context, table rowsync.Spec) error {
 	if m.instead != nil {
 		return nil
@@ -81,7 +81,7 @@ func (m Mesh) admit(ctx context.Context, table rowsync.Spec) error {
 	return m.Repairs.Begin(repairs.Purpose{Work: permit.Drift}).Admit(ctx, gate.Intent{Table: table.Name, Nodes: table.Nodes})
 }
 
-// replicated is what the nodes replicate.
+// replicated is the list of replicated tables, as read at some time.
 type replicated struct {
 	at time.Time
 	// took is how long it took to read.
@@ -93,7 +93,7 @@ type replicated struct {
 // stale reports whether it has to be read again.
 func (r replicated) stale() bool { return time.Since(r.at) >= max(readFor, readPause*r.took) }
 
-// current reports whether no node has written anything since it was read.
+// current reports whether no node has written anything since the list was read.
 func (r replicated) current(obs topology.Observation) bool {
 	return !r.at.IsZero() && slices.EqualFunc(r.group.Seen.Nodes, obs.Nodes, func(was, now topology.NodeState) bool {
 		return was.Flushed != 0 && was.Flushed == now.Flushed && was.Identity == now.Identity
@@ -103,9 +103,9 @@ func (r replicated) current(obs topology.Observation) bool {
 // specs has what to compare of each table.
 type specs map[topology.TableName]rowsync.Spec
 
-// read reads what is replicated between the nodes of an observation. A table has a Problem while one of
-// them copies it for the first time, and an Omits for each direction in which it is not replicated: so it is
-// until every node subscribes to a new table.
+// read lists the tables that are replicated between the nodes of an observation. A table has a Problem while its initial copy
+// is running on some node. It has an entry in Omits for each direction in which it is not replicated, as happens until every
+// node subscribes to a new table.
 func (m Mesh) read(ctx context.Context, obs topology.Observation) (replicated, error) {
 	r := replicated{at: time.Now(), group: m.group(obs), specs: specs{}}
 	tables, err := r.group.Tables(ctx)
@@ -119,13 +119,13 @@ func (m Mesh) read(ctx context.Context, obs topology.Observation) (replicated, e
 	return r, err
 }
 
-// group is some nodes of an observation, by default all.
+// group returns the given nodes of an observation; by default all.
 func (m Mesh) group(obs topology.Observation, nodes ...string) *mesh.Group {
 	return mesh.New(m.Engine, m.Servers).Group(obs, nodes...)
 }
 
-// confirm returns an error unless rows of the tables that were found to differ could have been equal: if a node
-// was fenced off while they were compared, copies a table for the first time, or replicates other parts of it by now.
+// confirm checks that differences found in these tables are real. It returns an error if there is another explanation: a node
+// was fenced off during the comparison, an initial copy is running, or what is replicated of a table has changed.
 func (m Mesh) confirm(ctx context.Context, compared ...rowsync.Spec) error {
 	obs, obstacle := m.Fresh(ctx)
 	if obstacle != "" {

@@ -14,14 +14,14 @@ type obstruction string
 func (o obstruction) Error() string { return string(o) }
 
 const (
-	// lookAgain is how often an obstruction is looked at between two rounds. That asks no server.
+	// lookAgain is how often an obstruction is rechecked between rounds. The check queries no server.
 	lookAgain = 500 * time.Millisecond
-	// resuming is the obstacle from the end of an obstruction to that of the next round.
+	// resuming is shown as the obstacle from the end of an obstruction until the next round has finished.
 	resuming = "the comparison was held up, and is catching up now"
 )
 
-// rest waits for the round after one that has ended with failure, or nil. An obstruction is shown only while it is true, and its end
-// begins that round.
+// rest waits until the next round is due. failure is the result of the previous round. If that was an obstruction, rest keeps
+// the reported obstacle up to date, and returns as soon as the obstruction ends.
 func (v *Verifier) rest(ctx context.Context, pause time.Duration, failure error) error {
 	if _, obstructed := errors.AsType[obstruction](failure); !obstructed {
 		return postgres.Pause(ctx, pause)

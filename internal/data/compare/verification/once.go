@@ -11,7 +11,7 @@ import (
 	"healer/topology"
 )
 
-// Once compares single tables in full, for a caller that remembers by itself which of them it doubts. It is for one goroutine.
+// Once compares single tables in full, for a caller that keeps its own list of suspect tables. It is not safe for concurrent use.
 type Once struct {
 	Cluster string
 	Mesh    Mesh
@@ -21,8 +21,9 @@ type Once struct {
 	replicated replicated
 }
 
-// Compare returns how many rows of the table differ afterwards: none if everyday writes make them differ on purpose. A table
-// with a row filter is compared within it. Neither that one is repaired, nor one whose TRUNCATE is not replicated.
+// Compare compares a table, and returns how many rows still differ afterwards. It returns 0 for a table in which ordinary
+// writes make rows differ on purpose. A table with a row filter is compared within the filter. Such a table is not repaired,
+// nor is one whose TRUNCATE is not replicated.
 func (o *Once) Compare(ctx context.Context, name topology.TableName) (differing int64, err error) {
 	spec, compared, err := o.spec(ctx, name)
 	if err != nil || !compared {
@@ -53,7 +54,8 @@ func (o *Once) Compare(ctx context.Context, name topology.TableName) (differing 
 	return left, nil
 }
 
-// spec believes only a new reading that a table is not to be compared.
+// spec returns what to compare of a table. Before it concludes that the table is not to be compared, it reads the list of
+// tables again.
 func (o *Once) spec(ctx context.Context, name topology.TableName) (_ rowsync.Spec, compared bool, err error) {
 	obs, obstacle := o.Mesh.Last()
 	if obstacle != "" {

@@ -8,7 +8,8 @@ import (
 // mostOwed limits the contested rows that are saved.
 const mostOwed = 10_000
 
-// OwedRow is a contested row that is still to be settled, although the log is not read again where it was written.
+// OwedRow is a contested row that still has to be compared. It is saved because the WAL that contains its writes will not be
+// read again.
 type OwedRow struct {
 	Row
 	// Crossed and Overwritten are as in a contest.
@@ -16,7 +17,7 @@ type OwedRow struct {
 	Overwritten int64 `json:"overwritten,omitempty"`
 }
 
-// owed returns the rows that the next process has to know. Overwritten writes go first: no comparison would find them.
+// owed returns the rows to save for the next process. Overwritten writes come first, because no comparison would find them again.
 func (c *contests) owed() (out []OwedRow) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -35,7 +36,7 @@ func (c *contests) owed() (out []OwedRow) {
 	return out
 }
 
-// inherit takes the rows that an earlier process has owed.
+// inherit adds the rows that an earlier process has saved.
 func (c *contests) inherit(all []OwedRow) {
 	for _, o := range all {
 		c.again(bykey.RowSet{Table: o.Table, KeyColumns: o.Columns}, o.Key, bykey.Wrote{Crossed: o.Crossed}, o.Overwritten)

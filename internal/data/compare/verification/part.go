@@ -14,17 +14,18 @@ import (
 	"healer/topology"
 )
 
-// While a link is stuck or a node is lost, rows differ that would be equal otherwise. But nodes that have got the same of
-// every other can be compared among themselves, so their conflicts need not wait. All rows are compared again afterwards.
+// While a link is stuck or a node is lost, rows differ that would otherwise be equal. But nodes that have received the same
+// changes from every other node can still be compared among themselves, so their conflicts need not wait. All rows are
+// compared again afterwards.
 
-// part is some nodes that have got the same changes, or will in a moment.
+// part is a subset of the nodes that have received the same changes, or are about to.
 type part struct {
 	nodes []string
-	// lacks has how far they have got those of each node whose changes do not reach them now.
+	// lacks holds, for each node whose changes do not currently reach them, the LSN up to which they have its changes.
 	lacks map[string]topology.LSN
 }
 
-// partOf returns the largest part; false if it has fewer than two nodes, or all.
+// partOf returns the largest part. ok is false if that has fewer than two nodes, or all of them.
 func (m Mesh) partOf(obs topology.Observation) (best part, ok bool) {
 	var parts []part
 	for _, n := range obs.Nodes {
@@ -58,7 +59,8 @@ func (m Mesh) lacks(obs topology.Observation, n topology.NodeState) (map[string]
 	return lacks, n.Reachable && m.Sound(n.Name)
 }
 
-// barrier waits for the changes that reach the part, also those of other nodes.
+// barrier waits until the part's nodes have applied all changes that still reach them, including those from nodes outside the
+// part.
 func (p part) barrier(m Mesh, obs topology.Observation) mesh.Barrier {
 	var links []engine.Pair
 	for _, from := range obs.Names() {
@@ -71,7 +73,7 @@ func (p part) barrier(m Mesh, obs topology.Observation) mesh.Barrier {
 	return mesh.Within(longWait, m.group(obs).WithLinks(links).Barrier, func(err error) error { return err })
 }
 
-// unchanged fails if one of the nodes may have got changes that another lacks.
+// unchanged fails if one of the nodes may have received changes that another lacks.
 func (p part) unchanged(ctx context.Context, m Mesh) error {
 	obs, _ := m.Fresh(ctx)
 	if now, _ := m.partOf(obs); !slices.Equal(now.nodes, p.nodes) || !maps.Equal(now.lacks, p.lacks) {
@@ -80,7 +82,7 @@ func (p part) unchanged(ctx context.Context, m Mesh) error {
 	return nil
 }
 
-// await waits for a barrier. If that takes longer than a round, it repairs meanwhile what it can.
+// await waits for a barrier. If that takes longer than a round, it meanwhile repairs what it can among a subset of the nodes.
 func (v *Verifier) await(ctx context.Context, barrier mesh.Barrier) error {
 	passed := make(chan error, 1)
 	go func() { passed <- barrier(ctx) }()
@@ -96,7 +98,7 @@ func (v *Verifier) await(ctx context.Context, barrier mesh.Barrier) error {
 	}
 }
 
-// repairPart makes contested rows equal on the largest part of the nodes. It reports no row as differing or equal.
+// repairPart repairs contested rows among the largest part of the nodes. It does not update the ledger.
 func (v *Verifier) repairPart(ctx context.Context) {
 	m := v.o.Mesh
 	if !v.o.Repair || m.Flows == nil || v.contests.waiting() == 0 {

@@ -18,7 +18,7 @@ import (
 	"healer/topology"
 )
 
-// room is how many rows are compared together.
+// room returns the number of rows in a batch.
 func (v *Verifier) room() int {
 	if v.o.RowsPerSecond == 0 {
 		return mostBatch
@@ -26,8 +26,8 @@ func (v *Verifier) room() int {
 	return min(max(v.o.RowsPerSecond*int(v.o.Interval/time.Second), leastBatch), mostBatch)
 }
 
-// take returns the rows to compare next: those of many tables, so that they share round trips and barriers, or at
-// last those of one table that is in doubt.
+// take returns the next batch of rows. It prefers rows of many tables, so that they share round trips and barriers. When none
+// are left, it returns rows of one table whose last comparison failed.
 func (v *Verifier) take(now time.Time) (sets []bykey.RowSet) {
 	for room := v.room(); room > 0; {
 		set := v.writes.Take(room, func(t topology.TableName) bool { _, yes := v.doubted[t]; return yes })
@@ -45,8 +45,8 @@ func (v *Verifier) take(now time.Time) (sets []bykey.RowSet) {
 	return nil
 }
 
-// failed decides what becomes of rows that could not be compared, and returns the error to report. There is none
-// while it is not known which of several tables is to blame.
+// failed requeues or gives up the rows of a batch that could not be compared, and returns the error to report. It returns nil
+// while it is unknown which of several tables caused the error.
 func (v *Verifier) failed(sets []bykey.RowSet, err error, ofMesh, broken bool) error {
 	if len(sets) > 1 {
 		for _, set := range sets {
@@ -66,7 +66,7 @@ func (v *Verifier) failed(sets []bykey.RowSet, err error, ofMesh, broken bool) e
 	set := sets[0]
 	err = fmt.Errorf("table %s: %w", set.Table, err)
 	if !ofMesh && ofTable(err) {
-		v.o.Owe(set.Table, err.Error()) // its rows are of no use
+		v.o.Owe(set.Table, err.Error()) // its list of written rows is useless now
 		v.doubted[set.Table] = time.Time{}
 	} else {
 		v.writes.Add(set)
@@ -75,18 +75,18 @@ func (v *Verifier) failed(sets []bykey.RowSet, err error, ofMesh, broken bool) e
 	return err
 }
 
-// ofTable reports whether an error is one of the table or of its rights, which does not pass by itself.
+// ofTable reports whether an error is caused by the table or its privileges, and so will not go away by itself.
 func ofTable(err error) bool {
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) {
-		// Not: lost connections, missing resources, locks, transactions, an operator's command.
+		// Exclude lost connections, insufficient resources, locks, transaction rollbacks and operator intervention.
 		return !slices.ContainsFunc([]string{"08", "53", "55", "40", "57"}, func(class string) bool { return strings.HasPrefix(pg.Code, class) })
 	}
 	var fault *topology.Fault
 	return errors.As(err, &fault) && fault.Class == topology.Permanent
 }
 
-// compare compares rows of some tables. With an error, nothing is known of them.
+// compare compares rows of several tables. After an error, nothing is known about any of them.
 func (v *Verifier) compare(ctx context.Context, obs topology.Observation, on sessions, taken []bykey.RowSet, applied bykey.Barrier) error {
 	sets, err := v.comparable(ctx, obs, taken)
 	if err != nil {
@@ -96,7 +96,7 @@ func (v *Verifier) compare(ctx context.Context, obs topology.Observation, on ses
 		if err := v.compareSets(ctx, on, sets, applied); err != nil {
 			return err
 		}
-		v.handOn(ctx, on, sets)
+		v.notifyCompared(ctx, on, sets)
 	}
 	for _, set := range taken {
 		delete(v.doubted, set.Table)
@@ -104,8 +104,8 @@ func (v *Verifier) compare(ctx context.Context, obs topology.Observation, on ses
 	return nil
 }
 
-// handOn gives rows that were compared to whoever checks more of them.
-func (v *Verifier) handOn(ctx context.Context, on sessions, sets []bykey.RowSet) {
+// notifyCompared passes the compared rows to Options.Compared, which checks them further.
+func (v *Verifier) notifyCompared(ctx context.Context, on sessions, sets []bykey.RowSet) {
 	if v.o.Compared == nil {
 		return
 	}
@@ -114,10 +114,10 @@ func (v *Verifier) handOn(ctx context.Context, on sessions, sets []bykey.RowSet)
 	}
 }
 
-// comparable returns the sets with their columns, without those of tables that are left out.
+// comparable fills in the columns of the sets, and drops the sets of tables that are not compared.
 func (v *Verifier) comparable(ctx context.Context, obs topology.Observation, taken []bykey.RowSet) (sets []bykey.RowSet, err error) {
 	if slices.ContainsFunc(taken, func(set bykey.RowSet) bool { _, known := v.replicated.specs[set.Table]; return !known }) {
-		if err := v.refresh(ctx, obs); err != nil { // perhaps it is replicated since just now
+		if err := v.refresh(ctx, obs); err != nil { // the table may have just been added to replication
 			return nil, err
 		}
 	}
@@ -136,7 +136,7 @@ func (v *Verifier) comparable(ctx context.Context, obs topology.Observation, tak
 	return sets, nil
 }
 
-// compareSets notes which of the rows differ, and repairs them if that is wanted.
+// compareSets records which of the rows differ, and repairs them if that is enabled.
 func (v *Verifier) compareSets(ctx context.Context, on sessions, sets []bykey.RowSet, applied bykey.Barrier) error {
 	began := time.Now()
 	found, err := on.compare(ctx, v.replicated.specs, sets, applied, false)
@@ -159,22 +159,22 @@ func (v *Verifier) compareSets(ctx context.Context, on sessions, sets []bykey.Ro
 		left, withheld := found[i], false
 		if v.o.Repair && failure == nil {
 			left, failure = v.repair(ctx, on, set, found[i], applied)
-			if withheld = permit.Withheld(failure); withheld { // the ledger gets the rows, so they come again
+			if withheld = permit.Withheld(failure); withheld { // the rows go to the ledger, and are retried from there
 				failure = nil
 			}
 		}
-		if v.settle(set, left, began); withheld {
+		if v.recordResults(set, left, began); withheld {
 			v.o.Ledger.noteClean(set.Table, false) // another agent may just have repaired them
 		}
 	}
 	return failure
 }
 
-// mostAnnounced is of how many repaired rows of a table and round there are events. The saved rows have all.
+// mostAnnounced is how many repaired rows of one table get an event in each round. The repair's saved rows are complete.
 const mostAnnounced = 100
 
-// repair makes those of the compared rows equal that differ, and returns what is left of found, also with an error. Rows that
-// are repaired at once never count as differing.
+// repair repairs those of the found rows that differ and have a known winner. It returns the rest of found, even with an
+// error. Rows that are repaired right away are never counted as differing.
 func (v *Verifier) repair(ctx context.Context, on sessions, set bykey.RowSet, found []bykey.Divergence, applied bykey.Barrier) ([]bykey.Divergence, error) {
 	decided := map[string]bool{}
 	for _, d := range found {
@@ -216,7 +216,7 @@ func (v *Verifier) announce(set bykey.RowSet, rows []bykey.Divergence, began tim
 	}
 }
 
-// leftOut is why the rows of a table are not compared; empty if they are.
+// leftOut returns why the rows of a table are not compared, or "" if they are.
 func leftOut(spec rowsync.Spec, known bool) string {
 	switch {
 	case !known:
@@ -229,7 +229,7 @@ func leftOut(spec rowsync.Spec, known bool) string {
 	return ""
 }
 
-// leave notes why the rows of a table are not compared; empty if they are.
+// leave records why the rows of a table are not compared. An empty reason means that they are.
 func (v *Verifier) leave(table topology.TableName, why string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -245,8 +245,8 @@ func (v *Verifier) leave(table topology.TableName, why string) {
 	v.o.Log.Info("the rows of a table are not compared", "table", table, "why", why)
 }
 
-// settle notes which of the compared rows differ, and which are equal.
-func (v *Verifier) settle(set bykey.RowSet, found []bykey.Divergence, began time.Time) {
+// recordResults records in the ledger which of the compared rows differ, and which are equal.
+func (v *Verifier) recordResults(set bykey.RowSet, found []bykey.Divergence, began time.Time) {
 	v.leave(set.Table, "")
 	differing, alike := map[string]bykey.Divergence{}, map[string]bool{}
 	for _, d := range found {
@@ -256,7 +256,7 @@ func (v *Verifier) settle(set bykey.RowSet, found []bykey.Divergence, began time
 		row := Row{Table: set.Table, Columns: set.KeyColumns, Key: key}
 		d, differs := differing[key.ID()]
 		switch {
-		case !differs && len(alike) > 0 && alike[row.likeness()]: // a row is compared under only one of its keys
+		case !differs && len(alike) > 0 && alike[row.likeness()]: // a row is compared under only one spelling of its key
 		case !differs:
 			v.o.Ledger.same(row.id(), began)
 		case d.State == bykey.RowUnsettled:

@@ -14,8 +14,8 @@ import (
 	"healer/topology"
 )
 
-// round compares what the node has written up to now; more is true if that takes longer than a round. The
-// log is read all the time, also while nothing can be compared, so that the server does not keep it.
+// round compares what the node has written up to now. more is true if that takes longer than one round. The WAL is read even
+// while nothing can be compared, so that the server need not retain it.
 func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 	obs, obstacle := v.o.Mesh.Last()
 	if v.writes != nil && v.writes.Err() != nil {
@@ -27,7 +27,7 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 	}
 	switch {
 	case obstacle != "" && v.publications == nil:
-		return false, obstruction(obstacle) // nobody knows yet what the node sends
+		return false, obstruction(obstacle) // the node's publications are not known yet
 	case obstacle == "" && v.replicated.stale() && !v.replicated.current(obs):
 		if err := v.refresh(ctx, obs); err != nil {
 			return false, err
@@ -55,22 +55,22 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 			return v.unfinished, err
 		}
 	} else {
-		v.hangUp()
+		v.closeSessions()
 	}
 	v.owe()
 	if v.writes.Due() > 0 {
 		return false, errors.New("some tables cannot be compared now")
 	}
 	v.passed(obs)
-	if v.stale { // everything that was read is compared: the next round asks for the new publications
+	if v.stale { // all that was read is compared, so the next round can switch to the new publications
 		v.close(ctx)
 		v.replicated.at = time.Time{}
 	}
 	return false, nil
 }
 
-// next makes due what was written up to now, unless the rows of an earlier cut are still being compared. A change that is
-// not due yet may not have reached the others behind the barrier.
+// next makes everything due that was written up to now, unless the rows of an earlier cut are still being compared. Only due
+// rows are covered by the round's barrier; later changes may not have reached the other nodes.
 func (v *Verifier) next(ctx context.Context) error {
 	now, err := v.readOn(ctx)
 	switch {
@@ -85,7 +85,7 @@ func (v *Verifier) next(ctx context.Context) error {
 	return err
 }
 
-// readOn reads the log up to the present.
+// readOn waits until the WAL has been read up to the present.
 func (v *Verifier) readOn(ctx context.Context) (now cut, err error) {
 	now.at = time.Now()
 	if now.end, err = v.o.Mesh.Engine.FlushedLSN(ctx, v.o.Node); err != nil || now.end == v.cut.end {
@@ -94,14 +94,14 @@ func (v *Verifier) readOn(ctx context.Context) (now cut, err error) {
 	return now, v.within(ctx, "its log is not decoded up to the present", func(ctx context.Context) error { return v.writes.Await(ctx, now.end) })
 }
 
-// owe has the tables compared whole of which it is not known which rows were written.
+// owe requests a full comparison of the tables whose written rows are unknown.
 func (v *Verifier) owe() {
 	for table, why := range v.writes.Whole() {
 		v.o.Owe(table, why)
 	}
 }
 
-// within bounds a wait, and shows a long one as an obstacle until the round ends.
+// within runs a wait with a time limit. If the wait is long, it is shown as an obstacle until the round ends.
 func (v *Verifier) within(ctx context.Context, obstacle string, wait func(context.Context) error) error {
 	long := time.AfterFunc(longWait, func() {
 		v.mu.Lock()
@@ -114,7 +114,7 @@ func (v *Verifier) within(ctx context.Context, obstacle string, wait func(contex
 	return wait(ctx)
 }
 
-// addDiffering has the rows that differ compared again, now and then.
+// addDiffering periodically schedules the rows that are known to differ for another comparison.
 func (v *Verifier) addDiffering() {
 	now := time.Now()
 	if !v.retry.Swap(false) && now.Sub(v.again) < againAfter*v.o.Interval {
@@ -124,13 +124,13 @@ func (v *Verifier) addDiffering() {
 	known, _ := v.o.Ledger.Rows()
 	for _, d := range known {
 		spec, replicated := v.replicated.specs[d.Table]
-		if len(d.Columns) > 0 && leftOut(spec, replicated) == "" { // else only the whole table shows it
+		if len(d.Columns) > 0 && leftOut(spec, replicated) == "" { // else only a full comparison can check it
 			v.writes.Add(bykey.RowSet{Table: d.Table, KeyColumns: d.Columns, Keys: []keyset.Key{d.Key}})
 		}
 	}
 }
 
-// open begins to read the log where the last process has stopped.
+// open starts to read the WAL where the last process stopped.
 func (v *Verifier) open(ctx context.Context, obs topology.Observation) error {
 	n, _ := obs.Node(v.o.Node)
 	i := slices.IndexFunc(n.Slots, func(s topology.Slot) bool { return s.Name == v.o.Slot })
@@ -172,8 +172,8 @@ func (v *Verifier) open(ctx context.Context, obs topology.Observation) error {
 	return nil
 }
 
-// place is where the log has to be read on; 0 if nothing was compared yet, or if the node continues from
-// another state: then why says so.
+// place returns the LSN at which reading resumes. It is 0 if nothing has been compared yet, or if the node's WAL does not
+// continue from there, as after a restore or promotion; in that case why is set.
 func (v *Verifier) place(id topology.Identity, end topology.LSN) (from topology.LSN, why string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -184,9 +184,9 @@ func (v *Verifier) place(id topology.Identity, end topology.LSN) (from topology.
 	return s.Place, ""
 }
 
-// close stops reading the log. Rows that were read and not compared are read again.
+// close stops reading the WAL. Rows that were read but not compared will be read again.
 func (v *Verifier) close(ctx context.Context) {
-	v.hangUp()
+	v.closeSessions()
 	if v.writes == nil {
 		return
 	}
@@ -197,22 +197,23 @@ func (v *Verifier) close(ctx context.Context) {
 	v.writes, v.stale = nil, false
 }
 
-// hangUp closes the sessions that were kept.
-func (v *Verifier) hangUp() {
+// closeSessions closes the sessions that were kept from the last round.
+func (v *Verifier) closeSessions() {
 	if v.kept != nil {
 		v.kept.close()
 		v.kept = nil
 	}
 }
 
-// passed notes that everything was compared that the node had written up to the cut. The writes of an exposed one are read again
-// after a restart, or nothing would show that the changes which follow them in the log are older.
+// passed records that everything the node wrote up to the cut has been compared. If the cut is exposed, the saved position
+// stays before it, so that its writes are read again after a restart. Otherwise nothing would show that changes which follow
+// them in the WAL are older.
 func (v *Verifier) passed(obs topology.Observation) {
 	v.contests.age()
 	n, _ := obs.Node(v.o.Node)
 	differing, _ := v.o.Ledger.Rows()
 	place, owed := v.cut.end, v.contests.owed()
-	if v.cut.exposed && !v.stale { // a new publication cannot decode what is older than itself
+	if v.cut.exposed && !v.stale { // a new publication cannot decode WAL that is older than itself
 		place = v.compared
 	}
 	v.compared = v.cut.end
@@ -233,7 +234,8 @@ func (v *Verifier) save(change func(*Saved)) {
 	v.o.Save(saved)
 }
 
-// refresh reads what is replicated. Tables that are new, or were left out, have rows that nobody has compared.
+// refresh reads the list of replicated tables. It requests a full comparison of tables that are new or were excluded until
+// now, because their rows have never been compared.
 func (v *Verifier) refresh(ctx context.Context, obs topology.Observation) error {
 	publications, err := v.o.Mesh.Engine.Sending(ctx, v.o.Node)
 	if err != nil {
@@ -245,13 +247,13 @@ func (v *Verifier) refresh(ctx context.Context, obs topology.Observation) error 
 	}
 	v.replicated = now
 	if v.stale = v.writes != nil && !slices.Equal(publications, v.publications); v.stale {
-		return nil // a new table is compared whole once its writes are read, or those in between would be missed
+		return nil // compare a new table in full only once its writes are followed, or some would be missed
 	}
 	v.publications = publications
 	replicates := func(t topology.TableName) bool { _, yes := now.specs[t]; return yes }
 	v.o.Ledger.keep(replicates)
 	var before []string
-	names := []string{} // that there were none is known as well
+	names := []string{} // not nil: an empty list is a known result too
 	for t, spec := range now.specs {
 		if leftOut(spec, true) == "" {
 			names = append(names, t.String())

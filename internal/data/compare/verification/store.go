@@ -15,16 +15,16 @@ import (
 	"healer/topology"
 )
 
-// store is how logs and rows of the nodes are read. Everything else in this package only decides.
+// store is the package's access to the nodes' WAL and rows. The rest of the package only makes decisions.
 type store interface {
-	// follow reads what a node writes, from a position of its log on, or from begins if that is gone. seen gets the
-	// changes of all nodes.
+	// follow reads a node's writes from the LSN from or, if that WAL is gone, from begins. seen is called with the changes
+	// from all origins.
 	follow(ctx context.Context, n topology.NodeState, from topology.LSN, opts wal.StreamOptions, seen func(bykey.Logged)) (_ writes, begins topology.LSN, err error)
 	// join opens a session to each of the nodes. guard, unless it is nil, is called before rows are written.
 	join(ctx context.Context, g *mesh.Group, guard func(context.Context) error) (sessions, error)
-	// rejoin is join with the sessions of an earlier round, if the servers are the same. It closes them otherwise.
+	// rejoin is like join, but reuses the sessions of an earlier round if the servers are the same. Otherwise it closes them.
 	rejoin(ctx context.Context, g *mesh.Group, kept sessions) (sessions, error)
-	// whole compares a whole table. It gives up if somebody waits for a lock on the table.
+	// whole compares a whole table. It gives up if another session waits for a lock on the table.
 	whole(ctx context.Context, g *mesh.Group, table rowsync.Spec, opts rowsync.Options) (rowsync.Report, error)
 }
 
@@ -47,7 +47,7 @@ type writes interface {
 type sessions interface {
 	// compare compares the rows of each set on the nodes that its table's specification names.
 	compare(ctx context.Context, specs specs, sets []bykey.RowSet, barrier mesh.Barrier, repair bool) ([][]bykey.Divergence, error)
-	// restore puts back writes that no node has any more.
+	// restore restores writes that no node has any more.
 	restore(ctx context.Context, table rowsync.Spec, rows bykey.Overwritten) ([]bykey.Divergence, error)
 	// opened is the group with these sessions.
 	opened() *mesh.Group
@@ -58,7 +58,7 @@ type sessions interface {
 // servers is the store of real nodes.
 type servers struct {
 	of map[string]Server
-	// repair is that of one round, or of one whole table.
+	// repair is the Repair for one round, or for one whole table.
 	repair *repairs.Repair
 }
 
@@ -92,7 +92,7 @@ func (s servers) rejoin(ctx context.Context, g *mesh.Group, kept sessions) (sess
 	return s.join(ctx, g, nil)
 }
 
-// held are the sessions of real nodes.
+// held implements sessions for real nodes.
 type held struct {
 	group   *mesh.Group
 	release func()
@@ -148,22 +148,22 @@ func (s servers) whole(ctx context.Context, g *mesh.Group, table rowsync.Spec, o
 	return res.Report, nil
 }
 
-// errWaited is why a comparison of a whole table is broken off.
+// errWaited is the reason for cancelling the comparison of a whole table.
 var errWaited = errors.New("somebody waits for a lock on the table, which the comparison holds: it is compared later")
 
-// waitersEvery is how often it is checked whether somebody waits.
+// waitersEvery is how often pg_locks is checked for sessions that wait for the table.
 const waitersEvery = time.Second
 
-// watchWaiters calls giveUp if a session waits for a lock on the table, because a comparison holds a weak one
-// all the time: a TRUNCATE would hold up everything behind it. The returned function waits for the end of
-// the watch, which is that of ctx.
+// watchWaiters calls giveUp if a session waits for a lock on the table. A comparison holds an ACCESS SHARE lock throughout, so
+// a waiting TRUNCATE would block everything queued behind it. The watch ends with ctx, and the returned function waits for
+// that.
 func (s servers) watchWaiters(ctx context.Context, table topology.TableName, nodes []topology.NodeState, giveUp context.CancelCauseFunc) (wait func()) {
 	var watching sync.WaitGroup
 	for _, n := range nodes {
 		watching.Go(func() {
 			conn, err := s.of[n.Name].Session(ctx)
 			if err != nil {
-				return // the comparison will find out
+				return // the comparison will report the error
 			}
 			defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 			for postgres.Pause(ctx, waitersEvery) == nil {

@@ -7,17 +7,17 @@ import (
 	"healer/topology"
 )
 
-// catalogLook is where the node's log ended when its catalogs were last read, and when they may be read again.
+// catalogLook records where the node's WAL ended when its catalogs were last read, and when they may be read again.
 type catalogLook struct {
 	end  topology.LSN
 	next time.Time
 }
 
-// catalogPause is how many times as long as a look took lies before the next one.
+// After reading the catalogs, wait catalogPause times as long as the reading took.
 const catalogPause = 50
 
-// oweUnlogged has tables compared whole whose rows have changed in a way that only the catalogs show. A node that has
-// written nothing is not asked.
+// oweUnlogged requests a full comparison of tables whose rows have changed in a way that only the catalogs show. It does not
+// query a node that has written nothing.
 func (v *Verifier) oweUnlogged(ctx context.Context) error {
 	began := time.Now()
 	if v.looked.end == v.cut.end || began.Before(v.looked.next) {
@@ -30,7 +30,7 @@ func (v *Verifier) oweUnlogged(ctx context.Context) error {
 	v.looked = catalogLook{end: v.cut.end, next: began.Add(min(readFor, catalogPause*time.Since(began)))}
 	v.mu.Lock()
 	before := v.saved.Storages
-	v.saved.Storages = now // saved at the end of the round, after what is owed
+	v.saved.Storages = now // saved at the end of the round, after the requests below
 	v.mu.Unlock()
 	for table := range v.replicated.specs {
 		was, known := before[table.String()]

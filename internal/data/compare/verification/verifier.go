@@ -18,47 +18,48 @@ import (
 type Options struct {
 	// Node is the node whose writes are compared.
 	Node string
-	// Slot is a recovery slot of the node that is not moved beyond Place: a process begins there.
+	// Slot is a recovery slot on the node that is not advanced beyond Verifier.Place, so that a new process can resume there.
 	Slot string
 	Mesh Mesh
 	// Interval is the pause between two rounds: 10 seconds by default.
 	Interval time.Duration
 	// Repair makes rows equal that differ: the last update wins.
 	Repair bool
-	// Restore also puts back the last write of a row if no node has it any more.
+	// Restore also restores the last write of a row if no node has it any more.
 	Restore bool
 	// RowsPerSecond limits how many rows are compared; 0 sets no limit.
 	RowsPerSecond int
 	// Saved is what an earlier process has saved, and Save saves it for the next one.
 	Saved Saved
 	Save  func(Saved)
-	// Ledger gets the rows that differ. They are compared again now and then.
+	// Ledger receives the rows that differ. They are compared again periodically.
 	Ledger *Ledger
-	// Owe has a whole table compared, because it is not known which of its rows were written.
+	// Owe requests a full comparison of a table whose written rows are unknown.
 	Owe func(table topology.TableName, why string)
-	// Compared, if set, gets the rows of each batch after their comparison, behind its barrier, with a session on each
-	// node. An error is logged: the rows do not come again.
+	// Compared, if set, is called with the rows of each batch after their barrier and comparison, and with a session on each
+	// node. An error is only logged, and the rows are not passed again.
 	Compared func(ctx context.Context, on *mesh.Group, rows []bykey.RowSet) error
-	// Conflicts, if set, gets after each round how often older writes of other nodes have overwritten this one's.
+	// Conflicts, if set, is called after each round with the number of this node's writes that older writes from other nodes
+	// have overwritten, by table.
 	Conflicts func(map[topology.TableName]int64)
 	Log       *slog.Logger
 }
 
-// Saved is what outlives the process.
+// Saved is the state that survives a restart.
 type Saved struct {
-	// SystemID and Timeline are those of the log that Place is in.
+	// SystemID and Timeline identify the WAL that Place refers to.
 	SystemID uint64 `json:"system_id,string"`
 	Timeline uint32 `json:"timeline"`
-	// Place is the position from which the node's log has to be read again, Until the time up to which everything was compared.
+	// Place is the LSN from which the node's WAL has to be read again. Until is the time up to which everything was compared.
 	Place topology.LSN `json:"place"`
 	Until time.Time    `json:"until"`
 	// Differing are the rows that differ.
 	Differing []Difference `json:"differing,omitempty"`
-	// Owed are the contested rows that are still to be settled, such as during a pause.
+	// Owed are the contested rows that are still unresolved, for example during a pause.
 	Owed []OwedRow `json:"owed,omitempty"`
-	// Tables are those that were not left out: what another one has was written before anybody looked.
+	// Tables lists the tables that are being compared. Any other table may contain rows that were never compared.
 	Tables []string `json:"tables"`
-	// Storages are how the node's tables were stored at the last look.
+	// Storages records how the node's tables were stored when the catalogs were last read.
 	Storages map[string]engine.Storage `json:"storages,omitempty"`
 }
 
@@ -72,7 +73,7 @@ type State struct {
 	// Pending is how many rows are still to be compared, Compared how many were.
 	Pending  int
 	Compared int64
-	// Left has, for each written table whose rows are not compared, why.
+	// Left holds, for each written table whose rows are not compared, the reason.
 	Left map[topology.TableName]string
 }
 
@@ -80,47 +81,47 @@ const (
 	defaultInterval = 10 * time.Second
 	// lateAfter is how much longer than a round a write may wait before the comparison counts as behind.
 	lateAfter = time.Minute
-	// leastBatch and mostBatch bound how many rows are compared together: as many as the rate allows in a round.
+	// leastBatch and mostBatch bound the size of a batch, which is otherwise what the rate limit allows in one round.
 	leastBatch, mostBatch = 1000, 10_000
 	// mostPending limits the rows in memory.
 	mostPending = 500_000
-	// againAfter is after how many rounds rows that differ are compared again, and readFor how long
-	// the list of replicated tables is reused: at least readPause times as long as it took to read, which
-	// is seconds with ten thousand tables.
+	// Rows that differ are compared again after againAfter rounds. The list of replicated tables is reused for readFor, or for
+	// readPause times as long as it took to read if that is longer. With ten thousand tables, reading it takes seconds.
 	againAfter, readFor, readPause = 6, time.Minute, 50
 	// rounds is how often a row that is being written is read before it is left for the next round.
 	rounds = 4
-	// waitLimit bounds each wait for the log and for the other nodes, lockLimit that for a lock.
+	// waitLimit bounds each wait for the WAL or for the other nodes, and lockLimit each wait for a lock.
 	waitLimit, lockLimit = time.Minute, 2 * time.Second
-	// firstRetry is the first pause of an agent that has never compared, and by how much each further one is longer.
+	// firstRetry is the first pause of an agent that has not completed a round yet. Each further pause is that much longer.
 	firstRetry = 250 * time.Millisecond
-	// longWait is from when on such a wait shows as an obstacle.
+	// longWait is the duration after which such a wait is shown as an obstacle.
 	longWait = 20 * time.Second
 )
 
 // Verifier compares the writes of one node.
 type Verifier struct {
 	o Options
-	// writes is nil while the log is not read, publications are those that it is read with.
+	// writes is nil while the WAL is not being read. publications are those with which it is decoded.
 	writes       writes
 	publications []string
 	contests     *contests
-	// kept are the sessions of the last round, as long as each has rows to compare: a new one has to fill its caches.
+	// kept holds the sessions of the last round. They are reused while every round has rows to compare, because a new session
+	// has to fill its caches.
 	kept sessions
-	// stale is set when the log has to be read with other publications.
+	// stale is set when the WAL has to be decoded with different publications.
 	stale bool
-	// undecodable is set when the log could not be decoded because a publication did not exist when it was written.
+	// undecodable is set when the WAL could not be decoded because it is older than one of the publications.
 	undecodable bool
-	// cut is how far what is being compared reaches.
+	// cut is the position up to which writes are currently being compared.
 	cut cut
-	// compared is the end of the last cut that has passed.
+	// compared is the end of the last cut that was completely compared.
 	compared topology.LSN
-	// unfinished is set while the rows up to there take more than a round.
+	// unfinished is set while the rows up to cut take more than one round.
 	unfinished bool
 	replicated replicated
 	looked     catalogLook
-	// doubted are tables whose last comparison has failed, perhaps because of another. Each is compared by itself, and
-	// not before that time.
+	// doubted holds the tables whose last comparison failed, perhaps because of another table in the batch. Each is compared
+	// on its own, and not before the given time.
 	doubted map[topology.TableName]time.Time
 	// again is when the rows that differ were last compared again.
 	again time.Time
@@ -131,12 +132,12 @@ type Verifier struct {
 	state State
 }
 
-// cut is a position of the node's log, with the time at which it was reached.
+// cut is a position in the node's WAL, with the time at which it was reached.
 type cut struct {
 	end topology.LSN
 	at  time.Time
-	// exposed is set if the node has written rows, and the log was not read since their barrier: it may yet show that older
-	// writes have replaced them.
+	// exposed is set if the node has written rows up to the cut, and the WAL has not been read since their barrier. It may
+	// still show that older writes have replaced them.
 	exposed bool
 }
 
@@ -163,7 +164,7 @@ func (v *Verifier) Run(ctx context.Context) {
 		more, err := v.round(ctx)
 		if err != nil && ctx.Err() == nil {
 			obstacle = err.Error()
-			v.hangUp()
+			v.closeSessions()
 			v.repairPart(ctx)
 		}
 		v.note(obstacle)
@@ -187,7 +188,7 @@ func (v *Verifier) Run(ctx context.Context) {
 	}
 }
 
-// Retry has the rows that differ repaired in the next round.
+// Retry makes the next round repair the rows that are known to differ.
 func (v *Verifier) Retry() { v.retry.Store(v.o.Repair) }
 
 // State returns what has been compared so far.
@@ -197,7 +198,7 @@ func (v *Verifier) State() State {
 	return v.state
 }
 
-// Behind is why the comparison is over a minute behind; empty if it is not.
+// Behind returns why the comparison is more than a minute behind, or "" if it is not.
 func (v *Verifier) Behind() string {
 	switch s := v.State(); {
 	case s.Until.IsZero() || time.Since(s.Until) <= v.o.Interval+lateAfter:
@@ -210,8 +211,7 @@ func (v *Verifier) Behind() string {
 	return "it has not caught up with the written rows yet"
 }
 
-// Place is the position of the node's log from which on it has still to be read; 0 if that is not
-// known yet.
+// Place returns the LSN from which the node's WAL is still needed; 0 if that is not known yet.
 func (v *Verifier) Place() topology.LSN {
 	v.mu.Lock()
 	defer v.mu.Unlock()

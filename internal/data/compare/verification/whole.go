@@ -23,17 +23,17 @@ import (
 type WholeOptions struct {
 	Cluster string
 	Mesh    Mesh
-	// Mine reports whether this agent is the one that compares all tables now and then.
+	// Mine reports whether this agent is the one that runs the scheduled comparison of all tables.
 	Mine func() bool
-	// Every is how often each table is compared; 0 means only those that are owed. Open reports whether
-	// a comparison may begin now.
+	// Every is how often each table is compared; 0 means only on request (see Owe). Open reports whether a scheduled
+	// comparison may start now.
 	Every time.Duration
 	Open  func(now time.Time) bool
 	// Look is how often it is checked whether a table is due: a minute by default.
 	Look time.Duration
 	// Repair makes rows equal that differ: the last update wins.
 	Repair bool
-	// Rechecked is true if a Verifier compares the rows again that differ.
+	// Rechecked is true if a Verifier rechecks the rows that differ, so that Whole need not.
 	Rechecked bool
 	// Saved is what an earlier process has saved, and Save saves it for the next one.
 	Saved Tables
@@ -43,11 +43,11 @@ type WholeOptions struct {
 	Log    *slog.Logger
 }
 
-// Tables is what outlives the process.
+// Tables is the state of a Whole that survives a restart.
 type Tables struct {
 	// Compared is when each table was compared whole, by its name.
 	Compared map[string]time.Time `json:"compared"`
-	// Owed are the tables that have to be, because it is not known which of their rows were written.
+	// Owed lists the tables that need a full comparison because their written rows are unknown.
 	Owed []Owed `json:"owed,omitempty"`
 }
 
@@ -55,38 +55,38 @@ type Tables struct {
 type Owed struct {
 	Table topology.TableName `json:"table"`
 	Why   string             `json:"why"`
-	// At is when that was last found: a comparison that began before does not count.
+	// At is when the comparison was last requested. One that started earlier does not count.
 	At time.Time `json:"at"`
 }
 
 const (
 	defaultLook = time.Minute
-	// againAfterWhole is how soon a table is read whole once more.
+	// againAfterWhole is the usual minimum time between two full comparisons of a table.
 	againAfterWhole = 15 * time.Minute
-	// wholePause is how many times as long as the last reading of a table lies before one that its writes have called for, and
-	// looksInArrears how many times as often it is checked meanwhile whether that is due.
-	wholePause, looksInArrears = 10, 6
-	// gentle is the pause after each statement that reads a table: nobody waits for the result.
+	// If a table needs a full comparison because so many rows were written, wait wholePause times as long as the last one
+	// took. While a table waits for that, check checksWhileWaiting times as often whether it is due.
+	wholePause, checksWhileWaiting = 10, 6
+	// gentle is the pause after each statement that reads a table. It keeps the load low, and nobody is waiting for the result.
 	gentle = 50 * time.Millisecond
 )
 
-// Whole compares whole tables, one after another: those that are owed, and all now and then. An agent
-// that is restarted goes on with the next table.
+// Whole compares whole tables, one at a time: those for which a comparison was requested, and all of them on a schedule. A
+// restarted agent continues with the next table.
 type Whole struct {
 	o WholeOptions
 	// tried is when each table was last tried; only Run uses it.
 	tried map[topology.TableName]attempt
 	retry chan struct{}
-	// bulk has the tables that are owed only because much was written, which does not wait for the next look.
-	bulk *arrears
+	// bulk holds the tables that are owed only because many rows were written. Adding one starts a pass at once.
+	bulk *waitTimes
 
-	// saving keeps an older state from replacing a newer one.
+	// saving serialises calls of Save, so that an older state cannot replace a newer one.
 	saving sync.Mutex
 	mu     sync.Mutex
 	state  Tables
-	// missing is true while a table was never compared.
+	// missing is true while some table has never been compared.
 	missing bool
-	// failed has the tables whose last attempt has failed; with the error, if the one before has too.
+	// failed holds the tables whose last attempt failed. The value is the error if the attempt before that failed too.
 	failed map[topology.TableName]string
 }
 
@@ -102,7 +102,7 @@ func NewWhole(o WholeOptions) *Whole {
 		o.Look = defaultLook
 	}
 	w := &Whole{o: o, state: o.Saved, tried: map[topology.TableName]attempt{}, retry: make(chan struct{}, 1), missing: true}
-	w.failed, w.bulk = map[topology.TableName]string{}, newArrears()
+	w.failed, w.bulk = map[topology.TableName]string{}, newWaitTimes()
 	for _, o := range o.Saved.Owed {
 		if o.Why == bykey.TooMany {
 			w.bulk.add(o)
@@ -133,13 +133,13 @@ func (w *Whole) Run(ctx context.Context) {
 func (w *Whole) await(ctx context.Context) bool {
 	look := w.o.Look
 	if table, _ := w.bulk.oldest(); table.Name != "" {
-		look /= looksInArrears
+		look /= checksWhileWaiting
 	}
 	select {
 	case <-ctx.Done():
 	case <-time.After(look):
 	case <-w.bulk.added:
-		_ = postgres.Pause(ctx, gentle) // the other tables of a round follow at once
+		_ = postgres.Pause(ctx, gentle) // let the other tables of the same round arrive
 	case <-w.retry:
 		if w.o.Repair {
 			clear(w.tried)
@@ -148,7 +148,7 @@ func (w *Whole) await(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-// Retry has the tables that differ repaired now.
+// Retry starts a pass that repairs the tables with differing rows now.
 func (w *Whole) Retry() {
 	select {
 	case w.retry <- struct{}{}:
@@ -156,7 +156,7 @@ func (w *Whole) Retry() {
 	}
 }
 
-// Owe has a table compared as soon as that is possible.
+// Owe requests a full comparison of a table as soon as possible.
 func (w *Whole) Owe(table topology.TableName, why string) {
 	w.change(func(t *Tables) {
 		i := slices.IndexFunc(t.Owed, func(o Owed) bool { return o.Table == table })
@@ -171,7 +171,8 @@ func (w *Whole) Owe(table topology.TableName, why string) {
 	})
 }
 
-// Behind is why written rows have waited for over a minute since all nodes had them; empty if none have.
+// Behind returns why written rows have waited more than a minute for their comparison, not counting replication lag; "" if
+// none have.
 func (w *Whole) Behind() string {
 	if table, waited := w.bulk.oldest(); waited > lateAfter {
 		return "table " + table.String() + " is compared whole, because " + bykey.TooMany
@@ -191,14 +192,14 @@ func (w *Whole) change(how func(*Tables)) {
 	w.o.Save(now)
 }
 
-// Owed are the tables that have still to be compared.
+// Owed returns the tables whose requested comparison is still outstanding.
 func (w *Whole) Owed() []Owed {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.state.Owed
 }
 
-// Oldest is when the table was compared whose comparison is the longest ago; zero if one never was.
+// Oldest returns the time of the least recent comparison of any table; zero if some table has never been compared.
 func (w *Whole) Oldest() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -208,7 +209,7 @@ func (w *Whole) Oldest() time.Time {
 	return slices.MinFunc(slices.Collect(maps.Values(w.state.Compared)), time.Time.Compare)
 }
 
-// Failing is why a table could not be compared twice in a row; empty if there is none.
+// Failing returns the error of a table whose comparison has failed twice in a row, or "".
 func (w *Whole) Failing() (why string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -218,7 +219,7 @@ func (w *Whole) Failing() (why string) {
 	return why
 }
 
-// noteAttempt does not hold against a table what is wrong with the mesh.
+// noteAttempt records the result of comparing a table. A failure does not count against the table if the mesh has a problem.
 func (w *Whole) noteAttempt(name topology.TableName, err error) {
 	_, obstacle := w.o.Mesh.Last()
 	w.mu.Lock()
@@ -256,8 +257,8 @@ func (w *Whole) pass(ctx context.Context) (err error) {
 	return err
 }
 
-// due are the tables to compare: first those that are owed or have rows that differ and that nobody else
-// compares again, then those whose comparison is the longest ago.
+// due returns the tables to compare. First come those that keep failing, were requested, or have differing rows that no
+// Verifier rechecks. Then come the scheduled ones, least recently compared first.
 func (w *Whole) due(r replicated, scheduled bool, differing []Difference, now time.Time) (out []topology.TableName) {
 	gone := func(name topology.TableName) bool { _, yes := r.specs[name]; return !yes }
 	w.change(func(t *Tables) {
@@ -279,7 +280,7 @@ func (w *Whole) due(r replicated, scheduled bool, differing []Difference, now ti
 	}
 	maps.DeleteFunc(w.failed, func(name topology.TableName, _ string) bool { return gone(name) })
 	for name, why := range w.failed {
-		if why != "" && (w.o.Every == 0 || w.o.Open(now)) { // also if it is another agent's turn by now
+		if why != "" && (w.o.Every == 0 || w.o.Open(now)) { // even if it is another agent's turn by now
 			add(name)
 		}
 	}
@@ -307,7 +308,7 @@ func (w *Whole) due(r replicated, scheduled bool, differing []Difference, now ti
 	return out
 }
 
-// pause is the least time between the beginnings of two comparisons of a table.
+// pause returns the minimum time between the starts of two comparisons of a table.
 func (w *Whole) pause(name topology.TableName) time.Duration {
 	usual := min(againAfterWhole, max(w.o.Every, 10*w.o.Look))
 	switch took := w.tried[name].took; {
@@ -320,7 +321,7 @@ func (w *Whole) pause(name topology.TableName) time.Duration {
 	}
 }
 
-// compare compares one table, and notes which of its rows differ. It renews the list of tables if that is stale.
+// compare compares one table, and records which of its rows differ. It refreshes the list of tables if that is stale.
 func (w *Whole) compare(ctx context.Context, r *replicated, name topology.TableName) error {
 	began, working := time.Now(), w.bulk.now()
 	w.tried[name] = attempt{at: began}
@@ -337,7 +338,7 @@ func (w *Whole) compare(ctx context.Context, r *replicated, name topology.TableN
 	}
 	spec, replicated := r.specs[name]
 	if !replicated {
-		return nil // not any more: the next pass forgets it
+		return nil // no longer replicated; the next pass forgets it
 	}
 	report, err := w.o.Mesh.store().whole(ctx, r.group, spec, rowsync.Options{
 		Cluster: w.o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Purposeful: true, Barrier: w.bulk.except(r.group.Barrier),
@@ -355,14 +356,14 @@ func (w *Whole) compare(ctx context.Context, r *replicated, name topology.TableN
 		}
 	}
 	w.o.Log.Info("a whole table was compared", "table", t.Table, "rows", report.Rows, "differing", t.Differing, "took", time.Since(began).Round(time.Millisecond))
-	more := w.settle(name, t, report.Differences, began)
+	more := w.recordResults(name, t, report.Differences, began)
 	if w.o.Repair && t.Differing > 0 {
 		switch left, err := w.repair(ctx, *r, name); {
 		case err == nil:
 			more = left
 		case !permit.Withheld(err):
 			return fmt.Errorf("table %s: %w", t.Table, err)
-		case more: // the ledger brings back only the rows that it has
+		case more: // the ledger retries only the rows that it holds
 			w.Owe(name, ManyDiffer)
 		default: // another agent may just have repaired them
 			w.o.Ledger.noteClean(name, false)
@@ -377,7 +378,7 @@ func (w *Whole) compare(ctx context.Context, r *replicated, name topology.TableN
 	return nil
 }
 
-// repair makes the rows of a table equal, and notes those that are not.
+// repair repairs the rows of a table, and records those that still differ.
 func (w *Whole) repair(ctx context.Context, r replicated, name topology.TableName) (more bool, err error) {
 	if err := w.o.Mesh.admit(ctx, r.specs[name]); err != nil {
 		return true, err
@@ -394,11 +395,11 @@ func (w *Whole) repair(ctx context.Context, r replicated, name topology.TableNam
 	left := slices.DeleteFunc(report.Differences, func(d rowsync.Difference) bool { return d.State == string(bykey.RowRepaired) })
 	t.Differing, t.Listed = t.Differing-t.Repaired, int64(len(left))
 	w.o.Log.Warn("rows of a table were made equal", "table", t.Table, "repaired", t.Repaired, "left", t.Differing, "problem", t.Problem)
-	return w.settle(name, t, left, began) || t.Problem != "", nil
+	return w.recordResults(name, t, left, began) || t.Problem != "", nil
 }
 
-// settle notes the result; more is true if rows differ that are not known one by one.
-func (w *Whole) settle(name topology.TableName, t rowsync.Table, found []rowsync.Difference, began time.Time) (more bool) {
+// recordResults records the result in the ledger. more is true if rows differ that the ledger does not track individually.
+func (w *Whole) recordResults(name topology.TableName, t rowsync.Table, found []rowsync.Difference, began time.Time) (more bool) {
 	differing := map[string]bool{}
 	more = t.Partial()
 	for _, d := range found {

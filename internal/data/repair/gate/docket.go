@@ -6,16 +6,17 @@ import (
 	"healer/topology"
 )
 
-// Docket keeps the duplicates whose decision is put off, so that replication can go on meanwhile. A Gate may be one.
+// Docket records the duplicates whose resolution is postponed so that replication can continue. A Gate may implement it.
 type Docket interface {
-	// Defers reports whether the cluster file asks for that. Merged are the tables whose duplicates are always one thing.
+	// Defers reports whether the configuration file asks for duplicates to be postponed. Merged returns the tables in which
+	// two duplicates always describe the same thing, and are combined.
 	Defers() bool
 	Merged() []topology.TableName
-	// Defer returns when the rows are marked on the node that leaves one of each two out. It is false, and marks none, if
-	// some cannot be.
+	// Defer marks the duplicates on the node that skips one row of each pair. If some cannot be marked, it marks none and
+	// returns false.
 	Defer(ctx context.Context, node string, all ...topology.Duplicate) (bool, error)
-	// Deferred returns the rows in which the nodes are meant to differ. Nobody else may repair these.
+	// Deferred returns the postponed duplicates. The nodes are meant to differ in these rows, and no other repair may touch them.
 	Deferred(ctx context.Context, nodes []string) ([]topology.Duplicate, error)
-	// ShowsDeferred reports whether a comparison lists them among its differences.
+	// ShowsDeferred reports whether a comparison lists postponed duplicates among its differences.
 	ShowsDeferred() bool
 }

@@ -1,6 +1,6 @@
-// Package gate is what stands between a decision about a row and the write: the permission to
-// repair, and a durable copy of the version that goes. Package repairs implements it, and so may
-// the caller of package rescue.
+// Package gate defines the two steps between the decision to repair a row and the write: getting permission, and saving a
+// durable copy of the version that is replaced. Package repairs implements Gate, and callers of package rescue may bring their
+// own.
 package gate
 
 import (
@@ -13,20 +13,20 @@ import (
 	"healer/topology"
 )
 
-// Gate is asked before rows are changed by Healer's own decision. If either function fails, the
-// rows stay as they are. It must be safe for concurrent use.
+// Gate is called before Healer changes rows by its own decision. If either method fails, the rows are left unchanged. It must
+// be safe for concurrent use.
 type Gate interface {
 	// Admit returns an error if the rows may not be repaired now.
 	Admit(ctx context.Context, what Intent) error
-	// Save returns when the versions are on disk. A version may be saved more than once, and then
-	// stay after all, because somebody else has changed the row first.
+	// Save returns once the versions are on disk. A version may be saved more than once, and may end up not being replaced,
+	// because another session changed the row first.
 	Save(ctx context.Context, versions []Saved) error
 }
 
-// ErrMissing is the answer to a write for which there is no gate.
+// ErrMissing is the error for a write that was attempted without a gate.
 var ErrMissing = errors.New("no gate admits this write")
 
-// Of returns g, or for nil a gate that refuses everything: forgetting the gate must not be a way around it.
+// Of returns g or, if g is nil, a gate that refuses everything. Forgetting to set the gate must not bypass it.
 func Of(g Gate) Gate {
 	if g == nil {
 		return fixed{ErrMissing}
@@ -34,8 +34,8 @@ func Of(g Gate) Gate {
 	return g
 }
 
-// Unchecked admits everything and saves nothing. It is for the callers of the packages rescue and compare that
-// bring no gate, and for tests and benchmarks.
+// Unchecked returns a gate that admits everything and saves nothing. It is for callers of the packages rescue and compare that
+// supply no gate, and for tests and benchmarks.
 func Unchecked() Gate { return fixed{} }
 
 // fixed always gives one answer.
@@ -44,20 +44,19 @@ type fixed struct{ answer error }
 func (f fixed) Admit(context.Context, Intent) error { return f.answer }
 func (f fixed) Save(context.Context, []Saved) error { return f.answer }
 
-// Intent is a repair of some rows of one table that is about to begin.
+// Intent describes a repair, of some rows of one table, that is about to begin.
 type Intent struct {
 	Table topology.TableName
-	// Nodes are those that it writes to.
+	// Nodes are the nodes that the repair writes to.
 	Nodes []string
-	// Rows is how many rows it writes. Replaces is how many of them it overwrites or deletes, without
-	// those that an earlier Intent has counted, and without versions that the replay of a gap has only
-	// just written.
+	// Rows is how many rows it writes. Replaces is how many of them it overwrites or deletes, not counting rows that an
+	// earlier Intent has counted, or versions that the replay of a gap has just written.
 	Rows, Replaces int
-	// Routine is how many of Replaces only put concurrent writes of two nodes in order.
+	// Routine is how many of Replaces only resolve an ordinary conflict between concurrent writes; see conflict.Situation.Routine.
 	Routine int
 }
 
-// Fate is what becomes of a saved version.
+// Fate says what happened to a saved version.
 type Fate string
 
 // The fates.
@@ -66,30 +65,29 @@ const (
 	Deleted     Fate = "deleted"
 	// Discarded is a change of a gap that lost a conflict, and was not applied.
 	Discarded Fate = "discarded"
-	// Added is no version, but the lack of one: the node got the row, or so many Copies, by the choice of a side.
+	// Added records that the node lacked the row, and got it (or that many Copies) when an operator chose one side of a fork.
 	Added Fate = "added"
 )
 
-// Saved is a version of a row that gives way. Its texts need not be valid UTF-8.
+// Saved is a version of a row that is overwritten, deleted or discarded. Its values need not be valid UTF-8.
 type Saved struct {
 	Table      topology.TableName
 	KeyColumns []string
 	Key        keyset.Key
-	// Copies is 0 in a table with a key. Otherwise Key is the whole row, and the node had it so often.
+	// Copies is 0 in a table with a key. Otherwise Key is the whole row, and Copies is how many of it the node had.
 	Copies int
-	// Node had the version, or was to get it.
+	// Node is the node that had the version, or would have received it.
 	Node   string
 	Fate   Fate
 	Reason string
-	// Author wrote the version, At is when; empty and zero if that is not known.
+	// Author and At are the origin and commit time of the version; empty and zero if they are unknown.
 	Author string
 	At     time.Time
-	// Columns name the Values, of which nil is NULL. A discarded UPDATE lacks the TOAST values that it
-	// left alone.
+	// Columns holds the names of Values, in which nil is NULL. A discarded UPDATE lacks its unchanged TOAST values.
 	Columns []string
 	Values  [][]byte
-	// Stands is the digest of the columns Compared in the version that took its place; empty if the
-	// row is gone. By it, and by changes after SavedAt, an undo knows whether the row was written since.
+	// Stands is the digest, over the columns in Compared, of the version that replaced this one; empty if the row was deleted.
+	// An undo uses it, and any changes after SavedAt, to find out whether the row has been written since.
 	SavedAt  time.Time
 	Stands   string
 	Compared []string

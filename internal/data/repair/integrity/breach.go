@@ -9,14 +9,14 @@ import (
 	"healer/topology"
 )
 
-// Breach is a constraint of a node with rows that violate it.
+// Breach describes a violated constraint on one node, with the rows that violate it.
 type Breach struct {
 	Table      topology.TableName `json:"table"`
 	Constraint string             `json:"constraint"`
 	Kind       Kind               `json:"kind"`
 	// Parent is the table that a foreign key references.
 	Parent topology.TableName `json:"parent,omitzero"`
-	// Columns name the Values of the rows, KeyColumns their keys.
+	// Columns holds the column names for Offender.Values, and KeyColumns those for Offender.Key.
 	Columns    []string   `json:"columns"`
 	KeyColumns []string   `json:"key_columns,omitempty"`
 	Rows       []Offender `json:"rows"`
@@ -24,7 +24,7 @@ type Breach struct {
 	More bool `json:"more,omitempty"`
 }
 
-// Breach names up to most of the rows, each once.
+// Breach returns a Breach of the constraint that lists at most most of the rows, each once.
 func (c *Constraint) Breach(rows []Offender, most int) Breach {
 	rows = slices.CompactFunc(slices.SortedFunc(slices.Values(rows), Offender.compare), func(a, b Offender) bool { return a.compare(b) == 0 })
 	return Breach{
@@ -33,7 +33,7 @@ func (c *Constraint) Breach(rows []Offender, most int) Breach {
 	}
 }
 
-// Of reports whether it is one of that constraint.
+// Of reports whether b is a breach of the constraint c.
 func (b Breach) Of(c *Constraint) bool { return b.Table == c.Table.Name && b.Constraint == c.Name }
 
 // Problem says what is wrong with the rows.
@@ -44,7 +44,8 @@ func (b Breach) Problem() string {
 	return fmt.Sprintf("rows of %s %s, against %s %s", b.Table, how[b.Kind], b.Kind, b.Constraint)
 }
 
-// Remedy leaves the choice to the operator: nothing shows which of two writes should not have happened.
+// Remedy says how to fix the rows. It leaves the choice to the operator, because nothing shows which of two writes was the
+// wrong one.
 func (b Breach) Remedy() string {
 	if b.Kind == ForeignKey {
 		return "on one node, insert the missing rows of " + b.Parent.String() + " again, or delete their children or give them another parent"
@@ -52,7 +53,7 @@ func (b Breach) Remedy() string {
 	return "on one node, change or delete the rows that are wrong"
 }
 
-// Name names one of the rows, as in (id)=(7) with (user_id)=(3).
+// Name describes one of the rows, as in "(id)=(7) with (user_id)=(3)".
 func (b Breach) Name(o Offender) string {
 	pair := func(names []string, values string) string {
 		if len(values) > shownBytes {

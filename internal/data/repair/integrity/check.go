@@ -15,7 +15,7 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// Check looks at some writes for violations of one foreign key.
+// Check tests a set of writes for violations of one foreign key.
 type Check struct {
 	// query selects the ordinal of each write that violates the key.
 	query db.Statement
@@ -24,12 +24,12 @@ type Check struct {
 	// parent is set if the writes are to the key's parent.
 	parent bool
 	writes []Write
-	// at has the position of each among all writes that the caller gave.
+	// at holds the position of each of these writes in the caller's list.
 	at []int
 }
 
-// Checks returns what has to be run after the writes, in their transaction. There is none for writes that leave the
-// columns of all foreign keys as they are.
+// Checks returns the checks that must run after the writes, in the same transaction. Writes that change no foreign key column
+// need none.
 func (g *Guard) Checks(writes []Write) (out []Check) {
 	for _, f := range g.Incoming {
 		if c := g.check(f, true, writes, func(w Write) bool { return w.Old != nil && g.takesParent(f, w) }); len(c.at) > 0 {
@@ -53,7 +53,7 @@ func (g *Guard) parentChecks(writes []Write, lock string) (out []Check) {
 		case !g.keyless:
 			c.query = g.byKey(c.writes)
 		case slices.ContainsFunc(f.ChildColumns, func(name string) bool { return !slices.Contains(stored, name) }):
-			continue // without a key, a value that the server computes cannot be looked up
+			continue // without a key, a generated value cannot be looked up
 		default:
 			c.query = g.byValue(stored, c.writes, func(w Write) Row { return w.New })
 		}
@@ -76,8 +76,8 @@ func (g *Guard) check(f schema.ForeignKey, parent bool, writes []Write, concerns
 	return c
 }
 
-// orphaned renders the condition that the row child violates a key. Under MATCH FULL a row of which only some
-// columns are NULL does, because it matches no parent.
+// orphaned returns the SQL condition that the row with the alias child violates the foreign key. Under MATCH FULL that
+// includes a row in which only some of the columns are NULL, because it matches no parent.
 func orphaned(f schema.ForeignKey, child, lock string) string {
 	columns := make([]string, len(f.ChildColumns))
 	for i, name := range f.ChildColumns {
@@ -96,11 +96,11 @@ func orphaned(f schema.ForeignKey, child, lock string) string {
 		schema.QuoteIdent(f.ParentColumns[last]) + " AS period" + parents + ") AS p) IS NOT TRUE"
 }
 
-// ordinal numbers the writes of a check from 1. A partition constraint names columns without their table, so this
-// must be no column's name.
+// ordinal is the alias of the column that numbers the writes of a check from 1. It must differ from every column name, because
+// a partition constraint refers to columns without qualifying them.
 const ordinal = `"healer row"`
 
-// byKey selects from the rows t that have the keys of the writes now.
+// byKey returns a query over the current rows, with the alias t, that have the keys of the writes.
 func (g *Guard) byKey(writes []Write) db.Statement {
 	keys := make([]keyset.Key, len(writes))
 	for i, w := range writes {
@@ -112,7 +112,7 @@ func (g *Guard) byKey(writes []Write) db.Statement {
 	}
 }
 
-// byValue selects from rows t that are made of some columns of the writes.
+// byValue returns a query over rows, with the alias t, that are built from some column values of the writes.
 func (g *Guard) byValue(columns []string, writes []Write, row func(Write) Row) db.Statement {
 	rows := make([][][]byte, len(writes))
 	for i, w := range writes {
@@ -134,16 +134,16 @@ func (g *Guard) byValue(columns []string, writes []Write, row func(Write) Row) d
 	}
 }
 
-// failureMark is in the error of a failed assertion, and so in the server's log.
+// failureMark is part of the error message of a failed assertion, and so appears in the server's log.
 const failureMark = "healer: this write would violate a foreign key, row "
 
-// Assertion is the check as a statement that fails, by an invalid cast, and so aborts the transaction. It can be
-// sent in a pipeline together with the writes and their COMMIT.
+// Assertion returns the check as a statement that fails, through an invalid cast, if the key is violated, and so aborts the
+// transaction. It can be sent in one pipeline with the writes and their COMMIT.
 func (c Check) Assertion() db.Statement {
 	return db.Statement{SQL: "SELECT ('" + failureMark + "' || " + ordinal + ")::boolean FROM (" + c.query.SQL + " OFFSET 0) AS q", Params: c.query.Params}
 }
 
-// Explain turns the failure of one of the checks' assertions into a Violation. Other errors pass.
+// Explain converts the error of a failed assertion into a Violation. It returns other errors unchanged.
 func (c Check) Explain(err error) error {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok {
@@ -157,16 +157,16 @@ func (c Check) Explain(err error) error {
 	return c.violation(n - 1)
 }
 
-// Violations has the violation of each write that has one, by the write's position.
+// Violations maps the position of a write to its violation.
 type Violations map[int]*Violation
 
-// Verify runs the Checks of the writes, which the session's open transaction has made.
+// Verify runs the Checks for writes that the session's open transaction has made.
 func (g *Guard) Verify(ctx context.Context, conn *pgconn.PgConn, writes []Write) (Violations, error) {
 	found := Violations{}
 	return found, run(ctx, conn, g.Checks(writes), func(at int, v *Violation) { found[at] = v })
 }
 
-// Orphans returns, for each of the keys, the foreign keys that its row violates as it is.
+// Orphans returns, for each key, the names of the foreign keys that its row currently violates.
 func (g *Guard) Orphans(ctx context.Context, conn *pgconn.PgConn, keys []keyset.Key) ([][]string, error) {
 	rows := make([]Write, len(keys))
 	for i, key := range keys {

@@ -12,17 +12,17 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// A decision that concerns several nodes, or that cannot be taken back, has to know beforehand whether a row can go.
-// That does not replace the Checks of the write.
+// Some decisions affect several nodes or cannot be rolled back, so they must know in advance whether a row can be deleted. The
+// functions in this file tell them. They do not replace the Checks that follow the write.
 
-// Children returns the writes, not yet made, that would take a parent from committed rows.
+// Children returns a violation for each planned write that would leave committed rows without their parent.
 func (g *Guard) Children(ctx context.Context, conn *pgconn.PgConn, writes []Write) (Violations, error) {
 	found := Violations{}
 	return found, run(ctx, conn, g.childChecks(writes), func(at int, v *Violation) { found[at] = v })
 }
 
-// AwaitChildren is Children, but first waits for the transactions that are adding a child. It does not wait for a row
-// that has one already. Its locks last as long as the session's transaction, if one is open.
+// AwaitChildren is like Children, but first waits for transactions that are adding a child. It does not wait for a row that
+// already has one. If the session has an open transaction, the locks last until that ends.
 func (g *Guard) AwaitChildren(ctx context.Context, conn *pgconn.PgConn, writes []Write) (Violations, error) {
 	found, open := Violations{}, make([]int, 0, len(writes))
 	for i, w := range writes {
@@ -52,8 +52,9 @@ func (g *Guard) AwaitChildren(ctx context.Context, conn *pgconn.PgConn, writes [
 	return found, nil
 }
 
-// lockAndLook reports each row that it has locked, with nil, and each that has a child. Outside a transaction it rolls
-// back: a commit would look like a transaction of the session's replication origin.
+// lockAndLook locks the rows and looks for their children. It calls found with nil for each row that it has locked, and with a
+// violation for each that has a child. If no transaction is open, it uses its own and rolls it back: a commit would look like
+// a transaction from the session's replication origin.
 func (g *Guard) lockAndLook(ctx context.Context, conn *pgconn.PgConn, writes []Write, lock string, found func(int, *Violation)) error {
 	checks, locking := g.childChecks(writes), g.byKey(writes)
 	locking.SQL = "SELECT k.i FROM " + schema.JoinKeys(g.table, g.key) + lock

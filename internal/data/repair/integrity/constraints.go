@@ -15,31 +15,31 @@ import (
 	"healer/topology"
 )
 
-// Constraint is one that apply workers do not check, because PostgreSQL does that with a trigger: a foreign key, or a
-// deferrable unique or exclusion constraint.
+// Constraint is a constraint that apply workers do not check, because PostgreSQL enforces it with a trigger: a foreign key, or
+// a deferrable unique or exclusion constraint.
 type Constraint struct {
 	// OID identifies it on its server.
 	OID  string
 	Name string
-	// Table is the one that it was declared for.
+	// Table is the table on which it was declared.
 	Table schema.Table
 	// Valid is false if it is NOT VALID: then older rows may violate it.
 	Valid bool
-	// Holders are the replicated tables that have rows of Table: itself, its partitions and its ancestors. Parents are
-	// the same for the table that a foreign key references.
+	// Holders are the replicated tables that hold rows of Table: the table itself, its partitions and its ancestors. Parents
+	// are the same for the table that a foreign key references.
 	Holders, Parents []*schema.Table
 
 	kind    Kind
 	foreign schema.ForeignKey
-	// columns name what it constrains, and values select that from a row t.
+	// columns names the constrained columns or expressions, and values holds the SQL that selects them from the row t.
 	columns, values []string
-	// broken is the condition that a row t violates it.
+	// broken is the SQL condition that the row t violates the constraint.
 	broken string
-	// whole is set if the role may read all of Table. Else it has only the columns of a foreign key.
+	// whole is set if the role may read all columns of Table. Otherwise it may read only those of the foreign key.
 	whole bool
 }
 
-// Kind is what PostgreSQL calls a constraint.
+// Kind is the type of a constraint, in PostgreSQL's words.
 type Kind string
 
 // The kinds of constraints that replication can break.
@@ -49,7 +49,7 @@ const (
 	Exclusion  Kind = "exclusion constraint"
 )
 
-// Unchecked is the condition that row k of pg_constraint is such a constraint, or its part for a partition.
+// Unchecked is the SQL condition that row k of pg_constraint is such a constraint, or a partition's copy of one.
 const Unchecked = `(k.contype = 'f' OR k.contype IN ('p', 'u', 'x') AND k.condeferrable)`
 
 const declared = ` WHERE ` + Unchecked + ` AND k.conparentid = 0 AND c.relpersistence = 'p'`
@@ -68,7 +68,8 @@ LATERAL (SELECT side.relid UNION SELECT relid::oid FROM pg_partition_ancestors(s
 LATERAL (SELECT relnamespace, relname FROM pg_class WHERE oid = family.relid OFFSET 0) m,
 LATERAL (SELECT nspname FROM pg_namespace WHERE oid = m.relnamespace OFFSET 0) n` + declared
 
-// elementsQuery selects each column or expression of the indexes of constraints, and the operator by which two rows clash.
+// elementsQuery selects each column or expression in the indexes of the constraints $1, with the operator by which two rows
+// conflict.
 const elementsQuery = `SELECT k.oid, pg_get_indexdef(i.indexrelid, e, false), ' COLLATE ' || nullif(i.indcollation[e - 1], 0)::regcollation,
 	(SELECT format('OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) FROM pg_operator WHERE oid = coalesce(k.conexclop[e], (
 		SELECT ao.amopopr FROM pg_opclass oc JOIN pg_amop ao ON ao.amopfamily = oc.opcfamily AND ao.amopstrategy = 3
@@ -77,15 +78,15 @@ const elementsQuery = `SELECT k.oid, pg_get_indexdef(i.indexrelid, e, false), ' 
 FROM pg_constraint k JOIN pg_index i ON i.indexrelid = k.conindid, generate_series(1, i.indnkeyatts) AS e
 WHERE k.oid = ANY ($1::oid[]) ORDER BY k.oid, e`
 
-// Reading is the statement that prepares a session for reading constraints, and the rows that break them.
+// Reading returns the statement that prepares a session for reading constraints and the rows that violate them.
 func Reading(conn *pgconn.PgConn) db.Statement {
 	return db.Configuring(conn, append(db.TextSettings(),
-		db.Set("row_security", "off"), // a hidden parent is not missing
+		db.Set("row_security", "off"), // a parent hidden by a policy must not count as missing
 		db.Set("jit", "off"), db.Set("max_parallel_workers_per_gather", "0"),
 		db.Set("lock_timeout", "2s"), db.Set("statement_timeout", "1min")))
 }
 
-// ReadConstraints returns the constraints that the changes of these tables can break. It sends Reading first, and takes one
+// ReadConstraints returns the constraints that changes to these tables can violate. It sends Reading first, and takes only one
 // round trip if there are none.
 func ReadConstraints(ctx context.Context, conn *pgconn.PgConn, replicated []topology.TableName) ([]*Constraint, error) {
 	got, err := db.AskAll(ctx, conn, Reading(conn), db.Statement{SQL: constraintsQuery}, db.Statement{SQL: familiesQuery})
@@ -108,7 +109,8 @@ func ReadConstraints(ctx context.Context, conn *pgconn.PgConn, replicated []topo
 	return slices.DeleteFunc(all, func(c *Constraint) bool { return c.broken == "" }), nil // NOT ENFORCED, or just dropped
 }
 
-// parseConstraints also returns their Holders and Parents, which have only their names so far.
+// parseConstraints returns the constraints, and all their Holders and Parents by name. Only the names of these tables are
+// filled in.
 func parseConstraints(constraints, families db.Rows, replicated []topology.TableName) ([]*Constraint, map[topology.TableName]*schema.Table) {
 	kinds := map[string]Kind{"f": ForeignKey, "p": Unique, "u": Unique, "x": Exclusion}
 	all, byOID := make([]*Constraint, len(constraints)), map[string]*Constraint{}
@@ -137,7 +139,7 @@ func parseConstraints(constraints, families db.Rows, replicated []topology.Table
 	return slices.DeleteFunc(all, func(c *Constraint) bool { return len(c.Holders)+len(c.Parents) == 0 }), tables
 }
 
-// readKeys fills in the tables, and the keys of those that the constraints were declared for.
+// readKeys reads the definitions of the tables, and the keys of the tables on which the constraints were declared.
 func readKeys(ctx context.Context, conn *pgconn.PgConn, all []*Constraint, tables map[topology.TableName]*schema.Table) error {
 	for _, c := range all {
 		if tables[c.Table.Name] == nil {
@@ -205,8 +207,8 @@ func defineIndexed(ctx context.Context, conn *pgconn.PgConn, all []*Constraint) 
 	return err
 }
 
-// defineClash takes the rows of elementsQuery. Expressions name columns without their table, so those of row t are
-// computed where the other row o is not in sight.
+// defineClash builds the violation condition from the rows of elementsQuery. Index expressions have unqualified column names,
+// so those for row t are computed in a subquery in which the other row, o, is not visible.
 func (c *Constraint) defineClash(elements db.Rows) {
 	var own, clashes []string
 	for i, r := range elements {
@@ -226,8 +228,8 @@ func (c *Constraint) defineClash(elements db.Rows) {
 // Foreign reports whether it is a foreign key.
 func (c *Constraint) Foreign() bool { return c.kind == ForeignKey }
 
-// ShownByKeys reports whether the keys of the written rows are enough to find all violations. They are not if a table
-// has no key or is not replicated, or if a foreign key references other columns: nothing says what those were.
+// ShownByKeys reports whether the keys of the written rows are enough to find all violations. They are not if a table has no
+// key or is not replicated, or if a foreign key references columns outside the key, whose old values are unknown.
 func (c *Constraint) ShownByKeys() bool {
 	if !c.Foreign() {
 		return !slices.ContainsFunc(c.Holders, func(t *schema.Table) bool { return len(t.Keys) == 0 })

@@ -15,17 +15,18 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// An application that takes max(id) + 1 gives one key to two things, as a sequence on each node would. No catalog shows that,
-// but the rows do: an upsert brings its number from elsewhere, and describes one thing twice.
+// An application that computes max(id) + 1 can give the same key to two different things, just as a sequence on each node
+// would. The catalogs do not show this, but the rows do. The case to tell it from is an upsert, which takes its key from
+// elsewhere and describes the same thing twice.
 
-// Namesakes are two rows with one key.
+// Namesakes are two rows with the same key.
 type Namesakes struct {
 	Key  keyset.Key
 	A, B Row
 }
 
-// CountedTwice says, for each of the pairs, why its rows look like two things that were given one number; nothing if they do
-// not. Neither may then get the other's children.
+// CountedTwice returns, for each pair, why its rows look like two different things that were given the same number; "" if they
+// do not. If they do, neither row may take over the other's children.
 func (g *Guard) CountedTwice(ctx context.Context, conn *pgconn.PgConn, pairs []Namesakes) ([]string, error) {
 	why, at := make([]string, len(pairs)), g.counter()
 	if at < 0 || len(pairs) == 0 {
@@ -49,7 +50,7 @@ func (g *Guard) CountedTwice(ctx context.Context, conn *pgconn.PgConn, pairs []N
 	return why, err
 }
 
-// counter returns the place in the key of the column that an application may count up; -1 if there is none.
+// counter returns the position in the key of the column that an application may be incrementing; -1 if there is none.
 func (g *Guard) counter() int {
 	for at, k := range slices.Backward(g.key) {
 		if c, _ := g.table.Column(k.Name); slices.Contains([]string{"int2", "int4", "int8", "numeric"}, c.BuiltinType) && g.ownsInKey(c.Name) {
@@ -71,8 +72,8 @@ func (g *Guard) differing(p Namesakes) (out []string) {
 	return out
 }
 
-// namingSQL selects the columns by which a unique index without the column $2 tells things apart. A default or a UUID may be
-// drawn anew for each INSERT.
+// namingSQL selects the columns that identify a thing: those of a unique index that does not include the column $2. Columns
+// with a default and UUIDs are left out, because each INSERT may generate a new value for them.
 const namingSQL = `SELECT a.attname FROM pg_catalog.pg_index i
 JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
 WHERE i.indrelid = $1::regclass AND i.indisunique AND NOT a.atthasdef AND a.attidentity = '' AND a.atttypid <> 'uuid'::regtype
@@ -86,7 +87,7 @@ func (g *Guard) namingColumns(ctx context.Context, conn *pgconn.PgConn, counter 
 	return out, err
 }
 
-// inSeries reports of each pair whether a row has the number before theirs, or theirs is the first within the rest of the key.
+// inSeries reports, for each pair, whether a row with the preceding number exists, or the pair's number is 1 in a composite key.
 func (g *Guard) inSeries(ctx context.Context, conn *pgconn.PgConn, at int, pairs []Namesakes) ([]bool, error) {
 	out := make([]bool, len(pairs))
 	var asked []int

@@ -1,13 +1,13 @@
-// Package integrity has the checks that every write passes which Healer decides on itself. Healer writes with
-// session_replication_role = replica, as an apply worker does, so PostgreSQL checks no foreign key; and it finds rows
-// by their index, which may be damaged.
+// Package integrity has the checks for every write that Healer makes by its own decision. They are needed because Healer
+// writes with session_replication_role = replica, like an apply worker, so PostgreSQL checks no foreign keys; and because it
+// finds rows through an index, which may be corrupt.
 //
-// A Guard checks the foreign keys of a table the way PostgreSQL's own triggers do: after the write, in its
-// transaction and in a new snapshot. A parent that is needed is locked FOR KEY SHARE. A parent that goes is locked by
-// the write itself, which therefore waits for every transaction that is adding a child. Nothing cascades.
+// A Guard checks the foreign keys of a table the way PostgreSQL's own triggers do: after the write, in the same transaction
+// and with a new snapshot. A referenced parent row is locked FOR KEY SHARE. A parent row that is deleted is locked by the
+// write itself, which therefore waits for every transaction that is adding a child. Nothing cascades.
 //
-// ConfirmMissing keeps a row that an index hides from being taken for a missing one.
+// ConfirmMissing prevents a row that a corrupt index hides from being treated as missing.
 //
-// Apply workers check no foreign key either, and no deferrable constraint. A Constraint finds the rows that they have
-// left in violation of one.
+// Apply workers do not check foreign keys or deferrable constraints either. A Constraint finds the rows that they have left in
+// violation.
 package integrity

@@ -24,7 +24,7 @@ type Guard struct {
 	numbered *bool
 }
 
-// Open reads the foreign keys of a table on a node, in a session with db.TextSettings. Rows are named by key.
+// Open reads the foreign keys of a table on a node. The session must have db.TextSettings. key is the columns that identify a row.
 func Open(ctx context.Context, conn *pgconn.PgConn, node string, table *schema.Table, key []schema.KeyColumn, keyless bool) (*Guard, error) {
 	keys, err := schema.ReadForeignKeys(ctx, conn, []topology.TableName{table.Name})
 	if err != nil {
@@ -45,7 +45,7 @@ func (g *Guard) Columns() (out []string) {
 	return slices.Compact(out)
 }
 
-// Row has texts by column; a nil text is NULL. A row that does not exist is nil.
+// Row maps column names to values as text, with nil for NULL. A nil Row is a row that does not exist.
 type Row map[string][]byte
 
 // RowOf pairs columns with their values.
@@ -60,8 +60,8 @@ func RowOf(columns []string, values [][]byte) Row {
 // Write is an INSERT, UPDATE or DELETE of one row.
 type Write struct {
 	Key keyset.Key
-	// Old has the Guard's Columns before the write, New the columns that are written. For a DELETE that is only
-	// looked at with Children, Key is enough.
+	// Old holds the values of Guard.Columns before the write, and New the values that are written. For a DELETE that is only
+	// passed to Children, Key is enough.
 	Old, New Row
 	// Orphan names the foreign keys that the row is allowed to violate.
 	Orphan []string
@@ -79,12 +79,12 @@ func (g *Guard) changes(w Write, columns []string) bool {
 	})
 }
 
-// needsParent reports whether a write makes its row reference something by an outgoing key.
+// needsParent reports whether a write sets or changes the row's reference through the outgoing foreign key f.
 func (g *Guard) needsParent(f schema.ForeignKey, w Write) bool {
 	return w.New != nil && (w.Old == nil || g.changes(w, f.ChildColumns)) && !slices.Contains(w.Orphan, f.Name)
 }
 
-// takesParent reports whether a write takes away what an incoming key references.
+// takesParent reports whether a write deletes or changes the values that the incoming foreign key f references.
 func (g *Guard) takesParent(f schema.ForeignKey, w Write) bool {
 	return w.New == nil || w.Old != nil && g.changes(w, f.ParentColumns)
 }

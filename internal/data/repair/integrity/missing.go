@@ -18,18 +18,19 @@ import (
 const IndexCorrupt = "index_corrupt"
 
 const (
-	// mostScanned is the size in bytes up to which a table is read without a reason to doubt its index. Replication
-	// may stand still meanwhile.
+	// mostScanned is the largest table, in bytes, that is scanned when there is no reason to doubt its index. Replication may
+	// be stopped during the scan.
 	mostScanned = 1 << 30
-	// scansBeforeAudit is how often a session reads a table for some keys. Then it looks up every row once, which
-	// costs about as much, and needs no further scan: so a large repair stays linear.
+	// scansBeforeAudit is how many times a session scans a table for specific keys. After that it looks up every row in the
+	// index once, which costs about the same and makes further scans unnecessary. This keeps the cost of a large repair
+	// linear.
 	scansBeforeAudit = 16
 )
 
 // indexState is what a session has found out about the index of a table's key.
 type indexState struct {
 	scans int
-	// damage is set once a hidden row was found, sound once every row was looked up.
+	// damage is set once a hidden row has been found. sound is set once every row has been found through the index.
 	damage *topology.Fault
 	sound  bool
 }
@@ -44,9 +45,9 @@ func stateOf(conn *pgconn.PgConn, t *schema.Table, key []schema.KeyColumn) *inde
 	return state
 }
 
-// ConfirmMissing reads a table without its index, after that has found no row for the keys. It returns a fault if the
-// index hides a row, as it does when a collation has changed: then none of the rows may count as missing. It is for
-// sessions with enable_seqscan off, outside a transaction.
+// ConfirmMissing scans a table without its index, after index lookups have found no rows for the keys. It returns a fault if
+// the index hides a row, as can happen when a collation has changed; none of the rows may then count as missing. The session
+// must have enable_seqscan off, and no open transaction.
 func ConfirmMissing(ctx context.Context, conn *pgconn.PgConn, node string, t *schema.Table, key []schema.KeyColumn, keys []keyset.Key) (damage *topology.Fault, err error) {
 	state := stateOf(conn, t, key)
 	if len(keys) == 0 {
@@ -77,8 +78,8 @@ func ConfirmMissing(ctx context.Context, conn *pgconn.PgConn, node string, t *sc
 	return state.damage, nil
 }
 
-// hiddenRow selects the key of a row that the heap has and a lookup does not find, in one snapshot: among the keys, or
-// among all rows if there are none. TABLESAMPLE is the one way to rule out every index.
+// hiddenRow selects, in one snapshot, the key of a row that is in the heap but that an index lookup does not find. It checks
+// the given keys, or all rows if keys is nil. TABLESAMPLE is the only way to rule out every index.
 func hiddenRow(t *schema.Table, key []schema.KeyColumn, keys []keyset.Key) db.Statement {
 	var arrays, names, wanted, lookup []string
 	for i, c := range key {
@@ -95,7 +96,7 @@ func hiddenRow(t *schema.Table, key []schema.KeyColumn, keys []keyset.Key) db.St
 	if keys != nil {
 		from += " JOIN unnest(" + strings.Join(arrays, ", ") + ") AS k(" + strings.Join(names, ", ") + ") ON " + strings.Join(wanted, " AND ")
 	}
-	// The LIMIT is kept from the planner, which would hope for an early hit and join by nested loops.
+	// MATERIALIZED hides the LIMIT from the planner, which would otherwise expect an early hit and choose nested loops.
 	return db.Statement{
 		SQL: "WITH hidden AS MATERIALIZED (SELECT " + schema.ColumnList(schema.KeyNames(key)) + " FROM " + from + " WHERE " + worthScanning(t, key) +
 			" AND NOT EXISTS (SELECT FROM " + t.Only() + " AS l WHERE " + strings.Join(lookup, " AND ") + " OFFSET 0)) SELECT * FROM hidden LIMIT 1",
@@ -103,8 +104,8 @@ func hiddenRow(t *schema.Table, key []schema.KeyColumn, keys []keyset.Key) db.St
 	}
 }
 
-// worthScanning renders the condition that a table is not too large, or that a collation of its key has another
-// version than PostgreSQL has recorded.
+// worthScanning returns the SQL condition that the table is small enough to scan, or that a collation of its key has a
+// different version from the one that PostgreSQL recorded.
 func worthScanning(t *schema.Table, key []schema.KeyColumn) string {
 	table := db.QuoteLiteral(t.SQL()) + "::regclass"
 	return `(SELECT coalesce((SELECT sum(pg_relation_size(relid)) FROM pg_partition_tree(` + table + `)), pg_relation_size(` + table + `)) <= ` +

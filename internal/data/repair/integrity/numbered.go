@@ -10,8 +10,9 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// drawnSQL selects the columns of a table whose values may come from a sequence, although they do not show which: numbers,
-// if there is a sequence that only a trigger or an application can call, and other values whose default calls one.
+// drawnSQL selects the columns of a table whose values may come from a sequence without showing which. These are numeric
+// columns, if some sequence exists that only a trigger or an application can be calling, and other columns whose default calls
+// a sequence.
 const drawnSQL = `SELECT a.attname FROM pg_catalog.pg_attribute a WHERE a.attrelid = $1::regclass AND a.attnum > 0 AND NOT a.attisdropped
 AND CASE WHEN a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype) THEN EXISTS (
 	SELECT FROM pg_catalog.pg_class s WHERE s.relkind = 'S' AND s.relpersistence <> 't'
@@ -24,8 +25,8 @@ ELSE EXISTS (
 	JOIN pg_catalog.pg_sequence s ON p.refclassid = 'pg_catalog.pg_class'::regclass AND s.seqrelid = p.refobjid
 	WHERE d.adrelid = a.attrelid AND d.adnum = a.attnum) END`
 
-// Numbered reports whether the keys of a referenced table may be drawn from a sequence that is not plainly theirs, as Hibernate
-// does it. Two rows with one key may then be two things, and neither may get the other's children.
+// Numbered reports whether the keys of a referenced table may come from a sequence that is not visibly attached to it, as with
+// Hibernate. Two rows with the same key may then be different things, and neither may take over the other's children.
 func (g *Guard) Numbered(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
 	if len(g.Incoming) == 0 {
 		return false, nil
@@ -40,7 +41,7 @@ func (g *Guard) Numbered(ctx context.Context, conn *pgconn.PgConn) (bool, error)
 	return *g.numbered, nil
 }
 
-// ownsInKey reports whether a column is part of the key, and does not just name a row of another table.
+// ownsInKey reports whether a column is part of the key, and is not a reference to another table.
 func (g *Guard) ownsInKey(column string) bool {
 	return slices.Contains(schema.KeyNames(g.key), column) &&
 		!slices.ContainsFunc(g.Outgoing, func(f schema.ForeignKey) bool { return slices.Contains(f.ChildColumns, column) })

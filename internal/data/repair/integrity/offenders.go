@@ -15,14 +15,14 @@ import (
 	"healer/topology"
 )
 
-// The functions of this file only read, in a session that Reading has prepared. What they find may be in flight: a
-// parent and its child come through different links. It counts if Still finds it again after a barrier.
+// The functions in this file only read, in a session that Reading has prepared. A violation that they find may be temporary,
+// because a parent and its child can arrive over different links. It counts only if Still finds it again after a barrier.
 
 // Offender is a row that violates a constraint.
 type Offender struct {
 	// Key is nil if the table has none, or the role may not read it.
 	Key keyset.Key `json:"key,omitempty"`
-	// Values are those that are constrained, with commas between them.
+	// Values holds the constrained values, separated by commas.
 	Values string `json:"values"`
 }
 
@@ -34,15 +34,15 @@ func (o Offender) compare(other Offender) int {
 }
 
 const (
-	// pagesPerScan is how much a statement of Scan reads, so that it holds up neither a migration nor VACUUM. Of each partition
-	// it reads leastPages or more.
+	// pagesPerScan is how many pages one statement of Scan reads, so that it delays neither a migration nor VACUUM. It reads
+	// at least leastPages of each partition.
 	pagesPerScan, leastPages = 2048, 16
 	pagesQuery               = `SELECT count(*), coalesce(max(pg_relation_size(relid)), 0) / current_setting('block_size')::int
 		FROM (SELECT $1::regclass UNION SELECT relid FROM pg_partition_tree($1::regclass)) AS family(relid)`
 )
 
-// Scan returns up to most offenders in the part of the table that begins at a page, and where the next part begins: 0
-// after the last.
+// Scan checks one part of the table, starting at the page from, and returns at most most offenders. next is the first page of
+// the next part, or 0 after the last.
 func (c *Constraint) Scan(ctx context.Context, conn *pgconn.PgConn, from int64, most int) (found []Offender, next int64, _ error) {
 	if !c.whole {
 		found, err := c.ask(ctx, conn, c.selecting("", "true")+limit(most))
@@ -64,8 +64,8 @@ func (c *Constraint) Scan(ctx context.Context, conn *pgconn.PgConn, from int64, 
 	return found, next, err
 }
 
-// Written returns up to most offenders that writes to these rows of a table may have made: the rows themselves, and the
-// children of those that are gone. Rows that a NOT VALID key has never accepted are not among them.
+// Written returns up to most offenders that writes to these rows may have created: the rows themselves, and the children of
+// those that were deleted. The rows themselves are not checked against a NOT VALID key, which may never have accepted them.
 func (c *Constraint) Written(ctx context.Context, conn *pgconn.PgConn, table topology.TableName, columns []string, keys []keyset.Key, most int) (found []Offender, err error) {
 	if key := keyOf(c.Holders, table, columns); key != nil && c.Valid && c.whole {
 		if found, err = c.among(ctx, conn, key, keys, most); err != nil {
@@ -76,7 +76,7 @@ func (c *Constraint) Written(ctx context.Context, conn *pgconn.PgConn, table top
 	if key == nil || !c.referencesOnly(key) {
 		return found, nil
 	}
-	children, err := c.bereft(ctx, conn, key, keys, most)
+	children, err := c.orphanedChildren(ctx, conn, key, keys, most)
 	return append(found, children...), err
 }
 
@@ -87,7 +87,7 @@ func keyOf(tables []*schema.Table, name topology.TableName, columns []string) []
 	return nil
 }
 
-// Still returns those of the rows that violate the constraint now, and with the same values.
+// Still returns those of the rows that still violate the constraint, with the same values.
 func (c *Constraint) Still(ctx context.Context, conn *pgconn.PgConn, rows []Offender) ([]Offender, error) {
 	if len(rows) == 0 {
 		return nil, nil
@@ -103,15 +103,16 @@ func (c *Constraint) Still(ctx context.Context, conn *pgconn.PgConn, rows []Offe
 	return c.ask(ctx, conn, "SELECT DISTINCT * FROM ("+c.selecting("", c.valuesSQL()+" = ANY ($1::text[])")+") AS q", db.TextArray(values))
 }
 
-// among looks up each row by itself: a join might read the whole table.
+// among returns the offenders among the rows with these keys. It looks up each row separately, because a join might read the
+// whole table.
 func (c *Constraint) among(ctx context.Context, conn *pgconn.PgConn, key []schema.KeyColumn, keys []keyset.Key, most int) ([]Offender, error) {
 	rows, same := listed(key, "t")
 	return c.ask(ctx, conn, "SELECT q.* FROM "+rows+", LATERAL ("+c.selecting("", same)+" OFFSET 0) AS q"+limit(most), schema.KeyArrays(keys)...)
 }
 
-// bereft returns the children of those parents that are gone. If these have no index, their table is read once for all
-// of them, where PostgreSQL has read it for each.
-func (c *Constraint) bereft(ctx context.Context, conn *pgconn.PgConn, key []schema.KeyColumn, keys []keyset.Key, most int) ([]Offender, error) {
+// orphanedChildren returns the children of those parent keys that no longer exist. If the child table has no suitable index,
+// it is scanned once for all keys, whereas PostgreSQL scans it once for each.
+func (c *Constraint) orphanedChildren(ctx context.Context, conn *pgconn.PgConn, key []schema.KeyColumn, keys []keyset.Key, most int) ([]Offender, error) {
 	var referenced []schema.KeyColumn
 	var at []int
 	for i, column := range key {
@@ -132,8 +133,8 @@ func (c *Constraint) bereft(ctx context.Context, conn *pgconn.PgConn, key []sche
 	return c.ask(ctx, conn, c.selecting(rows+", ", c.foreign.Match("k", "t"))+limit(most), db.ColumnArrays(gone)...)
 }
 
-// listed renders rows k with the columns of a key, from a text[] parameter for each, and the condition that another row
-// has that key.
+// listed returns SQL for a row source k with the columns of a key, built from one text[] parameter for each column. It also
+// returns the condition that the row with the alias other has that key.
 func listed(key []schema.KeyColumn, other string) (rows, same string) {
 	var arrays, names, casts, equal []string
 	for i, column := range key {
@@ -187,8 +188,8 @@ func (c *Constraint) failed(err error) error {
 	return fmt.Errorf("check %s %s of %s: %w", c.kind, c.Name, c.Table.Name, err)
 }
 
-// Awaiting returns the test whether an offender is a child of one of two rows that collide. Until these are settled each
-// node has only one of them, and the children of both.
+// Awaiting returns a function that reports whether an offender is a child of an unresolved duplicate. Until a duplicate is
+// resolved, each node has only one of the two rows, but the children of both.
 func (c *Constraint) Awaiting(duplicates []topology.Duplicate) func(Offender) bool {
 	parents := map[string]bool{}
 	for _, d := range duplicates {

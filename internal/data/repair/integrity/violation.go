@@ -16,13 +16,13 @@ import (
 type Violation struct {
 	Node string
 	Key  schema.ForeignKey
-	// Referenced is set if the write would take a parent from its children. Otherwise the written row lacks its parent.
+	// Referenced is set if the write would remove a parent that has children. Otherwise the written row lacks its parent.
 	Referenced bool
-	// values are those of the foreign key; empty if they were not read.
+	// values holds the values of the foreign key's columns; empty if they were not read.
 	values []string
 }
 
-// shownBytes is how much of a value a message has.
+// shownBytes is how many bytes of a value are shown in a message.
 const shownBytes = 128
 
 func (c Check) violation(i int) *Violation {

@@ -8,19 +8,19 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// mostAnnounced limits the versions that an agent remembers. Beyond it the memory begins anew.
+// mostAnnounced limits the number of versions that an agent remembers. When it is exceeded, all are forgotten.
 const mostAnnounced = 50_000
 
-// announced has the versions that an agent's repairs have saved. A write that is refused is saved again at each attempt, and that
-// is no news.
+// announced remembers the versions that an agent's repairs have saved. A write that keeps being rejected is saved again on
+// every attempt, but should be announced only once.
 type announced struct {
 	mu     sync.Mutex
 	seed   maphash.Seed
 	hashes map[uint64]bool
 }
 
-// news reports whether one of the versions is saved for the first time.
-func (a *announced) news(versions []gate.Saved) (first bool) {
+// anyNew records the versions, and reports whether any of them is saved for the first time.
+func (a *announced) anyNew(versions []gate.Saved) (first bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.hashes == nil || len(a.hashes) > mostAnnounced {

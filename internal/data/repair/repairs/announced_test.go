@@ -14,7 +14,7 @@ func TestAVersionIsNewsOnce(t *testing.T) {
 		saved []gate.Saved
 		news  bool
 	}{{nil, false}, {[]gate.Saved{one}, true}, {[]gate.Saved{one}, false}, {[]gate.Saved{one, other}, true}, {[]gate.Saved{other}, false}} {
-		if got := a.news(c.saved); got != c.news {
+		if got := a.anyNew(c.saved); got != c.news {
 			t.Errorf("attempt %d: news is %t", i, got)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 var _ gate.Docket = (*Repair)(nil)
 
-// Defers implements gate.Docket. A file without conflicts.duplicates merges duplicates if it lists tables to merge.
+// Defers implements gate.Docket. If conflicts.duplicates is not set, duplicates are combined if conflicts.merge lists any tables.
 func (r *Repair) Defers() bool {
 	c := r.gate.cfg
 	wanted := c.Duplicates == config.MergeDuplicates || c.Duplicates == "" && len(c.Merge) > 0
@@ -28,9 +28,10 @@ func (r *Repair) Defer(ctx context.Context, node string, all ...topology.Duplica
 	return r.gate.engine.OpenDuplicates(ctx, node, all)
 }
 
-// Deferred implements gate.Docket. It reads the marks anew, because a wait of the same comparison may have made some.
+// Deferred implements gate.Docket. It reads the marks on every call, because new ones may have been made while the same
+// comparison waited for replication.
 func (r *Repair) Deferred(ctx context.Context, nodes []string) ([]topology.Duplicate, error) {
-	if !r.Defers() && r.purpose.Work != permit.Link { // there an operator's choice defers rows too
+	if !r.Defers() && r.purpose.Work != permit.Link { // link healing also defers rows on an operator's choice
 		return nil, nil
 	}
 	marks := make([][]topology.Duplicate, len(nodes))
@@ -41,5 +42,6 @@ func (r *Repair) Deferred(ctx context.Context, nodes []string) ([]topology.Dupli
 	return slices.DeleteFunc(slices.Concat(marks...), func(d topology.Duplicate) bool { return !d.Apart() }), err
 }
 
-// ShowsDeferred implements gate.Docket. An agent's status has them as questions, and they hold up no plan.
+// ShowsDeferred implements gate.Docket. Only healer verify lists them: an agent's status shows them as questions, and they
+// must not block a plan.
 func (r *Repair) ShowsDeferred() bool { return r.purpose.Work == permit.Verify }

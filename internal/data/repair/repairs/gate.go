@@ -14,7 +14,7 @@ import (
 	"healer/topology"
 )
 
-// Gate is what all repairs of a process pass. It is safe for concurrent use.
+// Gate is shared by all repairs of a process. It is safe for concurrent use.
 type Gate struct {
 	cfg     *config.Config
 	engine  *engine.Engine
@@ -22,25 +22,26 @@ type Gate struct {
 	store   *saved.Store
 	// agent is nil in a command.
 	agent *Agent
-	// histories are those of continuous and scheduled repair.
+	// histories are shared by the rounds of continuous and scheduled repair.
 	histories histories
 	announced announced
 
-	// mu makes a decision and its count one step.
+	// mu makes admitting a repair and adding it to tallies atomic.
 	mu      sync.Mutex
 	tallies map[scope]*tally
 }
 
-// Agent is what the gate needs of the agent whose repairs it admits.
+// Agent holds what the gate needs from the agent whose repairs it admits.
 type Agent struct {
 	Name string
 	// DataDir is an absolute path.
 	DataDir string
 	// Orders returns what operators allow now.
 	Orders func() planner.Orders
-	// Control has holds and approvals, so that they last over a restart and bind all agents.
+	// Control stores holds and approvals, so that they survive a restart and apply to all agents.
 	Control *control.Store
-	// Saved is called when a repair has saved its first versions that no earlier one has, Held when one begins to wait.
+	// Saved is called the first time that a repair saves a version which no earlier repair has saved. Held is called when a
+	// repair starts to wait for approval.
 	Saved func(topology.Repair)
 	Held  func(topology.HeldRepair)
 }
@@ -59,7 +60,7 @@ func storeIn(dir string, c *config.Config) *saved.Store {
 	return &saved.Store{Dir: dir, Keep: c.Repairs.Keep, MaxBytes: c.Repairs.MaxBytes}
 }
 
-// Store has what the gate's repairs have saved.
+// Store returns the store in which the gate's repairs save rows.
 func (g *Gate) Store() *saved.Store { return g.store }
 
 // AgentDir is where the agent with that data directory saves rows.

@@ -11,23 +11,23 @@ import (
 	"healer/topology"
 )
 
-// driftShares is for how long rounds of continuous repair use what an earlier one has read of the logs.
-// Else each would decode the whole window again.
+// driftShares is how long rounds of continuous repair reuse the WAL that an earlier round has read. Otherwise each round would
+// decode all of the retained WAL again.
 const driftShares = 5 * time.Minute
 
-// histories has what was read of the nodes' logs.
+// histories caches what has been read from each node's WAL.
 type histories struct {
 	mu sync.Mutex
 	of map[server]*evidence.History
 }
 
-// server is a node until it restarts: then it may have another log.
+// server identifies a node until it restarts, after which its WAL may be different.
 type server struct {
 	node     string
 	identity topology.Identity
 }
 
-// history returns the log of a node as evidence; nil where nothing is repaired anyway.
+// history returns the node's WAL history for use as evidence; nil if this work repairs nothing anyway.
 func (r *Repair) history(n topology.NodeState) *evidence.History {
 	if r == nil {
 		return nil

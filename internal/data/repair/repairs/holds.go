@@ -14,10 +14,10 @@ import (
 	"healer/topology"
 )
 
-// approvalLimit is how long an approval is valid if its repair does not end before.
+// approvalLimit is how long an approval is valid, unless its repair ends sooner.
 const approvalLimit = 24 * time.Hour
 
-// subject names a hold and its approval. All agents arrive at the same.
+// subject returns the name under which a hold and its approval are stored. All agents compute the same name.
 func (s scope) subject(h permit.Hold) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %s", s.node, s.table.Schema, s.table.Name, h))
 	return control.Plan{Node: s.node, ID: fmt.Sprintf("hold-%x", sum[:5])}.Subject()
@@ -40,9 +40,9 @@ func (g *Gate) has(kind control.Kind, subject string) bool {
 	return active
 }
 
-// hold records that a repair waits, and returns the refusal with its remedy.
+// hold records that a repair waits for approval, and returns the refusal with a hint on how to approve it.
 func (g *Gate) hold(of scope, h permit.Hold, refusal *topology.Fault) error {
-	why := strings.Join(strings.FieldsFunc(refusal.Err.Error(), unicode.IsControl), " ") // a table may have any name
+	why := strings.Join(strings.FieldsFunc(refusal.Err.Error(), unicode.IsControl), " ") // a table name may contain control characters
 	e := control.Entry{
 		Kind: control.RepairHold, Subject: of.subject(h), By: g.agent.Name, Reason: strings.ToValidUTF8(why[:min(len(why), control.MaxReason)], ""),
 	}
@@ -64,7 +64,7 @@ func (g *Gate) hold(of scope, h permit.Hold, refusal *topology.Fault) error {
 func heldOf(e control.Entry) topology.HeldRepair {
 	p := control.PlanOf(e.Subject)
 	look := "healer verify --repair --dry-run"
-	if p.Node != "" { // that is refused while a node is fenced off
+	if p.Node != "" { // --repair is refused while a node is fenced off
 		look = "healer verify"
 	}
 	remedy := look + " lists the rows; to let it go on"
@@ -74,7 +74,7 @@ func heldOf(e control.Entry) topology.HeldRepair {
 	return topology.HeldRepair{ID: p.ID, Node: p.Node, Since: e.At, Why: e.Reason, Remedy: remedy + ": healer repairs approve " + p.ID}
 }
 
-// Held are the repairs of all agents that wait for approval.
+// Held returns the repairs of all agents that wait for approval.
 func (g *Gate) Held() (out []topology.HeldRepair) {
 	for _, e := range g.agent.Control.Active(time.Now()) {
 		if e.Kind == control.RepairHold && !g.has(control.RepairApproval, e.Subject) {
@@ -84,7 +84,7 @@ func (g *Gate) Held() (out []topology.HeldRepair) {
 	return out
 }
 
-// Approval returns the order that lets a held repair go on.
+// Approval returns the control entry that approves the held repair with this ID.
 func (g *Gate) Approval(id string, now time.Time) (control.Entry, error) {
 	for _, h := range g.Held() {
 		if h.ID == id {
@@ -94,22 +94,22 @@ func (g *Gate) Approval(id string, now time.Time) (control.Entry, error) {
 	return control.Entry{}, NotHeld(id)
 }
 
-// ApprovalOf is the order that lifts a hold.
+// ApprovalOf returns the control entry that lifts a hold.
 func ApprovalOf(h topology.HeldRepair, now time.Time) control.Entry {
 	return control.Entry{Kind: control.RepairApproval, Subject: control.Plan{Node: h.Node, ID: h.ID}.Subject(), At: now.UTC(), Until: now.Add(approvalLimit).UTC()}
 }
 
-// Approved is the answer to an approval.
+// Approved is the message that confirms an approval.
 const Approved = "approved: the repair goes on, and saves what it replaces"
 
-// NotHeld is the error for the approval of something that does not wait.
+// NotHeld returns the error for approving a repair that is not waiting.
 func NotHeld(id string) error {
 	return &topology.Fault{Code: "repair_unknown", Hint: "healer repairs list shows what waits", Err: fmt.Errorf("no repair %q waits for approval", id)}
 }
 
-// TableEqual ends the holds and approvals of the continuous and scheduled repair of a table: the next
-// difference is a new matter. Unless the whole table was compared, it ends only this agent's, because
-// another may know of more rows.
+// TableEqual is called when a table was found equal. It ends the holds and approvals for the table's continuous and scheduled
+// repair, so that the next difference needs a new approval. Unless the whole table was compared, it ends only this agent's
+// holds, because another agent may know of further rows that differ.
 func (g *Gate) TableEqual(table topology.TableName, whole bool) error {
 	var subjects []string
 	for _, h := range []permit.Hold{permit.Advised, permit.Large} {
@@ -121,7 +121,7 @@ func (g *Gate) TableEqual(table topology.TableName, whole bool) error {
 	return g.end(func(subject string) bool { return slices.Contains(subjects, subject) })
 }
 
-// PlansOver does the same for the plans about the nodes of which over is true.
+// PlansOver ends the holds and approvals of the plans about those nodes for which over returns true.
 func (g *Gate) PlansOver(over func(node string) bool) error {
 	return g.end(func(subject string) bool {
 		node := control.PlanOf(subject).Node
@@ -131,7 +131,7 @@ func (g *Gate) PlansOver(over func(node string) bool) error {
 
 func (g *Gate) end(over func(subject string) bool) (err error) {
 	now := time.Now()
-	for _, e := range slices.Backward(g.agent.Control.Active(now)) { // holds first, so that none seems to wait again
+	for _, e := range slices.Backward(g.agent.Control.Active(now)) { // holds first, so that none appears unapproved for a moment
 		if (e.Kind == control.RepairHold || e.Kind == control.RepairApproval) && over(e.Subject) {
 			_, failed := g.agent.Control.Set(control.Entry{Kind: e.Kind, Subject: e.Subject, By: g.agent.Name, Ended: true}, now)
 			err = errors.Join(err, failed)

@@ -12,13 +12,12 @@ import (
 	"healer/postgres"
 )
 
-// Agents without a token take no orders over the network, and their repairs can be held all the same. So
-// whoever may write to an agent's data directory may approve one, with a file there.
+// Agents without a token accept no orders over the network, but their repairs can still be held. So anyone who can write to an
+// agent's data directory may approve a repair by creating this file.
 
 func approvalFile(dataDir, id string) string { return filepath.Join(dataDir, "approve-"+id) }
 
-// ApproveAt approves a held repair through the agent that runs on a data directory, and returns when
-// the agent has taken that.
+// ApproveAt approves a held repair through the agent that uses dataDir, and returns once the agent has picked up the approval.
 func ApproveAt(ctx context.Context, dataDir, id string) error {
 	path := approvalFile(dataDir, id)
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
@@ -32,7 +31,7 @@ func ApproveAt(ctx context.Context, dataDir, id string) error {
 	return errors.Join(fmt.Errorf("no agent has taken the approval from %s", dataDir), os.Remove(path))
 }
 
-// TakeApprovals turns the files of ApproveAt into orders.
+// TakeApprovals turns the files that ApproveAt has created into approvals.
 func (g *Gate) TakeApprovals() error {
 	for _, h := range g.Held() {
 		path, now := approvalFile(g.agent.DataDir, h.ID), time.Now()

@@ -18,7 +18,7 @@ type Purpose struct {
 	Work permit.Work
 	// Node is the lost or returned node of a plan, Recovery the plan's id.
 	Node, Recovery string
-	// Among are the nodes that are compared; nil means all.
+	// Among lists the nodes that are compared; nil means all.
 	Among []string
 }
 
@@ -31,11 +31,11 @@ type Repair struct {
 	begun     atomic.Bool
 	announced sync.Once
 	histories histories
-	// room is that of the store when it was first asked for.
+	// room returns the free space that the store had at the first call.
 	room func() (int64, error)
 }
 
-// Begin returns a Repair, which costs nothing until it writes and needs no end. Without a gate it is nil.
+// Begin returns a new Repair, which costs nothing until it writes and need not be closed. It returns nil if g is nil.
 func (g *Gate) Begin(p Purpose) *Repair {
 	if g == nil {
 		return nil
@@ -53,9 +53,9 @@ func (g *Gate) Begin(p Purpose) *Repair {
 // Automatic reports whether an agent makes the repair, and not an operator's command.
 func (r *Repair) Automatic() bool { return r != nil && r.gate.agent != nil }
 
-// Admit implements gate.Gate. With an Intent that replaces nothing, a caller can ask beforehand.
+// Admit implements gate.Gate. To ask for permission in advance, pass an Intent that replaces nothing.
 func (r *Repair) Admit(ctx context.Context, what gate.Intent) error {
-	if r.gate.cfg.Profile == config.HandsOff { // else a small table with busy rows would ask for a person every hour
+	if r.gate.cfg.Profile == config.HandsOff { // else a small, busy table would need an approval every hour
 		what.Replaces -= what.Routine
 	}
 	req := permit.Request{
@@ -87,7 +87,7 @@ func (r *Repair) admitAutomatic(ctx context.Context, req permit.Request) error {
 	defer g.mu.Unlock()
 	t := r.tally(of)
 	req.Held, req.Approved = g.holdsOf(of)
-	// Other batches may be admitted while the table is counted.
+	// The lock is released while the table's rows are counted, so other batches may be admitted meanwhile.
 	for req.Replaced = t.replaced; t.tableRows < req.Needs(); req.Replaced = t.replaced {
 		g.mu.Unlock()
 		rows, all, err := g.count(ctx, req)
@@ -118,7 +118,7 @@ func (r *Repair) Save(_ context.Context, versions []gate.Saved) error {
 	if err := r.file.Save(versions); err != nil {
 		return err
 	}
-	if r.Automatic() && r.gate.announced.news(versions) {
+	if r.Automatic() && r.gate.announced.anyNew(versions) {
 		r.announced.Do(func() { r.gate.agent.Saved(*r.Saved()) })
 	}
 	return nil

@@ -13,8 +13,8 @@ import (
 	"healer/topology"
 )
 
-// Restoring is a Repair that gives a node the rows of the primaries' history. However many these are, it is no mistake to
-// hold for an operator: the node's own versions are known not to count.
+// Restoring is a Repair that brings a node's rows back in line with the history that the primaries have written. The size
+// limit does not apply: the node's own versions are known to be void, so a large repair is no sign of a mistake.
 type Restoring struct{ *Repair }
 
 // Admit implements gate.Gate.
@@ -23,7 +23,7 @@ func (r Restoring) Admit(ctx context.Context, what gate.Intent) error {
 	return r.Repair.Admit(ctx, what)
 }
 
-// Save implements gate.Gate. No operator has chosen the source.
+// Save implements gate.Gate. It records the reason as ByPrimary instead of Chosen, because no operator chose the source.
 func (r Restoring) Save(ctx context.Context, versions []gate.Saved) error {
 	versions = slices.Clone(versions)
 	for i, v := range versions {
@@ -34,14 +34,14 @@ func (r Restoring) Save(ctx context.Context, versions []gate.Saved) error {
 	return r.Repair.Save(ctx, versions)
 }
 
-// Peer is Repair.Peer behind this gate.
+// Peer is like Repair.Peer, with r as the gate.
 func (r Restoring) Peer(n topology.NodeState, conn *pgconn.PgConn) bykey.Peer {
 	peer := r.Repair.Peer(n, conn)
 	peer.Gate = r
 	return peer
 }
 
-// Node is Repair.Node behind this gate.
+// Node is like Repair.Node, with r as the gate.
 func (r Restoring) Node(n topology.NodeState, connect func(context.Context) (*pgconn.PgConn, error)) rowsync.Node {
 	node := r.Repair.Node(n, connect)
 	node.Gate = r

@@ -11,15 +11,17 @@ import (
 	"healer/topology"
 )
 
-// shapeSQL describes table $2 of schema $1. One statement reads its columns and the marks, because a deployment commits them together. A mark may
-// name any table of its partition tree. Text and varchar hold the same values, and so count as one type.
+// shapeSQL describes table $2 in schema $1. It reads the columns and the marks in one statement, because a schema change
+// commits them together. A mark may name any table in the partition tree. text and varchar hold the same values, so they count
+// as one type.
 const shapeSQL = `SELECT jsonb_build_object('marks', ` + postgres.MarksJSON + `,
 	'tree', ARRAY(SELECT t::oid::bigint UNION SELECT relid::oid::bigint FROM pg_partition_tree(pg_partition_root(t))),
 	'columns', ARRAY(SELECT jsonb_build_object('name', attname, 'type', format_type(CASE atttypid WHEN 'varchar'::regtype THEN 'text'::regtype ELSE atttypid END, NULL))
 		FROM pg_attribute WHERE attrelid = t AND attnum > 0 AND NOT attisdropped ORDER BY attnum))
 	FROM (SELECT (SELECT c.oid::regclass FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = $1 AND relname = $2)) r(t)`
 
-// shapes reads the table of a request on the nodes that it compares. Those that cannot be reached are a reason to refuse already.
+// shapes reads the definition of the request's table on the compared nodes. It skips unreachable nodes, which cause a refusal
+// anyway.
 func (g *Gate) shapes(ctx context.Context, req permit.Request) ([]permit.Shape, error) {
 	if req.Table == (topology.TableName{}) {
 		return nil, nil

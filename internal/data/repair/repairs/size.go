@@ -12,23 +12,24 @@ import (
 	"healer/topology"
 )
 
-// scope is a table in the plans about a node or, without a node, in continuous and scheduled repair.
+// scope identifies what a limit or hold applies to: a table in the plans about one node or, if node is empty, a table in
+// continuous and scheduled repair.
 type scope struct {
 	node  string
 	table topology.TableName
 }
 
-// tally is how much of a table an agent has replaced, over all batches, attempts and rounds.
+// tally counts the rows of a table that an agent has replaced, across all batches, attempts and rounds.
 type tally struct {
 	replaced int64
-	// tableRows is the most that the table was seen to have.
+	// tableRows is the highest row count seen for the table.
 	tableRows int64
 	since     time.Time
 	last      *Repair
 }
 
-// driftWindow is how long the rounds of continuous repair count as one. Without an end, ordinary
-// conflicts would add up to any share of a table.
+// driftWindow is how long the rounds of continuous repair count towards the same limit. If the count were never reset,
+// ordinary conflicts would eventually exceed any limit.
 const driftWindow = time.Hour
 
 // tally returns the count that the repair adds to. The caller holds the gate's lock.
@@ -42,11 +43,12 @@ func (r *Repair) tally(of scope) *tally {
 	return t
 }
 
-// countAhead is how many times more rows are counted than needed, so that few batches have to count.
+// countAhead is the factor by which more rows are counted than needed, so that most batches need not count again.
 const countAhead = 8
 
-// count returns how many rows the table has at least, on the written node that has most; all is true if
-// there are no more. Statistics would be wrong after a purge or a load, just when it matters.
+// count returns a lower bound for the table's row count, on whichever of the written nodes has the most rows. all is true if
+// the count is exact. The planner's statistics are not used, because they are wrong after a purge or a load, just when it
+// matters.
 func (g *Gate) count(ctx context.Context, req permit.Request) (rows int64, all bool, err error) {
 	limit := countAhead * req.Needs()
 	for _, node := range req.Nodes {
@@ -67,7 +69,7 @@ func countRows(ctx context.Context, server *postgres.Server, table topology.Tabl
 		return 0, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	// DDL may be queued behind the repair's own locks, and this session behind the DDL.
+	// Set a lock timeout: DDL may be waiting for the repair's own locks, and this session would queue behind the DDL.
 	results, err := conn.Exec(ctx, fmt.Sprintf("SET lock_timeout = '5s'; SELECT pg_catalog.count(*) FROM (SELECT FROM %s LIMIT %d) t",
 		schema.QuoteTable(table), limit)).ReadAll()
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// Tables without a key are compared as bags (multisets): every survivor must have the
-// same number of copies of each row that the gap has written; see decide.Count.
+// Tables without a key are compared as bags (multisets): every survivor must have the same number of copies of each row that
+// the gap has written; see conflict.Count.
 
 // rowText renders the row of alias t as one text.
 func (r *Replica) rowText() string {
@@ -54,8 +54,8 @@ JOIN (SELECT ` + r.rowText() + ` AS r, t.xmin, t.tableoid, t.tableoid || ':' || 
  ON t.r OPERATOR(pg_catalog.=) k.r`
 }
 
-// copies is a query of joinCopies. For copiesQuery, the xmin of a row's version identifies the set of its
-// copies, and the digest is their number.
+// copies wraps a query that is built on joinCopies. In the versions that copiesQuery returns, Xmin identifies the set of
+// copies and Digest is their number.
 func (r *Replica) copies(sql string, keys []keyset.Key, found func(int, conflict.Version)) query {
 	q := r.versionsBy(db.Statement{SQL: sql, Params: wholeArrays(keys)}, found)
 	q.hashes = true
@@ -71,8 +71,8 @@ func wholeArrays(keys []keyset.Key) [][]byte {
 	return db.ColumnArrays(rows)
 }
 
-// setCopies renders the statement that adds or removes copies of one row, whose values are its parameters, unless
-// their number has changed since the comparison. The oldest go first.
+// setCopies returns the statement that changes the number of copies of a row from have to target, unless the number has
+// changed since the comparison. Its parameters are the row's values. The oldest copies are deleted first.
 func (r *Replica) setCopies(have, target int) (sql string) {
 	place := func(i int) string { return "$" + strconv.Itoa(i+1) }
 	same := "t.r OPERATOR(pg_catalog.=) (SELECT " + r.wantedText(place) + ")"

@@ -13,7 +13,7 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// addedAtOnce is how many rows of a table without a key one statement adds: each reads the table.
+// addedAtOnce is how many rows one statement adds to a table without a key. It is large because each statement scans the table.
 const addedAtOnce = 1000
 
 // addition is a row of which a replica lacks copies.
@@ -23,11 +23,11 @@ type addition struct {
 	by         keyset.Stamp
 }
 
-// addCopies adds the missing copies of rows of a table without a key, many at once. It returns the rows
-// of which a replica has too many copies, or refuses some.
+// addCopies adds the missing copies of rows in a table without a key, in bulk. It returns the rows that are left to repair:
+// those of which a replica has too many copies, and those that a replica has rejected.
 //
-// A statement's rows get the time of the latest, because they are one transaction. A later time makes
-// no row look deleted.
+// All rows of one statement share a transaction, and get the latest of their commit times. That is safe, because a later time
+// cannot make a row look deleted.
 func (t *Compared) addCopies(ctx context.Context, todo []*Ruling) (left []*Ruling, err error) {
 	lacking := make([]map[string][]addition, len(t.On))
 	for _, s := range todo {
@@ -62,8 +62,7 @@ func (t *Compared) addCopies(ctx context.Context, todo []*Ruling) (left []*Rulin
 	return left, nil
 }
 
-// addRows adds copies of rows in one transaction, each unless its number has changed since the
-// comparison.
+// addRows adds copies of rows in one transaction. It skips a row whose number of copies has changed since the comparison.
 func (r *Replica) addRows(ctx context.Context, all []addition) error {
 	by := slices.MaxFunc(all, func(a, b addition) int {
 		if a.by.After(b.by) {
@@ -79,7 +78,7 @@ func (r *Replica) addRows(ctx context.Context, all []addition) error {
 		}
 		keys[i], have[i], more[i] = a.Key, strconv.Itoa(a.have), strconv.Itoa(a.more)
 	}
-	// No index helps the join; with hashing the table is read once.
+	// No index helps this join, and a hash join reads the table only once.
 	if err := db.Configure(ctx, r.Conn, []db.Setting{db.Set("enable_hashjoin", "on")}); err != nil {
 		return r.Wrap(err)
 	}

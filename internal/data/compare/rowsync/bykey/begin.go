@@ -10,8 +10,8 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// Begin opens a transaction that the mesh does not forward, with the author and time of a write. It is for repairs that
-// differ from node to node, so the caller passes the gate itself.
+// Begin opens a transaction that is not replicated, with the origin and commit time of the write by. It is for repairs that
+// differ from node to node. The caller is responsible for passing the gate.
 func (s *Survivor) Begin(ctx context.Context, by keyset.Stamp) error {
 	if err := s.useOrigin(ctx, by.Author); err != nil {
 		return err
@@ -21,13 +21,13 @@ func (s *Survivor) Begin(ctx context.Context, by keyset.Stamp) error {
 	return s.Conn.ExecBatch(ctx, batch).Close()
 }
 
-// Restamp gives the transaction that Begin has opened another time.
+// Restamp changes the commit time of the transaction that Begin has opened.
 func (s *Survivor) Restamp(ctx context.Context, at int64) error {
 	return s.Conn.ExecBatch(ctx, stamped(keyset.Stamp{At: at})).Close()
 }
 
-// WriteEach runs statements that write one row, each as a transaction of that kind, in one round trip for each author. An answer
-// without a row means that nothing was written.
+// WriteEach runs single-row statements, each in its own transaction like those of Begin, with one round trip for each origin.
+// An answer without a row means that the statement wrote nothing.
 func (s *Survivor) WriteEach(ctx context.Context, statements []db.Statement, by []keyset.Stamp) ([]db.Answer, error) {
 	byAuthor := map[string][]int{}
 	for i, stamp := range by {

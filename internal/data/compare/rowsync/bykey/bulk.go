@@ -17,13 +17,12 @@ import (
 const (
 	// bulkBytes limits the memory for the rows that a repair writes.
 	bulkBytes = 4 << 20
-	// bulkRows is how many rows a transaction repairs at most: if one is refused, all are
-	// rolled back.
+	// bulkRows is the most rows that one transaction repairs. If one of them is rejected, all are rolled back.
 	bulkRows = 200
 )
 
-// bulk writes edits of one table. Rows written by one transaction are repaired in one transaction, since they share its
-// commit timestamp. The transactions are sent without waiting for each other.
+// bulk writes the edits of one table. Rows that were written by one transaction are repaired in one transaction, since they
+// share its commit timestamp. The transactions are pipelined.
 type bulk struct {
 	*Verifier
 	table *Compared
@@ -37,15 +36,15 @@ type bulk struct {
 	refused []refusal
 }
 
-// repair writes rulings.
+// repair writes the decisions to the losing replicas.
 func (b *bulk) repair(ctx context.Context, all []*Ruling) (err error) {
 	t := b.table
-	if t.Whole && !b.contests && len(all) > 0 && all[0].given == nil { // else what became of each row is reported
+	if t.Whole && !b.contests && len(all) > 0 && all[0].given == nil { // with contests, the outcome of each row is reported
 		if all, err = t.addCopies(ctx, all); err != nil {
 			return err
 		}
 	}
-	// Versions that no node has come last.
+	// Go through the deletions, then each replica as the winner, and last the versions that no node has.
 	for winner := -1; winner <= len(t.On); winner++ {
 		won := slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return m.source() != winner })
 		for some := range slices.Chunk(won, b.Policy.Batch) {
@@ -60,7 +59,8 @@ func (b *bulk) repair(ctx context.Context, all []*Ruling) (err error) {
 	return nil
 }
 
-// source is the index of the replica that has the version to write: -1 for a deletion, and after the last if it is given.
+// source returns the index of the replica that has the version to write. It is -1 for a deletion, and len(Table.On) if the
+// version is in given.
 func (m *Ruling) source() int {
 	if m.given != nil {
 		return len(m.Table.On)
@@ -68,7 +68,7 @@ func (m *Ruling) source() int {
 	return m.Winner
 }
 
-// collect makes the edits for rulings with the same winner.
+// collect builds the edits for decisions that have the same winner.
 func (b *bulk) collect(ctx context.Context, winner int, all []*Ruling) error {
 	t := b.table
 	if winner >= 0 && winner < len(t.On) && !t.Whole {
@@ -99,7 +99,7 @@ func (b *bulk) add(m *Ruling, values [][]byte) {
 	b.bytes += size(values)
 }
 
-// flush uses only the sessions of the losers: the winner's may be busy.
+// flush sends the collected edits. It uses only the losers' sessions, because the winner's may still be returning rows.
 func (b *bulk) flush(ctx context.Context) error {
 	edits, err := b.table.withEffects(ctx, b.edits)
 	if b.edits, b.bytes = nil, 0; err != nil {
@@ -108,7 +108,7 @@ func (b *bulk) flush(ctx context.Context) error {
 	return b.send(ctx, edits)
 }
 
-// send applies edits on their replicas, each under the origin of its author.
+// send applies edits on their replicas, each under the repair origin for the node that made the winning write.
 func (b *bulk) send(ctx context.Context, edits []edit) error {
 	edits, held, err := b.table.holdParents(ctx, edits)
 	if err != nil {
@@ -130,7 +130,7 @@ func (b *bulk) send(ctx context.Context, edits []edit) error {
 	return nil
 }
 
-// runs splits a list into runs of at most so many elements that are alike.
+// runs splits a list into runs of consecutive elements that are alike, each at most most long.
 func runs[T any](all []T, most int, alike func(a, b T) bool) (out [][]T) {
 	for len(all) > 0 {
 		n := 1
@@ -142,7 +142,7 @@ func runs[T any](all []T, most int, alike func(a, b T) bool) (out [][]T) {
 	return out
 }
 
-// transaction is edits with the checks of their foreign keys, and the statements for both.
+// transaction holds some edits, the checks of their foreign keys, and the statements for both.
 type transaction struct {
 	edits      []edit
 	checks     []integrity.Check
@@ -160,7 +160,7 @@ func (r *Replica) transaction(edits []edit) transaction {
 	return tx
 }
 
-// writeAs applies the edits of one author, in a pipeline.
+// writeAs applies edits that have the same origin, in a pipeline.
 func (b *bulk) writeAs(ctx context.Context, r *Replica, edits []edit) error {
 	var all []transaction
 	for _, some := range runs(edits, b.rows, func(a, b edit) bool { return a.by.At == b.by.At && a.follows == b.follows }) {
@@ -172,7 +172,7 @@ func (b *bulk) writeAs(ctx context.Context, r *Replica, edits []edit) error {
 	}
 	pipe := r.Conn.StartPipeline(ctx)
 	for i, tx := range all {
-		// Only the last commit is flushed, and the others with it.
+		// Only the last commit waits for a WAL flush, which makes the earlier ones durable too.
 		begin := `SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)`
 		if i < len(all)-1 {
 			begin += `, pg_catalog.set_config('synchronous_commit', 'off', true)`
@@ -196,7 +196,7 @@ func (b *bulk) writeAs(ctx context.Context, r *Replica, edits []edit) error {
 // answers reads the answers to one transaction.
 func (b *bulk) answers(pipe *pgconn.Pipeline, tx transaction) error {
 	var refused error
-	var written []bool // the first answer is to the statement that sets the position
+	var written []bool // the first answer is for pg_replication_origin_xact_setup
 	for {
 		res, err := pipe.GetResults()
 		reader, isResult := res.(*pgconn.ResultReader)

@@ -14,14 +14,16 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// What is different in a table whose conflicts are settled by column. An apply worker stores whole rows, so the nodes may
-// be equal and yet have lost the change of a column: equal rows are examined too, unless the caller knows better.
+// This file handles tables whose conflicts are resolved by column. An apply worker stores whole rows, so a change to one
+// column may be lost even though all nodes are equal. Equal rows are therefore examined too, unless the caller knows that
+// their writes did not conflict.
 
-// mostDoubts is the round in which a row counts as equal that has been so each time, but has changed too often to be examined.
+// mostDoubts is the number of rounds after which a row counts as equal if it was equal in each of them, but changed too often
+// to be examined.
 const mostDoubts = 4
 
-// mergesColumns reports whether all replicas have a table in conflicts.by_column, with the same types, and the policy
-// leaves the choice to the logs.
+// mergesColumns reports whether the table is in conflicts.by_column on all replicas, has the same column types on all of them,
+// and the policy lets the WAL decide.
 func (v *Verifier) mergesColumns(t *Compared) bool {
 	if p := v.Policy; t.Whole || len(t.On) == 0 || p.Source != "" || p.Contested || p.Replaced != nil {
 		return false
@@ -31,17 +33,17 @@ func (v *Verifier) mergesColumns(t *Compared) bool {
 	})
 }
 
-// MergesColumns reports whether the table's conflicts are settled by column.
+// MergesColumns reports whether the table's conflicts are resolved by column.
 func (t *Compared) MergesColumns() bool { return t.byColumn }
 
-// doubt has a row examined even if it is equal.
+// doubt marks the row to be examined even if it is equal on all nodes.
 func (s *Suspect) doubt() {
 	if s.Table.byColumn {
 		s.doubts = mostDoubts
 	}
 }
 
-// spendDoubt counts a round.
+// spendDoubt counts a round in which the row was equal.
 func (s *Suspect) spendDoubt() {
 	if s.doubts > 0 && conflict.Equal(s.Versions) {
 		s.doubts--
@@ -51,8 +53,8 @@ func (s *Suspect) spendDoubt() {
 // doubted reports whether a row that is equal may have lost the change of a column.
 func (s *Suspect) doubted() bool { return s.doubts > 0 && s.Versions[0].Digest != s.mergedAs }
 
-// doubtsTouched reports whether the touched rows of a table are examined even if they are equal. While a node that has
-// written them is lost, no log shows which columns it has changed.
+// doubtsTouched reports whether the touched rows of a table are examined even if they are equal. That is useless while a node
+// that wrote them is lost, because only its WAL shows which columns it changed.
 func (v *Verifier) doubtsTouched(t *Compared) bool {
 	for author := range v.Touched.Origins {
 		if !slices.Contains(t.Names, author) {
@@ -62,29 +64,29 @@ func (v *Verifier) doubtsTouched(t *Compared) bool {
 	return t.byColumn
 }
 
-// awaitLogs leaves rows for one more round if a log could not be read. The last version would stand without it, and what
-// that has overwritten would stay lost unless the row is examined again.
+// awaitLogs holds rows back for one more round if some node's WAL could not be read. Without that WAL the last version would
+// win, and any column change that it overwrote would stay lost unless the row were examined again.
 func (t *Compared) awaitLogs(all []*Suspect) []*Suspect {
 	if !t.byColumn || !slices.ContainsFunc(t.On, func(r *Replica) bool { return r.history.Problem() != nil }) {
 		return all
 	}
-	return slices.DeleteFunc(all, func(s *Suspect) bool { return s.barriers == s.proof() })
+	return slices.DeleteFunc(all, func(s *Suspect) bool { return s.barriers == s.barriersNeeded() })
 }
 
-// merging is a row with its contents, and the row that is made of them.
+// merging is a row with the contents of its versions, and the result of merging them.
 type merging struct {
 	*Suspect
 	columns conflict.Columns
 	merged  conflict.Merged
 }
 
-// mergeColumns returns the examined rows that have not changed meanwhile, and the rulings for those of them that get a
-// version which no node may have.
-func (v *Verifier) mergeColumns(ctx context.Context, t *Compared, all []*Suspect) (read []*Suspect, rulings map[*Suspect]*Ruling, err error) {
+// mergeColumns merges the examined rows by column. It returns the rows that have not changed meanwhile, and the decisions for
+// those that get a merged version, which may exist on no node yet.
+func (v *Verifier) mergeColumns(ctx context.Context, t *Compared, all []*Suspect) (read []*Suspect, decisions map[*Suspect]*Ruling, err error) {
 	if !t.byColumn {
 		return all, nil, nil
 	}
-	rulings = map[*Suspect]*Ruling{}
+	decisions = map[*Suspect]*Ruling{}
 	for some := range slices.Chunk(all, bulkRows) {
 		rows, err := t.readColumns(ctx, some)
 		if err != nil {
@@ -105,10 +107,10 @@ func (v *Verifier) mergeColumns(ctx context.Context, t *Compared, all []*Suspect
 		}
 		for _, m := range merges {
 			m.doubt() // a client may be writing over a version that lacks a change
-			rulings[m.Suspect], m.mergedAs = m.ruling(), schema.Digest(m.merged.Values)
+			decisions[m.Suspect], m.mergedAs = m.decision(), schema.Digest(m.merged.Values)
 		}
 	}
-	return read, rulings, nil
+	return read, decisions, nil
 }
 
 // readColumns reads the contents of the rows' versions. It leaves out rows that have changed.
@@ -142,16 +144,16 @@ func (m *merging) changed() bool {
 	return false
 }
 
-// ruling writes the merged row.
-func (m *merging) ruling() *Ruling {
+// decision returns the decision to write the merged row.
+func (m *merging) decision() *Ruling {
 	return &Ruling{
 		Suspect: m.Suspect, Verdict: m.merged.Verdict, follows: m.merged.Reason == conflict.ByColumn,
 		given: &gate.Saved{Columns: m.Table.Columns, Values: m.merged.Values},
 	}
 }
 
-// tryMerges lets the last version stand where a node refuses the merged row. All nodes are asked before any is written: once
-// one had the merged row, that would be the last version.
+// tryMerges tests each merged row on the nodes, and falls back to the last version if any node rejects it. All nodes are
+// tested before any is written, because once one node had the merged row, that would be the last version.
 func (v *Verifier) tryMerges(ctx context.Context, t *Compared, all []*merging) error {
 	if v.Policy.ReportOnly || len(all) == 0 {
 		return nil
@@ -165,7 +167,7 @@ func (v *Verifier) tryMerges(ctx context.Context, t *Compared, all []*merging) e
 	var edits []edit
 	for _, m := range all {
 		for _, at := range m.merged.Losers {
-			edits = append(edits, m.ruling().edit(at, m.merged.Values))
+			edits = append(edits, m.decision().edit(at, m.merged.Values))
 		}
 	}
 	edits, err := t.withEffects(ctx, edits)
@@ -186,7 +188,7 @@ func (v *Verifier) tryMerges(ctx context.Context, t *Compared, all []*merging) e
 	return nil
 }
 
-// rehearse makes each edit with the checks of its foreign keys, takes it back, and notes the rows that are refused.
+// rehearse runs each edit with its foreign key checks, rolls it back, and records the rejected rows in refused.
 func (r *Replica) rehearse(ctx context.Context, edits []edit, refused map[*Suspect]bool) error {
 	var statements []db.Statement
 	all := make([]transaction, len(edits))

@@ -11,10 +11,10 @@ import (
 	"healer/topology"
 )
 
-// While two rows with one unique value wait to be settled, each node keeps the one that it has. That is no difference to
-// repair, and the children of both pass between the nodes.
+// While the resolution of two rows with the same unique value is postponed, each node keeps the one that it has, and the
+// children of both are replicated. Such a difference must not be repaired.
 
-// deferred returns the duplicates of all tables that wait so.
+// deferred returns the postponed duplicates of all tables.
 func (v *Verifier) deferred(ctx context.Context, nodes []string) ([]topology.Duplicate, error) {
 	if docket, is := v.gate.(gate.Docket); is {
 		return docket.Deferred(ctx, nodes)
@@ -22,7 +22,7 @@ func (v *Verifier) deferred(ctx context.Context, nodes []string) ([]topology.Dup
 	return nil, nil
 }
 
-// amongDeferred returns, for those of the rows that wait, the error that says so.
+// amongDeferred returns an explanatory error for each of the rows that belongs to a postponed duplicate.
 func (v *Verifier) amongDeferred(ctx context.Context, t *Compared, rows []*Suspect) (map[*Suspect]error, error) {
 	if t.Whole || len(rows) == 0 {
 		return nil, nil //nolint:nilnil // none waits
@@ -53,9 +53,10 @@ func inOrder(values []string, order []int) keyset.Key {
 	return out
 }
 
-// withoutDeferred closes the suspects that wait, and returns the others. If the gate wants them shown, they stay with a problem.
+// withoutDeferred closes the suspects that belong to postponed duplicates, and returns the others. If the gate wants postponed
+// duplicates listed, they are returned too, with their problem set.
 func (v *Verifier) withoutDeferred(ctx context.Context, t *Compared, all []*Suspect) ([]*Suspect, error) {
-	differing := slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.agreed() || !s.missing() && s.barriers < s.proof() })
+	differing := slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.agreed() || !s.missing() && s.barriers < s.barriersNeeded() })
 	waiting, err := v.amongDeferred(ctx, t, differing)
 	if len(waiting) == 0 {
 		return all, err
@@ -71,7 +72,8 @@ func (v *Verifier) withoutDeferred(ctx context.Context, t *Compared, all []*Susp
 	return slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.closed && waiting[s] != nil }), err
 }
 
-// excuseDeferred lets refused rows lack a parent that waits, as they do where replication has brought them.
+// excuseDeferred allows rejected rows to lack a parent that is a postponed duplicate, as they would if replication had
+// delivered them.
 func (v *Verifier) excuseDeferred(ctx context.Context, refused []refusal) error {
 	at := slices.IndexFunc(refused, refusal.violates)
 	if at < 0 {
@@ -92,7 +94,7 @@ func (v *Verifier) excuseDeferred(ctx context.Context, refused []refusal) error 
 	return err
 }
 
-// isDeferredParent reports whether the values of a foreign key mean one of the two rows.
+// isDeferredParent reports whether the values of a foreign key reference one of the two rows of a duplicate.
 func isDeferredParent(d topology.Duplicate, k schema.ForeignKey, values []string) bool {
 	order := keyset.Permutation(d.Columns, k.ParentColumns)
 	if order == nil || d.Table != k.Parent.Name && !k.Parent.Partitioned {

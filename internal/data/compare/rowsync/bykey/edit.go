@@ -16,14 +16,14 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// edit is a statement that a repair needs on one replica; values are the winner's, of the compared columns.
+// edit is the statement that repairs one row on one replica. values holds the winner's values for the compared columns.
 type edit struct {
 	*Ruling
 	loser          int
 	by             keyset.Stamp
 	sql            string
 	params, values [][]byte
-	// effect is what it does to the columns of foreign keys, if the table has any.
+	// effect describes what the statement does to foreign key columns, if the table has any.
 	effect integrity.Write
 	// step orders edits of several tables; see Verifier.write.
 	step int
@@ -39,8 +39,7 @@ func effects(edits []edit) []integrity.Write {
 	return out
 }
 
-// edit renders the statement that replaces a replica's version with the winner's; it is empty
-// if no column can be written.
+// edit builds the statement that replaces a replica's version with the winner's. Its sql is empty if no column can be written.
 func (m *Ruling) edit(at int, values [][]byte) edit {
 	e := edit{Ruling: m, loser: at, by: m.author(), values: values}
 	switch r, old := m.Table.On[at], m.Versions[at]; {
@@ -50,7 +49,7 @@ func (m *Ruling) edit(at int, values [][]byte) edit {
 		e.sql, e.params = r.delete(m.Key, old)
 	case old.Present:
 		e.sql, e.params = r.replace(m.Suspect, old, values)
-	case m.given != nil: // with the columns too that are not compared
+	case m.given != nil: // including the columns that are not compared
 		columns := slices.DeleteFunc(r.Tab.Stored(), func(c string) bool { return !slices.Contains(m.given.Columns, c) })
 		e.sql, e.params = r.add(columns), m.given.ValuesOf(columns)
 	default:
@@ -59,8 +58,8 @@ func (m *Ruling) edit(at int, values [][]byte) edit {
 	return e
 }
 
-// author returns the author and time under which a repair is written. If the author of
-// the row is unknown, it is the node that has the row.
+// author returns the origin and commit time with which a repair is written. If the row's origin is unknown, the node that has
+// the row is used.
 func (m *Ruling) author() keyset.Stamp {
 	if m.By.Author == "" {
 		return keyset.Stamp{At: m.By.At, Author: m.Table.Names[max(m.Winner, 0)]}
@@ -68,7 +67,7 @@ func (m *Ruling) author() keyset.Stamp {
 	return m.By
 }
 
-// originAt returns the position and the time for the transaction of a repair.
+// originAt returns the arguments of pg_replication_origin_xact_setup for a repair: the origin LSN and the commit time.
 func originAt(by keyset.Stamp, follows bool) [][]byte {
 	position := db.RepairDecides
 	if follows {
@@ -77,14 +76,14 @@ func originAt(by keyset.Stamp, follows bool) [][]byte {
 	return [][]byte{[]byte(position.String()), []byte(db.Timestamp(max(by.At, 1)))}
 }
 
-// stamped begins a batch whose transaction has the time of a write.
+// stamped starts a batch whose transaction gets the commit time of the write by.
 func stamped(by keyset.Stamp) *pgconn.Batch {
 	batch := &pgconn.Batch{}
 	batch.ExecParams(`SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)`, originAt(by, false), nil, nil, nil)
 	return batch
 }
 
-// writeAt runs one statement and its checks in a transaction with the author and time of the write that won.
+// writeAt runs one statement and its checks in a transaction with the origin and commit time of the winning write.
 func (r *Replica) writeAt(ctx context.Context, by keyset.Stamp, sql string, params [][]byte, checks ...integrity.Check) error {
 	if err := r.useOrigin(ctx, by.Author); err != nil {
 		return err
@@ -97,7 +96,7 @@ func (r *Replica) writeAt(ctx context.Context, by keyset.Stamp, sql string, para
 	}
 	err := r.Conn.ExecBatch(ctx, batch).Close()
 	if err != nil && len(checks) > 0 {
-		err = checks[0].Explain(err) // which of them has failed shows when the rows are written one by one
+		err = checks[0].Explain(err) // which check failed shows later, when the rows are written one by one
 	}
 	if err != nil {
 		return r.repairFailed(err)
@@ -114,8 +113,8 @@ func (r *Replica) delete(key keyset.Key, old conflict.Version) (string, [][]byte
 	return "DELETE FROM " + r.Tab.Only() + " AS t WHERE " + where, params
 }
 
-// replace overwrites the replica's version of the row. That includes the key: an equal value may have
-// another text, such as 1.00 and 1.
+// replace returns the UPDATE that overwrites the replica's version of the row. It sets the key too, because equal values may
+// have different texts, such as 1.00 and 1.
 func (r *Replica) replace(s *Suspect, old conflict.Version, values [][]byte) (string, [][]byte) {
 	var sets []string
 	var params [][]byte
@@ -133,7 +132,7 @@ func (r *Replica) replace(s *Suspect, old conflict.Version, values [][]byte) (st
 	return "UPDATE " + r.Tab.Only() + " AS t SET " + strings.Join(sets, ", ") + " WHERE " + where, params
 }
 
-// add inserts the row on a replica that lacks it, unless it has one by now.
+// add returns the INSERT for a replica that lacks the row. It does nothing if the row has appeared meanwhile.
 func (r *Replica) add(columns []string) string {
 	return r.insert(columns) + schema.UnlessPresent(r.Key)
 }

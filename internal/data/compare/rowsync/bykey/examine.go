@@ -11,15 +11,17 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// Examine finds out when the versions of rows that were just read were written, and when missing rows were
-// deleted: no decision may use a bare commit timestamp. It returns the rows that have not changed meanwhile.
+// Examine finds out when the versions that were just read were really written, and when missing rows were deleted. It must
+// precede every decision, because a raw commit timestamp may be that of a rewrite or restore. It returns the rows that have
+// not changed meanwhile.
 func (v *Verifier) Examine(ctx context.Context, t *Compared, all []*Suspect) ([]*Suspect, error) {
 	return v.examine(ctx, t, all, func(*Suspect) bool { return false })
 }
 
-// ExamineFully is Examine with the logs of all peers. Rows that have changed meanwhile are not dated afterwards.
+// ExamineFully is like Examine, but always reads the WAL of all peers. Suspect.Dated is nil afterwards for rows that have
+// changed meanwhile.
 func (v *Verifier) ExamineFully(ctx context.Context, t *Compared, all []*Suspect) error {
-	if err := t.vouch(ctx, all); err != nil {
+	if err := t.checkTimestamps(ctx, all); err != nil {
 		return err
 	}
 	if err := t.consult(ctx, all, func(*conflict.Version) bool { return true }); err != nil {
@@ -28,9 +30,9 @@ func (v *Verifier) ExamineFully(ctx context.Context, t *Compared, all []*Suspect
 	return v.Read(ctx, all)
 }
 
-// examine is Examine, but reads no log for rows of which the catalogs have told enough.
+// examine is like Examine, but reads no WAL for the rows that, according to enough, can be decided from the catalogs alone.
 func (v *Verifier) examine(ctx context.Context, t *Compared, all []*Suspect, enough func(*Suspect) bool) ([]*Suspect, error) {
-	if err := t.vouch(ctx, all); err != nil || !slices.ContainsFunc(t.On, func(r *Replica) bool { return r.history != nil }) {
+	if err := t.checkTimestamps(ctx, all); err != nil || !slices.ContainsFunc(t.On, func(r *Replica) bool { return r.history != nil }) {
 		return all, err
 	}
 	everywhere := len(t.deletions) > 0 || t.fork != nil || t.byColumn
@@ -52,28 +54,28 @@ func (v *Verifier) examine(ctx context.Context, t *Compared, all []*Suspect, eno
 	if err := t.consult(ctx, disputed, func(*conflict.Version) bool { return true }); err != nil {
 		return nil, err
 	}
-	// The logs were read after the rows, and may tell of later versions.
+	// Read the rows again: the WAL was read after them, and may describe later versions.
 	if err := v.Read(ctx, slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return !consulted[s] })); err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.Dated == nil }), nil
 }
 
-// vouch dates the versions as far as the catalogs vouch for their commit timestamps.
-func (t *Compared) vouch(ctx context.Context, all []*Suspect) error {
+// checkTimestamps sets Suspect.Dated from the commit timestamps, as far as the catalogs show them to be reliable.
+func (t *Compared) checkTimestamps(ctx context.Context, all []*Suspect) error {
 	for _, s := range all {
 		s.Dated = slices.Clone(s.Versions)
 	}
 	keys := keysOf(all)
 	return t.ask(ctx, all, func(ctx context.Context, r *Replica, versions []*conflict.Version) error {
 		if t.Whole {
-			return r.witness().Vouch(ctx, nil, nil, versions)
+			return r.evidenceNode().CheckTimestamps(ctx, nil, nil, versions)
 		}
-		return r.witness().Vouch(ctx, r.Key, keys, versions)
+		return r.evidenceNode().CheckTimestamps(ctx, r.Key, keys, versions)
 	})
 }
 
-// consult adds what the logs show of the rows, on each node that has a version which needs that.
+// consult adds what the WAL shows about the rows, on each node that has a version for which needs is true.
 func (t *Compared) consult(ctx context.Context, rows []*Suspect, needs func(*conflict.Version) bool) error {
 	if len(rows) == 0 {
 		return nil
@@ -83,7 +85,7 @@ func (t *Compared) consult(ctx context.Context, rows []*Suspect, needs func(*con
 		if !slices.ContainsFunc(versions, needs) {
 			return nil
 		}
-		node := r.witness()
+		node := r.evidenceNode()
 		if node.Seen = newest.seen; t.Whole && t.fork != nil {
 			return node.Consult(ctx, r.Tab, nil, keys, versions)
 		}
@@ -91,7 +93,7 @@ func (t *Compared) consult(ctx context.Context, rows []*Suspect, needs func(*con
 	})
 }
 
-// ask lets each server add what it knows to its versions of the rows, all at the same time.
+// ask calls add for each replica in parallel, so that it can add evidence to that replica's versions of the rows.
 func (t *Compared) ask(ctx context.Context, all []*Suspect, add func(context.Context, *Replica, []*conflict.Version) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for at, r := range t.On {
@@ -113,7 +115,7 @@ func (t *Compared) ask(ctx context.Context, all []*Suspect, add func(context.Con
 	return err
 }
 
-func (s *Survivor) witness() evidence.Node {
+func (s *Survivor) evidenceNode() evidence.Node {
 	return evidence.Node{Name: s.Node, Conn: s.Conn, Authors: s.Names, History: s.history}
 }
 
@@ -144,8 +146,8 @@ func (v *Verifier) Situation(s *Suspect) conflict.Situation {
 	return out
 }
 
-// parted takes what the caller knows in place of logs.
-func (t *Compared) parted(all []Deletion) {
+// setPartings stores what the caller knows about deletions for which the WAL is gone.
+func (t *Compared) setPartings(all []Deletion) {
 	t.deletions = all
 	for _, d := range all {
 		p := conflict.Parting{Holder: d.Holder, Author: d.Author, At: keyset.MicrosOrUnknown(d.At), Forked: keyset.MicrosOrUnknown(d.Forked), Of: d.Of, All: d.All}
@@ -156,7 +158,7 @@ func (t *Compared) parted(all []Deletion) {
 	}
 }
 
-// decide says which of the versions of an examined row stands.
+// decide returns the verdict for an examined row.
 func (v *Verifier) decide(s *Suspect) conflict.Verdict {
 	if s.Table.Whole {
 		return conflict.Count(v.Situation(s))

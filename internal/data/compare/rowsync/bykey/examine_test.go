@@ -15,7 +15,7 @@ func TestDeletedByAll(t *testing.T) {
 	const noon = int64(12 * time.Hour / time.Microsecond)
 	v := &Verifier{Touched: keyset.New()}
 	table := &Compared{Names: []string{"n1", "n2", "n3"}}
-	table.parted([]Deletion{{
+	table.setPartings([]Deletion{{
 		Holder: "n1", Author: "n1", Of: "n2", All: []string{"n1", "n3"}, At: keyset.Time(0).Add(12 * time.Hour),
 	}, {Holder: "n3", Author: "n3", Of: "n3"}, {Holder: "n1", Author: "n1", Of: "n2", All: []string{"n1", "n3"}, Times: []time.Time{keyset.Time(0).Add(13 * time.Hour)}}})
 	of := func(at int64, author string) conflict.Version {

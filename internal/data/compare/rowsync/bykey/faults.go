@@ -67,19 +67,19 @@ func list(rows []*Suspect) string {
 	return strings.Join(names, "; ")
 }
 
-// RowsUndecided is the code of the fault for rows of which nothing shows which version stands.
+// RowsUndecided is the fault code for rows that differ with no evidence of which version wins.
 const RowsUndecided = "rows_undecided"
 
-// undecidedShown is for how many rows that fault has the versions.
+// undecidedShown is the number of rows whose versions that fault describes.
 const undecidedShown = 3
 
-func (s *Suspect) undecided() bool { return s.ruling.Reason.Undecided() }
+func (s *Suspect) undecided() bool { return s.verdict.Reason.Undecided() }
 
 func (v *Verifier) undecided() error {
 	all := slices.DeleteFunc(slices.Clone(v.stuck), func(s *Suspect) bool { return !s.undecided() })
 	var said []string
 	for _, s := range all[:min(len(all), undecidedShown)] {
-		said = append(said, list([]*Suspect{s})+": "+Describe(s.ruling.Reason, s.found))
+		said = append(said, list([]*Suspect{s})+": "+Describe(s.verdict.Reason, s.found))
 	}
 	var nodes []string
 	for _, s := range v.Survivors {
@@ -92,7 +92,7 @@ func (v *Verifier) undecided() error {
 		tables = append(tables, s.Table.Name.String())
 	}
 	fault := Undecided(len(all), said, Scope(nodes, tables))
-	if i := slices.IndexFunc(all, func(s *Suspect) bool { return s.ruling.Reason == conflict.SharedSequence }); i >= 0 {
+	if i := slices.IndexFunc(all, func(s *Suspect) bool { return s.verdict.Reason == conflict.SharedSequence }); i >= 0 {
 		fault.Err = fmt.Errorf("%w; %s: %w", fault.Err, list(all[i:i+1]), all[i].problem)
 		HintAtRenumbering(fault)
 	}
@@ -114,8 +114,8 @@ func Scope(nodes, tables []string) string {
 	return "--between " + strings.Join(nodes, ",") + " --tables " + list
 }
 
-// Undecided is the fault for so many undecided rows, with examples. flags are those with which healer verify
-// compares the same nodes.
+// Undecided returns the fault for the given number of undecided rows, with examples. flags are the flags that make healer
+// verify compare the same nodes.
 func Undecided(rows int, examples []string, flags string) *topology.Fault {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: RowsUndecided,

@@ -12,10 +12,10 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// What is different when the rows of two histories are merged.
+// This file handles the special cases of reconciling the rows of two histories.
 
-// agreed reports whether a row that was just read needs no decision. Equal versions may need one: an operator
-// wants the row to go, each side has added a copy of a row without a key, or the change of a column may be lost.
+// agreed reports whether a row that was just read needs no decision. Even equal versions may need one: an operator wants the
+// row deleted, each side has added a copy of a row without a key, or a change to a column may have been lost.
 func (s *Suspect) agreed() bool {
 	if equal := conflict.Equal(s.Versions); !equal || !s.Versions[0].Present {
 		return equal
@@ -27,8 +27,8 @@ func (s *Suspect) agreed() bool {
 	return s.Touch.LostClash == nil && !s.doubted() && (s.Table.fork == nil || !s.Table.Whole || s.repairs > 0)
 }
 
-// onlySidesDiffer reports whether the survivors all have the same write of a row, or all lack it, while no change passes
-// between them and the returned node. Then no barrier would change the difference.
+// onlySidesDiffer reports whether all survivors have the same write of a row, or all lack it, while nothing is replicated
+// between them and the returned node. In that case a barrier could not change the difference.
 func (s *Suspect) onlySidesDiffer() bool {
 	f := s.Table.fork
 	if f == nil || s.Table.Whole || s.Versions == nil {
@@ -50,7 +50,7 @@ func (s *Suspect) onlySidesDiffer() bool {
 	return true
 }
 
-// chosen returns the node whose version of the row an operator has chosen; empty if the row is to go.
+// chosen returns the node whose version of the row an operator has chosen, or "" if the row is to be deleted.
 func (s *Suspect) chosen() (node string, ok bool) {
 	if f := s.Table.fork; f != nil && len(f.Chosen) > 0 {
 		node, ok = f.Chosen[s.Key.ID()]
@@ -58,9 +58,9 @@ func (s *Suspect) chosen() (node string, ok bool) {
 	return node, ok
 }
 
-// catchesUp reports whether a replica only gets what replication would have brought it without the fork. That a
-// survivor loses a row never counts as such: somebody may have emptied the returned node to fill it anew. Nor does a change
-// of the survivors that is only inferred, unless the node has only been away.
+// catchesUp reports whether a replica only gets what replication would have delivered had there been no fork. A survivor that
+// loses a row is never just catching up, because somebody may have emptied the returned node in order to refill it. A change
+// by the survivors that is merely inferred does not count either, unless the returned node has lost no transactions.
 func (m *Ruling) catchesUp(at int) bool {
 	f := m.Table.fork
 	if f == nil {
@@ -71,7 +71,7 @@ func (m *Ruling) catchesUp(at int) bool {
 	return m.Reason == conflict.ByPolicy || m.Table.Names[at] == f.Node && shown
 }
 
-// authorOn is the stamp under which copies are added to a replica.
+// authorOn returns the stamp with which copies are added to a replica.
 func (m *Ruling) authorOn(at int) keyset.Stamp {
 	if m.Tally == nil {
 		return m.author()
@@ -86,8 +86,8 @@ func (m *Ruling) authorOn(at int) keyset.Stamp {
 	return m.author()
 }
 
-// readLots finds out which transactions have stored the copies of rows without a key. It returns the rows whose
-// numbers have not changed since they were read.
+// readLots groups the copies of rows without a key by the transaction that stored them. It returns the rows whose number of
+// copies has not changed since they were read.
 func (t *Compared) readLots(ctx context.Context, all []*Suspect) ([]*Suspect, error) {
 	for _, s := range all {
 		s.lots = make([][]conflict.Version, len(t.On))
@@ -106,7 +106,7 @@ func (t *Compared) readLots(ctx context.Context, all []*Suspect) ([]*Suspect, er
 					lots = append(lots, &s.lots[at][i])
 				}
 			}
-			return r.witness().Vouch(ctx, nil, nil, lots)
+			return r.evidenceNode().CheckTimestamps(ctx, nil, nil, lots)
 		})
 	}
 	err := g.Wait()

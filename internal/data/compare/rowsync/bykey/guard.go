@@ -12,10 +12,10 @@ import (
 	"healer/topology"
 )
 
-// How repairs pass the checks of package integrity.
+// This file applies the checks of package integrity to repairs.
 
-// findHidden gives a problem to the rows that a node seems to lack, if its index is damaged. Such a row would be
-// inserted a second time, or count as deleted and be removed from the other nodes.
+// findHidden sets the problem of rows that a node seems to lack, if that node's index is corrupt. Otherwise such a row would
+// be inserted a second time, or would count as deleted and be removed from the other nodes.
 func (t *Compared) findHidden(ctx context.Context, all []*Suspect) error {
 	if t.Whole || !slices.ContainsFunc(all, (*Suspect).missing) {
 		return nil
@@ -59,7 +59,7 @@ func (t *Compared) openGuards(ctx context.Context) error {
 	})
 }
 
-// confirmUnused fails if an index hides a row with a key of the given one.
+// confirmUnused fails if a corrupt index hides a row that has one of the keys of the given row.
 func (r *Replica) confirmUnused(ctx context.Context, row integrity.Row) error {
 	for _, index := range r.Tab.Keys {
 		var key keyset.Key
@@ -88,7 +88,7 @@ func (t *Compared) hasForeignKeys() bool {
 	return slices.ContainsFunc(t.On, (*Replica).hasForeignKeys)
 }
 
-// parentsFirst orders the rulings of tables by the foreign keys of one node.
+// parentsFirst orders the decisions of several tables so that referenced tables come first, using the foreign keys of one node.
 func parentsFirst(tables [][]*Ruling) (out [][]*Ruling) {
 	keys := make([]schema.ForeignKeys, len(tables))
 	for i, all := range tables {
@@ -108,7 +108,8 @@ func onReplica(edits []edit, at int) []edit {
 	return slices.DeleteFunc(slices.Clone(edits), func(e edit) bool { return e.loser != at })
 }
 
-// withEffects finds out what edits do to the columns of foreign keys. It leaves out those of rows that have changed.
+// withEffects fills in what each edit does to foreign key columns. It drops the edits of rows that have changed since they
+// were read.
 func (t *Compared) withEffects(ctx context.Context, edits []edit) (out []edit, err error) {
 	for at, r := range t.On {
 		some := onReplica(edits, at)
@@ -152,8 +153,8 @@ func (r *Replica) withEffects(ctx context.Context, at int, edits []edit) (out []
 	return out, err
 }
 
-// holdParents keeps a row on all replicas if it has children on one of them, or a client is adding one: these would
-// reach the others, and be orphans there.
+// holdParents holds back the edits of a row on all replicas if the row has children on any of them, or a client is adding one.
+// Those children would be replicated to the other nodes, and be orphans there.
 func (t *Compared) holdParents(ctx context.Context, edits []edit) (free []edit, held []refusal, err error) {
 	why := map[*Ruling]error{}
 	for at, r := range t.On {
@@ -179,7 +180,7 @@ func (t *Compared) holdParents(ctx context.Context, edits []edit) (free []edit, 
 	return free, held, nil
 }
 
-// findChildren gives a problem to a ruling that would delete a parent for good.
+// findChildren sets the problem of a decision that would permanently delete a row with children.
 func (m *Ruling) findChildren(ctx context.Context) error {
 	if m.Winner >= 0 || m.Returns {
 		return nil
@@ -200,8 +201,8 @@ func (m *Ruling) findChildren(ctx context.Context) error {
 	return nil
 }
 
-// findOrphans marks the versions without a parent, among those that would stand against a deletion. One that has children
-// is not marked: these would be orphans in its place. A merge has a check of its own.
+// findOrphans sets Version.Orphan for versions that would win against a deletion but have no parent. A version with children
+// is not marked, because deleting it would orphan them instead. Forks are skipped, because reconciling them has its own check.
 func (v *Verifier) findOrphans(ctx context.Context, t *Compared, all []*Suspect) error {
 	if t.Whole || t.fork != nil || t.On[0].reads != nil {
 		return nil
@@ -238,9 +239,8 @@ func (v *Verifier) findOrphans(ctx context.Context, t *Compared, all []*Suspect)
 	return nil
 }
 
-// excuseOrphans lets refused rows violate the foreign keys that they violate on the node whose version they get. Such
-// a key is NOT VALID, or was broken by replication itself: a copy of the row does no new harm, and is what replication
-// would have delivered.
+// excuseOrphans allows rejected rows to violate the foreign keys that they already violate on the winning node. Such a key is
+// NOT VALID, or was broken by replication itself. Copying the row does no new harm, and is what replication would have done.
 func excuseOrphans(ctx context.Context, refused []refusal) error {
 	from := map[*Replica][]*refusal{}
 	for i, f := range refused {
@@ -265,13 +265,13 @@ func excuseOrphans(ctx context.Context, refused []refusal) error {
 	return nil
 }
 
-// mostPostponed is for how many rounds a row waits for others. That is enough for a parent that is missing, and has
-// to win a unique value first.
+// mostPostponed is how many rounds a row waits for other rows. That is enough even for a missing parent that must first win a
+// conflict over a unique value.
 const mostPostponed = 6
 
-// postponeDependent gives rows that a foreign key has refused another round while other rows are still open: a
-// missing parent takes a round longer to confirm than a changed child. After that they wait for the rows that are
-// still to be read, if there are any.
+// postponeDependent gives rows that a foreign key has rejected another round while other rows are still open, because a
+// missing parent takes one round longer to confirm than a changed child. After that, they wait for any rows that have not been
+// read yet.
 func (v *Verifier) postponeDependent(suspects []*Suspect) {
 	open := len(v.added) > 0 || slices.ContainsFunc(suspects, func(s *Suspect) bool { return !s.closed && s.problem == nil })
 	for _, s := range suspects {
@@ -285,7 +285,7 @@ func (v *Verifier) postponeDependent(suspects []*Suspect) {
 	}
 }
 
-// resumeDependent returns the rows that have waited until all were read.
+// resumeDependent reopens and returns the rows that were waiting for all rows to be read.
 func (v *Verifier) resumeDependent() []*Suspect {
 	for _, s := range v.dependent {
 		s.reopen(0)
@@ -294,7 +294,7 @@ func (v *Verifier) resumeDependent() []*Suspect {
 	return v.dependent
 }
 
-// reopen lets a refused row be repaired again. It has been counted and announced.
+// reopen lets a rejected row be repaired again, without counting or announcing it a second time.
 func (s *Suspect) reopen(postponed int) {
 	s.problem, s.blockedBy, s.closed, s.repairs, s.postponed = nil, nil, false, 1, postponed
 }

@@ -9,11 +9,11 @@ import (
 	"healer/internal/data/compare/conflict"
 )
 
-// judgeAll compares the suspects again, each time after a barrier, until all are decided.
-// It returns those that did not settle within the allowed rounds.
+// judgeAll compares the suspects in rounds, each after a barrier, until all are decided. It returns those that were still
+// changing after the last allowed round.
 func (v *Verifier) judgeAll(ctx context.Context, suspects []*Suspect) ([]*Suspect, error) {
-	for round := 0; len(suspects) > 0 && round < v.Policy.Rounds+v.duels.overtime(); round++ {
-		// Unblocking apply workers needs the repair origins meanwhile.
+	for round := 0; len(suspects) > 0 && round < v.Policy.Rounds+v.duplicates.extraRounds(); round++ {
+		// Release the repair origins: unblocking an apply worker during the barrier needs them.
 		if err := v.Release(ctx); err != nil {
 			return nil, err
 		}
@@ -30,8 +30,8 @@ func (v *Verifier) judgeAll(ctx context.Context, suspects []*Suspect) ([]*Suspec
 	return suspects, nil
 }
 
-// judgeTables reads the suspects again after a barrier, and judges them. A repair may change rows of other tables, so
-// these are read together only if there is none.
+// judgeTables reads the suspects again after a barrier, and judges them. A repair may change rows of other tables, so the
+// tables are read together only if nothing is repaired.
 func (v *Verifier) judgeTables(ctx context.Context, suspects []*Suspect) error {
 	byTable := map[*Compared][]*Suspect{}
 	for _, s := range suspects {
@@ -59,13 +59,13 @@ func (v *Verifier) judgeTables(ctx context.Context, suspects []*Suspect) error {
 	return err
 }
 
-// toReadAgain leaves out the rows that are judged by their first reading.
+// toReadAgain returns the rows that must be read again. For the others the first reading is enough; see onlySidesDiffer.
 func toReadAgain(all []*Suspect) []*Suspect {
 	return slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.barriers == 1 && s.repairs == 0 && s.onlySidesDiffer() })
 }
 
-// judge repairs the confirmed differences among suspects of a table that were just read. It closes the
-// cases that need no further round.
+// judge takes suspects of one table that were just read, and repairs those whose difference is confirmed. It closes the
+// suspects that need no further round.
 func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) error {
 	suspects, err := v.withoutDeferred(ctx, t, suspects)
 	if err != nil {
@@ -76,7 +76,7 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 		switch s.spendDoubt(); {
 		case s.agreed():
 			s.closeEqual()
-		case s.barriers >= s.proof(): // else it is being written, or may be
+		case s.barriers >= s.barriersNeeded(): // else it is being written, or may be
 			confirmed = append(confirmed, s)
 		}
 	}
@@ -110,11 +110,11 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 		if m == nil {
 			m = &Ruling{Suspect: s, Verdict: v.decide(s), follows: t.byColumn && v.Policy.Conflicts.MayMerge(v.Situation(s))}
 		}
-		if !s.closed && v.settle(s, m.Verdict) {
+		if !s.closed && v.recordVerdict(s, m.Verdict) {
 			todo = append(todo, m)
 		}
 	}
-	if !v.Policy.ReportOnly { // an undecided row would send an operator to choose a side
+	if !v.Policy.ReportOnly { // rule out a corrupt index before an operator is asked to choose
 		if err := t.findHidden(ctx, slices.DeleteFunc(confirmed, func(s *Suspect) bool { return !s.undecided() })); err != nil {
 			return err
 		}
@@ -128,9 +128,10 @@ func (s *Suspect) closeEqual() {
 	}
 }
 
-// settle reports whether a confirmed difference is to be repaired now. Otherwise it closes the case.
-func (v *Verifier) settle(s *Suspect, d conflict.Verdict) (repair bool) {
-	if conflict.Equal(s.Versions) && len(d.Losers) == 0 { // else all have a version that has to go
+// recordVerdict records the verdict for a confirmed difference, and reports whether the row is to be repaired now. If not, it
+// closes the suspect.
+func (v *Verifier) recordVerdict(s *Suspect, d conflict.Verdict) (repair bool) {
+	if conflict.Equal(s.Versions) && len(d.Losers) == 0 { // with losers, all nodes have a version that must be replaced
 		s.closeEqual()
 		return false
 	}
@@ -138,7 +139,7 @@ func (v *Verifier) settle(s *Suspect, d conflict.Verdict) (repair bool) {
 		return false
 	}
 	if !s.divergent || d.Reason.Undecided() || s.repairs == 0 && s.Touch.LostClash != nil {
-		s.found, s.ruling, s.changes = s.readings(), d, v.Situation(s).Changes(d)
+		s.found, s.verdict, s.changes = s.readings(), d, v.Situation(s).Changes(d)
 	}
 	if !s.divergent {
 		s.divergent = true
@@ -160,16 +161,17 @@ func (v *Verifier) settle(s *Suspect, d conflict.Verdict) (repair bool) {
 	return true
 }
 
-// proofMissing is how many barriers a missing row has to outlast. It may have been missing at first because its
-// INSERT was on its way, and then because it was deleted at once: that DELETE reaches the others by the next
+// barriersIfMissing is for how many barriers a row must stay missing. One is not enough: the row may be missing first because
+// its INSERT is in transit, and then because it was deleted right away. That DELETE reaches the other nodes by the next
 // barrier.
-const proofMissing = 2
+const barriersIfMissing = 2
 
-// proof is how many barriers the versions of a row have to outlast before they are a difference. A version that
-// exists is known again. Copies of a row without a key come and go like a missing row.
-func (s *Suspect) proof() int {
+// barriersNeeded returns for how many barriers the versions of a row must stay unchanged to count as a difference. One is
+// enough for an existing version, which can be recognised. Copies of a row without a key can appear and disappear unnoticed,
+// like a missing row.
+func (s *Suspect) barriersNeeded() int {
 	if s.Table.Whole || s.missing() && !s.onlySidesDiffer() {
-		return proofMissing
+		return barriersIfMissing
 	}
 	return 1
 }
@@ -178,9 +180,9 @@ func (s *Suspect) missing() bool {
 	return slices.ContainsFunc(s.Versions, func(v conflict.Version) bool { return !v.Present })
 }
 
-// leftToStream reports whether a survivor that is Apart wrote the row last, or may have
-// deleted it: then the others get that over its stream. A row that was removed there to unblock an apply worker
-// would not come back.
+// leftToStream reports whether a survivor that is still fenced off (Peer.Apart) wrote the row last, or may have deleted it.
+// The other nodes will then get that change by replication. This excludes a row that was removed there to unblock an apply
+// worker, which replication would not bring back.
 func (s *Suspect) leftToStream(d conflict.Verdict) bool {
 	if s.Table.Whole {
 		return false
@@ -200,8 +202,7 @@ func (s *Suspect) leftToStream(d conflict.Verdict) bool {
 // errContested is why a row that several nodes have written is not repaired.
 var errContested = errors.New("several nodes have written it: choose by --source or --conflicts which version stays")
 
-// contested reports whether different nodes wrote the versions of the row, as far as
-// their authors are known.
+// contested reports whether the versions of the row have different or unknown origins.
 func (s *Suspect) contested() bool {
 	first := s.Dated[slices.IndexFunc(s.Dated, func(v conflict.Version) bool { return v.Present })]
 	return slices.ContainsFunc(s.Dated, func(v conflict.Version) bool {

@@ -35,7 +35,7 @@ func TestRowsThatNeedNoProof(t *testing.T) {
 	} {
 		table := &Compared{Names: []string{"n1", "n2", "n3"}, Whole: !c.keyed, fork: &conflict.Fork{Node: "n1", Ledger: separation{separate: c.separate}}}
 		s := &Suspect{Table: table, Versions: c.versions, barriers: 1}
-		if again, waits := len(toReadAgain([]*Suspect{s})) == 1, s.proof() > 1; again != c.waits || waits != c.waits {
+		if again, waits := len(toReadAgain([]*Suspect{s})) == 1, s.barriersNeeded() > 1; again != c.waits || waits != c.waits {
 			t.Errorf("%s: read again %v, needs another barrier %v; want %v", name, again, waits, c.waits)
 		}
 	}

@@ -14,11 +14,11 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// Overwritten are rows of which a node's own write was overwritten there by an older UPDATE of another node.
+// Overwritten lists rows in which the node Author had its own write overwritten by an older UPDATE from another node.
 type Overwritten struct {
 	RowSet
 	Author string
-	// At is the commit timestamp of the write of each key, by its ID.
+	// At maps the ID of each key to the commit timestamp of the overwritten write.
 	At map[string]int64
 }
 
@@ -26,9 +26,10 @@ func (o Overwritten) write(s *Suspect) keyset.Stamp {
 	return keyset.Stamp{At: o.At[s.Key.ID()], Author: o.Author}
 }
 
-// RestoreOverwritten puts those of the writes on all peers that are the last of their rows, and that no peer has
-// any more: only their author's log has them. They must have reached all peers. It returns the rows that were repaired,
-// were refused, or have changed meanwhile. If a log cannot be read, the rows are unsettled, and have that as their Problem.
+// RestoreOverwritten restores on all peers each of the writes that is the last write of its row but survives only in its
+// origin's WAL. The writes must already have reached all peers. It returns the rows that were repaired, were rejected, or have
+// changed meanwhile. If some node's WAL cannot be read, the rows are returned as RowUnsettled, with that error as their
+// Problem.
 func RestoreOverwritten(ctx context.Context, peers []Peer, rows Overwritten, policy Policy) (out []Divergence, err error) {
 	v, err := Join(ctx, peers, keyset.New(), policy)
 	if err != nil {
@@ -40,7 +41,7 @@ func RestoreOverwritten(ctx context.Context, peers []Peer, rows Overwritten, pol
 	}
 	t := v.tables[0]
 	author := slices.Index(t.Names, rows.Author)
-	if author < 0 || t.On[author].history == nil || t.byColumn { // a merge by column has the write already
+	if author < 0 || t.On[author].history == nil || t.byColumn { // merging by column already restores such writes
 		return nil, nil
 	}
 	all, err := v.outdated(ctx, t, rows)
@@ -69,8 +70,8 @@ func RestoreOverwritten(ctx context.Context, peers []Peer, rows Overwritten, pol
 	return append(out, restored...), err
 }
 
-// received returns the rows whose write another peer has committed too. One that none has is of a transaction that was left
-// out, such as the last ones of a deposed primary, and is the last write of nothing.
+// received returns the rows whose write at least one other peer has committed. A write that no peer has belongs to a discarded
+// transaction, such as an unsent one of a deposed primary, and must not be restored.
 func (t *Compared) received(ctx context.Context, author int, rows Overwritten, all []*Suspect) (out []*Suspect, _ error) {
 	for at, r := range t.On {
 		if at == author || len(all) == 0 {
@@ -101,7 +102,8 @@ func (t *Compared) received(ctx context.Context, author int, rows Overwritten, a
 	return out, nil
 }
 
-// outdated returns the rows of which every peer has an older version, or one with the stamp of the ALTER TABLE that has rewritten it.
+// outdated returns the rows for which every peer has either an older version than the write, or a version stamped by an ALTER
+// TABLE that rewrote the table.
 func (v *Verifier) outdated(ctx context.Context, t *Compared, rows Overwritten) ([]*Suspect, error) {
 	all, err := t.named(rows.RowSet)
 	if err == nil {
@@ -122,17 +124,17 @@ func (v *Verifier) restoreFromLog(ctx context.Context, t *Compared, author int, 
 	if len(all) == 0 {
 		return nil, nil
 	}
-	if err := v.admit(ctx, gate.Intent{Table: t.Name, Nodes: t.Names}); err != nil { // before the log is read once more
+	if err := v.admit(ctx, gate.Intent{Table: t.Name, Nodes: t.Names}); err != nil { // ask before the WAL is read again
 		return nil, err
 	}
-	rulings, err := t.fromLog(ctx, author, rows, all)
+	decisions, err := t.fromLog(ctx, author, rows, all)
 	if err == nil {
-		err = v.enqueue(ctx, t, rulings, v.Policy.Repairing)
+		err = v.enqueue(ctx, t, decisions, v.Policy.Repairing)
 	}
 	if err == nil {
 		err = v.writeQueued(ctx)
 	}
-	for _, m := range rulings {
+	for _, m := range decisions {
 		d := Divergence{Key: m.Key, State: RowUnsettled, Problem: m.problem, Versions: m.readings()}
 		switch {
 		case m.problem != nil:
@@ -145,15 +147,15 @@ func (v *Verifier) restoreFromLog(ctx context.Context, t *Compared, author int, 
 	return out, err
 }
 
-// fromLog returns rulings with the values that were written. A TOAST value that is older than the
-// log stays as the author's node has it.
-func (t *Compared) fromLog(ctx context.Context, author int, rows Overwritten, all []*Suspect) (rulings []*Ruling, err error) {
+// fromLog returns decisions to restore the written values, which it reads from the origin's WAL. A TOAST value that is older
+// than the retained WAL keeps its current value on the origin.
+func (t *Compared) fromLog(ctx context.Context, author int, rows Overwritten, all []*Suspect) (decisions []*Ruling, err error) {
 	r := t.On[author]
 	writes := make([]evidence.OwnWrite, len(all))
 	for i, s := range all {
 		writes[i] = evidence.OwnWrite{Key: s.Key, At: rows.write(s).At, Rewritten: s.Versions[author].Rewritten}
 	}
-	left, err := r.witness().Left(ctx, rows.Table, r.Key, writes)
+	left, err := r.evidenceNode().RowsAfter(ctx, rows.Table, r.Key, writes)
 	if err != nil {
 		return nil, r.Wrap(err)
 	}
@@ -169,14 +171,14 @@ func (t *Compared) fromLog(ctx context.Context, author int, rows Overwritten, al
 		for column, value := range left[i] {
 			given.Columns, given.Values = append(given.Columns, column), append(given.Values, value)
 		}
-		rulings = append(rulings, &Ruling{
+		decisions = append(decisions, &Ruling{
 			Suspect: s, given: given,
 			Verdict: conflict.Verdict{Winner: len(t.On), By: rows.write(s), Reason: conflict.ByPolicy},
 		})
 	}
 	// A row that has changed since gets no losers, and so is not written.
-	return rulings, r.rows(ctx, t.Columns, author, suspectsOf(rulings), func(i int, values [][]byte) error {
-		m := rulings[i]
+	return decisions, r.rows(ctx, t.Columns, author, suspectsOf(decisions), func(i int, values [][]byte) error {
+		m := decisions[i]
 		m.Losers, m.given.Columns = everywhere, append(m.given.Columns, t.Columns...)
 		for _, value := range values {
 			m.given.Values = append(m.given.Values, slices.Clone(value))

@@ -9,23 +9,23 @@ import (
 	"healer/topology"
 )
 
-// Pending has the keys of rows that were written and not compared yet, each once, until they are cut off and
-// taken. It is safe for concurrent use.
+// Pending holds the keys of rows that were written but not yet compared, each once. Cut makes the rows collected so far due,
+// and Take removes due rows for comparison. It is safe for concurrent use.
 type Pending struct {
 	limit int
 
 	mu sync.Mutex
 	// tables has what was written since the last Cut, due what was written before.
 	tables, due writtenTables
-	// kept is how many rows both have, those that are in both counted twice.
+	// kept is the number of rows in tables plus the number in due.
 	kept int
-	// whole are tables that were written, and of which the rows are not known; keyless those without
-	// a key, of which they never are.
+	// whole holds the written tables whose changed rows are unknown, with the reason. keyless holds the written tables without
+	// a key, whose changed rows are never known.
 	whole   map[topology.TableName]string
 	keyless map[topology.TableName]bool
 }
 
-// NewPending returns one that keeps at most limit rows.
+// NewPending returns a Pending that keeps at most limit rows.
 func NewPending(limit int) *Pending {
 	return &Pending{
 		limit: limit, tables: writtenTables{}, due: writtenTables{},
@@ -43,22 +43,22 @@ func (t writtenTables) rows() (n int) {
 	return n
 }
 
-// writtenTable has the keys of the written rows of one table, and what the log shows of their last writes.
+// writtenTable holds the keys of the written rows of one table, and what the WAL shows about their last writes.
 type writtenTable struct {
 	columns []string
 	keys    map[string]Wrote
 }
 
-// Wrote is what a node's log shows of its last write of a row.
+// Wrote is what a node's WAL shows about its last write of a row.
 type Wrote struct {
-	// Updated is set if it was an UPDATE, Unsent if it was made under a replication origin of no other
-	// node: the mesh does not send it.
+	// Updated is set if the write was an UPDATE. Unsent is set if it was made under a replication origin that belongs to no
+	// other node, so that it is not replicated.
 	Updated, Unsent bool
 	// Crossed is set if the node has applied another node's write of the row over a later one.
 	Crossed bool
 }
 
-// Unknown notes that a table was written, and why it is not known which rows.
+// Unknown records that a table was written but its changed rows are unknown, and why.
 func (p *Pending) Unknown(table topology.TableName, why string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -78,10 +78,10 @@ func (p *Pending) hasKey(table topology.TableName, yes bool) {
 	}
 }
 
-// TooMany is why the rows of a table are not known that were forgotten for lack of room.
+// TooMany is the reason for a table whose changed rows were forgotten because the limit was reached.
 const TooMany = "too many of its rows were written at once"
 
-// Note notes that a row was written.
+// Note records that a row was written.
 func (p *Pending) Note(name topology.TableName, columns []string, key keyset.Key, how Wrote) {
 	p.note(name, columns, key.Encode(), how)
 }
@@ -114,7 +114,7 @@ func (p *Pending) addTo(to writtenTables, name topology.TableName, columns []str
 	t.note(id, how)
 }
 
-// note adds to what is known of a row. It stays crossed until it is taken.
+// note adds to what is known about a row. Once Crossed is set, it stays set until the row is taken.
 func (t *writtenTable) note(id string, how Wrote) {
 	was := t.keys[id]
 	crossed := was.Crossed || how.Crossed
@@ -125,7 +125,7 @@ func (t *writtenTable) note(id string, how Wrote) {
 	t.keys[id] = how
 }
 
-// forget drops the rows of a table: only a comparison of the whole table makes up for that.
+// forget drops the rows of a table, which must then be compared as a whole.
 func (p *Pending) forget(of writtenTables, name topology.TableName, why string) {
 	p.kept -= len(of[name].keys)
 	delete(of, name)
@@ -142,7 +142,7 @@ func (t writtenTables) largest() (name topology.TableName) {
 	return name
 }
 
-// Cut makes the rows due that were written since the last call.
+// Cut makes all rows due that were written since the last call.
 func (p *Pending) Cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -162,7 +162,7 @@ func (p *Pending) Cut() {
 	p.kept = p.due.rows()
 }
 
-// Due is how many rows were cut off and not taken.
+// Due returns the number of rows that are due and have not been taken.
 func (p *Pending) Due() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -176,8 +176,7 @@ func (p *Pending) Len() int {
 	return p.kept
 }
 
-// Whole returns the tables that were written since the last call and of which the rows are not known,
-// with the reason.
+// Whole returns the tables written since the last call whose changed rows are unknown, each with the reason.
 func (p *Pending) Whole() map[topology.TableName]string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -193,8 +192,8 @@ func (p *Pending) Keyless() []topology.TableName {
 	return slices.SortedFunc(maps.Keys(p.keyless), topology.TableName.Compare)
 }
 
-// Take returns some of the due rows of one table, and forgets them; none if there are none but of the
-// tables that are to be left aside.
+// Take removes and returns at most most due rows of one table. It ignores the tables for which aside is true, and returns an
+// empty set if no other table has due rows.
 func (p *Pending) Take(most int, aside func(topology.TableName) bool) (set RowSet) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -212,7 +211,7 @@ func (p *Pending) Take(most int, aside func(topology.TableName) bool) (set RowSe
 		}
 		ids = append(ids, id)
 	}
-	slices.Sort(ids) // about the order of an index, in which the servers look them up faster
+	slices.Sort(ids) // roughly index order, which makes the lookups faster
 	for _, id := range ids {
 		set.Keys, set.Wrote = append(set.Keys, keyset.DecodeKey(id)), append(set.Wrote, t.keys[id])
 		delete(t.keys, id)

@@ -36,13 +36,13 @@ type part struct {
 	rows     []*Suspect
 	keys     []keyset.Key
 	versions [][]conflict.Version
-	// sums has a hash of all the rows for each replica.
+	// sums holds, for each replica, one hash over all the rows.
 	sums []string
-	// hash is the SQL for a row's share in that; if it is empty, the rows' digests are hashed.
+	// hash is the SQL for one row's contribution to that sum. If it is empty, the rows' digests are hashed instead.
 	hash string
 }
 
-// parts splits rows, of which those of one table follow each other.
+// parts splits the rows into parts. Rows of the same table must be adjacent.
 func (v *Verifier) parts(all []*Suspect) (out []*part) {
 	for len(all) > 0 {
 		t, n := all[0].Table, 1
@@ -54,7 +54,7 @@ func (v *Verifier) parts(all []*Suspect) (out []*part) {
 	return out
 }
 
-// Read reads rows of any tables on all their replicas. What was known of one that has changed no longer counts.
+// Read reads rows of any tables on all their replicas. If a row has changed, its evidence and its count of barriers are reset.
 func (v *Verifier) Read(ctx context.Context, all []*Suspect) error {
 	var buffer []conflict.Version
 	for some := range slices.Chunk(all, v.rowsAtOnce()) {
@@ -75,7 +75,7 @@ func (v *Verifier) Read(ctx context.Context, all []*Suspect) error {
 	return nil
 }
 
-// blankVersions gives the parts room for their versions in a buffer, which it returns for the next ones.
+// blankVersions allocates the parts' versions from buffer, and returns the buffer for reuse.
 func blankVersions(parts []*part, buffer []conflict.Version) []conflict.Version {
 	size := 0
 	for _, p := range parts {
@@ -102,8 +102,9 @@ type reading struct {
 
 func (r reading) found(i int, v conflict.Version) { r.versions[i][r.at] = v }
 
-// each is the query for the version of each row. A row is read several times before it is repaired, and mostly stays as
-// it is: so the server gets the xmin that each had, and describes only those that have another one now.
+// each returns the query for the version of each row. A row is read several times before it is repaired, and usually does not
+// change. So the query passes the last known xmin of each row, and the server returns only the rows whose xmin is different
+// now.
 func (r reading) each() query {
 	if r.table.Whole {
 		return r.copies(r.copiesQuery(), r.keys, r.found)
@@ -128,7 +129,7 @@ func knownXmin(v conflict.Version) string {
 	switch {
 	case !v.Present:
 		return xminOfNoRow
-	case v.Stamp.Author == "" && v.Stamp.At != keyset.Unknown: // its origin may have become known
+	case v.Stamp.Author == "" && v.Stamp.At != keyset.Unknown: // its replication origin may be known by now
 		return xminToReadAgain
 	}
 	return v.Xmin
@@ -140,7 +141,7 @@ func (r reading) fromKeys(selects string) db.Statement {
 	return db.Statement{SQL: "SELECT " + selects + " FROM " + schema.JoinKeys(r.Tab, r.Key), Params: schema.KeyArrays(r.keys)}
 }
 
-// read runs a query for each of the parts on each of its replicas, in one round trip to all at the same time.
+// read runs a query for each part on each of its replicas, with one round trip to each node, in parallel.
 func read(ctx context.Context, parts []*part, ask func(reading) query) error {
 	g, ctx := errgroup.WithContext(ctx)
 	on := map[*Survivor][]query{}
@@ -163,12 +164,12 @@ func read(ctx context.Context, parts []*part, ask func(reading) query) error {
 type query struct {
 	db.Statement
 	table *schema.Table
-	// hashes is set for a join that no index helps: with hashing the table is read once.
+	// hashes enables hash joins, for a join that no index helps. The table is then read only once.
 	hashes bool
 	take   func(db.Rows) error
 }
 
-// versionsBy is the query of a statement that selects evidence.VersionOf.
+// versionsBy wraps a statement that selects evidence.VersionOf in a query.
 func (r *Replica) versionsBy(s db.Statement, found func(int, conflict.Version)) query {
 	return query{Statement: s, table: r.Tab, take: func(got db.Rows) error { return evidence.ParseVersions(got, r.authors, found) }}
 }

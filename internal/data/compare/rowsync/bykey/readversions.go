@@ -23,13 +23,13 @@ func (read ReadVersions) versions(ctx context.Context, keys []keyset.Key, found 
 	return err
 }
 
-// CompareVersions is CompareRows for rows that are read in another way than by SQL, on nodes by name. It
+// CompareVersions is like CompareRows, but reads the rows through the caller's function for each node instead of SQL. It
 // repairs nothing.
 func CompareVersions(ctx context.Context, nodes map[string]ReadVersions, set RowSet, barrier Barrier, policy Policy) ([]Divergence, error) {
 	policy.ReportOnly = true
 	v := &Verifier{Touched: keyset.New(), Policy: policy.complete(), barrier: barrier}
 	t := &Compared{Name: set.Table, Columns: set.Columns}
-	t.parted(set.Deleted)
+	t.setPartings(set.Deleted)
 	var key []schema.KeyColumn
 	for _, c := range set.KeyColumns {
 		key = append(key, schema.KeyColumn{Name: c})
@@ -49,7 +49,7 @@ func CompareVersions(ctx context.Context, nodes map[string]ReadVersions, set Row
 	return found[0], nil
 }
 
-// version takes a caller's word for when a row was written.
+// version converts v to a conflict.Version, trusting the caller's timestamp.
 func (v RowVersion) version() conflict.Version {
 	out := conflict.Version{Present: v.Present, Digest: v.Digest, Stamp: keyset.Stamp{At: keyset.MicrosOrUnknown(v.At), Author: v.Author}}
 	if v.Undated {

@@ -11,7 +11,7 @@ import (
 type Replaced struct {
 	Table topology.TableName
 	Key   keyset.Key
-	// Lost is the version that is replaced, and Kept the one that stands.
+	// Lost is the version that is replaced, and Kept the one that wins.
 	Lost, Kept RowVersion
 	// Columns has the names of the compared columns, Values their texts, nil for NULL.
 	Columns []string
@@ -20,13 +20,13 @@ type Replaced struct {
 
 // Keeper gets the contents of versions before they are replaced.
 type Keeper struct {
-	// Wants chooses versions. The same one on several nodes is given once.
+	// Wants selects the versions to keep. A version that several nodes have is passed to Keep only once.
 	Wants func(lost, kept RowVersion) bool
-	// Keep gets them. With an error, nothing is replaced.
+	// Keep receives the selected versions. If it returns an error, nothing is replaced.
 	Keep func([]Replaced) error
 }
 
-// wants reports whether the Keeper is to get the version of one of a ruling's losers.
+// wants reports whether the Keeper is to get the version on the losing replica at.
 func (k *Keeper) wants(m *Ruling, at int) bool {
 	if m.Winner < 0 {
 		return false

@@ -20,7 +20,7 @@ const (
 	FoundMissing topology.ConflictKind = "row_missing"
 	// FoundDeleted: the node has a row that was deleted, or too many copies.
 	FoundDeleted topology.ConflictKind = "row_deleted"
-	// FoundUndecided: nothing shows which version stands. There is one for each node, with its version.
+	// FoundUndecided: nothing shows which version wins. There is one entry for each node, with its version.
 	FoundUndecided topology.ConflictKind = "row_undecided"
 )
 
@@ -45,8 +45,7 @@ func (m *Ruling) conflict(i int) topology.RowConflict {
 	return c
 }
 
-// reportStuck reports a row that stays different, for each survivor without the version
-// that would have won.
+// reportStuck reports a row that is left unrepaired, once for each survivor that lacks the winning version.
 func (v *Verifier) reportStuck(s *Suspect, d conflict.Verdict) {
 	for i := range s.Versions {
 		if !d.Reason.Undecided() && !slices.Contains(d.Losers, i) {

@@ -13,16 +13,16 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// mostPasses is how often refused edits are tried again, one by one and in one transaction. Each pass writes at least one
-// more level of a tree; longer chains are written together.
+// mostPasses is how many times rejected edits are retried, both one by one and together in one transaction. Each pass one by
+// one writes at least one more level of a parent-child tree; longer chains are written together.
 const mostPasses = 8
 
-// refusal is an edit that a constraint has refused, and the row in its way if there is one.
+// refusal is an edit that a constraint has rejected. other is the row that blocks it, if there is one.
 type refusal struct {
 	edit
 	err   error
 	other *schema.OtherRow
-	// final is set if a foreign key refuses it also together with all other edits.
+	// final is set if a foreign key rejects the edit even when it is made together with all the others.
 	final bool
 }
 
@@ -34,14 +34,14 @@ func isRefusal(err error) bool {
 
 func (f refusal) violates() bool { return integrity.Violated(f.err) }
 
-// valueTaken reports whether the edit is refused because a row that is known has one of its unique values.
+// valueTaken reports whether the edit was rejected because another row, which has been identified, has one of its unique values.
 func (f refusal) valueTaken() bool {
 	pg, refused := errors.AsType[*pgconn.PgError](f.err)
 	return refused && pg.Code == db.UniqueViolation && f.other != nil && f.Winner >= 0 && f.given == nil
 }
 
-// retry deals with edits whose transaction a constraint has refused, because of them or of another row in it. all are
-// the rulings that they belong to.
+// retry handles edits whose transaction a constraint has rejected, whether because of that edit or of another in the same
+// transaction. all holds the decisions that the edits belong to.
 func (v *Verifier) retry(ctx context.Context, refused []refusal, all []*Ruling) (err error) {
 	if err := excuseOrphans(ctx, refused); err != nil {
 		return err
@@ -86,7 +86,7 @@ func (v *Verifier) oneByOne(ctx context.Context, refused []refusal) (again []ref
 	return again, nil
 }
 
-// giveUp records why edits were not written, unless a contest about a unique value may still settle that.
+// giveUp records why edits were not written, except where a conflict over a unique value can still be resolved.
 func (v *Verifier) giveUp(ctx context.Context, left []refusal) error {
 	violations, taken := map[place]error{}, map[place]refusal{}
 	for _, f := range left {
@@ -104,9 +104,9 @@ func (v *Verifier) giveUp(ctx context.Context, left []refusal) error {
 		case f.other != nil && violations[f.blocker()] != nil:
 			f.problem, f.blockedBy = fmt.Errorf("%w, which stays: %w", f.err, violations[f.blocker()]), f.other
 		case v.contests && f.valueTaken():
-			err = v.contest(ctx, f)
-		case v.Policy.duels && f.valueTaken():
-			err = v.challenge(ctx, f, taken)
+			err = v.resolveUniqueClash(ctx, f)
+		case v.Policy.resolvesDuplicates && f.valueTaken():
+			err = v.handleTakenValue(ctx, f, taken)
 		default:
 			f.problem, f.blockedBy = f.err, f.other
 		}

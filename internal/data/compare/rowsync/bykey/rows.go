@@ -25,29 +25,30 @@ type RowSet struct {
 	// index on them that can identify a row.
 	KeyColumns []string
 	Keys       []keyset.Key
-	// Whole is set for a table without a key: KeyColumns are the columns of the rows, and Keys come
-	// from WholeKey. If the peers have different numbers of copies of a row, all get the greatest.
+	// Whole is set for a table without a key. KeyColumns are then all columns of the rows, and Keys come from keyset.WholeKey.
+	// If the peers have different numbers of copies of a row, all get the greatest.
 	Whole bool
 	// Columns are those to compare; nil means all that every peer stores.
 	Columns []string
-	// Deleted says when a missing row counts as deleted although no log shows it.
+	// Deleted says when a missing row counts as deleted although no WAL shows the deletion.
 	Deleted []Deletion
-	// Fork is set if the table has two histories that are to be merged.
+	// Fork is set if the table has two histories that are to be reconciled.
 	Fork *conflict.Fork
-	// Wrote is what the log shows of the last write of each of Keys, in a set that Writes has made.
+	// Wrote holds what the WAL shows about the last write of each of Keys. It is set only if the set comes from Writes.
 	Wrote []Wrote
 }
 
-// Deletion is knowledge that replaces a lost log, about rows that Holder lacks and others
-// have. If such a row was written before At, Author deleted it: Holder has had
-// transactions of Author, none earlier than At, that the others lack. If Of is set, this
-// holds only for rows that Of wrote last; if All is set, only for rows that all of these
-// nodes lack. If At is zero, it holds whenever the row was written, or at one of the Times,
-// which are sorted, if there are any. If Whoever is set, it holds whoever wrote the row, and
-// Holder is otherwise no better a source than the others.
+// Deletion is the caller's knowledge about rows that Holder lacks and other nodes have, for use when the WAL is gone. Holder
+// has applied transactions from Author, none earlier than At, that the others lack. So if such a row was written before At,
+// Author must have deleted it.
+//   - If Of is set, this holds only for rows that Of wrote last.
+//   - If All is set, it holds only for rows that all of these nodes lack.
+//   - If At is zero, it holds whenever the row was written or, if Times is set, for rows written at one of those times. Times
+//     must be sorted.
+//   - If Whoever is set, it holds whichever node wrote the row, and Holder does not otherwise rank above the other nodes.
 //
-// It is an assumption, which a strict policy does not act on, unless the logs of the nodes that
-// have the row reach back to At or, if that is only a cautious choice, to Forked.
+// This counts as an assumption, on which a strict policy does not act, unless the WAL of the nodes that have the row goes back
+// to At. If At was set early to be safe, the WAL need only go back to Forked.
 type Deletion struct {
 	Holder, Author string
 	Of             string
@@ -57,7 +58,7 @@ type Deletion struct {
 	Times          []time.Time
 }
 
-// DeletedByAuthors says that a row was deleted if the node that wrote it last lacks it.
+// DeletedByAuthors returns the rules that a row counts as deleted if the node that wrote it last no longer has it.
 func DeletedByAuthors(nodes []string) (out []Deletion) {
 	for _, n := range nodes {
 		out = append(out, Deletion{Holder: n, Author: n, Of: n})
@@ -65,9 +66,8 @@ func DeletedByAuthors(nodes []string) (out []Deletion) {
 	return out
 }
 
-// Unstamped is the fault for a holder without commit timestamps for the rows it has
-// received of a lost node since that time. Without them, nobody can tell which update is
-// the last.
+// Unstamped returns the fault for a node that has no commit timestamps for the rows it received from a lost node since the
+// given time. Without them, the last update cannot be determined.
 func Unstamped(holder, lost string, since time.Time, remedy string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "timestamps_gone", Node: holder, Hint: remedy,
@@ -100,11 +100,10 @@ type Divergence struct {
 	// nodes on which the row is, or would be, repaired.
 	Winner string
 	Losers []string
-	// Author and At are the author and time of the winning write; empty and zero if the
-	// server no longer knows them.
+	// Author and At are the origin and commit time of the winning write; empty and zero if the server no longer knows them.
 	Author string
 	At     time.Time
-	// Reason is why the winner stands. If it is Undecided, there is no winner and there are no losers.
+	// Reason says why the winner wins. If Reason.Undecided is true, there is no winner and there are no losers.
 	Reason conflict.Reason
 	// Changes is set if the RowSet has a Fork.
 	Changes conflict.Changes
@@ -118,19 +117,17 @@ type RowVersion struct {
 	Present bool
 	// Digest identifies the contents; it is empty if the row does not exist.
 	Digest string
-	// Author wrote the row, At is its commit timestamp; empty and zero if the server no
-	// longer knows them.
+	// Author and At are the row's origin and commit timestamp; empty and zero if the server no longer knows them.
 	Author string
 	At     time.Time
-	// Undated is set if these are not shown to be those of a write: it may have been earlier, and another node's.
+	// Undated is set if Author and At may not be those of a real write, which may have been earlier and from another node.
 	Undated bool
 }
 
-// CompareRows compares the rows on all peers as Verify does, and repairs them in the same
-// way unless policy.ReportOnly is set. It returns the rows that were not equal, in the
-// order of the set. Rows that differ or do not settle are not an error.
+// CompareRows compares the rows on all peers as Verify does, and repairs them in the same way unless policy.ReportOnly is set.
+// It returns the rows that were not equal, in the order of the set. Rows that differ or keep changing are not an error.
 func CompareRows(ctx context.Context, peers []Peer, set RowSet, barrier Barrier, policy Policy) (out []Divergence, err error) {
-	// The later passes of a merge find its own repairs in the logs.
+	// Later passes over a fork find the repairs of earlier passes in the WAL, and those rows are mostly equal.
 	f := set.Fork
 	mostlyEqual := f != nil && !f.Merged.IsZero() && len(f.Chosen) == 0 && !set.Whole
 	found, err := compareSets(ctx, peers, []RowSet{set}, barrier, policy, mostlyEqual)
@@ -140,8 +137,8 @@ func CompareRows(ctx context.Context, peers []Peer, set RowSet, barrier Barrier,
 	return found[0], err
 }
 
-// CompareSets is CompareRows for rows of several tables, of which most are expected to be equal. They share round trips
-// and barriers, and an error concerns them all. No two sets may have the same table, and none Deleted or a Fork.
+// CompareSets is like CompareRows for rows of several tables, most of which are expected to be equal. The tables share round
+// trips and barriers, and an error affects them all. No two sets may name the same table, and none may have Deleted or Fork.
 func CompareSets(ctx context.Context, peers []Peer, sets []RowSet, barrier Barrier, policy Policy) ([][]Divergence, error) {
 	if err := fitTogether(sets); err != nil {
 		return nil, err
@@ -154,7 +151,7 @@ func CompareTogether(ctx context.Context, peers []Peer, sets []RowSet, barrier B
 	return compareSets(ctx, peers, sets, barrier, policy, false)
 }
 
-// WithTable adds a table to the Tables of the peer with p's name, and p to all if there is none.
+// WithTable adds a table to the Tables of the peer that has p's name. It first appends p to all if there is no such peer.
 func WithTable(all []Peer, p Peer, table topology.TableName) []Peer {
 	i := slices.IndexFunc(all, func(o Peer) bool { return o.Node == p.Node })
 	if i < 0 {
@@ -164,8 +161,8 @@ func WithTable(all []Peer, p Peer, table topology.TableName) []Peer {
 	return all
 }
 
-// Unequal reads the rows of such sets once, and returns for each set the keys of those that are not equal now. It
-// judges nothing, and needs no barrier.
+// Unequal reads the rows once, and returns for each set the keys of those that differ at that moment. It decides nothing, and
+// needs no barrier. The sets must meet the conditions of CompareSets.
 func Unequal(ctx context.Context, peers []Peer, sets []RowSet, policy Policy) (_ [][]keyset.Key, err error) {
 	if err := fitTogether(sets); err != nil {
 		return nil, err
@@ -210,17 +207,17 @@ func compareSets(ctx context.Context, peers []Peer, sets []RowSet, barrier Barri
 	return v.divergences(ctx, sets, mostlyEqual)
 }
 
-// divergences compares the rows of a set for each of the verifier's tables, and returns those that were not equal.
+// divergences compares the rows of the sets, one set for each of v.tables, and returns those that were not equal.
 func (v *Verifier) divergences(ctx context.Context, sets []RowSet, mostlyEqual bool) ([][]Divergence, error) {
 	suspects, err := v.unequal(ctx, sets, mostlyEqual)
 	if err != nil {
 		return nil, err
 	}
-	v.duels.named = suspects
+	v.duplicates.named = suspects
 	if _, err := v.judgeAll(ctx, suspects); err != nil {
 		return nil, err
 	}
-	suspects = slices.DeleteFunc(slices.Concat(suspects, v.duels.met), func(s *Suspect) bool { return s.closed && !s.divergent })
+	suspects = slices.DeleteFunc(slices.Concat(suspects, v.duplicates.met), func(s *Suspect) bool { return s.closed && !s.divergent })
 	out, index, count := make([][]Divergence, len(sets)), v.positions(), make([]int, len(sets))
 	for _, s := range suspects {
 		count[index[s.Table]]++
@@ -293,7 +290,7 @@ func (v *Verifier) openSet(set RowSet, defined []*schema.Table) (*Compared, erro
 	if err != nil {
 		return nil, err
 	}
-	t.parted(set.Deleted)
+	t.setPartings(set.Deleted)
 	if set.Fork != nil && slices.Contains(t.Names, set.Fork.Node) {
 		t.fork, t.byColumn = set.Fork, false
 	}
@@ -329,8 +326,9 @@ func (v *Verifier) unequal(ctx context.Context, sets []RowSet, mostlyEqual bool)
 	return slices.DeleteFunc(suspects, (*Suspect).agreed), nil
 }
 
-// Decide returns what CompareRows does with a row of which the peers, sorted by name, have these versions: the node whose
-// version wins, empty if the row is deleted, and those on which it is repaired: none if it is undecided.
+// Decide returns what CompareRows would do with a row that has these versions on the peers, which must be sorted by name.
+// winner is the node whose version wins, or empty if the row is deleted. losers are the nodes on which the row is repaired,
+// and there are none if it is undecided.
 func Decide(versions []RowVersion, deleted []Deletion) (winner string, losers []string) {
 	s := &Suspect{Table: &Compared{}, Touch: &keyset.Row{}, closed: true}
 	for _, v := range versions {
@@ -340,13 +338,13 @@ func Decide(versions []RowVersion, deleted []Deletion) (winner string, losers []
 		return "", nil
 	}
 	v := &Verifier{Touched: keyset.New()}
-	s.Table.parted(deleted)
-	s.ruling = v.decide(s)
+	s.Table.setPartings(deleted)
+	s.verdict = v.decide(s)
 	d := s.divergence()
 	return d.Winner, d.Losers
 }
 
-// named returns the rows of a set, each once: two keys may be spellings of the same one.
+// named returns a Suspect for each row of a set. Keys that are different spellings of the same value yield only one.
 func (t *Compared) named(set RowSet) ([]*Suspect, error) {
 	var all []*Suspect
 	named := map[string]bool{}
@@ -372,15 +370,15 @@ func (s *Suspect) divergence() Divergence {
 	}
 	d := Divergence{
 		Key: s.Key, State: RowDiffers, Problem: s.problem, Versions: s.found,
-		Author: s.ruling.By.Author, At: s.ruling.By.Time(), Reason: s.ruling.Reason, Changes: s.changes,
+		Author: s.verdict.By.Author, At: s.verdict.By.Time(), Reason: s.verdict.Reason, Changes: s.changes,
 	}
 	if s.equal {
 		d.State = RowRepaired
 	}
-	if s.ruling.Winner >= 0 {
-		d.Winner = s.Table.Names[s.ruling.Winner]
+	if s.verdict.Winner >= 0 {
+		d.Winner = s.Table.Names[s.verdict.Winner]
 	}
-	for _, i := range s.ruling.Losers {
+	for _, i := range s.verdict.Losers {
 		d.Losers = append(d.Losers, s.Table.Names[i])
 	}
 	return d

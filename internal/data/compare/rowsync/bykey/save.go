@@ -13,7 +13,7 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// saving collects versions for the gate and the policy's Keeper, and hands them over in parts.
+// saving collects versions for the gate and the policy's Keeper, and passes them on in batches.
 type saving struct {
 	*Verifier
 	saved    []gate.Saved
@@ -21,7 +21,7 @@ type saving struct {
 	bytes    int
 }
 
-// save makes a durable copy of each version that the rulings overwrite or delete.
+// save makes a durable copy of each version that the decisions overwrite or delete.
 func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
 	if v.gate == gate.Unchecked() && v.Policy.Replaced == nil {
 		return nil
@@ -44,7 +44,7 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
 			}
 			continue
 		}
-		columns := r.Tab.Stored() // a deletion takes those too that are not compared
+		columns := r.Tab.Stored() // a deletion also removes the columns that are not compared
 		err := r.rows(ctx, columns, at, suspectsOf(losing), func(i int, values [][]byte) error {
 			return s.add(ctx, losing[i], at, losing[i].version(at, now, columns, values))
 		})
@@ -55,7 +55,7 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
 	return s.flush(ctx)
 }
 
-// version describes what a replica loses.
+// version returns the record of the version that a replica loses.
 func (m *Ruling) version(at int, now int64, columns []string, values [][]byte) gate.Saved {
 	t, write := m.Table, m.Dated[at].Write()
 	out := gate.Saved{
@@ -76,7 +76,7 @@ func (m *Ruling) version(at int, now int64, columns []string, values [][]byte) g
 	return out
 }
 
-// lack records that a replica did not have the row, so that an undo can remove it.
+// lack returns the record that a replica did not have the row, so that an undo can remove it again.
 func (m *Ruling) lack(at int, now int64) gate.Saved {
 	out := m.version(at, now, nil, nil)
 	if out.Fate = gate.Added; m.Table.Whole {

@@ -9,15 +9,15 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// WithHashes returns the policy for which rows are equal if they have the same hashes of 64 bits, as in the comparison of a
-// whole table. That takes the servers half the time of their digests.
+// WithHashes returns a policy under which rows count as equal if their 64-bit hashes match, as in the comparison of a whole
+// table. Such hashes take the servers half as long as digests.
 func WithHashes(p Policy) Policy {
 	p.hashes = true
 	return p
 }
 
-// doubtful returns those of the rows that may differ. It compares one hash for each part, which is much less to send
-// than a version for each row.
+// doubtful returns those of the rows that may differ. It compares one hash for each part, which is far less to transfer than
+// one version for each row.
 func (v *Verifier) doubtful(ctx context.Context, all []*Suspect) (out []*Suspect, err error) {
 	parts := v.parts(all)
 	for _, p := range parts {
@@ -39,8 +39,8 @@ func (v *Verifier) doubtful(ctx context.Context, all []*Suspect) (out []*Suspect
 	return out, nil
 }
 
-// hashOfRow is the SQL for a hash of the row t; empty if equal hashes would not show that the rows are equal. Servers that
-// merely hash differently find all rows doubtful.
+// hashOfRow returns the SQL for a hash of the row t, or "" if equal hashes would not prove equal rows. If the servers merely
+// hash differently, all rows come out as doubtful, which is safe.
 func (t *Compared) hashOfRow() string {
 	if t.Whole || t.On[0].reads != nil {
 		return ""
@@ -53,12 +53,12 @@ func (t *Compared) hashOfRow() string {
 		}
 		oldest, tables[i] = min(oldest, db.Major(r.Conn)), r.Tab
 	}
-	// It is NULL if a column has just lost its NOT NULL. A sum would leave that row out; this makes it doubtful.
+	// The hash is NULL if a column has just lost its NOT NULL. sum() would skip that row; a random value makes it doubtful.
 	return "coalesce(" + schema.NewHasher(tables, t.Columns, oldest).Of(t.Columns, 0) + ", (random() * 1e15)::bigint)"
 }
 
-// listable reports whether the rows can be found by one list of values, which is faster than a join, and told apart by their
-// hashes alone.
+// listable reports whether the rows can be selected with a single list of key values, which is faster than a join. The key
+// must be among the hashed columns, so that the hashes alone distinguish the rows.
 func (t *Compared) listable() bool {
 	return !slices.ContainsFunc(t.On, func(r *Replica) bool {
 		c, _ := r.Tab.Column(r.Key[0].Name)
@@ -67,7 +67,7 @@ func (t *Compared) listable() bool {
 	})
 }
 
-// sum is the query for a hash of which rows exist, and of their values.
+// sum returns the query for one hash that covers which of the rows exist, and their values.
 func (r reading) sum() query {
 	q := query{table: r.Tab}
 	switch {

@@ -30,11 +30,11 @@ type Survivor struct {
 	Apart   bool
 	far     bool
 	history *evidence.History
-	// byColumn are its tables whose conflicts can be settled by column.
+	// byColumn lists the node's tables whose conflicts can be resolved by column.
 	byColumn []topology.TableName
 	// removing is the peer's Removing.
 	removing func(ctx context.Context, rows RowSet) error
-	// writingAs is the author under whose repair origin the session writes now.
+	// writingAs is the node under whose repair origin the session currently writes.
 	writingAs string
 	// prepared are the session's statements by their text.
 	prepared map[string]*pgconn.StatementDescription
@@ -55,7 +55,7 @@ func openSurvivor(ctx context.Context, p Peer) (*Survivor, error) {
 		s.authors, err = db.ParseAuthors(got[1], s.Node, s.Names)
 	}
 	if err == nil {
-		s.byColumn, err = s.witness().ByColumn(ctx)
+		s.byColumn, err = s.evidenceNode().ByColumn(ctx)
 	}
 	if err != nil {
 		return nil, s.Wrap(err)
@@ -113,7 +113,7 @@ func (v *Verifier) Open(ctx context.Context, name topology.TableName, columns []
 	return v.open(name, columns, defined[0])
 }
 
-// define reads the definitions of tables on all survivors at the same time. The result is by table, then by survivor.
+// define reads the definitions of tables on all survivors in parallel. The result is indexed by table, then by survivor.
 func (v *Verifier) define(ctx context.Context, names []topology.TableName) ([][]*schema.Table, error) {
 	out := make([][]*schema.Table, len(names))
 	for i := range out {
@@ -189,8 +189,8 @@ func commonColumns(on []*Replica) []string {
 	return out
 }
 
-// rows reads the contents of the versions that the replica, which has that index, was found with. It leaves
-// out those that have changed since: the next round compares them again.
+// rows reads the contents of the versions that were found on the replica, whose index is at. It skips rows that have changed
+// since; the next round compares them again.
 func (r *Replica) rows(ctx context.Context, columns []string, at int, all []*Suspect, yield func(i int, values [][]byte) error) error {
 	err := schema.ReadRows(ctx, r.Conn, r.Tab, r.Key, keysOf(all), columns, func(i int, xmin string, values [][]byte) error {
 		if xmin != all[i].Versions[at].Xmin {
@@ -217,7 +217,7 @@ func (s *Survivor) Stamp(at, origin []byte) (keyset.Stamp, error) {
 	return keyset.Stamp{At: micros, Author: s.authors[uint32(id)]}, nil
 }
 
-// useOrigin makes the session write under the repair origin of an author.
+// useOrigin makes the session write under the repair origin for the given node.
 func (s *Survivor) useOrigin(ctx context.Context, author string) error {
 	if s.writingAs == author {
 		return nil
@@ -243,8 +243,8 @@ func (s *Survivor) useOrigin(ctx context.Context, author string) error {
 	return nil
 }
 
-// originWait is how long to wait for an origin that another session writes under: all databases of a server
-// share the origins.
+// originWait is how long to wait for a replication origin that another session is using. All databases of a server share the
+// origins.
 const originWait = 10 * time.Second
 
 // takeOrigin makes the session write under an origin.
@@ -262,7 +262,7 @@ func (s *Survivor) takeOrigin(ctx context.Context, name []byte) error {
 	}
 }
 
-// inUse reports that another session writes under the origin.
+// inUse reports whether err says that another session is using the replication origin.
 func inUse(err error) bool {
 	var pg *pgconn.PgError
 	return errors.As(err, &pg) && pg.Code == "55006" // object_in_use
@@ -276,7 +276,7 @@ WHERE pg_catalog.pg_replication_origin_oid($1) IS NULL`, name)
 	if err != nil && (!errors.As(err, &pg) || (pg.Code != "42710" && pg.Code != "23505")) {
 		return s.Wrap(fmt.Errorf("create the repair origin: %w", err))
 	}
-	// Its id is needed to recognise the author of what it writes.
+	// Read the origins again: the new origin's ID is needed to attribute the rows written under it.
 	return s.readAuthors(ctx)
 }
 

@@ -12,9 +12,8 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// Rows that have exchanged unique values, or that reference each other, cannot be repaired one after the other: each is
-// in the way of the next, or needs it. So one transaction deletes them all, inserts them as they are to be, and
-// checks the foreign keys at its end.
+// Rows that have swapped unique values, or that reference each other, cannot be repaired one at a time, because each blocks or
+// needs the next. So one transaction deletes them all, inserts their new versions, and checks the foreign keys at the end.
 
 // place is a row on one replica.
 type place struct {
@@ -25,7 +24,7 @@ type place struct {
 func (f refusal) place() place   { return place{f.replica(), f.Key.ID()} }
 func (f refusal) blocker() place { return place{f.replica(), f.other.ID.ID()} }
 
-// untangle writes together those of the refused edits that only wait for each other, and returns the others.
+// untangle writes, in one transaction, those of the rejected edits that block only each other. It returns the rest.
 func (v *Verifier) untangle(ctx context.Context, refused []refusal, all []*Ruling) ([]refusal, error) {
 	for pass := 1; ; pass++ {
 		free, left := tangled(refused, all)
@@ -51,7 +50,7 @@ func (v *Verifier) untangle(ctx context.Context, refused []refusal, all []*Rulin
 	}
 }
 
-// tangled separates the refused edits that only rows hold up which are being repaired too.
+// tangled splits the rejected edits into those that are blocked only by rows which are also being repaired, and the rest.
 func tangled(refused []refusal, all []*Ruling) (free, left []refusal) {
 	if len(refused) == 0 {
 		return nil, nil
@@ -72,7 +71,7 @@ func tangled(refused []refusal, all []*Ruling) (free, left []refusal) {
 			behind[f.blocker()] = append(behind[f.blocker()], f)
 		}
 	}
-	for i := 0; i < len(left); i++ { // a row that stays holds up those behind it
+	for i := 0; i < len(left); i++ { // a row that is not repaired blocks those that wait for it
 		row := left[i].place()
 		left, moves[row] = append(left, behind[row]...), false
 		delete(behind, row)
@@ -83,8 +82,8 @@ func tangled(refused []refusal, all []*Ruling) (free, left []refusal) {
 // errChanged means that a row has changed since it was read, so that nothing was written.
 var errChanged = errors.New("a row has changed")
 
-// exchange makes edits in one transaction on each node, and commits these only if none breaks a foreign key.
-// Otherwise it returns why for the rulings that do.
+// exchange makes the edits in one transaction on each node, and commits only if none violates a foreign key. Otherwise it
+// returns the violation for each decision that does.
 func (v *Verifier) exchange(ctx context.Context, all []refusal) (broken map[*Ruling]error, err error) {
 	on := map[*Survivor][]edit{}
 	for _, f := range all {
@@ -121,8 +120,8 @@ func (v *Verifier) exchange(ctx context.Context, all []refusal) (broken map[*Rul
 	return broken, nil
 }
 
-// rewrite begins a transaction, and makes the edits in it. That has one time: the earliest, so that no row seems later
-// than it is.
+// rewrite begins a transaction and makes the edits in it. A transaction has only one commit time, so it gets the earliest of
+// the edits' times, and no row seems newer than it is.
 func (s *Survivor) rewrite(ctx context.Context, all []edit) error {
 	by := slices.MinFunc(all, func(a, b edit) int { return cmp.Compare(a.by.At, b.by.At) }).by
 	if err := s.useOrigin(ctx, by.Author); err != nil {
@@ -162,7 +161,7 @@ func (s *Survivor) rewrite(ctx context.Context, all []edit) error {
 	return s.Conn.ExecBatch(ctx, batch).Close()
 }
 
-// verifyForeignKeys adds to broken the rulings whose edits, made in the open transaction of their node, break a key.
+// verifyForeignKeys adds to broken the decisions whose edits, made in their node's open transaction, violate a foreign key.
 func verifyForeignKeys(ctx context.Context, all []edit, broken map[*Ruling]error) error {
 	for _, some := range runs(all, len(all), func(a, b edit) bool { return a.Table == b.Table }) {
 		r := some[0].replica()

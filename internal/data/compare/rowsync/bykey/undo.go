@@ -26,9 +26,9 @@ const (
 	UndoRestored UndoState = "restored"
 	// UndoAlready: they had it before.
 	UndoAlready UndoState = "already_restored"
-	// UndoWrittenSince: the row was written or deleted after the repair, and stays so.
+	// UndoWrittenSince: the row was written or deleted after the repair, and is left as it is.
 	UndoWrittenSince UndoState = "written_since"
-	// UndoRefused: the table does not take the version any more.
+	// UndoRefused: the table no longer accepts the saved version.
 	UndoRefused UndoState = "refused"
 )
 
@@ -45,14 +45,14 @@ type undoing struct {
 	all []gate.Saved
 	// by is the stamp to write it with; zero for the present.
 	by keyset.Stamp
-	// ruling is set if it is to be written.
-	ruling *Ruling
+	// decision is set if the row is to be written.
+	decision *Ruling
 }
 
-// Undo writes saved versions on all peers that have their tables, with the present time, so that no later comparison
-// takes them for old ones. Of several versions of a row, which have to come in one call and in the order in
-// which they were saved, it takes the last that a node really had. It is a repair like any other: what it
-// replaces is saved.
+// Undo writes saved versions to all peers that have their tables. It uses the current time, so that no later comparison treats
+// them as outdated. If a row has several saved versions, they must all be passed in one call, in the order in which they were
+// saved, and Undo restores the last one that a node really had. An undo is a repair like any other, so what it replaces is
+// saved.
 func Undo(ctx context.Context, peers []Peer, saved []gate.Saved, dryRun bool) ([]Undone, error) {
 	rows := byRow(saved)
 	moved := slices.DeleteFunc(slices.Clone(rows), func(u *undoing) bool { return !u.moved() })
@@ -67,7 +67,7 @@ func Undo(ctx context.Context, peers []Peer, saved []gate.Saved, dryRun bool) ([
 	return append(out, rest...), err
 }
 
-// Revert is Undo for changes that should never have been applied: the versions keep their authors and times.
+// Revert is like Undo, for changes that should never have been applied. The restored versions keep their origins and commit times.
 func Revert(ctx context.Context, peers []Peer, saved []gate.Saved) ([]Undone, error) {
 	all := byRow(saved)
 	for _, u := range all {
@@ -132,13 +132,15 @@ func byRow(saved []gate.Saved) (out []*undoing) {
 	return out
 }
 
-// repointed reports whether a version is only what a merge has made of an earlier one: each new parent adds a microsecond.
+// repointed reports whether s is just the earlier version after combining duplicates gave it a new parent. Each change of
+// parent adds one microsecond to the commit time.
 func repointed(earlier, s gate.Saved) bool {
 	since := s.At.Sub(earlier.At)
 	return earlier.Reason == string(conflict.OneThing) && s.Author == earlier.Author && since > 0 && since < 10*time.Microsecond
 }
 
-// withoutWithdrawn leaves out the versions of a row that its own client has removed: no repair has lost these.
+// withoutWithdrawn drops the versions of rows that a client on their origin has removed, since no repair is to blame for their
+// loss.
 func withoutWithdrawn(saved []gate.Saved) []gate.Saved {
 	type written struct {
 		savedRow
@@ -156,7 +158,7 @@ func withoutWithdrawn(saved []gate.Saved) []gate.Saved {
 	})
 }
 
-// last is the version that was saved last: it tells how the repair has left the row.
+// last returns the version that was saved last, which shows the state in which the repair left the row.
 func (u *undoing) last() gate.Saved { return u.all[len(u.all)-1] }
 
 // undo enqueues rows that were saved with the same table, key and columns as like.
@@ -173,14 +175,14 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 		return nil
 	}
 	t.Columns = like.Compared
-	rulings := make([]*Ruling, len(rows))
+	decisions := make([]*Ruling, len(rows))
 	for i, u := range rows {
-		rulings[i] = &Ruling{Suspect: &Suspect{Table: t, Key: u.Saved.Key, Touch: &keyset.Row{}}, given: &u.Saved}
+		decisions[i] = &Ruling{Suspect: &Suspect{Table: t, Key: u.Saved.Key, Touch: &keyset.Row{}}, given: &u.Saved}
 	}
-	if err := v.Read(ctx, suspectsOf(rulings)); err != nil {
+	if err := v.Read(ctx, suspectsOf(decisions)); err != nil {
 		return err
 	}
-	if _, err := v.Examine(ctx, t, suspectsOf(rulings)); err != nil {
+	if _, err := v.Examine(ctx, t, suspectsOf(decisions)); err != nil {
 		return err
 	}
 	now, err := db.Now(ctx, t.On[0].Conn)
@@ -188,7 +190,7 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 		return t.On[0].Wrap(err)
 	}
 	for i, u := range rows {
-		u.rule(rulings[i], now)
+		u.decide(decisions[i], now)
 	}
 	if err := v.keepMoved(ctx, t, rows); err != nil {
 		return err
@@ -196,9 +198,9 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 	var todo []*Ruling
 	for i, u := range rows {
 		if u.State == UndoRestored {
-			todo = append(todo, rulings[i])
+			todo = append(todo, decisions[i])
 			if !v.Policy.ReportOnly {
-				u.ruling = rulings[i]
+				u.decision = decisions[i]
 			}
 		}
 	}
@@ -208,12 +210,12 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 	return v.enqueue(ctx, t, todo, nil)
 }
 
-// moved reports whether the row is a child under the key that a merge has given it.
+// moved reports whether the row is a child that got a new key when its parent was combined with a duplicate.
 func (u *undoing) moved() bool {
 	return u.Saved.Fate == gate.Added && u.Saved.Reason == string(conflict.OneThing)
 }
 
-// keepMoved refuses to remove such a child unless it is back under its old key, which it cannot be without its old parent.
+// keepMoved refuses to remove such a child unless it has been restored under its old key, which in turn needs its old parent.
 func (v *Verifier) keepMoved(ctx context.Context, t *Compared, rows []*undoing) error {
 	moved := slices.DeleteFunc(slices.Clone(rows), func(u *undoing) bool { return !u.moved() || u.State != UndoRestored })
 	if v.Policy.ReportOnly || len(moved) == 0 {
@@ -234,8 +236,8 @@ func (v *Verifier) keepMoved(ctx context.Context, t *Compared, rows []*undoing) 
 	return nil
 }
 
-// rule finds out which nodes are to get the saved version.
-func (u *undoing) rule(m *Ruling, now int64) {
+// decide determines which nodes are to get the saved version.
+func (u *undoing) decide(m *Ruling, now int64) {
 	t := m.Table
 	digest := func(s gate.Saved) string {
 		if s.Fate == gate.Added {
@@ -247,7 +249,7 @@ func (u *undoing) rule(m *Ruling, now int64) {
 		return schema.Digest(s.ValuesOf(t.Columns))
 	}
 	if slices.ContainsFunc(t.Columns, func(c string) bool { return !slices.Contains(u.Saved.Columns, c) }) {
-		u.Saved = u.last() // the other one is only a part of a row
+		u.Saved = u.last() // the chosen version lacks some columns
 	}
 	var losers []int
 	for at, has := range m.Versions {
@@ -270,9 +272,9 @@ func (u *undoing) rule(m *Ruling, now int64) {
 	}
 }
 
-// conclude corrects the state if not everything was written.
+// conclude corrects the row's state if it was not written on all nodes.
 func (u *undoing) conclude() {
-	switch m := u.ruling; {
+	switch m := u.decision; {
 	case m == nil:
 	case m.problem != nil:
 		u.State, u.Problem = UndoRefused, m.problem

@@ -28,24 +28,23 @@ type Peer struct {
 	Authors map[string]string
 	// Tables are the tables that the node replicates; nil means every touched one.
 	Tables []topology.TableName
-	// Apart is set for a survivor that is back but still fenced off. The others will
-	// receive over its stream, in order, what it has written or deleted meanwhile. Verify
-	// does not repair that: a row that exists before its INSERT arrives would stop an
-	// apply worker.
+	// Apart is set for a survivor that has returned but is still fenced off. Replication will later deliver, in order, what it
+	// has written or deleted meanwhile. Verify does not repair those rows, because a row that exists before its INSERT arrives
+	// would stop an apply worker.
 	Apart bool
-	// Removing is called before rows of the node are removed or replaced to unblock apply workers, with
-	// their keys; with an error they stay. It may be nil.
+	// Removing, if set, is called with the keys of rows on this node before they are removed or replaced to unblock an apply
+	// worker. If it returns an error, the rows are left unchanged.
 	Removing func(ctx context.Context, rows RowSet) error
-	// Gate admits repairs and saves what they replace; all peers have the same. Without one nothing
-	// is repaired, except through package rescue: that admits every repair then, and saves nothing.
+	// Gate admits repairs and saves what they replace. All peers must have the same one. If it is nil, nothing is repaired,
+	// except through package rescue, which then admits every repair and saves nothing.
 	Gate gate.Gate
-	// History is the node's log. Without it more rows stay undecided.
+	// History is the node's retained WAL. Without it more rows stay undecided.
 	History *evidence.History
 	// Far is set if a round trip to the node takes longer than reading a batch of rows.
 	Far bool
 }
 
-// Policy bounds a verification. A zero field means the default.
+// Policy holds the limits and conflict rules of a verification. A zero field means the default.
 type Policy struct {
 	// Rounds is how often a row that is being written is read again before it is reported
 	// as unsettled: 20 by default, at least 2.
@@ -57,17 +56,16 @@ type Policy struct {
 	// Conflicts decides which version of a differing row the survivors get. Under Stop
 	// nothing is repaired.
 	Conflicts conflict.Resolution
-	// Contested leaves rows unrepaired whose versions were written by different nodes.
-	// Source is a node whose rows win in any case, whatever Conflicts says; if it lacks a
-	// table, that is a Fault.
+	// Contested leaves a row unrepaired if different nodes wrote its versions. Source names a node whose rows always win,
+	// whatever Conflicts says. It is a Fault if that node lacks a table.
 	Contested bool
 	Source    string
-	// Strict leaves rows undecided that only an assumption would decide. Prefer is a node whose version
-	// of these, and of all other undecided rows, stands.
+	// Strict leaves a row undecided if deciding it would take an assumption. Prefer names a node whose version wins for these
+	// and all other undecided rows.
 	Strict bool
 	Prefer string
-	// NewTables says that the tables have just been made, so that a row which is older than their subscriptions is no
-	// restored one: its commit timestamp is that of a write.
+	// NewTables says that the tables were just created. A row that is older than their subscriptions then cannot come from a
+	// restore, so its commit timestamp is that of a real write.
 	NewTables bool
 	// Duplicate reports whether live nodes have inserted different rows with that key. It may be nil.
 	Duplicate func(topology.TableName, keyset.Key) bool
@@ -77,12 +75,11 @@ type Policy struct {
 	Replaced *Keeper
 	// LockTimeout bounds each wait for a lock; 0 waits as long as it takes.
 	LockTimeout time.Duration
-	// Repairing is called before rows are written for the first time, with their keys; its error ends
-	// the verification. It may be nil.
+	// Repairing, if set, is called with the keys of rows before they are first written. An error from it ends the verification.
 	Repairing func(ctx context.Context, rows RowSet) error
 
-	// duels is set by WithDuels, hashes by WithHashes.
-	duels, hashes bool
+	// resolvesDuplicates is set by WithDuplicateResolution, and hashes by WithHashes.
+	resolvesDuplicates, hashes bool
 }
 
 func (p Policy) complete() Policy {
@@ -94,7 +91,7 @@ func (p Policy) complete() Policy {
 			*d.field = d.value
 		}
 	}
-	p.Rounds = max(p.Rounds, proofMissing)
+	p.Rounds = max(p.Rounds, barriersIfMissing)
 	return p
 }
 
@@ -128,19 +125,17 @@ type Barrier func(ctx context.Context) error
 // again.
 const maxSuspects = 20_000
 
-// Verify compares every touched row on all peers and repairs differences according to the
-// policy, which it takes as Strict.
+// Verify compares every touched row on all peers, and repairs differences according to the policy, which it always treats as
+// Strict.
 //
-// A difference may be caused by changes that are still on their way, so it counts only if
-// the same versions differ before and after a barrier, and if a row is missing also after
-// a second one. A repair is written with the winner's commit timestamp, under an origin that
-// the mesh does not forward, and only over the version that was compared, so that it never
-// replaces a concurrent write. Repaired rows are compared again.
+// A difference may be mere replication lag. So it counts only if the same versions differ before and after a barrier or, if
+// the row is missing somewhere, after two. A repair is written with the winner's commit timestamp, under a replication origin
+// that the mesh does not forward. It replaces only the version that was compared, and so never a concurrent write. Repaired
+// rows are compared again.
 //
-// It fails with a permanent Fault "diverged", which names the keys that still differ, with
-// RowsUndecided if nothing shows which of their versions stands, or
-// with a transient Fault "unsettled" when rows are written faster than they can be
-// compared. The report is valid with an error too.
+// Verify fails with the permanent Fault "diverged" if rows still differ, with RowsUndecided if nothing shows which of their
+// versions wins, or with the transient Fault "unsettled" if rows are written faster than they can be compared. The report is
+// valid even with an error.
 func Verify(ctx context.Context, peers []Peer, touched []*keyset.Touched, barrier Barrier, policy Policy) (VerifyReport, error) {
 	found, err := VerifyTouched(ctx, peers, touched, barrier, policy, nil)
 	return found.VerifyReport, errors.Join(found.Fault, err)
@@ -149,17 +144,17 @@ func Verify(ctx context.Context, peers []Peer, touched []*keyset.Touched, barrie
 // Verified is what VerifyTouched found.
 type Verified struct {
 	VerifyReport
-	// Left has the rows that still differ or did not settle, by the name of their table in the report. Fault names
-	// them; it is nil if there are none.
+	// Left holds the rows that still differ or kept changing, by the name of their table in the report. Fault names them, and
+	// is nil if there are none.
 	Left  map[string][]Divergence
 	Fault error
 }
 
-// Sieve returns a test that every touched key of a table passes whose row is not the same on all its peers now. Only
-// these are looked up; all, if it returns nil.
+// Sieve returns a filter that accepts at least every touched key of a table whose row currently differs between the peers.
+// Only accepted keys are looked up. If it returns nil, all keys are.
 type Sieve func(ctx context.Context, t *Compared, touched *keyset.Table) func(keyset.Key) bool
 
-// VerifyTouched is Verify, but fails only if it breaks off. The sieve may be nil.
+// VerifyTouched is like Verify, but returns an error only if the comparison is cut short. sieve may be nil.
 func VerifyTouched(ctx context.Context, peers []Peer, touched []*keyset.Touched, barrier Barrier, policy Policy, sieve Sieve) (found Verified, err error) {
 	all, err := keyset.Merge(touched)
 	if err != nil {
@@ -207,16 +202,16 @@ type Verifier struct {
 	// stuck are the rows that remain different.
 	stuck     []*Suspect
 	conflicts topology.ConflictLog
-	// contests allows a repair to delete one of two rows with the same unique value.
-	// judged are the rows of the current round, added those that the next one has to
-	// compare as well.
+	// contests allows a repair to delete one of two rows with the same unique value; see resolveUniqueClash. judged holds the
+	// rows of the current round, and added the rows to compare in addition from the next round on.
 	contests      bool
 	judged, added []*Suspect
-	duels         duels
+	duplicates    duplicateRows
 	gate          gate.Gate
-	// queued has the rulings that wait for writeQueued, by table.
+	// queued holds the decisions that wait for writeQueued, by table.
 	queued [][]*Ruling
-	// incomplete is set while more rows are still to be read; dependent are those that a foreign key has refused meanwhile.
+	// incomplete is set while some rows have not been read yet. dependent holds the rows that a foreign key has rejected
+	// meanwhile.
 	incomplete bool
 	dependent  []*Suspect
 }
@@ -228,16 +223,15 @@ type Compared struct {
 	// Whole is set for a table without a key, whose rows are compared by their number;
 	// see bag.go.
 	Whole bool
-	// On has the table's definition on each survivor that replicates it; names are those
-	// survivors.
+	// On holds the table on each survivor that replicates it, and Names holds the names of those survivors.
 	On     []*Replica
 	Names  []string
 	report VerifyTable
 	fork   *conflict.Fork
-	// deletions replace what logs that are lost would show.
+	// deletions and partings hold what the caller knows about times for which the WAL is gone.
 	deletions []Deletion
 	partings  []conflict.Parting
-	// byColumn is set if its conflicts are settled by column; see columns.go.
+	// byColumn is set if the table's conflicts are resolved by column; see columns.go.
 	byColumn bool
 }
 
@@ -257,19 +251,20 @@ type Suspect struct {
 	Table *Compared
 	Key   keyset.Key
 	Touch *keyset.Row
-	// Versions has the latest reading for each replica. Dated has the same with all that is known of their
-	// times; it is nil until they are examined.
+	// Versions holds the latest reading from each replica. Dated holds the same versions with all evidence about their times,
+	// and is nil until the row has been examined.
 	Versions, Dated []conflict.Version
-	// lots has the copies on each replica by the transactions that stored them, where a fork needs that.
+	// lots holds the copies on each replica, grouped by the transaction that stored them. Only forks need it.
 	lots [][]conflict.Version
-	// seen is when these versions were first read, barriers how many barriers they have outlasted since.
+	// seen is when these versions were first read. barriers is for how many barriers they have stayed unchanged since.
 	seen     time.Time
 	barriers int
-	// closed is set when the row need not be compared again, equal if that is because it is.
+	// divergent is set once a difference is confirmed. closed is set once the row need not be compared again, and equal if
+	// that is because it is now equal.
 	divergent, closed, equal bool
-	// found is the reading that showed the row to be divergent, ruling the decision about that.
+	// found is the reading that confirmed the difference, and verdict the decision about it.
 	found   []RowVersion
-	ruling  conflict.Verdict
+	verdict conflict.Verdict
 	changes conflict.Changes
 	repairs int
 	// problem is why a repair was refused.
@@ -278,12 +273,12 @@ type Suspect struct {
 	blockedBy *schema.OtherRow
 	// postponed counts the rounds that it has waited for other rows, because of a foreign key.
 	postponed int
-	// doubts is for how many more rounds it is examined even if it is equal, unless it has the digest mergedAs.
+	// doubts is for how many more rounds the row is examined even if it is equal, unless its digest is mergedAs.
 	doubts   int
 	mergedAs string
 }
 
-// Join opens the survivors. Its caller must also call release.
+// Join prepares the peers' sessions, and returns a Verifier for them. The caller must call Release.
 func Join(ctx context.Context, peers []Peer, touched *keyset.Touched, policy Policy) (*Verifier, error) {
 	v := &Verifier{Touched: touched, Policy: policy.complete()}
 	return v, v.join(ctx, peers)
@@ -305,7 +300,7 @@ func (v *Verifier) run(ctx context.Context, sieve Sieve) error {
 	return err
 }
 
-// fault names the rows that a run has not found equal or made so; nil if there are none.
+// fault returns the error that names the rows which are still not known to be equal; nil if there are none.
 func (v *Verifier) fault() error {
 	switch hidden := hiddenRows(v.stuck); {
 	case hidden != nil:

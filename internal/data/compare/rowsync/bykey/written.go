@@ -14,8 +14,8 @@ import (
 	"healer/topology"
 )
 
-// Writes reads from a node's log which rows its own transactions write, soon after they are committed. The server
-// need not keep the log for it. It is safe for concurrent use.
+// Writes follows a node's WAL to learn which rows the node's own transactions write, soon after they commit. The server need
+// not retain WAL for it. It is safe for concurrent use.
 type Writes struct {
 	*Pending
 
@@ -23,10 +23,10 @@ type Writes struct {
 	stream *wal.Stream
 	// conn reads the definitions of tables.
 	conn *pgconn.PgConn
-	// foreign reports whether another node has written what this one has applied under an origin.
-	// What Healer has repaired was compared then. Without it everything counts.
+	// foreign reports whether a replication origin belongs to another node. Changes from such origins are ignored, and so are
+	// Healer's repairs, which were compared when they were made. If foreign is nil, all changes count.
 	foreign func(origin string) bool
-	// seen is nil unless somebody wants the changes of all nodes.
+	// seen, if set, is called with the changes from all origins.
 	seen   func(Logged)
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -35,45 +35,44 @@ type Writes struct {
 	catalog *wal.Catalog
 	tables  map[uint32]*writtenFrom
 	key     []byte
-	// backlog is where the log ended after the last rest.
+	// backlog is where the WAL ended after the last pause in reading; see rest.
 	backlog topology.LSN
 
 	mu sync.Mutex
-	// passed is the position of the log up to which every commit was read, err why no more is. moved
-	// is closed when either changes in a way that may end an Await; it is nil if none waits.
+	// passed is the LSN up to which every commit has been read, and err is why reading has stopped. moved is closed when
+	// either changes in a way that may end an Await. It is nil if nobody is waiting.
 	passed topology.LSN
 	err    error
 	moved  chan struct{}
-	// nearest is the least position that those who wait for moved await.
+	// nearest is the lowest LSN that anyone who waits on moved is waiting for.
 	nearest topology.LSN
-	// wanted is the furthest position that was awaited; hurry tells the reading goroutine of a new one.
+	// wanted is the highest LSN passed to Await so far. hurry wakes the reading goroutine when it rises.
 	wanted topology.LSN
 	hurry  chan struct{}
 }
 
 const (
-	// restFor is how long commits are left to gather while nobody waits for them. The server sends each message by
-	// itself, and to pass them on one by one costs more than to decode them.
+	// restFor is how long commits are left to accumulate while nobody is waiting for them. The server sends each message
+	// separately, and receiving them one by one costs more than decoding them.
 	restFor = 2 * time.Second
-	// near is the round trip up to which a narrow stream is fast enough.
+	// near is the longest round trip at which a narrowed stream is fast enough; see wal.Stream.Narrow.
 	near = 5 * time.Millisecond
 )
 
-// Logged is a change of a row in a node's log, whoever has made it.
+// Logged is a change to a row in a node's WAL, from any origin.
 type Logged struct {
 	Table      topology.TableName
 	KeyColumns []string
 	// Key is encoded, and valid only during the call.
 	Key []byte
-	// Kind is MsgDelete for the old key of a row that has got another one, and MsgInsert for the new one.
+	// If an UPDATE changes the key, Kind is MsgDelete for the old key and MsgInsert for the new one.
 	Kind wal.MsgKind
 	Tx   wal.Transaction
 }
 
-// OpenWrites reads what the node writes after a position of its log. It uses a temporary copy of the
-// slot in opts, and so begins where that slot is if it is further on: the position is returned. Unless there is
-// an error, the session sql belongs to the Writes. At most limit rows are kept. Without
-// foreign, it keeps what the node applies of others and what Healer repairs, too.
+// OpenWrites starts to follow the node's writes after the LSN from. It uses a temporary copy of the slot in opts, so it starts
+// at that slot's position if that is later, and returns the LSN at which it starts. On success the Writes owns the session
+// sql. At most limit rows are kept. If foreign is nil, replicated changes and Healer's repairs are kept too.
 func OpenWrites(
 	ctx context.Context, replication wal.Connect, sql *pgconn.PgConn, from topology.LSN, opts wal.StreamOptions, limit int, foreign func(origin string) bool,
 ) (_ *Writes, begins topology.LSN, err error) {
@@ -82,8 +81,8 @@ func OpenWrites(
 	})
 }
 
-// GatherWrites is OpenWrites for a caller that awaits the log from time to time, which costs the server much less. seen gets
-// the changes of all nodes.
+// GatherWrites is like OpenWrites, for a caller that only calls Await from time to time. It fetches the WAL in batches (see
+// wal.Gather), which costs the server much less. seen is called with the changes from all origins.
 func GatherWrites(
 	ctx context.Context, replication wal.Connect, sql *pgconn.PgConn, from topology.LSN, opts wal.StreamOptions, limit int, foreign func(origin string) bool, seen func(Logged),
 ) (_ *Writes, begins topology.LSN, err error) {
@@ -131,14 +130,15 @@ func (w *Writes) read(ctx context.Context) {
 		}
 		if err != nil {
 			w.change(func() { w.err = err })
-			// A server that is shut down would wait for a reader that reads no more.
+			// Close the stream: a server that is shutting down would wait for a reader that has stopped reading.
 			_ = w.stream.Close(context.WithoutCancel(ctx))
 			return
 		}
 	}
 }
 
-// rest waits for more commits, unless somebody waits for them. What has gathered is then read without a rest.
+// rest pauses so that commits accumulate, unless somebody is waiting for them. The accumulated commits are then read without a
+// pause.
 func (w *Writes) rest(ctx context.Context) error {
 	over := time.After(restFor)
 	for !w.awaited() {
@@ -153,7 +153,7 @@ func (w *Writes) rest(ctx context.Context) error {
 	return nil
 }
 
-// measureBacklog notes where the log ends now.
+// measureBacklog records where the WAL ends now.
 func (w *Writes) measureBacklog(ctx context.Context) error {
 	asked := time.Now()
 	got, err := db.Query(ctx, w.conn, `SELECT pg_catalog.pg_current_wal_flush_lsn()`)
@@ -173,7 +173,7 @@ func (w *Writes) awaited() bool {
 	return w.wanted > w.passed
 }
 
-// change changes what Await waits for.
+// change runs how under the lock, and wakes the callers of Await if they may be done.
 func (w *Writes) change(how func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -187,7 +187,7 @@ func (w *Writes) pass(at topology.LSN) {
 	w.change(func() { w.passed = max(w.passed, at) })
 }
 
-// Await waits until every transaction was read that was committed before a position of the log.
+// Await waits until every transaction that committed before the LSN until has been read.
 func (w *Writes) Await(ctx context.Context, until topology.LSN) error {
 	w.mu.Lock()
 	w.wanted = max(w.wanted, until)
@@ -212,7 +212,7 @@ func (w *Writes) Await(ctx context.Context, until topology.LSN) error {
 	}
 }
 
-// watch returns how far the log was read, and a channel that is closed at the latest when that reaches until.
+// watch returns how far the WAL has been read, and a channel that is closed no later than when reading reaches until.
 func (w *Writes) watch(until topology.LSN) (passed topology.LSN, moved <-chan struct{}, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -223,7 +223,7 @@ func (w *Writes) watch(until topology.LSN) (passed topology.LSN, moved <-chan st
 	return w.passed, w.moved, w.err
 }
 
-// Err is why nothing more is read; nil while the log is read.
+// Err returns why reading has stopped, or nil while it continues.
 func (w *Writes) Err() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,7 +12,8 @@ import (
 	"healer/topology"
 )
 
-// boundFor is how long a table keeps its key while the log describes it as before. Each fetch describes all tables anew.
+// boundFor is how long a table's key is cached while its Relation messages stay the same. Every fetch sends the Relation
+// messages of all tables again.
 const boundFor = 5 * time.Minute
 
 // writtenFrom is a table of the stream; its binding is nil if no key identifies its rows.
@@ -22,10 +23,10 @@ type writtenFrom struct {
 	name    topology.TableName
 	b       *wal.Binding
 	columns []string
-	// forgotten is the commit of a transaction in which the Pending has forgotten the table's rows. The log has only committed
-	// ones, so the comparison of the whole table covers the rest of it too.
+	// forgotten is the commit LSN of a transaction during which the Pending dropped the table's rows. That transaction has
+	// already committed, so the comparison of the whole table covers its remaining changes too.
 	forgotten topology.LSN
-	// note, unless it is nil, tells the Pending what is amiss with the table. That waits for a write of the node's own.
+	// note, if set, reports a problem with the table to the Pending. It is called at the node's next own write to the table.
 	note func()
 }
 
@@ -38,7 +39,7 @@ func (w *Writes) take(ctx context.Context, c *wal.Change) error {
 		w.pass(c.Tx.EndLSN) // transactions come in the order of their commits
 	case c.Kind == wal.MsgBegin, !own && (w.seen == nil || c.Kind == wal.MsgTruncate):
 	case c.Kind == wal.MsgTruncate:
-		for _, rel := range c.Truncated { // the log does not say which rows are gone
+		for _, rel := range c.Truncated { // the WAL does not list the removed rows
 			from, err := w.bind(ctx, rel, own)
 			if err != nil {
 				return err
@@ -63,7 +64,7 @@ func (w *Writes) take(ctx context.Context, c *wal.Change) error {
 	return nil
 }
 
-// eachKey yields the key of a changed row, or both if it has got another one.
+// eachKey yields the key of a changed row, or both the old and the new key if the key has changed.
 func (w *Writes) eachKey(b *wal.Binding, c *wal.Change, yield func(key []byte, kind wal.MsgKind)) {
 	old, hadKey := b.AppendKey(w.key[:0], c.Old)
 	both, hasKey := b.AppendKey(old, c.New)
@@ -93,7 +94,7 @@ func (w *Writes) bind(ctx context.Context, rel *wal.Relation, own bool) (from *w
 	return from, nil
 }
 
-// stillIs reports whether the table need not be looked up again for a new description.
+// stillIs reports whether the cached lookup of the table is still valid for a new Relation message.
 func (f *writtenFrom) stillIs(rel *wal.Relation) bool {
 	was := f.logged
 	same := was.Table == rel.Table && was.Identity == rel.Identity && slices.Equal(was.Columns, rel.Columns)
@@ -116,7 +117,7 @@ func (w *Writes) identify(ctx context.Context, rel *wal.Relation) (*writtenFrom,
 		if b == nil {
 			return
 		}
-		if b.Key == nil && len(b.Tab.Keys) > 0 { // the log is older than the key
+		if b.Key == nil && len(b.Tab.Keys) > 0 { // the change is older than the key
 			w.Unknown(from.name, "its key was altered")
 		}
 		w.hasKey(from.name, len(b.Tab.Keys) > 0)

@@ -9,9 +9,9 @@ import (
 	"healer/topology"
 )
 
-// unrest refuses while rows may differ only because transactions are still to come: from a recovery,
-// or from a node that is fenced off.
-func (r Request) unrest() *topology.Fault {
+// notAtRest returns a refusal if rows may differ only because transactions have yet to arrive, from a recovery or from a node
+// that is fenced off.
+func (r Request) notAtRest() *topology.Fault {
 	var compared []topology.NodeState
 	for _, n := range r.Mesh.Nodes {
 		if f := r.recovering(n); f != nil {
@@ -20,7 +20,7 @@ func (r Request) unrest() *topology.Fault {
 		if !slices.Contains(r.Among, n.Name) {
 			continue
 		}
-		if f := r.apart(n); f != nil {
+		if f := r.disconnected(n); f != nil {
 			return f
 		}
 		compared = append(compared, n)
@@ -34,8 +34,8 @@ func (r Request) unrest() *topology.Fault {
 	return nil
 }
 
-// recovering refuses a node with a gap mark. Once all of the gap is carried, an operator may repair the
-// survivors: that is how rows are settled which the recovery could not decide.
+// recovering returns a refusal if the node has a gap mark. Once the whole gap has been replayed, an operator may repair the
+// survivors: that is how rows which the recovery left undecided are resolved.
 func (r Request) recovering(n topology.NodeState) *topology.Fault {
 	for _, g := range n.Gaps {
 		if g.Origin == r.Carries {
@@ -57,8 +57,8 @@ func (r Request) recovering(n topology.NodeState) *topology.Fault {
 	return nil
 }
 
-// apart refuses a node that cannot be read, or is fenced off from another that is compared.
-func (r Request) apart(n topology.NodeState) *topology.Fault {
+// disconnected returns a refusal if the node is unreachable, or is fenced off from another of the compared nodes.
+func (r Request) disconnected(n topology.NodeState) *topology.Fault {
 	if !n.Reachable {
 		attempts := strings.Split(strings.TrimSpace(n.Problem), "\n")
 		return &topology.Fault{

@@ -10,7 +10,7 @@ import (
 	"healer/topology"
 )
 
-// Work is what a repair is part of.
+// Work is the kind of work that a repair belongs to.
 type Work string
 
 // The kinds of work.
@@ -23,7 +23,7 @@ const (
 	Link Work = "link"
 	// Schema is the plan for schema changes.
 	Schema Work = "schema"
-	// Unblock gives a stopped apply worker the rows that it misses, and takes back those that were lent.
+	// Unblock temporarily inserts (lends) the rows that a stopped apply worker is missing, and deletes them again afterwards.
 	Unblock Work = "unblock"
 	// Drift is continuous and scheduled repair.
 	Drift Work = "drift"
@@ -32,7 +32,7 @@ const (
 	Undo   Work = "undo"
 )
 
-// AtRest reports whether the work relies on replication between its nodes being whole.
+// AtRest reports whether the work requires replication between its nodes to be intact, with no fence or recovery in progress.
 func (w Work) AtRest() bool { return w == Drift || w == Verify || w == Undo }
 
 // The codes of refusals that follow from what operators have configured or ordered.
@@ -46,11 +46,11 @@ const (
 // CodeChanging is the code of the refusal to repair a table whose values may mean different things on the nodes.
 const CodeChanging = "table_changing"
 
-// Few is how many rows of a table may always be replaced, however small it is.
+// Few is the number of rows that may always be replaced, however small the table is.
 const Few = 100
 
-// Hold is why a repair waits for approval. Each is approved by itself: who has allowed a few rows to
-// be repaired has not allowed half of the table.
+// Hold is the reason why a repair waits for approval. Each hold needs its own approval: an operator who has allowed a few rows
+// to be repaired has not allowed half of the table to be replaced.
 type Hold string
 
 // The holds.
@@ -62,38 +62,39 @@ const (
 // Request is everything that the decision depends on.
 type Request struct {
 	Work Work
-	// Automatic is false for an operator's command. Begun is true once a part was admitted.
+	// Automatic is false for an operator's command. Begun is true once a part of the repair has been admitted.
 	Automatic, Begun bool
 	Orders           planner.Orders
 
-	// Mesh is a fresh observation, and Among are the nodes that are compared, for work AtRest.
+	// Mesh is a fresh observation, and Among lists the compared nodes. They are needed only if Work.AtRest is true.
 	Mesh  topology.Observation
 	Among []string
-	// Carries is the lost node whose gap the work itself carries, if any.
+	// Carries names the lost node whose gap this work is replaying, if any.
 	Carries string
 
 	Table topology.TableName
-	// Shapes has that table on the nodes that are compared, for work AtRest.
+	// Shapes holds the table's definition on each compared node. It is needed only if Work.AtRest is true.
 	Shapes []Shape
-	// Nodes are written to.
+	// Nodes are the nodes that the repair writes to.
 	Nodes []string
 	// Replaces is how many rows are to be overwritten or deleted now, Replaced how many were before.
 	Replaces, Replaced int64
-	// TableRows need not be counted beyond Needs. Percent is the share of them that may be replaced.
+	// TableRows is the table's row count, which need not be counted beyond Needs. Percent is the share of rows that may be
+	// replaced.
 	TableRows int64
 	Percent   int
-	// Held are the holds of this table that wait, Approved those that an operator has lifted.
+	// Held lists the holds recorded for this table, and Approved those that an operator has lifted.
 	Held, Approved []Hold
 }
 
-// Decide returns nil if the rows may be written. Otherwise the hold, if any, is what an operator can
-// approve.
+// Decide returns a nil Fault if the rows may be written. Otherwise it returns the refusal, and a Hold if an operator's
+// approval would lift it.
 func Decide(r Request) (Hold, *topology.Fault) {
 	if f := r.forbidden(); f != nil {
 		return "", f
 	}
 	if r.Work.AtRest() {
-		if f := r.unrest(); f != nil {
+		if f := r.notAtRest(); f != nil {
 			return "", f
 		}
 		if f := r.changing(); f != nil {
@@ -109,7 +110,7 @@ func Decide(r Request) (Hold, *topology.Fault) {
 	return "", nil
 }
 
-// Needs is how many rows the table must have for the repair to be plausible; 0 if that does not matter.
+// Needs returns how many rows the table must have for the repair to stay within the size limit; 0 if the limit does not apply.
 func (r Request) Needs() int64 {
 	all, percent := r.Replaced+r.Replaces, int64(r.Percent)
 	if !r.Limited() || all <= Few {
@@ -118,16 +119,16 @@ func (r Request) Needs() int64 {
 	return (all*100 + percent - 1) / percent
 }
 
-// Limited reports whether the size limit applies. In mode advise a plan runs only if it was approved,
-// and Unblock deletes only what it has lent.
+// Limited reports whether the size limit applies. Plans in mode advise are exempt, because they run only after approval. So is
+// Unblock, which deletes only rows that it has inserted.
 func (r Request) Limited() bool {
 	approved := slices.Contains(r.Approved, Large) || r.Work != Drift && r.Orders.Policy.Mode == planner.ModeAdvise
 	return r.Automatic && !approved && r.Work != Unblock && r.Replaces > 0 && r.Percent > 0 && r.Percent < 100
 }
 
-// forbidden applies mode, pause and maintenance to agents. The planner begins no plan during a pause,
-// and one that runs must finish: else rows stay away that were removed to unblock a worker. So must the
-// lending of rows.
+// forbidden applies the mode, pauses and maintenance to an agent's repairs. A pause does not stop a plan: the planner starts
+// none during a pause, and a running one must finish, or rows removed to unblock an apply worker would stay missing. For a
+// similar reason, Unblock must finish once it has begun.
 func (r Request) forbidden() *topology.Fault {
 	switch {
 	case !r.Automatic:

@@ -11,15 +11,16 @@ import (
 type Shape struct {
 	Node    string
 	Columns []Column
-	// Awaits are the nodes with which a deployment has yet to settle the values of one of its columns.
+	// Awaits lists the nodes with which a schema change has yet to synchronise the values of one of the table's columns.
 	Awaits []string
 }
 
-// Column has a type without its modifier.
+// Column is a column's name and its type, without the type modifier.
 type Column struct{ Name, Type string }
 
-// changing refuses while a repair would copy values between nodes on which they may mean different things. Only work
-// AtRest is refused: a deployment waits for the other kinds, and afterwards looks at what they have written.
+// changing returns a refusal if a repair would copy values between nodes on which they may mean different things. It applies
+// only if Work.AtRest is true: a schema change waits for the other kinds of work, and afterwards checks what they have
+// written.
 func (r Request) changing() *topology.Fault {
 	type first struct{ node, typ string }
 	seen := map[string]first{}

@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// rowsAtOnce is how many rows one call gets.
+	// rowsAtOnce is how many rows are passed to one call of the callback.
 	rowsAtOnce = 2000
-	// bytesAtOnce is about how much of a file is in memory. A table with more is read several times, each
-	// time for a part of its keys.
+	// bytesAtOnce is roughly how much of a file is held in memory. A larger table is read in several passes, each for a part
+	// of its keys.
 	bytesAtOnce = 64 << 20
 )
 
-// ByRow calls each with the versions of some rows of a table, until it has had all. The versions of a row
-// come in one call, in the order in which they were saved.
+// ByRow passes all saved versions of a table to each, in batches. All versions of one row come in the same call, in the order
+// in which they were saved.
 func (f *File) ByRow(table topology.TableName, each func([]gate.Saved) error) error {
 	return f.byRow(table, f.bytes[table]/bytesAtOnce+1, each)
 }
@@ -37,7 +37,7 @@ func (f *File) byRow(table topology.TableName, parts int64, each func([]gate.Sav
 	return nil
 }
 
-// rows has the versions of each wanted key.
+// rows returns the versions of each wanted key.
 func (f *File) rows(table topology.TableName, wanted func(key string) bool) (rows [][]gate.Saved, err error) {
 	index := map[string]int{}
 	err = f.Each(table, func(v gate.Saved) error {

@@ -12,8 +12,8 @@ import (
 	"healer/topology"
 )
 
-// format is the version of the files. A file is lines of JSON: a header, then batches, each followed by
-// its versions.
+// format is the version of the file format. A file consists of JSON lines: a header, and then batches, each followed by its
+// row versions.
 const format = 1
 
 type header struct {
@@ -21,7 +21,7 @@ type header struct {
 	topology.Repair
 }
 
-// batch has what its versions share. With Bytes a reader skips them, with CRC it finds damage.
+// batch holds the fields that its versions have in common. Bytes lets a reader skip the versions, and CRC lets it detect damage.
 type batch struct {
 	Schema     Text   `json:"schema"`
 	Table      Text   `json:"table"`
@@ -51,7 +51,7 @@ type Version struct {
 	SavedAt time.Time `json:"saved_at"`
 }
 
-// VersionOf converts a version.
+// VersionOf converts a saved version to its JSON form.
 func VersionOf(s gate.Saved) Version {
 	v := Version{
 		Key: convert[Text](s.Key), Copies: s.Copies, Node: s.Node, Fate: s.Fate, Reason: s.Reason, Author: s.Author, At: s.At.UTC(),
@@ -65,7 +65,7 @@ func VersionOf(s gate.Saved) Version {
 	return v
 }
 
-// saved reverses VersionOf; s has the names.
+// saved is the inverse of VersionOf. s supplies the table and column names.
 func (v Version) saved(s gate.Saved) gate.Saved {
 	s.Key, s.Copies, s.Node, s.Fate, s.Reason = convert[string](v.Key), v.Copies, v.Node, v.Fate, v.Reason
 	s.Author, s.At, s.Stands, s.SavedAt = v.Author, v.At, string(v.Stands), v.SavedAt
@@ -79,7 +79,7 @@ func (v Version) saved(s gate.Saved) gate.Saved {
 	return s
 }
 
-// Text is any bytes. In JSON it is a string if they are UTF-8, and {"base64": ...} if not.
+// Text holds arbitrary bytes. In JSON it is a string if they are valid UTF-8, and {"base64": ...} otherwise.
 type Text string
 
 type binary struct {

@@ -16,7 +16,7 @@ import (
 	"healer/topology"
 )
 
-// IDs are those of the repairs in a directory, oldest first; none if it does not exist.
+// IDs returns the IDs of the repairs in a directory, oldest first; none if the directory does not exist.
 func IDs(dir string) (ids []string, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -30,8 +30,7 @@ func IDs(dir string) (ids []string, err error) {
 	return ids, err
 }
 
-// List describes the latest repairs in a directory, newest first. With an error it has those that can
-// be read.
+// List describes the latest repairs in a directory, newest first. On error it still returns those that could be read.
 func List(dir string, most int) ([]topology.Repair, error) {
 	ids, err := IDs(dir)
 	out := []topology.Repair{}
@@ -46,8 +45,8 @@ func List(dir string, most int) ([]topology.Repair, error) {
 	return out, err
 }
 
-// Having returns the IDs of the wanted repairs in a directory that have saved a row for that reason, newest first. With
-// an error it has those that can be read.
+// Having returns the IDs of the wanted repairs in a directory that have saved a row for the given reason, newest first. On
+// error it still returns those that could be read.
 func Having(dir, reason string, wanted func(topology.Repair) bool) (out []string, err error) {
 	ids, err := IDs(dir)
 	for _, id := range slices.Backward(ids) {
@@ -92,8 +91,8 @@ type File struct {
 	bytes map[topology.TableName]int64
 }
 
-// Open reads what a repair has, without its rows. The error is fs.ErrNotExist if there is no such
-// repair, or a crash came before its first version was saved.
+// Open reads the summary of a repair, without its rows. The error is fs.ErrNotExist if there is no such repair, or if the
+// process crashed before the first version was saved.
 func Open(dir, id string) (*File, error) {
 	if dir == "" || strings.ContainsAny(id, `/\`) {
 		return nil, fs.ErrNotExist
@@ -135,7 +134,8 @@ func (f *File) Each(table topology.TableName, each func(gate.Saved) error) error
 // body reads and checks the versions of a batch.
 type body func() ([]byte, error)
 
-// walk visits the batches. It leaves out a last one that a crash has torn: its rows were not changed.
+// walk visits the batches. It skips a last batch that a crash has left incomplete, because the rows of that batch were never
+// changed.
 func (f *File) walk(visit func(batch, body) error) (topology.Repair, error) {
 	file, err := os.Open(f.path)
 	if err != nil {
@@ -158,7 +158,7 @@ func (f *File) walk(visit func(batch, body) error) (topology.Repair, error) {
 
 var errEnd = errors.New("no further batch is complete")
 
-// next visits the batch at an offset, and returns that of the following one.
+// next visits the batch at an offset, and returns the offset of the following batch.
 func (f *File) next(file *os.File, at int64, visit func(batch, body) error) (int64, error) {
 	var b batch
 	at, err := f.line(file, at, &b)
@@ -183,7 +183,7 @@ func (f *File) next(file *os.File, at int64, visit func(batch, body) error) (int
 	})
 }
 
-// line decodes the line at an offset, and returns the offset behind it.
+// line decodes the line at an offset, and returns the offset of the next line.
 func (f *File) line(file *os.File, at int64, into any) (int64, error) {
 	line, err := bufio.NewReader(io.NewSectionReader(file, at, f.size-at)).ReadBytes('\n')
 	switch {

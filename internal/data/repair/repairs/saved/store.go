@@ -1,5 +1,5 @@
-// Package saved keeps the versions of rows that repairs have replaced: one file for each repair, which
-// only its owner can read. Nothing is created before there is a version to save.
+// Package saved stores the row versions that repairs have replaced. Each repair has one file, which only its owner can read.
+// No file is created until there is a version to save.
 package saved
 
 import (
@@ -24,10 +24,10 @@ const suffix = ".jsonl"
 
 // Store writes the repairs of one directory. It is safe for concurrent use.
 type Store struct {
-	// Dir is empty if the user has no place for it.
+	// Dir is empty if the user has no home directory to save to.
 	Dir string
-	// Keep is how long a repair stays after its last version. MaxBytes limits all files together: no
-	// repair is removed early to make room.
+	// Keep is how long a repair's file is kept after its last write. MaxBytes limits the total size of the files; none is
+	// removed early to make room.
 	Keep     time.Duration
 	MaxBytes int64
 
@@ -52,7 +52,7 @@ func (s *Store) Room() (int64, error) {
 	return max(0, s.MaxBytes-s.used), nil
 }
 
-// prune also counts the bytes anew: operators and other commands change the directory too.
+// prune implements Prune. It also recounts the used bytes, because operators and other commands change the directory too.
 func (s *Store) prune() error {
 	ids, err := IDs(s.Dir)
 	if err != nil {
@@ -75,7 +75,7 @@ func (s *Store) prune() error {
 	return nil
 }
 
-// reserve takes room for more bytes of a file, which may be new.
+// reserve reserves space for appending to a file, or for a new file if isNew is set.
 func (s *Store) reserve(more int64, isNew bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +113,7 @@ type Writer struct {
 	size  int64
 }
 
-// Writer returns one for a new repair, which gets its ID, time and place with the first version.
+// Writer returns a Writer for a new repair. The repair gets its ID, time and directory when the first version is saved.
 func (s *Store) Writer(about topology.Repair) *Writer { return &Writer{store: s, about: about} }
 
 // Saved describes what is on disk; nil if nothing is.
@@ -126,7 +126,7 @@ func (w *Writer) Saved() *topology.Repair {
 	return new(w.about)
 }
 
-// Save returns when the versions are on disk.
+// Save appends the versions, and returns once they are on disk.
 func (w *Writer) Save(versions []gate.Saved) error {
 	if len(versions) == 0 {
 		return nil
@@ -153,7 +153,7 @@ func (w *Writer) Save(versions []gate.Saved) error {
 	return nil
 }
 
-// begin names the repair, so that IDs sort by time, and encodes its header.
+// begin gives the repair an ID that sorts by time, and encodes its header.
 func (w *Writer) begin(data *bytes.Buffer) (err error) {
 	if w.store.Dir == "" {
 		return errors.New("this user has no home directory")
@@ -166,7 +166,7 @@ func (w *Writer) begin(data *bytes.Buffer) (err error) {
 	return json.NewEncoder(data).Encode(header{format, w.about})
 }
 
-// write appends to the file. What fails is cut off, so that a later batch can be read.
+// write appends to the file. After a failure it truncates the partial data, so that later batches can still be read.
 func (w *Writer) write(data []byte) error {
 	path := pathOf(w.store.Dir, w.about.ID)
 	if w.size == 0 {

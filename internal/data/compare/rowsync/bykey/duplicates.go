@@ -9,19 +9,21 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// Live nodes may each have a row with the same unique value, so that neither can be given the other's. The row in the
-// way of a repair is first compared by itself, because it may only be outdated. If both versions stand, they have a duel.
+// Two live nodes may each have a different row with the same unique value, so that neither can be given the other's row. The
+// row that blocks a repair is first compared on its own, because it may simply be outdated. If both rows are current, they are
+// duplicates, and one of them has to lose.
 
-// WithDuels returns the policy for live nodes that replicate all rows of the compared tables: of two rows with one unique
-// value, the one that was written last stays. Rows may then be repaired that the caller has not named.
-func WithDuels(p Policy) Policy {
-	p.duels = p.Source == ""
+// WithDuplicateResolution returns a policy under which, of two rows with the same unique value, the one written last is kept.
+// It is for live nodes that replicate all rows of the compared tables. The comparison may then repair rows that the caller has
+// not listed.
+func WithDuplicateResolution(p Policy) Policy {
+	p.resolvesDuplicates = p.Source == ""
 	return p
 }
 
-// duelRounds is how many rounds a comparison gets in addition once a row is in the way: that row has to outlast its own
-// barriers, then the loser goes, and both are read again.
-const duelRounds = 8
+// duplicateRounds is how many extra rounds a comparison gets once a row blocks a repair. That row has to be confirmed by its
+// own barriers, then the loser is removed, and then both are read again.
+const duplicateRounds = 8
 
 // tableRow is a row of a table.
 type tableRow struct {
@@ -29,40 +31,41 @@ type tableRow struct {
 	key   string
 }
 
-// duels is what a comparison knows of rows that are in each other's way.
-type duels struct {
-	// named are the differing rows that the caller has named, met those that were found in their way.
+// duplicateRows tracks the rows of a comparison that block each other with a unique value.
+type duplicateRows struct {
+	// named holds the differing rows that the caller has listed, and met the rows that were found to block their repair.
 	named, met []*Suspect
-	// known has both; it is nil until a row is in the way.
+	// known indexes the rows of both lists. It is nil until a row blocks a repair.
 	known map[tableRow]*Suspect
 }
 
-// overtime is how many rounds the comparison gets beyond those of its policy.
-func (d *duels) overtime() int {
+// extraRounds returns how many rounds the comparison gets in addition to those of its policy.
+func (d *duplicateRows) extraRounds() int {
 	if d.known == nil {
 		return 0
 	}
-	return duelRounds
+	return duplicateRounds
 }
 
-// rivalOf returns the row in the way of an edit. One that is new is compared from the next round on.
+// rivalOf returns the row that blocks an edit. If that row is new to the comparison, it is compared from the next round on.
 func (v *Verifier) rivalOf(f refusal) *Suspect {
-	if v.duels.known == nil {
-		v.duels.known = map[tableRow]*Suspect{}
-		for _, s := range v.duels.named {
-			v.duels.known[tableRow{s.Table, s.Key.ID()}] = s
+	if v.duplicates.known == nil {
+		v.duplicates.known = map[tableRow]*Suspect{}
+		for _, s := range v.duplicates.named {
+			v.duplicates.known[tableRow{s.Table, s.Key.ID()}] = s
 		}
 	}
 	row := tableRow{f.Table, f.other.ID.ID()}
-	if v.duels.known[row] == nil {
+	if v.duplicates.known[row] == nil {
 		s := &Suspect{Table: f.Table, Key: f.other.ID, Touch: &keyset.Row{}}
-		v.duels.known[row], v.duels.met, v.added = s, append(v.duels.met, s), append(v.added, s)
+		v.duplicates.known[row], v.duplicates.met, v.added = s, append(v.duplicates.met, s), append(v.added, s)
 	}
-	return v.duels.known[row]
+	return v.duplicates.known[row]
 }
 
-// challenge handles an edit that is refused because another row has its unique value. taken has all such edits of the round.
-func (v *Verifier) challenge(ctx context.Context, f refusal, taken map[place]refusal) error {
+// handleTakenValue handles an edit that was rejected because another row has its unique value. taken holds all such edits of
+// this round.
+func (v *Verifier) handleTakenValue(ctx context.Context, f refusal, taken map[place]refusal) error {
 	rival := v.rivalOf(f)
 	back, mutual := taken[place{f.Table.On[f.Winner], rival.Key.ID()}]
 	switch {
@@ -70,16 +73,16 @@ func (v *Verifier) challenge(ctx context.Context, f refusal, taken map[place]ref
 	case rival.closed || rival.problem != nil || rival == f.Suspect:
 		f.problem, f.blockedBy = f.err, f.other
 	case !mutual || slices.Contains(back.Losers, f.loser), f.Touch.Beaten(f.By), rival.Touch.Beaten(back.By):
-		f.repairs = min(f.repairs, 1) // it waits until one of them is repaired, and this attempt does not count
+		f.repairs = min(f.repairs, 1) // wait until one of them is repaired; this attempt does not count
 	default:
-		return v.duel(ctx, [2]refusal{f, back})
+		return v.resolveDuplicate(ctx, [2]refusal{f, back})
 	}
 	return nil //nolint:nilerr // a row's problem does not end the comparison
 }
 
-// duel decides between two rows of which each is refused where the other one is. The loser's write is taken back in the
-// next round: the row gets the version that another node still has, or is deleted.
-func (v *Verifier) duel(ctx context.Context, sides [2]refusal) error {
+// resolveDuplicate chooses between two rows that are each rejected on the node that has the other. The loser's write is
+// reverted in the next round: the row gets the version that another node still has, or is deleted.
+func (v *Verifier) resolveDuplicate(ctx context.Context, sides [2]refusal) error {
 	policy, rivals := conflict.LastUpdateWins, [2]conflict.Rival{}
 	if v.Policy.Contested {
 		policy = conflict.Stop
@@ -119,10 +122,10 @@ func (v *Verifier) duel(ctx context.Context, sides [2]refusal) error {
 	return nil
 }
 
-// keepBoth is how an operator ends a duel without a loser.
+// keepBoth tells an operator how to resolve a duplicate without losing either row.
 const keepBoth = "change the value in one of the two rows, on a node that has it"
 
-// unanswered explains a question, with its remedy; nil if there is none.
+// unanswered returns an error that explains the question and how to answer it; nil if there is no question.
 func unanswered(ask conflict.Question) error {
 	const remedy = keepBoth + ", or choose whose row stays with"
 	switch ask {
@@ -135,7 +138,7 @@ func unanswered(ask conflict.Question) error {
 	}
 }
 
-// findDependents gives a problem to a row with children that no node would have any more without its winning version.
+// findDependents sets the row's problem if it has children, and would exist on no node once its winning version is reverted.
 func (m *Ruling) findDependents(ctx context.Context) error {
 	gone := &Ruling{Suspect: m.Suspect, Verdict: conflict.Verdict{Winner: -1}}
 	for at, version := range m.Versions {

@@ -15,23 +15,23 @@ import (
 type Ruling struct {
 	*Suspect
 	conflict.Verdict
-	// Returns is set for a row that is only removed to let an apply worker pass, and is about to be inserted again. Its
-	// children may lack it for that moment.
+	// Returns is set for a row that is removed only to unblock an apply worker, which is about to insert it again. Its
+	// children may be without a parent for that moment.
 	Returns bool
-	// Tried is set once the gate is passed: after an error it is unknown what was written.
+	// Tried is set once the gate has admitted the repair. After an error it is then unknown what was written.
 	Tried bool
-	// Written counts the losers that were changed. The others had changed by then, or Refused says why not.
+	// Written counts the losers on which the row was written. On the others it had changed meanwhile, or Refused gives the reason.
 	Written int
 	// given is the version to write if no node has it.
 	given *gate.Saved
-	// follows is set if the repair leaves the changes of single columns in force; see db.RepairFollows.
+	// follows is set if earlier changes to individual columns may still be merged after this repair; see db.RepairFollows.
 	follows bool
 }
 
-// Refused is why a constraint did not let a row be repaired; nil if none did.
+// Refused returns why a constraint rejected the repair of the row, or nil.
 func (s *Suspect) Refused() error { return s.problem }
 
-// Remove carries out rulings about rows that block apply workers on some replicas.
+// Remove deletes or replaces, on the given replicas, rows that block apply workers.
 func (v *Verifier) Remove(ctx context.Context, t *Compared, all []*Ruling, on ...int) error {
 	waiting, err := v.amongDeferred(ctx, t, suspectsOf(all))
 	if err != nil {
@@ -41,7 +41,7 @@ func (v *Verifier) Remove(ctx context.Context, t *Compared, all []*Ruling, on ..
 		m.Losers, m.Reason, m.problem = on, conflict.InTheWay, waiting[m.Suspect]
 	}
 	all = slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return m.problem != nil })
-	if len(all) == 1 { // it waits for no other row, so need not be announced and saved to be refused
+	if len(all) == 1 { // a single row depends on no other, so check it before it is announced and saved
 		if err := all[0].findChildren(ctx); err != nil || all[0].problem != nil {
 			return err
 		}
@@ -60,10 +60,9 @@ func (v *Verifier) Remove(ctx context.Context, t *Compared, all []*Ruling, on ..
 	return v.writeQueued(ctx)
 }
 
-// enqueue is the one way by which rows are changed. Rows that seem to be missing are confirmed to be, the gate admits the
-// repair, the caller is told of it, the versions that go are saved, and only then each is replaced, unless it has
-// changed since it was read. Rows of a table with foreign keys wait for writeQueued, which orders them with those of
-// other tables.
+// enqueue is the only path by which decisions are written. It confirms that missing rows are really missing, asks the gate,
+// notifies the caller, and saves the losing versions. Only then is each version replaced, unless it has changed since it was
+// read. Rows of a table with foreign keys are left for writeQueued, which orders them with those of other tables.
 func (v *Verifier) enqueue(ctx context.Context, t *Compared, all []*Ruling, tell func(context.Context, RowSet) error) error {
 	err := t.findHidden(ctx, suspectsOf(all))
 	if all = slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return m.hidden() != nil }); err != nil || len(all) == 0 {
@@ -94,15 +93,15 @@ func (v *Verifier) enqueue(ctx context.Context, t *Compared, all []*Ruling, tell
 	return nil
 }
 
-// writeQueued writes what enqueue has left.
+// writeQueued writes the decisions that enqueue has queued.
 func (v *Verifier) writeQueued(ctx context.Context) error {
 	tables := parentsFirst(v.queued)
 	v.queued = nil
 	return v.write(ctx, tables)
 }
 
-// write carries out the rulings of some tables, of which parents come first. It begins with the deletions, from the
-// last table on: such a row may block another one.
+// write carries out the decisions for several tables, which must be ordered parents first. It does the deletions first, in
+// reverse table order, because a row that is to be deleted may block another one.
 func (v *Verifier) write(ctx context.Context, tables [][]*Ruling) error {
 	var steps [][]*Ruling
 	for _, all := range slices.Backward(tables) {
@@ -154,7 +153,7 @@ func (v *Verifier) intent(t *Compared, all []*Ruling) (what gate.Intent, fresh R
 			continue
 		}
 		fresh.Keys = append(fresh.Keys, m.Key)
-		// That a laggard gets a row of the gap first and its later changes now is only catching up.
+		// Do not count a laggard that got a row from the gap and now gets its later changes: it is only catching up.
 		if slices.ContainsFunc(m.Losers, func(i int) bool {
 			return m.takesFrom(i) && !m.catchesUp(i) && (!gaps.InGap(m.Dated[i].Write()) || slices.Contains(m.Touch.Holders, t.Names[i]))
 		}) {
@@ -167,12 +166,12 @@ func (v *Verifier) intent(t *Compared, all []*Ruling) (what gate.Intent, fresh R
 	return what, fresh
 }
 
-// takesFrom reports whether a replica loses a version, or copies, by the ruling.
+// takesFrom reports whether the decision makes a replica lose its version, or some of its copies.
 func (m *Ruling) takesFrom(at int) bool {
 	return slices.Contains(m.Losers, at) && m.Versions[at].Present && (!m.Table.Whole || m.Versions[at].Copies() > m.copies())
 }
 
-// copies is how often every node is to have a row of a table without a key.
+// copies returns how many copies every node is to have of a row without a key.
 func (m *Ruling) copies() int {
 	switch {
 	case m.given != nil:
@@ -185,8 +184,8 @@ func (m *Ruling) copies() int {
 	return m.Versions[m.Winner].Copies()
 }
 
-// Lend inserts a row that no node has, unless another one is in its way. It replaces nothing, and needs no parent,
-// because the caller removes it again.
+// Lend temporarily inserts a row that no node has, unless it conflicts with an existing row. It replaces nothing, and skips
+// the foreign key checks because the caller deletes the row again.
 func (v *Verifier) Lend(ctx context.Context, r *Replica, by keyset.Stamp, columns []string, values [][]byte) error {
 	if err := r.confirmUnused(ctx, integrity.RowOf(columns, values)); err != nil {
 		return err

@@ -14,16 +14,16 @@ import (
 	"healer/topology"
 )
 
-// FoundClash means that the winning row has a unique value that another row of the node has.
+// FoundClash means that another row on the node already has a unique value of the winning row.
 const FoundClash topology.ConflictKind = "row_unique"
 
-// contest handles a repair that a survivor refuses because another row has its unique value. If the times
-// of both rows are known, it compares their claims: the loser gets its next best version, or is deleted on
-// all survivors, and both rows are compared again. Otherwise the refusal is reported.
-func (v *Verifier) contest(ctx context.Context, f refusal) error {
+// resolveUniqueClash handles a repair of touched rows that a survivor rejects because another row has the same unique value.
+// If the times of both rows are known, the policy picks one. The loser gets its next best version or is deleted on all
+// survivors, and both rows are compared again. Otherwise the rejection is reported.
+func (v *Verifier) resolveUniqueClash(ctx context.Context, f refusal) error {
 	pg, _ := errors.AsType[*pgconn.PgError](f.err)
 	r := f.Table.On[f.loser]
-	other, err := r.witness().DateOther(ctx, r.Tab, r.Key, f.other)
+	other, err := r.evidenceNode().DateOther(ctx, r.Tab, r.Key, f.other)
 	if err != nil {
 		return err
 	}
@@ -63,8 +63,8 @@ func (v *Verifier) suspect(t *Compared, key keyset.Key) *Suspect {
 	return &Suspect{Table: t, Key: key, Touch: &keyset.Row{}}
 }
 
-// refusal returns why T refused a repair, and the conflicting row if there is one; nil if
-// err is no refusal.
+// refusal returns why the replica rejected a repair, and the conflicting row if there is one. It returns nil if err is not a
+// constraint violation.
 func (r *Replica) refusal(ctx context.Context, err error) (other *schema.OtherRow, refused error) {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) || !db.RefusedBy(pg.Code) {
