@@ -1,3 +1,3 @@
-// Package keyset records which rows a gap has written, by their keys, and what logs have shown of them since: who wrote or
-// deleted them, and when. Many keys are kept on disk.
+// Package keyset records the keys of the rows that a replayed gap has written (the touched rows), and what the WAL has shown
+// about them since: which node wrote or deleted them, and when. Large sets spill to disk.
 package keyset

@@ -27,7 +27,7 @@ func AppendKeyValue[T string | []byte](b []byte, v T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }
 
-// DecodeKey reverses encode.
+// DecodeKey is the inverse of Key.Encode.
 func DecodeKey(s string) Key {
 	var k Key
 	for b := []byte(s); len(b) > 0; {
@@ -57,8 +57,7 @@ func Permutation(want, have []string) []int {
 	return order
 }
 
-// In a whole row used as a key, NULL must differ from the empty string: every other value
-// begins with a mark.
+// When a whole row serves as its key, NULL must differ from the empty string. So every other value is prefixed with ValueMark.
 const (
 	NullValue = ""
 	ValueMark = "="

@@ -33,7 +33,7 @@ const (
 	// fanBits are the bits of the hash that one division takes.
 	fanBits   = 5
 	maxLevels = 12
-	// touchBytes is roughly the memory for a touch without its key.
+	// touchBytes is roughly the memory for one Row, without its key.
 	touchBytes = 160
 )
 
@@ -62,9 +62,9 @@ type spill struct {
 	seed   maphash.Seed
 	tables int
 	used   int
-	// logged is the size of the tables' logs.
+	// logged is the total size in bytes of the tables' append logs; see touchlog.go.
 	logged int
-	// names are the authors and sources, which records refer to by number.
+	// names holds the names of origins and sources, which records refer to by number.
 	names []string
 }
 
@@ -103,8 +103,8 @@ func (s *spill) partOf(id []byte) int {
 	return int(maphash.Bytes(s.seed, id)) & (fan - 1) //nolint:gosec // a few bits
 }
 
-// room spills everything when the memory is full. After that, touches that the caller
-// still has must not be changed.
+// room reserves memory for a new key, and spills all keys if the limit is reached. After a spill, the caller must not change
+// any Row that it still holds.
 func (t *Touched) room(id string) {
 	s := t.spill
 	if s == nil || t.Err != nil {
@@ -116,7 +116,7 @@ func (t *Touched) room(id string) {
 	s.used += len(id) + touchBytes
 }
 
-// The flags of a record, in the order in which touch.flags sets them.
+// The flags of a record, in the order in which Row.flags sets them.
 const (
 	flagInserted = 1 << iota
 	flagUncertain
@@ -252,7 +252,7 @@ func (d *spillReader) stamp() Stamp {
 // Each calls yield once for every key of the table. Keys on disk are read part by part,
 // so that only one part is in memory, beside the keys that were not spilled.
 func (t *Touched) Each(tab *Table, yield func(id string, e *Row) error) error {
-	if t.settle(); t.Err != nil {
+	if t.drainLogs(); t.Err != nil {
 		return t.Err
 	}
 	if tab.spilled == "" {
@@ -271,7 +271,7 @@ func (t *Touched) Each(tab *Table, yield func(id string, e *Row) error) error {
 	return t.spill.fold(tab.spilled, 0, yield)
 }
 
-// follow adds a later record of the key.
+// follow folds a later record of the same key into e.
 func (e *Row) follow(later *Row) {
 	e.Inserted = e.Inserted || later.Inserted
 	for _, h := range later.Holders {
@@ -293,7 +293,7 @@ func (e *Row) follow(later *Row) {
 	}
 }
 
-// hold records a source whose log has the change.
+// hold records a source whose WAL contains the change.
 func (e *Row) hold(source string) {
 	if source != "" && !slices.Contains(e.Holders, source) {
 		e.Holders = append(slices.Clip(e.Holders), source)

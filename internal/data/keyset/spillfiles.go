@@ -38,7 +38,7 @@ func (t *Touched) flush() error {
 	return nil
 }
 
-// spillTo writes the keys of a table, those in the log last, because they are the newest.
+// spillTo returns a function that emits the records of a table. Those in the append log come last, because they are the newest.
 func (tab *Table) spillTo(s *spill) func(put func(part int, record []byte) error) error {
 	return func(put func(int, []byte) error) error {
 		var buf []byte
@@ -90,7 +90,7 @@ func (s *spill) write(name string, each func(put func(part int, record []byte) e
 
 func partFile(name string, part int) string { return name + "." + strconv.Itoa(part) }
 
-// fold reads the files with that name, and combines the records of each key.
+// fold reads the files with that name, and yields one Row for each key, built from all its records.
 func (s *spill) fold(name string, level int, yield func(string, *Row) error) error {
 	for p := range fan {
 		file := partFile(name, p)

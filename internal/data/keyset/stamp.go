@@ -5,15 +5,14 @@ import (
 	"time"
 )
 
-// Stamp identifies a write of a row by commit timestamp and author, which also order the
-// writes.
+// Stamp identifies a write to a row by its commit timestamp and its origin (Author), the node that first committed it.
 type Stamp struct {
 	// At is in microseconds since 2000-01-01 UTC; Unknown is before all others.
 	At     int64
 	Author string
 }
 
-// After orders writes as last update wins does.
+// After reports whether s wins against o under the policy last_update_wins.
 func (s Stamp) After(o Stamp) bool {
 	if s.At != o.At {
 		return s.At > o.At

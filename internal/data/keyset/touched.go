@@ -12,32 +12,28 @@ import (
 
 // Row is what is known of one key of the gap.
 type Row struct {
-	// Inserted is set when the gap inserted the row. Then every survivor has had it, and
-	// one without it has deleted it.
+	// Inserted is set if the gap inserted the row. Every survivor has then had the row, so one that lacks it must have deleted it.
 	Inserted bool
 	// Holders are the sources whose WAL has the change: they have had the row.
 	Holders []string
-	// Taken are the survivors from which the row was removed to unblock an apply worker: that they
-	// lack it does not mean that they have deleted it.
+	// Taken lists the survivors from which Healer removed the row to unblock an apply worker. That they lack it does not mean
+	// that a client deleted it.
 	Taken []string
 	// Tombstone is the last known DELETE of the row; nil if there is none.
 	Tombstone *Stamp
 	// wrote is the gap's last write of the row, zero if it has only deleted the row.
 	wrote Stamp
-	// LostClash is the gap's last write that a laggard left out because of a unique
-	// constraint; nil if there is none.
+	// LostClash is the gap's last write that a laggard skipped because of a unique constraint; nil if there is none.
 	LostClash *LostClash
-	// uncertain is set when the key may have been spilled or may never have been touched:
-	// this record counts only if there is an earlier one. before is such a record, from
-	// before the key was touched again.
+	// uncertain is set if the key may have been spilled or may never have been touched, so that this record counts only if
+	// there is an earlier one. before holds such a record from before the key was touched again.
 	uncertain bool
 	before    *Row
 }
 
 // LostClash is a write that lost to another row with the same unique value.
 type LostClash struct {
-	// Write is the write that lost, zero if the gap has written the row again since; to
-	// is the write that it lost to.
+	// Write is the write that lost; zero if the gap has written the row again since. To is the write that it lost to.
 	Write, To Stamp
 }
 
@@ -50,17 +46,15 @@ type Table struct {
 	// number of their records.
 	spilled string
 	records int
-	// log has the newest touches, and logged is their number; see touchlog.go.
+	// log is the append log with the newest records, and logged is their number; see touchlog.go.
 	log    []byte
 	logged int
 	// Sent are the columns that the source sends; others may differ between the nodes.
 	Sent []string
-	// Whole is set when the key is the whole row, in a table without a key; see
-	// binding.whole.
+	// Whole is set if the table has no key, so that the whole row serves as the key.
 	Whole bool
-	// Truncation is the last known TRUNCATE. It deleted rows that are not newer and
-	// missing somewhere. sweep is set when the gap truncated the table, so that all its
-	// rows are touched.
+	// Truncation is the last known TRUNCATE. Any row that is not newer and is missing somewhere counts as deleted by it. Sweep
+	// is set if the gap truncated the table, so that all its rows count as touched.
 	Truncation *Stamp
 	Sweep      bool
 }
@@ -72,12 +66,12 @@ type Touched struct {
 	// of its first and last transaction.
 	Origins map[string]Span
 	Tables  map[topology.TableName]*Table
-	// spill is nil when everything stays in memory; err is the first error.
+	// spill is nil if everything stays in memory. Err is the first error.
 	spill *spill
 	Err   error
-	// sole has, by source, the list with only that holder, which touches share.
+	// sole holds, for each source, the Holders list with only that source, which many rows share.
 	sole map[string][]string
-	// slab has allocated touches that are not used yet.
+	// slab holds allocated rows that are not in use yet.
 	slab []Row
 }
 
@@ -98,7 +92,7 @@ func NewIn(o Spill) *Touched {
 // Len returns the number of keys. After keys were spilled it is an upper bound: a key
 // that was touched again counts twice.
 func (t *Touched) Len() int {
-	t.settle()
+	t.drainLogs()
 	n := 0
 	for _, tab := range t.Tables {
 		n += tab.Len()
@@ -125,13 +119,13 @@ func (t *Touched) Committed(origin string, at int64) {
 	t.Origins[origin] = Span{First: min(s.First, at), Last: max(s.Last, at)}
 }
 
-// Add records that the gap wrote a row, and returns its touch.
+// Add records that the gap wrote a row, and returns the row's entry.
 func (t *Touched) Add(name topology.TableName, columns []string, key Key, source string) *Row {
-	t.settle()
+	t.drainLogs()
 	return t.AddTo(t.Table(name, columns), []byte(key.Encode()), source)
 }
 
-// AddTo is add for a known table and an encoded key.
+// AddTo is Add for a known table and an encoded key.
 func (t *Touched) AddTo(tab *Table, id []byte, source string) *Row {
 	e := tab.keys[string(id)]
 	if e == nil {
@@ -150,7 +144,7 @@ func (t *Touched) AddTo(tab *Table, id []byte, source string) *Row {
 	return e
 }
 
-// fresh returns a new touch. They are allocated in groups, which is cheaper.
+// fresh returns a new Row. Rows are allocated in groups, which is cheaper.
 func (t *Touched) fresh() *Row {
 	if len(t.slab) == 0 {
 		t.slab = make([]Row, 64)
@@ -182,7 +176,7 @@ func (t *Touched) Table(name topology.TableName, columns []string) *Table {
 
 // Forget removes a table with its keys.
 func (t *Touched) Forget(name topology.TableName) {
-	t.settle()
+	t.drainLogs()
 	delete(t.Tables, name)
 }
 
@@ -193,15 +187,14 @@ func (t *Table) Truncated(by Stamp) {
 	}
 }
 
-// Find returns the touch of a key, nil if the gap has not written it. If that is unknown
-// because keys were spilled, it returns an uncertain touch, which counts only if the gap
-// has.
+// Find returns the entry for a key, or nil if the gap has not written it. If that is unknown because keys were spilled, it
+// returns an uncertain entry, which takes effect only if the gap did write the key.
 func (t *Touched) Find(name topology.TableName, key Key) *Row {
 	tab := t.Tables[name]
 	if tab == nil {
 		return nil
 	}
-	t.settle()
+	t.drainLogs()
 	id := key.Encode()
 	e := tab.keys[id]
 	if e == nil && tab.spilled != "" {
@@ -226,8 +219,8 @@ func (e *Row) written(by Stamp) {
 	}
 }
 
-// NoteLostClash records that a write was left out because of another row. If it was a
-// deletion, the row was not deleted.
+// NoteLostClash records that a write was skipped because it lost to another row. If that write was also recorded as a
+// deletion, the deletion is cancelled.
 func (e *Row) NoteLostClash(d LostClash) {
 	e.LostClash = &d
 	if e.Tombstone != nil && *e.Tombstone == d.Write {
@@ -235,7 +228,7 @@ func (e *Row) NoteLostClash(d LostClash) {
 	}
 }
 
-// Beaten reports whether this is the write that lost.
+// Beaten reports whether write is the one that lost its unique value to another row.
 func (e *Row) Beaten(write Stamp) bool { return e.LostClash != nil && e.LostClash.Write == write }
 
 // Deleted records a deletion; the latest counts.

@@ -2,12 +2,11 @@ package keyset
 
 import "encoding/binary"
 
-// Most keys are touched once and not read before the comparison. So a replay appends them
-// to a log, in the format of the spilled files. From there they are moved to the files,
-// or, if they are few or a key is looked up, to the map of their table.
+// Most keys are touched once, and not read until the comparison. So a replay only appends them to an in-memory log, in the
+// format of the spill files. From there they move to the files or, if there are few or a key is looked up, to their table's
+// map.
 
-// logPart is the fraction of the memory that the logs may use: in a map a key takes
-// several times as much.
+// The append logs may use 1/logPart of the memory limit, because a key takes several times as much space once it is in a map.
 const logPart = 4
 
 // Note records what a change of the gap did to a row: whether it inserted the row, and
@@ -36,7 +35,7 @@ func (t *Touched) Note(tab *Table, id []byte, source string, inserted, deleted b
 	}
 }
 
-// noteIn does the same in the map.
+// noteIn is like Note, but writes directly to the table's map.
 func (t *Touched) noteIn(tab *Table, id []byte, source string, inserted, deleted bool, by Stamp) {
 	e := t.AddTo(tab, id, source)
 	e.Inserted = e.Inserted || inserted
@@ -47,8 +46,8 @@ func (t *Touched) noteIn(tab *Table, id []byte, source string, inserted, deleted
 	}
 }
 
-// settle empties the logs, so that all keys are in the maps and the files.
-func (t *Touched) settle() {
+// drainLogs empties the append logs, so that all keys are in the maps or the files.
+func (t *Touched) drainLogs() {
 	if t.spill == nil || t.spill.logged == 0 || t.Err != nil {
 		return
 	}

@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	// confirmations is how often an attempt compares, if clients cause new conflicts all the time.
+	// confirmations is the maximum number of comparisons in one attempt, in case clients keep causing new conflicts.
 	confirmations = 3
-	// contestedRounds is enough for a missing row, a contest about its unique value, and the repair of both rows.
+	// contestedRounds is enough rounds to confirm a missing row, resolve a conflict over its unique value, and repair both rows.
 	contestedRounds = 10
 	// haltedPoll is how often a wait checks whether a subscription that PostgreSQL has disabled works again.
 	haltedPoll = 100 * time.Millisecond
 )
 
-// confirm delivers the backlogs, and makes the contested rows equal on all nodes. No link is held back for
-// rows that cannot be compared now: they are left to a pending comparison.
+// confirm applies the backlogs, and makes the contested rows equal on all nodes. Rows that cannot be compared now do not delay
+// any link; they are marked for a later comparison.
 func (s *attempt) confirm(ctx context.Context) error {
 	deliver := s.exchange
 	if s.options.CompareLater {
@@ -33,11 +33,11 @@ func (s *attempt) confirm(ctx context.Context) error {
 	}
 	err := deliver(ctx)
 	if err != nil && !s.options.CompareLater && ctx.Err() == nil {
-		s.settleMarked(ctx, nil)
-		s.unsettled = err
+		s.resolveMarked(ctx, nil)
+		s.unresolved = err
 	}
 	for round := 0; err == nil && !s.options.CompareLater && round < confirmations; round++ {
-		s.settleMarked(ctx, s.exchange)
+		s.resolveMarked(ctx, s.exchange)
 		sets := s.duplicates.Fresh()
 		if len(sets) == 0 {
 			break
@@ -56,18 +56,18 @@ func (s *attempt) confirm(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// settleMarked holds up no link for what it cannot do now: the marks stay.
-func (s *attempt) settleMarked(ctx context.Context, barrier bykey.Barrier) {
+// resolveMarked resolves the marked duplicates. A failure blocks no link: the marks stay for a later attempt.
+func (s *attempt) resolveMarked(ctx context.Context, barrier bykey.Barrier) {
 	if s.options.Migrated {
-		return // the tables are changing their shape
+		return // the tables' definitions are changing
 	}
-	if s.unsettled = s.marked.settle(ctx, barrier); s.unsettled != nil && ctx.Err() == nil {
-		s.Log.Warn("marked duplicates are settled later", "error", s.unsettled)
+	if s.unresolved = s.marked.resolve(ctx, barrier); s.unresolved != nil && ctx.Err() == nil {
+		s.Log.Warn("marked duplicates are settled later", "error", s.unresolved)
 	}
 }
 
-// compareContested returns those of the sets that it has not made equal. Tables of which only a part is replicated,
-// or which are still being copied, are left to a pending comparison.
+// compareContested compares and repairs the contested rows, and returns the sets that it could not make equal. Tables that are
+// only partly replicated, or still being copied, are left to a later comparison.
 func (s *attempt) compareContested(ctx context.Context, sets []bykey.RowSet) ([]bykey.RowSet, error) {
 	res, err := rowsync.Run(ctx, s.Group(s.options.Nodes...).WithLinks(s.pairs()), rowsync.Touched(s.duplicates.Contested), rowsync.Mode{
 		Permit: s.Repair, Duplicate: s.duplicates.Duplicate, Options: rowsync.Options{Repair: true, Rounds: contestedRounds, Barrier: s.exchange},
@@ -83,7 +83,7 @@ func (s *attempt) compareContested(ctx context.Context, sets []bykey.RowSet) ([]
 	}), nil
 }
 
-// pairs are the links between the attempt's nodes, including those that may exist.
+// pairs returns the links between the attempt's nodes, including those of subscriptions whose provider is unknown.
 func (s *attempt) pairs() []engine.Pair {
 	return slices.DeleteFunc(step.Mutual(s.options.Nodes), func(p engine.Pair) bool {
 		n, _ := s.Observed(p.To)
@@ -93,8 +93,8 @@ func (s *attempt) pairs() []engine.Pair {
 	})
 }
 
-// exchange is the attempt's bykey.Barrier. It takes over the links that turn out to stop at a duplicate
-// too: a third node fails at whichever of the two rows it gets second.
+// exchange is the attempt's bykey.Barrier. It also takes over further links that stop at a duplicate, because a third node
+// fails on whichever of the two rows it receives second.
 func (s *attempt) exchange(ctx context.Context) error {
 	for {
 		if err := s.deliver(ctx); err != nil {
@@ -118,13 +118,13 @@ func (s *attempt) exchange(ctx context.Context) error {
 	}
 }
 
-// AwaitEnabled repeats a barrier that ends at a subscription which PostgreSQL has disabled, while somebody else enables that.
-// It returns the barrier's error once vain says so.
-func AwaitEnabled(ctx context.Context, barrier func(context.Context, []engine.Pair) error, pairs []engine.Pair, vain func(*engine.Halted) bool) error {
+// AwaitEnabled retries a barrier that fails because PostgreSQL has disabled a subscription, in the expectation that something
+// else will enable it. It returns the barrier's error once hopeless returns true.
+func AwaitEnabled(ctx context.Context, barrier func(context.Context, []engine.Pair) error, pairs []engine.Pair, hopeless func(*engine.Halted) bool) error {
 	for {
 		err := barrier(ctx, pairs)
 		halted, is := errors.AsType[*engine.Halted](err)
-		if !is || vain(halted) {
+		if !is || hopeless(halted) {
 			return err
 		}
 		if err := postgres.Pause(ctx, haltedPoll); err != nil {

@@ -13,19 +13,19 @@ import (
 	"healer/topology"
 )
 
-// Finder names what a link has stopped at, for flow.Options. It changes nothing.
+// Finder finds out what has stopped a link, for flow.Options. It changes nothing.
 type Finder struct {
 	resolver *Resolver
 	servers  map[string]*postgres.Server
 	log      *slog.Logger
 }
 
-// NewFinder asks no server.
+// NewFinder returns a Finder, without querying any server.
 func NewFinder(e *engine.Engine, servers map[string]*postgres.Server, log *slog.Logger) Finder {
 	return Finder{NewResolver(e, step.NewNodes(e, step.Options{Servers: step.Servers(servers)}, topology.Observation{})), servers, log}
 }
 
-// Duplicate finds a row that is in the way.
+// Duplicate looks for an existing row that blocks the link's next changes.
 func (r Finder) Duplicate(ctx context.Context, obs topology.Observation, f topology.Flow) (topology.Cause, bool) {
 	n, _ := obs.Node(f.Subscriber)
 	sub, _ := n.From(f.Provider)
@@ -42,7 +42,8 @@ func (r Finder) Duplicate(ctx context.Context, obs topology.Observation, f topol
 	}, true
 }
 
-// Outdated finds a change in a shape that its table no longer has. Only PostgreSQL's own replication can be healed of that.
+// Outdated looks for a change that was written under a table definition which no longer exists. Healer can fix that only with
+// PostgreSQL's built-in replication.
 func (r Finder) Outdated(ctx context.Context, obs topology.Observation, f topology.Flow) (topology.Cause, bool) {
 	n, _ := obs.Node(f.Subscriber)
 	if n.Engine != "" {
@@ -56,11 +57,11 @@ func (r Finder) Outdated(ctx context.Context, obs topology.Observation, f topolo
 	return c, err == nil && c.Kind != ""
 }
 
-// duplicate reads from the provider's log what the subscription has to apply next, and returns the first
-// row that collides with one of the node; nil if there is none.
+// duplicate reads from the provider's WAL what the subscription has to apply next, and returns the first row that collides
+// with a row on the node; nil if there is none.
 func (r *Resolver) duplicate(ctx context.Context, obs topology.Observation, node string, sub topology.Subscription) (*duplicate.Duplicate, error) {
 	if n, _ := obs.Node(node); n.Engine != "" {
-		return nil, nil //nolint:nilnil // an extension resolves most duplicates itself, so one in the log explains nothing
+		return nil, nil //nolint:nilnil // an extension resolves most duplicates itself, so one in the WAL explains nothing
 	}
 	from, err := r.engine.Progress(ctx, node, sub.Origin, false)
 	if err != nil {
@@ -85,7 +86,7 @@ func (r *Resolver) duplicate(ctx context.Context, obs topology.Observation, node
 	if err != nil || d == nil {
 		return nil, postgres.Wrap(node, err)
 	}
-	// If the worker has got on meanwhile, the row in the way may be the incoming one itself.
+	// If the worker has advanced meanwhile, the row that was found may be the incoming one itself.
 	if now, err := r.engine.Progress(ctx, node, sub.Origin, false); err != nil || now != from {
 		return nil, err
 	}
@@ -124,14 +125,15 @@ func (r *Resolver) NextUntil(ctx context.Context, node string, sub topology.Subs
 	return stream, err
 }
 
-// Blocked returns those of the links that have no worker and a duplicate to apply next. What cannot be read is left out.
+// Blocked returns those of the links that have no apply worker and whose next changes contain a duplicate. Links that cannot
+// be checked are left out.
 func (r *Resolver) Blocked(ctx context.Context, pairs []engine.Pair) []Stopped {
 	return r.pick(ctx, pairs, func(obs topology.Observation, node string, sub topology.Subscription) bool {
 		return workerless(sub) && r.atDuplicate(ctx, obs, node, sub)
 	})
 }
 
-// workerless reports whether a subscription is meant to deliver and has no worker.
+// workerless reports whether a subscription should be running but has no apply worker.
 func workerless(sub topology.Subscription) bool {
 	return sub.Worker == topology.WorkerNone && (sub.Enabled || sub.Halted)
 }
@@ -141,7 +143,7 @@ func (r *Resolver) atDuplicate(ctx context.Context, obs topology.Observation, no
 	return d != nil
 }
 
-// Begun returns those of the links that a run has taken over for a duplicate. It may have been killed since.
+// Begun returns those of the links that some run has taken over because of a duplicate. That run may have been killed since.
 func (r *Resolver) Begun(ctx context.Context, pairs []engine.Pair) []Stopped {
 	return r.pick(ctx, pairs, func(_ topology.Observation, _ string, sub topology.Subscription) bool {
 		return sub.TakenOver() && sub.Takeover.Cause == topology.CauseDuplicateKey

@@ -10,15 +10,15 @@ import (
 	"healer/topology"
 )
 
-// ledger has the marks of the duplicates that an attempt works on, from all of its nodes.
+// ledger holds the marks, from all nodes, of the duplicates that an attempt is working on.
 type ledger struct {
 	engine Engine
 	nodes  []string
 	marks  []topology.Duplicate
 }
 
-// read reads the marks again. Without all it leaves out rows that it does not know yet, or the work would not end while
-// clients make new duplicates.
+// read reads the marks again. Unless all is set, it ignores duplicates that it does not know yet, so that the work ends even
+// while clients keep creating new ones.
 func (l *ledger) read(ctx context.Context, all bool) error {
 	found := make([][]topology.Duplicate, len(l.nodes))
 	if err := parallel.Each(l.nodes, func(i int, node string) (err error) {
@@ -40,7 +40,8 @@ func idsOf(marks []topology.Duplicate) map[string]bool {
 	return ids
 }
 
-// set gives the rows of made these marks on all nodes in place of those that they have, and removes those of ended.
+// set writes the marks in made on all nodes, replacing any earlier marks of the same rows, and removes the marks of the rows
+// in ended.
 func (l *ledger) set(ctx context.Context, made, ended []topology.Duplicate) error {
 	changed := idsOf(slices.Concat(made, ended))
 	if len(changed) == 0 {
@@ -61,8 +62,8 @@ func (l *ledger) set(ctx context.Context, made, ended []topology.Duplicate) erro
 	return err
 }
 
-// mergedEverywhere returns the IDs of the rows that are marked as merged on all nodes, and in no other way.
-func (l *ledger) mergedEverywhere() map[string]bool {
+// combinedEverywhere returns the IDs of the duplicates that are marked as combined on all nodes, and have no other mark.
+func (l *ledger) combinedEverywhere() map[string]bool {
 	count, out := map[string]int{}, map[string]bool{}
 	for _, d := range l.marks {
 		if d.State == topology.DuplicateMerged {
@@ -77,8 +78,8 @@ func (l *ledger) mergedEverywhere() map[string]bool {
 	return out
 }
 
-// merges reports whether the first row of a mark is to be merged into the second.
-func merges(d topology.Duplicate) bool {
+// combines reports whether the first row of a mark is to be combined into the second.
+func combines(d topology.Duplicate) bool {
 	return d.State == topology.DuplicateMerging || d.State == topology.DuplicateMerged
 }
 
@@ -90,11 +91,12 @@ type row struct {
 
 func rowOf(d topology.Duplicate, i int) row { return row{d.Table, keyset.Key(d.Keys[i]).ID()} }
 
-// shortened returns, for each merge into a row that is merged itself, the merge into the row at the end of that chain.
+// shortened collapses chains of combinations. If A is combined into B and B into C, it replaces the first with a combination
+// of A into C.
 func shortened(leading []topology.Duplicate) (made, ended []topology.Duplicate) {
 	next := map[row]topology.Duplicate{}
 	for _, d := range leading {
-		if merges(d) {
+		if combines(d) {
 			next[rowOf(d, 0)] = d
 		}
 	}
@@ -105,7 +107,7 @@ func shortened(leading []topology.Duplicate) (made, ended []topology.Duplicate) 
 				to = further
 			}
 		}
-		if _, circular := next[rowOf(to, 1)]; !merges(d) || !chained || circular {
+		if _, circular := next[rowOf(to, 1)]; !combines(d) || !chained || circular {
 			continue
 		}
 		short := d

@@ -38,20 +38,21 @@ type Stopped struct {
 
 // Options say how duplicates are resolved.
 type Options struct {
-	// Nodes are those whose rows count as evidence, and are compared afterwards.
+	// Nodes lists the nodes whose rows count as evidence and are compared afterwards.
 	Nodes []string
-	// Keep is the node whose rows stay, in the Tables or, without any, in all; empty if the later row does.
+	// Keep names the node whose rows are kept, in Tables or, if that is empty, in all tables. If Keep is empty, the later row
+	// is kept.
 	Keep   string
 	Tables []topology.TableName
 	// Only, if not empty, is the one node whose links may be taken over.
 	Only string
-	// CompareLater leaves the rows to a pending comparison, because some node gets its changes only when the caller
-	// goes on.
+	// CompareLater marks the rows for a later comparison instead of comparing them now, because some node will receive its
+	// changes only after the caller continues.
 	CompareLater bool
-	// Migrated is set if the links have stopped at a schema change that both of their ends have by now. Their changes
-	// are then applied in the shape that the tables have now.
+	// Migrated is set if the links stopped at a schema change that both ends have applied by now. Their changes are then
+	// adapted to the current table definitions.
 	Migrated bool
-	// Dropping is that of replay.Gap.
+	// Dropping is passed on to replay.Gap.
 	Dropping []replay.Dropping
 }
 
@@ -63,8 +64,8 @@ func (o Options) cause() topology.CauseKind {
 	return topology.CauseDuplicateKey
 }
 
-// adopts reports whether an attempt goes on with a link that was taken over for that cause. One for a migration settles
-// duplicates too, but not the other way round.
+// adopts reports whether an attempt continues with a link that was taken over for that cause. An attempt for a migration also
+// resolves duplicates, but not the other way round.
 func (o Options) adopts(cause topology.CauseKind) bool {
 	return cause == o.cause() || cause == topology.CauseDuplicateKey
 }
@@ -73,8 +74,8 @@ func (o Options) rules(nodes *step.Nodes) duplicate.Rules {
 	return duplicate.Rules{Policy: nodes.Conflicts, Keep: o.Keep, Tables: o.Tables, Copy: o.Only, Queues: o.Migrated, Migrated: o.Migrated}
 }
 
-// among leaves out the nodes that others are fenced off from, whose changes are still to come. If a link needs one
-// of them, nothing is compared now.
+// among removes the nodes that others are fenced off from, whose changes have yet to arrive. If one of the links involves such
+// a node, the node stays and the comparison is postponed.
 func (o Options) among(nodes *step.Nodes, links []Stopped) Options {
 	o.Nodes = nodes.Alive(o.Nodes)
 	for _, name := range nodes.FencedOff(o.Nodes) {
@@ -95,7 +96,7 @@ type Resolver struct {
 	engine Engine
 }
 
-// NewResolver asks no server.
+// NewResolver returns a Resolver, without querying any server.
 func NewResolver(e Engine, nodes *step.Nodes) *Resolver { return &Resolver{nodes: nodes, engine: e} }
 
 // Run is a run of a plan of kind planner.Link.
@@ -106,8 +107,8 @@ type Run struct {
 	Tables []topology.TableName
 }
 
-// Handlers implements step.Workflow. The step is never done before: whether a duplicate is left shows only when the
-// backlog is applied.
+// Handlers implements step.Workflow. The step has no check for being done already, because only applying the backlog shows
+// whether a duplicate is left.
 func (r Run) Handlers() map[planner.StepKind]executor.Handler {
 	return map[planner.StepKind]executor.Handler{planner.StepSettle: r.nodes.WithSaved(r.resolve)}
 }
@@ -134,7 +135,7 @@ func stoppedOf(p planner.Plan) []Stopped {
 	return links
 }
 
-// Undecided reports whether err is the question which of two rows is to stay.
+// Undecided reports whether err asks an operator to choose between two rows.
 func Undecided(err error) bool {
 	f, ok := errors.AsType[*topology.Fault](err)
 	return ok && f.Code == "duplicate_undecided"

@@ -20,24 +20,25 @@ import (
 	"healer/topology"
 )
 
-// mergeRounds is how often an attempt merges, and waits for the children that were on their way meanwhile.
-const mergeRounds = 6
+// combineRounds is how many times an attempt combines rows, each time waiting for the children that were in transit meanwhile.
+const combineRounds = 6
 
-// marked settles the duplicates that links and gaps have left out and marked.
+// marked resolves the duplicates that were skipped and marked while a backlog or a gap was applied.
 type marked struct {
 	*step.Nodes
 	ledger
 	peers      []bykey.Peer
-	settlement *duplicate.Settlement
-	// away are the nodes that take no part.
+	duplicates *duplicate.Settlement
+	// away lists the nodes that are not taking part.
 	away []string
 	// writer is nil until a row is to be written.
 	writer *repoint.Writer
-	// moved are the keys that children have lost or got since they were last contested.
+	// moved holds the keys that children have lost or gained, and that are not yet among the contested rows.
 	moved []movedKey
-	// refused is why a merge that has begun cannot be finished.
+	// refused is why a combination that has started cannot be finished.
 	refused error
-	// done are the rows whose marks end with the attempt, unfinished is set if others have to be worked on again.
+	// done holds the duplicates whose marks are removed at the end of the attempt. unfinished is set if others need another
+	// attempt.
 	done       map[string]topology.Duplicate
 	unfinished bool
 	// partial are tables whose rows may differ on purpose, so that no comparison will ever make them equal.
@@ -45,14 +46,14 @@ type marked struct {
 	// lacking has the IDs of the done rows that have not reached all nodes.
 	lacking map[string]bool
 
-	merged  map[string]bool
-	written int
+	combined map[string]bool
+	written  int
 }
 
 func newMarked(e Engine, nodes *step.Nodes, peers []bykey.Peer, s *duplicate.Settlement) *marked {
 	m := &marked{
-		Nodes: nodes, ledger: ledger{engine: e}, peers: peers, settlement: s,
-		done: map[string]topology.Duplicate{}, lacking: map[string]bool{}, merged: map[string]bool{},
+		Nodes: nodes, ledger: ledger{engine: e}, peers: peers, duplicates: s,
+		done: map[string]topology.Duplicate{}, lacking: map[string]bool{}, combined: map[string]bool{},
 	}
 	for _, p := range peers {
 		m.nodes = append(m.nodes, p.Node)
@@ -64,16 +65,16 @@ func newMarked(e Engine, nodes *step.Nodes, peers []bykey.Peer, s *duplicate.Set
 	return m
 }
 
-// settle works on the rows that are marked by now. A merge is over when no child is found after a barrier. Without a
-// barrier, as when another link is down, it is only begun.
-func (m *marked) settle(ctx context.Context, barrier bykey.Barrier) (err error) {
+// resolve works on the duplicates that are marked at this point. A combination is finished when no child of the first row is
+// found after a barrier. Without a barrier, as when another link is down, it can only be started.
+func (m *marked) resolve(ctx context.Context, barrier bykey.Barrier) (err error) {
 	m.unfinished = true
 	if err := m.read(ctx, true); err != nil {
 		return err
 	}
 	m.marks = slices.DeleteFunc(m.marks, func(d topology.Duplicate) bool { return !d.Apart() && m.done[d.ID()].State != "" })
 	var verdicts []duplicate.Verdict
-	for range mergeRounds {
+	for range combineRounds {
 		if verdicts, err = m.review(ctx); err != nil {
 			return err
 		}
@@ -108,8 +109,8 @@ func (m *marked) review(ctx context.Context) ([]duplicate.Verdict, error) {
 	}
 	rows := topology.LeadingDuplicates(m.marks)
 	if len(m.away) > 0 { // these only wait for the node that is away
-		merged := m.mergedEverywhere()
-		rows = slices.DeleteFunc(rows, func(d topology.Duplicate) bool { return merged[d.ID()] })
+		combined := m.combinedEverywhere()
+		rows = slices.DeleteFunc(rows, func(d topology.Duplicate) bool { return combined[d.ID()] })
 	}
 	verdicts, err := m.judge(ctx, rows)
 	if err != nil {
@@ -118,7 +119,7 @@ func (m *marked) review(ctx context.Context) ([]duplicate.Verdict, error) {
 	return verdicts, m.revise(ctx, rows, verdicts)
 }
 
-// revise marks it if clients have changed the values by which children mean the rows of a merge that has begun.
+// revise updates the marks of combinations in progress if clients have changed the values by which children reference the rows.
 func (m *marked) revise(ctx context.Context, rows []topology.Duplicate, verdicts []duplicate.Verdict) error {
 	was := map[string]map[string][2]string{}
 	for _, d := range rows {
@@ -126,7 +127,7 @@ func (m *marked) revise(ctx context.Context, rows []topology.Duplicate, verdicts
 	}
 	var made []topology.Duplicate
 	for i, v := range verdicts {
-		if !merges(v.Duplicate) || maps.Equal(v.Referenced, was[v.ID()]) {
+		if !combines(v.Duplicate) || maps.Equal(v.Referenced, was[v.ID()]) {
 			continue
 		}
 		if _, fits := mark.Duplicate(m.database(), v.Duplicate); fits {
@@ -138,15 +139,15 @@ func (m *marked) revise(ctx context.Context, rows []topology.Duplicate, verdicts
 	return m.set(ctx, made, nil)
 }
 
-// judge decides about the rows. A merge that could not be finished is not begun, but is a question.
+// judge decides about the rows. A combination that could not be finished is never started; the operator is asked instead.
 func (m *marked) judge(ctx context.Context, rows []topology.Duplicate) ([]duplicate.Verdict, error) {
 	if len(rows) == 0 {
 		return nil, nil
 	}
-	verdicts, err := duplicate.Review(ctx, m.settlement, rows, m.away)
+	verdicts, err := duplicate.Review(ctx, m.duplicates, rows, m.away)
 	var fresh []topology.Duplicate
 	for _, v := range verdicts {
-		if v.Outcome == duplicate.Merge && !merges(v.Duplicate) {
+		if v.Outcome == duplicate.Merge && !combines(v.Duplicate) {
 			fresh = append(fresh, v.Duplicate)
 		}
 	}
@@ -185,7 +186,7 @@ func (m *marked) openWriter(ctx context.Context) (err error) {
 	return err
 }
 
-// carry marks the merges, and then has rows give way.
+// carry marks the new combinations, and then replaces the losing rows.
 func (m *marked) carry(ctx context.Context, verdicts []duplicate.Verdict) (res repoint.Result, err error) {
 	todo := independent(verdicts)
 	if len(todo) == 0 {
@@ -193,8 +194,8 @@ func (m *marked) carry(ctx context.Context, verdicts []duplicate.Verdict) (res r
 	}
 	var begun []topology.Duplicate
 	for _, v := range todo {
-		if v.Outcome == duplicate.Merge && !merges(v.Duplicate) {
-			v.State, m.merged[v.ID()] = topology.DuplicateMerging, true
+		if v.Outcome == duplicate.Merge && !combines(v.Duplicate) {
+			v.State, m.combined[v.ID()] = topology.DuplicateMerging, true
 			begun = append(begun, v.Duplicate)
 		}
 	}
@@ -206,14 +207,14 @@ func (m *marked) carry(ctx context.Context, verdicts []duplicate.Verdict) (res r
 	return res, cmp.Or(err, m.contestMoved(ctx))
 }
 
-// independent returns the verdicts by which a row gives way, those of merges that have begun first. It leaves out those
-// about a row that gives way by an earlier one: of three rows, the next round looks at the two that are left.
+// independent returns the verdicts that remove a row, starting with combinations already in progress. It skips a verdict about
+// a row that an earlier verdict removes: if three rows collide, the next round looks at the two that remain.
 func independent(verdicts []duplicate.Verdict) (out []duplicate.Verdict) {
 	gone := map[row]bool{}
 	for _, begun := range []bool{true, false} {
 		for _, v := range verdicts {
 			first, second := rowOf(v.Duplicate, 0), rowOf(v.Duplicate, 1)
-			if merges(v.Duplicate) != begun || v.Outcome != duplicate.Merge && v.Outcome != duplicate.Replace || !begun && (gone[first] || gone[second]) {
+			if combines(v.Duplicate) != begun || v.Outcome != duplicate.Merge && v.Outcome != duplicate.Replace || !begun && (gone[first] || gone[second]) {
 				continue
 			}
 			out, gone[first] = append(out, v), true
@@ -222,7 +223,7 @@ func independent(verdicts []duplicate.Verdict) (out []duplicate.Verdict) {
 	return out
 }
 
-// conclude marks what has become of the rows, once there is nothing to write.
+// conclude records the outcome for each duplicate in its mark, once there is nothing more to write.
 func (m *marked) conclude(ctx context.Context, verdicts []duplicate.Verdict, refused map[string]error) error {
 	if err := m.saveAsked(ctx, verdicts); err != nil {
 		return err
@@ -238,7 +239,7 @@ func (m *marked) conclude(ctx context.Context, verdicts []duplicate.Verdict, ref
 			continue
 		case v.Outcome == duplicate.Ask:
 			d.State = topology.DuplicateAsked
-		case v.Outcome == duplicate.Away && merges(d):
+		case v.Outcome == duplicate.Away && combines(d):
 			d.State = topology.DuplicateMerged
 		case v.Outcome == duplicate.Away && d.State == topology.DuplicateAsked:
 		case v.Outcome == duplicate.Away:
@@ -248,16 +249,17 @@ func (m *marked) conclude(ctx context.Context, verdicts []duplicate.Verdict, ref
 				d.State = topology.DuplicateMerged
 			}
 			m.done[d.ID()], m.lacking[d.ID()] = d, v.Lacking
-			duplicate.Compare(m.settlement, v)
+			duplicate.Compare(m.duplicates, v)
 		}
-		if d.State != v.State || merges(d) && len(m.away) > 0 {
+		if d.State != v.State || combines(d) && len(m.away) > 0 {
 			made = append(made, d)
 		}
 	}
 	return m.set(ctx, made, nil)
 }
 
-// saveAsked saves both rows of each new question: the only node that has one of them may be lost before the answer.
+// saveAsked saves both rows of each new question, because the only node that has one of them may be lost before the operator
+// answers.
 func (m *marked) saveAsked(ctx context.Context, verdicts []duplicate.Verdict) error {
 	var versions []gate.Saved
 	for _, v := range verdicts {
@@ -290,8 +292,8 @@ func (m *marked) noteSkipped(all []rowsync.Skipped) {
 	}
 }
 
-// awaitsComparison reports whether the rows are still to be made equal. In a table that is never compared it has to do that
-// each is on all nodes or on none.
+// awaitsComparison reports whether the rows still have to be made equal. In a table that is never compared, it is enough that
+// each row is on all nodes or on none.
 func (m *marked) awaitsComparison(d topology.Duplicate, uncompared []bykey.RowSet) bool {
 	if slices.Contains(m.partial, d.Table) {
 		return m.lacking[d.ID()]
@@ -299,8 +301,9 @@ func (m *marked) awaitsComparison(d topology.Duplicate, uncompared []bykey.RowSe
 	return slices.ContainsFunc(uncompared, func(set bykey.RowSet) bool { return set.Table == d.Table })
 }
 
-// end removes the marks of the rows that are settled. That of a merge stays for a node that is away, which may bring
-// children. Rows that no longer collide keep theirs until they are equal: it may be long since they were left out.
+// end removes the marks of resolved duplicates. The mark of a combination stays while a node is away, because that node may
+// bring more children. Rows that no longer collide keep their mark until they are equal, because they may have been skipped
+// long ago.
 func (m *marked) end(ctx context.Context, uncompared []bykey.RowSet) error {
 	maps.DeleteFunc(m.done, func(_ string, d topology.Duplicate) bool {
 		if d.State == topology.DuplicateMerged {
@@ -316,7 +319,7 @@ func (m *marked) end(ctx context.Context, uncompared []bykey.RowSet) error {
 	if err := m.read(ctx, true); err != nil {
 		return err
 	}
-	// A mark that was made since means that a node has left one of the rows out again.
+	// Keep marks that were made in the meantime: they mean that a node has skipped one of the rows again.
 	m.marks = slices.DeleteFunc(m.marks, topology.Duplicate.Apart)
 	return m.set(ctx, nil, slices.Collect(maps.Values(m.done)))
 }

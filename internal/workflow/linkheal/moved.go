@@ -8,7 +8,7 @@ import (
 	"healer/topology"
 )
 
-// movedKey is one that a child has lost or got by a merge.
+// movedKey is a key that a child has lost or gained when its parent was combined.
 type movedKey struct {
 	table   topology.TableName
 	columns []string
@@ -17,7 +17,7 @@ type movedKey struct {
 	deleted *keyset.Stamp
 }
 
-// contestMoved has the keys of children compared, in the tables that are replicated.
+// contestMoved adds the moved keys in replicated tables to the rows that are compared afterwards.
 func (m *marked) contestMoved(ctx context.Context) error {
 	if len(m.moved) == 0 {
 		return nil
@@ -29,25 +29,26 @@ func (m *marked) contestMoved(ctx context.Context) error {
 	}
 	for _, k := range m.moved {
 		if replicated[k.table] {
-			duplicate.Contest(m.settlement, k.table, k.columns, k.key, k.deleted)
+			duplicate.Contest(m.duplicates, k.table, k.columns, k.key, k.deleted)
 		}
 	}
 	m.moved = nil
 	return err
 }
 
-// contestLacking has the children compared that a node lacks after the merges, and names those that clients have deleted.
+// contestLacking adds the children that some node lacks after the combinations to the rows that are compared afterwards. It
+// notes which of them clients have deleted.
 func (m *marked) contestLacking(ctx context.Context, verdicts []duplicate.Verdict) error {
-	var merged []topology.Duplicate
+	var combined []topology.Duplicate
 	for _, v := range independent(verdicts) {
 		if v.Outcome == duplicate.Merge {
-			merged = append(merged, v.Duplicate)
+			combined = append(combined, v.Duplicate)
 		}
 	}
-	if len(merged) == 0 {
+	if len(combined) == 0 {
 		return nil
 	}
-	lacking, err := m.writer.Lacking(ctx, merged)
+	lacking, err := m.writer.Lacking(ctx, combined)
 	if err != nil {
 		return err
 	}

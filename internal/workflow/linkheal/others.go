@@ -11,19 +11,20 @@ import (
 )
 
 const (
-	// exchangeLimit is how long an attempt waits for the links that it has not taken over. Its own stand
-	// still meanwhile.
+	// exchangeLimit is how long an attempt waits for the links that it has not taken over. The links that it has taken over
+	// are stopped meanwhile.
 	exchangeLimit = 20 * time.Second
-	// vainRetries is after how many failures of a worker it stops waiting. One may be a broken connection.
-	vainRetries = 2
+	// failuresToGiveUp is the number of apply worker failures after which the attempt stops waiting. A single failure may just
+	// be a broken connection.
+	failuresToGiveUp = 2
 )
 
-// awaitOthers waits until the links have delivered, or returns those that the attempt has to take over. It does not wait for
-// a link that only another plan can move, because that plan needs the attempt's lock.
+// awaitOthers waits until the links have caught up, or returns those that the attempt has to take over. It does not wait for a
+// link that only another plan can fix, because that plan needs the lock which the attempt holds.
 func (s *attempt) awaitOthers(ctx context.Context, pairs []engine.Pair) (blocked []Stopped, err error) {
 	ctx, cancel := context.WithTimeout(ctx, exchangeLimit)
 	defer cancel()
-	var vain error
+	var hopeless error
 	failed := map[Stopped]int64{}
 	err = unblock.Meanwhile(ctx, func(ctx context.Context) error {
 		return AwaitEnabled(ctx, s.engine.Barrier, pairs, func(*engine.Halted) bool { return false })
@@ -31,37 +32,38 @@ func (s *attempt) awaitOthers(ctx context.Context, pairs []engine.Pair) (blocked
 		blocked = s.resolver.pick(ctx, pairs, func(obs topology.Observation, node string, sub topology.Subscription) bool {
 			switch {
 			case sub.TakenOver() && s.options.adopts(sub.Takeover.Cause):
-				return true // no other attempt is under way
+				return true // no other attempt is running
 			case sub.Takeover.Cause == topology.CauseSchema:
-				vain = fmt.Errorf("link %s -> %s waits for a schema change", sub.Provider, node)
+				hopeless = fmt.Errorf("link %s -> %s waits for a schema change", sub.Provider, node)
 			case sub.TakenOver() || !workerless(sub):
 			case s.options.Migrated || s.resolver.atDuplicate(ctx, obs, node, sub):
 				return true
 			case s.keepsFailing(ctx, Stopped{engine.Pair{From: sub.Provider, To: node}, sub.Name}, failed):
-				vain = fmt.Errorf("link %s -> %s has stopped for another reason", sub.Provider, node)
+				hopeless = fmt.Errorf("link %s -> %s has stopped for another reason", sub.Provider, node)
 			}
 			return false
 		})
-		if len(blocked) > 0 || vain != nil {
+		if len(blocked) > 0 || hopeless != nil {
 			cancel()
 		}
 	})
-	if err != nil && vain != nil {
-		err = vain
+	if err != nil && hopeless != nil {
+		err = hopeless
 	}
 	return blocked, err
 }
 
-// keepsFailing reports whether the link's worker has failed vainRetries times since the count in first, which it adds if there is none.
+// keepsFailing reports whether the link's apply worker has failed failuresToGiveUp times since the count in first. It records
+// the current count there if first has none.
 func (s *attempt) keepsFailing(ctx context.Context, l Stopped, first map[Stopped]int64) bool {
 	server, err := s.Server(l.To)
 	if err != nil {
 		return false
 	}
-	counts, _ := server.ApplyFailures(ctx) // the next look asks again
+	counts, _ := server.ApplyFailures(ctx) // the next call asks again
 	n, counted := counts[l.Subscription]
 	if _, known := first[l]; counted && !known {
 		first[l] = n
 	}
-	return n-first[l] >= vainRetries
+	return n-first[l] >= failuresToGiveUp
 }

@@ -13,7 +13,8 @@ import (
 	"healer/topology"
 )
 
-// searchedTransactions is how many are searched for an outdated shape. The worker need not fail at the first.
+// searchedTransactions is how many transactions are searched for an outdated table definition. The apply worker need not be
+// failing at the first.
 const searchedTransactions = 1000
 
 // presentSQL reports whether table $1 is still called $2.$3, and has the columns $4 with the types $5.
@@ -23,15 +24,16 @@ AND NOT EXISTS (
 	SELECT FROM unnest($4::text[], $5::oid[]) w(name, type) WHERE NOT EXISTS (
 		SELECT FROM pg_catalog.pg_attribute WHERE attrelid = $1::oid AND attname = w.name AND atttypid = w.type))`
 
-// unmatchedSQL reports whether a table's rows are found by all their columns, although one has a type that PostgreSQL cannot compare.
-// If it no longer has REPLICA IDENTITY FULL, a migration has given it a key after the change.
+// unmatchedSQL reports whether a table's rows are matched by all their columns although one has a type without an equality
+// operator. If the table no longer has REPLICA IDENTITY FULL, a migration has given it a key since the change was made.
 const unmatchedSQL = `SELECT EXISTS (
 	SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
 	WHERE c.oid = $1::oid AND (c.relreplident <> 'f' OR NOT EXISTS (SELECT FROM pg_catalog.pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate))
 		AND ARRAY[t.oid, t.typelem, t.typbasetype] && '{json,jsonpath,xml,point,lseg,path,box,polygon,line,circle}'::pg_catalog.regtype[]::oid[])`
 
-// Outdated reports whether a link has stopped at changes that only Healer can apply. Most have a shape that no node has any more:
-// a migration that is rolled back leaves such changes behind, and so does one that is run on each node by hand.
+// Outdated reports whether a link has stopped at changes that only Healer can apply. Most were written under a table
+// definition that no node has any more. A migration that is rolled back leaves such changes behind, and so does one that is
+// run on each node by hand.
 func Outdated(f topology.Flow) bool {
 	return f.State.Stopped() && f.Cause.Kind == topology.CauseSchema && f.Cause.LSN != 0
 }
@@ -92,7 +94,8 @@ func hasShape(ctx context.Context, conn *pgconn.PgConn, rel *wal.Relation) (bool
 	return err == nil && db.IsTrue(got[0][0]), err
 }
 
-// unmatched returns a cause if an apply worker cannot look for the row of a change. Healer compares the text of the values.
+// unmatched returns a cause if an apply worker cannot search for the row of a change. Healer can, because it compares the
+// values as text.
 func unmatched(ctx context.Context, conn *pgconn.PgConn, c *wal.Change) (topology.Cause, error) {
 	got, err := db.Query(ctx, conn, unmatchedSQL, fmt.Append(nil, c.Rel.ID))
 	if err != nil || !db.IsTrue(got[0][0]) {

@@ -11,8 +11,8 @@ import (
 	"healer/topology"
 )
 
-// Foresee returns what a run of the plan would decide about the marked duplicates, and about the first of each stopped link if
-// that would be marked. It changes nothing, and keeps no other run out.
+// Foresee returns what a run of the plan would decide about the marked duplicates, and about the first duplicate on each
+// stopped link if that would be marked. It changes nothing and takes no lock.
 func (r Run) Foresee(ctx context.Context, p planner.Plan) ([]duplicate.Verdict, error) {
 	o := r.options(p).among(r.nodes, stoppedOf(p))
 	peers, err := r.nodes.Peers(ctx, o.Nodes)
@@ -20,11 +20,11 @@ func (r Run) Foresee(ctx context.Context, p planner.Plan) ([]duplicate.Verdict, 
 	if err != nil {
 		return nil, err
 	}
-	settlement, err := duplicate.Open(ctx, peers, o.rules(r.nodes))
+	duplicates, err := duplicate.Open(ctx, peers, o.rules(r.nodes))
 	if err != nil {
 		return nil, postgres.Wrap("", err)
 	}
-	m := newMarked(r.engine, r.nodes, peers, settlement)
+	m := newMarked(r.engine, r.nodes, peers, duplicates)
 	if err := m.read(ctx, true); err != nil {
 		return nil, err
 	}
@@ -33,13 +33,13 @@ func (r Run) Foresee(ctx context.Context, p planner.Plan) ([]duplicate.Verdict, 
 		return nil, err
 	}
 	first = slices.DeleteFunc(first, func(d topology.Duplicate) bool {
-		return slices.Equal(d.Keys[0], d.Keys[1]) || !duplicate.Defers(settlement, d.Table)
+		return slices.Equal(d.Keys[0], d.Keys[1]) || !duplicate.Defers(duplicates, d.Table)
 	})
 	verdicts, err := m.judge(ctx, topology.LeadingDuplicates(slices.Concat(m.marks, first)))
 	return verdicts, postgres.Wrap("", err)
 }
 
-// FirstRows returns the two rows at which each link of the plan has stopped. They may have one key.
+// FirstRows returns the two rows at which each link of the plan has stopped. They may have the same key.
 func (r *Resolver) FirstRows(ctx context.Context, p planner.Plan) (out []topology.Duplicate, err error) {
 	for _, l := range stoppedOf(p) {
 		_, sub, err := r.nodes.Subscription(l.To, l.From)
@@ -57,7 +57,7 @@ func (r *Resolver) FirstRows(ctx context.Context, p planner.Plan) (out []topolog
 	return out, nil
 }
 
-// Question is the refusal with which the status shows two rows that a person has to choose between.
+// Question returns the refusal by which the status shows two rows that an operator has to choose between.
 func Question(d topology.Duplicate) planner.Refusal {
 	return planner.Refusal{
 		Reason: "duplicate_undecided", Node: d.Nodes[1], Why: d.String() + "; all other rows are replicated",

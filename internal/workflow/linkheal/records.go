@@ -51,7 +51,7 @@ func (r Finder) Blocker(ctx context.Context, obs topology.Observation, f topolog
 	return r.Duplicate(ctx, obs, f)
 }
 
-// failedRecord looks among the waiting records for the one at which the node has last failed. The cause is empty if there is none.
+// failedRecord searches the waiting schema changes for the one on which the node last failed. The cause is empty if there is none.
 func (r Finder) failedRecord(ctx context.Context, n topology.NodeState, sub topology.Subscription) (topology.Cause, error) {
 	if n.Engine != "" {
 		return topology.Cause{}, nil
@@ -65,7 +65,7 @@ func (r Finder) failedRecord(ctx context.Context, n topology.NodeState, sub topo
 		if first == 0 {
 			first = record.Commit
 		}
-		if err != nil || record.Commit != first { // no worker gets to a later one before it has made these
+		if err != nil || record.Commit != first { // a worker reaches later transactions only after this one
 			return topology.Cause{}, err
 		}
 		if state.Failure.Of(record) {

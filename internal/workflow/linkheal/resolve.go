@@ -20,8 +20,8 @@ import (
 	"healer/topology"
 )
 
-// attempt is one try to heal the links that duplicates have stopped. All that another attempt needs
-// is on the servers: a link stays marked, and its slot keeps the backlog, until it is handed back.
+// attempt is one try at healing the links that duplicates have stopped. Everything that a later attempt needs is on the
+// servers: a link stays marked, and its slot retains the backlog, until it is handed back to its subscription.
 type attempt struct {
 	*step.Nodes
 	engine     Engine
@@ -30,9 +30,9 @@ type attempt struct {
 	duplicates *duplicate.Settlement
 	marked     *marked
 	links      []*takenLink
-	// unsettled is why marked duplicates are left to another attempt.
-	unsettled error
-	// uncompared are contested rows that are left to a pending comparison.
+	// unresolved is why marked duplicates are left to another attempt.
+	unresolved error
+	// uncompared holds the contested rows that are left to a later comparison.
 	uncompared []bykey.RowSet
 
 	applied, compared, repaired int64
@@ -47,20 +47,21 @@ type takenLink struct {
 	gap     replay.Gap
 	session *apply.Session
 	backlog *duplicate.Backlog
-	// stopped is what only a person can remove.
+	// stopped is the error that stops the link, and that only an operator can fix.
 	stopped error
 }
 
-// held reports whether the link stays taken over at its question. The rest of its backlog may change rows that were left
-// out. An apply worker would take the subscriber's rows for these, and so would an attempt that does not read the log from
-// the mark on. The mark of a migration is not kept, because healer link heal could not answer its question.
+// held reports whether the link stays taken over while it waits for an operator's answer. The rest of its backlog may change
+// rows whose INSERT was skipped. An apply worker would apply those changes to the subscriber's own rows, and so would an
+// attempt that did not read the WAL from the mark on. A link that was taken over for a migration is never held, because healer
+// link heal could not answer its question.
 func (l *takenLink) held() bool {
 	return Undecided(l.stopped) && l.mark.Cause == topology.CauseDuplicateKey && l.session.Progress() > l.mark.From && duplicate.SetsAside(l.backlog)
 }
 
-// Resolve applies the backlogs of the links, decides the duplicates in them, compares these rows on the nodes, and hands
-// the links back to their subscriptions. It settles the marked duplicates too, and fails for these only if it is given
-// no link. If another session is at it, the error is of class Conflict.
+// Resolve applies the backlogs of the links, decides the duplicates in them, compares the affected rows on the nodes, and
+// hands the links back to their subscriptions. It also resolves marked duplicates, but fails because of those only if links is
+// empty. If another session is already doing this, the error has the class Conflict.
 func (r *Resolver) Resolve(ctx context.Context, links []Stopped, o Options) (executor.Result, error) {
 	now, err := r.nodes.Now(ctx)
 	if err != nil {
@@ -69,7 +70,7 @@ func (r *Resolver) Resolve(ctx context.Context, links []Stopped, o Options) (exe
 	s := &attempt{Nodes: now, engine: r.engine, resolver: r, options: o.among(now, links)}
 	peers, err := s.Peers(ctx, s.options.Nodes)
 	defer step.ClosePeers(ctx, peers)
-	if err != nil { // another plan does without that node
+	if err != nil { // a new plan can leave out that node
 		return executor.Result{}, &topology.Fault{Class: topology.Conflict, Code: "node_unreachable", Err: err}
 	}
 	defer s.closeSessions(ctx)
@@ -80,8 +81,8 @@ func (r *Resolver) Resolve(ctx context.Context, links []Stopped, o Options) (exe
 	return s.result(), postgres.Wrap("", err)
 }
 
-// heal leaves the links taken over after an error that may pass. After any other they are handed back, unless
-// they are held, and stop again where a person has to act.
+// heal does the work of Resolve. After a transient error the links stay taken over. After any other error they are handed
+// back, unless they are held, and stop again at the change for which an operator is needed.
 func (s *attempt) heal(ctx context.Context, links []Stopped) error {
 	var refused error
 	for _, f := range links {
@@ -104,17 +105,17 @@ func (s *attempt) heal(ctx context.Context, links []Stopped) error {
 		return cmp.Or(refused, s.stopped(), err)
 	}
 	if s.marked.unfinished {
-		s.unsettled = cmp.Or[error](s.unsettled, topology.Faultf(topology.Conflict, "unsettled", "clients keep writing the rows of duplicates, or their children"))
+		s.unresolved = cmp.Or[error](s.unresolved, topology.Faultf(topology.Conflict, "unsettled", "clients keep writing the rows of duplicates, or their children"))
 	}
-	return cmp.Or(s.marked.refused, s.unsettled)
+	return cmp.Or(s.marked.refused, s.unresolved)
 }
 
-// transient reports whether err is one after which another attempt goes on.
+// transient reports whether another attempt can continue after err.
 func transient(ctx context.Context, err error) bool {
 	return err != nil && (ctx.Err() != nil || topology.ClassOf(err) != topology.Permanent)
 }
 
-// takeOver stops the worker of a link, and takes its replication origin.
+// takeOver stops the apply worker of a link, and opens a session under its replication origin.
 func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription string) error {
 	n, err := s.Observed(pair.To)
 	if err != nil {
@@ -161,8 +162,7 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 	return postgres.Wrap(pair.From, db.Configure(ctx, catalog, db.TextSettings()))
 }
 
-// deliver applies what the providers of the links have committed by now. A link that stops does not hold up
-// the others.
+// deliver applies what the links' providers have committed so far. A link that stops does not block the others.
 func (s *attempt) deliver(ctx context.Context) error {
 	for _, l := range s.links {
 		report, err := replay.ReplayBacklog(ctx, l.session, l.backlog, l.gap, func(ctx context.Context, from topology.LSN) (*wal.Stream, error) {
@@ -186,7 +186,7 @@ func (s *attempt) stopped() (err error) {
 	return err
 }
 
-// handBack marks the rows that are not compared, and then lets the subscriptions go on.
+// handBack marks the uncompared rows for a later comparison, and then enables the subscriptions again.
 func (s *attempt) handBack(ctx context.Context) error {
 	s.uncompared = append(s.uncompared, s.duplicates.Fresh()...)
 	pairs := s.pairs()
@@ -223,7 +223,8 @@ func (s *attempt) handBack(ctx context.Context) error {
 	return nil
 }
 
-// markAsked records whether a link stays stopped at a question: it takes a while until its worker is found to fail again.
+// markAsked records whether a link stays stopped at a question, because it takes a while before its apply worker is seen to
+// fail again.
 func (s *attempt) markAsked(ctx context.Context, l *takenLink) error {
 	var at topology.LSN
 	if Undecided(l.stopped) {
@@ -248,7 +249,7 @@ func (s *attempt) result() executor.Result {
 	said := fmt.Sprintf("%d transactions applied on %d links, %d conflicts; %d rows compared, %d repaired",
 		s.applied, len(s.links), s.conflicts.Total(), s.compared, s.repaired)
 	if m := s.marked; m != nil && m.written > 0 {
-		said += fmt.Sprintf("; %d duplicates merged, %d rows written for that", len(m.merged), m.written)
+		said += fmt.Sprintf("; %d duplicates merged, %d rows written for that", len(m.combined), m.written)
 	}
 	if len(s.uncompared) > 0 {
 		said += fmt.Sprintf("; NOT COMPARED yet: rows of %s and perhaps other tables, which the agents compare next", s.uncompared[0].Table)

@@ -13,7 +13,8 @@ import (
 	"healer/topology"
 )
 
-// Session takes the origin of a node's subscription that is disabled, for a caller that holds the lock of a rejoin.
+// Session opens a session under the replication origin of a node's disabled subscription. The caller must hold the lock of a
+// rejoin.
 func (r *Resolver) Session(ctx context.Context, n topology.NodeState, sub topology.Subscription) (*apply.Session, error) {
 	conn, err := r.nodes.Session(ctx, n.Name)
 	if err != nil {
@@ -25,8 +26,8 @@ func (r *Resolver) Session(ctx context.Context, n topology.NodeState, sub topolo
 	return s, postgres.Wrap(n.Name, err)
 }
 
-// ApplyUntil applies in such a session what the provider has committed before a position, as the healing of a link would.
-// The subscription stays disabled, and the caller has the rows compared.
+// ApplyUntil uses such a session to apply what the provider committed before the LSN until, resolving duplicates as link
+// healing does. The subscription stays disabled, and the caller must arrange for the rows to be compared.
 func (r *Resolver) ApplyUntil(ctx context.Context, s *apply.Session, sub topology.Subscription, until topology.LSN) error {
 	node := s.Target.Node
 	provider, err := r.nodes.Observed(sub.Provider)

@@ -17,17 +17,17 @@ import (
 	"healer/topology"
 )
 
-// adding is what only the plan for a new node needs.
+// adding holds the state that only the plan for a new node needs.
 type adding struct {
 	// publishing has, by node, the statements for the publications that it lacks.
 	publishing map[string][]string
-	// allotting are the statements that give the node's sequences their own numbers.
+	// allotting holds the statements that give the node's sequences their own series of numbers.
 	allotting []string
-	// crowded are the sequences for which the peers have to make room first.
+	// crowded lists the sequences in which the peers first have to leave numbers free for the node.
 	crowded []sequences.Collision
 }
 
-// newLinks decides how a new node and its peers will read from each other: as the peers do among themselves.
+// newLinks plans the subscriptions between a new node and its peers, modelled on those between the peers.
 func (r *filling) newLinks(ctx context.Context) (err error) {
 	for _, p := range r.peers {
 		like, err := r.model(ctx, p)
@@ -46,7 +46,7 @@ func (r *filling) newLinks(ctx context.Context) (err error) {
 	return r.planPublications(ctx)
 }
 
-// model is how another peer reads from this one.
+// model returns the link by which another peer subscribes to this one.
 func (r *filling) model(ctx context.Context, peer string) (engine.Link, error) {
 	other := slices.IndexFunc(r.peers, func(p string) bool { return p != peer })
 	if other < 0 {
@@ -55,8 +55,9 @@ func (r *filling) model(ctx context.Context, peer string) (engine.Link, error) {
 	return r.link(ctx, peer, r.peers[other])
 }
 
-// firstLink is the model if there is only one server so far. It has Healer's password itself: the server cannot
-// read Healer's files, and lets only a superuser's subscription connect without one.
+// firstLink returns the model link for a mesh that has only one server so far. Its connection string contains Healer's
+// password, because the server cannot read Healer's files, and lets only a superuser's subscription connect without a
+// password.
 func (r *filling) firstLink(ctx context.Context) (engine.Link, error) {
 	source, _ := r.Config.Node(r.source)
 	dsn, err := conninfo.Parse(source.DSN)
@@ -73,7 +74,8 @@ func (r *filling) firstLink(ctx context.Context) (engine.Link, error) {
 	}, err
 }
 
-// linkLike is a link with the model's login and options. One to the new node has the address from the file.
+// linkLike returns a link with the login and options of the model l. A link whose provider is the new node gets its address
+// from the configuration file.
 func (r *filling) linkLike(l engine.Link, from, to string) (engine.Link, error) {
 	l.Name = topology.MeshSlotName(r.Servers[from].Database(), from, to)
 	l.Slot = l.Name
@@ -95,8 +97,9 @@ func (r *filling) linkLike(l engine.Link, from, to string) (engine.Link, error) 
 	return l, nil
 }
 
-// roomSQL lists the settings that are too low for the links with the names $1 (slots) and $2 (subscriptions). Those
-// of an earlier run count once. Before 18, max_replication_slots limits the origins too; the launcher is a worker.
+// roomSQL lists the settings that are too low for new slots with the names $1 and new subscriptions with the names $2. Those
+// that an earlier run has created are not counted twice. Before PostgreSQL 18, max_replication_slots also limits the
+// replication origins. The launcher counts as a worker process.
 const roomSQL = `SELECT coalesce(jsonb_agg(format('ALTER SYSTEM SET %s = %s;', name, need)), '[]') FROM
 		(SELECT count(*) + cardinality($1::text[]) AS slots, count(active_pid) + cardinality($1::text[]) AS senders
 			FROM pg_replication_slots WHERE slot_name <> ALL ($1::text[])) s,
@@ -105,7 +108,7 @@ const roomSQL = `SELECT coalesce(jsonb_agg(format('ALTER SYSTEM SET %s = %s;', n
 			('max_logical_replication_workers', workers), ('max_worker_processes', workers + 1)) v(name, need)
 	WHERE current_setting(name, true)::int < need`
 
-// room refuses servers that cannot run the new links. Without a free worker a subscription would only wait.
+// room refuses servers whose settings do not allow the new links. Without a free worker, a subscription would just wait forever.
 func (r *filling) room(ctx context.Context) (err error) {
 	slots, subscriptions := map[string][]string{}, map[string][]string{}
 	for _, p := range r.peers {
@@ -129,7 +132,7 @@ func (r *filling) room(ctx context.Context) (err error) {
 
 const encodingSQL = `SELECT to_jsonb(current_setting('server_encoding'))`
 
-// suits refuses a database that cannot hold the source's texts, or is another application's.
+// suits refuses a database that has another encoding than the source, or holds another application's data.
 func (r *filling) suits(ctx context.Context) error {
 	var want, has string
 	if err := errors.Join(r.Servers[r.source].JSON(ctx, &want, encodingSQL), r.Servers[r.node].JSON(ctx, &has, encodingSQL)); err != nil {
@@ -152,7 +155,8 @@ func (r *filling) suits(ctx context.Context) error {
 	return r.withoutRows(ctx, others.names(func(userTable) bool { return true }))
 }
 
-// allot finds numbers for the node's sequences, and refuses if the others leave none, unless the profile has them make room.
+// allot finds a free series of numbers for each of the node's sequences. It refuses if the peers leave none, unless the
+// profile lets Healer change their sequences to make room.
 func (r *filling) allot(ctx context.Context) error {
 	if r.Config.Writers == config.WritersPrimary {
 		return nil
@@ -183,8 +187,8 @@ func (r *filling) allot(ctx context.Context) error {
 	}
 }
 
-// protect makes the recovery slots between the node and its peers, if agents keep such slots. Agents know of the node
-// only after their restart, and the gap of a node that is lost before that could not be carried.
+// protect creates the recovery slots between the node and its peers, if the agents keep such slots. The agents learn of the
+// node only when they are reloaded, and without the slots the gap of a node that was lost before then could not be replayed.
 func (r *filling) protect(ctx context.Context) error {
 	if err := r.observe(ctx); err != nil {
 		return err
@@ -209,7 +213,8 @@ func (r *filling) unprotected() []engine.Pair {
 	})
 }
 
-// makeRecoverySlots promotes seeds once their peers have flushed everything that was committed before them.
+// makeRecoverySlots creates a seed slot for each pair, and promotes it to a recovery slot once the peer has flushed everything
+// that was committed before the seed.
 func (r *filling) makeRecoverySlots(ctx context.Context, pairs []engine.Pair) error {
 	for _, p := range pairs {
 		if _, err := r.Engine.EnsurePublication(ctx, p.From); err != nil {
@@ -252,7 +257,7 @@ func (r *filling) statements() (out []Statement) {
 		}
 	}
 	link := func(from, to string, l engine.Link) {
-		info, _ := conninfo.ParseStored(l.ConnInfo) // what cannot be read is not shown
+		info, _ := conninfo.ParseStored(l.ConnInfo) // a string that cannot be parsed is not shown
 		for _, key := range conninfo.Secrets() {
 			if info.Get(key) != "" {
 				info = info.With(key, "***")

@@ -10,9 +10,9 @@ import (
 	"healer/topology"
 )
 
-// alike refuses a rebuild if the survivors do not all send the same of every table. The copy has
-// what the source's publications send, with their filters and column lists. Rows that only another
-// survivor would have sent would be missing for good.
+// alike refuses a rebuild unless all survivors publish the same rows and columns of every table. The copy contains only what
+// the source's publications send, with their row filters and column lists. Rows that only another survivor would have sent
+// would be missing for good.
 func (r *filling) alike(ctx context.Context) error {
 	for _, p := range r.peers {
 		if p == r.source {

@@ -11,7 +11,7 @@ import (
 	"healer/topology"
 )
 
-// barrier waits for the pairs within the time limit. It also ends if an apply worker keeps failing.
+// barrier waits, within the time limit, until the given links have caught up. It also ends if an apply worker keeps failing.
 func (r *run) barrier(ctx context.Context, pairs []engine.Pair) error {
 	err := r.limited(r.waiter.Barrier(r.waiting, pairs))(ctx)
 	if f, is := errors.AsType[*topology.Fault](err); is && linkheal.Undecided(err) {
@@ -36,9 +36,8 @@ func (r *filling) catchUp(ctx context.Context) error {
 	return r.barrier(ctx, pairs)
 }
 
-// drain waits until what all nodes have committed by now has been applied by the node and by its
-// peers. Without writes this does not show whether a change could be applied, so it also checks the
-// privileges for that.
+// drain waits until the node and its peers have applied everything that has been committed so far. If nothing is being
+// written, that does not show whether a change could be applied, so it also checks the necessary privileges.
 func (r *run) drain(ctx context.Context) error {
 	var pairs []engine.Pair
 	for _, p := range r.peers {
@@ -50,10 +49,10 @@ func (r *run) drain(ctx context.Context) error {
 	return r.barrier(ctx, pairs)
 }
 
-// pairs are the nodes that read from one another.
+// pairs returns all links between the nodes.
 func (r *run) pairs() []engine.Pair { return r.group().Links }
 
-// group is the nodes as they were last observed, or all if none is named.
+// group returns the named nodes as last observed, or all nodes if none is named.
 func (r *run) group(nodes ...string) *mesh.Group {
 	return mesh.New(r.Engine, r.Servers).Group(r.seen, nodes...)
 }

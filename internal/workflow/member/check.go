@@ -15,7 +15,7 @@ import (
 	"healer/topology"
 )
 
-// lock keeps other readmissions and rebuilds of the node away until the run is closed.
+// lock keeps out other readmissions and rebuilds of the node until the run is closed.
 func (r *run) lock(ctx context.Context) error {
 	conn, err := r.Servers[r.node].Session(ctx)
 	if err != nil {
@@ -37,12 +37,12 @@ func (r *run) lock(ctx context.Context) error {
 	}
 }
 
-// Allowed is the policy for a plan that is approved already, as by an operator's command.
+// Allowed returns the policy for a plan that is already approved, for example by an operator's command.
 func Allowed(c *config.Config) planner.Policy {
 	return planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(c.Detection.Quorum)}
 }
 
-// Refused is a refusal as an error with a hint. If its cause may pass, a run yields and does not fail.
+// Refused converts a refusal to an error with a hint. If its cause may be temporary, the error makes a run yield instead of fail.
 func Refused(r *planner.Refusal) error {
 	class := topology.Permanent
 	if r.Wait {
@@ -62,7 +62,8 @@ func (r *run) replan(ctx context.Context) error {
 		return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("it was taken back meanwhile")}
 	}
 	if unforced {
-		// That nothing is wrong any more proves nothing: its log may have grown past what the others have of it.
+		// If nothing seems wrong any more, that proves nothing: the node's WAL may simply have grown past the LSN that the
+		// others have applied.
 		p, refusal := planner.Make(t, r.seen, Allowed(r.Config))
 		t.Asked.Force = refusal == nil && p.Empty()
 	}
@@ -91,10 +92,10 @@ func (r *run) keptOut(obs topology.Observation) bool {
 	return planner.World{Observation: obs}.Fenced(r.node)
 }
 
-// connections refuses a connection string that is given for no node, or has the address of another one.
+// connections refuses a --connection option that names an unknown node, or has the address of a different node.
 func (r *run) connections(context.Context) error {
 	address := func(dsn string) [3]string {
-		p, _ := conninfo.ParseStored(dsn) // the server judges what cannot be read here
+		p, _ := conninfo.ParseStored(dsn) // what cannot be parsed here is left to the server
 		return [3]string{p.Host(), cmp.Or(p.Get("port"), "5432"), p.Database()}
 	}
 	for name, given := range r.Fill.Connections {

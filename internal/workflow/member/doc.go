@@ -1,6 +1,7 @@
-// Package member has the steps of the plans that change a node's place in the mesh: add, readmit, rebuild and drop.
-// Package planner makes these plans, and package executor runs them, in an agent or in a command.
+// Package member has the steps of the plans that change a node's membership of the mesh: add, readmit, rebuild and drop.
+// Package planner makes these plans, and package executor runs them, in an agent or in a command. In the comments, "the node"
+// is the one that the plan is about, and its "peers" are all the others.
 //
-// Every step may be repeated, so a run that was killed is completed by a new one. Marks on the survivors keep the
-// node out meanwhile.
+// Every step can be repeated, so a new run completes one that was killed. Meanwhile, marks on the peers keep the node out of
+// the mesh.
 package member

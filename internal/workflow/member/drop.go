@@ -14,8 +14,7 @@ import (
 	"healer/topology"
 )
 
-// removeLimit is the time limit of one removal: the server may still hold a slot for a reader whose
-// connection is dead.
+// removeLimit is the time limit for removing one object. The server may still hold a slot for a reader whose connection is dead.
 const removeLimit = time.Minute
 
 // dropping is a run that removes what the survivors keep for a node.
@@ -26,7 +25,7 @@ func (r *dropping) Handlers() map[planner.StepKind]executor.Handler {
 	return map[planner.StepKind]executor.Handler{planner.StepCheck: plain(r.replan), planner.StepRemove: onSurvivor(r.removed, r.removeAll)}
 }
 
-// Rules implements step.Workflow. Two drops do no harm, so there is no lock.
+// Rules implements step.Workflow. There is no lock, because two concurrent drops do no harm.
 func (*dropping) Rules() step.Rules { return step.Rules{} }
 
 // Inspect implements Workflow. The observation shows all that matters.
@@ -86,7 +85,7 @@ func (r *dropping) remove(ctx context.Context, on topology.NodeState, o planner.
 	}
 }
 
-// Forfeits is what each survivor lacks of the node and another one has.
+// Forfeits returns, for each laggard, the node's transactions that it lacks and another survivor has.
 func Forfeits(ctx context.Context, e *engine.Engine, obs topology.Observation, node string) []events.Lost {
 	var w topology.LSN
 	var source topology.NodeState

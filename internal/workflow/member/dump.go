@@ -28,7 +28,7 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 	if err != nil {
 		return d, err
 	}
-	defer func() { _ = os.RemoveAll(dir) }() // what stays is only readable by this user
+	defer func() { _ = os.RemoveAll(dir) }() // any leftovers are readable only by this user
 	archive, list := filepath.Join(dir, "archive"), filepath.Join(dir, "list")
 	if err := r.pgDump(ctx, bin, archive); err != nil {
 		return d, err
@@ -61,11 +61,11 @@ func (r *filling) pgDump(ctx context.Context, bin, archive string) error {
 	if err := r.Servers[r.source].JSON(ctx, &encoding, encodingSQL); err != nil {
 		return err
 	}
-	// The server converts a script as a whole, before its SET client_encoding can take effect.
+	// Dump in the right encoding: the server converts a whole script before its SET client_encoding can take effect.
 	cmd := exec.CommandContext(ctx, filepath.Join(bin, "pg_dump"), "--schema-only", "--no-subscriptions", "--format=custom", "--file="+archive,
 		"--exclude-schema="+schema.JournalSchema, "--encoding="+topology.ClientEncoding(encoding), "--dbname="+dsn.Without("password").String())
 	cmd.Env = append(os.Environ(), "PGCONNECT_TIMEOUT=10")
-	if password := dsn.Get("password"); password != "" { // it must not be in the list of processes
+	if password := dsn.Get("password"); password != "" { // keep it out of the process list
 		cmd.Env = append(cmd.Env, "PGPASSWORD="+password)
 	}
 	_, err = r.output(cmd)
@@ -85,25 +85,26 @@ func (r *filling) output(cmd *exec.Cmd) (string, error) {
 	return string(out), nil
 }
 
-// publicationEntries selects those of an archive's list that belong to publications. The mesh needs them
-// before the rows. An entry has its number, two OIDs and then its kind.
+// publicationEntries selects the publication entries from an archive's table of contents, because the mesh needs them before
+// the rows. Each entry starts with its number, two OIDs and its kind.
 func publicationEntries(list string) string {
 	return strings.Join(regexp.MustCompile(`(?m)^\d+; \d+ \d+ (COMMENT - |SECURITY LABEL - )?PUBLICATION .*\n`).FindAllString(list, -1), "")
 }
 
-// withoutJournalEntries removes from an archive's list what pg_dump has although the journal's schema is excluded: the event triggers,
-// and the journal's place in publications.
+// withoutJournalEntries removes the entries that pg_dump emits even though the journal's schema is excluded: the event
+// triggers, and the journal's membership of publications.
 func withoutJournalEntries(list string) string {
 	return regexp.MustCompile(`(?m)^\d+; \d+ \d+ (EVENT TRIGGER - _`+schema.JournalSchema+`_|PUBLICATION TABLE `+schema.JournalSchema+` ).*\n`).ReplaceAllString(list, "")
 }
 
-// withoutExtensionComments removes what only the owner of an extension may set, which is often a superuser. An extension brings its own.
+// withoutExtensionComments removes comments on extensions. Only an extension's owner, often a superuser, may set them, and the
+// extension brings its own anyway.
 func withoutExtensionComments(list string) string {
 	return regexp.MustCompile(`(?m)^\d+; \d+ \d+ COMMENT - EXTENSION .*\n`).ReplaceAllString(list, "")
 }
 
-// plainSQL removes what a server may not know: psql's own commands, which protect against malicious
-// servers, and the setting that pg_restore 17 and later write for every server.
+// plainSQL removes what a server may not understand: the psql commands \restrict and \unrestrict, and the transaction_timeout
+// setting that pg_restore 17 and later emit for any server.
 func plainSQL(script string) string {
 	var b strings.Builder
 	for line := range strings.Lines(strings.Replace(script, "\nSET transaction_timeout = 0;\n", "\n", 1)) {

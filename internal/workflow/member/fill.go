@@ -18,14 +18,15 @@ import (
 
 // FillOptions are an operator's choices for a rebuild or a new node.
 type FillOptions struct {
-	// Wipe allows the node's tables to be emptied. Prepared means that no pg_dump is run; Bin is its directory.
+	// Wipe allows the node's tables to be emptied. Prepared means that the schema already exists, so pg_dump is not run. Bin
+	// is the directory of pg_dump.
 	Wipe, Prepared bool
 	Bin            string
 	// Jobs is how many tables are copied at once.
 	Jobs int
-	// Pause limits how long the source applies nothing.
+	// Pause limits how long the source's subscriptions are disabled while its snapshot is taken.
 	Pause time.Duration
-	// Connections has, by node, how others connect to it.
+	// Connections holds, for each node, the connection string that others use to reach it.
 	Connections map[string]string
 	// SharedSequences adds a node although a sequence leaves no numbers for it.
 	SharedSequences bool
@@ -37,13 +38,13 @@ type FillOptions struct {
 type filling struct {
 	*run
 	adding
-	// afterRows is the part of the schema that the node gets when it has the rows.
+	// afterRows is the part of the schema that is created after the rows have been copied.
 	afterRows string
 	// views are the materialized views to refresh.
 	views []topology.TableName
 	// login is Healer's role on the node.
 	login string
-	// unpublishable are the obstacles to a first publication. They keep nothing else from being checked.
+	// unpublishable holds the obstacles to creating the first publication. They do not stop the other checks.
 	unpublishable error
 }
 
@@ -68,10 +69,10 @@ func (r *filling) Handlers() map[planner.StepKind]executor.Handler {
 // Inspect implements Workflow.
 func (r *filling) Inspect(ctx context.Context, _ bool) error { return r.check(ctx, r.rehearse) }
 
-// inspect does without the rehearsal, which needs a dump of its own.
+// inspect is like Inspect without the rehearsal, which would need an extra dump.
 func (r *filling) inspect(ctx context.Context) error { return r.check(ctx, r.dumpable) }
 
-// check finds all obstacles, as soon as it is known how the node will be linked.
+// check works out how the node will be linked, and then finds all obstacles at once.
 func (r *filling) check(ctx context.Context, schema func(context.Context) error) error {
 	if r.Plan.Kind == planner.Rebuild {
 		if err := inOrder(ctx, r.connections, r.links); err != nil {
@@ -98,8 +99,8 @@ func (r *filling) Report() Report {
 	return out
 }
 
-// abandonTakeovers removes the marks of a run that was killed while it resolved duplicates on the node, whose rows
-// are replaced now.
+// abandonTakeovers removes the marks left by a run that was killed while resolving duplicates on the node. They no longer
+// matter, because the node's rows are being replaced.
 func (r *filling) abandonTakeovers(ctx context.Context) error {
 	for _, sub := range r.target().Subscriptions {
 		if sub.TakenOver() && !sub.Relayed() {
@@ -111,8 +112,7 @@ func (r *filling) abandonTakeovers(ctx context.Context) error {
 	return nil
 }
 
-// clear removes the slots that the node read from, and what it had from before or from an
-// unfinished run.
+// clear removes the slots of the node's old links and the node's rows, whether they are from before or from an unfinished run.
 func (r *filling) clear(ctx context.Context) error {
 	n := r.target()
 	ctx, cancel := context.WithTimeout(ctx, removeLimit)
@@ -129,7 +129,7 @@ func (r *filling) clear(ctx context.Context) error {
 			}
 		}
 	}
-	// Unless --wipe was given, the tables are empty: see empty.
+	// Unless --wipe was given, filling.empty has checked that the tables are empty or were filled by an earlier run.
 	return r.emptyTables(ctx)
 }
 
@@ -145,8 +145,8 @@ func (r *filling) emptyTables(ctx context.Context) error {
 	return transfer.Empty(ctx, r.Servers[r.node], list)
 }
 
-// makeSlots makes the slots of all survivors but the source, and waits until the source has applied
-// everything before them. What is not in the snapshot is then in a slot.
+// makeSlots creates the node's slots on all survivors except the source, and waits until the source has applied everything
+// before them. Every transaction is then either in the source's snapshot or in a slot.
 func (r *filling) makeSlots(ctx context.Context) error {
 	var pairs []engine.Pair
 	for _, p := range r.peers {
@@ -172,8 +172,7 @@ func (r *filling) copy(ctx context.Context) (executor.Result, error) {
 	return executor.Result{Figures: map[string]int64{"rows_copied": r.result.RowsCopied, "pause_ms": r.result.PauseMS}}, err
 }
 
-// fill copies the tables from one snapshot of the source, and lets the node read from all others
-// from the end of that snapshot.
+// fill copies the tables from one snapshot of the source, and subscribes the node to all peers from the end of that snapshot.
 func (r *filling) fill(ctx context.Context) error {
 	snap, progress, err := r.snapshot(ctx)
 	if err != nil {
@@ -227,16 +226,16 @@ func (r *filling) fill(ctx context.Context) error {
 	return nil
 }
 
-// movedTries is how often a snapshot is made again because the source applied changes meanwhile.
-// Agents may cause that: they remove a fence of a live node that seems to be left over.
+// movedTries is how many times a snapshot is retried because the source applied changes while it was taken. Agents can cause
+// that, by removing what looks like a leftover fence against a live node.
 const movedTries = 20
 
-// snapshot makes the source's slot for the node with its snapshot, and returns the progress for
-// each other survivor in it.
+// snapshot creates the node's slot on the source and exports its snapshot. It also returns the source's replication progress
+// for each other survivor, as of that snapshot.
 func (r *filling) snapshot(ctx context.Context) (*postgres.Snapshot, map[string]topology.LSN, error) {
 	for range movedTries {
 		began := time.Now()
-		snap, before, after, err := r.still(ctx)
+		snap, before, after, err := r.snapshotWhilePaused(ctx)
 		if err == nil && maps.Equal(before, after) {
 			r.result.PauseMS = time.Since(began).Milliseconds()
 			return snap, before, nil
@@ -255,11 +254,11 @@ func (r *filling) snapshot(ctx context.Context) (*postgres.Snapshot, map[string]
 	}
 }
 
-// still makes the snapshot while the source applies nothing, and reads its progress for each peer
-// before and after. An origin's progress moves in memory before the transaction is visible, and no
-// apply worker is left at the first reading. So if both readings are equal, the snapshot has
-// exactly that.
-func (r *filling) still(ctx context.Context) (snap *postgres.Snapshot, before, after map[string]topology.LSN, err error) {
+// snapshotWhilePaused takes the snapshot while the source's subscriptions are disabled, and reads the source's progress for
+// each peer before and after. A replication origin's progress advances in memory before the transaction becomes visible, but
+// no apply worker is running at the first reading. So if both readings are equal, the snapshot contains exactly the
+// transactions up to that progress.
+func (r *filling) snapshotWhilePaused(ctx context.Context) (snap *postgres.Snapshot, before, after map[string]topology.LSN, err error) {
 	source, _ := r.seen.Node(r.source)
 	limited, cancel := context.WithTimeout(ctx, r.Fill.Pause)
 	defer cancel()

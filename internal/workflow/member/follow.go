@@ -11,13 +11,13 @@ import (
 	"healer/topology"
 )
 
-// remainder counts the rows that are not shown to be equal: those that differ among the peers, and those that are
-// written too often to be compared.
-type remainder struct{ differing, unsettled int64 }
+// remainder counts the rows that are not known to be equal: those that differ among the peers, and those that are written too
+// often to be compared.
+type remainder struct{ differing, keptChanging int64 }
 
-// follow gives the node the right version of rows that differ. It applies the backlogs of its peers in parallel, so it
-// may get an UPDATE before the row's INSERT, or an older one after a newer. Its own rows decide nothing, because they
-// have the commit timestamps of the copying. Nothing is written to the peers.
+// follow gives the node the right version of rows that differ. The node applies its peers' backlogs in parallel, so it may get
+// an UPDATE before the row's INSERT, or an older UPDATE after a newer one. Its own rows are no evidence, because they have the
+// commit timestamps of the copy. Nothing is written to the peers.
 func (r *filling) follow(ctx context.Context, rows *rowSets) (left remainder, _ error) {
 	models := map[string]*rowSets{}
 	for _, p := range r.peers {
@@ -39,16 +39,16 @@ func (r *filling) follow(ctx context.Context, rows *rowSets) (left remainder, _ 
 		left = remainder{among.Report.Differing, among.Report.Unsettled}
 	}
 	for _, p := range r.peers {
-		unsettled, err := r.takeRows(ctx, p, models[p].sets())
+		keptChanging, err := r.takeRows(ctx, p, models[p].sets())
 		if err != nil {
 			return left, err
 		}
-		left.unsettled += unsettled
+		left.keptChanging += keptChanging
 	}
 	return left, nil
 }
 
-// modelOf is the source, unless there is evidence that another peer has a later version of the row.
+// modelOf returns the peer from which to take a row: the source, unless there is evidence that another peer has a later version.
 func (r *filling) modelOf(row bykey.Divergence) string {
 	right := slices.IndexFunc(r.peers, func(p string) bool { return !slices.Contains(row.Losers, p) })
 	if right < 0 || !slices.Contains(row.Losers, r.source) {
@@ -58,7 +58,7 @@ func (r *filling) modelOf(row bykey.Divergence) string {
 }
 
 // takeRows makes these rows of the node equal to those of a peer.
-func (r *filling) takeRows(ctx context.Context, from string, sets []bykey.RowSet) (unsettled int64, _ error) {
+func (r *filling) takeRows(ctx context.Context, from string, sets []bykey.RowSet) (keptChanging int64, _ error) {
 	if len(sets) == 0 {
 		return 0, nil
 	}
@@ -86,7 +86,8 @@ type rowID struct {
 	key   string
 }
 
-// add takes a row that was shown to differ. One that is still being written gets its next version on every node.
+// add adds a row if it is confirmed to differ. A row that is still being written is skipped, because every node will get its
+// next version.
 func (s *rowSets) add(set bykey.RowSet, row bykey.Divergence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,7 +112,7 @@ func (s *rowSets) remove(set bykey.RowSet, row bykey.Divergence) {
 	delete(s.has, rowID{set.Table, row.Key.ID()})
 }
 
-// sets has one for each table with rows.
+// sets returns one set for each table that has rows.
 func (s *rowSets) sets() (out []bykey.RowSet) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

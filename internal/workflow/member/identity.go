@@ -10,8 +10,8 @@ import (
 	"healer/topology"
 )
 
-// Recognition is the evidence whether the server that answers for a node is the one that the others were reading
-// from, where their fences name none.
+// Recognition is the evidence on whether the server that answers for a node is the one from which the others were replicating.
+// It is needed when their fences do not record that server's identity.
 type Recognition struct {
 	Node string `json:"node"`
 	// Identity is that of the server that answers for the node.
@@ -28,7 +28,7 @@ type Recognition struct {
 	fences map[string]topology.Fence
 }
 
-// Unexamined is a Recognition without evidence.
+// Unexamined returns a Recognition without evidence.
 func Unexamined(obs topology.Observation, node string) Recognition {
 	n, _ := obs.Node(node)
 	return Recognition{Node: node, Identity: n.Identity, FencedOff: []string{}, Evidence: []planner.Sign{}, fences: map[string]topology.Fence{}}
@@ -47,7 +47,7 @@ func (r *Recognition) Examine(ctx context.Context, c *config.Config, e *engine.E
 	return nil
 }
 
-// name records the fences that name no server, and returns the observation as if they named the one
+// name records the fences that identify no server, and returns the observation as it would be if they identified the server
 // that answers.
 func (r *Recognition) name(obs topology.Observation) topology.Observation {
 	obs.Nodes = slices.Clone(obs.Nodes)

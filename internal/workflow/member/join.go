@@ -8,7 +8,7 @@ import (
 	"healer/topology"
 )
 
-// join makes new slots, and lets the node read from the survivors from there.
+// join creates new slots on the survivors, and lets the node replicate from them.
 func (r *readmission) join(ctx context.Context) error {
 	if err := r.admitToJournal(ctx); err != nil {
 		return err
@@ -33,8 +33,8 @@ func (r *readmission) join(ctx context.Context) error {
 	return nil
 }
 
-// joinBack lets the survivors read from the node from now on. All begin with the same progress: where
-// one seemed to have more than another, recovery slots would wait for the node's next transaction.
+// joinBack lets the survivors replicate from the node from now on. All start with the same progress: if one seemed to be ahead
+// of another, the recovery slots would not advance until the node's next transaction.
 func (r *run) joinBack(ctx context.Context) error {
 	if err := r.observe(ctx); err != nil {
 		return err
@@ -45,7 +45,7 @@ func (r *run) joinBack(ctx context.Context) error {
 		sub, has := n.From(r.node)
 		_, fenced := n.FenceOf(r.node)
 		if has && sub.Enabled && !fenced {
-			continue // made by an earlier run: the old one was fenced off first
+			continue // created by an earlier run, since the old subscription was fenced off first
 		}
 		slot, err := r.newSlot(ctx, engine.Pair{From: r.node, To: n.Name}, r.back[n.Name].Slot)
 		if err != nil {
@@ -55,7 +55,7 @@ func (r *run) joinBack(ctx context.Context) error {
 			from = slot.Confirmed
 		}
 	}
-	if err := r.observe(ctx); err != nil { // a subscription that was made anew may have another id
+	if err := r.observe(ctx); err != nil { // a recreated subscription may have a new OID
 		return err
 	}
 	for _, name := range waiting {
@@ -64,7 +64,7 @@ func (r *run) joinBack(ctx context.Context) error {
 		if err := r.readOn(ctx, engine.Pair{From: r.node, To: n.Name}, r.back[n.Name], sub, from); err != nil {
 			return err
 		}
-		// Marks without a subscription.
+		// Remove fence marks that no longer have a subscription.
 		for _, f := range n.Fences {
 			if f.Origin == r.node {
 				if err := r.Engine.ForgetMark(ctx, n.Name, r.node, f.Mark); err != nil {
@@ -76,7 +76,7 @@ func (r *run) joinBack(ctx context.Context) error {
 	return nil
 }
 
-// newSlot makes a slot in place of one with the same name, with the options that the subscription has so far.
+// newSlot replaces the slot of that name with a new one, keeping the options that the subscription has had so far.
 func (r *run) newSlot(ctx context.Context, p engine.Pair, name string) (topology.Slot, error) {
 	to, _ := r.seen.Node(p.To)
 	if sub, reads := to.From(p.From); reads && sub.Slot == name {
@@ -92,7 +92,7 @@ func (r *run) newSlot(ctx context.Context, p engine.Pair, name string) (topology
 	return slot, err
 }
 
-// readOn lets a node read from another, of which it has everything up to from.
+// readOn starts replication on a link whose subscriber already has everything up to the LSN from.
 func (r *run) readOn(ctx context.Context, p engine.Pair, l engine.Link, old topology.Subscription, from topology.LSN) error {
 	if r.kept[p] {
 		if err := r.receiveRecords(ctx, p.To, l); err != nil {
@@ -107,7 +107,8 @@ func (r *run) readOn(ctx context.Context, p engine.Pair, l engine.Link, old topo
 	return r.Engine.Enable(ctx, p.To, id)
 }
 
-// subscribe is the engine's Join. CREATE SUBSCRIPTION does not pass its option failover on to a slot that exists.
+// subscribe creates a subscription through Engine.Join. It sets failover on the slot itself, because CREATE SUBSCRIPTION does
+// not pass that option on to an existing slot.
 func (r *run) subscribe(ctx context.Context, p engine.Pair, l engine.Link, from topology.LSN, replace uint32) (uint32, error) {
 	if slices.Contains(l.Options, "failover = true") && r.state(p.From).Version >= 170000 {
 		if err := r.Servers[p.From].SetFailover(ctx, l.Slot); err != nil {
@@ -121,8 +122,8 @@ func (r *run) subscribe(ctx context.Context, p engine.Pair, l engine.Link, from 
 	return id, r.receiveRecords(ctx, p.To, l)
 }
 
-// progressOf is the progress with which the node begins to read from a peer: what others have of it. The
-// slot begins later, but until the peer's next transaction they would seem to lack something.
+// progressOf returns the progress with which the node starts to replicate from a peer: the same as the other nodes have. The
+// slot starts later, but with that LSN as the node's progress the others would seem to lag until the peer's next transaction.
 func (r *run) progressOf(peer string, slot topology.LSN) topology.LSN {
 	var others topology.LSN
 	known := false

@@ -19,7 +19,8 @@ func (r *run) journal(node string) journal.Mesh {
 	return journal.Mesh{Nodes: r.seen.Nodes, Servers: r.Servers, ReadOnly: r.readOnly(node)}
 }
 
-// mayRecord refuses a node on which the first schema change of a peer would stop replication.
+// mayRecord refuses a node on which the schema change journal cannot be installed, because a peer's first schema change would
+// then stop replication.
 func (r *run) mayRecord(ctx context.Context) error {
 	if !r.journaled {
 		return nil
@@ -27,8 +28,8 @@ func (r *run) mayRecord(ctx context.Context) error {
 	return journal.MayInstall(ctx, r.Servers[r.node])
 }
 
-// admitToJournal comes before the node has any link, so that no record passes it by. If the mesh does not publish the journal
-// yet, agents connect all nodes at once.
+// admitToJournal installs the journal on the node. It must run before the node has any link, so that the node misses no
+// recorded schema change. If the mesh does not publish the journal yet, the agents later connect all nodes at once.
 func (r *run) admitToJournal(ctx context.Context) error {
 	if !r.journaled {
 		return nil
@@ -40,7 +41,7 @@ func (r *run) admitToJournal(ctx context.Context) error {
 	return r.journal(r.node).Admit(ctx, r.node, r.source, sets)
 }
 
-// receiveRecords comes before a subscription is enabled.
+// receiveRecords makes a subscription receive the journal. It must run before the subscription is enabled.
 func (r *run) receiveRecords(ctx context.Context, node string, l engine.Link) error {
 	if !r.journaled {
 		return nil

@@ -14,8 +14,8 @@ import (
 	"healer/topology"
 )
 
-// links decides how the node and its peers will read from each other: as they did if that is known,
-// else as others read from the same node.
+// links plans the subscriptions between the node and its peers. Each is as it was before if that is known, and otherwise like
+// other nodes' subscriptions to the same provider.
 func (r *run) links(ctx context.Context) error {
 	var err error
 	for _, p := range r.peers {
@@ -41,8 +41,8 @@ func (r *run) readPublished(ctx context.Context) error {
 	return err
 }
 
-// link is how to will read from the provider from. Missing parts of its own subscription come from
-// other nodes' subscriptions to that provider, and from the file.
+// link plans the subscription of the node to on the provider from. What its existing subscription does not supply comes from
+// other nodes' subscriptions to that provider, or from the configuration file.
 func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 	name := topology.MeshSlotName(r.Servers[from].Database(), from, to)
 	out := engine.Link{Name: name, Slot: name}
@@ -120,7 +120,7 @@ func (r *run) rights(ctx context.Context) error {
 	return Obstacles(append(others, own, r.mayRecord(ctx))...)
 }
 
-// anyPublications are the publications in the survivors' subscriptions.
+// anyPublications returns the publications of some subscription between the survivors.
 func (r *run) anyPublications() []string {
 	for _, n := range r.others() {
 		for _, s := range n.Subscriptions {
@@ -192,10 +192,10 @@ func names(tables []topology.TableName) string {
 	return strings.Join(out, ", ")
 }
 
-// keptLinks finds out which subscriptions can read on. The others are made anew, for which a connection string and more
-// privileges are needed. Those that read from the node are among them: agents remember by the subscription's oid how
-// far its log had been read, and would take what it writes from now on for an older state. An extension gives a new
-// subscription the same id, so nothing is remembered by that.
+// keptLinks finds out which existing subscriptions can be resumed. The others are recreated, which needs a connection string
+// and more privileges. Subscriptions to the node are always recreated: agents remember by subscription OID how far the node's
+// WAL had been applied, and would mistake its new writes for a rewind. With pglogical or Spock a new subscription gets the
+// same ID, so nothing is remembered by ID there, and these can be resumed too.
 func (r *readmission) keptLinks(ctx context.Context) error {
 	r.kept = map[engine.Pair]bool{}
 	all := true
@@ -230,7 +230,7 @@ func (r *readmission) keptLinks(ctx context.Context) error {
 	return err
 }
 
-// sends are the publications through which others read from a node.
+// sends returns the publications of a node to which others subscribe.
 func (r *readmission) sends(node string) (out []string) {
 	for _, n := range r.seen.Nodes {
 		if sub, reads := n.From(node); reads {

@@ -21,7 +21,8 @@ func (r *run) bar(ctx context.Context, reason string) error {
 	return nil
 }
 
-// closeToClients makes the node read-only where only the primary writes: it may have no agent yet, and clients would take it for the primary.
+// closeToClients makes the node read-only if clients must not write to it. With writers: primary it may have no agent yet, and
+// clients would mistake it for the primary.
 func (r *run) closeToClients(ctx context.Context) error {
 	if !r.readOnly(r.node) {
 		return nil
@@ -54,8 +55,8 @@ func (r *filling) unpause(ctx context.Context, s planner.Step) error {
 	return r.Engine.Unfence(ctx, s.Node, fence)
 }
 
-// stop disables the node's subscriptions. They stay until they are replaced, because a later run
-// finds the node's providers in them.
+// stop disables the node's subscriptions. They are not dropped until they are replaced, because a later run learns the node's
+// providers from them.
 func (r *run) stop(ctx context.Context) error {
 	for _, s := range r.target().Subscriptions {
 		if s.Provider != "" {
@@ -67,7 +68,7 @@ func (r *run) stop(ctx context.Context) error {
 	return nil
 }
 
-// release takes the node back. The bars go last: without them no later run would finish this.
+// release takes the node back. The bars are removed last, because without them no later run would finish the job.
 func (r *run) release(ctx context.Context) error {
 	if !r.equal.IsZero() {
 		if err := r.Engine.MarkEqual(ctx, r.node, r.equal); err != nil {
@@ -96,7 +97,7 @@ func (r *run) release(ctx context.Context) error {
 	return nil
 }
 
-// committed is a time before which everything committed on any node can be seen there.
+// committed returns a time such that every earlier commit on any node is already visible on that node.
 func (r *run) committed(ctx context.Context) (at time.Time, err error) {
 	for _, n := range r.seen.Names() {
 		t, err := r.Engine.Committed(ctx, n)

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// obstacles are all that keeps a plan from starting, so that an operator can mend them before the next attempt.
+// obstacles lists everything that keeps a plan from starting, so that an operator can fix it all before the next attempt.
 type obstacles []error
 
 func (o obstacles) Error() string {
@@ -23,7 +23,7 @@ func (o obstacles) Unwrap() []error { return o }
 // Each lets a command show each one with its own remedy.
 func (o obstacles) Each() []error { return o }
 
-// Obstacles joins errors like errors.Join, in one list that has each once.
+// Obstacles joins errors like errors.Join, but into one flat list without duplicates.
 func Obstacles(errs ...error) error {
 	var all obstacles
 	for _, err := range errs {

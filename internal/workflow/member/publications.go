@@ -56,7 +56,7 @@ const ownerSQL = `SELECT to_jsonb(coalesce((SELECT pg_get_userbyid(mode() WITHIN
 const unfitSQL = `SELECT to_jsonb(EXISTS (SELECT FROM pg_roles
 	WHERE rolname = $1 AND NOT (rolcanlogin AND has_database_privilege(oid, current_database(), 'CREATE'))))`
 
-// firstOwner is the role that will own the first publication and the subscriptions.
+// firstOwner returns the role that will own the first publication and the subscriptions.
 func (r *filling) firstOwner(ctx context.Context) (string, error) {
 	s := r.Servers[r.source]
 	var owner string
@@ -110,7 +110,8 @@ func (r *filling) planPublications(ctx context.Context) (err error) {
 	return err
 }
 
-// planFirstPublication names each table, because FOR ALL TABLES would need a superuser now and for every later node.
+// planFirstPublication returns the statement that creates the first publication. It lists each table, because FOR ALL TABLES
+// would need a superuser, now and for every later node.
 func (r *filling) planFirstPublication(ctx context.Context) (string, error) {
 	all, err := r.userTables(ctx, r.source)
 	if err != nil {
@@ -166,7 +167,7 @@ func (r *filling) define(ctx context.Context, node string, all []string) error {
 	return nil
 }
 
-// bySuperuser gives a missing privilege its remedy.
+// bySuperuser adds to a privilege error the hint to run do as a superuser.
 func bySuperuser(node string, err error, do string) error {
 	fault, ok := errors.AsType[*topology.Fault](err)
 	if !ok || !postgres.Is(err, "42501") { // insufficient_privilege

@@ -28,14 +28,14 @@ type MergeOptions struct {
 	FullScan               bool
 }
 
-// readmission is a run that takes a node back by merging its rows with the others'.
+// readmission is a run that takes a node back by reconciling its history with that of the other nodes.
 type readmission struct {
 	*run
-	specs []rowsync.Spec
-	merge *merge.Merge
-	// lasting is the context of the merge, whose sessions outlive the step that opens them.
-	lasting  context.Context
-	endMerge context.CancelFunc
+	specs          []rowsync.Spec
+	reconciliation *merge.Reconciliation
+	// lasting is the context of the reconciliation, whose sessions outlive the step that opens them.
+	lasting           context.Context
+	endReconciliation context.CancelFunc
 }
 
 // NeedsChoice reports whether a readmission that has failed with this code would fail again until a person acts.
@@ -43,8 +43,8 @@ func NeedsChoice(code string) bool {
 	return code == bykey.RowsUndecided || code == merge.IntegrityAtRisk
 }
 
-// comparable lists the tables to compare, while it is known who reads from whom. A copy between the node and a peer
-// is given up with its subscription, but one between the peers has to end first.
+// comparable lists the tables to compare, while the subscriptions still show what is replicated. An initial copy between the
+// node and a peer is abandoned with its subscription, but one between two peers has to finish first.
 func (r *readmission) comparable(ctx context.Context) error {
 	if _, err := step.CompleteTables(ctx, r.group(r.peers...)); err != nil {
 		return err
@@ -60,7 +60,7 @@ func (r *readmission) comparable(ctx context.Context) error {
 	return err
 }
 
-func (r *readmission) beginMerge(ctx context.Context, dryRun bool) error {
+func (r *readmission) beginReconciliation(ctx context.Context, dryRun bool) error {
 	o := merge.Options{
 		Cluster: r.Config.Cluster, Node: r.node, Engine: r.Engine, Servers: r.Servers, Repair: r.waiter.Repair,
 		Tables: r.specs, Sends: map[string][]string{}, Barrier: r.barrier, CatchUp: r.CatchUp,
@@ -81,19 +81,19 @@ func (r *readmission) beginMerge(ctx context.Context, dryRun bool) error {
 	if err != nil {
 		return err
 	}
-	r.merge = m
+	r.reconciliation = m
 	r.noteEarlierChoices(ctx)
-	r.lasting, r.endMerge = context.WithCancel(context.WithoutCancel(ctx))
+	r.lasting, r.endReconciliation = context.WithCancel(context.WithoutCancel(ctx))
 	return nil
 }
 
-// noteEarlierChoices names the repairs in which interrupted runs have kept a side. To reverse only the part of this run
-// would bring back parents without their children.
+// noteEarlierChoices names the repairs in which interrupted runs have applied --keep. Undoing only this run's part would bring
+// back parents without their children.
 func (r *readmission) noteEarlierChoices(ctx context.Context) {
 	if !r.seen.Barred(r.node, topology.BarReadmit) {
 		return
 	}
-	merged, _ := r.Engine.EqualSince(ctx, r.target()) // without it, those of earlier readmissions are named too
+	merged, _ := r.Engine.EqualSince(ctx, r.target()) // on error, repairs of earlier readmissions are named too
 	ids, err := saved.Having(r.Repairs.Store().Dir, string(conflict.KeptSide), func(s topology.Repair) bool {
 		return s.Work == string(permit.Readmit) && s.Node == r.node && s.At.UnixMicro() > merged
 	})
@@ -110,11 +110,11 @@ func (r *readmission) Handlers() map[planner.StepKind]executor.Handler {
 	return r.handlers(topology.BarReadmit, map[planner.StepKind]executor.Handler{
 		planner.StepCheck:     plain(r.check),
 		planner.StepReserve:   measured(r.setSequences),
-		planner.StepSurvey:    r.mergeStep(r.survey),
-		planner.StepCompare:   r.mergeStep(r.mergeApart),
+		planner.StepSurvey:    r.reconcileStep(r.survey),
+		planner.StepCompare:   r.reconcileStep(r.reconcileApart),
 		planner.StepSequences: measured(r.setSequences),
 		planner.StepJoin:      plain(r.join),
-		planner.StepVerify:    r.mergeStep(r.mergeJoined),
+		planner.StepVerify:    r.reconcileStep(r.reconcileJoined),
 	})
 }
 
@@ -122,7 +122,7 @@ func (r *readmission) check(ctx context.Context) error {
 	if err := inOrder(ctx, r.replan, r.keptLinks, r.rights, r.comparable); err != nil {
 		return err
 	}
-	return r.beginMerge(ctx, false)
+	return r.beginReconciliation(ctx, false)
 }
 
 // Inspect implements Workflow.
@@ -130,17 +130,17 @@ func (r *readmission) Inspect(ctx context.Context, survey bool) error {
 	if err := inOrder(ctx, r.keptLinks, r.rights, r.comparable); err != nil || !survey {
 		return err
 	}
-	if err := r.beginMerge(ctx, true); err != nil {
+	if err := r.beginReconciliation(ctx, true); err != nil {
 		return err
 	}
-	return r.merge.Survey(ctx, r.seen)
+	return r.reconciliation.Survey(ctx, r.seen)
 }
 
 // Report implements Workflow.
 func (r *readmission) Report() Report {
 	out := r.run.Report()
-	if r.merge != nil {
-		out.Merged = r.merge.Report()
+	if r.reconciliation != nil {
+		out.Merged = r.reconciliation.Report()
 		out.Notes = slices.Concat(out.Notes, out.Merged.Notes)
 	}
 	return out
@@ -149,18 +149,18 @@ func (r *readmission) Report() Report {
 // Close implements step.Workflow.
 func (r *readmission) Close(ctx context.Context) error {
 	defer r.unlock()
-	if r.merge == nil {
+	if r.reconciliation == nil {
 		return nil
 	}
-	defer r.endMerge()
-	return r.merge.Close(ctx)
+	defer r.endReconciliation()
+	return r.reconciliation.Close(ctx)
 }
 
-// mergeStep makes a step of a part of the merge. Its figures are what that part has added to the report.
-func (r *readmission) mergeStep(do func(context.Context) error) step.Apply {
+// reconcileStep wraps a phase of the reconciliation as a step. The step's figures are what that phase has added to the report.
+func (r *readmission) reconcileStep(do func(context.Context) error) step.Apply {
 	return measured(func(ctx context.Context) (executor.Result, error) {
-		defer context.AfterFunc(ctx, r.endMerge)()
-		before := figures(r.merge.Report())
+		defer context.AfterFunc(ctx, r.endReconciliation)()
+		before := figures(r.reconciliation.Report())
 		err := do(r.lasting)
 		now := r.Report()
 		res := executor.Result{Figures: figures(now.Merged), Evidence: now.text(r.node)}
@@ -183,7 +183,8 @@ func figures(m merge.Report) map[string]int64 {
 	return map[string]int64{executor.FigureCompared: m.RowsCompared, executor.FigureRepaired: repaired, executor.FigureSuperseded: superseded}
 }
 
-// text begins with where the replaced rows are, because the journal cuts long texts.
+// text returns the report as text. It starts with where the replaced rows are saved, because the journal of runs truncates
+// long texts.
 func (r Report) text(node string) string {
 	text := r.Merged.Text(node) + strings.Join(r.Merged.Notes, "\n")
 	if r.Saved != nil {
@@ -196,14 +197,14 @@ func (r *readmission) survey(ctx context.Context) error {
 	if err := r.observe(ctx); err != nil {
 		return err
 	}
-	return r.merge.Survey(ctx, r.seen)
+	return r.reconciliation.Survey(ctx, r.seen)
 }
 
-func (r *readmission) mergeApart(ctx context.Context) error { return r.merge.Apart(ctx) }
+func (r *readmission) reconcileApart(ctx context.Context) error { return r.reconciliation.Apart(ctx) }
 
-// mergeJoined compares what was written since the first comparison, while all nodes read from each other. A row may still be in the way of what a
-// node receives: one that was deleted, and written again, while it was apart.
-func (r *readmission) mergeJoined(ctx context.Context) (err error) {
+// reconcileJoined compares what was written since the first comparison, while all nodes replicate from each other. A row may
+// still block an incoming change if it was deleted and written again while the node was disconnected.
+func (r *readmission) reconcileJoined(ctx context.Context) (err error) {
 	if err := r.observe(ctx); err != nil {
 		return err
 	}
@@ -216,7 +217,7 @@ func (r *readmission) mergeJoined(ctx context.Context) (err error) {
 	// All rows are compared again after a removal, so none has to be marked.
 	applied := r.waiter.Barrier(wait.Options{Nodes: r.seen.Names(), Unblock: r.waiter.AllWrites(r.seen.Names(), nil)}, r.pairs())
 	for again := true; again; {
-		if err := r.merge.Joined(ctx, r.seen, r.limited(applied)); err != nil {
+		if err := r.reconciliation.Joined(ctx, r.seen, r.limited(applied)); err != nil {
 			return err
 		}
 		if again, err = r.waiter.ForgetRemoved(); err != nil {

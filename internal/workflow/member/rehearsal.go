@@ -14,16 +14,16 @@ import (
 	"healer/topology"
 )
 
-// part is some SQL that succeeds or fails as a whole.
+// part is a piece of SQL that succeeds or fails as a whole.
 type part struct {
 	sql string
 	// fault explains a failure.
 	fault func(error) error
-	// dependent is set if it may fail only because an earlier part has.
+	// dependent is set if its failure may just be a consequence of an earlier part's failure.
 	dependent bool
 }
 
-// rehearse makes the schema, the publications and the settings in transactions that are rolled back, and returns all that fails.
+// rehearse creates the schema, the publications and the settings in transactions that it rolls back, and returns all failures.
 func (r *filling) rehearse(ctx context.Context) error {
 	r.login, _ = r.Servers[r.node].Login(ctx)
 	w, unmade := r.schemaWork(ctx)
@@ -87,7 +87,8 @@ func raisedBy(err error, routine string) bool {
 	return ok && e.Routine == routine
 }
 
-// lacksRole goes by the routine, because the code is that of any missing object, and the text is translated.
+// lacksRole reports whether err is about a missing role. It checks the routine, because the SQLSTATE is the same for any
+// missing object, and the message may be translated.
 func lacksRole(err error) bool { return raisedBy(err, "get_role_oid") }
 
 func serverMessage(err error) string {
@@ -97,7 +98,8 @@ func serverMessage(err error) string {
 	return err.Error()
 }
 
-// try runs the parts in a transaction, which gets that end if all succeed. Otherwise it runs them one by one, to find all that fail.
+// try runs the parts in one transaction, which it finishes with end (COMMIT or ROLLBACK) if all succeed. Otherwise it runs
+// them one by one, to find every failure.
 func (r *filling) try(ctx context.Context, node string, parts []part, end string) error {
 	if len(parts) == 0 {
 		return nil
@@ -142,7 +144,7 @@ func (r *filling) try(ctx context.Context, node string, parts []part, end string
 	return Obstacles(found, postgres.Wrap(node, exec("ROLLBACK")))
 }
 
-// independent reports whether a failure is not that of something which is missing because of an earlier one.
+// independent reports whether a failure has its own cause, rather than an object that an earlier failure left missing.
 func independent(err error) bool {
 	return postgres.Is(err, "42501") || postgres.Is(err, "0A000") || postgres.Is(err, "58P01") || lacksRole(err) // no privilege, extension or file
 }
@@ -155,7 +157,8 @@ const ownersSQL = `SELECT coalesce(jsonb_agg(DISTINCT pg_get_userbyid(c.relowner
 const ungrantedSQL = `SELECT coalesce(jsonb_agg(format('GRANT %I TO %I WITH SET TRUE', o.rolname, s.rolname)), '[]') FROM pg_roles s, pg_roles o
 	WHERE s.rolname = $1 AND o.rolname = ANY ($2::text[]) AND NOT pg_has_role(s.oid, o.oid, 'SET')`
 
-// futureRights is rights for the tables that the node has yet to get: an apply worker becomes the owner of each.
+// futureRights is like rights, for the tables that the node does not have yet. An apply worker switches to the owner of each
+// table.
 func (r *filling) futureRights(ctx context.Context) error {
 	link := r.to[r.source]
 	if there, _, err := r.ownTables(ctx); err != nil || len(there) > 0 || slices.Contains(link.Options, "run_as_owner = true") {

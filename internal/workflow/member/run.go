@@ -53,7 +53,7 @@ type Choices struct {
 // Display shows the progress of long steps, until the returned end is called.
 type Display interface {
 	Comparing() (progress func(rowsync.Progress), end func())
-	// Copying is given an estimate of the rows; 0 if there is none.
+	// Copying is called with an estimate of the number of rows, or 0 if there is none.
 	Copying(total int64) (moved func(rows int64), done func(table topology.TableName, rows int64), end func())
 }
 
@@ -64,11 +64,11 @@ type Report struct {
 	Notes     []string
 	// Saved says where the versions of rows are that were replaced.
 	Saved *topology.Repair
-	// Merged is that of a readmission.
+	// Merged is the report of a readmission's reconciliation.
 	Merged merge.Report
-	// Statements are what links a new node, without passwords.
+	// Statements holds the SQL that links a new node, without passwords.
 	Statements []Statement
-	// The rest is that of a rebuild. PauseMS is how long the source applied no changes of its peers.
+	// The remaining fields describe a rebuild. PauseMS is how long the source applied no changes from its peers.
 	RowsCopied, RowsCompared, PauseMS int64
 }
 
@@ -82,11 +82,11 @@ type Workflow interface {
 	Report() Report
 }
 
-// run is what all of these plans keep.
+// run is the state that all of these plans share.
 type run struct {
 	Options
 	waiter *wait.Waiter
-	// waiting is how its waits treat stopped links.
+	// waiting says how the run's waits treat stopped links.
 	waiting wait.Options
 	// node, source and peers are the plan's. seen is the latest observation.
 	node, source string
@@ -95,9 +95,9 @@ type run struct {
 	tables       []engine.Replica
 	// journaled is set if the source publishes the journal of schema changes, which is not among the tables.
 	journaled bool
-	// to has how the node will read from each peer, back how each peer will read from the node.
+	// to holds the node's planned subscription to each peer, and back each peer's planned subscription to the node.
 	to, back map[string]engine.Link
-	// kept are the subscriptions that read on from a new slot. The others are made anew.
+	// kept holds the subscriptions that resume from a new slot. The others are recreated.
 	kept map[engine.Pair]bool
 	// equal is the time up to which all rows of the node were found to be equal to the others'; zero if they
 	// were not.
@@ -106,7 +106,7 @@ type run struct {
 	unlock func()
 }
 
-// New asks no server. The run has to be closed.
+// New returns the Workflow for the plan, without querying any server. The caller must close it.
 func New(waiter *wait.Waiter, o Options) Workflow {
 	nodes := o.Observation.Names()
 	r := &run{
@@ -148,7 +148,7 @@ func (r *run) note(format string, args ...any) {
 	}
 }
 
-// handlers are those of the steps that readmit, rebuild and add all have, and the plan's own.
+// handlers returns the handlers that readmit, rebuild and add have in common, plus the plan's own.
 func (r *run) handlers(bar string, own map[planner.StepKind]executor.Handler) map[planner.StepKind]executor.Handler {
 	all := map[planner.StepKind]executor.Handler{
 		planner.StepBar:     plain(func(ctx context.Context) error { return r.bar(ctx, bar) }),
@@ -165,7 +165,7 @@ func (r *run) handlers(bar string, own map[planner.StepKind]executor.Handler) ma
 	return all
 }
 
-// onSurvivor is a step on one survivor. done goes by what the check step has observed.
+// onSurvivor returns the handler for a step on one survivor. done decides from what the check step has observed.
 func onSurvivor(done func(planner.Step) bool, apply func(context.Context, planner.Step) error) executor.Handler {
 	return step.Checked(
 		func(_ context.Context, _ planner.Plan, s planner.Step) (bool, string, error) {
@@ -176,7 +176,7 @@ func onSurvivor(done func(planner.Step) bool, apply func(context.Context, planne
 		})
 }
 
-// measured is a step that is done in every run.
+// measured wraps a step that is executed in every run, and returns figures.
 func measured(do func(context.Context) (executor.Result, error)) step.Apply {
 	return func(ctx context.Context, _ planner.Plan, s planner.Step) (executor.Result, error) {
 		res, err := do(ctx)
@@ -187,12 +187,12 @@ func measured(do func(context.Context) (executor.Result, error)) step.Apply {
 	}
 }
 
-// plain is such a step without figures.
+// plain is like measured, for a step without figures.
 func plain(do func(context.Context) error) step.Apply {
 	return measured(func(ctx context.Context) (executor.Result, error) { return executor.Result{}, do(ctx) })
 }
 
-// observe fails if a node does not answer: it would seem to have no subscriptions.
+// observe observes the mesh again. It fails if a node is unreachable, because that node would seem to have no subscriptions.
 func (r *run) observe(ctx context.Context) error {
 	r.seen = mesh.New(r.Engine, r.Servers).Observe(ctx)
 	return cmp.Or(ctx.Err(), r.group().Unreachable())

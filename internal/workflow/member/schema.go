@@ -10,12 +10,12 @@ import (
 	"healer/topology"
 )
 
-// unindexed is SQL for the name of the replication origin that exists while the node has its tables, but not yet their
-// indexes and constraints. It comes and goes in the transactions that make them, so a run that follows a
+// unindexed is the SQL for the name of a replication origin that serves as a marker while the node has its tables but not yet
+// their indexes and constraints. The transactions that create those also create and drop the marker, so a run that follows a
 // killed one knows what is left to do.
 const unindexed = `(SELECT 'healer:unindexed:' || oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())`
 
-// dropOwnPublications comes before the dump: the node's agent may have made them already.
+// dropOwnPublications runs before the dump is loaded, because the node's agent may already have created Healer's publications.
 const dropOwnPublications = "DROP PUBLICATION IF EXISTS healer, healer_inserts"
 
 // schemaWork is what the node lacks of the source's schema.
@@ -43,7 +43,7 @@ func (r *filling) schemaWork(ctx context.Context) (w schemaWork, err error) {
 	return w, err
 }
 
-// ownTables is present without the node's tables that an extension has made, and may have filled.
+// ownTables is like present, but leaves out tables that an extension has created, and may have filled.
 func (r *filling) ownTables(ctx context.Context) (there, missing []topology.TableName, err error) {
 	if there, missing, err = r.present(ctx); err != nil {
 		return nil, nil, err
@@ -93,7 +93,7 @@ func (r *filling) loadTables(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.emptyTables(ctx) // of extensions
+	return r.emptyTables(ctx) // rows that extensions have inserted
 }
 
 // loadIndexes runs the part of the dump that comes after the rows, if there is one.

@@ -31,7 +31,7 @@ func (r *run) setSequences(ctx context.Context) (executor.Result, error) {
 	return executor.Result{Evidence: strings.Join(done.Notes, "; "), Figures: map[string]int64{"sequences": int64(len(done.Set))}}, err
 }
 
-// allotSequences first gives the sequences of a new node their own numbers.
+// allotSequences gives the sequences of a new node their own series of numbers, and then calls setSequences.
 func (r *filling) allotSequences(ctx context.Context) (executor.Result, error) {
 	if err := r.makeRoom(ctx); err != nil {
 		return executor.Result{}, err
@@ -42,7 +42,7 @@ func (r *filling) allotSequences(ctx context.Context) (executor.Result, error) {
 	return r.setSequences(ctx)
 }
 
-// makeRoom has the peers leave numbers for the node, and allots these.
+// makeRoom changes the peers' sequences to leave numbers free for the node, and allots these to it.
 func (r *filling) makeRoom(ctx context.Context) error {
 	if len(r.crowded) == 0 {
 		return nil

@@ -20,8 +20,8 @@ type setting struct {
 	Name, Value string
 }
 
-// settingsSQL leaves out the roles that agents make for subscriptions, and what is the state of one node: that it records no schema
-// changes, or is closed to writers.
+// settingsSQL selects the roles and settings of a server. It leaves out the roles that agents create for subscriptions, and
+// settings that describe the state of one node: that it records no schema changes, or is read-only.
 const settingsSQL = `SELECT jsonb_build_object(
 	'roles', (SELECT jsonb_object_agg(rolname, pg_has_role(oid, 'SET')) FROM pg_roles),
 	'settings', (SELECT jsonb_agg(jsonb_build_object('role', r.rolname, 'local', setdatabase <> 0,
@@ -33,12 +33,12 @@ const settingsSQL = `SELECT jsonb_build_object(
 
 // serverSettings are those of one server.
 type serverSettings struct {
-	// Roles says of each role whether Healer's may become it.
+	// Roles says for each role whether Healer's role may SET ROLE to it.
 	Roles    map[string]bool
 	Settings []setting
 }
 
-// alter is the statement that makes the setting, up to its value.
+// alter returns the ALTER statement for the setting, without the value.
 func (s setting) alter(database string) string {
 	what := "ROLE " + postgres.Ident(s.Role)
 	switch {
@@ -74,7 +74,7 @@ func (s setting) String() string {
 	return s.Name + " of role " + s.Role
 }
 
-// lackingSettings returns a part for each setting of the source that the node does not have alike.
+// lackingSettings returns a part for each setting of the source that the node lacks, or has with another value.
 func (r *filling) lackingSettings(ctx context.Context) (parts []part, err error) {
 	var source, own serverSettings
 	if err := errors.Join(r.Servers[r.source].JSON(ctx, &source, settingsSQL), r.Servers[r.node].JSON(ctx, &own, settingsSQL)); err != nil {
@@ -107,7 +107,8 @@ func (r *filling) lackingSettings(ctx context.Context) (parts []part, err error)
 	return parts, nil
 }
 
-// settingPart makes a setting. A role may change its own, so with become that is tried if Healer's role may not.
+// settingPart returns the SQL that applies a setting. A role may change its own settings, so if become is set and Healer's
+// role lacks the privilege, the SQL retries as that role.
 func (r *filling) settingPart(s setting, database string, become bool) part {
 	sql := s.alter(database) + s.literal()
 	hint := "as a superuser on " + r.node + ": " + sql
@@ -126,7 +127,7 @@ func (r *filling) settingPart(s setting, database string, become bool) part {
 	}}
 }
 
-// bringSettings gives the node the source's settings: clients would get another time zone or search path there.
+// bringSettings gives the node the source's settings. Otherwise clients might get a different time zone or search path there.
 func (r *filling) bringSettings(ctx context.Context) error {
 	parts, err := r.lackingSettings(ctx)
 	if err != nil {

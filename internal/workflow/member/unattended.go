@@ -11,7 +11,7 @@ import (
 	"healer/topology"
 )
 
-// When agents rebuild a node, no operator vouches that its rows may go, or keeps its clients away.
+// When agents rebuild a node by themselves, no operator confirms that its rows may be deleted, or keeps clients away from it.
 
 // foundEmpty fails unless the node has no data but what agents have copied there.
 func (r *filling) foundEmpty(ctx context.Context) error {
@@ -24,7 +24,8 @@ func (r *filling) foundEmpty(ctx context.Context) error {
 	return &topology.Fault{Class: topology.Conflict, Code: "not_empty", Node: r.node, Err: errors.New("somebody has written to it meanwhile")}
 }
 
-// barFilled bars the node. Agents do that once clients cannot write there any more, and mark that it was still empty then.
+// barFilled bars the node. In an unattended rebuild it first makes the node read-only, and then also marks that the node was
+// still empty at that point.
 func (r *filling) barFilled(ctx context.Context) error {
 	if !r.Fill.Unattended {
 		return r.bar(ctx, topology.BarRebuild)
@@ -40,12 +41,12 @@ func (r *filling) barFilled(ctx context.Context) error {
 		func(ctx context.Context) error { return r.bar(ctx, string(planner.FoundEmpty)) })
 }
 
-// readOnly reports whether a node is that for its clients during the run.
+// readOnly reports whether a node is read-only for its clients during the run.
 func (r *run) readOnly(node string) bool {
 	return r.Config.Writers == config.WritersPrimary || node == r.node && (r.Fill.Unattended || planner.WasFoundEmpty(node, r.seen))
 }
 
-// openToClients takes closeToClients back, unless only the primary writes.
+// openToClients reverses closeToClients, unless only the primary may be written.
 func (r *run) openToClients(ctx context.Context) error {
 	if r.Config.Writers == config.WritersPrimary || !r.readOnly(r.node) {
 		return nil

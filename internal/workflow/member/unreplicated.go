@@ -51,8 +51,9 @@ func someOf(tables []topology.TableName) string {
 	return fmt.Sprintf("%s and %d more", names(tables[:most]), len(tables)-most)
 }
 
-// refreshViews fills the materialized views that the source has filled. One that reads another fails
-// until that is filled, so they are tried for as long as some succeed. The mesh works without the rest.
+// refreshViews refreshes the materialized views that are populated on the source. A view that reads another fails until that
+// one is populated, so they are retried for as long as any succeeds. Remaining failures are only noted, because the mesh works
+// without these views.
 func (r *filling) refreshViews(ctx context.Context) error {
 	left, failures := slices.Clone(r.views), map[topology.TableName]error{}
 	for before := len(left) + 1; len(left) < before; {

@@ -41,10 +41,10 @@ func (r *filling) verify(ctx context.Context) (res executor.Result, err error) {
 		}
 	}
 	left.differing += int64(len(keyless))
-	left.unsettled += found.Unsettled.Count
+	left.keptChanging += found.Unsettled.Count
 	switch {
 	case left != remainder{}:
-		r.note("%d rows differ between other nodes, %d were written too fast to be compared: healer verify", left.differing, left.unsettled)
+		r.note("%d rows differ between other nodes, %d were written too fast to be compared: healer verify", left.differing, left.keptChanging)
 	case slices.ContainsFunc(found.Report.Tables, func(t rowsync.Table) bool { return t.Problem != "" || t.Unexplored > 0 }):
 		r.note("not all tables could be compared: healer verify")
 	default:
@@ -90,7 +90,7 @@ func (r *filling) compareAll(ctx context.Context, found func(bykey.RowSet, bykey
 	return rowsync.Run(ctx, r.group(), rowsync.All(), m)
 }
 
-// reporting is the mode of a comparison that repairs nothing. It waits for all links, whichever nodes it compares.
+// reporting returns the mode for a comparison that repairs nothing. Its barrier waits for all links, whichever nodes are compared.
 func (r *filling) reporting() rowsync.Mode {
 	g := r.group()
 	return rowsync.Mode{

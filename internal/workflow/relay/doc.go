@@ -1,3 +1,4 @@
-// Package relay has the steps of one round of a relay: links whose subscriber cannot read from its provider get their
-// transactions from the WAL of a third node.
+// Package relay has the steps of one round of a relay. A relay keeps a link going whose subscriber cannot replicate from its
+// provider: Healer replays the provider's transactions from the WAL of a third node, as a recovery does. The third node is the
+// source, and the subscriber is the target.
 package relay

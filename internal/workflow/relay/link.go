@@ -25,39 +25,39 @@ import (
 const (
 	// connectLimit is how long a subscription gets to reach its provider. Nothing is relayed meanwhile.
 	connectLimit = 4 * time.Second
-	// restartPause is the default of wal_retrieve_retry_interval: a worker that has just failed starts no sooner.
+	// restartPause is the default wal_retrieve_retry_interval. An apply worker that has just failed does not restart sooner.
 	restartPause = 5 * time.Second
-	// HandOverLimit is how long a subscription may be tried.
+	// HandOverLimit is the longest that a subscription is given to connect.
 	HandOverLimit = connectLimit + restartPause
 )
 
-// relayed is what a round keeps for one link. Only one step at a time uses it.
+// relayed is the state of one link during a round. Only one step uses it at a time.
 type relayed struct {
 	planner.RelayedLink
 	round *Round
-	// laggard is the subscriber, as in a recovery of the provider.
+	// laggard represents the subscriber, as it would in a recovery of the provider.
 	laggard *gap.Laggard
 	// sub is the subscription as it was when the lock was taken.
 	sub topology.Subscription
-	// reserved is the session that has the temporary slot.
+	// reserved is the session that owns the temporary slot.
 	reserved *pgconn.PgConn
-	// confirmed is a position of the provider's log before which the subscriber has everything, once it has applied
-	// up to carried. The laggard's touched keys end there; tables are all that the round has written to.
+	// Once the subscriber has applied up to carried, it has everything before the provider's LSN confirmed. The laggard's
+	// touched keys end at carried. tables lists all tables that the round has written to.
 	confirmed, carried topology.LSN
 	tables             []topology.TableName
-	// certain is set while the subscriber's progress is known not to cover a transaction that was aborted.
+	// certain is set while the subscriber's progress is known not to include an aborted transaction.
 	certain bool
-	// awaits is set while a replay is to wait for the other nodes, caughtUp once it has.
+	// awaits is set while a replay has to wait for the other nodes to catch up, and caughtUp once they have.
 	awaits, caughtUp bool
 	connected, ended bool
 }
 
-// recovery is the plan that the steps of a recovery get for this link.
+// recovery returns the plan to pass to the recovery steps that this link reuses.
 func (l *relayed) recovery() planner.Plan {
 	return planner.Plan{Node: l.Provider, Survivors: []string{l.Target}, Lanes: []planner.Lane{l.laggard.Lane}}
 }
 
-// lockRelay keeps other rounds and recoveries away from a link until the run ends, and reads its subscription.
+// lockRelay locks a link against other rounds and recoveries until the run ends, and reads its subscription.
 func (r *Round) lockRelay(ctx context.Context, provider, subscriber string) (topology.Subscription, error) {
 	if err := r.locks.Take(ctx, r.Nodes, subscriber, func(conn *pgconn.PgConn) error {
 		got, err := conn.Exec(ctx, fmt.Sprintf("SELECT pg_catalog.pg_try_advisory_lock(%d)", topology.RelayLock(provider))).ReadAll()
@@ -71,7 +71,7 @@ func (r *Round) lockRelay(ctx context.Context, provider, subscriber string) (top
 	return r.unfenced(ctx, provider, subscriber)
 }
 
-// unfenced reads a subscription to a provider that no recovery or readmission has begun with.
+// unfenced reads the subscription to a provider, and fails if a recovery or readmission of that provider has started.
 func (r *Round) unfenced(ctx context.Context, provider, subscriber string) (topology.Subscription, error) {
 	n, err := r.Observe(ctx, subscriber)
 	if err != nil {
@@ -83,7 +83,8 @@ func (r *Round) unfenced(ctx context.Context, provider, subscriber string) (topo
 	return step.SubscriptionTo(n, provider)
 }
 
-// fence takes over from the subscription. It is found enabled if an earlier round was killed while it tried.
+// fence takes the link over from its subscription. The subscription may be enabled, if an earlier round was killed during
+// handOver.
 func (l *relayed) fence(ctx context.Context) (res executor.Result, err error) {
 	if l.sub, err = l.round.lockRelay(ctx, l.Provider, l.Target); err != nil {
 		return res, err
@@ -112,14 +113,15 @@ func (l *relayed) fence(ctx context.Context) (res executor.Result, err error) {
 	return saying("subscription %s is disabled, and marked as relayed from %s on", l.sub.Name, l.From), err
 }
 
-// routeIsBack reports whether a link that was to be relayed for lack of a route has delivered since that was planned.
+// routeIsBack reports whether a link that was to be relayed for lack of a network route has made progress since the plan was made.
 func (l *relayed) routeIsBack() bool {
 	n, _ := l.round.Observation().Node(l.Target)
 	planned, _ := n.From(l.Provider)
 	return l.Begin == topology.CauseNoRoute && l.sub.Progress > planned.Progress
 }
 
-// servable refuses a third node that does not get everything, and the renewal of a slot that is there after all.
+// servable fails if the third node does not receive everything that the subscriber needs, or if the slot to be renewed turns
+// out to be usable.
 func (l *relayed) servable(ctx context.Context) error {
 	why, err := l.round.engine.WhyNoRelay(ctx, l.Provider, l.Target, l.Source)
 	if why != "" {
@@ -135,7 +137,7 @@ func (l *relayed) servable(ctx context.Context) error {
 	return err
 }
 
-// unfit is the fault of a third node whose log lacks something.
+// unfit returns the fault for a third node whose WAL lacks changes that the subscriber needs.
 func (l *relayed) unfit(why error) error {
 	hint := "restore the route from " + l.Target + " to " + l.Provider + ": the subscription then catches up by itself"
 	if l.Renew {
@@ -144,8 +146,9 @@ func (l *relayed) unfit(why error) error {
 	return &topology.Fault{Class: topology.Permanent, Code: string(planner.NoRelay), Node: l.Source, Hint: hint, Err: why}
 }
 
-// stop disables the subscription. If its worker has applied something since the mark, an empty transaction vouches
-// for that: a replay doubts the last transaction of a gap, and would not recognize every commit of a worker.
+// stop disables the subscription. If its apply worker has applied anything since the mark, stop commits an empty transaction
+// at that progress as proof. A replay double-checks the last transaction before its start, and would not recognise every
+// commit of an apply worker.
 func (l *relayed) stop(ctx context.Context) error {
 	if err := l.round.engine.Disable(ctx, l.Target, l.sub.ID); err != nil {
 		return err
@@ -157,8 +160,9 @@ func (l *relayed) stop(ctx context.Context) error {
 	return postgres.Wrap(l.Target, session.Reach(ctx, session.Progress()))
 }
 
-// reserve copies the third node's slot on the provider: that node has everything before it. The copy is temporary,
-// and gets the subscription's name only when the gap is carried. So nobody can ever read on behind the gap.
+// reserve copies the third node's slot on the provider; that node has everything before the slot's position. The copy is
+// temporary, and gets the name of the subscription's slot only after the gap has been replayed. So the subscription can never
+// resume and skip the gap.
 func (l *relayed) reserve(ctx context.Context) (executor.Result, error) {
 	_, theirs, err := l.round.Subscription(l.Source, l.Provider)
 	if err == nil {
@@ -177,7 +181,8 @@ func (l *relayed) copySlot(ctx context.Context, from, to string, temporary bool)
 	return postgres.Wrap(l.Provider, l.reserved.Exec(ctx, sql).Close())
 }
 
-// clone keeps the clone of the last round: only that has what was carried and not compared yet.
+// clone copies the recovery slot on the third node. It keeps the clone from the last round if there is one, because only that
+// retains the WAL which was replayed but not yet compared.
 func (l *relayed) clone(ctx context.Context) (executor.Result, error) {
 	slot, there, err := l.round.gaps.Clone(ctx, l.laggard)
 	if err != nil || there && l.Begin == "" && slot.WALStatus != "lost" {
@@ -190,8 +195,8 @@ func (l *relayed) advance(ctx context.Context) (executor.Result, error) {
 	return l.round.gaps.Advance(ctx, l.recovery(), l.laggard)
 }
 
-// subscribe carries all that the third node has by now. It reads first what that has confirmed to the provider, so
-// that its progress covers this.
+// subscribe replays everything that the third node has so far. It first reads the position that this node has confirmed to the
+// provider, so that the replay is certain to cover it.
 func (l *relayed) subscribe(ctx context.Context) (executor.Result, error) {
 	_, theirs, err := l.round.Subscription(l.Source, l.Provider)
 	if err != nil {
@@ -217,7 +222,7 @@ func (l *relayed) subscribe(ctx context.Context) (executor.Result, error) {
 	return res, l.laggard.SetTouched(touched)
 }
 
-// carry replays what the third node has on disk, from where the last replay has ended.
+// carry replays what the third node has flushed, starting where the last replay ended.
 func (l *relayed) carry(ctx context.Context) (apply.Report, *keyset.Touched, error) {
 	_, theirs, err := l.round.Subscription(l.Source, l.Provider)
 	if err != nil {
@@ -227,7 +232,7 @@ func (l *relayed) carry(ctx context.Context) (apply.Report, *keyset.Touched, err
 	if err != nil {
 		return apply.Report{}, nil, err
 	}
-	// While Healer applies there, the progress may cover a transaction that was aborted.
+	// While Healer applies changes on the third node, its progress may include an aborted transaction.
 	if theirs, err = l.round.unfenced(ctx, l.Provider, l.Source); err != nil || theirs.TakenOver() {
 		return apply.Report{}, nil, cmp.Or(err, changed(l.Provider, l.Source))
 	}
@@ -239,8 +244,9 @@ func (l *relayed) carry(ctx context.Context) (apply.Report, *keyset.Touched, err
 	return l.replay(ctx, to)
 }
 
-// follow waits until the third node has the subscriber's rows too. If one of them collides with what is to be
-// carried, that link stops, and the wait decides: a replay does not look at references, and cannot ask a person.
+// follow waits until the third node has received the subscriber's rows too. If one of them collides with a row to be relayed,
+// that link stops, and link healing decides during the wait. The replay could not do that: it ignores foreign keys, and cannot
+// ask an operator.
 func (l *relayed) follow(ctx context.Context) error {
 	if err := l.round.awaitLinks(ctx, []engine.Pair{{From: l.Target, To: l.Source}}); err == nil || linkheal.Undecided(err) {
 		return err
@@ -276,7 +282,7 @@ func (l *relayed) replay(ctx context.Context, to topology.LSN) (report apply.Rep
 	return report, touched, nil
 }
 
-// confirm frees the provider's WAL, or gives the subscription its new slot.
+// confirm advances the subscription's slot so that the provider can free WAL, or gives the subscription its new slot.
 func (l *relayed) confirm(ctx context.Context) (executor.Result, error) {
 	// What the subscription's own worker has applied may not be on disk yet.
 	if _, err := l.round.engine.Progress(ctx, l.Target, l.sub.Origin, true); err != nil {
@@ -300,8 +306,8 @@ func (l *relayed) confirm(ctx context.Context) (executor.Result, error) {
 	return saying("slot %s on %s is at %s or later", l.sub.Slot, l.Provider, l.confirmed), err
 }
 
-// handOver lets the subscription try: only its own worker can tell whether there is a route. It begins at the
-// progress that the relay has left, so nothing comes twice.
+// handOver enables the subscription on trial, because only its own apply worker can find out whether there is a route. The
+// worker starts at the progress that the relay has left, so nothing is applied twice.
 func (l *relayed) handOver(ctx context.Context) (res executor.Result, err error) {
 	if err := l.letGo(ctx); err != nil {
 		return res, err
@@ -319,7 +325,8 @@ func (l *relayed) handOver(ctx context.Context) (res executor.Result, err error)
 	return saying("subscription %s has not reached %s within %s", l.sub.Name, l.Provider, limit), l.stop(ctx)
 }
 
-// letGo frees the origin for the subscription's worker, and makes sure that the provider was not barred meanwhile.
+// letGo releases the replication origin for the subscription's apply worker, and checks that the provider was not barred
+// meanwhile.
 func (l *relayed) letGo(ctx context.Context) error {
 	_ = l.laggard.Unlock(ctx) // the session is gone in any case
 	_, err := l.round.unfenced(ctx, l.Provider, l.Target)

@@ -37,8 +37,8 @@ type Engine interface {
 	MatchFailover(ctx context.Context, node string, sub topology.Subscription) error
 }
 
-// Round is the state of one run of a plan of kind planner.Relay. Each of its links is carried like the lane of a
-// recovery. Its steps are tried once, and after a failure the next round begins at the marks.
+// Round is the state of one run of a plan of kind planner.Relay. Each of its links is replayed like the gap of one laggard in
+// a recovery. Its steps are tried only once; after a failure, the next round resumes from the marks.
 type Round struct {
 	*step.Nodes
 	engine Engine
@@ -47,11 +47,11 @@ type Round struct {
 	locks  step.Locks
 	plan   planner.Plan
 	links  []*relayed
-	// compared is set once the rows are found equal, stuck if another round would not make them so.
+	// compared is set once the rows are found equal. stuck is set if another round would not make them equal.
 	compared, stuck bool
 }
 
-// New asks no server. The round has to be closed.
+// New returns a Round, without querying any server. The caller must close it.
 func New(e Engine, gaps *gap.Replayer, waiter *wait.Waiter, p planner.Plan) *Round {
 	r := &Round{Nodes: gaps.Nodes, engine: e, gaps: gaps, waiter: waiter, plan: p}
 	for _, planned := range p.Relays {
@@ -81,7 +81,7 @@ func (r *Round) Handlers() map[planner.StepKind]executor.Handler {
 	return all
 }
 
-// link finds a link of the round; nil if it has none such.
+// link finds a link of the round; nil if there is no such link.
 func (r *Round) link(provider, subscriber string) *relayed {
 	for _, l := range r.links {
 		if l.Provider == provider && l.Target == subscriber {
@@ -93,12 +93,12 @@ func (r *Round) link(provider, subscriber string) *relayed {
 
 // Result is what a round has done for one link.
 type Result struct {
-	// Marked is set once the subscription was taken over, Done when all steps were done. Ended is set if the
-	// subscription has the link back, Connected if it is known to work.
+	// Marked is set once the subscription has been taken over, and Done if all steps were completed. Ended is set if the link
+	// was handed back to the subscription, and Connected if the subscription is known to work.
 	Marked, Done, Ended, Connected bool
 	// Repaired counts the rows of all links of the round.
 	Transactions, Repaired int64
-	// Failure is why a step has failed; nil also if the round has only made way for another plan.
+	// Failure is why a step failed. It is also nil if the round only yielded to another plan.
 	Failure *planner.Refusal
 }
 
@@ -147,7 +147,7 @@ func (r *Round) remove(ctx context.Context, p planner.Plan, s planner.Step) (exe
 	return saying("clone %s dropped", clone.Name), r.engine.DropSlot(ctx, clone.Node, clone.Name)
 }
 
-// slotOf reads a subscription's slot on its provider, and whether that is there with its WAL.
+// slotOf reads a subscription's slot on its provider, and reports whether the slot exists and still has its WAL.
 func (r *Round) slotOf(ctx context.Context, sub topology.Subscription) (topology.Slot, bool, error) {
 	slots, err := r.engine.Slots(ctx, sub.Provider)
 	for _, s := range slots {

@@ -25,18 +25,18 @@ import (
 )
 
 const (
-	// relayWait limits each wait of a round for the links that are not relayed, because nothing is carried meanwhile.
+	// relayWait limits each wait for the links that are not relayed, because nothing is relayed meanwhile.
 	relayWait = 10 * time.Second
 	// relayReadings is how often a round reads a row that differs: enough to confirm that, repair it, and look again.
 	relayReadings = 5
 )
 
-// others are the other nodes, for the replay of a relayed link. No outdated rows are removed for failing workers: with
-// all nodes alive, the wait resolves them as duplicates.
+// others implements gap.Others for the replay of a relayed link. It removes no outdated rows for failing apply workers: all
+// nodes are alive, so the wait resolves such rows as duplicates.
 type others struct{ l *relayed }
 
-// Settle implements gap.Others. Before the gap is applied a unique value depends on it, afterwards only the
-// comparison, which can be put off.
+// Settle implements gap.Others by waiting for the other links to catch up. A failure matters only before the gap is applied,
+// when a conflict over a unique value depends on the wait. Afterwards only the comparison does, and that can be postponed.
 func (m others) Settle(ctx context.Context) (topology.LSN, error) {
 	l := m.l
 	at, _ := l.laggard.Progress()
@@ -60,7 +60,7 @@ func (others) Free(context.Context, *keyset.Touched) {}
 // Concede implements gap.Others.
 func (others) Concede(context.Context, unblock.Concession) (bool, error) { return false, nil }
 
-// await is the barrier of all links, except those of the round that skip picks.
+// await waits for all links to catch up, except the round's links for which skip is true.
 func (r *Round) await(ctx context.Context, skip func(*relayed) bool) error {
 	err := r.awaitLinks(ctx, slices.DeleteFunc(step.Mutual(r.Observation().Names()), func(p engine.Pair) bool {
 		l := r.link(p.From, p.To)
@@ -72,13 +72,14 @@ func (r *Round) await(ctx context.Context, skip func(*relayed) bool) error {
 	return err
 }
 
-// awaitLinks compares no duplicates: that would wait for the relayed links, which deliver only when the round goes on.
+// awaitLinks waits for the given links. It postpones the comparison of any duplicates, because that would wait for the relayed
+// links, which advance only when the round continues.
 func (r *Round) awaitLinks(ctx context.Context, pairs []engine.Pair) error {
 	return r.waiter.Barrier(wait.Options{Nodes: r.Observation().Names(), CompareLater: true, Limit: relayWait}, pairs)(ctx)
 }
 
-// barrier waits for the subscriptions, and then carries what they have brought to the third nodes. The rows of that
-// are compared by the next round.
+// barrier waits for the subscriptions, and then relays what they have delivered to the third nodes. The next round compares
+// the rows of those transactions.
 func (r *Round) barrier(ctx context.Context) error {
 	if err := r.await(ctx, func(l *relayed) bool { return !l.connected }); err != nil {
 		return err
@@ -95,8 +96,8 @@ func (r *Round) barrier(ctx context.Context) error {
 	return g.Wait()
 }
 
-// verify compares the carried rows on all nodes: the subscriber may have skipped changes of others to rows that it
-// did not have yet. It does not fail, because changes have to flow on; release sees to what was not compared.
+// verify compares the relayed rows on all nodes, because the subscriber may have skipped other nodes' changes to rows that it
+// did not have yet. It does not fail, because changes must keep flowing; release deals with whatever was not compared.
 func (r *Round) verify(ctx context.Context, _ planner.Plan, _ planner.Step) (executor.Result, error) {
 	var touched []*keyset.Touched
 	for _, l := range r.links {
@@ -115,7 +116,8 @@ func (r *Round) verify(ctx context.Context, _ planner.Plan, _ planner.Step) (exe
 	res := saying("%d touched rows compared on %d nodes, %d differed, %d repaired", found.Rows, len(r.plan.Survivors), found.Report.Differing, found.Repaired)
 	res.Conflicts = &found.Conflicts
 	res.Figures = map[string]int64{executor.FigureCompared: found.Rows, executor.FigureRepaired: found.Repaired}
-	// A row that keeps changing is either relayed again, or overwritten everywhere by a node that all hear from.
+	// A row that keeps changing is harmless: it is either relayed again, or overwritten everywhere by a node that all others
+	// receive from.
 	f, is := errors.AsType[*topology.Fault](err)
 	if r.compared = err == nil || is && f.Code == "unsettled" && !found.Diverged(); !r.compared {
 		r.stuck = topology.ClassOf(err) == topology.Permanent
@@ -136,8 +138,8 @@ func (r *Round) compare(ctx context.Context, touched []*keyset.Touched) (rowsync
 	return res, postgres.Wrap("", err)
 }
 
-// release moves the mark past what is compared, or marked for a later comparison. When the relay ends, the mark
-// goes last: while it is there, any agent knows what is left to do.
+// release advances the relay's mark past the transactions whose rows have been compared, or marked for a later comparison.
+// When the relay ends, the mark is removed last, because it tells any agent what is left to do.
 func (l *relayed) release(ctx context.Context) (res executor.Result, err error) {
 	r, ends := l.round, l.End || l.connected
 	if ends && !l.certain {
@@ -192,9 +194,10 @@ func (l *relayed) markForComparison(ctx context.Context) (note string, err error
 	return note, nil
 }
 
-// ascertain makes sure that the subscriber has the transaction at its progress, which PostgreSQL moves even if a
-// session ends right before COMMIT. The subscription would skip it. The third node's log shows whether it is there,
-// and which tables were written. Without that log the subscriber has to prove it, and all tables are compared later.
+// ascertain makes sure that the subscriber really has the transaction at its replication progress. PostgreSQL advances the
+// progress even if a session ends right before COMMIT, and the subscription would then skip that transaction. The third node's
+// WAL shows whether it was applied, and which tables were written. Without that WAL the subscriber itself must supply proof,
+// and all tables are compared later.
 func (l *relayed) ascertain(ctx context.Context) error {
 	at, err := l.round.engine.Progress(ctx, l.Target, l.sub.Origin, true)
 	if err != nil || at <= l.laggard.From {

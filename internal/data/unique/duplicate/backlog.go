@@ -10,27 +10,27 @@ import (
 	"healer/topology"
 )
 
-// Backlog is what a live provider has committed and one subscriber lacks, while a Settlement applies it.
-// It lasts over several replays, and is their apply.Referee.
+// Backlog is the transactions that a live provider has committed and one subscriber lacks, while Healer applies them in place
+// of the apply worker. It lasts for several replays, and is their apply.Referee.
 type Backlog struct {
 	*Settlement
 	provider, node string
-	// Read is where the next stream of the provider's log has to begin. It lies before the subscriber's
-	// progress until the transactions are read again that an earlier run has applied.
+	// Read is the LSN at which the next stream of the provider's WAL has to start. It is behind the subscriber's progress
+	// until the transactions that an earlier run applied have been read again.
 	Read topology.LSN
-	// born has the hashes of the keys that the provider has given to rows, with true for those that are
-	// set aside. If two hashes are equal, that costs a comparison.
+	// born holds the hashes of the keys that the provider has given to rows. The value is true if the key is set aside. A hash
+	// collision only costs an extra comparison.
 	born map[uint64]bool
 	seed maphash.Seed
 	// tables are those with such keys.
 	tables map[topology.TableName]bool
-	// optionalMarks is held against mostOptionalMarks.
+	// optionalMarks counts the marks that mostOptionalMarks limits.
 	optionalMarks int
 }
 
 var _ apply.Referee = (*Backlog)(nil)
 
-// Backlog begins that of a link which was taken over at from.
+// Backlog returns the Backlog of a link that Healer took over at the LSN from.
 func (s *Settlement) Backlog(provider, node string, from topology.LSN) *Backlog {
 	return &Backlog{
 		Settlement: s, provider: provider, node: node, Read: from,
@@ -65,7 +65,8 @@ func (l *Backlog) Contest(b *wal.Binding, key keyset.Key, deleted *keyset.Stamp)
 	}
 }
 
-// Own takes a change of the provider's own. If an earlier run has applied it, nobody knows what it has met.
+// Own records a change that originated on the provider. If an earlier run has already applied it, its conflicts are unknown,
+// so its row is compared afterwards.
 func (l *Backlog) Own(c *apply.Change, by keyset.Stamp, applied bool) {
 	if c.Table.Whole {
 		return
@@ -94,8 +95,9 @@ func (l *Backlog) Follows(c *apply.Change) bool {
 	return born
 }
 
-// Foreign takes such a change that the provider has received. The subscriber may have skipped it, because
-// it lacked the row. And from now on the provider no longer means a row of its own by that key.
+// Foreign records a change that the provider received from another node, to a row that the backlog has inserted. The
+// subscriber may have skipped that change because it lacked the row. From now on the key no longer refers to a row that only
+// the provider has.
 func (l *Backlog) Foreign(c *apply.Change, by keyset.Stamp) {
 	l.born[l.hash(c.Table.Binding, c.Key())] = false
 	l.contestChange(c, by)

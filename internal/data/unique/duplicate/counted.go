@@ -11,17 +11,18 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// naming says whether a key names one thing, so that the row which stays is the parent of all children.
+// naming says whether a key identifies the same thing on both nodes, so that the row which is kept can be the parent of both
+// rows' children.
 type naming struct {
 	oneThing bool
-	// doubt is why two rows look like two things, although no sequence has given their key.
+	// doubt is why the two rows look like different things, although their key does not come from a sequence.
 	doubt string
 }
 
-// namings returns that of each key. found has the rows of each node.
+// namings returns the naming of each key. found holds the rows on each node.
 func (l *Backlog) namings(ctx context.Context, on sides, keys []keyset.Key, found map[string][]conflict.Rival) ([]naming, error) {
 	out, t := make([]naming, len(keys)), on[l.node]
-	if !l.merges() {
+	if !l.combines() {
 		return out, nil
 	}
 	if numbered, err := t.guard.Numbered(ctx, t.on.Conn); numbered || err != nil {
@@ -32,7 +33,7 @@ func (l *Backlog) namings(ctx context.Context, on sides, keys []keyset.Key, foun
 	for i, key := range keys {
 		in, here := found[l.provider][i], found[l.node][i]
 		out[i].oneThing = in.Sequence+here.Sequence == ""
-		if out[i].oneThing && in.Digest != here.Digest && len(t.guard.Incoming) > 0 && !slices.Contains(l.lists.merged, t.tab.Name) {
+		if out[i].oneThing && in.Digest != here.Digest && len(t.guard.Incoming) > 0 && !slices.Contains(l.lists.combined, t.tab.Name) {
 			asked, doubted = append(asked, i), append(doubted, key)
 		}
 	}
@@ -43,7 +44,8 @@ func (l *Backlog) namings(ctx context.Context, on sides, keys []keyset.Key, foun
 	return out, err
 }
 
-// countedTwice is that of integrity.Guard for the rows of two nodes. It asks both, so that the opposite link decides alike.
+// countedTwice runs integrity.Guard.CountedTwice for the rows of two nodes. It asks both nodes, so that the link in the
+// opposite direction reaches the same decision.
 func countedTwice(ctx context.Context, a, b *partyTable, keys []keyset.Key) ([]string, error) {
 	ofA, errA := a.contents(ctx, keys)
 	ofB, errB := b.contents(ctx, keys)

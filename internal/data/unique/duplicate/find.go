@@ -13,31 +13,31 @@ import (
 )
 
 const (
-	// searchedTransactions is how many are searched for a duplicate. The worker need not fail at the first:
-	// one that changes no row on the subscriber does not move its progress.
+	// searchedTransactions is how many transactions are searched for a duplicate. The apply worker need not be failing at the
+	// first, because a transaction that changes no row on the subscriber does not advance its progress.
 	searchedTransactions = 1000
-	// probedBytes is how much of the log is looked up at once.
+	// probedBytes is how many bytes of changes are looked up on the subscriber at once.
 	probedBytes = 256 << 10
 )
 
 // Duplicate is an incoming row with a key or a unique value that another row of the subscriber has.
 type Duplicate struct {
 	Table topology.TableName
-	// Index is the unique index, Value what is in it twice, as in (id)=(7).
+	// Index is the unique index, and Value the duplicated value, as in (id)=(7).
 	Index, Value string
 	// LSN is the commit record of the transaction, which PostgreSQL calls its finish LSN.
 	LSN topology.LSN
-	// change numbers the changes of the stream.
+	// change is the position of the change in the stream.
 	change int
 	rows   rowNames
 }
 
-// rowNames has the columns of the key and both keys, encoded, and the columns of the unique index.
+// rowNames holds, in encoded form, the key columns and the keys of both rows. unique lists the columns of the unique index.
 type rowNames struct{ columns, incoming, present, unique string }
 
 func (r rowNames) other() keyset.Key { return keyset.DecodeKey(r.present) }
 
-// AsMarked returns the mark that the two rows would get, the provider's first. Rows with one key get no mark.
+// AsMarked returns the mark that the two rows would get, with the provider's row first. Rows with the same key are never marked.
 func AsMarked(d Duplicate, provider, node string) topology.Duplicate {
 	return topology.Duplicate{
 		State: topology.DuplicateOpen, Table: d.Table, Columns: keyset.DecodeKey(d.rows.columns), Unique: d.rows.unique,
@@ -56,8 +56,8 @@ type search struct {
 	found                        *Duplicate
 }
 
-// Find returns the first duplicate among the provider's own transactions in next; nil if there is
-// none. conn is a session on the subscriber, tables are those of its subscription. It writes nothing.
+// Find returns the first duplicate among the provider's own transactions in next, or nil. conn is a session on the subscriber,
+// and tables are the tables of its subscription. It writes nothing.
 func Find(ctx context.Context, node string, conn *pgconn.PgConn, tables []topology.TableName, next *wal.Stream) (*Duplicate, error) {
 	s := &search{node: node, conn: conn, tables: tables, probes: map[uint32]*probe{}}
 	err := configureReader(ctx, conn)
@@ -65,7 +65,7 @@ func Find(ctx context.Context, node string, conn *pgconn.PgConn, tables []topolo
 		err = s.read(ctx, next)
 	}
 	if _, unfit := errors.AsType[*topology.Fault](err); unfit || err == nil {
-		err = s.lookUp(ctx) // a table that does not fit stops the worker, unless a duplicate comes first
+		err = s.lookUp(ctx) // a mismatched table stops the worker, unless a duplicate comes first
 	}
 	return s.found, err
 }
@@ -89,7 +89,7 @@ func (s *search) take(ctx context.Context, c *wal.Change) error {
 		if s.transactions++; s.transactions == 1 {
 			return s.lookUp(ctx)
 		}
-	case wal.MsgTruncate: // no row of the subscriber is in the way after that
+	case wal.MsgTruncate: // no existing row of the subscriber can collide after that
 		err := s.lookUp(ctx)
 		for _, rel := range c.Truncated {
 			s.probes[rel.ID] = nil
@@ -114,7 +114,7 @@ func (s *search) change(ctx context.Context, c *wal.Change) error {
 	return nil
 }
 
-// probe returns that of a relation as it is described now; nil if its rows cannot collide.
+// probe returns the probe for a relation's current definition; nil if its rows cannot collide.
 func (s *search) probe(ctx context.Context, rel *wal.Relation) (*probe, error) {
 	old, known := s.probes[rel.ID]
 	if known && (old == nil || old.b.Rel == rel) {

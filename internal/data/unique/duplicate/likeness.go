@@ -14,12 +14,13 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// Likeness tells whether two rows of a table that have one unique value are one thing, made twice. They are if they differ
-// in nothing but timestamps and a key that only numbers them.
+// Likeness decides whether two rows with the same unique value describe the same thing, created twice. They do if they differ
+// only in timestamps and in a surrogate key.
 type Likeness struct {
-	// telling are the columns in which they must be equal.
+	// telling lists the columns in which the rows must be equal.
 	telling []string
-	// times are the timestamps. Whether one is set says what state a row is in, as with deleted_at.
+	// times lists the timestamp columns. Their values may differ, but not whether they are set, because that can be a state,
+	// as with deleted_at.
 	times []string
 	// counted are the columns outside the key that a sequence fills.
 	counted []string
@@ -31,7 +32,7 @@ WHERE a.attrelid = $1::regclass AND a.attnum > 0 AND NOT a.attisdropped AND (a.a
 	JOIN pg_catalog.pg_sequence s ON p.refclassid = 'pg_catalog.pg_class'::regclass AND s.seqrelid = p.refobjid
 	WHERE d.adrelid = a.attrelid AND d.adnum = a.attnum))`
 
-// ReadLikeness is for a table whose rows are named by the columns in key, and which has these foreign keys to others.
+// ReadLikeness returns the Likeness for a table with the given key columns and outgoing foreign keys.
 func ReadLikeness(ctx context.Context, conn *pgconn.PgConn, tab *schema.Table, key []string, outgoing []schema.ForeignKey) (Likeness, error) {
 	got, err := db.Query(ctx, conn, countedSQL, []byte(tab.SQL()))
 	var counted []string
@@ -47,7 +48,7 @@ func likenessOf(tab *schema.Table, key []string, outgoing []schema.ForeignKey, c
 		inKey, fromSequence := slices.Contains(key, c.Name), slices.Contains(counted, c.Name)
 		switch {
 		case c.Generated:
-		case refers: // such a key says whose row it is
+		case refers: // a foreign key says whose row it is
 			l.telling = append(l.telling, c.Name)
 		case c.BuiltinType == "timestamp", c.BuiltinType == "timestamptz":
 			l.times = append(l.times, c.Name)
@@ -61,16 +62,16 @@ func likenessOf(tab *schema.Table, key []string, outgoing []schema.ForeignKey, c
 	return l
 }
 
-// surrogate reports whether a column of the key is taken to mean nothing. A code or a name does mean something.
+// surrogate reports whether a key column is assumed to carry no meaning, unlike a code or a name.
 func surrogate(c schema.Column) bool {
 	return slices.Contains([]string{"int2", "int4", "int8", "uuid"}, c.BuiltinType) || strings.EqualFold(c.Name, "id")
 }
 
-// isMoment reports whether a timestamp says when something has happened, and not that it has not.
+// isMoment reports whether a timestamp is a real time, rather than NULL or infinity for something that has not happened.
 func isMoment(value []byte) bool { return value != nil && !bytes.HasSuffix(value, []byte("infinity")) }
 
-// Difference says why the rows are two things; it is empty if they are one. Of two invoices that a sequence has given the same
-// number, that is all that they have in common.
+// Difference says why the rows are different things; it is empty if they are the same thing. A shared number from a sequence
+// is no sign of that: two invoices can get the same number and have nothing else in common.
 func (l Likeness) Difference(a, b integrity.Row) string {
 	equal := func(name string) bool { return (a[name] == nil) == (b[name] == nil) && bytes.Equal(a[name], b[name]) }
 	alike := func(name string) bool { return equal(name) || isMoment(a[name]) && isMoment(b[name]) }

@@ -33,15 +33,15 @@ type partyTable struct {
 	on  *party
 	tab *schema.Table
 	key []schema.KeyColumn
-	// guard is nil if the key is.
+	// guard is nil if key is nil.
 	guard *integrity.Guard
-	// unlocked is set if rows are not locked to look for their children, because whoever replaces them does that. The
-	// transaction of a backlog may have locked them already.
+	// unlocked is set if rows are not locked while their children are looked for, because the code that replaces them takes
+	// the locks. The transaction that applies a backlog may hold them already.
 	unlocked bool
 }
 
-// configureReader prepares a session that looks for duplicates. It must not wait for a lock for ever: DDL
-// may be queued behind the transaction that waits for its answer.
+// configureReader prepares a session for finding duplicates. The session needs a lock timeout, because DDL may be queued
+// behind the transaction that is waiting for this session's answer.
 func configureReader(ctx context.Context, conn *pgconn.PgConn) error {
 	return db.Configure(ctx, conn, append(db.TextSettings(),
 		db.Set("enable_seqscan", "off"), db.Set("row_security", "off"), db.Set("jit", "off"), db.Set("lock_timeout", "5s")))
@@ -60,9 +60,9 @@ func openParty(ctx context.Context, peer bykey.Peer) (*party, error) {
 	return p, p.wrap(err)
 }
 
-// lock keeps out other settlements until the connection is closed.
+// lock takes an advisory lock that keeps out other Settlements until the connection is closed.
 func (p *party) lock(ctx context.Context, queue bool) error {
-	lock := topology.RecoveryLock("duplicate keys") // no node has a space in its name
+	lock := topology.RecoveryLock("duplicate keys") // cannot be a node's lock: node names have no spaces
 	sql := `SELECT pg_try_advisory_lock($1)`
 	if queue {
 		sql = `SELECT pg_advisory_lock($1) IS NOT NULL FROM set_config('lock_timeout', '5s', true)`
@@ -101,7 +101,8 @@ func (p *party) table(ctx context.Context, name topology.TableName, key []string
 	return t, p.wrap(err)
 }
 
-// versions reads the rows with these keys. Their digests are of the columns, and their stamps count only after date.
+// versions reads the rows with these keys, with digests over the given columns. Their stamps must not be trusted before date
+// is called.
 func (t *partyTable) versions(ctx context.Context, columns []string, keys []keyset.Key) ([]conflict.Rival, error) {
 	out := make([]conflict.Rival, len(keys))
 	sql := "SELECT " + evidence.VersionOf("t.xmin", schema.DigestOf(schema.ColumnList(columns))) + " FROM " + schema.JoinKeys(t.tab, t.key)
@@ -109,7 +110,7 @@ func (t *partyTable) versions(ctx context.Context, columns []string, keys []keys
 	return out, t.on.wrap(err)
 }
 
-// rivals is versions with what references the rows.
+// rivals is like versions, and also finds out which tables reference the rows.
 func (t *partyTable) rivals(ctx context.Context, columns []string, keys []keyset.Key) ([]conflict.Rival, error) {
 	out, err := t.versions(ctx, columns, keys)
 	if err != nil {
@@ -118,8 +119,8 @@ func (t *partyTable) rivals(ctx context.Context, columns []string, keys []keyset
 	return out, t.on.wrap(t.findReferrers(ctx, keys, out))
 }
 
-// findReferrers notes which of the rows have children. It waits for clients that are adding one: once a change is
-// left out on one link, the row has lost everywhere.
+// findReferrers records which of the rows have children. It waits for clients that are adding one, because the decision is
+// final: once a change is skipped on one link, the row has lost on all nodes.
 func (t *partyTable) findReferrers(ctx context.Context, keys []keyset.Key, rivals []conflict.Rival) error {
 	var present []*conflict.Rival
 	var deletions []integrity.Write
@@ -160,7 +161,7 @@ func (t *partyTable) date(ctx context.Context, keys []keyset.Key, rivals []confl
 // sides is one table on the nodes that have it, by their names.
 type sides map[string]*partyTable
 
-// rivals reads the rows on all nodes, with digests of those of the columns that all store.
+// rivals reads the rows on all nodes. The digests cover those of the columns that all nodes store.
 func (s sides) rivals(ctx context.Context, columns []string, keys []keyset.Key) (out map[string][]conflict.Rival, err error) {
 	for _, t := range s {
 		stored := t.tab.Stored()

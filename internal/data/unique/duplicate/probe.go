@@ -21,20 +21,20 @@ import (
 type probe struct {
 	b       *wal.Binding
 	indexes []probedIndex
-	// rows are those to look up; columns has their values, as the elements of an array each.
+	// rows holds the rows to look up. columns holds their values, as the elements of one array for each column.
 	rows    []Duplicate
 	columns [][]byte
-	// changed has the first UPDATE or DELETE of each key: from then on the subscriber's row is not in the
-	// way. Rows without a key all count as one.
+	// changed holds the position of the first UPDATE or DELETE of each key. After that change the subscriber's row can no
+	// longer collide. In a table without a key, all rows count as one.
 	changed map[string]int
 }
 
-// probedIndex has a query that selects the number of each incoming row that collides, the value, and the
-// key of the row in the way.
+// probedIndex holds the query for one index. For each incoming row that collides, it selects the row's number, the value, and
+// the key of the existing row.
 type probedIndex struct{ name, columns, sql string }
 
-// probedIndexesSQL renders the parts of those queries, also for indexes that only a partition has. A
-// deferrable index stops no apply worker.
+// probedIndexesSQL selects the SQL fragments for those queries, including for indexes that only a partition has. It skips
+// deferrable indexes, which do not stop an apply worker.
 const probedIndexesSQL = `
 SELECT c.relname, CASE c.relkind WHEN 'i' THEN 'ONLY ' ELSE '' END || i.indrelid::regclass::text,
 	concat_ws(' AND ', 'true', pg_get_expr(i.indpred, i.indrelid), pg_get_partition_constraintdef(nullif(i.indrelid, $1::regclass))),
@@ -137,8 +137,8 @@ func (p *probe) collect(as Duplicate, row wal.Tuple) {
 	}
 }
 
-// inTheWay reports each row that a session on the node sees, and with which one of the given rows collides. The place of
-// that is the number of the change.
+// inTheWay calls found for each row, visible to conn, with which one of the given rows collides. Duplicate.change is the
+// position of the given row.
 func (t *partyTable) inTheWay(ctx context.Context, conn *pgconn.PgConn, rows []integrity.Row, found func(Duplicate)) error {
 	if len(rows) == 0 {
 		return nil
@@ -163,7 +163,7 @@ func (t *partyTable) inTheWay(ctx context.Context, conn *pgconn.PgConn, rows []i
 	return p.lookUp(ctx, conn, found)
 }
 
-// lookUp reports the collected rows that collide, and forgets all.
+// lookUp calls found for the collected rows that collide, and then clears the collection.
 func (p *probe) lookUp(ctx context.Context, conn *pgconn.PgConn, found func(Duplicate)) error {
 	rows, arrays := p.rows, make([][]byte, len(p.columns))
 	if p.rows = nil; len(rows) == 0 {

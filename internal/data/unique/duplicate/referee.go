@@ -17,11 +17,11 @@ import (
 	"healer/topology"
 )
 
-// A Backlog decides between two rows as they are now, on the provider and on the subscriber, and not by the
-// change that has met one of them. So all links come to the same result, in whichever order they are healed.
-// Where the two rows no longer collide, the change is left out, and the comparison brings what is missing.
+// A Backlog decides between two rows by their current state on the provider and the subscriber, not by the change that hit the
+// conflict. So all links reach the same result, in whatever order they are healed. If the two rows no longer collide, the
+// change is skipped, and the comparison afterwards copies whatever is missing.
 
-// sides returns the table on all nodes that have it. The provider is among them, unless it has dropped the table, and with it its row.
+// sides returns the table on all nodes that have it. The provider is among them, unless it has dropped the table.
 func (l *Backlog) sides(ctx context.Context, b *wal.Binding) (sides, error) {
 	out := sides{}
 	for _, p := range l.nodes {
@@ -42,8 +42,8 @@ func (l *Backlog) sides(ctx context.Context, b *wal.Binding) (sides, error) {
 	return out, nil
 }
 
-// admit asks the gate. As with the conflicts of a gap, the rows do not count towards the size of a repair:
-// clients have written both versions, and one has to go.
+// admit asks the gate for permission. As with conflicts during a replay, the rows do not count towards the size limit of a
+// repair: clients wrote both versions, and one has to lose.
 func (l *Backlog) admit(ctx context.Context, b *wal.Binding, rows int) error {
 	return gate.Of(l.party(l.node).gate).Admit(ctx, gate.Intent{Table: b.Rel.Table, Nodes: []string{l.node}, Rows: rows})
 }
@@ -79,23 +79,23 @@ func (l *Backlog) Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) (
 		for node, all := range found {
 			row[node] = all[i]
 		}
-		out[i], l.twice[rowName{b.Rel.Table, key.ID()}] = l.ruleOnKey(b, key, row, named[i]), true
+		out[i], l.twice[rowName{b.Rel.Table, key.ID()}] = l.decideKey(b, key, row, named[i]), true
 	}
 	return out, l.admit(ctx, b, len(keys))
 }
 
-// ruleOnKey decides between the provider's and the subscriber's row with one key; row has that of each node.
-func (l *Backlog) ruleOnKey(b *wal.Binding, key keyset.Key, row map[string]conflict.Rival, named naming) apply.Ruling {
+// decideKey decides between the provider's and the subscriber's row with the same key. row holds that row on each node.
+func (l *Backlog) decideKey(b *wal.Binding, key keyset.Key, row map[string]conflict.Rival, named naming) apply.Ruling {
 	keep := l.keeper(b.Rel.Table)
 	rival := func(node string) conflict.Rival {
 		return l.rival(row[node], keep, func(on string) (conflict.Rival, bool) { return row[on], row[on].Digest == row[node].Digest })
 	}
 	in, here := rival(l.provider), rival(l.node)
 	switch {
-	case in.Present && !here.Present: // it has gone since the change met it, and that deletion does not mean the provider's row
+	case in.Present && !here.Present: // deleted since the conflict, and that deletion was not meant for the provider's row
 		return apply.Ruling{Wins: true, Why: conflict.ByPolicy}
 	case !in.Present, in.Digest == here.Digest,
-		in.Dated() && in.Stamp.Author != l.provider && !in.Kept: // the provider has given it up already
+		in.Dated() && in.Stamp.Author != l.provider && !in.Kept: // the provider's own row has already lost
 		return apply.Ruling{Why: conflict.ByPolicy}
 	case row[keep].Present && !in.Kept && !here.Kept: // a third row replaces both
 		return apply.Ruling{Why: conflict.Chosen}
@@ -103,7 +103,7 @@ func (l *Backlog) ruleOnKey(b *wal.Binding, key keyset.Key, row map[string]confl
 	if named.oneThing {
 		in.Referrer, here.Referrer = "", ""
 	}
-	return l.duel(in, here, func() string {
+	return l.decideBetween(in, here, func() string {
 		what := fmt.Sprintf("%s and %s have different rows of %s with %s", l.provider, l.node, b.Rel.Table, keyText(b.KeyColumns(), key))
 		if named.doubt != "" {
 			what += " that look like two things (" + named.doubt + "; if the key always names one, list the table in conflicts.merge)"
@@ -112,7 +112,7 @@ func (l *Backlog) ruleOnKey(b *wal.Binding, key keyset.Key, row map[string]confl
 	})
 }
 
-// rival completes a row by its copies: on returns a node's, and false if it has none.
+// rival adds to a row what its copies on other nodes show. on returns a node's copy, and false if it has none.
 func (l *Backlog) rival(r conflict.Rival, keep string, on func(node string) (conflict.Rival, bool)) conflict.Rival {
 	for _, p := range l.nodes {
 		if same, has := on(p.Name); has {
@@ -122,15 +122,15 @@ func (l *Backlog) rival(r conflict.Rival, keep string, on func(node string) (con
 	return r
 }
 
-// collision is two rows of which only one can have a unique value: the incoming one, then the subscriber's.
+// collision is two rows that compete for a unique value: first the incoming row, then the subscriber's.
 type collision struct {
 	b     *wal.Binding
 	on    sides
 	value *schema.UniqueValue
 	keys  []keyset.Key
-	// change is the write that has met the subscriber's row.
+	// change is the write that collided with the subscriber's row.
 	change keyset.Stamp
-	// holders has the key of the row with the value on each node, rows both rows there.
+	// holders holds, for each node, the key of the row that has the value. rows holds both rows on each node.
 	holders map[string]keyset.Key
 	rows    map[string][]conflict.Rival
 }
@@ -158,7 +158,7 @@ func (c collision) findHolders(ctx context.Context, nodes ...string) error {
 	return nil
 }
 
-// date finds out when a node's row was really written, unless the log has just shown that.
+// date finds out when a node's row was really written, unless it has the stamp of the change just read from the WAL.
 func (c collision) date(ctx context.Context, node string, row int) error {
 	if c.rows[node][row].Stamp == c.change {
 		return nil
@@ -178,11 +178,11 @@ func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at
 	}
 	referenced := len(c.on[l.node].guard.Incoming) > 0
 	if referenced {
-		if deferred, err := l.putOff(ctx, c, other); deferred || err != nil {
+		if deferred, err := l.postpone(ctx, c, other); deferred || err != nil {
 			return apply.Ruling{Why: conflict.Deferred}, err
 		}
 	}
-	maps.DeleteFunc(c.on, func(node string, t *partyTable) bool { // these have no say
+	maps.DeleteFunc(c.on, func(node string, t *partyTable) bool { // these nodes do not affect the decision
 		return len(t.guard.Incoming) == 0 && !slices.Contains([]string{l.provider, l.node, l.keeper(b.Rel.Table), other.By.Author}, node)
 	})
 	if err := c.findHolders(ctx, slices.Collect(maps.Keys(c.on))...); err != nil || !c.holds(l.node, presentRow) {
@@ -192,18 +192,18 @@ func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at
 		return r, err
 	}
 	if author := other.By.Author; c.on[author] != nil && !c.holds(author, presentRow) {
-		r.Wins = !c.rows[author][presentRow].Present // its author has deleted it, or given it another value
-	} else if r, err = l.ruleOnValue(ctx, c); err != nil {
+		r.Wins = !c.rows[author][presentRow].Present // its origin has deleted it, or given it another value
+	} else if r, err = l.decideValue(ctx, c); err != nil {
 		return r, err
 	}
 	if r.Stop != nil && !referenced {
-		if deferred, err := l.putOff(ctx, c, other); deferred || err != nil {
+		if deferred, err := l.postpone(ctx, c, other); deferred || err != nil {
 			return apply.Ruling{Why: conflict.Deferred}, err
 		}
 	}
-	// A row that the provider has with another value is not deleted: the comparison gives it that version.
+	// Do not delete a row that the provider has with another value. The comparison will give it the provider's version.
 	r.Wins = r.Wins && (!c.rows[l.provider][presentRow].Present || slices.Equal(key, other.ID))
-	for _, node := range []string{l.provider, other.By.Author} { // the row goes because these lack it
+	for _, node := range []string{l.provider, other.By.Author} { // the row is deleted because these nodes lack it
 		if t := c.on[node]; r.Wins && t != nil && !c.rows[node][presentRow].Present {
 			if err := t.confirmMissing(ctx, other.ID); err != nil {
 				return r, err
@@ -213,8 +213,8 @@ func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at
 	return r, l.admit(ctx, b, 1)
 }
 
-// putOff marks the rows for a Review, if that is allowed and possible. The change is then left out.
-func (l *Backlog) putOff(ctx context.Context, c collision, other *schema.OtherRow) (bool, error) {
+// postpone marks the rows for a later Review, if that is allowed and possible. The change is then skipped.
+func (l *Backlog) postpone(ctx context.Context, c collision, other *schema.OtherRow) (bool, error) {
 	d, distinct := apply.Marked(c.b, c.keys[incomingRow], l.provider, other, l.node)
 	if !distinct || !Defers(l.Settlement, d.Table) {
 		return false, nil
@@ -225,8 +225,8 @@ func (l *Backlog) putOff(ctx context.Context, c collision, other *schema.OtherRo
 	return l.docket.Defer(ctx, l.node, d)
 }
 
-// ruleOnValue decides a collision that still exists.
-func (l *Backlog) ruleOnValue(ctx context.Context, c collision) (apply.Ruling, error) {
+// decideValue decides a collision that still exists.
+func (l *Backlog) decideValue(ctx context.Context, c collision) (apply.Ruling, error) {
 	homes := []string{l.provider, l.node}
 	rivals := make([]conflict.Rival, len(homes))
 	for i, home := range homes {
@@ -237,12 +237,12 @@ func (l *Backlog) ruleOnValue(ctx context.Context, c collision) (apply.Ruling, e
 			if !c.holds(on, i) {
 				return conflict.Rival{}, false
 			}
-			// Two rows that were given one key differ only in their contents.
+			// Two rows that were given the same key differ only in their contents.
 			return c.rows[on][i], !c.holds(on, 1-i) || c.rows[on][i].Digest == c.rows[home][i].Digest
 		})
 		rivals[i].Vanishes = !c.rows[homes[1-i]][i].Present
 	}
-	r := l.duel(rivals[incomingRow], rivals[presentRow], func() string {
+	r := l.decideBetween(rivals[incomingRow], rivals[presentRow], func() string {
 		return fmt.Sprintf("row %s of %s on %s and row %s on %s both have %s", keyText(c.b.KeyColumns(), c.keys[incomingRow]),
 			c.b.Rel.Table, l.provider, keyText(c.b.KeyColumns(), c.keys[presentRow]), l.node, keyText(c.value.Columns, []string{c.value.Text}))
 	})
@@ -256,8 +256,8 @@ func (l *Backlog) ruleOnValue(ctx context.Context, c collision) (apply.Ruling, e
 	return r, nil
 }
 
-// duel decides between the provider's row and the subscriber's; what describes them for a person.
-func (l *Backlog) duel(in, here conflict.Rival, what func() string) apply.Ruling {
+// decideBetween decides between the provider's row and the subscriber's. what describes them for the operator.
+func (l *Backlog) decideBetween(in, here conflict.Rival, what func() string) apply.Ruling {
 	wins, why, ask := l.rules.Policy.Duel(in, here)
 	if ask == "" {
 		return apply.Ruling{Wins: wins, Why: why}
@@ -276,15 +276,15 @@ func (l *Backlog) duel(in, here conflict.Rival, what func() string) apply.Ruling
 	return apply.Ruling{Stop: &topology.Fault{Code: "duplicate_undecided", Node: l.node, Hint: hint, Err: fmt.Errorf("%s, and %s", what(), reason)}}
 }
 
-// KeepBoth is the remedy for a question that loses no row.
+// KeepBoth tells an operator how to resolve a duplicate without losing either row.
 const KeepBoth = "to keep both, give one of the rows another value on the node that wrote it"
 
-// OrChoose continues a remedy with the other answer.
+// OrChoose returns the second half of a remedy: how to choose the rows of one node instead.
 func OrChoose(node string) string {
 	return "; or choose whose rows stay: healer link heal --keep " + node + " --dry-run"
 }
 
-// because explains a question. home is the node of the row that would go.
+// because explains why an operator is asked. home is the node whose row would lose.
 func because(ask conflict.Question, loser conflict.Rival, home string) string {
 	switch ask {
 	case conflict.AskPolicy:
@@ -296,7 +296,7 @@ func because(ask conflict.Question, loser conflict.Rival, home string) string {
 	}
 }
 
-// shownBytes is how much of a value a message has.
+// shownBytes is how many bytes of a value are shown in a message.
 const shownBytes = 256
 
 // keyText spells values as PostgreSQL's own messages do.

@@ -13,7 +13,7 @@ func TestDeletionOfTheOtherRow(t *testing.T) {
 	t.Parallel()
 	bob := conflict.Version{Present: true, Digest: "bob", Stamp: keyset.Stamp{At: 5, Author: "n2"}}
 	backlog := new(Settlement).Backlog("n2", "n1", 0)
-	if r := backlog.ruleOnKey(&wal.Binding{Rel: &wal.Relation{}}, keyset.Key{"1"}, map[string]conflict.Rival{"n2": {Version: bob}}, naming{}); !r.Wins {
+	if r := backlog.decideKey(&wal.Binding{Rel: &wal.Relation{}}, keyset.Key{"1"}, map[string]conflict.Rival{"n2": {Version: bob}}, naming{}); !r.Wins {
 		t.Errorf("n1 does not get the row: %+v", r)
 	}
 
@@ -38,7 +38,7 @@ func TestOnlyAKeyThatNamesPassesChildrenOn(t *testing.T) {
 	}
 	backlog := new(Settlement).Backlog("n2", "n1", 0)
 	for _, named := range []bool{true, false} {
-		if r := backlog.ruleOnKey(&wal.Binding{Rel: &wal.Relation{}}, keyset.Key{"1"}, rows, naming{oneThing: named}); r.Wins != named || (r.Stop == nil) != named {
+		if r := backlog.decideKey(&wal.Binding{Rel: &wal.Relation{}}, keyset.Key{"1"}, rows, naming{oneThing: named}); r.Wins != named || (r.Stop == nil) != named {
 			t.Errorf("named %t: %+v", named, r)
 		}
 	}

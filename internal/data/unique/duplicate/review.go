@@ -14,25 +14,27 @@ import (
 	"healer/topology"
 )
 
-// Two rows with one unique value that other rows may reference are not decided within a backlog, where their children may
-// still be to come. The change is left out, the rows are marked, and Review looks at them as they are on all nodes.
+// If other rows may reference two rows with the same unique value, the duplicate is not decided within a backlog, because
+// their children may not have arrived yet. The change is skipped and the rows are marked. Review later decides by their state
+// on all nodes.
 
 // Outcome is what is to become of two marked rows.
 type Outcome int
 
-// The outcomes. In the last three it is the first row that gives way.
+// The outcomes. In the last three, the first row is the one that loses.
 const (
 	// Apart: they no longer collide, and each only has to reach all nodes.
 	Apart Outcome = iota
-	// Away: the node that has one of them takes no part.
+	// Away: the node that has one of the rows is not taking part.
 	Away
 	// Ask: a person has to choose.
 	Ask
-	// Merge: it is deleted, and its children get the second.
+	// Merge: both rows describe the same thing, and are combined. The first is deleted, and its children get the second as
+	// their parent.
 	Merge
-	// Replace: it is another thing and has no children, so it is deleted.
+	// Replace: the first row is a different thing and has no children, so it is deleted.
 	Replace
-	// Revert: it gets the value back that another node still has for it.
+	// Revert: the first row gets back the value that another node still has for it.
 	Revert
 )
 
@@ -63,9 +65,9 @@ func (v Verdict) swapped() Verdict {
 	return v
 }
 
-// Review decides about marked rows. away are the nodes of the cluster that take no part.
+// Review decides about marked rows. away lists the nodes of the cluster that are not taking part.
 func Review(ctx context.Context, s *Settlement, marked []topology.Duplicate, away []string) (out []Verdict, err error) {
-	for _, p := range s.nodes { // repairs may have made origins since
+	for _, p := range s.nodes { // repairs may have created replication origins since
 		if p.authors, err = db.ReadAuthors(ctx, p.Conn, p.Name, p.Authors); err != nil {
 			return nil, p.wrap(err)
 		}
@@ -89,7 +91,7 @@ func Review(ctx context.Context, s *Settlement, marked []topology.Duplicate, awa
 	return out, nil
 }
 
-// review is that of one table. The rows of verdict i have the places 2i and 2i+1 among the keys.
+// review is the Review of one table. The rows of verdict i are at positions 2i and 2i+1 in keys.
 type review struct {
 	*Settlement
 	away     []string
@@ -140,8 +142,8 @@ func (r *review) run(ctx context.Context, table topology.TableName, columns []st
 	return nil
 }
 
-// findLatest chooses a version of each row. A copy has the commit timestamps of the copying, so its version counts only if
-// there is no other.
+// findLatest picks the latest version of each row. A node that is being filled (Rules.Copy) has the commit timestamps of the
+// copy, so its version counts only if there is no other.
 func (r *review) findLatest() {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(r.found)), func(node string) bool { return node == r.rules.Copy })
 	if r.found[r.rules.Copy] != nil {
@@ -182,7 +184,7 @@ func (r *review) readLatest(ctx context.Context, t *partyTable) error {
 	return t.on.Date(ctx, t.tab, t.key, keys, versions)
 }
 
-// probe finds out which second rows collide with the first rows that a node has.
+// probe finds out which second rows collide with the first rows on one node.
 func (r *review) probe(ctx context.Context, t *partyTable) error {
 	var asked []*Verdict
 	var rows []integrity.Row
@@ -204,9 +206,9 @@ func (r *review) decide(i int, likeness Likeness, incoming []schema.ForeignKey) 
 	for _, has := range r.found {
 		v.Lacking = v.Lacking || has[2*i].Present != v.Rows[0].Present || has[2*i+1].Present != v.Rows[1].Present
 	}
-	merged := v.State == topology.DuplicateMerging || v.State == topology.DuplicateMerged
+	combined := v.State == topology.DuplicateMerging || v.State == topology.DuplicateMerged
 	switch first, second := v.Rows[0].Values != nil, v.Rows[1].Values != nil; {
-	case merged && second && (!first || v.Value != "" || !r.sideBySide(i)):
+	case combined && second && (!first || v.Value != "" || !r.sideBySide(i)):
 		v.Outcome, v.Referenced = Merge, v.referencedNow(incoming)
 		return v
 	case !second && slices.Contains(r.away, v.Nodes[1]), !first && slices.Contains(r.away, v.Nodes[0]):
@@ -219,23 +221,24 @@ func (r *review) decide(i int, likeness Likeness, incoming []schema.ForeignKey) 
 		v.Rows[row].Vanishes = !r.found[v.Rows[1-row].Node][2*i+row].Present
 		v.Rows[row].Kept = r.kept(v, 2*i+row)
 	}
-	v.Ordered = v.Rows[0].Kept != v.Rows[1].Kept || slices.Contains(r.lists.merged, v.Table)
+	v.Ordered = v.Rows[0].Kept != v.Rows[1].Kept || slices.Contains(r.lists.combined, v.Table)
 	difference := likeness.Difference(v.Rows[0].Values, v.Rows[1].Values)
-	if v = choose(r.rules.Policy, v, v.Ordered || difference == "" && r.merges()); v.Outcome == Ask && difference != "" {
+	if v = choose(r.rules.Policy, v, v.Ordered || difference == "" && r.combines()); v.Outcome == Ask && difference != "" {
 		v.Why = difference + ", and " + v.Why
 	}
 	if v.Since = 0; v.Outcome == Merge {
 		v = v.withReferenced(incoming)
 	}
-	if v.Outcome == Merge && v.Rows[0].Kept == v.Rows[1].Kept { // else the values of the second were chosen too
+	if v.Outcome == Merge && v.Rows[0].Kept == v.Rows[1].Kept { // else the operator chose the second row's values too
 		v.Since = max(v.Rows[0].Stamp.At, 1)
 	}
 	return v
 }
 
-// sideBySide reports whether some node has both rows of a merge that has begun. The first is then not just left over: an undo
-// has restored it, a new row has its key, or it is a child that a client has changed so that it collides with none. An old row
-// that a new one joins is on that node all along, but in an earlier version.
+// sideBySide reports whether some node has both rows of a pair that is already being combined. The first row is then no mere
+// leftover: an undo has restored it, a new row has its key, or it is a child that a client has changed so that it no longer
+// collides. When a new row is combined into an old one, the old one is on that node all along, but in an earlier version,
+// which does not count.
 func (r *review) sideBySide(i int) bool {
 	v := r.verdicts[i]
 	for _, has := range r.found {
@@ -246,7 +249,8 @@ func (r *review) sideBySide(i int) bool {
 	return false
 }
 
-// kept reports whether a row is to stay in any case: an operator has chosen a node that has it, or only a copy has the other.
+// kept reports whether a row must be kept regardless of the policy: an operator has chosen a node that has it, or the other
+// row exists only on a node that is being filled.
 func (r *review) kept(v Verdict, at int) bool {
 	row, other := v.Rows[at%2], v.Rows[1-at%2]
 	has := r.found[r.answer(v.Table)]
@@ -256,7 +260,7 @@ func (r *review) kept(v Verdict, at int) bool {
 	return has[at].Present && (!has[at^1].Present || has[at].Digest == row.Digest)
 }
 
-// choose puts the row that gives way first, or asks. same is set if the rows are one thing.
+// choose sets the outcome, and puts the losing row first. same is set if the rows describe the same thing.
 func choose(policy conflict.Resolution, v Verdict, same bool) Verdict {
 	a, b := v.Rows[0].Rival, v.Rows[1].Rival
 	if same {
@@ -264,7 +268,7 @@ func choose(policy conflict.Resolution, v Verdict, same bool) Verdict {
 	}
 	firstWins, why, ask := policy.Duel(a, b)
 	if same && why != conflict.Chosen && a.Vanishes != b.Vanishes {
-		firstWins = b.Vanishes // a new row joins an old one
+		firstWins = b.Vanishes // a new row is combined into an old one
 	}
 	if firstWins {
 		v = v.swapped()
@@ -284,8 +288,8 @@ func choose(policy conflict.Resolution, v Verdict, same bool) Verdict {
 	return v
 }
 
-// withReferenced notes the values outside the key by which children mean the rows: the first will be gone when the last
-// children arrive.
+// withReferenced records the values outside the key by which children reference the rows. They must be kept in the mark,
+// because the first row will be gone by the time its last children arrive.
 func (v Verdict) withReferenced(incoming []schema.ForeignKey) Verdict {
 	var err error
 	if v.Referenced, err = Referenced(incoming, v.Columns, v.Rows[0].Values, v.Rows[1].Values); err != nil {
@@ -294,7 +298,8 @@ func (v Verdict) withReferenced(incoming []schema.ForeignKey) Verdict {
 	return v
 }
 
-// referencedNow returns the Referenced of a merge that has begun, with the values that clients have given the rows since.
+// referencedNow returns Referenced for a pair that is already being combined, updated with the values that clients have given
+// the rows since.
 func (v Verdict) referencedNow(incoming []schema.ForeignKey) map[string][2]string {
 	first := integrity.Row{}
 	for _, f := range incoming {
@@ -312,7 +317,7 @@ func (v Verdict) referencedNow(incoming []schema.ForeignKey) map[string][2]strin
 	return now
 }
 
-// Referenced returns a topology.Duplicate's Referenced for a row that is merged into another.
+// Referenced computes topology.Duplicate.Referenced for combining the row from into the row to.
 func Referenced(incoming []schema.ForeignKey, key []string, from, to integrity.Row) (out map[string][2]string, err error) {
 	for _, f := range incoming {
 		for _, name := range f.ParentColumns {
@@ -333,7 +338,7 @@ func Referenced(incoming []schema.ForeignKey, key []string, from, to integrity.R
 	return out, nil
 }
 
-// Compare has both rows compared with the contested ones.
+// Compare adds both rows of a verdict to those that are compared afterwards.
 func Compare(s *Settlement, v Verdict) {
 	for i, key := range v.Keys {
 		row := s.contestRow(v.Table, v.Columns, key, v.Rows[i].Node)
@@ -343,7 +348,8 @@ func Compare(s *Settlement, v Verdict) {
 	}
 }
 
-// Contest has a row compared with the contested ones. deleted is nil unless a deletion is known that no log has under this key.
+// Contest adds a row to those that are compared afterwards. deleted, if not nil, is a deletion of the row that no WAL shows
+// under this key.
 func Contest(s *Settlement, table topology.TableName, columns []string, key keyset.Key, deleted *keyset.Stamp) {
 	if row := s.contestRow(table, columns, key, ""); deleted != nil {
 		row.Deleted(*deleted)

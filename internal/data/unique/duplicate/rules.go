@@ -13,19 +13,21 @@ import (
 // Rules say how duplicates are decided.
 type Rules struct {
 	Policy conflict.Resolution
-	// Keep is the node whose rows stay, in the Tables or, without any, in all; empty if the policy decides.
+	// Keep names the node whose rows are kept, in Tables or, if that is empty, in all tables. If Keep is empty, the policy
+	// decides.
 	Keep   string
 	Tables []topology.TableName
-	// Copy, if not empty, is being filled from Keep. That is no operator's choice between the other nodes.
+	// Copy, if set, names a node that is being filled from Keep. Keep is then not an operator's choice between the other nodes.
 	Copy string
-	// Queues makes Begin wait some seconds for the lock, and so get it before a settlement that begins later.
+	// Queues makes Begin wait a few seconds for the lock, and so get it ahead of a Settlement that starts later.
 	Queues bool
-	// Migrated is set if changes have the names that their tables have on the provider now, so that one which it lacks was dropped.
+	// Migrated is set if changes carry the current table names of the provider, so that a table which the provider lacks must
+	// have been dropped.
 	Migrated bool
 }
 
-// lists are the tables that the Rules and the cluster file name, with their partitions.
-type lists struct{ kept, merged []topology.TableName }
+// lists holds the tables that the Rules (kept) and the configuration file (combined) name, with their partitions.
+type lists struct{ kept, combined []topology.TableName }
 
 func (s *Settlement) readLists(ctx context.Context, on *party) (err error) {
 	read := func(list []topology.TableName) (names []topology.TableName, err error) {
@@ -42,12 +44,12 @@ func (s *Settlement) readLists(ctx context.Context, on *party) (err error) {
 		return topology.Faultf(topology.Permanent, "table_missing", "%s has no table %s", on.Name, s.rules.Tables[0])
 	}
 	if s.docket, _ = on.gate.(gate.Docket); s.docket != nil {
-		s.lists.merged, err = read(s.docket.Merged())
+		s.lists.combined, err = read(s.docket.Merged())
 	}
 	return err
 }
 
-// keeper returns the node whose rows of a table stay; empty if there is none.
+// keeper returns the node whose rows of a table are kept; empty if there is none.
 func (s *Settlement) keeper(table topology.TableName) string {
 	if len(s.rules.Tables) > 0 && !slices.Contains(s.lists.kept, table) {
 		return ""
@@ -55,7 +57,7 @@ func (s *Settlement) keeper(table topology.TableName) string {
 	return s.rules.Keep
 }
 
-// answer is keeper if an operator has chosen that node.
+// answer is like keeper, but returns the node only if an operator has chosen it.
 func (s *Settlement) answer(table topology.TableName) string {
 	if s.rules.Copy != "" {
 		return ""
@@ -63,10 +65,10 @@ func (s *Settlement) answer(table topology.TableName) string {
 	return s.keeper(table)
 }
 
-// merges reports whether rows that are one thing are merged without a person.
-func (s *Settlement) merges() bool { return s.docket != nil && s.docket.Defers() }
+// combines reports whether rows that describe the same thing are combined without asking an operator.
+func (s *Settlement) combines() bool { return s.docket != nil && s.docket.Defers() }
 
-// Defers reports whether a duplicate in the table may be decided after the link has gone on.
+// Defers reports whether a duplicate in the table may be decided later, after the link has resumed.
 func Defers(s *Settlement, table topology.TableName) bool {
-	return s.merges() || s.docket != nil && s.answer(table) != ""
+	return s.combines() || s.docket != nil && s.answer(table) != ""
 }

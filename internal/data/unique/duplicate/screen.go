@@ -14,8 +14,9 @@ import (
 	"healer/topology"
 )
 
-// mostOptionalMarks limits the duplicates that a backlog marks only to save time, in tables that nothing references. PostgreSQL
-// looks at all replication origins to make one more, so beyond that it is faster to decide them one by one.
+// mostOptionalMarks limits the duplicates that a backlog marks only to save time, in tables that nothing references. A mark is
+// a replication origin, and PostgreSQL scans all of them to create another. Beyond this number, deciding duplicates one by one
+// is faster.
 const mostOptionalMarks = 1000
 
 var _ apply.Screener = (*Backlog)(nil)
@@ -23,7 +24,7 @@ var _ apply.Screener = (*Backlog)(nil)
 // Screens implements apply.Screener.
 func (l *Backlog) Screens(table topology.TableName) bool { return Defers(l.Settlement, table) }
 
-// Screen implements apply.Screener. It need not ask whether the provider still has the values: a Review finds that out.
+// Screen implements apply.Screener. It does not check whether the provider still has the values; a later Review does.
 func (l *Backlog) Screen(ctx context.Context, conn *pgconn.PgConn, b *wal.Binding, rows []apply.NewRow) ([]*apply.Obstacle, error) {
 	on, err := l.sides(ctx, b)
 	if err != nil {
@@ -50,13 +51,13 @@ func (l *Backlog) Screen(ctx context.Context, conn *pgconn.PgConn, b *wal.Bindin
 			marks = append(marks, AsMarked(d, l.provider, cmp.Or(other.Stamp.Author, l.node)))
 		}
 	}
-	if marked, err := l.putOffAll(ctx, b, t, marks); !marked || err != nil {
+	if marked, err := l.postponeAll(ctx, b, t, marks); !marked || err != nil {
 		return nil, err
 	}
 	return out, nil
 }
 
-// collisions returns, for those of the rows that meet one which will still be there, the first that they meet.
+// collisions returns the first collision of each row, ignoring existing rows that the backlog changes before it.
 func (t *partyTable) collisions(ctx context.Context, conn *pgconn.PgConn, rows []apply.NewRow) (found []Duplicate, err error) {
 	values, met := make([]integrity.Row, len(rows)), map[int]bool{}
 	for i, row := range rows {
@@ -72,8 +73,8 @@ func (t *partyTable) collisions(ctx context.Context, conn *pgconn.PgConn, rows [
 	return found, t.on.wrap(err)
 }
 
-// putOffAll marks duplicates of one table, and reports whether it has.
-func (l *Backlog) putOffAll(ctx context.Context, b *wal.Binding, t *partyTable, marks []topology.Duplicate) (bool, error) {
+// postponeAll marks duplicates of one table, and reports whether it did.
+func (l *Backlog) postponeAll(ctx context.Context, b *wal.Binding, t *partyTable, marks []topology.Duplicate) (bool, error) {
 	if len(t.guard.Incoming) == 0 {
 		if l.optionalMarks += len(marks); l.optionalMarks > mostOptionalMarks {
 			return false, nil

@@ -9,8 +9,8 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// findSharedNumbers marks the rivals whose key two nodes have given to different rows. It looks at all nodes: the
-// subscriber may only have a copy of one of these.
+// findSharedNumbers marks the rivals whose key two nodes have each given to a different row. It looks at all nodes, because
+// the subscriber may only have a copy of one of those rows.
 func (s sides) findSharedNumbers(ctx context.Context, keys []keyset.Key, found map[string][]conflict.Rival) error {
 	names := slices.Sorted(maps.Keys(found))
 	if !slices.ContainsFunc(names, func(node string) bool {
@@ -27,7 +27,7 @@ func (s sides) findSharedNumbers(ctx context.Context, keys []keyset.Key, found m
 		for i, r := range found[node] {
 			rows[i][at], versions[i] = r.Version, &rows[i][at]
 		}
-		if err := t.on.Vouch(ctx, t.key, keys, versions); err != nil {
+		if err := t.on.CheckTimestamps(ctx, t.key, keys, versions); err != nil {
 			return err
 		}
 		if err := t.on.Consult(ctx, t.tab, t.key, keys, versions); err != nil {

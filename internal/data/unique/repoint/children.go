@@ -18,11 +18,11 @@ import (
 	"healer/topology"
 )
 
-// thatVersion ends a statement about the version of a child that was read.
+// thatVersion is the WHERE clause that selects exactly the version of a child that was read.
 const thatVersion = " WHERE t.tableoid = $1 AND t.ctid = $2 AND t.xmin = $3"
 
-// repoint writes children of one reference. Those that collide with another row then are deleted, which may cause a merge of
-// the two.
+// repoint updates the children of one reference. A child that then collides with another row is deleted, and the two may have
+// to be combined in turn.
 func (p *pass) repoint(ctx context.Context, children []child) (caused []move, err error) {
 	if err := p.save(ctx, versionsOf(children)); err != nil {
 		return nil, err
@@ -31,13 +31,13 @@ func (p *pass) repoint(ctx context.Context, children []child) (caused []move, er
 	if err != nil {
 		return nil, err
 	}
-	var added, merged []child
+	var added, combined []child
 	for i, c := range children {
 		err := failures[i]
 		if pg, is := errors.AsType[*pgconn.PgError](err); is && pg.Code == db.UniqueViolation {
 			var more []move
 			if more, err = p.collide(ctx, c, pg); err == nil {
-				caused, merged = append(caused, more...), append(merged, c)
+				caused, combined = append(caused, more...), append(combined, c)
 			}
 		} else if err == nil && c.moves() {
 			added = append(added, c)
@@ -47,11 +47,12 @@ func (p *pass) repoint(ctx context.Context, children []child) (caused []move, er
 			return nil, err
 		}
 	}
-	return caused, p.remove(ctx, merged, additionsOf(added))
+	return caused, p.remove(ctx, combined, additionsOf(added))
 }
 
-// remove deletes children that are merged, and saves other versions with theirs. A deletion has the time of the child's own
-// write: should another node have given it the place first, that version wins, and no comparison removes both.
+// remove deletes children that are combined into other rows, after saving them together with versions. Each deletion has the
+// time of the child's own last write. If another node has kept this child instead, that version wins, and no comparison
+// removes both rows.
 func (p *pass) remove(ctx context.Context, children []child, versions []gate.Saved) error {
 	for _, c := range children {
 		if !c.moves() { // else it is saved as deleted already
@@ -78,7 +79,8 @@ func (c child) update() db.Statement {
 	return db.Statement{SQL: "UPDATE " + c.child.Only() + " AS t SET " + strings.Join(sets, ", ") + thatVersion, Params: slices.Concat(c.place, c.to)}
 }
 
-// change runs a statement for each child, so many microseconds after its last write, and returns why each has failed.
+// change runs a statement for each child, with a commit time of later microseconds after the child's last write. It returns
+// each statement's error.
 func (p *pass) change(ctx context.Context, children []child, later int64, statement func(child) db.Statement) ([]error, error) {
 	var statements []db.Statement
 	var stamps []keyset.Stamp
@@ -100,7 +102,7 @@ func (p *pass) change(ctx context.Context, children []child, later int64, statem
 	return failures, err
 }
 
-// try is change in a rehearsal.
+// try replaces change in a rehearsal: it rolls back after each statement.
 func (p *pass) try(ctx context.Context, statements []db.Statement) ([]error, error) {
 	var all []db.Statement
 	for _, s := range statements {

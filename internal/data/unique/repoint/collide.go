@@ -14,11 +14,11 @@ import (
 	"healer/topology"
 )
 
-// distinctRows says why a child cannot be merged with the one that it would collide with.
+// distinctRows is the error for a child that cannot be combined with the row that it would collide with.
 type distinctRows struct{ error }
 
-// collide looks at a child whose place under the other parent is taken, as when a product has both tags. If the two are one
-// thing it returns no error, and the child is to be deleted.
+// collide handles a child that would duplicate an existing child of the other parent, as when a product has both of the tags
+// being combined. If the two children describe the same thing, it returns no error, and the caller deletes this one.
 func (p *pass) collide(ctx context.Context, c child, pg *pgconn.PgError) (caused []move, err error) {
 	t := c.child
 	index, row, err := p.holder(ctx, t, pg)
@@ -64,8 +64,8 @@ func (p *pass) holder(ctx context.Context, t *table, pg *pgconn.PgError) (index 
 	return index, integrity.RowOf(t.stored, values), nil
 }
 
-// oneThing returns distinctRows unless the child may be merged into the other row. If a person has said that the parents
-// are one, so are children of which a parent can have only one.
+// oneThing returns distinctRows unless the child may be combined into the other row. If an operator has said that the parents
+// are the same thing, then so are children of which a parent can have only one.
 func (p *pass) oneThing(ctx context.Context, c child, index []string, row integrity.Row) error {
 	t := c.child
 	onlyChild := !slices.ContainsFunc(index, func(name string) bool {

@@ -13,11 +13,12 @@ import (
 	"healer/topology"
 )
 
-// A child whose key contains its parent gets another key. A DELETE that is on its way then misses it, and the node that has
-// deleted the child seems never to have got it. Only that node's log shows the deletion, under the old key. A node that was away
-// during a merge may lack the child too: a comparison can take the old key from it before it is merged.
+// A child whose key includes its parent's gets a new key when the parents are combined. A DELETE that is still in transit then
+// misses it, and the node that deleted the child appears never to have received it. Only that node's WAL shows the deletion,
+// under the old key. A node that was away while the parents were combined may lack the child too, because a comparison can
+// remove the row with the old key there first.
 
-// Lacking is a child that has got a new key on some nodes, and that another node does not have.
+// Lacking is a child that has a new key on some nodes, and is missing on another.
 type Lacking struct {
 	Table   topology.TableName
 	Columns []string
@@ -26,11 +27,11 @@ type Lacking struct {
 	Deleted *keyset.Stamp
 }
 
-// rekeyed is a child that may have got its key by a merge.
+// rekeyed is a child that may have got its key when its parent was combined.
 type rekeyed struct {
-	// keys has that key, and then those that the child may have had.
+	// keys holds its current key, followed by the keys that it may have had before.
 	keys []integrity.Row
-	// on has the nodes on which Healer has written it, and written the latest time that it has there.
+	// on holds the nodes on which Healer has written it, and written is its latest commit time on those nodes.
 	written int64
 	on      map[string]bool
 }
@@ -38,11 +39,11 @@ type rekeyed struct {
 // rekeyedRows has such children by their table and the ID of their key.
 type rekeyedRows map[topology.TableName]map[string]*rekeyed
 
-// Lacking finds such children of merged rows.
-func (w *Writer) Lacking(ctx context.Context, merges []topology.Duplicate) (out []Lacking, err error) {
+// Lacking finds such children for the given combined rows.
+func (w *Writer) Lacking(ctx context.Context, combinations []topology.Duplicate) (out []Lacking, err error) {
 	all := rekeyedRows{}
 	for _, n := range w.nodes {
-		if err := n.findRekeyed(ctx, merges, all); err != nil {
+		if err := n.findRekeyed(ctx, combinations, all); err != nil {
 			return nil, n.Wrap(err)
 		}
 	}
@@ -59,9 +60,9 @@ func (w *Writer) Lacking(ctx context.Context, merges []topology.Duplicate) (out 
 	return out, nil
 }
 
-func (n *node) findRekeyed(ctx context.Context, merges []topology.Duplicate, into rekeyedRows) error {
+func (n *node) findRekeyed(ctx context.Context, combinations []topology.Duplicate, into rekeyedRows) error {
 	byTable := map[topology.TableName][]move{}
-	for _, d := range merges {
+	for _, d := range combinations {
 		byTable[d.Table] = append(byTable[d.Table], move{Duplicate: d})
 	}
 	for name, all := range byTable {
@@ -70,7 +71,7 @@ func (n *node) findRekeyed(ctx context.Context, merges []topology.Duplicate, int
 			return err
 		}
 		for _, r := range references {
-			// Healer's role may not read a table that is not replicated, and no DELETE of that is on its way.
+			// Ignore tables that Healer's role may not read: they are not replicated, so no DELETE is in transit for them.
 			if err := n.readRekeyed(ctx, parent, r, r.moves(all), into); err != nil && !refuses(err) {
 				return err
 			}
@@ -121,7 +122,7 @@ func (all rekeyedRows) of(table topology.TableName, id string, key integrity.Row
 	return all[table][id]
 }
 
-// had adds the keys with a former parent. A key may have several parents that were merged.
+// had adds the keys that the child would have had under a former parent. A key may include several parents that were combined.
 func (c *rekeyed) had(t *table, parent integrity.Row) {
 	for _, key := range c.keys {
 		former := maps.Clone(key)
@@ -132,8 +133,8 @@ func (c *rekeyed) had(t *table, parent integrity.Row) {
 	}
 }
 
-// missing returns those of the children that the node lacks, and asks its log about them. Where Healer has taken the old key
-// away itself, that has no later time than the new one.
+// missing returns those of the children that the node lacks, and checks its WAL for deletions under their old keys. Healer's
+// own removal of an old key does not count, because its time is no later than that of the new key.
 func (n *node) missing(ctx context.Context, name topology.TableName, children []*rekeyed) (out []Lacking, err error) {
 	if len(children) == 0 {
 		return nil, nil
@@ -154,7 +155,7 @@ func (n *node) missing(ctx context.Context, name topology.TableName, children []
 			of, keys, versions = append(of, c), append(keys, t.keyOf(former)), append(versions, &conflict.Version{})
 		}
 	}
-	err = n.witness.Consult(ctx, t.Table, t.key, keys, versions)
+	err = n.evidenceNode.Consult(ctx, t.Table, t.key, keys, versions)
 	for i, v := range versions {
 		if v.Absence == conflict.Logged && v.Stamp.At > of[i].written {
 			out = append(out, Lacking{Table: name, Columns: t.keyColumns(), Key: t.keyOf(of[i].keys[0]), Deleted: &v.Stamp})

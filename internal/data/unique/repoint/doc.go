@@ -1,6 +1,8 @@
-// Package repoint merges two rows that are one thing: on each node the one takes the place of the other, and gets its children.
+// Package repoint combines two duplicate rows that describe the same thing. On each node the second row replaces the first,
+// and the first row's children are changed to reference the second.
 //
-// Every node is changed by itself, under an origin that the mesh does not forward. A child keeps the author of its last write,
-// and its time but for a microsecond: so it wins against its own earlier version on a node that was away, and against no other
-// write. All that is needed is in the mark of the two rows, so the work can be repeated for children that arrive late.
+// Every node is changed separately, under a replication origin that the mesh does not forward. A child keeps the origin of its
+// last write, and its commit time plus one microsecond. So it wins against its own earlier version on a node that was away,
+// but against no other write. The mark of the two rows holds everything needed, so the work can be repeated for children that
+// arrive late.
 package repoint

@@ -17,11 +17,12 @@ import (
 	"healer/internal/data/unique/duplicate"
 )
 
-// Until its node is merged, a client may still update the row that goes. That is a write of the one thing, and stands if it is
-// the last. The row that stays gets its values and its time, and the comparison that ends the merge takes it to the other nodes.
+// Until the rows are combined on its node, a client may still update the row that will be removed. Both rows are the same
+// thing, so that write must win if it is the last. The kept row gets its values and its commit time, and the final comparison
+// copies them to the other nodes.
 
-// successor returns the row that takes the place of the locked first one, which readRows has selected. If that has the last
-// write, the open transaction gets its time, which is returned too; else that is 0.
+// successor returns the row that replaces the first row, which readRows has selected and locked. If the first row has the last
+// write, the open transaction gets that write's commit time, which is also returned. Otherwise the returned time is 0.
 func (p *pass) successor(ctx context.Context, t *table, v duplicate.Verdict, loser [][]byte) (integrity.Row, int64, error) {
 	stays := v.Rows[1].Values
 	if !mayPassOn(v, db.ParseStamp(string(loser[1]), p.authors)) {
@@ -38,11 +39,12 @@ func (p *pass) successor(ctx context.Context, t *table, v duplicate.Verdict, los
 			row[name] = value
 		}
 	}
-	// The author stays: else two nodes would seem to have inserted the key.
+	// Keep the origin, or two nodes would seem to have inserted the key.
 	return row, last.Stamp.At, p.Restamp(ctx, last.Stamp.At)
 }
 
-// overwrite gives such a row to a node that has an earlier version of the second, as when a new row joins an old one.
+// overwrite writes such a row on a node that has an earlier version of the second row, as when a new row is combined into an
+// old one.
 func (p *pass) overwrite(ctx context.Context, t *table, v duplicate.Verdict, row integrity.Row, at int64) error {
 	old, err := p.lockRow(ctx, t, v, 1)
 	if err != nil || old == nil {
@@ -51,7 +53,7 @@ func (p *pass) overwrite(ctx context.Context, t *table, v duplicate.Verdict, row
 	if last, err := p.lastWrite(ctx, t, v, 1); err != nil || last.Stamp.At >= at {
 		return err
 	}
-	// Its reason is that of the comparison which would have replaced it, so that an undo of the merge leaves it out.
+	// Save it with the reason of the comparison that would otherwise have replaced it, so that undoing the combination skips it.
 	s := p.loser(v, old)
 	s.Key, s.Fate, s.Reason, s.Stands = v.Keys[1], gate.Overwritten, string(conflict.ByPolicy), schema.Digest(valuesOf(row, s.Compared))
 	if err := p.save(ctx, []gate.Saved{s}); err != nil {
@@ -69,18 +71,19 @@ func (p *pass) overwrite(ctx context.Context, t *table, v duplicate.Verdict, row
 	return err
 }
 
-// mayPassOn reports whether a write of the first row is one that the second has to take.
+// mayPassOn reports whether a write to the first row has to be carried over to the second.
 func mayPassOn(v duplicate.Verdict, write keyset.Stamp) bool {
 	return v.Outcome == duplicate.Merge && v.Since != 0 && write.At > max(v.Since, v.Rows[1].Stamp.At)
 }
 
-// lastWrite dates the first (0) or second (1) row. Its commit timestamp alone may be that of a table rewrite.
+// lastWrite finds out when the first (0) or second (1) row was really written. Its commit timestamp alone may be that of a
+// table rewrite.
 func (p *pass) lastWrite(ctx context.Context, t *table, v duplicate.Verdict, which int) (last conflict.Version, err error) {
 	key, keys := t.KeyOn(v.Columns), []keyset.Key{v.Keys[which]}
 	sql := "SELECT " + evidence.VersionOf("t.xmin", "NULL") + " FROM " + schema.JoinKeys(t.Table, key)
 	err = evidence.ReadVersions(ctx, p.Conn, p.authors, sql, schema.KeyArrays(keys), func(_ int, found conflict.Version) { last = found })
 	if err == nil {
-		err = p.witness.Date(ctx, t.Table, key, keys, []*conflict.Version{&last})
+		err = p.evidenceNode.Date(ctx, t.Table, key, keys, []*conflict.Version{&last})
 	}
 	return last, err
 }

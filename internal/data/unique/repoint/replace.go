@@ -20,7 +20,8 @@ import (
 // errChanged is why a row is left to the next pass.
 var errChanged = errors.New("a client has changed the row, or given it a child")
 
-// saveLosers saves the first rows that the node has, and returns what readRows has selected of each by the ID of its verdict.
+// saveLosers saves those of the first rows that the node has. It returns what readRows selected for each, by the ID of its
+// verdict.
 func (p *pass) saveLosers(ctx context.Context, verdicts []duplicate.Verdict) (map[string][][]byte, error) {
 	rows := map[string][][]byte{}
 	var versions []gate.Saved
@@ -59,7 +60,7 @@ func byTable(verdicts []duplicate.Verdict) (groups [][]duplicate.Verdict) {
 	return groups
 }
 
-// readRows reports the xmin, the stamp and the columns of the first (0) or second (1) rows of such a group.
+// readRows calls found with the xmin, stamp and columns of the first (0) or second (1) row of each verdict in such a group.
 func (p *pass) readRows(ctx context.Context, t *table, some []duplicate.Verdict, which int, lock string, found func(duplicate.Verdict, [][]byte)) error {
 	keys := make([]keyset.Key, len(some))
 	for i, v := range some {
@@ -83,7 +84,7 @@ func (p *pass) lockRow(ctx context.Context, t *table, v duplicate.Verdict, which
 	return locked, err
 }
 
-// loser describes what readRows has selected.
+// loser returns the saved form of a first row that readRows has selected.
 func (p *pass) loser(v duplicate.Verdict, row [][]byte) gate.Saved {
 	stored, by, why := p.tables[v.Table].stored, db.ParseStamp(string(row[1]), p.authors), conflict.OneThing
 	if v.Outcome == duplicate.Replace {
@@ -95,8 +96,8 @@ func (p *pass) loser(v duplicate.Verdict, row [][]byte) gate.Saved {
 	}
 }
 
-// replace puts the second row in the place of the first, of which the version with that xmin is saved. It reports whether the
-// first is still there. A node that lacks both gets the second by replication, or by the comparison.
+// replace replaces the first row with the second. saved is the xmin of the version that has been saved. It reports whether the
+// first row still exists. A node that has neither row gets the second by replication, or from the comparison.
 func (p *pass) replace(ctx context.Context, v duplicate.Verdict, saved string) (stays bool, err error) {
 	t := p.tables[v.Table]
 	if err := p.Begin(ctx, secondWrite(v)); err != nil {
@@ -116,8 +117,8 @@ func secondWrite(v duplicate.Verdict) keyset.Stamp {
 	return keyset.Stamp{At: v.Rows[1].Stamp.At, Author: cmp.Or(v.Rows[1].Stamp.Author, v.Rows[1].Node)}
 }
 
-// exchange is the transaction of replace. Its lock waits for the clients that are adding a child, and those that come later
-// fail at their foreign key.
+// exchange runs the statements of replace's transaction. Its row lock waits for clients that are adding a child, and later
+// ones fail on their foreign key.
 func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, saved string) error {
 	loser, err := p.lockRow(ctx, t, v, 0)
 	if err != nil || loser == nil {
@@ -148,22 +149,22 @@ func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, save
 	if _, err := db.Query(ctx, p.Conn, "DELETE FROM "+t.Only()+" AS t WHERE "+where, params...); err != nil {
 		return err
 	}
-	inserted, err := p.write(ctx, t.insertion(stays, nil)) // a third row in its way has a mark of its own
+	inserted, err := p.write(ctx, t.insertion(stays, nil)) // a third row that collides with it has its own mark
 	if err != nil || inserted || passed == 0 {
 		return err
 	}
 	return p.overwrite(ctx, t, v, stays, passed)
 }
 
-// outdated reports whether a row that was to go as the earlier of two has been written since. It may be the later one now.
+// outdated reports whether a row that lost as the earlier of two has been written since, and so may now be the later one.
 func outdated(v duplicate.Verdict, node, saved, xmin string) bool {
 	return v.Outcome == duplicate.Replace && (xmin != saved || node == v.Rows[0].Node && xmin != v.Rows[0].Xmin)
 }
 
-// stillReferenced returns errChanged if the children of the locked row mean it by a value that the mark does not have. Whether
-// the rows still collide does not matter: other nodes may have moved the children already.
+// stillReferenced returns errChanged if the children of the locked row now reference it by a value that the mark does not
+// have. Whether the rows still collide does not matter, because other nodes may already have moved the children.
 func stillReferenced(t *table, v duplicate.Verdict, loser [][]byte) error {
-	now, _ := duplicate.Referenced(t.Incoming, v.Columns, integrity.RowOf(t.stored, loser[2:]), v.Rows[1].Values) // the review meets the same error
+	now, _ := duplicate.Referenced(t.Incoming, v.Columns, integrity.RowOf(t.stored, loser[2:]), v.Rows[1].Values) // Review reports the error
 	for name, values := range now {
 		if marked, known := v.Referenced[name]; known && marked[0] != values[0] {
 			return errChanged
@@ -172,7 +173,7 @@ func stillReferenced(t *table, v duplicate.Verdict, loser [][]byte) error {
 	return nil
 }
 
-// stillGivesWay returns errChanged unless the locked row is in the way of the other, and has no children.
+// stillGivesWay returns errChanged unless the locked row still collides with the other, and has no children.
 func (p *pass) stillGivesWay(ctx context.Context, t *table, v duplicate.Verdict) error {
 	if inserted, err := p.write(ctx, t.insertion(v.Rows[1].Values, nil)); err != nil || inserted {
 		return cmp.Or(err, errChanged)
@@ -188,7 +189,7 @@ func (p *pass) stillGivesWay(ctx context.Context, t *table, v duplicate.Verdict)
 	return err
 }
 
-// write returns false if another row is in the way.
+// write runs a statement, and returns false on a unique violation.
 func (p *pass) write(ctx context.Context, s db.Statement) (bool, error) {
 	err := p.attempt(ctx, func() error {
 		_, err := db.Query(ctx, p.Conn, s.SQL, s.Params...)
@@ -200,7 +201,7 @@ func (p *pass) write(ctx context.Context, s db.Statement) (bool, error) {
 	return err == nil, err
 }
 
-// insertion renders an INSERT of a row, whose values follow some parameters. A FROM clause may be appended.
+// insertion returns an INSERT for a row, with its values appended to params. A FROM clause may be appended to the SQL.
 func (t *table) insertion(row integrity.Row, params [][]byte) db.Statement {
 	var names, places []string
 	for _, name := range t.stored {

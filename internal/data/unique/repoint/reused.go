@@ -14,11 +14,12 @@ import (
 	"healer/topology"
 )
 
-// Children are found by value. Where that is not the key, a third row may have got it since the first row went, and has
-// children of its own. A node that has left that row out would take these for late ones, so all nodes are asked.
+// Children are found by the referenced values. If those are not the key, a third row may have taken them since the first row
+// was removed, and may have children of its own. A node that has skipped the third row would mistake these for late children
+// of the first, so all nodes are checked.
 
-// reuse names a merge, and the referenced columns in which a third row has the values of its first.
-type reuse struct{ merge, columns string }
+// reuse identifies a combination, and the referenced columns in which a third row now has the values of its first row.
+type reuse struct{ combination, columns string }
 
 func (r reference) reuseOf(m *move) reuse { return reuse{m.ID(), schema.ColumnList(r.parent)} }
 
@@ -45,7 +46,7 @@ func (w *Writer) findReused(ctx context.Context, verdicts []duplicate.Verdict) (
 	return reused, nil
 }
 
-// readReused adds those of one reference.
+// readReused adds the reused values for one reference.
 func (n *node) readReused(ctx context.Context, parent *table, r reference, moves []*move, into map[reuse]bool) error {
 	if len(moves) == 0 {
 		return nil
@@ -70,7 +71,7 @@ func (n *node) readReused(ctx context.Context, parent *table, r reference, moves
 	return err
 }
 
-// marks reports whether a row is one of the two of a mark.
+// marks reports whether a row is one of the two rows of a mark.
 func (t *table) marks(d topology.Duplicate, row integrity.Row) bool {
 	key, has := t.KeyOn(d.Columns), new(keyset.Table).KeyOf(valuesOf(row, d.Columns))
 	return key != nil && slices.ContainsFunc(d.Keys[:], func(marked []string) bool {

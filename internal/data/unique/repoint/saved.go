@@ -21,8 +21,8 @@ func versionsOf(children []child) (out []gate.Saved) {
 	return out
 }
 
-// additionsOf records the keys that children have got, so that an undo can free them again. The values are those of the old
-// version, which has to be back first.
+// additionsOf records the new keys that children have got, so that an undo can remove them again. The saved values are those
+// of the old version, which has to be restored first.
 func additionsOf(children []child) (out []gate.Saved) {
 	copies := copiesOf(children)
 	for _, c := range children {

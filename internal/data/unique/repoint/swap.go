@@ -10,8 +10,9 @@ import (
 	"healer/internal/data/unique/duplicate"
 )
 
-// swap is replace for the first rows that are still as the verdicts found them, in one round trip for each author. saved has
-// what saveLosers has returned, and loses the rows that are gone. What fails is left to replace, which finds out why.
+// swap is a fast path for replace. It handles the first rows that are unchanged since their review, with one round trip for
+// each origin. saved is the result of saveLosers, from which swap deletes the rows that it has replaced. Failures are left to
+// replace, which finds out their cause.
 func (p *pass) swap(ctx context.Context, verdicts []duplicate.Verdict, saved map[string][][]byte) error {
 	var ids []string
 	var statements []db.Statement
@@ -36,8 +37,8 @@ func (p *pass) swap(ctx context.Context, verdicts []duplicate.Verdict, saved map
 	return err
 }
 
-// asReviewed reports whether nothing has to be looked at before the row goes: it is the version that collides with the second,
-// has no write to pass on, and no child that would be left without a parent.
+// asReviewed reports whether the row can be removed without further checks: it is still the version that collides with the
+// second row, has no write to carry over, and has no child that would be orphaned.
 func (p *pass) asReviewed(t *table, v duplicate.Verdict, row [][]byte) bool {
 	xmin, sameValue := string(row[0]), func(a, b []byte) bool { return (a == nil) == (b == nil) && string(a) == string(b) }
 	return slices.EqualFunc(row[2:], valuesOf(v.Rows[0].Values, t.stored), sameValue) && !outdated(v, p.Node, xmin, xmin) &&

@@ -19,16 +19,16 @@ import (
 )
 
 const (
-	// childrenAtOnce is how many are read and saved together. A rehearsal tries no more of one table.
+	// childrenAtOnce is how many children are read and saved together. A rehearsal tries at most that many in each table.
 	childrenAtOnce = 1000
-	// vainReadings is how often children are read again that clients have changed first.
-	vainReadings = 3
+	// fruitlessReadings is how many times children are read again after clients have changed them first.
+	fruitlessReadings = 3
 )
 
-// move is a merge as the children of one reference see it.
+// move is a combination of two rows, with the values that the children of one reference have to change from and to.
 type move struct {
 	topology.Duplicate
-	// of is the ID of the merge that has caused this one; its own if none has.
+	// of is the ID of the combination that caused this one, or its own ID if none did.
 	of       string
 	from, to [][]byte
 }
@@ -45,11 +45,12 @@ type child struct {
 	partition topology.TableName
 }
 
-// sweep gives the children of each first row to the second. Only a rehearsal goes on with the children that are merged by that.
-// On another node a client may have changed such a child so that it stays, which the review of its mark finds out.
-func (p *pass) sweep(ctx context.Context, merges []topology.Duplicate) error {
+// sweep moves the children of each first row to the second. If that combines children in turn, only a rehearsal continues with
+// their children. A real pass leaves them to the review of their mark, because on another node a client may have changed such
+// a child so that it is kept.
+func (p *pass) sweep(ctx context.Context, combinations []topology.Duplicate) error {
 	var queue []move
-	for _, d := range merges {
+	for _, d := range combinations {
 		queue = append(queue, move{Duplicate: d, of: d.ID()})
 	}
 	for len(queue) > 0 {
@@ -84,7 +85,7 @@ func (p *pass) sweepTable(ctx context.Context, name topology.TableName, all []mo
 	return caused, nil
 }
 
-// moves returns those of the merges that change what the reference's children have.
+// moves returns those of the combinations that change the values in the reference's children.
 func (r reference) moves(all []move) (out []*move) {
 	for _, m := range all {
 		m.from, m.to = referencedIn(m.Duplicate, 0, r.parent), referencedIn(m.Duplicate, 1, r.parent)
@@ -104,7 +105,7 @@ func fromOf(moves []*move) [][][]byte {
 }
 
 func (p *pass) sweepReference(ctx context.Context, parent *table, r reference, moves []*move) (caused []move, err error) {
-	for vain := 0; vain < vainReadings; {
+	for fruitless := 0; fruitless < fruitlessReadings; {
 		moves = slices.DeleteFunc(moves, func(m *move) bool { return p.Refused[m.of] != nil })
 		children, err := p.children(ctx, parent, r, moves)
 		if err != nil || len(children) == 0 {
@@ -116,14 +117,14 @@ func (p *pass) sweepReference(ctx context.Context, parent *table, r reference, m
 			return caused, err
 		}
 		if p.Rows == before {
-			vain++
+			fruitless++
 		}
 	}
 	p.Again = true
 	return caused, nil
 }
 
-// survive returns those errors that end a pass. The others concern only some merges.
+// survive returns err if it must end the pass. Other errors affect only some combinations, and are recorded for them.
 func (p *pass) survive(err error, t *table, moves ...*move) error {
 	_, distinct := errors.AsType[distinctRows](err)
 	switch {
@@ -146,8 +147,8 @@ func (p *pass) refusal(t *table, err error) error {
 	return fmt.Errorf("%s on %s does not allow it: %w", t.Name, p.Node, err)
 }
 
-// children reads some of those that the moves concern. It first finds out which have any: Healer's role may read only the
-// foreign key of a table that is not replicated.
+// children reads a batch of the children that the moves affect. It first finds out which moves have any, because in a table
+// that is not replicated Healer's role may be allowed to read only the foreign key columns.
 func (p *pass) children(ctx context.Context, parent *table, r reference, moves []*move) (out []child, err error) {
 	read := func(selects, rest string) (rows db.Rows, of []*move, err error) {
 		if len(moves) == 0 {

@@ -20,9 +20,9 @@ import (
 // node is a session, with the definitions that it has read.
 type node struct {
 	*bykey.Survivor
-	witness evidence.Node
-	tables  map[topology.TableName]*table
-	indexes schema.Indexes
+	evidenceNode evidence.Node
+	tables       map[topology.TableName]*table
+	indexes      schema.Indexes
 }
 
 // table is a table on one node.
@@ -39,7 +39,7 @@ type table struct {
 
 func (n *node) exec(ctx context.Context, sql string) error { return n.Conn.Exec(ctx, sql).Close() }
 
-// attempt runs do so that its failure does not end an open transaction.
+// attempt runs do in a savepoint, so that its failure does not abort an open transaction.
 func (n *node) attempt(ctx context.Context, do func() error) error {
 	if n.Conn.TxStatus() == 'I' {
 		return do()
@@ -53,7 +53,7 @@ func (n *node) attempt(ctx context.Context, do func() error) error {
 	return n.exec(ctx, "RELEASE healer_row")
 }
 
-// table returns nil if the node lacks it.
+// table returns a table's definition; nil if the node lacks the table.
 func (n *node) table(ctx context.Context, name topology.TableName) (*table, error) {
 	if t, known := n.tables[name]; known {
 		return t, nil
@@ -74,7 +74,7 @@ func (n *node) table(ctx context.Context, name topology.TableName) (*table, erro
 	return t, nil
 }
 
-// keyColumns are all columns if there is no key.
+// keyColumns returns the key's columns, or all columns if there is no key.
 func (t *table) keyColumns() []string {
 	if t.key == nil {
 		return t.stored
@@ -94,12 +94,12 @@ func valuesOf(row integrity.Row, columns []string) [][]byte {
 	return values
 }
 
-// reference is a way in which the rows of a table mean a row of the merged one.
+// reference is one way in which the rows of a table reference a row of the table with the duplicates.
 type reference struct {
 	child *table
-	// columns are the child's, parent those of the merged table that they have the values of.
+	// columns are the child's referencing columns, and parent the columns that they reference.
 	columns, parent []string
-	// match is the condition that the row t means the row p.
+	// match is the SQL condition that the row t references the row p.
 	match string
 }
 
@@ -113,8 +113,9 @@ func (n *node) referencesTo(ctx context.Context, name topology.TableName) (*tabl
 	return to, all, err
 }
 
-// references returns those to a table: by its foreign keys, and by those to a key of which such a reference is a part. The
-// latter are followed too, because a grandchild may arrive when its parent has the new key already.
+// references returns the references to a table. These are its incoming foreign keys, and also foreign keys to any child key
+// that includes such a reference. The latter are needed because a grandchild may arrive after its parent has already got the
+// new key.
 func (n *node) references(ctx context.Context, to *table) ([]reference, error) {
 	if to.references != nil {
 		return to.references, nil
@@ -146,7 +147,8 @@ func (n *node) references(ctx context.Context, to *table) ([]reference, error) {
 	return all, nil
 }
 
-// through continues a reference by a foreign key to its child, if that includes all of its columns.
+// through extends a reference along a foreign key that references its child table, if that key includes all of the reference's
+// columns.
 func (r reference) through(f schema.ForeignKey, to *table) (reference, bool) {
 	out := reference{parent: r.parent}
 	var conditions []string
@@ -179,7 +181,7 @@ func (r reference) parents(of *table, values [][][]byte) db.Statement {
 	}
 }
 
-// referencedIn returns the values by which children mean one of the two rows; nil if they cannot by these columns.
+// referencedIn returns the values by which children reference one of the two rows; nil if they cannot do so through these columns.
 func referencedIn(d topology.Duplicate, row int, columns []string) [][]byte {
 	values := make([][]byte, len(columns))
 	for i, name := range columns {

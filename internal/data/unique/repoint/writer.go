@@ -21,20 +21,20 @@ import (
 	"healer/topology"
 )
 
-// Options connect a Writer with the settlement that it is part of.
+// Options hold the callbacks through which a Writer reports to its caller.
 type Options struct {
-	// Merging returns when a merge of two children is marked, before one of them is deleted.
+	// Merging must mark two children as being combined. It is called before one of them is deleted.
 	Merging func(context.Context, topology.Duplicate) error
-	// Moved is told of the keys that children have lost or got: changes on their way may miss these rows.
+	// Moved is called with each key that a child has lost or gained, because changes in transit may miss those rows.
 	Moved func(table topology.TableName, columns []string, key keyset.Key)
 }
 
-// Writer is not safe for concurrent use.
+// Writer carries out verdicts about duplicates on all nodes. It is not safe for concurrent use.
 type Writer struct {
 	Options
 	nodes []*node
 	gate  gate.Gate
-	// listed are the tables whose rows are one thing if they collide.
+	// listed holds the tables in which colliding rows always describe the same thing.
 	listed []topology.TableName
 	// calling is held while a function of the Options runs.
 	calling sync.Mutex
@@ -44,15 +44,15 @@ type Writer struct {
 type Result struct {
 	// Rows is how many were written, on all nodes together.
 	Rows int
-	// Again is set if rows were written, or were left because a client was at them.
+	// Again is set if rows were written, or were skipped because a client had locked or changed them.
 	Again bool
-	// Caused is set if merges of children were marked. Their own children are left to the next pass.
+	// Caused is set if children were marked to be combined. Their own children are left to the next pass.
 	Caused bool
-	// Refused says, by the ID of a merge, why a child cannot be given the other parent.
+	// Refused holds, by the ID of a combination, why a child cannot be given the other parent.
 	Refused map[string]error
 }
 
-// Open changes the settings of the peers' sessions.
+// Open returns a Writer for the peers. It changes the settings of their sessions.
 func Open(ctx context.Context, peers []bykey.Peer, o Options) (*Writer, error) {
 	v, err := bykey.Join(ctx, peers, keyset.New(), bykey.Policy{})
 	if err != nil {
@@ -60,14 +60,15 @@ func Open(ctx context.Context, peers []bykey.Peer, o Options) (*Writer, error) {
 	}
 	w := &Writer{Options: o, gate: peers[0].Gate}
 	for _, s := range v.Survivors {
-		// The mark that ends a merge flushes what precedes it. With hashing, children that no index finds are read once for all merges.
+		// Commits can be asynchronous, because the mark that ends a combination flushes them. With hash joins, a child table
+		// without an index is read only once for all combinations.
 		settings := []db.Setting{db.Set("synchronous_commit", "off"), db.Set("enable_hashjoin", "on"), db.Set("lock_timeout", "5s")}
 		if err := db.Configure(ctx, s.Conn, settings); err != nil {
 			return nil, s.Wrap(err)
 		}
 		peer := peers[slices.IndexFunc(peers, func(p bykey.Peer) bool { return p.Node == s.Node })]
-		witness := evidence.Node{Name: s.Node, Conn: s.Conn, Authors: s.Names, History: peer.History}
-		w.nodes = append(w.nodes, &node{Survivor: s, witness: witness, tables: map[topology.TableName]*table{}, indexes: schema.Indexes{}})
+		evidenceNode := evidence.Node{Name: s.Node, Conn: s.Conn, Authors: s.Names, History: peer.History}
+		w.nodes = append(w.nodes, &node{Survivor: s, evidenceNode: evidenceNode, tables: map[topology.TableName]*table{}, indexes: schema.Indexes{}})
 	}
 	if docket, is := w.gate.(gate.Docket); is {
 		listed, err := schema.ReadListed(ctx, peers[0].Conn, docket.Merged())
@@ -81,7 +82,7 @@ func Open(ctx context.Context, peers []bykey.Peer, o Options) (*Writer, error) {
 	return w, nil
 }
 
-// Carry carries out verdicts of which the first row gives way, as far as there is anything left to do.
+// Carry does whatever is left to do for verdicts in which the first row loses.
 func (w *Writer) Carry(ctx context.Context, verdicts []duplicate.Verdict) (Result, error) {
 	reused, err := w.findReused(ctx, verdicts)
 	if err != nil {
@@ -93,14 +94,15 @@ func (w *Writer) Carry(ctx context.Context, verdicts []duplicate.Verdict) (Resul
 	})
 }
 
-// Rehearse returns the Refused of merges that have not begun. It tries each of their children, and rolls that back.
-func (w *Writer) Rehearse(ctx context.Context, merges []topology.Duplicate) (map[string]error, error) {
+// Rehearse tries out combinations that have not started, and returns Result.Refused for them. It updates each child and rolls
+// back.
+func (w *Writer) Rehearse(ctx context.Context, combinations []topology.Duplicate) (map[string]error, error) {
 	res, err := w.onAll(func(p *pass) error {
 		p.rehearsal = true
 		if err := p.exec(ctx, "BEGIN; SET LOCAL lock_timeout = '200ms'; SAVEPOINT "+rehearsed); err != nil {
 			return err
 		}
-		return errors.Join(p.sweep(ctx, merges), p.exec(ctx, "ROLLBACK"))
+		return errors.Join(p.sweep(ctx, combinations), p.exec(ctx, "ROLLBACK"))
 	})
 	return res.Refused, err
 }
@@ -147,7 +149,7 @@ func (p *pass) carry(ctx context.Context, verdicts []duplicate.Verdict) (err err
 	if err != nil {
 		return err
 	}
-	var merges []topology.Duplicate
+	var combinations []topology.Duplicate
 	for _, v := range verdicts {
 		row, present := saved[v.ID()]
 		if present {
@@ -156,14 +158,14 @@ func (p *pass) carry(ctx context.Context, verdicts []duplicate.Verdict) (err err
 			}
 		}
 		if !present && v.Outcome == duplicate.Merge {
-			merges = append(merges, v.Duplicate)
+			combinations = append(combinations, v.Duplicate)
 		}
 	}
-	return p.sweep(ctx, merges)
+	return p.sweep(ctx, combinations)
 }
 
-// save passes the gate. As with other duplicates the rows do not count towards the size of a repair: a merge that is held
-// half-way would leave children without a parent.
+// save asks the gate for permission, and saves the versions. As with other duplicates, the rows do not count towards the size
+// limit of a repair: a combination that was held half-way would leave children without a parent.
 func (p *pass) save(ctx context.Context, versions []gate.Saved) error {
 	if p.rehearsal || len(versions) == 0 {
 		return nil
@@ -190,7 +192,7 @@ func sqlState(err error) string {
 	return ""
 }
 
-// busy reports whether a client is in the way.
+// busy reports whether the error comes from a lock or serialization conflict with a client.
 func busy(err error) bool {
 	return slices.Contains([]string{"55P03", "40P01", "40001"}, sqlState(err)) // lock_not_available, deadlock_detected, serialization_failure
 }

@@ -14,31 +14,30 @@ import (
 	"healer/topology"
 )
 
-// Concession is a row of the gap that is to be deleted or replaced on the survivors that
-// have it, because it stops their workers from applying another row of the laggard.
+// Concession is a row of the gap that has to be deleted or replaced on the survivors that have it, because it stops their
+// apply workers from applying a different row from the laggard.
 type Concession struct {
 	Table   topology.TableName
 	Columns []string
 	Key     keyset.Key
-	// Write is F's write. wins means that the row has won and will be restored; otherwise
-	// it lost to the row with the stamp to.
+	// Write is the lost node's write. If Wins is set, the row has won and will be restored. Otherwise it lost to the row with
+	// the stamp To.
 	Write, To keyset.Stamp
 	Wins      bool
-	// Update is set when F updated the row: then the laggard's version replaces it.
+	// Update is set if the lost node updated the row. The laggard's version then replaces it.
 	Update bool
 }
 
 // String returns the row's table and key.
 func (c Concession) String() string { return fmt.Sprintf("%s%q", c.Table, []string(c.Key)) }
 
-// Concede deletes a row of the gap on the survivors that have it, or replaces it by the
-// laggard's version, under an origin that the mesh does not forward. If a survivor has
-// another version than the gap's, it changes nothing and returns false: that version may
-// exist nowhere else. A row that has lost stays, with an error, if other rows reference it.
+// Concede deletes a row of the gap on the survivors that have it, or replaces it with the laggard's version, under a
+// replication origin that the mesh does not forward. If a survivor has a version other than the gap's, it changes nothing and
+// returns false, because that version may exist nowhere else. A losing row that other rows reference is kept, and an error is
+// returned.
 //
-// If the row will be restored, the deletion has the commit timestamp of F's write. So the
-// source's log shows a deletion that does not win against the row, however often the
-// recovery is interrupted.
+// If the row will be restored, the deletion gets the commit timestamp of the lost node's write. So the deletion in the
+// source's WAL never wins against the row, however often the recovery is interrupted.
 func Concede(ctx context.Context, peers []bykey.Peer, laggard string, c Concession) (done bool, err error) {
 	v, err := bykey.Join(ctx, peers, keyset.New(), bykey.Policy{})
 	if err != nil {
@@ -54,7 +53,7 @@ func Concede(ctx context.Context, peers []bykey.Peer, laggard string, c Concessi
 		return false, err
 	}
 	if still, err := v.Examine(ctx, t, []*bykey.Suspect{s}); err != nil || len(still) == 0 {
-		return false, cmp.Or(err, c.unsettled(t))
+		return false, cmp.Or(err, c.stillWritten(t))
 	}
 	var holders []int
 	for i, name := range t.Names {
@@ -69,7 +68,7 @@ func Concede(ctx context.Context, peers []bykey.Peer, laggard string, c Concessi
 	}
 	m := &bykey.Ruling{Suspect: s, Verdict: c.verdict(s, slices.Index(t.Names, laggard)), Returns: c.Wins}
 	if err := v.Remove(ctx, t, []*bykey.Ruling{m}, holders...); err != nil || m.Written < len(holders) {
-		return false, cmp.Or(err, m.Refused(), c.unsettled(t))
+		return false, cmp.Or(err, m.Refused(), c.stillWritten(t))
 	}
 	return true, nil
 }
@@ -85,6 +84,6 @@ func (c Concession) verdict(s *bykey.Suspect, at int) conflict.Verdict {
 	return conflict.Verdict{Winner: at, By: s.Dated[at].Write()}
 }
 
-func (c Concession) unsettled(t *bykey.Compared) error {
+func (c Concession) stillWritten(t *bykey.Compared) error {
 	return topology.Faultf(topology.Transient, "unsettled", "row %s is being written: %s", c, strings.Join(t.Names, ", "))
 }

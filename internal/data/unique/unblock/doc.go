@@ -1,2 +1,3 @@
-// Package unblock gets apply workers past rows that stop them: it removes, replaces or lends the row.
+// Package unblock gets an apply worker going again when a row stops it. It removes or replaces a row that blocks an incoming
+// change, or temporarily inserts (lends) a row that an incoming UPDATE needs.
 package unblock

@@ -13,25 +13,23 @@ import (
 	"healer/internal/data/repair/integrity"
 )
 
-// Free removes rows from survivors whose apply workers fail, if the rows may be the
-// reason. For example, a survivor deletes a row of the lost node and inserts it again.
-// Another survivor skips the DELETE, because it lacks the row; then the gap, or a
-// comparison, gives it the row; and now the INSERT fails again and again. The same
-// happens when another row gets the deleted row's unique value.
+// Free removes rows from survivors whose apply workers are failing, if those rows may be the cause. For example, one survivor
+// deletes a row of the lost node and inserts it again. Another survivor skips the DELETE because it lacks the row, then gets
+// the row from the gap or from a comparison, and now the INSERT fails again and again. The same happens when another row takes
+// the deleted row's unique value.
 //
-// A failing worker may be on any survivor, not only on the one that got its gap last. So
-// the version of each touched row on a failing survivor is compared with those of all
-// others; see blocksApply. If a row was removed without need, for example because an
-// UPDATE was coming and not an INSERT, the comparison restores it: it reads every touched
-// key. A row that others reference stays, because nothing shows that it will come back;
-// Unblock can tell. Free returns how many rows it tried to remove, by survivor.
+// The failing worker may be on any survivor, not only on the last one to get its gap. So on each failing survivor, every
+// touched row is compared with the versions on all others; see conflict.Resolution.BlocksApply. If a row is removed
+// needlessly, for example because an UPDATE was coming instead of an INSERT, the comparison of all touched keys restores it. A
+// row that other rows reference is kept, because nothing here shows that it will come back; Unblock can find that out. Free
+// returns how many rows it tried to remove, by survivor.
 func Free(ctx context.Context, peers []bykey.Peer, failing []string, touched *keyset.Touched, lost string, conflicts conflict.Resolution) (tried map[string]int, err error) {
 	v, err := bykey.Join(ctx, peers, touched, bykey.Policy{Conflicts: conflicts})
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, v.Release(ctx)) }()
-	// All tables are read first, so that each log is opened once.
+	// Read all tables first, so that each node's WAL is opened only once.
 	var tables [][]*bykey.Suspect
 	for _, name := range touched.Names() {
 		t, err := v.Open(ctx, name, touched.Tables[name].Columns)
@@ -51,7 +49,7 @@ func Free(ctx context.Context, peers []bykey.Peer, failing []string, touched *ke
 	}
 	tried = map[string]int{}
 	for _, some := range tables {
-		// The children of a parent that is refused may go with a later table, and the parent at the next call.
+		// Continue after a foreign key violation: a later table may remove the children, and the next call the parent.
 		failed := free(ctx, v, some, failing, lost, tried)
 		if err = errors.Join(err, failed); failed != nil && !integrity.Violated(failed) {
 			break
@@ -60,8 +58,8 @@ func Free(ctx context.Context, peers []bykey.Peer, failing []string, touched *ke
 	return tried, err
 }
 
-// unlike returns the touched rows of a table that the survivors do not have from the same write. A row that
-// was inserted again blocks also if it has the same contents.
+// unlike returns the touched rows of a table whose last write is not the same on all survivors. It compares stamps, because a
+// reinserted row blocks the INSERT even if its contents are the same.
 func unlike(ctx context.Context, v *bykey.Verifier, t *bykey.Compared) (all []*bykey.Suspect, err error) {
 	err = v.Touched.Each(v.Touched.Tables[t.Name], func(id string, e *keyset.Row) error {
 		all = append(all, &bykey.Suspect{Table: t, Key: keyset.DecodeKey(id), Touch: e})
@@ -91,8 +89,8 @@ func free(ctx context.Context, v *bykey.Verifier, some []*bykey.Suspect, failing
 	return err
 }
 
-// freeOn removes those of the rows that may block the workers of one survivor, and returns how many it has
-// tried: if the last write is interrupted, it is unknown whether it was done.
+// freeOn removes those of the rows that may block the apply workers of one survivor. It returns how many it tried to remove,
+// because after an interruption it is unknown whether the last write happened.
 func freeOn(ctx context.Context, v *bykey.Verifier, t *bykey.Compared, batch []*bykey.Suspect, at int, lost string) (tried int, err error) {
 	var blocking []*bykey.Ruling
 	for _, s := range batch {
@@ -107,7 +105,7 @@ func freeOn(ctx context.Context, v *bykey.Verifier, t *bykey.Compared, batch []*
 // tookOut reports whether a row may have been removed or replaced.
 func tookOut(m *bykey.Ruling) bool { return m.Tried && !integrity.Violated(m.Refused()) }
 
-// remove removes or replaces rows on one survivor. If a constraint refuses some, the others still go.
+// remove removes or replaces rows on one survivor. If a constraint rejects some, the others are still removed.
 func remove(ctx context.Context, v *bykey.Verifier, t *bykey.Compared, at int, all []*bykey.Ruling) error {
 	errs := []error{v.Remove(ctx, t, all, at)}
 	for _, m := range all {
@@ -116,10 +114,9 @@ func remove(ctx context.Context, v *bykey.Verifier, t *bykey.Compared, at int, a
 	return errors.Join(errs...)
 }
 
-// evidence returns what is known of a row without trusting its version on one survivor.
-// Survivors that lack the row count only if they have had it, because others may still
-// lack their own gap. A survivor that is Apart does not count: nobody has received its
-// changes yet.
+// evidence returns the situation of a row, for judging its version on the survivor at index of. Other survivors that lack the
+// row count only if they once had it, because they may not have got their own gap yet. A survivor that is Apart does not
+// count, because no node has received its changes yet.
 func evidence(v *bykey.Verifier, s *bykey.Suspect, of int) conflict.Situation {
 	all := v.Situation(s)
 	out := conflict.Situation{Touch: all.Touch, Lost: all.Lost, Watched: true}
@@ -135,8 +132,7 @@ func evidence(v *bykey.Verifier, s *bykey.Suspect, of int) conflict.Situation {
 // freeEvery is how often blocking rows are looked for during a wait for the survivors.
 const freeEvery = 500 * time.Millisecond
 
-// Meanwhile calls wait, and look repeatedly until wait returns. It returns when neither
-// is running any more.
+// Meanwhile calls wait, and calls look repeatedly until wait returns. It returns once both have finished.
 func Meanwhile(ctx context.Context, wait func(context.Context) error, look func(context.Context)) error {
 	looking, end := context.WithCancel(ctx)
 	var looks sync.WaitGroup

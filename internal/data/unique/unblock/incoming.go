@@ -10,8 +10,8 @@ import (
 	"healer/internal/data/server/wal"
 )
 
-// maxIncoming limits, for each table of one transaction, how many of the rows that it
-// creates are checked, and how many of those that get a unique value.
+// maxIncoming limits how many rows of one table in one transaction are checked, separately for new rows and for rows that get
+// a unique value.
 const maxIncoming = 10_000
 
 // incoming is a transaction that a survivor has still to receive.
@@ -26,12 +26,12 @@ type incomingTable struct {
 	b *wal.Binding
 	// uniques are the receiver's unique indexes besides the key.
 	uniques []otherUnique
-	// created are the keys of rows that the transaction creates, uniqueChanges the rows
-	// to which it gives values of other unique indexes.
+	// created holds the keys of the rows that the transaction creates. uniqueChanges holds the rows to which it gives values
+	// in other unique indexes.
 	created       []keyset.Key
 	uniqueChanges []uniqueChange
-	// changes counts the changes so far. touched has the number of the first change of
-	// each row: the row's old version cannot block later changes.
+	// changes counts the changes so far. touched holds the number of the first change to each row, after which the row's old
+	// version cannot block anything.
 	changes int
 	touched map[string]int
 }
@@ -66,9 +66,8 @@ type receiverTable struct {
 	uniques []otherUnique
 }
 
-// next returns the first transaction of the provider's own that changes rows, nil when
-// there is none. Only the first can have failed, and the provider does not send what it
-// has only applied.
+// next returns the provider's first own transaction that changes rows, or nil if there is none. Only the first can be the
+// failing one, and the provider does not forward transactions that it has merely applied.
 func (in *incomingReader) next(ctx context.Context) (*incoming, error) {
 	var tx *incoming
 	for c, err := range wal.NewReader(in.stream).Changes(ctx) {
@@ -161,8 +160,8 @@ func (u otherUnique) valuesOf(row wal.Tuple) keyset.Key {
 	return out
 }
 
-// collides reports whether a row of the receiver with the same values can block the
-// change: not if it is the changed row itself, or an earlier change has changed it.
+// collides reports whether the receiver's row with this key, which has the same unique values, can block the change. It cannot
+// if it is the changed row itself, or if an earlier change in the transaction has changed it.
 func (t *incomingTable) collides(of uniqueChange, key keyset.Key) bool {
 	first, touched := t.touched[key.Encode()]
 	return !slices.Equal(key, of.key) && (!touched || first > of.change)

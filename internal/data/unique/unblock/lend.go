@@ -13,20 +13,20 @@ import (
 	"healer/topology"
 )
 
-// LentRow is a row that an apply worker was to update, and that does not exist.
+// LentRow is a missing row that an apply worker has to update.
 type LentRow struct {
 	Table topology.TableName
-	// Values are those of its columns; nil is NULL.
+	// Values holds its values by column name; nil is NULL.
 	Values map[string]*string
 	// At is the commit timestamp of the update.
 	At time.Time
 }
 
-// Lend puts rows on a node that its apply worker has to update and does not find, so that it goes on. They
-// are written under the name of the author of the update, just before it: so the update wins. The caller
-// removes them afterwards.
+// Lend temporarily inserts rows that a node's apply worker has to update but cannot find, so that the worker can continue.
+// Each row gets the origin of the update and a commit time just before it, so the update wins. The caller removes the rows
+// afterwards.
 //
-// Only what the table demands is filled in. The update brings the rest.
+// Only the columns that the table requires are filled in. The update supplies the rest.
 func Lend(ctx context.Context, to bykey.Peer, author string, lent []LentRow) (err error) {
 	v, err := bykey.Join(ctx, []bykey.Peer{to}, keyset.New(), bykey.Policy{})
 	if err != nil {

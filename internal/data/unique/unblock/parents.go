@@ -13,7 +13,7 @@ import (
 	"healer/topology"
 )
 
-// Parents returns the rows that those of a set reference on one node, each in a set of its own and under the name of its
+// Parents returns the rows that the rows of a set reference on one node. Each is in its own set, under the name of its
 // partition. Rows of tables without a key are left out.
 func Parents(ctx context.Context, conn *pgconn.PgConn, of bykey.RowSet) (out []bykey.RowSet, _ error) {
 	if err := db.Configure(ctx, conn, db.TextSettings()); err != nil {

@@ -22,31 +22,28 @@ type Blocked struct {
 	Node, Provider string
 	// Next streams the transactions that Node has to apply next; see OpenNext.
 	Next *wal.Stream
-	// Waits reports whether Node has applied nothing since Next was opened. Then a row
-	// that was read before does not come from those transactions, and still blocks them.
+	// Waits reports whether Node has applied nothing since Next was opened. If so, a row that was read before the call cannot
+	// come from those transactions, and still blocks them.
 	Waits func(ctx context.Context) (bool, error)
 }
 
-// Unblock removes outdated rows from a survivor that prevent it from applying the next
-// transaction of a provider. Free finds such rows by the keys of a gap; Unblock finds
-// them by the failing transaction itself, so also rows of earlier gaps whose keys are no
-// longer known.
+// Unblock removes outdated rows that prevent a survivor from applying a provider's next transaction. Free finds such rows by
+// the keys of a gap. Unblock finds them from the failing transaction itself, and so also finds rows from earlier gaps whose
+// keys are no longer known.
 //
-// A row with the key of a row that the transaction inserts is removed in three cases. The
-// provider had that very version, and has deleted it since. Or the provider wrote that
-// version later, so it will come again. Or the version is a later change of the inserted
-// row, and the provider has it or a still later one. Nothing is lost: the transaction
-// brings the row, and the provider has the later version.
+// A row with the same key as one that the transaction inserts is removed in three cases:
+//   - The provider had that same version, and has deleted it since.
+//   - The provider wrote that version later, so it will arrive again.
+//   - The version is a later change to the inserted row, and the provider has it or an even later one.
 //
-// A row with a unique value that the transaction gives to another row, in a unique index
-// on columns, is removed if the provider had that very version and no longer has it. If a
-// comparison would write another version there, that one replaces it.
+// This loses nothing: the transaction brings the row, and the provider has the later version.
 //
-// Rows that were written concurrently stay, because neither node had the other's. So do
-// rows that conflict in an index on expressions or with a predicate, which are not
-// evaluated for the transaction. The keys of the removed rows are returned, also with an
-// error, and have to be compared: only a comparison restores a removed row that was the
-// last version.
+// A row with a unique value that the transaction gives to another row is removed if the provider had that same version and no
+// longer has it. If a comparison would write another version there, the row is replaced with that instead.
+//
+// Rows that were written concurrently are kept, because neither node had the other's version. So are rows that conflict in an
+// expression index or partial index, which Unblock does not evaluate. It returns the keys of the removed rows, even with an
+// error. The caller must compare them, because only a comparison restores a removed row that was the last version.
 func Unblock(ctx context.Context, peers []bykey.Peer, blocked Blocked, lost string, conflicts conflict.Resolution) (off *keyset.Touched, err error) {
 	off = keyset.New()
 	v, err := bykey.Join(ctx, peers, keyset.New(), bykey.Policy{Conflicts: conflicts})
@@ -79,18 +76,16 @@ type unblocking struct {
 	removed        *keyset.Touched
 }
 
-// blockedTable is a table of the survivors, with the changes of it in the failing
-// transaction.
+// blockedTable is a table on the survivors, with the failing transaction's changes to it.
 type blockedTable struct {
 	*bykey.Compared
 	in *incomingTable
 	by keyset.Stamp
-	// at is the index of the blocked survivor in the table's replicas, from that of the
-	// provider.
+	// at and from are the indexes of the blocked survivor and of the provider among the table's replicas.
 	at, from int
 }
 
-// table is Unblock for one table of the failing transaction, which is the write by.
+// table runs Unblock for one table of the failing transaction, whose stamp is by.
 func (u *unblocking) table(ctx context.Context, in *incomingTable, by keyset.Stamp) error {
 	t, err := u.Open(ctx, in.b.Rel.Table, in.b.KeyColumns())
 	if err != nil {
@@ -108,7 +103,7 @@ func (u *unblocking) table(ctx context.Context, in *incomingTable, by keyset.Sta
 		return nil
 	}
 	for keys := range slices.Chunk(in.created, u.Policy.Batch) {
-		if err := u.removeRows(ctx, x, keys, u.ruleOnKey); err != nil {
+		if err := u.removeRows(ctx, x, keys, u.decideKey); err != nil {
 			return err
 		}
 	}
@@ -117,20 +112,19 @@ func (u *unblocking) table(ctx context.Context, in *incomingTable, by keyset.Sta
 		if err != nil {
 			return err
 		}
-		if err := u.removeRows(ctx, x, keys, u.ruleOnUnique); err != nil {
+		if err := u.removeRows(ctx, x, keys, u.decideUnique); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// ruling decides whether a row on the blocked survivor is removed or replaced, and how.
-// had is set when the provider has had this version.
-type ruling func(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool)
+// decideFunc decides whether and how a row on the blocked survivor is removed or replaced. had is set if the provider has had
+// this version.
+type decideFunc func(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool)
 
-// removeRows removes or replaces the rows on the blocked survivor for which the ruling
-// says so.
-func (u *unblocking) removeRows(ctx context.Context, x *blockedTable, keys []keyset.Key, rule ruling) error {
+// removeRows removes or replaces those of the rows on the blocked survivor for which rule returns true.
+func (u *unblocking) removeRows(ctx context.Context, x *blockedTable, keys []keyset.Key, rule decideFunc) error {
 	found, had, err := u.readBlocking(ctx, x, keys)
 	if err != nil {
 		return err
@@ -150,9 +144,8 @@ func (u *unblocking) removeRows(ctx context.Context, x *blockedTable, keys []key
 	return err
 }
 
-// readBlocking reads those of the rows that the blocked survivor has, and which of the
-// writes that made them the provider has had. It returns none if the survivor has applied
-// the transaction meanwhile, because that may have made the rows.
+// readBlocking reads those of the rows that the blocked survivor has, and finds out which of their writes the provider has
+// had. It returns nothing if the survivor has applied the transaction meanwhile, because the rows may then come from it.
 func (u *unblocking) readBlocking(ctx context.Context, x *blockedTable, keys []keyset.Key) (found []*bykey.Suspect, had map[keyset.Stamp]bool, err error) {
 	for _, key := range keys {
 		found = append(found, &bykey.Suspect{Table: x.Compared, Key: key, Touch: &keyset.Row{Holders: []string{u.blocked.Provider}}})
@@ -171,8 +164,9 @@ func (u *unblocking) readBlocking(ctx context.Context, x *blockedTable, keys []k
 	return found, had, err
 }
 
-// examine dates the rows, and returns those that have not changed meanwhile. If the provider has the survivor's version, and
-// that is older than the transaction, only its log shows how it came by it.
+// examine finds out when the rows were written, and returns those that have not changed meanwhile. If the provider has the
+// survivor's version and that is older than the transaction, it also reads the WAL, which alone shows how the provider got
+// that version.
 func (u *unblocking) examine(ctx context.Context, x *blockedTable, all []*bykey.Suspect) ([]*bykey.Suspect, error) {
 	all, err := u.Examine(ctx, x.Compared, all)
 	if err != nil {
@@ -188,8 +182,8 @@ func (u *unblocking) examine(ctx context.Context, x *blockedTable, all []*bykey.
 	return slices.DeleteFunc(all, func(s *bykey.Suspect) bool { return s.Dated == nil }), nil
 }
 
-// ruleOnKey is the ruling about a row with the key of a row that the provider inserts.
-func (u *unblocking) ruleOnKey(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool) {
+// decideKey is the decideFunc for a row with the same key as one that the provider inserts.
+func (u *unblocking) decideKey(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool) {
 	m := conflict.BlockedInsert{
 		Node: u.blocked.Node, Provider: u.blocked.Provider, Insert: x.by,
 		Local: s.Dated[x.at], Remote: s.Dated[x.from], Had: had,
@@ -204,8 +198,8 @@ func (u *unblocking) ruleOnKey(x *blockedTable, s *bykey.Suspect, had bool) (*by
 	return &bykey.Ruling{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: as}, Returns: true}, yes
 }
 
-// ruleOnUnique is the ruling about a row with a unique value that another row gets.
-func (u *unblocking) ruleOnUnique(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool) {
+// decideUnique is the decideFunc for a row with a unique value that the provider gives to another row.
+func (u *unblocking) decideUnique(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool) {
 	if !had {
 		return nil, false
 	}
@@ -256,9 +250,8 @@ func holders(ctx context.Context, r *bykey.Replica, in *incomingTable, takes []u
 	return out, nil
 }
 
-// had returns the writes of the versions on the blocked survivor that are among the
-// provider's newest half a million transactions: those that the provider has committed or
-// applied.
+// had returns those writes of the blocked survivor's versions that the provider has committed or applied, looking at its
+// newest 500,000 transactions.
 func (u *unblocking) had(ctx context.Context, all []*bykey.Suspect, at int) (map[keyset.Stamp]bool, error) {
 	var times []string
 	for _, s := range all {
@@ -284,7 +277,7 @@ func (u *unblocking) had(ctx context.Context, all []*bykey.Suspect, at int) (map
 	return out, nil
 }
 
-// Taken returns rows as removed from a survivor to unblock an apply worker, for bykey.Verify.
+// Taken returns a Touched that records the rows as removed from a survivor to unblock an apply worker, for bykey.Verify.
 func Taken(node string, rows bykey.RowSet) *keyset.Touched {
 	t := keyset.New()
 	t.Take(node, rows.Table, rows.KeyColumns, rows.Keys)

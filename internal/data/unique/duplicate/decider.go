@@ -14,23 +14,23 @@ import (
 	"healer/topology"
 )
 
-// maxContested limits the keys in memory. Beyond it tables are contested as a whole.
+// maxContested limits the keys kept in memory. Beyond it, whole tables are compared instead.
 const maxContested = 200_000
 
-// Settlement decides the duplicates that have stopped links between live nodes, and collects the rows that
-// may differ afterwards. It only reads. It is not safe for concurrent use.
+// Settlement decides the duplicates that have stopped links between live nodes, and collects the rows that may differ
+// afterwards (the contested rows). It only reads. It is not safe for concurrent use.
 type Settlement struct {
 	nodes []*party
 	rules Rules
 	lists lists
-	// docket is nil if the peers' gate is none.
+	// docket is nil if the peers' gate is not a gate.Docket.
 	docket gate.Docket
 
 	// Contested are the rows to compare once all nodes have exchanged their changes.
 	Contested *keyset.Touched
-	// fresh are those that were contested since the last call of Fresh; nil for a whole table.
+	// fresh holds the rows added since the last call of Fresh. A nil entry means the whole table.
 	fresh map[topology.TableName]map[string]bool
-	// twice has the keys that two rows have had.
+	// twice holds the keys that two different rows have had.
 	twice map[rowName]bool
 }
 
@@ -39,18 +39,18 @@ type rowName struct {
 	key   string
 }
 
-// Duplicate is the function of that name in a rows.Policy.
+// Duplicate reports whether two different rows have had the key. It is meant for bykey.Policy.Duplicate.
 func (s *Settlement) Duplicate(table topology.TableName, key keyset.Key) bool {
 	return s.twice[rowName{table, key.ID()}]
 }
 
-// NewSettlement takes a lock on each peer that keeps out other settlements until the connections are closed.
-// keep is the node whose rows stay; empty if the policy decides.
+// NewSettlement returns a Settlement, and takes a lock on each peer that keeps out other Settlements until the connections are
+// closed. keep names the node whose rows are kept; if it is empty, the policy decides.
 func NewSettlement(ctx context.Context, peers []bykey.Peer, policy conflict.Resolution, keep string) (*Settlement, error) {
 	return Begin(ctx, peers, Rules{Policy: policy, Keep: keep})
 }
 
-// Begin is NewSettlement with all rules.
+// Begin is like NewSettlement, with the full Rules.
 func Begin(ctx context.Context, peers []bykey.Peer, rules Rules) (*Settlement, error) {
 	s, err := Open(ctx, peers, rules)
 	if err != nil {
@@ -64,7 +64,7 @@ func Begin(ctx context.Context, peers []bykey.Peer, rules Rules) (*Settlement, e
 	return s, nil
 }
 
-// Open is Begin without the lock, for a Review that nobody acts on.
+// Open is like Begin without the lock, for a Review whose verdicts are not carried out.
 func Open(ctx context.Context, peers []bykey.Peer, rules Rules) (*Settlement, error) {
 	s := &Settlement{rules: rules, Contested: keyset.New(), fresh: map[topology.TableName]map[string]bool{}, twice: map[rowName]bool{}}
 	for _, peer := range peers {
@@ -92,7 +92,7 @@ func (s *Settlement) party(node string) *party {
 	return nil
 }
 
-// contest records a row that source has had, and returns what is known of it.
+// contest adds a row that the node source has had to the contested rows, and returns its entry.
 func (s *Settlement) contest(b *wal.Binding, key keyset.Key, source string) *keyset.Row {
 	tab := s.Contested.Table(b.Rel.Table, b.KeyColumns())
 	if tab.Whole = b.Whole; !b.Whole && slices.Equal(tab.Columns, b.KeyColumns()) {
