@@ -49,9 +49,9 @@ func TestLinks(t *testing.T) {
 
 // headings are the anchors of a document, as GitHub makes them.
 func headings(text string) map[string]bool {
-	out := map[string]bool{}
+	out, punctuation := map[string]bool{}, regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 	for _, m := range regexp.MustCompile(`(?m)^#+ +(.+)$`).FindAllStringSubmatch(text, -1) {
-		h := regexp.MustCompile(`[^\p{L}\p{N} _-]`).ReplaceAllString(strings.ToLower(m[1]), "")
+		h := punctuation.ReplaceAllString(strings.ToLower(m[1]), "")
 		out[strings.ReplaceAll(h, " ", "-")] = true
 	}
 	return out
