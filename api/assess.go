@@ -34,7 +34,7 @@ func assessRecovery(s Status) (out []Reason) {
 		if r.Choice != nil {
 			cause = r.Reason + "/" + r.Choice.Table
 		}
-		out = append(out, degraded(cause, "%s: refused (%s): %s", r.Subject, r.Reason, r.Why).criticalIf(!r.Wait).remedy(r.Remedy))
+		out = append(out, degraded(cause, "%s: %s (%s): %s", r.Subject, r.label(), r.Reason, r.Why).criticalIf(!r.Wait).remedy(r.Remedy))
 	}
 	switch c := s.Current; {
 	case c == nil:

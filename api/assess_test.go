@@ -200,6 +200,15 @@ func TestAssess(t *testing.T) {
 			api.Degraded,
 			[]string{"n3: refused (no_quorum): one of three sees it"},
 		},
+		"a question and an approval are not called refused": {
+			func(s *api.Status) {
+				s.Refusals = []api.Refusal{
+					{Subject: "n2", Reason: "duplicate_undecided", Why: "two rows"}, {Subject: "n3", Reason: "mode_advise", Why: "a plan", Wait: true},
+				}
+			},
+			api.Critical,
+			[]string{"n2: needs your decision (duplicate_undecided): two rows", "n3: needs your approval (mode_advise): a plan"},
+		},
 		"refusal for an operator comes first": {
 			func(s *api.Status) {
 				s.Paused = true

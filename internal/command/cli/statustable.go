@@ -14,9 +14,10 @@ import (
 )
 
 // statusTable writes the report as text: first the state and its reasons, then the details. Those that are
-// in order are left out, unless all are asked for.
+// in order are left out, unless all are asked for. On a terminal the text is wrapped. In a pipe each reason and each row
+// stays on one line, so that scripts can grep for it.
 func (a App) statusTable(w io.Writer, r report) error {
-	p := &page{styles: styles()}
+	p := &page{styles: styles(), width: terminalWidth(w)}
 	s := *r.Status
 	if !r.all {
 		s = troubled(s)
@@ -41,6 +42,7 @@ func (a App) statusTable(w io.Writer, r report) error {
 	p.progress(s)
 	p.slots(s)
 	p.recoveries(s)
+	p.refusals(s)
 	p.verification(s.Verification)
 	if r.all {
 		p.bus(s.NATS)
@@ -298,14 +300,24 @@ func (p *page) recoveries(s api.Status) {
 			p.line(cell{text: "hint: " + r.Hint})
 		}
 	}
-	var refusals [][]cell
+}
+
+// refusals shows the questions that wait for the operator, and then the plans that Healer does not start.
+func (p *page) refusals(s api.Status) {
+	var questions, refusals [][]cell
 	for _, r := range s.Refusals {
 		t := bad
 		if r.Wait {
 			t = warn
 		}
-		refusals = append(refusals, []cell{{text: r.Subject}, {r.Reason, t}, {text: r.Why}, {text: r.Remedy}})
+		row := []cell{{text: r.Subject}, {r.Reason, t}, {text: r.Why}, {text: r.Remedy}}
+		if r.IsQuestion() {
+			questions = append(questions, row)
+		} else {
+			refusals = append(refusals, row)
+		}
 	}
+	p.table([]string{"QUESTION ABOUT", "REASON", "WHY", "HOW TO ANSWER"}, questions)
 	p.table([]string{"REFUSED FOR", "REASON", "WHY", "REMEDY"}, refusals)
 	steers := func(r api.Refusal) bool {
 		return strings.Contains(r.Remedy, "recovery ack") || strings.Contains(r.Remedy, " approve ")

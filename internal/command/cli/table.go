@@ -5,10 +5,10 @@ import (
 	"io"
 	"strings"
 	"unicode"
-	"unicode/utf8"
 
 	"charm.land/lipgloss/v2"
 	"github.com/charmbracelet/colorprofile"
+	"github.com/charmbracelet/x/ansi"
 
 	"healer/internal/command/escape"
 )
@@ -56,23 +56,29 @@ func words(texts ...string) []cell {
 type page struct {
 	b      strings.Builder
 	styles map[tone]lipgloss.Style
+	// width is the number of columns that the output must fit into. With 0, as for a pipe, nothing is wrapped.
+	width int
 }
 
 func (p *page) paint(c cell) string { return p.styles[c.tone].Render(Clean(c.text)) }
 
-// line writes cells on one line, separated by two blanks.
+// line writes cells on one line, separated by two blanks. A cell that is wider than the page is wrapped.
 func (p *page) line(cells ...cell) {
 	for i, c := range cells {
 		if i > 0 {
 			p.b.WriteString("  ")
 		}
-		p.b.WriteString(p.paint(c))
+		lines := wrap(Clean(c.text), p.width)
+		for j, text := range lines {
+			lines[j] = p.paint(cell{text, c.tone})
+		}
+		p.b.WriteString(strings.Join(lines, "\n"))
 	}
 	p.b.WriteByte('\n')
 }
 
-// table writes rows under a heading, in columns of the necessary width. Without rows it writes
-// nothing.
+// table writes rows under a heading, in columns of the necessary width. The columns that do not fit on the page
+// follow below each row, as "heading: text". Without rows it writes nothing.
 func (p *page) table(head []string, rows [][]cell) {
 	if len(rows) == 0 {
 		return
@@ -81,31 +87,52 @@ func (p *page) table(head []string, rows [][]cell) {
 	for _, h := range head {
 		heading = append(heading, cell{text: h, tone: faint})
 	}
-	p.b.WriteString("\n" + aligned(append([][]cell{heading}, rows...), p.paint))
+	rows = append([][]cell{heading}, rows...)
+	widths := p.fitting(columnWidths(rows))
+	p.b.WriteByte('\n')
+	for i, row := range rows {
+		p.b.WriteString(alignedRow(row[:len(widths)], widths, p.paint))
+		for j := len(widths); i > 0 && j < len(row); j++ {
+			if row[j].text != "" {
+				p.line(cell{"  " + strings.ToLower(head[j]) + ": " + row[j].text, row[j].tone})
+			}
+		}
+	}
 }
 
-// aligned returns rows in columns of the necessary width.
-func aligned(rows [][]cell, paint func(cell) string) string {
-	var widths []int
+// fitting returns the widths of the leading columns that fit on the page; at least one.
+func (p *page) fitting(widths []int) []int {
+	used := 0
+	for i, w := range widths {
+		if p.width > 0 && i > 0 && used+w > p.width {
+			return widths[:i]
+		}
+		used += w + 2
+	}
+	return widths
+}
+
+// columnWidths returns the width of each column's widest cell.
+func columnWidths(rows [][]cell) (widths []int) {
 	for _, row := range rows {
 		widths = append(widths, make([]int, max(0, len(row)-len(widths)))...)
 		for i, c := range row {
-			widths[i] = max(widths[i], utf8.RuneCountInString(c.text))
+			widths[i] = max(widths[i], ansi.StringWidth(Clean(c.text)))
 		}
 	}
-	var b strings.Builder
-	for _, row := range rows {
-		gap := ""
-		for i, c := range row {
-			if c.text != "" {
-				b.WriteString(gap + paint(c))
-				gap = ""
-			}
-			gap += strings.Repeat(" ", widths[i]-utf8.RuneCountInString(c.text)+2)
+	return widths
+}
+
+// alignedRow returns a row as a line with columns of the given widths, without trailing blanks.
+func alignedRow(row []cell, widths []int, paint func(cell) string) string {
+	line, gap := "", ""
+	for i, c := range row {
+		if c.text != "" {
+			line, gap = line+gap+paint(c), ""
 		}
-		b.WriteByte('\n')
+		gap += strings.Repeat(" ", widths[i]-ansi.StringWidth(Clean(c.text))+2)
 	}
-	return b.String()
+	return line + "\n"
 }
 
 // Table is rows without colours, usually beginning with a heading. The zero value is empty.
@@ -122,7 +149,12 @@ func (t *Table) Row(cells ...any) {
 
 // String returns the rows in columns, without control characters in the cells.
 func (t *Table) String() string {
-	return aligned(t.rows, func(c cell) string { return Clean(c.text) })
+	var b strings.Builder
+	widths := columnWidths(t.rows)
+	for _, row := range t.rows {
+		b.WriteString(alignedRow(row, widths, func(c cell) string { return Clean(c.text) }))
+	}
+	return b.String()
 }
 
 // write sends the page to w.
