@@ -250,6 +250,25 @@ const contrast = `(() => {
   return [...bad];
 })()`
 
+// TestIncidents checks that the attempts and plans of one incident share an entry, and that only an open problem is red.
+func TestIncidents(t *testing.T) {
+	p := open(browser(t), t, serve(t, scenes()["incidents"], nil).Addr())
+	p.shows("#past", "drop old objects on n2")
+	entries := got(p, chromedp.Evaluate[[]string](`[...document.querySelectorAll('#past summary')].map((s) =>
+		[...s.children].filter((c) => c.tagName !== 'TIME').map((c) => c.textContent.trim()).join(' '))`))
+	want := []string{
+		"applied Schema change from n1 · 2 retries", "applied Schema change from n1", "failed Stopped link n1 → n2 · 1 retry", "done Duplicate rows",
+		"done Relayed link from n1", "rejoined Lost node n3", "rejoined Lost node n3 · 3 retries", "done Relayed link from n1",
+	}
+	if !slices.Equal(entries, want) {
+		t.Errorf("the entries are\n%s", strings.Join(entries, "\n"))
+	}
+	p.truth("one entry is red", `document.querySelectorAll('#past .tag.bad').length === 1`)
+	p.truth("an entry opens", `document.querySelectorAll('#past summary')[6].click() === undefined`)
+	p.shows("#past details[open]", "replay n1 → n2", "3 earlier runs failed: n2: a session locks public.orders", "Rejoin of n3", "lift the fence on n1")
+	p.shot("incident-open", screen{name: "desk", scheme: "light"})
+}
+
 // TestText: markup in the names and reasons of a cluster is shown as text.
 func TestText(t *testing.T) {
 	s := scenes()["refused"]
@@ -280,7 +299,7 @@ func TestSteering(t *testing.T) {
 	p.shows("dialog .problem", "has no token, or a wrong one")
 	p.fill("dialog input", "")
 	p.do(chromedp.SendKeys("dialog input", "s3cret\r"))
-	p.shows("dialog", "Approve the recovery of n3", "Plan s2", "n2 gets what it lacks from n1", "n2 has all that n1 has of n3")
+	p.shows("dialog", "Approve the recovery after the loss of n3", "Plan s2", "n2 gets what it lacks from n1", "n2 has all that n1 has of n3")
 	p.do(chromedp.SendKeys("dialog input[name=reason]", "looked at it"), chromedp.Click("dialog button.go"))
 	p.shows("#steering-said", "approved")
 	p.asks("#steering-body button")
@@ -391,8 +410,8 @@ func TestSilence(t *testing.T) {
 func TestKeyboard(t *testing.T) {
 	srv := serve(t, scenes()["healing"], func() (string, error) { return "s3cret", nil })
 	p := open(browser(t), t, srv.Addr())
-	p.shows("#verdict-title", "Healing n3")
-	p.shows("#past", "recovery of")
+	p.shows("#verdict-title", "Healing the loss of n3")
+	p.shows("#past", "Lost node n2")
 	p.truth("there are landmarks", `document.querySelectorAll('header, main, footer').length === 3 && document.querySelectorAll('h1').length === 1`)
 	p.truth("every table has a caption and heads", `[...document.querySelectorAll('table')].every((t) => t.caption && t.querySelector('th[scope=col]'))`)
 	p.truth("every picture has a name", `[...document.querySelectorAll('svg[role=img]')].every((s) => s.getAttribute('aria-label')) && document.querySelectorAll('svg[role=img]').length > 3`)

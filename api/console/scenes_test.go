@@ -160,6 +160,7 @@ func scenes() map[string]*scene {
 	return map[string]*scene{
 		"healthy": healthyScene(), "healing": healingScene(), "refused": refusedScene(), "paused": pausedScene(), "unreachable": unreachableScene(),
 		"begun": begunScene(), "drifted": driftedScene(), "compared": comparedScene(), "healed": healedScene(), "choices": choicesScene(),
+		"incidents": incidentsScene(), "deploying": deployingScene(),
 	}
 }
 
@@ -255,7 +256,7 @@ func healthyScene() *scene {
 		want: map[string][]string{
 			"#verdict-title": {"healthy", "Healthy"}, "#verdict-body": {"Nothing to do", "Whether their rows are equal is not known"}, "#mesh": {"n1 is up", "All links replicate", "no lag"},
 			"#matrix": {"on n2", "1/A20003F8"}, "#nodes": {"18.4"}, "#slots": {"n1 for n2", "recovery"}, "#events": {"node.refuted", "it answers n3"},
-			"#past": {"recovery of n2", "subscribe n1 → n3", "600 transactions applied", "public.account"}, "#foot": {"NATS: connected"},
+			"#past": {"Lost node n2", "replay n1 → n3", "600 transactions applied", "public.account"}, "#foot": {"NATS: connected"},
 		},
 	}
 	for i := range 40 { // more than the panel has room for
@@ -292,8 +293,8 @@ func healingScene() *scene {
 			{ago: 5 * time.Second, kind: events.RecoveryStep, node: "n3", plan: "h7zq", data: map[string]any{"kind": "fence", "node": "n2", "state": "done", "evidence": "drained and disabled"}},
 		},
 		want: map[string][]string{
-			"#verdict-title": {"degraded", "Healing n3"}, "#running": {"n3", "subscribe n1 → n2", "4100 transactions", "verify", "to do"},
-			"#mesh": {"n3 is failed", "lacks 1.3 MiB", "n1 gives n2 what it lacks of n3"}, "#matrix .gap": {"lacks 1.3 MiB"}, "#nodes": {"n3: fenced off"}, "#findings": {"only here", "48.0 KiB of its log"},
+			"#verdict-title": {"degraded", "Healing the loss of n3"}, "#running": {"n3", "replay n1 → n2", "4100 transactions", "compare rows", "to do"},
+			"#mesh": {"n3 is failed", "lacks 1.3 MiB", "n1 gives n2 what it lacks of n3"}, "#matrix .gap": {"lacks 1.3 MiB"}, "#nodes": {"n3: fenced off"}, "#findings": {"only here", "48.0 KiB of its WAL"},
 			"#events": {"node.failed", "n2 gets what it lacks from n1"},
 		},
 	}

@@ -3,36 +3,39 @@
 import { el, tag, ago } from './dom.js';
 import { read } from './agent.js';
 import { offer, offerAfter } from './steering.js';
+import { capital, count, planName, stepName } from './names.js';
 
 export const remedy = (text) => text && el('p', { class: 'remedy' }, el('span', { class: 'faint' }, 'What to do: '), el('code', {}, text));
 
 const card = (tone, title, body, buttons) => el('article', { class: 'refusal ' + tone }, el('h3', {}, title), body,
   buttons.some(Boolean) && el('p', { class: 'buttons' }, buttons));
 
-const count = (n, one) => `${n} ${one}${n === 1 ? '' : 's'}`;
-
 // review reads a plan, and returns the order for exactly the one that it shows.
 async function review(id) {
   const p = ((await read('/v1/plan')).plans || []).find((x) => x.id === id);
   if (!p) throw new Error('This plan no longer waits.');
-  const what = { schema: `the schema change of ${p.node}`, link: 'the healing of links', readmit: `the readmission of ${p.node}` }[p.kind] || `the ${p.kind} of ${p.node}`;
   return {
-    verb: 'approve', request: { recovery: p.id, plan: p.shape }, title: `Approve ${what}?`, button: 'Approve this plan',
+    verb: 'approve', request: { recovery: p.id, plan: p.shape }, title: `Approve the ${planName(p)}?`, button: 'Approve this plan',
     body: [
       el('p', { class: 'faint' }, `Plan ${p.shape}, with ${p.survivors.join(', ')}.`),
       p.lanes.map((l) => el('p', {}, `${l.target} gets what it lacks from ${l.source}${l.rows ? ', as rows' : ''}.`)),
       (p.left_out || []).length > 0 && el('p', { class: 'problem' }, `Left out: ${p.left_out.map((x) => x.node).join(', ')}.`),
       el('ol', { class: 'plan', tabindex: 0, 'aria-label': 'Steps' }, p.steps.map((x) => el('li', {},
-        el('strong', {}, x.kind.replaceAll('_', ' '), x.node && ` ${x.node}`, x.target && x.target !== x.node && ` → ${x.target}`),
+        el('strong', {}, stepName(p.kind, x)),
         p.kind === 'schema' && ['schema', 'build', 'remove'].includes(x.kind) ? el('pre', {}, x.then.replaceAll('\n       ', '\n')) : el('p', {}, x.then)))),
       el('p', {}, 'Only this plan is approved. If it changes, the new one waits for another approval.'),
     ],
   };
 }
 
+// label says what a refusal means to an operator, in the words of healer status.
+const label = (r) => ({
+  duplicate_undecided: 'needs your decision', choice_needed: 'needs your decision', mode_advise: 'needs your approval', duplicate_key: r.wait && 'in progress',
+})[r.reason] || 'refused';
+
 function refusal(r, steers) {
   const waits = r.reason === 'mode_advise', tone = r.wait ? 'warn' : 'bad';
-  return card(tone, [`${r.subject}: ${waits ? 'waits for approval' : 'refused'} `, tag(r.reason, tone)], [el('p', {}, r.why), remedy(r.remedy)], [
+  return card(tone, [`${r.subject}: ${label(r)} `, tag(r.reason, tone)], [el('p', {}, r.why), remedy(r.remedy)], [
     steers && r.recovery && waits && offerAfter('approve ' + r.recovery, 'Review the plan…', () => review(r.recovery)),
     steers && r.recovery && r.reason === 'cancelled' && offer('ack', { recovery: r.recovery }, `Heal ${r.subject} after all`),
   ]);
@@ -72,7 +75,7 @@ function duplicates(c, all, steers) {
 function failure(s, steers) {
   const l = s.last;
   if (!l || !['failed', 'incomplete'].includes(l.state) || s.current) return null;
-  return card(l.state === 'failed' ? 'bad' : 'warn', [`${l.node}: ${l.kind} ${l.state} `, ago(l.started)], [el('p', {}, l.error || ''), remedy(l.hint)],
+  return card(l.state === 'failed' ? 'bad' : 'warn', [`${capital(planName(l))}: ${l.state} `, ago(l.started)], [el('p', {}, l.error || ''), remedy(l.hint)],
     [steers && l.state === 'failed' && offer('ack', { recovery: l.id }, 'The cause is fixed: try again')]);
 }
 
@@ -89,11 +92,10 @@ export function waiting(s) {
 
 // otherReasons lists the reasons of the state that have no card, with the remedies that the status has for them.
 export function otherReasons(s) {
-  const carded = new Set([
-    ...s.refusals.map((r) => `${r.subject}: refused (${r.reason}): ${r.why}`), ...(s.held_repairs || []).map((h) => `repair_held: ${h.why}: ${h.remedy}`),
-  ]);
+  const carded = (reason) => s.refusals.some((r) => reason.startsWith(`${r.subject}: `) && reason.endsWith(`(${r.reason}): ${r.why}`))
+    || (s.held_repairs || []).some((h) => reason === `repair_held: ${h.why}: ${h.remedy}`);
   const causes = [...s.nodes.flatMap((n) => n.findings || []), ...(s.agent_findings || []), ...(s.links || []).map((l) => l.cause || {})].filter((c) => c.detail && c.remedy);
-  const reasons = s.reasons.filter((r) => !carded.has(r));
+  const reasons = s.reasons.filter((r) => !carded(r));
   return reasons.length > 0 && el('ul', { class: 'reasons' }, reasons.map((r) => el('li', {}, r,
     remedy(causes.find((c) => r.includes(c.detail) && !r.includes(c.remedy))?.remedy))));
 }

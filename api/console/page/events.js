@@ -1,6 +1,7 @@
 // The timeline of events, newest first.
 
 import { byID, show, el, ago } from './dom.js';
+import { stepName } from './names.js';
 
 const kept = 300;
 const marks = { info: '·', warning: '▲', critical: '✕' };
@@ -18,16 +19,16 @@ export function note(state, e) {
   state.events.length = Math.min(state.events.length, kept);
   if (Date.parse(e.time) >= opened && kind(e) !== 'recovery.step') {
     const news = byID('news');
-    news.append(el('p', {}, `${e.severity}: ${kind(e)} ${e.subject || ''}. ${line(e)}`));
+    news.append(el('p', {}, `${e.severity}: ${kind(e)} ${e.subject || ''}. ${line(e, state)}`));
     while (news.childElementCount > 5) news.firstChild.remove();
   }
 }
 
 // line summarizes the data of an event in one line.
-export function line(e) {
+export function line(e, state) {
   const d = e.data || {};
   switch (kind(e)) {
-    case 'recovery.step': return `${d.kind}${d.target && d.target !== d.node ? ` ${d.node} → ${d.target}` : d.node ? ' ' + d.node : ''}: ${d.state}${d.error ? ', ' + d.error : d.evidence ? ', ' + d.evidence : ''}`;
+    case 'recovery.step': return `${stepName(state.runs.find((r) => r.id === e.recovery)?.kind, d)}: ${d.state}${d.error ? ', ' + d.error : d.evidence ? ', ' + d.evidence : ''}`;
     case 'recovery.verified': return `${d.transactions_recovered} transactions recovered, ${d.rows_compared} rows compared, ${d.rows_repaired} repaired`;
     case 'recovery.incomplete': return (d.left_out || []).map((l) => `${l.node} was left out: ${l.why}`).join('; ');
     case 'recovery.planned': return (d.lanes || []).map((l) => `${l.target} gets what it lacks from ${l.source}`).join(', ') || `for ${(d.survivors || []).join(', ')}`;
@@ -44,11 +45,11 @@ export function line(e) {
 export function drawEvents(state) {
   const want = byID('events-filter').value;
   const all = state.events.filter((e) => (want === '!' ? e.severity !== 'info' : kind(e).startsWith(want)));
-  show('events', [want, all.map((e) => e.id), state.streaming], () => {
+  show('events', [want, all.map((e) => e.id), state.streaming, state.runs.length], () => {
     if (all.length === 0) return el('p', { class: 'faint' }, state.streaming ? 'None in the last six hours.' : 'Events cannot be read now.');
     return el('ol', { class: 'timeline' }, all.map((e) => el('li', { class: e.severity },
       el('span', { class: 'dot', 'aria-hidden': true }, marks[e.severity] || '·'),
       el('span', { class: 'head' }, el('span', { class: 'unseen' }, e.severity + ' '), el('strong', {}, kind(e)), e.subject && ` ${e.subject}`), ago(e.time),
-      el('span', { class: 'said' }, line(e)))));
+      el('span', { class: 'said' }, line(e, state)))));
   });
 }

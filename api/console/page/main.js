@@ -6,10 +6,11 @@ import { drawVerdict } from './verdict.js';
 import { drawMesh } from './mesh.js';
 import { drawFindings, drawMatrix, drawNodes, drawSlots, remember } from './tables.js';
 import { drawRunning, drawPast } from './recoveries.js';
+import { incidents } from './incidents.js';
 import { drawEvents, note } from './events.js';
 import { askToRead, drawSteering, setUpSteering } from './steering.js';
 
-const state = { status: null, problem: '', answered: 0, streaming: false, events: [], runs: [], run: null };
+const state = { status: null, problem: '', answered: 0, streaming: false, events: [], runs: [], incidents: [], run: null };
 
 function draw() {
   const s = state.status;
@@ -60,12 +61,13 @@ async function refresh() {
   draw();
 }
 
-// refreshRuns reads the list of past runs. The steps of a run are read when it is opened.
+// refreshRuns reads the list of runs. Their steps are read when an incident is opened.
 async function refreshRuns() {
   try {
-    state.runs = (await read('/v1/recoveries')).runs.filter((r) => r.state !== 'running').slice(-20).reverse();
+    state.runs = (await read('/v1/recoveries')).runs;
   } catch { return; }
-  if (state.status) drawPast(state);
+  state.incidents = incidents(state.runs).slice(0, 20);
+  if (state.status) draw();
 }
 
 setUpSteering(() => { refresh(); refreshRuns(); });

@@ -3,6 +3,7 @@
 
 import { byID, el, show } from './dom.js';
 import { lock, unlocked, unlock, readWith, steer } from './agent.js';
+import { planName } from './names.js';
 
 const questions = {
   pause: 'No recovery begins until it is resumed. What is under way finishes, detection goes on.',
@@ -80,7 +81,7 @@ export function drawSteering(state) {
   show('steering-body', [unlocked(), s.paused, s.control, s.current && s.current.id], () => [
     s.paused ? offer('resume', {}, 'Resume healing') : offer('pause', {}, 'Pause healing'),
     (s.control || []).filter((e) => e.kind === 'pause' && e.subject).map((e) => offer('resume', { node: e.subject }, `Resume healing of ${e.subject}`)),
-    s.current && offer('cancel', { recovery: s.current.id }, `Cancel the ${s.current.kind} of ${s.current.node}`),
+    s.current && offer('cancel', { recovery: s.current.id }, `Cancel the ${planName(s.current)}`),
   ]);
 }
 

@@ -45,7 +45,7 @@ export function drawFindings(s) {
     const wrong = s.nodes.flatMap((n) => [
       ...(n.findings || []).map((f) => [n.name, tag(f.code, f.blocking ? 'bad' : 'warn'), f.detail, f.remedy]),
       ...(n.conditions || []).map((c) => [n.name, tag(c.code, c.severity === 'info' ? 'plain' : 'warn'), c.text, c.leads]),
-      ...(n.unsent_bytes > 0 ? [[n.name, tag('only here', 'warn'), `no survivor is known to have ${bytes(n.unsent_bytes)} of its log`, 'they are on this node until it returns']] : []),
+      ...(n.unsent_bytes > 0 ? [[n.name, tag('only here', 'warn'), `no survivor is known to have ${bytes(n.unsent_bytes)} of its WAL`, 'they are on this node until it returns']] : []),
       ...(n.unsent_unknown ? [[n.name, tag('only here?', 'warn'), 'what no survivor has of it is not known', n.unsent_unknown]] : []),
       ...(n.problem ? [[n.name, tag('unreadable', 'bad'), n.problem, '']] : []),
     ]);

@@ -2,6 +2,7 @@
 
 import { byID, el, show, tag, ago, happened, millis, stamp } from './dom.js';
 import { otherReasons, remedy, waiting } from './choices.js';
+import { activity } from './names.js';
 
 const marks = { healthy: '✓', degraded: '▲', critical: '✕', unknown: '?', silent: '✕' };
 
@@ -29,10 +30,10 @@ function headline(s) {
   const waits = s.refusals.filter((r) => r.reason === 'mode_advise');
   if (s.state === 'healthy') return ['Healthy', `All ${s.nodes.length} nodes are up and replicate. ${compared(s.verification)} Nothing to do.`];
   if (s.state === 'unknown') return ['State unknown', 'The agent has not observed the mesh.'];
-  if (s.state === 'critical') return ['Action needed', 'Healer cannot settle this by itself.'];
+  if (s.state === 'critical') return ['Action needed', 'Healer cannot resolve this by itself.'];
   if (waits.length) return ['A plan waits for you', approval(s)];
   if (s.paused) return ['Paused', lost.length ? `${lost.join(', ')} is lost and not healed until healing is resumed.` : 'Nothing is healed until healing is resumed.'];
-  if (s.current) return [s.current.kind !== 'recovery' ? `Taking ${s.current.node} back` : `Healing ${s.current.node}`, 'Nothing to do: it goes on by itself.'];
+  if (s.current) return [activity(s.current), 'Nothing to do: Healer continues automatically.'];
   if (healed(s, lost)) {
     const at = stamp(Date.parse(s.last.started) + millis(s.last.duration));
     return [`Healed without ${lost.join(', ')}`, `The survivors have the same transactions of ${s.last.node}, and the rows that were carried were equal at ${at}. ${lost.join(', ')} is taken back when it returns.`];
