@@ -26,12 +26,13 @@ func agentCommand(info build.Info) *cobra.Command {
 		Use:     "agent --node NAME --data-dir DIR [--witness]",
 		Short:   "Run the agent of one node",
 		Example: "  healer agent --config /etc/healer.yaml --node n1 --data-dir /var/lib/healer\n  healer agent --witness --config /etc/healer.yaml --node w1 --data-dir /var/lib/healer",
-		Long: `Run the agent of one node until SIGINT or SIGTERM. It watches the mesh and keeps
-recovery slots on its own node. When a node is lost, the first of the remaining agents
-by name runs the recovery. It logs to standard error, and reads its file again at SIGHUP.
+		Long: `Run the agent of one node until SIGINT or SIGTERM. It watches the mesh, keeps recovery
+slots on its own node, and heals the cluster together with the other agents. When a node
+is lost, the remaining agent whose name sorts first runs the recovery. The agent logs to
+standard error, and reloads the configuration file on SIGHUP.
 
-With --witness it needs no server: it only probes and votes, so that two nodes have a
-majority when one is lost.`,
+With --witness it needs no server: it only probes and votes, so that a cluster of two
+nodes still has a majority when one is lost.`,
 		Args: cli.NoArgs,
 	}
 	file := cli.ConfigFlag(cmd)

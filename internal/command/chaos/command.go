@@ -26,9 +26,9 @@ func Command(check config.DSNCheck) *cobra.Command {
 		Use:   "chaos",
 		Short: "Break a cluster on purpose, and check that it heals",
 		Long: strings.TrimSpace(`
-Make faults while clients write, and check the result: no row lost, none applied twice, all
-nodes equal. soak and replay start a cluster on this machine and remove it; run makes faults
-in your staging cluster.`),
+Inject faults while clients write, and check the result: no row is lost, none is applied
+twice, and all nodes are equal. soak and replay start a temporary cluster on this machine;
+run injects faults into your staging cluster.`),
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -40,7 +40,7 @@ in your staging cluster.`),
 func faultsCommand() *cobra.Command {
 	var output string
 	cmd := &cobra.Command{
-		Use: "faults", Short: "List the faults that can be made, with their parameters", Args: cli.NoArgs,
+		Use: "faults", Short: "List the faults that can be injected, with their parameters", Args: cli.NoArgs,
 		Example: "  healer chaos faults\n  healer chaos faults -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return cli.Show(cmd.OutOrStdout(), output, fault.Kinds(), writeFaults)

@@ -34,24 +34,24 @@ func runCommand(check config.DSNCheck) *cobra.Command {
 	f := runFlags{settle: 5 * time.Minute}
 	cmd := &cobra.Command{
 		Use:   "run FILE --confirm CLUSTER",
-		Short: "Make the faults of a scenario in your staging cluster",
+		Short: "Inject the faults of a scenario into your staging cluster",
 		Long: strings.TrimSpace(`
-Make the faults of a scenario in a running cluster, and undo them: sessions are terminated,
-subscriptions disabled, links cut that pass through the scenario's proxies, and servers or
-hosts stopped by your own programs. Then wait until the agents report the cluster healthy and
-the expected events have come. Your tables are neither written nor compared: run "healer
-verify" afterwards.
+Inject the faults of a scenario into a running cluster, and undo them. A scenario can
+terminate sessions, disable subscriptions, cut links that pass through its proxies, and
+stop servers or hosts with your own programs. The command then waits until the agents
+report a healthy cluster and the expected events have arrived. It neither writes nor
+compares your tables: run "healer verify" afterwards.
 
-This breaks the cluster for a while: use it in staging. --confirm must repeat the name of the
-cluster. Every fault is undone when its time is over, at the end, and at Ctrl-C or SIGTERM;
-only SIGKILL leaves them in place.
+This breaks the cluster for a while, so use it in staging. --confirm must repeat the name
+of the cluster. Every fault is undone when its time is over, at the end, and on Ctrl-C or
+SIGTERM; only SIGKILL leaves faults in place.
 
-The role of the file's dsn must be allowed what the faults do: pg_signal_backend to
-terminate sessions, the ownership of a subscription to disable it.
+The role in each node's dsn needs the privileges for the faults: pg_signal_backend to
+terminate sessions, and ownership of a subscription to disable it.
 
-Exit codes: 0 every fault was made and undone, and the cluster is healthy; 1 a fault was
-not made or not undone; 2 the cluster did not become healthy, or an expectation of the
-scenario was not met; 64 wrong usage; 130 interrupted, and every fault undone.`),
+Exit codes: 0 every fault was injected and undone, and the cluster is healthy; 1 a fault
+was not injected or not undone; 2 the cluster did not become healthy, or an expectation of
+the scenario was not met; 64 wrong usage; 130 interrupted, and every fault was undone.`),
 		Example: "  healer chaos run drill.yaml --config /etc/healer.yaml --confirm app --dry-run\n  healer chaos run drill.yaml --config /etc/healer.yaml --confirm app",
 		Args:    cobra.ExactArgs(1),
 	}

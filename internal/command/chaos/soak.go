@@ -65,24 +65,24 @@ func soakCommand() *cobra.Command {
 	f := soakFlags{runs: 10, seed: 1, nodes: "3..5", majors: "newest", engine: fault.Native, writers: bothWriters, commit: string(config.CommitLocal), keep: "healer-chaos", trials: 12}
 	cmd := &cobra.Command{
 		Use:   "soak",
-		Short: "Make random faults on a real cluster on this machine, run after run",
+		Short: "Inject random faults into a local test cluster, run after run",
 		Long: strings.TrimSpace(`
-Start real PostgreSQL servers that replicate to each other both ways, with an agent for
-each, and repeat: clients write, a DBA migrates their tables, random faults hit servers,
-agents and links, all faults are undone, and checkers compare what clients saw, what the
-servers have, and what Healer reported.
+Start a mesh of real PostgreSQL servers with an agent for each, and repeat this: clients
+write, their tables are migrated, random faults hit servers, agents and links, and all
+faults are undone. Checkers then compare what the clients saw, what the servers have, and
+what Healer reported.
 
-A run that fails is kept in a directory below --keep: its scenario, a shorter one that still
-fails, logs, events and history. "healer chaos replay DIR/scenario.yaml" makes the same faults
-again. The same seed makes the same scenario on machines that support the same faults; the
-timing of processes still differs.
+A run that fails is kept in a directory below --keep, with its scenario, a shorter scenario
+that still fails, logs, events and history. "healer chaos replay DIR/scenario.yaml" injects
+the same faults again. The same seed gives the same scenario on machines that support the
+same faults, although the timing of processes still differs.
 
-As root, with /dev/net/tun, agents have a network of their own, whose packets can be lost, and
-each server has a file system of its own, which can be full. Elsewhere these faults are left
-out.
+As root, with /dev/net/tun, the agents get a network of their own that can lose packets,
+and each server gets a file system of its own that can fill up. Otherwise these faults are
+left out.
 
-Exit codes: 0 no violation; 1 a run could not be made or judged; 2 a violation; 130
-interrupted.`),
+Exit codes: 0 no violation; 1 a run could not be carried out or checked; 2 a violation;
+130 interrupted.`),
 		Example: "  healer chaos soak --runs 20 --seed 7\n  healer chaos soak --runs 300 --nodes 3..5 --pg 16,17,18 -o json >> chaos.jsonl",
 		Args:    cli.NoArgs,
 	}
@@ -339,10 +339,10 @@ func replayCommand() *cobra.Command {
 	times := 1
 	cmd := &cobra.Command{
 		Use:   "replay FILE",
-		Short: "Run one scenario on a real cluster of this machine",
+		Short: "Run one scenario on a local test cluster",
 		Long: strings.TrimSpace(`
-Run a scenario, from a file that soak kept or that you wrote, on a cluster that it starts
-and removes. chaos/scenarios/README.md describes the file.
+Run one scenario on a temporary cluster on this machine. The scenario is a file that soak
+has kept or that you have written; chaos/scenarios/README.md describes the format.
 
 Exit codes: as for healer chaos soak.`),
 		Example: "  healer chaos replay healer-chaos/seed-7/reduced.yaml --times 5",

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -64,7 +63,7 @@ func (e *Exit) Unwrap() error { return e.Err }
 // failed, 64 wrong usage; status has its own.
 func (a App) Run(ctx context.Context, args []string) int {
 	a.Stdout, a.Stderr = escape.All(a.Stdout), escape.All(a.Stderr)
-	root := a.root() //nolint:contextcheck // the commands get theirs from ExecuteContext
+	root := a.Root() //nolint:contextcheck // the commands get theirs from ExecuteContext
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
 	if err == nil {
@@ -81,14 +80,12 @@ func (a App) Run(ctx context.Context, args []string) int {
 	return code
 }
 
-func (a App) root() *cobra.Command {
+// Root returns the tree of all commands.
+func (a App) Root() *cobra.Command {
 	root := &cobra.Command{
-		Use:   "healer",
-		Short: "Heals an active-active PostgreSQL cluster after the loss of a node",
-		Long: strings.TrimSpace(`
-Healer watches an active-active PostgreSQL cluster. A node that dies has sent some
-peers more transactions than others. Healer applies what each survivor lacks, exactly
-once, compares the rows, and takes the node back when it returns.`),
+		Use:           "healer",
+		Short:         summary,
+		Long:          description,
 		Version:       a.Build.String(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -114,6 +111,7 @@ once, compares the rows, and takes the node back when it returns.`),
 		a.recoveryCommand(), a.repairsCommand(), a.nodeCommand(),
 		a.configCommand(), a.secureCommand(), a.gossipCommand(), a.grantsCommand(), a.versionCommand(), a.manCommand(),
 	)
+	groupByTask(root)
 	documented(root)
 	a.complete(root)
 	return root

@@ -15,7 +15,7 @@ import (
 
 func (a App) configCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "config", Short: "Check the cluster's file, or print HAProxy's", Args: subcommand,
+		Use: "config", Short: "Check the configuration file, or print one for HAProxy", Args: subcommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(a.configCheckCommand(), a.haproxyCommand())
@@ -34,9 +34,9 @@ type checked struct {
 func (a App) configCheckCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "check",
-		Short:   "Report everything that is wrong with the file, without connecting anywhere",
+		Short:   "Report everything that is wrong with the configuration file, without connecting",
 		Example: "  healer config check --config healer.yaml",
-		Long: "Report everything that is wrong with the file, without connecting anywhere.\n" +
+		Long: "Report everything that is wrong with the configuration file, without connecting.\n" +
 			"Exits 0 when an agent would start with it, 1 when it would not.",
 		Args: NoArgs,
 	}

@@ -10,7 +10,7 @@ import (
 
 func (a App) gossipCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "gossip", Short: "Make keys for the gossip between agents", Args: subcommand,
+		Use: "gossip", Short: "Create keys that encrypt the gossip between agents", Args: subcommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(gossipKeygenCommand())
@@ -20,11 +20,11 @@ func (a App) gossipCommand() *cobra.Command {
 func gossipKeygenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "keygen",
-		Short:   "Print a fresh key for the file named by gossip.keys",
+		Short:   "Print a new key for the file named by gossip.keys",
 		Example: "  (umask 077; healer gossip keygen > /etc/healer/gossip.keys)",
-		Long: `Print a fresh random key of 32 bytes, in base64, for the file named by gossip.keys.
-Nothing is written: put the key into the file on every node, one key a line. The
-first key of a file is the one that its agent sends with, all of them are accepted.
+		Long: `Print a new random key of 32 bytes, in base64, for the file named by gossip.keys. Nothing
+is written: put the key into that file on every host, one key on each line. An agent
+encrypts with the first key of its file, and accepts all of them.
 
     (umask 077; healer gossip keygen > /etc/healer/gossip.keys)`,
 		Args: NoArgs,

@@ -25,15 +25,15 @@ type granted struct {
 func (a App) grantsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "grants",
-		Short:   "Print the SQL that gives Healer's role all it needs, and no more",
+		Short:   "Print the SQL that gives Healer's role its privileges",
 		Example: "  healer grants --config healer.yaml | psql -v ON_ERROR_STOP=1 -h n1 -d app\n  healer grants --config healer.yaml --role ops -o json",
-		Long: `Print the SQL that gives Healer's role all it needs, and no more, without connecting
-anywhere. A superuser runs it in the database of each node, and again when what is
-replicated has a new owner:
+		Long: `Print the SQL that gives Healer's role the privileges it needs, and no others. The command
+does not connect to any server. Run the SQL as a superuser in the database of each node,
+and again when a replicated object gets a new owner:
 
     healer grants --config healer.yaml | psql -v ON_ERROR_STOP=1 -h n1 -d app
 
-With --role it needs no cluster's file. docs/privileges.md says what each grant is for.`,
+With --role it needs no configuration file. docs/privileges.md explains each grant.`,
 		Args: NoArgs,
 	}
 	file, out := ConfigFlag(cmd), cmd.Flags().StringP("output", "o", "text", "how to write the result: `text|json`")

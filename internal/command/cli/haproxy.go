@@ -24,12 +24,12 @@ import (
 func (a App) haproxyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "haproxy",
-		Short:   "Print a configuration of HAProxy that follows the primary and the writable nodes",
+		Short:   "Print an HAProxy configuration that follows the primary",
 		Example: "  healer config haproxy --config healer.yaml > /etc/haproxy/haproxy.cfg",
 		Long: strings.TrimSpace(`
-Print a configuration of HAProxy with two ports: one leads to the primary, the other to any
-node that is up and caught up. HAProxy asks the agents, over TLS if they use it, and closes
-the sessions of a node that is no longer fit. It has no secret in it.`),
+Print an HAProxy configuration with two ports: one leads to the primary, the other to any
+node that is up and has caught up. HAProxy asks the agents, over TLS if they use it, and
+closes the sessions of a node that fails the check. The output contains no secrets.`),
 		Args: NoArgs,
 	}
 	var h haproxy.Config

@@ -15,7 +15,7 @@ import (
 func (a App) healthCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "health (--node NAME | --api HOST:PORT) [--ready]",
-		Short:   "Check that an agent is alive, for service managers and containers",
+		Short:   "Check that an agent is alive, as a liveness probe",
 		Example: "  healer health --config /etc/healer.yaml --node n1\n  healer health --api 10.0.0.1:8081 --ready",
 		Long: strings.TrimSpace(`
 Check that an agent is alive, for service managers and container engines that restart it.

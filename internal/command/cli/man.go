@@ -37,7 +37,7 @@ func documented(cmd *cobra.Command) {
 func (a App) manCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "man --dir DIR", Short: "Write a manual page for every command", Hidden: true,
-		Long:    "Write a manual page for every command, of section 1, into a directory that is there.",
+		Long:    "Write a manual page (section 1) for every command into an existing directory.",
 		Example: "  healer man --dir /usr/local/share/man/man1",
 		Args:    NoArgs,
 	}

@@ -15,7 +15,7 @@ import (
 
 func (a App) nodeCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "node", Short: "List, add, drop, readmit and rebuild nodes, and announce maintenance", Args: subcommand,
+		Use: "node", Short: "List, add, drop, readmit or rebuild nodes; announce maintenance", Args: subcommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(a.maintenanceCommand())
@@ -26,19 +26,20 @@ func (a App) nodeCommand() *cobra.Command {
 func (a App) maintenanceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "maintenance NODE (--for DURATION | --end) [--api HOST:PORT]",
-		Short:   "Announce maintenance: the node is not judged failed meanwhile",
+		Short:   "Announce maintenance, so that the node is not declared failed",
 		Example: "  healer node maintenance n1 --for 30m --reason \"new disk\" --config healer.yaml\n  healer node maintenance n1 --end --config healer.yaml",
 		Long: strings.TrimSpace(`
-Announce maintenance of a node: until it ends, the node is not judged failed, and is
-neither fenced off nor taken back. It ends by itself, or with --end. All agents get the
-order and keep it across restarts. healer status shows it.
+Announce maintenance of a node. Until it ends, the node is not declared failed, is not
+fenced, and does not rejoin. It ends after the time in --for, or with --end. The order
+reaches all agents, survives their restarts, and is shown by healer status.
 
-The node answers /writable with 503. If it is the primary, it hands that role over first.
+The node's agent answers /writable with 503. If the node is the primary, it hands that
+role over first.
 
 While a node under maintenance is down, recoveries of other nodes wait for it.
 
-From PostgreSQL 17 on, the node may go through pg_upgrade meanwhile. For that, Healer's slots
-on it end when its server stops, and are made anew afterwards.`),
+From PostgreSQL 17 on, you can run pg_upgrade on the node meanwhile. To allow that,
+Healer's slots on it disappear when its server stops, and are created again afterwards.`),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return Usage(cmd, errors.New(quote(cmd.CommandPath())+" needs the name of one NODE"))

@@ -11,7 +11,7 @@ import (
 func (a App) quorumCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "quorum",
-		Short: "Let commits go on without a quorum, or make them wait for one again",
+		Short: "Let commits complete without a quorum, or require it again",
 		Args:  subcommand,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -22,15 +22,15 @@ func (a App) quorumCommand() *cobra.Command {
 func (a App) waiveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "waive [--for DURATION] [--node NAME | --api HOST:PORT]",
-		Short:   "Let commits go on although no other node confirms them",
+		Short:   "Let commits complete although no other node confirms them",
 		Example: "  healer quorum waive --config healer.yaml --reason \"n2 and n3 are down\"",
 		Long: strings.TrimSpace(`
-Let commits go on although no other node confirms them, in spite of commit: quorum.
-It holds for all nodes, until "healer quorum require" or for the time that --for gives.
-A node that dies meanwhile may take acknowledged commits along.
+Let commits complete although no other node confirms them, in spite of commit: quorum.
+This applies to all nodes, until "healer quorum require" or for the time given in --for.
+If a node dies meanwhile, acknowledged commits may be lost with it.
 
-Sessions whose commit is waiting are ended first, so that no client takes such a commit
-for confirmed. Their transactions stay committed on their node.`),
+Sessions whose commit is waiting are terminated first, so that no client mistakes such a
+commit for a confirmed one. Their transactions stay committed on their node.`),
 		Args: NoArgs,
 	}
 	f := a.steerFlagsOf(cmd)

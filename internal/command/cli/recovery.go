@@ -20,7 +20,7 @@ const lastRecovery = "last"
 
 func (a App) recoveryCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "recovery", Short: "Show and control recoveries", Args: subcommand,
+		Use: "recovery", Short: "Show, approve, cancel, retry or run recoveries", Args: subcommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(
@@ -70,7 +70,7 @@ func recoveryFlagsOf(cmd *cobra.Command) recoveryFlags {
 func (a App) recoveryHistoryCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "history [--node NAME | --api HOST:PORT]",
-		Short:   "List the runs of recoveries that the agents remember",
+		Short:   "List past runs of recoveries and other plans",
 		Example: "  healer recovery history --config healer.yaml",
 		Args:    NoArgs,
 	}
@@ -84,14 +84,14 @@ func (a App) recoveryHistoryCommand() *cobra.Command {
 func (a App) recoveryShowCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "show ID [--node NAME | --api HOST:PORT]",
-		Short:   "Show one recovery: its steps, its figures, its conflicts",
+		Short:   "Show one recovery step by step, with its conflicts",
 		Example: "  healer recovery show last --config healer.yaml\n  healer recovery show last --config healer.yaml -o html > recovery.html",
 		Long: strings.TrimSpace(`
-Show one recovery, by its ID or that of one of its runs, or "last": its steps with
-their figures, and how each conflict was resolved. All agents of the file are asked;
-each knows every run, and has most details of its own.
+Show a recovery step by step, with its figures and how each conflict was resolved. Name it
+by its ID, by the ID of one of its runs, or as "last". All agents are asked: each knows
+every run, but has the most details about its own.
 
-Of the conflicts all are counted and the first 1,000 of each run are listed.
+All conflicts are counted, and the first 1,000 of each run are listed.
 
 -o html writes a self-contained page with a timeline.`),
 		Args: func(cmd *cobra.Command, args []string) error {

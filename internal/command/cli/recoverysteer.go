@@ -14,12 +14,13 @@ import (
 func (a App) pauseCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "pause [--api HOST:PORT] [--node NAME] [--for DURATION]",
-		Short:   "Pause the recoveries of one node or of all",
+		Short:   "Pause healing, of one node or of all",
 		Example: "  healer pause --config healer.yaml --for 30m --reason \"upgrade\"\n  healer pause --config healer.yaml --node n1",
 		Long: strings.TrimSpace(`
-Pause the recoveries of one node or of all. Detection goes on, and a recovery that is
-under way finishes. It holds for all agents, until "healer resume" or for the time
-that --for gives. Rows that drift apart meanwhile are reported, and not repaired.`),
+Pause healing, of one node or of all. No new plan starts, and rows that come to differ are
+reported but not repaired. Failure detection continues, and a recovery that is already
+running finishes. The pause applies to all agents, until "healer resume" or for the time
+given in --for.`),
 		Args: NoArgs,
 	}
 	f := a.steerAnyOf(cmd)
@@ -34,7 +35,7 @@ that --for gives. Rows that drift apart meanwhile are reported, and not repaired
 func (a App) resumeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "resume [--api HOST:PORT] [--node NAME]",
-		Short:   "Resume recoveries that were paused",
+		Short:   "Resume healing after a pause",
 		Example: "  healer resume --config healer.yaml",
 		Args:    NoArgs,
 	}
@@ -49,13 +50,13 @@ func (a App) resumeCommand() *cobra.Command {
 func (a App) approveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "approve ID [--node NAME | --api HOST:PORT]",
-		Short:   "Run a plan that waits for approval (mode: advise)",
+		Short:   "Approve a plan that is waiting (mode: advise)",
 		Example: "  healer recovery approve imyqb7k7j4f2mkrzus22s6txvy --config healer.yaml",
 		Long: strings.TrimSpace(`
-Run a plan that waits for approval, in mode: advise. What is approved is the plan as
-it is now, or with --plan the one of that shape, as "healer status -o json" and the
-event recovery.planned have it. If the plan changes before it runs, the new one waits
-for another approval.`),
+Approve a plan that is waiting in mode: advise. You approve the plan as it is now. With
+--plan you approve only the version with that shape, as shown by "healer status -o json"
+and the event recovery.planned. If the plan changes before it runs, the new one waits for
+another approval.`),
 		Args: oneRecovery,
 	}
 	f := a.steerFlagsOf(cmd)
@@ -73,9 +74,9 @@ func (a App) cancelCommand() *cobra.Command {
 		Example: "  healer recovery cancel imyqb7k7j4f2mkrzus22s6txvy --config healer.yaml --dry-run",
 		Long: strings.TrimSpace(`
 Stop a recovery at once, and keep it from starting again until "healer recovery ack".
-What was carried stays, and is reported; the clones, locks and marks of the recovery are
-released. The survivors stay fenced off from the lost node until it is up; then they read
-from it again.`),
+Transactions that were already replayed stay applied, and are reported. The recovery's
+slot copies, locks and marks are released. The lost node stays fenced until it is up
+again; then replication from it resumes.`),
 		Args: oneRecovery,
 	}
 	f := a.steerFlagsOf(cmd)
@@ -91,11 +92,11 @@ func (a App) ackCommand() *cobra.Command {
 		Short:   "Retry a recovery that failed or was cancelled",
 		Example: "  healer recovery ack --failed n3 --config healer.yaml",
 		Long: strings.TrimSpace(`
-Retry a failed or cancelled recovery at once, when the cause is fixed. A failed one is
-retried by itself after a while, a cancelled one is not.
+Retry a failed or cancelled recovery at once, after you have fixed the cause. A failed
+recovery is also retried automatically after a while; a cancelled one is not.
 
-Like every order to the agents it needs their token, which "healer secure" makes
-(api.token_file), or an operator's certificate.`),
+Like every order to the agents, this needs their token (api.token_file, which
+"healer secure" creates) or an operator's certificate.`),
 	}
 	f := a.steerFlagsOf(cmd)
 	failed := cmd.Flags().String("failed", "", "the lost node, instead of the recovery's ID")

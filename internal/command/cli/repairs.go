@@ -37,14 +37,14 @@ func OneRepair(cmd *cobra.Command, args []string) error {
 func (a App) approveRepairCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "approve ID [--node NAME | --api HOST:PORT]",
-		Short:   "Let a repair go on that waits for approval",
+		Short:   "Approve a repair that is waiting",
 		Example: "  healer repairs approve hold-3fa94c01d2 --config healer.yaml",
 		Long: strings.TrimSpace(`
-Let the repair of a table go on that waits because it is larger than
-repairs.hold_above_percent, or because the mode is advise. "healer status" has the ID.
+Approve the repair of a table that is waiting because it is larger than
+repairs.hold_above_percent, or because the mode is advise. "healer status" shows the ID.
 The approval ends when the repair is done, or after a day.
 
-If the agents have no token, run it on the host of one, as root or as the agent's user.`),
+If the agents have no token, run this on an agent's host, as root or as the agent's user.`),
 		Args: OneRepair,
 	}
 	f := a.steerFlagsOf(cmd)

@@ -20,18 +20,18 @@ import (
 func (a App) secureCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "secure [--renew]",
-		Short: "Make keys, tokens and certificates, and a directory to copy to each host",
+		Short: "Create keys, tokens, certificates and a directory for each host",
 		Long: strings.TrimSpace(`
-Make the gossip key, the tokens, a CA and a certificate for each agent, and add the line
-"secrets: secrets" to the cluster's file. All is written beside that file:
+Create the gossip key, the tokens, a CA and a certificate for each agent, and add the line
+"secrets: secrets" to the configuration file. Everything is written next to that file:
 
-    secrets/       what commands need here
-    hosts/NAME/    what belongs into /etc/healer on the host of that agent
+    secrets/       what commands need on this host
+    hosts/NAME/    what belongs in /etc/healer on the host of that agent
     hosts/ca.key   the key that signs certificates; no host needs it
 
-Run it again after every change of the file, such as a new node. Keys and tokens are kept.
-A certificate is replaced if it expires within 30 days or lacks an address of its agent.
-The command connects nowhere.`),
+Run it again after every change of the configuration file, such as a new node. Keys and
+tokens are kept. A certificate is replaced if it expires within 30 days or lacks one of its
+agent's addresses. The command does not connect to any server or agent.`),
 		Example: "  healer secure --config healer.yaml\n  healer secure --config healer.yaml --renew",
 		Args:    NoArgs,
 	}

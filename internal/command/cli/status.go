@@ -54,11 +54,14 @@ type report struct {
 func (a App) statusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "status [--node NAME | --api HOST:PORT]",
-		Short:   "Show the cluster as its agents see it",
+		Short:   "Show the cluster's state, and each problem with its remedy",
 		Example: "  healer status --config healer.yaml\n  healer status --api 10.0.0.1:8081 -o json",
 		Long: strings.TrimSpace(`
-Show the cluster as its agents see it. All agents of the file are asked; the first
-in its order that answers is shown, and those that do not answer are named.
+Show the state of the cluster, and each problem with its remedy. All agents are asked. The
+answer of the first one in the configuration file that responds is shown, and those that
+do not respond are listed.
+
+On a terminal, long lines are wrapped. In a pipe or a file, each problem stays on one line.
 
 Exits 0 when the cluster is healthy, 1 degraded, 2 critical, and 3 when its state
 is not known, because no agent answers or none has observed it yet.`),

@@ -20,16 +20,17 @@ const handoverWait = 20 * time.Second
 func (a App) switchoverCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "switchover [--to NODE] [--force]",
-		Short:   "Hand the role of the primary to another node, without a lost update",
+		Short:   "Make another node the primary, without losing a write",
 		Example: "  healer switchover --to n2 --config healer.yaml",
 		Long: strings.TrimSpace(`
-Hand the role of the primary to another node. The primary answers /primary with 503 and
-waits until its clients have left. The successor answers 200 once it has their last writes.
-If it lags, or clients do not leave within primary.drain, the role stays where it is.
+Make another node the primary. The old primary's agent answers /primary with 503 and waits
+until its clients have left. The new primary's agent answers 200 once its node has their
+last writes. If that node lags, or clients do not leave within primary.drain, the old
+primary keeps the role.
 
-With --force the node does not wait for transactions that it lacks: clients may overwrite
-them. Use it when healer status says that there is no primary, and you cannot mend the cause.
-It says what may be lost, also with --dry-run.`),
+With --force the new primary does not wait for transactions that it lacks, so clients may
+overwrite them. Use it when healer status says that there is no primary and you cannot fix
+the cause. The command says what may be lost, also with --dry-run.`),
 		Args: NoArgs,
 	}
 	f := a.steerAnyOf(cmd)

@@ -25,7 +25,7 @@ func Command() *cobra.Command {
 	var output string
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Kill a node of a real cluster on this machine and watch it heal",
+		Short: "Kill a node of a local test cluster and watch it heal",
 		Long: strings.TrimSpace(`
 Starts real PostgreSQL servers that replicate to each other both ways, an agent for
 each, and writes on all of them. Then it cuts a link, so that one node falls behind,

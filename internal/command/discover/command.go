@@ -31,18 +31,20 @@ func Command(check config.DSNCheck, environ []string) *cobra.Command {
 	s := settings{}
 	cmd := &cobra.Command{
 		Use:   "init --dsn DSN [--secure]",
-		Short: "Write a cluster's file from what the servers' catalogs say",
+		Short: "Find the nodes of a mesh, and write the configuration file",
 		Long: strings.TrimSpace(`
-Write a cluster's file. The command reads one server, and follows its subscriptions to the
-other nodes. It changes nothing there. The role of DSN must be able to connect to each
-server from here. A server without subscriptions gives a file with one node, from which
-healer node add grows a mesh.
+Write the configuration file for an existing mesh. The command reads one server and follows
+its subscriptions to the other nodes, without changing anything on them. The role in DSN
+must be able to connect to every server from this host. A server without subscriptions
+gives a file with one node, to which you can add others with healer node add.
 
-Passwords are not written into the file, which says where to put them. Subscriptions that
-do not belong to the mesh, and slots that no node in the file reads, are reported.
+Passwords are not written into the file; it says where to put them. The command reports
+subscriptions that do not belong to the mesh, and slots that none of the nodes reads.
 
-The file begins with what you have to check. An existing file is overwritten only with
---force. Exits 0 when the file was written, 1 when not.`),
+The file begins with a list of what you have to check. An existing file is overwritten only
+with --force.
+
+Exits 0 when the file was written, 1 when not.`),
 		Example: "  healer init --dsn 'host=10.0.0.1 dbname=app user=healer passfile=/etc/healer/pgpass' --secure\n" +
 			"  PGPASSWORD=... healer init --dsn postgres://healer@10.0.0.1/app --dry-run",
 		Args: cli.NoArgs,

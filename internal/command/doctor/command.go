@@ -51,16 +51,17 @@ func Command(dsn config.DSNCheck) *cobra.Command {
 	var output string
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check what Healer needs on every server, and show how to fix it",
+		Short: "Check the prerequisites on every server, and show the fixes",
 		Long: strings.TrimSpace(`
-Read every server of the file with the role of its dsn, and report each missing prerequisite
-with the SQL, the setting or the command that fixes it: settings, privileges, free slots and
-walsenders, subscriptions between all nodes and their slots, keys of the replicated tables,
-problems between major versions, clocks, collation versions, Patroni, and the standbys in a dsn
+Check every server, using the role in its dsn, and report each missing prerequisite with the
+SQL, setting or command that fixes it. The checks cover settings, privileges, free slots and
+walsenders, the subscriptions between all nodes and their slots, the keys of replicated
+tables, mixed major versions, clocks, collation versions, Patroni, and the standbys in a dsn
 with several hosts.
-It also warns about unprotected endpoints, and certificates that expire within 30 days.
-It shows the round trip to each server. It changes nothing and needs no agent; those that run
-are asked what they have found, and it warns if all have stopped.
+
+The command also shows the round trip to each server, and warns about unprotected endpoints
+and certificates that expire within 30 days. It changes nothing and needs no agent. If
+agents are running it adds their findings, and it warns if they have all stopped.
 
 Exits 0 when nothing blocks a recovery, 1 when something does or a server cannot be read.`),
 		Example: "  healer doctor --config healer.yaml\n  healer doctor --config healer.yaml -o json | jq '.problems[].remedy'",

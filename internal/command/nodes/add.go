@@ -15,21 +15,24 @@ import (
 
 func addCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "add NAME [--dsn DSN]", Short: "Make an empty server a node of the mesh, or make a mesh of a single server",
+		Use: "add NAME [--dsn DSN]", Short: "Add an empty server to the mesh, or to a single server",
 		Long: strings.TrimSpace(`
-Copy the schema and the rows to an empty server while the other nodes take writes, link it
-with all of them in both directions, give its sequences numbers of their own, compare all
-tables, and check that every link flows. One node in the file is enough to begin with.
+Add an empty server to the mesh while the other nodes keep taking writes. The command copies
+the schema and the rows, creates subscriptions in both directions, gives the new node's
+sequences their own numbers, compares all tables, and checks that every link works. You can
+start from a configuration file with a single node.
 
-Sequences that Healer sets apart count by 10, also those that are made later: the ids 4 and 5
-of a lookup table become 21 and 31. With "writers: primary" in the file they stay as they are.
+To keep the nodes' numbers apart, sequences then count in steps of 10, including those that
+you create later: a lookup table that would get the ids 4 and 5 gets 21 and 31. With
+"writers: primary" sequences stay as they are.
 
-The server needs the database, the roles and the settings of the others. With --dsn the
-command also writes the node into the cluster's file. Keywords that DSN lacks, such as
-dbname and user, are those of the first node.
+The server needs the same database, roles and settings as the others. With --dsn the command
+also adds the node to the configuration file. Keywords that DSN lacks, such as dbname and
+user, are taken from the first node.
 
-It can be killed and run again. Afterwards copy the file to every host, start the new agent
-and reload the others. Only then let applications write to the new node.`),
+If the command is killed, run it again. Afterwards copy the configuration file to every
+host, start the new agent and reload the others. Only then let applications write to the
+new node.`),
 		Example: "  healer node add n4 --dsn host=10.0.0.4 --dry-run\n  healer node add n4 --dsn host=10.0.0.4 --yes",
 		Args:    oneNode,
 	}

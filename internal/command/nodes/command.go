@@ -58,7 +58,7 @@ func oneNode(cmd *cobra.Command, args []string) error {
 
 func listCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List the nodes: their states, their servers, and which nodes are fenced off from them",
+		Use: "list", Short: "List the nodes with their states, servers and fences",
 		Example: "  healer node list --config healer.yaml",
 		Args:    cli.NoArgs,
 	}
@@ -77,18 +77,18 @@ func listCommand(check config.DSNCheck) *cobra.Command {
 
 func dropCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "drop NAME", Short: "Remove a lost node from the survivors for good",
+		Use: "drop NAME", Short: "Remove a lost node from the mesh for good",
 		Long: strings.TrimSpace(`
-Remove what belongs to a lost node from all survivors: their subscriptions to it,
-the slots and the marks they keep for it. Nothing else is touched. The node must be
-lost, a majority of the nodes must answer, and the recovery of the node must be
-verified on every survivor. The command can be killed and run again.
+Remove a lost node from the mesh: on every other node, drop the subscription to it and the
+slots and marks that are kept for it. Nothing else is touched. The node must be lost, a
+majority of the nodes must answer, and its recovery must be verified on every other node.
+If the command is killed, run it again.
 
-With --force it is dropped without a verified recovery: what some survivors lack then,
-they lack for good. What only the lost node has is lost in any case. The command says how
-much both are.
+With --force the node is dropped without a verified recovery. Transactions that only some
+of the other nodes received are then never replayed on the rest. Transactions that only the
+lost node has are lost in any case. The command shows the size of both.
 
-Afterwards remove the node from the file and reload the agents.`),
+Afterwards remove the node from the configuration file and reload the agents.`),
 		Example: "  healer node drop n1 --config healer.yaml --dry-run\n  healer node drop n1 --config healer.yaml --yes",
 		Args:    oneNode,
 	}

@@ -20,25 +20,26 @@ import (
 
 func readmitCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "readmit NAME", Short: "Take back a returned node that agents refuse",
+		Use: "readmit NAME", Short: "Bring back a node that has lost transactions or slots",
 		Long: strings.TrimSpace(`
-Take back a node that has returned, and that agents refuse.
+Bring back a node that has returned, but that the agents do not let rejoin.
 
-A standby was promoted without the node's last transactions, the server was restored from
-a backup, or its slots are gone (timeline_forked, behind_watermark, rejoin_slot_missing,
-rejoin_slot_lost, slot_recreated): the command merges the rows while writes go on. The node
-gets what it lacks, and the others what it has written since. Where both have written a row,
-the later write stands, and the other version of the row is kept in the file of
---replaced-rows. Then all read from each other again. If it is killed, run it again.
-It stops before it writes if nothing shows which version of a row is right (see --prefer),
-or if the result would break a foreign key or a unique constraint (see --keep).
+If the node has lost transactions or slots, as after the promotion of a standby or a restore
+from a backup (timeline_forked, behind_watermark, rejoin_slot_missing, rejoin_slot_lost,
+slot_recreated), the command reconciles its rows with the others' while writes continue. The
+node gets what it lacks, and the others get what it has written since. Where both sides have
+written a row, the later write wins, and the other version is saved in the file named by
+--replaced-rows. Then replication resumes in both directions. If the command is killed, run
+it again. It stops before writing anything if there is no evidence of which version of a row
+is right (see --prefer), or if the result would break a foreign key or a unique constraint
+(see --keep).
 
-Nothing proves that it is the server that the others were reading from (identity_unknown):
-you may know it. The command shows the evidence and the risk, and asks for the name of
-the node. The agents then take it back as usual.
+If Healer cannot prove that this is the server that was lost (identity_unknown), you can
+confirm it. The command shows the evidence and the risk, and asks you to type the node's
+name. The agents then let it rejoin as usual.
 
-With --force it merges the rows of a node that looks sound, or whose recovery is not verified.
-It always refuses another server, and a node of which a gap is being carried.
+With --force it also reconciles a node that looks intact, or whose recovery is not verified.
+It always refuses a different server, and a node with a gap that is being replayed.
 
 Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 		Example: "  healer node readmit n3 --config healer.yaml --dry-run\n  healer node readmit n3 --config healer.yaml --yes",
@@ -48,10 +49,10 @@ Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show the evidence and what would be done, and change nothing")
 	catchUp := cmd.Flags().Duration("catch-up-limit", time.Hour, "how long replication may take to catch up")
-	replaced := cmd.Flags().String("replaced-rows", "replaced-rows.jsonl", "the `FILE` for versions of rows that were written on both sides and do not stand")
+	replaced := cmd.Flags().String("replaced-rows", "replaced-rows.jsonl", "the `FILE` that saves the losing versions of rows written on both sides")
 	prefer := cmd.Flags().String("prefer", "", "where nothing shows which version of a row is right, take that of this `NODE`")
 	keep := cmd.Flags().String("keep", "", "where the two histories do not fit together, keep the rows of this `NODE`'s side")
-	force := cmd.Flags().Bool("force", false, "merge the rows although the node looks sound, or its recovery is not verified")
+	force := cmd.Flags().Bool("force", false, "reconcile the rows although the node looks intact, or its recovery is not verified")
 	connections := cmd.Flags().StringToString("connection", nil, connectionUsage)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *catchUp < time.Second {

@@ -12,19 +12,19 @@ import (
 
 func rebuildCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "rebuild NAME", Short: "Fill an emptied or replaced node from a survivor, and take it back",
+		Use: "rebuild NAME", Short: "Refill an emptied or replaced node from another node",
 		Long: strings.TrimSpace(`
-Fill an emptied or replaced server from a survivor while writes go on, join it to all
-others in both directions, compare all tables, and take it back. The server must run
-at the node's DSN, with the database and the settings of the others. Applications must
-not write to it before it has rejoined.
+Refill an emptied or replaced server from another node while writes continue, create its
+subscriptions in both directions, compare all tables, and let it rejoin. The server must run
+at the node's DSN, with the same database and settings as the others. Applications must not
+write to it before it has rejoined.
 
-The source does not apply changes of its peers for the moment in which the snapshot
-is made; what they send meanwhile is applied afterwards. It can be killed and run
-again: it starts over, or goes on if the rows were complete.
+The source briefly stops applying changes from other nodes while the snapshot is taken, and
+catches up afterwards. If the command is killed, run it again: it starts over, or continues
+if all rows had been copied.
 
-Sequences that columns of the copied tables own are set beyond what is in the tables,
-each in the series that the node has given so far. Others are named.`),
+Sequences that are owned by columns of the copied tables are advanced past the values in
+those tables, each within the node's own series of numbers. Other sequences are only listed.`),
 		Example: "  healer node rebuild n1 --config healer.yaml --dry-run\n  healer node rebuild n1 --config healer.yaml --schema-prepared --yes",
 		Args:    oneNode,
 	}

@@ -40,12 +40,12 @@ func Command(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "promoted NAME [ACTION ROLE SCOPE]", Short: "Advance the sequences of a promoted or restored node",
 		Long: strings.TrimSpace(`
-Wait until the node accepts writes, and advance its sequences beyond the values that any node
-holds, so that it does not give out the numbers of its lost rows again. Each sequence stays in
-the node's own range. The command needs no agent, and can be repeated.
+Wait until the node accepts writes, and advance its sequences past the values on any node,
+so that it does not reuse the numbers of rows that it has lost. Each sequence stays in the
+node's own range. The command needs no agent, and can be repeated.
 
-Patroni adds ACTION, ROLE and SCOPE to a callback. With a ROLE other than primary or master
-nothing is done.
+Patroni passes ACTION, ROLE and SCOPE to a callback. With a ROLE other than primary or
+master, the command does nothing.
 
 Exits 1 if a sequence could not be set or a node could not be read.`),
 		Example: "  healer node promoted n1 --config healer.yaml --dry-run\n  healer node promoted n1 --config healer.yaml on_role_change primary n1",

@@ -27,7 +27,7 @@ import (
 // LinkCommand is `healer link`, with more commands than its own.
 func LinkCommand(check config.DSNCheck, more ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "link", Short: "Heal replication that has stopped between nodes that are up",
+		Use: "link", Short: "Heal replication that has stopped between live nodes",
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -57,18 +57,19 @@ type linksHealed struct {
 func healCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "heal",
-		Short: "Heal the stopped links by hand",
+		Short: "Restart stopped replication, and answer questions about duplicates",
 		Long: strings.TrimSpace(`
-Find the links that deliver nothing although both nodes are up, and run the plans that agents
-run with links.heal: auto. It needs no agent, and neither mode nor pause holds it back.
+Find the links that deliver nothing although both nodes are up, and heal them as agents do
+with links.heal: auto. The command needs no agent, and ignores the mode and pauses.
 
-Of two rows with the same key or unique value the later one stays, and the other is saved for
-healer repairs undo. With conflicts.duplicates: merge, rows that are one thing are merged. If
-other rows reference the one that would go, the command names both. Then correct the rows, or
-say with --keep whose rows stay: these get the children of the others.
+Of two rows with the same key or unique value, the later one is kept and the other is saved
+for healer repairs undo. With conflicts.duplicates: merge, two rows that represent the same
+thing are combined. If other rows reference the row that would be removed, the command stops
+and names both duplicates. Then correct the rows, or say with --keep whose rows to keep; the
+references are changed to point to those.
 
-If an agent is at work on the same links, the command waits for its turn for up to two minutes.
-If the command is killed, an agent or the next run of it goes on.
+If an agent is working on the same links, the command waits for up to two minutes. If the
+command is killed, an agent or its next run continues the work.
 
 Exits 0 when the links are healed or none is stopped, and 1 when one stays stopped or a
 question stays open.`),

@@ -28,14 +28,14 @@ type planned struct {
 func planCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "plan --failed NODE",
-		Short: "Show what a recovery of the node would do, and do nothing",
+		Short: "Show what the recovery of a node would do",
 		Long: strings.TrimSpace(`
-Show what a recovery of the node would do if it were lost now, and do nothing. It may
-well be alive. The servers of the file are asked, no agent is needed. Other nodes
-that do not answer are taken for lost as well.
+Show what a recovery would do if the node were lost now, without doing it. The node may be
+up. The command reads the servers directly and needs no agent. Other nodes that do not
+answer count as lost too.
 
-Before the survivors are fenced off, all behind the observe step is an estimate: what
-is on its way to them may still arrive.
+Until the node is fenced, everything after the observe step is an estimate, because
+transactions may still be on their way to the other nodes.
 
 Exits 1 when a recovery would be refused; with --detailed-exitcode 0 when there is
 nothing to do and 2 when there is something.`),

@@ -47,26 +47,28 @@ func runCommand(check config.DSNCheck) *cobra.Command {
 		Use:   "run --failed NODE",
 		Short: "Run the recovery of a lost node by hand",
 		Long: strings.TrimSpace(`
-Run the recovery of a lost node: fence the survivors off from it, apply what some of them
-lack, from one that has it, and compare the rows. It runs the plan that agents would make,
-under the same locks: if an agent is already running it, this command stops. It needs no
-agent.
+Recover from the loss of a node: fence it, replay its transactions on the nodes that lack
+them from a node that has them, and compare the rows. The command needs no agent. It runs
+the same plan under the same locks as agents do, and stops if an agent is already running
+that plan.
 
-The node must not answer. Other nodes that do not answer count as lost too, and are healed
-when they are back. More than half of the nodes must answer.
+The lost node must not answer. Other nodes that do not answer count as lost too, and are
+healed when they are back. More than half of the nodes must answer.
 
---source and --target run a part of it: from one survivor, for one laggard. All survivors
-are fenced off nevertheless, until the node returns and agents take it back.
+--source and --target limit the replay to one source and one laggard. All surviving nodes
+still fence the lost node, until it returns and the agents let it rejoin.
 
---rows is for a gap that no slot has any more: all tables are compared whole, and the laggard
-gets the rows of the survivor that has them. These are rows and not transactions, and count
-only when all are equal. It is the default with recovery.fallback: rows.
+--rows is for a gap whose WAL no slot retains any more. All tables are compared in full, and
+the laggard gets the rows from a node that has them. This copies rows, not transactions, and
+the gap counts as closed only when all rows are equal. It is the default with
+recovery.fallback: rows.
 
-If the command is killed, an agent or the next run of it goes on.
+If the command is killed, an agent or its next run continues the work.
 
-Exits 0 when done or when there was nothing to do, 1 when it was refused, failed, or stopped
-for an agent, and 2 when it is done but a node that is up was left out, which is named with
-the reason: its rows may differ. What --target leaves out does not change the exit code.`),
+Exits 0 when done or when there was nothing to do, 1 when it was refused, failed, or left
+the work to an agent, and 2 when it is done but left out a node that is up. That node is
+named with the reason, and its rows may differ. Nodes that --target leaves out do not change
+the exit code.`),
 		Example: "  healer recovery run --config healer.yaml --failed n1 --dry-run\n  healer recovery run --config healer.yaml --failed n1 --source n2 --target n3 --yes",
 		Args:    cli.NoArgs,
 	}

@@ -40,16 +40,18 @@ type schemasSynced struct {
 func SchemaSyncCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sync",
-		Short: "Carry the schema changes of one node to the others",
+		Short: "Apply one node's schema changes on the others",
 		Long: strings.TrimSpace(`
-Run the plan that agents run with schema.heal: auto. Neither mode nor pause holds it back.
-Tables and columns that it drops are saved first, for healer repairs undo.
+Apply one node's schema changes on the others, as agents do with schema.heal: auto. The
+command ignores the mode and pauses. Tables and columns that it drops are saved first, for
+healer repairs undo.
 
-Agents remember the schema on which the nodes last agreed, and that shows who has changed
-what. So run it on an agent's host, as a user who may read its data directory. Without
-that memory, --from NODE creates on the others what they lack; it renames and drops nothing.
+Agents remember the schema that the nodes last had in common, which shows who has changed
+what. So run the command on an agent's host, as a user who may read its data directory.
+Without that record, --from NODE creates on the other nodes what they lack, but renames and
+drops nothing.
 
-Exits 0 when all changes are carried, and 1 when one is left.`),
+Exits 0 when all changes are applied, and 1 when one is left.`),
 		Example: "  healer schema sync --dry-run\n  healer schema sync --from n1 --yes",
 		Args:    cli.NoArgs,
 	}

@@ -20,9 +20,10 @@ func cloneCommand(check config.DSNCheck) *cobra.Command {
 		Short:   "Copy the recovery slot that a node keeps for another",
 		Example: "  healer slots clone --config healer.yaml --node n2 --for n3 --failed n1 --dry-run",
 		Long: strings.TrimSpace(`
-Copy the recovery slot that SOURCE keeps for LAGGARD, for a recovery of LOST, with the
-plugin pgoutput. The copy has the name that a recovery gives it, so that one finds it,
-uses it, and drops it. One that is there is kept, unless it was moved forward.`),
+Copy the recovery slot that SOURCE keeps for LAGGARD, to replay the transactions of LOST.
+The copy uses the plugin pgoutput. It gets the name that a recovery would give it, so a
+later recovery finds it, uses it and drops it. An existing copy is kept, unless it was
+advanced.`),
 		Args: cli.NoArgs,
 	}
 	f := flagsOf(cmd, check)
@@ -59,23 +60,23 @@ uses it, and drops it. One that is there is kept, unless it was moved forward.`)
 func advanceCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "advance --node NODE --slot NAME (--to-lsn LSN | --to-time TIME)",
-		Short: "Move one of Healer's slots forward",
+		Short: "Advance one of Healer's slots",
 		Long: strings.TrimSpace(`
-Move one of Healer's slots forward, never back: to a position in its node's log, or to
-the first transaction whose commit timestamp is TIME or later, which is then the first
-that the slot still has. That transaction is found by decoding the node's log through
-a temporary copy of the slot, and its position is shown. A transaction that came from
-another node has the time of that node's clock.
+Advance one of Healer's slots, either to an LSN or to just before the first transaction with
+a commit timestamp of TIME or later. To find that transaction, the command decodes the WAL
+through a temporary copy of the slot; it prints the position. A transaction that came from
+another node has the timestamp of that node's clock.
 
-What a slot has passed is lost for the node that it is kept for. A recovery slot, which the
-agents move as far as is safe, is moved only when its name is repeated with --yes.`),
+This cannot be undone: the node for which the slot is kept can no longer get the skipped
+transactions from it. Agents advance recovery slots as far as is safe, so to advance one
+yourself you must repeat its name with --yes.`),
 		Example: "  healer slots advance --config healer.yaml --node n2 --slot healer_app_clone_n2_n3_n1_c --to-time 2026-01-31T12:00:00Z --dry-run",
 		Args:    cli.NoArgs,
 	}
 	f := flagsOf(cmd, check)
 	node := cmd.Flags().StringP("node", "n", "", "the `NODE` with the slot")
 	name := cmd.Flags().String("slot", "", "the slot's `NAME`")
-	lsn := cmd.Flags().String("to-lsn", "", "move it to this `LSN` of the node's log")
+	lsn := cmd.Flags().String("to-lsn", "", "advance it to this `LSN` of the node's WAL")
 	at := cmd.Flags().String("to-time", "", "move it before the first commit of this `TIME` (RFC 3339) or later")
 	yes := cmd.Flags().String("yes", "", "the slot's `NAME` again, for a recovery slot")
 	dry := cmd.Flags().Bool("dry-run", false, "say what would be done, and do nothing")
@@ -164,9 +165,9 @@ func dropCommand(check config.DSNCheck) *cobra.Command {
 		Short:   "Drop a slot",
 		Example: "  healer slots drop --config healer.yaml --node n2 --slot healer_app_clone_n2_n3_n1_c --dry-run",
 		Long: strings.TrimSpace(`
-Drop one of Healer's seeds or clones. A recovery slot, and a slot that is not Healer's,
-is dropped only when its name is repeated with --yes, because the node that needs it
-loses what it holds. The agents make a new recovery slot where one is missing.`),
+Drop one of Healer's seed or clone slots. To drop a recovery slot, or a slot that is not
+Healer's, you must repeat its name with --yes, because another node may need the WAL that it
+retains. Agents create a new recovery slot where one is missing.`),
 		Args: cli.NoArgs,
 	}
 	f := flagsOf(cmd, check)

@@ -23,7 +23,7 @@ type held struct {
 // SlotsCommand is `healer slots`.
 func SlotsCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "slots", Short: "List replication slots, and copy, move or drop Healer's own",
+		Use: "slots", Short: "List replication slots; copy, advance or drop Healer's own",
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -44,9 +44,9 @@ func listCommand(check config.DSNCheck) *cobra.Command {
 		Short:   "List the logical slots of all nodes",
 		Example: "  healer slots list --config healer.yaml --all",
 		Long: strings.TrimSpace(`
-List the logical slots of the nodes' databases: Healer's recovery slots, their seeds and
-clones, those that feed the mesh, and with --all those of others. Confirmed and restart
-are positions in the log of the slot's own node.`),
+List the logical slots in the nodes' databases: Healer's recovery, seed and clone slots, the
+slots of the mesh's subscriptions, and with --all any others. The confirmed and restart
+positions are LSNs in the WAL of the node that has the slot.`),
 		Args: cli.NoArgs,
 	}
 	f := flagsOf(cmd, check)

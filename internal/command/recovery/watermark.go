@@ -44,14 +44,15 @@ type reached struct {
 func watermarkCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "watermark --failed NODE",
-		Short:   "Show how far each survivor is with the node's transactions",
+		Short:   "Show how far each node has applied a lost node's transactions",
 		Example: "  healer recovery watermark --config healer.yaml --failed n1",
 		Long: strings.TrimSpace(`
-Show the last transaction of the node that each survivor has applied, as the LSN of its
-commit in the node's own log and with its commit time: the least, the greatest, and who
-could be the source.
-The servers are asked, no agent is needed. While a survivor is not fenced off from the
-node its progress may still grow.`),
+Show the last transaction from the node that each other node has applied, by its commit LSN
+on that node and its commit time. The output also has the lowest and the highest of these,
+and the nodes that could be the source of a recovery.
+
+The command reads the servers directly and needs no agent. Until the node is fenced, the
+positions may still advance.`),
 		Args: cli.NoArgs,
 	}
 	f := flagsOf(cmd, check)

@@ -20,11 +20,12 @@ import (
 
 func listCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List the repairs that can be undone, and those that wait", Args: cli.NoArgs,
+		Use: "list", Short: "List the repairs that can be undone, and those that need approval", Args: cli.NoArgs,
 		Example: "  healer repairs list --config healer.yaml",
 		Long: strings.TrimSpace(`
 List the repairs whose replaced rows are saved, newest first: those on this host that you
-can read, and the latest 200 of each agent elsewhere. Repairs that wait for approval follow.`),
+can read, and the latest 200 of each agent on another host. Repairs that are waiting for
+approval are listed after them.`),
 	}
 	f := flagsOf(cmd, check)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -28,14 +28,15 @@ func undoCommand(check config.DSNCheck) *cobra.Command {
 		Use: "undo ID", Short: "Put back the rows that a repair has replaced", Args: cli.OneRepair,
 		Example: "  healer repairs undo 20260131-120000-k3x7qa --config healer.yaml --dry-run",
 		Long: strings.TrimSpace(`
-Write the versions that a repair has saved on all nodes. Rows that were written since the
-repair are skipped and listed; rows that it only added stay. Running it again does no harm,
-and what it replaces is saved under a new ID. Run it on the host that holds the repair.
+Restore on all nodes the row versions that a repair has saved. Rows that were written since
+the repair are skipped and listed. Rows that the repair only added are left in place. What
+the undo replaces is saved under a new ID, and running it twice does no harm. Run it on the
+host that holds the repair.
 
-A table or a column that a schema change has dropped is made again, with its rows, on one
-node. The others get it as they get any schema change.
+A table or a column that a schema change has dropped is created again, with its rows, on one
+node. It reaches the others like any schema change.
 
-A node that the others are fenced off from gets the rows when it is taken back.
+A fenced node gets the rows when it rejoins.
 
 Exits 0 when every row was restored or was written since, 1 when a row or a table could
 not be restored, 64 on wrong usage.`),

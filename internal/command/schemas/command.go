@@ -44,11 +44,11 @@ func diffCommand(check config.DSNCheck) *cobra.Command {
 		Use: "diff", Short: "Show as SQL where the schemas of the nodes differ", Args: cli.NoArgs,
 		Example: "  healer schema diff --config healer.yaml\n  healer schema diff --config healer.yaml --like n2",
 		Long: strings.TrimSpace(`
-Read the schema of every node, and show the statements that would make each like that of
-one: the node that has most objects, or the one of --like. Objects are compared by name, so
-one that was renamed is shown as dropped and created: read the statements before you run any.
-What schema.local names is left out, and so are the numbers of sequences. It changes nothing
-and needs no agent.
+Read the schema of every node, and show the statements that would make each one match a
+reference node: the node in --like, or else the one with the most objects. Objects are
+compared by name, so a renamed object appears as dropped and created: read the statements
+before you run any. Objects listed in schema.local are left out, and so is the numbering of
+sequences. The command changes nothing and needs no agent.
 
 Exits 0 when the schemas are equal, 1 when they differ, 3 when a node could not be read.`),
 	}

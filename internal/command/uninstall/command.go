@@ -37,23 +37,23 @@ func Command(check config.DSNCheck) *cobra.Command {
 	var f flags
 	cmd := &cobra.Command{
 		Use:   "uninstall",
-		Short: "Remove what Healer has made on the servers",
+		Short: "Remove what Healer has created on the servers",
 		Long: strings.TrimSpace(`
-Remove from every server what Healer has made there, and nothing else: its recovery,
+Remove from every server what Healer has created there, and nothing else: its recovery,
 clone and history slots, its publications, its marks and origins, its event triggers and
-the schema healer_ddl. Subscriptions that Healer disabled are enabled again, after the checks
-with which agents take a node back.
-Replication goes on, and servers that "writers: primary" made read-only are writable again.
-Slots and subscriptions that "healer node rebuild" made belong to the mesh and stay.
+the schema healer_ddl. Subscriptions that Healer has disabled are enabled again, after the
+same checks as for a rejoin. Replication continues, and servers that "writers: primary" has
+made read-only become writable. Slots and subscriptions that "healer node rebuild" has
+created belong to the mesh, and stay.
 
-It refuses, with the reason and the remedy, while agents run (they would make it all
-again), while a node does not answer or the others are fenced off from it, and while a
-recovery is not finished. --force overrides all but a running recovery: what cannot be
-removed safely stays, such as a disabled subscription, with the reason and the statements to
-do it by hand. The command can be killed and run again.
+The command refuses while agents are running (they would create everything again), while a
+node does not answer or is fenced, and while a recovery is unfinished. --force overrides all
+of these except a running recovery. Whatever cannot be removed safely then stays, such as a
+disabled subscription, and is listed with the statements to remove it by hand. If the
+command is killed, run it again.
 
-What is on the agents' hosts stays: the program, the file, the data directories; of an
-external NATS also the stream.
+The program, the configuration file and the data directories stay on the agents' hosts, and
+so does the stream in an external NATS.
 
 Exits 0 when nothing of Healer's is left on the nodes that answer, 1 when it was refused
 or failed, 64 on wrong usage.`),

@@ -52,21 +52,22 @@ func Command(check config.DSNCheck) *cobra.Command {
 		Use:   "verify",
 		Short: "Compare whole tables of live nodes, and repair what differs",
 		Long: strings.TrimSpace(`
-Compare whole tables of live nodes while they are being written. The servers hash
-blocks of rows; only where the hashes differ are rows looked at, and only what still
-differs when replication has caught up is reported. It needs no agent.
+Compare whole tables between the live nodes, while applications keep writing. The servers
+hash blocks of rows, and single rows are read only where the hashes differ. A row is reported
+only if it still differs after replication has caught up. The command needs no agent.
 
-With --repair the last update or deletion wins, as far as the WAL that agents keep and the
-commit timestamps show which that is. A row that a node lacks for no known reason is put back,
-and counted as assumed. Other rows without evidence are undecided, and stay as they are.
---prefer names the node whose version of both kinds stands. --conflicts stop lists rows that
-several nodes have written, and leaves them alone; it is the default with recovery.conflicts:
-stop. With --source one node's rows replace all others, later ones too, and what it lacks is
-deleted; on a terminal it shows that first, and asks. Every row that a repair replaces is
-saved: see "healer repairs".
+With --repair the last update or deletion wins, as far as the commit timestamps and the WAL
+that agents retain show which that is. If a node lacks a row for no known reason, the row is
+put back and counted as assumed. Other rows without evidence are undecided, and stay as they
+are. For both kinds, --prefer names the node whose version wins.
 
-It also lists the rows that violate a foreign key, or a deferrable unique or exclusion
-constraint: apply workers check none of these. Such rows are not repaired.
+--conflicts stop lists the rows that several nodes have written, and leaves them alone; it
+is the default with recovery.conflicts: stop. With --source, that node's rows replace those
+of all others, even later ones, and rows that it lacks are deleted; on a terminal the command
+shows this first and asks. Every row that a repair replaces is saved: see "healer repairs".
+
+The command also lists rows that violate a foreign key, or a deferrable unique or exclusion
+constraint, because apply workers check none of these. Such rows are not repaired.
 
 Exits 0 when everything was compared and is equal, or was made so, 1 when rows differ or
 violate a constraint, 3 when something could not be compared.`),

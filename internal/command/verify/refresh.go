@@ -19,12 +19,12 @@ func RefreshCommand(check config.DSNCheck) *cobra.Command {
 	s := settings{repair: true, refresh: true, Options: rowsync.Options{MaxDifferences: 1000, BlockRows: 16384, Concurrency: 2, BlockTimeout: time.Minute}}
 	cmd := &cobra.Command{
 		Use:   "refresh --config FILE",
-		Short: "Subscribe to new tables, and bring over the rows that were missed",
+		Short: "Subscribe to new tables, and copy the rows that were missed",
 		Long: strings.TrimSpace(`
 Refresh each subscription that lacks a published table or partition, and end each initial
-copy that fails at rows which the subscriber has already. Then compare these
-tables on all nodes and repair them, as "healer verify --repair" does. Applications may go
-on writing. It needs no agent, and can be run again if it is interrupted.
+copy that fails because the subscriber already has some of the rows. Then compare these
+tables on all nodes and repair them, as "healer verify --repair" does. Applications may keep
+writing. The command needs no agent, and can be run again if it is interrupted.
 
 Exits 0 when the tables are equal, or were made so, 1 when rows differ, 3 when something
 could not be refreshed or compared.`),

@@ -33,18 +33,19 @@ const (
 func Command(check config.DSNCheck, environ []string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch [--api HOST:PORT]",
-		Short: "Show the cluster on the whole screen while it changes",
+		Short: "Show a live, full-screen view of the cluster",
 		Long: strings.TrimSpace(`
-Show the cluster on the whole screen while it changes: its nodes, how far each has
-applied every other, the gap, the running plan with its steps, the slots with the WAL
-they hold back, and the events of the last hour as they come in.
+Show a live, full-screen view of the cluster: its nodes, how far each has applied the
+others' transactions, any gap, the running plan with its steps, the slots with the WAL that
+they retain, and the events of the last hour.
 
-All agents of the file are asked, those of witnesses too; the first in its order that
-answers is shown, and those that do not are named. Events come over NATS. With --api one
-agent is asked for all of it, and no file is needed. Keys: q ends it, tab and the arrows
-go through the panels and scroll, p pauses, ? helps.
+All agents are asked, including witnesses. The answer of the first one in the configuration
+file that responds is shown, and those that do not respond are listed. Events come over
+NATS. With --api everything comes from one agent, and no configuration file is needed.
 
-It needs a terminal; programs use healer status and healer events tail.
+Keys: q quits, tab and the arrow keys switch panels and scroll, p pauses, ? shows help.
+The command needs a terminal; in scripts, use healer status and healer events tail.
+
 Exits 0 at q or Ctrl-C, 1 when it cannot run, 64 on wrong usage.`),
 		Example: "  healer watch --config healer.yaml\n  healer watch --api 10.0.0.1:8081\n  NO_COLOR=1 healer watch --config healer.yaml --interval 5s",
 		Args:    cli.NoArgs,
