@@ -11,7 +11,7 @@ import (
 func TestLongCopiesAreNotStuck(t *testing.T) {
 	t.Parallel()
 	a, b := topology.TableName{Name: "a"}, topology.TableName{Name: "b"}
-	one := func(failures int64, tables ...links.Copy) subtables.Copies {
+	one := func(failures int64, tables ...subtables.Copy) subtables.Copies {
 		return subtables.Copies{Tables: tables, Failures: failures}
 	}
 	for name, c := range map[string]struct {
