@@ -141,7 +141,7 @@ func (d *discards) compare(ctx context.Context, obs topology.Observation) (repai
 	return step.Discards{Group: g, Repair: d.repairs.Begin(repairs.Purpose{Work: permit.Drift}), Options: rowsync.Options{
 		Cluster: d.cfg.Cluster, Concurrency: 1, Repair: d.cfg.Verification.Repair == config.RepairRows,
 		Barrier: mesh.Within(discardsBarrier, g.Barrier, func(err error) error { return err }),
-	}}.Settle(ctx, d.open)
+	}}.CompareAll(ctx, d.open)
 }
 
 func (f *facts) setDiscarded(open []subtables.Discarded) {

@@ -161,7 +161,7 @@ func (r *role) whyNotWritable(s primary.Sight, v election.View) string {
 	}
 	why := cmp.Or(r.whyLeave(), r.writable.whyNot(s), r.noQuorum())
 	if why == "" && !r.forced() {
-		why = primary.Unsettled(r.writable.observer().view.observation(), r.node)
+		why = primary.WhyUnverified(r.writable.observer().view.observation(), r.node)
 	}
 	return why
 }

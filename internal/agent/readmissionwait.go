@@ -14,7 +14,7 @@ import (
 func nodesWithCurrentSchema(q agreed.Question, d agreed.Decision) []string {
 	return slices.DeleteFunc(slices.Collect(maps.Keys(q.Now)), func(node string) bool {
 		return slices.ContainsFunc(d.Works, func(w agreed.Work) bool {
-			return slices.ContainsFunc(w.Lanes, func(l agreed.Lane) bool { return l.Node == node })
+			return slices.ContainsFunc(w.Targets, func(l agreed.TargetWork) bool { return l.Node == node })
 		})
 	})
 }

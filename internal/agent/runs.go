@@ -54,7 +54,7 @@ func (s *scheduler) readmit(ctx context.Context, obs topology.Observation, r *pl
 	p := r.Plan
 	job := s.job(r.Trigger, p, obs)
 	job.Member = member.Choices{
-		CatchUp: readmitCatchUp, LockWait: readmitLockWait, Merge: member.MergeOptions{Replaced: s.replacedRows},
+		CatchUp: readmitCatchUp, LockWait: readmitLockWait, Reconcile: member.ReconcileOptions{Replaced: s.replacedRows},
 	}
 	if p.Kind == planner.Rebuild {
 		job.Member.Fill, job.Member.Display = member.FillOptions{Unattended: true, Jobs: rebuildJobs, Pause: rebuildPause}, member.Unseen{}
@@ -70,7 +70,7 @@ func (s *scheduler) readmit(ctx context.Context, obs topology.Observation, r *pl
 	case p.Kind == planner.Rebuild:
 		s.log.Warn("the empty node is rebuilt", "node", p.Node, "rows", out.Member.RowsCopied, "notes", out.Member.Notes)
 	default:
-		s.log.Warn("the node is taken back", "node", p.Node, "report", out.Member.Merged.Text(p.Node))
+		s.log.Warn("the node is taken back", "node", p.Node, "report", out.Member.Reconciled.Text(p.Node))
 	}
 }
 

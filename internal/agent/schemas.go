@@ -20,9 +20,9 @@ const (
 // newSchemaWatcher creates the watcher that finds differences between the nodes' schemas. The file at path stores the known
 // differences. If it is lost, the differences that exist at that time count as old ones.
 func newSchemaWatcher(o *observer, path string) *drift.Watcher {
-	var sight drift.Sight
+	var sight drift.Baseline
 	if err := readJSON(path, &sight); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		sight = drift.Sight{}
+		sight = drift.Baseline{}
 		o.log.Warn("present differences of the schemas count as old ones", "error", err)
 	}
 	every := schemasReported
@@ -30,10 +30,10 @@ func newSchemaWatcher(o *observer, path string) *drift.Watcher {
 		every = schemasHealed
 	}
 	return drift.NewWatcher(drift.Options{
-		Source: drift.Source{Servers: o.servers, Local: o.cfg.Schema.Local}, Every: every, Sight: sight, Log: o.log,
+		Source: drift.Source{Servers: o.servers, Local: o.cfg.Schema.Local}, Every: every, Baseline: sight, Log: o.log,
 		Observation: o.view.observation,
 		End:         func(node string) topology.LSN { return o.memory.ends.of(node).Flushed },
-		Store: func(s drift.Sight) {
+		Store: func(s drift.Baseline) {
 			if err := writeJSON(path, s); err != nil {
 				o.log.Warn("the old differences of the schemas are not stored", "error", err)
 			}

@@ -108,7 +108,7 @@ func (d *schemaSync) pass(ctx context.Context) (soon bool) {
 	if len(plans) > 0 && w.Now.Sub(d.changed) < ddlQuietPeriod && (!wanted || d.yields(schedule.OngoingDDL, w.Now)) {
 		return true
 	}
-	if wanted && len(plans[0].Work.Lanes) > 0 && d.yields(schedule.NodeNotReady, w.Now) && schemachange.Awaited(w, d.question) {
+	if wanted && len(plans[0].Work.Targets) > 0 && d.yields(schedule.NodeNotReady, w.Now) && schemachange.Awaited(w, d.question) {
 		return true
 	}
 	for _, p := range plans {
@@ -197,7 +197,7 @@ func (d *schemaSync) runPlan(ctx context.Context, w planner.World, p schemachang
 	// nothing for as long as a migration keeps running.
 	var mayGoOn string
 	if !d.yields(schedule.OngoingDDL, w.Now) {
-		mayGoOn = p.Work.Author
+		mayGoOn = p.Work.Origin
 	}
 	if d.outdated(ctx, mayGoOn) {
 		return

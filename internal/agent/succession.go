@@ -84,7 +84,7 @@ func (s *succession) takeOver(ctx context.Context) error {
 	if err != nil || !mayHeal(w) {
 		return err
 	}
-	if why := primary.Unsettled(w.Observation, s.node); why != "" { // the reconcile loop had not seen that yet
+	if why := primary.WhyUnverified(w.Observation, s.node); why != "" { // the reconcile loop had not seen that yet
 		s.passes.now()
 		s.member.Do(func(e *election.Election) { e.Yield("", time.Now()) })
 		return errors.New(why)
@@ -113,7 +113,7 @@ func (r *role) succeedForced(ctx context.Context, v election.View) {
 	r.guard.open(ctx, v.Win)
 	r.member.Do(func(e *election.Election) { e.Serve(v.Win) })
 	if until(ctx, r.lease(), func() bool { return r.member.View().Stage == election.Serving }) {
-		r.member.Do(func(e *election.Election) { e.Settle(v.Win) })
+		r.member.Do(func(e *election.Election) { e.ForgetPredecessors(v.Win) })
 	}
 }
 
@@ -281,7 +281,7 @@ func (r *role) releasePredecessors(ctx context.Context, v election.View) {
 		case <-r.writable.observer().view.newer():
 		}
 		if r.appliedEverywhere(v.Owed, served) {
-			r.member.Do(func(e *election.Election) { e.Settle(v.Win) })
+			r.member.Do(func(e *election.Election) { e.ForgetPredecessors(v.Win) })
 			return
 		}
 	}

@@ -107,7 +107,7 @@ func quorumWeakened(f Facts, n topology.NodeState) (out []Finding) {
 	if c.NoFsync {
 		add("ALTER SYSTEM SET fsync = on; SELECT pg_reload_conf()", "fsync is off, so a power cut loses commits that this node has confirmed")
 	}
-	if !quorum.Meant(n, f.Observation) {
+	if !quorum.ListsMesh(n, f.Observation) {
 		return out
 	}
 	if slices.Contains(quorum.Parse(n.StandbyNames).List, "*") {

@@ -168,12 +168,12 @@ func JudgeOrder(before, now planner.World) (o Order) {
 // Idle reports whether there is nothing to do, and nothing to wait for.
 func (o Order) Idle() bool { return !o.Open && len(o.Proven)+len(o.Released)+len(o.Held) == 0 }
 
-// Unsettled returns why a change of primary keeps the node from being writable although it is in the mesh; empty if none does.
-func Unsettled(obs topology.Observation, node string) string {
+// WhyUnverified returns why a change of primary keeps the node from being writable although it is in the mesh; empty if none does.
+func WhyUnverified(obs topology.Observation, node string) string {
 	switch {
 	case term.WasDeposed(obs, node):
 		return "it was the primary, and has not been compared with its successors yet"
-	case term.Unsettled(obs, node):
+	case term.Unverified(obs, node):
 		return "it was behind when the primary changed, and has not caught up in order or been compared yet"
 	}
 	return ""

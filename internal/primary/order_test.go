@@ -81,7 +81,7 @@ func TestNodeThatStaysAwayIsMarkedOnce(t *testing.T) {
 		t.Errorf("the next term adds %s", again)
 	}
 	for node, want := range map[string]bool{"n1": true, "n2": false, "n3": true} {
-		if why := primary.Unsettled(w.Observation, node); (why != "") != want {
+		if why := primary.WhyUnverified(w.Observation, node); (why != "") != want {
 			t.Errorf("%s: %q", node, why)
 		}
 	}

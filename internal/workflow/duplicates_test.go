@@ -83,7 +83,7 @@ func ofN1(ctx context.Context, l workflowtest.Lab, kind planner.Kind) Job {
 	job.Member = member.Choices{
 		CatchUp: time.Minute, LockWait: 5 * time.Second, Display: noDisplay{},
 		Fill:  member.FillOptions{Wipe: true, Prepared: true, Jobs: 1, Pause: time.Minute},
-		Merge: member.MergeOptions{FullScan: true, Replaced: filepath.Join(l.TempDir(), "replaced")},
+		Reconcile: member.ReconcileOptions{FullScan: true, Replaced: filepath.Join(l.TempDir(), "replaced")},
 	}
 	return job
 }

@@ -60,7 +60,7 @@ Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 		}
 		return c.readmit(cmd, args[0], readmitOptions{
 			dryRun: *dryRun, yes: *yes, force: *force, catchUp: *catchUp, connections: *connections,
-			merge: member.MergeOptions{Replaced: *replaced, Prefer: *prefer, Keep: *keep, FullScan: *force},
+			merge: member.ReconcileOptions{Replaced: *replaced, Prefer: *prefer, Keep: *keep, FullScan: *force},
 		})
 	}
 	return cmd
@@ -70,7 +70,7 @@ Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 type readmitOptions struct {
 	dryRun, yes, force bool
 	catchUp            time.Duration
-	merge              member.MergeOptions
+	merge              member.ReconcileOptions
 	connections        map[string]string
 }
 
@@ -99,7 +99,7 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 		r.Needless = refusal == nil
 		err = m.confirmIdentity(cmd, r, o)
 	default:
-		err = m.reunite(cmd, m.job(t, p, member.Choices{CatchUp: o.catchUp, Merge: o.merge, Fill: member.FillOptions{Connections: o.connections}}, cmd.ErrOrStderr()), r, o)
+		err = m.reunite(cmd, m.job(t, p, member.Choices{CatchUp: o.catchUp, Reconcile: o.merge, Fill: member.FillOptions{Connections: o.connections}}, cmd.ErrOrStderr()), r, o)
 	}
 	if err != nil {
 		return err

@@ -32,7 +32,7 @@ type reunited struct {
 
 func reunitedOf(p planner.Plan, r member.Report) *reunited {
 	node, peers := p.Node, strings.Join(p.Survivors, " and ")
-	return &reunited{Why: p.Because, Report: r.Merged, Sequences: r.Sequences, Notes: r.Notes, Saved: r.Saved, Steps: []string{
+	return &reunited{Why: p.Because, Report: r.Reconciled, Sequences: r.Sequences, Notes: r.Notes, Saved: r.Saved, Steps: []string{
 		fmt.Sprintf("keep %s and %s from reading from each other, until all rows are equal", node, peers),
 		fmt.Sprintf("merge the rows: %s gets what it lacks, the others what %s has written since; of two versions the later stands", node, node),
 		fmt.Sprintf("set the sequences of %s beyond the rows", node),

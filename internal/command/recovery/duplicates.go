@@ -34,7 +34,7 @@ const outcomeAsk, outcomeAway = "ask", "away"
 func foreseenOf(v duplicate.Verdict) foreseen {
 	outcomes := map[duplicate.Outcome]string{
 		duplicate.Apart: "apart", duplicate.Away: outcomeAway, duplicate.Ask: outcomeAsk,
-		duplicate.Merge: "merge", duplicate.Replace: "replace", duplicate.Revert: "revert",
+		duplicate.Combine: "merge", duplicate.Replace: "replace", duplicate.Revert: "revert",
 	}
 	return foreseen{Table: v.Table.String(), Columns: v.Columns, Keys: v.Keys, Nodes: v.Nodes, Value: v.Value, Outcome: outcomes[v.Outcome], Why: v.Why, rows: v.Duplicate}
 }

@@ -29,7 +29,7 @@ func (m *comparison) repairAll(ctx context.Context, tables []rowsync.Spec, o row
 		Equal: func(name topology.TableName) bool { // no rows are counted of a table that was left alone
 			return slices.ContainsFunc(report.Tables, func(t rowsync.Table) bool { return t.Table == name.String() && len(t.Rows) > 0 })
 		},
-	}.Settle(ctx, found)
+	}.CompareAll(ctx, found)
 	if err == nil {
 		err = subtables.Resolve(ctx, m.Engine, found)
 	}

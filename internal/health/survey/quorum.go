@@ -38,7 +38,7 @@ const commitsSQL = `SELECT jsonb_build_object('grants', ARRAY(
 
 // readCommits reads what the promise of a quorum depends on, where there is meant to be one.
 func (s Survey) readCommits(ctx context.Context, n topology.NodeState, obs topology.Observation, into *health.Commits) (err error) {
-	if n.Engine != "" || s.Config.Commit != config.CommitQuorum && !quorum.Meant(n, obs) {
+	if n.Engine != "" || s.Config.Commit != config.CommitQuorum && !quorum.ListsMesh(n, obs) {
 		return nil
 	}
 	own, _ := s.Config.Node(n.Name)

@@ -181,8 +181,8 @@ func (e *Election) Explain(win uint64, why string) {
 	}
 }
 
-// Settle records that later primaries no longer need to catch up with this one's predecessors.
-func (e *Election) Settle(win uint64) {
+// ForgetPredecessors records that later primaries no longer need to catch up with this one's predecessors.
+func (e *Election) ForgetPredecessors(win uint64) {
 	if e.holds(win) && e.claim.stage == Serving {
 		e.claim.owed, e.memory.Earlier = nil, nil
 	}

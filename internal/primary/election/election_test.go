@@ -121,7 +121,7 @@ func (w *world) step(m *member) {
 	case v.Stage == election.Elected && w.rand.IntN(4) == 0:
 		m.Serve(v.Win)
 	case v.Stage == election.Serving && w.served.Node == m.name && w.rand.IntN(200) == 0:
-		m.Settle(v.Win)
+		m.ForgetPredecessors(v.Win)
 	}
 	if !m.Due(now) && w.now-m.sent < every {
 		return

@@ -45,8 +45,8 @@ func Counts(n topology.NodeState, peer string, obs topology.Observation) bool {
 	return slices.ContainsFunc(links(n, obs), func(l link) bool { return l.peer == peer && Parse(n.StandbyNames).has(l.application) })
 }
 
-// Meant reports whether a node's setting lists at least one subscription of the mesh.
-func Meant(n topology.NodeState, obs topology.Observation) bool {
+// ListsMesh reports whether a node's setting lists at least one subscription of the mesh.
+func ListsMesh(n topology.NodeState, obs topology.Observation) bool {
 	return slices.ContainsFunc(obs.Names(), func(peer string) bool { return Counts(n, peer, obs) })
 }
 

@@ -88,9 +88,9 @@ func WasDeposed(obs topology.Observation, node string) bool {
 	return marked(obs, node, ParseDeposed)
 }
 
-// Unsettled reports whether the node's rows may differ from what the primaries wrote: it was deposed, or may have applied two
+// Unverified reports whether the node's rows may differ from what the primaries wrote: it was deposed, or may have applied two
 // terms out of order, and has not been compared since. Such a node is never the source of a repair.
-func Unsettled(obs topology.Observation, node string) bool {
+func Unverified(obs topology.Observation, node string) bool {
 	return WasDeposed(obs, node) || marked(obs, node, ParseBehind)
 }
 

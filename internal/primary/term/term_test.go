@@ -27,7 +27,7 @@ func TestMarksAreReadBack(t *testing.T) {
 	}
 	for _, rows := range []string{"@0/10", "~0/10", "!0/10", "!x,0/1", "^0/10,n1,0/20,n2", "^0/10,n1,x,n2,0/30"} {
 		obs := topology.Observation{Nodes: []topology.NodeState{{Owed: []topology.Owed{owed(t, rows)}}}}
-		if term.Unsettled(obs, "n3") {
+		if term.Unverified(obs, "n3") {
 			t.Errorf("%q counts as the mark of a term", rows)
 		}
 	}

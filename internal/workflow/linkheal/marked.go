@@ -28,7 +28,7 @@ type marked struct {
 	*step.Nodes
 	ledger
 	peers      []bykey.Peer
-	duplicates *duplicate.Settlement
+	duplicates *duplicate.Decider
 	// away lists the nodes that are not taking part.
 	away []string
 	// writer is nil until a row is to be written.
@@ -50,7 +50,7 @@ type marked struct {
 	written  int
 }
 
-func newMarked(e Engine, nodes *step.Nodes, peers []bykey.Peer, s *duplicate.Settlement) *marked {
+func newMarked(e Engine, nodes *step.Nodes, peers []bykey.Peer, s *duplicate.Decider) *marked {
 	m := &marked{
 		Nodes: nodes, ledger: ledger{engine: e}, peers: peers, duplicates: s,
 		done: map[string]topology.Duplicate{}, lacking: map[string]bool{}, combined: map[string]bool{},
@@ -147,7 +147,7 @@ func (m *marked) judge(ctx context.Context, rows []topology.Duplicate) ([]duplic
 	verdicts, err := duplicate.Review(ctx, m.duplicates, rows, m.away)
 	var fresh []topology.Duplicate
 	for _, v := range verdicts {
-		if v.Outcome == duplicate.Merge && !combines(v.Duplicate) {
+		if v.Outcome == duplicate.Combine && !combines(v.Duplicate) {
 			fresh = append(fresh, v.Duplicate)
 		}
 	}
@@ -194,7 +194,7 @@ func (m *marked) carry(ctx context.Context, verdicts []duplicate.Verdict) (res r
 	}
 	var begun []topology.Duplicate
 	for _, v := range todo {
-		if v.Outcome == duplicate.Merge && !combines(v.Duplicate) {
+		if v.Outcome == duplicate.Combine && !combines(v.Duplicate) {
 			v.State, m.combined[v.ID()] = topology.DuplicateMerging, true
 			begun = append(begun, v.Duplicate)
 		}
@@ -214,7 +214,7 @@ func independent(verdicts []duplicate.Verdict) (out []duplicate.Verdict) {
 	for _, begun := range []bool{true, false} {
 		for _, v := range verdicts {
 			first, second := rowOf(v.Duplicate, 0), rowOf(v.Duplicate, 1)
-			if combines(v.Duplicate) != begun || v.Outcome != duplicate.Merge && v.Outcome != duplicate.Replace || !begun && (gone[first] || gone[second]) {
+			if combines(v.Duplicate) != begun || v.Outcome != duplicate.Combine && v.Outcome != duplicate.Replace || !begun && (gone[first] || gone[second]) {
 				continue
 			}
 			out, gone[first] = append(out, v), true
@@ -245,7 +245,7 @@ func (m *marked) conclude(ctx context.Context, verdicts []duplicate.Verdict, ref
 		case v.Outcome == duplicate.Away:
 			d.State = topology.DuplicateWaiting
 		default:
-			if d.State = topology.DuplicateComparing; v.Outcome == duplicate.Merge {
+			if d.State = topology.DuplicateComparing; v.Outcome == duplicate.Combine {
 				d.State = topology.DuplicateMerged
 			}
 			m.done[d.ID()], m.lacking[d.ID()] = d, v.Lacking

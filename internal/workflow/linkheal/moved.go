@@ -41,7 +41,7 @@ func (m *marked) contestMoved(ctx context.Context) error {
 func (m *marked) contestLacking(ctx context.Context, verdicts []duplicate.Verdict) error {
 	var combined []topology.Duplicate
 	for _, v := range independent(verdicts) {
-		if v.Outcome == duplicate.Merge {
+		if v.Outcome == duplicate.Combine {
 			combined = append(combined, v.Duplicate)
 		}
 	}

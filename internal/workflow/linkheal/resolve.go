@@ -27,7 +27,7 @@ type attempt struct {
 	engine     Engine
 	resolver   *Resolver
 	options    Options
-	duplicates *duplicate.Settlement
+	duplicates *duplicate.Decider
 	marked     *marked
 	links      []*takenLink
 	// unresolved is why marked duplicates are left to another attempt.

@@ -22,8 +22,8 @@ import (
 	"healer/topology"
 )
 
-// MergeOptions are an operator's choices for a readmission; see merge.Options.
-type MergeOptions struct {
+// ReconcileOptions are an operator's choices for a readmission; see merge.Options.
+type ReconcileOptions struct {
 	Prefer, Keep, Replaced string
 	FullScan               bool
 }
@@ -64,7 +64,7 @@ func (r *readmission) beginReconciliation(ctx context.Context, dryRun bool) erro
 	o := merge.Options{
 		Cluster: r.Config.Cluster, Node: r.node, Engine: r.Engine, Servers: r.Servers, Repair: r.waiter.Repair,
 		Tables: r.specs, Sends: map[string][]string{}, Barrier: r.barrier, CatchUp: r.CatchUp,
-		Prefer: r.Merge.Prefer, Keep: r.Merge.Keep, Replaced: r.Merge.Replaced, FullScan: r.Merge.FullScan, DryRun: dryRun,
+		Prefer: r.Reconcile.Prefer, Keep: r.Reconcile.Keep, Replaced: r.Reconcile.Replaced, FullScan: r.Reconcile.FullScan, DryRun: dryRun,
 	}
 	if dryRun { // the run's own barrier resolves duplicates, which changes rows
 		o.Barrier = func(ctx context.Context, pairs []engine.Pair) error {
@@ -140,8 +140,8 @@ func (r *readmission) Inspect(ctx context.Context, survey bool) error {
 func (r *readmission) Report() Report {
 	out := r.run.Report()
 	if r.reconciliation != nil {
-		out.Merged = r.reconciliation.Report()
-		out.Notes = slices.Concat(out.Notes, out.Merged.Notes)
+		out.Reconciled = r.reconciliation.Report()
+		out.Notes = slices.Concat(out.Notes, out.Reconciled.Notes)
 	}
 	return out
 }
@@ -163,7 +163,7 @@ func (r *readmission) reconcileStep(do func(context.Context) error) step.Apply {
 		before := figures(r.reconciliation.Report())
 		err := do(r.lasting)
 		now := r.Report()
-		res := executor.Result{Figures: figures(now.Merged), Evidence: now.text(r.node)}
+		res := executor.Result{Figures: figures(now.Reconciled), Evidence: now.text(r.node)}
 		for name, n := range before {
 			res.Figures[name] -= n
 		}
@@ -186,7 +186,7 @@ func figures(m merge.Report) map[string]int64 {
 // text returns the report as text. It starts with where the replaced rows are saved, because the journal of runs truncates
 // long texts.
 func (r Report) text(node string) string {
-	text := r.Merged.Text(node) + strings.Join(r.Merged.Notes, "\n")
+	text := r.Reconciled.Text(node) + strings.Join(r.Reconciled.Notes, "\n")
 	if r.Saved != nil {
 		text = r.Saved.Note() + "\n" + text
 	}

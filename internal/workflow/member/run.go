@@ -42,7 +42,7 @@ type Options struct {
 type Choices struct {
 	// CatchUp limits each wait for replication.
 	CatchUp time.Duration
-	Merge   MergeOptions
+	Reconcile   ReconcileOptions
 	Fill    FillOptions
 	// Display shows progress. A readmission needs none.
 	Display Display
@@ -64,8 +64,8 @@ type Report struct {
 	Notes     []string
 	// Saved says where the versions of rows are that were replaced.
 	Saved *topology.Repair
-	// Merged is the report of a readmission's reconciliation.
-	Merged merge.Report
+	// Reconciled is the report of a readmission's reconciliation.
+	Reconciled merge.Report
 	// Statements holds the SQL that links a new node, without passwords.
 	Statements []Statement
 	// The remaining fields describe a rebuild. PauseMS is how long the source applied no changes from its peers.
@@ -137,7 +137,7 @@ func (r *run) Close(context.Context) error {
 // Report implements Workflow.
 func (r *run) Report() Report {
 	out := r.result
-	out.Tables, out.Merged.Repaired = len(r.tables), map[string]merge.Change{}
+	out.Tables, out.Reconciled.Repaired = len(r.tables), map[string]merge.Change{}
 	out.Saved = r.waiter.Repair.Saved()
 	return out
 }

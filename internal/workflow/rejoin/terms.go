@@ -26,7 +26,7 @@ type Terms struct {
 // sourceAmong chooses the node whose rows are authoritative. It prefers nodes that have applied all terms in order, and among
 // those the primary. If there is none, it takes a node that was merely lagging. It returns "" if all nodes were deposed.
 func sourceAmong(nodes []string, obs topology.Observation, primary string) string {
-	for _, unfit := range []func(topology.Observation, string) bool{term.Unsettled, term.WasDeposed} {
+	for _, unfit := range []func(topology.Observation, string) bool{term.Unverified, term.WasDeposed} {
 		fit := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return unfit(obs, n) })
 		if slices.Contains(fit, primary) {
 			return primary
@@ -76,7 +76,7 @@ func (r *Run) authoritativeTables(ctx context.Context, c comparison) (source str
 	if err != nil {
 		return "", nil, err
 	}
-	unsettled := slices.ContainsFunc(nodes, func(n string) bool { return term.Unsettled(obs, n) })
+	unsettled := slices.ContainsFunc(nodes, func(n string) bool { return term.Unverified(obs, n) })
 	source = sourceAmong(slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(exposed, n) }), obs, r.Terms.Primary())
 	switch {
 	case r.Terms.OneWriter && (unsettled || len(exposed) > 0):

@@ -46,7 +46,7 @@ func (r *Run) backfills(ctx context.Context, changes []ddl.Change) (out []bool, 
 		}
 		found, known := r.sampled[c.To.ID]
 		if !known && from == nil {
-			if from, err = r.reader(ctx, r.Work.Author); err != nil {
+			if from, err = r.reader(ctx, r.Work.Origin); err != nil {
 				return nil, err
 			}
 			defer postgres.Hangup(from)
@@ -65,7 +65,7 @@ func (r *Run) backfills(ctx context.Context, changes []ddl.Change) (out []bool, 
 func (r *Run) backfilled(ctx context.Context, from *pgconn.PgConn, c ddl.Change) (bool, error) {
 	tab, err := schema.ReadTable(ctx, from, c.To.Table())
 	if err != nil || tab == nil || len(tab.Keys) == 0 {
-		return false, postgres.Wrap(r.Work.Author, err)
+		return false, postgres.Wrap(r.Work.Origin, err)
 	}
 	got, err := db.Query(ctx, from, shareSQL, []byte(tab.SQL()), strconv.AppendInt(nil, samplePages, 10))
 	if err == nil {
@@ -74,7 +74,7 @@ func (r *Run) backfilled(ctx context.Context, from *pgconn.PgConn, c ddl.Change)
 	if err == nil && db.IsTrue(got[0][0]) {
 		got, err = db.Query(ctx, from, publishedSQL, []byte(tab.SQL()), []byte(c.To.Name))
 	}
-	if err = postgres.Wrap(r.Work.Author, err); postgres.Is(err, "42501") { // adding the column does not require SELECT on the table
+	if err = postgres.Wrap(r.Work.Origin, err); postgres.Is(err, "42501") { // adding the column does not require SELECT on the table
 		return false, nil
 	}
 	return err == nil && db.IsTrue(got[0][0]), err

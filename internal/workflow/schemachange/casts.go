@@ -20,14 +20,14 @@ import (
 )
 
 // saveUncast saves, as if they were dropped, the converted columns whose old values cannot be recovered from the new ones.
-func (r *Run) saveUncast(ctx context.Context, l agreed.Lane, columns []*computedColumn) (*dropped.Saving, error) {
+func (r *Run) saveUncast(ctx context.Context, l agreed.TargetWork, columns []*computedColumn) (*dropped.Saving, error) {
 	var lost []ddl.Change
 	for _, c := range columns {
 		if !c.FromOrigin || c.Op != ddl.Alter {
 			continue
 		}
 		loses := c.using != ""
-		if !loses && !keepsValues(c.Change, l.Author.Now) {
+		if !loses && !keepsValues(c.Change, l.Origin.Now) {
 			var err error
 			if loses, err = r.losesValues(ctx, l.Node, c.Change); err != nil {
 				return nil, err
@@ -60,7 +60,7 @@ const mostInPlaceOfCast = 500_000
 // that the origin lacks gets NULL. Tables that are too large for this keep their casts.
 func (r *Run) inPlaceOfCasts(ctx context.Context, columns []*computedColumn) error {
 	// Use the same settings as the ALTER statement, so that keys have the same text form on both nodes.
-	origin, err := r.open(ctx, r.Work.Author, append(ddl.Settings(), shortLocks(), db.Set("row_security", "off")))
+	origin, err := r.open(ctx, r.Work.Origin, append(ddl.Settings(), shortLocks(), db.Set("row_security", "off")))
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (r *Run) inPlaceOfCasts(ctx context.Context, columns []*computedColumn) err
 			SELECT %s, CASE WHEN num_nulls(%s) = 0 THEN format('%%s', %[2]s) END FROM %s LIMIT %d + 1) t(k, v) HAVING count(*) <= %[4]d`,
 			key, schema.QuoteIdent(c.To.Name), c.meaning.there.Only(), mostInPlaceOfCast))
 		if err != nil {
-			return postgres.Wrap(r.Work.Author, err)
+			return postgres.Wrap(r.Work.Origin, err)
 		}
 		if len(got) > 0 {
 			c.using = fmt.Sprintf("(%s::jsonb ->> %s)::%s", db.QuoteLiteral(string(got[0][0])), key, c.To.Facts[catalog.BareType])

@@ -37,7 +37,7 @@ func (c *computedColumn) filled() bool { return c.Op == ddl.Create && c.FromOrig
 // computed finds the computed columns among the changes. If the origin itself got a column from Healer, it did not rewrite the
 // table, so its mark is used as evidence instead.
 func (r *Run) computed(ctx context.Context, node string, changes []ddl.Change) (out []*computedColumn, _ error) {
-	origin := r.Servers[r.Work.Author]
+	origin := r.Servers[r.Work.Origin]
 	marks, err := agreed.Marks(ctx, origin)
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (r *Run) prepareMark(ctx context.Context, conn *pgconn.PgConn, node string,
 	case c.filled() && !sameKey && db.IsTrue(got[0][2]):
 		return m, &topology.Fault{
 			Code: CodeRefused, Node: node, Err: fmt.Errorf("%s: its values cannot be copied into a table without a key", c),
-			Hint: "make the change on " + node + " by hand, and copy the rows from " + r.Work.Author + ": healer schema diff shows the statements",
+			Hint: "make the change on " + node + " by hand, and copy the rows from " + r.Work.Origin + ": healer schema diff shows the statements",
 		}
 	case c.filled() && !sameKey, len(tab.Keys) == 0, c.Op == ddl.Alter && column.GeneratedAlways: // a GENERATED ALWAYS column cannot have had a USING
 		return m, nil
@@ -100,7 +100,7 @@ func (r *Run) prepareMark(ctx context.Context, conn *pgconn.PgConn, node string,
 	if err := db.Numbers(got[0][:2], &table, &number); err != nil {
 		return m, err
 	}
-	m = mark.Schema{Table: uint32(table), Column: int16(number), Author: r.Work.Author} //nolint:gosec // an oid and an attnum
+	m = mark.Schema{Table: uint32(table), Column: int16(number), Author: r.Work.Origin} //nolint:gosec // an oid and an attnum
 	if c.meaning != nil {
 		m.Meaning = c.meaning.Meaning
 	}

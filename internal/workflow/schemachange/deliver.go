@@ -134,12 +134,12 @@ func (r *Run) stopped(ctx context.Context, links []engine.Pair, failing bool) (o
 // reshapes reports whether the work includes changes after which apply workers cannot continue by themselves. A work without
 // targets counts too, because an earlier run may have made such changes.
 func (r *Run) reshapes() bool {
-	for _, l := range r.Work.Lanes {
+	for _, l := range r.Work.Targets {
 		if slices.ContainsFunc(l.Changes, func(c ddl.Change) bool {
 			return len(c.Gone()) > 0 || c.Op == ddl.Rename || c.Fill != "" && c.To.Settings[catalog.NotNull] != ""
 		}) {
 			return true
 		}
 	}
-	return len(r.Work.Lanes) == 0
+	return len(r.Work.Targets) == 0
 }

@@ -17,14 +17,14 @@ import (
 
 // drops reports whether the work drops tables or columns on any target.
 func (r *Run) drops() bool {
-	return slices.ContainsFunc(r.Work.Lanes, func(l agreed.Lane) bool {
+	return slices.ContainsFunc(r.Work.Targets, func(l agreed.TargetWork) bool {
 		return slices.ContainsFunc(l.Changes, func(c ddl.Change) bool { return len(c.Gone()) > 0 })
 	})
 }
 
 // dropping lists the tables and columns that the work drops.
 func (r *Run) dropping(ctx context.Context) (out []replay.Dropping, _ error) {
-	for _, l := range r.Work.Lanes {
+	for _, l := range r.Work.Targets {
 		for _, c := range l.Changes {
 			for _, gone := range c.Gone() {
 				d := replay.Dropping{Table: topology.TableName{Schema: gone.Schema, Name: gone.Table}, Column: gone.Column}
@@ -42,7 +42,7 @@ func (r *Run) dropping(ctx context.Context) (out []replay.Dropping, _ error) {
 // successorColumn handles a dropped column that had to give up its name on the target. It returns that name if the column which
 // now has it is a copy of the old one. This is checked on all rows from before the change; later rows get the old column's
 // default.
-func (r *Run) successorColumn(ctx context.Context, l agreed.Lane, old *catalog.Object, d replay.Dropping) (string, error) {
+func (r *Run) successorColumn(ctx context.Context, l agreed.TargetWork, old *catalog.Object, d replay.Dropping) (string, error) {
 	at := slices.IndexFunc(l.Target.Was.Objects, func(o *catalog.Object) bool { return old != nil && o.ID == old.ID })
 	if d.Column == "" || at < 0 || l.Target.Was.Objects[at].Name == d.Column {
 		return "", nil

@@ -26,14 +26,14 @@ import (
 // stage copies the origin's values of the nth computed column into a helper table. That table is unlogged, so that it is not
 // published.
 func (r *Run) stage(ctx context.Context, node string, nth int, c *computedColumn) error {
-	from, err := r.reader(ctx, r.Work.Author)
+	from, err := r.reader(ctx, r.Work.Origin)
 	if err != nil {
 		return err
 	}
 	defer postgres.Hangup(from)
 	tab, err := schema.ReadTable(ctx, from, c.To.Table())
 	if err != nil || tab == nil || len(tab.Keys) == 0 {
-		return postgres.Wrap(r.Work.Author, err)
+		return postgres.Wrap(r.Work.Origin, err)
 	}
 	c.helper, c.key = fmt.Sprint(catalog.FillHelper, "new_", nth), tab.Keys[0].Columns
 	keys := make([]string, len(c.key))
@@ -50,7 +50,7 @@ func (r *Run) stage(ctx context.Context, node string, nth int, c *computedColumn
 		if err := conn.Exec(ctx, create).Close(); err != nil {
 			return err
 		}
-		if err := r.fetch(ctx, r.Work.Author, values, func(rows db.Rows) error {
+		if err := r.fetch(ctx, r.Work.Origin, values, func(rows db.Rows) error {
 			return conn.Exec(ctx, "INSERT INTO "+c.helper+".staged SELECT * FROM "+unnested(rows)).Close()
 		}); err != nil {
 			return err
@@ -61,7 +61,7 @@ func (r *Run) stage(ctx context.Context, node string, nth int, c *computedColumn
 
 // withIdentity makes a new identity column number new rows immediately, instead of only from the stage Build on. That requires
 // NOT NULL, so existing rows have 0 until they are filled.
-func withIdentity(changes []ddl.Change, column *catalog.Object, l agreed.Lane) []ddl.Change {
+func withIdentity(changes []ddl.Change, column *catalog.Object, l agreed.TargetWork) []ddl.Change {
 	identity := slices.IndexFunc(l.Changes, func(c ddl.Change) bool { return c.Stage == ddl.Build && c.To == column && addsIdentity(c) })
 	adding := slices.IndexFunc(changes, func(c ddl.Change) bool { return c.To == column && addsColumn(c) })
 	if identity < 0 || adding < 0 || column.Settings[catalog.Identity] == "" {

@@ -96,14 +96,14 @@ func predecessor(c ddl.Change, changes []ddl.Change) *catalog.Object {
 
 // meaningOf describes one change of meaning; old is the target's column. It returns nil if the rows cannot be found by a key.
 func (r *Run) meaningOf(ctx context.Context, node string, c ddl.Change, old *catalog.Object) (_ *meaning, err error) {
-	origin, err := r.reader(ctx, r.Work.Author)
+	origin, err := r.reader(ctx, r.Work.Origin)
 	if err != nil {
 		return nil, err
 	}
 	defer postgres.Hangup(origin)
 	m := &meaning{Meaning: mark.Meaning{Evidence: unknownKept}}
 	if m.there, err = schema.ReadTable(ctx, origin, c.To.Table()); err != nil {
-		return nil, postgres.Wrap(r.Work.Author, err)
+		return nil, postgres.Wrap(r.Work.Origin, err)
 	}
 	here, err := r.readTable(ctx, node, old.Table())
 	if width := keyWithout(here, old.Name); err != nil || width == 0 || width != keyWithout(m.there, c.To.Name) {
@@ -115,7 +115,7 @@ func (r *Run) meaningOf(ctx context.Context, node string, c ddl.Change, old *cat
 		m.From = old.ID.Sub
 	}
 	m.Since, _, err = readChange(ctx, origin, m.there, r.numberOnOrigin(node, c, old), c.Op == ddl.Alter)
-	return m, postgres.Wrap(r.Work.Author, err)
+	return m, postgres.Wrap(r.Work.Origin, err)
 }
 
 func (r *Run) readTable(ctx context.Context, node string, name topology.TableName) (*schema.Table, error) {
@@ -139,7 +139,7 @@ func keyWithout(tab *schema.Table, column string) int {
 // numberOnOrigin returns the attnum of the column that changed on the origin: the converted one, or the one that gave up its
 // name.
 func (r *Run) numberOnOrigin(node string, c ddl.Change, old *catalog.Object) int16 {
-	for _, o := range r.plannedWork(node).Author.Was.Objects {
+	for _, o := range r.plannedWork(node).Origin.Was.Objects {
 		if c.Op != ddl.Alter && o.ID.OID == c.To.ID.OID && o.Kind == catalog.Column && o.Name == old.Name {
 			return o.ID.Sub
 		}

@@ -286,7 +286,7 @@ func TestOldValuesOfANodeThatWasAway(t *testing.T) {
 		l.Exec("n3", `UPDATE `+author+` SET v = 'late' WHERE id < 3`)
 		l.away = nil
 		plans, obs := l.plans()
-		_ = l.run(plans[slices.IndexFunc(plans, func(p schemachange.Planned) bool { return p.Work.Author == author })], obs) // it ends at the rows in doubt
+		_ = l.run(plans[slices.IndexFunc(plans, func(p schemachange.Planned) bool { return p.Work.Origin == author })], obs) // it ends at the rows in doubt
 		l.named(author, "(1) (2)")
 		l.accept()
 		l.all(`SELECT id, x FROM `+author+` WHERE id < 4`, "(1,1)(2,2)(3,300)")

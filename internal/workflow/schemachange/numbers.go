@@ -16,9 +16,9 @@ import (
 )
 
 // newSequences returns the sequences that the origin has created and that this work creates on the target.
-func newSequences(l agreed.Lane) (out []*catalog.Object) {
+func newSequences(l agreed.TargetWork) (out []*catalog.Object) {
 	old, made, numbered := map[catalog.ID]bool{}, map[catalog.ID]bool{}, map[catalog.ID]bool{}
-	for _, o := range l.Author.Was.Objects {
+	for _, o := range l.Origin.Was.Objects {
 		old[o.ID] = o.Kind == catalog.Sequence
 	}
 	for _, c := range at(l.Changes, ddl.Shape) {
@@ -37,7 +37,7 @@ func newSequences(l agreed.Lane) (out []*catalog.Object) {
 			has[o.Key()] = true
 		}
 	}
-	for _, o := range l.Author.Now.Objects {
+	for _, o := range l.Origin.Now.Objects {
 		if o.Kind != catalog.Sequence || old[o.ID] {
 			continue
 		}
@@ -55,7 +55,7 @@ func addsIdentity(c ddl.Change) bool {
 }
 
 func (r *Run) readShared(ctx context.Context, q *catalog.Object) (sequences.Shared, error) {
-	return sequences.ReadShared(ctx, r.Servers[r.Work.Author], topology.TableName{Schema: q.Within(catalog.Schema).Name, Name: q.Name}, len(r.Config.Nodes))
+	return sequences.ReadShared(ctx, r.Servers[r.Work.Origin], topology.TableName{Schema: q.Within(catalog.Schema).Name, Name: q.Name}, len(r.Config.Nodes))
 }
 
 // reserve alters the origin's new sequences to leave values free for the other nodes, before those nodes get the sequences. If
@@ -68,7 +68,7 @@ func (r *Run) reserve(ctx context.Context, origin string) (executor.Result, erro
 		return executor.Result{Evidence: "sequences stay as they are"}, nil
 	}
 	done := map[catalog.ID]bool{}
-	for _, l := range r.Work.Lanes {
+	for _, l := range r.Work.Targets {
 		for _, q := range newSequences(l) {
 			if done[q.ID] {
 				continue
@@ -97,7 +97,7 @@ func (r *Run) numbering(ctx context.Context, node string, all []*catalog.Object)
 		}
 		sql := shared.Alike()
 		if r.Config.Writers != config.WritersPrimary {
-			sql = shared.Beside(slices.Index(names, node) - slices.Index(names, r.Work.Author))
+			sql = shared.Beside(slices.Index(names, node) - slices.Index(names, r.Work.Origin))
 		}
 		out = append(out, ddl.Change{Owner: q.Owner(), SQL: []string{sql}})
 	}
@@ -106,7 +106,7 @@ func (r *Run) numbering(ctx context.Context, node string, all []*catalog.Object)
 
 // buildNumbered runs a change of the stage Build. If it adds an identity, the sequence gets the node's own values before any
 // client can use it.
-func (r *Run) buildNumbered(ctx context.Context, l agreed.Lane, c ddl.Change) error {
+func (r *Run) buildNumbered(ctx context.Context, l agreed.TargetWork, c ddl.Change) error {
 	if addsIdentity(c) {
 		own := slices.DeleteFunc(newSequences(l), func(q *catalog.Object) bool { return q.Parent != c.To.ID })
 		numbering, err := r.numbering(ctx, l.Node, own)

@@ -27,14 +27,14 @@ func Plans(w planner.World, d agreed.Decision, q agreed.Question) (out []Planned
 	begun := planner.SchemaBegun(w.Observation, sound)
 	plan := func(work agreed.Work) {
 		s := planner.SchemaWork{Sound: sound, Rows: d.Unfinished || begun}
-		for _, l := range work.Lanes {
+		for _, l := range work.Targets {
 			s.Rows = s.Rows || concernRows(l.Changes)
 			s.Followers = append(s.Followers, planner.SchemaFollower{
 				Node: l.Node, Shape: statements(l.Changes, ddl.Prepare, ddl.Shape), Build: statements(l.Changes, ddl.Build), Drop: statements(l.Changes, ddl.Drop),
 			})
 		}
-		t := s.Trigger(work.Author)
-		if fresh := unfinished(q); len(work.Lanes) == 0 && len(fresh) > 0 && InDoubt(q) != nil {
+		t := s.Trigger(work.Origin)
+		if fresh := unfinished(q); len(work.Targets) == 0 && len(fresh) > 0 && InDoubt(q) != nil {
 			// A plan that reports rows in doubt backs off for minutes. Give new work another identity, so that it does not have
 			// to wait for that.
 			t.Incarnation = events.Hash(append(fresh, t.Incarnation)...)
@@ -45,10 +45,10 @@ func Plans(w planner.World, d agreed.Decision, q agreed.Question) (out []Planned
 		plan(work)
 	}
 	if begun || d.Unfinished && len(out) == 0 {
-		plan(agreed.Work{Author: sound[0], Schema: q.Now[sound[0]].Schema})
+		plan(agreed.Work{Origin: sound[0], Schema: q.Now[sound[0]].Schema})
 	}
 	if len(d.Left) > 0 {
-		c := w.SchemaCase(planner.SchemaWork{}.Trigger(d.Left[0].Author))
+		c := w.SchemaCase(planner.SchemaWork{}.Trigger(d.Left[0].Origin))
 		c.Refusal = refusal(d.Left)
 		out = append(out, Planned{Case: c})
 	}
@@ -115,7 +115,7 @@ func refusal(left []agreed.Left) *planner.Refusal {
 	const most, longest = 4, 300
 	var parts []string
 	for _, l := range left[:min(len(left), most)] {
-		part := fmt.Sprintf("%s of %s is not made on %s: %s", l.Change, l.Author, l.Node, l.Problem)
+		part := fmt.Sprintf("%s of %s is not made on %s: %s", l.Change, l.Origin, l.Node, l.Problem)
 		if sql := strings.Join(strings.Fields(strings.Join(l.SQL, "; ")), " "); sql != "" {
 			part += fmt.Sprintf(" (%.*s)", longest, sql)
 		}

@@ -20,7 +20,7 @@ import (
 // postponing removes from the work the changes that the target's rows violated, as shown by err: attaching a partition, a type
 // change or a new key. The transaction that moved or corrected those rows may be unable to replicate until the other changes are
 // made. ok is set if something was removed and something remains.
-func (r *Run) postponing(l agreed.Lane, err error) (_ agreed.Lane, ok bool) {
+func (r *Run) postponing(l agreed.TargetWork, err error) (_ agreed.TargetWork, ok bool) {
 	before, needed := len(at(l.Changes, ddl.Shape)), false
 	switch pg, is := errors.AsType[*pgconn.PgError](err); {
 	case !is:

@@ -94,7 +94,7 @@ func (r *Run) begin(ctx context.Context) error {
 	if err := r.lock(ctx); err != nil {
 		return err
 	}
-	return parallel.Each(r.Work.Lanes, func(_ int, l agreed.Lane) error {
+	return parallel.Each(r.Work.Targets, func(_ int, l agreed.TargetWork) error {
 		if len(l.Replaces) == 0 {
 			return nil
 		}

@@ -121,10 +121,10 @@ func (r *Run) lock(ctx context.Context) error {
 func (r *Run) checkOriginUnchanged(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, busyWithin)
 	defer cancel()
-	if now, err := r.read(ctx, r.Work.Author, r.Work.Schema); err != nil || !ddl.Changed(ddl.Side{Was: r.Work.Schema, Now: now}) {
+	if now, err := r.read(ctx, r.Work.Origin, r.Work.Schema); err != nil || !ddl.Changed(ddl.Side{Was: r.Work.Schema, Now: now}) {
 		return nil // no evidence of a change
 	}
-	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s has changed again, and the next plan goes on from there", r.Work.Author)
+	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s has changed again, and the next plan goes on from there", r.Work.Origin)
 }
 
 // busyWithin is how long a read of a schema waits for the locks of a migration.
@@ -155,12 +155,12 @@ func Read(ctx context.Context, s *postgres.Server, local []string, earlier *cata
 }
 
 // plannedWork returns what a node lacked when the plan was made.
-func (r *Run) plannedWork(node string) agreed.Lane {
-	return r.Work.Lanes[slices.IndexFunc(r.Work.Lanes, func(l agreed.Lane) bool { return l.Node == node })]
+func (r *Run) plannedWork(node string) agreed.TargetWork {
+	return r.Work.Targets[slices.IndexFunc(r.Work.Targets, func(l agreed.TargetWork) bool { return l.Node == node })]
 }
 
 // remainingWork returns what a node still lacks now.
-func (r *Run) remainingWork(ctx context.Context, node string) (agreed.Lane, error) {
+func (r *Run) remainingWork(ctx context.Context, node string) (agreed.TargetWork, error) {
 	l := r.plannedWork(node)
 	r.mu.Lock()
 	earlier := cmp.Or(r.reached[node], l.Target.Now)

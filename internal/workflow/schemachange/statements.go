@@ -64,7 +64,7 @@ func (r *Run) prepare(ctx context.Context, node string, c ddl.Change) error {
 }
 
 // reshape runs the transaction of shape. If byKey is set, converted columns get the origin's values directly instead of a cast.
-func (r *Run) reshape(ctx context.Context, l agreed.Lane, byKey bool) error {
+func (r *Run) reshape(ctx context.Context, l agreed.TargetWork, byKey bool) error {
 	changes := at(l.Changes, ddl.Shape)
 	numbering, err := r.numbering(ctx, l.Node, newSequences(l))
 	if err != nil || len(changes) == 0 {

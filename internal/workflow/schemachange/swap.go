@@ -37,7 +37,7 @@ func (r *Run) refuseSwaps(ctx context.Context, node string, changes []ddl.Change
 		case filled:
 			return &topology.Fault{
 				Code: CodeManual, Node: node,
-				Err: fmt.Errorf("%s has put a new table with rows in the place of %s, and clients of %s would find it empty until these are copied", r.Work.Author, name, node),
+				Err: fmt.Errorf("%s has put a new table with rows in the place of %s, and clients of %s would find it empty until these are copied", r.Work.Origin, name, node),
 				Hint: "keep clients that use the table away from the nodes that lack it, then: healer schema sync --dry-run; " +
 					"next time fill the new table in one deployment, and swap the names in another",
 			}
@@ -47,11 +47,11 @@ func (r *Run) refuseSwaps(ctx context.Context, node string, changes []ddl.Change
 }
 
 func (r *Run) hadRows(ctx context.Context, table, retired topology.TableName) (bool, error) {
-	conn, err := r.reader(ctx, r.Work.Author)
+	conn, err := r.reader(ctx, r.Work.Origin)
 	if err != nil {
 		return false, err
 	}
 	defer postgres.Hangup(conn)
 	got, err := db.Query(ctx, conn, fmt.Sprintf(hadRowsSQL, schema.QuoteTable(table)), []byte(schema.QuoteTable(retired)))
-	return err == nil && db.IsTrue(got[0][0]), postgres.Wrap(r.Work.Author, err)
+	return err == nil && db.IsTrue(got[0][0]), postgres.Wrap(r.Work.Origin, err)
 }

@@ -107,7 +107,7 @@ func (r *Run) awaitsDrop(u subtables.Unreceived) bool {
 	drops := func(node string) bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return !r.dropped[node] && slices.ContainsFunc(r.Work.Lanes, func(l agreed.Lane) bool {
+		return !r.dropped[node] && slices.ContainsFunc(r.Work.Targets, func(l agreed.TargetWork) bool {
 			return l.Node == node && slices.ContainsFunc(l.Changes, func(c ddl.Change) bool { return len(c.Gone()) > 0 && c.Gone()[0].Column == "" })
 		})
 	}
@@ -184,13 +184,13 @@ func (r *Run) publishOn(ctx context.Context, node string, publications, tables [
 // duplicateResolver is a Permit that lets a repair choose between two rows with the same unique value.
 type duplicateResolver struct{ rowsync.Permit }
 
-func (duplicateResolver) Duels() bool { return true }
+func (duplicateResolver) ResolvesDuplicates() bool { return true }
 
 // permit returns the Permit for copying rows. It allows resolving duplicates in new tables, if the configuration leaves
 // duplicates to Healer. It does not while a foreign key is still to be built, because a target could not see that the losing row
 // is referenced.
 func (r *Run) permit(onlyNew bool) rowsync.Permit {
-	unbuilt := slices.ContainsFunc(r.Work.Lanes, func(l agreed.Lane) bool {
+	unbuilt := slices.ContainsFunc(r.Work.Targets, func(l agreed.TargetWork) bool {
 		return slices.ContainsFunc(at(l.Changes, ddl.Build), func(c ddl.Change) bool {
 			return c.Object().Kind == catalog.Constraint && c.Object().Facts[catalog.Variety] == "f"
 		})

@@ -38,7 +38,7 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	if len(marked) > 0 {
 		gap = r.openGap(ctx)
 	}
-	if gap != nil && len(r.Work.Lanes) == 0 {
+	if gap != nil && len(r.Work.Targets) == 0 {
 		return executor.Result{}, gap
 	}
 	columns, authors := byColumn(marked)

@@ -35,9 +35,9 @@ func (d Discards) Compare(ctx context.Context, found []subtables.Discarded) (row
 	return d.run(ctx, specs, true)
 }
 
-// Settle is like Compare, but also checks the tables that may differ by design, without repairing them. It fails unless all
+// CompareAll is like Compare, but also checks the tables that may differ by design, without repairing them. It fails unless all
 // rows are equal in the end, and returns how many it has repaired.
-func (d Discards) Settle(ctx context.Context, found []subtables.Discarded) (repaired int64, _ error) {
+func (d Discards) CompareAll(ctx context.Context, found []subtables.Discarded) (repaired int64, _ error) {
 	specs, err := d.rows(ctx, found)
 	if err != nil {
 		return 0, err

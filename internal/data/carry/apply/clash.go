@@ -167,7 +167,7 @@ func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) 
 	}
 	other := a.blockingRow(ctx, o, refused.pg)
 	write := keyset.Stamp{At: o.At, Author: a.s.Target.Origin}
-	var r Ruling
+	var r Decision
 	deferred, err := a.deferDuplicate(ctx, &Clash{Op: o, pg: refused.pg, Other: other})
 	if err == nil && !deferred {
 		r, err = a.decideClash(ctx, refused, other)

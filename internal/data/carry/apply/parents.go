@@ -88,7 +88,7 @@ func (a *applier) lockChildless(ctx context.Context, o op, other *schema.OtherRo
 
 // protectParents stops INSERTs that would overwrite a row which other rows reference. To the INSERTs that it allows, it adds
 // checks that run in the same transaction.
-func (a *applier) protectParents(ctx context.Context, b *Table, ops []*op, rows []conflict.Version, decisions map[*op]Ruling) error {
+func (a *applier) protectParents(ctx context.Context, b *Table, ops []*op, rows []conflict.Version, decisions map[*op]Decision) error {
 	if !strings.HasPrefix(a.s.Target.OriginName, "pg_") {
 		return nil // the apply workers of pglogical and Spock overwrite such a row themselves
 	}
@@ -113,7 +113,7 @@ func (a *applier) protectParents(ctx context.Context, b *Table, ops []*op, rows 
 	found, writes, err := a.children(ctx, b, all)
 	for i, w := range writes {
 		if o := all[i].op; found[i] != nil {
-			decisions[o] = Ruling{Stop: a.s.referenced(*o, found[i], a.clashes.Referee != nil)}
+			decisions[o] = Decision{Stop: a.s.referenced(*o, found[i], a.clashes.Referee != nil)}
 		} else {
 			o.checks = b.guard.Checks([]integrity.Write{w})
 		}

@@ -15,10 +15,10 @@ import (
 // link in the other direction.
 type Referee interface {
 	// Keys decides INSERTs whose keys already exist on the target.
-	Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) ([]Ruling, error)
+	Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) ([]Decision, error)
 	// Unique decides a change, committed at the given time, that gives the row with the given key a unique value which the
 	// target's row other already has.
-	Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *schema.OtherRow) (Ruling, error)
+	Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *schema.OtherRow) (Decision, error)
 	// SetAside records that the target's row with this key is a different row from the origin's. Aside reports
 	// whether that was recorded.
 	SetAside(b *wal.Binding, key keyset.Key)
@@ -27,8 +27,8 @@ type Referee interface {
 	Contest(b *wal.Binding, key keyset.Key, deleted *keyset.Stamp)
 }
 
-// Ruling is a Referee's decision.
-type Ruling struct {
+// Decision is a Referee's decision.
+type Decision struct {
 	// Wins is set if the origin's row replaces the target's. Otherwise the change is skipped.
 	Wins bool
 	Why  conflict.Reason
@@ -38,7 +38,7 @@ type Ruling struct {
 
 // decisions returns the decisions about changes that hit a duplicate key: those of the Referee, if there is one, and a Stop for
 // each change that would orphan child rows.
-func (a *applier) decisions(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) (map[*op]Ruling, error) {
+func (a *applier) decisions(ctx context.Context, b *Table, ops []*op, rows []conflict.Version) (map[*op]Decision, error) {
 	var asked []*op
 	var keys []keyset.Key
 	freed := map[string]bool{} // keys that an earlier change of the batch deletes
@@ -52,7 +52,7 @@ func (a *applier) decisions(ctx context.Context, b *Table, ops []*op, rows []con
 			freed[o.key.ID()] = meeting == conflict.Follows
 		}
 	}
-	out := make(map[*op]Ruling, len(asked))
+	out := make(map[*op]Decision, len(asked))
 	if len(asked) > 0 {
 		all, err := a.clashes.Referee.Keys(ctx, b.Binding, keys)
 		if err != nil {
@@ -67,7 +67,7 @@ func (a *applier) decisions(ctx context.Context, b *Table, ops []*op, rows []con
 
 // decide is decideByPolicy, unless a decision or the Referee overrides it. Once a row has lost, its later changes are skipped
 // too, so that they do not modify the winning row.
-func (a *applier) decide(o *op, row conflict.Version, decisions map[*op]Ruling) (conflict.Meeting, conflict.Reason, error) {
+func (a *applier) decide(o *op, row conflict.Version, decisions map[*op]Decision) (conflict.Meeting, conflict.Reason, error) {
 	ref := a.clashes.Referee
 	r, asked := decisions[o]
 	switch {
@@ -121,28 +121,28 @@ func (a *applier) statement(o op) (*Statement, [][]byte) {
 
 // decideClash decides whether the origin's row replaces another row with the same unique value. If that cannot be decided now,
 // it returns refused as the error.
-func (a *applier) decideClash(ctx context.Context, refused *refusedError, other *schema.OtherRow) (Ruling, error) {
+func (a *applier) decideClash(ctx context.Context, refused *refusedError, other *schema.OtherRow) (Decision, error) {
 	o, ref := refused.o, a.clashes.Referee
 	if ref == nil && resolvable(o, refused.pg, other) && a.clashes.ready(o.Table, o.key, other) {
 		if !a.rule.resolution.Wins(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}, other.By) {
-			return Ruling{}, nil
+			return Decision{}, nil
 		}
-		return Ruling{Wins: true}, a.lockChildless(ctx, o, other, false)
+		return Decision{Wins: true}, a.lockChildless(ctx, o, other, false)
 	}
 	c := Clash{Op: o, pg: refused.pg, Other: other}
 	if ref == nil || !c.Duplicate() {
-		return Ruling{}, refused
+		return Decision{}, refused
 	}
 	r, err := ref.Unique(ctx, o.Table.Binding, c.Row(), o.At, other)
 	if err != nil {
-		return Ruling{}, err
+		return Decision{}, err
 	}
 	if r.Stop != nil {
-		return Ruling{}, r.Stop
+		return Decision{}, r.Stop
 	}
 	if r.Wins {
 		if err := a.lockChildless(ctx, o, other, r.Why == conflict.Chosen); err != nil {
-			return Ruling{}, err
+			return Decision{}, err
 		}
 		ref.Contest(o.Table.Binding, other.ID, &keyset.Stamp{At: o.At, Author: a.s.Target.Origin})
 	} else {

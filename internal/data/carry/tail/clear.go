@@ -101,11 +101,11 @@ func (c *rowRemover) remove(ctx context.Context, compared *bykey.Compared, keys 
 	if err := c.Read(ctx, all); err != nil {
 		return err
 	}
-	var removals []*bykey.Ruling
+	var removals []*bykey.Decision
 	for _, s := range all {
 		if has := s.Versions[0]; has.Present && (c.written(has.Stamp) || compared.MergesColumns()) {
 			s.Dated = s.Versions
-			removals = append(removals, &bykey.Ruling{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: keyset.Stamp{At: c.since, Author: c.node}}, Returns: true})
+			removals = append(removals, &bykey.Decision{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: keyset.Stamp{At: c.since, Author: c.node}}, Returns: true})
 		}
 	}
 	return c.Remove(ctx, compared, removals, 0)

@@ -22,8 +22,8 @@ type Permit interface {
 	Peer(n topology.NodeState, conn *pgconn.PgConn) bykey.Peer
 	// Far reports whether a round trip to the node takes long.
 	Far(node string) bool
-	// Duels reports whether a repair may choose between two rows of live nodes with the same unique value.
-	Duels() bool
+	// ResolvesDuplicates reports whether a repair may choose between two rows of live nodes with the same unique value.
+	ResolvesDuplicates() bool
 }
 
 // Mode says whether and how rows are repaired. Unless Options.Repair is set, they are only reported.
@@ -144,7 +144,7 @@ func runOf(g *mesh.Group, m Mode) *run {
 		nodes[i] = m.Permit.Node(n, func(ctx context.Context) (*pgconn.PgConn, error) { return g.Session(ctx, n.Name) })
 	}
 	r := newRun(nodes, m.Options)
-	r.leastDense, r.resolvesDuplicates = leastDenseOn(g.Names(), m.Permit), m.Permit.Duels()
+	r.leastDense, r.resolvesDuplicates = leastDenseOn(g.Names(), m.Permit), m.Permit.ResolvesDuplicates()
 	return r
 }
 
@@ -219,7 +219,7 @@ func (s someRows) having(peers []bykey.Peer) (some []bykey.Peer) {
 func (s someRows) lookUp(ctx context.Context, peers []bykey.Peer, m Mode) ([][]bykey.Divergence, error) {
 	if len(s.sets) != 1 || len(s.sets[0].Deleted) == 0 && s.sets[0].Fork == nil {
 		policy := m.policy()
-		if m.Permit.Duels() {
+		if m.Permit.ResolvesDuplicates() {
 			policy = bykey.WithDuplicateResolution(policy)
 		}
 		if !m.Exact {

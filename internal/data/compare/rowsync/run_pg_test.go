@@ -94,7 +94,7 @@ func (anyRepair) Peer(n topology.NodeState, conn *pgconn.PgConn) bykey.Peer {
 
 func (anyRepair) Far(string) bool { return false }
 
-func (anyRepair) Duels() bool { return true }
+func (anyRepair) ResolvesDuplicates() bool { return true }
 
 // scopesOf returns each kind of scope for the rows of t with these keys.
 func scopesOf(columns []string, keys []keyset.Key) map[string]Scope {

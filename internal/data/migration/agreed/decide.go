@@ -12,21 +12,21 @@ import (
 
 // Work is one node's schema changes that other nodes still lack. That node is the origin, and the others are the targets.
 type Work struct {
-	Author string
+	Origin string
 	// Schema is the origin's schema. The Work stays the same even if the origin changes its schema again.
 	Schema *catalog.Snapshot
-	Lanes  []Lane
+	Targets  []TargetWork
 	// Confirmed is copied from the Question.
 	Confirmed bool
 }
 
-// Lane is the part of a Work that concerns one target node.
-type Lane struct {
+// TargetWork is the part of a Work that concerns one target node.
+type TargetWork struct {
 	Node string
 	// Changes are the changes that can be made now.
 	Changes []ddl.Change
 	// The schemas of the origin and of the target, from which Changes were planned.
-	Author, Target ddl.Side
+	Origin, Target ddl.Side
 
 	// Replaces has the IDs of the journal records that the target skips, because Changes already include their effect.
 	Replaces []string
@@ -39,7 +39,7 @@ type Lane struct {
 
 // Left is a change that Healer does not make, and leaves to an operator.
 type Left struct {
-	Author, Node string
+	Origin, Node string
 	// Change.Problem has the reason.
 	ddl.Change
 }
@@ -85,7 +85,7 @@ func (m *Memory) Decide(q Question) (d Decision) {
 		}
 		d.Unfinished = d.Unfinished || slices.ContainsFunc(r.Marks, func(s mark.Schema) bool { return slices.Contains(q.Sound, s.Peer) })
 		w, left := m.workOf(origin, q)
-		if d.Left = append(d.Left, left...); len(w.Lanes) > 0 {
+		if d.Left = append(d.Left, left...); len(w.Targets) > 0 {
 			d.Works = append(d.Works, w)
 		}
 	}
@@ -97,33 +97,33 @@ func (m *Memory) Decide(q Question) (d Decision) {
 // look like a mistake or a restore, nothing at all is applied, because the same has happened to the views, functions, types and
 // sequences.
 func (m *Memory) workOf(origin string, q Question) (w Work, left []Left) {
-	w = Work{Author: origin, Schema: q.Now[origin].Schema, Confirmed: q.Confirmed}
+	w = Work{Origin: origin, Schema: q.Now[origin].Schema, Confirmed: q.Confirmed}
 	withheld := map[string]bool{}
 	for _, node := range slices.Sorted(maps.Keys(q.Now)) {
-		l := Lane{
+		l := TargetWork{
 			Node: node, withheld: withheld, shapeOnly: !slices.Contains(q.Sound, node), Replaces: q.Stuck[node],
-			Author: ddl.Side{Was: m.bases[Pair{origin, node}].schema, Now: w.Schema},
+			Origin: ddl.Side{Was: m.bases[Pair{origin, node}].schema, Now: w.Schema},
 			Target: ddl.Side{Was: m.bases[Pair{node, origin}].schema, Now: q.Now[node].Schema},
 		}
-		if l.Author.Was == nil || l.Author.Was.Sign == w.Schema.Sign || !q.mayFollow(node, origin) {
+		if l.Origin.Was == nil || l.Origin.Was.Sign == w.Schema.Sign || !q.mayFollow(node, origin) {
 			continue
 		}
-		l.Changes = ddl.Plan(l.Author, l.Target)
+		l.Changes = ddl.Plan(l.Origin, l.Target)
 		for _, c := range l.problems(q.Confirmed) {
 			if c.Matters() || q.Confirmed {
 				left = append(left, Left{origin, node, c})
 			}
 			withheld[scope(c)] = withheld[scope(c)] || c.Conflict
 		}
-		w.Lanes = append(w.Lanes, l)
+		w.Targets = append(w.Targets, l)
 	}
 	if slices.ContainsFunc(left, func(l Left) bool { return l.Destructive }) {
-		w.Lanes = nil
+		w.Targets = nil
 	}
-	for i, l := range w.Lanes {
-		w.Lanes[i].Changes = l.allowed(l.Changes)
+	for i, l := range w.Targets {
+		w.Targets[i].Changes = l.allowed(l.Changes)
 	}
-	w.Lanes = slices.DeleteFunc(w.Lanes, func(l Lane) bool { return len(l.Changes) == 0 })
+	w.Targets = slices.DeleteFunc(w.Targets, func(l TargetWork) bool { return len(l.Changes) == 0 })
 	return w, left
 }
 
@@ -132,7 +132,7 @@ const fewTables = 2
 
 // problems returns the changes that cannot be made. Unless confirmed is set, it adds the table drops that look like a restore or
 // a mistake.
-func (l Lane) problems(confirmed bool) (out []ddl.Change) {
+func (l TargetWork) problems(confirmed bool) (out []ddl.Change) {
 	made := map[string]bool{}
 	var drops []ddl.Change
 	for _, c := range l.Changes {
@@ -178,24 +178,24 @@ func scope(c ddl.Change) string {
 	return "settings of " + c.Object().Key()
 }
 
-func (l Lane) allowed(all []ddl.Change) []ddl.Change {
+func (l TargetWork) allowed(all []ddl.Change) []ddl.Change {
 	return slices.DeleteFunc(all, func(c ddl.Change) bool {
 		return c.Stage == ddl.Manual || l.withheld[subject(c)] || l.withheld[scope(c)] || l.shapeOnly && c.Stage > ddl.Shape
 	})
 }
 
 // Again plans the changes again for a newer schema of the target.
-func (l Lane) Again(now *catalog.Snapshot) Lane {
+func (l TargetWork) Again(now *catalog.Snapshot) TargetWork {
 	if now.Sign != l.Target.Now.Sign {
 		l.Target.Now = now
-		l.Changes = l.allowed(ddl.Plan(l.Author, l.Target))
+		l.Changes = l.allowed(ddl.Plan(l.Origin, l.Target))
 	}
 	return l
 }
 
 // First returns a copy that has only the changes of ddl.First.
-func (l Lane) First() Lane {
-	l.Changes = l.allowed(ddl.First(l.Author, l.Target))
+func (l TargetWork) First() TargetWork {
+	l.Changes = l.allowed(ddl.First(l.Origin, l.Target))
 	return l
 }
 
@@ -205,16 +205,16 @@ func (l Lane) First() Lane {
 func (m *Memory) order(works []Work, q Question) {
 	follows, copied, newest := map[string]int{}, map[string]int{}, map[string]int64{}
 	for _, w := range works {
-		if slices.ContainsFunc(q.Now[w.Author].Marks, func(s mark.Schema) bool { return s.Meaning.Evidence != "" }) {
-			copied[w.Author] = 1
+		if slices.ContainsFunc(q.Now[w.Origin].Marks, func(s mark.Schema) bool { return s.Meaning.Evidence != "" }) {
+			copied[w.Origin] = 1
 		}
-		for _, l := range w.Lanes {
-			follows[l.Node], newest[w.Author] = 1, max(newest[w.Author], m.bases[Pair{w.Author, l.Node}].turn)
+		for _, l := range w.Targets {
+			follows[l.Node], newest[w.Origin] = 1, max(newest[w.Origin], m.bases[Pair{w.Origin, l.Node}].turn)
 		}
 	}
 	slices.SortStableFunc(works, func(a, b Work) int {
 		return cmp.Or(
-			cmp.Compare(follows[a.Author], follows[b.Author]), cmp.Compare(copied[a.Author], copied[b.Author]), cmp.Compare(newest[b.Author], newest[a.Author]),
+			cmp.Compare(follows[a.Origin], follows[b.Origin]), cmp.Compare(copied[a.Origin], copied[b.Origin]), cmp.Compare(newest[b.Origin], newest[a.Origin]),
 		)
 	})
 }

@@ -197,18 +197,18 @@ func TestFileOfEdits(t *testing.T) {
 func summary(d agreed.Decision) string {
 	var out []string
 	for _, w := range d.Works {
-		for _, l := range w.Lanes {
+		for _, l := range w.Targets {
 			for _, c := range l.Changes {
 				if c.Object().Kind == catalog.Table {
-					out = append(out, fmt.Sprintf("%s>%s %s %s", w.Author, l.Node, c.Op, c.Object().Name))
+					out = append(out, fmt.Sprintf("%s>%s %s %s", w.Origin, l.Node, c.Op, c.Object().Name))
 				} else if c.Op == "alter" {
-					out = append(out, fmt.Sprintf("%s>%s %s", w.Author, l.Node, c))
+					out = append(out, fmt.Sprintf("%s>%s %s", w.Origin, l.Node, c))
 				}
 			}
 		}
 	}
 	for _, l := range d.Left {
-		out = append(out, fmt.Sprintf("left %s>%s", l.Author, l.Node))
+		out = append(out, fmt.Sprintf("left %s>%s", l.Origin, l.Node))
 	}
 	return strings.Join(slices.Compact(out), ", ")
 }

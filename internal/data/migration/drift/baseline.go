@@ -13,9 +13,9 @@ import (
 // minAge is how long a problem must persist before it is reported, because a migration that is run node by node takes a while.
 const minAge = 30 * time.Second
 
-// Sight is the baseline: the problems that already existed when the agent first saw each pair of nodes together. They do not
+// Baseline is the baseline: the problems that already existed when the agent first saw each pair of nodes together. They do not
 // affect the status, or else upgrading Healer would turn a mesh with harmless differences unhealthy. It is stored as JSON.
-type Sight struct {
+type Baseline struct {
 	// Differences has the differences of each pair of nodes that have been seen together. Each is listed under two aliases.
 	Differences map[string][]string `json:"differences"`
 	// Unpublished are the tables that no node published; nil until they have been read.
@@ -38,7 +38,7 @@ func aliases(d ddl.Difference, a, b string) []string {
 }
 
 // newDifferences returns the differences that are not in the baseline, and removes from the baseline those that no longer exist.
-func (s *Sight) newDifferences(nodes []string, all []ddl.Difference) (fresh []ddl.Difference) {
+func (s *Baseline) newDifferences(nodes []string, all []ddl.Difference) (fresh []ddl.Difference) {
 	all = slices.DeleteFunc(slices.Clone(all), func(d ddl.Difference) bool { return !d.Matters() })
 	isNew := make([]bool, len(all))
 	s.Differences = maps.Clone(s.Differences)
@@ -70,7 +70,7 @@ func (s *Sight) newDifferences(nodes []string, all []ddl.Difference) (fresh []dd
 
 // newUnpublished returns the unpublished tables that are not in the baseline. It removes tables from the baseline only if all
 // nodes were read.
-func (s *Sight) newUnpublished(all []Unpublished, complete bool) (fresh []Unpublished) {
+func (s *Baseline) newUnpublished(all []Unpublished, complete bool) (fresh []Unpublished) {
 	known, still := setOf(s.Unpublished), []string{}
 	for _, u := range all {
 		if s.Unpublished == nil || known[u.Table.String()] {

@@ -23,7 +23,7 @@ func withIndexes(table string, indexes ...string) *catalog.Snapshot {
 }
 
 func TestOnlyNewDifferencesCount(t *testing.T) {
-	var sight Sight
+	var sight Baseline
 	for _, step := range []struct {
 		name   string
 		n1, n2 *catalog.Snapshot
@@ -51,7 +51,7 @@ func TestOnlyLastingTablesCount(t *testing.T) {
 	table := func(name string) Unpublished {
 		return Unpublished{Table: topology.TableName{Schema: "public", Name: name}, Written: []string{"n1"}}
 	}
-	var sight Sight
+	var sight Baseline
 	sight.newUnpublished([]Unpublished{table("old")}, true)
 	r, began := Report{Unpublished: sight.newUnpublished([]Unpublished{table("old"), table("new")}, true)}, time.Now()
 	since := ages{}.next(r, began).next(r, began.Add(minAge/2))

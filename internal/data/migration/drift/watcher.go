@@ -23,9 +23,9 @@ type Options struct {
 	End         func(node string) topology.LSN
 	// Every is the minimum time between two queries to a node that is being written to.
 	Every time.Duration
-	// Sight is the value that was last passed to Store.
-	Sight Sight
-	Store func(Sight)
+	// Baseline is the value that was last passed to Store.
+	Baseline Baseline
+	Store func(Baseline)
 	Log   *slog.Logger
 }
 
@@ -120,7 +120,7 @@ func (w *Watcher) look(ctx context.Context, force bool) {
 }
 
 func (w *Watcher) judge(states map[string]state) {
-	fresh, sight, schemas := w.fresh, w.o.Sight, schemasOf(states)
+	fresh, sight, schemas := w.fresh, w.o.Baseline, schemasOf(states)
 	if !maps.Equal(schemas, w.compared) {
 		fresh.Differences, w.compared = sight.newDifferences(slices.Sorted(maps.Keys(schemas)), ddl.Differences(schemas)), schemas
 	}
@@ -133,8 +133,8 @@ func (w *Watcher) judge(states map[string]state) {
 	if listed > 0 {
 		fresh.Unpublished = sight.newUnpublished(publishedNowhere(states), listed == len(w.trackers))
 	}
-	if !reflect.DeepEqual(sight, w.o.Sight) {
-		w.o.Sight = sight
+	if !reflect.DeepEqual(sight, w.o.Baseline) {
+		w.o.Baseline = sight
 		w.o.Store(sight)
 	}
 	w.mu.Lock()

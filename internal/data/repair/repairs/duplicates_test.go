@@ -25,7 +25,7 @@ func TestWhoChoosesBetweenRowsWithOneValue(t *testing.T) {
 		cfg := config.Defaults()
 		cfg.Verification.Repair = config.RepairRows
 		c.change(&cfg)
-		if got := ForAgent(&cfg, nil, nil, Agent{DataDir: t.TempDir()}).Begin(Purpose{Work: c.work}).Duels(); got != c.want {
+		if got := ForAgent(&cfg, nil, nil, Agent{DataDir: t.TempDir()}).Begin(Purpose{Work: c.work}).ResolvesDuplicates(); got != c.want {
 			t.Errorf("%s: %t, want %t", c.name, got, c.want)
 		}
 	}

@@ -69,13 +69,13 @@ func TestWhichRowGivesWay(t *testing.T) {
 		want  Outcome
 		loser string
 	}{
-		{"one thing", row(1, "orders", true), row(2, "orders", true), true, Merge, "a"},
-		{"one thing, of which one is an old row", row(1, "orders", false), row(2, "", true), true, Merge, "b"},
+		{"one thing", row(1, "orders", true), row(2, "orders", true), true, Combine, "a"},
+		{"one thing, of which one is an old row", row(1, "orders", false), row(2, "", true), true, Combine, "b"},
 		{"two old rows", row(1, "orders", false), row(2, "", false), true, Ask, "a"},
 		{"two things with children", row(1, "orders", true), row(2, "", true), false, Ask, "a"},
 		{"the earlier has no children", row(1, "", true), row(2, "orders", true), false, Replace, "a"},
 		{"the earlier is an old row", row(1, "", false), row(2, "orders", true), false, Revert, "a"},
-		{"an operator keeps the earlier", kept, row(2, "orders", true), true, Merge, "b"},
+		{"an operator keeps the earlier", kept, row(2, "orders", true), true, Combine, "b"},
 	} {
 		v := Verdict{Duplicate: topology.Duplicate{Keys: [2][]string{{"a"}, {"b"}}}, Rows: [2]Latest{c.a, c.b}}
 		for _, v := range []Verdict{v, v.swapped()} {

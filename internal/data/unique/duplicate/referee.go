@@ -49,13 +49,13 @@ func (l *Backlog) admit(ctx context.Context, b *wal.Binding, rows int) error {
 }
 
 // Keys implements apply.Referee.
-func (l *Backlog) Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) ([]apply.Ruling, error) {
+func (l *Backlog) Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) ([]apply.Decision, error) {
 	on, err := l.sides(ctx, b)
 	if err != nil {
 		return nil, err
 	}
 	if on[l.provider] == nil {
-		return slices.Repeat([]apply.Ruling{{Why: conflict.ByPolicy}}, len(keys)), l.admit(ctx, b, len(keys))
+		return slices.Repeat([]apply.Decision{{Why: conflict.ByPolicy}}, len(keys)), l.admit(ctx, b, len(keys))
 	}
 	found, err := on.rivals(ctx, b.Rel.Names(), keys)
 	if err != nil {
@@ -73,7 +73,7 @@ func (l *Backlog) Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) (
 	if err != nil {
 		return nil, err
 	}
-	out := make([]apply.Ruling, len(keys))
+	out := make([]apply.Decision, len(keys))
 	for i, key := range keys {
 		row := map[string]conflict.Rival{}
 		for node, all := range found {
@@ -85,7 +85,7 @@ func (l *Backlog) Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) (
 }
 
 // decideKey decides between the provider's and the subscriber's row with the same key. row holds that row on each node.
-func (l *Backlog) decideKey(b *wal.Binding, key keyset.Key, row map[string]conflict.Rival, named naming) apply.Ruling {
+func (l *Backlog) decideKey(b *wal.Binding, key keyset.Key, row map[string]conflict.Rival, named naming) apply.Decision {
 	keep := l.keeper(b.Rel.Table)
 	rival := func(node string) conflict.Rival {
 		return l.rival(row[node], keep, func(on string) (conflict.Rival, bool) { return row[on], row[on].Digest == row[node].Digest })
@@ -93,12 +93,12 @@ func (l *Backlog) decideKey(b *wal.Binding, key keyset.Key, row map[string]confl
 	in, here := rival(l.provider), rival(l.node)
 	switch {
 	case in.Present && !here.Present: // deleted since the conflict, and that deletion was not meant for the provider's row
-		return apply.Ruling{Wins: true, Why: conflict.ByPolicy}
+		return apply.Decision{Wins: true, Why: conflict.ByPolicy}
 	case !in.Present, in.Digest == here.Digest,
 		in.Dated() && in.Stamp.Author != l.provider && !in.Kept: // the provider's own row has already lost
-		return apply.Ruling{Why: conflict.ByPolicy}
+		return apply.Decision{Why: conflict.ByPolicy}
 	case row[keep].Present && !in.Kept && !here.Kept: // a third row replaces both
-		return apply.Ruling{Why: conflict.Chosen}
+		return apply.Decision{Why: conflict.Chosen}
 	}
 	if named.oneThing {
 		in.Referrer, here.Referrer = "", ""
@@ -167,7 +167,7 @@ func (c collision) date(ctx context.Context, node string, row int) error {
 }
 
 // Unique implements apply.Referee.
-func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *schema.OtherRow) (r apply.Ruling, err error) {
+func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *schema.OtherRow) (r apply.Decision, err error) {
 	c := collision{b: b, value: other.Value, change: keyset.Stamp{At: at, Author: l.provider}, keys: []keyset.Key{key, other.ID}}
 	if c.on, err = l.sides(ctx, b); err != nil || c.on[l.provider] == nil {
 		return r, err
@@ -179,7 +179,7 @@ func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at
 	referenced := len(c.on[l.node].guard.Incoming) > 0
 	if referenced {
 		if deferred, err := l.postpone(ctx, c, other); deferred || err != nil {
-			return apply.Ruling{Why: conflict.Deferred}, err
+			return apply.Decision{Why: conflict.Deferred}, err
 		}
 	}
 	maps.DeleteFunc(c.on, func(node string, t *partyTable) bool { // these nodes do not affect the decision
@@ -198,7 +198,7 @@ func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at
 	}
 	if r.Stop != nil && !referenced {
 		if deferred, err := l.postpone(ctx, c, other); deferred || err != nil {
-			return apply.Ruling{Why: conflict.Deferred}, err
+			return apply.Decision{Why: conflict.Deferred}, err
 		}
 	}
 	// Do not delete a row that the provider has with another value. The comparison will give it the provider's version.
@@ -216,7 +216,7 @@ func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at
 // postpone marks the rows for a later Review, if that is allowed and possible. The change is then skipped.
 func (l *Backlog) postpone(ctx context.Context, c collision, other *schema.OtherRow) (bool, error) {
 	d, distinct := apply.Marked(c.b, c.keys[incomingRow], l.provider, other, l.node)
-	if !distinct || !Defers(l.Settlement, d.Table) {
+	if !distinct || !Defers(l.Decider, d.Table) {
 		return false, nil
 	}
 	if err := l.admit(ctx, c.b, 1); err != nil {
@@ -226,12 +226,12 @@ func (l *Backlog) postpone(ctx context.Context, c collision, other *schema.Other
 }
 
 // decideValue decides a collision that still exists.
-func (l *Backlog) decideValue(ctx context.Context, c collision) (apply.Ruling, error) {
+func (l *Backlog) decideValue(ctx context.Context, c collision) (apply.Decision, error) {
 	homes := []string{l.provider, l.node}
 	rivals := make([]conflict.Rival, len(homes))
 	for i, home := range homes {
 		if err := c.date(ctx, home, i); err != nil {
-			return apply.Ruling{}, err
+			return apply.Decision{}, err
 		}
 		rivals[i] = l.rival(c.rows[home][i], l.keeper(c.b.Rel.Table), func(on string) (conflict.Rival, bool) {
 			if !c.holds(on, i) {
@@ -257,10 +257,10 @@ func (l *Backlog) decideValue(ctx context.Context, c collision) (apply.Ruling, e
 }
 
 // decideBetween decides between the provider's row and the subscriber's. what describes them for the operator.
-func (l *Backlog) decideBetween(in, here conflict.Rival, what func() string) apply.Ruling {
+func (l *Backlog) decideBetween(in, here conflict.Rival, what func() string) apply.Decision {
 	wins, why, ask := l.rules.Policy.Duel(in, here)
 	if ask == "" {
-		return apply.Ruling{Wins: wins, Why: why}
+		return apply.Decision{Wins: wins, Why: why}
 	}
 	loser, home := in, l.provider
 	if wins {
@@ -273,7 +273,7 @@ func (l *Backlog) decideBetween(in, here conflict.Rival, what func() string) app
 	if why != conflict.Chosen {
 		hint += OrChoose(home)
 	}
-	return apply.Ruling{Stop: &topology.Fault{Code: "duplicate_undecided", Node: l.node, Hint: hint, Err: fmt.Errorf("%s, and %s", what(), reason)}}
+	return apply.Decision{Stop: &topology.Fault{Code: "duplicate_undecided", Node: l.node, Hint: hint, Err: fmt.Errorf("%s, and %s", what(), reason)}}
 }
 
 // KeepBoth tells an operator how to resolve a duplicate without losing either row.

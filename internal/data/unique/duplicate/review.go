@@ -29,9 +29,9 @@ const (
 	Away
 	// Ask: a person has to choose.
 	Ask
-	// Merge: both rows describe the same thing, and are combined. The first is deleted, and its children get the second as
+	// Combine: both rows describe the same thing, and are combined. The first is deleted, and its children get the second as
 	// their parent.
-	Merge
+	Combine
 	// Replace: the first row is a different thing and has no children, so it is deleted.
 	Replace
 	// Revert: the first row gets back the value that another node still has for it.
@@ -66,7 +66,7 @@ func (v Verdict) swapped() Verdict {
 }
 
 // Review decides about marked rows. away lists the nodes of the cluster that are not taking part.
-func Review(ctx context.Context, s *Settlement, marked []topology.Duplicate, away []string) (out []Verdict, err error) {
+func Review(ctx context.Context, s *Decider, marked []topology.Duplicate, away []string) (out []Verdict, err error) {
 	for _, p := range s.nodes { // repairs may have created replication origins since
 		if p.authors, err = db.ReadAuthors(ctx, p.Conn, p.Name, p.Authors); err != nil {
 			return nil, p.wrap(err)
@@ -77,7 +77,7 @@ func Review(ctx context.Context, s *Settlement, marked []topology.Duplicate, awa
 		together := func(d topology.Duplicate) bool {
 			return d.Table == first.Table && slices.Equal(d.Columns, first.Columns)
 		}
-		r := &review{Settlement: s, away: away}
+		r := &review{Decider: s, away: away}
 		for _, d := range rest {
 			if together(d) {
 				r.verdicts = append(r.verdicts, Verdict{Duplicate: d})
@@ -93,7 +93,7 @@ func Review(ctx context.Context, s *Settlement, marked []topology.Duplicate, awa
 
 // review is the Review of one table. The rows of verdict i are at positions 2i and 2i+1 in keys.
 type review struct {
-	*Settlement
+	*Decider
 	away     []string
 	verdicts []Verdict
 	on       sides
@@ -209,7 +209,7 @@ func (r *review) decide(i int, likeness Likeness, incoming []schema.ForeignKey) 
 	combined := v.State == topology.DuplicateMerging || v.State == topology.DuplicateMerged
 	switch first, second := v.Rows[0].Values != nil, v.Rows[1].Values != nil; {
 	case combined && second && (!first || v.Value != "" || !r.sideBySide(i)):
-		v.Outcome, v.Referenced = Merge, v.referencedNow(incoming)
+		v.Outcome, v.Referenced = Combine, v.referencedNow(incoming)
 		return v
 	case !second && slices.Contains(r.away, v.Nodes[1]), !first && slices.Contains(r.away, v.Nodes[0]):
 		v.Outcome = Away
@@ -226,10 +226,10 @@ func (r *review) decide(i int, likeness Likeness, incoming []schema.ForeignKey) 
 	if v = choose(r.rules.Policy, v, v.Ordered || difference == "" && r.combines()); v.Outcome == Ask && difference != "" {
 		v.Why = difference + ", and " + v.Why
 	}
-	if v.Since = 0; v.Outcome == Merge {
+	if v.Since = 0; v.Outcome == Combine {
 		v = v.withReferenced(incoming)
 	}
-	if v.Outcome == Merge && v.Rows[0].Kept == v.Rows[1].Kept { // else the operator chose the second row's values too
+	if v.Outcome == Combine && v.Rows[0].Kept == v.Rows[1].Kept { // else the operator chose the second row's values too
 		v.Since = max(v.Rows[0].Stamp.At, 1)
 	}
 	return v
@@ -275,7 +275,7 @@ func choose(policy conflict.Resolution, v Verdict, same bool) Verdict {
 	}
 	switch loser := v.Rows[0]; {
 	case same && loser.Vanishes && ask != conflict.AskPolicy:
-		v.Outcome = Merge
+		v.Outcome = Combine
 	case ask != "":
 		v.Outcome, v.Why = Ask, because(ask, loser.Rival, v.Nodes[0])
 	case loser.Vanishes:
@@ -339,7 +339,7 @@ func Referenced(incoming []schema.ForeignKey, key []string, from, to integrity.R
 }
 
 // Compare adds both rows of a verdict to those that are compared afterwards.
-func Compare(s *Settlement, v Verdict) {
+func Compare(s *Decider, v Verdict) {
 	for i, key := range v.Keys {
 		row := s.contestRow(v.Table, v.Columns, key, v.Rows[i].Node)
 		if i == 0 && v.Outcome == Revert {
@@ -350,7 +350,7 @@ func Compare(s *Settlement, v Verdict) {
 
 // Contest adds a row to those that are compared afterwards. deleted, if not nil, is a deletion of the row that no WAL shows
 // under this key.
-func Contest(s *Settlement, table topology.TableName, columns []string, key keyset.Key, deleted *keyset.Stamp) {
+func Contest(s *Decider, table topology.TableName, columns []string, key keyset.Key, deleted *keyset.Stamp) {
 	if row := s.contestRow(table, columns, key, ""); deleted != nil {
 		row.Deleted(*deleted)
 	}

@@ -73,7 +73,7 @@ func (p *pass) overwrite(ctx context.Context, t *table, v duplicate.Verdict, row
 
 // mayPassOn reports whether a write to the first row has to be carried over to the second.
 func mayPassOn(v duplicate.Verdict, write keyset.Stamp) bool {
-	return v.Outcome == duplicate.Merge && v.Since != 0 && write.At > max(v.Since, v.Rows[1].Stamp.At)
+	return v.Outcome == duplicate.Combine && v.Since != 0 && write.At > max(v.Since, v.Rows[1].Stamp.At)
 }
 
 // lastWrite finds out when the first (0) or second (1) row was really written. Its commit timestamp alone may be that of a

@@ -128,7 +128,7 @@ func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, save
 	if outdated(v, p.Node, saved, xmin) {
 		return errChanged
 	}
-	if v.Outcome == duplicate.Merge {
+	if v.Outcome == duplicate.Combine {
 		err = stillReferenced(t, v, loser)
 	} else {
 		err = p.stillGivesWay(ctx, t, v)

@@ -26,7 +26,7 @@ func (r reference) reuseOf(m *move) reuse { return reuse{m.ID(), schema.ColumnLi
 func (w *Writer) findReused(ctx context.Context, verdicts []duplicate.Verdict) (map[reuse]bool, error) {
 	byTable, reused := map[topology.TableName][]move{}, map[reuse]bool{}
 	for _, v := range verdicts {
-		if v.Outcome == duplicate.Merge && len(v.Referenced) > 0 {
+		if v.Outcome == duplicate.Combine && len(v.Referenced) > 0 {
 			byTable[v.Table] = append(byTable[v.Table], move{Duplicate: v.Duplicate})
 		}
 	}

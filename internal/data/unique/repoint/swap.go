@@ -42,5 +42,5 @@ func (p *pass) swap(ctx context.Context, verdicts []duplicate.Verdict, saved map
 func (p *pass) asReviewed(t *table, v duplicate.Verdict, row [][]byte) bool {
 	xmin, sameValue := string(row[0]), func(a, b []byte) bool { return (a == nil) == (b == nil) && string(a) == string(b) }
 	return slices.EqualFunc(row[2:], valuesOf(v.Rows[0].Values, t.stored), sameValue) && !outdated(v, p.Node, xmin, xmin) &&
-		!mayPassOn(v, db.ParseStamp(string(row[1]), p.authors)) && (v.Outcome == duplicate.Merge || len(t.Incoming) == 0)
+		!mayPassOn(v, db.ParseStamp(string(row[1]), p.authors)) && (v.Outcome == duplicate.Combine || len(t.Incoming) == 0)
 }

@@ -157,7 +157,7 @@ func (p *pass) carry(ctx context.Context, verdicts []duplicate.Verdict) (err err
 				return err
 			}
 		}
-		if !present && v.Outcome == duplicate.Merge {
+		if !present && v.Outcome == duplicate.Combine {
 			combinations = append(combinations, v.Duplicate)
 		}
 	}

@@ -66,8 +66,8 @@ func Concede(ctx context.Context, peers []bykey.Peer, laggard string, c Concessi
 	if len(holders) == 0 {
 		return true, nil
 	}
-	m := &bykey.Ruling{Suspect: s, Verdict: c.verdict(s, slices.Index(t.Names, laggard)), Returns: c.Wins}
-	if err := v.Remove(ctx, t, []*bykey.Ruling{m}, holders...); err != nil || m.Written < len(holders) {
+	m := &bykey.Decision{Suspect: s, Verdict: c.verdict(s, slices.Index(t.Names, laggard)), Returns: c.Wins}
+	if err := v.Remove(ctx, t, []*bykey.Decision{m}, holders...); err != nil || m.Written < len(holders) {
 		return false, cmp.Or(err, m.Refused(), c.stillWritten(t))
 	}
 	return true, nil

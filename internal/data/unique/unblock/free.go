@@ -92,21 +92,21 @@ func free(ctx context.Context, v *bykey.Verifier, some []*bykey.Suspect, failing
 // freeOn removes those of the rows that may block the apply workers of one survivor. It returns how many it tried to remove,
 // because after an interruption it is unknown whether the last write happened.
 func freeOn(ctx context.Context, v *bykey.Verifier, t *bykey.Compared, batch []*bykey.Suspect, at int, lost string) (tried int, err error) {
-	var blocking []*bykey.Ruling
+	var blocking []*bykey.Decision
 	for _, s := range batch {
 		if as, yes := v.Policy.Conflicts.BlocksApply(evidence(v, s, at), t.Names[at], lost); yes {
-			blocking = append(blocking, &bykey.Ruling{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: as}})
+			blocking = append(blocking, &bykey.Decision{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: as}})
 		}
 	}
 	err = remove(ctx, v, t, at, blocking)
-	return len(slices.DeleteFunc(blocking, func(m *bykey.Ruling) bool { return !tookOut(m) })), err
+	return len(slices.DeleteFunc(blocking, func(m *bykey.Decision) bool { return !tookOut(m) })), err
 }
 
 // tookOut reports whether a row may have been removed or replaced.
-func tookOut(m *bykey.Ruling) bool { return m.Tried && !integrity.Violated(m.Refused()) }
+func tookOut(m *bykey.Decision) bool { return m.Tried && !integrity.Violated(m.Refused()) }
 
 // remove removes or replaces rows on one survivor. If a constraint rejects some, the others are still removed.
-func remove(ctx context.Context, v *bykey.Verifier, t *bykey.Compared, at int, all []*bykey.Ruling) error {
+func remove(ctx context.Context, v *bykey.Verifier, t *bykey.Compared, at int, all []*bykey.Decision) error {
 	errs := []error{v.Remove(ctx, t, all, at)}
 	for _, m := range all {
 		errs = append(errs, m.Refused())

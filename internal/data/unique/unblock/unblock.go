@@ -121,7 +121,7 @@ func (u *unblocking) table(ctx context.Context, in *incomingTable, by keyset.Sta
 
 // decideFunc decides whether and how a row on the blocked survivor is removed or replaced. had is set if the provider has had
 // this version.
-type decideFunc func(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool)
+type decideFunc func(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Decision, bool)
 
 // removeRows removes or replaces those of the rows on the blocked survivor for which rule returns true.
 func (u *unblocking) removeRows(ctx context.Context, x *blockedTable, keys []keyset.Key, rule decideFunc) error {
@@ -129,7 +129,7 @@ func (u *unblocking) removeRows(ctx context.Context, x *blockedTable, keys []key
 	if err != nil {
 		return err
 	}
-	var off []*bykey.Ruling
+	var off []*bykey.Decision
 	for _, s := range found {
 		if m, yes := rule(x, s, had[s.Dated[x.at].Write()]); yes {
 			off = append(off, m)
@@ -183,7 +183,7 @@ func (u *unblocking) examine(ctx context.Context, x *blockedTable, all []*bykey.
 }
 
 // decideKey is the decideFunc for a row with the same key as one that the provider inserts.
-func (u *unblocking) decideKey(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool) {
+func (u *unblocking) decideKey(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Decision, bool) {
 	m := conflict.BlockedInsert{
 		Node: u.blocked.Node, Provider: u.blocked.Provider, Insert: x.by,
 		Local: s.Dated[x.at], Remote: s.Dated[x.from], Had: had,
@@ -195,11 +195,11 @@ func (u *unblocking) decideKey(x *blockedTable, s *bykey.Suspect, had bool) (*by
 		m.Contested = m.Contested || s.Dated[i].Present && s.Dated[i].Stamp.Author == u.lost && s.Dated[i].Stamp.After(x.by)
 	}
 	as, yes := u.Policy.Conflicts.YieldsToInsert(m, u.lost)
-	return &bykey.Ruling{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: as}, Returns: true}, yes
+	return &bykey.Decision{Suspect: s, Verdict: conflict.Verdict{Winner: -1, By: as}, Returns: true}, yes
 }
 
 // decideUnique is the decideFunc for a row with a unique value that the provider gives to another row.
-func (u *unblocking) decideUnique(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Ruling, bool) {
+func (u *unblocking) decideUnique(x *blockedTable, s *bykey.Suspect, had bool) (*bykey.Decision, bool) {
 	if !had {
 		return nil, false
 	}
@@ -208,7 +208,7 @@ func (u *unblocking) decideUnique(x *blockedTable, s *bykey.Suspect, had bool) (
 	if yes && d.Winner >= 0 {
 		d.Winner = slices.Index(x.Names, of.Names[d.Winner])
 	}
-	return &bykey.Ruling{Suspect: s, Verdict: d}, yes
+	return &bykey.Decision{Suspect: s, Verdict: d}, yes
 }
 
 // holders returns the keys of rows that have the unique values which the changes give to

@@ -18,7 +18,7 @@ const addedAtOnce = 1000
 
 // addition is a row of which a replica lacks copies.
 type addition struct {
-	*Ruling
+	*Decision
 	have, more int
 	by         keyset.Stamp
 }
@@ -28,7 +28,7 @@ type addition struct {
 //
 // All rows of one statement share a transaction, and get the latest of their commit times. That is safe, because a later time
 // cannot make a row look deleted.
-func (t *Compared) addCopies(ctx context.Context, todo []*Ruling) (left []*Ruling, err error) {
+func (t *Compared) addCopies(ctx context.Context, todo []*Decision) (left []*Decision, err error) {
 	lacking := make([]map[string][]addition, len(t.On))
 	for _, s := range todo {
 		target := s.copies()
@@ -51,7 +51,7 @@ func (t *Compared) addCopies(ctx context.Context, todo []*Ruling) (left []*Rulin
 				err := t.On[i].addRows(ctx, some)
 				if isRefusal(err) {
 					for _, a := range some {
-						left = append(left, a.Ruling)
+						left = append(left, a.Decision)
 					}
 				} else if err != nil {
 					return nil, err

@@ -37,7 +37,7 @@ type bulk struct {
 }
 
 // repair writes the decisions to the losing replicas.
-func (b *bulk) repair(ctx context.Context, all []*Ruling) (err error) {
+func (b *bulk) repair(ctx context.Context, all []*Decision) (err error) {
 	t := b.table
 	if t.Whole && !b.contests && len(all) > 0 && all[0].given == nil { // with contests, the outcome of each row is reported
 		if all, err = t.addCopies(ctx, all); err != nil {
@@ -46,7 +46,7 @@ func (b *bulk) repair(ctx context.Context, all []*Ruling) (err error) {
 	}
 	// Go through the deletions, then each replica as the winner, and last the versions that no node has.
 	for winner := -1; winner <= len(t.On); winner++ {
-		won := slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return m.source() != winner })
+		won := slices.DeleteFunc(slices.Clone(all), func(m *Decision) bool { return m.source() != winner })
 		for some := range slices.Chunk(won, b.Policy.Batch) {
 			if err := b.collect(ctx, winner, some); err != nil {
 				return err
@@ -61,7 +61,7 @@ func (b *bulk) repair(ctx context.Context, all []*Ruling) (err error) {
 
 // source returns the index of the replica that has the version to write. It is -1 for a deletion, and len(Table.On) if the
 // version is in given.
-func (m *Ruling) source() int {
+func (m *Decision) source() int {
 	if m.given != nil {
 		return len(m.Table.On)
 	}
@@ -69,7 +69,7 @@ func (m *Ruling) source() int {
 }
 
 // collect builds the edits for decisions that have the same winner.
-func (b *bulk) collect(ctx context.Context, winner int, all []*Ruling) error {
+func (b *bulk) collect(ctx context.Context, winner int, all []*Decision) error {
 	t := b.table
 	if winner >= 0 && winner < len(t.On) && !t.Whole {
 		return t.On[winner].rows(ctx, t.Columns, winner, suspectsOf(all), func(i int, values [][]byte) error {
@@ -89,7 +89,7 @@ func (b *bulk) collect(ctx context.Context, winner int, all []*Ruling) error {
 	return nil
 }
 
-func (b *bulk) add(m *Ruling, values [][]byte) {
+func (b *bulk) add(m *Decision, values [][]byte) {
 	for _, at := range m.Losers {
 		if e := m.edit(at, values); e.sql != "" {
 			e.step = b.step

@@ -82,11 +82,11 @@ type merging struct {
 
 // mergeColumns merges the examined rows by column. It returns the rows that have not changed meanwhile, and the decisions for
 // those that get a merged version, which may exist on no node yet.
-func (v *Verifier) mergeColumns(ctx context.Context, t *Compared, all []*Suspect) (read []*Suspect, decisions map[*Suspect]*Ruling, err error) {
+func (v *Verifier) mergeColumns(ctx context.Context, t *Compared, all []*Suspect) (read []*Suspect, decisions map[*Suspect]*Decision, err error) {
 	if !t.byColumn {
 		return all, nil, nil
 	}
-	decisions = map[*Suspect]*Ruling{}
+	decisions = map[*Suspect]*Decision{}
 	for some := range slices.Chunk(all, bulkRows) {
 		rows, err := t.readColumns(ctx, some)
 		if err != nil {
@@ -145,8 +145,8 @@ func (m *merging) changed() bool {
 }
 
 // decision returns the decision to write the merged row.
-func (m *merging) decision() *Ruling {
-	return &Ruling{
+func (m *merging) decision() *Decision {
+	return &Decision{
 		Suspect: m.Suspect, Verdict: m.merged.Verdict, follows: m.merged.Reason == conflict.ByColumn,
 		given: &gate.Saved{Columns: m.Table.Columns, Values: m.merged.Values},
 	}

@@ -11,8 +11,8 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// Ruling is an examined row with the decision about it.
-type Ruling struct {
+// Decision is an examined row with the decision about it.
+type Decision struct {
 	*Suspect
 	conflict.Verdict
 	// Returns is set for a row that is removed only to unblock an apply worker, which is about to insert it again. Its
@@ -32,7 +32,7 @@ type Ruling struct {
 func (s *Suspect) Refused() error { return s.problem }
 
 // Remove deletes or replaces, on the given replicas, rows that block apply workers.
-func (v *Verifier) Remove(ctx context.Context, t *Compared, all []*Ruling, on ...int) error {
+func (v *Verifier) Remove(ctx context.Context, t *Compared, all []*Decision, on ...int) error {
 	waiting, err := v.amongDeferred(ctx, t, suspectsOf(all))
 	if err != nil {
 		return err
@@ -40,7 +40,7 @@ func (v *Verifier) Remove(ctx context.Context, t *Compared, all []*Ruling, on ..
 	for _, m := range all {
 		m.Losers, m.Reason, m.problem = on, conflict.InTheWay, waiting[m.Suspect]
 	}
-	all = slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return m.problem != nil })
+	all = slices.DeleteFunc(slices.Clone(all), func(m *Decision) bool { return m.problem != nil })
 	if len(all) == 1 { // a single row depends on no other, so check it before it is announced and saved
 		if err := all[0].findChildren(ctx); err != nil || all[0].problem != nil {
 			return err
@@ -63,9 +63,9 @@ func (v *Verifier) Remove(ctx context.Context, t *Compared, all []*Ruling, on ..
 // enqueue is the only path by which decisions are written. It confirms that missing rows are really missing, asks the gate,
 // notifies the caller, and saves the losing versions. Only then is each version replaced, unless it has changed since it was
 // read. Rows of a table with foreign keys are left for writeQueued, which orders them with those of other tables.
-func (v *Verifier) enqueue(ctx context.Context, t *Compared, all []*Ruling, tell func(context.Context, RowSet) error) error {
+func (v *Verifier) enqueue(ctx context.Context, t *Compared, all []*Decision, tell func(context.Context, RowSet) error) error {
 	err := t.findHidden(ctx, suspectsOf(all))
-	if all = slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return m.hidden() != nil }); err != nil || len(all) == 0 {
+	if all = slices.DeleteFunc(slices.Clone(all), func(m *Decision) bool { return m.hidden() != nil }); err != nil || len(all) == 0 {
 		return err
 	}
 	if err := t.openGuards(ctx); err != nil {
@@ -87,7 +87,7 @@ func (v *Verifier) enqueue(ctx context.Context, t *Compared, all []*Ruling, tell
 		m.Tried = true
 	}
 	if !t.hasForeignKeys() {
-		return v.write(ctx, [][]*Ruling{all})
+		return v.write(ctx, [][]*Decision{all})
 	}
 	v.queued = append(v.queued, all)
 	return nil
@@ -102,13 +102,13 @@ func (v *Verifier) writeQueued(ctx context.Context) error {
 
 // write carries out the decisions for several tables, which must be ordered parents first. It does the deletions first, in
 // reverse table order, because a row that is to be deleted may block another one.
-func (v *Verifier) write(ctx context.Context, tables [][]*Ruling) error {
-	var steps [][]*Ruling
+func (v *Verifier) write(ctx context.Context, tables [][]*Decision) error {
+	var steps [][]*Decision
 	for _, all := range slices.Backward(tables) {
-		steps = append(steps, slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return !m.deletes() }))
+		steps = append(steps, slices.DeleteFunc(slices.Clone(all), func(m *Decision) bool { return !m.deletes() }))
 	}
 	for _, all := range tables {
-		steps = append(steps, slices.DeleteFunc(slices.Clone(all), (*Ruling).deletes))
+		steps = append(steps, slices.DeleteFunc(slices.Clone(all), (*Decision).deletes))
 	}
 	var refused []refusal
 	for step, all := range steps {
@@ -127,7 +127,7 @@ func (v *Verifier) write(ctx context.Context, tables [][]*Ruling) error {
 	return v.retry(ctx, refused, slices.Concat(tables...))
 }
 
-func (m *Ruling) deletes() bool {
+func (m *Decision) deletes() bool {
 	if m.Table.Whole {
 		return slices.ContainsFunc(m.Losers, m.takesFrom)
 	}
@@ -139,7 +139,7 @@ func (v *Verifier) admit(ctx context.Context, what gate.Intent) error {
 }
 
 // intent describes a repair for the gate. fresh are the rows that are repaired for the first time.
-func (v *Verifier) intent(t *Compared, all []*Ruling) (what gate.Intent, fresh RowSet) {
+func (v *Verifier) intent(t *Compared, all []*Decision) (what gate.Intent, fresh RowSet) {
 	what = gate.Intent{Table: t.Name, Rows: len(all)}
 	fresh = RowSet{Table: t.Name, Whole: t.Whole, KeyColumns: schema.KeyNames(t.On[0].Key)}
 	gaps := conflict.Situation{Lost: v.Touched.Origins}
@@ -167,12 +167,12 @@ func (v *Verifier) intent(t *Compared, all []*Ruling) (what gate.Intent, fresh R
 }
 
 // takesFrom reports whether the decision makes a replica lose its version, or some of its copies.
-func (m *Ruling) takesFrom(at int) bool {
+func (m *Decision) takesFrom(at int) bool {
 	return slices.Contains(m.Losers, at) && m.Versions[at].Present && (!m.Table.Whole || m.Versions[at].Copies() > m.copies())
 }
 
 // copies returns how many copies every node is to have of a row without a key.
-func (m *Ruling) copies() int {
+func (m *Decision) copies() int {
 	switch {
 	case m.given != nil:
 		return m.given.Copies

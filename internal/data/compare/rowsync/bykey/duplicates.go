@@ -139,8 +139,8 @@ func unanswered(ask conflict.Question) error {
 }
 
 // findDependents sets the row's problem if it has children, and would exist on no node once its winning version is reverted.
-func (m *Ruling) findDependents(ctx context.Context) error {
-	gone := &Ruling{Suspect: m.Suspect, Verdict: conflict.Verdict{Winner: -1}}
+func (m *Decision) findDependents(ctx context.Context) error {
+	gone := &Decision{Suspect: m.Suspect, Verdict: conflict.Verdict{Winner: -1}}
 	for at, version := range m.Versions {
 		switch {
 		case !version.Present:

@@ -18,7 +18,7 @@ import (
 
 // edit is the statement that repairs one row on one replica. values holds the winner's values for the compared columns.
 type edit struct {
-	*Ruling
+	*Decision
 	loser          int
 	by             keyset.Stamp
 	sql            string
@@ -40,8 +40,8 @@ func effects(edits []edit) []integrity.Write {
 }
 
 // edit builds the statement that replaces a replica's version with the winner's. Its sql is empty if no column can be written.
-func (m *Ruling) edit(at int, values [][]byte) edit {
-	e := edit{Ruling: m, loser: at, by: m.author(), values: values}
+func (m *Decision) edit(at int, values [][]byte) edit {
+	e := edit{Decision: m, loser: at, by: m.author(), values: values}
 	switch r, old := m.Table.On[at], m.Versions[at]; {
 	case m.Table.Whole:
 		e.by, e.sql, e.params = m.authorOn(at), r.setCopies(old.Copies(), m.copies()), m.Key.Values()
@@ -60,7 +60,7 @@ func (m *Ruling) edit(at int, values [][]byte) edit {
 
 // author returns the origin and commit time with which a repair is written. If the row's origin is unknown, the node that has
 // the row is used.
-func (m *Ruling) author() keyset.Stamp {
+func (m *Decision) author() keyset.Stamp {
 	if m.By.Author == "" {
 		return keyset.Stamp{At: m.By.At, Author: m.Table.Names[max(m.Winner, 0)]}
 	}

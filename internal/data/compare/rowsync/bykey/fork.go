@@ -61,7 +61,7 @@ func (s *Suspect) chosen() (node string, ok bool) {
 // catchesUp reports whether a replica only gets what replication would have delivered had there been no fork. A survivor that
 // loses a row is never just catching up, because somebody may have emptied the returned node in order to refill it. A change
 // by the survivors that is merely inferred does not count either, unless the returned node has lost no transactions.
-func (m *Ruling) catchesUp(at int) bool {
+func (m *Decision) catchesUp(at int) bool {
 	f := m.Table.fork
 	if f == nil {
 		return false
@@ -72,7 +72,7 @@ func (m *Ruling) catchesUp(at int) bool {
 }
 
 // authorOn returns the stamp with which copies are added to a replica.
-func (m *Ruling) authorOn(at int) keyset.Stamp {
+func (m *Decision) authorOn(at int) keyset.Stamp {
 	if m.Tally == nil {
 		return m.author()
 	}

@@ -89,7 +89,7 @@ func (t *Compared) hasForeignKeys() bool {
 }
 
 // parentsFirst orders the decisions of several tables so that referenced tables come first, using the foreign keys of one node.
-func parentsFirst(tables [][]*Ruling) (out [][]*Ruling) {
+func parentsFirst(tables [][]*Decision) (out [][]*Decision) {
 	keys := make([]schema.ForeignKeys, len(tables))
 	for i, all := range tables {
 		t := all[0].Table
@@ -156,7 +156,7 @@ func (r *Replica) withEffects(ctx context.Context, at int, edits []edit) (out []
 // holdParents holds back the edits of a row on all replicas if the row has children on any of them, or a client is adding one.
 // Those children would be replicated to the other nodes, and be orphans there.
 func (t *Compared) holdParents(ctx context.Context, edits []edit) (free []edit, held []refusal, err error) {
-	why := map[*Ruling]error{}
+	why := map[*Decision]error{}
 	for at, r := range t.On {
 		if len(r.guard.Incoming) == 0 {
 			continue
@@ -167,11 +167,11 @@ func (t *Compared) holdParents(ctx context.Context, edits []edit) (free []edit, 
 			return nil, nil, r.Wrap(err)
 		}
 		for i, violation := range found {
-			why[some[i].Ruling] = violation
+			why[some[i].Decision] = violation
 		}
 	}
 	for _, e := range edits {
-		if err := why[e.Ruling]; err != nil {
+		if err := why[e.Decision]; err != nil {
 			held = append(held, refusal{edit: e, err: err})
 		} else {
 			free = append(free, e)
@@ -181,7 +181,7 @@ func (t *Compared) holdParents(ctx context.Context, edits []edit) (free []edit, 
 }
 
 // findChildren sets the problem of a decision that would permanently delete a row with children.
-func (m *Ruling) findChildren(ctx context.Context) error {
+func (m *Decision) findChildren(ctx context.Context) error {
 	if m.Winner >= 0 || m.Returns {
 		return nil
 	}

@@ -104,11 +104,11 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 	if err != nil {
 		return err
 	}
-	var todo []*Ruling
+	var todo []*Decision
 	for _, s := range confirmed {
 		m := merged[s]
 		if m == nil {
-			m = &Ruling{Suspect: s, Verdict: v.decide(s), follows: t.byColumn && v.Policy.Conflicts.MayMerge(v.Situation(s))}
+			m = &Decision{Suspect: s, Verdict: v.decide(s), follows: t.byColumn && v.Policy.Conflicts.MayMerge(v.Situation(s))}
 		}
 		if !s.closed && v.recordVerdict(s, m.Verdict) {
 			todo = append(todo, m)

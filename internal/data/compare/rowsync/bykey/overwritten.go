@@ -149,7 +149,7 @@ func (v *Verifier) restoreFromLog(ctx context.Context, t *Compared, author int, 
 
 // fromLog returns decisions to restore the written values, which it reads from the origin's WAL. A TOAST value that is older
 // than the retained WAL keeps its current value on the origin.
-func (t *Compared) fromLog(ctx context.Context, author int, rows Overwritten, all []*Suspect) (decisions []*Ruling, err error) {
+func (t *Compared) fromLog(ctx context.Context, author int, rows Overwritten, all []*Suspect) (decisions []*Decision, err error) {
 	r := t.On[author]
 	writes := make([]evidence.OwnWrite, len(all))
 	for i, s := range all {
@@ -171,7 +171,7 @@ func (t *Compared) fromLog(ctx context.Context, author int, rows Overwritten, al
 		for column, value := range left[i] {
 			given.Columns, given.Values = append(given.Columns, column), append(given.Values, value)
 		}
-		decisions = append(decisions, &Ruling{
+		decisions = append(decisions, &Decision{
 			Suspect: s, given: given,
 			Verdict: conflict.Verdict{Winner: len(t.On), By: rows.write(s), Reason: conflict.ByPolicy},
 		})

@@ -27,7 +27,7 @@ type Keeper struct {
 }
 
 // wants reports whether the Keeper is to get the version on the losing replica at.
-func (k *Keeper) wants(m *Ruling, at int) bool {
+func (k *Keeper) wants(m *Decision, at int) bool {
 	if m.Winner < 0 {
 		return false
 	}

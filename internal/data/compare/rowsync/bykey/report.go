@@ -25,7 +25,7 @@ const (
 )
 
 // conflict describes a repair for the report.
-func (m *Ruling) conflict(i int) topology.RowConflict {
+func (m *Decision) conflict(i int) topology.RowConflict {
 	s, d, old := m.Suspect, m.Verdict, m.Dated[i]
 	c := topology.RowConflict{
 		Kind: FoundDiffering, Table: s.Table.Name.String(), Key: schema.NamedKey(s.Table.On[i].Key, s.Key, s.Table.Whole), Node: s.Table.Names[i],
@@ -51,7 +51,7 @@ func (v *Verifier) reportStuck(s *Suspect, d conflict.Verdict) {
 		if !d.Reason.Undecided() && !slices.Contains(d.Losers, i) {
 			continue
 		}
-		c := (&Ruling{Suspect: s, Verdict: d}).conflict(i)
+		c := (&Decision{Suspect: s, Verdict: d}).conflict(i)
 		c.Action = topology.ActionStopped
 		var pg *pgconn.PgError
 		if errors.As(s.problem, &pg) {

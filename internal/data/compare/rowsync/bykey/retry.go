@@ -42,7 +42,7 @@ func (f refusal) valueTaken() bool {
 
 // retry handles edits whose transaction a constraint has rejected, whether because of that edit or of another in the same
 // transaction. all holds the decisions that the edits belong to.
-func (v *Verifier) retry(ctx context.Context, refused []refusal, all []*Ruling) (err error) {
+func (v *Verifier) retry(ctx context.Context, refused []refusal, all []*Decision) (err error) {
 	if err := excuseOrphans(ctx, refused); err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ type saving struct {
 }
 
 // save makes a durable copy of each version that the decisions overwrite or delete.
-func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
+func (v *Verifier) save(ctx context.Context, t *Compared, all []*Decision) error {
 	if v.gate == gate.Unchecked() && v.Policy.Replaced == nil {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
 				s.saved = append(s.saved, m.lack(at, now))
 			}
 		}
-		losing := slices.DeleteFunc(slices.Clone(all), func(m *Ruling) bool { return !m.takesFrom(at) })
+		losing := slices.DeleteFunc(slices.Clone(all), func(m *Decision) bool { return !m.takesFrom(at) })
 		if t.Whole {
 			for _, m := range losing {
 				s.saved = append(s.saved, m.version(at, now, schema.KeyNames(r.Key), m.Key.Values()))
@@ -56,7 +56,7 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Ruling) error {
 }
 
 // version returns the record of the version that a replica loses.
-func (m *Ruling) version(at int, now int64, columns []string, values [][]byte) gate.Saved {
+func (m *Decision) version(at int, now int64, columns []string, values [][]byte) gate.Saved {
 	t, write := m.Table, m.Dated[at].Write()
 	out := gate.Saved{
 		Table: t.Name, KeyColumns: schema.KeyNames(t.On[at].Key), Key: m.Key, Node: t.Names[at], Fate: gate.Deleted, Reason: string(m.Reason),
@@ -77,7 +77,7 @@ func (m *Ruling) version(at int, now int64, columns []string, values [][]byte) g
 }
 
 // lack returns the record that a replica did not have the row, so that an undo can remove it again.
-func (m *Ruling) lack(at int, now int64) gate.Saved {
+func (m *Decision) lack(at int, now int64) gate.Saved {
 	out := m.version(at, now, nil, nil)
 	if out.Fate = gate.Added; m.Table.Whole {
 		out.Copies = m.copies()
@@ -85,7 +85,7 @@ func (m *Ruling) lack(at int, now int64) gate.Saved {
 	return out
 }
 
-func (s *saving) add(ctx context.Context, m *Ruling, at int, version gate.Saved) error {
+func (s *saving) add(ctx context.Context, m *Decision, at int, version gate.Saved) error {
 	s.saved = append(s.saved, version)
 	if k := s.Policy.Replaced; k != nil && k.wants(m, at) {
 		s.replaced = append(s.replaced, Replaced{
@@ -120,7 +120,7 @@ func size(values [][]byte) (n int) {
 	return n
 }
 
-func suspectsOf(all []*Ruling) []*Suspect {
+func suspectsOf(all []*Decision) []*Suspect {
 	out := make([]*Suspect, len(all))
 	for i, m := range all {
 		out[i] = m.Suspect

@@ -25,7 +25,7 @@ func (f refusal) place() place   { return place{f.replica(), f.Key.ID()} }
 func (f refusal) blocker() place { return place{f.replica(), f.other.ID.ID()} }
 
 // untangle writes, in one transaction, those of the rejected edits that block only each other. It returns the rest.
-func (v *Verifier) untangle(ctx context.Context, refused []refusal, all []*Ruling) ([]refusal, error) {
+func (v *Verifier) untangle(ctx context.Context, refused []refusal, all []*Decision) ([]refusal, error) {
 	for pass := 1; ; pass++ {
 		free, left := tangled(refused, all)
 		broken, err := v.exchange(ctx, free)
@@ -43,7 +43,7 @@ func (v *Verifier) untangle(ctx context.Context, refused []refusal, all []*Rulin
 			return refused, nil
 		}
 		for i, f := range refused {
-			if why := broken[f.Ruling]; why != nil {
+			if why := broken[f.Decision]; why != nil {
 				refused[i].err, refused[i].other, refused[i].final = why, nil, true
 			}
 		}
@@ -51,7 +51,7 @@ func (v *Verifier) untangle(ctx context.Context, refused []refusal, all []*Rulin
 }
 
 // tangled splits the rejected edits into those that are blocked only by rows which are also being repaired, and the rest.
-func tangled(refused []refusal, all []*Ruling) (free, left []refusal) {
+func tangled(refused []refusal, all []*Decision) (free, left []refusal) {
 	if len(refused) == 0 {
 		return nil, nil
 	}
@@ -84,7 +84,7 @@ var errChanged = errors.New("a row has changed")
 
 // exchange makes the edits in one transaction on each node, and commits only if none violates a foreign key. Otherwise it
 // returns the violation for each decision that does.
-func (v *Verifier) exchange(ctx context.Context, all []refusal) (broken map[*Ruling]error, err error) {
+func (v *Verifier) exchange(ctx context.Context, all []refusal) (broken map[*Decision]error, err error) {
 	on := map[*Survivor][]edit{}
 	for _, f := range all {
 		on[f.replica().Survivor] = append(on[f.replica().Survivor], f.edit)
@@ -97,7 +97,7 @@ func (v *Verifier) exchange(ctx context.Context, all []refusal) (broken map[*Rul
 			}
 		}
 	}()
-	broken = map[*Ruling]error{}
+	broken = map[*Decision]error{}
 	for _, s := range nodes {
 		if err := s.rewrite(ctx, on[s]); err != nil {
 			return nil, on[s][0].replica().repairFailed(err)
@@ -162,7 +162,7 @@ func (s *Survivor) rewrite(ctx context.Context, all []edit) error {
 }
 
 // verifyForeignKeys adds to broken the decisions whose edits, made in their node's open transaction, violate a foreign key.
-func verifyForeignKeys(ctx context.Context, all []edit, broken map[*Ruling]error) error {
+func verifyForeignKeys(ctx context.Context, all []edit, broken map[*Decision]error) error {
 	for _, some := range runs(all, len(all), func(a, b edit) bool { return a.Table == b.Table }) {
 		r := some[0].replica()
 		found, err := r.guard.Verify(ctx, r.Conn, effects(some))
@@ -170,7 +170,7 @@ func verifyForeignKeys(ctx context.Context, all []edit, broken map[*Ruling]error
 			return err
 		}
 		for i, violation := range found {
-			broken[some[i].Ruling] = violation
+			broken[some[i].Decision] = violation
 		}
 	}
 	return nil

@@ -46,7 +46,7 @@ type undoing struct {
 	// by is the stamp to write it with; zero for the present.
 	by keyset.Stamp
 	// decision is set if the row is to be written.
-	decision *Ruling
+	decision *Decision
 }
 
 // Undo writes saved versions to all peers that have their tables. It uses the current time, so that no later comparison treats
@@ -175,9 +175,9 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 		return nil
 	}
 	t.Columns = like.Compared
-	decisions := make([]*Ruling, len(rows))
+	decisions := make([]*Decision, len(rows))
 	for i, u := range rows {
-		decisions[i] = &Ruling{Suspect: &Suspect{Table: t, Key: u.Saved.Key, Touch: &keyset.Row{}}, given: &u.Saved}
+		decisions[i] = &Decision{Suspect: &Suspect{Table: t, Key: u.Saved.Key, Touch: &keyset.Row{}}, given: &u.Saved}
 	}
 	if err := v.Read(ctx, suspectsOf(decisions)); err != nil {
 		return err
@@ -195,7 +195,7 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 	if err := v.keepMoved(ctx, t, rows); err != nil {
 		return err
 	}
-	var todo []*Ruling
+	var todo []*Decision
 	for i, u := range rows {
 		if u.State == UndoRestored {
 			todo = append(todo, decisions[i])
@@ -237,7 +237,7 @@ func (v *Verifier) keepMoved(ctx context.Context, t *Compared, rows []*undoing) 
 }
 
 // decide determines which nodes are to get the saved version.
-func (u *undoing) decide(m *Ruling, now int64) {
+func (u *undoing) decide(m *Decision, now int64) {
 	t := m.Table
 	digest := func(s gate.Saved) string {
 		if s.Fate == gate.Added {

@@ -209,7 +209,7 @@ type Verifier struct {
 	duplicates    duplicateRows
 	gate          gate.Gate
 	// queued holds the decisions that wait for writeQueued, by table.
-	queued [][]*Ruling
+	queued [][]*Decision
 	// incomplete is set while some rows have not been read yet. dependent holds the rows that a foreign key has rejected
 	// meanwhile.
 	incomplete bool
