@@ -91,6 +91,15 @@ func (t *Table) Ended(p planner.Plan, out executor.Outcome, now time.Time) {
 	case planner.Link:
 		r.linkEnded(out, fault, now)
 	case planner.Schema:
+		// A recovery may have failed for want of this schema change. A run that fails may have made the change too, but
+		// only the first counts, so that a schema plan that keeps failing does not cancel the back-off of other plans.
+		if first := r.attempt.Pause == 0; first || out.State == executor.Healed {
+			for _, node := range t.of(nodes) {
+				if node.attempt.Next.After(now) {
+					node.attempt.Next = now
+				}
+			}
+		}
 		r.schemaEnded(out, fault, now)
 	case planner.Readmit, planner.Rebuild:
 		if fault != nil {

@@ -323,3 +323,22 @@ func TestRoundsPaceTheirRelay(t *testing.T) {
 		t.Errorf("%+v", note)
 	}
 }
+
+func TestSchemaChangeEndsTheBackOffOfARecovery(t *testing.T) {
+	t.Parallel()
+	table, schema := newTable(), planner.Plan{ID: "schema", Kind: planner.Schema, Node: "n2"}
+	for i, c := range []struct {
+		out executor.Outcome
+		due bool
+	}{
+		{failure("lock_timeout", true), true},
+		{failure("lock_timeout", true), false},
+		{executor.Outcome{State: executor.Healed}, true},
+	} {
+		table.Ended(recovery, failure("table_missing", false), start)
+		table.Ended(schema, c.out, start)
+		if due := table.Due(recovery, start); due != c.due {
+			t.Errorf("after run %d of the schema plan, the recovery is due: %v, want %v", i+1, due, c.due)
+		}
+	}
+}
