@@ -28,11 +28,19 @@ func (m BlockedInsert) hadBefore() bool {
 	return m.Had && m.Remote.Write() != m.Local.Write()
 }
 
+// bothInserted reports whether the survivor and the provider each inserted the key without having seen the other's row. The
+// survivor's own writes to its row may then exist only in its WAL. They are restored from there only as long as the row has
+// never been deleted (see Situation.Overwritten), so such a row is left to link healing.
+func (m BlockedInsert) bothInserted() bool {
+	own := m.Local.Inserted
+	return own.Author == m.Node && m.Remote.Inserted == m.Insert && !m.Remote.Reinserted && m.Remote.walSince(own.At)
+}
+
 // YieldsToInsert reports whether the survivor's row may be deleted so that the INSERT can succeed. It also returns the stamp
 // for that deletion, chosen so that the deletion never wins against the winning version.
 func (r Resolution) YieldsToInsert(m BlockedInsert, lost string) (as keyset.Stamp, yes bool) {
 	has := m.Local
-	if !has.known() || m.Contested {
+	if !has.known() || m.Contested || m.bothInserted() {
 		return keyset.Stamp{}, false
 	}
 	first := Version{Present: true, Digest: "comes", Stamp: m.Insert}

@@ -14,6 +14,11 @@ import (
 func TestYieldsToInsert(t *testing.T) {
 	t.Parallel()
 	comes := at(12, "n2")
+	updated := row("c", at(13, "n4"))
+	own, provided := insertedBy(at(11, "n3"), updated), insertedBy(comes, updated)
+	provided.LogSince = 1
+	again := provided
+	again.Reinserted = true
 	for name, c := range map[string]struct {
 		has, theirs Version
 		had         bool
@@ -30,6 +35,8 @@ func TestYieldsToInsert(t *testing.T) {
 		"and a later row has the key by now":    {has: row("a", at(11, "n1")), theirs: insertedBy(at(14, "n4"), row("d", at(14, "n4"))), had: true, as: at(11, "n1")},
 		"written later by the lost node":        {has: row("a", at(11, "n4")), theirs: row("b", comes), had: true, contested: true},
 		"changed on top of it":                  {has: row("c", at(13, "n4")), theirs: row("c", at(13, "n4")), as: comes},
+		"changed on top of two INSERTs":         {has: own, theirs: provided},
+		"changed after a lost DELETE":           {has: own, theirs: again, as: comes},
 		"changed, and once more":                {has: row("c", at(13, "n4")), theirs: row("d", at(14, "n2")), had: true, as: comes},
 		"later, and nowhere else":               {has: row("c", at(13, "n3")), theirs: row("b", comes)},
 		"later, and not had, and a later one":   {has: row("c", at(13, "n3")), theirs: row("b", at(14, "n2"))},

@@ -164,9 +164,9 @@ func (u *unblocking) readBlocking(ctx context.Context, x *blockedTable, keys []k
 	return found, had, err
 }
 
-// examine finds out when the rows were written, and returns those that have not changed meanwhile. If the provider has the
-// survivor's version and that is older than the transaction, it also reads the WAL, which alone shows how the provider got
-// that version.
+// examine finds out when the rows were written, and returns those that have not changed meanwhile. It also reads the WAL if
+// the provider has the survivor's version, or if that is a later write by another node. Only the WAL shows whether the two
+// nodes mean the same row.
 func (u *unblocking) examine(ctx context.Context, x *blockedTable, all []*bykey.Suspect) ([]*bykey.Suspect, error) {
 	all, err := u.Examine(ctx, x.Compared, all)
 	if err != nil {
@@ -174,7 +174,10 @@ func (u *unblocking) examine(ctx context.Context, x *blockedTable, all []*bykey.
 	}
 	shared := slices.DeleteFunc(slices.Clone(all), func(s *bykey.Suspect) bool {
 		has := s.Dated[x.at].Write()
-		return s.Dated[x.from].Write() != has || !x.by.After(has)
+		if x.by.After(has) {
+			return s.Dated[x.from].Write() != has
+		}
+		return has.Author == x.by.Author
 	})
 	if err := u.ExamineFully(ctx, x.Compared, shared); err != nil {
 		return nil, err
