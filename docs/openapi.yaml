@@ -529,10 +529,10 @@ components:
       description: Cause is what has stopped a link.
       properties:
         constraint:
-          description: "`constraint` is the one that the duplicate violates."
+          description: "`constraint` is the constraint that the duplicate violates."
           type: string
         detail:
-          description: "`detail` says it in a sentence."
+          description: "`detail` describes the cause in one sentence."
           type: string
         key:
           description: "`key` is the duplicate value, as in (id)=(7)."
@@ -544,7 +544,7 @@ components:
           pattern: ^[0-9A-F]{1,8}/[0-9A-F]{1,8}$
           type: string
         pid:
-          description: "`pid` is the process in the way: the holder of the lock, or the one that hangs."
+          description: "`pid` is the process that blocks the link: the holder of the lock, or the process that hangs."
           type: integer
         remedy:
           description: "`remedy` says what to do, with the SQL or the command."
@@ -617,7 +617,7 @@ components:
       - leads
       type: object
     ConflictCount:
-      description: ConflictCount counts conflicts that ended alike.
+      description: ConflictCount counts the conflicts with the same table, kind and action.
       properties:
         action:
           type: string
@@ -731,7 +731,7 @@ components:
       description: Finding is a prerequisite that a server does not meet.
       properties:
         blocking:
-          description: "`blocking` findings make the node unready: no recovery uses it."
+          description: "`blocking` is set if the finding prevents the node from taking part in a recovery."
           type: boolean
         code:
           description: "`code` is stable: wal_level, track_commit_timestamp, grant, ..."
@@ -765,7 +765,7 @@ components:
       - held
       type: object
     Flow:
-      description: "Flow is the state of one direction between two nodes. Only a link that is meant to deliver has one: not a link that is fenced or that a person has disabled, nor one of a node that is lost."
+      description: Flow is the state of replication from one node to another. Only links that should be replicating have one, so there is none if the link is fenced, an operator has disabled it, or one of its nodes is lost.
       properties:
         cause:
           $ref: "#/components/schemas/Cause"
@@ -773,7 +773,7 @@ components:
         provider:
           type: string
         since:
-          description: "`since` is when a stopped link was last seen to move, and since when changes wait on a lagging one."
+          description: "`since` is when a stopped link last made progress or, for a lagging link, when changes began to queue up."
           format: date-time
           type: string
         state:
@@ -842,7 +842,7 @@ components:
       - last
       type: object
     HeldRepair:
-      description: HeldRepair is an automatic repair of one table that waits for an operator.
+      description: HeldRepair is an automatic repair of one table that waits for an operator's approval.
       properties:
         id:
           description: "`id` is what `healer repairs approve` takes."
@@ -895,7 +895,7 @@ components:
       - running
       type: object
     Identity:
-      description: Identity tells one server from another, and one life of it from the next.
+      description: "Identity identifies a server instance: one start of one server, on one timeline."
       properties:
         started_at:
           description: "`started_at` is pg_postmaster_start_time() in microseconds since 1970, compared for equality only."
@@ -941,10 +941,10 @@ components:
       - why
       type: object
     LogEnd:
-      description: LogEnd is how far a node is known to have flushed its log (pg_current_wal_flush_lsn).
+      description: LogEnd is the last known end of a node's flushed WAL (pg_current_wal_flush_lsn).
       properties:
         at:
-          description: "`at` is when it was read, by the clock of whoever keeps it."
+          description: "`at` is when the position was read, by the clock of the agent that holds this value."
           format: date-time
           type: string
         flushed:
@@ -952,7 +952,7 @@ components:
           type: string
         identity:
           $ref: "#/components/schemas/Identity"
-          description: "`identity` is the server's whose log it is."
+          description: "`identity` identifies the server that wrote this WAL."
       required:
       - identity
       - flushed
@@ -1026,7 +1026,7 @@ components:
       description: Node is one node of the mesh.
       properties:
         acknowledged_kept:
-          description: "`acknowledged_kept` is set if the node's commits waited for other nodes, and enough of these are fenced that a survivor has each commit which a client was told of, unless that client had set synchronous_commit to local or off."
+          description: "`acknowledged_kept` is set if the node used quorum commit and enough of the quorum's members are fenced off from it. Every commit that was acknowledged to a client is then on a survivor, unless that client had set synchronous_commit to local or off."
           type: boolean
         agent_alive:
           description: "`agent_alive` says whether gossip has the node's agent as a live member."
@@ -1081,11 +1081,11 @@ components:
             type: string
           type: array
         unsent_as_of:
-          description: "`unsent_as_of` is when the end of the lost node's log was last read."
+          description: "`unsent_as_of` is when the end of the lost node's WAL was last read."
           format: date-time
           type: string
         unsent_bytes:
-          description: "`unsent_bytes` is how many bytes of the lost node's log no survivor is known to have: at most, as not all of it is replicated."
+          description: "`unsent_bytes` is the amount of the lost node's WAL that no survivor is known to have received. It is an upper bound, because not all WAL is replicated."
           type: integer
         unsent_unknown:
           description: "`unsent_unknown` is why `unsent_bytes` is not known."
@@ -1110,7 +1110,7 @@ components:
       description: Plan is what a recovery, or taking a node back, would do now. Until the survivors are fenced off it is an estimate, because they may still receive transactions.
       properties:
         acknowledged_kept:
-          description: "`acknowledged_kept` is set if the node's commits waited for other nodes, and enough of these are fenced that a survivor has each commit which a client was told of, unless that client had set synchronous_commit to local or off."
+          description: "`acknowledged_kept` is set if the node used quorum commit and enough of the quorum's members are fenced off from it. Every commit that was acknowledged to a client is then on a survivor, unless that client had set synchronous_commit to local or off."
           type: boolean
         fenced:
           description: "`fenced` is true when every survivor is fenced off from `node`, so that `source`, `watermark` and `lanes` are final."
@@ -1152,11 +1152,11 @@ components:
             type: string
           type: array
         unsent_as_of:
-          description: "`unsent_as_of` is when the end of the lost node's log was last read."
+          description: "`unsent_as_of` is when the end of the lost node's WAL was last read."
           format: date-time
           type: string
         unsent_bytes:
-          description: "`unsent_bytes` is how many bytes of the lost node's log no survivor is known to have: at most, as not all of it is replicated."
+          description: "`unsent_bytes` is the amount of the lost node's WAL that no survivor is known to have received. It is an upper bound, because not all WAL is replicated."
           type: integer
         unsent_unknown:
           description: "`unsent_unknown` is why `unsent_bytes` is not known."
@@ -1326,7 +1326,7 @@ components:
       description: Recovery is one run of the recovery protocol, or of taking a node back.
       properties:
         acknowledged_kept:
-          description: "`acknowledged_kept` is set if the node's commits waited for other nodes, and enough of these are fenced that a survivor has each commit which a client was told of, unless that client had set synchronous_commit to local or off."
+          description: "`acknowledged_kept` is set if the node used quorum commit and enough of the quorum's members are fenced off from it. Every commit that was acknowledged to a client is then on a survivor, unless that client had set synchronous_commit to local or off."
           type: boolean
         applied:
           type: integer
@@ -1372,11 +1372,11 @@ components:
           description: "`transactions` is how many the laggards lacked and have now. `applied` of them were applied by the run that has finished, the others by earlier runs. `repaired` are rows that replay alone would have left different."
           type: integer
         unsent_as_of:
-          description: "`unsent_as_of` is when the end of the lost node's log was last read."
+          description: "`unsent_as_of` is when the end of the lost node's WAL was last read."
           format: date-time
           type: string
         unsent_bytes:
-          description: "`unsent_bytes` is how many bytes of the lost node's log no survivor is known to have: at most, as not all of it is replicated."
+          description: "`unsent_bytes` is the amount of the lost node's WAL that no survivor is known to have received. It is an upper bound, because not all WAL is replicated."
           type: integer
         unsent_unknown:
           description: "`unsent_unknown` is why `unsent_bytes` is not known."
@@ -1430,7 +1430,7 @@ components:
       - wait
       type: object
     Repair:
-      description: Repair says where the versions of rows are that one piece of work has overwritten, deleted or discarded. It has no keys and no values.
+      description: Repair says where Healer has saved the row versions that one operation overwrote, deleted or discarded. It contains no keys or values.
       properties:
         agent:
           description: "`agent` is the node whose agent did it; empty for an operator's command."
@@ -1440,19 +1440,19 @@ components:
           format: date-time
           type: string
         cluster:
-          description: "`cluster` is the one whose rows they are."
+          description: "`cluster` is the cluster that the rows belong to."
           type: string
         directory:
           description: "`directory` is where they are on that host."
           type: string
         host:
-          description: "`host` holds the versions."
+          description: "`host` is the host on which the versions are saved."
           type: string
         id:
           description: "`id` is what `healer repairs show` and `healer repairs undo` take."
           type: string
         node:
-          description: "`node` is the lost or returned node that the work was about, if any."
+          description: "`node` is the lost or returned node that the operation was for, if any."
           type: string
         recovery:
           description: "`recovery` is the id of the plan, if there was one."
@@ -1529,39 +1529,39 @@ components:
       - silent_after
       type: object
     RowConflict:
-      description: RowConflict is a write that came to a node and met another there.
+      description: RowConflict is an incoming write that conflicted with another write on a node.
       properties:
         action:
           description: "`action` is what was done."
           type: string
         constraint:
-          description: "`constraint` is the one in the way."
+          description: "`constraint` is the constraint that the write would have violated."
           type: string
         key:
           additionalProperties:
             type: string
-          description: "`key` is that of the row."
+          description: "`key` identifies the row."
           type: object
         kind:
           type: string
         local:
           $ref: "#/components/schemas/RowWrite"
-          description: "`local` is the write that was there."
+          description: "`local` is the write that the node already had."
         lsn:
-          description: "`lsn` is the lost node's transaction."
+          description: "`lsn` identifies the lost node's transaction."
           pattern: ^[0-9A-F]{1,8}/[0-9A-F]{1,8}$
           type: string
         node:
-          description: "`node` is where they met."
+          description: "`node` is where the conflict occurred."
           type: string
         other_key:
           additionalProperties:
             type: string
-          description: "`other_key` is that of another row that was in the way, as with a unique value."
+          description: "`other_key` identifies a second row that blocked the write, for example because it has the same unique value."
           type: object
         remote:
           $ref: "#/components/schemas/RowWrite"
-          description: "`remote` is the lost node's write, or in a comparison the one that won."
+          description: "`remote` is the lost node's write. In a comparison of rows, it is the write that won."
         table:
           type: string
       required:
@@ -1573,14 +1573,14 @@ components:
       - action
       type: object
     RowWrite:
-      description: RowWrite is who wrote a version of a row, and when.
+      description: RowWrite says which node wrote a version of a row, and when.
       properties:
         at:
           description: "`at` is the commit timestamp, if the server still has it."
           format: date-time
           type: string
         node:
-          description: "`node` is the author, if it is known and one of the mesh."
+          description: "`node` is the node that first committed the write, if it is known and belongs to the mesh."
           type: string
       required: []
       type: object
@@ -1588,7 +1588,7 @@ components:
       description: Run is one run of a recovery, or of taking a node back, by any agent. It is an element of the body of GET /v1/recoveries, there without Steps and Listed, and of GET /v1/recoveries/{id}, where id is that of a recovery or of a run.
       properties:
         acknowledged_kept:
-          description: "`acknowledged_kept` is set if the node's commits waited for other nodes, and enough of these are fenced that a survivor has each commit which a client was told of, unless that client had set synchronous_commit to local or off."
+          description: "`acknowledged_kept` is set if the node used quorum commit and enough of the quorum's members are fenced off from it. Every commit that was acknowledged to a client is then on a survivor, unless that client had set synchronous_commit to local or off."
           type: boolean
         agent:
           type: string
@@ -1655,11 +1655,11 @@ components:
           description: "`transactions` is how many the laggards lacked and have now. `applied` of them were applied by the run that has finished, the others by earlier runs. `repaired` are rows that replay alone would have left different."
           type: integer
         unsent_as_of:
-          description: "`unsent_as_of` is when the end of the lost node's log was last read."
+          description: "`unsent_as_of` is when the end of the lost node's WAL was last read."
           format: date-time
           type: string
         unsent_bytes:
-          description: "`unsent_bytes` is how many bytes of the lost node's log no survivor is known to have: at most, as not all of it is replicated."
+          description: "`unsent_bytes` is the amount of the lost node's WAL that no survivor is known to have received. It is an upper bound, because not all WAL is replicated."
           type: integer
         unsent_unknown:
           description: "`unsent_unknown` is why `unsent_bytes` is not known."

@@ -105,7 +105,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} may have transactions that no survivor has"
-          description: "Keep its disk. See docs/protocol.md#what-no-survivor-has."
+          description: "Keep its disk. See docs/choosing.md#unsent-commits."
       - alert: HealerRefuses
         expr: max by (cluster, subject, reason) (healer_refusals) > 0
         for: 5m

@@ -143,7 +143,7 @@ func (d *schemaSync) learn(ctx context.Context, w planner.World) bool {
 		}
 		was, state := d.read[n.Name], fmt.Sprint(latest[n.Name].Sign, n.Identity)
 		age := w.Now.Sub(was.at)
-		if was.state == state && age < agreed.RenewWitness && (len(was.Marks) == 0 || age < marksEvery) {
+		if was.state == state && age < agreed.RenewBookmark && (len(was.Marks) == 0 || age < marksEvery) {
 			was.Continues = true // d.agreed has already seen this reading
 			read[n.Name], now[n.Name] = was, was.Reading
 			continue
@@ -158,7 +158,7 @@ func (d *schemaSync) learn(ctx context.Context, w planner.World) bool {
 		if before := d.question.Now[n.Name].Schema; before == nil || before.Sign != r.Schema.Sign {
 			d.changed = time.Now()
 		}
-		news = news || was.state != state || !slices.Equal(was.Marks, r.Marks) || age >= agreed.RenewWitness
+		news = news || was.state != state || !slices.Equal(was.Marks, r.Marks) || age >= agreed.RenewBookmark
 		read[n.Name], now[n.Name] = checked{r, state, w.Now}, r
 	}
 	news = news || len(read) != len(d.read)

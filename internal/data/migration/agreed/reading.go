@@ -36,8 +36,8 @@ type Bookmark struct {
 	Subscriptions []int64 `json:"subscriptions"`
 }
 
-// RenewWitness is how often Check must be called even if nothing changes, because VACUUM removes old commit timestamps.
-const RenewWitness = time.Hour
+// RenewBookmark is how often Check must be called even if nothing changes, because VACUUM removes old commit timestamps.
+const RenewBookmark = time.Hour
 
 const checkSQL = `WITH s AS (
 	SELECT coalesce(array_agg(s.oid::bigint), '{}') AS ids FROM pg_subscription s JOIN pg_database d ON d.oid = s.subdbid AND d.datname = current_database())
