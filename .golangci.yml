@@ -59,7 +59,7 @@ linters:
         - fmt.Fprint
     exhaustruct:
       # Rows are written through these. Have a repairs.Repair make them: a literal would bypass the gate.
-      include: ['^healer/internal/data/(rowsync/bykey\.Peer|apply\.Target|rowsync\.Node)$']
+      include: ['^healer/internal/data/(compare/rowsync/bykey\.Peer|carry/apply\.Target|compare/rowsync\.Node)$']
     forbidigo:
       analyze-types: true
       forbid:
@@ -539,12 +539,12 @@ linters:
     generated: strict
     rules:
       # The gate, what lies behind it, and what only touches clusters of its own.
-      - path: ^internal/(data/(repairs|rowsync|apply|duplicate|unblock|replay)|lab|command/demo)/|_test\.go
+      - path: ^internal/(data/(repair/repairs|compare/rowsync|carry/(apply|replay)|unique/(duplicate|unblock))|lab|command/demo)/|_test\.go
         linters: [exhaustruct]
       - path: ^internal/workflow/run\.go|_test\.go
         linters: [forbidigo]
         text: plans are run by
-      - path: ^(rescue|compare|internal/(data/rowsync|lab))/|_test\.go
+      - path: ^(rescue|compare|internal/(data/compare/rowsync|lab))/|_test\.go
         linters: [forbidigo]
         text: rows are compared by
       - path-except: ^planner/[a-z]+\.go$

@@ -38,8 +38,8 @@ func incidentsScene() *scene {
 	s := mesh()
 	j := journal{now: s.At}
 	j.add(30*hour, "relay n1 n2", "verified")
-	for i := range time.Duration(3) {
-		j.add(20*hour-i*minute, "recovery n3 4", locked)
+	for i := range 3 {
+		j.add(20*hour-time.Duration(i)*minute, "recovery n3 4", locked)
 	}
 	j.add(20*hour-5*minute, "recovery n3 4", "verified", "fence n1", "fence n2", "observe", "clone n1 n2", "subscribe n1 n2", "verify n1", "release n2")
 	j.add(20*hour-5*minute, "recovery n3 4", "yielded")

@@ -19,8 +19,8 @@ import (
 )
 
 // Authentication configures that of an embedded server. The zero value accepts every
-// connection: then anybody who reaches the addresses can read and forge events. That may
-// mislead a reader but never a recovery, because Healer decides nothing by events.
+// connection: then anybody who reaches the addresses can read and forge events. Forged events
+// can mislead readers, run hooks, and delay or stop plans, but cannot change what a plan does.
 type Authentication struct {
 	// TokenFile has the token by which agents and their servers authenticate each other.
 	TokenFile string

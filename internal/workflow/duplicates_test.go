@@ -82,7 +82,7 @@ func ofN1(ctx context.Context, l workflowtest.Lab, kind planner.Kind) Job {
 	job := planned(ctx, l, planner.Trigger{Kind: kind, Node: "n1", Incarnation: "1", Asked: planner.Request{Force: true}})
 	job.Member = member.Choices{
 		CatchUp: time.Minute, LockWait: 5 * time.Second, Display: noDisplay{},
-		Fill:  member.FillOptions{Wipe: true, Prepared: true, Jobs: 1, Pause: time.Minute},
+		Fill:      member.FillOptions{Wipe: true, Prepared: true, Jobs: 1, Pause: time.Minute},
 		Reconcile: member.ReconcileOptions{FullScan: true, Replaced: filepath.Join(l.TempDir(), "replaced")},
 	}
 	return job

@@ -41,9 +41,9 @@ type Options struct {
 // Choices are what an operator or an agent has chosen for a run.
 type Choices struct {
 	// CatchUp limits each wait for replication.
-	CatchUp time.Duration
-	Reconcile   ReconcileOptions
-	Fill    FillOptions
+	CatchUp   time.Duration
+	Reconcile ReconcileOptions
+	Fill      FillOptions
 	// Display shows progress. A readmission needs none.
 	Display Display
 	// LockWait is how long to wait for the node's lock: the server may need a moment to notice that a run was killed.

@@ -14,8 +14,8 @@ import (
 type Work struct {
 	Origin string
 	// Schema is the origin's schema. The Work stays the same even if the origin changes its schema again.
-	Schema *catalog.Snapshot
-	Targets  []TargetWork
+	Schema  *catalog.Snapshot
+	Targets []TargetWork
 	// Confirmed is copied from the Question.
 	Confirmed bool
 }

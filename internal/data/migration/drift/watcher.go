@@ -25,8 +25,8 @@ type Options struct {
 	Every time.Duration
 	// Baseline is the value that was last passed to Store.
 	Baseline Baseline
-	Store func(Baseline)
-	Log   *slog.Logger
+	Store    func(Baseline)
+	Log      *slog.Logger
 }
 
 // Watcher keeps the current schemas of all nodes, and the problems that have appeared since the baseline. It is safe for
