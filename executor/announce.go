@@ -73,8 +73,8 @@ func (r *run) announceStart() {
 	})
 }
 
-// announceStep publishes recovery.step. It skips a step that another agent is doing, because this agent would
-// report that again in every pass.
+// announceStep publishes recovery.step. It skips a step that another agent is doing, because this agent would report that again
+// in every pass of its main loop.
 func (r *run) announceStep(o StepOutcome) {
 	if o.State == StepYielded {
 		return
@@ -124,7 +124,7 @@ func (r *run) announceVerified() {
 	r.announceResult(data, targets...)
 }
 
-// announceEnd publishes how the run ended. cause is why its context ended.
+// announceEnd publishes how the run of the plan ended. cause is why its context ended.
 func (r *run) announceEnd(o Outcome, cause error) {
 	switch o.State {
 	case Verified, Incomplete:

@@ -9,8 +9,8 @@ import (
 	"healer/events"
 )
 
-// Publishing is a Recorder that also publishes every entry, so that any agent can show the
-// run. It records to Local first.
+// Publishing is a Recorder that also publishes every entry, so that any agent can show the plan's progress. It records to Local
+// first.
 type Publishing struct {
 	Local     Recorder
 	Publisher events.Publisher

@@ -81,7 +81,7 @@ type Config struct {
 	Lost func() []string
 	// Now is time.Now when nil.
 	Now func() time.Time
-	// NewRun names a run; nil: 26 random characters.
+	// NewRun returns the name for a new run of a plan. If it is nil, names are 26 random characters.
 	NewRun func() string
 	// Failpoint is for tests: it is called at every boundary, and an error
 	// ends the run on the spot, as if the process had died there.

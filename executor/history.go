@@ -8,7 +8,7 @@ import (
 	"healer/topology"
 )
 
-// Past is one run, as recorded in the journal.
+// Past is one run of a plan, as recorded in the journal.
 type Past struct {
 	Recovery    string       `json:"recovery"`
 	Run         string       `json:"run"`
@@ -53,15 +53,15 @@ type PastTry struct {
 	Error string    `json:"error"`
 }
 
-// History lists the runs of this agent, oldest first. As with Entries, what can
-// be read is returned along with an error for what cannot.
+// History lists this agent's runs of plans, oldest first. As with Entries, what can be read is returned along with an error for
+// what cannot.
 func (j *Journal) History() ([]Past, error) {
 	entries, err := j.Entries()
 	return Replay(entries), err
 }
 
-// Replay groups journal entries into runs, oldest first. The entries may be in any order and may be repeated. If the first
-// entries of a run are missing, it is reconstructed from the rest.
+// Replay groups journal entries by the run of a plan that they belong to, oldest first. The entries may be in any order and may
+// be repeated. If the first entries of a run are missing, it is reconstructed from the rest.
 func Replay(entries []Entry) []Past {
 	var order []string
 	runs := map[string][]Entry{}
@@ -79,7 +79,7 @@ func Replay(entries []Entry) []Past {
 	return out
 }
 
-// replay makes a run of its entries.
+// replay reconstructs one run from its journal entries.
 func replay(entries []Entry) Past {
 	slices.SortStableFunc(entries, func(a, b Entry) int { return a.Seq - b.Seq })
 	entries = slices.CompactFunc(entries, func(a, b Entry) bool { return a.Seq > 0 && a.Seq == b.Seq })

@@ -57,7 +57,7 @@ type Entry struct {
 	Replan    bool                  `json:"replan,omitempty"`
 }
 
-// Recorder keeps what runs do, for later reading. The executor never reads it.
+// Recorder keeps a record of each run of a plan, to be shown later. The executor never reads it.
 type Recorder interface {
 	// Record appends the entries as one group. It does not wait for a disk or a
 	// network, but the entries survive the end of the process.

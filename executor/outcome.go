@@ -8,11 +8,11 @@ import (
 	"healer/topology"
 )
 
-// ErrCancelled is the cause (see context.WithCancelCause) with which an operator's cancellation ends the context of a run. Any
-// other cause means that the agent is stopping and another will continue, so no event is published.
+// ErrCancelled is the cause (see context.WithCancelCause) with which an operator's cancellation ends the context of a running
+// plan. Any other cause means that the agent is stopping and another will continue, so no event is published.
 var ErrCancelled = errors.New("cancelled by an operator")
 
-// State is how a run ended.
+// State is how a run of a plan ended.
 type State string
 
 // The states of a run.
@@ -76,7 +76,7 @@ type StepOutcome struct {
 	Err       error
 }
 
-// Outcome is how a run went.
+// Outcome is how a run of a plan went.
 type Outcome struct {
 	State State
 	// Run names the run in the journal and in events.

@@ -15,8 +15,8 @@ import (
 	"healer/topology"
 )
 
-// maxRounds limits how often one run fences additional survivors that appear at the observe step. If more
-// appear after that, the run fails.
+// maxRounds limits how often one run of a plan fences additional survivors that appear at the observe step. If more appear after
+// that, the run fails.
 const maxRounds = 5
 
 // run is one execution of a plan. Except for the fields that a mutex guards, only the loop in steps uses it.
@@ -203,7 +203,8 @@ func (r *run) observe(ctx context.Context, p planner.Plan) (StepState, Result, e
 	if refusal != nil {
 		f := &topology.Fault{Code: string(refusal.Reason), Node: refusal.Node, Hint: refusal.Remedy, Err: refusal}
 		switch {
-		// Yield instead of retrying: the next pass finds these conditions too, and the status shows them while they last.
+		// Yield instead of retrying: the next pass of the agent's main loop finds these conditions too, and the status shows them
+		// while they last.
 		case refusal.Reason == planner.RecoveryRunning, refusal.Reason == planner.TableLocked:
 			f.Class = topology.Conflict
 		case refusal.Wait:

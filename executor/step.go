@@ -13,7 +13,7 @@ import (
 	"healer/topology"
 )
 
-// At names a boundary at which a test can kill a run.
+// At names a boundary at which a test can kill a running plan.
 type At string
 
 // The boundaries of a step.

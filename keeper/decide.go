@@ -52,11 +52,11 @@ type Action struct {
 
 // Decide says what to do about the slot that this node keeps for the peer.
 //
-// Invariant: the peer has flushed every transaction of a third node whose commit record in this node's WAL precedes the
-// position of the peer's recovery slot.
+// Invariant: the peer has flushed every transaction that originated on a third node (neither this node nor the peer) and whose
+// commit record in this node's WAL precedes the LSN of the peer's recovery slot.
 //   - Advance preserves it, because the slot moves to a Point whose Progress the peer has flushed for every origin.
-//   - Promote establishes it. A seed is promoted only when the peer has flushed a Point at or after the seed's position, which
-//     covers everything before the seed.
+//   - Promote establishes it. A seed is promoted only when the peer has flushed a Point at or after the seed's LSN, which covers
+//     everything before the seed.
 //
 // Both actions remain safe however late they are carried out, because flushed progress never decreases.
 //

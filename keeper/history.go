@@ -8,7 +8,7 @@ import (
 	"healer/topology"
 )
 
-// Sample is one reading of the node that keeps the slots.
+// Sample is the state of the node that keeps the slots, as read at one time.
 type Sample struct {
 	// Identity changes when the server is restarted or replaced. Samples from before and after such a change are not combined.
 	Identity topology.Identity
@@ -27,8 +27,8 @@ type Sample struct {
 	Slots []topology.Slot
 }
 
-// Point relates a position in this node's WAL to its replication progress. Every replicated transaction whose commit record
-// precedes At came from a node in Progress, and its origin LSN is at most that node's entry.
+// Point relates an LSN in this node's WAL to its replication progress. Every replicated transaction whose commit record precedes
+// At came from a node in Progress, and its origin LSN is at most that node's entry.
 type Point struct {
 	At       topology.LSN
 	Progress map[string]topology.LSN
@@ -81,7 +81,7 @@ func (h *History) Observe(now Sample) {
 // pair. Existing points stay valid.
 func (h *History) Interrupt() { h.prev = nil }
 
-// current reports whether the last reading of the node succeeded.
+// current reports whether the last attempt to read the node succeeded.
 func (h *History) current() bool { return h.prev != nil }
 
 // restart discards the points from before a server restart. The progress required of the peers (floor) is discarded only if the
@@ -127,8 +127,8 @@ func (h *History) thin() {
 	h.points = kept
 }
 
-// Newest returns the newest position in this node's WAL that is known to precede all of origin's transactions after the given
-// progress, or false if there is none. A clone may skip everything before that position.
+// Newest returns the newest LSN in this node's WAL that is known to precede all of origin's transactions after the given
+// progress, or false if there is none. A clone may skip everything before that LSN.
 func (h *History) Newest(origin string, progress topology.LSN) (topology.LSN, bool) {
 	for _, p := range slices.Backward(h.points) {
 		if r, ok := p.Progress[origin]; ok && r <= progress {

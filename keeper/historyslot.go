@@ -13,7 +13,7 @@ import (
 
 // TrailStore is what the keeper needs, beside Store, to keep the history slot.
 type TrailStore interface {
-	// Trail reads this node's slots and WAL position.
+	// Trail reads this node's slots and current LSN.
 	Trail(ctx context.Context) (topology.Trail, error)
 	// Troubled reports whether any node is lost, or has an unfinished recovery or rejoin. It does not query a server.
 	Troubled() bool
@@ -40,7 +40,7 @@ type historySlotLoop struct {
 	windowState windowState
 	troubled    bool
 	problem     string
-	// last is the last reading. checked is its time, or zero if that check had something to do.
+	// last is what the last check read. checked is its time, or zero if that check had something to do.
 	last    topology.Trail
 	checked time.Time
 }
@@ -97,8 +97,8 @@ func (l *historySlotLoop) check(ctx context.Context) error {
 	return err
 }
 
-// discardableBefore returns the position before which the WAL has expired and is not needed by any peer's standbys. It returns
-// 0 if that position is too close to be worth an advance.
+// discardableBefore returns the LSN before which the WAL has expired and is not needed by any peer's standbys. It returns 0 if
+// that LSN is too close to be worth an advance.
 func (l *historySlotLoop) discardableBefore(ctx context.Context, t topology.Trail) topology.LSN {
 	slot, kept := find(t.Readable, topology.SlotHistory, "")
 	if expired := l.windowState.expired(l.window.Keep, t.Now.At); kept && expired >= slot.Confirmed+l.window.minAdvance(t) {
@@ -131,7 +131,8 @@ func (l *historySlotLoop) act(ctx context.Context, a historySlotAction, t topolo
 	if a.to == 0 {
 		return nil
 	}
-	// An advance moves restart_lsn only to about the slot's previous position, so a second advance is needed to free the WAL.
+	// An advance moves restart_lsn only to about the slot's previous confirmed_flush_lsn, so a second advance is needed to free
+	// the WAL.
 	stops := []topology.LSN{a.to - 1, a.to}
 	if first := nextStop(l.windowState.longTxns, slot.Confirmed, a.to-1); first > slot.Confirmed && first < a.to-1 {
 		stops = slices.Insert(stops, 0, first)

@@ -112,7 +112,7 @@ func (k *Keeper) Wake() {
 	k.woken = make(chan struct{})
 }
 
-// Newest returns the newest position in this node's WAL that is known to precede all of origin's transactions after the given
+// Newest returns the newest LSN in this node's WAL that is known to precede all of origin's transactions after the given
 // progress, or false if there is none.
 func (k *Keeper) Newest(origin string, progress topology.LSN) (topology.LSN, bool) {
 	k.mu.Lock()
@@ -181,7 +181,7 @@ func (k *Keeper) missing(peer string) bool {
 	return len(k.slots) > 0 && (!ok || slot.WALStatus == walLost)
 }
 
-// flushedNow is the node's flushed position as last sampled.
+// flushedNow is the node's flushed LSN as last sampled.
 func (k *Keeper) flushedNow() topology.LSN {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -240,7 +240,7 @@ func (k *Keeper) longTransactions() []longTxn {
 	return k.longTxns.current(time.Now())
 }
 
-// trackLongTxns updates the long transactions from a reading of the node.
+// trackLongTxns updates the long transactions from the node's state as just read.
 func (k *Keeper) trackLongTxns(ctx context.Context, t topology.Trail) {
 	k.mu.Lock()
 	ended := k.longTxns.note(t, time.Now())

@@ -23,7 +23,7 @@ const (
 
 // longTxn is a range of WAL during which a long transaction was open.
 type longTxn struct {
-	// from is a position shortly after the transaction's start. Advancing a slot from there to the position in to releases the
+	// from is an LSN shortly after the transaction's start. Advancing a slot from there to the LSN in the field to releases the
 	// transaction's WAL. to is 0 while it is unknown.
 	from, to topology.LSN
 	opened   time.Time
@@ -39,8 +39,8 @@ type longTxns struct {
 	all    []longTxn
 }
 
-// note updates the list from a reading of the node. It returns true if a long transaction has just ended. The caller should
-// then log a standby snapshot, because restart_lsn can only move to such a record.
+// note updates the list from the node's state as just read. It returns true if a long transaction has just ended. The caller
+// should then log a standby snapshot, because restart_lsn can only move to such a record.
 func (s *longTxns) note(t topology.Trail, now time.Time) (ended bool) {
 	if s.startedAt != t.StartedAt {
 		*s = longTxns{startedAt: t.StartedAt}
@@ -74,7 +74,7 @@ func (s *longTxns) current(now time.Time) []longTxn {
 	return slices.DeleteFunc(slices.Clone(s.all), func(one longTxn) bool { return one.to == 0 && now.Sub(one.opened) > 2*longestWait })
 }
 
-// holds reports whether an advance to that position would stop inside the transaction.
+// holds reports whether an advance to the given LSN would stop inside the transaction.
 func (s longTxn) holds(at topology.LSN) bool { return at > s.from && (s.to == 0 || at < s.to) }
 
 // nextStop shortens an advance over the range (at, to] so that the slot does not stop inside a long transaction.

@@ -21,8 +21,7 @@ type slotLoop struct {
 	// used only by the loop's own goroutine.
 	problem string
 	risk    string
-	// at is the slot's position at the last check, or 0 if that check found something to do. moved is when the
-	// last advance began.
+	// at is the slot's LSN at the last check, or 0 if that check found something to do. moved is when the last advance began.
 	at             topology.LSN
 	checked, moved time.Time
 	// waits is set if the slot is being held back although the peer's progress would allow an advance.
@@ -39,7 +38,7 @@ func (l *slotLoop) skip() bool {
 	return l.at != 0 && !l.k.missing(l.peer) && (l.recent(l.at) && since < recheckEvery || l.waits && since < longTxnPoll)
 }
 
-// recent reports whether a slot at that position is close enough to the end of the WAL to need no advance yet.
+// recent reports whether a slot at the given LSN is close enough to the end of the WAL to need no advance yet.
 func (l *slotLoop) recent(at topology.LSN) bool {
 	limits, flushed := l.k.limits, l.k.flushedNow()
 	return at >= flushed || int64(flushed-at) < limits.MoveBytes && time.Since(l.moved) < l.k.moveAfter() //nolint:gosec // a distance

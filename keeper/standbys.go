@@ -11,14 +11,15 @@ import (
 // standbyProgress tracks how much of the replication between this node and a peer has reached all physical standbys of that
 // peer. The history slot must retain the rest, because a promoted standby would lack it.
 type standbyProgress struct {
-	// safe is the position in this node's WAL before which the peer's standbys have everything.
+	// safe is the LSN in this node's WAL before which the peer's standbys have everything.
 	safe topology.LSN
 	// next becomes the new safe once the standbys have flushed the peer's WAL up to awaited. awaited is 0 if
 	// nothing is pending.
 	next, awaited topology.LSN
 }
 
-// note adds a reading of the peer's standbys. confirmed is how far the peer had confirmed this node's WAL before that reading.
+// note records the state of the peer's standbys, as just read. confirmed is how far the peer had confirmed this node's WAL before
+// they were read.
 func (e *standbyProgress) note(confirmed topology.LSN, s topology.Standbys) {
 	if e.awaited != 0 && s.Flushed >= e.awaited {
 		e.safe, e.awaited = e.next, 0
@@ -31,7 +32,7 @@ func (e *standbyProgress) note(confirmed topology.LSN, s topology.Standbys) {
 	}
 }
 
-// onStandbys returns the position, at most wanted, before which no standby of any peer needs this node's WAL.
+// onStandbys returns the LSN, at most wanted, before which no standby of any peer needs this node's WAL.
 func (l *historySlotLoop) onStandbys(ctx context.Context, t topology.Trail, wanted topology.LSN) topology.LSN {
 	ctx, cancel := context.WithTimeout(ctx, l.k.limits.Read)
 	defer cancel()
@@ -41,7 +42,7 @@ func (l *historySlotLoop) onStandbys(ctx context.Context, t topology.Trail, want
 		if e.safe >= wanted {
 			continue
 		}
-		// A peer that does not answer may be failing over, so keep its last known position.
+		// A peer that does not answer may be failing over, so keep its last known LSN.
 		if s, err := l.store.Standbys(ctx, loop.peer); err == nil {
 			if s.Flushed == 0 {
 				continue

@@ -35,7 +35,7 @@ type Store interface {
 // Limits bounds what the keeper waits for and retains. Zero values mean the
 // defaults.
 type Limits struct {
-	// Read bounds one reading of the own node or of a peer; default 3 s.
+	// Read is the timeout for reading the state of this node or of a peer once; default 3 s.
 	Read time.Duration
 	// Create bounds the making of a slot; default 2 min.
 	Create time.Duration
@@ -106,8 +106,8 @@ type Options struct {
 	// Trail is used to keep the history slot a Window behind the end of the WAL. If it is nil, that slot is left alone.
 	Trail  TrailStore
 	Window Window
-	// Needed, if set, returns how far a recovery slot may advance towards a position. It lets other readers of
-	// the slot hold it back.
+	// Needed, if set, returns how far a recovery slot may advance towards a given LSN. It lets other readers of the slot hold it
+	// back.
 	Needed func(slot string, to topology.LSN) topology.LSN
 	// Interval is the pause between two ticks; default 200 ms. It is longer while the node
 	// writes nothing.

@@ -39,9 +39,8 @@ func (w Window) limit(t topology.Trail) topology.LSN {
 // step returns the shortest advance that is worth making.
 func (w Window) step(t topology.Trail) topology.LSN { return min(segmentBytes, w.limit(t)/8) }
 
-// minAdvance is like step, but allows any advance for a failover slot that has not moved for long. A standby
-// synchronizes a slot only after the slot has passed the position at which the standby first saw it, and on an
-// idle node that would never happen.
+// minAdvance is like step, but allows any advance for a failover slot that has not moved for long. A standby synchronizes a slot
+// only after the slot has passed the LSN at which the standby first saw it, and on an idle node that would never happen.
 func (w Window) minAdvance(t topology.Trail) topology.LSN {
 	if t.Limit != 0 && t.Now.At.Sub(t.Marked.At)/2 >= w.Keep {
 		return 1
@@ -61,7 +60,8 @@ type windowState struct {
 	longTxns []longTxn
 }
 
-// note adds a reading. troubled says whether a node has been lost, recovering or rejoining since the previous one.
+// note records the node's state as just read. troubled says whether a node has been lost, recovering or rejoining since the
+// previous call.
 func (p *windowState) note(w Window, t topology.Trail, troubled bool) {
 	if p.startedAt != t.StartedAt {
 		*p = windowState{startedAt: t.StartedAt, healthySince: t.Now.At, standbys: map[string]standbyProgress{}}
@@ -79,7 +79,7 @@ func (p *windowState) note(w Window, t topology.Trail, troubled bool) {
 	p.milestones = append(p.milestones[max(0, len(p.milestones)+1-maxMilestones):], t.Now)
 }
 
-// expired returns the position before which the WAL is older than keep; 0 if all of it must be retained.
+// expired returns the LSN before which the WAL is older than keep; 0 if all of it must be retained.
 func (p *windowState) expired(keep time.Duration, now time.Time) (at topology.LSN) {
 	if now.Sub(p.healthySince) < keep {
 		return 0
@@ -92,7 +92,7 @@ func (p *windowState) expired(keep time.Duration, now time.Time) (at topology.LS
 	return at
 }
 
-// milestoneFor returns the earliest milestone that is valid for a slot at that position.
+// milestoneFor returns the earliest milestone that is valid for a slot at the given LSN.
 func (p *windowState) milestoneFor(at topology.LSN, t topology.Trail) topology.Milestone {
 	if t.Marked.LSN >= at {
 		return t.Marked
@@ -119,7 +119,7 @@ func historySlot(t topology.Trail) (topology.Slot, bool) {
 }
 
 // decide says what to do about the history slot, which need not retain the WAL before unwanted. The LSN in the mark is never
-// before the slot's new position.
+// before the slot's new LSN.
 func (w Window) decide(p *windowState, t topology.Trail, unwanted topology.LSN) historySlotAction {
 	_, exists := historySlot(t)
 	slot, usable := find(t.Readable, topology.SlotHistory, "")

@@ -8,8 +8,8 @@ import (
 )
 
 // Backlog is a request to mark where the changes begin that are queued for a node that is down, for whatever reason. When the
-// node returns, it applies the backlogs of all its providers in parallel and in no defined order, and they apply its own
-// changes late. So rows must be compared afterwards, and the starting position can only be read beforehand.
+// node returns, it applies the backlogs of all its providers in parallel and in no defined order, and they apply its own changes
+// late. So rows must be compared afterwards, and the LSN at which a backlog starts can only be read beforehand.
 type Backlog struct {
 	// On is the provider, which gets the mark. Node has confirmed On's WAL up to From, which is 0 if the slot is unknown.
 	Node, On string
@@ -18,9 +18,9 @@ type Backlog struct {
 	Delayed bool
 }
 
-// backlogs returns the backlogs that this agent should mark. Each agent marks its own node, because the acting
-// agent may be busy until the lost node is back. A pause or maintenance delays only the comparison, not the
-// mark. A node that no agent has ever read is ignored.
+// backlogs returns the backlogs that this agent should mark. Each agent marks its own node, because the agent that runs the
+// cluster's plans may be busy until the lost node is back. A pause or maintenance delays only the comparison, not the mark. A
+// node that no agent has ever read is ignored.
 func (w World) backlogs(acts bool) (out []Backlog) {
 	for _, away := range w.Lost() {
 		if w.Orders.Policy.Mode != ModeAuto || w.Observation.Rebuilding(away) || !w.Memory[away].Server().Known() {

@@ -6,7 +6,7 @@ import (
 	"healer/topology"
 )
 
-// Chores are the tasks that an agent does without a plan, even if it is not the acting agent.
+// Chores are the tasks that an agent does without a plan, even if it is not the one that runs the cluster's plans.
 type Chores struct {
 	// GiveUp are the slots to drop on the agent's own node. NearLimit are the slots to warn about.
 	GiveUp, NearLimit []SlotRelease
@@ -45,7 +45,7 @@ type Resumption struct {
 	Bring bool
 }
 
-// Tried returns the key in Notes.Resumes for the back-off between attempts at the same position.
+// Tried returns the key in Notes.Resumes for the back-off between attempts to enable a subscription at the same LSN.
 func (r Resumption) Tried() string {
 	return "enable " + r.Subscription.Name + " at " + r.Subscription.Progress.String()
 }
@@ -76,8 +76,9 @@ func (w World) toResume() (out []Resumption) {
 type Crash struct {
 	Node         string
 	Subscription topology.Subscription
-	// Mark is set if the comparison still has to be marked on the provider, which the acting agent does. The other agents
-	// record the crash when they see the mark, so that they do not handle it again when they become the acting agent.
+	// Mark is set if the comparison still has to be marked on the provider, which the agent that runs the cluster's plans does.
+	// The other agents record the crash when they see the mark, so that they do not handle it again when they take over that
+	// role.
 	Mark bool
 }
 

@@ -5,7 +5,7 @@ import "healer/topology"
 // Reading names additional data that must be read from the servers before a plan can be made.
 type Reading string
 
-// The readings.
+// The kinds of additional data.
 const (
 	// ReadIdentity: whether a returned node has the last transactions that the survivors applied of
 	// it. Needed where a fence does not name the server.
@@ -20,7 +20,7 @@ const (
 // Seen is an observation plus the additional data that was read for a plan.
 type Seen struct {
 	topology.Observation
-	// Identity, Tables and Contents say which of the readings have been done.
+	// Identity, Tables and Contents say which kinds of additional data have been read.
 	Identity, Tables, Contents bool
 	// Empty is set if the node's database is proved to have no data.
 	Empty bool

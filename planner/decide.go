@@ -8,7 +8,7 @@ import (
 	"healer/topology"
 )
 
-// Decision is what an agent does in one pass.
+// Decision is what an agent does in one pass of its main loop.
 type Decision struct {
 	// Acts says whether this is the acting agent, which carries out the plans. Other agents only display them.
 	Acts bool
@@ -22,7 +22,7 @@ type Decision struct {
 	Links []Case
 	// Chores are done before any plan.
 	Chores Chores
-	// Notes are for the next pass.
+	// Notes are what the agent must remember for the next pass of its main loop.
 	Notes Notes
 }
 
@@ -54,7 +54,8 @@ type Refused struct {
 	Refusal *Refusal
 }
 
-// Decide says what an agent should do now. In each pass, an agent observes the mesh, calls Decide, and acts on the result.
+// Decide says what an agent should do now. In each pass of its main loop, an agent observes the mesh, calls Decide, and acts on
+// the result.
 func Decide(w World) Decision {
 	w.Notes = w.Notes.after(w)
 	d := Decision{Acts: w.acts(), Admit: w.admissible(), Notes: w.Notes}

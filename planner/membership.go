@@ -202,7 +202,7 @@ func (m member) whyNotRecovered(waived ...Reason) string {
 	return p.LeftOut[i].Node + " was left out: " + p.LeftOut[i].Why
 }
 
-// forgottenBy reports whether an earlier run has removed a survivor's subscription to the node and its slot for it.
+// forgottenBy reports whether an earlier run of the plan has removed a survivor's subscription to the node and its slot for it.
 func (m member) forgottenBy(survivor string) bool {
 	n, _ := m.obs.Node(survivor)
 	_, reads := n.From(m.Name)

@@ -14,14 +14,14 @@ import (
 type Notes struct {
 	// Silent has, for each unreachable node that is not declared lost, when it stopped answering.
 	Silent map[string]time.Time
-	// States are the nodes' states in the last pass. Back is when each node last rejoined.
+	// States are the nodes' states in the last pass of the agent's loop. Back is when each node last rejoined.
 	States map[string]State
 	Back   map[string]time.Time
 	// Fenced has, for each node, the fences of the survivors that were fenced off from it in the last pass and
 	// had no apply worker left.
 	Fenced map[string]map[string]topology.Fence
-	// Sighted has, for each returned node and each survivor that was fenced off from it, the first reading of
-	// the node after its return.
+	// Sighted has, for each returned node and each survivor that was fenced off from it, what was first read from the node after
+	// its return.
 	Sighted map[string]map[string]Sighting
 	// Lost are the nodes that were lost in the last pass.
 	Lost     []string
@@ -91,11 +91,12 @@ func fencedOff(node string, obs topology.Observation) map[string]topology.Fence 
 }
 
 // firstReadings records the end of a returned node's WAL, as first read while a survivor was fenced off from it. Nobody reads
-// from that survivor's slot during the fence, so a slot that is later found beyond this position was recreated or moved. It
-// returns nil if there is nothing new.
-//   - The fence must be known from the previous pass, because the nodes of one observation are read in parallel.
+// from that survivor's slot during the fence, so a slot that is later found beyond this LSN was recreated or moved. It returns
+// nil if there is nothing new.
+//   - The fence must be known from the previous pass of the agent's loop, because the nodes of one observation are read in
+//     parallel.
 //   - A missing slot is recorded at once, because a recreated slot would start after transactions that the survivor lacks.
-//   - A reading is valid for one fence only, because the slot advances once the fence is removed.
+//   - A recorded LSN is valid for one fence only, because the slot advances once the fence is removed.
 //   - Nothing is recorded for a different server, or for one restored to an older state.
 func (n Notes) firstReadings(w World, node topology.NodeState, fenced map[string]topology.Fence) map[string]Sighting {
 	state, was := w.State(node.Name), w.Memory[node.Name]

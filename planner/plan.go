@@ -39,8 +39,7 @@ const (
 	StepObserve StepKind = "observe"
 	// Clone: mark the gap on Target and copy the recovery slot of Node.
 	StepClone StepKind = "clone"
-	// Advance: move the clone to the newest position known to lie before the
-	// gap.
+	// Advance: move the clone to the newest LSN known to lie before the gap.
 	StepAdvance StepKind = "advance"
 	// Subscribe: stream the clone and apply the gap on Target.
 	StepSubscribe StepKind = "subscribe"

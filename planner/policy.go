@@ -32,8 +32,8 @@ type Trigger struct {
 	Next []string
 	// Held is set if the node rejoined only a moment ago. It is the time until which its recovery has to wait.
 	Held string
-	// Sighted has, for each survivor that was fenced off from Node, the first reading of Node after its return. It is empty if
-	// no agent remembers one.
+	// Sighted has, for each survivor that was fenced off from Node, what was first read from Node after its return. It is empty
+	// if no agent remembers one.
 	Sighted map[string]Sighting
 	// Asked has the options of an operator's command. It is zero for a recovery and a rejoin.
 	Asked Request
@@ -43,8 +43,8 @@ type Trigger struct {
 	Schema *SchemaWork
 }
 
-// Sighting is the first reading of a returned node while a particular fence was in place. It is invalid once that fence is
-// removed, even if a new one replaces it.
+// Sighting is what was first read from a returned node, such as the end of its WAL, while a particular fence was in place. It is
+// invalid once that fence is removed, even if a new one replaces it.
 type Sighting struct {
 	// Mark and Made identify the fence.
 	Mark string `json:"mark"`
@@ -57,10 +57,10 @@ type Sighting struct {
 	SlotGone bool `json:"slot_gone,omitempty"`
 }
 
-// of reports whether the reading is of that server.
+// of reports whether the sighting is of that server.
 func (s Sighting) of(id topology.Identity) bool { return s.System == 0 || s.System == id.SystemID }
 
-// Behind reports whether the reading was made while this fence was in place.
+// Behind reports whether the returned node was read while this fence was in place.
 func (s Sighting) Behind(f topology.Fence) bool { return s.Mark == f.Mark && s.Made == f.Made }
 
 // Mode is how far Healer may act by itself.

@@ -8,9 +8,9 @@ import (
 	"healer/topology"
 )
 
-// Check is a request to check a restarted server for lost transactions, which yields a topology.Proof. LSNs
-// alone cannot show such a loss: the server's new WAL reuses the lost positions, and its apply workers resume
-// after what it had confirmed before the restart.
+// Check is a request to check a restarted server for lost transactions, which yields a topology.Proof. LSNs alone cannot show
+// such a loss: the server's new WAL reuses the LSNs of the lost transactions, and its apply workers resume after what it had
+// confirmed before the restart.
 type Check struct {
 	Node string
 	// Of is the current server instance. Timeline is the timeline on which the node was last part of the mesh.
@@ -98,7 +98,8 @@ func (w World) Unproven(node string) bool {
 	return needed && (w.unchecked(node) || c.Promoted() && len(w.Memory[node].Proof.Unasked) > 0)
 }
 
-// Doubt returns the finding for a promoted node that is still unproven, and false for any other node.
+// Doubt returns the problem to show in the status for a promoted node that is not yet proven to have all its transactions. It
+// returns false for any other node.
 func (w World) Doubt(node string) (topology.Finding, bool) {
 	c, _ := w.check(node)
 	out := topology.Finding{

@@ -76,7 +76,7 @@ func (m member) checkReplaceable() *Refusal {
 	return m.checkRecovered("give up what only some survivors have with --force", SoleSurvivor)
 }
 
-// filled reports whether an earlier run has copied all rows to this server.
+// filled reports whether an earlier run of the plan has copied all rows to this server.
 func (m member) filled() bool {
 	return m.obs.Barred(m.Name, topology.BarRebuild) && !slices.ContainsFunc(m.others, func(n topology.NodeState) bool {
 		bar, _ := n.BarOf(m.Name)

@@ -42,8 +42,7 @@ func makeRecovery(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan
 	p.Fenced = !slices.ContainsFunc(all, func(s survivor) bool { return !s.fenced })
 	for _, s := range all {
 		p.Survivors = append(p.Survivors, s.Name)
-		// Use the highest applied position. A confirmed position need not be the end of a transaction, so no
-		// replay could reach it.
+		// Use the highest applied LSN. A confirmed LSN need not be the end of a transaction, so no replay could reach it.
 		p.Watermark = max(p.Watermark, s.sub.Progress)
 	}
 	if replaced {
@@ -96,8 +95,8 @@ func uncompared(p Plan, markOnly []survivor) (out []Uncompared) {
 }
 
 // lostButUnfenced returns the other lost nodes that a survivor still subscribes to, and whose own recovery is about to fence
-// them. A laggard may have received and skipped their changes to rows of the gap, and the source will get those changes only if
-// the nodes turn out to be up.
+// them. A laggard may have received and skipped their changes to rows that the gap wrote, and the source will get those changes
+// only if the nodes turn out to be up.
 func lostButUnfenced(t Trigger, all []survivor) []string {
 	var out []string
 	for _, name := range t.Next {
@@ -145,7 +144,7 @@ func checkSurvivors(t Trigger, obs topology.Observation, pol Policy, nodes []top
 	marked := slices.ContainsFunc(all, func(s survivor) bool { return s.mark != nil })
 	open := slices.ContainsFunc(all, func(s survivor) bool { return !s.fenced })
 	// If the node comes back during its recovery, the recovery continues: the node is fenced, so nothing changes, and the rows
-	// of the gap are compared before it sends newer changes. Without fences or marks there is no recovery to finish.
+	// that the gap wrote are compared before it sends newer changes. Without fences or marks there is no recovery to finish.
 	if !lost && !replaced && !marked && (open || len(all) == 0) {
 		return refuse(NodeAlive, t.Node, "healer status", "%s is not judged lost: there is nothing to recover", t.Node)
 	}

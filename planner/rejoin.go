@@ -203,7 +203,7 @@ func sameHistory(server topology.NodeState, m topology.Memory, fenced []survivor
 	return nil
 }
 
-// leftAt returns the position at which the timeline ended and the next one began.
+// leftAt returns the LSN at which the timeline ended and the next one began.
 func leftAt(forks []topology.Fork, timeline uint32) (topology.LSN, bool) {
 	for _, f := range forks {
 		if f.Timeline == timeline {
@@ -240,8 +240,8 @@ func checkSlots(server topology.NodeState, fenced []survivor, sightings map[stri
 // the transactions in between.
 //
 // Nobody reads from the slot while the survivor is fenced off. So its restart_lsn must be below the end of the node's WAL as
-// first read after the return, and its confirmed_flush_lsn must not be above it. Readings made during an earlier fence are
-// ignored. A slot that was missing at any time during this fence has been recreated, whatever its position.
+// first read after the return, and its confirmed_flush_lsn must not be above it. LSNs that were read during an earlier fence are
+// ignored. A slot that was missing at any time during this fence has been recreated, whatever its LSNs.
 func slotMoved(server topology.NodeState, s survivor, seen Sighting) *Refusal {
 	slot, ok := slotFor(server, s.sub, s.Name)
 	fence, _ := s.FenceOf(server.Name)

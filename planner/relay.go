@@ -7,14 +7,14 @@ import (
 	"healer/topology"
 )
 
-// Relay is the kind of plan that replicates between two running nodes through the WAL of a third node. Each plan is one round,
-// which replays what the third node has received so far.
+// Relay is the kind of plan that replicates from a provider to a subscriber, both running, through the WAL of a third node (the
+// source). A relay is a series of such plans, called rounds. Each round replays what the source has received so far.
 const Relay Kind = "relay"
 
 const (
 	// tryEvery is how often a relayed subscription tries to reach its provider.
 	tryEvery = 15 * time.Second
-	// maxFailures is the number of consecutive failed rounds after which a link is handed back to its subscription.
+	// maxFailures is the number of consecutive failed rounds of a relay after which a link is handed back to its subscription.
 	maxFailures = 3
 	// maxUncompared is how much WAL a relay may retain in order to put off comparing rows until a later round.
 	maxUncompared = 64 << 20
@@ -25,7 +25,8 @@ type Direction struct{ Provider, Subscriber string }
 
 func (d Direction) String() string { return d.Provider + " -> " + d.Subscriber }
 
-// RelayedLink is what a round does for one link. In its Lane, Source is the third node and Target the subscriber.
+// RelayedLink is what one round of a relay does for one link. In its Lane, Source is the node whose WAL is read in place of the
+// provider's, and Target is the subscriber.
 type RelayedLink struct {
 	Provider string `json:"provider"`
 	Lane
@@ -52,7 +53,7 @@ func (l RelayedLink) Direction() Direction { return Direction{l.Provider, l.Targ
 
 // RelayRequest is what relaying depends on, besides the World.
 type RelayRequest struct {
-	// ByHand is set for an operator's command: links get one round, and are then left to their subscriptions.
+	// ByHand is set for an operator's command: links are relayed once, and are then left to their subscriptions.
 	ByHand bool
 	// Inspected has, by provider, an observation with the tables that its subscribers receive.
 	Inspected map[string]topology.Observation
@@ -61,7 +62,7 @@ type RelayRequest struct {
 
 // Relaying is the decision about the links that lack a route or a slot.
 type Relaying struct {
-	// Plan is the round that is due for this agent; it may be empty.
+	// Plan is the round of the relay that is due for this agent; it may be empty.
 	Plan Plan
 	// Refused are the links that are not relayed, whichever agent would do it.
 	Refused map[Direction]*Refusal
@@ -73,7 +74,7 @@ type Relaying struct {
 //
 // Invariants:
 //   - While a provider is lost, fenced or not yet checked, nothing of it is relayed and no subscription to it is enabled.
-//   - The third node subscribes directly to the same publications of the provider.
+//   - The node through which a link is relayed subscribes directly to the same publications of the provider.
 //   - A relay that may not or cannot continue is ended, so that its subscription does not stay disabled.
 //   - Rows are compared only if every link of the mesh delivers, so that a wait for replication can finish.
 func (w World) Relaying(q RelayRequest) Relaying {
@@ -127,7 +128,7 @@ func linksOf(obs topology.Observation) (out []linkEnds) {
 	return out
 }
 
-// RouteIsBack reports whether the round would start to relay a link that has meanwhile recovered its connection. That can
+// RouteIsBack reports whether the planned round would start to relay a link that has meanwhile recovered its connection. That can
 // happen because reading the tables takes a while, and the link's state is determined after the observation.
 func (w World) RouteIsBack(p Plan) bool {
 	return slices.ContainsFunc(p.Relays, func(l RelayedLink) bool {
@@ -145,7 +146,8 @@ func (w World) MayRelay(d Direction) bool {
 	return !doubtful(d.Provider) && !doubtful(d.Subscriber) && !w.Fenced(d.Provider) && !barred
 }
 
-// decide returns what a round does for the link; false if there is nothing to do, or another agent is responsible.
+// decide returns what the next round of a relay does for the link; false if there is nothing to do, or another agent is
+// responsible.
 func (r relayer) decide(e linkEnds) (RelayedLink, bool) {
 	if e.target.sub.Relayed() && r.MayRelay(e.Direction) {
 		return r.nextRound(e)
@@ -206,8 +208,9 @@ func (r relayer) nextRound(e linkEnds) (RelayedLink, bool) {
 	return l, mine && (r.q.ByHand || r.Orders.Policy.Mode != ModeObserve) && !r.Now.Before(note.Rest)
 }
 
-// runs reports whether this agent runs the rounds of a link. The third node's agent is preferred, because it can reach both
-// ends. Next is the subscriber's agent, which can still replay. Otherwise the acting agent tries.
+// runs reports whether this agent is the one that relays a link. The first choice is the agent of l.Source, the node through
+// which the link is relayed, because it can reach both provider and subscriber. Next is the subscriber's agent, which can still
+// replay. Otherwise the agent that runs the cluster's plans tries (see World.acts).
 func (r relayer) runs(l RelayedLink) bool {
 	for _, name := range []string{l.Source, l.Target} {
 		if slices.Contains(r.Agents, name) && !r.q.ByHand {
@@ -217,7 +220,7 @@ func (r relayer) runs(l RelayedLink) bool {
 	return r.q.ByHand || r.acts()
 }
 
-// due reports whether a link needs a round now.
+// due reports whether a relayed link needs its next round of replay now.
 func (r relayer) due(l RelayedLink, compares bool) bool {
 	n, _ := r.Observation.Node(l.Target)
 	sub, _ := n.From(l.Provider)
@@ -250,7 +253,7 @@ func (w World) relayEnds() (nodes []string) {
 	return nodes
 }
 
-// RelayNotes are what an agent remembers about the links that it has relayed. They affect only the timing of rounds.
+// RelayNotes are what an agent remembers about the links that it has relayed. They affect only when each link is relayed next.
 type RelayNotes map[Direction]RelayNote
 
 // RelayNote is what an agent remembers about one link.
@@ -262,7 +265,7 @@ type RelayNote struct {
 	Stopped  *Refusal
 }
 
-// Ran records a round: whether it has ended the relay, or why it has failed.
+// Ran records the result of one round of a relay: whether the round has ended the relay, or why it has failed.
 func (n RelayNotes) Ran(l RelayedLink, ended bool, failure *Refusal, now time.Time) {
 	note := n[l.Direction()]
 	if l.Try || l.Begin != "" {

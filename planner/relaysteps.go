@@ -17,7 +17,7 @@ const (
 	StepHandOver StepKind = "hand_over"
 )
 
-// steps lists the steps of a round. Its links are replayed in parallel, and their rows are compared together.
+// steps lists the steps of one round of a relay. Its links are replayed in parallel, and their rows are compared together.
 func (r relayer) steps(p Plan) Plan {
 	if len(p.Relays) == 0 {
 		return r.withoutRound(p)
@@ -45,7 +45,7 @@ func (r relayer) steps(p Plan) Plan {
 	return p
 }
 
-// PlanID returns the plan ID of the rounds in which this is the first link.
+// PlanID returns the plan ID of a relay's rounds in which this is the first link.
 func (d Direction) PlanID(cluster string) string {
 	return events.Hash(cluster, string(Relay), d.Provider, d.Subscriber)
 }

@@ -82,7 +82,7 @@ func promotedWithout(server topology.NodeState, r survivor) *Refusal {
 // Rewound returns the evidence that the node has lost transactions on the same timeline, or nil if there is
 // none. The evidence is one of:
 //   - its WAL ends before what others have applied from it;
-//   - it was started from a checkpoint before that position;
+//   - it was started from a checkpoint before that LSN;
 //   - it has failed its check for lost transactions.
 //
 // Growing WAL soon hides the evidence, so earlier evidence is remembered. That stays valid for the same server as long as one
@@ -185,8 +185,7 @@ func AppliedOf(node string, first, second topology.Observation) map[string]topol
 	return out
 }
 
-// MergeApplied updates the remembered progress of a node's subscribers. For the same subscription, the position
-// never decreases.
+// MergeApplied updates the remembered progress of a node's subscribers. For the same subscription, the LSN never decreases.
 func MergeApplied(old, now map[string]topology.Applied) map[string]topology.Applied {
 	if len(old) == 0 {
 		return now

@@ -24,8 +24,8 @@ func (o obstacle) onlyWALMissing() bool {
 	return slices.Contains([]Reason{SlotMissing, SlotLost, SlotYounger, PublicationYounger}, o.reason)
 }
 
-// route says how target can get origin's transactions from the WAL of the source s: through a clone left by an earlier run, or
-// through a new copy of the recovery slot. The obstacle is nil if that is possible.
+// route says how target can get origin's transactions from the WAL of the source s: through a clone left by an earlier run of the
+// recovery, or through a new copy of the recovery slot. The obstacle is nil if that is possible.
 func route(origin string, s, target survivor) (Lane, *obstacle) {
 	slot, hasSlot := s.Slot(topology.SlotRecovery, target.Name, "")
 	clone, hasClone := s.Slot(topology.SlotClone, target.Name, origin)

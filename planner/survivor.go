@@ -129,7 +129,7 @@ func hasFence(n topology.NodeState, origin, subscription string) bool {
 }
 
 // appliedUpTo returns the LSN up to which a survivor has all transactions of the lost node. That is its progress. If it has not
-// applied any transaction yet, it is the start of its gap mark, or else the position that it had copied or confirmed.
+// applied any transaction yet, it is the start of its gap mark, or else the LSN up to which it had copied or confirmed.
 func appliedUpTo(s survivor, m topology.Memory) (topology.LSN, bool) {
 	switch {
 	case s.sub.Progress > 0:

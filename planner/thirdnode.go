@@ -75,7 +75,8 @@ func (r relayer) through(e linkEnds, via topology.NodeState) (RelayedLink, *obst
 	return l, in
 }
 
-// fits reports whether the tables are known to be decodable on the third node, and to exist on the subscriber.
+// fits reports whether the tables are known to be decodable on the node through which the link is relayed, and to exist on the
+// subscriber.
 func (r relayer) fits(e linkEnds, l RelayedLink) bool {
 	obs, read := r.q.Inspected[e.Provider]
 	if !read {

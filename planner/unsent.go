@@ -8,9 +8,8 @@ import (
 	"healer/topology"
 )
 
-// Unsent estimates how much of a lost node's WAL no survivor has: the end of its WAL minus the highest position
-// that a reachable survivor has applied or confirmed. An unreachable node may have more, so the result may be
-// too high, but never too low.
+// Unsent estimates how much of a lost node's WAL no survivor has: the end of its WAL minus the highest LSN that a reachable
+// survivor has applied or confirmed. An unreachable node may have more, so the result may be too high, but never too low.
 func Unsent(node string, lost []string, obs topology.Observation, m topology.Memory) topology.Unsent {
 	u := unsentBytes(node, lost, obs, m)
 	u.AcknowledgedKept = quorum.Kept(m.Quorum, node, obs)

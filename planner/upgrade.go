@@ -49,7 +49,7 @@ func fencedLate(server topology.NodeState, obs topology.Observation) bool {
 }
 
 // looksUpgraded reports whether a server is in the state that pg_upgrade leaves: it has its subscriptions and the slots of all
-// its subscribers, and its WAL starts beyond every known position of the old server, so that no LSN is reused.
+// its subscribers, and its WAL starts beyond every known LSN of the old server, so that no LSN is reused.
 func looksUpgraded(server topology.NodeState, obs topology.Observation, m topology.Memory) bool {
 	readers := readersOf(server.Name, obs)
 	return keepsSlots(server) && len(server.Subscriptions) >= len(readers) && !slices.ContainsFunc(readers, func(r survivor) bool {

@@ -31,8 +31,8 @@ type Life struct {
 	Incarnation string
 }
 
-// World is the complete input for one pass of an agent. It contains only values, so the same World gives the
-// same decision on every agent.
+// World is the complete input for one pass of an agent's main loop. It contains only values, so the same World gives the same
+// decision on every agent.
 type World struct {
 	// Self is the agent that decides. Agents are those of the nodes that are up.
 	Self   string
@@ -63,11 +63,12 @@ type World struct {
 	// Stopped has, by plan ID, the errors of readmissions that are waiting for an operator's choice. They are not retried,
 	// because that would only scan all tables again.
 	Stopped map[string]Refusal
-	// LinkAttempts is the back-off of link plans. It is separate from Notes because these plans finish between passes.
+	// LinkAttempts is the back-off of link plans. It is separate from Notes because these plans finish between passes of the
+	// agent's main loop.
 	LinkAttempts Attempts
 	// Seen has, by plan ID, the additional data that an earlier call of Decide in this pass asked for.
 	Seen map[string]Seen
-	// Notes are those of the previous pass.
+	// Notes are what the previous pass of the agent's main loop has left for this one.
 	Notes Notes
 	Now   time.Time
 }

@@ -100,7 +100,7 @@ func (c *controller) keep(r api.SteerRequest, now time.Time) (commandResult, err
 	}, nil
 }
 
-// answerQuestions starts a run for the first operator's choice that can run now. A choice whose questions have changed in the
+// answerQuestions starts a plan for the first operator's choice that can run now. A choice whose questions have changed in the
 // meantime never runs, and expires.
 func (s *scheduler) answerQuestions(ctx context.Context, w planner.World) {
 	for _, e := range s.orders.control.Active(w.Now) {

@@ -24,7 +24,7 @@ type chores struct {
 	checking, marking sync.Map
 }
 
-// do carries out the chores of a decision. If one fails, the planner asks for it again in the next pass.
+// do carries out the chores of a decision. If one fails, the planner asks for it again in the next pass of the reconcile loop.
 func (c *chores) do(ctx context.Context, w planner.World, d planner.Decision) {
 	c.slots.do(ctx, w, d.Chores)
 	for _, r := range d.Chores.Resume {

@@ -18,8 +18,8 @@ const (
 	triggersChecked = time.Minute
 )
 
-// keepTriggers installs or disables the event triggers that record schema changes, according to the configuration file. Only
-// the acting agent does so.
+// keepTriggers installs or disables the event triggers that record schema changes, according to the configuration file. Only the
+// agent that runs the cluster's plans does so.
 func (d *schemaSync) keepTriggers(ctx context.Context) {
 	var seen, reported string
 	var again time.Time

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// discardsEvery is the minimum pause between two readings of Spock's exception logs, and between two comparisons.
+	// discardsEvery is the minimum pause between two reads of Spock's exception logs, and between two comparisons.
 	discardsEvery = 5 * time.Second
 	// After a comparison, wait discardsPause times as long as it took. While the rows stay different, double the pause after
 	// each comparison, at most discardsDoublings times.
@@ -28,8 +28,8 @@ const (
 	discardsBarrier = time.Minute
 )
 
-// discards watches for transactions that Spock has discarded instead of applying them. Every agent reports them until the
-// acting agent has found the affected rows equal, or has repaired them.
+// discards watches for transactions that Spock has discarded instead of applying them. Every agent reports them until the agent
+// that runs the cluster's plans has found the affected rows equal, or has repaired them.
 type discards struct {
 	*env
 	observer *observer
@@ -89,7 +89,7 @@ func (d *discards) read(ctx context.Context, obs topology.Observation) {
 	d.show(found)
 }
 
-// others returns the earlier findings for all links except the given ones.
+// others returns the discarded transactions that were found earlier, for all links except the given ones.
 func (d *discards) others(than []subtables.Discarded) []subtables.Discarded {
 	return slices.DeleteFunc(slices.Clone(d.open), func(was subtables.Discarded) bool {
 		return slices.ContainsFunc(than, func(now subtables.Discarded) bool { return now.Pair == was.Pair })
@@ -103,8 +103,8 @@ func (d *discards) show(open []subtables.Discarded) {
 	d.observer.facts.setDiscarded(open)
 }
 
-// compareIfDue compares the affected rows if a comparison is due. Normally only the acting agent does so. In mode observe the
-// result is not stored on the servers, so every agent has to compare for itself.
+// compareIfDue compares the affected rows if a comparison is due. Normally only the agent that runs the cluster's plans does so.
+// In mode observe the result is not stored on the servers, so every agent has to compare for itself.
 func (d *discards) compareIfDue(ctx context.Context) {
 	observes, began := d.cfg.Mode == config.ModeObserve, time.Now()
 	if len(d.open) == 0 || began.Before(d.due) || !observes && !d.acts() {

@@ -40,7 +40,7 @@ type facts struct {
 	unreceived  []subtables.Unreceived
 	discarded   []subtables.Discarded
 
-	// unreceivedAgain is when to read unreceived again even if no catalog has changed. It is zero if the last reading found no
+	// unreceivedAgain is when to read unreceived again even if no catalog has changed. It is zero if the last check found no
 	// problem. Only readUnreceived uses it.
 	unreceivedAgain time.Time
 }

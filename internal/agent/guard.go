@@ -150,8 +150,8 @@ func (g *guard) leaseJustExpired() bool {
 	return time.Since(g.lapsed) < g.lease()/5
 }
 
-// set runs change if the guard manages the read-only setting, and reports permanent errors as a finding. It ignores a server
-// that is down, because the detector reports that.
+// set runs change if the guard manages the read-only setting, and reports permanent errors as a problem in the status (a
+// topology.Finding). It ignores a server that is down, because the detector reports that.
 func (g *guard) set(ctx context.Context, change func() error) {
 	if g.readOnly == nil {
 		return

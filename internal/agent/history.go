@@ -13,7 +13,7 @@ import (
 	"healer/topology"
 )
 
-// history tracks the runs of all agents, including the current and the last recovery for the status.
+// history tracks the plans that any agent has run or is running, including the current and the last recovery for the status.
 type history struct {
 	*env
 	// starts returns the start time of each other running agent.
@@ -51,7 +51,7 @@ func (h *history) follow(e events.Event) {
 	}
 }
 
-// shown returns the current and the last run of any agent. Either may be nil.
+// shown returns the current and the last run of a plan, on any agent. Either may be nil.
 func (h *history) shown() (current, last *api.Recovery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -107,8 +107,8 @@ func (h *history) amend(recovery string, unverified error) {
 	h.latest = &r
 }
 
-// recoveryOf converts a run's outcome for the status. It returns false for outcomes that are not shown, such as that of a run
-// which gave way to another agent.
+// recoveryOf converts the outcome of a plan's run for the status. It returns false for outcomes that are not shown, such as that
+// of a run which gave way to another agent.
 func recoveryOf(p planner.Plan, out executor.Outcome) (api.Recovery, bool) {
 	states := map[executor.State]string{
 		executor.Verified: api.RecoveryVerified, executor.Rejoined: api.RecoveryVerified,

@@ -14,7 +14,7 @@ const maxRuns = 500
 type journals struct {
 	mu      sync.Mutex
 	entries map[string][]executor.Entry
-	// order lists the runs in the order in which their first entries arrived.
+	// order lists the runs of plans in the order in which their first entries arrived.
 	order []string
 }
 
@@ -34,7 +34,7 @@ func (b *journals) add(e executor.Entry) {
 	b.entries[e.Run] = append(b.entries[e.Run], e)
 }
 
-// of returns the entries of a run.
+// of returns the entries of one run of a plan.
 func (b *journals) of(run string) []executor.Entry {
 	b.mu.Lock()
 	defer b.mu.Unlock()

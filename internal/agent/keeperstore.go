@@ -22,7 +22,7 @@ type keeperStore struct {
 	view  *view
 	// ends receives the node's flushed LSN from each sample.
 	ends *walEnds
-	// last is the last reading of the node. Only Sample uses it.
+	// last is the node's state as it was last read. Only Sample uses it.
 	last *nodeReading
 	// unverified returns the LSN from which the continuous comparison still has to read the node's WAL; 0 if that comparison is
 	// off.
@@ -44,12 +44,12 @@ type nodeReading struct {
 	proven map[string]topology.Identity
 }
 
-// readingLifetime is how long a reading is reused while the node flushes no WAL. It is limited because settings can change
-// without any WAL being written.
+// readingLifetime is how long the node's last read state is reused while the node flushes no WAL. It is limited because settings
+// can change without any WAL being written.
 const readingLifetime = 10 * time.Second
 
-// readingReusable reports whether the last reading stays valid until the node writes more WAL: it is recent and confirmed, the
-// node is ready, and the provider of every subscription is known.
+// readingReusable reports whether the node's last read state stays valid until the node writes more WAL: it is recent and
+// confirmed, the node is ready, and the provider of every subscription is known.
 func (k keeperStore) readingReusable() bool {
 	n := k.last.node
 	_, blocked := n.Blocked()
@@ -73,7 +73,7 @@ func (k keeperStore) unknown(n topology.NodeState) []string {
 	return names
 }
 
-// observe reads the node. It reuses the last reading if the node's WAL has not grown since, because then nothing was applied
+// observe reads the node. It reuses the last result if the node's WAL has not grown since, because then nothing was applied
 // either. It also returns the time at which the flushed LSN was read.
 func (k keeperStore) observe(ctx context.Context, proven map[string]topology.Identity) (topology.NodeState, time.Time) {
 	before := k.last.node
@@ -100,12 +100,12 @@ func (k keeperStore) read(ctx context.Context) topology.NodeState {
 	return k.engine.Observe(ctx, k.node)
 }
 
-// samplesApart is the minimum time between the end of one sample and the start of the reading for the next. It equals the
-// keeper's default interval. See keeper.History.Observe.
+// samplesApart is the minimum time between the end of one sample and the moment at which the node is read for the next. It equals
+// the keeper's default interval. See keeper.History.Observe.
 const samplesApart = 200 * time.Millisecond
 
-// observed returns the reconcile loop's last reading of the node, and whether it can serve as the next sample. While there are
-// writes, that loop reads all nodes every second or two.
+// observed returns the node's state as the reconcile loop last read it, and whether it can serve as the next sample. While there
+// are writes, that loop reads all nodes every second or two.
 func (k keeperStore) observed() (_ topology.NodeState, at time.Time, serves bool) {
 	obs, at := k.view.snapshot()
 	n, _ := obs.Node(k.node)

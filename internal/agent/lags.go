@@ -22,8 +22,8 @@ type lags struct {
 // originWAL tracks how an origin's WAL has grown, and how far the other nodes have applied it.
 type originWAL struct {
 	log topology.LogEnd
-	// ends are the origin's flushed LSNs with the time when each was first seen, oldest first. read is the time of the last
-	// reading. reached is the highest LSN that each node has applied or confirmed.
+	// ends are the origin's flushed LSNs with the time when each was first seen, oldest first. read is when the origin was last
+	// observed. reached is the highest LSN that each node has applied or confirmed.
 	ends    []endSeen
 	read    time.Time
 	reached map[string]topology.LSN
@@ -39,8 +39,8 @@ type endSeen struct {
 
 func newLags() *lags { return &lags{origins: map[string]*originWAL{}} }
 
-// record adds an observation. It ignores the WAL position of a fenced node, because a different server may be answering under
-// that name.
+// record adds an observation. It ignores the flushed LSN of a fenced node, because a different server may be answering under that
+// name.
 func (l *lags) record(obs topology.Observation, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -109,9 +109,9 @@ func (c *originWAL) thin() {
 	c.ends = slices.Delete(c.ends, at, at+1)
 }
 
-// of returns a node's lag behind an origin: the time from when the origin's WAL first passed the node's position until the last
-// reading. The true lag may be longer if the node was already behind at the first reading. known is false if no position of the
-// node has been seen.
+// of returns a node's lag behind an origin: the time from when the origin's WAL first passed the LSN that the node has reached,
+// until the last observation. The true lag may be longer if the node was already behind at the first observation. known is false
+// if no LSN of the node has been seen.
 func (l *lags) of(origin, node string) (lag time.Duration, known bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

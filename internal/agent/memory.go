@@ -230,14 +230,14 @@ func (m *memory) learnLives(now map[string]detector.Prior) {
 	m.dirty = true
 }
 
-// sightings returns the first readings of returned nodes, by survivor.
+// sightings returns what was first read from each returned node, by survivor; see planner.Sighting.
 func (m *memory) sightings() map[string]map[string]planner.Sighting {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.Sightings
 }
 
-// learnSightings stores the first readings of returned nodes. The caller must not modify the map afterwards.
+// learnSightings stores what was first read from each returned node. The caller must not modify the map afterwards.
 func (m *memory) learnSightings(now map[string]map[string]planner.Sighting) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -29,7 +29,7 @@ type observer struct {
 	facts  *facts
 	flows  *flow.Monitor
 	disk   walDisk
-	// before is the observation of the previous pass. Only learn uses it.
+	// before is the observation of the reconcile loop's previous pass. Only learn uses it.
 	before topology.Observation
 }
 

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// activePause is the pause between passes while anything is changing. It is also the longest delay in noticing a change
-	// that the detector does not report.
+	// activePause is the pause between passes of the reconcile loop while anything is changing. It is also the longest delay in
+	// noticing a change that the detector does not report.
 	activePause = time.Second
-	// restPause is the pause between passes on an idle mesh. It only delays noticing changes that neither the detector nor a
-	// node's WAL shows, such as a dropped slot or a stopped worker.
+	// restPause is the pause between passes of the reconcile loop on an idle mesh. It only delays noticing changes that neither
+	// the detector nor a node's WAL shows, such as a dropped slot or a stopped worker.
 	restPause = 10 * time.Second
 	// restAfter is how long nothing must have changed before restPause applies.
 	restAfter = 15 * time.Second
@@ -43,12 +43,12 @@ type pace struct {
 // cadence says when and how the reconcile loop observes next.
 type cadence struct {
 	pause time.Duration
-	// steady is true if the mesh has writes and all links keep up. A glance is then enough, and growing WAL does not trigger an
-	// early pass.
+	// steady is true if the mesh has writes and all links keep up. The cheaper observation (observer.glance) is then enough, and
+	// growing WAL does not wake the reconcile loop early.
 	steady bool
 }
 
-// after returns the cadence that follows a pass with this result.
+// after returns the cadence that follows a pass of the reconcile loop with this result.
 func (p *pace) after(w planner.World) cadence {
 	if now := shapeOf(w); now != p.shape {
 		p.shape, p.since, p.unsteadyAt = now, w.Now, w.Now
@@ -141,8 +141,8 @@ func (p *passes) soon() { signal(p.early) }
 // written is called when a node's WAL has grown. It acts like soon, unless the mesh is steady.
 func (p *passes) written() { signal(p.grown) }
 
-// await waits until the next pass is due or ctx ends. began is the start of the last pass. It reports whether a glance is
-// enough for the next pass.
+// await waits until the next pass of the reconcile loop is due or ctx ends. began is the start of the last pass. It reports
+// whether the next pass can use the cheaper observation (observer.glance).
 func (p *passes) await(ctx context.Context, began time.Time, g cadence) (glance bool) {
 	next := time.NewTimer(g.pause - time.Since(began))
 	defer next.Stop()

@@ -49,7 +49,7 @@ type role struct {
 	// forcedAt is when an operator last forced this node to become the primary; nil if there is no such order.
 	forcedAt atomic.Pointer[time.Time]
 	stopping atomic.Bool
-	// announced is the latest term that is known to have served.
+	// announced is the latest term (one node's time as the primary) that is known to have served.
 	announced atomic.Pointer[election.Term]
 }
 

@@ -35,7 +35,8 @@ type sequenceTries struct {
 	withheld string
 }
 
-// newPromotions must be called before the first pass, because that pass overwrites the server identities in the agent's memory.
+// newPromotions must be called before the first pass of the reconcile loop, because that pass overwrites the server identities in
+// the agent's memory.
 func newPromotions(o *observer) *promotions {
 	p := &promotions{env: o.env, observer: o, handled: map[string]planner.Settled{}, tried: map[topology.Identity]sequenceTries{}}
 	for node, m := range o.memory.nodes(o.cfg.Names()) {

@@ -119,7 +119,7 @@ func (rep *reporter) slotEvent(e keeper.Event) {
 	if !ok {
 		return
 	}
-	// The position distinguishes this slot from a later one with the same name.
+	// The confirmed LSN distinguishes this slot from a later one with the same name.
 	rep.report(events.Fact{
 		Cluster: rep.cfg.Cluster, Kind: kind, Node: rep.node, Detail: []string{e.Slot.Name, e.Slot.Confirmed.String()},
 	}, events.Slot{Node: rep.node, For: e.Peer, Slot: e.Slot, Why: e.Why})

@@ -14,8 +14,8 @@ import (
 	"healer/planner"
 )
 
-// releaseLimit is the timeout for removing the slots and marks of a cancelled recovery. Another program's session may be
-// holding them.
+// releaseLimit is the timeout for removing the slots and marks of a cancelled recovery. Another process's session may be holding
+// them.
 const releaseLimit = 10 * time.Second
 
 // scheduler decides which plans run, and runs them. Links and relays are served by separate loops, because the plan for a node
@@ -43,7 +43,7 @@ type scheduler struct {
 	// schemaCurrent lists the nodes that lack no schema change. schemaSync sets it, and postponeReadmission reads it.
 	schemaCurrent atomic.Pointer[[]string]
 
-	// retryNow makes the next pass retry failed plans without waiting for their back-off.
+	// retryNow makes the next pass of the reconcile loop retry failed plans without waiting for their back-off.
 	retryNow atomic.Bool
 	// inPass is true while a pass runs. acts is true if this is the agent that runs plans for the cluster.
 	inPass, acts atomic.Bool
@@ -57,7 +57,8 @@ func (s *scheduler) start(ctx context.Context) {
 	s.background.Go(func() { s.watchQuestions(ctx) })
 }
 
-// reconcile runs passes until ctx ends. A new verdict of the detector starts the next pass immediately.
+// reconcile is the agent's main loop, which runs until ctx ends. Each pass of it observes the mesh, asks the planner and acts. A
+// new verdict of the detector starts the next pass immediately.
 func (s *scheduler) reconcile(ctx context.Context) {
 	p := pace{steadyPause: activePause}
 	if s.cfg.Verification.Mode == config.VerifyContinuously {
@@ -73,8 +74,8 @@ func (s *scheduler) reconcile(ctx context.Context) {
 	}
 }
 
-// pass observes, decides and acts once, and returns the planner's input. If glance is set, it first tries the cheaper
-// engine.Glance.
+// pass is one iteration of the reconcile loop: it observes, decides and acts, and returns the planner's input. If glance is set,
+// it first tries the cheaper engine.Glance.
 func (s *scheduler) pass(ctx context.Context, glance bool) (w planner.World) {
 	if glance {
 		w = s.observer.world(s.observer.glance(ctx))
@@ -127,8 +128,8 @@ func (s *scheduler) decide(ctx context.Context, w *planner.World) planner.Decisi
 	}
 }
 
-// act carries out a decision. It runs at most one plan for a node and then starts the next pass, because the run makes the rest
-// of the decision outdated.
+// act carries out a decision. It runs at most one plan for a node and then starts the loop's next pass, because running the plan
+// makes the rest of the decision outdated.
 func (s *scheduler) act(ctx context.Context, w planner.World, d planner.Decision) {
 	for _, node := range d.Admit {
 		if s.observer.detector.Admit(node) {
@@ -205,7 +206,7 @@ func (s *scheduler) bar(ctx context.Context, w planner.World, c planner.Case) (a
 }
 
 // release removes the slots and marks that a cancelled recovery has left behind. A removal can fail, for example because a
-// session of the cancelled run still uses the slot. The next pass then tries again.
+// session of the cancelled run still uses the slot. The loop's next pass then tries again.
 func (s *scheduler) release(ctx context.Context, c planner.Case) (done bool) {
 	ctx, cancel := context.WithTimeout(ctx, releaseLimit)
 	defer cancel()
@@ -233,8 +234,8 @@ func (s *scheduler) release(ctx context.Context, c planner.Case) (done bool) {
 	return done
 }
 
-// observeDuringRun keeps observing the mesh while a pass is busy running a plan, so that the view and the providers of new
-// subscriptions stay up to date. It also heals links, which that plan may be waiting for, and keeps slots from filling the
+// observeDuringRun keeps observing the mesh while the reconcile loop is busy running a plan, so that the view and the providers
+// of new subscriptions stay up to date. It also heals links, which that plan may be waiting for, and keeps slots from filling the
 // disk.
 func (s *scheduler) observeDuringRun(ctx context.Context) {
 	for {

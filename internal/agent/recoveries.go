@@ -10,8 +10,8 @@ import (
 	"healer/topology"
 )
 
-// Recoveries implements api.RecoverySource. It combines this agent's journal with the event stream, which also has the runs of
-// other agents, and entries that were rotated out of the local journal.
+// Recoveries implements api.RecoverySource. It combines this agent's journal with the event stream, which also has the plans that
+// other agents have run, and entries that were rotated out of the local journal.
 func (h *history) Recoveries(context.Context) ([]api.Run, error) {
 	entries, err := h.journal.Entries()
 	past := executor.Replay(append(entries, h.journals.all()...))
@@ -26,8 +26,8 @@ func (h *history) Recoveries(context.Context) ([]api.Run, error) {
 	return runs, err
 }
 
-// underWay reports whether a run without a recorded end is still running. The journal alone cannot show that, because the run's
-// agent may have been killed and perhaps restarted.
+// underWay reports whether a plan's run without a recorded end is still running. The journal alone cannot show that, because the
+// run's agent may have been killed and perhaps restarted.
 func (h *history) underWay(p executor.Past) bool {
 	if p.Agent != h.node {
 		started, lives := h.starts()[p.Agent]
@@ -47,7 +47,7 @@ func (h *history) elsewhere() *api.Recovery {
 	return nil
 }
 
-// runOf converts a run from the journal for the API. A run without a recorded end is either still running or was killed.
+// runOf converts a plan's run from the journal for the API. A run without a recorded end is either still running or was killed.
 func runOf(p executor.Past) api.Run {
 	out := outcomeOf(p)
 	r, ended := recoveryOf(p.Plan, out)
@@ -80,7 +80,7 @@ func runOf(p executor.Past) api.Run {
 	return run
 }
 
-// show makes a run from the journal the last recovery in the status, if it has ended.
+// show displays a plan's run from the journal as the last recovery in the status, if the run has ended.
 func (h *history) show(p executor.Past) {
 	if r, ok := recoveryOf(p.Plan, outcomeOf(p)); ok {
 		r.ID = p.Recovery

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// roundPoll is how often a running round checks whether it has to stop for a recovery.
+	// roundPoll is how often a running round of a relay checks whether it has to stop for a recovery.
 	roundPoll = 100 * time.Millisecond
 	// inspectLimit is the timeout for inspecting the tables before a relay starts.
 	inspectLimit = 30 * time.Second
@@ -28,8 +28,9 @@ type relayTotal struct {
 	began time.Time
 }
 
-// relay decides after each observation which links to forward through a third node, and runs one round for them. It has its own
-// loop, because recoveries and comparisons wait for a relayed link to catch up just as for any other link.
+// relay decides after each observation which links to forward through a third node, and runs one round for them: it replays what
+// that node has received so far. It has its own loop, because recoveries and comparisons wait for a relayed link to catch up just
+// as for any other link.
 func (s *scheduler) relay(ctx context.Context) {
 	for {
 		select {
@@ -69,7 +70,7 @@ func (s *scheduler) runRound(ctx context.Context, w planner.World, p planner.Pla
 	}
 }
 
-// checkNoNewLoss returns an error if the round has to stop because a node was lost or fenced after the round was planned.
+// checkNoNewLoss returns an error if a relay's round has to stop because a node was lost or fenced after the round was planned.
 func (s *scheduler) checkNoNewLoss(planned planner.World, p planner.Plan) error {
 	now := s.observer.last()
 	loss := slices.ContainsFunc(now.Lost(), func(n string) bool { return !slices.Contains(planned.Lost(), n) }) ||
@@ -81,7 +82,7 @@ func (s *scheduler) checkNoNewLoss(planned planner.World, p planner.Plan) error 
 	return nil
 }
 
-// concludeRound records the result of a round for one link, and publishes an event when its relay starts or ends.
+// concludeRound records the result of a relay's round for one link, and publishes an event when its relay starts or ends.
 func (s *scheduler) concludeRound(l planner.RelayedLink, flow topology.Flow, res relay.Result, out executor.Outcome) {
 	d := l.Direction()
 	if res.Done || res.Failure != nil {

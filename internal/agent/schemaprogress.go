@@ -23,11 +23,12 @@ type schemaProgress struct {
 	pending bool
 	// signs has, for each node, the hash of its schema (catalog.Sign) at the last time that no change was pending.
 	signs map[string]string
-	// passes counts the passes that have reached a decision.
+	// passes counts the passes of the schema loop that have reached a decision.
 	passes int
 }
 
-// noteProgress records the plans of a pass. If complete is false, more plans may follow, so changes count as pending.
+// noteProgress records the plans that one pass of the schema loop has made. If complete is false, more plans may follow, so
+// changes count as pending.
 func (d *schemaSync) noteProgress(plans []schemachange.Planned, complete bool) {
 	c := &d.progress
 	c.mu.Lock()

@@ -37,8 +37,8 @@ type schemaSync struct {
 	file    string
 	agreed  *agreed.Memory
 
-	// read has the last reading of each node that may receive schema changes. question and decision are the last input and
-	// result of agreed.Decide.
+	// read has the schema as last read from each node that may receive schema changes. question and decision are the last input
+	// and result of agreed.Decide.
 	read     map[string]checked
 	question agreed.Question
 	decision agreed.Decision
@@ -87,8 +87,8 @@ func (d *schemaSync) run(ctx context.Context) {
 	}
 }
 
-// pass makes the schema plans and runs the first one that is due. It returns true if the next pass should follow shortly,
-// without waiting for a new observation.
+// pass is one iteration of the schema loop. It makes the schema plans and runs the first one that is due. It returns true if the
+// next pass should follow shortly, without waiting for a new observation.
 func (d *schemaSync) pass(ctx context.Context) (soon bool) {
 	w := d.observer.last()
 	if !d.learn(ctx, w) {
@@ -228,16 +228,16 @@ func (d *schemaSync) check(ctx context.Context, node string, schema *catalog.Sna
 	return r, err
 }
 
-// postponeComparisonPlans keeps the plans that only compare rows from running in this pass. Other plans for nodes still run,
-// because the schema change may be waiting for them.
+// postponeComparisonPlans keeps the plans that only compare rows from running in this pass of the reconcile loop. Other plans for
+// nodes still run, because the schema change may be waiting for them.
 func postponeComparisonPlans(d planner.Decision) {
 	for i, c := range d.Cases {
 		d.Cases[i].Run = c.Run && slices.ContainsFunc(c.Plan.Steps, func(s planner.Step) bool { return s.Kind != planner.StepCompare })
 	}
 }
 
-// postponeNewLinkPlans keeps link plans from starting in this pass. A plan that has already taken over a subscription still
-// runs, because the schema change may be waiting for that link.
+// postponeNewLinkPlans keeps link plans from starting in this pass of the reconcile loop. A plan that has already taken over a
+// subscription still runs, because the schema change may be waiting for that link.
 func postponeNewLinkPlans(obs topology.Observation, d planner.Decision) {
 	for i, c := range d.Links {
 		d.Links[i].Run = c.Run && slices.ContainsFunc(c.Plan.Links, func(f topology.Flow) bool {

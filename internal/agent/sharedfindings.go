@@ -14,8 +14,8 @@ import (
 // remindAfter is how often unchanged findings are published again, because the stream discards old events.
 const remindAfter = 24 * time.Hour
 
-// sharedFindings distributes the findings that only a node's own agent can make. Each event contains all current findings of
-// its agent, so the other agents need only the latest event to show them.
+// sharedFindings distributes the findings (problems to show in the status) that only a node's own agent can detect. Each event
+// contains all current findings of its agent, so the other agents need only the latest event to show them.
 type sharedFindings struct {
 	cluster, node string
 	report        func(events.Fact, any)
@@ -33,7 +33,7 @@ func newSharedFindings(e *env, r *reporter) *sharedFindings {
 	}
 }
 
-// from returns the callback with which a watch reports all of its findings after each round.
+// from returns the callback with which a watch reports all of its findings each time it has checked.
 func (s *sharedFindings) from(watch string) func([]topology.Finding) {
 	return func(found []topology.Finding) {
 		s.mu.Lock()
@@ -68,7 +68,7 @@ func (s *sharedFindings) open() []topology.Finding {
 	return out
 }
 
-// follow records the findings in an event of the stream. If the event is from before this agent's restart, the next round of a
+// follow records the findings in an event of the stream. If the event is from before this agent's restart, the next report of a
 // watch corrects it.
 func (s *sharedFindings) follow(e events.Event) {
 	var data events.Findings

@@ -19,12 +19,12 @@ type slotGuard struct {
 	checks   *selfChecks
 
 	mu sync.Mutex
-	// warned are the slots that were near their WAL limit in the last pass.
+	// warned are the slots that were near their WAL limit in the last pass of the reconcile loop.
 	warned []string
 }
 
 // do warns about slots near their limit and drops those that the planner has given up. If a drop fails, the planner asks for it
-// again in the next pass.
+// again in the next pass of the reconcile loop.
 func (g *slotGuard) do(ctx context.Context, w planner.World, c planner.Chores) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

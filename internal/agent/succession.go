@@ -29,8 +29,9 @@ const (
 )
 
 // succession is what a newly elected primary does before it serves. A switchover, a failover, a maintenance and the shutdown of
-// an agent all lead here. The new primary terminates the client sessions on its predecessors, fixes the LSN at which each of
-// their terms ends, catches up to that LSN including schema and sequences, and marks the nodes that have not caught up yet.
+// an agent all lead here. The new primary terminates the client sessions on its predecessors, fixes the LSN at which each one's
+// term (its time as the primary) ends, catches up to that LSN including schema and sequences, and marks the nodes that have not
+// caught up yet.
 type succession struct {
 	*role
 	view  election.View
@@ -140,8 +141,8 @@ func (s *succession) yieldsTo(w planner.World) string {
 	return s.betterCandidate(w, s.view.Owed, time.Since(s.began))
 }
 
-// prepare keeps the predecessors from adding transactions to their terms. It terminates the client sessions on those that are
-// reachable, and fences the others.
+// prepare keeps the earlier primaries from adding transactions to their terms as the primary. It terminates the client sessions
+// on those that are reachable, and fences the others.
 func (s *succession) prepare(ctx context.Context, w planner.World) (acted bool, err error) {
 	if primary.Lacks(w, s.node, s.view.Owed).Why != "" && s.yieldsTo(w) != "" {
 		return false, nil // the better candidate will do it

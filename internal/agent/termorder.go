@@ -19,9 +19,9 @@ const (
 	holdLimit = 10 * time.Second
 )
 
-// termOrder makes each node apply the old primary's transactions before the new primary's. When a term begins, it holds
-// (pauses) the links from the new primary to nodes that are still behind the old one, and releases them once those nodes have
-// caught up. Every agent releases links, so that none stays paused if the agent that paused it dies.
+// termOrder makes each node apply the old primary's transactions before the new primary's. When a new primary takes over, it
+// holds (pauses) the links from the new primary to nodes that are still behind the old one, and releases them once those nodes
+// have caught up. Every agent releases links, so that none stays paused if the agent that paused it dies.
 type termOrder struct {
 	*env
 	observer func() *observer
@@ -77,8 +77,9 @@ func (o *termOrder) follow(ctx context.Context, before planner.World) {
 	}
 }
 
-// apply removes the marks of nodes that are proven to have applied the terms in order, and then releases links. It has to be in
-// that sequence, because the order cannot be proven after a release. Whatever fails is retried after the next observation.
+// apply removes the marks of nodes that are proven to have applied the transactions of successive primaries in order, and then
+// releases links. It has to be in that sequence, because the order cannot be proven after a release. Whatever fails is retried
+// after the next observation.
 func (o *termOrder) apply(ctx context.Context, judged primary.Order) {
 	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
 	defer cancel()
@@ -93,7 +94,7 @@ func (o *termOrder) apply(ctx context.Context, judged primary.Order) {
 	}
 }
 
-// advanced reports whether the subscriber of a held link has applied something between two readings.
+// advanced reports whether the subscriber of a held link has applied something between two observations.
 func advanced(before, now topology.Observation, held []primary.Link) bool {
 	for _, l := range held {
 		was, _ := before.Node(l.Node)

@@ -18,8 +18,8 @@ type nodeEvent struct {
 	detail []string
 }
 
-// watchVerdicts publishes the events for each new verdict of the detector, and starts a pass when a node's state has changed.
-// It calls ownChanged when the state or identity of the agent's own node has changed.
+// watchVerdicts publishes the events for each new verdict of the detector, and wakes the agent's reconcile loop when a node's
+// state has changed. It calls ownChanged when the state or identity of the agent's own node has changed.
 func (o *observer) watchVerdicts(ctx context.Context, ownChanged func()) {
 	published := map[string]detector.Verdict{}
 	for v := range o.detector.Watch(ctx) {

@@ -17,7 +17,7 @@ type view struct {
 	next chan struct{}
 	// catalogs counts how often the catalogs were found to have changed.
 	catalogs atomic.Int64
-	// steady is cadence.steady as of the last pass.
+	// steady is cadence.steady as of the last pass of the reconcile loop.
 	steady atomic.Bool
 }
 

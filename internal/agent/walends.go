@@ -15,7 +15,7 @@ import (
 // is kept, whichever server returns under its name.
 type walEnds struct {
 	mu sync.Mutex
-	// own is this agent's last reading of its own node.
+	// own is what this agent last read from its own node.
 	own   topology.LogEnd
 	known map[string]topology.LogEnd
 	// grown is called when a node's WAL has grown. It must not block.
@@ -90,7 +90,7 @@ func (l *walEnds) update(node string, end topology.LogEnd) {
 	}
 }
 
-// readOwn records a reading of this agent's own node.
+// readOwn records what was read from this agent's own node.
 func (l *walEnds) readOwn(node string, n topology.NodeState, now time.Time) {
 	if !n.Reachable || n.InRecovery {
 		return
@@ -101,7 +101,7 @@ func (l *walEnds) readOwn(node string, n topology.NodeState, now time.Time) {
 	l.update(node, l.own)
 }
 
-// read records a reading of a node that is part of the mesh, so its identity is certain.
+// read records what was read from a node that is part of the mesh, so its identity is certain.
 func (l *walEnds) read(n topology.NodeState, now time.Time) {
 	if n.InRecovery {
 		return

@@ -68,9 +68,9 @@ func (o *observer) lost() []string {
 	return planner.World{Lives: o.lives(), Observation: o.view.observation()}.Lost()
 }
 
-// learn stores in memory what a pass has read from the nodes that are part of the mesh. It skips nodes that are lost,
-// returning, fenced, replaced or not yet checked for lost transactions, because a different server may be answering under such
-// a name.
+// learn stores in memory what the reconcile loop has read from the nodes that are part of the mesh. It skips nodes that are lost,
+// returning, fenced, replaced or not yet checked for lost transactions, because a different server may be answering under such a
+// name.
 func (o *observer) learn(w planner.World) {
 	o.memory.updateRewound(w)
 	if w.Readable() {

@@ -1,7 +1,7 @@
-// Package mesh is the nodes of a cluster as they were observed: which of them subscribes to which, the tables that
-// they replicate, sessions to them, and the wait until they have applied each other's commits.
+// Package mesh describes the nodes of a cluster as they were observed: which of them subscribes to which, the tables that they
+// replicate, sessions to them, and the wait until they have applied each other's commits.
 //
-// It asks the engine, reads no rows and changes nothing.
+// The package gets its information from package engine. It reads no rows and changes nothing.
 package mesh
 
 import (

@@ -80,7 +80,8 @@ func (g *Group) Tables(ctx context.Context) ([]Table, error) {
 	return g.TablesBy(ctx, g.mesh.engine.Subscribed)
 }
 
-// TablesBy is Tables with another reading of each subscription, such as what it will be after a refresh.
+// TablesBy is Tables with the caller's own function for listing each subscription's tables, for example as they will be after a
+// refresh.
 func (g *Group) TablesBy(ctx context.Context, subscribed func(ctx context.Context, node, provider string) ([]engine.Replica, []topology.TableName, error)) ([]Table, error) {
 	began := time.Now()
 	ready, copying := make([][]engine.Replica, len(g.Links)), make([][]topology.TableName, len(g.Links))

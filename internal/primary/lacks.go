@@ -17,7 +17,8 @@ type Lack struct {
 }
 
 // Lacks checks whether a node has all transactions of the given origins. It compares the node with each origin, or with the
-// survivors if the origin is lost. The nodes are not read at one instant, so only two readings without a Why are conclusive.
+// survivors if the origin is lost. The nodes are not read at one instant, so the result is conclusive only if two observations
+// both give no Why.
 func Lacks(w planner.World, node string, origins []string) (l Lack) {
 	n, _ := w.Observation.Node(node)
 	if !n.Reachable {

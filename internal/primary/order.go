@@ -10,10 +10,10 @@ import (
 )
 
 // Every node must apply one primary's transactions before those of the next primary. So a new primary (the successor) creates a
-// mark for each node that has not reached the end of the previous term, and holds that node's link: it disables the node's
-// subscription to the successor. The mark is removed when the node is seen to have reached the end of the old term without having
-// applied anything of the new one. Otherwise it is removed after the node's rows have been compared, so it is safe for a hold to
-// fail or to be abandoned.
+// mark for each node that has not reached the end of the previous primary's transactions (its term), and holds that node's link:
+// it disables the node's subscription to the successor. The mark is removed when the node is seen to have reached the end of the
+// old term without having applied anything of the new one. Otherwise it is removed after the node's rows have been compared, so
+// it is safe for a hold to fail or to be abandoned.
 
 // unknownEnd is the End in the mark for an unreachable node. No replication progress ever reaches it.
 const unknownEnd = topology.LSN(math.MaxUint64)
@@ -32,7 +32,7 @@ type Mark struct {
 }
 
 // Unfenced returns the subscriptions that could still receive transactions from those of the origins that are lost. Until these
-// subscriptions are fenced, the terms of those origins have no fixed end.
+// subscriptions are fenced, those origins' terms as the primary have no fixed end.
 func Unfenced(w planner.World, origins []string) (links []Link) {
 	for _, origin := range origins {
 		if o, _ := w.Observation.Node(origin); o.Reachable || w.State(origin) == planner.StateUp {
@@ -76,8 +76,8 @@ func EndTerms(w planner.World, successor string, predecessors []string) (marks [
 	return marks, holds
 }
 
-// behind returns the marks for a node that has not reached the end of a term. A node that stays unreachable over several terms is
-// marked only once.
+// behind returns the marks for a node that has not reached the end of a primary's term. A node that stays unreachable over
+// several terms is marked only once.
 func behind(w planner.World, n topology.NodeState, b term.Behind) []Mark {
 	if !n.Reachable {
 		b.End = unknownEnd
@@ -120,18 +120,19 @@ func reached(w planner.World, n topology.NodeState, b term.Behind) bool {
 	return max(appliedUpTo(w, n, b.Predecessor), slot.Confirmed) >= b.End
 }
 
-// Order describes the progress of the nodes that were behind when a new term began.
+// Order describes the progress of the nodes that were behind when a new primary took over.
 type Order struct {
-	// Proven are the marks of the nodes that are proven to have applied the terms in order.
+	// Proven are the marks of the nodes that are proven to have applied the transactions of successive primaries in order.
 	Proven []Mark
 	// Released are the held links that can be enabled again; Held are those that must keep waiting.
 	Released, Held []Link
-	// Open is set if a later reading may prove more.
+	// Open is set if a later observation may prove more.
 	Open bool
 }
 
-// JudgeOrder decides which nodes have applied the terms in order. It needs two readings, because a node's positions are not read
-// at one instant: the node must be at the end of the old term in the first, and still before the new term in the second.
+// JudgeOrder decides which nodes have applied the transactions of successive primaries in order. It needs two observations,
+// because a node's LSNs are not read at one instant. In the first, the node must have applied all of the old primary's term. In
+// the second, it must still have applied nothing of the new primary's term.
 func JudgeOrder(before, now planner.World) (o Order) {
 	waits := map[[2]string]bool{}
 	for _, on := range now.Observation.Nodes {

@@ -30,7 +30,7 @@ import (
 	"healer/topology"
 )
 
-// closeLimit is the time limit for closing a run's sessions.
+// closeLimit is the time limit for closing the sessions of a plan that has run.
 const closeLimit = 5 * time.Second
 
 // Env is the environment in which an agent or a command runs plans.
@@ -71,7 +71,7 @@ type Job struct {
 	Next func() []string
 	// KeepIn limits the operator's choice in a link plan (Trigger.Asked.Keep) to these tables.
 	KeepIn []topology.TableName
-	// Blocked is called every second with whatever is blocking the run. It gets nil if nothing is, and at the end.
+	// Blocked is called every second with whatever is blocking the running plan. It gets nil if nothing is, and at the end.
 	Blocked func(*planner.Refusal)
 	// Earlier is Outcome.Uncompared from the previous run of the same recovery. Run closes these key sets, or
 	// returns them again.
@@ -84,7 +84,7 @@ type Job struct {
 	Rows *Rows
 }
 
-// Outcome is how a run went.
+// Outcome is how a run of a plan went.
 type Outcome struct {
 	executor.Outcome
 	// Saved says where the row versions that the run replaced are saved; nil if there are none.
@@ -133,7 +133,7 @@ type run struct {
 	waiter     *wait.Waiter
 }
 
-// open assembles a run. It does not contact any server.
+// open assembles a run of a plan. It does not contact any server.
 func open(env Env, job Job) *run {
 	p := job.Plan
 	if env.Log == nil {

@@ -48,8 +48,8 @@ func Shown(p planner.Plan, r planner.Refusal) *api.Refusal {
 	return out
 }
 
-// Refuse records why the acting agent refuses to run a plan; refusal is nil if it does not. It reports whether the refusal has
-// to be published now.
+// Refuse records why the agent that runs the cluster's plans refuses to run one; refusal is nil if it does not. It reports
+// whether the refusal has to be published now.
 func (t *Table) Refuse(p planner.Plan, refusal *planner.Refusal, now time.Time) (publish bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

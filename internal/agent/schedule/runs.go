@@ -18,8 +18,8 @@ type run struct {
 	began  time.Time
 }
 
-// Begin registers the start of a run. Cancel will stop the run by calling cancel. Begin returns false if the plan is still in
-// its back-off, or has to wait for another run. If it returns true, the caller must call Ended afterwards.
+// Begin registers the start of a run of a plan. Cancel will stop the run by calling cancel. Begin returns false if the plan is
+// still in its back-off, or has to wait for another run. If it returns true, the caller must call Ended afterwards.
 func (t *Table) Begin(p planner.Plan, cancel context.CancelCauseFunc, now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -80,7 +80,7 @@ func (t *Table) Cancel(node string) {
 	}
 }
 
-// Ended records how a run has ended, and when the plan may run again.
+// Ended records how a run of a plan has ended, and when the plan may run again.
 func (t *Table) Ended(p planner.Plan, out executor.Outcome, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -127,8 +127,8 @@ func (r *row) nodeEnded(out executor.Outcome, now time.Time) {
 	}
 }
 
-// linkEnded records the end of a link plan. It sets a short back-off even after a success, because a pass may still be deciding
-// from an observation made before the run ended.
+// linkEnded records the end of a link plan. It sets a short back-off even after a success, because the agent's reconcile loop may
+// still be deciding from an observation made before the run ended.
 func (r *row) linkEnded(out executor.Outcome, fault *topology.Fault, now time.Time) {
 	if out.State == executor.Healed {
 		r.attempt = planner.Attempt{}
@@ -140,8 +140,8 @@ func (r *row) linkEnded(out executor.Outcome, fault *topology.Fault, now time.Ti
 	}
 }
 
-// backOff increases the pause before the next run. With soon it uses the short back-off, for failures that a new plan may not
-// have.
+// backOff increases the pause before a plan's next run. With soon it uses the short back-off, for failures that a new plan may
+// not have.
 func (r *row) backOff(soon bool, now time.Time) {
 	attempts := planner.Attempts{r.plan: r.attempt}
 	attempts.Failed(r.plan, soon, now)
@@ -175,7 +175,7 @@ func (t *Table) relayRow(d planner.Direction) *row {
 	return r
 }
 
-// RelayNotes returns the results of earlier rounds, from which the planner decides when each relay runs next.
+// RelayNotes returns the results of the relays' earlier rounds, from which the planner decides when each relay runs next.
 func (t *Table) RelayNotes() planner.RelayNotes {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -186,7 +186,7 @@ func (t *Table) RelayNotes() planner.RelayNotes {
 	return out
 }
 
-// RoundEnded records the result of a round for one link: whether the relay is over, or why the round failed.
+// RoundEnded records the result of a relay's round for one link: whether the relay is over, or why the round failed.
 func (t *Table) RoundEnded(l planner.RelayedLink, ended bool, failure *planner.Refusal, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

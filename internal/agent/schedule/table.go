@@ -23,7 +23,7 @@ const (
 	nodes queue = iota
 	// links is the queue of plans for stopped links.
 	links
-	// relays is the queue of links that are forwarded through a third node. One round serves all of them.
+	// relays is the queue of links that are forwarded through a third node. One plan serves all of them.
 	relays
 	// schemas is the queue of plans for schema changes.
 	schemas
@@ -209,8 +209,8 @@ func (t *Table) Links() []planner.Case {
 	return out
 }
 
-// Readmission returns the readmission that the last pass has planned for a refused node, or nil. Callers cannot simply plan it
-// again, because a single observation may not show why the node is refused.
+// Readmission returns the readmission that the agent's reconcile loop last planned for a refused node, or nil. Callers cannot
+// simply plan it again, because a single observation may not show why the node is refused.
 func (t *Table) Readmission(node string) *planner.Readmission {
 	t.mu.Lock()
 	defer t.mu.Unlock()

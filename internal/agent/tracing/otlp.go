@@ -78,7 +78,8 @@ func number(key string, v int64) attribute {
 
 func nanos(t time.Time) string { return strconv.FormatInt(t.UnixNano(), 10) }
 
-// spansOf returns the spans of a finished run: first the span of the run itself, then one for each step that did something.
+// spansOf returns the spans of a finished run of a plan: first the span of the run itself, then one for each step that did
+// something.
 func spansOf(entries []executor.Entry) []span {
 	if len(entries) == 0 {
 		return nil

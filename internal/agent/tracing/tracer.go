@@ -20,7 +20,7 @@ import (
 const (
 	// waiting is how many runs may wait for a slow collector; more are dropped.
 	waiting = 64
-	// patience is how long sending one run is retried.
+	// patience is how long sending the spans of one run of a plan is retried.
 	patience = 30 * time.Second
 	// perTry is the time limit of one request.
 	perTry = 5 * time.Second
@@ -34,7 +34,7 @@ type Options struct {
 	Log              *slog.Logger
 }
 
-// Tracer sends the runs that it records. It is an executor.Recorder.
+// Tracer sends the runs of plans that it records to the collector. It is an executor.Recorder.
 type Tracer struct {
 	opts   Options
 	client *http.Client

@@ -10,7 +10,7 @@ import (
 	"healer/topology"
 )
 
-// Row is what is known of one key of the gap.
+// Row is what is known of one row that a replayed gap has written.
 type Row struct {
 	// Inserted is set if the gap inserted the row. Every survivor has then had the row, so one that lacks it must have deleted it.
 	Inserted bool
@@ -205,8 +205,7 @@ func (t *Touched) Find(name topology.TableName, key Key) *Row {
 	return e
 }
 
-// written records a later write of the gap, which cancels an earlier deletion or lost
-// clash.
+// written records that the gap wrote the row again later, which cancels an earlier deletion or lost clash.
 func (e *Row) written(by Stamp) {
 	if e.LostClash != nil {
 		e.LostClash = &LostClash{To: e.LostClash.To}

@@ -9,8 +9,7 @@ import "encoding/binary"
 // The append logs may use 1/logPart of the memory limit, because a key takes several times as much space once it is in a map.
 const logPart = 4
 
-// Note records what a change of the gap did to a row: whether it inserted the row, and
-// when it wrote or deleted it.
+// Note records what one of the gap's row changes did to its row: whether it inserted the row, and when it wrote or deleted it.
 func (t *Touched) Note(tab *Table, id []byte, source string, inserted, deleted bool, by Stamp) {
 	s := t.spill
 	if s == nil || t.Err != nil {

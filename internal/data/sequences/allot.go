@@ -50,7 +50,7 @@ func Allot(ctx context.Context, job Job) (out Allotment, _ error) {
 	return out, nil
 }
 
-// prepared reports whether an operator or an earlier run has declared a series that no peer has.
+// prepared reports whether an operator or an earlier run of the plan has declared a series that no peer has.
 func (f family) prepared(own series) bool {
 	return !slices.ContainsFunc(f.peers, func(p peer) bool { return p.start == own.start || !own.apart(p.series) })
 }

@@ -85,7 +85,8 @@ const catalogSQL = `WITH uses AS (
 // catalog has the sequences of a node by name.
 type catalog map[topology.TableName]*sequence
 
-// readCatalog reads a node's sequences with their columns in these tables, and the positions of those that have any.
+// readCatalog reads a node's sequences with their columns in these tables, and the current values of the sequences that have such
+// columns.
 func readCatalog(ctx context.Context, s *postgres.Server, tables []topology.TableName) (catalog, error) {
 	var all []*sequence
 	if err := s.JSON(ctx, &all, catalogSQL); err != nil {

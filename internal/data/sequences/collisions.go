@@ -96,8 +96,8 @@ func (f family) indexed(s *postgres.Server) values {
 	return inUse
 }
 
-// collision returns two nodes that draw from one range and residue class. Ranges that were set by position alone
-// show as a gap in the values.
+// collision returns two nodes that draw from one range and residue class. Ranges that were set only by RESTART or setval show as
+// a gap in the values.
 func (f family) collision(ctx context.Context, s *postgres.Server) (nodes [2]string, found bool, _ error) {
 	for i, a := range f.peers {
 		for _, b := range f.peers[i+1:] {

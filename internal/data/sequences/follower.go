@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// rest is how many times as long as a reading of many sequences has taken Watch lets the primary be.
+	// rest limits the load on a primary with many sequences: after reading them, Watch pauses this many times as long as that
+	// took, but no longer than fullEvery.
 	rest = 30
 	// fullEvery is how often Watch reads what seldom changes, if there are many sequences.
 	fullEvery = 30 * time.Second
@@ -34,7 +35,7 @@ type Follower struct {
 	mu sync.Mutex
 	// turn counts the questions of Watch and the calls of TakeOver. An answer that a later one has overtaken is dropped.
 	turn uint64
-	// primary has the readings of the last one that Watch has reached; nil if there was none.
+	// primary holds the sequences as read from the last primary that Watch has reached; nil if there was none.
 	own, primary *gauge
 	// columns are those of the own sequences, as of columnsAt and the own gauge's columnsSign.
 	columns     map[topology.TableName][]column
@@ -48,8 +49,8 @@ func NewFollower(node string, servers map[string]*postgres.Server, onlyPrimaryWr
 	return &Follower{node: node, servers: servers, sole: onlyPrimaryWrites, own: &gauge{server: servers[node]}}
 }
 
-// Watch reads the positions of the primary's sequences. It is to be called about once a second, and skips its turn
-// where there are so many that this would load the primary. It writes nothing while they are at rest.
+// Watch reads the current values of the primary's sequences. It is to be called about once a second, and skips its turn where
+// there are so many that this would load the primary. It writes nothing while they are at rest.
 func (f *Follower) Watch(ctx context.Context, primary string) error {
 	if primary == f.node {
 		return nil
@@ -81,7 +82,7 @@ func (f *Follower) question(primary string) (*gauge, *reading, uint64, error) {
 	return g, g.question(!g.many() || time.Since(g.fullAt) > fullEvery), f.turn, nil
 }
 
-// take does what follows from a reading of the primary.
+// take acts on the sequence values that were just read from the primary.
 func (f *Follower) take(ctx context.Context, g *gauge, r *reading) (err error) {
 	redefined := r.defined.Sign != g.sign
 	g.take(r)

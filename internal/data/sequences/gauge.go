@@ -13,7 +13,7 @@ import (
 const (
 	// perTransaction is how many sequences one transaction locks. All sessions share the server's lock table.
 	perTransaction = 400
-	// firstParts is into how many transactions a reading is cut while the number of sequences is unknown.
+	// firstParts is how many transactions are used to read all sequences while their number is unknown.
 	firstParts = 16
 	// briefLocks ends a wait long before deadlock_timeout, so that no migration is chosen as a deadlock's victim.
 	briefLocks = `SELECT set_config('lock_timeout', '50ms', true)`
@@ -25,13 +25,13 @@ type gauge struct {
 	// sign changes with the definitions, which are sent only then.
 	sign string
 	all  map[topology.TableName]*dial
-	// at is when the last reading began, fullAt the last one that had the sequences which have given no value.
+	// at is when the sequences were last read. fullAt is the last time that this included those which have given no value yet.
 	at, fullAt time.Time
-	// cost is how long the last reading has taken, without the way there and back.
+	// cost is how long the last read took, without the network round trip.
 	cost time.Duration
 }
 
-// dial is a sequence, and what the readings have shown of it.
+// dial is a sequence, and what has been learned from reading it repeatedly.
 type dial struct {
 	sequence
 	OID   uint32
@@ -63,8 +63,8 @@ const definitionsSQL = `WITH q AS NOT MATERIALIZED (
 			'writable', has_sequence_privilege(seqrelid, 'UPDATE'))) FROM q) END)
 	FROM (SELECT concat(sum(hashtextextended(version, 0)), ' ', (SELECT sum(hashtext(xmin::text)) FROM pg_auth_members)) FROM q) s(sign)`
 
-// positionsSQL reads one part of the sequences. Where is_called is false, pg_sequence_last_value is null and only a
-// query of the sequence shows its position: that takes ten times as long. Sequences that DDL has locked are left out.
+// positionsSQL reads one part of the sequences. Where is_called is false, pg_sequence_last_value is null and only a query of the
+// sequence shows its current value: that takes ten times as long. Sequences that DDL has locked are left out.
 const positionsSQL = `DO $$ DECLARE q oid; v bigint; called boolean; got bigint[] := '{}'; BEGIN
 	FOR q IN SELECT seqrelid FROM pg_sequence WHERE seqrelid::bigint %% %d = %d AND seqrelid <> ALL (ARRAY(
 		SELECT relation FROM pg_locks WHERE locktype = 'relation' AND mode IN ('ShareRowExclusiveLock', 'AccessExclusiveLock')
@@ -84,9 +84,9 @@ const positionsSQL = `DO $$ DECLARE q oid; v bigint; called boolean; got bigint[
 	PERFORM set_config('healer.positions', to_json(got)::text, true);
 END $$`
 
-// reading is one question to a server, and then its answer.
+// reading is one request for a server's sequences, and then the server's answer.
 type reading struct {
-	// Unless it is full, sequences whose is_called is false keep their last position.
+	// Unless full is set, sequences whose is_called is false keep their last known value.
 	full    bool
 	defined struct {
 		Sign string
@@ -97,7 +97,7 @@ type reading struct {
 	cost  time.Duration
 }
 
-// read takes a full reading.
+// read reads all sequences, including those whose is_called is false.
 func (g *gauge) read(ctx context.Context) error {
 	r := g.question(true)
 	err := r.ask(ctx, g.server)
@@ -157,7 +157,7 @@ func (g *gauge) define(sign string, all []*dial) {
 	}
 }
 
-// note takes positions, each as an OID, last_value and is_called.
+// note records the current values of sequences, each as an OID, last_value and is_called.
 func (g *gauge) note(parts [][]int64) {
 	byOID := make(map[int64]*dial, len(g.all))
 	for _, d := range g.all {
@@ -172,10 +172,10 @@ func (g *gauge) note(parts [][]int64) {
 	}
 }
 
-// many reports whether a reading is a load on the server.
+// many reports whether there are so many sequences that reading them loads the server.
 func (g *gauge) many() bool { return len(g.all) > perTransaction }
 
-// fresh reports whether the last reading had the sequence.
+// fresh reports whether the last read included the sequence.
 func (g *gauge) fresh(d *dial) bool { return d != nil && d.readAt.Equal(g.at) }
 
 // place sets the position from last_value and is_called.
@@ -195,7 +195,7 @@ func (d *dial) observe(last int64, called bool, at time.Time) {
 	if now := d.series(); !d.readAt.IsZero() {
 		d.rate *= math.Exp2(-since.Seconds() / rateHalfLife.Seconds())
 		d.wentBack = d.wentBack || now.next < was.next
-		// The time between two readings that follow each other closely says little.
+		// A rate measured between two reads in quick succession says little.
 		d.rate = max(d.rate, float64(distance(min(was.next, now.next), now.next)/now.step)/max(since.Seconds(), 0.5))
 	}
 	d.readAt = at

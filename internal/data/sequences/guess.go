@@ -16,9 +16,10 @@ const (
 	// atRest is the margin of a sequence that was not seen to move: what PostgreSQL itself skips after a crash
 	// (SEQ_LOG_VALS in src/backend/commands/sequence.c).
 	atRest = 32
-	// haste is how many times faster than ever lately a sequence is taken to have moved since its last reading.
+	// haste is a safety factor: since it was last read, a sequence is assumed to have advanced this many times faster than its
+	// highest recent rate.
 	haste = 4
-	// longestUnseen bounds the time for which a lost primary is taken to have served after that reading.
+	// longestUnseen bounds the time for which a lost primary is assumed to have served after its sequences were last read.
 	longestUnseen = 5 * time.Minute
 	// topKeys is how many of a column's last values are read, to tell outliers from the others.
 	topKeys = 20
@@ -27,13 +28,13 @@ const (
 	probeEach   = time.Millisecond
 )
 
-// guess is a sequence whose last position on a predecessor is not known.
+// guess is a sequence whose last value on an earlier primary is not known.
 type guess struct {
 	move
 	// from is the next value as far as it is known; steps is the margin for what was drawn since.
 	from  int64
 	steps uint64
-	// blind is set if no reading shows the predecessor's range.
+	// blind is set if the earlier primary's range was never read.
 	blind bool
 	keys  values
 	// used are the last values in the key columns, from there on.
@@ -53,7 +54,8 @@ func (h *handover) guessAt(m move, unread int) *guess {
 	}
 	switch {
 	case seen == nil || seen.readAt.IsZero():
-		// Only key columns can show that it was at rest. One that the last reading did not have is new.
+		// Only key columns can show that the sequence was idle. A sequence that was missing when the primary was last read is
+		// new.
 		if g.blind = true; len(g.keys.holders) == 0 && (own.Called || !h.sole || h.primary != nil) {
 			g.steps += margin
 		}
@@ -64,7 +66,8 @@ func (h *handover) guessAt(m move, unread int) *guess {
 			g.move = h.follow(m, seen)
 		}
 		age := time.Since(seen.readAt)
-		// An own position that is further may be the outcome of this very guess, which is not to be added again.
+		// If this node's value is already further, that may be the result of this same guess, whose margin must not be added
+		// twice.
 		if g.from = g.to.series().next; len(h.live) == 0 && age < longestUnseen && !own.Cycle {
 			g.from = seen.series().next
 		}
@@ -75,7 +78,7 @@ func (h *handover) guessAt(m move, unread int) *guess {
 	return g
 }
 
-// probe reads the last values of the key columns. Those of a sequence that cycles may be of its previous round.
+// probe reads the last values of the key columns. Those of a sequence that cycles may be of its previous cycle.
 func (h *handover) probe(ctx context.Context, all []*guess) {
 	const mostArguments = 100 // of a function in SQL
 	all = slices.DeleteFunc(slices.Clone(all), func(g *guess) bool { return len(g.keys.holders) == 0 || g.of.Cycle })
@@ -149,7 +152,7 @@ func (h *handover) conclude(ctx context.Context, g *guess) move {
 		if g.blind && distance(from, end)/s.step > 2*margin {
 			end = g.endOfOwnRange(ctx, end)
 		}
-		// Rows that did not arrive may be as many again as those that came after the reading.
+		// As many rows may have been lost as have arrived since the sequence was last read.
 		burst := distance(from, end) / s.step
 		if g.blind {
 			burst = min(burst, margin)

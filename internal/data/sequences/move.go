@@ -20,7 +20,7 @@ const (
 // move is where an own sequence is to go.
 type move struct {
 	of *dial
-	// to is a copy of it, at the new position.
+	// to is a copy of it, with the new value.
 	to dial
 	// exact is set if it may go back, or leave its residue class.
 	exact bool
@@ -60,14 +60,14 @@ func keepsApart(own, theirs *dial) bool {
 		s.start > t.next && distance(t.next, s.start)/s.step >= margin/2
 }
 
-// follow goes on from a move to the position that another node has.
+// follow extends a move to the value that the sequence has on another node.
 func (f *Follower) follow(m move, theirs *dial) move {
 	own := m.of
 	if keepsApart(own, theirs) {
 		return m
 	}
 	s, t := m.to.series(), theirs.series()
-	// Where all nodes are written to, a position alone may be what gives each its offset.
+	// Where all nodes are written to, each node's offset may come only from the sequence's current value.
 	twin := own.sameAs(&theirs.sequence) && (f.sole || s.meets(t))
 	back := own.Cycle || f.sole && theirs.wentBack
 	switch {
@@ -83,8 +83,8 @@ func (f *Follower) follow(m move, theirs *dial) move {
 	return m
 }
 
-// findSharing looks for ranges that were set by position alone, as a gap in the values shows them. Two nodes that
-// were once close to each other share their range.
+// findSharing looks for ranges that were set only by RESTART or setval, as a gap in the values shows them. Two nodes that were
+// once close to each other share their range.
 func (f *Follower) findSharing(ctx context.Context, g *gauge) {
 	for name, theirs := range g.all {
 		own := f.own.all[name]

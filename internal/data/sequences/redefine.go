@@ -43,7 +43,7 @@ func (f *Follower) redefine(ctx context.Context, g *gauge) error {
 
 const insufficientPrivilege = "42501"
 
-// alterSQL gives another node's sequence these options. Its position stays if they allow it.
+// alterSQL gives another node's sequence these options. Its current value stays if they allow it.
 func (d *dial) alterSQL(other *dial) string {
 	sql := fmt.Sprintf("ALTER SEQUENCE %s INCREMENT %d MINVALUE %d MAXVALUE %d START %d CACHE %d %s",
 		schema.QuoteTable(d.TableName), d.Increment, d.Min, d.Max, d.Start, d.Cache, map[bool]string{true: "CYCLE", false: "NO CYCLE"}[d.Cycle])

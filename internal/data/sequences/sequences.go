@@ -1,6 +1,7 @@
-// Package sequences sets a node's sequences beyond the values that are in use. Each stays in the node's own range
-// and residue class, is not exhausted by that, and goes back only if it cycles or has given no value. It also finds
-// sequences that give the same numbers on two nodes, and numbers for a new node.
+// Package sequences sets a node's sequences beyond the values that are in use. Each sequence stays in the node's own range and
+// residue class (its offset modulo the increment). It is never exhausted by being set, and moves backwards only if it cycles or
+// has not given a value yet. The package also finds sequences that give the same numbers on two nodes, and chooses numbers for a
+// new node.
 package sequences
 
 import (
@@ -35,8 +36,8 @@ type Job struct {
 	Servers map[string]*postgres.Server
 	// Tables are the replicated tables.
 	Tables []topology.TableName
-	// OneWriter is set if only the primary is written to. The node then gets the positions of its peers, and no numbers
-	// of its own.
+	// OneWriter is set if only the primary is written to. The node then gets the current values of its peers' sequences, and no
+	// numbers of its own.
 	OneWriter bool
 	// DryRun only says what would be set.
 	DryRun bool

@@ -1,5 +1,5 @@
-// Package term defines the marks that record where a primary's term ended, for the nodes that are still affected by the change of
-// primary. It is pure.
+// Package term defines the marks that record where a primary's term (its time as the primary) ended, for the nodes that are still
+// affected by the change of primary. It is pure.
 //
 // A new primary creates these marks before it serves. Each is a backlog mark (topology.Owed), so the node that it names is
 // compared with the others when it takes part again, which removes the mark. Until then that node is not writable.
@@ -48,7 +48,7 @@ func ParseDeposed(o topology.Owed) (d Deposed, ok bool) {
 
 // Behind is the mark of a node that had not applied all of one primary's term when the next term began.
 type Behind struct {
-	// From is a position before everything that the node had not applied, in the WAL of the node that stores the mark.
+	// From is an LSN before everything that the node had not applied, in the WAL of the node that stores the mark.
 	From topology.LSN
 	// Predecessor's term ended at End in its own WAL. Successor's term began after Start in its own WAL.
 	Predecessor, Successor string
@@ -88,8 +88,9 @@ func WasDeposed(obs topology.Observation, node string) bool {
 	return marked(obs, node, ParseDeposed)
 }
 
-// Unverified reports whether the node's rows may differ from what the primaries wrote: it was deposed, or may have applied two
-// terms out of order, and has not been compared since. Such a node is never the source of a repair.
+// Unverified reports whether the node's rows may differ from what the primaries wrote: it was deposed, or may have applied the
+// transactions of two successive primaries out of order, and has not been compared since. Such a node is never the source of a
+// repair.
 func Unverified(obs topology.Observation, node string) bool {
 	return WasDeposed(obs, node) || marked(obs, node, ParseBehind)
 }

@@ -31,7 +31,7 @@ func (r *Replayer) safePoint(p planner.Plan, l *Laggard) (topology.LSN, bool) {
 	return r.options.SafePoint(l.Source, p.Node, l.From)
 }
 
-// Advanced reports whether the clone is at the newest position known to lie before the gap, or none is known.
+// Advanced reports whether the clone is at the newest LSN known to lie before the gap, or none is known.
 func (r *Replayer) Advanced(ctx context.Context, p planner.Plan, l *Laggard) (done bool, evidence string, err error) {
 	safe, known := r.safePoint(p, l)
 	if !known {
@@ -44,7 +44,7 @@ func (r *Replayer) Advanced(ctx context.Context, p planner.Plan, l *Laggard) (do
 	return true, fmt.Sprintf("clone at %s, the gap begins behind %s", slot.Confirmed, safe), nil
 }
 
-// Advance moves the clone to that position.
+// Advance moves the clone to the newest LSN known to lie before the gap.
 func (r *Replayer) Advance(ctx context.Context, p planner.Plan, l *Laggard) (executor.Result, error) {
 	safe, known := r.safePoint(p, l)
 	if !known {

@@ -35,10 +35,10 @@ type Engine interface {
 
 // Options configure a Replayer.
 type Options struct {
-	// SafePoint returns the newest position in source's WAL that is known to precede the gap of a laggard which has applied
-	// origin up to from; false if none is known. It may be nil.
+	// SafePoint returns the newest LSN in source's WAL that is known to precede the gap of a laggard which has applied origin up
+	// to from; false if none is known. It may be nil.
 	SafePoint func(source, origin string, from topology.LSN) (topology.LSN, bool)
-	// DDL allows a run to execute the replicated DDL in a gap on the laggard.
+	// DDL allows a plan to execute the replicated DDL in a gap on the laggard.
 	DDL bool
 	// SpillDir is the directory for the touched keys of a large gap; if empty, they stay in memory.
 	SpillDir string
@@ -142,7 +142,7 @@ func (r *Replayer) gapOf(ctx context.Context, p planner.Plan, l *Laggard) (repla
 		func() (err error) { timestampCheck.Conn, err = r.Session(ctx, l.Source); return err },
 		func() (err error) { gap.Queue, err = r.engine.Queue(ctx, l.Target); return err },
 		func() (err error) { gap.Repeats, err = r.engine.Repeats(ctx, l.Source); return err },
-		// No message has LSN 0, so the mark for that position is used to confirm migrations.
+		// No message has LSN 0, so the mark for that LSN is used to confirm migrations.
 		func() (err error) {
 			gap.Migrated, confirms, err = r.engine.DoneAfter(ctx, l.Target, p.Node, 0, 0)
 			return err
@@ -173,8 +173,8 @@ func (r *Replayer) reopen(ctx context.Context, p planner.Plan, l *Laggard, publi
 	}
 }
 
-// stream opens the clone up to the source's present position. Asynchronous commits of its apply
-// workers are flushed first, because only flushed WAL is decoded.
+// stream opens the clone up to the source's current LSN. Asynchronous commits of its apply workers are flushed first, because
+// only flushed WAL is decoded.
 func (r *Replayer) stream(ctx context.Context, p planner.Plan, l *Laggard, publications []string) (*wal.Stream, error) {
 	server, err := r.Server(l.Source)
 	if err != nil {

@@ -18,7 +18,8 @@ import (
 const (
 	// confirmations is the maximum number of comparisons in one attempt, in case clients keep causing new conflicts.
 	confirmations = 3
-	// contestedRounds is enough rounds to confirm a missing row, resolve a conflict over its unique value, and repair both rows.
+	// contestedRounds is enough rounds of comparison to confirm a missing row, resolve a conflict over its unique value, and
+	// repair both rows.
 	contestedRounds = 10
 	// haltedPoll is how often a wait checks whether a subscription that PostgreSQL has disabled works again.
 	haltedPoll = 100 * time.Millisecond

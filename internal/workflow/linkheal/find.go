@@ -102,7 +102,7 @@ func (r *Resolver) Next(ctx context.Context, node string, sub topology.Subscript
 	return r.NextUntil(ctx, node, sub, from, until)
 }
 
-// NextUntil is Next up to a position that the provider has flushed.
+// NextUntil is Next up to an LSN that the provider has flushed.
 func (r *Resolver) NextUntil(ctx context.Context, node string, sub topology.Subscription, from, until topology.LSN) (*wal.Stream, error) {
 	format, err := r.engine.Format(ctx, sub.Provider, node, sub.Provider)
 	if err != nil {

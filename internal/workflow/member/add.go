@@ -97,8 +97,8 @@ func (r *filling) linkLike(l engine.Link, from, to string) (engine.Link, error) 
 	return l, nil
 }
 
-// roomSQL lists the settings that are too low for new slots with the names $1 and new subscriptions with the names $2. Those
-// that an earlier run has created are not counted twice. Before PostgreSQL 18, max_replication_slots also limits the
+// roomSQL lists the settings that are too low for new slots with the names $1 and new subscriptions with the names $2. Those that
+// an earlier run of the plan has created are not counted twice. Before PostgreSQL 18, max_replication_slots also limits the
 // replication origins. The launcher counts as a worker process.
 const roomSQL = `SELECT coalesce(jsonb_agg(format('ALTER SYSTEM SET %s = %s;', name, need)), '[]') FROM
 		(SELECT count(*) + cardinality($1::text[]) AS slots, count(active_pid) + cardinality($1::text[]) AS senders

@@ -42,7 +42,8 @@ func Allowed(c *config.Config) planner.Policy {
 	return planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(c.Detection.Quorum)}
 }
 
-// Refused converts a refusal to an error with a hint. If its cause may be temporary, the error makes a run yield instead of fail.
+// Refused converts a refusal to an error with a hint. If its cause may be temporary, the error makes the running plan yield
+// instead of fail.
 func Refused(r *planner.Refusal) error {
 	class := topology.Permanent
 	if r.Wait {

@@ -17,7 +17,7 @@ import (
 // removeLimit is the time limit for removing one object. The server may still hold a slot for a reader whose connection is dead.
 const removeLimit = time.Minute
 
-// dropping is a run that removes what the survivors keep for a node.
+// dropping is a run of the plan that removes what the survivors keep for a node.
 type dropping struct{ *run }
 
 // Handlers implements step.Workflow.

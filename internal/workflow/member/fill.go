@@ -34,7 +34,7 @@ type FillOptions struct {
 	Unattended bool
 }
 
-// filling is a run that copies all rows to the node: a rebuild, or the addition of a new node.
+// filling is a run of a plan that copies all rows to the node: a rebuild, or the addition of a new node.
 type filling struct {
 	*run
 	adding

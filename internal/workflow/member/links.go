@@ -151,7 +151,7 @@ func (r *filling) present(ctx context.Context) (there, missing []topology.TableN
 	return there, missing, nil
 }
 
-// empty refuses a node with rows, unless --wipe was given or they are from an earlier run on the same server.
+// empty refuses a node with rows, unless --wipe was given or they are from an earlier run of the plan on the same server.
 func (r *filling) empty(ctx context.Context) error {
 	begun := slices.ContainsFunc(r.others(), func(n topology.NodeState) bool {
 		bar, _ := n.BarOf(r.node)

@@ -55,8 +55,8 @@ func (r *filling) unpause(ctx context.Context, s planner.Step) error {
 	return r.Engine.Unfence(ctx, s.Node, fence)
 }
 
-// stop disables the node's subscriptions. They are not dropped until they are replaced, because a later run learns the node's
-// providers from them.
+// stop disables the node's subscriptions. They are not dropped until they are replaced, because a later run of the plan learns
+// the node's providers from them.
 func (r *run) stop(ctx context.Context) error {
 	for _, s := range r.target().Subscriptions {
 		if s.Provider != "" {
@@ -68,7 +68,7 @@ func (r *run) stop(ctx context.Context) error {
 	return nil
 }
 
-// release takes the node back. The bars are removed last, because without them no later run would finish the job.
+// release takes the node back. The bars are removed last, because without them no later run of the plan would finish the job.
 func (r *run) release(ctx context.Context) error {
 	if !r.equal.IsZero() {
 		if err := r.Engine.MarkEqual(ctx, r.node, r.equal); err != nil {

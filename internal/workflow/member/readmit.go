@@ -28,7 +28,7 @@ type ReconcileOptions struct {
 	FullScan               bool
 }
 
-// readmission is a run that takes a node back by reconciling its history with that of the other nodes.
+// readmission is a run of the plan that takes a node back by reconciling its history with that of the other nodes.
 type readmission struct {
 	*run
 	specs          []rowsync.Spec
@@ -183,7 +183,7 @@ func figures(m merge.Report) map[string]int64 {
 	return map[string]int64{executor.FigureCompared: m.RowsCompared, executor.FigureRepaired: repaired, executor.FigureSuperseded: superseded}
 }
 
-// text returns the report as text. It starts with where the replaced rows are saved, because the journal of runs truncates
+// text returns the report as text. It starts with where the replaced rows are saved, because the executor's journal truncates
 // long texts.
 func (r Report) text(node string) string {
 	text := r.Reconciled.Text(node) + strings.Join(r.Reconciled.Notes, "\n")

@@ -25,7 +25,7 @@ import (
 	"healer/topology"
 )
 
-// Options configure a run.
+// Options configure one run of a plan.
 type Options struct {
 	Config  *config.Config
 	Engine  *engine.Engine
@@ -38,7 +38,7 @@ type Options struct {
 	Choices
 }
 
-// Choices are what an operator or an agent has chosen for a run.
+// Choices are what an operator or an agent has chosen for one run of a plan.
 type Choices struct {
 	// CatchUp limits each wait for replication.
 	CatchUp   time.Duration
@@ -57,7 +57,7 @@ type Display interface {
 	Copying(total int64) (moved func(rows int64), done func(table topology.TableName, rows int64), end func())
 }
 
-// Report is what a run has found and done so far.
+// Report is what a run of a plan has found and done so far.
 type Report struct {
 	Tables    int
 	Sequences []sequences.Set

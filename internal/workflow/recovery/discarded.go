@@ -25,8 +25,8 @@ const (
 )
 
 // repairDiscarded compares and repairs the rows of transactions that one survivor committed and another has discarded since the
-// gap began. Spock discards a whole transaction if it changes a row of the gap, and then the transactions that depend on it. It
-// returns the number of such transactions, and of repaired rows.
+// gap began. Spock discards a whole transaction if it changes a row that the gap wrote, and then the transactions that depend on
+// it. It returns the number of such transactions, and of repaired rows.
 func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*keyset.Touched) (transactions int, repaired int64, _ error) {
 	began, known := keyset.GapBegan(p.Node, touched)
 	if !known {

@@ -42,8 +42,8 @@ func (r *Run) unblockScope(p planner.Plan) func(context.Context) (wait.Scope, er
 }
 
 // Settle implements gap.Others: it waits until the survivors have applied each other's commits. A call in the middle of the gap
-// means that a row of the gap has hit a unique violation. The wait then resolves no duplicates, because the replay does that by
-// the recovery's policy, which may differ from the policy for links.
+// means that a replayed row has hit a unique violation. The wait then resolves no duplicates, because the replay does that by the
+// recovery's policy, which may differ from the policy for links.
 func (c *survivors) Settle(ctx context.Context) (topology.LSN, error) {
 	c.r.waiter.SetReplaying(c.laggard.Target, false)
 	await := c.wait.Await

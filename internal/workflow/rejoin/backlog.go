@@ -65,8 +65,8 @@ func (r *Run) withBacklogs(ctx context.Context, specs, replicated []rowsync.Spec
 	return replicated, true, nil
 }
 
-// backlogLimit is how long one run waits for backlogs. A link may be stopped for a long time, and other plans
-// must be able to run.
+// backlogLimit is how long one run of the plan waits for backlogs. A link may be stopped for a long time, and other plans must be
+// able to run.
 const backlogLimit = time.Minute
 
 func awaitBacklogs(ctx context.Context, applied bykey.Barrier) error {

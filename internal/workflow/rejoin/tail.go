@@ -24,7 +24,7 @@ import (
 // fenced. The fences keep the tail away from apply workers and comparisons, and preserve the slots from which it can be decoded
 // again. So after any failure, the next run can continue from the marks.
 
-// maxExtensions is how often one run continues with a tail that has grown in the meantime.
+// maxExtensions is how often one run of the plan continues with a tail that has grown in the meantime.
 const maxExtensions = 3
 
 // passTail decides about the returned node's tail if necessary, and advances a reader past it. It returns a
@@ -50,9 +50,9 @@ func (r *Run) passTail(ctx context.Context, p planner.Plan, reader string) (said
 	return said, r.advanceReader(ctx, reader, p.Node, marks)
 }
 
-// undecided reports whether the node was deposed again after the last decision about its tail. LSNs are enough
-// to tell: a decision extends beyond the end of the term that it concerns, and every reader passes that point
-// before it receives anything from a later term.
+// undecided reports whether the node was deposed again after the last decision about its tail. LSNs are enough to tell: a
+// decision extends beyond the end of the node's term as the primary that it concerns, and every reader passes that point before
+// it receives anything from a later term.
 func undecided(obs topology.Observation, node string, marks []tailMark) bool {
 	return slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		return slices.ContainsFunc(n.OwedTo(node), func(o topology.Owed) bool {

@@ -52,7 +52,8 @@ func (r *Run) onTailMarks(ctx context.Context, node string, sql func(prefix stri
 	return results[len(results)-1].Rows, nil
 }
 
-// tailMarks returns the node's tail marks, oldest first. There are several if a reader has been down for several terms.
+// tailMarks returns the node's tail marks, oldest first. There are several if a reader has been down during several changes of
+// primary.
 func (r *Run) tailMarks(ctx context.Context, node string) (out []tailMark, _ error) {
 	rows, err := r.onTailMarks(ctx, node, func(prefix string) string {
 		return fmt.Sprintf("SELECT pg_catalog.substr(roname, pg_catalog.length(%[1]s) + 1) FROM pg_catalog.pg_replication_origin WHERE pg_catalog.starts_with(roname, %[1]s)",

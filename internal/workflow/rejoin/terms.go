@@ -23,8 +23,9 @@ type Terms struct {
 	Primary func() string
 }
 
-// sourceAmong chooses the node whose rows are authoritative. It prefers nodes that have applied all terms in order, and among
-// those the primary. If there is none, it takes a node that was merely lagging. It returns "" if all nodes were deposed.
+// sourceAmong chooses the node whose rows are authoritative. It prefers nodes that have applied the transactions of all primaries
+// in order, and among those the primary. If there is none, it takes a node that was merely lagging. It returns "" if all nodes
+// were deposed.
 func sourceAmong(nodes []string, obs topology.Observation, primary string) string {
 	for _, unfit := range []func(topology.Observation, string) bool{term.Unverified, term.WasDeposed} {
 		fit := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return unfit(obs, n) })

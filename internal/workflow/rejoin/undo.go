@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// maxPasses is how often one run may compare the rows of a tail.
+	// maxPasses is how often one run of the plan may compare the rows of a tail.
 	maxPasses = 4
 	// maxMarkedRows is roughly how many rows of one table can be named in marks.
 	maxMarkedRows = 2000
@@ -117,8 +117,8 @@ func markOf(set *bykey.RowSet) mark.Rows {
 	return rows
 }
 
-// restore repeats the comparison until a pass has found or made all rows equal, and nothing else has changed
-// them in the meantime.
+// restore repeats the comparison until one comparison has found or made all rows equal, and nothing else has changed them in the
+// meantime.
 func (b *tailUndo) restore(ctx context.Context, g *mesh.Group) (err error) {
 	if len(b.specs) == 0 {
 		return nil

@@ -31,7 +31,7 @@ const (
 	HandOverLimit = connectLimit + restartPause
 )
 
-// relayed is the state of one link during a round. Only one step uses it at a time.
+// relayed is the state of one link during one round of a relay. Only one step uses it at a time.
 type relayed struct {
 	planner.RelayedLink
 	round *Round
@@ -120,8 +120,8 @@ func (l *relayed) routeIsBack() bool {
 	return l.Begin == topology.CauseNoRoute && l.sub.Progress > planned.Progress
 }
 
-// servable fails if the third node does not receive everything that the subscriber needs, or if the slot to be renewed turns
-// out to be usable.
+// servable fails if the source (the node through which the link is relayed) does not receive everything that the subscriber
+// needs, or if the slot to be renewed turns out to be usable.
 func (l *relayed) servable(ctx context.Context) error {
 	why, err := l.round.engine.WhyNoRelay(ctx, l.Provider, l.Target, l.Source)
 	if why != "" {
@@ -137,7 +137,7 @@ func (l *relayed) servable(ctx context.Context) error {
 	return err
 }
 
-// unfit returns the fault for a third node whose WAL lacks changes that the subscriber needs.
+// unfit returns the fault for a source whose WAL lacks changes that the subscriber needs.
 func (l *relayed) unfit(why error) error {
 	hint := "restore the route from " + l.Target + " to " + l.Provider + ": the subscription then catches up by itself"
 	if l.Renew {
@@ -160,7 +160,7 @@ func (l *relayed) stop(ctx context.Context) error {
 	return postgres.Wrap(l.Target, session.Reach(ctx, session.Progress()))
 }
 
-// reserve copies the third node's slot on the provider; that node has everything before the slot's position. The copy is
+// reserve copies the source's slot on the provider; the source has everything before the slot's confirmed_flush_lsn. The copy is
 // temporary, and gets the name of the subscription's slot only after the gap has been replayed. So the subscription can never
 // resume and skip the gap.
 func (l *relayed) reserve(ctx context.Context) (executor.Result, error) {
@@ -181,8 +181,8 @@ func (l *relayed) copySlot(ctx context.Context, from, to string, temporary bool)
 	return postgres.Wrap(l.Provider, l.reserved.Exec(ctx, sql).Close())
 }
 
-// clone copies the recovery slot on the third node. It keeps the clone from the last round if there is one, because only that
-// retains the WAL which was replayed but not yet compared.
+// clone copies the recovery slot on the source. It keeps the clone from the last round if there is one, because only that retains
+// the WAL which was replayed but not yet compared.
 func (l *relayed) clone(ctx context.Context) (executor.Result, error) {
 	slot, there, err := l.round.gaps.Clone(ctx, l.laggard)
 	if err != nil || there && l.Begin == "" && slot.WALStatus != "lost" {
@@ -195,7 +195,7 @@ func (l *relayed) advance(ctx context.Context) (executor.Result, error) {
 	return l.round.gaps.Advance(ctx, l.recovery(), l.laggard)
 }
 
-// subscribe replays everything that the third node has so far. It first reads the position that this node has confirmed to the
+// subscribe replays everything that the source has received so far. It first reads the LSN that the source has confirmed to the
 // provider, so that the replay is certain to cover it.
 func (l *relayed) subscribe(ctx context.Context) (executor.Result, error) {
 	_, theirs, err := l.round.Subscription(l.Source, l.Provider)
@@ -222,7 +222,7 @@ func (l *relayed) subscribe(ctx context.Context) (executor.Result, error) {
 	return res, l.laggard.SetTouched(touched)
 }
 
-// carry replays what the third node has flushed, starting where the last replay ended.
+// carry replays what the source has flushed, starting where the last replay ended.
 func (l *relayed) carry(ctx context.Context) (apply.Report, *keyset.Touched, error) {
 	_, theirs, err := l.round.Subscription(l.Source, l.Provider)
 	if err != nil {
@@ -232,7 +232,7 @@ func (l *relayed) carry(ctx context.Context) (apply.Report, *keyset.Touched, err
 	if err != nil {
 		return apply.Report{}, nil, err
 	}
-	// While Healer applies changes on the third node, its progress may include an aborted transaction.
+	// While Healer applies changes on the source, its progress may include an aborted transaction.
 	if theirs, err = l.round.unfenced(ctx, l.Provider, l.Source); err != nil || theirs.TakenOver() {
 		return apply.Report{}, nil, cmp.Or(err, changed(l.Provider, l.Source))
 	}
@@ -244,9 +244,9 @@ func (l *relayed) carry(ctx context.Context) (apply.Report, *keyset.Touched, err
 	return l.replay(ctx, to)
 }
 
-// follow waits until the third node has received the subscriber's rows too. If one of them collides with a row to be relayed,
-// that link stops, and link healing decides during the wait. The replay could not do that: it ignores foreign keys, and cannot
-// ask an operator.
+// follow waits until the source has received the subscriber's rows too. If one of them collides with a row to be relayed, that
+// link stops, and link healing decides during the wait. The replay could not do that: it ignores foreign keys, and cannot ask an
+// operator.
 func (l *relayed) follow(ctx context.Context) error {
 	if err := l.round.awaitLinks(ctx, []engine.Pair{{From: l.Target, To: l.Source}}); err == nil || linkheal.Undecided(err) {
 		return err

@@ -91,7 +91,7 @@ func (r *Round) link(provider, subscriber string) *relayed {
 	return nil
 }
 
-// Result is what a round has done for one link.
+// Result is what one round of a relay has done for one link.
 type Result struct {
 	// Marked is set once the subscription has been taken over, and Done if all steps were completed. Ended is set if the link
 	// was handed back to the subscription, and Connected if the subscription is known to work.

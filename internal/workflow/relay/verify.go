@@ -78,8 +78,8 @@ func (r *Round) awaitLinks(ctx context.Context, pairs []engine.Pair) error {
 	return r.waiter.Barrier(wait.Options{Nodes: r.Observation().Names(), CompareLater: true, Limit: relayWait}, pairs)(ctx)
 }
 
-// barrier waits for the subscriptions, and then relays what they have delivered to the third nodes. The next round compares
-// the rows of those transactions.
+// barrier waits for the subscriptions, and then relays what they have delivered to the sources (the nodes through which links are
+// relayed). The next round compares the rows of those transactions.
 func (r *Round) barrier(ctx context.Context) error {
 	if err := r.await(ctx, func(l *relayed) bool { return !l.connected }); err != nil {
 		return err
@@ -195,9 +195,9 @@ func (l *relayed) markForComparison(ctx context.Context) (note string, err error
 }
 
 // ascertain makes sure that the subscriber really has the transaction at its replication progress. PostgreSQL advances the
-// progress even if a session ends right before COMMIT, and the subscription would then skip that transaction. The third node's
-// WAL shows whether it was applied, and which tables were written. Without that WAL the subscriber itself must supply proof,
-// and all tables are compared later.
+// progress even if a session ends right before COMMIT, and the subscription would then skip that transaction. The source's WAL
+// shows whether it was applied, and which tables were written. Without that WAL the subscriber itself must supply proof, and all
+// tables are compared later.
 func (l *relayed) ascertain(ctx context.Context) error {
 	at, err := l.round.engine.Progress(ctx, l.Target, l.sub.Origin, true)
 	if err != nil || at <= l.laggard.From {

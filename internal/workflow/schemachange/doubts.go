@@ -34,8 +34,9 @@ func isDoubt(m mark.Schema) bool {
 	return has
 }
 
-// InDoubt describes the rows in doubt from the marks alone; nil if there are none. An agent shows this until a run has listed the
-// rows.
+// InDoubt describes the rows "in doubt": those whose value may have a changed column's old meaning, and whose correct value is
+// unknown. It uses only the marks, and returns nil if there are no such rows. An agent shows this until a run of the plan has
+// listed the rows.
 func InDoubt(q agreed.Question) *planner.Refusal {
 	for _, node := range q.Sound {
 		for _, m := range q.Now[node].Marks {

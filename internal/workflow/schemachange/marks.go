@@ -44,7 +44,8 @@ func createMarks(ctx context.Context, conn *pgconn.PgConn, names []string) error
 	return err
 }
 
-// marks returns a node's marks that can be handled now, excluding those for rows in doubt.
+// marks returns a node's marks that can be handled now, excluding those for rows whose correct values are unknown (see
+// doubts.go).
 func (r *Run) marks(ctx context.Context, node string) ([]mark.Schema, error) {
 	all, err := agreed.Marks(ctx, r.Servers[node])
 	return slices.DeleteFunc(all, func(m mark.Schema) bool { return !slices.Contains(r.Sound, m.Peer) || isDoubt(m) }), err
@@ -106,7 +107,7 @@ func (r *Run) forget(ctx context.Context, node string, marks []mark.Schema) erro
 }
 
 // release waits for the last old-shape changes, refreshes the subscriptions that had to wait for a drop, and removes the marks.
-// It fails as long as any rows are in doubt.
+// It fails as long as the correct values of any rows are unknown (see doubts.go).
 func (r *Run) release(ctx context.Context, origin string) (executor.Result, error) {
 	marks, err := r.allMarks(ctx)
 	if err != nil {

@@ -87,7 +87,7 @@ func (r *Run) reserve(ctx context.Context, origin string) (executor.Result, erro
 }
 
 // numbering returns the changes that give the node its own values in new sequences. If only the primary is written to, they copy
-// the origin's position instead.
+// the sequences' current values from the origin instead.
 func (r *Run) numbering(ctx context.Context, node string, all []*catalog.Object) (out []ddl.Change, _ error) {
 	names := slices.Sorted(slices.Values(r.Config.Names()))
 	for _, q := range all {

@@ -20,7 +20,7 @@ import (
 const (
 	// lockWait is how long a statement waits for a lock, and so how long clients queue behind it.
 	lockWait = 250 * time.Millisecond
-	// lockTries is how many times a transaction is tried before the run fails.
+	// lockTries is how many times a transaction is tried before the plan fails.
 	lockTries = 30
 )
 
@@ -87,7 +87,7 @@ func asOwners(ctx context.Context, conn *pgconn.PgConn, node string, changes []d
 	return nil
 }
 
-// batch is a run of consecutive statements with the same owner.
+// batch is a series of consecutive statements with the same owner.
 type batch struct {
 	owner string
 	// givesAway is set for ALTER ... OWNER TO statements. They need the privileges of both the old and the new owner, and call no

@@ -35,8 +35,8 @@ func Plans(w planner.World, d agreed.Decision, q agreed.Question) (out []Planned
 		}
 		t := s.Trigger(work.Origin)
 		if fresh := unfinished(q); len(work.Targets) == 0 && len(fresh) > 0 && InDoubt(q) != nil {
-			// A plan that reports rows in doubt backs off for minutes. Give new work another identity, so that it does not have
-			// to wait for that.
+			// A plan that reports rows whose correct values are unknown (see doubts.go) backs off for minutes. Give new work
+			// another identity, so that it does not have to wait for that.
 			t.Incarnation = events.Hash(append(fresh, t.Incarnation)...)
 		}
 		out = append(out, Planned{w.SchemaCase(t), work})
@@ -78,9 +78,10 @@ func Outdated(w planner.World, q agreed.Question) bool {
 	})
 }
 
-// Awaited reports whether a reachable node is likely to become a target soon: its agent is restarting, the detector has no
-// verdict on it yet, or its schema has not been read. A plan without that node would leave the links to it stopped, and the rows
-// that it writes meanwhile in doubt.
+// Awaited reports whether planning should wait for a reachable node that can probably receive the schema change soon: its agent
+// is restarting, the detector has no verdict on it yet, or its schema has not been read. A plan without that node would leave the
+// links to it stopped. Also, for the rows that the node writes meanwhile, it would be unknown whether their values have a changed
+// column's old or new meaning (see doubts.go).
 func Awaited(w planner.World, q agreed.Question) bool {
 	targets, _ := w.SchemaRoles()
 	return slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {

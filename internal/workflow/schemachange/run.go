@@ -34,7 +34,7 @@ import (
 	"healer/topology"
 )
 
-// Options are the inputs of a run.
+// Options are the inputs of one run of a schema plan.
 type Options struct {
 	Config  *config.Config
 	Engine  *engine.Engine
@@ -45,7 +45,7 @@ type Options struct {
 	Sound []string
 }
 
-// Run is the state of one run.
+// Run is the state of one run of a schema plan.
 type Run struct {
 	Options
 	nodes *step.Nodes
@@ -53,7 +53,7 @@ type Run struct {
 	locks step.Locks
 
 	mu sync.Mutex
-	// reached has the last schema read from each target, which makes the next reading cheap.
+	// reached has the last schema read from each target, which makes it cheap to read that schema again.
 	reached map[string]*catalog.Snapshot
 	// dropped has the nodes on which the step remove is done.
 	dropped map[string]bool
@@ -66,7 +66,7 @@ type Run struct {
 	sampled map[catalog.ID]bool
 }
 
-// New prepares a run without contacting any server.
+// New prepares a run of a schema plan without contacting any server.
 func New(nodes *step.Nodes, links *linkheal.Resolver, o Options) *Run {
 	return &Run{
 		Options: o, nodes: nodes, links: links, reached: map[string]*catalog.Snapshot{}, dropped: map[string]bool{}, sampled: map[catalog.ID]bool{},

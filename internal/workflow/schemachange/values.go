@@ -19,7 +19,7 @@ import (
 )
 
 // values is the step that gives each marked column the values of its source. An origin may itself have got the column from
-// another node, so there is one pass for each origin.
+// another node, so the columns are handled separately for each origin.
 func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	for _, node := range r.Sound {
 		if err := cmp.Or(r.fill(ctx, node), r.doubtCasts(ctx, node)); err != nil {
@@ -103,7 +103,8 @@ func byColumn(marked []*columnCopy) (out [][]*columnCopy, authors int) {
 }
 
 // syncColumn gives one column the same values on all nodes: it corrects stale values, copies the source's values, and marks the
-// rows in doubt. marked are the column's copies that have the same origin; all are the copies of all marked columns.
+// rows whose correct values are unknown (see doubts.go). marked are the column's copies that have the same origin; all are the
+// copies of all marked columns.
 func (r *Run) syncColumn(ctx context.Context, marked, all []*columnCopy) (int64, error) {
 	c, err := r.openCopies(ctx, marked)
 	defer c.close()

@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Locks are advisory locks that a run holds, each in a session of its own. The zero value holds none. It is safe
-// for concurrent use.
+// Locks are advisory locks that a running plan holds, each in a session of its own. The zero value holds none. It is safe for
+// concurrent use.
 type Locks struct {
 	mu   sync.Mutex
 	held []*pgconn.PgConn

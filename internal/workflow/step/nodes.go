@@ -37,10 +37,10 @@ type Server interface {
 	ApplyFailures(ctx context.Context) (map[string]int64, error)
 }
 
-// Options are the same for all steps of a run.
+// Options are the same for all steps of one run of a plan.
 type Options struct {
 	Servers map[string]Server
-	// Repair authorizes the writes that the run makes on its own initiative, and saves the rows that they replace.
+	// Repair authorizes the writes that the running plan makes on its own initiative, and saves the rows that they replace.
 	Repair *repairs.Repair
 	// Lost returns the nodes that are judged lost by now.
 	Lost func() []string
@@ -49,7 +49,7 @@ type Options struct {
 	Log       *slog.Logger
 }
 
-// Nodes gives the steps of a run their shared observation, and access to the servers. It is safe for concurrent use.
+// Nodes gives the steps of a running plan their shared observation, and access to the servers. It is safe for concurrent use.
 type Nodes struct {
 	Options
 	engine Engine

@@ -25,15 +25,15 @@ type Rules struct {
 	// Deadlines gives each step its configured time limit. It is off for plans whose duration depends on the
 	// size of the tables.
 	Deadlines bool
-	// Quiet keeps the run out of the events and the history, and opens no connections in advance.
+	// Quiet keeps this run of the plan out of the events and the history, and opens no connections in advance.
 	Quiet bool
 	// Lock, if not nil, is called before the first step. So an agent that finds another agent at work leaves no
 	// run in the history.
 	Lock func(ctx context.Context) error
 }
 
-// Apply is a function that does a step. On its own, it is the handler for a step that leaves no durable record,
-// and so is done by every run.
+// Apply is a function that carries out a step. It is also an executor.Handler, whose Check always answers "not done yet". That
+// suits a step that leaves no durable record, and so must be repeated each time the plan runs.
 type Apply func(context.Context, planner.Plan, planner.Step) (executor.Result, error)
 
 // Check implements executor.Handler.
@@ -61,7 +61,7 @@ func (c checked) Check(ctx context.Context, p planner.Plan, s planner.Step) (boo
 	return c.check(ctx, p, s)
 }
 
-// WithSaved wraps a step so that its evidence says where the row versions that the run has replaced are saved.
+// WithSaved wraps a step so that its evidence says where the row versions that this run of the plan has replaced are saved.
 func (r *Nodes) WithSaved(apply Apply) Apply {
 	return func(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 		res, err := apply(ctx, p, s)

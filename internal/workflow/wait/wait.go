@@ -37,7 +37,7 @@ type Engine interface {
 	Lacking(ctx context.Context, node, subscription string) string
 }
 
-// Waiter is what the waits of one run share. It is safe for concurrent use.
+// Waiter is what the waits of one run of a plan share. It is safe for concurrent use.
 type Waiter struct {
 	*step.Nodes
 	// Paused reports whether operators have paused the healing of a node. Like the planner, a wait then starts no resolution of
@@ -62,7 +62,7 @@ type Waiter struct {
 	resolved topology.ConflictLog
 }
 
-// New makes a Waiter without contacting any server. Call ForgetRemoved at the end of the run.
+// New makes a Waiter without contacting any server. Call ForgetRemoved at the end of the plan's run.
 func New(e Engine, nodes *step.Nodes, duplicates *linkheal.Resolver) *Waiter {
 	return &Waiter{
 		Nodes: nodes, engine: e, duplicates: duplicates,

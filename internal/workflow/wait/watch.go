@@ -24,8 +24,8 @@ type Server interface {
 // Lacks names the object that a subscription's node is missing. It is the type of engine.Engine.Lacking.
 type Lacks func(ctx context.Context, node, subscription string) string
 
-// Watch calls report every second with whatever is blocking a run on the servers. It passes nil if nothing is, and at the end.
-// It stops when the returned function is called.
+// Watch calls report every second with whatever is blocking a running plan on the servers. It passes nil if nothing is, and at
+// the end. It stops when the returned function is called.
 //
 // A run can be blocked by another session's lock, which only an operator can judge, or by an apply worker that keeps failing,
 // for a reason that only the server log shows. The run continues by itself once the cause is gone. lacks names an object that

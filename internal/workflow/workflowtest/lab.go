@@ -1,4 +1,4 @@
-// Package workflowtest is the mesh that the tests of the kinds of plans run on.
+// Package workflowtest provides the test mesh on which each kind of plan is tested.
 package workflowtest
 
 import (
@@ -144,7 +144,7 @@ func (l Lab) Have(ctx context.Context, t *testing.T, node, want string) {
 	}
 }
 
-// Parts are those of a run with these nodes lost, which has just observed the others through e.
+// Parts are those of a run of a plan with these nodes lost, which has just observed the others through e.
 func (l Lab) Parts(ctx context.Context, e step.Engine, lost ...string) (*gap.Replayer, *wait.Waiter) {
 	nodes := step.NewNodes(e, step.Options{
 		Servers: step.Servers(l.Servers), Lost: func() []string { return lost }, Log: slog.New(slog.DiscardHandler),

@@ -44,7 +44,7 @@ type applier struct {
 	// shape is a reusable buffer for Change.Shape.
 	shape []byte
 	count int
-	// clashes is what earlier passes have learned about unique violations; see clash.go.
+	// clashes is what earlier passes over the gap have learned about unique violations; see clash.go.
 	clashes *Clashes
 	indexes schema.Indexes
 	// uncommitted holds the rows that the open transaction has written under keys that the Referee has set aside.

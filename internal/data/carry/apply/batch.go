@@ -30,8 +30,8 @@ type batch struct {
 	entries []entry
 	raw     []byte
 	commits []commit
-	// The elements of the program's arrays: for each step its code, the position of its
-	// values, the number of its changes, and the LSN and time of the transaction.
+	// The elements of the arrays that the generated DO block reads: for each step its code, the index of its values, the number
+	// of its changes, and the LSN and time of the transaction.
 	codes, starts, counts, lsns, ats []byte
 	steps                            int
 	// columns holds the values of single-row steps, one array for each column position, and single is their total size. values
@@ -130,7 +130,7 @@ func (b *batch) endPart(p *program, at int64) {
 	b.close(p, at)
 }
 
-// close turns the runs of the transaction into steps of the program.
+// close turns the transaction's runs (groups of similar changes) into steps of the generated DO block.
 func (b *batch) close(p *program, at int64) {
 	for i := range b.tx.runs {
 		f := many
@@ -189,7 +189,7 @@ func appendLSN(b []byte, lsn topology.LSN) []byte {
 	return strconv.AppendUint(b, uint64(lsn)&0xffffffff, 16)
 }
 
-// params returns the parameters of loadSQL, for a program with the given number of column arrays.
+// params returns the parameters of loadSQL, for a DO block with the given number of column arrays.
 func (b *batch) params(columns int) [][]byte {
 	out := make([][]byte, 0, 6+columns)
 	for _, elements := range [][]byte{b.codes, b.starts, b.counts, b.lsns, b.ats, b.values} {

@@ -19,13 +19,14 @@ const (
 	minPartBytes = 1 << 20
 	maxPartBytes = 4 << 20
 	partRows     = 64 << 10
-	// maxPenalty limits how many transactions are applied row by row after a program has
-	// failed.
+	// maxPenalty limits how many transactions are applied row by row after a batch's generated DO block (its program) has failed,
+	// before batches are tried again.
 	maxPenalty = 4096
 )
 
 // Calls applies a stream of changes on the target. It collects them into batches and applies each batch in one call, by a
-// program (program.go) or by COPY (copying.go). Whatever cannot be applied that way is applied row by row.
+// generated DO block (a program; see program.go) or by COPY (copying.go). Whatever cannot be applied that way is applied row by
+// row.
 type Calls struct {
 	*applier
 
@@ -51,7 +52,8 @@ type Calls struct {
 	aborted bool
 }
 
-// New prepares the session for one pass over the gap. Changes are counted in report. known holds the clashes of earlier passes.
+// New prepares the session for one pass over the gap, that is, one attempt to apply its transactions from the stream. Changes are
+// counted in report. known holds the clashes of earlier passes.
 func New(s *Session, report *Report, known *Clashes) *Calls {
 	a := newApplier(s, report, known)
 	return &Calls{
@@ -60,8 +62,8 @@ func New(s *Session, report *Report, known *Clashes) *Calls {
 	}
 }
 
-// Table is Session.Table for use during a pass. The catalog is read on the connection that applies the changes, so pending
-// changes are applied first.
+// Table is Session.Table for use while changes are being applied. The catalog is read on the connection that applies the changes,
+// so pending changes are applied first.
 func (c *Calls) Table(ctx context.Context, name topology.TableName) (*schema.Table, error) {
 	if !c.s.knows(name) {
 		if err := c.Drain(ctx); err != nil {
@@ -175,7 +177,7 @@ func (c *Calls) finished(ctx context.Context) error {
 // Drain applies every complete transaction and waits for it. An open one stays open.
 func (c *Calls) Drain(ctx context.Context) error { return c.noteError(c.drained(ctx)) }
 
-// Abort rolls back the transaction that an error has left open, so that another pass can begin.
+// Abort rolls back the transaction that an error has left open, so that another pass over the gap can begin.
 func (c *Calls) Abort(ctx context.Context) error { return c.abort(ctx) }
 
 func (c *Calls) drained(ctx context.Context) error {
@@ -238,7 +240,7 @@ func (c *Calls) flushBatches(ctx context.Context) error {
 	return c.wait(ctx)
 }
 
-// shape returns the program's shape for the change, or nil if no program can apply it.
+// shape returns the change's shape in the generated DO block, or nil if such a block cannot apply the change.
 func (c *Calls) shape(ch *Change) *shape {
 	c.applier.shape = ch.Shape(c.applier.shape)
 	if s, ok := ch.Table.shapes[string(c.applier.shape)]; ok {

@@ -34,7 +34,7 @@ type Table struct {
 	*wal.Binding
 	// statements caches prepared statements: those for changes by their shape, and those for checks by their SQL.
 	statements map[string]*Statement
-	// shapes caches the program's shapes, with nil for those that no program can apply; see program.go.
+	// shapes caches the shapes of the generated DO block, with nil for those that it cannot apply; see program.go.
 	shapes map[string]*shape
 	// anyOrder is set when the key is the only unique constraint, so that changes to different rows can be applied in
 	// any order; see runs.go.

@@ -24,7 +24,7 @@ import (
 // have the origin's row and cannot apply the target's. The origin's row is then deleted on those survivors, and the later
 // comparison restores it if it was the winner. A losing row is never deleted while other rows reference it; see parents.go.
 //
-// None of this can be done while a transaction is open on the target. So the pass ends, and the next pass over the gap applies
+// None of this can be done while a transaction is open on the target. So this pass over the gap ends, and the next pass applies
 // changes one at a time in the tables that have clashes.
 
 // maxClashes limits how many rows may block one change: at most one for each unique
@@ -84,11 +84,11 @@ type Clashes struct {
 	// resolved counts the clashes by table. screener is nil until a table is screened; see screen.go.
 	resolved map[topology.TableName]int
 	screener Screener
-	// restarts counts, by table, the passes that ended with ErrUndecided.
+	// restarts counts, by table, the passes over the gap that ended with ErrUndecided.
 	restarts map[topology.TableName]int
 }
 
-// NewClashes returns the empty state for the first pass.
+// NewClashes returns the empty state for the first pass over the gap.
 func NewClashes() *Clashes {
 	return &Clashes{
 		Tables: map[topology.TableName]bool{}, Decidable: map[string]bool{}, resolved: map[topology.TableName]int{},

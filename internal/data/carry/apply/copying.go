@@ -15,17 +15,17 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// Long runs of inserted rows are written by COPY, which costs the target two thirds of what a program does. A call is then one
-// query string with many statements, followed immediately by the data of all its COPYs, which the server reads in order. An
-// error aborts the query string, just as it aborts a program, and the server ignores the remaining data; see "COPY Operations"
-// in the "Message Flow" chapter of PostgreSQL's manual.
+// Long series of inserted rows are written by COPY, which costs the target two thirds of what a generated DO block (program.go)
+// does. A call is then one query string with many statements, followed immediately by the data of all its COPYs, which the server
+// reads in order. An error aborts the query string, just as it aborts a DO block, and the server ignores the remaining data; see
+// "COPY Operations" in the "Message Flow" chapter of PostgreSQL's manual.
 
 const (
 	// copyFrom is the number of rows from which a COPY is worthwhile.
 	copyFrom = 64
-	// A run of up to copyMany rows is split into COPYs of copyRows rows. The server allocates a tuple slot for each of the
-	// first thousand rows, and each allocation gets slower as their number grows: one COPY of a thousand rows takes twice as
-	// long as five of two hundred.
+	// A series of up to copyMany rows is split into COPYs of copyRows rows. The server allocates a tuple slot for each of the
+	// first thousand rows, and each allocation gets slower as their number grows: one COPY of a thousand rows takes twice as long
+	// as five of two hundred.
 	copyRows = 200
 	copyMany = 5000
 	// copyBuffer is the maximum size of one CopyData message.

@@ -124,7 +124,7 @@ func (c *Calls) wait(ctx context.Context) error {
 	return c.redo(ctx, f, err)
 }
 
-// redo applies a batch row by row, because its program failed or because the batch is too small to be worth one.
+// redo applies a batch row by row, because its generated DO block failed or because the batch is too small to be worth one.
 func (c *Calls) redo(ctx context.Context, f *call, failure error) error {
 	defer func() { c.recycle(f.b) }()
 	if f.part {
@@ -206,7 +206,7 @@ func (c *Calls) committed(ctx context.Context, b *batch) (int, error) {
 	return n, c.abort(ctx)
 }
 
-// tallyAll counts the first changes and transactions of a batch as applied by a program.
+// tallyAll counts the first changes and transactions of a batch as applied by a generated DO block.
 func (c *Calls) tallyAll(b *batch, entries, commits int) {
 	counts := make([]int64, len(c.program.shapes)+1)
 	for _, e := range b.entries[:entries] {

@@ -85,7 +85,7 @@ type program struct {
 
 func newProgram() *program { return &program{arms: []arm{{}}} }
 
-// code returns the code for a run.
+// code returns the operation code for a run of similar changes.
 func (p *program) code(s *shape, f form) int {
 	if s.codes[f] == 0 {
 		s.codes[f] = len(p.arms)
@@ -218,7 +218,7 @@ const (
 	rowChanged = " THEN RAISE EXCEPTION 'a row is not as it was: the transaction is applied row by row'; END IF; "
 )
 
-// body renders what the program does for a code.
+// body renders what the program does for an operation code.
 func (a arm) body() string {
 	if a.shape == nil {
 		return endSQL

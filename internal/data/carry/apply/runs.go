@@ -15,9 +15,9 @@ type run struct {
 	ends []int
 }
 
-// runs holds the runs of a transaction, or of part of one. Changes to different rows can be applied in any order, so a change
-// joins an earlier run of the same shape unless its row was changed after that run. The order is preserved in tables that have
-// unique constraints besides the key.
+// runs holds a transaction, or part of one, as runs: groups of similar changes that each become one statement. Changes to
+// different rows can be applied in any order, so a change joins an earlier run of the same shape unless its row was changed after
+// that run. The order is preserved in tables that have unique constraints besides the key.
 type runs struct {
 	runs []run
 	// bytes is the size of their values.
@@ -116,7 +116,7 @@ func bits64(h uint64) uint64 {
 	return h ^ h>>29
 }
 
-// rowSet is a hash table that maps a row's hash to the last run that changed the row.
+// rowSet is a hash table that maps a row's hash to the last run (group of similar changes) that changed the row.
 type rowSet struct {
 	slots []rowSlot
 	used  int
@@ -147,7 +147,7 @@ func (s *rowSet) slot(row uint64) *rowSlot {
 	}
 }
 
-// get returns the last run that changed the row, -1 if there is none.
+// get returns the index of the last run (group of similar changes) that changed the row with this hash; -1 if there is none.
 func (s *rowSet) get(row uint64) int {
 	if s.slots == nil {
 		s.reset()

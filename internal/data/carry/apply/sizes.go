@@ -5,8 +5,8 @@ package apply
 type sizes struct {
 	// batchOps and batchBytes limit the changes that are sent row by row.
 	batchOps, batchBytes int
-	// bulkFrom is the number of changes from which a program is worthwhile. The target parses and plans the program for each
-	// call, and a call that hits a conflict takes several round trips to roll back.
+	// bulkFrom is the number of changes from which a generated DO block (program.go) is worthwhile. The target parses and plans
+	// the block for each call, and a call that hits a conflict takes several round trips to roll back.
 	bulkFrom int
 	// callBytes is the size from which a call is sent.
 	callBytes int

@@ -14,8 +14,8 @@ import (
 // same key is made to fail, so that it is decided on the next attempt. Skipping the INSERT instead would attach the children
 // and later changes of the origin's row to the client's row.
 
-// ErrUndecided ends a pass at an INSERT that hit a row about which no decision was made. The transaction is rolled back, and
-// the next pass starts with it.
+// ErrUndecided ends a pass over the gap at an INSERT that hit a row about which no decision was made. The transaction is rolled
+// back, and the next pass starts with it.
 var ErrUndecided = errors.New("a row was inserted while the conflicts of its key were being decided")
 
 const (

@@ -128,7 +128,7 @@ func (l *backlogPass) take(ctx context.Context, m *wal.Change) error {
 	return nil
 }
 
-// own applies a local change of the origin, unless an earlier run has applied it.
+// own applies a local change of the origin, unless an earlier replay has applied it.
 func (l *backlogPass) own(ctx context.Context, m *wal.Change) error {
 	b, err := l.subscribed(ctx, m.Rel)
 	if err != nil || b == nil {
@@ -241,7 +241,7 @@ func (l *backlogPass) truncateOwn(ctx context.Context, m *wal.Change) error {
 	return l.truncate(ctx, m)
 }
 
-// commit ends a transaction. The last transaction of an earlier run may have aborted after it moved the progress. In that case
+// commit ends a transaction. The last transaction of an earlier replay may have aborted after it moved the progress. In that case
 // the progress is moved back, and the backlog is read again.
 func (l *backlogPass) commit(ctx context.Context, end topology.LSN) error {
 	switch l.end = end; {

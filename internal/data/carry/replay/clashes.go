@@ -23,7 +23,7 @@ import (
 // (wal_retrieve_retry_interval).
 const clashWait = 15 * time.Second
 
-// passMemory is what a replay remembers from one pass to the next.
+// passMemory is what a replay remembers from one pass over the gap to the next.
 type passMemory struct {
 	*apply.Clashes
 	// outcomes holds the results of clashes in transactions that the target has already committed.

@@ -25,7 +25,7 @@ type target interface {
 
 // Replay applies the gap on the target. It reads the stream to its end, applies in commit order those transactions of the gap
 // that lie beyond the target's progress, and durably moves the progress to the watermark. The returned Touched has the keys of
-// the whole gap, including those that an earlier attempt applied.
+// all rows that the gap wrote, including those that an earlier attempt applied.
 //
 // After an error the target has the first part of the gap, up to its progress, and a new session with a new stream of the same
 // slot continues from there. A permanent Fault means that a retry would fail in the same way until the remedy is applied. The
@@ -125,7 +125,8 @@ func (r *replay) finishCheck(ctx context.Context, known *passMemory) error {
 	return errAgain
 }
 
-// replay is the state of one pass: it selects the changes to apply from the stream. It does no I/O of its own.
+// replay is the state of one pass over the gap's stream: it selects the changes to apply from the stream. It does no I/O of its
+// own.
 type replay struct {
 	gap     Gap
 	node    string

@@ -41,7 +41,7 @@ func (l *backlogPass) drops(table topology.TableName, column string) bool {
 // the dropped objects are skipped.
 type droppedObjects struct{ met, leftOut bool }
 
-// giveUp reports whether a pass that ended with err should be repeated without the changes to dropped objects.
+// giveUp reports whether a pass over the gap that ended with err should be repeated without the changes to dropped objects.
 func (d *droppedObjects) giveUp(err error) bool {
 	if f, ok := errors.AsType[*topology.Fault](err); !ok || f.Class != topology.Permanent || !d.met || d.leftOut {
 		return false

@@ -9,7 +9,8 @@ import (
 	"healer/internal/data/server/wal"
 )
 
-// carry handles a change of the gap: it records the keys, and applies the change unless the target has it already.
+// carry handles one row change from the gap (the transactions that the target was missing). It records the row's keys, so that
+// the row can be compared afterwards, and applies the change unless the target has it already.
 func (r *replay) carry(ctx context.Context, f *relation, m *wal.Change) error {
 	b, err := r.binding(ctx, f)
 	if err != nil {
@@ -48,7 +49,7 @@ func (r *replay) carry(ctx context.Context, f *relation, m *wal.Change) error {
 	return r.target.Change(ctx, c)
 }
 
-// touch records the rows that a change of the gap has written.
+// touch records the rows that one of the gap's row changes has written.
 func (r *replay) touch(c *apply.Change, id []byte) {
 	by := keyset.Stamp{At: r.tx.time, Author: r.gap.Origin}
 	tab := c.Table.Note(r.touched)
@@ -84,7 +85,7 @@ func (r *replay) queued(ctx context.Context, rel *wal.Relation, m *wal.Change) e
 	return r.gap.Take(ctx, r.tx.lsn, row)
 }
 
-// leftOut counts a change of the gap to a table that the target does not replicate from the origin.
+// leftOut counts a row change in the gap whose table the target does not replicate from the origin.
 func (r *replay) leftOut(f *relation) {
 	if r.tx.inGap && !f.unkeyed {
 		r.report.Table(f.named.Table.String()).LeftOut++
@@ -137,7 +138,7 @@ func (r *replay) identityKey(c *apply.Change) error {
 	return nil
 }
 
-// watch handles a change that is not in the gap. If it deletes a row of the gap, that is recorded, so that Verify can
+// watch handles a change that is not in the gap. If it deletes a row that the gap wrote, that is recorded, so that Verify can
 // distinguish a deleted row from a lost one. If it changes the row's key, the new key is recorded as well: the target may have
 // skipped the change because it lacked the row.
 func (r *replay) watch(ctx context.Context, f *relation, m *wal.Change) error {
@@ -167,8 +168,8 @@ func (r *replay) watch(ctx context.Context, f *relation, m *wal.Change) error {
 	return r.touched.Err
 }
 
-// truncate applies a TRUNCATE in the gap to the target's tables. For any other TRUNCATE, it only records that rows of the gap
-// may have been deleted.
+// truncate applies a TRUNCATE in the gap to the target's tables. For any other TRUNCATE, it only records that rows that the gap
+// wrote may have been deleted.
 func (r *replay) truncate(ctx context.Context, m *wal.Change) error {
 	by := keyset.Stamp{At: r.tx.time, Author: r.gap.author(r.tx.origin)}
 	for _, rel := range m.Truncated {

@@ -39,7 +39,7 @@ type commitTimestampCheck struct {
 	earlier []committed
 }
 
-// newCommitTimestampCheck returns the check for one pass, or nil if Gap.Books is not set.
+// newCommitTimestampCheck returns the check for one pass over the gap, or nil if Gap.Books is not set.
 func newCommitTimestampCheck(ctx context.Context, s *apply.Session, g Gap, whole bool) (*commitTimestampCheck, error) {
 	if g.Books == nil {
 		return nil, nil //nolint:nilnil // nil means that nothing is checked

@@ -48,7 +48,7 @@ type History struct {
 
 	mu sync.Mutex
 	// opened is when the WAL was last opened, and until the LSN up to which it has been read (0 if it has not). problem is the
-	// error that ended the last reading early.
+	// error that ended the last read of the WAL early.
 	opened  time.Time
 	until   topology.LSN
 	problem error

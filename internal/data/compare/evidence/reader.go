@@ -31,7 +31,7 @@ type keyed struct {
 	hash keyHash
 }
 
-// readOn reads the WAL from where the last reading ended up to the present.
+// readOn reads the WAL from where the last read ended up to the present.
 func (h *History) readOn(ctx context.Context, n Node, tail *collector) (err error) {
 	// Use a new session: identifying columns may need a commit and a slot, and the caller's session may be replaying a gap.
 	if n.Conn, err = h.connect(ctx); err != nil {

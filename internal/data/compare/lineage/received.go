@@ -26,7 +26,8 @@ type inflow struct {
 	// unmatched holds the times of the provider's commits that the server lacks. Most are harmless: they are not replicated,
 	// are still in transit, or changed no row when they were applied.
 	unmatched []int64
-	// suspect holds those of them that a third node has applied, and that may not be in transit.
+	// suspect holds those of them that a node other than their origin and this server has applied, and that may not be in
+	// transit.
 	suspect map[int64]bool
 	// seconded is set if a third node subscribes to the same publications. thirdHasAll is set if such a node also has
 	// everything that the server had confirmed.

@@ -72,7 +72,7 @@ type Reconciliation struct {
 	away   conflict.Return
 	// Everything committed before since has been surveyed, and everything before reconciledUntil is on both sides.
 	since, reconciledUntil time.Time
-	// written is nil if the nodes' WAL cannot be followed. Every pass then compares all tables.
+	// written is nil if the nodes' WAL cannot be followed. Every pass of the reconciliation then compares all tables.
 	written *written
 
 	// rows holds the differing rows that are still to be written, and equal rows related to them. doubts describes the

@@ -8,9 +8,9 @@ import (
 	"healer/topology"
 )
 
-// With failover slots the survivors keep replicating from the promoted node until they are fenced off, each from its own
-// position. A lagging survivor skips the last of the lost transactions, and receives the node's new rows. So a survivor's
-// version of a row may belong to either history.
+// With failover slots the survivors keep replicating from the promoted node until they are fenced off, each from its own LSN. A
+// lagging survivor skips the last of the lost transactions, and receives the node's new rows. So a survivor's version of a row
+// may belong to either history.
 
 // sides holds the versions of one row, assigned to the two histories.
 type sides struct {

@@ -15,7 +15,7 @@ import (
 )
 
 // write repairs the rows that the survey has found, and those in more. Each row is decided again, because it may have been
-// written since. Unless last is set, rows that keep changing are left for a later pass.
+// written since. Unless last is set, rows that keep changing are left for a later pass of the reconciliation.
 func (m *Reconciliation) write(ctx context.Context, more []rowsync.Spec, last bool) error {
 	whole := map[topology.TableName]bool{}
 	for _, s := range more {

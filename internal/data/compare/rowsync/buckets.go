@@ -15,7 +15,7 @@ import (
 // listed is how many rows of differing buckets are kept in memory at once.
 const listed = 100_000
 
-// bucketSums reads the rows that meet the conditions, and returns the sums of n buckets for each node. If seen is set, it is
+// bucketSums reads the rows that meet the conditions, and returns the checksums of n buckets for each node. If seen is set, it is
 // called with the number of rows that each statement has read.
 func (j *job) bucketSums(ctx context.Context, n buckets, seen func(at int, rows int64), conds func(*relation) []string, params ...[]byte) ([][]sum, error) {
 	all := make([][]sum, len(j.rels))
@@ -47,10 +47,10 @@ func (j *job) bucketSums(ctx context.Context, n buckets, seen func(at int, rows 
 // allRows returns no conditions, and so selects every row.
 func allRows(*relation) []string { return nil }
 
-// differingBuckets returns the buckets that differ, in groups small enough to list in memory. It first treats the whole table
-// as one bucket, which takes the servers a third less time, and most tables are equal even while they are written. Next it
-// sums a few wide buckets, and splits those that differ only if they have too many rows. After that step no bucket may differ
-// any more, if the differences were just replication lag.
+// differingBuckets returns the buckets that differ, in groups small enough to list in memory. It first treats the whole table as
+// one bucket, which takes the servers a third less time, and most tables are equal even while they are written. Next it computes
+// the checksums of a few wide buckets, and splits those that differ only if they have too many rows. After that step no bucket
+// may differ any more, if the differences were just replication lag.
 func (j *job) differingBuckets(ctx context.Context) (groups [][]int, n buckets, alike bool, err error) {
 	if j.pass == 0 {
 		sums, err := j.bucketSums(ctx, 1, j.counted, allRows)
@@ -120,7 +120,8 @@ func (j *job) corrupt(key keyset.Key, how string) error {
 	}
 }
 
-// byBucket sums all buckets, and calls look for each group of buckets that differ. It returns true if none differed.
+// byBucket computes the checksums of all buckets, and calls look for each group of buckets that differ. It returns true if none
+// differed.
 func (j *job) byBucket(ctx context.Context, look func(group []int, n buckets) error) (alike bool, err error) {
 	groups, n, alike, err := j.differingBuckets(ctx)
 	if err != nil {

@@ -88,7 +88,7 @@ func (r *run) scanTables(ctx context.Context, tables []Spec) (Report, []*job, er
 	return report, jobs, err
 }
 
-// newRun returns a run that connects on first use. The caller must close it.
+// newRun returns the state for one comparison, which connects on first use. The caller must close it.
 func newRun(nodes []Node, opts Options) *run {
 	nodes = slices.SortedFunc(slices.Values(nodes), func(a, b Node) int { return strings.Compare(a.Name, b.Name) })
 	r := &run{opts: opts.complete(), nodes: nodes}

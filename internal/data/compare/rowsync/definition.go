@@ -91,7 +91,7 @@ func (d *definition) has(key []string) bool {
 	})
 }
 
-// altered reports whether now, a later reading of the table's definition, has different columns or is missing.
+// altered reports whether now, the table's definition as read later, has different columns or is missing.
 func (d *definition) altered(now *schema.Table) bool {
 	return now == nil || !slices.EqualFunc(now.Columns, d.Columns, func(a, b schema.Column) bool {
 		return a.Name == b.Name && a.Generated == b.Generated && a.BuiltinType == b.BuiltinType && a.NotNull == b.NotNull

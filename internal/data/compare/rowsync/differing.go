@@ -20,7 +20,7 @@ func differing[V comparable](nodes []map[string]V) []string {
 	return slices.Sorted(maps.Keys(ids))
 }
 
-// suspects returns the buckets whose sums differ, in groups. A group has at most limit rows, unless it is a single bucket.
+// suspects returns the buckets whose checksums differ, in groups. A group has at most limit rows, unless it is a single bucket.
 func suspects(nodes [][]sum, limit int64) [][]int {
 	var groups [][]int
 	room := int64(0)

@@ -13,10 +13,10 @@
 //     is then compared.
 //
 // Apart from collisions of 64-bit hashes, the package guarantees:
-//   - No difference is missed. Every row is in one bucket, the same on all nodes however they sort or store it. Hashes are
-//     summed rather than combined with XOR, under which equal rows would cancel out. If a server's hash function treats values
-//     with different texts as equal, their bytes or texts are hashed instead. A row can be missed only if it moves to another
-//     bucket in each of several passes.
+//   - No difference is missed. Every row is in one bucket, the same on all nodes however they sort or store it. Hashes are summed
+//     rather than combined with XOR, under which equal rows would cancel out. If a server's hash function treats values with
+//     different texts as equal, their bytes or texts are hashed instead. A row can be missed only if it moves to another bucket
+//     in each of several scans of the table.
 //   - Changes that are still being replicated are not reported. Rows that differ are read again after a barrier (a wait until
 //     all nodes have applied each other's commits), or after two if the row is missing somewhere. They count only if the same
 //     versions still differ. Rows that are written too often for that are reported as "unsettled".

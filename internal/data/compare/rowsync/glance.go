@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// glanceBytes is the size up to which a table is compared together with others.
+	// glanceBytes is the largest size of a single table that is still hashed in one batch with other small tables.
 	glanceBytes = 4 << 20
 	// togetherBytes is about how much is read in one round trip. Progress is reported between them.
 	togetherBytes = 256 * glanceBytes
@@ -37,7 +37,7 @@ func (r *run) readDefinitions(ctx context.Context, tables []Spec) {
 	})
 }
 
-// glance is a quick first pass that compares many small tables in one round trip, and marks those that are equal. It ignores
+// glance is a quick first step that compares many small tables in one round trip, and marks those that are equal. It ignores
 // errors, because all other tables are compared individually afterwards.
 func (r *run) glance(ctx context.Context, jobs []*job) {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return !j.fit() || !j.small() || j.equalMayChange() })
@@ -78,8 +78,8 @@ func (j *job) small() bool {
 		!slices.ContainsFunc(j.rels, func(r *relation) bool { return r.def.Size.Bytes > glanceBytes })
 }
 
-// sumSmall returns the sum of each table on one node. A sum is nil if the node lacks the table, the query failed, or the
-// table's columns were altered meanwhile.
+// sumSmall returns the checksum of each table on one node. A checksum is nil if the node lacks the table, the query failed, or
+// the table's columns were altered meanwhile.
 func sumSmall(ctx context.Context, conns *connSet, node int, jobs []*job) ([]*sum, error) {
 	var statements []statement
 	var which []int
@@ -121,7 +121,7 @@ func sumSmall(ctx context.Context, conns *connSet, node int, jobs []*job) ([]*su
 	return sums, nil
 }
 
-// glanced marks the table as equal if all nodes have the same sum.
+// glanced marks the table as equal if all nodes have the same checksum.
 func (j *job) glanced(of func(node int) *sum) {
 	sums := make([]sum, len(j.index))
 	for at, node := range j.index {

@@ -20,8 +20,9 @@ type portion struct {
 	keys []keyset.Key
 }
 
-// sift is a quick first pass that looks up the listed keys of many tables in each round trip, so that only differing rows are
-// left to compare table by table. Like glance, it ignores errors. It skips forks, in which nearly all listed rows differ.
+// sift is a quick first step that looks up the listed keys of many tables in each round trip, so that only differing rows are
+// left to compare table by table. Like the check of small tables in glance.go, it ignores errors. It skips forks, in which nearly
+// all listed rows differ.
 func (r *run) sift(ctx context.Context, jobs []*job) {
 	var all []portion
 	taken := map[topology.TableName]bool{}

@@ -120,8 +120,8 @@ func (c chunk) conds() []string {
 // buckets is the number of buckets to which rows are assigned by hash. It is a power of two, so halving it joins whole buckets.
 type buckets int
 
-// of returns the SQL expression for a row's bucket, computed from its key or, without one, from the whole row. It uses the
-// last bytes of the digest, because the first ones go into the sums.
+// of returns the SQL expression for a row's bucket, computed from its key or, without one, from the whole row. It uses the last
+// bytes of the digest, because the first ones go into the checksums.
 func (n buckets) of(r *relation) string {
 	by := r.key
 	if by == nil {
@@ -137,10 +137,10 @@ func (n buckets) of(r *relation) string {
 // in returns the SQL condition that a row is in one of the buckets $1.
 func (n buckets) in(r *relation) string { return n.of(r) + " = ANY ($1::bigint[])" }
 
-// The seeds of the hashes for assigning rows to buckets and for the sums.
+// The seeds of the hashes for assigning rows to buckets and for the checksums.
 const sumSeed, bucketSeed = 0, 1
 
-// bucketsSQL returns the sums of the buckets, for the rows of a chunk that meet the conditions.
+// bucketsSQL returns the checksums of the buckets, for the rows of a chunk that meet the conditions.
 func (r *relation) bucketsSQL(c chunk, n buckets, conds ...string) string {
 	from := " FROM " + r.from() + r.where(append(c.conds(), conds...)...)
 	bucket, outer, group := n.of(r), "b", " GROUP BY 1"

@@ -6,9 +6,9 @@ import (
 	"strconv"
 )
 
-// sum describes a set of rows: their number, and the sums, modulo 2^64, of each row's hash or of
-// two parts of its digest. It does not depend on the order of the rows, and the sums of parts add
-// up. Unlike with XOR, two copies of a row do not cancel each other out.
+// sum is the checksum of a set of rows: their number, and the sums, modulo 2^64, of each row's hash or of two parts of its
+// digest. It does not depend on the order of the rows, and the sums of parts add up. Unlike with XOR, two copies of a row do not
+// cancel each other out.
 type sum struct {
 	rows   int64
 	hi, lo uint64
@@ -16,7 +16,7 @@ type sum struct {
 
 func (s sum) add(o sum) sum { return sum{s.rows + o.rows, s.hi + o.hi, s.lo + o.lo} }
 
-// alike reports whether all nodes have the same sum.
+// alike reports whether all nodes have the same checksum.
 func alike(sums []sum) bool {
 	for _, s := range sums[1:] {
 		if s != sums[0] {

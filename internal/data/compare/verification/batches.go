@@ -11,7 +11,7 @@ import (
 	"healer/topology"
 )
 
-// batches holds the state shared by the batches of one round.
+// batches holds the state shared by the batches of one round of comparison.
 type batches struct {
 	v     *Verifier
 	group *mesh.Group

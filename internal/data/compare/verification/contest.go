@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// generations is for how many completed rounds a write is remembered. Concurrent writes by other nodes arrive before the
-	// barrier of its round, and are read from the WAL in the next round.
+	// generations is for how many completed rounds of comparison a write is remembered. Concurrent writes by other nodes arrive
+	// before the barrier of its round, and are read from the WAL in the next round.
 	generations = 3
 	// mostRemembered limits the rows in one generation, and mostContested the number of contested rows.
 	mostRemembered, mostContested = 200_000, 100_000

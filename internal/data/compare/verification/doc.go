@@ -1,6 +1,7 @@
-// Package verification implements continuous comparison. A Verifier follows one node's WAL, and compares each row that the
-// node writes with that row on the other nodes. It thus finds rows that drift apart for any reason, such as a conflict that
-// two nodes resolved differently, or a change that was not replicated.
+// Package verification implements continuous comparison. A Verifier follows one node's WAL, and compares each row that the node
+// writes with that row on the other nodes. It works in rounds: at an interval, it compares the rows written since the last round.
+// It thus finds rows that drift apart for any reason, such as a conflict that two nodes resolved differently, or a change that
+// was not replicated.
 //
 // It guarantees the following:
 //   - Its cost depends on how much is written, not on the size of the tables.

@@ -153,7 +153,7 @@ func (l *Ledger) repaired(row Row, versions []bykey.RowVersion, how bykey.Wrote,
 	l.equal(d)
 }
 
-// same records that a row was equal in a reading that started no earlier than read.
+// same records that a row was equal in a comparison that started no earlier than read.
 func (l *Ledger) same(id string, read time.Time) {
 	l.mu.Lock()
 	d, known := l.rows[id]

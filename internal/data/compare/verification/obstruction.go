@@ -14,7 +14,7 @@ type obstruction string
 func (o obstruction) Error() string { return string(o) }
 
 const (
-	// lookAgain is how often an obstruction is rechecked between rounds. The check queries no server.
+	// lookAgain is how often an obstruction is rechecked between rounds of comparison. The check queries no server.
 	lookAgain = 500 * time.Millisecond
 	// resuming is shown as the obstacle from the end of an obstruction until the next round has finished.
 	resuming = "the comparison was held up, and is catching up now"

@@ -82,7 +82,8 @@ func (p part) unchanged(ctx context.Context, m Mesh) error {
 	return nil
 }
 
-// await waits for a barrier. If that takes longer than a round, it meanwhile repairs what it can among a subset of the nodes.
+// await waits for a barrier. If that takes longer than a round of comparison, it meanwhile repairs what it can among a subset of
+// the nodes.
 func (v *Verifier) await(ctx context.Context, barrier mesh.Barrier) error {
 	passed := make(chan error, 1)
 	go func() { passed <- barrier(ctx) }()

@@ -170,7 +170,8 @@ func (v *Verifier) compareSets(ctx context.Context, on sessions, sets []bykey.Ro
 	return failure
 }
 
-// mostAnnounced is how many repaired rows of one table get an event in each round. The repair's saved rows are complete.
+// mostAnnounced is how many repaired rows of one table get an event in each round of comparison. The repair's saved rows are
+// complete.
 const mostAnnounced = 100
 
 // repair repairs those of the found rows that differ and have a known winner. It returns the rest of found, even with an

@@ -205,9 +205,9 @@ func (v *Verifier) closeSessions() {
 	}
 }
 
-// passed records that everything the node wrote up to the cut has been compared. If the cut is exposed, the saved position
-// stays before it, so that its writes are read again after a restart. Otherwise nothing would show that changes which follow
-// them in the WAL are older.
+// passed records that everything the node wrote up to the cut has been compared. If the cut is exposed, the saved LSN stays
+// before it, so that its writes are read again after a restart. Otherwise nothing would show that changes which follow them in
+// the WAL are older.
 func (v *Verifier) passed(obs topology.Observation) {
 	v.contests.age()
 	n, _ := obs.Node(v.o.Node)

@@ -58,7 +58,7 @@ type sessions interface {
 // servers is the store of real nodes.
 type servers struct {
 	of map[string]Server
-	// repair is the Repair for one round, or for one whole table.
+	// repair is the Repair for one round of comparison, or for one whole table.
 	repair *repairs.Repair
 }
 

@@ -21,7 +21,7 @@ type Options struct {
 	// Slot is a recovery slot on the node that is not advanced beyond Verifier.Place, so that a new process can resume there.
 	Slot string
 	Mesh Mesh
-	// Interval is the pause between two rounds: 10 seconds by default.
+	// Interval is the pause between two rounds of comparison: 10 seconds by default.
 	Interval time.Duration
 	// Repair makes rows equal that differ: the last update wins.
 	Repair bool
@@ -39,8 +39,8 @@ type Options struct {
 	// Compared, if set, is called with the rows of each batch after their barrier and comparison, and with a session on each
 	// node. An error is only logged, and the rows are not passed again.
 	Compared func(ctx context.Context, on *mesh.Group, rows []bykey.RowSet) error
-	// Conflicts, if set, is called after each round with the number of this node's writes that older writes from other nodes
-	// have overwritten, by table.
+	// Conflicts, if set, is called after each round of comparison with the number of this node's writes that older writes from
+	// other nodes have overwritten, by table.
 	Conflicts func(map[topology.TableName]int64)
 	Log       *slog.Logger
 }
@@ -88,7 +88,7 @@ const (
 	// Rows that differ are compared again after againAfter rounds. The list of replicated tables is reused for readFor, or for
 	// readPause times as long as it took to read if that is longer. With ten thousand tables, reading it takes seconds.
 	againAfter, readFor, readPause = 6, time.Minute, 50
-	// rounds is how often a row that is being written is read before it is left for the next round.
+	// rounds is how often a row that is being written is read before it is left for the Verifier's next round.
 	rounds = 4
 	// waitLimit bounds each wait for the WAL or for the other nodes, and lockLimit each wait for a lock.
 	waitLimit, lockLimit = time.Minute, 2 * time.Second
@@ -112,7 +112,7 @@ type Verifier struct {
 	stale bool
 	// undecodable is set when the WAL could not be decoded because it is older than one of the publications.
 	undecodable bool
-	// cut is the position up to which writes are currently being compared.
+	// cut is the LSN up to which writes are currently being compared.
 	cut cut
 	// compared is the end of the last cut that was completely compared.
 	compared topology.LSN
@@ -132,7 +132,7 @@ type Verifier struct {
 	state State
 }
 
-// cut is a position in the node's WAL, with the time at which it was reached.
+// cut is an LSN in the node's WAL, with the time at which it was reached.
 type cut struct {
 	end topology.LSN
 	at  time.Time
@@ -188,7 +188,7 @@ func (v *Verifier) Run(ctx context.Context) {
 	}
 }
 
-// Retry makes the next round repair the rows that are known to differ.
+// Retry makes the next round of comparison repair the rows that are known to differ.
 func (v *Verifier) Retry() { v.retry.Store(v.o.Repair) }
 
 // State returns what has been compared so far.

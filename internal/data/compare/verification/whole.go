@@ -77,7 +77,8 @@ type Whole struct {
 	// tried is when each table was last tried; only Run uses it.
 	tried map[topology.TableName]attempt
 	retry chan struct{}
-	// bulk holds the tables that are owed only because many rows were written. Adding one starts a pass at once.
+	// bulk holds the tables that are owed only because many rows were written. Adding one starts a pass over the owed tables at
+	// once.
 	bulk *waitTimes
 
 	// saving serialises calls of Save, so that an older state cannot replace a newer one.
@@ -129,7 +130,7 @@ func (w *Whole) Run(ctx context.Context) {
 	}
 }
 
-// await waits for the next pass; false if ctx has ended.
+// await waits for the next pass over the owed tables; false if ctx has ended.
 func (w *Whole) await(ctx context.Context) bool {
 	look := w.o.Look
 	if table, _ := w.bulk.oldest(); table.Name != "" {
@@ -148,7 +149,7 @@ func (w *Whole) await(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-// Retry starts a pass that repairs the tables with differing rows now.
+// Retry compares the tables with differing rows again now, and repairs them.
 func (w *Whole) Retry() {
 	select {
 	case w.retry <- struct{}{}:

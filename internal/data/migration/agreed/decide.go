@@ -76,7 +76,8 @@ func (q Question) mayFollow(node, origin string) bool {
 	return !q.Behind[Pair{node, origin}] && (!trails(origin, node) || trails(node, origin))
 }
 
-// Decide works out which nodes need which changes of other nodes. The readings in q must have been passed to Learn first.
+// Decide works out which nodes need which changes of other nodes. The schemas in q (each a Reading) must have been passed to
+// Learn first.
 func (m *Memory) Decide(q Question) (d Decision) {
 	for _, origin := range q.Sound {
 		r, read := q.Now[origin]

@@ -40,7 +40,7 @@ func New() *Memory { return &Memory{bookmarks: map[string]Bookmark{}, bases: map
 // Empty reports whether no agreement is remembered.
 func (m *Memory) Empty() bool { return len(m.bases) == 0 }
 
-// Forget discards everything about a node, so that its next reading is treated as its first.
+// Forget discards everything about a node, so that the next schema read from it is treated as its first.
 func (m *Memory) Forget(node string) {
 	before := len(m.bases)
 	delete(m.bookmarks, node)

@@ -16,7 +16,7 @@ import (
 // Reading is a node's schema, together with what Check read after it.
 type Reading struct {
 	Schema *catalog.Snapshot
-	// Continues is set if the server still has everything that it had at the previous reading. If not, it was restored or
+	// Continues is set if the server still has everything that it had when its schema was last read. If not, it was restored or
 	// promoted.
 	Continues bool
 	Bookmark  Bookmark `json:"witness"`
@@ -50,8 +50,8 @@ FROM s, pg_last_committed_xact() x`
 // ErrOutdated means that a node's schema has changed since it was read.
 var ErrOutdated = errors.New("the schema has just changed")
 
-// Check completes the reading of a node. schema must be its current schema, or Check returns ErrOutdated. An older schema could
-// be mistaken for the state to which the node was restored, and the objects missing after the restore for drops.
+// Check completes a node's Reading. schema must be its current schema, or Check returns ErrOutdated. An older schema could be
+// mistaken for the state to which the node was restored, and the objects missing after the restore for drops.
 func (m *Memory) Check(ctx context.Context, s *postgres.Server, schema *catalog.Snapshot) (Reading, error) {
 	was := m.bookmarks[s.Name()]
 	r := Reading{Schema: schema}

@@ -8,7 +8,7 @@ import (
 )
 
 // Most of the time of reading a schema goes into printing the definitions of table parts: columns, indexes, constraints and so
-// on. So these are reused from the previous reading, unless their catalog rows have been written since, or something that their
+// on. So these are reused from the previous snapshot, unless their catalog rows have been written since, or something that their
 // definitions might mention has been renamed.
 
 // stamps are hashes of the catalog contents from which the parts of tables were printed.

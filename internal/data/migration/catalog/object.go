@@ -152,7 +152,8 @@ func (o *Object) Equal(other *Object) bool {
 		equalMaps(o.Settings, other.Settings) && equalMaps(o.Facts, other.Facts)
 }
 
-// equalMaps has a fast path for identical maps, which is the common case: most objects share theirs with their next reading.
+// equalMaps has a fast path for identical maps, which is the common case: most objects share theirs with the same object in the
+// next snapshot.
 func equalMaps[K comparable](a, b map[K]string) bool {
 	return reflect.ValueOf(a).UnsafePointer() == reflect.ValueOf(b).UnsafePointer() || maps.Equal(a, b)
 }

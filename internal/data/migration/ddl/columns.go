@@ -59,8 +59,9 @@ func (p *planner) afterIdentity(columns ...*match) (sql []string) {
 	return sql
 }
 
-// addColumn adds a column to an existing table without rewriting it, and reports whether that has also taken care of NOT NULL.
-// Existing rows get the value that they got on the origin, not the origin's current default, which may have changed since.
+// addColumn adds a column to an existing table, and reports whether that has also taken care of NOT NULL. It avoids a table
+// rewrite, except for a stored generated column. Existing rows get the value that they got on the node where the DDL ran
+// (attmissingval), not that node's current default, which may have changed since.
 func (p *planner) addColumn(m *match) (notNull bool) {
 	if p.inherits(m) {
 		parent := p.parentColumn(m)
@@ -220,7 +221,8 @@ func (p *planner) require(m *match) {
 		p.emit(m, Change{Stage: Shape, Op: Alter, SQL: []string{set}, Rewrites: true})
 		return
 	}
-	// The helper constraint has the same name whichever node is the origin, so any run removes one that another run left behind.
+	// The helper constraint has the same name whichever node is the origin, so any run of a schema plan removes one that another
+	// run left behind.
 	table, helper := "ALTER TABLE "+m.up.ref(), fmt.Sprintf("%s%08x", catalog.NotNullHelper, crc32.ChecksumIEEE([]byte(m.want.Key())))
 	remove := table + " DROP CONSTRAINT IF EXISTS " + helper
 	for _, c := range []Change{

@@ -13,7 +13,7 @@ import (
 	"healer/topology"
 )
 
-// The codes of findings.
+// The codes of the problems that this package reports, each as a topology.Finding.
 const (
 	CodeDiffers     = "schema_differs"
 	CodeUnpublished = "table_unpublished"
@@ -37,8 +37,8 @@ type Unpublished struct {
 // named is the maximum number of objects that a finding lists.
 const named = 5
 
-// Findings returns the findings for one node. A difference is attributed to the nodes that lack the object, or else to those
-// whose version differs from the most common one.
+// Findings returns the schema problems to report for one node. A difference is attributed to the nodes that lack the object, or
+// else to those whose version differs from the most common one.
 func (r Report) Findings(node string) (out []topology.Finding) {
 	var differences, tables []string
 	for _, d := range r.Differences {

@@ -35,7 +35,7 @@ type Watcher struct {
 	o       Options
 	changed chan struct{}
 
-	// looking is held during a round, and guards the three fields below it.
+	// looking is held during one poll of all nodes, and guards the three fields below it.
 	looking  sync.Mutex
 	trackers map[string]*nodeTracker
 	compared map[string]*catalog.Snapshot

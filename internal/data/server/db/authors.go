@@ -18,8 +18,8 @@ const RepairPrefix = "healer:repair:"
 // the rewrite of a table, this is no write of the rows, and does not make them any younger.
 const Deployment = "(deployment)"
 
-// A transaction under an origin needs a position there, which the WAL keeps. That of a repair says what it means for the
-// columns of its rows.
+// A transaction that commits under a replication origin needs an origin LSN, which the WAL keeps. A repair uses one of these
+// values as that LSN, to say what the repair means for the columns of its rows.
 const (
 	// RepairDecides: no change from before it may come back.
 	RepairDecides topology.LSN = 1

@@ -21,8 +21,8 @@ FROM (
 	) y WHERE y.at = ANY ($1::timestamptz[]) OFFSET 0
 ) z`
 
-// NearXIDs limits how far back F's last transaction before the gap is searched for, FarXIDs
-// the same if the log has shown no transaction of the gap.
+// NearXIDs limits how many transaction IDs are searched backwards for the lost node's last transaction before the gap. FarXIDs is
+// the limit if the WAL has shown none of the gap's transactions.
 const (
 	NearXIDs = 1_000_000
 	FarXIDs  = 20_000_000

@@ -1,5 +1,5 @@
-// Package history opens the recent part of a node's log, from which repairs learn when rows were written and
-// deleted. It needs that node's server alone: no agent, and no other node.
+// Package history opens the recent part of a node's WAL, from which repairs learn when rows were written and deleted. It needs
+// that node's server alone: no agent, and no other node.
 package history
 
 import (
@@ -32,9 +32,9 @@ type Server interface {
 }
 
 var (
-	// ErrNoSlot is in the error about a node on which no slot of Healer's keeps any log.
+	// ErrNoSlot is in the error about a node on which no slot of Healer's keeps any WAL.
 	ErrNoSlot = errors.New("no slot of Healer's keeps its log")
-	// ErrNoPublication is in the error about a node whose log cannot be decoded.
+	// ErrNoPublication is in the error about a node whose WAL cannot be decoded.
 	ErrNoPublication = errors.New("no publication or replication set is old enough to decode its log")
 
 	errMoved = errors.New("the slot was moved or dropped while it was copied")
@@ -43,13 +43,13 @@ var (
 const (
 	// farBytes is the WAL from which a slot that waits for a lost node takes too long to read.
 	farBytes = 1 << 30
-	// attempts is how often a log is opened whose slots keep moving.
+	// attempts is how often opening the WAL is tried while its slots keep moving.
 	attempts = 5
 )
 
-// Open returns what opens the node's log. An open log takes a temporary slot and a walsender.
+// Open returns a function that opens the node's WAL. While open, it takes a temporary slot and a walsender.
 //
-// Where the history mark does not date the beginning of a log, Since is the time at which it was opened.
+// Where the history mark does not date the beginning of the retained WAL, Since is the time at which the WAL was opened.
 func Open(e Engine, server Server, node string) evidence.OpenLog {
 	r := reader{e, server, node}
 	return func(ctx context.Context, from topology.LSN) (log evidence.Log, err error) {
@@ -71,7 +71,7 @@ type reader struct {
 	node   string
 }
 
-// start is a position at which a log can begin, and the slot that has it.
+// start is an LSN from which the WAL can be decoded, and the slot that retains it.
 type start struct {
 	slot string
 	at   topology.LSN

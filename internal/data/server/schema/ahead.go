@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// firstAhead is how many tables are read at first. It doubles with each reading, so that neither the round
+	// firstAhead is how many tables are read at first. It doubles each time the catalogs are read, so that neither the round
 	// trips nor the work grow faster than needed.
 	firstAhead = 256
-	// aheadFor is how long after the last reading they are used. A table may be altered, and one that is met late in a long replay
-	// is to be seen as it is then.
+	// aheadFor is how long the definitions that were read in advance stay in use. It is short because a table may be altered, and
+	// a long replay must see a table as it is when the replay reaches it.
 	aheadFor = 3 * time.Second
 )
 
-// Ahead reads the catalogs of a distant server for more tables than the one that is needed now: the log does not
-// say in advance which tables it has. The zero value reads only that one.
+// Ahead reads the catalogs of a distant server for more tables than the one that is needed now: the WAL does not say in advance
+// which tables it contains changes for. The zero value reads only that one.
 type Ahead[T any] struct {
 	// Expected are the tables that may be needed.
 	Expected []topology.TableName

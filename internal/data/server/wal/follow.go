@@ -12,9 +12,9 @@ import (
 	"healer/topology"
 )
 
-// A stream never confirms a position (see receiver.status), so its slot retains all WAL. A slot cannot be advanced while it is
-// being streamed, and a walsender can start logical streaming only once. To release WAL, an endless stream is therefore renewed
-// from time to time: it moves to a new connection, with a copy of its slot that has been advanced.
+// A stream never confirms an LSN (see receiver.status), so its slot retains all WAL. A slot cannot be advanced while it is being
+// streamed, and a walsender can start logical streaming only once. To release WAL, an endless stream is therefore renewed from
+// time to time: it moves to a new connection, with a copy of its slot that has been advanced.
 
 // renewBytes is the amount of WAL after which a stream is renewed.
 const renewBytes = 128 << 20
@@ -41,8 +41,8 @@ func (f *followState) renewal(at, atLeast topology.LSN) topology.LSN {
 	return at + max(f.every, atLeast)
 }
 
-// Follow is like OpenNext, but the stream has no end and releases the WAL that it has read. It returns the LSN at which
-// the stream starts: from, or the slot's position if that is later. passed is called with each LSN up to which all
+// Follow is like OpenNext, but the stream has no end and releases the WAL that it has read. It returns the LSN at which the
+// stream starts: from, or the slot's confirmed_flush_lsn if that is later. passed is called with each LSN up to which all
 // messages have been returned.
 func Follow(ctx context.Context, connect Connect, from topology.LSN, opts StreamOptions, passed func(topology.LSN)) (*Stream, topology.LSN, error) {
 	return follow(ctx, &followState{connect: connect, passed: passed, every: renewBytes, gathering: opts.gathering}, from, opts)
@@ -113,7 +113,7 @@ func (s *Stream) moveTo(ctx context.Context, conn *pgconn.PgConn, at topology.LS
 }
 
 // advance moves the session's slot. It calls pg_replication_slot_advance twice, because one call moves restart_lsn only to the
-// first candidate after the previously confirmed position (LogicalIncreaseRestartDecodingForSlot in logical.c).
+// first candidate after the previous confirmed_flush_lsn (LogicalIncreaseRestartDecodingForSlot in logical.c).
 func advance(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, to topology.LSN) error {
 	once := "SELECT pg_catalog.pg_replication_slot_advance(" + db.QuoteLiteral(opts.Slot) + ", '" + to.String() + "');"
 	if err := conn.Exec(ctx, once+once).Close(); err != nil {

@@ -40,8 +40,8 @@ func (c *Catalog) orderAlterations(ctx context.Context, attrs []attribute) error
 	return nil
 }
 
-// commitsSQL selects the end LSN of each given transaction, or 0/0 if it ended before the slot's position. A subtransaction is
-// matched by its commit timestamp.
+// commitsSQL selects the end LSN of each given transaction, or 0/0 if it ended before the slot's confirmed_flush_lsn. A
+// subtransaction is matched by its commit timestamp.
 const commitsSQL = `WITH c AS MATERIALIZED (
 	SELECT lsn, xid, substring(encode(data, 'escape') FROM '\(at (.*)\)')::timestamptz AS at
 	FROM pg_logical_slot_peek_binary_changes($1, NULL, NULL, 'include-timestamp', 'on') WHERE substr(data, 1, 7) = 'COMMIT '

@@ -194,7 +194,7 @@ func (r *receiver) copyData(ctx context.Context, b []byte) error {
 		if err != nil {
 			return err
 		}
-		// The server has decoded and sent everything up to this position.
+		// The server has decoded and sent everything up to this LSN.
 		r.received = max(r.received, topology.LSN(k.ServerWALEnd))
 		r.out.passed = topology.LSN(k.ServerWALEnd)
 		if k.ReplyRequested {

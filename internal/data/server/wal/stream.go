@@ -35,8 +35,8 @@ const (
 type StreamOptions struct {
 	// Node is the name of the source, for error messages.
 	Node string
-	// Slot is the slot to read; in a recovery, the clone of a recovery slot. No position is ever confirmed, so the same slot
-	// can be streamed again from its start.
+	// Slot is the slot to read; in a recovery, the clone of a recovery slot. No LSN is ever confirmed, so the same slot can be
+	// streamed again from its start.
 	Slot string
 	// Publications are publications on the source that cover the tables which the target receives from the origin.
 	Publications []string
@@ -45,7 +45,7 @@ type StreamOptions struct {
 	Until topology.LSN
 	// Format translates the stream of the slot's output plugin; nil means pgoutput.
 	Format Format
-	// from is where the stream begins; 0 is the position that the slot has confirmed.
+	// from is where the stream begins; 0 means the slot's confirmed_flush_lsn.
 	from topology.LSN
 	// silence replaces silenceTimeout, in tests.
 	silence time.Duration
@@ -63,8 +63,8 @@ type Format interface {
 	Translate(message []byte, emit func(pgoutput []byte) error) error
 }
 
-// Stream is the source's decoded WAL, starting at the slot's position. A separate goroutine reads it, and keeps answering the
-// server while the consumer waits for the target. Close waits for that goroutine.
+// Stream is the source's decoded WAL, starting at the slot's confirmed_flush_lsn. A separate goroutine reads it, and keeps
+// answering the server while the consumer waits for the target. Close waits for that goroutine.
 type Stream struct {
 	*walsender
 	// follows is nil for a stream that has an end; see Follow.
@@ -72,8 +72,7 @@ type Stream struct {
 
 	cur chunk
 	dec Decoder
-	// until is where the stream ends for its consumer; passed is the position that the
-	// server has reported.
+	// until is where the stream ends for its consumer; passed is the LSN that the server has reported.
 	until, passed topology.LSN
 	// open is the id of the long transaction that made a Gather stream switch to streaming. It is cleared when that transaction
 	// is known to have ended.
@@ -94,7 +93,8 @@ type walsender struct {
 	spare chan chunk
 	done  chan struct{}
 
-	// catalogXmin is the slot's catalog_xmin when streaming began. All older transactions had ended before the slot's position.
+	// catalogXmin is the slot's catalog_xmin when streaming began. All older transactions had ended before the slot's
+	// confirmed_flush_lsn.
 	catalogXmin []byte
 	// restart and confirmed are the slot's restart_lsn and confirmed_flush_lsn then.
 	restart, confirmed topology.LSN
@@ -105,7 +105,7 @@ type chunk struct {
 	data []byte
 	ends []int
 	next int
-	// passed is the server's position after the messages; 0 if it has not reported one.
+	// passed is the LSN that the server has reached after the messages; 0 if it has not reported one.
 	passed topology.LSN
 	// err, if set, ends the stream after the messages.
 	err error
@@ -163,8 +163,8 @@ func startReplication(ctx context.Context, conn *pgconn.PgConn, opts StreamOptio
 	return w, nil
 }
 
-// stream is the only place where Healer starts streaming, just as receiver.status is the only place where it reports a
-// position. Starting from 0/0 means starting at the slot's confirmed position.
+// stream is the only place where Healer starts streaming, just as receiver.status is the only place where it reports an LSN.
+// Starting from 0/0 means starting at the slot's confirmed_flush_lsn.
 func (w *walsender) stream(ctx context.Context, from topology.LSN) error {
 	err := pglogrepl.StartReplication(ctx, w.conn, schema.QuoteIdent(w.opts.Slot), pglogrepl.LSN(from),
 		pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: w.opts.args(db.Major(w.conn))})

@@ -15,8 +15,8 @@ import (
 type Backlog struct {
 	*Decider
 	provider, node string
-	// Read is the LSN at which the next stream of the provider's WAL has to start. It is behind the subscriber's progress
-	// until the transactions that an earlier run applied have been read again.
+	// Read is the LSN at which the next stream of the provider's WAL has to start. It is behind the subscriber's progress until
+	// the transactions that an earlier attempt applied have been read again.
 	Read topology.LSN
 	// born holds the hashes of the keys that the provider has given to rows. The value is true if the key is set aside. A hash
 	// collision only costs an extra comparison.
@@ -65,7 +65,7 @@ func (l *Backlog) Contest(b *wal.Binding, key keyset.Key, deleted *keyset.Stamp)
 	}
 }
 
-// Own records a change that originated on the provider. If an earlier run has already applied it, its conflicts are unknown,
+// Own records a change that originated on the provider. If an earlier attempt has already applied it, its conflicts are unknown,
 // so its row is compared afterwards.
 func (l *Backlog) Own(c *apply.Change, by keyset.Stamp, applied bool) {
 	if c.Table.Whole {

@@ -17,7 +17,7 @@ import (
 	"healer/internal/data/unique/duplicate"
 )
 
-// errChanged is why a row is left to the next pass.
+// errChanged is why a row is left to the next pass over the nodes.
 var errChanged = errors.New("a client has changed the row, or given it a child")
 
 // saveLosers saves those of the first rows that the node has. It returns what readRows selected for each, by the ID of its

@@ -124,7 +124,8 @@ func (p *pass) sweepReference(ctx context.Context, parent *table, r reference, m
 	return caused, nil
 }
 
-// survive returns err if it must end the pass. Other errors affect only some combinations, and are recorded for them.
+// survive returns err if it must end this pass over the nodes. Other errors affect only some combinations, and are recorded for
+// them.
 func (p *pass) survive(err error, t *table, moves ...*move) error {
 	_, distinct := errors.AsType[distinctRows](err)
 	switch {

@@ -14,8 +14,8 @@ import (
 	"healer/topology"
 )
 
-// Concession is a row of the gap that has to be deleted or replaced on the survivors that have it, because it stops their
-// apply workers from applying a different row from the laggard.
+// Concession is a row that the gap wrote and that has to be deleted or replaced on the survivors that have it, because it stops
+// their apply workers from applying a different row from the laggard.
 type Concession struct {
 	Table   topology.TableName
 	Columns []string
@@ -31,7 +31,7 @@ type Concession struct {
 // String returns the row's table and key.
 func (c Concession) String() string { return fmt.Sprintf("%s%q", c.Table, []string(c.Key)) }
 
-// Concede deletes a row of the gap on the survivors that have it, or replaces it with the laggard's version, under a
+// Concede deletes a row that the gap wrote, on the survivors that have it, or replaces it with the laggard's version, under a
 // replication origin that the mesh does not forward. If a survivor has a version other than the gap's, it changes nothing and
 // returns false, because that version may exist nowhere else. A losing row that other rows reference is kept, and an error is
 // returned.

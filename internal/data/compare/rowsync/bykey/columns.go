@@ -18,8 +18,8 @@ import (
 // column may be lost even though all nodes are equal. Equal rows are therefore examined too, unless the caller knows that
 // their writes did not conflict.
 
-// mostDoubts is the number of rounds after which a row counts as equal if it was equal in each of them, but changed too often
-// to be examined.
+// mostDoubts is the number of rounds of comparison after which a row counts as equal if it was equal in each of them, but changed
+// too often to be examined.
 const mostDoubts = 4
 
 // mergesColumns reports whether the table is in conflicts.by_column on all replicas, has the same column types on all of them,
@@ -64,8 +64,8 @@ func (v *Verifier) doubtsTouched(t *Compared) bool {
 	return t.byColumn
 }
 
-// awaitLogs holds rows back for one more round if some node's WAL could not be read. Without that WAL the last version would
-// win, and any column change that it overwrote would stay lost unless the row were examined again.
+// awaitLogs holds rows back for one more round of comparison if some node's WAL could not be read. Without that WAL the last
+// version would win, and any column change that it overwrote would stay lost unless the row were examined again.
 func (t *Compared) awaitLogs(all []*Suspect) []*Suspect {
 	if !t.byColumn || !slices.ContainsFunc(t.On, func(r *Replica) bool { return r.history.Problem() != nil }) {
 		return all

@@ -265,8 +265,8 @@ func excuseOrphans(ctx context.Context, refused []refusal) error {
 	return nil
 }
 
-// mostPostponed is how many rounds a row waits for other rows. That is enough even for a missing parent that must first win a
-// conflict over a unique value.
+// mostPostponed is how many rounds of comparison a row waits for other rows. That is enough even for a missing parent that must
+// first win a conflict over a unique value.
 const mostPostponed = 6
 
 // postponeDependent gives rows that a foreign key has rejected another round while other rows are still open, because a

@@ -59,7 +59,7 @@ func (v *Verifier) judgeTables(ctx context.Context, suspects []*Suspect) error {
 	return err
 }
 
-// toReadAgain returns the rows that must be read again. For the others the first reading is enough; see onlySidesDiffer.
+// toReadAgain returns the rows that must be read again. For the others the first read is enough; see onlySidesDiffer.
 func toReadAgain(all []*Suspect) []*Suspect {
 	return slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.barriers == 1 && s.repairs == 0 && s.onlySidesDiffer() })
 }

@@ -13,8 +13,8 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// mostPasses is how many times rejected edits are retried, both one by one and together in one transaction. Each pass one by
-// one writes at least one more level of a parent-child tree; longer chains are written together.
+// mostPasses is how many times rejected edits are retried, both one by one and together in one transaction. Each retry of the
+// edits one by one writes at least one more level of a parent-child tree; longer chains are written together.
 const mostPasses = 8
 
 // refusal is an edit that a constraint has rejected. other is the row that blocks it, if there is one.

@@ -52,7 +52,7 @@ func (v *Verifier) resolveUniqueClash(ctx context.Context, f refusal) error {
 	return nil
 }
 
-// suspect returns a row of the current round, or a new suspect for one that is not in it.
+// suspect returns a row of the current round of comparison, or a new suspect for one that is not in it.
 func (v *Verifier) suspect(t *Compared, key keyset.Key) *Suspect {
 	for _, list := range [][]*Suspect{v.judged, v.added} {
 		i := slices.IndexFunc(list, func(s *Suspect) bool { return s.Table == t && slices.Equal(s.Key, key) })

@@ -251,18 +251,18 @@ type Suspect struct {
 	Table *Compared
 	Key   keyset.Key
 	Touch *keyset.Row
-	// Versions holds the latest reading from each replica. Dated holds the same versions with all evidence about their times,
-	// and is nil until the row has been examined.
+	// Versions holds the version that was last read from each replica. Dated holds the same versions with all evidence about
+	// their times, and is nil until the row has been examined.
 	Versions, Dated []conflict.Version
 	// lots holds the copies on each replica, grouped by the transaction that stored them. Only forks need it.
 	lots [][]conflict.Version
 	// seen is when these versions were first read. barriers is for how many barriers they have stayed unchanged since.
 	seen     time.Time
 	barriers int
-	// divergent is set once a difference is confirmed. closed is set once the row need not be compared again, and equal if
-	// that is because it is now equal.
+	// divergent is set once a difference is confirmed. closed is set once the row need not be compared again, and equal is set
+	// too if the reason is that all nodes now have the same version.
 	divergent, closed, equal bool
-	// found is the reading that confirmed the difference, and verdict the decision about it.
+	// found holds the row versions that confirmed the difference, and verdict is the decision about them.
 	found   []RowVersion
 	verdict conflict.Verdict
 	changes conflict.Changes
@@ -271,9 +271,9 @@ type Suspect struct {
 	problem error
 	// blockedBy is the row whose unique value prevents the repair, if there is one.
 	blockedBy *schema.OtherRow
-	// postponed counts the rounds that it has waited for other rows, because of a foreign key.
+	// postponed counts the rounds of comparison for which the row has waited for other rows, because of a foreign key.
 	postponed int
-	// doubts is for how many more rounds the row is examined even if it is equal, unless its digest is mergedAs.
+	// doubts is for how many more rounds of comparison the row is examined even if it is equal, unless its digest is mergedAs.
 	doubts   int
 	mergedAs string
 }

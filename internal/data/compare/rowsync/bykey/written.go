@@ -70,9 +70,9 @@ type Logged struct {
 	Tx   wal.Transaction
 }
 
-// OpenWrites starts to follow the node's writes after the LSN from. It uses a temporary copy of the slot in opts, so it starts
-// at that slot's position if that is later, and returns the LSN at which it starts. On success the Writes owns the session
-// sql. At most limit rows are kept. If foreign is nil, replicated changes and Healer's repairs are kept too.
+// OpenWrites starts to follow the node's writes after the LSN from. It uses a temporary copy of the slot in opts, so it starts at
+// that slot's confirmed_flush_lsn if that is later, and returns the LSN at which it starts. On success the Writes owns the
+// session sql. At most limit rows are kept. If foreign is nil, replicated changes and Healer's repairs are kept too.
 func OpenWrites(
 	ctx context.Context, replication wal.Connect, sql *pgconn.PgConn, from topology.LSN, opts wal.StreamOptions, limit int, foreign func(origin string) bool,
 ) (_ *Writes, begins topology.LSN, err error) {
