@@ -17,16 +17,16 @@ import (
 type Query struct {
 	SQL  string
 	Args []any
-	// Into gets the one JSON value that the statement selects; nil if its result is of no interest.
+	// Into receives the single JSON value that the statement selects. If it is nil, the result is ignored.
 	Into any
 }
 
-// Batch runs statements one after the other in a single round trip. They are one READ COMMITTED
-// transaction, unless they say otherwise, so each has a snapshot of its own. The first error ends it.
-// No row is an error (pgx.ErrNoRows) for a statement with Into.
+// Batch runs statements in order, in a single round trip, and stops at the first error. Unless they include their own BEGIN and
+// COMMIT, they form one READ COMMITTED transaction, so each gets its own snapshot. A statement with Into that returns no row
+// fails with pgx.ErrNoRows.
 //
-// The server keeps statements with Into prepared: to plan one that reads many catalogs takes it
-// several times as long as to run it.
+// Statements with Into are prepared and kept in the session, because planning a query that reads many catalogs takes several
+// times as long as executing it.
 func (s *Server) Batch(ctx context.Context, queries ...Query) error {
 	var answers [][]byte
 	err := s.use(ctx, func(c *pgx.Conn) (err error) {
@@ -42,7 +42,7 @@ func (s *Server) Batch(ctx context.Context, queries ...Query) error {
 	return nil
 }
 
-// Read is Server.Batch within a transaction.
+// Read is like Server.Batch, but runs the queries in an open transaction.
 func Read(ctx context.Context, tx Tx, queries ...Query) error {
 	answers, err := pipeline(ctx, tx.Conn(), queries, nil)
 	if err != nil {
@@ -51,7 +51,7 @@ func Read(ctx context.Context, tx Tx, queries ...Query) error {
 	return decode(queries, answers)
 }
 
-// decode puts the answers where the queries want them.
+// decode unmarshals each answer into the Into of its query.
 func decode(queries []Query, answers [][]byte) error {
 	for i, q := range queries {
 		if q.Into == nil {
@@ -64,13 +64,13 @@ func decode(queries []Query, answers [][]byte) error {
 	return nil
 }
 
-// What a server says of a prepared statement that its session does not have, or has already.
+// The SQLSTATEs for a prepared statement that does not exist in the session, and for one that already exists.
 const (
 	unknownStatement = "26000"
 	knownStatement   = "42P05"
 )
 
-// send runs the queries on a connection that is in no transaction, and returns the first value of each.
+// send runs the queries on a connection that has no open transaction, and returns the first value of each result.
 func (s *Server) send(ctx context.Context, c *pgx.Conn, queries []Query) (answers [][]byte, err error) {
 	defer func(began time.Time) {
 		if err == nil {
@@ -82,23 +82,24 @@ func (s *Server) send(ctx context.Context, c *pgx.Conn, queries []Query) (answer
 		if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != unknownStatement && pg.Code != knownStatement {
 			return answers, err
 		}
-		// A pooler gives each transaction another of the server's sessions.
+		// A connection pooler is giving each transaction a different server session, so stop using prepared statements.
 		s.unprepared.Store(true)
 	}
 	return pipeline(ctx, c, queries, nil)
 }
 
-// maxPrepared limits the statements that a session keeps: a few have values in their text.
+// maxPrepared limits the number of prepared statements per session. A few queries have values in their text, so the number would
+// otherwise grow without bound.
 const maxPrepared = 256
 
-// prepared has the name of each statement that a session keeps, by its text. The driver's own cache would
-// take one more round trip for a new statement, and most of a recovery's are new.
+// prepared maps the text of each of a session's prepared statements to its name. The driver's own cache is not used, because it
+// takes an extra round trip for each new statement, and most statements of a recovery are new.
 type prepared struct {
 	names map[string]string
-	// given is how many names were given out, also to statements that were refused.
+	// given counts the names that have been assigned, including those of statements that the server refused to prepare.
 	given int
-	// prefix differs between connections. Behind a pooler they share the server's sessions, where a name
-	// must not stand for another's statement.
+	// prefix is unique to the connection. Behind a pooler, connections share server sessions, so their statement names must not
+	// collide.
 	prefix string
 }
 
@@ -113,8 +114,8 @@ func preparedOn(c *pgx.Conn) *prepared {
 	return p
 }
 
-// name returns the name to run a query by, and whether it has to be prepared first. It is empty for one
-// that is not kept.
+// name returns the name of the query's prepared statement, and whether the statement has yet to be prepared. The name is empty if
+// the query is to run unprepared.
 func (p *prepared) name(q Query) (name string, isNew bool) {
 	if p == nil || q.Into == nil {
 		return "", false
@@ -126,7 +127,7 @@ func (p *prepared) name(q Query) (name string, isNew bool) {
 	return p.prefix + strconv.Itoa(p.given), true
 }
 
-// pipeline sends the queries before it reads the first answer. Without kept, none is prepared.
+// pipeline sends all queries before it reads the first answer. If kept is nil, no statement is prepared.
 func pipeline(ctx context.Context, c *pgx.Conn, queries []Query, kept *prepared) (answers [][]byte, err error) {
 	params := make([]pgx.ExtendedQueryBuilder, len(queries))
 	for i, q := range queries {

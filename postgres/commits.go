@@ -9,31 +9,30 @@ import (
 	"healer/topology"
 )
 
-// Commit is a transaction in a server's log.
+// Commit is a committed transaction in a server's WAL.
 type Commit struct {
-	// Begin is where its commit record begins: a slot whose confirmed position is there
-	// still has the transaction.
+	// Begin is the LSN at which the commit record begins. A slot whose confirmed_flush_lsn equals it still delivers the
+	// transaction.
 	Begin topology.LSN
-	// At is its commit timestamp, set by its author.
+	// At is the commit timestamp, as set by the node that first committed the transaction.
 	At time.Time
 }
 
 // scanned is how many changes one statement decodes.
 const scanned = 20000
 
-// Begins says how to decode a log to find the beginnings of transactions.
+// Begins says how to decode the WAL in order to find the transactions' BEGIN messages.
 type Begins struct {
 	// Plugin is an output plugin, Options are alternating names and values.
 	Plugin  string
 	Options []string
-	// Flags is how many bytes a BEGIN message has between its kind and the LSN of the
-	// commit record, which is followed by the commit timestamp.
+	// Flags is the number of bytes in a BEGIN message between the type byte and the commit LSN. The commit timestamp follows the
+	// LSN.
 	Flags int
 }
 
-// FirstCommit returns the first transaction after the slot's position whose commit
-// timestamp is when or later; false if there is none. It does not find transactions that
-// changed no published table. ctx limits it.
+// FirstCommit returns the first transaction after the slot's confirmed_flush_lsn that committed at or after the given time; false
+// if there is none. It does not find transactions that changed no published table. It has no timeout other than that of ctx.
 func (s *Server) FirstCommit(ctx context.Context, slot string, when time.Time) (Commit, bool, error) {
 	var options []string
 	if err := s.JSON(ctx, &options, publishedSQL); err != nil || len(options) == 0 {
@@ -42,8 +41,8 @@ func (s *Server) FirstCommit(ctx context.Context, slot string, when time.Time) (
 	return s.FirstCommitBy(ctx, slot, when, Begins{Plugin: "pgoutput", Options: options})
 }
 
-// FirstCommitBy is FirstCommit with another output plugin. It decodes the log through a
-// temporary copy of the slot.
+// FirstCommitBy is like FirstCommit, with the caller's choice of output plugin. It decodes the WAL through a temporary copy of
+// the slot.
 func (s *Server) FirstCommitBy(ctx context.Context, slot string, when time.Time, by Begins) (Commit, bool, error) {
 	conn, err := s.source.Open(ctx, alone(nil))
 	if err != nil {
@@ -60,8 +59,8 @@ func (s *Server) FirstCommitBy(ctx context.Context, slot string, when time.Time,
 	return c, ok, s.wrap(ctx, err)
 }
 
-// AnyOrigin is an expression for the pgoutput option that also decodes changes of other
-// nodes, as an array. Before 16 there is no such option: they are always decoded.
+// AnyOrigin is an SQL array expression for the pgoutput option that includes changes replicated from other nodes. Before
+// PostgreSQL 16 the array is empty: the option does not exist, and those changes are always included.
 const AnyOrigin = `CASE WHEN current_setting('server_version_num')::int >= 160000 THEN ARRAY['origin', 'any'] ELSE '{}' END`
 
 // publishedSQL selects the pgoutput options for all publications of the database; none if

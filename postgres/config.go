@@ -18,42 +18,41 @@ import (
 )
 
 const (
-	// maxConns limits the pool of one server: observation, keeper, barriers and lanes run
-	// at the same time. Work that may wait without a limit has its own connection, so
-	// that it does not block them.
+	// maxConns is the size of one server's connection pool. It allows for observing the node, maintaining its slots, waiting for
+	// replication and recovering gaps at the same time. Work that may wait indefinitely uses a separate connection, so that it
+	// cannot exhaust the pool.
 	maxConns = 6
-	// cancelGrace is how long a statement may take to end after its context, before its
-	// connection is closed.
+	// cancelGrace is how long a statement gets to finish after its context has ended. Its connection is then closed.
 	cancelGrace = time.Second
 )
 
-// limits are the timeouts of sessions with short statements. The statements read catalogs
-// by a few names, so a generic plan is as good as any and is not made again each time.
+// limits returns the settings for sessions that run short statements: timeouts, and generic plans. The statements look up a few
+// names in the catalogs, so a generic plan is as good as a custom one and saves planning each time.
 func limits() map[string]string {
 	return map[string]string{
 		"statement_timeout": "30s", "idle_in_transaction_session_timeout": "60s", "plan_cache_mode": "force_generic_plan",
 	}
 }
 
-// alone are the options of a session outside the pool.
+// alone returns the options for a session outside the pool.
 func alone(set map[string]string) session.Options {
 	return session.Options{Dial: newDialer().DialContext, Set: set, Watch: cancelStatement}
 }
 
-// options are those of a kind of session outside the pool.
+// options returns the session options for this kind of connection.
 func (k kind) options() session.Options {
 	o := alone(nil)
 	switch k {
 	case forSession:
 		o.Watch, o.Path = closeOnCancel, true
-	case forReplication: // a walsender writes nothing, so it needs no path
+	case forReplication: // a walsender writes nothing, so it needs no search_path
 		o.Watch, o.Set = closeOnCancel, map[string]string{"replication": "database"}
 	case forSlow, kinds:
 	}
 	return o
 }
 
-// poolOf creates the pool of a source. It connects when a session is needed.
+// poolOf creates the connection pool for a source. The pool connects only when a session is needed.
 func poolOf(from *session.Source, dial session.Dial) (*pgxpool.Pool, error) {
 	ctx, options := context.Background(), session.Options{Dial: dial, Set: limits(), Path: true, Watch: cancelStatement}
 	first := from.Driver(ctx, options)
@@ -68,17 +67,17 @@ func poolOf(from *session.Source, dial session.Dial) (*pgxpool.Pool, error) {
 	}
 	cfg.MaxConns, cfg.MinConns, cfg.MinIdleConns = maxConns, 0, 0
 	cfg.MaxConnIdleTime = 5 * time.Minute
-	cfg.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false } // use does
+	cfg.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false } // Server.use checks the connection
 	return pgxpool.NewWithConfig(ctx, cfg)
 }
 
-// ErrUnwanted says, as the cause of a context's end, that the result of a read is no
-// longer needed: the connection is closed at once.
+// ErrUnwanted is a cause with which to cancel a context when the result of a read is no longer needed. The connection is then
+// closed at once.
 var ErrUnwanted = errors.New("the answer is not wanted any more")
 
-// cancelStatement cancels the statement whose context ended, and waits a moment for its
-// result: it must not continue on the server, waiting for a lock or creating a slot. If
-// the cause is ErrUnwanted, it does not wait.
+// cancelStatement returns a handler that cancels the running statement when its context ends, and waits briefly for the result.
+// Otherwise the statement could continue on the server, waiting for a lock or creating a slot. If the context's cause is
+// ErrUnwanted, the handler closes the connection without waiting.
 func cancelStatement(conn *pgconn.PgConn) ctxwatch.Handler {
 	return &ending{
 		waits:  &pgconn.CancelRequestContextWatcherHandler{Conn: conn, DeadlineDelay: cancelGrace},
@@ -86,8 +85,8 @@ func cancelStatement(conn *pgconn.PgConn) ctxwatch.Handler {
 	}
 }
 
-// ending ends a statement according to the cause of its context's end. A connection runs
-// one statement at a time.
+// ending chooses how to stop a statement, depending on why its context ended. One chosen field is enough, because a connection
+// runs one statement at a time.
 type ending struct {
 	waits, closes, chosen ctxwatch.Handler
 }
@@ -132,8 +131,8 @@ func ParseEndpoint(dsn string) (Endpoint, error) {
 	return endpointOf(p)
 }
 
-// CheckDSN parses a DSN of the cluster's file, and refuses what libpq refuses. It does
-// not read certificates. Its errors name the keyword, never a value.
+// CheckDSN parses a DSN from the configuration file, and rejects whatever libpq would reject. It does not read certificates. Its
+// errors name the keyword, never a value.
 func CheckDSN(dsn string) (Endpoint, error) {
 	p, err := conninfo.Parse(dsn)
 	if err != nil {

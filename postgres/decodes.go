@@ -6,9 +6,9 @@ import (
 	"healer/topology"
 )
 
-// Decodes reports whether pgoutput can read the log after from with a publication. Before PostgreSQL 18 it fails
-// at a change that is older than the publication. Decodes tries the first transaction, through a temporary copy
-// of a slot.
+// Decodes reports whether pgoutput can decode the WAL after the LSN from with the given publication. Before PostgreSQL 18,
+// pgoutput fails at a change that is older than the publication. Decodes tests this on the first transaction, through a temporary
+// copy of the slot.
 func (s *Server) Decodes(ctx context.Context, slot string, from topology.LSN, publication string) (bool, error) {
 	conn, err := s.source.Open(ctx, alone(nil))
 	if err != nil {
@@ -28,7 +28,7 @@ func (s *Server) Decodes(ctx context.Context, slot string, from topology.LSN, pu
 		return false, nil // an error drops the copy
 	}
 	if err == nil {
-		// The session would end too late for a caller that needs the last free slot.
+		// Drop the copy now: the session ends asynchronously, which is too late for a caller that needs the last free slot.
 		_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot($1)", copied)
 	}
 	return err == nil, s.wrap(ctx, err)

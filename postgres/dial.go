@@ -14,9 +14,8 @@ func newDialer() *net.Dialer {
 	}}
 }
 
-// sockets are the connections of a pool, including those on which the driver cancels a
-// statement in the background. Closing them limits how long a pool takes to close when
-// its server hangs: the driver would wait for an answer.
+// sockets tracks a pool's network connections, including those on which the driver is cancelling a statement in the background.
+// Closing them directly lets the pool close promptly when its server hangs; the driver would wait for an answer.
 type sockets struct {
 	dialer *net.Dialer
 	life   context.Context //nolint:containedctx // the life of the pool, ended by close
@@ -56,7 +55,7 @@ func (s *sockets) dial(ctx context.Context, network, addr string) (net.Conn, err
 	return c, nil
 }
 
-// NetConn returns the connection beneath.
+// NetConn returns the underlying connection.
 func (c *socket) NetConn() net.Conn { return c.Conn }
 
 // Close implements net.Conn.

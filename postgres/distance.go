@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// farFrom is the round trip from which a server is Far.
+// farFrom is the round-trip time at or above which a server counts as Far.
 const farFrom = 10 * time.Millisecond
 
-// samples is how many of the latest statements tell the distance.
+// samples is how many recent statements are used to estimate the round-trip time.
 const samples = 32
 
-// distance keeps how long the latest statements took. The quickest tells the round trip: the others have also
-// waited for the server, or for a processor.
+// distance records how long recent statements took. The fastest one is the best estimate of the round-trip time, because slower
+// ones also waited for the server or for a CPU.
 type distance struct {
 	mu    sync.Mutex
 	took  [samples]time.Duration
@@ -27,8 +27,7 @@ func (d *distance) note(took time.Duration) {
 	d.count++
 }
 
-// RoundTrip is how long the server takes at least to answer, judging by the latest statements; 0 before
-// the first.
+// RoundTrip estimates the round-trip time to the server from recent statements. It returns 0 before the first statement.
 func (s *Server) RoundTrip() time.Duration {
 	d := s.distance
 	d.mu.Lock()

@@ -10,9 +10,8 @@ import (
 	"healer/topology"
 )
 
-// Snapshot is a new slot with the state of the database at which it begins: a transaction
-// committed up to At is in the snapshot, a later one comes through the slot, and none is
-// in both.
+// Snapshot is the exported snapshot of a new slot. Transactions that committed up to the LSN At are visible in the snapshot,
+// later ones are delivered by the slot, and none is in both.
 type Snapshot struct {
 	// Name is for SET TRANSACTION SNAPSHOT, and valid until Close.
 	Name string
@@ -20,7 +19,7 @@ type Snapshot struct {
 	conn *pgconn.PgConn
 }
 
-// Close ends the snapshot for transactions that have not used it yet; the slot stays.
+// Close releases the snapshot, so that no further transaction can import it. The slot remains.
 func (s *Snapshot) Close() { Hangup(s.conn) }
 
 // CreateSlotSnapshot creates a persistent logical slot and exports its snapshot. The

@@ -19,8 +19,8 @@ type rule struct {
 	hint  string
 }
 
-// states is the table of SQLSTATEs. A state of five characters takes precedence over its
-// class of two. Others are permanent: an unexpected error is not simply tried again.
+// states returns the table of SQLSTATEs. A five-character code takes precedence over its two-character class. Codes that are not
+// listed are permanent, so that an unexpected error is not blindly retried.
 func states() map[string]rule {
 	const (
 		permanent = topology.Permanent
@@ -44,7 +44,7 @@ func states() map[string]rule {
 		"53300": {transient, "raise max_connections, or max_wal_senders for replication"},
 		"53400": {permanent, "raise max_replication_slots (max_active_replication_origins from 18 on)"},
 
-		// Another session was faster.
+		// The statement conflicted with another session.
 		"40":    {transient, ""},
 		"40001": {transient, ""},
 		"40P01": {transient, ""},
@@ -107,8 +107,8 @@ func Wrap(node string, err error) error {
 // poolerHint is the remedy for errors that come from a connection pooler.
 const poolerHint = "this error comes from a connection pooler, not from the server: use the server's own port in the dsn"
 
-// fromPooler reports whether a pooler has made an error: PostgreSQL always names the
-// routine in its source.
+// fromPooler reports whether an error comes from a connection pooler. PostgreSQL's own errors always name the source routine that
+// raised them; a pooler's do not.
 func fromPooler(err *pgconn.PgError) bool {
 	return err.Routine == "" && strings.HasPrefix(err.Code, "08")
 }
@@ -126,8 +126,8 @@ func ruleOf(code string) rule {
 	return rule{class: topology.Permanent}
 }
 
-// connectionLost reports that the connection could not be made or broke. A connect
-// timeout counts too: it is set by the DSN, not by the caller.
+// connectionLost reports whether err means that the connection could not be made or has broken. A connect timeout counts too,
+// because it is set by the DSN and not by the caller's context.
 func connectionLost(err error) bool {
 	var netErr net.Error
 	var connect *pgconn.ConnectError
@@ -138,7 +138,7 @@ func connectionLost(err error) bool {
 	return errors.As(err, &netErr) && !errors.Is(err, context.DeadlineExceeded)
 }
 
-// interrupted reports that err is how a statement fails when its context ends.
+// interrupted reports whether err is one of the errors with which a statement fails when its context ends.
 func interrupted(err error) bool {
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) {

@@ -9,22 +9,21 @@ import (
 	"healer/topology"
 )
 
-// LockWait limits how long a transaction that changes marks or subscriptions waits for a
-// lock. Otherwise it could wait for somebody's long transaction, and block others
-// meanwhile. It is a setting for Tx.
+// LockWait is a setting for Server.Tx that limits how long a transaction waits for a lock. It is used when changing subscriptions
+// or marks (Healer's state, stored in the names of replication origins). Without it, Healer could wait behind a long transaction,
+// and block other sessions meanwhile.
 const LockWait = "lock_timeout = '" + lockWait + "'"
 
 const lockWait = "2s"
 
-// waitingBriefly is LockWait for the rest of a Batch.
+// waitingBriefly returns a query that applies LockWait to the rest of a Batch.
 func waitingBriefly() Query {
 	return Query{SQL: "SELECT set_config('lock_timeout', '" + lockWait + "', true)"}
 }
 
-// MarkGap creates the durable mark that (from, to] of the lost node is being recovered on
-// this server, and returns the mark as it is now. There is one mark for each lost node.
-// An existing one keeps its From, because the keys touched since then have to be
-// verified, and gets the new To. The change is atomic and can be repeated.
+// MarkGap durably records that the lost node's transactions in the LSN range (from, to] are being replayed on this server, and
+// returns the resulting mark. There is one mark for each lost node. An existing mark gets the new To but keeps its From, because
+// the rows written since that LSN still have to be verified. The change is atomic and safe to repeat.
 func (s *Server) MarkGap(ctx context.Context, lost string, from, to topology.LSN) (topology.GapMark, error) {
 	if to < from {
 		return topology.GapMark{}, topology.Faultf(topology.Permanent, "gap_backwards", "gap of %s ends at %v before it begins at %v", lost, to, from)
@@ -62,8 +61,8 @@ func (s *Server) MarkGap(ctx context.Context, lost string, from, to topology.LSN
 	return made, err
 }
 
-// UnmarkGap removes the mark of the lost node's gap up to to. A missing mark is no error.
-// One that reaches further is a conflict ("gap_grew"): another agent is recovering more.
+// UnmarkGap removes the mark of the lost node's gap, which has been verified up to the LSN to. A missing mark is not an error. A
+// mark that extends beyond that LSN is a conflict ("gap_grew"): another agent is recovering a longer gap.
 func (s *Server) UnmarkGap(ctx context.Context, lost string, to topology.LSN) error {
 	return s.Tx(ctx, []string{LockWait}, func(tx Tx) error {
 		old, err := s.lockGaps(ctx, tx, lost)
@@ -106,9 +105,9 @@ const MarksJSON = `coalesce((
 	SELECT jsonb_agg(roname ORDER BY roname) FROM pg_replication_origin WHERE roname LIKE 'healer:%'
 ), '[]')`
 
-// MadeJSON is an expression for the transaction that created each of those marks, as a
-// JSON object. Rows of pg_replication_origin are never updated, so xmin stays, even when
-// frozen, and a mark that is removed and created again has another.
+// MadeJSON is an expression for a JSON object that maps the name of each mark to the id of the transaction that created it. Rows
+// of pg_replication_origin are never updated, so a mark keeps its xmin, even when frozen. A mark that is dropped and created
+// again gets a new one.
 const MadeJSON = `coalesce((
 	SELECT jsonb_object_agg(roname, xmin::text::bigint) FROM pg_replication_origin WHERE roname LIKE 'healer:%'
 ), '{}')`
@@ -136,9 +135,9 @@ func LockMarks(ctx context.Context, tx Tx, prefix string) (names []string, err e
 	return names, err
 }
 
-// LockedMarks is LockMarks as queries for Read.
+// LockedMarks returns the queries of LockMarks, for callers that pass them to Read together with their own.
 func LockedMarks(prefix string, names *[]string) []Query {
-	// They are separate statements, so that the snapshot is newer than the lock.
+	// Use two statements, so that the SELECT takes its snapshot after the lock has been acquired.
 	return []Query{
 		lockMarks(prefix),
 		{
@@ -154,7 +153,7 @@ func lockMarks(prefix string) Query {
 	return Query{SQL: "SELECT pg_advisory_xact_lock($1)", Args: []any{int64(h.Sum64())}} //nolint:gosec // any 64 bits will do
 }
 
-// MarkFirst creates a mark unless there is one with the prefix, and reports whether it has. It takes one round trip.
+// MarkFirst creates a mark unless one with the prefix exists, and reports whether it created it. It takes one round trip.
 func (s *Server) MarkFirst(ctx context.Context, prefix, name string) (made bool, err error) {
 	err = s.Batch(ctx, waitingBriefly(), lockMarks(prefix), Query{
 		SQL: `SELECT to_jsonb(CASE WHEN EXISTS (SELECT FROM pg_replication_origin WHERE starts_with(roname, $1)) THEN false

@@ -14,16 +14,15 @@ import (
 	"healer/topology"
 )
 
-// CodeLocked is the fault of a statement that timed out waiting for a lock on a table.
+// CodeLocked is the fault code for a statement that timed out waiting for a lock on a table.
 const CodeLocked = "table_locked"
 
 // blockerPoll is how often the blockers of a waiting statement are read.
 const blockerPoll = 500 * time.Millisecond
 
-// JSONOfTables is JSON for statements that lock users' tables, as views and functions do
-// that read their definitions. After two seconds (LockWait) it returns a transient fault
-// CodeLocked, which names the table and, in its hint, the session that holds the lock: a
-// transaction with DDL that somebody leaves open must not block the reader.
+// JSONOfTables is like JSON, for queries that lock users' tables, as the views and functions that read table definitions do. It
+// keeps a DDL transaction that somebody has left open from blocking the caller: after waiting two seconds (LockWait), it returns
+// a transient fault with CodeLocked. The fault names the table and the session that holds the lock.
 func (s *Server) JSONOfTables(ctx context.Context, into any, sql string, args ...any) error {
 	queries := []Query{waitingBriefly(), {SQL: sql, Args: args, Into: into}}
 	return s.use(ctx, func(c *pgx.Conn) error {
@@ -60,8 +59,8 @@ const blockersSQL = `SELECT jsonb_build_object(
 			'application', coalesce(a.application_name, ''), 'state', coalesce(a.state, ''), 'query', left(coalesce(a.query, ''), 100)) ORDER BY b.pid)
 		FROM (SELECT DISTINCT unnest(pg_blocking_pids($1))) AS b(pid) LEFT JOIN pg_stat_activity a ON a.pid = b.pid), '[]'))`
 
-// blocking starts to read, on another connection, which sessions block the one with that
-// process id. The returned function ends that and returns the last answer.
+// blocking starts polling, on another connection, for the sessions that block the given process. The returned function stops the
+// polling and returns the last blockers found.
 func (s *Server) blocking(ctx context.Context, pid uint32) func() blockers {
 	ctx, cancel := context.WithCancel(ctx)
 	var last blockers
@@ -114,7 +113,7 @@ func (s *Server) LockCause(ctx context.Context, pid int) (topology.Cause, bool) 
 	return c, true
 }
 
-// describe says who holds what, and how to end that.
+// describe returns a message that says which sessions hold which lock, and advice on how to release it.
 func (h blockers) describe(node string) (held, remedy string) {
 	var who, ends []string
 	for _, b := range h.By {
@@ -140,10 +139,11 @@ type waiting struct {
 	blockers
 }
 
-// waitingSQL selects the session that has waited longest for a lock of somebody else's
-// session. It looks at Healer's own sessions, by role and application name, and at apply
-// workers. A session that waits for a row waits for the transaction that wrote it, and
-// has a lock on the tuple meanwhile. Advisory locks are ignored: only Healer uses them.
+// waitingSQL selects, among Healer's own sessions (recognised by role and application name) and the apply workers, the one that
+// has waited longest for a lock held by any other session. Advisory locks are ignored, because only Healer uses them.
+//
+// A session that waits for a row is really waiting for the transaction that wrote the row. It holds a tuple lock meanwhile, which
+// identifies the table.
 const waitingSQL = `WITH own AS (
 		SELECT pid, backend_type, backend_type LIKE 'logical replication%' AS worker FROM pg_stat_activity
 		WHERE datname = current_database() AND pid <> pg_backend_pid() AND (backend_type LIKE 'logical replication%'
@@ -163,9 +163,9 @@ const waitingSQL = `WITH own AS (
 		WHERE l.waitstart < clock_timestamp() - interval '2 seconds' AND b.by IS NOT NULL
 		ORDER BY l.waitstart LIMIT 1), 'null')`
 
-// Waiting returns a fault CodeLocked if Healer or an apply worker has waited for two
-// seconds for a lock of somebody else's session, which it names; nil otherwise. It ends
-// nothing: the waiting session continues when the lock is released.
+// Waiting returns a fault with CodeLocked if Healer or an apply worker has waited two seconds for a lock held by another client's
+// session, and nil otherwise. The fault names that session. Nothing is cancelled: the waiting session continues when the lock is
+// released.
 func (s *Server) Waiting(ctx context.Context) (*topology.Fault, error) {
 	var w *waiting
 	if err := s.JSON(ctx, &w, waitingSQL); err != nil || w == nil {

@@ -13,9 +13,8 @@ import (
 const loginSQL = `SELECT coalesce((SELECT jsonb_build_object('exists', true, 'login', rolcanlogin, 'expired', rolvaliduntil < now(),
 	'connect', has_database_privilege(oid, current_database(), 'CONNECT')) FROM pg_roles WHERE rolname = $1), '{}')`
 
-// RefusesLogin says why the server refuses the role and password of a subscription's connection
-// string; why is empty if nothing shows that it does. fix is the SQL that mends it on this server,
-// and empty if the string has to change.
+// RefusesLogin says why the server refuses the role or password in a subscription's connection string. why is empty if there is
+// no sign of a refusal. fix is the SQL that solves the problem on this server, or empty if the connection string has to change.
 func (s *Server) RefusesLogin(ctx context.Context, sub conninfo.Params) (why, fix string) {
 	var is struct{ Exists, Login, Expired, Connect bool }
 	if s.JSON(ctx, &is, loginSQL, sub.Get("user")) != nil {
@@ -42,12 +41,11 @@ func (s *Server) RefusesLogin(ctx context.Context, sub conninfo.Params) (why, fi
 	case refusal.Code == "28P01" && sub.Get("password") != "":
 		return "the subscription's password is refused", ""
 	}
-	return "", "" // pg_hba.conf may treat this host differently, and a password file is on the subscriber's
+	return "", "" // inconclusive: pg_hba.conf may treat this host differently, or the subscriber may use a password file
 }
 
-// tryLogin logs in as a subscription does, but at the node's configured address: from this host the
-// subscription's own may lead to another server. The password is not sent without TLS if the
-// subscription demands TLS.
+// tryLogin logs in as a subscription does, but at the node's configured address, because from this host the subscription's
+// address may lead to another server. If the subscription requires TLS, the password is never sent without TLS.
 func (s *Server) tryLogin(ctx context.Context, sub conninfo.Params) error {
 	cfg := s.source.Config(ctx, alone(nil))
 	cfg.User, cfg.Password, cfg.AfterConnect = sub.Get("user"), sub.Get("password"), nil

@@ -8,19 +8,19 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// moverIdle is how long a session that has moved a slot is kept for the next move. On a node that is written that comes
-// within some ten seconds, and takes the server less time than a new session does.
+// moverIdle is how long a session that has advanced a slot is kept for reuse. On a node that takes writes, the next advance comes
+// within about ten seconds, and costs the server less than starting a new session does.
 const moverIdle = 15 * time.Second
 
-// movers are the sessions that wait for another move. The pool cannot serve: a move has no time limit, and discards
-// the plans of its session.
+// movers holds the idle sessions that are kept for advancing slots. The pool is unsuitable for that: advancing a slot has no time
+// limit, and discards the session's cached plans.
 type movers struct {
 	mu     sync.Mutex
 	idle   map[*pgx.Conn]*time.Timer
 	closed bool
 }
 
-// advance runs advanceSQL as Slow would.
+// advance runs advanceSQL without a statement timeout, like Slow, but reuses an idle session if there is one.
 func (s *Server) advance(ctx context.Context, name, to string) (end string, err error) {
 	conn := s.movers.take()
 	if conn == nil {
@@ -45,7 +45,7 @@ func (m *movers) take() *pgx.Conn {
 	}
 }
 
-// remove takes out that session, or any if it is nil. It returns nil if there is no such one.
+// remove takes the wanted session out of the idle set, or any session if wanted is nil. It returns nil if none matches.
 func (m *movers) remove(wanted *pgx.Conn) *pgx.Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,7 +59,7 @@ func (m *movers) remove(wanted *pgx.Conn) *pgx.Conn {
 	return nil
 }
 
-// keep returns false if the Server was closed.
+// keep adds a session to the idle set for moverIdle. It returns false if the Server has been closed.
 func (m *movers) keep(conn *pgx.Conn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

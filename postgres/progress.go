@@ -13,9 +13,8 @@ func (s *Server) FlushedLSN(ctx context.Context) (topology.LSN, error) {
 	return s.lsn(ctx, flushedSQL)
 }
 
-// Flush makes the server flush all WAL written so far, including asynchronous commits of
-// apply workers, and returns a flushed LSN after all of it. Only flushed WAL is decoded.
-// It commits a transaction that changes nothing.
+// Flush makes the server flush all WAL written so far, including the asynchronous commits of apply workers, because only flushed
+// WAL can be decoded. It does so by committing a transaction that changes no data, and returns the flush LSN after that commit.
 func (s *Server) Flush(ctx context.Context) (topology.LSN, error) {
 	var lsn topology.LSN
 	err := s.Batch(ctx, Query{SQL: "BEGIN"}, Query{SQL: "SELECT pg_logical_emit_message(true, 'healer', '')"}, Query{SQL: "COMMIT"},
@@ -23,16 +22,14 @@ func (s *Server) Flush(ctx context.Context) (topology.LSN, error) {
 	return lsn, err
 }
 
-// Progress returns the last commit LSN of the origin that was replayed here; 0 if there
-// is none. With flush it first ensures that the replayed transactions are on disk,
-// because apply workers commit asynchronously. The error has SQLSTATE 42704 if there is
-// no such origin.
+// Progress returns the remote commit LSN of the last transaction applied under a replication origin, or 0 if there is none. With
+// flush it first ensures that the applied transactions are on disk, because apply workers commit asynchronously. The error has
+// SQLSTATE 42704 if the origin does not exist.
 func (s *Server) Progress(ctx context.Context, origin string, flush bool) (topology.LSN, error) {
 	return s.lsn(ctx, "SELECT to_jsonb(coalesce(pg_replication_origin_progress($1, $2), '0/0'))", origin, flush)
 }
 
-// StandbySnapshot writes a snapshot of the running transactions to the log, so
-// that logical slots can move their restart_lsn forward.
+// StandbySnapshot writes a snapshot of the running transactions to the WAL, so that logical slots can advance their restart_lsn.
 func (s *Server) StandbySnapshot(ctx context.Context) error {
 	return s.Exec(ctx, "SELECT pg_log_standby_snapshot()")
 }

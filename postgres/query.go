@@ -10,9 +10,8 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// JSON runs a query that returns one row of one JSON value and decodes it. A
-// SELECT built with jsonb_build_object reads any number of catalogs in one
-// round trip and one snapshot. No row is an error (pgx.ErrNoRows).
+// JSON runs a query that returns a single JSON value, and decodes the value. A SELECT built with jsonb_build_object can read any
+// number of catalogs in one round trip and one snapshot. If the query returns no row, the error is pgx.ErrNoRows.
 func (s *Server) JSON(ctx context.Context, into any, sql string, args ...any) error {
 	return s.Batch(ctx, Query{SQL: sql, Args: args, Into: into})
 }
@@ -33,12 +32,11 @@ func (s *Server) Tx(ctx context.Context, settings []string, fn func(Tx) error) e
 	return s.use(ctx, func(c *pgx.Conn) error { return pgx.BeginTxFunc(ctx, c, begin, fn) })
 }
 
-// use runs fn on a connection of the pool that lives: one may have died with its
-// server while it lay there, and that must not make a living server look dead. So it
-// is asked unless its socket shows nothing unusual. A connection that broke leaves the
-// pool at once. (The driver cancels what ran on it in the background, for many seconds
-// when the server hangs; the pool would be full of those, and of no use when the server
-// is back.)
+// use runs fn on a live connection from the pool. An idle connection may have died when its server stopped, and that must not
+// make a server that is up again look dead. So use pings the connection first, unless its socket is open and has nothing to read.
+//
+// A connection that breaks is removed from the pool at once. The driver cancels its statement in the background, which takes many
+// seconds if the server hangs. The pool would otherwise fill up with such connections, and be unusable when the server is back.
 func (s *Server) use(ctx context.Context, fn func(*pgx.Conn) error) error {
 	for try := 0; ; try++ {
 		conn, err := s.acquire(ctx)
@@ -69,8 +67,8 @@ func (s *Server) use(ctx context.Context, fn func(*pgx.Conn) error) error {
 	}
 }
 
-// acquire takes a connection of the pool. If none is idle and the server is Far, it takes what comes first: a new
-// one, or one that somebody gives back. The pool keeps the new one in either case.
+// acquire takes a connection from the pool. If none is idle and the server is Far, it takes whichever is available first: a new
+// connection, or one that another caller releases. The pool keeps the new connection in either case.
 func (s *Server) acquire(ctx context.Context) (*pgxpool.Conn, error) {
 	for s.Far() {
 		waiting, again := context.WithCancel(ctx)
@@ -98,10 +96,9 @@ func (s *Server) release(conn *pgxpool.Conn) {
 	}
 }
 
-// Slow runs one statement that may take longer than the pool's statement
-// timeout, bounded by ctx alone, on a connection of its own, and scans its only
-// row into dest, if any. When ctx ends, the statement is cancelled at the
-// server, and Slow returns when it has ended there.
+// Slow runs one statement that may take longer than the pool's statement_timeout, and scans its only row into dest, if given. It
+// uses a separate connection, and has no timeout other than that of ctx. When ctx ends, the statement is cancelled on the server,
+// and Slow returns once it has stopped there.
 func (s *Server) Slow(ctx context.Context, sql string, args []any, dest ...any) error {
 	conn, err := s.open(ctx, forSlow)
 	if err != nil {
@@ -119,8 +116,8 @@ func (s *Server) Slow(ctx context.Context, sql string, args []any, dest ...any) 
 // Ident quotes an SQL identifier.
 func Ident(name string) string { return schema.QuoteIdent(name) }
 
-// Simple is, as the first argument of Tx.Exec, what allows several statements
-// in one string.
+// Simple, passed to Tx.Exec as the first argument after the SQL, selects the simple query protocol, which allows several
+// statements in one string.
 const Simple = pgx.QueryExecModeSimpleProtocol
 
 // Literal quotes a string constant of SQL.

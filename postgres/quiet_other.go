@@ -4,5 +4,5 @@ package postgres
 
 import "net"
 
-// quiet is not known here: the server is asked.
+// quiet cannot inspect the socket on this platform. It returns false, so callers do not assume that the connection is alive.
 func quiet(net.Conn) bool { return false }

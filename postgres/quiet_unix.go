@@ -9,9 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// quiet reports whether an idle connection is open and has nothing to be read, without asking the
-// server. A server that ends sends a message or closes the socket, and the keepalives notice a host
-// that is gone.
+// quiet reports whether an idle connection is open and has nothing to read, without a round trip. That is enough to tell that it
+// is alive: a server that stops sends a message or closes the socket, and TCP keepalives detect a host that is gone.
 func quiet(conn net.Conn) bool {
 	for {
 		inner, wrapped := conn.(interface{ NetConn() net.Conn })

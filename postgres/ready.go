@@ -19,7 +19,7 @@ const (
 	kinds
 )
 
-// ahead is how many connections of each kind are kept ready: what one step of a recovery takes at once.
+// ahead returns how many spare connections of each kind are kept: as many as one step of a recovery uses at the same time.
 func ahead() [kinds]int { return [kinds]int{forSession: 2, forReplication: 1, forSlow: 1} }
 
 // spare is a connection that is opened before somebody needs it.
@@ -32,20 +32,20 @@ type spare struct {
 // spares are the connections that KeepReady keeps, oldest first.
 type spares struct {
 	mu sync.Mutex
-	// users counts the calls of KeepReady that have not ended. start begins another spare meanwhile.
+	// users counts the calls of KeepReady that are still in effect. While there are any, start begins to open another spare.
 	users int
 	start func(kind) *spare
 	stop  context.CancelFunc
 	of    [kinds][]*spare
 }
 
-// readyFor limits KeepReady. Work that takes longer hardly notices a new connection, and it may be waiting for
-// one of the server's that the spares have taken.
+// readyFor limits how long KeepReady lasts. For longer work the time to connect hardly matters, and the work may even be waiting
+// because the spares have taken the server's last free connections.
 const readyFor = 20 * time.Second
 
-// KeepReady has connections opened ahead of Session, Replication and Slow on those of the named servers that are
-// Far: opening one takes up to seven round trips. Each is still used only once. It lasts until end is called, and
-// at most twenty seconds.
+// KeepReady opens spare connections in advance for Session, Replication and Slow, because opening one takes up to seven round
+// trips. It does so only for those of the named servers that are Far. Each spare is used only once. Spares are kept until end is
+// called, and for at most twenty seconds.
 func KeepReady(ctx context.Context, servers map[string]*Server, names []string) (end func()) {
 	var kept []*spares
 	for _, name := range names {
@@ -85,12 +85,12 @@ func (s *Server) startSpare(ctx context.Context, k kind) *spare {
 	next := &spare{done: make(chan struct{})}
 	go func() {
 		defer close(next.done)
-		next.conn, _ = s.source.Open(ctx, k.options()) // whoever needs it tries again, and gets the error
+		next.conn, _ = s.source.Open(ctx, k.options()) // on failure, Server.open connects again and reports the error
 	}()
 	return next
 }
 
-// leave closes the spares after their last user.
+// leave ends one call of KeepReady, and closes the spares if it was the last.
 func (r *spares) leave() {
 	r.mu.Lock()
 	if r.users--; r.users > 0 {
@@ -145,7 +145,7 @@ func (s *Server) open(ctx context.Context, k kind) (*pgx.Conn, error) {
 	return conn, s.wrap(ctx, err)
 }
 
-// bare is open for callers that speak the protocol themselves.
+// bare is like open, but returns the low-level connection, for callers that use the wire protocol directly.
 func (s *Server) bare(ctx context.Context, k kind) (*pgconn.PgConn, error) {
 	conn, err := s.open(ctx, k)
 	if err != nil {

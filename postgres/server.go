@@ -27,9 +27,9 @@ type Server struct {
 	distance *distance
 	spares   *spares
 	movers   *movers
-	// freed tells somebody who waits for a connection of the pool that one has come back.
+	// freed signals to a caller waiting in acquire that a connection has been returned to the pool.
 	freed chan struct{}
-	// unprepared is set when prepared statements do not persist.
+	// unprepared is set once prepared statements have been found not to persist, as behind a connection pooler.
 	unprepared atomic.Bool
 }
 
@@ -72,10 +72,11 @@ func (s *Server) Name() string { return s.name }
 // Database is the replicated database on this node.
 func (s *Server) Database() string { return s.endpoint.Database }
 
-// Endpoint is where the DSN leads to.
+// Endpoint returns the host, port and database that the DSN names.
 func (s *Server) Endpoint() Endpoint { return s.endpoint }
 
-// Login returns the role and the password with which sessions log in, wherever the DSN takes them from.
+// Login returns the role and password with which sessions log in, whether they come from the DSN itself or from elsewhere, such
+// as a password file.
 func (s *Server) Login(ctx context.Context) (role, password string) {
 	c := s.source.Config(ctx, alone(nil))
 	return c.User, c.Password
@@ -104,12 +105,11 @@ func (s *Server) Replication(ctx context.Context) (*pgconn.PgConn, error) {
 	return s.bare(ctx, forReplication)
 }
 
-// Ask runs a query that returns one row with one JSON value on the server of a connection
-// string that is not a node's own, such as a subscription's. Errors are Faults without a
-// node and never quote the string.
+// Ask runs a query that returns a single JSON value on the server named by an arbitrary connection string, such as a
+// subscription's. Errors are Faults without a node, and never quote the string.
 //
-// Deprecated: the string may lead to another server from here than from the host where it
-// is used. The observation of the mesh has the provider of each subscription.
+// Deprecated: from this host, the string may lead to a different server than it does from the host that uses it. Take a
+// subscription's provider from the observation of the mesh instead.
 func Ask(ctx context.Context, dsn string, into any, sql string) error {
 	source, err := sourceOf(dsn)
 	if err != nil {
@@ -146,5 +146,5 @@ func (s *Server) wrap(ctx context.Context, err error) error {
 	return Wrap(s.name, err)
 }
 
-// Tx is a transaction; its errors are not wrapped yet, Server.Tx does that.
+// Tx is a transaction. Its methods return the driver's errors, which Server.Tx then converts with Wrap.
 type Tx = pgx.Tx

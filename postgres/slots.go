@@ -9,11 +9,11 @@ import (
 	"healer/topology"
 )
 
-// pollEvery is how often a state is polled that SQL cannot wait for.
+// pollEvery is the polling interval for conditions that an SQL statement cannot wait for.
 const pollEvery = 20 * time.Millisecond
 
-// Slots returns the logical slots of the server's database, sorted by name, without Kind,
-// To and Origin, which depend on the mesh.
+// Slots returns the logical slots of the server's database, sorted by name. It leaves the fields Kind, To and Origin empty,
+// because they depend on the rest of the mesh.
 func (s *Server) Slots(ctx context.Context) ([]topology.Slot, error) {
 	var slots []topology.Slot
 	err := s.JSON(ctx, &slots, "SELECT "+SlotsJSON)
@@ -34,7 +34,7 @@ const SlotsJSON = `coalesce((
 	WHERE slot_type = 'logical' AND database = current_database() AND ` + Kept + `
 ), '[]')`
 
-// Slot returns one of Slots; false when there is none of that name.
+// Slot returns the logical slot with the given name; false if there is none.
 func (s *Server) Slot(ctx context.Context, name string) (topology.Slot, bool, error) {
 	slots, err := s.Slots(ctx)
 	for _, slot := range slots {
@@ -55,8 +55,8 @@ func (s *Server) CreateSlot(ctx context.Context, name, plugin string) error {
 // SlotOptions are what a logical slot is created with.
 type SlotOptions struct {
 	Plugin string
-	// TwoPhase has prepared transactions sent when they are prepared. Failover keeps the slot on standbys, from
-	// PostgreSQL 17 on.
+	// TwoPhase makes the slot send a prepared transaction at PREPARE TRANSACTION. Failover makes standbys synchronize the slot,
+	// from PostgreSQL 17 on.
 	TwoPhase, Failover bool
 }
 
@@ -74,8 +74,8 @@ func (s *Server) CreateSlotWith(ctx context.Context, name string, o SlotOptions)
 	return s.Slow(ctx, "SELECT pg_create_logical_replication_slot("+arguments+")", []any{name, o.Plugin})
 }
 
-// CopySlot creates dst as a persistent copy of src, with that plugin whatever src has.
-// The error has SQLSTATE 42710 (a conflict) if dst exists.
+// CopySlot creates dst as a persistent copy of src, with the given output plugin instead of src's. The error has SQLSTATE 42710
+// (a conflict) if dst exists.
 func (s *Server) CopySlot(ctx context.Context, src, dst, plugin string) error {
 	return s.Slow(ctx, "SELECT pg_copy_logical_replication_slot($1, $2, false, $3)", []any{src, dst, plugin})
 }
@@ -85,10 +85,11 @@ const advanceSQL = `SELECT (CASE WHEN target > confirmed_flush_lsn IS FALSE THEN
 	FROM (SELECT) one LEFT JOIN pg_replication_slots s ON slot_name = $1::name,
 		least($2::pg_lsn, CASE WHEN ` + IsFailover + ` THEN ` + FailoverLimit + ` END) target`
 
-// AdvanceSlot moves a slot forward to lsn, or to the last flushed position before it, and
-// returns the slot's position. A slot that is already further stays there. The server
-// decodes all WAL in between, limited by ctx. The error has SQLSTATE 55006 (transient) if
-// a session is using the slot. A failover slot goes no further than FailoverLimit.
+// AdvanceSlot advances a slot to lsn, or to the server's flush LSN if that is lower, and returns the slot's confirmed_flush_lsn.
+// A slot that is already further is left alone, and a failover slot goes no further than FailoverLimit.
+//
+// The server decodes all WAL in between, with no timeout other than that of ctx. The error has SQLSTATE 55006 (transient) if a
+// session is using the slot.
 func (s *Server) AdvanceSlot(ctx context.Context, name string, lsn topology.LSN) (topology.LSN, error) {
 	slot, ok, err := s.Slot(ctx, name)
 	switch {

@@ -8,13 +8,14 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Kept is a condition on pg_replication_slots: the slot is persistent, or a recovery or history slot that
-// MakeTemporary holds. Other temporary slots come and go.
+// Kept is an SQL condition on pg_replication_slots: the slot is persistent, or is a recovery or history slot that MakeTemporary
+// has converted. Other temporary slots are short-lived, and are ignored.
 const Kept = `(NOT temporary OR slot_name ~ '^spock_|^healer_.*_h$')`
 
-// holder is the session that owns temporary slots. Everybody may copy them, but only it can move or drop them.
+// holder is the session that owns the slots converted by MakeTemporary. Any session may copy a temporary slot, but only its owner
+// can advance or drop it.
 type holder struct {
-	// swapping is locked while a slot is replaced by its copy, and shared by those who move or drop slots.
+	// swapping is locked for writing while a slot is replaced by its copy, and for reading while a slot is advanced or dropped.
 	swapping sync.RWMutex
 
 	mu    sync.Mutex
@@ -27,7 +28,8 @@ const swapSQL = `SELECT concat(pg_copy_logical_replication_slot($1, spare, true)
 		pg_copy_logical_replication_slot(spare, $1, $2), pg_drop_replication_slot(spare))
 	FROM (SELECT ('healer_swap_' || pg_backend_pid() || '_s')::name) s(spare)`
 
-// MakeTemporary lets a slot end when the server stops or s is closed. Until then it serves as before.
+// MakeTemporary converts a slot to a temporary one of the same name, which disappears when the server stops or s is closed. Until
+// then the slot works as before.
 func (s *Server) MakeTemporary(ctx context.Context, name string) (err error) {
 	h := s.holder
 	h.swapping.Lock()
@@ -55,7 +57,8 @@ func (s *Server) MakePersistent(ctx context.Context) error {
 	return nil
 }
 
-// query ends the session after an error, at which PostgreSQL has dropped all its slots.
+// query runs a query in the holder's session. After an error it closes the session, because PostgreSQL drops all of a session's
+// temporary slots on any error.
 func (h *holder) query(ctx context.Context, into *string, sql string, args ...any) error {
 	err := h.conn.QueryRow(ctx, sql, args...).Scan(into)
 	if err != nil {
@@ -94,7 +97,7 @@ func (s *Server) moveSlot(ctx context.Context, name, to string) (end string, err
 	return end, s.wrap(ctx, err)
 }
 
-// dropHeld drops a slot if it is one of the temporary ones.
+// dropHeld drops a slot if MakeTemporary has converted it, and does nothing otherwise.
 func (s *Server) dropHeld(ctx context.Context, name string) {
 	h := s.holder
 	h.swapping.RLock()

@@ -7,13 +7,14 @@ import (
 	"healer/topology"
 )
 
-// Barrier is a wait that a comparison needs before it believes a difference, such as Group.Barrier.
+// Barrier waits for replication to catch up, so that a comparison does not mistake lag for a difference. Group.Barrier is one.
 type Barrier = func(ctx context.Context) error
 
-// Barrier returns when each link has applied what its provider had committed when it was called. Only ctx limits it.
+// Barrier waits until every link has applied all that its provider had committed at the time of the call. It has no timeout other
+// than that of ctx.
 func (g *Group) Barrier(ctx context.Context) error { return g.mesh.engine.Barrier(ctx, g.Links) }
 
-// Within limits each wait. late makes the error of one that has reached the limit.
+// Within returns a Barrier that gives each call of wait a timeout. If the timeout expires, the error is passed through late.
 func Within(limit time.Duration, wait Barrier, late func(error) error) Barrier {
 	return func(ctx context.Context) error {
 		limited, cancel := context.WithTimeout(ctx, limit)
@@ -26,7 +27,7 @@ func Within(limit time.Duration, wait Barrier, late func(error) error) Barrier {
 	}
 }
 
-// ByFlag is Within for a limit that an operator has set with this flag, and may raise.
+// ByFlag is like Within, for a timeout set by a command-line flag. The error tells the operator which flag to raise.
 func ByFlag(flag string, limit time.Duration, wait Barrier) Barrier {
 	return Within(limit, wait, func(err error) error {
 		return &topology.Fault{

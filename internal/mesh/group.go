@@ -14,9 +14,9 @@ import (
 	"healer/topology"
 )
 
-// Group is some nodes of a mesh, as they were observed.
+// Group is a subset of a mesh's nodes, in the state in which they were observed.
 type Group struct {
-	// Seen is the observation of all nodes, Nodes those of the group.
+	// Seen is the observed state of all nodes of the mesh. Nodes holds only the group's nodes.
 	Seen  topology.Observation
 	Nodes []topology.NodeState
 	// Links are the subscriptions between the Nodes.
@@ -24,11 +24,11 @@ type Group struct {
 
 	mesh   *Mesh
 	listed *listing
-	// held has a session for each of the Nodes between Hold and its release.
+	// held has one session for each of the Nodes, from the call of Hold until its release function is called.
 	held []*pgconn.PgConn
 }
 
-// Names are those of the nodes.
+// Names returns the names of the group's nodes.
 func (g *Group) Names() []string {
 	names := make([]string, len(g.Nodes))
 	for i, n := range g.Nodes {
@@ -37,7 +37,7 @@ func (g *Group) Names() []string {
 	return names
 }
 
-// Where returns the same nodes with only some of the links.
+// Where returns a copy of the group with only the links for which keep returns true.
 func (g *Group) Where(keep func(engine.Pair, topology.Subscription) bool) *Group {
 	return g.WithLinks(slices.DeleteFunc(slices.Clone(g.Links), func(link engine.Pair) bool {
 		to, _ := g.Seen.Node(link.To)
@@ -46,14 +46,15 @@ func (g *Group) Where(keep func(engine.Pair, topology.Subscription) bool) *Group
 	}))
 }
 
-// WithLinks returns the same nodes with other links, such as those that no observation shows yet.
+// WithLinks returns a copy of the group with the given links, which may include links that have not been observed yet.
 func (g *Group) WithLinks(links []engine.Pair) *Group {
 	other := *g
 	other.Links, other.listed = links, &listing{}
 	return &other
 }
 
-// Unreachable returns the fault of the first node that could not be read: it would seem to have no subscriptions.
+// Unreachable returns a fault for the first node that could not be read, or nil. Without this check, the node would appear to
+// have no subscriptions.
 func (g *Group) Unreachable() error {
 	for _, n := range g.Nodes {
 		if !n.Reachable {
@@ -63,17 +64,17 @@ func (g *Group) Unreachable() error {
 	return nil
 }
 
-// NodeUnreachable is the fault of a node that could not be read.
+// NodeUnreachable returns the fault for a node that could not be read.
 func NodeUnreachable(n topology.NodeState, hint string) *topology.Fault {
-	attempts := strings.Split(strings.TrimSpace(n.Problem), "\n") // the driver lists all
+	attempts := strings.Split(strings.TrimSpace(n.Problem), "\n") // the driver reports each connection attempt on its own line
 	return &topology.Fault{
 		Class: topology.Transient, Code: "node_unreachable", Node: n.Name, Hint: hint,
 		Err: errors.New(strings.TrimSpace(attempts[len(attempts)-1])),
 	}
 }
 
-// UnknownProvider returns a fault if one of the nodes may subscribe to another and nothing shows it: then the links
-// may be incomplete, and a table may be listed without a node.
+// UnknownProvider returns a fault if a node has a subscription whose provider is not known yet and may be in the group. Links may
+// then be incomplete, and a table's list of nodes may lack one.
 func (g *Group) UnknownProvider() error {
 	for _, from := range g.Nodes {
 		for _, to := range g.Nodes {
@@ -112,8 +113,8 @@ func (g *Group) Session(ctx context.Context, node string) (*pgconn.PgConn, error
 	return s.Session(ctx)
 }
 
-// Sessions returns a session for each of the Nodes, in their order: those that are held, or new ones, which it opens
-// at the same time. The caller calls release when it is done, also after an error.
+// Sessions returns one session for each of the Nodes, in the same order. It returns the sessions opened by Hold if there are any,
+// and otherwise opens new ones concurrently. The caller must call release when it is done, even after an error.
 func (g *Group) Sessions(ctx context.Context) (conns []*pgconn.PgConn, release func(), err error) {
 	if g.held != nil {
 		return g.held, func() {}, nil
@@ -132,8 +133,8 @@ func (g *Group) Sessions(ctx context.Context) (conns []*pgconn.PgConn, release f
 	}, err
 }
 
-// Hold returns the same group with open sessions, which Sessions returns until release. It is for one goroutine that
-// makes many short comparisons.
+// Hold returns a copy of the group that keeps a session to each node open, for Sessions to return, until release is called. It is
+// meant for a single goroutine that makes many short comparisons.
 func (g *Group) Hold(ctx context.Context) (_ *Group, release func(), err error) {
 	holding := *g
 	if holding.held, release, err = g.Sessions(ctx); err != nil {
@@ -143,8 +144,8 @@ func (g *Group) Hold(ctx context.Context) (_ *Group, release func(), err error) 
 	return &holding, release, nil
 }
 
-// HoldAs returns the same group with the sessions that an earlier one holds; false unless it has the same servers, and none
-// was restarted.
+// HoldAs returns a copy of the group that reuses the sessions held by an earlier group. It returns false if one of those sessions
+// has ended, if the two groups have different servers, or if a server has restarted.
 func (g *Group) HoldAs(earlier *Group) (*Group, bool) {
 	holding := *g
 	holding.held = earlier.held
@@ -153,5 +154,5 @@ func (g *Group) HoldAs(earlier *Group) (*Group, bool) {
 	})
 }
 
-// Broken reports whether a session that is held has ended.
+// Broken reports whether any session opened by Hold has been closed.
 func (g *Group) Broken() bool { return slices.ContainsFunc(g.held, (*pgconn.PgConn).IsClosed) }

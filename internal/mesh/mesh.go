@@ -16,7 +16,7 @@ import (
 	"healer/topology"
 )
 
-// Engine reads the nodes; it is asked about several links at a time. postgres/engine satisfies it.
+// Engine reads the state of the nodes. Its methods are called concurrently for different links. *engine.Engine satisfies it.
 type Engine interface {
 	ObserveAll(ctx context.Context, lost ...string) topology.Observation
 	Subscribed(ctx context.Context, node, provider string) (ready []engine.Replica, copying []topology.TableName, err error)
@@ -34,7 +34,7 @@ type Mesh struct {
 	servers map[string]Server
 }
 
-// New returns the mesh of these servers, by the names of their nodes. It does not connect.
+// New returns the mesh of the given servers, which are keyed by node name. It does not connect to them.
 func New[S Server](e Engine, servers map[string]S) *Mesh {
 	m := &Mesh{engine: e, servers: make(map[string]Server, len(servers))}
 	for name, s := range servers {
@@ -46,15 +46,15 @@ func New[S Server](e Engine, servers map[string]S) *Mesh {
 const (
 	// providersWithin is how long a command waits until the provider of each subscription is known.
 	providersWithin = 10 * time.Second
-	// firstPause and longestPause bound the time between two observations of that wait.
+	// firstPause and longestPause are the shortest and longest pause between two observations in AwaitProviders.
 	firstPause, longestPause = 100 * time.Millisecond, time.Second
 )
 
-// AwaitProviders observes until known is satisfied, the limit has passed or ctx ends, and returns the last
-// observation. A subscription's provider shows only while its apply worker runs, and never if it is outside the
-// cluster.
+// AwaitProviders calls observe until known returns true, the limit has passed or ctx ends, and returns the last observation.
+// Waiting is needed because a subscription's provider can be identified only while its apply worker runs. A provider outside the
+// cluster is never identified.
 //
-// The limit ends no observation: the nodes that it has not read yet would seem to be down.
+// The limit does not interrupt an observation, because the nodes that had not been read yet would appear to be down.
 func AwaitProviders(ctx context.Context, limit time.Duration, observe func(context.Context) topology.Observation, known func(topology.Observation) bool) topology.Observation {
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -74,8 +74,8 @@ func (m *Mesh) Observe(ctx context.Context) topology.Observation {
 
 func (m *Mesh) observeOnce(ctx context.Context) topology.Observation { return m.engine.ObserveAll(ctx) }
 
-// Among observes the mesh until the providers of these nodes' subscriptions are known, for at most providersWithin,
-// and returns their group. It fails if one of them cannot be read; the group is valid then too.
+// Among returns the Group of the given nodes, after waiting up to providersWithin until the providers of their subscriptions are
+// known. If a node cannot be read, it returns an error together with a valid Group.
 func (m *Mesh) Among(ctx context.Context, nodes ...string) (*Group, error) {
 	seen := AwaitProviders(ctx, providersWithin, m.observeOnce, func(seen topology.Observation) bool {
 		g := m.Group(seen, nodes...)
@@ -88,7 +88,7 @@ func (m *Mesh) Among(ctx context.Context, nodes ...string) (*Group, error) {
 	return g, g.Unreachable()
 }
 
-// Group returns these nodes of an observation, or all if none is named. It asks no server.
+// Group builds the Group of the named nodes, or of all nodes if none is named, from an observation. It queries no server.
 func (m *Mesh) Group(seen topology.Observation, nodes ...string) *Group {
 	if len(nodes) == 0 {
 		nodes = seen.Names()

@@ -16,22 +16,23 @@ import (
 // Table is a table that the links of a group replicate.
 type Table struct {
 	Name topology.TableName
-	// Nodes send or receive it, sorted.
+	// Nodes lists the nodes that send or receive the table, sorted.
 	Nodes []string
-	// Columns are those that every link replicates; nil means all. Filters are the links' row filters, Omits the
-	// operations that one of them does not replicate.
+	// Columns lists the columns that every link replicates; nil means all. Filters lists the links' row filters. Omits lists the
+	// operations, such as DELETE, that at least one link does not replicate.
 	Columns, Filters, Omits []string
-	// Links are those that replicate it.
+	// Links lists the links that replicate the table.
 	Links []engine.Pair
-	// Copying says which node has not finished its initial copy of the table; empty if all have. Until then its rows
-	// differ, and a row that is written there by anybody else makes the copy fail with a duplicate key.
+	// Copying is a message that names a node whose initial copy of the table is unfinished, or empty if there is none. Until the
+	// copy ends, that node's rows differ, and a row that anything else writes there makes the copy fail with a duplicate key.
 	Copying string
 }
 
 // Partial reports whether the table's rows may differ on purpose.
 func (t Table) Partial() bool { return t.Columns != nil || len(t.Filters)+len(t.Omits) > 0 }
 
-// OmitsRows reports whether more than TRUNCATE is among a table's Omits, so that everyday writes make its rows differ.
+// OmitsRows reports whether a table's Omits include an operation other than TRUNCATE, so that ordinary writes make its rows
+// differ.
 func OmitsRows(omits []string) bool {
 	return slices.ContainsFunc(omits, func(omitted string) bool { return omitted != "TRUNCATE" })
 }
@@ -48,7 +49,7 @@ func (t Table) Missing() (out []engine.Pair) {
 	return out
 }
 
-// add narrows the table to what this link replicates too.
+// add records that a link replicates the table, and narrows Columns to those that this link also replicates.
 func (t *Table) add(link engine.Pair, r engine.Replica) {
 	t.Links = append(t.Links, link)
 	t.Nodes = union(t.Nodes, link.From, link.To)
@@ -100,7 +101,7 @@ func (g *Group) TablesBy(ctx context.Context, subscribed func(ctx context.Contex
 			byName[t.Name] = t
 		}
 		if g.fenced(link) {
-			continue // its copy stands still until a plan that must not wait for it has ended
+			continue // the copy is paused until the link is unfenced, so a recovery must not wait for it
 		}
 		for _, name := range copying[i] {
 			t := byName[name]
@@ -119,7 +120,7 @@ func (g *Group) fenced(link engine.Pair) bool {
 	return fenced
 }
 
-// Copying returns the Copying of a table. It reads the tables unless that was done a moment ago.
+// Copying returns Table.Copying for one table. It reads the list of tables again unless a recent result is cached.
 func (g *Group) Copying(ctx context.Context, table topology.TableName) (string, error) {
 	if why, fresh := g.listed.recall(table); fresh {
 		return why, nil
@@ -131,11 +132,11 @@ func (g *Group) Copying(ctx context.Context, table topology.TableName) (string, 
 	return why, nil
 }
 
-// A list of tables is reused for listedFor, and at least listedPause times as long as it took to read, which is
-// seconds with ten thousand tables.
+// A list of tables is cached for listedFor, or for listedPause times as long as it took to read if that is longer. With ten
+// thousand tables, reading it takes seconds.
 const listedFor, listedPause = 10 * time.Second, 50
 
-// listing is what the last list of a group's tables said of copies.
+// listing caches Table.Copying from the last time that a group's tables were read.
 type listing struct {
 	mu      sync.Mutex
 	copying map[topology.TableName]string

@@ -20,15 +20,15 @@ import (
 // Copy is a table whose initial copy is not finished. Until it is, the apply worker drops the table's changes.
 type Copy struct {
 	Table topology.TableName
-	// PID is that of its worker; 0 if it has none. Bytes is how much that has copied, and Caught how far it has got with
-	// the changes that were made meanwhile.
+	// PID is the process id of the table synchronization worker, or 0 if none is running. Bytes is how much the worker has
+	// copied. Caught is the LSN that it has reached while catching up with the changes made during the copy.
 	PID, Bytes, Caught int64
 }
 
-// Copies are those of one subscription.
+// Copies lists the unfinished initial copies of one subscription.
 type Copies struct {
 	Tables []Copy
-	// Failures counts the copies that have ever ended with an error.
+	// Failures is the subscription's sync_error_count: how many copies have ended with an error so far.
 	Failures int64
 }
 
@@ -38,12 +38,13 @@ FROM pg_subscription_rel r JOIN pg_class c ON c.oid = r.srrelid JOIN pg_namespac
 LEFT JOIN pg_stat_subscription w ON w.subid = r.srsubid AND w.relid = r.srrelid LEFT JOIN pg_stat_progress_copy p ON p.pid = w.pid
 WHERE r.srsubid = $1 AND r.srsubstate NOT IN ('r', 's') AND c.relkind <> 'S' ORDER BY 1, 2`
 
-// Copying reports whether an observation shows the node with a table in its initial copy.
+// Copying reports whether the node was observed to have a table whose initial copy is not finished.
 func Copying(n topology.NodeState) bool {
 	return slices.ContainsFunc(n.Findings, func(f topology.Finding) bool { return f.Code == "table_copy" })
 }
 
-// ReadCopies reads those of a link of PostgreSQL's own. It asks nothing if the observation shows none.
+// ReadCopies reads the unfinished initial copies of a link that uses built-in replication. It runs no query if the group's
+// observation of the subscriber shows none.
 func ReadCopies(ctx context.Context, g *mesh.Group, link engine.Pair) (out Copies, _ error) {
 	to, _ := g.Seen.Node(link.To)
 	sub, native := Native(g, link)
@@ -64,8 +65,8 @@ func ReadCopies(ctx context.Context, g *mesh.Group, link engine.Pair) (out Copie
 	return out, nil
 }
 
-// ReadColliding returns the tables of each link whose copies fail while the subscriber has rows of them already. So it is
-// after a REFRESH PUBLICATION with copy_data in a mesh: every provider sends the same rows.
+// ReadColliding returns, for each link whose initial copies have failed, the tables still being copied that already have rows on
+// the subscriber. This happens after REFRESH PUBLICATION with copy_data in a mesh, because every provider sends the same rows.
 func ReadColliding(ctx context.Context, g *mesh.Group) (out []Unreceived, _ error) {
 	for _, link := range g.Links {
 		copies, err := ReadCopies(ctx, g, link)
@@ -97,8 +98,8 @@ func ReadColliding(ctx context.Context, g *mesh.Group) (out []Unreceived, _ erro
 	return out, nil
 }
 
-// skipFunction drops the rows that a table synchronization worker of one subscription inserts, and no others. It is
-// temporary, so its triggers end with the session.
+// skipFunction creates a trigger function that discards the rows inserted by the table synchronization workers of one
+// subscription, and lets all other rows through. The function is temporary, so its triggers are dropped when the session ends.
 const skipFunction = `CREATE FUNCTION pg_temp.healer_skip_copy() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
 	IF EXISTS (SELECT FROM pg_catalog.pg_stat_get_subscription(NULL) w
 		WHERE w.pid = pg_catalog.pg_backend_pid() AND w.relid IS NOT NULL AND w.subid = TG_ARGV[0]::pg_catalog.oid) THEN RETURN NULL; END IF;
@@ -106,14 +107,15 @@ const skipFunction = `CREATE FUNCTION pg_temp.healer_skip_copy() RETURNS trigger
 END $$`
 
 const (
-	// skipPoll is how often a copy is looked at, or a lock asked for again.
+	// skipPoll is the interval between checks of a copy's progress, and between attempts to get a lock.
 	skipPoll = 500 * time.Millisecond
-	// skipPatience is how long a copy may make no progress. PostgreSQL starts a failed one again after five seconds.
+	// skipPatience is how long a copy may go without progress. It allows for PostgreSQL's delay of five seconds before it
+	// restarts a failed copy.
 	skipPatience = 30 * time.Second
 )
 
-// skipCopies has the copies of the tables succeed without a row. No command of PostgreSQL's cancels a copy, short of
-// dropping the subscription.
+// skipCopies makes the tables' initial copies succeed without inserting any row. PostgreSQL has no command that cancels a copy,
+// short of dropping the subscription.
 func (u Unreceived) skipCopies(ctx context.Context, g *mesh.Group) (err error) {
 	conn, err := g.Session(ctx, u.To)
 	if err != nil {
@@ -137,7 +139,7 @@ func (u Unreceived) skipCopies(ctx context.Context, g *mesh.Group) (err error) {
 	return u.awaitCopies(ctx, g)
 }
 
-// whenUnlocked runs DDL, and asks for its lock again and again, so that clients get their turn in between.
+// whenUnlocked runs DDL, and retries after each lock timeout. The pauses between attempts let clients use the table.
 func whenUnlocked(ctx context.Context, conn *pgconn.PgConn, sql string) error {
 	for began := time.Now(); ; {
 		err := conn.Exec(ctx, sql).Close()

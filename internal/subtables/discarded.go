@@ -12,28 +12,29 @@ import (
 	"healer/topology"
 )
 
-// Discarded are transactions that a subscription has counted as applied without applying them, and whose rows
-// nobody has found equal since. Only Spock does that.
+// Discarded lists the transactions that a subscription has counted as applied without applying them, and whose rows have not been
+// verified as equal since. Only Spock discards transactions.
 type Discarded struct {
 	engine.Pair
 	Subscription topology.Subscription
-	// Commits are their commit timestamps in microseconds since 1970. There is at least one.
+	// Commits holds the transactions' commit timestamps, in microseconds since 1970. There is at least one.
 	Commits []int64
 }
 
-// DiscardLog is where the nodes list them. *engine.Engine satisfies it.
+// DiscardLog reads and updates each node's record of discarded transactions. *engine.Engine satisfies it.
 type DiscardLog interface {
 	Discards(ctx context.Context, node string, sub topology.Subscription, since time.Time) ([]int64, error)
 	ResolveDiscards(ctx context.Context, node string, sub topology.Subscription, commits []int64) error
 }
 
-// Since says from which commit on the transactions of each link count. The zero value means all.
+// Since holds, for each link, the commit timestamp from which ReadDiscarded reports transactions. The zero value selects all.
 type Since struct {
 	Earliest time.Time
 	passed   map[engine.Pair]time.Time
 }
 
-// Pass leaves out these transactions from now on, and those before them: a link applies them in the order of their commits.
+// Pass excludes the given transactions from future reads. It also excludes all earlier ones of the same links, which is safe
+// because a link applies transactions in commit order.
 func (s *Since) Pass(all []Discarded) {
 	if s.passed == nil {
 		s.passed = map[engine.Pair]time.Time{}
@@ -43,8 +44,8 @@ func (s *Since) Pass(all []Discarded) {
 	}
 }
 
-// ReadDiscarded returns what the links between the nodes have discarded. With an error the links are missing that
-// could not be read.
+// ReadDiscarded returns the transactions that the links between the nodes have discarded. If some links cannot be read, it
+// returns the results of the other links together with the error.
 func ReadDiscarded(ctx context.Context, log DiscardLog, nodes []topology.NodeState, since Since) ([]Discarded, error) {
 	var all []Discarded
 	for _, to := range nodes {
@@ -65,7 +66,7 @@ func ReadDiscarded(ctx context.Context, log DiscardLog, nodes []topology.NodeSta
 	return slices.DeleteFunc(all, func(d Discarded) bool { return len(d.Commits) == 0 }), errors.Join(errs...)
 }
 
-// Resolve notes on the subscribers that the rows of these transactions are equal.
+// Resolve records on the subscribers that the rows of these transactions have been verified as equal.
 func Resolve(ctx context.Context, log DiscardLog, all []Discarded) error {
 	return parallel.Each(all, func(_ int, d Discarded) error { return log.ResolveDiscards(ctx, d.To, d.Subscription, d.Commits) })
 }
@@ -73,7 +74,7 @@ func Resolve(ctx context.Context, log DiscardLog, all []Discarded) error {
 // last is the commit timestamp of the newest transaction.
 func (d Discarded) last() time.Time { return time.UnixMicro(slices.Max(d.Commits)).UTC() }
 
-// Finding describes them as a finding of the subscriber.
+// Finding describes the discarded transactions as a problem to report for the subscriber.
 func (d Discarded) Finding() topology.Finding {
 	what := "a transaction of " + d.From + ","
 	if len(d.Commits) > 1 {

@@ -1,4 +1,5 @@
-// Package subtables finds the tables whose changes do not pass a subscription, and refreshes it or ends their failing copies.
+// Package subtables finds the tables whose changes a subscription does not deliver. It can refresh the subscription, and end
+// initial table copies that keep failing.
 package subtables
 
 import (
@@ -9,7 +10,8 @@ import (
 	"healer/topology"
 )
 
-// ByHand is the remedy for a subscription that an extension has people make.
+// ByHand returns instructions for creating a subscription by hand, for a node that replicates with an extension (pglogical or
+// Spock).
 func ByHand(n topology.NodeState, name string) string {
 	var f *topology.Fault
 	if _, err := engines.Dialect(n.Engine).Create(engine.Link{Name: name}); errors.As(err, &f) {

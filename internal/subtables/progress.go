@@ -6,23 +6,25 @@ import (
 	"healer/topology"
 )
 
-// CopyProgress tells copies that take long from those that get nowhere. It reads no clock and no server.
+// CopyProgress distinguishes initial copies that are slow from those that are stuck. It reads no clock and queries no server.
 type CopyProgress struct {
 	tables map[topology.TableName]*copyTrack
-	// failures is the last count, which rose at failed.
+	// failures is the latest value of Copies.Failures, and failed is when it last increased.
 	failures int64
 	failed   time.Time
 }
 
 type copyTrack struct {
 	last Copy
-	// moved is when it last got on, or had to wait for others that did.
+	// moved is when the copy last made progress, or was last seen waiting for a worker while other copies made progress.
 	moved time.Time
-	// failures is the count when it was first seen, and furthest the most bytes that an earlier worker was seen with.
+	// failures is the value of Copies.Failures when this copy was first seen. furthest is the most bytes that any earlier worker
+	// for this table was seen to have copied.
 	failures, furthest int64
 }
 
-// Take takes a reading. It returns the tables that have not got on for patience, and whether a copy has failed meanwhile.
+// Take records the state of the copies at the given time. It returns the tables that have made no progress for the duration
+// patience, and whether any copy of the subscription has failed since one of those tables was first seen.
 func (p *CopyProgress) Take(now Copies, at time.Time, patience time.Duration) (stuck []topology.TableName, failing bool) {
 	if p.tables != nil && now.Failures > p.failures {
 		p.failed = at
@@ -49,7 +51,8 @@ func (p *CopyProgress) Take(now Copies, at time.Time, patience time.Duration) (s
 	return stuck, failing
 }
 
-// advances reports whether its worker has got on. After two failures it has to get further than those before it.
+// advances reports whether the copy's worker has made progress since the previous call. After two failures, copied bytes count as
+// progress only once the worker has got further than the earlier workers.
 func (t *copyTrack) advances(now Copy, failures int64) bool {
 	was := t.last
 	if t.last = now; now.PID != was.PID {

@@ -13,8 +13,8 @@ import (
 	"healer/topology"
 )
 
-// Refresh has subscriptions receive the tables that they miss, and makes the rows of these equal. If it is interrupted, or
-// rows still differ, the tables stay Unreceived, and it can be run again.
+// Refresh adds missing tables to subscriptions, and then makes the rows of those tables equal on the nodes. If it is interrupted,
+// or rows still differ, the tables are still reported as Unreceived, and it can be run again.
 type Refresh struct {
 	Engine *engine.Engine
 	Group  *mesh.Group
@@ -22,7 +22,7 @@ type Refresh struct {
 	Missed []Unreceived
 }
 
-// Run does so. Without mode.Repair it only compares.
+// Run refreshes the subscriptions and repairs the rows. Without mode.Repair it only compares the rows.
 func (r Refresh) Run(ctx context.Context, mode rowsync.Mode) (rowsync.Report, error) {
 	specs, err := r.tables(ctx)
 	if err != nil {
@@ -50,8 +50,8 @@ func (r Refresh) Run(ctx context.Context, mode rowsync.Mode) (rowsync.Report, er
 	return res.Report, err
 }
 
-// subscribe refreshes the subscriptions, unless a link is stopped: that would keep the rows from being compared
-// afterwards.
+// subscribe refreshes the subscriptions. It first waits for the barrier, so that it changes nothing while a link is stopped: the
+// rows could not be compared afterwards.
 func (r Refresh) subscribe(ctx context.Context, barrier mesh.Barrier) error {
 	if err := barrier(ctx); err != nil {
 		return err
@@ -69,7 +69,7 @@ func (r Refresh) subscribe(ctx context.Context, barrier mesh.Barrier) error {
 	return parallel.Each(colliding, func(_ int, u Unreceived) error { return u.skipCopies(ctx, r.Group) })
 }
 
-// refreshOn takes a node's subscriptions in turn, because each locks all its tables.
+// refreshOn refreshes a node's subscriptions one at a time, because each refresh locks all tables of its subscription.
 func (r Refresh) refreshOn(ctx context.Context, node string) error {
 	for _, u := range r.Missed {
 		if u.To != node {
@@ -82,7 +82,7 @@ func (r Refresh) refreshOn(ctx context.Context, node string) error {
 	return nil
 }
 
-// tables are the missed ones, as they will be replicated.
+// tables returns the tables that the subscriptions are missing, described as they will be replicated after the refresh.
 func (r Refresh) tables(ctx context.Context) ([]rowsync.Spec, error) {
 	missed := map[topology.TableName]bool{}
 	for _, u := range r.Missed {
@@ -97,7 +97,7 @@ func (r Refresh) tables(ctx context.Context) ([]rowsync.Spec, error) {
 	return slices.DeleteFunc(rowsync.Specs(all), func(s rowsync.Spec) bool { return !missed[s.Name] }), err
 }
 
-// refreshed is Engine.Subscribed for the time after the refresh.
+// refreshed predicts what Engine.Subscribed will return after the refresh.
 func (r Refresh) refreshed(ctx context.Context, node, provider string) (ready []engine.Replica, copying []topology.TableName, err error) {
 	if copying, err = r.Engine.Unready(ctx, node, provider); err != nil {
 		return nil, nil, err

@@ -12,19 +12,19 @@ import (
 	"healer/topology"
 )
 
-// Unreceived are tables whose changes do not pass a link that works otherwise.
+// Unreceived lists the tables whose changes are not delivered by a link that otherwise works.
 type Unreceived struct {
 	engine.Pair
 	Subscription string
-	// Extension is what replicates, unless that is PostgreSQL itself.
+	// Extension names the replication extension, or is empty for built-in replication.
 	Extension string
 	Tables    []topology.TableName
-	// Colliding is set if the subscription has the tables, and their initial copy fails: see ReadColliding.
+	// Colliding is set if the tables are in the subscription, but their initial copy fails: see ReadColliding.
 	Colliding bool
 }
 
-// ReadUnreceived asks all links between these nodes that are in use, side by side. With an error it returns what the other
-// links have.
+// ReadUnreceived checks all enabled links between these nodes concurrently. If some links cannot be read, it returns the results
+// of the other links together with the error.
 func ReadUnreceived(ctx context.Context, e *engine.Engine, nodes []topology.NodeState) ([]Unreceived, error) {
 	var all []Unreceived
 	for _, to := range nodes {
@@ -47,13 +47,13 @@ func ReadUnreceived(ctx context.Context, e *engine.Engine, nodes []topology.Node
 	return out, errors.Join(errs...)
 }
 
-// tablesNamed is how many tables a finding names.
+// tablesNamed is the most tables that a message lists by name.
 const tablesNamed = 5
 
-// Names lists the first tables.
+// Names lists the first few of the unreceived tables, for a message.
 func (u Unreceived) Names() string { return Names(u.Tables) }
 
-// Names lists the first of some tables.
+// Names lists the first few tables for a message, and says how many more there are.
 func Names(tables []topology.TableName) string {
 	var names []string
 	for _, t := range tables[:min(len(tables), tablesNamed)] {
@@ -65,7 +65,7 @@ func Names(tables []topology.TableName) string {
 	return strings.Join(names, ", ")
 }
 
-// Finding is that of the node that misses the changes.
+// Finding describes the unreceived tables as a problem to report for the subscriber.
 func (u Unreceived) Finding() topology.Finding {
 	f := topology.Finding{Code: topology.FindingUnreceived, Detail: fmt.Sprintf("%s misses what %s writes to %s: ", u.To, u.From, u.Names())}
 	if u.Extension == "" {
@@ -84,7 +84,7 @@ func (u Unreceived) Finding() topology.Finding {
 	return f
 }
 
-// FindingsOf returns those of one node.
+// FindingsOf returns the Finding of each entry whose subscriber is the given node.
 func FindingsOf(node string, all []Unreceived) (out []topology.Finding) {
 	for _, u := range all {
 		if u.To == node {

@@ -16,29 +16,33 @@ import (
 	"healer/topology"
 )
 
-// Offer is what the provider of a link publishes of the tables that its subscription has. It is read for PostgreSQL's own
-// replication: with an extension such tables are Unreceived.
+// Offer says which of a subscription's tables the provider actually publishes. It is read only for built-in replication: with an
+// extension, tables that the provider does not send are reported as Unreceived.
 type Offer struct {
 	engine.Pair
 	Subscription topology.Subscription
-	// Sent has, for each table that is published, the catalog entries by which it is. One that left its publication and
-	// came back has other entries.
+	// Sent identifies, for each published table, the catalog rows that publish it. The identifiers change if a table is removed
+	// from its publication and added again.
 	Sent map[topology.TableName][]string
-	// Recorded has those that a recorded migration has made, and that have been published ever since.
+	// Recorded holds the tables that were created by a migration which Healer's event triggers recorded, and that have been
+	// published ever since.
 	Recorded map[topology.TableName]bool
-	// Withheld are those that are not sent, sorted. Their changes are dropped without an error, and the slot moves on.
+	// Withheld lists the subscription's tables that are not published, sorted. The slot advances past their changes without an
+	// error.
 	Withheld []topology.TableName
 	// Gone are the subscription's publications that do not exist.
 	Gone []string
 
-	// version is the provider's.
+	// version is the provider's server_version_num.
 	version int
 }
 
 const (
 	subscribedSQL = `SELECT n.nspname, c.relname FROM pg_subscription_rel r JOIN pg_class c ON c.oid = r.srrelid
 		JOIN pg_namespace n ON n.oid = c.relnamespace WHERE r.srsubid = $1 AND c.relkind <> 'S'`
-	// Only the event triggers subscribe to a table in the transaction that makes it. The dependency of its row type is as old as it is.
+	// entriesSQL selects the published tables. Its last column is Offer.Recorded: only Healer's event triggers add a table to a
+	// subscription in the transaction that creates the table. The time of creation is the commit timestamp of the pg_depend row
+	// for the table's row type, which is as old as the table.
 	entriesSQL = `SELECT n.nspname, c.relname, concat_ws('/', p.oid, r.oid, c.oid), CASE WHEN current_setting('track_commit_timestamp')::boolean THEN (
 			SELECT made = (SELECT min(pg_xact_commit_timestamp(xmin)) FROM pg_subscription_rel WHERE srrelid = c.oid)
 				AND (pg_xact_commit_timestamp(coalesce(r.xmin, p.xmin)) > made) IS NOT TRUE
@@ -51,7 +55,7 @@ const (
 		WHERE n.nspname = w.schema AND c.relname = w.name AND c.relkind IN ('r', 'p')`
 )
 
-// ask runs statements in a new session, which waits for no lock for long.
+// ask runs statements on a node in a new session with a short lock_timeout.
 func ask(ctx context.Context, g *mesh.Group, node string, statements ...db.Statement) ([]db.Rows, error) {
 	conn, err := g.Session(ctx, node)
 	if err != nil {
@@ -72,7 +76,7 @@ func tableOf(row [][]byte) topology.TableName {
 
 func oidOf(sub topology.Subscription) [][]byte { return [][]byte{fmt.Append(nil, sub.ID)} }
 
-// Native returns the subscription of a link, if it is one of PostgreSQL's own between nodes that were read.
+// Native returns a link's subscription, and reports whether it uses built-in replication and both nodes could be read.
 func Native(g *mesh.Group, link engine.Pair) (topology.Subscription, bool) {
 	from, _ := g.Seen.Node(link.From)
 	to, _ := g.Seen.Node(link.To)
@@ -80,7 +84,7 @@ func Native(g *mesh.Group, link engine.Pair) (topology.Subscription, bool) {
 	return sub, reads && from.Reachable && to.Engine == ""
 }
 
-// ReadOffers reads the links of the group side by side.
+// ReadOffers concurrently reads the Offer of each of the group's links that uses built-in replication.
 func ReadOffers(ctx context.Context, g *mesh.Group) (out []Offer, _ error) {
 	for _, link := range g.Links {
 		if sub, native := Native(g, link); native {
@@ -91,7 +95,8 @@ func ReadOffers(ctx context.Context, g *mesh.Group) (out []Offer, _ error) {
 	return out, parallel.Each(out, func(i int, _ Offer) error { return out[i].read(ctx, g) })
 }
 
-// read asks the subscriber first: it gets a new table after the provider has published it.
+// read queries the subscriber before the provider. A new table is published before it is subscribed to, so in this order it
+// cannot appear to be withheld.
 func (o *Offer) read(ctx context.Context, g *mesh.Group) error {
 	subscribed, err := ask(ctx, g, o.To, db.Statement{SQL: subscribedSQL, Params: oidOf(o.Subscription)})
 	if err != nil {
@@ -124,7 +129,8 @@ func (o *Offer) read(ctx context.Context, g *mesh.Group) error {
 	if o.Sent[schema.Journal()] == nil || len(o.Withheld) == 0 {
 		return nil
 	}
-	// A third node's recorded migration may have reached the subscriber first. The provider publishes the table as it gets it.
+	// A migration from a third node may have reached the subscriber before the provider. Ignore tables that the provider does not
+	// have yet: it publishes them when it creates them.
 	o.Withheld, err = existing(ctx, g, o.From, o.Withheld)
 	return err
 }
@@ -141,15 +147,15 @@ func existing(ctx context.Context, g *mesh.Group, node string, tables []topology
 	return out, nil
 }
 
-// Faulty returns the withheld tables that another link still sends. One that none does was taken out of replication,
-// unless the subscription has lost all its publications.
+// Faulty returns the withheld tables that seem to be withheld by mistake, because another link still sends them. A table that no
+// link sends is assumed to have been removed from replication on purpose, unless all the subscription's publications are gone.
 func (o Offer) Faulty(all []Offer) []topology.TableName {
 	return slices.DeleteFunc(slices.Clone(o.Withheld), func(t topology.TableName) bool {
 		return len(o.Gone) < len(o.Subscription.Publications) && !slices.ContainsFunc(all, func(other Offer) bool { return other.Sent[t] != nil })
 	})
 }
 
-// Finding is that of the provider, for some of the withheld tables.
+// Finding describes the given withheld tables as a problem to report for the provider.
 func (o Offer) Finding(tables []topology.TableName) topology.Finding {
 	quoted := make([]string, min(len(tables), tablesNamed))
 	for i := range quoted {
@@ -168,14 +174,15 @@ func (o Offer) Finding(tables []topology.TableName) topology.Finding {
 	}
 	f.Detail += "publication " + strings.Join(o.Gone, ", ") + " does not exist"
 	f.Remedy = fmt.Sprintf("on %s, make it as it is on the other nodes, such as: CREATE PUBLICATION %s FOR TABLE %s", o.From, postgres.Ident(o.Gone[0]), list)
-	if o.version < 180000 { // it fails at every change that is older than the publication
+	if o.version < 180000 { // before 18, decoding fails at any change that is older than the publication
 		f.Remedy += fmt.Sprintf("; then, if the link still fails: SELECT pg_replication_slot_advance(%s, pg_current_wal_lsn())", postgres.Literal(o.Subscription.Slot))
 	}
 	return f
 }
 
-// refuseWithheld returns a fault if one of these links has Faulty tables that its provider still has. A refresh would drop
-// them from its subscription, and then nothing shows that they are missed. One that is gone shows in the schemas.
+// refuseWithheld returns a fault if a link that is about to be refreshed has Faulty tables that still exist on its provider. The
+// refresh would remove them from the subscription, and nothing would then show that their changes are missing. A table that the
+// provider no longer has is not a reason to refuse, because it shows as a difference between the schemas.
 func refuseWithheld(ctx context.Context, g *mesh.Group, refreshed []engine.Pair) error {
 	all, err := ReadOffers(ctx, g)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"healer/topology"
 )
 
-// Name is the engine's name in the cluster's file.
+// Name is the engine's name in the configuration file.
 const Name = "native"
 
 // Dialect is the engine.Dialect of PostgreSQL's own logical replication.
@@ -27,32 +27,31 @@ var (
 	_ engine.Continuing = Dialect{}
 )
 
-// Name implements engine.Dialect, and so do all methods.
+// Name returns the engine's name. This and the following methods are specified by engine.Dialect, Linked and Continuing.
 func (Dialect) Name() string { return Name }
 
-// Extension is none.
+// Extension returns "", because built-in replication needs no extension.
 func (Dialect) Extension() string { return "" }
 
-// Oldest is the first server with subscriptions of origin = none.
+// Oldest returns PostgreSQL 16, the first version whose subscriptions support origin = none.
 func (Dialect) Oldest() (version int, why string) {
 	return 160000, "subscriptions with origin = none need"
 }
 
-// Self is 0: the catalogs have no ids for nodes.
+// Self returns the SQL constant 0, because built-in replication has no node ids.
 func (Dialect) Self() string { return `0` }
 
-// Output is pgoutput.
+// Output returns the name of the output plugin.
 func (Dialect) Output() string { return "pgoutput" }
 
-// open is a condition: apply worker a is in a transaction whose end it has not received.
-// It is active from BEGIN to COMMIT, and in a streamed transaction within each part
-// (apply_handle_begin and apply_handle_stream_start in worker.c). With track_activities
-// off only its own transaction id shows it.
+// open is an SQL condition on a row a of pg_stat_activity: the apply worker is in a transaction whose end it has not received.
+// The worker's state is 'active' from BEGIN to COMMIT, and during each chunk of a streamed transaction (apply_handle_begin and
+// apply_handle_stream_start in worker.c). With track_activities off, only backend_xid shows the open transaction.
 const open = `coalesce(a.state = 'active' OR a.backend_xid IS NOT NULL, false)`
 
-// skipped is a condition: the apply worker itself has last altered subscription s, under
-// its origin. That is how it ends a SKIP (clear_subscription_skip_lsn in worker.c). It
-// also does so to disable the subscription after an error, and to enable two_phase.
+// skipped is an SQL condition on a row s of pg_subscription: the apply worker has carried out an ALTER SUBSCRIPTION ... SKIP. The
+// worker then updates the row under its own replication origin (clear_subscription_skip_lsn in worker.c). It also updates the row
+// to disable the subscription after an error and to enable two_phase, so the condition excludes those two cases.
 const skipped = `s.subenabled AND s.subtwophasestate = 'd' AND coalesce((pg_xact_commit_timestamp_origin(s.xmin)).roident
 			= (SELECT r.roident FROM pg_replication_origin r WHERE r.roname = 'pg_' || s.oid), false)`
 
@@ -96,44 +95,45 @@ func (Dialect) Subscriptions(g engine.Grants) string {
 ), '[]')`
 }
 
-// isTable holds for row r of pg_subscription_rel unless it is a sequence, which it can be from 19 on.
-// NOT IN reads the sequences once, whatever the statistics say.
+// isTable is an SQL condition on a row r of pg_subscription_rel: it is not a sequence, which it can be from PostgreSQL 19 on. NOT
+// IN makes the server read pg_sequence only once, whatever the planner's statistics say.
 const isTable = `r.srrelid NOT IN (SELECT seqrelid FROM pg_sequence)`
 
-// Find reads a subscription by its oid.
+// Find returns a query that looks up a subscription by its OID.
 func (Dialect) Find() string {
 	return `SELECT subname::text, subenabled FROM pg_subscription WHERE oid::bigint = $1::bigint`
 }
 
-// Tables are those of pg_subscription_rel.
+// Tables returns a query for the subscription's tables in pg_subscription_rel.
 func (Dialect) Tables(id string) string {
 	return `SELECT n.nspname AS schema, c.relname AS name, r.srsubstate IN ('r', 's') AS ready
 		FROM pg_subscription_rel r JOIN pg_class c ON c.oid = r.srrelid JOIN pg_namespace n ON n.oid = c.relnamespace
 		WHERE c.relkind <> 'S' AND r.srsubid::bigint = ` + id
 }
 
-// Copies counts the tables whose state an apply worker changes only at a position of the provider's log.
+// Copies returns a query that counts the subscription's tables that are not yet in state 'r' (ready). The apply worker changes
+// their state only when it reaches a certain LSN of the provider.
 func (Dialect) Copies() string {
 	return `SELECT to_jsonb(count(*)) FROM pg_subscription_rel r WHERE srsubid::bigint = $1 AND srsubstate <> 'r' AND ` + isTable
 }
 
-// Sends is what publications publish.
+// Sends returns a query for the tables that the given publications publish.
 func (Dialect) Sends() string { return engine.PublishedSQL }
 
-// Decodable is true: the sets are publications.
+// Decodable returns true, because subscriptions read publications, which pgoutput can decode.
 func (Dialect) Decodable() bool { return true }
 
-// Queue is none: subscribers get only row changes.
+// Queue returns no table, because subscribers receive only row changes.
 func (Dialect) Queue() topology.TableName { return topology.TableName{} }
 
-// Command is never used.
+// Command is never called, because there is no queue table.
 func (Dialect) Command(map[string]string, []string) engine.Command { return engine.Command{} }
 
-// Conflicts is none: an apply worker stops, or skips changes of missing rows.
+// Conflicts returns "", because apply workers resolve no conflicts: they stop, or skip a change whose row is missing.
 func (Dialect) Conflicts() string { return "" }
 
-// Author parses the name of an origin: pg_<suboid> for an apply worker,
-// pg_<suboid>_<reloid> for the copy of a table.
+// Author extracts the subscription's OID from the name of a replication origin: pg_<suboid> for an apply worker,
+// pg_<suboid>_<reloid> for the initial copy of a table.
 func (Dialect) Author(origin string, _ []engine.Subscription) (uint32, bool) {
 	rest, ok := strings.CutPrefix(origin, "pg_")
 	if !ok {
@@ -144,18 +144,17 @@ func (Dialect) Author(origin string, _ []engine.Subscription) (uint32, bool) {
 	return uint32(oid), err == nil
 }
 
-// Primed is false: progress begins with the first transaction.
+// Primed returns false, because a subscription's progress is zero until it has applied its first transaction.
 func (Dialect) Primed() bool { return false }
 
-// Prepared parses the names that apply workers use: pg_gid_<suboid>_<xid>.
+// Prepared returns a query that finds a subscription's prepared transactions by their GID, pg_gid_<suboid>_<xid>.
 func (Dialect) Prepared() string {
 	return `SELECT coalesce(jsonb_agg(substring(gid FROM '[0-9]+$') ORDER BY gid), '[]')
 		FROM pg_prepared_xacts WHERE database = current_database() AND gid ~ ('^pg_gid_' || $1 || '_[0-9]+$')`
 }
 
-// Rests recognises the wait events of an apply worker that has processed all it received,
-// or is still connecting. It checks its subscription before it begins a transaction, but
-// not within one.
+// Rests recognises the wait events of an apply worker that has processed all that it has received, or is still connecting. A
+// worker checks for changes to its subscription before it begins a transaction, but not within one.
 func (Dialect) Rests(event string) engine.Rest {
 	switch event {
 	case "LogicalApplyMain":
@@ -167,7 +166,7 @@ func (Dialect) Rests(event string) engine.Rest {
 	return engine.Working
 }
 
-// EndConnecting ends workers that wait for the provider.
+// EndConnecting returns a query that terminates the workers of a disabled subscription that are waiting for the provider.
 func (Dialect) EndConnecting() string {
 	return `SELECT to_jsonb(count(pg_terminate_backend(w.pid)))
 	FROM pg_stat_subscription w JOIN pg_stat_activity a ON a.pid = w.pid
@@ -176,30 +175,30 @@ func (Dialect) EndConnecting() string {
 		OR a.wait_event = 'LogicalApplyMain' AND ` + open + ` AND w.last_msg_receipt_time < clock_timestamp() - interval '1 second')`
 }
 
-// Disable is ALTER SUBSCRIPTION.
+// Disable returns the statement that disables a subscription.
 func (Dialect) Disable(name string) string {
 	return "ALTER SUBSCRIPTION " + postgres.Ident(name) + " DISABLE"
 }
 
-// Enable is ALTER SUBSCRIPTION.
+// Enable returns the statement that enables a subscription.
 func (Dialect) Enable(name string) string {
 	return "ALTER SUBSCRIPTION " + postgres.Ident(name) + " ENABLE"
 }
 
-// Redirect is ALTER SUBSCRIPTION.
+// Redirect returns the statement that changes a subscription's connection string.
 func (Dialect) Redirect(name, dsn string) string {
 	return "ALTER SUBSCRIPTION " + postgres.Ident(name) + " CONNECTION " + postgres.Literal(dsn)
 }
 
-// Drop does not drop the slot at the provider: DROP SUBSCRIPTION with a slot can neither
-// run in a transaction nor succeed without the provider.
+// Drop returns statements that drop a subscription but leave its slot on the provider. While a subscription has a slot, DROP
+// SUBSCRIPTION cannot run in a transaction, and fails if the provider is unreachable.
 func (Dialect) Drop(name string) string {
 	q := postgres.Ident(name)
 	return "ALTER SUBSCRIPTION " + q + " DISABLE; ALTER SUBSCRIPTION " + q + " SET (slot_name = NONE); DROP SUBSCRIPTION " + q
 }
 
-// Create is CREATE SUBSCRIPTION with origin = none. The owner is set afterwards, because
-// the role that may create subscriptions need not be the one that applies their changes.
+// Create returns a CREATE SUBSCRIPTION with origin = none. The owner is set afterwards, because the role that may create
+// subscriptions need not be the one that applies their changes.
 func (Dialect) Create(l engine.Link) (string, error) {
 	quoted := make([]string, len(l.Publications))
 	for i, p := range l.Publications {
@@ -216,8 +215,8 @@ func (Dialect) Create(l engine.Link) (string, error) {
 	return sql, nil
 }
 
-// Findings are an owner whose rights Healer's role lacks, and a subscription that
-// receives forwarded changes.
+// Findings reports two problems: Healer's role lacks the privileges of the subscription's owner, or the subscription also
+// receives the changes that its provider has applied from other nodes (origin = any).
 func (Dialect) Findings(s engine.Subscription, known bool) []topology.Finding {
 	var out []topology.Finding
 	name := postgres.Ident(s.Name)

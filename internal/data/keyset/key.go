@@ -42,8 +42,7 @@ func DecodeKey(s string) Key {
 // ID returns a comparable form of the key: different keys have different ids.
 func (k Key) ID() string { return k.Encode() }
 
-// Permutation returns the index in have of each element of want, nil if they are not the
-// same set.
+// Permutation returns, for each element of want, its index in have. It returns nil if the two do not have the same elements.
 func Permutation(want, have []string) []int {
 	if len(want) != len(have) {
 		return nil
@@ -63,7 +62,7 @@ const (
 	ValueMark = "="
 )
 
-// WholeKey returns a row of a table without a key as a Key; NULL is nil.
+// WholeKey returns the Key for a row of a table that has no key columns: the whole row serves as the key. A nil value is NULL.
 func WholeKey(values [][]byte) Key { return (&Table{Whole: true}).KeyOf(values) }
 
 // Values returns the values of a row that serves as its own key; nil is NULL.

@@ -30,7 +30,7 @@ const (
 	// fan is the number of files among which keys are divided by their hash. A file that
 	// is too large for memory is divided again.
 	fan = 32
-	// fanBits are the bits of the hash that one division takes.
+	// fanBits is how many bits of the hash each level of division uses.
 	fanBits   = 5
 	maxLevels = 12
 	// touchBytes is roughly the memory for one Row, without its key.
@@ -98,7 +98,7 @@ func (s *spill) part(id string, level int) int {
 	return int(maphash.String(s.seed, id)>>(level*fanBits)) & (fan - 1) //nolint:gosec // a few bits
 }
 
-// partOf is part for the first level.
+// partOf is like part at level 0, for a key given as bytes.
 func (s *spill) partOf(id []byte) int {
 	return int(maphash.Bytes(s.seed, id)) & (fan - 1) //nolint:gosec // a few bits
 }
@@ -249,8 +249,8 @@ func (d *spillReader) stamp() Stamp {
 	return Stamp{At: at, Author: d.name()}
 }
 
-// Each calls yield once for every key of the table. Keys on disk are read part by part,
-// so that only one part is in memory, beside the keys that were not spilled.
+// Each calls yield once for every key of the table. Spilled keys are read one hash partition at a time, so that only one
+// partition is in memory, in addition to the keys that were not spilled.
 func (t *Touched) Each(tab *Table, yield func(id string, e *Row) error) error {
 	if t.drainLogs(); t.Err != nil {
 		return t.Err
@@ -263,7 +263,7 @@ func (t *Touched) Each(tab *Table, yield func(id string, e *Row) error) error {
 		}
 		return nil
 	}
-	// The rest is spilled too, so that all records of a key are in one place.
+	// Spill the keys that are still in memory too, so that all records of a key are in the same file.
 	if err := t.flush(); err != nil {
 		t.Err = err
 		return err
@@ -271,7 +271,7 @@ func (t *Touched) Each(tab *Table, yield func(id string, e *Row) error) error {
 	return t.spill.fold(tab.spilled, 0, yield)
 }
 
-// follow folds a later record of the same key into e.
+// follow merges a later record of the same key into e.
 func (e *Row) follow(later *Row) {
 	e.Inserted = e.Inserted || later.Inserted
 	for _, h := range later.Holders {

@@ -60,7 +60,7 @@ func (tab *Table) spillTo(s *spill) func(put func(part int, record []byte) error
 	}
 }
 
-// write appends records to the files with that name, each to the file of its part.
+// write appends each record to the file of its hash partition. name is the files' path prefix.
 func (s *spill) write(name string, each func(put func(part int, record []byte) error) error) (err error) {
 	var files [fan]*os.File
 	var out [fan]*bufio.Writer
@@ -90,7 +90,7 @@ func (s *spill) write(name string, each func(put func(part int, record []byte) e
 
 func partFile(name string, part int) string { return name + "." + strconv.Itoa(part) }
 
-// fold reads the files with that name, and yields one Row for each key, built from all its records.
+// fold reads the partition files with the path prefix name, and yields one Row for each key, merged from all the key's records.
 func (s *spill) fold(name string, level int, yield func(string, *Row) error) error {
 	for p := range fan {
 		file := partFile(name, p)
@@ -114,7 +114,7 @@ func (s *spill) fold(name string, level int, yield func(string, *Row) error) err
 	return nil
 }
 
-// divide distributes a file that is too large over others, and reads those.
+// divide splits a file that is too large for memory into smaller partitions, and folds those.
 func (s *spill) divide(file string, level int, yield func(string, *Row) error) (err error) {
 	name := file + "-" + strconv.Itoa(level)
 	defer func() {

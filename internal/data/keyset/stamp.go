@@ -7,7 +7,7 @@ import (
 
 // Stamp identifies a write to a row by its commit timestamp and its origin (Author), the node that first committed it.
 type Stamp struct {
-	// At is in microseconds since 2000-01-01 UTC; Unknown is before all others.
+	// At is in microseconds since 2000-01-01 UTC, or Unknown, which sorts before every known time.
 	At     int64
 	Author string
 }
@@ -35,13 +35,13 @@ func (s Stamp) Time() time.Time {
 // epoch is the zero of PostgreSQL's timestamps, 2000-01-01, in microseconds.
 const epoch = 946_684_800_000_000
 
-// Time returns the time that is so many microseconds after 2000-01-01.
+// Time converts microseconds since 2000-01-01 to a time.
 func Time(micros int64) time.Time { return time.UnixMicro(epoch + micros).UTC() }
 
-// Micros returns how many microseconds after 2000-01-01 a time is.
+// Micros converts a time to microseconds since 2000-01-01.
 func Micros(t time.Time) int64 { return t.UnixMicro() - epoch }
 
-// MicrosOrUnknown is Micros, and Unknown for the zero time.
+// MicrosOrUnknown is like Micros, but returns Unknown for the zero time.
 func MicrosOrUnknown(t time.Time) int64 {
 	if t.IsZero() {
 		return Unknown

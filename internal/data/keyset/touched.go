@@ -14,26 +14,28 @@ import (
 type Row struct {
 	// Inserted is set if the gap inserted the row. Every survivor has then had the row, so one that lacks it must have deleted it.
 	Inserted bool
-	// Holders are the sources whose WAL has the change: they have had the row.
+	// Holders lists the source nodes whose WAL contains the change, which proves that they once had the row.
 	Holders []string
-	// Taken lists the survivors from which Healer removed the row to unblock an apply worker. That they lack it does not mean
-	// that a client deleted it.
+	// Taken lists the survivors from which Healer removed the row to unblock an apply worker. If the row is missing on one of
+	// them, that does not mean that a client deleted it.
 	Taken []string
 	// Tombstone is the last known DELETE of the row; nil if there is none.
 	Tombstone *Stamp
 	// wrote is the gap's last write of the row, zero if it has only deleted the row.
 	wrote Stamp
-	// LostClash is the gap's last write that a laggard skipped because of a unique constraint; nil if there is none.
+	// LostClash is the gap's last write that was skipped during replay because it violated a unique constraint; nil if there is
+	// none.
 	LostClash *LostClash
-	// uncertain is set if the key may have been spilled or may never have been touched, so that this record counts only if
-	// there is an earlier one. before holds such a record from before the key was touched again.
+	// uncertain is set if Find created this entry without knowing whether the key is in the spill files or was never touched. The
+	// entry then counts only if the files have an earlier record of the key. If the gap touches the key afterwards, the uncertain
+	// entry moves to the before field of the new one.
 	uncertain bool
 	before    *Row
 }
 
 // LostClash is a write that lost to another row with the same unique value.
 type LostClash struct {
-	// Write is the write that lost; zero if the gap has written the row again since. To is the write that it lost to.
+	// Write is the write that lost, or zero if the gap has written the row again since. To is the write that won.
 	Write, To Stamp
 }
 
@@ -42,34 +44,33 @@ type Table struct {
 	// Columns are the key columns, in the order of each Key.
 	Columns []string
 	keys    map[string]*Row
-	// spilled names the files with further keys, empty if there are none; records is the
-	// number of their records.
+	// spilled is the path prefix of the table's spill files, or empty if there are none. records is the number of records in
+	// them.
 	spilled string
 	records int
 	// log is the append log with the newest records, and logged is their number; see touchlog.go.
 	log    []byte
 	logged int
-	// Sent are the columns that the source sends; others may differ between the nodes.
+	// Sent lists the columns that the source replicates. Other columns may differ between the nodes.
 	Sent []string
 	// Whole is set if the table has no key, so that the whole row serves as the key.
 	Whole bool
-	// Truncation is the last known TRUNCATE. Any row that is not newer and is missing somewhere counts as deleted by it. Sweep
-	// is set if the gap truncated the table, so that all its rows count as touched.
+	// Truncation is the last known TRUNCATE. A row that is not newer than it, and is missing on some node, counts as deleted by
+	// it. Sweep is set if the gap truncated the table, so that all its rows count as touched.
 	Truncation *Stamp
 	Sweep      bool
 }
 
-// Touched is the set of the rows that gaps have written, with the deletions of those rows
-// that the sources' WAL has shown. It is not safe for concurrent use.
+// Touched is the set of rows that replayed gaps have written, with any deletions of those rows that were found in the sources'
+// WAL. It is not safe for concurrent use.
 type Touched struct {
-	// Origins are the lost nodes whose gaps are covered, each with the commit timestamps
-	// of its first and last transaction.
+	// Origins holds, for each lost node whose gap is covered, the commit timestamps of the gap's first and last transaction.
 	Origins map[string]Span
 	Tables  map[topology.TableName]*Table
 	// spill is nil if everything stays in memory. Err is the first error.
 	spill *spill
 	Err   error
-	// sole holds, for each source, the Holders list with only that source, which many rows share.
+	// sole caches, for each source, a Holders slice that contains only that source, so that many rows can share it.
 	sole map[string][]string
 	// slab holds allocated rows that are not in use yet.
 	slab []Row
@@ -81,7 +82,7 @@ type Span struct{ First, Last int64 }
 // New returns an empty set in memory.
 func New() *Touched { return NewIn(Spill{}) }
 
-// NewIn returns an empty set that is stored as o says.
+// NewIn returns an empty set that spills to disk as configured by o.
 func NewIn(o Spill) *Touched {
 	return &Touched{
 		Origins: map[string]Span{}, Tables: map[topology.TableName]*Table{},
@@ -110,7 +111,7 @@ func (t *Touched) Take(node string, name topology.TableName, columns []string, k
 	}
 }
 
-// Committed records a transaction of a gap.
+// Committed widens the origin's Span to include a transaction that committed at the given time.
 func (t *Touched) Committed(origin string, at int64) {
 	s, ok := t.Origins[origin]
 	if !ok {
@@ -125,7 +126,7 @@ func (t *Touched) Add(name topology.TableName, columns []string, key Key, source
 	return t.AddTo(t.Table(name, columns), []byte(key.Encode()), source)
 }
 
-// AddTo is Add for a known table and an encoded key.
+// AddTo is like Add, for a caller that already has the table's entry and the encoded key.
 func (t *Touched) AddTo(tab *Table, id []byte, source string) *Row {
 	e := tab.keys[string(id)]
 	if e == nil {
@@ -180,7 +181,7 @@ func (t *Touched) Forget(name topology.TableName) {
 	delete(t.Tables, name)
 }
 
-// Truncated records a TRUNCATE of a table; the latest counts.
+// Truncated records a TRUNCATE of the table. Only the latest one is kept.
 func (t *Table) Truncated(by Stamp) {
 	if t.Truncation == nil || by.After(*t.Truncation) {
 		t.Truncation = &by
@@ -227,10 +228,10 @@ func (e *Row) NoteLostClash(d LostClash) {
 	}
 }
 
-// Beaten reports whether write is the one that lost its unique value to another row.
+// Beaten reports whether the given write is the one that was skipped because another row had the same unique value.
 func (e *Row) Beaten(write Stamp) bool { return e.LostClash != nil && e.LostClash.Write == write }
 
-// Deleted records a deletion; the latest counts.
+// Deleted records a deletion of the row. Only the latest one is kept.
 func (e *Row) Deleted(by Stamp) {
 	if e.Tombstone == nil || by.After(*e.Tombstone) {
 		e.Tombstone = &by
@@ -293,8 +294,7 @@ func (t *Touched) mergeTable(name topology.TableName, of *Touched, from *Table) 
 	}
 	err := of.Each(from, func(id string, e *Row) error {
 		into := t.Add(name, columns, reorder(DecodeKey(id), order), "")
-		// A deletion that one source has shown is not cancelled by another's writes: all
-		// of them count.
+		// Leave out e.wrote, so that a write found in one source's WAL does not cancel a deletion found in another's.
 		into.follow(&Row{Inserted: e.Inserted, Holders: e.Holders, Taken: e.Taken, Tombstone: e.Tombstone, LostClash: e.LostClash})
 		return t.Err
 	})
@@ -312,7 +312,7 @@ func reorder(k Key, order []int) Key {
 	return out
 }
 
-// Names returns the touched tables in order.
+// Names returns the names of the touched tables, sorted.
 func (t *Touched) Names() []topology.TableName {
 	return slices.SortedFunc(maps.Keys(t.Tables), func(a, b topology.TableName) int {
 		switch {
@@ -326,7 +326,7 @@ func (t *Touched) Names() []topology.TableName {
 	})
 }
 
-// KeyOf returns the key for a row's key columns as a server returns them.
+// KeyOf builds a Key from the values of a row's key columns, as a server returns them.
 func (t *Table) KeyOf(values [][]byte) Key {
 	key := make(Key, len(values))
 	for i, v := range values {

@@ -2,14 +2,14 @@ package keyset
 
 import "encoding/binary"
 
-// Most keys are touched once, and not read until the comparison. So a replay only appends them to an in-memory log, in the
-// format of the spill files. From there they move to the files or, if there are few or a key is looked up, to their table's
-// map.
+// Most keys are touched once, and not read until the rows are compared. So a replay only appends them to an in-memory log, in the
+// format of the spill files. From the log they move to the spill files. They move to their table's map instead if the set is read
+// or a key is looked up while they still fit in memory.
 
 // The append logs may use 1/logPart of the memory limit, because a key takes several times as much space once it is in a map.
 const logPart = 4
 
-// Note records what one of the gap's row changes did to its row: whether it inserted the row, and when it wrote or deleted it.
+// Note records one row change of a gap: whether it inserted or deleted the row, and which node committed it when.
 func (t *Touched) Note(tab *Table, id []byte, source string, inserted, deleted bool, by Stamp) {
 	s := t.spill
 	if s == nil || t.Err != nil {

@@ -9,16 +9,16 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// Allotment is how a new node gets numbers of its own.
+// Allotment says how to give a new node's sequences values that no other node issues.
 type Allotment struct {
-	// SQL is to be run on the node once it has the sequences, and before Advance.
+	// SQL must be run on the new node after its sequences are created, and before Advance.
 	SQL []string
-	// Crowded are the sequences that leave no numbers for it.
+	// Crowded lists the sequences that have no free residue class or range for the new node.
 	Crowded []Collision
 }
 
-// Allot continues the peers' pattern for a new node: a residue class that none of them has, or the range after
-// theirs. It changes nothing, and the node need not have a schema yet.
+// Allot chooses values for a new node's sequences by continuing the peers' pattern: a residue class that no peer has, or the
+// range after the peers' ranges. It changes nothing, and the new node need not have a schema yet.
 func Allot(ctx context.Context, job Job) (out Allotment, _ error) {
 	r := &run{Job: job}
 	if _, err := r.readCatalogs(ctx); err != nil {
@@ -40,7 +40,7 @@ func Allot(ctx context.Context, job Job) (out Allotment, _ error) {
 			out.Crowded = append(out.Crowded, Collision{f.String(), [2]string{f.peers[0].node, r.Node}, sql})
 			continue
 		}
-		if f.Cycle { // it starts over at its first value, which has to be on the node's offset too
+		if f.Cycle { // it wraps around to its first value, which must be in the node's residue class too
 			s.first = add(s.first, distance(s.first, s.start)%s.step)
 		}
 		all := f.turnSpan(span{s.first, s.last})
@@ -50,13 +50,15 @@ func Allot(ctx context.Context, job Job) (out Allotment, _ error) {
 	return out, nil
 }
 
-// prepared reports whether an operator or an earlier run of the plan has declared a series that no peer has.
+// prepared reports whether the new node's series already differs from every peer's in START and cannot collide with any, because
+// an operator or an earlier attempt to add the node has set it up.
 func (f family) prepared(own series) bool {
 	return !slices.ContainsFunc(f.peers, func(p peer) bool { return p.start == own.start || !own.apart(p.series) })
 }
 
-// freeClass returns a series in a residue class that no peer has, beyond all of theirs. Peers that share a class
-// are not told apart that way: their application may use the numbers between two steps.
+// freeClass returns a series in a residue class that no peer has, starting past every peer's next value. It returns false if
+// there is none, if the peers' increments differ, or if two peers share a class. In the last case the application may itself use
+// the values between two increments, as pooling ID generators do.
 func (f family) freeClass() (series, bool) {
 	s, taken := f.peers[0].series, map[uint64]bool{}
 	for _, p := range f.peers {
@@ -73,7 +75,8 @@ func (f family) freeClass() (series, bool) {
 	return s, false
 }
 
-// nextRange returns a series that begins as far beyond the last peer's START as that is beyond the one before.
+// nextRange returns the range that follows the peers' ranges, at the spacing of the two highest: after START 1000000 and START
+// 2000000 comes START 3000000. It returns false if the peers have no such ranges, or no room is left.
 func (f family) nextRange() (series, bool) {
 	all := slices.SortedFunc(slices.Values(f.peers), func(a, b peer) int { return cmp.Compare(a.start, b.start) })
 	if len(all) < 2 {

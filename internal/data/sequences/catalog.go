@@ -26,29 +26,34 @@ type sequence struct {
 	position
 }
 
-// position is the value that a sequence gives next. Called is false if it has given none since it was made or set.
+// position holds the value that a sequence issues next. Called is its is_called: false if it has issued no value since it was
+// created or restarted.
 type position struct {
 	Next   int64
 	Called bool
 }
 
-// column owns a sequence, or has it in its default. Partitions are taken together, as their root.
+// column is a column that owns a sequence or uses it in its default. Partitions are represented by their root table.
 type column struct {
 	Table topology.TableName
 	Name  string
-	// Family are the table and its partitions.
+	// Family lists the table and its partitions.
 	Family []topology.TableName
-	// Plain is set if the column holds the sequence's numbers as they are.
+	// Plain is set if the column stores the sequence's values unchanged, unlike one with the default 'INV-' || nextval(...).
 	Plain, Indexed bool
-	// Max is the greatest number that its type holds, as far as a sequence can count.
+	// Max is the greatest value that the column's type can hold, capped at the maximum of bigint.
 	Max int64
 }
 
-// ofApplication leaves out temporary relations, and the sequences in which the event triggers keep the state of one node.
+// ofApplication is an SQL condition that excludes temporary relations, and the sequences in which Healer's event triggers keep
+// per-node state.
 const ofApplication = `relpersistence <> 't' AND nspname <> '` + schema.JournalSchema + `'`
 
-// Serial and identity columns own their sequence. The default of a column or of a domain depends on it. The digits
-// of a numeric are its precision less its scale: see make_numeric_typmod in src/backend/utils/adt/numeric.c.
+// catalogSQL selects every sequence with the columns that it fills. These are found in pg_depend: serial and identity columns own
+// their sequence, and the default of a column or domain depends on the sequence that it calls.
+//
+// The number of integer digits of a numeric is its precision minus its scale; for the encoding, see make_numeric_typmod in
+// src/backend/utils/adt/numeric.c.
 const catalogSQL = `WITH uses AS (
 		SELECT objid AS seq, refobjid AS rel, refobjsubid AS att FROM pg_depend JOIN pg_sequence ON seqrelid = objid
 		WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass AND deptype IN ('a', 'i') AND refobjsubid > 0
@@ -85,8 +90,8 @@ const catalogSQL = `WITH uses AS (
 // catalog has the sequences of a node by name.
 type catalog map[topology.TableName]*sequence
 
-// readCatalog reads a node's sequences with their columns in these tables, and the current values of the sequences that have such
-// columns.
+// readCatalog reads a node's sequences, each with the columns that it fills in the given tables. It reads the current value only
+// of sequences that fill at least one of those columns.
 func readCatalog(ctx context.Context, s *postgres.Server, tables []topology.TableName) (catalog, error) {
 	var all []*sequence
 	if err := s.JSON(ctx, &all, catalogSQL); err != nil {
@@ -106,7 +111,7 @@ func readCatalog(ctx context.Context, s *postgres.Server, tables []topology.Tabl
 }
 
 func readPositions(ctx context.Context, s *postgres.Server, all []*sequence) error {
-	const mostArguments = 100 // of a function in SQL
+	const mostArguments = 100 // PostgreSQL's limit for a function call
 	for some := range slices.Chunk(all, mostArguments) {
 		parts := make([]string, len(some))
 		for i, q := range some {
@@ -124,12 +129,13 @@ func readPositions(ctx context.Context, s *postgres.Server, all []*sequence) err
 	return nil
 }
 
-// nextSQL is an expression over the sequence's row.
+// nextSQL returns an SQL expression for the next value, for use in a SELECT from the sequence.
 func (q *sequence) nextSQL() string {
 	return fmt.Sprintf("(last_value::numeric + CASE WHEN is_called THEN %d ELSE 0 END)", q.Increment)
 }
 
-// turn mirrors the values of a descending sequence, there and back. Unlike the negative, the complement always exists.
+// turn converts between a sequence's values and those of its series, which always ascends. For a descending sequence it takes the
+// bitwise complement, which is its own inverse and, unlike negation, cannot overflow.
 func (q *sequence) turn(v int64) int64 {
 	if q.Increment < 0 {
 		return ^v
@@ -150,7 +156,7 @@ func (q *sequence) series() series {
 	}
 }
 
-// limit is where its data type or that of one of its columns ends, in the terms of its series.
+// limit returns the last value that fits the data types of the sequence and of its columns, as a series value (see turn).
 func (q *sequence) limit() int64 {
 	limit := int64(math.MaxInt64 >> (64 - 8*q.Bytes))
 	for _, c := range q.Columns {
@@ -161,14 +167,14 @@ func (q *sequence) limit() int64 {
 	return limit
 }
 
-// usable is the part of its series that its columns can hold.
+// usable returns the sequence's series, cut off at the last value that its columns can hold.
 func (q *sequence) usable() series {
 	s := q.series()
 	s.last = min(s.last, q.limit())
 	return s
 }
 
-// plain reports whether a replicated column holds its numbers as they are.
+// plain reports whether a replicated column stores the sequence's values unchanged.
 func (q *sequence) plain() bool {
 	return slices.ContainsFunc(q.Columns, func(c column) bool { return c.Plain })
 }

@@ -12,20 +12,20 @@ import (
 	"healer/topology"
 )
 
-// Collision is a sequence that does not keep the numbers of two nodes apart.
+// Collision is a sequence that can issue the same values on two nodes.
 type Collision struct {
 	Sequence string
 	Nodes    [2]string
-	// SQL has, by node, the statements that give each its own numbers.
+	// SQL holds, for each node, the statements that give the node its own residue class.
 	SQL map[string]string
 }
 
-// Statements is a node's SQL, for a transaction that the caller has begun.
+// Statements returns a node's SQL without BEGIN and COMMIT, for use in the caller's transaction.
 func (c Collision) Statements(node string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(c.SQL[node], "BEGIN; "), "; COMMIT;")
 }
 
-// Remedy has the statements of all collisions, in one line for each node.
+// Remedy returns the statements that fix all the collisions, as one line for each node.
 func Remedy(all ...Collision) (lines []string) {
 	by := map[string][]string{}
 	for _, c := range all {
@@ -39,7 +39,7 @@ func Remedy(all ...Collision) (lines []string) {
 	return lines
 }
 
-// Collisions finds the sequences that give the same numbers on two of the job's nodes.
+// Collisions finds the sequences that can issue the same values on two of the job's nodes.
 func Collisions(ctx context.Context, job Job) (out []Collision, _ error) {
 	r := &run{Job: job}
 	if _, err := r.readCatalogs(ctx); err != nil {
@@ -62,13 +62,13 @@ func Collisions(ctx context.Context, job Job) (out []Collision, _ error) {
 	return out, nil
 }
 
-// family is a sequence, with its series on each node where it counts in the same direction.
+// family is one sequence across the mesh: peers holds its series on each node where it counts in the same direction.
 type family struct {
 	*sequence
 	peers []peer
 }
 
-// families are those of the first node's sequences whose numbers are in replicated columns as they are.
+// families returns a family for each sequence of nodes[0] whose values are stored unchanged in a replicated column.
 func (r *run) families(nodes []string) (out []family) {
 	first := r.catalogs[nodes[0]]
 	for _, name := range slices.SortedFunc(maps.Keys(first), topology.TableName.Compare) {
@@ -85,7 +85,7 @@ func (r *run) families(nodes []string) (out []family) {
 	return out
 }
 
-// indexed are the family's values on a server, as far as they can be read without scanning a table.
+// indexed returns a reader for the sequence's values in use on a server. It looks only at indexed columns, so it scans no table.
 func (f family) indexed(s *postgres.Server) values {
 	inUse := values{of: f.sequence}
 	for _, c := range f.Columns {
@@ -96,8 +96,8 @@ func (f family) indexed(s *postgres.Server) values {
 	return inUse
 }
 
-// collision returns two nodes that draw from one range and residue class. Ranges that were set only by RESTART or setval show as
-// a gap in the values.
+// collision returns two nodes that take their values from the same range and residue class. A wide gap in the values in use
+// between two nodes counts as a boundary between ranges that were set by RESTART or setval.
 func (f family) collision(ctx context.Context, s *postgres.Server) (nodes [2]string, found bool, _ error) {
 	for i, a := range f.peers {
 		for _, b := range f.peers[i+1:] {
@@ -113,7 +113,7 @@ func (f family) collision(ctx context.Context, s *postgres.Server) (nodes [2]str
 	return nodes, false, nil
 }
 
-// furthest is the value that the foremost node gives next.
+// furthest returns the highest next value of any node's series.
 func (f family) furthest() int64 {
 	next := f.peers[0].next
 	for _, p := range f.peers {
@@ -122,8 +122,9 @@ func (f family) furthest() int64 {
 	return next
 }
 
-// interleave returns the statements that give each node a residue class, with room for so many nodes and more. They
-// may be run at any later time: they read where to go on, while ALTER SEQUENCE keeps nextval waiting.
+// interleave returns, by node, the statements that give each node its own residue class, with at least as many classes as nodes.
+// The statements stay valid however late they are run: they compute the new value themselves, while the lock taken by ALTER
+// SEQUENCE blocks nextval.
 func (f family) interleave(ctx context.Context, s *postgres.Server, nodes int) (map[string]string, error) {
 	step, ahead := PlacesFor(nodes), int64(1)
 	of, end, within, bound := "greatest", "max", "<=", " NO MAXVALUE"
@@ -132,14 +133,14 @@ func (f family) interleave(ctx context.Context, s *postgres.Server, nodes int) (
 		step, of, end, within, bound = -step, "least", "min", ">=", " NO MINVALUE"
 	}
 	if !slices.ContainsFunc(f.peers, func(p peer) bool { return p.last != f.peers[0].last }) {
-		bound, t.own.last = "", f.usable().last // it is the application's limit, not the end of a node's range
+		bound, t.own.last = "", f.usable().last // all nodes have this bound, so it is the application's limit: keep it
 	}
 	last, found, err := t.endBeforeOutliers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if !t.own.short(t.own.next) && (!found || !t.own.short(last)) {
-		ahead = margin // the other nodes go on meanwhile
+		ahead = margin // the other nodes keep issuing values until they have run their statements
 	}
 	used := fmt.Sprint("last_value, ", f.turn(f.furthest()))
 	for _, c := range f.Columns {
@@ -155,7 +156,7 @@ func (f family) interleave(ctx context.Context, s *postgres.Server, nodes int) (
 	return out, nil
 }
 
-// startOver returns the statement by which a node's series stays on its offset when it is restarted, or cycles.
+// startOver returns the statement that keeps a node's sequence on its offset when the sequence is restarted or cycles.
 func (f family) startOver(s series, step, offset int64) string {
 	name := schema.QuoteTable(f.TableName)
 	s.step = uint64(max(step, -step)) //nolint:gosec // it is positive

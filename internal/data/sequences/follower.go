@@ -18,39 +18,44 @@ const (
 	// rest limits the load on a primary with many sequences: after reading them, Watch pauses this many times as long as that
 	// took, but no longer than fullEvery.
 	rest = 30
-	// fullEvery is how often Watch reads what seldom changes, if there are many sequences.
+	// fullEvery is how often Watch reads the values that seldom change: those of the node's own sequences and, if the primary has
+	// many sequences, those whose is_called is false.
 	fullEvery = 30 * time.Second
-	// columnsEvery is how often it looks for new columns and indexes of the same sequences.
+	// columnsEvery is how often Watch looks for new columns and indexes while the sequences' definitions are unchanged.
 	columnsEvery = 5 * time.Minute
 )
 
-// Follower lets a node's sequences go on where those of the primary have ended. It is safe for concurrent use.
+// Follower tracks the primary's sequences, so that its node can continue them when it becomes the primary. It is safe for
+// concurrent use.
 type Follower struct {
 	node    string
 	servers map[string]*postgres.Server
-	// sole is set if only the primary is written to.
+	// sole is set if clients write only to the primary.
 	sole bool
 
-	// mu is not held while Watch waits for the primary, which may be lost: TakeOver has no time for that.
+	// mu is not held while Watch waits for the primary's answer: the primary may be lost, and TakeOver must not wait for it.
 	mu sync.Mutex
-	// turn counts the questions of Watch and the calls of TakeOver. An answer that a later one has overtaken is dropped.
+	// turn is incremented by each poll of Watch and each call of TakeOver. Watch drops an answer if turn has changed meanwhile.
 	turn uint64
-	// primary holds the sequences as read from the last primary that Watch has reached; nil if there was none.
+	// own holds this node's sequences. primary holds those of the last primary that Watch has reached, or is nil if there was
+	// none.
 	own, primary *gauge
-	// columns are those of the own sequences, as of columnsAt and the own gauge's columnsSign.
+	// columns lists the columns that each of this node's sequences fills. They were read at columnsAt, when own.sign was
+	// columnsSign.
 	columns     map[topology.TableName][]column
 	columnsAt   time.Time
 	columnsSign string
 }
 
-// NewFollower returns the follower for a node. With onlyPrimaryWrites, Watch moves the node's sequences along with the
-// primary's, so that what it has read outlasts the agent. Otherwise they may be in use, and only TakeOver sets them.
+// NewFollower returns the Follower for a node. With onlyPrimaryWrites, Watch copies the values of the primary's sequences to the
+// node, so that they survive a restart of the agent. Otherwise clients may be using the node's sequences, and only TakeOver sets
+// them.
 func NewFollower(node string, servers map[string]*postgres.Server, onlyPrimaryWrites bool) *Follower {
 	return &Follower{node: node, servers: servers, sole: onlyPrimaryWrites, own: &gauge{server: servers[node]}}
 }
 
-// Watch reads the current values of the primary's sequences. It is to be called about once a second, and skips its turn where
-// there are so many that this would load the primary. It writes nothing while they are at rest.
+// Watch reads the current values of the primary's sequences. Call it about once a second; if there are so many sequences that
+// this would load the primary, some calls do nothing. It writes nothing while the sequences do not change.
 func (f *Follower) Watch(ctx context.Context, primary string) error {
 	if primary == f.node {
 		return nil
@@ -70,7 +75,7 @@ func (f *Follower) Watch(ctx context.Context, primary string) error {
 	return f.take(ctx, g, r)
 }
 
-// question returns what Watch is to ask the primary; nil if it is too soon.
+// question prepares Watch's next poll of the primary. The reading is nil if it is too soon for another poll.
 func (f *Follower) question(primary string) (*gauge, *reading, uint64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -95,7 +100,7 @@ func (f *Follower) take(ctx context.Context, g *gauge, r *reading) (err error) {
 	if f.sole {
 		err = errors.Join(f.redefine(ctx, g), f.mirror(ctx, g))
 	}
-	// TakeOver has no time for these.
+	// Read the columns and ranges now, so that they do not delay TakeOver.
 	if err := f.readColumns(ctx, columnsEvery); err != nil {
 		return err
 	}
@@ -103,7 +108,7 @@ func (f *Follower) take(ctx context.Context, g *gauge, r *reading) (err error) {
 	return err
 }
 
-// gaugeOf returns the gauge for another node, which is new unless that is the last primary.
+// gaugeOf returns a gauge for another node: the existing one if the node is the last known primary, otherwise a new one.
 func (f *Follower) gaugeOf(node string) (*gauge, error) {
 	s := f.servers[node]
 	switch {
@@ -115,7 +120,8 @@ func (f *Follower) gaugeOf(node string) (*gauge, error) {
 	return &gauge{server: s}, nil
 }
 
-// turnTo makes g the primary's gauge. The clients of a new primary draw as fast as they did before.
+// turnTo makes g the primary's gauge. If the primary has changed, the sequences' rates are carried over, because clients will use
+// the new primary's sequences as fast as they used the old one's.
 func (f *Follower) turnTo(g *gauge) {
 	if f.primary != nil && f.primary != g {
 		for name, d := range g.all {
@@ -127,7 +133,7 @@ func (f *Follower) turnTo(g *gauge) {
 	f.primary = g
 }
 
-// lacksOneOf reports whether the node may be about to get one of these sequences from a deployment.
+// lacksOneOf reports whether g has a sequence that this node lacks. A migration may be about to create it here.
 func (f *Follower) lacksOneOf(g *gauge) bool {
 	for name := range g.all {
 		if f.own.all[name] == nil {
@@ -137,7 +143,7 @@ func (f *Follower) lacksOneOf(g *gauge) bool {
 	return false
 }
 
-// mirror moves the own sequences to where the primary's are.
+// mirror sets this node's sequences to the values that they have on the primary.
 func (f *Follower) mirror(ctx context.Context, g *gauge) error {
 	var moves []move
 	for name, own := range f.own.all {
@@ -158,9 +164,11 @@ func (f *Follower) mirror(ctx context.Context, g *gauge) error {
 	return failed
 }
 
-// TakeOver sets the node's sequences beyond the numbers that its predecessors have given. The node must have their
-// transactions, and not serve yet. Live predecessors have no clients any more: one that does not answer counts as
-// lost. A sequence that cannot be set is in Result.Failed; an error means that the node itself cannot be read.
+// TakeOver advances the node's sequences past the values that its predecessors, the earlier primaries, have issued. The node must
+// have applied their transactions, and must not accept clients yet.
+//
+// live names the predecessors that are still up and no longer have clients; one that does not respond is treated as lost.
+// Sequences that cannot be set are listed in Result.Failed. An error means that the node itself cannot be read.
 func (f *Follower) TakeOver(ctx context.Context, live, lost []string) (Result, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -187,20 +195,21 @@ func (h *handover) run(ctx context.Context, live []string) (Result, error) {
 			h.out.Set = append(h.out.Set, Set{m.of.String(), m.to.Next})
 		}
 	}
-	// The node's clients are about to move them.
+	// The node's clients are about to advance its sequences, so the cached values must be read again.
 	h.own.fullAt = time.Time{}
 	return h.out, ctx.Err()
 }
 
-// handover is one call of TakeOver.
+// handover holds the state of one call of TakeOver or followPeers.
 type handover struct {
 	*Follower
 	live []*gauge
 	// lost is how many predecessors cannot be read.
 	lost int
-	// spare is how many steps a sequence goes beyond a live node that is further.
+	// spare is how many extra increments a sequence skips when it is advanced to a live node's value.
 	spare uint64
-	// peers is set if the live nodes are no predecessors: one that cannot be read is not guessed at.
+	// peers is set if the live nodes are ordinary peers, not earlier primaries. No margin is then estimated for a node that
+	// cannot be read.
 	peers  bool
 	dryRun bool
 	out    Result
@@ -215,7 +224,7 @@ func (h *handover) note(d *dial, format string, args ...any) {
 	h.out.Notes = append(h.out.Notes, "sequence "+d.String()+" "+fmt.Sprintf(format, args...))
 }
 
-// read reads the node and its live predecessors side by side.
+// read reads the sequences of the node and of its live predecessors concurrently.
 func (h *handover) read(ctx context.Context, live []string) error {
 	all := []*gauge{h.own}
 	for _, node := range live {
@@ -247,9 +256,9 @@ func (h *handover) read(ctx context.Context, live []string) error {
 	return errs[0]
 }
 
-// plan returns the moves, in the order of the sequences' names.
+// plan returns the changes to make to the node's sequences, sorted by sequence name.
 func (h *handover) plan(ctx context.Context) ([]move, error) {
-	// Without the columns the margins alone have to do, which is better than no primary.
+	// If the columns cannot be read, rely on the safety margins alone: that is better than having no primary.
 	if h.lost > 0 || !h.sole {
 		if err := h.readColumns(ctx, 0); err != nil {
 			h.out.Notes = append(h.out.Notes, fmt.Sprintf("the columns of sequences cannot be read: %v", err))
@@ -257,7 +266,7 @@ func (h *handover) plan(ctx context.Context) ([]move, error) {
 	}
 	for _, g := range h.live {
 		h.findSharing(ctx, g)
-		// The options of an earlier primary may be out of date.
+		// Copy sequence options only from the latest primary: those of an earlier one may be out of date.
 		if !h.peers && (len(h.live) == 1 && h.lost == 0 || g == h.primary) {
 			if err := h.redefine(ctx, g); err != nil {
 				h.out.Notes = append(h.out.Notes, err.Error())
@@ -301,7 +310,8 @@ func (h *handover) settable(own *dial) bool {
 	return false
 }
 
-// followLive follows the live predecessors, and returns on how many predecessors the sequence could not be read.
+// followLive returns the move that brings a sequence up to its values on the live predecessors, and the number of predecessors on
+// which the sequence could not be read.
 func (h *handover) followLive(own *dial) (m move, unread int) {
 	m, unread = stay(own), h.lost
 	for _, g := range h.live {
@@ -312,7 +322,8 @@ func (h *handover) followLive(own *dial) (m move, unread int) {
 				h.fail(own, "is set by a guess: role %s lacks a privilege: on %s: %s", theirs.Role, g.server.Name(), theirs.grant())
 			}
 		case g == h.primary && (own.Cycle || h.sole && theirs.wentBack):
-			// Earlier primaries are further, and yet out of date.
+			// The sequence has cycled or was set back, so only the latest primary counts: higher values on earlier ones are
+			// stale.
 			m, theirs.wentBack = h.follow(stay(own), theirs), false
 			return m, h.lost
 		default:
@@ -322,8 +333,8 @@ func (h *handover) followLive(own *dial) (m move, unread int) {
 	return m, unread
 }
 
-// readColumns finds the columns of the own sequences, if these have changed or the last time is longer ago than
-// maxAge; 0 is for any age.
+// readColumns reads which columns this node's sequences fill. It does nothing unless the sequences' definitions have changed or
+// the previous result is older than maxAge. A maxAge of 0 accepts a result of any age.
 func (f *Follower) readColumns(ctx context.Context, maxAge time.Duration) error {
 	if len(f.own.all) == 0 || f.columnsSign == f.own.sign && (maxAge == 0 || time.Since(f.columnsAt) < maxAge) {
 		return nil
@@ -339,7 +350,7 @@ func (f *Follower) readColumns(ctx context.Context, maxAge time.Duration) error 
 	return nil
 }
 
-// keys are the values of an own sequence, as far as indexes have them.
+// keys returns a reader for the values in use of one of this node's sequences. It looks only at indexed columns.
 func (f *Follower) keys(own *dial) values {
 	own.Columns = f.columns[own.TableName]
 	return family{sequence: &own.sequence}.indexed(f.own.server)

@@ -11,47 +11,51 @@ import (
 )
 
 const (
-	// perTransaction is how many sequences one transaction locks. All sessions share the server's lock table.
+	// perTransaction is how many sequences one transaction locks. It is limited because all sessions share the server's lock
+	// table.
 	perTransaction = 400
 	// firstParts is how many transactions are used to read all sequences while their number is unknown.
 	firstParts = 16
-	// briefLocks ends a wait long before deadlock_timeout, so that no migration is chosen as a deadlock's victim.
+	// briefLocks sets a lock_timeout far below deadlock_timeout, so that Healer gives up before a migration can be chosen as the
+	// victim of a deadlock.
 	briefLocks = `SELECT set_config('lock_timeout', '50ms', true)`
 )
 
-// gauge reads all sequences of a server again and again, each time in one round trip.
+// gauge polls all sequences of one server, in one round trip per poll, and keeps the results.
 type gauge struct {
 	server *postgres.Server
-	// sign changes with the definitions, which are sent only then.
+	// sign is a hash that changes whenever a definition does. The server sends the definitions only if the hash has changed.
 	sign string
 	all  map[topology.TableName]*dial
-	// at is when the sequences were last read. fullAt is the last time that this included those which have given no value yet.
+	// at is when the sequences were last read. fullAt is when the last full read was made, that is, one that included the
+	// sequences whose is_called is false.
 	at, fullAt time.Time
 	// cost is how long the last read took, without the network round trip.
 	cost time.Duration
 }
 
-// dial is a sequence, and what has been learned from reading it repeatedly.
+// dial is a gauge's entry for one sequence: its definition, and what polling has shown about its value.
 type dial struct {
 	sequence
 	OID   uint32
 	Cache int64
-	// last is its last_value; readAt is zero if that has never been read.
+	// last is the sequence's last_value, as read at readAt. readAt is zero if the value has never been read.
 	last   int64
 	readAt time.Time
-	// rate is the most steps per second that it has taken lately.
+	// rate is the sequence's highest recent speed, in increments per second.
 	rate float64
-	// wentBack is set from when it is seen to go back until the follower has done the same.
+	// wentBack is set when the sequence is seen to move backwards, and cleared once the Follower has moved its node's copy too.
 	wentBack bool
-	// firstStart is the START that it had before the changes that the follower has yet to make.
+	// firstStart is the START that the sequence had before any ALTER SEQUENCE that the Follower has not yet copied to its node.
 	firstStart int64
-	// refused is set if the role may not alter it.
+	// refused is set if ALTER SEQUENCE has failed because Healer's role lacks the privilege.
 	refused bool
-	// sharing says whether the follower draws from the same range.
+	// sharing says whether the Follower's node takes its values from the same range as this sequence.
 	sharing sharing
 }
 
-// RESTART, GRANT and a new name all write the sequence's row in pg_class.
+// definitionsSQL returns a hash of the sequences' definitions, and also the definitions if the hash differs from $1. The hash
+// includes the xmin of each sequence's row in pg_class, which RESTART, GRANT and RENAME all update.
 const definitionsSQL = `WITH q AS NOT MATERIALIZED (
 		SELECT s.*, relname, nspname, relnamespace, concat_ws(' ', seqrelid, s.xmin, c.xmin, n.xmin) AS version
 		FROM pg_sequence s JOIN pg_class c ON c.oid = seqrelid JOIN pg_namespace n ON n.oid = relnamespace WHERE ` + ofApplication + `)
@@ -63,8 +67,11 @@ const definitionsSQL = `WITH q AS NOT MATERIALIZED (
 			'writable', has_sequence_privilege(seqrelid, 'UPDATE'))) FROM q) END)
 	FROM (SELECT concat(sum(hashtextextended(version, 0)), ' ', (SELECT sum(hashtext(xmin::text)) FROM pg_auth_members)) FROM q) s(sign)`
 
-// positionsSQL reads one part of the sequences. Where is_called is false, pg_sequence_last_value is null and only a query of the
-// sequence shows its current value: that takes ten times as long. Sequences that DDL has locked are left out.
+// positionsSQL reads the current values of one part of the sequences, selected by OID modulo the number of parts. It skips
+// sequences that DDL has locked.
+//
+// If is_called is false, pg_sequence_last_value returns null, and only a SELECT from the sequence shows its value. That takes ten
+// times as long, so it is done only in a full read.
 const positionsSQL = `DO $$ DECLARE q oid; v bigint; called boolean; got bigint[] := '{}'; BEGIN
 	FOR q IN SELECT seqrelid FROM pg_sequence WHERE seqrelid::bigint %% %d = %d AND seqrelid <> ALL (ARRAY(
 		SELECT relation FROM pg_locks WHERE locktype = 'relation' AND mode IN ('ShareRowExclusiveLock', 'AccessExclusiveLock')
@@ -84,7 +91,7 @@ const positionsSQL = `DO $$ DECLARE q oid; v bigint; called boolean; got bigint[
 	PERFORM set_config('healer.positions', to_json(got)::text, true);
 END $$`
 
-// reading is one request for a server's sequences, and then the server's answer.
+// reading is one poll of a server's sequences: it holds the request and, after ask, the server's answer.
 type reading struct {
 	// Unless full is set, sequences whose is_called is false keep their last known value.
 	full    bool
@@ -129,7 +136,7 @@ func (r *reading) ask(ctx context.Context, s *postgres.Server) error {
 	return err
 }
 
-// take accepts the answer to the gauge's latest question.
+// take stores the result of a poll that was prepared by the latest call of question.
 func (g *gauge) take(r *reading) {
 	if r.defined.Sign != g.sign {
 		g.define(r.defined.Sign, r.defined.All)
@@ -140,7 +147,8 @@ func (g *gauge) take(r *reading) {
 	g.note(r.parts)
 }
 
-// define takes new definitions. What is known of a name is kept: a sequence that was made anew is seen to go back.
+// define replaces the definitions. What polling has shown is carried over by name, so a sequence that was dropped and recreated
+// appears to have moved backwards.
 func (g *gauge) define(sign string, all []*dial) {
 	was := g.all
 	g.sign, g.all, g.fullAt = sign, make(map[topology.TableName]*dial, len(all)), time.Time{}
@@ -178,7 +186,7 @@ func (g *gauge) many() bool { return len(g.all) > perTransaction }
 // fresh reports whether the last read included the sequence.
 func (g *gauge) fresh(d *dial) bool { return d != nil && d.readAt.Equal(g.at) }
 
-// place sets the position from last_value and is_called.
+// place records last_value and is_called, and derives the next value from them.
 func (d *dial) place(last int64, called bool) {
 	d.last, d.position = last, position{last, called}
 	if called {
@@ -186,7 +194,7 @@ func (d *dial) place(last int64, called bool) {
 	}
 }
 
-// rateHalfLife is how soon a burst is forgotten.
+// rateHalfLife is the half-life with which dial.rate decays after a burst.
 const rateHalfLife = 10 * time.Second
 
 func (d *dial) observe(last int64, called bool, at time.Time) {
@@ -195,13 +203,13 @@ func (d *dial) observe(last int64, called bool, at time.Time) {
 	if now := d.series(); !d.readAt.IsZero() {
 		d.rate *= math.Exp2(-since.Seconds() / rateHalfLife.Seconds())
 		d.wentBack = d.wentBack || now.next < was.next
-		// A rate measured between two reads in quick succession says little.
+		// Count at least half a second, because a rate measured between two reads in quick succession is unreliable.
 		d.rate = max(d.rate, float64(distance(min(was.next, now.next), now.next)/now.step)/max(since.Seconds(), 0.5))
 	}
 	d.readAt = at
 }
 
-// ahead is the value so many steps after v, or the last one on the way there that is not beyond end.
+// ahead returns v advanced by the given number of steps, or by as many as fit without passing end.
 func ahead(v int64, steps, step uint64, end int64) int64 {
 	return add(v, min(steps, distance(min(v, end), end)/step)*step)
 }

@@ -13,35 +13,36 @@ import (
 )
 
 const (
-	// atRest is the margin of a sequence that was not seen to move: what PostgreSQL itself skips after a crash
-	// (SEQ_LOG_VALS in src/backend/commands/sequence.c).
+	// atRest is the safety margin for a sequence that was not seen to advance. PostgreSQL itself skips this many values after a
+	// crash (SEQ_LOG_VALS in src/backend/commands/sequence.c).
 	atRest = 32
 	// haste is a safety factor: since it was last read, a sequence is assumed to have advanced this many times faster than its
 	// highest recent rate.
 	haste = 4
 	// longestUnseen bounds the time for which a lost primary is assumed to have served after its sequences were last read.
 	longestUnseen = 5 * time.Minute
-	// topKeys is how many of a column's last values are read, to tell outliers from the others.
+	// topKeys is how many of a column's highest values are read, to tell outliers from values that the sequence has issued.
 	topKeys = 20
-	// probeWithin is how long a failover waits for key columns, and probeEach how much longer for each.
+	// probeWithin is how long a failover waits for the queries on indexed columns. probeEach is added for each sequence.
 	probeWithin = 500 * time.Millisecond
 	probeEach   = time.Millisecond
 )
 
-// guess is a sequence whose last value on an earlier primary is not known.
+// guess estimates how far a sequence had advanced on an earlier primary that cannot be read.
 type guess struct {
 	move
-	// from is the next value as far as it is known; steps is the margin for what was drawn since.
+	// from is the last known next value. steps is the safety margin, in increments, for the values that were issued since.
 	from  int64
 	steps uint64
-	// blind is set if the earlier primary's range was never read.
+	// blind is set if the sequence was never read on the earlier primary, so that its range there is unknown.
 	blind bool
 	keys  values
-	// used are the last values in the key columns, from there on.
+	// used holds the highest values in the sequence's indexed columns that are not below from.
 	used []int64
 }
 
-// guessAt returns what has to be guessed after a move, if so many predecessors were not read; nil if nothing.
+// guessAt starts a guess for the sequence of m, given the number of predecessors on which it could not be read. It returns nil if
+// no guess is needed.
 func (h *handover) guessAt(m move, unread int) *guess {
 	if unread == 0 || h.peers {
 		return nil
@@ -54,8 +55,8 @@ func (h *handover) guessAt(m move, unread int) *guess {
 	}
 	switch {
 	case seen == nil || seen.readAt.IsZero():
-		// Only key columns can show that the sequence was idle. A sequence that was missing when the primary was last read is
-		// new.
+		// Only an indexed column could show that the sequence was idle. Without one, add the full margin if the sequence may have
+		// been used. That includes one that was missing when the primary was last read, because it was created since.
 		if g.blind = true; len(g.keys.holders) == 0 && (own.Called || !h.sole || h.primary != nil) {
 			g.steps += margin
 		}
@@ -66,21 +67,22 @@ func (h *handover) guessAt(m move, unread int) *guess {
 			g.move = h.follow(m, seen)
 		}
 		age := time.Since(seen.readAt)
-		// If this node's value is already further, that may be the result of this same guess, whose margin must not be added
-		// twice.
+		// Count from the primary's last known value even if this node's value is further: an earlier attempt may have applied
+		// this same guess, and its margin must not be added twice.
 		if g.from = g.to.series().next; len(h.live) == 0 && age < longestUnseen && !own.Cycle {
 			g.from = seen.series().next
 		}
 		g.steps += uint64(min(haste*seen.rate*(min(age, longestUnseen)+time.Second).Seconds(), math.MaxInt32))
 	}
-	// Each of them has added a margin of its own before it served.
+	// Each unread predecessor added a margin of its own before it accepted clients.
 	g.steps *= uint64(unread) //nolint:gosec // it is positive
 	return g
 }
 
-// probe reads the last values of the key columns. Those of a sequence that cycles may be of its previous cycle.
+// probe reads the highest values in the sequences' indexed columns. It skips sequences that cycle, because their highest values
+// may be from the previous cycle.
 func (h *handover) probe(ctx context.Context, all []*guess) {
-	const mostArguments = 100 // of a function in SQL
+	const mostArguments = 100 // PostgreSQL's limit for a function call
 	all = slices.DeleteFunc(slices.Clone(all), func(g *guess) bool { return len(g.keys.holders) == 0 || g.of.Cycle })
 	ctx, cancel := context.WithTimeout(ctx, probeWithin+time.Duration(len(all))*probeEach)
 	defer cancel()
@@ -106,7 +108,8 @@ func (h *handover) probe(ctx context.Context, all []*guess) {
 	}
 }
 
-// keysSQL selects the last values in the first half of what is left of the range. No burst gets further.
+// keysSQL returns an expression for the highest values in the indexed columns. Unless the range is nearly at its end, it looks
+// only at the first half of what remains, because no burst of inserts gets further than that.
 func (g *guess) keysSQL() string {
 	s, order := g.of.usable(), "DESC"
 	if g.of.Increment < 0 {
@@ -125,7 +128,8 @@ func (g *guess) keysSQL() string {
 	return "ARRAY(" + strings.Join(parts, " UNION ALL ") + ")"
 }
 
-// lastUsed is the last value in the key columns, without the few that stand far apart and so were given by hand.
+// lastUsed returns the highest value in the indexed columns. It ignores a few values that lie far from the rest, which are
+// assumed to have been entered by hand.
 func (g *guess) lastUsed() (int64, bool) {
 	var used []int64
 	for _, v := range g.used {
@@ -145,14 +149,14 @@ func (g *guess) lastUsed() (int64, bool) {
 	return used[len(used)-1], len(used) > topKeys || len(used) == topKeys && used[0] != g.from
 }
 
-// conclude returns the move beyond all numbers that may have been given.
+// conclude returns the move that takes the sequence past every value that a predecessor may have issued.
 func (h *handover) conclude(ctx context.Context, g *guess) move {
 	s, from, steps := g.of.usable(), g.from, g.steps
 	if end, found := g.lastUsed(); found {
 		if g.blind && distance(from, end)/s.step > 2*margin {
 			end = g.endOfOwnRange(ctx, end)
 		}
-		// As many rows may have been lost as have arrived since the sequence was last read.
+		// Assume that as many rows were lost as have arrived since the sequence was last read.
 		burst := distance(from, end) / s.step
 		if g.blind {
 			burst = min(burst, margin)
@@ -170,7 +174,7 @@ func (h *handover) conclude(ctx context.Context, g *guess) move {
 	return g.onTo(ahead(from, steps, s.step, math.MaxInt64))
 }
 
-// endOfOwnRange is the last value in use before the first wide gap: what lies beyond may be another node's range.
+// endOfOwnRange returns the last value in use before the first wide gap. Values beyond the gap may be in another node's range.
 func (g *guess) endOfOwnRange(ctx context.Context, end int64) int64 {
 	ctx, cancel := context.WithTimeout(ctx, probeWithin)
 	defer cancel()
@@ -188,7 +192,7 @@ func (g *guess) endOfOwnRange(ctx context.Context, end int64) int64 {
 	return own
 }
 
-// around moves a sequence that cycles on by so many steps.
+// around advances a CYCLE sequence by the given number of steps, wrapping around at its end.
 func (g *guess) around(steps uint64) move {
 	s, m := g.to.series(), g.move
 	if s.next <= s.last {

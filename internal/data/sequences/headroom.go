@@ -11,11 +11,11 @@ import (
 	"healer/postgres"
 )
 
-// fewOutliers is how many values beyond a wide gap count as given by hand. More are taken to be the sequence's own,
-// after the older rows were deleted.
+// fewOutliers is the most values beyond a wide gap that count as outliers, that is, as entered by hand. If there are more, they
+// are assumed to come from the sequence, and the gap from the deletion of older rows.
 const fewOutliers = 1000
 
-// nextFree returns the value that the series is to give next. It is an error if none is left.
+// nextFree returns the value that the series should issue next, or an error if its range is used up.
 func (t *task) nextFree(ctx context.Context) (int64, error) {
 	q, whole := t.values.of, t.own
 	cycles := q.Cycle && t.own.last == q.series().last
@@ -40,14 +40,15 @@ func (t *task) nextFree(ctx context.Context) (int64, error) {
 	return next, nil
 }
 
-// nearlyUsedUp reports whether less than a tenth of the series is left at a value.
+// nearlyUsedUp reports whether less than a tenth of the series remains after the given value.
 func (s series) nearlyUsedUp(at int64) bool { return s.left(at) < s.left(s.start)/10 }
 
-// beyondUsed returns the first value after those in use that are no outliers; false if the series ends before.
+// beyondUsed returns the value with which the series can safely continue after the values in use, ignoring outliers. It returns
+// false if the series ends before that value.
 func (t *task) beyondUsed(ctx context.Context) (int64, bool, error) {
 	end, found, err := t.endBeforeOutliers(ctx)
 	if found && t.own.step > 1 && t.own.short(end) && t.own.nearlyUsedUp(end) {
-		// A peer may have used up its own residue class. This one need not follow it.
+		// The values near the end may be those of a peer that has used up its own residue class. Look at this node's class only.
 		end, found, err = t.values.endOfClass(ctx, t.own)
 	}
 	if !found {
@@ -57,8 +58,9 @@ func (t *task) beyondUsed(ctx context.Context) (int64, bool, error) {
 	return next, ok && next <= t.own.last, nil
 }
 
-// endBeforeOutliers ends the series before values that are not to be passed, and returns the last one in use before
-// them; false if there is none. Such values lie beyond a gap that has more numbers than are left after them.
+// endBeforeOutliers ends the series below any outliers, and returns the last value in use below them; false if there is none.
+// Outliers lie above an unused gap that has more values than the range has left above them, like an id of 2147483000 in a serial
+// column whose sequence is at 50.
 func (t *task) endBeforeOutliers(ctx context.Context) (int64, bool, error) {
 	for {
 		end, found, err := t.values.end(ctx, span{t.own.first, t.own.last})
@@ -81,8 +83,8 @@ func (t *task) endBeforeOutliers(ctx context.Context) (int64, bool, error) {
 	}
 }
 
-// gave reports whether the values beyond a wide gap are taken to be those that the sequence has given last. In a
-// sequence that cycles they are those of its previous cycle.
+// gave reports whether the values beyond a wide gap should count as the sequence's most recent values, and not as outliers. For a
+// sequence that cycles they never do: they are from its previous cycle.
 func (t *task) gave(ctx context.Context, beyond span) (bool, error) {
 	switch {
 	case t.values.of.Cycle:
@@ -90,12 +92,12 @@ func (t *task) gave(ctx context.Context, beyond span) (bool, error) {
 	case slices.ContainsFunc(t.peers, func(p peer) bool { return p.next > beyond.from && p.next <= t.own.last }):
 		return true, nil
 	case t.own.short(beyond.to) && !t.own.short(t.own.next):
-		return false, nil // whoever gave them: to pass them would end all inserts soon
+		return false, nil // wherever they came from, advancing past them would soon exhaust the sequence
 	}
 	return t.values.exceed(ctx, beyond, fewOutliers)
 }
 
-// widen says how a series gets more numbers.
+// widen returns advice for the operator on how to give a series more values.
 func (t *task) widen(s series) string {
 	q := t.values.of
 	switch {

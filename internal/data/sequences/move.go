@@ -8,7 +8,7 @@ import (
 	"healer/postgres"
 )
 
-// sharing says whether two nodes draw from one range, where their definitions do not.
+// sharing says whether two nodes take a sequence's values from the same range, in cases where the definitions do not show it.
 type sharing int
 
 const (
@@ -17,12 +17,12 @@ const (
 	ownRanges
 )
 
-// move is where an own sequence is to go.
+// move is a planned change to the current value of one of this node's sequences.
 type move struct {
 	of *dial
-	// to is a copy of it, with the new value.
+	// to is a copy of the sequence's dial, with the new value.
 	to dial
-	// exact is set if it may go back, or leave its residue class.
+	// exact is set if the value must be set as given, even if that moves the sequence backwards or out of its residue class.
 	exact bool
 }
 
@@ -30,7 +30,8 @@ func stay(own *dial) move { return move{of: own, to: *own} }
 
 func (m move) moves() bool { return m.to.Next != m.of.Next || m.to.last != m.of.last && m.to.Called }
 
-// onTo lets the sequence go on with its first value from next on, unless it is further. If it has none, it is used up.
+// onTo advances the move so that the sequence continues with its first value at or after next. A move that is already further is
+// unchanged. If the sequence ends before next, the move exhausts it.
 func (m move) onTo(next int64) move {
 	s := m.to.series()
 	if next <= s.next || s.next > s.last {
@@ -41,12 +42,12 @@ func (m move) onTo(next int64) move {
 	return m
 }
 
-// sameAs reports whether both are defined alike, as far as that decides which numbers they give.
+// sameAs reports whether two sequences have the same START, increment and bounds, and so issue the same values.
 func (q *sequence) sameAs(o *sequence) bool {
 	return q.Start == o.Start && q.Increment == o.Increment && q.Min == o.Min && q.Max == o.Max
 }
 
-// keepsApart reports whether the node has a range of its own, in which the other gives no numbers.
+// keepsApart reports whether this node's sequence has a range of its own, in which the other node's sequence issues no values.
 func keepsApart(own, theirs *dial) bool {
 	s, t := own.series(), theirs.series()
 	switch {
@@ -60,14 +61,15 @@ func keepsApart(own, theirs *dial) bool {
 		s.start > t.next && distance(t.next, s.start)/s.step >= margin/2
 }
 
-// follow extends a move to the value that the sequence has on another node.
+// follow updates a move so that the sequence catches up with theirs, the same sequence on another node.
 func (f *Follower) follow(m move, theirs *dial) move {
 	own := m.of
 	if keepsApart(own, theirs) {
 		return m
 	}
 	s, t := m.to.series(), theirs.series()
-	// Where all nodes are written to, each node's offset may come only from the sequence's current value.
+	// If all nodes take writes, equal definitions are not enough: the nodes may have offsets that show only in the current
+	// values.
 	twin := own.sameAs(&theirs.sequence) && (f.sole || s.meets(t))
 	back := own.Cycle || f.sole && theirs.wentBack
 	switch {
@@ -83,8 +85,9 @@ func (f *Follower) follow(m move, theirs *dial) move {
 	return m
 }
 
-// findSharing looks for ranges that were set only by RESTART or setval, as a gap in the values shows them. Two nodes that were
-// once close to each other share their range.
+// findSharing decides, for each sequence, whether this node and g's node share a range. Ranges that were set only by RESTART or
+// setval show as a gap in the values in use. The decision is kept, so two nodes whose values were once close to each other count
+// as sharing their range from then on.
 func (f *Follower) findSharing(ctx context.Context, g *gauge) {
 	for name, theirs := range g.all {
 		own := f.own.all[name]
@@ -109,15 +112,16 @@ func (f *Follower) findSharing(ctx context.Context, g *gauge) {
 	}
 }
 
-// setSQL sets sequences to a last_value and is_called. Unless a move is exact it never goes back, although nothing
-// locks out nextval: where clients may be drawing ($6) and the way is short, the values between are drawn instead.
+// setSQL sets the last_value and is_called of several sequences. It must not move a sequence backwards unless the move is exact,
+// but setval could do so if clients call nextval concurrently. So if clients may be using the sequences ($6) and the distance is
+// short, it calls nextval repeatedly instead.
 const setSQL = `SELECT count(CASE WHEN exact OR steps IS NULL THEN setval(q, v, called)
 		WHEN steps > 1000 OR NOT $6 AND steps > 0 THEN setval(q, v, called)
 		ELSE (SELECT count(n) FROM (SELECT nextval(q) FROM generate_series(1, steps - (NOT called)::int)) drawn(n)) END)
 	FROM unnest($1::bigint[]::oid[]::regclass[], $2::bigint[], $3::boolean[], $4::boolean[], $5::bigint[]) m(q, v, called, exact, increment),
 		LATERAL (SELECT div(v::numeric - pg_sequence_last_value(q), increment) OFFSET 0) s(steps)`
 
-// set makes the moves, and returns the error of each.
+// set applies the moves on this node, and returns one error or nil for each.
 func (f *Follower) set(ctx context.Context, moves []move) []error {
 	return inBatches(ctx, moves, perTransaction, func(some []move) error {
 		var ids, last, increments []int64
@@ -126,7 +130,8 @@ func (f *Follower) set(ctx context.Context, moves []move) []error {
 			ids, last, increments = append(ids, int64(m.of.OID)), append(last, m.to.last), append(increments, m.of.Increment)
 			called, exact = append(called, m.to.Called), append(exact, m.exact)
 		}
-		// The server may be read-only for clients. Values that the session has cached would be drawn without moving anything.
+		// READ WRITE is needed because the server may be read-only for clients. DISCARD drops the values that this session has
+		// cached, which nextval would return without advancing the sequence.
 		err := f.own.server.Batch(ctx, postgres.Query{SQL: "BEGIN READ WRITE"}, postgres.Query{SQL: briefLocks}, postgres.Query{SQL: "DISCARD SEQUENCES"},
 			postgres.Query{SQL: setSQL, Args: []any{ids, last, called, exact, increments, !f.sole}}, postgres.Query{SQL: "COMMIT"})
 		for _, m := range some {
@@ -138,8 +143,8 @@ func (f *Follower) set(ctx context.Context, moves []move) []error {
 	})
 }
 
-// inBatches calls do for so many items at a time, and returns the error of each item. A batch that fails is halved,
-// so that one item does not stop the others.
+// inBatches calls do with up to size items at a time, and returns one error or nil for each item. A batch that fails is split in
+// half and retried, so that one bad item does not fail the rest.
 func inBatches[T any](ctx context.Context, all []T, size int, do func([]T) error) []error {
 	var try func(some []T, errs []error)
 	try = func(some []T, errs []error) {

@@ -15,12 +15,12 @@ type peer struct {
 	series
 }
 
-// task finds out which values are the node's own, for one sequence.
+// task works out which range and residue class of one sequence belong to the node.
 type task struct {
 	node   string
 	values values
 	own    series
-	// peers are in the order of their next values.
+	// peers is sorted by next value.
 	peers []peer
 	notes []string
 	// adopted is set if the series has left the residue class of its START.
@@ -31,13 +31,13 @@ func (t *task) note(format string, args ...any) {
 	t.notes = append(t.notes, "sequence "+t.values.of.String()+" "+fmt.Sprintf(format, args...))
 }
 
-// rivals are the peers in the node's residue class.
+// rivals returns the peers whose residue class may overlap the node's.
 func (t *task) rivals() []peer {
 	return slices.DeleteFunc(slices.Clone(t.peers), func(p peer) bool { return !t.own.meets(p.series) })
 }
 
-// endAtRivals ends the series where the next node's range begins. If that was set by RESTART or setval, only a gap
-// in the values shows it. Without a gap both nodes draw from one range.
+// endAtRivals ends the node's series where the next rival's range begins. If that range was set only by RESTART or setval, its
+// beginning shows only as a gap in the values in use. If there is no gap, the two nodes share one range.
 func (t *task) endAtRivals(ctx context.Context) error {
 	for _, p := range t.rivals() {
 		if p.start > t.own.next && p.start <= p.next {
@@ -60,7 +60,8 @@ func (t *task) endAtRivals(ctx context.Context) error {
 	return nil
 }
 
-// endAtGap ends the series with the widest gap before a value, and reports whether there is one.
+// endAtGap looks for the widest gap in the values in use between the series' next value and before. If the gap is wide enough to
+// separate two ranges, it makes the end of the gap the end of the series, and returns true.
 func (t *task) endAtGap(ctx context.Context, before int64) (bool, error) {
 	between := span{t.own.next, before}
 	used, err := t.values.used(ctx, between, parts)
@@ -74,7 +75,8 @@ func (t *task) endAtGap(ctx context.Context, before int64) (bool, error) {
 	return found, nil
 }
 
-// endAtFirstGap is for when a peer cannot be read: whatever lies beyond a gap may be its range.
+// endAtFirstGap ends the series at the first wide gap in the values in use. It is used when a peer cannot be read, because any
+// values beyond a gap may be in that peer's range.
 func (t *task) endAtFirstGap(ctx context.Context) error {
 	for {
 		end, found, err := t.values.end(ctx, span{t.own.next, t.own.last})
@@ -87,13 +89,15 @@ func (t *task) endAtFirstGap(ctx context.Context) error {
 	}
 }
 
-// adopt is for a sequence that was created anew from another node's schema, and so has that node's range or residue
-// class. It moves the series to the one with values that no peer gives. It returns false if the sequence is better
-// left alone: it then fails at once on duplicate keys, instead of making conflicts later.
+// adopt handles a sequence that was recreated from another node's schema, and so has that node's range or residue class. It moves
+// the series to the range or class that has values in the tables but belongs to no peer.
+//
+// It returns false if the sequence should be left alone. Inserts then fail at once with duplicate keys, which is better than
+// causing conflicts later.
 func (t *task) adopt(ctx context.Context) (bool, error) {
 	rivals := t.rivals()
 	twin := slices.IndexFunc(rivals, func(p peer) bool { return p.start == t.own.next })
-	ranged := slices.ContainsFunc(rivals, func(p peer) bool { // STARTs within one step are offsets
+	ranged := slices.ContainsFunc(rivals, func(p peer) bool { // STARTs less than a step apart are offsets, not ranges
 		return distance(min(p.start, t.own.start), max(p.start, t.own.start)) >= t.own.step
 	})
 	switch {
@@ -116,7 +120,7 @@ func (t *task) adoptRange(ctx context.Context, rivals []peer, twin string) (bool
 			}
 			vacant = append(vacant, used[:min(1, len(used))]...)
 		}
-		// A peer that is written to has gone on since it was read.
+		// Leave room after the peer's next value: its clients may have advanced the sequence since it was read.
 		from = max(from, add(p.next, min(distance(p.next, math.MaxInt64)/t.own.step, margin*marginsLeft)*t.own.step))
 	}
 	if len(vacant) != 1 {
@@ -149,7 +153,7 @@ func (t *task) adoptClass(ctx context.Context, twin string) error {
 			t.own.next = v
 		}
 	case ok && free.step == t.own.step && t.own.step == uint64(PlacesFor(len(t.peers)+1)): //nolint:gosec // it is positive
-		t.own.next = t.own.onto(t.own.next, free.start) // these are the steps that Healer sets, and any offset will do
+		t.own.next = t.own.onto(t.own.next, free.start) // Healer itself sets this increment, so any free offset will do
 	default:
 		t.note("gives the same values on %s and %s, by steps of %d: on %[1]s: ALTER SEQUENCE %[4]s START ... RESTART WITH ..., each in a series of its own",
 			t.node, twin, t.values.of.Increment, schema.QuoteTable(t.values.of.TableName))

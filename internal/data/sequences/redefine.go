@@ -9,15 +9,17 @@ import (
 	"healer/postgres"
 )
 
-// outdated reports whether the primary's sequence was altered, and the own one not. Deployments leave a sequence's
-// options alone. Another START is the node's own offset or range, unless the primary was seen to have it too.
+// outdated reports whether the primary's sequence has been altered and this node's copy has not. That can happen because
+// replicated migrations do not change a sequence's options. A copy with a different START is taken to have its own offset or
+// range, and is not outdated, unless the primary was seen with that START earlier.
 func outdated(own, theirs *dial) bool {
 	alike := own.sameAs(&theirs.sequence) && own.Cycle == theirs.Cycle && own.Cache == theirs.Cache
-	// A deployment does bring a new data type, which the new bounds may need.
+	// A change of data type does arrive with the migration. Wait for it, because the new bounds may need the new type.
 	return !alike && own.Bytes == theirs.Bytes && (own.Start == theirs.Start || own.Start == theirs.firstStart)
 }
 
-// redefine gives the own sequences the options of the primary's, where only that is written to.
+// redefine copies the options of the primary's sequences to this node's. It does nothing unless clients write only to the
+// primary.
 func (f *Follower) redefine(ctx context.Context, g *gauge) error {
 	var errs []error
 	for name, own := range f.own.all {
@@ -43,7 +45,8 @@ func (f *Follower) redefine(ctx context.Context, g *gauge) error {
 
 const insufficientPrivilege = "42501"
 
-// alterSQL gives another node's sequence these options. Its current value stays if they allow it.
+// alterSQL returns the statement that gives other, the same sequence on another node, the options of d. The current value of
+// other is kept unless it is outside the new bounds or the direction changes.
 func (d *dial) alterSQL(other *dial) string {
 	sql := fmt.Sprintf("ALTER SEQUENCE %s INCREMENT %d MINVALUE %d MAXVALUE %d START %d CACHE %d %s",
 		schema.QuoteTable(d.TableName), d.Increment, d.Min, d.Max, d.Start, d.Cache, map[bool]string{true: "CYCLE", false: "NO CYCLE"}[d.Cycle])

@@ -1,7 +1,11 @@
-// Package sequences sets a node's sequences beyond the values that are in use. Each sequence stays in the node's own range and
-// residue class (its offset modulo the increment). It is never exhausted by being set, and moves backwards only if it cycles or
-// has not given a value yet. The package also finds sequences that give the same numbers on two nodes, and chooses numbers for a
-// new node.
+// Package sequences advances a node's sequences past the values that are in use.
+//
+// Nodes avoid each other's values by range (1 to 999,999 on one node, 1,000,000 upwards on the next) or by residue class, that
+// is, their offset modulo the increment (1, 11, 21 on one node and 2, 12, 22 on the next). A sequence stays in its node's range
+// and residue class. Advancing never exhausts it, and it moves backwards only if it cycles or has not issued a value yet.
+//
+// The package also keeps a node's sequences in step with the primary's, finds sequences that issue the same values on two nodes,
+// and chooses a range or residue class for a new node.
 package sequences
 
 import (
@@ -23,9 +27,9 @@ import (
 )
 
 const (
-	// atOnce is how many sequences are set side by side: half of a server's pool.
+	// atOnce is how many sequences are set concurrently. It is half the size of a server's connection pool.
 	atOnce = 3
-	// peerWithin is how long Protect waits for a peer to answer at all.
+	// peerWithin is how long to wait for a peer to respond before going on without it.
 	peerWithin = 2 * time.Second
 )
 
@@ -36,10 +40,10 @@ type Job struct {
 	Servers map[string]*postgres.Server
 	// Tables are the replicated tables.
 	Tables []topology.TableName
-	// OneWriter is set if only the primary is written to. The node then gets the current values of its peers' sequences, and no
-	// numbers of its own.
+	// OneWriter is set if clients write only to the primary. The node then gets the current values of its peers' sequences, and
+	// no range or residue class of its own.
 	OneWriter bool
-	// DryRun only says what would be set.
+	// DryRun reports what would be set, and changes nothing.
 	DryRun bool
 }
 
@@ -58,7 +62,8 @@ type Result struct {
 	Unread []string `json:"unread,omitempty"`
 }
 
-// Advance sets the node's sequences beyond the values in its own tables, once these are complete. It can be repeated.
+// Advance moves the node's sequences past the values in its own tables. Call it once the tables have all their rows. It is safe
+// to repeat.
 func Advance(ctx context.Context, job Job) (Result, error) {
 	if !job.OneWriter {
 		return (&run{Job: job}).all(ctx)
@@ -70,14 +75,14 @@ func Advance(ctx context.Context, job Job) (Result, error) {
 	return out, err
 }
 
-// followPeers sets the node's sequences to where the furthest peer has them, and so many steps beyond.
+// followPeers advances each of the node's sequences to the furthest value that it has on any peer, plus spare increments.
 func (j Job) followPeers(ctx context.Context, spare uint64) (Result, error) {
 	h := handover{Follower: NewFollower(j.Node, j.Servers, true), peers: true, spare: spare, dryRun: j.DryRun}
 	return h.run(ctx, j.Peers)
 }
 
-// Protect sets the sequences of a promoted or restored node beyond the values that it or any peer holds, so that it
-// does not give the numbers of its lost rows again. It goes on without peers that do not answer, and can be repeated.
+// Protect advances the sequences of a promoted or restored node past the values stored on it or on any peer, so that the node
+// does not reissue the values of the rows that it has lost. It skips peers that do not respond, and is safe to repeat.
 func Protect(ctx context.Context, job Job) (Result, error) {
 	var first Result
 	if job.OneWriter {
@@ -96,13 +101,13 @@ func Protect(ctx context.Context, job Job) (Result, error) {
 	return out, err
 }
 
-// JobOf returns the job for a node, with all other nodes and the tables that it receives.
+// JobOf returns the Job for a node: all other nodes are its peers, and the tables are those that it receives by replication.
 func JobOf(ctx context.Context, e *engine.Engine, servers map[string]*postgres.Server, node string) (Job, error) {
 	tables, err := e.Received(ctx, node)
 	return Job{Node: node, Servers: servers, Tables: tables, Peers: slices.DeleteFunc(e.Nodes(), func(p string) bool { return p == node })}, err
 }
 
-// Grants returns the statements that the server's role lacks to set the sequences of these tables.
+// Grants returns the GRANT statements that Healer's role still needs in order to set the sequences of these tables.
 func Grants(ctx context.Context, s *postgres.Server, tables []topology.TableName) (out []string, _ error) {
 	all, err := readCatalog(ctx, s, tables)
 	for _, q := range all {
@@ -117,7 +122,7 @@ func Grants(ctx context.Context, s *postgres.Server, tables []topology.TableName
 type run struct {
 	Job
 	protects bool
-	// catalogs are those of the nodes that could be read.
+	// catalogs holds, by node name, the sequences of each node that could be read.
 	catalogs map[string]catalog
 }
 
@@ -176,11 +181,11 @@ func (r *run) readNode(ctx context.Context, node string) (catalog, error) {
 	return readCatalog(ctx, r.Servers[node], r.Tables)
 }
 
-// one sets one sequence. What goes wrong with it does not stop the others.
+// one sets one sequence. A failure is reported in the result, so that the other sequences are still set.
 func (r *run) one(ctx context.Context, q *sequence) (out Result) {
 	t := task{node: r.Node, values: values{of: q}, own: q.usable()}
 	switch {
-	case r.OneWriter && !q.plain(): // it has followed the peers
+	case r.OneWriter && !q.plain(): // followPeers has already set it
 	case len(q.Columns) == 0:
 		t.note("belongs to no column of a replicated table: set it as %s needs it", r.Node)
 	case !q.plain():
@@ -204,7 +209,8 @@ func (r *run) one(ctx context.Context, q *sequence) (out Result) {
 	return out
 }
 
-// declare moves START to the residue class that a series has adopted. Unlike setval, that needs the owner's rights.
+// declare moves START into the residue class that task.adopt has chosen, so that a RESTART stays in that class. Unlike setval,
+// this needs the privileges of the sequence's owner.
 func (r *run) declare(ctx context.Context, t *task) {
 	q := t.values.of
 	sql := fmt.Sprintf("ALTER SEQUENCE %s START %d", schema.QuoteTable(q.TableName), q.turn(t.own.onto(t.own.start, t.own.next)))
@@ -214,7 +220,8 @@ func (r *run) declare(ctx context.Context, t *task) {
 	}
 }
 
-// gather gives a task its peers and the columns to read.
+// gather fills in the task's peers, and the columns in which to look for values in use. It fails if Healer's role lacks a
+// privilege on the sequence.
 func (r *run) gather(t *task) error {
 	for _, node := range slices.Sorted(maps.Keys(r.catalogs)) {
 		q := r.catalogs[node][t.values.of.TableName]
@@ -239,7 +246,7 @@ func (r *run) gather(t *task) error {
 	return nil
 }
 
-// target returns the value that the sequence has to give next.
+// target returns the value that the sequence should issue next.
 func (r *run) target(ctx context.Context, t *task) (int64, error) {
 	q := t.values.of
 	if err := r.gather(t); err != nil {
@@ -250,7 +257,7 @@ func (r *run) target(ctx context.Context, t *task) (int64, error) {
 			return q.Next, err
 		}
 	}
-	if r.OneWriter { // applications may rely on the next number of a table that was at rest
+	if r.OneWriter { // skip no values unless the sequence is behind its table: applications may rely on the next one
 		if _, behind, err := t.values.end(ctx, span{t.own.next, t.own.last}); !behind {
 			return q.Next, err
 		}
@@ -266,8 +273,9 @@ func (r *run) target(ctx context.Context, t *task) (int64, error) {
 	return q.turn(next), err
 }
 
-// moveSQL moves the sequence $1, with the increment $3, on to $2. Nothing locks out nextval, so setval would take
-// back what applications draw beyond $2 in the same moment. Where that is near, the values between are drawn instead.
+// moveSQL advances sequence $1, whose increment is $3, so that its next value is $2. Clients can call nextval concurrently, and
+// if they have just passed $2, setval would move the sequence backwards. So a short distance is covered by calling nextval
+// repeatedly instead.
 const moveSQL = `SELECT CASE WHEN steps > 100000 THEN setval($1::text::regclass, $2::bigint - $3::bigint)
 		ELSE (SELECT count(nextval($1::text::regclass)) FROM generate_series(1, steps)) END
 	FROM (SELECT div($2::bigint - %s, $3::bigint) AS steps FROM %s) q`
@@ -277,10 +285,10 @@ func (r *run) move(ctx context.Context, q *sequence, next int64) error {
 	switch to := q.turn(next); {
 	case r.DryRun:
 		return nil
-	case to < was.next || was.class(to) != was.class(was.next): // adopted, or in its next cycle
+	case to < was.next || was.class(to) != was.class(was.next): // it has adopted another range or class, or has cycled
 		return s.Exec(ctx, "SELECT setval($1::text::regclass, $2, false)", schema.QuoteTable(q.TableName), next)
 	}
-	// Values that this session has cached would be drawn without moving the sequence.
+	// Discard the values that this session has cached: nextval would return them without advancing the sequence.
 	return s.Tx(ctx, nil, func(tx postgres.Tx) error {
 		if _, err := tx.Exec(ctx, "DISCARD SEQUENCES"); err != nil {
 			return err

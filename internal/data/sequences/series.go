@@ -3,28 +3,29 @@ package sequences
 import "math"
 
 const (
-	// margin is how many steps a sequence is set beyond the values in use. The lost server may have given out
-	// more, which nobody has received and which are known outside the database.
+	// margin is how many increments a sequence is advanced past the values in use. The lost server may have issued more values,
+	// which no other node has received but which are known outside the database.
 	margin = 1000
-	// marginsLeft is how many margins must fit into the rest of a range for one to be spent.
+	// marginsLeft protects small ranges: the margin is added only if the rest of the range holds at least this many margins.
 	marginsLeft = 50
 )
 
-// series is the values that a sequence gives on one node. It always ascends: see sequence.turn.
+// series describes the values that a sequence issues on one node: first and last are its bounds, start is its START, and step is
+// the size of its increment. A series always ascends, because sequence.turn mirrors the values of a descending sequence.
 type series struct {
 	first, start, next, last int64
 	step                     uint64
 }
 
-// distance is how far to lies beyond from, which may be more than an int64 holds.
+// distance returns to - from, which may not fit in an int64.
 func distance(from, to int64) uint64 { return uint64(to) - uint64(from) } //nolint:gosec // wraps as intended
 
 func add(from int64, d uint64) int64 { return int64(uint64(from) + d) } //nolint:gosec // wraps as intended
 
-// class is the residue class of a value.
+// class returns the residue class of a value. Two values have the same class if they differ by a multiple of the step.
 func (s series) class(v int64) uint64 { return distance(math.MinInt64, v) % s.step }
 
-// onto returns the first value from v on that is in the residue class of like; v if the series ends before.
+// onto rounds v up to the residue class of the value like. It returns v unchanged if the result would be past the series' end.
 func (s series) onto(v, like int64) int64 {
 	if ahead := (s.class(like) + s.step - s.class(v)) % s.step; ahead <= distance(min(v, s.last), s.last) {
 		return add(v, ahead)
@@ -32,10 +33,10 @@ func (s series) onto(v, like int64) int64 {
 	return v
 }
 
-// meets reports whether both may give the same value, so that only their ranges keep them apart.
+// meets reports whether the residue classes of two series may overlap, so that only their ranges can keep their values apart.
 func (s series) meets(o series) bool { return s.step != o.step || s.class(s.next) == s.class(o.next) }
 
-// apart reports whether their residue classes or declared ranges keep two series from giving the same value.
+// apart reports whether residue classes or declared ranges prevent two series from issuing the same value.
 func (s series) apart(o series) bool {
 	if s.next > o.next {
 		s, o = o, s
@@ -48,14 +49,14 @@ func (s series) apart(o series) bool {
 	return distance(s.next, o.next)%common != 0 || s.last < o.next || ranged
 }
 
-// left is how many steps the series has after a value.
+// left returns how many increments remain in the series after a value.
 func (s series) left(after int64) uint64 { return distance(min(after, s.last), s.last) / s.step }
 
-// short reports whether too little is left after a value to spend a margin.
+// short reports whether so few values remain after the given one that no margin should be added.
 func (s series) short(after int64) bool { return s.left(after) < margin*marginsLeft }
 
-// beyond returns the value of the series that is the margin past end, or just past it if the series is short, but
-// never one before next; false if the series ends too soon.
+// beyond returns the value of the series that is margin increments past end, or the first one past end if the series is short.
+// The result is never below s.next. It returns false if the series ends before that value.
 func (s series) beyond(end int64) (int64, bool) {
 	if end >= s.last {
 		return 0, false
@@ -71,11 +72,11 @@ func (s series) beyond(end int64) (int64, bool) {
 	return max(s.next, add(end, ahead)), true
 }
 
-// span is the values from one to another, both included.
+// span is an inclusive range of values.
 type span struct{ from, to int64 }
 
-// widestGap returns the widest stretch within all that has none of the used spans, which are in order; false if
-// margins could have left it.
+// widestGap returns the widest unused stretch within all, given the used spans in ascending order. found is false if the stretch
+// is so narrow that Healer's own margins could have caused it.
 func (s series) widestGap(all span, used []span) (gap span, found bool) {
 	at := all.from
 	for _, u := range append(used[:len(used):len(used)], span{all.to, all.to}) {

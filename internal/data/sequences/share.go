@@ -9,17 +9,18 @@ import (
 	"healer/topology"
 )
 
-// widestRange keeps the numbers of all ranges below 2^53, which JavaScript still counts exactly.
+// widestRange limits the width of a node's range, so that all values stay below 2^53 and JavaScript can represent them exactly.
 const widestRange = 1 << 46
 
-// Shared is a sequence that was made on one node, and that the others are about to get.
+// Shared is a sequence that was created on one node and is about to be created on the other nodes.
 type Shared struct {
 	q sequence
-	// places is how many nodes can have numbers of their own.
+	// places is the number of residue classes or ranges into which the values are divided, and so the most nodes that can have
+	// one.
 	places int64
 }
 
-// ReadShared reads such a sequence, for a mesh of so many nodes.
+// ReadShared reads a new sequence from the server on which it was created. nodes is the number of nodes in the mesh.
 func ReadShared(ctx context.Context, s *postgres.Server, name topology.TableName, nodes int) (Shared, error) {
 	out := Shared{places: PlacesFor(nodes)}
 	err := s.JSON(ctx, &out.q, `SELECT jsonb_build_object('start', seqstart, 'increment', seqincrement, 'min', seqmin, 'max', seqmax)
@@ -30,7 +31,8 @@ func ReadShared(ctx context.Context, s *postgres.Server, name topology.TableName
 	return out, readPositions(ctx, s, []*sequence{&out.q})
 }
 
-// PlacesFor is the power of ten that leaves room for so many nodes.
+// PlacesFor returns the number of residue classes to use for this many nodes: the smallest power of ten, from 10 up, that
+// suffices.
 func PlacesFor(nodes int) int64 {
 	places := int64(10)
 	for places < int64(nodes) {
@@ -39,15 +41,18 @@ func PlacesFor(nodes int) int64 {
 	return places
 }
 
-// tooSmall reports whether it has too few numbers to make keys. Such a counter is left as it is.
+// tooSmall reports whether the sequence has too few values to generate keys. It is then taken for a counter, and not divided
+// among the nodes.
 func (h Shared) tooSmall() bool {
 	s := h.q.series()
 	return s.left(s.first) < margin
 }
 
-// MakeRoom is the transaction by which the node that has the sequence leaves numbers to the others; empty if it need
-// not. Only a sequence that counts by one is changed: an application may use the numbers between larger steps. It moves
-// on to the residue class of its START, while ALTER SEQUENCE keeps nextval waiting.
+// MakeRoom returns the statements that free residue classes for the other nodes, or nil if the sequence is to stay as it is. They
+// are run in one transaction on the node that created the sequence. They raise the increment and then advance the sequence to the
+// residue class of its START, while the lock taken by ALTER SEQUENCE blocks nextval.
+//
+// Only a sequence that counts by one is changed, because an application may itself use the values between larger increments.
 func (h Shared) MakeRoom() []string {
 	if h.q.series().step != 1 || h.tooSmall() {
 		return nil
@@ -60,9 +65,11 @@ func (h Shared) MakeRoom() []string {
 	}
 }
 
-// Beside is the statement that gives the sequence numbers of its own on the node that comes so many places after this
-// one in the cluster's file, or before it. The result is the same whichever node it is derived from. The node gets a
-// residue class if MakeRoom has left one, else a range. Its START is there too, for TRUNCATE ... RESTART IDENTITY.
+// Beside returns the statement that gives another node its own values of the sequence: a residue class if MakeRoom has freed one,
+// otherwise a range. It also moves START into that class or range, for the sake of TRUNCATE ... RESTART IDENTITY.
+//
+// after is the other node's index in the configuration file minus the index of the node that the sequence was read from, and may
+// be negative. A node gets the same class or range whichever node the sequence was read from.
 func (h Shared) Beside(after int) string {
 	s, places := h.q.series(), uint64(h.places)     //nolint:gosec // positive
 	ahead := uint64(int64(after)+h.places) % places //nolint:gosec // positive
@@ -82,7 +89,7 @@ func (h Shared) Beside(after int) string {
 	return fmt.Sprintf("ALTER SEQUENCE IF EXISTS %s INCREMENT %d START %d RESTART %d", schema.QuoteTable(h.q.TableName), h.q.Increment, h.q.turn(s.start), h.q.turn(min(next, s.last)))
 }
 
-// Alike is the statement that lets another node go on with the same numbers.
+// Alike returns the statement that makes another node's copy of the sequence continue with the same next value.
 func (h Shared) Alike() string {
 	s := h.q.series()
 	return fmt.Sprintf("ALTER SEQUENCE IF EXISTS %s RESTART %d", schema.QuoteTable(h.q.TableName), h.q.turn(min(s.next, s.last)))

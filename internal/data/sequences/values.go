@@ -11,20 +11,21 @@ import (
 )
 
 const (
-	// parts is into how many parts a span is cut to find its gaps.
+	// parts is the number of pieces into which a span is cut to find its gaps.
 	parts = 256
-	// sampled is how many values at each end of a column show which residue classes are in use.
+	// sampled is how many of a column's lowest values, and how many of its highest, are read to see which residue classes are in
+	// use.
 	sampled = 10_000
 )
 
-// values reads which values of a sequence are in use, in the terms of its series. With an index on the column no
-// query takes longer for a larger table.
+// values reads which values of a sequence are in use in its columns. Arguments and results are series values (see sequence.turn).
+// If a column is indexed, the queries take no longer on a larger table, except for that of endOfClass.
 type values struct {
 	of      *sequence
 	holders []holder
 }
 
-// holder is a column on a server.
+// holder is a column, on one server, that stores a sequence's values.
 type holder struct {
 	server *postgres.Server
 	column
@@ -39,7 +40,8 @@ func (h holder) ask(ctx context.Context, into any, format string, args ...any) e
 	return h.server.Slow(ctx, sql, args, into)
 }
 
-// Both return the least and the greatest value in each part; $1 and $2 are where the parts begin and end.
+// probeSQL (for an indexed column) and scanSQL (for any other) return the least and the greatest value in each part of a span. $1
+// and $2 are arrays of the parts' lower and upper bounds.
 const (
 	probeSQL = `SELECT coalesce(jsonb_agg(ARRAY[a, z]::bigint[]), '[]') FROM unnest($1::bigint[], $2::bigint[]) p(lo, hi),
 		LATERAL (SELECT %[1]s AS a FROM %[2]s WHERE %[1]s BETWEEN p.lo AND p.hi ORDER BY 1 LIMIT 1) l,
@@ -48,7 +50,7 @@ const (
 		WHERE %[1]s BETWEEN ($1::bigint[])[1] AND ($2::bigint[])[cardinality($2::bigint[])] GROUP BY width_bucket(%[1]s::bigint, $1::bigint[])) p`
 )
 
-// used cuts a span into n parts, and returns from where to where each is in use, in order.
+// used cuts a span into n parts, and returns the lowest and highest value in use in each part, as sorted spans.
 func (v values) used(ctx context.Context, in span, n uint64) ([]span, error) {
 	if in.from > in.to {
 		return nil, nil
@@ -80,7 +82,8 @@ func (v values) end(ctx context.Context, in span) (int64, bool, error) {
 	return used[len(used)-1].to, true, nil
 }
 
-// endOfClass is end for the values that a series gives. No index helps to pass over the others.
+// endOfClass is like end, but considers only the values in the series' residue class. It may be slow, because an index cannot
+// skip the values of other classes.
 func (v values) endOfClass(ctx context.Context, s series) (end int64, found bool, _ error) {
 	in, order := v.of.turnSpan(span{s.first, s.last}), "DESC"
 	if v.of.Increment < 0 {
@@ -101,7 +104,7 @@ func (v values) endOfClass(ctx context.Context, s series) (end int64, found bool
 	return end, found, nil
 }
 
-// exceed reports whether a column has more than so many different values within a span.
+// exceed reports whether any column has more than n distinct values within a span.
 func (v values) exceed(ctx context.Context, in span, n int) (bool, error) {
 	in = v.of.turnSpan(in)
 	for _, h := range v.holders {
@@ -115,7 +118,7 @@ func (v values) exceed(ctx context.Context, in span, n int) (bool, error) {
 	return false, nil
 }
 
-// sample returns the first and the last values in use.
+// sample returns the lowest and the highest values in use, up to sampled of each per column.
 func (v values) sample(ctx context.Context) (out []int64, _ error) {
 	const some = `SELECT %[1]s FROM %[2]s WHERE %[1]s BETWEEN $1::bigint AND $2::bigint ORDER BY 1`
 	for _, h := range v.holders {
@@ -132,7 +135,7 @@ func (v values) sample(ctx context.Context) (out []int64, _ error) {
 	return out, nil
 }
 
-// cut returns where at most n equal parts of a span begin and end.
+// cut divides a span into at most n equal parts, and returns their lower and upper bounds.
 func cut(s span, n uint64) (begins, ends []int64) {
 	width := distance(s.from, s.to) / n
 	for distance(s.from, s.to) > width {
