@@ -5,6 +5,5 @@
 // or network error becomes a *topology.Fault, whose class says whether a retry can help. Wrap does that conversion, using the
 // only table that classifies SQLSTATEs.
 //
-// Only this package and those below it may import pgx. It does not depend on a replication engine; postgres/engine and its
-// dialects do.
+// This package does not depend on a replication engine; postgres/engine and its dialects do.
 package postgres
