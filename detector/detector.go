@@ -20,7 +20,7 @@ type Detector struct {
 	mu    sync.Mutex
 	judge *Judge
 
-	// loops are the probe loops by subject; made by Start.
+	// loops are the probe loops by the name of the probed node; made by Start.
 	loops  map[string]*probeLoop
 	asking asking
 
@@ -147,8 +147,8 @@ func (d *Detector) Watch(ctx context.Context) <-chan Verdict {
 // Agents returns the sorted names of the members whose agents are running.
 func (d *Detector) Agents() []string { return d.opts.Gossip.Agents() }
 
-// Admit marks a returning node as up, and notifies all agents. Call it once no fence of the node remains anywhere. It returns
-// false if this agent does not see the node as returning.
+// Admit records that a returning node is up, and notifies all agents. Call it once no subscription to the node is still fenced
+// (disabled by Healer). It returns false if this agent does not see the node as returning.
 func (d *Detector) Admit(node string) bool {
 	d.mu.Lock()
 	ok := d.judge.Admit(node)

@@ -72,14 +72,13 @@ type record struct {
 	at time.Time
 }
 
-// goneSince is when the observer first saw that the subject is gone, in local time;
-// only for positive evidence.
+// goneSince is when the observer first saw that the observed node is gone, in local time; only for positive evidence.
 func (r record) goneSince() time.Time { return r.at.Add(-r.Held) }
 
 // lastAnswer returns when the observer last had an answer, in local time.
 func (r record) lastAnswer() time.Time { return r.at.Add(-r.Lasted) }
 
-// accusesSince returns when the observer began to accuse the subject, in local time.
+// accusesSince returns when the observer began to accuse the observed node, in local time.
 func (r record) accusesSince() time.Time {
 	if r.Kind == Positive {
 		return r.goneSince()
@@ -97,7 +96,7 @@ func (e Evidence) repeats(old Evidence) bool {
 		(e.Failed == nil || *e.Failed == *old.Failed)
 }
 
-// identityAt is when the observer last read the subject's identity, in local time.
+// identityAt is when the observer last read the observed node's identity, in local time.
 func (r record) identityAt() time.Time { return r.at.Add(-r.IdentityAge) }
 
 // truncate cuts s to at most n bytes without splitting a character.

@@ -36,7 +36,7 @@ type Judge struct {
 	changed bool
 }
 
-// node is what the Judge holds about one subject.
+// node is what the Judge holds about one observed node.
 type node struct {
 	name string
 	// records has the newest evidence of each observer, this agent included.
@@ -113,7 +113,7 @@ func NewJudge(self string, members []string, rules Rules, prior map[string]Prior
 	return j
 }
 
-// Report takes the outcome of this agent's own probe of subject.
+// Report takes the outcome of this agent's own probe of the node named subject.
 func (j *Judge) Report(subject string, f Finding, now time.Time) {
 	j.advance(now)
 	n, ok := j.nodes[subject]
@@ -148,8 +148,8 @@ func (j *Judge) Report(subject string, f Finding, now time.Time) {
 	j.storeOwn(n, e, now)
 }
 
-// trackSilence updates the time since which the subject has not answered. After a break in the probes, such as a pause of this
-// process, the count restarts, because the subject's state during the break is unknown.
+// trackSilence updates the time since which the node has not answered. After a break in the probes, such as a pause of this
+// process, the count restarts, because the node's state during the break is unknown.
 func (n *node) trackSilence(k Kind, now time.Time, ttl time.Duration) {
 	switch {
 	case k == Refuting || k == Neutral:
@@ -166,7 +166,8 @@ func (n *node) trackSilence(k Kind, now time.Time, ttl time.Duration) {
 	n.probedAt = now
 }
 
-// storeOwn gives the evidence a sequence number, adds this agent's conclusions about the subject, and stores it.
+// storeOwn stores what this agent's own probe has found out about node n. It first numbers that evidence, and adds this agent's
+// verdict on n, including whether n has failed.
 func (j *Judge) storeOwn(n *node, e Evidence, at time.Time) {
 	j.seq++
 	e.Seq, e.Episode, e.Failed = j.seq, n.episode, nil
@@ -296,8 +297,8 @@ type Suspension struct {
 // Suspend replaces the set of nodes that must not be declared failed. A node that has already failed stays failed.
 func (j *Judge) Suspend(nodes map[string]Suspension) { j.suspended = nodes }
 
-// Admit marks a returning node as up, in a new episode. The caller must have checked that no fence of it remains. It returns
-// false, and changes nothing, if the node is not returning or is held down.
+// Admit records that a returning node is up, in a new episode. The caller must have checked that no subscription to the node is
+// still fenced (disabled by Healer). It returns false, and changes nothing, if the node is not returning or is held down.
 func (j *Judge) Admit(name string) bool {
 	n, ok := j.nodes[name]
 	if !ok || !n.open || n.verdict.Life != LifeReturning || n.verdict.Held {

@@ -116,7 +116,7 @@ type Path struct {
 	SilentAfter time.Duration
 }
 
-// Paths returns the paths for which fresh evidence has a round-trip time, sorted by observer and subject.
+// Paths returns the paths for which fresh evidence has a round-trip time, sorted by observer and observed node.
 func (j *Judge) Paths(now time.Time) []Path {
 	var out []Path
 	for _, o := range j.voters {

@@ -149,8 +149,8 @@ func (r *run) announceEnd(o Outcome, cause error) {
 	}
 }
 
-// announceEqual publishes the result of a recovery that found nothing missing once it had
-// fenced the survivors, or nobody to compare with.
+// announceEqual publishes the result of a recovery that found nothing missing once it had disabled the survivors' subscriptions
+// to the lost node, or nobody to compare with.
 func (r *run) announceEqual(o Outcome) {
 	fenced := false
 	for _, s := range o.Steps {
@@ -172,8 +172,8 @@ func uncompared(p planner.Plan) (out []events.Uncompared) {
 	return out
 }
 
-// announceRejoined publishes node.rejoined if this run has removed a fence. Otherwise either another agent did so and publishes
-// the event, possibly for another plan, or the run only had leftovers to drop or rows to compare.
+// announceRejoined publishes node.rejoined if this run has re-enabled a subscription to the node. Otherwise either another agent
+// did so and publishes the event, possibly for another plan, or the run only had leftovers to drop or rows to compare.
 //
 // A readmission or rebuild is completed by exactly one run. Consumers can distinguish it from a rejoin by the
 // event's run field.

@@ -24,8 +24,9 @@ type Handler interface {
 	Check(ctx context.Context, p planner.Plan, s planner.Step) (done bool, evidence string, err error)
 	// Apply does the step. It may be called again after an error, or after a crash at any point of an earlier call.
 	//
-	// A release step drops the clone on s.Node. It removes the gap mark on s.Target only if the target is among the plan's
-	// survivors, because there are also release steps for the clones of lost targets.
+	// A release step drops the clone on s.Node. It removes the gap mark (the record on a server that its recovery is unfinished)
+	// from s.Target only if the target is among the plan's survivors, because there are also release steps for the clones of lost
+	// targets.
 	Apply(ctx context.Context, p planner.Plan, s planner.Step) (Result, error)
 }
 
@@ -52,7 +53,7 @@ const (
 	FigureConflicts = "conflicts"
 )
 
-// Replanner makes a new plan at the observe step, when all survivors are fenced off and
+// Replanner makes a new plan at the observe step, when all survivors have stopped replicating from the lost node and their
 // progress does not change any more.
 type Replanner interface {
 	// Replan returns the plan that follows from the mesh as it is now; it must

@@ -15,8 +15,8 @@ import (
 	"healer/topology"
 )
 
-// maxRounds limits how often one run of a plan fences additional survivors that appear at the observe step. If more appear after
-// that, the run fails.
+// maxRounds limits how often one run of a plan fences (disables the subscription to the lost node on) additional survivors that
+// appear at the observe step. If more appear after that, the run fails.
 const maxRounds = 5
 
 // run is one execution of a plan. Except for the fields that a mutex guards, only the loop in steps uses it.
@@ -58,9 +58,9 @@ type run struct {
 
 // Run runs the plan. A step starts when all steps that it depends on are done, so independent steps run in parallel.
 //
-// If the replay to one laggard fails, or another agent is doing it, the other laggards are still verified and
-// released. That laggard's gap mark and clone stay, so the next plan continues where this one stopped. Any
-// other failure blocks the steps that depend on it.
+// If the replay to one laggard fails, or another agent is doing it, the other laggards are still verified and released. That
+// laggard's clone stays, and so does the record on its server that the recovery is unfinished, so the next plan continues where
+// this one stopped. Any other failure blocks the steps that depend on it.
 //
 // Run returns only after all its goroutines have ended, even if the context is cancelled.
 func (e *Executor) Run(parent context.Context, p planner.Plan) Outcome {
@@ -113,7 +113,7 @@ func (r *run) steps(ctx context.Context) {
 	_ = g.Wait() // every step's error is in its outcome
 }
 
-// ready returns the steps that can start, and marks those that never can.
+// ready returns the steps that can start, and flags those that never can.
 func (r *run) ready(ctx context.Context) []planner.Step {
 	if ctx.Err() != nil {
 		return nil

@@ -32,7 +32,7 @@ const (
 	CodeDeadline = "deadline"
 	// CodeNotDone: Apply reported success, but Check says that it is not done.
 	CodeNotDone = "not_done"
-	// CodeNotFenced: a fence set by this run is not effective.
+	// CodeNotFenced: a subscription to the lost node that this run has disabled can still apply changes.
 	CodeNotFenced = "not_fenced"
 	// CodeWrongPlan: the replanner returned a plan with another id.
 	CodeWrongPlan = "wrong_plan"

@@ -19,8 +19,8 @@ type PeerView struct {
 	// (pg_replication_origin_progress with flush). Only flushed progress counts, because apply workers commit asynchronously
 	// and a crash loses the rest.
 	Progress map[string]topology.LSN
-	// Gaps lists the origins for which the peer has a gap mark. Until that mark is removed, a resumed recovery
-	// reads the whole gap again.
+	// Gaps lists the origins for which the peer has a gap mark, the record on its server that a recovery is unfinished. Until
+	// that mark is removed, a resumed recovery reads the whole gap again.
 	Gaps []string
 }
 

@@ -20,7 +20,7 @@ type TrailStore interface {
 	// CreateHistory makes the slot; DropHistory drops it.
 	CreateHistory(ctx context.Context) error
 	DropHistory(ctx context.Context, slot string) error
-	// MarkHistory replaces the mark; a zero milestone removes it.
+	// MarkHistory replaces the milestone that is recorded on the server; a zero milestone removes it.
 	MarkHistory(ctx context.Context, m topology.Milestone) error
 	// SetFailover turns a slot from Trail.Unshared into a failover slot.
 	SetFailover(ctx context.Context, slot string) error

@@ -14,8 +14,8 @@ import (
 type Store interface {
 	// Sample reads this node: first its flushed LSN, then its replication progress.
 	Sample(ctx context.Context) (Sample, error)
-	// PeerProgress reads the peer's flushed progress and its gap marks. An
-	// error means that the peer cannot be read now.
+	// PeerProgress reads the peer's flushed progress and its records of unfinished recoveries. An error means that the peer
+	// cannot be read now.
 	PeerProgress(ctx context.Context, peer string) (PeerView, error)
 	// Slots lists this node's slots.
 	Slots(ctx context.Context) ([]topology.Slot, error)

@@ -106,7 +106,7 @@ func (p *windowState) milestoneFor(at topology.LSN, t topology.Trail) topology.M
 // historySlotAction says what to do about the history slot. The actions are taken in the order of the fields.
 type historySlotAction struct {
 	drop bool
-	// mark is the milestone to store in the history mark; zero to remove the mark.
+	// mark is the milestone to record on the server (the history mark); zero to remove that record.
 	mark   topology.Milestone
 	create bool
 	// to is where to move the slot; 0 leaves it.

@@ -43,7 +43,8 @@ func (m member) checkDistinctDatabase() *Refusal {
 	return nil
 }
 
-// joined reports whether the node replicates in both directions with all others, and is neither fenced nor barred.
+// joined reports whether the node replicates in both directions with all others, and Healer has neither disabled a subscription
+// to it nor barred it from rejoining.
 func (m member) joined() bool {
 	return !World{Observation: m.obs}.Fenced(m.Name) && !slices.ContainsFunc(m.others, func(n topology.NodeState) bool {
 		to, _ := m.From(n.Name)

@@ -7,9 +7,10 @@ import (
 	"healer/topology"
 )
 
-// Backlog is a request to mark where the changes begin that are queued for a node that is down, for whatever reason. When the
-// node returns, it applies the backlogs of all its providers in parallel and in no defined order, and they apply its own changes
-// late. So rows must be compared afterwards, and the LSN at which a backlog starts can only be read beforehand.
+// Backlog is a request to record on a server, in a mark, where the changes begin that are queued for a node that is down, for
+// whatever reason. When the node returns, it applies the backlogs of all its providers in parallel and in no defined order, and
+// they apply its own changes late. So rows must be compared afterwards, and the LSN at which a backlog starts can only be read
+// beforehand.
 type Backlog struct {
 	// On is the provider, which gets the mark. Node has confirmed On's WAL up to From, which is 0 if the slot is unknown.
 	Node, On string

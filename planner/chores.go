@@ -16,11 +16,11 @@ type Chores struct {
 	Crashes []Crash
 	// Checks are the checks for lost transactions to start, unless they are already running. Each agent runs its own.
 	Checks []Check
-	// Proven are the nodes to mark as having passed that check.
+	// Proven are the nodes whose servers are to get a record that they have passed that check.
 	Proven []string
 	// Upgraded are the nodes whose new server is to be accepted after pg_upgrade. Nothing is planned for them until then.
 	Upgraded []string
-	// Backlogs are to be marked.
+	// Backlogs are to be recorded on the servers.
 	Backlogs []Backlog
 }
 
@@ -76,9 +76,9 @@ func (w World) toResume() (out []Resumption) {
 type Crash struct {
 	Node         string
 	Subscription topology.Subscription
-	// Mark is set if the comparison still has to be marked on the provider, which the agent that runs the cluster's plans does.
-	// The other agents record the crash when they see the mark, so that they do not handle it again when they take over that
-	// role.
+	// Mark is set if the comparison still has to be recorded, in a mark, on the provider, which the agent that runs the cluster's
+	// plans does. The other agents record the crash when they see the mark, so that they do not handle it again when they take
+	// over that role.
 	Mark bool
 }
 

@@ -20,7 +20,7 @@ func pendingOrigins(node string, read []topology.NodeState) (origins []string) {
 	return slices.Compact(origins)
 }
 
-// toCompare describes which rows the marks require to be compared with a node.
+// toCompare describes which rows the marks (the servers' records of pending comparisons) require to be compared with a node.
 func toCompare(node string, read []topology.NodeState) string {
 	for _, n := range read {
 		if slices.ContainsFunc(n.OwedTo(node), func(o topology.Owed) bool { return o.Rows == "" }) {
@@ -34,8 +34,8 @@ func toCompare(node string, read []topology.NodeState) string {
 // gets the lost node's transactions in their original order.
 func compareWith(p Plan, subject topology.NodeState, t Trigger, read []topology.NodeState, pending []string) (Plan, *Refusal) {
 	with := takingPart(subject, read)
-	// Ignore the marks on a fenced node until it has rejoined. A comparison without that node would find nothing to do, and
-	// would be planned again and again ahead of its rejoin.
+	// Ignore the marks on a fenced node (one to which Healer has disabled the subscriptions) until it has rejoined. A comparison
+	// without that node would find nothing to do, and would be planned again and again ahead of its rejoin.
 	if !slices.ContainsFunc(with, func(n topology.NodeState) bool { return n.Name != subject.Name && len(n.OwedTo(subject.Name)) > 0 }) {
 		return p, nil
 	}

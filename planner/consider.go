@@ -7,8 +7,8 @@ type Reading string
 
 // The kinds of additional data.
 const (
-	// ReadIdentity: whether a returned node has the last transactions that the survivors applied of
-	// it. Needed where a fence does not name the server.
+	// ReadIdentity: whether a returned node has the last transactions that the survivors applied of it. Needed where the lost
+	// server's identity was not recorded when the subscriptions to it were disabled.
 	ReadIdentity Reading = "identity"
 	// ReadTables: the replicated tables, and the locks on them. A gap that cannot be decoded or applied is then
 	// refused before anything is replayed.

@@ -38,7 +38,7 @@ type Case struct {
 	Unfinished *Refused
 	Plan       Plan
 	Refusal    *Refusal
-	// Bar are the nodes that must get a mark barring this node, before anything is run.
+	// Bar are the nodes that must get a record on their server that bars this node from rejoining, before anything is run.
 	Bar []string
 	// Run is set when the plan is to be run now.
 	Run bool
@@ -150,8 +150,8 @@ func (w World) recoverFirst(rejoin Case, acts bool) Case {
 	return rejoin
 }
 
-// plan makes the plan for a trigger, taking operators' approvals into account. An approval is for one Plan.Shape, but a plan
-// that has begun is finished even if its shape has changed.
+// plan makes the plan for a trigger, taking operators' approvals into account. An approval is for one version of what the plan
+// does (Plan.Shape), but a plan that has begun is finished even if that has changed.
 func (w World) plan(t Trigger, acts bool) (Plan, *Refusal, Reading) {
 	pol := w.Orders.For(t.Node, w.Observation)
 	p, refusal, read := w.consider(t, pol, acts)
@@ -172,8 +172,8 @@ func (w World) plan(t Trigger, acts bool) (Plan, *Refusal, Reading) {
 	}
 }
 
-// consider makes the plan from the data read so far. Until the survivors are fenced off, a plan is only an estimate, and no
-// reading is requested that could delay the fencing.
+// consider makes the plan from the data read so far. Until the survivors' subscriptions to the lost node are disabled, a plan is
+// only an estimate, and no reading is requested that could delay disabling them.
 func (w World) consider(t Trigger, pol Policy, acts bool) (Plan, *Refusal, Reading) {
 	seen, ok := w.Seen[t.PlanID(w.Observation.Cluster)]
 	if !ok {
@@ -192,7 +192,8 @@ func (w World) Plan(t Trigger) (Plan, *Refusal) {
 	return p, refusal
 }
 
-// Leftover is what a cancelled recovery has left on a node: a clone, or a gap mark.
+// Leftover is what a cancelled recovery has left on a node: a clone, or a gap mark (the record on the server that its recovery is
+// unfinished).
 type Leftover struct {
 	Node string
 	// Clone is a slot's name; empty for a gap mark, which ends at To.
@@ -236,7 +237,8 @@ func leftovers(t Trigger, obs topology.Observation) (release []Leftover, kept st
 }
 
 // toBar returns the nodes that must get a mark permanently barring a rewound node. Without the mark, the node would look intact
-// again once its WAL has grown, and the fences would be removed. So the mark is made before any node is fenced off from it.
+// again once its WAL has grown, and the subscriptions to it would be enabled again. So the mark is made before any of them is
+// disabled.
 func toBar(t Trigger, p Plan, r *Refusal, obs topology.Observation) (nodes []string) {
 	refused := r != nil && p.Kind == Rejoin && r.Reason == BehindWatermark
 	if !refused && Rewound(p.Node, obs, t.Memory) == nil {

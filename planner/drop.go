@@ -7,8 +7,8 @@ import (
 	"healer/topology"
 )
 
-// makeDrop plans the removal of the slots, subscriptions and marks that the survivors keep for a lost node. The
-// plan is empty if none are left.
+// makeDrop plans the removal of the slots, subscriptions and marks (Healer's records on the servers) that the survivors keep for
+// a lost node. The plan is empty if none are left.
 func makeDrop(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Refusal) {
 	m := memberOf(t, obs)
 	healed := func() *Refusal { return m.checkRecovered("give up what is listed with --force") }
@@ -49,8 +49,8 @@ func (m member) checkDown() *Refusal {
 	return nil
 }
 
-// objectsOn adds a survivor's objects to the plan in the order of removal. Slots come first, because they retain WAL. Marks
-// come last, so that a subscription stays fenced for as long as it exists.
+// objectsOn adds a survivor's objects to the plan in the order of removal. Slots come first, because they retain WAL. Marks come
+// last, so that a subscription stays recorded as disabled by Healer for as long as it exists.
 func (m member) objectsOn(p *Plan, n topology.NodeState) {
 	m.slotsOn(p, n, func(s topology.Slot) bool {
 		return s.To == m.Name || s.Kind == topology.SlotClone && s.Origin == m.Name

@@ -31,7 +31,8 @@ func planDuplicates(p Plan, t Trigger, obs topology.Observation, pol Policy) (Pl
 	return p, nil
 }
 
-// planMarkedDuplicates plans for duplicates that are marked but stop no link. Resolving them writes to all nodes.
+// planMarkedDuplicates plans for duplicates that are marked (recorded on the servers, to be resolved later) but stop no link.
+// Resolving them writes to all nodes.
 func planMarkedDuplicates(p Plan, pol Policy) (Plan, *Refusal) {
 	for _, node := range p.Survivors {
 		if slices.Contains(pol.Maintenance, node) {

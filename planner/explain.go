@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// Explain formats the plan for an operator: its subject, the facts behind it, and its steps in order with their dependencies.
+// Explain formats the plan for an operator: what it is about, the facts behind it, and its steps in order with their
+// dependencies.
 func Explain(p Plan) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s in cluster %s\n", p.title(), p.Cluster)

@@ -9,12 +9,13 @@ import (
 )
 
 // planGaps chooses a source for each laggard, and fills in p.Source and p.Lanes. It also returns the survivors that have a gap
-// mark but need no replay, because the replays to other laggards cover all rows of that gap.
+// mark (the record on a server that its recovery is unfinished) but need no replay, because the replays to other laggards cover
+// all rows of that gap.
 func planGaps(p Plan, all []survivor, pol Policy) (Plan, []survivor, *Refusal) {
 	var laggards, markOnly []survivor
 	for _, s := range all {
-		// A marked survivor is a laggard whatever its progress is: the rows
-		// touched by its gap have not been compared yet.
+		// A survivor with a gap mark is a laggard whatever its progress is: the rows touched by its gap have not been compared
+		// yet.
 		if s.mark != nil || s.holds < p.Watermark {
 			laggards = append(laggards, s)
 		}
@@ -27,8 +28,8 @@ func planGaps(p Plan, all []survivor, pol Policy) (Plan, []survivor, *Refusal) {
 			from = min(from, target.mark.From)
 		}
 		if from >= to {
-			// This happens only to the single survivor at the watermark, when the source of its earlier gap has been lost: no
-			// other node has any part of that gap. The others get all of it from this survivor.
+			// This happens only to the single survivor with the highest progress, when the source of its earlier gap has been
+			// lost: no other node has any part of that gap. The others get all of it from this survivor.
 			markOnly = append(markOnly, target)
 			continue
 		}

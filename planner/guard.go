@@ -110,8 +110,9 @@ func (w World) nearLimit() (out []SlotRelease) {
 	return out
 }
 
-// absence says how long each node has been lost. A node that answers again still counts as lost while it is fenced or barred. A
-// node in maintenance is expected back, so its slots are dropped only if the disk is filling up.
+// absence says how long each node has been lost. A node that answers again still counts as lost while the subscriptions to it are
+// disabled or it is barred from rejoining. A node in maintenance is expected back, so its slots are dropped only if the disk is
+// filling up.
 func (w World) absence() Absence {
 	out, alive, pol := Absence{For: map[string]time.Duration{}}, 0, w.Orders.Policy
 	for _, n := range w.Observation.Nodes {

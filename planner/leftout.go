@@ -15,7 +15,7 @@ const (
 	LinkMissing Reason = topology.FindingLinkMissing
 	// NotAsked: it lags behind, and an operator asked to heal another one only.
 	NotAsked Reason = "not_asked"
-	// NotCompared: its gap mark is removed, but no node is left to compare its rows with.
+	// NotCompared: the record of its unfinished recovery is removed, but no node is left to compare its rows with.
 	NotCompared Reason = "not_compared"
 	// Unaccounted: the plan does not say what becomes of it.
 	Unaccounted Reason = "unaccounted"

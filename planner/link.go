@@ -169,8 +169,9 @@ func (w World) linkCases(acts bool) (out []Case) {
 	return out
 }
 
-// heldByRejoin reports whether a link was taken over by its provider's rejoin, which still has fences to remove. The rejoin
-// uses the same mark as a duplicate does, so that an agent of any release can finish the work once the last fence is gone.
+// heldByRejoin reports whether a link was taken over by its provider's rejoin, which still has subscriptions to re-enable. The
+// rejoin records the takeover on the server just as a duplicate does, so that an agent of any release can finish the work once
+// the last of those subscriptions is released.
 func (w World) heldByRejoin(f topology.Flow) bool {
 	return w.State(f.Provider) == StateReturning && len(fencedOff(f.Provider, w.Observation)) > 0 && linksBegun(topology.Flows{f}, w.Observation)
 }

@@ -49,10 +49,10 @@ func Make(t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	return made, t.checkNeverSeen(obs, pol)
 }
 
-// checkNeverSeen refuses to start the recovery of a node that no agent has ever read, unless an operator has
-// approved it. Nothing is lost without a recovery: replication resumes where it stopped when the node is back.
-// A recovery would fence the node, and nobody could then verify that the server which returns is the same one.
-// A recovery that has already begun is finished.
+// checkNeverSeen refuses to start the recovery of a node that no agent has ever read, unless an operator has approved it. Nothing
+// is lost without a recovery: replication resumes where it stopped when the node is back. A recovery would disable the
+// subscriptions to the node, and nobody could then verify that the server which returns is the same one. A recovery that has
+// already begun is finished.
 func (t Trigger) checkNeverSeen(obs topology.Observation, pol Policy) *Refusal {
 	begun := slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		_, fence := n.FenceOf(t.Node)
@@ -78,8 +78,8 @@ func (t Trigger) PlanID(cluster string) string {
 	return events.Hash(words...)
 }
 
-// Shape distinguishes plans that have the same ID but do different things. An operator's approval is for one shape. LSNs are
-// not part of it, because they keep growing until the survivors are fenced off.
+// Shape distinguishes plans that have the same ID but do different things. An operator's approval is for one shape. LSNs are not
+// part of it, because they keep growing until the survivors stop replicating from the lost node.
 func (p Plan) Shape() string {
 	words := []string{p.ID, p.Source}
 	words = append(words, p.Survivors...)

@@ -19,7 +19,7 @@ type Request struct {
 	Keep string
 	// Slots are slots on survivors that the node used to read from, as NODE/SLOT.
 	Slots []string
-	// Marks has, for a drop, the names of each survivor's marks about the node.
+	// Marks has, for a drop, the names of each survivor's marks (Healer's records on the server) about the node.
 	Marks map[string][]string
 	// Verdicts has the node's state according to each agent that answered.
 	Verdicts map[string]State
@@ -121,7 +121,7 @@ func (m member) checkMajority() *Refusal {
 		"%d of %d configured nodes can be read: what destroys something needs the majority", alive, len(m.obs.Nodes)).wait(true)
 }
 
-// checkNoOtherRecovery refuses while some other node is fenced, or a gap of it is open.
+// checkNoOtherRecovery refuses while some other node is fenced (Healer has disabled subscriptions to it), or a gap of it is open.
 func (m member) checkNoOtherRecovery() *Refusal {
 	for _, n := range m.others {
 		for _, origin := range marked(n) {
@@ -134,7 +134,7 @@ func (m member) checkNoOtherRecovery() *Refusal {
 	return nil
 }
 
-// marked returns the origins for which the node has a fence or a gap mark.
+// marked returns the origins for which the node has a record of a disabled subscription or of an unfinished recovery.
 func marked(n topology.NodeState) (origins []string) {
 	for _, f := range n.Fences {
 		origins = append(origins, f.Origin)

@@ -17,8 +17,9 @@ type Notes struct {
 	// States are the nodes' states in the last pass of the agent's loop. Back is when each node last rejoined.
 	States map[string]State
 	Back   map[string]time.Time
-	// Fenced has, for each node, the fences of the survivors that were fenced off from it in the last pass and
-	// had no apply worker left.
+	// Fenced has, for each node, the fences of the survivors that were fenced off from it in the last pass and had no apply
+	// worker left. A survivor is fenced off from a node if Healer has disabled its subscription to that node; the fence is the
+	// record of that on its server.
 	Fenced map[string]map[string]topology.Fence
 	// Sighted has, for each returned node and each survivor that was fenced off from it, what was first read from the node after
 	// its return.

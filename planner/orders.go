@@ -15,7 +15,7 @@ type Orders struct {
 	Paused []string
 	// Cancelled are the nodes whose recovery was cancelled.
 	Cancelled []string
-	// Approved are the approved shapes, by the plan's id.
+	// Approved are the approved versions of what a plan does (Plan.Shape), by the plan's id.
 	Approved map[string][]string
 	// MaintainedUntil has, by node, when its last maintenance ends or has ended.
 	MaintainedUntil map[string]time.Time
@@ -25,7 +25,7 @@ type Orders struct {
 	Retry bool
 }
 
-// For returns the policy for a node. A pause does not stop a recovery that has already marked a gap.
+// For returns the policy for a node. A pause does not stop a recovery that has already recorded a gap on a laggard.
 func (o Orders) For(node string, obs topology.Observation) Policy {
 	pol := o.Policy
 	paused := slices.Contains(o.Paused, "") || slices.Contains(o.Paused, node)
@@ -34,7 +34,8 @@ func (o Orders) For(node string, obs topology.Observation) Policy {
 	return pol
 }
 
-// begun reports whether a survivor has an open gap of the node. If fences is set, a fence counts too.
+// begun reports whether a survivor has an open gap of the node. If fences is set, a subscription to the node that Healer has
+// disabled counts too.
 func begun(obs topology.Observation, node string, fences bool) bool {
 	return slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		_, gap := n.GapOf(node)

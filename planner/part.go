@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// fits refuses a requested source or target that is not a survivor, and a source that is below the watermark. That source may
-// still catch up until the survivors are fenced off.
+// fits refuses a requested source or target that is not a survivor, and a source that has less of the lost node's transactions
+// than another survivor. That source may still catch up until the survivors' subscriptions to the lost node are disabled.
 func (o Part) fits(p Plan, all []survivor) *Refusal {
 	var ahead, names []string
 	for _, s := range all {
@@ -30,7 +30,8 @@ func (o Part) fits(p Plan, all []survivor) *Refusal {
 		s.Name, p.Node, s.sub.Progress, p.Watermark).wait(!p.Fenced)
 }
 
-// targets returns the laggards to heal. The other laggards are fenced off but not compared, because they still lack their gap.
+// targets returns the laggards to heal. The other laggards have their subscriptions disabled too, but are not compared, because
+// they still lack their gap.
 func (o Part) targets(p Plan, laggards []survivor) (Plan, []survivor) {
 	if o.Target == "" {
 		return p, laggards

@@ -33,17 +33,17 @@ type StepKind string
 
 // The kinds of steps, in the order in which a plan uses them.
 const (
-	// Fence: drain, disable and mark Node's subscription to the lost node.
+	// Fence: drain and disable Node's subscription to the lost node, and record that on its server in a mark.
 	StepFence StepKind = "fence"
 	// Observe: read the mesh again, now that progress no longer changes, and plan the remaining steps from that.
 	StepObserve StepKind = "observe"
-	// Clone: mark the gap on Target and copy the recovery slot of Node.
+	// Clone: record the gap on Target's server (the gap mark) and copy the recovery slot of Node.
 	StepClone StepKind = "clone"
 	// Advance: move the clone to the newest LSN known to lie before the gap.
 	StepAdvance StepKind = "advance"
 	// Subscribe: stream the clone and apply the gap on Target.
 	StepSubscribe StepKind = "subscribe"
-	// Rows: mark the gap on Target, compare whole tables with Node and the other survivors, and repair the differences. It is
+	// Rows: record the gap on Target, compare whole tables with Node and the other survivors, and repair the differences. It is
 	// used when the transactions are no longer in any WAL.
 	StepRows StepKind = "rows"
 	// Verify: compare every row that the gaps touched on every survivor.
@@ -66,7 +66,7 @@ const (
 // Additional kinds of steps, for a readmission, a rebuild or a drop. These plans also use check, fence, unfence, compare,
 // verify, drain and release; Step.Then says what each means in that plan.
 const (
-	// Bar: mark on all survivors that Node must not rejoin automatically.
+	// Bar: record on all survivors that Node must not rejoin automatically.
 	StepBar StepKind = "bar"
 	// Stop: disable Node's own subscriptions.
 	StepStop StepKind = "stop"

@@ -21,8 +21,8 @@ type Trigger struct {
 	Lost []string
 	// Memory is what was read of Node while it was alive; zero if nothing was.
 	Memory topology.Memory
-	// Unseen is true if no agent has ever read Node, because it was lost before they were installed. A fence
-	// then cannot record its identity.
+	// Unseen is true if no agent has ever read Node, because it was lost before they were installed. Its identity then cannot be
+	// recorded when it is fenced, that is, when the subscriptions to it are disabled.
 	Unseen bool
 	// Silent are nodes that are not judged lost, but could not be read for so long that the others
 	// are healed without them.
@@ -121,7 +121,7 @@ type Policy struct {
 	Only Part
 }
 
-// Part limits a recovery to one source or one target. All survivors are still fenced off.
+// Part limits a recovery to one source or one target. The subscriptions to the lost node are still disabled on all survivors.
 type Part struct {
 	// Source is the survivor to read the gap from; empty for any.
 	Source string

@@ -46,8 +46,8 @@ func CheckOf(node string, obs topology.Observation, m topology.Memory) (Check, b
 	return c, true
 }
 
-// proofOf returns the result of the check of the current server instance. It is zero if there is none, or if the node has since
-// been marked as proven.
+// proofOf returns the result of the check of the current server instance. It is zero if there is none, or if the node's server
+// has since got a record (a mark) that it passed.
 func proofOf(server topology.NodeState, m topology.Memory) topology.Proof {
 	if !server.Identity.Known() || m.Proof.Of != server.Identity || server.Proven == server.Identity {
 		return topology.Proof{}

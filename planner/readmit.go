@@ -119,7 +119,7 @@ func (m member) checkProvidersKnown() *Refusal {
 // checkReconcilable refuses while the survivors differ in which of the node's transactions they have. There are exceptions:
 //   - An earlier run has already passed this check, and may have subscribed the survivors to the node again.
 //   - A survivor does not subscribe to the node. Reconciling gives it the missing rows.
-//   - The node only lacks a slot and is not fenced. Reconciling covers that too.
+//   - The node only lacks a slot and the subscriptions to it are not disabled. Reconciling covers that too.
 func (m member) checkReconcilable() *Refusal {
 	live := !(World{Observation: m.obs}).Fenced(m.Name) && HistoryDiverged(m.Name, m.obs, m.t.Memory) == nil
 	if m.obs.Rebuilding(m.Name) || live && checkLinkSlots(m.NodeState, m.obs) != nil {

@@ -8,7 +8,7 @@ import (
 )
 
 // The reasons for refusals. Refusal.Wait says whether the cause may go away by itself. The same reason can be temporary before
-// the survivors are fenced off, and final afterwards.
+// the survivors' subscriptions to the lost node are disabled, and final afterwards.
 const (
 	// The trigger.
 	KindUnknown Reason = "kind_unknown"
@@ -35,7 +35,7 @@ const (
 	SubscriptionDisabled Reason = "subscription_disabled"
 	ProgressUnknown      Reason = "progress_unknown"
 
-	// The part that an operator asked for.
+	// About the source or target that an operator asked for.
 	NotASurvivor Reason = "not_a_survivor"
 	SourceBehind Reason = "source_behind"
 

@@ -7,7 +7,9 @@ import (
 	"healer/topology"
 )
 
-// makeRecovery plans what to do about the loss of a node.
+// makeRecovery plans what to do about the loss of a node. The plan fences the survivors off (disables their subscriptions to the
+// node), and brings them all to the watermark (the highest progress among them). Meanwhile each laggard has a gap mark, a record
+// on its server that its recovery is unfinished.
 //
 // Invariants of the plan:
 //   - No step acts on a lost node, or on one that could not be read.

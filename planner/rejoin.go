@@ -8,7 +8,8 @@ import (
 	"healer/topology"
 )
 
-// makeRejoin plans how to let a returned node replicate again.
+// makeRejoin plans how to let a returned node replicate again. While it was lost, the survivors were fenced off from it: Healer
+// disabled their subscriptions to it, and recorded that on each server in a fence mark.
 //
 // Invariants:
 //   - Only subscriptions with a fence mark are enabled.
@@ -73,8 +74,9 @@ func makeRejoin(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, 
 	return compareWith(p, server, t, read, pending)
 }
 
-// checkBars refuses a node that is barred by a mark: it is being rebuilt or readmitted, or has lost transactions that the
-// survivors have. Without the mark, such a loss would be invisible once the node's WAL has grown past those transactions.
+// checkBars refuses a node that is barred by a record on the servers (a mark): it is being rebuilt or readmitted, or has lost
+// transactions that the survivors have. Without the mark, such a loss would be invisible once the node's WAL has grown past those
+// transactions.
 func checkBars(server topology.NodeState, read []topology.NodeState) *Refusal {
 	for _, n := range read {
 		bar, ok := n.BarOf(server.Name)
@@ -111,7 +113,7 @@ func fencedSurvivors(origin string, nodes []topology.NodeState) []survivor {
 	return out
 }
 
-// hasGap reports whether a gap of the origin is marked on a node that can be healed.
+// hasGap reports whether a gap of the origin is recorded on a node that can be healed.
 func hasGap(n topology.NodeState, origin string) bool {
 	_, ok := n.GapOf(origin)
 	return ok && !n.InRecovery
@@ -289,7 +291,8 @@ func checkSlot(server, provider topology.NodeState, sub topology.Subscription, t
 // node is up. If the recovery is refused permanently and nothing has been replayed yet, the node may rejoin, because it is
 // itself the best source for the missing transactions.
 //
-// A gap mark counts even on a node without a fence, because the fence may have been removed by hand.
+// The record of an unfinished recovery (a gap mark) counts even on a node without a fence, because the fence may have been
+// removed by hand.
 func checkRecoveryFinished(p Plan, t Trigger, obs topology.Observation, pol Policy, read []topology.NodeState, fenced []survivor) *Refusal {
 	open := ""
 	for _, s := range fenced {

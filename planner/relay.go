@@ -73,7 +73,8 @@ type Relaying struct {
 // Relaying decides which links are relayed now.
 //
 // Invariants:
-//   - While a provider is lost, fenced or not yet checked, nothing of it is relayed and no subscription to it is enabled.
+//   - While a provider is lost, fenced (Healer has disabled the subscriptions to it) or not yet checked, nothing of it is relayed
+//     and no subscription to it is enabled.
 //   - The node through which a link is relayed subscribes directly to the same publications of the provider.
 //   - A relay that may not or cannot continue is ended, so that its subscription does not stay disabled.
 //   - Rows are compared only if every link of the mesh delivers, so that a wait for replication can finish.

@@ -17,7 +17,7 @@ func readmit(n topology.NodeState) string {
 }
 
 // Reunite returns the remedy for a node whose WAL has diverged from what the others have applied from it. Only a readmission, a
-// rebuild or a drop removes the mark that bars it.
+// rebuild or a drop removes the servers' records that bar it from rejoining.
 func Reunite(n topology.NodeState) string {
 	return "healer node readmit " + n.Name + " --dry-run (its rows and the others' would be made equal); or " + replace(n)
 }

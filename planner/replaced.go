@@ -15,8 +15,8 @@ func Unlike(node string, obs topology.Observation, m topology.Memory) *Refusal {
 }
 
 // HistoryDiverged refuses a node that answers, but is not the server that the others were replicating from: it was replaced or
-// restored from an older state, and came back before it was fenced. It relies on what agents remember and what other nodes have
-// applied. Missing information never causes a refusal.
+// restored from an older state, and came back before the subscriptions to it were disabled. It relies on what agents remember and
+// what other nodes have applied. Missing information never causes a refusal.
 //
 // The end of the node's WAL must have been read after the progress of the others, as it is in an observation of the whole mesh.
 func HistoryDiverged(node string, obs topology.Observation, m topology.Memory) *Refusal {
@@ -135,8 +135,8 @@ func readmitting(node string, nodes []topology.NodeState) bool {
 	})
 }
 
-// fencedFromAnother reports whether the survivor's fence names a different server or timeline. The check against that mark then
-// decides about the node.
+// fencedFromAnother reports whether the survivor's fence mark (its record that Healer disabled the subscription) names a
+// different server or timeline. The check against that mark then decides about the node.
 func fencedFromAnother(server topology.NodeState, s survivor, m topology.Memory) bool {
 	if _, fenced := s.FenceOf(server.Name); !fenced {
 		return false
@@ -208,9 +208,9 @@ func checkExcluded(server topology.NodeState, read []topology.NodeState, obs top
 	return HistoryDiverged(server.Name, obs, m)
 }
 
-// fenceFirst refuses the rejoin of an excluded node while others still replicate from it. They must first be fenced off and
-// have their gaps replayed, as after a loss. A subscription that is enabled despite its fence mark is ignored, because an
-// operator has enabled it.
+// fenceFirst refuses the rejoin of an excluded node while others still replicate from it. They must first have their
+// subscriptions disabled and their gaps replayed, as after a loss. A subscription that is enabled despite its fence mark is
+// ignored, because an operator has enabled it.
 func fenceFirst(out *Refusal, server topology.NodeState, read []topology.NodeState) *Refusal {
 	if !server.Reachable || server.InRecovery {
 		return nil

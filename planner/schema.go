@@ -46,8 +46,9 @@ func (s SchemaWork) Trigger(author string) Trigger {
 }
 
 // SchemaRoles returns the nodes that may receive schema changes (followers), and those of them that changes may also be copied
-// from (sound). A node that is fenced or has diverged is not sound, because an object that it lacks must not be taken for a
-// DROP. A node without subscriptions is in neither list: it has been removed from the mesh, or is being restored.
+// from (sound). A node to which Healer has disabled the subscriptions, or that has diverged, is not sound, because an object that
+// it lacks must not be taken for a DROP. A node without subscriptions is in neither list: it has been removed from the mesh, or
+// is being restored.
 func (w World) SchemaRoles() (followers, sound []string) {
 	for _, n := range w.Observation.Nodes {
 		_, blocked := n.Blocked()

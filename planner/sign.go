@@ -8,7 +8,7 @@ import (
 )
 
 // Sign is one piece of evidence for or against a returned node being the server that a survivor was replicating from. It is
-// needed if the fence mark records no identity.
+// needed if the fence mark (the survivor's record that Healer disabled its subscription) has no identity.
 type Sign struct {
 	// Node is the survivor.
 	Node string `json:"node"`

@@ -19,8 +19,8 @@ func (p *Plan) add(k StepKind, node, target string, after []string, before, then
 	return id
 }
 
-// recoverySteps lists the steps of a recovery once its sources and gaps are chosen. There are no steps if all survivors are
-// fenced off and there is nothing to replay or release.
+// recoverySteps lists the steps of a recovery once its sources and gaps are chosen. There are no steps if all survivors have
+// their subscriptions to the lost node disabled, and there is nothing to replay or release.
 func recoverySteps(p Plan, all []survivor, rel []released) Plan {
 	if p.Fenced && len(p.Lanes) == 0 && len(rel) == 0 {
 		return p
@@ -67,7 +67,7 @@ func verifiedText(p Plan) string {
 	return "every row the gaps touched is equal on all survivors"
 }
 
-// releaseText describes a release step, which removes a clone, a gap mark, or both.
+// releaseText describes a release step, which removes a clone, the record of an unfinished recovery, or both.
 func releaseText(p Plan, r released) (before, then string) {
 	if r.node == r.target {
 		then = fmt.Sprintf("no gap mark is left on %s", r.target)

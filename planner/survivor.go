@@ -11,10 +11,10 @@ import (
 type survivor struct {
 	topology.NodeState
 	sub topology.Subscription
-	// fenced is set if the fence mark exists, the subscription is disabled and its apply worker has exited, so
-	// that progress cannot change.
+	// fenced is set if the subscription to the lost node is disabled, the server has a record that Healer did so (the fence
+	// mark), and its apply worker has exited, so that progress cannot change.
 	fenced bool
-	// mark is the gap mark of an unverified recovery; nil when there is none.
+	// mark is the server's record of an unverified recovery (the gap mark); nil when there is none.
 	mark *topology.GapMark
 	// holds is the LSN up to which this node has all transactions of the lost node. known is false if that cannot be
 	// determined; the recovery slot kept for this node then shows where its gap begins.
@@ -22,9 +22,9 @@ type survivor struct {
 	known bool
 }
 
-// alive returns the nodes that are neither lost nor the subject of the trigger. It refuses if one of them cannot be read,
-// because that node may have the newest transactions, or lack them. Unreachable nodes listed in without are skipped instead,
-// and healed once they answer.
+// alive returns the nodes that are neither lost nor the trigger's node. It refuses if one of them cannot be read, because that
+// node may have the newest transactions, or lack them. Unreachable nodes listed in without are skipped instead, and healed once
+// they answer.
 func alive(t Trigger, obs topology.Observation, without []string) ([]topology.NodeState, *Refusal) {
 	var out []topology.NodeState
 	for _, n := range obs.Nodes {
@@ -89,7 +89,7 @@ func checkReadable(n topology.NodeState) *Refusal {
 	return nil
 }
 
-// rebuilding reports whether the node is marked as being rebuilt or readmitted. Its tables are then incomplete,
+// rebuilding reports whether the node is recorded on the servers as being rebuilt or readmitted. Its tables are then incomplete,
 // and are filled from its source.
 func rebuilding(node string, nodes []topology.NodeState) bool {
 	return topology.Observation{Nodes: nodes}.Rebuilding(node)

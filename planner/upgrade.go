@@ -10,8 +10,9 @@ import (
 // keepsSlots reports whether pg_upgrade carries the node's logical slots and subscriptions over.
 func keepsSlots(n topology.NodeState) bool { return n.Engine == "" && n.Version >= 170000 }
 
-// MayUpgrade reports whether Healer's slots on the node may be dropped when its server stops, so that pg_upgrade accepts it.
-// The node must be in maintenance, and no node may be down or fenced, because the slots could then be needed.
+// MayUpgrade reports whether Healer's slots on the node may be dropped when its server stops, so that pg_upgrade accepts it. The
+// node must be in maintenance, and no node may be down or fenced (Healer has disabled the subscriptions to it), because the slots
+// could then be needed.
 func (w World) MayUpgrade(node string) bool {
 	n, _ := w.Observation.Node(node)
 	pol := w.Orders.Policy
@@ -59,8 +60,8 @@ func looksUpgraded(server topology.NodeState, obs topology.Observation, m topolo
 	})
 }
 
-// isSuccessorOf reports whether the server is marked as the accepted replacement of an earlier one (was). An old server that
-// is started again does not qualify, because its mark predates the start of its successor.
+// isSuccessorOf reports whether the server has a record (a mark) that it is the accepted replacement of an earlier one (was). An
+// old server that is started again does not qualify, because its mark predates the start of its successor.
 func isSuccessorOf(server topology.NodeState, was topology.Identity) bool {
 	return was.SystemID != server.Identity.SystemID && server.Proven.SystemID == server.Identity.SystemID && server.Proven.StartedAt > was.StartedAt
 }

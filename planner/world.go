@@ -45,8 +45,8 @@ type World struct {
 	Flows topology.Flows
 	// Behind are the links on which changes have waited for some seconds, for whatever reason.
 	Behind []Direction
-	// InOrder are the links in Behind whose backlog need not be marked. Only one node is seen to write, so no change can
-	// overtake another, and the continuous comparison would repair any difference anyway.
+	// InOrder are the links in Behind whose backlog need not be recorded for a later comparison. Only one node is seen to write,
+	// so no change can overtake another, and the continuous comparison would repair any difference anyway.
 	InOrder []Direction
 	// Memory is what this agent remembers about each node from when it was part of the mesh.
 	Memory map[string]topology.Memory
@@ -102,13 +102,14 @@ func (w World) Lost() []string {
 	return out
 }
 
-// Replaced reports whether a node answers but is not the server that the others were replicating from, whether
-// or not it is fenced.
+// Replaced reports whether a node answers but is not the server that the others were replicating from, whether or not it is
+// fenced (Healer has disabled the subscriptions to it).
 func (w World) Replaced(node string) bool {
 	return HistoryDiverged(node, w.Observation, w.Memory[node]) != nil
 }
 
-// Fenced reports whether any reachable node has a fence, a gap mark or a bar for this node.
+// Fenced reports whether any reachable node has one of these records (marks) about this node: that Healer has disabled the
+// subscription to it, that its recovery is unfinished, or that it must not rejoin.
 func (w World) Fenced(node string) bool {
 	return slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
 		_, fence := n.FenceOf(node)

@@ -9,8 +9,9 @@ const BacklogRows = "@"
 // DelayedRows is the prefix that replaces BacklogRows when both nodes are up and the link between them is lagging.
 const DelayedRows = "~"
 
-// The marks made at the end of a primary's term are backlog marks too, with further fields after a comma. deposedRows is the
-// prefix for a primary that was lost and replaced, unorderedRows for a node that had not applied all of its term.
+// The marks (records on the servers) that are made at the end of a primary's term are backlog marks too, with further fields
+// after a comma. deposedRows is the prefix for a primary that was lost and replaced, unorderedRows for a node that had not
+// applied all of its term.
 const (
 	deposedRows   = "!"
 	unorderedRows = "^"

@@ -10,7 +10,7 @@ import (
 // DuplicateState says how far Healer has got in resolving two rows that have the same unique value.
 type DuplicateState string
 
-// The states. If nodes have marks with different states for the same two rows, the state listed first takes precedence.
+// The states. If nodes have records (marks) with different states for the same two rows, the state listed first takes precedence.
 const (
 	// DuplicateMerging: the rows are being combined. The first is removed, and rows that reference it are moved to the second.
 	DuplicateMerging DuplicateState = "merging"
@@ -27,8 +27,8 @@ const (
 	DuplicateComparing DuplicateState = "comparing"
 )
 
-// Duplicate is the durable mark for two rows that have different keys and the same unique value. Until the duplicate is
-// resolved, each node keeps the row that it has, and replication continues.
+// Duplicate is the record on a server (a mark) of two rows that have different keys and the same unique value. Until the
+// duplicate is resolved, each node keeps the row that it has, and replication continues.
 type Duplicate struct {
 	State DuplicateState `json:"state"`
 	Table TableName      `json:"table"`

@@ -75,8 +75,8 @@ type Cause struct {
 	PID int `json:"pid,omitempty"`
 }
 
-// Flow is the state of replication from one node to another. Only links that should be replicating have one, so there is none
-// if the link is fenced, an operator has disabled it, or one of its nodes is lost.
+// Flow is the state of replication from one node to another. Only links that should be replicating have one, so there is none if
+// Healer has disabled the link because its provider was lost, an operator has disabled it, or one of its nodes is lost.
 type Flow struct {
 	Provider     string    `json:"provider"`
 	Subscriber   string    `json:"subscriber"`

@@ -142,8 +142,8 @@ type Slot struct {
 	RetainedBytes int64 `json:"retained_bytes"`
 }
 
-// Fence is the durable mark that Healer has disabled a subscription to a lost node. It lets any agent later enable exactly the
-// subscriptions that Healer disabled.
+// Fence is the record on a server (a mark) that Healer has disabled a subscription to a lost node. It lets any agent later enable
+// exactly the subscriptions that Healer disabled.
 type Fence struct {
 	// Subscription is the name of the subscription that was disabled.
 	Subscription string `json:"subscription"`
@@ -173,9 +173,9 @@ const (
 	SharedForgotten Shared = "forgotten"
 )
 
-// GapMark is the durable mark on a laggard that a recovery is in progress. It is created before the first transaction is
-// replayed, and removed once the laggard is verified. It lets any agent resume the recovery: the gap is (From, To], however
-// much of it has been applied since.
+// GapMark is the record on a laggard's server that a recovery is in progress. It is created before the first transaction is
+// replayed, and removed once the laggard is verified. It lets any agent resume the recovery: the gap is (From, To], however much
+// of it has been applied since.
 type GapMark struct {
 	Origin string `json:"origin"`
 	From   LSN    `json:"from"`
@@ -183,7 +183,7 @@ type GapMark struct {
 	Mark   string `json:"mark"`
 }
 
-// Bar is the durable mark that a node must not rejoin in its current state. A mark is needed because the problem may no longer
+// Bar is the record on a server that a node must not rejoin in its current state. It is needed because the problem may no longer
 // be visible the next time that the node is checked.
 type Bar struct {
 	// Node is the barred node, and Identity its identity when it was barred.
@@ -201,7 +201,7 @@ const (
 	BarReadmit = "readmit_unfinished"
 )
 
-// Owed is the durable mark of a pending comparison of rows with Node.
+// Owed is the record on a server of a pending comparison of rows with Node.
 //
 // It is made when a gap of Origin was replayed while Node was down. Node may have changed rows of that gap, and a survivor that
 // did not have the rows yet would have skipped those changes. So the rows are compared when Node is back.
@@ -236,9 +236,9 @@ func WhyOwed(node string, origins []string) string {
 }
 
 // WhyAhead explains why the rows of these nodes cannot be compared now, or returns "" if they can. That is the case if one node
-// receives changes from an origin that another is fenced off from, because its subscription was created after the fence: a row
-// that is missing on one node may then have been deleted. It is also the case if a node receives changes through a relay, which
-// does its own comparisons.
+// receives changes from an origin while Healer has disabled another node's subscription to that origin, which happens if the
+// first node subscribed afterwards: a row that is missing on one node may then have been deleted. It is also the case if a node
+// receives changes through a relay, which does its own comparisons.
 func WhyAhead(nodes []NodeState) string {
 	for _, n := range nodes {
 		for _, sub := range n.Subscriptions {

@@ -79,7 +79,7 @@ func (n NodeState) Authors() map[string]string {
 	return m
 }
 
-// FenceOf returns the mark by which origin is fenced off on this node.
+// FenceOf returns this node's record (a mark) that Healer has disabled its subscription to origin.
 func (n NodeState) FenceOf(origin string) (Fence, bool) {
 	i := slices.IndexFunc(n.Fences, func(f Fence) bool { return f.Origin == origin })
 	if i < 0 {
@@ -173,7 +173,7 @@ func (n NodeState) Blocked() (Finding, bool) {
 }
 
 // Observation is one reading of the whole mesh. The nodes are not read at the same instant, so a decision that needs stable
-// progress values must fence the subscriptions first.
+// progress values must disable the subscriptions first.
 type Observation struct {
 	Cluster string `json:"cluster"`
 	// Nodes has one entry for each configured node, sorted by name.
@@ -194,7 +194,7 @@ func (o Observation) Node(name string) (NodeState, bool) {
 	return o.Nodes[i], true
 }
 
-// Rebuilding reports whether the node is marked as being rebuilt or readmitted.
+// Rebuilding reports whether the node is recorded on the servers as being rebuilt or readmitted.
 func (o Observation) Rebuilding(node string) bool {
 	return o.Barred(node, BarRebuild) || o.Barred(node, BarReadmit)
 }

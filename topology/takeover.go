@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Takeover is the durable mark that Healer has disabled a subscription between two running nodes, in order to apply the
+// Takeover is the record on a server that Healer has disabled a subscription between two running nodes, in order to apply the
 // provider's transactions itself. Any agent can finish that work.
 type Takeover struct {
 	// Cause is what had stopped the link.

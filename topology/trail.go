@@ -13,7 +13,7 @@ type Trail struct {
 	// Slots are all slots of the database. Readable are Healer's slots that can be copied in order to decode
 	// the WAL, oldest position first.
 	Slots, Readable []Slot
-	// Marked is the milestone stored in the history mark; zero if there is no mark. Now is the current WAL position and time,
+	// Marked is the milestone that is recorded on the server; zero if there is none. Now is the current WAL position and time,
 	// which no slot has passed.
 	Marked, Now Milestone
 	// StartedAt is the server's Identity.StartedAt.

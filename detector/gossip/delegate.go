@@ -122,8 +122,7 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 // anybody noticed that it was gone.
 func (d delegate) NotifyUpdate(n *memberlist.Node) { d.g.roster.setHolder(n.Name, instanceOf(n)) }
 
-// broadcast is one piece of evidence in the queue; newer evidence about the
-// same subject replaces it.
+// broadcast is one piece of evidence in the queue; newer evidence about the same node replaces it.
 type broadcast struct {
 	subject string
 	msg     []byte

@@ -118,7 +118,7 @@ func (b *barrier) why(to string) string {
 	return why
 }
 
-// wait returns after d, or as soon as the barrier has been passed.
+// wait returns after d, or as soon as the node has caught up.
 func (b *barrier) wait(ctx context.Context, d time.Duration) {
 	limit := time.NewTimer(d)
 	defer limit.Stop()

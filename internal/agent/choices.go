@@ -26,7 +26,7 @@ type choice struct {
 }
 
 // choices are the open choices. There is one for each table with questions. If a question has stopped a link, there is also one
-// that covers all tables, because the mark on the subscription does not name the table.
+// that covers all tables, because the server's record of why the subscription has stopped does not name the table.
 type choices struct {
 	ofTable map[topology.TableName]*choice
 	ofLinks *choice

@@ -19,8 +19,8 @@ type chores struct {
 	reporter *reporter
 	repairs  *repairs.Gate
 	slots    *slotGuard
-	// checking has the nodes that are being checked for lost transactions, and marking the backlogs whose mark is being
-	// written. They keep the same task from being started twice.
+	// checking has the nodes that are being checked for lost transactions, and marking the backlogs whose start LSN is being
+	// recorded on a server. They keep the same task from being started twice.
 	checking, marking sync.Map
 }
 
@@ -34,7 +34,7 @@ func (c *chores) do(ctx context.Context, w planner.World, d planner.Decision) {
 		c.noteCrash(ctx, crash)
 	}
 	for _, backlog := range d.Chores.Backlogs {
-		c.background.Go(func() { c.markBacklog(ctx, backlog) }) // in the background, so that it delays no fence
+		c.background.Go(func() { c.markBacklog(ctx, backlog) }) // in the background, so that it delays no recovery
 	}
 	for _, check := range d.Chores.Checks {
 		c.checkLostTransactions(ctx, check, w.Lost())
@@ -85,8 +85,8 @@ func (c *chores) resumeHalted(ctx context.Context, w planner.World, r planner.Re
 	}
 }
 
-// noteCrash handles a crash after which a subscriber receives transactions a second time. It marks the node for a comparison if
-// needed, and only then remembers the crash as handled.
+// noteCrash handles a crash after which a subscriber receives transactions a second time. It records on the server, if needed,
+// that the node's rows must be compared, and only then remembers the crash as handled.
 func (c *chores) noteCrash(ctx context.Context, crash planner.Crash) {
 	if provider := crash.Subscription.Provider; crash.Mark {
 		if err := c.engine.Owe(ctx, provider, crash.Node, crash.Node); err != nil {

@@ -25,7 +25,7 @@ func (s historySlotStore) Trail(ctx context.Context) (topology.Trail, error) {
 }
 
 // Troubled reports whether any node is down or needs healing. Refusals count too, because during a pause a node may be waiting
-// for its readmission without being fenced.
+// for its readmission while the others still replicate from it.
 func (s historySlotStore) Troubled() bool {
 	w := planner.World{Observation: s.view.observation()}
 	s.table.Inform(&w)

@@ -132,8 +132,8 @@ func (k keeperStore) Sample(ctx context.Context) (keeper.Sample, error) {
 	return s, nil
 }
 
-// proven returns the identity of each node that is marked as checked for lost transactions. It ignores a mark that was made for
-// an earlier identity, such as one restored from a backup.
+// proven returns the identity of each node that has a record on its server that it was checked for lost transactions. It ignores
+// a record that was made for an earlier identity, such as one restored from a backup.
 func (k keeperStore) proven() map[string]topology.Identity {
 	out := map[string]topology.Identity{}
 	for _, n := range k.view.observation().Nodes {

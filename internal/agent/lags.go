@@ -39,8 +39,8 @@ type endSeen struct {
 
 func newLags() *lags { return &lags{origins: map[string]*originWAL{}} }
 
-// record adds an observation. It ignores the flushed LSN of a fenced node, because a different server may be answering under that
-// name.
+// record adds an observation. It ignores the flushed LSN of a node to which Healer has disabled the subscriptions, because a
+// different server may be answering under that name.
 func (l *lags) record(obs topology.Observation, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -310,7 +310,7 @@ func (r *role) lead(ctx context.Context) {
 func (r *role) announce(v election.View) {
 	was := r.announced.Swap(&v.Served)
 	if *was != v.Served && r.hasClients() {
-		r.passes.soon() // the new primary may have marked this node
+		r.passes.soon() // the new primary may have recorded that this node is behind
 	}
 	if v.Served.Node != r.node || was.Node == r.node {
 		return

@@ -111,7 +111,8 @@ func (s *scheduler) reviewQuestions(ctx context.Context, w planner.World) error 
 	return s.engine.MarkDuplicates(ctx, p.Survivors[0], answered, nil)
 }
 
-// forgetPassed removes the marks of questions from subscriptions that have since got past the duplicate.
+// forgetPassed removes the marks (records on the servers) which say that a subscription is stopped at a duplicate that an
+// operator must decide, if the subscription has since got past that duplicate.
 func (s *scheduler) forgetPassed(ctx context.Context, obs topology.Observation) error {
 	for _, n := range obs.Nodes {
 		for _, sub := range n.Subscriptions {
@@ -126,8 +127,8 @@ func (s *scheduler) forgetPassed(ctx context.Context, obs topology.Observation) 
 	return nil
 }
 
-// refusalsOf returns the refusals of plans, and the questions about duplicates that are marked on the servers. Using the marks
-// lets every agent show a question, even between two attempts or right after its start.
+// refusalsOf returns the refusals of plans, and the questions about duplicates that are recorded on the servers. Using those
+// marks lets every agent show a question, even between two attempts or right after its start.
 func refusalsOf(table *schedule.Table, obs topology.Observation) []api.Refusal {
 	refusals := table.Refusals()
 	if !slices.ContainsFunc(refusals, func(r api.Refusal) bool { return r.Reason == undecided }) {

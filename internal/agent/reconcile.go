@@ -14,8 +14,8 @@ import (
 	"healer/planner"
 )
 
-// releaseLimit is the timeout for removing the slots and marks of a cancelled recovery. Another process's session may be holding
-// them.
+// releaseLimit is the timeout for removing the slots and marks (Healer's records on the servers) of a cancelled recovery. Another
+// process's session may be holding them.
 const releaseLimit = 10 * time.Second
 
 // scheduler decides which plans run, and runs them. Links and relays are served by separate loops, because the plan for a node
@@ -177,7 +177,7 @@ func (s *scheduler) handle(ctx context.Context, w planner.World, c planner.Case)
 	}
 	s.refuse(c.Shown())
 	if !s.bar(ctx, w, c) {
-		return false // the node must be barred before any subscription is fenced
+		return false // the node must be barred before any subscription to it is disabled
 	}
 	if c.Refusal == nil && c.Plan.Empty() {
 		s.history.correctConclusion(c.Plan)
@@ -191,7 +191,8 @@ func (s *scheduler) handle(ctx context.Context, w planner.World, c planner.Case)
 	return c.Run || c.Readmit
 }
 
-// bar records on the nodes named in the decision that a node must not rejoin. It reports whether all marks were written.
+// bar records on the nodes named in the decision that a node must not rejoin. It reports whether the record was written on all of
+// them.
 func (s *scheduler) bar(ctx context.Context, w planner.World, c planner.Case) (all bool) {
 	all = true
 	node, _ := w.Observation.Node(c.Plan.Node)

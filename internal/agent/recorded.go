@@ -17,7 +17,8 @@ const recordsEvery = 3 * time.Second
 // replication and need no plan.
 type filteredDecision struct {
 	decision agreed.Decision
-	// until is when the result expires. If it is zero, the result is valid until a schema or a mark changes.
+	// until is when the result expires. If it is zero, the result is valid until a schema changes, or a server's record of
+	// unfinished schema work does.
 	until time.Time
 }
 

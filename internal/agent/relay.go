@@ -70,7 +70,8 @@ func (s *scheduler) runRound(ctx context.Context, w planner.World, p planner.Pla
 	}
 }
 
-// checkNoNewLoss returns an error if a relay's round has to stop because a node was lost or fenced after the round was planned.
+// checkNoNewLoss returns an error if a relay's round has to stop because a node was lost, or Healer disabled the subscriptions to
+// it, after the round was planned.
 func (s *scheduler) checkNoNewLoss(planned planner.World, p planner.Plan) error {
 	now := s.observer.last()
 	loss := slices.ContainsFunc(now.Lost(), func(n string) bool { return !slices.Contains(planned.Lost(), n) }) ||

@@ -23,7 +23,8 @@ import (
 const (
 	// ddlQuietPeriod is how long after the last change of a schema the DDL counts as ongoing; see schedule.OngoingDDL.
 	ddlQuietPeriod = 2 * time.Second
-	// marksEvery is how often a node's marks are read again while it has any, because another agent may have removed them.
+	// marksEvery is how often a node's marks (the records of unfinished schema work on its server) are read again while it has
+	// any, because another agent may have removed them.
 	marksEvery = 5 * time.Second
 	// checkLimit is the timeout for reading one node.
 	checkLimit = 10 * time.Second

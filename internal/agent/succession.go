@@ -23,15 +23,15 @@ const (
 	// nodeLimit is the timeout of one request to a node during a change of the primary. After a timeout the request is retried
 	// or skipped.
 	nodeLimit = 2 * time.Second
-	// balancersLimit is how long load balancers may take to mark the old primary as down. It allows for three health checks
-	// that time out.
+	// balancersLimit is how long load balancers may take to notice that the old primary is down. It allows for three health
+	// checks that time out.
 	balancersLimit = 5 * time.Second
 )
 
 // succession is what a newly elected primary does before it serves. A switchover, a failover, a maintenance and the shutdown of
 // an agent all lead here. The new primary terminates the client sessions on its predecessors, fixes the LSN at which each one's
-// term (its time as the primary) ends, catches up to that LSN including schema and sequences, and marks the nodes that have not
-// caught up yet.
+// term (its time as the primary) ends, catches up to that LSN including schema and sequences, and records on the servers, in
+// marks, which nodes have not caught up yet.
 type succession struct {
 	*role
 	view  election.View
@@ -142,7 +142,7 @@ func (s *succession) yieldsTo(w planner.World) string {
 }
 
 // prepare keeps the earlier primaries from adding transactions to their terms as the primary. It terminates the client sessions
-// on those that are reachable, and fences the others.
+// on those that are reachable, and disables the subscriptions to the others.
 func (s *succession) prepare(ctx context.Context, w planner.World) (acted bool, err error) {
 	if primary.Lacks(w, s.node, s.view.Owed).Why != "" && s.yieldsTo(w) != "" {
 		return false, nil // the better candidate will do it
@@ -233,8 +233,8 @@ func (s *succession) takeSequences(ctx context.Context, w planner.World) error {
 	return err
 }
 
-// endTerms marks the nodes that are behind the previous primary, and holds their links from this node. Only the marks on this
-// node must succeed. The marks on other nodes are copies, and a node whose link could not be held is compared later.
+// endTerms creates marks for the nodes that are behind the previous primary, and holds their links from this node. Only the marks
+// on this node must succeed. The marks on other nodes are copies, and a node whose link could not be held is compared later.
 func (s *succession) endTerms(ctx context.Context, w planner.World) error {
 	marks, holds := primary.EndTerms(w, s.node, s.view.Owed)
 	ctx, cancel := context.WithTimeout(ctx, nodeLimit)

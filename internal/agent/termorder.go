@@ -77,9 +77,9 @@ func (o *termOrder) follow(ctx context.Context, before planner.World) {
 	}
 }
 
-// apply removes the marks of nodes that are proven to have applied the transactions of successive primaries in order, and then
-// releases links. It has to be in that sequence, because the order cannot be proven after a release. Whatever fails is retried
-// after the next observation.
+// apply finds the nodes that are proven to have applied the transactions of successive primaries in order. It removes the
+// servers' records that these nodes were behind, and then releases links. It has to be in that sequence, because the order cannot
+// be proven after a release. Whatever fails is retried after the next observation.
 func (o *termOrder) apply(ctx context.Context, judged primary.Order) {
 	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
 	defer cancel()

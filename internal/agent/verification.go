@@ -126,7 +126,7 @@ func keyText(r verification.Row) string {
 	return text
 }
 
-// followDivergence updates the ledger with the differences that other agents have found or repaired.
+// followDivergence updates the list of differing rows with the differences that other agents have found or repaired.
 func (c *comparer) followDivergence(e events.Event) {
 	kind := e.Kind()
 	if c.ledger == nil || kind != events.DivergenceFound && kind != events.DivergenceRepaired {

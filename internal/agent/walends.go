@@ -11,8 +11,8 @@ import (
 // walEnds holds the latest known flushed LSN of each node. It implements gossip.Logs, so none of its methods may block.
 //
 // Reports from other agents are accepted only if they continue the WAL that is already known. Only a direct reading of a server
-// that is not fenced can establish that a different server has taken over a node's name. So the last report about a lost node
-// is kept, whichever server returns under its name.
+// from which the others still replicate can establish that a different server has taken over a node's name. So the last report
+// about a lost node is kept, whichever server returns under its name.
 type walEnds struct {
 	mu sync.Mutex
 	// own is what this agent last read from its own node.

@@ -69,8 +69,8 @@ func (o *observer) lost() []string {
 }
 
 // learn stores in memory what the reconcile loop has read from the nodes that are part of the mesh. It skips nodes that are lost,
-// returning, fenced, replaced or not yet checked for lost transactions, because a different server may be answering under such a
-// name.
+// returning, fenced (Healer has disabled the subscriptions to them), replaced or not yet checked for lost transactions, because a
+// different server may be answering under such a name.
 func (o *observer) learn(w planner.World) {
 	o.memory.updateRewound(w)
 	if w.Readable() {

@@ -29,7 +29,7 @@ const (
 	// Anybody can send a health check, so the number of tracked balancers is limited, and idle ones are forgotten.
 	maxBalancers = 1024
 	forgetAfter  = 30 * time.Second
-	// A balancer may need failedChecks failures before it marks a node down. It repeats a failed check within repeatWithin.
+	// A balancer may need failedChecks failures before it takes a node to be down. It repeats a failed check within repeatWithin.
 	failedChecks = 3
 	repeatWithin = 300 * time.Millisecond
 	// usualPause is the assumed check interval until the real one is known: a balancer may check less often once a node is up.

@@ -10,7 +10,7 @@ import (
 
 // Lack describes why a node may not have all transactions of some origins yet.
 type Lack struct {
-	// Live are the origins that still replicate to the node. Waiting for replication (a barrier) supplies what it lacks of them.
+	// Live are the origins that still replicate to the node. Waiting for replication supplies what it lacks of them.
 	Live []string
 	// Why is set if the node may lack transactions of one of the other origins that a survivor has.
 	Why string

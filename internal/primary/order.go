@@ -10,10 +10,10 @@ import (
 )
 
 // Every node must apply one primary's transactions before those of the next primary. So a new primary (the successor) creates a
-// mark for each node that has not reached the end of the previous primary's transactions (its term), and holds that node's link:
-// it disables the node's subscription to the successor. The mark is removed when the node is seen to have reached the end of the
-// old term without having applied anything of the new one. Otherwise it is removed after the node's rows have been compared, so
-// it is safe for a hold to fail or to be abandoned.
+// mark (a record on the servers) for each node that has not reached the end of the previous primary's transactions (its term),
+// and holds that node's link: it disables the node's subscription to the successor. The mark is removed when the node is seen to
+// have reached the end of the old term without having applied anything of the new one. Otherwise it is removed after the node's
+// rows have been compared, so it is safe for a hold to fail or to be abandoned.
 
 // unknownEnd is the End in the mark for an unreachable node. No replication progress ever reaches it.
 const unknownEnd = topology.LSN(math.MaxUint64)
@@ -32,7 +32,7 @@ type Mark struct {
 }
 
 // Unfenced returns the subscriptions that could still receive transactions from those of the origins that are lost. Until these
-// subscriptions are fenced, those origins' terms as the primary have no fixed end.
+// subscriptions are fenced (disabled by Healer), those origins' terms as the primary have no fixed end.
 func Unfenced(w planner.World, origins []string) (links []Link) {
 	for _, origin := range origins {
 		if o, _ := w.Observation.Node(origin); o.Reachable || w.State(origin) == planner.StateUp {

@@ -59,7 +59,7 @@ func (s Sight) Unwell() string {
 }
 
 // cutOff reports whether a majority of the members is silent. Members that refuse connections do not count: they are down, and so
-// cannot fence this node.
+// cannot declare this node lost and stop replicating from it.
 func (s Sight) cutOff() bool {
 	silent := 0
 	for _, w := range s.Witnesses {
@@ -112,7 +112,8 @@ func (s Sight) Dead() (nodes []string) {
 	return nodes
 }
 
-// Outside returns why a node is not part of the mesh, judging by the marks on all nodes; empty if it is part of it.
+// Outside returns why a node is not part of the mesh, judging by what Healer has recorded on all servers; empty if it is part of
+// it.
 func Outside(w planner.World, node string) string {
 	n, _ := w.Observation.Node(node)
 	_, doubted := w.Doubt(node)
@@ -134,9 +135,9 @@ func Outside(w planner.World, node string) string {
 	return ""
 }
 
-// pausedForSnapshot reports whether the only fence against a node is on the source of a rebuild. That source briefly fences all
-// its peers to take its snapshot. The peers have missed nothing, and must keep their clients. If the node was really lost, the
-// detector's verdict shows that.
+// pausedForSnapshot reports whether the only fence against a node (a subscription to it that Healer has disabled) is on the
+// source of a rebuild. That source briefly fences all its peers to take its snapshot. The peers have missed nothing, and must
+// keep their clients. If the node was really lost, the detector's verdict shows that.
 func pausedForSnapshot(obs topology.Observation, node string) bool {
 	sources := 0
 	for _, n := range obs.Nodes {

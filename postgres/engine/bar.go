@@ -8,7 +8,7 @@ import (
 	"healer/topology"
 )
 
-// bars returns the Bar marks among the names.
+// bars returns the Bar marks among the names: the records on a server that a node must not rejoin.
 func bars(database string, names []string) []topology.Bar {
 	var out []topology.Bar
 	for _, name := range names {

@@ -26,8 +26,9 @@ const pauseDivisor = 50
 type Pair struct{ From, To string }
 
 // Barrier waits until, for each pair, To has applied everything that From had committed when Barrier was called. Pairs that
-// Healer has fenced are ignored. A subscription that somebody else disables, before or during the wait, can never catch up, so
-// that is a Fault ("subscription_disabled", or CodeHalted if PostgreSQL disabled it). Only ctx limits the wait.
+// Healer has fenced (disabled because From was lost) are ignored. A subscription that somebody else disables, before or during
+// the wait, can never catch up, so that is a Fault ("subscription_disabled", or CodeHalted if PostgreSQL disabled it). Only ctx
+// limits the wait.
 func (e *Engine) Barrier(ctx context.Context, pairs []Pair) error {
 	open, err := e.open(ctx, pairs)
 	if err != nil {

@@ -26,8 +26,8 @@ type Commits struct {
 	// Next is the first transaction id that was not examined. Exhausted is set if no older timestamps can be read.
 	Next      uint64
 	Exhausted bool
-	// Made maps the names of replication origins and marks to the transactions that created them, if these are
-	// in the examined range.
+	// Made maps the names of replication origins and marks (Healer's records, stored as replication origins) to the transactions
+	// that created them, if these are in the examined range.
 	Made map[string]uint64
 }
 

@@ -9,7 +9,8 @@ import (
 	"healer/topology"
 )
 
-// pendingComparisons returns the Owed marks among the names. Each says that rows must still be compared with a node.
+// pendingComparisons returns the Owed marks among the names. Each is a record on the server that rows must still be compared with
+// a node.
 func pendingComparisons(database string, names []string) []topology.Owed {
 	var out []topology.Owed
 	for _, name := range names {
@@ -20,8 +21,8 @@ func pendingComparisons(database string, names []string) []topology.Owed {
 	return out
 }
 
-// Owe marks on node that all rows must still be compared with other, because of a gap in origin's
-// transactions. It is idempotent.
+// Owe records on node that all rows must still be compared with other, because of a gap in origin's transactions. It is
+// idempotent.
 func (e *Engine) Owe(ctx context.Context, node, other, origin string) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -32,7 +33,7 @@ func (e *Engine) Owe(ctx context.Context, node, other, origin string) error {
 	})
 }
 
-// OweBacklog marks on node that the node away is down, and has confirmed node's WAL up to from. Rows written after that must be
+// OweBacklog records on node that the node away is down, and has confirmed node's WAL up to from. Rows written after that must be
 // compared when it returns. If there already is such a mark, the older one is kept.
 func (e *Engine) OweBacklog(ctx context.Context, node, away string, from topology.LSN) error {
 	return e.oweFrom(ctx, node, away, topology.BacklogRows, from)

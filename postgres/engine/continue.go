@@ -101,8 +101,8 @@ func (e *Engine) RenewSlot(ctx context.Context, provider, node string) (topology
 	return slot, err
 }
 
-// Continue sets a disabled subscription's progress to from, whatever it was before, enables the subscription and removes its
-// fence marks. The node must already have all of the provider's changes up to from.
+// Continue sets a disabled subscription's progress to from, whatever it was before, enables the subscription and removes the
+// records that Healer had disabled it. The node must already have all of the provider's changes up to from.
 func (e *Engine) Continue(ctx context.Context, node string, sub topology.Subscription, from topology.LSN) error {
 	s, t, err := e.at(ctx, node)
 	if err != nil {

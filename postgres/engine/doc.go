@@ -1,7 +1,7 @@
-// Package engine is how planner, executor and keeper read and change a mesh, whichever replication engine it uses. It reads
-// the state of nodes, fences them off, creates marks (see package mark), manages slots and waits for replication.
-// Everything specific to one engine is behind the Dialect interface, which postgres/native, postgres/pglogical and
-// postgres/spock implement.
+// Package engine is how planner, executor and keeper read and change a mesh, whichever replication engine it uses. It reads the
+// state of nodes, disables the subscriptions to lost ones (fencing), stores Healer's records on the servers (marks; see package
+// mark), manages slots and waits for replication. Everything specific to one engine is behind the Dialect interface, which
+// postgres/native, postgres/pglogical and postgres/spock implement.
 //
 // It guarantees:
 //   - Observe never fails. Whatever cannot be read is reported as such, and never replaced by a default. A missing

@@ -10,8 +10,8 @@ import (
 	"healer/topology"
 )
 
-// Done reports whether an operator has confirmed, by a mark on the node, having carried out a queued message from the lost
-// node's transaction by hand. It also returns the mark's name.
+// Done reports whether an operator has confirmed, by creating a specially named replication origin (a mark) on the node, having
+// carried out a queued message from the lost node's transaction by hand. It also returns the mark's name.
 func (e *Engine) Done(ctx context.Context, node, lost string, lsn topology.LSN) (done bool, name string, err error) {
 	return e.DoneAfter(ctx, node, lost, lsn, 0)
 }

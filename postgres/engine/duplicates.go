@@ -9,7 +9,8 @@ import (
 	"healer/topology"
 )
 
-// maxDuplicates limits the number of duplicate marks on a node, because every observation reads them all.
+// maxDuplicates limits the number of duplicate marks (records on the server of an unresolved pair of rows) on a node, because
+// every observation reads them all.
 const maxDuplicates = 5000
 
 // aboutRows is the placeholder that markSubject returns for a duplicate mark. Such a mark belongs to no single node, and must
@@ -97,8 +98,8 @@ func (e *Engine) MarkDuplicates(ctx context.Context, node string, made, removed 
 	return replaceMarks(ctx, s, mark.DuplicatesOf(s.Database()), wanted, func(name string) bool { return slices.Contains(unwanted, name) })
 }
 
-// MarkAsked marks that the subscription is stopped at a duplicate that an operator must decide, until its progress reaches at.
-// If at is 0, it removes the mark.
+// MarkAsked records on the server that the subscription is stopped at a duplicate that an operator must decide, until its
+// progress reaches at. If at is 0, it removes the mark.
 func (e *Engine) MarkAsked(ctx context.Context, node string, sub topology.Subscription, at topology.LSN) error {
 	s, err := e.server(node)
 	if err != nil {

@@ -27,8 +27,8 @@ const (
 // Drain waits until the subscription has applied what it has received: its worker has exited, or is idle in two consecutive
 // polls. It returns the last state seen. After limit that may be "busy", which is not an error.
 //
-// A worker that is stranded in an incomplete transaction counts as busy, but is not waited for. Part of a transaction cannot be
-// applied, and any node that has all of it can serve as the source. Some received data may still be lost: PostgreSQL's worker
+// A worker that is stranded in an incomplete transaction counts as busy, but is not waited for. An incomplete transaction cannot
+// be applied, and any node that has all of it can serve as the source. Some received data may still be lost: PostgreSQL's worker
 // discards what it has not started to apply if, between transactions, it fails to send a status update to its provider.
 func (e *Engine) Drain(ctx context.Context, node string, sub topology.Subscription, limit time.Duration) (topology.WorkerState, error) {
 	s, t, err := e.at(ctx, node)
@@ -60,8 +60,8 @@ func consecutive(before int, holds bool) int {
 	return 0
 }
 
-// Fence disables the subscription to the lost node sub.Provider, creates the fence mark in the same transaction, and waits
-// until the subscription can no longer apply anything. It is idempotent.
+// Fence disables the subscription to the lost node sub.Provider, records that on the server (the fence mark) in the same
+// transaction, and waits until the subscription can no longer apply anything. It is idempotent.
 //
 // A subscription that somebody else has disabled is left as it is, and is returned as a fence without a Mark. Its progress
 // cannot change either, and Unfence will leave it disabled. If its owner enables it meanwhile, no harm is done, because its
@@ -197,8 +197,8 @@ func fenceTx(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeDial
 	return fence, postgres.DDL(ctx, tx, strings.Join(statements, "; "))
 }
 
-// markSkipped creates a mark that the subscription has skipped a transaction, because the
-// catalogs forget that when the subscription is altered.
+// markSkipped records on the server that the subscription has skipped a transaction, because the catalogs forget that when the
+// subscription is altered.
 func markSkipped(ctx context.Context, tx postgres.Tx, s *postgres.Server, sub topology.Subscription) error {
 	if !sub.Skipped {
 		return nil

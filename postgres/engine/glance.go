@@ -15,8 +15,8 @@ import (
 // privileges, are noticed up to this much later.
 const glanceFor = 10 * time.Second
 
-// Glance is a much cheaper way to observe nodes, for a caller that expects only their LSNs to have changed. It
-// falls back to Observe for a node whose workers, subscriptions, slots or marks differ from its last full
+// Glance is a much cheaper way to observe nodes, for a caller that expects only their LSNs to have changed. It falls back to
+// Observe for a node whose workers, subscriptions, slots or marks (Healer's records on the server) differ from its last full
 // observation, or if that is not recent.
 func (e *Engine) Glance(ctx context.Context, nodes ...string) topology.Observation {
 	o := topology.Observation{Cluster: e.cluster, Nodes: make([]topology.NodeState, len(nodes))}
@@ -43,9 +43,9 @@ type baseline struct {
 	workers map[uint32][]int
 }
 
-// keepBaseline stores an observation for Glance. If the node is not in a normal state, it drops the baseline instead,
-// so that the node is read in full. Nodes with pglogical or Spock never get one, because these keep workers and errors
-// in their own catalogs.
+// keepBaseline stores an observation for Glance. If the node is not in a normal state, it drops the stored one instead, so that
+// the node is read in full. Nodes with pglogical or Spock never get one, because these keep workers and errors in their own
+// catalogs.
 func (e *Engine) keepBaseline(t nodeDialect, n topology.NodeState, c catalog) {
 	b := baseline{state: n, marks: c.Marks, workers: map[uint32][]int{}}
 	b.state.Subscriptions, b.state.Slots, b.state.Findings = slices.Clone(n.Subscriptions), slices.Clone(n.Slots), slices.Clone(n.Findings)
@@ -85,7 +85,8 @@ const glanceSQL = `SELECT jsonb_build_object('started_at', ` + startedAtSQL + `,
 	'workers', (SELECT jsonb_object_agg(s.oid, ARRAY(SELECT pid FROM pg_stat_get_subscription(NULL) WHERE subid = s.oid AND s.subenabled))
 		FROM pg_subscription s WHERE s.subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())))`
 
-// glance returns the node's baseline, updated with the current LSNs. It returns false if anything else may have changed.
+// glance returns the node's last full observation, updated with the current LSNs. It returns false if anything else may have
+// changed.
 func (e *Engine) glance(ctx context.Context, node string) (topology.NodeState, bool) {
 	e.mu.Lock()
 	b, kept := e.baselines[node]

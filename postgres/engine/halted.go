@@ -59,7 +59,7 @@ func (e *Engine) halted(node string, s Subscription) bool {
 			e.failures[node] = make(map[uint32]int64)
 		}
 		// The query may see the new error count while its snapshot still shows the subscription enabled. So a higher count is
-		// accepted as the new baseline only when it is seen twice.
+		// accepted as the new value to compare with only when it is seen twice.
 		of := failing{node, s.ID}
 		if known && s.DisableOnError && s.Failures > max(before, -before-1) && e.risen[of] != s.Failures {
 			e.risen[of] = s.Failures
@@ -131,8 +131,8 @@ func (e *Engine) wasEnabled(node string, id uint32) bool {
 	return ok
 }
 
-// Resume enables a subscription that PostgreSQL has disabled because of an error; false
-// if somebody else disabled it, or it is fenced.
+// Resume enables a subscription that PostgreSQL has disabled because of an error; false if somebody else disabled it, or Healer
+// did because its provider was lost.
 func (e *Engine) Resume(ctx context.Context, node, subscription string) (bool, error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {

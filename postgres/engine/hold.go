@@ -11,8 +11,8 @@ import (
 	"healer/topology"
 )
 
-// holdBody disables and marks a subscription that is enabled and has no mark. As in postgres.DDL, event triggers get the
-// database's own search path.
+// holdBody disables a subscription and records that on the server, provided that it is enabled and has no such record (mark) yet.
+// As in postgres.DDL, event triggers get the database's own search path.
 const holdBody = `BEGIN
 	IF EXISTS (SELECT FROM pg_subscription WHERE oid = %d AND subenabled)
 		AND NOT EXISTS (SELECT FROM pg_replication_origin WHERE starts_with(roname, %s) OR starts_with(roname, %s)) THEN

@@ -92,7 +92,7 @@ func (p published) replicas() (out []Replica) {
 
 // Join creates a disabled subscription, without creating a slot or copying data, and sets its progress to from. The node must
 // already have all of the provider's changes up to there. It returns the subscription's OID. If replace is not 0, the
-// subscription with that OID is dropped in the same transaction, with its fence marks.
+// subscription with that OID is dropped in the same transaction, with any records that Healer had disabled it.
 func (e *Engine) Join(ctx context.Context, node string, l Link, from topology.LSN, replace uint32) (id uint32, err error) {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -149,8 +149,8 @@ func (e *Engine) Enable(ctx context.Context, node string, id uint32) error {
 	})
 }
 
-// Disable disables a subscription without creating a mark, so only the caller will enable it again. It returns when the
-// subscription can no longer apply anything.
+// Disable disables a subscription without recording that on the server. Other agents re-enable only subscriptions with such a
+// record, so only the caller will enable it again. It returns when the subscription can no longer apply anything.
 func (e *Engine) Disable(ctx context.Context, node string, id uint32) error {
 	s, t, err := e.at(ctx, node)
 	if err != nil {

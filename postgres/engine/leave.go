@@ -9,8 +9,8 @@ import (
 	"healer/topology"
 )
 
-// DropSubscription drops a subscription with its fence marks in one transaction, but not the slot at its provider, which may be
-// gone. A missing subscription is not an error.
+// DropSubscription drops a subscription with its fence marks (the server's records that Healer has disabled it) in one
+// transaction, but not the slot at its provider, which may be gone. A missing subscription is not an error.
 func (e *Engine) DropSubscription(ctx context.Context, node string, id uint32) error {
 	s, t, err := e.at(ctx, node)
 	if err != nil {
@@ -53,7 +53,7 @@ func (t nodeDialect) replace(ctx context.Context, tx postgres.Tx, name, statemen
 	return postgres.DDL(ctx, tx, statement)
 }
 
-// dropMarksOf drops the subscription's fence marks among marks, and its Skipped mark.
+// dropMarksOf drops the subscription's fence marks among marks, and the record that it has skipped a transaction.
 func dropMarksOf(ctx context.Context, tx postgres.Tx, s *postgres.Server, id uint32, marks []string) error {
 	skipped, err := postgres.LockMarks(ctx, tx, mark.SkippedOf(s.Database(), id))
 	if err != nil {

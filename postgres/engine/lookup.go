@@ -29,7 +29,7 @@ func lookup(ctx context.Context, tx postgres.Tx, t nodeDialect, id uint32, befor
 	return found{exists: true, name: rows[0].Name, enabled: rows[0].Enabled}, nil
 }
 
-// locked is a subscription with the marks that say why Healer has disabled it.
+// locked is a subscription with the marks, the records on the server that say why Healer has disabled it.
 type locked struct {
 	found
 	fences []string
@@ -38,8 +38,8 @@ type locked struct {
 	taken    bool
 }
 
-// lockSubscription locks the subscription's fence and takeover marks against other writers until the end of the transaction,
-// and then reads them and the subscription.
+// lockSubscription locks the subscription's marks (for a lost provider, or for a link that Healer has taken over) against other
+// writers until the end of the transaction, and then reads them and the subscription.
 func lockSubscription(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeDialect, id uint32) (now locked, err error) {
 	var takeovers []string
 	sub, err := lookup(ctx, tx, t, id, slices.Concat(

@@ -64,9 +64,10 @@ func (e *Engine) completed(ctx context.Context, o topology.Observation) topology
 	return o
 }
 
-// readEnds reads the flush LSN again, after all nodes have been read, for nodes that are fenced off or whose WAL appears to end
-// before what others have applied. Nodes keep writing and replicating during an observation, so with a flush LSN read too
-// early, a node would appear to have lost WAL that it had sent. A node for which this read fails counts as unreachable.
+// readEnds reads the flush LSN again, after all nodes have been read, for nodes to which Healer has disabled the subscriptions,
+// or whose WAL appears to end before what others have applied. Nodes keep writing and replicating during an observation, so with
+// a flush LSN read too early, a node would appear to have lost WAL that it had sent. A node for which this read fails counts as
+// unreachable.
 func (e *Engine) readEnds(ctx context.Context, o topology.Observation) {
 	var again []int
 	for i, n := range o.Nodes {
@@ -238,8 +239,8 @@ func (e *Engine) exported(d Dialect, node, database string, subs []Subscription,
 	return out
 }
 
-// marksOf returns the fence and gap marks of this database. A fence's subscription is looked up by OID, because it may have
-// been renamed. Its name is empty if it was dropped.
+// marksOf returns this database's records of subscriptions that Healer has disabled (fences) and of unfinished recoveries (gap
+// marks). A fence's subscription is looked up by OID, because it may have been renamed. Its name is empty if it was dropped.
 func marksOf(database string, c catalog) ([]topology.Fence, []topology.GapMark) {
 	fences, gaps := []topology.Fence{}, []topology.GapMark{}
 	for _, name := range c.Marks {

@@ -31,10 +31,14 @@ type Parting struct {
 // their commit timestamps.
 const repairsOf = `(SELECT roident FROM pg_replication_origin WHERE roname = 'healer:repair:' || `
 
-// appliedAtSQL selects the commit timestamps of the transactions that a node has applied under a replication origin, or has
-// received as repaired rows of node $3, among its newest five million. It omits the artificial timestamps that recoveries
-// write, and the apply worker's own updates of pg_subscription_rel (a row without an LSN there comes from a replicated CREATE
-// TABLE, and does count). The list is complete ("all") if the replication origin was created within the examined range.
+// appliedAtSQL selects the commit timestamps of the transactions that this server has received from one peer: those applied
+// under the subscription's replication origin ($1, or the id $2), and repairs that copied rows written by node $3. It examines
+// only the newest five million transaction ids. The list is complete ("all") if origin $1 was created within that range.
+//
+// It omits two kinds of transactions that the peer never committed:
+//   - The empty ones by which a recovery advances the origin's progress. Their timestamp encodes an LSN, and is before 2010.
+//   - The apply worker's own updates of pg_subscription_rel. A row there without srsublsn is different: it comes from a
+//     replicated CREATE TABLE, so its transaction is listed.
 const appliedAtSQL = `SELECT jsonb_build_object('times', (
 		SELECT coalesce(jsonb_agg(DISTINCT (extract(epoch FROM c.timestamp) * 1000000)::bigint), '[]')` + stampsSQL + `
 		AND c.roident IN ((SELECT roident FROM pg_replication_origin WHERE roname = $1), $2::bigint::oid, ` + repairsOf + `$3)) AND c.timestamp > '2010-01-01 00:00+00'
@@ -66,10 +70,10 @@ const lacksSQL = `WITH mine AS MATERIALIZED (
 	SELECT jsonb_build_object('lacks', coalesce(min(t.at) FILTER (WHERE mine.at IS NULL), 0), 'has', coalesce(min(t.at) FILTER (WHERE mine.at IS NOT NULL), 0))
 	FROM unnest($1::bigint[]) AS t(at) LEFT JOIN mine ON mine.at = t.at`
 
-// wroteSQL selects a node's first local commit that is not among the sent times $1 and comes after the last one that is.
-// "After" means a higher transaction id or a later timestamp, because a transaction may commit long after others that began
-// later, and a clock may be behind. Concurrent commits can have their timestamps out of order, so the preceding second counts
-// too. The transaction that created the history mark is ignored, because it wrote no row.
+// wroteSQL selects a node's first local commit that is not among the sent times $1 and comes after the last one that is. "After"
+// means a higher transaction id or a later timestamp, because a transaction may commit long after others that began later, and a
+// clock may be behind. Concurrent commits can have their timestamps out of order, so the preceding second counts too. The
+// transaction that recorded the start of the node's retained WAL (the history mark) is ignored, because it wrote no row.
 const wroteSQL = `WITH mine AS MATERIALIZED (
 		SELECT x, (extract(epoch FROM c.timestamp) * 1000000)::bigint AS at` + stampsSQL + ` AND c.roident = 0
 		AND (extract(epoch FROM c.timestamp) * 1000000)::bigint >= $2
@@ -84,9 +88,9 @@ const wroteSQL = `WITH mine AS MATERIALIZED (
 		'alone', coalesce(min(mine.at) FILTER (WHERE sent.at IS NULL AND (last.x IS NULL OR mine.at > last.at)), 0))
 	FROM last LEFT JOIN mine ON true LEFT JOIN sent ON sent.at = mine.at`
 
-// MarkEqual marks on a node that it had the same rows as all others at the given time, and that all later commits are
-// replicated. It replaces an older mark. The mark is stored only on that node, because what it says is not true of a backup or
-// standby that lacks it.
+// MarkEqual records on a node that it had the same rows as all others at the given time, and that all later commits are
+// replicated. It replaces an older record. The record is stored only on that node, because what it says is not true of a backup
+// or standby that lacks it.
 func (e *Engine) MarkEqual(ctx context.Context, node string, since time.Time) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -106,7 +110,7 @@ func (e *Engine) MarkEqual(ctx context.Context, node string, since time.Time) er
 	})
 }
 
-// EqualSince returns the time in the node's Equal mark, in microseconds since 1970; 0 if it has none.
+// EqualSince returns the time that MarkEqual has recorded on the node, in microseconds since 1970; 0 if it has none.
 func (e *Engine) EqualSince(ctx context.Context, n topology.NodeState) (last int64, err error) {
 	marks, err := e.Marks(ctx, n.Name)
 	for _, m := range marks {

@@ -99,8 +99,8 @@ func (e *Engine) MarkGap(ctx context.Context, node, origin string, from, to topo
 	return withServer(e, node, func(s *postgres.Server) (topology.GapMark, error) { return s.MarkGap(ctx, origin, from, to) })
 }
 
-// UnmarkGap removes the mark of the origin's gap that extends to the given LSN (see postgres.Server.UnmarkGap),
-// and the gap's Done marks.
+// UnmarkGap removes the node's record of an unfinished recovery of origin, and an operator's confirmations of messages in that
+// gap (see Done). It fails if the recorded gap ends after the LSN to; see postgres.Server.UnmarkGap.
 func (e *Engine) UnmarkGap(ctx context.Context, node, origin string, to topology.LSN) error {
 	s, err := e.server(node)
 	if err != nil {

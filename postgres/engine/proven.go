@@ -12,7 +12,7 @@ import (
 	"healer/topology"
 )
 
-// MarkProven marks on a node that the current run of its server has lost no transactions. It replaces an older mark.
+// MarkProven records on a node that the current run of its server has lost no transactions. It replaces an older record.
 func (e *Engine) MarkProven(ctx context.Context, node string, id topology.Identity) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -33,7 +33,7 @@ func (e *Engine) MarkProven(ctx context.Context, node string, id topology.Identi
 	})
 }
 
-// proven returns the server identity in the node's Proven mark; zero if there is none.
+// proven returns the server identity that MarkProven has recorded on the node; zero if there is none.
 func proven(database, node string, marks []string) topology.Identity {
 	for _, name := range marks {
 		if of, id, ok := mark.ParseProven(database, name); ok && of == node {

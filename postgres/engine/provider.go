@@ -26,9 +26,9 @@ const (
 	scanAgain, scanOften, scanSeldom = 250 * time.Millisecond, 5 * time.Second, time.Minute
 )
 
-// providers tracks which node each subscription reads from. A scan reads all nodes, and package links derives the providers
-// from the result. If that finds no provider, a fence mark on the subscription names the one that was known when it was fenced.
-// Otherwise the provider is unknown.
+// providers tracks which node each subscription reads from. A scan reads all nodes, and package links derives the providers from
+// the result. If that finds no provider, and Healer has disabled the subscription, the server's record of that (the fence mark)
+// names the provider that was known then. Otherwise the provider is unknown.
 type providers struct {
 	servers map[string]*postgres.Server
 	read    func(context.Context, *postgres.Server) (reading, error)

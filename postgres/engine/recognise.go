@@ -16,9 +16,9 @@ const committedSQL = `SELECT to_jsonb(CASE
 		WHEN bool_or((extract(epoch FROM c.timestamp) * 1000000)::bigint < $1) THEN '` + string(topology.SharedMissing) + `'
 		ELSE '` + string(topology.SharedForgotten) + `' END::text)` + stampsSQL
 
-// Recognise identifies a returned node for fences that do not record the lost server's identity. For each such fence it notes
-// whether the returned server has committed the last transaction that the survivor applied from the node. The node itself is
-// read again afterwards, so that the results apply to its current state.
+// Recognise identifies a returned node for fences (the survivors' records of their disabled subscriptions to it) that lack the
+// lost server's identity. For each such fence it notes whether the returned server has committed the last transaction that the
+// survivor applied from the node. The node itself is read again afterwards, so that the results apply to its current state.
 func (e *Engine) Recognise(ctx context.Context, obs topology.Observation, node string) (topology.Observation, error) {
 	obs.Nodes = slices.Clone(obs.Nodes)
 	back, _ := obs.Node(node)

@@ -14,7 +14,8 @@ const offeredSQL = `SELECT coalesce(jsonb_agg(DISTINCT jsonb_build_object('schem
 	FROM pg_get_publication_tables(VARIADIC (SELECT array_agg(pubname::text) FROM pg_publication WHERE pubname = ANY ($1))) t
 	JOIN pg_class c ON c.oid = t.relid JOIN pg_namespace n ON n.oid = c.relnamespace`
 
-// unsubscribedSQL lists the tables that are not in subscription $1, or were added to it after the mark $2 was created.
+// unsubscribedSQL lists the tables that are not in subscription $1, or were added to it after the mark $2 (a record of the
+// refresh on the server) was created.
 const unsubscribedSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nspname, 'name', c.relname)), '[]')
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384 AND coalesce((

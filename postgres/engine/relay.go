@@ -11,7 +11,8 @@ import (
 	"healer/topology"
 )
 
-// MoveRelay records in the takeover mark that the transactions relayed up to from need not be read again.
+// MoveRelay records on the subscriber's server, in the relay's mark, that the transactions relayed up to from need not be read
+// again.
 func (e *Engine) MoveRelay(ctx context.Context, node string, sub topology.Subscription, from topology.LSN) error {
 	s, err := e.server(node)
 	if err != nil {
@@ -37,8 +38,8 @@ func takeoverChanged(node string, sub topology.Subscription) error {
 	return topology.Faultf(topology.Conflict, "link_changed", "%s: another plan has taken over subscription %q", node, sub.Name)
 }
 
-// endRelayForFence ends a relay, within the transaction that fences its subscription. Transactions that were relayed but not
-// yet compared become an open gap, which the recovery then finishes like any other.
+// endRelayForFence ends a relay, within the transaction that disables its subscription because the provider is lost. Transactions
+// that were relayed but not yet compared become an open gap, which the recovery then finishes like any other.
 func endRelayForFence(ctx context.Context, tx postgres.Tx, s *postgres.Server, sub topology.Subscription, m mark.Takeover) error {
 	var idle bool
 	var progress string

@@ -11,9 +11,9 @@ import (
 	"healer/topology"
 )
 
-// TakeOver disables a subscription to a live node, so that Healer can heal the link. It marks the subscription in the same
-// transaction, and waits until its worker has exited. It is idempotent, and returns the existing mark if there is one. It
-// refuses a subscription that is fenced, or that a person has disabled.
+// TakeOver disables a subscription to a live node, so that Healer can heal the link. It records that on the server (the mark) in
+// the same transaction, and waits until its worker has exited. It is idempotent, and returns the existing mark if there is one.
+// It refuses a subscription that is fenced (disabled by Healer because its provider was lost), or that a person has disabled.
 func (e *Engine) TakeOver(ctx context.Context, node string, sub topology.Subscription, cause topology.CauseKind) (topology.Takeover, error) {
 	return e.TakeOverAs(ctx, node, sub, topology.Takeover{Cause: cause})
 }

@@ -153,7 +153,8 @@ func historySource(t topology.Trail) (from topology.Slot) {
 	return from
 }
 
-// MarkHistory replaces the node's history mark; a zero milestone removes it.
+// MarkHistory replaces the node's history mark, the record on its server of an LSN and a time such that every later commit is
+// after that LSN; a zero milestone removes it.
 func (e *Engine) MarkHistory(ctx context.Context, node string, m topology.Milestone) error {
 	s, err := e.server(node)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"healer/topology"
 )
 
-// Mark is one of Healer's marks or replication origins in a node's database, with the node that it concerns.
+// Mark is one of Healer's records (marks) or replication origins in a node's database, with the node that it concerns.
 type Mark struct {
 	Name, About string
 	// Fence is set if a subscription is disabled because of it: Unfence removes it.

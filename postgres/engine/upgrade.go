@@ -26,8 +26,9 @@ func (e *Engine) UpgradeBlockers(ctx context.Context, node string) (names []stri
 	}), err
 }
 
-// AcceptUpgrade accepts a server that has been through pg_upgrade as the same node, and marks all its rows for comparison. It
-// is safe to repeat, because the Proven mark, which completes the operation, is created last.
+// AcceptUpgrade accepts a server that has been through pg_upgrade as the same node, and records that all its rows must be
+// compared. It is safe to repeat, because the record that it has lost no transactions, which completes the operation, is created
+// last.
 func (e *Engine) AcceptUpgrade(ctx context.Context, obs topology.Observation, node string) error {
 	upgraded, _ := obs.Node(node)
 	for _, n := range obs.Nodes {

@@ -182,13 +182,13 @@ func Picture(rows []Row, loss float64) []byte {
 	)
 }
 
-// The marks between which a document has the table.
+// The marker lines that enclose the table in a document.
 const (
 	begin = "<!-- make sim-detect: begin -->\n"
 	end   = "<!-- make sim-detect: end -->\n"
 )
 
-// Insert puts the table between the marks of a document.
+// Insert puts the table between the marker lines of a document.
 func Insert(document []byte, table string) ([]byte, error) {
 	i, j := bytes.Index(document, []byte(begin)), bytes.Index(document, []byte(end))
 	if i < 0 || j < i {

@@ -52,7 +52,8 @@ const (
 	RunningLinkPlan Obstacle = "running plan for the same link"
 	// RunningSchemaPlan means that this agent is running a SchemaPlan.
 	RunningSchemaPlan Obstacle = "running schema plan"
-	// NodeOutOfMesh means that a node is lost, fenced, replaced or not yet checked for lost transactions.
+	// NodeOutOfMesh means that a node is lost, fenced (Healer has disabled the subscriptions to it), replaced or not yet checked
+	// for lost transactions.
 	NodeOutOfMesh Obstacle = "node out of the mesh"
 	// NewNodeLoss means that a node has been lost, fenced or barred since the waiting work was planned.
 	NewNodeLoss Obstacle = "new loss of a node"

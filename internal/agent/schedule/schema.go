@@ -9,9 +9,9 @@ import (
 	"healer/topology"
 )
 
-// DecidedSchemas records the current schema plans and forgets all others. A plan's id changes with its content, so an old plan
-// is not needed again. marked is a problem that the marks on the servers show, or nil. It is shown for the first plan as long
-// as that plan has no refusal or failure of its own.
+// DecidedSchemas records the current schema plans and forgets all others. A plan's id changes with its content, so an old plan is
+// not needed again. marked is a problem that the servers' records of unfinished schema work show, or nil. It is shown for the
+// first plan as long as that plan has no refusal or failure of its own.
 func (t *Table) DecidedSchemas(cases []planner.Case, marked *planner.Refusal) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -118,8 +118,8 @@ func Wanted(n topology.NodeState, obs topology.Observation) (names Names) {
 }
 
 // Unread returns the members that must still be read because they may be the only ones with an acknowledged commit of the lost
-// node. It returns none if the members already read are enough. A member counts as read once it is fenced: it then cannot confirm
-// anything more, so the LSN that it has reached is final.
+// node. It returns none if the members already read are enough. A member counts as read once its subscription to the lost node is
+// disabled: it then cannot confirm anything more, so the LSN that it has reached is final.
 func Unread(q topology.Quorum, lost string, obs topology.Observation) []string {
 	unread := slices.DeleteFunc(slices.Clone(q.Members), func(name string) bool {
 		n, _ := obs.Node(name)

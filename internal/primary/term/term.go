@@ -1,8 +1,8 @@
-// Package term defines the marks that record where a primary's term (its time as the primary) ended, for the nodes that are still
-// affected by the change of primary. It is pure.
+// Package term defines the marks (records on the servers) that say where a primary's term (its time as the primary) ended, for
+// the nodes that are still affected by the change of primary. It is pure.
 //
-// A new primary creates these marks before it serves. Each is a backlog mark (topology.Owed), so the node that it names is
-// compared with the others when it takes part again, which removes the mark. Until then that node is not writable.
+// A new primary creates these marks before it serves. Each is a record of a pending comparison (topology.Owed), so the node that
+// it names is compared with the others when it takes part again, which removes the mark. Until then that node is not writable.
 package term
 
 import (

@@ -57,7 +57,8 @@ func (r *Replayer) Advance(ctx context.Context, p planner.Plan, l *Laggard) (exe
 	return executor.Result{Evidence: fmt.Sprintf("clone advanced to %s", at)}, nil
 }
 
-// Released reports whether neither the clone on s.Node nor the gap mark on s.Target is left.
+// Released reports whether neither the clone on s.Node nor the gap mark on s.Target is left. A gap mark is the record on a server
+// that its recovery is unfinished, with the range of LSNs to replay.
 func (r *Replayer) Released(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
 	source, err := r.Observe(ctx, s.Node)
 	if err != nil {
@@ -95,8 +96,9 @@ func (r *Replayer) Release(ctx context.Context, p planner.Plan, s planner.Step) 
 	if !slices.Contains(p.Survivors, s.Target) {
 		return executor.Result{Evidence: evidence}, nil
 	}
-	// Remove a mark that extends to the watermark, or one left by an earlier run whose source is gone. A mark that extends
-	// further was made by another agent, and stays.
+	// Remove the target's record of the unfinished recovery. It may end at the LSN up to which this plan has replayed
+	// (p.Watermark), or at the later LSN seen in the last observation, if an earlier run made it and that run's source is gone.
+	// If it ends later than both, another agent has extended it since: UnmarkGap then keeps it, and fails.
 	target, _ := r.Observation().Node(s.Target)
 	seen, _ := target.GapOf(p.Node)
 	if err := r.engine.UnmarkGap(ctx, s.Target, p.Node, max(p.Watermark, seen.To)); err != nil {

@@ -29,9 +29,10 @@ func (r *Replayer) rowFilter(ctx context.Context, p planner.Plan, l *Laggard) (*
 	return s, nil
 }
 
-// applyMessage carries out on the target what a logical message in the gap asks for. If it cannot, it stops the recovery, so
-// that nothing the lost node sent is skipped. An operator can then do the work by hand and confirm that with a mark. Each such
-// message needs its own mark, so stops counts them per transaction.
+// applyMessage carries out on the target what a logical message in the gap asks for. If it cannot, it stops the recovery, so that
+// nothing the lost node sent is skipped. An operator can then do the work by hand and confirm that by creating a mark, a
+// replication origin whose name identifies the message. Each such message needs its own mark, so stops counts them per
+// transaction.
 func (r *Replayer) applyMessage(ctx context.Context, p planner.Plan, l *Laggard, lsn topology.LSN, row map[string]string, stops map[topology.LSN]int) error {
 	c, err := r.engine.Command(ctx, l.Target, p.Node, row)
 	if err != nil {

@@ -96,7 +96,8 @@ type replaying struct {
 	// stream is the stream currently being read, with these publications.
 	stream       *wal.Stream
 	publications []string
-	// stops counts, for each transaction of that stream, the messages that need a mark.
+	// stops counts, for each transaction of that stream, the messages that an operator must carry out and confirm with a mark (a
+	// specially named replication origin).
 	stops map[topology.LSN]int
 }
 

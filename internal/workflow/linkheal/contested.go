@@ -25,8 +25,8 @@ const (
 	haltedPoll = 100 * time.Millisecond
 )
 
-// confirm applies the backlogs, and makes the contested rows equal on all nodes. Rows that cannot be compared now do not delay
-// any link; they are marked for a later comparison.
+// confirm applies the backlogs, and makes the contested rows (those that the duplicates may have left different) equal on all
+// nodes. Rows that cannot be compared now do not delay any link; they are recorded on the servers for a later comparison.
 func (s *attempt) confirm(ctx context.Context) error {
 	deliver := s.exchange
 	if s.options.CompareLater {
@@ -57,7 +57,8 @@ func (s *attempt) confirm(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// resolveMarked resolves the marked duplicates. A failure blocks no link: the marks stay for a later attempt.
+// resolveMarked resolves the duplicates that were skipped and recorded on the servers. A failure blocks no link: the records stay
+// for a later attempt.
 func (s *attempt) resolveMarked(ctx context.Context, barrier bykey.Barrier) {
 	if s.options.Migrated {
 		return // the tables' definitions are changing
@@ -94,8 +95,9 @@ func (s *attempt) pairs() []engine.Pair {
 	})
 }
 
-// exchange is the attempt's bykey.Barrier. It also takes over further links that stop at a duplicate, because a third node
-// fails on whichever of the two rows it receives second.
+// exchange returns when every node of the attempt has applied what the others had committed. It applies the changes of the links
+// that Healer has taken over, and waits for the apply workers of the other links. If one of those stops at a duplicate, exchange
+// takes that link over too: a third node fails on whichever of the two rows it receives second.
 func (s *attempt) exchange(ctx context.Context) error {
 	for {
 		if err := s.deliver(ctx); err != nil {
@@ -119,8 +121,8 @@ func (s *attempt) exchange(ctx context.Context) error {
 	}
 }
 
-// AwaitEnabled retries a barrier that fails because PostgreSQL has disabled a subscription, in the expectation that something
-// else will enable it. It returns the barrier's error once hopeless returns true.
+// AwaitEnabled retries a wait for replication (barrier) that fails because PostgreSQL has disabled a subscription, in the
+// expectation that something else will enable it. It returns the barrier's error once hopeless returns true.
 func AwaitEnabled(ctx context.Context, barrier func(context.Context, []engine.Pair) error, pairs []engine.Pair, hopeless func(*engine.Halted) bool) error {
 	for {
 		err := barrier(ctx, pairs)

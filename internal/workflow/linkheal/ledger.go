@@ -10,7 +10,7 @@ import (
 	"healer/topology"
 )
 
-// ledger holds the marks, from all nodes, of the duplicates that an attempt is working on.
+// ledger holds the duplicates that an attempt is working on, as they are recorded on all nodes. Each record is called a mark.
 type ledger struct {
 	engine Engine
 	nodes  []string

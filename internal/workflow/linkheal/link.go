@@ -46,8 +46,8 @@ type Options struct {
 	Tables []topology.TableName
 	// Only, if not empty, is the one node whose links may be taken over.
 	Only string
-	// CompareLater marks the rows for a later comparison instead of comparing them now, because some node will receive its
-	// changes only after the caller continues.
+	// CompareLater records the rows on the servers for a later comparison instead of comparing them now, because some node will
+	// receive its changes only after the caller continues.
 	CompareLater bool
 	// Migrated is set if the links stopped at a schema change that both ends have applied by now. Their changes are then
 	// adapted to the current table definitions.
@@ -74,8 +74,8 @@ func (o Options) rules(nodes *step.Nodes) duplicate.Rules {
 	return duplicate.Rules{Policy: nodes.Conflicts, Keep: o.Keep, Tables: o.Tables, Copy: o.Only, Queues: o.Migrated, Migrated: o.Migrated}
 }
 
-// among removes the nodes that others are fenced off from, whose changes have yet to arrive. If one of the links involves such
-// a node, the node stays and the comparison is postponed.
+// among removes the nodes to which Healer has disabled the others' subscriptions, whose changes have yet to arrive. If one of the
+// links involves such a node, the node stays and the comparison is postponed.
 func (o Options) among(nodes *step.Nodes, links []Stopped) Options {
 	o.Nodes = nodes.Alive(o.Nodes)
 	for _, name := range nodes.FencedOff(o.Nodes) {

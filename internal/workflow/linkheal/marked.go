@@ -23,7 +23,7 @@ import (
 // combineRounds is how many times an attempt combines rows, each time waiting for the children that were in transit meanwhile.
 const combineRounds = 6
 
-// marked resolves the duplicates that were skipped and marked while a backlog or a gap was applied.
+// marked resolves the duplicates that were skipped and marked (recorded on the servers) while a backlog or a gap was applied.
 type marked struct {
 	*step.Nodes
 	ledger
@@ -33,7 +33,7 @@ type marked struct {
 	away []string
 	// writer is nil until a row is to be written.
 	writer *repoint.Writer
-	// moved holds the keys that children have lost or gained, and that are not yet among the contested rows.
+	// moved holds the keys that children have lost or gained, and that are not yet among the rows to compare afterwards.
 	moved []movedKey
 	// refused is why a combination that has started cannot be finished.
 	refused error
@@ -66,7 +66,8 @@ func newMarked(e Engine, nodes *step.Nodes, peers []bykey.Peer, s *duplicate.Dec
 }
 
 // resolve works on the duplicates that are marked at this point. A combination is finished when no child of the first row is
-// found after a barrier. Without a barrier, as when another link is down, it can only be started.
+// found after all nodes have applied each other's commits. Without that wait (barrier), as when another link is down, it can only
+// be started.
 func (m *marked) resolve(ctx context.Context, barrier bykey.Barrier) (err error) {
 	m.unfinished = true
 	if err := m.read(ctx, true); err != nil {

@@ -11,8 +11,8 @@ import (
 	"healer/topology"
 )
 
-// Foresee returns what a run of the plan would decide about the marked duplicates, and about the first duplicate on each
-// stopped link if that would be marked. It changes nothing and takes no lock.
+// Foresee returns what a run of the plan would decide about the duplicates that are recorded on the servers, and about the first
+// duplicate on each stopped link if that would be recorded too. It changes nothing and takes no lock.
 func (r Run) Foresee(ctx context.Context, p planner.Plan) ([]duplicate.Verdict, error) {
 	o := r.options(p).among(r.nodes, stoppedOf(p))
 	peers, err := r.nodes.Peers(ctx, o.Nodes)

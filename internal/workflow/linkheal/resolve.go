@@ -20,8 +20,9 @@ import (
 	"healer/topology"
 )
 
-// attempt is one try at healing the links that duplicates have stopped. Everything that a later attempt needs is on the
-// servers: a link stays marked, and its slot retains the backlog, until it is handed back to its subscription.
+// attempt is one try at healing the links that duplicates have stopped. Everything that a later attempt needs is on the servers:
+// a link keeps its mark (the record that Healer has taken it over), and its slot retains the backlog, until it is handed back to
+// its subscription.
 type attempt struct {
 	*step.Nodes
 	engine     Engine
@@ -30,9 +31,9 @@ type attempt struct {
 	duplicates *duplicate.Decider
 	marked     *marked
 	links      []*takenLink
-	// unresolved is why marked duplicates are left to another attempt.
+	// unresolved is why the duplicates that are recorded on the servers are left to another attempt.
 	unresolved error
-	// uncompared holds the contested rows that are left to a later comparison.
+	// uncompared holds the rows that may still differ, and are left to a later comparison.
 	uncompared []bykey.RowSet
 
 	applied, compared, repaired int64
@@ -51,17 +52,17 @@ type takenLink struct {
 	stopped error
 }
 
-// held reports whether the link stays taken over while it waits for an operator's answer. The rest of its backlog may change
-// rows whose INSERT was skipped. An apply worker would apply those changes to the subscriber's own rows, and so would an
-// attempt that did not read the WAL from the mark on. A link that was taken over for a migration is never held, because healer
-// link heal could not answer its question.
+// held reports whether the link stays taken over while it waits for an operator's answer. The rest of its backlog may change rows
+// whose INSERT was skipped. An apply worker would apply those changes to the subscriber's own rows, and so would an attempt that
+// did not read the WAL from the LSN in the mark on. A link that was taken over for a migration is never held, because healer link
+// heal could not answer its question.
 func (l *takenLink) held() bool {
 	return Undecided(l.stopped) && l.mark.Cause == topology.CauseDuplicateKey && l.session.Progress() > l.mark.From && duplicate.SetsAside(l.backlog)
 }
 
-// Resolve applies the backlogs of the links, decides the duplicates in them, compares the affected rows on the nodes, and
-// hands the links back to their subscriptions. It also resolves marked duplicates, but fails because of those only if links is
-// empty. If another session is already doing this, the error has the class Conflict.
+// Resolve applies the backlogs of the links, decides the duplicates in them, compares the affected rows on the nodes, and hands
+// the links back to their subscriptions. It also resolves the duplicates that are recorded on the servers, but fails because of
+// those only if links is empty. If another session is already doing this, the error has the class Conflict.
 func (r *Resolver) Resolve(ctx context.Context, links []Stopped, o Options) (executor.Result, error) {
 	now, err := r.nodes.Now(ctx)
 	if err != nil {
@@ -186,7 +187,7 @@ func (s *attempt) stopped() (err error) {
 	return err
 }
 
-// handBack marks the uncompared rows for a later comparison, and then enables the subscriptions again.
+// handBack records the uncompared rows on the servers for a later comparison, and then enables the subscriptions again.
 func (s *attempt) handBack(ctx context.Context) error {
 	s.uncompared = append(s.uncompared, s.duplicates.Fresh()...)
 	pairs := s.pairs()

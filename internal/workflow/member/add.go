@@ -231,7 +231,7 @@ func (r *filling) makeRecoverySlots(ctx context.Context, pairs []engine.Pair) er
 		return err
 	}
 	if slices.ContainsFunc(r.seen.Nodes, func(n topology.NodeState) bool { return len(n.Fences) > 0 }) {
-		return errors.New("a node was fenced off meanwhile") // the barrier has not waited for it
+		return errors.New("a node was fenced off meanwhile") // the wait for replication has skipped it
 	}
 	for _, p := range pairs {
 		if _, err := r.Engine.Flush(ctx, p.To); err != nil {

@@ -31,7 +31,7 @@ func (*dropping) Rules() step.Rules { return step.Rules{} }
 // Inspect implements Workflow. The observation shows all that matters.
 func (*dropping) Inspect(context.Context, bool) error { return nil }
 
-// Marks reads the names of each survivor's marks about a node, for the plan of its drop.
+// Marks reads the names of each survivor's marks (Healer's records on the server) about a node, for the plan of its drop.
 func Marks(ctx context.Context, e *engine.Engine, obs topology.Observation, node string) (marks map[string][]string, err error) {
 	marks = map[string][]string{}
 	for _, n := range obs.Nodes {

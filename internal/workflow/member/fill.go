@@ -99,8 +99,8 @@ func (r *filling) Report() Report {
 	return out
 }
 
-// abandonTakeovers removes the marks left by a run that was killed while resolving duplicates on the node. They no longer
-// matter, because the node's rows are being replaced.
+// abandonTakeovers removes the records of taken-over subscriptions that were left by a run that was killed while resolving
+// duplicates on the node. They no longer matter, because the node's rows are being replaced.
 func (r *filling) abandonTakeovers(ctx context.Context) error {
 	for _, sub := range r.target().Subscriptions {
 		if sub.TakenOver() && !sub.Relayed() {
@@ -227,7 +227,7 @@ func (r *filling) fill(ctx context.Context) error {
 }
 
 // movedTries is how many times a snapshot is retried because the source applied changes while it was taken. Agents can cause
-// that, by removing what looks like a leftover fence against a live node.
+// that, by re-enabling a subscription that was disabled for the snapshot, because it looks like a leftover from a recovery.
 const movedTries = 20
 
 // snapshot creates the node's slot on the source and exports its snapshot. It also returns the source's replication progress

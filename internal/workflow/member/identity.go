@@ -10,8 +10,9 @@ import (
 	"healer/topology"
 )
 
-// Recognition is the evidence on whether the server that answers for a node is the one from which the others were replicating.
-// It is needed when their fences do not record that server's identity.
+// Recognition is the evidence on whether the server that answers for a node is the one from which the others were replicating. It
+// is needed when that server's identity is missing from their fences, the records that Healer stores when it disables a
+// subscription to a lost node.
 type Recognition struct {
 	Node string `json:"node"`
 	// Identity is that of the server that answers for the node.

@@ -45,7 +45,7 @@ func (r *run) joinBack(ctx context.Context) error {
 		sub, has := n.From(r.node)
 		_, fenced := n.FenceOf(r.node)
 		if has && sub.Enabled && !fenced {
-			continue // created by an earlier run, since the old subscription was fenced off first
+			continue // created by an earlier run, since the old subscription was disabled first
 		}
 		slot, err := r.newSlot(ctx, engine.Pair{From: r.node, To: n.Name}, r.back[n.Name].Slot)
 		if err != nil {
@@ -64,7 +64,7 @@ func (r *run) joinBack(ctx context.Context) error {
 		if err := r.readOn(ctx, engine.Pair{From: r.node, To: n.Name}, r.back[n.Name], sub, from); err != nil {
 			return err
 		}
-		// Remove fence marks that no longer have a subscription.
+		// Remove the records of disabled subscriptions (fence marks) whose subscription no longer exists.
 		for _, f := range n.Fences {
 			if f.Origin == r.node {
 				if err := r.Engine.ForgetMark(ctx, n.Name, r.node, f.Mark); err != nil {

@@ -49,7 +49,8 @@ func (r *filling) unpaused(s planner.Step) bool {
 	return !fenced
 }
 
-// unpause removes a fence that a rebuild has left on its source when it was killed during the snapshot.
+// unpause re-enables a subscription on the node from which a rebuild copies. The rebuild disables that node's subscriptions while
+// it takes its snapshot, so they stay disabled if the rebuild is killed then.
 func (r *filling) unpause(ctx context.Context, s planner.Step) error {
 	fence, _ := r.state(s.Node).FenceOf(s.Target)
 	return r.Engine.Unfence(ctx, s.Node, fence)

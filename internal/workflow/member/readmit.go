@@ -66,7 +66,7 @@ func (r *readmission) beginReconciliation(ctx context.Context, dryRun bool) erro
 		Tables: r.specs, Sends: map[string][]string{}, Barrier: r.barrier, CatchUp: r.CatchUp,
 		Prefer: r.Reconcile.Prefer, Keep: r.Reconcile.Keep, Replaced: r.Reconcile.Replaced, FullScan: r.Reconcile.FullScan, DryRun: dryRun,
 	}
-	if dryRun { // the run's own barrier resolves duplicates, which changes rows
+	if dryRun { // the run's own wait for replication resolves duplicates, which changes rows
 		o.Barrier = func(ctx context.Context, pairs []engine.Pair) error {
 			return r.limited(func(ctx context.Context) error { return r.Engine.Barrier(ctx, pairs) })(ctx)
 		}
@@ -214,7 +214,7 @@ func (r *readmission) reconcileJoined(ctx context.Context) (err error) {
 	if _, err := r.waiter.Refresh(ctx); err != nil {
 		return err
 	}
-	// All rows are compared again after a removal, so none has to be marked.
+	// All rows are compared again after a removal, so none has to be recorded for a later comparison.
 	applied := r.waiter.Barrier(wait.Options{Nodes: r.seen.Names(), Unblock: r.waiter.AllWrites(r.seen.Names(), nil)}, r.pairs())
 	for again := true; again; {
 		if err := r.reconciliation.Joined(ctx, r.seen, r.limited(applied)); err != nil {

@@ -74,7 +74,7 @@ func (s setting) String() string {
 	return s.Name + " of role " + s.Role
 }
 
-// lackingSettings returns a part for each setting of the source that the node lacks, or has with another value.
+// lackingSettings returns a piece of SQL for each setting of the source that the node lacks, or has with another value.
 func (r *filling) lackingSettings(ctx context.Context) (parts []part, err error) {
 	var source, own serverSettings
 	if err := errors.Join(r.Servers[r.source].JSON(ctx, &source, settingsSQL), r.Servers[r.node].JSON(ctx, &own, settingsSQL)); err != nil {

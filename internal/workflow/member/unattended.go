@@ -24,8 +24,8 @@ func (r *filling) foundEmpty(ctx context.Context) error {
 	return &topology.Fault{Class: topology.Conflict, Code: "not_empty", Node: r.node, Err: errors.New("somebody has written to it meanwhile")}
 }
 
-// barFilled bars the node. In an unattended rebuild it first makes the node read-only, and then also marks that the node was
-// still empty at that point.
+// barFilled bars the node. In an unattended rebuild it first makes the node read-only, and then also records on the servers that
+// the node was still empty at that point.
 func (r *filling) barFilled(ctx context.Context) error {
 	if !r.Fill.Unattended {
 		return r.bar(ctx, topology.BarRebuild)

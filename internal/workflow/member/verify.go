@@ -90,7 +90,8 @@ func (r *filling) compareAll(ctx context.Context, found func(bykey.RowSet, bykey
 	return rowsync.Run(ctx, r.group(), rowsync.All(), m)
 }
 
-// reporting returns the mode for a comparison that repairs nothing. Its barrier waits for all links, whichever nodes are compared.
+// reporting returns the mode for a comparison that repairs nothing. It waits for all links to catch up, whichever nodes are
+// compared.
 func (r *filling) reporting() rowsync.Mode {
 	g := r.group()
 	return rowsync.Mode{

@@ -11,8 +11,9 @@ import (
 	"healer/topology"
 )
 
-// checkFence reports the step as done if the subscription is disabled, its apply worker has exited, and the fence mark exists.
-// A disabled subscription without a mark was disabled by an operator, and applyFence leaves it alone too.
+// checkFence reports the step as done if the subscription is disabled, its apply worker has exited, and the server has the record
+// that Healer disabled it (the fence mark). A disabled subscription without a mark was disabled by an operator, and applyFence
+// leaves it alone too.
 func (r *Run) checkFence(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
 	n, err := r.Observe(ctx, s.Node)
 	if err != nil {
@@ -30,7 +31,7 @@ func (r *Run) checkFence(ctx context.Context, p planner.Plan, s planner.Step) (b
 	return true, fmt.Sprintf("subscription %s is disabled at %s, marked %s", sub.Name, sub.Progress, fence.Mark), nil
 }
 
-// applyFence fences the subscription that checkFence has just found.
+// applyFence disables and marks the subscription that checkFence has just found.
 func (r *Run) applyFence(ctx context.Context, _ planner.Plan, s planner.Step) (executor.Result, error) {
 	found, _ := r.toFence.LoadAndDelete(s.Node)
 	sub, checked := found.(topology.Subscription)

@@ -119,8 +119,8 @@ func (r *Run) peers(ctx context.Context, p planner.Plan) (peers []bykey.Peer, er
 	return peers, nil
 }
 
-// rememberRemoved records the rows that Healer removes from a fenced node. Otherwise that node would appear to
-// have deleted them itself.
+// rememberRemoved records the rows that Healer removes from a node from which the others do not replicate at present. Otherwise
+// that node would appear to have deleted them itself.
 func (r *Run) rememberRemoved(node string, then func(context.Context, bykey.RowSet) error) func(context.Context, bykey.RowSet) error {
 	return func(ctx context.Context, rows bykey.RowSet) error {
 		r.waiter.Remember(unblock.Taken(node, rows))

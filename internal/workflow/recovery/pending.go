@@ -10,12 +10,13 @@ import (
 	"healer/topology"
 )
 
-// markComparisons marks pending comparisons with the nodes that were down while the gap's rows were compared. It runs before
-// the gap counts as closed. Such a node may have changed rows that a laggard did not have yet, so the laggard skipped the
-// changes, and no WAL has them any more. Both laggard and source get the mark, in case one of them is lost too.
+// markComparisons records on the servers, in marks, that comparisons are pending with the nodes that were down while the gap's
+// rows were compared. It runs before the gap counts as closed. Such a node may have changed rows that a laggard did not have yet,
+// so the laggard skipped the changes, and no WAL has them any more. Both laggard and source get the mark, in case one of them is
+// lost too.
 //
-// A survivor that is itself fenced also gets a pending comparison, because some of its rows were left out. For
-// the lost node, see step.MarkUnsent.
+// A survivor from which the others do not replicate at present also gets a pending comparison, because some of its rows were left
+// out. For the lost node, see step.MarkUnsent.
 func (r *Run) markComparisons(ctx context.Context, p planner.Plan, target string) error {
 	lane, _ := p.Lane(target)
 	if keys := r.touched(target); keys != nil && keys.Len() == 0 {
@@ -58,9 +59,8 @@ func (r *Run) away(p planner.Plan, target string) (out []string) {
 	return out
 }
 
-// markTables marks on node that the tables touched by target's gap must be compared with other, or all tables
-// if the touched ones are unknown. Whole tables are marked, because the absent node may have changed a row's
-// key without any survivor seeing it.
+// markTables records on node that the tables touched by target's gap must be compared with other, or all tables if the touched
+// ones are unknown. Whole tables are marked, because the absent node may have changed a row's key without any survivor seeing it.
 func (r *Run) markTables(ctx context.Context, target, node, other, origin string) error {
 	if r.touched(target) == nil {
 		return r.engine.Owe(ctx, node, other, origin)

@@ -12,9 +12,9 @@ import (
 )
 
 // checkProgressCommitted verifies that a survivor has really committed the transaction that its progress points to, before it
-// serves as a source or its gap mark is removed. PostgreSQL advances the progress even if the session ends just before COMMIT
-// and the transaction aborts. If another survivor has the transaction, it is replayed again. If the source is gone, the node
-// itself has to be checked.
+// serves as a source or the record of its unfinished recovery is removed. PostgreSQL advances the progress even if the session
+// ends just before COMMIT and the transaction aborts. If another survivor has the transaction, it is replayed again. If the
+// source is gone, the node itself has to be checked.
 func (r *Run) checkProgressCommitted(ctx context.Context, p planner.Plan, node string) error {
 	state, sub, err := r.Subscription(node, p.Node)
 	if err != nil || !r.progressInDoubt(p, node) {

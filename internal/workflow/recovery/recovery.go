@@ -34,7 +34,8 @@ type Engine interface {
 
 // Options configure a Run.
 type Options struct {
-	// Server is the identity of the lost server, which is recorded in the fences; zero if unknown.
+	// Server is the identity of the lost server, which is recorded on each survivor whose subscription to it is disabled; zero if
+	// unknown.
 	Server topology.Identity
 	// DrainLimit bounds the wait for an apply worker to finish what it has received.
 	DrainLimit time.Duration
@@ -52,7 +53,7 @@ type Run struct {
 	waiter  *wait.Waiter
 	options Options
 
-	// toFence has, by survivor, the subscription that is to be fenced next.
+	// toFence has, by survivor, the subscription that is to be disabled next.
 	toFence sync.Map
 	// comparing serializes the copying of rows. Each comparison covers all tables on all nodes, so the next one
 	// finds most rows equal.
@@ -81,8 +82,8 @@ func New(e Engine, gaps *gap.Replayer, waiter *wait.Waiter, o Options) *Run {
 	}
 }
 
-// Handlers implements step.Workflow. The verify step has no Check: its only durable record is the absence of a gap mark, and in
-// that case the plan has no verify step.
+// Handlers implements step.Workflow. The verify step has no Check: its only durable record is the absence of a gap mark (the
+// record on a laggard that its recovery is unfinished), and in that case the plan has no verify step.
 func (r *Run) Handlers() map[planner.StepKind]executor.Handler {
 	writing := func(apply step.Apply) step.Apply { return r.WithSaved(r.waiter.WithResolved(apply)) }
 	return map[planner.StepKind]executor.Handler{

@@ -38,9 +38,9 @@ func (r *Run) checkRows(_ context.Context, p planner.Plan, s planner.Step) (bool
 // and the replication origin throughout. Only when all tables have been compared and are equal does a single
 // commit advance the target's progress.
 //
-// If the run is killed before that commit, some rows are written, but the mark and the progress still show an
-// open gap, and a later replay finds those rows already in their final state. If it is killed afterwards, the
-// gap mark causes the rows to be compared again.
+// If the run is killed before that commit, some rows are written, but the progress and the gap mark (the record on the target
+// that its recovery is unfinished) still show an open gap, and a later replay finds those rows already in their final state. If
+// it is killed afterwards, the gap mark causes the rows to be compared again.
 func (r *Run) applyRows(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 	l, err := r.laggardOf(p, s)
 	if err != nil {
@@ -250,8 +250,8 @@ func rowsEvidence(p planner.Plan, l *gap.Laggard, report rowsync.Report, deleted
 	return evidence
 }
 
-// notEqual returns the error for a comparison that could not make all rows equal. The gap then stays open, and
-// the fence and the gap mark remain.
+// notEqual returns the error for a comparison that could not make all rows equal. The gap then stays open, the gap mark remains,
+// and the subscription to the lost node stays disabled.
 func notEqual(p planner.Plan, l *gap.Laggard, report rowsync.Report) error {
 	if report.Undecided > 0 {
 		return report.UndecidedRows("--origin " + p.Node)

@@ -15,8 +15,8 @@ import (
 	"healer/topology"
 )
 
-// checkClone reports the step as done if this run holds the lock, the gap is marked and the clone exists. Whether a clone from
-// an earlier run is still usable is left to applyClone.
+// checkClone reports the step as done if this run holds the lock, the gap is recorded on the target, and the clone exists.
+// Whether a clone from an earlier run is still usable is left to applyClone.
 func (r *Run) checkClone(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
 	l, err := r.laggardOf(p, s)
 	if err != nil {
@@ -40,7 +40,7 @@ func (r *Run) checkClone(ctx context.Context, p planner.Plan, s planner.Step) (b
 	return true, fmt.Sprintf("clone %s at %s, gap marked from %s to %s", slot.Name, slot.Confirmed, mark.From, mark.To), nil
 }
 
-// applyClone takes the lock first, so that only one of two competing agents creates anything. It marks the gap before the first
+// applyClone takes the lock first, so that only one of two competing agents creates anything. It records the gap before the first
 // transaction is replayed.
 func (r *Run) applyClone(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 	l, err := r.laggardOf(p, s)
@@ -155,7 +155,7 @@ func leftOut(report apply.Report) string {
 	return "; changes left out, because the table was dropped or they are not replicated there: " + strings.Join(counts, ", ")
 }
 
-// applyRelease marks what is left to compare before the gap counts as closed.
+// applyRelease records on the servers what is left to compare before the gap counts as closed.
 func (r *Run) applyRelease(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 	if s.Node == s.Target {
 		// There is no node left to compare with, so the gap was not replayed again.

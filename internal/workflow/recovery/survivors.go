@@ -66,8 +66,8 @@ func (r *Run) leaveOut(all, waited planner.Plan) {
 }
 
 // waitedForAll refuses to finish a recovery if a survivor was dropped from a wait. That node may still be up. Its commits may
-// then reach some survivors, while others have skipped them because they lacked the rows. So the gap mark stays, and the
-// planner decides later.
+// then reach some survivors, while others have skipped them because they lacked the rows. So the recovery stays recorded as
+// unfinished, and the planner decides later.
 func (r *Run) waitedForAll(node string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

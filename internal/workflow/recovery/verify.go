@@ -65,8 +65,8 @@ func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (
 	}, err
 }
 
-// atWatermark checks each survivor's progress on disk: laggards have their gap, and the others have
-// not moved since the fences.
+// atWatermark checks each survivor's progress on disk: laggards have their gap, and the others have not moved since their
+// subscriptions to the lost node were disabled.
 func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
 	return parallel.Each(p.Survivors, func(_ int, node string) error {
 		_, sub, err := r.Subscription(node, p.Node)

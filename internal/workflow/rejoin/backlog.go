@@ -23,7 +23,7 @@ type backlog struct {
 	from topology.LSN
 }
 
-// backlogs returns the backlogs that are marked for any of the nodes.
+// backlogs returns the backlogs that are recorded on the servers, in marks, for any of the nodes.
 func backlogs(nodes []string, obs topology.Observation) (out []backlog) {
 	for _, n := range obs.Nodes {
 		for _, o := range n.Owed {
@@ -85,7 +85,7 @@ func onlyDelayed(nodes []string, obs topology.Observation) bool {
 // delayLimit is how long the comparison after a delay waits for a link that falls behind again.
 const delayLimit = 15 * time.Second
 
-// waitOnlyBarrier returns a barrier that waits without unblocking apply workers. No node was lost here, so
+// waitOnlyBarrier returns a function that waits for replication without unblocking apply workers. No node was lost here, so
 // unblocking them is up to links.heal.
 func waitOnlyBarrier(g *mesh.Group) bykey.Barrier {
 	return func(ctx context.Context) error {

@@ -24,7 +24,7 @@ import (
 // PostgreSQL starts a worker that fails again after wal_retrieve_retry_interval, by default five seconds.
 const providerLimit = 20 * time.Second
 
-// checkCompare reports the step as done if no survivor has a mark for a pending comparison with the node.
+// checkCompare reports the step as done if no survivor has a mark (a record on its server) of a pending comparison with the node.
 func (r *Run) checkCompare(ctx context.Context, p planner.Plan, _ planner.Step) (bool, string, error) {
 	for _, name := range p.Survivors {
 		n, err := r.Observe(ctx, name)

@@ -14,9 +14,9 @@ import (
 	"healer/topology"
 )
 
-// blockRecoveries locks out recoveries of the returned node on all its future readers until the run ends, and checks that none
-// is in progress. A recovery that another agent started before the node was back marks its gap under the same lock. Neither its
-// source nor its laggard may be unfenced while it runs.
+// blockRecoveries locks out recoveries of the returned node on all its future readers until the run ends, and checks that none is
+// in progress. A recovery that another agent started before the node was back records its gap under the same lock. Neither its
+// source nor its laggard may replicate from the node again while it runs.
 func (r *Run) blockRecoveries(ctx context.Context, p planner.Plan) error {
 	for _, node := range p.Readers {
 		if err := r.locks.Take(ctx, r.Nodes, node, func(conn *pgconn.PgConn) error { return apply.KeepOut(ctx, conn, node, p.Node) }); err != nil {
@@ -55,9 +55,9 @@ func (r *Run) lockRejoin(ctx context.Context, p planner.Plan) error {
 // relayPoll is how often a rejoin checks whether the link that it is waiting for is being relayed.
 const relayPoll = 3 * time.Second
 
-// admitRelay releases the rejoin's locks if the reader's link starts being relayed before end is called. That avoids a
-// deadlock: the relay needs the recovery lock, and the rejoin waits for the relay. No relay starts until all fences are
-// removed, so the locks are no longer needed by then.
+// admitRelay releases the rejoin's locks if the reader's link starts being relayed before end is called. That avoids a deadlock:
+// the relay needs the recovery lock, and the rejoin waits for the relay. No relay starts until all subscriptions to the node are
+// enabled again, so the locks are no longer needed by then.
 func (r *Run) admitRelay(ctx context.Context, p planner.Plan, reader string) (end func()) {
 	_, end = executor.UntilLost(ctx, relayPoll, func() error {
 		n, _ := r.Observe(ctx, reader) // one that does not answer has no subscriptions

@@ -13,12 +13,12 @@ import (
 	"healer/topology"
 )
 
-// codeMigrationLeftOut is the fault code when a deposed primary stays fenced because of a migration that only it has.
+// codeMigrationLeftOut is the fault code when a deposed primary stays out of replication because of a migration that only it has.
 const codeMigrationLeftOut = "migration_left_out"
 
-// awaitMigration fails while these statements have left a schema change on the node that the source lacks. Once
-// the fences are removed, agents would copy that change from the catalogs, but without the rows that record it
-// for the application and its migration tool.
+// awaitMigration fails while these statements have left a schema change on the node that the source lacks. Once the subscriptions
+// to the node are enabled again, agents would copy that change from the catalogs, but without the rows that record it for the
+// application and its migration tool.
 func (t *tailAttempt) awaitMigration(ctx context.Context, statements []journal.Record) error {
 	if len(statements) == 0 {
 		return nil

@@ -11,8 +11,8 @@ import (
 	"healer/topology"
 )
 
-// pending returns the tables and rows that the marks require to be compared. all is true if that means all tables, because a
-// mark names no table, or names one that is no longer replicated under that name.
+// pending returns the tables and rows that the marks (the servers' records of pending comparisons) require to be compared. all is
+// true if that means all tables, because a mark names no table, or names one that is no longer replicated under that name.
 func pending(nodes []string, obs topology.Observation, specs []rowsync.Spec) (out []rowsync.Spec, all bool) {
 	for _, n := range obs.Nodes {
 		for _, o := range n.Owed {
@@ -40,9 +40,9 @@ func (r *Run) comparesAll(node string) bool {
 	})
 }
 
-// markOwnComparison marks a full comparison with the returned node on a reader whose gap could not be replayed. The node will
-// now send those transactions itself, but the reader may already have received later changes to the same rows from other nodes.
-// Every reader is marked if the node may have applied transactions twice after a crash.
+// markOwnComparison records a pending full comparison with the returned node on a reader whose gap could not be replayed. The
+// node will now send those transactions itself, but the reader may already have received later changes to the same rows from
+// other nodes. Every reader is marked if the node may have applied transactions twice after a crash.
 func (r *Run) markOwnComparison(ctx context.Context, p planner.Plan, reader topology.NodeState) error {
 	repeats, err := r.engine.Repeats(ctx, p.Node)
 	if err != nil {

@@ -49,7 +49,7 @@ type Run struct {
 	planner executor.Replanner
 	// locks keep out recoveries of the node, and rejoins by other agents.
 	locks step.Locks
-	// everyRow is true once this run has marked all rows for a comparison with the node.
+	// everyRow is true once this run has recorded on the servers that all rows must be compared with the node.
 	everyRow atomic.Bool
 	// delivering serializes the readers' use of Unsent, which allows one attempt at a time, and their work on a tail.
 	delivering sync.Mutex
@@ -61,7 +61,7 @@ func New(e Engine, gaps *gap.Replayer, waiter *wait.Waiter, planner executor.Rep
 }
 
 // Handlers implements step.Workflow. The check and drain steps run every time: a returned node must be checked right before the
-// fences are removed, and a completed drain leaves no record.
+// subscriptions to it are enabled again, and a completed drain leaves no record.
 func (r *Run) Handlers() map[planner.StepKind]executor.Handler {
 	writing := func(apply step.Apply) step.Apply { return r.WithSaved(r.waiter.WithResolved(apply)) }
 	return map[planner.StepKind]executor.Handler{
@@ -115,7 +115,8 @@ func refusalError(r *planner.Refusal) error {
 	return &topology.Fault{Class: class, Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: r}
 }
 
-// checkUnfence reports the step as done if the fence mark is gone. Healer does not touch a subscription without that mark.
+// checkUnfence reports the step as done if the fence mark, the server's record that Healer has disabled the subscription, is
+// gone. Healer does not touch a subscription without that mark.
 func (r *Run) checkUnfence(ctx context.Context, p planner.Plan, s planner.Step) (bool, string, error) {
 	n, err := r.Observe(ctx, s.Node)
 	if err != nil {
@@ -154,8 +155,8 @@ func (r *Run) applyUnfence(ctx context.Context, p planner.Plan, s planner.Step) 
 	return res, err
 }
 
-// stoppedByFence returns a reader's subscription to the node, and whether it is a native subscription that a
-// fence has disabled.
+// stoppedByFence returns a reader's subscription to the node, and whether it is a native subscription that Healer has disabled
+// because the node was lost.
 func stoppedByFence(reader topology.NodeState, node string) (topology.Subscription, bool) {
 	fence, _ := reader.FenceOf(node)
 	sub, _ := reader.From(node)
@@ -193,7 +194,7 @@ func (r *Run) drain(ctx context.Context, p planner.Plan, reader string) error {
 }
 
 // waitOptions returns options for a wait that considers the writes of all readers. The returned node will not resend a row that
-// the wait removes, so such rows are first marked for a comparison with it, unless all rows will be compared anyway.
+// the wait removes, so such rows are first recorded for a comparison with it, unless all rows will be compared anyway.
 func (r *Run) waitOptions(p planner.Plan) wait.Options {
 	p.Survivors = slices.Compact(slices.Sorted(slices.Values(slices.Concat([]string{p.Node}, p.Readers, p.Survivors))))
 	return wait.Options{Nodes: p.Survivors, Unblock: r.waiter.AllWrites(p.Survivors, func(ctx context.Context, rows bykey.RowSet) error {

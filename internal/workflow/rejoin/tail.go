@@ -21,8 +21,9 @@ import (
 )
 
 // A tail is the transactions that a deposed primary had committed but not sent. All work on it happens while the node is still
-// fenced. The fences keep the tail away from apply workers and comparisons, and preserve the slots from which it can be decoded
-// again. So after any failure, the next run can continue from the marks.
+// fenced, that is, while the other nodes' subscriptions to it are disabled. That keeps the tail away from apply workers and
+// comparisons, and preserves the slots from which it can be decoded again. So after any failure, the next run can continue from
+// the tail marks: records on the node's server of which transactions are left out.
 
 // maxExtensions is how often one run of the plan continues with a tail that has grown in the meantime.
 const maxExtensions = 3
@@ -246,8 +247,8 @@ func (t *tailAttempt) apply(ctx context.Context, span tail.Span) (cut topology.L
 	return cut, err
 }
 
-// since returns the value for conflict.Tail.Since: the time at which the node's backlog begins, on the readers
-// that have a mark for it.
+// since returns the value for conflict.Tail.Since: the time at which the node's backlog begins, on the readers that have a record
+// of that backlog.
 func (t *tailAttempt) since(ctx context.Context) (int64, error) {
 	since := int64(math.MaxInt64)
 	for _, n := range t.readers {

@@ -38,7 +38,8 @@ func (m tailMark) name(prefix string) string {
 	return prefix + fmt.Sprintf(tailFormat, uint64(m.From), uint64(m.Until), state)
 }
 
-// onTailMarks runs a statement on the node. sql builds the statement from the name prefix of the node's tail marks.
+// onTailMarks runs a statement on the node. sql builds the statement from the name prefix of the node's tail marks, the records
+// on a deposed primary of which unsent transactions are left out.
 func (r *Run) onTailMarks(ctx context.Context, node string, sql func(prefix string) string) (db.Rows, error) {
 	conn, err := r.Session(ctx, node)
 	if err != nil {

@@ -88,8 +88,8 @@ func (r *Run) authoritativeTables(ctx context.Context, c comparison) (source str
 	return source, tables, nil
 }
 
-// mayHaveTail returns those of the nodes whose apply workers may have received discarded transactions, and the marks that name
-// the affected tables; see markOthers.
+// mayHaveTail returns those of the nodes whose apply workers may have received discarded transactions, and the servers' records
+// of pending comparisons that name the affected tables; see markOthers.
 func (r *Run) mayHaveTail(ctx context.Context, nodes []string, obs topology.Observation) (exposed []string, marks []topology.Owed, _ error) {
 	for _, origin := range nodes {
 		var owed []topology.Owed

@@ -25,7 +25,7 @@ import (
 const (
 	// maxPasses is how often one run of the plan may compare the rows of a tail.
 	maxPasses = 4
-	// maxMarkedRows is roughly how many rows of one table can be named in marks.
+	// maxMarkedRows is roughly how many rows of one table can be named in marks, the servers' records of pending comparisons.
 	maxMarkedRows = 2000
 	// stoppedLimit is how long to wait for the node's apply workers when they are stopped by something other
 	// than a row of the tail.
@@ -86,8 +86,8 @@ func (t *tailAttempt) leftOutRows(ctx context.Context) (map[topology.TableName]*
 	return rows, postgres.Wrap(t.plan.Node, err)
 }
 
-// markOthers marks the rows for a comparison with each node that is not known to be fenced off, because its
-// apply worker may receive the tail.
+// markOthers marks the rows for a comparison with each node that is not known to have its subscription to the deposed primary
+// disabled, because its apply worker may receive the tail.
 func (t *tailAttempt) markOthers(ctx context.Context, rows map[topology.TableName]*bykey.RowSet) error {
 	for _, other := range t.Observation().Nodes {
 		_, reads := other.From(t.plan.Node)
@@ -197,7 +197,7 @@ func (t *tailAttempt) linksTo(nodes ...string) []engine.Pair {
 
 var errStopped = errors.New("an apply worker has stopped")
 
-// await is the barrier for the comparison: it waits until the node and the source have applied what the readers had committed.
+// await runs before rows are compared again. It waits until the node and the source have applied what the readers had committed.
 //
 // Rows of the tail that block the node's apply workers must be removed before any duplicate is resolved by timestamp. If the
 // backlog still stays stopped, as after a migration, it may need a plan that is itself waiting for the rejoin. The rows are

@@ -15,9 +15,9 @@ import (
 // UnsentLimit is how long a rejoin spends applying the returned node's unsent transactions. The subscriptions apply the rest.
 const UnsentLimit = time.Minute
 
-// deliverUnsent replaces a reader's fence with a takeover of the link, and applies the node's unsent transactions as link
-// healing does. An apply worker would write them over newer rows, and clients would then build on the stale values. If the run
-// is killed, the regular healing of links continues the work.
+// deliverUnsent takes over a reader's subscription to the node, which was disabled when the node was lost, and applies the node's
+// unsent transactions as link healing does. An apply worker would write them over newer rows, and clients would then build on the
+// stale values. If the run is killed, the regular healing of links continues the work.
 func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, sub topology.Subscription, fence topology.Fence) (executor.Result, error) {
 	limited, cancel := context.WithTimeout(ctx, UnsentLimit)
 	defer cancel()
@@ -44,8 +44,8 @@ func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, 
 	return out, r.handBack(ctx, p.Node, reader, limited.Err() != nil)
 }
 
-// handBack returns the link to its subscription. After an interrupted attempt it is unknown which rows had conflicts, or
-// whether the last transaction committed, so all rows are marked for comparison.
+// handBack returns the link to its subscription. After an interrupted attempt it is unknown which rows had conflicts, or whether
+// the last transaction committed, so all rows are recorded for a later comparison.
 func (r *Run) handBack(ctx context.Context, node, reader string, late bool) error {
 	n, err := r.Observe(ctx, reader)
 	sub, _ := n.From(node)

@@ -146,9 +146,9 @@ func (l *relayed) unfit(why error) error {
 	return &topology.Fault{Class: topology.Permanent, Code: string(planner.NoRelay), Node: l.Source, Hint: hint, Err: why}
 }
 
-// stop disables the subscription. If its apply worker has applied anything since the mark, stop commits an empty transaction
-// at that progress as proof. A replay double-checks the last transaction before its start, and would not recognise every
-// commit of an apply worker.
+// stop disables the subscription. If its apply worker has applied anything since the LSN that is recorded on the server for the
+// relay, stop commits an empty transaction at that progress as proof. A replay double-checks the last transaction before its
+// start, and would not recognise every commit of an apply worker.
 func (l *relayed) stop(ctx context.Context) error {
 	if err := l.round.engine.Disable(ctx, l.Target, l.sub.ID); err != nil {
 		return err

@@ -37,8 +37,8 @@ type Engine interface {
 	MatchFailover(ctx context.Context, node string, sub topology.Subscription) error
 }
 
-// Round is the state of one run of a plan of kind planner.Relay. Each of its links is replayed like the gap of one laggard in
-// a recovery. Its steps are tried only once; after a failure, the next round resumes from the marks.
+// Round is the state of one run of a plan of kind planner.Relay. Each of its links is replayed like the gap of one laggard in a
+// recovery. Its steps are tried only once; after a failure, the next round resumes from what is recorded on the servers.
 type Round struct {
 	*step.Nodes
 	engine Engine

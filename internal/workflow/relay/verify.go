@@ -138,8 +138,9 @@ func (r *Round) compare(ctx context.Context, touched []*keyset.Touched) (rowsync
 	return res, postgres.Wrap("", err)
 }
 
-// release advances the relay's mark past the transactions whose rows have been compared, or marked for a later comparison.
-// When the relay ends, the mark is removed last, because it tells any agent what is left to do.
+// release advances the relay's mark (its record on the subscriber's server) past the transactions whose rows have been compared,
+// or recorded for a later comparison. When the relay ends, the mark is removed last, because it tells any agent what is left to
+// do.
 func (l *relayed) release(ctx context.Context) (res executor.Result, err error) {
 	r, ends := l.round, l.End || l.connected
 	if ends && !l.certain {
@@ -181,7 +182,8 @@ func (l *relayed) end(ctx context.Context) error {
 	return err
 }
 
-// markForComparison marks the tables that the round has written to. Agents compare them once no link is relayed.
+// markForComparison records a pending comparison of the tables that the round has written to. Agents compare them once no link is
+// relayed.
 func (l *relayed) markForComparison(ctx context.Context) (note string, err error) {
 	slices.SortFunc(l.tables, topology.TableName.Compare)
 	l.tables = slices.Compact(l.tables)

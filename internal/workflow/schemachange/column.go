@@ -58,7 +58,8 @@ func shortLocks() db.Setting {
 	return db.Set("lock_timeout", strconv.FormatInt(lockWait.Milliseconds(), 10))
 }
 
-// markedColumn is the column that a mark refers to, with a session on its node.
+// markedColumn is the column that a mark (a server's record of an unfinished schema change) refers to, with a session on its
+// node.
 type markedColumn struct {
 	schema.Column
 	to    *pgconn.PgConn

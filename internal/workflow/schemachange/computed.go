@@ -25,7 +25,8 @@ type computedColumn struct {
 	key    []schema.KeyColumn
 	// backfill is set if the values come from UPDATEs that have yet to be replicated.
 	backfill bool
-	// meaning is set if rows in the old shape have values with a different meaning under this column's name.
+	// meaning is set if rows written under the old table definition have values with a different meaning under this column's
+	// name.
 	meaning *meaning
 	// using is the USING expression that replaces the cast; empty if the cast is kept.
 	using string
@@ -35,7 +36,7 @@ type computedColumn struct {
 func (c *computedColumn) filled() bool { return c.Op == ddl.Create && c.FromOrigin || c.backfill }
 
 // computed finds the computed columns among the changes. If the origin itself got a column from Healer, it did not rewrite the
-// table, so its mark is used as evidence instead.
+// table, so its mark (the record of the unfinished change on its server) is used as evidence instead.
 func (r *Run) computed(ctx context.Context, node string, changes []ddl.Change) (out []*computedColumn, _ error) {
 	origin := r.Servers[r.Work.Origin]
 	marks, err := agreed.Marks(ctx, origin)

@@ -13,12 +13,12 @@ import (
 	"healer/postgres/mark"
 )
 
-// columnCopy is a marked column on one node.
+// columnCopy is a column on one node that has a mark, a record on the server that its change is unfinished.
 type columnCopy struct {
 	*markedColumn
 	mark mark.Schema
-	// at is when the node applied the schema change. first is set until the source has been searched for the node's old-shape
-	// writes.
+	// at is when the node applied the schema change. first is set until the source has been searched for the node's writes under
+	// the old table definition.
 	at    int64
 	first bool
 	// twice is set if the column changed its meaning again before that search.
@@ -34,7 +34,7 @@ type columnCopy struct {
 type columnCopies struct {
 	source  *columnCopy
 	targets []*columnCopy
-	// others are the nodes that got the new shape in another way. Stale values reach them too.
+	// others are the nodes that got the new definition in another way. Stale values reach them too.
 	others []*columnCopy
 	// since is the transaction that changed the column's meaning on the source.
 	since uint32
@@ -45,7 +45,8 @@ type columnCopies struct {
 	doubts   map[string]doubt
 }
 
-// sourceOf returns the node whose values a marked column gets: its origin or, while that is away, the first sound node.
+// sourceOf returns the node whose values a marked column gets: its origin or, while that is away, the first node whose links
+// work.
 func (r *Run) sourceOf(m mark.Schema) string {
 	if slices.Contains(r.Sound, m.Author) {
 		return m.Author
@@ -189,12 +190,12 @@ func (c *columnCopies) close() {
 	}
 }
 
-// changesMeaning reports whether old-shape writes must be searched for.
+// changesMeaning reports whether writes under the old table definition must be searched for.
 func (c *columnCopies) changesMeaning() bool {
 	return slices.ContainsFunc(c.targets, func(f *columnCopy) bool { return f.first && f.mark.Meaning.Evidence != "" })
 }
 
-// renamed reports whether some target has the correct values for its own old-shape writes.
+// renamed reports whether some target has the correct values for its own writes under the old table definition.
 func (c *columnCopies) renamed() bool {
 	return slices.ContainsFunc(c.targets, func(f *columnCopy) bool { return f.first && f.renamed() })
 }

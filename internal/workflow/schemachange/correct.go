@@ -98,9 +98,9 @@ func (r *Run) replaceStale(ctx context.Context, c *columnCopies, on *columnCopy,
 	return nil
 }
 
-// judge looks up on each target the rows that it wrote in the old shape, that it may have converted twice, or that repairs have
-// copied. It skips targets that applied the change in an earlier plan: they have the source's values by now, and so no further
-// evidence.
+// judge looks up on each target the rows that it wrote under the old table definition, that it may have converted twice, or that
+// repairs have copied. It skips targets that applied the change in an earlier plan: they have the source's values by now, and so
+// no further evidence.
 func (t *tracing) judge(ctx context.Context) error {
 	asked := slices.DeleteFunc(slices.Clone(t.targets), func(f *columnCopy) bool { return !f.first })
 	for _, f := range asked {
@@ -126,7 +126,7 @@ func (t *tracing) judge(ctx context.Context) error {
 	return nil
 }
 
-// setRightValue records the correct value for the row's stale values or, if it is unknown, marks them as suspect.
+// setRightValue records the correct value for the row's stale values or, if it is unknown, flags them as suspect.
 func (t *trace) setRightValue(right []byte, known bool) {
 	for value := range t.stale {
 		switch _, resolved := t.right[value]; {

@@ -35,14 +35,14 @@ func (r *Run) catchUp(ctx context.Context, _ string) (executor.Result, error) {
 }
 
 // barrier is deliver for use within a comparison. It starts no comparison of its own, which would cover the same rows and need
-// barriers in turn.
+// such waits in turn.
 func (r *Run) barrier(ctx context.Context) error {
 	_, err := r.deliver(ctx, true)
 	return err
 }
 
-// deliver waits until the sound nodes have applied everything that the others had committed. If an apply worker fails, Healer
-// applies the pending transactions itself, adapted to the current table definitions. The result counts those transactions.
+// deliver waits until the nodes whose links work have applied everything that the others had committed. If an apply worker fails,
+// Healer applies the pending transactions itself, adapted to the current table definitions. The result counts those transactions.
 func (r *Run) deliver(ctx context.Context, compareLater bool) (applied int64, _ error) {
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
@@ -70,7 +70,7 @@ func (r *Run) deliver(ctx context.Context, compareLater bool) (applied int64, _ 
 			var res executor.Result
 			res, err = r.resolve(ctx, stopped, compareLater)
 			if applied += res.Figures[executor.FigureTransactions]; postgres.Is(err, "lock_held") {
-				continue // the plan that resolves duplicates stops at the first row of another shape
+				continue // the plan that resolves duplicates stops at the first row of another table definition
 			}
 		}
 		if err != nil {

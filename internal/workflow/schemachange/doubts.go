@@ -19,9 +19,9 @@ import (
 	"healer/topology"
 )
 
-// A row is in doubt if its value may have the column's old meaning and the correct value is unknown. Marks on the source store
-// the row's key and a digest of that value. They keep the plan unfinished until the row gets another value or an operator drops
-// them.
+// A row is in doubt if its value may have the column's old meaning and the correct value is unknown. Records on the source's
+// server (marks) store the row's key and a digest of that value. They keep the plan unfinished until the row gets another value
+// or an operator drops them.
 
 // CodeUnconverted is the code of the fault that lists such rows.
 const CodeUnconverted = "schema_unconverted"

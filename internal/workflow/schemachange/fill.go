@@ -203,7 +203,7 @@ func (r *Run) fill(ctx context.Context, node string) error {
 	return nil
 }
 
-// fillColumn fills one column. marks are that column's marks, one for each peer.
+// fillColumn fills one column. marks are the server's records that the column's change is unfinished, one for each peer.
 func (r *Run) fillColumn(ctx context.Context, node string, marks []mark.Schema) error {
 	m := marks[0]
 	c, err := r.openColumn(ctx, node, m)

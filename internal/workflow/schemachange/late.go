@@ -21,10 +21,10 @@ import (
 	"healer/topology"
 )
 
-// A node that applies a recorded change creates marks by itself: see sql/65-late.sql in package journal. Marks for a column are
-// handled like those of any marked column. A mark for a whole table means that its late rows may lose data that no expression can
-// convert. A row is late if the node wrote it before applying the change, and the origin had not received it when it made the
-// change. Such rows are saved and reported.
+// A node that applies a recorded change creates marks (records on its server of the work that is left) by itself: see
+// sql/65-late.sql in package journal. Marks for a column are handled like those of any marked column. A mark for a whole table
+// means that its late rows may lose data that no expression can convert. A row is late if the node wrote it before applying the
+// change, and the origin had not received it when it made the change. Such rows are saved and reported.
 
 // The evidence in a mark for a table, when more has happened than that a column or a name is gone.
 const (

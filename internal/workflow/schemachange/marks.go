@@ -13,8 +13,8 @@ import (
 	"healer/postgres/mark"
 )
 
-// mark creates the marks for changes, in the transaction that makes them. There is one mark for each peer, so that a peer which
-// is away can be handled when it returns.
+// mark creates the marks (records on the server of the work that is left) for changes, in the transaction that makes them. There
+// is one mark for each peer, so that a peer which is away can be handled when it returns.
 func (r *Run) mark(ctx context.Context, conn *pgconn.PgConn, node string, changes []ddl.Change, columns ...mark.Schema) error {
 	if !concernRows(changes) {
 		return nil
@@ -65,8 +65,8 @@ func (r *Run) allMarks(ctx context.Context) (_ marksOfNodes, err error) {
 	return all, nil
 }
 
-// stableMarks waits until every recorded change that left a column mark has reached all sound nodes, and then returns the marks.
-// A node without its mark would be assumed to have had the new shape all along.
+// stableMarks waits until every recorded change that left a column mark has reached all nodes whose links work, and then returns
+// the marks. A node without its mark would be assumed to have had the new table definition all along.
 func (r *Run) stableMarks(ctx context.Context) (marksOfNodes, error) {
 	for known := map[uint32]bool{}; ; {
 		all, err := r.allMarks(ctx)
@@ -106,8 +106,8 @@ func (r *Run) forget(ctx context.Context, node string, marks []mark.Schema) erro
 	return nil
 }
 
-// release waits for the last old-shape changes, refreshes the subscriptions that had to wait for a drop, and removes the marks.
-// It fails as long as the correct values of any rows are unknown (see doubts.go).
+// release waits for the last rows written under the old table definition, refreshes the subscriptions that had to wait for a
+// drop, and removes the marks. It fails as long as the correct values of any rows are unknown (see doubts.go).
 func (r *Run) release(ctx context.Context, origin string) (executor.Result, error) {
 	marks, err := r.allMarks(ctx)
 	if err != nil {

@@ -22,10 +22,10 @@ import (
 // the origin's new column.
 //
 // The catalogs record neither a USING expression nor a backfill, and the results for other rows do not prove what the result for
-// one more row would be. So the targets get the origin's values, and the step values reports the rows that were written in the
-// old shape: see stale.go. Only after a rename does the node that wrote such a row have its correct value.
+// one more row would be. So the targets get the origin's values, and the step values reports the rows that were written under the
+// old table definition: see stale.go. Only after a rename does the node that wrote such a row have its correct value.
 
-// The evidence that a target's mark has about such a column.
+// The evidence that a target's mark (the record of the unfinished change on its server) has about such a column.
 const (
 	// renamed: an existing column took over the name, so the target's own rows have the correct values.
 	renamed = "renamed"
@@ -50,7 +50,8 @@ type meaning struct {
 	there *schema.Table
 }
 
-// meanings returns, for each change of the stage Shape, how it changes a column's meaning; nil if it does not.
+// meanings returns, for each change that renames, creates or alters an object (the stage Shape), how it changes a column's
+// meaning; nil if it does not.
 func (r *Run) meanings(ctx context.Context, node string, changes []ddl.Change) ([]*meaning, error) {
 	out := make([]*meaning, len(changes))
 	for i, c := range changes {

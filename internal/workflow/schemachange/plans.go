@@ -55,7 +55,8 @@ func Plans(w planner.World, d agreed.Decision, q agreed.Question) (out []Planned
 	return out
 }
 
-// unfinished lists the transactions whose marks a plan can handle now.
+// unfinished lists the transactions that have left records of unfinished schema work on the servers, if a plan can do that work
+// now.
 func unfinished(q agreed.Question) (out []string) {
 	for _, node := range q.Sound {
 		for _, m := range q.Now[node].Marks {
@@ -67,8 +68,9 @@ func unfinished(q agreed.Question) (out []string) {
 	return slices.Compact(slices.Sorted(slices.Values(out)))
 }
 
-// Outdated reports whether a link between sound nodes has stopped at a row in a shape that no node has any more. That needs the
-// same work as an unfinished plan, although no schema difference and no mark shows it.
+// Outdated reports whether a link between two healthy nodes has stopped at a row that was written under a table definition which
+// no node has any more. A schema plan must then run and apply such rows itself, even if the schemas are equal and the servers
+// have no record of an unfinished schema change.
 func Outdated(w planner.World, q agreed.Question) bool {
 	return slices.ContainsFunc(w.Flows, func(f topology.Flow) bool {
 		n, _ := w.Observation.Node(f.Subscriber)

@@ -3,7 +3,8 @@
 // Run.Handlers.
 //
 // The statements that are still needed are derived from the schemas. The work that schemas do not show, on links and rows, is
-// recorded in marks that are committed together with the statements. So any agent can finish what another has begun.
+// recorded on the servers, in marks that are committed together with the statements. So any agent can finish what another has
+// begun.
 //
 // In this package, a row is in the "old shape" if it was written under the table definition from before the change.
 package schemachange
@@ -58,7 +59,7 @@ type Run struct {
 	// dropped has the nodes on which the step remove is done.
 	dropped map[string]bool
 
-	// postponed is set if a type change or a new key of the stage Shape was postponed on some node.
+	// postponed is set if a type change or a new key of the stage that alters tables (Shape) was postponed on some node.
 	postponed atomic.Bool
 
 	sampling sync.Mutex

@@ -50,8 +50,8 @@ func (t *tracing) note(w write) {
 	}
 }
 
-// roleOf classifies a write using the marks. A node keeps a mark for each other node until both have applied the change, so the
-// plan for the last node sees the marks of all.
+// roleOf classifies a write using the marks, the servers' records of unfinished schema changes. A node keeps a mark for each
+// other node until both have applied the change, so the plan for the last node sees the marks of all.
 func (t *tracing) roleOf(w write) role {
 	node := w.by.Author
 	has := func(c *columnCopy) bool { return c.node == node || c.mark.Author == node }

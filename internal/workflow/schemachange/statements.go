@@ -53,7 +53,8 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 	return made(at(l.Changes, ddl.Prepare, ddl.Shape)), nil
 }
 
-// prepare adds or renames enum values. It leaves marks, because rows that are still being replicated may use an old label.
+// prepare adds or renames enum values. It leaves records of unfinished work on the server, because rows that are still being
+// replicated may use an old label.
 func (r *Run) prepare(ctx context.Context, node string, c ddl.Change) error {
 	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
 		if err := r.runChecked(ctx, conn, node, []ddl.Change{c}); err != nil {
@@ -63,7 +64,8 @@ func (r *Run) prepare(ctx context.Context, node string, c ddl.Change) error {
 	})
 }
 
-// reshape runs the transaction of shape. If byKey is set, converted columns get the origin's values directly instead of a cast.
+// reshape runs the transaction of the method shape. If byKey is set, converted columns get the origin's values directly instead
+// of a cast.
 func (r *Run) reshape(ctx context.Context, l agreed.TargetWork, byKey bool) error {
 	changes := at(l.Changes, ddl.Shape)
 	numbering, err := r.numbering(ctx, l.Node, newSequences(l))

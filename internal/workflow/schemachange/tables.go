@@ -25,7 +25,7 @@ const madeSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nspnam
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = -1
 	WHERE c.relkind IN ('r', 'p') AND c.oid >= 16384 AND a.xmin::text = ANY ($1)`
 
-// newTables returns the tables that Healer has created on some node and that still have marks.
+// newTables returns the tables that Healer has created on some node and whose replication is still recorded there as unfinished.
 func (r *Run) newTables(ctx context.Context) (all []topology.TableName, _ error) {
 	for _, node := range r.Sound {
 		marks, err := r.marks(ctx, node)
@@ -50,8 +50,8 @@ func (r *Run) newTables(ctx context.Context) (all []topology.TableName, _ error)
 const roundsBeforeDrops = 5
 
 // copy is the step that replicates new tables. If drops are pending, it leaves rows that keep changing to the step release. Until
-// the drops are made, the links to the origin stop at every old-shape row, so the origin lags too much for such rows to compare
-// equal.
+// the drops are made, the links to the origin stop at every row written under the old table definition, so the origin lags too
+// much for such rows to compare equal.
 func (r *Run) copy(ctx context.Context, _ string) (executor.Result, error) {
 	return r.copyTables(ctx, r.drops())
 }

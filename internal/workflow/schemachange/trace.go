@@ -7,8 +7,8 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// A value is stale if a node wrote it in the old shape and it has arrived in a column with the new meaning. It remains stale
-// wherever it is replicated, even if another node updates the row without changing the value.
+// A value is stale if a node wrote it under the old table definition and it has arrived in a column with the new meaning. It
+// remains stale wherever it is replicated, even if another node updates the row without changing the value.
 
 // label encodes a value as a string that also distinguishes NULL.
 func label(value []byte) string {
@@ -21,15 +21,15 @@ func label(value []byte) string {
 // trace is the history of one row's value on the source since the schema change. Values are stored as labels.
 type trace struct {
 	key keyset.Key
-	// insertedAfter is set if the row was inserted in the new shape, so it never had an old value.
+	// insertedAfter is set if the row was inserted under the new table definition, so it never had an old value.
 	insertedAfter bool
 	// stale has the values with the old meaning, and writer is the node that sent the last of them. fresh has those with the new
 	// meaning.
 	stale, fresh map[string]bool
 	writer       string
-	// mayBeConvertedTwice is set if the row was written in the old shape after a possibly fresh value, which targets may then
-	// have converted again. suspect has the values that could have either meaning, and the stale values whose correct value is
-	// unknown.
+	// mayBeConvertedTwice is set if the row was written under the old table definition after a possibly fresh value, which
+	// targets may then have converted again. suspect has the values that could have either meaning, and the stale values whose
+	// correct value is unknown.
 	mayBeConvertedTwice bool
 	suspect             map[string]bool
 	// copied is set if a repair wrote a suspect value. awaits is an absent node that sent one.

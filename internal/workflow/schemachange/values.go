@@ -18,8 +18,8 @@ import (
 	"healer/topology"
 )
 
-// values is the step that gives each marked column the values of its source. An origin may itself have got the column from
-// another node, so the columns are handled separately for each origin.
+// values is the step that gives each marked column (one whose change is recorded on the server as unfinished) the values of its
+// source. An origin may itself have got the column from another node, so the columns are handled separately for each origin.
 func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	for _, node := range r.Sound {
 		if err := cmp.Or(r.fill(ctx, node), r.doubtCasts(ctx, node)); err != nil {
@@ -57,8 +57,9 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	return executor.Result{Evidence: fmt.Sprintf("%d values were replaced", replaced), Figures: map[string]int64{executor.FigureRepaired: replaced}}, nil
 }
 
-// openGap returns an error while only some of the sound nodes have the last transactions of an absent node. A recovery replays
-// those in the shape in which they were written, and cannot verify them until they have received their new values.
+// openGap returns an error while only some of the healthy nodes have the last transactions of an absent node. A recovery replays
+// those with the table definition under which they were written, and cannot verify them until they have received their new
+// values.
 func (r *Run) openGap(ctx context.Context) error {
 	if len(r.Sound) == len(r.Config.Nodes) {
 		return nil
@@ -102,7 +103,7 @@ func byColumn(marked []*columnCopy) (out [][]*columnCopy, authors int) {
 	return out, len(seen)
 }
 
-// syncColumn gives one column the same values on all nodes: it corrects stale values, copies the source's values, and marks the
+// syncColumn gives one column the same values on all nodes: it corrects stale values, copies the source's values, and records the
 // rows whose correct values are unknown (see doubts.go). marked are the column's copies that have the same origin; all are the
 // copies of all marked columns.
 func (r *Run) syncColumn(ctx context.Context, marked, all []*columnCopy) (int64, error) {
@@ -138,9 +139,9 @@ func (r *Run) syncColumn(ctx context.Context, marked, all []*columnCopy) (int64,
 	return c.replaced, r.markDoubts(ctx, c)
 }
 
-// copyValues replaces a column's values in the row versions that a target has now. After a barrier, the source has these versions
-// or later ones. Later versions include the column on all nodes, so replication makes them equal, except for TOAST values: see
-// copyUnsent.
+// copyValues replaces a column's values in the row versions that a target has now. Once all nodes have applied each other's
+// commits, the source has these versions or later ones. Later versions include the column on all nodes, so replication makes them
+// equal, except for TOAST values: see copyUnsent.
 func (r *Run) copyValues(ctx context.Context, c *columnCopies, f *columnCopy) error {
 	got, err := db.Query(ctx, f.to, `SELECT pg_snapshot_xmax(s)::xid, ARRAY(SELECT pg_snapshot_xip(s)::xid) FROM pg_current_snapshot() s`)
 	if err != nil {
@@ -225,8 +226,8 @@ type laterRow struct {
 	has, wanted string
 }
 
-// copyUnsent copies the values that still differ, unchanged on both nodes, after a barrier. This is needed because an UPDATE does
-// not replicate an out-of-line (TOAST) value that it does not change.
+// copyUnsent copies the values that still differ, unchanged on both nodes, after replication has caught up. This is needed
+// because an UPDATE does not replicate an out-of-line (TOAST) value that it does not change.
 func (r *Run) copyUnsent(ctx context.Context, c *columnCopies, f *columnCopy, rows []laterRow) error {
 	if len(rows) == 0 {
 		return nil

@@ -69,9 +69,9 @@ type replacement struct {
 	keep bool
 }
 
-// replace writes the rows that still have their old value and meet the condition. It does not check foreign keys, because the two
-// sides of one get the origin's values one after the other and disagree in between. The constraint watcher reports anything that
-// is still broken at the end.
+// replace writes the rows that still have their old value and meet the condition. It does not check foreign keys, because the
+// referencing and the referenced column get their new values (from the node on which the migration ran) at different times, and
+// disagree in between. The constraint watcher reports anything that is still broken at the end.
 func (r *Run) replace(ctx context.Context, c *columnCopy, all []replacement, condition, reason string) (int64, error) {
 	if len(all) == 0 {
 		return 0, nil

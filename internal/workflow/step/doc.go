@@ -1,3 +1,3 @@
-// Package step provides what the steps of all kinds of plans share: the observed nodes and sessions to them, advisory locks,
-// and the marks for pending comparisons.
+// Package step provides what the steps of all kinds of plans share: the observed nodes and sessions to them, advisory locks, and
+// the records on the servers (marks) of pending comparisons.
 package step

@@ -97,8 +97,8 @@ func (r *Nodes) Alive(nodes []string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(lost, n) })
 }
 
-// FencedOff returns those of the nodes that are fenced by another of them, because they have returned but not yet rejoined.
-// Their own changes will arrive later through replication.
+// FencedOff returns those of the nodes that have returned but not yet rejoined, so that Healer still keeps a subscription to them
+// disabled on another of the nodes. Their own changes will arrive later through replication.
 func (r *Nodes) FencedOff(nodes []string) (out []string) {
 	obs := r.Observation()
 	for _, s := range nodes {

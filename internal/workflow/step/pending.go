@@ -18,7 +18,7 @@ import (
 	"healer/topology"
 )
 
-// Marker stores the marks for pending comparisons. *engine.Engine satisfies it.
+// Marker stores marks: records on a server that rows still have to be compared. *engine.Engine satisfies it.
 type Marker interface {
 	Owe(ctx context.Context, node, other, origin string) error
 	OweRows(ctx context.Context, node, other, origin string, rows mark.Rows) error
@@ -33,7 +33,7 @@ func MarkUnsent(e Marker, p planner.Plan) func(context.Context, bykey.RowSet) er
 	}
 }
 
-// MarkForComparison marks on some nodes that the rows have to be compared with a lost one when it is back.
+// MarkForComparison records on some nodes that the rows have to be compared with a lost one when it is back.
 func MarkForComparison(ctx context.Context, e Marker, on []string, lost string, set bykey.RowSet) error {
 	rows := mark.Rows{Table: set.Table}
 	if !set.Whole {

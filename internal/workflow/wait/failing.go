@@ -118,8 +118,8 @@ func (f failing) seen(w worker, n int64, now time.Time) *planner.Refusal {
 	}
 }
 
-// Refresh is like step.Nodes.Refresh. It also records the failure counts of the apply workers, as the baseline for the running
-// plan's waits.
+// Refresh is like step.Nodes.Refresh. It also records the failure counts of the apply workers, so that the running plan's waits
+// can recognise new failures.
 func (r *Waiter) Refresh(ctx context.Context) (topology.Observation, error) {
 	nodes := r.Alive(slices.Sorted(maps.Keys(r.Servers)))
 	wanted, end := context.WithCancelCause(ctx)

@@ -12,7 +12,7 @@ import (
 // maxPolls is the number of unsuccessful polls after which the wait for a disabled subscription fails.
 const maxPolls = 5
 
-// barrier runs the engine's barrier, and keeps waiting when a subscription gets disabled, so that polls can unblock it.
+// barrier waits for replication to catch up, and keeps waiting when a subscription gets disabled, so that polls can unblock it.
 //
 // With disable_on_error, PostgreSQL disables a subscription at the first failure of its apply worker. A poll enables it again
 // after removing a blocking row, and once even without that, in case the cause was a broken connection. If that does not help,

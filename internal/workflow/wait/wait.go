@@ -159,7 +159,7 @@ func (f *Wait) AwaitOnly(ctx context.Context, pairs []engine.Pair) error {
 	return f.r.barrier(ctx, pairs)
 }
 
-// untilStopped runs the barrier. If that is interrupted, it returns the cause. The time limit counts from since.
+// untilStopped waits for replication to catch up. If that is interrupted, it returns the cause. The time limit counts from since.
 func (f *Wait) untilStopped(ctx context.Context, pairs []engine.Pair, since time.Time) error {
 	watched, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)

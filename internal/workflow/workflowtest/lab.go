@@ -119,7 +119,7 @@ func (l Lab) Silently(node, sql string) {
 	l.Exec(node, `select pg_replication_origin_drop('stranger')`)
 }
 
-// NothingOwed checks that no mark is left.
+// NothingOwed checks that no record of a pending comparison is left on the servers.
 func (l Lab) NothingOwed(ctx context.Context, t *testing.T) {
 	t.Helper()
 	for _, n := range l.Mesh.Names() {

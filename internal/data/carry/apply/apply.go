@@ -41,7 +41,7 @@ type applier struct {
 	missed []op
 	// pending holds the conflicts of the transaction whose COMMIT has not been confirmed yet.
 	pending topology.ConflictLog
-	// shape is a reusable buffer for Change.Shape.
+	// shape is a reusable buffer for Change.Shape, which builds a statement's cache key.
 	shape []byte
 	count int
 	// clashes is what earlier passes over the gap have learned about unique violations; see clash.go.
@@ -173,7 +173,7 @@ func (a *applier) keepFlowing(ctx context.Context) error {
 	return nil
 }
 
-// statementFor returns the change's statement, and builds it if its shape is new.
+// statementFor returns the change's statement, and builds it if this kind of change has not yet occurred with these columns.
 func (a *applier) statementFor(c *Change) (*Statement, error) {
 	a.shape = c.Shape(a.shape)
 	if st := c.Table.statements[string(a.shape)]; st != nil {

@@ -121,7 +121,7 @@ func (b *batch) end(p *program, c commit) {
 	b.write(0, 1, 0, c.at, &c.lsn)
 }
 
-// endPart completes part of a transaction; at is the transaction's time.
+// endPart completes one of the pieces in which a large transaction is sent; at is the transaction's time.
 func (b *batch) endPart(p *program, at int64) {
 	if b.copying = b.tx.copies(); b.copying {
 		b.copyRuns()

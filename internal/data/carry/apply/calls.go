@@ -240,7 +240,7 @@ func (c *Calls) flushBatches(ctx context.Context) error {
 	return c.wait(ctx)
 }
 
-// shape returns the change's shape in the generated DO block, or nil if such a block cannot apply the change.
+// shape returns how the generated DO block applies changes of this kind and with these columns, or nil if it cannot apply them.
 func (c *Calls) shape(ch *Change) *shape {
 	c.applier.shape = ch.Shape(c.applier.shape)
 	if s, ok := ch.Table.shapes[string(c.applier.shape)]; ok {

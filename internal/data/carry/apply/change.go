@@ -32,7 +32,8 @@ type Change struct {
 // Table is a table on the target, with the statements that change it.
 type Table struct {
 	*wal.Binding
-	// statements caches prepared statements: those for changes by their shape, and those for checks by their SQL.
+	// statements caches prepared statements: those for changes by their shape (the kind of change and the written columns), and
+	// those for checks by their SQL.
 	statements map[string]*Statement
 	// shapes caches the shapes of the generated DO block, with nil for those that it cannot apply; see program.go.
 	shapes map[string]*shape

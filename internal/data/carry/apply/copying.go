@@ -117,7 +117,7 @@ func appendCopyValue(out, text []byte) (row, rest []byte) {
 	}
 }
 
-// copySQL renders the COPY of a shape.
+// copySQL renders the COPY for one set of written columns.
 func (s *shape) copySQL() string {
 	names := make([]string, len(s.params))
 	for i, p := range s.params {

@@ -14,7 +14,8 @@ import (
 )
 
 // If the configuration asks for duplicates to be combined, a replay does not choose between two rows that other rows may
-// reference. It defers the decision: it skips the change, and marks both rows so that the live nodes resolve them later.
+// reference. It defers the decision: it skips the change, and records both rows in a mark on the server, so that the live nodes
+// resolve them later.
 
 // docket returns the target's register of deferred duplicates. It returns nil unless duplicates are combined, which is only
 // supported with native logical replication.

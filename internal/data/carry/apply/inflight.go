@@ -37,7 +37,7 @@ func (c *Calls) submit(ctx context.Context) error {
 	return c.launch(ctx, &call{b: b})
 }
 
-// submitPart sends the collected part of a transaction that continues.
+// submitPart sends the changes collected so far of a transaction that continues.
 func (c *Calls) submitPart(ctx context.Context) error {
 	if err := c.wait(ctx); err != nil {
 		return err

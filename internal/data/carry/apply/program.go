@@ -28,8 +28,8 @@ import (
 // decides and counts conflicts.
 
 const (
-	// maxShapes limits the shapes of a program; changes of further shapes are applied row
-	// by row.
+	// maxShapes limits the shapes (combinations of a kind of change and its written columns) of a program; changes of further
+	// shapes are applied row by row.
 	maxShapes = 48
 	// maxVariables limits the total number of variables that the loop assigns, and maxColumns the number for one shape. Shapes
 	// beyond these limits read their values from the array.

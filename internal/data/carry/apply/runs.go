@@ -16,8 +16,9 @@ type run struct {
 }
 
 // runs holds a transaction, or part of one, as runs: groups of similar changes that each become one statement. Changes to
-// different rows can be applied in any order, so a change joins an earlier run of the same shape unless its row was changed after
-// that run. The order is preserved in tables that have unique constraints besides the key.
+// different rows can be applied in any order, so a change joins an earlier run of the same shape (kind of change and written
+// columns) unless its row was changed after that run. The order is preserved in tables that have unique constraints besides the
+// key.
 type runs struct {
 	runs []run
 	// bytes is the size of their values.

@@ -25,8 +25,8 @@ const screenAfter = 8
 type Screener interface {
 	// Screens reports whether it can do so for the table.
 	Screens(table topology.TableName) bool
-	// Screen uses the applying session to find existing rows with the same unique values as the new rows, and marks them as
-	// duplicates. It returns the blocking row for each new row, or nil where the new row can be inserted.
+	// Screen uses the applying session to find existing rows with the same unique values as the new rows, and records them on the
+	// server as duplicates. It returns the blocking row for each new row, or nil where the new row can be inserted.
 	Screen(ctx context.Context, conn *pgconn.PgConn, b *wal.Binding, rows []NewRow) ([]*Obstacle, error)
 }
 

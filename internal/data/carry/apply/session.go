@@ -285,9 +285,9 @@ func (s *Session) classifyOrigins(origins db.Rows, own []byte) error {
 	return nil
 }
 
-// Reach moves the target's progress to the watermark, and makes everything applied so far durable. It commits an empty
-// transaction, as an apply worker would. That transaction needs an id in order to write a commit record, which carries the
-// origin LSN. Its synchronous commit flushes all earlier WAL.
+// Reach moves the target's progress to the end of the gap, and makes everything applied so far durable. It commits an empty
+// transaction, as an apply worker would. That transaction needs an id in order to write a commit record, which carries the origin
+// LSN. Its synchronous commit flushes all earlier WAL.
 func (s *Session) Reach(ctx context.Context, watermark topology.LSN) error {
 	return s.reach(ctx, watermark, reachedTime(max(watermark, s.progress)))
 }

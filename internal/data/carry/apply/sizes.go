@@ -10,7 +10,7 @@ type sizes struct {
 	bulkFrom int
 	// callBytes is the size from which a call is sent.
 	callBytes int
-	// partBytes limits the first part of a transaction.
+	// partBytes limits the first of the pieces in which a large transaction is sent.
 	partBytes int
 }
 

@@ -38,9 +38,9 @@ type Gap struct {
 	// source's WAL. A transaction without a replication origin is the source's own.
 	Authors map[string]string
 	// Settle is called once the target has applied the gap. It waits until every survivor has applied what the others had
-	// committed (a Barrier), and returns the source's flush LSN at that point. Up to there the target may have skipped changes
-	// because it lacked the gap's rows, so the stream is read on to that LSN in search of deletions and key changes. If Settle
-	// is nil, the stream ends at its Until, and Verify must find the rest in the peers' History.
+	// committed, and returns the source's flush LSN at that point. Up to there the target may have skipped changes because it
+	// lacked the gap's rows, so the stream is read on to that LSN in search of deletions and key changes. If Settle is nil, the
+	// stream ends at its Until, and Verify must find the rest in the peers' History.
 	Settle func(ctx context.Context) (topology.LSN, error)
 	// Free is called repeatedly, with the touched keys, while Settle waits. It may call unblock.Free (rescue.Free) when
 	// survivors' apply workers keep failing. If it is nil, these workers are not unblocked.

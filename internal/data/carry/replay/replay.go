@@ -24,8 +24,8 @@ type target interface {
 }
 
 // Replay applies the gap on the target. It reads the stream to its end, applies in commit order those transactions of the gap
-// that lie beyond the target's progress, and durably moves the progress to the watermark. The returned Touched has the keys of
-// all rows that the gap wrote, including those that an earlier attempt applied.
+// that lie beyond the target's progress, and durably moves the progress to the end of the gap. The returned Touched has the keys
+// of all rows that the gap wrote, including those that an earlier attempt applied.
 //
 // After an error the target has the first part of the gap, up to its progress, and a new session with a new stream of the same
 // slot continues from there. A permanent Fault means that a retry would fail in the same way until the remedy is applied. The

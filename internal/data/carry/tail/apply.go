@@ -20,8 +20,8 @@ type Applied struct {
 
 var errLeftOut = errors.New("a transaction is left out")
 
-// Apply applies the transactions from the session's progress up to until, and stops at the first one that the rule rejects.
-// The progress, which is flushed to disk, then marks where the rejected part begins. tables lists the tables that the
+// Apply applies the transactions from the session's progress up to until, and stops at the first one that the rule rejects. The
+// progress, which is flushed to disk, then shows where the rejected transactions begin. tables lists the tables that the
 // session's node subscribes to.
 func (l Log) Apply(ctx context.Context, s *apply.Session, rule conflict.Tail, tables []topology.TableName, until topology.LSN) (Applied, error) {
 	a := &tailApplier{session: s, intact: apply.NewIntact(s, rule), rule: rule, subscribed: tables}

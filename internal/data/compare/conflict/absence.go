@@ -2,14 +2,14 @@ package conflict
 
 import "healer/internal/data/keyset"
 
-// Return says why the rows of a fork's returned node differ from those of the survivors.
+// Return says why the rows of a node that has returned with a diverged history differ from those of the survivors.
 type Return uint8
 
 const (
 	// NotAway means that the node may have lost transactions, as a promoted standby may.
 	NotAway Return = iota
-	// Away means that the node was only disconnected. It has lost nothing, and the Ledger knows exactly which of its
-	// transactions it has not sent.
+	// Away means that the node was only disconnected. It has lost nothing, and it is known exactly which of its transactions it
+	// has not sent.
 	Away
 	// Deposed means that the node has lost nothing, but was the primary. Its successor has continued without the node's unsent
 	// transactions.

@@ -124,7 +124,8 @@ func covers(had []keyset.Stamp, w keyset.Stamp) bool {
 }
 
 // follows reports whether w is proved to have been made after o. A repair carries the stamp of an earlier write, and may not
-// reach every node. But it is made after a barrier, so any write that its node had not seen was made later.
+// reach every node. But it is made after all nodes have applied each other's commits, so any write that its node had not seen was
+// made later.
 func (w *rowWrite) follows(o *rowWrite) bool {
 	unseen := func(s keyset.Stamp) bool { return !covers(o.had, s) }
 	switch {

@@ -11,8 +11,8 @@ type Situation struct {
 	// Versions are the row's versions on the nodes in Names.
 	Versions []Version
 	Names    []string
-	// Touch is what the sources' WAL showed about the row during a recovery. Watched is set if that WAL was read from the
-	// start of the gap up to a barrier, so that Touch includes every deletion.
+	// Touch is what the sources' WAL showed about the row during a recovery. Watched is set if that WAL was read from the start
+	// of the gap until all survivors had applied each other's commits, so that Touch includes every deletion.
 	Touch   *keyset.Row
 	Watched bool
 	// Lost holds, for each lost node, the range of commit timestamps in its gap.
@@ -21,8 +21,8 @@ type Situation struct {
 	Sources []string
 	// Partings say up to what time certain nodes had the same rows.
 	Partings []Parting
-	// Fork is set if the row has two histories. For a row without a key, Lots then holds each node's copies, grouped by the
-	// transaction that stored them.
+	// Fork is set if the row has two histories that have diverged: the returned node's and the survivors'. For a row without a
+	// key, Lots then holds each node's copies, grouped by the transaction that stored them.
 	Fork *Fork
 	Lots [][]Version
 	// Duplicate is set if live nodes have inserted different rows with this key.
@@ -77,7 +77,7 @@ func (s Situation) orChosen(decide func(Situation) Verdict) Verdict {
 	}
 	d := decide(s)
 	switch at := slices.Index(s.Names, s.Prefer); {
-	case at >= 0 && (d.Reason.Undecided() || d.Reason.Assumed() && s.Fork == nil): // in a fork, one side would lose all its new rows
+	case at >= 0 && (d.Reason.Undecided() || d.Reason.Assumed() && s.Fork == nil): // of two histories, one would lose all its new rows
 		return s.chosen(at, Chosen)
 	case !s.Strict || !d.Reason.Assumed():
 		return d

@@ -7,7 +7,7 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// Side is one of the two histories of a fork.
+// Side is one of the two histories of a fork: the returned node's or the survivors', since they diverged.
 type Side uint8
 
 // The sides.
@@ -53,7 +53,7 @@ type Fork struct {
 	Chosen map[string]string
 }
 
-// Changes says what has happened to a row since the fork.
+// Changes says what has happened to a row since the two histories diverged.
 type Changes struct {
 	// By is set for each Side that has, or may have, written or deleted the row without the other side's knowledge.
 	By [2]bool
@@ -272,7 +272,7 @@ func (f *Fork) numberedTwice(o, t Version) bool {
 	return o.Absence == Logged && t.Present && t.Inserted.Author == f.Node && f.missed(Returned, t.Inserted) && ownRow
 }
 
-// Confirm marks the stamp of the returned node's version as exact if only transaction ID wraparound made it doubtful, and a
+// Confirm flags the stamp of the returned node's version as exact if only transaction ID wraparound made it doubtful, and a
 // survivor's WAL contains the INSERT from which the node got the row. The row is then too recent to be affected by wraparound.
 func (f *Fork) Confirm(names []string, versions []Version) {
 	own := &versions[slices.Index(names, f.Node)]

@@ -6,8 +6,8 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// Tally is the number of copies that all nodes are to have of a row without a key. It may be more than any node has now,
-// because both sides of a fork may have added copies.
+// Tally is the number of copies that all nodes are to have of a row without a key. It may be more than any node has now, because
+// both the returned node and the survivors may have added copies since their histories diverged (the fork).
 type Tally struct {
 	Copies int
 	// From holds, for each Side, its last write of a copy that the other side has missed. Copies are added with that stamp, so
@@ -54,7 +54,8 @@ func countForked(s Situation) Verdict {
 		}
 	}
 	o, t := f.sideCopies(Returned, s.Lots[at[Returned]]), f.sideCopies(Survivors, s.Lots[at[Survivors]])
-	// Copies that a repair has stored, or that the ledger does not cover, look on both sides as if that side had added them.
+	// Copies that a repair has stored, or of which it is unknown which side has their transaction, look on both sides as if that
+	// side had added them.
 	copiesOnBothSides := f.copiesOnBothSides(s.Lots[at[Returned]], s.Lots[at[Survivors]])
 	o.own, t.own = o.own-copiesOnBothSides, t.own-copiesOnBothSides
 	ours, theirs := o.all-o.own-min(o.given, t.own), t.all-t.own-min(t.given, o.own)
@@ -102,7 +103,7 @@ func ConfirmLots(lots [][]Version) {
 	}
 }
 
-// copiesOnBothSides counts the copies that both sides have from transactions which, according to the ledger, both have missed.
+// copiesOnBothSides counts the copies that both sides have from transactions which, according to Fork.Ledger, both have missed.
 func (f *Fork) copiesOnBothSides(ours, theirs []Version) (n int) {
 	left := map[keyset.Stamp]int{}
 	for _, lot := range ours {

@@ -55,7 +55,7 @@ func (s Situation) insertedApart(i, j int) bool {
 		return false
 	case logged: // had the other node received that INSERT, its WAL would show it
 		return other != received || a.Sequence != "" && b.Inserted.At == 0 && !b.Loaded && b.walSince(a.Inserted.At)
-	default: // a returned node's sequences were advanced past all numbers, so in a fork they prove nothing
+	default: // a returned node's sequences were advanced past all numbers, so with diverged histories they prove nothing
 		return own == other && s.Fork == nil
 	}
 }

@@ -6,10 +6,11 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// This file draws conclusions from the returned node's WAL alone. If that node has not written a row since the fork, the
-// difference must be a change by the survivors, even if their WAL is gone or a table rewrite has replaced the row's timestamp.
+// This file draws conclusions from the returned node's WAL alone. If that node has not written a row since its history diverged
+// from the survivors' (the fork), the difference must be a change by the survivors, even if their WAL is gone or a table rewrite
+// has replaced the row's timestamp.
 
-// Delivery is a Ledger that also knows how far the survivors have replicated from the returned node.
+// Delivery knows which transactions each side has, and also how far the survivors have replicated from the returned node.
 type Delivery interface {
 	// Delivered returns the commit time of the last of that node's transactions that the survivors have; zero if it is unknown.
 	Delivered() time.Time
@@ -24,7 +25,8 @@ func (f *Fork) unchangedOnReturned(o Version) bool {
 	if f.knew(Survivors, o) {
 		return true
 	}
-	// The write is too old for the ledger, but a later one has arrived over the same links, so this one has too.
+	// The write is too old to look up whether the survivors have it, but a later one has arrived over the same links, so this one
+	// has too.
 	links, knows := f.Ledger.(Delivery)
 	return knows && !f.missed(Survivors, o.Write()) && o.before(keyset.MicrosOrUnknown(links.Delivered()))
 }

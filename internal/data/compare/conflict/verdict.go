@@ -11,7 +11,7 @@ type Verdict struct {
 	// Losers are the indexes of the versions to replace, add or delete; none if it is undecided.
 	Losers []int
 	Reason Reason
-	// Tally is set if the copies of a row without a key were counted across both sides of a fork.
+	// Tally is set if the copies of a row without a key were counted across two histories that have diverged.
 	Tally *Tally
 }
 

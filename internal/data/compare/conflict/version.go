@@ -27,11 +27,12 @@ type Version struct {
 	InsertsSince int64
 	// Wrapped is set if the stamp is Unconfirmed only because transaction ids have wrapped around.
 	Wrapped bool
-	// Rewritten is set if the table was rewritten after the write, which may have converted values. Partial is set if the
-	// write left TOAST values unchanged. Loaded is set if the node stored the row itself before it began to replicate the
-	// table.
+	// Rewritten is set if the table was rewritten after the write, which may have converted values. Partial is set if the write
+	// left TOAST values unchanged. Loaded is set if a local transaction (not an apply worker) stored the row before the table's
+	// indexes or subscriptions were created, as a restore or an initial load does.
 	Rewritten, Partial, Loaded bool
-	// RewrittenAt is the commit time of a transaction from another node that rewrote the table, and may also have written the row.
+	// RewrittenAt is set if the row was stored by replicated DDL that rewrote the table. It is the commit time of that
+	// transaction, which may or may not have updated the row as well.
 	RewrittenAt int64
 	// Log is what the node's WAL shows about the order of the row's writes; nil if it shows nothing.
 	Log *RowLog
@@ -81,7 +82,7 @@ func Equal(versions []Version) bool {
 	return !slices.ContainsFunc(versions, versions[0].differs)
 }
 
-// Confirm marks a stamp as exact if two nodes have it.
+// Confirm flags a stamp as exact if two nodes have it.
 func Confirm(versions []Version) {
 	for i, v := range versions {
 		for j, o := range versions {
@@ -92,7 +93,7 @@ func Confirm(versions []Version) {
 	}
 }
 
-// ConfirmNew marks the stamps of a row in a newly created table as exact. It does nothing if the versions differ and their key
+// ConfirmNew flags the stamps of a row in a newly created table as exact. It does nothing if the versions differ and their key
 // may come from a sequence: they may then be different rows, between which timestamps must not decide.
 func ConfirmNew(versions []Version) {
 	if slices.ContainsFunc(versions, func(v Version) bool {

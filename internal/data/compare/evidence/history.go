@@ -121,7 +121,7 @@ func (n Node) Consult(ctx context.Context, tab *schema.Table, columns []schema.K
 	return n.consult(ctx, tab, columns, keys, versions, false)
 }
 
-// consult implements Consult. With timesOnly, the WAL is not opened again if the part already read contains these versions.
+// consult implements Consult. With timesOnly, the WAL is not opened again if the WAL already read contains these versions.
 // Opening it is expensive: it takes two new sessions and a slot, and the server decodes all the WAL that the slot retains.
 func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.KeyColumn, keys []keyset.Key, versions []*conflict.Version, timesOnly bool) error {
 	h := n.History
@@ -247,7 +247,7 @@ func (h *History) note(t *tableHistory, row uint64, c change) {
 	h.restart(t, nil)
 }
 
-// restart forgets the changes to a table. After a TRUNCATE they no longer matter; otherwise the table is marked as having gaps.
+// restart forgets the changes to a table. After a TRUNCATE they no longer matter; otherwise the table is flagged as having gaps.
 func (h *History) restart(t *tableHistory, truncated *change) {
 	if h.rows -= len(t.last); len(t.last) > 0 {
 		t.last = map[uint64]change{}

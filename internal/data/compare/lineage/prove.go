@@ -45,7 +45,9 @@ func (v verdict) and(o verdict) verdict {
 
 func doubt(format string, args ...any) verdict { return verdict{doubt: fmt.Sprintf(format, args...)} }
 
-// Prove runs a check, without querying the lost nodes. It fails only if ctx ends, or the server stops or restarts meanwhile.
+// Prove checks whether the server of c.Node has lost transactions in a promotion or restart. It does not query the nodes in lost.
+// A loss is reported in the Proof's Lacks, not as an error: Prove fails only if ctx ends, or that server stops or restarts
+// meanwhile.
 func (m Mesh) Prove(ctx context.Context, c planner.Check, lost []string) (topology.Proof, error) {
 	first := m.Engine.ObserveAll(ctx, lost...)
 	for began := time.Now(); ; {

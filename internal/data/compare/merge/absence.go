@@ -40,16 +40,16 @@ func onlyAway(node string, seen topology.Observation) (sent topology.LSN) {
 	return sent
 }
 
-// fencedFrom reports whether the survivor n is fenced off from this same server and timeline, and has not barred it for any
-// reason other than the readmission.
+// fencedFrom reports whether Healer has disabled the survivor n's subscription to this same server and timeline, and n has not
+// barred it for any reason other than the readmission.
 func fencedFrom(n, self topology.NodeState) bool {
 	fence, _ := n.FenceOf(self.Name)
 	return fence.Identity.SystemID == self.Identity.SystemID && fence.Identity.Timeline == self.Identity.Timeline &&
 		!slices.ContainsFunc(n.Bars, func(b topology.Bar) bool { return b.Node == self.Name && b.Reason != topology.BarReadmit })
 }
 
-// readAbsence completes the ledger for a node that was only disconnected. It does nothing with FullScan, by which an operator
-// says that more may have happened.
+// readAbsence completes the ledger (which side has which transactions) for a node that was only disconnected. It does nothing
+// with FullScan, by which an operator says that more may have happened.
 func (m *Reconciliation) readAbsence(ctx context.Context, self topology.NodeState) error {
 	m.away = conflict.NotAway
 	sent := onlyAway(m.Node, m.seen)

@@ -44,7 +44,8 @@ func (t *times) add(node, author string, list []engine.Commit, wanted func(engin
 	t.at = slices.Compact(t.at)
 }
 
-// ledger implements conflict.Ledger from the servers' commit timestamps.
+// ledger tells from the servers' commit timestamps which transactions the returned node has, and which the survivors have. It
+// implements conflict.Ledger.
 type ledger struct {
 	node string
 	// received holds, by origin, what the returned node has committed or applied. sent holds what the other nodes have from it.

@@ -16,9 +16,9 @@ import (
 	"healer/topology"
 )
 
-// If the slots survive a fork, the survivors keep replicating from the node until they are fenced off. When the node reuses a
-// key, they may skip its INSERT, and then apply its UPDATE or DELETE to their own, different row with that key. Such a change
-// is called misdirected.
+// If the node's slots survive its promotion or restore, the survivors keep replicating from it until Healer disables their
+// subscriptions. When the node reuses a key, they may skip its INSERT, and then apply its UPDATE or DELETE to their own,
+// different row with that key. Such a change is called misdirected.
 
 // reusedKey is the reason recorded for a saved row that a misdirected change has replaced.
 const reusedKey = "reused_key"
@@ -33,7 +33,7 @@ type misdirectedRow struct {
 	revertible bool
 }
 
-// misdirected returns, by key, the rows in a survivor's WAL since the fork that misdirected changes have hit.
+// misdirected returns, by key, the rows in a survivor's WAL since the two histories diverged that misdirected changes have hit.
 func (l *ledger) misdirected(t *evidence.TailTable) map[string]misdirectedRow {
 	out, changed := map[string]misdirectedRow{}, map[string]bool{}
 	for _, c := range t.Changes {
@@ -82,8 +82,8 @@ func applied(before, c evidence.TailChange) evidence.TailChange {
 	return c
 }
 
-// revertMisdirected restores these rows on the survivors from their WAL, so that they are reconciled as if the fence had come
-// in time. Rows that cannot be restored are saved.
+// revertMisdirected restores these rows on the survivors from their WAL, so that they are reconciled as if the subscriptions had
+// been disabled in time. Rows that cannot be restored are saved.
 func (m *Reconciliation) revertMisdirected(ctx context.Context) error {
 	if len(m.misled) == 0 {
 		return nil

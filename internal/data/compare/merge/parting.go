@@ -9,7 +9,8 @@ import (
 	"healer/topology"
 )
 
-// records holds the servers' recent commit timestamps, from which the point of the fork is derived.
+// records holds the servers' recent commit timestamps, from which the fork is derived: the point at which the history of the
+// returned (promoted or restored) node diverged from the other nodes'.
 //
 // A transaction that the returned node lacks need not be later than the fork, because one that found no row to change leaves
 // no timestamp. And one that it has need not be earlier, because the node keeps replicating after its promotion. So the search
@@ -18,13 +19,14 @@ type records struct {
 	node    string
 	seen    topology.Observation
 	commits map[string]engine.Commits
-	// history is the node's history mark.
+	// history is the node's history mark: the record on its server of an LSN and a time, such that every later commit is after
+	// that LSN.
 	history topology.Milestone
-	// equal and read are those of the ledger.
+	// equal and read are as in the type ledger.
 	equal, read int64
 }
 
-// ledger builds the ledger from the records, and finds the times at which the histories diverge.
+// ledger works out from the records which side has which transactions, and finds the times at which the histories diverge.
 func (r records) ledger() *ledger {
 	l := &ledger{node: r.node, equal: r.equal, read: r.read, received: map[string]times{}, separate: r.separate()}
 	l.sent = r.applied(r.node, func(c engine.Commit) bool { return c.Author == r.node && !c.Repair })
@@ -136,7 +138,8 @@ func (r records) readers(is func(topology.Subscription, topology.Slot) bool) boo
 	})
 }
 
-// mayHaveReadOn reports whether a survivor may have transactions that the node has committed since the fork.
+// mayHaveReadOn reports whether a survivor may have kept replicating from the returned node past the LSN at which that node
+// switched timelines. The survivor would then have transactions that the node has committed since its promotion or restore.
 func (r records) mayHaveReadOn() bool {
 	return r.readers(func(sub topology.Subscription, slot topology.Slot) bool {
 		return slot.Name != "" && sub.Progress > r.forkLSN()

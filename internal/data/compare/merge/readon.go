@@ -8,9 +8,9 @@ import (
 	"healer/topology"
 )
 
-// With failover slots the survivors keep replicating from the promoted node until they are fenced off, each from its own LSN. A
-// lagging survivor skips the last of the lost transactions, and receives the node's new rows. So a survivor's version of a row
-// may belong to either history.
+// With failover slots the survivors keep replicating from the promoted node until Healer disables their subscriptions, each from
+// its own LSN. A lagging survivor skips the last of the lost transactions, and receives the node's new rows. So a survivor's
+// version of a row may belong to either history.
 
 // sides holds the versions of one row, assigned to the two histories.
 type sides struct {
@@ -59,7 +59,7 @@ func (s sides) latest() conflict.Side {
 	return conflict.Survivors
 }
 
-// insertsSinceFork holds what the survivors' WAL shows about the INSERTs since the fork.
+// insertsSinceFork holds what the survivors' WAL shows about the INSERTs since the two histories diverged.
 type insertsSinceFork struct {
 	// missed holds the rows whose INSERT the returned node lacks, and readOn those whose INSERT a survivor has received from it.
 	missed, readOn map[rowID]bool

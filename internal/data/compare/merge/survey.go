@@ -51,7 +51,7 @@ func (m *Reconciliation) forget(id rowID) {
 	}
 }
 
-// compare runs a comparison with all that is known of the fork. A table that cannot be compared is an error.
+// compare runs a comparison with all that is known of the two diverged histories. A table that cannot be compared is an error.
 func (m *Reconciliation) compare(ctx context.Context, specs []rowsync.Spec, o rowsync.Options) (rowsync.Report, error) {
 	if len(specs) == 0 {
 		return rowsync.Report{Result: rowsync.Equal}, nil

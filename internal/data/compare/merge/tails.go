@@ -54,8 +54,8 @@ func (m *Reconciliation) readLedger(ctx context.Context) error {
 	return nil
 }
 
-// readTails reads each node's tail: its changes since the fork, from its retained WAL. A node whose WAL cannot be read has no
-// entry.
+// readTails reads each node's tail: its changes since the two histories diverged (the fork), from its retained WAL. A node whose
+// WAL cannot be read has no entry.
 func (m *Reconciliation) readTails(ctx context.Context) (map[string]evidence.Tail, error) {
 	var mu sync.Mutex
 	var g errgroup.Group

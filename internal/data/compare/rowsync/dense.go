@@ -128,8 +128,8 @@ func project(key keyset.Key, values []int) string {
 	return string(id)
 }
 
-// dropEqualKeys removes from each table's list of keys those that hashing shows to be equal. It skips forks, in which nearly
-// all listed rows differ.
+// dropEqualKeys removes from each table's list of keys those that hashing shows to be equal. It skips tables with two diverged
+// histories, in which nearly all listed rows differ.
 func dropEqualKeys(ctx context.Context, jobs []*job) {
 	for _, j := range jobs {
 		if !j.fit() || j.spec.Fork != nil || !j.namesRows() {

@@ -37,7 +37,7 @@ func (r *run) readDefinitions(ctx context.Context, tables []Spec) {
 	})
 }
 
-// glance is a quick first step that compares many small tables in one round trip, and marks those that are equal. It ignores
+// glance is a quick first step that compares many small tables in one round trip, and flags those that are equal. It ignores
 // errors, because all other tables are compared individually afterwards.
 func (r *run) glance(ctx context.Context, jobs []*job) {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return !j.fit() || !j.small() || j.equalMayChange() })
@@ -121,7 +121,7 @@ func sumSmall(ctx context.Context, conns *connSet, node int, jobs []*job) ([]*su
 	return sums, nil
 }
 
-// glanced marks the table as equal if all nodes have the same checksum.
+// glanced flags the table as equal if all nodes have the same checksum.
 func (j *job) glanced(of func(node int) *sum) {
 	sums := make([]sum, len(j.index))
 	for at, node := range j.index {
@@ -140,7 +140,7 @@ func (j *job) glanced(of func(node int) *sum) {
 	j.report.Blocks, j.equal = 1, true
 }
 
-// equalMayChange reports whether reconciling a fork may have to change rows that are equal on all nodes.
+// equalMayChange reports whether reconciling two diverged histories may have to change rows that are equal on all nodes.
 func (j *job) equalMayChange() bool {
 	return j.spec.Fork != nil && (j.report.Method == Multiset || len(j.spec.Fork.Chosen) > 0)
 }

@@ -59,7 +59,7 @@ type job struct {
 	rows   []Difference
 }
 
-// rowsPerBarrier is how many rows are compared in one batch, which shares its barriers.
+// rowsPerBarrier is how many rows are compared in one batch, which shares its waits for replication.
 const rowsPerBarrier = 4000
 
 // estimate returns the most rows and bytes that the table has on any node.

@@ -115,8 +115,9 @@ func (j *job) multiset(ctx context.Context) (alike bool, err error) {
 // table.
 const copyRounds = 5
 
-// confirmingBarriers is for how many consecutive barriers the copies of a row must stay unchanged to count as a difference.
-// One is not enough: a copy may arrive and be deleted in between, while the DELETE is still on its way to the other nodes.
+// confirmingBarriers is for how many consecutive barriers (waits until all nodes have applied each other's commits) the copies of
+// a row must stay unchanged to count as a difference. One is not enough: a copy may arrive and be deleted in between, while the
+// DELETE is still on its way to the other nodes.
 const confirmingBarriers = 2
 
 // confirmCopies reads the suspect rows again after each barrier, until the same copies have differed for confirmingBarriers

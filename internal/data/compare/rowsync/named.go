@@ -29,8 +29,8 @@ func (j *job) named() (keys []keyset.Key, ok bool) {
 	return keys, true
 }
 
-// forkBatch replaces rowsPerBarrier for the rows of a fork. It is larger because nearly all of them differ, so every batch has
-// to open the nodes' WAL.
+// forkBatch replaces rowsPerBarrier for reconciling two diverged histories. It is larger because nearly all listed rows differ,
+// so every batch has to open the nodes' WAL.
 const forkBatch = 50_000
 
 // compareNamed compares only the rows with these keys.

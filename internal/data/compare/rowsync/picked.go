@@ -102,8 +102,9 @@ func (j *job) whichDeleted(ctx context.Context, differs bool) (err error) {
 	return err
 }
 
-// addedOnBothSides decides about rows without a key that both sides of a fork have stored since the fork. If each side has
-// added a copy, the counts are equal but too low. Rows for which the fork has an operator's choice are decided here too.
+// addedOnBothSides decides about rows without a key that both the returned node and the survivors have stored since their
+// histories diverged. If each side has added a copy, the counts are equal but too low. Rows for which an operator has chosen a
+// side are decided here too.
 func (j *job) addedOnBothSides(ctx context.Context) error {
 	f := j.spec.Fork
 	if f == nil || j.report.Method != Multiset {

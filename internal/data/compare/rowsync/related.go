@@ -26,7 +26,8 @@ func (j *job) start(ctx context.Context) error {
 	return err
 }
 
-// parentsFirst compares the tables that this one references. It skips forks, for which the caller determines the order.
+// parentsFirst compares the tables that this one references. It skips tables with two diverged histories, for which the caller
+// determines the order.
 func (j *job) parentsFirst(ctx context.Context) error {
 	if len(j.jobs) < 2 || j.spec.Fork != nil {
 		return nil

@@ -29,7 +29,7 @@ type Permit interface {
 // Mode says whether and how rows are repaired. Unless Options.Repair is set, they are only reported.
 type Mode struct {
 	Permit Permit
-	// If Options.Barrier is nil, the group's barrier is used.
+	// If Options.Barrier is nil, the group's own wait for replication is used.
 	Options
 	// Conflicts decides which version of a row wins; by default the last update. Conflicts, Duplicate and LockTimeout apply
 	// only to scopes that consist of keys; see bykey.Policy.

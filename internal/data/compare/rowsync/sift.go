@@ -14,15 +14,15 @@ import (
 // siftBatch is how many keys sift looks up in one batch.
 const siftBatch = 1 << 16
 
-// portion is a part of the keys to compare in one table.
+// portion is a batch of the keys to compare in one table.
 type portion struct {
 	*job
 	keys []keyset.Key
 }
 
 // sift is a quick first step that looks up the listed keys of many tables in each round trip, so that only differing rows are
-// left to compare table by table. Like the check of small tables in glance.go, it ignores errors. It skips forks, in which nearly
-// all listed rows differ.
+// left to compare table by table. Like the check of small tables in glance.go, it ignores errors. It skips tables with two
+// diverged histories, in which nearly all listed rows differ.
 func (r *run) sift(ctx context.Context, jobs []*job) {
 	var all []portion
 	taken := map[topology.TableName]bool{}

@@ -17,9 +17,9 @@ import (
 // see bykey.Verify. Tables that the group replicates only in part, or is still copying, are skipped.
 func Touched(keys ...*keyset.Touched) Scope { return touchedRows{keys: keys} }
 
-// Gap is like Touched, for the gap of a lost node. The survivors need not replicate its tables among themselves: received
-// returns the tables that each survivor received from the lost node. apart lists the survivors that are still fenced off; see
-// bykey.Peer.
+// Gap is like Touched, for the gap of a lost node. The survivors need not replicate its tables among themselves: received returns
+// the tables that each survivor received from the lost node. apart lists the survivors from which the others do not replicate
+// yet; see bykey.Peer.
 func Gap(keys []*keyset.Touched, received func(context.Context) (map[string][]topology.TableName, error), apart []string) Scope {
 	return touchedRows{keys: keys, received: received, apart: apart}
 }

@@ -18,12 +18,12 @@ type batches struct {
 	began time.Time
 	// done is how many rows have been attempted.
 	done int
-	// late is the error of the last barrier, and failure the first error to report.
+	// late is the error of the last wait for replication, and failure the first error to report.
 	late, failure error
 }
 
-// compareAll compares the contested rows, and then the other rows until the round's time is up. more is true if rows are left.
-// It always compares at least one batch of the other rows, however long the contested ones took.
+// compareAll compares the rows that several nodes write, and then the other rows until the round's time is up. more is true if
+// rows are left. It always compares at least one batch of the other rows, however long the first group took.
 func (v *Verifier) compareAll(ctx context.Context, obs topology.Observation) (more bool, err error) {
 	b := &batches{v: v, group: v.o.Mesh.group(obs)}
 	if err := b.applied(ctx); err != nil {
@@ -45,7 +45,7 @@ func (v *Verifier) compareAll(ctx context.Context, obs topology.Observation) (mo
 	return false, b.failure
 }
 
-// applied is the barrier: it waits until all nodes have applied each other's commits.
+// applied waits until all nodes have applied each other's commits.
 func (b *batches) applied(ctx context.Context) error {
 	b.late = b.v.within(ctx, "not all nodes have applied what the others have written", func(ctx context.Context) error {
 		return b.v.await(ctx, b.group.Barrier)

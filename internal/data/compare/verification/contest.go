@@ -16,9 +16,10 @@ import (
 
 const (
 	// generations is for how many completed rounds of comparison a write is remembered. Concurrent writes by other nodes arrive
-	// before the barrier of its round, and are read from the WAL in the next round.
+	// before its round's wait for replication ends, and are read from the WAL in the next round.
 	generations = 3
-	// mostRemembered limits the rows in one generation, and mostContested the number of contested rows.
+	// mostRemembered limits the rows in one generation, and mostContested the number of contested rows (those that several nodes
+	// write).
 	mostRemembered, mostContested = 200_000, 100_000
 	// crossedFor is how long further writes to a crossed row also count as crossed, because they may be based on a version
 	// that lost a change. A row is crossed when an older write from another node is applied over a later one.

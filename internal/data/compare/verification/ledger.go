@@ -49,7 +49,7 @@ type Difference struct {
 // mostDiffering limits the number of differing rows that are tracked individually.
 const mostDiffering = 1000
 
-// ManyDiffer is the reason for a full comparison of a table that has more differing rows than the ledger can hold.
+// ManyDiffer is the reason for a full comparison of a table that has more differing rows than a Ledger tracks individually.
 const ManyDiffer = "many of its rows differ"
 
 // Ledger tracks the rows that differ, whichever agent found them. It reports through callbacks when this agent finds a new

@@ -124,8 +124,9 @@ func (m Mesh) group(obs topology.Observation, nodes ...string) *mesh.Group {
 	return mesh.New(m.Engine, m.Servers).Group(obs, nodes...)
 }
 
-// confirm checks that differences found in these tables are real. It returns an error if there is another explanation: a node
-// was fenced off during the comparison, an initial copy is running, or what is replicated of a table has changed.
+// confirm checks that differences found in these tables are real. It returns an error if there is another explanation: Healer
+// disabled the subscriptions to a node during the comparison, an initial copy is running, or what is replicated of a table has
+// changed.
 func (m Mesh) confirm(ctx context.Context, compared ...rowsync.Spec) error {
 	obs, obstacle := m.Fresh(ctx)
 	if obstacle != "" {

@@ -5,11 +5,11 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// mostOwed limits the contested rows that are saved.
+// mostOwed limits how many OwedRow values are saved.
 const mostOwed = 10_000
 
-// OwedRow is a contested row that still has to be compared. It is saved because the WAL that contains its writes will not be
-// read again.
+// OwedRow is a row that several nodes write, and that still has to be compared. It is saved because the WAL that contains its
+// writes will not be read again.
 type OwedRow struct {
 	Row
 	// Crossed and Overwritten are as in a contest.

@@ -25,7 +25,8 @@ type part struct {
 	lacks map[string]topology.LSN
 }
 
-// partOf returns the largest part. ok is false if that has fewer than two nodes, or all of them.
+// partOf returns the largest set of nodes that have received the same changes. ok is false if that has fewer than two nodes, or
+// all of them.
 func (m Mesh) partOf(obs topology.Observation) (best part, ok bool) {
 	var parts []part
 	for _, n := range obs.Nodes {
@@ -82,8 +83,8 @@ func (p part) unchanged(ctx context.Context, m Mesh) error {
 	return nil
 }
 
-// await waits for a barrier. If that takes longer than a round of comparison, it meanwhile repairs what it can among a subset of
-// the nodes.
+// await calls barrier, which waits for replication to catch up. If that takes longer than a round of comparison, it meanwhile
+// repairs what it can among a subset of the nodes.
 func (v *Verifier) await(ctx context.Context, barrier mesh.Barrier) error {
 	passed := make(chan error, 1)
 	go func() { passed <- barrier(ctx) }()
@@ -99,7 +100,8 @@ func (v *Verifier) await(ctx context.Context, barrier mesh.Barrier) error {
 	}
 }
 
-// repairPart repairs contested rows among the largest part of the nodes. It does not update the ledger.
+// repairPart repairs the rows that several nodes write, while a link is stuck or a node is lost. It compares only the largest set
+// of nodes that have received the same changes, and does not update the list of differing rows (Options.Ledger).
 func (v *Verifier) repairPart(ctx context.Context) {
 	m := v.o.Mesh
 	if !v.o.Repair || m.Flows == nil || v.contests.waiting() == 0 {

@@ -26,8 +26,8 @@ func (v *Verifier) room() int {
 	return min(max(v.o.RowsPerSecond*int(v.o.Interval/time.Second), leastBatch), mostBatch)
 }
 
-// take returns the next batch of rows. It prefers rows of many tables, so that they share round trips and barriers. When none
-// are left, it returns rows of one table whose last comparison failed.
+// take returns the next batch of rows. It prefers rows of many tables, so that they share round trips and waits for replication.
+// When none are left, it returns rows of one table whose last comparison failed.
 func (v *Verifier) take(now time.Time) (sets []bykey.RowSet) {
 	for room := v.room(); room > 0; {
 		set := v.writes.Take(room, func(t topology.TableName) bool { _, yes := v.doubted[t]; return yes })
@@ -159,7 +159,7 @@ func (v *Verifier) compareSets(ctx context.Context, on sessions, sets []bykey.Ro
 		left, withheld := found[i], false
 		if v.o.Repair && failure == nil {
 			left, failure = v.repair(ctx, on, set, found[i], applied)
-			if withheld = permit.Withheld(failure); withheld { // the rows go to the ledger, and are retried from there
+			if withheld = permit.Withheld(failure); withheld { // the rows are listed as differing, and retried later
 				failure = nil
 			}
 		}
@@ -246,7 +246,7 @@ func (v *Verifier) leave(table topology.TableName, why string) {
 	v.o.Log.Info("the rows of a table are not compared", "table", table, "why", why)
 }
 
-// recordResults records in the ledger which of the compared rows differ, and which are equal.
+// recordResults records in the list of differing rows which of the compared rows differ, and which are equal.
 func (v *Verifier) recordResults(set bykey.RowSet, found []bykey.Divergence, began time.Time) {
 	v.leave(set.Table, "")
 	differing, alike := map[string]bykey.Divergence{}, map[string]bool{}

@@ -69,8 +69,8 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 	return false, nil
 }
 
-// next makes everything due that was written up to now, unless the rows of an earlier cut are still being compared. Only due
-// rows are covered by the round's barrier; later changes may not have reached the other nodes.
+// next makes everything due that was written up to now, unless the rows of an earlier cut are still being compared. Only due rows
+// are covered by the round's wait for replication; later changes may not have reached the other nodes.
 func (v *Verifier) next(ctx context.Context) error {
 	now, err := v.readOn(ctx)
 	switch {

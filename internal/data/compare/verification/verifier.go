@@ -36,8 +36,8 @@ type Options struct {
 	Ledger *Ledger
 	// Owe requests a full comparison of a table whose written rows are unknown.
 	Owe func(table topology.TableName, why string)
-	// Compared, if set, is called with the rows of each batch after their barrier and comparison, and with a session on each
-	// node. An error is only logged, and the rows are not passed again.
+	// Compared, if set, is called with the rows of each batch after replication has caught up and they have been compared, and
+	// with a session on each node. An error is only logged, and the rows are not passed again.
 	Compared func(ctx context.Context, on *mesh.Group, rows []bykey.RowSet) error
 	// Conflicts, if set, is called after each round of comparison with the number of this node's writes that older writes from
 	// other nodes have overwritten, by table.
@@ -136,8 +136,8 @@ type Verifier struct {
 type cut struct {
 	end topology.LSN
 	at  time.Time
-	// exposed is set if the node has written rows up to the cut, and the WAL has not been read since their barrier. It may
-	// still show that older writes have replaced them.
+	// exposed is set if the node has written rows up to the cut, and the WAL has not been read since the wait for their
+	// replication. It may still show that older writes have replaced them.
 	exposed bool
 }
 

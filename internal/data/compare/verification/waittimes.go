@@ -45,7 +45,7 @@ func (a *waitTimes) clock() time.Duration {
 	return a.stopped.Sub(a.origin)
 }
 
-// except wraps a barrier so that the clock stops while it runs. Only one goroutine may use the result at a time.
+// except wraps a wait for replication so that the clock stops while it runs. Only one goroutine may use the result at a time.
 func (a *waitTimes) except(barrier mesh.Barrier) mesh.Barrier {
 	return func(ctx context.Context) error {
 		a.mu.Lock()

@@ -364,7 +364,7 @@ func (w *Whole) compare(ctx context.Context, r *replicated, name topology.TableN
 			more = left
 		case !permit.Withheld(err):
 			return fmt.Errorf("table %s: %w", t.Table, err)
-		case more: // the ledger retries only the rows that it holds
+		case more: // only the rows that are listed individually are retried
 			w.Owe(name, ManyDiffer)
 		default: // another agent may just have repaired them
 			w.o.Ledger.noteClean(name, false)
@@ -399,7 +399,8 @@ func (w *Whole) repair(ctx context.Context, r replicated, name topology.TableNam
 	return w.recordResults(name, t, left, began) || t.Problem != "", nil
 }
 
-// recordResults records the result in the ledger. more is true if rows differ that the ledger does not track individually.
+// recordResults records the result in the list of differing rows. more is true if rows differ that the list does not track
+// individually.
 func (w *Whole) recordResults(name topology.TableName, t rowsync.Table, found []rowsync.Difference, began time.Time) (more bool) {
 	differing := map[string]bool{}
 	more = t.Partial()

@@ -33,7 +33,8 @@ type TargetWork struct {
 
 	// withheld has the scopes (see scope) whose changes are left to an operator.
 	withheld map[string]bool
-	// shapeOnly is set for a node whose links are down. No rows arrive there, so only the stages up to ddl.Shape are applied.
+	// shapeOnly is set for a node whose links are down. No rows arrive there, so only the stages up to ddl.Shape (rename, create
+	// and alter) are applied.
 	shapeOnly bool
 }
 
@@ -51,7 +52,8 @@ type Decision struct {
 	// Left includes minor changes, which do not affect the status, only if the Question is Confirmed: an operator who asks
 	// explicitly sees everything.
 	Left []Left
-	// Unfinished is set if an earlier plan has left marks between sound nodes, so that links or rows still need attention.
+	// Unfinished is set if an earlier plan has left records of unfinished work on the servers, between nodes whose links work, so
+	// that links or rows still need attention.
 	Unfinished bool
 }
 

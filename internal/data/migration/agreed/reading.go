@@ -20,7 +20,7 @@ type Reading struct {
 	// promoted.
 	Continues bool
 	Bookmark  Bookmark `json:"witness"`
-	// Marks are the node's marks for unfinished schema plans.
+	// Marks are the records on the node's server of unfinished schema plans.
 	Marks []mark.Schema
 }
 
@@ -72,7 +72,7 @@ func (m *Memory) Check(ctx context.Context, s *postgres.Server, schema *catalog.
 	return r, err
 }
 
-// Marks reads a node's schema marks.
+// Marks reads the records of unfinished schema plans from a node's server.
 func Marks(ctx context.Context, s *postgres.Server) (out []mark.Schema, _ error) {
 	var names []string
 	err := s.JSON(ctx, &names, "SELECT "+postgres.MarksJSON)

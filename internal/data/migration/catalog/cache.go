@@ -7,11 +7,12 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// Most of the time of reading a schema goes into printing the definitions of table parts: columns, indexes, constraints and so
-// on. So these are reused from the previous snapshot, unless their catalog rows have been written since, or something that their
-// definitions might mention has been renamed.
+// Most of the time of reading a schema goes into generating the SQL definitions of table parts: columns, indexes, constraints and
+// so on. So these are reused from the previous snapshot, unless their catalog rows have been written since, or something that
+// their definitions might mention has been renamed.
 
-// stamps are hashes of the catalog contents from which the parts of tables were printed.
+// stamps are hashes of the catalog contents from which the definitions of columns, indexes and other parts of tables were
+// generated.
 type stamps struct {
 	// relations has, for each table and view, a hash of the catalog rows that describe its parts.
 	relations map[uint32]string

@@ -6,9 +6,10 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// Each query selects class, oid, sub, parent_class, parent and parent_sub, then kind, name, definition and shape. Any further
-// column is a Setting, or a Fact if its name begins with "+". The queries run with an empty search_path. They must work on every
-// supported version, so newer catalog columns are read through to_jsonb.
+// Each query selects class, oid, sub, parent_class, parent and parent_sub, then kind, name, definition and shape (for
+// Object.Shape, a hash that a rename does not change). Any further column is a Setting, or a Fact if its name begins with "+".
+// The queries run with an empty search_path. They must work on every supported version, so newer catalog columns are read through
+// to_jsonb.
 
 const (
 	// userSchemas selects all schemas except PostgreSQL's (including temporary ones), Healer's, and those of pglogical and Spock.
@@ -68,7 +69,7 @@ func objectQueries(stale selection) []string {
 	return append(append(typeQueries(), relationQueries(stale)...), partQueries(stale)...)
 }
 
-// typeQueries select the objects that are neither relations nor parts of one.
+// typeQueries select the objects that are neither relations nor parts of one, such as columns or constraints.
 func typeQueries() []string {
 	types := inSchema("pg_type", "t.oid", "t.typnamespace")
 	ofType := owner("t.typowner") + grants("coalesce(t.typacl, acldefault('T', t.typowner))", "t.typowner") +

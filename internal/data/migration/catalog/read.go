@@ -19,7 +19,8 @@ import (
 var ErrBusy = errors.New("the schema is being changed")
 
 // Read reads the schema. Any role may do that; the session must not be in a transaction. earlier is a previous snapshot of the
-// same server, or nil. With it, only the definitions that may have changed are printed again.
+// same server, or nil. Its SQL definitions are reused, so the server generates (with pg_get_indexdef and the like) only those
+// that may have changed.
 func Read(ctx context.Context, conn *pgconn.PgConn, earlier *Snapshot) (*Snapshot, error) {
 	s, err := read(ctx, conn, earlier)
 	if !conn.IsClosed() && conn.TxStatus() != 'I' {

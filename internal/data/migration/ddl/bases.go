@@ -56,7 +56,7 @@ func (p *planner) counterpart(m *match) *match {
 	return cmp.Or(find(m.want, p.ofHave), find(m.have, p.ofWant), find(m.was, p.ofHad), find(m.had, p.ofWas))
 }
 
-// isBegun marks the objects in a base that begun returned.
+// isBegun flags the objects in a base that begun returned.
 const isBegun catalog.Fact = "begun"
 
 // begun returns the base versions of an object that both nodes have created but one has not finished building. Both get the

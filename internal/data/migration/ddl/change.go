@@ -17,8 +17,8 @@ type Side struct {
 // Stage says when a change is made, and in which transaction.
 type Stage int
 
-// The stages, in order. Between Shape and Build a node accepts rows in both the old and the new table layout, so that is when the
-// rows that are still being replicated should arrive.
+// The stages, in order. Between Shape (rename, create and alter) and Build a node accepts rows in both the old and the new table
+// layout, so that is when the rows that are still being replicated should arrive.
 const (
 	// Prepare adds and renames enum values, which cannot be used until they are committed. Each change is its own transaction.
 	Prepare Stage = iota

@@ -70,8 +70,8 @@ func (p *planner) decideMissing(m *match) {
 	}
 }
 
-// remade reports whether the origin has dropped and recreated an index or a constraint. The target lacks it between the stages
-// Shape and Build.
+// remade reports whether the origin has dropped and recreated an index or a constraint. The target lacks it between the stage
+// that alters objects (Shape) and the one that builds indexes (Build).
 func (p *planner) remade(m *match) bool {
 	return m.is(catalog.Index, catalog.Constraint, catalog.Attachment) && (m.was.ID != m.want.ID && !p.origin.byName || p.redefined(m))
 }

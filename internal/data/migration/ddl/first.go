@@ -6,9 +6,10 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// First returns the stage Shape without the changes that the target's rows may violate (type changes and new keys), and without
-// the changes that depend on those. This is useful because the transaction that corrected the rows on the origin may be unable to
-// replicate until the remaining changes are made. First returns nil if they cannot be made on their own.
+// First returns the stage Shape (which renames, creates and alters objects) without the changes that the target's rows may
+// violate (type changes and new keys), and without the changes that depend on those. This is useful because the transaction that
+// corrected the rows on the origin may be unable to replicate until the remaining changes are made. First returns nil if they
+// cannot be made on their own.
 func First(origin, target Side) []Change {
 	refusals := func(all []Change) int {
 		return len(slices.DeleteFunc(slices.Clone(all), func(c Change) bool { return c.Stage != Manual }))

@@ -6,8 +6,8 @@ import (
 	"healer/internal/data/migration/catalog"
 )
 
-// unit groups what has one name in the four snapshots: an object in a schema together with its parts, or a top-level object
-// alone.
+// unit groups what has one name in the four snapshots: an object in a schema together with its parts (columns, indexes and so
+// on), or a top-level object alone.
 type unit struct {
 	// versions are the unit's objects in the origin's base and current schema, then in the target's base and current schema.
 	versions [4][]*catalog.Object

@@ -42,7 +42,7 @@ type planner struct {
 	below, dependents map[*match][]*match
 	// partitions has each table's partitions on the origin.
 	partitions map[*match][]*match
-	// early has the objects that are dropped at the start of the stage Shape.
+	// early has the objects that are dropped at the start of the stage that renames, creates and alters objects (Shape).
 	early map[*match]bool
 	// displaced has the objects that must give up their names. ready has the constraints whose index is already built.
 	displaced, ready map[*match]bool
@@ -170,7 +170,8 @@ func (p *planner) changes() []Change {
 	p.define()
 	p.dropLate()
 	for _, m := range p.all {
-		// A parent's problem covers those of its parts, unless it is too minor to appear in the status.
+		// A parent's problem covers those of its columns, indexes and other parts, unless it is too minor to appear in the
+		// status.
 		if m.problem != "" && (m.up == nil || m.up.problem == "" || !matters(m.up.have, m.up.want)) {
 			p.out = append(p.out, p.manual(m))
 		}

@@ -23,7 +23,8 @@ func (p *planner) resolve() {
 	}
 }
 
-// findEarlyDrops finds the objects to drop at the start of the stage Shape. It reports whether it had to refuse a change.
+// findEarlyDrops finds the objects to drop at the start of the stage that renames, creates and alters objects (Shape). It reports
+// whether it had to refuse a change.
 func (p *planner) findEarlyDrops() (refused bool) {
 	clear(p.early)
 	for _, m := range p.all {

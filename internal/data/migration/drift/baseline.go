@@ -13,8 +13,8 @@ import (
 // minAge is how long a problem must persist before it is reported, because a migration that is run node by node takes a while.
 const minAge = 30 * time.Second
 
-// Baseline is the baseline: the problems that already existed when the agent first saw each pair of nodes together. They do not
-// affect the status, or else upgrading Healer would turn a mesh with harmless differences unhealthy. It is stored as JSON.
+// Baseline lists the problems that already existed when the agent first saw each pair of nodes together. They do not affect the
+// status, or else upgrading Healer would turn a mesh with harmless differences unhealthy. It is stored as JSON.
 type Baseline struct {
 	// Differences has the differences of each pair of nodes that have been seen together. Each is listed under two aliases.
 	Differences map[string][]string `json:"differences"`
@@ -37,7 +37,8 @@ func aliases(d ddl.Difference, a, b string) []string {
 	return nil
 }
 
-// newDifferences returns the differences that are not in the baseline, and removes from the baseline those that no longer exist.
+// newDifferences returns the differences that are not among the pre-existing ones in s, and removes from s those that no longer
+// exist.
 func (s *Baseline) newDifferences(nodes []string, all []ddl.Difference) (fresh []ddl.Difference) {
 	all = slices.DeleteFunc(slices.Clone(all), func(d ddl.Difference) bool { return !d.Matters() })
 	isNew := make([]bool, len(all))
@@ -68,8 +69,8 @@ func (s *Baseline) newDifferences(nodes []string, all []ddl.Difference) (fresh [
 	return fresh
 }
 
-// newUnpublished returns the unpublished tables that are not in the baseline. It removes tables from the baseline only if all
-// nodes were read.
+// newUnpublished returns the unpublished tables, except those that s lists as unpublished from the start. A listed table that is
+// no longer unpublished is removed from s, but only if all nodes were read.
 func (s *Baseline) newUnpublished(all []Unpublished, complete bool) (fresh []Unpublished) {
 	known, still := setOf(s.Unpublished), []string{}
 	for _, u := range all {

@@ -23,14 +23,14 @@ type Options struct {
 	End         func(node string) topology.LSN
 	// Every is the minimum time between two queries to a node that is being written to.
 	Every time.Duration
-	// Baseline is the value that was last passed to Store.
+	// Baseline lists the problems that existed when the agent first saw the nodes. It is the value that was last passed to Store.
 	Baseline Baseline
 	Store    func(Baseline)
 	Log      *slog.Logger
 }
 
-// Watcher keeps the current schemas of all nodes, and the problems that have appeared since the baseline. It is safe for
-// concurrent use.
+// Watcher keeps the current schemas of all nodes, and the problems that have appeared since the agent first saw the nodes. It is
+// safe for concurrent use.
 type Watcher struct {
 	o       Options
 	changed chan struct{}
@@ -86,7 +86,7 @@ func (w *Watcher) Latest() map[string]*catalog.Snapshot {
 // Changed receives a value when Latest has changed. It supports only one reader.
 func (w *Watcher) Changed() <-chan struct{} { return w.changed }
 
-// Lasting returns the problems that are not in the baseline and have existed for at least minAge.
+// Lasting returns the problems that are not among the pre-existing ones and have existed for at least minAge.
 func (w *Watcher) Lasting(now time.Time) Report {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,7 +12,7 @@ type Docket interface {
 	// two duplicates always describe the same thing, and are combined.
 	Defers() bool
 	Merged() []topology.TableName
-	// Defer marks the duplicates on the node that skips one row of each pair. If some cannot be marked, it marks none and
+	// Defer records the duplicates on the server that skips one row of each pair. If some cannot be recorded, it records none and
 	// returns false.
 	Defer(ctx context.Context, node string, all ...topology.Duplicate) (bool, error)
 	// Deferred returns the postponed duplicates. The nodes are meant to differ in these rows, and no other repair may touch them.

@@ -65,7 +65,8 @@ const (
 	Deleted     Fate = "deleted"
 	// Discarded is a change of a gap that lost a conflict, and was not applied.
 	Discarded Fate = "discarded"
-	// Added records that the node lacked the row, and got it (or that many Copies) when an operator chose one side of a fork.
+	// Added records that the node lacked the row, and got it (or that many Copies) when an operator chose one of two diverged
+	// histories.
 	Added Fate = "added"
 )
 

@@ -16,7 +16,8 @@ import (
 )
 
 // The functions in this file only read, in a session that Reading has prepared. A violation that they find may be temporary,
-// because a parent and its child can arrive over different links. It counts only if Still finds it again after a barrier.
+// because a parent and its child can arrive over different links. It counts only if Still finds it again after all nodes have
+// applied each other's commits.
 
 // Offender is a row that violates a constraint.
 type Offender struct {
@@ -41,8 +42,8 @@ const (
 		FROM (SELECT $1::regclass UNION SELECT relid FROM pg_partition_tree($1::regclass)) AS family(relid)`
 )
 
-// Scan checks one part of the table, starting at the page from, and returns at most most offenders. next is the first page of
-// the next part, or 0 after the last.
+// Scan checks one range of the table's pages, starting at the page from, and returns at most most offenders. next is the first
+// page of the next range, or 0 after the last.
 func (c *Constraint) Scan(ctx context.Context, conn *pgconn.PgConn, from int64, most int) (found []Offender, next int64, _ error) {
 	if !c.whole {
 		found, err := c.ask(ctx, conn, c.selecting("", "true")+limit(most))

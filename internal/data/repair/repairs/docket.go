@@ -28,8 +28,8 @@ func (r *Repair) Defer(ctx context.Context, node string, all ...topology.Duplica
 	return r.gate.engine.OpenDuplicates(ctx, node, all)
 }
 
-// Deferred implements gate.Docket. It reads the marks on every call, because new ones may have been made while the same
-// comparison waited for replication.
+// Deferred implements gate.Docket. It reads the servers' records of duplicates on every call, because new ones may have been made
+// while the same comparison waited for replication.
 func (r *Repair) Deferred(ctx context.Context, nodes []string) ([]topology.Duplicate, error) {
 	if !r.Defers() && r.purpose.Work != permit.Link { // link healing also defers rows on an operator's choice
 		return nil, nil

@@ -64,7 +64,7 @@ func (g *Gate) hold(of scope, h permit.Hold, refusal *topology.Fault) error {
 func heldOf(e control.Entry) topology.HeldRepair {
 	p := control.PlanOf(e.Subject)
 	look := "healer verify --repair --dry-run"
-	if p.Node != "" { // --repair is refused while a node is fenced off
+	if p.Node != "" { // --repair is refused while the subscriptions to a node are disabled
 		look = "healer verify"
 	}
 	remedy := look + " lists the rows; to let it go on"

@@ -11,9 +11,9 @@ import (
 	"healer/topology"
 )
 
-// shapeSQL describes table $2 in schema $1. It reads the columns and the marks in one statement, because a schema change
-// commits them together. A mark may name any table in the partition tree. text and varchar hold the same values, so they count
-// as one type.
+// shapeSQL describes table $2 in schema $1. It reads the columns and the marks (Healer's records of unfinished schema changes) in
+// one statement, because a schema change commits them together. A mark may name any table in the partition tree. text and varchar
+// hold the same values, so they count as one type.
 const shapeSQL = `SELECT jsonb_build_object('marks', ` + postgres.MarksJSON + `,
 	'tree', ARRAY(SELECT t::oid::bigint UNION SELECT relid::oid::bigint FROM pg_partition_tree(pg_partition_root(t))),
 	'columns', ARRAY(SELECT jsonb_build_object('name', attname, 'type', format_type(CASE atttypid WHEN 'varchar'::regtype THEN 'text'::regtype ELSE atttypid END, NULL))

@@ -30,7 +30,7 @@ func (w *Switch) Reload(ctx context.Context) error {
 // waitingSQL selects the sessions, in any database, whose commit is waiting for synchronous replication.
 const waitingSQL = `SELECT * FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND backend_type = 'client backend'`
 
-// SetStandbyNames sets synchronous_standby_names, which may be empty, and records in a mark that Healer has set it.
+// SetStandbyNames sets synchronous_standby_names, which may be empty, and records on the server that Healer has set it.
 func SetStandbyNames(ctx context.Context, s *postgres.Server, names string, reload Reload) error {
 	mark := term.QuorumMark(s.Database())
 	if _, err := s.MarkFirst(ctx, mark, mark); err != nil {

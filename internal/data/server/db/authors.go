@@ -27,7 +27,7 @@ const (
 	RepairFollows topology.LSN = 2
 )
 
-// Author maps an origin's name to the node whose writes it marks.
+// Author maps an origin's name to the node whose writes are committed under it.
 func Author(authors map[string]string, origin string) string {
 	if node, ok := authors[origin]; ok {
 		return node

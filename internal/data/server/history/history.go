@@ -49,7 +49,8 @@ const (
 
 // Open returns a function that opens the node's WAL. While open, it takes a temporary slot and a walsender.
 //
-// Where the history mark does not date the beginning of the retained WAL, Since is the time at which the WAL was opened.
+// Where Healer's record on the server (the history mark) does not say when the retained WAL begins, Since is the time at which
+// the WAL was opened.
 func Open(e Engine, server Server, node string) evidence.OpenLog {
 	r := reader{e, server, node}
 	return func(ctx context.Context, from topology.LSN) (log evidence.Log, err error) {

@@ -12,7 +12,7 @@ import (
 	"healer/topology"
 )
 
-// Part is a part of a definition that takes a statement of its own. The columns are always read.
+// Part is a part of a table's definition that takes a statement of its own. The columns are always read.
 type Part int
 
 // Each part sets the field of Table with its name. WithSize and WithUniques wait for a table that is locked exclusively.

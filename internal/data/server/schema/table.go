@@ -7,7 +7,7 @@ import (
 	"healer/topology"
 )
 
-// Table is a table's definition on one server. Which fields are set depends on the Parts that were read.
+// Table is a table's definition on one server. Which fields are set depends on which parts of the definition were read.
 type Table struct {
 	Name topology.TableName
 	// Partitioned is set for a partitioned table, whose rows are in its partitions.

@@ -211,8 +211,8 @@ func (c *Catalog) parse(logged *Relation, got db.Rows) (p Present, attrs []attri
 	return p, attrs, nil
 }
 
-// markSpockOmitted marks the attributes that Spock's output plugin may omit. Spock keeps its column lists
-// outside of publications.
+// markSpockOmitted flags the attributes that Spock's output plugin may omit. Spock keeps its column lists outside of
+// publications.
 func (c *Catalog) markSpockOmitted(ctx context.Context, table uint32, attrs []attribute) error {
 	if c.stream.opts.Format == nil {
 		return nil

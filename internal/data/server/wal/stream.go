@@ -40,8 +40,8 @@ type StreamOptions struct {
 	Slot string
 	// Publications are publications on the source that cover the tables which the target receives from the origin.
 	Publications []string
-	// Until is the source's LSN at which the stream ends. In a recovery it is the source's flush LSN after the survivors were
-	// fenced, so that the whole gap lies before it.
+	// Until is the source's LSN at which the stream ends. In a recovery it is the source's flush LSN after the survivors stopped
+	// replicating from the lost node, so that the whole gap lies before it.
 	Until topology.LSN
 	// Format translates the stream of the slot's output plugin; nil means pgoutput.
 	Format Format

@@ -24,7 +24,7 @@ type Backlog struct {
 	seed maphash.Seed
 	// tables are those with such keys.
 	tables map[topology.TableName]bool
-	// optionalMarks counts the marks that mostOptionalMarks limits.
+	// optionalMarks counts the duplicates that were recorded on the server only to save time; see mostOptionalMarks.
 	optionalMarks int
 }
 
@@ -58,7 +58,7 @@ func SetsAside(l *Backlog) bool {
 	return false
 }
 
-// Contest implements apply.Referee.
+// Contest records a row that may now differ between the nodes. It implements apply.Referee.
 func (l *Backlog) Contest(b *wal.Binding, key keyset.Key, deleted *keyset.Stamp) {
 	if row := l.contest(b, key, l.provider); deleted != nil {
 		row.Deleted(*deleted)

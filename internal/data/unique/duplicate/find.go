@@ -37,7 +37,8 @@ type rowNames struct{ columns, incoming, present, unique string }
 
 func (r rowNames) other() keyset.Key { return keyset.DecodeKey(r.present) }
 
-// AsMarked returns the mark that the two rows would get, with the provider's row first. Rows with the same key are never marked.
+// AsMarked returns the mark (the record on the server) that the two duplicates would get, with the provider's row first. Rows
+// with the same key are never marked.
 func AsMarked(d Duplicate, provider, node string) topology.Duplicate {
 	return topology.Duplicate{
 		State: topology.DuplicateOpen, Table: d.Table, Columns: keyset.DecodeKey(d.rows.columns), Unique: d.rows.unique,

@@ -213,7 +213,7 @@ func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at
 	return r, l.admit(ctx, b, 1)
 }
 
-// postpone marks the rows for a later Review, if that is allowed and possible. The change is then skipped.
+// postpone records the rows on the server for a later Review, if that is allowed and possible. The change is then skipped.
 func (l *Backlog) postpone(ctx context.Context, c collision, other *schema.OtherRow) (bool, error) {
 	d, distinct := apply.Marked(c.b, c.keys[incomingRow], l.provider, other, l.node)
 	if !distinct || !Defers(l.Decider, d.Table) {

@@ -14,9 +14,9 @@ import (
 	"healer/topology"
 )
 
-// If other rows may reference two rows with the same unique value, the duplicate is not decided within a backlog, because
-// their children may not have arrived yet. The change is skipped and the rows are marked. Review later decides by their state
-// on all nodes.
+// If other rows may reference two rows with the same unique value, the duplicate is not decided within a backlog, because their
+// children may not have arrived yet. The change is skipped and the rows are marked, that is, recorded on the server. Review later
+// decides by their state on all nodes.
 
 // Outcome is what is to become of two marked rows.
 type Outcome int

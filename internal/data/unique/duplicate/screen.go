@@ -14,9 +14,9 @@ import (
 	"healer/topology"
 )
 
-// mostOptionalMarks limits the duplicates that a backlog marks only to save time, in tables that nothing references. A mark is
-// a replication origin, and PostgreSQL scans all of them to create another. Beyond this number, deciding duplicates one by one
-// is faster.
+// mostOptionalMarks limits the duplicates that a backlog marks (records on the server, to be decided later) only to save time, in
+// tables that nothing references. A mark is a replication origin, and PostgreSQL scans all of them to create another. Beyond this
+// number, deciding duplicates one by one is faster.
 const mostOptionalMarks = 1000
 
 var _ apply.Screener = (*Backlog)(nil)

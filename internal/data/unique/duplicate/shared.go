@@ -9,8 +9,8 @@ import (
 	"healer/internal/data/keyset"
 )
 
-// findSharedNumbers marks the rivals whose key two nodes have each given to a different row. It looks at all nodes, because
-// the subscriber may only have a copy of one of those rows.
+// findSharedNumbers flags the rivals whose key two nodes have each given to a different row. It looks at all nodes, because the
+// subscriber may only have a copy of one of those rows.
 func (s sides) findSharedNumbers(ctx context.Context, keys []keyset.Key, found map[string][]conflict.Rival) error {
 	names := slices.Sorted(maps.Keys(found))
 	if !slices.ContainsFunc(names, func(node string) bool {

@@ -2,7 +2,7 @@
 // and the first row's children are changed to reference the second.
 //
 // Every node is changed separately, under a replication origin that the mesh does not forward. A child keeps the origin of its
-// last write, and its commit time plus one microsecond. So it wins against its own earlier version on a node that was away,
-// but against no other write. The mark of the two rows holds everything needed, so the work can be repeated for children that
-// arrive late.
+// last write, and its commit time plus one microsecond. So it wins against its own earlier version on a node that was away, but
+// against no other write. The record of the two rows on the servers (their mark) holds everything needed, so the work can be
+// repeated for children that arrive late.
 package repoint

@@ -149,7 +149,7 @@ func (p *pass) exchange(ctx context.Context, t *table, v duplicate.Verdict, save
 	if _, err := db.Query(ctx, p.Conn, "DELETE FROM "+t.Only()+" AS t WHERE "+where, params...); err != nil {
 		return err
 	}
-	inserted, err := p.write(ctx, t.insertion(stays, nil)) // a third row that collides with it has its own mark
+	inserted, err := p.write(ctx, t.insertion(stays, nil)) // a third row that collides with it is a separate duplicate
 	if err != nil || inserted || passed == 0 {
 		return err
 	}
@@ -161,8 +161,9 @@ func outdated(v duplicate.Verdict, node, saved, xmin string) bool {
 	return v.Outcome == duplicate.Replace && (xmin != saved || node == v.Rows[0].Node && xmin != v.Rows[0].Xmin)
 }
 
-// stillReferenced returns errChanged if the children of the locked row now reference it by a value that the mark does not
-// have. Whether the rows still collide does not matter, because other nodes may already have moved the children.
+// stillReferenced returns errChanged if the children of the locked row now reference it by a value that the servers' record of
+// the duplicate does not have. Whether the rows still collide does not matter, because other nodes may already have moved the
+// children.
 func stillReferenced(t *table, v duplicate.Verdict, loser [][]byte) error {
 	now, _ := duplicate.Referenced(t.Incoming, v.Columns, integrity.RowOf(t.stored, loser[2:]), v.Rows[1].Values) // Review reports the error
 	for name, values := range now {

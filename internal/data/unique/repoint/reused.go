@@ -71,7 +71,7 @@ func (n *node) readReused(ctx context.Context, parent *table, r reference, moves
 	return err
 }
 
-// marks reports whether a row is one of the two rows of a mark.
+// marks reports whether a row is one of the two rows of a recorded duplicate.
 func (t *table) marks(d topology.Duplicate, row integrity.Row) bool {
 	key, has := t.KeyOn(d.Columns), new(keyset.Table).KeyOf(valuesOf(row, d.Columns))
 	return key != nil && slices.ContainsFunc(d.Keys[:], func(marked []string) bool {

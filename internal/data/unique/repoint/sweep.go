@@ -46,8 +46,8 @@ type child struct {
 }
 
 // sweep moves the children of each first row to the second. If that combines children in turn, only a rehearsal continues with
-// their children. A real pass leaves them to the review of their mark, because on another node a client may have changed such
-// a child so that it is kept.
+// their children. A real pass leaves them to the review of their own recorded duplicate, because on another node a client may
+// have changed such a child so that it is kept.
 func (p *pass) sweep(ctx context.Context, combinations []topology.Duplicate) error {
 	var queue []move
 	for _, d := range combinations {

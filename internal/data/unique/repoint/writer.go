@@ -23,7 +23,8 @@ import (
 
 // Options hold the callbacks through which a Writer reports to its caller.
 type Options struct {
-	// Merging must mark two children as being combined. It is called before one of them is deleted.
+	// Merging must record on the server, in a mark, that two children are being combined. It is called before one of them is
+	// deleted.
 	Merging func(context.Context, topology.Duplicate) error
 	// Moved is called with each key that a child has lost or gained, because changes in transit may miss those rows.
 	Moved func(table topology.TableName, columns []string, key keyset.Key)

@@ -39,7 +39,7 @@ type bulk struct {
 // repair writes the decisions to the losing replicas.
 func (b *bulk) repair(ctx context.Context, all []*Decision) (err error) {
 	t := b.table
-	if t.Whole && !b.contests && len(all) > 0 && all[0].given == nil { // with contests, the outcome of each row is reported
+	if t.Whole && !b.contests && len(all) > 0 && all[0].given == nil { // if duplicates may be deleted, the outcome of each row is reported
 		if all, err = t.addCopies(ctx, all); err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ func (v *Verifier) mergesColumns(t *Compared) bool {
 // MergesColumns reports whether the table's conflicts are resolved by column.
 func (t *Compared) MergesColumns() bool { return t.byColumn }
 
-// doubt marks the row to be examined even if it is equal on all nodes.
+// doubt flags the row to be examined even if it is equal on all nodes.
 func (s *Suspect) doubt() {
 	if s.Table.byColumn {
 		s.doubts = mostDoubts

@@ -13,9 +13,9 @@ import (
 	"healer/internal/data/server/schema"
 )
 
-// closeConverted marks rows as equal if they differ only because a column has another type on some nodes, as when json is
-// changed to jsonb node by node. That is the case if every node has exactly what it would store on receiving one node's row,
-// so that no repair could make them more equal.
+// closeConverted counts rows as equal if they differ only because a column has another type on some nodes, as when json is
+// changed to jsonb node by node. That is the case if every node has exactly what it would store on receiving one node's row, so
+// that no repair could make them more equal.
 func (v *Verifier) closeConverted(ctx context.Context, t *Compared, all []*Suspect) error {
 	if t.Whole || len(all) == 0 || t.On[0].Tab == nil {
 		return nil

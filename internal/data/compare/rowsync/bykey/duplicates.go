@@ -21,8 +21,8 @@ func WithDuplicateResolution(p Policy) Policy {
 	return p
 }
 
-// duplicateRounds is how many extra rounds a comparison gets once a row blocks a repair. That row has to be confirmed by its
-// own barriers, then the loser is removed, and then both are read again.
+// duplicateRounds is how many extra rounds a comparison gets once a row blocks a repair. That row has to be confirmed by its own
+// waits for replication, then the loser is removed, and then both are read again.
 const duplicateRounds = 8
 
 // tableRow is a row of a table.

@@ -27,8 +27,8 @@ func (s *Suspect) agreed() bool {
 	return s.Touch.LostClash == nil && !s.doubted() && (s.Table.fork == nil || !s.Table.Whole || s.repairs > 0)
 }
 
-// onlySidesDiffer reports whether all survivors have the same write of a row, or all lack it, while nothing is replicated
-// between them and the returned node. In that case a barrier could not change the difference.
+// onlySidesDiffer reports whether all survivors have the same write of a row, or all lack it, while nothing is replicated between
+// them and the returned node. In that case waiting for replication could not change the difference.
 func (s *Suspect) onlySidesDiffer() bool {
 	f := s.Table.fork
 	if f == nil || s.Table.Whole || s.Versions == nil {
@@ -58,9 +58,9 @@ func (s *Suspect) chosen() (node string, ok bool) {
 	return node, ok
 }
 
-// catchesUp reports whether a replica only gets what replication would have delivered had there been no fork. A survivor that
-// loses a row is never just catching up, because somebody may have emptied the returned node in order to refill it. A change
-// by the survivors that is merely inferred does not count either, unless the returned node has lost no transactions.
+// catchesUp reports whether a replica only gets what replication would have delivered had the two histories not diverged. A
+// survivor that loses a row is never just catching up, because somebody may have emptied the returned node in order to refill it.
+// A change by the survivors that is merely inferred does not count either, unless the returned node has lost no transactions.
 func (m *Decision) catchesUp(at int) bool {
 	f := m.Table.fork
 	if f == nil {

@@ -201,8 +201,9 @@ func (m *Decision) findChildren(ctx context.Context) error {
 	return nil
 }
 
-// findOrphans sets Version.Orphan for versions that would win against a deletion but have no parent. A version with children
-// is not marked, because deleting it would orphan them instead. Forks are skipped, because reconciling them has its own check.
+// findOrphans sets Version.Orphan for versions that would win against a deletion but have no parent. A version with children is
+// not flagged, because deleting it would orphan them instead. Tables with two diverged histories are skipped, because reconciling
+// them has its own check.
 func (v *Verifier) findOrphans(ctx context.Context, t *Compared, all []*Suspect) error {
 	if t.Whole || t.fork != nil || t.On[0].reads != nil {
 		return nil

@@ -9,8 +9,8 @@ import (
 	"healer/internal/data/compare/conflict"
 )
 
-// judgeAll compares the suspects in rounds, each after a barrier, until all are decided. It returns those that were still
-// changing after the last allowed round.
+// judgeAll compares the suspects in rounds, each after a barrier (a wait until all nodes have applied each other's commits),
+// until all are decided. It returns those that were still changing after the last allowed round.
 func (v *Verifier) judgeAll(ctx context.Context, suspects []*Suspect) ([]*Suspect, error) {
 	for round := 0; len(suspects) > 0 && round < v.Policy.Rounds+v.duplicates.extraRounds(); round++ {
 		// Release the repair origins: unblocking an apply worker during the barrier needs them.
@@ -180,9 +180,9 @@ func (s *Suspect) missing() bool {
 	return slices.ContainsFunc(s.Versions, func(v conflict.Version) bool { return !v.Present })
 }
 
-// leftToStream reports whether a survivor that is still fenced off (Peer.Apart) wrote the row last, or may have deleted it.
-// The other nodes will then get that change by replication. This excludes a row that was removed there to unblock an apply
-// worker, which replication would not bring back.
+// leftToStream reports whether a survivor from which the others do not replicate yet (Peer.Apart) wrote the row last, or may have
+// deleted it. The other nodes will then get that change by replication. This excludes a row that was removed there to unblock an
+// apply worker, which replication would not bring back.
 func (s *Suspect) leftToStream(d conflict.Verdict) bool {
 	if s.Table.Whole {
 		return false

@@ -54,7 +54,8 @@ func (v *Verifier) parts(all []*Suspect) (out []*part) {
 	return out
 }
 
-// Read reads rows of any tables on all their replicas. If a row has changed, its evidence and its count of barriers are reset.
+// Read reads rows of any tables on all their replicas. If a row has changed, its evidence and its count of waits for replication
+// are reset.
 func (v *Verifier) Read(ctx context.Context, all []*Suspect) error {
 	var buffer []conflict.Version
 	for some := range slices.Chunk(all, v.rowsAtOnce()) {

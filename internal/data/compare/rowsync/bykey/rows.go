@@ -81,7 +81,8 @@ type RowState string
 
 // The states of a divergent row.
 const (
-	// RowDiffers: the same versions differed before and after a barrier, or two if a row is missing.
+	// RowDiffers: the same versions differed before and after a wait until all nodes had applied each other's commits (a
+	// barrier), or two such waits if a row is missing.
 	RowDiffers RowState = "differs"
 	// RowRepaired: it differed, and is equal now.
 	RowRepaired RowState = "repaired"
@@ -105,7 +106,7 @@ type Divergence struct {
 	At     time.Time
 	// Reason says why the winner wins. If Reason.Undecided is true, there is no winner and there are no losers.
 	Reason conflict.Reason
-	// Changes is set if the RowSet has a Fork.
+	// Changes is set if the RowSet has two diverged histories (Fork).
 	Changes conflict.Changes
 	// Problem is why a repair was refused; nil if none was.
 	Problem error
@@ -127,7 +128,7 @@ type RowVersion struct {
 // CompareRows compares the rows on all peers as Verify does, and repairs them in the same way unless policy.ReportOnly is set.
 // It returns the rows that were not equal, in the order of the set. Rows that differ or keep changing are not an error.
 func CompareRows(ctx context.Context, peers []Peer, set RowSet, barrier Barrier, policy Policy) (out []Divergence, err error) {
-	// Later passes over a fork find the repairs of earlier passes in the WAL, and those rows are mostly equal.
+	// Later passes over two diverged histories find the repairs of earlier passes in the WAL, and those rows are mostly equal.
 	f := set.Fork
 	mostlyEqual := f != nil && !f.Merged.IsZero() && len(f.Chosen) == 0 && !set.Whole
 	found, err := compareSets(ctx, peers, []RowSet{set}, barrier, policy, mostlyEqual)

@@ -16,8 +16,8 @@ func WithHashes(p Policy) Policy {
 	return p
 }
 
-// doubtful returns those of the rows that may differ. It compares one hash for each part, which is far less to transfer than
-// one version for each row.
+// doubtful returns those of the rows that may differ. It compares one hash for each batch of a table's rows, which is far less to
+// transfer than one version for each row.
 func (v *Verifier) doubtful(ctx context.Context, all []*Suspect) (out []*Suspect, err error) {
 	parts := v.parts(all)
 	for _, p := range parts {

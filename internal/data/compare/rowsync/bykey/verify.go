@@ -28,9 +28,9 @@ type Peer struct {
 	Authors map[string]string
 	// Tables are the tables that the node replicates; nil means every touched one.
 	Tables []topology.TableName
-	// Apart is set for a survivor that has returned but is still fenced off. Replication will later deliver, in order, what it
-	// has written or deleted meanwhile. Verify does not repair those rows, because a row that exists before its INSERT arrives
-	// would stop an apply worker.
+	// Apart is set for a survivor that has returned but from which the others do not replicate yet. Replication will later
+	// deliver, in order, what it has written or deleted meanwhile. Verify does not repair those rows, because a row that exists
+	// before its INSERT arrives would stop an apply worker.
 	Apart bool
 	// Removing, if set, is called with the keys of rows on this node before they are removed or replaced to unblock an apply
 	// worker. If it returns an error, the rows are left unchanged.
@@ -254,7 +254,8 @@ type Suspect struct {
 	// Versions holds the version that was last read from each replica. Dated holds the same versions with all evidence about
 	// their times, and is nil until the row has been examined.
 	Versions, Dated []conflict.Version
-	// lots holds the copies on each replica, grouped by the transaction that stored them. Only forks need it.
+	// lots holds the copies on each replica, grouped by the transaction that stored them. It is needed only to reconcile two
+	// diverged histories.
 	lots [][]conflict.Version
 	// seen is when these versions were first read. barriers is for how many barriers they have stayed unchanged since.
 	seen     time.Time

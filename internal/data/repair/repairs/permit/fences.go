@@ -9,8 +9,8 @@ import (
 	"healer/topology"
 )
 
-// notAtRest returns a refusal if rows may differ only because transactions have yet to arrive, from a recovery or from a node
-// that is fenced off.
+// notAtRest returns a refusal if rows may differ only because transactions have yet to arrive, from a recovery or from a node to
+// which Healer has disabled the subscriptions.
 func (r Request) notAtRest() *topology.Fault {
 	var compared []topology.NodeState
 	for _, n := range r.Mesh.Nodes {
@@ -34,8 +34,8 @@ func (r Request) notAtRest() *topology.Fault {
 	return nil
 }
 
-// recovering returns a refusal if the node has a gap mark. Once the whole gap has been replayed, an operator may repair the
-// survivors: that is how rows which the recovery left undecided are resolved.
+// recovering returns a refusal if the node has a gap mark, the record on its server that a recovery is unfinished. Once the whole
+// gap has been replayed, an operator may repair the survivors: that is how rows which the recovery left undecided are resolved.
 func (r Request) recovering(n topology.NodeState) *topology.Fault {
 	for _, g := range n.Gaps {
 		if g.Origin == r.Carries {
@@ -57,7 +57,8 @@ func (r Request) recovering(n topology.NodeState) *topology.Fault {
 	return nil
 }
 
-// disconnected returns a refusal if the node is unreachable, or is fenced off from another of the compared nodes.
+// disconnected returns a refusal if the node is unreachable, or if Healer has disabled its subscription to another of the
+// compared nodes.
 func (r Request) disconnected(n topology.NodeState) *topology.Fault {
 	if !n.Reachable {
 		attempts := strings.Split(strings.TrimSpace(n.Problem), "\n")

@@ -15,7 +15,7 @@ type Work string
 
 // The kinds of work.
 const (
-	// Recovery, Rejoin and Readmit are plans: they set and lift fences themselves.
+	// Recovery, Rejoin and Readmit are plans: they disable and re-enable the subscriptions to a node themselves.
 	Recovery Work = "recovery"
 	Rejoin   Work = "rejoin"
 	Readmit  Work = "readmit"
@@ -32,7 +32,8 @@ const (
 	Undo   Work = "undo"
 )
 
-// AtRest reports whether the work requires replication between its nodes to be intact, with no fence or recovery in progress.
+// AtRest reports whether the work requires replication between its nodes to be intact, with no recovery in progress and no
+// subscription disabled because of a lost node.
 func (w Work) AtRest() bool { return w == Drift || w == Verify || w == Undo }
 
 // The codes of refusals that follow from what operators have configured or ordered.

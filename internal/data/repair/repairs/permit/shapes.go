@@ -7,7 +7,7 @@ import (
 	"healer/topology"
 )
 
-// Shape is what a node's catalogs and marks say about a table.
+// Shape is a table's definition on a node, with what Healer has recorded on that server about unfinished changes to it.
 type Shape struct {
 	Node    string
 	Columns []Column
