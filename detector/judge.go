@@ -375,7 +375,7 @@ func (j *Judge) State(now time.Time) []Evidence {
 	return out
 }
 
-// sent is the evidence with its age at now.
+// sent returns the record's evidence in the form that is sent to other agents, with its age as of now.
 func (r record) sent(now time.Time) Evidence {
 	e := r.Evidence
 	e.Age = max(now.Sub(r.at), 0)

@@ -141,7 +141,7 @@ func orDefault[T comparable](v, def T) T {
 	return v
 }
 
-// withDefaults fills what is zero.
+// withDefaults returns the rules with defaults in place of the values that are not set.
 func (r Rules) withDefaults() Rules {
 	def := DefaultRules()
 	r.SuspectAfter = orDefault(r.SuspectAfter, r.SilentAfter*3/4)
@@ -161,7 +161,7 @@ func (r Rules) withDefaults() Rules {
 	}
 }
 
-// withDefaults fills what is zero.
+// withDefaults returns the timing with defaults in place of the values that are not set.
 func (t Timing) withDefaults() Timing {
 	def := DefaultTiming()
 	return Timing{

@@ -15,7 +15,7 @@ import (
 // loaded with further connections, and its first answer is seen at once.
 type probeLoop struct {
 	prober Prober
-	// timing and rules are the values for a nearby server; see adaptedTiming.
+	// timing and rules hold the probe intervals and timeouts for a nearby server; adaptedTiming lengthens them for a distant one.
 	timing  Timing
 	rules   Rules
 	report  func(Finding)

@@ -129,7 +129,7 @@ func (j *Judge) Paths(now time.Time) []Path {
 	return out
 }
 
-// fresh reports whether the record still counts.
+// fresh reports whether a member's report on a node is recent enough to count, that is, no older than EvidenceTTL.
 func (j *Judge) fresh(r record, now time.Time) bool {
 	return now.Sub(r.at) <= j.rules.forRoundTrip(r.RoundTrip).EvidenceTTL
 }

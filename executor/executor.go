@@ -46,7 +46,7 @@ const (
 	FigureMissing = "missing"
 	// FigureTransactions: transactions applied on the target by this step.
 	FigureTransactions = "transactions"
-	// FigureCompared and FigureRepaired: rows, by the verify step.
+	// FigureCompared and FigureRepaired count the rows that the verify step has compared and repaired.
 	FigureCompared = "rows_compared"
 	FigureRepaired = "rows_repaired"
 	// FigureConflicts: conflicts met while applying.

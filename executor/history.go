@@ -91,7 +91,7 @@ func replay(entries []Entry) Past {
 	return p
 }
 
-// add adds the content of one entry.
+// add updates what is known of the run from one of its journal entries.
 func (p *Past) add(e Entry) {
 	if e.Plan != nil {
 		p.Plan, p.Kind, p.Node, p.Incarnation = *e.Plan, e.Plan.Kind, e.Plan.Node, e.Plan.Incarnation

@@ -178,7 +178,7 @@ func (r *run) has(id string) bool {
 	return slices.ContainsFunc(r.plan.Steps, func(s planner.Step) bool { return s.ID == id })
 }
 
-// finish handles the end of a step.
+// finish records the outcome of a step and acts on it. For example, it removes from the plan a laggard whose step has failed.
 func (r *run) finish(o StepOutcome) {
 	delete(r.busy, o.Step.ID)
 	r.out[o.Step.ID] = o

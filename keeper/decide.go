@@ -43,7 +43,7 @@ const (
 type Action struct {
 	Kind ActionKind
 	Peer string
-	// Slot and To are set for Advance.
+	// Slot and To are set for the action Advance: the slot to move, and the LSN to move it to.
 	Slot string
 	To   topology.LSN
 	// Why says what prevents the slot from advancing to the newest point; empty if nothing does.

@@ -37,13 +37,13 @@ type Keeper struct {
 	flushed topology.LSN
 	slots   []topology.Slot
 	problem string
-	// longTxns are recorded by the historySlotLoop.
+	// longTxns are the server's long transactions, as recorded by the historySlotLoop.
 	longTxns longTxns
 	// quiet counts the consecutive samples that found no new WAL.
 	quiet int
 	// shared is when slots last became failover slots.
 	shared time.Time
-	// woken is closed, and replaced, by Wake.
+	// woken is closed, and replaced, by Wake, to end the back-off of the loops that wait on it.
 	woken chan struct{}
 }
 
@@ -250,7 +250,8 @@ func (k *Keeper) trackLongTxns(ctx context.Context, t topology.Trail) {
 	}
 }
 
-// decide runs Decide on the history as it is now.
+// decide says what to do about the slot that this node keeps for a peer. It calls Decide with the current history, under the
+// lock.
 func (k *Keeper) decide(v PeerView, slots []topology.Slot) Action {
 	k.mu.Lock()
 	defer k.mu.Unlock()

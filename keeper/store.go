@@ -93,7 +93,7 @@ type Event struct {
 	Kind EventKind
 	Peer string
 	Slot topology.Slot
-	// Why explains AtRisk.
+	// Why says, in an event of kind AtRisk, what endangers the slot.
 	Why string
 }
 

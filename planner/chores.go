@@ -12,7 +12,7 @@ type Chores struct {
 	GiveUp, NearLimit []SlotRelease
 	// Resume are the subscriptions to enable on the agent's own node.
 	Resume []Resumption
-	// Crashes are to be recorded as handled.
+	// Crashes are the server crashes, after which transactions are applied twice, that are to be recorded as handled.
 	Crashes []Crash
 	// Checks are the checks for lost transactions to start, unless they are already running. Each agent runs its own.
 	Checks []Check
@@ -20,7 +20,7 @@ type Chores struct {
 	Proven []string
 	// Upgraded are the nodes whose new server is to be accepted after pg_upgrade. Nothing is planned for them until then.
 	Upgraded []string
-	// Backlogs are to be recorded on the servers.
+	// Backlogs are the records to store on the servers of where the changes begin that wait for a node that is down.
 	Backlogs []Backlog
 }
 

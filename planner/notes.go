@@ -31,7 +31,8 @@ type Notes struct {
 	LostSince map[string]time.Time
 	// Bare has, for each node that answers but has no subscriptions, when that began.
 	Bare map[string]time.Time
-	// Resumes are the attempts to enable subscriptions; see Resumption.
+	// Resumes holds the back-off of the attempts to enable subscriptions that an extension has disabled after an error; see
+	// Resumption.
 	Resumes Attempts
 }
 

@@ -57,7 +57,7 @@ type Sighting struct {
 	SlotGone bool `json:"slot_gone,omitempty"`
 }
 
-// of reports whether the sighting is of that server.
+// of reports whether the sighting was read from the server with this identity. One without a system identifier fits any server.
 func (s Sighting) of(id topology.Identity) bool { return s.System == 0 || s.System == id.SystemID }
 
 // Behind reports whether the returned node was read while this fence was in place.
@@ -90,7 +90,7 @@ const (
 
 // Policy is what the operator allows. The zero Policy allows nothing to run.
 type Policy struct {
-	// Mode is ModeObserve when empty.
+	// Mode says whether agents only report, wait for approval or act by themselves. Empty means ModeObserve.
 	Mode Mode
 	// Quorum is QuorumMajority when empty.
 	Quorum Quorum

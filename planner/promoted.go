@@ -40,10 +40,11 @@ func Promotions(w World, done map[string]Settled) (due []Promotion, now map[stri
 	return due, now
 }
 
-// Settled records the last server instance of a node whose sequences needed no further action.
+// Settled identifies a node's last server instance on which the sequences are known not to need advancing: either the server was
+// not promoted or restored, or an agent has taken care of them. It keeps Promotions from returning the same instance again.
 type Settled struct {
 	Server topology.Identity
-	// Advanced is set if this agent has advanced them.
+	// Advanced is set if this agent has advanced the sequences on that server.
 	Advanced bool
 }
 

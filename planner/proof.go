@@ -112,8 +112,9 @@ func (w World) Doubt(node string) (topology.Finding, bool) {
 	return out, c.Promoted() && w.Unproven(node)
 }
 
-// checks returns the checks to run now: the first one after a server start, and another when a node that was
-// unreachable answers again.
+// checks returns the restarted or promoted servers that must now be checked for lost transactions, as one Check each. A server is
+// checked once after it has started. A promoted one is checked again when a peer that was unreachable during its last check
+// answers again, or when it no longer subscribes to that peer.
 func (w World) checks() (out []Check) {
 	for _, server := range w.Observation.Nodes {
 		back := slices.ContainsFunc(w.Memory[server.Name].Proof.Unasked, func(peer string) bool {

@@ -90,7 +90,7 @@ func (r *Refusal) Parted() bool {
 	return r != nil && slices.Contains([]Reason{TimelineForked, BehindWatermark, RejoinSlotMissing, RejoinSlotLost, SlotRecreated, ReadmitUnfinished}, r.Reason)
 }
 
-// refuse makes a refusal; why is a format.
+// refuse returns a Refusal that concerns the node. Its explanation is formatted from why and args, as by fmt.Sprintf.
 func refuse(r Reason, node, remedy, why string, args ...any) *Refusal {
 	return &Refusal{Reason: r, Node: node, Why: fmt.Sprintf(why, args...), Remedy: remedy}
 }

@@ -154,8 +154,10 @@ func expected(s survivor, origin string, m topology.Memory) topology.Identity {
 	return m.Identity
 }
 
-// sameNode refuses a server other than the one that the survivors were replicating from. If a fence does not record the
-// identity, the node's slots are checked first, because they are required whatever the other evidence says.
+// sameNode refuses a server other than the one that the survivors were replicating from. It compares system identifiers. The
+// expected one is in the record that Healer stored when it disabled a survivor's subscription (the fence mark), or in the agent's
+// memory. If neither has it, indirect evidence has to decide (checkSigns). The replication slots between the node and the
+// survivor are then checked first: without them the node cannot rejoin, whatever that evidence says.
 func sameNode(server topology.NodeState, t Trigger, fenced []survivor, read []topology.NodeState) *Refusal {
 	if !server.Identity.Known() {
 		return refuse(IdentityUnknown, server.Name, "see "+server.Name+" in: healer status",

@@ -11,7 +11,7 @@ import (
 // obstacle is why a laggard cannot read from a source.
 type obstacle struct {
 	reason Reason
-	// node is the server on which to fix it.
+	// node is the server on which the obstacle has to be removed.
 	node string
 	// why completes the sentence "n2 lacks ..., which n1 holds, but".
 	why    string

@@ -31,7 +31,7 @@ func Signs(node string, obs topology.Observation) []Sign {
 	return out
 }
 
-// signs is the evidence from one survivor.
+// signs returns one survivor's evidence on whether the returned server is the one that it was replicating from.
 func signs(server topology.NodeState, s survivor, read []topology.NodeState) []Sign {
 	out := []Sign{lastCommitSign(server, s)}
 	if back, reads := server.From(s.Name); reads {

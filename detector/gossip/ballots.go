@@ -6,7 +6,7 @@ import "encoding/json"
 // election needs no messages of its own while nothing changes. Agents that do not know of it ignore it.
 // The methods are called under memberlist's locks: they never block.
 type Ballots interface {
-	// Own is what this agent has to say now.
+	// Own returns this agent's current ballot in the election of the primary, to be sent to the other agents.
 	Own() json.RawMessage
 	// Hear takes what a configured member has said.
 	Hear(member string, ballot json.RawMessage)

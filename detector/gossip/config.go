@@ -129,7 +129,7 @@ func (c Config) member(name string) (Member, bool) {
 // labelPrefix begins the label of every cluster, so that it also names the program.
 const labelPrefix = "healer/"
 
-// memberlist translates the configuration.
+// memberlist translates the Config into the configuration of the memberlist library.
 func (c Config) memberlist(keys *keyring) *memberlist.Config {
 	m := memberlist.DefaultLANConfig()
 	m.Name = c.Self

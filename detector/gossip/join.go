@@ -60,8 +60,8 @@ func some(ms []Member, n int) []Member {
 	return ms[:n]
 }
 
-// missing returns the configured members that memberlist does not have as alive; none
-// when this agent has lost its name.
+// missing returns the configured members that memberlist does not have as alive. It returns none if this agent has been refused
+// because another agent runs under the same name.
 func (g *Gossip) missing() []Member {
 	if g.conflicts.refused() != nil {
 		return nil

@@ -19,7 +19,7 @@ type Missing struct {
 	Name string
 	// Addr is its configured address.
 	Addr string
-	// Since is since when it is missing.
+	// Since is when the agent went missing.
 	Since time.Time
 	// Problem is why the last attempt to reach it failed; empty when it answered, or
 	// none has ended yet.

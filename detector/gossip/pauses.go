@@ -21,7 +21,9 @@ type pauses struct {
 	before  []string  // the members that lived before the last pause
 }
 
-// check notes that the process runs; present returns the members that seem to live.
+// check records that the agent's process is running at now. It is called regularly, so a gap of more than maxGap between two
+// calls shows that the process was paused. Unless a pause has just ended, check also remembers which members are alive, as listed
+// by the callback present.
 func (p *pauses) check(now time.Time, present func() []string) {
 	p.mu.Lock()
 	if !p.last.IsZero() && now.Sub(p.last) > maxGap {

@@ -96,7 +96,7 @@ func (s *sockets) receive(buf []byte) error {
 // PacketCh implements memberlist.NodeAwareTransport, and so do the methods below.
 func (s *sockets) PacketCh() <-chan *memberlist.Packet { return s.packets }
 
-// StreamCh has the connections of others.
+// StreamCh returns the channel of the connections that other agents open to this one.
 func (s *sockets) StreamCh() <-chan net.Conn { return s.streams }
 
 // FinalAdvertiseAddr is the address that the configuration has, or else that of the sockets.

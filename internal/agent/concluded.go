@@ -17,7 +17,7 @@ type conclusions struct {
 	last map[string]events.Event
 }
 
-// take records an event.
+// take remembers a recovery.verified or recovery.incomplete event as the latest result of its recovery. It ignores other events.
 func (c *conclusions) take(e events.Event) {
 	if e.Kind() != events.RecoveryVerified && e.Kind() != events.RecoveryIncomplete {
 		return

@@ -44,7 +44,7 @@ func (c *conflictCount) lastHour(now time.Time) map[int64]int64 {
 	return c.minutes
 }
 
-// shown returns the counts for the status.
+// shown returns each table's number of conflicts, in total and in the last hour, for the status.
 func (c *conflictCounts) shown(node string, now time.Time) (out []api.TableConflicts) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -66,7 +66,8 @@ func (f *facts) of(w planner.World) health.Facts {
 	}
 }
 
-// record updates the facts from an observation.
+// record updates from an observation what the health checks need: since when each link has had no subscription, and the servers'
+// clocks.
 func (f *facts) record(obs topology.Observation, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

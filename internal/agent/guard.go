@@ -84,7 +84,7 @@ func (g *guard) open(ctx context.Context, win uint64) {
 	g.apply(ctx)
 }
 
-// close is called after the node has withdrawn as the primary. It reports whether the server is now read-only.
+// close makes the server read-only after the node has withdrawn as the primary. It reports whether the server is now read-only.
 func (g *guard) close(ctx context.Context) bool {
 	g.opening.Store(0)
 	g.apply(ctx)

@@ -129,7 +129,7 @@ func (l *lags) of(origin, node string) (lag time.Duration, known bool) {
 // behindAfter is the lag at which a link counts as behind. On a healthy link, LSNs are confirmed within a second.
 const behindAfter = 5 * time.Second
 
-// walPage is XLOG_BLCKSZ.
+// walPage is the size of a WAL page in bytes (XLOG_BLCKSZ).
 const walPage = 8192
 
 // behind returns the links that lag by behindAfter or more.

@@ -154,7 +154,7 @@ func (m *missed) copy(ctx context.Context) error {
 	return nil
 }
 
-// lacks reports whether the node has no such row.
+// lacks reports whether the differing row is missing on the agent's own node.
 func (m *missed) lacks(row rowsync.Difference) bool {
 	return slices.ContainsFunc(row.Versions, func(v rowsync.Version) bool { return v.Node == m.node && v.Copies == 0 })
 }

@@ -45,7 +45,7 @@ func (o *observer) start(ctx context.Context, ownChanged func()) {
 	}
 }
 
-// observe reads the mesh.
+// observe reads the current replication state of the mesh's nodes in full.
 func (o *observer) observe(ctx context.Context) topology.Observation { return o.read(ctx, false) }
 
 // glance reads the mesh cheaply, on the assumption that only LSNs have changed.

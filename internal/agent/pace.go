@@ -31,7 +31,7 @@ const (
 
 // pace decides how soon the mesh is observed again, and in how much detail. Only the reconcile loop uses it.
 type pace struct {
-	// steadyPause is the pause on a steady mesh.
+	// steadyPause is the pause between two observations while the mesh is steady, that is, has writes and all links keep up.
 	steadyPause time.Duration
 
 	shape string
@@ -138,7 +138,8 @@ func (p *passes) now() { signal(p.atOnce) }
 // soon makes the next pass start within activePause of the last one, with a full observation.
 func (p *passes) soon() { signal(p.early) }
 
-// written is called when a node's WAL has grown. It acts like soon, unless the mesh is steady.
+// written requests an early pass of the reconcile loop because a node's WAL has grown. It acts like soon, unless the mesh is
+// steady (it has writes, and all links keep up).
 func (p *passes) written() { signal(p.grown) }
 
 // await waits until the next pass of the reconcile loop is due or ctx ends. began is the start of the last pass. It reports

@@ -42,7 +42,7 @@ type role struct {
 	// refusing is the value of writeRefusal. servedAt is when a primary was last seen serving, or else when the agent started.
 	refusing atomic.Pointer[string]
 	servedAt atomic.Pointer[time.Time]
-	// lacking is the value of noQuorum.
+	// lacking says why commits on the agent's own node would block; noQuorum returns it.
 	lacking atomic.Pointer[string]
 	// A signal on due makes lead check the role again. moving is a semaphore that allows one handover at a time.
 	due, moving chan struct{}

@@ -85,7 +85,7 @@ func (r *role) keepQuorum(ctx context.Context) {
 	}
 }
 
-// quorumKeeper holds the state of keepQuorum.
+// quorumKeeper holds the state of keepQuorum, the loop that watches and sets synchronous_standby_names on the agent's own server.
 type quorumKeeper struct {
 	*role
 	// released is the identity of the server on which Healer's setting is known to have been removed.

@@ -49,7 +49,8 @@ type scheduler struct {
 	inPass, acts atomic.Bool
 }
 
-// start starts the loops.
+// start starts the scheduler's background loops, which reconcile, observe the mesh while a plan runs, relay links, and watch the
+// duplicates that wait for an operator.
 func (s *scheduler) start(ctx context.Context) {
 	s.background.Go(func() { s.reconcile(ctx) })
 	s.background.Go(func() { s.observeDuringRun(ctx) })

@@ -82,7 +82,7 @@ func (s *sharedFindings) follow(e events.Event) {
 	}
 }
 
-// byNode returns the findings of all agents.
+// byNode returns the open problems (findings) that each agent has reported, this one included, by the agent's node.
 func (s *sharedFindings) byNode() map[string][]topology.Finding {
 	s.mu.Lock()
 	defer s.mu.Unlock()

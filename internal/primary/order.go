@@ -27,7 +27,7 @@ type Link struct {
 // Mark is a mark about Node that is stored on another node, On.
 type Mark struct {
 	On, Node string
-	// Rows is as in topology.Owed.
+	// Rows is the part of the mark that names the rows to compare, as in topology.Owed.
 	Rows string
 }
 

@@ -52,10 +52,11 @@ type Env struct {
 	Paused func(node string) bool
 	// Primary returns the current primary; empty if there is none.
 	Primary func() string
-	// SpillDir and SafePoint are passed to gap.Options.
+	// SpillDir is the directory for the touched keys of a large gap, and SafePoint finds an LSN in the source's WAL that precedes
+	// a gap; see gap.Options.
 	SpillDir  string
 	SafePoint func(source, origin string, from topology.LSN) (topology.LSN, bool)
-	// Failpoint is passed to executor.Config.
+	// Failpoint lets tests end a run at a step's boundary, as if the process had died there; see executor.Config.
 	Failpoint func(executor.At, planner.Step) error
 }
 

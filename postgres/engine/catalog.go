@@ -179,7 +179,7 @@ func (e *Engine) subscriptionTo(ctx context.Context, node, provider string) (*po
 	return s, subs[0], nil
 }
 
-// subscriptionsTo is subscriptionTo for several providers.
+// subscriptionsTo reads the current state of the node's subscription to each of the providers.
 func (e *Engine) subscriptionsTo(ctx context.Context, node string, providers ...string) (s *postgres.Server, out []Subscription, err error) {
 	if s, err = e.server(node); err != nil {
 		return nil, nil, err

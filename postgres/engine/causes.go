@@ -11,7 +11,7 @@ import (
 
 // Redirected is a Dialect that can give a subscription another connection string.
 type Redirected interface {
-	// Redirect returns the SQL that does so.
+	// Redirect returns the SQL that sets the connection string of the named subscription to dsn.
 	Redirect(name, dsn string) string
 }
 

@@ -12,9 +12,10 @@ import (
 // Continuing is a Dialect whose subscriptions can continue from a new slot, even at a lower LSN than before, because their
 // position is stored only in their replication origin.
 type Continuing interface {
-	// Copies returns a query, with a JSON result, for the number of tables of subscription $1 that have been copied but are
-	// still waiting for the worker to reach a certain LSN of the provider. If the provider's WAL has restarted at a lower LSN,
-	// that may never happen, and their changes are skipped meanwhile.
+	// Copies returns a query, with a JSON result, for the number of tables of subscription $1 that are not ready (srsubstate is
+	// not 'r'). Those are the tables whose initial copy is pending or running, and those that have been copied but are still
+	// waiting for the worker to reach a certain LSN of the provider. If the provider's WAL has restarted at a lower LSN, the
+	// worker may never reach it, and the changes of the waiting tables are skipped meanwhile.
 	Copies() string
 }
 

@@ -31,7 +31,7 @@ type Enrolling interface {
 	Members() string
 }
 
-// publicationMembers is Enrolling.Members for publications.
+// publicationMembers lists the tables of publications, with the columns that Enrolling.Members describes.
 const publicationMembers = `SELECT p.pubname, t.relid,
 		p.pubinsert AND p.pubupdate AND p.pubdelete AND p.pubtruncate AND t.qual IS NULL,
 		(SELECT r.prattrs::text FROM pg_publication_rel r WHERE r.prrelid = t.relid AND r.prpubid = p.oid),

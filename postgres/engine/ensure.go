@@ -103,7 +103,7 @@ func (e *Engine) neededBy(ctx context.Context, node string, own bool) (w neededT
 	return w, complete, nil
 }
 
-// addNeeded adds what peer receives from author.
+// addNeeded adds to w the tables of the node that peer receives from another provider, author.
 func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, author string) error {
 	p, from, err := e.subscriptionTo(ctx, peer, author)
 	if err != nil {

@@ -122,7 +122,7 @@ func (e *Engine) disable(ctx context.Context, s *postgres.Server, t nodeDialect,
 	}
 }
 
-// disconnectLimit limits disconnectWorker.
+// disconnectLimit is how long disconnectWorker may take to end a subscription's walsender and see its apply worker exit.
 const disconnectLimit = 2 * time.Second
 
 // disconnectWorker terminates the subscription's walsender on the provider, if the provider is still alive, and waits until the

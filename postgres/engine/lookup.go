@@ -33,7 +33,7 @@ func lookup(ctx context.Context, tx postgres.Tx, t nodeDialect, id uint32, befor
 type locked struct {
 	found
 	fences []string
-	// takeover is valid if taken is set.
+	// takeover is the mark that says why Healer has taken the subscription over. It is valid only if taken is set.
 	takeover mark.Takeover
 	taken    bool
 }

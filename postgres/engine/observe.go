@@ -320,7 +320,7 @@ func (e *Engine) Slots(ctx context.Context, node string) ([]topology.Slot, error
 	return slots, nil
 }
 
-// Gaps reads a node's gap marks.
+// Gaps reads the records (gap marks) on a node that say which LSN ranges of lost nodes are being replayed there.
 func (e *Engine) Gaps(ctx context.Context, node string) ([]topology.GapMark, error) {
 	return withServer(e, node, func(s *postgres.Server) ([]topology.GapMark, error) { return s.Gaps(ctx) })
 }

@@ -9,7 +9,7 @@ import (
 	"healer/topology"
 )
 
-// FlushedLSN returns the node's flushed position.
+// FlushedLSN returns the LSN up to which the node has flushed its WAL.
 func (e *Engine) FlushedLSN(ctx context.Context, node string) (topology.LSN, error) {
 	return withServer(e, node, func(s *postgres.Server) (topology.LSN, error) { return s.FlushedLSN(ctx) })
 }
@@ -94,7 +94,8 @@ func (e *Engine) confirmed(node, provider string, progress topology.LSN) topolog
 	return c.lsn
 }
 
-// MarkGap is postgres.Server.MarkGap on the node.
+// MarkGap durably records on the node that the transactions of the lost node origin in the LSN range (from, to] are being
+// replayed there; see postgres.Server.MarkGap.
 func (e *Engine) MarkGap(ctx context.Context, node, origin string, from, to topology.LSN) (topology.GapMark, error) {
 	return withServer(e, node, func(s *postgres.Server) (topology.GapMark, error) { return s.MarkGap(ctx, origin, from, to) })
 }

@@ -37,7 +37,7 @@ type Applier struct {
 	PID  int
 	Wait string
 	Rest Rest
-	// Heard is as in Worker.
+	// Heard changes with each message that the apply worker receives; it is empty if the engine does not show that.
 	Heard string
 	// Open: it has begun a transaction. Busy: it or another worker of the subscription is computing or doing I/O.
 	Open, Busy bool
@@ -85,7 +85,7 @@ const pulseFields = `'inserted', pg_current_wal_insert_lsn(),
 const noWorkers = `'{client backend, autovacuum launcher, autovacuum worker, background writer, checkpointer, walwriter, walsender,
 	walreceiver, startup, archiver, walsummarizer, slotsync worker, io worker}'`
 
-// Pulse reads a node's pulse.
+// Pulse reads what the node's replication processes are doing, to find out why a link makes no progress.
 func (e *Engine) Pulse(ctx context.Context, node string) (Pulse, error) {
 	ctx, cancel := context.WithTimeout(ctx, observeLimit)
 	defer cancel()

@@ -75,7 +75,8 @@ func StatementOf(message string) string {
 	return sql
 }
 
-// UnknownMessage returns the command for a message of an unknown type.
+// UnknownMessage returns the Command for a queue message of an unknown type: stop, and ask the operator to do what the message
+// says.
 func UnknownMessage(kind, message string) Command {
 	return Command{Stop: fmt.Sprintf("it is a message of unknown type %q: %s", kind, message), By: "do what it asks for"}
 }

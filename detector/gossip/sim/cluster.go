@@ -52,7 +52,7 @@ func Names(n int) []string {
 	return out
 }
 
-// pass lets the bubble's time pass.
+// pass waits for d of the simulated time (that of the synctest bubble).
 func pass(d time.Duration) {
 	if d > 0 {
 		<-time.After(d)
@@ -78,7 +78,7 @@ type agents struct {
 	seen  []Sight
 }
 
-// agent is one of the agents.
+// agent is one simulated agent: its port on the in-memory network, its gossip and its failure detector.
 type agent struct {
 	port     *Port
 	gossip   *gossip.Gossip

@@ -44,7 +44,7 @@ type Times struct {
 	AllP99   float64 `json:"all_p99_ms"`
 }
 
-// Summary makes the row of outcomes of like setups.
+// Summary combines the outcomes of several runs of the same setup into one row of the report.
 func Summary(s Setup, outs []Outcome) Row {
 	var sum Outcome
 	r := Row{System: s.System, Members: s.Members, Loss: s.Loss, PausesTaken: map[string]int{}, Pauses: map[string]int{}}

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// System is what is tested.
+// System is the failure detector that a simulation measures.
 type System string
 
 // The systems.

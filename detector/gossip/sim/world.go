@@ -71,7 +71,7 @@ func (w *World) Hang(name string) {
 	w.servers[name].hung = make(chan struct{})
 }
 
-// Wake ends that.
+// Wake lets a server answer again after Hang.
 func (w *World) Wake(name string) { close(w.at(name).hung) }
 
 // EndSessions ends the server's sessions, as pg_terminate_backend does.
@@ -142,7 +142,7 @@ func (p prober) distance() *Distance {
 	return p.w.Distance
 }
 
-// latency is what an answer takes.
+// latency is how long a simulated server takes to answer a probe.
 const latency = time.Millisecond
 
 func fault(c detector.Condition) error {

@@ -20,7 +20,7 @@ import (
 const (
 	// maxReasons, maxReason and maxRemedy keep a message below the 4,000 characters that Slack shows as one.
 	maxReasons, maxReason, maxRemedy = 5, 450, 300
-	// maxSummary is PagerDuty's limit.
+	// maxSummary is the greatest length that PagerDuty accepts for an alert's summary.
 	maxSummary = 1024
 	// alertRepeat is how often open alerts are sent to Alertmanager again. It considers an alert resolved if it has not
 	// received it within resolve_timeout, five minutes by default.

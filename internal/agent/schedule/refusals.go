@@ -26,7 +26,7 @@ type cause struct {
 	node, shape string
 }
 
-// about resets the notice if the cause has changed.
+// about starts the notice afresh, from now, if the cause of the refusal has changed.
 func (n *notice) about(c cause, now time.Time) {
 	if n.cause != c {
 		*n = notice{cause: c, since: now}

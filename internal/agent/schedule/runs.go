@@ -41,7 +41,8 @@ func workOf(kind planner.Kind) Work {
 	return map[queue]Work{nodes: NodePlan, links: LinkPlan, schemas: SchemaPlan}[queueOf(kind)]
 }
 
-// obstacleFor returns the obstacle that the row's running plan is for p, if it is one.
+// obstacleFor reports whether the plan that runs in this row may be in the way of the plan p, and as which Obstacle. A plan for
+// links is in the way only if it shares a link with p.
 func (r *row) obstacleFor(p planner.Plan) (_ Obstacle, is bool) {
 	switch {
 	case r.running == nil:

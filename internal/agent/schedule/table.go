@@ -98,7 +98,7 @@ func (t *Table) row(q queue, plan, node string) *row {
 	return t.rows[k]
 }
 
-// of lists the rows of a queue.
+// of returns the table's entries (one row for each plan) that belong to the queue q.
 func (t *Table) of(q queue) []*row {
 	return slices.DeleteFunc(slices.Collect(maps.Values(t.rows)), func(r *row) bool { return r.queue != q })
 }

@@ -84,7 +84,7 @@ func (t *Touched) replayLog(tab *Table, log []byte) error {
 	})
 }
 
-// logged is a record of a log.
+// logged is one decoded record of a table's append log of touched keys.
 type logged struct {
 	record, id     []byte
 	flags          byte

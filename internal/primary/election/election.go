@@ -32,7 +32,8 @@ type Election struct {
 	// stamp is that of the last ballot sent. last is the latest time that the caller has passed in.
 	stamp         Stamp
 	started, last time.Time
-	// listening is the time of the first Step.
+	// listening is when the member began to take part, that is, the time of the first Step. Any vote that it has forgotten
+	// expires within one lease from then.
 	listening time.Time
 	// memory is the current state, saved the copy that is on disk.
 	memory, saved Memory
@@ -230,7 +231,8 @@ type View struct {
 	Node  string
 	Stage Stage
 	Why   string
-	// Term and Served are as in Memory.
+	// Term is the latest term (one node's time as the primary) that the member knows of, and Served the latest one in which it
+	// has seen a node serve.
 	Term, Served Term
 	// Voters is the number of members that take part, and Needed the size of a majority. Fit are the nodes that are eligible to
 	// be the primary, in order of preference.

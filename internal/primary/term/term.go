@@ -22,7 +22,8 @@ const (
 // apply the rest of the previous term.
 const Held topology.CauseKind = "earlier_term"
 
-// Holds reports whether the subscription is disabled with the cause Held.
+// Holds reports whether Healer has disabled the subscription to a new primary until the subscriber has applied the rest of the
+// previous primary's transactions (the cause Held).
 func Holds(sub topology.Subscription) bool { return sub.Takeover.Cause == Held }
 
 // Deposed is the mark for a primary that was lost and has a successor. The transactions that it committed after End are its tail:

@@ -59,7 +59,7 @@ func (l *Laggard) Borrow() (keys *keyset.Touched, done func()) {
 	return l.touched, l.mu.Unlock
 }
 
-// Equal reports whether SetEqual was called.
+// Equal reports whether the laggard's gap was closed by copying rows, and these were found equal (see SetEqual).
 func (l *Laggard) Equal() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -87,7 +87,7 @@ func (r *Replayer) Replay(ctx context.Context, p planner.Plan, l *Laggard, sessi
 	return report, touched, postgres.Wrap(l.Target, err)
 }
 
-// replaying is the replay.Mesh of one replay.
+// replaying gives one replay the operations that it needs from the other survivors. It implements replay.Mesh.
 type replaying struct {
 	Others
 	r       *Replayer
@@ -152,7 +152,7 @@ func (r *Replayer) gapOf(ctx context.Context, p planner.Plan, l *Laggard) (repla
 	return gap, err
 }
 
-// closeGap ends the sessions of gapOf.
+// closeGap closes the database sessions that gapOf has opened for a replay.
 func closeGap(ctx context.Context, gap replay.Gap) {
 	_ = gap.Sift.Close(ctx)
 	if gap.Books.Conn != nil {

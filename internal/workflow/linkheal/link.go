@@ -52,7 +52,7 @@ type Options struct {
 	// Migrated is set if the links stopped at a schema change that both ends have applied by now. Their changes are then
 	// adapted to the current table definitions.
 	Migrated bool
-	// Dropping is passed on to replay.Gap.
+	// Dropping lists the tables and columns that the provider still has but is about to drop; see replay.Gap.
 	Dropping []replay.Dropping
 }
 
@@ -102,7 +102,8 @@ func NewResolver(e Engine, nodes *step.Nodes) *Resolver { return &Resolver{nodes
 // Run is a run of a plan of kind planner.Link.
 type Run struct {
 	*Resolver
-	// Keep and Tables are those of the Options.
+	// Keep names the node whose rows are kept when duplicates are resolved, in Tables or, if that is empty, in all tables; see
+	// Options.
 	Keep   string
 	Tables []topology.TableName
 }

@@ -224,7 +224,8 @@ func independent(verdicts []duplicate.Verdict) (out []duplicate.Verdict) {
 	return out
 }
 
-// conclude records the outcome for each duplicate in its mark, once there is nothing more to write.
+// conclude stores the outcome for each duplicate, once no more rows have to be written. It stores it in the duplicate's mark, a
+// record on the servers that is kept in the name of a replication origin.
 func (m *marked) conclude(ctx context.Context, verdicts []duplicate.Verdict, refused map[string]error) error {
 	if err := m.saveAsked(ctx, verdicts); err != nil {
 		return err

@@ -112,7 +112,7 @@ func (s *rowSets) remove(set bykey.RowSet, row bykey.Divergence) {
 	delete(s.has, rowID{set.Table, row.Key.ID()})
 }
 
-// sets returns one set for each table that has rows.
+// sets returns the collected keys as one set for each table, and leaves out the tables that have no keys left.
 func (s *rowSets) sets() (out []bykey.RowSet) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

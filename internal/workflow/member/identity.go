@@ -29,7 +29,8 @@ type Recognition struct {
 	fences map[string]topology.Fence
 }
 
-// Unexamined returns a Recognition without evidence.
+// Unexamined returns a Recognition for the node's current server, with no evidence yet on whether it is the same server as
+// before.
 func Unexamined(obs topology.Observation, node string) Recognition {
 	n, _ := obs.Node(node)
 	return Recognition{Node: node, Identity: n.Identity, FencedOff: []string{}, Evidence: []planner.Sign{}, fences: map[string]topology.Fence{}}

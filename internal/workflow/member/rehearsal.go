@@ -17,7 +17,7 @@ import (
 // part is a piece of SQL that succeeds or fails as a whole.
 type part struct {
 	sql string
-	// fault explains a failure.
+	// fault turns the server's error for this SQL into an error that explains it to the operator.
 	fault func(error) error
 	// dependent is set if its failure may just be a consequence of an earlier part's failure.
 	dependent bool

@@ -31,7 +31,7 @@ type Options struct {
 	Engine  *engine.Engine
 	Servers map[string]*postgres.Server
 	Repairs *repairs.Gate
-	// Plan was made for Trigger from Observation.
+	// Plan is the plan to run. The planner made it in response to Trigger, from the state of the mesh in Observation.
 	Plan        planner.Plan
 	Trigger     planner.Trigger
 	Observation topology.Observation

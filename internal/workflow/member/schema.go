@@ -15,7 +15,8 @@ import (
 // killed one knows what is left to do.
 const unindexed = `(SELECT 'healer:unindexed:' || oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())`
 
-// dropOwnPublications runs before the dump is loaded, because the node's agent may already have created Healer's publications.
+// dropOwnPublications drops Healer's publications before the dump is loaded, because the node's agent may already have created
+// them.
 const dropOwnPublications = "DROP PUBLICATION IF EXISTS healer, healer_inserts"
 
 // schemaWork is what the node lacks of the source's schema.

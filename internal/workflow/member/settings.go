@@ -31,7 +31,7 @@ const settingsSQL = `SELECT jsonb_build_object(
 			AND coalesce(r.rolname, '') !~ '^healer_apply_' AND s !~ '^healer\.'
 			AND NOT (setrole = 0 AND s ~ '^default_transaction_read_only=')))`
 
-// serverSettings are those of one server.
+// serverSettings holds what ALTER DATABASE and ALTER ROLE have set on one server, and the roles that Healer can act as there.
 type serverSettings struct {
 	// Roles says for each role whether Healer's role may SET ROLE to it.
 	Roles    map[string]bool

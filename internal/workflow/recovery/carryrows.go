@@ -9,7 +9,8 @@ import (
 	"healer/planner"
 )
 
-// Comparer is rowsync.Run, or calls it with further options.
+// Comparer compares, and may repair, the rows of a scope on a group of nodes. It is rowsync.Run, or calls it with further
+// options.
 type Comparer func(context.Context, *mesh.Group, rowsync.Scope, rowsync.Mode) (rowsync.Outcome, error)
 
 // CompareTables runs only the comparison that would copy rows to the plan's first laggard.

@@ -172,9 +172,10 @@ func noDeltaColumns(n topology.NodeState) error {
 	}
 }
 
-// checkTablesComparable refuses if the target receives a table from the lost node that source and target do not
-// replicate in full with each other. Such a table may differ by design, so a comparison cannot find the gap's
-// changes, and they would be lost.
+// checkTablesComparable checks that a comparison of rows can bring the lagging survivor (the target) up to date from another
+// survivor (the source). It refuses unless these two replicate in full with each other every table that the target receives from
+// the lost node. Any other table may differ between them by design, so a comparison cannot find the lost node's changes that the
+// target has missed, and they would be lost.
 func (r *Run) checkTablesComparable(ctx context.Context, p planner.Plan, l *gap.Laggard, specs []rowsync.Spec) error {
 	received, err := r.Received(ctx, p.Node, append(slices.Clip(p.Survivors), l.Target)...)
 	if err != nil {

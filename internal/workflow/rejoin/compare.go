@@ -129,7 +129,7 @@ func (r *Run) forgetMarks(ctx context.Context, nodes []string, obs topology.Obse
 	return nil
 }
 
-// compared describes what was compared.
+// compared returns a phrase for the operator that names the tables, or the rows of tables, that were compared.
 func compared(specs []rowsync.Spec, all bool) string {
 	if all {
 		return "all tables"

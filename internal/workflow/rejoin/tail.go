@@ -308,7 +308,7 @@ func (t *tailAttempt) extend(ctx context.Context) (grown bool, _ error) {
 	return true, t.replaceMark(ctx, m)
 }
 
-// replaceMark replaces the mark of this tail.
+// replaceMark replaces the latest tailMark, the deposed node's record of what was decided about its unsent transactions, with m.
 func (t *tailAttempt) replaceMark(ctx context.Context, m tailMark) error {
 	old := t.last()
 	t.marks[len(t.marks)-1] = m

@@ -75,7 +75,7 @@ type lateTable struct {
 	// The node's writes are late from the LSN from in its WAL up to the commit timestamp until.
 	from  topology.LSN
 	until int64
-	// defaults is as in record.
+	// defaults has the digests of the dropped columns' defaults, as the event triggers have recorded them.
 	defaults []string
 	// parts has the OIDs of the table and its partitions. name is its name, unless it has been dropped.
 	parts map[uint32]bool

@@ -29,7 +29,9 @@ type Records struct {
 	Servers map[string]*postgres.Server
 }
 
-// Ask fills in Behind and Stuck. The schemas in q were read earlier, so the result is only valid if they are still unchanged
+// Ask returns q with what it finds out about the DDL that event triggers have recorded in the journal: which nodes may still
+// receive journal records that a peer already has (q.Behind), and which records wait behind a link that has stopped for lack of a
+// schema object (q.Stuck). The schemas in q were read earlier, so the result is only valid if they are still unchanged
 // afterwards.
 func (r Records) Ask(ctx context.Context, w planner.World, q agreed.Question) agreed.Question {
 	q.Behind, q.Stuck = map[agreed.Pair]bool{}, map[string][]string{}

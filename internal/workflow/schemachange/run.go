@@ -191,7 +191,7 @@ func made(changes []ddl.Change) executor.Result {
 	return res
 }
 
-// at returns the changes of some stages.
+// at returns those of the schema changes that belong to one of the given stages.
 func at(all []ddl.Change, stages ...ddl.Stage) []ddl.Change {
 	return slices.DeleteFunc(slices.Clone(all), func(c ddl.Change) bool { return !slices.Contains(stages, c.Stage) })
 }

@@ -226,7 +226,7 @@ func (r *Nodes) Peers(ctx context.Context, nodes []string) ([]bykey.Peer, error)
 	return slices.DeleteFunc(peers, func(p bykey.Peer) bool { return p.Conn == nil }), err
 }
 
-// ClosePeers ends the sessions of Peers.
+// ClosePeers closes the database sessions that Peers has opened.
 func ClosePeers(ctx context.Context, peers []bykey.Peer) {
 	for _, peer := range peers {
 		_ = peer.Conn.Close(context.WithoutCancel(ctx))

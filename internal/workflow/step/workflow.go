@@ -10,7 +10,7 @@ import (
 
 // Workflow is the state of one run of one kind of plan.
 type Workflow interface {
-	// Handlers do the steps, by their kind.
+	// Handlers returns the handler that carries out each kind of step of the plan.
 	Handlers() map[planner.StepKind]executor.Handler
 	Rules() Rules
 	// Close ends the run's sessions, and with them its locks.

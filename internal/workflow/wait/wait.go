@@ -56,7 +56,8 @@ type Waiter struct {
 	halted   map[worker]halted
 	// replaying are the laggards whose gap is still being replayed.
 	replaying map[string]bool
-	// removed are the rows passed to Remember.
+	// removed are the rows that were removed and that no gap is known to have touched. Remember records them, so that they get
+	// compared.
 	removed []*keyset.Touched
 	// resolved are the duplicates that no step has reported yet.
 	resolved topology.ConflictLog
@@ -77,7 +78,8 @@ type Options struct {
 	// Unblock opens the sessions for removing outdated rows; nil if the plan cannot introduce such rows. On an error it returns
 	// the sessions that are already open. The plan must compare the removed rows afterwards.
 	Unblock func(context.Context) (Scope, error)
-	// CompareLater is passed to linkheal.Options.
+	// CompareLater records the affected rows on the servers for a later comparison instead of comparing them now; see
+	// linkheal.Options.
 	CompareLater bool
 	// Copy, if not empty, is the one of the Nodes that is being filled from Source. Its rows are ignored in
 	// resolving duplicates.

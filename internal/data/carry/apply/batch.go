@@ -91,7 +91,7 @@ func (b *batch) done() int {
 // open is the number of entries of the transaction that is being collected.
 func (b *batch) open() int { return len(b.entries) - b.done() }
 
-// add takes a change.
+// add appends a row change of the shape s to the batch's current transaction.
 func (b *batch) add(c *Change, s *shape) {
 	from := len(b.raw)
 	b.raw = append(b.raw, c.Raw...)
@@ -99,7 +99,7 @@ func (b *batch) add(c *Change, s *shape) {
 	b.tx.add(c, s)
 }
 
-// message returns the message of an entry.
+// message returns the raw logical replication message of one change in the batch.
 func (b *batch) message(e entry) []byte { return b.raw[e.from:e.to] }
 
 // end completes a transaction. Either all transactions of a batch use COPY, or none does.

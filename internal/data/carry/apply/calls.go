@@ -103,7 +103,7 @@ func (c *Calls) Change(ctx context.Context, ch *Change) error {
 	return c.noteError(c.apply(ctx, ch))
 }
 
-// noteError sets aborted if there is an error.
+// noteError returns err. If err is not nil, it also sets aborted, so that nothing is applied after the transaction that failed.
 func (c *Calls) noteError(err error) error {
 	c.aborted = c.aborted || err != nil
 	return err

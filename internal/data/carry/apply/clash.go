@@ -97,7 +97,8 @@ func NewClashes() *Clashes {
 	}
 }
 
-// in reports whether a table has clashes.
+// in reports whether the table's changes are applied one by one, because it has had constraint violations (clashes) on the
+// target.
 func (c *Clashes) in(b *Table) bool { return len(c.Tables) > 0 && c.Tables[b.Tab.Name] }
 
 func (c *Clashes) ready(b *Table, key keyset.Key, other *schema.OtherRow) bool {

@@ -43,7 +43,7 @@ func NewIntact(s *Session, rule conflict.Tail) *Intact {
 	return &Intact{applier: newApplier(s, &Report{}, NewClashes()), rule: rule, deferrable: map[*Table]bool{}}
 }
 
-// obstacle is a conflict.Obstacle as an error.
+// obstacle is the reason why an unsent transaction of a deposed primary is not applied (a conflict.Obstacle), as an error.
 type obstacle conflict.Obstacle
 
 func (o obstacle) Error() string { return string(o) }

@@ -120,7 +120,7 @@ func (c *Change) canRun() bool {
 	return set
 }
 
-// add adds the shape of a change.
+// add teaches the program to apply changes of the same kind, table and written columns as c, and returns that new shape.
 func (p *program) add(c *Change, r Rule) *shape {
 	like := &Change{Kind: c.Kind, Table: c.Table, New: make(wal.Tuple, len(c.New))}
 	for i, d := range c.New {
@@ -188,7 +188,7 @@ func (s *shape) variable(i int) (name string, plain bool) {
 	return "healer_" + strconv.Itoa(s.id) + "_" + strconv.Itoa(i), !strings.Contains(s.types[i], ".")
 }
 
-// sql renders the statement of an arm.
+// sql renders the statement with which this branch of the DO block applies its changes.
 func (a arm) sql() string {
 	s, i := a.shape, -1
 	element := func(at string) string {

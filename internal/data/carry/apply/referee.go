@@ -27,7 +27,7 @@ type Referee interface {
 	Contest(b *wal.Binding, key keyset.Key, deleted *keyset.Stamp)
 }
 
-// Decision is a Referee's decision.
+// Decision says which of two rows with the same key or unique value is kept, as decided by a Referee.
 type Decision struct {
 	// Wins is set if the origin's row replaces the target's. Otherwise the change is skipped.
 	Wins bool

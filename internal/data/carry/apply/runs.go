@@ -62,7 +62,7 @@ func (t *runs) add(c *Change, s *shape) {
 	t.bytes += len(r.values) - before
 }
 
-// find returns the index of the run for a change.
+// find returns the index of the run (a group of similar changes that becomes one statement) to which the change is to be added.
 func (t *runs) find(c *Change, s *shape) int {
 	last := len(t.runs) - 1
 	if last == 0 && s.kind == wal.MsgInsert && t.runs[0].shape == s && t.runs[0].count >= keptRows {
@@ -85,7 +85,7 @@ func (t *runs) find(c *Change, s *shape) int {
 	return at
 }
 
-// begin adds a run.
+// begin starts a new, empty group (run) for changes of the shape s, and returns its index.
 func (t *runs) begin(s *shape) int {
 	n := len(t.runs)
 	if n < cap(t.runs) {
@@ -138,7 +138,7 @@ func (s *rowSet) reset() {
 	}
 }
 
-// slot returns the slot of a row, or a free one.
+// slot returns the hash table's entry for a row's hash or, if there is none, the free entry in which to store it.
 func (s *rowSet) slot(row uint64) *rowSlot {
 	mask := uint64(len(s.slots) - 1) //nolint:gosec // slots is not empty
 	for i := bits64(row) & mask; ; i = (i + 1) & mask {

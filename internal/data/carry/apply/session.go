@@ -179,7 +179,7 @@ func (s *Session) knows(name topology.TableName) bool {
 	return read
 }
 
-// Renamed is schema.Renamed on the target.
+// Renamed lists the target's tables that got their name or owner later than since; see schema.Renamed.
 func (s *Session) Renamed(ctx context.Context, since int64) ([]topology.TableName, error) {
 	names, err := schema.Renamed(ctx, s.conn, since)
 	if err != nil {

@@ -45,10 +45,10 @@ func (b *Table) Truncate(restart bool) []Change {
 	return out
 }
 
-// counts reports whether the step is the one that the report counts.
+// counts reports whether the step is the one that removes the rows. The report counts only that step of a TRUNCATE.
 func (s truncateStep) counts() bool { return s == truncateDelete || s == truncateAll }
 
-// truncate renders the step.
+// truncate renders the SQL of the one statement of a TRUNCATE that the change represents.
 func (c *Change) truncate(r Rule) *Statement {
 	table := c.Table.Tab.Only()
 	switch c.step {

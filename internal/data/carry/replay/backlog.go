@@ -21,7 +21,7 @@ type backlogPass struct {
 	backlog *duplicate.Backlog
 	session *apply.Session
 	calls   *apply.Calls
-	// reshaper is nil unless Gap.Migrated is set.
+	// reshaper converts changes to the current definitions of their tables. It is nil unless Gap.Migrated is set.
 	reshaper *reshaper
 	dropped  *droppedObjects
 	invalid  invalidRows

@@ -82,7 +82,7 @@ type Mesh interface {
 	Concede(ctx context.Context, c unblock.Concession) (bool, error)
 }
 
-// complete sets the functions that Mesh replaces.
+// complete returns the Gap with Take, Settle, Free, Again and Concede set to the methods of its Mesh, if it has one.
 func (g Gap) complete() Gap {
 	if m := g.Mesh; m != nil {
 		g.Take, g.Settle, g.Free, g.Again, g.Concede = m.Take, m.Settle, m.Free, m.Again, m.Concede

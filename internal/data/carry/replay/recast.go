@@ -45,7 +45,7 @@ type retyped struct {
 // wrote them before it had that constraint, and may have corrected them since.
 type invalidRows map[topology.TableName]map[string]bool
 
-// add reports whether the row is new.
+// add records the row that a constraint has rejected in c, and reports whether it was not recorded before.
 func (all invalidRows) add(c *apply.Clash) bool {
 	table, id := c.Op.Table.Rel.Table, c.Row().ID()
 	if all[table] == nil {
@@ -151,10 +151,11 @@ func datumOf(text []byte) wal.Datum {
 	return wal.Datum{Kind: wal.DatumText, Text: text}
 }
 
-// takeRefused replaces values that the current column cannot accept at all, for example after ALTER TYPE ... USING CASE ('paid'
-// is not an integer), RENAME VALUE or SET NOT NULL. For a row in invalid, it replaces all non-key values. The origin has
-// converted its own rows by now, so the values are read from there. If the origin no longer has the row, an UPDATE leaves these
-// columns unchanged and an INSERT is skipped.
+// takeRefused replaces the values of a change that the current column cannot accept at all, for example after ALTER TYPE ...
+// USING CASE ('paid' is not an integer), RENAME VALUE or SET NOT NULL. The parameter invalid holds the keys of the rows that a
+// CHECK or NOT NULL constraint on the target has rejected; in such a row, all non-key values are replaced. The node that
+// committed the change has converted its own rows by now, so the new values are read from there. If that node no longer has the
+// row, an UPDATE leaves these columns unchanged and an INSERT is skipped.
 func (r *retyped) takeRefused(ctx context.Context, on *reshaper, b *apply.Table, m *wal.Change, invalid map[string]bool) (*wal.Change, error) {
 	if r.key == nil || m.New == nil {
 		return m, nil

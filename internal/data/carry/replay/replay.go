@@ -147,7 +147,7 @@ type replay struct {
 	check    *commitTimestampCheck
 	counting bool
 
-	// follower is nil without Books.
+	// follower tracks tables through later renames and drops. It is nil if Gap.Books is nil.
 	follower  *follower
 	relations wal.PerRelation[relation]
 	// latest has the last binding of each of the target's tables.
@@ -183,7 +183,8 @@ type relation struct {
 	placed use
 	// skipped is set if its changes are skipped in this pass.
 	skipped bool
-	// unkeyed is set if the keys of its changes are not recorded; see records.go.
+	// unkeyed is set if the keys of the changed rows are not recorded, because the whole table is compared afterwards; see
+	// records.go.
 	unkeyed bool
 }
 

@@ -10,7 +10,7 @@ import (
 type BlockedInsert struct {
 	Node, Provider string
 	Others         []string
-	// Insert is the stamp of the provider's INSERT.
+	// Insert is the stamp (commit timestamp and node) of the provider's INSERT that fails.
 	Insert keyset.Stamp
 	// Local is the survivor's version, and Remote the provider's current one. Had is set if the provider has had Local at some
 	// time. Contested is set if the lost node wrote the row after the INSERT.
@@ -159,7 +159,7 @@ func (r Resolution) sameWithout(s Situation, at int, d Verdict, by keyset.Stamp)
 	return true
 }
 
-// sameDecision reports whether the decision in this situation is d.
+// sameDecision reports whether deciding the situation s gives the same outcome as the verdict d.
 func (r Resolution) sameDecision(s Situation, d Verdict) bool {
 	if !slices.ContainsFunc(s.Versions, present) {
 		return d.Winner < 0

@@ -33,7 +33,7 @@ func (c claim) beats(o claim) bool {
 	}
 }
 
-// claimOf returns the claim of a write with that rank.
+// claimOf returns the priority in a conflict (the claim) of the write with the stamp s and the given rank.
 func (r Resolution) claimOf(rank int, s keyset.Stamp) claim {
 	return claim{rank: rank, Stamp: s, as: s, first: r == FirstUpdateWins}
 }

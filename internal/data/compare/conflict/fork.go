@@ -250,7 +250,8 @@ func (s Situation) Changes(d Verdict) (c Changes) {
 	return c
 }
 
-// deletedUnlogged reports whether the returned node must have deleted the survivors' row before the start of its retained WAL.
+// deletedUnlogged reports whether a row that the survivors have (t) and the returned node lacks (o) must have been deleted on the
+// returned node, so long ago that the WAL which that node retains no longer shows the DELETE.
 func (f *Fork) deletedUnlogged(o, t Version) bool {
 	return f.Merged.IsZero() && f.walCovers(Survivors, t) && !f.walCovers(Returned, o) && !f.missed(Returned, t.Inserted) && !t.Moved
 }

@@ -48,7 +48,7 @@ func (p Parting) explains(s Situation) (holder int, why Reason, ok bool) {
 	return holder, why, true
 }
 
-// covers reports whether the holder has had a version.
+// covers reports whether the node Holder is known to have had this version of a row.
 func (p Parting) covers(v Version) bool {
 	switch {
 	case !v.Present || p.Of != "" && v.Write().Author != p.Of:

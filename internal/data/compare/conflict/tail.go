@@ -39,7 +39,7 @@ type TailTransaction struct {
 	Truncates      bool
 	// Altered is the latest time at which one of its tables was altered on the primary.
 	Altered int64
-	// Rows has each of its rows once.
+	// Rows lists the rows that the transaction writes, each once.
 	Rows []TailRow
 }
 

@@ -28,7 +28,7 @@ func ReadVersions(ctx context.Context, conn *pgconn.PgConn, authors map[uint32]s
 	return ParseVersions(got, authors, found)
 }
 
-// ParseVersions is ReadVersions for the result of the query.
+// ParseVersions calls found with each row version in got, as ReadVersions does, for a caller that has run the query itself.
 func ParseVersions(got db.Rows, authors map[uint32]string, found func(int, conflict.Version)) error {
 	for _, row := range got {
 		var i, relation, xid int64

@@ -73,7 +73,7 @@ func (m Mesh) Prove(ctx context.Context, c planner.Check, lost []string) (topolo
 	}
 }
 
-// attempt is one attempt at a check.
+// attempt is the state of one attempt to check a restarted or promoted server for lost transactions.
 type attempt struct {
 	Mesh
 	planner.Check

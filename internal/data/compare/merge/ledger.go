@@ -23,7 +23,7 @@ func (t times) has(at int64) bool {
 	return found
 }
 
-// after returns those that are later than a time.
+// after returns the commit timestamps that are later than at.
 func (t times) after(at int64) []int64 {
 	i, _ := slices.BinarySearch(t.at, at+1)
 	return t.at[i:]

@@ -22,7 +22,7 @@ type records struct {
 	// history is the node's history mark: the record on its server of an LSN and a time, such that every later commit is after
 	// that LSN.
 	history topology.Milestone
-	// equal and read are as in the type ledger.
+	// equal is when the node last had the same rows as all others, and read is when the timestamps were read. 0 means unknown.
 	equal, read int64
 }
 

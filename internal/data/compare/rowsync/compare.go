@@ -230,7 +230,7 @@ func (j *job) define(ctx context.Context) error {
 	return nil
 }
 
-// progress adds to the progress, and reports it.
+// progress adds to the counts of compared and differing rows, and passes the new totals to the caller's Progress function.
 func (r *run) progress(table string, rows, differing int64) {
 	r.reporting.Lock()
 	defer r.reporting.Unlock()

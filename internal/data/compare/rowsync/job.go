@@ -241,7 +241,8 @@ func (j *job) compareSet(ctx context.Context, set bykey.RowSet) ([]bykey.Diverge
 	return rows, err
 }
 
-// policy returns the bykey.Policy for rows of these tables.
+// policy returns the limits and conflict rules with which rows of these tables are compared by key. It resolves duplicates only
+// if none of the tables may differ by design.
 func (r *run) policy(tables ...*job) bykey.Policy {
 	o := r.opts
 	policy := bykey.Policy{

@@ -21,9 +21,9 @@ type Node struct {
 	Connect func(ctx context.Context) (*pgconn.PgConn, error)
 	// Authors maps the names of the node's replication origins to nodes.
 	Authors map[string]string
-	// Gate admits repairs and saves what they replace; see bykey.Peer.
+	// Gate is asked before rows are repaired, and saves the rows that a repair replaces; see bykey.Peer.
 	Gate gate.Gate
-	// History is the node's retained WAL; see bykey.Peer.
+	// History is the WAL that the node retains to show which version of a differing row is right; see bykey.Peer.
 	History *evidence.History
 }
 

@@ -11,7 +11,7 @@ import (
 	"healer/topology"
 )
 
-// Outcome is what Run has found.
+// Outcome is the result of a comparison by Run: how many rows were compared and repaired, and which still differ.
 type Outcome struct {
 	// Rows is how many were compared, Repaired how many of them differed and were made equal.
 	Rows, Repaired int64

@@ -172,7 +172,7 @@ func (r *Report) end(err error) {
 	}
 }
 
-// conclude computes the totals.
+// conclude adds up the tables' counts to the totals of the report.
 func (r *Report) conclude() {
 	wanting := len(r.Tables) == 0
 	for i := range r.Tables {

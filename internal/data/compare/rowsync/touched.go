@@ -126,7 +126,8 @@ func (s touchedRows) tables(ctx context.Context, g *mesh.Group) (on map[string][
 	return on, skipped, err
 }
 
-// touchedReport fills in a report from the result and error of bykey.VerifyTouched.
+// touchedReport completes the report of a comparison of the rows that a replay has touched. It adds each table's counts and
+// differing rows, and the overall result, from what bykey.VerifyTouched has returned.
 func touchedReport(report Report, found bykey.Verified, mostListed int, err error) Report {
 	for _, v := range found.Tables {
 		t := Table{Table: v.Table, Rows: sameCount(report.Nodes, v.Rows)}

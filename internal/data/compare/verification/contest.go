@@ -34,9 +34,11 @@ type contests struct {
 	seed maphash.Seed
 
 	mu sync.Mutex
-	// newest has the last writes by the hash of table and key, the youngest generation first.
+	// newest has each row's last write, by the hash of table and key. Each map (a generation) holds the writes of one round of
+	// comparison, or of part of a busy one; the current map is first.
 	newest [generations]map[uint64]lastWrite
-	// crossed holds the time at which each row was last crossed; see crossedFor.
+	// crossed holds, by the hash of table and key, when an older write from another node was last applied over a later write to
+	// the row. The row counts as crossed for the duration crossedFor after that.
 	crossed map[uint64]time.Time
 	tables  map[topology.TableName]*contestedTable
 	rows    int
@@ -76,7 +78,7 @@ func (c contest) owed() bool { return c.crossed || c.keptChanging }
 type contested struct {
 	bykey.RowSet
 	overwritten map[string]int64
-	// unread has contest.unread for these writes.
+	// unread counts, for each overwritten write, the consecutive rounds in which unreadable WAL kept it from being restored.
 	unread map[string]int
 }
 
@@ -178,7 +180,8 @@ func (c *contests) last(id uint64) (lastWrite, bool) {
 	return lastWrite{}, false
 }
 
-// overwritten returns contest.overwritten for the row of a change.
+// overwritten returns the commit timestamp of the node's own write to the changed row, if an older UPDATE has replaced that
+// write; otherwise 0.
 func (c *contests) overwritten(l bykey.Logged) int64 {
 	if t := c.tables[l.Table]; t != nil {
 		return t.rows[string(l.Key)].overwritten

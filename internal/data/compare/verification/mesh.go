@@ -49,7 +49,7 @@ type Mesh struct {
 	// active member of the mesh.
 	Flows func(from, to string) bool
 	Sound func(node string) bool
-	// instead, if set, is read instead of the Servers.
+	// instead, if set, replaces the Servers as the source of the nodes' WAL and rows.
 	instead store
 }
 
@@ -90,7 +90,8 @@ type replicated struct {
 	specs specs
 }
 
-// stale reports whether it has to be read again.
+// stale reports whether the list of replicated tables is old enough to be read again. A list that was slow to read is kept
+// longer.
 func (r replicated) stale() bool { return time.Since(r.at) >= max(readFor, readPause*r.took) }
 
 // current reports whether no node has written anything since the list was read.

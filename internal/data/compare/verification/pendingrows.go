@@ -114,7 +114,8 @@ func (v *Verifier) notifyCompared(ctx context.Context, on sessions, sets []bykey
 	}
 }
 
-// comparable fills in the columns of the sets, and drops the sets of tables that are not compared.
+// comparable prepares sets of rows for a comparison: it gives each set the columns to compare, and drops the sets of tables that
+// are not compared.
 func (v *Verifier) comparable(ctx context.Context, obs topology.Observation, taken []bykey.RowSet) (sets []bykey.RowSet, err error) {
 	if slices.ContainsFunc(taken, func(set bykey.RowSet) bool { _, known := v.replicated.specs[set.Table]; return !known }) {
 		if err := v.refresh(ctx, obs); err != nil { // the table may have just been added to replication

@@ -49,7 +49,7 @@ type sessions interface {
 	compare(ctx context.Context, specs specs, sets []bykey.RowSet, barrier mesh.Barrier, repair bool) ([][]bykey.Divergence, error)
 	// restore restores writes that no node has any more.
 	restore(ctx context.Context, table rowsync.Spec, rows bykey.Overwritten) ([]bykey.Divergence, error)
-	// opened is the group with these sessions.
+	// opened returns the nodes as a mesh.Group that uses these sessions.
 	opened() *mesh.Group
 	broken() bool
 	close()

@@ -63,7 +63,7 @@ type Saved struct {
 	Storages map[string]engine.Storage `json:"storages,omitempty"`
 }
 
-// State is what has been compared.
+// State says how far the comparison of the node's written rows has got, and what holds it up.
 type State struct {
 	// Until is the time up to which everything that the node has written was compared; zero if
 	// nothing was.

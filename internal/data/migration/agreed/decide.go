@@ -16,7 +16,7 @@ type Work struct {
 	// Schema is the origin's schema. The Work stays the same even if the origin changes its schema again.
 	Schema  *catalog.Snapshot
 	Targets []TargetWork
-	// Confirmed is copied from the Question.
+	// Confirmed is set if an operator has asked for the changes; see Question.Confirmed.
 	Confirmed bool
 }
 
@@ -31,7 +31,7 @@ type TargetWork struct {
 	// Replaces has the IDs of the journal records that the target skips, because Changes already include their effect.
 	Replaces []string
 
-	// withheld has the scopes (see scope) whose changes are left to an operator.
+	// withheld has the keys, as returned by subject and scope, of the objects whose schema changes are left to an operator.
 	withheld map[string]bool
 	// shapeOnly is set for a node whose links are down. No rows arrive there, so only the stages up to ddl.Shape (rename, create
 	// and alter) are applied.

@@ -97,13 +97,13 @@ const (
 	RowSecurity      Setting = "row security"
 	ForceRowSecurity Setting = "forced row security"
 	NotNull          Setting = "not null"
-	// Identity is ALWAYS or BY DEFAULT.
+	// Identity says how an identity column is generated: ALWAYS or BY DEFAULT.
 	Identity         Setting = "identity"
 	StatisticsTarget Setting = "statistics target"
 	Storage          Setting = "storage"
 	Compression      Setting = "compression"
 	DomainDefault    Setting = "default"
-	// Firing is DISABLE, ENABLE REPLICA or ENABLE ALWAYS.
+	// Firing says when a trigger or rule fires, if that is not the default: DISABLE, ENABLE REPLICA or ENABLE ALWAYS.
 	Firing Setting = "firing"
 	// NotValid marks a constraint that is not validated, or an index whose build has not finished.
 	NotValid    Setting = "not valid"

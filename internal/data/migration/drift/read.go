@@ -25,7 +25,8 @@ type Source struct {
 	Local []string
 }
 
-// Schema reads the schema of one node. For earlier, see catalog.Read.
+// Schema reads the schema of one node. earlier is nil, or a previous snapshot of that node whose unchanged SQL definitions are
+// reused; see catalog.Read.
 func (s Source) Schema(ctx context.Context, node string, earlier *catalog.Snapshot) (*catalog.Snapshot, error) {
 	conn, err := s.Servers[node].Session(ctx)
 	if err != nil {

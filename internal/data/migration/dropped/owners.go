@@ -11,7 +11,7 @@ import (
 	"healer/internal/data/server/owner"
 )
 
-// make runs changes, each as its owner.
+// make runs the SQL of schema changes on the target, each as the role that owns its object.
 func (t *target) make(ctx context.Context, changes ...ddl.Change) error {
 	for _, c := range changes {
 		if _, err := t.run(ctx, c); err != nil {

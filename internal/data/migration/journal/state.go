@@ -58,7 +58,7 @@ const installedSQL = `SELECT jsonb_build_object('superuser', (SELECT rolsuper FR
 	SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace JOIN pg_roles r ON r.oid = n.nspowner
 	WHERE n.nspname = 'healer_ddl' AND p.proname = 'state' AND r.rolsuper AND has_function_privilege(p.oid, 'EXECUTE')))`
 
-// Read reads a node's State.
+// Read reads whether and how the DDL journal is installed on a node.
 func Read(ctx context.Context, s *postgres.Server) (State, error) {
 	var found struct {
 		State

@@ -38,7 +38,7 @@ func Of(g Gate) Gate {
 // supply no gate, and for tests and benchmarks.
 func Unchecked() Gate { return fixed{} }
 
-// fixed always gives one answer.
+// fixed is a Gate that gives the same answer to every repair.
 type fixed struct{ answer error }
 
 func (f fixed) Admit(context.Context, Intent) error { return f.answer }

@@ -18,7 +18,7 @@ import (
 // Constraint is a constraint that apply workers do not check, because PostgreSQL enforces it with a trigger: a foreign key, or
 // a deferrable unique or exclusion constraint.
 type Constraint struct {
-	// OID identifies it on its server.
+	// OID identifies the constraint on its server.
 	OID  string
 	Name string
 	// Table is the table on which it was declared.
@@ -225,7 +225,7 @@ func (c *Constraint) defineClash(elements db.Rows) {
 		predicate + " AND " + strings.Join(clashes, " AND ") + " AND (o.tableoid, o.ctid) <> (t.tableoid, t.ctid))"
 }
 
-// Foreign reports whether it is a foreign key.
+// Foreign reports whether the constraint is a foreign key.
 func (c *Constraint) Foreign() bool { return c.kind == ForeignKey }
 
 // ShownByKeys reports whether the keys of the written rows are enough to find all violations. They are not if a table has no

@@ -51,7 +51,7 @@ func ForCommand(c *config.Config, e *engine.Engine, servers map[string]*postgres
 	return &Gate{cfg: c, engine: e, servers: servers, store: storeIn(UserDir(c.Cluster), c)}
 }
 
-// ForAgent makes the gate of an agent.
+// ForAgent returns the Gate that admits an agent's repairs, and saves the replaced rows in the agent's data directory.
 func ForAgent(c *config.Config, e *engine.Engine, servers map[string]*postgres.Server, a Agent) *Gate {
 	return &Gate{cfg: c, engine: e, servers: servers, store: storeIn(AgentDir(a.DataDir), c), agent: &a, tallies: map[scope]*tally{}}
 }

@@ -34,14 +34,14 @@ func (r Restoring) Save(ctx context.Context, versions []gate.Saved) error {
 	return r.Repair.Save(ctx, versions)
 }
 
-// Peer is like Repair.Peer, with r as the gate.
+// Peer returns the node in the form that package bykey needs, as Repair.Peer does, but with r as the gate that admits repairs.
 func (r Restoring) Peer(n topology.NodeState, conn *pgconn.PgConn) bykey.Peer {
 	peer := r.Repair.Peer(n, conn)
 	peer.Gate = r
 	return peer
 }
 
-// Node is like Repair.Node, with r as the gate.
+// Node returns the node in the form that package rowsync needs, as Repair.Node does, but with r as the gate that admits repairs.
 func (r Restoring) Node(n topology.NodeState, connect func(context.Context) (*pgconn.PgConn, error)) rowsync.Node {
 	node := r.Repair.Node(n, connect)
 	node.Gate = r

@@ -14,7 +14,7 @@ import (
 // Reload makes a server reload its configuration files.
 type Reload func(context.Context) error
 
-// PlainReload returns the Reload for a server without a Switch.
+// PlainReload returns a Reload that just calls pg_reload_conf(). It is for a server that no Switch makes read-only or writable.
 func PlainReload(s *postgres.Server) Reload {
 	return func(ctx context.Context) error { return s.Exec(ctx, "SELECT pg_reload_conf()") }
 }

@@ -70,7 +70,7 @@ func answer(pipe *pgconn.Pipeline) (a Answer, broken error) {
 	}
 }
 
-// AskAll is Ask with the first error.
+// AskAll runs statements in one round trip, as Ask does. It returns the rows of each, or the first error if any has failed.
 func AskAll(ctx context.Context, conn *pgconn.PgConn, statements ...Statement) ([]Rows, error) {
 	out := make([]Rows, len(statements))
 	for i, a := range Ask(ctx, conn, statements...) {

@@ -51,7 +51,8 @@ func ReadAuthors(ctx context.Context, conn *pgconn.PgConn, node string, names ma
 // OriginsQuery selects the id and the name of each origin.
 const OriginsQuery = `SELECT roident, roname FROM pg_catalog.pg_replication_origin`
 
-// ParseAuthors is ReadAuthors for the result of OriginsQuery.
+// ParseAuthors maps the ID of each replication origin to its node, as ReadAuthors does, for a caller that has run OriginsQuery
+// itself.
 func ParseAuthors(got Rows, node string, names map[string]string) (map[uint32]string, error) {
 	authors := map[uint32]string{0: node}
 	for _, r := range got {

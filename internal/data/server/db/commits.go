@@ -21,8 +21,10 @@ FROM (
 	) y WHERE y.at = ANY ($1::timestamptz[]) OFFSET 0
 ) z`
 
-// NearXIDs limits how many transaction IDs are searched backwards for the lost node's last transaction before the gap. FarXIDs is
-// the limit if the WAL has shown none of the gap's transactions.
+// NearXIDs and FarXIDs limit how many transaction IDs are searched backwards when commits are looked up by their commit
+// timestamps, for example to find transactions of a lost node that a replay has missed. NearXIDs is the usual limit. FarXIDs
+// applies when nothing shows where to look: when the WAL that a replay has read from its source had none of the transactions to
+// replay, and in the search for the last transaction that the replay's target has applied from the lost node.
 const (
 	NearXIDs = 1_000_000
 	FarXIDs  = 20_000_000
@@ -45,7 +47,7 @@ func Numbers(row [][]byte, into ...*int64) (err error) {
 	return nil
 }
 
-// NowQuery selects what Now returns.
+// NowQuery selects the time of the server's clock, in microseconds since 2000.
 const NowQuery = `SELECT (extract(epoch FROM pg_catalog.clock_timestamp()) * 1000000 - 946684800000000)::bigint`
 
 // Now returns the time of a server's clock, in microseconds since 2000.

@@ -67,7 +67,8 @@ func Configure(ctx context.Context, conn *pgconn.PgConn, settings []Setting) err
 	return nil
 }
 
-// Configuring is Configure as a statement for Ask.
+// Configuring returns a statement that sets the encoding and the session parameters as Configure does, so that Ask can send it in
+// one round trip with other statements.
 func Configuring(conn *pgconn.PgConn, settings []Setting) Statement {
 	calls := []string{"pg_catalog.set_config('client_encoding', '" + topology.ClientEncoding(conn.ParameterStatus("server_encoding")) + "', false)"}
 	for _, s := range settings {

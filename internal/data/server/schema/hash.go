@@ -49,11 +49,11 @@ func NewHasher(defs []*Table, columns []string, oldest int) Hasher {
 	return out
 }
 
-// hashBytes is new in PostgreSQL 18.
+// hashBytes is the server's function that hashes a bytea. It is new in PostgreSQL 18.
 const hashBytes = "hashbyteaextended"
 
-// hashingOf returns it for a column with that type: "" if it is not built in, or differs between
-// the nodes. null is true if the column may be NULL.
+// hashingOf returns how a column of the type typ is hashed. typ is "" if the type is not built in, or differs between the nodes.
+// null is true if the column may be NULL.
 func hashingOf(column, typ string, null bool) hashing {
 	flag := "CASE WHEN " + column + " IS NULL THEN 1::bigint ELSE 0::bigint END"
 	simple := func(function, value, zero string) hashing {

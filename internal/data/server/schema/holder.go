@@ -28,7 +28,7 @@ type OtherRow struct {
 	Own bool
 	// Undated is set when nothing shows whether it was written before or after the refused row.
 	Undated bool
-	// Value is the one that it has.
+	// Value is the unique value that the row has.
 	Value *UniqueValue
 }
 

@@ -34,7 +34,7 @@ func AmongKeys(t *Table, key KeyColumn) string {
 	return t.Only() + " AS t WHERE t." + QuoteIdent(key.Name) + " " + key.EqualityOperator + " ANY ($1::text[]::" + key.Type + "[])"
 }
 
-// KeyArrays are the parameters of JoinKeys.
+// KeyArrays encodes keys as the query parameters that JoinKeys expects: one text[] for each key column.
 func KeyArrays(keys []keyset.Key) [][]byte {
 	if len(keys) == 0 {
 		return nil

@@ -12,7 +12,7 @@ import (
 
 // Listed is a table that a list in the configuration file names, or a partition of one.
 type Listed struct {
-	// As is the entry of the list.
+	// As is the table that the list names, and Name the table described here: the same one, or a partition of it.
 	As, Name topology.TableName
 	OID      uint32
 	// Full is set if the table and all its partitions have REPLICA IDENTITY FULL. ALTER TABLE does not pass that on.

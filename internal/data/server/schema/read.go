@@ -70,7 +70,7 @@ func NewRequest(names []topology.TableName, parts ...Part) Request {
 	return Request{names: names, parts: append([]Part{withColumns}, parts...)}
 }
 
-// Statements are what has to be sent.
+// Statements returns the catalog queries that read the requested parts of the tables' definitions.
 func (r Request) Statements() (out []db.Statement) {
 	for some := range slices.Chunk(r.names, tablesPerStatement) {
 		for _, p := range r.parts {

@@ -31,7 +31,7 @@ type Table struct {
 
 // Size is how large a table is, with its partitions.
 type Size struct {
-	// Rows is PostgreSQL's estimate.
+	// Rows is PostgreSQL's estimate of the number of rows.
 	Rows int64
 	// Pages is the length of the largest partition's heap, Bytes the size of all with TOAST.
 	Pages, Bytes int64
@@ -71,7 +71,7 @@ type Column struct {
 	// DeltaApply is set for a column that adds the difference made by an UPDATE instead of
 	// taking its value: an option that Spock's patches add to PostgreSQL.
 	DeltaApply bool
-	// Altered is when the column was last altered; see AlteredAt.
+	// Altered is when the column was last altered, in microseconds since 2000; 0 if that is not known. See AlteredAt.
 	Altered int64
 }
 

@@ -26,7 +26,7 @@ type Connect func(context.Context) (*pgconn.PgConn, error)
 type followState struct {
 	connect Connect
 	passed  func(topology.LSN)
-	// every is renewBytes, except in tests.
+	// every is the amount of WAL after which the stream moves to a new connection: renewBytes, except in tests.
 	every topology.LSN
 	// gathering is a copy of StreamOptions.gathering that other goroutines may read.
 	gathering *gathering

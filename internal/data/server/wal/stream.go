@@ -49,7 +49,7 @@ type StreamOptions struct {
 	from topology.LSN
 	// silence replaces silenceTimeout, in tests.
 	silence time.Duration
-	// gathering is set for Gather.
+	// gathering is the state that the successive connections of a stream opened by Gather share; nil for any other stream.
 	gathering *gathering
 }
 
@@ -67,7 +67,7 @@ type Format interface {
 // answering the server while the consumer waits for the target. Close waits for that goroutine.
 type Stream struct {
 	*walsender
-	// follows is nil for a stream that has an end; see Follow.
+	// follows holds the extra state of an endless stream (see Follow). It is nil for a stream that has an end.
 	follows *followState
 
 	cur chunk

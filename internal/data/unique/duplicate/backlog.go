@@ -22,7 +22,7 @@ type Backlog struct {
 	// collision only costs an extra comparison.
 	born map[uint64]bool
 	seed maphash.Seed
-	// tables are those with such keys.
+	// tables are the tables that have keys in born, that is, keys that the provider has given to rows.
 	tables map[topology.TableName]bool
 	// optionalMarks counts the duplicates that were recorded on the server only to save time; see mostOptionalMarks.
 	optionalMarks int

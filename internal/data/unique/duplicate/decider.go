@@ -50,7 +50,8 @@ func NewDecider(ctx context.Context, peers []bykey.Peer, policy conflict.Resolut
 	return Begin(ctx, peers, Rules{Policy: policy, Keep: keep})
 }
 
-// Begin is like NewSettlement, with the full Rules.
+// Begin returns a Decider for the peers, and takes the advisory lock that keeps out other Deciders. It is like NewDecider, with
+// the full Rules.
 func Begin(ctx context.Context, peers []bykey.Peer, rules Rules) (*Decider, error) {
 	s, err := Open(ctx, peers, rules)
 	if err != nil {

@@ -112,7 +112,7 @@ func (p *probe) id(key keyset.Key) string {
 	return schema.Spelling(p.b.Key, key).Encode()
 }
 
-// add collects a change.
+// add collects one incoming change: which row it changes, and the new row that is to be looked up in the unique indexes.
 func (p *probe) add(c *wal.Change, change int) {
 	if c.Kind != wal.MsgInsert {
 		key, ok := p.b.KeyOf(c.Old)

@@ -44,7 +44,7 @@ type Verdict struct {
 	Outcome Outcome
 	// Why explains a question. Value is what the rows share, as in (mail)=(a@example.com), if they collide.
 	Why, Value string
-	// Rows has the latest version of each.
+	// Rows has the latest version of each of the two rows.
 	Rows [2]Latest
 	// Lacking is set if some node lacks one of the rows that another has.
 	Lacking bool
@@ -200,7 +200,7 @@ func (r *review) probe(ctx context.Context, t *partyTable) error {
 	}))
 }
 
-// decide returns verdict i with its outcome.
+// decide works out what to do about the i-th duplicate under review, and returns its verdict with that outcome.
 func (r *review) decide(i int, likeness Likeness, incoming []schema.ForeignKey) Verdict {
 	v := r.verdicts[i]
 	for _, has := range r.found {

@@ -41,7 +41,7 @@ type child struct {
 	by             keyset.Stamp
 	// place has its tableoid, ctid and xmin.
 	place [][]byte
-	// partition is the table that stores it.
+	// partition is the table or partition that stores the child row.
 	partition topology.TableName
 }
 

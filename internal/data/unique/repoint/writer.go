@@ -129,7 +129,7 @@ func (w *Writer) onAll(do func(*pass) error) (Result, error) {
 	return all, err
 }
 
-// pass is the work on one node.
+// pass is the state of a Writer's work on one node.
 type pass struct {
 	*Writer
 	*node

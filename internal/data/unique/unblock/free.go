@@ -73,7 +73,7 @@ func unlike(ctx context.Context, v *bykey.Verifier, t *bykey.Compared) (all []*b
 	}), err
 }
 
-// free is Free for rows of one table.
+// free removes, from the failing survivors, the rows of one table that may be blocking their apply workers; see Free.
 func free(ctx context.Context, v *bykey.Verifier, some []*bykey.Suspect, failing []string, lost string, tried map[string]int) error {
 	t := some[0].Table
 	some, err := v.Examine(ctx, t, some)

@@ -55,7 +55,7 @@ type uniqueChange struct {
 // incomingReader reads a provider's stream for another survivor.
 type incomingReader struct {
 	stream *wal.Stream
-	// to is the survivor that has to receive it.
+	// to is the survivor that has to apply the provider's stream.
 	to     *bykey.Survivor
 	tables wal.PerRelation[*receiverTable]
 }

@@ -37,7 +37,7 @@ func Parents(ctx context.Context, conn *pgconn.PgConn, of bykey.RowSet) (out []b
 	return out, nil
 }
 
-// parentsBy is Parents for one foreign key.
+// parentsBy returns the rows that the rows of a set reference through the foreign key f; see Parents.
 func parentsBy(ctx context.Context, conn *pgconn.PgConn, f schema.ForeignKey, child *schema.Table, of bykey.RowSet) (out []bykey.RowSet, _ error) {
 	parent, err := schema.ReadTable(ctx, conn, f.Parent.Name)
 	if err != nil || parent == nil || len(parent.Keys) == 0 {

@@ -67,7 +67,7 @@ func Unblock(ctx context.Context, peers []bykey.Peer, blocked Blocked, lost stri
 	return off, nil
 }
 
-// unblocking is one Unblock.
+// unblocking is the state of one call of Unblock, which removes the rows that keep a survivor from applying a transaction.
 type unblocking struct {
 	*bykey.Verifier
 	blocked        Blocked

@@ -193,7 +193,7 @@ func (b *bulk) writeAs(ctx context.Context, r *Replica, edits []edit) error {
 	return pipe.Close()
 }
 
-// answers reads the answers to one transaction.
+// answers reads from the pipeline the server's results for the statements of one repair transaction.
 func (b *bulk) answers(pipe *pgconn.Pipeline, tx transaction) error {
 	var refused error
 	var written []bool // the first answer is for pg_replication_origin_xact_setup

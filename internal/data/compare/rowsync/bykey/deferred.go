@@ -11,8 +11,9 @@ import (
 	"healer/topology"
 )
 
-// While the resolution of two rows with the same unique value is postponed, each node keeps the one that it has, and the
-// children of both are replicated. Such a difference must not be repaired.
+// Two nodes may each have a different row with the same unique value (a duplicate). While its resolution is postponed, each node
+// keeps its own row, and the rows that reference either of the two by a foreign key are still replicated. A comparison then finds
+// each of the two rows missing on some node, and must not repair that.
 
 // deferred returns the postponed duplicates of all tables.
 func (v *Verifier) deferred(ctx context.Context, nodes []string) ([]topology.Duplicate, error) {

@@ -25,7 +25,8 @@ type edit struct {
 	params, values [][]byte
 	// effect describes what the statement does to foreign key columns, if the table has any.
 	effect integrity.Write
-	// step orders edits of several tables; see Verifier.write.
+	// step is the edit's place in the order in which several tables are written: deletions first, children before parents, and
+	// then the other writes, parents first; see Verifier.write.
 	step int
 }
 

@@ -94,7 +94,7 @@ func blankVersions(parts []*part, buffer []conflict.Version) []conflict.Version 
 	return buffer
 }
 
-// reading is a part on one replica.
+// reading is one statement's rows (a part) as they are read on one replica of the table.
 type reading struct {
 	*part
 	*Replica

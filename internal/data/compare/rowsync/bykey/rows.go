@@ -282,7 +282,8 @@ func (v *Verifier) limitLocks(ctx context.Context) error {
 	return all.Wait()
 }
 
-// openSet is open for the table of a set.
+// openSet prepares the table of a set of rows for comparison, as open does, and applies the set's own options, such as its
+// columns.
 func (v *Verifier) openSet(set RowSet, defined []*schema.Table) (*Compared, error) {
 	if set.Whole {
 		v.Touched.Tables[set.Table] = &keyset.Table{Columns: set.KeyColumns, Whole: true}

@@ -32,7 +32,7 @@ type Survivor struct {
 	history *evidence.History
 	// byColumn lists the node's tables whose conflicts can be resolved by column.
 	byColumn []topology.TableName
-	// removing is the peer's Removing.
+	// removing, if set, is called with the keys of rows before they are removed to unblock an apply worker; see Peer.Removing.
 	removing func(ctx context.Context, rows RowSet) error
 	// writingAs is the node under whose repair origin the session currently writes.
 	writingAs string

@@ -78,7 +78,8 @@ type Policy struct {
 	// Repairing, if set, is called with the keys of rows before they are first written. An error from it ends the verification.
 	Repairing func(ctx context.Context, rows RowSet) error
 
-	// resolvesDuplicates is set by WithDuplicateResolution, and hashes by WithHashes.
+	// resolvesDuplicates keeps the later of two rows with the same unique value (see WithDuplicateResolution). hashes compares
+	// rows by 64-bit hashes instead of digests (see WithHashes).
 	resolvesDuplicates, hashes bool
 }
 
@@ -141,7 +142,7 @@ func Verify(ctx context.Context, peers []Peer, touched []*keyset.Touched, barrie
 	return found.VerifyReport, errors.Join(found.Fault, err)
 }
 
-// Verified is what VerifyTouched found.
+// Verified is the result of VerifyTouched: the report of the comparison, and the rows that could not be shown to be equal.
 type Verified struct {
 	VerifyReport
 	// Left holds the rows that still differ or kept changing, by the name of their table in the report. Fault names them, and
@@ -240,7 +241,7 @@ type Replica struct {
 	*Survivor
 	Tab *schema.Table
 	Key []schema.KeyColumn
-	// reads is set if the rows are not read by SQL.
+	// reads, if set, supplies the versions of rows in place of an SQL query.
 	reads ReadVersions
 	// guard is nil until a row of the table is to be written.
 	guard *integrity.Guard
