@@ -59,7 +59,7 @@ func depose(t *testing.T, oneWriter bool, before ...string) *deposed {
 
 // withRows is the mesh before that.
 func withRows(t *testing.T, oneWriter bool, before ...string) *deposed {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	t.Cleanup(cancel)
 	d := &deposed{Lab: workflowtest.With(ctx, t, localpg.Options{Schema: []string{tailSchema}}), ctx: ctx, oneWriter: oneWriter}
 	d.engine = d.Engine

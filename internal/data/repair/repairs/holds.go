@@ -63,11 +63,11 @@ func (g *Gate) hold(of scope, h permit.Hold, refusal *topology.Fault) error {
 
 func heldOf(e control.Entry) topology.HeldRepair {
 	p := control.PlanOf(e.Subject)
-	look := "healer verify --repair --dry-run"
+	look := "healer verify --repair --dry-run shows which node's rows would win (to choose, run it with --source NODE)"
 	if p.Node != "" { // --repair is refused while the subscriptions to a node are disabled
-		look = "healer verify"
+		look = "healer verify lists the rows"
 	}
-	remedy := look + " lists the rows; to let it go on"
+	remedy := look + "; to let it go on"
 	if strings.HasPrefix(e.Reason, notSaved) {
 		remedy = "to drop it for good"
 	}
