@@ -85,12 +85,15 @@ func (r *Run) applyIdentity(ctx context.Context, p planner.Plan, _ planner.Step)
 	if err := r.lockRejoin(ctx, p); err != nil {
 		return executor.Result{}, err
 	}
-	_, refusal, err := r.planner.Replan(ctx, p)
+	now, refusal, err := r.planner.Replan(ctx, p)
 	if err != nil {
 		return executor.Result{}, err
 	}
 	if refusal != nil {
 		return executor.Result{}, refusalError(refusal)
+	}
+	if err := checkSameFences(p, now); err != nil {
+		return executor.Result{}, err
 	}
 	if err := r.blockRecoveries(ctx, p); err != nil {
 		return executor.Result{}, err
@@ -103,6 +106,22 @@ func (r *Run) applyIdentity(ctx context.Context, p planner.Plan, _ planner.Step)
 		Evidence: fmt.Sprintf("system identifier %d, timeline %d, log up to %s; the survivors hold it up to %s",
 			n.Identity.SystemID, n.Identity.Timeline, n.Flushed, p.Watermark),
 	}, nil
+}
+
+// checkSameFences makes the run yield if a recovery has disabled another reader's subscription to the node since the plan was
+// made. The plan would leave that subscription disabled, and its drain could wait for ever: stopped links of the node are healed
+// only after all of its subscribers are enabled.
+func checkSameFences(planned, now planner.Plan) error {
+	for _, reader := range now.Survivors {
+		if slices.Contains(planned.Readers, reader) && !slices.Contains(planned.Survivors, reader) {
+			return &topology.Fault{
+				Class: topology.Conflict, Code: string(planner.RecoveryUnfinished), Node: reader,
+				Hint: "nothing to do: the rejoin is planned again at the next pass",
+				Err:  fmt.Errorf("%s was fenced off from %s after the rejoin was planned", reader, planned.Node),
+			}
+		}
+	}
+	return nil
 }
 
 // refusalError converts the refusal of a running rejoin to an error. If the cause is temporary, the run yields instead of

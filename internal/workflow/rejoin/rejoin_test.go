@@ -26,6 +26,22 @@ func TestRejoinMakesWay(t *testing.T) {
 	}
 }
 
+// A rejoin can be planned while a recovery has fenced only some of the survivors.
+func TestRejoinIsPlannedAgainAfterAnotherFence(t *testing.T) {
+	t.Parallel()
+	plan := func(fenced ...string) planner.Plan {
+		return planner.Plan{Node: "n1", Survivors: fenced, Readers: []string{"n2", "n3"}}
+	}
+	if err := checkSameFences(plan("n3"), plan("n2", "n3")); err == nil || topology.ClassOf(err) != topology.Conflict {
+		t.Errorf("with another fence: %v, want a conflict", err)
+	}
+	for _, now := range []planner.Plan{plan("n2", "n3"), plan("n2"), plan()} {
+		if err := checkSameFences(plan("n2", "n3"), now); err != nil {
+			t.Errorf("with the fences of %v: %v", now.Survivors, err)
+		}
+	}
+}
+
 // marking is an engine with these gap marks.
 type marking struct {
 	step.Engine
