@@ -27,7 +27,7 @@ type Told struct {
 	Since time.Time `json:"since,omitzero"`
 	At    time.Time `json:"at"`
 	// Alerts are the open parts of the incident, oldest first.
-	Alerts []Alert `json:"alerts,omitempty"`
+	Alerts *[]Alert `json:"alerts,omitempty"` // a pointer, so that programs can still compare Told and Hook with ==
 }
 
 // Alert is the causes that one message has told for the first time. It is open until they are all over.

@@ -765,7 +765,7 @@ components:
       - held
       type: object
     Flow:
-      description: Flow is the state of replication from one node to another. Only links that should be replicating have one, so there is none if the link is fenced, an operator has disabled it, or one of its nodes is lost.
+      description: Flow is the state of replication from one node to another. Only links that should be replicating have one, so there is none if Healer has disabled the link because its provider was lost, an operator has disabled it, or one of its nodes is lost.
       properties:
         cause:
           $ref: "#/components/schemas/Cause"

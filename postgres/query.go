@@ -116,7 +116,7 @@ func (s *Server) Slow(ctx context.Context, sql string, args []any, dest ...any) 
 // Ident quotes an SQL identifier.
 func Ident(name string) string { return schema.QuoteIdent(name) }
 
-// Simple, passed to Tx.Exec as the first argument after the SQL, selects the simple query protocol, which allows several
+// Simple is passed to Tx.Exec as the first argument after the SQL. It selects the simple query protocol, which allows several
 // statements in one string.
 const Simple = pgx.QueryExecModeSimpleProtocol
 

@@ -68,12 +68,12 @@ func FindDuplicate(ctx context.Context, node string, conn *pgconn.PgConn, tables
 }
 
 // Settlement resolves the duplicates that have stopped replication between live nodes.
-type Settlement = duplicate.Decider
+type Settlement = duplicate.Settlement
 
 // NewSettlement takes a lock that excludes any other Settlement until the peers' connections are closed. keep is the node whose
 // rows win; if it is empty, the policy decides.
 func NewSettlement(ctx context.Context, peers []Peer, policy Resolution, keep string) (*Settlement, error) {
-	return duplicate.NewDecider(ctx, gated(peers), policy, keep)
+	return duplicate.NewSettlement(ctx, gated(peers), policy, keep)
 }
 
 // Backlog is what a live provider has committed and one subscriber lacks.

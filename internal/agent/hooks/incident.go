@@ -77,7 +77,7 @@ func (in *incident) observe(now time.Time, reasons []api.Reason) {
 	}
 	in.began = holding
 
-	seen, alerts := map[string]time.Time{}, slices.Clone(in.lastSent.Alerts) // a copy, because the status still refers to the old slice
+	seen, alerts := map[string]time.Time{}, slices.Clone(alertsOf(in.lastSent)) // a copy, because the status still refers to the old slice
 	for i, a := range alerts {
 		alerts[i].Causes = slices.DeleteFunc(slices.Clone(a.Causes), func(cause string) bool {
 			if _, holds := holding[cause]; holds {
@@ -87,7 +87,7 @@ func (in *incident) observe(now time.Time, reasons []api.Reason) {
 			return now.Sub(seen[cause]) > resolveAfter
 		})
 	}
-	in.seen, in.lastSent.Alerts = seen, alerts
+	in.seen, in.lastSent.Alerts = seen, listOf(alerts)
 }
 
 // concerning returns the reasons that are severe enough for this hook.
@@ -116,19 +116,19 @@ func (in *incident) due(now time.Time, turn bool, repeat time.Duration) (notice,
 
 // news returns a notice with the changes since the last message. With again it also includes the unchanged alerts.
 func (in *incident) news(now time.Time, again bool) (n notice, some bool) {
-	n = notice{Since: in.lastSent.Since, Open: in.lastSent.Alerts, Reasons: in.reasons}
+	n = notice{Since: in.lastSent.Since, Open: alertsOf(in.lastSent), Reasons: in.reasons}
 	if _, well := in.began[string(api.Healthy)]; well {
 		if !in.lasted(now, string(api.Healthy), resolveAfter) {
 			return n, false
 		}
-		n.Open, n.Ended = nil, in.lastSent.Alerts
+		n.Open, n.Ended = nil, alertsOf(in.lastSent)
 		return n, again || len(n.Ended) > 0
 	}
 	if again && !in.lasted(now, string(api.Degraded), in.After) {
 		return n, false
 	}
 	var open, ended []api.Alert
-	for _, a := range in.lastSent.Alerts {
+	for _, a := range alertsOf(in.lastSent) {
 		if len(a.Causes) == 0 {
 			ended = append(ended, a)
 		} else if open = append(open, a); again {
@@ -136,7 +136,7 @@ func (in *incident) news(now time.Time, again bool) (n notice, some bool) {
 		}
 	}
 	if a, raised := in.nextAlert(now); raised {
-		if open, n.Raised = append(open, a), append(n.Raised, a); len(in.lastSent.Alerts) == 0 {
+		if open, n.Raised = append(open, a), append(n.Raised, a); len(alertsOf(in.lastSent)) == 0 {
 			n.Since = a.Since
 		}
 	}
@@ -151,12 +151,12 @@ func (in *incident) news(now time.Time, again bool) (n notice, some bool) {
 // the hook's After, or the cluster has been in a worse state than the one sent for that long.
 func (in *incident) nextAlert(now time.Time) (a api.Alert, raised bool) {
 	untold := slices.DeleteFunc(in.concerning(), func(r api.Reason) bool {
-		return slices.ContainsFunc(in.lastSent.Alerts, func(told api.Alert) bool { return slices.Contains(told.Causes, causeOf(r)) })
+		return slices.ContainsFunc(alertsOf(in.lastSent), func(told api.Alert) bool { return slices.Contains(told.Causes, causeOf(r)) })
 	})
 	for _, r := range untold {
 		state := map[bool]api.State{false: api.Degraded, true: api.Critical}[r.State == api.Critical]
 		since := in.began[causeOf(r)]
-		if rank(state) > rank(worstOf(in.lastSent.Alerts)) {
+		if rank(state) > rank(worstOf(alertsOf(in.lastSent))) {
 			since = in.began[string(state)]
 		}
 		if now.Sub(since) >= in.After {
@@ -170,7 +170,7 @@ func (in *incident) nextAlert(now time.Time) (a api.Alert, raised bool) {
 		}
 	}
 	// Never reuse a name. An open alert that the agents have lost track of would suppress a new one with the same name.
-	for at := a.Since; len(in.lastSent.Alerts) > 0 && (a.Name == "" || hasAlert(in.lastSent.Alerts, a.Name)); at = at.Add(time.Second) {
+	for at := a.Since; len(alertsOf(in.lastSent)) > 0 && (a.Name == "" || hasAlert(alertsOf(in.lastSent), a.Name)); at = at.Add(time.Second) {
 		a.Name = at.UTC().Format("20060102T150405Z")
 	}
 	return a, raised
@@ -196,7 +196,7 @@ func (in *incident) sent(now time.Time, n notice) {
 	if !now.After(in.lastSent.At) {
 		now = in.lastSent.At.Add(time.Millisecond)
 	}
-	in.lastSent = api.Told{State: worstOf(n.Open), Since: n.Since, At: now, Alerts: n.Open}
+	in.lastSent = api.Told{State: worstOf(n.Open), Since: n.Since, At: now, Alerts: listOf(n.Open)}
 	in.sure, in.unheard, in.waiting = true, true, time.Time{}
 }
 
@@ -209,14 +209,30 @@ func (in *incident) learn(t api.Told) {
 	if !t.At.After(in.lastSent.At) {
 		return
 	}
-	if len(t.Alerts) == 0 && rank(t.State) > 0 { // sent by an agent of an earlier version
-		t.Alerts = []api.Alert{{State: t.State, Since: t.Since}}
+	if len(alertsOf(t)) == 0 && rank(t.State) > 0 { // sent by an agent of an earlier version
+		t.Alerts = &[]api.Alert{{State: t.State, Since: t.Since}}
 	}
-	for _, own := range in.lastSent.Alerts {
-		if in.unheard && !hasAlert(t.Alerts, own.Name) {
-			t.Alerts = append(slices.Clip(t.Alerts), own)
-			t.State, t.Since, t.At = worstOf(t.Alerts), cmp.Or(t.Since, own.Since), t.At.Add(time.Millisecond)
+	for _, own := range alertsOf(in.lastSent) {
+		if in.unheard && !hasAlert(alertsOf(t), own.Name) {
+			t.Alerts = listOf(append(slices.Clip(alertsOf(t)), own))
+			t.State, t.Since, t.At = worstOf(alertsOf(t)), cmp.Or(t.Since, own.Since), t.At.Add(time.Millisecond)
 		}
 	}
 	in.lastSent, in.unheard = t, false
+}
+
+// alertsOf returns the open alerts of a message.
+func alertsOf(t api.Told) []api.Alert {
+	if t.Alerts == nil {
+		return nil
+	}
+	return *t.Alerts
+}
+
+// listOf returns alerts as api.Told stores them: nil if there are none.
+func listOf(alerts []api.Alert) *[]api.Alert {
+	if len(alerts) == 0 {
+		return nil
+	}
+	return &alerts
 }

@@ -28,7 +28,7 @@ type marked struct {
 	*step.Nodes
 	ledger
 	peers      []bykey.Peer
-	duplicates *duplicate.Decider
+	duplicates *duplicate.Settlement
 	// away lists the nodes that are not taking part.
 	away []string
 	// writer is nil until a row is to be written.
@@ -50,7 +50,7 @@ type marked struct {
 	written  int
 }
 
-func newMarked(e Engine, nodes *step.Nodes, peers []bykey.Peer, s *duplicate.Decider) *marked {
+func newMarked(e Engine, nodes *step.Nodes, peers []bykey.Peer, s *duplicate.Settlement) *marked {
 	m := &marked{
 		Nodes: nodes, ledger: ledger{engine: e}, peers: peers, duplicates: s,
 		done: map[string]topology.Duplicate{}, lacking: map[string]bool{}, combined: map[string]bool{},

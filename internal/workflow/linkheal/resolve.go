@@ -28,7 +28,7 @@ type attempt struct {
 	engine     Engine
 	resolver   *Resolver
 	options    Options
-	duplicates *duplicate.Decider
+	duplicates *duplicate.Settlement
 	marked     *marked
 	links      []*takenLink
 	// unresolved is why the duplicates that are recorded on the servers are left to another attempt.

@@ -13,7 +13,7 @@ import (
 // Backlog is the transactions that a live provider has committed and one subscriber lacks, while Healer applies them in place
 // of the apply worker. It lasts for several replays, and is their apply.Referee.
 type Backlog struct {
-	*Decider
+	*Settlement
 	provider, node string
 	// Read is the LSN at which the next stream of the provider's WAL has to start. It is behind the subscriber's progress until
 	// the transactions that an earlier attempt applied have been read again.
@@ -31,9 +31,9 @@ type Backlog struct {
 var _ apply.Referee = (*Backlog)(nil)
 
 // Backlog returns the Backlog of a link that Healer took over at the LSN from.
-func (s *Decider) Backlog(provider, node string, from topology.LSN) *Backlog {
+func (s *Settlement) Backlog(provider, node string, from topology.LSN) *Backlog {
 	return &Backlog{
-		Decider: s, provider: provider, node: node, Read: from,
+		Settlement: s, provider: provider, node: node, Read: from,
 		born: map[uint64]bool{}, seed: maphash.MakeSeed(), tables: map[topology.TableName]bool{},
 	}
 }

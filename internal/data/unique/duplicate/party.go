@@ -60,7 +60,7 @@ func openParty(ctx context.Context, peer bykey.Peer) (*party, error) {
 	return p, p.wrap(err)
 }
 
-// lock takes an advisory lock that keeps out other Deciders until the connection is closed.
+// lock takes an advisory lock that keeps out other Settlements until the connection is closed.
 func (p *party) lock(ctx context.Context, queue bool) error {
 	lock := topology.RecoveryLock("duplicate keys") // cannot be a node's lock: node names have no spaces
 	sql := `SELECT pg_try_advisory_lock($1)`

@@ -216,7 +216,7 @@ func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at
 // postpone records the rows on the server for a later Review, if that is allowed and possible. The change is then skipped.
 func (l *Backlog) postpone(ctx context.Context, c collision, other *schema.OtherRow) (bool, error) {
 	d, distinct := apply.Marked(c.b, c.keys[incomingRow], l.provider, other, l.node)
-	if !distinct || !Defers(l.Decider, d.Table) {
+	if !distinct || !Defers(l.Settlement, d.Table) {
 		return false, nil
 	}
 	if err := l.admit(ctx, c.b, 1); err != nil {

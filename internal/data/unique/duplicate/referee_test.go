@@ -12,7 +12,7 @@ import (
 func TestDeletionOfTheOtherRow(t *testing.T) {
 	t.Parallel()
 	bob := conflict.Version{Present: true, Digest: "bob", Stamp: keyset.Stamp{At: 5, Author: "n2"}}
-	backlog := new(Decider).Backlog("n2", "n1", 0)
+	backlog := new(Settlement).Backlog("n2", "n1", 0)
 	if r := backlog.decideKey(&wal.Binding{Rel: &wal.Relation{}}, keyset.Key{"1"}, map[string]conflict.Rival{"n2": {Version: bob}}, naming{}); !r.Wins {
 		t.Errorf("n1 does not get the row: %+v", r)
 	}
@@ -36,7 +36,7 @@ func TestOnlyAKeyThatNamesPassesChildrenOn(t *testing.T) {
 		"n1": {Version: conflict.Version{Present: true, Digest: "ann", Stamp: keyset.Stamp{At: 5, Author: "n1"}}, Referrer: "public.lines on n1"},
 		"n2": {Version: conflict.Version{Present: true, Digest: "bob", Stamp: keyset.Stamp{At: 6, Author: "n2"}}},
 	}
-	backlog := new(Decider).Backlog("n2", "n1", 0)
+	backlog := new(Settlement).Backlog("n2", "n1", 0)
 	for _, named := range []bool{true, false} {
 		if r := backlog.decideKey(&wal.Binding{Rel: &wal.Relation{}}, keyset.Key{"1"}, rows, naming{oneThing: named}); r.Wins != named || (r.Stop == nil) != named {
 			t.Errorf("named %t: %+v", named, r)

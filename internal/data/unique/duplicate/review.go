@@ -66,7 +66,7 @@ func (v Verdict) swapped() Verdict {
 }
 
 // Review decides about marked rows. away lists the nodes of the cluster that are not taking part.
-func Review(ctx context.Context, s *Decider, marked []topology.Duplicate, away []string) (out []Verdict, err error) {
+func Review(ctx context.Context, s *Settlement, marked []topology.Duplicate, away []string) (out []Verdict, err error) {
 	for _, p := range s.nodes { // repairs may have created replication origins since
 		if p.authors, err = db.ReadAuthors(ctx, p.Conn, p.Name, p.Authors); err != nil {
 			return nil, p.wrap(err)
@@ -77,7 +77,7 @@ func Review(ctx context.Context, s *Decider, marked []topology.Duplicate, away [
 		together := func(d topology.Duplicate) bool {
 			return d.Table == first.Table && slices.Equal(d.Columns, first.Columns)
 		}
-		r := &review{Decider: s, away: away}
+		r := &review{Settlement: s, away: away}
 		for _, d := range rest {
 			if together(d) {
 				r.verdicts = append(r.verdicts, Verdict{Duplicate: d})
@@ -93,7 +93,7 @@ func Review(ctx context.Context, s *Decider, marked []topology.Duplicate, away [
 
 // review is the Review of one table. The rows of verdict i are at positions 2i and 2i+1 in keys.
 type review struct {
-	*Decider
+	*Settlement
 	away     []string
 	verdicts []Verdict
 	on       sides
@@ -339,7 +339,7 @@ func Referenced(incoming []schema.ForeignKey, key []string, from, to integrity.R
 }
 
 // Compare adds both rows of a verdict to those that are compared afterwards.
-func Compare(s *Decider, v Verdict) {
+func Compare(s *Settlement, v Verdict) {
 	for i, key := range v.Keys {
 		row := s.contestRow(v.Table, v.Columns, key, v.Rows[i].Node)
 		if i == 0 && v.Outcome == Revert {
@@ -350,7 +350,7 @@ func Compare(s *Decider, v Verdict) {
 
 // Contest adds a row to those that are compared afterwards. deleted, if not nil, is a deletion of the row that no WAL shows
 // under this key.
-func Contest(s *Decider, table topology.TableName, columns []string, key keyset.Key, deleted *keyset.Stamp) {
+func Contest(s *Settlement, table topology.TableName, columns []string, key keyset.Key, deleted *keyset.Stamp) {
 	if row := s.contestRow(table, columns, key, ""); deleted != nil {
 		row.Deleted(*deleted)
 	}

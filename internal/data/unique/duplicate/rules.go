@@ -29,7 +29,7 @@ type Rules struct {
 // lists holds the tables that the Rules (kept) and the configuration file (combined) name, with their partitions.
 type lists struct{ kept, combined []topology.TableName }
 
-func (s *Decider) readLists(ctx context.Context, on *party) (err error) {
+func (s *Settlement) readLists(ctx context.Context, on *party) (err error) {
 	read := func(list []topology.TableName) (names []topology.TableName, err error) {
 		found, err := schema.ReadListed(ctx, on.Conn, list)
 		for _, t := range found {
@@ -50,7 +50,7 @@ func (s *Decider) readLists(ctx context.Context, on *party) (err error) {
 }
 
 // keeper returns the node whose rows of a table are kept; empty if there is none.
-func (s *Decider) keeper(table topology.TableName) string {
+func (s *Settlement) keeper(table topology.TableName) string {
 	if len(s.rules.Tables) > 0 && !slices.Contains(s.lists.kept, table) {
 		return ""
 	}
@@ -58,7 +58,7 @@ func (s *Decider) keeper(table topology.TableName) string {
 }
 
 // answer is like keeper, but returns the node only if an operator has chosen it.
-func (s *Decider) answer(table topology.TableName) string {
+func (s *Settlement) answer(table topology.TableName) string {
 	if s.rules.Copy != "" {
 		return ""
 	}
@@ -66,9 +66,9 @@ func (s *Decider) answer(table topology.TableName) string {
 }
 
 // combines reports whether rows that describe the same thing are combined without asking an operator.
-func (s *Decider) combines() bool { return s.docket != nil && s.docket.Defers() }
+func (s *Settlement) combines() bool { return s.docket != nil && s.docket.Defers() }
 
 // Defers reports whether a duplicate in the table may be decided later, after the link has resumed.
-func Defers(s *Decider, table topology.TableName) bool {
+func Defers(s *Settlement, table topology.TableName) bool {
 	return s.combines() || s.docket != nil && s.answer(table) != ""
 }

@@ -22,7 +22,7 @@ const mostOptionalMarks = 1000
 var _ apply.Screener = (*Backlog)(nil)
 
 // Screens implements apply.Screener.
-func (l *Backlog) Screens(table topology.TableName) bool { return Defers(l.Decider, table) }
+func (l *Backlog) Screens(table topology.TableName) bool { return Defers(l.Settlement, table) }
 
 // Screen implements apply.Screener. It does not check whether the provider still has the values; a later Review does.
 func (l *Backlog) Screen(ctx context.Context, conn *pgconn.PgConn, b *wal.Binding, rows []apply.NewRow) ([]*apply.Obstacle, error) {

@@ -17,9 +17,9 @@ import (
 // maxContested limits the keys kept in memory. Beyond it, whole tables are compared instead.
 const maxContested = 200_000
 
-// Decider decides the duplicates that have stopped links between live nodes, and collects the rows that may differ
+// Settlement decides the duplicates that have stopped links between live nodes, and collects the rows that may differ
 // afterwards (the contested rows). It only reads. It is not safe for concurrent use.
-type Decider struct {
+type Settlement struct {
 	nodes []*party
 	rules Rules
 	lists lists
@@ -40,19 +40,19 @@ type rowName struct {
 }
 
 // Duplicate reports whether two different rows have had the key. It is meant for bykey.Policy.Duplicate.
-func (s *Decider) Duplicate(table topology.TableName, key keyset.Key) bool {
+func (s *Settlement) Duplicate(table topology.TableName, key keyset.Key) bool {
 	return s.twice[rowName{table, key.ID()}]
 }
 
-// NewDecider returns a Settlement, and takes a lock on each peer that keeps out other Settlements until the connections are
+// NewSettlement returns a Settlement, and takes a lock on each peer that keeps out other Settlements until the connections are
 // closed. keep names the node whose rows are kept; if it is empty, the policy decides.
-func NewDecider(ctx context.Context, peers []bykey.Peer, policy conflict.Resolution, keep string) (*Decider, error) {
+func NewSettlement(ctx context.Context, peers []bykey.Peer, policy conflict.Resolution, keep string) (*Settlement, error) {
 	return Begin(ctx, peers, Rules{Policy: policy, Keep: keep})
 }
 
-// Begin returns a Decider for the peers, and takes the advisory lock that keeps out other Deciders. It is like NewDecider, with
+// Begin returns a Settlement for the peers, and takes the advisory lock that keeps out other Settlements. It is like NewSettlement, with
 // the full Rules.
-func Begin(ctx context.Context, peers []bykey.Peer, rules Rules) (*Decider, error) {
+func Begin(ctx context.Context, peers []bykey.Peer, rules Rules) (*Settlement, error) {
 	s, err := Open(ctx, peers, rules)
 	if err != nil {
 		return nil, err
@@ -66,8 +66,8 @@ func Begin(ctx context.Context, peers []bykey.Peer, rules Rules) (*Decider, erro
 }
 
 // Open is like Begin without the lock, for a Review whose verdicts are not carried out.
-func Open(ctx context.Context, peers []bykey.Peer, rules Rules) (*Decider, error) {
-	s := &Decider{rules: rules, Contested: keyset.New(), fresh: map[topology.TableName]map[string]bool{}, twice: map[rowName]bool{}}
+func Open(ctx context.Context, peers []bykey.Peer, rules Rules) (*Settlement, error) {
+	s := &Settlement{rules: rules, Contested: keyset.New(), fresh: map[topology.TableName]map[string]bool{}, twice: map[rowName]bool{}}
 	for _, peer := range peers {
 		p, err := openParty(ctx, peer)
 		if err != nil {
@@ -86,7 +86,7 @@ func Open(ctx context.Context, peers []bykey.Peer, rules Rules) (*Decider, error
 	return s, s.readLists(ctx, s.nodes[0])
 }
 
-func (s *Decider) party(node string) *party {
+func (s *Settlement) party(node string) *party {
 	if i := slices.IndexFunc(s.nodes, func(p *party) bool { return p.Name == node }); i >= 0 {
 		return s.nodes[i]
 	}
@@ -94,7 +94,7 @@ func (s *Decider) party(node string) *party {
 }
 
 // contest adds a row that the node source has had to the contested rows, and returns its entry.
-func (s *Decider) contest(b *wal.Binding, key keyset.Key, source string) *keyset.Row {
+func (s *Settlement) contest(b *wal.Binding, key keyset.Key, source string) *keyset.Row {
 	tab := s.Contested.Table(b.Rel.Table, b.KeyColumns())
 	if tab.Whole = b.Whole; !b.Whole && slices.Equal(tab.Columns, b.KeyColumns()) {
 		b.Rel.NoteColumns(tab)
@@ -102,7 +102,7 @@ func (s *Decider) contest(b *wal.Binding, key keyset.Key, source string) *keyset
 	return s.contestRow(b.Rel.Table, b.KeyColumns(), key, source)
 }
 
-func (s *Decider) contestRow(name topology.TableName, columns []string, key keyset.Key, source string) *keyset.Row {
+func (s *Settlement) contestRow(name topology.TableName, columns []string, key keyset.Key, source string) *keyset.Row {
 	tab := s.Contested.Table(name, columns)
 	if tab.Whole || !slices.Equal(tab.Columns, columns) || s.Contested.Len() >= maxContested {
 		s.ContestTable(name)
@@ -118,11 +118,11 @@ func (s *Decider) contestRow(name topology.TableName, columns []string, key keys
 }
 
 // ContestTable records that any row of a table may differ.
-func (s *Decider) ContestTable(name topology.TableName) { s.fresh[name] = nil }
+func (s *Settlement) ContestTable(name topology.TableName) { s.fresh[name] = nil }
 
 // Fresh returns the rows that were contested since the last call. A set without Keys stands for all rows
 // of its table, which Contested does not have.
-func (s *Decider) Fresh() (out []bykey.RowSet) {
+func (s *Settlement) Fresh() (out []bykey.RowSet) {
 	for _, name := range slices.SortedFunc(maps.Keys(s.fresh), topology.TableName.Compare) {
 		set := bykey.RowSet{Table: name}
 		for _, id := range slices.Sorted(maps.Keys(s.fresh[name])) {
