@@ -31,11 +31,12 @@ func (d *schemaSync) keepTriggers(ctx context.Context) {
 		case <-d.observer.view.newer():
 		}
 		w := d.observer.last()
-		now := subscriptionSummary(w.Observation) + d.schemaSummary()
+		now := subscriptionSummary(w.Observation) + d.schemaSummary() + d.runEnv.Primary()
 		if !d.acts.Load() || w.Orders.Policy.Mode == planner.ModeObserve || len(w.Orders.Paused) > 0 || now == seen && time.Now().Before(again) {
 			continue
 		}
 		m := schemachange.Journal(d.cfg, d.servers, w.Observation)
+		m.Primary = d.runEnv.Primary()
 		m.Settings.Record = m.Settings.Record && w.Orders.Policy.Mode == planner.ModeAuto
 		limited, cancel := context.WithTimeout(ctx, checkLimit)
 		changed, err := m.Connect(limited)

@@ -26,6 +26,8 @@ type Mesh struct {
 	Settings Settings
 	// ReadOnly is set if all nodes but the primary are read-only.
 	ReadOnly bool
+	// Primary is the node that serves, if that is known.
+	Primary string
 }
 
 // Connect brings the nodes to the wanted Settings, and reports whether it had to do anything. It installs the objects, publishes
@@ -44,7 +46,7 @@ func (m Mesh) Connect(ctx context.Context) (changed bool, _ error) {
 	m.Settings.Nodes = m.named(places, states)
 	m.Settings.Publications = m.publications(states)
 	configure := func(n topology.NodeState, s State) ([]call, error) { return m.configure(s, places[n.Name]) }
-	stages := []stage{install, m.publish, m.subscribe, configure, tidy, fit}
+	stages := []stage{install, m.publish, m.subscribe, configure, tidy, fit, m.recordEventTriggers}
 	begun := slices.ContainsFunc(states, func(s State) bool { return s.Settings.Record && len(s.Subscriptions) > 0 })
 	switch {
 	case !m.Settings.Record:
@@ -198,6 +200,13 @@ func fit(_ topology.NodeState, s State) ([]call, error) {
 		return nil, nil
 	}
 	return []call{{sql: "SELECT healer_ddl.fit_workers()"}}, nil
+}
+
+func (m Mesh) recordEventTriggers(n topology.NodeState, s State) ([]call, error) {
+	if !s.Unrecorded || n.Name != m.Primary {
+		return nil, nil
+	}
+	return []call{{sql: "SELECT healer_ddl.record_event_triggers()"}}, nil
 }
 
 func (m Mesh) publish(n topology.NodeState, s State) (calls []call, _ error) {

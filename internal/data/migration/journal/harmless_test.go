@@ -32,6 +32,14 @@ func TestTriggersDoNoHarm(t *testing.T) {
 				WHERE pg_xact_status(t_xmin::text::xid8) = 'aborted'`, "0")
 		}
 	})
+	t.Run("computed bounds are the same", func(t *testing.T) {
+		l := mesh.with(t)
+		l.migrate("CREATE TABLE times (at timestamptz) PARTITION BY RANGE (at); CREATE TABLE later (LIKE times)",
+			"CREATE TABLE sooner PARTITION OF times FOR VALUES FROM (MINVALUE) TO (now()) WITH (fillfactor = 50)",
+			"ALTER TABLE times ATTACH PARTITION later FOR VALUES FROM (now()) TO (now() + '1 day')")
+		const bounds = "SELECT string_agg(concat(pg_get_expr(relpartbound, oid), reloptions), '' ORDER BY relname) FROM pg_class WHERE relname IN ('sooner', 'later')"
+		l.expect("n2", bounds, l.Text("n1", bounds))
+	})
 	t.Run("another publication is not the mesh's", func(t *testing.T) {
 		l := mesh.with(t)
 		l.Everywhere("CREATE PUBLICATION capture FOR ALL TABLES WITH (publish_via_partition_root = true)")
@@ -62,4 +70,31 @@ func TestWorkersBypassRowSecurityOnlyForTrustedOwners(t *testing.T) {
 		t.Error("the owner reads past its policy on n2")
 	}
 	trusting("false")
+}
+
+func TestEventTriggersOfTheApplication(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := superusers(t)
+	l.mesh.Settings.Places, l.mesh.Primary = 0, "n1"
+	connect := func() {
+		_, err := l.mesh.Connect(t.Context())
+		l.Must(err)
+		l.delivered()
+	}
+	connect()
+	const triggers = "SELECT coalesce(string_agg(concat(evtname, ' ', evtenabled), ', '), '') FROM pg_event_trigger WHERE evtname !~ 'healer'"
+	l.migrate("CREATE TABLE audit (tag text)",
+		"CREATE FUNCTION audit() RETURNS event_trigger LANGUAGE plpgsql SECURITY DEFINER AS 'BEGIN INSERT INTO public.audit VALUES (TG_TAG); END'",
+		"CREATE EVENT TRIGGER audit ON ddl_command_end EXECUTE FUNCTION audit()", "SET ROLE app; CREATE TABLE keyless (n int)")
+	l.expect("n2", triggers, "audit O")
+	l.expect("n2", "SELECT tableowner FROM pg_tables WHERE tablename = 'keyless' AND schemaname = 'public'", "app")
+	l.expect("n2", "SELECT string_agg(tag, ', ') FROM audit", "CREATE TABLE")
+
+	l.migrate("ALTER EVENT TRIGGER audit RENAME TO log; ALTER EVENT TRIGGER log DISABLE")
+	connect()
+	l.expect("n2", triggers, "log D")
+
+	l.migrate("DROP EVENT TRIGGER log; DROP FUNCTION audit")
+	l.expect("n2", triggers, "")
 }

@@ -48,6 +48,8 @@ type State struct {
 	Untidy bool `json:"untidy"`
 	// Unfit is set if the apply workers cannot write some table, and healer_ddl.fit_workers can change that.
 	Unfit bool `json:"unfit"`
+	// Unrecorded is set if the application's event triggers have changed since this node last recorded them.
+	Unrecorded bool `json:"unrecorded"`
 	// Disabled is set if somebody has disabled or dropped one of the event triggers.
 	Disabled bool    `json:"disabled"`
 	Failure  Failure `json:"failure"`

@@ -10,6 +10,14 @@ CREATE OR REPLACE FUNCTION healer_ddl.may_vary(s healer_ddl.statement) RETURNS b
 				'((?:"[^"]+")+|[[:alpha:]_][\w$]*) ?\(', 'g') called)))
 $$;
 
+-- A statement that makes or attaches a partition, with the bounds that it has got here if they are computed, as from now().
+CREATE OR REPLACE FUNCTION healer_ddl.with_fixed_bounds(s healer_ddl.statement, partition regclass) RETURNS text LANGUAGE sql STABLE SET DateStyle = 'ISO, MDY' AS $$
+	SELECT coalesce((
+		SELECT regexp_replace(s.sql, '\mfor\s+?values\M(?:''[^'']*''|[^''])*?\)(?=\s*($|partition\s+by\M|using\M|with\s*\(|tablespace\M))',
+			replace(pg_get_expr(relpartbound, oid), '\', '\\'), 'i')
+		FROM pg_class WHERE oid = partition AND CASE WHEN relispartition AND s.code ~* '\mfor values (from|in)\M' THEN healer_ddl.may_vary(s) END), s.sql)
+$$;
+
 -- An expression for the text of some columns of the row t, as a JSON array.
 CREATE OR REPLACE FUNCTION healer_ddl.spelled(columns text[]) RETURNS text LANGUAGE sql IMMUTABLE AS $$
 	SELECT format('to_jsonb(ARRAY[%s]::text[])', string_agg(format('CASE WHEN num_nulls(t.%1$I) = 0 THEN concat(t.%1$I) END', c), ', ' ORDER BY i))

@@ -49,6 +49,7 @@ END $$;
 -- publications or joins them; and new, the tables to publish and to subscribe to. Any DDL of the triggers themselves changes author(), so
 -- after that, more has to have the author too.
 CREATE OR REPLACE FUNCTION healer_ddl.record_statement(sql text, more jsonb DEFAULT '{}') RETURNS uuid LANGUAGE sql AS $$
+	SELECT healer_ddl.record_event_triggers();
 	SELECT healer_ddl.emit(jsonb_set(author, '{settings}', (author -> 'settings') || healer_ddl.custom_settings(sql))
 		|| jsonb_build_object('kind', 'statement', 'sql', sql) || jsonb_strip_nulls(more)) FROM healer_ddl.author() author
 $$;
@@ -166,12 +167,13 @@ SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on AS $$
 DECLARE
 	s healer_ddl.statement;
 	names text;
+	shown text;
 BEGIN
 	IF TG_TAG !~ '^DROP ' OR healer_ddl.depth() > 0 THEN
 		RETURN;
 	END IF;
 	SELECT string_agg(object_identity, ', ') INTO names FROM pg_event_trigger_dropped_objects()
-	WHERE original AND NOT is_temporary AND address_names[1] !~ '^(pg_temp|healer_ddl$)' AND NOT healer_ddl.is_local(address_names);
+	WHERE original AND objsubid = 0 AND NOT is_temporary AND address_names[1] !~ '^(pg_temp|healer_ddl$)' AND NOT healer_ddl.is_local(address_names);
 	IF names IS NULL OR NOT healer_ddl.active() THEN
 		RETURN;
 	END IF;
@@ -182,8 +184,9 @@ BEGIN
 	IF healer_ddl.recorded(s, TG_TAG) THEN
 		PERFORM healer_ddl.record_statement(s.sql, jsonb_build_object('late', healer_ddl.horizon()));
 		PERFORM healer_ddl.descend(1);
+		shown := healer_ddl.hide_commands();
 		PERFORM healer_ddl.keep_identities(id) FROM healer_ddl.may_have_lost_keys() id;
-		PERFORM healer_ddl.descend(-1);
+		PERFORM healer_ddl.show_commands(shown), healer_ddl.descend(-1);
 	END IF;
 END $$;
 
@@ -211,7 +214,7 @@ BEGIN
 	new := CASE WHEN logged OR unlogged THEN rel WHEN EXISTS (SELECT FROM healer_ddl.mesh_publications_of(rel)) THEN partition END;
 	PERFORM healer_ddl.record_statement(pg_get_functiondef(h)) FROM unnest(helpers) h;
 	PERFORM healer_ddl.record_statement(
-		CASE WHEN partition IS NULL THEN s.sql ELSE regexp_replace(s.sql, '\m(concurrently|finalize)$', '', 'i') END,
+		CASE WHEN partition IS NULL THEN s.sql ELSE regexp_replace(healer_ddl.with_fixed_bounds(s, partition), '\m(concurrently|finalize)$', '', 'i') END,
 		CASE WHEN after @> '{"replicated": true}' THEN healer_ddl.about(rel, coalesce(touched, '{}')) ELSE '{}' END
 			|| jsonb_build_object('late', healer_ddl.describe_late(s, rel, before, after), 'converted', converted, 'added', added, 'unlogged', nullif(unlogged, false),
 				'logged', nullif(logged, false), 'new', CASE WHEN new IS NOT NULL THEN ARRAY[new::text] END));
@@ -267,6 +270,8 @@ BEGIN
 	ELSIF tag = 'CREATE TABLE' AND (SELECT relpersistence = 't' FROM pg_class
 		WHERE oid = healer_ddl.resolve(healer_ddl.name_after(s.code, '^create [^(]*\((?:.*, ?)? ?like ?'), healer_ddl.author())) THEN
 		sql := healer_ddl.definition(made[1]);
+	ELSIF tag = 'CREATE TABLE' THEN
+		sql := healer_ddl.with_fixed_bounds(s, made[1]);
 	END IF;
 	PERFORM healer_ddl.record_statement(sql, CASE WHEN tag = 'CREATE TABLE' THEN healer_ddl.about(made[1]) ELSE '{}' END || jsonb_build_object('new', made::text[]));
 	PERFORM healer_ddl.replicate(t), healer_ddl.keep_identities(t) FROM unnest(made) t;
@@ -314,6 +319,7 @@ SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on AS $$
 DECLARE
 	context text;
 	s healer_ddl.statement;
+	shown text;
 BEGIN
 	-- The shortest way for temporary tables. at_drop() has recorded a DROP TABLE already, which can harm the journal only by dropping it.
 	GET DIAGNOSTICS context = PG_CONTEXT;
@@ -337,8 +343,9 @@ BEGIN
 	s := healer_ddl.running_statement(TG_TAG, true);
 	IF TG_TAG !~ '^DROP ' THEN
 		PERFORM healer_ddl.descend(1);
+		shown := healer_ddl.hide_commands();
 		PERFORM healer_ddl.record_end(s, TG_TAG);
-		PERFORM healer_ddl.descend(-1);
+		PERFORM healer_ddl.show_commands(shown), healer_ddl.descend(-1);
 	END IF;
 END $$;
 

@@ -228,6 +228,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.apply() RETURNS trigger LANGUAGE plpgsql S
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET healer_ddl.depth = 1 SET application_name = 'healer: schema change' AS $$
 DECLARE
 	detail text;
+	shown text;
 BEGIN
 	IF NOT pg_replication_origin_session_is_setup() OR NEW.id IN (TABLE healer_ddl.skipped) THEN
 		RETURN NULL;
@@ -240,7 +241,9 @@ BEGIN
 		ELSIF (SELECT last_value FROM healer_ddl.failure) = healer_ddl.failure_of(NEW.id, 'HL001') AND healer_ddl.in_worker() THEN
 			RAISE SQLSTATE 'HL001' USING MESSAGE = 'it takes longer than wal_sender_timeout allows, so a Healer agent has to apply it';
 		END IF;
+		shown := healer_ddl.hide_commands(); -- what the application's event triggers did on the origin arrives by itself
 		PERFORM healer_ddl.apply_record(NEW.record);
+		PERFORM healer_ddl.show_commands(shown);
 		PERFORM healer_ddl.note_if_overdue(NEW.id);
 	EXCEPTION WHEN OTHERS THEN
 		GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;

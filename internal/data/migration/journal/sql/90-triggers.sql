@@ -23,7 +23,7 @@ GRANT SELECT ON ALL TABLES IN SCHEMA healer_ddl TO PUBLIC;
 GRANT SELECT ON ALL SEQUENCES IN SCHEMA healer_ddl TO PUBLIC;
 GRANT EXECUTE ON FUNCTION healer_ddl.receiving, healer_ddl.announce_columns TO PUBLIC;
 EXECUTE format('GRANT EXECUTE ON FUNCTION healer_ddl.state, healer_ddl.exempt_workers, healer_ddl.restart_workers, healer_ddl.publish, healer_ddl.subscribe,
-	healer_ddl.configure, healer_ddl.skip, healer_ddl.tidy, healer_ddl.fit_workers, healer_ddl.uninstall,
+	healer_ddl.configure, healer_ddl.skip, healer_ddl.tidy, healer_ddl.fit_workers, healer_ddl.record_event_triggers, healer_ddl.uninstall,
 	healer_ddl.login_state, healer_ddl.fit_login_trigger, healer_ddl.renew_permit, healer_ddl.revoke_permit, healer_ddl.end_shut_out TO %I', agent);
 
 -- Triggers fire in the order of their names. These come before the application's, whose own commands may build on the recorded one.
