@@ -12,6 +12,7 @@ import (
 
 // trap makes apply workers fail at the row 1, and Healer's sessions too at negative rows.
 const trap = `CREATE TABLE items (id int PRIMARY KEY); CREATE SCHEMA more; CREATE TYPE more.pair AS (a int, b int); CREATE VIEW more.v AS TABLE items;
+CREATE TABLE bare (); CREATE TABLE derived (n int GENERATED ALWAYS AS (1) STORED);
 CREATE FUNCTION trap() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
 	IF pg_replication_origin_session_is_setup() AND (NEW.id < 0 OR NEW.id = 1 AND pg_backend_pid() IN (SELECT pid FROM pg_stat_subscription)) THEN
 		RAISE 'trapped';
@@ -34,7 +35,9 @@ func TestNodesThatCannotFollow(t *testing.T) {
 	const rows = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM items"
 
 	// What only apply workers refuse, an agent applies, and the client is told "committed".
-	c.Must(<-c.commit("n1", "CREATE TABLE ledger AS SELECT 1 AS version; INSERT INTO items VALUES (1)"))
+	c.Must(<-c.commit("n1", "CREATE TABLE ledger AS SELECT 1 AS version; INSERT INTO items VALUES (1); "+
+		"INSERT INTO bare SELECT FROM generate_series(1, 100); INSERT INTO derived DEFAULT VALUES"))
+	c.selects("SELECT count(*) FROM bare, derived", "100")
 	c.selects(rows, "1")
 	c.selects("TABLE ledger", "1")
 
@@ -54,6 +57,7 @@ func TestNodesThatCannotFollow(t *testing.T) {
 	c.Must(<-c.commit("n1", "ALTER TABLE items ADD note text; INSERT INTO items VALUES (2, 'afterwards')"))
 	c.selects(rows, "-1 1 2")
 	c.selects("TABLE versions", "2")
+	c.selects("SELECT count(*) FROM bare, derived", "100")
 	c.selects("SELECT count(*) FROM pg_subscription_rel WHERE srrelid = 'versions'::regclass", "2")
 	if journaltest.Schema(c.Lab, "n1") != journaltest.Schema(c.Lab, "n2") {
 		t.Error("n2 does not have the primary's schema")

@@ -216,11 +216,15 @@ func (p *pair) copy(ctx context.Context, t Table, moved func(int64)) (int64, err
 	if t.Filter != "" {
 		where = " WHERE " + t.Filter
 	}
+	into := source.SQL()
+	if list != "" { // a table may have no columns, or only generated ones
+		into += " (" + list + ")"
+	}
 	commit, err := p.begin(ctx, source.SQL())
 	if err != nil {
 		return 0, postgres.Wrap(p.name[1], err)
 	}
-	n, err := p.pipe(ctx, "COPY (SELECT "+list+" FROM "+source.Only()+where+") TO STDOUT", "COPY "+source.SQL()+" ("+list+") FROM STDIN", moved)
+	n, err := p.pipe(ctx, "COPY (SELECT "+list+" FROM "+source.Only()+where+") TO STDOUT", "COPY "+into+" FROM STDIN", moved)
 	if err != nil {
 		return 0, err
 	}

@@ -219,6 +219,9 @@ func (c *Change) insert(r Rule) *Statement {
 	}
 	s.sql = "INSERT INTO " + c.Table.Tab.SQL() + " AS t (" + strings.Join(names, ", ") + ")" + overriding +
 		" VALUES (" + strings.Join(values, ", ") + ")"
+	if len(names) == 0 {
+		s.sql = "INSERT INTO " + c.Table.Tab.SQL() + " DEFAULT VALUES"
+	}
 	if c.Table.Whole {
 		s.guarded = false // equal rows may exist several times
 		return s

@@ -215,7 +215,7 @@ func (j *job) define(ctx context.Context) error {
 	if len(j.spec.Filters) > 0 {
 		j.report.Notes = append(j.report.Notes, "only the rows that are replicated: "+strings.Join(j.spec.Filters, " AND "))
 	}
-	if len(columns) == 0 {
+	if len(columns) == 0 && len(odd) > 0 {
 		j.report.Problem = "the nodes share no column of it"
 	}
 	hashed := hashable(defs, columns)

@@ -4,6 +4,7 @@ import (
 	"healer/internal/data/server/db"
 )
 
+// columnsQuery selects the system column ctid first, so that a table without columns has a row too.
 func columnsQuery() string {
 	return `
 SELECT c.relkind = 'p', a.attname, pg_catalog.format_type(a.atttypid, -1),
@@ -25,7 +26,7 @@ SELECT c.relkind = 'p', a.attname, pg_catalog.format_type(a.atttypid, -1),
        (SELECT NOT co.collisdeterministic FROM pg_catalog.pg_collation co WHERE co.oid = a.attcollation)
 FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
+JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum >= -1 AND NOT a.attisdropped
 JOIN pg_catalog.pg_type ty ON ty.oid = a.atttypid
 LEFT JOIN (pg_catalog.pg_opclass oc
   JOIN pg_catalog.pg_am am ON am.oid = oc.opcmethod AND am.amname = 'btree'
@@ -41,7 +42,7 @@ ORDER BY a.attnum`
 }
 
 func (t *Table) parseColumns(rows db.Rows) error {
-	for _, r := range rows {
+	for i, r := range rows {
 		t.Partitioned, t.HasReplicaIdentity = db.IsTrue(r[0]), db.IsTrue(r[5])
 		c := Column{
 			Name: string(r[1]), Type: string(r[2]), Generated: db.IsTrue(r[3]), GeneratedAlways: db.IsTrue(r[4]),
@@ -51,7 +52,9 @@ func (t *Table) parseColumns(rows db.Rows) error {
 		if err := db.Numbers(r[9:], &c.Altered, &t.Created, &t.Named); err != nil {
 			return err
 		}
-		t.Columns = append(t.Columns, c)
+		if i > 0 {
+			t.Columns = append(t.Columns, c)
+		}
 	}
 	return nil
 }
