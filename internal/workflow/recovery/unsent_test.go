@@ -6,9 +6,16 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/keyset"
+	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/workflow/rejoin"
 	"healer/internal/workflow/workflowtest"
 	"healer/planner"
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
 )
 
 // These tests change rows of the survivors in ways that the lost node n1 hears nothing of. When it is
@@ -128,5 +135,27 @@ func TestRowsCarriedAreOwed(t *testing.T) {
 	compareOwed(ctx, l, t, 1)
 	for _, n := range l.Mesh.Names() {
 		l.Have(ctx, t, n, "1later 2n1 3n1")
+	}
+}
+
+// Nothing shows which survivor is right about a row. That stops a recovery, unless the lost node has converted the table.
+func TestUnconvertedRowsWaitForTheLostNode(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	l := workflowtest.New(ctx, t)
+	r := newRun(ctx, l, "n1")
+	defer func() { l.Must(r.Close(ctx)) }()
+	p := planner.Plan{Cluster: "app", Kind: planner.Recovery, Node: "n1", Survivors: []string{"n2", "n3"}}
+	touched := keyset.New()
+	touched.Table(topology.TableName{Schema: "public", Name: "t"}, []string{"id"})
+	found := rowsync.Outcome{Undecided: rowsync.Found{Count: 1}, Report: rowsync.Report{Undecided: 1, Tables: []rowsync.Table{{Table: "public.t", Undecided: 1}}}}
+	if err := r.postponeUnconverted(ctx, p, []*keyset.Touched{touched}, found); !postgres.Is(err, bykey.RowsUndecided) {
+		t.Fatalf("without a conversion: %v", err)
+	}
+	conversion := mark.Schema{Peer: "n1", Author: "n1", Table: pgtest.Value[uint32](l.Lab, "n3", "SELECT 't'::regclass::oid"), Column: 2}
+	l.Exec("n3", "SELECT pg_replication_origin_create("+postgres.Literal(conversion.Name("app"))+")")
+	l.Must(r.postponeUnconverted(ctx, p, []*keyset.Touched{touched}, found))
+	if len(l.Engine.Observe(ctx, "n2").OwedTo("n1")) != 1 {
+		t.Error("the table is not marked for a comparison with n1")
 	}
 }

@@ -9,7 +9,9 @@ import (
 	"healer/executor"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
+	"healer/internal/data/repair/repairs"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
@@ -51,6 +53,9 @@ func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (
 	_, _ = r.waiter.ForgetRemoved() // they have been compared
 	evidence := fmt.Sprintf("every survivor is at %s; %d touched rows compared on %d nodes, %d differed, %d repaired",
 		p.Watermark, report.Rows, len(p.Survivors), report.Differing, report.Repaired)
+	if report.Postponed > 0 {
+		evidence += fmt.Sprintf("; %d still differ until %s is back, because a column's conversion is waiting for it", report.Postponed, p.Node)
+	}
 	discarded, repaired, err := r.repairDiscarded(ctx, p, touched)
 	if discarded > 0 {
 		evidence += fmt.Sprintf("; %d more repaired of %d transactions that survivors had discarded", repaired, discarded)
@@ -97,7 +102,7 @@ func (r *Run) compare(ctx context.Context, p planner.Plan, touched []*keyset.Tou
 		var res rowsync.Outcome
 		res, err = r.compareOnce(ctx, p, append(slices.Clip(touched), r.waiter.Removed()...), w)
 		again = w.Removed() > 0
-		all.Rows = res.Rows
+		all.Rows, all.Postponed = res.Rows, res.Undecided.Count
 		all.Differing += res.Report.Differing
 		all.Repaired += res.Repaired
 		all.Conflicts.Merge(res.Conflicts)
@@ -107,8 +112,8 @@ func (r *Run) compare(ctx context.Context, p planner.Plan, touched []*keyset.Tou
 
 // compared is what the comparisons of one verify step have found together.
 type compared struct {
-	Rows, Differing, Repaired int64
-	Conflicts                 topology.ConflictLog
+	Rows, Differing, Repaired, Postponed int64
+	Conflicts                            topology.ConflictLog
 }
 
 func (r *Run) compareOnce(ctx context.Context, p planner.Plan, touched []*keyset.Touched, w *wait.Wait) (rowsync.Outcome, error) {
@@ -126,5 +131,34 @@ func (r *Run) compareOnce(ctx context.Context, p planner.Plan, touched []*keyset
 			Barrier: func(ctx context.Context) error { return w.Run(ctx, step.Mutual(p.Survivors), touched) },
 		},
 	})
+	if err == nil && postgres.Is(res.Err(), bykey.RowsUndecided) && res.Differing.Count == 0 {
+		return res, r.postponeUnconverted(ctx, p, touched, res)
+	}
 	return res, postgres.Wrap("", cmp.Or(err, res.Err()))
+}
+
+// postponeUnconverted leaves undecided rows to the comparison after the lost node's return, if a conversion of their tables is waiting
+// for that node: only its WAL shows which rows are still to be converted. Any other undecided row is an error.
+func (r *Run) postponeUnconverted(ctx context.Context, p planner.Plan, touched []*keyset.Touched, res rowsync.Outcome) error {
+	var names []topology.TableName
+	for _, keys := range touched {
+		names = append(names, keys.Names()...)
+	}
+	for _, t := range res.Report.Tables {
+		if t.Undecided == 0 {
+			continue
+		}
+		at := slices.IndexFunc(names, func(name topology.TableName) bool { return name.String() == t.Table })
+		waits := at >= 0 && slices.ContainsFunc(p.Survivors, func(node string) bool {
+			shape, err := repairs.ReadShape(ctx, node, r.Servers[node], names[at])
+			return err == nil && slices.Contains(shape.Awaits, p.Node)
+		})
+		if !waits {
+			return res.Err()
+		}
+		if err := step.MarkUnsent(r.engine, p)(ctx, bykey.RowSet{Table: names[at], Whole: true}); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -29,20 +29,27 @@ func (g *Gate) shapes(ctx context.Context, req permit.Request) ([]permit.Shape, 
 	nodes := slices.DeleteFunc(slices.Clone(req.Mesh.Nodes), func(n topology.NodeState) bool { return !n.Reachable || !slices.Contains(req.Among, n.Name) })
 	out := make([]permit.Shape, len(nodes))
 	err := parallel.Each(nodes, func(i int, n topology.NodeState) (err error) {
-		out[i], err = readShape(ctx, g.servers[n.Name], req.Table)
+		out[i], err = ReadShape(ctx, n.Name, g.servers[n.Name], req.Table)
 		return err
 	})
 	return out, err
 }
 
-func readShape(ctx context.Context, s *postgres.Server, table topology.TableName) (permit.Shape, error) {
+// Catalogs is what ReadShape needs of a *postgres.Server.
+type Catalogs interface {
+	Database() string
+	JSON(ctx context.Context, into any, sql string, args ...any) error
+}
+
+// ReadShape reads a table's columns on a node, and the nodes for which a change of their values is waiting.
+func ReadShape(ctx context.Context, node string, s Catalogs, table topology.TableName) (permit.Shape, error) {
 	var got struct {
 		Marks   []string
 		Tree    []uint32
 		Columns []permit.Column
 	}
 	err := s.JSON(ctx, &got, shapeSQL, table.Schema, table.Name)
-	shape := permit.Shape{Node: s.Name(), Columns: got.Columns}
+	shape := permit.Shape{Node: node, Columns: got.Columns}
 	for _, name := range got.Marks {
 		m, ok := mark.ParseSchema(s.Database(), name)
 		if _, doubt := m.Doubts(); ok && !doubt && m.Table != 0 && slices.Contains(got.Tree, m.Table) { // rows in doubt are equal on all nodes
