@@ -79,7 +79,7 @@ func mixedMajors(f Facts, n topology.NodeState) []Finding {
 		}
 	}
 	for _, pub := range x.Generated {
-		if oldest < 18 {
+		if oldest < 18 && subscribed(f, n.Name, pub) {
 			out = append(out, Finding{
 				Node: n.Name, Code: "mixed_generated", Severity: Warning,
 				Detail: fmt.Sprintf("publication %q sends generated columns, which PostgreSQL %d does not: a column that is generated there stops its apply workers, and from its log the values are missing", pub, oldest),

@@ -82,6 +82,9 @@ func (l Link) needsSuperuser() bool {
 // role is what a node's catalogs say about Healer's role and the future owner of a
 // subscription.
 type role struct {
+	// Mighty is set if the owner can become a superuser. Such a role is never to be granted.
+	Mighty bool `json:"mighty"`
+
 	Me    string `json:"me"`
 	Super bool   `json:"super"`
 	Owner bool   `json:"owner"`
@@ -94,6 +97,7 @@ type role struct {
 
 const roleSQL = `SELECT jsonb_build_object('me', current_user, 'super', m.rolsuper, 'owner', o.oid IS NOT NULL,
 	'sets', coalesce(pg_has_role(o.oid, 'SET'), false), 'creates', pg_has_role('pg_create_subscription', 'USAGE'),
+	'mighty', EXISTS (SELECT FROM pg_roles u WHERE u.rolsuper AND pg_has_role(o.oid, u.oid, 'SET')),
 	'database', has_database_privilege(current_database(), 'CREATE'))
 	FROM pg_roles m LEFT JOIN pg_roles o ON o.rolname = $1 WHERE m.rolname = current_user`
 
@@ -130,7 +134,7 @@ func (r role) missing(database string, l Link) (out []string) {
 	}
 	me, owner := postgres.Ident(r.Me), postgres.Ident(l.Owner)
 	if l.needsSuperuser() {
-		return []string{"ALTER ROLE " + me + " SUPERUSER, because the subscription connects without a password"}
+		return []string{"put a password into the subscription's connection string, because only a superuser may connect without one"}
 	}
 	if !r.Creates {
 		out = append(out, "GRANT pg_create_subscription TO "+me)
@@ -138,7 +142,11 @@ func (r role) missing(database string, l Link) (out []string) {
 	if !r.Database {
 		out = append(out, "GRANT CREATE ON DATABASE "+postgres.Ident(database)+" TO "+me)
 	}
-	if !r.Sets {
+	switch {
+	case r.Sets:
+	case r.Mighty:
+		out = append(out, "give the subscriptions on all nodes to a role that leads to no superuser: ALTER SUBSCRIPTION ... OWNER TO "+me)
+	default:
 		out = append(out, "GRANT "+owner+" TO "+me+" WITH SET TRUE")
 	}
 	return out
@@ -147,7 +155,8 @@ func (r role) missing(database string, l Link) (out []string) {
 // deniedSQL selects the tables to which an apply worker may not apply changes. The worker switches to the table's owner or,
 // with run_as_owner, needs the privileges itself (SwitchToUntrustedUser and TargetPrivilegesCheck in PostgreSQL's worker). The
 // parameters are the subscription's owner, run_as_owner, and the tables' schemas and names.
-const deniedSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nspname, 'name', c.relname, 'owner', pg_get_userbyid(c.relowner))
+const deniedSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nspname, 'name', c.relname, 'owner', pg_get_userbyid(c.relowner),
+			'mighty', EXISTS (SELECT FROM pg_roles u WHERE u.rolsuper AND pg_has_role(c.relowner, u.oid, 'SET')))
 		ORDER BY n.nspname, c.relname), '[]')
 	FROM unnest($3::text[], $4::text[]) AS t(schema, name) JOIN pg_namespace n ON n.nspname = t.schema
 	JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name JOIN pg_roles o ON o.rolname = $1
@@ -164,12 +173,16 @@ func (e *Engine) applies(ctx context.Context, s *postgres.Server, subscription, 
 	}
 	var denied []struct {
 		topology.TableName
-		Owner string `json:"owner"`
+		Owner  string `json:"owner"`
+		Mighty bool   `json:"mighty"`
 	}
 	if err := s.JSON(ctx, &denied, deniedSQL, owner, asOwner, schemas, names); err != nil || len(denied) == 0 {
 		return err
 	}
 	fix := "GRANT " + postgres.Ident(denied[0].Owner) + " TO " + postgres.Ident(owner) + " WITH SET TRUE"
+	if denied[0].Mighty {
+		fix = fmt.Sprintf("ALTER TABLE %s.%s OWNER TO %s", postgres.Ident(denied[0].Schema), postgres.Ident(denied[0].Name), postgres.Ident(owner))
+	}
 	if asOwner {
 		fix = fmt.Sprintf("GRANT INSERT, UPDATE, DELETE, TRUNCATE ON %s.%s TO %s",
 			postgres.Ident(denied[0].Schema), postgres.Ident(denied[0].Name), postgres.Ident(owner))

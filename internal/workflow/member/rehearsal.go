@@ -156,7 +156,9 @@ const ownersSQL = `SELECT coalesce(jsonb_agg(DISTINCT pg_get_userbyid(c.relowner
 	JOIN pg_namespace n ON n.nspname = t.nsp JOIN pg_class c ON (c.relnamespace, c.relname) = (n.oid, t.rel)`
 
 // ungrantedSQL selects the statements that let role $1 become each of the roles $2 that exist.
-const ungrantedSQL = `SELECT coalesce(jsonb_agg(format('GRANT %I TO %I WITH SET TRUE', o.rolname, s.rolname)), '[]') FROM pg_roles s, pg_roles o
+const ungrantedSQL = `SELECT coalesce(jsonb_agg(format(CASE WHEN EXISTS (SELECT FROM pg_roles u WHERE u.rolsuper AND pg_has_role(o.oid, u.oid, 'SET'))
+		THEN 'on the other nodes, give the tables of %I to a role that leads to no superuser, such as %I' ELSE 'GRANT %I TO %I WITH SET TRUE' END, o.rolname, s.rolname)), '[]')
+	FROM pg_roles s, pg_roles o
 	WHERE s.rolname = $1 AND o.rolname = ANY ($2::text[]) AND NOT pg_has_role(s.oid, o.oid, 'SET')`
 
 // futureRights is like rights, for the tables that the node does not have yet. An apply worker switches to the owner of each

@@ -29,8 +29,8 @@ const partsSQL = `(SELECT relid FROM pg_partition_tree($1::regclass) UNION SELEC
 // shareSQL selects what percentage of table $1 is $2 pages.
 const shareSQL = `SELECT least(100, 100.0 * $2::int * current_setting('block_size')::int / greatest(sum(pg_relation_size(relid)), 1)) FROM ` + partsSQL + ` p`
 
-// publishedSQL selects whether column $2 of table $1 is published without a row filter.
-const publishedSQL = `SELECT EXISTS (SELECT FROM pg_publication_tables WHERE $2::name = ANY (attnames) AND rowfilter IS NULL
+// publishedSQL selects whether column $2 of table $1 is in one of the publications $3 without a row filter.
+const publishedSQL = `SELECT EXISTS (SELECT FROM pg_publication_tables WHERE pubname = ANY ($3::text[]) AND $2::name = ANY (attnames) AND rowfilter IS NULL
 	AND to_regclass(format('%I.%I', schemaname, tablename)) IN ` + partsSQL + `)`
 
 // backfills reports, for each change, whether it adds a column that the origin has backfilled. The answers are cached, so the
@@ -72,7 +72,7 @@ func (r *Run) backfilled(ctx context.Context, from *pgconn.PgConn, c ddl.Change)
 		got, err = db.Query(ctx, from, fmt.Sprintf("SELECT EXISTS (SELECT FROM %s t TABLESAMPLE SYSTEM ($1) WHERE %s)", tab.Only(), writtenSince(c)), got[0][0])
 	}
 	if err == nil && db.IsTrue(got[0][0]) {
-		got, err = db.Query(ctx, from, publishedSQL, []byte(tab.SQL()), []byte(c.To.Name))
+		got, err = db.Query(ctx, from, publishedSQL, []byte(tab.SQL()), []byte(c.To.Name), db.TextArray(r.publicationsOfOrigin()))
 	}
 	if err = postgres.Wrap(r.Work.Origin, err); postgres.Is(err, "42501") { // adding the column does not require SELECT on the table
 		return false, nil
@@ -92,3 +92,12 @@ func writtenSince(c ddl.Change) string {
 
 // firstValue returns the initial value of a new column in existing rows, as SQL.
 func firstValue(c ddl.Change) string { return cmp.Or(c.Fill, "NULL") }
+
+// publicationsOfOrigin returns the publications that the other nodes' subscriptions to the origin name.
+func (r *Run) publicationsOfOrigin() (all []string) {
+	for _, n := range r.nodes.Observation().Nodes {
+		sub, _ := n.From(r.Work.Origin)
+		all = append(all, sub.Publications...)
+	}
+	return all
+}
